@@ -9,7 +9,7 @@ func acmeAccount(url, key string) *PutACMEAccount {
 	return &PutACMEAccount{Account: ACMEAccount{Directory: "dir", URL: url}, Key: sealed(controlKey, key)}
 }
 
-func TestACMECommands(t *testing.T) {
+func TestACMECommandsRefuseInvalidOrConflictingWrites(t *testing.T) {
 	order := &PutACMEOrder{Order: ACMEOrder{Node: "node-a"}, Expect: new(uint64)}
 	runAttempts(t, clustered, []attempt{
 		{"account without a key", nil, &PutACMEAccount{Account: ACMEAccount{Directory: "dir"}}, ErrInvalid},

@@ -9,7 +9,7 @@ import (
 
 func sum(b []byte) [32]byte { return sha256.Sum256(b) }
 
-func TestMayHold(t *testing.T) {
+func TestNodeRoleAndRegionDecideWhichKeyringsItMayHold(t *testing.T) {
 	for _, c := range []struct {
 		keyring string
 		role    NodeRole
@@ -102,7 +102,7 @@ func TestPutKeyringTracksKeyHistoryAndKeysIndex(t *testing.T) {
 	if got.Keys[0] != want[0] || got.Keys[1] != want[1] || got.ExposedIndex != 0 || got.KeysIndex != added || got.CreateIndex != 1 {
 		t.Fatalf("keyring = %+v, want the keys %+v", got, want)
 	}
-	// Wrapping for no new node changes no keys, but moving the primary key does. A key's time only moves forward.
+	// Writing the same keys again leaves KeysIndex unchanged, but changing the primary key advances it. A key's time only moves forward.
 	again := *got
 	again.Keys = []KeyringKey{want[0], {ID: 50, CreateTime: 3}}
 	r.must(&PutKeyring{Time: 21, Keyring: again})
@@ -170,7 +170,7 @@ func TestKeyringExposureIsRecordedAndSurvivesNewKeys(t *testing.T) {
 	}
 }
 
-func TestReseal(t *testing.T) {
+func TestResealReplacesAValueOnlyIfItHasNotChanged(t *testing.T) {
 	secret, value := sealed(controlKey, "secret"), sealed(euKey, "value")
 	fresh := func(t testing.TB) *replica {
 		r := clustered(t)

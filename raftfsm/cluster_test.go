@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestSetCluster(t *testing.T) {
+func TestSetClusterAcceptsOnlyAValidFoundingVoterAndKeyrings(t *testing.T) {
 	with := func(change func(*SetCluster)) *SetCluster {
 		c := founding()
 		change(c)
@@ -30,8 +30,8 @@ func TestSetCluster(t *testing.T) {
 	}
 }
 
-func TestPutCluster(t *testing.T) {
-	// The founding cluster with changes.
+func TestPutClusterRefusesStaleOrInvalidUpdates(t *testing.T) {
+	// with returns a command that stores a modified copy of the initial cluster record.
 	with := func(change func(*Cluster)) *PutCluster {
 		c := founding().Cluster
 		change(&c)
@@ -123,7 +123,7 @@ func TestStaleWritersCannotUndoResealing(t *testing.T) {
 	}
 	only := ring(KeyringControl, 50, "node-a")
 	r.must(&PutKeyring{Keyring: only})
-	// A new secret is a new generation.
+	// A new secret needs a new generation, and must be sealed under a current key.
 	upstream.SecretGeneration, upstream.ClientSecret = 2, sealed(controlKey, "late")
 	r.refuses(ErrConflict, &PutUpstream{Upstream: upstream})
 	upstream.ClientSecret = sealed(50, "new")
@@ -177,7 +177,7 @@ func TestJoinTokensAreCreatedRevokedAndPurged(t *testing.T) {
 	}
 }
 
-func TestAdmitNode(t *testing.T) {
+func TestAdmitNodeRequiresAValidUnusedJoinToken(t *testing.T) {
 	b := func(role NodeRole, region string) Node { return member("node-b", role, region) }
 	with := func(c *AdmitNode, change func(*AdmitNode)) *AdmitNode {
 		change(c)
@@ -267,7 +267,7 @@ func TestAdmitNodeConsumesTheTokenAndStoresWrappedKeyrings(t *testing.T) {
 			t.Errorf("keyring %s is wrapped for %d nodes, want %d", name, len(k.Wrapped), want)
 		}
 	}
-	// A second node cannot use the token, nor the same one take a second name by it.
+	// The used token cannot admit a node with another name.
 	r.refuses(ErrUsed, admit("edge", member("node-c", RoleEdge, "us")))
 	before := contents(t, v)
 	if r.must(c); !bytes.Equal(contents(t, r.Read()), before) {
@@ -275,7 +275,7 @@ func TestAdmitNodeConsumesTheTokenAndStoresWrappedKeyrings(t *testing.T) {
 	}
 }
 
-func TestPutNode(t *testing.T) {
+func TestPutNodeRefusesStaleOrInvalidUpdates(t *testing.T) {
 	with := func(change func(*Node)) *PutNode {
 		n := member("node-e", RoleEdge, "eu")
 		change(&n)
@@ -326,11 +326,11 @@ func TestRetiredNodeExposesTheSessionKeyringOnlyOnceItIsCompromised(t *testing.T
 	r.must(retire, retire)
 	wantExposure(0, retired)
 	distrusted := r.next + 1
-	r.must(distrust, retire, distrust) // a repeated command must not end the new sessions too
+	r.must(distrust, retire, distrust) // Repeating a command must not invalidate the new sessions too.
 	wantExposure(distrusted, retired)
 }
 
-func TestRemoveNode(t *testing.T) {
+func TestRemoveNodeMarksItsKeyringsExposedAndIsIdempotent(t *testing.T) {
 	r := clustered(t)
 	r.refuses(ErrNotFound, &RemoveNode{ID: "node-x"})
 	r.must(&RemoveNode{Time: 30, ID: "node-e"})

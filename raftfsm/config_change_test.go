@@ -18,7 +18,7 @@ func step(c Command, version uint64) Step {
 	return Step{Command: data, Version: version}
 }
 
-// stage returns a command that stages a part which expires at 100.
+// stage returns a command that stages one part of a change. The part expires at time 100.
 func stage(revision string, number uint64, steps ...Step) *StageChange {
 	return &StageChange{Time: 10, Staged: StagedPart{Revision: revision, Number: number, ExpireTime: 100, Part: Part{Steps: steps}}}
 }
@@ -76,7 +76,7 @@ func TestRefusedCommitChangesNothing(t *testing.T) {
 	})
 }
 
-func TestCommitChecksItsAuthorAgain(t *testing.T) {
+func TestStagedChangeIsRefusedIfItsAuthorIsRevokedBeforeTheCommit(t *testing.T) {
 	r := populated(t)
 	r.must(stage("rev-1", 0, step(&DeletePolicy{Name: "p"}, 4)), &Revoke{Revocation: Revocation{ID: "r2", Kind: RevokeToken, Subject: "a1"}})
 	res, err := r.Apply(r.next+1, encodeBy(t, commitStaged(1, 20), "a1"))
@@ -95,7 +95,7 @@ func TestStepOfALaterVersionStopsTheReplica(t *testing.T) {
 	}
 }
 
-func TestDraftLeavesTheStateAlone(t *testing.T) {
+func TestCommandAppliedToADraftDoesNotChangeTheState(t *testing.T) {
 	r := populated(t)
 	view := r.Read()
 	watch := view.WatchPolicies()

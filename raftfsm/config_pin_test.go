@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestPinHoldsNewToolsOnceItIsClosed(t *testing.T) {
+func TestNewToolsNeedApprovalOnceTheToolPinIsClosed(t *testing.T) {
 	put := func(url string, isPinned bool) Command {
 		return &PutUpstream{Upstream: Upstream{Name: "wiki", URL: url, Grant: GrantNone, Pin: isPinned}}
 	}
@@ -45,7 +45,7 @@ func TestPinHoldsNewToolsOnceItIsClosed(t *testing.T) {
 	}
 }
 
-func TestRestoreNeverOpensAPin(t *testing.T) {
+func TestRestoreNeverReopensAClosedToolPin(t *testing.T) {
 	r := clustered(t)
 	r.must(&PutUpstream{Upstream: Upstream{Name: "wiki", URL: "https://a.example", Grant: GrantNone, Pin: true}})
 	open := restored(t, snapshotOf(t, r.State)).State

@@ -2,13 +2,13 @@ package raftfsm
 
 import "testing"
 
-func TestTokenIndexesFollowPeopleAndClaims(t *testing.T) {
+func TestProviderRecordsTheLogIndexAtWhichItsUsersOrClaimsChanged(t *testing.T) {
 	type steps = []Command
 	raise, user := &RaiseLevel{Time: 1, Level: RecoveryLevel}, &PutUser{User: userOf("corp", "ann")}
 	corp, typo, claims := corpAt("https://corp.example"), corpAt("https://corp.example/"), corpAt("https://corp.example")
 	claims.Provider.Attributes = []string{"department"}
 	for name, c := range map[string]struct {
-		do             steps // from log index 2
+		do             steps // the commands, of which the first gets log index 2
 		people, claims uint64
 	}{
 		"before the level":             {steps{corp, claims, typo}, 0, 0},

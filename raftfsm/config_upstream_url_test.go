@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// sealQuery moves the query ?key=VALUE of an upstream that was read at an index.
+// sealQuery returns the command that moves the query ?key=VALUE of an upstream, as read at index, into a sealed credential.
 func sealQuery(upstream string, index uint64, url, value string) *SealQuery {
 	return &SealQuery{
 		Time: 80, Upstream: upstream, Index: index, URL: url, Query: "key=" + Hidden, Credential: *urlCredential(upstream, value),
@@ -50,15 +50,15 @@ func TestOriginNormalizesHostAndPort(t *testing.T) {
 	}
 }
 
-// Sealing a query ends no credential, and leaves no cleartext.
-func TestSealQuery(t *testing.T) {
+// Sealing a query must keep users' credentials valid, and leave no cleartext in the state.
+func TestSealQueryEncryptsTheURLQueryAndKeepsCredentials(t *testing.T) {
 	const clear = "https://ledger.example/mcp?key=canary"
 	r := signedIn(t)
 	put := ledger()
 	put.Upstream.URL = clear
 	r.must(put)
 	index := r.next
-	flow := anew("connect", ann, 1, "first")
+	flow := connectInNewFlow("connect", ann, 1, "first")
 	flow[0].(*PutFlow).Flow.Resource = clear
 	r.must(flow...)
 	r.must(&PutTools{Upstream: "ledger", Tools: []Tool{{Name: "query", Digest: make([]byte, 32)}}})
@@ -107,7 +107,7 @@ func TestSealedQueryIsReplacedKeptOrDroppedWithTheUpstreamURL(t *testing.T) {
 		return c.State
 	}
 	r.must(put(urlCredential("ledger", "one"), as))
-	r.refuses(ErrConflict, put(urlCredential("ledger", "two"), as)) // of the same generation
+	r.refuses(ErrConflict, put(urlCredential("ledger", "two"), as)) // A new value needs a new generation.
 	r.refuses(ErrInvalid, put(urlCredential("crm", "two"), as))
 	r.must(put(nil, func(c *PutUpstream) { c.Upstream.UserData = true }))
 	if got := state(SubjectURL); got != CredentialActive {

@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// asideUntil is the deadline of the edits in these tests.
+// asideUntil is the time until which the edits in these tests can be undone without losing accounts.
 const asideUntil = 5000
 
-// edited returns the put of ledger, after change, that sets accounts aside.
+// edited returns a command that applies change to the upstream ledger, and sets the affected accounts aside until asideUntil.
 func edited(change func(*PutUpstream)) *PutUpstream {
 	c := ledger()
 	c.AsideUntil = asideUntil
@@ -103,7 +103,7 @@ func TestEditsSetAccountsAsideUntilTheyAreUndone(t *testing.T) {
 				r.must(command)
 				r = restored(t, snapshotOf(t, r.State))
 			}
-			got, revocations := shape(r.Read(), annLedger), count(r.Read().PendingTokenRevocations())
+			got, revocations := summaryOf(r.Read(), annLedger), count(r.Read().PendingTokenRevocations())
 			if got != c.want || revocations != c.revocations {
 				t.Errorf("the account is %q with %d tokens to revoke, want %q with %d", got, revocations, c.want, c.revocations)
 			}
@@ -119,9 +119,9 @@ func TestAccountThatIsSetAsideIsNotRefreshed(t *testing.T) {
 	r.must(undone(), begin("a1"), complete("a1", RefreshRenewed))
 }
 
-func TestReturningAccountsAreRefreshedOneAfterAnother(t *testing.T) {
+func TestAccountsReactivatedByAnUndoGetStaggeredRefreshTimes(t *testing.T) {
 	r := connected(t)
-	r.must(anew("bob", bob, 1, "of bob")...)
+	r.must(connectInNewFlow("bob", bob, 1, "of bob")...)
 	r.must(ledgerAt("https://typo.example"), edited(func(c *PutUpstream) { c.Time = 1000 }))
 	var due []int64
 	for c := range r.Read().CredentialsDue(asideUntil) {
@@ -143,7 +143,7 @@ func TestConnectingAgainReplacesAnAccountThatIsSetAside(t *testing.T) {
 		r.must(flow, take("again", "code"))
 		r.refuses(ErrConflict, inheriting)
 		r.must(connect("again", "code", ann, 3, "second"))
-		got, revocations := shape(r.Read(), annLedger), count(r.Read().PendingTokenRevocations())
+		got, revocations := summaryOf(r.Read(), annLedger), count(r.Read().PendingTokenRevocations())
 		if want := "active 3 refresh second due 700 failures 0"; got != want || revocations != wantRevocations {
 			t.Errorf("%s: the account is %q with %d tokens to revoke, want %q with %d", client, got, revocations, want, wantRevocations)
 		}
@@ -158,13 +158,13 @@ func TestRenamedUpstreamTakesOverTheSameRefreshToken(t *testing.T) {
 	flow.Flow.Upstream, flow.Flow.UpstreamIndex = "books", r.Read().Index()
 	again.Credential.ID, again.Credential.Upstream = CredentialID("books", UserSubject(ann)), "books"
 	r.must(flow, take("again", "code"), again, &Purge{Time: asideUntil})
-	got, revocations := shape(r.Read(), again.Credential.ID), count(r.Read().PendingTokenRevocations())
+	got, revocations := summaryOf(r.Read(), again.Credential.ID), count(r.Read().PendingTokenRevocations())
 	if want := "active 1 refresh first due 700 failures 0"; got != want || revocations != 0 {
 		t.Errorf("the new account is %q with %d tokens to revoke, want %q with none", got, revocations, want)
 	}
 }
 
-func TestAccountsAreKeptOnlyForAMove(t *testing.T) {
+func TestKeepAccountsIsRefusedUnlessOnlyTheAddressChanges(t *testing.T) {
 	keeping := func(change func(*Upstream)) *PutUpstream {
 		return edited(func(c *PutUpstream) {
 			c.KeepAccounts = true
@@ -183,7 +183,7 @@ func TestAccountsAreKeptOnlyForAMove(t *testing.T) {
 	})
 }
 
-func TestRecipientDigestIsFrozen(t *testing.T) {
+func TestRecipientDigestDoesNotChangeBetweenReleases(t *testing.T) {
 	u := ledger().Upstream
 	u.EachUser, u.Headers, u.TokenParams, u.CACert = true, []string{"X-Key"}, map[string]string{"b": "2", "a": "1"}, []byte("ca")
 	const want = "fe4a4167f33398a74786782784ee058ed3bffd5d2dec341631247f419aac2689"
@@ -192,7 +192,7 @@ func TestRecipientDigestIsFrozen(t *testing.T) {
 	}
 }
 
-func TestRecipientDigestCoversExactlyWhatBindsAccounts(t *testing.T) {
+func TestRecipientDigestCoversExactlyTheFieldsThatAccountsAreBoundTo(t *testing.T) {
 	base := Upstream{EachUser: true}
 	for field := range reflect.TypeFor[Upstream]().Fields() {
 		changed := base
@@ -225,10 +225,10 @@ func restoredOver(r, archive *replica) *replica {
 
 func TestRestoreSetsAccountsAsideAndBringsThemBackLikeAnEdit(t *testing.T) {
 	r := connected(t)
-	want := shape(r.Read(), annLedger)
+	want := summaryOf(r.Read(), annLedger)
 	right := restored(t, snapshotOf(t, r.State))
 	r.must(ledgerAt("https://typo.example"))
-	if got := shape(restoredOver(r, right).Read(), annLedger); got != want {
+	if got := summaryOf(restoredOver(r, right).Read(), annLedger); got != want {
 		t.Errorf("after a restore has undone the edit, the account is %q, want %q", got, want)
 	}
 	for name, after := range map[string]*replica{
@@ -239,13 +239,13 @@ func TestRestoreSetsAccountsAsideAndBringsThemBackLikeAnEdit(t *testing.T) {
 			t.Errorf("%s: the account is %s, want it aside", name, got)
 		}
 		after.must(undone())
-		if got := shape(after.Read(), annLedger); got != want {
+		if got := summaryOf(after.Read(), annLedger); got != want {
 			t.Errorf("%s: after the upstream is back, the account is %q, want %q", name, got, want)
 		}
 	}
 }
 
-func TestBackupFromBeforeAProvidersMoveUnblocksNoLeaver(t *testing.T) {
+func TestBackupFromBeforeAnIssuerMoveDoesNotUnblockADepartedUser(t *testing.T) {
 	r := connected(t)
 	archive, move := restored(t, snapshotOf(t, r.State)), corpAt("https://new.example")
 	move.KeepAccounts = true
@@ -268,8 +268,8 @@ func TestRestoreSetsAnAccountAsideDuringARefreshOnlyIfItsTokenIsRepeatable(t *te
 		r.must(begin("a1"), renewed(func(n *Renewed) { n.Repeatable = isRepeatable }), inFlight)
 		r = restoredOver(r, archive)
 		r.must(undone())
-		if c, _ := r.Read().Credential(annLedger); c.State != want || c.Attempt != nil || sends(r.Read(), annLedger) {
-			t.Errorf("repeatable: %v: got %q, want it %s, idle and not sent as single-use", isRepeatable, shape(r.Read(), annLedger), want)
+		if c, _ := r.Read().Credential(annLedger); c.State != want || c.Attempt != nil || wouldSendToken(r.Read(), annLedger) {
+			t.Errorf("repeatable: %v: got %q, want it %s, idle and not sent as single-use", isRepeatable, summaryOf(r.Read(), annLedger), want)
 		}
 	}
 }

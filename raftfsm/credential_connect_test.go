@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestConnectCredential(t *testing.T) {
+func TestConnectCredentialRequiresTheAttemptThatConsumedTheFlow(t *testing.T) {
 	taken := []Command{connectFlow("f2", ann), take("f2", "c2")}
 	change := func(f func(*ConnectCredential)) *ConnectCredential {
 		c := connect("f2", "c2", ann, 2, "other")
@@ -84,7 +84,7 @@ func TestConnectCredential(t *testing.T) {
 	})
 }
 
-// A credential's binding comes from its flow, and its Raft metadata from the command.
+// A credential's issuer and client come from its flow, and its Raft metadata from the command.
 func TestCredentialTakesItsIssuerFromTheFlow(t *testing.T) {
 	r := connected(t)
 	c := connect("f2", "c2", bob, 1, "other")
@@ -107,11 +107,11 @@ func TestCredentialTakesItsIssuerFromTheFlow(t *testing.T) {
 	}
 }
 
-// Two holders would present the token twice.
+// If two credentials had the same single-use refresh token, it would be sent twice.
 func TestOnlyOneCredentialHoldsAGivenRefreshToken(t *testing.T) {
 	r := connected(t)
-	r.must(anew("bob", bob, 1, "first")...)
-	if a, b := shape(r.Read(), annLedger), shape(r.Read(), bobLedger); a != "active 1 refresh first due 700 failures 0" ||
+	r.must(connectInNewFlow("bob", bob, 1, "first")...)
+	if a, b := summaryOf(r.Read(), annLedger), summaryOf(r.Read(), bobLedger); a != "active 1 refresh first due 700 failures 0" ||
 		b != "active 1 due 0 failures 0" {
 		t.Fatalf("got %s, %s, want only the first credential to hold the refresh token", a, b)
 	}
@@ -120,16 +120,16 @@ func TestOnlyOneCredentialHoldsAGivenRefreshToken(t *testing.T) {
 	}
 	r.refuses(ErrConflict, &BeginRefresh{Time: 100, Credential: bobLedger, Generation: 1, Attempt: "b1", Node: "node-a", Deadline: 160})
 	// A refresh can also return a token that another credential holds.
-	r.must(anew("bob2", bob, 2, "second")...)
+	r.must(connectInNewFlow("bob2", bob, 2, "second")...)
 	r.must(begin("a1"), complete("a1", RefreshRenewed))
-	if a, b := shape(r.Read(), annLedger), shape(r.Read(), bobLedger); a != "active 2 due 0 failures 0" ||
+	if a, b := summaryOf(r.Read(), annLedger), summaryOf(r.Read(), bobLedger); a != "active 2 due 0 failures 0" ||
 		b != "active 2 refresh second due 700 failures 0" {
 		t.Fatalf("got %s, %s, want the second credential to hold its new refresh token", a, b)
 	}
-	// The holder's end lets another hold it.
+	// Once bob's credential is revoked, another credential may store the same token.
 	r.must(&Revoke{Revocation: Revocation{ID: "rb", Kind: RevokeCredential, Subject: bobLedger}})
-	r.must(anew("ann2", ann, 3, "second")...)
-	if a := shape(r.Read(), annLedger); a != "active 3 refresh second due 700 failures 0" {
+	r.must(connectInNewFlow("ann2", ann, 3, "second")...)
+	if a := summaryOf(r.Read(), annLedger); a != "active 3 refresh second due 700 failures 0" {
 		t.Fatalf("credential = %q, want \"active 3 refresh second due 700 failures 0\"", a)
 	}
 }

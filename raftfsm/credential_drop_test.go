@@ -2,15 +2,15 @@ package raftfsm
 
 import "testing"
 
-// moved points ledger elsewhere.
+// moved returns a command that changes the URL of the upstream ledger to another host.
 func moved() *PutUpstream {
 	c := ledger()
 	c.Upstream.URL = "https://elsewhere.example/mcp"
 	return c
 }
 
-// Users' credentials end exactly if their tokens would go elsewhere, or were issued to another client.
-func TestUpstreamChangesThatDropUserCredentials(t *testing.T) {
+// Users' credentials are dropped exactly if their tokens would be sent elsewhere, or were issued to another client.
+func TestUserCredentialsAreDroppedOnlyIfTheirRecipientOrClientChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Upstream)
 		binds  bool
@@ -43,7 +43,7 @@ func TestUpstreamChangesThatDropUserCredentials(t *testing.T) {
 			if c.binds {
 				want, revocations = "empty 2 due 0 failures 0", 1
 			}
-			if got := shape(v, annLedger); got != want || count(v.PendingTokenRevocations()) != revocations ||
+			if got := summaryOf(v, annLedger); got != want || count(v.PendingTokenRevocations()) != revocations ||
 				(u.BindingIndex == ledgerIndex) == c.binds {
 				t.Fatalf("credential = %q, want %q; %d pending revocations; BindingIndex %d",
 					got, want, count(v.PendingTokenRevocations()), u.BindingIndex)

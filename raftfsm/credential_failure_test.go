@@ -2,8 +2,8 @@ package raftfsm
 
 import "testing"
 
-func TestNoteFailures(t *testing.T) {
-	const index = 3 // of the upstream
+func TestNoteFailuresRecordsAndClearsTheFailuresOfACredential(t *testing.T) {
+	const index = 3 // the upstream's ModifyIndex
 	note := func(failures uint32, reason FailureReason) *NoteFailures {
 		return &NoteFailures{Time: 90, Upstream: "crm", UpstreamIndex: index, Failures: failures, Reason: reason, Problem: string(reason)}
 	}
@@ -39,7 +39,7 @@ func TestNoteFailures(t *testing.T) {
 			State: CredentialActive,
 		}}
 	}
-	r.must(next(2)) // which the upstream need not take either
+	r.must(next(2)) // A new token does not clear the rejections, because the upstream may reject it too.
 	shown(3, FailureRejected)
 	r.must(note(0, ""))
 	shown(0, "")

@@ -12,7 +12,7 @@ const (
 	annFiles    = "files:user/corp#ann"
 )
 
-// identity builds a sign-in of ann with the tokens of a generation. An empty name means no refresh token.
+// identity returns a command that signs ann in and stores her tokens at a generation. If refresh is empty, she gets no refresh token.
 func identity(id string, h byte, flow string, generation uint64, refresh string) *PutSession {
 	c := session(id, h, flow, "code "+flow)
 	c.Identity = &Credential{
@@ -32,7 +32,7 @@ func signIn(name string, h byte, generation uint64, refresh string) []Command {
 	return []Command{loginFlow(name, "corp"), take(name, "code "+name), identity("bs-"+name, h, name, generation, refresh)}
 }
 
-// identified is signedIn, with an identity of ann and an upstream that is used on behalf of users.
+// identified extends the state of signedIn with ann's sign-in tokens, and with an upstream that is called on behalf of users.
 func identified(t testing.TB) *replica {
 	t.Helper()
 	r := signedIn(t)
@@ -173,7 +173,7 @@ func TestRevokedUserCredentialsReturnAfterSignInOrReentry(t *testing.T) {
 		t.Errorf("credential after the header changed = %+v, want it empty", c)
 	}
 
-	// Another audience, another token.
+	// A change of the audience discards the exchanged token.
 	u, _ := r.Read().Upstream("files")
 	next := *u
 	next.Audience = "elsewhere"
@@ -184,7 +184,7 @@ func TestRevokedUserCredentialsReturnAfterSignInOrReentry(t *testing.T) {
 	r.refuses(ErrConflict, &PutCredential{Time: 95, Credential: exchanged(r, UserSubject(ann), 9).Credential})
 }
 
-// Such an identity is meant to last only as long as the session at the provider.
+// A sign-in without offline access expires with the session at the provider, which does not mean that the user has left.
 func TestExpiredIdentityDoesNotRevokeTheUser(t *testing.T) {
 	r := identified(t)
 	r.must(&BeginRefresh{Time: 100, Credential: annIdentity, Generation: 1, Attempt: "a1", Node: "node-a", Deadline: 200})

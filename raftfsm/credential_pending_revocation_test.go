@@ -7,12 +7,13 @@ import (
 
 // accessAlone connects ledger again, without a refresh token.
 func accessAlone() []Command {
-	commands := anew("again", ann, 2, "")
+	commands := connectInNewFlow("again", ann, 2, "")
 	commands[2].(*ConnectCredential).AccessToken = sealed(controlKey, "access")
 	return commands
 }
 
-// A discarded refresh token is queued, unless its server has ended it, has no revocation endpoint, or has issued a new one since.
+// A discarded refresh token is queued for revocation, unless its server has invalidated it, has no revocation endpoint, or has issued a
+// new one since.
 func TestDiscardedRefreshTokensAreQueuedForRevocation(t *testing.T) {
 	silent := connectFlow("f2", ann)
 	silent.Flow.RevocationURL = ""
@@ -30,13 +31,13 @@ func TestDiscardedRefreshTokensAreQueuedForRevocation(t *testing.T) {
 		{"upstream moved, and deleted", []Command{moved(), &DeleteUpstream{Name: "ledger"}}, 1},
 		{"ended by its server", []Command{begin("a1"), complete("a1", RefreshEnded)}, 0},
 		{"ended by its server, upstream deleted", []Command{begin("a1"), complete("a1", RefreshEnded), &DeleteUpstream{Name: "ledger"}}, 0},
-		{"connected again", anew("again", ann, 2, "other"), 0},
+		{"connected again", connectInNewFlow("again", ann, 2, "other"), 0},
 		{"renewed", []Command{begin("a1"), complete("a1", RefreshRenewed)}, 0},
 		{"no address to revoke it at", nowhere, 0},
-		{"nothing to revoke", append(anew("again", ann, 2, ""), revokeLedger("rc")), 0},
+		{"nothing to revoke", append(connectInNewFlow("again", ann, 2, ""), revokeLedger("rc")), 0},
 		{"carried out", []Command{revokeLedger("rc"), &EndPendingTokenRevocation{ID: RefreshSecret(annLedger, 1)}}, 0},
 		{"an access token alone", append(accessAlone(), revokeLedger("rc")), 1},
-		{"an access token alone, connected again", append(accessAlone(), anew("third", ann, 3, "other")...), 0},
+		{"an access token alone, connected again", append(accessAlone(), connectInNewFlow("third", ann, 3, "other")...), 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := connected(t)
@@ -46,14 +47,14 @@ func TestDiscardedRefreshTokensAreQueuedForRevocation(t *testing.T) {
 				t.Fatalf("%d revocations, want %d", n, c.want)
 			}
 			if _, ok := v.Secret(RefreshSecret(annLedger, 1)); c.want == 0 && ok &&
-				shape(v, annLedger) != "active 1 refresh first due 700 failures 0" {
+				summaryOf(v, annLedger) != "active 1 refresh first due 700 failures 0" {
 				t.Error("a refresh token is still stored although no credential or revocation refers to it")
 			}
 		})
 	}
 }
 
-func TestPendingTokenRevocationCommands(t *testing.T) {
+func TestPendingTokenRevocationCanBePostponedAndCompleted(t *testing.T) {
 	id := RefreshSecret(annLedger, 1)
 	gone := []Command{revokeLedger("rc")}
 	runAttempts(t, connected, []attempt{
@@ -93,7 +94,7 @@ func TestPendingTokenRevocationCommands(t *testing.T) {
 	}
 }
 
-// A recreated upstream has the same credential id, and a pending revocation under that id must keep its name.
+// A recreated upstream has the same credential ids, so a reused generation would collide with the id of a pending revocation.
 func TestNextGenerationSkipsThoseOfPendingTokenRevocations(t *testing.T) {
 	r := connected(t)
 	r.must(&DeleteUpstream{Name: "ledger"}, ledger())
@@ -106,10 +107,10 @@ func TestNextGenerationSkipsThoseOfPendingTokenRevocations(t *testing.T) {
 		t.Fatalf("the next generation is %d, want 2", next)
 	}
 	r.must(connect("f2", "c2", ann, 2, "other"), &EndPendingTokenRevocation{ID: RefreshSecret(annLedger, 1)})
-	if got := shape(r.Read(), annLedger); got != "active 2 refresh other due 700 failures 0" {
+	if got := summaryOf(r.Read(), annLedger); got != "active 2 refresh other due 700 failures 0" {
 		t.Fatalf("credential = %q, want \"active 2 refresh other due 700 failures 0\"", got)
 	}
-	// The names of others that begin alike do not count.
+	// Credentials whose ids only share a prefix do not affect each other's generations.
 	for id, want := range map[string]uint64{annLedger: 3, bobLedger: 1, annLedger + "/1": 1, "ledger:user/corp#an": 1} {
 		if next := r.Read().NextGeneration(id); next != want {
 			t.Errorf("the next generation of %s is %d, want %d", id, next, want)
@@ -117,7 +118,7 @@ func TestNextGenerationSkipsThoseOfPendingTokenRevocations(t *testing.T) {
 	}
 }
 
-// A refresh token may have several holders only if all of them know that its server accepts it repeatedly.
+// Several credentials may have the same refresh token only if each of them is marked as reusable.
 func TestOnlyReusableRefreshTokensMayHaveSeveralHolders(t *testing.T) {
 	for _, c := range []struct {
 		name          string
@@ -131,11 +132,11 @@ func TestOnlyReusableRefreshTokensMayHaveSeveralHolders(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := connected(t)
-			first, second := anew("again", ann, 2, "one"), anew("bob", bob, 1, "one")
+			first, second := connectInNewFlow("again", ann, 2, "one"), connectInNewFlow("bob", bob, 1, "one")
 			first[2].(*ConnectCredential).Credential.Repeatable = c.first
 			second[2].(*ConnectCredential).Credential.Repeatable = c.second
 			r.must(slices.Concat(first, second)...)
-			if got := shape(r.Read(), bobLedger); got != c.want {
+			if got := summaryOf(r.Read(), bobLedger); got != c.want {
 				t.Errorf("credential = %q, want %q", got, c.want)
 			}
 		})
@@ -149,7 +150,7 @@ func TestReconnectWithoutARefreshTokenKeepsTheOldOneIfIdle(t *testing.T) {
 		c.ReusesRefreshToken, c.Credential.Repeatable = true, repeatable
 		return c
 	}
-	flow := anew("again", ann, 2, "")[:2]
+	flow := connectInNewFlow("again", ann, 2, "")[:2]
 	elsewhere := connectFlow("again", ann)
 	elsewhere.Flow.ClientID = "another"
 	after := func(more ...Command) []Command { return slices.Concat(more, flow) }
@@ -175,11 +176,11 @@ func TestPendingTokenRevocationFindsSiblingCredentials(t *testing.T) {
 		connecting bool
 	}{
 		{"nothing", nil, "", false},
-		{"connected again", anew("again", ann, 3, "other"), annLedger, false},
-		{"about to be connected again", anew("again", ann, 3, "other")[:2], "", true},
-		{"at the server", anew("again", ann, 3, "other")[:1], "", false},
-		{"connected by another user", anew("bob", bob, 1, "other"), "", false},
-		{"about to be connected by another user", anew("bob", bob, 1, "other")[:2], "", false},
+		{"connected again", connectInNewFlow("again", ann, 3, "other"), annLedger, false},
+		{"about to be connected again", connectInNewFlow("again", ann, 3, "other")[:2], "", true},
+		{"at the server", connectInNewFlow("again", ann, 3, "other")[:1], "", false},
+		{"connected by another user", connectInNewFlow("bob", bob, 1, "other"), "", false},
+		{"about to be connected by another user", connectInNewFlow("bob", bob, 1, "other")[:2], "", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := connected(t)

@@ -27,7 +27,7 @@ func connectFlow(id, user string) *PutFlow {
 	}, Sealed: sealed(controlKey, "verifier of "+id)}
 }
 
-// connect stores a user's credential from a consumed flow. An empty name means no refresh token.
+// connect returns a command that stores a user's credential from a consumed flow. If refresh is empty, it has no refresh token.
 func connect(flow, attempt, user string, generation uint64, refresh string) *ConnectCredential {
 	c := &ConnectCredential{Time: 60, Flow: flow, Attempt: attempt, Credential: Credential{
 		ID: CredentialID("ledger", UserSubject(user)), Upstream: "ledger", Subject: UserSubject(user), Grant: GrantAuthorizationCode,
@@ -40,8 +40,8 @@ func connect(flow, attempt, user string, generation uint64, refresh string) *Con
 	return c
 }
 
-// anew connects ledger again, in a flow of its own.
-func anew(name, user string, generation uint64, refresh string) []Command {
+// connectInNewFlow returns the commands of a whole flow in which a user connects the upstream ledger.
+func connectInNewFlow(name, user string, generation uint64, refresh string) []Command {
 	return []Command{connectFlow(name, user), take(name, "code "+name), connect(name, "code "+name, user, generation, refresh)}
 }
 
@@ -52,15 +52,15 @@ func ledger() *PutUpstream {
 	}}
 }
 
-// ledgerIndex is where signedIn ends.
+// ledgerIndex is the log index at which connected creates the upstream ledger.
 const ledgerIndex = 17
 
-// connected is signedIn, and ann has connected ledger: her credential of generation 1 has the refresh token "first".
+// connected extends the state of signedIn with ann's account at the upstream ledger. It has generation 1 and the refresh token "first".
 func connected(t testing.TB) *replica {
 	t.Helper()
 	r := signedIn(t)
 	r.must(ledger())
-	r.must(anew("connect", ann, 1, "first")...)
+	r.must(connectInNewFlow("connect", ann, 1, "first")...)
 	return r
 }
 
@@ -99,7 +99,7 @@ func revokeLedger(id string) *Revoke {
 	return &Revoke{Time: 120, Revocation: Revocation{ID: id, Kind: RevokeCredential, Subject: annLedger}}
 }
 
-func TestBeginRefresh(t *testing.T) {
+func TestBeginRefreshAllowsOneAttemptAtATimeOnTheCurrentGeneration(t *testing.T) {
 	change := func(f func(*BeginRefresh)) *BeginRefresh {
 		c := begin("a2")
 		f(c)
@@ -151,11 +151,11 @@ func TestBeginRefresh(t *testing.T) {
 	})
 }
 
-func TestCompleteRefresh(t *testing.T) {
+func TestCompleteRefreshAcceptsOnlyAValidResultOfTheCurrentAttempt(t *testing.T) {
 	begun := []Command{begin("a1")}
 	uncertain := append(begun[:1:1], complete("a1", RefreshUncertain))
 	twice := append(uncertain[:2:2], again("a2"))
-	other := anew("bob", bob, 1, "second")
+	other := connectInNewFlow("bob", bob, 1, "second")
 	runAttempts(t, connected, []attempt{
 		{"renewed", begun, complete("a1", RefreshRenewed), nil},
 		{"renewed with the same refresh token", begun, renewed(func(n *Renewed) { n.RefreshHash = refreshHash("first") }), nil},
@@ -176,7 +176,10 @@ func TestCompleteRefresh(t *testing.T) {
 		{"revoked meanwhile", append(begun[:1:1], revokeLedger("rc")), complete("a1", RefreshRenewed), ErrNotFound},
 		{"deleted meanwhile", append(begun[:1:1], &DeleteUpstream{Name: "ledger"}), complete("a1", RefreshRenewed), ErrNotFound},
 		{"emptied meanwhile", append(begun[:1:1], moved()), complete("a1", RefreshRenewed), ErrNotFound},
-		{"connected anew meanwhile", append(begun[:1:1], anew("again", ann, 2, "other")...), complete("a1", RefreshRenewed), ErrConflict},
+		{
+			"connected anew meanwhile", append(begun[:1:1], connectInNewFlow("again", ann, 2, "other")...),
+			complete("a1", RefreshRenewed), ErrConflict,
+		},
 		{"unknown", nil, &CompleteRefresh{Credential: bobLedger, Attempt: "a1", Outcome: RefreshKept}, ErrNotFound},
 		{"renewed without tokens", begun, &CompleteRefresh{Credential: annLedger, Attempt: "a1", Outcome: RefreshRenewed}, ErrInvalid},
 		{"renewed without a token to use", begun, renewed(func(n *Renewed) { n.Sealed = nil }), ErrInvalid},
@@ -243,8 +246,8 @@ func TestRepeatedCompleteRefreshChangesNothing(t *testing.T) {
 	}
 }
 
-// shape summarizes the fields of a credential that these tests compare.
-func shape(v View, id string) string {
+// summaryOf summarizes the fields of a credential that these tests compare.
+func summaryOf(v View, id string) string {
 	c, ok := v.Credential(id)
 	if !ok {
 		return "none"
@@ -264,7 +267,7 @@ func TestRefreshCommandsDriveCredentialStateTransitions(t *testing.T) {
 		name   string
 		do     []Command
 		want   string
-		secret int // refresh tokens that are stored
+		secret int // the number of stored refresh tokens
 	}{
 		{"connected", nil, "active 1 refresh first due 700 failures 0", 1},
 		{"begun", []Command{begin("a1")}, "active 1 refresh first attempt a1 due 160 failures 0", 1},
@@ -310,27 +313,31 @@ func TestRefreshCommandsDriveCredentialStateTransitions(t *testing.T) {
 			"active 2 refresh second due 1700 failures 0", 1,
 		},
 		{"revoked", []Command{begin("a1"), revokeLedger("rc")}, "revoked 2 due 0 failures 0", 1},
-		{"connected again", append([]Command{begin("a1")}, anew("again", ann, 2, "other")...), "active 2 refresh other due 700 failures 0", 1},
 		{
-			"connected again after it was uncertain",
-			append([]Command{begin("a1"), complete("a1", RefreshUncertain)}, anew("again", ann, 2, "other")...),
+			"connected again", append([]Command{begin("a1")}, connectInNewFlow("again", ann, 2, "other")...),
 			"active 2 refresh other due 700 failures 0", 1,
 		},
 		{
-			"connected again after it ended", append([]Command{begin("a1"), complete("a1", RefreshEnded)}, anew("again", ann, 3, "other")...),
+			"connected again after it was uncertain",
+			append([]Command{begin("a1"), complete("a1", RefreshUncertain)}, connectInNewFlow("again", ann, 2, "other")...),
+			"active 2 refresh other due 700 failures 0", 1,
+		},
+		{
+			"connected again after it ended",
+			append([]Command{begin("a1"), complete("a1", RefreshEnded)}, connectInNewFlow("again", ann, 3, "other")...),
 			"active 3 refresh other due 700 failures 0", 1,
 		},
 		{
-			"connected again after it was revoked", append([]Command{revokeLedger("rc")}, anew("again", ann, 3, "other")...),
+			"connected again after it was revoked", append([]Command{revokeLedger("rc")}, connectInNewFlow("again", ann, 3, "other")...),
 			"active 3 refresh other due 700 failures 0", 2,
 		},
-		{"connected without a refresh token", anew("again", ann, 2, ""), "active 2 due 0 failures 0", 0},
+		{"connected without a refresh token", connectInNewFlow("again", ann, 2, ""), "active 2 due 0 failures 0", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			r := connected(t)
 			r.must(c.do...)
 			v := r.Read()
-			if got := shape(v, annLedger); got != c.want {
+			if got := summaryOf(v, annLedger); got != c.want {
 				t.Errorf("credential = %q, want %q", got, c.want)
 			}
 			n := 0
@@ -346,7 +353,7 @@ func TestRefreshCommandsDriveCredentialStateTransitions(t *testing.T) {
 	}
 }
 
-func TestRefreshesKeepTheAccountAndAConnectionDoesNot(t *testing.T) {
+func TestSameAccountSinceSurvivesRefreshesAndResetsOnReconnecting(t *testing.T) {
 	r := connected(t)
 	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
 	secondBegin, second := begin("a2"), complete("a2", RefreshRenewed)
@@ -356,7 +363,7 @@ func TestRefreshesKeepTheAccountAndAConnectionDoesNot(t *testing.T) {
 		want     uint64
 	}{
 		{[]Command{begin("a1"), complete("a1", RefreshRenewed), secondBegin, second}, 1},
-		{anew("other", ann, 4, "other"), 4},
+		{connectInNewFlow("other", ann, 4, "other"), 4},
 	} {
 		r.must(step.commands...)
 		if c, _ := r.Read().Credential(annLedger); c.SameAccountSince() != step.want {
@@ -365,7 +372,7 @@ func TestRefreshesKeepTheAccountAndAConnectionDoesNot(t *testing.T) {
 	}
 }
 
-func TestRequestRefresh(t *testing.T) {
+func TestRequestRefreshMakesAnIdleCredentialDueAtOnce(t *testing.T) {
 	request := func(generation uint64) *RequestRefresh {
 		return &RequestRefresh{Time: 100, Credential: annLedger, Generation: generation}
 	}
@@ -387,7 +394,7 @@ func TestRequestRefresh(t *testing.T) {
 	}
 }
 
-func TestCredentialsDue(t *testing.T) {
+func TestDueCredentialsAreListedInOrderOfTheirDueTime(t *testing.T) {
 	r := connected(t)
 	for i, due := range []int64{300, 100, 0, 200, 100} {
 		user := fmt.Sprint("corp#u", i)
@@ -407,9 +414,9 @@ func TestCredentialsDue(t *testing.T) {
 		}
 	}
 	for range r.Read().CredentialsDue(5000) {
-		break // whoever has enough may stop
+		break // The iterator must support stopping early.
 	}
-	r.must(begin("a1")) // is due to be looked after at its deadline
+	r.must(begin("a1")) // A credential with an attempt in flight is due at the attempt's deadline.
 	if got := due(160); !slices.Equal(got, []int64{100, 100, 160}) {
 		t.Errorf("due times = %v, want [100 100 160]", got)
 	}
@@ -436,7 +443,7 @@ func TestSecretsAreResealedAndBlockRetirementOfTheirKey(t *testing.T) {
 	if after, _ := r.Read().Secret(id); after.ModifyIndex != before.ModifyIndex || string(after.Sealed[6:]) != "again" {
 		t.Fatalf("resealed secret = %+v, previously %+v; want the new value and the same ModifyIndex", after, before)
 	}
-	// A key stays as long as a Secret is sealed under it.
+	// A key cannot be retired while a Secret is sealed under it.
 	next := ring(KeyringControl, 50, "node-a")
 	next.Keys = append(next.Keys, KeyringKey{ID: controlKey})
 	only := ring(KeyringControl, 50, "node-a")

@@ -14,8 +14,8 @@ func newCluster(t testing.TB) *replica {
 	return r
 }
 
-// sends reports whether an attempt that began now would send a credential's single-use refresh token.
-func sends(v View, id string) bool {
+// wouldSendToken reports whether an attempt that began now would send a credential's single-use refresh token.
+func wouldSendToken(v View, id string) bool {
 	c, ok := v.Credential(id)
 	if !ok || len(c.RefreshHash) == 0 || !c.mayBegin(&BeginRefresh{}) {
 		return false
@@ -80,7 +80,7 @@ func TestSingleUseTokenIsSentOnlyIfItCannotBeSpentOrAnOwnerChose(t *testing.T) {
 					archive = snapshotOf(t, r.State)
 				case "lose":
 					r = newCluster(t)
-				case "rewind": // a rollback that is not marked
+				case "rewind": // The state is rolled back without any record of a recovery.
 					r = restored(t, first)
 				case "restore":
 					r = restore(t, r, archive, true)
@@ -98,8 +98,8 @@ func TestSingleUseTokenIsSentOnlyIfItCannotBeSpentOrAnOwnerChose(t *testing.T) {
 					}
 				}
 			}
-			if got := sends(r.Read(), annLedger); got != want {
-				t.Errorf("the token of %q may be sent: %v, want %v", shape(r.Read(), annLedger), got, want)
+			if got := wouldSendToken(r.Read(), annLedger); got != want {
+				t.Errorf("the token of %q may be sent: %v, want %v", summaryOf(r.Read(), annLedger), got, want)
 			}
 		})
 	}
@@ -114,7 +114,7 @@ func rolledBack(r *replica) *replica {
 	return restored(r.t, written(r.t, s))
 }
 
-func TestTrialWaitsForTheExpiryAndIsNotRetriedWithinAGracePeriod(t *testing.T) {
+func TestTrialRefreshWaitsForTokenExpiryAndIsNotRetriedWithinAGracePeriod(t *testing.T) {
 	r := restoredOver(newCluster(t), connected(t))
 	r.must(ownersChoice(r.Read()))
 	if c, _ := r.Read().Credential(annLedger); c.RefreshTime != c.ExpireTime {
@@ -126,7 +126,7 @@ func TestTrialWaitsForTheExpiryAndIsNotRetriedWithinAGracePeriod(t *testing.T) {
 	}
 }
 
-func TestDelayedChoiceDoesNotApplyToTheNextDisaster(t *testing.T) {
+func TestConsentToTryRefreshTokensDoesNotApplyAfterALaterRecovery(t *testing.T) {
 	r := connected(t)
 	choice := ownersChoice(r.Read())
 	rolledBack(r).refuses(ErrConflict, choice)
@@ -134,12 +134,12 @@ func TestDelayedChoiceDoesNotApplyToTheNextDisaster(t *testing.T) {
 	r.refuses(ErrConflict, choice)
 }
 
-func TestConnectionFromAnOutboxMayBeSpentAfterARecovery(t *testing.T) {
+func TestRefreshTokenFromAnOutboxCountsAsPossiblySpentAfterARecovery(t *testing.T) {
 	r := connected(t)
-	steps := anew("late", bob, 1, "bob's")
+	steps := connectInNewFlow("late", bob, 1, "bob's")
 	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel}, steps[0], steps[1])
 	r.must(&Barrier{Recovered: r.Applied()}, steps[2])
-	if sends(r.Read(), bobLedger) {
+	if wouldSendToken(r.Read(), bobLedger) {
 		t.Error("a token that the lost voters may have received can be sent")
 	}
 }

@@ -13,7 +13,7 @@ func ledgerWithClient(id, secret string, generation uint64) *PutUpstream {
 	})
 }
 
-// connectedWithSecret returns the replica of connected at the current level, with the secret "old" for ledger's client.
+// connectedWithSecret returns the state of connected at RecoveryLevel, with the client secret "old" for the upstream ledger.
 func connectedWithSecret(t *testing.T) *replica {
 	r := connected(t)
 	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel}, ledgerWithClient("client", "old", 1))
@@ -33,7 +33,7 @@ func retiredSecretOfAnn(v View) string {
 	return string(r.Secret[6:])
 }
 
-func TestClientIsRetiredWhileItsTokensNeedIt(t *testing.T) {
+func TestReplacedClientSecretIsKeptWhileItsTokensMayNeedRevoking(t *testing.T) {
 	type steps = []Command
 	prune, deletion, replaced := pruneOfLedger(), &DeleteUpstream{Name: "ledger"}, ledgerWithClient("other", "new", 2)
 	revokedAtServer := &EndPendingTokenRevocation{ID: RefreshSecret(annLedger, 1)}
@@ -92,7 +92,7 @@ func clusterWithoutResources(t *testing.T) *replica {
 	return r
 }
 
-func TestRestoreKeepsTheClientsOfTokens(t *testing.T) {
+func TestRestoreKeepsTheClientSecretsNeededToRevokeTokens(t *testing.T) {
 	live, pruned := connectedWithSecret(t), connectedWithSecret(t)
 	pruned.must(pruneOfLedger())
 	for name, c := range map[string]struct {
@@ -111,7 +111,7 @@ func TestRestoreKeepsTheClientsOfTokens(t *testing.T) {
 	}
 }
 
-func TestRevocationOutlivesAPrune(t *testing.T) {
+func TestCredentialStaysRevokedAfterItsUpstreamIsPruned(t *testing.T) {
 	pruned := func(then ...Command) *replica {
 		r := connectedWithSecret(t)
 		r.must(revokeLedger("r"), pruneOfLedger())
@@ -129,16 +129,16 @@ func TestRevocationOutlivesAPrune(t *testing.T) {
 		"restored into a new cluster": {viewAfterRestore(t, clusterWithoutResources(t), pruned()), "revoked 3 due 0 failures 0"},
 		"deleted":                     {pruned(&DeleteUpstream{Name: "ledger"}).Read(), "none"},
 	} {
-		if got := shape(c.view, annLedger); got != c.want {
+		if got := summaryOf(c.view, annLedger); got != c.want {
 			t.Errorf("%s: the credential is %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestPruneKeepsNothingNewDuringAnUpgrade(t *testing.T) {
+func TestPruneKeepsNoRetiredClientOrCredentialDuringAnUpgrade(t *testing.T) {
 	r := connected(t)
 	r.must(ledgerWithClient("client", "old", 1), revokeLedger("r"), pruneOfLedger())
-	if clients, got := Count[RetiredClient](r.Read()), shape(r.Read(), annLedger); clients != 0 || got != "none" {
+	if clients, got := Count[RetiredClient](r.Read()), summaryOf(r.Read(), annLedger); clients != 0 || got != "none" {
 		t.Errorf("%d clients are retired and the credential is %q, want none of either", clients, got)
 	}
 }

@@ -13,7 +13,7 @@ const (
 	deskLogin = "Annabel"
 )
 
-// desk returns the put of an upstream with a shared account, after changes. It has the issuer and client of ledger.
+// desk returns a command that stores the upstream desk, which has a shared account and the same issuer and client as ledger.
 func desk(changes ...func(*PutUpstream)) *PutUpstream {
 	c := undone()
 	c.Upstream.Name, c.Upstream.SharedAccount = "desk", true
@@ -60,7 +60,7 @@ func refreshOfDesk(generation uint64, next string) (*BeginRefresh, *CompleteRefr
 	return begun, done
 }
 
-// These are shapes of the shared account.
+// These are the summaries that summaryOf returns for the shared account in its various states.
 const (
 	deskActive    = "active 1 refresh shared due 700 failures 0"
 	deskAside     = "aside 1 refresh shared due 0 failures 0"
@@ -68,7 +68,7 @@ const (
 	deskRevoked   = "revoked 2 due 0 failures 0"
 )
 
-func TestSharedAccountEndsOnlyByAnActThatMeansIt(t *testing.T) {
+func TestSharedAccountIsDisconnectedOnlyByCommandsThatTargetItOrItsUpstream(t *testing.T) {
 	type steps = []Command
 	begun, done := refreshOfDesk(1, "next")
 	scoped := desk(func(c *PutUpstream) { c.Upstream.Scopes = []string{"more"} })
@@ -111,7 +111,7 @@ func TestSharedAccountEndsOnlyByAnActThatMeansIt(t *testing.T) {
 				r.must(command)
 				r = restored(t, snapshotOf(t, r.State))
 			}
-			got, revocations := shape(r.Read(), deskAccount), count(r.Read().PendingTokenRevocations())
+			got, revocations := summaryOf(r.Read(), deskAccount), count(r.Read().PendingTokenRevocations())
 			if got != c.want || revocations != c.revocations {
 				t.Errorf("the account is %q with %d tokens to revoke, want %q with %d", got, revocations, c.want, c.revocations)
 			}
@@ -144,30 +144,30 @@ func TestRestoreKeepsTheCurrentSharedAccount(t *testing.T) {
 			r.must(c.afterBackup...)
 			r = restoredOver(r, archive)
 			r.must(c.afterRestore...)
-			if got := shape(r.Read(), deskAccount); got != c.want {
+			if got := summaryOf(r.Read(), deskAccount); got != c.want {
 				t.Errorf("the account is %q, want %q", got, c.want)
 			}
-			if r.Read().state(deskAccount) == CredentialActive && !sends(r.Read(), deskAccount) {
+			if r.Read().state(deskAccount) == CredentialActive && !wouldSendToken(r.Read(), deskAccount) {
 				t.Error("the refresh token counts as possibly spent, want it trusted")
 			}
 		})
 	}
 }
 
-func TestNewClusterRefreshesASharedAccountOnlyByAnOwnersChoice(t *testing.T) {
+func TestNewClusterRefreshesARestoredSharedAccountOnlyWithAnOwnersConsent(t *testing.T) {
 	r := newCluster(t)
 	r.must(NewRaiseLevel(1, LeaverLevel))
 	r = restoredOver(r, signedIn(t).shareDesk())
-	if sends(r.Read(), deskAccount) {
+	if wouldSendToken(r.Read(), deskAccount) {
 		t.Error("the restored refresh token would be sent, although the lost cluster may have spent it")
 	}
 	r.must(ownersChoice(r.Read()))
-	if !sends(r.Read(), deskAccount) {
-		t.Errorf("after the owner's choice the account is %q, want its refresh token to be sent", shape(r.Read(), deskAccount))
+	if !wouldSendToken(r.Read(), deskAccount) {
+		t.Errorf("after the owner's choice the account is %q, want its refresh token to be sent", summaryOf(r.Read(), deskAccount))
 	}
 }
 
-func TestSharedAccountKeepsOnlyTheIDOfAnErasedConnector(t *testing.T) {
+func TestSharedAccountKeepsOnlyTheIDOfTheErasedUserWhoConnectedIt(t *testing.T) {
 	r := signedIn(t).shareDesk()
 	archive := restored(t, snapshotOf(t, r.State))
 	r.must(&PutAccess{Time: 100, User: bob, Barred: true}, &EraseUser{Time: 150, User: bob})
@@ -240,7 +240,7 @@ func TestAccountIsStoredOnlyAsTheKindThatWasConsentedTo(t *testing.T) {
 	}
 }
 
-func TestSharedAccountNamesItsLatestConnector(t *testing.T) {
+func TestSharedAccountRecordsWhoConnectedItLast(t *testing.T) {
 	r := signedIn(t).shareDesk()
 	r.must(r.consent(bob, "desk", SubjectAccount, "of bob"))
 	begun, done := refreshOfDesk(2, "next")
@@ -254,9 +254,9 @@ func TestSharedAccountNeedsTheAuthorizationCodeGrant(t *testing.T) {
 	signedIn(t).shareDesk().refuses(ErrInvalid, desk(func(c *PutUpstream) { c.Upstream.Grant = GrantStatic }))
 }
 
-func TestRecipientDigestIsFrozenWithAndWithoutASharedAccount(t *testing.T) {
+func TestRecipientDigestIsStableAcrossReleasesWithAndWithoutASharedAccount(t *testing.T) {
 	for want, c := range map[string]*PutUpstream{
-		"621deecdf9c0b7906aca699e02ea4c6d96a0b1395c44789aa80494384bf3812b": desk(unshared), // as version 0.5.0 stores it
+		"621deecdf9c0b7906aca699e02ea4c6d96a0b1395c44789aa80494384bf3812b": desk(unshared), // Version 0.5.0 stores this digest.
 		"4c96771688dc27d2a64e79b584f483332cca76f0b04c8cfa1db6606aae92fbac": desk(),
 	} {
 		if got := fmt.Sprintf("%x", c.Upstream.recipientDigest()); got != want {
@@ -265,8 +265,8 @@ func TestRecipientDigestIsFrozenWithAndWithoutASharedAccount(t *testing.T) {
 	}
 }
 
-// Some servers revoke all tokens of an account and client together, so a revocation waits for its siblings. But a leaver's must not wait
-// for a shared account, which may last for years.
+// Some servers revoke all tokens of an account and client together, so a revocation waits for the account's other credentials. But the
+// revocation of a departed user's token must not wait for a shared account, which may last for years.
 func TestRevocationWaitsOnlyForAccountsOfItsOwnSubject(t *testing.T) {
 	for name, c := range map[string]struct {
 		revoke             *Revoke

@@ -73,7 +73,7 @@ func (r *replica) refuses(want error, c Command) {
 	}
 }
 
-// attempt is a command in a table, with its expected result.
+// attempt is a test case: a command, the commands that precede it, and its expected result.
 type attempt struct {
 	name   string
 	before []Command
@@ -151,7 +151,7 @@ func token(id, agent string, h byte) *PutGatewayToken {
 
 func regional(value string) map[string][]byte { return map[string][]byte{"eu": []byte(value)} }
 
-// sealed has the form of a value that was sealed under a key.
+// sealed returns value in the format of a ciphertext under key, without encrypting it.
 func sealed(key uint32, value string) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{1, 1}, key), value...)
 }
@@ -162,7 +162,7 @@ const (
 	euKey
 )
 
-// founding makes a cluster of the voter node-a in the region eu.
+// founding returns the command that creates a cluster with the voter node-a in the region eu.
 func founding() *SetCluster {
 	a := member("node-a", RoleVoter, "eu")
 	return &SetCluster{
@@ -184,7 +184,7 @@ func ring(name string, key uint32, holders ...string) Keyring {
 	return k
 }
 
-// member makes a node whose keys are its own.
+// member returns a node record whose keys are derived from its id, and are therefore unique.
 func member(id string, role NodeRole, region string) Node {
 	return Node{
 		ID: id, Role: role, Region: region, ClusterAddr: id + ".example:7443", URL: "https://" + id + ".example:8443",
@@ -192,7 +192,7 @@ func member(id string, role NodeRole, region string) Node {
 	}
 }
 
-// joinToken expires at 1000.
+// joinToken returns a command that creates a join token which expires at time 1000.
 func joinToken(id string, role NodeRole, regions ...string) *PutJoinToken {
 	key := sha256.Sum256([]byte(id))
 	return &PutJoinToken{Time: 2, Token: JoinToken{ID: id, PublicKey: key[:], Role: role, Regions: regions, ExpireTime: 1000, By: "a1"}}
@@ -207,7 +207,8 @@ func admit(token string, n Node, keyrings ...string) *AdmitNode {
 	return c
 }
 
-// clustered has the voter node-a and the edge node-e, both in eu, and unused join tokens for a voter anywhere and for an edge in eu.
+// clustered returns a state with the voter node-a and the edge node-e, both in eu, and unused join tokens for a voter anywhere and for an
+// edge in eu.
 func clustered(t testing.TB) *replica {
 	t.Helper()
 	r := newReplica(t)
@@ -219,7 +220,7 @@ func clustered(t testing.TB) *replica {
 	return r
 }
 
-// populated holds at least one record of each kind, and applied seven commands.
+// populated returns a state with a cluster and one of each basic resource. Its log index is 7.
 func populated(t testing.TB) *replica {
 	t.Helper()
 	r := newReplica(t)

@@ -77,6 +77,6 @@ func TestSignInCannotBeRedeemedAfterItsBrowserSignedOut(t *testing.T) {
 	)
 	token := AdminToken{ID: "at-1", Hash: hashOf(1), Role: "owner", User: "corp#ada", SignIn: "bs-ended"}
 	r.refuses(ErrRevoked, &PutAdminToken{CheckedIndex: r.Applied(), Token: token})
-	token.IssuedBy = "at-0" // a token that outlived the sign-in may still issue others
+	token.IssuedBy = "at-0" // A token that outlives the sign-in may still issue other tokens.
 	r.must(&PutAdminToken{CheckedIndex: r.Applied(), Token: token})
 }

@@ -102,7 +102,7 @@ func TestOldestRequestIDsAreEvicted(t *testing.T) {
 	}
 }
 
-func TestEveryOutcomeIsRemembered(t *testing.T) {
+func TestEveryCommandOutcomeRoundTripsThroughItsStoredNumber(t *testing.T) {
 	seen := map[uint8]bool{}
 	for n, want := range outcomes() {
 		number := outcomeNumber(want)
@@ -142,7 +142,7 @@ func TestUnreadableCommandsAreNotEncoded(t *testing.T) {
 	}
 }
 
-// A record of the largest command is larger than the command, by its history.
+// A record is larger than its command, because it also has indexes and times. The largest one must still fit into a snapshot.
 func TestLargestRecordIsRestored(t *testing.T) {
 	r := newReplica(t)
 	text := make([]byte, MaxCommandBytes-64)

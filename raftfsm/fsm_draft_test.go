@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-func TestTryRejectsNoOrdinaryResultAndHasNoEffect(t *testing.T) {
+func TestTryIgnoresOrdinaryCommandErrorsAndChangesNoState(t *testing.T) {
 	r := withColleagues(t, 2)
 	before, pooled := snapshotOf(t, r.State), r.strings.bytes
 	view := r.Read()

@@ -23,7 +23,7 @@ func TestLookupCacheIsInvalidatedByChanges(t *testing.T) {
 		}
 	}
 	s.must(&PutAgent{Agent: Agent{Name: "A", Labels: map[string]string{"a": "b"}}})
-	for range 2 { // a view that was read before the change shows what it did, whatever others have found since
+	for range 2 { // An older view must still return the old record after a newer view has filled the cache.
 		if n, ok := find(s.Read()); !ok || n != 1 {
 			t.Errorf("Find after a change = %d labels, %v, want 1, true", n, ok)
 		}

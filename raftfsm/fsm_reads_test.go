@@ -35,7 +35,7 @@ func withColleagues(t testing.TB, n int) *replica {
 	return r
 }
 
-func TestWorkForOnePersonReadsNoRecordsOfColleagues(t *testing.T) {
+func TestOperationsOnOneUserReadNoRecordsOfOtherUsers(t *testing.T) {
 	const user, signIn = "corp#p0", "corp#sign-in-p0"
 	applying := func(commands ...Command) func(*replica) { return func(r *replica) { r.must(commands...) } }
 	for name, work := range map[string]func(*replica){

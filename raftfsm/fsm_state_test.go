@@ -43,7 +43,7 @@ func TestCommandsUpdateTheStateOrFailWithTheExpectedError(t *testing.T) {
 	}
 }
 
-func TestRevokedStaysRevoked(t *testing.T) {
+func TestRevocationSurvivesLaterWritesToTheAgent(t *testing.T) {
 	r := populated(t)
 	r.must(&Revoke{Time: 8, Revocation: Revocation{ID: "r2", Kind: RevokeAgent, Subject: "FinanceAgent"}})
 	revoked := r.next
@@ -94,7 +94,7 @@ func TestCredentialWritesRequireTheNextGeneration(t *testing.T) {
 	}
 }
 
-func TestPurge(t *testing.T) {
+func TestPurgeRemovesOnlyExpiredTokensAndOldRevocations(t *testing.T) {
 	r := populated(t)
 	old := token("old", "FinanceAgent", 4)
 	old.Token.ExpireTime = 100
@@ -135,7 +135,7 @@ func TestUnknownCommandsStopTheReplica(t *testing.T) {
 	}
 }
 
-func TestSnapshotRoundTrip(t *testing.T) {
+func TestRestoredSnapshotReproducesTheState(t *testing.T) {
 	r := populated(t)
 	data := snapshotOf(t, r.State)
 	other := newReplica(t)
@@ -177,12 +177,12 @@ func TestCorruptSnapshotChangesNothing(t *testing.T) {
 }
 
 func TestSnapshotOfALaterVersionIsDistinguishedFromCorruption(t *testing.T) {
-	agent := "\xa2\x01\xa0\x02\x61A" // {1: {}, 2: "A"}
+	agent := "\xa2\x01\xa0\x02\x61A" // This is the CBOR encoding of {1: {}, 2: "A"}.
 	record := func(number byte, body string) []byte {
 		return append([]byte{number, 0, 0, 0, byte(len(body))}, body...)
 	}
 	next := assemble(3, record(2, agent), 1)
-	next[len(snapshotMagic)-2]++ // the number of the format
+	next[len(snapshotMagic)-2]++ // Increment the format's version number.
 	for name, c := range map[string]struct {
 		data []byte
 		says string
@@ -201,7 +201,8 @@ func TestSnapshotOfALaterVersionIsDistinguishedFromCorruption(t *testing.T) {
 		if !errors.Is(err, format.ErrVersion) || !strings.Contains(err.Error(), c.says) || r.Applied() != 0 {
 			t.Errorf("%s: %v, at %d; want %q", name, err, r.Applied(), c.says)
 		}
-		for i := len(snapshotMagic); i < len(c.data) && name != "format"; i++ { // what a checksum of its own covers
+		// A later format may have another checksum, so corruption is detectable only in the other cases.
+		for i := len(snapshotMagic); i < len(c.data) && name != "format"; i++ {
 			flipped := bytes.Clone(c.data)
 			flipped[i] ^= 1
 			if err := r.Restore(bytes.NewReader(flipped)); !errors.Is(err, ErrSnapshot) || errors.Is(err, format.ErrVersion) {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestColleaguesShareTheNamesOfTheirGroups(t *testing.T) {
+func TestUsersShareOneCopyOfEachGroupNameInMemory(t *testing.T) {
 	r := clustered(t)
 	r.must(provider("corp", 1))
 	for _, name := range []string{"ann", "bob"} {

@@ -113,7 +113,7 @@ func everyPeopleCommand() []Command {
 	}
 }
 
-func TestEveryCommandIsSeeded(t *testing.T) {
+func TestEveryCommandTypeHasAFuzzSeed(t *testing.T) {
 	seeded := map[commandType]bool{}
 	for _, c := range everyCommand() {
 		seeded[typeOf(c)] = true
@@ -125,7 +125,7 @@ func TestEveryCommandIsSeeded(t *testing.T) {
 	}
 }
 
-// fuzzed is a state on which every command has something to do.
+// fuzzed returns the initial state for fuzzing, which has records for every command to act on.
 func fuzzed(t testing.TB) *replica {
 	r := connected(t)
 	notes := ledger()
@@ -145,8 +145,8 @@ func fuzzed(t testing.TB) *replica {
 	return r
 }
 
-// A seed without an effect would be useless.
-func TestSeedCommandsApply(t *testing.T) {
+// A seed that does not change the state would give the fuzzer no useful starting point.
+func TestFuzzSeedCommandsChangeTheState(t *testing.T) {
 	for _, c := range append(everyPeopleCommand(), everyAccessCommand()...) {
 		r := fuzzed(t)
 		switch x := c.(type) {
@@ -276,7 +276,7 @@ func TestSnapshotsWithOversizedLengthsAreRejected(t *testing.T) {
 	record := func(number byte, length uint32, body string) []byte {
 		return append(binary.BigEndian.AppendUint32([]byte{number}, length), body...)
 	}
-	agent := "\xa2\x01\xa0\x02\x61A" // {1: {}, 2: "A"}
+	agent := "\xa2\x01\xa0\x02\x61A" // This is the CBOR encoding of {1: {}, 2: "A"}.
 	for name, c := range map[string]struct {
 		body  []byte
 		count uint64

@@ -46,7 +46,8 @@ func (g *generator) deactivateDormantSCIMUser() Command {
 	return c
 }
 
-// changeIssuer makes a provider's people dormant, or wakes them. putIdentityProvider does so too seldom for a short run.
+// changeIssuer draws a change of issuer, which makes a provider's users dormant or brings them back. putIdentityProvider does so too
+// seldom for a short run.
 func (g *generator) changeIssuer() Command {
 	p := IdentityProvider{Name: g.someIdP(), Issuer: rapid.SampledFrom([]string{"issuer1", "https://idp.example"}).Draw(g.T, "issuer")}
 	return &PutIdentityProvider{Time: g.time, Provider: p, AsideUntil: g.asideUntil()}

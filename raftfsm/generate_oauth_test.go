@@ -26,7 +26,8 @@ func (g *generator) people() []func() Command {
 	}
 }
 
-// peopled returns a prefix for a random log, so that refreshes are reached: a user has connected an upstream and approved a client.
+// peopled returns the first commands of a random log, in which a user connects an upstream and approves a client. They let the random
+// commands reach refreshes.
 func peopled() []Command {
 	const user = "idp1#sub1"
 	now, later := timeAt(1), timeAt(200)
@@ -170,7 +171,7 @@ func (g *generator) attempt() string {
 	return fmt.Sprint("attempt at ", g.view.index)
 }
 
-// taken draws a flow that was taken, with its attempt.
+// taken draws a flow that a callback has consumed, and returns it with the id of that attempt.
 func (g *generator) taken(kind FlowKind) (*Flow, string) {
 	var flows []*Flow
 	for f := range g.view.Flows() {
@@ -270,7 +271,7 @@ func (g *generator) connectCredential() Command {
 	return c
 }
 
-// revocable draws an access token to keep where there is no refresh token.
+// revocable draws the access token that a credential without a refresh token stores for a later revocation.
 func (g *generator) revocable(refresh []byte) []byte {
 	if (len(refresh) > 0) != g.rarely() || rapid.Bool().Draw(g.T, "not revocable") {
 		return nil
@@ -358,7 +359,7 @@ func (g *generator) endPendingTokenRevocation() Command {
 	return &EndPendingTokenRevocation{ID: g.somePendingTokenRevocation()}
 }
 
-// bindingUpstream changes an upstream that users connect, in a field that may or may not bind their credentials.
+// bindingUpstream draws an edit of an upstream with connected accounts, which may or may not invalidate those accounts.
 func (g *generator) bindingUpstream() Command {
 	u := Upstream{Name: g.pick("upstream", 2), Grant: GrantAuthorizationCode}
 	if old, ok := g.view.Upstream(u.Name); ok && old.Grant == u.Grant {

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-func TestLevelOf(t *testing.T) {
+func TestLevelOfReturnsTheCompatibilityLevelThatACommandNeeds(t *testing.T) {
 	for name, c := range map[string]struct {
 		command Command
 		want    uint16
@@ -46,7 +46,7 @@ func (m trialMode) level() uint16 {
 	return 0
 }
 
-func TestLevelFollowsTagsAndValues(t *testing.T) {
+func TestCompatibilityLevelIsDerivedFromFieldTagsAndValues(t *testing.T) {
 	type inner struct {
 		Old  string
 		New  bool `since:"11"`
@@ -84,7 +84,7 @@ func TestLevelFollowsTagsAndValues(t *testing.T) {
 	}
 }
 
-func TestDecode(t *testing.T) {
+func TestDecodeRoundTripsCommandsAndRejectsOtherData(t *testing.T) {
 	for i, c := range everyCommand() {
 		got, err := Decode(encode(t, c, requestID(uint64(i))))
 		if err != nil || reflect.TypeOf(got) != reflect.TypeOf(c) {
@@ -112,7 +112,7 @@ func TestPreviousReleaseCannotReadAFinishedUpgrade(t *testing.T) {
 	}
 }
 
-func TestHeldClusterRefusesTheArchiveOfAHigherLevel(t *testing.T) {
+func TestClusterHeldAtAnOlderLevelRefusesANewerBackup(t *testing.T) {
 	held, upgraded := clustered(t), clustered(t)
 	held.must(NewRaiseLevel(1, ReleasedLevel))
 	upgraded.must(NewRaiseLevel(1, Level))

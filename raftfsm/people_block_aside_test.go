@@ -41,7 +41,7 @@ func keptAt(issuer string) *PutIdentityProvider {
 	return c
 }
 
-func TestBlocksReturnWhenAnEditOfTheProviderIsUndone(t *testing.T) {
+func TestUsersAreBlockedAgainWhenAnEditOfTheProviderIsUndone(t *testing.T) {
 	type steps = []Command
 	typo, undo := corpAt("https://corp.example/"), corpAt("https://corp.example")
 	named, block := &PutUser{User: annWithEmail()}, &PutAccess{Time: 25, User: ann, Barred: true}
@@ -84,10 +84,10 @@ func TestBlocksReturnWhenAnEditOfTheProviderIsUndone(t *testing.T) {
 	}
 }
 
-func TestInactiveAccountBlocksByNameAgainAfterAnUndo(t *testing.T) {
+func TestInactiveSCIMUserBlocksByNameAgainAfterAProviderEditIsUndone(t *testing.T) {
 	for _, isAdmitted := range []bool{false, true} {
 		r := connected(t)
-		r.must(annsSCIMUser("", false)) // the gateway does not know ann's address yet, so she is not disabled
+		r.must(annsSCIMUser("", false)) // The gateway does not know ann's email address yet, so she is not disabled.
 		if isAdmitted {
 			r.must(&PutAccess{User: ann})
 		}
@@ -96,7 +96,7 @@ func TestInactiveAccountBlocksByNameAgainAfterAnUndo(t *testing.T) {
 	}
 }
 
-func TestReactivationLiftsABlockThatHasReturned(t *testing.T) {
+func TestSCIMReactivationUnblocksUserAfterIssuerChangeIsUndone(t *testing.T) {
 	r := connected(t)
 	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser("", false), corpAt("https://corp.example/"), corpAt("https://corp.example"))
 	r.must(annsSCIMUser("", true))
@@ -114,7 +114,7 @@ func TestRevocationOfAUserOutlastsAnUndoneEdit(t *testing.T) {
 	r.wantsAnnsSignIn(false)
 }
 
-func TestBlocksThatAreSetAsideHoldNoNamesAfterTheDeadline(t *testing.T) {
+func TestBlockedUserOfAFormerIssuerIsReducedToAnIDAfterTheDeadline(t *testing.T) {
 	r := connected(t)
 	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(ann, false), corpAt("https://new.example"), &Purge{Time: asideUntil})
 	if bytes.Contains(snapshotOf(t, r.State), []byte(annsEmail)) {
@@ -122,7 +122,7 @@ func TestBlocksThatAreSetAsideHoldNoNamesAfterTheDeadline(t *testing.T) {
 	}
 }
 
-func TestRestoreKeepsTheBlocksThatAreSetAside(t *testing.T) {
+func TestRestoreKeepsTheUserBlocksThatAProviderEditSetAside(t *testing.T) {
 	r := connected(t)
 	r.must(annsSCIMUser(ann, true))
 	before := restored(t, snapshotOf(t, r.State))

@@ -25,7 +25,7 @@ func peopleIn(v View) []any {
 	return []any{slices.Collect(v.Users()), slices.Collect(v.SCIMUsers()), slices.Collect(v.Groups()), slices.Collect(All[DeletedName](v))}
 }
 
-func TestUndoingAnEditBringsPeopleBackUnchanged(t *testing.T) {
+func TestUndoingAProviderEditRestoresItsUsersUnchanged(t *testing.T) {
 	for name, mistake := range mistakes() {
 		r := upgraded(connected(t))
 		archive := restored(t, snapshotOf(t, r.State))
@@ -61,7 +61,7 @@ func TestProviderRemembersItsGroupsAndIssuersAfterAnUndo(t *testing.T) {
 	}
 }
 
-func TestDeparturesReachLiveAndDormantHolders(t *testing.T) {
+func TestDeactivationsAndRevocationsApplyToBothLiveAndDormantUsers(t *testing.T) {
 	type steps = []Command
 	typo, prune, undo := mistakes()["a typo"], mistakes()["a prune"], corpAt(modelIssuers[0])
 	revoke := &Revoke{Time: 40, Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: ann}}
@@ -105,7 +105,8 @@ func TestDeparturesReachLiveAndDormantHolders(t *testing.T) {
 
 func TestUndoKeepsTheOrderOfAnAdmissionAndADeactivation(t *testing.T) {
 	for _, mistake := range mistakes() {
-		admission, deactivation := &PutAccess{User: ann}, annsSCIMUser("", false) // her record has no address
+		// Ann's user record has no email address for the SCIM user to match.
+		admission, deactivation := &PutAccess{User: ann}, annsSCIMUser("", false)
 		for isBlocked, steps := range map[bool][]Command{true: {admission, deactivation}, false: {deactivation, admission}} {
 			for _, r := range []*replica{connected(t), upgraded(connected(t))} {
 				r.must(append(steps, mistake)...)
@@ -116,7 +117,7 @@ func TestUndoKeepsTheOrderOfAnAdmissionAndADeactivation(t *testing.T) {
 	}
 }
 
-func TestEveryKindOfBlockOutlastsDormancy(t *testing.T) {
+func TestBlockedUserStaysBlockedAfterBeingDormant(t *testing.T) {
 	named, alias := &PutUser{User: annWithEmail()}, &PutUser{User: annUnderNewID()}
 	for cause, blocking := range map[string][]Command{
 		"a suspension":         {suspensionOf(ann)},
@@ -174,7 +175,7 @@ func TestDormantPersonalDataIsErasedAndPurged(t *testing.T) {
 	}
 }
 
-func TestAdminTokenForANamesakeIsRefusedAfterAnUndo(t *testing.T) {
+func TestAdminTokenForAnotherIssuersUserIsRefusedAfterTheIssuerChangeIsUndone(t *testing.T) {
 	r := upgraded(connected(t))
 	r.must(corpAt(modelIssuers[1]), &PutUser{User: annWithEmail()})
 	issue := &PutAdminToken{Token: AdminToken{ID: "a", Role: "owner", Hash: hashOf(77), User: ann}, CheckedIndex: r.next}
@@ -182,7 +183,7 @@ func TestAdminTokenForANamesakeIsRefusedAfterAnUndo(t *testing.T) {
 	r.refuses(ErrRevoked, issue)
 }
 
-func TestWorkForOneDormantPersonReadsNoRecordsOfColleagues(t *testing.T) {
+func TestDeactivatingOneDormantUserReadsNoRecordsOfOtherUsers(t *testing.T) {
 	readsAmong := func(people int) map[string]int {
 		r := upgraded(withColleagues(t, people))
 		r.must(corpAt(modelIssuers[1]))
@@ -196,7 +197,7 @@ func TestWorkForOneDormantPersonReadsNoRecordsOfColleagues(t *testing.T) {
 	}
 }
 
-func TestRestoreDestroysTheAccountOfADormantLeaver(t *testing.T) {
+func TestRestoreDestroysTheConnectedAccountOfABlockedDormantUser(t *testing.T) {
 	archive := upgraded(connected(t))
 	archive.must(corpAt(modelIssuers[1]))
 	for isBlocked, want := range map[bool]CredentialState{true: CredentialRevoked, false: CredentialAside} {

@@ -7,7 +7,7 @@ import (
 
 const tempsID = "11111111-0000-4000-8000-000000000001"
 
-// namedGroup puts a group while rules use the names temps and tempsID.
+// namedGroup returns a command that stores a group, and keeps the names temps and tempsID as if policies referred to them.
 func namedGroup(id, name, externalID string) *PutGroup {
 	return &PutGroup{Group: Group{ID: id, IdP: "corp", Name: name, ExternalID: externalID}, KeepNames: []string{"temps", tempsID}}
 }

@@ -12,7 +12,7 @@ func directoryWrite(user, externalID string, active bool) *PutSCIMUser {
 	return c
 }
 
-// annInGroups has ann in the group hr, and in a deleted group that rules name.
+// annInGroups returns a state in which ann is in the group hr, and was in a deleted group that policies still refer to.
 func annInGroups(t *testing.T, level uint16) *replica {
 	r := connected(t)
 	r.must(&RaiseLevel{Time: 1, Level: level}, directoryWrite(ann, "1", true))
@@ -23,7 +23,7 @@ func annInGroups(t *testing.T, level uint16) *replica {
 	return r
 }
 
-func TestGroupsAndSuspensionStayWithThePerson(t *testing.T) {
+func TestGroupsAndSuspensionDoNotPassToTheNextHolderOfASCIMUser(t *testing.T) {
 	type steps = []Command
 	left, back, toDora := directoryWrite(ann, "1", false), directoryWrite(ann, "1", true), directoryWrite(dora, "2", true)
 	muchLater := *toDora
@@ -84,7 +84,7 @@ func TestConnectedAccountsReturnOnlyToTheSamePerson(t *testing.T) {
 	}
 }
 
-func TestReturningPersonsAccountReplacesTheirInactiveOne(t *testing.T) {
+func TestNewSCIMUserOfAReturningPersonReplacesTheirInactiveOne(t *testing.T) {
 	left, married := directoryWrite(ann, "1", false), directoryWrite(ann, "1", true)
 	married.SCIMUser.ID, married.SCIMUser.UserName = "new", "married@corp.example"
 	r := annInGroups(t, RecoveryLevel)
@@ -105,8 +105,9 @@ func TestReturningPersonsAccountReplacesTheirInactiveOne(t *testing.T) {
 	}
 }
 
-// No command carries these fields, so the leader's check of a command's level does not keep them out of a held cluster's snapshots.
-func TestComputedDirectoryFieldsWaitForTheirLevel(t *testing.T) {
+// The state machine computes these fields, so the leader's check of a command's level cannot keep them out of the snapshots of a cluster
+// at an older level.
+func TestComputedSCIMFieldsAreStoredOnlyOnceTheClusterUsesTheirLevel(t *testing.T) {
 	for level, want := range map[uint16]bool{RecoveryLevel: false, LeaverLevel: true} {
 		r := annInGroups(t, level)
 		r.must(directoryWrite(ann, "1", false), directoryWrite(ann, "1", true))

@@ -5,9 +5,9 @@ import (
 	"testing"
 )
 
-const dora = "corp#0a21f0f2" // whom her provider provisions under another name
+const dora = "corp#0a21f0f2" // Her provider provisions this user under a name that is not her subject.
 
-// nicknamed is an account as Microsoft Entra provisions it by default: by the mail nickname.
+// nicknamed returns a SCIM user whose external id is the mail nickname, as Microsoft Entra provisions it by default.
 func nicknamed(id string, active bool) *PutSCIMUser {
 	return &PutSCIMUser{Time: 60, MatchByName: true, SCIMUser: SCIMUser{
 		ID: id, IdP: "corp", UserName: id + "@corp.example", ExternalID: "nick-" + id, User: "corp#nick-" + id,
@@ -23,8 +23,8 @@ func signInDora(n byte) []Command {
 	return []Command{loginFlow(flow, "corp"), take(flow, "c-dora"), c}
 }
 
-// An account without a subject can end access, but never grant it.
-func TestAccountsMatchUsersByEmailOrLogin(t *testing.T) {
+// A SCIM user that matches only by name can block a user, but never grant access.
+func TestSCIMUsersMatchUsersByEmailOrLogin(t *testing.T) {
 	own := func(active bool) Command {
 		return &PutSCIMUser{Time: 60, MatchByName: true, SCIMUser: SCIMUser{
 			ID: "own", IdP: "corp", UserName: "d@corp.example", User: dora, Active: active,
@@ -68,7 +68,7 @@ func TestAccountsMatchUsersByEmailOrLogin(t *testing.T) {
 				t.Fatalf("the user is %+v, want disabled %t", u, c.out)
 			}
 			if c.out {
-				shut(t, r.Read(), dora)
+				checkNoAccess(t, r.Read(), dora)
 				again := signInDora(2)
 				r.must(again[:2]...)
 				r.refuses(ErrRevoked, again[2])
@@ -78,7 +78,7 @@ func TestAccountsMatchUsersByEmailOrLogin(t *testing.T) {
 }
 
 // A newcomer with the same address is not blocked, and is not revoked when the old account is finally deleted.
-func TestInactiveAccountBlocksUserWhoNeverSignedIn(t *testing.T) {
+func TestInactiveSCIMUserBlocksUserWhoNeverSignedIn(t *testing.T) {
 	r := fuzzed(t)
 	r.must(nicknamed("dora", true), nicknamed("dora", false))
 	first := signInDora(1)
@@ -99,12 +99,12 @@ func TestInactiveAccountBlocksUserWhoNeverSignedIn(t *testing.T) {
 	r = fuzzed(t)
 	r.must(nicknamed("dora", false), &PutAccess{Time: 70, User: dora})
 	r.must(first...)
-	r.refuses(ErrConflict, &PutAccess{Time: 70, User: ann, Barred: true}) // her own account is active
+	r.refuses(ErrConflict, &PutAccess{Time: 70, User: ann, Barred: true}) // An operator cannot block ann while her SCIM user is active.
 	r.refuses(ErrNotFound, &PutAccess{Time: 70, User: "nowhere#x"})
 }
 
 func TestUpstreamStaysStoppedUntilItIsAdmittedAgain(t *testing.T) {
-	r := fuzzed(t) // in which the upstream ledger is stopped
+	r := fuzzed(t) // In this state, the upstream ledger is stopped.
 	stopped := func(want SubjectKind, upstream string) {
 		t.Helper()
 		if got, is := r.Read().Stopped(upstream); is != (want != "") || got != want {
@@ -122,7 +122,7 @@ func TestUpstreamStaysStoppedUntilItIsAdmittedAgain(t *testing.T) {
 	r.must(&Admit{Time: 91, Kind: RevokeEverything, Subject: Everything})
 	stopped(RevokeUpstream, "ledger")
 	stopped("", "crm")
-	late := *everything // by a node that was cut off when all of that happened
+	late := *everything // This revocation comes from a node that was partitioned during the steps above.
 	late.Revocation.ID = "late"
 	r.must(&late)
 	stopped("", "crm")

@@ -11,7 +11,7 @@ func annsRenamedSCIMUser(active bool) *PutSCIMUser {
 	return c
 }
 
-func TestBlocksAndRevocationsOutlastChangesOfAnAccount(t *testing.T) {
+func TestBlocksAndRevocationsSurviveChangesOfTheSCIMUser(t *testing.T) {
 	type steps = []Command
 	const free, revoked, blocked = "free", "revoked", "blocked"
 	renamed, left, revocation := annsRenamedSCIMUser(true), annsRenamedSCIMUser(false), userRevocation(annsNick, 0)
@@ -90,7 +90,7 @@ func TestDeactivationThatRenamesAffectsTheUsersOfTheOldName(t *testing.T) {
 	}
 }
 
-func TestErasureRemovesAnInactiveAccountThatHadTheUsersName(t *testing.T) {
+func TestErasureRemovesAnInactiveSCIMUserThatHadTheUsersName(t *testing.T) {
 	r := connectedAtLevel(t)
 	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(annsNick, true), &PutAccess{User: ann, Barred: true})
 	r.must(annsRenamedSCIMUser(false), &EraseUser{User: ann})
@@ -99,7 +99,7 @@ func TestErasureRemovesAnInactiveAccountThatHadTheUsersName(t *testing.T) {
 	}
 }
 
-func TestRestoreKeepsTheNamesThatOnlyTheArchiveKnows(t *testing.T) {
+func TestRestoreKeepsSCIMUserNamesThatOnlyTheBackupHas(t *testing.T) {
 	archive, r := connectedAtLevel(t), upgraded(newCluster(t))
 	archive.must(&PutUser{User: annWithEmail()}, annsSCIMUser(annsNick, true))
 	r.must(corpAt("https://corp.example"), annsRenamedSCIMUser(false))

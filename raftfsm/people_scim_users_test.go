@@ -15,7 +15,7 @@ func group(id string) *PutGroup {
 	return &PutGroup{Time: 60, Group: Group{ID: id, IdP: "corp", Name: "the " + id}}
 }
 
-// provisioned are accounts and groups, a client with the authorization of ann and a code for bob, and a role.
+// provisioned returns commands that create SCIM users, groups, a role, and a client with an authorization for ann and a code for bob.
 func provisioned() []Command {
 	anns := code("code-ann", ann, "au-ann")
 	anns.Code.Authorization.Session = "corp#sid-ann"
@@ -86,8 +86,8 @@ func everyAccessCommand() []Command {
 	}
 }
 
-// shut checks that a user of the fixture has no access left.
-func shut(t *testing.T, v View, user string) {
+// checkNoAccess checks that a user of the fixture has no access left.
+func checkNoAccess(t *testing.T, v View, user string) {
 	t.Helper()
 	for s := range v.Sessions() {
 		if s.User == user {
@@ -125,7 +125,7 @@ func TestRevokedUserLosesAllAccess(t *testing.T) {
 			}
 			r.must(c)
 			v := r.Read()
-			shut(t, v, ann)
+			checkNoAccess(t, v, ann)
 			u, ok := v.User(ann)
 			if !ok || u.RevokedIndex != v.Index() || u.Disabled != (name != "revoked") {
 				t.Errorf("the user is %+v, want it revoked at the last index, and disabled unless only revoked", u)
@@ -153,7 +153,7 @@ func TestDisabledUserGetsNoTokensCodesOrSessions(t *testing.T) {
 	if u.Disabled || u.GrantIndex <= u.RevokedIndex {
 		t.Errorf("re-enabled user = %+v, want enabled with GrantIndex after RevokedIndex", u)
 	}
-	shut(t, r.Read(), ann)
+	checkNoAccess(t, r.Read(), ann)
 }
 
 // A user whom the gateway has never seen may already have tokens of the identity provider.
@@ -171,8 +171,8 @@ func TestRevokingAnUnknownUserCreatesARevokedRecord(t *testing.T) {
 	}
 }
 
-// A revocation that a partition has delayed does not end access granted after a later decision.
-func TestRevocationOfAUserIsSuperseded(t *testing.T) {
+// A revocation that a partition has delayed does not revoke access that a later decision granted.
+func TestDelayedRevocationOfAUserIsSupersededByALaterReactivation(t *testing.T) {
 	r := fuzzed(t)
 	seen := r.Applied()
 	r.must(scimUser("ac-ann", ann, false), scimUser("ac-ann", ann, true))
@@ -208,7 +208,7 @@ func TestRevokingASignInSparesOtherSessions(t *testing.T) {
 	}
 }
 
-func TestAccountCommands(t *testing.T) {
+func TestSCIMCommandsRefuseDuplicateStaleOrInvalidWrites(t *testing.T) {
 	zero := uint64(0)
 	named := func(name string) *PutSCIMUser {
 		c := scimUser("ac-new", carol, true)

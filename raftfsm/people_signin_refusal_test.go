@@ -7,8 +7,8 @@ import (
 
 const annsOtherID = "corp#ann@corp.example"
 
-// beingChecked returns the replica of connected, with a refresh of ann's sign-in in flight. Ann, her other id and bob have
-// each authorized an editor.
+// beingChecked extends the state of connected with a refresh of ann's sign-in in flight. Ann has authorized an editor under each of her
+// two ids, and bob has authorized one too.
 func beingChecked(t *testing.T) *replica {
 	r, other := connected(t), userOf("corp", "ann@corp.example")
 	other.Sub = "ann"
@@ -43,7 +43,7 @@ func (r *replica) wantRefused(want ...string) {
 	}
 }
 
-func TestRefusalEndsOnlyWhatASignInReplaces(t *testing.T) {
+func TestProvidersRefusalRevokesOnlyAccessThatANewSignInRestores(t *testing.T) {
 	r := beingChecked(t)
 	before := r.Read().Index()
 	console := AdminToken{ID: "console", Hash: hashOf(30), Role: "owner", User: ann, SignIn: "bs-first"}
@@ -67,7 +67,7 @@ func TestRefusalEndsOnlyWhatASignInReplaces(t *testing.T) {
 	}
 }
 
-func TestOnlyASignInLiftsARefusal(t *testing.T) {
+func TestOnlyANewSignInClearsTheProvidersRefusalOfAUser(t *testing.T) {
 	for _, id := range []string{ann, annsOtherID} {
 		r := beingChecked(t)
 		r.must(refusedCheck(), &PutUser{User: userOf("corp", "ann")}, &PutAccess{User: ann}, scimAccount("a", ann, true))
@@ -80,7 +80,7 @@ func TestOnlyASignInLiftsARefusal(t *testing.T) {
 	}
 }
 
-func TestSignInWinsARaceWithARefusal(t *testing.T) {
+func TestNewSignInOverridesAConcurrentRefusalByTheProvider(t *testing.T) {
 	t.Run("the sign-in commits first, without tokens", func(t *testing.T) {
 		r := beingChecked(t)
 		r.must(loginFlow("race", "corp"), take("race", "code"), session("race", 9, "race", "code"), refusedCheck())
@@ -98,7 +98,7 @@ func TestSignInWinsARaceWithARefusal(t *testing.T) {
 	})
 }
 
-func TestRestoreKeepsARefusalUnlessASignInFollowedIt(t *testing.T) {
+func TestRestoreKeepsTheProvidersRefusalUnlessTheUserSignedInSince(t *testing.T) {
 	refused := beingChecked(t)
 	earlier := restored(t, snapshotOf(t, refused.State))
 	refused.must(refusedCheck())

@@ -15,7 +15,7 @@ func userOf(idp, subject string) User {
 	return User{ID: UserID(idp, subject), IdP: idp, Subject: subject, Name: subject}
 }
 
-// provider puts an identity provider with the client secret of a generation, 0 for none.
+// provider returns a command that stores an identity provider. generation is that of its client secret, or 0 if it has none.
 func provider(name string, generation uint64) *PutIdentityProvider {
 	c := &PutIdentityProvider{Time: 20, Provider: IdentityProvider{
 		Name: name, Issuer: "https://" + name + ".example", SecretGeneration: generation,
@@ -36,7 +36,7 @@ func registration(client string, generation uint64) *PutRegistration {
 	return c
 }
 
-// loginFlow and connectFlow may be taken until 1000.
+// loginFlow returns a command that begins a sign-in flow, which expires at time 1000.
 func loginFlow(id, idp string) *PutFlow {
 	f := Flow{ID: id, Kind: FlowLogin, IdP: idp, Issuer: "https://" + idp + ".example", Browser: hashOf(3), ExpireTime: 1000}
 	return &PutFlow{Time: 30, Flow: f, Sealed: sealed(controlKey, "verifier of "+id)}
@@ -46,7 +46,7 @@ func take(flow, attempt string) *TakeFlow {
 	return &TakeFlow{Time: 40, ID: flow, Attempt: Attempt{ID: attempt, Node: "node-a"}}
 }
 
-// session signs ann in until 500, or 200 without use.
+// session returns a command that signs ann in. The session expires at time 500, or at 200 if it is idle.
 func session(id string, h byte, flow, attempt string) *PutSession {
 	return &PutSession{
 		Time: 50, Session: Session{ID: id, Hash: hashOf(h), User: ann, IdleTime: 200, ExpireTime: 500}, IDToken: sealed(controlKey, "id token"),
@@ -54,7 +54,8 @@ func session(id string, h byte, flow, attempt string) *PutSession {
 	}
 }
 
-// signedIn has the identity providers corp and other, the users ann and bob of corp, settings, a registration, and the session of ann.
+// signedIn returns a state with the identity providers corp and other, the users ann and bob of corp, settings, a registration, and a
+// session of ann.
 func signedIn(t testing.TB) *replica {
 	t.Helper()
 	r := populated(t)
@@ -68,7 +69,7 @@ func signedIn(t testing.TB) *replica {
 	return r
 }
 
-func TestSettingsCommands(t *testing.T) {
+func TestSettingsCommandsMaintainASingleRecord(t *testing.T) {
 	zero := uint64(0)
 	put := &PutSettings{Settings: Settings{Name: SettingsName, PublicURL: "https://other.example"}}
 	runAttempts(t, signedIn, []attempt{
@@ -81,7 +82,7 @@ func TestSettingsCommands(t *testing.T) {
 	})
 }
 
-func TestIdentityProviderCommands(t *testing.T) {
+func TestIdentityProviderCommandsRefuseInvalidOrConflictingWrites(t *testing.T) {
 	zero := uint64(0)
 	change := func(f func(*PutIdentityProvider)) *PutIdentityProvider {
 		c := provider("corp", 2)
@@ -107,7 +108,7 @@ func TestIdentityProviderCommands(t *testing.T) {
 	})
 }
 
-func TestUserCommands(t *testing.T) {
+func TestUserNeedsAKnownProviderAndTokenNeedsAKnownUser(t *testing.T) {
 	user := func(change func(*User)) *PutUser {
 		u := userOf("corp", "carol")
 		change(&u)
@@ -130,7 +131,7 @@ func TestUserCommands(t *testing.T) {
 	})
 }
 
-func TestSessionCommands(t *testing.T) {
+func TestSessionCommandsRefuseInvalidOrConflictingWrites(t *testing.T) {
 	second := []Command{loginFlow("login2", "corp"), take("login2", "code2")}
 	change := func(f func(*PutSession)) *PutSession {
 		c := session("s2", 2, "login2", "code2")
@@ -215,7 +216,7 @@ func TestSignInFlowCommandsRefuseInvalidInput(t *testing.T) {
 	})
 }
 
-func TestRegistrationCommands(t *testing.T) {
+func TestClientRegistrationCommandsRefuseInvalidOrStaleWrites(t *testing.T) {
 	zero := uint64(0)
 	expecting := registration("client", 2)
 	expecting.Expect = &zero
@@ -232,7 +233,6 @@ func TestRegistrationCommands(t *testing.T) {
 	})
 }
 
-// Secrets appear with the records that they belong to, change with their generation, and go with them.
 func TestSecretsAreCreatedReplacedAndDeletedWithTheirRecords(t *testing.T) {
 	r := signedIn(t)
 	has := func(id string, generation uint64) {
@@ -245,7 +245,7 @@ func TestSecretsAreCreatedReplacedAndDeletedWithTheirRecords(t *testing.T) {
 	has(IdentityProviderSecret("other"), 0)
 	has(RegistrationSecret(issuer), 1)
 	has(SessionSecret("s1"), 1)
-	has(FlowSecret("login"), 0) // done
+	has(FlowSecret("login"), 0) // The secret of a finished flow is deleted.
 
 	r.must(provider("corp", 2), registration("again", 2), loginFlow("open", "corp"))
 	has(IdentityProviderSecret("corp"), 2)
@@ -253,7 +253,7 @@ func TestSecretsAreCreatedReplacedAndDeletedWithTheirRecords(t *testing.T) {
 	has(FlowSecret("open"), 1)
 
 	r.must(take("open", "code"))
-	has(FlowSecret("open"), 1) // the callback needs it still
+	has(FlowSecret("open"), 1) // The callback still needs the secret of a consumed flow.
 	r.must(&Purge{ExpiredBefore: 200})
 	has(SessionSecret("s1"), 1)
 	r.must(&Purge{ExpiredBefore: 1001})
@@ -273,8 +273,7 @@ func TestSecretsAreCreatedReplacedAndDeletedWithTheirRecords(t *testing.T) {
 	}
 }
 
-// Deleting an identity provider signs out only its own users.
-func TestDeletedProviderEndsSessions(t *testing.T) {
+func TestDeletingAProviderSignsOutOnlyItsOwnUsers(t *testing.T) {
 	r := signedIn(t)
 	other := session("s2", 2, "login2", "code2")
 	other.User, other.Session.User = userOf("other", "zoe"), "other#zoe"
@@ -298,7 +297,7 @@ func elsewhere(c *PutIdentityProvider) *PutIdentityProvider {
 	return c
 }
 
-// Neither another issuer's subjects nor a new provider under an old name inherit anything.
+// Existing users must not pass to another issuer, or to a new provider that reuses the name.
 func TestChangingTheIssuerDeletesUsers(t *testing.T) {
 	for name, c := range map[string]Command{
 		"another issuer": elsewhere(provider("corp", 2)),
@@ -327,10 +326,10 @@ func TestChangingTheIssuerDeletesUsers(t *testing.T) {
 			if usable(v, "t2") || !usable(v, "t3") {
 				t.Error("want token t2 revoked and t3 usable")
 			}
-			if got := shape(v, annLedger); got != "empty 2 due 0 failures 0" || count(v.PendingTokenRevocations()) != 1 {
+			if got := summaryOf(v, annLedger); got != "empty 2 due 0 failures 0" || count(v.PendingTokenRevocations()) != 1 {
 				t.Errorf("credential = %q with %d pending revocations, want it empty with 1", got, count(v.PendingTokenRevocations()))
 			}
-			r.refuses(ErrNotFound, anew("bob's", bob, 1, "bob's")[2])
+			r.refuses(ErrNotFound, connectInNewFlow("bob's", bob, 1, "bob's")[2])
 			r.must(elsewhere(provider("corp", 0)))
 			if _, ok := r.Read().User(ann); ok {
 				t.Error("a user of the previous issuer still exists")
@@ -341,14 +340,14 @@ func TestChangingTheIssuerDeletesUsers(t *testing.T) {
 	same := provider("corp", 2)
 	same.Provider.ClientID = "another"
 	r.must(same)
-	if v := r.Read(); count(v.Users()) != 2 || count(v.Sessions()) != 1 || shape(v, annLedger) == "empty 2 due 0 failures 0" {
+	if v := r.Read(); count(v.Users()) != 2 || count(v.Sessions()) != 1 || summaryOf(v, annLedger) == "empty 2 due 0 failures 0" {
 		t.Errorf("with the same issuer: %d users, %d sessions, credential %q; want 2, 1 and the credential kept",
-			count(v.Users()), count(v.Sessions()), shape(v, annLedger))
+			count(v.Users()), count(v.Sessions()), summaryOf(v, annLedger))
 	}
 }
 
 // The result of a code exchange may be delivered late, but other flows get no result after they expire.
-func TestFlowsArePurged(t *testing.T) {
+func TestPurgeKeepsConsumedConnectFlowsLongerThanOtherFlows(t *testing.T) {
 	r := signedIn(t)
 	r.must(connectFlow("waits", ann), connectFlow("taken", ann), take("taken", "code"), loginFlow("login2", "corp"), take("login2", "code2"))
 	r.must(&Purge{Time: 1001 + flowGrace})

@@ -31,7 +31,7 @@ func admissionOf(user string) *PutAccess {
 	return &PutAccess{Time: 130, User: user, LiftsSuspension: true}
 }
 
-func TestBlocksAndRevocationsFollowNamesAndSub(t *testing.T) {
+func TestBlocksAndRevocationsApplyToUsersWithTheSameNameOrSubClaim(t *testing.T) {
 	type steps = []Command
 	const nick, free, revoked, blocked = "corp#nick-dora", "free", "revoked", "blocked"
 	byName, bySub := User{ID: dora, IdP: "corp", Subject: "0a21f0f2", Email: "DORA@corp.example"}, annUnderNewID()
@@ -96,7 +96,7 @@ func TestBlocksAndRevocationsFollowNamesAndSub(t *testing.T) {
 	}
 }
 
-func TestPendingRevocationsAreInherited(t *testing.T) {
+func TestPendingRevocationAlsoBlocksTheUsersAliases(t *testing.T) {
 	r := connectedAtLevel(t)
 	r.must(annsSCIMUser(annsNick, true))
 	for pending, user := range map[string]User{annsNick: annWithEmail(), ann: annUnderNewID(), annsNewID: annUnderNewID()} {
@@ -106,7 +106,7 @@ func TestPendingRevocationsAreInherited(t *testing.T) {
 	}
 }
 
-func TestEndOfAccessSetsAccountsAsideOrDestroysThem(t *testing.T) {
+func TestLosingAccessSetsAsideOrDestroysAUsersConnectedAccounts(t *testing.T) {
 	type steps = []Command
 	const active, aside, revoked = CredentialActive, CredentialAside, CredentialRevoked
 	deactivation := func(link string) Command {
@@ -165,7 +165,7 @@ func TestOnlyAnAdmissionSupersedesADelayedSuspension(t *testing.T) {
 	}
 }
 
-func TestErasureCoversAliases(t *testing.T) {
+func TestErasingAUserAlsoErasesTheirAliases(t *testing.T) {
 	r := connectedAtLevel(t)
 	r.must(&PutUser{User: annWithEmail()}, &PutUser{User: annUnderNewID()}, annsSCIMUser(annsNewID, false), &EraseUser{User: annsNewID})
 	if bytes.Contains(snapshotOf(t, r.State), []byte(annsEmail)) {
@@ -173,7 +173,7 @@ func TestErasureCoversAliases(t *testing.T) {
 	}
 }
 
-func TestCommandsReachNoAliasesAndLeaveNoDigestsBeforeTheLevel(t *testing.T) {
+func TestCommandsIgnoreAliasesAndStoreNoDigestsAtAnOlderLevel(t *testing.T) {
 	r, left := connected(t), annsSCIMUser(annsNewID, false)
 	r.must(&PutUser{User: annUnderNewID()}, left, userRevocation(annsNewID, 0), &DeleteSCIMUser{ID: left.SCIMUser.ID})
 	r.must(annSignsIn(corpAt("https://corp.example"))...)

@@ -27,7 +27,7 @@ func TestProviderCannotLiftASuspensionThatIsInheritedByName(t *testing.T) {
 	}
 }
 
-func TestSuspensionMovesWithItsAccountToAUserWhoIsNotStored(t *testing.T) {
+func TestSuspensionFollowsASCIMUserThatIsRelinkedToAnUnknownUser(t *testing.T) {
 	r := connectedAtLevel(t)
 	r.must(annsSCIMUser(annsNick, true), suspensionOf(annsNick), annsSCIMUser(dora, true))
 	if block := r.Read().BlockOf(newUser(dora)); block.Suspended != dora {
@@ -35,7 +35,7 @@ func TestSuspensionMovesWithItsAccountToAUserWhoIsNotStored(t *testing.T) {
 	}
 }
 
-func TestSuspensionOutlastsTheReturnOfABlockFromThePreviousRelease(t *testing.T) {
+func TestSuspensionSurvivesWhenABlockSetAsideByThePreviousReleaseReturns(t *testing.T) {
 	r := connected(t)
 	r.must(annsSCIMUser(ann, false), corpAt(modelIssuers[1]))
 	upgraded(r).must(suspensionOf(ann), keptAt(modelIssuers[0]), annsSCIMUser(ann, true))

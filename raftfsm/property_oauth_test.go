@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// holds reports whether a credential has a token.
-func holds(c *Credential) bool {
+// holdsToken reports whether a credential has a token.
+func holdsToken(c *Credential) bool {
 	return c.State == CredentialActive || c.State == CredentialUncertain || c.State == CredentialAside
 }
 
@@ -63,7 +63,7 @@ func (h *history) checkSecrets(v View) {
 		}
 		own(RefreshSecret(c.ID, c.Generation), c.Generation, true)
 		if c.Revocable {
-			if len(c.RefreshHash) > 0 || !holds(c) {
+			if len(c.RefreshHash) > 0 || !holdsToken(c) {
 				h.t.Fatalf("credential %+v is marked for revocation by its access token, but has a refresh token or no token", c)
 			}
 			continue
@@ -83,7 +83,7 @@ func (h *history) checkSecrets(v View) {
 	}
 }
 
-// presentation is a permitted attempt, and its outcome if that has been reported.
+// presentation is a refresh attempt that the state has allowed, with its outcome if that has been reported.
 type presentation struct {
 	BeginRefresh
 	outcome RefreshOutcome
@@ -124,13 +124,13 @@ func (h *history) checkRefresh(before, after View, c Command, res Result) {
 		}
 	}
 	for now := range after.Credentials() {
-		if now.Attempt != nil && (len(now.RefreshHash) == 0 || !holds(now)) {
+		if now.Attempt != nil && (len(now.RefreshHash) == 0 || !holdsToken(now)) {
 			h.t.Fatalf("credential %+v has a refresh attempt but no refresh token", now)
 		}
 	}
 }
 
-// tokenOf names the refresh token that a credential holds: where it was stored, which sealing it again does not change.
+// tokenOf identifies a credential's refresh token by where it was first stored, so that resealing does not change the result.
 func tokenOf(v View, c *Credential) string {
 	s, ok := v.Secret(RefreshSecret(c.ID, c.Generation))
 	if !ok {
@@ -194,7 +194,8 @@ func (h *history) checkComplete(before, after View, c *CompleteRefresh) {
 		h.t.Fatalf("%+v was accepted although it is not the last of the attempts %+v", c, list)
 	}
 	p := list[i]
-	isOpen := p.outcome == "" || p.outcome == RefreshUncertain || (p.Again && p.outcome == RefreshKept) // a failed retry resolves nothing
+	// A failed retry leaves the outcome of the first attempt unknown.
+	isOpen := p.outcome == "" || p.outcome == RefreshUncertain || (p.Again && p.outcome == RefreshKept)
 	if !isOpen {
 		h.t.Fatalf("%+v was accepted although the attempt already had the outcome %q", c, p.outcome)
 	}
@@ -266,7 +267,7 @@ func (h *history) checkPeople(before, after View, c Command) {
 		}
 	}
 	for cr := range after.Credentials() {
-		if user, of := strings.CutPrefix(cr.Subject, UserSubject("")); of && holds(cr) && !known(user) &&
+		if user, of := strings.CutPrefix(cr.Subject, UserSubject("")); of && holdsToken(cr) && !known(user) &&
 			(cr.Aside == nil || !cr.Aside.NeedsSignIn) {
 			h.t.Fatalf("credential %+v belongs to an unknown user", cr)
 		}

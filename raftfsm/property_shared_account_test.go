@@ -1,6 +1,6 @@
 package raftfsm
 
-// shareUpstream has the user of peopled connect a shared account, which random commands alone seldom achieve.
+// shareUpstream connects a shared account as the user that peopled creates, because random commands seldom achieve that.
 func (h *history) shareUpstream() {
 	index := h.state.Applied() + 1
 	now := timeAt(index)
@@ -25,7 +25,7 @@ func (h *history) shareUpstream() {
 func (h *history) checkAccountKinds(v View) {
 	h.t.Helper()
 	for c := range v.Credentials() {
-		if !c.IsAccount() || !holds(c) {
+		if !c.IsAccount() || !holdsToken(c) {
 			continue
 		}
 		if u, ok := v.Upstream(c.Upstream); ok && c.Aside == nil && u.SharedAccount != c.IsSharedAccount() {

@@ -16,17 +16,17 @@ type history struct {
 	t       *rapid.T
 	state   *replica
 	entries [][]byte
-	// dead are tokens that were refused once, by id and CreateIndex: an id may be given again after its record is gone, to another token.
+	// dead has the tokens that have ever been invalid. The key includes CreateIndex, because the id of a deleted token may be reused.
 	dead map[string]bool
-	// foreign is true after a restore from another cluster, whose join tokens let in nodes that are not here.
+	// foreign is true after a restore from another cluster, whose join tokens admitted nodes that this cluster lacks.
 	foreign bool
-	// admitted is the node that a join token let in, by id and CreateIndex.
+	// admitted maps a join token's id and CreateIndex to the node that used it.
 	admitted map[string]string
-	// presented are the attempts at a refresh token, by tokenOf.
+	// presented lists the attempts to use each refresh token. The keys come from tokenOf.
 	presented map[string][]*presentation
 }
 
-// raiseTo ends an upgrade, unless the history already uses the level.
+// raiseTo raises the cluster's level, as finishing an upgrade does, unless the history already uses that level.
 func (h *history) raiseTo(level uint16) {
 	if level < RecoveryLevel || h.state.Read().UsesLevel(level) {
 		return
@@ -36,7 +36,8 @@ func (h *history) raiseTo(level uint16) {
 	}
 }
 
-// newHistory mostly starts at the level highest, as clusters do. Other histories start lower, and may be raised at a random step.
+// newHistory usually starts a cluster at the given highest level, like a new real cluster. Otherwise it starts lower, and a random step
+// may raise the level.
 func newHistory(t *rapid.T, tb testing.TB, cluster string, highest uint16) *history {
 	h := &history{t: t, state: newReplica(tb), dead: map[string]bool{}, admitted: map[string]string{}, presented: map[string][]*presentation{}}
 	c := founding()
@@ -255,9 +256,9 @@ func (h *history) checkCredentials(before, after View, c Command, res Result) {
 		}
 		u, ok := after.Upstream(now.Upstream)
 		if !ok && now.State == CredentialRevoked && len(now.Sealed) == 0 {
-			continue // a revocation outlasts the prune of its upstream
+			continue // A revoked credential is kept after its upstream is pruned.
 		}
-		if !ok || holds(now) != (len(now.Sealed) > 0) {
+		if !ok || holdsToken(now) != (len(now.Sealed) > 0) {
 			h.t.Fatalf("credential %+v of upstream %+v has no upstream, or copies that do not match its state, after %T %+v", now, u, c, res)
 		}
 		for region := range now.Sealed {
@@ -328,7 +329,7 @@ func (h *history) checkCluster(before, after View) {
 	}
 }
 
-func TestReplicasAgree(t *testing.T) {
+func TestReplicasReachTheSameStateFromTheSameLog(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		h := newHistory(rt, t, "c1", Level)
 		h.grow(0, 40)
@@ -340,7 +341,7 @@ func TestReplicasAgree(t *testing.T) {
 		whole, rest := newReplica(t), restored(t, middle)
 		for i, data := range h.entries {
 			index := uint64(i + 1)
-			if err := whole.Try(data); err != nil { // only the leader tries entries, so a draft must leave no trace
+			if err := whole.Try(data); err != nil { // Only the leader tries entries before it proposes them, so Try must not change the state.
 				rt.Fatalf("the draft of entry %d: %v", index, err)
 			}
 			first, err := whole.Apply(index, data)

@@ -131,7 +131,7 @@ func TestNewCommandsAndFieldsHaveTheNewLevel(t *testing.T) {
 		switch e.field.Type.Kind() {
 		case reflect.Struct, reflect.Array:
 			accepted = accepted[1:]
-		case reflect.Slice, reflect.Map: // omitzero would encode an empty one, which LevelOf takes as not set
+		case reflect.Slice, reflect.Map: // omitzero would encode an empty slice or map, which LevelOf regards as unset.
 			accepted = accepted[:1]
 		}
 		if !slices.ContainsFunc(accepted, func(option string) bool { return slices.Contains(options, option) }) {
@@ -141,7 +141,8 @@ func TestNewCommandsAndFieldsHaveTheNewLevel(t *testing.T) {
 }
 
 func TestCommandNamesAreStableAndUnique(t *testing.T) {
-	golden, err := os.ReadFile("testdata/command-names.txt") // what %T printed in released versions, by command number
+	// The file has the names that %T printed in released versions, by command number.
+	golden, err := os.ReadFile("testdata/command-names.txt")
 	if err != nil {
 		t.Fatal(err)
 	}

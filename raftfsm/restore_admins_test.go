@@ -17,7 +17,7 @@ func TestMergeKeepsARevokedUsersAdminTokensRevoked(t *testing.T) {
 				r.must(&PutAdminToken{Token: token, CheckedIndex: r.Applied()})
 			}
 			archive := snapshotOf(t, r.State)
-			if !sameCluster { // it learns that she has left, but has never seen her token
+			if !sameCluster { // The new cluster learns that ann has left, but has never seen her token.
 				c := founding()
 				c.Cluster.ID = "c2"
 				r = newReplica(t)

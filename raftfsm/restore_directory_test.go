@@ -92,7 +92,7 @@ func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t
 	}
 }
 
-func TestBackupFromAfterTheDiskSnapshotBringsItsLeavers(t *testing.T) {
+func TestBackupNewerThanTheDiskSnapshotDisablesUsersWhoLeftInBetween(t *testing.T) {
 	r := connected(t)
 	old := rolledBack(r)
 	r.must(scimAccount("old", ann, false))
@@ -102,7 +102,7 @@ func TestBackupFromAfterTheDiskSnapshotBringsItsLeavers(t *testing.T) {
 	}
 }
 
-func TestRestoredUserIsUnconfirmedUntilSomebodyVouches(t *testing.T) {
+func TestRestoredUserIsUnconfirmedUntilSCIMASignInOrAnOperatorConfirmsThem(t *testing.T) {
 	for _, c := range []struct {
 		since Command
 		want  bool
@@ -146,7 +146,7 @@ func TestRestoreKeepsOnlyTheGrantsThatWereValid(t *testing.T) {
 	}
 }
 
-func TestRestoreBelowTheNewLevelWritesNothingNewer(t *testing.T) {
+func TestRestoreAtAnOlderLevelWritesNoRecordOfANewerLevel(t *testing.T) {
 	r, other, bootstrap := connected(t), newReplica(t), founding()
 	bootstrap.Cluster.ID = "held"
 	other.must(bootstrap)
@@ -165,12 +165,12 @@ func TestRestoreBelowTheNewLevelWritesNothingNewer(t *testing.T) {
 	}
 }
 
-func TestAdmissionPastOneAccountDoesNotHideTheArchivesOther(t *testing.T) {
+func TestInactiveSCIMUserInABackupBlocksAUserWhoWasAdmittedDespiteAnother(t *testing.T) {
 	user := annWithEmail()
 	inactive := func(id string) *PutSCIMUser {
 		return &PutSCIMUser{Time: 90, MatchByName: true, SCIMUser: SCIMUser{ID: id, IdP: "corp", UserName: id, Emails: []string{user.Email}}}
 	}
-	for _, archived := range []string{"a", "z"} { // before and after the cluster's own
+	for _, archived := range []string{"a", "z"} { // These ids sort before and after the id of the cluster's own SCIM user.
 		archive, r := populated(t), newCluster(t)
 		archive.must(provider("corp", 1), inactive(archived))
 		r.must(provider("corp", 1), &PutUser{Time: 80, User: user}, inactive("m"), &PutAccess{User: ann})

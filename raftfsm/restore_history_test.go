@@ -15,7 +15,7 @@ func raised(t testing.TB) *replica {
 	return r
 }
 
-func TestLevelIsRaisedOnlyWithEveryMemberAndStays(t *testing.T) {
+func TestLevelIsRaisedOnlyIfEveryMemberSupportsItAndIsNeverLowered(t *testing.T) {
 	r := clustered(t)
 	setLevel := func(level uint16) {
 		edge, _ := r.Read().Node("node-e")
@@ -42,7 +42,7 @@ func TestLevelIsRaisedOnlyWithEveryMemberAndStays(t *testing.T) {
 }
 
 // The model of a history is the list of its entries. Replicas fork from each other's snapshots under a new leader.
-func TestPointsAndPeriodsAgreeWithTheListOfEntries_Long(t *testing.T) {
+func TestHistoryHashesAndPeriodsMatchAReferenceListOfLogEntries_Long(t *testing.T) {
 	type version struct {
 		entries  []int
 		view     View
@@ -53,7 +53,7 @@ func TestPointsAndPeriodsAgreeWithTheListOfEntries_Long(t *testing.T) {
 		versions := []version{{nil, r.Read(), snapshotOf(t, r.State)}}
 		for entry := range 12 {
 			from := versions[len(versions)-1]
-			var c Command = &DeleteAgent{Name: "missing"} // a refused command counts too
+			var c Command = &DeleteAgent{Name: "missing"} // A refused command is part of the history too.
 			if rapid.Bool().Draw(rt, "new leader") {
 				from = versions[rapid.IntRange(0, entry).Draw(rt, "from")]
 				r, c = restored(t, from.snapshot), &Barrier{Node: fmt.Sprint(entry)}
@@ -79,7 +79,7 @@ func TestPointsAndPeriodsAgreeWithTheListOfEntries_Long(t *testing.T) {
 	})
 }
 
-func TestForgottenHistoryIsUnknownAndNotExcluded(t *testing.T) {
+func TestTrimmedLogHistoryCountsAsUnknownRatherThanDiverged(t *testing.T) {
 	r := raised(t)
 	first := r.Read().Period()
 	for range maxEndedPeriods + 1 {

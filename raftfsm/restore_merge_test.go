@@ -41,9 +41,9 @@ func TestMergeKeepsLaterRevocations(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		since []Command
-		token bool // usable if tokens are kept
+		token bool // whether the token is usable after a restore with KeepTokens
 		state CredentialState
-		fresh CredentialState // of the upstream that had no credential when the archive was made
+		fresh CredentialState // the credential's state at the upstream that had none in the archive
 	}{
 		{"nothing", nil, true, CredentialActive, ""},
 		{"token revoked", []Command{revoke(RevokeToken, "t2")}, false, CredentialActive, ""},
@@ -113,7 +113,7 @@ func TestMergeKeepsLaterRevocations(t *testing.T) {
 					t.Errorf("usable tokens: t1 %v, t2 %v, t3 %v; want false, %v, %v",
 						usable(v, "t1"), usable(v, "t2"), usable(v, "t3"), keep && c.token, keepsNewer)
 				}
-				// A session bears the index at which it began, see the check of it in node/gateway.
+				// An MCP session records the index at which it began, which node/gateway compares with the agent's revocation.
 				a, _ := v.Agent("FinanceAgent")
 				ended := strings.HasPrefix(c.name, "agent revoked") || strings.HasPrefix(c.name, "agent deleted")
 				if a.IsBlocked() != ended {
@@ -125,7 +125,7 @@ func TestMergeKeepsLaterRevocations(t *testing.T) {
 				if v.state(credential) != c.state || v.state("erp:gateway") != c.fresh {
 					t.Errorf("credential is %q, want %q, the other %q, want %q", v.state(credential), c.state, v.state("erp:gateway"), c.fresh)
 				}
-				// Restored or not, tokens of later are good, and end as ever.
+				// A token that is issued after the restore works, and can be revoked as usual.
 				m.must(token("later", "FinanceAgent", 4))
 				if !usable(m.Read(), "later") {
 					t.Error("a token that was issued after the restore is refused")
@@ -139,7 +139,7 @@ func TestMergeKeepsLaterRevocations(t *testing.T) {
 	}
 }
 
-// A token that an earlier restore dropped was refused from then on.
+// A token that one restore has dropped must stay invalid after the next restore.
 func TestSecondMergeDoesNotRestoreTokensThatTheFirstRevoked(t *testing.T) {
 	r := populated(t)
 	r.must(token("t2", "FinanceAgent", 2))
@@ -162,7 +162,7 @@ func TestSecondMergeDoesNotRestoreTokensThatTheFirstRevoked(t *testing.T) {
 }
 
 // Another node may accept a revocation before the restore, and submit it afterwards.
-func TestMergeSupersedesNoRevocation(t *testing.T) {
+func TestRevocationSubmittedAfterARestoreStillTakesEffect(t *testing.T) {
 	r := populated(t)
 	r.must(&Revoke{Time: 8, Revocation: Revocation{ID: "old", Kind: RevokeAgent, Subject: "FinanceAgent"}}, token("t2", "FinanceAgent", 2))
 	archive := snapshotOf(t, r.State)
@@ -271,7 +271,7 @@ func TestMergeOmitsValuesThatCannotBeUnsealed(t *testing.T) {
 	m.must(&PutUpstream{Upstream: Upstream{Name: "erp", Grant: GrantClientCredentials, ClientSecret: []byte("new"), SecretGeneration: 5}})
 }
 
-func TestMergeKeepsRegionsApart(t *testing.T) {
+func TestMergeSealsCredentialsOnlyForTheUpstreamsRegions(t *testing.T) {
 	r := populated(t)
 	r.must(&PutUpstream{Upstream: Upstream{Name: "crm", Grant: GrantStatic, Regions: []string{"eu"}}, Credential: &Credential{
 		ID: "crm:gateway", Upstream: "crm", Subject: SubjectGateway, Generation: 2, State: CredentialActive, Sealed: regional("v"),
@@ -307,7 +307,7 @@ func TestMergeRejectsInvalidInput(t *testing.T) {
 	for name, c := range map[string]struct {
 		current, archive *replica
 		reseal           func(SealedValue) (map[string][]byte, error)
-		want             error // nil: any
+		want             error // the expected error, or nil if any error is acceptable
 	}{
 		"no cluster here":                     {newReplica(t), populated(t), sameValue, nil},
 		"no cluster in the archive":           {populated(t), newReplica(t), sameValue, nil},

@@ -10,17 +10,17 @@ import (
 	"pgregory.net/rapid"
 )
 
-// This model states what docs/reference/restore.md promises about people. Things happen to ann, and nothing happens to bob.
+// This model states what docs/reference/restore.md promises about people. The steps change ann's access, and bob must stay unaffected.
 // From LeaverLevel on, ann has also connected a shared account, which is refreshed after every step.
 
 var modelIssuers = [2]string{"https://corp.example", "https://typo.example"}
 
-// personFacts is what a state has learned about the ann of one issuer.
+// personFacts is what a state knows about the user ann at one issuer.
 type personFacts struct {
-	// departures has a bit for each step that ended ann's access. lifted has the bits that were set when she was last let in again.
+	// departures has a bit for each step that removed ann's access. lifted has the bits that were set when she last regained it.
 	departures, lifted uint64
-	mayBeOut           bool // a deactivation in either state wins, even over a later return
-	// These are the times of the last such steps.
+	mayBeOut           bool // A deactivation in the cluster or in the archive wins, even over a later reactivation.
+	// These are the times at which ann was last revoked, added to the group and removed from it.
 	revoked, joinedGroup, leftGroup int64
 }
 
@@ -48,10 +48,10 @@ type directoryModel struct {
 	spent map[string]bool
 }
 
-// runDirectoryModel returns the first broken promise. Steps that are impossible at their turn do nothing.
+// runDirectoryModel runs the steps, and returns the first violation of the model. It skips steps that are impossible in the current state.
 func runDirectoryModel(t *testing.T, level uint16, link string, steps []string) error {
 	m := &directoryModel{r: connected(t), level: level, link: link, archives: map[string]modelArchive{}, spent: map[string]bool{}}
-	m.r.must(anew("bob", bob, 1, "bob's")...)
+	m.r.must(connectInNewFlow("bob", bob, 1, "bob's")...)
 	m.r.must(NewRaiseLevel(1, level))
 	if level >= LeaverLevel {
 		m.r.shareDesk()
@@ -83,7 +83,7 @@ func (m *directoryModel) run(step string) error {
 	switch verb, name, _ := strings.Cut(step, " "); verb {
 	case "wait":
 	case "save":
-		archive := &State{} // Merge only reads it
+		archive := &State{} // The archive can share the current view, because Merge only reads it.
 		archive.current.Store(new(m.r.Read()))
 		m.archives[name] = modelArchive{archive, m.facts}
 	case "restore":
@@ -122,7 +122,8 @@ func (m *directoryModel) applyProvider(issuer int) {
 	m.r.must(c)
 }
 
-// swapDirectory notes that a later restore may unite directories. Dormant people keep their blocks and groups.
+// swapDirectory records that the provider's users were replaced, so that a later restore may merge two sets of users. Dormant users keep
+// their blocks and groups.
 func (m *directoryModel) swapDirectory() { m.facts.since = m.now() }
 
 // runForAnn runs a step that concerns ann, and updates p. It reads from the state whether she still has access instead of predicting that,
@@ -170,7 +171,7 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	if _, ok := m.r.Read().SCIMUserNamed("corp", annsEmail); !ok {
 		p.joinedGroup, p.leftGroup = 0, 0
 	}
-	for i := range m.facts.ann { // a departure also reaches the dormant ann, if there is one
+	for i := range m.facts.ann { // A departure also applies to ann's dormant record at the other issuer, if there is one.
 		m.facts.ann[i].mayBeOut = m.facts.ann[i].mayBeOut || slices.Contains([]string{"deactivate", "delete", "block", "erase", "suspend"}, step)
 	}
 	p.mayBeOut = m.isOut()
@@ -231,16 +232,17 @@ func (m *directoryModel) restore(archive modelArchive) error {
 	return nil
 }
 
-// refreshSharedAccount checks that only the loss of the cluster has cost the shared account anything, and refreshes it if a leader would.
+// refreshSharedAccount checks that no step except the loss of the cluster has harmed the shared account, and refreshes it if a leader
+// would.
 func (m *directoryModel) refreshSharedAccount(before View, step string) error {
 	v := m.r.Read()
 	c, ok := v.Credential(deskAccount)
 	if was, had := before.Credential(deskAccount); had && step != "new-cluster" {
-		if !ok || len(c.RefreshHash) == 0 || (!before.MayBeSpent(was) && !sends(v, deskAccount)) {
-			return fmt.Errorf("the shared account is %q, want it as refreshable as before", shape(v, deskAccount))
+		if !ok || len(c.RefreshHash) == 0 || (!before.MayBeSpent(was) && !wouldSendToken(v, deskAccount)) {
+			return fmt.Errorf("the shared account is %q, want it as refreshable as before", summaryOf(v, deskAccount))
 		}
 	}
-	if !sends(v, deskAccount) {
+	if !wouldSendToken(v, deskAccount) {
 		return nil
 	}
 	if m.spent[string(c.RefreshHash)] {
@@ -291,7 +293,7 @@ func directoryRound() [][]string {
 	return [][]string{forAnn, forAnn, forAnn, saves, slices.Concat(forAnn, saves), mishaps, slices.Concat(repairs, saves), repairs, repairs}
 }
 
-func TestRestoresKeepLeaversOutAndOthersIn_Long(t *testing.T) {
+func TestRestoresKeepDepartedUsersBlockedAndOtherUsersActive_Long(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var steps []string
 		for _, choices := range slices.Repeat(directoryRound(), 7) { // personFacts has bits for 63 steps
@@ -308,8 +310,8 @@ func TestRestoresKeepLeaversOutAndOthersIn_Long(t *testing.T) {
 	})
 }
 
-// Random histories seldom reach these.
-func TestRareSequencesOfRestores(t *testing.T) {
+// These sequences are listed explicitly, because random histories seldom produce them.
+func TestRareSequencesOfRestoresKeepDepartedUsersBlocked(t *testing.T) {
 	for _, steps := range []string{
 		"sign-in, save A, deactivate, save B, delete-provider, restore A, restore B",
 		"activate, join-group, save A, leave-group, save B, new-cluster, restore A, restore B",

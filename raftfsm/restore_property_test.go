@@ -59,7 +59,7 @@ func mergedBy(t *rapid.T, tb testing.TB, current, archive *replica, keep bool) *
 	(&history{t: t}).checkSecrets(after)
 	(&history{t: t}).checkAccountKinds(after)
 	for c := range old.Credentials() {
-		if now, ok := after.Credential(c.ID); ok && holds(now) && !isHeld(before, now) {
+		if now, ok := after.Credential(c.ID); ok && holdsToken(now) && !isHeld(before, now) {
 			for region, value := range c.Sealed {
 				if !bytes.Equal(r.asked[fmt.Sprint(SealedCredential, " ", c.ID, " ", region, " ", c.Generation)], value) {
 					t.Fatalf("the copy of credential %s for %s was not sealed again", c.ID, region)
@@ -159,7 +159,7 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 	}
 	for c := range before.Credentials() {
 		if then, ok := old.Credential(c.ID); ok && then.State == CredentialActive && then.ObtainTime > c.ObtainTime {
-			continue // the archive's later version may replace it
+			continue // The archive's newer version may replace the credential.
 		}
 		if u, ok := after.User(c.User()); ok && u.RevokedIndex == after.index {
 			continue // the archive shows that the user has left
@@ -258,15 +258,15 @@ func checkRestored(t *rapid.T, before, old, after View) {
 		if !c.Shared() && (c.UpstreamIndex == was.BindingIndex) != (now.UpstreamIndex == u.BindingIndex) {
 			t.Fatalf("restored credential %+v of %+v, want it bound to its upstream like the archive's %+v of %+v", now, u, c, was)
 		}
-		if holds(now) && now.Generation != c.Generation {
+		if holdsToken(now) && now.Generation != c.Generation {
 			t.Fatalf("credential %s has generation %d, but its value was sealed for %d", c.ID, now.Generation, c.Generation)
 		}
 	}
 	for c := range before.Credentials() {
-		// An archived account replaces an empty record with its own generation, from which the revocation of its user then counts.
+		// An archived account replaces an empty record and keeps its own generation. If its user is revoked, the generation advances from there.
 		archived, isArchived := old.Credential(c.ID)
-		isReplaced := isArchived && holds(archived) && c.State == CredentialEmpty && after.state(c.ID) == CredentialRevoked
-		if now, ok := after.Credential(c.ID); ok && !holds(now) && !isHeld(before, now) && !isReplaced && now.Generation <= c.Generation {
+		isReplaced := isArchived && holdsToken(archived) && c.State == CredentialEmpty && after.state(c.ID) == CredentialRevoked
+		if now, ok := after.Credential(c.ID); ok && !holdsToken(now) && !isHeld(before, now) && !isReplaced && now.Generation <= c.Generation {
 			t.Fatalf("the emptied credential %+v has no higher generation than %+v", now, c)
 		}
 		if _, has := old.Upstream(c.Upstream); has && c.State == CredentialRevoked && after.state(c.ID) != CredentialRevoked {
@@ -284,7 +284,7 @@ func checkRestored(t *rapid.T, before, old, after View) {
 			}
 		}
 		for region := range c.Sealed {
-			if u, ok := after.Upstream(c.Upstream); (ok && !mayOpen(u.Regions, region)) || !holds(c) {
+			if u, ok := after.Upstream(c.Upstream); (ok && !mayOpen(u.Regions, region)) || !holdsToken(c) {
 				t.Fatalf("credential %+v has a copy for %s, which it must not have", c, region)
 			}
 		}
@@ -401,7 +401,7 @@ func TestMergeOfTheSameClusterNeverRestoresRevokedAccess_Long(t *testing.T) {
 	})
 }
 
-// checkWorkingTokensKept checks the tokens that were issued after the backup: each works exactly if its agent and issuer are the archive's.
+// checkWorkingTokensKept checks that a token issued after the backup works exactly if the archive has the same agent and issuer.
 func checkWorkingTokensKept(t *rapid.T, before, old, after View) {
 	now := timeAt(after.index)
 	for x := range before.GatewayTokens() {
@@ -450,7 +450,7 @@ func TestMergeOfAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 			if u, ok := after.User(x.User); ok {
 				// This cluster may have deactivated a SCIM user with the user's name.
 				a, isBarred := before.SCIMUser(u.BarredBy)
-				// A revocation without a later sign-in is repeated for a user whom both states have.
+				// If both states have the user, the restore applies an archived revocation again unless a sign-in followed it.
 				then, isArchived := old.User(x.User)
 				isRepeated := isArchived && then.RevokedIndex > then.GrantIndex && u.RevokedIndex == after.index
 				refused = refused || (isBarred && !a.Active) || isRepeated

@@ -17,7 +17,7 @@ func TestArchivedDecisionDoesNotSupersedeADelayedRevocation(t *testing.T) {
 		"lifted stop":         {Subject{RevokeUpstream, "crm"}, []Command{&Admit{Kind: RevokeUpstream, Subject: "crm"}}, false},
 		"new token":           {Subject{RevokeAgent, agent}, []Command{token("t2", agent, 2)}, true},
 		"admitted user":       {Subject{RevokeUser, ann}, []Command{&PutAccess{User: ann}}, true},
-		"reconnected account": {Subject{RevokeCredential, annLedger}, anew("again", ann, 3, "other"), true},
+		"reconnected account": {Subject{RevokeCredential, annLedger}, connectInNewFlow("again", ann, 3, "other"), true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			archive, r, bootstrap := connected(t), newReplica(t), founding()
@@ -38,7 +38,7 @@ func TestArchivedDecisionDoesNotSupersedeADelayedRevocation(t *testing.T) {
 	}
 }
 
-func TestLaterArchiveImposesAStopUnlessItWasLiftedSince(t *testing.T) {
+func TestNewerBackupRestoresAnEmergencyStopUnlessItWasLiftedSince(t *testing.T) {
 	for liftTime, want := range map[int64]bool{80: true, 100: false} {
 		archive, r := populated(t), newCluster(t)
 		archive.must(revocationAt(90, RevokeEverything, Everything))
@@ -60,7 +60,7 @@ func TestRestoreKeepsTheProvidersTokensOfAnAgentRevoked(t *testing.T) {
 	}
 }
 
-func TestEarlierArchiveDoesNotImposeAStopThatALaterOneHasLifted(t *testing.T) {
+func TestOlderBackupDoesNotRestoreAnEmergencyStopThatANewerOneLifted(t *testing.T) {
 	earlier, later := populated(t), populated(t)
 	earlier.must(revocationAt(70, RevokeEverything, Everything))
 	later.must(revocationAt(70, RevokeEverything, Everything), &Admit{Time: 80, Kind: RevokeEverything, Subject: Everything})

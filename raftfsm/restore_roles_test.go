@@ -46,9 +46,9 @@ func TestMergeDoesNotRestoreRemovedRoleAssignments(t *testing.T) {
 		{"agent taken from the role", []Command{role(withoutB)}, "A corp#ann corp#staff interactive"},
 		{"user taken from the role", []Command{role(Role{Agents: whole.Agents, Groups: whole.Groups})}, "A B corp#staff interactive"},
 		{"group taken from the role", []Command{role(Role{Agents: whole.Agents, Users: whole.Users})}, "A B corp#ann interactive"},
-		{"role deleted", []Command{&DeleteRole{Name: "r"}}, "A"}, // which has it by its own record
+		{"role deleted", []Command{&DeleteRole{Name: "r"}}, "A"}, // The agent A keeps the role, because its own record names it.
 		{"role deleted and made again", []Command{&DeleteRole{Name: "r"}, role(Role{Agents: []string{"B"}})}, "A B"},
-		{"agents deleted", []Command{gone("A"), gone("B")}, all}, // they have no access
+		{"agents deleted", []Command{gone("A"), gone("B")}, all}, // Deleted agents return blocked, so their roles grant nothing.
 		{"agent deleted and made again", []Command{gone("A"), agent("A")}, "B corp#ann corp#staff interactive"},
 		{"agent taken from the role, then deleted", []Command{role(noAgents), gone("B")}, "A corp#ann corp#staff"},
 		{"all deleted", []Command{&DeleteRole{Name: "r"}, gone("A"), gone("B")}, "A B"},

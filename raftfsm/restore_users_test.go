@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMergeRevertsResourcesAndKeepsWhatPeopleHold(t *testing.T) {
+func TestMergeRevertsResourcesButKeepsUsersSessionsAndAccounts(t *testing.T) {
 	r := connected(t)
 	forAnn := token("t2", "FinanceAgent", 2)
 	forAnn.Token.User = ann
@@ -17,7 +17,7 @@ func TestMergeRevertsResourcesAndKeepsWhatPeopleHold(t *testing.T) {
 		&PutSettings{Settings: Settings{Name: SettingsName, PublicURL: "https://later.example"}},
 		loginFlow("login2", "corp"), take("login2", "c2"), session("s2", 2, "login2", "c2"),
 	)
-	r.must(anew("bob", bob, 1, "bob's")...)
+	r.must(connectInNewFlow("bob", bob, 1, "bob's")...)
 	v := restore(t, r, archive, true).Read()
 	if n := count(v.Sessions()); n != 2 {
 		t.Errorf("the merge kept %d sessions, want 2", n)
@@ -38,7 +38,7 @@ func TestMergeRevertsResourcesAndKeepsWhatPeopleHold(t *testing.T) {
 		t.Errorf("token %+v, want a usable token for ann", x)
 	}
 	for _, id := range []string{annLedger, bobLedger} {
-		if got, want := shape(v, id), shape(r.Read(), id); got != want || !sends(v, id) {
+		if got, want := summaryOf(v, id), summaryOf(r.Read(), id); got != want || !wouldSendToken(v, id) {
 			t.Errorf("%s is %q, want %q with a refresh token that may be sent", id, got, want)
 		}
 	}
@@ -60,23 +60,23 @@ func TestMergeOfAnotherIssuerKeepsOnlyThatIssuersUsers(t *testing.T) {
 	}
 }
 
-// A pending revocation keeps its name, which no later refresh token gets.
+// A pending revocation keeps its id, so later refresh tokens must skip its generation.
 func TestMergeKeepsPendingTokenRevocations(t *testing.T) {
 	r := connected(t)
 	archive := snapshotOf(t, r.State)
-	r.must(anew("second", ann, 2, "2nd")...)
-	r.must(moved()) // gives up generation 2
+	r.must(connectInNewFlow("second", ann, 2, "2nd")...)
+	r.must(moved()) // This queues the token of generation 2 for revocation.
 	m := restore(t, r, archive, true)
-	if got := shape(m.Read(), annLedger); got != "uncertain 1 due 0 failures 0" || count(m.Read().PendingTokenRevocations()) != 1 {
+	if got := summaryOf(m.Read(), annLedger); got != "uncertain 1 due 0 failures 0" || count(m.Read().PendingTokenRevocations()) != 1 {
 		t.Fatalf("credential = %q with %d pending revocations, want it uncertain with 1", got, count(m.Read().PendingTokenRevocations()))
 	}
 	m.refuses(ErrConflict, begin("a2"))
 	if next := m.Read().NextGeneration(annLedger); next != 3 {
 		t.Fatalf("the next generation is %d, want 3", next)
 	}
-	m.must(anew("third", ann, 3, "3rd")...)
+	m.must(connectInNewFlow("third", ann, 3, "3rd")...)
 	m.must(&EndPendingTokenRevocation{ID: RefreshSecret(annLedger, 2)})
-	if got := shape(m.Read(), annLedger); got != "active 3 refresh 3rd due 700 failures 0" {
+	if got := summaryOf(m.Read(), annLedger); got != "active 3 refresh 3rd due 700 failures 0" {
 		t.Fatalf("credential = %q, want \"active 3 refresh 3rd due 700 failures 0\"", got)
 	}
 }
@@ -99,7 +99,7 @@ func TestMergeSetsTheStateOfUserCredentials(t *testing.T) {
 		{"revoked since", nil, []Command{revokeLedger("rc")}, "revoked 2 due 0 failures 0"},
 		{"revoked since, and purged", nil, []Command{revokeLedger("rc"), &Purge{RecordedBefore: 900}}, "revoked 2 due 0 failures 0"},
 		{
-			"revoked since, and connected anew", nil, append([]Command{revokeLedger("rc")}, anew("again", ann, 3, "other")...),
+			"revoked since, and connected anew", nil, append([]Command{revokeLedger("rc")}, connectInNewFlow("again", ann, 3, "other")...),
 			"active 3 refresh other due 700 failures 0",
 		},
 		{"upstream deleted since", nil, []Command{&DeleteUpstream{Name: "ledger"}}, "uncertain 1 due 0 failures 0"},
@@ -112,14 +112,14 @@ func TestMergeSetsTheStateOfUserCredentials(t *testing.T) {
 			r.must(c.before...)
 			archive := snapshotOf(t, r.State)
 			r.must(c.since...)
-			if got := shape(restore(t, r, archive, true).Read(), annLedger); got != c.want {
+			if got := summaryOf(restore(t, r, archive, true).Read(), annLedger); got != c.want {
 				t.Errorf("credential = %q, want %q", got, c.want)
 			}
 		})
 	}
 }
 
-// A provider records the generation of its missing secret. A registration without its secret is made again.
+// A provider is kept without its secret. A registration is dropped, so that the gateway registers again.
 func TestMergeWithoutSecretsKeepsProvidersAndDropsRegistrations(t *testing.T) {
 	r := connected(t)
 	nothing := func(SealedValue) (map[string][]byte, error) { return nil, nil }
@@ -134,7 +134,7 @@ func TestMergeWithoutSecretsKeepsProvidersAndDropsRegistrations(t *testing.T) {
 	if n := count(v.Secrets()); n != 0 || p.SecretGeneration != 1 || registered {
 		t.Errorf("%d secrets, identity provider %+v, registered = %v; want no secret, the provider kept and no registration", n, p, registered)
 	}
-	if got := shape(v, annLedger); got != "empty 2 due 0 failures 0" {
+	if got := summaryOf(v, annLedger); got != "empty 2 due 0 failures 0" {
 		t.Errorf("credential = %q, want \"empty 2 due 0 failures 0\"", got)
 	}
 	m.must(provider("corp", 2), registration("again", 1))

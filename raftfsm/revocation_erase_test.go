@@ -5,14 +5,14 @@ import (
 	"testing"
 )
 
-func TestErasedLeaverStaysNamelessAndBlocked(t *testing.T) {
+func TestErasedUserStaysAnonymousAndBlocked(t *testing.T) {
 	const name = "Annabel"
 	for kind, account := range map[string]SCIMUser{
 		"linked by subject": {ID: "ac", IdP: "corp", UserName: name + "-login", User: ann, Active: true},
 		"matched by email":  {ID: "ac", IdP: "corp", UserName: name + "@corp.example", Active: true},
 	} {
 		t.Run(kind, func(t *testing.T) {
-			r, user, connection := connected(t), userOf("corp", "ann"), anew("named", ann, 2, "second")
+			r, user, connection := connected(t), userOf("corp", "ann"), connectInNewFlow("named", ann, 2, "second")
 			user.Name, user.Email, user.Login, user.Claims = name, name+"@corp.example", name, map[string]string{"given_name": name}
 			connection[2].(*ConnectCredential).Credential.Account = name
 			r.must(&PutUser{User: user}, &PutSCIMUser{SCIMUser: account, MatchByName: true})

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTokenCommands(t *testing.T) {
+func TestTokenCommandsRequireAUniqueIDAndHash(t *testing.T) {
 	admin := func(id string, h byte) *PutAdminToken {
 		return &PutAdminToken{Time: 5, Token: AdminToken{ID: id, Role: "viewer", Hash: hashOf(h)}}
 	}
@@ -26,7 +26,7 @@ func TestTokenCommands(t *testing.T) {
 	})
 }
 
-func TestCredentialCommands(t *testing.T) {
+func TestCredentialCommandsRefuseStaleOrInvalidWrites(t *testing.T) {
 	put := func(change func(*Credential)) *PutCredential {
 		c := Credential{
 			ID: "crm:gateway", Upstream: "crm", Subject: SubjectGateway, Generation: 2, UpstreamIndex: 3, Sealed: regional("x"),
@@ -69,7 +69,7 @@ func TestCredentialCommands(t *testing.T) {
 	})
 }
 
-func TestRevokeCommands(t *testing.T) {
+func TestRevokeIsIdempotentAndRefusesInvalidRevocations(t *testing.T) {
 	revoke := func(id string, kind SubjectKind, subject string) *Revoke {
 		return &Revoke{Time: 8, Revocation: Revocation{ID: id, Kind: kind, Subject: subject}}
 	}
@@ -110,7 +110,7 @@ func TestLateRevocationSparesAccessGrantedAfterANewerOne(t *testing.T) {
 	put := &PutAgent{Agent: Agent{Name: agent}}
 	for _, c := range []struct {
 		name     string
-		since    []Command // what was committed and the origin did not know
+		since    []Command // commands that were committed without the revoking node's knowledge
 		kind     SubjectKind
 		subject  string
 		want     bool
@@ -183,7 +183,7 @@ func TestLateRevocationSparesAccessGrantedAfterANewerOne(t *testing.T) {
 	}
 }
 
-// ended is when a subject was ended last.
+// ended returns the log index at which a subject was last revoked.
 func ended(v View, kind SubjectKind, id string) uint64 {
 	switch kind {
 	case RevokeAgent:

@@ -16,7 +16,7 @@ func code(id, user, authorization string) *PutCode {
 	return &PutCode{Time: 62, Code: Code{ID: id, RedirectURI: "https://client.example/cb", Challenge: "c", ExpireTime: 120, Authorization: a}}
 }
 
-// redeem takes a code with the refresh token of a number.
+// redeem returns a command that redeems an authorization code for the refresh token with the given number.
 func redeem(code string, refresh byte) *TakeCode {
 	h := hashOf(refresh)
 	return &TakeCode{Time: 63, ID: code, RefreshHash: h[:], ExpireTime: 5000, Family: []byte("family")}
@@ -27,7 +27,7 @@ func rotate(authorization string, old, next byte, now int64) *RotateRefreshToken
 	return &RotateRefreshToken{Time: now, Authorization: authorization, Old: a[:], New: b[:], ExpireTime: now + 60_000}
 }
 
-func TestAuthorizationCommands(t *testing.T) {
+func TestAuthorizationCommandsRefuseSpentExpiredOrUnknownGrants(t *testing.T) {
 	late := redeem("code-bob", 2)
 	late.Time, late.ExpireTime = 121, 5000
 	withSecret := client("cl-9")
@@ -84,7 +84,7 @@ func inSession(c *PutCode) *PutCode {
 	return c
 }
 
-// withTime moves a rotation to a time at which the authorization must still last.
+// withTime sets the time of a rotation, and makes the new refresh token expire a minute later.
 func withTime(c *RotateRefreshToken, now int64) *RotateRefreshToken {
 	c.Time, c.ExpireTime = now, now+60_000
 	return c

@@ -5,12 +5,12 @@ import (
 	"testing"
 )
 
-// rotateToken puts a token that expires at 900 in the place of another, which ends at 200.
+// rotateToken returns a command that replaces a token. The old token expires at time 200, and the new one at 900.
 func rotateToken(old, id string, h byte) *RotateGatewayToken {
 	return &RotateGatewayToken{Time: 100, Old: old, EndTime: 200, ID: id, Hash: hashOf(h), ExpireTime: 900}
 }
 
-// owned has FinanceAgent, for which ann is responsible, with the token t2 for bob.
+// owned returns a state in which ann owns FinanceAgent, which has the token t2 for bob.
 func owned(t testing.TB) *replica {
 	r := signedIn(t)
 	issue := token("t2", "FinanceAgent", 2)
@@ -22,7 +22,7 @@ func owned(t testing.TB) *replica {
 	return r
 }
 
-func TestRotateGatewayToken(t *testing.T) {
+func TestGatewayTokenCanBeRotatedOnlyOnceAndOnlyWhileValid(t *testing.T) {
 	revoke := func(kind SubjectKind, subject string) []Command {
 		return []Command{&Revoke{Time: 50, Revocation: Revocation{ID: "r2", Kind: kind, Subject: subject}}}
 	}
@@ -50,11 +50,11 @@ func TestRotateGatewayToken(t *testing.T) {
 	}
 }
 
-func TestUseGatewayTokens(t *testing.T) {
+func TestLastUseOfAGatewayTokenNeverMovesBackwards(t *testing.T) {
 	r := owned(t)
 	r.must(
 		&UseGatewayTokens{Uses: []TokenUse{{"none", 70}, {"t2", 70}}},
-		&UseGatewayTokens{Uses: []TokenUse{{"t2", 60}}}, // by a node that told of it late
+		&UseGatewayTokens{Uses: []TokenUse{{"t2", 60}}}, // A node reports an earlier use late.
 	)
 	if x, _ := r.Read().GatewayToken("t2"); x.UseTime != 70 {
 		t.Errorf("UseTime = %d, want 70", x.UseTime)

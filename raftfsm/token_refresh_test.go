@@ -27,7 +27,7 @@ func numberedHash(token int) []byte {
 	return sum[:]
 }
 
-// present returns the successor of a token.
+// present redeems a refresh token, and returns the number of its replacement.
 func (r *rotation) present(token int) (int, error) {
 	r.issued++
 	return r.issued, r.do(&RotateRefreshToken{
@@ -78,7 +78,7 @@ func TestSpentRefreshTokensAreAcceptedOnlyAsRetries(t *testing.T) {
 	}
 }
 
-func TestRetryCanKeepTheSuccessors(t *testing.T) {
+func TestRetriedRefreshCanKeepEarlierReplacementTokensValid(t *testing.T) {
 	r := newRotation(t)
 	r.keepsSuccessors = true
 	for i, step := range []struct {

@@ -24,7 +24,8 @@ func revocationOf(kind SubjectKind, subject string) *Revoke {
 	return &Revoke{Time: 120, Revocation: Revocation{ID: "end of " + subject, Kind: kind, Subject: subject}}
 }
 
-// withSelfService has ann's self-issued token "own", an operator's token "given" for her, and a refresh of her sign-in in flight.
+// withSelfService returns a state with ann's self-issued token "own", the token "given" that an operator issued for her, and a refresh of
+// her sign-in in flight.
 func withSelfService(t testing.TB) *replica {
 	r, browser, given := identified(t), session("browser", 9, "again", "code"), selfIssued("given", 1100)
 	browser.Session.Provider = annsSignIn
@@ -67,7 +68,7 @@ func TestSelfIssuedTokenIsCheckedAtItsCommit(t *testing.T) {
 	})
 }
 
-func TestSelfIssuedTokenEndsForGood(t *testing.T) {
+func TestRevokedOrExpiredSelfIssuedTokenStaysInvalidAfterASignInOrRestore(t *testing.T) {
 	for name, c := range map[string]struct {
 		events []Command
 		want   error
@@ -94,7 +95,7 @@ func TestSelfIssuedTokenEndsForGood(t *testing.T) {
 	}
 }
 
-func TestSelfIssuedTokenHeedsAPendingRevocationOfItsSession(t *testing.T) {
+func TestSelfIssuedTokenIsRefusedWhileItsSessionsRevocationIsPending(t *testing.T) {
 	v := withSelfService(t).Read().With(&PendingSubjects{{RevokeSession, annsSignIn}: {}})
 	own, _ := v.GatewayToken("own")
 	if err := v.CheckGatewayToken(own, 300); !errors.Is(err, ErrRevoked) {
@@ -102,7 +103,7 @@ func TestSelfIssuedTokenHeedsAPendingRevocationOfItsSession(t *testing.T) {
 	}
 }
 
-func TestSelfIssuedTokenFollowsARestoredSetting(t *testing.T) {
+func TestRestoredSelfServiceSettingAppliesToSelfIssuedTokens(t *testing.T) {
 	for archived, want := range map[int64]error{0: ErrRevoked, 150: ErrExpired, 1000: nil} {
 		r := withSelfService(t)
 		r.must(scriptsAgent(archived))
@@ -128,7 +129,7 @@ func TestSelfIssuedTokensAreBounded(t *testing.T) {
 	r.must(revocationOf(RevokeToken, "own"), selfIssued("one more", 1100))
 }
 
-func TestSelfIssuedTokenWasNotSeenByTheAgentsOwner(t *testing.T) {
+func TestSelfIssuedTokenIsNotMarkedAsExposedWhenTheAgentsOwnerLeaves(t *testing.T) {
 	r := withSelfService(t)
 	r.must(revocationOf(RevokeUser, bob))
 	for id, want := range map[string]string{"own": "", "given": bob} {
@@ -138,7 +139,7 @@ func TestSelfIssuedTokenWasNotSeenByTheAgentsOwner(t *testing.T) {
 	}
 }
 
-// beginSelfService has the user of peopled sign in and create a token, which few random histories would reach.
+// beginSelfService signs in the user that peopled creates, and issues a token as that user, which random commands seldom achieve.
 func (h *history) beginSelfService() {
 	const lifetime = 5 * 24 * 60 * 60 * second
 	now := timeAt(h.state.Applied())
@@ -159,7 +160,7 @@ func (h *history) beginSelfService() {
 	}
 }
 
-// endsSelfIssued reports whether a state has a reason to end a token that holds only for self-issued ones.
+// endsSelfIssued reports whether t is self-issued and must be invalid, because its user is missing or refused, or its session is revoked.
 func endsSelfIssued(v View, t *GatewayToken) bool {
 	u, ok := v.User(t.User)
 	return t.SelfIssued && (!ok || u.RefusedTime != 0 || v.Revoked(RevokeSession, t.Session, t.CreateIndex))

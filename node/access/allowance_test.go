@@ -10,7 +10,7 @@ import (
 
 var errStale = errors.New("stale")
 
-// agedNode is a node whose last proof has a fixed age. Its bound is 10 s.
+// agedNode is a node whose last proof of freshness has a fixed age. Its staleness bound is 10 s.
 type agedNode struct {
 	*raftfsm.State
 	age time.Duration
@@ -52,7 +52,7 @@ type expiringHolder time.Time
 
 func (h expiringHolder) CheckAccess(time.Duration) (time.Time, error) { return time.Time(h), nil }
 
-func TestGuardAppliesTheAllowanceOfItsUpstream(t *testing.T) {
+func TestGuardAppliesTheStalenessAllowanceOfItsUpstream(t *testing.T) {
 	for name, test := range map[string]struct {
 		upstream raftfsm.Upstream
 		serves   bool
@@ -80,7 +80,7 @@ func TestGuardAppliesTheAllowanceOfItsUpstream(t *testing.T) {
 	}
 }
 
-func TestReadyAllowanceNeedsTheClusterOrEveryUpstream(t *testing.T) {
+func TestReadinessToleratesStaleStateOnlyIfTheClusterOrEveryUpstreamDoes(t *testing.T) {
 	short, long := raftfsm.Upstream{Name: "short", StaleMillis: 60_000}, raftfsm.Upstream{Name: "long", StaleMillis: 120_000}
 	strict := raftfsm.Upstream{Name: "strict", UserData: true}
 	for name, test := range map[string]struct {
@@ -98,7 +98,7 @@ func TestReadyAllowanceNeedsTheClusterOrEveryUpstream(t *testing.T) {
 	}
 }
 
-func TestExpiryIsExtendedOnlyForTokensThatWereValidAtTheLastProof(t *testing.T) {
+func TestCutOffNodeExtendsExpiryOnlyForTokensValidAtTheLastFreshnessProof(t *testing.T) {
 	for name, test := range map[string]struct {
 		age, allowance, expiredFor time.Duration
 		want                       bool

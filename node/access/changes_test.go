@@ -21,7 +21,7 @@ func (h *countingHolder) CheckAccess(time.Duration) (time.Time, error) {
 
 func (h *countingHolder) MayBeAffectedBy(s raftfsm.Subject) bool { return s.ID == h.user }
 
-// wideHolder hides that its holder could tell which revocations concern it.
+// wideHolder hides the MayBeAffectedBy method of a Holder, so that every revocation rechecks it.
 type wideHolder struct{ Holder }
 
 type freshNode struct{ push func(raftfsm.Revocation) }
@@ -51,7 +51,7 @@ func refuseLeaver(apply func(raftfsm.Command)) {
 	apply(&raftfsm.CompleteRefresh{Time: 1, Credential: signIn, Attempt: "check", Outcome: raftfsm.RefreshExpired, Refused: true})
 }
 
-func TestRevocationEvaluatesOnlyTheWorkThatItMayConcern(t *testing.T) {
+func TestRevocationRechecksOnlyTheGuardsThatItMayAffect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state, err := raftfsm.New()
 		if err != nil {

@@ -52,7 +52,7 @@ func (w *world) check(err error) {
 
 func (w *world) now() time.Time { return time.Now().Add(w.ahead) }
 
-// issuer is a new one each time, as after a change of leader: no limit may depend on its memory.
+// issuer returns a new Issuer each time, as after a change of leader, so that no limit can depend on an Issuer's memory.
 func (w *world) issuer() *Issuer {
 	i, err := NewIssuer(IssuerConfig{
 		ACME: w.settings, Store: w.state, Control: w.state.Control, Now: w.now, Log: slog.New(slog.DiscardHandler),
@@ -104,7 +104,7 @@ func (w *world) edge() *Manager {
 	return w.join("e", raftfsm.RoleEdge, "e.test")
 }
 
-// settle steps until nothing is written any more, and checks the node's problem and the total number of orders.
+// settle runs the manager and the issuer until they stop writing, and checks the node's problem and the total number of orders.
 func (w *world) settle(m *Manager, problem string, orders int) {
 	w.Helper()
 	for range 20 {
@@ -112,7 +112,7 @@ func (w *world) settle(m *Manager, problem string, orders int) {
 		if w.check(w.issuer().step(w.Context())); w.state.Applied() != before {
 			continue
 		}
-		if got := w.pebble.Count(acmetest.NewOrder); !says(err, problem) || got != orders {
+		if got := w.pebble.Count(acmetest.NewOrder); !errorMatches(err, problem) || got != orders {
 			w.Fatalf("%d orders and problem %v, want %d and %q", got, err, orders, problem)
 		}
 		return
@@ -120,12 +120,12 @@ func (w *world) settle(m *Manager, problem string, orders int) {
 	w.Fatal("the node and the leader keep making changes, want them to become idle")
 }
 
-func says(err error, text string) bool {
+func errorMatches(err error, text string) bool {
 	return (err == nil && text == "") || (err != nil && text != "" && strings.Contains(err.Error(), text))
 }
 
-// serves checks the names of the certificate that a client of name gets. The fallback has none.
-func (w *world) serves(m *Manager, name string, want ...string) *x509.Certificate {
+// checkCertificate checks the DNS names of the certificate that is served for name. The fallback certificate has no names.
+func (w *world) checkCertificate(m *Manager, name string, want ...string) *x509.Certificate {
 	w.Helper()
 	cert, err := m.GetCertificate(&tls.ClientHelloInfo{ServerName: name})
 	w.check(err)

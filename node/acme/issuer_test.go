@@ -69,7 +69,7 @@ func TestIssuerAcceptsOnlyCSRsForTheNodesOwnNames(t *testing.T) {
 		}
 		for range 2 {
 			_, err := w.issuer().Accept(t.Context(), cluster.Peer{ID: c.node}, Request{Directory: w.settings.Directory, CSR: c.csr})
-			if !says(err, c.refusal) || w.state.Applied() != want {
+			if !errorMatches(err, c.refusal) || w.state.Applied() != want {
 				t.Errorf("%s: %v at index %d, want %q at %d", c.node, err, w.state.Applied(), c.refusal, want)
 			}
 		}
@@ -93,14 +93,14 @@ func TestRepeatedOrdersFromAnEdgeAreRateLimited(t *testing.T) {
 				err = m.request(t.Context(), []string{"e.test"}, orderOf(w.state.Read(), "e").ModifyIndex)
 				w.check(w.issuer().step(t.Context()))
 			}
-			if got := w.pebble.Count(acmetest.NewOrder); got != c.orders || !says(err, c.refusal) || w.state.Applied() > 30 {
+			if got := w.pebble.Count(acmetest.NewOrder); got != c.orders || !errorMatches(err, c.refusal) || w.state.Applied() > 30 {
 				t.Errorf("%d orders, %d writes, %v; want %d orders and %q", got, w.state.Applied(), err, c.orders, c.refusal)
 			}
 		})
 	}
 }
 
-func TestVotersBackOffTogether(t *testing.T) {
+func TestVotersShareTheBackoffAfterAFailedOrder(t *testing.T) {
 	w := newWorld(t, false)
 	a, b := w.join("a", raftfsm.RoleVoter, public), w.join("b", raftfsm.RoleVoter, public)
 	w.settle(a, "check that TCP port 80", 1)
@@ -165,7 +165,7 @@ func TestNodeRemovalRevokesItsCertificate(t *testing.T) {
 	w := newWorld(t, false)
 	m := w.edge()
 	w.settle(m, "", 1)
-	leaf := w.serves(m, "e.test", "e.test")
+	leaf := w.checkCertificate(m, "e.test", "e.test")
 	w.state.Must(&raftfsm.RemoveNode{ID: "e"})
 	w.settle(m, "not a member", 1)
 	if _, kept := w.state.Read().ACMEOrder("e"); kept || w.pebble.DB.GetRevokedCertificateBySerial(leaf.SerialNumber) == nil {

@@ -25,17 +25,18 @@ func TestCertificateIsRenewedInItsWindowWithANewKey(t *testing.T) {
 			w := newWorld(t, false)
 			m := w.edge()
 			w.settle(m, "", 1)
-			old := w.serves(m, "e.test", "e.test")
+			old := w.checkCertificate(m, "e.test", "e.test")
 			w.check(w.pebble.DB.SetARIResponse(old.SerialNumber, c.info))
 			w.ahead = c.notYet
 			w.settle(m, "", 1)
 			w.ahead, w.settings.Email = c.due, "new@example.com"
 			w.settle(m, "", 2)
-			if bytes.Equal(w.serves(m, "e.test", "e.test").RawSubjectPublicKeyInfo, old.RawSubjectPublicKeyInfo) {
+			if bytes.Equal(w.checkCertificate(m, "e.test", "e.test").RawSubjectPublicKeyInfo, old.RawSubjectPublicKeyInfo) {
 				t.Error("the key was not replaced")
 			}
 			order, err := w.pebble.DB.GetOrderByIssuedSerial(hex.EncodeToString(old.SerialNumber.Bytes()))
-			if padded := old.SerialNumber.BitLen()%8 == 0; err != nil || (!order.IsReplaced && !padded) { // see acmetest
+			// Pebble cannot replace a certificate whose serial number needs a leading zero in DER.
+			if padded := old.SerialNumber.BitLen()%8 == 0; err != nil || (!order.IsReplaced && !padded) {
 				t.Errorf("the renewal did not name the certificate that it replaces: %v", err)
 			}
 			if account, _ := w.state.Read().ACMEAccount(w.settings.Directory); account.Email != w.settings.Email {
@@ -54,22 +55,22 @@ func TestRejectedNameDoesNotBlockTheVotersOtherName(t *testing.T) {
 			}
 			m := w.join("v", raftfsm.RoleVoter, "v.private.test")
 			w.route(public, "n1")
-			w.settle(m, problem, 3) // both, the good one, both
-			old := w.serves(m, public, public)
+			w.settle(m, problem, 3) // The three orders are for both names, for the accepted name, and for both again.
+			old := w.checkCertificate(m, public, public)
 			w.ahead = 62 * day
 			w.check(w.issuer().step(t.Context()))
 			for range 2 {
-				_ = m.step(t.Context()) // it still reports the bad name
+				_ = m.step(t.Context()) // The step still fails because of the rejected name.
 				w.check(w.issuer().step(t.Context()))
 			}
-			if w.serves(m, public, public).Equal(old) {
+			if w.checkCertificate(m, public, public).Equal(old) {
 				t.Error("the certificate of the accepted name was not renewed")
 			}
 		})
 	}
 }
 
-func TestEveryNodeGetsTheNameOfTheMCPURLWhicheverNodeItLeadsTo(t *testing.T) {
+func TestEveryNodesCertificateCoversTheMCPHostWhicheverNodeServesIt(t *testing.T) {
 	const shared = "mcp.test"
 	w := newWorld(t, false)
 	settings := raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://" + public, MCPURL: "https://" + shared}
@@ -82,9 +83,9 @@ func TestEveryNodeGetsTheNameOfTheMCPURLWhicheverNodeItLeadsTo(t *testing.T) {
 	for i, m := range []*Manager{edge, unnamed, voter} {
 		w.settle(m, "", i+1)
 	}
-	w.serves(edge, shared, "e.test", shared)
-	w.serves(unnamed, shared, shared)
-	w.serves(voter, shared, public, shared)
+	w.checkCertificate(edge, shared, "e.test", shared)
+	w.checkCertificate(unnamed, shared, shared)
+	w.checkCertificate(voter, shared, public, shared)
 }
 
 func TestNewPublicURLOrDirectoryOrdersANewCertificate(t *testing.T) {
@@ -95,7 +96,7 @@ func TestNewPublicURLOrDirectoryOrdersANewCertificate(t *testing.T) {
 	w.settle(m, "", 1)
 	w.state.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://new.test"}})
 	w.settle(m, "", 2)
-	w.serves(m, "new.test", "new.test")
+	w.checkCertificate(m, "new.test", "new.test")
 
 	w.pebble = acmetest.Start(t, false)
 	w.route("new.test", "v")
@@ -108,12 +109,12 @@ func TestNewPublicURLOrDirectoryOrdersANewCertificate(t *testing.T) {
 func TestStoredCertificateIsReusedUnlessCorrupt(t *testing.T) {
 	w := newWorld(t, false)
 	m := w.edge()
-	w.serves(m, "e.test")
+	w.checkCertificate(m, "e.test")
 	w.settle(m, "", 1)
 	m = w.start(m.ManagerConfig)
-	w.serves(m, "E.test", "e.test")
-	w.serves(m, "localhost")
-	w.serves(m, "")
+	w.checkCertificate(m, "E.test", "e.test")
+	w.checkCertificate(m, "localhost")
+	w.checkCertificate(m, "")
 	w.settle(m, "", 1)
 
 	w.check(m.Dir.WriteFile(keyFileName, []byte("sallyport-acme-2\n")))
@@ -124,5 +125,5 @@ func TestStoredCertificateIsReusedUnlessCorrupt(t *testing.T) {
 	m = w.start(m.ManagerConfig)
 	w.settle(m, "", 2)
 	w.ahead = 91 * day
-	w.serves(m, "e.test")
+	w.checkCertificate(m, "e.test")
 }

@@ -20,7 +20,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// desk is a leader at which the agent A calls for the user ann. Ann and lee have the role leads, and kim has the role legal.
+// desk is the approval service of a leader. The agent A calls for the user ann. Ann and lee have the role leads, and kim has the role
+// legal.
 type desk struct {
 	*Service
 	t     *testing.T
@@ -81,7 +82,7 @@ func (d desk) ask(arguments string, approvers ...string) (string, error) {
 	return d.Request(d.t.Context(), d.requestFor(arguments, approvers...))
 }
 
-// approved returns the first use of a request that lee has approved.
+// approved creates a request, has lee approve it, and returns the Use that would spend the approval.
 func (d desk) approved(arguments string) Use {
 	d.t.Helper()
 	id, err := d.ask(arguments, "leads")
@@ -109,10 +110,10 @@ func TestUserWhoIsBlockedByNameCannotApprove(t *testing.T) {
 	})
 }
 
-func TestWhoMayApprove(t *testing.T) {
+func TestOnlyTheRequiredApproversCanApproveARequest(t *testing.T) {
 	for _, tt := range []struct {
 		approvers, users string
-		wantErr          error // of the last decision
+		wantErr          error // the error of the last decision
 		want             Status
 	}{
 		{"leads", "lee", nil, Approved},
@@ -149,7 +150,7 @@ func TestAnEdgeCannotDecide(t *testing.T) {
 	})
 }
 
-func TestARepeatedUseSucceedsOnlyForTheSameAttempt(t *testing.T) {
+func TestApprovalCanBeUsedAgainOnlyByTheSameAttempt(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		use := d.approved("{}")
 		approved, _ := d.state.Read().Approval(use.ID)
@@ -170,7 +171,7 @@ func TestARepeatedUseSucceedsOnlyForTheSameAttempt(t *testing.T) {
 	})
 }
 
-func TestALiftedStopVoidsRequests(t *testing.T) {
+func TestStoppingAnUpstreamVoidsRequestsEvenAfterTheStopIsLifted(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		id, _ := d.ask("{}", "leads")
 		stop := raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUpstream, Subject: "u", OriginIndex: d.state.Applied()}
@@ -181,7 +182,7 @@ func TestALiftedStopVoidsRequests(t *testing.T) {
 	})
 }
 
-func TestAVoidApprovalStaysVoid(t *testing.T) {
+func TestVoidApprovalStaysVoidWhenItsApproverRegainsTheRole(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		go d.KeepVoid(t.Context())
 		use := d.approved("{}")
@@ -197,7 +198,7 @@ func TestAVoidApprovalStaysVoid(t *testing.T) {
 	})
 }
 
-func TestOnlyRelabellingAnUpstreamVoidsNothing(t *testing.T) {
+func TestUpstreamEditVoidsApprovalsUnlessItOnlyChangesLabels(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		id := d.approved("{}").ID
 		for i, step := range []struct {
@@ -212,7 +213,7 @@ func TestOnlyRelabellingAnUpstreamVoidsNothing(t *testing.T) {
 	})
 }
 
-func TestNoDecisionCountsWithoutItsAuditRecord(t *testing.T) {
+func TestDecisionIsRefusedIfItCannotBeAudited(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		id, _ := d.ask("{}", "leads")
 		d.cfg.Audit = func(context.Context, audit.Record) error { return errors.New("the disk is full") }
@@ -253,7 +254,7 @@ func TestLookingForDenialsAllocatesNothingIfThereAreNone(t *testing.T) {
 	}
 }
 
-func TestDeniedRequestsCountForAnHourAndAreThenPurged(t *testing.T) {
+func TestDeniedRequestsCountTowardsTheLimitForAnHourAndAreThenPurged(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		for i := range maxHourlyOfCaller {
 			id, err := d.ask(fmt.Sprintf(`{"n":%d}`, i), "leads")
@@ -296,7 +297,7 @@ func TestColleaguesRequestsDoNotCountAgainstAUser(t *testing.T) {
 	}
 }
 
-func TestCanonicalKeepsWhatAServerCanTellApart(t *testing.T) {
+func TestCanonicalJSONPreservesDifferencesThatAServerCanObserve(t *testing.T) {
 	for in, want := range map[string]string{
 		`{ "b": [2, 1], "a": {"y": "\u0041", "x": null} }`: `{"a":{"x":null,"y":"A"},"b":[2,1]}`,
 		`{"n":9007199254740993,"f":1.0}`:                   `{"f":1.0,"n":9007199254740993}`,

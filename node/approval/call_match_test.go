@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// If the answer told a right digest from a wrong one, an edge with any caller's token could guess the arguments of other callers.
+// If the response distinguished a right digest from a wrong one, an edge with any caller's token could guess other callers' arguments.
 func TestAnEdgeCannotTestADigestAgainstAnotherCallersRequest(t *testing.T) {
 	otherUser, otherAgent := ann(), ann()
 	otherUser.User = &raftfsm.User{ID: "corp#lee"}

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// edge has the identity of the only node, which is in the region eu, but not its role.
+// edge returns a peer that has the role of an edge and the id of the only node, which is in the region eu.
 func edge() cluster.Peer { return cluster.Peer{ID: "n1", Role: string(raftfsm.RoleEdge)} }
 
 func TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion(t *testing.T) {
@@ -37,7 +37,7 @@ func TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion(t *testing.T) {
 	}
 }
 
-func TestALaterRoundNeedsTheReportedContinuation(t *testing.T) {
+func TestLaterRoundOfAnApprovedCallMustPresentTheReportedContinuation(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		first, state := d.approved("{}"), bytes.Repeat([]byte{7}, 32)
 		round := func(n uint32, continuation []byte) error {
@@ -55,7 +55,7 @@ func TestALaterRoundNeedsTheReportedContinuation(t *testing.T) {
 			{round(1, make([]byte, 32)), ErrNotUsable},
 			{round(1, state), nil},
 			{report("later", Succeeded, nil), nil},
-			{report("later", AwaitsInput, state), nil}, // ignored
+			{report("later", AwaitsInput, state), nil}, // This report is ignored, because the call has succeeded.
 			{round(2, state), ErrNotUsable},
 		} {
 			if !errors.Is(step.got, step.want) {

@@ -31,11 +31,11 @@ type webhookBench struct {
 	state  *statetest.State
 	health *health.Registry
 
-	mu         sync.Mutex // protects the following
+	mu         sync.Mutex // protects the fields below
 	respond    func(body string) (status int, err error)
 	bodies     []string
 	retryAfter string
-	posts      map[string][]time.Time // by the query of the URL
+	posts      map[string][]time.Time // the times of the posts, keyed by the URL's query
 }
 
 func newWebhookBench(t *testing.T) *webhookBench {
@@ -203,7 +203,7 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 	})
 }
 
-func TestMissingWebhookIsAWarningWhileARoleIsAwaited(t *testing.T) {
+func TestMissingWebhookIsAWarningWhileARequestWaitsForARole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newWebhookBench(t)
 		defer b.lead()()
@@ -215,7 +215,7 @@ func TestMissingWebhookIsAWarningWhileARoleIsAwaited(t *testing.T) {
 	})
 }
 
-func TestEachRoleIsToldAtItsOwnWebhookOnceASecond(t *testing.T) {
+func TestEachRoleIsNotifiedAtItsOwnWebhookAtMostOnceASecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newWebhookBench(t)
 		b.setWebhook()
@@ -247,7 +247,7 @@ func TestEachRoleIsToldAtItsOwnWebhookOnceASecond(t *testing.T) {
 	})
 }
 
-func TestRetryAfterIsObeyed(t *testing.T) {
+func TestWebhookDeliveryHonorsRetryAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newWebhookBench(t)
 		b.setWebhook()

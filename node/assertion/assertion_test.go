@@ -27,7 +27,7 @@ import (
 
 const audience = "https://crm.example/mcp"
 
-// fixture is a voter, and the cache of a node that asks it. The upstream crm receives assertions.
+// fixture has a voter that signs assertions for the upstream crm, and the cache of a node that requests them.
 type fixture struct {
 	t      *testing.T
 	state  *statetest.State
@@ -162,7 +162,7 @@ func TestClaimsNameTheCaller(t *testing.T) {
 	}
 }
 
-func TestVoterChecksTheRequest(t *testing.T) {
+func TestVoterSignsAssertionsOnlyForValidRequests(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*fixture, *Request)
 		want   error
@@ -207,7 +207,7 @@ func TestVoterChecksTheRequest(t *testing.T) {
 	}
 }
 
-func TestActiveCallerWaitsForNoVoter(t *testing.T) {
+func TestAssertionOfAnActiveCallerIsRenewedInTheBackground(t *testing.T) {
 	for _, pause := range []time.Duration{time.Second, 4*time.Minute + 50*time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t)
@@ -236,7 +236,7 @@ func TestActiveCallerWaitsForNoVoter(t *testing.T) {
 	}
 }
 
-func TestCallsStopWithinTheLifetimeWithoutRenewal(t *testing.T) {
+func TestCallsStopWithinTheAssertionLifetimeIfRenewalFails(t *testing.T) {
 	for name, fault := range map[string]func(*fixture) *atomic.Bool{
 		"no voter": func(f *fixture) *atomic.Bool { return &f.isDown }, "revoked": func(f *fixture) *atomic.Bool { return &f.isRevoked },
 	} {

@@ -29,7 +29,7 @@ func load(t *testing.T, file string, environ []string, args ...string) (Node, er
 	return settings.Load(environ)
 }
 
-func TestLaterSourcesReplaceEarlierOnes(t *testing.T) {
+func TestFlagsOverrideTheEnvironmentWhichOverridesTheFile(t *testing.T) {
 	tests := map[string]struct {
 		file    string
 		environ []string
@@ -106,7 +106,7 @@ func TestLaterSourcesReplaceEarlierOnes(t *testing.T) {
 	}
 }
 
-func TestConfigFileFromEnvironment(t *testing.T) {
+func TestEnvironmentVariableSelectsTheConfigFile(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "node.yaml")
 	if err := os.WriteFile(path, []byte("data-dir: from-file\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -195,7 +195,7 @@ func TestAllConfigProblemsAreReportedAtOnce(t *testing.T) {
 	}
 }
 
-func TestKeyURI(t *testing.T) {
+func TestKeyURIDefaultsToAFileInTheDataDirectory(t *testing.T) {
 	if got := (Node{DataDir: "d"}).KeyURI(); got != filepath.Join("d", "node.key") {
 		t.Errorf("KeyURI = %s, want node.key in the data directory", got)
 	}

@@ -21,7 +21,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// world is a leader with real state, in virtual time that begins at midnight. An agent's token is its name.
+// world is a leader with a real state machine, in virtual time that begins at midnight. Agents use their names as tokens.
 type world struct {
 	store            *storetest.Store
 	leader           Leader
@@ -112,7 +112,7 @@ func want[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-func TestConcurrentCallsShareReservationsAndASpentCapCostsNothing(t *testing.T) {
+func TestConcurrentCallsShareReservationsAndStopAskingOnceTheCapIsSpent(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1000)
 		w.before = func(Request) error { time.Sleep(time.Millisecond); return nil }
@@ -135,7 +135,7 @@ func TestConcurrentCallsShareReservationsAndASpentCapCostsNothing(t *testing.T) 
 	})
 }
 
-func TestACapResetsAtMidnightAndBlocksEndThen(t *testing.T) {
+func TestCapResetsAndReservationsExpireAtMidnight(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 500)
 		a, b := w.node("a"), w.node("b")
@@ -153,7 +153,7 @@ func TestACapResetsAtMidnightAndBlocksEndThen(t *testing.T) {
 	})
 }
 
-func TestOnlyTheLeadersClockCounts(t *testing.T) {
+func TestLeadersClockDecidesWhenACapResets(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 10)
 		reply := Reply{Calls: 1, Day: 20_000, ValidFor: time.Minute, PerDay: 10, Reserved: 10, Index: 99}
@@ -172,7 +172,7 @@ func TestOnlyTheLeadersClockCounts(t *testing.T) {
 	})
 }
 
-func TestALostReplyCostsNoCall(t *testing.T) {
+func TestLostReservationReplyDoesNotWasteAnyOfTheCap(t *testing.T) {
 	for _, lost := range []error{cluster.ErrUnknownOutcome, cluster.ErrNoLeader} {
 		withWorld(t, func(t *testing.T, w *world) {
 			w.agent("A", 5)
@@ -204,7 +204,7 @@ func TestACallWaitsForANewLeader(t *testing.T) {
 	}
 }
 
-func TestACancelledCallStopsWaitingAndLeavesItsBlockToTheNext(t *testing.T) {
+func TestCancelledCallStopsWaitingAndLeavesItsReservationToTheNextCall(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1)
 		w.before = func(Request) error { time.Sleep(2 * time.Second); return nil }
@@ -228,7 +228,7 @@ func TestALeaderThatLagsBehindTheNodeReservesNothing(t *testing.T) {
 	})
 }
 
-func TestWithoutALeaderANodeSpendsItsBlockAndThenRefuses(t *testing.T) {
+func TestNodeWithoutALeaderSpendsItsReservedCallsAndThenRefuses(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1000)
 		node := w.node("a")
@@ -256,7 +256,7 @@ func TestAChangedCapAppliesAtOnceAndKeepsTheCount(t *testing.T) {
 	})
 }
 
-func TestAnIdleNodeGivesItsBlockBackWhenTheCapIsLowered(t *testing.T) {
+func TestIdleNodeReturnsItsReservedCallsWhenTheCapIsLowered(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 100_000)
 		idle := w.node("idle")
@@ -336,7 +336,7 @@ func TestASlowOrRefusedCallerDoesNotHoldUpOthers(t *testing.T) {
 	})
 }
 
-func TestARequestThatFailsForOneCallDoesNotFailTheCallsThatWaitForIt(t *testing.T) {
+func TestFailedReservationForOneCallDoesNotFailOtherWaitingCalls(t *testing.T) {
 	for failure, made := range map[error]int{errors.New("the request is too large"): 1, cluster.ErrNoLeader: 0} {
 		withWorld(t, func(t *testing.T, w *world) {
 			w.agent("odd", 0)

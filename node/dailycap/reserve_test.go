@@ -35,7 +35,7 @@ func TestOneRequestReservesForAllWaitersAndCaps(t *testing.T) {
 	})
 }
 
-func TestABurstBeyondItsOwnCapDoesNotStrandASharedOne(t *testing.T) {
+func TestBurstBeyondTheAgentsCapDoesNotWasteTheUpstreamsCap(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 5)
 		w.agent("B", 0)
@@ -45,7 +45,7 @@ func TestABurstBeyondItsOwnCapDoesNotStrandASharedOne(t *testing.T) {
 	})
 }
 
-func TestALeaderThatKnowsOneCapPerRequestIsAskedForEach(t *testing.T) {
+func TestNodeReservesEachCapSeparatelyIfTheLeaderCannotBatchThem(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 10)
 		w.upstream(7)
@@ -58,7 +58,7 @@ func TestALeaderThatKnowsOneCapPerRequestIsAskedForEach(t *testing.T) {
 	})
 }
 
-func TestACancelledCallIsNotReservedFor(t *testing.T) {
+func TestReservationExcludesCancelledCalls(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 50)
 		node, key := w.node("a"), raftfsm.CapKey{Kind: raftfsm.CapAgent, Name: "A"}

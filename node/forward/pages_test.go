@@ -9,7 +9,7 @@ import (
 func TestSingleUseRequestsAreRecognized(t *testing.T) {
 	t.Parallel()
 	for request, want := range map[string]bool{
-		"POST /oauth/token":                  true, // a code, or a refresh token
+		"POST /oauth/token":                  true, // The request spends a code or a refresh token.
 		"GET /callback?code=x":               true,
 		"GET /callback/issuer?code=x":        true,
 		"POST /connect/crm":                  true,

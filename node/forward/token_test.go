@@ -21,7 +21,7 @@ func TestTokenRequestsAreRepeatedThroughAnElection(t *testing.T) {
 	deposed := outcome{status: http.StatusServiceUnavailable, leaderLost: true}
 	died, leaderless := outcome{err: cluster.ErrUnknownOutcome}, outcome{err: cluster.ErrNoLeader}
 	for name, c := range map[string]struct {
-		attempts []outcome // the last one repeats
+		attempts []outcome // the outcome of each attempt; the last one applies to all further attempts
 		want     outcome
 	}{
 		"the leader dies":           {[]outcome{died, granted}, granted},

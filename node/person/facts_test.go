@@ -6,7 +6,7 @@ import (
 )
 
 // A field that the caches ignore would give a user the decisions and lists of their earlier facts.
-func TestCachesNoticeEveryField(t *testing.T) {
+func TestCacheKeyCoversEveryFieldOfAUsersFacts(t *testing.T) {
 	newFacts := func() *Facts { return &Facts{Unknown: new(Unknown), Doubts: new(Doubts)} }
 	values := map[reflect.Kind]reflect.Value{
 		reflect.String: reflect.ValueOf("x"), reflect.Bool: reflect.ValueOf(true),

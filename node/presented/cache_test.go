@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// voter answers with numbered tokens. It also stands in for the keyrings, and seals nothing.
+// voter is a fake that issues numbered tokens. It also replaces the keyrings, and leaves the tokens unencrypted.
 type voter struct {
 	upstream.Keys
 	*raftfsm.State
@@ -54,7 +54,7 @@ func newCall(t *testing.T, v *voter) func(*raftfsm.Upstream) (string, error) {
 	}
 }
 
-func TestTokenIsReplacedBeforeItExpiresAndEndsWithTheBearer(t *testing.T) {
+func TestExchangedTokenIsRenewedEarlyUntilTheCallersTokenExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		call, u := newCall(t, &voter{lifetime: 10 * time.Minute}), &raftfsm.Upstream{Name: "files"}
 		changed := &raftfsm.Upstream{Name: "files", Meta: raftfsm.Meta{ModifyIndex: 2}}
@@ -75,7 +75,7 @@ func TestTokenIsReplacedBeforeItExpiresAndEndsWithTheBearer(t *testing.T) {
 	})
 }
 
-func TestFailureIsRepeatedUntilItsBackoffEnds(t *testing.T) {
+func TestFailedExchangeIsCachedUntilItsBackoffExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &voter{lifetime: time.Hour, failure: &Failure{Kind: Unavailable, RetryAfter: time.Minute}}
 		call, u := newCall(t, v), &raftfsm.Upstream{Name: "files"}

@@ -46,7 +46,7 @@ func TestMalformedVariablesDoNotStopTheNode(t *testing.T) {
 	}
 }
 
-func TestFailedExportsAreConditions(t *testing.T) {
+func TestFailedExportsAreReportedAsHealthConditions(t *testing.T) {
 	var status atomic.Int32
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
 	defer collector.Close()

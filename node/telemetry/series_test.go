@@ -93,8 +93,8 @@ func scrapeCalls(t *testing.T, registry *prometheus.Registry) map[string]uint64 
 	return calls
 }
 
-func TestSeriesLevelOffWhileUpstreamsComeAndGo(t *testing.T) {
-	const rounds, tools = 300, 10 // more series in all than maxSeries
+func TestSeriesStayBoundedWhileUpstreamsAreCreatedAndDeleted(t *testing.T) {
+	const rounds, tools = 300, 10 // Together, the rounds create more than maxSeries series.
 	var current string
 	registry := prometheus.NewRegistry()
 	all := startTelemetry(t, Config{Registry: registry, HasUpstream: func(name string) bool { return name == "staying" || name == current }})
@@ -123,7 +123,8 @@ func TestUpstreamsShareTheLimitOnSeries(t *testing.T) {
 	if got := scrapeCalls(t, registry); len(got) != maxSeries || got["/"] != 10 {
 		t.Errorf("scraped %d series and %d calls as overflow, want %d and 10", len(got), got["/"], maxSeries)
 	}
-	for _, upstream := range []string{"u0", fmt.Sprint("u", itemSeries), fmt.Sprint("u", upstreams-1)} { // named, unnamed and overflowing
+	// The first upstream has a series with its tool's name, the second one without it, and the third uses the overflow series.
+	for _, upstream := range []string{"u0", fmt.Sprint("u", itemSeries), fmt.Sprint("u", upstreams-1)} {
 		o := Operation{Method: "tools/call", Upstream: upstream, Tool: "get"}
 		if got := testing.AllocsPerRun(100, func() { all.series.record(t.Context(), clientSide, o, "", 0.1) }); got != 0 {
 			t.Errorf("recording a call of %s makes %v allocations, want 0", upstream, got)
@@ -131,7 +132,7 @@ func TestUpstreamsShareTheLimitOnSeries(t *testing.T) {
 	}
 }
 
-func TestCollectorGetsOneMetricInTheFormThatItAsksFor(t *testing.T) {
+func TestCollectorGetsOneMetricWithTheConfiguredTemporalityAndAggregation(t *testing.T) {
 	for _, c := range []struct {
 		temporality, aggregation string
 		want                     uint64 // the calls in the second export

@@ -9,7 +9,7 @@ import (
 )
 
 // With more tools than series, each upstream must still get its own series.
-func TestToolNamesOverflowBeforeUpstreams(t *testing.T) {
+func TestSeriesLimitMergesToolNamesBeforeUpstreamNames(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	all, err := New(t.Context(), Config{Registry: registry, Node: "n1"})
 	if err != nil {
@@ -46,7 +46,7 @@ func TestToolNamesOverflowBeforeUpstreams(t *testing.T) {
 			found[upstream][tool] += m.GetHistogram().GetSampleCount()
 		}
 	}
-	delete(found, "") // what tells of the node
+	delete(found, "") // Series without an upstream describe the node itself.
 	if large := found["large"]; large["tool1"] != 2 || large[otherItem] != 2*maxSeries-itemSeries || len(found) != 101 ||
 		found["late99"][otherItem] != 1 {
 		t.Errorf("%d upstreams; the large one has %d series and %d calls as \"other\"; want 101 upstreams and only tool names merged",

@@ -21,7 +21,7 @@ func TestRefusalsNameTheSettingToChange(t *testing.T) {
 	for name, c := range map[string]struct {
 		grant raftfsm.Grant
 		err   error
-		want  string // empty: none
+		want  string // the expected advice, or empty if there is none
 	}{
 		"no audience (Auth0)": {
 			raftfsm.GrantAuthorizationCode, refused("access_denied", "No audience parameter was provided"), "authorizeParams: {audience",

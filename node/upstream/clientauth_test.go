@@ -20,8 +20,8 @@ const (
 func newRegisteringFixture(t *testing.T, methods ...string) (*fixture, *oauthtest.Provider) {
 	f, s := newFixture(t), oauthtest.NewServer(t)
 	s.Methods = methods
-	f.people(newAuthority(t))
-	f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: s.URL, Scopes: []string{"read"}})
+	f.setUpAccounts(newAuthority(t))
+	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: s.URL, Scopes: []string{"read"}})
 	return f, s
 }
 
@@ -50,7 +50,7 @@ func (f *fixture) usesAccountAt(s *oauthtest.Provider) oauthtest.Client {
 	if err := f.connectAt(s); err != nil {
 		f.t.Fatalf("connect: %v", err)
 	}
-	c := f.held1()
+	c := f.annsAccount()
 	if err := f.refresh.Renew(f.t.Context(), c.ID, c.Generation); err != nil {
 		f.t.Fatalf("refresh: %v", err)
 	}
@@ -68,7 +68,7 @@ func (f *fixture) usesAccountAt(s *oauthtest.Provider) oauthtest.Client {
 	return s.Clients[c.ClientID]
 }
 
-func TestClientRegistersWithAMethodThatWorks(t *testing.T) {
+func TestClientRegistersWithAnAuthMethodThatTheServerAccepts(t *testing.T) {
 	for name, test := range map[string]struct {
 		methods   []string
 		pythonSDK bool
@@ -92,7 +92,7 @@ func TestClientRegistersWithAMethodThatWorks(t *testing.T) {
 	}
 }
 
-func TestUnconfirmedMethodIsTestedBeforeTheCodeIsSent(t *testing.T) {
+func TestUnconfirmedAuthMethodIsTestedBeforeTheCodeIsSent(t *testing.T) {
 	for name, test := range map[string]struct {
 		offered    []string
 		accepted   string
@@ -114,7 +114,7 @@ func TestUnconfirmedMethodIsTestedBeforeTheCodeIsSent(t *testing.T) {
 	}
 }
 
-func TestWronglyConfirmedMethodCostsOneAttempt(t *testing.T) {
+func TestSecondConnectSucceedsIfTheServerConfirmedTheWrongAuthMethod(t *testing.T) {
 	f, s := newRegisteringFixture(t, secretBasic, secretPost)
 	s.Behave(oauthtest.Behaviour{Method: secretBasic})
 	if err := f.connectAt(s); err == nil || !strings.Contains(err.Error(), "connect again") {
@@ -136,7 +136,7 @@ func TestStoredBasicClientIsReplacedOnlyIfItFails(t *testing.T) {
 			s.PythonSDK = test.pythonSDK
 			listBothMethods(s)
 			f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#bob", IdP: "corp", Subject: "bob"}})
-			f.beginAs("corp#bob") // registers with Basic, since the server refuses the preferred method so far
+			f.beginAs("corp#bob") // This registers a client with Basic, since the server still refuses the preferred method.
 			s.Lock()
 			s.Methods = []string{secretBasic, secretPost}
 			s.Unlock()
@@ -159,7 +159,7 @@ func TestRefusalOfANewClientKeepsTheReason(t *testing.T) {
 	}
 }
 
-func TestPythonServerThatLostItsClientsGetsANewOne(t *testing.T) {
+func TestGatewayRegistersAgainAtAPythonServerThatLostItsClients(t *testing.T) {
 	f, s := newRegisteringFixture(t, secretPost, secretBasic)
 	s.PythonSDK = true
 	if err := f.connectAt(s); err != nil {
@@ -168,11 +168,11 @@ func TestPythonServerThatLostItsClientsGetsANewOne(t *testing.T) {
 	s.Lock()
 	clear(s.Clients)
 	s.Unlock()
-	c := f.held1()
+	c := f.annsAccount()
 	if err := f.refresh.Renew(t.Context(), c.ID, c.Generation); err == nil {
 		t.Fatal("the refresh succeeded without a client")
 	}
-	if got := f.held1().Problem; !strings.Contains(got, "Invalid client_id") || !strings.Contains(got, "connect again") {
+	if got := f.annsAccount().Problem; !strings.Contains(got, "Invalid client_id") || !strings.Contains(got, "connect again") {
 		t.Errorf("the account's problem = %q, want the server's reason and the remedy", got)
 	}
 	if err := f.connectAt(s); err != nil {

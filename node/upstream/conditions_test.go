@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPersonIsOneCallerThroughAllTheirAgents(t *testing.T) {
+func TestUpstreamHealthCountsOneUserWithSeveralAgentsAsOneCaller(t *testing.T) {
 	f, u := newFixture(t), &raftfsm.Upstream{Name: "crm"}
 	for name, test := range map[string]struct {
 		calls []Call

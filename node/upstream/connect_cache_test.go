@@ -15,7 +15,7 @@ import (
 func TestConnectionsShareARecentDiscovery(t *testing.T) {
 	const bob = "corp#bob"
 	for name, c := range map[string]struct {
-		wasDown bool // while ann connected
+		wasDown bool // the server was down while ann connected
 		edit    func(*fixture, raftfsm.Upstream)
 		after   time.Duration
 		user    string
@@ -27,7 +27,7 @@ func TestConnectionsShareARecentDiscovery(t *testing.T) {
 		"after an outage":  {user: bob, wasDown: true, want: "new"},
 		"after an edit": {user: bob, want: "new", edit: func(f *fixture, u raftfsm.Upstream) {
 			u.ClientID = "other"
-			f.binds(u)
+			f.putOAuthCRM(u)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -46,9 +46,9 @@ func TestConnectionsShareARecentDiscovery(t *testing.T) {
 			defer server.Close()
 			f, a, began := newFixture(t), newAuthority(t), time.Now()
 			f.now = func() time.Time { return began.Add(time.Duration(f.clock.Load())) }
-			f.people(a)
+			f.setUpAccounts(a)
 			u := raftfsm.Upstream{URL: server.URL + "/mcp", Issuer: a.URL, ClientID: "me"}
-			f.binds(u)
+			f.putOAuthCRM(u)
 			must(f.Connect(t.Context(), ConnectRequest{User: ann, Upstream: "crm", Question: Question{Scopes: []string{"only-for-ann"}}}))
 
 			isRedeployed.Store(true)

@@ -20,60 +20,60 @@ func TestOutdatedConnectionsAreNotStoredAndTheirTokensAreRevoked(t *testing.T) {
 		meanwhile func(*fixture, *authority)
 		asked     int
 		ended     string
-		left      string // that calls go out with, empty: nothing
+		left      string // the token that calls use afterwards, or empty if there is none
 	}{
 		"revoked while the user was away": {func(f *fixture, _ *authority) {
 			f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeCredential, Subject: "crm:user/" + ann}})
 		}, 1, "refresh-2", ""},
 		"revoked while the code was redeemed": {func(f *fixture, a *authority) {
-			a.answers(func(w http.ResponseWriter, r *http.Request) {
+			a.setTokenHandler(func(w http.ResponseWriter, r *http.Request) {
 				f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeCredential, Subject: "crm:user/" + ann}})
-				sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"late"}`)(w, r)
+				respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"late"}`)(w, r)
 			})
 		}, 1, "late", ""},
 		"upstream changed while the user was away": {func(f *fixture, a *authority) {
-			f.binds(raftfsm.Upstream{URL: "https://other.example/mcp", Issuer: a.URL, ClientID: "me"})
+			f.putOAuthCRM(raftfsm.Upstream{URL: "https://other.example/mcp", Issuer: a.URL, ClientID: "me"})
 		}, 0, "", ""},
 		"upstream changed while the code was redeemed": {func(f *fixture, a *authority) {
-			a.answers(func(w http.ResponseWriter, r *http.Request) {
-				f.binds(raftfsm.Upstream{URL: "https://other.example/mcp", Issuer: a.URL, ClientID: "me"})
-				sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"late"}`)(w, r)
+			a.setTokenHandler(func(w http.ResponseWriter, r *http.Request) {
+				f.putOAuthCRM(raftfsm.Upstream{URL: "https://other.example/mcp", Issuer: a.URL, ClientID: "me"})
+				respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"late"}`)(w, r)
 			})
 		}, 1, "late", ""},
 		"upstream deleted while the code was redeemed": {func(f *fixture, a *authority) {
-			a.answers(func(w http.ResponseWriter, r *http.Request) {
+			a.setTokenHandler(func(w http.ResponseWriter, r *http.Request) {
 				f.apply(&raftfsm.DeleteUpstream{Name: "crm"})
-				sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"late"}`)(w, r)
+				respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"late"}`)(w, r)
 			})
 		}, 1, "late", ""},
 		"renewed while the code was redeemed": {func(f *fixture, a *authority) {
-			a.answers(func(w http.ResponseWriter, r *http.Request) {
+			a.setTokenHandler(func(w http.ResponseWriter, r *http.Request) {
 				if r.FormValue("grant_type") == "refresh_token" {
-					sends(200, `{"access_token":"renewed","token_type":"Bearer","refresh_token":"renewed"}`)(w, r)
+					respondWith(200, `{"access_token":"renewed","token_type":"Bearer","refresh_token":"renewed"}`)(w, r)
 					return
 				}
 				if err := f.refresh.Renew(r.Context(), "crm:user/"+ann, 1); err != nil {
 					f.t.Error(err)
 				}
-				sends(200, `{"access_token":"connected","token_type":"Bearer","refresh_token":"connected"}`)(w, r)
+				respondWith(200, `{"access_token":"connected","token_type":"Bearer","refresh_token":"connected"}`)(w, r)
 			})
 		}, 2, "", "connected"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
-			u := f.people(a)
+			u := f.setUpAccounts(a)
 			f.connect()
 			flow := f.begin()
-			a.answers(nil)
+			a.setTokenHandler(nil)
 			c.meanwhile(f, a)
 			err := f.finish(flow)
 			if (err == nil) != (c.left != "") || (err != nil && !errors.Is(err, ErrChanged)) {
 				t.Errorf("got error %v, want success: %t, and otherwise ErrChanged", err, c.left != "")
 			}
-			if asked := a.asked(); len(asked) != c.asked {
+			if asked := a.tokenRequests(); len(asked) != c.asked {
 				t.Errorf("token requests = %v, want %d", asked, c.asked)
 			}
-			if ended := strings.Join(a.ended(), " "); ended != c.ended {
+			if ended := strings.Join(a.revokedTokens(), " "); ended != c.ended {
 				t.Errorf("revoked %q, want %q", ended, c.ended)
 			}
 			// A refresh drops its outbox entry only after it has notified the waiting callers.
@@ -86,7 +86,7 @@ func TestOutdatedConnectionsAreNotStoredAndTheirTokensAreRevoked(t *testing.T) {
 				u = now
 			}
 			if c.left != "" {
-				f.serves(u, c.left)
+				f.checkToken(u, c.left)
 			} else if _, err := f.Credential(t.Context(), u, ann); !errors.Is(err, ErrConnect) {
 				t.Errorf("Credential = %v, want ErrConnect", err)
 			}
@@ -94,11 +94,11 @@ func TestOutdatedConnectionsAreNotStoredAndTheirTokensAreRevoked(t *testing.T) {
 	}
 }
 
-// TestFlowFailsIfItsClientRegistrationWasReplaced has the registration that a flow began with replaced by another one.
+// The client registration with which the flow began is replaced before the user returns.
 func TestFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
-	f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
+	f.setUpAccounts(a)
+	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
 	register := func(id string) {
 		f.apply(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
 			Issuer: a.URL, ClientID: id, ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback + issuerPath(a.URL),
@@ -108,46 +108,46 @@ func TestFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
 	register("first")
 	flow := f.begin()
 	register("second")
-	if err := f.finish(flow); !errors.Is(err, ErrChanged) || len(a.asked()) != 0 {
-		t.Errorf("finish = %v with token requests %v, want ErrChanged and no request", err, a.asked())
+	if err := f.finish(flow); !errors.Is(err, ErrChanged) || len(a.tokenRequests()) != 0 {
+		t.Errorf("finish = %v with token requests %v, want ErrChanged and no request", err, a.tokenRequests())
 	}
 }
 
-// The code of a sign-in flow is not redeemed either.
+// The test also checks that a sign-in flow cannot be used to connect an account.
 func TestCodeIsRedeemedOnlyOnceAndOnlyForAConsumedFlow(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
+	f.setUpAccounts(a)
 	for name, change := range map[string]func(*raftfsm.Flow){
 		"unclaimed": func(flow *raftfsm.Flow) { flow.Attempt = nil },
 		"a sign-in": func(flow *raftfsm.Flow) { flow.Kind = raftfsm.FlowLogin },
 	} {
 		flow := *f.begin()
 		change(&flow)
-		if err := f.finish(&flow); !errors.Is(err, ErrChanged) || len(a.asked()) != 0 {
-			t.Errorf("%s: finish = %v with token requests %v, want ErrChanged and no request", name, err, a.asked())
+		if err := f.finish(&flow); !errors.Is(err, ErrChanged) || len(a.tokenRequests()) != 0 {
+			t.Errorf("%s: finish = %v with token requests %v, want ErrChanged and no request", name, err, a.tokenRequests())
 		}
 	}
 	flow := f.begin()
 	if err := f.finish(flow); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.finish(flow); !errors.Is(err, ErrChanged) || len(a.asked()) != 1 {
-		t.Errorf("finishing a completed flow = %v with token requests %v, want ErrChanged and one request", err, a.asked())
+	if err := f.finish(flow); !errors.Is(err, ErrChanged) || len(a.tokenRequests()) != 1 {
+		t.Errorf("finishing a completed flow = %v with token requests %v, want ErrChanged and one request", err, a.tokenRequests())
 	}
 }
 
-// TestCodeIsNotSentWithoutAnAuditRecord keeps it on this node.
+// If the audit record cannot be written, the authorization code must not leave the node.
 func TestCodeIsNotSentWithoutAnAuditRecord(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
+	f.setUpAccounts(a)
 	flow := f.begin()
 	f.forbidden = errors.New("no record")
-	if err := f.finish(flow); !errors.Is(err, f.forbidden) || len(a.asked()) != 0 || len(f.outbox.Entries()) != 0 {
-		t.Errorf("finish = %v with token requests %v, want the audit error, no request and an empty outbox", err, a.asked())
+	if err := f.finish(flow); !errors.Is(err, f.forbidden) || len(a.tokenRequests()) != 0 || len(f.outbox.Entries()) != 0 {
+		t.Errorf("finish = %v with token requests %v, want the audit error, no request and an empty outbox", err, a.tokenRequests())
 	}
 }
 
-// cutOff is a leader that nothing reaches any more.
+// cutOff is an unreachable leader: every delivery fails.
 type cutOff struct {
 	Leader
 	leave context.CancelFunc
@@ -177,7 +177,7 @@ func (s stalledLeader) Deliver(ctx context.Context, c raftfsm.Command) error {
 
 func TestConnectionIsStoredAfterAStallThatOutlastsTheCallback(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	u := f.people(a)
+	u := f.setUpAccounts(a)
 	flow, recovered := f.begin(), make(chan struct{})
 	f.leader, f.commitWait = stalledLeader{f.leader, recovered}, time.Millisecond
 	if err := f.finish(flow); !errors.Is(err, cluster.ErrUnknownOutcome) {
@@ -189,16 +189,16 @@ func TestConnectionIsStoredAfterAStallThatOutlastsTheCallback(t *testing.T) {
 			t.Fatal("the tokens are still in the outbox after the stall, want them delivered without a restart")
 		}
 	}
-	f.serves(u, "access-1")
-	if len(a.asked()) != 1 || len(a.ended()) != 0 {
-		t.Errorf("the server got the requests %v and the revocations %v, want one request only", a.asked(), a.ended())
+	f.checkToken(u, "access-1")
+	if len(a.tokenRequests()) != 1 || len(a.revokedTokens()) != 0 {
+		t.Errorf("the server got the requests %v and the revocations %v, want one request only", a.tokenRequests(), a.revokedTokens())
 	}
 }
 
-// TestRestartedNodeStoresTokensFromTheOutbox has a node stop between the answer and its delivery.
+// The node stops after it has received the tokens, but before it has delivered them to the leader.
 func TestRestartedNodeStoresTokensFromTheOutbox(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	u := f.people(a)
+	u := f.setUpAccounts(a)
 	flow, lost := f.begin(), f.begin()
 	ctx, leave := context.WithCancel(t.Context())
 	was := f.leader
@@ -217,7 +217,7 @@ func TestRestartedNodeStoresTokensFromTheOutbox(t *testing.T) {
 	if err := f.deliverConnection(ctx, command); err == nil {
 		t.Fatal("deliverConnection succeeded without a leader, want an error")
 	}
-	// Only the mark of this attempt is stored.
+	// The outbox records that this attempt was sent, but has no response for it.
 	if err := f.outbox.Mark(outbox.Mark{
 		Attempt: lost.Attempt.ID, Credential: command.Credential.ID, Kind: kindCode, Time: f.now(), Incarnation: f.process,
 	}); err != nil {
@@ -229,15 +229,15 @@ func TestRestartedNodeStoresTokensFromTheOutbox(t *testing.T) {
 	}
 	f.leader, f.process = was, "p2"
 	f.Settle(t.Context())
-	f.serves(u, "access-1")
-	if left := f.outbox.Entries(); len(left) != 0 || len(a.asked()) != 1 {
-		t.Errorf("outbox = %+v, token requests = %v; want an empty outbox and one request", left, a.asked())
+	f.checkToken(u, "access-1")
+	if left := f.outbox.Entries(); len(left) != 0 || len(a.tokenRequests()) != 1 {
+		t.Errorf("outbox = %+v, token requests = %v; want an empty outbox and one request", left, a.tokenRequests())
 	}
 }
 
 func TestSecretsOfConnectionsAreSealed(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
+	f.setUpAccounts(a)
 	c := f.connect()
 	sealed, ok := f.store.Read().Secret(raftfsm.RefreshSecret(c.ID, c.Generation))
 	if !ok || strings.Contains(string(sealed.Sealed), "refresh-1") || strings.Contains(string(c.Sealed["eu"]), "access-1") {
@@ -252,8 +252,8 @@ func TestSecretsOfConnectionsAreSealed(t *testing.T) {
 // Earlier versions used one client and one redirect URI at every server.
 func TestLegacyClientsKeepWorking(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
-	f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
+	f.setUpAccounts(a)
+	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
 	f.apply(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
 		Issuer: a.URL, ClientID: "registered", ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback,
 	}})

@@ -20,11 +20,11 @@ import (
 type strictServer struct {
 	*httptest.Server
 	documents      bool // announce support for client metadata documents
-	documentStatus int  // of the authorization page for a client with a metadata document
+	documentStatus int  // the authorization page's HTTP status for a client with a metadata document
 	refuses        func(scope string) bool
 
 	mu     sync.Mutex
-	scopes map[string]string // by client id
+	scopes map[string]string // the registered scopes, keyed by client id
 }
 
 func newStrictServer(t *testing.T) *strictServer {
@@ -81,8 +81,8 @@ func (f *fixture) authorizationRequest(moreScopes ...string) url.Values {
 
 func newStrictFixture(t *testing.T, registration string) (*fixture, *strictServer, *raftfsm.Upstream) {
 	f, s := newFixture(t), newStrictServer(t)
-	f.people(newAuthority(t))
-	return f, s, f.binds(raftfsm.Upstream{URL: s.URL + "/mcp", Issuer: s.URL, Scopes: []string{"read"}, Registration: registration})
+	f.setUpAccounts(newAuthority(t))
+	return f, s, f.putOAuthCRM(raftfsm.Upstream{URL: s.URL + "/mcp", Issuer: s.URL, Scopes: []string{"read"}, Registration: registration})
 }
 
 func TestMoreScopesRegisterANewClientAndKeepExistingAccounts(t *testing.T) {
@@ -97,10 +97,10 @@ func TestMoreScopesRegisterANewClientAndKeepExistingAccounts(t *testing.T) {
 	if len(s.scopes) != 3 {
 		t.Errorf("registered %v, want one client at first and one for each new scope", s.scopes)
 	}
-	if err := f.Obtain(t.Context(), f.held1().ID, f.held1().Generation); err != nil {
+	if err := f.Obtain(t.Context(), f.annsAccount().ID, f.annsAccount().Generation); err != nil {
 		t.Fatalf("refreshing the account of the first client: %v", err)
 	}
-	f.serves(u, "token-by-refresh_token")
+	f.checkToken(u, "token-by-refresh_token")
 }
 
 func TestRegistrationWithoutScopesIsReplacedWhenTheServerRejectsThem(t *testing.T) {
@@ -134,8 +134,8 @@ func TestConfiguredIssuerKeepsTheScopesOfTheUpstream(t *testing.T) {
 			fmt.Fprintf(w, `{"resource":"http://%s/mcp","authorization_servers":[%q],"scopes_supported":["published"]}`, r.Host, a.URL)
 		}))
 		t.Cleanup(mcp.Close)
-		f.people(a)
-		f.binds(raftfsm.Upstream{URL: mcp.URL + "/mcp", Issuer: a.URL, ClientID: "me"})
+		f.setUpAccounts(a)
+		f.putOAuthCRM(raftfsm.Upstream{URL: mcp.URL + "/mcp", Issuer: a.URL, ClientID: "me"})
 		if got := f.authorizationRequest().Get("scope"); got != want {
 			t.Errorf("with the challenge %s: requested %q, want %q", challenge, got, want)
 		}
@@ -146,7 +146,7 @@ func TestConfiguredIssuerKeepsTheScopesOfTheUpstream(t *testing.T) {
 }
 
 func TestConnectChoosesMetadataDocumentOrDynamicRegistration(t *testing.T) {
-	const private, public = "https://127.0.0.1", "https://[2a00::1]" // only written into URLs, never dialled
+	const private, public = "https://127.0.0.1", "https://[2a00::1]" // These addresses only appear in URLs, and are never dialled.
 	for name, test := range map[string]struct {
 		publicURL, setting string
 		documentStatus     int
@@ -167,7 +167,7 @@ func TestConnectChoosesMetadataDocumentOrDynamicRegistration(t *testing.T) {
 			s.documentStatus = test.documentStatus
 			s.refuses = func(string) bool { return test.closed }
 			var got []bool
-			for _, client := range f.clicks(len(test.want)) {
+			for _, client := range f.beginFlows(len(test.want)) {
 				got = append(got, strings.HasPrefix(client, test.publicURL))
 			}
 			if !slices.Equal(got, test.want) {

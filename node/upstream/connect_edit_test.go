@@ -36,10 +36,10 @@ func (a *authority) withRegistration(t *testing.T, methods string, secretLife ti
 	a.metadata = fmt.Sprintf(`,"registration_endpoint":%q,"token_endpoint_auth_methods_supported":[%s]`, s.URL, methods)
 }
 
-// refreshes checks that ann's account still has a client with which it can be refreshed.
-func (f *fixture) refreshes() {
+// checkRefreshable checks that ann's account still has a client with which it can be refreshed.
+func (f *fixture) checkRefreshable() {
 	f.t.Helper()
-	account := f.held1()
+	account := f.annsAccount()
 	token := f.previousRefreshToken(f.store.Read(), account)
 	if _, failure := (endpoint{f.Manager}).Refresh(f.t.Context(), account, token); failure != nil {
 		f.t.Errorf("the refresh failed: %s", failure.Reason)
@@ -54,14 +54,14 @@ func TestAccountsRefreshAfterANewPublicURL(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
 			prepare(a)
-			f.people(a)
-			f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}, Registration: name})
+			f.setUpAccounts(a)
+			f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}, Registration: name})
 			old := f.connect().ClientID
 			f.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://new.example"}})
 			if next := f.begin().ClientID; next == old {
 				t.Errorf("a new connection uses the client %s of the earlier address", next)
 			}
-			f.refreshes()
+			f.checkRefreshable()
 		})
 	}
 }
@@ -71,30 +71,30 @@ func TestClientWhoseSecretExpiresIsAvoidedOrReplacedInTime(t *testing.T) {
 	for methods, wantsExpiry := range map[string]bool{`"client_secret_post","none"`: false, `"client_secret_post"`: true} {
 		f, a := newFixture(t), newAuthority(t)
 		a.withRegistration(t, methods, 30*day)
-		f.people(a)
-		f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
+		f.setUpAccounts(a)
+		f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
 		account := f.connect()
 		f.clock.Add(int64(20 * day))
 		isReplaced := f.begin().ClientID != account.ClientID
 		if expires := !ClientSecretExpiries(f.store.Read())(account).IsZero(); expires != wantsExpiry || isReplaced != wantsExpiry {
 			t.Errorf("with %s, the secret expires: %v, and the client is replaced: %v; want %v", methods, expires, isReplaced, wantsExpiry)
 		}
-		f.refreshes()
+		f.checkRefreshable()
 	}
 }
 
-func TestCallUnderAMistakenURLGetsNoReturningAccount(t *testing.T) {
+func TestCallToAMistypedURLCannotUseAnAccountThatWasSetAside(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	right := *f.people(a)
+	right := *f.setUpAccounts(a)
 	f.connect()
 	typo, until := right, time.Now().Add(time.Hour).UnixMilli()
 	typo.URL = "https://typo.example/mcp"
 	f.apply(&raftfsm.PutUpstream{Upstream: typo, AsideUntil: until})
 	mistaken, _ := f.store.Read().Upstream("crm")
-	if token := f.previousRefreshToken(f.store.Read(), f.held1()); !token.Empty() {
+	if token := f.previousRefreshToken(f.store.Read(), f.annsAccount()); !token.Empty() {
 		t.Error("a new connection would inherit the refresh token that is set aside")
 	}
-	f.serves(f.binds(right), "access-1")
+	f.checkToken(f.putOAuthCRM(right), "access-1")
 	if _, err := f.Credential(t.Context(), mistaken, ann); !errors.Is(err, ErrNoCredential) {
 		t.Errorf("Credential for the mistaken URL: err = %v, want ErrNoCredential", err)
 	}

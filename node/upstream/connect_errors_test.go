@@ -14,82 +14,85 @@ import (
 func TestBadCodeExchangeResponsesKeepTheExistingCredential_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer http.HandlerFunc
-		kind   error // nil: connected
+		kind   error // the expected error, or nil if connecting succeeds
 		says   string
-		token  string        // that calls go out with; empty: the old one
-		scope  string        // empty: as was asked
-		life   time.Duration // 0: not known
+		token  string        // the token that calls use afterwards, or empty for the old one
+		scope  string        // the stored scope, or empty for the requested one
+		life   time.Duration // the token's lifetime, or 0 if it is unknown
 		reuses bool          // the previous refresh token is kept
-		stray  string        // what is revoked at the server when the old one has ended
+		stray  string        // an unusable new token, which is revoked once the old credential is gone
 	}{
 		"late":               {answer: late, kind: ErrServer, says: "outcome of the token request is unknown"},
 		"hangs up":           {answer: hangsUp, kind: ErrServer, says: "outcome of the token request is unknown"},
 		"twice":              {answer: twice, token: "once-0", life: time.Hour},
 		"HTML":               {answer: html, kind: ErrServer, says: "not"},
-		"empty":              {answer: sends(200, ``), kind: ErrServer, says: "unknown"},
-		"endless":            {answer: sends(200, `{"access_token":"`+strings.Repeat("x", 2<<20)), kind: ErrServer, says: "unknown"},
-		"without expires_in": {answer: sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r"}`), token: "t"},
-		"negative lifetime":  {answer: sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":-5}`), token: "t"},
-		"lifetime of zero":   {answer: sends(200, `{"access_token":"t","token_type":"Bearer","expires_in":0}`), token: "t", reuses: true},
+		"empty":              {answer: respondWith(200, ``), kind: ErrServer, says: "unknown"},
+		"endless":            {answer: respondWith(200, `{"access_token":"`+strings.Repeat("x", 2<<20)), kind: ErrServer, says: "unknown"},
+		"without expires_in": {answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r"}`), token: "t"},
+		"negative lifetime": {
+			answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":-5}`), token: "t",
+		},
+		"lifetime of zero": {answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","expires_in":0}`), token: "t", reuses: true},
 		"huge lifetime": {
-			answer: sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":1e300}`), token: "t",
+			answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":1e300}`), token: "t",
 			life: 3650 * 24 * time.Hour,
 		},
 		"shorter scope": {
-			answer: sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":60,"scope":"read"}`), token: "t",
+			answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":60,"scope":"read"}`), token: "t",
 			life: time.Minute, scope: "read",
 		},
 		"no refresh token": {
-			answer: sends(200, `{"access_token":"t","token_type":"Bearer","expires_in":60}`), token: "t", life: time.Minute, reuses: true,
+			answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","expires_in":60}`), token: "t", life: time.Minute, reuses: true,
 		},
 		"307": {answer: redirects, kind: ErrServer, says: "redirect"},
-		"500": {answer: sends(500, `{}`), kind: ErrServer, says: "500"},
+		"500": {answer: respondWith(500, `{}`), kind: ErrServer, says: "500"},
 		"other token type": {
-			answer: sends(200, `{"access_token":"t","token_type":"mac","refresh_token":"lost"}`), kind: ErrServer, says: "bearer", stray: "lost",
+			answer: respondWith(200, `{"access_token":"t","token_type":"mac","refresh_token":"lost"}`),
+			kind:   ErrServer, says: "bearer", stray: "lost",
 		},
 		"header in the token": {
-			answer: sends(200, `{"access_token":"a\r\nX-Evil: 1","token_type":"Bearer"}`), kind: ErrServer, says: "header cannot carry",
+			answer: respondWith(200, `{"access_token":"a\r\nX-Evil: 1","token_type":"Bearer"}`), kind: ErrServer, says: "header cannot carry",
 		},
 		"refuses the code": {
-			answer: sends(400, `{"error":"invalid_grant","error_description":"it is too old"}`), kind: ErrCode,
+			answer: respondWith(400, `{"error":"invalid_grant","error_description":"it is too old"}`), kind: ErrCode,
 			says: `invalid_grant: "it is too old"`,
 		},
-		"refuses with 200": {answer: sends(200, `{"error":"invalid_grant"}`), kind: ErrCode, says: "invalid_grant"},
-		"code of its own":  {answer: sends(400, `{"error":"vendor_error"}`), kind: ErrCode, says: "vendor_error"},
+		"refuses with 200": {answer: respondWith(200, `{"error":"invalid_grant"}`), kind: ErrCode, says: "invalid_grant"},
+		"code of its own":  {answer: respondWith(400, `{"error":"vendor_error"}`), kind: ErrCode, says: "vendor_error"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
-			u := f.people(a)
+			u := f.setUpAccounts(a)
 			before := f.connect()
-			f.impatient(u)
-			a.answers(c.answer)
+			f.shortenTokenTimeout(u)
+			a.setTokenHandler(c.answer)
 			err := f.finish(f.begin())
 			if !isOne(err, c.kind) || (err != nil && (!strings.Contains(err.Error(), c.says) || strings.Contains(err.Error(), "canary"))) {
 				t.Fatalf("got %v, want %v and %q", err, c.kind, c.says)
 			}
-			if asked := a.asked(); len(asked) != 1 || asked[0].Get("code") != "code" || asked[0].Get("resource") != u.URL || a.strays != 0 {
+			if asked := a.tokenRequests(); len(asked) != 1 || asked[0].Get("code") != "code" || asked[0].Get("resource") != u.URL || a.strays != 0 {
 				t.Errorf("token requests = %v and %d to other addresses, want one with the code and the resource", asked, a.strays)
 			}
 			if left := f.outbox.Entries(); len(left) != 0 {
 				t.Errorf("the outbox holds %+v, want it empty", left)
 			}
-			now := f.held1()
+			now := f.annsAccount()
 			if c.kind != nil {
 				if now.Generation != before.Generation || len(now.RefreshHash) == 0 {
 					t.Errorf("the existing credential became %+v, want it unchanged", now)
 				}
-				f.serves(u, "access-1")
-				if left := f.disposes(); (len(left) > 0) != (c.stray != "") || len(a.ended()) > 0 {
-					t.Errorf("pending revocations = %+v, revoked = %q; want only the stray token %q pending", left, a.ended(), c.stray)
+				f.checkToken(u, "access-1")
+				if left := f.sendRevocations(); (len(left) > 0) != (c.stray != "") || len(a.revokedTokens()) > 0 {
+					t.Errorf("pending revocations = %+v, revoked = %q; want only the stray token %q pending", left, a.revokedTokens(), c.stray)
 				}
 				f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r1", Kind: raftfsm.RevokeCredential, Subject: now.ID}})
 				f.clock.Add(int64(2 * finishTimeout))
-				if left := f.disposes(); len(left) > 0 || slices.Contains(a.ended(), c.stray) != (c.stray != "") {
-					t.Errorf("pending revocations = %+v, revoked = %q, want %q", left, a.ended(), c.stray)
+				if left := f.sendRevocations(); len(left) > 0 || slices.Contains(a.revokedTokens(), c.stray) != (c.stray != "") {
+					t.Errorf("pending revocations = %+v, revoked = %q, want %q", left, a.revokedTokens(), c.stray)
 				}
 				return
 			}
-			f.serves(u, c.token)
+			f.checkToken(u, c.token)
 			if c.scope == "" {
 				c.scope = "read write"
 			}
@@ -112,11 +115,11 @@ func TestBadCodeExchangeResponsesKeepTheExistingCredential_Long(t *testing.T) {
 func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer http.HandlerFunc
-		state  raftfsm.CredentialState // empty: active
-		says   string                  // of the problem; empty: renewed
-		token  string                  // that calls go out with, empty: the old one
-		scope  string                  // empty: as it was
-		next   string                  // refresh token that is presented next, empty: none
+		state  raftfsm.CredentialState // the expected state, or empty for active
+		says   string                  // text in the credential's problem, or empty if the refresh succeeds
+		token  string                  // the token that calls use afterwards, or empty for the old one
+		scope  string                  // the stored scope, or empty if it is unchanged
+		next   string                  // the refresh token that is sent next, or empty if there is none
 		life   time.Duration
 	}{
 		"late":               {answer: late, state: raftfsm.CredentialUncertain, says: "unknown"},
@@ -124,40 +127,40 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 		"twice":              {answer: twice, token: "once-0", next: "refresh-once-0", life: time.Hour},
 		"HTML":               {answer: html, state: raftfsm.CredentialUncertain, says: "unknown"},
 		"307":                {answer: redirects, state: raftfsm.CredentialUncertain, says: "redirect"},
-		"500":                {answer: sends(500, `{}`), state: raftfsm.CredentialUncertain, says: "500"},
-		"error of its own":   {answer: sends(400, `{"error":"vendor_error"}`), state: raftfsm.CredentialUncertain, says: "vendor_error"},
-		"without expires_in": {answer: sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r"}`), token: "t", next: "r"},
+		"500":                {answer: respondWith(500, `{}`), state: raftfsm.CredentialUncertain, says: "500"},
+		"error of its own":   {answer: respondWith(400, `{"error":"vendor_error"}`), state: raftfsm.CredentialUncertain, says: "vendor_error"},
+		"without expires_in": {answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r"}`), token: "t", next: "r"},
 		"negative lifetime": {
-			answer: sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":-5}`), token: "t", next: "r",
+			answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":-5}`), token: "t", next: "r",
 		},
 		"header in the token": {
-			answer: sends(200, `{"access_token":"a\r\nX-Evil: 1","token_type":"Bearer","refresh_token":"r"}`), next: "r", life: time.Hour,
+			answer: respondWith(200, `{"access_token":"a\r\nX-Evil: 1","token_type":"Bearer","refresh_token":"r"}`), next: "r", life: time.Hour,
 		},
-		"no access token": {answer: sends(200, `{"token_type":"Bearer","refresh_token":"r"}`), next: "r", life: time.Hour},
+		"no access token": {answer: respondWith(200, `{"token_type":"Bearer","refresh_token":"r"}`), next: "r", life: time.Hour},
 		"nothing at all": {
-			answer: sends(200, `{"access_token":"","token_type":"Bearer"}`), state: raftfsm.CredentialUncertain, says: "no access token",
+			answer: respondWith(200, `{"access_token":"","token_type":"Bearer"}`), state: raftfsm.CredentialUncertain, says: "no access token",
 		},
 		"huge lifetime": {
-			answer: sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":1e300}`), token: "t", next: "r",
+			answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":1e300}`), token: "t", next: "r",
 			life: 3650 * 24 * time.Hour,
 		},
 		"shorter scope": {
-			answer: sends(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":60,"scope":"less"}`), token: "t",
+			answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","refresh_token":"r","expires_in":60,"scope":"less"}`), token: "t",
 			next: "r", scope: "less", life: time.Minute,
 		},
 		"no refresh token": {
-			answer: sends(200, `{"access_token":"t","token_type":"Bearer","expires_in":60}`), token: "t", next: "refresh-1", life: time.Minute,
+			answer: respondWith(200, `{"access_token":"t","token_type":"Bearer","expires_in":60}`), token: "t", next: "refresh-1", life: time.Minute,
 		},
-		"dead":           {answer: sends(400, `{"error":"invalid_grant"}`), state: raftfsm.CredentialEnded, says: "invalid_grant"},
-		"dead with 200":  {answer: sends(200, `{"error":"invalid_grant"}`), state: raftfsm.CredentialEnded, says: "invalid_grant"},
-		"client refused": {answer: sends(401, `{"error":"invalid_client"}`), says: "invalid_client", next: "refresh-1", life: time.Hour},
+		"dead":           {answer: respondWith(400, `{"error":"invalid_grant"}`), state: raftfsm.CredentialEnded, says: "invalid_grant"},
+		"dead with 200":  {answer: respondWith(200, `{"error":"invalid_grant"}`), state: raftfsm.CredentialEnded, says: "invalid_grant"},
+		"client refused": {answer: respondWith(401, `{"error":"invalid_client"}`), says: "invalid_client", next: "refresh-1", life: time.Hour},
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
-			u := f.people(a)
+			u := f.setUpAccounts(a)
 			before := f.connect()
-			f.impatient(u)
-			a.answers(c.answer)
+			f.shortenTokenTimeout(u)
+			a.setTokenHandler(c.answer)
 			old, err := f.Credential(t.Context(), u, ann)
 			if err != nil {
 				t.Fatal(err)
@@ -166,9 +169,9 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 			if (refused == nil) != (c.says == "") {
 				t.Errorf("refresh after the rejection = %v, want an error that contains %q", refused, c.says)
 			}
-			asked, times := a.asked(), 1
+			asked, times := a.tokenRequests(), 1
 			if c.says != "" && c.next != "" {
-				times = max(2, len(asked)) // nothing was consumed, so the attempts continue while the call waits
+				times = max(2, len(asked)) // The token was not consumed, so the refresh is retried while the call waits.
 			}
 			if len(asked) != times || asked[0].Get("refresh_token") != "refresh-1" || asked[0].Get("resource") != u.URL || a.strays != 0 {
 				t.Fatalf("token requests = %v and %d to other addresses, want %d with the refresh token and the resource", asked, a.strays, times)
@@ -176,7 +179,7 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 			if c.state == "" {
 				c.state = raftfsm.CredentialActive
 			}
-			now := f.held1()
+			now := f.annsAccount()
 			if now.State != c.state || !strings.Contains(now.Problem, c.says) || strings.Contains(now.Problem, "canary") || (c.says == "" &&
 				now.Generation != before.Generation+1) {
 				t.Errorf("credential is %s in generation %d with problem %q, want %s with %q", now.State, now.Generation, now.Problem, c.state, c.says)
@@ -192,7 +195,7 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 				}
 				return
 			}
-			f.serves(u, c.token)
+			f.checkToken(u, c.token)
 			if c.scope == "" {
 				c.scope = "read"
 			}
@@ -201,11 +204,11 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 				life < c.life-time.Minute)) {
 				t.Errorf("scope = %q, lifetime = %s; want %q, %s", now.Scope, life, c.scope, c.life)
 			}
-			a.answers(nil)
-			f.clock.Store(int64(2 * time.Second)) // past the pause after a failure
+			a.setTokenHandler(nil)
+			f.clock.Store(int64(2 * time.Second)) // Skip the backoff that follows a failure.
 			err = f.refresh.Renew(t.Context(), now.ID, now.Generation)
 			var presented []string
-			for _, form := range a.asked() {
+			for _, form := range a.tokenRequests() {
 				presented = append(presented, form.Get("refresh_token"))
 			}
 			want := []string{c.next}
@@ -213,7 +216,7 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 				want = nil
 			}
 			if c.says != "" && c.state == raftfsm.CredentialActive {
-				return // it is backing off, by the clock of package refresh
+				return // The credential is still in backoff, because package refresh has its own clock.
 			}
 			if !slices.Equal(presented, want) || (err == nil) != (c.next != "") {
 				t.Errorf("the next refresh sent %q (err %v), want %q", presented, err, want)
@@ -222,31 +225,31 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 	}
 }
 
-// TestSalvagedRefreshTokenIsUsedWithBoundedRetries is renewed by again, but not without end for one call.
+// A refresh token from an otherwise unusable response is used for the next attempt, but one call causes only a few attempts.
 func TestSalvagedRefreshTokenIsUsedWithBoundedRetries(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	u := f.people(a)
+	u := f.setUpAccounts(a)
 	f.connect()
 	f.clock.Store(int64(2 * time.Hour))
 	n := 0
-	a.answers(func(w http.ResponseWriter, r *http.Request) {
+	a.setTokenHandler(func(w http.ResponseWriter, r *http.Request) {
 		n++
-		sends(200, `{"token_type":"Bearer","refresh_token":"r`+strings.Repeat("i", n)+`"}`)(w, r)
+		respondWith(200, `{"token_type":"Bearer","refresh_token":"r`+strings.Repeat("i", n)+`"}`)(w, r)
 	})
-	if _, err := f.Credential(t.Context(), u, ann); err == nil || len(a.asked()) > 4 {
-		t.Errorf("one call caused %d token requests (err %v), want at most 4 and an error", len(a.asked()), err)
+	if _, err := f.Credential(t.Context(), u, ann); err == nil || len(a.tokenRequests()) > 4 {
+		t.Errorf("one call caused %d token requests (err %v), want at most 4 and an error", len(a.tokenRequests()), err)
 	}
 	last := ""
-	for _, form := range a.asked() {
+	for _, form := range a.tokenRequests() {
 		if form.Get("refresh_token") == last {
 			t.Errorf("the refresh token %q was sent twice", last)
 		}
 		last = form.Get("refresh_token")
 	}
-	a.answers(nil)
+	a.setTokenHandler(nil)
 	f.clock.Store(0)
-	if err := f.refresh.Renew(t.Context(), "crm:user/"+ann, f.held1().Generation); err != nil ||
-		a.asked()[0].Get("refresh_token") != "r"+strings.Repeat("i", n) {
-		t.Errorf("the next refresh sent %v (err %v), want the last salvaged refresh token", a.asked(), err)
+	if err := f.refresh.Renew(t.Context(), "crm:user/"+ann, f.annsAccount().Generation); err != nil ||
+		a.tokenRequests()[0].Get("refresh_token") != "r"+strings.Repeat("i", n) {
+		t.Errorf("the next refresh sent %v (err %v), want the last salvaged refresh token", a.tokenRequests(), err)
 	}
 }

@@ -21,14 +21,14 @@ import (
 type authority struct {
 	*httptest.Server
 
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // protects the fields below
 	answer   http.HandlerFunc
-	forms    []url.Values // of token requests
+	forms    []url.Values // the forms of the token requests so far
 	revoked  []string
 	issued   int
-	metadata string // members besides those that every test needs, with a comma before them
-	strays   int    // requests for what it does not have
-	refusal  int    // status of answers to revocations, 0: success
+	metadata string // additional JSON members of the metadata, with a leading comma
+	strays   int    // the number of requests for unknown paths
+	refusal  int    // the HTTP status for revocation requests, or 0 for success
 }
 
 func newAuthority(t *testing.T) *authority {
@@ -77,27 +77,27 @@ func (a *authority) token(w http.ResponseWriter, r *http.Request) {
 	answer(w, r)
 }
 
-// answers sets the handler for token requests, and forgets the earlier requests.
-func (a *authority) answers(f http.HandlerFunc) {
+// setTokenHandler sets the handler for token requests, and forgets the earlier requests.
+func (a *authority) setTokenHandler(f http.HandlerFunc) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.answer, a.forms = f, nil
 }
 
-// refuses sets the status of its answers to revocations, 0 for success.
-func (a *authority) refuses(status int) {
+// setRevocationStatus sets the HTTP status of the responses to revocation requests. With 0, they succeed.
+func (a *authority) setRevocationStatus(status int) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.refusal = status
 }
 
-func (a *authority) asked() []url.Values {
+func (a *authority) tokenRequests() []url.Values {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Clone(a.forms)
 }
 
-func (a *authority) ended() []string {
+func (a *authority) revokedTokens() []string {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.Clone(a.revoked)
@@ -106,17 +106,17 @@ func (a *authority) ended() []string {
 // publicBase is the address of the cluster in tests.
 const publicBase = "https://gateway.example"
 
-// people makes an upstream, crm, which ann connects at an authority as a client that is registered there.
-func (f *fixture) people(a *authority) *raftfsm.Upstream {
+// setUpAccounts stores what ann needs to connect an account, and returns the upstream crm, whose client is registered at a.
+func (f *fixture) setUpAccounts(a *authority) *raftfsm.Upstream {
 	f.t.Helper()
 	f.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: publicBase}})
 	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://corp.example", ClientID: "me"}})
 	f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann"}})
-	return f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, ClientID: "me", Scopes: []string{"read", "write"}})
+	return f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, ClientID: "me", Scopes: []string{"read", "write"}})
 }
 
-// binds puts the upstream crm with the grant of users.
-func (f *fixture) binds(u raftfsm.Upstream) *raftfsm.Upstream {
+// putOAuthCRM stores u as the upstream crm, with the authorization code grant.
+func (f *fixture) putOAuthCRM(u raftfsm.Upstream) *raftfsm.Upstream {
 	f.t.Helper()
 	u.Name, u.Grant = "crm", raftfsm.GrantAuthorizationCode
 	f.apply(&raftfsm.PutUpstream{Upstream: u})
@@ -131,7 +131,7 @@ func (f *fixture) apply(c raftfsm.Command) {
 	}
 }
 
-// begin sends ann to the authority, and takes the flow as her callback does.
+// begin starts a connect flow for ann, and consumes it as her callback would.
 func (f *fixture) begin() *raftfsm.Flow {
 	f.t.Helper()
 	return f.beginAs(ann)
@@ -146,7 +146,7 @@ func (f *fixture) beginAs(user string) *raftfsm.Flow {
 	return f.takeFlow(to)
 }
 
-// takeFlow takes the flow whose state is in a URL.
+// takeFlow consumes the flow that the state parameter of a URL identifies.
 func (f *fixture) takeFlow(address string) *raftfsm.Flow {
 	f.t.Helper()
 	at, err := url.Parse(address)
@@ -169,17 +169,17 @@ func (f *fixture) finish(flow *raftfsm.Flow) error {
 	return f.Finish(f.t.Context(), flow, url.Values{"code": {"code"}, "iss": {flow.Issuer}})
 }
 
-// connect connects ann.
+// connect runs a whole connect flow for ann, and returns her credential.
 func (f *fixture) connect() *raftfsm.Credential {
 	f.t.Helper()
 	if err := f.finish(f.begin()); err != nil {
 		f.t.Fatal(err)
 	}
-	return f.held1()
+	return f.annsAccount()
 }
 
-// held1 returns ann's credential.
-func (f *fixture) held1() *raftfsm.Credential {
+// annsAccount returns ann's credential for crm, and fails the test if she has none.
+func (f *fixture) annsAccount() *raftfsm.Credential {
 	f.t.Helper()
 	c, ok := f.store.Read().Credential("crm:user/" + ann)
 	if !ok {
@@ -188,8 +188,8 @@ func (f *fixture) held1() *raftfsm.Credential {
 	return c
 }
 
-// serves checks that ann's calls are sent with the given token.
-func (f *fixture) serves(u *raftfsm.Upstream, token string) {
+// checkToken checks that ann's calls are sent with the given token.
+func (f *fixture) checkToken(u *raftfsm.Upstream, token string) {
 	f.t.Helper()
 	c, err := f.Credential(f.t.Context(), u, ann)
 	if err != nil || sent(c) != "Bearer "+token {
@@ -197,8 +197,8 @@ func (f *fixture) serves(u *raftfsm.Upstream, token string) {
 	}
 }
 
-// impatient has the requests for an upstream's tokens end soon.
-func (f *fixture) impatient(u *raftfsm.Upstream) {
+// shortenTokenTimeout makes the token requests for an upstream time out after a second.
+func (f *fixture) shortenTokenTimeout(u *raftfsm.Upstream) {
 	f.t.Helper()
 	o, err := f.authServerClients.of(f.store.Read(), u)
 	if err != nil {
@@ -207,9 +207,9 @@ func (f *fixture) impatient(u *raftfsm.Upstream) {
 	o.tokens = tokenclient.New(tokenclient.Config{Dial: o.Dial, DialPlain: o.DialPlain, Timeout: time.Second})
 }
 
-// Answers of token endpoints that a table names.
+// respondWith returns a token endpoint that always responds with the given status and JSON body.
 
-func sends(status int, body string) http.HandlerFunc {
+func respondWith(status int, body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
@@ -244,7 +244,7 @@ func redirects(w http.ResponseWriter, r *http.Request) {
 
 func hangsUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
-// isOne reports whether an error is of a kind, nil for none.
+// isOne reports whether err matches kind. A nil kind matches only a nil error.
 func isOne(err, kind error) bool {
 	return (kind == nil && err == nil) || (kind != nil && errors.Is(err, kind))
 }

@@ -23,19 +23,19 @@ func inside() map[string]string {
 	}
 }
 
-// TestAuthorizationServersAtBlockedAddressesAreRefused has an upstream on loopback, which may name servers there, name others.
+// An upstream on loopback may name authorization servers on loopback, but not at other non-public addresses.
 func TestAuthorizationServersAtBlockedAddressesAreRefused(t *testing.T) {
 	for name, address := range inside() {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
-			f.people(a)
+			f.setUpAccounts(a)
 			var u *httptest.Server
 			u = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 				w.Header().Set("Content-Type", "application/json")
 				fmt.Fprintf(w, `{"resource":"%s/mcp","authorization_servers":[%q]}`, u.URL, address)
 			}))
 			t.Cleanup(u.Close)
-			f.binds(raftfsm.Upstream{URL: u.URL + "/mcp"})
+			f.putOAuthCRM(raftfsm.Upstream{URL: u.URL + "/mcp"})
 			_, err := f.Describe(t.Context(), ann, "crm")
 			if !errors.Is(err, ErrServer) || !strings.Contains(err.Error(), discovery.ErrAddress.Error()) {
 				t.Errorf("discovery = %v, want ErrServer for a blocked address", err)
@@ -47,12 +47,12 @@ func TestAuthorizationServersAtBlockedAddressesAreRefused(t *testing.T) {
 	}
 }
 
-// TestOAuthEndpointsAtBlockedAddressesAreRefused has a server, which an upstream named, lead to other addresses from there.
+// The authorization server itself is allowed, but its metadata names endpoints at blocked addresses.
 func TestOAuthEndpointsAtBlockedAddressesAreRefused(t *testing.T) {
 	for name, address := range inside() {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
-			f.people(a)
+			f.setUpAccounts(a)
 			var there *httptest.Server
 			endpoints := fmt.Sprintf(`"token_endpoint":%q,"revocation_endpoint":%q`, address+"/token", address+"/revoke")
 			there = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -65,7 +65,7 @@ func TestOAuthEndpointsAtBlockedAddressesAreRefused(t *testing.T) {
 					there.URL, there.URL+"/authorize", endpoints, address+"/register")
 			}))
 			t.Cleanup(there.Close)
-			f.binds(raftfsm.Upstream{URL: there.URL + "/mcp"})
+			f.putOAuthCRM(raftfsm.Upstream{URL: there.URL + "/mcp"})
 			_, err := f.Connect(t.Context(), ConnectRequest{User: ann, Upstream: "crm"})
 			if !errors.Is(err, ErrServer) || !strings.Contains(err.Error(), discovery.ErrAddress.Error()) {
 				t.Errorf("registration = %v, want ErrServer for a blocked address", err)
@@ -149,7 +149,7 @@ func TestAllowedNetworksDependOnTheUpstreamConfiguration(t *testing.T) {
 func TestUnusableAuthorizationServersAreRefusedBeforeTheRedirect(t *testing.T) {
 	for name, c := range map[string]struct {
 		change   func(*raftfsm.Upstream)
-		metadata func(base string) string // empty: none
+		metadata func(base string) string // returns the server's metadata, or "" if it has none
 		kind     error
 		says     string
 	}{
@@ -194,12 +194,12 @@ func TestUnusableAuthorizationServersAreRefusedBeforeTheRedirect(t *testing.T) {
 				fmt.Fprint(w, body)
 			}))
 			t.Cleanup(s.Close)
-			f.people(newAuthority(t))
+			f.setUpAccounts(newAuthority(t))
 			u := raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: s.URL, ClientID: "me", Scopes: []string{"read"}}
 			if c.change != nil {
 				c.change(&u)
 			}
-			f.binds(u)
+			f.putOAuthCRM(u)
 			_, err := f.Connect(t.Context(), ConnectRequest{User: ann, Upstream: "crm"})
 			if !isOne(err, c.kind) || (err != nil && !strings.Contains(err.Error(), c.says)) {
 				t.Errorf("got %v, want %q", err, c.says)
@@ -211,7 +211,7 @@ func TestUnusableAuthorizationServersAreRefusedBeforeTheRedirect(t *testing.T) {
 	}
 }
 
-// metadata is that of a server with one more member.
+// metadata returns the metadata of the authorization server at base, with one additional JSON member.
 func metadata(base, member string) string {
 	return fmt.Sprintf(
 		`{"issuer":%q,"authorization_endpoint":%q,"token_endpoint":%q,%s}`, base, base+"/authorize?tenant=t", base+"/token", member,
@@ -225,10 +225,10 @@ func countFlows(f *fixture) (n int) {
 	return n
 }
 
-// The upstreams have other grants, or there is no redirect URI.
+// Connect fails for upstreams with other grants, and for a gateway without a public URL to redirect to.
 func TestUpstreamsWithoutAccountsCannotBeConnected(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
+	f.setUpAccounts(a)
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "open", URL: "https://open.example/mcp", Grant: raftfsm.GrantNone}})
 	for _, name := range []string{"open", "nowhere"} {
 		if _, err := f.Connect(t.Context(), ConnectRequest{User: ann, Upstream: name}); !errors.Is(err, ErrNotConnectable) {

@@ -15,9 +15,9 @@ import (
 // Upstreams of revision 2025-03-26 are their own authorization servers, and some have no metadata.
 func TestConnectUpstreamsWithoutResourceMetadata(t *testing.T) {
 	for name, test := range map[string]struct {
-		paths string // that the upstream has, besides those of tokens
-		page  string // the answer to all else, 404 if empty
-		token string // where the code goes to
+		paths string // the paths that the upstream serves besides its token endpoints
+		page  string // the body for all other paths, or empty for status 404
+		token string // the path at which the code must be redeemed
 		says  string
 	}{
 		"metadata at the root": {paths: "/.well-known/oauth-authorization-server /start", token: "/exchange"},
@@ -27,7 +27,7 @@ func TestConnectUpstreamsWithoutResourceMetadata(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
-			f.people(newAuthority(t))
+			f.setUpAccounts(newAuthority(t))
 			var s *httptest.Server
 			var redeemed string
 			s = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -56,7 +56,7 @@ func TestConnectUpstreamsWithoutResourceMetadata(t *testing.T) {
 				}
 			}))
 			t.Cleanup(s.Close)
-			f.binds(raftfsm.Upstream{URL: s.URL + "/mcp"})
+			f.putOAuthCRM(raftfsm.Upstream{URL: s.URL + "/mcp"})
 			to, err := f.Connect(t.Context(), ConnectRequest{User: ann, Upstream: "crm"})
 			if test.says != "" {
 				if err == nil || !strings.Contains(err.Error(), test.says) {

@@ -15,7 +15,7 @@ import (
 func (f *fixture) bindByHand(a *authority, issuer string) *raftfsm.Upstream {
 	f.t.Helper()
 	secret := must(f.held.Named(raftfsm.KeyringControl).Seal(crypto.SecretString("secret"), crypto.ClientSecretBinding("crm", 1)))
-	return f.binds(raftfsm.Upstream{
+	return f.putOAuthCRM(raftfsm.Upstream{
 		URL: "https://crm.example/mcp", Issuer: issuer, AuthorizeURL: "https://app.example/authorize.nl?company=1", TokenURL: a.URL + "/token",
 		ClientID: "me", ClientSecret: secret, SecretGeneration: 1, Scopes: []string{"mcp"}, TokenHeader: "X-Token", TokenScheme: "Bearer",
 	})
@@ -24,11 +24,11 @@ func (f *fixture) bindByHand(a *authority, issuer string) *raftfsm.Upstream {
 // The authorization server behaves as NetSuite documents: two hosts, PKCE, Basic authentication, and a lifetime as a string.
 func TestEndpointsGivenByHandNeedNoMetadata(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
+	f.setUpAccounts(a)
 	u := f.bindByHand(a, "")
-	a.answers(func(w http.ResponseWriter, r *http.Request) {
+	a.setTokenHandler(func(w http.ResponseWriter, r *http.Request) {
 		if id, secret, _ := r.BasicAuth(); id != "me" || secret != "secret" {
-			sends(http.StatusUnauthorized, `{"error":"invalid_client"}`)(w, r)
+			respondWith(http.StatusUnauthorized, `{"error":"invalid_client"}`)(w, r)
 			return
 		}
 		grant(w, r.FormValue("grant_type"), `,"refresh_token":"after-`+r.FormValue("grant_type")+`","expires_in":"3600"`)
@@ -54,7 +54,7 @@ func TestEndpointsGivenByHandNeedNoMetadata(t *testing.T) {
 func TestEndpointsGivenByHandAcceptOnlyTheConfiguredIssuer(t *testing.T) {
 	for issuer, want := range map[string]error{"https://as.example": nil, "https://other.example": ErrIssuer, "": ErrIssuer} {
 		f, a := newFixture(t), newAuthority(t)
-		f.people(a)
+		f.setUpAccounts(a)
 		f.bindByHand(a, issuer)
 		if err := f.Finish(t.Context(), f.begin(), url.Values{"code": {"code"}, "iss": {"https://as.example"}}); !isOne(err, want) {
 			t.Errorf("issuer %q: Finish = %v, want %v", issuer, err, want)
@@ -64,12 +64,12 @@ func TestEndpointsGivenByHandAcceptOnlyTheConfiguredIssuer(t *testing.T) {
 
 func TestClientSecretDoesNotReachAnEarlierTokenURL(t *testing.T) {
 	f, earlier := newFixture(t), newAuthority(t)
-	f.people(earlier)
+	f.setUpAccounts(earlier)
 	f.bindByHand(earlier, "https://as.example")
 	if err := f.Finish(t.Context(), f.begin(), url.Values{"code": {"code"}}); err != nil {
 		t.Fatal(err)
 	}
-	issuer := f.held1().Issuer
+	issuer := f.annsAccount().Issuer
 	u := f.bindByHand(newAuthority(t), "https://as.example")
 	if _, err := f.clientAuth(f.store.Read(), u, issuer, "me"); !errors.Is(err, ErrClientUnknown) {
 		t.Errorf("the client for the earlier token endpoint: got %v, want ErrClientUnknown", err)

@@ -48,7 +48,7 @@ func TestRegistrationPrefersAClientSecret(t *testing.T) {
 	}
 }
 
-func TestPromptForOfflineAccess(t *testing.T) {
+func TestOfflineAccessPromptsForConsentUnlessAPromptIsConfigured(t *testing.T) {
 	for _, test := range []struct {
 		scope  string
 		params map[string]string
@@ -59,8 +59,8 @@ func TestPromptForOfflineAccess(t *testing.T) {
 		{"read", nil, ""},
 	} {
 		f, a := newFixture(t), newAuthority(t)
-		f.people(a)
-		f.binds(raftfsm.Upstream{
+		f.setUpAccounts(a)
+		f.putOAuthCRM(raftfsm.Upstream{
 			URL: "https://crm.example/mcp", Issuer: a.URL, ClientID: "me", Scopes: []string{test.scope}, AuthorizeParams: test.params,
 		})
 		to, err := f.Connect(t.Context(), ConnectRequest{User: ann, Upstream: "crm"})

@@ -30,14 +30,14 @@ type exchanging struct {
 
 func newExchanging(t *testing.T, grant raftfsm.Grant) exchanging {
 	f, s := newFixture(t), newBothServers(t)
-	u := f.behalf(s, grant, func(u *raftfsm.Upstream) { u.Audience = "crm" })
+	u := f.putOnBehalfUpstream(s, grant, func(u *raftfsm.Upstream) { u.Audience = "crm" })
 	later := time.Now().Add(time.Hour)
 	f.signIn(s, "first", IdentityTokens{Access: crypto.SecretString("ann's"), ID: idToken(later)}, "refresh", later)
 	return exchanging{f, s, u, NewHealth(f.Manager)}
 }
 
 func (x exchanging) answer(status int, body string) {
-	x.servers.answers(func(url.Values) (int, string) { return status, body })
+	x.servers.setTokenHandler(func(url.Values) (int, string) { return status, body })
 }
 
 func (x exchanging) present(times, users int) {
@@ -47,7 +47,7 @@ func (x exchanging) present(times, users int) {
 	}
 }
 
-// wantStreak checks the condition of a streak of failed exchanges. The state is empty if there is to be none.
+// wantStreak checks the health condition that reports consecutive failed exchanges. If want is empty, there must be no such condition.
 func (x exchanging) wantStreak(when string, want health.State) {
 	x.t.Helper()
 	var got health.Condition
@@ -61,7 +61,7 @@ func (x exchanging) wantStreak(when string, want health.State) {
 	}
 }
 
-func TestExchangesThatFailForEverybodyNeedAttention(t *testing.T) {
+func TestTokenExchangesThatFailForAllUsersRaiseAHealthCondition(t *testing.T) {
 	for name, c := range map[string]struct {
 		status int
 		body   string
@@ -92,7 +92,7 @@ func TestExchangesThatFailForEverybodyNeedAttention(t *testing.T) {
 	}
 }
 
-func TestExchangesOfStoredSignInsCountTowardsAStreak(t *testing.T) {
+func TestFailedExchangesOfStoredSignInsCountTowardsTheFailureStreak(t *testing.T) {
 	for _, grant := range []raftfsm.Grant{raftfsm.GrantTokenExchange, raftfsm.GrantJWTBearerOBO, raftfsm.GrantIDJAG} {
 		t.Run(string(grant), func(t *testing.T) {
 			x := newExchanging(t, grant)
@@ -158,7 +158,7 @@ func TestOneUsersFailureDoesNotFailAnUpstreamThatWorks(t *testing.T) {
 	}
 }
 
-func TestStreakOfFailedExchangesEndsWithoutACall(t *testing.T) {
+func TestExchangeFailureConditionClearsAfterAProbeOrATimeout(t *testing.T) {
 	x := newExchanging(t, raftfsm.GrantTokenExchange)
 	recheckAfter := func(d time.Duration) {
 		x.clock.Add(int64(d))
@@ -169,7 +169,7 @@ func TestStreakOfFailedExchangesEndsWithoutACall(t *testing.T) {
 	recheckAfter(recheckInterval)
 	x.wantStreak("while probes fail", health.Failing)
 
-	x.servers.answers(func(form url.Values) (int, string) {
+	x.servers.setTokenHandler(func(form url.Values) (int, string) {
 		if form.Has("subject_token") {
 			return http.StatusServiceUnavailable, ""
 		}
@@ -184,6 +184,6 @@ func TestStreakOfFailedExchangesEndsWithoutACall(t *testing.T) {
 	recheckAfter(exchangeFailureLifetime)
 	x.wantStreak("long after the last failure", health.Unknown)
 
-	x.upstream = x.behalf(x.servers, raftfsm.GrantTokenExchange, nil)
+	x.upstream = x.putOnBehalfUpstream(x.servers, raftfsm.GrantTokenExchange, nil)
 	x.wantStreak("after an edit", "")
 }

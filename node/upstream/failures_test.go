@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// shows waits until the shared credential of an upstream reports a failure with this reason, or none if reason is empty.
-func (f *fixture) shows(upstream string, reason raftfsm.FailureReason) *raftfsm.Credential {
+// waitForFailure waits until the shared credential of an upstream reports a failure with this reason, or none if reason is empty.
+func (f *fixture) waitForFailure(upstream string, reason raftfsm.FailureReason) *raftfsm.Credential {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Second)
 	defer cancel()
@@ -39,8 +39,8 @@ func (f *fixture) shows(upstream string, reason raftfsm.FailureReason) *raftfsm.
 	}
 }
 
-// awaitReports waits until no report is in flight. The state shows a report before its sender is done, and a failure in between is only
-// counted.
+// awaitReports waits until no failure report is in flight. A report appears in the state before its sender returns, and a failure in that
+// interval would be counted but not reported.
 func (f *fixture) awaitReports() {
 	for {
 		f.failures.mu.Lock()
@@ -53,8 +53,8 @@ func (f *fixture) awaitReports() {
 	}
 }
 
-func TestFailuresAreRecordedInTheState(t *testing.T) {
-	const nowhere = "http://127.0.0.1:1" // a port that a server has given up may be another test's by now
+func TestTokenRequestFailuresAreRecordedInTheReplicatedState(t *testing.T) {
+	const nowhere = "http://127.0.0.1:1" // The port is fixed, because another test might reuse the port of a closed server.
 	for name, c := range map[string]struct {
 		status int
 		body   string
@@ -93,20 +93,20 @@ func TestFailuresAreRecordedInTheState(t *testing.T) {
 				}
 			}
 			fails()
-			first := f.shows("crm", c.want)
+			first := f.waitForFailure("crm", c.want)
 			f.awaitReports()
 			if c.status != 0 && c.status != 200 && !strings.Contains(first.Problem, fmt.Sprint(c.status)) {
 				t.Errorf("problem = %q, want it to name status %d", first.Problem, c.status)
 			}
 			f.clock.Add(int64(time.Minute))
 			fails()
-			if again := f.shows("crm", c.want); again.ModifyIndex != first.ModifyIndex {
+			if again := f.waitForFailure("crm", c.want); again.ModifyIndex != first.ModifyIndex {
 				t.Error("an unchanged failure was committed again a minute later")
 			}
 			f.clock.Add(int64(reportInterval))
 			fails()
 			f.awaitReports()
-			if got := f.shows("crm", c.want).Failures; got != 3 {
+			if got := f.waitForFailure("crm", c.want).Failures; got != 3 {
 				t.Errorf("the state counts %d failures, want 3", got)
 			}
 			if c.status == 0 {
@@ -117,7 +117,7 @@ func TestFailuresAreRecordedInTheState(t *testing.T) {
 			if _, err := f.Credential(t.Context(), u, ""); err != nil {
 				t.Fatal(err)
 			}
-			f.shows("crm", "")
+			f.waitForFailure("crm", "")
 		})
 	}
 }
@@ -152,15 +152,15 @@ func TestRepeatedRejectionsAreRecorded(t *testing.T) {
 	for _, code := range []int64{401, 401, 200, 401, 401, 500} {
 		answers(code)
 	}
-	f.shows("crm", "")
+	f.waitForFailure("crm", "")
 	answers(401)
-	if c := f.shows("crm", raftfsm.FailureRejected); c.Problem != rejectedMessage || c.Failures != rejectionThreshold {
+	if c := f.waitForFailure("crm", raftfsm.FailureRejected); c.Problem != rejectedMessage || c.Failures != rejectionThreshold {
 		t.Errorf("the credential records %d failures with %q, want rejectionThreshold and rejectedMessage", c.Failures, c.Problem)
 	}
 	answers(500)
-	f.shows("crm", raftfsm.FailureRejected)
+	f.waitForFailure("crm", raftfsm.FailureRejected)
 	answers(200)
-	f.shows("crm", "")
+	f.waitForFailure("crm", "")
 }
 
 func TestEdgesMayReportOnlyRejections(t *testing.T) {
@@ -195,17 +195,17 @@ const unknownClient = `{"error":"invalid_client"}`
 func TestFailuresAffectingAllUsersAreRecordedUntilTheyStop(t *testing.T) {
 	gone := func(f *fixture) {
 		t.Helper()
-		f.shows("crm", "")
+		f.waitForFailure("crm", "")
 		if c, ok := f.store.Read().Credential("crm:gateway"); ok {
 			t.Errorf("the failure record %+v still exists, want it removed", c)
 		}
 	}
 	t.Run("on behalf of users", func(t *testing.T) {
 		f, s := newFixture(t), newBothServers(t)
-		u := f.behalf(s, raftfsm.GrantTokenExchange, nil)
+		u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 		f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString("ann's")}, "", time.Now().Add(time.Hour))
 		ask := func(status int, body string) error {
-			s.answers(func(url.Values) (int, string) { return status, body })
+			s.setTokenHandler(func(url.Values) (int, string) { return status, body })
 			f.clock.Add(int64(time.Minute))
 			_, err := f.Credential(t.Context(), u, ann)
 			return err
@@ -217,7 +217,7 @@ func TestFailuresAffectingAllUsersAreRecordedUntilTheyStop(t *testing.T) {
 		if ask(401, unknownClient) == nil {
 			t.Error("Credential succeeded although the token request fails")
 		}
-		f.shows("crm", raftfsm.FailureClient)
+		f.waitForFailure("crm", raftfsm.FailureClient)
 		if err := ask(200, `{"access_token":"t","token_type":"Bearer","issued_token_type":"urn:ietf:params:oauth:token-type:access_token",`+
 			`"expires_in":600}`); err != nil {
 			t.Error(err)
@@ -226,29 +226,29 @@ func TestFailuresAffectingAllUsersAreRecordedUntilTheyStop(t *testing.T) {
 	})
 	t.Run("that users connect", func(t *testing.T) {
 		f, a := newFixture(t), newAuthority(t)
-		f.people(a)
-		a.answers(sends(400, `{"error":"invalid_grant"}`))
+		f.setUpAccounts(a)
+		a.setTokenHandler(respondWith(400, `{"error":"invalid_grant"}`))
 		if f.finish(f.begin()) == nil {
 			t.Error("finish succeeded although the code was refused")
 		}
 		gone(f)
-		a.answers(sends(401, unknownClient))
+		a.setTokenHandler(respondWith(401, unknownClient))
 		if f.finish(f.begin()) == nil {
 			t.Error("finish succeeded although the client is unknown")
 		}
-		f.shows("crm", raftfsm.FailureClient)
-		a.answers(nil)
+		f.waitForFailure("crm", raftfsm.FailureClient)
+		a.setTokenHandler(nil)
 		c := f.connect()
 		gone(f)
 
 		f.clock.Add(int64(reportInterval))
-		a.answers(sends(401, unknownClient))
+		a.setTokenHandler(respondWith(401, unknownClient))
 		at := endpoint{f.Manager}
 		if _, failure := at.Refresh(t.Context(), c, crypto.SecretString("r")); failure == nil {
 			t.Error("Refresh succeeded although the client is unknown")
 		}
-		f.shows("crm", raftfsm.FailureClient)
-		a.answers(nil)
+		f.waitForFailure("crm", raftfsm.FailureClient)
+		a.setTokenHandler(nil)
 		if _, failure := at.Refresh(t.Context(), c, crypto.SecretString("r")); failure != nil {
 			t.Errorf("Refresh failed: %v", failure.Reason)
 		}

@@ -26,23 +26,23 @@ type store struct {
 func (s *store) Read() raftfsm.View { return s.State.Read().With(&s.ending) }
 
 type fixture struct {
-	loginTime int64 // of the sign-ins that signIn stores; zero makes them old
+	loginTime int64 // the time of the sign-ins that signIn stores; zero makes them old
 
 	*Manager
 	t     *testing.T
 	store *store
 	held  *keyrings.Held
 	clock atomic.Int64 // nanoseconds that are added to the real time
-	// forbidden is why no secret may leave.
+	// If forbidden is set, auditing fails with this error, so that no secret may be sent.
 	forbidden error
-	// elsewhere is the leader, nil if that is this node.
+	// elsewhere is the leader's Manager, or nil if this node leads.
 	elsewhere atomic.Pointer[Manager]
-	asked     atomic.Int64 // how often it was asked
+	asked     atomic.Int64 // the number of Obtain requests to the leader
 	// catchUp, if set, runs when the state is brought up to date.
 	catchUp func() error
 }
 
-// relation is that of the fixture's Manager to the leader.
+// relation is the Leader through which the fixture's Manager reaches the leader.
 type relation struct{ *fixture }
 
 // Leads implements Leader.
@@ -118,10 +118,10 @@ func (f *fixture) manager(l Leader) *Manager {
 
 func (f *fixture) put(u raftfsm.Upstream, secret string) *raftfsm.Upstream {
 	f.t.Helper()
-	return f.named("crm", u, secret)
+	return f.putNamed("crm", u, secret)
 }
 
-func (f *fixture) named(name string, u raftfsm.Upstream, secret string) *raftfsm.Upstream {
+func (f *fixture) putNamed(name string, u raftfsm.Upstream, secret string) *raftfsm.Upstream {
 	f.t.Helper()
 	u.Name = name
 	u.Grant = raftfsm.GrantClientCredentials
@@ -146,7 +146,7 @@ func (f *fixture) named(name string, u raftfsm.Upstream, secret string) *raftfsm
 	return got
 }
 
-// tokenServer answers token requests with answer.
+// tokenServer starts a server with the given handler, and closes it when the test finishes.
 func tokenServer(t *testing.T, answer http.HandlerFunc) *httptest.Server {
 	t.Helper()
 	s := httptest.NewServer(answer)
@@ -159,7 +159,7 @@ func grant(w http.ResponseWriter, token string, rest string) {
 	fmt.Fprintf(w, `{"access_token":%q,"token_type":"Bearer"%s}`, token, rest)
 }
 
-// sent is the value that a request has as its credential.
+// sent returns the header value that a request with this credential would carry.
 func sent(c Credential) string {
 	if a := c.Authorization(); len(a.Header) == 1 {
 		return a.Header[0].Value

@@ -19,7 +19,7 @@ type leads struct{ Leader }
 
 func (leads) Leads() bool { return true }
 
-// follow makes the fixture's Manager that of a follower, and returns the leader's.
+// follow turns the fixture's node into a follower, and returns the Manager of the new leader.
 func (f *fixture) follow() *Manager {
 	leader := f.manager(leads{relation{f}})
 	f.elsewhere.Store(leader)
@@ -93,7 +93,7 @@ func TestObtainRefusesUnknownCredentialsAndFetchesOncePerGeneration(t *testing.T
 			t.Errorf("Obtain(%s) = %v, want ErrNoCredential", name, err)
 		}
 	}
-	for range 2 { // the second comes from a node that was slow to learn of the first
+	for range 2 { // The second request comes from a node that has not yet seen the result of the first.
 		if err := f.Obtain(t.Context(), "crm:gateway", 0); err != nil {
 			t.Fatal(err)
 		}
@@ -103,7 +103,7 @@ func TestObtainRefusesUnknownCredentialsAndFetchesOncePerGeneration(t *testing.T
 	}
 }
 
-// A follower whose clock is ahead takes every new token for an expired one. It must not have the leader fetch one after the other.
+// A follower whose clock is ahead regards every new token as expired. It must not make the leader fetch tokens endlessly.
 func TestFastClockDoesNotFloodTheTokenEndpoint(t *testing.T) {
 	f := newFixture(t)
 	var fetches atomic.Int64
@@ -138,7 +138,7 @@ func TestCredentialWithAPendingRevocationIsRefused(t *testing.T) {
 	}
 }
 
-// A node may be elected between the moment when it looks for the leader and that when it asks.
+// A node may become the leader after it has looked up the leader, but before it sends its request.
 func TestFollowerElectedDuringItsRequestStillGetsAToken(t *testing.T) {
 	f := newFixture(t)
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) { grant(w, "t", `,"expires_in":3600`) })
@@ -154,7 +154,7 @@ func TestFollowerElectedDuringItsRequestStillGetsAToken(t *testing.T) {
 // A user who has connected an account at another node must not be asked again by a node that lags.
 func TestNodeCatchesUpBeforeAskingToConnect(t *testing.T) {
 	f := newFixture(t)
-	u := f.people(newAuthority(t))
+	u := f.setUpAccounts(newAuthority(t))
 	f.catchUp = func() error { return errors.New("no leader") }
 	if _, err := f.Credential(t.Context(), u, ann); !errors.Is(err, cluster.ErrStale) || errors.Is(err, ErrConnect) {
 		t.Errorf("Credential without a leader = %v, want ErrStale and not ErrConnect", err)
@@ -163,5 +163,5 @@ func TestNodeCatchesUpBeforeAskingToConnect(t *testing.T) {
 		f.connect()
 		return nil
 	}
-	f.serves(u, "access-1")
+	f.checkToken(u, "access-1")
 }

@@ -11,20 +11,20 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-func TestRejectionsEndWithTheirUpstream(t *testing.T) {
+func TestRejectionsAreForgottenWhenTheirUpstreamIsChangedOrDeleted(t *testing.T) {
 	f := newFixture(t)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
 	t.Cleanup(s.Close)
 	upstreams := map[string]*raftfsm.Upstream{}
 	for _, name := range []string{"staying", "changed", "deleted"} {
-		upstreams[name] = f.named(name, raftfsm.Upstream{TokenURL: s.URL, URL: s.URL}, "x")
+		upstreams[name] = f.putNamed(name, raftfsm.Upstream{TokenURL: s.URL, URL: s.URL}, "x")
 		resp, err := f.Do(t.Context(), upstreams[name], &transport.Call{Method: http.MethodPost, URL: s.URL, Header: http.Header{}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		_ = resp.Body.Close()
 	}
-	f.named("changed", raftfsm.Upstream{TokenURL: s.URL, URL: s.URL + "/v2"}, "y")
+	f.putNamed("changed", raftfsm.Upstream{TokenURL: s.URL, URL: s.URL + "/v2"}, "y")
 	f.apply(&raftfsm.DeleteUpstream{Name: "deleted"})
 	f.forgetStaleFailures()
 	for name, u := range upstreams {

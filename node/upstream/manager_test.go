@@ -60,7 +60,7 @@ func TestTokenIsReplacedWhenDueExpiredOrRejected(t *testing.T) {
 	f := newFixture(t)
 	var fetches atomic.Int64
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) {
-		// Expiry counts from the real time.
+		// The expiry is computed from the real time, so add the offset of the test's clock.
 		grant(w, fmt.Sprintf("token-%d", fetches.Add(1)), fmt.Sprintf(`,"expires_in":"%d"`, 100+f.clock.Load()/int64(time.Second)))
 	})
 	u := f.put(raftfsm.Upstream{TokenURL: s.URL}, "x")
@@ -78,8 +78,8 @@ func TestTokenIsReplacedWhenDueExpiredOrRejected(t *testing.T) {
 	endpoint{f.Manager}.Fetch(t.Context(), due)
 	get("token-2")
 	f.clock.Store(int64((81 + 96) * time.Second))
-	second := get("token-3") // expired within its margin, nobody renewed it
-	// An old refusal does not cost the new token.
+	second := get("token-3") // The previous token is within its expiry margin, and was not renewed in the background.
+	// A late rejection of an older token must not discard the current one.
 	if c, err := f.Rejected(t.Context(), u, "", first); err != nil || c.Generation != second.Generation {
 		t.Fatalf("Rejected for an older generation = %+v, %v, want the current credential", c, err)
 	}
@@ -148,7 +148,7 @@ func TestBadTokenResponsesAreReportedAndBackedOff(t *testing.T) {
 			if _, again := f.Credential(t.Context(), u, ""); again == nil || fetches.Load() != 1 {
 				t.Fatalf("%d token requests during the backoff (err %v), want 1 and an error", fetches.Load(), again)
 			}
-			// Another configuration is tried at once.
+			// A change of the upstream's configuration cancels the backoff.
 			u = f.put(raftfsm.Upstream{TokenURL: s.URL, Scopes: []string{"x"}}, secret)
 			if _, err := f.Credential(t.Context(), u, ""); err == nil || fetches.Load() != 2 {
 				t.Fatalf("%d token requests after the upstream changed (err %v), want 2 and an error", fetches.Load(), err)
@@ -211,7 +211,7 @@ func TestRetryAfterIsHonored(t *testing.T) {
 	}
 }
 
-func TestClientAuthentication(t *testing.T) {
+func TestTokenRequestUsesTheConfiguredClientAuthentication(t *testing.T) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		t.Fatal(err)
@@ -410,7 +410,7 @@ func TestTokenOfAnOldConfigurationIsDropped(t *testing.T) {
 	}
 }
 
-// An upstream that is taken over names a server of its own, which must not get the client secret.
+// A compromised upstream could name its own authorization server, which must not get the client secret.
 func TestUpstreamCannotSwitchItsAuthorizationServer(t *testing.T) {
 	f, named := newFixture(t), ""
 	serves := func() *httptest.Server {

@@ -15,13 +15,13 @@ import (
 func TestOnBehalfTokenInUseIsRenewedBeforeItExpires(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
 	release := make(chan struct{}, 1)
-	s.answers(func(url.Values) (int, string) {
+	s.setTokenHandler(func(url.Values) (int, string) {
 		<-release
 		return http.StatusOK, `{"access_token":"for-crm","token_type":"Bearer","expires_in":3600,` +
 			`"issued_token_type":"urn:ietf:params:oauth:token-type:access_token"}`
 	})
 	defer close(release)
-	u, id := f.behalf(s, raftfsm.GrantTokenExchange, nil), raftfsm.CredentialID("crm", raftfsm.UserSubject(ann))
+	u, id := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil), raftfsm.CredentialID("crm", raftfsm.UserSubject(ann))
 	f.signIn(s, "first", IdentityTokens{Access: crypto.SecretString("of ann")}, "", time.Now().Add(24*time.Hour))
 	release <- struct{}{}
 	if err := f.obtain(t.Context(), u, id, 0); err != nil {
@@ -61,10 +61,10 @@ func TestOnlyOnBehalfTokensThatNeedTheProviderStopWithIt(t *testing.T) {
 			f := newFixture(t)
 			provider := newBothServers(t)
 			server := newBothServers(t)
-			server.answers(func(url.Values) (int, string) {
+			server.setTokenHandler(func(url.Values) (int, string) {
 				return http.StatusOK, `{"access_token":"issued","token_type":"Bearer","expires_in":600}`
 			})
-			u := f.behalf(server, test.grant, func(u *raftfsm.Upstream) { u.Audience = "https://as.example" })
+			u := f.putOnBehalfUpstream(server, test.grant, func(u *raftfsm.Upstream) { u.Audience = "https://as.example" })
 			expires := time.Now().Add(test.signInExpires)
 			f.signIn(provider, "s1", IdentityTokens{crypto.SecretString("ann's"), idToken(expires)}, "refresh 1", expires)
 			provider.Close()

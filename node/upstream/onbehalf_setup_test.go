@@ -23,7 +23,7 @@ func TestWrongSetupAtEntraIsExplainedInsteadOfAskingForASignIn(t *testing.T) {
 	)
 	for name, test := range map[string]struct {
 		refusal    string
-		addedScope string // to the identity provider, after the sign-in
+		addedScope string // a scope that is added to the identity provider after the sign-in
 		wantSignIn bool
 		wantAdvice string
 	}{
@@ -35,7 +35,7 @@ func TestWrongSetupAtEntraIsExplainedInsteadOfAskingForASignIn(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, s := newFixture(t), newBothServers(t)
-			u := f.behalf(s, raftfsm.GrantJWTBearerOBO, nil)
+			u := f.putOnBehalfUpstream(s, raftfsm.GrantJWTBearerOBO, nil)
 			f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString("ann's")}, "", time.Now().Add(time.Hour))
 			if test.addedScope != "" {
 				p, _ := f.store.Read().IdentityProvider("corp")
@@ -43,7 +43,7 @@ func TestWrongSetupAtEntraIsExplainedInsteadOfAskingForASignIn(t *testing.T) {
 				changed.Scopes = []string{test.addedScope}
 				f.must(&raftfsm.PutIdentityProvider{Provider: changed})
 			}
-			s.answers(func(url.Values) (int, string) { return 400, test.refusal })
+			s.setTokenHandler(func(url.Values) (int, string) { return 400, test.refusal })
 			if _, err := f.Credential(t.Context(), u, ann); err == nil || errors.Is(err, ErrConnect) != test.wantSignIn {
 				t.Fatalf("Credential = %v, want an error that asks for a sign-in: %t", err, test.wantSignIn)
 			}
@@ -61,7 +61,7 @@ func TestWrongSetupAtEntraIsExplainedInsteadOfAskingForASignIn(t *testing.T) {
 	}
 }
 
-func TestRefusedFreshSignInAsksForAnotherOnlyIfTheProviderWantsInteraction(t *testing.T) {
+func TestRefusalOfARecentSignInPromptsAgainOnlyIfInteractionIsRequired(t *testing.T) {
 	const blocked = `{"error":"invalid_grant","error_description":"AADSTS53003: Access has been blocked."}`
 	for name, test := range map[string]struct {
 		refusal    string
@@ -75,10 +75,10 @@ func TestRefusedFreshSignInAsksForAnotherOnlyIfTheProviderWantsInteraction(t *te
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, s := newFixture(t), newBothServers(t)
-			u := f.behalf(s, raftfsm.GrantJWTBearerOBO, nil)
+			u := f.putOnBehalfUpstream(s, raftfsm.GrantJWTBearerOBO, nil)
 			f.loginTime = time.Now().Add(-test.age).UnixMilli()
 			f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString("ann's")}, "", time.Now().Add(time.Hour))
-			s.answers(func(url.Values) (int, string) { return 400, test.refusal })
+			s.setTokenHandler(func(url.Values) (int, string) { return 400, test.refusal })
 			for _, when := range []string{"at first", "later"} {
 				_, err := f.Credential(t.Context(), u, ann)
 				if errors.Is(err, ErrConnect) != test.wantSignIn || !strings.Contains(RefusalOf(err), "AADSTS") {
@@ -111,9 +111,9 @@ func TestLogAndStatusKeepATokenEndpointsReasonWithoutTheSecretsThatItEchoes(t *t
 	f, s := newFixture(t), newBothServers(t)
 	var log strings.Builder
 	f.log = slog.New(slog.NewTextHandler(&log, nil))
-	u := f.behalf(s, raftfsm.GrantJWTBearerOBO, nil)
+	u := f.putOnBehalfUpstream(s, raftfsm.GrantJWTBearerOBO, nil)
 	f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString(subjectToken)}, "", time.Now().Add(time.Hour))
-	s.answers(func(form url.Values) (int, string) {
+	s.setTokenHandler(func(form url.Values) (int, string) {
 		return 400, `{"error":"invalid_grant","error_description":"blocked: ` + form.Get("assertion") + `","trace":"other member"}`
 	})
 	_, err := f.Credential(t.Context(), u, ann)

@@ -25,7 +25,7 @@ type bothServers struct {
 	*httptest.Server
 	t *testing.T
 
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // protects the fields below
 	asked   []url.Values
 	clients []string
 	answer  func(form url.Values) (status int, body string)
@@ -35,7 +35,7 @@ func newBothServers(t *testing.T) *bothServers {
 	t.Helper()
 	s := &bothServers{t: t}
 	s.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet { // they have no metadata
+		if r.Method == http.MethodGet { // These servers publish no metadata.
 			http.NotFound(w, r)
 			return
 		}
@@ -56,7 +56,7 @@ func newBothServers(t *testing.T) *bothServers {
 	return s
 }
 
-func (s *bothServers) answers(f func(form url.Values) (int, string)) {
+func (s *bothServers) setTokenHandler(f func(form url.Values) (int, string)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.answer = f
@@ -77,7 +77,7 @@ func idToken(expires time.Time) crypto.Secret {
 	return crypto.SecretString("eyJhbGciOiJFUzI1NiJ9." + base64JSON(map[string]any{"sub": "ann", "exp": expires.Unix()}) + ".c2ln")
 }
 
-// signIn signs ann in at the identity provider corp, which gives tokens.
+// signIn stores a sign-in of ann at the identity provider corp, with the given tokens.
 func (f *fixture) signIn(s *bothServers, name string, tokens IdentityTokens, refresh string, expires time.Time) {
 	f.t.Helper()
 	secret, err := f.sealing.seal(raftfsm.IdentityProviderSecret("corp"), 1, crypto.SecretString("corp secret"))
@@ -127,8 +127,8 @@ func (f *fixture) must(commands ...raftfsm.Command) {
 	}
 }
 
-// behalf puts the upstream crm with a grant on behalf of users.
-func (f *fixture) behalf(s *bothServers, grant raftfsm.Grant, change func(*raftfsm.Upstream)) *raftfsm.Upstream {
+// putOnBehalfUpstream stores the upstream crm with a grant that obtains tokens on behalf of users.
+func (f *fixture) putOnBehalfUpstream(s *bothServers, grant raftfsm.Grant, change func(*raftfsm.Upstream)) *raftfsm.Upstream {
 	f.t.Helper()
 	u := raftfsm.Upstream{
 		Name: "crm", URL: "https://crm.example/mcp", Grant: grant, TokenURL: s.URL + "/as", ClientID: "at as",
@@ -253,8 +253,8 @@ func TestOnBehalfGrantsExchangeTheUsersSignInTokens(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, s := newFixture(t), newBothServers(t)
-			u := f.behalf(s, test.grant, test.change)
-			s.answers(func(form url.Values) (int, string) {
+			u := f.putOnBehalfUpstream(s, test.grant, test.change)
+			s.setTokenHandler(func(form url.Values) (int, string) {
 				if form.Get("requested_token_type") == idJAG {
 					return 200, `{"access_token":"asserted","issued_token_type":"` + idJAG + `","token_type":"N_A","expires_in":300}`
 				}
@@ -296,11 +296,11 @@ func TestOnBehalfGrantsExchangeTheUsersSignInTokens(t *testing.T) {
 // The tokens of a sign-in expire, and are refreshed before the next exchange.
 func TestSignInThatHasExpiredIsRenewed(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
-	u := f.behalf(s, raftfsm.GrantTokenExchange, nil)
+	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 	f.signIn(
 		s, "s1", IdentityTokens{crypto.SecretString("old"), idToken(time.Now().Add(-time.Minute))}, "refresh 1", time.Now().Add(time.Hour),
 	)
-	s.answers(func(form url.Values) (int, string) {
+	s.setTokenHandler(func(form url.Values) (int, string) {
 		if form.Get("grant_type") == "refresh_token" {
 			return 200, `{"access_token":"new","token_type":"Bearer","expires_in":600,"refresh_token":"refresh 2"}`
 		}
@@ -318,22 +318,22 @@ func TestSignInThatHasExpiredIsRenewed(t *testing.T) {
 		t.Errorf("sign-in credential = %+v, want it active in generation 2", identity)
 	}
 
-	// The ID token is gone, and no refresh brings another: only a sign-in does.
-	jag := f.behalf(s, raftfsm.GrantIDJAG, func(u *raftfsm.Upstream) { u.Audience = "https://as.example" })
+	// The refresh returned no ID token, so a grant that needs one requires a new sign-in.
+	jag := f.putOnBehalfUpstream(s, raftfsm.GrantIDJAG, func(u *raftfsm.Upstream) { u.Audience = "https://as.example" })
 	if _, err := f.Credential(t.Context(), jag, ann); !errors.Is(err, ErrConnect) {
 		t.Errorf("Credential without an ID token = %v, want ErrConnect", err)
 	}
 }
 
-// Without offline_access a refresh token ends with the session at the provider, as it does by a logout: the user signs in again, and has
-// not left.
+// Without offline_access, a refresh token expires with the session at the provider, for example at a logout. The user must then sign in
+// again, but is not revoked.
 func TestEndedProviderSessionNeedsSignInButKeepsTheUser(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
-	u := f.behalf(s, raftfsm.GrantTokenExchange, nil)
+	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 	f.signIn(
 		s, "s1", IdentityTokens{crypto.SecretString("old"), idToken(time.Now().Add(-time.Minute))}, "refresh 1", time.Now().Add(time.Hour),
 	)
-	s.answers(func(url.Values) (int, string) { return 400, `{"error":"invalid_grant"}` })
+	s.setTokenHandler(func(url.Values) (int, string) { return 400, `{"error":"invalid_grant"}` })
 	if _, err := f.Credential(t.Context(), u, ann); !errors.Is(err, ErrConnect) {
 		t.Errorf("Credential after the provider's session ended = %v, want ErrConnect", err)
 	}
@@ -344,11 +344,11 @@ func TestEndedProviderSessionNeedsSignInButKeepsTheUser(t *testing.T) {
 
 func TestRefusedOrRevokedOnBehalfGrantNeedsANewSignIn(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
-	u := f.behalf(s, raftfsm.GrantTokenExchange, nil)
+	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 	tokens := IdentityTokens{crypto.SecretString("ann's"), idToken(time.Now().Add(time.Hour))}
 	f.signIn(s, "s1", tokens, "", time.Now().Add(time.Hour))
 	refuses := ""
-	s.answers(func(url.Values) (int, string) {
+	s.setTokenHandler(func(url.Values) (int, string) {
 		if refuses != "" {
 			return 400, `{"error":"` + refuses + `"}`
 		}
@@ -358,7 +358,7 @@ func TestRefusedOrRevokedOnBehalfGrantNeedsANewSignIn(t *testing.T) {
 		if _, err := f.Credential(t.Context(), u, ann); !errors.Is(err, ErrConnect) {
 			t.Errorf("Credential after the refusal %s = %v, want ErrConnect", refuses, err)
 		}
-		f.clock.Add(int64(time.Minute)) // past what is remembered of a failure
+		f.clock.Add(int64(time.Minute)) // Let the cached failure expire.
 	}
 	refuses = "invalid_target"
 	if _, err := f.Credential(t.Context(), u, ann); err == nil || errors.Is(err, ErrConnect) {
@@ -401,11 +401,11 @@ func base64JSON(v any) string {
 // The claims that the provider demands for a refresh are requested in the next sign-in, which is prompted at once.
 func TestSignInRefreshCanDemandClaims(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
-	u := f.behalf(s, raftfsm.GrantTokenExchange, nil)
+	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 	f.signIn(
 		s, "s1", IdentityTokens{crypto.SecretString("old"), idToken(time.Now().Add(-time.Minute))}, "refresh 1", time.Now().Add(time.Hour),
 	)
-	s.answers(func(url.Values) (int, string) {
+	s.setTokenHandler(func(url.Values) (int, string) {
 		return 400, `{"error":"interaction_required","claims":"{\"access_token\":null}"}`
 	})
 	if _, err := f.Credential(t.Context(), u, ann); !errors.Is(err, ErrConnect) {
@@ -414,7 +414,7 @@ func TestSignInRefreshCanDemandClaims(t *testing.T) {
 	if c, _ := identityOf(f.store.Read(), ann); c.Claims != `{"access_token":null}` {
 		t.Errorf("the sign-in credential still demands the claims %q", c.Claims)
 	}
-	s.answers(func(url.Values) (int, string) {
+	s.setTokenHandler(func(url.Values) (int, string) {
 		return 200, `{"access_token":"t","token_type":"Bearer","expires_in":600}`
 	})
 	f.signIn(s, "s2", IdentityTokens{crypto.SecretString("new"), idToken(time.Now().Add(time.Hour))}, "refresh 2", time.Now().Add(time.Hour))
@@ -423,7 +423,7 @@ func TestSignInRefreshCanDemandClaims(t *testing.T) {
 	}
 }
 
-func TestRefusalDeterminesPromptAndClaims(t *testing.T) {
+func TestProvidersRefusalDeterminesThePromptAndClaimsOfTheNextSignIn(t *testing.T) {
 	for body, want := range map[string]Question{
 		`{"error":"invalid_grant"}`:                                  {Prompt: "login"},
 		`{"error":"consent_required"}`:                               {Prompt: "consent"},
@@ -431,9 +431,9 @@ func TestRefusalDeterminesPromptAndClaims(t *testing.T) {
 		`{"error":"interaction_required","claims":"{\"userinfo\":"}`: {Claims: `{"userinfo":`},
 	} {
 		f, s := newFixture(t), newBothServers(t)
-		u := f.behalf(s, raftfsm.GrantJWTBearerOBO, nil)
+		u := f.putOnBehalfUpstream(s, raftfsm.GrantJWTBearerOBO, nil)
 		f.signIn(s, "s1", IdentityTokens{crypto.SecretString("mine"), idToken(time.Now().Add(time.Hour))}, "", time.Now().Add(time.Hour))
-		s.answers(func(url.Values) (int, string) { return 400, body })
+		s.setTokenHandler(func(url.Values) (int, string) { return 400, body })
 		_, err := f.Credential(t.Context(), u, ann)
 		if got := QuestionOf(err); !errors.Is(err, ErrConnect) || got.Prompt != want.Prompt || got.Claims != want.Claims {
 			t.Errorf("%s: demanded at the next sign-in = %+v, want %+v (err %v)", body, got, want, err)

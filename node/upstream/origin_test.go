@@ -61,7 +61,7 @@ func (f *fixture) putGuarded(u raftfsm.Upstream, subject string) *raftfsm.Upstre
 type gate struct {
 	*httptest.Server
 	issuer    string
-	userAgent string // if it is set, others are refused
+	userAgent string // if set, requests with another User-Agent are refused
 
 	mu   sync.Mutex
 	seen []string
@@ -127,7 +127,8 @@ func TestOriginSecretsAccompanyDiscoveryAndTokenRequests(t *testing.T) {
 	if !slices.ContainsFunc(c.Secrets(), crypto.SecretString("gate").Equal) {
 		t.Error("the fixed header is not among the secrets to conceal")
 	}
-	g.wantSeen(t, slices.Repeat([]string{"gateway/gate"}, 4)...) // the challenge, two documents and the token
+	// The four requests fetch the challenge, two metadata documents and the token.
+	g.wantSeen(t, slices.Repeat([]string{"gateway/gate"}, 4)...)
 	slices.Sort(audited)
 	want := slices.Concat([]string{"crm:gateway"}, slices.Repeat([]string{"crm:headers"}, 4), slices.Repeat([]string{"crm:tls"}, 4))
 	if !slices.Equal(audited, want) {
@@ -135,7 +136,7 @@ func TestOriginSecretsAccompanyDiscoveryAndTokenRequests(t *testing.T) {
 	}
 }
 
-func TestPlainHeadersGoToTheOriginOnlyAndAreNoSecrets(t *testing.T) {
+func TestPlainHeadersAreSentOnlyToTheOriginAndAreNotMasked(t *testing.T) {
 	for _, hasOtherIssuer := range []bool{false, true} {
 		f := newFixture(t)
 		g := newGate(t)

@@ -13,13 +13,13 @@ import (
 func TestSignInFollowsTheIdentityProvidersReuseSetting(t *testing.T) {
 	for reuse, want := range map[string]raftfsm.CredentialState{"": raftfsm.CredentialUncertain, "overlapping": raftfsm.CredentialActive} {
 		f, s := newFixture(t), newBothServers(t)
-		f.behalf(s, raftfsm.GrantTokenExchange, nil)
+		f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 		f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString("old")}, "refresh 1", time.Now().Add(time.Hour))
 		stored, _ := f.store.Read().IdentityProvider("corp")
 		changed := *stored
 		changed.Reuse = reuse
 		f.must(&raftfsm.PutIdentityProvider{Provider: changed})
-		s.answers(func(url.Values) (int, string) { return 502, "" })
+		s.setTokenHandler(func(url.Values) (int, string) { return 502, "" })
 		before, _ := identityOf(f.store.Read(), ann)
 		err := f.refresh.Renew(t.Context(), before.ID, before.Generation)
 		if c, _ := identityOf(f.store.Read(), ann); err == nil || c.State != want {

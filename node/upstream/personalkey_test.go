@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUserHasSeveralKeysBesideFixedHeaders(t *testing.T) {
+func TestSeveralPersonalKeysAreSentTogetherWithFixedHeaders(t *testing.T) {
 	f := newFixture(t)
 	record := raftfsm.Upstream{
 		Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantStatic, EachUser: true, Headers: []string{"x-key", "authorization"},

@@ -17,7 +17,7 @@ import (
 
 func TestPreviewListsNameAndTools(t *testing.T) {
 	const tools = `"tools":[{"name":"find","description":"Finds key-1."}]`
-	stateless := sends(http.StatusOK, `{"jsonrpc":"2.0","id":1,"result":{"_meta":{"`+mcp.MetaServerInfo+`":{"name":"CRM"}},`+tools+`}}`)
+	stateless := respondWith(http.StatusOK, `{"jsonrpc":"2.0","id":1,"result":{"_meta":{"`+mcp.MetaServerInfo+`":{"name":"CRM"}},`+tools+`}}`)
 	var sessions atomic.Int32
 	withSession := func(w http.ResponseWriter, r *http.Request) {
 		switch body, _ := io.ReadAll(r.Body); {
@@ -52,7 +52,7 @@ func TestPreviewListsNameAndTools(t *testing.T) {
 		{"session", withSession, "", Preview{Status: 400, Name: "CRM", Tools: listed, MoreTools: true}},
 		{"echoed key", withKey, "Key key-1", Preview{Status: 403, Name: "CRM", Tools: []PreviewedTool{{"find", "Finds [credential]."}}}},
 		{"wrong key", withKey, "other", Preview{Status: 403, ToolsProblem: "the upstream responded with HTTP 403", ToolsStatus: 403}},
-		{"not MCP", sends(200, "<html>"), "", Preview{Status: 200, ToolsProblem: "the upstream responded without an MCP result"}},
+		{"not MCP", respondWith(200, "<html>"), "", Preview{Status: 200, ToolsProblem: "the upstream responded without an MCP result"}},
 	} {
 		u := &raftfsm.Upstream{Name: "preview", URL: tokenServer(t, c.handler).URL}
 		got, err := newFixture(t).Preview(t.Context(), u, PreviewCredential{Header: "X-Key", Secret: crypto.SecretString(c.key)})

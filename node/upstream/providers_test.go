@@ -28,14 +28,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// known is a provider with the responses that the sources of its profile show. $access, $refresh and $life are placeholders.
+// known describes a real provider, with the responses from its documentation. $access, $refresh and $life are placeholders.
 type known struct {
 	profile, issuer, token string
-	refresh                string // where tokens are renewed, if that is elsewhere
+	refresh                string // the refresh endpoint, if it is not the token endpoint
 	auth                   raftfsm.ClientAuth
-	first, next            string // answers to a code and to a refresh; next: as first if empty
-	limited                string // the body with status 429
-	stranger, revoked      answer // to a wrong client secret, and to a refresh token that was revoked
+	first, next            string // the responses to a code and to a refresh; next defaults to first
+	limited                string // the body of a response with status 429
+	stranger, revoked      answer // the responses to a wrong client secret and to a revoked refresh token
 }
 
 type answer struct {
@@ -175,21 +175,21 @@ func knownProviders() []known {
 	}
 }
 
-// actor is a server on loopback that plays a provider. Connections to the provider's hosts end at it.
+// actor is a server on loopback that imitates a provider. Connections to the provider's hosts are redirected to it.
 type actor struct {
 	known
 	*httptest.Server
 
-	mu        sync.Mutex // protects the following
-	refusals  []answer   // to the next refreshes, in turn
+	mu        sync.Mutex // protects the fields below
+	refusals  []answer   // the responses to the next refreshes, in order
 	issued    int
-	presented []string // refresh tokens
-	wrong     []string // requests that are not as the provider wants them
+	presented []string // the refresh tokens received so far
+	wrong     []string // requests that violate the provider's documented format
 }
 
 const (
 	clientSecret = "the client's secret"
-	firstLife    = 10 * time.Minute // of the token that a code brings
+	firstLife    = 10 * time.Minute // the lifetime of the first access token
 )
 
 func (a *actor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -207,7 +207,7 @@ func (a *actor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if len(a.refusals) > 0 {
 			refusal := a.refusals[0]
 			a.refusals = a.refusals[1:]
-			sends(refusal.status, refusal.body)(w, r)
+			respondWith(refusal.status, refusal.body)(w, r)
 			return
 		}
 		text, life = cmp.Or(a.next, a.first), 2*time.Hour
@@ -216,14 +216,14 @@ func (a *actor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	fill := strings.NewReplacer(
 		"$access", fmt.Sprint("access-", a.issued), "$refresh", fmt.Sprint("refresh-", a.issued), "$life", fmt.Sprint(int(life.Seconds())),
 	)
-	sends(http.StatusOK, fill.Replace(text))(w, r)
+	respondWith(http.StatusOK, fill.Replace(text))(w, r)
 }
 
-// read takes a request in the form, and with the client authentication, that the provider documents.
+// read parses a request with the encoding and the client authentication that the provider documents.
 func (a *actor) read(r *http.Request) (form map[string]string, id, secret string) {
 	form = map[string]string{}
 	if a.profile == "notion" {
-		_ = json.NewDecoder(r.Body).Decode(&form) // what is missing then is noticed
+		_ = json.NewDecoder(r.Body).Decode(&form) // A malformed body shows up later as missing fields.
 	} else if r.ParseForm() == nil {
 		for name := range r.PostForm {
 			form[name] = r.PostForm.Get(name)
@@ -249,7 +249,7 @@ func (a *actor) saw() []string {
 	return slices.Clone(a.presented)
 }
 
-// newActor also gives the client whose connections all end at the actor.
+// newActor starts an actor, and returns it with a client that sends all requests to it.
 func newActor(t *testing.T, k known) (*actor, *tokenclient.Client) {
 	t.Helper()
 	a := &actor{known: k}
@@ -284,7 +284,7 @@ func newActor(t *testing.T, k known) (*actor, *tokenclient.Client) {
 	}})
 }
 
-// comesBack is ann at the callback of an authorization server that she was sent to.
+// comesBack simulates ann's return from the provider's authorization page to the callback.
 func (f *fixture) comesBack(u *raftfsm.Upstream, k known) error {
 	f.t.Helper()
 	state := rand.Text()
@@ -303,7 +303,6 @@ func (f *fixture) comesBack(u *raftfsm.Upstream, k known) error {
 	return f.Finish(f.t.Context(), taken, url.Values{"code": {"code"}})
 }
 
-// TestConnectionLifecycleWorksWithEachProvider_Long takes each provider through the life of a connection.
 func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
 	for _, k := range knownProviders() {
 		t.Run(k.profile, func(t *testing.T) {
@@ -322,7 +321,7 @@ func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			u := f.binds(raftfsm.Upstream{
+			u := f.putOAuthCRM(raftfsm.Upstream{
 				URL: "https://crm.example/mcp", Issuer: k.issuer, ClientID: "me", ClientSecret: secret, SecretGeneration: 1, ClientAuth: k.auth,
 			})
 			o, err := f.authServerClients.of(f.store.Read(), u)
@@ -334,18 +333,18 @@ func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
 			if err := f.comesBack(u, k); err != nil {
 				t.Fatalf("connecting the account failed: %v", err)
 			}
-			f.serves(u, "access-1")
+			f.checkToken(u, "access-1")
 
-			// A refusal that is not about the token must not end the credential.
+			// A refusal that is not about the token must leave the credential usable.
 			costsNothing := func(refusal answer) {
 				a.refuses(refusal)
-				_, failed := endpoint{f.Manager}.Refresh(t.Context(), f.held1(), crypto.SecretString("refresh-1"))
+				_, failed := endpoint{f.Manager}.Refresh(t.Context(), f.annsAccount(), crypto.SecretString("refresh-1"))
 				if failed == nil || !failed.Verdict.Unconsumed() {
 					t.Errorf("after the refusal %v: failure = %+v, want one that leaves the token unconsumed", refusal, failed)
 				}
 			}
 			costsNothing(k.stranger)
-			f.shows("crm", raftfsm.FailureClient)
+			f.waitForFailure("crm", raftfsm.FailureClient)
 			costsNothing(answer{http.StatusTooManyRequests, k.limited})
 
 			a.refuses()
@@ -353,7 +352,7 @@ func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if f.held1().ExpireTime == 0 { // the provider does not say when it does: the upstream refuses it then
+			if f.annsAccount().ExpireTime == 0 { // The provider states no expiry, so the upstream's rejection has to trigger the refresh.
 				current, err = f.Rejected(t.Context(), u, ann, current)
 			} else {
 				f.clock.Store(int64(firstLife))
@@ -367,7 +366,7 @@ func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
 			if _, err := f.Rejected(t.Context(), u, ann, current); !isOne(err, ErrConnect) || len(a.saw()) != 1 {
 				t.Errorf("Rejected after revocation = %v with refreshes %v, want ErrConnect and one refresh", err, a.saw())
 			}
-			if c := f.held1(); c.State != raftfsm.CredentialEnded {
+			if c := f.annsAccount(); c.State != raftfsm.CredentialEnded {
 				t.Errorf("the revoked credential is %s (%s), want ended", c.State, c.Problem)
 			}
 
@@ -376,7 +375,7 @@ func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
 				t.Fatalf("connecting the account again failed: %v", err)
 			}
 			f.clock.Store(0)
-			f.serves(u, "access-3")
+			f.checkToken(u, "access-3")
 			if len(a.wrong) > 0 {
 				t.Errorf("the provider received malformed requests: %v", a.wrong)
 			}

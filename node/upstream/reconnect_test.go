@@ -23,7 +23,7 @@ func TestReconnectingKeepsTheRefreshToken(t *testing.T) {
 		return `{"access_token":"t","token_type":"Bearer","expires_in":3600` + more + `}`
 	}
 	for name, c := range map[string]struct {
-		first, second string // whom the server names
+		first, second string // the subjects of the ID tokens of the two connections
 		reuse         string
 		meanwhile     func(*fixture, *raftfsm.Credential)
 		lost          bool
@@ -39,15 +39,15 @@ func TestReconnectingKeepsTheRefreshToken(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
-			u := *f.people(a)
+			u := *f.setUpAccounts(a)
 			u.Reuse = c.reuse
-			f.binds(u)
-			a.answers(sends(200, answer(c.first, `,"refresh_token":"first"`)))
+			f.putOAuthCRM(u)
+			a.setTokenHandler(respondWith(200, answer(c.first, `,"refresh_token":"first"`)))
 			before := f.connect()
 			if c.meanwhile != nil {
 				c.meanwhile(f, before)
 			}
-			a.answers(sends(200, answer(c.second, "")))
+			a.setTokenHandler(respondWith(200, answer(c.second, "")))
 			now := f.connect()
 			if now.Generation != before.Generation+1 || (len(now.RefreshHash) == 0) != c.lost || (now.RefreshTime == 0) != c.lost {
 				t.Fatalf("credential %+v became %+v, want the next generation with refresh token lost = %v", before, now, c.lost)

@@ -9,10 +9,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestLifetimeOfARefreshTokenReachesTheSchedule(t *testing.T) {
+func TestRefreshTokenLifetimeDeterminesTheRefreshSchedule(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
-	a.answers(sends(http.StatusOK, `{"access_token":"at","expires_in":86400,"refresh_token":"rt","refresh_token_expires_in":1000}`))
+	f.setUpAccounts(a)
+	a.setTokenHandler(respondWith(http.StatusOK,
+		`{"access_token":"at","expires_in":86400,"refresh_token":"rt","refresh_token_expires_in":1000}`))
 	account := f.connect()
 	refreshed, failure := endpoint{f.Manager}.Refresh(t.Context(), account, crypto.SecretString("rt"))
 	if failure != nil {

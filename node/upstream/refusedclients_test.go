@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// registeringAuthority adds an endpoint where the gateway registers, each time as another client.
+// registeringAuthority adds a registration endpoint that issues a new client id for each request.
 func registeringAuthority(a *authority) {
 	registered := 0
 	own := a.Config.Handler
@@ -22,19 +22,19 @@ func registeringAuthority(a *authority) {
 			return
 		}
 		registered++
-		sends(http.StatusCreated, fmt.Sprintf(`{"client_id":"c%d","token_endpoint_auth_method":"none"}`, registered))(w, r)
+		respondWith(http.StatusCreated, fmt.Sprintf(`{"client_id":"c%d","token_endpoint_auth_method":"none"}`, registered))(w, r)
 	})
 	a.metadata = fmt.Sprintf(`,"registration_endpoint":%q,"token_endpoint_auth_methods_supported":["none"]`, a.URL+"/register")
 }
 
-// No user's connection ends until the server has refused the gateway's client repeatedly.
+// No user is disconnected until the server has refused the gateway's client repeatedly.
 func TestClientIsConsideredLostOnlyAfterRepeatedRefusals(t *testing.T) {
 	const after = forgottenAfter + time.Second
 	for name, test := range map[string]struct {
 		others  bool            // another user is connected as the same client
-		waits   []time.Duration // before each refusal
-		works   int             // after how many of them a refresh succeeds, 0: none
-		forgets bool            // at the last one
+		waits   []time.Duration // the time that passes before each refusal
+		works   int             // the number of refusals after which a refresh succeeds, or 0 for never
+		forgets bool            // the client counts as lost after the last refusal
 	}{
 		"once":                            {waits: []time.Duration{0}},
 		"twice, and no other is harmed":   {waits: []time.Duration{0, time.Second}, forgets: true},
@@ -47,8 +47,8 @@ func TestClientIsConsideredLostOnlyAfterRepeatedRefusals(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
 			registeringAuthority(a)
-			f.people(a)
-			u := f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
+			f.setUpAccounts(a)
+			u := f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
 			c := f.connect()
 			if test.others {
 				f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#bob", IdP: "corp", Subject: "bob"}})
@@ -59,13 +59,13 @@ func TestClientIsConsideredLostOnlyAfterRepeatedRefusals(t *testing.T) {
 			at := endpoint{f.Manager}
 			for i, wait := range test.waits {
 				if test.works > 0 && i == test.works {
-					a.answers(nil)
+					a.setTokenHandler(nil)
 					if _, failed := at.Refresh(t.Context(), c, crypto.SecretString("r")); failed != nil {
 						t.Fatalf("Refresh failed: %v", failed.Reason)
 					}
 				}
 				f.clock.Add(int64(wait))
-				a.answers(sends(401, unknownClient))
+				a.setTokenHandler(respondWith(401, unknownClient))
 				_, failed := at.Refresh(t.Context(), c, crypto.SecretString("r"))
 				want := provider.InvalidClient
 				if test.forgets && i == len(test.waits)-1 {
@@ -79,7 +79,7 @@ func TestClientIsConsideredLostOnlyAfterRepeatedRefusals(t *testing.T) {
 				t.Errorf("registration = %+v, want removed = %v", r, test.forgets)
 			}
 			if !test.forgets && test.works == 0 {
-				f.shows(u.Name, raftfsm.FailureClient)
+				f.waitForFailure(u.Name, raftfsm.FailureClient)
 			}
 		})
 	}
@@ -88,18 +88,20 @@ func TestClientIsConsideredLostOnlyAfterRepeatedRefusals(t *testing.T) {
 // A client that an operator has configured is never considered lost.
 func TestCorrectingTheClientSecretRestoresCredentialsAtOnce(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	u := f.people(a)
+	u := f.setUpAccounts(a)
 	c := f.connect()
-	a.answers(sends(401, unknownClient))
+	a.setTokenHandler(respondWith(401, unknownClient))
 	if err := f.refresh.Renew(t.Context(), c.ID, c.Generation); err == nil || !strings.Contains(err.Error(), "invalid_client") {
 		t.Fatalf("Renew with a wrong secret = %v, want invalid_client", err)
 	}
-	f.shows("crm", raftfsm.FailureClient)
-	if c := f.held1(); c.State != raftfsm.CredentialActive || !strings.Contains(c.Problem, "invalid_client") || len(a.asked()) != 2 {
-		t.Fatalf("credential is %s after %d requests with problem %q, want active, 2 and invalid_client", c.State, len(a.asked()), c.Problem)
+	f.waitForFailure("crm", raftfsm.FailureClient)
+	if c := f.annsAccount(); c.State != raftfsm.CredentialActive || !strings.Contains(c.Problem, "invalid_client") ||
+		len(a.tokenRequests()) != 2 {
+		t.Fatalf("credential is %s after %d requests with problem %q, want active, 2 and invalid_client",
+			c.State, len(a.tokenRequests()), c.Problem)
 	}
-	a.answers(nil)
-	if err := f.refresh.Renew(t.Context(), c.ID, c.Generation); err == nil || len(a.asked()) != 0 {
+	a.setTokenHandler(nil)
+	if err := f.refresh.Renew(t.Context(), c.ID, c.Generation); err == nil || len(a.tokenRequests()) != 0 {
 		t.Errorf("Renew with an unchanged secret = %v, want an error without a token request", err)
 	}
 	f.apply(&raftfsm.PutUpstream{Upstream: *u})

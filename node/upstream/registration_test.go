@@ -12,15 +12,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// forgetful is an authorization server at which clients register themselves.
+// forgetful is an authorization server with dynamic registration, which a test can make forget its clients.
 type forgetful struct {
 	*httptest.Server
 
-	mu         sync.Mutex // protects the following
+	mu         sync.Mutex // protects the fields below
 	clients    map[string]bool
 	registered int
 	publicOnly bool
-	page       func(known bool) int // status of the page that people are sent to
+	page       func(known bool) int // returns the HTTP status of the authorization page
 }
 
 func newForgetful(t *testing.T) *forgetful {
@@ -68,8 +68,8 @@ func newForgetful(t *testing.T) *forgetful {
 	return s
 }
 
-// clicks has ann begin n connect flows without finishing them, and returns the client id of each.
-func (f *fixture) clicks(n int) (clients []string) {
+// beginFlows has ann begin n connect flows without finishing them, and returns the client id of each.
+func (f *fixture) beginFlows(n int) (clients []string) {
 	f.t.Helper()
 	for range n {
 		to, err := f.Connect(f.t.Context(), ConnectRequest{User: ann, Upstream: "crm"})
@@ -88,9 +88,9 @@ func (f *fixture) clicks(n int) (clients []string) {
 func TestRegistrationLostByTheServerIsReplaced(t *testing.T) {
 	always := func(status int) func(bool) int { return func(bool) int { return status } }
 	for name, test := range map[string]struct {
-		page    func(known bool) int // nil: it tells
+		page    func(known bool) int // the authorization page's status; if nil, the page rejects unknown clients
 		forgets bool
-		want    string // clients of three more clicks
+		want    string // the client ids of the next three connect flows
 	}{
 		"it is known":                         {nil, false, "[client-1 client-1 client-1]"},
 		"its page tells":                      {nil, true, "[client-2 client-2 client-2]"},
@@ -101,18 +101,18 @@ func TestRegistrationLostByTheServerIsReplaced(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, s := newFixture(t), newForgetful(t)
-			f.people(newAuthority(t))
-			f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: s.URL, Scopes: []string{"read"}})
+			f.setUpAccounts(newAuthority(t))
+			f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: s.URL, Scopes: []string{"read"}})
 			if test.page != nil {
 				s.page = test.page
 			}
-			f.clicks(1)
+			f.beginFlows(1)
 			if test.forgets {
 				s.mu.Lock()
 				clear(s.clients)
 				s.mu.Unlock()
 			}
-			if got := fmt.Sprint(f.clicks(3)); got != test.want {
+			if got := fmt.Sprint(f.beginFlows(3)); got != test.want {
 				t.Errorf("the authorization request used the client %s, want %s", got, test.want)
 			}
 		})
@@ -121,10 +121,10 @@ func TestRegistrationLostByTheServerIsReplaced(t *testing.T) {
 
 func TestRegistrationFallsBackToAPublicClient(t *testing.T) {
 	f, s := newFixture(t), newForgetful(t)
-	f.people(newAuthority(t))
-	f.binds(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: s.URL, Scopes: []string{"read"}})
+	f.setUpAccounts(newAuthority(t))
+	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: s.URL, Scopes: []string{"read"}})
 	s.publicOnly = true
-	if got := f.clicks(1); got[0] != "client-1" {
+	if got := f.beginFlows(1); got[0] != "client-1" {
 		t.Errorf("the authorization requests used the clients %q, want client-1", got)
 	}
 }

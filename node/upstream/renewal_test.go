@@ -25,7 +25,7 @@ func TestHangingServerDoesNotDelayRenewalsAtOtherServers_Long(t *testing.T) {
 	defer close(hangs)
 	good := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) { grant(w, "good", `,"expires_in":2`) })
 	for name, at := range map[string]string{"slow": slow.URL, "good": good.URL} {
-		u := f.named(name, raftfsm.Upstream{TokenURL: at}, "x")
+		u := f.putNamed(name, raftfsm.Upstream{TokenURL: at}, "x")
 		if _, err := f.Credential(t.Context(), u, ""); err != nil {
 			t.Fatal(err)
 		}

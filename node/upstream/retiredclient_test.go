@@ -12,13 +12,13 @@ import (
 
 func TestRetiredClientOfAnUpstreamRevokesOnlyAtItsOwnEndpoint(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	u := *f.people(a)
+	u := *f.setUpAccounts(a)
 	secret, err := f.held.Named(raftfsm.KeyringControl).Seal(crypto.SecretString("old"), crypto.ClientSecretBinding(u.Name, 1))
 	if err != nil {
 		t.Fatal(err)
 	}
 	u.ClientSecret, u.SecretGeneration = secret, 1
-	f.binds(u)
+	f.putOAuthCRM(u)
 	f.connect()
 	f.apply(&raftfsm.DeleteUpstream{Name: u.Name})
 	d := *slices.Collect(f.store.Read().PendingTokenRevocations())[0]
@@ -28,8 +28,8 @@ func TestRetiredClientOfAnUpstreamRevokesOnlyAtItsOwnEndpoint(t *testing.T) {
 			t.Errorf("the secret for %s is %q (err %v), want %q", address, auth.Secret.ExposeString(), err, want)
 		}
 	}
-	if left := f.disposes(); len(left) != 0 || len(a.ended()) != 1 {
-		t.Errorf("pending = %v, revoked = %q; want none pending and one revoked", left, a.ended())
+	if left := f.sendRevocations(); len(left) != 0 || len(a.revokedTokens()) != 1 {
+		t.Errorf("pending = %v, revoked = %q; want none pending and one revoked", left, a.revokedTokens())
 	}
 }
 
@@ -45,11 +45,11 @@ func TestRetiredClientOfAProviderRevokesSignIns(t *testing.T) {
 		"another client": {put(s.URL, "other"), &raftfsm.Purge{}, revokeAnn},
 	} {
 		f := newFixture(t)
-		f.behalf(s, raftfsm.GrantTokenExchange, nil) // makes the gateway keep sign-ins
+		f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil) // The gateway stores sign-in tokens only if an upstream needs them.
 		f.signIn(s, "first", IdentityTokens{Access: crypto.SecretString("access")}, "refresh", time.Now().Add(time.Hour))
-		s.answers(func(url.Values) (int, string) { return 200, "{}" })
+		s.setTokenHandler(func(url.Values) (int, string) { return 200, "{}" })
 		f.must(commands...)
-		left := f.disposes()
+		left := f.sendRevocations()
 		if _, clients := s.requests(); len(left) != 0 || !slices.Equal(clients, []string{"/revoke at+corp"}) {
 			t.Errorf("%s: pending = %v, requests = %q; want one authenticated revocation", name, left, clients)
 		}

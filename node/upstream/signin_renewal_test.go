@@ -29,7 +29,7 @@ func TestOnlyCallsRefreshASignInWhoseClaimsHaveExpired(t *testing.T) {
 			}})
 			f.signIn(s, "s1", IdentityTokens{Access: crypto.SecretString("old")}, "refresh 1", time.Now().Add(time.Hour))
 			f.clock.Add(int64(time.Hour - c.life))
-			s.answers(func(url.Values) (int, string) {
+			s.setTokenHandler(func(url.Values) (int, string) {
 				return http.StatusOK, `{"access_token":"new","token_type":"Bearer","expires_in":7200,"refresh_token":"refresh 2"}`
 			})
 			signIn, _ := identityOf(f.store.Read(), ann)
@@ -52,7 +52,7 @@ func TestOnlyCallsRefreshASignInWhoseClaimsHaveExpired(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if c.isCall { // the leader joins a refresh that is needed, and ignores another node's request for one that is not
+			if c.isCall { // The leader shares a refresh that is needed, and ignores another node's request for an unnecessary one.
 				if err := f.Obtain(t.Context(), signIn.ID, signIn.Generation); err != nil {
 					t.Fatal(err)
 				}

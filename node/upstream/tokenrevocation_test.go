@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// disposes sends the pending token revocations, as the leader's task does, and returns those that remain.
-func (f *fixture) disposes() (left []*raftfsm.PendingTokenRevocation) {
+// sendRevocations sends the pending token revocations, as the leader's task does, and returns those that remain.
+func (f *fixture) sendRevocations() (left []*raftfsm.PendingTokenRevocation) {
 	f.t.Helper()
 	for d := range f.store.Read().PendingTokenRevocations() {
 		f.revokePending(f.t.Context(), d)
@@ -26,17 +26,17 @@ func (f *fixture) disposes() (left []*raftfsm.PendingTokenRevocation) {
 // A failed revocation is retried, and finally given up.
 func TestTokensAreRevokedAtTheirServer(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
+	f.setUpAccounts(a)
 	c := f.connect()
-	if left := f.disposes(); len(left) != 0 || len(a.ended()) != 0 {
-		t.Fatalf("pending revocations = %v, revoked = %q; want none of either", left, a.ended())
+	if left := f.sendRevocations(); len(left) != 0 || len(a.revokedTokens()) != 0 {
+		t.Fatalf("pending revocations = %v, revoked = %q; want none of either", left, a.revokedTokens())
 	}
 	revoke := func(id string) {
 		f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: id, Kind: raftfsm.RevokeCredential, Subject: c.ID}})
 	}
 	revoke("r1")
-	a.refuses(503)
-	left := f.disposes()
+	a.setRevocationStatus(503)
+	left := f.sendRevocations()
 	if len(left) != 1 || left[0].Failures != 1 || time.Until(time.UnixMilli(left[0].DueTime)) < 4*time.Second {
 		t.Fatalf("pending revocations after a failure = %+v, want one with 1 failure, due in about 5s", left)
 	}
@@ -44,14 +44,14 @@ func TestTokensAreRevokedAtTheirServer(t *testing.T) {
 		t.Error("the refresh token was deleted before it was revoked")
 	}
 	f.forbidden = errors.New("no record")
-	asked := len(a.ended())
-	if left = f.disposes(); len(left) != 1 || left[0].Failures != 2 || len(a.ended()) != asked {
-		t.Errorf("without an audit record: pending = %+v, revoked = %q; want a second failure and no request", left, a.ended())
+	asked := len(a.revokedTokens())
+	if left = f.sendRevocations(); len(left) != 1 || left[0].Failures != 2 || len(a.revokedTokens()) != asked {
+		t.Errorf("without an audit record: pending = %+v, revoked = %q; want a second failure and no request", left, a.revokedTokens())
 	}
 	f.forbidden = nil
-	a.refuses(0)
-	if left = f.disposes(); len(left) != 0 || a.ended()[len(a.ended())-1] != "refresh-1" {
-		t.Errorf("pending = %v, revoked = %q; want none pending and refresh-1 revoked", left, a.ended())
+	a.setRevocationStatus(0)
+	if left = f.sendRevocations(); len(left) != 0 || a.revokedTokens()[len(a.revokedTokens())-1] != "refresh-1" {
+		t.Errorf("pending = %v, revoked = %q; want none pending and refresh-1 revoked", left, a.revokedTokens())
 	}
 	if _, ok := f.store.Read().Secret(raftfsm.RefreshSecret(c.ID, c.Generation)); ok {
 		t.Error("the refresh token is still stored")
@@ -59,9 +59,9 @@ func TestTokensAreRevokedAtTheirServer(t *testing.T) {
 
 	c = f.connect()
 	revoke("r2")
-	a.refuses(400)
+	a.setRevocationStatus(400)
 	tries := 0
-	for ; len(f.disposes()) > 0 && tries < 100; tries++ {
+	for ; len(f.sendRevocations()) > 0 && tries < 100; tries++ {
 	}
 	if tries < 5 || tries == 100 {
 		t.Errorf("the revocation was abandoned after %d attempts, want 5 to 99", tries)
@@ -77,7 +77,7 @@ func TestTokensOfDeletedUpstreamsAreRevoked(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
-			f.people(a)
+			f.setUpAccounts(a)
 			switch name {
 			case "registered by itself":
 				a.metadata = `,"registration_endpoint":"` + a.URL + `/register"`
@@ -88,73 +88,73 @@ func TestTokensOfDeletedUpstreamsAreRevoked(t *testing.T) {
 				a.metadata = `,"client_id_metadata_document_supported":true`
 			}
 			u.Issuer, u.Scopes = a.URL, []string{"read"}
-			f.binds(u)
+			f.putOAuthCRM(u)
 			f.connect()
 			f.apply(&raftfsm.DeleteUpstream{Name: "crm"})
-			if left := f.disposes(); len(left) != 0 || len(a.ended()) != 1 || a.ended()[0] != "refresh-1" {
-				t.Errorf("pending = %v, revoked = %q; want none pending and refresh-1 revoked", left, a.ended())
+			if left := f.sendRevocations(); len(left) != 0 || len(a.revokedTokens()) != 1 || a.revokedTokens()[0] != "refresh-1" {
+				t.Errorf("pending = %v, revoked = %q; want none pending and refresh-1 revoked", left, a.revokedTokens())
 			}
 		})
 	}
 }
 
-// TestRevocationsWaitForOtherConnections of the same user by the same client, which servers end with the token, unless an operator does not
-// mind.
-func TestRevocationsWaitForOtherConnections(t *testing.T) {
+// Revoking a token can invalidate the user's other connections with the same client. So the revocation waits until those are gone, unless
+// an operator forces it.
+func TestTokenRevocationWaitsWhileTheUserHasAnotherConnection(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
+	f.setUpAccounts(a)
 	revoke := func(id string) {
-		f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: id, Kind: raftfsm.RevokeCredential, Subject: f.held1().ID}})
+		f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: id, Kind: raftfsm.RevokeCredential, Subject: f.annsAccount().ID}})
 	}
 	f.connect()
 	revoke("r1")
 	f.connect()
-	if left := f.disposes(); len(left) != 1 || left[0].Failures != 0 || len(a.ended()) != 0 {
-		t.Fatalf("with a new connection: pending = %+v, revoked = %q; want one waiting and none revoked", left, a.ended())
+	if left := f.sendRevocations(); len(left) != 1 || left[0].Failures != 0 || len(a.revokedTokens()) != 0 {
+		t.Fatalf("with a new connection: pending = %+v, revoked = %q; want one waiting and none revoked", left, a.revokedTokens())
 	}
 	flow := f.begin()
 	revoke("r2")
-	if left := f.disposes(); len(left) != 2 || len(a.ended()) != 0 {
-		t.Fatalf("while a code is redeemed: pending = %+v, revoked = %q; want two waiting and none revoked", left, a.ended())
+	if left := f.sendRevocations(); len(left) != 2 || len(a.revokedTokens()) != 0 {
+		t.Fatalf("while a code is redeemed: pending = %+v, revoked = %q; want two waiting and none revoked", left, a.revokedTokens())
 	}
-	a.answers(sends(200, `{"access_token":"t","token_type":"mac","refresh_token":"stray"}`))
+	a.setTokenHandler(respondWith(200, `{"access_token":"t","token_type":"mac","refresh_token":"stray"}`))
 	if err := f.finish(flow); err == nil {
 		t.Fatal("finish accepted a token that is not a bearer token")
 	}
-	if ended := a.ended(); len(ended) != 1 || ended[0] != "stray" {
+	if ended := a.revokedTokens(); len(ended) != 1 || ended[0] != "stray" {
 		t.Errorf("without other connections, revoked = %q, want only the stray token", ended)
 	}
 
-	a.answers(nil)
+	a.setTokenHandler(nil)
 	f.connect()
 	for d := range f.store.Read().PendingTokenRevocations() {
 		f.apply(&raftfsm.PutPendingTokenRevocation{ID: d.ID, Now: true})
 		break
 	}
-	if left := f.disposes(); len(left) != 1 || len(a.ended()) != 2 {
-		t.Errorf("pending = %+v, revoked = %q; want one waiting and two revoked", left, a.ended())
+	if left := f.sendRevocations(); len(left) != 1 || len(a.revokedTokens()) != 2 {
+		t.Errorf("pending = %+v, revoked = %q; want one waiting and two revoked", left, a.revokedTokens())
 	}
 	revoke("r3")
-	f.clock.Add(int64(2 * finishTimeout)) // nobody redeems the code that failed any more
-	if left := f.disposes(); len(left) != 0 || len(a.ended()) != 4 {
-		t.Errorf("without other connections: pending = %+v, revoked = %q; want none pending and four revoked", left, a.ended())
+	f.clock.Add(int64(2 * finishTimeout)) // After this time, the failed code exchange no longer counts as in progress.
+	if left := f.sendRevocations(); len(left) != 0 || len(a.revokedTokens()) != 4 {
+		t.Errorf("without other connections: pending = %+v, revoked = %q; want none pending and four revoked", left, a.revokedTokens())
 	}
 }
 
-// TestAccessTokensAreRevokedWithoutARefreshToken at the server that issued them.
+// If a credential has no refresh token, its access token is revoked at the server that issued it.
 func TestAccessTokensAreRevokedWithoutARefreshToken(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
-	f.people(a)
-	a.answers(sends(200, `{"access_token":"endless","token_type":"Bearer"}`))
+	f.setUpAccounts(a)
+	a.setTokenHandler(respondWith(200, `{"access_token":"endless","token_type":"Bearer"}`))
 	c := f.connect()
 	f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r1", Kind: raftfsm.RevokeCredential, Subject: c.ID}})
-	if left := f.disposes(); len(left) != 0 || len(a.ended()) != 1 || a.ended()[0] != "endless" {
-		t.Errorf("pending = %+v, revoked = %q; want none pending and the access token revoked", left, a.ended())
+	if left := f.sendRevocations(); len(left) != 0 || len(a.revokedTokens()) != 1 || a.revokedTokens()[0] != "endless" {
+		t.Errorf("pending = %+v, revoked = %q; want none pending and the access token revoked", left, a.revokedTokens())
 	}
 }
 
-// Other servers get a revocation only when no other credential could end with the token.
-func TestServersThatRevokeSingleTokensNeedNoWait(t *testing.T) {
+// At other servers, a revocation waits until it cannot invalidate another credential.
+func TestRevocationDoesNotWaitAtServersThatRevokeSingleTokens(t *testing.T) {
 	for name, c := range map[string]struct {
 		issuer, server string
 		waits          bool
@@ -165,7 +165,7 @@ func TestServersThatRevokeSingleTokensNeedNoWait(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f, a := newFixture(t), newAuthority(t)
-			u := f.people(a)
+			u := f.setUpAccounts(a)
 			for _, refreshToken := range []string{"first", "second"} {
 				if c, ok := f.store.Read().Credential("crm:user/" + ann); ok {
 					f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeCredential, Subject: c.ID}})
@@ -189,7 +189,7 @@ func TestServersThatRevokeSingleTokensNeedNoWait(t *testing.T) {
 				f.apply(got)
 			}
 			for d := range f.store.Read().PendingTokenRevocations() {
-				if other, waits := provider.BlockingCredential(f.store.Read(), d, 1); waits != c.waits || (waits && other != f.held1().ID) {
+				if other, waits := provider.BlockingCredential(f.store.Read(), d, 1); waits != c.waits || (waits && other != f.annsAccount().ID) {
 					t.Errorf("the revocation waits = %v for %q, want waits = %v for the other connection", waits, other, c.waits)
 				}
 				now := *d

@@ -14,7 +14,7 @@ func TestWithdrawnSecretIsNotUsed(t *testing.T) {
 		if _, err := m.credentialFromGrant(t.Context(), u, "corp#ann"); !errors.Is(err, ErrNoCredential) {
 			t.Errorf("%s: credential = %v, want ErrNoCredential", grant, err)
 		}
-		// ErrClientUnknown would end the connections of users, which are to work again when the secret is back.
+		// ErrClientUnknown would disconnect the users, whose accounts must work again when the secret returns.
 		if _, err := m.configuredClient(u, ""); err == nil || errors.Is(err, ErrClientUnknown) {
 			t.Errorf("%s: configuredClient = %v, want an error other than ErrClientUnknown", grant, err)
 		}

@@ -24,7 +24,7 @@ const gcpKeyName = "projects/p/locations/global/keyRings/r/cryptoKeys/k"
 // cloud fakes the key services and token endpoints of the three clouds. Its cipher reverses the bytes.
 type cloud struct {
 	*httptest.Server
-	status atomic.Int32 // of the key services, 0: they work
+	status atomic.Int32 // the HTTP status with which the key services fail, or 0 if they work
 }
 
 // RoundTrip sends every request to the fake, whichever host it names.
@@ -76,7 +76,7 @@ func serviceAccount(t *testing.T, tokenURL string) string {
 
 type message = map[string]any
 
-// service answers 400 where operate returns nil.
+// service returns the handler of a fake key service, which responds with status 400 if operate returns nil.
 func (c *cloud) service(authorization string, operate func(*http.Request, message) message) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in message
@@ -124,7 +124,7 @@ func gcpService(r *http.Request, in message) message {
 	return nil
 }
 
-// azureService decrypts only with the version named, as after a rotation.
+// azureService fakes Azure Key Vault. It decrypts only if the request names the key's version, as is necessary after a rotation.
 func azureService(r *http.Request, in message) message {
 	paths := []string{"/keys/k/encrypt", "/keys/k/0a1/encrypt", "/keys/k/0a1/decrypt"}
 	if in["alg"] != "RSA-OAEP-256" || r.FormValue("api-version") == "" || !slices.Contains(paths, r.URL.Path) {

@@ -52,9 +52,9 @@ func TestUnreachableKMSIsAnOutageButLocalErrorsAreNot(t *testing.T) {
 	c.Close()
 	for url, outage := range map[string]bool{
 		"awskms://alias/k?region=eu-west-2&endpoint=" + c.URL: true,
-		"awskms://alias/k?endpoint=" + c.URL:                  false, // no region
+		"awskms://alias/k?endpoint=" + c.URL:                  false, // The URL lacks a region.
 		"gcpkms://" + gcpKeyName:                              true,
-		"azurekeyvault://v.vault.azure.net/keys/k":            false, // not its ciphertext
+		"azurekeyvault://v.vault.azure.net/keys/k":            false, // The ciphertext is not in Azure's format.
 	} {
 		key, err := parse(url, c)
 		if err != nil {

@@ -24,7 +24,7 @@ type machine struct {
 	t     *testing.T
 	vault *vaulttest.Server
 	crash bool              // WriteFile fails after it has written
-	onLog func(line string) // may be nil
+	onLog func(line string) // called for each log line, if set
 }
 
 func newMachine(t *testing.T) *machine {
@@ -103,7 +103,7 @@ func (m *machine) clearIn(k *Key, want ...string) {
 	}
 }
 
-func TestRewrap(t *testing.T) {
+func TestRewrapMovesTheNodeKeyBetweenFilesAndKeyServices(t *testing.T) {
 	for _, c := range []struct{ from, to, clear, oldStart string }{
 		{own, service, "", `wrapped by "` + service},
 		{"outside", service, "", `wrapped by "` + service},
@@ -171,7 +171,7 @@ func TestStartFinishesInterruptedRewrap(t *testing.T) {
 	m.restarts("outside", k)
 }
 
-func TestOpenWaitsForOutageOnly(t *testing.T) {
+func TestOpenWaitsForTheKeyServiceOnlyDuringAnOutage(t *testing.T) {
 	m := newMachine(t)
 	k := m.create(service)
 	var logged string

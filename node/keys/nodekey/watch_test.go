@@ -58,12 +58,12 @@ func wantCondition(t *testing.T, k *Key, want health.State, message string) {
 	}
 }
 
-func TestMovedAliasLocksNoNodeOut(t *testing.T) {
+func TestNodeKeyStillOpensAfterItsKMSAliasMoves(t *testing.T) {
 	for _, recorded := range []bool{true, false} {
 		m := newMachine(t)
 		url, target := startAWS(t)
 		k := m.create(url)
-		if !recorded { // a file of version 0.1.0 gets its ARN at the next start
+		if !recorded { // A key file of version 0.1.0 has no ARN, and gets it at the next start.
 			w := *k.wrapped.Load()
 			w.ARN = ""
 			m.must(k.store(&w))

@@ -38,7 +38,7 @@ func (s *tokenServer) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func TestKeepTokenRenewsAndReports(t *testing.T) {
+func TestKeepTokenRenewsTheVaultTokenAndReportsItsHealth(t *testing.T) {
 	type step struct {
 		after   time.Duration
 		sealed  bool

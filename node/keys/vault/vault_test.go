@@ -28,7 +28,7 @@ func write(t *testing.T, file, text string) string {
 	return file
 }
 
-// serve returns a client of a TLS server that only VAULT_CACERT vouches for.
+// serve starts a TLS server, and returns a client that trusts it through VAULT_CACERT.
 func serve(t *testing.T, e env, handler http.HandlerFunc) *Client {
 	t.Helper()
 	s := httptest.NewTLSServer(handler)
@@ -55,7 +55,7 @@ func TestInvalidConfigurationIsRefused(t *testing.T) {
 	}
 }
 
-func TestRead(t *testing.T) {
+func TestReadParsesBothKVVersionsAndReportsErrors(t *testing.T) {
 	for name, c := range map[string]struct {
 		status           int
 		body, value, err string
@@ -128,7 +128,7 @@ func wantToken(t *testing.T, c *Client, want string) {
 	}
 }
 
-func TestTokenFileIsReadAgain(t *testing.T) {
+func TestChangedTokenFileIsUsedForTheNextRequest(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "token")
 	c := serve(t, env{"VAULT_TOKEN_FILE": file}, echoToken)
 	for _, token := range []string{"first", "second"} {
@@ -137,7 +137,7 @@ func TestTokenFileIsReadAgain(t *testing.T) {
 	}
 }
 
-func TestKubernetesLogin(t *testing.T) {
+func TestKubernetesLoginIsRepeatedAfterADenialUnlessTheTokenIsNew(t *testing.T) {
 	var logins atomic.Int32
 	jwt := write(t, filepath.Join(t.TempDir(), "jwt"), "a.b.c")
 	c := serve(t, env{"VAULT_KUBERNETES_ROLE": "voter", "VAULT_KUBERNETES_TOKEN_FILE": jwt}, func(w http.ResponseWriter, r *http.Request) {
@@ -157,7 +157,7 @@ func TestKubernetesLogin(t *testing.T) {
 	wantToken(t, c, "t1")
 	c.auth.obtained = c.auth.obtained.Add(-2 * reloginAfter)
 	wantToken(t, c, "t1")
-	for range 2 { // the second denial meets a young token, which stays
+	for range 2 { // The second denial causes no login, because the token is still new.
 		if _, err := c.Read(t.Context(), "kv/denied"); !errors.Is(err, ErrDenied) {
 			t.Errorf("got %v, want a denial", err)
 		}

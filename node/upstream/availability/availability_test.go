@@ -20,7 +20,7 @@ type outage struct{ error }
 
 func (outage) IsOutage() bool { return true }
 
-func TestConditionFollowsCallsAndProbes(t *testing.T) {
+func TestUpstreamHealthReflectsTheResultsOfCallsAndProbes(t *testing.T) {
 	// Calls: s succeeds, c may be cached, f fails with 404, d cannot dial, o reports an outage. Probes: p gets 401, n 404, x 502.
 	// Others: m waits a minute, h an hour, e edits the upstream, ! stops it. A and B are failures that may concern only that caller.
 	for name, c := range map[string]struct {
@@ -101,7 +101,7 @@ func TestConditionFollowsCallsAndProbes(t *testing.T) {
 }
 
 // A restarted node must not claim that there was no call in the last hour: the usage totals may show some.
-func TestUnknownConditionSaysHowFarBackItKnows(t *testing.T) {
+func TestUnknownConditionStatesThePeriodWithoutCalls(t *testing.T) {
 	var tracker Tracker
 	u, now := &raftfsm.Upstream{Name: "crm"}, time.Unix(1_800_000_000, 0)
 	if got, want := tracker.Condition(u, now).Message, "no call since the node started or the upstream changed"; got != want {

@@ -27,7 +27,7 @@ func TestOnlyPublicOrAllowedAddressesAreDialled(t *testing.T) {
 		"[::ffff:10.2.0.1]:443":         {},
 		"[64:ff9b::10.2.0.1]:443":       {},
 		"[64:ff9b::169.254.169.254]:80": {},
-		"[64:ff9b:1::1.1.1.1]:443":      {}, // a network's own translator may lead anywhere within it
+		"[64:ff9b:1::1.1.1.1]:443":      {}, // A local NAT64 prefix can lead to any internal address.
 		"0.0.0.0:443":                   {},
 		"0.1.2.3:443":                   {},
 		"127.0.0.1:443":                 {},

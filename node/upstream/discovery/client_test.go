@@ -192,7 +192,7 @@ func (c *closed) Close() error { c.closed.Store(true); return nil }
 
 // The server answers one request, and closes the connection after reading any other. On a reused connection, net/http would repeat
 // idempotent requests.
-func TestTransportSendsOnce(t *testing.T) {
+func TestTransportNeverRetriesARequest(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestClientMetadataDocument(t *testing.T) {
+func TestClientMetadataDocumentIsEncodedAndValidated(t *testing.T) {
 	const id = "https://gateway.example/oauth/client"
 	good := ClientMetadata{
 		ClientName: "Sallyport", RedirectURIs: []string{"https://gateway.example/callback"},
@@ -23,7 +23,7 @@ func TestClientMetadataDocument(t *testing.T) {
 	tests := map[string]struct {
 		id     string
 		change func(*ClientMetadata)
-		want   string // in the error; empty for none
+		want   string // text in the expected error, or empty for success
 	}{
 		"public":        {id, func(m *ClientMetadata) { m.TokenEndpointAuthMethod, m.JWKSURI = AuthNone, "" }, ""},
 		"no name":       {id, func(m *ClientMetadata) { m.ClientName = "" }, "client_name"},

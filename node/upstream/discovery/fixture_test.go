@@ -17,10 +17,10 @@ type site struct {
 	*httptest.Server
 	client *Client
 
-	mu        sync.Mutex // protects the following
+	mu        sync.Mutex // protects the fields below
 	documents map[string]string
 	asked     []string
-	answer    http.HandlerFunc // in place of documents, if set
+	answer    http.HandlerFunc // if set, handles requests instead of serving the documents
 }
 
 func newSite(t *testing.T) *site {
@@ -61,7 +61,7 @@ func (s *site) put(path, document string) {
 	s.documents[path] = document
 }
 
-// replace has the site hold these documents and no others.
+// replace replaces all documents that the site serves.
 func (s *site) replace(documents map[string]string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -65,8 +65,7 @@ func TestDiscoveryWorksWithThirdPartyServers(t *testing.T) {
 	}
 }
 
-// TestUpstreamCannotPointAtPrivateAddresses has an upstream that may be reached name addresses that may not, as resource metadata and as
-// issuer.
+// The upstream itself is allowed, but it names blocked addresses for its resource metadata and its issuer.
 func TestUpstreamCannotPointAtPrivateAddresses(t *testing.T) {
 	for _, address := range []string{"https://127.0.0.2", "http://127.0.0.2", "http://[::1]"} {
 		t.Run(address, func(t *testing.T) {

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 )
 
-func TestChooseRegistration(t *testing.T) {
+func TestChooseRegistrationPrefersAMetadataDocumentToDynamicRegistration(t *testing.T) {
 	const document = "https://gateway.example/oauth/client"
 	both := ServerMetadata{
 		Issuer: "https://as.example", ClientIDMetadataDocumentSupported: true, RegistrationEndpoint: "https://as.example/register",
@@ -25,7 +25,7 @@ func TestChooseRegistration(t *testing.T) {
 		clientID, document string
 		server             ServerMetadata
 		want               RegistrationMethod
-		advice             string // in the error
+		advice             string // text that the error must contain
 	}{
 		"registered":             {"sallyport", document, both, PreRegistered, ""},
 		"document first":         {"", document, both, MetadataDocument, ""},
@@ -47,7 +47,7 @@ func TestChooseRegistration(t *testing.T) {
 	}
 }
 
-func TestRegister(t *testing.T) {
+func TestRegisterPostsTheMetadataAndReturnsTheNewClient(t *testing.T) {
 	s := newSite(t)
 	var got map[string]any
 	s.answerBy(func(w http.ResponseWriter, r *http.Request) {
@@ -82,7 +82,7 @@ func TestRegister(t *testing.T) {
 	}
 }
 
-func TestApplicationType(t *testing.T) {
+func TestApplicationTypeIsNativeForALoopbackRedirect(t *testing.T) {
 	for want, uri := range map[string]string{"web": "https://gateway.example/callback", "native": "http://127.0.0.1:8443/callback"} {
 		if got := (ClientMetadata{RedirectURIs: []string{uri}}).applicationType(); got != want {
 			t.Errorf("%s: got %s, want %s", uri, got, want)
@@ -93,9 +93,9 @@ func TestApplicationType(t *testing.T) {
 func TestRegistrationResponsesAreValidated(t *testing.T) {
 	asked := ClientMetadata{RedirectURIs: []string{"https://gateway.example/callback"}}
 	tests := map[string]struct {
-		method string // asked for
+		method string // the requested authentication method
 		answer string
-		want   string // the method; empty: an error
+		want   string // the resulting method, or empty if an error is expected
 	}{
 		"public":                {AuthNone, `{"client_id":"c"}`, AuthNone},
 		"public, said":          {AuthNone, `{"client_id":"c","token_endpoint_auth_method":"none"}`, AuthNone},

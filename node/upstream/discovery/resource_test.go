@@ -28,10 +28,10 @@ func TestResourceMetadataURLsAreTriedInOrder(t *testing.T) {
 	t.Cleanup(clear.Close)
 	mcp := s.URL + "/a/mcp"
 	tests := map[string]struct {
-		upstream  string // path
-		header    string // where the challenge points to
+		upstream  string // the path of the upstream's URL
+		header    string // the metadata location that the challenge names
 		documents map[string]string
-		resource  string // found; empty: an error
+		resource  string // the expected resource, or empty if an error is expected
 		asked     []string
 	}{
 		"header": {
@@ -123,7 +123,7 @@ func TestInvalidAuthorizationServerURLsAreDropped(t *testing.T) {
 	many := `"https://as.example"` + strings.Repeat(`,"https://as.example"`, 20)
 	tests := map[string]struct {
 		servers string
-		plain   bool // of the upstream
+		plain   bool // the upstream uses plain HTTP
 		want    []string
 	}{
 		"one":             {`"https://as.example/t/"`, false, []string{"https://as.example/t/"}},

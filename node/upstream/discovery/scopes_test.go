@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 )
 
-func TestChooseScopes(t *testing.T) {
+func TestChooseScopesPrefersConfiguredScopesAndAddsOfflineAccessIfSupported(t *testing.T) {
 	offline := ServerMetadata{ScopesSupported: []string{"x", "offline_access"}}
 	tests := map[string]struct {
 		configured, challenge, resource []string
@@ -44,7 +44,7 @@ func TestChooseScopesReturnsACopy(t *testing.T) {
 	}
 }
 
-func TestStepUp(t *testing.T) {
+func TestStepUpAddsMissingScopesAndReportsWhetherAnyAreNew(t *testing.T) {
 	tests := map[string]struct {
 		before, challenge, want []string
 		more                    bool

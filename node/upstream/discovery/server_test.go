@@ -25,7 +25,7 @@ func TestServerMetadataURLsAreTriedInOrder(t *testing.T) {
 	}
 	const oauth, openID = "/.well-known/oauth-authorization-server", "/.well-known/openid-configuration"
 	tests := map[string]struct {
-		path      string // of the issuer
+		path      string // the path of the issuer's URL
 		documents map[string]string
 		asked     []string
 		fails     bool
@@ -141,7 +141,7 @@ func TestInvalidIssuersAreNotFetched(t *testing.T) {
 	}
 }
 
-// issuerAt lets a site be an issuer for every path.
+// issuerAt returns a handler that serves authorization server metadata for any issuer path of the site.
 func issuerAt(s *site) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		path, _ := strings.CutPrefix(r.URL.Path, "/.well-known/oauth-authorization-server")
@@ -217,7 +217,7 @@ func TestLookupsInFlightAreLimited(t *testing.T) {
 	}
 }
 
-func TestCheckPKCE(t *testing.T) {
+func TestCheckPKCERefusesServersWithoutS256(t *testing.T) {
 	for name, test := range map[string]struct {
 		methods     string
 		allowSilent bool
@@ -245,7 +245,7 @@ func TestCheckPKCE(t *testing.T) {
 	}
 }
 
-func TestCheckResponseIssuer(t *testing.T) {
+func TestCheckResponseIssuerRefusesAWrongOrUnexpectedlyMissingIssuer(t *testing.T) {
 	const issuer = "https://as.example"
 	for _, test := range []struct {
 		announced bool

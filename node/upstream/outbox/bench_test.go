@@ -17,7 +17,7 @@ func (c *counting) sync() error {
 	return c.disk.sync()
 }
 
-// slow is a disk that takes latency more for each sync, of a file or of the directory, and does a number of them at a time.
+// slow is a disk that adds latency to each sync of a file or of the directory, and limits how many syncs run at once.
 type slow struct {
 	disk
 	latency time.Duration
@@ -58,7 +58,7 @@ func inParallel(b *testing.B, parallel int, medium func(disk) disk, operation fu
 	c := &counting{disk: medium(box.disk)}
 	box.disk = c
 	var next atomic.Int64
-	b.SetParallelism(parallel) // for each processor, of which -cpu 1 has one
+	b.SetParallelism(parallel) // This is multiplied by GOMAXPROCS, so run with -cpu 1.
 	b.ResetTimer()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
@@ -83,7 +83,7 @@ var parallels = []struct {
 	n    int
 }{{"1", 1}, {"16", 16}, {"64", 64}}
 
-// BenchmarkMark is for -cpu 1: the number in its name is then that of the marks at a time. So is BenchmarkAttempt.
+// Run BenchmarkMark and BenchmarkAttempt with -cpu 1, so that the number in each name is the actual concurrency.
 func BenchmarkMark(b *testing.B) {
 	for _, on := range media {
 		for _, p := range parallels {
@@ -94,7 +94,7 @@ func BenchmarkMark(b *testing.B) {
 	}
 }
 
-// BenchmarkAttempt takes attempts through mark, answer of 4 KiB and drop.
+// BenchmarkAttempt measures a whole attempt: Mark, Answer with 4 KiB, and Drop.
 func BenchmarkAttempt(b *testing.B) {
 	sealed := make([]byte, 4<<10)
 	for _, on := range media {

@@ -53,7 +53,7 @@ func ok(t testing.TB, err error) {
 	}
 }
 
-// try is ok for other goroutines than the test's own.
+// try reports an error without stopping the test, so it is safe in other goroutines.
 func try(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -61,26 +61,26 @@ func try(t testing.TB, err error) {
 	}
 }
 
-func wants(t testing.TB, err, want error) {
+func wantError(t testing.TB, err, want error) {
 	t.Helper()
 	if !errors.Is(err, want) {
 		t.Fatalf("error %v, want %v", err, want)
 	}
 }
 
-func TestAttemptIsMarkedAnsweredAndDropped(t *testing.T) {
+func TestOutboxRecordsAnAttemptStoresItsResponseAndDropsIt(t *testing.T) {
 	b := open(t, filepath.Join(t.TempDir(), "outbox"))
 	m := markOf(1)
-	m.Time = time.Now() // with what only this process knows
+	m.Time = time.Now() // This time has a monotonic clock reading, which cannot be stored.
 	ok(t, b.Mark(m))
 	for range 2 {
 		e, there := b.Get(m.Attempt)
 		if !there || !e.Time.Equal(m.Time) || e.Credential != m.Credential || e.Generation != m.Generation || e.Answered || e.Damaged {
 			t.Fatalf("Get after Mark = %+v, %v, want the mark without a response", e, there)
 		}
-		wants(t, b.Mark(m), ErrMarked)
+		wantError(t, b.Mark(m), ErrMarked)
 		_, err := b.Sealed(m.Attempt)
-		wants(t, err, ErrUnknown)
+		wantError(t, err, ErrUnknown)
 		b = reopen(t, b)
 	}
 	ok(t, b.Answer(m.Attempt, 7, answerOf(1)))
@@ -94,8 +94,8 @@ func TestAttemptIsMarkedAnsweredAndDropped(t *testing.T) {
 		if !bytes.Equal(sealed, answerOf(1)) {
 			t.Fatalf("Sealed = %q, want the stored response", sealed)
 		}
-		wants(t, b.Answer(m.Attempt, 7, answerOf(2)), ErrAnswered)
-		wants(t, b.Mark(m), ErrMarked)
+		wantError(t, b.Answer(m.Attempt, 7, answerOf(2)), ErrAnswered)
+		wantError(t, b.Mark(m), ErrMarked)
 		b = reopen(t, b)
 	}
 	ok(t, b.Drop(m.Attempt))
@@ -103,11 +103,11 @@ func TestAttemptIsMarkedAnsweredAndDropped(t *testing.T) {
 		if _, there := b.Get(m.Attempt); there || len(b.Entries()) != 0 || len(answerKeys(b)) != 0 || b.bytes != 0 {
 			t.Fatalf("after Drop: entries = %+v with %d bytes, want none", b.Entries(), b.bytes)
 		}
-		wants(t, b.Answer(m.Attempt, 7, answerOf(2)), ErrUnknown)
+		wantError(t, b.Answer(m.Attempt, 7, answerOf(2)), ErrUnknown)
 		ok(t, b.Drop(m.Attempt))
 		b = reopen(t, b)
 	}
-	ok(t, b.Mark(m)) // its file is gone permanently
+	ok(t, b.Mark(m)) // The id can be used again, because Drop has removed its file.
 }
 
 func TestEntriesAreOrderedAndNameTheirKeys(t *testing.T) {
@@ -172,9 +172,9 @@ func TestInvalidMarksAndResponsesAreRefused(t *testing.T) {
 			t.Errorf("Answer accepted a response of the invalid size %d", size)
 		}
 	}
-	wants(t, b.Answer(idOf(2), 1, answerOf(2)), ErrUnknown)
+	wantError(t, b.Answer(idOf(2), 1, answerOf(2)), ErrUnknown)
 	_, err := b.Sealed(idOf(2))
-	wants(t, err, ErrUnknown)
+	wantError(t, err, ErrUnknown)
 	ok(t, b.Answer(idOf(1), 1, make([]byte, MaxAnswer)))
 	if e, _ := reopen(t, b).Get(idOf(1)); e.Bytes != MaxAnswer {
 		t.Errorf("entry of the largest response = %+v, want MaxAnswer bytes", e)
@@ -186,13 +186,13 @@ func TestFullOutboxRefusesNewRequestsButStoresResponses(t *testing.T) {
 	b.maxEntries = 2
 	ok(t, b.Mark(markOf(1)))
 	ok(t, b.Mark(markOf(2)))
-	wants(t, b.Mark(markOf(3)), ErrFull)
+	wantError(t, b.Mark(markOf(3)), ErrFull)
 	ok(t, b.Drop(idOf(1)))
 	ok(t, b.Mark(markOf(3)))
 	b = reopen(t, b)
 	b.maxBytes = b.bytes + 1
-	wants(t, b.Mark(markOf(4)), ErrFull)
-	ok(t, b.Answer(idOf(2), 1, make([]byte, MaxAnswer))) // what was sent is never without a place for its answer
+	wantError(t, b.Mark(markOf(4)), ErrFull)
+	ok(t, b.Answer(idOf(2), 1, make([]byte, MaxAnswer))) // A full outbox must still store the response to a request that was sent.
 	b = reopen(t, b)
 	if b.bytes < MaxAnswer {
 		t.Errorf("the outbox counts %d bytes, want at least MaxAnswer", b.bytes)
@@ -206,7 +206,7 @@ func TestFullOutboxRefusesNewRequestsButStoresResponses(t *testing.T) {
 type gated struct {
 	disk
 	syncs   int
-	syncing chan error // what the sync returns
+	syncing chan error // delivers the result of each sync
 }
 
 func (g *gated) sync() error {
@@ -223,7 +223,7 @@ func TestConcurrentMarksShareSyncs(t *testing.T) {
 		var all sync.WaitGroup
 		begin := func(n int) { all.Go(func() { try(t, b.Mark(markOf(n))) }) }
 		begin(0)
-		synctest.Wait() // its sync has begun, which tells nothing of those that come now
+		synctest.Wait() // The first sync has begun, so it does not cover the marks that follow.
 		for n := 1; n < marks; n++ {
 			begin(n)
 		}
@@ -259,13 +259,13 @@ func TestFailedSyncFailsAllWaitingOperations(t *testing.T) {
 		synctest.Wait()
 		g.syncing <- nil
 		for range 2 {
-			wants(t, <-errs, syscall.EIO)
+			wantError(t, <-errs, syscall.EIO)
 		}
 		synctest.Wait()
 		if list := b.Entries(); len(list) != 0 {
 			t.Fatalf("entries = %+v, want none", list)
 		}
-		for n := range 2 { // nothing was sent, so it may be tried again
+		for n := range 2 { // Nothing was sent, so the same attempts may be marked again.
 			go func() { errs <- b.Mark(markOf(n)) }()
 			synctest.Wait()
 			g.syncing <- nil
@@ -371,14 +371,14 @@ func TestFullDiskFailsWritesCleanly(t *testing.T) {
 		t.Fatalf("test setup: filling the disk = %v, want ENOSPC", err)
 	}
 	ok(t, filler.Close())
-	sealed := make([]byte, 16<<10) // more than is left of the last block of its file
-	wants(t, b.Mark(markOf(2)), syscall.ENOSPC)
-	wants(t, b.Answer(idOf(1), 1, sealed), syscall.ENOSPC)
+	sealed := make([]byte, 16<<10) // The response does not fit into the file's last block.
+	wantError(t, b.Mark(markOf(2)), syscall.ENOSPC)
+	wantError(t, b.Answer(idOf(1), 1, sealed), syscall.ENOSPC)
 	b = reopen(t, b)
 	if list := b.Entries(); len(list) != 1 || list[0].Mark != markOf(1) || list[0].Answered {
 		t.Fatalf("entries on a full disk = %+v, want only the first mark, without a response", list)
 	}
-	wants(t, b.Answer(idOf(1), 1, sealed), syscall.ENOSPC)
+	wantError(t, b.Answer(idOf(1), 1, sealed), syscall.ENOSPC)
 	ok(t, os.Remove(filler.Name()))
 	ok(t, b.Answer(idOf(1), 1, sealed))
 	ok(t, b.Mark(markOf(2)))

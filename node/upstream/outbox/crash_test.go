@@ -20,11 +20,12 @@ var errCrashed = errors.New("the machine is gone")
 
 // mortal is a disk in memory that crashes at a chosen step. Names are durable from the next sync on, and content as soon as it is written.
 type mortal struct {
-	stepsLeft int // until it stops
+	stepsLeft int // the number of steps until the crash
 	durable   map[string]*inode
 	now       map[string]*inode
-	pending   []func(map[string]*inode)  // changes of names since the last sync
-	torn      func(part int) (whole int) // leaves a part of what was being written when it stopped; nil if it was something else
+	pending   []func(map[string]*inode) // changes of names since the last sync
+	// torn keeps a part of the write that the crash interrupted. It is nil if the crash interrupted no write.
+	torn func(part int) (whole int)
 }
 
 type inode struct{ data []byte }
@@ -139,7 +140,7 @@ type promises struct {
 	asked, confirmed struct{ mark, answer, drop bool }
 }
 
-// live takes two attempts through all their steps, the second while the first waits, until the disk stops.
+// live marks, answers and drops two overlapping attempts until the disk crashes, and returns which operations were confirmed.
 func live(b *Box) [2]promises {
 	var p [2]promises
 	do := func(asked, confirmed *bool, operation func() error) {
@@ -265,7 +266,7 @@ func (f *failing) remove(name string) error {
 func (f *failing) sync() error { return f.step(f.disk.sync) }
 
 func TestFailedStepIsReportedAndSucceedsOnRetry(t *testing.T) {
-	for failAt := range 6 { // write, rename and sync of the mark, the answer, removal and sync
+	for failAt := range 6 { // Mark has three steps (write, rename, sync), Answer has one, and Drop has two (remove, sync).
 		t.Run(strconv.Itoa(failAt), func(t *testing.T) {
 			b := open(t, t.TempDir())
 			b.disk = &failing{disk: b.disk, stepsLeft: failAt}
@@ -276,7 +277,7 @@ func TestFailedStepIsReportedAndSucceedsOnRetry(t *testing.T) {
 				func() error { return b.Drop(idOf(1)) },
 			} {
 				if err := operation(); err != nil {
-					wants(t, err, errCrashed)
+					wantError(t, err, errCrashed)
 					failures++
 					ok(t, operation())
 				}
@@ -296,8 +297,8 @@ func TestFailedMarkLeavesNoEntry(t *testing.T) {
 	for failAt := range 3 {
 		b := open(t, t.TempDir())
 		b.disk = &failing{disk: b.disk, stepsLeft: failAt}
-		wants(t, b.Mark(markOf(1)), errCrashed)
-		wants(t, b.Answer(idOf(1), 1, answerOf(1)), ErrUnknown)
+		wantError(t, b.Mark(markOf(1)), errCrashed)
+		wantError(t, b.Answer(idOf(1), 1, answerOf(1)), ErrUnknown)
 		if b.bytes != 0 || len(b.Entries()) != 0 || len(namesIn(t, b.files.root.Name())) != 0 {
 			t.Errorf("after a failure at step %d: %d bytes in the files %q, want an empty outbox", failAt, b.bytes, namesIn(t, b.files.root.Name()))
 		}
@@ -316,12 +317,12 @@ func TestResponseCanBeStoredAfterAFailedWrite(t *testing.T) {
 	ok(t, b.Mark(markOf(1)))
 	real := b.disk
 	b.disk = halting{real}
-	wants(t, b.Answer(idOf(1), 9, answerOf(1)), errCrashed)
+	wantError(t, b.Answer(idOf(1), 9, answerOf(1)), errCrashed)
 	if e, _ := b.Get(idOf(1)); e.Answered {
 		t.Errorf("entry after a failed write = %+v, want it without a response", e)
 	}
 	b.disk = real
-	ok(t, b.Answer(idOf(1), 8, answerOf(2)[:20])) // a shorter one leaves nothing of the first
+	ok(t, b.Answer(idOf(1), 8, answerOf(2)[:20])) // A shorter response must overwrite the first one completely.
 	if e, _ := reopen(t, b).Get(idOf(1)); !e.Answered || e.KeyID != 8 || e.Bytes != 20 {
 		t.Errorf("got the entry %+v, want a response of 20 bytes under key 8", e)
 	}
@@ -329,7 +330,7 @@ func TestResponseCanBeStoredAfterAFailedWrite(t *testing.T) {
 
 const killedDir = "SALLYPORT_TEST_OUTBOX"
 
-// TestConfirmedWritesSurviveAKill kills a process that uses an outbox, and looks for all that it has confirmed.
+// The test kills a process that uses an outbox, and checks that every write which the process confirmed is on disk.
 func TestConfirmedWritesSurviveAKill(t *testing.T) {
 	if dir := os.Getenv(killedDir); dir != "" {
 		useUntilKilled(dir)
@@ -345,7 +346,7 @@ func TestConfirmedWritesSurviveAKill(t *testing.T) {
 		said := map[int]*promises{}
 		lines := bufio.NewScanner(out)
 		for n := 0; lines.Scan(); n++ {
-			hear(t, said, lines.Text())
+			recordLine(t, said, lines.Text())
 			if n == 100+77*round {
 				ok(t, child.Process.Kill())
 			}
@@ -366,8 +367,8 @@ func TestConfirmedWritesSurviveAKill(t *testing.T) {
 	}
 }
 
-// hear records a line of the process, which prints each operation before it begins and again when it is confirmed.
-func hear(t *testing.T, said map[int]*promises, line string) {
+// recordLine records a line of the process, which prints each operation before it begins and again when it is confirmed.
+func recordLine(t *testing.T, said map[int]*promises, line string) {
 	what, number, _ := strings.Cut(line, " ")
 	n, err := strconv.Atoi(number)
 	ok(t, err)

@@ -21,7 +21,7 @@ func answered(t testing.TB, mark []byte, a answer) []byte {
 	return append(bytes.Clone(mark), tail...)
 }
 
-// sealedWith puts the right checksum behind content, as one who forges a file would.
+// sealedWith appends a valid checksum to content, so that the decoder goes on to parse it.
 func sealedWith(content string) []byte {
 	sum := sha256.Sum256([]byte(content))
 	return append([]byte(content), sum[:]...)
@@ -58,7 +58,7 @@ func TestTruncatedAndCorruptFilesAreDetected(t *testing.T) {
 		check("flipped", bit/8, flipped)
 	}
 	check("longer", len(whole), append(bytes.Clone(whole), 0))
-	other := marked(t, markOf(2)) // of the same length
+	other := marked(t, markOf(2)) // This mark has the same length as the original.
 	if _, err := decodeAnswer(append(other, whole[len(mark):]...), len(other)); err == nil {
 		t.Error("a response was accepted after the mark of another attempt")
 	}

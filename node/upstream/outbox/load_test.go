@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/format"
 )
 
-// filled is the directory of a closed outbox: attempt 1 is answered, 2 marked.
+// filled returns the directory of a closed outbox, in which attempt 1 has a response and attempt 2 has none.
 func filled(t testing.TB) string {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "outbox")
@@ -70,10 +70,10 @@ func TestCorruptAttemptsCountAsSent(t *testing.T) {
 				if !slices.Equal(b.Entries(), want) {
 					t.Fatalf("entries %+v, want %+v", b.Entries(), want)
 				}
-				wants(t, b.Mark(markOf(1)), ErrMarked)
-				wants(t, b.Answer(idOf(1), 1, answerOf(1)), ErrDamaged)
+				wantError(t, b.Mark(markOf(1)), ErrMarked)
+				wantError(t, b.Answer(idOf(1), 1, answerOf(1)), ErrDamaged)
 				_, err := b.Sealed(idOf(1))
-				wants(t, err, ErrDamaged)
+				wantError(t, err, ErrDamaged)
 				if len(answerKeys(b)) != 0 {
 					t.Errorf("key ids in use = %d, want none", answerKeys(b))
 				}
@@ -90,7 +90,7 @@ func TestCorruptAttemptsCountAsSent(t *testing.T) {
 	}
 }
 
-func TestLaterFormatIsRefusedUnchanged(t *testing.T) {
+func TestOutboxOfALaterFormatIsRefusedAndLeftUnchanged(t *testing.T) {
 	for name, c := range map[string]struct{ old, new, says string }{
 		"the format":           {"outbox 1\n", "outbox 2\n", "(format 2; this version knows 1)"},
 		"a field of a mark":    {`{"attempt"`, `{"new":1,"attempt"`, "the header"},
@@ -106,11 +106,11 @@ func TestLaterFormatIsRefusedUnchanged(t *testing.T) {
 			mark, rest, _ := strings.Cut(text, `"}`+"\n")
 			mark += `"}` + "\n"
 			ok(t, os.WriteFile(path, sealedWith(string(sealedWith(mark))+rest[sha256.Size:]), 0o600))
-			ok(t, os.WriteFile(filepath.Join(dir, fileName(idOf(2))), nil, 0o600)) // would be put aside
+			ok(t, os.WriteFile(filepath.Join(dir, fileName(idOf(2))), nil, 0o600)) // A successful Open would quarantine this corrupt file.
 			ok(t, os.WriteFile(filepath.Join(dir, "foreign"), nil, 0o600))
 			before := namesIn(t, dir)
 			_, err = Open(dir, slog.New(slog.DiscardHandler))
-			wants(t, err, format.ErrVersion)
+			wantError(t, err, format.ErrVersion)
 			if !strings.Contains(err.Error(), fileName(idOf(1))) || !strings.Contains(err.Error(), c.says) {
 				t.Errorf("err = %v, want it to name the file and contain %q", err, c.says)
 			}
@@ -154,17 +154,17 @@ func TestCorruptionAfterOpenIsDetected(t *testing.T) {
 	b := open(t, dir)
 	ok(t, flip(filepath.Join(dir, fileName(idOf(1)))))
 	_, err := b.Sealed(idOf(1))
-	wants(t, err, ErrDamaged)
+	wantError(t, err, ErrDamaged)
 	ok(t, replaceBy(filepath.Join(dir, fileName(idOf(1))), filepath.Join(dir, fileName(idOf(2)))))
 	_, err = b.Sealed(idOf(1))
-	wants(t, err, ErrDamaged)
+	wantError(t, err, ErrDamaged)
 	ok(t, os.Remove(filepath.Join(dir, fileName(idOf(1)))))
 	_, err = b.Sealed(idOf(1))
-	wants(t, err, fs.ErrNotExist)
+	wantError(t, err, fs.ErrNotExist)
 }
 
 // A truncated or corrupt response is discarded, but its attempt still counts as sent.
-func TestCorruptResponseLeavesTheMark(t *testing.T) {
+func TestAttemptWithACorruptResponseStillCountsAsSent(t *testing.T) {
 	for name, damage := range map[string]func(path string, size int64) error{
 		"torn": func(path string, size int64) error { return os.Truncate(path, size-1) },
 		"zeroed": func(path string, size int64) error {
@@ -218,7 +218,7 @@ func TestUnrecognizedFilesAreQuarantined(t *testing.T) {
 	for _, name := range foreign {
 		ok(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
 	}
-	long := strings.Repeat("n", 255) // has no name to be put aside under
+	long := strings.Repeat("n", 255) // This name is too long to take the quarantine suffix.
 	ok(t, os.WriteFile(filepath.Join(dir, long), nil, 0o600))
 	b := open(t, dir)
 	b = reopen(t, b)
@@ -237,7 +237,7 @@ func TestUnrecognizedFilesAreQuarantined(t *testing.T) {
 
 func TestUnfinishedFilesAreIgnored(t *testing.T) {
 	dir := filled(t)
-	for n, from := range map[int]int{1: 2, 3: 1} { // complete ones, even
+	for n, from := range map[int]int{1: 2, 3: 1} { // Temporary files are ignored even if their content is complete.
 		data, err := os.ReadFile(filepath.Join(dir, fileName(idOf(from))))
 		ok(t, err)
 		ok(t, os.WriteFile(filepath.Join(dir, fileName(idOf(n))+newSuffix), data, 0o600))

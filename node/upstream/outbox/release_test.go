@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// The release's marks and uncommitted responses survive an upgrade.
+// An outbox that a released version wrote must stay readable, so that an upgrade loses no attempt or uncommitted response.
 func TestReleasedOutboxIsReadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "outbox")
 	if err := os.CopyFS(dir, os.DirFS("testdata/9d8203c")); err != nil {

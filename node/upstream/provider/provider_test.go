@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestForMatchesOnlyTheProvidersURLs(t *testing.T) {
+func TestProfileIsSelectedOnlyForItsProvidersURLs(t *testing.T) {
 	for name, test := range map[string]struct{ issuer, tokenURL, want string }{
 		"nothing":                          {"", "", "default"},
 		"an unknown server":                {"https://login.example", "https://login.example/token", "default"},
@@ -191,7 +191,7 @@ func TestProfilesRecordDeviationsFromTheStandard(t *testing.T) {
 	if entra := For("https://login.microsoftonline.com/t/v2.0", ""); !entra.UnadvertisedPKCE || !entra.OmitResource {
 		t.Error("the Entra profile must set UnadvertisedPKCE and OmitResource")
 	}
-	// GitHub always rotates: if it gives no new refresh token, there is none.
+	// GitHub always rotates refresh tokens, so the old one is invalid even if the response has no new one.
 	if For("", "https://github.com/login/oauth/access_token").KeepsOldRefreshToken || !Default().KeepsOldRefreshToken {
 		t.Error("KeepsOldRefreshToken must be true by default and false for GitHub")
 	}
@@ -215,7 +215,7 @@ func TestWithReuseOverridesTheProfile(t *testing.T) {
 	}
 }
 
-func TestVerdictsAreNamed(t *testing.T) {
+func TestEachVerdictHasADescriptiveString(t *testing.T) {
 	for v, want := range map[Verdict]string{
 		UnknownEffect: "unknown", RefusedEarly: "before", InvalidToken: "no longer",
 		InvalidClient: "client",

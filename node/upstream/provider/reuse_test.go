@@ -37,7 +37,7 @@ func TestReuseSettingsAreParsed(t *testing.T) {
 	}
 }
 
-func TestReuseAllowsAgain(t *testing.T) {
+func TestReuseRuleDecidesWhetherARefreshTokenMayBeSentAgain(t *testing.T) {
 	grace := Reuse{Rule: Grace, Window: 30 * time.Second}
 	for name, test := range map[string]struct {
 		reuse Reuse

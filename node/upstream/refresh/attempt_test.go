@@ -19,15 +19,15 @@ var lost = &Failure{Reason: "the connection broke"}
 
 func loses(context.Context, string) *Failure { return lost }
 
-func TestEachResponseLeavesTheRightState(t *testing.T) {
+func TestRefreshResponseDeterminesTheCredentialsState(t *testing.T) {
 	grace := provider.Reuse{Rule: provider.Grace, Window: 30 * time.Second}
 	for name, c := range map[string]struct {
 		reuse     provider.Reuse
 		set       func(*world)
 		state     raftfsm.CredentialState
 		gen       uint64
-		presented int           // the first refresh token
-		wait      time.Duration // until the next attempt, at least
+		presented int           // how often the first refresh token is sent
+		wait      time.Duration // the minimum delay until the next attempt
 	}{
 		"new tokens": {
 			set: func(*world) {}, state: raftfsm.CredentialActive, gen: 2, presented: 1, wait: 40 * time.Minute,
@@ -99,12 +99,12 @@ func TestEachResponseLeavesTheRightState(t *testing.T) {
 				w.server.profile.Reuse = c.reuse
 				c.set(w)
 				w.attempt(w.process("one", nil))
-				left := w.isLeft(c.state, c.gen)
+				left := w.checkSettled(c.state, c.gen)
 				want := map[string]int{"rt-1": c.presented}
 				if c.presented == 0 {
 					clear(want)
 				}
-				w.presented(want)
+				w.checkPresented(want)
 				wait := time.Duration(0)
 				if left.RefreshTime > 0 {
 					wait = time.Until(time.UnixMilli(left.RefreshTime))
@@ -117,7 +117,7 @@ func TestEachResponseLeavesTheRightState(t *testing.T) {
 	}
 }
 
-// recoveredAt has the cluster recovered from a log that ended there, or later with this very command.
+// recoveredAt returns a setup function that records a recovery of the cluster from a log whose last entry was at index.
 func recoveredAt(index uint64) func(*world) {
 	return func(w *world) { w.must(&raftfsm.Barrier{Node: "a", Recovered: index}) }
 }
@@ -126,7 +126,7 @@ func fails(f Failure) func(*world) {
 	return func(w *world) { w.server.before = func(context.Context, string) *Failure { return &f } }
 }
 
-// losesFirst loses the first answer, after some time.
+// losesFirst returns a setup function that makes the server's first response get lost after a delay.
 func losesFirst(after time.Duration) func(*world) {
 	return func(w *world) {
 		first := true
@@ -141,7 +141,7 @@ func losesFirst(after time.Duration) func(*world) {
 	}
 }
 
-// slowAgain takes so long to begin the second attempt that half of the window is over.
+// slowAgain loses the first response, and delays the second attempt until half of the grace period has passed.
 func slowAgain(w *world) {
 	losesFirst(0)(w)
 	w.onApply = func(_ context.Context, c raftfsm.Command) (error, bool) {
@@ -160,7 +160,7 @@ func TestProfileDecidesWhetherTheOldTokenStays(t *testing.T) {
 			w.server.profile.KeepsOldRefreshToken, w.server.keeps = keeps, true
 			before := w.credential().RefreshHash
 			w.attempt(w.process("one", nil))
-			c := w.isLeft(raftfsm.CredentialActive, 2)
+			c := w.checkSettled(raftfsm.CredentialActive, 2)
 			if (keeps && string(c.RefreshHash) != string(before)) || (!keeps && (len(c.RefreshHash) != 0 || c.RefreshTime != 0)) {
 				t.Errorf("want old token kept = %v, but the credential has refresh hash %x and refresh time %d", keeps, c.RefreshHash, c.RefreshTime)
 			}
@@ -185,7 +185,7 @@ func TestFailedOrLateBeginSendsNothingAndKeepsTheAccount(t *testing.T) {
 			select {
 			case err := <-committed:
 				return err
-			case <-ctx.Done(): // as with Raft, this does not stop the commit
+			case <-ctx.Done(): // As with Raft, cancelling does not stop the commit.
 				return errUnknown
 			}
 		}, 1},
@@ -210,16 +210,16 @@ func TestFailedOrLateBeginSendsNothingAndKeepsTheAccount(t *testing.T) {
 				}
 				w.attempt(w.process("one", nil))
 				time.Sleep(time.Minute)
-				if got := w.isLeft(raftfsm.CredentialActive, 1).Failures; got != c.failures {
+				if got := w.checkSettled(raftfsm.CredentialActive, 1).Failures; got != c.failures {
 					t.Errorf("%d failures, want %d", got, c.failures)
 				}
-				w.presented(map[string]int{})
+				w.checkPresented(map[string]int{})
 			})
 		})
 	}
 }
 
-func TestNothingIsSentWithoutATimelyMark(t *testing.T) {
+func TestTokenIsNotSentIfRecordingTheAttemptFailsOrIsSlow(t *testing.T) {
 	for name, at := range map[string]func(*world, Step){
 		"the outbox does not take it": func(w *world, s Step) {
 			if s == StepBegun {
@@ -241,8 +241,8 @@ func TestNothingIsSentWithoutATimelyMark(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
 				w.attempt(w.process("one", func(s Step, _ string) { at(w, s) }))
-				w.isLeft(raftfsm.CredentialActive, 1)
-				w.presented(map[string]int{})
+				w.checkSettled(raftfsm.CredentialActive, 1)
+				w.checkPresented(map[string]int{})
 			})
 		})
 	}
@@ -276,14 +276,14 @@ func TestRestartRecoversFromACrashAtEachStep(t *testing.T) {
 				})
 				w.attempt(r)
 				w.restart(r)
-				w.isLeft(c.state, c.gen)
-				w.presented(c.presented)
+				w.checkSettled(c.state, c.gen)
+				w.checkPresented(c.presented)
 			})
 		})
 	}
 }
 
-// The node may have delivered its answer to the lost voters, which then spent the new token.
+// Before the recovery, the node may have delivered the response to the voters that were lost, and they may have spent the new token.
 func TestTokenFromTheOutboxIsNotSentAfterARecovery(t *testing.T) {
 	for _, isUpgraded := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
@@ -299,7 +299,7 @@ func TestTokenFromTheOutboxIsNotSentAfterARecovery(t *testing.T) {
 			w.attempt(r)
 			w.must(&raftfsm.Barrier{Recovered: w.replica.Applied()})
 			w.attempt(w.restart(r))
-			w.presented(map[string]int{"rt-1": 1})
+			w.checkPresented(map[string]int{"rt-1": 1})
 		})
 	}
 }
@@ -322,11 +322,11 @@ func TestAttemptSendsOnlyTheTokenItBeganWith(t *testing.T) {
 			w.connect("other")
 		})
 		w.attempt(r)
-		w.isLeft(raftfsm.CredentialActive, 1)
-		w.presented(map[string]int{"rt-1": 1})
+		w.checkSettled(raftfsm.CredentialActive, 1)
+		w.checkPresented(map[string]int{"rt-1": 1})
 		w.attempt(r)
-		w.isLeft(raftfsm.CredentialActive, 2)
-		w.presented(map[string]int{"rt-1": 1, "other": 1})
+		w.checkSettled(raftfsm.CredentialActive, 2)
+		w.checkPresented(map[string]int{"rt-1": 1, "other": 1})
 	})
 }
 
@@ -358,7 +358,7 @@ func TestFailedAttemptDoesNotLeakTheRefreshToken(t *testing.T) {
 		w := newWorld(t)
 		w.server.after = loses
 		w.attempt(w.process("one", nil))
-		if c := w.isLeft(raftfsm.CredentialUncertain, 1); strings.Contains(c.Problem, "rt-1") || c.Problem == "" {
+		if c := w.checkSettled(raftfsm.CredentialUncertain, 1); strings.Contains(c.Problem, "rt-1") || c.Problem == "" {
 			t.Errorf("problem = %q, want a text without the refresh token", c.Problem)
 		}
 		if got := Hash(crypto.NewSecret([]byte("rt-1"))); string(got) != string(w.credential().RefreshHash) {

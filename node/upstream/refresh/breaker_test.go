@@ -80,7 +80,7 @@ func between(from, to time.Duration) func() bool {
 	return func() bool { return time.Since(start) >= from && time.Since(start) < to }
 }
 
-func TestOutageCostsFewAccounts_Long(t *testing.T) {
+func TestAuthorizationServerOutageLosesOnlyAFewAccounts_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		reuse       provider.Reuse
 		from, to    time.Duration
@@ -209,12 +209,12 @@ func TestReusableAccountThatKeepsFailingDoesNotLengthenThePause(t *testing.T) {
 	})
 }
 
-func TestTrialsPreferReusableTokensAndGoOneAtATime(t *testing.T) {
+func TestTrialRefreshesPreferReusableTokensAndRunOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.server.before = loses
 		r := w.process("one", nil)
-		w.attempt(r) // loses the first account
+		w.attempt(r) // This attempt has an unknown outcome, so the first account is lost.
 		r = w.restart(r)
 		w.addAccounts(10)
 		w.server.reusableFor = map[string]bool{upstreamName + ":user/" + accountUser(9): true}
@@ -251,7 +251,7 @@ func TestRenewFailsFastDuringAnOutage(t *testing.T) {
 		if took := time.Since(start); !errors.Is(err, ErrOutage) || took > 3*time.Second {
 			t.Errorf("Renew returned %v after %s, want ErrOutage within 3s", err, took)
 		}
-		w.presented(map[string]int{"rt-1": 1})
+		w.checkPresented(map[string]int{"rt-1": 1})
 	})
 }
 

@@ -82,7 +82,7 @@ const (
 	usKey
 )
 
-// sealedUnder has the form of a value that was sealed under a key (raftfsm/cluster_sealed.go).
+// sealedUnder returns value in the format of a ciphertext under key (see raftfsm/cluster_sealed.go), without encrypting it.
 func sealedUnder(key uint32, value string) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{1, 1}, key), value...)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestQueuesLevelOffWhileAuthorizationServersComeAndGo(t *testing.T) {
+func TestQueuesStayBoundedWhileAuthorizationServersAreAddedAndRemoved(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(Config{Endpoint: newServer()}, "process")
 		defer r.Close()

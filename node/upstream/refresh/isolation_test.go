@@ -39,7 +39,7 @@ func (w *world) renewEvery(r *Refresher, interval time.Duration, n int) (renewed
 	return renewed
 }
 
-func TestDeadAccountsDoNotDelayABystander(t *testing.T) {
+func TestAccountsWithInvalidTokensDoNotDelayAHealthyAccount(t *testing.T) {
 	for name, c := range map[string]struct {
 		dead    int
 		failure *Failure
@@ -106,7 +106,7 @@ func TestRefreshesResumeThoughNoProbePasses(t *testing.T) {
 				w.attempt(r)
 				w.lead(w.restart(r))
 				time.Sleep(c.pause - time.Second)
-				w.presented(map[string]int{"rt-1": 1})
+				w.checkPresented(map[string]int{"rt-1": 1})
 				time.Sleep(3 * time.Second)
 				w.wantAccounts(1)
 			})
@@ -114,7 +114,7 @@ func TestRefreshesResumeThoughNoProbePasses(t *testing.T) {
 	}
 }
 
-func TestForcedTrialEndsAPause(t *testing.T) {
+func TestForcedRefreshResumesRefreshesThatAnOutagePaused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.addAccounts(5)

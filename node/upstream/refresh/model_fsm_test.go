@@ -9,26 +9,26 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// change is a command of the model, small enough to be a key.
+// change is a command of the model, in a compact form that can be a map key.
 type change struct {
 	kind    changeKind
 	attempt int8
 	node    int8
 	gen     int8
 	outcome raftfsm.RefreshOutcome
-	value   int8 // of the refresh token that it brings
+	value   int8 // the number of the refresh token that the command stores
 }
 
 type changeKind int8
 
 const (
 	nothing  changeKind = iota
-	begins              // BeginRefresh
-	ends                // CompleteRefresh
-	revokes             // Revoke
-	connects            // ConnectCredential, after its flow
+	begins              // applies BeginRefresh
+	ends                // applies CompleteRefresh
+	revokes             // applies Revoke
+	connects            // runs a connect flow, and applies ConnectCredential
 	restarts            // the upstream is deleted, made again and connected, so that generations begin anew
-	edits               // PutUpstream, with the same recipient
+	edits               // applies a PutUpstream that does not change where tokens are sent
 	leaves              // the user who connected the account is revoked, and their identity provider is deleted
 )
 
@@ -57,11 +57,11 @@ type result struct {
 type facts struct {
 	state   raftfsm.CredentialState
 	gen     int8
-	attempt int8 // 0: none
+	attempt int8 // the attempt in flight, or 0
 	node    int8
-	last    int8 // 0: none
-	value   int8 // of the refresh token; 0: none
-	next    int8 // generation to connect as
+	last    int8 // the last completed attempt, or 0
+	value   int8 // the number of the stored refresh token, or 0
+	next    int8 // the generation that a new connection would get
 }
 
 func newReplicated(t testing.TB, isShared bool) *replicated {
@@ -84,7 +84,7 @@ func (r *replicated) apply(state int16, c change) (int16, error) {
 	return next, err
 }
 
-// number gives a log's state its number, and the outcome of its last command.
+// number replays a log, and returns the number of the resulting state and the error of the last command.
 func (r *replicated) number(log []change) (int16, error) {
 	s := newReplica(r.t)
 	s.must(&raftfsm.PutUpstream{Time: 1, Upstream: r.upstream})

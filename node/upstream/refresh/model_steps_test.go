@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// crash ends a process and starts the next, with the replica as old as it was.
+// crash kills a node's process and restarts it. The node's replica stays as stale as it was.
 func (x *explorer) crash(m model, n int) {
 	p := &m.nodes[n]
 	m.left.crashes--
@@ -21,7 +21,7 @@ func (x *explorer) crash(m model, n int) {
 	x.visit(fmt.Sprintf("%d: crashes and starts again", n), m)
 }
 
-// attemptSteps models attempt.go and, from the delivery on, courier.go.
+// attemptSteps models attempt.go, and delivery.go for the delivery of the outcome.
 func (x *explorer) attemptSteps(m model, n int) {
 	switch r := m.nodes[n].run; r.at {
 	case idle:
@@ -52,14 +52,14 @@ func (x *explorer) attemptSteps(m model, n int) {
 	}
 }
 
-// newAttempt is lane.run, which asks Refresher.wanted.
+// newAttempt models how a queue starts an attempt once Refresher.isStillDue allows it.
 func (x *explorer) newAttempt(m model, n int) {
 	f := x.raft.facts[m.nodes[n].view]
 	if m.left.attempts == 0 || f.value == 0 || f.state != raftfsm.CredentialActive {
 		return
 	}
 	if m.attempts == 0 && n != 0 {
-		return // the same with the names of the nodes exchanged
+		return // The nodes are symmetric, so only node 0 needs to make the first attempt.
 	}
 	if f.attempt != 0 {
 		if x.mutation == sendsForOthers {
@@ -98,7 +98,7 @@ func (x *explorer) beginStep(m model, n int) {
 	x.later(m, c, fmt.Sprintf("%d: begin %d is under way, and nobody knows", n, r.attempt))
 }
 
-// later leaves a command to be committed or lost.
+// later puts a command in flight, so that a later step either commits or loses it.
 func (x *explorer) later(m model, c change, step string) {
 	for i := range m.net {
 		if m.net[i].kind == nothing {
@@ -133,7 +133,7 @@ func (m *model) catchUp(n int) bool {
 	return true
 }
 
-// withdrawStep is attempt.withdraw.
+// withdrawStep models attempt.withdraw.
 func (x *explorer) withdrawStep(m model, n int) {
 	if !m.catchUp(n) {
 		return
@@ -147,7 +147,7 @@ func (x *explorer) withdrawStep(m model, n int) {
 	x.visit(fmt.Sprintf("%d: withdraws", n), m)
 }
 
-// beforeSending is attempt.present up to the mark.
+// beforeSending models attempt.send until the attempt is marked in the outbox.
 func (x *explorer) beforeSending(m model, n int) {
 	late := m
 	late.nodes[n].run.at, late.nodes[n].run.outcome = delivering, kept
@@ -168,7 +168,7 @@ func (x *explorer) beforeSending(m model, n int) {
 	x.visit(fmt.Sprintf("%d: marks attempt %d", n, p.run.attempt), m)
 }
 
-// serve is the authorization server.
+// serve models how the authorization server handles a refresh request.
 func (x *explorer) serve(m model, n int) {
 	r := &m.nodes[n].run
 	if m.left.losses > 0 {
@@ -194,7 +194,7 @@ func (x *explorer) serve(m model, n int) {
 	x.visit(fmt.Sprintf("%d: the server consumes token %d", n, r.value), m)
 }
 
-// lose is attempt.fail with an unsettled failure.
+// lose models attempt.fail for a request whose outcome is unknown.
 func (x *explorer) lose(m model, n int, step string) {
 	if m.left.losses == 0 {
 		return
@@ -211,7 +211,7 @@ func (x *explorer) lose(m model, n int, step string) {
 	x.visit(fmt.Sprintf("%d: %s", n, step), m)
 }
 
-// finishStep is attempt.finish up to deliver.
+// finishStep models attempt.finish until it calls deliver.
 func (x *explorer) finishStep(m model, n int) {
 	p := &m.nodes[n]
 	if p.run.onDisk && x.mutation != forgetsAnswers {
@@ -221,7 +221,7 @@ func (x *explorer) finishStep(m model, n int) {
 	x.visit(fmt.Sprintf("%d: keeps what came of attempt %d", n, p.run.attempt), m)
 }
 
-// courier models deliver, again and drop. The thread then continues at then.
+// courier models Refresher.deliver, reconcile and drop. Afterwards the thread continues at the place given by then.
 func (x *explorer) courier(m model, n int, r thread, then place, of func(*model) *thread) {
 	switch r.at {
 	case delivering:
@@ -271,7 +271,7 @@ func (x *explorer) delivered(m model, n int, r thread, err error, of func(*model
 	x.visit(fmt.Sprintf("%d: complete %d (%s): %v", n, r.attempt, outcomes[r.outcome], err), m)
 }
 
-// acknowledged checks rule 2 for a completion that its node was told is durable.
+// acknowledged checks that a refresh token was really stored if its node was told that it is durable.
 func (x *explorer) acknowledged(m *model, r thread) {
 	if m.stored&(1<<r.got) == 0 {
 		x.violation("token %d was acknowledged and is not stored", r.got)
@@ -306,7 +306,7 @@ func (x *explorer) settleSteps(m model, n int) {
 	}
 }
 
-// settleEntry models how Settle handles an outbox entry, including Refresher.left.
+// settleEntry models how Settle handles an outbox entry, including Refresher.outcomeOfEntry.
 func (x *explorer) settleEntry(m model, n int) {
 	p := &m.nodes[n]
 	for _, e := range p.box {
@@ -316,7 +316,7 @@ func (x *explorer) settleEntry(m model, n int) {
 		p.settle = thread{at: delivering, attempt: e.attempt, gen: e.gen, outcome: e.outcome, got: e.got, onDisk: true}
 		if e.outcome == none {
 			p.settle.outcome = uncertain
-			if x.raft.facts[p.view].attempt != e.attempt { // Refresher.attempted
+			if x.raft.facts[p.view].attempt != e.attempt { // This models Refresher.credentialOfEntry.
 				p.settle.at = dropping
 			}
 		}
@@ -330,13 +330,13 @@ func (x *explorer) settleEntry(m model, n int) {
 	x.visit(fmt.Sprintf("%d: its outbox is settled", n), m)
 }
 
-// settleUnmarked is Refresher.unsent.
+// settleUnmarked models Refresher.unsent.
 func (x *explorer) settleUnmarked(m model, n int) {
 	p := &m.nodes[n]
 	f := x.raft.facts[p.settle.view]
-	own := f.attempt != 0 && m.author[f.attempt] == int8(1+n)+2*p.incarnation // Refresher.began
+	own := f.attempt != 0 && m.author[f.attempt] == int8(1+n)+2*p.incarnation // This models Refresher.isOwn.
 	if x.mutation == settlesItsOwn {
-		own = f.attempt != 0 && p.run.attempt == f.attempt // as if it asked Refresher.flying
+		own = f.attempt != 0 && p.run.attempt == f.attempt // The injected bug uses Refresher.isRunning instead.
 	}
 	if f.state != raftfsm.CredentialActive || f.attempt == 0 || f.node != int8(n) || own || p.has(f.attempt) {
 		p.settle = thread{at: emptying}
@@ -350,7 +350,7 @@ func (x *explorer) settleUnmarked(m model, n int) {
 	x.visit(fmt.Sprintf("%d: takes attempt %d for one that was never sent", n, f.attempt), m)
 }
 
-// giveUpStep is Refresher.giveUp, at a deadline by any clock.
+// giveUpStep models Refresher.giveUp. Clocks may differ, so the deadline can pass at any step.
 func (x *explorer) giveUpStep(m model, n int) {
 	f := x.raft.facts[m.nodes[n].view]
 	if m.left.giveUps == 0 || f.attempt == 0 || f.state != raftfsm.CredentialActive || m.nodes[n].run.attempt == f.attempt {

@@ -16,35 +16,35 @@ import (
 
 // bounds limits how often each outside event may happen.
 type bounds struct {
-	attempts int8 // that are begun
-	crashes  int8 // of nodes, each with a restart
-	unknown  int8 // commands whose proposer does not learn what came of them: committed at once, or late
+	attempts int8 // refresh attempts that may begin
+	crashes  int8 // node crashes, each followed by a restart
+	unknown  int8 // commands whose proposer does not learn whether they were committed
 	losses   int8 // requests or answers of the server that are lost
-	repeats  int8 // commands that are committed once more
-	giveUps  int8 // deadlines that pass
+	repeats  int8 // commands that are committed twice
+	giveUps  int8 // attempts that are given up at their deadline
 	revokes  int8
-	connects int8 // of the user, anew
-	restarts int8 // of generations: the upstream is deleted, made again and connected
-	// shared makes the credential a shared account. Its upstream may then be edited, and its connector may leave, at any step.
+	connects int8 // times that the user connects the account again
+	restarts int8 // times that the upstream is deleted, recreated and connected, which resets generations
+	// shared makes the credential a shared account. At any step, its upstream may then be edited, or the user who connected it may leave.
 	shared bool
 }
 
-// mutation breaks the protocol.
+// mutation is a bug that is injected into the protocol, to show that the model detects it.
 type mutation int
 
 const (
 	faithful            mutation = iota
 	noMark                       // nothing is on disk before the token is sent
 	noCompareAndSet              // an attempt goes on though its Begin was refused
-	sendsForOthers               // a leader sends for an attempt that it finds in flight
-	retriesUnknown               // an unknown outcome counts as nothing consumed
-	settlesWithoutCatch          // a restarted node trusts its replica as it stands
-	settlesItsOwn                // Settle takes attempts of its own process for left ones
+	sendsForOthers               // a leader sends the token for an attempt that it did not begin
+	retriesUnknown               // an unknown outcome is treated as if the token was not consumed
+	settlesWithoutCatch          // a restarted node reads its replica without catching up
+	settlesItsOwn                // Settle treats the running process's attempts as abandoned
 	readsTokenLater              // the token is read from a later state than the one in which the attempt is current
-	withdrawsUnlooked            // nobody asks whether a Begin of unknown outcome was committed
+	withdrawsUnlooked            // the node does not check whether a Begin of unknown outcome was committed
 	forgetsAnswers               // the answer is delivered without being kept on disk
 	settlesEntriesFirst          // Settle looks for unmarked attempts after it has settled the marked ones
-	acceptsAnyAnswer             // the courier takes an unknown outcome of a delivery for a success
+	acceptsAnyAnswer             // a delivery with an unknown outcome is treated as a success
 )
 
 // place is the position of a node's thread in the protocol.
@@ -55,32 +55,32 @@ const (
 	beginning         // before Apply in attempt.begin
 	withdrawing       // in attempt.withdraw, before CatchUp
 	begun             // after attempt.begin
-	marked            // after Outbox.Mark in attempt.present
-	sending           // in Endpoint.Refresh, the request on its way
-	answering         // in Endpoint.Refresh, the answer on its way
+	marked            // after Outbox.Mark in attempt.send
+	sending           // in Endpoint.Refresh, while the request is in transit
+	answering         // in Endpoint.Refresh, while the response is in transit
 	answered          // before attempt.finish
 	delivering        // in deliver, before Complete
-	conflicting       // in again, before CatchUp
+	conflicting       // in Refresher.reconcile, before CatchUp
 	dropping          // before Outbox.Drop
 	catching          // in Settle, before CatchUp
 	settling          // in Settle, after CatchUp
-	scanned           // in Settle, with the state as it was then
+	scanned           // in Settle, after it has read the state
 	emptying          // in Settle, before it takes an entry of the outbox
 )
 
-// thread is attempt.run or Settle.
+// thread is the state of a goroutine that runs attempt.run or Settle.
 type thread struct {
 	at      place
 	attempt int8
 	gen     int8
-	value   int8 // of the refresh token to present
-	got     int8 // of the one that came
-	outcome int8 // of outcomes
-	onDisk  bool // marked
+	value   int8 // the number of the refresh token to send
+	got     int8 // the number of the refresh token received
+	outcome int8 // an index into outcomes
+	onDisk  bool // the attempt is marked in the outbox
 	view    int16
 }
 
-// outcomes are numbered, so that a model is small.
+// outcomes lets a thread store its outcome as an index, which keeps the model's states small.
 var outcomes = []raftfsm.RefreshOutcome{"", raftfsm.RefreshRenewed, raftfsm.RefreshKept, raftfsm.RefreshEnded, raftfsm.RefreshUncertain}
 
 const (
@@ -94,32 +94,32 @@ const (
 // entry is a file of the outbox.
 type entry struct {
 	attempt, incarnation int8
-	gen, outcome, got    int8 // outcome is none without an answer
+	gen, outcome, got    int8 // outcome is none until a response is stored
 }
 
-// process is a node.
+// process is the state of one node in the model.
 type process struct {
-	view        int16 // its replica
+	view        int16 // the number of the state that the node's replica has reached
 	incarnation int8
 	run, settle thread
 	box         [2]entry
 }
 
-// model is a state of the world.
+// model is one state of the whole system: the replicated state, the nodes, the network and the authorization server.
 type model struct {
 	fsm       int16
 	nodes     [2]process
-	net       [3]change // commands that may be committed yet
+	net       [3]change // commands in flight, which may still be committed
 	attempts  int8
-	author    [5]int8 // of attempts: 1 + node + 2*incarnation
-	values    int8    // refresh tokens that were issued
-	fresh     uint16  // those that the server would take
+	author    [5]int8 // the process that began each attempt, as 1 + node + 2*incarnation
+	values    int8    // the number of refresh tokens issued
+	fresh     uint16  // a bit for each token that the server would accept
 	presented uint16
-	stored    uint16 // those that were ever in the replicated state
+	stored    uint16 // a bit for each token that was ever in the replicated state
 	left      bounds
-	excused   bool // a crash or a loss lay between a mark and its answer
+	excused   bool // a crash or a lost message after a mark justifies an uncertain credential
 	gaveUp    bool
-	crashed   bool // before a mark
+	crashed   bool // a node crashed before it had marked its attempt
 }
 
 type explorer struct {
@@ -130,7 +130,7 @@ type explorer struct {
 	seed     maphash.Seed
 	seen     map[uint64]struct{}
 	path     []string
-	found    string // the violation, with its path
+	found    string // the violation that was found, with the steps that lead to it
 	ends     map[raftfsm.CredentialState]int
 }
 
@@ -235,7 +235,7 @@ func (x *explorer) commit(m *model, c change) error {
 	return err
 }
 
-// surroundings are the steps of Raft, the server, the user and the operator.
+// surroundings explores the steps of Raft, the server, the user and the operator.
 func (x *explorer) surroundings(m model) {
 	for i, c := range m.net {
 		if c.kind == nothing {
@@ -284,7 +284,7 @@ func (x *explorer) connect(step string, m model, how changeKind) {
 	x.visit(step, m)
 }
 
-// stepsOf are the steps that a node may take.
+// stepsOf explores every step that node n can take.
 func (x *explorer) stepsOf(m model, n int) {
 	p := &m.nodes[n]
 	if p.view != m.fsm {
@@ -300,7 +300,7 @@ func (x *explorer) stepsOf(m model, n int) {
 	x.giveUpStep(m, n)
 }
 
-// put is Outbox.Mark or, if the attempt is there, Outbox.Answer.
+// put models Outbox.Mark, or Outbox.Answer if the attempt already has an entry.
 func (p *process) put(e entry) bool {
 	for i := range p.box {
 		if p.box[i].attempt == e.attempt {
@@ -317,7 +317,7 @@ func (p *process) put(e entry) bool {
 	return false
 }
 
-// drop is Outbox.Drop.
+// drop models Outbox.Drop.
 func (p *process) drop(attempt int8) {
 	for i := range p.box {
 		if p.box[i].attempt == attempt {
@@ -367,7 +367,7 @@ func exploreEach(t *testing.T, cases map[string]bounds) {
 	}
 }
 
-// TestModelDetectsInjectedProtocolBugs_Long shows that the model would find them.
+// A model that finds no violation proves little unless it also finds the bugs that are injected here.
 func TestModelDetectsInjectedProtocolBugs_Long(t *testing.T) {
 	crash := bounds{attempts: 2, crashes: 1, giveUps: 1}
 	for name, c := range map[string]struct {

@@ -17,7 +17,7 @@ type manyClients struct{ *server }
 
 func (manyClients) RateLimitKey(c *raftfsm.Credential) string { return c.ID }
 
-func TestWaitingCallersGoBeforeABacklog(t *testing.T) {
+func TestRefreshesWithWaitingCallersRunBeforeTheBacklog(t *testing.T) {
 	const accounts, callers, refreshTakes = 60, 4, 2 * time.Second
 	for name, c := range map[string]struct {
 		rule           provider.Rule
@@ -48,7 +48,7 @@ func TestWaitingCallersGoBeforeABacklog(t *testing.T) {
 				var calling sync.WaitGroup
 				for i := range callers {
 					calling.Go(func() {
-						// Two refreshes run at a time: those in flight, at most one that already waits for the limiter, and the callers'.
+						// Two refreshes run at a time. The timeout allows for those in flight, one that already waits for the limiter, and the callers' own.
 						ctx, cancel := context.WithTimeout(t.Context(), 4*refreshTakes)
 						defer cancel()
 						if err := r.Renew(ctx, accountID(accounts-1-i), 1); err != nil {
@@ -67,7 +67,7 @@ func TestWaitingCallersGoBeforeABacklog(t *testing.T) {
 	}
 }
 
-func TestCallersWhoGaveUpLoseTheirPlace(t *testing.T) {
+func TestRefreshLosesItsPriorityWhenItsCallerStopsWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const accounts = 60
 		w := newWorld(t)

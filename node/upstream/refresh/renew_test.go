@@ -49,7 +49,7 @@ func TestRenewTakesOverOnlyReusableTokens(t *testing.T) {
 				if took := time.Since(asked); took > 5*time.Second {
 					t.Errorf("Renew took %s, want at most 5s", took)
 				}
-				w.presented(c.presented)
+				w.checkPresented(c.presented)
 				if at := w.credential().Attempt; c.err != nil && (at == nil || at.Node != "b") {
 					t.Errorf("attempt = %+v, want node b's attempt kept, because it may still deliver tokens", at)
 				}
@@ -66,7 +66,7 @@ func TestNewLeaderWaitsForFreshState(t *testing.T) {
 		done := make(chan error)
 		go func() { done <- r.Renew(t.Context(), credentialID, 1) }()
 		time.Sleep(5 * time.Second)
-		w.presented(map[string]int{})
+		w.checkPresented(map[string]int{})
 		if c := w.credential(); c.Failures != 0 || c.Attempt != nil {
 			t.Errorf("before the state is fresh: %d failures and attempt %+v, want none", c.Failures, c.Attempt)
 		}
@@ -75,15 +75,15 @@ func TestNewLeaderWaitsForFreshState(t *testing.T) {
 			t.Error(err)
 		}
 		synctest.Wait()
-		w.isLeft(raftfsm.CredentialActive, 2)
-		w.presented(map[string]int{"rt-1": 1})
+		w.checkSettled(raftfsm.CredentialActive, 2)
+		w.checkPresented(map[string]int{"rt-1": 1})
 	})
 }
 
 func TestRenewRedirectsAfterLosingLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.fresh = make(chan struct{}) // never
+		w.fresh = make(chan struct{}) // The channel is never closed, so the state never becomes fresh.
 		r := w.process("one", nil)
 		time.AfterFunc(3*time.Second, func() {
 			w.mu.Lock()

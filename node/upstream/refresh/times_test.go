@@ -73,7 +73,7 @@ func TestIdleAccountIsRefreshedOnlyWhileThatExtendsItsGrant(t *testing.T) {
 					}
 					return time.Now().Add(lifetime)
 				}}
-				w.attempt(r) // the account was connected long ago, so only the second response can tell the lifetime
+				w.attempt(r) // The account was connected long ago, so the lifetime is known only after the second response.
 				w.attempt(r)
 				w.lead(r)
 				time.Sleep(5 * lifetime)

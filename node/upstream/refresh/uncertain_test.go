@@ -32,14 +32,14 @@ func TestChangedReuseRuleAppliesToUncertainCredentials(t *testing.T) {
 				w.failWhile(func(string) bool { return down() })
 				w.lead(w.process("one", nil))
 				time.Sleep(40 * time.Second)
-				w.isLeft(raftfsm.CredentialUncertain, 1)
+				w.checkSettled(raftfsm.CredentialUncertain, 1)
 				w.server.mu.Lock()
 				w.server.profile = w.server.profile.WithReuse(c.after)
 				w.server.mu.Unlock()
 				w.must(upstreamIn())
 				time.Sleep(5 * time.Second)
-				w.isLeft(c.state, c.generation)
-				w.presented(map[string]int{"rt-1": c.sent})
+				w.checkSettled(c.state, c.generation)
+				w.checkPresented(map[string]int{"rt-1": c.sent})
 			})
 		})
 	}
@@ -62,7 +62,7 @@ func TestOverdueAttemptIsRepairedOnlyIfNothingWasSent(t *testing.T) {
 					t.Fatalf("after giveUp the credential is %s (err %v), want uncertain", w.credential().State, err)
 				}
 				w.restart(w.restart(r))
-				w.isLeft(want, 1)
+				w.checkSettled(want, 1)
 			})
 		})
 	}
@@ -74,6 +74,6 @@ func TestRejectedOutcomeKeepsAnUnsentToken(t *testing.T) {
 		fails(Failure{NotSent: true, Reason: "not UTF-8"})(w)
 		w.onComplete = func(c *raftfsm.CompleteRefresh) (error, bool) { return raftfsm.ErrInvalid, c.Problem == "not UTF-8" }
 		w.attempt(w.process("one", nil))
-		w.isLeft(raftfsm.CredentialActive, 1)
+		w.checkSettled(raftfsm.CredentialActive, 1)
 	})
 }

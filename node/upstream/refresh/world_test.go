@@ -29,14 +29,14 @@ type world struct {
 	dir string
 	box *outbox.Box
 
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // protects the fields below
 	replica *replica
-	follows bool // does not lead
-	// If onApply is set and returns true, it replaces a command.
+	follows bool // the node is not the leader
+	// If onApply is set and returns true, its error is returned and the command is not applied.
 	onApply    func(context.Context, raftfsm.Command) (error, bool)
 	onComplete func(*raftfsm.CompleteRefresh) (error, bool)
-	stale      *raftfsm.View // what reads give instead of the present
-	fresh      chan struct{} // closed when the state is proved fresh; nil: it is
+	stale      *raftfsm.View // if set, Read returns this view instead of the current one
+	fresh      chan struct{} // closed when the state becomes fresh, or nil if it already is
 	gone       []string      // nodes that do not answer
 
 	server *server
@@ -80,7 +80,7 @@ func upstreamIn(regions ...string) *raftfsm.PutUpstream {
 	}}
 }
 
-// connect stores a refresh token that the server has given.
+// connect connects the user's account with a refresh token that the server will accept.
 func (w *world) connect(token string) {
 	w.t.Helper()
 	w.server.give(token)
@@ -163,7 +163,7 @@ func (w *world) Complete(ctx context.Context, c *raftfsm.CompleteRefresh) error 
 	return w.commit(c)
 }
 
-// process starts a process of the node.
+// process opens the outbox and returns a new Refresher, as a start of the node would.
 func (w *world) process(name string, at func(Step, string)) *Refresher {
 	w.t.Helper()
 	box, err := outbox.Open(w.dir, slog.New(slog.DiscardHandler))
@@ -180,19 +180,19 @@ func (w *world) process(name string, at func(Step, string)) *Refresher {
 	return r
 }
 
-// attempt makes one attempt, to its end.
+// attempt runs one refresh attempt, and waits until it finishes.
 func (w *world) attempt(r *Refresher) {
 	w.t.Helper()
 	c := w.credential()
 	done := make(chan struct{})
-	go func() { // which a crash ends
+	go func() { // The attempt needs its own goroutine, because a simulated crash exits it.
 		defer close(done)
 		r.newAttempt(r.queueFor(c), nil, c).run(r.ctx, func() {})
 	}()
 	<-done
 }
 
-// restart ends a process, starts the next, and has it settle the remaining attempts.
+// restart closes a Refresher and starts a new one, which settles the unfinished attempts.
 func (w *world) restart(old *Refresher) *Refresher {
 	w.t.Helper()
 	old.Close()
@@ -217,8 +217,8 @@ func (w *world) credential() *raftfsm.Credential {
 	return c
 }
 
-// isLeft checks the credential and that the outbox is empty.
-func (w *world) isLeft(state raftfsm.CredentialState, generation uint64) *raftfsm.Credential {
+// checkSettled checks the credential's state and generation, and that the outbox is empty.
+func (w *world) checkSettled(state raftfsm.CredentialState, generation uint64) *raftfsm.Credential {
 	w.t.Helper()
 	c := w.credential()
 	if c.State != state || c.Generation != generation {
@@ -233,8 +233,8 @@ func (w *world) isLeft(state raftfsm.CredentialState, generation uint64) *raftfs
 	return c
 }
 
-// presented checks how often each refresh token was presented.
-func (w *world) presented(want map[string]int) {
+// checkPresented checks how often each refresh token was presented.
+func (w *world) checkPresented(want map[string]int) {
 	w.t.Helper()
 	w.server.mu.Lock()
 	defer w.server.mu.Unlock()
@@ -243,23 +243,23 @@ func (w *world) presented(want map[string]int) {
 	}
 }
 
-// server is an authorization server that rotates.
+// server is a fake authorization server that rotates refresh tokens.
 type server struct {
 	profile provider.Profile
 
-	mu          sync.Mutex // protects the following
+	mu          sync.Mutex // protects the fields below
 	presented   map[string]int
 	valid       map[string]bool
 	issued      int
 	disposed    []string
 	probes      int
-	probeFails  func() bool     // nil: probes pass
-	probeResult *Failure        // what a failing probe returns; nil: no response
+	probeFails  func() bool     // if nil, all probes pass
+	probeResult *Failure        // the result of a failing probe, or nil for a lost response
 	reusableFor map[string]bool // credentials whose refresh token does not rotate, whatever the profile says
 
-	// before responds in place of the server if it returns a failure. after loses the server's response.
+	// If before returns a failure, the server does not process the request. If after returns one, it replaces the server's response.
 	before, after func(ctx context.Context, token string) *Failure
-	keeps         bool // gives no new refresh token
+	keeps         bool // the server issues no new refresh token
 }
 
 func newServer() *server {
@@ -344,9 +344,9 @@ func (s *server) RevokeTokens(_ context.Context, _ *raftfsm.Credential, r raftfs
 	return nil
 }
 
-// sealer seals without secrecy.
+// sealer is a fake that produces the format of sealed values without encrypting them.
 type sealer struct {
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // protects the fields below
 	key    uint32
 	region string
 	fails  error

@@ -30,13 +30,13 @@ type endpoint struct {
 	client *Client
 	done   sync.WaitGroup
 
-	mu          sync.Mutex // protects the following
+	mu          sync.Mutex // protects the fields below
 	connections int
-	requests    []string // the bodies
-	stray       int      // bytes that are no request
+	requests    []string // the bodies of the requests received
+	stray       int      // the number of bytes received outside any request
 }
 
-// certificate is that of httptest, for 127.0.0.1 and example.com.
+// certificate returns httptest's certificate, which is valid for 127.0.0.1 and example.com, and a pool that trusts it.
 func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	t.Helper()
 	s := httptest.NewTLSServer(nil)
@@ -46,7 +46,7 @@ func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	return s.TLS.Certificates[0], roots
 }
 
-// serve answers each request with the bytes that answer writes; secured speaks TLS with these protocols.
+// serve starts a server that calls answer for each request. Unless protocols is nil, the server uses TLS and offers those protocols.
 func serve(t *testing.T, conf Config, protocols []string, answer func(net.Conn)) *endpoint {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -108,7 +108,7 @@ func (t *tally) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// saw waits until all connections have ended and tells how many requests came, on how many connections.
+// saw waits until all connections are closed, and returns the numbers of connections, requests and stray bytes.
 func (e *endpoint) saw() (connections, requests, stray int) {
 	_ = e.Close()
 	e.done.Wait()
@@ -133,7 +133,7 @@ func asError(t *testing.T, err error) *Error {
 	return e
 }
 
-func says(text string) func(net.Conn) {
+func writeText(text string) func(net.Conn) {
 	return func(c net.Conn) { _, _ = io.WriteString(c, text) }
 }
 
@@ -153,42 +153,42 @@ const (
 // breakdowns lists the ways in which a server can fail after it has read the request. None may cause a second request.
 func breakdowns() map[string]func(net.Conn) {
 	return map[string]func(net.Conn){
-		"closes":                   says(""),
+		"closes":                   writeText(""),
 		"resets":                   reset,
-		"ends in the status":       says("HTTP/1.1 20"),
-		"ends in the header":       says("HTTP/1.1 200 OK\r\nContent-Ty"),
-		"ends in the body":         says("HTTP/1.1 200 OK\r\n" + isJSON + "Content-Length: 500\r\n\r\n{\"access_token\":"),
-		"ends in a chunk":          says("HTTP/1.1 200 OK\r\n" + isJSON + "Transfer-Encoding: chunked\r\n\r\n80\r\n" + good),
-		"speaks no HTTP":           says("SSH-2.0-OpenSSH " + presented + "\r\n"),
-		"tells secrets as status":  says("HTTP/1.1 " + presented + " " + presented + "\r\n\r\n"),
-		"goes away (HTTP/2)":       says(goAway),
-		"refuses stream (HTTP/2)":  says(refusedStream),
-		"switches protocols":       says("HTTP/1.1 101 Switching Protocols\r\nUpgrade: h2c\r\n\r\n"),
-		"has status 000":           says(http11("000 None", isJSON, good)),
-		"has status 999":           says(http11("999 Request denied", isJSON, good)),
-		"informs without end":      says(strings.Repeat("HTTP/1.1 103 Early Hints\r\n\r\n", 100)),
-		"redirects 301":            says(http11("301 Moved", "Location: /elsewhere\r\n", "")),
-		"redirects 307":            says(http11("307 Temporary Redirect", "Location: /elsewhere\r\n", "")),
-		"redirects 308":            says(http11("308 Permanent Redirect", "Location: /elsewhere\r\n", "")),
-		"asks to wait and repeat":  says(http11("502 Bad Gateway", "Retry-After: 0\r\n", "")),
-		"gave up waiting":          says(http11("408 Request Timeout", "", "")),
-		"is the wrong server":      says(http11("421 Misdirected Request", "", "")),
-		"is a broken proxy":        says(http11("502 Bad Gateway", "Content-Type: text/html\r\n", "<html>"+presented)),
-		"fails with an OAuth code": says(http11("500 Oops", isJSON, `{"error":"server_error"}`)),
-		"is behind a login":        says(http11("200 OK", "Content-Type: text/html\r\n", "<!doctype html><title>Sign in</title>")),
-		"is compressed":            says(http11("200 OK", isJSON+"Content-Encoding: gzip\r\n", "\x1f\x8b")),
-		"has a huge body":          says(http11("200 OK", isJSON, `{"access_token":"`+strings.Repeat("a", maxBody)+`"}`)),
-		"has a huge header":        says("HTTP/1.1 200 OK\r\nX-Big: " + strings.Repeat("a", 2*maxReply)),
-		"has huge chunk overhead": says(
+		"ends in the status":       writeText("HTTP/1.1 20"),
+		"ends in the header":       writeText("HTTP/1.1 200 OK\r\nContent-Ty"),
+		"ends in the body":         writeText("HTTP/1.1 200 OK\r\n" + isJSON + "Content-Length: 500\r\n\r\n{\"access_token\":"),
+		"ends in a chunk":          writeText("HTTP/1.1 200 OK\r\n" + isJSON + "Transfer-Encoding: chunked\r\n\r\n80\r\n" + good),
+		"speaks no HTTP":           writeText("SSH-2.0-OpenSSH " + presented + "\r\n"),
+		"tells secrets as status":  writeText("HTTP/1.1 " + presented + " " + presented + "\r\n\r\n"),
+		"goes away (HTTP/2)":       writeText(goAway),
+		"refuses stream (HTTP/2)":  writeText(refusedStream),
+		"switches protocols":       writeText("HTTP/1.1 101 Switching Protocols\r\nUpgrade: h2c\r\n\r\n"),
+		"has status 000":           writeText(http11("000 None", isJSON, good)),
+		"has status 999":           writeText(http11("999 Request denied", isJSON, good)),
+		"informs without end":      writeText(strings.Repeat("HTTP/1.1 103 Early Hints\r\n\r\n", 100)),
+		"redirects 301":            writeText(http11("301 Moved", "Location: /elsewhere\r\n", "")),
+		"redirects 307":            writeText(http11("307 Temporary Redirect", "Location: /elsewhere\r\n", "")),
+		"redirects 308":            writeText(http11("308 Permanent Redirect", "Location: /elsewhere\r\n", "")),
+		"asks to wait and repeat":  writeText(http11("502 Bad Gateway", "Retry-After: 0\r\n", "")),
+		"gave up waiting":          writeText(http11("408 Request Timeout", "", "")),
+		"is the wrong server":      writeText(http11("421 Misdirected Request", "", "")),
+		"is a broken proxy":        writeText(http11("502 Bad Gateway", "Content-Type: text/html\r\n", "<html>"+presented)),
+		"fails with an OAuth code": writeText(http11("500 Oops", isJSON, `{"error":"server_error"}`)),
+		"is behind a login":        writeText(http11("200 OK", "Content-Type: text/html\r\n", "<!doctype html><title>Sign in</title>")),
+		"is compressed":            writeText(http11("200 OK", isJSON+"Content-Encoding: gzip\r\n", "\x1f\x8b")),
+		"has a huge body":          writeText(http11("200 OK", isJSON, `{"access_token":"`+strings.Repeat("a", maxBody)+`"}`)),
+		"has a huge header":        writeText("HTTP/1.1 200 OK\r\nX-Big: " + strings.Repeat("a", 2*maxReply)),
+		"has huge chunk overhead": writeText(
 			"HTTP/1.1 200 OK\r\n" + isJSON + "Transfer-Encoding: chunked\r\n\r\n" + strings.Repeat("1;"+strings.Repeat("x", 100)+"\r\n{\r\n", 20000),
 		),
-		"answers with nothing": says(http11("204 No Content", "", "")),
-		"answers with half a form": says(
+		"answers with nothing": writeText(http11("204 No Content", "", "")),
+		"answers with half a form": writeText(
 			"HTTP/1.1 200 OK\r\nContent-Type: application/x-www-form-urlencoded\r\n\r\naccess_token=at-1&refresh_tok",
 		),
-		"answers with other JSON": says(http11("200 OK", isJSON, `{"message":"fine"}`)),
-		"answers with a list":     says(http11("200 OK", isJSON, `[`+good+`]`)),
-		"answers twice in a body": says(http11("200 OK", isJSON, good+good)),
+		"answers with other JSON": writeText(http11("200 OK", isJSON, `{"message":"fine"}`)),
+		"answers with a list":     writeText(http11("200 OK", isJSON, `[`+good+`]`)),
+		"answers twice in a body": writeText(http11("200 OK", isJSON, good+good)),
 	}
 }
 
@@ -219,15 +219,15 @@ func TestBrokenConnectionsAreNotRetried(t *testing.T) {
 }
 
 func TestLateResponsesTimeOut(t *testing.T) {
-	gone := func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) } // until the client has had enough
+	gone := func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) } // This blocks until the client closes the connection.
 	for name, answer := range map[string]func(net.Conn){
 		"never": gone,
 		"in the middle": func(c net.Conn) {
-			says("HTTP/1.1 200 OK\r\n" + isJSON + "Content-Length: 100\r\n\r\n{")(c)
+			writeText("HTTP/1.1 200 OK\r\n" + isJSON + "Content-Length: 100\r\n\r\n{")(c)
 			gone(c)
 		},
 		"drop by drop": func(c net.Conn) {
-			says("HTTP/1.1 200 OK\r\n" + isJSON + "Transfer-Encoding: chunked\r\n\r\n")(c)
+			writeText("HTTP/1.1 200 OK\r\n" + isJSON + "Transfer-Encoding: chunked\r\n\r\n")(c)
 			for {
 				if _, err := io.WriteString(c, "1\r\n \r\n"); err != nil {
 					return
@@ -276,7 +276,7 @@ func (s *stopped) SetDeadline(t time.Time) error {
 func TestPausedProcessStillReadsItsResponse(t *testing.T) {
 	ctx, timeIsUp := context.WithCancel(t.Context())
 	e := serve(t, Config{}, nil, func(c net.Conn) {
-		says(http11("200 OK", isJSON, good))(c)
+		writeText(http11("200 OK", isJSON, good))(c)
 		timeIsUp()
 	})
 	until := make(chan struct{})
@@ -292,14 +292,15 @@ func TestPausedProcessStillReadsItsResponse(t *testing.T) {
 func TestSecondResponseIsIgnored(t *testing.T) {
 	second := strings.ReplaceAll(strings.ReplaceAll(good, "at-1", "at-9"), "rt-2", "rt-9")
 	e := serve(
-		t, Config{}, []string{"http/1.1"}, says("HTTP/1.1 100 Continue\r\n\r\n"+http11("200 OK", isJSON, good)+http11("200 OK", isJSON, second)),
+		t, Config{}, []string{"http/1.1"},
+		writeText("HTTP/1.1 100 Continue\r\n\r\n"+http11("200 OK", isJSON, good)+http11("200 OK", isJSON, second)),
 	)
 	a, err := e.client.Do(t.Context(), e.refresh())
 	if err != nil || a.AccessToken.ExposeString() != "at-1" || a.RefreshToken.ExposeString() != "rt-2" {
 		t.Errorf("err = %v, want the tokens of the first response", err)
 	}
 	// The next request does not see leftovers of the first.
-	e = serve(t, Config{}, nil, says(http11("200 OK", isJSON, good)))
+	e = serve(t, Config{}, nil, writeText(http11("200 OK", isJSON, good)))
 	for range 2 {
 		if _, err := e.client.Do(t.Context(), e.refresh()); err != nil {
 			t.Fatal(err)
@@ -310,10 +311,10 @@ func TestSecondResponseIsIgnored(t *testing.T) {
 	}
 }
 
-func TestFailuresBeforeTheFirstByteAreNotSent(t *testing.T) {
+func TestFailureBeforeTheFirstByteIsReportedAsNotSent(t *testing.T) {
 	errNotNow := errors.New("not now")
 	ctx, cancel := context.WithCancelCause(t.Context())
-	closed := serve(t, Config{}, nil, says(""))
+	closed := serve(t, Config{}, nil, writeText(""))
 	_ = closed.Close()
 	for name, test := range map[string]struct {
 		protocols []string
@@ -347,7 +348,7 @@ func TestFailuresBeforeTheFirstByteAreNotSent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, stop := context.WithCancelCause(context.WithoutCancel(ctx))
 			cancel = stop
-			e := serve(t, Config{}, test.protocols, says(http11("200 OK", isJSON, good)))
+			e := serve(t, Config{}, test.protocols, writeText(http11("200 OK", isJSON, good)))
 			r := e.refresh()
 			if test.change != nil {
 				test.change(e, &r)
@@ -382,7 +383,7 @@ func TestCancellationInFlightHasAnUnknownOutcome(t *testing.T) {
 }
 
 func TestBeforeFirstByteRunsAfterConnectingAndBeforeSending(t *testing.T) {
-	e := serve(t, Config{}, []string{"http/1.1"}, says(http11("200 OK", isJSON, good)))
+	e := serve(t, Config{}, []string{"http/1.1"}, writeText(http11("200 OK", isJSON, good)))
 	r := e.refresh()
 	called := 0
 	r.BeforeFirstByte = func() error {
@@ -406,7 +407,7 @@ func TestBeforeFirstByteRunsAfterConnectingAndBeforeSending(t *testing.T) {
 	}
 }
 
-// A server that would speak HTTP/2 is spoken to in HTTP/1.1, and TLS sessions are resumed on the new connections.
+// The client uses HTTP/1.1 even if the server offers HTTP/2, and resumes the TLS session on each new connection.
 func TestClientUsesHTTP1AndResumesTLS(t *testing.T) {
 	var mu sync.Mutex
 	var protocols []string

@@ -31,7 +31,7 @@ func TestProbePassesOnlyAtAWorkingServer(t *testing.T) {
 		{"500 Internal Server Error", `{"error":"server_error"}`, false, true},
 		{"503 Service Unavailable", `no healthy upstream`, false, false},
 	} {
-		e := serve(t, Config{}, nil, says(http11(c.status, isJSON, c.body)))
+		e := serve(t, Config{}, nil, writeText(http11(c.status, isJSON, c.body)))
 		if err := e.client.Probe(t.Context(), provider.Default(), e.url); (err == nil) != c.passes {
 			t.Errorf("%s %s: the probe returned %v, want it to pass: %v", c.status, c.body, err, c.passes)
 		} else if err != nil && asError(t, err).IsInconclusive() != c.isInconclusive {

@@ -29,7 +29,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// sent reads a message back as a server does.
+// sent encodes a request, and parses it as a server would.
 func sent(t *testing.T, r Request) (*http.Request, url.Values) {
 	t.Helper()
 	_, message, err := r.message(began, "sallyport/test")
@@ -208,7 +208,7 @@ func TestPrivateKeyJWTIsSigned(t *testing.T) {
 	}
 }
 
-// Entra knows a key by its certificate, and wants assertions for its token endpoint.
+// Entra identifies a key by its certificate's thumbprint, and requires its token endpoint as the audience.
 func TestAssertionCarriesCertificateThumbprints(t *testing.T) {
 	key, _ := rsa.GenerateKey(rand.Reader, 2048)
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(1)}, &x509.Certificate{}, &key.PublicKey, key)

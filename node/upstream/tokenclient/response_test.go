@@ -39,7 +39,7 @@ func TestTokenResponsesAreParsed(t *testing.T) {
 	type want struct {
 		access, refresh, id string
 		scopes              []string
-		expiry, refreshEnd  time.Duration // 0: unknown
+		expiry, refreshEnd  time.Duration // the lifetimes of the two tokens, or 0 if unknown
 	}
 	with := func(members string) reply {
 		return jsonReply(`{"access_token":"at-1","token_type":"Bearer"` + members + `}`)
@@ -163,7 +163,7 @@ func TestUnusableResponsesHaveAnUnknownOutcome(t *testing.T) {
 	with := func(members string) reply {
 		return jsonReply(`{"access_token":"at-1","refresh_token":"rt-2"` + members + `}`)
 	}
-	const kept = true // the refresh token that came along
+	const kept = true // The error keeps the refresh token of the response.
 	for name, test := range map[string]struct {
 		got  reply
 		kept bool
@@ -334,8 +334,7 @@ func TestOnly503WithValidRetryAfterMayBeRetried(t *testing.T) {
 	}
 }
 
-// An error that comes with a refresh token does not lose it.
-func TestRefusalKeepsItsRefreshToken(t *testing.T) {
+func TestRefreshTokenInAnErrorResponseIsKept(t *testing.T) {
 	_, err := Request{Profile: provider.Default()}.read(jsonReply(`{"error":"oops","refresh_token":"rt-2"}`), began)
 	if e := asError(t, err); e.Outcome != Refused || e.RefreshToken.ExposeString() != "rt-2" {
 		t.Errorf("err = %v with refresh token %q, want a refusal with rt-2", err, e.RefreshToken.ExposeString())

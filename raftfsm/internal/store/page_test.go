@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestPageIsASliceOfLookup(t *testing.T) {
+func TestPageReturnsTheRequestedRangeOfTheLookupResults(t *testing.T) {
 	type row struct{ id, key string }
 	table := NewTable(1, "rows", func(r *row) string { return r.id })
 	index := NewIndex(table, func(r *row) string { return r.key })

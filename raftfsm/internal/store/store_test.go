@@ -23,7 +23,7 @@ var (
 	byTag  = StopAtNUL(NewMultiIndex(people, func(p *person) []string { return p.tags }))
 )
 
-// model is what a version of the table people should hold.
+// model is the expected content of one version of the table people.
 type model map[string]*person
 
 func (m model) where(wanted func(*person) bool) (found []*person) {
@@ -105,7 +105,7 @@ func (v version) check(t *testing.T, r *rand.Rand, meanwhile func()) {
 }
 
 // Other goroutines read, watch and fork earlier versions while the writer continues, which the race detector checks.
-func TestEveryVersionAgreesWithAMap(t *testing.T) {
+func TestEveryVersionOfTheStoreMatchesAReferenceMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	latest := version{newCommitted(), model{}}
 	versions := []version{latest}
@@ -160,7 +160,7 @@ func newCommitted(records ...*person) *DB {
 	return db
 }
 
-func TestOnlyChosenIndexesStopAtNUL(t *testing.T) {
+func TestNULTerminatesAKeyOnlyInIndexesThatOptIn(t *testing.T) {
 	var records []*person
 	for _, key := range []string{"a", "a\x00b", "ab"} {
 		records = append(records, &person{id: key, team: key, tags: []string{key}})
