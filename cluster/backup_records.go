@@ -27,7 +27,7 @@ func (bs *backupSaver) keepKeyPublished(ctx context.Context) {
 }
 
 func (bs *backupSaver) publishKey(ctx context.Context, view raftfsm.View) error {
-	if m, ok := view.Node(bs.id); !ok || !m.OpensBackups() || !view.UsesLevel(raftfsm.RecoveryLevel) {
+	if m, ok := view.Node(bs.id); !ok || !m.OpensBackups() || !view.Has(raftfsm.FeatureBackupsForAllVoters) {
 		return nil
 	}
 	control := bs.keys.Named(raftfsm.KeyringControl)
@@ -57,9 +57,9 @@ func (bs *backupSaver) handleKey(ctx context.Context, who Peer, key raftfsm.Back
 	return res.Index, err
 }
 
-// RecordBackup commits that a backup has been completed just now. Below raftfsm.RecoveryLevel it does nothing.
+// RecordBackup commits that a backup has been completed just now. Without raftfsm.FeatureBackupRecords it does nothing.
 func (bs *backupSaver) RecordBackup(ctx context.Context) error {
-	if !bs.Read().UsesLevel(raftfsm.RecoveryLevel) {
+	if !bs.Read().Has(raftfsm.FeatureBackupRecords) {
 		return nil
 	}
 	return submitBackupRecord(ctx, bs, pathBackupDone, struct{}{}, bs.handleDone)

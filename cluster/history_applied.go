@@ -19,7 +19,7 @@ import (
 type appliedEntry struct {
 	Index uint64 `cbor:"1,keyasint"`
 	Term  uint64 `cbor:"2,keyasint"`
-	// Period is the current period of the node's history once the entry is applied. It is zero below raftfsm.RecoveryLevel.
+	// Period is the current period of the node's history once the entry is applied. It is zero without raftfsm.FeatureHistoryComparison.
 	Period raftfsm.Period `cbor:"3,keyasint,omitzero"`
 }
 
@@ -86,7 +86,7 @@ func (at *appliedTracker) saveRevocation(batch []*raft.Log) {
 	view := at.state.Read()
 	period := view.Period()
 	for _, l := range batch {
-		if l.Type == raft.LogCommand && l.Index > view.Index() && view.UsesLevel(raftfsm.RecoveryLevel) {
+		if l.Type == raft.LogCommand && l.Index > view.Index() && view.Has(raftfsm.FeatureHistoryComparison) {
 			period = period.After(l.Index, l.Data)
 		}
 	}

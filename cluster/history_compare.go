@@ -41,7 +41,7 @@ type historyCheck struct {
 
 // historyVerdict is the leader's part in the comparison.
 type historyVerdict struct {
-	// Point is a committed point of the leader's history. It is zero below raftfsm.RecoveryLevel and during a restore.
+	// Point is a committed point of the leader's history. It is zero without raftfsm.FeatureHistoryComparison and during a restore.
 	Point raftfsm.Point `cbor:"1,keyasint,omitzero"`
 	// Differs is true if the point that the caller has reported is not in the leader's history.
 	Differs bool `cbor:"2,keyasint,omitempty"`
@@ -74,7 +74,7 @@ func (hc *historyCheck) committedPoint(commit uint64) raftfsm.Point {
 func (hc *historyCheck) confirm(ctx context.Context, leaders raftfsm.Point) error {
 	own, known := hc.state.PointAt(leaders.Index)
 	switch {
-	case leaders == raftfsm.Point{} && hc.disputed.Load() && hc.state.Read().UsesLevel(raftfsm.RecoveryLevel):
+	case leaders == raftfsm.Point{} && hc.disputed.Load() && hc.state.Read().Has(raftfsm.FeatureHistoryComparison):
 		return errHistoryDisputed
 	case leaders == raftfsm.Point{}:
 		return nil

@@ -204,7 +204,7 @@ func (lg *logGuard) askIfDefendedEntryIsLost(ctx context.Context, leader string,
 }
 
 // askIfEntryIsLost asks the leader whether it lacks an entry. A leader of version 0.4.0 cannot answer, and is trusted. The exception is an
-// entry that was applied at raftfsm.RecoveryLevel: the upgrade had finished by then, so such a leader must be outdated.
+// entry that was applied with raftfsm.FeatureHistoryComparison: the upgrade had finished by then, so such a leader must be outdated.
 func (lg *logGuard) askIfEntryIsLost(ctx context.Context, leader string, applied appliedEntry) (lacks bool, err error) {
 	// Use only half of the timeout, because the leader's Raft request is waiting for this node's response meanwhile.
 	ctx, cancel := context.WithTimeout(ctx, lg.timing.rpc/2)

@@ -43,7 +43,7 @@ func (w *writer) withRestoreMark(ctx context.Context, restore func() error) erro
 		return err
 	}
 	view := w.state.Read()
-	if c, _ := view.Cluster(); view.UsesLevel(raftfsm.RecoveryLevel) && len(voters) > 1 && w.mayCampaign() {
+	if c, _ := view.Cluster(); view.Has(raftfsm.FeatureHistoryComparison) && len(voters) > 1 && w.mayCampaign() {
 		if err := w.dataDir.SetHistoryMark(storage.HistoryMark{State: storage.Restoring, Incarnation: c.Incarnation}); err != nil {
 			return err
 		}

@@ -186,7 +186,7 @@ func (mb *membership) sharesHistory(id string, healthySince time.Duration) bool 
 	got, _ := mb.reports.latest(id)
 	own, known := mb.state.PointAt(got.Point.Index)
 	wasConfirmed := got.Age >= 0 && got.at-got.Age >= healthySince // an earlier confirmation may be from another leader
-	return wasConfirmed && ((known && own == got.Point) || !mb.Read().UsesLevel(raftfsm.RecoveryLevel))
+	return wasConfirmed && ((known && own == got.Point) || !mb.Read().Has(raftfsm.FeatureHistoryComparison))
 }
 
 // demoteDead takes the vote from a voter that has been unreachable for too long, so that it no longer counts towards the quorum. The voter

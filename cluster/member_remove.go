@@ -39,7 +39,7 @@ func (mb *membership) RemoveNode(ctx context.Context, r Removal) (raftfsm.Result
 		}
 		return raftfsm.Result{}, ErrNotLeader
 	}
-	retires := !r.IsCompromised && mb.Read().UsesLevel(raftfsm.LeaverLevel)
+	retires := !r.IsCompromised && mb.Read().Has(raftfsm.FeatureRetiredNodes)
 	res, err := mb.writer.Apply(ctx, &raftfsm.RemoveNode{Time: time.Now().UnixMilli(), ID: r.ID, By: r.By, Retires: retires})
 	if err != nil {
 		return res, err

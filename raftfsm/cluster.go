@@ -210,7 +210,7 @@ func (m *merge) cluster() error {
 	next := *here
 	next.Incarnation = max(here.Incarnation, there.Incarnation) + 1
 	next.TrialIndex = 0
-	if m.current.UsesLevel(RecoveryLevel) {
+	if m.current.Has(FeatureRestoreIndex) {
 		next.RestoreIndex = m.tx.index
 	}
 	// If the backup has writes that this cluster lacks, and no recovery dropped them, then the cluster was started from old disks. Treat

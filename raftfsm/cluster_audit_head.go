@@ -147,7 +147,7 @@ func (v View) AuditHead(node string) (*AuditHead, bool) {
 func (v View) AuditHeads() iter.Seq[*AuditHead] { return store.All(v.db, tableAuditHeads) }
 
 // auditHeads merges the audit heads of both states, by cluster and node. The current state wins for this cluster's nodes, and the later
-// report for others. Below RecoveryLevel a head cannot name its cluster, so the archive's nodes count as this cluster's.
+// report for others. Without FeatureAuditHeadsByCluster a head cannot name its cluster, so the archive's nodes count as this cluster's.
 func (m *merge) auditHeads() error {
 	here, _ := m.current.Cluster()
 	there, _ := m.archive.Cluster()
@@ -157,7 +157,7 @@ func (m *merge) auditHeads() error {
 		switch cluster := cmp.Or(h.FormerCluster, there.ID); {
 		case cluster == here.ID:
 			next.FormerCluster = ""
-		case m.current.UsesLevel(RecoveryLevel):
+		case m.current.Has(FeatureAuditHeadsByCluster):
 			next.FormerCluster = cluster
 		}
 		if known, ok := store.Get(m.tx.db, tableAuditHeads, next.id()); !ok || (next.FormerCluster != "" && next.Time > known.Time) {

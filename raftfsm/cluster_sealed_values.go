@@ -26,8 +26,11 @@ const (
 )
 
 func (p SealedPlace) level() uint16 {
-	if p == SealedBackupProof || p == SealedRetiredSecret {
-		return RecoveryLevel
+	switch p {
+	case SealedBackupProof:
+		return FeatureBackupsForAllVoters.Level()
+	case SealedRetiredSecret:
+		return FeatureRetiredClients.Level()
 	}
 	return 0
 }

@@ -176,14 +176,14 @@ func (c *PutIdentityProvider) bindUsers(tx *txn, old *IdentityProvider) error {
 		if err := endSignInsAt(tx, p.Name, c.Time); err != nil {
 			return err
 		}
-		if tx.view().UsesLevel(RecoveryLevel) {
+		if tx.view().Has(FeatureDormantUsers) {
 			p.continueFrom(old)
 		}
 		return wakePeople(tx, tx, p, true, c.Time)
 	default:
 		p.FormerIssuers = nil
 		p.setTokenIndexes(tx.view(), nil, tx.index)
-		if tx.view().UsesLevel(RecoveryLevel) {
+		if tx.view().Has(FeatureDormantUsers) {
 			p.CreateIndex = tx.index // see merge.hasCurrentDirectory
 		}
 		if old != nil {
@@ -273,7 +273,7 @@ func (m *merge) identityProviders() error {
 		next.Meta = m.restored(p.Meta)
 		m.setTokenIndexes(&next)
 		next.rememberProvisioningTokens(m.current)
-		if m.samePeople(p.Name) && m.current.UsesLevel(RecoveryLevel) {
+		if m.samePeople(p.Name) && m.current.Has(FeatureDormantUsers) {
 			next.continueFrom(m.directories[p.Name])
 		}
 		if !m.hasCurrentDirectory(p.Name) {

@@ -5,7 +5,7 @@ import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 // Pin is the state of an upstream's spec.pin. While a pin is open, the first definition of each tool counts as approved. Once ApproveTools
 // has closed it, new tools await approval as changed ones do.
 //
-// The record exists only for a pinned upstream. One that was pinned below RecoveryLevel has none until its pin closes.
+// The record exists only for a pinned upstream. One that was pinned without FeatureClosedPins has none until its pin closes.
 type Pin struct {
 	Meta     `cbor:"1,keyasint"`
 	Upstream string `cbor:"2,keyasint"`
@@ -15,7 +15,7 @@ type Pin struct {
 // updatePin adjusts the pin and the recorded tools to an edit of an upstream. old is nil for a new upstream.
 func updatePin(tx *txn, old, next *Upstream, now int64) error {
 	wasPinned := old != nil && old.Pin
-	isPinned := next.Pin && tx.view().UsesLevel(RecoveryLevel)
+	isPinned := next.Pin && tx.view().Has(FeatureClosedPins)
 	// Approvals outlast a new URL, or else whoever may edit the URL could have any definition approved.
 	if old != nil && !next.HasSameURL(old) && !(wasPinned && isPinned) {
 		dropTools(tx, next.Name)
@@ -54,7 +54,7 @@ func (v View) IsPinClosed(upstream string) bool {
 // CanClosePin reports whether ApproveTools would close an upstream's pin.
 func (v View) CanClosePin(upstream string) bool {
 	u, ok := v.Upstream(upstream)
-	return ok && u.Pin && v.UsesLevel(RecoveryLevel) && !v.IsPinClosed(upstream)
+	return ok && u.Pin && v.Has(FeatureClosedPins) && !v.IsPinClosed(upstream)
 }
 
 // WatchPins fires when any pin opens, closes or ends.

@@ -11,7 +11,7 @@ import (
 // old. old is nil if the provider is new or has other people now.
 func (p *IdentityProvider) setTokenIndexes(before View, old *IdentityProvider, index uint64) {
 	switch {
-	case !before.UsesLevel(RecoveryLevel):
+	case !before.Has(FeatureProviderTokenIndexes):
 		p.PeopleIndex, p.ClaimsIndex = 0, 0
 	case old == nil:
 		p.PeopleIndex, p.ClaimsIndex = index, index
@@ -27,7 +27,7 @@ func (p *IdentityProvider) hasClaimSettingsOf(o *IdentityProvider) bool {
 		p.MissingGroupsAreEmpty == o.MissingGroupsAreEmpty && slices.Equal(p.Attributes, o.Attributes)
 }
 
-// peopleIndexOf returns a provider's PeopleIndex, or derives one for a record from before RecoveryLevel.
+// peopleIndexOf returns a provider's PeopleIndex, or derives one for a record from before FeatureProviderTokenIndexes.
 //
 // The record's ModifyIndex would be safe, but would invalidate all tokens from before the last edit, however harmless that was. A change
 // of issuer has always deleted the provider's users, so subjects have named the same people at least since the oldest user was stored.

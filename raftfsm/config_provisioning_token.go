@@ -36,7 +36,7 @@ func (p *IdentityProvider) HadProvisioningToken(hash []byte) bool {
 func (p *IdentityProvider) rememberProvisioningTokens(before View) {
 	p.FormerProvisioningHashes, p.ProvisioningRefusedTime = nil, 0
 	old, ok := before.IdentityProvider(p.Name)
-	if !ok || !before.UsesLevel(LeaverLevel) {
+	if !ok || !before.Has(FeatureFormerProvisioningTokens) {
 		return
 	}
 	for _, hash := range append([][]byte{old.ProvisioningHash}, old.FormerProvisioningHashes...) {

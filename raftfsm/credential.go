@@ -95,7 +95,8 @@ type Credential struct {
 }
 
 // SameAccountSince returns the earliest generation that belongs to the same account as the present one. A refresh keeps the account, but a
-// user who connects again may choose another. Records from before RecoveryLevel do not tell the two apart, and count as refreshed once.
+// user who connects again may choose another. Records from before FeatureFirstGeneration do not tell the two apart, and count as refreshed
+// once.
 func (r *Credential) SameAccountSince() uint64 {
 	switch {
 	case r.FirstGeneration > 0:

@@ -24,7 +24,7 @@ func awaitUser(tx *txn, list []*Credential, now, until int64) {
 
 // destroyAccountsAside drops the tokens of the accounts that a user and their aliases have aside.
 func destroyAccountsAside(tx *txn, now int64, user string) error {
-	if user == "" || !tx.view().UsesLevel(RecoveryLevel) {
+	if user == "" || !tx.view().Has(FeatureAccountGrace) {
 		return nil
 	}
 	for _, id := range tx.view().withAliases(user) {

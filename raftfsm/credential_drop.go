@@ -36,7 +36,7 @@ func (r *Credential) hasRevocableToken() bool {
 // outlivesUpstream reports whether a credential without tokens is kept when a prune or a restore removes its upstream. Without the
 // record of a user's revocation, the gateway would obtain the credential again once the upstream returns.
 func (r *Credential) outlivesUpstream(tx *txn) bool {
-	return !r.Shared() && !r.IsIdentity() && r.RevokedIndex != 0 && tx.view().UsesLevel(RecoveryLevel)
+	return !r.Shared() && !r.IsIdentity() && r.RevokedIndex != 0 && tx.view().Has(FeatureLastingCredentialRevocations)
 }
 
 // dropUserCredentials empties users' credentials for an upstream, when the configuration that they were obtained under goes away. It sets

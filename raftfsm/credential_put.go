@@ -137,7 +137,7 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	n.UpstreamIndex, n.ObtainTime = u.BindingIndex, c.Time
 	n.Attempt = nil
 	n.LastAttempt = c.Attempt
-	if tx.view().UsesLevel(RecoveryLevel) {
+	if tx.view().Has(FeatureFirstGeneration) {
 		n.FirstGeneration = n.Generation
 	}
 	n.Failures = 0

@@ -229,7 +229,7 @@ func (c *CompleteRefresh) renew(tx *txn, next *Credential) error {
 	}
 	deleteTokens(tx, next)
 	next.State = CredentialActive
-	if next.FirstGeneration == 0 && tx.view().UsesLevel(RecoveryLevel) {
+	if next.FirstGeneration == 0 && tx.view().Has(FeatureFirstGeneration) {
 		next.FirstGeneration = next.Generation
 	}
 	next.Generation = n.Generation

@@ -103,15 +103,15 @@ func (v View) AwaitsTrial(c *Credential) bool {
 // doubtLateToken marks a credential's new refresh token as possibly spent if its request began before a recovery. The node's outbox may
 // have delivered the same token to the lost voters.
 func doubtLateToken(tx *txn, c *Credential, request *Attempt) {
-	if view := tx.view(); request.BeginIndex <= view.recoveredIndex() && view.UsesLevel(RecoveryLevel) {
+	if view := tx.view(); request.BeginIndex <= view.recoveredIndex() && view.Has(FeatureRefreshTrial) {
 		doubtToken(tx, c)
 	}
 }
 
-// MustDiscardAnswer reports whether a node must not deliver the single-use refresh token that its outbox has for a request. Below
-// RecoveryLevel, doubtLateToken cannot mark such a token, because version 0.4.0 would not do the same.
+// MustDiscardAnswer reports whether a node must not deliver the single-use refresh token that its outbox has for a request. Without
+// FeatureRefreshTrial, doubtLateToken cannot mark such a token, because version 0.4.0 would not do the same.
 func (v View) MustDiscardAnswer(request *Attempt) bool {
-	return request != nil && request.BeginIndex <= v.recoveredIndex() && !v.UsesLevel(RecoveryLevel)
+	return request != nil && request.BeginIndex <= v.recoveredIndex() && !v.Has(FeatureRefreshTrial)
 }
 
 func doubtToken(tx *txn, c *Credential) {

@@ -142,7 +142,7 @@ func retireProviderClient(tx *txn, before View, name string, next *IdentityProvi
 
 // clientsToRetire lists the clients in use at an upstream, except those that an earlier change has retired with their own settings.
 func clientsToRetire(tx *txn, upstream string) (clients []TokenClient) {
-	if !tx.view().UsesLevel(RecoveryLevel) {
+	if !tx.view().Has(FeatureRetiredClients) {
 		return nil
 	}
 	seen := map[TokenClient]bool{}

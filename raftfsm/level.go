@@ -12,9 +12,10 @@ import (
 //   - A new command gets Level in the list of commands.
 //   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"14".
 //   - A type that gains a value, such as a new grant, implements leveled.
+//   - Any other new behaviour or format that older nodes must not meet gets a Feature, and waits for View.Has.
 //
 // After a release, record its format (go test ./raftfsm -run Released -record-format), raise Level and ReleasedLevel, and give
-// RaiseLevel a mark for the new level. Then add the release to config.Releases, and the new level to featuresOfLevel in package wire.
+// RaiseLevel a mark for the new level. Then add the release to config.Releases.
 const (
 	// Level is the highest command level that this version supports.
 	Level uint16 = 14

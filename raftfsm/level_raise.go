@@ -2,16 +2,17 @@ package raftfsm
 
 import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
-// RecoveryLevel is the level from which nodes compare their histories, and backups and restores use the records of that level.
-const RecoveryLevel uint16 = 12
+// The levels at which tests hold a cluster. Other code asks View.Has for a Feature.
+const (
+	RecoveryLevel uint16 = 12
+	LeaverLevel   uint16 = 13
+	EditorLevel   uint16 = 14
+)
 
-// LeaverLevel is the level from which the state records that an identity provider has refused a sign-in.
-const LeaverLevel uint16 = 13
+// firstRaisedLevel is the level that introduced RaiseLevel.
+const firstRaisedLevel uint16 = 12
 
-// EditorLevel is the level from which the cluster's settings can list the web origins that may call.
-const EditorLevel uint16 = 14
-
-// levelInUse is the command level that the cluster has begun to write. The record does not exist below RecoveryLevel.
+// levelInUse is the command level that the cluster has begun to write. The record does not exist below firstRaisedLevel.
 type levelInUse struct {
 	Meta  `cbor:"1,keyasint"`
 	Level uint16 `cbor:"2,keyasint"`
@@ -36,12 +37,12 @@ type RaiseLevel struct {
 
 // NewRaiseLevel returns the command that raises the cluster to a level, and at which versions below that level stop.
 func NewRaiseLevel(now int64, level uint16) *RaiseLevel {
-	return &RaiseLevel{Time: now, Level: level, Mark13: level >= LeaverLevel, Mark14: level >= EditorLevel}
+	return &RaiseLevel{Time: now, Level: level, Mark13: level >= 13, Mark14: level >= 14}
 }
 
 func (c *RaiseLevel) apply(tx *txn) (any, error) {
 	view := tx.view()
-	if _, formed := view.Cluster(); !formed || c.Level < RecoveryLevel {
+	if _, formed := view.Cluster(); !formed || c.Level < firstRaisedLevel {
 		return nil, ErrInvalid
 	}
 	if view.UsesLevel(c.Level) {
@@ -55,7 +56,7 @@ func (c *RaiseLevel) apply(tx *txn) (any, error) {
 }
 
 // UsesLevel reports whether the formats of a level may be written, in the log or anywhere else. Unlike RequireLevel, its answer never
-// changes back. It is false while a node has not loaded its state.
+// changes back. It is false while a node has not loaded its state. To check for one feature, use Has.
 func (v View) UsesLevel(level uint16) bool {
 	used, ok := store.Get(v.db, tableLevel, soleRecord)
 	return ok && used.Level >= level
@@ -79,7 +80,7 @@ func (v View) usesLevelAbove(level uint16) bool {
 // WatchLevel fires when the level is raised.
 func (v View) WatchLevel() Watch { return watchTable(v, tableLevel) }
 
-// LevelTime returns when the cluster reached RecoveryLevel, in Unix milliseconds, or 0 if it has not.
+// LevelTime returns when the cluster first raised its level, in Unix milliseconds, or 0 if it has not.
 func (v View) LevelTime() int64 {
 	if used, ok := store.Get(v.db, tableLevel, soleRecord); ok {
 		return used.CreateTime

@@ -41,7 +41,8 @@ func setBlocksAside(tx *txn, before View, p *IdentityProvider, until int64) erro
 	}
 	var blocks []*BlockAside
 	for u := range before.Users() {
-		wasRevoked := u.RevokedIndex != 0 || (u.RevokedTime != 0 && before.UsesLevel(RecoveryLevel)) // a restore may bring only the time
+		// A restore may bring only the time of a revocation.
+		wasRevoked := u.RevokedIndex != 0 || (u.RevokedTime != 0 && before.Has(FeatureLastingRevocationTimes))
 		if u.IdP != p.Name || (!u.Disabled && !wasRevoked && u.AdmitIndex == 0) {
 			continue
 		}
@@ -107,11 +108,11 @@ func returnSCIMUser(tx *txn, a SCIMUser, now int64) {
 	put(tx, tableSCIMUsers, &a)
 }
 
-// returnedIndex returns the log index to store for an admission or a deactivation that comes back from a BlockAside. From RecoveryLevel
-// on, each keeps its original index, so the later of the two wins. Below that level both get the current index, as in version 0.4.0, so
-// the admission always wins.
+// returnedIndex returns the log index to store for an admission or a deactivation that comes back from a BlockAside. With
+// FeatureDormantUsers, each keeps its original index, so the later of the two wins. Without it, both get the current index, as in version
+// 0.4.0, so the admission always wins.
 func returnedIndex(tx *txn, index uint64) uint64 {
-	if tx.view().UsesLevel(RecoveryLevel) {
+	if tx.view().Has(FeatureDormantUsers) {
 		return min(index, tx.index)
 	}
 	return tx.index
@@ -126,7 +127,7 @@ func returnDisabledUser(tx *txn, u User, now int64) error {
 			return err
 		}
 		u.RevokedTime = now
-	} else if ok && tx.view().UsesLevel(RecoveryLevel) {
+	} else if ok && tx.view().Has(FeatureLastingRevocationTimes) {
 		u.RevokedTime = max(u.RevokedTime, current.RevokedTime)
 	}
 	if own, ok := store.First(tx.db, scimUsersByUser, u.ID); ok && own.Active {
@@ -171,7 +172,7 @@ func (v View) BlocksAsideAt(idp string) iter.Seq[*BlockAside] {
 func (m *merge) blocksAside() error {
 	putAll(m.tx, tableBlocksAside, store.All(m.current.db, tableBlocksAside))
 	for p := range m.current.IdentityProviders() {
-		if m.sameIssuer(p.Name) || m.current.UsesLevel(RecoveryLevel) {
+		if m.sameIssuer(p.Name) || m.current.Has(FeatureDormantUsers) {
 			continue
 		}
 		if err := setBlocksAside(m.tx, m.current, p, m.asideUntil()); err != nil {

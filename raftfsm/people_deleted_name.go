@@ -41,7 +41,7 @@ func (a *SCIMUser) deletedNames(tx *txn, now int64) (names []*DeletedName) {
 // replaceWithDigests deletes a SCIM user, and keeps blocking its names.
 func (a *SCIMUser) replaceWithDigests(tx *txn, now int64) {
 	remove(tx, tableSCIMUsers, a)
-	if !tx.view().UsesLevel(RecoveryLevel) {
+	if !tx.view().Has(FeatureLastingBlocks) {
 		return
 	}
 	for _, name := range a.deletedNames(tx, now) {

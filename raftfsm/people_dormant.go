@@ -105,7 +105,7 @@ func (d *DormantDirectory) delete(tx *txn) { removeEach(tx, tableDormant, d.reco
 // people thus apply to dormant ones without a second implementation. records may be nil.
 func (d *DormantDirectory) open(index uint64, records iter.Seq[*dormantRecord]) *txn {
 	private := &txn{db: newDB(), index: index}
-	put(private, tableLevel, &levelInUse{Level: RecoveryLevel})
+	put(private, tableLevel, &levelInUse{Level: FeatureDormantUsers.Level()})
 	put(private, tableProviders, &d.Provider)
 	if records != nil {
 		for r := range records {
@@ -117,7 +117,7 @@ func (d *DormantDirectory) open(index uint64, records iter.Seq[*dormantRecord]) 
 
 // setPeopleAside keeps a provider's people for the undoing of an edit, unless until is 0. The caller then deletes their live records.
 func setPeopleAside(tx *txn, p *IdentityProvider, until int64) error {
-	if !tx.view().UsesLevel(RecoveryLevel) {
+	if !tx.view().Has(FeatureDormantUsers) {
 		return setBlocksAside(tx, tx.view(), p, until)
 	}
 	if until != 0 {

@@ -12,7 +12,7 @@ const handoverPeriod = time.Hour
 
 // isHandover reports whether next gives a leaver's SCIM user to another person. Any other new subject corrects the id of the same person.
 func (v View) isHandover(old, next *SCIMUser, now int64) bool {
-	if !v.UsesLevel(LeaverLevel) || !v.isVacant(old, now) || v.AreAliases(old.User, next.User) {
+	if !v.Has(FeatureLoginHandover) || !v.isVacant(old, now) || v.AreAliases(old.User, next.User) {
 		return false
 	}
 	if old.ExternalID != "" && next.ExternalID != "" { // unlike User, this does not depend on IdentityProvider.ProvisionedSubject
@@ -45,7 +45,7 @@ func (a *SCIMUser) carryOver(v View, old *SCIMUser, isHandover bool, now int64) 
 	a.Groups = old.Groups
 	a.DeletedGroups = old.DeletedGroups
 	a.ReactivateTime = old.ReactivateTime
-	if a.Active && !old.Active && v.UsesLevel(LeaverLevel) {
+	if a.Active && !old.Active && v.Has(FeatureLoginHandover) {
 		a.ReactivateTime = now
 	}
 }
@@ -58,7 +58,7 @@ func (c *PutSCIMUser) removeEarlierSCIMUser(tx *txn) error {
 	if !ok || a.User == "" || earlier.ID == a.ID {
 		return nil
 	}
-	if earlier.Active || !a.Active || !tx.view().UsesLevel(LeaverLevel) {
+	if earlier.Active || !a.Active || !tx.view().Has(FeatureReturnUnderNewLogin) {
 		return ErrExists
 	}
 	earlier.replaceWithDigests(tx, c.Time)
@@ -83,7 +83,7 @@ func (c *PutSCIMUser) releasePreviousUser(tx *txn, old *SCIMUser, isHandover boo
 		return destroyAccountsAside(tx, c.Time, old.User)
 	case old.User == a.User, tx.view().AreAliases(old.User, a.User):
 		return nil
-	case !tx.view().UsesLevel(LeaverLevel):
+	case !tx.view().Has(FeatureSubjectChangeGrace):
 		return setAccess(tx, c.Time, old.User, false, 0)
 	}
 	return setAccess(tx, c.Time, old.User, false, c.AsideUntil)

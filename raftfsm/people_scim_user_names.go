@@ -33,7 +33,7 @@ func (a *SCIMUser) blockingKeys() []string { return append(a.matchKeys(), a.form
 
 // formerNames returns the names that the earlier versions of a SCIM user have or had, and that it lacks.
 func (v View) formerNames(a *SCIMUser, earlier ...*SCIMUser) (former []string) {
-	if !v.UsesLevel(RecoveryLevel) {
+	if !v.Has(FeatureFormerSCIMNames) {
 		return nil
 	}
 	present := a.names()
@@ -68,7 +68,7 @@ func hasActiveMatch(db *store.DB, u *User, except string) bool {
 // their revoked tokens would otherwise become valid again.
 func passOnRevocation(tx *txn, now int64, previous *User, id string) {
 	u, ok := tx.view().User(id)
-	if !ok || previous == nil || !tx.view().UsesLevel(RecoveryLevel) {
+	if !ok || previous == nil || !tx.view().Has(FeatureAliasStanding) {
 		return
 	}
 	if previous.RevokedIndex > u.RevokedIndex || previous.RevokedTime > u.RevokedTime {

@@ -42,10 +42,10 @@ func (v View) StandingOf(u *User) Standing {
 	return standing
 }
 
-// refusesGrantTo reports whether commands must refuse the user new tokens and sessions. Below RecoveryLevel, only a block on the
+// refusesGrantTo reports whether commands must refuse the user new tokens and sessions. Without FeatureAliasStanding, only a block on the
 // user's own record counts, as in version 0.4.0.
 func (v View) refusesGrantTo(u *User) bool {
-	return u.HasOwnBlock() || (v.UsesLevel(RecoveryLevel) && v.StandingOf(u).IsBlocked)
+	return u.HasOwnBlock() || (v.Has(FeatureAliasStanding) && v.StandingOf(u).IsBlocked)
 }
 
 // BlockOf explains StandingOf. It returns the zero value unless the user has a committed block.
@@ -76,7 +76,7 @@ func (v View) judgeUser(given *User) (standing Standing, block Block) {
 	for _, alias := range v.AliasesOf(&u) {
 		// A user with their own SCIM user does not inherit Disabled, because moving the SCIM user to a new id disables the old id.
 		inherit(alias, !hasSCIMUser, true)
-		if v.UsesLevel(RecoveryLevel) {
+		if v.Has(FeatureAliasStanding) {
 			u.AdmitIndex = max(u.AdmitIndex, alias.AdmitIndex) // the person may have been admitted before they had this id
 			u.LiftIndex = max(u.LiftIndex, alias.LiftIndex)
 		}
@@ -128,10 +128,10 @@ func (v View) AreAliases(id, other string) bool {
 	return slices.ContainsFunc(v.aliasesToUpdate(id), func(alias *User) bool { return alias.ID == other })
 }
 
-// aliasesToUpdate returns the aliases to which a command about the user id also applies. Below RecoveryLevel there are none, because
-// version 0.4.0 applies a command only to the user whom it names.
+// aliasesToUpdate returns the aliases to which a command about the user id also applies. Without FeatureAliasStanding there are none,
+// because version 0.4.0 applies a command only to the user whom it names.
 func (v View) aliasesToUpdate(id string) []*User {
-	if id == "" || !v.UsesLevel(RecoveryLevel) {
+	if id == "" || !v.Has(FeatureAliasStanding) {
 		return nil
 	}
 	u, ok := v.User(id)
@@ -154,7 +154,7 @@ func (v View) withAliases(id string) []string {
 func (v View) RevokedWith(id string) []string {
 	ids := v.withAliases(id)
 	own, ok := v.SCIMUserOf(id)
-	if !ok || !v.UsesLevel(RecoveryLevel) {
+	if !ok || !v.Has(FeatureAliasStanding) {
 		return ids
 	}
 	// Include the users whom the SCIM user has already blocked by name, because their accounts may still be set aside.

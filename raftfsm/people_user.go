@@ -160,7 +160,7 @@ func revokeUser(tx *txn, now int64, id string, asideUntil int64) error {
 	markTokensSeenBy(tx, now, id)
 	next := *u
 	next.RevokedIndex, next.RevokedTime = tx.index, now
-	if !tx.view().UsesLevel(RecoveryLevel) {
+	if !tx.view().Has(FeatureGroupsOutlastRevocation) {
 		next.Groups = nil
 	}
 	next.GroupsTime = 0

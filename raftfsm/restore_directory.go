@@ -64,7 +64,7 @@ func (m *merge) restoredUser(u *User) *User {
 	next.GrantIndex = m.mapIndex(u.GrantIndex)
 	next.AdmitIndex = m.mapIndex(u.AdmitIndex)
 	next.LiftIndex = m.mapIndex(u.LiftIndex)
-	if m.current.UsesLevel(RecoveryLevel) && m.wasConfirmed(u) {
+	if m.current.Has(FeatureUnconfirmedUsers) && m.wasConfirmed(u) {
 		next.RestoreTime = m.opts.Time
 	}
 	return &next

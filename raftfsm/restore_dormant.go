@@ -13,7 +13,7 @@ func (m *merge) swapPeople() error {
 	for p := range m.current.IdentityProviders() {
 		if m.sameIssuer(p.Name) {
 			m.directories[p.Name] = p
-		} else if m.current.UsesLevel(RecoveryLevel) {
+		} else if m.current.Has(FeatureDormantUsers) {
 			if err := setPeopleAside(tx, p, m.asideUntil()); err != nil {
 				return err
 			}

@@ -10,9 +10,10 @@ import (
 
 // Raft keeps replicas equal only as long as every change goes through its log. After a restore, a recovery or a start from an old disk,
 // two replicas can have different states at the same index. To detect that, the state holds a running hash of the commands that have
-// produced it, from RecoveryLevel on. The hash covers the bytes of the log entries and not the records, so that all versions agree on it.
+// produced it, once the cluster has FeatureHistoryComparison. The hash covers the bytes of the log entries and not the records, so that all
+// versions agree on it.
 
-// Point identifies a history up to and including the command at Index. It is zero below RecoveryLevel.
+// Point identifies a history up to and including the command at Index. It is zero without FeatureHistoryComparison.
 type Point struct {
 	Index uint64   `cbor:"1,keyasint"`
 	Hash  [16]byte `cbor:"2,keyasint"`
@@ -60,7 +61,7 @@ func (v View) history() hashedHistory {
 
 // extendHistory stores h with next as its current period.
 func (tx *txn) extendHistory(h hashedHistory, next Period) {
-	if !tx.view().UsesLevel(RecoveryLevel) {
+	if !tx.view().Has(FeatureHistoryComparison) {
 		return
 	}
 	if h.Current == (Period{}) {
@@ -74,8 +75,8 @@ func (tx *txn) extendHistory(h hashedHistory, next Period) {
 	put(tx, tableHistory, &h)
 }
 
-// earlierHistory stands in for the log entries from before RecoveryLevel, so that a replica which has already diverged is noticed. It
-// holds only what every version computes alike: the count of restores, and the revocations.
+// earlierHistory stands in for the log entries from before FeatureHistoryComparison, so that a replica which has already diverged is
+// noticed. It holds only what every version computes alike: the count of restores, and the revocations.
 func (v View) earlierHistory() []byte {
 	var summary []byte
 	if c, ok := v.Cluster(); ok {

@@ -19,7 +19,7 @@ func (c *EraseUser) apply(tx *txn) (any, error) {
 	switch {
 	case !ok:
 		return nil, ErrNotFound
-	case !old.Disabled && !(tx.view().UsesLevel(RecoveryLevel) && tx.view().BlockOf(old).Disabled != ""):
+	case !old.Disabled && !(tx.view().Has(FeatureAliasStanding) && tx.view().BlockOf(old).Disabled != ""):
 		return nil, ErrConflict
 	}
 	if err := old.erase(tx, c.Time); err != nil {
@@ -43,7 +43,7 @@ func (u *User) erase(tx *txn, now int64) error {
 	removeInactiveSCIMUsers(tx, now, u)
 	eraseFromCredentials(tx, u.ID)
 	next := u.withoutPersonalData()
-	if tx.view().UsesLevel(RecoveryLevel) {
+	if tx.view().Has(FeatureLastingRevocationTimes) {
 		next.RevokedTime = max(next.RevokedTime, now) // the identity provider may have issued tokens since the block
 	}
 	next.save(tx, now)

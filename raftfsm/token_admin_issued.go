@@ -29,7 +29,7 @@ func (v View) AdminTokensIssuedWith(id string) (issued []*AdminToken) {
 // could no longer trace the third to the stolen token.
 func purgeAdminTokens(tx *txn, expiredBefore int64) int {
 	isIssuer := map[string]bool{}
-	if tx.view().UsesLevel(RecoveryLevel) {
+	if tx.view().Has(FeatureAdminTokenTracing) {
 		for t := range tx.view().AdminTokens() {
 			isValid := t.RevokedIndex == 0 && !t.hasExpiredBefore(expiredBefore)
 			for ok := isValid; ok && !isIssuer[t.IssuedBy]; t, ok = tx.view().AdminToken(t.IssuedBy) {

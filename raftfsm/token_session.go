@@ -82,9 +82,9 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if tx.view().refusesGrantTo(&c.User) {
 		return nil, ErrRevoked
 	}
-	// Below RecoveryLevel, check only this user id, as version 0.4.0 does. From that level on, StandingOf decides, which also counts the
+	// Without FeatureAliasStanding, check only this user id, as version 0.4.0 does. With it, StandingOf decides, which also counts the
 	// admissions of the user's aliases.
-	if _, barred := tx.view().BlockingSCIMUser(&c.User); c.MatchByName && barred && !tx.view().UsesLevel(RecoveryLevel) {
+	if _, barred := tx.view().BlockingSCIMUser(&c.User); c.MatchByName && barred && !tx.view().Has(FeatureAliasStanding) {
 		return nil, ErrRevoked
 	}
 	signedIn := c.User
@@ -186,7 +186,7 @@ func (v View) isFreeGeneration(signIn string, generation uint64) bool {
 		return true
 	}
 	old, ok := v.Credential(signIn)
-	return ok && old.State == CredentialEnded && old.Generation == generation && next == generation+1 && v.UsesLevel(LeaverLevel)
+	return ok && old.State == CredentialEnded && old.Generation == generation && next == generation+1 && v.Has(FeatureSignInRefusal)
 }
 
 // SessionByHash finds a session by the SHA-256 of its cookie.

@@ -32,7 +32,7 @@ import (
 
 // The formats of archives. This version reads and writes both.
 const (
-	// FormatOneKey is written until the cluster uses raftfsm.RecoveryLevel, because version 0.4.0 reads no other.
+	// FormatOneKey is written until the cluster has raftfsm.FeatureBackupsForAllVoters, because version 0.4.0 reads no other.
 	FormatOneKey = 1
 	// FormatAllVoters opens with the key-encryption key of any voter.
 	FormatAllVoters = 2

@@ -10,12 +10,13 @@ import (
 const maxAge = 48 * time.Hour
 
 // IsOverdue reports whether users' connected accounts have gone without a backup for two days. Unlike the configuration, accounts cannot
-// be applied again from files. Backups are recorded only from raftfsm.RecoveryLevel on, so the time before that does not count.
+// be applied again from files. Backups are recorded only once the cluster has raftfsm.FeatureBackupRecords, so the time before that does
+// not count.
 func IsOverdue(v raftfsm.View, now time.Time) bool {
 	limit := now.Add(-maxAge)
 	// A time far in the future comes from a wrong clock, and must not silence the alert until then.
 	isRecent := func(millis int64) bool { return now.Sub(time.UnixMilli(millis)).Abs() <= maxAge }
-	return v.UsesLevel(raftfsm.RecoveryLevel) && !isRecent(v.LevelTime()) && !isRecent(v.LastBackupTime()) && hasAccountBefore(v, limit)
+	return v.Has(raftfsm.FeatureBackupRecords) && !isRecent(v.LevelTime()) && !isRecent(v.LastBackupTime()) && hasAccountBefore(v, limit)
 }
 
 // IsExpected reports whether the cluster has backups or should have them.

@@ -19,7 +19,7 @@ func (w *Writer) wrapKeyrings(c Content) (err error) {
 	}
 	w.control = rings[i]
 	archiveKey := c.KEK
-	if c.View.UsesLevel(raftfsm.RecoveryLevel) {
+	if c.View.Has(raftfsm.FeatureBackupsForAllVoters) {
 		w.meta.Format = FormatAllVoters
 		w.meta.Exposed = keyrings.HasValuesForRemovedVoter(c.View)
 		if archiveKey, err = w.newArchiveKey(c); err != nil {
@@ -74,10 +74,10 @@ func (w *Writer) findRecipient(c Content, node string) (VoterKey, crypto.BackupR
 	return VoterKey{Node: node, KEK: k.KEK, WrappedKEK: k.WrappedKEK}, crypto.BackupRecipient{PublicKey: k.PublicKey, Proof: proof}, err
 }
 
-// AreKeysSettled reports whether an archive that node made now would open for every voter, and reveal nothing to a removed one. Below
-// raftfsm.RecoveryLevel, there is nothing to wait for.
+// AreKeysSettled reports whether an archive that node made now would open for every voter, and reveal nothing to a removed one. Without
+// raftfsm.FeatureBackupsForAllVoters, there is nothing to wait for.
 func AreKeysSettled(v raftfsm.View, node string) bool {
-	if !v.UsesLevel(raftfsm.RecoveryLevel) {
+	if !v.Has(raftfsm.FeatureBackupsForAllVoters) {
 		return true
 	}
 	for n := range v.Nodes() {

@@ -141,7 +141,7 @@ func (s *Server) sign(ctx context.Context, view raftfsm.View, t *AccessToken) (s
 	}
 	// The comparison keeps the compact form from dropping a claim, also one that is added later.
 	compact := privateClaims{Compact: &compactClaims{Authorization: t.Authorization, Agent: t.Agent, Session: t.Session, Index: t.Index}}
-	if t.Authorization != "" && view.UsesLevel(raftfsm.RecoveryLevel) && reflect.DeepEqual(compact.expand(subject), claims.Own) {
+	if t.Authorization != "" && view.Has(raftfsm.FeatureShortAccessTokens) && reflect.DeepEqual(compact.expand(subject), claims.Own) {
 		claims.privateClaims = compact
 		claims.Client = shortClientID(t.Client)
 	}

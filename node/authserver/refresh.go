@@ -38,7 +38,7 @@ func (s *Server) refresh(ctx context.Context, r *tokenRequest) (*tokenResponse, 
 	rotate := &raftfsm.RotateRefreshToken{
 		Time: now.UnixMilli(), Authorization: id, Old: hashOf(old), New: hashOf(next), Family: hashOf(family),
 		ExpireTime: now.Add(authorizationIdleTimeout).UnixMilli(), AllowsRetry: true,
-		KeepsSuccessors: r.client.isHosted() && r.view.UsesLevel(raftfsm.RecoveryLevel),
+		KeepsSuccessors: r.client.isHosted() && r.view.Has(raftfsm.FeatureRefreshTokenSuccessors),
 	}
 	_, err = s.store.Apply(ctx, rotate)
 	switch {

@@ -306,7 +306,7 @@ func (a *Admin) serveAudit(w http.ResponseWriter, r *http.Request) {
 // does that, an edge answers itself, and the list says which calls it lacks.
 func (a *Admin) serveReach(w http.ResponseWriter, r *http.Request) {
 	for _, m := range a.cluster.Members() {
-		if !a.IsVoter() && m.Voter && m.Healthy() && m.Record.Level >= raftfsm.RecoveryLevel {
+		if !a.IsVoter() && m.Voter && m.Healthy() && m.Record.Level >= raftfsm.FeatureLastCallsAtVoters.Level() {
 			a.Proxy(m.Record.ID, "the voter that was asked for the list did not respond: repeat the request").ServeHTTP(w, r)
 			return
 		}

@@ -75,7 +75,7 @@ const unreadable = ""
 // AttributesToStore returns a token's attributes for raftfsm.User.Claims.
 func AttributesToStore(view raftfsm.View, p *raftfsm.IdentityProvider, t *issuer.Token) map[string]string {
 	attributes := readAttributes(p, t)
-	if !view.UsesLevel(raftfsm.RecoveryLevel) { // the previous release would make a tag of the marker
+	if !view.Has(raftfsm.FeatureUnreadableAttributes) { // the previous release would make a tag of the marker
 		maps.DeleteFunc(attributes, func(_, value string) bool { return value == unreadable })
 	}
 	return attributes

@@ -20,7 +20,7 @@ func (in Inspector) exception(w Withdrawal) (_ *manifest.Policy, isStored bool) 
 	plain, cedar := documentOf(&raftfsm.Policy{Name: name}), documentOf(&raftfsm.Policy{Name: name, Cedar: w.forbid()})
 	plain.Spec.Deny = w.target().rules(w.rule())
 	isLiteralStar := toolname.IsPattern(w.Tool) && w.Method != MethodOnly
-	if !in.View.UsesLevel(raftfsm.LeaverLevel) || isLiteralStar || len(plain.Validate()) > 0 {
+	if !in.View.Has(raftfsm.FeatureDenyRules) || isLiteralStar || len(plain.Validate()) > 0 {
 		plain = cedar
 	}
 	for stored := range in.View.Policies() {

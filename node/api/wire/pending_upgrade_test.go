@@ -1,11 +1,11 @@
 package wire
 
 import (
-	"maps"
 	"os"
-	"slices"
 	"strings"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestManualListsTheFeaturesThatWaitForTheUpgrade(t *testing.T) {
@@ -13,7 +13,7 @@ func TestManualListsTheFeaturesThatWaitForTheUpgrade(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, feature := range slices.Concat(slices.Collect(maps.Values(featuresOfLevel))...) {
+	for _, feature := range raftfsm.DescribeFeaturesAbove(raftfsm.OldestLevel) {
 		if !strings.Contains(strings.ToLower(string(page)), "| "+feature+" |") {
 			t.Errorf("docs/reference/upgrades.md has no row for %q", feature)
 		}

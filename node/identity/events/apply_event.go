@@ -87,7 +87,7 @@ func (e event) isOwnPasswordChange() bool {
 // asideDeadline returns until when the user whose access an event ends keeps their connected accounts, or 0 if they lose them at once.
 func (s *Server) asideDeadline(p *raftfsm.IdentityProvider, e event) int64 {
 	switch now := s.config.Now(); {
-	case !s.config.Store.Read().UsesLevel(raftfsm.RecoveryLevel):
+	case !s.config.Store.Read().Has(raftfsm.FeatureAccountGrace):
 	case e.isOwnPasswordChange() && !p.LogoutEndsUser:
 		return now.Add(raftfsm.AsidePeriod).UnixMilli()
 	case e.name() == "risc account-disabled" && e.Reason != "hijacking": // a provider may report one deactivation by SCIM and by an event

@@ -219,7 +219,7 @@ func (f RefreshFollower) update(ctx context.Context, s refreshedSignIn) (wasRead
 		Claims: claims.attributes(), Repeated: claims.newlyRepeated(),
 		Groups: groups.Names, GroupsKnown: groups.Known, GroupsProblem: groups.Problem,
 	}
-	if contact := readContact(token, s.user.Contact()); contact != s.user.Contact() && view.UsesLevel(raftfsm.RecoveryLevel) {
+	if contact := readContact(token, s.user.Contact()); contact != s.user.Contact() && view.Has(raftfsm.FeatureContactAtRefresh) {
 		command.Contact = &contact
 	}
 	if s.isUnmarked && command.Contact == nil && len(command.Repeated) == 0 && !changesGroups(command, s.user) {

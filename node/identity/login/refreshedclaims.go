@@ -62,7 +62,7 @@ func (r refreshedClaims) omissionCounts(claim string) bool {
 
 // newlyRepeated returns the claims that no earlier refresh of this sign-in has carried.
 func (r refreshedClaims) newlyRepeated() []string {
-	if !r.view.UsesLevel(raftfsm.LeaverLevel) {
+	if !r.view.Has(raftfsm.FeatureWithdrawnClaims) {
 		return nil
 	}
 	carried := slices.DeleteFunc(append(slices.Clone(r.provider.Attributes), r.provider.GroupsClaim), func(name string) bool {

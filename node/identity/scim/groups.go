@@ -140,7 +140,7 @@ func (g groups) remove(r *request) (*response, error) {
 // namesInRules returns the present and former names of a stored group that must outlast its renaming or deletion, because rules use them.
 func (g groups) namesInRules(old *raftfsm.Group) []string {
 	view := g.store.Read()
-	if old.ID == "" || !view.UsesLevel(raftfsm.RecoveryLevel) {
+	if old.ID == "" || !view.Has(raftfsm.FeatureFormerGroupNames) {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Concat(view.GroupNames(old), old.FormerNames), func(name string) bool {

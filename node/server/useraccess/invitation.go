@@ -18,14 +18,13 @@ import (
 // because the permit may depend on groups or claims that only the caller's token has.
 //
 // The sealed text is the expiry in Unix seconds, a digest of the user's id and the agent's name. The user is not part of the binding,
-// because the page of a failed sign-in needs the agent without knowing the user.
+// because the page of a failed sign-in needs the agent without knowing the user. That format waits for raftfsm.FeatureReturnToApp,
+// because earlier leaders read only an empty text that is bound to the user.
 const (
 	// invitationLifetime bounds how long a link admits a user who has lost the permit.
 	invitationLifetime = 24 * time.Hour
 	expiryBytes        = 8
 	userDigestBytes    = 16
-	// levelInvitations is the level of that format. Earlier leaders read only an empty text that is bound to the user.
-	levelInvitations = 12
 )
 
 // sealer is the keyring of invitations.
@@ -44,7 +43,8 @@ type invitations struct {
 
 func (a Access) invitationsFor(view raftfsm.View, upstream string) invitations {
 	return invitations{
-		keys: a.Cluster.Keys().Named(raftfsm.KeyringSession), upstream: upstream, now: time.Now(), isUpgraded: view.UsesLevel(levelInvitations),
+		keys: a.Cluster.Keys().Named(raftfsm.KeyringSession), upstream: upstream, now: time.Now(),
+		isUpgraded: view.Has(raftfsm.FeatureReturnToApp),
 	}
 }
 

@@ -256,7 +256,7 @@ func (a *attempt) fail(ctx context.Context, c *raftfsm.Credential, f *Failure) {
 	case f.Verdict == provider.InvalidToken && (f.Expired || a.isTrial):
 		mayBeSpent := a.isTrial || !a.firstSent.IsZero() // the refusal of a spent token does not mean that its user has left
 		done := a.outcome(raftfsm.RefreshExpired, f.Reason)
-		done.Refused = f.RefusesUser && !mayBeSpent && a.Store.Read().UsesLevel(raftfsm.LeaverLevel)
+		done.Refused = f.RefusesUser && !mayBeSpent && a.Store.Read().Has(raftfsm.FeatureSignInRefusal)
 		a.finish(ctx, done)
 	case f.Verdict == provider.InvalidToken:
 		a.finish(ctx, a.outcome(raftfsm.RefreshEnded, f.Reason))

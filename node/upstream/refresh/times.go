@@ -45,7 +45,7 @@ func TimesFor(c *raftfsm.Credential, now, expires, refreshExpires time.Time) (ex
 
 // WindowToStore returns the RenewalWindow of new tokens. The last three arguments are as in TimesFor.
 func WindowToStore(view raftfsm.View, c *raftfsm.Credential, now, refreshExpires time.Time) int64 {
-	if !view.UsesLevel(raftfsm.RecoveryLevel) {
+	if !view.Has(raftfsm.FeatureRenewalWindow) {
 		return 0
 	}
 	return renewalWindow(c, now, refreshExpires).Milliseconds()

@@ -35,7 +35,7 @@ func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.Accou
 		triable += n.Triable
 	}
 	switch {
-	case triable > 0 && !v.UsesLevel(raftfsm.RecoveryLevel):
+	case triable > 0 && !v.Has(raftfsm.FeatureRefreshTrial):
 		return nil, huma.Error409Conflict("refresh tokens cannot be tried while the cluster writes only what the previous release reads: " +
 			"finish the upgrade on every node first")
 	case triable == 0, isDryRun:
@@ -56,7 +56,7 @@ func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.Accou
 // countPeople returns what a restore does to accounts and leavers.
 func countPeople(before, archive, after raftfsm.View, now time.Time) ([]wire.AccountSurvival, []identity.UnconfirmedUsers) {
 	return upstream.CountSurvival(after, before, archive), identity.CountUnconfirmed(after, now, func(u *raftfsm.User) bool {
-		_, wasKnown := before.User(u.ID) // below raftfsm.RecoveryLevel, the state does not mark restored users
+		_, wasKnown := before.User(u.ID) // without raftfsm.FeatureUnconfirmedUsers, the state does not mark restored users
 		return !wasKnown || after.IsUnconfirmed(u)
 	})
 }
@@ -74,7 +74,7 @@ func disasterRisks(v raftfsm.View, now time.Time) []wire.Risk {
 		})
 	}
 	remedy := "Tell these users, or have an owner try each token once with `sallyport credential try-once`."
-	if !v.UsesLevel(raftfsm.RecoveryLevel) {
+	if !v.Has(raftfsm.FeatureRefreshTrial) {
 		remedy = "Tell these users, or finish the upgrade on every node: only then can an owner have each token tried once."
 	}
 	for _, n := range upstream.CountSurvival(v) {

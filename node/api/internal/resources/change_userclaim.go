@@ -30,7 +30,7 @@ func (e *edit) noteUserClaim(before, after raftfsm.View) {
 			connected++
 		}
 		hasKnownSub := oldClaim == "sub" || u.Sub != "" || u.LoginTime != 0
-		if u.HasOwnBlock() && !(hasKnownSub && after.UsesLevel(raftfsm.RecoveryLevel)) {
+		if u.HasOwnBlock() && !(hasKnownSub && after.Has(raftfsm.FeatureLastingBlocks)) {
 			lostBlocks++
 		}
 	}

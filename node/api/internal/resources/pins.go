@@ -23,7 +23,7 @@ func PinStatus(v raftfsm.View, u *raftfsm.Upstream) manifest.PinStatus {
 		return manifest.PinStatus{}
 	case v.IsPinClosed(u.Name):
 		return manifest.PinStatus{State: manifest.PinClosed}
-	case !v.UsesLevel(raftfsm.RecoveryLevel):
+	case !v.Has(raftfsm.FeatureClosedPins):
 		return open("it cannot close until the upgrade is finished on every node")
 	case !isRecorded:
 		return open("it was set before the upgrade, so only accepting the tools closes it")

@@ -46,7 +46,9 @@ func (a *API) policies() resource[manifest.Policy] {
 
 // checkPolicyLevel also reads the Cedar text, because an older node denies every call while a policy has a type that it does not know.
 func checkPolicyLevel(v raftfsm.View, p *raftfsm.Policy) error {
-	if v.UsesLevel(raftfsm.LeaverLevel) || (!p.HasDenyRules() && !policy.NamesProvider(p.Cedar)) {
+	awaitsDenyRules := !v.Has(raftfsm.FeatureDenyRules) && p.HasDenyRules()
+	awaitsProviderType := !v.Has(raftfsm.FeatureRulesForEveryone) && policy.NamesProvider(p.Cedar)
+	if !awaitsDenyRules && !awaitsProviderType {
 		return nil
 	}
 	return huma.Error409Conflict("rules that deny, or that name everyone at a provider, need the upgrade from 0.5.0 to be finished: " +

@@ -27,7 +27,7 @@ func (a *API) settings() resource[manifest.Cluster] {
 func planSettings(
 	ctx context.Context, control route.Sealer, now int64, v raftfsm.View, d *manifest.Cluster,
 ) (plan[manifest.Cluster], error) {
-	if len(d.Spec.AllowedOrigins) > 0 && !v.UsesLevel(raftfsm.EditorLevel) {
+	if len(d.Spec.AllowedOrigins) > 0 && !v.Has(raftfsm.FeatureAllowedOrigins) {
 		return plan[manifest.Cluster]{}, huma.Error409Conflict("allowedOrigins needs the upgrade from 0.6.0 to be finished: " +
 			"`sallyport doctor` names the nodes that hold it back")
 	}

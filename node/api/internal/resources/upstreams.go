@@ -42,7 +42,7 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 			return d, r.ModifyIndex, true
 		},
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {
-			if d.Spec.Credential.Shared && !v.UsesLevel(raftfsm.LeaverLevel) {
+			if d.Spec.Credential.Shared && !v.Has(raftfsm.FeatureSharedAccounts) {
 				return plan[manifest.Upstream]{}, huma.Error409Conflict("credential.shared needs the upgrade from 0.5.0 to be finished: " +
 					"`sallyport doctor` names the nodes that hold it back")
 			}

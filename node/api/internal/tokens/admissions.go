@@ -64,7 +64,7 @@ func describeStopped(in wire.AdmissionRequest) string {
 
 // admitUser unblocks a user who was suspended, or disabled because their email or login matched someone else's inactive SCIM account.
 func (a *API) admitUser(ctx context.Context, c route.Action) (admitted string, err error) {
-	command := &raftfsm.PutAccess{Time: a.Now(), User: c.User, LiftsSuspension: a.Store.Read().UsesLevel(raftfsm.RecoveryLevel)}
+	command := &raftfsm.PutAccess{Time: a.Now(), User: c.User, LiftsSuspension: a.Store.Read().Has(raftfsm.FeatureSuspension)}
 	_, err = a.Commit(ctx, c, command)
 	switch {
 	case errors.Is(err, raftfsm.ErrConflict):

@@ -17,7 +17,7 @@ func checkSuspension(v raftfsm.View, in wire.RevocationRequest) error {
 		return nil
 	case in.Kind != string(raftfsm.RevokeUser):
 		return huma.Error422UnprocessableEntity("suspend applies only to users: omit it for kind " + in.Kind)
-	case !v.UsesLevel(raftfsm.RecoveryLevel):
+	case !v.Has(raftfsm.FeatureSuspension):
 		return huma.Error409Conflict("users can be suspended only after every node is upgraded and runs without the setting " +
 			"compatible-with: until then, deactivate the user at the identity provider and run `sallyport revoke user`")
 	}
