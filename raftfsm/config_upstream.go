@@ -29,8 +29,8 @@ func (g Grant) OnBehalf() bool {
 	return g == GrantTokenExchange || g == GrantJWTBearerOBO || g == GrantIDJAG
 }
 
-// PerUser reports whether the grant yields a separate credential for each user, unless Upstream.SharedAccount is set.
-func (g Grant) PerUser() bool { return g == GrantAuthorizationCode || g.OnBehalf() }
+// isFromSignIn reports whether the grant's tokens derive from a person's sign-in.
+func (g Grant) isFromSignIn() bool { return g == GrantAuthorizationCode || g.OnBehalf() }
 
 // ClientAuth is how Sallyport authenticates to a token endpoint (RFC 6749 section 2.3, RFC 7523 section 2.2).
 type ClientAuth string
@@ -163,8 +163,9 @@ func (u *Upstream) IsListed() bool { return u.Listing != Listing{} }
 // ConfigurationIndex is the log index of the last change to anything but the description, the labels and the listing.
 func (u *Upstream) ConfigurationIndex() uint64 { return cmp.Or(u.RelabelledFrom, u.ModifyIndex) }
 
-// PerUser reports whether the credentials of the upstream belong to users.
-func (u *Upstream) PerUser() bool { return (u.Grant.PerUser() && !u.SharedAccount) || u.EachUser }
+// PerUser reports whether the credentials of the upstream belong to users, as with SourcePersonalKey, SourcePersonalAccount and
+// SourceExchange. It reads the fields instead of Source, because commands use it and must apply every old log as before.
+func (u *Upstream) PerUser() bool { return (u.Grant.isFromSignIn() && !u.SharedAccount) || u.EachUser }
 
 // DistinguishesCallers reports whether the upstream learns who calls, so that its answers may differ between callers.
 func (u *Upstream) DistinguishesCallers() bool {

@@ -27,7 +27,7 @@ func IsExpected(v raftfsm.View, now time.Time) bool {
 func hasAccountBefore(v raftfsm.View, limit time.Time) bool {
 	for u := range v.Upstreams() {
 		// Such an upstream has credentials for users, but the gateway obtains them by itself, so they need no backup.
-		if u.Grant.OnBehalf() {
+		if u.Source() == raftfsm.SourceExchange {
 			continue
 		}
 		for c := range v.CredentialsAt(u.Name) {

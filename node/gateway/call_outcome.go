@@ -78,7 +78,7 @@ func answerBehind(req *pipeline.Request, out *pipeline.Outcome, failure error) f
 
 // classify decides whether the answer may concern only its caller.
 func (a failedAnswer) classify(u *raftfsm.Upstream) upstream.CallOutcome {
-	hasOwnAccount := u.PerUser() || u.Grant == raftfsm.GrantAssertion
+	hasOwnAccount := u.PerUser() || u.Source() == raftfsm.SourceAssertion
 	// Every client needs these methods, and they have no arguments that a caller could get wrong.
 	isBasic := a.method == "initialize" || a.method == "server/discover" || a.method == "tools/list"
 	switch {

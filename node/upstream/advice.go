@@ -6,7 +6,6 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
@@ -19,15 +18,15 @@ func advised(u *raftfsm.Upstream, err error) error {
 	var failed *tokenclient.Error
 	var rejected *authorizationError
 	advice := ""
-	switch {
+	switch grant := tokenGrants[u.Grant]; {
 	case errors.As(err, &registration) && registration.Reason.Code == "invalid_redirect_uri":
 		advice = "have that server allow redirect URIs below " + PathCallback + "/ at the gateway's public URL, " +
 			"or register a client there and set spec.credential.clientID"
 	case errors.As(err, &registration):
 		advice = "register a client there and set spec.credential.clientID, and clientSecret if it has one"
-	case u.Grant.IsCloud():
+	case grant.refusalAdvice != nil:
 		if errors.As(err, &failed) && failed.Outcome == tokenclient.Refused {
-			advice = cloud.Advice(u)
+			advice = grant.refusalAdvice(u)
 		}
 	case errors.As(err, &failed) && failed.Verdict == provider.InvalidClient: // servers have several codes for it
 		advice = settingFor(u, "invalid_client", failed.Description)
@@ -64,16 +63,31 @@ func settingFor(u *raftfsm.Upstream, code, description string) string {
 
 // audienceFor returns advice on naming a token's audience. Some servers ignore the resource parameter (RFC 8707), and some reject it.
 func audienceFor(u *raftfsm.Upstream) string {
-	switch {
-	case (u.Grant == raftfsm.GrantTokenExchange || u.Grant == raftfsm.GrantIDJAG) && u.Audience == "":
-		return "set spec.credential.audience to the authorization server's name for the upstream"
-	case u.Grant == raftfsm.GrantJWTBearerOBO:
-		return "the user's access token must be issued for this client: " +
-			"add one of its scopes, such as api://" + u.ClientID + "/access, to spec.scopes of the identity provider"
-	case u.Grant == raftfsm.GrantAuthorizationCode && u.AuthorizeParams["audience"] == "":
-		return "set spec.credential.resource to the authorization server's name for the upstream, " +
-			"or omitResource: true and authorizeParams: {audience: ...}"
-	default:
-		return "set spec.credential.resource to the authorization server's name for the upstream, or omitResource: true"
+	if advise := tokenGrants[u.Grant].audienceAdvice; advise != nil {
+		return advise(u)
 	}
+	return adviseResource(u)
+}
+
+func adviseResource(*raftfsm.Upstream) string {
+	return "set spec.credential.resource to the authorization server's name for the upstream, or omitResource: true"
+}
+
+func adviseAudience(u *raftfsm.Upstream) string {
+	if u.Audience != "" {
+		return adviseResource(u)
+	}
+	return "set spec.credential.audience to the authorization server's name for the upstream"
+}
+
+func adviseAuthorizeParams(u *raftfsm.Upstream) string {
+	if u.AuthorizeParams["audience"] != "" {
+		return adviseResource(u)
+	}
+	return adviseResource(u) + " and authorizeParams: {audience: ...}"
+}
+
+func adviseProviderScope(u *raftfsm.Upstream) string {
+	return "the user's access token must be issued for this client: " +
+		"add one of its scopes, such as api://" + u.ClientID + "/access, to spec.scopes of the identity provider"
 }

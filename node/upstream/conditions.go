@@ -121,18 +121,19 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	if reason == raftfsm.FailureUnreachable || reason == raftfsm.FailureAnswer {
 		failed = health.TokenEndpoint
 	}
+	source := u.Source()
 	var account health.Condition
-	if u.SharedAccount {
+	if source == raftfsm.SourceSharedAccount {
 		account = SharedAccountCondition(view, u, now)
 	}
 	switch {
-	case u.Grant == raftfsm.GrantNone, u.Grant == raftfsm.GrantAssertion && reason == "":
+	case source == raftfsm.SourceNone, source == raftfsm.SourceAssertion && reason == "":
 		return nil
 	case u.SecretWithdrawn():
 		add(failed, u.Name, health.Failing, problem, "Restore the secret in Vault and its entry in spec.secretPaths of the Cluster.")
-	case u.SharedAccount && (account.State == health.Failing || !hasToken || reason == ""):
+	case source == raftfsm.SourceSharedAccount && (account.State == health.Failing || !hasToken || reason == ""):
 		all = append(all, account)
-	case u.SharedAccount && reason == raftfsm.FailureRejected:
+	case source == raftfsm.SourceSharedAccount && reason == raftfsm.FailureRejected:
 		add(failed, u.Name, health.Failing, problem, "Check the shared account at the server, or connect it again at "+ConnectPage(view, u.Name))
 	case reason != "" && u.PerUser() && now.Sub(time.UnixMilli(shared.ModifyTime)) > failureLifetime:
 		add(failed, u.Name, health.Unknown, "no token was requested in the hour since this failure: "+shared.Problem, remedyFor(reason))
@@ -143,13 +144,13 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	case hasToken:
 		add(failed, u.Name, health.OK, "", "")
 	case u.PresentedToken: // such tokens are not stored, so only the upstream's own condition tells whether calls succeed
-	case u.Grant == raftfsm.GrantStatic && !u.EachUser:
+	case source == raftfsm.SourceSharedKey:
 		add(failed, u.Name, health.Failing, "upstream "+u.Name+" has no stored credential",
 			"Give it one with `sallyport set upstream "+u.Name+" --key HEADER`.")
 	default:
 		add(failed, u.Name, health.Unknown, "no credential has been obtained yet", "Make a call to the upstream.")
 	}
-	if failed != health.TokenEndpoint && u.Grant != raftfsm.GrantStatic && reason == "" && hasToken {
+	if failed != health.TokenEndpoint && !source.IsKey() && reason == "" && hasToken {
 		add(health.TokenEndpoint, u.Name, health.OK, "", "")
 	}
 
@@ -158,7 +159,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 		add(health.UserCredentials, u.Name, health.Warning,
 			fmt.Sprintf("upstream %s rejects the credentials of %d of %d users", u.Name, users.rejected, users.usable),
 			list+" names the users. Check their accounts at the upstream, and have them connect again.")
-	case users.usable > 0 && !u.SharedAccount:
+	case users.usable > 0 && source != raftfsm.SourceSharedAccount:
 		add(health.UserCredentials, u.Name, health.OK, "", "")
 	}
 	if users.unrevoked > 0 {

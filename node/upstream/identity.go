@@ -96,7 +96,7 @@ func (m *Manager) Identity(s SignIn) (*SealedIdentity, error) {
 	offline := s.Provider.RequestsOfflineAccess()
 	needed := offline && !s.Refresh.Empty()
 	for u := range view.Upstreams() {
-		needed = needed || u.Grant.OnBehalf()
+		needed = needed || u.Source() == raftfsm.SourceExchange
 	}
 	if !needed || s.Tokens.Access.Empty() {
 		return nil, nil

@@ -219,7 +219,7 @@ func (m *Manager) retryAfterCatchUp(ctx context.Context, search func() (Credenti
 
 // credentialFromGrant returns the credential from the upstream's grant, without the query of its URL.
 func (m *Manager) credentialFromGrant(ctx context.Context, u *raftfsm.Upstream, user string) (Credential, error) {
-	if u.Grant == raftfsm.GrantNone || u.Grant == raftfsm.GrantAssertion { // an assertion is not stored
+	if source := u.Source(); source == raftfsm.SourceNone || source == raftfsm.SourceAssertion { // an assertion is not stored
 		return Credential{}, nil
 	}
 	if err := checkWithdrawn(u); err != nil {
@@ -290,15 +290,24 @@ func (m *Manager) missingCredential(u *raftfsm.Upstream, why string) error {
 // checkRenewable returns nil if the gateway can replace an unusable credential by itself, and otherwise an error that says why not. c may
 // be nil.
 func (m *Manager) checkRenewable(u *raftfsm.Upstream, user string, c *raftfsm.Credential) error {
-	switch {
-	case u.Grant.IsFetched() && (c == nil || c.State != raftfsm.CredentialRevoked):
-		return nil
-	case u.Grant.OnBehalf():
+	switch u.Source() {
+	case raftfsm.SourceServiceToken:
+		if c == nil || c.State != raftfsm.CredentialRevoked {
+			return nil
+		}
+	case raftfsm.SourceExchange:
 		return m.checkDerivable(u, user, c)
-	case u.EachUser:
+	case raftfsm.SourcePersonalKey:
 		return m.missingCredential(u, "the user has not entered a key")
-	case u.Grant != raftfsm.GrantAuthorizationCode:
-		return m.missingCredential(u, "the credential was revoked or never set: an operator must give the upstream a new one")
+	case raftfsm.SourcePersonalAccount, raftfsm.SourceSharedAccount:
+		return m.checkAccountRefreshable(u, c)
+	}
+	return m.missingCredential(u, "the credential was revoked or never set: an operator must give the upstream a new one")
+}
+
+// checkAccountRefreshable returns nil if an OAuth account is active and has a refresh token. c may be nil.
+func (m *Manager) checkAccountRefreshable(u *raftfsm.Upstream, c *raftfsm.Credential) error {
+	switch {
 	case c == nil || c.State == raftfsm.CredentialEmpty:
 		return m.missingCredential(u, "no account is connected yet")
 	case c.State == raftfsm.CredentialActive && len(c.RefreshHash) > 0:
@@ -321,15 +330,20 @@ func (m *Manager) Rejected(ctx context.Context, u *raftfsm.Upstream, user string
 }
 
 func (m *Manager) replaceRejected(ctx context.Context, u *raftfsm.Upstream, user string, refused Credential) (Credential, error) {
-	if u.EachUser {
+	switch u.Source() {
+	case raftfsm.SourceServiceToken, raftfsm.SourcePersonalAccount, raftfsm.SourceSharedAccount, raftfsm.SourceExchange:
+		return m.replaceRejectedToken(ctx, u, user, refused)
+	case raftfsm.SourcePersonalKey:
 		m.rejections.note(u, user, true)
 		return Credential{}, m.missingCredential(u, "the upstream rejects the key that the user entered")
-	}
-	if !u.Grant.IsFetched() && !u.Grant.PerUser() {
+	default:
 		return Credential{}, fmt.Errorf("%w: upstream %s rejects the configured credential", ErrNoCredential, u.Name)
 	}
+}
+
+func (m *Manager) replaceRejectedToken(ctx context.Context, u *raftfsm.Upstream, user string, refused Credential) (Credential, error) {
 	c, ok := m.store.Read().Credential(refused.ID)
-	if ok && c.Generation == refused.Generation && u.Grant == raftfsm.GrantAuthorizationCode && len(c.RefreshHash) == 0 {
+	if ok && c.Generation == refused.Generation && u.Source().IsOAuthAccount() && len(c.RefreshHash) == 0 {
 		m.rejections.note(u, user, true)
 		return Credential{}, m.missingCredential(u, "the upstream no longer accepts the account's token")
 	}

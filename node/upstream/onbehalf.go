@@ -81,17 +81,11 @@ func (m *Manager) exchangeSubject(ctx context.Context, u *raftfsm.Upstream, subj
 		Manager: m, view: view, authServerClient: o, upstream: u, tokenTarget: at, subject: subject,
 		credential: raftfsm.CredentialID(u.Name, raftfsm.UserSubject(subject.user)),
 	}
-	switch u.Grant {
-	case raftfsm.GrantTokenExchange:
-		return b.exchange(ctx)
-	case raftfsm.GrantJWTBearerOBO:
-		return b.ask(ctx, url.Values{
-			"grant_type": {grantJWTBearer}, "assertion": {subject.Access.ExposeString()}, "requested_token_use": {"on_behalf_of"},
-			"scope": scopeValue(u.Scopes),
-		})
-	default:
-		return b.redeemIDJAG(ctx)
+	exchange := tokenGrants[u.Grant].exchange
+	if exchange == nil {
+		return tokenclient.Response{}, fmt.Errorf("%w: the grant %s does not exchange users' tokens", ErrNoCredential, u.Grant)
 	}
+	return exchange(b, ctx)
 }
 
 // onBehalfRequest holds the state of one exchange of a user's tokens for an upstream token.
@@ -194,6 +188,14 @@ func (b *onBehalfRequest) exchange(ctx context.Context) (tokenclient.Response, e
 		form.Set("actor_token_type", tokenclient.TypeAccessToken)
 	}
 	return b.ask(ctx, form)
+}
+
+// exchangeJWTBearer presents the user's access token as an assertion, in Microsoft Entra's on-behalf-of variant of RFC 7523.
+func (b *onBehalfRequest) exchangeJWTBearer(ctx context.Context) (tokenclient.Response, error) {
+	return b.ask(ctx, url.Values{
+		"grant_type": {grantJWTBearer}, "assertion": {b.subject.Access.ExposeString()}, "requested_token_use": {"on_behalf_of"},
+		"scope": scopeValue(b.upstream.Scopes),
+	})
 }
 
 // redeemIDJAG obtains an identity assertion (ID-JAG) from the identity provider, and redeems it for a token at the upstream's authorization

@@ -73,7 +73,7 @@ func (h *Health) RecheckCredentials(ctx context.Context, list ListTools) {
 					list(ctx, u.Name)
 				}
 			case !m.leader.Leads():
-			case u.Grant.IsFetched():
+			case u.Source() == raftfsm.SourceServiceToken:
 				_ = m.obtain(ctx, u, c.ID, c.Generation) // obtain records the result
 			case h.tokenEndpointHasRecovered(ctx, u, c.FailureReason):
 				m.reportRecovery(u, false)

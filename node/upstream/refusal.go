@@ -28,9 +28,9 @@ func (e *refreshError) Unwrap() error { return e.error }
 
 // withRefreshProblem attaches the failed refresh, if any, that has left a call without the credential c, which may be nil.
 func withRefreshProblem(err error, view raftfsm.View, u *raftfsm.Upstream, user string, c *raftfsm.Credential) error {
-	if u.Grant.OnBehalf() {
+	if source := u.Source(); source == raftfsm.SourceExchange {
 		c, _ = identityOf(view, user)
-	} else if u.Grant != raftfsm.GrantAuthorizationCode {
+	} else if !source.IsOAuthAccount() {
 		return err
 	}
 	if c == nil || c.Problem == "" || c.State == raftfsm.CredentialRevoked || c.State == raftfsm.CredentialAside {

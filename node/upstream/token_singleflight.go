@@ -69,7 +69,7 @@ func (m *Manager) runFlight(u *raftfsm.Upstream, e flightKey) error {
 	if !e.local {
 		return m.leader.Obtain(ctx, e.credential, e.after)
 	}
-	if u.Grant == raftfsm.GrantAuthorizationCode {
+	if u.Source().IsOAuthAccount() {
 		err := m.refresh.Renew(ctx, e.credential, e.after) // the refresher has its own backoff
 		if errors.Is(err, refresh.ErrAbandoned) || errors.Is(err, refresh.ErrOutage) {
 			return fmt.Errorf("%w for upstream %s: %w", ErrNoCredential, u.Name, err)
@@ -86,7 +86,7 @@ func (m *Manager) runFlight(u *raftfsm.Upstream, e flightKey) error {
 // signInOf returns the Raft index of the user's sign-in if the credential is obtained by exchanging that sign-in's tokens, and otherwise 0.
 func (m *Manager) signInOf(u *raftfsm.Upstream, id string) uint64 {
 	_, user, _ := strings.Cut(id, ":"+raftfsm.UserSubject(""))
-	if c, ok := identityOf(m.store.Read(), user); ok && u.Grant.OnBehalf() {
+	if c, ok := identityOf(m.store.Read(), user); ok && u.Source() == raftfsm.SourceExchange {
 		return c.UpstreamIndex
 	}
 	return 0
@@ -165,10 +165,8 @@ func (m *Manager) fetch(ctx context.Context, u *raftfsm.Upstream, id string, aft
 	user, isExchange := strings.CutPrefix(subject, raftfsm.UserSubject(""))
 	if isExchange {
 		got, err = m.onBehalf(ctx, u, user)
-	} else if u.Grant.IsCloud() {
-		got, err = m.fetchFromCloud(ctx, u)
 	} else {
-		got, issuer, err = m.clientCredentials(ctx, u)
+		got, issuer, err = m.fetchServiceToken(ctx, u)
 	}
 	err = advised(u, err)
 	if isExchange {
@@ -191,7 +189,7 @@ func (m *Manager) fetch(ctx context.Context, u *raftfsm.Upstream, id string, aft
 		next.Scope = strings.Join(got.Scopes, " ")
 	}
 	next.ExpireTime, next.RefreshTime = refresh.Times(m.now(), got.Expiry)
-	if u.Grant.OnBehalf() {
+	if u.Source() == raftfsm.SourceExchange {
 		next.RefreshTime = 0 // the leader does not know which users are active: see onBehalfRenewals
 	}
 	next.Sealed, err = m.keys.SealFor(u.Regions, got.AccessToken, crypto.CredentialBinding(id, next.Generation))

@@ -114,7 +114,7 @@ func (c *Client) CheckDraft(ctx context.Context, d *Draft) error {
 // as the request for a new credential, which somebody who sets a limit has not made.
 func (c *Client) keepRevocation(ctx context.Context, stored, next *manifest.Upstream) error {
 	record := stored.Record()
-	if record.Grant == raftfsm.GrantNone || record.PerUser() || !reflect.DeepEqual(stored.Spec.Credential, next.Spec.Credential) {
+	if record.Source() == raftfsm.SourceNone || record.PerUser() || !reflect.DeepEqual(stored.Spec.Credential, next.Spec.Credential) {
 		return nil
 	}
 	id := raftfsm.CredentialID(record.Name, raftfsm.SubjectGateway)

@@ -127,7 +127,7 @@ func (c *Client) TestKey(ctx context.Context, r manifest.Resource) KeyTest {
 		return KeyTest{}
 	case obstacle != "":
 		return untested(obstacle)
-	case len(keys) > 1 || credential.Grant != raftfsm.GrantStatic || credential.EachUser || credential.Assertion != nil:
+	case len(keys) > 1 || credential.Source() != raftfsm.SourceSharedKey || credential.Assertion != nil:
 		return untested("a probe sends only one header, and the server's credential has several parts")
 	}
 	probe := wire.DiscoveryRequest{URL: u.Spec.URL, Insecure: u.Spec.Insecure, Header: keys[0].SentAs, Secret: *keys[0].Secret}

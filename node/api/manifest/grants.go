@@ -40,6 +40,12 @@ var grants = []grantInfo{
 	{raftfsm.GrantGoogleIDToken, "headers google tokenURL privateKey keyID audience tokenHeader", (*CredentialSpec).validateGoogle},
 }
 
+// Source returns whose credential the calls to the upstream use.
+func (c *CredentialSpec) Source() raftfsm.Source {
+	record := raftfsm.Upstream{Grant: cmp.Or(c.Grant, raftfsm.GrantNone), EachUser: c.EachUser, SharedAccount: c.Shared}
+	return record.Source()
+}
+
 // grantsWith names the grants that accept a field.
 func grantsWith(field string) (names []string) {
 	for _, g := range grants {

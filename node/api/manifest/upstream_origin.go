@@ -60,7 +60,7 @@ func (c *CredentialSpec) isEnteredByUser(h StaticHeader) bool { return c.EachUse
 // headerNames splits the names in Headers into those that belong to the grant's own credential, and those that are sent beside it.
 func (c *CredentialSpec) headerNames() (own, fixed []string) {
 	for _, h := range c.Headers {
-		if (c.Grant == raftfsm.GrantStatic && !c.EachUser) || c.isEnteredByUser(h) {
+		if c.Source() == raftfsm.SourceSharedKey || c.isEnteredByUser(h) {
 			own = append(own, h.Name)
 		} else {
 			fixed = append(fixed, h.Name)

@@ -61,7 +61,8 @@ func (u *Upstream) validateCredential(p *Problems) {
 		p.add("/spec/credential/shared", "gives all callers the data of one account, which userData: true forbids: "+
 			"set allowService: true to share it anyway")
 	}
-	if service := (c.Grant == raftfsm.GrantStatic && !c.EachUser) || c.Grant.IsFetched(); service && u.Spec.UserData &&
+	isService := c.Source() == raftfsm.SourceSharedKey || c.Source() == raftfsm.SourceServiceToken
+	if isService && u.Spec.UserData &&
 		!u.Spec.AllowService {
 		p.add("/spec/credential/grant", "%s gives all callers the same access, which userData: true forbids: "+
 			"use authorization_code or static with eachUser: true for per-user credentials, or set allowService: true to share one", c.Grant)

@@ -144,7 +144,7 @@ func (r reader) source(u *raftfsm.Upstream, s sharing) catalog.Source {
 	facts := sourceFacts{upstream: u.ModifyIndex, revoked: r.lastRevocation(u), sharing: s, isPaused: r.req.Caller.Paused}
 	facts.assertedGroups = r.assertedGroups(u)
 	before := facts
-	if c, ok := r.view.Credential(r.req.AccountCredentialID(u)); ok && (u.PerUser() || u.SharedAccount || u.Grant == raftfsm.GrantStatic) {
+	if c, ok := r.view.Credential(r.req.AccountCredentialID(u)); ok && (u.Source().IsKey() || u.Source().IsFromSignIn()) {
 		facts.state, facts.account, facts.created = c.State, c.Account, c.CreateIndex
 		facts.generation = cmp.Or(c.FirstGeneration, c.Generation)
 		before = facts

@@ -138,7 +138,7 @@ func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upst
 	switch {
 	case req.Caller.Paused:
 		prompt.Reason = "the user has to sign in again, since their identity provider no longer confirms them"
-	case req.Upstream.Grant.OnBehalf():
+	case req.Upstream.Source() == raftfsm.SourceExchange:
 		prompt.Reason = "the user has to sign in before " + name + " can be used"
 		if !req.Upstream.PresentedToken && (req.Caller.Presented != nil || len(req.Caller.Act) > 0) {
 			prompt.Reason += ", because no owner has set spec.credential.presentedToken to exchange the caller's token instead"
@@ -172,7 +172,7 @@ func signInCredentialID(user *raftfsm.User) string {
 // claims, such as multi-factor authentication. Otherwise it returns nil.
 func (t *Attempt) ClaimsChallenge(resp *http.Response) error {
 	claims := oauthmeta.ParseChallenge(resp.Header).Claims
-	if !t.permit.req.Upstream.Grant.PerUser() || claims == "" || t.containsSecret(claims) {
+	if !t.permit.req.Upstream.Source().IsFromSignIn() || claims == "" || t.containsSecret(claims) {
 		return nil
 	}
 	if req := t.permit.req; req.Upstream.SharedAccount { // the caller cannot sign in for that account

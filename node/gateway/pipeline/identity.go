@@ -177,7 +177,7 @@ func VersionOf(u *raftfsm.Upstream) UpstreamVersion { return UpstreamVersion{u.N
 // AccountCredentialID returns the id of the stored credential that the caller needs for an upstream: the user's sign-in at their identity
 // provider, the user's own account, or the credential that all callers share.
 func (r *Request) AccountCredentialID(u *raftfsm.Upstream) string {
-	if u.Grant.OnBehalf() && r.Caller.User != nil && !presented.Applies(u, r.Caller) {
+	if u.Source() == raftfsm.SourceExchange && r.Caller.User != nil && !presented.Applies(u, r.Caller) {
 		return raftfsm.CredentialID(raftfsm.IdentityUpstream(r.Caller.User.IdP), raftfsm.UserSubject(r.Caller.UserID()))
 	}
 	return u.CredentialFor(r.Caller.UserID())
@@ -187,7 +187,7 @@ func (r *Request) AccountCredentialID(u *raftfsm.Upstream) string {
 // (generation). A refresh keeps the account, but a user who connects again may choose another. If that cannot be ruled out, the result is
 // false.
 func (r *Request) HasSameAccount(view raftfsm.View, generation uint64) bool {
-	if r.Upstream.Grant != raftfsm.GrantAuthorizationCode && !r.Upstream.EachUser {
+	if source := r.Upstream.Source(); !source.IsOAuthAccount() && source != raftfsm.SourcePersonalKey {
 		return true
 	}
 	c, ok := view.Credential(r.Upstream.CredentialFor(r.Caller.UserID()))

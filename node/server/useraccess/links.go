@@ -18,7 +18,7 @@ func (a Access) ConnectURL(name string, caller identity.Caller, ask upstream.Que
 	if base == "" {
 		return ""
 	}
-	if u, ok := view.Upstream(name); (ok && u.Grant.OnBehalf()) || caller.Paused {
+	if u, ok := view.Upstream(name); (ok && u.Source() == raftfsm.SourceExchange) || caller.Paused {
 		return base + a.signInPath(view, name, caller, ask)
 	}
 	query := url.Values{}

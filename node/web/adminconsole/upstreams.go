@@ -77,6 +77,8 @@ func showUpstream(q *request, d data) error {
 	}
 	d["Connector"] = q.nameOfConnector(u.(*manifest.Upstream))
 	d["Keys"] = client.SharedKeys(u.(*manifest.Upstream))
+	record := u.(*manifest.Upstream).Record()
+	d["PerUser"] = record.PerUser()
 	d["Upstream"], q.Here = u, link("upstreams/show", "name", name, "after", q.Value("after"))
 	d["Rules"] = ruleTable{}
 	if !q.isLiveUpdate() { // a live update uses only the tools, and must not count the groups every few seconds

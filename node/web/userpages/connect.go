@@ -166,7 +166,7 @@ func (c *Handler) checkLinkToken(view raftfsm.View, l link, v *viewer) (name str
 
 // connectable reports whether each user connects their own account to an upstream.
 func connectable(u *raftfsm.Upstream) bool {
-	return u.PerUser() && !u.Grant.OnBehalf()
+	return u.Source().NeedsUserToConnect()
 }
 
 // mayConnect reports whether a user may connect an account at an upstream. To others the upstream looks like one that does not exist.

@@ -58,7 +58,7 @@ func addAccountAt(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, upstrea
 	addAccounts(&accounts, v, u, call.Time)
 	for _, f := range accounts.Findings {
 		isAboutSignIn := f.Upstream == ""
-		if (f.Upstream == upstream.Name && upstream.PerUser()) || (isAboutSignIn && upstream.Grant.OnBehalf()) {
+		if (f.Upstream == upstream.Name && upstream.PerUser()) || (isAboutSignIn && upstream.Source() == raftfsm.SourceExchange) {
 			p.Findings = append(p.Findings, f)
 		}
 	}

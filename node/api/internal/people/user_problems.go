@@ -212,7 +212,7 @@ func addEmergencyStop(p *wire.UserProblems, v raftfsm.View, name string) {
 // lacksAccount reports whether the user has yet to connect an account that the upstream needs.
 func lacksAccount(v raftfsm.View, u *raftfsm.User, upstream *raftfsm.Upstream) bool {
 	account, hasAccount := v.Credential(raftfsm.CredentialID(upstream.Name, raftfsm.UserSubject(u.ID)))
-	return upstream.PerUser() && !upstream.Grant.OnBehalf() && (!hasAccount || account.State == raftfsm.CredentialRevoked)
+	return upstream.Source().NeedsUserToConnect() && (!hasAccount || account.State == raftfsm.CredentialRevoked)
 }
 
 // upstreamOf returns the upstream for all of whose callers a condition matters, or "".

@@ -24,7 +24,7 @@ type upstreamWrite struct {
 func (w upstreamWrite) sealSecrets() (changed, headersChanged bool, err error) {
 	spec := &w.document.Spec
 	switch c := &spec.Credential; {
-	case w.next.Grant == raftfsm.GrantStatic && !w.next.EachUser:
+	case w.next.Source() == raftfsm.SourceSharedKey:
 		if !w.keepsRevoked(raftfsm.SubjectGateway) {
 			w.command.Credential, changed, err = w.api.sealValues(w.view, w.document, w.next, w.old)
 		}
