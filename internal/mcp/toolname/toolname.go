@@ -16,8 +16,7 @@ const (
 	ListSeparator = "__"
 	// maxListed limits the length of a name at /mcp. Models accept 64 characters, and clients add a prefix of their own.
 	maxListed = 44
-	// formerMaxListed is the value that maxListed had in development builds. Names shortened to it are still accepted, because clients may
-	// have stored them.
+	// formerMaxListed is a longer limit. Names shortened to it are never listed, but are accepted, because clients may have stored them.
 	formerMaxListed = 64
 	// hashLength is the length of the suffix of a shortened name: an underscore and eight hex digits.
 	hashLength = 9

@@ -1,4 +1,4 @@
-// Package client is the Go client of a node's admin API. It uses the request and response types of package api.
+// Package client is the Go client of a node's admin API. It uses the request and response types of package wire.
 package client
 
 import (

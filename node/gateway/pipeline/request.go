@@ -54,7 +54,7 @@ const (
 	HeaderMaxListAge, HeaderChangeAge = "Sallyport-Max-List-Age", "Sallyport-Change-Age"
 	// HeaderMaxSessionAge carries Request.SessionAfter in the same way.
 	HeaderMaxSessionAge = "Sallyport-Max-Session-Age"
-	// HeaderAcceptEncoding replaces Accept-Encoding, which a node of 0.2.0 passes on from its client although it cannot decompress.
+	// HeaderAcceptEncoding replaces Accept-Encoding between nodes. It names the encoding that the forwarding node can decompress.
 	HeaderAcceptEncoding = "Sallyport-Accept-Encoding"
 )
 
