@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestOtherVotersArchivesFollowAMovedKey(t *testing.T) {
+func TestBackupIncludesEveryVotersRewrappedKEK(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		var moved atomic.Bool
 		s.change = func(c *Config) {

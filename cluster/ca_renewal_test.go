@@ -49,7 +49,7 @@ func TestCertificateThatIsNotValidYetIsRenewed(t *testing.T) {
 	})
 }
 
-func TestEdgeWithAnExpiredCertificateSaysSo(t *testing.T) {
+func TestEdgeReportsThatItsCertificateHasExpired(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		_, edges := s.form(1, 1)
 		n := edges[0]
@@ -66,7 +66,7 @@ func TestEdgeWithAnExpiredCertificateSaysSo(t *testing.T) {
 	})
 }
 
-func TestRenewalThatStaysDueBacksOff(t *testing.T) {
+func TestCertificateRenewalBacksOffIfARequestedNameIsNeverIssued(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.Names = []string{"never-issued.example"} }
 		s.bootstrap("v1")

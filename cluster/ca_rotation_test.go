@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestNextCAWaitsForTheGracePeriod(t *testing.T) {
+func TestSwitchToTheNextCAIsRefusedDuringTheGracePeriod(t *testing.T) {
 	announced := time.Now().Truncate(time.Second)
 	ca, err := crypto.NewAuthority("c1", announced)
 	if err != nil {

@@ -74,7 +74,8 @@ func TestEdgeCannotForgeARevocation(t *testing.T) {
 		comesTo(t, err, "")
 		own.Signature, err = edge.identity.Key.Sign("sallyport revocation v1", content)
 		comesTo(t, err, "")
-		comesTo(t, own.Verify(func([]*x509.Certificate) (string, error) { return edge.id, nil }), "") // only the signer's role is wrong
+		// The signature is valid, so only the signer's role can cause a refusal.
+		comesTo(t, own.Verify(func([]*x509.Certificate) (string, error) { return edge.id, nil }), "")
 
 		for _, forged := range []revocation.Event{altered, own} {
 			_, err := edge.revocationPeers.Submit(t.Context(), forged)

@@ -19,7 +19,7 @@ func (n *simNode) raiseTerm(term uint64) {
 	comesTo(n.s.t, log.Close(), "")
 }
 
-// withHealth gives each node a registry of conditions.
+// withHealth gives each node a registry of health conditions.
 func withHealth(c *Config) { c.Health = health.New(slog.New(slog.DiscardHandler)) }
 
 // needsAttention reports whether a node has a condition of that name that needs attention.
@@ -47,7 +47,7 @@ func TestEdgeWithAHigherTermDeposesNoLeader(t *testing.T) {
 			_, err := leader.PromoteNode(testContext(t), rogue.id)
 			comesTo(t, err, "cannot become a voter")
 			s.mustPut(write)
-			s.everywhere(edges, write) // an honest edge has a higher term after a rollback of the voters, and must keep serving
+			s.everywhere(edges, write) // An honest edge has a higher term after a rollback of the voters, and must keep serving.
 			s.until("the edges are fresh", time.Minute, allFresh(edges))
 			comesTo(t, leader.Transfer(""), "")
 			s.newLeader(leader)

@@ -18,7 +18,8 @@ import (
 
 var manyEdges = flag.Int("edges", 5, "how many edges TestRevocationReachesFollowers simulates")
 
-// chain makes voters, the edge e1 in the Raft group, e2 and e3 that follow voters, and e4 that follows e2.
+// chain forms a cluster of voters and four edges: e1 is in the Raft group, e2 and e3 replicate from voters, and e4
+// replicates from e2.
 func (s *sim) chain(voters int) (vs, es []*simNode) {
 	s.change = func(c *Config) { c.RaftEdges, c.fanOut = 1, 1 }
 	vs, es = s.form(voters, 1)
@@ -36,7 +37,7 @@ func allFresh(nodes []*simNode) func() bool {
 	}
 }
 
-func TestParentsFormOneTreePerRegion(t *testing.T) {
+func TestFollowersFormOneReplicationTreePerRegion(t *testing.T) {
 	nodes := []*raftfsm.Node{{ID: "v", Role: raftfsm.RoleVoter}, {ID: "removed", Role: raftfsm.RoleEdge, RemovedIndex: 4}}
 	for i, region := range strings.Fields("eu eu eu us eu eu eu") {
 		nodes = append(nodes, &raftfsm.Node{ID: fmt.Sprint(i), Role: raftfsm.RoleEdge, Region: region})
@@ -46,7 +47,7 @@ func TestParentsFormOneTreePerRegion(t *testing.T) {
 	}
 }
 
-func TestFollowersOutliveTheirSources_Long(t *testing.T) {
+func TestFollowersStayFreshWhenTheirParentOrTheLeaderFails_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.chain(3)
 		leaf, open := es[3], s.wires.keep()
@@ -70,7 +71,7 @@ func TestFollowersOutliveTheirSources_Long(t *testing.T) {
 	})
 }
 
-func TestFollowersCatchUpAndEnterTheGroup_Long(t *testing.T) {
+func TestFollowersCatchUpFromASnapshotAndCanJoinTheRaftGroup_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.chain(1)
 		v, leaf := vs[0], es[3]
@@ -81,7 +82,7 @@ func TestFollowersCatchUpAndEnterTheGroup_Long(t *testing.T) {
 		short.TrailingLogs = 0
 		comesTo(t, errors.Join(v.currentRaft().ReloadConfig(short), v.currentRaft().Snapshot().Error()), "")
 		es[1].start()
-		for _, name := range []string{"c", "d"} { // by the snapshot, then with entries behind it
+		for _, name := range []string{"c", "d"} { // The leaf first installs the snapshot, and then restarts with later entries.
 			leaf.stop()
 			leaf.start()
 			s.until("fresh", time.Minute, allFresh(es))
@@ -123,7 +124,7 @@ func TestFollowersAcceptOnlySegmentsSignedByVoters(t *testing.T) {
 		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next-1, term)), "the source sent entries")
 		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next, term+1)), "cluster lacks")
 
-		s.wires.block(v.id, parent.id) // which goes on answering that there is nothing new
+		s.wires.block(v.id, parent.id) // The parent now falls behind, and keeps answering that it has no new entries.
 		s.mustPut("held-back")
 		s.remains("fresh", 11*time.Second, allFresh(es[3:]))
 

@@ -61,7 +61,7 @@ func FuzzPeerMessages(f *testing.F) {
 		}
 		f.Add(data)
 	}
-	f.Add(bytes.Repeat([]byte{0x81}, 100)) // arrays within arrays
+	f.Add(bytes.Repeat([]byte{0x81}, 100)) // This seed is 100 nested CBOR arrays.
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if in, ok := roundTrip[JoinRequest](t, data); ok {
 			_ = in.Self.validate()

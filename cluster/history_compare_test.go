@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// diverge gives the nodes states that the log has not produced, each its own, at the cluster's index. Raft sees nothing wrong.
+// diverge gives each node a different state that the log did not produce. The applied index is unchanged, so Raft
+// does not notice.
 func (s *sim) diverge(nodes ...*simNode) {
 	s.t.Helper()
 	s.converge()
@@ -31,8 +32,8 @@ func (s *sim) diverge(nodes ...*simNode) {
 	}
 }
 
-func TestOnlyTheNodeWithAnotherHistoryStops_Long(t *testing.T) {
-	for _, id := range []string{"v1", "v2", "e1"} { // the leader, another voter and an edge
+func TestOnlyTheNodeWithADivergedHistoryStops_Long(t *testing.T) {
+	for _, id := range []string{"v1", "v2", "e1"} { // These are the leader, another voter and an edge.
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				s.form(3, 2)
@@ -63,7 +64,7 @@ func TestOnlyTheNodeWithAnotherHistoryStops_Long(t *testing.T) {
 	}
 }
 
-func TestNodeChecksTheLeadersPointItself(t *testing.T) {
+func TestDivergedVoterDetectsThatItsHistoryDiffersFromTheLeaders(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.diverge(voters[1])
@@ -73,7 +74,7 @@ func TestNodeChecksTheLeadersPointItself(t *testing.T) {
 	})
 }
 
-func TestDifferenceWithoutAMajorityStopsNobodyForGood_Long(t *testing.T) {
+func TestDivergedNodeStopsOnlyOnceAMajorityDisagreesWithIt_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		leader, healthy, absent := voters[0], voters[1], voters[2]
@@ -87,7 +88,7 @@ func TestDifferenceWithoutAMajorityStopsNobodyForGood_Long(t *testing.T) {
 	})
 }
 
-func TestVotersThatDifferFromEachOtherAreNoMajority_Long(t *testing.T) {
+func TestLeaderKeepsServingWhenTwoVotersDivergeInDifferentWays_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.diverge(voters[1:]...)
@@ -98,7 +99,7 @@ func TestVotersThatDifferFromEachOtherAreNoMajority_Long(t *testing.T) {
 	})
 }
 
-func TestRecoveryOverrulesTheMajority(t *testing.T) {
+func TestVoterStoppedForADivergedHistoryCanRecoverTheClusterAlone(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.diverge(voters[1])

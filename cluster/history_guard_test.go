@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// moveVoters gives the voters addresses that an absent node does not know.
+// moveVoters restarts the voters at new addresses, which nodes that are down do not learn.
 func (s *sim) moveVoters(voters ...*simNode) {
 	for i, n := range voters {
 		n.stop()
@@ -81,8 +81,9 @@ func TestOldMajorityCannotEraseTheCurrentVoter(t *testing.T) {
 	}
 }
 
-// The old voters use the current voter's last term again and write past its log, so that Raft finds the logs to match.
-func TestOldMajorityCannotAppendToTheCurrentVoter(t *testing.T) {
+// The rolled-back voters reuse the up-to-date voter's last term and write past the end of its log, so Raft's own
+// consistency check passes.
+func TestRolledBackMajorityCannotAppendToAnUpToDateVotersLog(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		current, old := voters[0], voters[1:]
@@ -106,7 +107,7 @@ func TestOldMajorityCannotAppendToTheCurrentVoter(t *testing.T) {
 	})
 }
 
-func TestEntriesWaitForTheLeadersAnswer(t *testing.T) {
+func TestFollowerDefersEntriesWhileTheLeaderCannotConfirmItsHistory(t *testing.T) {
 	const requests = 10
 	for name, c := range map[string]struct {
 		level   uint16
@@ -123,7 +124,7 @@ func TestEntriesWaitForTheLeadersAnswer(t *testing.T) {
 				s.level = c.level
 				voters, _ := s.form(2, 0)
 				leader, n := voters[0], voters[1]
-				for _, method := range []string{"GET ", "POST "} { // a pattern with a host takes precedence
+				for _, method := range []string{"GET ", "POST "} { // A pattern with a host overrides the node's real handler.
 					leader.peerNet.members.mux.HandleFunc(method+leader.id+pathLacks, func(w http.ResponseWriter, _ *http.Request) {
 						w.WriteHeader(c.status)
 					})
@@ -143,7 +144,7 @@ func TestEntriesWaitForTheLeadersAnswer(t *testing.T) {
 	}
 }
 
-func TestEdgeStopsIfNoSnapshotCanReplaceOneOfAnotherHistory(t *testing.T) {
+func TestDivergedEdgeStopsIfTheLeadersSnapshotIsOlderThanItsOwn(t *testing.T) {
 	for name, c := range map[string]struct {
 		ownIndexAhead, offeredTermAhead uint64
 		stops                           bool
@@ -185,7 +186,7 @@ func TestEdgeStopsIfNoSnapshotCanReplaceOneOfAnotherHistory(t *testing.T) {
 	}
 }
 
-func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
+func TestAppliedIndexIsPersistedWhenARevocationIsApplied(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		// Revoke several tokens, so that the test cannot pass because a periodic save happened to follow the revocation.
@@ -210,7 +211,7 @@ func TestRevocationIsStoredAsAppliedBeforeItIsConfirmed(t *testing.T) {
 	})
 }
 
-func TestVoterThatIsFarBehindIsNoAlarm_Long(t *testing.T) {
+func TestLaggingVoterIsNotMistakenForADivergedOne_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		behind := except(voters, s.leader())[0]
@@ -225,7 +226,7 @@ func TestVoterThatIsFarBehindIsNoAlarm_Long(t *testing.T) {
 		last := s.leader()
 		last.compact(0)
 		crashAll(s.running()...)
-		startAll(last, behind) // the new leader cannot commit before the other has its snapshot
+		startAll(last, behind) // The new leader cannot commit until the lagging voter has installed its snapshot.
 		s.converge()
 		s.everywhere([]*simNode{behind}, "later")
 	})

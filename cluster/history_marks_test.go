@@ -35,7 +35,7 @@ func TestLeaderOfAnUncommittedRestoreStops_Long(t *testing.T) {
 	}
 }
 
-func TestMarkedVoterAndOneOtherElectNobodyUntilARecovery(t *testing.T) {
+func TestInterruptedRestoreWithOneVoterDownBlocksElectionsUntilRecovery(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		former := s.leader()
@@ -55,14 +55,14 @@ func TestMarkedVoterAndOneOtherElectNobodyUntilARecovery(t *testing.T) {
 	})
 }
 
-func TestMarkEndsIfAMajorityHasTheRestoredState(t *testing.T) {
+func TestInterruptedRestoreMarkIsClearedIfAMajorityHasTheRestoredState(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		former := s.leader()
 		others := except(voters, former)
 		others[0].crash()
 		former.dieInRestore(others[1])
-		former.start() // its log is the longest, so only this node can be elected
+		former.start() // The former leader has the longest log, so only it can be elected.
 		s.converge()
 		if !former.mayCampaign() || former.record().Incarnation != 1 {
 			t.Errorf("mark %v in incarnation %d, want none in 1", former.data.HistoryMark(), former.record().Incarnation)
@@ -70,7 +70,7 @@ func TestMarkEndsIfAMajorityHasTheRestoredState(t *testing.T) {
 	})
 }
 
-func TestMarkEndsIfTheRestoredStateWasNeverStored(t *testing.T) {
+func TestInterruptedRestoreMarkIsClearedIfTheRestoredStateWasNeverStored(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		former, archive := s.leader(), s.saveBackup()
@@ -84,7 +84,7 @@ func TestMarkEndsIfTheRestoredStateWasNeverStored(t *testing.T) {
 	})
 }
 
-func TestMarkedNodeDoesNotServeUnderAnAllowance(t *testing.T) {
+func TestNodeWithAnInterruptedRestoreDoesNotServeStaleState(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		hour := func(raftfsm.View) time.Duration { return time.Hour }
 		s.change = func(c *Config) { c.LongestAllowance, c.ReadyAllowance = hour, hour }

@@ -11,21 +11,24 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// disasters draws what happens to a cluster of three voters and an edge. After each step, an operator replaces the nodes that have stopped.
+// disasters applies random failures to a cluster of three voters and an edge. After each step, it replaces the
+// nodes that have stopped, as an operator would.
 type disasters struct {
 	*sim
 	random   *rand.Rand
 	provider *rotatingProvider
 	archives [][]byte
-	revoked  []string // the gateway tokens whose revocation the cluster must still know
+	revoked  []string // revoked lists the gateway tokens that the cluster must still refuse.
 	names    int
 }
 
-// After every step, all nodes that serve have the same state and refuse the revoked tokens. A node may stop only if the step dooms it.
-// rotatingProvider checks that no refresh token is sent twice.
+// After every step, all serving nodes must have the same state and refuse the revoked tokens. A node may stop only
+// if the step expects it to. rotatingProvider checks that no refresh token is sent twice.
 func TestOneHistoryThroughRandomDisasters(t *testing.T) { playDisasters(t, 0, 1) }
 
-func TestOneHistoryThroughMoreDisasters_Long(t *testing.T) { playDisasters(t, 1, 3) }
+func TestServingNodesAgreeOnTheStateAfterMoreRandomDisasters_Long(t *testing.T) {
+	playDisasters(t, 1, 3)
+}
 
 func playDisasters(t *testing.T, firstSeed, count uint64) {
 	for seed := range seedtest.From(t, firstSeed, count) {
@@ -83,7 +86,7 @@ func (d *disasters) work() {
 	d.compactSome()
 }
 
-// lostWork is a day whose writes the next disaster takes away.
+// lostWork makes the same writes as work, but expects the next disaster to lose them.
 func (d *disasters) lostWork() {
 	d.work()
 	d.revoked = d.revoked[:len(d.revoked)-1]
@@ -173,7 +176,7 @@ func (d *disasters) recover() {
 	d.until("the removed voters stop", 5*time.Second, func() bool { return lost[0].reason() != nil && lost[1].reason() != nil })
 }
 
-// rollBackAll returns all voters to disk snapshots, as the manual says.
+// rollBackAll restores all voters from disk snapshots, following the procedure in the manual.
 func (d *disasters) rollBackAll() {
 	voters := d.voters()
 	d.t.Log("roll back all voters")
@@ -188,7 +191,8 @@ func (d *disasters) rollBackAll() {
 	startAll(voters...)
 }
 
-// rollBackTwo returns two voters to disk snapshots without a mark. The operator then recovers from the third, which has lost nothing.
+// rollBackTwo restores two voters from disk snapshots without marking them as rolled back. It then recovers the
+// cluster from the third, which has lost nothing.
 func (d *disasters) rollBackTwo() {
 	voters, edge := d.voters(), d.edge()
 	current, old := voters[0], voters[1:]

@@ -59,7 +59,7 @@ func TestEdgeJoinsOnlyUnderANameOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestMemberKeepsANameThatIsNoLongerItsOwn(t *testing.T) {
+func TestEdgeKeepsItsCertificateNameWhenItBecomesThePublicURL(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		leader, edge := s.bootstrap("v1"), s.add("e1", "eu")
 		comesTo(t, edge.join(s.token(raftfsm.RoleEdge), leader), "")
@@ -71,7 +71,7 @@ func TestMemberKeepsANameThatIsNoLongerItsOwn(t *testing.T) {
 	})
 }
 
-func TestPodsShareOnlyTheNameThatVotersAllow_Long(t *testing.T) {
+func TestPodsMayShareOnlyTheConfiguredHostName_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		p := newPlatform(s)
 		s.change = func(c *Config) { c.Pods, c.PodSharedName = p, "gateway.example" }
@@ -89,7 +89,7 @@ func TestPodsShareOnlyTheNameThatVotersAllow_Long(t *testing.T) {
 		join("g", leader.self.URL, "--pod-shared-name")
 		join("g", "https://g.example", "").crash()
 		time.Sleep(time.Minute)
-		join("g", "https://g.example", "") // it takes over the name of the dead member that it replaces
+		join("g", "https://g.example", "") // The new pod takes over the host name of the dead member that it replaces.
 
 		byToken := s.add("h", "eu")
 		byToken.self.URL = "https://gateway.example"

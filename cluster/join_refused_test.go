@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// refused joins and expects to be refused.
+// refused tries to join the cluster, and fails the test unless the error contains want.
 func (n *simNode) refused(what string, token crypto.JoinToken, want string, via ...*simNode) {
 	n.s.t.Helper()
 	err := n.join(token, via...)
@@ -28,7 +28,7 @@ func (n *simNode) refused(what string, token crypto.JoinToken, want string, via 
 	}
 }
 
-func TestJoinIsRefused(t *testing.T) {
+func TestJoinIsRefusedForAnInvalidTokenNodeIDOrRegion(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(2, 0)
 		leader := s.leader()
@@ -161,7 +161,7 @@ func (n *simNode) ask(token crypto.JoinToken, via *simNode, change func(*JoinReq
 	change(&in)
 	in.Signature, err = token.Sign(in.statement())
 	if err != nil {
-		in.Signature = make([]byte, ed25519.SignatureSize) // what no node would sign
+		in.Signature = make([]byte, ed25519.SignatureSize) // The request is too malformed to be signed, so it gets a dummy signature.
 	}
 	client := sock.ClientTo(protocolJoin, via.addr.String(), func([]*x509.Certificate) error { return nil }, false)
 	return ask[JoinAnswer](testContext(s.t), client, "member", pathJoin, in)

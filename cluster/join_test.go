@@ -67,7 +67,7 @@ func TestJoinedNodesGetCertificatesAndState(t *testing.T) {
 			}
 		}
 
-		// All of it holds after every node was restarted.
+		// The cluster must still work after all nodes have restarted.
 		for _, n := range s.running() {
 			n.stop()
 		}
@@ -80,7 +80,7 @@ func TestJoinedNodesGetCertificatesAndState(t *testing.T) {
 	})
 }
 
-// The write that consumes the token may be made, and its answer lost.
+// The leader may commit the write that consumes the join token although the joining node never gets the response.
 func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
@@ -112,7 +112,7 @@ func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 			t.Fatal("the data directory is marked as a member although the join failed")
 		}
 
-		// Nobody else can use the token meanwhile, also under the name of that node.
+		// No other node can use the token meanwhile, even with the same node id.
 		impostor := s.add("e1x", "us")
 		impostor.id = "e1"
 		impostor.refused("another node of the same name", token, "used by another node", leader)
@@ -182,7 +182,8 @@ func TestRenewalCannotChangeAnEdgesIdentity(t *testing.T) {
 	})
 }
 
-// Keys that change between the look at them and the admission must not leave the node with the old ones.
+// Keys may rotate after the leader has wrapped them for a joining node but before it admits the node. The node
+// must still get the new keys.
 func TestNodeJoiningDuringKeyRotationGetsTheCurrentKeys_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
@@ -196,7 +197,7 @@ func TestNodeJoiningDuringKeyRotationGetsTheCurrentKeys_Long(t *testing.T) {
 		go func() {
 			defer close(stopped)
 			for {
-				_ = leader.RotateKeys(context.Background()) // most are refused: one is under way
+				_ = leader.RotateKeys(context.Background()) // Most calls fail because a rotation is already in progress.
 				select {
 				case <-stop:
 					return
@@ -223,7 +224,7 @@ func TestNodeJoiningDuringKeyRotationGetsTheCurrentKeys_Long(t *testing.T) {
 	})
 }
 
-// A token that was made a moment ago is known to the leader first.
+// A lagging member may not yet know a join token that the leader has just created.
 func TestJoinSucceedsThroughALaggingMember_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
@@ -242,7 +243,7 @@ func TestJoinSucceedsThroughALaggingMember_Long(t *testing.T) {
 			t.Errorf("join through a member that is behind: %v", err)
 		}
 
-		// A member that is cut off from the leader cannot help; the next address can.
+		// If the first member is cut off from the leader, the node joins through the next address.
 		token = s.token(raftfsm.RoleEdge)
 		s.wires.cut([]string{behind.id}, ids(slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == behind })...))
 		time.Sleep(5 * time.Second)
@@ -274,7 +275,7 @@ func TestJoinSendsNoRequestToAServerThatFailsThePinCheck(t *testing.T) {
 	})
 }
 
-func TestJoinWaitsOnlyForAMemberThatMayBeStarting(t *testing.T) {
+func TestJoinRetriesAnUnreachableMemberButNotAWrongToken(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
 		token := s.token(raftfsm.RoleEdge)

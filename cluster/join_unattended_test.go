@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// platform vouches for pods whose token is NAME/ROLE.
+// platform is a fake Kubernetes API that accepts pod tokens of the form NAME/ROLE.
 type platform struct {
 	authority *atomic.Pointer[[]byte]
 	token     string
@@ -131,7 +131,7 @@ func TestPodVoterLimitCanBeConfigured(t *testing.T) {
 	})
 }
 
-func TestEdgesGetTheNameOfTheMCPURLButNoneOfTheirChoice(t *testing.T) {
+func TestEdgeCertificateCoversTheMCPURLButNoExtraRequestedNames(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		p := newPlatform(s)
 		s.change = func(c *Config) {
@@ -220,7 +220,7 @@ func TestEdgesShareATokenAndAreRemovedWhenDead_Long(t *testing.T) {
 	})
 }
 
-func TestSeedsReuniteNodesWithNewAddresses_Long(t *testing.T) {
+func TestNodesWithNewAddressesFindEachOtherThroughSeeds_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		for i, n := range s.all() {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSessionKeyOutlastsARetiredVoterUntilItIsCompromised(t *testing.T) {
+func TestRemovingAVoterRotatesTheSessionKeyOnlyIfItIsCompromised(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		leader := s.leader()

@@ -12,7 +12,7 @@ import (
 )
 
 // A request to a leader that dies goes to the next leader as soon as there is one, without waiting for its timeout.
-func TestRequestsMoveToTheNextLeader_Long(t *testing.T) {
+func TestForwardedRequestsAreRetriedAsSoonAsANewLeaderIsElected_Long(t *testing.T) {
 	const soon = 500 * time.Millisecond
 	for name, ask := range map[string]func(*simNode) error{
 		"write": func(n *simNode) error {

@@ -27,7 +27,7 @@ func testContext(t testing.TB) context.Context {
 // tempDir uses a file system in memory if it has room, because these tests sync often and never lose power.
 func tempDir(t testing.TB) string {
 	t.Helper()
-	const memory, needed = "/dev/shm", 1 << 30 // a container has only 64 MB by default
+	const memory, needed = "/dev/shm", 1 << 30 // A container's /dev/shm has only 64 MB by default.
 	if usable, err := storage.NewDisk(memory).Usable(); err != nil || usable < needed {
 		return t.TempDir()
 	}
@@ -67,7 +67,7 @@ func openDirOf(t testing.TB, path, id string) *DataDir {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = d.Close() }) // again, if the test has closed it
+	t.Cleanup(func() { _ = d.Close() }) // The error is ignored because the test may have closed the directory.
 	return d
 }
 
@@ -78,7 +78,7 @@ func closeDir(t testing.TB, d *DataDir) {
 	}
 }
 
-// loopback is a socket of the machine's: not for use in a bubble of virtual time.
+// loopback opens a real UDP socket, so it must not be used in a synctest bubble.
 func loopback(t testing.TB) net.PacketConn {
 	t.Helper()
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -88,7 +88,7 @@ func loopback(t testing.TB) net.PacketConn {
 	return conn
 }
 
-// alone is the configuration of a node that begins a cluster. All runs of a test share the key-encryption key.
+// alone starts single-node clusters. It keeps the same key-encryption key across restarts.
 type alone struct {
 	kek *crypto.KEK
 	t   testing.TB

@@ -41,7 +41,7 @@ func (n *simNode) warns(text string) bool {
 }
 
 func TestNewAddressIsRecordedOnlyIfItIsReachable_Long(t *testing.T) {
-	for _, id := range []string{"v1", "v2"} { // the leader and another voter
+	for _, id := range []string{"v1", "v2"} { // These are the leader and another voter.
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				var announced atomic.Pointer[string]
@@ -92,7 +92,7 @@ func TestVotersElectALeaderWhileDNSIsDown_Long(t *testing.T) {
 				s.until("all names are recorded", time.Minute, func() bool {
 					return !slices.ContainsFunc(s.all(), func(n *simNode) bool { return s.recordedAddr(n.id) != n.id+".test:7443" })
 				})
-				time.Sleep(2 * time.Second) // the nodes resolve the new records
+				time.Sleep(2 * time.Second) // Let the nodes resolve the new host names before DNS fails.
 				isDown.Store(true)
 				first.crash()
 				for _, n := range s.running() {
@@ -129,7 +129,8 @@ func TestMemberKeepsItsRecordedRegion(t *testing.T) {
 		}
 		n := edges[0]
 		n.stop()
-		if err := (directory.LastKnown{}).Save(&DataDir{Path: n.path}); err != nil { // as after an upgrade
+		// Clear the locally stored region, which is also missing after an upgrade.
+		if err := (directory.LastKnown{}).Save(&DataDir{Path: n.path}); err != nil {
 			t.Fatal(err)
 		}
 		n.self.Region = "us"
@@ -141,7 +142,7 @@ func TestMemberKeepsItsRecordedRegion(t *testing.T) {
 	})
 }
 
-func TestNodeThatTheLeaderCannotReachSaysSo(t *testing.T) {
+func TestNodeReportsThatTheLeaderCannotReachIt(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		_, edges := s.form(1, 1)
 		n := edges[0]

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A new node replays the cluster's record long before the entry that gives it the keyring for the gossip keys.
+// A new node applies the cluster record, with the sealed gossip keys, long before it gets the keyring that decrypts them.
 func TestGossipTriesToStartAsSoonAsAKeyringChanges(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(1, 0)

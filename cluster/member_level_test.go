@@ -31,7 +31,7 @@ func (s *sim) recordedLevel(id string) uint16 {
 
 func (s *sim) isUpgraded() bool { return s.leader().Read().UsesLevel(raftfsm.Level) }
 
-func TestAnyMemberHoldsTheLevel_Long(t *testing.T) {
+func TestAnyMemberInCompatibilityModeKeepsTheCommandLevelFromRising_Long(t *testing.T) {
 	for _, id := range []string{"v3", "e1"} {
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -47,7 +47,7 @@ func TestAnyMemberHoldsTheLevel_Long(t *testing.T) {
 	}
 }
 
-func TestNewClusterUsesTheLevelAtWhichItIsHeld(t *testing.T) {
+func TestClusterBootstrappedInCompatibilityModeUsesTheOlderCommandLevel(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.Self.Level = raftfsm.ReleasedLevel }
 		if got := s.bootstrap("v1").Read().LevelInUse(); got != raftfsm.ReleasedLevel {
@@ -56,7 +56,7 @@ func TestNewClusterUsesTheLevelAtWhichItIsHeld(t *testing.T) {
 	})
 }
 
-func TestLevelRisesToTheLowestAmongTheMembers_Long(t *testing.T) {
+func TestCommandLevelRisesToTheHighestThatAllMembersSupport_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.formHeld()
 		s.nodes["v1"].restartWithLevel(raftfsm.ReleasedLevel)
@@ -66,7 +66,7 @@ func TestLevelRisesToTheLowestAmongTheMembers_Long(t *testing.T) {
 	})
 }
 
-func TestHeldLevelIsRefusedAfterTheUpgrade_Long(t *testing.T) {
+func TestNodeInCompatibilityModeStopsIfTheUpgradeHasFinished_Long(t *testing.T) {
 	for name, test := range map[string]struct {
 		id      string
 		wasDown bool
@@ -99,7 +99,7 @@ func TestHeldLevelIsRefusedAfterTheUpgrade_Long(t *testing.T) {
 	}
 }
 
-func TestNodeWithAHeldLevelJoinsOnlyAHeldCluster(t *testing.T) {
+func TestNodeCannotJoinWithALowerCommandLevelThanTheClusterUses(t *testing.T) {
 	for name, test := range map[string]struct {
 		cluster, joiner uint16
 		want            string

@@ -18,7 +18,7 @@ func TestLaggingEdgesDoNotDelayARotation(t *testing.T) {
 		{raftfsm.RoleVoter, time.Second, true},
 		{raftfsm.RoleVoter, time.Hour, true},
 		{raftfsm.RoleEdge, time.Second, true},
-		{raftfsm.RoleEdge, bound, true}, // its clock may differ from the leader's
+		{raftfsm.RoleEdge, bound, true}, // The rotation still waits, because the edge's clock may differ from the leader's.
 		{raftfsm.RoleEdge, bound + maxSkew, false},
 	} {
 		if got := mayDelayRotation(c.role, c.age, bound); got != c.want {

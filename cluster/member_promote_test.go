@@ -34,20 +34,20 @@ func TestPromotingAnEdgeWithARaisedTermIsRefused_Long(t *testing.T) {
 }
 
 // More than maxVoterLag entries are committed between two reports of the new node.
-func TestNodeGetsItsVoteInABusyCluster_Long(t *testing.T) {
+func TestJoiningNodeIsPromotedToVoterInABusyCluster_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		leader := s.bootstrap("v1")
 		s.joined("v2", raftfsm.RoleVoter, "eu")
 		s.until("v2 has its vote", 15*time.Second, func() bool {
-			s.mustPut(names("a", 12)...) // 600 a second
+			s.mustPut(names("a", 12)...) // This makes 600 writes a second.
 			voters, _ := configuration(leader.Node)
 			return len(voters) == 2
 		})
 	})
 }
 
-// Below raftfsm.RecoveryLevel, a confirmation is the only evidence of a node's history.
-func TestVoteNeedsAConfirmationSinceTheNodeReturned(t *testing.T) {
+// Below raftfsm.RecoveryLevel, a successful freshness check is the only evidence that a node shares the leader's history.
+func TestReturningNodeIsPromotedOnlyAfterANewFreshnessCheck(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.level = raftfsm.OldestLevel
 		mb := s.bootstrap("v1").membership

@@ -30,7 +30,7 @@ func copyDir(t *testing.T, from, to string) {
 }
 
 // A node whose data was restored from a copy has forgotten its acknowledgements and votes.
-func TestNodeWithOldDataStops_Long(t *testing.T) {
+func TestNodeStartedFromAnOldCopyOfItsDataDirectoryStops_Long(t *testing.T) {
 	for _, compacted := range []bool{false, true} {
 		name := map[bool]string{false: "it gets entries", true: "it gets a snapshot"}[compacted]
 		t.Run(name, func(t *testing.T) {
@@ -44,7 +44,7 @@ func TestNodeWithOldDataStops_Long(t *testing.T) {
 				s.settled(ids(voters...), nil)
 				s.mustPut(names("A", 30)...)
 				s.everywhere(voters, "A29")
-				time.Sleep(3 * time.Second) // it reports what it has
+				time.Sleep(3 * time.Second) // Let the node report its applied index to the leader.
 				n.stop()
 				if compacted {
 					leader.compact(0)
@@ -57,7 +57,7 @@ func TestNodeWithOldDataStops_Long(t *testing.T) {
 				}
 				s.remains("the node is not fresh", 10*time.Second, func() bool { return !n.fresh() })
 				s.mustPut("after")
-				n.stop() // by now the leader has filled its log
+				n.stop() // The leader has refilled the node's log by now, but the next start must still fail.
 				if err := n.open(false); !errors.Is(err, ErrOldData) {
 					t.Errorf("the next start returned %v, want %v", err, ErrOldData)
 				}
@@ -66,7 +66,7 @@ func TestNodeWithOldDataStops_Long(t *testing.T) {
 	}
 }
 
-// A node that is killed and started over and over has old data at no time.
+// A node that crashes and restarts repeatedly must never be taken for an old copy of its data directory.
 func TestFrequentRestartsAreNotMistakenForOldData_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
@@ -95,7 +95,7 @@ func (n *simNode) move(addr net.IP) {
 	n.self.ClusterAddr = n.addr.String()
 }
 
-// Machines get new addresses, also two at a time, which then cannot know each other's.
+// Some rounds move two nodes at once, so that neither knows the other's new address.
 func TestNodesRejoinAtNewAddresses_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
@@ -280,7 +280,7 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 		s.everywhere([]*simNode{left, edges[0]}, "before", "after")
 		s.until("the edge is fresh", 20*time.Second, edges[0].fresh)
 
-		// It took effect once.
+		// A restart must not run the recovery again.
 		left.stop()
 		left.start()
 		s.until("the recovered node leads again", 20*time.Second, func() bool { return s.leads() == left })
@@ -312,7 +312,7 @@ func TestRecoveryFailsIfTheLogHasAnUnknownCommand(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		known[1] = 0x7f // the high byte of the type
+		known[1] = 0x7f // Changing the high byte of the command type makes the command unknown.
 		n.doomed = true
 		n.currentRaft().Apply(known, time.Second)
 		if reason := n.ended(); !strings.Contains(reason, "later version") {
@@ -336,7 +336,7 @@ func TestRecoveryFailsIfTheLogHasAnUnknownCommand(t *testing.T) {
 	})
 }
 
-func TestLeaveEndsMembership(t *testing.T) {
+func TestLeaveRemovesAnyMemberExceptTheLastVoter(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		leader := s.leader()
@@ -360,7 +360,7 @@ func TestLeaveEndsMembership(t *testing.T) {
 		left := slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == follower })
 		s.settled(ids(left...), nil)
 
-		// Two voters are left, of which one is dead: the other may not go.
+		// Two voters are left. The leader can still leave after the other has crashed and returned.
 		other := left[0]
 		if other == s.leader() {
 			other = left[1]

@@ -40,7 +40,7 @@ func (n *simNode) revive() {
 	n.failure = nil
 }
 
-// attempts are the ways of a stranger to others: it is refused if all of them fail.
+// attempts tries to reach a node over several peer protocols, and returns the error of each attempt.
 func (s *sim) attempts(sock *transport.PeerSocket, to string) map[string]error {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(testContext(s.t), 10*time.Second)
@@ -49,7 +49,7 @@ func (s *sim) attempts(sock *transport.PeerSocket, to string) map[string]error {
 	return map[string]error{protocolPeer: peer, protocolRaft: s.speakRaft(sock, to)}
 }
 
-// speakRaft sends a Raft message that ends the leader's term if it is accepted.
+// speakRaft sends a Raft message with a high term, which deposes the leader if it is accepted.
 func (s *sim) speakRaft(sock *transport.PeerSocket, to string) error {
 	streams := sock.Streams(protocolRaft)
 	defer streams.Close()
@@ -118,7 +118,7 @@ func TestRemovedNodeIsDisconnectedAndCannotReturn(t *testing.T) {
 				gone.stop()
 				gone.revive()
 
-				// The removed node can neither return with its old identity
+				// The removed node cannot return with its old identity.
 				if err := gone.open(false); err != nil {
 					t.Logf("the removed node does not even open: %v", err)
 				} else if reason := gone.ended(); !strings.Contains(reason, "was removed from the cluster") {
@@ -133,7 +133,7 @@ func TestRemovedNodeIsDisconnectedAndCannotReturn(t *testing.T) {
 					sock := s.socket(gone, certificate)
 					s.allRefused("the removed node", sock, to.id, "")
 				}
-				// nor join again with its old data.
+				// The removed node cannot join again with its old keys or id either.
 				again := s.add("again", "eu")
 				again.claim()
 				for _, file := range []string{"identity/tls.key", "identity/wrap.key"} {
@@ -201,7 +201,7 @@ func TestNonMembersAreRefused(t *testing.T) {
 		voters, edges := s.form(3, 1)
 		leader := s.leader()
 		cluster := leader.record().ID
-		other, err := crypto.NewAuthority(cluster, time.Now()) // who cannot be told apart by name
+		other, err := crypto.NewAuthority(cluster, time.Now()) // This foreign CA has the same name as the cluster's.
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -281,7 +281,8 @@ func TestNonMembersAreRefused(t *testing.T) {
 	})
 }
 
-// Certificates may expire while all of a cluster is down: voters are known by their keys, and renew.
+// Certificates may expire while the whole cluster is down. Voters then recognize each other by their keys, and
+// renew their certificates.
 func TestOnlyVotersReconnectWithExpiredCertificates_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)

@@ -48,7 +48,7 @@ func TestReturningVotersStopWhenTheyReachTheSurvivor(t *testing.T) {
 	}
 }
 
-func TestEdgeCannotTellAVoterThatItWasRemoved(t *testing.T) {
+func TestVoterIgnoresARemovalNoticeFromAnEdge(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		_, edges := s.form(3, 1)
 		leader, edge := s.leader(), edges[0]
@@ -66,7 +66,7 @@ func TestEdgeCannotTellAVoterThatItWasRemoved(t *testing.T) {
 }
 
 // A service manager keeps restarting the lost voters, which the operator has not removed yet.
-func TestLostVotersWithAnotherHistoryDoNotStopTheSurvivor_Long(t *testing.T) {
+func TestReturningDivergedVotersDoNotStopTheRecoveredVoter_Long(t *testing.T) {
 	for name, level := range map[string]uint16{"upgraded": raftfsm.Level, "compatible with the last release": raftfsm.OldestLevel} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

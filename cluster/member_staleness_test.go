@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRevocationWaitsForTheBoundOfTheNodeThatIsCutOff_Long(t *testing.T) {
+func TestRevocationWaitsForThePartitionedNodesOwnMaxStaleness_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.change = func(c *Config) { c.MaxStaleness = 40 * time.Second }
@@ -27,7 +27,7 @@ func TestRevocationWaitsForTheBoundOfTheNodeThatIsCutOff_Long(t *testing.T) {
 	})
 }
 
-func TestNodesThatAgreeOnTheirBoundRecordNothing(t *testing.T) {
+func TestMaxStalenessIsNotRecordedIfAllNodesUseTheSameValue(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 1)
 		s.remains("no bound is recorded", 10*time.Second, func() bool { return !s.leader().Read().HasStalenessBounds() })

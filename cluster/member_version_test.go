@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestOnlyAVoterOfAnOldReleaseBlocksAStart(t *testing.T) {
+func TestVersionCheckAtStartFailsForAnOutdatedVoterButNotForAnEdge(t *testing.T) {
 	claimLevel := func(n *simNode, level uint16) {
 		self := *n.Node.self.Load()
 		self.Level = level
@@ -16,7 +16,7 @@ func TestOnlyAVoterOfAnOldReleaseBlocksAStart(t *testing.T) {
 	for name, claimOldRelease := range map[string]func(*simNode){
 		"low level": func(n *simNode) { claimLevel(n, raftfsm.OldestLevel-1) },
 		"no route": func(n *simNode) {
-			for _, method := range []string{"GET ", "POST "} { // a pattern with a host takes precedence
+			for _, method := range []string{"GET ", "POST "} { // A pattern with a host overrides the node's real handler.
 				n.peerNet.members.mux.HandleFunc(method+n.id+pathLevel, http.NotFound)
 			}
 		},

@@ -37,7 +37,7 @@ func TestCloneThatCannotReachItsOriginalStops_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		_, edges := s.form(3, 1)
 		n := edges[0]
-		time.Sleep(5 * time.Second) // the original has the whole log, so its clone is not an old copy
+		time.Sleep(5 * time.Second) // Let the original receive the whole log, so that its clone is not taken for an old copy.
 		s.wires.block(n.id, n.id)
 		clone := s.cloneOf(n)
 		clone.start()
@@ -52,9 +52,9 @@ func TestCloneThatCannotReachItsOriginalStops_Long(t *testing.T) {
 	})
 }
 
-func TestLeaderKeepsTheOlderOfTwoProcesses(t *testing.T) {
+func TestLeaderKeepsTheOlderOfTwoProcessesWithTheSameNodeID(t *testing.T) {
 	type report struct {
-		at, started    time.Duration // in seconds
+		at, started    time.Duration // Both times are in seconds.
 		process        string
 		began, applied uint64
 		want           error

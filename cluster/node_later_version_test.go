@@ -22,7 +22,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// used makes the data directory of a node that has a snapshot and log entries behind it.
+// used creates a data directory that contains a snapshot and later log entries.
 func used(t *testing.T, nodes alone) (path string) {
 	t.Helper()
 	ctx := testContext(t)
@@ -47,7 +47,7 @@ func used(t *testing.T, nodes alone) (path string) {
 	return d.Path
 }
 
-// The node reports the problem and changes no file.
+// The node must report that the data is from a later version, and leave all files unchanged.
 func TestDataOfALaterVersionIsRefused_Long(t *testing.T) {
 	nodes := newAlone(t)
 	whole := used(t, nodes)
@@ -163,13 +163,13 @@ func change(t *testing.T, path string, how func([]byte) []byte) {
 	}
 }
 
-// raise raises the format in a first byte.
+// raise increments the format version in the first byte of a file.
 func raise(t *testing.T, path string) {
 	t.Helper()
 	change(t, path, func(data []byte) []byte { data[0]++; return data })
 }
 
-// laterRevocation keeps an event with a field that this version does not know.
+// laterRevocation stores a pending revocation with a field that this version does not know.
 func laterRevocation(t *testing.T, dir string) {
 	t.Helper()
 	data, err := cbor.Marshal(map[int]any{9: "new"})
@@ -186,7 +186,7 @@ func laterRevocation(t *testing.T, dir string) {
 	}
 }
 
-// appendLog puts a command behind the log.
+// appendLog appends a command to the Raft log in dir.
 func appendLog(t *testing.T, dir string, data []byte) {
 	t.Helper()
 	s, err := storage.OpenLog(storage.LogPath(dir), nil)
@@ -232,8 +232,8 @@ func addSnapshot(t *testing.T, dir string, how func([]byte) []byte) {
 	}
 }
 
-// contents sums the files of a data directory. Of the Raft log, in whose file bbolt counts how often it was opened, it takes the term and
-// the entries.
+// contents returns a hash of each file in a data directory. For the Raft log it hashes only the term and the
+// entries, because bbolt changes the file whenever it is opened.
 func contents(t *testing.T, dir string) map[string][sha256.Size]byte {
 	t.Helper()
 	found := map[string][sha256.Size]byte{"entries": sha256.Sum256(readAll(t, storage.LogPath(dir)))}

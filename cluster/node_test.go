@@ -64,7 +64,7 @@ func TestStateIsRestoredFromASnapshot(t *testing.T) {
 	}
 }
 
-func TestOneNodePerDataDir(t *testing.T) {
+func TestSecondNodeCannotOpenADataDirectoryInUse(t *testing.T) {
 	nodes := newAlone(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
@@ -110,7 +110,7 @@ func TestUnknownCommandStopsTheNode(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	known[1] = 0x7f // the high byte of the type
+	known[1] = 0x7f // Changing the high byte of the command type makes the command unknown.
 	n.currentRaft().Apply(known, time.Second)
 	select {
 	case err := <-n.Failed():
@@ -194,7 +194,7 @@ func TestFullDiskAcceptsOnlyRevocationsAndRenewals(t *testing.T) {
 	}
 }
 
-// Raft panics when it cannot store its term, and writes to a deleted file are lost.
+// The node must stop cleanly, because Raft panics if it cannot store its term, and writes to a deleted file are lost.
 func TestUnwritableLogStopsTheNode(t *testing.T) {
 	nodes := newAlone(t)
 	ctx := testContext(t)

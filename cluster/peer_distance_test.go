@@ -74,7 +74,7 @@ func TestNearestVoterIsAskedInOneRoundTripUnlessItFails_Long(t *testing.T) {
 			return by, time.Since(began), err
 		}
 		s.pass(30 * time.Second)
-		_, _, err := ask("") // has the other voters measured
+		_, _, err := ask("") // The first request makes the edge measure its distance to the other voters.
 		comesTo(t, err, "")
 		s.pass(10 * time.Second)
 		if by, took, err := ask(""); by != nearest.id || took > 3*nearby {

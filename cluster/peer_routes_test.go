@@ -27,7 +27,7 @@ func (s *sim) echoRoute(route rpc.Route) func(from, to *simNode, text string) er
 	}
 }
 
-func TestRouteAdmitsOnlyItsCallersAndSize(t *testing.T) {
+func TestPeerRouteRefusesUnauthorizedRolesAndOversizedRequests(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		send := s.echoRoute(rpc.ForVoters("/test", 100))
 		voters, edges := s.form(2, 1)
@@ -43,11 +43,11 @@ func TestRouteAdmitsOnlyItsCallersAndSize(t *testing.T) {
 		_, err := leader.PromoteNode(t.Context(), edge.id)
 		comesTo(t, err, "")
 		s.settled(ids(leader, voters[1], edge), nil)
-		comesTo(t, send(edge, leader, ""), "") // on the connection that it opened as an edge
+		comesTo(t, send(edge, leader, ""), "") // The promoted node is accepted on the connection that it opened as an edge.
 	})
 }
 
-func TestRouteWithoutCallersAdmitsNoNode(t *testing.T) {
+func TestPeerRouteWithoutAllowedCallersRefusesEveryNode(t *testing.T) {
 	for _, from := range []Peer{{}, {"e", "edge"}, {"v", "voter"}} {
 		if checkCaller(rpc.Route{Pattern: "/test"}, from) == nil {
 			t.Errorf("a route that names no callers admits %+v", from)
@@ -55,7 +55,7 @@ func TestRouteWithoutCallersAdmitsNoNode(t *testing.T) {
 	}
 }
 
-func TestRateOfARouteHoldsBackOnlyTheEdgeThatExceedsIt(t *testing.T) {
+func TestPeerRouteRateLimitThrottlesOnlyTheEdgeThatExceedsIt(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = withHealth
 		send := s.echoRoute(rpc.ForMembers("/test", 100, rpc.PerSecond(1, 5)))

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// hangingDisk has the next write to a log hang after hang, until release.
+// hangingDisk returns two functions: hang makes the next write to a Raft log block, and release unblocks it.
 func hangingDisk(s *sim) (hang, release func()) {
 	var hangs atomic.Bool
 	released := make(chan struct{})
@@ -24,7 +24,7 @@ func hangingDisk(s *sim) (hang, release func()) {
 	return func() { hangs.Store(true) }, sync.OnceFunc(func() { close(released) })
 }
 
-// A disk that hangs keeps Raft from stepping down, but not its heartbeats from being sent.
+// A leader with a hanging disk still sends heartbeats, so Raft alone would never replace it.
 func TestLeaderWithAStuckDiskIsReplaced(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		hang, release := hangingDisk(s)
@@ -42,14 +42,14 @@ func TestLeaderWithAStuckDiskIsReplaced(t *testing.T) {
 	})
 }
 
-// A disk that takes the first entry of a term too late must not leave the cluster with a leader that does not take office.
-func TestTermIsEstablishedAfterAStuckWrite_Long(t *testing.T) {
+// If the first log write of a term stalls, the cluster must not be left with a leader that never becomes ready.
+func TestLeaderBecomesReadyAfterTheFirstWriteOfItsTermStalls_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		var hangs atomic.Bool
 		s.change = func(c *Config) {
 			c.beforeLogWrite = func(logs []*raft.Log) {
 				if logs[0].Type == raft.LogNoop && hangs.CompareAndSwap(true, false) {
-					time.Sleep(12 * time.Second) // longer than an entry may wait to enter the log
+					time.Sleep(12 * time.Second) // This exceeds the timeout for adding an entry to the log.
 				}
 			}
 		}
@@ -79,7 +79,7 @@ func TestOnlyVoterKeepsLeadingWithAStuckDisk(t *testing.T) {
 		voter := s.leader()
 		hang()
 		go func() { _ = voter.put("late") }()
-		for i := range 100 { // more than Raft's queue of requests to verify leadership holds
+		for i := range 100 { // 100 reads would overflow Raft's queue of leadership checks.
 			if _, err := edges[0].ReadIndex(testContext(t)); err != nil {
 				t.Fatalf("read %d during the write: %v", i, err)
 			}
@@ -93,7 +93,7 @@ func TestOnlyVoterKeepsLeadingWithAStuckDisk(t *testing.T) {
 	})
 }
 
-func TestCatchUpOutlastsASlowWriteOfAFollower(t *testing.T) {
+func TestCatchUpSucceedsDespiteASlowLogWriteOnTheFollower(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		var isSlow atomic.Bool
 		s.change = func(c *Config) {
@@ -132,7 +132,7 @@ func TestLeaderWithASlowDiskHandsOverToAFasterVoter_Long(t *testing.T) {
 				voters, _ := s.form(3, 0)
 				isSlow.Store(true)
 				for i := range 12 {
-					_ = s.leader().put(fmt.Sprint("A", i)) // a write during the transfer may fail
+					_ = s.leader().put(fmt.Sprint("A", i)) // A write during the transfer may fail.
 					time.Sleep(200 * time.Millisecond)
 					for _, n := range voters[1:] {
 						if err := n.Freshness().Check(); err != nil {

@@ -23,15 +23,15 @@ func commandEntry(t *testing.T, index uint64, c raftfsm.Command) *raft.Log {
 	return &raft.Log{Index: index, Term: 3, Type: raft.LogCommand, Data: data}
 }
 
-// stoppingFSM returns a state machine whose node shuts down as soon as it is told to, and the reasons that the node was given.
+// stoppingFSM returns a state machine whose fatal errors do not block, and the list in which they are collected.
 func stoppingFSM(state *raftfsm.State) (*fsm, *[]error) {
 	stop, reasons := make(chan struct{}), new([]error)
 	close(stop)
 	return &fsm{state: state, stop: stop, fatal: func(err error) { *reasons = append(*reasons, err) }}, reasons
 }
 
-func TestEntryThatPanicsIsNamedWithoutItsContent(t *testing.T) {
-	f, reasons := stoppingFSM(new(raftfsm.State)) // a state that New has not prepared panics at any command
+func TestPanicWhileApplyingAnEntryReportsItsIndexButNotItsContent(t *testing.T) {
+	f, reasons := stoppingFSM(new(raftfsm.State)) // An uninitialized state panics on any command.
 	f.Apply(commandEntry(t, 7, &raftfsm.DeletePolicy{Name: "confidential"}))
 	text := fmt.Sprint(errors.Join(*reasons...))
 	for _, want := range []string{"entry 7 ", "term 3,", "command DeletePolicy", "at raftfsm.", "--discard-from 7"} {
@@ -41,9 +41,9 @@ func TestEntryThatPanicsIsNamedWithoutItsContent(t *testing.T) {
 	}
 }
 
-func TestLeaderRefusesAnyCommandThatPanicsOnADraft(t *testing.T) {
+func TestLeaderRefusesACommandThatPanicsInADryRun(t *testing.T) {
 	w := &writer{replica: &replica{state: new(raftfsm.State)}}
-	w.transfers.Add(1) // a command that passes the draft gets ErrNotLeader, because this writer has no Raft
+	w.transfers.Add(1) // This writer has no Raft, so make it return ErrNotLeader for a command that passes the dry run.
 	for _, c := range []raftfsm.Command{&raftfsm.CommitChange{}, &raftfsm.PutSCIMUser{}, &raftfsm.Purge{}, &raftfsm.Revoke{}} {
 		if _, err := w.commit(t.Context(), c, raftfsm.RequestID{}, ""); !errors.Is(err, raftfsm.ErrPanicked) {
 			t.Errorf("commit(%T) = %v, want ErrPanicked", c, err)

@@ -21,7 +21,7 @@ func (f *heldFSM) Apply(*raft.Log) any {
 	return nil
 }
 
-func TestAwaitEndsWhenRaftStopsWithEntriesLeftToApply(t *testing.T) {
+func TestPendingWritesReturnAnErrorWhenRaftShutsDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conf := raft.DefaultConfig()
 		store := raft.NewInmemStore()

@@ -24,7 +24,7 @@ func (n *simNode) loseLog() {
 	n.stop()
 }
 
-func TestVotersThatAllLostTheirLogsContinueOnlyWhenMarked(t *testing.T) {
+func TestVotersThatAllLostTheirLogsRestartOnlyIfMarkedAsRolledBack(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.gatewayToken("t")
@@ -44,7 +44,7 @@ func TestVotersThatAllLostTheirLogsContinueOnlyWhenMarked(t *testing.T) {
 		for _, n := range voters {
 			n.start()
 		}
-		voters[0].loseLog() // the mark accepts only one loss
+		voters[0].loseLog() // The rollback mark covers only one loss, so a second loss must be refused.
 		for _, n := range voters[1:] {
 			s.until(n.id+" is fresh", time.Minute, n.fresh)
 			if n.acceptsToken("t") || !n.has("kept") {
@@ -54,7 +54,7 @@ func TestVotersThatAllLostTheirLogsContinueOnlyWhenMarked(t *testing.T) {
 	})
 }
 
-func TestSnapshotFromBeforeAVoterJoinedCannotBeContinued(t *testing.T) {
+func TestMarkRolledBackRefusesASnapshotFromBeforeAVoterJoined(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
 		first.compact(0)

@@ -41,7 +41,7 @@ func TestRecoveryRequiresTheMostUpToDateLogNotTheLongest_Long(t *testing.T) {
 		}
 		writes.Wait()
 		s.newLeader(old)
-		time.Sleep(time.Second) // what begins its term is on both
+		time.Sleep(time.Second) // Let the first entries of the new term reach both remaining voters.
 		if _, err := OpenStopped(others[0].path); err == nil || !strings.Contains(err.Error(), "another sallyport process") {
 			t.Errorf("OpenStopped on a running node = %v, want a report of another sallyport process", err)
 		}
@@ -111,5 +111,5 @@ func TestOpenStoppedRefusesADirectoryWithoutANodeOrLog(t *testing.T) {
 	if _, err := os.Stat(storage.LogPath(empty)); err == nil {
 		t.Error("OpenStopped created a log")
 	}
-	closeDir(t, openDir(t, empty)) // it is free again
+	closeDir(t, openDir(t, empty)) // The failed OpenStopped must have released the directory's lock.
 }

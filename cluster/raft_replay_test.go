@@ -17,7 +17,7 @@ func withAllowance(c *Config) {
 
 func (n *simNode) isReady() bool { return len(n.Problems()) == 0 }
 
-func TestRestartedNodeServesForTheRestOfItsAllowance_Long(t *testing.T) {
+func TestRestartedPartitionedNodeServesUntilItsStalenessAllowanceExpires_Long(t *testing.T) {
 	for name, test := range map[string]struct{ voter, follower, snapshot bool }{
 		"edge": {}, "voter with a snapshot": {voter: true, snapshot: true}, "follower": {follower: true},
 	} {
@@ -36,13 +36,13 @@ func TestRestartedNodeServesForTheRestOfItsAllowance_Long(t *testing.T) {
 					n.compact(10)
 				}
 				s.gatewayToken("revoked")
-				time.Sleep(3 * time.Second) // the proof is stored
+				time.Sleep(3 * time.Second) // Let the node store its proof of freshness.
 				p, err := s.leader().revoke("revoked", true, time.Minute)
 				if err != nil {
 					t.Fatal(err)
 				}
 				s.until("the revocation is applied", time.Minute, func() bool { return n.State().Applied() >= p.Index })
-				copyDir(t, n.path, n.path+"-killed") // unlike a shutdown, a kill stores nothing
+				copyDir(t, n.path, n.path+"-killed") // Copying the directory of the running node simulates a kill, which saves nothing on exit.
 				s.wires.isolate(n.id)
 				cut := time.Now()
 				n.stop()
@@ -72,14 +72,14 @@ func TestRestartedNodeServesForTheRestOfItsAllowance_Long(t *testing.T) {
 	}
 }
 
-func TestClockFarFromTheLeadersEndsOnlyTheAllowance(t *testing.T) {
+func TestClockSkewCancelsTheStalenessAllowanceButNotFreshness(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = withAllowance
 		_, edges := s.form(1, 1)
 		n := edges[0]
 		s.until("the edge is fresh", time.Minute, n.fresh)
 		s.wires.isolate(n.id)
-		time.Sleep(time.Second) // responses in flight would measure the skew again
+		time.Sleep(time.Second) // Wait for responses in flight, which would overwrite the skew that is set below.
 		n.readIndexer.skew.Store(int64(2 * maxSkew))
 		if err := n.readIndexer.refuseSkew(); err == nil || !n.fresh() {
 			t.Fatalf("got the error %v and fresh %v, want an error and a node that is still fresh", err, n.fresh())
@@ -91,12 +91,12 @@ func TestClockFarFromTheLeadersEndsOnlyTheAllowance(t *testing.T) {
 	})
 }
 
-func TestMarkOfARollbackEndsTheAllowance(t *testing.T) {
+func TestNodeMarkedAsRolledBackIsNotReadyWithoutALeader(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = withAllowance
 		_, edges := s.form(1, 1)
 		n := edges[0]
-		time.Sleep(3 * time.Second) // the proof is stored
+		time.Sleep(3 * time.Second) // Let the node store its proof of freshness.
 		s.wires.isolate(n.id)
 		n.stop()
 		n.markRolledBack()

@@ -20,7 +20,7 @@ func TestInterruptedBootstrapIsRetried(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// raft writes the term first, then the first entry.
+	// Simulate a bootstrap that crashed after Raft stored the term but before it stored the first entry.
 	if err := s.SetUint64([]byte("CurrentTerm"), 1); err != nil {
 		t.Fatal(err)
 	}
@@ -35,7 +35,7 @@ func TestInterruptedBootstrapIsRetried(t *testing.T) {
 }
 
 // A service that always starts with --bootstrap must not create a new cluster after losing its log.
-func TestLostLogIsNotBootstrappedOver(t *testing.T) {
+func TestBootstrapRefusesADataDirectoryThatLostItsLog(t *testing.T) {
 	nodes := newAlone(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
@@ -80,7 +80,8 @@ func TestCorruptSnapshotIsDetected(t *testing.T) {
 	if err := n.currentRaft().Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.runner.store.DeleteRange(1, 1); err != nil { // otherwise the node would rebuild the state from the log
+	// With a complete log, the node could rebuild the state without the snapshot.
+	if err := n.runner.store.DeleteRange(1, 1); err != nil {
 		t.Fatal(err)
 	}
 	shut(t, n)

@@ -38,7 +38,7 @@ func TestLargeEntriesReachSlowNodes_Long(t *testing.T) {
 					}
 				}
 				s.wires.restore(before)
-				// Three times as long as the link takes for it, and some seconds for the nodes to find each other again.
+				// Allow three times the pure transfer time, plus some seconds for the nodes to reconnect.
 				enough := 3*time.Duration(c.entries*c.bytes*8/c.megabits)*time.Microsecond + 15*time.Second
 				s.until("the slow node has caught up and is fresh", enough, func() bool {
 					return far.State().Applied() >= s.leader().State().Applied() && far.Freshness().Check() == nil
@@ -64,7 +64,7 @@ func TestShutdownDoesNotWaitForTheTransferOfASnapshot_Long(t *testing.T) {
 				s.until("the transfer begins", time.Minute, func() bool { return s.log.says("e1", "creating new snapshot") })
 				began := time.Now()
 				s.nodes[id].stop()
-				if took := time.Since(began); took > 5*time.Second { // virtual time
+				if took := time.Since(began); took > 5*time.Second { // Time is virtual, so the machine's load cannot affect this limit.
 					t.Errorf("the shutdown took %s, want at most 5s", took)
 				}
 				s.nodes[id].start()
@@ -101,8 +101,9 @@ func TestSnapshotReachesADistantEdgeQuickly_Long(t *testing.T) {
 	}
 }
 
-// 100,000 people cause 400 entries of 1.6 kB a second, so a node that receives them no faster never catches up.
-func TestADistantNodeReceivesMissedEntriesFasterThanACompanyWrites_Long(t *testing.T) {
+// A deployment with 100,000 users writes 400 entries of 1.6 kB a second. A lagging node must receive entries
+// faster than that to catch up.
+func TestDistantNodeCatchesUpFasterThanALargeDeploymentWrites_Long(t *testing.T) {
 	for kind, id := range map[string]string{"in the group": "e1", "follower": "e2"} {
 		t.Run(kind, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

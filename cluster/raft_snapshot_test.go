@@ -84,7 +84,8 @@ func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				if !watched {
-					s.tamper = func(n *Node) { n.runner.stuck = newLivelock() } // the state machine tells the other one
+					// This disables the watchdog, because the state machine still reports to the original detector.
+					s.tamper = func(n *Node) { n.runner.stuck = newLivelock() }
 				}
 				voters, _ := s.form(3, 0)
 				old := s.leader()
@@ -107,7 +108,7 @@ func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 				}
 				s.mustPut("after")
 				next.compact(0)
-				time.Sleep(10 * time.Second) // nothing is on its way to the old leader any more
+				time.Sleep(10 * time.Second) // Wait until no more messages to the old leader are in flight.
 				at := next.currentRaft().LastIndex()
 				if last := old.currentRaft().LastIndex(); last <= at {
 					t.Fatalf("test setup: the old leader's log ends at %d, want it beyond the snapshot at %d", last, at)
@@ -156,7 +157,7 @@ func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 }
 
 // Sending and restoring a large snapshot takes minutes, so the watchdog must judge by the index and not by time.
-func TestSlowLivelockIsDetected(t *testing.T) {
+func TestInstallingTheSameSnapshotThreeTimesIsReportedAsALivelock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLivelock()
 		found := func() bool {

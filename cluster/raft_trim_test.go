@@ -57,7 +57,7 @@ func TestLogIsTrimmedByBytes_Long(t *testing.T) {
 	})
 }
 
-func TestSnapshotWithoutRoomIsAConditionUntilItFits(t *testing.T) {
+func TestNodeWarnsWhileTheDiskHasNoRoomForASnapshot(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		var spare atomic.Uint64
 		s.tamper = func(n *Node) {
@@ -76,7 +76,7 @@ func TestSnapshotWithoutRoomIsAConditionUntilItFits(t *testing.T) {
 	})
 }
 
-func TestAnyFailureOfASnapshotIsACondition(t *testing.T) {
+func TestFailedSnapshotIsReportedAsAHealthCondition(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.tamper = func(n *Node) {
 			n.runner.trimmer.policy.least.bytes = testLogBytes / 3
@@ -90,7 +90,7 @@ func TestAnyFailureOfASnapshotIsACondition(t *testing.T) {
 	})
 }
 
-// forEachKind runs a test for each way in which a node gets the log. The other nodes of chain keep running.
+// forEachKind runs a test on a voter, an edge in the Raft group, a follower of a voter and a follower of an edge.
 func forEachKind(t *testing.T, tamper func(*Node), test func(t *testing.T, s *sim, n *simNode)) {
 	for kind, id := range map[string]string{"voter": "v3", "edge in the group": "e1", "follower": "e2", "follower of an edge": "e4"} {
 		t.Run(kind, func(t *testing.T) {
@@ -115,7 +115,7 @@ func (s *sim) putPolicy(name string, size int) uint64 {
 }
 
 // The model knows the size of every entry ever written. The state grows and shrinks, and the node restarts at random.
-func TestSnapshotsAndLogFollowTheModel_Long(t *testing.T) {
+func TestSnapshotTimingAndLogTrimmingMatchAReferenceModel_Long(t *testing.T) {
 	for seed := range seedtest.Seeds(t, 3) {
 		simulate(t, func(t *testing.T, s *sim) {
 			const leastEntries, leastBytes = 24, 32 << 10
@@ -123,8 +123,8 @@ func TestSnapshotsAndLogFollowTheModel_Long(t *testing.T) {
 				n.runner.trimmer.policy = trimPolicy{share: 0.25, least: logSpan{leastEntries, leastBytes}}
 			}
 			random, n := rand.New(rand.NewPCG(seed, 0)), s.bootstrap("v1")
-			time.Sleep(10 * time.Second) // the leader's own first writes
-			sizes := []int64{0}          // by index
+			time.Sleep(10 * time.Second) // Let the leader finish its initial writes.
+			sizes := []int64{0}          // sizes has the size of each log entry, by index.
 			newest, wantFirst, taken := n.runner.snapshots.Newest(), uint64(1), 0
 			for step := range 600 {
 				if random.IntN(40) == 0 {
@@ -162,9 +162,9 @@ func TestSnapshotsAndLogFollowTheModel_Long(t *testing.T) {
 	}
 }
 
-// The worst moment: the voters take their next snapshot right after the transfer has begun.
-func TestNodeCatchesUpFromTheLogAfterASlowInstall_Long(t *testing.T) {
-	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = 600 } // more than Raft's cache holds
+// The test covers the worst case: the voters take their next snapshot right after the transfer of the previous one has begun.
+func TestNodeCatchesUpFromTheLogAfterASlowSnapshotInstall_Long(t *testing.T) {
+	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = 600 } // 600 entries exceed Raft's log cache.
 	forEachKind(t, tamper, func(t *testing.T, s *sim, n *simNode) {
 		snapshots := s.leader().runner.snapshots
 		writeInterval := func() {
@@ -177,7 +177,7 @@ func TestNodeCatchesUpFromTheLogAfterASlowInstall_Long(t *testing.T) {
 		n.stop()
 		writeInterval()
 		writeInterval()
-		time.Sleep(3 * time.Second) // a batch that the leader read before it trimmed the log times out
+		time.Sleep(3 * time.Second) // Wait for the timeout of any batch that the leader read before it trimmed the log.
 		var isInstalling atomic.Bool
 		proceed, release := context.WithCancel(t.Context())
 		defer release()
@@ -223,9 +223,9 @@ func TestLostSnapshotIsReplacedSoThatNodesCanJoin(t *testing.T) {
 	}
 }
 
-func TestSnapshotIsMeasuredFirstOnlyIfRoomIsShort(t *testing.T) {
+func TestSnapshotSizeIsMeasuredBeforeWritingOnlyIfDiskSpaceIsLow(t *testing.T) {
 	for name, c := range map[string]struct {
-		previous, size, spare int // MiB
+		previous, size, spare int // All three sizes are in MiB.
 		stopping              bool
 		encodings, written    int
 		err                   error

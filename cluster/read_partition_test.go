@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// readIndex asks a node once, for at most a while.
+// readIndex calls ReadIndex once, with the given timeout.
 func (n *simNode) readIndex(limit time.Duration) (uint64, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()
@@ -20,7 +20,7 @@ func (n *simNode) readIndex(limit time.Duration) (uint64, error) {
 
 func (n *simNode) fresh() bool { return n.Freshness().Check() == nil }
 
-// stale waits until a node does not pass for fresh, which must be so once the bound has passed since a moment.
+// stale waits until the node is stale, and fails the test if that is later than since plus the maximum staleness.
 func (n *simNode) stale(since time.Time) {
 	n.s.t.Helper()
 	n.s.until(n.id+" is stale", time.Until(since.Add(n.Freshness().Bound()))+100*time.Millisecond, func() bool { return !n.fresh() })
@@ -102,7 +102,7 @@ func TestABackupWaitsForAnElectionOnlyIfItCanSucceed(t *testing.T) {
 	})
 }
 
-// raft.VerifyLeader counts edges too, and would succeed here.
+// raft.VerifyLeader would wrongly succeed here, because it counts edges towards the quorum.
 func TestLeaderThatReachesOnlyEdgesCannotConfirmFreshness(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 2)
@@ -110,10 +110,10 @@ func TestLeaderThatReachesOnlyEdgesCannotConfirmFreshness(t *testing.T) {
 		old := s.leader()
 		others := slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == old })
 		with := append(ids(edges...), old.id)
-		time.Sleep(300 * time.Millisecond) // nothing is under way
+		time.Sleep(300 * time.Millisecond) // Let replication finish before the partition.
 		s.wires.cut(with, ids(others...))
 		cut := time.Now()
-		time.Sleep(5 * time.Millisecond) // what was under way has arrived
+		time.Sleep(5 * time.Millisecond) // Let the packets in flight arrive.
 
 		if err := old.currentRaft().VerifyLeader().Error(); err != nil {
 			t.Logf("raft.VerifyLeader has learnt not to count edges: %v", err)
@@ -194,9 +194,9 @@ func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions_Long(t *testing
 	for _, c := range []struct {
 		name  string
 		cut   func(s *sim, leader, follower, other string)
-		keeps bool   // the leader need not change
-		terms uint64 // how many it may take until all is well again
-		least int    // writes that must be acknowledged
+		keeps bool   // keeps is set if the leader must stay the same.
+		terms uint64 // terms is the maximum number of elections.
+		least int    // least is the minimum number of acknowledged writes.
 	}{
 		{"leader hears nobody", func(s *sim, l, _, _ string) { s.wires.deafen(l) }, false, 3, 45},
 		{"leader is heard by nobody", func(s *sim, l, _, _ string) { s.wires.mute(l) }, false, 3, 45},
@@ -256,7 +256,8 @@ func TestFailoverKeepsTheOthersFresh_Long(t *testing.T) {
 		s.change = func(c *Config) { c.MaxStaleness = 6 * time.Second }
 		voters, edges := s.form(3, 1)
 		for i := range 4 {
-			time.Sleep(time.Duration(i) * 300 * time.Millisecond) // another moment between two polls
+			// Each round isolates the leader at a different point between two freshness checks.
+			time.Sleep(time.Duration(i) * 300 * time.Millisecond)
 			old := s.leader()
 			s.wires.isolate(old.id)
 			s.remains("the remaining nodes are fresh", 8*time.Second, func() bool {
@@ -268,8 +269,8 @@ func TestFailoverKeepsTheOthersFresh_Long(t *testing.T) {
 	})
 }
 
-// A leader that wakes from a pause begins a round that no voter will acknowledge. Until that round ends, the node cannot renew its proof of
-// freshness.
+// A leader that wakes from a pause starts a quorum check that no voter will acknowledge. It cannot renew its proof
+// of freshness until it abandons that check.
 func TestDeposedLeaderStopsWaitingForItsQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// signRevocation encodes the event that revocation.Sign would make, which refuses to sign for an edge.
+// signRevocation signs and encodes a revocation event. Unlike revocation.Sign, it also signs for an edge.
 func (n *simNode) signRevocation(token string) []byte {
 	n.s.t.Helper()
 	e := revocation.Event{Time: time.Now().UnixMilli(), Chain: n.identity.Chain(), Revocation: raftfsm.Revocation{

@@ -64,7 +64,7 @@ func TestRevokeWithWaitReturnsAfterAllNodesRefuseTheToken(t *testing.T) {
 			if err != nil || p.State != revocation.StateCommitted || len(p.Missing) > 0 || len(p.Confirmed) != 5 {
 				t.Errorf("Revoke at %s = %+v, %v, want it committed and confirmed by all 5 nodes", n.id, p, err)
 			}
-			for _, other := range s.running() { // now, not soon
+			for _, other := range s.running() { // Every node must refuse the token as soon as Revoke has returned.
 				if !other.refuses(id) {
 					t.Errorf("%s accepts a token whose revocation all have confirmed", other.id)
 				}
@@ -114,7 +114,8 @@ func TestPartitionedNodeIsReportedMissingAndRefusesTheTokenLater(t *testing.T) {
 	})
 }
 
-// Without a quorum a revocation holds wherever it arrives, also after a restart, and is committed when there is a quorum again.
+// Without a quorum, each node that receives a revocation enforces it, even after a restart. It is committed once
+// the quorum returns.
 func TestRevocationWithoutQuorumIsEnforcedAndCommittedLater(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 2)
@@ -200,7 +201,7 @@ func TestRevocationWithoutQuorumIsEnforcedAndCommittedLater(t *testing.T) {
 }
 
 // The voter that accepted a revocation may be lost before it reaches the leader. The nodes that received it then submit it.
-func TestRevocationOutlivesItsOrigin(t *testing.T) {
+func TestRevocationIsCommittedEvenIfItsOriginNodeIsLost(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		s.gatewayToken("t1")
@@ -228,7 +229,7 @@ func TestRevocationOutlivesItsOrigin(t *testing.T) {
 // Redeeming a code twice revokes its tokens, so a request that the lost leader may have carried out must not go to the next leader.
 func TestForwardOnceDoesNotResendARequestToTheNextLeader(t *testing.T) {
 	for name, c := range map[string]struct {
-		lost func(*sim, *simNode) // what the first leader does when it is asked
+		lost func(*sim, *simNode) // lost runs on the first leader when it handles the request.
 		want error
 	}{
 		"it is carried out, and the leader is lost": {func(s *sim, n *simNode) { s.wires.isolate(n.id) }, ErrUnknownOutcome},
@@ -328,7 +329,8 @@ func TestRevocationDoesNotWaitForStaleNodes(t *testing.T) {
 		if missing, took := revoke(leader, "t1"); !slices.Equal(missing, []string{edges[0].id}) || took < bound/2 || took > 2*bound {
 			t.Errorf("Revoke reported %v missing after %s, want the edge, after about the staleness bound of %s", missing, took, bound)
 		}
-		for at, id := range map[*simNode]string{leader: "t2", follower: "t3"} { // who asks the leader
+		// The follower has to ask the leader which nodes are stale.
+		for at, id := range map[*simNode]string{leader: "t2", follower: "t3"} {
 			if missing, took := revoke(at, id); !slices.Equal(missing, []string{edges[0].id}) || took > time.Second {
 				t.Errorf("Revoke reported %v missing after %s, want the stale edge within 1s", missing, took)
 			}

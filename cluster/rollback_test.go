@@ -29,7 +29,7 @@ func (n *simNode) acceptsToken(id string) bool {
 	return ok && view.CheckGatewayToken(token, time.Now().UnixMilli()) == nil
 }
 
-func TestMarkedVotersSecureTheStateOnceBeforeTheyServe_Long(t *testing.T) {
+func TestVotersMarkedAsRolledBackInvalidateOldTokensOnceBeforeServing_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		s.gatewayToken("t")
@@ -57,7 +57,7 @@ func TestMarkedVotersSecureTheStateOnceBeforeTheyServe_Long(t *testing.T) {
 			n.markRolledBack()
 		}
 		all := slices.Concat(voters, edges)
-		for _, n := range all { // the last voter is late, and the edge is ahead of the voters
+		for _, n := range all { // The last voter starts late, and the edge's log is ahead of the rolled-back voters.
 			n.start()
 			if n != voters[0] {
 				s.until(n.id+" is fresh", time.Minute, n.fresh)
@@ -74,7 +74,7 @@ func TestMarkedVotersSecureTheStateOnceBeforeTheyServe_Long(t *testing.T) {
 	})
 }
 
-func TestLeaderActsOnTheMarkOfAVoterButNotOfAnEdge(t *testing.T) {
+func TestRollbackMarkInvalidatesTokensOnlyIfItIsOnAVoter(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.gatewayToken("t")

@@ -37,7 +37,7 @@ func (n *simNode) warnsOf(subject string) bool {
 	return slices.ContainsFunc(n.conditions.Conditions(), func(c health.Condition) bool { return c.Subject == subject && c.NeedsAttention() })
 }
 
-// acceptLoss tells the checks of the invariants that acknowledged writes and terms are lost.
+// acceptLoss resets the invariant checks after a disaster that is expected to lose acknowledged writes and terms.
 func (s *sim) acceptLoss() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -61,7 +61,7 @@ func (s *sim) copyDisks(nodes ...*simNode) (putBack func()) {
 	}
 }
 
-// recoverAlone continues the cluster on a stopped voter, and removes the other voters.
+// recoverAlone recovers the cluster from this stopped voter, and removes the other voters.
 func (n *simNode) recoverAlone() {
 	n.s.t.Helper()
 	n.continueAlone()
@@ -72,7 +72,7 @@ func (n *simNode) recoverAlone() {
 	}
 }
 
-// continueAlone is recoverAlone without the removals.
+// continueAlone recovers the cluster from this stopped voter, without removing the other voters.
 func (n *simNode) continueAlone() {
 	s := n.s
 	s.t.Helper()
@@ -102,7 +102,7 @@ func (s *sim) saveBackup() []byte {
 	return archive.Bytes()
 }
 
-// beginRestore returns a channel that receives the result.
+// beginRestore starts a restore in the background, and returns a channel that receives its result.
 func (n *simNode) beginRestore(archive []byte) <-chan error {
 	node, ctx, ended := n.Node, testContext(n.s.t), make(chan error, 1)
 	go func() {
@@ -122,14 +122,14 @@ func (n *simNode) dieInRestore(storing ...*simNode) {
 	before := n.s.wires.keep()
 	n.s.wires.isolate(n.id)
 	n.stop()
-	time.Sleep(100 * time.Millisecond) // the packets under way are lost
+	time.Sleep(100 * time.Millisecond) // Keep the node isolated until the packets in flight have been dropped.
 	n.s.wires.restore(before)
 	if err := <-ended; err == nil {
 		n.s.t.Fatal("test setup: the restore was not interrupted")
 	}
 }
 
-// converge waits until every node has either failed, and is then stopped as its process would be, or serves the leader's state.
+// converge waits until every node either serves the leader's state or has failed. It stops the nodes that have failed.
 func (s *sim) converge() {
 	s.t.Helper()
 	s.until("all nodes have stopped or serve the leader's index", 2*time.Minute, func() bool {

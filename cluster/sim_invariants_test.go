@@ -18,7 +18,7 @@ func (s *sim) startWatch() (stop func()) {
 	}
 }
 
-// pass lets a long time pass in which no node runs.
+// pass advances virtual time by d, with the invariant checks paused so that long waits are cheap.
 func (s *sim) pass(d time.Duration) {
 	s.unwatch()
 	time.Sleep(d)
@@ -61,7 +61,7 @@ func (s *sim) look(n *simNode, node *Node) {
 	fresh := node.Freshness().Check()
 	applied := node.State().Applied()
 	commit := node.currentRaft().CommitIndex()
-	if applied > commit { // a snapshot can arrive before the next look at the node that sent it
+	if applied > commit { // A snapshot can arrive before the watcher has seen its sender's commit index.
 		for _, n := range s.running() {
 			if other := n.node(); other != nil {
 				commit = max(commit, other.currentRaft().CommitIndex())
@@ -86,7 +86,7 @@ func (s *sim) look(n *simNode, node *Node) {
 	}
 	// A follower that received a snapshot learns the commit index only afterwards, so the other nodes' commit index counts too.
 	s.commit = max(s.commit, commit)
-	if applied > s.commit && (!formed || c.Incarnation == 0) { // a restore is installed before it is committed
+	if applied > s.commit && (!formed || c.Incarnation == 0) { // A restore is installed before it is committed.
 		s.t.Errorf("node %s has applied index %d, beyond the highest commit index %d", n.id, applied, s.commit)
 	}
 	if fresh == nil && applied < required {
@@ -98,7 +98,7 @@ func (s *sim) look(n *simNode, node *Node) {
 	}
 }
 
-// required is the index that a node must have applied to pass for fresh.
+// required returns the lowest index that a node must have applied to count as fresh.
 func (s *sim) required(bound time.Duration) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

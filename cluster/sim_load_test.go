@@ -18,14 +18,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// register is a client's operation on the labels of one agent.
+// register is one read or write in the linearizability test. Each key is stored in the labels of one agent.
 type register struct {
 	write bool
 	key   string
-	value int // that is written
+	value int // value is set only for a write.
 }
 
-// registers is the model: each key is a register of its own, 0 at first.
+// registers returns the linearizability model, in which each key is an independent register that starts at 0.
 func registers() porcupine.Model {
 	return porcupine.Model{
 		Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
@@ -50,20 +50,20 @@ func registers() porcupine.Model {
 	}
 }
 
-// load is clients at work.
+// load runs concurrent clients and records the history of their operations.
 type load struct {
 	s    *sim
 	keys int
 	stop context.CancelFunc
 	work sync.WaitGroup
 
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // mu protects the fields below.
 	history []porcupine.Operation
 	next    int
-	acked   map[string]int // the greatest number of a write that was acknowledged, by key
+	acked   map[string]int // acked has the highest acknowledged value of each key.
 }
 
-// load starts clients that write and read until it ends.
+// load starts clients that write and read until end is called.
 func (s *sim) load(clients, keys int) *load {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &load{s: s, keys: keys, stop: stop, acked: map[string]int{}}
@@ -84,7 +84,7 @@ func (s *sim) load(clients, keys int) *load {
 	return l
 }
 
-// end returns the history of operations.
+// end stops the clients and returns the history of their operations.
 func (l *load) end() []porcupine.Operation {
 	l.stop()
 	l.work.Wait()
@@ -144,7 +144,7 @@ func (l *load) write(ctx context.Context, client int, key string) {
 	}
 }
 
-// read reads at any node, as the leader would answer.
+// read makes a linearizable read at a random node.
 func (l *load) read(ctx context.Context, client int, key string, random *rand.Rand) {
 	nodes := l.s.running()
 	node := nodes[random.IntN(len(nodes))].node()
@@ -193,7 +193,7 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 			voters = append(voters, s.joined(id, raftfsm.RoleVoter, "eu"))
 		}
 		s.settled([]string{"v1", "v2", "v3", "v4", "v5"}, []string{"e1"})
-		// One leaves that leads, one is removed, and one dies with it.
+		// The cluster shrinks: the leader leaves, and a dead voter is removed.
 		leaver := s.leader()
 		leaver.doomed = true
 		ctx := testContext(t)
@@ -212,7 +212,7 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 		})
 		left := slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == leaver || n == gone })
 		s.settled(ids(left...), ids(edges...))
-		// Another failover, in the new configuration.
+		// Failover must also work with the new set of voters.
 		if err := s.leader().Transfer(""); err != nil {
 			t.Errorf("Transfer failed: %v", err)
 		}
@@ -236,8 +236,8 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 	})
 }
 
-// TestLinearizableUnderPartitions_Long partitions the network at random.
-func TestLinearizableUnderPartitions_Long(t *testing.T) {
+// The test partitions the network at random while clients read and write.
+func TestReadsAndWritesAreLinearizableUnderPartitions_Long(t *testing.T) {
 	for seed := range seedtest.Seeds(t, 2) {
 		t.Run(strconv.FormatUint(seed, 10), func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

@@ -12,29 +12,29 @@ import (
 	"github.com/quic-go/quic-go/testutils/simnet"
 )
 
-// wires is a network in virtual time. Every packet takes its time, and none arrives where a direction between two nodes is cut by then. It
-// must be made in a bubble.
+// wires is a simulated network in virtual time. It delays each packet, and drops it if its direction is cut by the
+// time of arrival. It must be created in a synctest bubble.
 type wires struct {
-	mu         sync.Mutex        // protects the following
-	names      map[string]string // of nodes, by address
-	ports      map[string]*port  // by address
+	mu         sync.Mutex        // mu protects the fields below.
+	names      map[string]string // names maps addresses to node names.
+	ports      map[string]*port  // ports maps addresses to their queues of incoming packets.
 	cuts       map[[2]string]bool
 	latency    time.Duration
-	maxPayload int // larger packets are lost
+	maxPayload int // Packets larger than maxPayload are dropped.
 	slow       map[[2]string]time.Duration
-	narrow     map[string]*link // by node
+	narrow     map[string]*link // narrow has the bandwidth limit of each throttled node.
 	running    sync.WaitGroup
 }
 
 // link is the connection of a node with little bandwidth. Packets that overflow its queue are lost.
 type link struct {
 	bytesPerSecond int
-	free           map[[2]string]time.Time // when it has sent what waits, by direction
+	free           map[[2]string]time.Time // free is the time at which each direction will have sent its queued packets.
 }
 
 const routerQueue = 200 * time.Millisecond
 
-// pass returns when a packet arrives, or reports that it is lost.
+// pass returns the time at which a packet has crossed the link, or false if the queue drops it.
 func (l *link) pass(way [2]string, size int) (through time.Time, ok bool) {
 	now := time.Now()
 	through = now
@@ -73,7 +73,7 @@ func (w *wires) listen(name string, addr *net.UDPAddr) net.PacketConn {
 	return &wireSocket{simnet.NewBlockingSimConn(addr, w)}
 }
 
-// wireSocket does not report net.ErrClosed as a deadline, as simnet does when both apply.
+// wireSocket wraps a simulated socket so that Close ignores net.ErrClosed.
 type wireSocket struct{ *simnet.SimConn }
 
 // AddNode implements simnet.Router.
@@ -88,7 +88,7 @@ func (w *wires) AddNode(addr net.Addr, to simnet.PacketReceiver) {
 	w.running.Go(func() { p.deliver(w) })
 }
 
-// lost reports whether a packet does not arrive.
+// lost reports whether the path from a packet's sender to its receiver is cut.
 func (w *wires) lost(p simnet.Packet) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -120,7 +120,7 @@ func (w *wires) SendPacket(p simnet.Packet) error {
 	return nil
 }
 
-// block cuts one direction.
+// block drops all packets from one node to another, but not those in the opposite direction.
 func (w *wires) block(from, to string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -137,12 +137,12 @@ func (w *wires) cut(one, other []string) {
 	}
 }
 
-// isolate cuts a node off from all others but some.
+// isolate cuts a node off from all other nodes except the listed ones.
 func (w *wires) isolate(name string, except ...string) {
 	w.cut([]string{name}, w.others(append(except, name)...))
 }
 
-// mute lets nothing out of a node, or nothing in.
+// mute drops all packets that a node sends, and deafen drops all packets sent to it.
 func (w *wires) mute(name string) { w.each(name, func(other string) { w.block(name, other) }) }
 
 func (w *wires) deafen(name string) { w.each(name, func(other string) { w.block(other, name) }) }
@@ -164,7 +164,7 @@ func (w *wires) others(except ...string) (names []string) {
 	return names
 }
 
-// heal lets everything through again.
+// heal removes all partitions and the latencies that slowDown has set.
 func (w *wires) heal() {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -186,14 +186,14 @@ func (w *wires) slowDown(a, b string, latency time.Duration) {
 	w.slow[[2]string{a, b}], w.slow[[2]string{b, a}] = latency, latency
 }
 
-// port is where packets wait until they arrive.
+// port queues the packets for one address until their time of arrival.
 type port struct {
 	to           simnet.PacketReceiver
 	woken, ended chan struct{}
 	once         sync.Once
 
-	mu    sync.Mutex // protects the following
-	queue []arrival  // the next one first
+	mu    sync.Mutex // mu protects the fields below.
+	queue []arrival  // queue is sorted by time of arrival.
 }
 
 type arrival struct {
@@ -222,7 +222,7 @@ func (p *port) deliver(w *wires) {
 		packet, pause := p.next()
 		if packet != nil {
 			if !w.lost(*packet) {
-				p.to.RecvPacket(*packet) // waits for room
+				p.to.RecvPacket(*packet) // This blocks while the receiver's buffer is full.
 			}
 			continue
 		}
@@ -260,7 +260,7 @@ func (s *wireSocket) Close() error {
 	return nil
 }
 
-// keep and restore bracket a change of the cuts.
+// keep returns a copy of the current partitions, which restore puts back.
 func (w *wires) keep() map[[2]string]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -281,7 +281,7 @@ func (w *wires) unblock(a, b string) {
 	delete(w.cuts, [2]string{b, a})
 }
 
-// delay sets how long packets take on ways that have no latency of their own.
+// delay sets the default latency, which slowDown overrides for a pair of nodes.
 func (w *wires) delay(d time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

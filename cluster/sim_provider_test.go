@@ -11,13 +11,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// rotatingProvider issues single-use refresh tokens, and refreshes them with the commands and the rule that a gateway's leader uses. It
-// fails the test if a token is sent again without an owner's choice since its last use.
+// rotatingProvider issues single-use refresh tokens, and refreshes them as a gateway's leader does. It fails the
+// test if a token is sent twice, unless an owner has allowed a retry since its last use.
 type rotatingProvider struct {
 	*sim
-	choices   int
-	chosenFor raftfsm.Cluster // the record at the last choice, which a restore or recovery ends
-	sent      map[string]int  // by the token's hash, the value of choices at its last use
+	choices int
+	// chosenFor is the cluster record from when an owner last allowed retries. A restore or recovery cancels that permission.
+	chosenFor raftfsm.Cluster
+	sent      map[string]int // sent maps each token's hash to the value of choices when the token was last sent.
 }
 
 const providerUpstream, providerIssuer = "ledger", "https://as.example"

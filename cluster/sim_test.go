@@ -32,7 +32,7 @@ func simulate(t *testing.T, f func(t *testing.T, s *sim)) {
 	})
 }
 
-// sim is a cluster in one process.
+// sim is a simulated cluster whose nodes all run in the test's process.
 type sim struct {
 	t     *testing.T
 	wires *wires
@@ -50,25 +50,25 @@ type sim struct {
 	// unwatch stops the checks of the invariants.
 	unwatch func()
 
-	mu        sync.Mutex // protects the following
+	mu        sync.Mutex // mu protects the fields below.
 	nodes     map[string]*simNode
 	cluster   string
-	leaders   map[uint64]string // established, by term
+	leaders   map[uint64]string // leaders has the established leader of each term.
 	acked     []acknowledged
-	commit    uint64 // the greatest that any node has known
-	strangers int    // sockets that are no node's own
+	commit    uint64 // commit is the highest commit index seen on any node.
+	strangers int    // strangers counts the extra sockets that tests have opened.
 }
 
-// simNode is one node, across its restarts.
+// simNode is a simulated node that keeps its identity and data across restarts.
 type simNode struct {
-	*Node // nil while it does not run
+	*Node // Node is nil while the node is stopped.
 	s     *sim
 	id    string
 	self  Self
 	addr  *net.UDPAddr
 	path  string
 	data  *DataDir
-	// doomed nodes may come to an end by themselves; failure is why this one did.
+	// doomed is set if the test allows the node to stop with an error, and failure is that error.
 	doomed  bool
 	failure error
 }
@@ -122,7 +122,7 @@ func (s *sim) all() (nodes []*simNode) {
 	return nodes
 }
 
-// running are the nodes that run.
+// running returns the nodes that are currently running.
 func (s *sim) running() []*simNode {
 	return slices.DeleteFunc(s.all(), func(n *simNode) bool { return n.node() == nil })
 }
@@ -166,7 +166,7 @@ func (n *simNode) openOn(conn net.PacketConn, bootstrap bool) error {
 	if err != nil {
 		return err
 	}
-	// Room to spare, but none to be reserved: that takes 20 MB a node.
+	// Report enough free space for writes but too little for the disk reserve, which would take 20 MB for each node.
 	node.disk = &storage.Disk{Stat: func(string) (free, total uint64, err error) { return 2 * storage.LowSpaceBytes, 1 << 40, nil }}
 	if s.tamper != nil {
 		s.tamper(node)
@@ -199,7 +199,7 @@ func (n *simNode) crash() {
 	w.restore(before)
 }
 
-// start runs a member again.
+// start restarts a stopped node.
 func (n *simNode) start() {
 	n.s.t.Helper()
 	if err := n.open(false); err != nil {
@@ -227,7 +227,7 @@ func (s *sim) bootstrap(id string) *simNode {
 	return n
 }
 
-// token makes a join token for an hour.
+// token creates a join token that is valid for an hour.
 func (s *sim) token(role raftfsm.NodeRole, regions ...string) crypto.JoinToken {
 	s.t.Helper()
 	return s.tokenFor(time.Hour, role, regions...)
@@ -247,7 +247,7 @@ func (s *sim) tokenFor(ttl time.Duration, role raftfsm.NodeRole, regions ...stri
 	return token
 }
 
-// join has a node join by the addresses of members, and runs it.
+// join joins the node to the cluster through the given members, and starts it.
 func (n *simNode) join(token crypto.JoinToken, via ...*simNode) error {
 	n.claim()
 	conn := n.s.wires.listen(n.id, n.addr)
@@ -257,7 +257,7 @@ func (n *simNode) join(token crypto.JoinToken, via ...*simNode) error {
 	return n.openOn(conn, false)
 }
 
-// enter is join without running the node.
+// enter joins the node to the cluster without starting it.
 func (n *simNode) enter(conn net.PacketConn, token crypto.JoinToken, via ...*simNode) error {
 	var addresses []string
 	for _, v := range via {
@@ -268,7 +268,7 @@ func (n *simNode) enter(conn net.PacketConn, token crypto.JoinToken, via ...*sim
 	})
 }
 
-// joined adds a member and runs it.
+// joined creates a node, joins it through the leader and starts it.
 func (s *sim) joined(id string, role raftfsm.NodeRole, region string) *simNode {
 	s.t.Helper()
 	n := s.add(id, region)
@@ -341,7 +341,7 @@ func ids(nodes ...*simNode) (list []string) {
 	return list
 }
 
-// leads is the established leader of the greatest term, nil if there is none.
+// leads returns the established leader with the highest term, or nil if there is none.
 func (s *sim) leads() (leader *simNode) {
 	var greatest uint64
 	for _, n := range s.running() {
@@ -352,7 +352,7 @@ func (s *sim) leads() (leader *simNode) {
 	return leader
 }
 
-// leader waits for one.
+// leader waits until the cluster has a leader, and returns it.
 func (s *sim) leader() *simNode {
 	s.t.Helper()
 	s.until("a leader", time.Minute, func() bool { return s.leads() != nil })
@@ -370,7 +370,7 @@ func (s *sim) newLeader(not ...*simNode) *simNode {
 	return leader
 }
 
-// until waits for something that must come true within a time.
+// until waits for a condition, and fails the test if it is not true within limit.
 func (s *sim) until(what string, limit time.Duration, holds func() bool) {
 	s.t.Helper()
 	const every = 20 * time.Millisecond
@@ -382,7 +382,7 @@ func (s *sim) until(what string, limit time.Duration, holds func() bool) {
 	}
 }
 
-// remains fails the test if something ceases to hold within a time.
+// remains fails the test unless a condition stays true for the given duration.
 func (s *sim) remains(what string, how time.Duration, holds func() bool) {
 	s.t.Helper()
 	const every = 20 * time.Millisecond
@@ -435,7 +435,7 @@ func (n *simNode) has(name string) bool {
 	return ok
 }
 
-// everywhere waits until the agents are on all the nodes.
+// everywhere waits until the named agents have been replicated to all the given nodes.
 func (s *sim) everywhere(nodes []*simNode, names ...string) {
 	s.t.Helper()
 	for _, name := range names {
@@ -445,7 +445,7 @@ func (s *sim) everywhere(nodes []*simNode, names ...string) {
 	}
 }
 
-// journal is the log of all nodes.
+// journal collects the log output of all nodes.
 type journal struct {
 	mu   sync.Mutex
 	text bytes.Buffer
@@ -461,7 +461,7 @@ func (j *journal) logger(node string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(j, nil)).With("on", node)
 }
 
-// says reports whether a node has logged a line with all of these in it.
+// says reports whether a node has logged a line that contains all of parts.
 func (j *journal) says(node string, parts ...string) bool {
 	return j.count(node, parts...) > 0
 }

@@ -22,7 +22,7 @@ func TestApplyContract(t *testing.T) {
 	})
 }
 
-// checkApplyContract needs a cluster that is held at the previous release's level.
+// checkApplyContract checks the results and errors of Apply. The store must be at the previous release's command level.
 func checkApplyContract(t *testing.T, store keyrings.Store) {
 	agent := raftfsm.Agent{Name: "A"}
 	var last uint64
@@ -30,7 +30,7 @@ func checkApplyContract(t *testing.T, store keyrings.Store) {
 		name     string
 		command  raftfsm.Command
 		want     error
-		isLogged bool // the command gets an index, and its error is also in the result
+		isLogged bool // isLogged is set if the command enters the log, so that its result has an index and any error.
 	}{
 		{"success", &raftfsm.PutAgent{Agent: agent}, nil, true},
 		{"conflict", &raftfsm.PutAgent{Agent: agent, Expect: new(uint64(1))}, raftfsm.ErrConflict, true},

@@ -18,8 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A write whose outcome is unknown is repeated at the next leader, which may have found it in its log.
-func TestRequestTakesEffectOnce(t *testing.T) {
+// A write with an unknown outcome is retried at the next leader, whose log may already contain it.
+func TestWriteRetriedAtTheNextLeaderTakesEffectOnce(t *testing.T) {
 	for name, arrives := range map[string]bool{"the first try arrives": true, "the first try does not arrive": false} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -53,7 +53,8 @@ func TestRequestTakesEffectOnce(t *testing.T) {
 				s.ack(res.Index)
 				s.wires.heal()
 				s.everywhere(voters, "A")
-				time.Sleep(5 * time.Second) // Raft takes late refusals of the old term's heartbeats for the end of a new one
+				// Wait for late rejections of the old term's heartbeats, which would make Raft step down in the new term.
+				time.Sleep(5 * time.Second)
 				if err := next.Transfer(old.id); err != nil {
 					t.Fatal(err)
 				}
@@ -74,7 +75,7 @@ func TestRequestTakesEffectOnce(t *testing.T) {
 	}
 }
 
-// The answer to a rotation was lost, so the same request comes again.
+// A client repeats a rotation request with the same id, as it does after a lost response.
 func TestRetriedRotationsTakeEffectOnce(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
@@ -91,7 +92,7 @@ func TestRetriedRotationsTakeEffectOnce(t *testing.T) {
 			time.Sleep(2 * time.Second)
 		}
 
-		// The first time went as far as the first keyring.
+		// The first call simulates an attempt that was interrupted after one keyring. The others are its retries.
 		for _, names := range [][]string{{raftfsm.KeyringControl}, nil, nil} {
 			if err := leader.RotateKeys(request("3"), names...); err != nil {
 				t.Errorf("rotate the keyrings %v: %v", names, err)
@@ -105,7 +106,7 @@ func TestRetriedRotationsTakeEffectOnce(t *testing.T) {
 	})
 }
 
-// The leader's own duties write the records that operators change.
+// The leader's background tasks write the same records as operators do, which must not make an operator's request fail.
 func TestOperatorRequestSucceedsDespiteAWriteInFlight(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 1)
@@ -126,7 +127,7 @@ func TestOperatorRequestSucceedsDespiteAWriteInFlight(t *testing.T) {
 		retired := *c
 		retired.GossipKeys = c.GossipKeys[1:]
 		underWay(&raftfsm.PutCluster{Cluster: retired})
-		for range 2 { // the second time, the answer was lost
+		for range 2 { // The second call is a retry after a lost response.
 			if step, err := leader.RotateCA(WithRequest(ctx, "1"), true); err != nil || step != CAAnnounced {
 				t.Errorf("RotateCA while a gossip key is being retired = %q, %v, want the step announced", step, err)
 			}
@@ -148,7 +149,7 @@ func TestLeadershipTransferLetsInFlightWritesFinish(t *testing.T) {
 			id := c.DataDir.Node
 			c.beforeLogWrite = func([]*raft.Log) {
 				if slow.Load() && id != "v1" && id != "v2" {
-					time.Sleep(200 * time.Millisecond) // the successor has the entry long before a quorum
+					time.Sleep(200 * time.Millisecond) // The delay lets the next leader store the entry long before a quorum does.
 				}
 			}
 		}
@@ -163,7 +164,7 @@ func TestLeadershipTransferLetsInFlightWritesFinish(t *testing.T) {
 	})
 }
 
-// Raft steps down before the node notices. A request that arrives in between belongs to the next leader.
+// Raft steps down before the node notices. A request in between must get ErrNotLeader, so that it is retried at the next leader.
 func TestTransferJustAfterSteppingDownReturnsErrNotLeader(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
@@ -187,7 +188,7 @@ func TestTransferJustAfterSteppingDownReturnsErrNotLeader(t *testing.T) {
 	})
 }
 
-// Of two operators who ask for a step at once, one must not get the step after.
+// If two operators request the next step of a CA rotation at once, the rotation must advance by only one step.
 func TestConcurrentRotationRequestsAdvanceOnlyOneStep(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
@@ -201,7 +202,7 @@ func TestConcurrentRotationRequestsAdvanceOnlyOneStep(t *testing.T) {
 	})
 }
 
-func TestRotateKeysRefuses(t *testing.T) {
+func TestRotateKeysRefusesUnknownKeyringsAndThoseAlreadyRotating(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(1, 0)
 		n := s.leader()
@@ -219,7 +220,7 @@ func TestRotateKeysRefuses(t *testing.T) {
 		if err := n.RotateKeys(testContext(t), raftfsm.KeyringSession); err != nil {
 			t.Fatal(err)
 		}
-		err := n.RotateKeys(testContext(t)) // the others are begun nevertheless
+		err := n.RotateKeys(testContext(t)) // The rotation of the other keyrings starts despite the error.
 		if !errors.Is(err, keyrings.ErrRotationInProgress) || !strings.Contains(err.Error(), raftfsm.KeyringSession) ||
 			strings.Contains(err.Error(), raftfsm.KeyringControl) {
 			t.Errorf("with a rotation in progress: err = %v, want it to name only %s", err, raftfsm.KeyringSession)
@@ -232,8 +233,8 @@ func TestRotateKeysRefuses(t *testing.T) {
 	})
 }
 
-// A member that does not know a command would have to stop at it.
-func TestOldMemberBlocksNewCommands(t *testing.T) {
+// A member stops when it meets an unknown command, so the leader must not commit one that any member lacks.
+func TestNewCommandsAreRefusedUntilAllMembersSupportThem(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		const later = raftfsm.Level + 1
 		s.bootstrap("v1")
@@ -351,7 +352,7 @@ func TestRaftRestartMakesTheStateStale(t *testing.T) {
 		}
 		s.mustPut("A", "B", "C")
 		s.everywhere(edges, "C")
-		time.Sleep(3 * time.Second) // it proves that it has them
+		time.Sleep(3 * time.Second) // Let the edge pass a freshness check that covers these writes.
 		if !e.fresh() {
 			t.Fatal("the edge is not fresh")
 		}
@@ -368,13 +369,13 @@ func TestRaftRestartMakesTheStateStale(t *testing.T) {
 	})
 }
 
-// A node that ends while Raft is being restarted must end the new instance too.
+// A shutdown during a restart of Raft must also stop the new Raft instance.
 func TestShutdownDuringARaftRestartStopsTheNewInstance(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		gate := &gate{reached: make(chan struct{}), open: make(chan struct{})}
 		s.change = func(c *Config) { c.Logger = slog.New(gated{c.Logger.Handler(), gate}) }
 		n := s.bootstrap("v1")
-		gate.at.Store("initial configuration") // which a new instance logs when it is half there
+		gate.at.Store("initial configuration") // Raft logs this message partway through its start.
 		n.runner.stuck.found <- struct{}{}
 		<-gate.reached
 		ended := make(chan struct{})

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestNoNodeKeepsReplacedRecords_Long(t *testing.T) {
+func TestReplacedRecordsAreGarbageCollectedOnAllNodes_Long(t *testing.T) {
 	for name, patience := range map[string]time.Duration{"the writer waits": time.Minute, "the writer has given up": 0} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -25,7 +25,7 @@ func TestNoNodeKeepsReplacedRecords_Long(t *testing.T) {
 						agent, _ := n.Read().Agent("a")
 						replaced = append(replaced, weak.Make(agent))
 					}
-					if i == 1 { // wakes the tasks that then wait for the next change of the members
+					if i == 1 { // A join wakes the tasks that watch the membership, which must not keep the old state alive.
 						s.joined("e5", raftfsm.RoleEdge, "eu")
 					}
 					ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -48,7 +48,7 @@ func TestNoNodeKeepsReplacedRecords_Long(t *testing.T) {
 	}
 }
 
-func TestConcurrentWritersGetTheStatesAroundTheirOwnCommands(t *testing.T) {
+func TestCommitHookGetsTheStateBeforeAndAfterEachConcurrentWrite(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		var exact atomic.Int32
 		s.change = func(c *Config) {

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-func TestClientNamesItsClusterCA(t *testing.T) {
+func TestClientHelloIdentifiesTheClusterCAThatTheClientTrusts(t *testing.T) {
 	authority := func(cluster string) *x509.Certificate {
 		ca, err := crypto.NewAuthority(cluster, time.Now())
 		if err != nil {

@@ -30,7 +30,7 @@ func batchingPipe(t *testing.T) (*batchingConn, net.Conn) {
 	return conn, far
 }
 
-func TestBatchesKeepTheOrderAndHoldALimitedAmount(t *testing.T) {
+func TestBatchedWritesKeepTheirOrderAndBufferALimitedAmount(t *testing.T) {
 	source := rand.NewChaCha8([32]byte{})
 	random := rand.New(source)
 	want := make([]byte, 4<<20)
@@ -44,7 +44,7 @@ func TestBatchesKeepTheOrderAndHoldALimitedAmount(t *testing.T) {
 			if err != nil {
 				return
 			}
-			clear(part) // TLS reuses its buffer
+			clear(part) // TLS reuses its buffer after a write, so the connection must have copied the bytes.
 			accepted.Add(int64(n))
 			rest = rest[n:]
 		}
@@ -74,7 +74,7 @@ func TestClosingTLSDeliversTheLastBatch(t *testing.T) {
 	}
 }
 
-func TestLastBatchOutlastsTheDeadlineOfTheClosingAlert_Long(t *testing.T) {
+func TestLastBatchIsDeliveredEvenIfTheTLSCloseAlertTimesOut_Long(t *testing.T) {
 	conn, far := batchingPipe(t)
 	_, _ = io.WriteString(conn, "last words")
 	deadline := time.Now().Add(time.Second)
@@ -83,23 +83,24 @@ func TestLastBatchOutlastsTheDeadlineOfTheClosingAlert_Long(t *testing.T) {
 		_, _ = io.WriteString(conn, "alert")
 		_ = conn.Close()
 	}()
-	time.Sleep(2 * time.Until(deadline)) // virtual time would stand still while a goroutine waits for the mutex
+	time.Sleep(2 * time.Until(deadline)) // The test uses real time, because virtual time stops while a goroutine waits for a mutex.
 	if got, err := io.ReadAll(far); string(got) != "last words" {
 		t.Errorf("after a pause, the client read %q with error %v, want the last batch", got, err)
 	}
 }
 
-func TestBlockedWriteEndsOnlyAClientThatStopsReading(t *testing.T) {
+func TestWriteTimesOutForAStalledClientButNotForASlowOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		conn, far := batchingPipe(t)
 		_ = far.SetDeadline(time.Time{})
 		go func() { _, _ = io.Copy(io.Discard, conn) }()
-		go func() { // the client stays alive by its pings
+		go func() { // The client keeps sending pings, even when it no longer reads.
 			for _, err := io.WriteString(far, "ping"); err == nil; _, err = io.WriteString(far, "ping") {
 				time.Sleep(time.Second)
 			}
 		}()
-		failed, part := make(chan time.Time), make([]byte, maxBatch+1) // virtual time would stand still behind a batch's mutex
+		// The writes are too large for a batch, because waiting for a batch's mutex would stop virtual time.
+		failed, part := make(chan time.Time), make([]byte, maxBatch+1)
 		go func() {
 			for _, err := conn.Write(part); err == nil; {
 				_, err = conn.Write(part)
@@ -121,14 +122,14 @@ func TestBlockedWriteEndsOnlyAClientThatStopsReading(t *testing.T) {
 		case <-time.After(time.Hour):
 			t.Fatal("the write still blocks an hour after the client stopped reading")
 		}
-		time.Sleep(time.Second) // lets the pings end
+		time.Sleep(time.Second) // Let the goroutine that sends pings exit.
 	})
 }
 
-func TestOnlyAFullBufferBeginsABatchOverHTTP1(t *testing.T) {
+func TestHTTP1StartsBatchingOnlyWhenAFullBufferIsWritten(t *testing.T) {
 	for size, wantBatch := range map[int]bool{http1Buffer - 1: false, http1Buffer: true} {
 		near, far := net.Pipe()
-		_ = far.Close() // a direct write now fails, and one into a batch does not
+		_ = far.Close() // With the other end closed, a direct write fails but a batched write succeeds.
 		conn := &batchingConn{Conn: near, buffers: newBatchPool(), aborted: t.Context()}
 		enableBatching(&tls.ClientHelloInfo{Conn: conn, SupportedProtos: []string{"http/1.1"}})
 		if _, err := conn.Write(make([]byte, size)); (err == nil) != wantBatch {
@@ -153,7 +154,7 @@ func TestLastResponseCanBeReadAfterAReset(t *testing.T) {
 	}
 }
 
-func TestAbortEndsTheWaitForTheLastBatch(t *testing.T) {
+func TestAbortClosesTheConnectionWithoutWaitingForTheLastBatch(t *testing.T) {
 	conn, _ := batchingPipe(t)
 	aborted, abort := context.WithCancel(t.Context())
 	conn.aborted = aborted
@@ -166,7 +167,7 @@ func TestAbortEndsTheWaitForTheLastBatch(t *testing.T) {
 	}
 }
 
-func TestLostBatchEndsTheConnection(t *testing.T) {
+func TestFailedBatchWriteClosesTheConnection(t *testing.T) {
 	conn, _ := batchingPipe(t)
 	if _, err := io.WriteString(conn, "never read"); err != nil {
 		t.Fatal(err)
@@ -205,7 +206,7 @@ func (c countedWrites) Write(p []byte) (int, error) {
 }
 
 func TestHTTP2ResponseTakesFewerWritesThanTLSRecords(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // an idle processor would send each write at once
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // With a second processor, each write would be sent before a batch could form.
 	const records, recordSize = 256, 16 << 10
 	body := bytes.Repeat([]byte("x"), records*recordSize)
 	var counter writeCounter
@@ -225,7 +226,7 @@ func TestHTTP2ResponseTakesFewerWritesThanTLSRecords(t *testing.T) {
 type stallingListener struct {
 	net.Listener
 	isStalled atomic.Bool
-	blocked   chan context.Context // receives a context that ends when the connection is closed
+	blocked   chan context.Context // blocked receives a context that is cancelled when the connection is closed.
 }
 
 func (l *stallingListener) Accept() (net.Conn, error) {

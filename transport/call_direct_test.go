@@ -18,7 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
-// talker answers each request on a connection with the next text, and closes it behind the last.
+// talker starts a server that answers each request on a connection with the next of texts, and closes the
+// connection after the last.
 func talker(t *testing.T, texts ...string) (url string, connections *atomic.Int32) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -51,7 +52,7 @@ func talker(t *testing.T, texts ...string) (url string, connections *atomic.Int3
 	return "http://" + ln.Addr().String(), connections
 }
 
-// authorizer is an Authorizer that asks a function, if there is one.
+// authorizer adapts a function to Authorizer. A nil function adds no credentials.
 type authorizer func() (Authorization, error)
 
 func (a authorizer) Authorize() (Authorization, error) {
@@ -86,7 +87,7 @@ func direct(t *testing.T, limits UpstreamLimits) *CallTransport {
 func TestDirectCallsReuseAConnectionOnlyWhenItIsSafe(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers     []string
-		connections int32 // that two calls need
+		connections int32 // connections is how many connections two calls must use.
 	}{
 		"length": {[]string{"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"}, 1},
 		"chunks": {
@@ -129,7 +130,7 @@ func TestDirectCallsReuseAConnectionOnlyWhenItIsSafe(t *testing.T) {
 	}
 }
 
-// awaitClosed waits until the end of a connection that is closed behind its answer has arrived.
+// awaitClosed waits until the client can see that the server has closed the connection after its response.
 func awaitClosed(t *testing.T, rt *CallTransport, connections int32) {
 	t.Helper()
 	if connections == 1 {
@@ -182,7 +183,7 @@ func TestDirectCallSendsOnlyValidRequests(t *testing.T) {
 	}))
 	defer upstream.Close()
 	rt := direct(t, UpstreamLimits{})
-	// Long requests go the way of net/http, short ones go directly: the upstream sees no difference.
+	// Large bodies are sent through net/http and small ones directly. The upstream must see no difference.
 	for _, body := range []string{"", "{}", strings.Repeat("x", 2*maxDirectBody)} {
 		// Headers that are added once the connection is established replace the caller's.
 		for _, c := range []struct{ value, query, want string }{
@@ -209,7 +210,7 @@ func TestDirectCallSendsOnlyValidRequests(t *testing.T) {
 	}
 }
 
-func TestDirectCallIsCancelled(t *testing.T) {
+func TestDirectCallStopsWhenItsContextIsCancelled(t *testing.T) {
 	arrived, release := make(chan struct{}), make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		close(arrived)
@@ -226,7 +227,7 @@ func TestDirectCallIsCancelled(t *testing.T) {
 	if got, err := post(ctx, t, rt, upstream.URL, "{}", nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %q, %v, want context.Canceled", got, err)
 	}
-	// A context that ends once the connection is established keeps the request from being sent.
+	// If the context is cancelled right after the connection is established, the request is not sent.
 	ctx, cancel = context.WithCancel(t.Context())
 	url, _ := talker(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 	if got, err := post(ctx, t, rt, url, "{}", func() (Authorization, error) { cancel(); return Authorization{}, nil }); !errors.Is(err,
@@ -261,7 +262,7 @@ func TestIdleDirectConnectionsAreClosed(t *testing.T) {
 	}
 }
 
-func TestInternationalHostNamesStayWithNetHTTP(t *testing.T) {
+func TestCallsToInternationalizedHostNamesUseNetHTTP(t *testing.T) {
 	const url = "https://bücher.example/mcp"
 	rt := NewCallTransport(UpstreamLimits{})
 	rt.noteProtocol(url, &http.Response{ProtoMajor: 1, TLS: &tls.ConnectionState{}, Request: httptest.NewRequest(http.MethodPost, "/", nil)})
@@ -273,7 +274,7 @@ func TestInternationalHostNamesStayWithNetHTTP(t *testing.T) {
 func TestTLSUpstreamsTakeTheDirectPathOnlyWithHTTP1(t *testing.T) {
 	for name, test := range map[string]struct {
 		http2      bool
-		surplus    string // sent after each response
+		surplus    string // surplus is extra data that the server sends after each response.
 		wantDirect bool
 		wantConns  int32
 	}{
@@ -294,7 +295,7 @@ func TestTLSUpstreamsTakeTheDirectPathOnlyWithHTTP1(t *testing.T) {
 				conn, _, _ := http.NewResponseController(w).Hijack()
 				t.Cleanup(func() { _ = conn.Close() })
 				_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n"+string(body))
-				if conns.Load() > 1 { // the first connection is that of net/http, which would log it
+				if conns.Load() > 1 { // The first connection belongs to net/http, which would log the extra data.
 					_, _ = io.WriteString(conn, test.surplus)
 				}
 			}))

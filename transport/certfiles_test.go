@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// certFiles is a CertFiles whose clock stands still.
+// certFiles is a CertFiles with a clock that the test advances.
 type certFiles struct {
 	*CertFiles
 	clock             time.Time
@@ -33,7 +33,7 @@ func newCertFiles(t *testing.T, commonName string) *certFiles {
 	return f
 }
 
-// handshake returns the name in the certificate that a handshake would get, some seconds later.
+// handshake advances the clock by later, and returns the common name of the certificate that a handshake then gets.
 func (f *certFiles) handshake(t *testing.T, later time.Duration) string {
 	t.Helper()
 	f.clock = f.clock.Add(later)
@@ -105,7 +105,7 @@ func TestCertFilesKeepTheOldPairIfTheNewOneIsInvalid(t *testing.T) {
 	}
 }
 
-// Tools write the certificate and the key one after the other; in between they do not fit.
+// Renewal tools write the certificate and the key one after the other, so for a moment the two do not match.
 func TestCertFilesSwitchOnlyOnceCertificateAndKeyMatch(t *testing.T) {
 	files, next := newCertFiles(t, "old"), newTestPair(t, "new")
 	overwrite(t, files.certPath, next.cert)
@@ -118,7 +118,7 @@ func TestCertFilesSwitchOnlyOnceCertificateAndKeyMatch(t *testing.T) {
 	}
 }
 
-func TestLoadCertFilesErrors(t *testing.T) {
+func TestLoadCertFilesReportsMissingOrSwappedFiles(t *testing.T) {
 	certPath, keyPath := newTestPair(t, "test").write(t, t.TempDir())
 	_, err := LoadCertFiles(certPath, keyPath+"x", nil)
 	mustFail(t, "a missing key", err, "no such file")
@@ -126,7 +126,7 @@ func TestLoadCertFilesErrors(t *testing.T) {
 	mustFail(t, "swapped files", err, keyPath)
 }
 
-func TestCertificateChangesWithoutRestart(t *testing.T) {
+func TestServerPresentsAReloadedCertificateWithoutARestart(t *testing.T) {
 	files := newCertFiles(t, "first")
 	server := startServer(t, func(w http.ResponseWriter, _ *http.Request) {}, func(c *ServerConfig) {
 		c.GetCertificate = files.GetCertificate

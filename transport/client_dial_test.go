@@ -77,7 +77,7 @@ func within(t *testing.T, limit time.Duration) context.Context {
 	return ctx
 }
 
-func TestPing(t *testing.T) {
+func TestPingSucceedsOnlyWhileTheConnectedServerResponds(t *testing.T) {
 	server := startServer(t, echo, nil)
 	path := startPath(t, server)
 	client := newTestClient(t, server.pair)
@@ -86,7 +86,7 @@ func TestPing(t *testing.T) {
 		t.Error("RTT is known although there is no connection")
 	}
 	get(t, &http.Client{Transport: client, Timeout: patience}, path.url, "HTTP/3.0 ")
-	for range 3 * uniStreams { // more than may be open at once
+	for range 3 * uniStreams { // The test sends more pings than the limit of open streams.
 		if err := client.Ping(within(t, patience), path.host); err != nil {
 			t.Fatalf("Ping of a live server: %v", err)
 		}
@@ -97,7 +97,7 @@ func TestPing(t *testing.T) {
 
 	path.cut.Store(true)
 	var err error
-	for i := 0; err == nil && i < 5; i++ { // packets that passed just before the cut still count as answers
+	for i := 0; err == nil && i < 5; i++ { // Packets that passed just before the cut still count as answers.
 		err = client.Ping(within(t, 300*time.Millisecond), path.host)
 	}
 	mustBe(t, "Ping of a server that is silent", err, context.DeadlineExceeded)
@@ -135,7 +135,7 @@ func TestPingSucceedsWhileTheServerDrains(t *testing.T) {
 	}
 }
 
-func TestKnockDoesNotReplaceTheConnectionInUse(t *testing.T) {
+func TestKnockProbesAServerWithoutReplacingTheConnectionInUse(t *testing.T) {
 	server := startServer(t, echo, nil)
 	host := strings.TrimPrefix(server.url, "https://")
 	client := newTestClient(t, server.pair)
@@ -164,7 +164,7 @@ func TestHangUpClosesTheConnectionAndTheNextCallRedials(t *testing.T) {
 	client := newTestClient(t, server.pair)
 	calls := &http.Client{Transport: client, Timeout: patience}
 	host := strings.TrimPrefix(server.url, "https://")
-	client.HangUp(host) // nothing to do
+	client.HangUp(host) // HangUp does nothing if there is no connection.
 	answer, err := calls.Get(server.url + "/stream")
 	if err != nil {
 		t.Fatal(err)
@@ -179,11 +179,11 @@ func TestHangUpClosesTheConnectionAndTheNextCallRedials(t *testing.T) {
 	if !errors.As(context.Cause(conn.Context()), &closed) || closed.Remote {
 		t.Errorf("the connection was closed with %v, want a local application close", context.Cause(conn.Context()))
 	}
-	get(t, calls, server.url, "at once") // over another one
+	get(t, calls, server.url, "at once") // This call opens a new connection.
 	close(handler.release)
 }
 
-func TestWithPort(t *testing.T) {
+func TestWithPortDefaultsToPort443(t *testing.T) {
 	for host, want := range map[string]string{
 		"a.example":      "a.example:443",
 		"a.example:8443": "a.example:8443",

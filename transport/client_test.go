@@ -63,7 +63,7 @@ func TestClientPrefersHTTP3(t *testing.T) {
 		}
 		checkAnswer(t, answer, "HTTP/3.0 body")
 	}
-	// By name, with a port that is part of no certificate.
+	// HTTP/3 also works with a host name. The port must not affect the certificate check.
 	get(t, client, strings.Replace(server.url, "127.0.0.1", "localhost", 1), "HTTP/3.0 ")
 }
 
@@ -93,7 +93,8 @@ func TestClientFallsBackToTCP(t *testing.T) {
 	big := strings.Repeat("x", 1<<20)
 	bodies := map[string]io.Reader{
 		"replayable": strings.NewReader(big),
-		"a stream":   io.MultiReader(strings.NewReader(big)), // http.NewRequest knows no GetBody for it
+		// http.NewRequest sets no GetBody for this reader, so it cannot be replayed.
+		"a stream": io.MultiReader(strings.NewReader(big)),
 	}
 	for name, body := range bodies {
 		answer, err := client.Post(server.URL, "text/plain", body)
@@ -106,7 +107,7 @@ func TestClientFallsBackToTCP(t *testing.T) {
 	get(t, client, server.URL, "HTTP/2.0 ")
 }
 
-// forgetTCP lets the memory of a client run out.
+// forgetTCP makes the client forget which hosts needed the TCP fallback.
 func (c *Client) forgetTCP() {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -222,7 +223,7 @@ func TestRequestCancelledWhileDiallingIsNotSent(t *testing.T) {
 	}
 }
 
-// closeRecorder is a request body that knows whether it was closed, which RoundTrip must do in any case.
+// closeRecorder is a request body that records whether it was closed. RoundTrip must always close the body.
 type closeRecorder struct {
 	io.Reader
 	closed atomic.Bool

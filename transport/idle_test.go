@@ -19,11 +19,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
-func TestIdleConnectionsAreAvoidedOnlyNearATimeout(t *testing.T) {
+func TestIdleConnectionIsReusedUnlessTheServersTimeoutIsNear(t *testing.T) {
 	for _, c := range []struct {
 		keepAlive       string
 		roundTrip       time.Duration
-		reused, avoided []time.Duration // idle times in milliseconds
+		reused, avoided []time.Duration // These are idle times in milliseconds.
 	}{
 		{"", 0, []time.Duration{0, 3900, 8000, 80000}, []time.Duration{4000, 5000, 7900}},
 		{"", 600 * time.Millisecond, []time.Duration{3300}, []time.Duration{3400}},
@@ -67,7 +67,7 @@ func FuzzParseKeepAlive(f *testing.F) {
 	})
 }
 
-// route is one way in which a request travels over HTTP/1.1.
+// route describes how an HTTP/1.1 request is sent: with or without TLS and a proxy, and with which body size.
 type route struct {
 	isTLS, isProxied bool
 	bodySize         int
@@ -85,7 +85,7 @@ func forEachRoute(t *testing.T, test func(*testing.T, route)) {
 	}
 }
 
-// idleRig is an upstream and a transport whose clock moves only with pass.
+// idleRig is an upstream server and a transport with a fake clock, which the method pass advances.
 type idleRig struct {
 	t        *testing.T
 	upstream *httptest.Server
@@ -119,7 +119,7 @@ func newIdleRig(t *testing.T, via route, respond http.HandlerFunc) *idleRig {
 		rig.calls.netHTTP.pool.Proxy = http.ProxyURL(startTunnel(t, rig.upstream.Listener.Addr().String()))
 	}
 	rig.call = Call{Method: http.MethodPost, URL: rig.upstream.URL, Header: http.Header{}, Body: buffer.Whole(make([]byte, via.bodySize))}
-	rig.send(0) // the first call over TLS never takes the direct path
+	rig.send(0) // This is a warm-up, because the first call over TLS always goes through net/http.
 	rig.requests.Store(0)
 	return rig
 }
@@ -147,7 +147,7 @@ func startTunnel(t *testing.T, address string) *url.URL {
 
 func (r *idleRig) pass(d time.Duration) { r.elapsed.Add(int64(d)) }
 
-// send makes a call whose response lies unread for a while, and returns the connection that it took.
+// send makes a call, leaves the response unread for the given time, and returns an identifier of the connection that was used.
 func (r *idleRig) send(unread time.Duration) string {
 	r.t.Helper()
 	resp, err := r.calls.Do(r.t.Context(), &r.call)
@@ -219,7 +219,7 @@ func TestRefusedCallDoesNotRestartTheIdleTime(t *testing.T) {
 	}
 }
 
-// External checks and identity providers are asked through an http.Client.
+// Requests to external checks and identity providers use an http.Client, which must avoid such connections too.
 func TestHTTPClientsAvoidAConnectionThatMayBeClosing(t *testing.T) {
 	rig := newIdleRig(t, route{bodySize: maxDirectBody + 1}, func(http.ResponseWriter, *http.Request) {})
 	first := rig.send(0)

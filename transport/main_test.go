@@ -24,7 +24,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is how long a test waits for what should happen at once.
+// patience is the timeout for events that should happen immediately.
 const patience = 30 * time.Second
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -80,7 +80,7 @@ func (p testPair) certificate(t testing.TB) *tls.Certificate {
 	return &cert
 }
 
-// always is a GetCertificate for ServerConfig.
+// always returns a GetCertificate function that always returns this certificate.
 func (p testPair) always(t testing.TB) func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 	t.Helper()
 	cert := p.certificate(t)
@@ -181,7 +181,7 @@ func checkAnswer(t *testing.T, answer *http.Response, wantBody string) {
 	}
 }
 
-// await fails the test if nothing comes out of the channel.
+// await returns the next value from the channel, and fails the test after a timeout.
 func await[T any](t *testing.T, what string, c <-chan T) (value T) {
 	t.Helper()
 	select {

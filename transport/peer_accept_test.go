@@ -19,7 +19,7 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// attempts are the ways in which a node reaches another.
+// attempts has a function for each way to reach a peer: opening a stream, and making a call.
 var attempts = map[string]func(p *testPeer, peer string) error{
 	"stream": func(p *testPeer, peer string) error {
 		conn, err := p.tryDial(peer)
@@ -38,10 +38,10 @@ var attempts = map[string]func(p *testPeer, peer string) error{
 
 func TestRefusedPeerConnectionsReportTheReason(t *testing.T) {
 	tests := map[string]struct {
-		// spoil makes node-a unable to reach node-b, which the others are alive and well to see.
+		// spoil makes node-a unable to connect to node-b, although both keep running.
 		spoil   func(t *testing.T, c *testCluster, a, b *testPeer)
 		want    []string
-		refused bool // by the other side
+		refused bool // refused is set if the remote node refuses the connection.
 	}{
 		"the dialler was removed": {
 			func(_ *testing.T, c *testCluster, _, _ *testPeer) { c.remove("node-a") },
@@ -101,7 +101,7 @@ func TestDialFailsIfThePeerHasNoUsableAddress(t *testing.T) {
 	c, a, _ := startTwo(t)
 	c.addrs["node-x"] = "no port"
 	c.addrs["node-y"] = "127.0.0.1:https"
-	c.addrs["node-z"] = "[::1]:7443" // not to be reached from an IPv4 socket
+	c.addrs["node-z"] = "[::1]:7443" // An IPv4 socket cannot reach this address.
 	for id, want := range map[string]string{
 		"node-w": "reach node-w for test-streams/1: find its address: node-w is not a node of this cluster",
 		"node-x": "write HOST:PORT",
@@ -112,7 +112,7 @@ func TestDialFailsIfThePeerHasNoUsableAddress(t *testing.T) {
 	}
 }
 
-// The certificate is valid during the handshake, but its node is removed before Disconnect knows the connection.
+// The node is removed after its certificate was verified, but before the connection is registered, so Disconnect cannot close it.
 func TestPeerRemovedDuringTheHandshakeIsRefused(t *testing.T) {
 	for _, incoming := range []bool{true, false} {
 		t.Run(fmt.Sprintf("incoming %v", incoming), func(t *testing.T) {
@@ -254,7 +254,7 @@ func leafOf(t *testing.T, certificate *tls.Certificate) *x509.Certificate {
 	return leaf
 }
 
-func TestPeerProbe(t *testing.T) {
+func TestProbeVerifiesThePeerAndLeavesNoConnectionOpen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, 50*time.Millisecond, 50*time.Millisecond, 0)

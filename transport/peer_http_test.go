@@ -20,7 +20,7 @@ func TestPeerCallsCarryIdentityHeadersAndLargeBodies(t *testing.T) {
 	a := c.start(t, "node-a", listenLoopback(t), nil)
 	b := c.start(t, "node-b", listenLoopback(t), func(_ *PeerConfig, mux *http.ServeMux) {
 		mux.HandleFunc("/echo", func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Connection", "keep-alive") // as MCP servers do
+			w.Header().Set("Connection", "keep-alive") // MCP servers send this header, which HTTP/3 forbids.
 			w.Header().Set("Request-Host", r.Host)
 			w.Header().Set("Answer", r.Header.Get("Question"))
 			w.WriteHeader(http.StatusAccepted)
@@ -30,7 +30,8 @@ func TestPeerCallsCarryIdentityHeadersAndLargeBodies(t *testing.T) {
 	})
 	a.mustCall(t, a.calls, "https://node-b/who", `node-b sees "node-a" true 1`)
 	b.mustCall(t, b.calls, "https://node-a/who", `node-a sees "node-b" true 1`)
-	b.mustCall(t, b.calls, "https://node-b/who", `node-b sees "node-b" true 1`) // a leader may forward to itself
+	// A node can call itself, because a leader may forward a request to itself.
+	b.mustCall(t, b.calls, "https://node-b/who", `node-b sees "node-b" true 1`)
 	a.mustCall(t, a.calls, "https://node-b/nothing", "")
 
 	body := strings.Repeat("a large body, larger than a window;", 100_000)
@@ -84,7 +85,7 @@ func TestPeerClientRejectsInvalidRequests(t *testing.T) {
 	_ = answer.Body.Close()
 }
 
-// waiting has a handler that signals when it begins and when its context ends.
+// waiting is a handler that signals when a request starts and when its context is cancelled.
 type waiting struct {
 	begun chan struct{}
 	ended chan error
@@ -105,7 +106,7 @@ func (h *waiting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 func TestPeerCallsEndOnCancelDisconnectOrSocketClose(t *testing.T) {
 	tests := map[string]struct {
 		end  func(c *testCluster, a, b *testPeer, cancel context.CancelFunc)
-		want string // when the answer is read on
+		want string // want is part of the error from reading the rest of the response.
 	}{
 		"cancelled":              {func(_ *testCluster, _, _ *testPeer, cancel context.CancelFunc) { cancel() }, ""},
 		"disconnected by callee": {func(_ *testCluster, _, b *testPeer, _ context.CancelFunc) { b.Disconnect("node-a") }, "disconnected"},
@@ -176,7 +177,7 @@ func TestPeerClientsHaveTheirOwnConnections(t *testing.T) {
 		t.Errorf("two clients have %d connections, want 2", got)
 	}
 
-	// The connection with the answer is not idle.
+	// The connection with the open response is not idle, so it must stay open.
 	a.calls.CloseIdleConnections()
 	other.CloseIdleConnections()
 	b.awaitCount(t, 1, calls)
@@ -220,7 +221,7 @@ func TestConcurrentPeerCallsAreLimited(t *testing.T) {
 	calls.Wait()
 	ctx, cancel = context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	for err != nil && ctx.Err() == nil { // until the handlers have ended
+	for err != nil && ctx.Err() == nil { // Retry until the earlier handlers have returned.
 		_, err = a.call(ctx, join, "https://b/who")
 	}
 	if err != nil {
@@ -239,7 +240,7 @@ func TestConcurrentPeerCallsAreLimited(t *testing.T) {
 	a.mustCall(t, a.calls, "https://node-b/who", `node-b sees "node-a" true 1`)
 }
 
-// Answers that agents do not read must not hold up others.
+// Responses that agents leave unread must not block other calls on the same connection.
 func TestUnreadPeerResponsesDoNotStallOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)

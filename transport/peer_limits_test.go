@@ -22,7 +22,7 @@ func (s *PeerSocket) count(which func(*livePeer) bool) (n int) {
 	return n
 }
 
-// awaitCount waits until there are so many such connections.
+// awaitCount waits until exactly want connections match the filter.
 func (s *PeerSocket) awaitCount(t *testing.T, want int, which func(*livePeer) bool) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); s.count(which) != want; time.Sleep(time.Millisecond) {
@@ -32,7 +32,7 @@ func (s *PeerSocket) awaitCount(t *testing.T, want int, which func(*livePeer) bo
 	}
 }
 
-func TestPeerConnectionLimits(t *testing.T) {
+func TestConnectionsAreLimitedPerPeerAndPerAnonymousAddress(t *testing.T) {
 	c, a, b := startTwo(t)
 	incoming := func(l *livePeer) bool { return l.incoming && l.protocol == testCalls }
 	clients := make([]*PeerClient, maxConnsPerPeer+3)
@@ -54,7 +54,7 @@ func TestPeerConnectionLimits(t *testing.T) {
 	a.mustCall(t, a.calls, "https://node-b/who", `node-b sees "node-a" true 1`)
 }
 
-func TestPeerConnectionLimitHoldsWhileAHandlerLingers(t *testing.T) {
+func TestPeerConnectionLimitIsEnforcedWhileAHandlerIsBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, time.Millisecond, time.Millisecond)

@@ -14,7 +14,7 @@ import (
 	"github.com/quic-go/quic-go/testutils/simnet"
 )
 
-func TestPeerRTT(t *testing.T) {
+func TestPeerRTTIsMeasuredOnlyWhileConnected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, 30*time.Millisecond, 50*time.Millisecond)
@@ -57,7 +57,7 @@ func TestUnresponsivePeerTimesOutButAQuietStreamStaysOpen(t *testing.T) {
 			_, err := here.Read(make([]byte, 1))
 			calling <- err
 		}()
-		time.Sleep(time.Minute) // keep-alives hold a quiet stream open
+		time.Sleep(time.Minute) // Keep-alives must keep the idle stream open for this long.
 		select {
 		case err := <-calling:
 			t.Fatalf("a quiet stream ended: %v", err)
@@ -72,7 +72,7 @@ func TestUnresponsivePeerTimesOutButAQuietStreamStaysOpen(t *testing.T) {
 		if took < 3*time.Second || took > peerIdleTimeout+peerKeepAlive {
 			t.Errorf("the dead peer was detected after %s, want about 6s", took)
 		}
-		synctest.Wait() // quic-go fails the streams before it ends the connection's context
+		synctest.Wait() // quic-go fails the streams before it cancels the connection's context.
 		if _, ok := a.RTT("node-b"); ok {
 			t.Error("RTT is known for a dead connection")
 		}
@@ -105,11 +105,11 @@ func (k *killable) WriteTo(p []byte, addr net.Addr) (int, error) {
 // Close leaves the socket open for the next process.
 func (k *killable) Close() error { return nil }
 
-// These keep quic-go from logging that it cannot.
+// SetReadBuffer and SetWriteBuffer keep quic-go from warning that it cannot set the buffer sizes.
 func (k *killable) SetReadBuffer(int) error  { return nil }
 func (k *killable) SetWriteBuffer(int) error { return nil }
 
-// Either side may be the one that restarts: the stateless reset tells the other.
+// Whichever side restarts, the other must detect it from a QUIC stateless reset.
 func TestPeerRestartIsDetectedByStatelessReset(t *testing.T) {
 	for name, restartDialler := range map[string]bool{"the dialler": true, "the accepter": false} {
 		t.Run(name, func(t *testing.T) {
@@ -122,19 +122,19 @@ func TestPeerRestartIsDetectedByStatelessReset(t *testing.T) {
 				a := c.start(t, "node-a", conn, withKey)
 				b := c.start(t, "node-b", conns[1], nil)
 
-				var survivor net.Conn // the end at node-b
+				var survivor net.Conn // survivor is node-b's end of the stream.
 				if restartDialler {
 					_, survivor = a.open(t, b)
 				} else {
 					survivor, _ = b.open(t, a)
 				}
-				time.Sleep(peerKeepAlive / 4) // the reset tokens arrive after the handshake
+				time.Sleep(peerKeepAlive / 4) // Wait for the stateless reset tokens, which arrive after the handshake.
 				conn.dead.Store(true)
 				a.stop(t)
 				a = c.start(t, "node-a", conns[0], withKey)
 
 				begun := time.Now()
-				exchange(t, survivor, nil, strings.Repeat("x", 100)) // quic-go answers no packet of up to 42 bytes with a reset
+				exchange(t, survivor, nil, strings.Repeat("x", 100)) // quic-go sends a stateless reset only for packets larger than 42 bytes.
 				_, err := survivor.Read(make([]byte, 1))
 				mustFail(t, "read from a peer that restarted", err, "stateless reset")
 				if errors.Is(err, net.ErrClosed) {
@@ -149,7 +149,7 @@ func TestPeerRestartIsDetectedByStatelessReset(t *testing.T) {
 	}
 }
 
-func TestPeerDisconnectEndsStreams(t *testing.T) {
+func TestDisconnectClosesOnlyThatPeersStreams(t *testing.T) {
 	c, a, b := startTwo(t)
 	dialled, there := a.open(t, b)
 	back, accepted := b.open(t, a)

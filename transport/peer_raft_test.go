@@ -21,8 +21,9 @@ func (l raftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.
 	return l.PeerStreams.Dial(ctx, string(address))
 }
 
-// Raft's transport sets no deadlines where it serves, closes from other goroutines, and pools streams.
-func TestPeerStreamsCarryRaft(t *testing.T) {
+// The streams must cope with how Raft's transport uses them: it pools them, closes them from other goroutines, and
+// sets no deadlines on incoming ones.
+func TestRaftTransportWorksOverPeerStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, 20*time.Millisecond, 20*time.Millisecond)

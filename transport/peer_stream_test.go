@@ -63,7 +63,7 @@ func TestClosedPeerStreamDeliversItsDataAndThenEOF(t *testing.T) {
 	}
 }
 
-// A stream whose end one side did not notice would never give back its credit.
+// If one side missed that a stream was closed, the stream would count against QUIC's stream limit forever.
 func TestClosedPeerStreamsReleaseTheirStreamCredit(t *testing.T) {
 	_, a, b := startTwo(t)
 	for name, dialler := range map[string]bool{"the dialler closes first": true, "the accepter closes first": false} {
@@ -100,7 +100,7 @@ func TestUnreadPeerStreamsDoNotStallOthers_Long(t *testing.T) {
 			here, there := a.open(t, b)
 			defer there.Close()
 			defer here.Close()
-			// This one is read for a while, so that its window grows.
+			// Read part of the stream first, so that its flow control window grows.
 			writers.Go(func() { _, _ = here.Write(make([]byte, 8<<20)) })
 			if _, err := io.ReadFull(there, make([]byte, 3<<20)); err != nil {
 				t.Fatal(err)
@@ -116,7 +116,7 @@ func TestUnreadPeerStreamsDoNotStallOthers_Long(t *testing.T) {
 	})
 }
 
-func TestPeerStreamCloseUnblocks(t *testing.T) {
+func TestClosingAPeerStreamUnblocksReadsAndWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, 50*time.Millisecond, 50*time.Millisecond)
@@ -135,7 +135,7 @@ func TestPeerStreamCloseUnblocks(t *testing.T) {
 				_, err := conn.Write(make([]byte, 8<<20))
 				written <- err
 			}()
-			time.Sleep(time.Second) // until the window is full
+			time.Sleep(time.Second) // Wait until the flow control window is full and the write blocks.
 			synctest.Wait()
 
 			begun := time.Now()
@@ -153,7 +153,7 @@ func TestPeerStreamCloseUnblocks(t *testing.T) {
 	})
 }
 
-func TestPeerStreamDeadlines(t *testing.T) {
+func TestPeerStreamTimesOutAtItsDeadlineAndItsConnectionIsNotReused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, time.Millisecond, time.Millisecond)
@@ -185,7 +185,7 @@ func TestPeerStreamDeadlines(t *testing.T) {
 			t.Errorf("read after the deadline was lifted: %v", err)
 		}
 
-		// The dialler cannot know whether the connection is still alive.
+		// After a timeout the connection may be dead, so the next stream must use a new one.
 		again, _ := a.open(t, b)
 		if again.(*peerStream).conn == here.(*peerStream).conn {
 			t.Error("after a timeout the connection was used for another stream")
@@ -202,7 +202,7 @@ func TestPeerStreamDeadlines(t *testing.T) {
 	})
 }
 
-// A peer that grants no more streams may be about to do so, or be dead.
+// A peer that allows no more streams on a connection may be dead, so the next dial must use a new connection.
 func TestPeerConnectionThatGrantsNoStreamsIsNotReused(t *testing.T) {
 	_, a, b := startTwo(t)
 	b.echo(t)
@@ -233,7 +233,7 @@ func TestPeerConnectionThatGrantsNoStreamsIsNotReused(t *testing.T) {
 	await(t, "the connection to close with its last stream", old.Context().Done())
 }
 
-func TestPeerStreamsCloseAndListenAgain(t *testing.T) {
+func TestClosedStreamListenerRefusesDialsAndCanBeReopened(t *testing.T) {
 	_, a, b := startTwo(t)
 	here, there := a.open(t, b)
 	_, back := a.open(t, b)
@@ -261,7 +261,7 @@ func TestPeerStreamsCloseAndListenAgain(t *testing.T) {
 	b.open(t, a)
 }
 
-func TestPeerStreamsAreServedOnce(t *testing.T) {
+func TestSecondStreamListenerForTheSameProtocolPanics(t *testing.T) {
 	_, a, _ := startTwo(t)
 	defer func() {
 		if recover() == nil {
@@ -271,7 +271,7 @@ func TestPeerStreamsAreServedOnce(t *testing.T) {
 	a.Streams(testStreams)
 }
 
-func TestPeerStreamsShareAHandshake(t *testing.T) {
+func TestConcurrentDialsToAPeerShareOneHandshake(t *testing.T) {
 	c, a, b := startTwo(t)
 	b.echo(t)
 	conns := make([]net.Conn, 20)

@@ -31,13 +31,13 @@ const (
 	testJoin    = "test-join/1"
 )
 
-// testCluster is a CA and the nodes' shared directory.
+// testCluster is a CA and an address directory that the test's nodes share.
 type testCluster struct {
 	t    testing.TB
 	root *x509.Certificate
 	key  *ecdsa.PrivateKey
 
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // mu protects the fields below.
 	serial  int64
 	addrs   map[string]string
 	removed map[string]bool
@@ -70,7 +70,7 @@ func newTestKey(t testing.TB) *ecdsa.PrivateKey {
 	return key
 }
 
-// certificate issues one for a node.
+// certificate issues a certificate for the node with the given id.
 func (c *testCluster) certificate(id string) *tls.Certificate {
 	c.t.Helper()
 	c.mu.Lock()
@@ -138,7 +138,7 @@ type testPeer struct {
 	served  chan error
 }
 
-// listenLoopback is a real socket.
+// listenLoopback opens a real UDP socket on the loopback address.
 func listenLoopback(t testing.TB) net.PacketConn {
 	t.Helper()
 	conn, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
@@ -199,7 +199,7 @@ func startTwo(t testing.TB) (c *testCluster, a, b *testPeer) {
 	return c, c.start(t, "node-a", listenLoopback(t), nil), c.start(t, "node-b", listenLoopback(t), nil)
 }
 
-// echo echoes each stream, either at its end or as the data arrives.
+// echo accepts streams in the background and writes back the data that it reads from each.
 func (p *testPeer) echo(t testing.TB) {
 	t.Helper()
 	var work sync.WaitGroup
@@ -310,7 +310,8 @@ func (r *droppingRouter) SendPacket(p simnet.Packet) error {
 	return r.PerfectRouter.SendPacket(p)
 }
 
-// newTestNetwork has as many sockets as latencies, at 10.0.0.1 and so on, port 7443. It must be called in a bubble.
+// newTestNetwork returns a simulated network with one socket for each latency, at 10.0.0.1:7443, 10.0.0.2:7443 and
+// so on. It must be called in a synctest bubble.
 func newTestNetwork(t testing.TB, latencies ...time.Duration) (*testNetwork, []net.PacketConn) {
 	t.Helper()
 	n := &testNetwork{}
@@ -329,7 +330,7 @@ func newTestNetwork(t testing.TB, latencies ...time.Duration) (*testNetwork, []n
 
 func (n *testNetwork) cut(drop func(simnet.Packet) bool) { n.drop.Store(&drop) }
 
-// lockedBuffer takes a log.
+// lockedBuffer collects log output from several goroutines.
 type lockedBuffer struct {
 	mu     sync.Mutex
 	buffer bytes.Buffer

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-func TestRefusingProxyIsNamed(t *testing.T) {
+func TestRefusedTunnelErrorNamesTheProxyButNotItsPassword(t *testing.T) {
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusForbidden) }))
 	defer proxy.Close()
 	via := &url.URL{Scheme: "http", Host: proxy.Listener.Addr().String(), User: url.UserPassword("gateway", "s3cret")}
@@ -29,12 +29,12 @@ func TestRefusingProxyIsNamed(t *testing.T) {
 	}
 }
 
-func TestDialVia(t *testing.T) {
+func TestDialViaOpensACONNECTTunnelAndReportsProxyErrors(t *testing.T) {
 	const address = "login.example:443"
 	for name, test := range map[string]struct {
 		user   *url.Userinfo
 		answer string
-		want   string // in the error
+		want   string // want is part of the expected error, or empty for success.
 	}{
 		"a tunnel":      {answer: "HTTP/1.1 200 Connection established\r\nVia: x\r\n\r\n"},
 		"with password": {user: url.UserPassword("gateway", "s3cret"), answer: "HTTP/1.0 200 OK\r\n\r\n"},
@@ -83,7 +83,7 @@ func TestDialVia(t *testing.T) {
 }
 
 func TestDialViaStopsWhenItsContextEnds(t *testing.T) {
-	l := listenTCP(t) // the proxy never answers
+	l := listenTCP(t) // The proxy never answers.
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := dialVia(ctx, &url.URL{Scheme: "http", Host: l.Addr().String()}, "login.example:443"); err == nil {

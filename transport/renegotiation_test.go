@@ -88,7 +88,7 @@ func TestCallWithACertificateFallsBackToHTTP1OnDemand(t *testing.T) {
 					return
 				}
 			}
-			_, _ = io.WriteString(conn, settings+reset) // stream 1, HTTP_1_1_REQUIRED
+			_, _ = io.WriteString(conn, settings+reset) // This resets stream 1 with HTTP_1_1_REQUIRED.
 			_, _ = io.Copy(io.Discard, conn)
 		},
 	}

@@ -77,7 +77,7 @@ func TestOversizedHeadersAreRefused(t *testing.T) {
 
 		answer, err = request(64 << 10)
 		if protocol == "HTTP/2.0" && err != nil && strings.Contains(err.Error(), "larger than peer's advertised limit") {
-			return // the client heeds what the server told it
+			return // The HTTP/2 client enforces the server's advertised limit itself.
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -89,9 +89,9 @@ func TestOversizedHeadersAreRefused(t *testing.T) {
 	})
 }
 
-func TestSlowHeaderIsCutOff(t *testing.T) {
+func TestServerClosesAConnectionThatSendsHeadersTooSlowly(t *testing.T) {
 	server := startServer(t, func(http.ResponseWriter, *http.Request) {}, func(c *ServerConfig) {
-		c.Limits.ReadHeaderTimeout = time.Second // it bounds the handshake too
+		c.Limits.ReadHeaderTimeout = time.Second // This timeout also limits the TLS handshake, so it cannot be much shorter.
 	})
 	conn, err := tls.Dial("tcp", server.Addr().String(), &tls.Config{RootCAs: server.pair.pool(t)})
 	if err != nil {
@@ -145,7 +145,7 @@ func TestHopByHopHeadersAreRemoved(t *testing.T) {
 			}
 			answer := get(t, client, server.url+"/"+strings.ReplaceAll(ending, " ", "%20"), want)
 			for _, name := range []string{"Connection", "Keep-Alive", "Proxy-Connection", "Upgrade"} {
-				// net/http drops only what breaks HTTP/2; the rest is harmless there.
+				// Only HTTP/3 is checked, because net/http itself drops the headers that would break HTTP/2.
 				if value := answer.Header.Get(name); value != "" && protocol == "HTTP/3.0" {
 					t.Errorf("%s, %s: the hop-by-hop header %s: %s was not removed", protocol, ending, name, value)
 				}
@@ -157,7 +157,7 @@ func TestHopByHopHeadersAreRemoved(t *testing.T) {
 	}
 }
 
-func TestResponseControllerWorks(t *testing.T) {
+func TestResponseControllerSupportsDeadlinesAndFlush(t *testing.T) {
 	server := startServer(t, func(w http.ResponseWriter, _ *http.Request) {
 		controller := http.NewResponseController(w)
 		err := errors.Join(
@@ -264,7 +264,7 @@ func TestResetStreamsDoNotMultiplyHandlers(t *testing.T) {
 			}
 		}
 		started <- struct{}{}
-		<-release // a handler that does not look at its context
+		<-release // The handler deliberately ignores the cancellation of its context.
 	}, func(c *ServerConfig) { c.Limits.ConcurrentStreams = limit })
 
 	client := server.client(t, "HTTP/3.0")
@@ -361,7 +361,7 @@ func TestHandshakesAboveTheRateLimitStillSucceed(t *testing.T) {
 	}
 }
 
-func TestHandshakeLimiter(t *testing.T) {
+func TestHandshakeRateLimitResetsEverySecond(t *testing.T) {
 	now := time.Unix(1000, 0)
 	limiter := &handshakeLimiter{perSecond: 2, now: func() time.Time { return now }}
 	for i, want := range []bool{false, false, true, true} {
@@ -375,7 +375,7 @@ func TestHandshakeLimiter(t *testing.T) {
 	}
 }
 
-func TestListenErrors(t *testing.T) {
+func TestListenReportsInvalidAddressesAndPortsInUse(t *testing.T) {
 	server := startServer(t, func(http.ResponseWriter, *http.Request) {}, nil)
 	_, err := Listen(ServerConfig{Addr: server.Addr().String()})
 	mustFail(t, "a taken port", err, "address already in use")
@@ -384,8 +384,9 @@ func TestListenErrors(t *testing.T) {
 	_, err = Listen(ServerConfig{Addr: "127.0.0.1:99999"})
 	mustFail(t, "a port out of range", err, "invalid port")
 
-	// The TCP port is given back when the UDP port is not free.
-	const lowest, highest = 10_000, 32_000 // which systems give to no connection: one could take the TCP port meanwhile
+	// Listen must release the TCP port if the UDP port is in use.
+	// These ports are below the ephemeral range, so no outgoing connection can take the TCP port.
+	const lowest, highest = 10_000, 32_000
 	var udp *net.UDPConn
 	for err = net.ErrClosed; err != nil; {
 		udp, err = net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1), Port: lowest + rand.N(highest-lowest)})

@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 )
 
-// startBusyServer starts a server whose turns are all counted. It reads each body, without turns at the path /exempt.
+// startBusyServer starts a server whose scheduler is busy, so that all queued work is counted. Its handler reads
+// each body, and bypasses the queue for the path /exempt.
 func startBusyServer(t *testing.T) (*testServer, *turntest.Scheduler) {
 	scheduler := new(turntest.Scheduler)
 	scheduler.Busy.Store(true)
@@ -28,7 +29,7 @@ func startBusyServer(t *testing.T) (*testServer, *turntest.Scheduler) {
 	}, func(c *ServerConfig) { c.Turns = turn.New(scheduler) }), scheduler
 }
 
-func TestNewConnectionTakesOneTurnAsItsHost(t *testing.T) {
+func TestHandshakeIsQueuedOnceUnderTheClientsIPAddress(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, protocol string) {
 		s, scheduler := startBusyServer(t)
 		party := "tcp 127.0.0.1/32"
@@ -49,7 +50,7 @@ func TestNewConnectionTakesOneTurnAsItsHost(t *testing.T) {
 	})
 }
 
-func TestWaitForAHandshakeIsLimitedAndCostsTheClientNoTime(t *testing.T) {
+func TestHandshakeQueueTimeIsLimitedAndDoesNotCountTowardsTheHeaderTimeout(t *testing.T) {
 	pair := newTestPair(t, "test")
 	for wait, wantsSuccess := range map[time.Duration]bool{15 * time.Second: true, time.Minute: false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -61,7 +62,8 @@ func TestWaitForAHandshakeIsLimitedAndCostsTheClientNoTime(t *testing.T) {
 			server := newTCPServer(nil, ServerConfig{GetCertificate: pair.always(t), Turns: turn.New(&scheduler)}, limits)
 			near, far := net.Pipe()
 			defer near.Close()
-			go discard(tls.Client(far, &tls.Config{InsecureSkipVerify: true})) // the certificate is not valid yet in virtual time
+			// Verification is skipped because the certificate is not yet valid in virtual time.
+			go discard(tls.Client(far, &tls.Config{InsecureSkipVerify: true}))
 			_ = near.SetDeadline(time.Now().Add(limits.ReadHeaderTimeout))
 			if err := tls.Server(near, server.TLSConfig).HandshakeContext(context.Background()); (err == nil) != wantsSuccess {
 				t.Errorf("with a turn after %s, the handshake ended with %v, want success: %t", wait, err, wantsSuccess)
@@ -70,7 +72,7 @@ func TestWaitForAHandshakeIsLimitedAndCostsTheClientNoTime(t *testing.T) {
 	}
 }
 
-func TestUploadsAndManySmallRequestsTakeTurns(t *testing.T) {
+func TestBusyServerQueuesTheReadsOfUploadsAndOfManySmallRequests(t *testing.T) {
 	for name, test := range map[string]struct {
 		path           string
 		requests, size int

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// blockingHandler answers with an event, then waits to be released or cancelled, then ends its answer.
+// blockingHandler sends an event, waits until it is released or cancelled, and then finishes its response.
 type blockingHandler struct {
 	started, cancelled, release chan struct{}
 }
@@ -79,9 +79,9 @@ func TestShutdownLetsCallsFinish(t *testing.T) {
 		if err := await(t, "Serve to return", server.served); err != nil {
 			t.Errorf("Serve: %v, want nil after Shutdown", err)
 		}
-		server.served <- nil // for the end of the test
+		server.served <- nil // The test's cleanup also reads from this channel.
 
-		// A client that was not there before is not served.
+		// New clients are refused during the shutdown.
 		if answer, err := server.client(t, "HTTP/1.1").Get(server.url + "/"); err == nil {
 			t.Errorf("a new client got %s during shutdown, want a connection error", answer.Status)
 			_ = answer.Body.Close()
@@ -190,7 +190,7 @@ func TestShutdownBeforeServeFreesThePort(t *testing.T) {
 	_ = listener.Close()
 }
 
-func TestServeReportsLostSocket(t *testing.T) {
+func TestServeReturnsAnErrorWhenItsSocketIsClosed(t *testing.T) {
 	pair := newTestPair(t, "test")
 	for _, lost := range []string{"tcp", "udp"} {
 		server, err := Listen(ServerConfig{
@@ -224,7 +224,7 @@ func TestStatelessResetNotifiesClientsOfARestart(t *testing.T) {
 	client := server.client(t, "HTTP/3.0")
 	get(t, client, server.url, "at once")
 
-	_ = server.quic.Close() // says nothing to clients
+	_ = server.quic.Close() // This simulates a kill, because it sends nothing to the clients.
 	if err := await(t, "Serve to return after losing its socket", server.served); err == nil {
 		t.Fatal("Serve returned nil after losing its socket, want an error")
 	}
@@ -257,7 +257,8 @@ func TestShutdownDoesNotWaitForAClientThatWasInItsHandshake(t *testing.T) {
 		return nil
 	}
 	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}, VerifyConnection: beginShutdown}
-	if conn, err := tls.Dial("tcp", strings.TrimPrefix(server.url, "https://"), config); err == nil { // the server may also close it
+	// The dial may fail, because the stopping server may close the connection.
+	if conn, err := tls.Dial("tcp", strings.TrimPrefix(server.url, "https://"), config); err == nil {
 		defer conn.Close()
 		const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 		_, _ = io.WriteString(conn, "PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n"+emptySettings)

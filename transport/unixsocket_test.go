@@ -27,7 +27,7 @@ func TestLocalSocketSupportsLongPathsAndReplacesStaleFiles(t *testing.T) {
 			if _, err := DialLocal(t.Context(), dir, "s"); err == nil {
 				t.Fatal("DialLocal succeeded before the socket was created")
 			}
-			for range 2 { // the second time in place of what the first left
+			for range 2 { // The second listener must replace the socket file that the first left behind.
 				serveOne(t, dir)
 			}
 			if _, err := DialLocal(t.Context(), dir, "s"); err == nil {
@@ -37,7 +37,7 @@ func TestLocalSocketSupportsLongPathsAndReplacesStaleFiles(t *testing.T) {
 	}
 }
 
-// serveOne listens, and takes one connection.
+// serveOne listens on a Unix socket in dir, and accepts one connection.
 func serveOne(t *testing.T, dir string) {
 	t.Helper()
 	ln, err := ListenLocal(t.Context(), dir, "s")

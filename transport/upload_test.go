@@ -22,7 +22,7 @@ import (
 
 const (
 	uploadRoundTrip = 80 * time.Millisecond
-	// clientBuffer is how much more than the window a client may have taken from a body.
+	// clientBuffer is how many bytes a client may read from a request body beyond the flow control window.
 	clientBuffer = 64 << 10
 	// settled is a virtual time after which every window is full and every grace period has ended.
 	settled = 5 * time.Second
@@ -42,7 +42,7 @@ type uploadLink struct {
 
 func (l *uploadLink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if first, err := strconv.ParseInt(r.URL.Query().Get("first"), 10, 64); err == nil {
-		_, _ = io.CopyN(io.Discard, r.Body, first) // the next read reports the error again
+		_, _ = io.CopyN(io.Discard, r.Body, first) // The error is ignored because the next read returns it again.
 		<-*l.resume.Load()
 	}
 	switch _, err := io.Copy(io.Discard, r.Body); {
@@ -54,7 +54,7 @@ func (l *uploadLink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// Read makes the link an endless body that counts the bytes which the client has taken.
+// Read provides an endless request body, and counts the bytes that the client has read from it.
 func (l *uploadLink) Read(p []byte) (int, error) {
 	p = p[:min(len(p), clientBuffer/2)]
 	l.sent.Add(int64(len(p)))
@@ -63,7 +63,7 @@ func (l *uploadLink) Read(p []byte) (int, error) {
 
 func (l *uploadLink) body(size int64) io.Reader { return io.LimitReader(l, size) }
 
-// send makes a call and waits for its response. A length of -1 is not declared.
+// send makes a call and waits for its response. A length of -1 omits the Content-Length.
 func (l *uploadLink) send(ctx context.Context, method, query string, body io.Reader, length int64) {
 	r, err := http.NewRequestWithContext(ctx, method, l.url+"?"+query, body)
 	if err != nil {
@@ -88,7 +88,8 @@ func (l *uploadLink) park(count int, first, size int64) {
 	}
 }
 
-// roundTrips makes a call that is read at once, and returns how long it took. It fails the test if the call stalls.
+// roundTrips uploads a body that the handler reads at once, and returns the duration in round trips. It fails the
+// test if the call stalls.
 func (l *uploadLink) roundTrips(size int64) float64 {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), settled)
@@ -97,14 +98,14 @@ func (l *uploadLink) roundTrips(size int64) float64 {
 	if l.send(ctx, http.MethodPost, "", l.body(size), size); l.completed.Load() == before {
 		l.t.Errorf("an upload of %d bytes has stalled", size)
 	}
-	synctest.Wait() // until the client has released the stream, or it would open another connection for the 250th call
+	synctest.Wait() // Wait until the client has released the stream, or it would open another connection for the 250th call.
 	return float64(time.Since(began)) / float64(uploadRoundTrip)
 }
 
 func (l *uploadLink) finish() (completed, dropped int64) {
 	close(*l.resume.Load())
 	l.calls.Wait()
-	synctest.Wait() // for the handlers of cancelled calls
+	synctest.Wait() // Wait for the handlers of cancelled calls to return.
 	l.resume.Store(new(make(chan struct{})))
 	return l.completed.Swap(0), l.dropped.Swap(0)
 }
@@ -162,11 +163,11 @@ func (l *uploadLink) connectHTTP2() {
 	l.client = &http.Transport{TLSClientConfig: trust, ForceAttemptHTTP2: true, DialContext: dial}
 	l.t.Cleanup(func() {
 		_ = errors.Join(near.Close(), server.Close())
-		time.Sleep(settled) // virtual time stops when the test returns, and the wires still hold bytes
+		time.Sleep(settled) // Let the bytes in flight arrive, because virtual time stops when the test returns.
 	})
 }
 
-// connQueue is a listener that accepts the connections in it.
+// connQueue is a net.Listener that accepts the connections sent to the channel.
 type connQueue chan net.Conn
 
 func (q connQueue) Addr() net.Addr { return &net.TCPAddr{} }
@@ -195,7 +196,7 @@ func delay(from, to net.Conn) {
 		defer to.Close()
 		for c := range wire {
 			time.Sleep(time.Until(c.due))
-			_, _ = to.Write(c.bytes) // fails only after the test has closed the connection
+			_, _ = to.Write(c.bytes) // The write fails only after the test has closed the connection.
 		}
 	}()
 	for buffer := make([]byte, 32<<10); ; {
@@ -207,7 +208,7 @@ func delay(from, to net.Conn) {
 	}
 }
 
-// forEachLink runs a test on each kind of connection that carries many calls, or on the named ones.
+// forEachLink runs a test over HTTP/2, HTTP/3 and a peer connection, or only over the named kinds.
 func forEachLink(t *testing.T, test func(t *testing.T, kind string, l *uploadLink), kinds ...string) {
 	connect := map[string]func(*uploadLink){
 		"HTTP2": (*uploadLink).connectHTTP2, "HTTP3": (*uploadLink).connectHTTP3, "peer": (*uploadLink).connectPeer,
@@ -233,7 +234,7 @@ func forEachLink(t *testing.T, test func(t *testing.T, kind string, l *uploadLin
 
 func TestLargeUploadTakesFewRoundTrips(t *testing.T) {
 	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
-		for range 3 { // until the sender's congestion window is not the limit
+		for range 3 { // Warm up until the sender's congestion window is no longer the limit.
 			l.roundTrips(1e6)
 		}
 		if got, most := l.roundTrips(1e6), cmp.Or(map[string]float64{"HTTP2": 1.1}[kind], 3); got > most {
@@ -242,7 +243,7 @@ func TestLargeUploadTakesFewRoundTrips(t *testing.T) {
 	})
 }
 
-func TestWindowGrowsAsTheBodyIsRead(t *testing.T) {
+func TestFlowControlWindowGrowsAsTheBodyIsRead(t *testing.T) {
 	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) {
 		for _, step := range []struct{ read, window int64 }{{0, initialUploadWindow}, {3 << 20, uploadWindow}} {
 			l.sent.Store(0)
@@ -256,7 +257,7 @@ func TestWindowGrowsAsTheBodyIsRead(t *testing.T) {
 	}, "HTTP3", "peer")
 }
 
-// The handler has not looked at these requests, so the bound holds for a caller who has not authenticated.
+// The handler never reads these bodies, so the limit also applies to callers who have not authenticated.
 func TestUnreadBodiesAreBounded(t *testing.T) {
 	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) { checkHTTP2Window(t, l) }, "HTTP2")
 }
@@ -315,9 +316,9 @@ func TestUnacceptedQUICStreamsAreBounded(t *testing.T) {
 }
 
 // A cancelled upload must neither keep its part of the connection's window nor give it back twice.
-func TestCancelledUploadsLeaveTheWindowAsItWas_Long(t *testing.T) {
+func TestCancelledUploadsLeaveTheFlowControlWindowUnchanged_Long(t *testing.T) {
 	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
-		for range 4 { // more than the connection's window
+		for range 4 { // Together, the rounds send more than the connection's flow control window.
 			ctx, cancel := context.WithTimeout(t.Context(), settled)
 			for range unreadBudget / uploadWindow {
 				l.calls.Go(func() { l.send(ctx, http.MethodPost, "first=0", l.body(2*uploadWindow), 2*uploadWindow) })
@@ -340,7 +341,7 @@ func TestUnreadBodiesDoNotStallOthers_Long(t *testing.T) {
 		l.park(large, 0, uploadWindow)
 		l.park(249-large, 0, smallBody)
 		time.Sleep(settled)
-		for range 4 { // more than the rest of the connection's window
+		for range 4 { // Together, these uploads exceed what is left of the connection's flow control window.
 			l.roundTrips(4 << 20)
 		}
 		if completed, dropped := l.finish(); dropped != int64(large-kept) || completed+dropped != 249+4 {
@@ -349,10 +350,10 @@ func TestUnreadBodiesDoNotStallOthers_Long(t *testing.T) {
 	})
 }
 
-func TestBodiesThatCannotStallOthersAreNotDropped(t *testing.T) {
+func TestUploadsThatCannotStallOtherStreamsAreNotDropped(t *testing.T) {
 	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) {
 		const many, size = 2 * unreadBudget / uploadWindow, 2 * smallBody
-		for range 2 { // the second round finds the whole budget again
+		for range 2 { // The second round checks that the first has released its budget for unread bodies.
 			for range many {
 				slow, w := io.Pipe()
 				l.calls.Go(func() { l.send(t.Context(), http.MethodPost, "", slow, -1) })

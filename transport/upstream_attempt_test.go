@@ -43,7 +43,7 @@ func TestIdempotencyKeyDoesNotRepeatAWrittenCall(t *testing.T) {
 	})
 }
 
-func TestRequestMarkedRepeatableSurvivesAHangUp(t *testing.T) {
+func TestIdempotentRequestIsRetriedAfterTheServerClosesTheConnection(t *testing.T) {
 	var hangsUp atomic.Bool
 	rig := newIdleRig(t, route{bodySize: 2, isTLS: true, isProxied: true}, hangUpIfSet(&hangsUp))
 	hangsUp.Store(true)
@@ -51,12 +51,12 @@ func TestRequestMarkedRepeatableSurvivesAHangUp(t *testing.T) {
 	rig.send(0)
 }
 
-func TestUnwrittenCallMovesToAnotherConnection(t *testing.T) {
+func TestUnsentCallIsRetriedOnAnotherConnection(t *testing.T) {
 	forEachRoute(t, func(t *testing.T, via route) {
 		rig := newIdleRig(t, via, func(http.ResponseWriter, *http.Request) {})
 		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 			if got.Reused {
-				_ = got.Conn.Close() // as net/http does when the server's close arrives
+				_ = got.Conn.Close() // net/http closes the connection like this when the server has closed its side.
 			}
 		}})
 		if _, err := rig.calls.Do(ctx, &rig.call); err != nil || rig.requests.Load() != 1 {
@@ -80,7 +80,7 @@ func startFramedUpstream(t *testing.T, requests *atomic.Int32, fail func(*http2.
 			case requests.Add(1) == 1:
 				err = fail(framer, data.StreamID)
 			default:
-				status := []byte{0x88} // 200, by RFC 7541 appendix A
+				status := []byte{0x88} // This is the HPACK encoding of status 200 (RFC 7541, appendix A).
 				err = framer.WriteHeaders(http2.HeadersFrameParam{StreamID: data.StreamID, BlockFragment: status, EndStream: true, EndHeaders: true})
 			}
 		}
@@ -123,7 +123,7 @@ func TestHTTP2CallIsRepeatedOnlyIfItWasNotProcessed(t *testing.T) {
 	}
 }
 
-func TestHTTP2CallMovesIfItsConnectionEndsDuringAuthorization(t *testing.T) {
+func TestHTTP2CallUsesANewConnectionIfItsOwnClosesDuringAuthorization(t *testing.T) {
 	var requests atomic.Int32
 	upstream := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
 	upstream.EnableHTTP2 = true

@@ -36,7 +36,7 @@ func startFirewall(t *testing.T, hangsUp bool) string {
 	return listener.Addr().String()
 }
 
-func TestBlockedHandshakeIsNamed(t *testing.T) {
+func TestDialErrorReportsATimeoutOrHangUpDuringTheTLSHandshake(t *testing.T) {
 	for want, hangsUp := range map[string]bool{"TLS handshake timed out": false, "hung up during the TLS handshake": true} {
 		for _, path := range []string{"direct", "pooled", "proxied"} {
 			t.Run(want+", "+path, func(t *testing.T) {
@@ -65,7 +65,7 @@ func TestBlockedHandshakeIsNamed(t *testing.T) {
 }
 
 // net/http finishes the handshake of a call that has given up, and passes the connection to the next call.
-func TestHandshakeIsNotIdleTime(t *testing.T) {
+func TestTLSHandshakeDoesNotCountAsConnectionIdleTime(t *testing.T) {
 	rig := newIdleRig(t, route{isTLS: true}, func(http.ResponseWriter, *http.Request) {})
 	pool := rig.calls.netHTTP
 	conn, err := pool.dialPooled(t.Context(), "tcp", rig.upstream.Listener.Addr().String())

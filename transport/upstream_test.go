@@ -14,13 +14,13 @@ import (
 	"time"
 )
 
-// startUpstream runs a TLS server that is none of ours.
+// startUpstream starts a standard net/http server with TLS and HTTP/2.
 func startUpstream(t *testing.T, handler http.HandlerFunc) (*httptest.Server, testPair) {
 	t.Helper()
 	pair := newTestPair(t, "upstream")
 	upstream := httptest.NewUnstartedServer(handler)
 	upstream.EnableHTTP2 = true
-	upstream.Config.ErrorLog = log.New(io.Discard, "", 0) // clients that break off are part of the tests
+	upstream.Config.ErrorLog = log.New(io.Discard, "", 0) // The tests abort connections on purpose, so the errors are not logged.
 	upstream.TLS = newTLSConfig(pair.certificate(t))
 	upstream.StartTLS()
 	t.Cleanup(upstream.Close)

@@ -46,9 +46,9 @@ func newDistantUpstream(t *testing.T) *distantUpstream {
 	u.client.DialContext = func(context.Context, string, string) (net.Conn, error) { return near, nil }
 	t.Cleanup(func() {
 		_ = errors.Join(near.Close(), server.Close())
-		time.Sleep(settled) // virtual time stops when the test returns, and the wires still hold bytes
+		time.Sleep(settled) // Let the bytes in flight arrive, because virtual time stops when the test returns.
 	})
-	u.roundTrips(1) // the handshake
+	u.roundTrips(1) // The first call completes the handshake, so that later calls do not measure it.
 	return u
 }
 
@@ -70,7 +70,7 @@ func (u *distantUpstream) roundTrips(size int) float64 {
 	return float64(time.Since(began)) / float64(uploadRoundTrip)
 }
 
-func TestAnUpstreamsResponseTakesOneRoundTripForEachWindow(t *testing.T) {
+func TestUpstreamResponseTakesOneRoundTripPerFlowControlWindow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newDistantUpstream(t)
 		for size, most := range map[int]float64{200e3: 1, 1e6: 4, 5e6: 20} {

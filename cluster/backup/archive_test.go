@@ -23,7 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestArchiveRoundTrip(t *testing.T) {
+func TestWrittenArchiveVerifiesAndOpensOnlyWithItsOwnKeys(t *testing.T) {
 	s := newSample(t, 10)
 	if err := s.open(s.content); err != nil {
 		t.Fatal(err)
@@ -46,7 +46,7 @@ func TestArchiveRoundTrip(t *testing.T) {
 	if _, err := a.Unwrap(newKEK(t)); !errors.Is(err, crypto.ErrWrongKEK) {
 		t.Errorf("Unwrap with another key = %v, want ErrWrongKEK", err)
 	}
-	// A rotation has added a key since, and the old one is still there.
+	// The archive still authenticates after a rotation has added a key to each keyring.
 	later := backup.Keys{}
 	for name, k := range keys {
 		later[name], err = k.WithNewKey()
@@ -67,7 +67,8 @@ func TestArchiveRoundTrip(t *testing.T) {
 	}
 }
 
-// places yields all places in the beginning and the end of an archive, where its entries are small, and some between.
+// places yields byte offsets to corrupt: all near the start and the end of an archive, where its entries are
+// small, and a sample in between.
 func places(content []byte) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i := 0; i < len(content); i++ {
@@ -82,7 +83,7 @@ func places(content []byte) iter.Seq[int] {
 }
 
 // Only flips in gzip's own metadata, such as the time in its header, go unnoticed.
-func TestFlippedBitsAreDetected(t *testing.T) {
+func TestVerifyDetectsFlippedBitsInAnArchive(t *testing.T) {
 	s := newSample(t, 1)
 	plain := unzip(t, s.content)
 	for i := range places(s.content) {
@@ -98,7 +99,7 @@ func TestFlippedBitsAreDetected(t *testing.T) {
 	}
 }
 
-func TestTruncationIsDetected(t *testing.T) {
+func TestVerifyDetectsATruncatedArchive(t *testing.T) {
 	s := newSample(t, 1)
 	for n := range places(s.content) {
 		_, err := backup.Verify(bytes.NewReader(s.content[:n]))
@@ -116,7 +117,7 @@ func TestTruncationIsDetected(t *testing.T) {
 	}
 }
 
-func TestUnexpectedEntriesAreRefused(t *testing.T) {
+func TestArchiveWithAlteredOrUnexpectedEntriesIsRefused(t *testing.T) {
 	s, other := newSample(t, 2), newSample(t, 3)
 	meta := func(change func(*backup.Meta)) func([]entry) []entry {
 		return func(e []entry) []entry {
@@ -293,7 +294,8 @@ func TestValuesThatCannotBeUnsealedAreListed(t *testing.T) {
 	}
 }
 
-// An intact archive with any unknown part is of a later version. If it is damaged too, the damage is reported.
+// An intact archive with an unknown format or field is attributed to a later version. If it is also corrupt, the
+// corruption is reported instead.
 func TestArchivesOfALaterVersionAreRefused(t *testing.T) {
 	replace := func(at int, old, new string) func([]entry) {
 		return func(e []entry) { e[at].content = bytes.Replace(e[at].content, []byte(old), []byte(new), 1) }
@@ -335,7 +337,7 @@ func TestArchivesOfALaterVersionAreRefused(t *testing.T) {
 			if !errors.Is(err, format.ErrVersion) || errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), test.says) {
 				t.Errorf("err = %v, want ErrVersion that says %q", err, test.says)
 			}
-			content[len(content)-6] ^= 1 // in gzip's checksum
+			content[len(content)-6] ^= 1 // This corrupts gzip's checksum.
 			if err := s.open(content); !errors.Is(err, backup.ErrDamaged) || errors.Is(err, format.ErrVersion) {
 				t.Errorf("a corrupt archive of a later version: err = %v, want ErrDamaged and not ErrVersion", err)
 			}

@@ -20,8 +20,8 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// All nodes are lost. An archive and the key file of the node that made it are left.
-func TestRestoreIntoANewCluster(t *testing.T) {
+// The test loses all nodes, and keeps only an archive and the key file of the node that made it.
+func TestRestoreIntoANewClusterKeepsItsIdentityAndRefusesOldTokens(t *testing.T) {
 	ctx := testContext(t)
 	old := found(ctx, t, "old1", "eu")
 	old.furnish(ctx)
@@ -109,7 +109,7 @@ func TestRestoreDoesNotUndoRevocations(t *testing.T) {
 	n1.revoke(ctx, raftfsm.RevokeCredential, raftfsm.CredentialID("mail", raftfsm.SubjectGateway))
 	n1.apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "C"}})
 
-	// The cluster has its keys: none has to be given.
+	// The cluster still has the archive's keys, so the restore needs no keyrings.
 	got := n1.restore(ctx, archive, cluster.RestoreOptions{KeepTokens: true})
 	if len(got.CredentialsRevoked) != 1 || got.GatewayTokensRefused != 2 {
 		t.Errorf("restore result = %+v, want 1 revoked credential and 2 refused tokens", got)
@@ -131,7 +131,7 @@ func TestRestoreDoesNotUndoRevocations(t *testing.T) {
 	}
 }
 
-// An archive shows a single moment, which is not earlier than the request.
+// An archive must contain the state at one point in time, including all writes acknowledged before the backup began.
 func TestBackupIsConsistentDuringConcurrentWrites(t *testing.T) {
 	ctx := testContext(t)
 	n := found(ctx, t, "n1", "eu")

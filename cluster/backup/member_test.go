@@ -38,7 +38,7 @@ func newKEK(t testing.TB) *crypto.KEK {
 	return kek
 }
 
-// member is a node and its parts.
+// member is a test node with its data directory and keys.
 type member struct {
 	*cluster.Node
 	t     testing.TB
@@ -60,7 +60,7 @@ func listen(t testing.TB) net.PacketConn {
 	return conn
 }
 
-// found makes a cluster of one.
+// found bootstraps a cluster with a single node.
 func found(ctx context.Context, t testing.TB, id, region string) *member {
 	t.Helper()
 	m := &member{t: t, id: id, dir: t.TempDir(), kek: newKEK(t)}
@@ -75,7 +75,7 @@ func found(ctx context.Context, t testing.TB, id, region string) *member {
 	return m
 }
 
-// join makes a member of the cluster of m.
+// join starts a new node and joins it to m's cluster.
 func (m *member) join(ctx context.Context, id, region string, role raftfsm.NodeRole) *member {
 	m.t.Helper()
 	m.lead(ctx)
@@ -111,7 +111,7 @@ func (m *member) lead(ctx context.Context) {
 			return
 		}
 		for _, other := range m.joiners {
-			_ = other.Transfer(m.id) // only the leader can, and it is repeated until it succeeds
+			_ = other.Transfer(m.id) // Only the current leader succeeds, and the loop retries.
 		}
 	}
 	m.t.Fatalf("timed out waiting for %s to lead", m.id)
@@ -252,7 +252,7 @@ func (m *member) save(ctx context.Context) []byte {
 	return out.Bytes()
 }
 
-// wrapFor opens the keyrings of an archive for the leader, as its operator does.
+// wrapFor unwraps the keyrings of an archive and wraps them for the leader, as an operator does before a restore.
 func wrapFor(t testing.TB, archive []byte, kek *crypto.KEK, leader *member) map[string][]byte {
 	t.Helper()
 	a, err := backup.Verify(bytes.NewReader(archive))

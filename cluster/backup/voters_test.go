@@ -110,7 +110,7 @@ func TestArchivesKeepTheReleasedFormatUntilTheLevelIsRaised(t *testing.T) {
 	}
 }
 
-func TestArchivesSayWhichKeysWereUnsettled(t *testing.T) {
+func TestArchiveMetadataReportsOmittedVotersAndExposedKeys(t *testing.T) {
 	s := newSample(t, 1)
 	s.raiseLevel(t)
 	s.apply(t, &raftfsm.PutJoinToken{Token: raftfsm.JoinToken{ID: "j", Role: raftfsm.RoleVoter, ExpireTime: 9, PublicKey: make([]byte, 32)}})
@@ -126,8 +126,8 @@ func TestArchivesSayWhichKeysWereUnsettled(t *testing.T) {
 	}
 }
 
-// Edges and readers of any archive know a voter's public key.
-func TestThePublicKeyAloneMakesNoAuthenticArchive(t *testing.T) {
+// A voter's public key is no secret: edges and readers of any archive know it.
+func TestArchiveCannotBeForgedWithOnlyAVotersPublicKey(t *testing.T) {
 	s := newSample(t, 1)
 	s.raiseLevel(t)
 	genuine := must(s.kek.BackupRecipient("c1"))
@@ -148,11 +148,11 @@ func TestThePublicKeyAloneMakesNoAuthenticArchive(t *testing.T) {
 	}
 }
 
-func TestAStoppedVoterSavesItsSnapshotLogAndPendingRevocations_Long(t *testing.T) {
+func TestBackupOfAStoppedVoterIncludesItsSnapshotLogAndPendingRevocations_Long(t *testing.T) {
 	ctx := testContext(t)
 	n1 := found(ctx, t, "n1", "eu")
 	n1.furnish(ctx)
-	n1.restore(ctx, n1.save(ctx), cluster.RestoreOptions{}) // leaves a snapshot
+	n1.restore(ctx, n1.save(ctx), cluster.RestoreOptions{}) // The restore makes Raft store a snapshot.
 	edge := n1.join(ctx, "e1", "eu", raftfsm.RoleEdge)
 	n1.issue(ctx, "kept", "A")
 	n1.issue(ctx, "revoked", "A")

@@ -26,7 +26,7 @@ func caPEM(t testing.TB) string {
 	return string(ca.CertPEM())
 }
 
-// FuzzDirectoryFile reads peers.json as a disk may have it.
+// FuzzDirectoryFile fuzzes the parsing of peers.json, which may be corrupt on disk.
 func FuzzDirectoryFile(f *testing.F) {
 	ca := caPEM(f)
 	whole, err := json.Marshal(Contents{Cluster: "c1", CA: ca, Nodes: map[string]Entry{
@@ -118,7 +118,7 @@ func FuzzLastKnownFile(f *testing.F) {
 	})
 }
 
-func TestRemovalIsRecognizedByTheWordsOfEarlierReleases(t *testing.T) {
+func TestNodeRemovalMessageOfEarlierReleasesIsRecognized(t *testing.T) {
 	const released = "node n1 was removed from the cluster: join it again with an empty data directory and another id"
 	if got := RemovedMessage("n1"); got != released {
 		t.Errorf("RemovedMessage = %q, want %q", got, released)

@@ -13,7 +13,7 @@ import (
 func TestClockJumpsMakeTheStateStale(t *testing.T) {
 	const bound = 10 * time.Second
 	for name, test := range map[string]struct {
-		boot, wall time.Duration // by which each has gone on since the proof
+		boot, wall time.Duration // These say how far each clock has advanced since the proof of freshness.
 		fresh      bool
 	}{
 		"both go on":                       {5 * time.Second, 5 * time.Second, true},
@@ -53,8 +53,9 @@ func TestBootClockIsNotTheWallClock(t *testing.T) {
 	}
 }
 
-// A proof is as old as the start of its check, so little of it is left after a check that has waited through an election.
-func TestSlowCheckIsFollowedByAnotherBeforeItsProofExpires(t *testing.T) {
+// The age of a freshness proof counts from the start of its check, so a check that waited for an election yields a
+// nearly expired proof.
+func TestSlowFreshnessCheckIsRepeatedBeforeTheStateBecomesStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const bound = 10 * time.Second
 		start := time.Now()
@@ -70,7 +71,7 @@ func TestSlowCheckIsFollowedByAnotherBeforeItsProofExpires(t *testing.T) {
 	})
 }
 
-func TestNodeIsCatchingUpUntilAProofOutlastsTheNextCheck(t *testing.T) {
+func TestNodeCountsAsCatchingUpWhileFreshnessChecksAreTooSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, lag := time.Now(), make(chan time.Duration)
 		f := New(10*time.Second, func() time.Duration { return time.Since(start) })

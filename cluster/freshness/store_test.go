@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// machine runs one Store after another on the same file.
+// machine simulates restarts by opening one Store after another on the same file.
 type machine struct {
 	*Store
 	t               *testing.T
@@ -43,7 +43,7 @@ func (m *machine) restart() {
 
 func (m *machine) pass(d time.Duration) { m.boot, m.wall = m.boot+d, m.wall.Add(d) }
 
-func TestStoredProofAfterARestart(t *testing.T) {
+func TestFreshnessProofSurvivesARestartUnlessExpiredOrInvalidated(t *testing.T) {
 	const ended = -1
 	reboot := func(m *machine) { m.bootID, m.boot = "other", time.Minute }
 	setBack := func(m *machine, d time.Duration) { m.wall = m.wall.Add(-d) }
@@ -78,7 +78,7 @@ func TestStoredProofAfterARestart(t *testing.T) {
 	}
 }
 
-func TestShortenedAllowanceCountsUntilCutOffNodesHaveUsedItUp(t *testing.T) {
+func TestPreviousStalenessAllowanceIsRememberedUntilItWouldHaveExpired(t *testing.T) {
 	m := newMachine(t)
 	m.allowance = 0
 	m.save()

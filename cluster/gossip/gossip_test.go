@@ -87,7 +87,7 @@ func TestDeadNodeRejoinsOnAnotherPort(t *testing.T) {
 	}
 }
 
-func TestNodeMovesBeforeItIsDeclaredDead(t *testing.T) {
+func TestNodeThatChangesAddressBeforeItIsDeclaredDeadRejoins(t *testing.T) {
 	a, c := startNode(t, "a"), startNode(t, "c")
 	join(t, c, a)
 	untilState(t, a, "c", Alive)
@@ -96,7 +96,7 @@ func TestNodeMovesBeforeItIsDeclaredDead(t *testing.T) {
 	}
 	again := startNode(t, "c")
 	again.set(func() { again.peers = []string{a.Addr()} })
-	join(t, again, a) // a holds the old address: a conflict until that is found dead
+	join(t, again, a) // Node a sees an address conflict until it declares the old address dead.
 	until(t, a, "c", "new address", func(m Member, _ bool) bool { return m.State == Alive && m.Addr == again.Addr() })
 }
 
@@ -141,7 +141,7 @@ func TestOnlyAllowedNodesAreMembers(t *testing.T) {
 	})
 	untilState(t, a, "c", Alive)
 
-	b.set(func() { b.denied["a"] = true }) // removed while it is alive
+	b.set(func() { b.denied["a"] = true }) // Node a is removed from the cluster while it is still running.
 	if _, ok := b.Member("a"); ok || slices.ContainsFunc(b.Members(), func(m Member) bool { return m.ID == "a" }) {
 		t.Error("node b still lists a removed node")
 	}

@@ -59,7 +59,7 @@ func TestJoinStopsOnContextCancellationOrClose(t *testing.T) {
 	if _, err := g.Join(ctx, []string{silent.Addr().String()}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Join = %v, want DeadlineExceeded", err)
 	}
-	if err := g.Close(); err != nil { // waits for what Join left behind
+	if err := g.Close(); err != nil { // Close waits for the connection attempt that Join abandoned.
 		t.Error(err)
 	}
 }
@@ -101,7 +101,7 @@ func TestStartRefusesInvalidConfigs(t *testing.T) {
 	}
 }
 
-func TestBindAndAdvertiseAddresses(t *testing.T) {
+func TestGossipAdvertisesTheConfiguredAddressAndDefaultsToTheBoundPort(t *testing.T) {
 	a := startNode(t, "a", func(c *Config) { c.Listen, c.Advertise = ":0", "localhost:0" })
 	_, port, err := net.SplitHostPort(a.Addr())
 	if err != nil {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestKeyRotation(t *testing.T) {
+func TestGossipContinuesDuringKeyRotationAndRefusesRetiredKeys(t *testing.T) {
 	a, b := startNode(t, "a"), startNode(t, "b")
 	both := []*node{a, b}
 	join(t, b, a)
@@ -56,7 +56,7 @@ func TestKeyRotation(t *testing.T) {
 	if err := a.SetKeys(nil); err == nil {
 		t.Error("SetKeys accepted an empty list")
 	}
-	late := startNode(t, "late") // with a key that was retired
+	late := startNode(t, "late") // This node still uses the retired key.
 	if _, err := late.Join(t.Context(), []string{a.Addr()}); !errors.Is(err, ErrKeys) {
 		t.Errorf("Join with the wrong key = %v, want ErrKeys", err)
 	}

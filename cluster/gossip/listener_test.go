@@ -32,7 +32,7 @@ func TestClosingAnUnusedListenerFreesItsPort(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, network := range []string{"udp", "tcp"} { // a peer may send before gossip has started
+		for _, network := range []string{"udp", "tcp"} { // A peer may send before gossip has started.
 			c, err := net.Dial(network, addr)
 			if err != nil {
 				t.Fatal(err)

@@ -8,10 +8,10 @@ import (
 	"time"
 )
 
-func TestMemberlistLogLinesAreInterpreted(t *testing.T) {
+func TestMemberlistLogLinesAreMappedToLogLevelsAndMemberStates(t *testing.T) {
 	tests := map[string]struct {
 		line           string
-		want           string // a part of what is logged, with its level; empty for nothing at info or above
+		want           string // want is part of the log output, or empty if nothing is logged at level info or above.
 		suspect, alive string
 	}{
 		"warning": {

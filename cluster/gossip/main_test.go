@@ -20,7 +20,7 @@ const patience = time.Minute
 
 const (
 	testLabel = "cluster-1"
-	testEvery = 200 * time.Millisecond // of rejoin and refresh
+	testEvery = 200 * time.Millisecond // testEvery is the interval between rejoin attempts and between metadata refreshes.
 )
 
 func TestMain(m *testing.M) {
@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 // pausedNodeEnv has the address to join for the child process of TestPausedProcessIsAliveAgainAfterResuming.
 const pausedNodeEnv = "SALLYPORT_TEST_PAUSED_NODE"
 
-// pausedNode runs in that process until its standard input ends.
+// pausedNode runs a gossip node in the child process until its standard input is closed.
 func pausedNode(peer string) {
 	n := newNode("paused")
 	cfg := n.config("paused")
@@ -50,7 +50,7 @@ func pausedNode(peer string) {
 	_ = g.Close()
 }
 
-// quick are timings at which a node is found dead within a second, and full exchanges happen only when this package asks.
+// quick returns a memberlist configuration that detects a dead node within a second and has an hourly full state exchange.
 func quick() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.ProbeInterval, c.ProbeTimeout = 200*time.Millisecond, 100*time.Millisecond

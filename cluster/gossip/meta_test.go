@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/format"
 )
 
-func TestMetaRoundTrip(t *testing.T) {
+func TestMetadataIsUnchangedByEncodingAndDecoding(t *testing.T) {
 	tests := map[string]Meta{
 		"empty": {},
 		"full": {
@@ -36,7 +36,7 @@ func TestMetaRoundTrip(t *testing.T) {
 	}
 }
 
-func TestMetaEncodeRefuses(t *testing.T) {
+func TestMetaEncodeRefusesOversizedOrUnprintableText(t *testing.T) {
 	tests := map[string]struct {
 		meta Meta
 		want string
@@ -56,7 +56,7 @@ func TestMetaEncodeRefuses(t *testing.T) {
 	}
 }
 
-func TestMetaDecodeRefuses(t *testing.T) {
+func TestMetaDecodeRefusesTruncatedOrMalformedInput(t *testing.T) {
 	good, err := Meta{Region: "eu", URL: "u", Cluster: "c", Version: "v"}.encode(false)
 	if err != nil {
 		t.Fatal(err)

@@ -48,7 +48,7 @@ func end(t *testing.T, c child, in io.Closer, output *bytes.Buffer) {
 	t.Helper()
 	_ = c.Process.Signal(syscall.SIGCONT)
 	_ = in.Close()
-	_ = c.Wait() // it may have been killed with the test's context
+	_ = c.Wait() // The error is ignored because the test's context may have killed the process.
 	if t.Failed() {
 		t.Logf("output of the paused node:\n%s", output)
 	}

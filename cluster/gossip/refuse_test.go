@@ -15,7 +15,7 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-func TestWrongKeyIsRefused(t *testing.T) {
+func TestNodeWithTheWrongGossipKeyCannotJoin(t *testing.T) {
 	a, b := startNode(t, "a"), startNode(t, "b")
 	wrong := startNode(t, "wrong", func(c *Config) { c.Keys = [][]byte{key(9)} })
 	join(t, b, a)
@@ -40,7 +40,7 @@ func TestWrongKeyIsRefused(t *testing.T) {
 	until(t, b, "a", "load", func(m Member, _ bool) bool { return m.Meta.Load == 1 })
 }
 
-func TestOtherClusterIsRefused(t *testing.T) {
+func TestNodeOfAnotherClusterCannotJoinGossip(t *testing.T) {
 	a := startNode(t, "a")
 	other := startNode(t, "other", func(c *Config) { c.Label = "cluster-2" })
 	if reached, err := other.Join(t.Context(), []string{a.Addr()}); err == nil {
@@ -53,7 +53,7 @@ func TestOtherClusterIsRefused(t *testing.T) {
 	}
 }
 
-// seal encrypts as memberlist does, with any version.
+// seal encrypts a message as memberlist does, with the given encryption version.
 func seal(t *testing.T, version byte, plain, data []byte) []byte {
 	t.Helper()
 	block, err := aes.NewCipher(key(1))
@@ -77,7 +77,7 @@ func frame(t *testing.T, version byte, plain []byte) []byte {
 	return append(append(labelled(), head...), seal(t, version, plain, data)...)
 }
 
-// Some of these inputs would end the process if they reached memberlist. Some need the key.
+// Some of these inputs would crash the process if they reached memberlist. Some can be sent only with the gossip key.
 func TestMalformedInputIsRefused(t *testing.T) {
 	packet := func(version byte, plain ...byte) []byte {
 		return append(labelled(), seal(t, version, plain, []byte(testLabel))...)
@@ -154,10 +154,10 @@ func TestIncomingStreamsAreLimited(t *testing.T) {
 	}
 	poll(t, "a log line about the stream limit", func() bool { return a.log.count("100 other streams are already open") == 1 })
 	b.set(func() { b.peers = []string{a.Addr()} })
-	untilState(t, a, "b", Alive) // once those have timed out
+	untilState(t, a, "b", Alive) // Node b can join once the idle streams have timed out.
 }
 
-// TestUnreadableMetaIsIgnored lets a node of another version in.
+// A node of another version must become a member even if its metadata cannot be decoded.
 func TestUnreadableMetaIsIgnored(t *testing.T) {
 	a, b := startNode(t, "a"), startNode(t, "b")
 	b.metaMu.Lock()
@@ -173,7 +173,7 @@ func TestUnreadableMetaIsIgnored(t *testing.T) {
 	poll(t, "a log line about unreadable metadata", func() bool { return a.log.count("ignoring unreadable gossip metadata") == 1 })
 }
 
-func TestNotifyAliveRefuses(t *testing.T) {
+func TestNotifyAliveRefusesNonMembersBadAddressesAndOversizedMetadata(t *testing.T) {
 	a := startNode(t, "a")
 	a.set(func() { a.denied["x"] = true })
 	tests := map[string]*memberlist.Node{

@@ -10,7 +10,7 @@ import (
 
 func TestLeaveMarksTheNodeAsLeftOnAllMembers(t *testing.T) {
 	a, b := startNode(t, "a"), startNode(t, "b")
-	c := startNode(t, "c", func(cfg *Config) { cfg.Listen = testnode.FreeAddr() }) // it starts there again
+	c := startNode(t, "c", func(cfg *Config) { cfg.Listen = testnode.FreeAddr() }) // The node later restarts at the same address.
 	join(t, b, a)
 	join(t, c, a)
 	untilState(t, b, "c", Alive)

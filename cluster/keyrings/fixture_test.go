@@ -44,7 +44,7 @@ func (s *store) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 	return s.Store.Apply(ctx, c)
 }
 
-// fixture is a cluster with one replica for all nodes.
+// fixture is a test cluster whose nodes all share one copy of the state.
 type fixture struct {
 	*store
 	t     testing.TB
@@ -55,7 +55,7 @@ type fixture struct {
 	flows atomic.Int64
 }
 
-// newFixture has the voter v1 in eu, and a sealed CA key and gossip key.
+// newFixture returns a cluster with the voter v1 in region eu, a sealed CA key and a sealed gossip key.
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	f := &fixture{
@@ -102,7 +102,7 @@ func (f *fixture) node(id string, role raftfsm.NodeRole, region string) raftfsm.
 	}
 }
 
-// must applies commands past the interception.
+// must applies commands without calling intercept, and fails the test on an error.
 func (f *fixture) must(cs ...raftfsm.Command) {
 	f.t.Helper()
 	for _, c := range cs {
@@ -134,7 +134,7 @@ func (f *fixture) admit(n raftfsm.Node, wrapped map[string][]byte, fresh []raftf
 
 func (f *fixture) remove(id string) { f.must(&raftfsm.RemoveNode{Time: f.now.UnixMilli(), ID: id}) }
 
-// upstream configures one with the client secret "secret of NAME", and a redaction of that name that hashes.
+// upstream creates an upstream with the client secret "secret of NAME", and a hashing redaction with the same name.
 func (f *fixture) upstream(name string, regions ...string) {
 	f.t.Helper()
 	sealed, err := f.helds["v1"].Named(raftfsm.KeyringControl).Seal(
@@ -155,7 +155,8 @@ func (f *fixture) upstream(name string, regions ...string) {
 	f.must(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: name, Action: raftfsm.RedactionHash, HashKey: key}})
 }
 
-// credential stores the next generation of a credential, whose token is its id. The subject is the gateway or a user.
+// credential stores the next generation of a credential for the gateway or a user. The credential's id doubles as
+// its access token.
 func (f *fixture) credential(upstream, subject string) string {
 	f.t.Helper()
 	id := raftfsm.CredentialID(upstream, subjectOf(subject))
@@ -167,7 +168,7 @@ func (f *fixture) credential(upstream, subject string) string {
 	return id
 }
 
-// refreshable is a credential with a refresh token, whose value is the id of its Secret.
+// refreshable stores a credential with a refresh token. The id of the token's Secret doubles as its value.
 func (f *fixture) refreshable(upstream, subject string) string {
 	f.t.Helper()
 	c, err := f.sealed(upstream, subject)
@@ -199,7 +200,7 @@ func (f *fixture) mustGrant(c raftfsm.Credential) {
 	}
 }
 
-// grant stores a credential with the commands of its grant: the gateway's own, or a user's connection.
+// grant stores a credential: directly for the gateway, or through a connect flow for a user.
 func (f *fixture) grant(c raftfsm.Credential, refresh []byte) error {
 	cs := []raftfsm.Command{&raftfsm.PutCredential{Time: f.now.UnixMilli(), Credential: c}}
 	if user, is := strings.CutPrefix(c.Subject, raftfsm.UserSubject("")); is {
@@ -231,7 +232,7 @@ func (f *fixture) grant(c raftfsm.Credential, refresh []byte) error {
 	return nil
 }
 
-// subjectOf is the gateway, or a user.
+// subjectOf returns the credential subject of the gateway or of the named user.
 func subjectOf(name string) string {
 	if name == raftfsm.SubjectGateway {
 		return name
@@ -280,7 +281,7 @@ func flipHead(sealed []byte) []byte {
 	return sealed
 }
 
-// keeper returns a Keeper whose tasks wait only for the clock.
+// keeper returns a Keeper that uses the fixture's clock and never waits for other nodes.
 func (f *fixture) keeper() *Keeper {
 	return &Keeper{
 		Held: f.helds["v1"], Store: f.store, Now: func() time.Time { return f.now },
@@ -293,7 +294,7 @@ func newTerm(k *Keeper) *term {
 	return &term{Keeper: k, settling: map[string]settling{}, logged: map[string]struct{}{}}
 }
 
-// rotate begins a rotation of each keyring, of all if none is named.
+// rotate starts a rotation of the named keyrings, or of all keyrings if none is named.
 func (f *fixture) rotate(k *Keeper, names ...string) {
 	f.t.Helper()
 	names, err := k.Named(names...)
@@ -307,7 +308,7 @@ func (f *fixture) rotate(k *Keeper, names ...string) {
 	}
 }
 
-// finish makes passes, two seconds apart, until nothing has changed for as long as a change can take.
+// finish runs the Keeper every two simulated seconds until the state has been unchanged for two scan intervals.
 func (f *fixture) finish(k *Keeper) {
 	f.t.Helper()
 	t := newTerm(k)
@@ -375,7 +376,7 @@ func (f *fixture) copies(id string) []string {
 	return slices.Sorted(maps.Keys(c.Sealed))
 }
 
-// everythingSealed collects all sealed values of now, to be tried with keys.
+// everythingSealed returns all sealed values in the current state.
 func (f *fixture) everythingSealed() []raftfsm.SealedValue {
 	return slices.Collect(f.Read().SealedValues())
 }

@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Each pass is made by a Keeper that knows nothing of the ones before, as if every step had lost its leader.
-func TestAnyLeaderContinuesARotation(t *testing.T) {
+// Each step uses a new Keeper, as if the leader changed after every step of the rotation.
+func TestKeyRotationFinishesWhenTheLeaderChangesAtEveryStep(t *testing.T) {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "eu")
 	f.join("e-us", raftfsm.RoleEdge, "us")
@@ -49,7 +49,7 @@ func TestAnyLeaderContinuesARotation(t *testing.T) {
 	}
 }
 
-// A step that the leader could not finish is done by the next: commands fail one after the other, at every place.
+// Each round makes a different command of the rotation fail. The rotation must finish in every case.
 func TestRotationFinishesAfterAnyCommandIsLost(t *testing.T) {
 	for lost := range 30 {
 		f := newFixture(t)
@@ -57,7 +57,7 @@ func TestRotationFinishesAfterAnyCommandIsLost(t *testing.T) {
 		f.upstream("crm")
 		f.credential("crm", "gateway")
 		f.remove("e-us")
-		var n atomic.Int64 // some are carried out side by side
+		var n atomic.Int64 // The counter is atomic because some commands are applied concurrently.
 		f.intercept = func(raftfsm.Command) error {
 			if n.Add(1) == int64(lost)+1 {
 				return errors.New("leadership lost")
@@ -83,13 +83,13 @@ func TestRotationFinishesAfterAnyCommandIsLost(t *testing.T) {
 			}
 		}
 		if n.Load() <= int64(lost) {
-			return // there was no such command
+			return // The rotation has no more commands, so each has failed once.
 		}
 	}
 	t.Error("the rotation took more commands than the test allows")
 }
 
-func TestNewKeyWaitsForEveryNode(t *testing.T) {
+func TestNewKeyBecomesPrimaryOnlyAfterEveryNodeHasIt(t *testing.T) {
 	f := newFixture(t)
 	k := f.keeper()
 	reached := uint64(0)
@@ -102,7 +102,7 @@ func TestNewKeyWaitsForEveryNode(t *testing.T) {
 	if s.Step != StepDistribute || s.Keys[1].Primary || s.Keys[1].Values != 0 || !strings.Contains(s.Blocked, "not every live node") {
 		t.Fatalf("status while a node lacks the new key = %+v, want the step distribute, blocked on that node", s)
 	}
-	// A node that joins now gets the new key too, and has to be waited for as well.
+	// A node that joins now also gets the new key, and the rotation must wait for that node too.
 	reached = f.Applied()
 	f.join("v2", raftfsm.RoleVoter, "eu")
 	f.finish(k)
@@ -135,7 +135,7 @@ func TestOldSessionKeyIsRetiredOnlyAfterAGracePeriod(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringSession); err != nil {
 		t.Fatal(err)
 	}
-	// The time that the distribution takes does not count.
+	// The time spent distributing the new key does not count towards the grace period.
 	k.Applied = func(raftfsm.Meta) bool { return false }
 	f.now = f.now.Add(3 * sessionLife)
 	f.finish(k)
@@ -158,7 +158,7 @@ func TestOldSessionKeyIsRetiredOnlyAfterAGracePeriod(t *testing.T) {
 	}
 }
 
-func TestRetirementWaitsForOutboxes(t *testing.T) {
+func TestOldKeyIsNotRetiredWhileAnOutboxUsesIt(t *testing.T) {
 	f := newFixture(t)
 	k := f.keeper()
 	held := f.record(raftfsm.KeyringControl).Primary
@@ -239,7 +239,7 @@ func TestInvalidWrapKeyOfOneNodeDoesNotBlockOtherNodes(t *testing.T) {
 	}
 }
 
-func TestRun(t *testing.T) {
+func TestRunFinishesRotationsAndReplacesTheKeysOfRemovedNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.upstream("crm")
@@ -421,7 +421,7 @@ func TestCorruptValueBlocksKeyRetirement(t *testing.T) {
 	}
 }
 
-func TestCorruptCopyIsRebuilt(t *testing.T) {
+func TestRotationRebuildsACorruptRegionalCopyOfACredential(t *testing.T) {
 	for what, change := range map[string]func([]byte) []byte{"a flipped bit": flipLast, "no known form": flipHead} {
 		t.Run(what, func(t *testing.T) {
 			f := newFixture(t)

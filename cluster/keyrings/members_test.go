@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// world returns a cluster with three regions, edges in two of them, and a sealed value in every place.
+// world returns a cluster with three regions, edges in two of them, and sealed values of various kinds.
 func world(t *testing.T) *fixture {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "ap")
@@ -28,7 +28,7 @@ func world(t *testing.T) *fixture {
 }
 
 // An edge's keys decrypt neither another region's values nor the voters'.
-func TestEdgeOpensItsRegionOnly(t *testing.T) {
+func TestEdgeDecryptsOnlyTheCredentialsOfItsOwnRegion(t *testing.T) {
 	f := world(t)
 	check := func(when string) {
 		t.Helper()
@@ -82,7 +82,7 @@ func TestRemovedEdgeCannotUnsealValuesAfterTheRotation(t *testing.T) {
 	if opened, rings := opens(f.keys["e-us"], f.Read(), values); len(opened)+len(rings) != 0 {
 		t.Errorf("the removed node's key still opens the values %q and the keyrings %q", opened, rings)
 	}
-	for _, v := range values { // nor do the keyrings that it kept
+	for _, v := range values { // The keyrings that the node kept from before its removal must decrypt nothing either.
 		for _, k := range []*crypto.Keyring{before, session} {
 			if _, err := k.Open(v.Sealed, v.Binding); err == nil {
 				t.Errorf("the removed node's copy of keyring %s still opens %s", k.Name(), v)
@@ -106,7 +106,7 @@ func TestRemovingAVoterRotatesAllKeyrings(t *testing.T) {
 	f.intact()
 }
 
-// Nodes go one after the other, each at another step of the rotation that the one before caused.
+// Each round removes the nodes at a different step of a running rotation.
 func TestNodesRemovedDuringARotationLoseAccess(t *testing.T) {
 	for passes := range 9 {
 		f := newFixture(t)
@@ -259,7 +259,7 @@ func TestRegionChangeAddsNewCopiesBeforeRemovingOldOnes(t *testing.T) {
 		return nil
 	}
 	term := newTerm(f.keeper())
-	for again := true; again; { // without any time in between
+	for again := true; again; { // The clock does not advance between these passes.
 		var err error
 		if again, err = term.pass(t.Context()); err != nil {
 			t.Fatal(err)

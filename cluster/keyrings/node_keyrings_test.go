@@ -73,7 +73,7 @@ func TestNodeHoldsTheKeyringsThatTheStateGrantsIt(t *testing.T) {
 	wantErr(t, err, ErrNotHeld)
 }
 
-func TestNamedSealsWithTheCurrentKey(t *testing.T) {
+func TestNamedKeyringSealsWithTheCurrentPrimaryKey(t *testing.T) {
 	f := newFixture(t)
 	named := f.helds["v1"].Named(raftfsm.KeyringSession)
 	b := crypto.Binding{Kind: "session", ID: "x"}
@@ -101,7 +101,7 @@ func TestNamedSealsWithTheCurrentKey(t *testing.T) {
 }
 
 // A node that was admitted with a keyring from before a rotation must not seal under a key that is retired.
-func TestHeldMatchesTheRecord(t *testing.T) {
+func TestNodeDropsRetiredKeysFromAnOutdatedCopyOfAKeyring(t *testing.T) {
 	f := newFixture(t)
 	k := f.keeper()
 	f.rotate(k, raftfsm.KeyringSession, raftfsm.KeyringData("eu"))
@@ -127,7 +127,7 @@ func TestHeldMatchesTheRecord(t *testing.T) {
 		}
 	}
 
-	// A copy from before the new key was added is useless.
+	// A copy of the keyring from before the rotation lacks the new key, so the node cannot use it.
 	f.newKey("e2", "eu")
 	n = f.node("e2", raftfsm.RoleEdge, "eu")
 	early, _, err = f.helds["v1"].WrapFor(f.Read(), &n)
@@ -143,7 +143,7 @@ func TestHeldMatchesTheRecord(t *testing.T) {
 	wantErr(t, err, ErrNotHeld)
 }
 
-func TestHeldReportsCorruptKeyrings(t *testing.T) {
+func TestCorruptKeyringIsReportedWithoutAffectingOtherKeyrings(t *testing.T) {
 	f := newFixture(t)
 	f.join("e1", raftfsm.RoleEdge, "eu")
 	r := *f.record(raftfsm.KeyringSession)
@@ -202,7 +202,7 @@ func TestSealAndOpenWorkConcurrentlyWithKeyChanges(t *testing.T) {
 		})
 	}
 	for range 5 {
-		// No key is retired in between, because the values that the loops hold at that moment are not in the state.
+		// The test retires no key, because the goroutines' sealed values are not in the state and would not be resealed.
 		r := f.record(raftfsm.KeyringData("eu"))
 		if err := k.addKey(t.Context(), f.Read(), r, "test"); err != nil {
 			t.Error(err)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestMayOpen(t *testing.T) {
+func TestMayOpenAllowsListedRegionsOrAllIfTheListIsEmpty(t *testing.T) {
 	for _, c := range []struct {
 		regions []string
 		region  string
@@ -29,7 +29,7 @@ func TestMayOpen(t *testing.T) {
 	}
 }
 
-func TestSealForRegions(t *testing.T) {
+func TestSealForCreatesOneCopyForEachAllowedRegion(t *testing.T) {
 	f := newFixture(t)
 	f.join("e-us", raftfsm.RoleEdge, "us")
 	f.join("e-eu", raftfsm.RoleEdge, "eu")
@@ -71,7 +71,7 @@ func TestSealForRegions(t *testing.T) {
 	wantErr(t, err, ErrNotHeld)
 }
 
-func TestOpenHerePrefersItsOwnCopy(t *testing.T) {
+func TestOpenHerePrefersTheCopyOfTheNodesOwnRegion(t *testing.T) {
 	f := newFixture(t)
 	f.join("e-us", raftfsm.RoleEdge, "us")
 	b := crypto.Binding{Kind: "credential", ID: "x", Generation: 2}
@@ -103,7 +103,7 @@ func TestOpenHerePrefersItsOwnCopy(t *testing.T) {
 		_, err := f.helds[node].OpenHere(sealed, b)
 		wantErr(t, err, crypto.ErrNotOpened)
 	}
-	// The copy of one region is not accepted in the place of another's.
+	// A value sealed for one region must not open as another region's copy.
 	sealed["us"], sealed["eu"] = sealed["eu"], nil
 	_, err := f.helds["e-us"].OpenHere(sealed, b)
 	wantErr(t, err, crypto.ErrNotOpened)

@@ -43,7 +43,7 @@ func TestRotationResealsManyCredentials_Long(t *testing.T) {
 	if len(s.Keys) != 1 || s.Keys[0].Values != many || s.Step != StepNone {
 		t.Errorf("status %+v, want a finished rotation with %d values under one key", s, many)
 	}
-	if n := commands.Load(); n != many+2 { // and two that change the keyring
+	if n := commands.Load(); n != many+2 { // Two more commands change the keyring itself.
 		t.Errorf("resealing took %d commands for %d credentials, want one each plus 2", n, many)
 	}
 	if n := most.Load(); n > batchSize {
@@ -51,8 +51,8 @@ func TestRotationResealsManyCredentials_Long(t *testing.T) {
 	}
 }
 
-// A scan ends after a number of commands, and the next one continues it.
-func TestScanIsBounded(t *testing.T) {
+// A scan stops at its limit of commands, and leaves the remaining values to the next scan.
+func TestCredentialResealScanStopsAtItsCommandLimit(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	for n := range 300 {
@@ -84,7 +84,7 @@ func TestScanIsBounded(t *testing.T) {
 }
 
 // After a scan that found no work, the next one waits in proportion to the cost of the last.
-func TestScansArePaced(t *testing.T) {
+func TestCredentialResealScansRunOnlyAfterAChangeOrAnInterval(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	f.credential("crm", "alice")
@@ -151,7 +151,7 @@ func TestConcurrentWritesSurviveResealing(t *testing.T) {
 			})
 		}
 		f.intercept = func(c raftfsm.Command) error {
-			// Time passes between the reading of a value and its replacement.
+			// Delay each reseal, so that a writer can replace the value after the Keeper has read it.
 			if r, ok := c.(*raftfsm.Reseal); ok && r.Place == raftfsm.SealedCredential {
 				time.Sleep(rand.N(200 * time.Millisecond))
 				if c, _ := f.Read().Credential(r.ID); c.Generation != r.Generation {
@@ -236,7 +236,7 @@ func write(t *testing.T, f *fixture, upstream, subject string, generation uint64
 	}
 }
 
-// The value changes between reading and re-sealing: the new one stays, and is found by the next scan if it needs to be.
+// A credential is replaced after the Keeper has read it. The new value must survive, and be resealed by a later scan.
 func TestResealDoesNotOverwriteAConcurrentWrite(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
@@ -245,7 +245,7 @@ func TestResealDoesNotOverwriteAConcurrentWrite(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringData("eu")); err != nil {
 		t.Fatal(err)
 	}
-	// Sealed with the primary of now, which will be an old key when it is stored.
+	// This value is sealed with the current primary key, but stored only after the new key has taken over.
 	late, err := f.sealed("crm", "alice")
 	if err != nil {
 		t.Fatal(err)
@@ -268,7 +268,7 @@ func TestResealDoesNotOverwriteAConcurrentWrite(t *testing.T) {
 }
 
 // A value is stored under the old key after the last scan, so the key must not be dropped.
-func TestLateValueIsResealedBeforeRetirement(t *testing.T) {
+func TestValueWrittenAfterTheLastScanIsResealedBeforeItsKeyIsRetired(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	k := f.keeper()
@@ -301,7 +301,7 @@ func TestLateValueIsResealedBeforeRetirement(t *testing.T) {
 	}
 }
 
-// A sealed value of unusual size is sealed again like any other.
+// Large values are resealed too, in batches of limited size.
 func TestLargeValuesAreResealed(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")

@@ -48,7 +48,7 @@ func TestRotateReplacesTheKeysOfAllKeyrings(t *testing.T) {
 	}
 }
 
-func TestRotateRefuses(t *testing.T) {
+func TestRotateRefusesUnknownKeyringsAndOverlappingRotations(t *testing.T) {
 	f := newFixture(t)
 	k := f.keeper()
 	wantErr(t, k.Rotate(t.Context(), "data/mars"), raftfsm.ErrNotFound)
@@ -57,7 +57,8 @@ func TestRotateRefuses(t *testing.T) {
 	}
 	wantErr(t, k.Rotate(t.Context(), raftfsm.KeyringSession), ErrRotationInProgress)
 	f.finish(k)
-	wantErr(t, k.Rotate(t.Context(), raftfsm.KeyringSession), ErrRotationInProgress) // tokens of the old key are in use
+	// The rotation is unfinished because tokens under the old key are still in use.
+	wantErr(t, k.Rotate(t.Context(), raftfsm.KeyringSession), ErrRotationInProgress)
 	f.join("e1", raftfsm.RoleEdge, "eu")
 	edge := f.keeper()
 	edge.Held = f.helds["e1"]
@@ -66,7 +67,7 @@ func TestRotateRefuses(t *testing.T) {
 	wantErr(t, edge.Rotate(t.Context(), raftfsm.KeyringControl), ErrNotHeld)
 }
 
-// A node that joins while a rotation is begun moves the record; the rotation is begun all the same.
+// A joining node modifies the keyring record concurrently, so Rotate gets a conflict and must retry.
 func TestRotateRetriesAfterAConflict(t *testing.T) {
 	f := newFixture(t)
 	joins := 0

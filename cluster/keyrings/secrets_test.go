@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// nextCA announces an authority whose key is "next ca key".
+// nextCA announces the next CA of a rotation, with the private key "next ca key".
 func (f *fixture) nextCA() {
 	f.t.Helper()
 	c, _ := f.Read().Cluster()
@@ -53,10 +53,11 @@ func TestRotationResealsManySecrets_Long(t *testing.T) {
 	t.Logf("%d secrets in %v", many, time.Since(begin))
 	f.intact()
 	s := f.status(raftfsm.KeyringControl)
-	if len(s.Keys) != 1 || s.Keys[0].Values != many+3 || s.Step != StepNone || s.Unreadable != 0 { // and two CA keys and a client secret
+	// The three extra values are two CA keys and a client secret.
+	if len(s.Keys) != 1 || s.Keys[0].Values != many+3 || s.Step != StepNone || s.Unreadable != 0 {
 		t.Errorf("status %+v, want a finished rotation with %d readable values under one key", s, many+3)
 	}
-	if n := commands.Load(); n != many+3+2 { // and two that change the keyring
+	if n := commands.Load(); n != many+3+2 { // Two more commands change the keyring itself.
 		t.Errorf("resealing took %d commands for %d secrets, want one each plus 5", n, many)
 	}
 	if n := most.Load(); n > batchSize {
@@ -86,7 +87,7 @@ func TestRotationResealsTheKeyOfTheNextCA(t *testing.T) {
 	}
 }
 
-// As long as one Secret is not sealed again, the old key stays, and the Keeper says why.
+// The old key is kept while any Secret cannot be resealed, and the Keeper reports which one.
 func TestCorruptSecretBlocksKeyRetirement(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
@@ -119,7 +120,7 @@ func TestCorruptSecretBlocksKeyRetirement(t *testing.T) {
 }
 
 // A scan that reaches its limit of commands does not count as complete.
-func TestScanOfSecretsIsBounded(t *testing.T) {
+func TestSecretResealScanStopsAtItsCommandLimit(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	for n := range 300 {
@@ -143,15 +144,15 @@ func TestScanOfSecretsIsBounded(t *testing.T) {
 	if err != nil || all || s.applied != 100 {
 		t.Fatalf("bounded scan: complete = %v, %d applied, err %v; want incomplete with 100 applied", all, s.applied, err)
 	}
-	if left := f.status(r.Name).Keys[0].Values; left != 202 { // and the CA key and the client secret
+	if left := f.status(r.Name).Keys[0].Values; left != 202 { // The two extra values are the CA key and the client secret.
 		t.Errorf("%d values still use the old key, want 202", left)
 	}
 	f.finish(k)
 	f.intact()
 }
 
-// Secrets are looked at when the keyring has changed, and else once in a while.
-func TestScansOfSecretsArePaced(t *testing.T) {
+// The Keeper scans the secrets when the keyring changes, and otherwise only periodically.
+func TestSecretResealScansRunOnlyAfterAChangeOrAnInterval(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	f.refreshable("crm", "alice")
@@ -197,7 +198,7 @@ func TestRemovingAVoterMarksSecretsAsExposed(t *testing.T) {
 	wantStrings(t, "after the removal", exposedSecrets(f.Read(), raftfsm.KeyringControl), "crm", alice, bob)
 	f.refreshable("crm", "alice")
 	wantStrings(t, "after one was replaced", exposedSecrets(f.Read(), raftfsm.KeyringControl), "crm", bob)
-	if s := f.status(raftfsm.KeyringControl); s.Exposed != 3 { // and the CA key
+	if s := f.status(raftfsm.KeyringControl); s.Exposed != 3 { // The third exposed value is the CA key.
 		t.Errorf("status %+v, want 3 exposed values", s)
 	}
 }

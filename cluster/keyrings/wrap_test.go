@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestWrapFor(t *testing.T) {
+func TestWrapForGivesANodeTheKeyringsOfItsRoleAndRegion(t *testing.T) {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "eu")
 	f.join("e-us", raftfsm.RoleEdge, "us")
@@ -16,14 +16,15 @@ func TestWrapFor(t *testing.T) {
 		id, region string
 		role       raftfsm.NodeRole
 		wrapped    []string
-		fresh      []string // the nodes that the region's new keyring is wrapped for
+		fresh      []string // fresh lists the nodes for which a new regional keyring must be wrapped.
 	}{
 		{"a", "eu", raftfsm.RoleEdge, []string{"data/eu", "session"}, nil},
 		{"b", "us", raftfsm.RoleEdge, []string{"data/us", "session"}, nil},
 		{"c", "ap", raftfsm.RoleEdge, []string{"session"}, []string{"c", "v1", "v2"}},
 		{"d", "us", raftfsm.RoleVoter, []string{"control", "data/eu", "data/us", "session"}, nil},
 		{"e", "ap", raftfsm.RoleVoter, []string{"control", "data/eu", "data/us", "session"}, []string{"e", "v1", "v2"}},
-		{"e-us", "us", raftfsm.RoleVoter, []string{"control", "data/eu", "data/us", "session"}, nil}, // a promotion
+		// This is an existing edge that is promoted to voter.
+		{"e-us", "us", raftfsm.RoleVoter, []string{"control", "data/eu", "data/us", "session"}, nil},
 	} {
 		if f.keys[c.id] == nil {
 			f.newKey(c.id, c.region)
@@ -54,7 +55,7 @@ func TestWrapFor(t *testing.T) {
 	}
 }
 
-func TestWrapForRefuses(t *testing.T) {
+func TestWrapForRefusesANodeWithAnInvalidKeyIDOrRegion(t *testing.T) {
 	f := newFixture(t)
 	f.join("e-us", raftfsm.RoleEdge, "us")
 	f.newKey("a", "us")

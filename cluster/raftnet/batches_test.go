@@ -10,13 +10,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-func TestBatchesFollowTheSpeedOfTheLink(t *testing.T) {
+func TestReplicationBatchSizeAdaptsToTheSpeedOfTheLink(t *testing.T) {
 	var sizes batchSizes
 	const timeout, quick, fair, slow = 2 * time.Second, 300 * time.Millisecond, 800 * time.Millisecond, 1500 * time.Millisecond
 	for i, call := range []struct {
 		isAccepted bool
 		took       time.Duration
-		want       int // times MaxBatchBytes
+		want       int // want is the expected limit, as a multiple of MaxBatchBytes.
 	}{
 		{true, slow, 1},
 		{true, quick, 2},

@@ -77,7 +77,7 @@ func (p *scriptedPeer) send(t *testing.T, kind string, id raft.ServerID) bool {
 	return (<-pipeline.Consumer()).Response().Term != 0
 }
 
-func TestRaftSeesOnlyHarmlessResponsesOfEdges(t *testing.T) {
+func TestEdgeResponsesThatCouldDeposeTheLeaderAreHiddenFromRaft(t *testing.T) {
 	for _, kind := range []string{"heartbeat", "entries", "pipeline", "snapshot"} {
 		for name, c := range map[string]struct {
 			term         uint64
@@ -104,7 +104,7 @@ func TestRaftSeesOnlyHarmlessResponsesOfEdges(t *testing.T) {
 	}
 }
 
-func TestAnEdgeCannotHaveEntriesResentForever(t *testing.T) {
+func TestEdgeThatKeepsRejectingEntriesIsExpelled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, resent := newScriptedPeer(t, leaderTerm, false, 0), 0
 		for resent <= maxRejections && p.send(t, "entries", "edge") {
@@ -119,7 +119,7 @@ func TestAnEdgeCannotHaveEntriesResentForever(t *testing.T) {
 	})
 }
 
-func TestLongResponsesAreNotRead(t *testing.T) {
+func TestOversizedRaftResponseIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if newScriptedPeer(t, leaderTerm, true, maxResponseBytes).send(t, "entries", "edge") {
 			t.Errorf("a response of more than %d bytes was accepted", maxResponseBytes)

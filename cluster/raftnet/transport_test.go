@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// pipes is a stream layer without a network.
+// pipes is an in-memory raft.StreamLayer.
 type pipes struct {
 	incoming chan net.Conn
 	closed   chan struct{}
@@ -39,7 +39,8 @@ func (p *pipes) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return here, nil
 }
 
-// raft stops to read the answers of a pipeline at the first refusal, and may hand over another entry nevertheless.
+// Raft stops reading a pipeline's responses at the first rejection, but may still append another entry, which must
+// not block forever.
 func TestPipelineClosesWhenResponsesAreNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const patience = 2 * time.Second

@@ -38,14 +38,14 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 		policy("p", "permit (principal, action, resource);"),
 		&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "same", Fields: []string{"$.ssn"}, Action: raftfsm.RedactionMask}},
 	}
-	archived = append(archived, signIn("https://corp.example")[:2]...) // ann has no token yet
+	archived = append(archived, signIn("https://corp.example")[:2]...) // The archive contains the user ann, but not her token.
 	for name, c := range map[string]struct {
-		since          []raftfsm.Command // in the cluster of the archive; nil: another cluster restores it
-		elsewhere      []raftfsm.Command // before, in that cluster
+		since          []raftfsm.Command // since is applied after the backup. If it is nil, another cluster restores the archive.
+		elsewhere      []raftfsm.Command // elsewhere is applied to that other cluster before the restore.
 		ends, keepable TokenCounts
 		roles          []string
 		rules          []string
-		newer          []string // with KeepTokens
+		newer          []string // newer lists the tokens from after the backup that survive with KeepTokens.
 	}{
 		"nothing changed": {since: []raftfsm.Command{}, ends: TokenCounts{2, 3, 0}, keepable: TokenCounts{2, 3, 0}},
 		"one ended since": {
@@ -111,7 +111,7 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 					t.Fatal(err)
 				}
 				ends, keepable := c.ends, c.keepable
-				if keep { // what could be kept is
+				if keep { // With KeepTokens, the tokens that can be kept are not revoked.
 					after := here.restore(archive, &Resealer{keys: archive.open, held: here.held}, true)
 					ends, keepable = before.without(validTokens(after, time.Now())).count(), TokenCounts{}
 				} else if here.state.Applied() != index {

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// keyed is the state of a cluster of one voter, with its open keyrings.
+// keyed is the state of a single-voter cluster, with its decrypted keyrings.
 type keyed struct {
 	t     *testing.T
 	state *raftfsm.State
@@ -57,7 +57,7 @@ func (k *keyed) apply(cs ...raftfsm.Command) {
 	}
 }
 
-// secret seals the id of a Secret as its value.
+// secret returns a sealed value for a Secret, with the Secret's id as the plaintext.
 func (k *keyed) secret(id string, generation uint64) []byte {
 	k.t.Helper()
 	sealed, err := k.open[raftfsm.KeyringControl].Seal(crypto.SecretString(id), keyrings.SecretBinding(id, generation))

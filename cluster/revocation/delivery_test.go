@@ -10,7 +10,7 @@ import (
 
 func TestRejectedRevocationIsDroppedOnAllNodes(t *testing.T) {
 	inBubble(t, func(w *world) {
-		// The command finds no subject, although the nodes know one.
+		// The token does not exist, so the nodes enforce the revocation only until a leader rejects it.
 		w.lead("")
 		e := w.nodes["b"].sign(raftfsm.RevokeToken, "no-such-token")
 		if _, err := w.nodes["b"].revoke(e, false, time.Second); err != nil {
@@ -28,7 +28,7 @@ func TestRejectedRevocationIsDroppedOnAllNodes(t *testing.T) {
 		}
 		w.eventually(5*time.Second, "no node has the revocation pending", w.nonePending)
 		w.always(2*time.Minute, "the rejected revocation is not pending again", w.nonePending)
-		// A push that was held up on its way is confirmed and not kept.
+		// An event that arrives by a push is also dropped once the leader rejects it.
 		if err := w.nodes["b"].sender.Receive(w.nodes["a"].sign(raftfsm.RevokeAgent, "nobody"), w.nodes["b"].verify); err != nil {
 			t.Fatal(err)
 		}
@@ -87,7 +87,8 @@ func TestSupersededRevocationSparesTokensIssuedLater(t *testing.T) {
 	})
 }
 
-// A node that was away so long that the record has been purged learns of the commit by its index.
+// If the revocation record was purged while a node was away, the node uses the commit index to find out that the
+// revocation was applied.
 func TestNodeLearnsOfAPurgedRevocationByItsCommitIndex(t *testing.T) {
 	inBubble(t, func(w *world) {
 		e := w.nodes["a"].sign(raftfsm.RevokeToken, theToken)

@@ -146,7 +146,7 @@ func TestForgedEventsAreRefused(t *testing.T) {
 	}
 }
 
-func TestSignRefuses(t *testing.T) {
+func TestSignRefusesInvalidRevocationsAndSigners(t *testing.T) {
 	w := newWorld(t)
 	a, b, edge := w.nodes["a"], w.nodes["b"], w.nodes["e"]
 	tests := map[string]struct {
@@ -200,7 +200,7 @@ func TestSignedBytesAreStableAcrossVersions(t *testing.T) {
 	}
 }
 
-func TestDecodeRefuses(t *testing.T) {
+func TestDecodeRefusesMalformedOrOversizedEvents(t *testing.T) {
 	good := fakeEvent(1)
 	wire, err := good.Encode()
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// link is the Peers of a node.
+// link implements Peers for one node of the simulated cluster.
 type link struct{ *member }
 
 func (l link) Nodes() []string {

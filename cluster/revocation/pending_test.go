@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// fakeEvent is well formed, but has no valid signature.
+// fakeEvent returns a well-formed event without a valid signature.
 func fakeEvent(n int) Event {
 	return Event{
 		Revocation: raftfsm.Revocation{
@@ -81,7 +81,7 @@ func TestPendingRevocationsBlockTheirSubjectsAcrossRestarts(t *testing.T) {
 				t.Errorf("%s: refused %v, want %v", test.what, test.got, test.want)
 			}
 		}
-		p = open(t, dir) // and once more after a restart
+		p = open(t, dir) // The second round repeats the checks after a restart.
 	}
 	if got := p.List(); len(got) != 3 || got[0].Time != 2 || got[2].Time != 4 ||
 		!reflect.DeepEqual(got[0], ofKind(fakeEvent(1), raftfsm.RevokeToken, "t1")) {
@@ -107,7 +107,7 @@ func TestDroppingTheLastPendingRevocationUnblocksItsSubject(t *testing.T) {
 	if !ends(p, "token-1", "") {
 		t.Error("the subject was unblocked although another of its revocations is pending")
 	}
-	for range 2 { // twice is as good as once
+	for range 2 { // Drop must be idempotent.
 		if err := p.Drop("rv-2"); err != nil {
 			t.Fatal(err)
 		}
@@ -118,7 +118,7 @@ func TestDroppingTheLastPendingRevocationUnblocksItsSubject(t *testing.T) {
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 0 {
 		t.Errorf("remaining files = %v (err %v), want none", files, err)
 	}
-	add(t, p, fakeEvent(1)) // a dropped one can come again
+	add(t, p, fakeEvent(1)) // A dropped event can be added again.
 	if !ends(open(t, dir), "token-1", "") {
 		t.Error("a revocation that was added again did not survive a restart")
 	}
@@ -139,7 +139,7 @@ func TestAddIsIdempotent(t *testing.T) {
 		t.Errorf("adding the same event again = %v, %v, want false, nil", added, err)
 	}
 	relayed := fakeEvent(1)
-	relayed.Chain = [][]byte{{1}, {2}} // by somebody with another idea of what a verifier needs
+	relayed.Chain = [][]byte{{1}, {2}} // Another relay may attach a different certificate chain to the same event.
 	if added, err := p.Add(relayed); added || err != nil {
 		t.Errorf("adding the same event from another relay = %v, %v, want false, nil", added, err)
 	}
@@ -166,7 +166,7 @@ func TestAddIsIdempotent(t *testing.T) {
 	}
 }
 
-func TestPendingIsBounded(t *testing.T) {
+func TestAddRefusesNewRevocationsAtThePendingLimit(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
 	var all sync.WaitGroup
@@ -218,9 +218,9 @@ func TestCorruptPendingFilesAreReportedAndSetAside(t *testing.T) {
 		file(2):                                 whole[:len(whole)-1],
 		file(3):                                 whole[:10],
 		file(4):                                 flipped,
-		file(5):                                 whole, // another's content
+		file(5):                                 whole, // This file has the content of another revocation.
 		file(6):                                 bytes.Repeat([]byte{7}, 1<<20),
-		file(9) + ".new":                        whole[:20], // the process ended while it wrote
+		file(9) + ".new":                        whole[:20], // This file was left by a crash during a write.
 		filepath.Join(dir, "notes.txt"):         []byte("not ours"),
 		filepath.Join(dir, "rv-8.revocation.x"): []byte("not ours"),
 	} {
@@ -261,7 +261,7 @@ func TestCorruptPendingFilesAreReportedAndSetAside(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesAFile(t *testing.T) {
+func TestOpenRefusesAPathThatIsNotADirectory(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "revocations")
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -271,7 +271,7 @@ func TestOpenRefusesAFile(t *testing.T) {
 	}
 }
 
-// Confirmed by one caller means on disk, also while another is still writing.
+// Add must not return before the event is on disk, even if another goroutine is the one that writes it.
 func TestConcurrentAddsReturnOnlyOnceTheEventIsOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
@@ -291,7 +291,7 @@ func TestConcurrentAddsReturnOnlyOnceTheEventIsOnDisk(t *testing.T) {
 	all.Wait()
 }
 
-// However adds and drops of one event meet, the file is there if and only if the event is pending.
+// However Add and Drop interleave, the event's file must exist if and only if the event is pending.
 func TestConcurrentAddAndDropKeepMemoryAndDiskConsistent(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
@@ -316,7 +316,8 @@ func TestConcurrentAddAndDropKeepMemoryAndDiskConsistent(t *testing.T) {
 	}
 }
 
-// A request that asks Pending first and the state second never falls between the two.
+// A request checks the pending revocations first and the committed state second, so it must always find the
+// revocation in one of them.
 func TestSubjectStaysRefusedWhileTheCommitIsApplied(t *testing.T) {
 	w := newWorld(t)
 	m := w.nodes["b"]

@@ -14,7 +14,7 @@ import (
 func TestOneFailingEventDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.lead("")
-		w.isolate("e") // hangs until each attempt times out
+		w.isolate("e") // Each push to node e hangs until it times out.
 		var under, most atomic.Int32
 		w.set(func() {
 			w.refuses = func(node string, e Event) error {

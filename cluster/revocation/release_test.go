@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Revocations that the release enforced without a quorum still hold after an upgrade.
+// Pending revocations that an earlier release stored must still be enforced after an upgrade.
 func TestPendingFilesOfAReleaseAreReadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "revocations")
 	if err := os.CopyFS(dir, os.DirFS("testdata/9d8203c")); err != nil {

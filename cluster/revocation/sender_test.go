@@ -44,7 +44,7 @@ func TestRevokeWaitsForAllNodesToConfirm(t *testing.T) {
 	})
 }
 
-func TestRevokeReturnsAtTheCommit(t *testing.T) {
+func TestRevokeWithoutWaitReturnsOnceTheRevocationIsCommitted(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.isolate("c")
 		p, err := w.nodes["a"].revoke(w.nodes["a"].sign(raftfsm.RevokeAgent, theAgent), false, time.Minute)
@@ -57,7 +57,7 @@ func TestRevokeReturnsAtTheCommit(t *testing.T) {
 	})
 }
 
-func TestRevokeWaitsUntilItsContextEnds(t *testing.T) {
+func TestRevokeWaitsForAnUnreachableNodeUntilItsContextExpires(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.isolate("c")
 		e := w.nodes["a"].sign(raftfsm.RevokeAgent, theAgent)
@@ -79,7 +79,7 @@ func TestRevokeWaitsUntilItsContextEnds(t *testing.T) {
 // Revoke waits for a node that does not confirm until that node's last proof of freshness before the commit has expired.
 func TestRevokeWaitsForNodesThatMayStillServe(t *testing.T) {
 	for name, c := range map[string]struct {
-		heard map[string]time.Duration // ago
+		heard map[string]time.Duration // heard says how long ago the leader last heard from each node.
 		least time.Duration
 	}{
 		"nobody knows":           {nil, maxStaleness},
@@ -232,7 +232,7 @@ func TestPendingRevocationIsEnforcedAndSubmittedAfterARestart(t *testing.T) {
 
 func TestRevocationIsCommittedOnceAcrossLeaderChanges(t *testing.T) {
 	inBubble(t, func(w *world) {
-		w.set(func() { w.lost = 3 }) // committed, but the answer does not arrive
+		w.set(func() { w.lost = 3 }) // The first three submissions are committed, but their responses are lost.
 		w.isolate("b", "e")
 		leaders := []string{"", "c", "", "a", "b"}
 		for i, l := range leaders {
@@ -288,7 +288,7 @@ func TestRevokeStopsWaitingForARemovedMember(t *testing.T) {
 	})
 }
 
-func TestNewMemberReceivesThePush(t *testing.T) {
+func TestNewMemberReceivesPendingRevocations(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.lead("")
 		w.set(func() { w.members = []string{"a", "b", "c"} })
@@ -304,7 +304,7 @@ func TestNewMemberReceivesThePush(t *testing.T) {
 	})
 }
 
-func TestAppliedCountsAsConfirmed(t *testing.T) {
+func TestNodeThatAppliedARevocationCountsAsHavingConfirmedIt(t *testing.T) {
 	inBubble(t, func(w *world) {
 		m := w.nodes["a"]
 		m.kill()
@@ -338,7 +338,7 @@ func TestNodeWithAFullDiskEnforcesARevocationWithoutConfirming(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.lead("")
 		for _, id := range []string{"a", "b"} {
-			if err := os.RemoveAll(w.nodes[id].dir); err != nil { // so that no file can be made in it
+			if err := os.RemoveAll(w.nodes[id].dir); err != nil { // Without its directory the node cannot store events, as on a full disk.
 				t.Fatal(err)
 			}
 		}
@@ -370,7 +370,7 @@ func TestNodeWithAFullDiskEnforcesARevocationWithoutConfirming(t *testing.T) {
 	})
 }
 
-// A commit counts also for a node whose disk is full.
+// A committed revocation is durable in the Raft log, so a node confirms it even if it could not store the event.
 func TestNodeWithAFullDiskConfirmsACommittedRevocation(t *testing.T) {
 	inBubble(t, func(w *world) {
 		if err := os.RemoveAll(w.nodes["a"].dir); err != nil {
@@ -383,7 +383,7 @@ func TestNodeWithAFullDiskConfirmsACommittedRevocation(t *testing.T) {
 	})
 }
 
-func TestPushesEndAfterACommit(t *testing.T) {
+func TestPushesToAnUnreachableNodeStopAfterTheRevocationIsCommitted(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.isolate("e")
 		if _, err := w.nodes["a"].revoke(w.nodes["a"].sign(raftfsm.RevokeToken, theToken), false, time.Minute); err != nil {

@@ -24,12 +24,12 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const (
 	theCluster = "c1"
 	theAgent   = "FinanceAgent"
-	theToken   = "token-1" // of theAgent
+	theToken   = "token-1" // theToken belongs to theAgent.
 )
 
 var errCut = errors.New("not reachable")
 
-// world is a cluster of a, b and c, which are voters, and e, an edge, with a Raft that a test leads by hand.
+// world simulates a cluster of the voters a, b and c and the edge e. Raft is faked, and the test chooses the leader.
 type world struct {
 	t     testing.TB
 	ca    *crypto.Authority
@@ -38,19 +38,19 @@ type world struct {
 
 	mu      sync.Mutex
 	log     [][]byte
-	leader  string // "" while there is none
+	leader  string // leader is empty while there is no leader.
 	members []string
-	cut     map[[2]string]bool // both ways
-	lost    int                // that many more answers of Submit get lost after the commit
+	cut     map[[2]string]bool // cut has the pairs of nodes that cannot reach each other in either direction.
+	lost    int                // lost is the number of Submit responses still to be dropped after their commit.
 	pushes  map[[2]string]int
 	submits map[string]int
-	refuses func(node string, e Event) error // what a node says to a push before it looks at it
-	heard   map[string]time.Time             // what the leader says of nodes
+	refuses func(node string, e Event) error // refuses can fail a push before the node processes it.
+	heard   map[string]time.Time             // heard is when the leader last heard from each node.
 }
 
 const (
 	oneWay = 20 * time.Millisecond
-	lag    = 60 * time.Millisecond // from the commit until followers have applied it
+	lag    = 60 * time.Millisecond // lag is the delay between a commit and its application on followers.
 
 	maxStaleness = time.Minute
 )
@@ -64,7 +64,7 @@ type member struct {
 	state   *raftfsm.State
 	pending *Pending
 	sender  *Sender
-	stop    func() // nil while the process is down
+	stop    func() // stop is nil while the node is down.
 }
 
 func newIdentity(t testing.TB, ca *crypto.Authority, cluster, role, node string) (*crypto.NodeKey, [][]byte) {
@@ -146,7 +146,7 @@ func (m *member) record(role raftfsm.NodeRole) raftfsm.Node {
 	}
 }
 
-// start begins a process on the directory and the state of the node.
+// start starts the node with its existing directory and state.
 func (m *member) start() {
 	m.w.t.Helper()
 	p, err := Open(m.dir, slog.New(slog.DiscardHandler))
@@ -163,7 +163,7 @@ func (m *member) start() {
 	m.stop = func() { cancel(); <-done }
 }
 
-// kill ends the process.
+// kill stops the node.
 func (m *member) kill() {
 	m.w.mu.Lock()
 	stop := m.stop
@@ -174,7 +174,7 @@ func (m *member) kill() {
 	}
 }
 
-// refusesToken is the question of the request path.
+// refusesToken checks a token against pending and committed revocations, as the gateway does for a request.
 func (m *member) refusesToken(id, agent string) bool {
 	ending := m.pending.PendingSubjects()
 	v := m.state.Read().With(ending)
@@ -182,7 +182,7 @@ func (m *member) refusesToken(id, agent string) bool {
 	return !ok || v.Revoked(raftfsm.RevokeToken, id, 0) || v.Revoked(raftfsm.RevokeAgent, agent, t.CreateIndex)
 }
 
-// sign makes the event of a revocation at the node.
+// sign returns a revocation event that this node has signed.
 func (m *member) sign(kind raftfsm.SubjectKind, subject string) Event {
 	m.w.t.Helper()
 	m.w.mu.Lock()
@@ -197,7 +197,7 @@ func (m *member) sign(kind raftfsm.SubjectKind, subject string) Event {
 	return e
 }
 
-// verify is a Verifier by the state of the node.
+// verify is a Verifier that checks a certificate chain against the node's state.
 func (m *member) verify(chain []*x509.Certificate) (string, error) {
 	id, err := m.w.trust.VerifyNode(chain, time.Now())
 	if err != nil && !errors.Is(err, crypto.ErrExpired) {
@@ -303,7 +303,7 @@ func (w *world) lead(node string) {
 	}
 }
 
-// set changes a field.
+// set runs change with w.mu held.
 func (w *world) set(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -340,7 +340,7 @@ func (w *world) pushesBy(node string) (n int) {
 	return n
 }
 
-// traffic is all pushes by sender and receiver, and all submissions by sender.
+// traffic returns the number of pushes by sender and receiver, and the number of submissions by sender.
 func (w *world) traffic() (pushes map[[2]string]int, submits map[string]int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -375,7 +375,7 @@ func (w *world) eventually(within time.Duration, what string, ok func() bool) {
 	}
 }
 
-// always holds for a while.
+// always fails the test unless ok stays true for the given duration.
 func (w *world) always(during time.Duration, what string, ok func() bool) {
 	w.t.Helper()
 	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(during / 1000) {
@@ -403,7 +403,7 @@ func (w *world) allRefuse(id, agent string) bool {
 	return true
 }
 
-// revoke revokes at the node with a limit to the time.
+// revoke calls Revoke on this node, with the given timeout.
 func (m *member) revoke(e Event, wait bool, limit time.Duration) (Progress, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), limit)
 	defer cancel()

@@ -19,7 +19,7 @@ var (
 	errLater = errors.New("later")
 )
 
-// full is an error with a payload.
+// full is an error type with one exported and one unexported field.
 type full struct {
 	Disk   string
 	secret string
@@ -35,7 +35,7 @@ func protocols() map[string]Protocol {
 	return map[string]Protocol{"CBOR": {CBOR(), known}, "JSON": {JSON(), known}}
 }
 
-// direct hands a request to a handler.
+// direct is an http.RoundTripper that calls a handler without a network.
 type direct struct{ http.Handler }
 
 func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -44,7 +44,7 @@ func (d direct) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func TestErrorsKeepTheirIdentity(t *testing.T) {
+func TestErrorsStillMatchWithIsAndAsAfterAnRPC(t *testing.T) {
 	for name, p := range protocols() {
 		t.Run(name, func(t *testing.T) {
 			for _, c := range []struct {
@@ -76,7 +76,7 @@ func TestErrorsKeepTheirIdentity(t *testing.T) {
 	}
 }
 
-func TestValuesRoundTrip(t *testing.T) {
+func TestRequestAndResponseValuesArriveUnchanged(t *testing.T) {
 	for name, p := range protocols() {
 		double := Handler(p, func(_ context.Context, n int) (int, error) { return 2 * n, nil })
 		if n, err := Ask[int](t.Context(), direct{double}, p, "a", "/x", 21); n != 42 || err != nil {
@@ -97,7 +97,7 @@ func TestValuesRoundTrip(t *testing.T) {
 	}
 }
 
-// Nodes of the first release answer with a status alone, or with one code.
+// Nodes of the first release report an error with only an HTTP status, or with a single error code.
 func TestResponsesOfTheFirstReleaseAreUnderstood(t *testing.T) {
 	one, err := cbor.Marshal(map[int]string{1: "gone", 2: "the record is gone"})
 	if err != nil {
@@ -138,7 +138,7 @@ func TestOversizedMessagesAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzFault reads errors as other nodes may send them.
+// FuzzFault fuzzes the decoding of error responses from other nodes.
 func FuzzFault(f *testing.F) {
 	for _, p := range protocols() {
 		_, body := p.encodeError(fmt.Errorf("%w: %w", errGone, &full{Disk: "sda"}))

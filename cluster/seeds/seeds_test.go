@@ -40,7 +40,7 @@ func testZone() zone {
 	return zone{"a": "::1 ::ffff:127.0.0.1", "b": "127.0.0.2", "all": "127.0.0.2 127.0.0.1", "_s._udp": "b a", "_half._udp": "b gone"}
 }
 
-func TestResolve(t *testing.T) {
+func TestResolveExpandsHostNamesAndSRVRecordsToAddresses(t *testing.T) {
 	for _, c := range []struct {
 		seeds, want string
 		fails       bool
@@ -60,7 +60,7 @@ func TestResolve(t *testing.T) {
 	}
 }
 
-func TestSlowTargetsDoNotUseUpTheTimeOfOthers(t *testing.T) {
+func TestSlowDNSLookupsDoNotPreventOtherSeedsFromResolving(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		z, began := zone{"_s._udp": "a-slow b-slow c", "c": "127.0.0.3", "d": "127.0.0.4"}, time.Now()
 		got, err := Resolve(t.Context(), z, []string{"slow", "_s._udp", "d"})
@@ -70,7 +70,7 @@ func TestSlowTargetsDoNotUseUpTheTimeOfOthers(t *testing.T) {
 	})
 }
 
-// A seed that is passed over in silence would let a node begin a second cluster.
+// Resolve must never skip a seed without an error, or a node could bootstrap a second cluster.
 func FuzzResolve(f *testing.F) {
 	f.Add("_s._udp")
 	f.Add("[a]:")

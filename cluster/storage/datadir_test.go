@@ -28,7 +28,7 @@ func TestOpenDataDirRefusesForeignDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeDir(t, d)
-	refused := t.TempDir() // by a cluster, maybe for the id
+	refused := t.TempDir() // This node never joined a cluster, so it may retry with another id.
 	closeDir(t, openDir(t, refused))
 	for _, c := range []struct{ path, id, want string }{
 		{foreign, "", "holiday.jpg"},
@@ -48,7 +48,7 @@ func TestOpenDataDirRefusesForeignDirectories(t *testing.T) {
 	}
 }
 
-func TestOneProcessPerDataDir(t *testing.T) {
+func TestDataDirCannotBeOpenedWhileItIsInUse(t *testing.T) {
 	d := openDir(t, t.TempDir())
 	if _, err := OpenDataDir(d.Path, "", "n2"); err == nil || !strings.Contains(err.Error(), "another sallyport process") ||
 		!strings.Contains(err.Error(), d.Path) {
@@ -95,7 +95,7 @@ func TestUnreadableDirectoryCountsAsHavingANode(t *testing.T) {
 	if HasNode(dir) {
 		t.Error("HasNode is true for an empty directory")
 	}
-	if err := os.Symlink(markerFile, filepath.Join(dir, markerFile)); err != nil { // leads nowhere
+	if err := os.Symlink(markerFile, filepath.Join(dir, markerFile)); err != nil { // A symlink to itself cannot be read.
 		t.Fatal(err)
 	}
 	if !HasNode(dir) {
@@ -103,8 +103,8 @@ func TestUnreadableDirectoryCountsAsHavingANode(t *testing.T) {
 	}
 }
 
-// A new file system, or an interrupted claim, leaves files in a directory that belongs to no node.
-func TestOpenDataDirToleratesLeftovers(t *testing.T) {
+// A new file system or an interrupted first start leaves files in a directory that no node owns yet.
+func TestOpenDataDirIgnoresLostAndFoundAndAHalfWrittenMarker(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "lost+found"), 0o700); err != nil {
 		t.Fatal(err)

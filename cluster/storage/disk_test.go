@@ -31,7 +31,7 @@ func TestWritesAreRetriedOnAFullDisk(t *testing.T) {
 	if again, err := room.release(); again || err != nil {
 		t.Fatalf("second release = %v, %v, want false, nil because the reserve is already released", again, err)
 	}
-	// A file system may count room that it does not give, and the next run of the node has to know too.
+	// A file system may report free space and still refuse writes, so a released reserve counts as low space, even after a restart.
 	disk := &Disk{dir: filepath.Dir(room.path), Stat: func(string) (uint64, uint64, error) { return 1 << 39, 1 << 40, nil }}
 	if !disk.Low() {
 		t.Error("Low is false after the reserve was released")
@@ -70,7 +70,7 @@ func TestAwaitDiskSpaceReleasesTheReserveAndRetries(t *testing.T) {
 	}
 }
 
-func TestDiskThatCannotBeWrittenIsLow(t *testing.T) {
+func TestUnwritableDiskIsReportedAsLowOnSpace(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	disk := &Disk{Stat: func(string) (uint64, uint64, error) { return 1 << 39, 1 << 40, nil }}
 	if disk.Probe(dir); !strings.Contains(disk.Shortage(), dir) {

@@ -14,7 +14,7 @@ import (
 
 const sampleEntries = 120
 
-// writeLog makes a Raft log with a vote and entries that fill several pages, some of them more than one each.
+// writeLog creates a Raft log with a vote and entries that fill several database pages. Some entries are larger than a page.
 func writeLog(t testing.TB, path string) []raft.Log {
 	t.Helper()
 	s, err := OpenLog(path, nil)
@@ -148,7 +148,7 @@ func damage(content []byte, random *rand.Rand) (damaged []byte, how string) {
 	return content, fmt.Sprintf("byte %d flipped", at)
 }
 
-// FuzzPages looks for files that pass the check and yet are not safe to open.
+// FuzzPages looks for corrupt log files that pass the page check but crash the process when they are read.
 func FuzzPages(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "raft.db")
 	writeLog(f, path)
@@ -171,7 +171,7 @@ func FuzzPages(f *testing.F) {
 		}
 		for i := range uint64(sampleEntries) {
 			var l raft.Log
-			_ = s.GetLog(i+1, &l) // an error is fine, the end of the process is not
+			_ = s.GetLog(i+1, &l) // An error is acceptable here, but a crash is not.
 		}
 		if err := s.Close(); err != nil {
 			t.Error(err)

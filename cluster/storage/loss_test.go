@@ -17,7 +17,7 @@ type raftFiles struct {
 	dir   *DataDir
 	log   *Log
 	snaps *Snapshots
-	ids   []string // of the snapshots, oldest first
+	ids   []string // ids lists the snapshots, oldest first.
 }
 
 func newRaftFiles(t *testing.T) *raftFiles {
@@ -69,12 +69,12 @@ func (f *raftFiles) beginSnapshot(index uint64) *snapshotSink {
 
 func (f *raftFiles) snapshot(index uint64) { f.must(f.beginSnapshot(index).Close()) }
 
-func TestCrashIsNotMistakenForLoss(t *testing.T) {
+func TestCrashDuringASnapshotInstallIsNotReportedAsDataLoss(t *testing.T) {
 	var sink *snapshotSink
 	install := func(index uint64) []func(*raftFiles) {
 		return []func(*raftFiles){
 			func(f *raftFiles) { sink = f.beginSnapshot(index) },
-			func(f *raftFiles) { f.must(sink.SnapshotSink.Close()) }, // this is also all that version 0.2.0 does
+			func(f *raftFiles) { f.must(sink.SnapshotSink.Close()) }, // Version 0.2.0 stops after this step, without recording the snapshot.
 			func(f *raftFiles) { f.must(f.log.recordSnapshot(sink.at)) },
 			func(f *raftFiles) { f.must(f.dir.RecordFirstEntry()) },
 			func(f *raftFiles) { f.must(f.log.DeleteRange(1, index)) },
@@ -109,7 +109,7 @@ func TestLostSnapshotIsRebuiltOrReported(t *testing.T) {
 		"half its state": func(dir string) error { return os.Truncate(filepath.Join(dir, snapshotStateFile), 4) },
 	}
 	for name, c := range map[string]struct {
-		trimmed uint64 // the last entry that the log no longer has
+		trimmed uint64 // trimmed is the index of the last entry that is deleted from the log.
 		lost    bool
 	}{
 		"the log reaches the older snapshot": {2, false},
@@ -141,8 +141,8 @@ func TestLostSnapshotIsRebuiltOrReported(t *testing.T) {
 	}
 }
 
-// Version 0.2.0 replaced a missing log with a new one before it looked at anything else.
-func TestNewLogBesideASnapshotIsALoss(t *testing.T) {
+// Version 0.2.0 silently replaced a missing log with an empty one, so such data directories may exist.
+func TestRecreatedLogBesideAnExistingSnapshotIsReportedAsDataLoss(t *testing.T) {
 	f := newRaftFiles(t)
 	f.setTerm()
 	f.snapshot(2)
@@ -231,7 +231,7 @@ func TestLargeSnapshotIsVerifiedOnlyWhenItIsRead(t *testing.T) {
 	}
 }
 
-func TestInterruptedInstallLeavesNoGapInTheLog(t *testing.T) {
+func TestInterruptedSnapshotInstallLeavesNoGapInTheLog(t *testing.T) {
 	f := newRaftFiles(t)
 	f.setTerm()
 	f.apply(1, 3)
@@ -244,7 +244,7 @@ func TestInterruptedInstallLeavesNoGapInTheLog(t *testing.T) {
 	}
 }
 
-func TestAGapThatNoSnapshotCoversDeletesNothing(t *testing.T) {
+func TestLogEntriesBeforeAGapAreKeptIfNoSnapshotCoversThem(t *testing.T) {
 	f := newRaftFiles(t)
 	f.apply(1, 3)
 	f.apply(11, 12)

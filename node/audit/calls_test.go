@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-func TestSearchForCallsFailuresAndApprovals(t *testing.T) {
+func TestSearchFiltersByCallsFailuresAndApprovals(t *testing.T) {
 	l := open(t, t.TempDir())
 	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for _, r := range []Record{
 		{ID: "slow", Kind: KindUse, Decision: Allowed},
-		{ID: "slow", Kind: KindUse, Decision: Allowed}, // repeated with a renewed credential
+		{ID: "slow", Kind: KindUse, Decision: Allowed}, // This is the same call, retried with a renewed credential.
 		{ID: "list", Kind: KindUse, Decision: Allowed, Method: "tools/list", Token: "health-check"},
 		{ID: "list", Kind: KindOutcome, Status: "error", Method: "tools/list", Token: "health-check"},
 		{ID: "denied", Kind: KindUse, Decision: Denied},

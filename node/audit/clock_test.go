@@ -16,16 +16,16 @@ const (
 	kept = 3 * day
 )
 
-// life is a node's log over many days, with a clock that may be off.
+// life simulates a node's audit log over many days, with a clock that may be wrong.
 type life struct {
 	*Log
 	t       *testing.T
-	passed  time.Duration // since the log was first opened
-	off     time.Duration // how far the clock is ahead
-	written []Record      // by the clock of the node, oldest first
+	passed  time.Duration // passed is the real time since the log was first opened.
+	off     time.Duration // off is how far the node's clock is ahead.
+	written []Record      // written lists the records, oldest first, with the times of the node's clock.
 	at      []time.Duration
 	start   Start
-	early   time.Duration // by how much records may go earlier
+	early   time.Duration // early is how much too early retention may delete a record.
 }
 
 func (l *life) clock() clock {
@@ -90,11 +90,11 @@ func (l *life) tidy() {
 
 // The clock jumps while records are written and deleted. No record may be deleted early or kept much too long, and the rest stay in order.
 func TestRetentionSurvivesWrongClocks_Long(t *testing.T) {
-	const steps, last = 50, 48 // of five hours
+	const steps, last = 50, 48 // Each step lasts five hours.
 	for name, c := range map[string]struct {
-		off   map[int]time.Duration // how far the clock is ahead from a step on
-		late  time.Duration         // by how much records may stay longer
-		early time.Duration         // by how much those may go earlier that are dated back
+		off   map[int]time.Duration // off maps a step to how far the clock is ahead from then on.
+		late  time.Duration         // late is how much too long a record may be kept.
+		early time.Duration         // early is how much too early a backdated record may be deleted.
 	}{
 		"right":                      {},
 		"ahead at the first start":   {off: map[int]time.Duration{0: 10 * year, 1: 0}},
@@ -102,10 +102,11 @@ func TestRetentionSurvivesWrongClocks_Long(t *testing.T) {
 		"ahead again and again":      {off: map[int]time.Duration{5: 3 * year, 6: year, 7: 0, 15: 2 * year, 16: 0, 45: year, 47: 0}},
 		"ahead by less than is kept": {off: map[int]time.Duration{30: 2 * day, 32: 0}, late: 2 * day},
 		"ahead by hours":             {off: map[int]time.Duration{30: 20 * time.Hour, 31: 9 * time.Hour, 32: 0}, late: day},
-		"ahead for days":             {off: map[int]time.Duration{5: 10 * year, 30: 0}, early: kept}, // nothing tells that it is not right
-		"behind at the first start":  {off: map[int]time.Duration{0: -56 * year, 10: 0}, late: kept},
-		"behind for days":            {off: map[int]time.Duration{25: -56 * year, 33: 0}, late: 2 * day},
-		"behind by days for hours":   {off: map[int]time.Duration{25: -50 * time.Hour, 29: 0}, late: 2 * day},
+		// The node cannot detect that this clock is wrong.
+		"ahead for days":            {off: map[int]time.Duration{5: 10 * year, 30: 0}, early: kept},
+		"behind at the first start": {off: map[int]time.Duration{0: -56 * year, 10: 0}, late: kept},
+		"behind for days":           {off: map[int]time.Duration{25: -56 * year, 33: 0}, late: 2 * day},
+		"behind by days for hours":  {off: map[int]time.Duration{25: -50 * time.Hour, 29: 0}, late: 2 * day},
 		"behind by hours": {
 			off: map[int]time.Duration{30: -20 * time.Hour, 36: -9 * time.Hour, 40: 0}, late: day, early: 20 * time.Hour,
 		},
@@ -171,7 +172,7 @@ func (l *life) holds(late time.Duration) {
 	}
 }
 
-// A file that does not fill up lasts a little longer than the shortest retention.
+// A segment that does not fill up is rotated after a little more than a day, which is longer than the shortest retention.
 func TestShortestRetentionDeletesDailyFiles(t *testing.T) {
 	for gap, want := range map[time.Duration]bool{day + time.Second: true, 25 * time.Hour: true, 2 * day: false} {
 		l := &life{t: t}
@@ -187,7 +188,7 @@ func TestShortestRetentionDeletesDailyFiles(t *testing.T) {
 	}
 }
 
-// The remaining log must still verify.
+// The log must still verify after retention has deleted all its records.
 func TestRetentionAppliesToAnIdleNode(t *testing.T) {
 	l := &life{t: t}
 	l.restart()
@@ -198,7 +199,7 @@ func TestRetentionAppliesToAnIdleNode(t *testing.T) {
 	}
 	l.passed += 2 * day
 	l.tidy()
-	if err := os.Chtimes(l.active.file.Name(), l.now(), l.now()); err != nil { // the file system has another clock
+	if err := os.Chtimes(l.active.file.Name(), l.now(), l.now()); err != nil { // The file system does not use the simulated clock.
 		t.Fatal(err)
 	}
 	l.passed += kept + day
@@ -225,7 +226,7 @@ func TestSegmentOrderSurvivesAClockSetBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, s := range segments { // the last one too, as in a copy
+	for _, s := range segments { // The active segment is compressed too, as it may be in a copy of the log.
 		if err := s.compress(); err != nil {
 			t.Fatal(err)
 		}

@@ -27,12 +27,14 @@ func (m *machine) wantDamaged(f Filter, want bool) {
 	}
 }
 
-// runOlderVersion runs work on the stopped log as 0.4.0 would, which leaves the files with the synced point as they are, and is killed.
+// runOlderVersion simulates version 0.4.0 running work on the stopped log and then being killed. That version does
+// not update the files that record the synced position.
 func (m *machine) runOlderVersion(work func()) {
 	aside := m.TempDir()
 	move := func(from, to string) {
 		for _, name := range []string{"running", "stopped"} {
-			_ = os.Rename(filepath.Join(from, name), filepath.Join(to, name)) // only one exists
+			// The error is ignored because only one of the two files exists.
+			_ = os.Rename(filepath.Join(from, name), filepath.Join(to, name))
 		}
 	}
 	move(m.log.Dir, aside)
@@ -43,7 +45,7 @@ func (m *machine) runOlderVersion(work func()) {
 	move(aside, m.log.Dir)
 }
 
-// expireAll has retention delete every record.
+// expireAll advances the time and lets retention delete every record.
 func (m *machine) expireAll() Known {
 	m.anchor()
 	time.Sleep(25 * time.Hour)
@@ -85,7 +87,7 @@ func TestFilteredSearchReportsDamage(t *testing.T) {
 	}
 }
 
-func TestLossOfTheSyncedEndIsDamage(t *testing.T) {
+func TestLossOfSyncedRecordsAtTheEndOfTheLogIsReportedAsDamage(t *testing.T) {
 	for name, change := range map[string]func([]byte) []byte{
 		"zeros":       func(b []byte) []byte { clear(b[len(b)/2:]); return b },
 		"no newline":  func(b []byte) []byte { return b[:len(b)-1] },
@@ -122,7 +124,7 @@ func TestLossOfTheSyncedEndIsDamage(t *testing.T) {
 	}
 }
 
-func TestOlderVersionCausesNoFalseAlarm(t *testing.T) {
+func TestLogStillVerifiesAfterAnOlderVersionHasWrittenToIt(t *testing.T) {
 	tear := func(m *machine) Known {
 		m.anchor()
 		m.rewrite(m.log.file.Name(), func(b []byte) []byte { return append(b, "{\"time\x00\x00"...) })
@@ -155,7 +157,7 @@ func TestOlderVersionCausesNoFalseAlarm(t *testing.T) {
 	}
 }
 
-func TestDamagedStartFileStopsNothing(t *testing.T) {
+func TestCorruptStartFileIsReportedButDoesNotStopLogging(t *testing.T) {
 	for name, content := range map[string]string{"empty": "", "bad hash": `{"chain":"x","node":"n1"}`} {
 		runMachine(t, name, func(m *machine) {
 			m.write(KindAdmin)

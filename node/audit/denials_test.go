@@ -16,7 +16,7 @@ func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
 		return n
 	}
 	a := DeniedCaller{Kind: KindUse, Agent: "A"}
-	for range 10_000 { // a hundred a second
+	for range 10_000 { // The agent is denied 100 times a second.
 		now = now.Add(10 * time.Millisecond)
 		if reason, ok := d.Count(a, &Record{Time: now, Agent: "A", Reason: "no"}); ok {
 			recorded++
@@ -43,11 +43,12 @@ func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
 	}
 }
 
-func TestRecordsCountEveryDenialSoonAfterABurst(t *testing.T) {
+func TestAuditRecordsAccountForEveryDenialSoonAfterABurst(t *testing.T) {
 	d, now := NewDenials(), time.Unix(1_800_000_000, 0)
 	var counted uint64
 	for range 1000 {
-		r := Record{Time: now, Agent: "A", Upstream: "crm", Item: "get", Reason: "no tool x; " + notRecorded(99)} // text from the caller
+		// A caller can put text that imitates a summary into the reason.
+		r := Record{Time: now, Agent: "A", Upstream: "crm", Item: "get", Reason: "no tool x; " + notRecorded(99)}
 		if reason, ok := d.Count(DeniedCaller{Kind: KindUse, Agent: "A"}, &r); ok {
 			counted += CountDenials([]byte(reason))
 		}
@@ -62,7 +63,7 @@ func TestRecordsCountEveryDenialSoonAfterABurst(t *testing.T) {
 	}
 }
 
-func TestUserInALoopHidesNoDenialOfAColleague(t *testing.T) {
+func TestOneUsersRepeatedDenialsDoNotSuppressAnotherUsersRecords(t *testing.T) {
 	d, now := NewDenials(), time.Unix(1_800_000_000, 0)
 	recorded, counted := map[string]int{}, map[string]uint64{}
 	deny := func(user, item string) {
@@ -73,7 +74,7 @@ func TestUserInALoopHidesNoDenialOfAColleague(t *testing.T) {
 		}
 	}
 	const loops = 50
-	for i := range 1000 { // for ten seconds
+	for i := range 1000 { // The loop covers ten simulated seconds.
 		now = now.Add(10 * time.Millisecond)
 		for n := range loops {
 			deny("corp#loop"+strconv.Itoa(n), strconv.Itoa(i))

@@ -23,10 +23,10 @@ type machine struct {
 	log *Log
 
 	records  []modelRecord
-	stops    []time.Time // for each unclean stop, the time of the last record that survived it
-	anchored Chain       // the head that the cluster stores
-	onDisk   Position    // the size of the file at the last fsync
-	running  [][]byte    // the contents of the running file that a power cut may leave
+	stops    []time.Time // stops has the time of the last surviving record for each unclean stop.
+	anchored Chain       // anchored is the head of the hash chain that the cluster stores.
+	onDisk   Position    // onDisk is the end of the log at the last fsync.
+	running  [][]byte    // running lists the versions of the file "running" that may survive a power cut.
 }
 
 type modelRecord struct {
@@ -166,7 +166,8 @@ func (m *machine) wantIntact() {
 	}
 }
 
-// fakePowerCut removes a synced record. An intruder who also sets back the running file is found out by the cluster's head.
+// fakePowerCut removes a synced record, as an intruder might. If the file "running" is rolled back too, the chain
+// head in the cluster still reveals the loss.
 func (m *machine) fakePowerCut() {
 	before := m.log.End().Offset
 	m.write(KindAdmin)
@@ -237,9 +238,11 @@ func (m *machine) damageFiles() {
 	}
 }
 
-func TestPowerCutsVerifyAndOtherLossesAreReported(t *testing.T) { playLosses(t, 0, 10) }
+func TestVerifyToleratesPowerCutsButReportsOtherDataLoss(t *testing.T) { playLosses(t, 0, 10) }
 
-func TestPowerCutsWithMoreSeeds_Long(t *testing.T) { playLosses(t, 10, 90) }
+func TestVerifyToleratesPowerCutsButReportsOtherDataLossWithMoreSeeds_Long(t *testing.T) {
+	playLosses(t, 10, 90)
+}
 
 func playLosses(t *testing.T, firstSeed, count uint64) {
 	for seed := range seedtest.From(t, firstSeed, count) {
@@ -261,7 +264,7 @@ func playLosses(t *testing.T, firstSeed, count uint64) {
 	}
 }
 
-func TestVerifyReportsEachSeriesOfMissingHeads(t *testing.T) {
+func TestVerifyReportsOneBreakForEachRunOfMissingChainHeads(t *testing.T) {
 	dir, head := writtenAudit(t)
 	known := Known{Head: head, Past: map[Chain]time.Time{}}
 	for i, chain := range []Chain{{1}, {2}, head, {3}} {

@@ -36,8 +36,8 @@ func TestEncoderWritesEveryField(t *testing.T) {
 		}
 	}
 	full.Chain = ""
-	full.UserName, full.Caller = "", ""          // names are never stored
-	full.GatewayMicros, full.ServerMicros = 0, 0 // a search derives them
+	full.UserName, full.Caller = "", ""          // The log never stores these display names.
+	full.GatewayMicros, full.ServerMicros = 0, 0 // These durations are computed by a search, and never stored.
 	for _, want := range []Record{full, {}, {Time: full.Time, ID: "1", Kind: KindOutcome, Micros: 5}} {
 		var got Record
 		if err := json.Unmarshal(want.appendTo(nil), &got); err != nil || !reflect.DeepEqual(got, want) {
@@ -46,7 +46,7 @@ func TestEncoderWritesEveryField(t *testing.T) {
 	}
 }
 
-func TestDigestIsHex(t *testing.T) {
+func TestDigestIsEncodedAsExactly64HexDigits(t *testing.T) {
 	whole := strings.Repeat("0f", 32)
 	for text, ok := range map[string]bool{whole: true, "": false, whole[2:]: false, whole + "00": false, "xx" + whole[2:]: false} {
 		var d Digest

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-func TestUnwritableLogIsAConditionUntilItIsRepaired(t *testing.T) {
+func TestUnwritableLogFailsTheHealthCheckUntilItIsRepaired(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, conditions := open(t, t.TempDir()), health.New(slog.New(slog.DiscardHandler))
 		readOnly, err := os.Open(l.file.Name())
@@ -34,7 +34,7 @@ func TestUnwritableLogIsAConditionUntilItIsRepaired(t *testing.T) {
 	})
 }
 
-func TestGrowthCountsOnlyTheLastWeek(t *testing.T) {
+func TestLogGrowthIsMeasuredOverTheLastWeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
 		for range 10 {
@@ -47,11 +47,11 @@ func TestGrowthCountsOnlyTheLastWeek(t *testing.T) {
 	})
 }
 
-func TestDaysUntilFull(t *testing.T) {
+func TestDaysUntilFullAccountsForGrowthAndRetention(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, c := range map[string]struct {
 		period, retention time.Duration
-		want              float64 // 0: the disk does not fill
+		want              float64 // want is 0 if the disk never fills up.
 	}{
 		"no retention":             {day, 0, 10},
 		"retention comes too late": {day, 30 * day, 10},

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-func TestHeldRecordsAreWrittenOnceTheLogWorks(t *testing.T) {
+func TestRecordsHeldDuringAWriteFailureAreWrittenOnceAfterRecovery(t *testing.T) {
 	for name, restarts := range map[string]bool{"in the same run": false, "after a restart": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestHeldRecordsAreWrittenOnceTheLogWorks(t *testing.T) {
 					l = start()
 				}
 				watch(l)
-				l = start() // must not write the records again
+				l = start() // Another restart must not write the held records again.
 				watch(l)
 				var got []string
 				err = l.Search(t.Context(), Filter{}, func(r Record) bool {

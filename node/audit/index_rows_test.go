@@ -16,7 +16,8 @@ func succeeds(t testing.TB, err error) {
 	}
 }
 
-// crossed has a compressed segment in which agent A, user u and item x occur in pairs, but never all three.
+// crossed returns a log with a compressed segment whose records contain any two of agent A, user u and item x, but
+// never all three.
 func crossed(t *testing.T) (*Log, segment) {
 	l := open(t, t.TempDir())
 	for i, r := range []Record{
@@ -25,7 +26,8 @@ func crossed(t *testing.T) (*Log, segment) {
 		{Kind: KindUse, Agent: "B", User: "u", Item: "x", Token: "t2", Decision: Denied},
 		{Kind: KindAdmin, User: "w", Token: "admin", Subject: "token/t1"},
 	} {
-		r.ID, r.Time = fmt.Sprint(i), time.Date(2026, 12, 1, 0, 0, i, 0, time.UTC) // the time decides which terms collide
+		// The times are fixed because they affect hash collisions in the index.
+		r.ID, r.Time = fmt.Sprint(i), time.Date(2026, 12, 1, 0, 0, i, 0, time.UTC)
 		l.must(t, r)
 	}
 	l.full()
@@ -53,7 +55,7 @@ func TestSearchSkipsBlocksWhereTermsAreInDifferentRecords(t *testing.T) {
 	findsCrossed(t, l)
 	st, err := os.Stat(s.path)
 	succeeds(t, err)
-	succeeds(t, os.WriteFile(s.path, make([]byte, st.Size()), 0o600)) // so that reading it fails
+	succeeds(t, os.WriteFile(s.path, make([]byte, st.Size()), 0o600)) // The segment is zeroed so that any search that reads it fails.
 	for _, f := range []Filter{
 		{Agent: "B", Item: "y"},
 		{Agent: "A", Decision: Denied},
@@ -71,7 +73,7 @@ func TestSearchSkipsBlocksWhereTermsAreInDifferentRecords(t *testing.T) {
 	}
 }
 
-func TestCorruptRowsHideNoRecords(t *testing.T) {
+func TestSearchFindsAllRecordsDespiteCorruptIndexRows(t *testing.T) {
 	l, s := crossed(t)
 	text, err := os.ReadFile(s.indexPath())
 	succeeds(t, err)
@@ -80,7 +82,7 @@ func TestCorruptRowsHideNoRecords(t *testing.T) {
 	findsCrossed(t, l)
 }
 
-func TestRowlessIndexIsUsedUntilReplaced(t *testing.T) {
+func TestIndexInTheOldFormatIsUsedUntilItIsReplaced(t *testing.T) {
 	l, s := crossed(t)
 	x, err := s.readIndex()
 	succeeds(t, err)
@@ -100,7 +102,8 @@ func TestRowlessIndexIsUsedUntilReplaced(t *testing.T) {
 	}
 }
 
-// BenchmarkTermsThatNeverMeet searches 100 links to a segment of 100,000 records. Each has its own trace, so no two share a row.
+// BenchmarkTermsThatNeverMeet searches for terms that never occur in the same record, in 100 links to a segment of
+// 100,000 records. Each record has its own trace id, and so its own index row.
 func BenchmarkTermsThatNeverMeet(b *testing.B) {
 	l, err := Open(Config{Dir: b.TempDir(), Node: "n1"})
 	succeeds(b, err)

@@ -41,7 +41,7 @@ func ids(t *testing.T, l *Log, f Filter) (out []string) {
 	return out
 }
 
-func TestSearch(t *testing.T) {
+func TestSearchReturnsTheRecordsThatMatchTheFilter(t *testing.T) {
 	l := open(t, t.TempDir())
 	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for i, agent := range []string{"A", "B", "A", "B", "A"} {
@@ -105,7 +105,7 @@ func TestPagingYieldsEachRecordOnce(t *testing.T) {
 	}
 }
 
-func TestFilterByToken(t *testing.T) {
+func TestTokenFilterMatchesBothUsesAndChangesOfAToken(t *testing.T) {
 	f := Filter{Tokens: []string{"gt-a", "gt-b"}}
 	for text, want := range map[string]bool{
 		"use gt-a": true, "use gt-c": false, "issue gt-b": true, "revoke gt-c": false, "put agent": false,
@@ -176,7 +176,7 @@ func TestAppendFailsWhenUnwritable(t *testing.T) {
 	}
 }
 
-func TestFollowAcrossSegments(t *testing.T) {
+func TestFollowDeliversEachNewRecordOnceAcrossSegments(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	l := open(t, t.TempDir())
@@ -272,7 +272,7 @@ func TestLostBufferedRecordsAreReported(t *testing.T) {
 	}
 	l.Note(Record{ID: "1"})
 	l.flush()
-	select { // the writer reports the loss after it has released the waiters
+	select { // The test has to wait, because the loss may be reported after flush has returned.
 	case <-told:
 	case <-time.After(time.Minute):
 		t.Fatal("the loss was not reported")

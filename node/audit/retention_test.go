@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// full has the next record begin a segment.
+// full marks the active segment as full, so that the next record begins a new one.
 func (l *Log) full() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -32,7 +32,7 @@ func TestRetentionLeavesAVerifiableLog(t *testing.T) {
 		for i := range 3 {
 			l.must(t, Record{ID: fmt.Sprint(day, ".", i)})
 		}
-		now = now.Add(25 * time.Hour) // a segment is written to for a day
+		now = now.Add(25 * time.Hour) // The log begins a new segment after a day.
 	}
 	head, err := l.Head()
 	if err != nil {
@@ -76,7 +76,7 @@ func TestRetentionLeavesAVerifiableLog(t *testing.T) {
 	}
 	told := Known{Head: head, Start: start.Chain}
 	checkVerify(t, dir, told, 6, "")
-	checkVerify(t, whole, told, 15, "") // a copy from before
+	checkVerify(t, whole, told, 15, "") // A copy from before the deletion must verify too.
 	checkVerify(t, dir, Known{Head: head}, 0, "the beginning is missing")
 	segments, err := segmentsIn(dir)
 	if err != nil {
@@ -111,7 +111,7 @@ func checkVerify(t *testing.T, dir string, k Known, records int, says string) {
 	}
 }
 
-func TestConcurrentAppendsKeepTheChain(t *testing.T) {
+func TestConcurrentAppendsKeepTheHashChainIntact(t *testing.T) {
 	for _, sync := range []bool{false, true} {
 		dir := t.TempDir()
 		l, err := Open(Config{Dir: dir, Node: "n1", Sync: sync})
@@ -156,12 +156,12 @@ func appendAtOnce(t *testing.T, l *Log, writers, each int) {
 	all.Wait()
 }
 
-func TestWriteFailuresKeepTheChain(t *testing.T) {
+func TestWriteFailuresKeepTheHashChainIntact(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
 	appendAtOnce(t, l, 4, 10)
 	good := l.active.file
-	broken, err := os.Open(good.Name()) // not for writing
+	broken, err := os.Open(good.Name()) // The file is opened read-only, so that writes fail.
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,10 +12,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The results must agree for any mix of compressed segments and clock jumps.
+// The indexed search and a full scan must agree for any mix of compressed segments and clock jumps.
 func TestIndexedSearchMatchesAFullScan_Long(t *testing.T) {
 	names := []string{"A", "B", `quote"d`, "<é>", "rare"}
-	pad := strings.Repeat("x", 60<<10) // so that few records make a block
+	pad := strings.Repeat("x", 60<<10) // The padding makes a few records fill an index block.
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "audit")
 		if err != nil {
@@ -69,7 +69,7 @@ func TestIndexedSearchMatchesAFullScan_Long(t *testing.T) {
 				at = at.Add(time.Duration(rapid.IntRange(-30, 30).Draw(t, "jump")) * time.Minute)
 			case 3:
 				search()
-			case 4: // whoever restores an audit may not have its indexes
+			case 4: // A log that is restored from a copy may lack its index files.
 				indexes, _ := filepath.Glob(filepath.Join(dir, "*"+indexSuffix))
 				for _, path := range indexes {
 					_ = os.Remove(path)
@@ -135,7 +135,7 @@ func TestMissingOrStaleIndexIsRebuilt(t *testing.T) {
 
 func TestSearchSurvivesConcurrentCompression(t *testing.T) {
 	l := open(t, t.TempDir())
-	const records = 100 // of several blocks
+	const records = 100 // This many records span several index blocks.
 	for range records {
 		l.must(t, Record{Kind: KindUse, Reason: strings.Repeat("x", 60<<10)})
 	}

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// onSlowDisk returns a log whose syncs take a while, and their count.
+// onSlowDisk returns a log whose fsyncs each take the given time, and a counter of those fsyncs.
 func onSlowDisk(t *testing.T, each time.Duration) (*Log, *atomic.Int32) {
 	l, syncs := open(t, t.TempDir()), new(atomic.Int32)
 	l.syncFile = func(*os.File) error {
@@ -61,7 +61,7 @@ func TestOnlyChangesWaitForTheDisk(t *testing.T) {
 	}
 }
 
-func TestChangesShareSyncsAndCallsPassThem(t *testing.T) {
+func TestAdminRecordsShareFsyncsAndDoNotDelayCallRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, syncs := onSlowDisk(t, time.Second)
 		began := time.Now()
@@ -82,7 +82,7 @@ func TestChangesShareSyncsAndCallsPassThem(t *testing.T) {
 	})
 }
 
-func TestCommandsShareWritesWhenEachWriteIsSynced(t *testing.T) {
+func TestRecordsOfCommittedCommandsAreBatchedInSyncMode(t *testing.T) {
 	for name, c := range map[string]struct{ commands, records int }{"large group": {1, 5000}, "many sign-ins": {200, 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			l, syncs := onSlowDisk(t, time.Millisecond)
@@ -110,10 +110,10 @@ func TestCommandsShareWritesWhenEachWriteIsSynced(t *testing.T) {
 	}
 }
 
-func TestHangingWriteRefusesAChangeAndDelaysNoCommandWithoutRecords(t *testing.T) {
+func TestHangingDiskFailsAdminAppendsButDoesNotDelayEmptyAppends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := onSlowDisk(t, time.Hour)
-		l.Sync = true // makes the write itself hang
+		l.Sync = true // In sync mode, the write itself waits for the hanging fsync.
 		began := time.Now()
 		if err := l.Append(t.Context(), Record{Kind: KindAdmin}); !errors.Is(err, ErrUnwritable) || time.Since(began) != changePatience {
 			t.Errorf("Append = %v after %s, want ErrUnwritable after %s", err, time.Since(began), changePatience)
@@ -126,7 +126,7 @@ func TestHangingWriteRefusesAChangeAndDelaysNoCommandWithoutRecords(t *testing.T
 	})
 }
 
-func TestFailedWriteHoldsTheRecordsOfACommandExceptGroups(t *testing.T) {
+func TestFailedWriteKeepsRecordsForRetryExceptGroupChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
 		l.Sync = true
@@ -138,7 +138,7 @@ func TestFailedWriteHoldsTheRecordsOfACommandExceptGroups(t *testing.T) {
 	})
 }
 
-func TestFailedSyncRefusesAChangeAndHoldsARevocation(t *testing.T) {
+func TestFailedSyncRefusesAnAdminChangeButKeepsARevocationRecordForRetry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
 		l.syncFile = func(*os.File) error { return errors.New("no space left") }

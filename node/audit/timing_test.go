@@ -7,12 +7,12 @@ import (
 	"time"
 )
 
-func TestSearchSplitsTheDurationOfCalls(t *testing.T) {
+func TestSearchSplitsCallDurationIntoGatewayTimeAndServerTime(t *testing.T) {
 	l := open(t, t.TempDir())
 	began := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		id, method, approval string
-		uses                 []time.Duration // these and the following are in seconds
+		uses                 []time.Duration // uses, ended and took are in seconds.
 		ended, took          time.Duration
 	}{
 		{"server", "tools/call", "", []time.Duration{1}, 300, 300},

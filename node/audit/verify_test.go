@@ -43,7 +43,7 @@ func TestVerifyDetectsTampering(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		segment int
-		change  func([]byte) []byte // nil: the segment is gone
+		change  func([]byte) []byte // If change is nil, the segment is deleted.
 		says    string
 	}{
 		"as written":       {1, func(b []byte) []byte { return b }, ""},
@@ -100,7 +100,7 @@ func TestVerifyDetectsARewrittenLog(t *testing.T) {
 	}
 }
 
-func TestVerifyClassifiesEmptyLogs(t *testing.T) {
+func TestVerifyDistinguishesNewLogsFromEmptiedOrInvalidOnes(t *testing.T) {
 	const segment, signed = "20260101T000000.000000000.jsonl", `{"chain":"%s","node":"%s"}`
 	first, other := firstChain("n1"), Chain{1}
 	fresh := fmt.Sprintf(signed, first, "n1")
@@ -108,7 +108,7 @@ func TestVerifyClassifiesEmptyLogs(t *testing.T) {
 	for name, c := range map[string]struct {
 		files  files
 		told   Chain
-		says   string // empty: it is as it was written
+		says   string // says is part of the expected error, or empty if the log must verify.
 		tamper bool
 	}{
 		"a fresh node":              {files{segment: "", startFile: fresh}, first, "", false},
@@ -141,7 +141,7 @@ func TestVerifyClassifiesEmptyLogs(t *testing.T) {
 	}
 }
 
-func TestVerifyBeforeTheFirstRecordIsReported(t *testing.T) {
+func TestRecordsStayUnprovenUntilTheirChainHeadIsReportedToTheCluster(t *testing.T) {
 	dir, _ := writtenAudit(t)
 	v, err := Verify(dir, func(string) (Known, bool) { return Known{Head: firstChain("n1")}, true })
 	if err != nil || v.Records != 15 || v.Proven != 0 {
@@ -183,10 +183,10 @@ func TestTruncatedLineIsNotTampering(t *testing.T) {
 }
 
 // After a rewrite, the node reports the forged head. The heads that it reported earlier expose the forgery.
-func TestVerifyDetectsARewriteByEarlierHeads(t *testing.T) {
+func TestVerifyDetectsARewrittenLogFromPreviouslyReportedChainHeads(t *testing.T) {
 	_, told := writtenAudit(t)
 	anew, head := writtenAudit(t)
-	empty := firstChain("n1") // what a node tells before it has recorded anything
+	empty := firstChain("n1") // A node reports this head before it has written any record.
 	known := Known{Head: head, Past: map[Chain]time.Time{empty: time.Unix(1_700_000_000, 0)}}
 	if _, err := Verify(anew, func(string) (Known, bool) { return known, true }); err != nil {
 		t.Errorf("Verify against the head of the then empty log failed: %v", err)
@@ -217,7 +217,7 @@ func TestVerifyDetectsAnEmptiedLog(t *testing.T) {
 	}
 }
 
-// The segment that is open for writing must also stay in place.
+// Compress must also leave the active segment alone after the clock was set back.
 func TestWriteOrderSurvivesAClockSetBack(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
@@ -234,7 +234,7 @@ func TestWriteOrderSurvivesAClockSetBack(t *testing.T) {
 	}
 }
 
-func TestVerifyDoesNotTakeTheNodesWordForDeletions(t *testing.T) {
+func TestVerifyDetectsTamperingDisguisedAsRetention(t *testing.T) {
 	_, lost := writtenAudit(t)
 	dir, head := writtenAudit(t)
 	now, day := time.Now(), 24*time.Hour
@@ -255,11 +255,11 @@ func TestVerifyDoesNotTakeTheNodesWordForDeletions(t *testing.T) {
 	}
 }
 
-func TestVerifyGoesOnAfterAReadError(t *testing.T) {
-	const start = 3 // the index of the start file, after the three segments
+func TestVerifyContinuesAfterAReadError(t *testing.T) {
+	const start = 3 // start is the index of the start file, after the three segments.
 	changed := func(text []byte) []byte { return bytes.Replace(text, []byte(`"2.2"`), []byte(`"2.x"`), 1) }
 	truncated := func(text []byte) []byte { return bytes.Join(slices.Collect(bytes.Lines(text))[:4], nil) }
-	// Permissions do not stop root.
+	// The faults do not rely on file permissions, because the test may run as root.
 	for fault, replace := range map[string]func(path string) error{
 		"open": func(path string) error { return os.Symlink(path, path) },
 		"read": func(path string) error { return os.Mkdir(path, 0o700) },

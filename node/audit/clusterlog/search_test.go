@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-func TestStreamOfAnotherNodeIsChecked(t *testing.T) {
+func TestInvalidSearchResultsFromAnotherNodeAreRefused(t *testing.T) {
 	const record = `{"record":{"node":"e"}}` + "\n"
 	for name, c := range map[string]struct {
 		stream  string

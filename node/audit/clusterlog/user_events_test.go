@@ -89,7 +89,7 @@ func TestChangesBySCIMAreRecordedUnderEachUser(t *testing.T) {
 	}
 }
 
-func TestDormantUsersAreRecordedWhenTheyReturn(t *testing.T) {
+func TestRecreatingAnIdentityProviderAuditsTheRestoredGroupMemberships(t *testing.T) {
 	d := newDirectory(t, raftfsm.IdentityProvider{ProvisioningHash: make([]byte, 32)})
 	corp, _ := d.state.Read().IdentityProvider("corp")
 	d.commit(account("ada", true), group("staff"), &raftfsm.PutMembers{Group: "g", Add: []string{"ada"}})
@@ -99,7 +99,7 @@ func TestDormantUsersAreRecordedWhenTheyReturn(t *testing.T) {
 	}
 }
 
-func TestLargeGroupLosesNoRecord(t *testing.T) {
+func TestEveryMemberAddedToALargeGroupGetsAnAuditRecord(t *testing.T) {
 	d := newDirectory(t, raftfsm.IdentityProvider{ProvisioningHash: make([]byte, 32)})
 	members := &raftfsm.PutMembers{Group: "g"}
 	for i := range 2048 {
@@ -115,7 +115,7 @@ func TestChangesOfTheGroupsClaimAreRecorded(t *testing.T) {
 	d := newDirectory(t, raftfsm.IdentityProvider{GroupsClaim: "groups"})
 	now := time.Now().AddDate(0, -1, 0)
 	signIn := func(groups ...string) []string {
-		now = now.AddDate(0, 0, 3) // the groups of the last sign-in have expired
+		now = now.AddDate(0, 0, 3) // The groups of the last sign-in have expired.
 		commands := statetest.SignIn(issuer, "corp#ada", fmt.Sprint("corp#", now.Unix()), now.UnixMilli())
 		user := &commands[len(commands)-1].(*raftfsm.PutSession).User
 		user.Groups, user.GroupsTime = groups, now.UnixMilli()
@@ -138,5 +138,5 @@ func TestChangesOfTheGroupsClaimAreRecorded(t *testing.T) {
 	provisioning := *provider
 	provisioning.ProvisioningHash = make([]byte, 32)
 	wants(d.commit(&raftfsm.PutIdentityProvider{Provider: provisioning}, account("ada", true)))
-	wants(d.commit(group("finance")), "corp#ada leave corp#staff") // the first group makes SCIM the source of all groups
+	wants(d.commit(group("finance")), "corp#ada leave corp#staff") // Once SCIM has created a group, the groups claim no longer counts.
 }

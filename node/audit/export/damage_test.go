@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-func TestExportSkipsDamageAndSaysSo(t *testing.T) {
+func TestExportSkipsAndReportsDamagedRecords(t *testing.T) {
 	const record = `{"id":"old"}` + "\n"
 	var packed bytes.Buffer
 	w := gzip.NewWriter(&packed)
@@ -51,7 +51,7 @@ func TestUncleanStopIsExportedInThePlaceOfLostRecords(t *testing.T) {
 	}
 }
 
-func TestFileExportEndsATornLineFirst(t *testing.T) {
+func TestFileExportTerminatesAnIncompleteLastLineBeforeAppending(t *testing.T) {
 	for before, want := range map[string]string{"": "{}\n", "{}\n": "{}\n{}\n", `{"ti`: "{\"ti\n{}\n"} {
 		path := filepath.Join(t.TempDir(), "copy")
 		if err := os.WriteFile(path, []byte(before), 0o600); err != nil {

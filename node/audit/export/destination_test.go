@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-func TestSimilarDestinationsKeepTheirOwnPositions(t *testing.T) {
+func TestSimilarDestinationsKeepSeparateExportPositions(t *testing.T) {
 	// Each pair is listed again in reverse order, with a new password where the password is not the only difference.
 	for _, c := range []struct{ first, second, firstLater, secondLater string }{
 		{"u:old@x?tenant=a", "u:old@x?tenant=b", "u:new@x?tenant=a", "u:new@x?tenant=b"},
@@ -37,7 +37,7 @@ func TestSimilarDestinationsKeepTheirOwnPositions(t *testing.T) {
 	}
 }
 
-func TestReportsHideTheSecretsOfADestination(t *testing.T) {
+func TestHealthConditionsHideTheSecretsInADestinationURL(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, _, _ := r.BasicAuth()
 		w.WriteHeader(http.StatusNotFound)

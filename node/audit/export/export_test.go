@@ -109,7 +109,7 @@ func (f *fixture) wantWorst(state health.State, texts ...string) {
 	}
 }
 
-func TestExportsRetryFlushAtStopAndContinue(t *testing.T) {
+func TestExportRetriesFailuresFlushesOnStopAndResumesAfterARestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, dir := newFixture(t), filepath.Join(t.TempDir(), "later")
 		path := filepath.Join(dir, "copy.jsonl")
@@ -136,7 +136,7 @@ func TestExportsRetryFlushAtStopAndContinue(t *testing.T) {
 	})
 }
 
-func TestStopGivesUpOnAFailingReceiverAndSaysSo(t *testing.T) {
+func TestStopGivesUpOnAFailingDestinationAndLogsUnexportedRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f, began := newFixture(t), time.Now()
 		f.Destinations = "file://" + t.TempDir()
@@ -161,7 +161,7 @@ func TestBacklogIsSentInOrder(t *testing.T) {
 	f.wantFile(path, strings.Join(ids, " "))
 }
 
-func TestStoredPositions(t *testing.T) {
+func TestExportResumesFromTheStoredPositionOfTheSameDestination(t *testing.T) {
 	const address = "otlp+https://user:old@logs.example"
 	for name, c := range map[string]struct {
 		storedFor, next, content string
@@ -192,14 +192,14 @@ func TestStoredPositions(t *testing.T) {
 	}
 }
 
-func TestRetentionOfUnexportedRecordsIsReported(t *testing.T) {
+func TestDeletionOfUnexportedRecordsByRetentionRaisesAWarning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		e := f.exporter("file://" + filepath.Join(t.TempDir(), "copy.jsonl"))
 		f.write("a")
 		f.must(e.deliver(t.Context()))
 		f.write("b", "c", "d")
-		time.Sleep(25 * time.Hour) // the next record begins a new segment
+		time.Sleep(25 * time.Hour) // After a day, the next record begins a new segment.
 		f.write("e")
 		f.must(f.Audit.Compress())
 		kept := f.Audit.End().Segment

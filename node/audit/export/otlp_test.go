@@ -41,7 +41,7 @@ func encoded(m proto.Message) string {
 	return string(text)
 }
 
-func TestCollectorResponses(t *testing.T) {
+func TestOTLPResponseDeterminesExportHealthAndWhetherTheBatchIsResent(t *testing.T) {
 	partial := func(rejected int64) string {
 		return encoded(&wire.ExportLogsServiceResponse{
 			PartialSuccess: &wire.ExportLogsPartialSuccess{RejectedLogRecords: rejected, ErrorMessage: "over the quota"},
@@ -50,7 +50,7 @@ func TestCollectorResponses(t *testing.T) {
 	for name, c := range map[string]struct {
 		status       int
 		header, body string
-		state        health.State // Failing if the batch has to be sent again
+		state        health.State // state is Failing if the batch must be sent again.
 		report       string
 	}{
 		"200":              {200, "", "", health.OK, ""},
@@ -103,7 +103,7 @@ func TestCollectorResponses(t *testing.T) {
 	}
 }
 
-func TestLargeBatchesAreSplitAndKeepTheirProgress(t *testing.T) {
+func TestOversizedBatchesAreSplitWithoutResendingAcceptedRecords(t *testing.T) {
 	var got inbox
 	var throttled atomic.Bool
 	server := httptest.NewServer(serveOTLP(t, func(w http.ResponseWriter, records string) {
@@ -129,7 +129,7 @@ func TestLargeBatchesAreSplitAndKeepTheirProgress(t *testing.T) {
 	f.wantWorst(health.Warning, "rejected 1 of the 1", "(id huge)", "413")
 }
 
-func TestOTLPVariablesStayWithTheirDestination(t *testing.T) {
+func TestOTLPEnvironmentVariablesApplyOnlyToTheMatchingDestination(t *testing.T) {
 	const own, other = "otlp+https://OTEL.example/logs", "otlp+https://otel.example:4318"
 	both := map[string]string{
 		generalPrefix + "HEADERS": "key=general,malformed", generalPrefix + "CERTIFICATE": "general",
@@ -156,7 +156,7 @@ func TestOTLPVariablesStayWithTheirDestination(t *testing.T) {
 	}
 }
 
-func TestCollectorWithClientCertificate(t *testing.T) {
+func TestOTLPExportPresentsTheConfiguredClientCertificate(t *testing.T) {
 	var got inbox
 	server := httptest.NewUnstartedServer(serveOTLP(t, func(_ http.ResponseWriter, records string) { _, _ = io.WriteString(&got, records) }))
 	config, file := mutualTLS(t)

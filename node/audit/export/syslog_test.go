@@ -98,7 +98,7 @@ func (f *fixture) sendUntilEnded(e *exporter) {
 	}
 }
 
-func TestSyslogSendsRecordsInDoubtAgain(t *testing.T) {
+func TestSyslogResendsRecordsAfterTheServerDropsTheConnection(t *testing.T) {
 	t.Parallel()
 	for name, first := range map[string]func(net.Conn){
 		"closed at once":       func(c net.Conn) { _ = c.Close() },
@@ -124,7 +124,7 @@ func TestSyslogSendsRecordsInDoubtAgain(t *testing.T) {
 	}
 }
 
-func TestSyslogServerThatDoesNotReadHasTakenNothing(t *testing.T) {
+func TestExportPositionDoesNotAdvanceIfTheSyslogServerDoesNotRead(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	address, _ := listen(t, nil, func(c net.Conn) { <-t.Context().Done(); _ = c.Close() })
@@ -137,7 +137,7 @@ func TestSyslogServerThatDoesNotReadHasTakenNothing(t *testing.T) {
 	}
 }
 
-func TestSyslogCertificates(t *testing.T) {
+func TestSyslogOverTLSExplainsMissingOrRejectedCertificates(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	config, file := mutualTLS(t)
@@ -156,7 +156,7 @@ func TestSyslogCertificates(t *testing.T) {
 	f.wantIDs(got.String(), "a b")
 }
 
-func TestSyslogOverUDP(t *testing.T) {
+func TestSyslogOverUDPSkipsAndReportsRecordsTooLargeForADatagram(t *testing.T) {
 	t.Parallel()
 	f := newFixture(t)
 	conn, err := net.ListenPacket("udp", "127.0.0.1:0")

@@ -73,7 +73,7 @@ func BenchmarkTenMillionRecords(b *testing.B) {
 	b.Logf("counting took %s a record; the file has %d MB, and loads in %s", counting/(2*calls), file.Size()/1e6, time.Since(began))
 
 	counted, cancel := context.WithCancel(b.Context())
-	cancel() // Run is not running, so do not wait for it
+	cancel() // The cancelled context keeps the queries from waiting for Run, which was not started.
 	for _, p := range Periods() {
 		b.Run(p.Name, func(b *testing.B) {
 			for b.Loop() {

@@ -27,7 +27,7 @@ func testGroups(user string, _ time.Time) ([]string, bool) {
 	return groups, known
 }
 
-// by gives records a user.
+// by sets the user of each record.
 func by(user string, records ...audit.Record) []audit.Record {
 	for i := range records {
 		records[i].User = user
@@ -82,7 +82,7 @@ func TestCallsAreCountedByUserAndGroup(t *testing.T) {
 	})
 }
 
-func TestUsersAreBoundedApartFromAgents(t *testing.T) {
+func TestUsageTotalsLimitUsersSeparatelyFromAgents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		totals := run(t, openLog(t, t.TempDir()))
 		wants := func(q Query, denied uint64, incomplete bool) {
@@ -141,12 +141,13 @@ func rewriteAsRelease040(t *testing.T, totals *Totals) {
 	check(os.WriteFile(path, slices.Concat([]byte(head), data, sum[:]), 0o600))
 }
 
-func TestUsersAreCountedAgainAfterAnOlderRelease(t *testing.T) {
+func TestUserTotalsAreRebuiltAfterAnOlderReleaseRewroteTheFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openLog(t, t.TempDir())
 		write(t, l, by("ada", call("1", "a crm get", "ok", 0)...)...)
 		before := New(l, nil, nil)
-		countDenial(before.state, "ada", "crm", time.Now().Add(-48*time.Hour)) // retention has deleted this record
+		// This denial is only in the totals, as if retention had deleted its record.
+		countDenial(before.state, "ada", "crm", time.Now().Add(-48*time.Hour))
 		if err := before.catchUp(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -172,7 +173,7 @@ func TestUsersAreCountedAgainAfterAnOlderRelease(t *testing.T) {
 	})
 }
 
-func TestAnswerWithoutPeopleIsReportedAsMissing(t *testing.T) {
+func TestNodeWithoutPerUserTotalsIsReportedAsMissing(t *testing.T) {
 	var members []cluster.Member
 	for _, id := range []string{"bb", "a", "old"} {
 		members = append(members, cluster.Member{Record: &raftfsm.Node{ID: id}})

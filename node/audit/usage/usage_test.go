@@ -31,7 +31,7 @@ func openLog(t testing.TB, dir string) *audit.Log {
 	return l
 }
 
-// run runs the totals of a log until the test ends. The test must be in a synctest bubble.
+// run counts the usage in a log in the background until the test finishes. The test must be in a synctest bubble.
 func run(t *testing.T, l *audit.Log) *Totals {
 	totals := New(l, testGroups, slog.New(slog.DiscardHandler))
 	go totals.Run(t.Context())
@@ -95,7 +95,7 @@ func describe(r Report, sum Figures) string {
 	return strings.Join(parts, ", ")
 }
 
-func TestTotalsCountWhatTheLogRecords(t *testing.T) {
+func TestUsageTotalsMatchTheCallsInTheAuditLog(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := openLog(t, t.TempDir())
 		totals := run(t, l)
@@ -153,10 +153,11 @@ func TestTotalsSurviveRestartsAndLostFiles(t *testing.T) {
 		return append(body, sum[:]...)
 	}
 	for name, c := range map[string]struct {
-		change func(saved []byte) []byte // returns the file that the restart finds, or nil for none
+		change func(saved []byte) []byte // change returns the file that the restart finds, or nil for none.
 		want   uint64
 	}{
-		// The first call's record is blanked out after it was saved, so 2 shows that the file was used, and 1 that the log was counted again.
+		// The first call's record is erased after the totals are saved. A count of 2 therefore means that the saved
+		// totals were used, and 1 that the log was recounted.
 		"kill -9":      {func(saved []byte) []byte { return saved }, 2},
 		"missing":      {func([]byte) []byte { return nil }, 1},
 		"truncated":    {func(saved []byte) []byte { return saved[:20] }, 1},
@@ -195,7 +196,7 @@ func TestTotalsSurviveRestartsAndLostFiles(t *testing.T) {
 	}
 }
 
-func TestGapsAreReported(t *testing.T) {
+func TestUsageReportWarnsOfUnfinishedCountingAndCorruptSegments(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		l := openLog(t, dir)
@@ -213,7 +214,7 @@ func TestGapsAreReported(t *testing.T) {
 	})
 }
 
-func TestInventedNamesAreBounded(t *testing.T) {
+func TestUsageTotalsLimitTheNumberOfDistinctNames(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		totals := run(t, openLog(t, t.TempDir()))
 		count := func(agent, upstream, tool string) {
@@ -258,7 +259,7 @@ func TestInventedNamesAreBounded(t *testing.T) {
 	})
 }
 
-func TestCollectMergesNodesAndNamesTheMissing(t *testing.T) {
+func TestCollectMergesNodeReportsAndListsUnreachableNodes(t *testing.T) {
 	member := func(id, health string) cluster.Member {
 		return cluster.Member{Record: &raftfsm.Node{ID: id}, Health: health}
 	}
