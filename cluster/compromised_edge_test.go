@@ -26,18 +26,18 @@ func TestEdgeCannotRenewItsWayToAnotherNameOrURL(t *testing.T) {
 		claim.URL = leader.self.URL
 		renew := func(node, role string) (pki.Issued, error) {
 			request, err := edge.identity.Key.Request(crypto.Identity{Cluster: leader.record().ID, Node: node, Role: role})
-			comesTo(t, err, "")
+			checkErr(t, err, "")
 			in := certificateRequest{Request: request, Self: claim, Hosts: []string{"gateway.example", "*.example"}}
 			return ask[pki.Issued](t.Context(), edge.peer, leader.id, pathCertificate, in)
 		}
 		for _, as := range [][2]string{{leader.id, "voter"}, {leader.id, "edge"}, {edge.id, "voter"}} {
 			_, err := renew(as[0], as[1])
-			comesTo(t, err, "but its role is edge")
+			checkErr(t, err, "but its role is edge")
 		}
 		issued, err := renew(edge.id, "edge")
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		web, err := x509.ParseCertificate(issued.Web)
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		if want := []string{"localhost", "e1.example"}; !slices.Equal(web.DNSNames, want) || web.IsCA {
 			t.Errorf("the edge got a certificate for %q (a CA: %v), want one for %q", web.DNSNames, web.IsCA, want)
 		}
@@ -63,31 +63,31 @@ func TestEdgeCannotForgeARevocation(t *testing.T) {
 		s.mustPut("A", "B")
 		r := raftfsm.Revocation{ID: "rv-1", Kind: raftfsm.RevokeAgent, Subject: "B", Origin: leader.id, OriginIndex: leader.state.Applied()}
 		genuine, err := revocation.Sign(r, time.Now().UnixMilli(), leader.identity.Key, leader.identity.Chain())
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		altered := genuine
 		altered.Revocation.Subject = "A"
 		own := altered
 		own.Revocation.Origin, own.Chain = edge.id, edge.identity.Chain()
 		encoding, err := cbor.CoreDetEncOptions().EncMode()
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		content, err := encoding.Marshal(map[int]any{1: leader.record().ID, 2: own.Revocation, 3: own.Time})
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		own.Signature, err = edge.identity.Key.Sign("sallyport revocation v1", content)
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		// The signature is valid, so only the signer's role can cause a refusal.
-		comesTo(t, own.Verify(func([]*x509.Certificate) (string, error) { return edge.id, nil }), "")
+		checkErr(t, own.Verify(func([]*x509.Certificate) (string, error) { return edge.id, nil }), "")
 
 		for _, forged := range []revocation.Event{altered, own} {
 			_, err := edge.revocationPeers.Submit(t.Context(), forged)
-			comesTo(t, err, revocation.ErrForged.Error())
+			checkErr(t, err, revocation.ErrForged.Error())
 			for _, to := range []*simNode{leader, edges[1]} {
-				comesTo(t, edge.revocationPeers.Push(t.Context(), to.id, forged), revocation.ErrForged.Error())
+				checkErr(t, edge.revocationPeers.Push(t.Context(), to.id, forged), revocation.ErrForged.Error())
 				if to.Read().Revoked(raftfsm.RevokeAgent, "A", 0) {
 					t.Errorf("%s enforces a forged revocation", to.id)
 				}
 			}
 		}
-		comesTo(t, edge.revocationPeers.Push(t.Context(), edges[1].id, genuine), "")
+		checkErr(t, edge.revocationPeers.Push(t.Context(), edges[1].id, genuine), "")
 	})
 }
 
@@ -96,15 +96,15 @@ func TestEdgeCannotAdmitANodeButCanLeave(t *testing.T) {
 		leader := s.bootstrap("v1")
 		edge := s.add("e1", "eu")
 		token := s.token(raftfsm.RoleEdge)
-		comesTo(t, edge.join(token, leader), "")
-		comesTo(t, s.add("again", "eu").join(token, leader), "by another node")
-		comesTo(t, s.add("through", "eu").join(s.token(raftfsm.RoleEdge), edge), "voter")
+		checkErr(t, edge.join(token, leader), "")
+		checkErr(t, s.add("again", "eu").join(token, leader), "by another node")
+		checkErr(t, s.add("through", "eu").join(s.token(raftfsm.RoleEdge), edge), "voter")
 		_, err := ask[JoinAnswer](t.Context(), edge.peer, leader.id, pathJoin, JoinRequest{TokenID: token.ID, Node: "relayed"})
-		comesTo(t, err, "only voters")
+		checkErr(t, err, "only voters")
 
 		edge.doomed = true
 		s.until("the edge is fresh", time.Minute, edge.fresh)
-		comesTo(t, edge.Leave(testContext(t)), "")
+		checkErr(t, edge.Leave(testContext(t)), "")
 		if members := leader.Members(); len(members) != 1 || members[0].Record.ID != leader.id {
 			t.Errorf("the cluster has %d members, want only the voter", len(members))
 		}
@@ -116,7 +116,7 @@ func TestEdgeThatClaimsToLagCannotStopAKeyRotation(t *testing.T) {
 		voters, edges := s.form(1, 1)
 		leader, edge := voters[0], edges[0]
 		certificate, err := edge.identity.PeerCertificate()
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		lie := edge.reporter.report()
 		lie.Applied = 0
 		edge.stop()
@@ -124,9 +124,9 @@ func TestEdgeThatClaimsToLagCannotStopAKeyRotation(t *testing.T) {
 		oldKey, oldGossip := sessionKeys(leader)[0].ID, leader.record().GossipKeys[0].Generation
 		s.until("the old keys are out of use", 5*time.Minute, func() bool {
 			_, err := ask[indexResponse](t.Context(), client, leader.id, pathIndex, lie)
-			comesTo(t, err, "")
+			checkErr(t, err, "")
 			if len(sessionKeys(leader)) == 1 && sessionKeys(leader)[0].ID == oldKey {
-				comesTo(t, leader.RotateKeys(t.Context()), "")
+				checkErr(t, leader.RotateKeys(t.Context()), "")
 			}
 			time.Sleep(time.Second)
 			isOldPrimary := func(k keyrings.KeyStatus) bool { return k.ID == oldKey && k.Primary }

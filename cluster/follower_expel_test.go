@@ -14,9 +14,9 @@ import (
 func (n *simNode) raiseTerm(term uint64) {
 	n.s.t.Helper()
 	log, err := storage.OpenLog(storage.LogPath(n.path), storage.NewRetrier(n.s.t.Context(), n.s.log.logger(n.id), storage.NewReserve(n.path)))
-	comesTo(n.s.t, err, "")
-	comesTo(n.s.t, log.SetUint64([]byte(storage.TermKey), term), "")
-	comesTo(n.s.t, log.Close(), "")
+	checkErr(n.s.t, err, "")
+	checkErr(n.s.t, log.SetUint64([]byte(storage.TermKey), term), "")
+	checkErr(n.s.t, log.Close(), "")
 }
 
 // withHealth gives each node a registry of health conditions.
@@ -39,22 +39,22 @@ func TestEdgeWithAHigherTermDeposesNoLeader(t *testing.T) {
 			leader := s.leader()
 			term := leader.currentRaft().CurrentTerm()
 			s.remains("the leader and its term stay, and the others are fresh", 12*time.Second, func() bool {
-				return s.leads() == leader && leader.currentRaft().CurrentTerm() == term && allFresh(append(voters, honest))()
+				return s.currentLeader() == leader && leader.currentRaft().CurrentTerm() == term && allFresh(append(voters, honest))()
 			})
 			if !leader.needsAttention("edge/e1/raft") || leader.needsAttention("edge/e2/raft") {
 				t.Errorf("the leader has the conditions %v, want a warning about e1 only", leader.conditions.Conditions())
 			}
 			_, err := leader.PromoteNode(testContext(t), rogue.id)
-			comesTo(t, err, "cannot become a voter")
+			checkErr(t, err, "cannot become a voter")
 			s.mustPut(write)
-			s.everywhere(edges, write) // An honest edge has a higher term after a rollback of the voters, and must keep serving.
+			s.waitForAgents(edges, write) // An honest edge has a higher term after a rollback of the voters, and must keep serving.
 			s.until("the edges are fresh", time.Minute, allFresh(edges))
-			comesTo(t, leader.Transfer(""), "")
+			checkErr(t, leader.Transfer(""), "")
 			s.newLeader(leader)
 		}
 		rogue.doomed = true
 		_, err := s.leader().RemoveNode(testContext(t), Removal{ID: rogue.id})
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		if s.leader().needsAttention("edge/e1/raft") {
 			t.Error("the warning about the edge outlasts its removal")
 		}
@@ -65,7 +65,7 @@ func TestEdgeWithEntriesOfAHigherTermIsNotFresh(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(1, 1)
 		older := indexResponse{Follow: true, Index: 1, Term: voters[0].currentRaft().CurrentTerm() - 1}
-		comesTo(t, edges[0].follower.onLeaderIndex(t.Context(), voters[0].id, older), "writes that the cluster lacks")
+		checkErr(t, edges[0].follower.onLeaderIndex(t.Context(), voters[0].id, older), "writes that the cluster lacks")
 	})
 }
 
@@ -75,12 +75,12 @@ func TestDemotedVoterWithAHigherTermCatchesUp_Long(t *testing.T) {
 		voters, _ := s.form(4, 0)
 		rest, late := voters[:3], voters[3]
 		late.stop()
-		s.settled(ids(rest...), ids(late))
+		s.waitForMembers(ids(rest...), ids(late))
 		term := s.term() + 2
 		late.raiseTerm(term)
 		s.mustPut("missed")
 		late.start()
-		s.settled(ids(voters...), nil)
+		s.waitForMembers(ids(voters...), nil)
 		if !late.has("missed") || s.leader().currentRaft().CurrentTerm() < term {
 			t.Errorf("the voter has its vote again, but lacks a write, or the leader has not reached its term %d", term)
 		}

@@ -18,16 +18,16 @@ import (
 
 var manyEdges = flag.Int("edges", 5, "how many edges TestRevocationReachesFollowers simulates")
 
-// chain forms a cluster of voters and four edges: e1 is in the Raft group, e2 and e3 replicate from voters, and e4
+// formWithFollowers forms a cluster of voters and four edges: e1 is in the Raft group, e2 and e3 replicate from voters, and e4
 // replicates from e2.
-func (s *sim) chain(voters int) (vs, es []*simNode) {
+func (s *sim) formWithFollowers(voters int) (vs, es []*simNode) {
 	s.change = func(c *Config) { c.RaftEdges, c.fanOut = 1, 1 }
 	vs, es = s.form(voters, 1)
 	for _, id := range []string{"e2", "e3", "e4"} {
-		es = append(es, s.joined(id, raftfsm.RoleEdge, "eu"))
+		es = append(es, s.addMember(id, raftfsm.RoleEdge, "eu"))
 	}
 	s.until("followers are fresh", time.Minute, allFresh(es))
-	s.settled(ids(vs...), ids(es[0]))
+	s.waitForMembers(ids(vs...), ids(es[0]))
 	return vs, es
 }
 
@@ -49,13 +49,13 @@ func TestFollowersFormOneReplicationTreePerRegion(t *testing.T) {
 
 func TestFollowersStayFreshWhenTheirParentOrTheLeaderFails_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		vs, es := s.chain(3)
-		leaf, open := es[3], s.wires.keep()
+		vs, es := s.formWithFollowers(3)
+		leaf, open := es[3], s.wires.saveCuts()
 		for _, v := range vs {
 			s.wires.block(v.id, leaf.id)
 		}
 		s.mustPut("relayed")
-		s.everywhere(es, "relayed")
+		s.waitForAgents(es, "relayed")
 		s.until("the leaf becomes stale although it receives entries", 11*time.Second, func() bool { return leaf.Freshness().Check() != nil })
 		s.wires.restore(open)
 		s.until("the followers are fresh again", time.Minute, allFresh(es))
@@ -67,44 +67,44 @@ func TestFollowersStayFreshWhenTheirParentOrTheLeaderFails_Long(t *testing.T) {
 		s.remains("the followers are fresh without the leader", 11*time.Second, allFresh(es[2:]))
 		es[1].start()
 		s.mustPut("next-term")
-		s.everywhere(es, "without-parent", "next-term")
+		s.waitForAgents(es, "without-parent", "next-term")
 	})
 }
 
 func TestFollowersCatchUpFromASnapshotAndCanJoinTheRaftGroup_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		vs, es := s.chain(1)
+		vs, es := s.formWithFollowers(1)
 		v, leaf := vs[0], es[3]
 		leaf.stop()
 		es[1].stop()
 		s.mustPut("a", "b")
 		short := v.currentRaft().ReloadableConfig()
 		short.TrailingLogs = 0
-		comesTo(t, errors.Join(v.currentRaft().ReloadConfig(short), v.currentRaft().Snapshot().Error()), "")
+		checkErr(t, errors.Join(v.currentRaft().ReloadConfig(short), v.currentRaft().Snapshot().Error()), "")
 		es[1].start()
 		for _, name := range []string{"c", "d"} { // The leaf first installs the snapshot, and then restarts with later entries.
 			leaf.stop()
 			leaf.start()
 			s.until("fresh", time.Minute, allFresh(es))
 			s.mustPut(name)
-			s.everywhere(es, "a", name)
+			s.waitForAgents(es, "a", name)
 		}
 
 		_, err := v.PromoteNode(t.Context(), leaf.id)
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		es[0].stop()
 		_, err = v.RemoveNode(t.Context(), Removal{ID: es[0].id})
-		comesTo(t, err, "")
-		s.settled(ids(v, leaf), ids(es[1]))
-		comesTo(t, v.Transfer(leaf.id), "")
-		comesTo(t, s.newLeader(v).put("e"), "")
-		s.everywhere(es[1:], "d", "e")
+		checkErr(t, err, "")
+		s.waitForMembers(ids(v, leaf), ids(es[1]))
+		checkErr(t, v.Transfer(leaf.id), "")
+		checkErr(t, s.newLeader(v).put("e"), "")
+		s.waitForAgents(es[1:], "d", "e")
 	})
 }
 
 func TestFollowersAcceptOnlySegmentsSignedByVoters(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		vs, es := s.chain(1)
+		vs, es := s.formWithFollowers(1)
 		v := vs[0]
 		parent := es[1]
 		leaf := es[3]
@@ -114,22 +114,22 @@ func TestFollowersAcceptOnlySegmentsSignedByVoters(t *testing.T) {
 				PrevTerm: prevTerm,
 				Entries:  []*raft.Log{{Index: index, Term: term, Type: raft.LogNoop}},
 			})
-			comesTo(t, err, "")
+			checkErr(t, err, "")
 			signed.Voter = as
 			return signed
 		}
-		comesTo(t, leaf.follower.takeSegment(sign(parent, parent.id, next, term)), "no voter has signed")
-		comesTo(t, leaf.follower.takeSegment(sign(parent, v.id, next, term)), "no voter has signed")
-		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next+1, term)), "the source sent entries")
-		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next-1, term)), "the source sent entries")
-		comesTo(t, leaf.follower.takeSegment(sign(v, v.id, next, term+1)), "cluster lacks")
+		checkErr(t, leaf.follower.takeSegment(sign(parent, parent.id, next, term)), "no voter has signed")
+		checkErr(t, leaf.follower.takeSegment(sign(parent, v.id, next, term)), "no voter has signed")
+		checkErr(t, leaf.follower.takeSegment(sign(v, v.id, next+1, term)), "the source sent entries")
+		checkErr(t, leaf.follower.takeSegment(sign(v, v.id, next-1, term)), "the source sent entries")
+		checkErr(t, leaf.follower.takeSegment(sign(v, v.id, next, term+1)), "cluster lacks")
 
 		s.wires.block(v.id, parent.id) // The parent now falls behind, and keeps answering that it has no new entries.
 		s.mustPut("held-back")
 		s.remains("fresh", 11*time.Second, allFresh(es[3:]))
 
 		leaf.doomed = true
-		comesTo(t, leaf.follower.onLeaderIndex(t.Context(), v.id, indexResponse{Follow: true, Index: next, Term: term + 1}), "cluster lacks")
+		checkErr(t, leaf.follower.onLeaderIndex(t.Context(), v.id, indexResponse{Follow: true, Index: next, Term: term + 1}), "cluster lacks")
 	})
 }
 
@@ -143,9 +143,9 @@ func TestRevocationReachesFollowers(t *testing.T) {
 		var es []*simNode
 		for i := range *manyEdges {
 			n := s.add(fmt.Sprint("e", i), "eu")
-			n.claim()
+			n.openDataDir()
 			conn := s.wires.listen(n.id, n.addr)
-			comesTo(t, errors.Join(n.enter(conn, s.token(raftfsm.RoleEdge), vs[0]), conn.Close()), "")
+			checkErr(t, errors.Join(n.joinWithoutStarting(conn, s.token(raftfsm.RoleEdge), vs[0]), conn.Close()), "")
 			es = append(es, n)
 		}
 		s.wires.delay(20 * time.Millisecond)
@@ -172,11 +172,11 @@ func TestRevocationReachesFollowers(t *testing.T) {
 
 func TestEdgesStopIfTheyHaveEntriesLostInARecovery_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		vs, es := s.chain(3)
+		vs, es := s.formWithFollowers(3)
 		left := vs[2]
 		left.stop()
 		s.mustPut("lost-1", "lost-2")
-		s.everywhere(es, "lost-2")
+		s.waitForAgents(es, "lost-2")
 		vs[0].crash()
 		vs[1].crash()
 		s.mu.Lock()
@@ -185,7 +185,7 @@ func TestEdgesStopIfTheyHaveEntriesLostInARecovery_Long(t *testing.T) {
 			e.doomed = true
 		}
 		s.mu.Unlock()
-		comesTo(t, os.WriteFile(filepath.Join(left.path, recoveryFile), []byte(`{"voters":["v3"],"edges":["e1"]}`), 0o600), "")
+		checkErr(t, os.WriteFile(filepath.Join(left.path, recoveryFile), []byte(`{"voters":["v3"],"edges":["e1"]}`), 0o600), "")
 		left.start()
 		s.until("the edges stop with errDiverged", time.Minute, func() bool {
 			s.mu.Lock()
@@ -197,13 +197,13 @@ func TestEdgesStopIfTheyHaveEntriesLostInARecovery_Long(t *testing.T) {
 
 func TestFollowerFindsNewVotersAtItsSeeds_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		vs, es := s.chain(1)
+		vs, es := s.formWithFollowers(1)
 		for _, e := range es[1:] {
 			e.stop()
 		}
-		next := s.joined("v2", raftfsm.RoleVoter, "eu")
-		s.settled(ids(vs[0], next), ids(es[0]))
-		comesTo(t, vs[0].Leave(testContext(t)), "")
+		next := s.addMember("v2", raftfsm.RoleVoter, "eu")
+		s.waitForMembers(ids(vs[0], next), ids(es[0]))
+		checkErr(t, vs[0].Leave(testContext(t)), "")
 		vs[0].stop()
 		s.change = func(c *Config) { c.RaftEdges, c.Seeds = 1, []string{next.addr.String()} }
 		es[1].start()

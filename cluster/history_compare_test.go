@@ -41,7 +41,7 @@ func TestOnlyTheNodeWithADivergedHistoryStops_Long(t *testing.T) {
 				healthy := except(s.running(), wrong)
 				s.diverge(wrong)
 				s.remains("the other nodes serve", 15*time.Second, func() bool {
-					if wrong.node() != nil && wrong.reason() != nil {
+					if wrong.node() != nil && wrong.stopReason() != nil {
 						wrong.stopsWith(errOtherHistory, errDiverged)
 					}
 					for _, n := range healthy {
@@ -81,7 +81,7 @@ func TestDivergedNodeStopsOnlyOnceAMajorityDisagreesWithIt_Long(t *testing.T) {
 		s.diverge(leader)
 		absent.crash()
 		s.until("the healthy voter refuses calls", 5*time.Second, func() bool { return !healthy.fresh() })
-		s.remains("both run", 10*time.Second, func() bool { return leader.reason() == nil && !healthy.fresh() })
+		s.remains("both run", 10*time.Second, func() bool { return leader.stopReason() == nil && !healthy.fresh() })
 		absent.start()
 		leader.stopsWith(errOtherHistory)
 		s.converge()

@@ -228,7 +228,7 @@ func TestLaggingVoterIsNotMistakenForADivergedOne_Long(t *testing.T) {
 		crashAll(s.running()...)
 		startAll(last, behind) // The new leader cannot commit until the lagging voter has installed its snapshot.
 		s.converge()
-		s.everywhere([]*simNode{behind}, "later")
+		s.waitForAgents([]*simNode{behind}, "later")
 	})
 }
 
@@ -255,6 +255,6 @@ func TestSurvivorsOfARecoveryMayHaveDifferentLogs_Long(t *testing.T) {
 		}
 		startAll(survivors...)
 		s.converge()
-		s.everywhere(survivors, "committed")
+		s.waitForAgents(survivors, "committed")
 	})
 }

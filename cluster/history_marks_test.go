@@ -42,7 +42,7 @@ func TestInterruptedRestoreWithOneVoterDownBlocksElectionsUntilRecovery(t *testi
 		except(voters, former)[0].crash()
 		former.dieInRestore(former)
 		former.start()
-		s.remains("there is no leader", 15*time.Second, func() bool { return s.leads() == nil })
+		s.remains("there is no leader", 15*time.Second, func() bool { return s.currentLeader() == nil })
 		if problems := strings.Join(former.Problems(), "; "); !strings.Contains(problems, "interrupted during a restore") ||
 			!strings.Contains(former.leadership.diagnosis.noLeader().Error(), "node recover") {
 			t.Errorf("the node says %q, want the interrupted restore and `node recover` as the remedy", problems)

@@ -118,12 +118,12 @@ func (d *disasters) replaceStopped() {
 		}
 	}
 	for len(d.voters()) < 3 {
-		d.joined(d.name("v"), raftfsm.RoleVoter, "eu")
+		d.addMember(d.name("v"), raftfsm.RoleVoter, "eu")
 	}
 	if len(d.running()) == 3 {
-		d.joined(d.name("e"), raftfsm.RoleEdge, "eu")
+		d.addMember(d.name("e"), raftfsm.RoleEdge, "eu")
 	}
-	d.settled(ids(d.voters()...), ids(d.edge()))
+	d.waitForMembers(ids(d.voters()...), ids(d.edge()))
 	d.converge()
 }
 
@@ -173,7 +173,7 @@ func (d *disasters) recover() {
 	startAll(lost...)
 	time.Sleep(time.Duration(d.random.IntN(6)) * time.Second)
 	d.wires.heal()
-	d.until("the removed voters stop", 5*time.Second, func() bool { return lost[0].reason() != nil && lost[1].reason() != nil })
+	d.until("the removed voters stop", 5*time.Second, func() bool { return lost[0].stopReason() != nil && lost[1].stopReason() != nil })
 }
 
 // rollBackAll restores all voters from disk snapshots, following the procedure in the manual.
@@ -211,7 +211,7 @@ func (d *disasters) rollBackTwo() {
 	d.acceptLoss()
 	current.start()
 	d.until("a voter notices", time.Minute, func() bool {
-		return slices.ContainsFunc(voters, func(n *simNode) bool { return n.reason() != nil })
+		return slices.ContainsFunc(voters, func(n *simNode) bool { return n.stopReason() != nil })
 	})
 	crashAll(voters...)
 	current.recoverAlone()

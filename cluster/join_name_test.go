@@ -14,7 +14,7 @@ import (
 func (n *simNode) publish(publicURL string) {
 	settings := raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: publicURL, MCPURL: "https://mcp.example"}
 	_, err := n.Apply(n.s.t.Context(), &raftfsm.PutSettings{Settings: settings})
-	comesTo(n.s.t, err, "")
+	checkErr(n.s.t, err, "")
 }
 
 func TestEdgeJoinsOnlyUnderANameOfItsOwn(t *testing.T) {
@@ -42,12 +42,12 @@ func TestEdgeJoinsOnlyUnderANameOfItsOwn(t *testing.T) {
 			{"localhost:2", "", ""},
 		} {
 			text, _, _, err := leader.NewJoinToken(t.Context(), JoinTerms{Role: raftfsm.RoleEdge, TTL: time.Hour, SharedName: c.sharedName})
-			comesTo(t, err, "")
+			checkErr(t, err, "")
 			token, err := crypto.ParseJoinToken(text.ExposeString())
-			comesTo(t, err, "")
+			checkErr(t, err, "")
 			n := s.add(fmt.Sprint("n", i), "eu")
 			n.self.URL = "https://" + c.host
-			comesTo(t, n.join(token, leader), c.refusal)
+			checkErr(t, n.join(token, leader), c.refusal)
 			m, admitted := leader.Read().Node(n.id)
 			if admitted != (c.refusal == "") {
 				t.Fatalf("an edge at %s was admitted: %v, want the refusal %q", c.host, admitted, c.refusal)
@@ -62,7 +62,7 @@ func TestEdgeJoinsOnlyUnderANameOfItsOwn(t *testing.T) {
 func TestEdgeKeepsItsCertificateNameWhenItBecomesThePublicURL(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		leader, edge := s.bootstrap("v1"), s.add("e1", "eu")
-		comesTo(t, edge.join(s.token(raftfsm.RoleEdge), leader), "")
+		checkErr(t, edge.join(s.token(raftfsm.RoleEdge), leader), "")
 		leader.publish(edge.self.URL)
 		s.until("the edge has renewed for mcpURL", time.Minute, func() bool { return pki.CoversHost(edge.identity.Web().Leaf, "mcp.example") })
 		if !pki.CoversHost(edge.identity.Web().Leaf, "e1.example") {
@@ -81,7 +81,7 @@ func TestPodsMayShareOnlyTheConfiguredHostName_Long(t *testing.T) {
 			t.Helper()
 			n := s.add(nodeid.New(pod), "eu")
 			n.self.URL = url
-			comesTo(t, n.seek(p.pod(pod+"/edge"), leader), refusal)
+			checkErr(t, n.seek(p.pod(pod+"/edge"), leader), refusal)
 			return n
 		}
 		join("e", "https://gateway.example", "")
@@ -93,6 +93,6 @@ func TestPodsMayShareOnlyTheConfiguredHostName_Long(t *testing.T) {
 
 		byToken := s.add("h", "eu")
 		byToken.self.URL = "https://gateway.example"
-		comesTo(t, byToken.join(s.token(raftfsm.RoleEdge), leader), "token create --shared-name")
+		checkErr(t, byToken.join(s.token(raftfsm.RoleEdge), leader), "token create --shared-name")
 	})
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// refused tries to join the cluster, and fails the test unless the error contains want.
-func (n *simNode) refused(what string, token crypto.JoinToken, want string, via ...*simNode) {
+// mustNotJoin tries to join the cluster, and fails the test unless the error contains want.
+func (n *simNode) mustNotJoin(what string, token crypto.JoinToken, want string, via ...*simNode) {
 	n.s.t.Helper()
 	err := n.join(token, via...)
 	if err == nil {
@@ -44,45 +44,46 @@ func TestJoinIsRefusedForAnInvalidTokenNodeIDOrRegion(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, via := range []*simNode{leader, follower} {
-			s.add("e2-"+via.id, "eu").refused("a token that was used", used, "been used by another node", via)
+			s.add("e2-"+via.id, "eu").mustNotJoin("a token that was used", used, "been used by another node", via)
 		}
 
 		other := s.token(raftfsm.RoleEdge)
 		if _, err := leader.Apply(testContext(t), &raftfsm.DeleteJoinToken{ID: other.ID}); err != nil {
 			t.Fatal(err)
 		}
-		s.add("e3", "eu").refused("a token that was taken back", other, "expired", leader)
+		s.add("e3", "eu").mustNotJoin("a token that was taken back", other, "expired", leader)
 
 		unknown, err := crypto.NewJoinToken(other.Pin)
 		if err != nil {
 			t.Fatal(err)
 		}
-		s.add("e4", "eu").refused("an unknown token", unknown, "no such join token", leader)
+		s.add("e4", "eu").mustNotJoin("an unknown token", unknown, "no such join token", leader)
 		forged := unknown
 		forged.ID = s.token(raftfsm.RoleEdge).ID
-		s.add("e5", "eu").refused("a token with a wrong secret", forged, "the join token is wrong", leader)
+		s.add("e5", "eu").mustNotJoin("a token with a wrong secret", forged, "the join token is wrong", leader)
 
 		pin := s.token(raftfsm.RoleEdge)
 		pin.Pin[0] ^= 1
-		s.add("e6", "eu").refused("a wrong pin", pin, "pin", leader)
+		s.add("e6", "eu").mustNotJoin("a wrong pin", pin, "pin", leader)
 
 		s.add("e1-again", "eu")
 		same := s.nodes["e1-again"]
 		same.id = "v2"
-		same.refused("an id that exists", s.token(raftfsm.RoleEdge), "ids are never reused", leader)
+		same.mustNotJoin("an id that exists", s.token(raftfsm.RoleEdge), "ids are never reused", leader)
 
-		s.add("e7", "mars").refused("another region", s.token(raftfsm.RoleEdge, "eu", "us"), "eu or us", leader)
-		s.add("e8", "").refused("no region", s.token(raftfsm.RoleEdge), "region", leader)
+		s.add("e7", "mars").mustNotJoin("another region", s.token(raftfsm.RoleEdge, "eu", "us"), "eu or us", leader)
+		s.add("e8", "").mustNotJoin("no region", s.token(raftfsm.RoleEdge), "region", leader)
 		bad := s.add("e9", "eu")
 		bad.id = "e_9"
-		bad.refused("what is no node id", s.token(raftfsm.RoleEdge), "e_9", leader)
+		bad.mustNotJoin("what is no node id", s.token(raftfsm.RoleEdge), "e_9", leader)
 
 		expired := s.tokenFor(time.Second, raftfsm.RoleEdge)
 		time.Sleep(time.Second)
-		s.add("e10", "eu").refused("an expired token", expired, "expired", leader)
+		s.add("e10", "eu").mustNotJoin("an expired token", expired, "expired", leader)
 
 		nobody := s.add("nobody", "eu")
-		s.add("e11", "eu").refused("nobody at the address", s.token(raftfsm.RoleEdge), "no member of the cluster could handle the join request",
+		s.add("e11", "eu").mustNotJoin("nobody at the address", s.token(raftfsm.RoleEdge),
+			"no member of the cluster could handle the join request",
 			nobody)
 
 		if after := len(slices.Collect(leader.Read().Nodes())); after != before+1 {
@@ -97,11 +98,11 @@ func TestTokenOfAnotherClusterIsRefused(t *testing.T) {
 		other := newSim(t)
 		theirs := other.bootstrap("x1")
 		token := other.token(raftfsm.RoleVoter)
-		s.add("v2", "eu").refused("a token of another cluster", token, "pin", first)
+		s.add("v2", "eu").mustNotJoin("a token of another cluster", token, "pin", first)
 		// A forged token with the right pin is unknown to the cluster.
 		block := s.token(raftfsm.RoleVoter)
 		token.Pin = block.Pin
-		s.add("v3", "eu").refused("a token of another cluster with this pin", token, "no such join token", first)
+		s.add("v3", "eu").mustNotJoin("a token of another cluster with this pin", token, "no such join token", first)
 		_ = theirs
 	})
 }
@@ -112,14 +113,14 @@ func TestUnreachableNodeCannotJoin_Long(t *testing.T) {
 		leader := s.leader()
 		elsewhere := s.add("e1", "eu")
 		elsewhere.self.ClusterAddr = "10.0.0.99:7443"
-		elsewhere.refused("an address where nobody is", s.token(raftfsm.RoleEdge), "10.0.0.99:7443", leader)
+		elsewhere.mustNotJoin("an address where nobody is", s.token(raftfsm.RoleEdge), "10.0.0.99:7443", leader)
 		taken := s.add("e2", "eu")
 		taken.self.ClusterAddr = leader.addr.String()
-		taken.refused("an address where somebody else is", s.token(raftfsm.RoleEdge), leader.addr.String(), leader)
+		taken.mustNotJoin("an address where somebody else is", s.token(raftfsm.RoleEdge), leader.addr.String(), leader)
 		for _, wrong := range []string{"", "nonsense", "10.0.0.5", "10.0.0.5:0", "10.0.0.5:99999"} {
 			n := s.add("w"+strings.NewReplacer(".", "-", ":", "-").Replace(wrong), "eu")
 			n.self.ClusterAddr = wrong
-			n.refused("the address "+wrong, s.token(raftfsm.RoleEdge), "is not host:port", leader)
+			n.mustNotJoin("the address "+wrong, s.token(raftfsm.RoleEdge), "is not host:port", leader)
 		}
 		// The error names the one voter that cannot reach the node.
 		half := s.add("e3", "eu")
@@ -128,7 +129,7 @@ func TestUnreachableNodeCannotJoin_Long(t *testing.T) {
 			blocked = "v2"
 		}
 		s.wires.block(blocked, half.id)
-		half.refused("a firewall before one voter", s.token(raftfsm.RoleEdge), "from "+blocked, leader)
+		half.mustNotJoin("a firewall before one voter", s.token(raftfsm.RoleEdge), "from "+blocked, leader)
 		s.wires.heal()
 		if err := half.join(s.token(raftfsm.RoleEdge), leader); err != nil {
 			t.Errorf("join after the firewall was opened: %v", err)
@@ -136,11 +137,11 @@ func TestUnreachableNodeCannotJoin_Long(t *testing.T) {
 	})
 }
 
-// ask sends a join request that was changed before it is signed.
-func (n *simNode) ask(token crypto.JoinToken, via *simNode, change func(*JoinRequest)) (JoinAnswer, error) {
+// sendJoinRequest sends a join request that was changed before it is signed.
+func (n *simNode) sendJoinRequest(token crypto.JoinToken, via *simNode, change func(*JoinRequest)) (JoinAnswer, error) {
 	s := n.s
 	s.t.Helper()
-	n.claim()
+	n.openDataDir()
 	own, err := pki.OpenIdentity(n.data, s.kek, true)
 	if err != nil {
 		s.t.Fatal(err)
@@ -232,7 +233,7 @@ func TestForgedJoinRequestsAreRefused(t *testing.T) {
 			{"more than any node has to say", func(r *JoinRequest) { r.Self.Version = strings.Repeat("v", maxJoinMessage) }, "too large"},
 		} {
 			n := s.add("e"+string(rune('a'+i)), "eu")
-			_, err := n.ask(s.token(raftfsm.RoleEdge), first, c.change)
+			_, err := n.sendJoinRequest(s.token(raftfsm.RoleEdge), first, c.change)
 			switch {
 			case err == nil:
 				t.Errorf("%s: the node was admitted, want a refusal", c.name)

@@ -18,13 +18,13 @@ func TestJoinedNodesGetCertificatesAndState(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
 		s.mustPut("before")
-		v2 := s.joined("v2", raftfsm.RoleVoter, "eu")
+		v2 := s.addMember("v2", raftfsm.RoleVoter, "eu")
 		entered := time.Now()
 		s.until("v2 is a member without a vote", 3*time.Second, func() bool {
 			_, others := configuration(first.Node)
 			return slices.Equal(others, []string{"v2"})
 		})
-		s.settled([]string{"v1", "v2"}, nil)
+		s.waitForMembers([]string{"v1", "v2"}, nil)
 		if stood := time.Since(entered); stood < stableFor {
 			t.Errorf("v2 was promoted after %s, want at least stableFor", stood)
 		}
@@ -35,9 +35,9 @@ func TestJoinedNodesGetCertificatesAndState(t *testing.T) {
 				t.Fatalf("join %s through a follower: %v", n.id, err)
 			}
 		}
-		s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
+		s.waitForMembers([]string{"v1", "v2", "v3"}, []string{"e1"})
 		s.mustPut("after")
-		s.everywhere([]*simNode{first, v2, v3, e1}, "before", "after")
+		s.waitForAgents([]*simNode{first, v2, v3, e1}, "before", "after")
 		s.remains("e1 has no vote", 5*time.Second, func() bool {
 			_, others := configuration(first.Node)
 			return slices.Equal(others, []string{"e1"})
@@ -74,9 +74,9 @@ func TestJoinedNodesGetCertificatesAndState(t *testing.T) {
 		for _, n := range s.all() {
 			n.start()
 		}
-		s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
+		s.waitForMembers([]string{"v1", "v2", "v3"}, []string{"e1"})
 		s.mustPut("again")
-		s.everywhere(s.running(), "before", "after", "again")
+		s.waitForAgents(s.running(), "before", "after", "again")
 	})
 }
 
@@ -88,7 +88,7 @@ func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 		n := s.add("e1", "us")
 		token := s.token(raftfsm.RoleEdge)
 		s.wires.slowDown(leader.id, n.id, 200*time.Millisecond)
-		n.claim()
+		n.openDataDir()
 		conn := s.wires.listen(n.id, n.addr)
 		joining, lost := context.WithTimeout(testContext(t), 3*time.Second)
 		defer lost()
@@ -115,8 +115,8 @@ func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 		// No other node can use the token meanwhile, even with the same node id.
 		impostor := s.add("e1x", "us")
 		impostor.id = "e1"
-		impostor.refused("another node of the same name", token, "used by another node", leader)
-		s.add("e2", "us").refused("another node", token, "used by another node", leader)
+		impostor.mustNotJoin("another node of the same name", token, "used by another node", leader)
+		s.add("e2", "us").mustNotJoin("another node", token, "used by another node", leader)
 
 		var via *simNode
 		for _, v := range voters {
@@ -124,13 +124,13 @@ func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 				via = v
 			}
 		}
-		if err := n.enter(conn, token, via); err != nil {
+		if err := n.joinWithoutStarting(conn, token, via); err != nil {
 			t.Fatalf("repeat the join: %v", err)
 		}
 		if err := n.openOn(conn, false); err != nil {
 			t.Fatal(err)
 		}
-		s.settled(ids(voters...), []string{"e1"})
+		s.waitForMembers(ids(voters...), []string{"e1"})
 		if _, err := n.Keys().Keyring(raftfsm.KeyringData("us")); err != nil {
 			t.Errorf("open the node's keyring: %v", err)
 		}
@@ -145,7 +145,7 @@ func TestRepeatedJoinKeepsTheAdmittedURL(t *testing.T) {
 		if err := e1.join(token, first); err != nil {
 			t.Fatal(err)
 		}
-		out, err := e1.ask(token, first, func(r *JoinRequest) { r.Self.URL = "https://gateway.example" })
+		out, err := e1.sendJoinRequest(token, first, func(r *JoinRequest) { r.Self.URL = "https://gateway.example" })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -166,7 +166,7 @@ func TestRepeatedJoinKeepsTheAdmittedURL(t *testing.T) {
 func TestRenewalCannotChangeAnEdgesIdentity(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
-		e1 := s.joined("e1", raftfsm.RoleEdge, "eu")
+		e1 := s.addMember("e1", raftfsm.RoleEdge, "eu")
 		request, err := e1.identity.Key.Request(crypto.Identity{Cluster: first.record().ID, Node: "e1", Role: "edge"})
 		if err != nil {
 			t.Fatal(err)
@@ -264,12 +264,12 @@ func TestJoinSendsNoRequestToAServerThatFailsThePinCheck(t *testing.T) {
 		if err := theirs.open(true); err != nil {
 			t.Fatal(err)
 		}
-		leads(testContext(t), t, theirs.Node)
+		waitUntilLeading(testContext(t), t, theirs.Node)
 		if err := theirs.Form(testContext(t)); err != nil {
 			t.Fatal(err)
 		}
-		s.add("e1", "eu").refused("another cluster answers", s.token(raftfsm.RoleEdge), "pin", theirs)
-		if impostor.log.says("x1", "join") {
+		s.add("e1", "eu").mustNotJoin("another cluster answers", s.token(raftfsm.RoleEdge), "pin", theirs)
+		if impostor.log.hasLine("x1", "join") {
 			t.Error("the join request was sent to a server that failed the pin check")
 		}
 	})
@@ -280,7 +280,7 @@ func TestJoinRetriesAnUnreachableMemberButNotAWrongToken(t *testing.T) {
 		first := s.bootstrap("v1")
 		token := s.token(raftfsm.RoleEdge)
 		n := s.add("e1", "eu")
-		n.claim()
+		n.openDataDir()
 		conn := s.wires.listen(n.id, n.addr)
 		defer conn.Close()
 		const patience = time.Minute

@@ -49,7 +49,7 @@ func (p platform) pod(token string) SeekConfig {
 
 // seek looks for the cluster for 20 seconds, and runs the node if it has joined.
 func (n *simNode) seek(cfg SeekConfig, via ...*simNode) error {
-	n.claim()
+	n.openDataDir()
 	cfg.DataDir = n.data
 	cfg.KEK = n.s.kek
 	cfg.Conn = n.s.wires.listen(n.id, n.addr)
@@ -66,8 +66,8 @@ func (n *simNode) seek(cfg SeekConfig, via ...*simNode) error {
 	return n.openOn(cfg.Conn, false)
 }
 
-// comesTo checks that err contains says, or that it is nil if says is empty.
-func comesTo(t *testing.T, err error, says string) {
+// checkErr checks that err contains says, or that it is nil if says is empty.
+func checkErr(t *testing.T, err error, says string) {
 	t.Helper()
 	if (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
 		t.Fatalf("got %v, want %q", err, says)
@@ -79,20 +79,20 @@ func TestOnlyTheFirstSeedBootstraps(t *testing.T) {
 		a := s.add("a", "eu")
 		b := s.add("b", "eu")
 		may := SeekConfig{Bootstrap: true}
-		comesTo(t, a.seek(may, a, b), "cannot find out whether")
+		checkErr(t, a.seek(may, a, b), "cannot find out whether")
 
 		second := make(chan error, 1)
 		go func() { second <- b.seek(may, a, b) }()
-		comesTo(t, a.seek(may, a, b), "")
-		comesTo(t, <-second, "deadline")
+		checkErr(t, a.seek(may, a, b), "")
+		checkErr(t, <-second, "deadline")
 
 		p := newPlatform(s)
 		member := s.bootstrap("v1")
-		comesTo(t, a.seek(may, a, b, member), "mount its disk")
+		checkErr(t, a.seek(may, a, b, member), "mount its disk")
 
 		member.stop()
 		may.Pods = p
-		comesTo(t, a.seek(may, a), "its CA certificate is published")
+		checkErr(t, a.seek(may, a), "its CA certificate is published")
 	})
 }
 
@@ -103,7 +103,7 @@ func TestPodsJoinAndReplaceDeadMembers_Long(t *testing.T) {
 		pod := func(name, token, says string, via *simNode) *simNode {
 			t.Helper()
 			n := s.add(nodeid.New(name), "eu")
-			comesTo(t, n.seek(p.pod(token), via), says)
+			checkErr(t, n.seek(p.pod(token), via), says)
 			return n
 		}
 		pod("b", "x/voter", "under its own name", a)
@@ -117,8 +117,8 @@ func TestPodsJoinAndReplaceDeadMembers_Long(t *testing.T) {
 		pod("c", "c/edge", "which the join token does not cover", a)
 		c = pod("c", "c/voter", "", b)
 		_, err := a.Apply(t.Context(), &raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PodVoters: new(5)}})
-		comesTo(t, err, "")
-		s.settled(ids(a, b, c, pod("d", "d/voter", "", a)), ids(e))
+		checkErr(t, err, "")
+		s.waitForMembers(ids(a, b, c, pod("d", "d/voter", "", a)), ids(e))
 	})
 }
 
@@ -127,7 +127,7 @@ func TestPodVoterLimitCanBeConfigured(t *testing.T) {
 		p := newPlatform(s)
 		s.change = func(c *Config) { c.Pods, c.PodVoters = p, 1 }
 		a := s.bootstrap(nodeid.New("a"))
-		comesTo(t, s.add(nodeid.New("b"), "eu").seek(p.pod("b/voter"), a), "the limit for pods is 1")
+		checkErr(t, s.add(nodeid.New("b"), "eu").seek(p.pod("b/voter"), a), "the limit for pods is 1")
 	})
 }
 
@@ -140,10 +140,10 @@ func TestEdgeCertificateCoversTheMCPURLButNoExtraRequestedNames(t *testing.T) {
 			c.Hosts = []string{"gateway.example"}
 		}
 		a, e := s.bootstrap(nodeid.New("a")), s.add(nodeid.New("e"), "eu")
-		comesTo(t, e.seek(p.pod("e/edge"), a), "")
+		checkErr(t, e.seek(p.pod("e/edge"), a), "")
 		settings := raftfsm.Settings{Name: raftfsm.SettingsName, MCPURL: "https://mcp.example"}
 		_, err := a.Apply(t.Context(), &raftfsm.PutSettings{Settings: settings})
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		time.Sleep(10 * time.Second)
 		for n, want := range map[*simNode][]string{a: {"gateway.example", "mcp.example"}, e: {"mcp.example"}} {
 			got := slices.Clone(n.identity.Web().Leaf.DNSNames)
@@ -162,13 +162,13 @@ func TestPodJoinsCanBeBlockedOrRestrictedToRegions(t *testing.T) {
 		edge := func(region, says string) *simNode {
 			t.Helper()
 			n := s.add(nodeid.New("e"), region)
-			comesTo(t, n.seek(p.pod("e/edge"), a), says)
+			checkErr(t, n.seek(p.pod("e/edge"), a), says)
 			return n
 		}
 		apply := func(c raftfsm.Command) {
 			t.Helper()
 			_, err := a.Apply(t.Context(), c)
-			comesTo(t, err, "")
+			checkErr(t, err, "")
 		}
 		apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PodRegions: []string{"us"}}})
 		edge("eu", "for the region us")
@@ -196,27 +196,27 @@ func TestEdgesShareATokenAndAreRemovedWhenDead_Long(t *testing.T) {
 			return crypto.ParseJoinToken(text.ExposeString())
 		}
 		_, err := reusable(raftfsm.RoleVoter)
-		comesTo(t, err, raftfsm.ErrInvalid.Error())
+		checkErr(t, err, raftfsm.ErrInvalid.Error())
 		token, err := reusable(raftfsm.RoleEdge)
-		comesTo(t, err, "")
+		checkErr(t, err, "")
 		e1, e2, e3 := s.add("e1", "us"), s.add("e2", "us"), s.add("e3", "us")
-		comesTo(t, s.add("far", "eu").join(token, v), "for the region us")
-		comesTo(t, e1.join(token, v), "")
-		comesTo(t, e2.join(token, v), "")
-		comesTo(t, e3.join(token, v), "--uses")
+		checkErr(t, s.add("far", "eu").join(token, v), "for the region us")
+		checkErr(t, e1.join(token, v), "")
+		checkErr(t, e2.join(token, v), "")
+		checkErr(t, e3.join(token, v), "--uses")
 		if record, _ := v.Read().JoinToken(token.ID); !slices.Equal(record.Joined, ids(e1, e2)) {
 			t.Errorf("the join token was used by %v, want both edges", record.Joined)
 		}
 
 		token, err = reusable(raftfsm.RoleEdge)
-		comesTo(t, err, "")
-		comesTo(t, e3.join(token, v), "")
+		checkErr(t, err, "")
+		checkErr(t, e3.join(token, v), "")
 		_, err = v.Apply(t.Context(), &raftfsm.DeleteJoinToken{ID: token.ID})
-		comesTo(t, err, "")
-		comesTo(t, s.add("e4", "us").join(token, v), "expired")
+		checkErr(t, err, "")
+		checkErr(t, s.add("e4", "us").join(token, v), "expired")
 
 		e2.crash()
-		s.settled(ids(v), ids(e1, e3))
+		s.waitForMembers(ids(v), ids(e1, e3))
 	})
 }
 
@@ -232,7 +232,7 @@ func TestNodesWithNewAddressesFindEachOtherThroughSeeds_Long(t *testing.T) {
 		for _, n := range s.all() {
 			n.start()
 		}
-		s.settled(ids(voters...), ids(edges...))
+		s.waitForMembers(ids(voters...), ids(edges...))
 		s.until("the addresses are recorded", time.Minute, func() bool {
 			return !slices.ContainsFunc(s.all(), func(n *simNode) bool { return directory.ReadRecorded(n.data).ClusterAddr != n.self.ClusterAddr })
 		})

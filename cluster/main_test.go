@@ -88,17 +88,17 @@ func loopback(t testing.TB) net.PacketConn {
 	return conn
 }
 
-// alone starts single-node clusters. It keeps the same key-encryption key across restarts.
-type alone struct {
+// singleNodeFixture starts single-node clusters. It keeps the same key-encryption key across restarts.
+type singleNodeFixture struct {
 	kek *crypto.KEK
 	t   testing.TB
 }
 
-func newAlone(t testing.TB) alone {
-	return alone{testKEK(t), t}
+func newSingleNodeFixture(t testing.TB) singleNodeFixture {
+	return singleNodeFixture{testKEK(t), t}
 }
 
-func (a alone) config(d *DataDir) Config {
+func (a singleNodeFixture) config(d *DataDir) Config {
 	a.t.Helper()
 	conn := loopback(a.t)
 	return Config{
@@ -108,7 +108,7 @@ func (a alone) config(d *DataDir) Config {
 }
 
 // start runs a node that creates a cluster, or rejoins the one that its directory belongs to.
-func (a alone) start(d *DataDir, duties ...LeaderTask) *Node {
+func (a singleNodeFixture) start(d *DataDir, duties ...LeaderTask) *Node {
 	a.t.Helper()
 	n, err := Open(a.config(d))
 	if err != nil {
@@ -119,7 +119,7 @@ func (a alone) start(d *DataDir, duties ...LeaderTask) *Node {
 }
 
 // refused opens a node that must refuse to run, and returns the error.
-func (a alone) refused(d *DataDir, change func(*Config)) error {
+func (a singleNodeFixture) refused(d *DataDir, change func(*Config)) error {
 	a.t.Helper()
 	cfg := a.config(d)
 	if change != nil {
@@ -127,7 +127,7 @@ func (a alone) refused(d *DataDir, change func(*Config)) error {
 	}
 	n, err := Open(cfg)
 	if err == nil {
-		shut(a.t, n)
+		mustShutDown(a.t, n)
 		a.t.Fatal("the node started, want a refusal")
 	}
 	if cfg.Conn.SetDeadline(time.Time{}) == nil {
@@ -136,15 +136,15 @@ func (a alone) refused(d *DataDir, change func(*Config)) error {
 	return err
 }
 
-// leads waits until the node leads and has caught up.
-func leads(ctx context.Context, t testing.TB, n *Node) {
+// waitUntilLeading waits until the node leads and has caught up.
+func waitUntilLeading(ctx context.Context, t testing.TB, n *Node) {
 	t.Helper()
 	if err := n.WaitEstablished(ctx); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func shut(t testing.TB, n *Node) {
+func mustShutDown(t testing.TB, n *Node) {
 	t.Helper()
 	if err := n.Shutdown(); err != nil {
 		t.Fatal(err)

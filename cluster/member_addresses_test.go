@@ -86,9 +86,9 @@ func TestVotersElectALeaderWhileDNSIsDown_Long(t *testing.T) {
 				}
 				first := s.bootstrap("v1")
 				for id, role := range map[string]raftfsm.NodeRole{"v2": raftfsm.RoleVoter, "v3": raftfsm.RoleVoter, "e1": raftfsm.RoleEdge} {
-					s.joined(id, role, "eu")
+					s.addMember(id, role, "eu")
 				}
-				s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
+				s.waitForMembers([]string{"v1", "v2", "v3"}, []string{"e1"})
 				s.until("all names are recorded", time.Minute, func() bool {
 					return !slices.ContainsFunc(s.all(), func(n *simNode) bool { return s.recordedAddr(n.id) != n.id+".test:7443" })
 				})
@@ -103,7 +103,7 @@ func TestVotersElectALeaderWhileDNSIsDown_Long(t *testing.T) {
 				}
 				s.newLeader(first)
 				s.mustPut("A")
-				s.everywhere(s.running(), "A")
+				s.waitForAgents(s.running(), "A")
 			})
 		})
 	}
@@ -115,7 +115,7 @@ func TestNodesWorkAcrossAPathWithAnMTUOf1280(t *testing.T) {
 		s.wires.maxPayload = 1280 - ipv6AndUDPHeaders
 		s.form(1, 1)
 		s.mustPut(names("A", 30)...)
-		s.everywhere(s.running(), "A29")
+		s.waitForAgents(s.running(), "A29")
 	})
 }
 
@@ -135,7 +135,7 @@ func TestMemberKeepsItsRecordedRegion(t *testing.T) {
 		}
 		n.self.Region = "us"
 		n.start()
-		s.settled(ids(voters...), ids(n))
+		s.waitForMembers(ids(voters...), ids(n))
 		if _, err := n.Keys().OpenHere(sealed, binding); err != nil || n.Region() != "eu" || !n.warns("--region is us") {
 			t.Errorf("got the region %s and the error %v, want eu and a warning about --region", n.Region(), err)
 		}

@@ -13,7 +13,7 @@ func TestGossipTriesToStartAsSoonAsAKeyringChanges(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(1, 0)
 		n := voters[0].node()
-		s.pass(time.Minute)
+		s.advanceTime(time.Minute)
 
 		// Each attempt asks for the node's load. It then fails at the address, because a simulation cannot use real sockets.
 		var attempts atomic.Int32

@@ -12,10 +12,10 @@ func (s *sim) formHeld() {
 	s.change = func(c *Config) { c.Self.Level = raftfsm.OldestLevel }
 	s.bootstrap("v1")
 	s.change = nil
-	s.joined("v2", raftfsm.RoleVoter, "eu")
-	s.joined("v3", raftfsm.RoleVoter, "eu")
-	s.joined("e1", raftfsm.RoleEdge, "eu")
-	s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
+	s.addMember("v2", raftfsm.RoleVoter, "eu")
+	s.addMember("v3", raftfsm.RoleVoter, "eu")
+	s.addMember("e1", raftfsm.RoleEdge, "eu")
+	s.waitForMembers([]string{"v1", "v2", "v3"}, []string{"e1"})
 }
 
 func (n *simNode) restartWithLevel(level uint16) {
@@ -86,14 +86,14 @@ func TestNodeInCompatibilityModeStopsIfTheUpgradeHasFinished_Long(t *testing.T) 
 				s.nodes["v1"].restartWithLevel(raftfsm.Level)
 				s.until("the upgrade is finished", time.Minute, s.isUpgraded)
 				n.restartWithLevel(raftfsm.OldestLevel)
-				if got := n.ended(); got != errUpgradeFinished.Error() {
+				if got := n.waitForFailure(); got != errUpgradeFinished.Error() {
 					t.Errorf("the node stopped with %q, want %q", got, errUpgradeFinished)
 				}
 				s.remains("the node refuses calls and blocks no write", 3*recordUpdateInterval, func() bool {
 					return n.Freshness().Check() != nil && s.recordedLevel(n.id) == raftfsm.Level
 				})
 				n.restartWithLevel(raftfsm.Level)
-				s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
+				s.waitForMembers([]string{"v1", "v2", "v3"}, []string{"e1"})
 			})
 		})
 	}
@@ -117,7 +117,7 @@ func TestNodeCannotJoinWithALowerCommandLevelThanTheClusterUses(t *testing.T) {
 				for _, role := range []raftfsm.NodeRole{raftfsm.RoleEdge, raftfsm.RoleVoter} {
 					n := s.add(string(role), "eu")
 					n.self.Level = test.joiner
-					comesTo(t, n.join(s.token(role), first), test.want)
+					checkErr(t, n.join(s.token(role), first), test.want)
 				}
 			})
 		})

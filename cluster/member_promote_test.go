@@ -10,7 +10,7 @@ import (
 func TestPromotingAnEdgeWithARaisedTermIsRefused_Long(t *testing.T) {
 	for name, form := range map[string]func(*sim) (voters, edges []*simNode){
 		"in the Raft group": func(s *sim) (_, _ []*simNode) { return s.form(1, 1) },
-		"follower":          func(s *sim) (_, _ []*simNode) { return s.chain(1) },
+		"follower":          func(s *sim) (_, _ []*simNode) { return s.formWithFollowers(1) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -20,13 +20,13 @@ func TestPromotingAnEdgeWithARaisedTermIsRefused_Long(t *testing.T) {
 				rogue.stop()
 				rogue.raiseTerm(1 << 40)
 				_, err := leader.PromoteNode(testContext(t), rogue.id)
-				comesTo(t, err, "does not answer the leader")
+				checkErr(t, err, "does not answer the leader")
 				rogue.start()
 				s.until("the edge is fresh", time.Minute, allFresh(edges))
 				_, err = leader.PromoteNode(testContext(t), rogue.id)
-				comesTo(t, err, "higher than the leader's term")
+				checkErr(t, err, "higher than the leader's term")
 				s.remains("the leader and its term stay", 10*time.Second, func() bool {
-					return s.leads() == leader && leader.currentRaft().CurrentTerm() == term
+					return s.currentLeader() == leader && leader.currentRaft().CurrentTerm() == term
 				})
 			})
 		})
@@ -37,7 +37,7 @@ func TestPromotingAnEdgeWithARaisedTermIsRefused_Long(t *testing.T) {
 func TestJoiningNodeIsPromotedToVoterInABusyCluster_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		leader := s.bootstrap("v1")
-		s.joined("v2", raftfsm.RoleVoter, "eu")
+		s.addMember("v2", raftfsm.RoleVoter, "eu")
 		s.until("v2 has its vote", 15*time.Second, func() bool {
 			s.mustPut(names("a", 12)...) // This makes 600 writes a second.
 			voters, _ := configuration(leader.Node)

@@ -41,9 +41,9 @@ func TestNodeStartedFromAnOldCopyOfItsDataDirectoryStops_Long(t *testing.T) {
 				n.stop()
 				copyDir(t, n.path, n.path+"-old")
 				n.start()
-				s.settled(ids(voters...), nil)
+				s.waitForMembers(ids(voters...), nil)
 				s.mustPut(names("A", 30)...)
-				s.everywhere(voters, "A29")
+				s.waitForAgents(voters, "A29")
 				time.Sleep(3 * time.Second) // Let the node report its applied index to the leader.
 				n.stop()
 				if compacted {
@@ -52,7 +52,8 @@ func TestNodeStartedFromAnOldCopyOfItsDataDirectoryStops_Long(t *testing.T) {
 				copyDir(t, n.path+"-old", n.path)
 				n.doomed = true
 				n.start()
-				if reason := n.ended(); !strings.Contains(reason, "the data directory is an old copy") || !strings.Contains(reason, "join it again") {
+				if reason := n.waitForFailure(); !strings.Contains(reason, "the data directory is an old copy") ||
+					!strings.Contains(reason, "join it again") {
 					t.Errorf("the node stopped with %q, want a report of an old data directory and advice to join again", reason)
 				}
 				s.remains("the node is not fresh", 10*time.Second, func() bool { return !n.fresh() })
@@ -79,10 +80,10 @@ func TestFrequentRestartsAreNotMistakenForOldData_Long(t *testing.T) {
 			if i == 3 {
 				s.leader().compact(0)
 			}
-			s.settled(ids(voters...), ids(edges...))
+			s.waitForMembers(ids(voters...), ids(edges...))
 		}
 		for _, n := range s.running() {
-			if s.log.says(n.id, "old copy") || s.log.says(n.id, "two processes") {
+			if s.log.hasLine(n.id, "old copy") || s.log.hasLine(n.id, "two processes") {
 				t.Errorf("%s was mistaken for an old copy or a duplicate process", n.id)
 			}
 		}
@@ -107,7 +108,7 @@ func TestNodesRejoinAtNewAddresses_Long(t *testing.T) {
 				n.move(net.IPv4(10, 1, byte(i), byte(j+1)))
 				n.start()
 			}
-			s.settled(ids(voters...), ids(edges...))
+			s.waitForMembers(ids(voters...), ids(edges...))
 			for _, n := range moving {
 				s.until("the record of "+n.id+" has its new address", 20*time.Second, func() bool {
 					m, _ := s.leader().Read().Node(n.id)
@@ -116,15 +117,15 @@ func TestNodesRejoinAtNewAddresses_Long(t *testing.T) {
 			}
 		}
 		s.mustPut("A")
-		s.everywhere(s.running(), "A")
+		s.waitForAgents(s.running(), "A")
 	})
 }
 
 func TestAddressChangeIsRecordedAfterTheLeadersClockWasAhead(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
-		e1 := s.joined("e1", raftfsm.RoleEdge, "eu")
-		s.settled([]string{"v1"}, []string{"e1"})
+		e1 := s.addMember("e1", raftfsm.RoleEdge, "eu")
+		s.waitForMembers([]string{"v1"}, []string{"e1"})
 		m, _ := first.Read().Node("e1")
 		if _, err := first.Apply(testContext(t), &raftfsm.PutNode{Time: time.Now().Add(time.Hour).UnixMilli(), Node: *m}); err != nil {
 			t.Fatal(err)
@@ -224,7 +225,7 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		s.mustPut("before")
-		s.everywhere(voters, "before")
+		s.waitForAgents(voters, "before")
 		leader := s.leader()
 		left := voters[slices.IndexFunc(voters, func(n *simNode) bool { return n != leader })]
 		for _, n := range voters {
@@ -236,7 +237,7 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 			}
 		}
 		left.start()
-		s.remains("the single remaining voter does not lead", 10*time.Second, func() bool { return s.leads() == nil })
+		s.remains("the single remaining voter does not lead", 10*time.Second, func() bool { return s.currentLeader() == nil })
 		left.stop()
 
 		for _, c := range []struct {
@@ -262,7 +263,7 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 
 		left.recoverBy(recovery{Voters: []string{left.id}, Edges: []string{"e1"}})
 		left.start()
-		s.until("the recovered node leads", 20*time.Second, func() bool { return s.leads() == left })
+		s.until("the recovered node leads", 20*time.Second, func() bool { return s.currentLeader() == left })
 		if _, err := os.Stat(left.path + "/" + recoveryFile); !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("the recovery file still exists after the recovery (stat: %v)", err)
 		}
@@ -277,13 +278,13 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 			t.Error("the cluster record has no RecoveredIndex after the recovery")
 		}
 		s.mustPut("after")
-		s.everywhere([]*simNode{left, edges[0]}, "before", "after")
+		s.waitForAgents([]*simNode{left, edges[0]}, "before", "after")
 		s.until("the edge is fresh", 20*time.Second, edges[0].fresh)
 
 		// A restart must not run the recovery again.
 		left.stop()
 		left.start()
-		s.until("the recovered node leads again", 20*time.Second, func() bool { return s.leads() == left })
+		s.until("the recovered node leads again", 20*time.Second, func() bool { return s.currentLeader() == left })
 		if !left.has("after") {
 			t.Error("a write made after the recovery is gone: the recovery ran again")
 		}
@@ -298,9 +299,9 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 				}
 			}
 		}
-		s.joined("v4", raftfsm.RoleVoter, "eu")
-		s.joined("v5", raftfsm.RoleVoter, "eu")
-		s.settled([]string{left.id, "v4", "v5"}, ids(edges...))
+		s.addMember("v4", raftfsm.RoleVoter, "eu")
+		s.addMember("v5", raftfsm.RoleVoter, "eu")
+		s.waitForMembers([]string{left.id, "v4", "v5"}, ids(edges...))
 	})
 }
 
@@ -315,7 +316,7 @@ func TestRecoveryFailsIfTheLogHasAnUnknownCommand(t *testing.T) {
 		known[1] = 0x7f // Changing the high byte of the command type makes the command unknown.
 		n.doomed = true
 		n.currentRaft().Apply(known, time.Second)
-		if reason := n.ended(); !strings.Contains(reason, "later version") {
+		if reason := n.waitForFailure(); !strings.Contains(reason, "later version") {
 			t.Errorf("the node stopped with %q, want a report of a later version", reason)
 		}
 		n.stop()
@@ -349,7 +350,7 @@ func TestLeaveRemovesAnyMemberExceptTheLastVoter(t *testing.T) {
 			if took := time.Since(begun); took > 10*time.Second {
 				t.Errorf("%s took %s to leave, want at most 10s", n.id, took)
 			}
-			if reason := n.reason(); reason != nil {
+			if reason := n.stopReason(); reason != nil {
 				t.Errorf("%s stopped with an error while leaving: %v", n.id, reason)
 			}
 			n.stop()
@@ -358,7 +359,7 @@ func TestLeaveRemovesAnyMemberExceptTheLastVoter(t *testing.T) {
 			}
 		}
 		left := slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == follower })
-		s.settled(ids(left...), nil)
+		s.waitForMembers(ids(left...), nil)
 
 		// Two voters are left. The leader can still leave after the other has crashed and returned.
 		other := left[0]
@@ -368,13 +369,13 @@ func TestLeaveRemovesAnyMemberExceptTheLastVoter(t *testing.T) {
 		other.crash()
 		time.Sleep(6 * time.Second)
 		other.start()
-		s.settled(ids(left...), nil)
+		s.waitForMembers(ids(left...), nil)
 		last := s.leader()
 		if err := last.Leave(testContext(t)); err != nil {
 			t.Errorf("Leave of the leader of two voters failed: %v", err)
 		}
 		last.stop()
-		s.settled(ids(other, other)[:1], nil)
+		s.waitForMembers(ids(other, other)[:1], nil)
 		if err := s.leader().Leave(testContext(t)); !errors.Is(err, ErrQuorum) {
 			t.Errorf("Leave of the last voter = %v, want ErrQuorum", err)
 		}

@@ -21,14 +21,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// ended waits until the node stops by itself, and returns the reason.
-func (n *simNode) ended() string {
+// waitForFailure waits until the node stops by itself, and returns the reason.
+func (n *simNode) waitForFailure() string {
 	n.s.t.Helper()
-	n.s.until(n.id+" stops", 20*time.Second, func() bool { return n.reason() != nil })
-	return n.reason().Error()
+	n.s.until(n.id+" stops", 20*time.Second, func() bool { return n.stopReason() != nil })
+	return n.stopReason().Error()
 }
 
-func (n *simNode) reason() error {
+func (n *simNode) stopReason() error {
 	n.s.mu.Lock()
 	defer n.s.mu.Unlock()
 	return n.failure
@@ -106,13 +106,13 @@ func TestRemovedNodeIsDisconnectedAndCannotReturn(t *testing.T) {
 				if _, ok := leader.sock.RTT(gone.id); ok {
 					t.Error("the leader still has a connection to the removed node")
 				}
-				if reason := gone.ended(); !strings.Contains(reason, "was removed from the cluster") {
+				if reason := gone.waitForFailure(); !strings.Contains(reason, "was removed from the cluster") {
 					t.Errorf("the node stopped with %q, want a report that it was removed", reason)
 				}
 				s.until("all connections are closed", 10*time.Second, func() bool {
 					return !slices.ContainsFunc(left, func(n *simNode) bool { _, ok := n.sock.RTT(gone.id); return ok })
 				})
-				gone.stale(removed)
+				gone.waitUntilStale(removed)
 				chain := gone.identity.Chain()
 				key := gone.identity.Key
 				gone.stop()
@@ -121,7 +121,7 @@ func TestRemovedNodeIsDisconnectedAndCannotReturn(t *testing.T) {
 				// The removed node cannot return with its old identity.
 				if err := gone.open(false); err != nil {
 					t.Logf("the removed node does not even open: %v", err)
-				} else if reason := gone.ended(); !strings.Contains(reason, "was removed from the cluster") {
+				} else if reason := gone.waitForFailure(); !strings.Contains(reason, "was removed from the cluster") {
 					t.Errorf("the restarted node stopped with %q, want a report that it was removed", reason)
 				}
 				gone.stop()
@@ -135,16 +135,16 @@ func TestRemovedNodeIsDisconnectedAndCannotReturn(t *testing.T) {
 				}
 				// The removed node cannot join again with its old keys or id either.
 				again := s.add("again", "eu")
-				again.claim()
+				again.openDataDir()
 				for _, file := range []string{"identity/tls.key", "identity/wrap.key"} {
 					copyFile(t, gone.path+"/"+file, again.path+"/"+file)
 				}
-				again.refused("the keys of a removed node", token, "same keys as node "+gone.id, leader)
+				again.mustNotJoin("the keys of a removed node", token, "same keys as node "+gone.id, leader)
 				same := s.add("same", "eu")
 				same.id = gone.id
-				same.refused("the name of a removed node", token, "ids are never reused", leader)
+				same.mustNotJoin("the name of a removed node", token, "ids are never reused", leader)
 				s.mustPut("after")
-				s.everywhere(left, "after")
+				s.waitForAgents(left, "after")
 			})
 		})
 	}
@@ -165,7 +165,7 @@ func TestLeaderIsRemovedOnlyByItsSuccessor(t *testing.T) {
 		if _, err := next.RemoveNode(testContext(t), Removal{ID: old.id}); err != nil {
 			t.Errorf("the next leader could not remove the former one: %v", err)
 		}
-		if reason := old.ended(); !strings.Contains(reason, "was removed from the cluster") {
+		if reason := old.waitForFailure(); !strings.Contains(reason, "was removed from the cluster") {
 			t.Errorf("the node stopped with %q, want a report that it was removed", reason)
 		}
 	})
@@ -186,11 +186,11 @@ func TestVoterRemovedWhileOfflineStopsWithoutCausingAnElection_Long(t *testing.T
 		time.Sleep(4 * time.Second)
 		term := s.term()
 		s.wires.heal()
-		if reason := gone.ended(); !strings.Contains(reason, "was removed from the cluster") {
+		if reason := gone.waitForFailure(); !strings.Contains(reason, "was removed from the cluster") {
 			t.Errorf("the node stopped with %q, want a report that it was removed", reason)
 		}
 		time.Sleep(5 * time.Second)
-		if after := s.term(); after != term || s.leads() != leader {
+		if after := s.term(); after != term || s.currentLeader() != leader {
 			t.Errorf("the term went from %d to %d, want the same term and leader", term, after)
 		}
 	})
@@ -266,10 +266,10 @@ func TestNonMembersAreRefused(t *testing.T) {
 			}
 		}
 		time.Sleep(3 * time.Second)
-		if after := s.term(); after != before || s.leads() != leader {
+		if after := s.term(); after != before || s.currentLeader() != leader {
 			t.Errorf("an edge moved the term from %d to %d", before, after)
 		}
-		if !s.log.says(leader.id, "Raft stream from a node that is not a voter") {
+		if !s.log.hasLine(leader.id, "Raft stream from a node that is not a voter") {
 			t.Error("the refused Raft stream from an edge was not logged")
 		}
 		// The test would prove nothing if a voter's message were refused too.
@@ -289,13 +289,13 @@ func TestOnlyVotersReconnectWithExpiredCertificates_Long(t *testing.T) {
 		for _, n := range s.running() {
 			n.stop()
 		}
-		s.pass(certificateValidity + 24*time.Hour)
+		s.advanceTime(certificateValidity + 24*time.Hour)
 		for _, n := range voters {
 			n.start()
 		}
 		s.leader()
 		s.mustPut("after")
-		s.everywhere(voters, "after")
+		s.waitForAgents(voters, "after")
 		warned := 0
 		for _, n := range voters {
 			warned += s.log.count(n.id, "THE CERTIFICATE OF A VOTER IS NOT VALID NOW")

@@ -19,7 +19,7 @@ func TestReturningVotersStopWhenTheyReachTheSurvivor(t *testing.T) {
 				crashAll(voters...)
 				survivor.recoverAlone()
 				survivor.stop()
-				s.pass(absence)
+				s.advanceTime(absence)
 				startAll(lost...)
 				s.converge()
 				leader := s.leader()
@@ -30,7 +30,7 @@ func TestReturningVotersStopWhenTheyReachTheSurvivor(t *testing.T) {
 				for _, n := range append(except(lost, leader), leader) {
 					n.doomed = true
 					s.wires.unblock(n.id, survivor.id)
-					s.until(n.id+" stops", 10*time.Second, func() bool { return n.reason() != nil })
+					s.until(n.id+" stops", 10*time.Second, func() bool { return n.stopReason() != nil })
 					if !survivor.warnsOf(n.id + "/removed") {
 						t.Errorf("the survivor does not report the call of %s", n.id)
 					}
@@ -60,7 +60,9 @@ func TestVoterIgnoresARemovalNoticeFromAnEdge(t *testing.T) {
 			t.Fatal(err)
 		}
 		edge.sock.Disconnect(leader.id)
-		s.until("the edge refuses the leader", 10*time.Second, func() bool { return s.log.says(leader.id, directory.RemovedMessage(leader.id)) })
+		s.until("the edge refuses the leader", 10*time.Second, func() bool {
+			return s.log.hasLine(leader.id, directory.RemovedMessage(leader.id))
+		})
 		s.remains("the leader serves", 5*time.Second, leader.fresh)
 	})
 }
@@ -86,7 +88,7 @@ func TestReturningDivergedVotersDoNotStopTheRecoveredVoter_Long(t *testing.T) {
 						return len(voting) == 1 && survivor.Leads() && survivor.fresh()
 					})
 					for _, n := range lost {
-						if n.reason() != nil {
+						if n.stopReason() != nil {
 							n.crash()
 							startAll(n)
 						}

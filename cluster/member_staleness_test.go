@@ -12,7 +12,7 @@ func TestRevocationWaitsForThePartitionedNodesOwnMaxStaleness_Long(t *testing.T)
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.change = func(c *Config) { c.MaxStaleness = 40 * time.Second }
-		away := s.joined("e1", raftfsm.RoleEdge, "eu")
+		away := s.addMember("e1", raftfsm.RoleEdge, "eu")
 		s.until("the edge serves", 10*time.Second, away.fresh)
 		s.gatewayToken("t1")
 		s.wires.isolate(away.id)

@@ -22,13 +22,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// used creates a data directory that contains a snapshot and later log entries.
-func used(t *testing.T, nodes alone) (path string) {
+// populatedDataDir creates a data directory that contains a snapshot and later log entries.
+func populatedDataDir(t *testing.T, nodes singleNodeFixture) (path string) {
 	t.Helper()
 	ctx := testContext(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
-	leads(ctx, t, n)
+	waitUntilLeading(ctx, t, n)
 	if err := n.Form(ctx); err != nil {
 		t.Fatal(err)
 	}
@@ -42,15 +42,15 @@ func used(t *testing.T, nodes alone) (path string) {
 	if _, err := n.Apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, n)
+	mustShutDown(t, n)
 	closeDir(t, d)
 	return d.Path
 }
 
 // The node must report that the data is from a later version, and leave all files unchanged.
 func TestDataOfALaterVersionIsRefused_Long(t *testing.T) {
-	nodes := newAlone(t)
-	whole := used(t, nodes)
+	nodes := newSingleNodeFixture(t)
+	whole := populatedDataDir(t, nodes)
 	replace := func(name, old, new string) func(*testing.T, string) {
 		return func(t *testing.T, dir string) {
 			t.Helper()
@@ -81,7 +81,7 @@ func TestDataOfALaterVersionIsRefused_Long(t *testing.T) {
 		"data directory, its node": {
 			replace("node.json", `"format":2,"node":"n1"`, `"format":3,"node":{"id":"n1"}`), "(format 3; this version knows 2)",
 		},
-		"own key":               {func(t *testing.T, dir string) { raise(t, filepath.Join(dir, "identity/tls.key")) }, "identity/tls.key"},
+		"own key":               {func(t *testing.T, dir string) { bumpFormat(t, filepath.Join(dir, "identity/tls.key")) }, "identity/tls.key"},
 		"peers, a field":        {replace(directory.FileName, `"role"`, `"weight": 1, "role"`), directory.FileName},
 		"peers, a type":         {replace(directory.FileName, `"role": "voter"`, `"role": {"name": "voter"}`), directory.FileName},
 		"a pending revocation":  {laterRevocation, "rv-1.revocation"},
@@ -163,8 +163,8 @@ func change(t *testing.T, path string, how func([]byte) []byte) {
 	}
 }
 
-// raise increments the format version in the first byte of a file.
-func raise(t *testing.T, path string) {
+// bumpFormat increments the format version in the first byte of a file.
+func bumpFormat(t *testing.T, path string) {
 	t.Helper()
 	change(t, path, func(data []byte) []byte { data[0]++; return data })
 }

@@ -16,46 +16,46 @@ import (
 )
 
 func TestAcknowledgedWritesSurviveARestart(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
-	leads(ctx, t, n)
+	waitUntilLeading(ctx, t, n)
 	if _, err := n.Apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := n.Apply(ctx, &raftfsm.DeletePolicy{Name: "none"}); !errors.Is(err, raftfsm.ErrNotFound) {
 		t.Fatalf("deleting a missing policy = %v, want ErrNotFound", err)
 	}
-	shut(t, n)
+	mustShutDown(t, n)
 	closeDir(t, d)
 
 	n = nodes.start(openDir(t, d.Path))
-	defer shut(t, n)
-	leads(ctx, t, n)
+	defer mustShutDown(t, n)
+	waitUntilLeading(ctx, t, n)
 	if _, ok := n.Read().Agent("A"); !ok {
 		t.Fatal("an acknowledged write is gone")
 	}
 }
 
 func TestStateIsRestoredFromASnapshot(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
-	leads(ctx, t, n)
+	waitUntilLeading(ctx, t, n)
 	if _, err := n.Apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}); err != nil {
 		t.Fatal(err)
 	}
 	if err := n.currentRaft().Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, n)
+	mustShutDown(t, n)
 	if err := os.Mkdir(d.File("raft/snapshots/half.tmp"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	n = nodes.start(d)
-	defer shut(t, n)
+	defer mustShutDown(t, n)
 	if _, ok := n.Read().Agent("A"); !ok {
 		t.Fatal("the snapshot was not restored at the start")
 	}
@@ -65,10 +65,10 @@ func TestStateIsRestoredFromASnapshot(t *testing.T) {
 }
 
 func TestSecondNodeCannotOpenADataDirectoryInUse(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
-	defer shut(t, n)
+	defer mustShutDown(t, n)
 	err := nodes.refused(d, nil)
 	if err == nil || !strings.Contains(err.Error(), "another sallyport process") {
 		t.Fatalf("opening a directory that is in use = %v, want a report of another sallyport process", err)
@@ -76,7 +76,7 @@ func TestSecondNodeCannotOpenADataDirectoryInUse(t *testing.T) {
 }
 
 func TestOpenRefusesADirectoryWithoutANode(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	err := nodes.refused(openDir(t, tempDir(t)), func(c *Config) { c.Bootstrap = false })
 	if !errors.Is(err, ErrNoNode) {
 		t.Fatalf("Open without bootstrap = %v, want ErrNoNode", err)
@@ -92,7 +92,7 @@ func TestOpenRefusesADirectoryWithoutANode(t *testing.T) {
 }
 
 func TestOpenRefusesATooSmallStalenessBound(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	err := nodes.refused(openDir(t, tempDir(t)), func(c *Config) { c.MaxStaleness = 100 * time.Millisecond })
 	if err == nil || !strings.Contains(err.Error(), "max-staleness") {
 		t.Fatalf("Open with a staleness bound shorter than an election = %v, want an error that names max-staleness", err)
@@ -100,11 +100,11 @@ func TestOpenRefusesATooSmallStalenessBound(t *testing.T) {
 }
 
 func TestUnknownCommandStopsTheNode(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	n := nodes.start(openDir(t, tempDir(t)))
-	defer shut(t, n)
-	leads(ctx, t, n)
+	defer mustShutDown(t, n)
+	waitUntilLeading(ctx, t, n)
 	before := n.state.Applied()
 	known, err := raftfsm.Encode(&raftfsm.Barrier{Node: "n1"}, raftfsm.RequestID{})
 	if err != nil {
@@ -126,7 +126,7 @@ func TestUnknownCommandStopsTheNode(t *testing.T) {
 }
 
 func TestLeaderTasksRunWhileLeading(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	began, ended := make(chan struct{}), make(chan struct{})
 	n := nodes.start(openDir(t, tempDir(t)), LeaderTask{Name: "test", Run: func(ctx context.Context) {
@@ -139,15 +139,15 @@ func TestLeaderTasksRunWhileLeading(t *testing.T) {
 	case <-ctx.Done():
 		t.Fatal("the leader task did not start")
 	}
-	shut(t, n)
+	mustShutDown(t, n)
 	<-ended
 }
 
 func TestSingleNodePassesTheFreshnessCheck(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	n := nodes.start(openDir(t, tempDir(t)))
-	defer shut(t, n)
+	defer mustShutDown(t, n)
 	for n.fresh.Check() != nil {
 		select {
 		case <-ctx.Done():
@@ -158,11 +158,11 @@ func TestSingleNodePassesTheFreshnessCheck(t *testing.T) {
 }
 
 func TestFullDiskAcceptsOnlyRevocationsAndRenewals(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	n := nodes.start(openDir(t, tempDir(t)))
-	defer shut(t, n)
-	leads(ctx, t, n)
+	defer mustShutDown(t, n)
+	waitUntilLeading(ctx, t, n)
 	if _, err := n.Apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -196,12 +196,12 @@ func TestFullDiskAcceptsOnlyRevocationsAndRenewals(t *testing.T) {
 
 // The node must stop cleanly, because Raft panics if it cannot store its term, and writes to a deleted file are lost.
 func TestUnwritableLogStopsTheNode(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
-	defer shut(t, n)
-	leads(ctx, t, n)
+	defer mustShutDown(t, n)
+	waitUntilLeading(ctx, t, n)
 	if err := os.Rename(d.File("raft"), d.File("elsewhere")); err != nil {
 		t.Fatal(err)
 	}

@@ -17,7 +17,7 @@ func TestConcurrentCatchUpsShareTheirRoundTrips(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(1, 1)
 		s.wires.slowDown(voters[0].id, edges[0].id, farAway)
-		s.pass(30 * time.Second)
+		s.advanceTime(30 * time.Second)
 		s.mustPut("new")
 		var failures atomic.Int32
 		var callers sync.WaitGroup
@@ -73,10 +73,10 @@ func TestNearestVoterIsAskedInOneRoundTripUnlessItFails_Long(t *testing.T) {
 			by, err = senders[edges[0].id](t.Context(), how)
 			return by, time.Since(began), err
 		}
-		s.pass(30 * time.Second)
+		s.advanceTime(30 * time.Second)
 		_, _, err := ask("") // The first request makes the edge measure its distance to the other voters.
-		comesTo(t, err, "")
-		s.pass(10 * time.Second)
+		checkErr(t, err, "")
+		s.advanceTime(10 * time.Second)
 		if by, took, err := ask(""); by != nearest.id || took > 3*nearby {
 			t.Errorf("%q answered after %s (err %v), want %s after one round trip", by, took, err, nearest.id)
 		}

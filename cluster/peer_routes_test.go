@@ -32,18 +32,18 @@ func TestPeerRouteRefusesUnauthorizedRolesAndOversizedRequests(t *testing.T) {
 		send := s.echoRoute(rpc.ForVoters("/test", 100))
 		voters, edges := s.form(2, 1)
 		leader, edge := voters[0], edges[0]
-		comesTo(t, send(voters[1], leader, strings.Repeat("x", 98)), "")
-		comesTo(t, send(voters[1], leader, strings.Repeat("x", 99)), "too large")
-		comesTo(t, send(leader, edge, ""), "")
+		checkErr(t, send(voters[1], leader, strings.Repeat("x", 98)), "")
+		checkErr(t, send(voters[1], leader, strings.Repeat("x", 99)), "too large")
+		checkErr(t, send(leader, edge, ""), "")
 		for _, to := range []*simNode{leader, edge} {
 			if err := send(edge, to, ""); !errors.Is(err, ErrRefused) {
 				t.Errorf("an edge's request to %s = %v, want ErrRefused", to.id, err)
 			}
 		}
 		_, err := leader.PromoteNode(t.Context(), edge.id)
-		comesTo(t, err, "")
-		s.settled(ids(leader, voters[1], edge), nil)
-		comesTo(t, send(edge, leader, ""), "") // The promoted node is accepted on the connection that it opened as an edge.
+		checkErr(t, err, "")
+		s.waitForMembers(ids(leader, voters[1], edge), nil)
+		checkErr(t, send(edge, leader, ""), "") // The promoted node is accepted on the connection that it opened as an edge.
 	})
 }
 
@@ -92,8 +92,8 @@ func TestEdgeCannotFillTheLogAndStillCarriesRevocations(t *testing.T) {
 		leader := s.bootstrap("v1")
 		edge := s.add("e1", "eu")
 		token := s.token(raftfsm.RoleEdge)
-		comesTo(t, edge.join(token, leader), "")
-		s.settled(ids(leader), ids(edge))
+		checkErr(t, edge.join(token, leader), "")
+		s.waitForMembers(ids(leader), ids(edge))
 		s.mustPut("A")
 		joinAgain := func() (err error) {
 			in := JoinRequest{
@@ -101,9 +101,9 @@ func TestEdgeCannotFillTheLogAndStillCarriesRevocations(t *testing.T) {
 				Time: time.Now().UnixMilli(),
 			}
 			in.Request, err = edge.identity.Key.Request(crypto.Identity{Cluster: in.Cluster, Node: edge.id, Role: "edge"})
-			comesTo(t, err, "")
+			checkErr(t, err, "")
 			in.Signature, err = token.Sign(in.statement())
-			comesTo(t, err, "")
+			checkErr(t, err, "")
 			_, err = leader.joinService.handleJoin(t.Context(), Peer{}, in)
 			return err
 		}
@@ -131,7 +131,7 @@ func TestEdgeCannotFillTheLogAndStillCarriesRevocations(t *testing.T) {
 				t.Errorf("%s: 40 requests caused %d writes, want 1 to %d", name, writes, c.maxWrites)
 			}
 		}
-		comesTo(t, submit("rv-2", "A"), "")
+		checkErr(t, submit("rv-2", "A"), "")
 		s.until("the edge renews its certificates again", time.Minute, func() bool { return edge.renewer.renew(t.Context()) == nil })
 	})
 }

@@ -64,7 +64,7 @@ func TestLeaderBecomesReadyAfterTheFirstWriteOfItsTermStalls_Long(t *testing.T) 
 			t.Fatal(err)
 		}
 		s.until("a new leader is elected", time.Minute, func() bool {
-			n := s.leads()
+			n := s.currentLeader()
 			return !hangs.Load() && n != nil && n.put("after") == nil
 		})
 	})

@@ -82,7 +82,7 @@ func TestRecoveryDiscardsTheEndOfTheLogAndWithholdsSingleUseTokens(t *testing.T)
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.mustPut("before")
-		s.everywhere(voters, "before")
+		s.waitForAgents(voters, "before")
 		left := s.leader()
 		for _, n := range voters {
 			if n != left {
@@ -99,14 +99,14 @@ func TestRecoveryDiscardsTheEndOfTheLogAndWithholdsSingleUseTokens(t *testing.T)
 		if stopped.Index <= kept {
 			t.Fatalf("test setup: the log ends at entry %d, want it to go beyond %d", stopped.Index, kept)
 		}
-		comesTo(t, stopped.DiscardFrom(kept+1), "nothing may be discarded")
-		comesTo(t, stopped.Close(), "")
+		checkErr(t, stopped.DiscardFrom(kept+1), "nothing may be discarded")
+		checkErr(t, stopped.Close(), "")
 
 		// No command panics here, so the test writes the file that Recover would.
 		plan := fmt.Appendf(nil, `{"voters":[%q],"discardFrom":%d}`, left.id, kept+1)
-		comesTo(t, os.WriteFile(filepath.Join(left.path, recoveryFile), plan, 0o600), "")
+		checkErr(t, os.WriteFile(filepath.Join(left.path, recoveryFile), plan, 0o600), "")
 		left.start()
-		s.until("the recovered node leads", 20*time.Second, func() bool { return s.leads() == left })
+		s.until("the recovered node leads", 20*time.Second, func() bool { return s.currentLeader() == left })
 		if !left.has("before") || left.has("discarded") {
 			t.Errorf("before: %v, discarded: %v, want only the acknowledged write", left.has("before"), left.has("discarded"))
 		}

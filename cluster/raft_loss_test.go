@@ -29,7 +29,7 @@ func TestVotersThatAllLostTheirLogsRestartOnlyIfMarkedAsRolledBack(t *testing.T)
 		voters, _ := s.form(3, 0)
 		s.gatewayToken("t")
 		s.mustPut("kept")
-		s.everywhere(voters, "kept")
+		s.waitForAgents(voters, "kept")
 		for _, n := range voters {
 			n.compact(0)
 		}
@@ -58,8 +58,8 @@ func TestMarkRolledBackRefusesASnapshotFromBeforeAVoterJoined(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
 		first.compact(0)
-		s.joined("v2", raftfsm.RoleVoter, "eu")
-		s.settled([]string{"v1", "v2"}, nil)
+		s.addMember("v2", raftfsm.RoleVoter, "eu")
+		s.waitForMembers([]string{"v1", "v2"}, nil)
 		first.loseLog()
 		stopped, err := OpenRolledBack(first.path)
 		if err != nil {

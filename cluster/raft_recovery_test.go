@@ -27,7 +27,7 @@ func TestRecoveryRequiresTheMostUpToDateLogNotTheLongest_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		s.mustPut("before")
-		s.everywhere(s.running(), "before")
+		s.waitForAgents(s.running(), "before")
 		old, edge := s.leader(), edges[0]
 		others := slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == old })
 		s.wires.cut([]string{old.id, edge.id}, ids(others...))
@@ -84,9 +84,9 @@ func TestRecoveryRequiresTheMostUpToDateLogNotTheLongest_Long(t *testing.T) {
 
 		s.wires.heal()
 		others[0].start()
-		s.until("the recovered node leads", 20*time.Second, func() bool { return s.leads() == others[0] })
+		s.until("the recovered node leads", 20*time.Second, func() bool { return s.currentLeader() == others[0] })
 		s.mustPut("after")
-		s.everywhere(s.running(), "before", "after")
+		s.waitForAgents(s.running(), "before", "after")
 		s.until("the edge is fresh", 20*time.Second, edge.fresh)
 		if others[0].has("lost0") || edge.has("lost0") {
 			t.Error("an unacknowledged write took effect")

@@ -29,7 +29,7 @@ func TestRestartedPartitionedNodeServesUntilItsStalenessAllowanceExpires_Long(t 
 				if test.voter {
 					n = voters[slices.IndexFunc(voters, func(n *simNode) bool { return n != s.leader() })]
 				} else if test.follower {
-					n = s.joined("e2", raftfsm.RoleEdge, "eu")
+					n = s.addMember("e2", raftfsm.RoleEdge, "eu")
 				}
 				s.gatewayToken("kept")
 				if test.snapshot {
@@ -64,7 +64,7 @@ func TestRestartedPartitionedNodeServesUntilItsStalenessAllowanceExpires_Long(t 
 				}
 				s.wires.heal()
 				s.mustPut("after")
-				s.everywhere([]*simNode{n}, "after")
+				s.waitForAgents([]*simNode{n}, "after")
 				s.until("the node is fresh", time.Minute, n.fresh)
 				n.compact(10)
 			})

@@ -11,7 +11,7 @@ import (
 )
 
 func TestInterruptedBootstrapIsRetried(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	d := openDir(t, tempDir(t))
 	if err := os.MkdirAll(d.File("raft"), 0o700); err != nil {
 		t.Fatal(err)
@@ -28,7 +28,7 @@ func TestInterruptedBootstrapIsRetried(t *testing.T) {
 		t.Fatal(err)
 	}
 	n := nodes.start(d)
-	defer shut(t, n)
+	defer mustShutDown(t, n)
 	if err := n.WaitEstablished(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
@@ -36,7 +36,7 @@ func TestInterruptedBootstrapIsRetried(t *testing.T) {
 
 // A service that always starts with --bootstrap must not create a new cluster after losing its log.
 func TestBootstrapRefusesADataDirectoryThatLostItsLog(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
 	ctx := testContext(t)
@@ -50,7 +50,7 @@ func TestBootstrapRefusesADataDirectoryThatLostItsLog(t *testing.T) {
 	if err := d.Joined(c.ID); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, n)
+	mustShutDown(t, n)
 	closeDir(t, d)
 	if err := os.Remove(storage.LogPath(d.Path)); err != nil {
 		t.Fatal(err)
@@ -69,11 +69,11 @@ func TestBootstrapRefusesADataDirectoryThatLostItsLog(t *testing.T) {
 }
 
 func TestCorruptSnapshotIsDetected(t *testing.T) {
-	nodes := newAlone(t)
+	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
-	leads(ctx, t, n)
+	waitUntilLeading(ctx, t, n)
 	if _, err := n.Apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}); err != nil {
 		t.Fatal(err)
 	}
@@ -84,7 +84,7 @@ func TestCorruptSnapshotIsDetected(t *testing.T) {
 	if err := n.runner.store.DeleteRange(1, 1); err != nil {
 		t.Fatal(err)
 	}
-	shut(t, n)
+	mustShutDown(t, n)
 	states, err := filepath.Glob(d.File("raft/snapshots/*/state.bin"))
 	if err != nil || len(states) != 1 {
 		t.Fatalf("found %d snapshots (err %v), want 1", len(states), err)

@@ -28,7 +28,7 @@ func TestLargeEntriesReachSlowNodes_Long(t *testing.T) {
 				far := edges[0]
 				s.wires.slowDown("v1", far.id, c.latency)
 				s.wires.throttle(far.id, c.megabits)
-				before := s.wires.keep()
+				before := s.wires.saveCuts()
 				s.wires.isolate(far.id)
 				text := strings.Repeat("x", c.bytes)
 				for i := range c.entries {
@@ -61,7 +61,7 @@ func TestShutdownDoesNotWaitForTheTransferOfASnapshot_Long(t *testing.T) {
 				voters[0].compact(0)
 				s.wires.throttle("e1", 2)
 				edges[0].start()
-				s.until("the transfer begins", time.Minute, func() bool { return s.log.says("e1", "creating new snapshot") })
+				s.until("the transfer begins", time.Minute, func() bool { return s.log.hasLine("e1", "creating new snapshot") })
 				began := time.Now()
 				s.nodes[id].stop()
 				if took := time.Since(began); took > 5*time.Second { // Time is virtual, so the machine's load cannot affect this limit.
@@ -81,7 +81,7 @@ func TestSnapshotReachesADistantEdgeQuickly_Long(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				s.change = func(c *Config) { c.Preset, c.RaftEdges = ManyRegions, 1 }
 				voters, edges := s.form(1, 1)
-				edges = append(edges, s.joined("e2", raftfsm.RoleEdge, "eu"))
+				edges = append(edges, s.addMember("e2", raftfsm.RoleEdge, "eu"))
 				s.until("the edges are fresh", time.Minute, allFresh(edges))
 				for _, n := range edges {
 					n.stop()
@@ -93,7 +93,7 @@ func TestSnapshotReachesADistantEdgeQuickly_Long(t *testing.T) {
 				voters[0].compact(0)
 				s.wires.slowDown("v1", id, 75*time.Millisecond)
 				s.nodes[id].start()
-				s.until("the transfer begins", time.Minute, func() bool { return s.log.says(id, "creating new snapshot") })
+				s.until("the transfer begins", time.Minute, func() bool { return s.log.hasLine(id, "creating new snapshot") })
 				const slowStart = time.Second
 				s.until("12 MB have arrived", slowStart+3*time.Second, func() bool { return s.nodes[id].has("last") })
 			})
@@ -109,7 +109,7 @@ func TestDistantNodeCatchesUpFasterThanALargeDeploymentWrites_Long(t *testing.T)
 			simulate(t, func(t *testing.T, s *sim) {
 				s.change = func(c *Config) { c.Preset, c.RaftEdges = ManyRegions, 1 }
 				_, edges := s.form(1, 1)
-				edges = append(edges, s.joined("e2", raftfsm.RoleEdge, "eu"))
+				edges = append(edges, s.addMember("e2", raftfsm.RoleEdge, "eu"))
 				s.until("the edges are fresh", time.Minute, allFresh(edges))
 				for _, n := range edges {
 					n.stop()

@@ -44,14 +44,14 @@ func TestFarBehindNodeGetsASnapshot_Long(t *testing.T) {
 			list := names("A-"+away.id+"-", 50)
 			s.mustPut(list...)
 			leader.compact(5)
-			away.stale(cut)
+			away.waitUntilStale(cut)
 			s.wires.heal()
 			s.until(away.id+" is fresh", 20*time.Second, away.fresh)
-			s.everywhere([]*simNode{away}, list...)
-			if !s.log.says(away.id, "Installed remote snapshot") {
+			s.waitForAgents([]*simNode{away}, list...)
+			if !s.log.hasLine(away.id, "Installed remote snapshot") {
 				t.Errorf("%s was not given a snapshot", away.id)
 			}
-			if s.log.says(away.id, "the same snapshot was installed several times") {
+			if s.log.hasLine(away.id, "the same snapshot was installed several times") {
 				t.Errorf("%s wrongly reported a snapshot livelock", away.id)
 			}
 			// The node has its keys too, and works after a restart.
@@ -61,7 +61,7 @@ func TestFarBehindNodeGetsASnapshot_Long(t *testing.T) {
 			away.stop()
 			away.start()
 			s.until(away.id+" is fresh again", 20*time.Second, away.fresh)
-			s.everywhere([]*simNode{away}, list...)
+			s.waitForAgents([]*simNode{away}, list...)
 		}
 	})
 }
@@ -72,9 +72,9 @@ func TestNodeJoiningAfterLogCompactionGetsTheFullState(t *testing.T) {
 		list := names("A", 100)
 		s.mustPut(list...)
 		first.compact(0)
-		n := s.joined("e1", raftfsm.RoleEdge, "eu")
+		n := s.addMember("e1", raftfsm.RoleEdge, "eu")
 		s.until("e1 is fresh", 20*time.Second, n.fresh)
-		s.everywhere([]*simNode{n}, list...)
+		s.waitForAgents([]*simNode{n}, list...)
 	})
 }
 
@@ -124,23 +124,23 @@ func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 					s.mustPut("later")
 					written := time.Now()
 					s.remains("the old leader is stuck", 5*time.Second, func() bool { return !old.has("later") })
-					old.stale(written)
+					old.waitUntilStale(written)
 					t.Logf("%d snapshots were installed", installed())
 					return
 				}
 				s.mustPut("later")
 				s.until("the old leader is fresh", 20*time.Second, old.fresh)
-				s.everywhere(voters, "before", "after", "later")
+				s.waitForAgents(voters, "before", "after", "later")
 				if old.has("lost0") {
 					t.Error("a write that was not acknowledged took effect on one node")
 				}
-				if !s.log.says(old.id, "the same snapshot was installed several times") {
+				if !s.log.hasLine(old.id, "the same snapshot was installed several times") {
 					t.Error("test setup: the snapshot livelock did not occur")
 				}
 				t.Logf("%d snapshots were installed", installed())
 				healed := installed()
 				s.mustPut(names("more", 5)...)
-				s.everywhere(voters, "more4")
+				s.waitForAgents(voters, "more4")
 				if again := installed(); again != healed {
 					t.Errorf("%d more snapshots were installed after the livelock was resolved, want 0", again-healed)
 				}
@@ -148,9 +148,9 @@ func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 				if err := s.leader().Transfer(old.id); err != nil {
 					t.Fatal(err)
 				}
-				s.until("the old leader leads", 10*time.Second, func() bool { return s.leads() == old })
+				s.until("the old leader leads", 10*time.Second, func() bool { return s.currentLeader() == old })
 				s.mustPut("last")
-				s.everywhere(voters, "last")
+				s.waitForAgents(voters, "last")
 			})
 		})
 	}
@@ -194,6 +194,6 @@ func TestUncommittedEntryDirectlyAfterASnapshotIsReplaced(t *testing.T) {
 		s.newLeader(old)
 		s.mustPut("after")
 		s.wires.heal()
-		s.everywhere(voters, "after")
+		s.waitForAgents(voters, "after")
 	})
 }

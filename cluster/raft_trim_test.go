@@ -48,11 +48,11 @@ func TestLogIsTrimmedByBytes_Long(t *testing.T) {
 		s.mustPut("last")
 		edges[0].start()
 		for _, n := range append(voters, edges...) {
-			s.everywhere([]*simNode{n}, "last")
+			s.waitForAgents([]*simNode{n}, "last")
 			s.until(n.id+" has trimmed its log", time.Minute, n.hasSmallLog)
 			n.stop()
 			n.start()
-			s.everywhere([]*simNode{n}, "last")
+			s.waitForAgents([]*simNode{n}, "last")
 		}
 	})
 }
@@ -96,7 +96,7 @@ func forEachKind(t *testing.T, tamper func(*Node), test func(t *testing.T, s *si
 		t.Run(kind, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				s.tamper = tamper
-				s.chain(map[bool]int{true: 3, false: 1}[kind == "voter"])
+				s.formWithFollowers(map[bool]int{true: 3, false: 1}[kind == "voter"])
 				test(t, s, s.nodes[id])
 			})
 		})
@@ -194,7 +194,7 @@ func TestNodeCatchesUpFromTheLogAfterASlowSnapshotInstall_Long(t *testing.T) {
 		s.mustPut(names("b", 100)...)
 		time.Sleep(100 * time.Millisecond)
 		release()
-		s.everywhere([]*simNode{n}, "b99")
+		s.waitForAgents([]*simNode{n}, "b99")
 		if got := s.log.count(n.id, "Installed remote snapshot"); got != 1 {
 			t.Errorf("the node installed %d snapshots, want 1", got)
 		}
@@ -213,8 +213,8 @@ func TestLostSnapshotIsReplacedSoThatNodesCanJoin(t *testing.T) {
 				v := s.bootstrap("v1")
 				s.mustPut("a")
 				v.compact(0)
-				comesTo(t, harm(filepath.Join(v.path, "raft", "snapshots", v.runner.snapshots.Newest().ID)), "")
-				s.everywhere([]*simNode{s.joined("e1", raftfsm.RoleEdge, "eu")}, "a")
+				checkErr(t, harm(filepath.Join(v.path, "raft", "snapshots", v.runner.snapshots.Newest().ID)), "")
+				s.waitForAgents([]*simNode{s.addMember("e1", raftfsm.RoleEdge, "eu")}, "a")
 				if !v.runner.trimmer.currentConditions()[0].NeedsAttention() {
 					t.Error("no condition reports the lost snapshot")
 				}
@@ -263,13 +263,13 @@ func TestSnapshotSizeIsMeasuredBeforeWritingOnlyIfDiskSpaceIsLow(t *testing.T) {
 func TestRestartedNodeContinuesFromItsOwnLog_Long(t *testing.T) {
 	forEachKind(t, nil, func(t *testing.T, s *sim, n *simNode) {
 		s.mustPut(names("a", 20)...)
-		s.everywhere([]*simNode{n}, "a19")
+		s.waitForAgents([]*simNode{n}, "a19")
 		n.stop()
 		s.mustPut("b")
 		s.leader().compact(10)
 		n.start()
-		s.everywhere([]*simNode{n}, "a0", "b")
-		if s.log.says(n.id, "Installed remote snapshot") {
+		s.waitForAgents([]*simNode{n}, "a0", "b")
+		if s.log.hasLine(n.id, "Installed remote snapshot") {
 			t.Error("the node installed a snapshot, although its log lacked only one entry")
 		}
 	})
@@ -277,19 +277,19 @@ func TestRestartedNodeContinuesFromItsOwnLog_Long(t *testing.T) {
 
 func TestRestartedFollowerDoesNotApplyAnEntryThatWasReplaced(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
-		voters, edges := s.chain(1)
+		voters, edges := s.formWithFollowers(1)
 		v, n := voters[0], edges[1]
 		s.mustPut("before")
-		s.everywhere(edges, "before")
+		s.waitForAgents(edges, "before")
 		v.stop()
 		data, err := raftfsm.Encode(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "uncommitted"}}, raftfsm.RequestID{})
 		entry := &raft.Log{Index: n.currentRaft().LastIndex() + 1, Term: n.currentRaft().CurrentTerm(), Data: data}
-		comesTo(t, errors.Join(err, n.runner.store.StoreLog(entry)), "")
+		checkErr(t, errors.Join(err, n.runner.store.StoreLog(entry)), "")
 		n.stop()
 		v.start()
 		s.mustPut("after")
 		n.start()
-		s.everywhere([]*simNode{n}, "before", "after")
+		s.waitForAgents([]*simNode{n}, "before", "after")
 		if n.has("uncommitted") {
 			t.Error("the follower applied an entry that was never committed")
 		}

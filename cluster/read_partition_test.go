@@ -20,8 +20,8 @@ func (n *simNode) readIndex(limit time.Duration) (uint64, error) {
 
 func (n *simNode) fresh() bool { return n.Freshness().Check() == nil }
 
-// stale waits until the node is stale, and fails the test if that is later than since plus the maximum staleness.
-func (n *simNode) stale(since time.Time) {
+// waitUntilStale waits until the node is stale, and fails the test if that is later than since plus the maximum staleness.
+func (n *simNode) waitUntilStale(since time.Time) {
 	n.s.t.Helper()
 	n.s.until(n.id+" is stale", time.Until(since.Add(n.Freshness().Bound()))+100*time.Millisecond, func() bool { return !n.fresh() })
 }
@@ -62,7 +62,7 @@ func TestPartitionedLeaderIsReplacedAndRejoinsWithoutAnElection(t *testing.T) {
 		if !next.has("before") {
 			t.Error("an acknowledged write is gone")
 		}
-		old.stale(cut)
+		old.waitUntilStale(cut)
 		for _, n := range voters {
 			if n != old && !n.fresh() {
 				t.Errorf("%s is not fresh although it is with the majority", n.id)
@@ -71,7 +71,7 @@ func TestPartitionedLeaderIsReplacedAndRejoinsWithoutAnElection(t *testing.T) {
 
 		term := s.term()
 		s.wires.heal()
-		s.everywhere(voters, "before", "after")
+		s.waitForAgents(voters, "before", "after")
 		s.until("the old leader is fresh", 10*time.Second, old.fresh)
 		if old.has("lost") || old.has("refused") {
 			t.Error("an unacknowledged write that never reached the majority took effect")
@@ -131,18 +131,18 @@ func TestLeaderThatReachesOnlyEdgesCannotConfirmFreshness(t *testing.T) {
 		s.newLeader(old)
 		s.mustPut("after")
 		for _, n := range append(edges, old) {
-			n.stale(cut)
+			n.waitUntilStale(cut)
 		}
 		s.wires.heal()
-		s.everywhere(append(voters, edges...), "before", "after")
+		s.waitForAgents(append(voters, edges...), "before", "after")
 		s.until("all are fresh", 10*time.Second, func() bool {
 			return !slices.ContainsFunc(s.running(), func(n *simNode) bool { return !n.fresh() })
 		})
 	})
 }
 
-// says returns this node's view of another: whether it serves calls, and how many problems it has.
-func (n *simNode) says(of *simNode) string {
+// statusOf returns this node's view of another: whether it serves calls, and how many problems it has.
+func (n *simNode) statusOf(of *simNode) string {
 	for _, m := range n.Members() {
 		if m.Record.ID == of.id {
 			return fmt.Sprintf("%s %d", m.Serving, len(m.Problems))
@@ -157,11 +157,11 @@ func TestPartitionedEdgeBecomesStale(t *testing.T) {
 		away, stays := edges[0], edges[1]
 		listed := func(leader, itself string) {
 			t.Helper()
-			s.until("the leader reports the edge's state", 10*time.Second, func() bool { return s.leader().says(away) == leader })
-			if got := away.says(away); got != itself {
+			s.until("the leader reports the edge's state", 10*time.Second, func() bool { return s.leader().statusOf(away) == leader })
+			if got := away.statusOf(away); got != itself {
 				t.Errorf("the edge reports its own state as %s, want %s", got, itself)
 			}
-			if got := stays.says(away); got != "unknown 0" {
+			if got := stays.statusOf(away); got != "unknown 0" {
 				t.Errorf("another edge reports the partitioned edge as %q, want \"unknown 0\"", got)
 			}
 		}
@@ -175,7 +175,7 @@ func TestPartitionedEdgeBecomesStale(t *testing.T) {
 			}
 			time.Sleep(500 * time.Millisecond)
 		}
-		away.stale(cut)
+		away.waitUntilStale(cut)
 		if err := away.Freshness().Check(); !errors.Is(err, ErrStale) {
 			t.Errorf("freshness check of the partitioned edge = %v, want ErrStale", err)
 		}
@@ -185,7 +185,7 @@ func TestPartitionedEdgeBecomesStale(t *testing.T) {
 		s.until("the edge is fresh", 10*time.Second, away.fresh)
 		t.Logf("fresh %s after the heal", time.Since(healed))
 		listed("yes 0", "yes 0")
-		s.everywhere(edges, "A0", "A20")
+		s.waitForAgents(edges, "A0", "A20")
 	})
 }
 
@@ -222,7 +222,7 @@ func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions_Long(t *testing
 				for cut := time.Now(); time.Since(cut) < 15*time.Second; time.Sleep(250 * time.Millisecond) {
 					name := fmt.Sprintf("A%d", len(names)+failed)
 					ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
-					if to := s.leads(); to == nil {
+					if to := s.currentLeader(); to == nil {
 						failed++
 					} else if res, err := to.Apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name}}); err != nil {
 						failed++
@@ -232,12 +232,12 @@ func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions_Long(t *testing
 					}
 					cancel()
 				}
-				if c.keeps && s.leads() != l {
-					t.Errorf("the leader changed from %s to %v: a partitioned node deposed it", l.id, s.leads())
+				if c.keeps && s.currentLeader() != l {
+					t.Errorf("the leader changed from %s to %v: a partitioned node deposed it", l.id, s.currentLeader())
 				}
 				s.wires.heal()
-				s.settled(ids(voters...), ids(edges...))
-				s.everywhere(append(voters, edges...), names...)
+				s.waitForMembers(ids(voters...), ids(edges...))
+				s.waitForAgents(append(voters, edges...), names...)
 				t.Logf("%d writes acknowledged, %d not; %d elections", len(names), failed, s.term()-before)
 				if got := s.term(); got > before+c.terms {
 					t.Errorf("%d elections took place, want at most %d", got-before, c.terms)
@@ -264,7 +264,7 @@ func TestFailoverKeepsTheOthersFresh_Long(t *testing.T) {
 				return !slices.ContainsFunc(append(voters, edges...), func(n *simNode) bool { return n != old && !n.fresh() })
 			})
 			s.wires.heal()
-			s.settled(ids(voters...), ids(edges...))
+			s.waitForMembers(ids(voters...), ids(edges...))
 		}
 	})
 }

@@ -38,8 +38,8 @@ func (n *simNode) refuses(id string) bool {
 	return n.Read().Revoked(raftfsm.RevokeToken, id, 0) || !n.fresh()
 }
 
-// heardOf reports whether the revocation of a token is pending on a node.
-func (n *simNode) heardOf(id string) bool {
+// isRevoking reports whether the revocation of a token is pending on a node.
+func (n *simNode) isRevoking(id string) bool {
 	return n.Read().Revoked(raftfsm.RevokeToken, id, raftfsm.Now)
 }
 
@@ -103,7 +103,7 @@ func TestPartitionedNodeIsReportedMissingAndRefusesTheTokenLater(t *testing.T) {
 				t.Errorf("%s accepts the revoked token", n.id)
 			}
 		}
-		away.stale(cut)
+		away.waitUntilStale(cut)
 		s.wires.heal()
 		s.until("the node is fresh", 20*time.Second, func() bool {
 			if !away.refuses("t1") {
@@ -164,7 +164,9 @@ func TestRevocationWithoutQuorumIsEnforcedAndCommittedLater(t *testing.T) {
 			}
 			done <- p
 		}()
-		s.until("the reachable nodes refuse the token", 800*time.Millisecond, func() bool { return left.heardOf("t2") && edges[0].heardOf("t2") })
+		s.until("the reachable nodes refuse the token", 800*time.Millisecond, func() bool {
+			return left.isRevoking("t2") && edges[0].isRevoking("t2")
+		})
 		if p := <-done; p.State != revocation.StatePending {
 			t.Errorf("progress without a quorum = %+v, want the state pending", p)
 		}
@@ -173,17 +175,17 @@ func TestRevocationWithoutQuorumIsEnforcedAndCommittedLater(t *testing.T) {
 		}
 		for _, n := range []*simNode{left, edges[0]} {
 			n.start()
-			if !n.heardOf("t1") || !n.heardOf("t2") {
+			if !n.isRevoking("t1") || !n.isRevoking("t2") {
 				t.Errorf("%s lost a pending revocation", n.id)
 			}
 		}
-		away.stale(died)
+		away.waitUntilStale(died)
 
 		s.wires.heal()
 		for _, n := range dead {
 			n.start()
 		}
-		s.settled(ids(voters...), ids(edges...))
+		s.waitForMembers(ids(voters...), ids(edges...))
 		s.until("both revocations are committed, and nothing is pending", 30*time.Second, func() bool {
 			for _, n := range s.running() {
 				for _, id := range []string{"t1", "t2"} {

@@ -41,7 +41,7 @@ func TestVotersMarkedAsRolledBackInvalidateOldTokensOnceBeforeServing_Long(t *te
 			n.start()
 		}
 		s.mustPut("lost")
-		s.everywhere(edges, "lost")
+		s.waitForAgents(edges, "lost")
 		var tasksOnOldState atomic.Int64
 		s.tamper = func(n *Node) {
 			s.duties = []LeaderTask{{Name: "refresh", Run: func(context.Context) {
@@ -79,7 +79,7 @@ func TestRollbackMarkInvalidatesTokensOnlyIfItIsOnAVoter(t *testing.T) {
 		voters, _ := s.form(3, 0)
 		s.gatewayToken("t")
 		leader := s.leader()
-		edge := s.joined("e1", raftfsm.RoleEdge, "eu")
+		edge := s.addMember("e1", raftfsm.RoleEdge, "eu")
 		s.until("the edge is fresh", time.Minute, edge.fresh)
 		if err := edge.data.SetRollback(&storage.Rollback{}); err != nil {
 			t.Fatal(err)

@@ -119,7 +119,7 @@ func (n *simNode) dieInRestore(storing ...*simNode) {
 	for !slices.ContainsFunc(storing, func(n *simNode) bool { return n.record().Incarnation > 0 }) && len(ended) == 0 {
 		time.Sleep(time.Millisecond)
 	}
-	before := n.s.wires.keep()
+	before := n.s.wires.saveCuts()
 	n.s.wires.isolate(n.id)
 	n.stop()
 	time.Sleep(100 * time.Millisecond) // Keep the node isolated until the packets in flight have been dropped.
@@ -134,11 +134,11 @@ func (s *sim) converge() {
 	s.t.Helper()
 	s.until("all nodes have stopped or serve the leader's index", 2*time.Minute, func() bool {
 		for _, n := range s.running() {
-			if n.reason() != nil {
+			if n.stopReason() != nil {
 				n.crash()
 			}
 		}
-		leader := s.leads()
+		leader := s.currentLeader()
 		if leader == nil || leader.readIndexer.prove(testContext(s.t)) != nil {
 			return false
 		}
@@ -160,9 +160,9 @@ func (s *sim) converge() {
 // stopsWith waits until a node fails for one of the reasons, and stops it.
 func (n *simNode) stopsWith(reasons ...error) {
 	n.s.t.Helper()
-	n.ended()
-	if !slices.ContainsFunc(reasons, func(want error) bool { return errors.Is(n.reason(), want) }) || n.fresh() {
-		n.s.t.Fatalf("%s stopped with %q (serving: %v), want one of %q", n.id, n.reason(), n.fresh(), reasons)
+	n.waitForFailure()
+	if !slices.ContainsFunc(reasons, func(want error) bool { return errors.Is(n.stopReason(), want) }) || n.fresh() {
+		n.s.t.Fatalf("%s stopped with %q (serving: %v), want one of %q", n.id, n.stopReason(), n.fresh(), reasons)
 	}
 	n.crash()
 }

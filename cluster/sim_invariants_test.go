@@ -18,8 +18,8 @@ func (s *sim) startWatch() (stop func()) {
 	}
 }
 
-// pass advances virtual time by d, with the invariant checks paused so that long waits are cheap.
-func (s *sim) pass(d time.Duration) {
+// advanceTime advances virtual time by d, with the invariant checks paused so that long waits are cheap.
+func (s *sim) advanceTime(d time.Duration) {
 	s.unwatch()
 	time.Sleep(d)
 	s.unwatch = s.startWatch()
@@ -39,13 +39,13 @@ func (s *sim) watch(stop <-chan struct{}) {
 		nodes := s.running()
 		for _, n := range nodes {
 			if node := n.node(); node != nil {
-				s.look(n, node)
+				s.checkInvariants(n, node)
 			}
 		}
 	}
 }
 
-func (s *sim) look(n *simNode, node *Node) {
+func (s *sim) checkInvariants(n *simNode, node *Node) {
 	select {
 	case err := <-node.Failed():
 		s.mu.Lock()

@@ -110,7 +110,7 @@ func (l *load) write(ctx context.Context, client int, key string) {
 	defer cancel()
 	call, tried := time.Now(), false
 	for ctx.Err() == nil {
-		leader := l.s.leads()
+		leader := l.s.currentLeader()
 		if leader == nil {
 			time.Sleep(20 * time.Millisecond)
 			continue
@@ -167,7 +167,7 @@ func (l *load) read(ctx context.Context, client int, key string, random *rand.Ra
 	l.record(client, register{key: key}, value, call, time.Now().UnixNano())
 }
 
-func judge(t *testing.T, history []porcupine.Operation, least int) {
+func checkLinearizable(t *testing.T, history []porcupine.Operation, least int) {
 	t.Helper()
 	reads := 0
 	for _, op := range history {
@@ -190,9 +190,9 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 		voters, edges := s.form(3, 1)
 		l := s.load(4, 3)
 		for _, id := range []string{"v4", "v5"} {
-			voters = append(voters, s.joined(id, raftfsm.RoleVoter, "eu"))
+			voters = append(voters, s.addMember(id, raftfsm.RoleVoter, "eu"))
 		}
-		s.settled([]string{"v1", "v2", "v3", "v4", "v5"}, []string{"e1"})
+		s.waitForMembers([]string{"v1", "v2", "v3", "v4", "v5"}, []string{"e1"})
 		// The cluster shrinks: the leader leaves, and a dead voter is removed.
 		leaver := s.leader()
 		leaver.doomed = true
@@ -211,7 +211,7 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 			return err == nil
 		})
 		left := slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == leaver || n == gone })
-		s.settled(ids(left...), ids(edges...))
+		s.waitForMembers(ids(left...), ids(edges...))
 		// Failover must also work with the new set of voters.
 		if err := s.leader().Transfer(""); err != nil {
 			t.Errorf("Transfer failed: %v", err)
@@ -221,11 +221,11 @@ func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 		s.wires.isolate(old.id)
 		time.Sleep(8 * time.Second)
 		s.wires.heal()
-		s.settled(ids(left...), ids(edges...))
+		s.waitForMembers(ids(left...), ids(edges...))
 		history := l.end()
-		judge(t, history, 50)
+		checkLinearizable(t, history, 50)
 		s.mustPut("last")
-		s.everywhere(append(left, edges...), "last")
+		s.waitForAgents(append(left, edges...), "last")
 		for key := range l.acked {
 			for _, n := range append(left, edges...) {
 				if !n.has(key) {
@@ -263,7 +263,7 @@ func TestReadsAndWritesAreLinearizableUnderPartitions_Long(t *testing.T) {
 						n.crash()
 						n.start()
 					case 6:
-						if leader := s.leads(); leader != nil {
+						if leader := s.currentLeader(); leader != nil {
 							s.wires.cut([]string{leader.id}, ids(voters...))
 						}
 					}
@@ -271,8 +271,8 @@ func TestReadsAndWritesAreLinearizableUnderPartitions_Long(t *testing.T) {
 					s.wires.heal()
 					time.Sleep(time.Duration(500+random.IntN(2000)) * time.Millisecond)
 				}
-				s.settled(ids(voters...), ids(edges...))
-				judge(t, l.end(), 50)
+				s.waitForMembers(ids(voters...), ids(edges...))
+				checkLinearizable(t, l.end(), 50)
 			})
 		})
 	}

@@ -260,8 +260,8 @@ func (s *wireSocket) Close() error {
 	return nil
 }
 
-// keep returns a copy of the current partitions, which restore puts back.
-func (w *wires) keep() map[[2]string]bool {
+// saveCuts returns a copy of the current partitions, which restore puts back.
+func (w *wires) saveCuts() map[[2]string]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return maps.Clone(w.cuts)

@@ -139,8 +139,8 @@ func (n *simNode) set(node *Node) {
 	n.Node = node
 }
 
-// claim opens the data directory, if it is not open.
-func (n *simNode) claim() {
+// openDataDir opens the data directory, if it is not open.
+func (n *simNode) openDataDir() {
 	n.s.t.Helper()
 	if n.data == nil {
 		n.data = openDirOf(n.s.t, n.path, n.id)
@@ -149,7 +149,7 @@ func (n *simNode) claim() {
 
 // open runs the node on its directory.
 func (n *simNode) open(bootstrap bool) error {
-	n.claim()
+	n.openDataDir()
 	return n.openOn(n.s.wires.listen(n.id, n.addr), bootstrap)
 }
 
@@ -193,7 +193,7 @@ func (n *simNode) stop() {
 // crash stops the node without notifying its peers.
 func (n *simNode) crash() {
 	w := n.s.wires
-	before := w.keep()
+	before := w.saveCuts()
 	w.isolate(n.id)
 	n.stop()
 	w.restore(before)
@@ -216,7 +216,7 @@ func (s *sim) bootstrap(id string) *simNode {
 		s.t.Fatal(err)
 	}
 	ctx := testContext(s.t)
-	leads(ctx, s.t, n.Node)
+	waitUntilLeading(ctx, s.t, n.Node)
 	if err := n.Form(ctx); err != nil {
 		s.t.Fatal(err)
 	}
@@ -249,16 +249,16 @@ func (s *sim) tokenFor(ttl time.Duration, role raftfsm.NodeRole, regions ...stri
 
 // join joins the node to the cluster through the given members, and starts it.
 func (n *simNode) join(token crypto.JoinToken, via ...*simNode) error {
-	n.claim()
+	n.openDataDir()
 	conn := n.s.wires.listen(n.id, n.addr)
-	if err := n.enter(conn, token, via...); err != nil {
+	if err := n.joinWithoutStarting(conn, token, via...); err != nil {
 		return errors.Join(err, conn.Close())
 	}
 	return n.openOn(conn, false)
 }
 
-// enter joins the node to the cluster without starting it.
-func (n *simNode) enter(conn net.PacketConn, token crypto.JoinToken, via ...*simNode) error {
+// joinWithoutStarting joins the node to the cluster without starting it.
+func (n *simNode) joinWithoutStarting(conn net.PacketConn, token crypto.JoinToken, via ...*simNode) error {
 	var addresses []string
 	for _, v := range via {
 		addresses = append(addresses, v.addr.String())
@@ -268,8 +268,8 @@ func (n *simNode) enter(conn net.PacketConn, token crypto.JoinToken, via ...*sim
 	})
 }
 
-// joined creates a node, joins it through the leader and starts it.
-func (s *sim) joined(id string, role raftfsm.NodeRole, region string) *simNode {
+// addMember creates a node, joins it through the leader and starts it.
+func (s *sim) addMember(id string, role raftfsm.NodeRole, region string) *simNode {
 	s.t.Helper()
 	n := s.add(id, region)
 	if err := n.join(s.token(role), s.leader()); err != nil {
@@ -283,20 +283,20 @@ func (s *sim) form(voters, edges int) (vs, es []*simNode) {
 	s.t.Helper()
 	vs = append(vs, s.bootstrap("v1"))
 	for i := 2; i <= voters; i++ {
-		vs = append(vs, s.joined(fmt.Sprintf("v%d", i), raftfsm.RoleVoter, "eu"))
+		vs = append(vs, s.addMember(fmt.Sprintf("v%d", i), raftfsm.RoleVoter, "eu"))
 	}
 	for i := 1; i <= edges; i++ {
-		es = append(es, s.joined(fmt.Sprintf("e%d", i), raftfsm.RoleEdge, "eu"))
+		es = append(es, s.addMember(fmt.Sprintf("e%d", i), raftfsm.RoleEdge, "eu"))
 	}
-	s.settled(ids(vs...), ids(es...))
+	s.waitForMembers(ids(vs...), ids(es...))
 	return vs, es
 }
 
-// settled waits until all members know this committed Raft configuration and are fresh.
-func (s *sim) settled(voters, edges []string) {
+// waitForMembers waits until all members know this committed Raft configuration and are fresh.
+func (s *sim) waitForMembers(voters, edges []string) {
 	s.t.Helper()
 	s.until("voters "+strings.Join(voters, " ")+", edges "+strings.Join(edges, " "), time.Minute, func() bool {
-		if s.leads() == nil {
+		if s.currentLeader() == nil {
 			return false
 		}
 		for _, n := range s.running() {
@@ -341,8 +341,8 @@ func ids(nodes ...*simNode) (list []string) {
 	return list
 }
 
-// leads returns the established leader with the highest term, or nil if there is none.
-func (s *sim) leads() (leader *simNode) {
+// currentLeader returns the established leader with the highest term, or nil if there is none.
+func (s *sim) currentLeader() (leader *simNode) {
 	var greatest uint64
 	for _, n := range s.running() {
 		if term, ok := n.leaderTerm(); ok && term > greatest {
@@ -355,8 +355,8 @@ func (s *sim) leads() (leader *simNode) {
 // leader waits until the cluster has a leader, and returns it.
 func (s *sim) leader() *simNode {
 	s.t.Helper()
-	s.until("a leader", time.Minute, func() bool { return s.leads() != nil })
-	return s.leads()
+	s.until("a leader", time.Minute, func() bool { return s.currentLeader() != nil })
+	return s.currentLeader()
 }
 
 // newLeader waits for a leader other than the given nodes.
@@ -364,7 +364,7 @@ func (s *sim) newLeader(not ...*simNode) *simNode {
 	s.t.Helper()
 	var leader *simNode
 	s.until("another leader", time.Minute, func() bool {
-		leader = s.leads()
+		leader = s.currentLeader()
 		return leader != nil && !slices.Contains(not, leader)
 	})
 	return leader
@@ -435,8 +435,8 @@ func (n *simNode) has(name string) bool {
 	return ok
 }
 
-// everywhere waits until the named agents have been replicated to all the given nodes.
-func (s *sim) everywhere(nodes []*simNode, names ...string) {
+// waitForAgents waits until the named agents have been replicated to all the given nodes.
+func (s *sim) waitForAgents(nodes []*simNode, names ...string) {
 	s.t.Helper()
 	for _, name := range names {
 		s.until("all nodes have "+name, 20*time.Second, func() bool {
@@ -461,8 +461,8 @@ func (j *journal) logger(node string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(j, nil)).With("on", node)
 }
 
-// says reports whether a node has logged a line that contains all of parts.
-func (j *journal) says(node string, parts ...string) bool {
+// hasLine reports whether a node has logged a line that contains all of parts.
+func (j *journal) hasLine(node string, parts ...string) bool {
 	return j.count(node, parts...) > 0
 }
 

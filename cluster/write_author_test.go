@@ -27,20 +27,20 @@ func TestRevokedAdminCannotActThroughACutOffVoter(t *testing.T) {
 				voters, _ := s.form(3, 0)
 				leader := s.leader()
 				_, err := leader.Apply(t.Context(), &raftfsm.PutAdminToken{Token: raftfsm.AdminToken{ID: "at-1", Hash: [32]byte{1}, Role: "owner"}})
-				comesTo(t, err, "")
+				checkErr(t, err, "")
 				s.gatewayToken("t1")
 				away := voters[slices.IndexFunc(voters, func(n *simNode) bool { return n != leader })]
 				s.wires.isolate(away.id)
 				end := raftfsm.Revocation{ID: "r1", Kind: raftfsm.RevokeToken, Subject: "at-1", SignOut: c.signOut}
 				_, err = leader.Revoke(t.Context(), end, time.Now().UnixMilli(), false)
-				comesTo(t, err, "")
+				checkErr(t, err, "")
 
 				byAdmin := WithAuthor(t.Context(), "at-1")
 				p, err := away.Revoke(byAdmin, raftfsm.Revocation{ID: "r2", Kind: raftfsm.RevokeToken, Subject: "t1"}, time.Now().UnixMilli(), false)
-				comesTo(t, err, "")
+				checkErr(t, err, "")
 				s.wires.heal()
 				s.until("the revocation is decided", time.Minute, func() bool {
-					if !c.signOut && leader.heardOf("t1") {
+					if !c.signOut && leader.isRevoking("t1") {
 						t.Fatal("the leader enforces a revocation whose author it knows to be revoked")
 					}
 					return len(away.Pending().List()) == 0

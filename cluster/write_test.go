@@ -52,7 +52,7 @@ func TestWriteRetriedAtTheNextLeaderTakesEffectOnce(t *testing.T) {
 				}
 				s.ack(res.Index)
 				s.wires.heal()
-				s.everywhere(voters, "A")
+				s.waitForAgents(voters, "A")
 				// Wait for late rejections of the old term's heartbeats, which would make Raft step down in the new term.
 				time.Sleep(5 * time.Second)
 				if err := next.Transfer(old.id); err != nil {
@@ -239,15 +239,15 @@ func TestNewCommandsAreRefusedUntilAllMembersSupportThem(t *testing.T) {
 		const later = raftfsm.Level + 1
 		s.bootstrap("v1")
 		for _, id := range []string{"v2", "v3"} {
-			s.joined(id, raftfsm.RoleVoter, "eu")
+			s.addMember(id, raftfsm.RoleVoter, "eu")
 		}
-		s.settled([]string{"v1", "v2", "v3"}, nil)
+		s.waitForMembers([]string{"v1", "v2", "v3"}, nil)
 		upgrade := func(id string) {
 			n := s.nodes[id]
 			n.stop()
 			n.self.Level, n.self.Version = later, "later"
 			n.start()
-			s.settled([]string{"v1", "v2", "v3"}, nil)
+			s.waitForMembers([]string{"v1", "v2", "v3"}, nil)
 		}
 		upgrade("v1")
 		upgrade("v3")
@@ -298,7 +298,7 @@ func TestMemberOfAnEarlierReleaseBlocksAllButRevocationsAndItsRemoval(t *testing
 func TestMemberCannotLowerItsCommandLevel(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
-		liar := s.joined("e1", raftfsm.RoleEdge, "eu")
+		liar := s.addMember("e1", raftfsm.RoleEdge, "eu")
 		liar.stop()
 		s.tamper = func(n *Node) {
 			if n.id == "e1" {
@@ -307,7 +307,7 @@ func TestMemberCannotLowerItsCommandLevel(t *testing.T) {
 		}
 		liar.doomed = true
 		liar.start()
-		s.settled([]string{"v1", "v2", "v3"}, []string{"e1"})
+		s.waitForMembers([]string{"v1", "v2", "v3"}, []string{"e1"})
 		time.Sleep(2 * recordUpdateInterval)
 		s.mustPut("A")
 		if _, err := s.leader().RemoveNode(testContext(t), Removal{ID: "e1"}); err != nil {
@@ -338,7 +338,7 @@ func TestSlowLeaderTaskDoesNotDelaySteppingDown(t *testing.T) {
 			return err == nil && old.Leader() != old.id
 		})
 		s.mustPut("A")
-		s.everywhere(voters, "A")
+		s.waitForAgents(voters, "A")
 	})
 }
 
@@ -351,7 +351,7 @@ func TestRaftRestartMakesTheStateStale(t *testing.T) {
 			t.Fatal(err)
 		}
 		s.mustPut("A", "B", "C")
-		s.everywhere(edges, "C")
+		s.waitForAgents(edges, "C")
 		time.Sleep(3 * time.Second) // Let the edge pass a freshness check that covers these writes.
 		if !e.fresh() {
 			t.Fatal("the edge is not fresh")

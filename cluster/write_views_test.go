@@ -18,7 +18,7 @@ func TestReplacedRecordsAreGarbageCollectedOnAllNodes_Long(t *testing.T) {
 	for name, patience := range map[string]time.Duration{"the writer waits": time.Minute, "the writer has given up": 0} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
-				s.chain(2)
+				s.formWithFollowers(2)
 				var replaced []weak.Pointer[raftfsm.Agent]
 				for i := range 4 {
 					for _, n := range s.all() {
@@ -26,7 +26,7 @@ func TestReplacedRecordsAreGarbageCollectedOnAllNodes_Long(t *testing.T) {
 						replaced = append(replaced, weak.Make(agent))
 					}
 					if i == 1 { // A join wakes the tasks that watch the membership, which must not keep the old state alive.
-						s.joined("e5", raftfsm.RoleEdge, "eu")
+						s.addMember("e5", raftfsm.RoleEdge, "eu")
 					}
 					ctx, cancel := context.WithTimeout(t.Context(), patience)
 					_, _ = s.leader().Apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "a", Description: fmt.Sprint(i)}})

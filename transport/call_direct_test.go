@@ -18,9 +18,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
-// talker starts a server that answers each request on a connection with the next of texts, and closes the
+// startScriptedServer starts a server that answers each request on a connection with the next of texts, and closes the
 // connection after the last.
-func talker(t *testing.T, texts ...string) (url string, connections *atomic.Int32) {
+func startScriptedServer(t *testing.T, texts ...string) (url string, connections *atomic.Int32) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -115,7 +115,7 @@ func TestDirectCallsReuseAConnectionOnlyWhenItIsSafe(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			url, connections := talker(t, c.answers...)
+			url, connections := startScriptedServer(t, c.answers...)
 			rt := direct(t, UpstreamLimits{})
 			for range 2 {
 				if got, err := post(t.Context(), t, rt, url, `{"a":1}`, nil); err != nil || got != "200 OK ok" {
@@ -163,7 +163,7 @@ func TestDirectCallsFailOnMalformedResponses(t *testing.T) {
 		"endless continue": {strings.Repeat("HTTP/1.1 100 Continue\r\n\r\n", 3), "read the response"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			url, _ := talker(t, c.answer)
+			url, _ := startScriptedServer(t, c.answer)
 			if got, err := post(t.Context(), t, direct(t, UpstreamLimits{ResponseHeaderBytes: 8 << 10}), url, "{}", nil); err == nil ||
 				!strings.Contains(err.Error(), c.want) {
 				t.Errorf("got %q, %v, want an error with %q", got, err, c.want)
@@ -229,7 +229,7 @@ func TestDirectCallStopsWhenItsContextIsCancelled(t *testing.T) {
 	}
 	// If the context is cancelled right after the connection is established, the request is not sent.
 	ctx, cancel = context.WithCancel(t.Context())
-	url, _ := talker(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
+	url, _ := startScriptedServer(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 	if got, err := post(ctx, t, rt, url, "{}", func() (Authorization, error) { cancel(); return Authorization{}, nil }); !errors.Is(err,
 		context.Canceled) {
 		t.Errorf("got %q, %v, want context.Canceled", got, err)

@@ -67,9 +67,9 @@ func TestWrittenArchiveVerifiesAndOpensOnlyWithItsOwnKeys(t *testing.T) {
 	}
 }
 
-// places yields byte offsets to corrupt: all near the start and the end of an archive, where its entries are
+// sampleOffsets yields byte offsets to corrupt: all near the start and the end of an archive, where its entries are
 // small, and a sample in between.
-func places(content []byte) iter.Seq[int] {
+func sampleOffsets(content []byte) iter.Seq[int] {
 	return func(yield func(int) bool) {
 		for i := 0; i < len(content); i++ {
 			if !yield(i) {
@@ -86,7 +86,7 @@ func places(content []byte) iter.Seq[int] {
 func TestVerifyDetectsFlippedBitsInAnArchive(t *testing.T) {
 	s := newSample(t, 1)
 	plain := unzip(t, s.content)
-	for i := range places(s.content) {
+	for i := range sampleOffsets(s.content) {
 		content := bytes.Clone(s.content)
 		content[i] ^= 1 << (i % 8)
 		_, err := backup.Verify(bytes.NewReader(content))
@@ -101,7 +101,7 @@ func TestVerifyDetectsFlippedBitsInAnArchive(t *testing.T) {
 
 func TestVerifyDetectsATruncatedArchive(t *testing.T) {
 	s := newSample(t, 1)
-	for n := range places(s.content) {
+	for n := range sampleOffsets(s.content) {
 		_, err := backup.Verify(bytes.NewReader(s.content[:n]))
 		if n < 2 && errors.Is(err, backup.ErrNoBackup) {
 			continue
@@ -131,17 +131,17 @@ func TestArchiveWithAlteredOrUnexpectedEntriesIsRefused(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			return resum(e)
+			return fixSums(e)
 		}
 	}
 	text := func(old, new string) func([]entry) []entry {
 		return func(e []entry) []entry {
 			e[0].content = bytes.Replace(e[0].content, []byte(old), []byte(new), 1)
-			return resum(e)
+			return fixSums(e)
 		}
 	}
 	renamed := func(i int, name string) func([]entry) []entry {
-		return func(e []entry) []entry { e[i].Name = name; return resum(e) }
+		return func(e []entry) []entry { e[i].Name = name; return fixSums(e) }
 	}
 	extra := func(h tar.Header, content string) entry {
 		h.Mode = 0o600
@@ -160,16 +160,16 @@ func TestArchiveWithAlteredOrUnexpectedEntriesIsRefused(t *testing.T) {
 		"a changed keyring": {
 			func(e []entry) []entry { e[1].content[30] ^= 1; return e }, backup.ErrDamaged, "keyrings/control does not match",
 		},
-		"a changed keyring, summed": {func(e []entry) []entry { e[1].content[30] ^= 1; return resum(e) }, crypto.ErrDamagedKeyring, ""},
+		"a changed keyring, summed": {func(e []entry) []entry { e[1].content[30] ^= 1; return fixSums(e) }, crypto.ErrDamagedKeyring, ""},
 		"a changed state, summed": {
-			func(e []entry) []entry { e[4].content[30] ^= 1; return resum(e) }, backup.ErrForged,
+			func(e []entry) []entry { e[4].content[30] ^= 1; return fixSums(e) }, backup.ErrForged,
 			"does not match the content",
 		},
 		"another index":                {meta(func(m *backup.Meta) { m.Index++ }), backup.ErrForged, ""},
 		"another cluster":              {meta(func(m *backup.Meta) { m.Cluster = "c2" }), backup.ErrForged, ""},
 		"a later time":                 {meta(func(m *backup.Meta) { m.Time = m.Time.Add(time.Hour) }), backup.ErrForged, ""},
-		"the state of another archive": {func(e []entry) []entry { e[4].content = theirs[4].content; return resum(e) }, backup.ErrForged, ""},
-		"the seal of another archive":  {func(e []entry) []entry { e[5].content = theirs[5].content; return resum(e) }, backup.ErrForged, ""},
+		"the state of another archive": {func(e []entry) []entry { e[4].content = theirs[4].content; return fixSums(e) }, backup.ErrForged, ""},
+		"the seal of another archive":  {func(e []entry) []entry { e[5].content = theirs[5].content; return fixSums(e) }, backup.ErrForged, ""},
 		"the sums of another archive":  {func(e []entry) []entry { e[5].content = theirs[5].content; return e }, backup.ErrDamaged, "checksum"},
 		"no seal": {
 			func(e []entry) []entry { e[5].content = e[5].content[:bytes.IndexByte(e[5].content, '#')]; return e }, backup.ErrDamaged, "one seal",
@@ -191,7 +191,7 @@ func TestArchiveWithAlteredOrUnexpectedEntriesIsRefused(t *testing.T) {
 		"an entry more": {
 			func(e []entry) []entry { return append(e, extra(tar.Header{Name: "more"}, "x")) }, backup.ErrDamaged, `unexpected entry "more"`,
 		},
-		"another order":    {func(e []entry) []entry { e[1], e[2] = e[2], e[1]; return resum(e) }, backup.ErrDamaged, "was expected"},
+		"another order":    {func(e []entry) []entry { e[1], e[2] = e[2], e[1]; return fixSums(e) }, backup.ErrDamaged, "was expected"},
 		"a path upwards":   {renamed(1, "../keyrings/control"), backup.ErrDamaged, "was expected"},
 		"an absolute path": {renamed(0, "/meta.json"), backup.ErrDamaged, "was expected"},
 		"a link": {func(e []entry) []entry {
@@ -419,7 +419,7 @@ func FuzzEntries(f *testing.F) {
 		same := bytes.Equal(entries[at].content, content)
 		entries[at].content = content
 		if at != len(entries)-1 {
-			entries = resum(entries)
+			entries = fixSums(entries)
 		}
 		if err := s.open(pack(t, entries)); err == nil && !same {
 			t.Fatalf("a change to entry %s was not detected", entries[at].Name)
@@ -463,7 +463,7 @@ func BenchmarkArchive(b *testing.B) {
 	})
 	b.Run("restore", func(b *testing.B) {
 		ctx := testContext(b)
-		n := found(ctx, b, "n1", "eu")
+		n := bootstrapMember(ctx, b, "n1", "eu")
 		sent := wrapFor(b, s.content, s.kek, n)
 		for b.Loop() {
 			if got := n.restore(ctx, s.content, cluster.RestoreOptions{Keyrings: sent}); got.Records.Credentials != records || len(got.Lost) > 0 {

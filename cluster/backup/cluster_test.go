@@ -23,13 +23,13 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 // The test loses all nodes, and keeps only an archive and the key file of the node that made it.
 func TestRestoreIntoANewClusterKeepsItsIdentityAndRefusesOldTokens(t *testing.T) {
 	ctx := testContext(t)
-	old := found(ctx, t, "old1", "eu")
-	old.furnish(ctx)
+	old := bootstrapMember(ctx, t, "old1", "eu")
+	old.addSampleRecords(ctx)
 	old.issue(ctx, "t1", "A")
 	archive := old.save(ctx)
 	old.end()
 
-	n1 := found(ctx, t, "new1", "us")
+	n1 := bootstrapMember(ctx, t, "new1", "us")
 	n2, n3 := n1.join(ctx, "new2", "eu", raftfsm.RoleVoter), n1.join(ctx, "new3", "us", raftfsm.RoleEdge)
 	before, _ := n1.Read().Cluster()
 
@@ -47,8 +47,8 @@ func TestRestoreIntoANewClusterKeepsItsIdentityAndRefusesOldTokens(t *testing.T)
 		t.Errorf("restore result = %+v, want 1 refused token, 2 agents, 3 nodes, incarnation 1 and no losses", got)
 	}
 	for _, m := range []*member{n1, n2, n3} {
-		m.holds(ctx, got.Index)
-		if m.good("t1") {
+		m.checkSampleRecords(ctx, got.Index)
+		if m.acceptsToken("t1") {
 			t.Errorf("%s accepts a token issued before the restore", m.id)
 		}
 		if c, _ := m.Read().Cluster(); c.ID != before.ID || !bytes.Equal(c.CACert, before.CACert) {
@@ -58,7 +58,7 @@ func TestRestoreIntoANewClusterKeepsItsIdentityAndRefusesOldTokens(t *testing.T)
 
 	// The cluster keeps working, and tokens issued from now on are valid.
 	n1.issue(ctx, "t2", "A")
-	if err := n3.State().WaitApplied(ctx, n1.State().Applied()); err != nil || !n3.good("t2") {
+	if err := n3.State().WaitApplied(ctx, n1.State().Applied()); err != nil || !n3.acceptsToken("t2") {
 		t.Errorf("a token issued after the restore is refused (err %v)", err)
 	}
 	got = n1.restore(ctx, archive, cluster.RestoreOptions{Keyrings: wrapFor(t, archive, old.kek, n1), KeepTokens: true})
@@ -66,30 +66,31 @@ func TestRestoreIntoANewClusterKeepsItsIdentityAndRefusesOldTokens(t *testing.T)
 		t.Errorf("incarnation %d after the second restore, want 2", got.Incarnation)
 	}
 	for _, m := range []*member{n1, n2, n3} {
-		m.holds(ctx, got.Index)
+		m.checkSampleRecords(ctx, got.Index)
 	}
-	if n1.good("t2") {
+	if n1.acceptsToken("t2") {
 		t.Error("a token that is not in the archive is still accepted")
 	}
 }
 
 func TestRestoreWithKeepTokensKeepsUnrevokedTokens(t *testing.T) {
 	ctx := testContext(t)
-	old := found(ctx, t, "old1", "eu")
-	old.furnish(ctx)
+	old := bootstrapMember(ctx, t, "old1", "eu")
+	old.addSampleRecords(ctx)
 	old.issue(ctx, "t1", "A")
 	old.issue(ctx, "t2", "B")
 	old.revoke(ctx, raftfsm.RevokeToken, "t2")
 	archive := old.save(ctx)
 
-	n := found(ctx, t, "new1", "us")
+	n := bootstrapMember(ctx, t, "new1", "us")
 	got := n.restore(ctx, archive, cluster.RestoreOptions{Keyrings: wrapFor(t, archive, old.kek, n), KeepTokens: true})
-	if !n.good("t1") || n.good("t2") || got.GatewayTokensRefused != 0 {
-		t.Errorf("t1 valid = %v, t2 valid = %v, result %+v; want only t1 valid and no token counted as refused", n.good("t1"), n.good("t2"), got)
+	if !n.acceptsToken("t1") || n.acceptsToken("t2") || got.GatewayTokensRefused != 0 {
+		t.Errorf("t1 valid = %v, t2 valid = %v, result %+v; want only t1 valid and no token counted as refused",
+			n.acceptsToken("t1"), n.acceptsToken("t2"), got)
 	}
 	n.restart(ctx, "us")
-	n.holds(ctx, got.Index)
-	if !n.good("t1") {
+	n.checkSampleRecords(ctx, got.Index)
+	if !n.acceptsToken("t1") {
 		t.Error("the kept token is refused after a restart")
 	}
 	n.issue(ctx, "t3", "A")
@@ -97,8 +98,8 @@ func TestRestoreWithKeepTokensKeepsUnrevokedTokens(t *testing.T) {
 
 func TestRestoreDoesNotUndoRevocations(t *testing.T) {
 	ctx := testContext(t)
-	n1 := found(ctx, t, "n1", "eu")
-	n1.furnish(ctx)
+	n1 := bootstrapMember(ctx, t, "n1", "eu")
+	n1.addSampleRecords(ctx)
 	n2 := n1.join(ctx, "n2", "eu", raftfsm.RoleVoter)
 	n1.issue(ctx, "t1", "A")
 	n1.issue(ctx, "t2", "A")
@@ -118,8 +119,8 @@ func TestRestoreDoesNotUndoRevocations(t *testing.T) {
 		if err := m.State().WaitApplied(ctx, got.Index); err != nil {
 			t.Fatal(err)
 		}
-		if m.good("t1") || m.good("t3") || !m.good("t2") {
-			t.Errorf("%s: valid tokens: t1 %v, t2 %v, t3 %v, want only t2", m.id, m.good("t1"), m.good("t2"), m.good("t3"))
+		if m.acceptsToken("t1") || m.acceptsToken("t3") || !m.acceptsToken("t2") {
+			t.Errorf("%s: valid tokens: t1 %v, t2 %v, t3 %v, want only t2", m.id, m.acceptsToken("t1"), m.acceptsToken("t2"), m.acceptsToken("t3"))
 		}
 		c, _ := m.Read().Credential(raftfsm.CredentialID("mail", raftfsm.SubjectGateway))
 		if c.State != raftfsm.CredentialRevoked || len(c.Sealed) > 0 {
@@ -134,8 +135,8 @@ func TestRestoreDoesNotUndoRevocations(t *testing.T) {
 // An archive must contain the state at one point in time, including all writes acknowledged before the backup began.
 func TestBackupIsConsistentDuringConcurrentWrites(t *testing.T) {
 	ctx := testContext(t)
-	n := found(ctx, t, "n1", "eu")
-	n.furnish(ctx)
+	n := bootstrapMember(ctx, t, "n1", "eu")
+	n.addSampleRecords(ctx)
 	stop, stopped := make(chan struct{}), make(chan struct{})
 	go func() {
 		defer close(stopped)
@@ -187,8 +188,8 @@ func TestBackupIsConsistentDuringConcurrentWrites(t *testing.T) {
 
 func TestRestoreKeepsConcurrentlyAcknowledgedRevocations(t *testing.T) {
 	ctx := testContext(t)
-	n := found(ctx, t, "n1", "eu")
-	n.furnish(ctx)
+	n := bootstrapMember(ctx, t, "n1", "eu")
+	n.addSampleRecords(ctx)
 	archive := n.save(ctx)
 	stop, revoked := make(chan struct{}), make(chan []string, 1)
 	go func() {
@@ -222,8 +223,8 @@ func TestRestoreKeepsConcurrentlyAcknowledgedRevocations(t *testing.T) {
 
 func TestAnyVoterButNoEdgeCanCreateABackup(t *testing.T) {
 	ctx := testContext(t)
-	n := found(ctx, t, "n1", "eu")
-	n.furnish(ctx)
+	n := bootstrapMember(ctx, t, "n1", "eu")
+	n.addSampleRecords(ctx)
 	edge, voter := n.join(ctx, "e1", "us", raftfsm.RoleEdge), n.join(ctx, "n2", "us", raftfsm.RoleVoter)
 	if _, err := edge.Backup(ctx); !errors.Is(err, cluster.ErrEdge) {
 		t.Errorf("Backup on an edge = %v, want ErrEdge", err)
@@ -257,12 +258,12 @@ func TestAnyVoterButNoEdgeCanCreateABackup(t *testing.T) {
 // A refused restore changes nothing.
 func TestRestoreRefusesInvalidArchives(t *testing.T) {
 	ctx := testContext(t)
-	n := found(ctx, t, "n1", "eu")
-	n.furnish(ctx)
+	n := bootstrapMember(ctx, t, "n1", "eu")
+	n.addSampleRecords(ctx)
 	archive := n.save(ctx)
 	n.apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "late"}})
 	n.issue(ctx, "t1", "late")
-	other := found(ctx, t, "o1", "eu")
+	other := bootstrapMember(ctx, t, "o1", "eu")
 	flipped := bytes.Clone(archive)
 	flipped[len(flipped)/2] ^= 1
 	for name, test := range map[string]struct {
@@ -285,7 +286,7 @@ func TestRestoreRefusesInvalidArchives(t *testing.T) {
 		if c, _ := n.Read().Cluster(); c.Incarnation != 0 {
 			t.Errorf("%s: the invalid archive was restored", name)
 		}
-		if _, exists := n.Read().Agent("late"); !exists || !n.good("t1") {
+		if _, exists := n.Read().Agent("late"); !exists || !n.acceptsToken("t1") {
 			t.Errorf("%s: an agent or its token from after the backup is gone", name)
 		}
 	}

@@ -60,8 +60,8 @@ func listen(t testing.TB) net.PacketConn {
 	return conn
 }
 
-// found bootstraps a cluster with a single node.
-func found(ctx context.Context, t testing.TB, id, region string) *member {
+// bootstrapMember bootstraps a cluster with a single node.
+func bootstrapMember(ctx context.Context, t testing.TB, id, region string) *member {
 	t.Helper()
 	m := &member{t: t, id: id, dir: t.TempDir(), kek: newKEK(t)}
 	m.open(region, nil)
@@ -184,8 +184,8 @@ func (m *member) apply(ctx context.Context, cs ...raftfsm.Command) {
 
 const clientSecret, staticValue = "client-secret-canary", "static-value-canary"
 
-// furnish puts one record of every kind into a cluster.
-func (m *member) furnish(ctx context.Context, regions ...string) {
+// addSampleRecords puts one record of every kind into a cluster.
+func (m *member) addSampleRecords(ctx context.Context, regions ...string) {
 	m.t.Helper()
 	sealed, err := m.Keys().Named(raftfsm.KeyringControl).Seal(crypto.SecretString(clientSecret), crypto.ClientSecretBinding("ledger", 1))
 	if err != nil {
@@ -228,8 +228,8 @@ func (m *member) revoke(ctx context.Context, kind raftfsm.SubjectKind, subject s
 	m.apply(ctx, &raftfsm.Revoke{Time: time.Now().UnixMilli(), Revocation: raftfsm.Revocation{ID: rand.Text(), Kind: kind, Subject: subject}})
 }
 
-// good reports whether a gateway token is valid.
-func (m *member) good(id string) bool {
+// acceptsToken reports whether a gateway token is valid.
+func (m *member) acceptsToken(id string) bool {
 	v := m.Read()
 	t, ok := v.GatewayToken(id)
 	if !ok || t.RevokedIndex != 0 {
@@ -285,8 +285,8 @@ func (m *member) restore(ctx context.Context, archive []byte, o cluster.RestoreO
 	return out
 }
 
-// holds checks that the member has the records that furnish wrote, and can decrypt them.
-func (m *member) holds(ctx context.Context, index uint64) {
+// checkSampleRecords checks that the member has the records that addSampleRecords wrote, and can decrypt them.
+func (m *member) checkSampleRecords(ctx context.Context, index uint64) {
 	m.t.Helper()
 	if err := m.State().WaitApplied(ctx, index); err != nil {
 		m.t.Fatalf("%s: wait for the index to be applied: %v", m.id, err)

@@ -180,8 +180,8 @@ func pack(t testing.TB, entries []entry) []byte {
 	return out.Bytes()
 }
 
-// resum corrects the checksums, as an attacker without the key could. It leaves the seal unchanged.
-func resum(entries []entry) []entry {
+// fixSums corrects the checksums, as an attacker without the key could. It leaves the seal unchanged.
+func fixSums(entries []entry) []entry {
 	last := len(entries) - 1
 	_, seal, _ := bytes.Cut(entries[last].content, []byte("# seal "))
 	var text bytes.Buffer
@@ -197,7 +197,7 @@ func resum(entries []entry) []entry {
 // seal corrects the checksums and seals them with the key.
 func (s *sample) seal(t testing.TB, entries []entry) []entry {
 	t.Helper()
-	last := &resum(entries)[len(entries)-1]
+	last := &fixSums(entries)[len(entries)-1]
 	lines, _, _ := bytes.Cut(last.content, []byte("# seal "))
 	sum := sha256.Sum256(lines)
 	sealed, err := s.control.Seal(crypto.NewSecret(sum[:]), crypto.Binding{Kind: "backup", ID: "c1", Generation: s.state.Applied()})

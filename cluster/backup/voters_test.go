@@ -40,8 +40,8 @@ func await(ctx context.Context, t *testing.T, what string, holds func() bool) {
 
 func TestArchivesOpenWithTheKeysOfExactlyTheCurrentVoters_Long(t *testing.T) {
 	ctx := testContext(t)
-	n1 := found(ctx, t, "n1", "eu")
-	n1.furnish(ctx)
+	n1 := bootstrapMember(ctx, t, "n1", "eu")
+	n1.addSampleRecords(ctx)
 	n2, n3 := n1.join(ctx, "n2", "eu", raftfsm.RoleVoter), n1.join(ctx, "n3", "eu", raftfsm.RoleVoter)
 	n4 := n1.join(ctx, "n4", "us", raftfsm.RoleEdge)
 	check := func(when string, archive []byte, voters ...*member) {
@@ -90,7 +90,7 @@ func TestArchivesOpenWithTheKeysOfExactlyTheCurrentVoters_Long(t *testing.T) {
 		t.Errorf("after a restore, the last backup has the time %d, want %d and not 0", got, recorded)
 	}
 
-	other := found(ctx, t, "n1", "eu")
+	other := bootstrapMember(ctx, t, "n1", "eu")
 	other.restore(ctx, n1.save(ctx), cluster.RestoreOptions{Keyrings: wrapFor(t, n1.save(ctx), n3.kek, other)})
 	check("in a new cluster", other.save(ctx))
 	if got := other.Read().LastBackupTime(); got != 0 {
@@ -150,8 +150,8 @@ func TestArchiveCannotBeForgedWithOnlyAVotersPublicKey(t *testing.T) {
 
 func TestBackupOfAStoppedVoterIncludesItsSnapshotLogAndPendingRevocations_Long(t *testing.T) {
 	ctx := testContext(t)
-	n1 := found(ctx, t, "n1", "eu")
-	n1.furnish(ctx)
+	n1 := bootstrapMember(ctx, t, "n1", "eu")
+	n1.addSampleRecords(ctx)
 	n1.restore(ctx, n1.save(ctx), cluster.RestoreOptions{}) // The restore makes Raft store a snapshot.
 	edge := n1.join(ctx, "e1", "eu", raftfsm.RoleEdge)
 	n1.issue(ctx, "kept", "A")
@@ -176,11 +176,12 @@ func TestBackupOfAStoppedVoterIncludesItsSnapshotLogAndPendingRevocations_Long(t
 	if err := must(prepare(n1, n1.kek)).Write(&archive); err != nil {
 		t.Fatal(err)
 	}
-	other := found(ctx, t, "o1", "eu")
+	other := bootstrapMember(ctx, t, "o1", "eu")
 	got := other.restore(ctx, archive.Bytes(), cluster.RestoreOptions{Keyrings: wrapFor(t, archive.Bytes(), n1.kek, other), KeepTokens: true})
-	other.holds(ctx, got.Index)
-	if !other.good("kept") || other.good("revoked") {
-		t.Errorf("the kept token is valid: %v, the revoked one: %v; want only the first", other.good("kept"), other.good("revoked"))
+	other.checkSampleRecords(ctx, got.Index)
+	if !other.acceptsToken("kept") || other.acceptsToken("revoked") {
+		t.Errorf("the kept token is valid: %v, the revoked one: %v; want only the first",
+			other.acceptsToken("kept"), other.acceptsToken("revoked"))
 	}
 	n1.restart(ctx, "eu")
 }

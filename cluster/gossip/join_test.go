@@ -48,7 +48,7 @@ func TestJoinStopsOnContextCancellationOrClose(t *testing.T) {
 	}
 	defer silent.Close()
 	n := newNode("a")
-	timing := quick()
+	timing := fastTimings()
 	timing.TCPTimeout = time.Hour
 	g, err := start(n.config("a"), timing, time.Hour)
 	if err != nil {

@@ -39,7 +39,7 @@ func pausedNode(peer string) {
 	n := newNode("paused")
 	cfg := n.config("paused")
 	cfg.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
-	g, err := start(cfg, quick(), testEvery)
+	g, err := start(cfg, fastTimings(), testEvery)
 	if err != nil {
 		panic(err)
 	}
@@ -50,8 +50,8 @@ func pausedNode(peer string) {
 	_ = g.Close()
 }
 
-// quick returns a memberlist configuration that detects a dead node within a second and has an hourly full state exchange.
-func quick() *memberlist.Config {
+// fastTimings returns a memberlist configuration that detects a dead node within a second and has an hourly full state exchange.
+func fastTimings() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.ProbeInterval, c.ProbeTimeout = 200*time.Millisecond, 100*time.Millisecond
 	c.GossipInterval, c.GossipToTheDeadTime = 50*time.Millisecond, 500*time.Millisecond
@@ -103,7 +103,7 @@ func startNode(t *testing.T, id string, change ...func(*Config)) *node {
 		f(&cfg)
 	}
 	var err error
-	n.Gossip, err = start(cfg, quick(), testEvery)
+	n.Gossip, err = start(cfg, fastTimings(), testEvery)
 	if err != nil {
 		t.Fatal(err)
 	}

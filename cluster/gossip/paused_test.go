@@ -19,7 +19,7 @@ func TestPausedProcessIsAliveAgainAfterResuming(t *testing.T) {
 	a.set(func() { a.peers = []string{up.Addr} })
 	child.signal(t, syscall.SIGSTOP)
 	dead := untilState(t, a, "paused", Dead)
-	poll(t, "the end of gossip to the dead node", func() bool { return time.Since(dead.Since) > 2*quick().GossipToTheDeadTime })
+	poll(t, "the end of gossip to the dead node", func() bool { return time.Since(dead.Since) > 2*fastTimings().GossipToTheDeadTime })
 	child.signal(t, syscall.SIGCONT)
 	untilState(t, a, "paused", Alive)
 }

@@ -308,8 +308,8 @@ func (f *fixture) rotate(k *Keeper, names ...string) {
 	}
 }
 
-// finish runs the Keeper every two simulated seconds until the state has been unchanged for two scan intervals.
-func (f *fixture) finish(k *Keeper) {
+// runUntilIdle runs the Keeper every two simulated seconds until the state has been unchanged for two scan intervals.
+func (f *fixture) runUntilIdle(k *Keeper) {
 	f.t.Helper()
 	t := newTerm(k)
 	for quiet := time.Duration(0); quiet <= 2*scanEvery; quiet += 2 * time.Second {
@@ -344,8 +344,8 @@ func (f *fixture) status(name string) KeyringStatus {
 	return KeyringStatus{}
 }
 
-// intact checks that a voter can decrypt every copy of every sealed value with only the primary key.
-func (f *fixture) intact() {
+// checkSealedValues checks that a voter can decrypt every copy of every sealed value with only the primary key.
+func (f *fixture) checkSealedValues() {
 	f.t.Helper()
 	view := f.Read()
 	for v := range view.SealedValues() {
@@ -381,8 +381,8 @@ func (f *fixture) everythingSealed() []raftfsm.SealedValue {
 	return slices.Collect(f.Read().SealedValues())
 }
 
-// opens returns the values that a private key can decrypt, using every keyring that it can unwrap from any node's copy.
-func opens(key *crypto.WrapKey, view raftfsm.View, values []raftfsm.SealedValue) (opened []string, keyrings []string) {
+// decryptableWith returns the values that a private key can decrypt, using every keyring that it can unwrap from any node's copy.
+func decryptableWith(key *crypto.WrapKey, view raftfsm.View, values []raftfsm.SealedValue) (opened []string, keyrings []string) {
 	var rings []*crypto.Keyring
 	for record := range view.Keyrings() {
 		for holder, wrapped := range record.Wrapped {

@@ -41,7 +41,7 @@ func TestKeyRotationFinishesWhenTheLeaderChangesAtEveryStep(t *testing.T) {
 		f.now = f.now.Add(time.Hour)
 	}
 	wantStrings(t, "steps", slices.Compact(steps), string(StepDistribute), string(StepRetire), string(StepNone))
-	f.intact()
+	f.checkSealedValues()
 	for record := range f.Read().Keyrings() {
 		if len(record.Keys) != 1 {
 			t.Errorf("%s has the keys %+v, want exactly one", record.Name, record.Keys)
@@ -76,7 +76,7 @@ func TestRotationFinishesAfterAnyCommandIsLost(t *testing.T) {
 		if failed == nil && n.Load() > int64(lost) {
 			t.Errorf("losing command %d caused no error", lost)
 		}
-		f.intact()
+		f.checkSealedValues()
 		for _, name := range []string{raftfsm.KeyringSession, raftfsm.KeyringData("us")} {
 			if r := f.record(name); len(r.Keys) != 1 || r.Keys[0].CreateIndex < r.ExposedIndex {
 				t.Errorf("with command %d lost, keyring %s = %+v, want a single new key", lost, name, r)
@@ -97,7 +97,7 @@ func TestNewKeyBecomesPrimaryOnlyAfterEveryNodeHasIt(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringControl); err != nil {
 		t.Fatal(err)
 	}
-	f.finish(k)
+	f.runUntilIdle(k)
 	s := k.Status()[0]
 	if s.Step != StepDistribute || s.Keys[1].Primary || s.Keys[1].Values != 0 || !strings.Contains(s.Blocked, "not every live node") {
 		t.Fatalf("status while a node lacks the new key = %+v, want the step distribute, blocked on that node", s)
@@ -105,7 +105,7 @@ func TestNewKeyBecomesPrimaryOnlyAfterEveryNodeHasIt(t *testing.T) {
 	// A node that joins now also gets the new key, and the rotation must wait for that node too.
 	reached = f.Applied()
 	f.join("v2", raftfsm.RoleVoter, "eu")
-	f.finish(k)
+	f.runUntilIdle(k)
 	if s := f.status(raftfsm.KeyringControl); s.Step != StepDistribute {
 		t.Fatalf("status while a new node lacks the key = %+v, want the step distribute", s)
 	}
@@ -115,18 +115,18 @@ func TestNewKeyBecomesPrimaryOnlyAfterEveryNodeHasIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	// The old key is not dropped while a node may still seal with it.
-	f.finish(k)
+	f.runUntilIdle(k)
 	s = k.Status()[0]
 	if s.Step != StepRetire || !s.Keys[1].Primary || s.Keys[0].Values != 0 || s.Keys[1].Values != 1 ||
 		!strings.Contains(s.Blocked, "not every live node") {
 		t.Fatalf("status while a node lacks the new primary = %+v, want the step retire, blocked on that node", s)
 	}
 	reached = f.Applied()
-	f.finish(k)
+	f.runUntilIdle(k)
 	if s := f.status(raftfsm.KeyringControl); s.Step != StepNone || len(s.Keys) != 1 {
 		t.Fatalf("final status = %+v, want one key and no rotation", s)
 	}
-	f.intact()
+	f.checkSealedValues()
 }
 
 func TestOldSessionKeyIsRetiredOnlyAfterAGracePeriod(t *testing.T) {
@@ -138,21 +138,21 @@ func TestOldSessionKeyIsRetiredOnlyAfterAGracePeriod(t *testing.T) {
 	// The time spent distributing the new key does not count towards the grace period.
 	k.Applied = func(raftfsm.Meta) bool { return false }
 	f.now = f.now.Add(3 * sessionLife)
-	f.finish(k)
+	f.runUntilIdle(k)
 	k.Applied = func(raftfsm.Meta) bool { return true }
 	since := f.now
-	f.finish(k)
+	f.runUntilIdle(k)
 	for f.now.Before(since.Add(sessionLife - 10*time.Minute)) {
 		// The waiting period does not start again when nodes join.
 		f.join(fmt.Sprintf("e%d", f.now.UnixNano()), raftfsm.RoleEdge, "eu")
-		f.finish(k)
+		f.runUntilIdle(k)
 		if n := len(f.record(raftfsm.KeyringSession).Keys); n != 2 {
 			t.Fatalf("%v after the new key became the primary there are %d keys, want 2", f.now.Sub(since), n)
 		}
 		f.now = f.now.Add(6 * time.Hour)
 	}
 	f.now = since.Add(sessionLife + time.Second)
-	f.finish(k)
+	f.runUntilIdle(k)
 	if n := len(f.record(raftfsm.KeyringSession).Keys); n != 1 {
 		t.Fatalf("after a day there are %d keys, want 1", n)
 	}
@@ -170,14 +170,14 @@ func TestOldKeyIsNotRetiredWhileAnOutboxUsesIt(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringControl); err != nil {
 		t.Fatal(err)
 	}
-	f.finish(k)
+	f.runUntilIdle(k)
 	s := k.Status()[0]
 	if len(s.Keys) != 2 || s.Step != StepRetire || !strings.Contains(s.Blocked, fmt.Sprint("key ", held)) {
 		t.Fatalf("status while an outbox uses the old key = %+v, want the step retire, blocked on that key", s)
 	}
 	wantStrings(t, "asked", slices.Compact(asked), fmt.Sprint(raftfsm.KeyringControl, held))
 	held = 0
-	f.finish(k)
+	f.runUntilIdle(k)
 	if s := k.Status()[0]; len(s.Keys) != 1 || s.Blocked != "" || s.Step != StepNone {
 		t.Fatalf("status with an empty outbox = %+v, want one key and no rotation", s)
 	}
@@ -274,7 +274,7 @@ func TestRunFinishesRotationsAndReplacesTheKeysOfRemovedNodes(t *testing.T) {
 		if s := f.status(raftfsm.KeyringSession); s.Step != StepRetire || len(s.Keys) != 2 {
 			t.Errorf("session keyring after %v = %+v, want two keys and the step retire", time.Since(begin), s)
 		}
-		f.intact()
+		f.checkSealedValues()
 
 		// The keys that a removed node knows are replaced automatically, including the session keyring.
 		f.join("e-us", raftfsm.RoleEdge, "us")
@@ -287,7 +287,7 @@ func TestRunFinishesRotationsAndReplacesTheKeysOfRemovedNodes(t *testing.T) {
 				t.Errorf("status after the removal = %+v, want one key that is not exposed", s)
 			}
 		}
-		f.intact()
+		f.checkSealedValues()
 		if f.log.Len() == 0 || strings.Contains(f.log.String(), "level=WARN") || strings.Contains(f.log.String(), "level=ERROR") {
 			t.Errorf("the log is empty or has warnings or errors:\n%s", f.log)
 		}
@@ -369,8 +369,8 @@ func TestNextLeaderFinishesARotationAfterRunIsCancelled(t *testing.T) {
 		t.Fatalf("status after cancelling = %+v, want it in the middle of the step reseal", s)
 	}
 	f.intercept = nil
-	f.finish(f.keeper())
-	f.intact()
+	f.runUntilIdle(f.keeper())
+	f.checkSealedValues()
 	if s := f.status(raftfsm.KeyringData("eu")); len(s.Keys) != 1 || s.Keys[0].Values != 300 {
 		t.Errorf("status under the next leader = %+v, want one key with 300 values", s)
 	}
@@ -416,7 +416,7 @@ func TestCorruptValueBlocksKeyRetirement(t *testing.T) {
 			if s := k.Status()[1]; s.Damaged != 0 || len(s.Keys) != 1 || s.Blocked != "" || s.Step != StepNone {
 				t.Fatalf("status after the repair = %+v, want one key, nothing corrupt and no rotation", s)
 			}
-			f.intact()
+			f.checkSealedValues()
 		})
 	}
 }
@@ -437,8 +437,8 @@ func TestRotationRebuildsACorruptRegionalCopyOfACredential(t *testing.T) {
 			if err := k.Rotate(t.Context(), raftfsm.KeyringData("us")); err != nil {
 				t.Fatal(err)
 			}
-			f.finish(k)
-			f.intact()
+			f.runUntilIdle(k)
+			f.checkSealedValues()
 			c, _ = f.Read().Credential(id)
 			if secret, err := f.helds["e-us"].OpenHere(c.Sealed, b); err != nil || secret.ExposeString() != id {
 				t.Errorf("the edge still cannot open its copy: %v", err)

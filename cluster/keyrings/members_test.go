@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// world returns a cluster with three regions, edges in two of them, and sealed values of various kinds.
-func world(t *testing.T) *fixture {
+// newRegionalFixture returns a cluster with three regions, edges in two of them, and sealed values of various kinds.
+func newRegionalFixture(t *testing.T) *fixture {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "ap")
 	f.join("e-eu", raftfsm.RoleEdge, "eu")
@@ -29,10 +29,10 @@ func world(t *testing.T) *fixture {
 
 // An edge's keys decrypt neither another region's values nor the voters'.
 func TestEdgeDecryptsOnlyTheCredentialsOfItsOwnRegion(t *testing.T) {
-	f := world(t)
+	f := newRegionalFixture(t)
 	check := func(when string) {
 		t.Helper()
-		opened, rings := opens(f.keys["e-us"], f.Read(), f.everythingSealed())
+		opened, rings := decryptableWith(f.keys["e-us"], f.Read(), f.everythingSealed())
 		wantStrings(t, when+": keyrings", rings, "data/us for e-us", "session for e-us")
 		wantStrings(t, when+": values", opened,
 			"credential crm:gateway for region us", "credential crm:user/idp#alice for region us",
@@ -42,17 +42,17 @@ func TestEdgeDecryptsOnlyTheCredentialsOfItsOwnRegion(t *testing.T) {
 	check("as it joined")
 	f.rotate(f.keeper())
 	check("with a rotation begun")
-	f.finish(f.keeper())
+	f.runUntilIdle(f.keeper())
 	check("after a rotation")
 	// The same search with a voter's key decrypts everything, which shows that it is complete.
 	values := f.everythingSealed()
-	if opened, _ := opens(f.keys["v1"], f.Read(), values); len(opened) != len(values) {
+	if opened, _ := decryptableWith(f.keys["v1"], f.Read(), values); len(opened) != len(values) {
 		t.Errorf("a voter opens %d of %d values", len(opened), len(values))
 	}
 }
 
 func TestRemovedEdgeCannotUnsealValuesAfterTheRotation(t *testing.T) {
-	f := world(t)
+	f := newRegionalFixture(t)
 	before, _ := f.helds["e-us"].Keyring(raftfsm.KeyringData("us"))
 	session, _ := f.helds["e-us"].Keyring(raftfsm.KeyringSession)
 	others := map[string]uint32{}
@@ -65,7 +65,7 @@ func TestRemovedEdgeCannotUnsealValuesAfterTheRotation(t *testing.T) {
 			t.Fatalf("status right after the removal = %+v, want an exposed key and the step of adding a key", s)
 		}
 	}
-	f.finish(f.keeper())
+	f.runUntilIdle(f.keeper())
 	for name, primary := range others {
 		if f.record(name).Primary != primary {
 			t.Errorf("keyring %s was rotated although the removed node never held it", name)
@@ -76,10 +76,10 @@ func TestRemovedEdgeCannotUnsealValuesAfterTheRotation(t *testing.T) {
 			t.Fatalf("final status = %+v, want one key that is not exposed and no rotation", s)
 		}
 	}
-	f.intact()
+	f.checkSealedValues()
 	f.credential("crm", "carol")
 	values := f.everythingSealed()
-	if opened, rings := opens(f.keys["e-us"], f.Read(), values); len(opened)+len(rings) != 0 {
+	if opened, rings := decryptableWith(f.keys["e-us"], f.Read(), values); len(opened)+len(rings) != 0 {
 		t.Errorf("the removed node's key still opens the values %q and the keyrings %q", opened, rings)
 	}
 	for _, v := range values { // The keyrings that the node kept from before its removal must decrypt nothing either.
@@ -92,18 +92,18 @@ func TestRemovedEdgeCannotUnsealValuesAfterTheRotation(t *testing.T) {
 }
 
 func TestRemovingAVoterRotatesAllKeyrings(t *testing.T) {
-	f := world(t)
+	f := newRegionalFixture(t)
 	f.remove("v2")
-	f.finish(f.keeper())
+	f.runUntilIdle(f.keeper())
 	for _, s := range Status(f.Read()) {
 		if s.Step != StepNone || len(s.Keys) != 1 || s.Keys[0].Exposed || slices.Contains(s.Holders, "v2") {
 			t.Errorf("status %+v, want a finished rotation with one unexposed key that v2 does not hold", s)
 		}
 	}
-	if opened, _ := opens(f.keys["v2"], f.Read(), f.everythingSealed()); len(opened) != 0 {
+	if opened, _ := decryptableWith(f.keys["v2"], f.Read(), f.everythingSealed()); len(opened) != 0 {
 		t.Errorf("the removed voter's key still opens %q", opened)
 	}
-	f.intact()
+	f.checkSealedValues()
 }
 
 // Each round removes the nodes at a different step of a running rotation.
@@ -134,8 +134,8 @@ func TestNodesRemovedDuringARotationLoseAccess(t *testing.T) {
 			}
 			f.remove(id)
 		}
-		f.finish(k)
-		f.intact()
+		f.runUntilIdle(k)
+		f.checkSealedValues()
 		f.credential("crm", "bob")
 		for id, rings := range kept {
 			for _, ring := range rings {
@@ -153,7 +153,7 @@ func TestNodesRemovedDuringARotationLoseAccess(t *testing.T) {
 }
 
 func TestPromotionGrantsKeyringsAndDemotionRotatesThem(t *testing.T) {
-	f := world(t)
+	f := newRegionalFixture(t)
 	n, _ := f.Read().Node("e-us")
 	voter := *n
 	voter.Role = raftfsm.RoleVoter
@@ -162,7 +162,7 @@ func TestPromotionGrantsKeyringsAndDemotionRotatesThem(t *testing.T) {
 		t.Fatalf("status right after the promotion = %+v, want e-us listed as missing the keyring", s)
 	}
 	primary := f.record(raftfsm.KeyringControl).Primary
-	f.finish(f.keeper())
+	f.runUntilIdle(f.keeper())
 	for _, s := range Status(f.Read()) {
 		if !slices.Contains(s.Holders, "e-us") || len(s.Missing) != 0 || s.Step != StepNone {
 			t.Errorf("status %+v, want e-us among the holders, no node missing and no rotation", s)
@@ -172,7 +172,7 @@ func TestPromotionGrantsKeyringsAndDemotionRotatesThem(t *testing.T) {
 		t.Error("the promotion of a node rotated a keyring")
 	}
 	values := f.everythingSealed()
-	if opened, _ := opens(f.keys["e-us"], f.Read(), values); len(opened) != len(values) {
+	if opened, _ := decryptableWith(f.keys["e-us"], f.Read(), values); len(opened) != len(values) {
 		t.Errorf("the promoted node opens %d values, want all %d", len(opened), len(values))
 	}
 
@@ -181,7 +181,7 @@ func TestPromotionGrantsKeyringsAndDemotionRotatesThem(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.must(&raftfsm.PutNode{Node: *n})
-	f.finish(f.keeper())
+	f.runUntilIdle(f.keeper())
 	for _, name := range []string{raftfsm.KeyringControl, raftfsm.KeyringData("eu"), raftfsm.KeyringData("ap")} {
 		if r := f.record(name); len(r.Keys) != 1 || r.Keys[0].CreateIndex < r.ExposedIndex || r.Wrapped["e-us"] != nil {
 			t.Errorf("keyring %s after the demotion = %+v, want one new key and no copy for e-us", name, r)
@@ -192,10 +192,10 @@ func TestPromotionGrantsKeyringsAndDemotionRotatesThem(t *testing.T) {
 			t.Errorf("the demoted node's old keyring still opens %s", v)
 		}
 	}
-	if _, rings := opens(f.keys["e-us"], f.Read(), nil); !slices.Equal(rings, []string{"data/us for e-us", "session for e-us"}) {
+	if _, rings := decryptableWith(f.keys["e-us"], f.Read(), nil); !slices.Equal(rings, []string{"data/us for e-us", "session for e-us"}) {
 		t.Errorf("the demoted node holds the keyrings %q, want only data/us and session", rings)
 	}
-	f.intact()
+	f.checkSealedValues()
 }
 
 func TestSealedCopiesFollowTheUpstreamsRegions(t *testing.T) {
@@ -207,13 +207,13 @@ func TestSealedCopiesFollowTheUpstreamsRegions(t *testing.T) {
 	k := f.keeper()
 	want := func(when, crmCopies, booksCopies, hrCopies string) {
 		t.Helper()
-		f.finish(k)
+		f.runUntilIdle(k)
 		for id, copies := range map[string]string{crm: crmCopies, books: booksCopies, hr: hrCopies} {
 			if got := strings.Join(f.copies(id), " "); got != copies {
 				t.Errorf("%s: %s has copies for %q, want %q", when, id, got, copies)
 			}
 		}
-		f.intact()
+		f.checkSealedValues()
 	}
 	want("with one region", "eu", "eu", "eu")
 	f.join("e-us", raftfsm.RoleEdge, "us")
@@ -265,14 +265,14 @@ func TestRegionChangeAddsNewCopiesBeforeRemovingOldOnes(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	f.intact()
+	f.checkSealedValues()
 	if removed != 100 {
 		t.Errorf("%d copies were removed, want 100", removed)
 	}
 }
 
 func TestSecretsStayExposedAfterANodeRemovalUntilReplaced(t *testing.T) {
-	f := world(t)
+	f := newRegionalFixture(t)
 	for _, name := range []string{raftfsm.KeyringControl, raftfsm.KeyringSession, raftfsm.KeyringData("us"), "data/mars"} {
 		if ids := exposedSecrets(f.Read(), name); len(ids) != 0 {
 			t.Errorf("keyring %s lists %q as exposed although no node was removed", name, ids)
@@ -283,7 +283,7 @@ func TestSecretsStayExposedAfterANodeRemovalUntilReplaced(t *testing.T) {
 	wantStrings(t, "after the removal", exposedSecrets(f.Read(), raftfsm.KeyringData("us")), want...)
 	wantStrings(t, "of another region", exposedSecrets(f.Read(), raftfsm.KeyringData("eu")))
 	// Resealing a secret does not undo its exposure.
-	f.finish(f.keeper())
+	f.runUntilIdle(f.keeper())
 	wantStrings(t, "after the rotation", exposedSecrets(f.Read(), raftfsm.KeyringData("us")), want...)
 	if s := f.status(raftfsm.KeyringData("us")); s.Exposed != 4 || s.ExposedIndex == 0 {
 		t.Errorf("status %+v, want 4 exposed secrets and the index of the exposure", s)
@@ -297,7 +297,7 @@ func TestSecretsStayExposedAfterANodeRemovalUntilReplaced(t *testing.T) {
 }
 
 func TestStatusReportsRotationStepHoldersAndValueCounts(t *testing.T) {
-	f := world(t)
+	f := newRegionalFixture(t)
 	f.damage("crm:user/idp#alice", "us", flipHead)
 	k := f.keeper()
 	k.Applied = func(raftfsm.Meta) bool { return false }

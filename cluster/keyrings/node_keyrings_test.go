@@ -20,7 +20,7 @@ func TestFirstCreatesTheClusterKeyrings(t *testing.T) {
 			t.Errorf("keyring %s opened as %q with key %d, want it to match its record %+v", name, k.Name(), k.KeyID(), r)
 		}
 	}
-	f.intact()
+	f.checkSealedValues()
 	key, err := crypto.NewWrapKey()
 	if err != nil {
 		t.Fatal(err)
@@ -85,7 +85,7 @@ func TestNamedKeyringSealsWithTheCurrentPrimaryKey(t *testing.T) {
 	if err := f.keeper().Rotate(t.Context(), raftfsm.KeyringSession); err != nil {
 		t.Fatal(err)
 	}
-	f.finish(f.keeper())
+	f.runUntilIdle(f.keeper())
 	sealed, err := named.Seal(crypto.SecretString("s"), b)
 	if err != nil {
 		t.Fatal(err)
@@ -111,9 +111,9 @@ func TestNodeDropsRetiredKeysFromAnOutdatedCopyOfAKeyring(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.finish(k)
+	f.runUntilIdle(k)
 	f.now = f.now.Add(sessionLife)
-	f.finish(k)
+	f.runUntilIdle(k)
 	f.admit(n, early, nil)
 	for _, name := range []string{raftfsm.KeyringSession, raftfsm.KeyringData("eu")} {
 		r := f.record(name)
@@ -137,7 +137,7 @@ func TestNodeDropsRetiredKeysFromAnOutdatedCopyOfAKeyring(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringData("eu")); err != nil {
 		t.Fatal(err)
 	}
-	f.finish(k)
+	f.runUntilIdle(k)
 	f.admit(n, early, nil)
 	_, err = f.helds["e2"].Keyring(raftfsm.KeyringData("eu"))
 	wantErr(t, err, ErrNotHeld)

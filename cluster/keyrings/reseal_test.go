@@ -36,9 +36,9 @@ func TestRotationResealsManyCredentials_Long(t *testing.T) {
 		return nil
 	}
 	begin := time.Now()
-	f.finish(k)
+	f.runUntilIdle(k)
 	t.Logf("%d credentials in %v", many, time.Since(begin))
-	f.intact()
+	f.checkSealedValues()
 	s := f.status(raftfsm.KeyringData("eu"))
 	if len(s.Keys) != 1 || s.Keys[0].Values != many || s.Step != StepNone {
 		t.Errorf("status %+v, want a finished rotation with %d values under one key", s, many)
@@ -79,8 +79,8 @@ func TestCredentialResealScanStopsAtItsCommandLimit(t *testing.T) {
 	if left := f.status(r.Name).Keys[0].Values; left != 200 {
 		t.Errorf("%d values still use the old key, want 200", left)
 	}
-	f.finish(k)
-	f.intact()
+	f.runUntilIdle(k)
+	f.checkSealedValues()
 }
 
 // After a scan that found no work, the next one waits in proportion to the cost of the last.
@@ -186,8 +186,8 @@ func TestConcurrentWritesSurviveResealing(t *testing.T) {
 			t.Error("test setup: the writes and the resealing never conflicted")
 		}
 		f.intercept, f.now = nil, time.Now()
-		f.finish(f.keeper())
-		f.intact()
+		f.runUntilIdle(f.keeper())
+		f.checkSealedValues()
 		for c := range f.Read().Credentials() {
 			if c.Generation != rounds || len(c.Sealed) != 2 {
 				t.Errorf("%s ends with generation %d and %d copies, want the last generation and 2 copies", c.ID, c.Generation, len(c.Sealed))
@@ -258,8 +258,8 @@ func TestResealDoesNotOverwriteAConcurrentWrite(t *testing.T) {
 		}
 		return nil
 	}
-	f.finish(k)
-	f.intact()
+	f.runUntilIdle(k)
+	f.checkSealedValues()
 	c, _ := f.Read().Credential(id)
 	if !stored || c.Generation != 2 || len(f.record(raftfsm.KeyringData("eu")).Keys) != 1 {
 		t.Errorf("stored = %v, generation %d, keys %+v; want the concurrent write stored as generation 2, and one key",
@@ -295,7 +295,7 @@ func TestValueWrittenAfterTheLastScanIsResealedBeforeItsKeyIsRetired(t *testing.
 		}
 		f.now = f.now.Add(time.Second)
 	}
-	f.intact()
+	f.checkSealedValues()
 	if s := f.status(raftfsm.KeyringData("eu")); refused != 1 || len(s.Keys) != 1 || s.Keys[0].Values != 1 {
 		t.Errorf("retirement was refused %d times with status %+v, want 1 refusal, then one key with one value", refused, s)
 	}
@@ -332,7 +332,7 @@ func TestLargeValuesAreResealed(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringData("eu")); err != nil {
 		t.Fatal(err)
 	}
-	f.finish(k)
+	f.runUntilIdle(k)
 	s := f.status(raftfsm.KeyringData("eu"))
 	if len(s.Keys) != 1 || s.Keys[0].Values != 40 || most.Load() > batchBytes+101<<10 {
 		t.Errorf("status = %+v with batches of up to %d bytes, want one key with 40 values and batches near batchBytes", s, most.Load())

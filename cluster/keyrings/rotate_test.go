@@ -19,15 +19,15 @@ func TestRotateReplacesTheKeysOfAllKeyrings(t *testing.T) {
 	}
 	values := f.everythingSealed()
 	k := f.keeper()
-	f.finish(k)
+	f.runUntilIdle(k)
 	if f.record(raftfsm.KeyringControl).Primary != old[raftfsm.KeyringControl] {
 		t.Fatal("a keyring was rotated although no rotation was requested")
 	}
 	f.rotate(k)
-	f.finish(k)
+	f.runUntilIdle(k)
 	f.now = f.now.Add(sessionLife)
-	f.finish(k)
-	f.intact()
+	f.runUntilIdle(k)
+	f.checkSealedValues()
 	for record := range f.Read().Keyrings() {
 		if record.Primary == old[record.Name] || len(record.Keys) != 1 {
 			t.Errorf("%s: primary = %d, previously %d, keys %+v; want a single new key", record.Name, record.Primary, old[record.Name], record.Keys)
@@ -56,14 +56,14 @@ func TestRotateRefusesUnknownKeyringsAndOverlappingRotations(t *testing.T) {
 		t.Fatal(err)
 	}
 	wantErr(t, k.Rotate(t.Context(), raftfsm.KeyringSession), ErrRotationInProgress)
-	f.finish(k)
+	f.runUntilIdle(k)
 	// The rotation is unfinished because tokens under the old key are still in use.
 	wantErr(t, k.Rotate(t.Context(), raftfsm.KeyringSession), ErrRotationInProgress)
 	f.join("e1", raftfsm.RoleEdge, "eu")
 	edge := f.keeper()
 	edge.Held = f.helds["e1"]
 	f.now = f.now.Add(sessionLife)
-	f.finish(k)
+	f.runUntilIdle(k)
 	wantErr(t, edge.Rotate(t.Context(), raftfsm.KeyringControl), ErrNotHeld)
 }
 

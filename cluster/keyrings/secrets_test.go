@@ -49,9 +49,9 @@ func TestRotationResealsManySecrets_Long(t *testing.T) {
 		return nil
 	}
 	begin := time.Now()
-	f.finish(k)
+	f.runUntilIdle(k)
 	t.Logf("%d secrets in %v", many, time.Since(begin))
-	f.intact()
+	f.checkSealedValues()
 	s := f.status(raftfsm.KeyringControl)
 	// The three extra values are two CA keys and a client secret.
 	if len(s.Keys) != 1 || s.Keys[0].Values != many+3 || s.Step != StepNone || s.Unreadable != 0 {
@@ -73,8 +73,8 @@ func TestRotationResealsTheKeyOfTheNextCA(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringControl); err != nil {
 		t.Fatal(err)
 	}
-	f.finish(k)
-	f.intact()
+	f.runUntilIdle(k)
+	f.checkSealedValues()
 	c, _ := f.Read().Cluster()
 	secret, err := f.helds["v1"].Named(raftfsm.KeyringControl).Open(c.NextCAKey, crypto.Binding{
 		Kind: "ca", ID: clusterID, Generation: c.CAGeneration + 1,
@@ -102,7 +102,7 @@ func TestCorruptSecretBlocksKeyRetirement(t *testing.T) {
 			f.must(replacement{v, flipLast(append([]byte(nil), v.Sealed...))}.command())
 		}
 	}
-	f.finish(k)
+	f.runUntilIdle(k)
 	if n := len(f.record(raftfsm.KeyringControl).Keys); n != 2 {
 		t.Errorf("the keyring has %d keys, want 2", n)
 	}
@@ -112,8 +112,8 @@ func TestCorruptSecretBlocksKeyRetirement(t *testing.T) {
 	}
 	// After the user has connected again, the secret no longer blocks the rotation.
 	f.refreshable("crm", "alice")
-	f.finish(k)
-	f.intact()
+	f.runUntilIdle(k)
+	f.checkSealedValues()
 	if n := len(f.record(raftfsm.KeyringControl).Keys); n != 1 {
 		t.Errorf("the keyring has %d keys, want 1", n)
 	}
@@ -147,8 +147,8 @@ func TestSecretResealScanStopsAtItsCommandLimit(t *testing.T) {
 	if left := f.status(r.Name).Keys[0].Values; left != 202 { // The two extra values are the CA key and the client secret.
 		t.Errorf("%d values still use the old key, want 202", left)
 	}
-	f.finish(k)
-	f.intact()
+	f.runUntilIdle(k)
+	f.checkSealedValues()
 }
 
 // The Keeper scans the secrets when the keyring changes, and otherwise only periodically.
@@ -188,13 +188,13 @@ func TestRemovingAVoterMarksSecretsAsExposed(t *testing.T) {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "eu")
 	k := f.keeper()
-	f.finish(k)
+	f.runUntilIdle(k)
 	f.upstream("crm")
 	alice := raftfsm.RefreshSecret(f.refreshable("crm", "alice"), 1)
 	bob := raftfsm.RefreshSecret(f.refreshable("crm", "bob"), 1)
 	f.remove("v2")
-	f.finish(k)
-	f.intact()
+	f.runUntilIdle(k)
+	f.checkSealedValues()
 	wantStrings(t, "after the removal", exposedSecrets(f.Read(), raftfsm.KeyringControl), "crm", alice, bob)
 	f.refreshable("crm", "alice")
 	wantStrings(t, "after one was replaced", exposedSecrets(f.Read(), raftfsm.KeyringControl), "crm", bob)

@@ -17,7 +17,7 @@ func TestRejectedRevocationIsDroppedOnAllNodes(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, m := range w.nodes {
-			if !ends(m.pending, "no-such-token", "") {
+			if !blocksToken(m.pending, "no-such-token", "") {
 				t.Errorf("%s does not enforce the pending revocation", m.id)
 			}
 		}

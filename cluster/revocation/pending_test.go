@@ -47,14 +47,14 @@ func add(t testing.TB, p *Pending, e Event) {
 	}
 }
 
-func ending(p *Pending, kind raftfsm.SubjectKind, id string) bool {
+func blocksSubject(p *Pending, kind raftfsm.SubjectKind, id string) bool {
 	_, ok := (*p.PendingSubjects())[raftfsm.Subject{Kind: kind, ID: id}]
 	return ok
 }
 
-// ends reports whether the revocation of a token or its agent is pending.
-func ends(p *Pending, token, agent string) bool {
-	return ending(p, raftfsm.RevokeToken, token) || ending(p, raftfsm.RevokeAgent, agent)
+// blocksToken reports whether the revocation of a token or its agent is pending.
+func blocksToken(p *Pending, token, agent string) bool {
+	return blocksSubject(p, raftfsm.RevokeToken, token) || blocksSubject(p, raftfsm.RevokeAgent, agent)
 }
 
 func TestPendingRevocationsBlockTheirSubjectsAcrossRestarts(t *testing.T) {
@@ -68,14 +68,14 @@ func TestPendingRevocationsBlockTheirSubjectsAcrossRestarts(t *testing.T) {
 			what      string
 			got, want bool
 		}{
-			{"a revoked token", ends(p, "t1", "a2"), true},
-			{"a token of a revoked agent", ends(p, "t2", "a1"), true},
-			{"another token", ends(p, "t2", "a2"), false},
-			{"an agent named like a token", ends(p, "a1", "t1"), false},
-			{"an admin token", ends(p, "t1", ""), true},
-			{"another admin token", ends(p, "t2", ""), false},
-			{"a revoked credential", ending(p, raftfsm.RevokeCredential, "crm:gateway"), true},
-			{"another credential", ending(p, raftfsm.RevokeCredential, "t1"), false},
+			{"a revoked token", blocksToken(p, "t1", "a2"), true},
+			{"a token of a revoked agent", blocksToken(p, "t2", "a1"), true},
+			{"another token", blocksToken(p, "t2", "a2"), false},
+			{"an agent named like a token", blocksToken(p, "a1", "t1"), false},
+			{"an admin token", blocksToken(p, "t1", ""), true},
+			{"another admin token", blocksToken(p, "t2", ""), false},
+			{"a revoked credential", blocksSubject(p, raftfsm.RevokeCredential, "crm:gateway"), true},
+			{"another credential", blocksSubject(p, raftfsm.RevokeCredential, "t1"), false},
 		} {
 			if test.got != test.want {
 				t.Errorf("%s: refused %v, want %v", test.what, test.got, test.want)
@@ -104,7 +104,7 @@ func TestDroppingTheLastPendingRevocationUnblocksItsSubject(t *testing.T) {
 	default:
 		t.Error("Changed did not fire after Drop")
 	}
-	if !ends(p, "token-1", "") {
+	if !blocksToken(p, "token-1", "") {
 		t.Error("the subject was unblocked although another of its revocations is pending")
 	}
 	for range 2 { // Drop must be idempotent.
@@ -112,14 +112,14 @@ func TestDroppingTheLastPendingRevocationUnblocksItsSubject(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if ends(p, "token-1", "") || len(p.List()) != 0 {
+	if blocksToken(p, "token-1", "") || len(p.List()) != 0 {
 		t.Error("the subject is still blocked or listed after all its revocations were dropped")
 	}
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 0 {
 		t.Errorf("remaining files = %v (err %v), want none", files, err)
 	}
 	add(t, p, fakeEvent(1)) // A dropped event can be added again.
-	if !ends(open(t, dir), "token-1", "") {
+	if !blocksToken(open(t, dir), "token-1", "") {
 		t.Error("a revocation that was added again did not survive a restart")
 	}
 }
@@ -128,7 +128,7 @@ func TestAddIsIdempotent(t *testing.T) {
 	p := open(t, t.TempDir())
 	var told []string
 	stop := p.Added(func(r raftfsm.Revocation) {
-		if !ends(p, r.Subject, "") {
+		if !blocksToken(p, r.Subject, "") {
 			t.Error("the watcher was called before the revocation took effect")
 		}
 		told = append(told, r.ID)
@@ -151,7 +151,7 @@ func TestAddIsIdempotent(t *testing.T) {
 	if _, err := p.Add(ofKind(fakeEvent(1), raftfsm.RevokeAgent, "a1")); !errors.Is(err, ErrConflict) {
 		t.Errorf("another revocation of that id: %v, want ErrConflict", err)
 	}
-	if ends(p, "", "a1") {
+	if blocksToken(p, "", "a1") {
 		t.Error("the conflicting revocation is in force")
 	}
 	stop()
@@ -184,7 +184,7 @@ func TestAddRefusesNewRevocationsAtThePendingLimit(t *testing.T) {
 	if !errors.Is(err, ErrFull) || !strings.Contains(err.Error(), "quorum") {
 		t.Errorf("got %v, want ErrFull that says what to do", err)
 	}
-	if ends(p, fmt.Sprint("token-", maxPending), "") {
+	if blocksToken(p, fmt.Sprint("token-", maxPending), "") {
 		t.Error("a revocation that was refused at the limit is enforced")
 	}
 	if added, err := p.Add(fakeEvent(7)); added || err != nil {
@@ -256,7 +256,7 @@ func TestCorruptPendingFilesAreReportedAndSetAside(t *testing.T) {
 	}
 	// A damaged event can be received again from another node.
 	add(t, p, fakeEvent(1))
-	if !ends(open(t, dir), "token-1", "") {
+	if !blocksToken(open(t, dir), "token-1", "") {
 		t.Error("a revocation that was added again did not survive a restart")
 	}
 }
@@ -364,7 +364,7 @@ func BenchmarkToken(b *testing.B) {
 	}
 	b.ReportAllocs()
 	for b.Loop() {
-		if ends(p, "another", theAgent) {
+		if blocksToken(p, "another", theAgent) {
 			b.Fatal("a token without a revocation was refused")
 		}
 	}

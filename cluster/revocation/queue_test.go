@@ -42,7 +42,7 @@ func TestOneFailingEventDoesNotBlockOthers(t *testing.T) {
 		w.eventually(2*time.Second, "nodes b and c have all events that they accept", func() bool {
 			return len(w.nodes["b"].pending.List()) == events-1 && len(w.nodes["c"].pending.List()) == events
 		})
-		if ends(w.nodes["b"].pending, "token-0", "") || !ends(w.nodes["c"].pending, "token-0", "") {
+		if blocksToken(w.nodes["b"].pending, "token-0", "") || !blocksToken(w.nodes["c"].pending, "token-0", "") {
 			t.Error("the failing event must be missing on node b only")
 		}
 		if n := most.Load(); n > 2*maxInFlight {

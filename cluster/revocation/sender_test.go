@@ -265,10 +265,10 @@ func TestPendingEventIsDroppedOnlyAfterItIsAppliedLocally(t *testing.T) {
 			t.Fatalf("Revoke = %+v, %v, want the state committed", p, err)
 		}
 		w.always(10*time.Second, "b refuses although its state is old", func() bool {
-			return ends(m.pending, theToken, theAgent) && m.refusesToken(theToken, theAgent)
+			return blocksToken(m.pending, theToken, theAgent) && m.refusesToken(theToken, theAgent)
 		})
 		w.heal()
-		w.eventually(time.Second, "node b drops the pending revocation", func() bool { return !ends(m.pending, theToken, theAgent) })
+		w.eventually(time.Second, "node b drops the pending revocation", func() bool { return !blocksToken(m.pending, theToken, theAgent) })
 		if !m.refusesToken(theToken, theAgent) {
 			t.Error("node b accepts the revoked token")
 		}

@@ -30,7 +30,7 @@ func TestSearchFiltersByCallsFailuresAndApprovals(t *testing.T) {
 		if r.Token != "health-check" {
 			r.Agent = "A"
 		}
-		l.must(t, r)
+		l.mustAppend(t, r)
 	}
 	search := func(stage string) {
 		for _, c := range []struct {

@@ -58,12 +58,12 @@ func (l *life) restart() {
 func (l *life) write() {
 	l.t.Helper()
 	r := Record{ID: fmt.Sprint(len(l.written)), Kind: KindUse, Time: l.now()}
-	l.must(l.t, r)
+	l.mustAppend(l.t, r)
 	l.written, l.at = append(l.written, r), append(l.at, l.passed)
 }
 
-// tidy runs the node's periodic maintenance of the audit log.
-func (l *life) tidy() {
+// runMaintenance runs the node's periodic maintenance of the audit log.
+func (l *life) runMaintenance() {
 	l.t.Helper()
 	if err := l.Compress(); err != nil {
 		l.t.Fatal(err)
@@ -129,17 +129,17 @@ func TestRetentionSurvivesWrongClocks_Long(t *testing.T) {
 						l.restart()
 					}
 					l.write()
-					l.tidy()
+					l.runMaintenance()
 					l.passed += 5 * time.Hour
 				}
-				l.holds(c.late)
+				l.checkRetained(c.late)
 			})
 		}
 	}
 }
 
-// holds checks the records that remain after retention.
-func (l *life) holds(late time.Duration) {
+// checkRetained checks the records that remain after retention.
+func (l *life) checkRetained(late time.Duration) {
 	l.t.Helper()
 	found := ids(l.t, l.Log, Filter{})
 	first := len(l.written) - len(found)
@@ -177,7 +177,7 @@ func TestShortestRetentionDeletesDailyFiles(t *testing.T) {
 	for gap, want := range map[time.Duration]bool{day + time.Second: true, 25 * time.Hour: true, 2 * day: false} {
 		l := &life{t: t}
 		l.restart()
-		l.tidy()
+		l.runMaintenance()
 		for range 3 {
 			l.passed += gap
 			l.write()
@@ -198,12 +198,12 @@ func TestRetentionAppliesToAnIdleNode(t *testing.T) {
 		t.Fatal(err)
 	}
 	l.passed += 2 * day
-	l.tidy()
+	l.runMaintenance()
 	if err := os.Chtimes(l.active.file.Name(), l.now(), l.now()); err != nil { // The file system does not use the simulated clock.
 		t.Fatal(err)
 	}
 	l.passed += kept + day
-	l.tidy()
+	l.runMaintenance()
 	if left := ids(t, l.Log, Filter{}); len(left) != 0 {
 		t.Fatalf("records left after %s = %v, want none", l.passed, left)
 	}
@@ -220,7 +220,7 @@ func TestSegmentOrderSurvivesAClockSetBack(t *testing.T) {
 	l := &life{t: t}
 	l.restart()
 	l.write()
-	l.full()
+	l.markSegmentFull()
 	l.write()
 	segments, err := segmentsIn(l.Dir)
 	if err != nil {
@@ -234,13 +234,13 @@ func TestSegmentOrderSurvivesAClockSetBack(t *testing.T) {
 	l.off = -year
 	l.restart()
 	l.write()
-	l.holds(0)
+	l.checkRetained(0)
 }
 
 // The stored position comes from an earlier log in the same directory, written while the clock ran ahead.
 func TestStreamRestartsOnARecreatedLog(t *testing.T) {
 	l := open(t, t.TempDir())
-	l.must(t, Record{ID: "1"})
+	l.mustAppend(t, Record{ID: "1"})
 	err := l.Stream(t.Context(), Position{Segment: segmentName(time.Now().Add(10 * year)), Offset: 1000}, func(line []byte, _ Position) error {
 		if !strings.Contains(string(line), `"id":"1"`) {
 			t.Errorf("streamed %s, want record 1", line)

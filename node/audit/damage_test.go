@@ -70,7 +70,7 @@ func TestFilteredSearchReportsDamage(t *testing.T) {
 		"text, compressed":     {garbage: `c"m`, isCompressed: true},
 	} {
 		runMachine(t, name, func(m *machine) {
-			m.log.must(m.T, Record{Kind: KindUse, Upstream: "crm", Decision: Allowed})
+			m.log.mustAppend(m.T, Record{Kind: KindUse, Upstream: "crm", Decision: Allowed})
 			m.write(KindUse)
 			if c.isIndexed {
 				m.wantFound()

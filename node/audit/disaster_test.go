@@ -68,7 +68,7 @@ func (m *machine) start(dir string) {
 func (m *machine) write(kind Kind) {
 	time.Sleep(time.Second)
 	r := Record{Time: time.Now().UTC(), ID: fmt.Sprint(m.Uint32()), Kind: kind, Reason: strings.Repeat("x", m.IntN(300))}
-	m.log.must(m.T, r)
+	m.log.mustAppend(m.T, r)
 	m.records = append(m.records, modelRecord{r, m.log.End()})
 	m.running = append(m.running, m.read(m.log.runningPath()))
 }
@@ -80,7 +80,7 @@ func (m *machine) anchor() {
 }
 
 func (m *machine) rotate() {
-	m.log.full()
+	m.log.markSegmentFull()
 	m.write(KindUse)
 }
 

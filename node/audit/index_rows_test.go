@@ -28,10 +28,10 @@ func crossed(t *testing.T) (*Log, segment) {
 	} {
 		// The times are fixed because they affect hash collisions in the index.
 		r.ID, r.Time = fmt.Sprint(i), time.Date(2026, 12, 1, 0, 0, i, 0, time.UTC)
-		l.must(t, r)
+		l.mustAppend(t, r)
 	}
-	l.full()
-	l.must(t, Record{ID: "last"})
+	l.markSegmentFull()
+	l.mustAppend(t, Record{ID: "last"})
 	succeeds(t, l.Compress())
 	segments, err := segmentsIn(l.Dir)
 	succeeds(t, err)
@@ -117,7 +117,7 @@ func BenchmarkTermsThatNeverMeet(b *testing.B) {
 			l.flush()
 		}
 	}
-	l.full()
+	l.markSegmentFull()
 	succeeds(b, l.Append(b.Context(), Record{ID: "last"}))
 	succeeds(b, l.Compress())
 	segments, err := segmentsIn(l.Dir)

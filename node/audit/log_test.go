@@ -23,7 +23,7 @@ func open(t *testing.T, dir string) *Log {
 	return l
 }
 
-func (l *Log) must(t *testing.T, r Record) {
+func (l *Log) mustAppend(t *testing.T, r Record) {
 	t.Helper()
 	if err := l.Append(t.Context(), r); err != nil {
 		t.Fatal(err)
@@ -45,9 +45,9 @@ func TestSearchReturnsTheRecordsThatMatchTheFilter(t *testing.T) {
 	l := open(t, t.TempDir())
 	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for i, agent := range []string{"A", "B", "A", "B", "A"} {
-		l.must(t, Record{ID: fmt.Sprint(i), Kind: KindUse, Agent: agent, Decision: Allowed, Time: at.Add(time.Duration(i) * time.Hour)})
+		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: KindUse, Agent: agent, Decision: Allowed, Time: at.Add(time.Duration(i) * time.Hour)})
 	}
-	l.must(t, Record{ID: "admin", Kind: KindAdmin, Time: at.Add(9 * time.Hour)})
+	l.mustAppend(t, Record{ID: "admin", Kind: KindAdmin, Time: at.Add(9 * time.Hour)})
 	for _, c := range []struct {
 		f    Filter
 		want string
@@ -72,7 +72,7 @@ func TestPagingYieldsEachRecordOnce(t *testing.T) {
 	var all []string
 	for i := range 23 {
 		all = append(all, fmt.Sprint(i))
-		l.must(t, Record{ID: all[i], Kind: KindUse, Time: at.Add(time.Duration(i/7) * time.Millisecond)})
+		l.mustAppend(t, Record{ID: all[i], Kind: KindUse, Time: at.Add(time.Duration(i/7) * time.Millisecond)})
 	}
 	for limit := 1; limit < 25; limit++ {
 		var read []string
@@ -124,7 +124,7 @@ func TestTokenFilterMatchesBothUsesAndChangesOfAToken(t *testing.T) {
 func TestLogRecoversFromATruncatedLastLine(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
-	l.must(t, Record{ID: "1"})
+	l.mustAppend(t, Record{ID: "1"})
 	path := l.file.Name()
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
@@ -140,7 +140,7 @@ func TestLogRecoversFromATruncatedLastLine(t *testing.T) {
 		t.Fatal(err)
 	}
 	l = open(t, dir)
-	l.must(t, Record{ID: "3"})
+	l.mustAppend(t, Record{ID: "3"})
 	if got := fmt.Sprint(ids(t, l, Filter{})); got != "[1 3]" {
 		t.Fatalf("records after a crash within a line = %s, want [1 3]", got)
 	}
@@ -180,7 +180,7 @@ func TestFollowDeliversEachNewRecordOnceAcrossSegments(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	l := open(t, t.TempDir())
-	l.must(t, Record{ID: "before", Agent: "A"})
+	l.mustAppend(t, Record{ID: "before", Agent: "A"})
 	const each = 50
 	got := make(chan string, 4*each)
 	begun := make(chan struct{})
@@ -201,10 +201,10 @@ func TestFollowDeliversEachNewRecordOnceAcrossSegments(t *testing.T) {
 	for w := range 2 {
 		writers.Go(func() {
 			for i := range each {
-				l.must(t, Record{ID: fmt.Sprintf("%d-%d", w, i), Agent: "A"})
-				l.must(t, Record{ID: "other", Agent: "B"})
+				l.mustAppend(t, Record{ID: fmt.Sprintf("%d-%d", w, i), Agent: "A"})
+				l.mustAppend(t, Record{ID: "other", Agent: "B"})
 				if i == each/2 && w == 0 {
-					l.full()
+					l.markSegmentFull()
 				}
 			}
 		})

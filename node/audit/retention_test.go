@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// full marks the active segment as full, so that the next record begins a new one.
-func (l *Log) full() {
+// markSegmentFull marks the active segment as full, so that the next record begins a new one.
+func (l *Log) markSegmentFull() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for l.writing {
@@ -27,10 +27,10 @@ func TestRetentionLeavesAVerifiableLog(t *testing.T) {
 	l := open(t, dir)
 	now := time.Now().Add(time.Hour)
 	l.now = func() time.Time { return now }
-	l.full()
+	l.markSegmentFull()
 	for day := range 5 {
 		for i := range 3 {
-			l.must(t, Record{ID: fmt.Sprint(day, ".", i)})
+			l.mustAppend(t, Record{ID: fmt.Sprint(day, ".", i)})
 		}
 		now = now.Add(25 * time.Hour) // The log begins a new segment after a day.
 	}
@@ -92,7 +92,7 @@ func TestRetentionLeavesAVerifiableLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := open(t, dir)
-	again.must(t, Record{ID: "next"})
+	again.mustAppend(t, Record{ID: "next"})
 	if again.chain == head {
 		t.Error("the hash chain did not advance after reopening")
 	}

@@ -60,7 +60,7 @@ func TestIndexedSearchMatchesAFullScan_Long(t *testing.T) {
 		for i := range rapid.IntRange(1, 60).Draw(t, "records") {
 			switch rapid.IntRange(0, 40).Draw(t, "event") {
 			case 0:
-				l.full()
+				l.markSegmentFull()
 			case 1:
 				if err := l.Compress(); err != nil {
 					t.Fatal(err)
@@ -102,10 +102,10 @@ func TestMissingOrStaleIndexIsRebuilt(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
 	for i := range 50 {
-		l.must(t, Record{ID: fmt.Sprint(i), Agent: "A", Item: strings.Repeat("x", 50<<10)})
+		l.mustAppend(t, Record{ID: fmt.Sprint(i), Agent: "A", Item: strings.Repeat("x", 50<<10)})
 	}
-	l.full()
-	l.must(t, Record{ID: "last"})
+	l.markSegmentFull()
+	l.mustAppend(t, Record{ID: "last"})
 	if err := l.Compress(); err != nil {
 		t.Fatal(err)
 	}
@@ -137,10 +137,10 @@ func TestSearchSurvivesConcurrentCompression(t *testing.T) {
 	l := open(t, t.TempDir())
 	const records = 100 // This many records span several index blocks.
 	for range records {
-		l.must(t, Record{Kind: KindUse, Reason: strings.Repeat("x", 60<<10)})
+		l.mustAppend(t, Record{Kind: KindUse, Reason: strings.Repeat("x", 60<<10)})
 	}
-	l.full()
-	l.must(t, Record{Kind: KindUse})
+	l.markSegmentFull()
+	l.mustAppend(t, Record{Kind: KindUse})
 	found := 0
 	err := l.Search(t.Context(), Filter{Kind: string(KindUse)}, func(Record) bool {
 		found++

@@ -67,11 +67,11 @@ func TestAdminRecordsShareFsyncsAndDoNotDelayCallRecords(t *testing.T) {
 		began := time.Now()
 		var changes sync.WaitGroup
 		for range 50 {
-			changes.Go(func() { l.must(t, Record{Kind: KindAdmin}) })
+			changes.Go(func() { l.mustAppend(t, Record{Kind: KindAdmin}) })
 			synctest.Wait()
 		}
-		l.must(t, Record{Kind: KindUse})
-		l.must(t, Record{Kind: KindAdmin, Decision: Denied})
+		l.mustAppend(t, Record{Kind: KindUse})
+		l.mustAppend(t, Record{Kind: KindAdmin, Decision: Denied})
 		if waited := time.Since(began); waited > 0 {
 			t.Errorf("a call and a refusal waited %s for the sync of a change", waited)
 		}

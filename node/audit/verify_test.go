@@ -19,10 +19,10 @@ func writtenAudit(t *testing.T) (dir string, head Chain) {
 	for segment := range 3 {
 		l := open(t, dir)
 		if segment > 0 {
-			l.full()
+			l.markSegmentFull()
 		}
 		for i := range 5 {
-			l.must(t, Record{ID: fmt.Sprint(segment, ".", i), Kind: KindUse, Agent: "A", Item: "chain\",\"chain\":\""})
+			l.mustAppend(t, Record{ID: fmt.Sprint(segment, ".", i), Kind: KindUse, Agent: "A", Item: "chain\",\"chain\":\""})
 		}
 		var err error
 		if head, err = l.Head(); err != nil {
@@ -90,7 +90,7 @@ func TestVerifyDetectsARewrittenLog(t *testing.T) {
 	forged := t.TempDir()
 	l := open(t, forged)
 	for i := range 15 {
-		l.must(t, Record{ID: fmt.Sprint(i), Kind: KindUse, Agent: "B"})
+		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: KindUse, Agent: "B"})
 	}
 	if _, err := Verify(forged, func(string) (Known, bool) { return Known{Head: head}, true }); !errors.Is(err, ErrTampered) {
 		t.Errorf("Verify of a forged log = %v, want ErrTampered", err)
@@ -153,9 +153,9 @@ func TestRecordsStayUnprovenUntilTheirChainHeadIsReportedToTheCluster(t *testing
 func TestTruncatedLineIsNotTampering(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
-	l.must(t, Record{ID: "1"})
+	l.mustAppend(t, Record{ID: "1"})
 	whole := l.size
-	l.must(t, Record{ID: "2"})
+	l.mustAppend(t, Record{ID: "2"})
 	full, path := l.size, l.file.Name()
 	text, err := os.ReadFile(path)
 	if err != nil {
@@ -166,7 +166,7 @@ func TestTruncatedLineIsNotTampering(t *testing.T) {
 			t.Fatal(err)
 		}
 		again := open(t, dir)
-		again.must(t, Record{ID: "3"})
+		again.mustAppend(t, Record{ID: "3"})
 		head, err := again.Head()
 		if err != nil {
 			t.Fatal(err)
@@ -221,14 +221,14 @@ func TestVerifyDetectsAnEmptiedLog(t *testing.T) {
 func TestWriteOrderSurvivesAClockSetBack(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
-	l.must(t, Record{ID: "1"})
+	l.mustAppend(t, Record{ID: "1"})
 	l.now = func() time.Time { return time.Now().Add(-48 * time.Hour) }
-	l.full()
-	l.must(t, Record{ID: "2"})
+	l.markSegmentFull()
+	l.mustAppend(t, Record{ID: "2"})
 	if err := l.Compress(); err != nil {
 		t.Fatal(err)
 	}
-	l.must(t, Record{ID: "3"})
+	l.mustAppend(t, Record{ID: "3"})
 	if got := fmt.Sprint(ids(t, l, Filter{})); got != "[1 2 3]" {
 		t.Errorf("records = %s, want [1 2 3]", got)
 	}
