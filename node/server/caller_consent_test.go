@@ -5,6 +5,8 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 )
 
 // These parts of TestMCPClientSignsInAcrossNodes try to get another party's access.
@@ -139,11 +141,11 @@ func consentIsAsked(c *callers) {
 		policy,
 	)
 	formToken := func(p page) string {
-		input := inputPattern.FindStringSubmatch(p.text)
-		if input == nil || input[1] != "form" {
+		forms, err := browsertest.Forms(p.text)
+		if err != nil || len(forms) == 0 || !forms[0].Hidden.Has("form") {
 			c.t.Fatalf("the first form has no CSRF token: %s", p.text)
 		}
-		return input[2]
+		return forms[0].Hidden.Get("form")
 	}
 	token := formToken(consent)
 	_, query, _ := strings.Cut(a.address(nil), "?")

@@ -9,7 +9,9 @@ func TestATeamsUpstreamHasItsOwnOAuthClient(t *testing.T) {
 			f := launch(t)
 			p := newPeople(t, onlyModernEra, f)
 			if reader := newBrowser(t, p.idp, f).client; readsDocuments {
-				p.at.as(func(i *issuer) { i.Document = func(id string) (string, error) { return readDocument(reader, id) } })
+				p.at.as(func(i *issuer) {
+					i.Document = func(id string) (string, error) { return readDocument(&reader.Client, id) }
+				})
 			}
 			alice := p.token("corp#alice")
 			refreshes := func() {

@@ -2,16 +2,13 @@ package server
 
 import (
 	"crypto/tls"
-	"html"
-	"io"
 	"maps"
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
-	"regexp"
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
@@ -21,7 +18,7 @@ const publicAddress = "https://gateway.example"
 // browser is a person's browser. The public address leads it to the node of its choice.
 type browser struct {
 	t      *testing.T
-	client *http.Client
+	client *browsertest.Browser
 	// to says which node serves a path.
 	to func(path string) *fixture
 	// fill holds the values that the user types into forms.
@@ -61,18 +58,14 @@ func (p publicly) RoundTrip(r *http.Request) (*http.Response, error) {
 // newBrowser opens a browser that reaches everything through one node.
 func newBrowser(t *testing.T, idp *oauthtest.Provider, node *fixture) *browser {
 	t.Helper()
-	jar, err := cookiejar.New(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
 	roots := node.roots.Clone()
 	roots.AddCert(idp.Server.Certificate())
 	b := &browser{t: t, to: func(string) *fixture { return node }}
 	rt := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}
 	cleanUp(t, rt.CloseIdleConnections)
-	b.client = &http.Client{
-		Jar: jar, Transport: publicly{rt, b}, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
-	}
+	b.client = browsertest.New(publicly{rt, b})
+	b.client.Origin = publicAddress
+	b.client.StopAtRedirects()
 	return b
 }
 
@@ -82,83 +75,55 @@ func (b *browser) open(address string) page {
 	if strings.HasPrefix(address, "/") {
 		address = publicAddress + address
 	}
-	r, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, address, nil)
+	return b.followFrom(b.client.Open(b.t.Context(), address))
+}
+
+// follow sends a request, and follows the redirects.
+func (b *browser) follow(r *http.Request) page {
+	b.t.Helper()
+	return b.followFrom(b.client.Load(r))
+}
+
+// followFrom takes the result of a request, and follows its redirects and Refresh headers to the last page.
+func (b *browser) followFrom(p *browsertest.Page, err error) page {
+	b.t.Helper()
+	const maxRequests = 12
+	for requests := 1; err == nil && p.Next() != ""; requests++ {
+		next, parseErr := p.Request.URL.Parse(p.Next())
+		if parseErr != nil {
+			b.t.Fatalf("%s redirects to the invalid URL %q: %v", p.Request.URL, p.Next(), parseErr)
+		}
+		if requests == maxRequests {
+			b.t.Fatalf("too many redirects, the last to %s", next)
+		}
+		p, err = b.client.Open(b.t.Context(), next.String())
+	}
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	return b.follow(r)
-}
-
-func (b *browser) follow(r *http.Request) page {
-	b.t.Helper()
-	for range 12 {
-		p := b.load(r)
-		next := p.Header.Get("Location")
-		if p.StatusCode/100 != 3 {
-			_, next, _ = strings.Cut(p.Header.Get("Refresh"), "url=")
-		}
-		if next == "" {
-			return p
-		}
-		at, err := p.Request.URL.Parse(next)
-		if err != nil {
-			b.t.Fatalf("%s redirects to the invalid URL %q: %v", p.Request.URL, next, err)
-		}
-		if r, err = http.NewRequestWithContext(b.t.Context(), http.MethodGet, at.String(), nil); err != nil {
-			b.t.Fatal(err)
-		}
-	}
-	b.t.Fatalf("too many redirects, the last to %s", r.URL)
-	return page{}
+	return page{p.Response, p.Source}
 }
 
 // load makes one request.
 func (b *browser) load(r *http.Request) page {
 	b.t.Helper()
-	resp, err := b.client.Do(r)
+	p, err := b.client.Load(r)
 	if err != nil {
 		b.t.Fatalf("%s %s failed: %v", r.Method, r.URL, err)
 	}
-	defer resp.Body.Close()
-	text, err := io.ReadAll(resp.Body)
-	if err != nil {
-		b.t.Fatalf("%s %s failed: %v", r.Method, r.URL, err)
-	}
-	return page{resp, string(text)}
+	return page{p.Response, p.Source}
 }
-
-var (
-	formPattern  = regexp.MustCompile(`(?s)<form method="post" action="([^"]*)">(.*?)</form>`)
-	inputPattern = regexp.MustCompile(`<input type="hidden" name="([^"]*)" value="([^"]*)">`)
-)
 
 // press submits the form with the given button, and follows the redirects.
 func (b *browser) press(p page, button string) page {
 	b.t.Helper()
-	for _, form := range formPattern.FindAllStringSubmatch(p.text, -1) {
-		if !strings.Contains(form[2], `value="`+button+`"`) {
-			continue
-		}
-		values := url.Values{"do": {button}}
-		for _, input := range inputPattern.FindAllStringSubmatch(form[2], -1) {
-			values.Set(input[1], html.UnescapeString(input[2]))
-		}
-		maps.Copy(values, b.fill)
-		at, err := p.Request.URL.Parse(html.UnescapeString(form[1]))
-		if err != nil {
-			b.t.Fatal(err)
-		}
-		r, err := http.NewRequestWithContext(b.t.Context(), http.MethodPost, at.String(), strings.NewReader(values.Encode()))
-		if err != nil {
-			b.t.Fatal(err)
-		}
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		r.Header.Set("Origin", publicAddress)
-		r.Header.Set("Sec-Fetch-Site", "same-origin")
-		return b.follow(r)
+	form, err := browsertest.FormWithButton(p.text, button)
+	if err != nil {
+		b.t.Fatalf("%s: %v: %d %s", p.Request.URL, err, p.StatusCode, p.text)
 	}
-	b.t.Fatalf("%s has no button %s: %d %s", p.Request.URL, button, p.StatusCode, p.text)
-	return page{}
+	filled := url.Values{"do": {button}}
+	maps.Copy(filled, b.fill)
+	return b.followFrom(b.client.Submit(b.t.Context(), p.Request.URL, form, filled))
 }
 
 // connect follows a link of the connect page to its end, and agrees to everything.

@@ -123,7 +123,7 @@ func TestIssuerReadsTheClientMetadataDocument(t *testing.T) {
 	b := newBrowser(t, p.idp, f)
 	reader := newBrowser(t, p.idp, f).client
 	p.at.as(func(i *issuer) {
-		i.Document = func(id string) (string, error) { return readDocument(reader, id) }
+		i.Document = func(id string) (string, error) { return readDocument(&reader.Client, id) }
 	})
 	alice := p.token("corp#alice")
 	b.connect(p.refused(alice))

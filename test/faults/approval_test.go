@@ -37,8 +37,7 @@ func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
 	h, err := startHub(c.Network.Host(), time.Hour, clock{time.Now()})
 	r.must(err)
 	defer func() { r.must(h.close()) }()
-	r.users, err = newPeople(c, h, 1)
-	r.must(err)
+	r.users = newPeople(c, h, 1)
 	defer r.users.close()
 	r.must(errors.Join(
 		h.configure(ctx, c),
@@ -222,15 +221,15 @@ func (r *approvalRun) call(ctx context.Context, node int, token, call string) st
 
 // decide signs in at a node, and presses a button on a request's page.
 func (r *approvalRun) decide(ctx context.Context, node int, link, decision string) error {
-	browser := &http.Client{Jar: r.users.jars["u0"], Transport: person{r.users, "u0", node}, Timeout: browserTime}
-	page, err := read(browser, ctx, http.MethodGet, link, nil)
+	browser := r.users.browserOf("u0", node)
+	page, err := requireOK(browser.Open(ctx, link))
 	if err != nil {
 		return err
 	}
-	token := formToken.FindStringSubmatch(page.body)
+	token := formToken.FindStringSubmatch(page.Source)
 	if token == nil {
 		return errors.New("the request's page has no form")
 	}
-	_, err = read(browser, ctx, http.MethodPost, link, url.Values{"form": {token[1]}, "do": {decision}})
+	_, err = requireOK(browser.Send(ctx, link, url.Values{"form": {token[1]}, "do": {decision}}))
 	return err
 }

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"net/http/cookiejar"
 	"net/http/httputil"
 	"net/url"
 	"os"
@@ -208,9 +207,8 @@ func statusOf(answer *Answer, err error) string {
 
 // signIn opens a page with a new browser, which has to sign in first.
 func (o *outages) signIn(ctx context.Context, node int) string {
-	jar, _ := cookiejar.New(nil) // cannot fail without options
-	browser := &http.Client{Jar: jar, Transport: person{o.people, "visitor", node}}
-	if _, err := read(browser, ctx, http.MethodGet, publicURL+"/connect/"+ledger, nil); err != nil {
+	browser := o.people.newBrowser("visitor", node)
+	if _, err := requireOK(browser.Open(ctx, publicURL+"/connect/"+ledger)); err != nil {
 		return err.Error()
 	}
 	return "200"
@@ -277,8 +275,7 @@ func formOutages(ctx context.Context, t *testing.T) *outages {
 	}
 	o.hub, err = startHub(o.Network.Host(), time.Hour, o.clock)
 	o.must(err)
-	o.people, err = newPeople(o.Cluster, o.hub, 3)
-	o.must(err)
+	o.people = newPeople(o.Cluster, o.hub, 3)
 	t.Cleanup(func() {
 		o.people.close()
 		if err := errors.Join(o.Run.Close(), o.hub.close()); err != nil {

@@ -7,17 +7,16 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"io"
 	"math/rand/v2"
 	"net"
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
 	"regexp"
 	"strings"
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
@@ -45,7 +44,7 @@ const (
 	connectPause = 300 * time.Millisecond
 )
 
-func newPeople(c *Cluster, h *hub, n int) (*people, error) {
+func newPeople(c *Cluster, h *hub, n int) *people {
 	p := &people{
 		cluster: c, hub: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: h.roots}, MaxIdleConnsPerHost: browsers},
 		jars:    map[string]http.CookieJar{},
@@ -53,13 +52,10 @@ func newPeople(c *Cluster, h *hub, n int) (*people, error) {
 	}
 	for i := range n {
 		name := fmt.Sprintf("u%d", i)
-		jar, err := cookiejar.New(nil)
-		if err != nil {
-			return nil, err
-		}
-		p.names, p.jars[name] = append(p.names, name), jar
+		p.names = append(p.names, name)
+		p.jars[name] = browsertest.NewJar()
 	}
-	return p, nil
+	return p
 }
 
 // credentialOf returns the id of a user's credential. userOf is its inverse.
@@ -100,56 +96,57 @@ var formToken = regexp.MustCompile(`name="form" value="([^"]+)"`)
 
 // visit walks through the pages once, and signs in if necessary.
 func (p *people) visit(ctx context.Context, user string) error {
-	b := &http.Client{Jar: p.jars[user], Transport: person{p, user, rand.IntN(len(p.cluster.Nodes))}, Timeout: browserTime}
-	page, err := read(b, ctx, http.MethodGet, publicURL+"/connect/"+ledger, nil)
+	b := p.browserOf(user, rand.IntN(len(p.cluster.Nodes)))
+	page, err := requireOK(b.Open(ctx, publicURL+"/connect/"+ledger))
 	if err != nil {
 		return fmt.Errorf("open the consent page: %w", err)
 	}
-	token := formToken.FindStringSubmatch(page.body)
+	token := formToken.FindStringSubmatch(page.Source)
 	if token == nil {
 		return errors.New("the consent page has no form")
 	}
-	page, err = read(b, ctx, http.MethodPost, publicURL+"/connect/"+ledger, url.Values{"form": {token[1]}, "do": {"connect"}})
+	page, err = requireOK(b.Send(ctx, publicURL+"/connect/"+ledger, url.Values{"form": {token[1]}, "do": {"connect"}}))
 	if err != nil {
 		return fmt.Errorf("consent: %w", err)
 	}
-	_, address, ok := strings.Cut(page.refresh, "url=")
-	if !ok {
+	address := page.Next()
+	if address == "" {
 		return errors.New("the consent leads nowhere")
 	}
-	if page, err = read(b, ctx, http.MethodGet, address, nil); err != nil {
+	if page, err = requireOK(b.Open(ctx, address)); err != nil {
 		return fmt.Errorf("come back: %w", err)
 	}
-	if !strings.Contains(page.body, ledger+" is connected") {
+	if !strings.Contains(page.Source, ledger+" is connected") {
 		return errors.New("the last page does not say that it is connected")
 	}
 	return nil
 }
 
-type webPage struct{ body, refresh string }
+// newBrowser returns a browser without cookies that reaches the gateway at one node. Its forms have Origin, but no Sec-Fetch-Site.
+func (p *people) newBrowser(user string, node int) *browsertest.Browser {
+	b := browsertest.New(person{p, user, node})
+	b.Origin = publicURL
+	b.FetchSite = ""
+	return b
+}
 
-func read(b *http.Client, ctx context.Context, method, address string, form url.Values) (webPage, error) {
-	r, err := http.NewRequestWithContext(ctx, method, address, strings.NewReader(form.Encode()))
+// browserOf returns a browser that has the cookies of the user's earlier visits, and a time limit for each page.
+func (p *people) browserOf(user string, node int) *browsertest.Browser {
+	b := p.newBrowser(user, node)
+	b.Jar = p.jars[user]
+	b.Timeout = browserTime
+	return b
+}
+
+// requireOK takes the result of a request, and turns any status but 200 into an error.
+func requireOK(page *browsertest.Page, err error) (*browsertest.Page, error) {
 	if err != nil {
-		return webPage{}, err
+		return nil, plain(err)
 	}
-	if form != nil {
-		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-		r.Header.Set("Origin", publicURL)
+	if page.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("status %d", page.StatusCode)
 	}
-	resp, err := b.Do(r)
-	if err != nil {
-		return webPage{}, plain(err)
-	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(resp.Body, 1<<20))
-	if err != nil {
-		return webPage{}, plain(err)
-	}
-	if resp.StatusCode != http.StatusOK {
-		return webPage{}, fmt.Errorf("status %d", resp.StatusCode)
-	}
-	return webPage{body: string(body), refresh: resp.Header.Get("Refresh")}, nil
+	return page, nil
 }
 
 // plain removes the variable parts of an error, so that equal errors can be counted.

@@ -50,10 +50,7 @@ func NewRefreshRun(s Settings, users int) (*RefreshRun, error) {
 	if err != nil {
 		return nil, errors.Join(err, r.steps.close(), c.Close())
 	}
-	r.people, err = newPeople(c, r.hub, users)
-	if err != nil {
-		return nil, errors.Join(err, r.Close())
-	}
+	r.people = newPeople(c, r.hub, users)
 	for _, n := range c.Nodes {
 		n.env = append(n.env, stepsVariable+"="+r.steps.path)
 	}

@@ -5,13 +5,13 @@ package faults
 import (
 	"context"
 	"fmt"
-	"net/http/cookiejar"
 	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
@@ -90,9 +90,7 @@ func (u *upgrade) command(ctx context.Context, program, want string, args ...str
 // signInAgain has a person sign in with a new browser, and connect their account again.
 func (u *upgrade) signInAgain(ctx context.Context, person string) {
 	u.t.Helper()
-	jar, err := cookiejar.New(nil)
-	u.must(err)
-	u.people.jars[person] = jar
+	u.people.jars[person] = browsertest.NewJar()
 	u.must(u.await(ctx, person+" to sign in", func(ctx context.Context) error { return u.people.visit(ctx, person) }))
 }
 

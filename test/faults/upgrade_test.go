@@ -106,8 +106,7 @@ func newUpgrade(t *testing.T) *upgrade {
 		return u.hub.as.Unexpired(h) || (h.Get("Authorization") == "" && h.Get("Mcp-Method") == "tools/list")
 	}
 	u.hub.mux.Handle("/mcp", &upstream{oracle: r.oracle, clock: r.clock, findings: r.Findings, accepts: accepts})
-	u.people, err = newPeople(r.Cluster, u.hub, upgradePeople)
-	u.must(err)
+	u.people = newPeople(r.Cluster, u.hub, upgradePeople)
 	t.Cleanup(u.people.close)
 	u.watcher = newWatcher(r.Cluster, r.clock, upgradePeople, func(user string) { r.Findings.Add("credential lost", "that of %s", user) })
 	return u

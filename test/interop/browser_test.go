@@ -6,22 +6,20 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"io"
 	"net"
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
 	"regexp"
 	"strings"
 	"testing"
 
-	"golang.org/x/net/html"
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 )
 
 // browser is a person's browser: it keeps cookies, follows redirects, and sends
 // the forms of pages as a browser without scripts does.
 type browser struct {
-	http   *http.Client
+	http   *browsertest.Browser
 	public string // authority of the gateway's public URL
 	node   *node  // that answers there
 }
@@ -34,16 +32,12 @@ func newBrowser(t *testing.T, n *node, publicURL string) *browser {
 	if err != nil {
 		t.Fatal(err)
 	}
-	jar, err := cookiejar.New(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
 	b := &browser{public: at.Host, node: n}
-	b.http = &http.Client{Jar: jar, Transport: &http.Transport{
+	b.http = browsertest.New(&http.Transport{
 		DialContext:       b.dial,
 		DisableKeepAlives: true, // another node may be meant the next time
 		TLSClientConfig:   &tls.Config{RootCAs: n.roots},
-	}}
+	})
 	return b
 }
 
@@ -62,40 +56,16 @@ type page struct {
 	// next is where the page sends the browser by itself, empty if nowhere.
 	next  string
 	body  string
-	forms []form
-}
-
-type form struct {
-	action string
-	values url.Values // of its hidden fields
+	forms []browsertest.Form
 }
 
 func (b *browser) open(ctx context.Context, address string) (*page, error) {
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
-	if err != nil {
-		return nil, err
-	}
-	return b.load(req)
+	return parsePage(b.http.Open(ctx, address))
 }
 
 // send fills a form in and sends it.
-func (b *browser) send(ctx context.Context, p *page, f form, filled url.Values) (*page, error) {
-	to, err := p.at.Parse(f.action)
-	if err != nil {
-		return nil, err
-	}
-	for name, values := range f.values {
-		if !filled.Has(name) {
-			filled[name] = values
-		}
-	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.String(), strings.NewReader(filled.Encode()))
-	if err != nil {
-		return nil, err
-	}
-	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	req.Header.Set("Sec-Fetch-Site", "same-origin")
-	return b.load(req)
+func (b *browser) send(ctx context.Context, p *page, f browsertest.Form, filled url.Values) (*page, error) {
+	return parsePage(b.http.Submit(ctx, p.at, f, filled))
 }
 
 // submit sends the page's form whose address contains a text.
@@ -107,62 +77,27 @@ func (b *browser) submit(ctx context.Context, p *page, to string, filled url.Val
 	return b.send(ctx, p, f, filled)
 }
 
-var refresh = regexp.MustCompile(`^0; ?url=(.*)$`)
+func (b *browser) load(req *http.Request) (*page, error) { return parsePage(b.http.Load(req)) }
 
-func (b *browser) load(req *http.Request) (*page, error) {
-	resp, err := b.http.Do(req)
+func parsePage(loaded *browsertest.Page, err error) (*page, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
+	forms, err := browsertest.Forms(loaded.Source)
 	if err != nil {
 		return nil, err
 	}
-	p := &page{at: resp.Request.URL, status: resp.StatusCode, body: string(body)}
-	if to := refresh.FindStringSubmatch(resp.Header.Get("Refresh")); to != nil {
-		p.next = to[1]
-	}
-	root, err := html.Parse(strings.NewReader(p.body))
-	if err != nil {
-		return nil, err
-	}
-	p.findForms(root)
-	return p, nil
-}
-
-func (p *page) findForms(n *html.Node) {
-	if n.Type == html.ElementNode {
-		switch attributes := attributesOf(n); n.Data {
-		case "form":
-			p.forms = append(p.forms, form{action: attributes["action"], values: url.Values{}})
-		case "input":
-			if attributes["type"] == "hidden" && len(p.forms) > 0 {
-				p.forms[len(p.forms)-1].values.Set(attributes["name"], attributes["value"])
-			}
-		}
-	}
-	for child := n.FirstChild; child != nil; child = child.NextSibling {
-		p.findForms(child)
-	}
-}
-
-func attributesOf(n *html.Node) map[string]string {
-	all := map[string]string{}
-	for _, a := range n.Attr {
-		all[a.Key] = a.Val
-	}
-	return all
+	return &page{at: loaded.Request.URL, status: loaded.StatusCode, next: loaded.ImmediateRefresh(), body: loaded.Source, forms: forms}, nil
 }
 
 // form finds the form that is sent to addresses that contain a text.
-func (p *page) form(to string) (form, error) {
+func (p *page) form(to string) (browsertest.Form, error) {
 	for _, f := range p.forms {
-		if strings.Contains(f.action, to) {
+		if strings.Contains(f.Action, to) {
 			return f, nil
 		}
 	}
-	return form{}, fmt.Errorf("no form to %s on %s", to, p)
+	return browsertest.Form{}, fmt.Errorf("no form to %s on %s", to, p)
 }
 
 func (p *page) String() string {
@@ -190,9 +125,9 @@ func (b *browser) agree(ctx context.Context, p *page, user string) (*page, error
 			return nil, err
 		}
 		filled := url.Values{}
-		if f.values.Get("prompt") == "login" {
+		if f.Hidden.Get("prompt") == "login" {
 			filled = url.Values{"login": {user}, "password": {"any"}}
-		} else if action == "" && !f.values.Has("confirm") {
+		} else if action == "" && !f.Hidden.Has("confirm") {
 			filled = url.Values{"user": {user}, "password": {user}}
 		}
 		if p, err = b.send(ctx, p, f, filled); err != nil {

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
 )
 
@@ -104,7 +105,9 @@ func signInAtEmulator(t *testing.T, b *browser, email string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := slices.IndexFunc(p.forms, func(f form) bool { return f.values.Get("email") == email || f.values.Get("user_ref") == "00uann" })
+	at := slices.IndexFunc(p.forms, func(f browsertest.Form) bool {
+		return f.Hidden.Get("email") == email || f.Hidden.Get("user_ref") == "00uann"
+	})
 	if at < 0 {
 		t.Fatalf("%s is not offered on %s", email, p)
 	}

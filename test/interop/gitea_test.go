@@ -130,7 +130,7 @@ func (g *gitea) revoke(t *testing.T, b *browser, application string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.action = button[1]
+	f.Action = button[1]
 	if response, err := b.send(t.Context(), settings, f, url.Values{}); err != nil || response.status != http.StatusOK {
 		t.Fatalf("the revocation got %v, %v; want status 200", response, err)
 	}

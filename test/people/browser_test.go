@@ -1,34 +1,38 @@
 package people
 
 import (
-	"html"
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
-	"regexp"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 )
 
 // browser follows redirects until it shows a page or leaves the gateway.
 type browser struct {
 	*world
-	cookies *cookiejar.Jar
-	page    response
-	left    url.Values // the query with which it has left the gateway
+	client *browsertest.Browser
+	page   response
+	left   url.Values // the query with which it has left the gateway
+}
+
+func (w *world) newBrowser() *browser {
+	b := &browser{world: w}
+	b.client = browsertest.New(b)
+	b.client.StopAtRedirects()
+	return b
+}
+
+// RoundTrip passes a request to the node's handler, and keeps the response as the current page.
+func (b *browser) RoundTrip(r *http.Request) (*http.Response, error) {
+	b.page = b.send(r)
+	return b.page.Result(), nil
 }
 
 func (b *browser) open(path string) { b.load(newRequest(http.MethodGet, path, "", "", "")) }
 
 func (b *browser) load(r *http.Request) {
-	for _, c := range b.cookies.Cookies(r.URL) {
-		r.AddCookie(c)
-	}
-	b.page = b.send(r)
-	b.cookies.SetCookies(r.URL, b.page.Result().Cookies())
-	next := b.page.Header().Get("Location")
-	if next == "" {
-		_, next, _ = strings.Cut(b.page.Header().Get("Refresh"), "url=")
-	}
+	next := must(b.client.Load(r)).Next()
 	if to := must(r.URL.Parse(next)); to.Host != r.URL.Host {
 		b.left = to.Query()
 	} else if next != "" {
@@ -42,28 +46,17 @@ func (b *browser) comeBack(code string) {
 	b.open(strings.TrimPrefix(b.left.Get("redirect_uri"), publicURL) + "?" + url.Values{"code": {code}, "state": b.left["state"]}.Encode())
 }
 
-var (
-	formPattern  = regexp.MustCompile(`(?s)<form method="post" action="([^"]*)">(.*?)</form>`)
-	inputPattern = regexp.MustCompile(`<input type="hidden" name="([^"]*)" value="([^"]*)">`)
-)
-
 func (b *browser) press(button string) { b.submit(button, url.Values{}) }
 
 // submit sends the form that has a button, with the values that the user has entered.
 func (b *browser) submit(button string, values url.Values) {
-	for _, form := range formPattern.FindAllStringSubmatch(b.page.Body.String(), -1) {
-		if !strings.Contains(form[2], `value="`+button+`"`) {
-			continue
-		}
-		values.Set("do", button)
-		for _, input := range inputPattern.FindAllStringSubmatch(form[2], -1) {
-			values.Set(input[1], html.UnescapeString(input[2]))
-		}
-		action := must(b.page.request.URL.Parse(html.UnescapeString(form[1])))
-		r := newRequest(http.MethodPost, action.RequestURI(), "", formType, values.Encode())
-		r.Header.Set("Origin", publicURL)
-		b.load(r)
-		return
+	form, err := browsertest.FormWithButton(b.page.Body.String(), button)
+	if err != nil {
+		panic(difference{err.Error(), b.page.String()})
 	}
-	panic(difference{"the page has no button " + button, b.page.String()})
+	values.Set("do", button)
+	action := must(b.page.request.URL.Parse(form.Action))
+	r := newRequest(http.MethodPost, action.RequestURI(), "", formType, form.Fill(values).Encode())
+	r.Header.Set("Origin", publicURL)
+	b.load(r)
 }

@@ -6,7 +6,6 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
-	"net/http/cookiejar"
 	"net/url"
 	"slices"
 	"time"
@@ -28,7 +27,7 @@ func (w *world) prepareIDToken(s step, payload object) claims {
 // openSignedIn opens a page in a new browser. It returns nil if the user cannot sign in.
 func (w *world) openSignedIn(s step, path string) *browser {
 	u := w.who(s)
-	b := &browser{world: w, cookies: must(cookiejar.New(nil))}
+	b := w.newBrowser()
 	b.open(path)
 	c := w.prepareIDToken(s, object{"aud": "sallyport", "nonce": b.left.Get("nonce")})
 	b.comeBack("code")

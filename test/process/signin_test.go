@@ -4,19 +4,18 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
-	"html"
 	"io"
+	"maps"
 	"net/http"
-	"net/http/cookiejar"
 	"net/url"
 	"os"
 	"path/filepath"
-	"regexp"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
@@ -51,73 +50,46 @@ func (n *node) makesAliceAnOwner() {
 // browser is a user's browser, which follows the pages.
 type browser struct {
 	t    *testing.T
-	http *http.Client
+	http *browsertest.Browser
 }
 
 func newBrowser(t *testing.T, n *node) browser {
-	t.Helper()
-	jar, err := cookiejar.New(nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return browser{t: t, http: &http.Client{Jar: jar, Transport: n.web(), Timeout: patience}}
+	b := browser{t: t, http: browsertest.New(n.web())}
+	b.http.Timeout = patience
+	return b
 }
-
-var (
-	formAction = regexp.MustCompile(`<form[^>]* action="([^"]*)"`)
-	formField  = regexp.MustCompile(`<input[^>]* name="([^"]*)"[^>]* value="([^"]*)"`)
-	leadsTo    = regexp.MustCompile(`^0; ?url=(.*)$`)
-)
 
 // signsIn opens an address, signs in as alice, approves the program and returns to it. It returns the text of the last page.
 func (b browser) signsIn(address string) string {
 	b.t.Helper()
-	at, header, page := b.does(b.http.Get(address))
+	page := b.mustLoad(b.http.Open(within(b.t), address))
 	for range 5 {
-		if next := leadsTo.FindStringSubmatch(header.Get("Refresh")); next != nil {
-			at, header, page = b.does(b.http.Get(next[1]))
+		if next := page.ImmediateRefresh(); next != "" {
+			page = b.mustLoad(b.http.Open(within(b.t), next))
 			continue
 		}
-		page = page[max(0, strings.LastIndex(page, "<form")):] // the first one signs out
-		action := formAction.FindStringSubmatch(page)
-		if action == nil {
-			return page
-		}
-		to, err := at.Parse(html.UnescapeString(action[1]))
+		forms, err := browsertest.Forms(page.Source)
 		if err != nil {
 			b.t.Fatal(err)
 		}
-		filled := url.Values{"person": {"alice"}, "do": {"approve"}}
-		for _, field := range formField.FindAllStringSubmatch(page, -1) {
-			filled.Set(field[1], html.UnescapeString(field[2]))
+		if len(forms) == 0 {
+			return page.Source
 		}
-		at, header, page = b.does(b.post(to.String(), filled))
+		form := forms[len(forms)-1] // the first form signs out
+		filled := url.Values{"person": {"alice"}, "do": {"approve"}}
+		maps.Copy(filled, form.Inputs)
+		page = b.mustLoad(b.http.Submit(within(b.t), page.Request.URL, form, filled))
 	}
-	b.t.Fatalf("the sign-in did not finish; the last page is %s:\n%s", at, page)
+	b.t.Fatalf("the sign-in did not finish; the last page is %s:\n%s", page.Request.URL, page.Source)
 	return ""
 }
 
-func (b browser) post(to string, filled url.Values) (*http.Response, error) {
-	r, err := http.NewRequestWithContext(within(b.t), http.MethodPost, to, strings.NewReader(filled.Encode()))
-	if err != nil {
-		return nil, err
-	}
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	r.Header.Set("Sec-Fetch-Site", "same-origin") // as browsers say of the forms of a page
-	return b.http.Do(r)
-}
-
-func (b browser) does(resp *http.Response, err error) (*url.URL, http.Header, string) {
+func (b browser) mustLoad(page *browsertest.Page, err error) *browsertest.Page {
 	b.t.Helper()
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	defer resp.Body.Close()
-	page, err := io.ReadAll(resp.Body)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return resp.Request.URL, resp.Header, string(page)
+	return page
 }
 
 // noBrowser is the environment of a machine without a screen. On others the command would open a real browser.

@@ -5,13 +5,13 @@ import (
 	"errors"
 	"log/slog"
 	"net/http"
-	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	known "github.com/sallyport-gateway/sallyport/node/upstream/provider"
@@ -89,12 +89,7 @@ func answer(w http.ResponseWriter, r *http.Request, address string, err error) {
 
 // newBrowser keeps cookies and trusts the servers of tests.
 func (f *fixture) newBrowser() *http.Client {
-	f.t.Helper()
-	jar, err := cookiejar.New(nil)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return &http.Client{Transport: f.gateway.Client().Transport, Jar: jar}
+	return &browsertest.New(f.gateway.Client().Transport).Client
 }
 
 func (f *fixture) get(browser *http.Client, address string) *http.Response {

@@ -154,9 +154,9 @@ func TestDecisionNeedsTheFormAndARecentSignIn(t *testing.T) {
 	f.newBrowser().post(address, form).wants(t, http.StatusForbidden, "Sign in again")
 	f.browser.post(address, url.Values{"do": {"approve"}}).wants(t, http.StatusForbidden, "no longer valid")
 	f.browser.post(address, url.Values{"form": form["form"]}).wants(t, http.StatusForbidden, "no longer valid")
-	f.browser.site = "cross-site"
+	f.browser.FetchSite = "cross-site"
 	f.browser.post(address, form).wants(t, http.StatusForbidden, "no longer valid")
-	f.browser.site = "same-origin"
+	f.browser.FetchSite = "same-origin"
 
 	later.Store(int64(11 * time.Minute))
 	f.browser.post(address, form).wants(t, http.StatusForbidden, "Sign in again")

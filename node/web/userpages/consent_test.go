@@ -59,9 +59,7 @@ func newAuthorizations(f *fixture) *authorizations {
 // stay has a browser show redirects instead of following them.
 func stay(b *browser) *browser {
 	next := *b
-	client := *b.Client
-	client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	next.Client = &client
+	next.StopAtRedirects()
 	return &next
 }
 
@@ -175,7 +173,7 @@ func TestInvalidConsentFormsAreRefused(t *testing.T) {
 	post(f.browser, url.Values{"do": {"x"}}).wants(t, http.StatusForbidden, "This form is no longer valid")
 	post(f.browser, url.Values{"query": {"%"}}).wants(t, http.StatusBadRequest, "too long or malformed")
 	elsewhere := *f.browser
-	elsewhere.site = "cross-site"
+	elsewhere.FetchSite = "cross-site"
 	post(&elsewhere, nil).wants(t, http.StatusForbidden, "This form is no longer valid")
 	a.err = &authserver.Error{Description: "The client is gone."}
 	post(f.browser, nil).wants(t, http.StatusBadRequest, "The client is gone.")

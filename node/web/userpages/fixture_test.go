@@ -8,8 +8,8 @@ import (
 	"encoding/hex"
 	"io"
 	"log/slog"
+	"maps"
 	"net/http"
-	"net/http/cookiejar"
 	"net/http/httptest"
 	"net/url"
 	"strings"
@@ -20,6 +20,7 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/node/identity/login"
@@ -197,19 +198,14 @@ func (c *connections) set(change func(*connections)) {
 
 // browser follows redirects, keeps cookies, and sends forms as browsers do.
 type browser struct {
-	*http.Client
+	browsertest.Browser
 	t *testing.T
-	// origin and site are the headers that go with forms.
-	origin, site string
 }
 
 func (f *fixture) newBrowser() *browser {
-	f.t.Helper()
-	jar, err := cookiejar.New(nil)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return &browser{Client: &http.Client{Transport: f.gateway.Client().Transport, Jar: jar}, t: f.t, origin: "null", site: "same-origin"}
+	b := &browser{Browser: *browsertest.New(f.gateway.Client().Transport), t: f.t}
+	b.Origin = "null"
+	return b
 }
 
 // view is a page as a browser got it.
@@ -221,45 +217,29 @@ type view struct {
 
 func (b *browser) do(req *http.Request) *view {
 	b.t.Helper()
-	resp, err := b.Client.Do(req)
+	return b.mustParse(b.Load(req))
+}
+
+func (b *browser) mustParse(page *browsertest.Page, err error) *view {
+	b.t.Helper()
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	defer resp.Body.Close()
-	body, err := io.ReadAll(resp.Body)
+	root, err := html.Parse(strings.NewReader(page.Source))
 	if err != nil {
 		b.t.Fatal(err)
 	}
-	root, err := html.Parse(bytes.NewReader(body))
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return &view{Response: resp, body: string(body), root: root}
+	return &view{Response: page.Response, body: page.Source, root: root}
 }
 
 func (b *browser) get(address string) *view {
 	b.t.Helper()
-	req, err := http.NewRequestWithContext(b.t.Context(), http.MethodGet, address, http.NoBody)
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	return b.do(req)
+	return b.mustParse(b.Open(b.t.Context(), address))
 }
 
 func (b *browser) post(address string, form url.Values) *view {
 	b.t.Helper()
-	req, err := http.NewRequestWithContext(b.t.Context(), http.MethodPost, address, strings.NewReader(form.Encode()))
-	if err != nil {
-		b.t.Fatal(err)
-	}
-	req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	if b.origin != "" {
-		req.Header.Set("Origin", b.origin)
-	}
-	if b.site != "" {
-		req.Header.Set("Sec-Fetch-Site", b.site)
-	}
-	return b.do(req)
+	return b.mustParse(b.Send(b.t.Context(), address, form))
 }
 
 // submit sends the form of a page that has that action, and follows the page that it leads to.
@@ -275,32 +255,18 @@ func (b *browser) submit(v *view, action string, extra url.Values) *view {
 // form reads the fields of the form with that action.
 func (v *view) form(t *testing.T, action string, extra url.Values) url.Values {
 	t.Helper()
-	for form := range v.root.Descendants() {
-		if form.Data != "form" || attribute(form, "action") != action {
-			continue
+	forms, err := browsertest.Forms(v.body)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, form := range forms {
+		if form.Action == action {
+			maps.Copy(form.Inputs, extra)
+			return form.Inputs
 		}
-		fields := url.Values{}
-		for input := range form.Descendants() {
-			if input.Data == "input" {
-				fields.Set(attribute(input, "name"), attribute(input, "value"))
-			}
-		}
-		for name, values := range extra {
-			fields[name] = values
-		}
-		return fields
 	}
 	t.Fatalf("page %s has no form for %s:\n%s", v.Request.URL, action, v.body)
 	return nil
-}
-
-func attribute(n *html.Node, name string) string {
-	for _, a := range n.Attr {
-		if a.Key == name {
-			return a.Val
-		}
-	}
-	return ""
 }
 
 // wants holds a page to a status and to texts that it shows.
@@ -340,7 +306,7 @@ func (v *view) link(t *testing.T, text string) string {
 	t.Helper()
 	for n := range v.root.Descendants() {
 		if n.Data == "a" && n.FirstChild != nil && strings.Contains(n.FirstChild.Data, text) {
-			return attribute(n, "href")
+			return browsertest.Attribute(n, "href")
 		}
 	}
 	t.Fatalf("there is no link %q:\n%s", text, v.body)

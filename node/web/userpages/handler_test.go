@@ -35,7 +35,7 @@ func TestForgedFormsAreRefused(t *testing.T) {
 		for _, action := range []string{"connect", "disconnect"} {
 			t.Run(name+", "+action, func(t *testing.T) {
 				began, ended := len(f.connections.began), len(f.access.disconnected)
-				f.browser.origin, f.browser.site = test.origin, test.site
+				f.browser.Origin, f.browser.FetchSite = test.origin, test.site
 				page := f.browser.post(f.gateway.URL+"/connect/crm", url.Values{"form": {test.token}, "do": {action}})
 				if acted := len(f.connections.began)+len(f.access.disconnected) > began+ended; acted != test.accepted {
 					t.Fatalf("the form took effect = %v (status %d), want %v", acted, page.StatusCode, test.accepted)
@@ -51,7 +51,7 @@ func TestForgedFormsAreRefused(t *testing.T) {
 			})
 		}
 	}
-	f.browser.origin, f.browser.site = "null", "same-origin"
+	f.browser.Origin, f.browser.FetchSite = "null", "same-origin"
 	t.Run("as JSON", func(t *testing.T) {
 		req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, f.gateway.URL+"/connect/crm", strings.NewReader(good.Encode()))
 		if err != nil {

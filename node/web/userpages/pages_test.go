@@ -8,6 +8,7 @@ import (
 
 	"golang.org/x/net/html"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
@@ -97,11 +98,11 @@ func checkElement(t *testing.T, v *view, n *html.Node) {
 	case "script", "style", "iframe", "img":
 		t.Errorf("%s has a forbidden <%s> element", v.Request.URL, n.Data)
 	case "html":
-		if attribute(n, "lang") != "en" {
+		if browsertest.Attribute(n, "lang") != "en" {
 			t.Errorf("%s lacks lang=\"en\"", v.Request.URL)
 		}
 	case "input":
-		if attribute(n, "type") != "hidden" {
+		if browsertest.Attribute(n, "type") != "hidden" {
 			t.Errorf("%s has an input without a label", v.Request.URL)
 		}
 	case "a", "button":
@@ -109,8 +110,8 @@ func checkElement(t *testing.T, v *view, n *html.Node) {
 			t.Errorf("%s has a %s without a text", v.Request.URL, n.Data)
 		}
 	case "form":
-		if attribute(n, "method") != "post" || !strings.HasPrefix(attribute(n, "action"), "/") {
-			t.Errorf("%s has a form with action %q, want a POST to a local path", v.Request.URL, attribute(n, "action"))
+		if browsertest.Attribute(n, "method") != "post" || !strings.HasPrefix(browsertest.Attribute(n, "action"), "/") {
+			t.Errorf("%s has a form with action %q, want a POST to a local path", v.Request.URL, browsertest.Attribute(n, "action"))
 		}
 	}
 }

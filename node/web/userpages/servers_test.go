@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -23,7 +24,7 @@ func (f *fixture) putServer(name string, listing raftfsm.Listing) {
 // links returns the targets of a page's links that begin with prefix.
 func (v *view) links(prefix string) (targets []string) {
 	for n := range v.root.Descendants() {
-		if target := attribute(n, "href"); n.Data == "a" && strings.HasPrefix(target, prefix) {
+		if target := browsertest.Attribute(n, "href"); n.Data == "a" && strings.HasPrefix(target, prefix) {
 			targets = append(targets, target)
 		}
 	}

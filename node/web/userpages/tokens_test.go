@@ -11,6 +11,7 @@ import (
 
 	"golang.org/x/net/html"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -26,7 +27,7 @@ func (f *fixture) fillTokenForm() url.Values {
 	page := f.browser.get(f.gateway.URL + f.browser.get(f.gateway.URL+PathConnect).link(f.t, "Create a token"))
 	page.wants(f.t, http.StatusOK, "1 hour 1 day 7 days 10 days Limit", "crm open Create token")
 	for n := range page.root.Descendants() {
-		hasLabel := strings.Contains(page.body, `<label for="`+attribute(n, "id")+`">`)
+		hasLabel := strings.Contains(page.body, `<label for="`+browsertest.Attribute(n, "id")+`">`)
 		if n.Type == html.ElementNode && !hasLabel {
 			checkElement(f.t, page, n)
 		}
