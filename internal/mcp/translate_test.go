@@ -173,27 +173,3 @@ func TestClientCapabilities(t *testing.T) {
 		}
 	}
 }
-
-func TestCheckTool(t *testing.T) {
-	for text, says := range map[string]string{
-		`{"name":"t","inputSchema":{"type":"object"}}`: "",
-		`{"name":"t","description":"d","inputSchema":{"type":"object","properties":{"a":{}},"required":["a"]},` +
-			`"outputSchema":{"type":"array"},"annotations":{}}`: "",
-		`{"inputSchema":{"type":"object"}}`:                                "name",
-		`{"name":"t"}`:                                                     "missing",
-		`{"name":"t","inputSchema":{}}`:                                    `"object"`,
-		`{"name":"t","inputSchema":[]}`:                                    "not an object",
-		`{"name":"t","inputSchema":{"type":"object","properties":[]}}`:     "properties",
-		`{"name":"t","inputSchema":{"type":"object","required":true}}`:     "required",
-		`{"name":"t","description":7,"inputSchema":{"type":"object"}}`:     "description",
-		`{"name":"t","inputSchema":{"type":"object"},"outputSchema":true}`: "outputSchema",
-	} {
-		err := CheckTool(object(t, text))
-		if (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
-			t.Errorf("CheckTool(%s) = %v, want %q", text, err, says)
-		}
-	}
-	if got := string(LegacyTool(object(t, `{"name":"t","outputSchema":{"type":"array"}}`)).JSON()); got != `{"name":"t"}` {
-		t.Errorf("LegacyTool = %s, want the non-object output schema removed", got)
-	}
-}

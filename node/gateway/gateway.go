@@ -6,6 +6,7 @@
 //	permit      applies limits and policies, writes the audit record, and yields the credential
 //	backend     sends the request
 //	filter      decides what the client sees of the response
+//	repair      puts list entries and tool results into a form that the client can read
 //	catalog     records who has been sent which list, and content holds those lists
 //	check       asks external services about arguments and results, for permit and filter
 //
@@ -169,7 +170,7 @@ func (g *Gateway) Memory() *budget.Budget { return g.node.Memory }
 func (g *Gateway) Conditions() []health.Condition {
 	return slices.Concat(
 		g.catalog.Tools.Conditions(g.cfg.State.Read()), g.backend.Conditions(), g.sessions.Conditions(), g.node.Memory.Conditions(),
-		g.aggregate.Conditions(),
+		g.aggregate.Conditions(), g.catalog.LeftOut.Conditions(g.cfg.State.Read()),
 	)
 }
 

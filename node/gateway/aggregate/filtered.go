@@ -28,12 +28,19 @@ func mayOmitItems(list *content.List) bool {
 }
 
 func (r reader) sortFiltered(u *raftfsm.Upstream, method string, list *content.List) (sorted filter.SortedItems) {
-	for item := range list.Items() {
-		if asksToConnect(u, list) || r.mayList(u, method, item) {
-			sorted.Shown = append(sorted.Shown, item)
-		}
-	}
 	sorted.LeftOut = slices.Clone(list.Filtered.LeftOut)
+	for item := range list.Items() {
+		if !asksToConnect(u, list) && !r.mayList(u, method, item) {
+			continue
+		}
+		text, err := item.TextFor(r.req.Client.Era) // a node of an earlier version has not repaired the item
+		if err != nil {
+			sorted.LeaveOut(item, err)
+			continue
+		}
+		item.Text = text
+		sorted.Shown = append(sorted.Shown, item)
+	}
 	return sorted
 }
 

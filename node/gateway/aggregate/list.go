@@ -77,6 +77,7 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 	if err := before.awaitPageTurn(ctx, lists, req.Message.Cursor == ""); err != nil {
 		return err
 	}
+	member, _ := mcp.IsList(req.Message.Method)
 	page, count := a.newMergedPage(req, out.Guard, offered), 0
 	for _, got := range lists {
 		if count >= pageSize {
@@ -85,8 +86,8 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 		}
 		listing := page.serve(got)
 		page.addItems(listing.Run)
-		for _, tool := range listing.LeftOut {
-			page.leftOut = append(page.leftOut, mcp.Member{Name: prefix.Name(got.Name, tool.Name), Value: tool.Value})
+		for _, item := range listing.LeftOut {
+			page.leftOut = append(page.leftOut, mcp.Member{Name: prefix.Key(got.Name, member, item.Name), Value: item.Value})
 		}
 		count += len(listing.Items)
 	}

@@ -84,7 +84,7 @@ func (r reader) build(u *raftfsm.Upstream, method string, list *content.List) *c
 		}
 		definition := mcp.ObjectOrEmpty(item.Text)
 		if mcp.RequiresTask(definition) && !mayBeginTasks(r.req) {
-			sorted.LeftOut = append(sorted.LeftOut, mcp.Member{Name: item.Name, Value: mcp.Quote(filter.ErrTaskOnly.Error())})
+			sorted.LeaveOut(item, filter.ErrTaskOnly)
 			continue
 		}
 		definition = prefix.Item(u.Name, member, definition)

@@ -27,6 +27,7 @@ type Catalog struct {
 	Clients *Clients
 	Replies *Replies
 	Tools   *Tools
+	LeftOut *LeftOut
 }
 
 // New returns an empty Catalog.
@@ -34,7 +35,7 @@ func New() *Catalog {
 	store, changes := content.NewStore(), NewChanges()
 	return &Catalog{
 		Content: store, Changes: changes, Entries: newEntries(store, changes), Clients: newClients(), Replies: newReplies(store, changes),
-		Tools: newTools(),
+		Tools: newTools(), LeftOut: newLeftOut(),
 	}
 }
 

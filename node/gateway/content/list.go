@@ -23,7 +23,7 @@ type Filtered struct {
 	Hidden []Item
 	// IsHiddenUnknown is set if the other node has not disclosed those items.
 	IsHiddenUnknown bool
-	// LeftOut maps the names of unusable tools to the reasons.
+	// LeftOut maps the names of unusable items to the reasons.
 	LeftOut mcp.Object
 	// Rules is the hash of the configuration that has shaped the list, and that this node cannot apply again. It is zero if there is none.
 	Rules Digest

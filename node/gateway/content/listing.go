@@ -39,7 +39,7 @@ type Listing struct {
 	Digest Digest
 	Items  []ShownItem
 	Run
-	// LeftOut maps the names of unusable tools to the reasons.
+	// LeftOut maps the names of unusable items to the reasons.
 	LeftOut mcp.Object
 	// Index returns the search index of a listing of tools, and builds it on first use.
 	Index func() *search.Index

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
+	"github.com/sallyport-gateway/sallyport/node/gateway/repair"
 )
 
 const (
@@ -43,6 +44,19 @@ type Item struct {
 	IsNamed bool
 	Text    jsontext.Value
 	Tool    *Tool // nil for other items
+	// Repaired is nil if all clients can read Text.
+	Repaired *repair.Forms
+}
+
+// TextFor returns the item in a form that a client of an era can read, or the reason why it must be left out.
+func (i Item) TextFor(era string) (jsontext.Value, error) {
+	switch {
+	case i.Repaired == nil:
+		return i.Text, nil
+	case era == "modern":
+		return i.Repaired.Modern, i.Repaired.Err
+	}
+	return i.Repaired.Legacy, i.Repaired.Err
 }
 
 // Tool is what calls and policies need to know about a tool's definition.
@@ -86,19 +100,21 @@ func (s *Store) Parse(member string, array jsontext.Value, isModern bool) (*Page
 	page.Bytes = int64(len(array))
 	page.Items = make([]Item, len(texts))
 	for i, text := range texts {
-		definition, err := mcp.ParseObject(text)
-		if err != nil {
-			return nil, fmt.Errorf("%w: %s: %w", mcp.ErrReply, member, err)
-		}
+		definition := mcp.ObjectOrEmpty(text) // any other value has no name, and is therefore shown to no caller
 		item := &page.Items[i]
 		item.Text = text
 		item.Name, item.IsNamed = definition.Text(prefix.KeyOf(member))
 		page.HasViewDomain = page.HasViewDomain || hasViewDomain(definition)
 		page.size += itemOverhead + len(item.Name)
 		if member == "tools" {
-			item.Tool = s.parseTool(text, definition)
+			parsed := s.parseTool(text, definition)
+			item.Tool = parsed.tool
+			item.Repaired = parsed.repaired
 			page.size += item.Tool.Size("")
+		} else {
+			item.Repaired = repair.Entry(member, text)
 		}
+		page.size += item.Repaired.Size()
 	}
 	if member == "tools" {
 		page.Tools = toolsOf(page.Items)
@@ -114,8 +130,14 @@ func hasViewDomain(definition mcp.Object) bool {
 	return meta != nil && mcp.ObjectOrEmpty(mcp.ObjectOrEmpty(meta).Get("ui")).Get("domain") != nil
 }
 
+// parsedTool keeps the repaired definitions out of Tool, which outlives its page.
+type parsedTool struct {
+	tool     *Tool
+	repaired *repair.Forms
+}
+
 // parseTool parses a definition once for all pages, because the lists of two accounts often differ in only a few tools.
-func (s *Store) parseTool(text jsontext.Value, definition mcp.Object) *Tool {
+func (s *Store) parseTool(text jsontext.Value, definition mcp.Object) parsedTool {
 	key := Digest(sha256.Sum256(text))
 	if known, ok := s.tools.Get(key); ok {
 		return known
@@ -125,8 +147,9 @@ func (s *Store) parseTool(text jsontext.Value, definition mcp.Object) *Tool {
 	// Ignore invalid x-mcp-header annotations here; they are checked when the tool is listed to a client.
 	tool.Params, _ = mcp.ToolParams(definition.Get("inputSchema"))
 	tool.ReadOnly, tool.Destructive = mcp.Hints(definition)
-	s.tools.PutSized(key, tool, tool.Size("")+overhead, unusedLifetime)
-	return tool
+	parsed := parsedTool{tool, repair.Entry("tools", text)}
+	s.tools.PutSized(key, parsed, tool.Size("")+parsed.repaired.Size()+overhead, unusedLifetime)
+	return parsed
 }
 
 func toolsOf(items []Item) *Tools {

@@ -30,7 +30,7 @@ type ListingKey struct{ List, Class Digest }
 // Store holds pages, lists and listings. It may evict any of them.
 type Store struct {
 	pages    *lru.Cache[Digest, *Page]
-	tools    *lru.Cache[Digest, *Tool]
+	tools    *lru.Cache[Digest, parsedTool]
 	lists    *lru.Cache[Digest, *List]
 	listings *lru.Cache[Digest, *Listing] // kept apart, so that they never evict the lists from which they can be made again
 	byKey    *lru.Cache[ListingKey, Digest]
@@ -40,7 +40,7 @@ type Store struct {
 func NewStore() *Store {
 	return &Store{
 		pages:    lru.New[Digest, *Page](lru.Limits{BytesFunc: memlimit.Pages.Bytes}),
-		tools:    lru.New[Digest, *Tool](lru.Limits{BytesFunc: memlimit.ParsedTools.Bytes}),
+		tools:    lru.New[Digest, parsedTool](lru.Limits{BytesFunc: memlimit.ParsedTools.Bytes}),
 		lists:    lru.New[Digest, *List](lru.Limits{BytesFunc: memlimit.Lists.Bytes}),
 		listings: lru.New[Digest, *Listing](lru.Limits{BytesFunc: memlimit.Listings.Bytes}),
 		byKey:    lru.New[ListingKey, Digest](lru.Limits{Entries: maxListingKeys, TTL: unusedLifetime}),
@@ -105,5 +105,5 @@ func (s *Store) Sweep(isUsed map[Digest]bool) {
 	})
 	s.pages.DeleteFunc(func(digest Digest, _ *Page) bool { return !isUsed[digest] })
 	s.listings.DeleteFunc(func(digest Digest, _ *Listing) bool { return !isUsed[digest] })
-	s.tools.DeleteFunc(func(Digest, *Tool) bool { return false })
+	s.tools.DeleteFunc(func(Digest, parsedTool) bool { return false })
 }

@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/repair"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// MetaLeftOut is the member of a list's _meta that names the tools which were left out as malformed or unusable, with the reasons.
+// MetaLeftOut is the member of a list's _meta that names the items which were left out as malformed or unusable, with the reasons.
 const MetaLeftOut = "sallyport/leftOut"
 
 // ErrTaskOnly is the reason for which a tool that the client could not call is left out.
@@ -82,6 +83,7 @@ func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {
 	view := f.State.Read()
 	f.Catalog.Replies.Put(f.req, cursor, result, page, f.permit.Source())
 	f.reportTools(view, page)
+	f.Catalog.LeftOut.Note(f.req, cursor, page)
 	f.Catalog.Tools.Learn(f.req, page, view.Index())
 	filtered, err := f.list(result, page, cursor)
 	return filtered.whole(), err
@@ -174,8 +176,13 @@ func (f *Filter) filterItems(result mcp.Object, member string, page *content.Pag
 type SortedItems struct {
 	// Shown has the items in the form in which the client gets them, and Hidden those that the policies hide.
 	Shown, Hidden []content.Item
-	// LeftOut maps the names of unusable tools to the reasons.
+	// LeftOut maps the names of unusable items to the reasons.
 	LeftOut mcp.Object
+}
+
+// LeaveOut records why the client does not get an item that it may use.
+func (s *SortedItems) LeaveOut(item content.Item, reason error) {
+	s.LeftOut = append(s.LeftOut, mcp.Member{Name: item.Name, Value: mcp.Quote(reason.Error())})
 }
 
 // SortItems applies pins, policies and redactions to a page of the request's list.
@@ -186,28 +193,43 @@ func (f *Filter) SortItems(view raftfsm.View, page *content.Page) (sorted Sorted
 			sorted.Hidden = append(sorted.Hidden, item)
 			continue
 		}
-		if item.Tool != nil {
-			var err error
-			item.Text, err = f.tool(item.Name, item.Text, page.IsModern)
-			if err != nil { // clients refuse a whole list for one malformed tool
-				sorted.LeftOut = append(sorted.LeftOut, mcp.Member{Name: item.Name, Value: mcp.Quote(err.Error())})
-				continue
-			}
+		text, err := f.withRedactedSchema(item).TextFor(f.req.Client.Era)
+		if err == nil && item.Tool != nil {
+			text, err = f.callableTool(text, page.IsModern)
 		}
-		item.Text = f.withViewDomain(item.Text)
+		if err != nil {
+			sorted.LeaveOut(item, err)
+			continue
+		}
+		item.Text = f.withViewDomain(text)
 		sorted.Shown = append(sorted.Shown, item)
 	}
 	return sorted
 }
 
-// tool returns a tool's definition in a form that the client can read. isModern is the era in which the upstream listed it.
-func (f *Filter) tool(name string, text jsontext.Value, isModern bool) (jsontext.Value, error) {
+// withRedactedSchema makes a tool's output schema describe the redacted results, because clients validate results against it.
+func (f *Filter) withRedactedSchema(item content.Item) content.Item {
+	if item.Tool == nil {
+		return item
+	}
+	query := f.req.RedactionQuery()
+	query.Tool = item.Name
+	rules := f.Redactions.For(query)
+	if rules == nil {
+		return item
+	}
+	tool := mcp.ObjectOrEmpty(item.Text)
+	if schema := tool.Get("outputSchema"); schema != nil {
+		item.Text = tool.Set("outputSchema", rules.Schema(schema)).JSON()
+		item.Repaired = repair.Entry("tools", item.Text) // the new schema may lack the target of a reference
+	}
+	return item
+}
+
+// callableTool adapts a tool's definition to the ways in which the client can call it. isModern is the era in which the upstream listed it.
+func (f *Filter) callableTool(text jsontext.Value, isModern bool) (jsontext.Value, error) {
 	tool := mcp.ObjectOrEmpty(text)
 	members := len(tool)
-	tool = tool.WithoutNulls()
-	if err := mcp.CheckTool(tool); err != nil {
-		return nil, err
-	}
 	if isModern != (f.req.Client.Era == "modern") && !f.req.Admin { // tasks are not translated between the eras
 		if mcp.RequiresTask(tool) {
 			return nil, ErrTaskOnly
@@ -217,15 +239,6 @@ func (f *Filter) tool(name string, text jsontext.Value, isModern bool) (jsontext
 	if !f.req.Modern { // check header annotations for older clients; clients of MCP 2026-07-28 check them themselves
 		if _, err := mcp.ToolParams(tool.Get("inputSchema")); err != nil {
 			return nil, err
-		}
-		tool = mcp.LegacyTool(tool)
-	}
-	// Clients validate results against the output schema, so it must describe the redacted results.
-	if schema := tool.Get("outputSchema"); schema != nil {
-		query := f.req.RedactionQuery()
-		query.Tool = name
-		if rules := f.Redactions.For(query); rules != nil {
-			return tool.Set("outputSchema", rules.Schema(schema)).JSON(), nil
 		}
 	}
 	if len(tool) != members {

@@ -124,14 +124,19 @@ func KeyOf(list string) string {
 	return "name"
 }
 
+// Key returns the name or URI that identifies an item of a list at /mcp.
+func Key(upstream, list, name string) string {
+	if KeyOf(list) == "name" {
+		return Name(upstream, name)
+	}
+	return URI(upstream, name)
+}
+
 // Item returns an item of an upstream's list with the prefixed name or URI that it has at /mcp.
 func Item(upstream, list string, item mcp.Object) mcp.Object {
-	key, addPrefix := KeyOf(list), URI
-	if key == "name" {
-		addPrefix = Name
-	}
+	key := KeyOf(list)
 	if name, ok := item.Text(key); ok {
-		item = item.Set(key, mcp.Quote(addPrefix(upstream, name)))
+		item = item.Set(key, mcp.Quote(Key(upstream, list, name)))
 	}
 	if list == "skills" {
 		if files, changed := prefixArray(item.Get("resources"), upstream, 1); changed {

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/repair"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 )
 
@@ -110,6 +111,9 @@ func replyToLegacy(m *mcp.Message, req *pipeline.Request, f *filter.Filter, out 
 	}
 	if err != nil {
 		return err
+	}
+	if req.Is("tools/call") || req.Is("tasks/result") {
+		result = repair.LegacyToolResult(result, out.Outline)
 	}
 	return out.Reply(http.StatusOK, mcp.ResultBody(req.Message.ID, result.JSON()))
 }
