@@ -29,6 +29,11 @@ var serverURL = regexp.MustCompile(`Server URL: (\S+)`)
 func skillsServer(t *testing.T) (url string) {
 	t.Helper()
 	server := background(t, nil, nodeModules(t, ".bin/conformance"), "client", "--scenario", "sep-2640-client-no-prefetch")
+	return awaitServerURL(t, server)
+}
+
+func awaitServerURL(t *testing.T, server *process) (url string) {
+	t.Helper()
 	server.await(t, "the server to print its URL", func() error {
 		said := serverURL.FindStringSubmatch(server.printed.String())
 		if said == nil {
