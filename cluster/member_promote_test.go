@@ -46,7 +46,7 @@ func TestJoiningNodeIsPromotedToVoterInABusyCluster_Long(t *testing.T) {
 	})
 }
 
-// Below raftfsm.RecoveryLevel, a successful freshness check is the only evidence that a node shares the leader's history.
+// Below raftfsm.Level12, a successful freshness check is the only evidence that a node shares the leader's history.
 func TestReturningNodeIsPromotedOnlyAfterANewFreshnessCheck(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.level = raftfsm.OldestLevel

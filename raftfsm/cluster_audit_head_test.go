@@ -14,7 +14,7 @@ func TestRestoreKeepsAuditHeadsApartByCluster(t *testing.T) {
 		r, first := newReplica(t), founding()
 		first.Cluster.ID, first.Node.Level = id, level
 		r.must(first)
-		if level >= RecoveryLevel {
+		if level >= Level12 {
 			r.must(&RaiseLevel{Level: level})
 		}
 		report(r, time)

@@ -4,7 +4,7 @@ import "testing"
 
 func TestProviderRecordsTheLogIndexAtWhichItsUsersOrClaimsChanged(t *testing.T) {
 	type steps = []Command
-	raise, user := &RaiseLevel{Time: 1, Level: RecoveryLevel}, &PutUser{User: userOf("corp", "ann")}
+	raise, user := &RaiseLevel{Time: 1, Level: Level12}, &PutUser{User: userOf("corp", "ann")}
 	corp, typo, claims := corpAt("https://corp.example"), corpAt("https://corp.example/"), corpAt("https://corp.example")
 	claims.Provider.Attributes = []string{"department"}
 	for name, c := range map[string]struct {

@@ -355,7 +355,7 @@ func TestRefreshCommandsDriveCredentialStateTransitions(t *testing.T) {
 
 func TestSameAccountSinceSurvivesRefreshesAndResetsOnReconnecting(t *testing.T) {
 	r := connected(t)
-	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+	r.must(&RaiseLevel{Time: 1, Level: Level12})
 	secondBegin, second := begin("a2"), complete("a2", RefreshRenewed)
 	secondBegin.Generation, second.Renewed.Generation = 2, 3
 	for _, step := range []struct {

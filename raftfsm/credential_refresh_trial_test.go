@@ -10,7 +10,7 @@ import (
 func newCluster(t testing.TB) *replica {
 	r, bootstrap := newReplica(t), founding()
 	bootstrap.Cluster.ID = "new"
-	r.must(bootstrap, &RaiseLevel{Time: 1, Level: RecoveryLevel})
+	r.must(bootstrap, &RaiseLevel{Time: 1, Level: Level12})
 	return r
 }
 
@@ -71,7 +71,7 @@ func TestSingleUseTokenIsSentOnlyIfItCannotBeSpentOrAnOwnerChose(t *testing.T) {
 	} {
 		t.Run(steps, func(t *testing.T) {
 			r := connected(t)
-			r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+			r.must(&RaiseLevel{Time: 1, Level: Level12})
 			archive := snapshotOf(t, r.State)
 			first := archive
 			for step := range strings.FieldsSeq(steps) {
@@ -137,7 +137,7 @@ func TestConsentToTryRefreshTokensDoesNotApplyAfterALaterRecovery(t *testing.T) 
 func TestRefreshTokenFromAnOutboxCountsAsPossiblySpentAfterARecovery(t *testing.T) {
 	r := connected(t)
 	steps := connectInNewFlow("late", bob, 1, "bob's")
-	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel}, steps[0], steps[1])
+	r.must(&RaiseLevel{Time: 1, Level: Level12}, steps[0], steps[1])
 	r.must(&Barrier{Recovered: r.Applied()}, steps[2])
 	if wouldSendToken(r.Read(), bobLedger) {
 		t.Error("a token that the lost voters may have received can be sent")

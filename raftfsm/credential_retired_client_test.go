@@ -13,10 +13,10 @@ func ledgerWithClient(id, secret string, generation uint64) *PutUpstream {
 	})
 }
 
-// connectedWithSecret returns the state of connected at RecoveryLevel, with the client secret "old" for the upstream ledger.
+// connectedWithSecret returns the state of connected at Level12, with the client secret "old" for the upstream ledger.
 func connectedWithSecret(t *testing.T) *replica {
 	r := connected(t)
-	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel}, ledgerWithClient("client", "old", 1))
+	r.must(&RaiseLevel{Time: 1, Level: Level12}, ledgerWithClient("client", "old", 1))
 	return r
 }
 
@@ -88,7 +88,7 @@ func viewAfterRestore(t *testing.T, current, archive *replica) View {
 func clusterWithoutResources(t *testing.T) *replica {
 	r, bootstrap := newReplica(t), founding()
 	bootstrap.Cluster.ID = "c2"
-	r.must(bootstrap, &RaiseLevel{Time: 1, Level: RecoveryLevel})
+	r.must(bootstrap, &RaiseLevel{Time: 1, Level: Level12})
 	return r
 }
 

@@ -46,7 +46,7 @@ func (r *replica) consent(user, upstream, subject, refresh string) *ConnectCrede
 // shareDesk adds desk, and has ann connect its shared account with the refresh token "shared".
 func (r *replica) shareDesk() *replica {
 	r.t.Helper()
-	r.must(NewRaiseLevel(1, LeaverLevel), desk())
+	r.must(NewRaiseLevel(1, Level13), desk())
 	r.must(r.consent(ann, "desk", SubjectAccount, "shared"))
 	return r
 }
@@ -156,7 +156,7 @@ func TestRestoreKeepsTheCurrentSharedAccount(t *testing.T) {
 
 func TestNewClusterRefreshesARestoredSharedAccountOnlyWithAnOwnersConsent(t *testing.T) {
 	r := newCluster(t)
-	r.must(NewRaiseLevel(1, LeaverLevel))
+	r.must(NewRaiseLevel(1, Level13))
 	r = restoredOver(r, signedIn(t).shareDesk())
 	if wouldSendToken(r.Read(), deskAccount) {
 		t.Error("the restored refresh token would be sent, although the lost cluster may have spent it")
@@ -193,7 +193,7 @@ func TestSwitchingToASharedAccountSetsPersonalOnesAside(t *testing.T) {
 	r, shared := connected(t), edited(func(c *PutUpstream) { c.Upstream.SharedAccount = true })
 	keeping := *shared
 	keeping.KeepAccounts = true
-	r.must(NewRaiseLevel(1, LeaverLevel))
+	r.must(NewRaiseLevel(1, Level13))
 	r.refuses(ErrInvalid, &keeping)
 	r.must(shared)
 	if c, ok := r.Read().SharedAccount("ledger"); ok || r.Read().state(annLedger) != CredentialAside {

@@ -9,7 +9,7 @@ import (
 // withColleagues returns a state in which each of n people has one record in each table that a revocation searches.
 func withColleagues(t testing.TB, n int) *replica {
 	r := clustered(t)
-	r.must(provider("corp", 1), &RaiseLevel{Level: RecoveryLevel})
+	r.must(provider("corp", 1), &RaiseLevel{Level: Level12})
 	r.next++
 	tx := &txn{db: r.Read().db.Fork(), index: r.next}
 	put(tx, tableGroups, &Group{ID: "all", IdP: "corp", Name: "all"})

@@ -104,7 +104,7 @@ func everyPeopleCommand() []Command {
 		&DeactivateDormantSCIMUser{Time: 100, IdP: "corp", ID: "ac"},
 		&PutRevokedValues{Credential: "crm:gateway", Generation: 1, Sealed: sealed(controlKey, "digests")},
 		&PutStalenessBounds{Bounds: []StalenessBound{{Node: "node-a", Millis: 30_000}}},
-		&RaiseLevel{Time: 1, Level: RecoveryLevel},
+		&RaiseLevel{Time: 1, Level: Level12},
 		&EraseUser{Time: 100, User: "corp#leaver"},
 		&DeleteRegistration{Issuer: issuer, ClientID: "client"},
 		moved(),

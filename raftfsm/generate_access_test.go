@@ -73,10 +73,10 @@ func (g *generator) startSignInChecks() Command {
 
 func (g *generator) updateUserClaims() Command {
 	c := &UpdateUserClaims{Time: g.time, User: g.someUser(), Groups: []string{g.pick("group", 2)}, GroupsKnown: true}
-	if g.sets(LeaverLevel, "repeated") {
+	if g.sets(Level13, "repeated") {
 		c.Repeated = []string{g.pick("claim", 2)}
 	}
-	if g.sets(RecoveryLevel, "contact") {
+	if g.sets(Level12, "contact") {
 		c.Contact = &Contact{Email: g.pick("name", 2), EmailVerified: true}
 	}
 	if u, ok := g.view.User(c.User); ok {
@@ -128,7 +128,7 @@ func (g *generator) putSCIMUser() Command {
 func (g *generator) putAccess() Command {
 	return &PutAccess{
 		Time: g.time, User: g.someUser(), Barred: rapid.Bool().Draw(g.T, "barred"), AsideUntil: g.graceDeadline(),
-		LiftsSuspension: g.sets(RecoveryLevel, "lifts suspension"),
+		LiftsSuspension: g.sets(Level12, "lifts suspension"),
 	}
 }
 

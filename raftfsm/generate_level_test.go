@@ -3,7 +3,7 @@ package raftfsm
 import "pgregory.net/rapid"
 
 func (g *generator) raiseLevel() Command {
-	return NewRaiseLevel(g.time, rapid.Uint16Range(RecoveryLevel, Level).Draw(g.T, "level"))
+	return NewRaiseLevel(g.time, rapid.Uint16Range(Level12, Level).Draw(g.T, "level"))
 }
 
 // sets draws whether a command has an optional field of a level. Nodes write such a field only once the cluster uses that level.
@@ -13,7 +13,7 @@ func (g *generator) sets(level uint16, field string) bool {
 
 // graceDeadline draws the time until which a user who loses access keeps their connected accounts, or 0.
 func (g *generator) graceDeadline() int64 {
-	if !g.sets(RecoveryLevel, "grace") {
+	if !g.sets(Level12, "grace") {
 		return 0
 	}
 	return g.after(1, 300)
@@ -21,7 +21,7 @@ func (g *generator) graceDeadline() int64 {
 
 func (g *generator) keptGroupNames(group string) []string {
 	stored, ok := g.view.Group(group)
-	if !ok || !g.sets(RecoveryLevel, "keeps names") {
+	if !ok || !g.sets(Level12, "keeps names") {
 		return nil
 	}
 	return append([]string{stored.Name}, stored.FormerNames...)
@@ -54,7 +54,7 @@ func (g *generator) changeIssuer() Command {
 }
 
 func (g *generator) noteProvisioningRefusal() Command {
-	if !g.view.UsesLevel(LeaverLevel) {
+	if !g.view.UsesLevel(Level13) {
 		return g.raiseLevel()
 	}
 	return &NoteProvisioningRefusal{Provider: g.someIdP(), Time: g.time}

@@ -153,7 +153,7 @@ func (g *generator) putFlow() Command {
 		f.Upstream = g.someUpstream()
 		if u, ok := g.view.Upstream(f.Upstream); ok {
 			f.UpstreamIndex = g.near(u.BindingIndex)
-			f.Shared = g.view.UsesLevel(LeaverLevel) && u.SharedAccount != g.rarely()
+			f.Shared = g.view.UsesLevel(Level13) && u.SharedAccount != g.rarely()
 		}
 	}
 	return &PutFlow{Time: g.time, Flow: f, Sealed: g.value(KeyringControl)}
@@ -253,7 +253,7 @@ func (g *generator) refreshToken() (value, hash []byte) {
 func (g *generator) connectCredential() Command {
 	f, attempt := g.taken(FlowConnect)
 	subject := f.Subject()
-	if g.rarely() && g.sets(LeaverLevel, "shared whatever the consent") {
+	if g.rarely() && g.sets(Level13, "shared whatever the consent") {
 		subject = SubjectAccount
 	}
 	n := accountOf(f.Upstream, subject, 0)
@@ -322,12 +322,12 @@ func (g *generator) completeRefresh() Command {
 	c.Outcome = rapid.SampledFrom([]RefreshOutcome{
 		RefreshRenewed, RefreshRenewed, RefreshUncertain, RefreshUncertain, RefreshKept, RefreshEnded, RefreshExpired,
 	}).Draw(g.T, "outcome")
-	c.Refused = g.sets(LeaverLevel, "refused")
+	c.Refused = g.sets(Level13, "refused")
 	if c.Outcome == RefreshRenewed || g.rarely() {
 		c.Renewed = &Renewed{Generation: g.near(cr.Generation + 1), Sealed: g.copies(), RefreshTime: g.dueTime()}
 		c.Renewed.RefreshToken, c.Renewed.RefreshHash = g.refreshToken()
 		c.Renewed.Repeatable = rapid.Bool().Draw(g.T, "repeatable")
-		if g.sets(RecoveryLevel, "renewal window") {
+		if g.sets(Level12, "renewal window") {
 			c.Renewed.RenewalWindow = 300 * second
 		}
 		c.Renewed.AccessToken = g.revocable(c.Renewed.RefreshToken)
@@ -369,7 +369,7 @@ func (g *generator) bindingUpstream() Command {
 	if g.rarely() {
 		u.URL = g.pick("url", 2)
 	}
-	if g.sets(LeaverLevel, "chooses whose account") {
+	if g.sets(Level13, "chooses whose account") {
 		u.SharedAccount = rapid.Bool().Draw(g.T, "shared")
 	}
 	return &PutUpstream{Time: g.time, Upstream: u, AsideUntil: g.asideUntil()}

@@ -4,9 +4,9 @@ import "github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 
 // The levels at which tests hold a cluster. Other code asks View.Has for a Feature.
 const (
-	RecoveryLevel uint16 = 12
-	LeaverLevel   uint16 = 13
-	EditorLevel   uint16 = 14
+	Level12 uint16 = 12
+	Level13 uint16 = 13
+	Level14 uint16 = 14
 )
 
 // firstRaisedLevel is the level that introduced RaiseLevel.

@@ -9,7 +9,7 @@ import (
 )
 
 func upgraded(r *replica) *replica {
-	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+	r.must(&RaiseLevel{Time: 1, Level: Level12})
 	return r
 }
 

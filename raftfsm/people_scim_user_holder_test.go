@@ -35,17 +35,17 @@ func TestGroupsAndSuspensionDoNotPassToTheNextHolderOfASCIMUser(t *testing.T) {
 		do           steps
 		isSamePerson bool
 	}{
-		"a newcomer":                    {LeaverLevel, steps{left, toDora}, false},
-		"named before the reactivation": {LeaverLevel, steps{left, directoryWrite(dora, "2", false), toDora}, false},
-		"named after the reactivation":  {LeaverLevel, steps{left, back, back, toDora}, false},
-		"no subject in between":         {LeaverLevel, steps{left, directoryWrite("", "", true), toDora}, false},
-		"a reactivation":                {LeaverLevel, steps{left, back}, true},
-		"a correction":                  {LeaverLevel, steps{toDora}, true},
-		"a correction after a sign-in":  {LeaverLevel, steps{left, back, &PutUser{User: signedIn}, toDora}, true},
-		"a correction much later":       {LeaverLevel, steps{left, back, &muchLater}, true},
-		"another provisioning.subject":  {LeaverLevel, steps{left, directoryWrite(dora, "1", true)}, true},
-		"an alias":                      {LeaverLevel, steps{&PutUser{User: annUnderNewID()}, left, directoryWrite(annsNewID, "2", true)}, true},
-		"during the upgrade":            {RecoveryLevel, steps{left, toDora}, true},
+		"a newcomer":                    {Level13, steps{left, toDora}, false},
+		"named before the reactivation": {Level13, steps{left, directoryWrite(dora, "2", false), toDora}, false},
+		"named after the reactivation":  {Level13, steps{left, back, back, toDora}, false},
+		"no subject in between":         {Level13, steps{left, directoryWrite("", "", true), toDora}, false},
+		"a reactivation":                {Level13, steps{left, back}, true},
+		"a correction":                  {Level13, steps{toDora}, true},
+		"a correction after a sign-in":  {Level13, steps{left, back, &PutUser{User: signedIn}, toDora}, true},
+		"a correction much later":       {Level13, steps{left, back, &muchLater}, true},
+		"another provisioning.subject":  {Level13, steps{left, directoryWrite(dora, "1", true)}, true},
+		"an alias":                      {Level13, steps{&PutUser{User: annUnderNewID()}, left, directoryWrite(annsNewID, "2", true)}, true},
+		"during the upgrade":            {Level12, steps{left, toDora}, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := annInGroups(t, c.level)
@@ -69,11 +69,11 @@ func TestConnectedAccountsReturnOnlyToTheSamePerson(t *testing.T) {
 		do    steps
 		want  CredentialState
 	}{
-		"a wrong subject":        {LeaverLevel, steps{wrong, right}, CredentialActive},
-		"a missing subject":      {LeaverLevel, steps{directoryWrite("", "", true), right}, CredentialActive},
-		"without a grace":        {LeaverLevel, steps{annsSCIMUser(dora, true), right}, CredentialRevoked},
-		"during the upgrade":     {RecoveryLevel, steps{wrong, right}, CredentialRevoked},
-		"a newcomer with her id": {LeaverLevel, steps{directoryWrite(ann, "1", false), directoryWrite(ann, "2", true)}, CredentialRevoked},
+		"a wrong subject":        {Level13, steps{wrong, right}, CredentialActive},
+		"a missing subject":      {Level13, steps{directoryWrite("", "", true), right}, CredentialActive},
+		"without a grace":        {Level13, steps{annsSCIMUser(dora, true), right}, CredentialRevoked},
+		"during the upgrade":     {Level12, steps{wrong, right}, CredentialRevoked},
+		"a newcomer with her id": {Level13, steps{directoryWrite(ann, "1", false), directoryWrite(ann, "2", true)}, CredentialRevoked},
 	} {
 		r := annInGroups(t, c.level)
 		r.must(c.do...)
@@ -87,11 +87,11 @@ func TestConnectedAccountsReturnOnlyToTheSamePerson(t *testing.T) {
 func TestNewSCIMUserOfAReturningPersonReplacesTheirInactiveOne(t *testing.T) {
 	left, married := directoryWrite(ann, "1", false), directoryWrite(ann, "1", true)
 	married.SCIMUser.ID, married.SCIMUser.UserName = "new", "married@corp.example"
-	r := annInGroups(t, RecoveryLevel)
+	r := annInGroups(t, Level12)
 	r.must(left)
 	r.refuses(ErrExists, married)
 
-	r = annInGroups(t, LeaverLevel)
+	r = annInGroups(t, Level13)
 	r.refuses(ErrExists, married)
 	r.must(left)
 	inactive := *married
@@ -108,7 +108,7 @@ func TestNewSCIMUserOfAReturningPersonReplacesTheirInactiveOne(t *testing.T) {
 // The state machine computes these fields, so the leader's check of a command's level cannot keep them out of the snapshots of a cluster
 // at an older level.
 func TestComputedSCIMFieldsAreStoredOnlyOnceTheClusterUsesTheirLevel(t *testing.T) {
-	for level, want := range map[uint16]bool{RecoveryLevel: false, LeaverLevel: true} {
+	for level, want := range map[uint16]bool{Level12: false, Level13: true} {
 		r := annInGroups(t, level)
 		r.must(directoryWrite(ann, "1", false), directoryWrite(ann, "1", true))
 		if a, _ := r.Read().SCIMUser("ac"); (a.ReactivateTime != 0) != want {

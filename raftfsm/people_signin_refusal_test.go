@@ -12,7 +12,7 @@ const annsOtherID = "corp#ann@corp.example"
 func beingChecked(t *testing.T) *replica {
 	r, other := connected(t), userOf("corp", "ann@corp.example")
 	other.Sub = "ann"
-	r.must(&RaiseLevel{Time: 1, Level: LeaverLevel}, &PutUser{User: other})
+	r.must(&RaiseLevel{Time: 1, Level: Level13}, &PutUser{User: other})
 	r.must(signIn("first", 8, 1, "sign-in 1")...)
 	for i, user := range []string{ann, annsOtherID, bob} {
 		r.must(code(user, user, "editor of "+user), redeem(user, byte(20+i)))
@@ -106,7 +106,7 @@ func TestRestoreKeepsTheProvidersRefusalUnlessTheUserSignedInSince(t *testing.T)
 	for loginTime, want := range map[int64][]string{105: {ann, annsOtherID}, 115: nil} {
 		other, login := newCluster(t), session("s", 9, "login", "code")
 		login.User.LoginTime = loginTime
-		other.must(&RaiseLevel{Time: 1, Level: LeaverLevel}, provider("corp", 1), loginFlow("login", "corp"), take("login", "code"), login)
+		other.must(&RaiseLevel{Time: 1, Level: Level13}, provider("corp", 1), loginFlow("login", "corp"), take("login", "code"), login)
 		restoredOver(other, refused).wantRefused(want...)
 		restoredOver(refused, other).wantRefused(want...)
 	}

@@ -274,7 +274,7 @@ func (h *history) checkPeople(before, after View, c Command) {
 	}
 }
 
-// wasSetAside reports whether a user was dormant at the provider's issuer. Below RecoveryLevel, only blocks and revocations return.
+// wasSetAside reports whether a user was dormant at the provider's issuer. Below Level12, only blocks and revocations return.
 func wasSetAside(before View, p *IdentityProvider, u *User) bool {
 	for _, d := range before.DirectoriesWokenBy(p) {
 		if _, ok := before.DormantPeople(d).User(u.ID); ok {

@@ -28,7 +28,7 @@ type history struct {
 
 // raiseTo raises the cluster's level, as finishing an upgrade does, unless the history already uses that level.
 func (h *history) raiseTo(level uint16) {
-	if level < RecoveryLevel || h.state.Read().UsesLevel(level) {
+	if level < Level12 || h.state.Read().UsesLevel(level) {
 		return
 	}
 	if res := h.apply(NewRaiseLevel(timeAt(h.state.Applied()), level), RequestID{}); res.Err != nil {
@@ -54,11 +54,11 @@ func newHistory(t *rapid.T, tb testing.TB, cluster string, highest uint16) *hist
 			}
 		}
 	}
-	h.raiseTo(rapid.SampledFrom([]uint16{highest, highest, highest, RecoveryLevel, OldestLevel}).Draw(t, "level"))
-	if _, ok := h.state.Read().User("idp1#sub1"); ok && h.state.Read().UsesLevel(LeaverLevel) && rapid.Bool().Draw(t, "self-service") {
+	h.raiseTo(rapid.SampledFrom([]uint16{highest, highest, highest, Level12, OldestLevel}).Draw(t, "level"))
+	if _, ok := h.state.Read().User("idp1#sub1"); ok && h.state.Read().UsesLevel(Level13) && rapid.Bool().Draw(t, "self-service") {
 		h.beginSelfService()
 	}
-	if _, ok := h.state.Read().User("idp1#sub1"); ok && h.state.Read().UsesLevel(LeaverLevel) && rapid.Bool().Draw(t, "shared account") {
+	if _, ok := h.state.Read().User("idp1#sub1"); ok && h.state.Read().UsesLevel(Level13) && rapid.Bool().Draw(t, "shared account") {
 		h.shareUpstream()
 	}
 	return h

@@ -63,7 +63,7 @@ func TestSecondRestoreKeepsWhatSCIMHasReportedSinceTheFirst(t *testing.T) {
 
 func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t *testing.T) {
 	deleted, pruned := &DeleteIdentityProvider{Name: "corp"}, &DeleteIdentityProvider{Name: "corp", AsideUntil: asideUntil}
-	raised := &RaiseLevel{Time: 1, Level: RecoveryLevel}
+	raised := &RaiseLevel{Time: 1, Level: Level12}
 	applied, leaves := provider("corp", 1), scimAccount("old", ann, false)
 	for name, c := range map[string]struct {
 		wasActive            bool
@@ -159,7 +159,7 @@ func TestRestoreAtAnOlderLevelWritesNoRecordOfANewerLevel(t *testing.T) {
 			}
 		}
 	}
-	r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+	r.must(&RaiseLevel{Time: 1, Level: Level12})
 	if _, err := Merge(other.State, r.State, MergeOptions{Reseal: sameValue}); !errors.Is(err, ErrNewerArchive) {
 		t.Errorf("restoring a newer archive = %v, want ErrNewerArchive", err)
 	}

@@ -8,10 +8,10 @@ import (
 	"pgregory.net/rapid"
 )
 
-// raised returns the replica of clustered, raised to RecoveryLevel.
+// raised returns the replica of clustered, raised to Level12.
 func raised(t testing.TB) *replica {
 	r := clustered(t)
-	r.must(&RaiseLevel{Time: 20, Level: RecoveryLevel})
+	r.must(&RaiseLevel{Time: 20, Level: Level12})
 	return r
 }
 
@@ -24,20 +24,20 @@ func TestLevelIsRaisedOnlyIfEveryMemberSupportsItAndIsNeverLowered(t *testing.T)
 		r.must(&PutNode{Time: 15, Node: next})
 	}
 	setLevel(OldestLevel)
-	r.refuses(ErrConflict, &RaiseLevel{Time: 20, Level: RecoveryLevel})
-	if v := r.Read(); v.UsesLevel(RecoveryLevel) || v.Period() != (Period{}) {
+	r.refuses(ErrConflict, &RaiseLevel{Time: 20, Level: Level12})
+	if v := r.Read(); v.UsesLevel(Level12) || v.Period() != (Period{}) {
 		t.Fatal("the level is in use, or the history is hashed, although a member is old")
 	}
 	setLevel(Level)
-	r.must(&RaiseLevel{Time: 30, Level: RecoveryLevel}, &RaiseLevel{Time: 40, Level: RecoveryLevel})
+	r.must(&RaiseLevel{Time: 30, Level: Level12}, &RaiseLevel{Time: 40, Level: Level12})
 	late := member("node-e", RoleEdge, "eu")
 	late.Level = OldestLevel
 	r.refuses(ErrConflict, &PutNode{Time: 50, Node: late})
 	late = member("node-v", RoleVoter, "eu")
 	late.Level = OldestLevel
 	r.refuses(ErrInvalid, admit("voter", late))
-	if v := r.Read(); !v.UsesLevel(RecoveryLevel) || v.LevelTime() != 30 {
-		t.Errorf("the level is in use: %v, since %d; want true, since 30", v.UsesLevel(RecoveryLevel), v.LevelTime())
+	if v := r.Read(); !v.UsesLevel(Level12) || v.LevelTime() != 30 {
+		t.Errorf("the level is in use: %v, since %d; want true, since 30", v.UsesLevel(Level12), v.LevelTime())
 	}
 }
 
@@ -100,7 +100,7 @@ func TestTrimmedLogHistoryCountsAsUnknownRatherThanDiverged(t *testing.T) {
 
 func TestStateFromBeforeTheUpgradeExcludesAHashedHistory(t *testing.T) {
 	current, old := raised(t).Read().Period(), clustered(t)
-	for _, c := range []Command{&Barrier{Node: "node-a"}, &RaiseLevel{Time: 30, Level: RecoveryLevel}} {
+	for _, c := range []Command{&Barrier{Node: "node-a"}, &RaiseLevel{Time: 30, Level: Level12}} {
 		old.must(c)
 		if !old.Read().Excludes(current) || old.Read().Excludes(Period{}) {
 			t.Errorf("after %T, the old state does not exclude exactly the hashed history", c)
@@ -119,7 +119,7 @@ func TestDivergenceFromBeforeTheUpgradeChangesTheHash(t *testing.T) {
 		&Revoke{Revocation: Revocation{ID: "r", Kind: RevokeAgent, Subject: "a"}},
 	} {
 		r := clustered(t)
-		r.must(&PutAgent{Agent: Agent{Name: "a"}}, c, &RaiseLevel{Time: 20, Level: RecoveryLevel})
+		r.must(&PutAgent{Agent: Agent{Name: "a"}}, c, &RaiseLevel{Time: 20, Level: Level12})
 		point := r.Read().Period().Last
 		if other, isSame := points[point]; isSame {
 			t.Errorf("the histories with %T and %T begin with the same hash", c, other)

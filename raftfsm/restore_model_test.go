@@ -11,7 +11,7 @@ import (
 )
 
 // This model states what docs/reference/restore.md promises about people. The steps change ann's access, and bob must stay unaffected.
-// From LeaverLevel on, ann has also connected a shared account, which is refreshed after every step.
+// From Level13 on, ann has also connected a shared account, which is refreshed after every step.
 
 var modelIssuers = [2]string{"https://corp.example", "https://typo.example"}
 
@@ -53,7 +53,7 @@ func runDirectoryModel(t *testing.T, level uint16, link string, steps []string) 
 	m := &directoryModel{r: connected(t), level: level, link: link, archives: map[string]modelArchive{}, spent: map[string]bool{}}
 	m.r.must(connectInNewFlow("bob", bob, 1, "bob's")...)
 	m.r.must(NewRaiseLevel(1, level))
-	if level >= LeaverLevel {
+	if level >= Level13 {
 		m.r.shareDesk()
 	}
 	for i, step := range steps {
@@ -303,7 +303,7 @@ func TestRestoresKeepDepartedUsersBlockedAndOtherUsersActive_Long(t *testing.T) 
 		if link == "" { // the manual promises nothing for admitted users whom SCIM knows only by name
 			steps = filter(steps, func(step string) bool { return step != "admit" })
 		}
-		level := rapid.SampledFrom([]uint16{Level, RecoveryLevel}).Draw(rt, "level")
+		level := rapid.SampledFrom([]uint16{Level, Level12}).Draw(rt, "level")
 		if err := runDirectoryModel(t, level, link, steps); err != nil {
 			rt.Fatal(err)
 		}
@@ -329,7 +329,7 @@ func TestRareSequencesOfRestoresKeepDepartedUsersBlocked(t *testing.T) {
 		"sign-in, activate, save A, deactivate, admit, save B, new-cluster, restore A, restore B",
 	} {
 		for _, link := range []string{ann, ""} {
-			for _, level := range []uint16{Level, RecoveryLevel} {
+			for _, level := range []uint16{Level, Level12} {
 				if err := runDirectoryModel(t, level, link, strings.Split(steps, ", ")); err != nil {
 					t.Error(err)
 				}

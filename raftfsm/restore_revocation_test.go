@@ -26,7 +26,7 @@ func TestArchivedDecisionDoesNotSupersedeADelayedRevocation(t *testing.T) {
 			bootstrap.Cluster.ID = "new"
 			r.must(bootstrap)
 			if c.needsNewLevel {
-				r.must(&RaiseLevel{Time: 1, Level: RecoveryLevel})
+				r.must(&RaiseLevel{Time: 1, Level: Level12})
 			}
 			delayed := Revocation{ID: "delayed", Kind: c.subject.Kind, Subject: c.subject.ID, OriginIndex: r.Applied()}
 			r = restoredOver(r, archive)

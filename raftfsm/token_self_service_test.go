@@ -30,7 +30,7 @@ func withSelfService(t testing.TB) *replica {
 	r, browser, given := identified(t), session("browser", 9, "again", "code"), selfIssued("given", 1100)
 	browser.Session.Provider = annsSignIn
 	given.BrowserSession = ""
-	r.must(&RaiseLevel{Time: 1, Level: LeaverLevel}, loginFlow("again", "corp"), take("again", "code"), browser)
+	r.must(&RaiseLevel{Time: 1, Level: Level13}, loginFlow("again", "corp"), take("again", "code"), browser)
 	r.must(scriptsAgent(1000), selfIssued("own", 1100), given)
 	r.must(&BeginRefresh{Time: 100, Credential: annIdentity, Generation: 1, Attempt: "check", Node: "node-a", Deadline: 160})
 	return r

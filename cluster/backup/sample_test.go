@@ -81,7 +81,7 @@ func newSample(t testing.TB, records int) *sample {
 // raiseLevel writes the archive again in backup.FormatAllVoters.
 func (s *sample) raiseLevel(t testing.TB) {
 	t.Helper()
-	s.apply(t, &raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
+	s.apply(t, &raftfsm.RaiseLevel{Time: 1, Level: raftfsm.Level12})
 	s.content = s.write(t)
 }
 

@@ -102,7 +102,7 @@ func drawAccessStep(random *rand.Rand, level uint16) (s accessStep) {
 		`"user":"corp#ann"|corp#ann`, `"user":"corp#bob"|corp#bob`, `"agent":"A"|A`, `"role":"bots"|A|B`,
 		`"group":"sales"|corp#ann|corp#bob`, `"group":"leads"|corp#bob|corp#cy`,
 	}
-	if level > raftfsm.RecoveryLevel {
+	if level > raftfsm.Level12 {
 		holders = append(holders, `"everyoneAt":"corp"|corp#ann|corp#bob|corp#cy|corp#dee`)
 	}
 	const tools = "|get_a|get_b|refund|any other tool"
@@ -124,7 +124,7 @@ func drawAccessStep(random *rand.Rand, level uint16) (s accessStep) {
 }
 
 func TestRandomAccessChangesMatchTheirPreviews(t *testing.T) {
-	for seed, level := range []uint16{raftfsm.RecoveryLevel, raftfsm.Level, raftfsm.Level, raftfsm.Level} {
+	for seed, level := range []uint16{raftfsm.Level12, raftfsm.Level, raftfsm.Level, raftfsm.Level} {
 		b, random := newHelpDesk(t, level), rand.New(rand.NewPCG(uint64(seed), 1))
 		b.put("/v1/policies/shared", `{"allow":[{"users":["corp#ann","corp#dee"],"groups":["corp#leads"],"agents":["A","B"],
 			"tools":["desk/refund","wiki/*","*/get_a"],"prompts":["desk/*"]}]}`)
@@ -192,7 +192,7 @@ func (b *bench) removeAccess(role wire.Role, fields string) answer {
 const wholeServer = `"tools":["*"],"promptsAndResources":true`
 
 func TestAccessExceptionAppliesDespiteStaleGroupsAndOnlyAnExactGrantLiftsIt(t *testing.T) {
-	for _, level := range []uint16{raftfsm.RecoveryLevel, raftfsm.Level} {
+	for _, level := range []uint16{raftfsm.Level12, raftfsm.Level} {
 		b, call := newHelpDesk(t, level), possibleCall{"corp#ann", "desk", "refund"}
 		b.wants(b.give(wire.RoleOwner, `"group":"sales","tools":["refund"]`), http.StatusOK, "Dr. ann")
 		b.give(wire.RoleOwner, `"user":"corp#ann","tools":["refund"],"approverGroup":"leads"`)

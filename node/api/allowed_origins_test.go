@@ -22,9 +22,9 @@ func TestOnlyOwnersChangeAllowedOrigins(t *testing.T) {
 func TestAllowedOriginsAreRefusedUntilTheUpgradeFinishes(t *testing.T) {
 	const path = "/v1/clusters/default"
 	listed := document(path, `{"allowedOrigins":["https://chat.example"]}`)
-	b := newBenchAt(t, raftfsm.EditorLevel-1)
+	b := newBenchAt(t, raftfsm.Level14-1)
 	b.wants(b.do(wire.RoleOwner, http.MethodPut, path, listed), http.StatusConflict, "needs the upgrade")
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody("", listed)), http.StatusConflict, "needs the upgrade")
-	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.EditorLevel})
+	b.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level14})
 	b.wants(b.do(wire.RoleOwner, http.MethodPut, path, listed), http.StatusCreated, "https://chat.example")
 }

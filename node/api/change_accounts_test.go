@@ -76,7 +76,7 @@ func TestPruneReportsThatTheClientSecretIsKeptToRevokeTokens(t *testing.T) {
 			changeBody("", document("/v1/upstreams/u", strings.Replace(connectSpec, `"grant"`, client, 1))))
 		b.connect("rt")
 		if isUpgraded {
-			b.apply(&raftfsm.RaiseLevel{Level: raftfsm.RecoveryLevel})
+			b.apply(&raftfsm.RaiseLevel{Level: raftfsm.Level12})
 		}
 		items := b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`, document("/v1/upstreams/renamed", connectSpec))).Items
 		if notes := fmt.Sprint(items[len(items)-1].Notes); strings.Contains(notes, "old client's secret") != isUpgraded {

@@ -86,7 +86,7 @@ func TestDenyRulesSurviveAWriteByAClientThatKnowsOnlyTheirCedarText(t *testing.T
 
 // A node of 0.5.0 denies every call while a stored policy has an entity type that it does not know.
 func TestNewRuleKindsAreRefusedUntilTheUpgradeFinishes(t *testing.T) {
-	b := newBenchAt(t, raftfsm.RecoveryLevel)
+	b := newBenchAt(t, raftfsm.Level12)
 	for _, spec := range []string{
 		`{"deny":[{"agents":["A"],"tools":["u/*"]}]}`,
 		`{"allow":[{"everyoneAt":["corp"],"tools":["u/*"]}]}`,

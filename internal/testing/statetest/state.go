@@ -53,7 +53,7 @@ func NewAt(t testing.TB, level uint16, publicURL string) *State {
 
 // Raising returns the commands that take a new cluster to a level.
 func Raising(level uint16) []raftfsm.Command {
-	if level < raftfsm.RecoveryLevel {
+	if level < raftfsm.Level12 {
 		return nil
 	}
 	return []raftfsm.Command{raftfsm.NewRaiseLevel(1, level)}

@@ -51,9 +51,9 @@ func TestNameAndAddressFollowRefreshes(t *testing.T) {
 	}
 }
 
-// From raftfsm.LeaverLevel on, a missing claim can end the groups: see TestWithdrawnClaimsEndAtARefresh.
+// From raftfsm.Level13 on, a missing claim can end the groups: see TestWithdrawnClaimsEndAtARefresh.
 func TestClaimedGroupsStayCurrentUnderSCIM(t *testing.T) {
-	f := newFixtureAt(t, raftfsm.RecoveryLevel)
+	f := newFixtureAt(t, raftfsm.Level12)
 	f.state.PutProvider("corp", f.provider, oauthtest.ClientSecret, func(p *raftfsm.IdentityProvider) {
 		p.GroupsClaim, p.ProvisioningHash = "access.roles", []byte("hash")
 	})

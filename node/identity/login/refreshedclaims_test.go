@@ -32,7 +32,7 @@ func TestWithdrawnClaimsEndAtARefresh(t *testing.T) {
 		"during the upgrade":            {refreshes: []refresh{{both, none}, {none, none}}, isUpgrading: true, want: "old"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f := newFixtureAt(t, raftfsm.RecoveryLevel)
+			f := newFixtureAt(t, raftfsm.Level12)
 			if !c.isUpgrading {
 				f.state.RaiseLevel()
 			}

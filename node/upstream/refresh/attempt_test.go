@@ -289,7 +289,7 @@ func TestTokenFromTheOutboxIsNotSentAfterARecovery(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorldAt(t, raftfsm.OldestLevel)
 			if isUpgraded {
-				w.must(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
+				w.must(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.Level12})
 			}
 			r := w.process("one", func(s Step, _ string) {
 				if s == StepKept {

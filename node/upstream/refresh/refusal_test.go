@@ -31,10 +31,10 @@ func TestInvalidTokenMarksTheUserRefusedOnlyIfTheTokenWasNeverSentBefore(t *test
 		set   func(*world)
 		want  bool
 	}{
-		"the first try":      {raftfsm.LeaverLevel, func(*world) {}, true},
-		"during the upgrade": {raftfsm.RecoveryLevel, func(*world) {}, false},
-		"the second try":     {raftfsm.LeaverLevel, secondTry, false},
-		"a trial":            {raftfsm.LeaverLevel, trial, false},
+		"the first try":      {raftfsm.Level13, func(*world) {}, true},
+		"during the upgrade": {raftfsm.Level12, func(*world) {}, false},
+		"the second try":     {raftfsm.Level13, secondTry, false},
+		"a trial":            {raftfsm.Level13, trial, false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

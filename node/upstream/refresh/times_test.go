@@ -61,7 +61,7 @@ func TestIdleAccountIsRefreshedOnlyWhileThatExtendsItsGrant(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w, start := newWorldAt(t, raftfsm.OldestLevel), time.Now()
 				if !c.isUpgrading {
-					w.must(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.RecoveryLevel})
+					w.must(&raftfsm.RaiseLevel{Time: 1, Level: raftfsm.Level12})
 				}
 				r := w.process("one", nil)
 				r.Endpoint = expiringServer{w.server, func() time.Time {

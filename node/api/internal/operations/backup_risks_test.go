@@ -36,7 +36,7 @@ func TestDoctorReportsMissingBackups(t *testing.T) {
 				start = time.UnixMilli(account.CreateTime)
 			}
 			if c.level != never {
-				s.Must(&raftfsm.RaiseLevel{Time: start.Add(c.level).UnixMilli(), Level: raftfsm.RecoveryLevel})
+				s.Must(&raftfsm.RaiseLevel{Time: start.Add(c.level).UnixMilli(), Level: raftfsm.Level12})
 			}
 			if c.saved != never {
 				s.Must(&raftfsm.RecordBackup{Time: start.Add(c.saved).UnixMilli()})
@@ -54,7 +54,7 @@ func TestDoctorAdvisesFinishingTheUpgradeBeforeTryingRecoveredCredentials(t *tes
 		if risks := disasterRisks(s.Read(), s.now); len(risks) != 1 || !strings.Contains(risks[0].Remedy, want) {
 			t.Errorf("risks = %+v, want the remedy %q", risks, want)
 		}
-		s.Must(&raftfsm.RaiseLevel{Time: s.now.UnixMilli(), Level: raftfsm.RecoveryLevel})
+		s.Must(&raftfsm.RaiseLevel{Time: s.now.UnixMilli(), Level: raftfsm.Level12})
 	}
 }
 
