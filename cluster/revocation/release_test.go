@@ -10,7 +10,7 @@ import (
 // Pending revocations that an earlier release stored must still be enforced after an upgrade.
 func TestPendingFilesOfAReleaseAreReadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "revocations")
-	if err := os.CopyFS(dir, os.DirFS("testdata/9d8203c")); err != nil {
+	if err := os.CopyFS(dir, os.DirFS("testdata/0.1.0-dev")); err != nil {
 		t.Fatal(err)
 	}
 	if got, want := open(t, dir).List(), []Event{fakeEvent(1)}; !reflect.DeepEqual(got, want) {

@@ -10,7 +10,7 @@ import (
 // An outbox that a released version wrote must stay readable, so that an upgrade loses no attempt or uncommitted response.
 func TestReleasedOutboxIsReadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "outbox")
-	if err := os.CopyFS(dir, os.DirFS("testdata/9d8203c")); err != nil {
+	if err := os.CopyFS(dir, os.DirFS("testdata/0.1.0-dev")); err != nil {
 		t.Fatal(err)
 	}
 	b := open(t, dir)
