@@ -18,7 +18,7 @@ import (
 // In these tests, an edge tries what the table in docs/review/security.md says that it cannot do. node/server/compromised_edge_test.go
 // lists the tests for all its cells.
 
-func TestEdgeCannotRenewItsWayToAnotherNameOrURL(t *testing.T) {
+func TestEdgeCannotChangeItsNameOrURLByARenewal(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(1, 1)
 		leader, edge := voters[0], edges[0]

@@ -30,7 +30,7 @@ func ownersChoice(v View) *TryRefreshTokens {
 	return &TryRefreshTokens{Time: 300, Incarnation: c.Incarnation, RecoveredIndex: c.RecoveredIndex}
 }
 
-func TestSingleUseTokenIsSentOnlyIfItCannotBeSpentOrAnOwnerChose(t *testing.T) {
+func TestPossiblySpentRefreshTokenIsSentOnlyWithAnOwnersConsent(t *testing.T) {
 	for steps, want := range map[string]bool{
 		"restore":                                        true,
 		"begin restore":                                  false,

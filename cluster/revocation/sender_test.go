@@ -352,7 +352,7 @@ func TestNodeWithAFullDiskEnforcesARevocationWithoutConfirming(t *testing.T) {
 			t.Error("a node whose disk is full accepts the token")
 		}
 		if err := w.nodes["b"].sender.Receive(e, w.nodes["b"].verify); !errors.Is(err, ErrNotDurable) {
-			t.Errorf("got %v, want ErrNotKept", err)
+			t.Errorf("got %v, want ErrNotDurable", err)
 		}
 		for _, id := range []string{"a", "b"} {
 			if err := os.Mkdir(w.nodes[id].dir, 0o700); err != nil {

@@ -140,7 +140,7 @@ func TestOnlyTheRequiredApproversCanApproveARequest(t *testing.T) {
 	}
 }
 
-func TestAnEdgeCannotDecide(t *testing.T) {
+func TestEdgeCannotApproveARequest(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		id, _ := d.ask("{}", "leads")
 		_, err := d.record(t.Context(), cluster.Peer{Role: "edge"}, decision{ID: id, User: "corp#lee", Approve: true})

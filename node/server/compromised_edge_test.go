@@ -27,15 +27,15 @@ import (
 //
 //	read secrets                   TestEdgeCannotReadOtherRegionsOrTheVotersSecrets
 //	change resources               TestEdgeCannotAdministerWithoutAToken
-//	approve calls                  TestAnEdgeCannotDecide and TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion in node/approval
+//	approve calls                  TestEdgeCannotApproveARequest and TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion in node/approval
 //	sign assertions                TestEdgeCannotSignOrRedirectAssertions, TestEdgeCannotHaveOtherTokensExchanged
 //	spend daily caps               TestEdgeCannotSpendTheCapsOfOthers
-//	get certificates               TestEdgeJoinsOnlyUnderANameOfItsOwn and TestEdgeCannotRenewItsWayToAnotherNameOrURL in cluster
+//	get certificates               TestEdgeJoinsOnlyUnderANameOfItsOwn and TestEdgeCannotChangeItsNameOrURLByARenewal in cluster
 //	give false addresses or tools  TestLeaderTrustsVotersButNotEdges, TestEdgeCannotSignOrRedirectAssertions
 //	forge revocations or segments  TestEdgeCannotForgeARevocation and TestFollowersAcceptOnlySegmentsSignedByVoters in cluster
 //	disturb elections              TestEdgeWithAHigherTermDeposesNoLeader and TestNonMembersAreRefused in cluster
 //	fill the log                   TestEdgeCannotHaveTokensFetchedWithoutLimit, TestEdgeCannotFillTheLogAndStillCarriesRevocations in cluster
-//	redirect clients               TestEdgeCannotRenewItsWayToAnotherNameOrURL in cluster, TestForgedNodesAreIgnored in cli/stdio
+//	redirect clients               TestEdgeCannotChangeItsNameOrURLByARenewal in cluster, TestForgedNodesAreIgnored in cli/stdio
 //	change the membership          TestEdgeCannotAdministerWithoutAToken, TestEdgeCannotAdmitANodeButCanLeave in cluster
 //	alter audit records            TestEdgeCannotRewriteItsAuditLog
 //	stop key rotations             TestEdgeThatClaimsToLagCannotStopAKeyRotation in cluster

@@ -47,7 +47,7 @@ func TestOnBehalfTokenInUseIsRenewedBeforeItExpires(t *testing.T) {
 	}
 }
 
-func TestOnlyOnBehalfTokensThatNeedTheProviderStopWithIt(t *testing.T) {
+func TestProviderOutageFailsOnlyTheGrantsThatNeedIt(t *testing.T) {
 	for name, test := range map[string]struct {
 		grant         raftfsm.Grant
 		signInExpires time.Duration

@@ -37,7 +37,7 @@ type outages struct {
 //   - agents of users whom the provider no longer confirms: TestAgentsPauseADayAfterTheLastConfirmation
 //   - the provider's keys over time and across a restart: TestCachedKeysOutlastAnOutage, TestKeysSurviveARestartWhileTheIssuerIsDown
 //   - upstreams whose regions are on the other side: TestFailuresAfterParsingAreJSONRPCErrorsWithStatus200
-//   - on-behalf-of tokens while the provider is down: TestOnlyOnBehalfTokensThatNeedTheProviderStopWithIt
+//   - on-behalf-of tokens while the provider is down: TestProviderOutageFailsOnlyTheGrantsThatNeedIt
 //   - clients that refresh meanwhile: TestClientsKeepRefreshingWhileTheProviderIsDown
 //   - tokens that must be introspected: TestIntrospectedTokensStopWithinAMinuteOfAnOutage
 //   - a full leader that nobody can replace: TestFullDisksDoNotBlockTheRepair_Long, TestNodeSurvivesAFullDiskAndEnforcesRevocations
