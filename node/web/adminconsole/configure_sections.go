@@ -5,6 +5,8 @@ import "github.com/sallyport-gateway/sallyport/node/api/manifest"
 // formSection is a set of fields of one kind that the console changes together. Their types, choices and defaults come from the schema.
 type formSection struct {
 	kind manifest.Kind
+	// tab is the label of the tab that the menu marks as current, if any.
+	tab string
 	// title is followed by the resource's name.
 	title, introduction string
 	// page shows the resource. A section without one returns to the list of its kind.
@@ -18,7 +20,7 @@ type fieldCaption struct{ path, label, hint string }
 func formSections() map[string]formSection {
 	return map[string]formSection{
 		"limits": {
-			kind: manifest.KindUpstream, page: "upstreams/show", title: "Limits of",
+			kind: manifest.KindUpstream, tab: tabServers, page: "upstreams/show", title: "Limits of",
 			introduction: "These limits count the calls of all callers together. An empty field means no limit.",
 			fields: []fieldCaption{
 				{"limits.perMinute", "Calls per minute", ""},
@@ -36,7 +38,7 @@ func formSections() map[string]formSection {
 			},
 		},
 		"listing": {
-			kind: manifest.KindUpstream, page: "upstreams/show", title: "Listing of",
+			kind: manifest.KindUpstream, tab: tabServers, page: "upstreams/show", title: "Listing of",
 			introduction: "Everybody who signs in sees a listed server in the catalogue. Empty all fields to show it only to those who may use it.",
 			fields: []fieldCaption{
 				{"listing.summary", "Summary", "What the server is for, in one line. A listing needs it."},
@@ -46,7 +48,7 @@ func formSections() map[string]formSection {
 			},
 		},
 		"pin": {
-			kind: manifest.KindUpstream, page: "upstreams/show", title: "Pin the tools of",
+			kind: manifest.KindUpstream, tab: tabServers, page: "upstreams/show", title: "Pin the tools of",
 			introduction: "A server can change what its tools tell a model at any time. A pin lets you review such changes first.",
 			fields: []fieldCaption{
 				{
@@ -64,7 +66,7 @@ func formSections() map[string]formSection {
 			},
 		},
 		"redaction": {
-			kind: manifest.KindRedaction, title: "Redaction",
+			kind: manifest.KindRedaction, tab: tabRedactions, title: "Redaction",
 			introduction: "A redaction hides personal data before a model or a server sees it.",
 			fields: []fieldCaption{
 				{"classes", "Data to hide", "These are found in plain text and in JSON."},
@@ -78,7 +80,7 @@ func formSections() map[string]formSection {
 			},
 		},
 		"admins": {
-			kind: manifest.KindIdentityProvider, page: "providers/show", title: "Administrators from",
+			kind: manifest.KindIdentityProvider, tab: tabSignIn, page: "providers/show", title: "Administrators from",
 			introduction: "Enter the email address of somebody who has signed in or is provisioned, or `group:ID` for a group. " +
 				"An address is stored as the person's id, `user:SUBJECT`.",
 			fields: []fieldCaption{

@@ -1,6 +1,7 @@
 package adminconsole
 
 import (
+	"net/http"
 	"slices"
 	"strings"
 )
@@ -14,37 +15,64 @@ type menuEntry struct {
 
 type tab struct{ Label, Path string }
 
+// A route names its tab by one of these labels.
+const (
+	tabOverview    = "Overview"
+	tabServers     = "Servers"
+	tabTools       = "Tools"
+	tabToolSets    = "Tool sets"
+	tabCredentials = "Credentials"
+	tabTry         = "Try"
+	tabUsers       = "Users"
+	tabGroups      = "Groups"
+	tabTeams       = "Teams"
+	tabSignIn      = "Sign-in"
+	tabAgents      = "Agents"
+	tabAccess      = "Access"
+	tabPolicies    = "Policies"
+	tabRoles       = "Roles"
+	tabRedactions  = "Redactions"
+	tabChecks      = "Checks"
+	tabAudit       = "Audit"
+	tabApprovals   = "Approvals"
+	tabUsage       = "Usage"
+	tabHistory     = "History"
+	tabGeneral     = "General"
+	tabNodes       = "Nodes"
+	tabKeys        = "Keys"
+)
+
 func menuEntries() []menuEntry {
 	return []menuEntry{
-		{"Overview", "M2.5 2.5h5v5h-5zM10.5 2.5h5v5h-5zM2.5 10.5h5v5h-5zM10.5 10.5h5v5h-5z", []tab{{"Overview", ""}}},
+		{"Overview", "M2.5 2.5h5v5h-5zM10.5 2.5h5v5h-5zM2.5 10.5h5v5h-5zM10.5 10.5h5v5h-5z", []tab{{tabOverview, ""}}},
 		{"Servers", "M2 2.5h14v5H2zM2 10.5h14v5H2zM5 5h.5M5 13h.5", []tab{
-			{"Servers", "upstreams"},
-			{"Tools", "tools"},
-			{"Tool sets", "resources/toolsets"},
-			{"Credentials", "credentials"},
-			{"Try", "try"},
+			{tabServers, "upstreams"},
+			{tabTools, "tools"},
+			{tabToolSets, "resources/toolsets"},
+			{tabCredentials, "credentials"},
+			{tabTry, "try"},
 		}},
 		{"People", "M6 5.5a3 3 0 1 0 6 0a3 3 0 1 0-6 0M3 16c0-6 12-6 12 0", []tab{
-			{"Users", "users"},
-			{"Groups", "groups"},
-			{"Teams", "resources/teams"},
-			{"Sign-in", "providers"},
+			{tabUsers, "users"},
+			{tabGroups, "groups"},
+			{tabTeams, "resources/teams"},
+			{tabSignIn, "providers"},
 		}},
-		{"Agents", "M3 6h12v9H3zM9 6V2.5M7 10v1M11 10v1", []tab{{"Agents", "agents"}}},
+		{"Agents", "M3 6h12v9H3zM9 6V2.5M7 10v1M11 10v1", []tab{{tabAgents, "agents"}}},
 		{"Rules", "M9 2l6 2v5c0 3-2 6-6 7-4-1-6-4-6-7V4zM6.5 9l2 2 3-4", []tab{
-			{"Access", "access"},
-			{"Policies", "policies"},
-			{"Roles", "resources/roles"},
-			{"Redactions", "resources/redactions"},
-			{"Checks", "resources/checks"},
+			{tabAccess, "access"},
+			{tabPolicies, "policies"},
+			{tabRoles, "resources/roles"},
+			{tabRedactions, "resources/redactions"},
+			{tabChecks, "resources/checks"},
 		}},
 		{"Activity", "M2 9h3l2-6 4 12 2-6h3", []tab{
-			{"Audit", "audit"},
-			{"Approvals", "approvals"},
-			{"Usage", "usage"},
-			{"History", "history"},
+			{tabAudit, "audit"},
+			{tabApprovals, "approvals"},
+			{tabUsage, "usage"},
+			{tabHistory, "history"},
 		}},
-		{"Settings", "M2 5h14M2 13h14M12 2.5v5M6 10.5v5", []tab{{"General", "settings"}, {"Nodes", "nodes"}, {"Keys", "keys"}}},
+		{"Settings", "M2 5h14M2 13h14M12 2.5v5M6 10.5v5", []tab{{tabGeneral, "settings"}, {tabNodes, "nodes"}, {tabKeys, "keys"}}},
 	}
 }
 
@@ -71,32 +99,17 @@ func (q *request) CurrentEntry() menuEntry {
 
 // IsCurrentTab reports whether this page belongs to a tab.
 func (q *request) IsCurrentTab(t tab) bool {
-	topic := topicOf(strings.TrimPrefix(q.r.URL.Path, Path))
-	switch {
-	case q.r.URL.Path == link("access/withdraw"): // like giving access, it ends on the server's page
-		topic = "upstreams"
-	case topic == "configure":
-		topic = topicOf(q.Value("section"))
-	}
-	return topic == topicOf(t.Path)
+	return t.Label == q.tabOf(q.r.Method, strings.TrimPrefix(q.r.URL.Path, Path))
 }
 
-// topicOf returns a word that the paths of all pages of one tab share. It also accepts the name of a section of the settings form.
-func topicOf(path string) string {
-	first, _, _ := strings.Cut(strings.TrimPrefix(path, "resources/"), "/")
-	switch first {
-	case "limits", "listing", "pin":
-		return "upstreams"
-	case "people":
-		return "users"
-	case "identityproviders", "admins":
-		return "providers"
-	case "review":
-		return "access"
-	case "redaction":
-		return "redactions"
-	case "clusters":
-		return "settings"
+// tabOf returns the label of a route's tab, or "" if it has none. An unknown address gets the tab of the nearest page above it.
+func (q *request) tabOf(method, path string) string {
+	if path == "configure" {
+		return formSections()[q.Value("section")].tab
 	}
-	return first
+	route, known := q.console.routes[method+" "+path]
+	if slash := strings.LastIndex(path, "/"); !known && slash >= 0 {
+		return q.tabOf(http.MethodGet, path[:slash])
+	}
+	return route.tab
 }

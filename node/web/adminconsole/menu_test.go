@@ -40,7 +40,7 @@ func TestEveryPageBelongsToAnEntry(t *testing.T) {
 			t.Fatal(err)
 		}
 		if q.CurrentEntry().Label == "" {
-			t.Errorf("the page %s belongs to no entry of the menu: add it to topicOf", path)
+			t.Errorf("the page %s belongs to no entry of the menu: give its route a tab", path)
 		}
 	}
 }

@@ -20,6 +20,8 @@ type route struct {
 	// harmless marks a POST that a read-only console also accepts.
 	harmless bool
 	public   bool
+	// tab is the label of the tab that the menu marks as current. It is empty for a page such as the search results.
+	tab string
 	// teams is nil if the route is closed to teams.
 	teams teamRule
 }
@@ -31,69 +33,83 @@ func routes() map[string]route {
 		"GET signin/callback": {handle: signInByRedirect, again: signInPage, public: true},
 		"POST signin/code":    {handle: signInByCode, again: signInPage, public: true, harmless: true},
 		"POST signin":         {handle: signInByToken, again: signInPage, public: true, harmless: true},
-		"POST signout":        {handle: signOut, harmless: true},
+		"POST signout":        {handle: signOut, harmless: true, teams: anyTeam},
 
-		"GET ":             {handle: overviewPage},
-		"GET find":         {handle: findPage},
-		"GET audit":        {handle: auditPage, operation: "searchAudit"},
-		"GET audit/record": {handle: recordPage, operation: "searchAudit"},
-		"GET audit/export": {handle: exportAudit, operation: "searchAudit"},
+		"GET ":             {handle: overviewPage, tab: tabOverview, teams: anyTeam},
+		"GET find":         {handle: findPage, teams: anyTeam},
+		"GET audit":        {handle: auditPage, operation: "searchAudit", tab: tabAudit, teams: namesOwnCalls},
+		"GET audit/record": {handle: recordPage, operation: "searchAudit", tab: tabAudit, teams: namesOwnCalls},
+		"GET audit/export": {handle: exportAudit, operation: "searchAudit", tab: tabAudit, teams: namesOwnCalls},
 
-		"GET approvals":            {handle: approvalsPage, operation: "listApprovals"},
-		"POST approvals/withdraw":  {handle: withdrawApproval, operation: "withdrawApproval"},
-		"GET credentials":          {handle: credentialsPage},
-		"POST credentials/refresh": {handle: refreshCredential, operation: "refreshCredential"},
-		"POST tokens/rotate":       {handle: rotateToken, operation: "rotateToken"},
-		"POST revoke":              {handle: revoke, operation: "revoke"},
-		"GET revocation":           {handle: revocationPage},
+		"GET approvals":            {handle: approvalsPage, operation: "listApprovals", tab: tabApprovals, teams: anyTeam},
+		"POST approvals/withdraw":  {handle: withdrawApproval, operation: "withdrawApproval", tab: tabApprovals},
+		"GET credentials":          {handle: credentialsPage, tab: tabCredentials, teams: anyTeam},
+		"POST credentials/refresh": {handle: refreshCredential, operation: "refreshCredential", tab: tabCredentials, teams: namesOwnCredential},
+		"POST tokens/rotate":       {handle: rotateToken, operation: "rotateToken", teams: changesAgent},
+		"POST revoke":              {handle: revoke, operation: "revoke", teams: (*request).canRevoke},
+		"GET revocation":           {handle: revocationPage, teams: anyTeam},
 		"POST admit":               {handle: admit, operation: "admit"},
 
-		"GET agents":        {handle: agentsPage},
-		"POST agents":       {handle: createAgent, again: agentsPage, operation: "putAgent"},
-		"GET agents/show":   {handle: orAbsent("Agent", "name", agentPage)},
-		"POST agents/roles": {handle: setRoles, again: agentPage, operation: "putAgent"},
-		"POST agents/token": {handle: issueToken, again: agentPage, operation: "issueToken"},
-		"GET agents/permit": {handle: giveToAgentPage},
+		"GET agents":        {handle: agentsPage, tab: tabAgents, teams: anyTeam},
+		"POST agents":       {handle: createAgent, again: agentsPage, operation: "putAgent", tab: tabAgents, teams: anyTeam},
+		"GET agents/show":   {handle: orAbsent("Agent", "name", agentPage), tab: tabAgents, teams: anyTeam},
+		"POST agents/roles": {handle: setRoles, again: agentPage, operation: "putAgent", tab: tabAgents, teams: changesAgent},
+		"POST agents/token": {handle: issueToken, again: agentPage, operation: "issueToken", tab: tabAgents, teams: changesAgent},
+		"GET agents/permit": {handle: giveToAgentPage, tab: tabAgents, teams: anyTeam},
 
-		"GET history":           {handle: historyPage},
-		"GET history/show":      {handle: orAbsent("Revision", "id", revisionPage)},
-		"GET history/rollback":  {handle: rollbackPage},
-		"POST history/rollback": {handle: rollBack, operation: "rollback"},
+		"GET history":           {handle: historyPage, tab: tabHistory, teams: anyTeam},
+		"GET history/show":      {handle: orAbsent("Revision", "id", revisionPage), tab: tabHistory, teams: anyTeam},
+		"GET history/rollback":  {handle: rollbackPage, tab: tabHistory, teams: anyTeam},
+		"POST history/rollback": {handle: rollBack, operation: "rollback", tab: tabHistory, teams: anyTeam},
 
-		"GET policies":  {handle: policiesPage},
-		"GET try":       {handle: tryPage},
-		"POST try/json": {handle: editAsJSON, harmless: true},
-		"POST try":      {handle: tryCall, again: tryPage, operation: "issueToken"},
+		"GET policies":  {handle: policiesPage, tab: tabPolicies, teams: anyTeam},
+		"GET try":       {handle: tryPage, tab: tabTry, teams: callsAsOwnAgent},
+		"POST try/json": {handle: editAsJSON, harmless: true, tab: tabTry, teams: anyTeam},
+		"POST try":      {handle: tryCall, again: tryPage, operation: "issueToken", tab: tabTry, teams: anyTeam},
 
-		"POST try/check": {handle: checkAccess, again: tryPage, harmless: true},
+		"POST try/check": {handle: checkAccess, again: tryPage, harmless: true, tab: tabTry},
 
-		"GET nodes":           {handle: nodesPage},
-		"POST nodes/token":    {handle: createJoinToken, again: nodesPage, operation: "createJoinToken"},
-		"POST nodes/withdraw": {handle: withdrawJoinToken, operation: "deleteJoinToken"},
-		"POST nodes/promote":  {handle: promoteNode, operation: "promoteMember"},
-		"POST nodes/transfer": {handle: transferLeadership, operation: "transferLeadership"},
-		"POST nodes/remove":   {handle: removeNode, operation: "removeMember"},
-		"GET keys":            {handle: keysPage},
-		"POST keys/rotate":    {handle: rotateKeys, operation: "rotateKeys"},
-		"POST keys/ca":        {handle: rotateCA, operation: "rotateCA"},
-		"POST keys/backup":    {handle: saveBackup, operation: "saveBackup"},
+		"GET nodes":           {handle: nodesPage, tab: tabNodes},
+		"POST nodes/token":    {handle: createJoinToken, again: nodesPage, operation: "createJoinToken", tab: tabNodes},
+		"POST nodes/withdraw": {handle: withdrawJoinToken, operation: "deleteJoinToken", tab: tabNodes},
+		"POST nodes/promote":  {handle: promoteNode, operation: "promoteMember", tab: tabNodes},
+		"POST nodes/transfer": {handle: transferLeadership, operation: "transferLeadership", tab: tabNodes},
+		"POST nodes/remove":   {handle: removeNode, operation: "removeMember", tab: tabNodes},
+		"GET keys":            {handle: keysPage, tab: tabKeys},
+		"POST keys/rotate":    {handle: rotateKeys, operation: "rotateKeys", tab: tabKeys},
+		"POST keys/ca":        {handle: rotateCA, operation: "rotateCA", tab: tabKeys},
+		"POST keys/backup":    {handle: saveBackup, operation: "saveBackup", tab: tabKeys},
 	}
 	maps.Copy(all, peopleRoutes())
 	maps.Copy(all, upstreamRoutes())
 	maps.Copy(all, settingsRoutes())
 	maps.Copy(all, configureRoutes())
+	maps.Copy(all, editorRoutes())
+	return all
+}
+
+// editorRoutes returns the routes that list the resources of each kind, and edit them as YAML.
+func editorRoutes() map[string]route {
+	tabs := map[manifest.Kind]string{
+		manifest.KindAgent:            tabAgents,
+		manifest.KindCheck:            tabChecks,
+		manifest.KindCluster:          tabGeneral,
+		manifest.KindIdentityProvider: tabSignIn,
+		manifest.KindPolicy:           tabPolicies,
+		manifest.KindRedaction:        tabRedactions,
+		manifest.KindRole:             tabRoles,
+		manifest.KindTeam:             tabTeams,
+		manifest.KindToolset:          tabToolSets,
+		manifest.KindUpstream:         tabServers,
+	}
+	all := map[string]route{}
 	for _, k := range manifest.Kinds() {
 		e := editor{k}
-		all["GET "+e.Path()] = route{handle: e.list}
-		all["GET "+e.Path()+"/edit"] = route{handle: orAbsent(string(k), "name", e.open)}
-		all["POST "+e.Path()+"/check"] = route{handle: e.check, harmless: true}
-		all["POST "+e.Path()+"/edit"] = route{handle: e.apply, operation: "put" + string(k)}
-		all["POST "+e.Path()+"/delete"] = route{handle: e.delete, operation: "delete" + string(k)}
-	}
-	for key, rule := range teamRules() {
-		open := all[key]
-		open.teams = rule
-		all[key] = open
+		all["GET "+e.Path()] = route{handle: e.list, tab: tabs[k], teams: anyTeam}
+		all["GET "+e.Path()+"/edit"] = route{handle: orAbsent(string(k), "name", e.open), tab: tabs[k], teams: changesResource(k)}
+		all["POST "+e.Path()+"/check"] = route{handle: e.check, harmless: true, tab: tabs[k], teams: changesResource(k)}
+		all["POST "+e.Path()+"/edit"] = route{handle: e.apply, operation: "put" + string(k), tab: tabs[k], teams: changesResource(k)}
+		all["POST "+e.Path()+"/delete"] = route{handle: e.delete, operation: "delete" + string(k), tab: tabs[k], teams: changesResource(k)}
 	}
 	return all
 }

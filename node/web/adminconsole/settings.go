@@ -8,16 +8,16 @@ import (
 // settingsRoutes returns the routes of the settings pages.
 func settingsRoutes() map[string]route {
 	return map[string]route{
-		"GET settings":  {handle: settingsPage},
-		"POST settings": {handle: issueAdminToken, again: settingsPage, operation: "issueAdminToken"},
+		"GET settings":  {handle: settingsPage, tab: tabGeneral, teams: anyTeam},
+		"POST settings": {handle: issueAdminToken, again: settingsPage, operation: "issueAdminToken", tab: tabGeneral},
 
-		"GET providers":          {handle: providersPage},
-		"POST providers/address": {handle: setAddress, again: providersPage, operation: "putCluster"},
-		"POST providers/origins": {handle: setAllowedOrigins, again: providersPage, operation: "putCluster"},
-		"GET providers/show":     {handle: orAbsent("IdentityProvider", "name", providerPage)},
-		"GET providers/edit":     {handle: providerFormPage},
-		"POST providers/edit":    {handle: saveProvider, again: providerFormPage, operation: "putIdentityProvider"},
-		"POST providers/test":    {handle: testIssuer, operation: "discoverIssuer"},
+		"GET providers":          {handle: providersPage, tab: tabSignIn},
+		"POST providers/address": {handle: setAddress, again: providersPage, operation: "putCluster", tab: tabSignIn},
+		"POST providers/origins": {handle: setAllowedOrigins, again: providersPage, operation: "putCluster", tab: tabSignIn},
+		"GET providers/show":     {handle: orAbsent("IdentityProvider", "name", providerPage), tab: tabSignIn},
+		"GET providers/edit":     {handle: providerFormPage, tab: tabSignIn},
+		"POST providers/edit":    {handle: saveProvider, again: providerFormPage, operation: "putIdentityProvider", tab: tabSignIn},
+		"POST providers/test":    {handle: testIssuer, operation: "discoverIssuer", tab: tabSignIn},
 	}
 }
 

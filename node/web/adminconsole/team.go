@@ -15,43 +15,34 @@ import (
 // teamRule reports whether the signed-in team can use a route with these parameters. It only hides controls: the API enforces access.
 type teamRule func(q *request, parameters url.Values) bool
 
-// teamRules returns the rules of the routes that are open to teams. All other routes are closed.
-func teamRules() map[string]teamRule {
-	always := func(*request, url.Values) bool { return true }
-	namesOwnCalls := func(q *request, p url.Values) bool {
-		return q.team.Owns(manifest.KindAgent, p.Get("agent")) || q.team.Owns(manifest.KindUpstream, p.Get("upstream"))
-	}
-	callsAsOwnAgent := func(q *request, p url.Values) bool { return q.canChange(manifest.KindAgent, p.Get("agent")) }
-	changesAgent := func(q *request, p url.Values) bool { return q.canChange(manifest.KindAgent, p.Get("name")) }
-	changesUpstream := func(q *request, p url.Values) bool { return q.canChange(manifest.KindUpstream, p.Get("name")) }
-	rules := map[string]teamRule{
-		"GET audit": namesOwnCalls, "GET audit/record": namesOwnCalls, "GET audit/export": namesOwnCalls,
-		"GET try": callsAsOwnAgent, "POST agents/roles": changesAgent, "POST agents/token": changesAgent,
-		"GET access/withdraw": (*request).canRemoveAccess, "POST access/withdraw": (*request).canRemoveAccess,
-		"GET upstreams/give": (*request).canGiveAccess, "POST upstreams/give": (*request).canGiveAccess,
-		"GET upstreams/key": changesUpstream, "POST upstreams/key": changesUpstream,
-		"POST upstreams/test":      func(q *request, p url.Values) bool { return q.team.Owns(manifest.KindUpstream, p.Get("name")) },
-		"POST credentials/refresh": func(q *request, p url.Values) bool { return q.ownsCredential(p.Get("id")) },
-		"POST revoke":              (*request).canRevoke,
-		"POST tokens/rotate":       changesAgent,
-	}
-	for _, key := range []string{
-		"POST signout", "GET ", "GET find", "GET usage", "GET approvals", "GET credentials", "GET revocation", "GET agents", "POST agents",
-		"GET agents/show", "GET upstreams", "POST upstreams/discover", "POST upstreams", "GET upstreams/show", "GET tools", "GET review",
-		"GET access", "GET history", "GET history/show", "GET history/rollback", "POST history/rollback", "GET policies", "POST try",
-		"POST try/json", "GET settings", "GET upstreams/grantees", "GET agents/permit",
-	} {
-		rules[key] = always
-	}
-	for _, k := range manifest.Kinds() {
-		path := editor{k}.Path()
-		changes := func(q *request, p url.Values) bool { return q.canChange(k, cmp.Or(p.Get("name"), p.Get("id"))) }
-		rules["GET "+path], rules["GET "+path+"/edit"] = always, changes
-		rules["POST "+path+"/check"] = changes
-		rules["POST "+path+"/edit"] = changes
-		rules["POST "+path+"/delete"] = changes
-	}
-	return rules
+func anyTeam(*request, url.Values) bool { return true }
+
+func namesOwnCalls(q *request, p url.Values) bool {
+	return q.team.Owns(manifest.KindAgent, p.Get("agent")) || q.team.Owns(manifest.KindUpstream, p.Get("upstream"))
+}
+
+func namesOwnUpstream(q *request, p url.Values) bool {
+	return q.team.Owns(manifest.KindUpstream, p.Get("name"))
+}
+
+func namesOwnCredential(q *request, p url.Values) bool {
+	return q.ownsCredential(p.Get("id"))
+}
+
+func callsAsOwnAgent(q *request, p url.Values) bool {
+	return q.canChange(manifest.KindAgent, p.Get("agent"))
+}
+
+func changesAgent(q *request, p url.Values) bool {
+	return q.canChange(manifest.KindAgent, p.Get("name"))
+}
+
+func changesUpstream(q *request, p url.Values) bool {
+	return q.canChange(manifest.KindUpstream, p.Get("name"))
+}
+
+func changesResource(k manifest.Kind) teamRule {
+	return func(q *request, p url.Values) bool { return q.canChange(k, cmp.Or(p.Get("name"), p.Get("id"))) }
 }
 
 // loadTeam reads the Team of a member's token.

@@ -13,22 +13,30 @@ import (
 // upstreamRoutes returns the routes of the pages about upstreams, their tools and who may use them.
 func upstreamRoutes() map[string]route {
 	return map[string]route{
-		"GET upstreams":           {handle: upstreamsPage},
-		"POST upstreams/discover": {handle: discover, again: upstreamsPage, operation: "discover"},
-		"POST upstreams":          {handle: addUpstream, again: discover, operation: "putUpstream"},
-		"GET upstreams/show":      {handle: orAbsent("Upstream", "name", upstreamPage)},
-		"POST upstreams/test":     {handle: testUpstream, again: upstreamPage, operation: "askTools"},
-		"GET upstreams/grantees":  {handle: granteesPage},
-		"GET upstreams/give":      {handle: giveAccessPage},
-		"POST upstreams/give":     {handle: giveAccess, again: giveAccessPage, operation: "grantAccess"},
-		"GET upstreams/key":       {handle: replaceKeyPage},
-		"POST upstreams/key":      {handle: replaceKey, again: replaceKeyPage, operation: "putUpstream"},
-		"GET tools":               {handle: toolsPage},
-		"POST tools/approve":      {handle: approveTool, operation: "approveTools"},
-		"POST tools/close":        {handle: closePin, operation: "approveTools"},
-		"GET access":              {handle: matrixPage},
-		"GET access/withdraw":     {handle: removeAccessPage, operation: "withdrawAccess"},
-		"POST access/withdraw":    {handle: removeAccess, again: removeAccessPage, operation: "withdrawAccess"},
+		"GET upstreams":           {handle: upstreamsPage, tab: tabServers, teams: anyTeam},
+		"POST upstreams/discover": {handle: discover, again: upstreamsPage, operation: "discover", tab: tabServers, teams: anyTeam},
+		"POST upstreams":          {handle: addUpstream, again: discover, operation: "putUpstream", tab: tabServers, teams: anyTeam},
+		"GET upstreams/show":      {handle: orAbsent("Upstream", "name", upstreamPage), tab: tabServers, teams: anyTeam},
+		"POST upstreams/test":     {handle: testUpstream, again: upstreamPage, operation: "askTools", tab: tabServers, teams: namesOwnUpstream},
+		"GET upstreams/grantees":  {handle: granteesPage, tab: tabServers, teams: anyTeam},
+		"GET upstreams/give":      {handle: giveAccessPage, tab: tabServers, teams: (*request).canGiveAccess},
+		"POST upstreams/give": {
+			handle: giveAccess, again: giveAccessPage, operation: "grantAccess", tab: tabServers, teams: (*request).canGiveAccess,
+		},
+		"GET upstreams/key": {handle: replaceKeyPage, tab: tabServers, teams: changesUpstream},
+		"POST upstreams/key": {
+			handle: replaceKey, again: replaceKeyPage, operation: "putUpstream", tab: tabServers, teams: changesUpstream,
+		},
+		"GET tools":          {handle: toolsPage, tab: tabTools, teams: anyTeam},
+		"POST tools/approve": {handle: approveTool, operation: "approveTools", tab: tabTools},
+		"POST tools/close":   {handle: closePin, operation: "approveTools", tab: tabTools},
+		"GET access":         {handle: matrixPage, tab: tabAccess, teams: anyTeam},
+
+		// Like giving access, removing it leads back to the server's page.
+		"GET access/withdraw": {handle: removeAccessPage, operation: "withdrawAccess", tab: tabServers, teams: (*request).canRemoveAccess},
+		"POST access/withdraw": {
+			handle: removeAccess, again: removeAccessPage, operation: "withdrawAccess", tab: tabServers, teams: (*request).canRemoveAccess,
+		},
 	}
 }
 

@@ -11,17 +11,17 @@ import (
 // peopleRoutes returns the routes of the pages about people, their usage and reviews.
 func peopleRoutes() map[string]route {
 	return map[string]route{
-		"GET usage":         {handle: usagePage},
-		"GET users":         {handle: usersPage},
-		"GET users/show":    {handle: orAbsent("User", "id", userPage)},
-		"GET people":        {handle: usersPage}, // the former addresses of these two pages
-		"GET people/show":   {handle: userPage},
-		"POST users/erase":  {handle: eraseUser, operation: "eraseUser"},
-		"GET groups":        {handle: groupsPage},
-		"GET groups/show":   {handle: orAbsent("Group", "id", groupPage)},
-		"GET review":        {handle: matrixPage}, // the former address of access
-		"GET review/export": {handle: exportReach, operation: "listReach"},
-		"GET review/unused": {handle: exportUnused, operation: "searchAudit"},
+		"GET usage":         {handle: usagePage, tab: tabUsage, teams: anyTeam},
+		"GET users":         {handle: usersPage, tab: tabUsers},
+		"GET users/show":    {handle: orAbsent("User", "id", userPage), tab: tabUsers},
+		"GET people":        {handle: usersPage, tab: tabUsers}, // the former addresses of these two pages
+		"GET people/show":   {handle: userPage, tab: tabUsers},
+		"POST users/erase":  {handle: eraseUser, operation: "eraseUser", tab: tabUsers},
+		"GET groups":        {handle: groupsPage, tab: tabGroups},
+		"GET groups/show":   {handle: orAbsent("Group", "id", groupPage), tab: tabGroups},
+		"GET review":        {handle: matrixPage, tab: tabAccess, teams: anyTeam}, // the former address of access
+		"GET review/export": {handle: exportReach, operation: "listReach", tab: tabAccess},
+		"GET review/unused": {handle: exportUnused, operation: "searchAudit", tab: tabAccess},
 	}
 }
 
