@@ -1,5 +1,5 @@
 // Command sallyport-bench generates load and measures gateways: either ones that it starts on this machine, or any URL that it is given.
-// See docs/review/benchmarks.md.
+// README.md explains the scenarios, and docs/review/benchmarks.md has the figures.
 package main
 
 import (
@@ -60,7 +60,7 @@ func run(ctx context.Context, args []string) error {
 		"tools":      benchTools,
 		"results":    benchResults,
 		"links":      benchLinks,
-		"lossy":      benchLinks, // its name in 0.2.0
+		"lossy":      benchLinks, // an alias of "links"
 		"streams":    benchStreams,
 		"company":    benchCompany,
 		"population": benchPopulation,

@@ -83,7 +83,7 @@ func agentWorkloads() []workload {
 	}
 }
 
-// description is the name that a large workload had in 0.2.0, any part of which -only still accepts.
+// description describes a large workload in words. The flag -only accepts any part of this text, as well as the name.
 func (w workload) description() string {
 	if w.shape == "" || w.transport != peer.Plain {
 		return ""

@@ -24,10 +24,10 @@ type Block struct {
 	Code     string
 }
 
-// Read reads the pages at the root of the repository and in docs.
+// Read reads the pages at the root of the repository, in bench and in docs.
 func Read(root fs.FS) ([]Page, error) {
 	var pages []Page
-	for _, pattern := range []string{"*.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md"} {
+	for _, pattern := range []string{"*.md", "bench/*.md", "docs/*.md", "docs/*/*.md", "docs/*/*/*.md"} {
 		paths, err := fs.Glob(root, pattern)
 		if err != nil {
 			return nil, err
