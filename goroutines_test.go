@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// contained lists the folders that handle outside data in a process that serves many callers. A panic there must cost one task.
+// contained lists the folders that handle outside data for many callers. A panic there must stop only one task, not the process.
 var contained = []string{"node", "cluster", "transport", "cmd/sallyport/host", "internal/health"}
 
 // raftsOwn lists the prefixes of the files whose goroutines are part of Raft. The node must stop when one of them panics.
@@ -61,7 +61,7 @@ func uncontainedPanics(positions *token.FileSet, name string, file *ast.File) (f
 	return found
 }
 
-// callsUnderBareLocks returns the calls that are not trivial between each Lock of a block and its Unlock, unless that is deferred.
+// callsUnderBareLocks returns the non-trivial calls between a Lock and an Unlock that is not deferred. A panic there keeps the lock.
 func callsUnderBareLocks(statements []ast.Stmt) (calls []*ast.CallExpr) {
 	for i, statement := range statements {
 		mutex, isLock := strings.CutSuffix(calledBy(statement), "Lock")
@@ -98,7 +98,7 @@ func deferredBy(statement ast.Stmt) string {
 	return ""
 }
 
-// isTrivial reports whether a function is built in, only reads the clock or handles a collection, or is an atomic's or a mutex's.
+// isTrivial reports whether a function is built in, only reads the clock or handles a collection, or is a method of an atomic or mutex.
 func isTrivial(function string) bool {
 	qualifier, _, _ := strings.Cut(function, ".")
 	method := function[strings.LastIndex(function, ".")+1:]

@@ -34,7 +34,7 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 		{"calls -agents 17", "-agents"},
 		{"calls -arguments [] https://x/mcp", "not a JSON object"},
 		{"calls gateway.example", "not the URL"},
-		{"calls http://gateway.example/mcp", "not the URL"}, // HTTP/3 has no such thing
+		{"calls http://gateway.example/mcp", "not the URL"}, // HTTP/3 needs an https URL.
 		{"calls -discover", "needs the URL"},
 		{"calls -ca " + empty + " https://x/mcp", "no certificate"},
 		{"calls -tokens " + empty + " https://x/mcp", "has no token"},
@@ -52,7 +52,7 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 		{"results -only 200kB", "is not one of"},
 		{"results -ways mcp,post", "is not one of"},
 		{"results -rounds 0", "-rounds"},
-		{"results -only prose -rounds 0", "-rounds"}, // the flags of 0.2.0 are still accepted
+		{"results -only prose -rounds 0", "-rounds"}, // -only also accepts a part of a workload's description.
 		{"lossy -length 5s -rounds 0", "-rounds"},
 		{"links -only upload", "is not one of"},
 		{"streams x", "is not a flag"},
@@ -73,7 +73,7 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 	}
 }
 
-// TestMain lets the tests start nodes, and the processes of this program.
+// TestMain lets the tests run the test binary as a node, or as one of the benchmark's child processes.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 1 && os.Args[1] == "node" {
 		os.Exit(cli.Main(cli.Build{}))

@@ -36,7 +36,7 @@ func meteredServer(t *testing.T, cost time.Duration, limit int64) server {
 }
 
 func TestComparisonGivesBothProgramsTheSameCalls_Long(t *testing.T) {
-	// The rate makes a turn one call long.
+	// At this rate, each program serves one call per turn.
 	calls := scenario{
 		name: "list", request: load.Request{Method: "tools/list"}, connections: 1, workers: 1, rate: 10, calls: 2, length: time.Minute,
 	}
@@ -66,7 +66,7 @@ func TestComparisonGivesBothProgramsTheSameCalls_Long(t *testing.T) {
 	}
 }
 
-func TestStandardErrorOfTheRounds(t *testing.T) {
+func TestStandardErrorIsComputedAcrossRounds(t *testing.T) {
 	if mean, standardError := meanAndError([]float64{1, 1, 1, 5}); mean != 2 || standardError != 1 {
 		t.Errorf("got a mean of %v with a standard error of %v, want 2 and 1", mean, standardError)
 	}

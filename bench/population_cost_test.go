@@ -11,7 +11,7 @@ import (
 )
 
 func TestStartCostExcludesIdleWorkAndSampling(t *testing.T) {
-	// The node always uses a quarter of a core. Each sample takes four seconds, and two of CPU.
+	// The node always uses a quarter of a core. Each sample lasts four seconds, and uses two seconds of CPU.
 	var last populationSample
 	last.nodes = make([]nodeSample, 1)
 	phase := func(length, work time.Duration, requests int) phaseResult {

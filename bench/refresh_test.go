@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// The refresh scenario's verdict depends on these counts.
+// The refresh benchmark passes or fails by the token endpoint's counts, so they must be exact.
 func TestEndpointCountsRefreshesReplaysAndLimits(t *testing.T) {
 	e := newEndpoint(storm{lifetime: time.Minute, limit: 1 << 20})
 	ask := func(token string) int {
@@ -62,7 +62,7 @@ func TestEndpointPrintsItsAddressAndStatistics(t *testing.T) {
 	}
 }
 
-func TestParseStorm(t *testing.T) {
+func TestRefreshStormFlagsAreParsedAndValidated(t *testing.T) {
 	if s, err := parseStorm([]string{"-n", "2000", "-window", "10s"}); err != nil || s.credentials != 2000 || s.window != 10*time.Second ||
 		s.loading != 20*time.Second {
 		t.Errorf("parseStorm = %+v, %v, want 2000 credentials, a window of 10s and 20s of loading", s, err)

@@ -70,7 +70,7 @@ type stateBenchmark struct {
 	people          int
 	state           *raftfsm.State
 	empty           runtime.MemStats // before the state was generated
-	groups, leavers int              // so far
+	groups, leavers int              // the numbers of groups added and of people deactivated so far
 }
 
 func (s *stateBenchmark) heap(b *testing.B) {
@@ -111,7 +111,7 @@ func (s *stateBenchmark) lookUp(b *testing.B) {
 	}
 }
 
-// restore includes the garbage collections of a growing heap, as the start of a node does.
+// restore measures the loading of a snapshot. Its time includes the garbage collections of a growing heap, as a node's start does.
 func (s *stateBenchmark) restore(b *testing.B) {
 	file, err := os.CreateTemp(b.TempDir(), "")
 	check(b, err)

@@ -60,7 +60,7 @@ func TestUpgradeKeepsEditorsSignedInAndWorking(t *testing.T) {
 }
 
 // The released version must accept the client ids, tokens, sessions and accounts that the current one issued with compatible-with.
-func TestUpgradeTakenBackKeepsNewEditorsSignedIn(t *testing.T) {
+func TestUpgradeRollbackKeepsNewEditorsSignedIn(t *testing.T) {
 	options := populationOptions{editors: 4, upstreams: 8, accounts: 2, parallel: 4, preset: "many-regions"}
 	p := &population{suite: newSuite(io.Discard), options: options}
 	p.program = filepath.Join(os.Getenv("RELEASED"), "sallyport")
@@ -109,7 +109,7 @@ func (p *population) replaceAll(ctx context.Context, program string, env ...stri
 // there.
 func (p *population) checkUpgradedNode(ctx context.Context, node int, signIns []*editor.SignIn) error {
 	for i, isModern := range []bool{false, true} {
-		// The first editor finds the node's caches empty, so its list may go without an upstream that is slow.
+		// The node's caches are empty for the first editor, so that editor's list may lack a slow upstream.
 		if _, err := p.workAt(ctx, node, signIns[i], isModern); err != nil {
 			return err
 		}

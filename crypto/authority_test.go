@@ -115,7 +115,7 @@ func TestServerCertificateExpiresNoLaterThanItsCA(t *testing.T) {
 	}
 }
 
-func TestIssueServerRefusesHosts(t *testing.T) {
+func TestIssueServerRefusesInvalidHosts(t *testing.T) {
 	authority := newTestAuthority(t)
 	for _, hosts := range [][]string{
 		nil, {""}, {"localhost:8443"}, {"https://node.example"}, {"[::1]"}, {"a b"}, {"localhost", "x/y"}, {"nöde.example"},
@@ -126,7 +126,7 @@ func TestIssueServerRefusesHosts(t *testing.T) {
 	}
 }
 
-func TestSignServer(t *testing.T) {
+func TestSignServerCertifiesTheGivenKeyAndHosts(t *testing.T) {
 	authority, key := newTestAuthority(t), newTestNodeKey(t)
 	der, err := authority.SignServer([]string{"node.example", "::1"}, key.public, testNow, time.Hour)
 	if err != nil {
@@ -165,7 +165,7 @@ func TestSignServer(t *testing.T) {
 	}
 }
 
-func TestNewAuthorityRefuses(t *testing.T) {
+func TestNewAuthorityRefusesInvalidClusterIDs(t *testing.T) {
 	for _, cluster := range []string{"", "a/b", "-a", "a.b", "c 1", strings.Repeat("c", maxIDLen+1)} {
 		if _, err := NewAuthority(cluster, testNow); err == nil || !strings.Contains(err.Error(), "cluster id") {
 			t.Errorf("NewAuthority(%q): %v, want an error about the id", cluster, err)
@@ -184,7 +184,7 @@ func TestAuthorityPinIsTheHashOfItsPublicKey(t *testing.T) {
 	}
 }
 
-func TestLoadAuthority(t *testing.T) {
+func TestLoadAuthorityRestoresASavedCA(t *testing.T) {
 	authority := newTestAuthority(t)
 	key, err := authority.Key()
 	if err != nil {
@@ -208,7 +208,7 @@ func TestLoadAuthority(t *testing.T) {
 	}
 }
 
-func TestLoadAuthorityRefuses(t *testing.T) {
+func TestLoadAuthorityRefusesInvalidCertificatesAndKeys(t *testing.T) {
 	authority := newTestAuthority(t)
 	key, err := authority.Key()
 	if err != nil {

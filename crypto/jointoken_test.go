@@ -54,7 +54,7 @@ func TestJoinTokenRoundTrip(t *testing.T) {
 	}
 }
 
-// Operators keep tokens, and the replicated state holds the keys derived from them.
+// The format must not change, because operators store join tokens, and the replicated state has keys that are derived from them.
 func TestJoinTokenFormatIsFixed(t *testing.T) {
 	const text = "abcdefghij.AAECAwQFBgcICQoLDA0ODxAREhMUFRYX.ICEiIyQlJicoKSorLC0uLzAxMjM0NTY3ODk6Ozw9Pj-Mk1tt"
 	token, err := ParseJoinToken(text)
@@ -73,7 +73,7 @@ func TestJoinTokenFormatIsFixed(t *testing.T) {
 	}
 }
 
-func TestParseJoinTokenRefuses(t *testing.T) {
+func TestParseJoinTokenRefusesMalformedTokens(t *testing.T) {
 	good := newTestJoinToken(t).Text().ExposeString()
 	id, rest, _ := strings.Cut(good, ".")
 	secret, pin, _ := strings.Cut(rest, ".")
@@ -159,7 +159,7 @@ func TestJoinSignatureCoversTheStatementAndTheToken(t *testing.T) {
 		change(&s)
 		return s
 	}
-	// The same secret with another CA's pin must prove nothing to this cluster.
+	// A token with the same secret but another CA's pin must not be accepted by this cluster.
 	repinned := token
 	repinned.Pin = sha256.Sum256([]byte("another authority"))
 	renamed := token

@@ -28,7 +28,7 @@ func newTestKEK(t testing.TB) *KEK {
 	return kek
 }
 
-func TestCreateKEKFile(t *testing.T) {
+func TestCreateKEKFileWritesAFileThatOnlyItsOwnerCanRead(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "kek")
 	if err := CreateKEKFile(path); err != nil {
@@ -104,7 +104,7 @@ func TestCreateKEKFileIsAtomic(t *testing.T) {
 	}
 }
 
-func TestKEKSealOpen(t *testing.T) {
+func TestKEKOpensTheValuesThatItSealed(t *testing.T) {
 	kek := newTestKEK(t)
 	for _, value := range []string{"", "x", canary, string(make([]byte, 1<<16))} {
 		sealed, err := kek.Seal("node.key", SecretString(value))
@@ -124,7 +124,7 @@ func TestKEKSealOpen(t *testing.T) {
 	}
 }
 
-func TestKEKOpenRefuses(t *testing.T) {
+func TestKEKOpenRefusesInvalidCiphertexts(t *testing.T) {
 	kek, otherKEK := newTestKEK(t), newTestKEK(t)
 	sealed, err := kek.Seal("node.key", SecretString(canary))
 	if err != nil {
@@ -198,7 +198,7 @@ func FuzzKEKOpen(f *testing.F) {
 	})
 }
 
-func TestOpenKEKByURI(t *testing.T) {
+func TestOpenKEKAcceptsOnlyValidKeyURIs(t *testing.T) {
 	dir := t.TempDir()
 	t.Chdir(dir)
 	path := filepath.Join(dir, "kek")
@@ -241,7 +241,7 @@ func TestOpenKEKByURI(t *testing.T) {
 	}
 }
 
-func TestOpenKEKRefusesLooseModes(t *testing.T) {
+func TestOpenKEKRefusesLooseFilePermissions(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "kek")
 	if err := CreateKEKFile(path); err != nil {
 		t.Fatal(err)
@@ -281,7 +281,7 @@ func TestOpenKEKAcceptsAGroupReadableKeyOnlyIfRootOwnsIt(t *testing.T) {
 	}
 }
 
-func TestOpenKEKRefusesForeignContent(t *testing.T) {
+func TestOpenKEKRefusesAFileThatIsNotAKey(t *testing.T) {
 	key := base64.StdEncoding.EncodeToString(make([]byte, kekSize))
 	tests := map[string]struct{ content, message string }{
 		"empty":              {"", "empty"},
@@ -312,7 +312,7 @@ func TestOpenKEKRefusesForeignContent(t *testing.T) {
 	}
 }
 
-func TestAPastedKeyOpens(t *testing.T) {
+func TestOpenKEKAcceptsACopiedAndPastedKey(t *testing.T) {
 	want := newTestKEK(t)
 	line := strings.TrimSpace(want.Export().ExposeString())
 	for name, content := range map[string]string{

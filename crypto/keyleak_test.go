@@ -97,8 +97,8 @@ func keyHolders(t *testing.T) map[string]keyHolder {
 	}
 }
 
-// tells looks for secret, or the first half of it, in the forms that fmt and the encoders may give it.
-func tells(out string, secret []byte) bool {
+// containsSecret reports whether out contains secret, or its first half, in a form that fmt or an encoder may produce.
+func containsSecret(out string, secret []byte) bool {
 	half := secret[:len(secret)/2]
 	forms := []string{
 		string(half),
@@ -109,7 +109,7 @@ func tells(out string, secret []byte) bool {
 		base64.StdEncoding.EncodeToString(half)[:len(half)],
 		base64.RawURLEncoding.EncodeToString(half)[:len(half)],
 		strings.ReplaceAll(strings.Trim(fmt.Sprint(half), "[]"), " ", ","),
-		fmt.Sprint(binary.BigEndian.Uint64(half)), // a word of a big.Int
+		fmt.Sprint(binary.BigEndian.Uint64(half)), // A big.Int is printed as 64-bit words.
 		new(big.Int).SetBytes(secret).String(),
 	}
 	for _, form := range forms {
@@ -134,43 +134,43 @@ func TestKeysAreNotPrinted(t *testing.T) {
 		}
 		for wrapping, value := range wrappings {
 			for _, verb := range verbs {
-				if out := fmt.Sprintf(verb, value); tells(out, holder.secret) {
+				if out := fmt.Sprintf(verb, value); containsSecret(out, holder.secret) {
 					t.Errorf("%s, %s: formatting with %s leaks the key: %.300s", name, wrapping, verb, out)
 				}
 			}
 			var logged bytes.Buffer
 			slog.New(slog.NewJSONHandler(&logged, nil)).Info("message", "attr", value)
 			slog.New(slog.NewTextHandler(&logged, nil)).Info("message", "attr", value)
-			if logged.Len() == 0 || tells(logged.String(), holder.secret) {
+			if logged.Len() == 0 || containsSecret(logged.String(), holder.secret) {
 				t.Errorf("%s, %s: the log is empty or leaks the key: %.300s", name, wrapping, logged.String())
 			}
 			marshalled, err := json.Marshal(value)
-			if tells(string(marshalled)+fmt.Sprint(err), holder.secret) {
+			if containsSecret(string(marshalled)+fmt.Sprint(err), holder.secret) {
 				t.Errorf("%s, %s: JSON leaks the key: %.300s (err %v)", name, wrapping, marshalled, err)
 			}
 		}
 		marshalled, err := yaml.Marshal(holder.key)
-		if tells(string(marshalled)+fmt.Sprint(err), holder.secret) {
+		if containsSecret(string(marshalled)+fmt.Sprint(err), holder.secret) {
 			t.Errorf("%s: YAML leaks the key: %.300s (err %v)", name, marshalled, err)
 		}
 		var encoded bytes.Buffer
 		err = gob.NewEncoder(&encoded).Encode(holder.key)
-		if tells(encoded.String()+fmt.Sprint(err), holder.secret) {
+		if containsSecret(encoded.String()+fmt.Sprint(err), holder.secret) {
 			t.Errorf("%s: gob leaks the key: %.300q (err %v)", name, encoded.String(), err)
 		}
 	}
 }
 
-// The test above is useful only if it finds real leaks.
+// TestKeysAreNotPrinted is useful only if containsSecret finds real leaks.
 func TestLeakDetectorFindsKeys(t *testing.T) {
 	secret := []byte("0123456789abcdefghijklmnopqrstuv")
 	for _, verb := range []string{"%v", "%s", "%x", "%X", "%#v", "%q"} {
-		if !tells(fmt.Sprintf(verb, secret), secret) {
+		if !containsSecret(fmt.Sprintf(verb, secret), secret) {
 			t.Errorf("the leak detector missed a key printed with %s", verb)
 		}
 	}
 	for _, value := range []any{secret, [32]byte(secret), new(big.Int).SetBytes(secret)} {
-		if out, err := json.Marshal(value); err != nil || !tells(string(out), secret) {
+		if out, err := json.Marshal(value); err != nil || !containsSecret(string(out), secret) {
 			t.Errorf("the leak detector missed a key in JSON (err %v)", err)
 		}
 	}

@@ -47,7 +47,7 @@ func TestKeyringRoundTrip(t *testing.T) {
 	}
 }
 
-func TestUnwrapKeyringRefuses(t *testing.T) {
+func TestUnwrapKeyringRefusesInvalidInput(t *testing.T) {
 	kek, otherKEK := newTestKEK(t), newTestKEK(t)
 	wrapped, err := newTestKeyring(t, "control").Wrap(kek)
 	if err != nil {
@@ -92,7 +92,7 @@ func TestKeyringNeedsName(t *testing.T) {
 	}
 }
 
-func TestKeyringRotation(t *testing.T) {
+func TestKeyringOpensOldValuesUntilTheirKeyIsRetired(t *testing.T) {
 	older := newTestKeyring(t, "data")
 	binding := Binding{Kind: "credential", ID: "x"}
 	seal := func(k *Keyring) []byte {
@@ -183,7 +183,7 @@ func TestKeyringRotation(t *testing.T) {
 	}
 }
 
-func TestKeyringRotationRefuses(t *testing.T) {
+func TestKeyringRefusesInvalidRotationSteps(t *testing.T) {
 	keyring, err := newTestKeyring(t, "data").WithNewKey()
 	if err != nil {
 		t.Fatal(err)
@@ -217,8 +217,8 @@ func must(t *testing.T, change func(uint32) (*Keyring, error), id uint32) *Keyri
 	return keyring
 }
 
-// Tink has kinds of keys that call a server, or that put no key id into the ciphertext.
-func TestKeyringRefusesForeignKeys(t *testing.T) {
+// Tink also supports keys that call a remote server, or that put no key id into the ciphertext. A keyring must refuse those.
+func TestKeyringRefusesUnsupportedKeyTypes(t *testing.T) {
 	kek := newTestKEK(t)
 	for name, template := range map[string]*tinkpb.KeyTemplate{
 		"AES-128":         aead.AES128GCMKeyTemplate(),

@@ -59,7 +59,7 @@ func testURIs(t testing.TB, texts ...string) []*url.URL {
 	return uris
 }
 
-func TestIssueNode(t *testing.T) {
+func TestIssuedNodeCertificateCarriesTheNodeIdentity(t *testing.T) {
 	authority, key := newTestAuthority(t), newTestNodeKey(t)
 	for _, id := range []Identity{
 		voterA,
@@ -94,7 +94,7 @@ func TestIssueNode(t *testing.T) {
 	}
 }
 
-func TestIssueNodeRefuses(t *testing.T) {
+func TestIssueNodeRefusesInvalidArguments(t *testing.T) {
 	authority, key := newTestAuthority(t), newTestNodeKey(t)
 	p384, err := ecdsa.GenerateKey(elliptic.P384(), rand.Reader)
 	if err != nil {
@@ -139,7 +139,7 @@ func TestIssueNodeRefuses(t *testing.T) {
 	}
 }
 
-func TestIdentityOfRefuses(t *testing.T) {
+func TestIdentityOfRefusesCertificatesWithoutAValidNodeIdentity(t *testing.T) {
 	good := voterA.uri().String()
 	if id, err := IdentityOf(&x509.Certificate{URIs: testURIs(t, good)}); err != nil || id != voterA {
 		t.Fatalf("IdentityOf(%s) = %+v, %v, want voterA", good, id, err)
@@ -185,7 +185,7 @@ func TestIdentityOfRefuses(t *testing.T) {
 	}
 }
 
-func TestParseRequestRefuses(t *testing.T) {
+func TestParseRequestRefusesInvalidCertificateRequests(t *testing.T) {
 	key := newTestNodeKey(t)
 	good, err := key.Request(voterA)
 	if err != nil {

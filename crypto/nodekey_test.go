@@ -32,7 +32,7 @@ func TestNodeKeyRoundTrip(t *testing.T) {
 	}
 }
 
-func TestLoadNodeKeyRefuses(t *testing.T) {
+func TestLoadNodeKeyRefusesInvalidKeys(t *testing.T) {
 	key := newTestNodeKey(t)
 	private, err := key.Private()
 	if err != nil {
@@ -61,7 +61,7 @@ func TestLoadNodeKeyRefuses(t *testing.T) {
 	}
 }
 
-func TestNodeCertificateRefuses(t *testing.T) {
+func TestNodeKeyRefusesInvalidCertificateChains(t *testing.T) {
 	authority, key := newTestAuthority(t), newTestNodeKey(t)
 	der, err := authority.IssueNode(voterA, key.public, testNow, time.Hour)
 	if err != nil {
@@ -132,7 +132,7 @@ func TestNodeCertificatesWorkForMutualTLS(t *testing.T) {
 	}
 }
 
-func TestSelfSigned(t *testing.T) {
+func TestSelfSignedCertificateNamesTheNodeAndIsNotACA(t *testing.T) {
 	key := newTestNodeKey(t)
 	cert, err := key.SelfSigned(voterA, testNow)
 	if err != nil {
@@ -146,7 +146,7 @@ func TestSelfSigned(t *testing.T) {
 	}
 }
 
-func TestNodeSignature(t *testing.T) {
+func TestNodeSignatureVerifiesOnlyWithTheSignersCertificate(t *testing.T) {
 	authority, key := newTestAuthority(t), newTestNodeKey(t)
 	der, err := authority.IssueNode(voterA, key.public, testNow, time.Hour)
 	if err != nil {

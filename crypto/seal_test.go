@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/format"
 )
 
-func TestSealOpen(t *testing.T) {
+func TestKeyringOpensTheValuesThatItSealed(t *testing.T) {
 	keyring := newTestKeyring(t, "data")
 	binding := Binding{Kind: "credential", ID: "accounting", Generation: 3}
 	for _, value := range []string{"", "x", canary, string(make([]byte, 1<<16))} {
@@ -43,7 +43,7 @@ func TestOpenRefusesOtherBindings(t *testing.T) {
 		{Kind: "credential", ID: "accounting"},
 		{Kind: "credential", ID: "crm", Generation: 1},
 		{Kind: "session", ID: "accounting", Generation: 1},
-		// Fields that would run into each other without lengths.
+		// These fields would be ambiguous if they were concatenated without their lengths.
 		{Kind: "credentialaccounting", ID: "", Generation: 1},
 		{Kind: "", ID: "credentialaccounting", Generation: 1},
 		{Kind: "credentiala", ID: "ccounting", Generation: 1},

@@ -16,8 +16,8 @@ import (
 
 const canary = "canary-7f3a-secret"
 
-// leaks looks for the canary in the forms that fmt may give bytes.
-func leaks(out string) bool {
+// containsCanary reports whether out contains the test's secret value in any form in which fmt prints bytes.
+func containsCanary(out string) bool {
 	for _, form := range []string{
 		canary,
 		fmt.Sprintf("%x", canary),
@@ -42,8 +42,8 @@ type hiddenHolder struct {
 	secret Secret
 }
 
-// holders returns a secret in every wrapping in which a careless log line might meet it.
-func holders() map[string]any {
+// wrappedSecrets returns a secret inside each kind of value that code might log by mistake.
+func wrappedSecrets() map[string]any {
 	s := SecretString(canary)
 	return map[string]any{
 		"value":           s,
@@ -61,13 +61,13 @@ func holders() map[string]any {
 
 func TestSecretDoesNotLeakThroughFmt(t *testing.T) {
 	verbs := []string{"%v", "%+v", "%#v", "%s", "%x", "%X", "%q", "%d", "%c", "%U", "%b", "%o", "%e", "%t", "%p", "%T", "%100v", "%!"}
-	for name, holder := range holders() {
+	for name, holder := range wrappedSecrets() {
 		for _, verb := range verbs {
-			if out := fmt.Sprintf(verb, holder); leaks(out) {
+			if out := fmt.Sprintf(verb, holder); containsCanary(out) {
 				t.Errorf("%s: formatting with %s leaks the secret: %s", name, verb, out)
 			}
 		}
-		if out := fmt.Sprint(holder) + fmt.Sprintln(holder); leaks(out) {
+		if out := fmt.Sprint(holder) + fmt.Sprintln(holder); containsCanary(out) {
 			t.Errorf("%s: Sprint leaks the secret: %s", name, out)
 		}
 	}
@@ -83,10 +83,10 @@ func TestSecretDoesNotLeakThroughSlog(t *testing.T) {
 		"json": func(b *bytes.Buffer) slog.Handler { return slog.NewJSONHandler(b, nil) },
 	}
 	for handlerName, newHandler := range handlers {
-		for name, holder := range holders() {
+		for name, holder := range wrappedSecrets() {
 			var out bytes.Buffer
 			slog.New(newHandler(&out)).With("with", holder).Info("message", "attr", holder, slog.Group("g", "in", holder))
-			if out.Len() == 0 || leaks(out.String()) {
+			if out.Len() == 0 || containsCanary(out.String()) {
 				t.Errorf("%s: the output of the %s handler is empty or leaks the secret: %s", name, handlerName, out.String())
 			}
 		}
@@ -110,9 +110,9 @@ func TestSecretIsNotMarshalled(t *testing.T) {
 		},
 	}
 	for format, marshal := range marshalers {
-		for name, holder := range holders() {
+		for name, holder := range wrappedSecrets() {
 			out, err := marshal(holder)
-			if leaks(string(out)) || (err != nil && leaks(err.Error())) {
+			if containsCanary(string(out)) || (err != nil && containsCanary(err.Error())) {
 				t.Errorf("%s: marshalling as %s leaks the secret: %q (err %v)", name, format, out, err)
 			}
 		}

@@ -44,7 +44,7 @@ func TestNewTokenRefusesUnknownKind(t *testing.T) {
 	}
 }
 
-// The format is a promise to secret scanners and to tokens already issued: it must not change.
+// The token format must not change, because secret scanners and tokens that are already issued depend on it.
 func TestTokenFormatIsFixed(t *testing.T) {
 	tests := []struct {
 		random, want string
@@ -73,7 +73,7 @@ func TestTokenFormatIsFixed(t *testing.T) {
 	}
 }
 
-func TestParseTokenRefuses(t *testing.T) {
+func TestParseTokenRefusesMalformedTokens(t *testing.T) {
 	token, _, err := NewToken(GatewayToken)
 	if err != nil {
 		t.Fatal(err)

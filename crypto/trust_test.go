@@ -16,7 +16,7 @@ import (
 	"time"
 )
 
-// newTestTrust trusts all of the authorities.
+// newTestTrust returns a Trust that accepts all the given CAs.
 func newTestTrust(t testing.TB, authorities ...*Authority) *Trust {
 	t.Helper()
 	var caPEM []byte
@@ -39,7 +39,7 @@ func newAuthorityOf(t testing.TB, cluster string) *Authority {
 	return authority
 }
 
-// signTest has a CA sign a certificate that none of its methods would issue.
+// signTest signs a certificate directly with a CA's key, so that tests can make certificates that the CA would refuse to issue.
 func signTest(t testing.TB, authority *Authority, pub any, change func(*x509.Certificate)) *x509.Certificate {
 	t.Helper()
 	template := &x509.Certificate{
@@ -58,7 +58,7 @@ func signTest(t testing.TB, authority *Authority, pub any, change func(*x509.Cer
 
 func chainOf(certs ...*x509.Certificate) []*x509.Certificate { return certs }
 
-func TestVerifyNode(t *testing.T) {
+func TestVerifyNodeAcceptsOnlyValidCertificatesOfATrustedCA(t *testing.T) {
 	authority, namesake := newTestAuthority(t), newTestAuthority(t)
 	trust := newTestTrust(t, authority)
 	node := issueTestNode(t, authority, voterA)
@@ -211,7 +211,7 @@ func TestTrustAcceptsBothCAsOnlyDuringARotation(t *testing.T) {
 		}
 	}
 
-	// A joiner whose token names either authority finds it in the chain if it signed the leaf.
+	// A join token may pin either CA. The pin matches only if that CA is in the chain and has signed the leaf.
 	chain := chainOf(newerNode, older.cert, newer.cert)
 	if ca, err := VerifyPin(chain, newer.Pin()); err != nil || !ca.Equal(newer.cert) {
 		t.Errorf("VerifyPin with the signing CA's pin did not return that CA (err %v)", err)
@@ -230,7 +230,7 @@ func TestPoolReturnsACopy(t *testing.T) {
 	}
 }
 
-func TestNewTrust(t *testing.T) {
+func TestNewTrustAcceptsOnlyValidCACertificates(t *testing.T) {
 	authority := newTestAuthority(t)
 	good := authority.CertPEM()
 	key, err := authority.Key()
@@ -260,7 +260,7 @@ func TestNewTrust(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The key of the real authority with a certificate that it did not sign.
+	// This certificate has the real CA's public key, but the real CA did not sign it.
 	impostor := ca(authority.cert.PublicKey, nodeKey.private(), func(*x509.Certificate) {})
 
 	var many []byte
@@ -271,7 +271,7 @@ func TestNewTrust(t *testing.T) {
 
 	tests := map[string]struct {
 		pem     []byte
-		message string // "" is good
+		message string // part of the expected error, or empty for success
 	}{
 		"one":                  {good, ""},
 		"made by hand":         {own(func(*x509.Certificate) {}), ""},
@@ -310,7 +310,7 @@ func TestNewTrust(t *testing.T) {
 	}
 }
 
-func TestVerifyPin(t *testing.T) {
+func TestVerifyPinAcceptsOnlyChainsSignedByThePinnedCA(t *testing.T) {
 	authority, foreign := newTestAuthority(t), newTestAuthority(t)
 	node := issueTestNode(t, authority, voterA)
 	edge := issueTestNode(t, authority, Identity{"c1", "node-b", RoleEdge})

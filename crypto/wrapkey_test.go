@@ -102,7 +102,7 @@ func TestWrapToRoundTrip(t *testing.T) {
 	}
 }
 
-func TestWrapToRefuses(t *testing.T) {
+func TestWrapToRefusesInvalidNodeIDsAndKeys(t *testing.T) {
 	keyring, public := newTestKeyring(t, "data"), newTestWrapKey(t).Public()
 	tests := map[string]struct {
 		key     []byte
@@ -127,7 +127,7 @@ func TestWrapToRefuses(t *testing.T) {
 	}
 }
 
-func TestUnwrapRefuses(t *testing.T) {
+func TestUnwrapRefusesInvalidWrappedKeyrings(t *testing.T) {
 	key, other := newTestWrapKey(t), newTestWrapKey(t)
 	keyring := newTestKeyring(t, "control")
 	wrapped, err := keyring.WrapTo(key.Public(), "node-a")
@@ -180,7 +180,7 @@ func TestUnwrapRefuses(t *testing.T) {
 		if !errors.Is(err, test.want) || !strings.Contains(err.Error(), test.message) || keyring != nil {
 			t.Errorf("%s: %v, want %v with %q", name, err, test.want, test.message)
 		}
-		if err != nil && leaks(err.Error()) {
+		if err != nil && containsCanary(err.Error()) {
 			t.Errorf("%s: the error leaks the decrypted data: %v", name, err)
 		}
 	}

@@ -131,7 +131,7 @@ func (s *apiServer) route(verb, group, resource string, serve func(*http.Request
 		status, body := answer(r)
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
-		_ = json.NewEncoder(w).Encode(body) // the pod may be gone
+		_ = json.NewEncoder(w).Encode(body) // The write fails if the pod has been stopped.
 	}
 }
 

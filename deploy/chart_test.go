@@ -132,7 +132,7 @@ func checkServices(t *testing.T, m manifest, pod corev1.PodTemplateSpec) {
 	}
 }
 
-// checkNetworkPolicy wants a rule for every port, and the ports between nodes open to nodes only.
+// checkNetworkPolicy checks that every port has a rule, and that only nodes may reach the ports for traffic between nodes.
 func checkNetworkPolicy(t *testing.T, m manifest, pod corev1.PodTemplateSpec) {
 	for _, policy := range all[*networkingv1.NetworkPolicy](m) {
 		for _, port := range pod.Spec.Containers[0].Ports {
@@ -173,7 +173,7 @@ func containerPort(pod corev1.PodSpec, name intstr.IntOrString, protocol corev1.
 	return 0
 }
 
-func TestSettingsOfARoleTakePrecedence(t *testing.T) {
+func TestVoterAndEdgeValuesOverrideSharedChartValues(t *testing.T) {
 	m, err := render("sallyport", everything(t), `{service: {udp: none}, voters: {settings: {remove-dead-edge: 2d}}}`)
 	check(t, err)
 	for set, want := range map[string][]string{
@@ -217,7 +217,7 @@ func TestVaultTokenFileIsMounted(t *testing.T) {
 	}
 }
 
-func TestWrongValuesAreRefused(t *testing.T) {
+func TestChartRefusesInvalidValues(t *testing.T) {
 	for values, want := range map[string]string{
 		`voters: {replica: 5}`:          "replica",
 		`voters: {replicas: 0}`:         "replicas",
@@ -228,7 +228,7 @@ func TestWrongValuesAreRefused(t *testing.T) {
 		`backup: {claim: ""}`:           "backup.claim",
 		`backup: {tokenSecret: ""}`:     "backup.tokenSecret",
 		`admin: {public: true}`:         "networkPolicy.admins needs",
-		// The schema lets this through, so it shows that decoding is strict.
+		// The chart's schema accepts this value, so only the strict decoding of the rendered objects can refuse it.
 		`securityContext: {runasuser: 1}`: "unknown field",
 	} {
 		if _, err := render("sallyport", everything(t), values); err == nil || !strings.Contains(err.Error(), want) {

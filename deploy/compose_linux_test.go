@@ -23,11 +23,11 @@ type composeService struct {
 	StopGracePeriod                   time.Duration  `yaml:"stop_grace_period"`
 }
 
-// compose runs compose.yaml. Services with a health check are nodes; the others run to their end.
+// compose simulates Docker Compose for compose.yaml. Services with a health check are nodes, and the others run until they exit.
 type compose struct {
 	*network
 	services  map[string]composeService
-	volumes   map[string]string // directories; empty until they are used
+	volumes   map[string]string // each volume's directory, or "" until the volume is first used
 	nodes     map[string]*container
 	processes map[string]*process
 	addrs     sync.Map
@@ -81,7 +81,7 @@ func (c *compose) create(name string) *container {
 	return created
 }
 
-// up is `docker compose up -d`.
+// up simulates `docker compose up -d`.
 func (c *compose) up() {
 	c.t.Helper()
 	for name, service := range c.services {
@@ -98,7 +98,7 @@ func (c *compose) up() {
 	}
 }
 
-// run is `docker compose run`, with the restart policy on-failure.
+// run simulates `docker compose run`, with the restart policy on-failure.
 func (c *compose) run(name string) {
 	c.t.Helper()
 	for node := range c.services[name].DependsOn {
@@ -123,7 +123,7 @@ func (c *compose) waitHealthy(name string) {
 	})
 }
 
-// remove is `docker compose rm --stop`.
+// remove simulates `docker compose rm --stop`.
 func (c *compose) remove(names ...string) {
 	c.t.Helper()
 	for _, name := range names {

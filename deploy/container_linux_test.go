@@ -19,14 +19,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The image defines these values.
+// These values must match those of the released container image.
 const (
 	entrypoint = "/usr/bin/sallyport"
 	dataDir    = "/var/lib/sallyport"
 	imageUser  = 65532
 )
 
-// container runs the program in a read-only root that holds nothing else but its mounts.
+// container runs the program in a read-only root directory that contains only the program and its mounts.
 type container struct {
 	Root     string
 	Hostname string
@@ -87,13 +87,13 @@ func (c *container) command(ctx context.Context, args []string) *exec.Cmd {
 	return cmd
 }
 
-// enterContainer is the other side of command. It returns only if it fails.
+// enterContainer runs in the child process that command prepares, and executes the program there. It returns only if it fails.
 func enterContainer(spec string) error {
 	var c container
 	if err := json.Unmarshal([]byte(spec), &c); err != nil {
 		return err
 	}
-	runtime.LockOSThread() // the network namespace is the thread's
+	runtime.LockOSThread() // A network namespace applies to one thread.
 	const netns = 3
 	if err := errors.Join(unix.Setns(netns, unix.CLONE_NEWNET), unix.Close(netns), unix.Sethostname([]byte(c.Hostname))); err != nil {
 		return fmt.Errorf("enter the namespaces: %w", err)
@@ -119,7 +119,7 @@ func enterContainer(spec string) error {
 	return unix.Exec(entrypoint, append([]string{entrypoint}, os.Args[2:]...), c.Env)
 }
 
-// exec runs the program to its end and returns its standard output.
+// exec runs the program until it exits, and returns its standard output.
 func (c *container) exec(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
@@ -182,7 +182,7 @@ func (p *process) output() string {
 
 func (p *process) kill() {
 	p.stopping.Store(true)
-	_ = p.cmd.Process.Kill() // it may have exited
+	_ = p.cmd.Process.Kill() // Kill fails if the process has already exited.
 	<-p.done
 }
 

@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// kubernetes runs a release of the chart. Its controllers act only when the test calls them.
+// kubernetes simulates a cluster that runs a release of the chart. Its controllers act only when the test calls them.
 type kubernetes struct {
 	*network
 	api      *apiServer
@@ -24,7 +24,7 @@ type kubernetes struct {
 	values  []string
 	release manifest
 	secrets map[string]map[string]string
-	claims  map[string]string // directories
+	claims  map[string]string // the directory of each persistent volume claim
 	pods    map[string]*pod
 }
 
@@ -41,7 +41,7 @@ func newKubernetes(t *testing.T, subnet byte) *kubernetes {
 	return k
 }
 
-// upgrade is `helm upgrade --install --reuse-values --wait`.
+// upgrade simulates `helm upgrade --install --reuse-values --wait`.
 func (k *kubernetes) upgrade(values ...string) {
 	k.t.Helper()
 	k.values = append(k.values, values...)
@@ -112,7 +112,7 @@ func (k *kubernetes) waitReady() {
 	}
 }
 
-// deletePod ends a pod gracefully. The preStop hook only uses up its share of the grace period.
+// deletePod stops a pod gracefully. The preStop hook is not run, but its duration is taken from the grace period.
 func (k *kubernetes) deletePod(name string) {
 	k.t.Helper()
 	p := k.pods[name]
@@ -121,7 +121,7 @@ func (k *kubernetes) deletePod(name string) {
 	k.killPods(name)
 }
 
-// killPods ends pods as the loss of their machines would.
+// killPods kills pods without a shutdown, as if their machines had failed.
 func (k *kubernetes) killPods(names ...string) {
 	for _, name := range names {
 		p := k.pods[name]
@@ -135,7 +135,7 @@ func (k *kubernetes) killPods(names ...string) {
 
 func (k *kubernetes) deleteVolume(pod string) { delete(k.claims, "data-"+pod) }
 
-// runJob is `kubectl create job NAME --from cronjob/CRONJOB`. It returns when the job has succeeded.
+// runJob simulates `kubectl create job NAME --from cronjob/CRONJOB`. It returns when the job has succeeded.
 func (k *kubernetes) runJob(name, cronJob string) {
 	k.t.Helper()
 	job := named[*batchv1.CronJob](k.release, cronJob).Spec.JobTemplate.Spec.DeepCopy()

@@ -8,7 +8,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// serveDNS answers the containers' queries with what lookup returns. A name without addresses does not exist.
+// serveDNS answers the containers' DNS queries with the addresses from lookup. A name without addresses is reported as unknown.
 func (n *network) serveDNS(lookup func(name string) []netip.Addr) {
 	conn, err := net.ListenPacket("udp", netip.AddrPortFrom(n.host, 53).String())
 	check(n.t, err)
@@ -28,7 +28,7 @@ func (n *network) serveDNS(lookup func(name string) []netip.Addr) {
 			if err != nil {
 				n.t.Error(err)
 			}
-			_, _ = conn.WriteTo(answer, from) // the container may be gone
+			_, _ = conn.WriteTo(answer, from) // The write may fail if the container has been stopped.
 		}
 	}()
 }

@@ -70,7 +70,7 @@ func (k *kubernetes) preparePod(template corev1.PodTemplateSpec) *pod {
 	return p
 }
 
-// field is the downward API.
+// field returns the value of a pod's field, as the downward API of Kubernetes does.
 func (p *pod) field(ref *corev1.ObjectFieldSelector) string {
 	fields := map[string]string{"metadata.name": p.Name, "metadata.namespace": namespace, "status.podIP": p.addr.String()}
 	for key, value := range p.Labels {
@@ -83,7 +83,7 @@ func (p *pod) field(ref *corev1.ObjectFieldSelector) string {
 	return value
 }
 
-// volume returns the directory to mount.
+// volume returns the directory to mount for one of a pod's volumes.
 func (k *kubernetes) volume(p *pod, v corev1.Volume) string {
 	var files map[string]string
 	var mode *int32

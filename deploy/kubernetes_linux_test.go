@@ -21,7 +21,7 @@ const (
 	adminHost   = "sallyport-admin." + namespace + ".svc"
 )
 
-// installation is a release with an upstream, and a user who may call it.
+// installation is an installed Helm release, with an upstream and a user who may call that upstream.
 type installation struct {
 	*kubernetes
 	user user
@@ -69,7 +69,7 @@ func (i *installation) signIn() {
 	i.user = newUser(i.newContainer("user", podResolver), i.pods[voter0].container, ca, "https://"+adminHost)
 }
 
-// verify wants every pod to be a member that serves calls, and exactly the pods in fresh to have new ids.
+// verify checks that every pod is a member that serves calls, and that exactly the pods in fresh have new node ids.
 func (i *installation) verify(fresh ...string) {
 	i.t.Helper()
 	ids := waitMembers(i.pods[voter0].container, i.podNames())
@@ -95,7 +95,7 @@ func (i *installation) backUp() {
 	}
 }
 
-// mountArchive gives the user the archive and the key, and returns them as arguments.
+// mountArchive mounts the backup and its key in the user's container, and returns the command-line arguments that name them.
 func (i *installation) mountArchive() []string {
 	i.user.mount(i.claims["backups"], "/backup", true)
 	keys := i.t.TempDir()
@@ -135,7 +135,7 @@ func TestPodsRejoinWithNewAddresses(t *testing.T) {
 	}
 }
 
-// The ConfigMap is empty and nobody answers pod 0 at first, just as at the first installation.
+// Pod 0 finds an empty ConfigMap and at first reaches no peer, just as at the first installation. It must still not bootstrap.
 func TestPod0DoesNotBootstrapASecondCluster(t *testing.T) {
 	i := install(t, 8)
 
@@ -159,7 +159,7 @@ func TestEdgesScaleDownAndUp(t *testing.T) {
 	i.verify(edge1, "sallyport-edge-2")
 }
 
-func TestVotersScale(t *testing.T) {
+func TestNumberOfVotersCanBeChanged(t *testing.T) {
 	i := install(t, 4)
 	added := []string{"sallyport-voter-3", "sallyport-voter-4"}
 
@@ -169,7 +169,7 @@ func TestVotersScale(t *testing.T) {
 	i.verify(added...)
 	i.user.callNode("gateway.example", i.pods[voter0].addr)
 
-	// In the manual's order: while two of five voters are gone, a rolling update would cost the quorum.
+	// The steps follow the manual's order, because a rolling update while two of five voters are gone would lose the quorum.
 	step(t, "scale down")
 	for _, name := range slices.Backward(added) {
 		i.deletePod(name)

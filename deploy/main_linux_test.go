@@ -39,7 +39,7 @@ func TestMain(m *testing.M) {
 
 // runSandbox runs the tests in new namespaces, so that no packet leaves them and no process, mount or link outlives them.
 func runSandbox() error {
-	runtime.LockOSThread() // Pdeathsig follows the thread
+	runtime.LockOSThread() // Pdeathsig is sent when the thread that started the child exits.
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Args[0] = asSandbox
 	cmd.Stdout = os.Stdout
@@ -67,7 +67,7 @@ func prepareSandbox() error {
 
 const rootlessVariable = "DEPLOY_TEST_ROOTLESS"
 
-// mapped returns the user or group that stands for id. Without root there is only one.
+// mapped returns the user or group id that represents id in the sandbox. Without root, the sandbox has only one id.
 func mapped(id int64) int {
 	if os.Getenv(rootlessVariable) != "" {
 		return 0
@@ -87,7 +87,7 @@ func eventually(t *testing.T, what string, try func() error) {
 	}
 }
 
-// step logs what follows with the time, to match it with the logs of the nodes.
+// step logs the name and time of the test's next step, so that it can be matched with the nodes' logs.
 func step(t *testing.T, what string) {
 	t.Helper()
 	t.Log(time.Now().UTC().Format(time.TimeOnly), what)

@@ -50,7 +50,7 @@ func waitMembers(node *container, names []string) (ids map[string]string) {
 	return ids
 }
 
-// replaced returns the names whose ids have changed.
+// replaced returns the names of the members whose node ids have changed.
 func replaced(before, after map[string]string) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(after)), func(name string) bool { return before[name] == after[name] })
 }

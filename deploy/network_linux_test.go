@@ -17,14 +17,14 @@ type network struct {
 	t      *testing.T
 	bridge *netlink.Bridge
 	host   netip.Addr
-	last   netip.Addr // no address is used twice
+	last   netip.Addr // the address that was assigned last; addresses are never reused
 }
 
 // newNetwork creates 10.subnet.0.0/16. Tests that run in parallel need different subnets.
 func newNetwork(t *testing.T, subnet byte) *network {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = fmt.Sprint("br", subnet)
-	attrs.HardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, subnet} // otherwise it changes as ports come and go
+	attrs.HardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, subnet} // Without a fixed address, the bridge's changes with its ports.
 	n := &network{t: t, bridge: &netlink.Bridge{LinkAttrs: attrs}, last: netip.AddrFrom4([4]byte{10, subnet, 0, 0})}
 	check(t, netlink.LinkAdd(n.bridge))
 	t.Cleanup(func() { check(t, netlink.LinkDel(n.bridge)) })

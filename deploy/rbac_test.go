@@ -7,7 +7,7 @@ import (
 	rbacv1 "k8s.io/api/rbac/v1"
 )
 
-// access is what RBAC decides on. The namespace is empty for cluster-scoped resources.
+// access describes a request that RBAC allows or denies. The namespace is empty for cluster-scoped resources.
 type access struct{ verb, group, resource, namespace, name string }
 
 // allowed reports whether the release's bindings grant a service account that access.

@@ -22,7 +22,7 @@ import (
 
 const namespace = "mcp"
 
-// manifest holds the objects of a release.
+// manifest holds the Kubernetes objects that the chart renders for a release.
 type manifest []metav1.Object
 
 // render does what `helm template` does. Later values take precedence. Unknown and duplicate fields in an object are errors.

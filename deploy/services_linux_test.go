@@ -17,7 +17,7 @@ import (
 // dnsLag is how far DNS is behind the pods. As in Kubernetes, a new pod's name is first unknown or has its predecessor's address.
 const dnsLag = 2 * time.Second
 
-// services plays the cluster's DNS and, for TCP, kube-proxy.
+// services simulates the cluster's DNS and, for TCP, kube-proxy.
 type services struct {
 	*network
 
@@ -46,7 +46,7 @@ func (s *services) remove(p *pod) {
 	s.pods[p] = lifetime{s.pods[p].created, time.Now()}
 }
 
-// create leaves a Service that exists as it is.
+// create adds a Service, unless it already exists.
 func (s *services) create(service *corev1.Service) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -74,7 +74,7 @@ func (s *services) create(service *corev1.Service) {
 	}
 }
 
-// endpoints returns the pods behind a Service, of those that existed at that time.
+// endpoints returns the pods that a Service selects, among those that existed at the given time.
 func (s *services) endpoints(service *corev1.Service, at time.Time) []*pod {
 	s.mu.Lock()
 	pods := maps.Clone(s.pods)

@@ -19,7 +19,7 @@ func newCertificate(t *testing.T, host string, more ...string) (chain, key strin
 	return string(chainPEM), string(keyPEM)
 }
 
-// serveTLS serves HTTPS on a new address of the bridge, and returns what clients have to trust.
+// serveTLS serves HTTPS on a new address of the bridge. Its results include the certificate that clients must trust.
 func (n *network) serveTLS(handler http.Handler) (addr netip.Addr, ca string) {
 	addr = n.addAddress()
 	chain, key := newCertificate(n.t, addr.String())

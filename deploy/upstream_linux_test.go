@@ -10,7 +10,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// upstream is an MCP server that wants an API key, so that a call shows that the node can open credentials.
+// upstream is an MCP server that requires an API key, so a successful call proves that the node can decrypt credentials.
 type upstream struct {
 	addr    netip.Addr
 	ca, key string
@@ -37,7 +37,7 @@ func newUpstream(n *network) upstream {
 	return upstream{addr, ca, key}
 }
 
-// resources lets the agent Tester call the upstream, whose CA is given here unless the nodes trust it already.
+// resources returns the YAML that lets the agent Tester call the upstream. It includes the upstream's CA unless nodes already trust it.
 func (u upstream) resources(ca string) string {
 	return fmt.Sprintf(`apiVersion: sallyport/v1
 kind: Upstream

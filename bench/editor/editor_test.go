@@ -95,7 +95,7 @@ func TestIncompleteListIsReportedWithItsReason(t *testing.T) {
 	}
 }
 
-func TestOutdatedListIsAShortfallButLeavesTheEditorReady(t *testing.T) {
+func TestOutdatedToolListIsReportedButLeavesTheEditorReady(t *testing.T) {
 	e, lists := runEditor(t, true, 2, startNode(t, `"sallyport/outdated":{"wiki":"late"}`))
 	if err := <-lists; err == nil || !strings.Contains(err.Error(), `{"wiki":"late"}`) || !e.IsReady() {
 		t.Errorf("shortfall = %v and ready = %t, want the gateway's reason, and ready", err, e.IsReady())

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-func TestCapableEditorGivesItsRootsDuringACall(t *testing.T) {
+func TestEditorAnswersARootsRequestDuringACall(t *testing.T) {
 	answered := make(chan struct{})
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)

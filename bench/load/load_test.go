@@ -30,7 +30,7 @@ func TestRunCountsFailuresByClass(t *testing.T) {
 		Connections: 2, Workers: 4, Length: 300 * time.Millisecond,
 		Connect: func(context.Context, int) (Conn, error) {
 			return fake(func(context.Context) error {
-				if n := calls.Add(1); n > 2 && n%3 == 0 { // the first of each connection is a trial
+				if n := calls.Add(1); n > 2 && n%3 == 0 { // The first call on each connection only tests that connection.
 					return &StatusError{Status: 503}
 				}
 				time.Sleep(time.Millisecond)
@@ -72,7 +72,7 @@ func TestLatencyIncludesQueueingAtAFixedRate(t *testing.T) {
 	}
 }
 
-func TestOpen(t *testing.T) {
+func TestOpenedClientClassifiesFailedCalls(t *testing.T) {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Header.Get("Authorization") {
 		case "Bearer good":
@@ -152,7 +152,7 @@ type countedConn struct{ open *atomic.Int64 }
 func (countedConn) Do(context.Context) error { return nil }
 func (c countedConn) Close()                 { c.open.Add(-1) }
 
-func TestKeptConnectionsServeSeveralRunsOfCountedCalls(t *testing.T) {
+func TestConnectionsAreReusedAcrossRunsWithAFixedCallCount(t *testing.T) {
 	var open atomic.Int64
 	plan := Plan{
 		Connections: 2, Workers: 4, Calls: 3, Length: time.Hour, Kept: new(Kept),

@@ -42,7 +42,7 @@ func TestReverseProxyReadsTheRequestAfterTheResponseHasBegun(t *testing.T) {
 	}
 }
 
-// A baseline that allocates a buffer for each response would flatter every ratio.
+// The reverse proxy is the baseline. If it allocated a buffer for each response, every ratio would favour the gateway.
 func TestReverseProxyReusesItsBuffers(t *testing.T) {
 	proxy := newReverseProxy(&url.URL{Scheme: "http", Host: "upstream.example"}, nil)
 	proxy.Transport = emptyResults{}

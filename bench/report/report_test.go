@@ -32,7 +32,7 @@ func sample(t *testing.T) *Report {
 	}
 }
 
-func TestWrite(t *testing.T) {
+func TestReportIsWrittenAsJSONBenchstatAndHTML(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "new")
 	if err := Prepare(dir); err != nil {
 		t.Fatal(err)
@@ -83,7 +83,7 @@ func TestUnwritableReportPathIsAnError(t *testing.T) {
 	}
 }
 
-func TestMedian(t *testing.T) {
+func TestMedianReturnsTheMiddleValue(t *testing.T) {
 	runs := []*Run{{PerSecond: 9}, {PerSecond: 1}, {PerSecond: 4}, {PerSecond: 2}}
 	if got := Median(runs, PerSecond); got != 3 {
 		t.Errorf("the median of four runs is %v, want 3", got)

@@ -75,7 +75,7 @@ func startNode(t *testing.T, cmd *exec.Cmd) (stop func(), err error) {
 	stderr, err := cmd.StderrPipe()
 	check(t, err)
 	check(t, cmd.Start())
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // both fail if it was stopped
+	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // Both calls fail if the node has already stopped.
 	var log strings.Builder
 	for lines := bufio.NewScanner(io.TeeReader(stderr, &log)); lines.Scan(); {
 		if strings.Contains(lines.Text(), "serving at") {
@@ -89,7 +89,7 @@ func startNode(t *testing.T, cmd *exec.Cmd) (stop func(), err error) {
 	return nil, fmt.Errorf("the node did not start (%v):\n%s", cmd.Wait(), &log)
 }
 
-// firstCall runs that section of the quick start against an MCP server that stands for the reader's own.
+// firstCall runs the quick start's commands for a first call, against a test MCP server instead of the reader's own.
 func firstCall(t *testing.T, shell func(script string) string) {
 	type person struct {
 		Name string `json:"name"`

@@ -19,7 +19,7 @@ func TestLintianFindsNoErrors(t *testing.T) {
 	run(t, exec.Command("lintian", "--fail-on", "error", built(t, "sallyport_*_linux_"+runtime.GOARCH+".deb")))
 }
 
-func TestInstallDeb(t *testing.T) {
+func TestDebianPackageInstallsAndRunsANode(t *testing.T) {
 	if !isolated(t) {
 		return
 	}
@@ -84,7 +84,7 @@ func TestInstallDeb(t *testing.T) {
 	check(t, os.Rename(r.path(dataDir), r.path("/disk")))
 	_, err = startUnit(t, r)
 	wantText(t, fmt.Sprint(err), "--bootstrap")
-	check(t, os.Remove(r.path(dataDir))) // fails unless it is still empty
+	check(t, os.Remove(r.path(dataDir))) // Remove fails unless the data directory is still empty.
 	check(t, os.Rename(r.path("/disk"), r.path(dataDir)))
 
 	t.Log("a purge keeps the key")
@@ -112,7 +112,7 @@ func prepareUnit(t *testing.T, r root, name string) (map[string]string, user) {
 	return unit, u
 }
 
-// startUnit does what systemd does with the installed unit, except for the sandbox.
+// startUnit starts the installed unit as systemd would, but without systemd's sandbox.
 func startUnit(t *testing.T, r root) (stop func(), err error) {
 	unit, u := prepareUnit(t, r, "sallyport.service")
 	file, optional := strings.CutPrefix(unit["EnvironmentFile"], "-")

@@ -66,7 +66,7 @@ func (u user) inNamespace(attr *syscall.SysProcAttr) {
 // root is a directory in which processes run by chroot.
 type root string
 
-// newRoot has only what every system and container runtime provides.
+// newRoot creates a root directory with only the files that every system and container runtime provides.
 func newRoot(t *testing.T) root {
 	r := root(t.TempDir())
 	r.write(t, "/etc/hosts", []byte("127.0.0.1 localhost\n"), 0o644)
@@ -111,7 +111,7 @@ func (r root) borrow(t *testing.T, programs ...string) {
 			t.Fatalf("the package's scripts need %s: install it on this machine (%v)", name, err)
 		}
 		r.write(t, "/bin/"+name, read(t, file), 0o755)
-		libraries, _ := exec.Command("ldd", file).Output() // fails on a static program, which has none
+		libraries, _ := exec.Command("ldd", file).Output() // ldd fails for a static program, which needs no libraries.
 		for _, library := range regexp.MustCompile(`/\S+`).FindAllString(string(libraries), -1) {
 			r.write(t, library, read(t, library), 0o755)
 		}

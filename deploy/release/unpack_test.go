@@ -49,7 +49,7 @@ func gunzip(t *testing.T, r io.Reader) io.Reader {
 	return zip
 }
 
-// untar keeps the header of each file in its Sys field.
+// untar reads a tar archive, and keeps the header of each file in its Sys field.
 func untar(t *testing.T, r io.Reader) fstest.MapFS {
 	t.Helper()
 	files := fstest.MapFS{}

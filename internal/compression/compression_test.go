@@ -15,7 +15,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestIsAccepted(t *testing.T) {
+func TestIsAcceptedFindsGzipInAcceptEncoding(t *testing.T) {
 	for header, want := range map[string]bool{
 		"gzip": true, "GZIP": true, "x-gzip": true, "gzip, deflate, br, zstd": true, "br;q=1.0 , gzip ; Q=0.5": true, "br\ngzip": true,
 		"": false, "identity": false, "*": false, "gzipped": false, "gzip;q=0": false, "gzip;q=0.000, *": false, "gzip, gzip;q=0": false,
@@ -36,7 +36,7 @@ func FuzzIsAccepted(f *testing.F) {
 	})
 }
 
-// drained fails instead of waiting for more bytes, as a connection would make its reader wait.
+// drained is a reader that fails when its buffer is empty. A real connection would block at that point.
 type drained struct{ *bytes.Buffer }
 
 func (d drained) Read(p []byte) (int, error) {
@@ -52,7 +52,7 @@ func decoded(body io.Reader, limit int64) io.Reader {
 	return resp.Body
 }
 
-func TestEveryMessageCanBeReadAtOnce(t *testing.T) {
+func TestCompressedMessageIsReadableWithoutWaitingForTheNext(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var sent, arrived, all bytes.Buffer
 		w, r := NewWriter(io.MultiWriter(&sent, &arrived)), decoded(drained{&arrived}, NoLimit)
@@ -107,7 +107,7 @@ func zipped(text string) string {
 	return out.String()
 }
 
-func TestDecode(t *testing.T) {
+func TestDecodeDecompressesValidGzipUpToTheLimit(t *testing.T) {
 	const limit = 1000
 	full := strings.Repeat("x", limit)
 	for name, test := range map[string]struct {
@@ -130,20 +130,20 @@ func TestDecode(t *testing.T) {
 	}
 }
 
-func TestEndOfAMemberIsNotHeldBack(t *testing.T) {
+func TestGzipMemberIsDeliveredWithoutWaitingForMoreInput(t *testing.T) {
 	got := make([]byte, 100)
 	if n, err := decoded(drained{bytes.NewBufferString(zipped("event"))}, NoLimit).Read(got); err != nil || string(got[:n]) != "event" {
 		t.Errorf("read %q (err %v), want the event", got[:n], err)
 	}
 }
 
-func TestBodyCannotReferToAnEarlierOne(t *testing.T) {
+func TestGzipBackReferenceCannotReadAnEarlierBody(t *testing.T) {
 	secret := strings.Repeat("another caller's result ", 20)
 	thief := bytes.NewBufferString(gzipHeader)
 	w, _ := flate.NewWriterDict(thief, flate.BestCompression, []byte(secret))
 	_, _ = io.WriteString(w, secret)
 	_ = w.Close()
-	for range 20 { // the race detector makes a pool forget at random
+	for range 20 { // The test repeats, because sync.Pool drops items at random under the race detector.
 		_, _ = io.ReadAll(decoded(strings.NewReader(zipped(secret)), NoLimit))
 		if got, err := io.ReadAll(decoded(bytes.NewReader(thief.Bytes()), NoLimit)); err == nil || bytes.Contains(got, []byte("caller")) {
 			t.Fatalf("read %q (err %v), want an error", got, err)

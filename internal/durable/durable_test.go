@@ -9,13 +9,13 @@ import (
 	"testing"
 )
 
-func TestWrite(t *testing.T) {
+func TestWriteReplacesAFileCompletelyOrNotAtAll(t *testing.T) {
 	errFull := errors.New("the disk is full")
-	long := strings.Repeat("new", 10_000) // more than is buffered
+	long := strings.Repeat("new", 10_000) // This is longer than the write buffer.
 	for name, c := range map[string]struct {
 		before map[string]string
 		fails  error
-		want   string // empty: no file
+		want   string // the file's expected content, or empty if it must not exist
 	}{
 		"a first file":              {want: long},
 		"a replacement":             {before: map[string]string{"f": "old"}, want: long},

@@ -23,7 +23,7 @@ func wantStates(t *testing.T, r *Registry, want string) {
 	}
 }
 
-func TestCheckKeepsItsTimeAndLogsOnlyChanges(t *testing.T) {
+func TestUnchangedConditionKeepsItsTimestampAndIsNotLoggedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		r := New(slog.New(slog.NewTextHandler(&log, nil)))
@@ -61,7 +61,7 @@ func TestWatchedConditionsFollowTheirSource(t *testing.T) {
 	})
 }
 
-func TestJobFailsOnlyAfterTheGrace(t *testing.T) {
+func TestJobIsReportedAsFailingOnlyAfterTheGracePeriod(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, failure := New(slog.New(slog.DiscardHandler)), errors.New("no leader")
 		r.RunJob(t.Context(), "purge", func(ctx context.Context) {

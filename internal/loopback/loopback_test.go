@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOnlyLocalhostAndLoopbackAddressesCount(t *testing.T) {
+func TestOnlyLocalhostAndLoopbackAddressesAreLocalHosts(t *testing.T) {
 	for host, want := range map[string]bool{
 		"localhost":         true,
 		"127.0.0.1":         true,
@@ -37,7 +37,7 @@ func TestOnlyLocalhostAndLoopbackAddressesCount(t *testing.T) {
 	}
 }
 
-func TestLoopbackOutsideTheHostOfAURLDoesNotCount(t *testing.T) {
+func TestOnlyTheHostOfAURLDecidesWhetherItIsLoopback(t *testing.T) {
 	for _, address := range []string{"http://localhost@mcp.example", "http://mcp.example/localhost", "localhost", "http://[::1"} {
 		if IsURL(address) {
 			t.Errorf("IsURL(%q) = true, want false", address)

@@ -58,7 +58,7 @@ func TestEntriesExpire(t *testing.T) {
 	})
 }
 
-func TestEveryValueThatLeavesIsReleasedOnce(t *testing.T) {
+func TestEveryValueRemovedFromTheCacheIsReleasedOnce(t *testing.T) {
 	released := ""
 	c := NewWithRelease[rune](Limits{Entries: 2}, func(value string) { released += value + " " })
 	c.Put('a', "replaced")

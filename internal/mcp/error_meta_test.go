@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// forgedMetas maps a _meta to what must remain of it.
+// forgedMetas maps an upstream's _meta to the expected value after the gateway's own error key is removed.
 func forgedMetas() map[string]string {
 	return map[string]string{
 		`{"sallyport/error":{"code":1004}}`:                             `{}`,

@@ -10,7 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func TestParse(t *testing.T) {
+func TestParseReadsValidMessages(t *testing.T) {
 	const call = `{"jsonrpc":"2.0","id":9007199254740993,"method":"tools/call","params":{"name":"query","arguments":{"limit":1e2},` +
 		`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","progressToken":"p","x":[1,{"y":2}]}}}`
 	m, err := Parse([]byte(call))
@@ -115,7 +115,7 @@ func TestParseLenientAcceptsNonconformingServerMessages(t *testing.T) {
 	}
 }
 
-func TestSameID(t *testing.T) {
+func TestSameIDIgnoresQuotingAndEscapes(t *testing.T) {
 	for _, c := range []struct {
 		asked, answered string
 		same            bool
@@ -153,7 +153,7 @@ func TestHeaderValuesAreEncodedAndDecoded(t *testing.T) {
 	}
 }
 
-func TestCheckHeaders(t *testing.T) {
+func TestCheckHeadersRequiresHeadersToMatchTheMessage(t *testing.T) {
 	m, err := Parse([]byte(`{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"ä",` +
 		`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28"}}}`))
 	if err != nil {
@@ -248,7 +248,7 @@ func copyReply(t testing.TB, in string, id string, chunk int) (string, Reply, er
 	return out.String(), c.Reply, c.Close()
 }
 
-func TestReplyCopier(t *testing.T) {
+func TestReplyCopierCopiesAndClassifiesRepliesAtAnyChunkSize(t *testing.T) {
 	for _, chunk := range []int{1, 3, 7, 1 << 20} {
 		for _, c := range []struct {
 			in, out string

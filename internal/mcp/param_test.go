@@ -18,7 +18,7 @@ const markedSchema = `{"type":"object","properties":{
 	"x-mcp-header":{"type":"string"},
 	"query":{"type":"string","default":{"x-mcp-header":"no mark"}}}}`
 
-func TestToolParams(t *testing.T) {
+func TestToolParamsFindsAndValidatesHeaderAnnotations(t *testing.T) {
 	property := func(p string) string { return `{"type":"object","properties":{"a":` + p + `}}` }
 	const found = "[a:Mcp-Param-A]"
 	for name, c := range map[string]struct{ schema, want, broken string }{
@@ -74,7 +74,7 @@ func markedParams(t *testing.T) []Param {
 	return params
 }
 
-func TestSetParams(t *testing.T) {
+func TestSetParamsCopiesArgumentsIntoHeaders(t *testing.T) {
 	params := markedParams(t)
 	for arguments, want := range map[string]map[string]string{
 		`{"region":"us-west1","limit":42,"dry":true,"where":{"a/b":"Köln"},"query":"x"}`: {
@@ -110,11 +110,11 @@ func TestSetParams(t *testing.T) {
 	}
 }
 
-func TestCheckParams(t *testing.T) {
+func TestCheckParamsRequiresHeadersToMatchArguments(t *testing.T) {
 	params := markedParams(t)
 	for name, c := range map[string]struct {
 		arguments string
-		headers   []string // name, value
+		headers   []string // alternating names and values
 		want      string
 	}{
 		"another number's form":  {`{"limit":42}`, []string{"Limit", "42.0"}, ""},
@@ -143,7 +143,7 @@ func TestCheckParams(t *testing.T) {
 	}
 }
 
-// Most tools mirror no parameter in a header.
+// Most tools copy no parameter into a header, so that case must not allocate.
 func TestCallsWithoutParamsDoNotAllocate(t *testing.T) {
 	h, arguments := http.Header{}, jsontext.Value(`{"region":"eu"}`)
 	allocs := testing.AllocsPerRun(100, func() {

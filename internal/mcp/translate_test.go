@@ -158,7 +158,7 @@ func TestNotificationsTranslateBetweenEras(t *testing.T) {
 	}
 }
 
-func TestClientCapabilities(t *testing.T) {
+func TestClientCapabilitiesAreFilteredAndNormalized(t *testing.T) {
 	for in, want := range map[string]string{
 		``: `{}`, `{"roots":{"listChanged":true},"elicitation":{"url":{},"form":{}}}`: `{"elicitation":{"form":{},"url":{}},"roots":{}}`,
 		`{"extensions":{"io.modelcontextprotocol/ui":{"mimeTypes":["text/html"]},"a/b":{}}}`: `{"extensions":` +

@@ -45,7 +45,7 @@ func TestCaseVariantsAreRemovedOnlyFromTheProtocolsObjects(t *testing.T) {
 	}
 }
 
-func TestOnlyAnEnvelopeIsAResponse(t *testing.T) {
+func TestJSONWithoutAJSONRPCEnvelopeIsNotAResponse(t *testing.T) {
 	for in, want := range map[string]string{
 		`{"jsonrpc":"2.0","id":1,"result":{},"Result":2,"error":null}`: `{"jsonrpc":"2.0","id":1,"result":{}}`,
 		`{"jsonrpc":"x","id":1,"result":null,"error":{"code":1}}`:      `{"jsonrpc":"2.0","id":1,"error":{"code":1}}`,

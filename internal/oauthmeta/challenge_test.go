@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestParseChallenge(t *testing.T) {
+func TestParseChallengeReadsWWWAuthenticateParameters(t *testing.T) {
 	const at = "https://mcp.example/.well-known/oauth-protected-resource"
 	tests := map[string]struct {
 		lines []string
@@ -118,7 +118,7 @@ func FuzzQuotedValue(f *testing.F) {
 	})
 }
 
-func TestInsufficientScope(t *testing.T) {
+func TestInsufficientScopeChallengeIsRecognized(t *testing.T) {
 	for line, want := range map[string]bool{
 		`Bearer error="insufficient_scope"`: true, `Bearer error="invalid_token"`: false, `Bearer`: false,
 	} {

@@ -15,7 +15,7 @@ import (
 	"time"
 )
 
-// chain makes a root, an authority below it and a certificate of the key.
+// chain creates a root CA, an intermediate CA, and a leaf certificate with its key.
 func chain(t *testing.T) (root, middle, leaf, key, sec1 []byte) {
 	t.Helper()
 	var above *x509.Certificate
@@ -60,7 +60,7 @@ func encode(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
-func TestPair(t *testing.T) {
+func TestPairAcceptsCertificatesAndKeyInAnyOrder(t *testing.T) {
 	root, middle, leaf, key, sec1 := chain(t)
 	if got := Ordered(slices.Concat(root, middle, leaf), key); !bytes.Equal(got, slices.Concat(leaf, middle, root)) {
 		t.Errorf("Ordered did not return leaf, intermediate and root in that order:\n%s", got)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestReadFile(t *testing.T) {
+func TestReadFileDecodesTextAndRefusesBinaryOrOversizedFiles(t *testing.T) {
 	for name, c := range map[string]struct{ saved, read, problem string }{
 		"plain":              {saved: "id: n1\n", read: "id: n1\n"},
 		"empty":              {},
@@ -33,7 +33,7 @@ func TestReadFile(t *testing.T) {
 	}
 }
 
-func TestInvisible(t *testing.T) {
+func TestInvisibleCharactersAreReportedByCodePoint(t *testing.T) {
 	for text, want := range map[string]string{
 		"key": "", "clé à 1 €": "", "key\u200b": "U+200B", "a\u00a0b": "U+00A0", "a b\tc\n": "", "\u2060key": "U+2060",
 		"ke\u00ady": "U+00AD", "\ufeffkey": "U+FEFF",

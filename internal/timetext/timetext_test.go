@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func TestDuration(t *testing.T) {
+func TestDurationsAreParsedFromText(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"0": 0, "600s": 10 * time.Minute, "1h30m": 90 * time.Minute, "90d": 90 * 24 * time.Hour, "1d12h": 36 * time.Hour,
 		"1.5h": 90 * time.Minute, "-1h": -time.Hour,
@@ -27,7 +27,7 @@ func TestDuration(t *testing.T) {
 	}
 }
 
-func TestFlags(t *testing.T) {
+func TestDurationAndTimeFlagsParseValuesAndShowDefaults(t *testing.T) {
 	flags := pflag.NewFlagSet("", pflag.ContinueOnError)
 	var ttl, overlap time.Duration
 	DurationFlag(flags, &ttl, "ttl", 0, "how long")
@@ -43,7 +43,7 @@ func TestFlags(t *testing.T) {
 	}
 }
 
-func TestTime(t *testing.T) {
+func TestAbsoluteAndRelativeTimesAreParsed(t *testing.T) {
 	at := func(text string) time.Time {
 		when, err := time.ParseInLocation("2006-01-02 15:04:05.000", text, time.Local)
 		if err != nil {
@@ -66,7 +66,7 @@ func TestTime(t *testing.T) {
 	}
 	for text, want := range map[string]time.Duration{"0s": 0, "0": 0, "90m": 90 * time.Minute, "7d": 7 * 24 * time.Hour} {
 		got, err := Time(text)
-		if ago := time.Since(got); err != nil || (ago-want).Abs() > 2*time.Hour { // days may be longer or shorter
+		if ago := time.Since(got); err != nil || (ago-want).Abs() > 2*time.Hour { // Daylight saving time changes a day's length.
 			t.Errorf("Time(%q) is %s ago (err %v), want about %s", text, ago, err, want)
 		}
 	}

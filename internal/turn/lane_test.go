@@ -10,10 +10,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
 )
 
-// laneModel states the order of a lane with plain lists.
+// laneModel is a simple reference implementation of the order in which a lane serves its waiters.
 type laneModel struct {
 	waiters []*waiter // in the order of their arrival
-	parties []string  // the next one first
+	parties []string  // in the order in which they will be served
 	turns   int
 }
 
@@ -50,7 +50,7 @@ func TestRandomHistoriesFollowTheModelAndStarveNoParty(t *testing.T) {
 	for seed := range seedtest.Seeds(t, 30) {
 		random, r, now := rand.New(rand.NewPCG(seed, 0)), newRotation(), time.Now()
 		var models [LaneCount]laneModel
-		passedOver := map[Ticket]int{} // by lane and party: the turns of others since the party's last
+		passedOver := map[Ticket]int{} // counts, for each lane and party, the turns that others got since that party's last turn
 		for step := range steps {
 			in := Lane(random.IntN(int(LaneCount)))
 			l, m := r.of(in), &models[in]
@@ -91,9 +91,9 @@ func TestRandomHistoriesFollowTheModelAndStarveNoParty(t *testing.T) {
 	}
 }
 
-func TestEachLaneGetsItsShareOfTheSlices(t *testing.T) {
+func TestEachLaneGetsItsShareOfTimeSlices(t *testing.T) {
 	const rounds = 2 * (maxListSkips + 1)
-	for occupied := range 1 << LaneCount { // a bit for each lane
+	for occupied := range 1 << LaneCount { // Each bit says whether one lane has waiters.
 		r := newRotation()
 		var got, want [LaneCount]int
 		for l := range LaneCount {

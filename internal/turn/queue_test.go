@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/turntest"
 )
 
-func TestTurnsAreFreeOnAnIdleNode(t *testing.T) {
+func TestQueueDoesNotDelayWorkOnAnIdleNode(t *testing.T) {
 	for _, q := range []*Queue{nil, New(new(turntest.Scheduler))} {
 		allocations := testing.AllocsPerRun(10, func() { _ = q.Wait(t.Context(), Ticket{Lane: Calls}) })
 		if got := q.Stats(Calls); allocations > 0 || got.Turns > 0 {
@@ -113,7 +113,7 @@ func burst(t *testing.T, count int, cost time.Duration, atEachPass func(finished
 	}
 }
 
-func TestWorkWithoutTurnsWaitsForLittleOfABurst(t *testing.T) {
+func TestBurstBarelyDelaysWorkOutsideTheQueue(t *testing.T) {
 	most := 0
 	burst(t, 150, 2*time.Millisecond, func(finished int) { most = max(most, finished) })
 	if most > 30 {
@@ -121,7 +121,7 @@ func TestWorkWithoutTurnsWaitsForLittleOfABurst(t *testing.T) {
 	}
 }
 
-func TestQueueAdvancesBesideWorkThatNeverPauses(t *testing.T) {
+func TestQueueAdvancesWhileOtherWorkSaturatesTheCPU(t *testing.T) {
 	passes := 0
 	burst(t, 1000, 0, func(int) {
 		passes++
@@ -132,7 +132,7 @@ func TestQueueAdvancesBesideWorkThatNeverPauses(t *testing.T) {
 	}
 }
 
-func TestConnectionsOfAHostAreOneParty(t *testing.T) {
+func TestConnectionsFromOneHostAreQueuedAsOneCaller(t *testing.T) {
 	for address, want := range map[string]string{
 		"192.0.2.1:1":          "192.0.2.1/32",
 		"[::ffff:192.0.2.1]:2": "192.0.2.1/32",

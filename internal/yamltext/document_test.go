@@ -160,7 +160,7 @@ func TestLargeDocumentsRoundTrip(t *testing.T) {
 	}
 }
 
-func TestItems(t *testing.T) {
+func TestListItemsKeepTheirSourceTextAndPositions(t *testing.T) {
 	documents, err := Parse([]byte("{\"items\": [\n{\"id\": 1.10},\n{\"id\": \"b\"}]}\n{\"id\": \"c\"}"))
 	if err != nil || len(documents) != 2 || len(documents[1].Items()) != 0 {
 		t.Fatalf("parsed %d documents (err %v), want 2, the second without items", len(documents), err)

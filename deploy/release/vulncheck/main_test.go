@@ -10,7 +10,7 @@ import (
 	"testing/fstest"
 )
 
-// database has one made-up vulnerability in a function that the test binary contains.
+// database creates a vulnerability database with one invented entry, for a function that the test binary contains.
 func database(t *testing.T, fixed string) string {
 	const modified = `"modified": "2026-01-01T00:00:00Z"`
 	dir := t.TempDir()
@@ -28,7 +28,7 @@ func database(t *testing.T, fixed string) string {
 	return "file://" + dir
 }
 
-func TestCheck(t *testing.T) {
+func TestCheckReportsVulnerabilitiesAndAnUnreachableDatabase(t *testing.T) {
 	binary, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -17,7 +17,7 @@ import (
 
 const crm = "https://gateway.example/mcp/crm"
 
-// Gateways as clients find them.
+// These gateways differ in the properties that decide how a client is set up.
 var (
 	public   = Gateway{URL: crm, Program: "/bin/sallyport"}
 	private  = Gateway{URL: crm, Program: "/bin/sallyport", Authority: "/home/al ice/ca.pem"}
@@ -62,7 +62,7 @@ func TestSettingsForCodingAgentsAreShellCommands(t *testing.T) {
 	}
 }
 
-func TestSettingsForEditors(t *testing.T) {
+func TestEditorSettingsUseTheURLOrABridgeDependingOnTheGateway(t *testing.T) {
 	connect := server{Command: "/bin/sallyport", Args: []string{"connect", crm}}
 	remote := server{
 		Command: "npx", Args: []string{"-y", "mcp-remote", crm, "--transport", "http-only"},
@@ -97,7 +97,7 @@ func TestSettingsForEditors(t *testing.T) {
 	}
 }
 
-func TestInstallLinksHoldTheEntryOfTheText(t *testing.T) {
+func TestInstallLinksMatchThePrintedSettings(t *testing.T) {
 	for _, g := range []Gateway{reserved, open, withFile, {URL: crm, Program: `C:\Program Files\a+b&c\ÿÿ~~~.exe`, Windows: true}} {
 		var file struct{ McpServers, Servers map[string]server }
 		decode(t, "cursor", g, &file)
@@ -148,7 +148,7 @@ func TestSettingsFilesSayHowToKeepOtherServersAndFindTheProgram(t *testing.T) {
 	}
 }
 
-func TestWindowsGetsPowerShell(t *testing.T) {
+func TestSetupCommandsForWindowsUsePowerShell(t *testing.T) {
 	g := Gateway{URL: crm, Program: `C:\sallyport.exe`, Windows: true, Authority: `C:\O'Neill’s\ca.pem`, TokenFile: `C:\$a [1]`}
 	const want = `$env:CODEX_CA_CERTIFICATE = 'C:\O''Neill’’s\ca.pem'
 $env:SALLYPORT_TOKEN = (Get-Content -Raw -LiteralPath 'C:\$a [1]').Trim()
@@ -172,7 +172,7 @@ codex mcp add crm --url ` + crm + " --bearer-token-env-var SALLYPORT_TOKEN\n"
 	}
 }
 
-// decode reads the JSON of a file, or that which a command gets.
+// decode parses the JSON in a client's settings, which are either a file or a command with a JSON argument.
 func decode(t *testing.T, client string, g Gateway, into any) {
 	t.Helper()
 	s, err := For(client, g)
@@ -213,7 +213,7 @@ func TestAskReadsSignInMethods(t *testing.T) {
 	const itself = `{"resource": "` + crm + `"}`
 	const people = `{"client_id_metadata_document_supported": true, "registration_endpoint": "https://gateway.example/oauth/register"}`
 	tests := map[string]struct {
-		server, resource string // what the gateway says of itself; empty for nothing
+		server, resource string // the gateway's OAuth metadata documents, or empty if it serves none
 		want             Gateway
 		err              string
 	}{

@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestSpellingsSelectTheSameTools(t *testing.T) {
+func TestAllSpellingsOfAToolNameSelectTheSameTools(t *testing.T) {
 	for _, c := range []struct {
 		name, upstream, tool string
 		selects, within      bool

@@ -14,7 +14,7 @@ import (
 const repository = "../../.."
 
 var (
-	link        = regexp.MustCompile(`\]\(([^):\s]+)\)`) // without a scheme
+	link        = regexp.MustCompile(`\]\(([^):\s]+)\)`) // matches Markdown links without a scheme
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
 	// mention is a page that a message, a comment or a deployment file names: by its path in the repository, by the path at which a
@@ -120,7 +120,7 @@ func linkTargets(page Page) (targets []string) {
 
 func mentionedPages(text string) (targets []string) {
 	for line := range strings.Lines(text) {
-		if !strings.Contains(line, ".md") { // much faster than the expressions
+		if !strings.Contains(line, ".md") { // This check is much faster than the regular expressions.
 			continue
 		}
 		for _, m := range mention.FindAllStringSubmatch(line, -1) {

@@ -37,7 +37,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	}
 }
 
-// plainSealer leaves cookies readable.
+// plainSealer is a Sealer that does not encrypt, so that tests can read and write cookies.
 type plainSealer struct{}
 
 func (plainSealer) Seal(s crypto.Secret, _ crypto.Binding) ([]byte, error) { return s.Expose(), nil }

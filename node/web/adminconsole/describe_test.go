@@ -17,7 +17,7 @@ func parseResource(t *testing.T, kind, spec string) manifest.Resource {
 	return documents[0].Resource
 }
 
-func TestResourcesReadAsSentences(t *testing.T) {
+func TestResourcesAreDescribedInSentences(t *testing.T) {
 	sales := &wire.Group{ID: "corp#sales", Name: "Sales"}
 	d := &directory{
 		users:  map[string]string{"corp#1": "ada", "corp#2": ""},

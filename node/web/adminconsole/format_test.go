@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestRelativeTimes(t *testing.T) {
+func TestTimesAreShownRelativeToNow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const day = 24 * time.Hour
 		for offset, want := range map[time.Duration]string{
@@ -32,7 +32,7 @@ func TestLongNamesBreakBetweenWords(t *testing.T) {
 	}
 }
 
-func TestSuggestedUpstreamNames(t *testing.T) {
+func TestUpstreamNameIsSuggestedFromItsReportedNameOrURL(t *testing.T) {
 	for _, c := range []struct{ reported, address, want string }{
 		{"GitHub MCP Server", "https://api.example/mcp", "github"},
 		{"", "https://mcp.linear.app/mcp", "linear"},

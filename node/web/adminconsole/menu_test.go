@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestEntryOpensTheFirstTabThatItsReaderMaySee(t *testing.T) {
+func TestMenuEntryOpensTheFirstTabThatTheUserMaySee(t *testing.T) {
 	for want, q := range map[string]*request{
 		"Overview Servers Users Agents Access Audit General":     {},
 		"Overview Servers Users Agents Access Approvals General": {Self: wire.Self{Needs: map[string]wire.Role{"searchAudit": "auditor"}}},
@@ -28,7 +28,7 @@ func TestEntryOpensTheFirstTabThatItsReaderMaySee(t *testing.T) {
 	}
 }
 
-func TestEveryPageBelongsToAnEntry(t *testing.T) {
+func TestEveryPageBelongsToAMenuEntry(t *testing.T) {
 	c := New(Config{}).(*console)
 	for key, route := range c.routes {
 		path, isPage := strings.CutPrefix(key, "GET ")

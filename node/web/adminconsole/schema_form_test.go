@@ -20,7 +20,7 @@ const orderSchema = `{"type":"object","required":["id","tags"],
 	"a/b \"":{"type":"string","default":"two\nlines"},
 	"extra":{"type":"object"}}}`
 
-func TestFormBecomesArguments(t *testing.T) {
+func TestFormValuesAreConvertedToToolArguments(t *testing.T) {
 	for _, c := range []struct{ form, want, problem string }{
 		{"", `{"price":1.50,"speed":"slow","tags":[]}`, "id is required"},
 		{"arg/id=9007199254740993", `{"id":9007199254740993,"tags":[]}`, ""},
@@ -45,7 +45,7 @@ func TestFormBecomesArguments(t *testing.T) {
 	}
 }
 
-func TestSchemasWithoutAForm(t *testing.T) {
+func TestUnsupportedSchemasGetNoArgumentForm(t *testing.T) {
 	for _, schema := range []string{
 		``, `true`, `{"type":"array"}`, `{"$ref":"https://example.com/schema"}`, `{"$ref":"#/a","a":{"$ref":"#/a"}}`,
 		`{"type":"object","additionalProperties":{"type":"string"}}`, `{"type":"object","required":["unlisted"]}`,

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestCommandsBecomeEntriesOfAClient(t *testing.T) {
+func TestStdioCommandsAreConvertedToClientConfigurationEntries(t *testing.T) {
 	for line, want := range map[string]string{
 		"npx -y @modelcontextprotocol/server-memory@1.2": `memory {"npx" ["-y" "@modelcontextprotocol/server-memory@1.2"] map[]}`,
 		"$ npx @playwright/mcp@latest":                   `playwright {"npx" ["@playwright/mcp@latest"] map[]}`,

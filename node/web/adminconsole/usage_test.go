@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestChartHasAxesAndLeadsToRecords(t *testing.T) {
+func TestUsageChartHasAxesAndLinksToAuditRecords(t *testing.T) {
 	v := usageView{Query: client.UsageQuery{Agent: "a"}, Usage: wire.Usage{
 		Since: time.Date(2026, 12, 1, 9, 0, 0, 0, time.UTC), Step: manifest.Duration(time.Hour),
 		Series: []wire.UsageFigures{{}, {Failed: 1500}},
@@ -27,7 +27,7 @@ func TestChartHasAxesAndLeadsToRecords(t *testing.T) {
 	}
 }
 
-func TestGroupLeadsToRecordsOnlyThroughItsUsers(t *testing.T) {
+func TestGroupUsageLinksToAuditRecordsOnlyThroughItsUsers(t *testing.T) {
 	v := usageView{Query: client.UsageQuery{Group: "corp#staff"}}
 	if got := v.Whole().Records("calls"); got != "" {
 		t.Errorf("a group's calls lead to %s, want no link", got)
@@ -37,7 +37,7 @@ func TestGroupLeadsToRecordsOnlyThroughItsUsers(t *testing.T) {
 	}
 }
 
-func TestExportedGroupCannotPassForTwo(t *testing.T) {
+func TestExportedGroupNameCannotBeMistakenForTwoGroups(t *testing.T) {
 	if got, want := listCell([]string{"corp#a b", "corp#c, corp#d", "e\u202e"}), `corp#a b, "corp#c, corp#d", "e\u202e"`; got != want {
 		t.Errorf("got the cell %s, want %s", got, want)
 	}

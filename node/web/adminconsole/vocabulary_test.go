@@ -13,7 +13,7 @@ var (
 	templateAction = regexp.MustCompile(`(?s){{.*?}}`)
 	quotedText     = regexp.MustCompile(`"[^"]*"`)
 	markup         = regexp.MustCompile(`(?s)<code.*?</code>|<[^>]*>`)
-	// notProse matches the strings in an action that are identifiers, routes or commands.
+	// notProse matches the strings in a template action that are identifiers, routes or commands.
 	notProse = regexp.MustCompile(`^"([^A-Z ][^ ]*"|GET |POST |sallyport )`)
 	kindName = regexp.MustCompile(`(eq \S+|\.LastChange) "Upstream"`)
 )
