@@ -53,8 +53,8 @@ type DeleteJoinToken struct {
 
 func (c *PutJoinToken) apply(tx *txn) (any, error) {
 	t := &c.Token
-	if !isValidName(t.ID) || len(t.PublicKey) != ed25519.PublicKeySize ||
-		(t.Role != RoleVoter && t.Role != RoleEdge) || t.ExpireTime <= c.Time {
+	isKnownRole := t.Role == RoleVoter || t.Role == RoleEdge
+	if !isValidName(t.ID) || len(t.PublicKey) != ed25519.PublicKeySize || !isKnownRole || t.ExpireTime <= c.Time {
 		return nil, ErrInvalid
 	}
 	if t.Uses < 0 || (t.Uses > 0 && t.Role != RoleEdge) {

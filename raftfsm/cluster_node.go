@@ -95,7 +95,8 @@ type RemoveNode struct {
 
 func (c *AdmitNode) apply(tx *txn) (any, error) {
 	n := &c.Node
-	if !isValidName(n.ID) || !isValidName(n.Region) || n.ClusterAddr == "" || len(n.WrapKey) == 0 || n.KeyHash == ([32]byte{}) {
+	lacksKey := len(n.WrapKey) == 0 || n.KeyHash == [32]byte{}
+	if !isValidName(n.ID) || !isValidName(n.Region) || n.ClusterAddr == "" || lacksKey {
 		return nil, ErrInvalid
 	}
 	t, ok := store.Get(tx.db, tableJoinTokens, c.TokenID)
@@ -149,7 +150,10 @@ func (c *AdmitNode) apply(tx *txn) (any, error) {
 
 // sameMember reports whether a joining node is the existing member n, with the same keys, role and region.
 func (n *Node) sameMember(asks *Node) bool {
-	return !n.Removed() && n.KeyHash == asks.KeyHash && bytes.Equal(n.WrapKey, asks.WrapKey) && n.Role == asks.Role && n.Region == asks.Region
+	if n.Removed() {
+		return false
+	}
+	return n.KeyHash == asks.KeyHash && bytes.Equal(n.WrapKey, asks.WrapKey) && n.Role == asks.Role && n.Region == asks.Region
 }
 
 // checkKeysUnique rejects keys that belong or belonged to another node. They indicate a copied data directory, whose original has the keys
@@ -223,9 +227,10 @@ func (c *PutNode) apply(tx *txn) (any, error) {
 
 // clearsIdentity reports whether an update would clear a key or the address by which other nodes identify and reach the node.
 func clearsIdentity(old, next *Node) bool {
-	return (old.KeyHash != [32]byte{} && next.KeyHash == [32]byte{}) ||
-		(len(old.WrapKey) > 0 && len(next.WrapKey) == 0) ||
-		(old.ClusterAddr != "" && next.ClusterAddr == "")
+	clearsKeyHash := old.KeyHash != [32]byte{} && next.KeyHash == [32]byte{}
+	clearsWrapKey := len(old.WrapKey) > 0 && len(next.WrapKey) == 0
+	clearsAddress := old.ClusterAddr != "" && next.ClusterAddr == ""
+	return clearsKeyHash || clearsWrapKey || clearsAddress
 }
 
 func (c *RemoveNode) apply(tx *txn) (any, error) {

@@ -49,9 +49,13 @@ func (v View) HasAdmins() bool {
 
 // AdminTokenRevoked reports whether the token, its user or the sign-in that it came from was revoked. Pending revocations count.
 func (v View) AdminTokenRevoked(t *AdminToken) bool {
-	return v.Revoked(RevokeToken, t.ID, 0) ||
-		(t.User != "" && v.Revoked(RevokeUser, t.User, Now)) ||
-		(t.Session != "" && v.Revoked(RevokeSession, t.Session, t.CreateIndex))
+	if v.Revoked(RevokeToken, t.ID, 0) {
+		return true
+	}
+	if t.User != "" && v.Revoked(RevokeUser, t.User, Now) {
+		return true
+	}
+	return t.Session != "" && v.Revoked(RevokeSession, t.Session, t.CreateIndex)
 }
 
 // checkUser rejects the token if its user or sign-in was revoked after CheckedIndex, or if the browser has signed out since it
@@ -65,8 +69,10 @@ func (c *PutAdminToken) checkUser(tx *txn) error {
 		return ErrRevoked
 	}
 	u, ok := store.Get(tx.db, tableUsers, c.Token.User)
-	if !ok || tx.view().refusesGrantTo(u) || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex ||
-		(c.Token.Session != "" && revokedAfter(tx, RevokeSession, c.Token.Session, c.CheckedIndex)) {
+	if !ok || tx.view().refusesGrantTo(u) || max(u.CreateIndex, u.RevokedIndex) > c.CheckedIndex {
+		return ErrRevoked
+	}
+	if c.Token.Session != "" && revokedAfter(tx, RevokeSession, c.Token.Session, c.CheckedIndex) {
 		return ErrRevoked
 	}
 	if _, ok := store.Get(tx.db, tableSessions, c.Token.SignIn); !ok && c.Token.SignIn != "" && c.Token.EndsAtLogout() {

@@ -214,8 +214,11 @@ func (m *merge) agentRevoked(a *Agent) bool {
 // wasOnlyRestored reports whether an agent's last revocation is that of an earlier restore, which admitted the agent in the same step.
 func (m *merge) wasOnlyRestored(a *Agent) bool {
 	now, ok := m.current.Agent(a.Name)
-	return ok && !m.revoked[subject{RevokeAgent, a.Name}] && now.CreateTime == a.CreateTime && now.RevokedTime == a.RevokedTime &&
-		now.RevokedIndex != 0 && now.AdmitIndex == now.RevokedIndex
+	if !ok || m.revoked[subject{RevokeAgent, a.Name}] {
+		return false
+	}
+	isSameRevocation := now.CreateTime == a.CreateTime && now.RevokedTime == a.RevokedTime
+	return isSameRevocation && now.RevokedIndex != 0 && now.AdmitIndex == now.RevokedIndex
 }
 
 func (m *merge) agentDeleted(name string) bool {

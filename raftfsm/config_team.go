@@ -46,7 +46,8 @@ func (p NamePattern) Split() (kind, name string, isPrefix bool) {
 // Matches reports whether the pattern covers a name. A name with a "*" is covered only if every name that it stands for is.
 func (p NamePattern) Matches(kind, name string) bool {
 	ownKind, own, isPrefix := p.Split()
-	return (ownKind == "" || ownKind == kind) && (name == own || (isPrefix && strings.HasPrefix(name, own)))
+	coversKind := ownKind == "" || ownKind == kind
+	return coversKind && (name == own || (isPrefix && strings.HasPrefix(name, own)))
 }
 
 // Overlaps reports whether some name matches both patterns. It ignores case, so that no team can imitate the names of another.

@@ -175,13 +175,19 @@ func (u *Upstream) DistinguishesCallers() bool {
 // sameBinding reports whether users' credentials that were obtained under configuration o remain valid under u. Replicas of all
 // versions must agree on it, so a further case needs PutUpstream.Rebind instead.
 func (u *Upstream) sameBinding(o *Upstream) bool {
-	return u.HasSameURL(o) && u.Insecure == o.Insecure && u.Grant == o.Grant &&
-		u.Issuer == o.Issuer && u.TokenURL == o.TokenURL && u.ClientID == o.ClientID &&
-		u.Resource == o.Resource && u.OmitResource == o.OmitResource && u.Audience == o.Audience && u.SubjectToken == o.SubjectToken &&
-		u.Actor == o.Actor && u.SharedAccount == o.SharedAccount &&
-		u.EachUser == o.EachUser && u.Header == o.Header && (!u.EachUser || slices.Equal(u.Headers, o.Headers)) &&
-		u.TokenHeader == o.TokenHeader && u.TokenScheme == o.TokenScheme && u.AuthorizeURL == o.AuthorizeURL &&
-		u.RevocationURL == o.RevocationURL && maps.Equal(u.TokenParams, o.TokenParams)
+	if !u.HasSameURL(o) || u.Insecure != o.Insecure || u.Grant != o.Grant {
+		return false
+	}
+	sameClient := u.Issuer == o.Issuer && u.TokenURL == o.TokenURL && u.ClientID == o.ClientID
+	sameTarget := u.Resource == o.Resource && u.OmitResource == o.OmitResource && u.Audience == o.Audience
+	sameSubject := u.SubjectToken == o.SubjectToken && u.Actor == o.Actor && u.SharedAccount == o.SharedAccount && u.EachUser == o.EachUser
+	if !sameClient || !sameTarget || !sameSubject {
+		return false
+	}
+	sameKeyHeaders := u.Header == o.Header && (!u.EachUser || slices.Equal(u.Headers, o.Headers))
+	sameTokenHeader := u.TokenHeader == o.TokenHeader && u.TokenScheme == o.TokenScheme
+	sameEndpoints := u.AuthorizeURL == o.AuthorizeURL && u.RevocationURL == o.RevocationURL
+	return sameKeyHeaders && sameTokenHeader && sameEndpoints && maps.Equal(u.TokenParams, o.TokenParams)
 }
 
 // HasSameURL reports whether u has the same URL as o, whose query may not have been sealed yet.

@@ -201,7 +201,8 @@ func (v View) Connecting(d *PendingTokenRevocation, since int64) bool {
 		if f.Subject() != d.subject() {
 			continue
 		}
-		if f.Attempt != nil && f.Attempt.BeginTime >= since && !f.Done && f.Issuer == d.Issuer && f.ClientID == d.ClientID {
+		isInFlight := f.Attempt != nil && f.Attempt.BeginTime >= since && !f.Done
+		if isInFlight && f.Issuer == d.Issuer && f.ClientID == d.ClientID {
 			return true
 		}
 	}

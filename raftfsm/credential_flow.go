@@ -72,7 +72,8 @@ type TakeFlow struct {
 
 func (c *PutFlow) apply(tx *txn) (any, error) {
 	f := &c.Flow
-	if !isValidName(f.ID) || !f.hasRequiredFields() || f.Attempt != nil || f.Done || f.ExpireTime <= 0 {
+	isUsed := f.Attempt != nil || f.Done
+	if !isValidName(f.ID) || !f.hasRequiredFields() || isUsed || f.ExpireTime <= 0 {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableFlows, f.ID); ok {

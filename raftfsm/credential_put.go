@@ -96,8 +96,8 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if n.Upstream != f.Upstream || n.Subject != f.Subject() || n.ID != CredentialID(n.Upstream, n.Subject) ||
-		n.State != CredentialActive || len(n.Sealed) == 0 {
+	belongsToFlow := n.Upstream == f.Upstream && n.Subject == f.Subject()
+	if !belongsToFlow || n.ID != CredentialID(n.Upstream, n.Subject) || n.State != CredentialActive || len(n.Sealed) == 0 {
 		return nil, ErrInvalid
 	}
 	if u.Grant != GrantAuthorizationCode || u.BindingIndex != f.UpstreamIndex || n.Subject != u.SubjectFor(f.User) {
@@ -170,8 +170,11 @@ func (r *Credential) replaceTokens(tx *txn, f *Flow) error {
 // refresh may be in flight unless the token is repeatable.
 func (r *Credential) canKeepRefreshToken(next *Credential, f *Flow) bool {
 	idle := (r.State == CredentialActive && r.Attempt == nil) || (next.Repeatable && r.Aside == nil)
-	return idle && len(r.RefreshHash) > 0 && bytes.Equal(r.RefreshHash, next.RefreshHash) && r.Issuer == f.Issuer &&
-		r.TokenURL == f.TokenURL && r.ClientID == f.ClientID
+	if !idle {
+		return false
+	}
+	isSameToken := len(r.RefreshHash) > 0 && bytes.Equal(r.RefreshHash, next.RefreshHash)
+	return isSameToken && r.Issuer == f.Issuer && r.TokenURL == f.TokenURL && r.ClientID == f.ClientID
 }
 
 // nextGeneration returns a generation above every known one for a credential id. Pending token revocations count too: their ids contain the

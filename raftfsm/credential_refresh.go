@@ -126,7 +126,8 @@ func (c *BeginRefresh) apply(tx *txn) (any, error) {
 
 func (r *Credential) mayBegin(c *BeginRefresh) bool {
 	if c.Again {
-		return r.State == CredentialUncertain && r.Attempt != nil && !r.Attempt.Again && r.Attempt.Node == c.Node && r.Attempt.ID != c.Attempt
+		isFirstTryUncertain := r.State == CredentialUncertain && r.Attempt != nil && !r.Attempt.Again
+		return isFirstTryUncertain && r.Attempt.Node == c.Node && r.Attempt.ID != c.Attempt
 	}
 	return r.State == CredentialActive && r.Attempt == nil
 }

@@ -77,8 +77,10 @@ type DeleteSCIMUser struct {
 
 func (c *PutSCIMUser) apply(tx *txn) (any, error) {
 	a := &c.SCIMUser
-	if !isValidName(a.ID) || !isValidName(a.IdP) || !isValidName(a.UserName) ||
-		(a.User != "" && !strings.HasPrefix(a.User, UserID(a.IdP, ""))) {
+	if !isValidName(a.ID) || !isValidName(a.IdP) || !isValidName(a.UserName) {
+		return nil, ErrInvalid
+	}
+	if a.User != "" && !strings.HasPrefix(a.User, UserID(a.IdP, "")) {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableProviders, a.IdP); !ok {

@@ -194,7 +194,10 @@ func (m *merge) unitedSCIMUser(now, then *SCIMUser, groups []string) SCIMUser {
 func (m *merge) wasDeleted(a *SCIMUser) bool {
 	now, ok := m.current.User(a.User)
 	then, known := m.archive.User(a.User)
-	return ok && known && m.samePeople(a.IdP) && now.Disabled && (m.knowsArchive || now.CreateTime == then.CreateTime)
+	if !ok || !known || !m.samePeople(a.IdP) {
+		return false
+	}
+	return now.Disabled && (m.knowsArchive || now.CreateTime == then.CreateTime)
 }
 
 // leavers ends the access of users who have left according to either state. It must follow the steps for users' credentials, sessions and
@@ -273,5 +276,8 @@ func (u *User) knowsDepartureOf(then *User) bool {
 func (v View) spares(u *User, a *SCIMUser) bool {
 	known, hasUser := v.User(u.ID)
 	scimUser, hasSCIMUser := v.SCIMUser(a.ID)
-	return hasUser && hasSCIMUser && !scimUser.Active && (known.AdmitIndex != 0 || slices.Contains(v.MatchingSCIMUsers(known), scimUser))
+	if !hasUser || !hasSCIMUser || scimUser.Active {
+		return false
+	}
+	return known.AdmitIndex != 0 || slices.Contains(v.MatchingSCIMUsers(known), scimUser)
 }

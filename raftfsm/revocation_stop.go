@@ -95,7 +95,7 @@ func (m *merge) stops() error {
 	putAll(m.tx, tableStops, store.All(m.current.db, tableStops))
 	for s := range store.All(m.archive.db, tableStops) {
 		now, ok := store.Get(m.current.db, tableStops, s.ID)
-		if ok && (!s.inEffect() || now.inEffect() || m.knowsArchive || now.ModifyTime > s.ModifyTime) {
+		if ok && m.keepsCurrentStop(now, s) {
 			continue
 		}
 		next := Stop{Meta: m.restored(s.Meta), ID: s.ID}
@@ -106,4 +106,9 @@ func (m *merge) stops() error {
 		put(m.tx, tableStops, &next)
 	}
 	return nil
+}
+
+// keepsCurrentStop reports whether the current record of a stop takes precedence over the archived one.
+func (m *merge) keepsCurrentStop(current, archived *Stop) bool {
+	return !archived.inEffect() || current.inEffect() || m.knowsArchive || current.ModifyTime > archived.ModifyTime
 }

@@ -118,7 +118,8 @@ func (m *merge) adminTokens() error {
 		next := *t
 		next.Meta, next.RevokedIndex = m.restored(t.Meta), m.mapIndex(t.RevokedIndex)
 		// If the archive is from this cluster, a token that the current state lacks has expired and was purged.
-		if next.RevokedIndex == 0 && (!m.opts.KeepTokens || m.sameCluster || m.revoked[subject{RevokeToken, t.ID}] || m.userRevoked(t.User)) {
+		revokesAll := !m.opts.KeepTokens || m.sameCluster
+		if next.RevokedIndex == 0 && (revokesAll || m.revoked[subject{RevokeToken, t.ID}] || m.userRevoked(t.User)) {
 			next.RevokedIndex = m.tx.index
 		}
 		put(m.tx, tableAdminTokens, &next)

@@ -72,9 +72,11 @@ type UseOnce struct {
 func (c *PutCode) apply(tx *txn) (any, error) {
 	n := &c.Code
 	a := &n.Authorization
-	if !isValidName(n.ID) || !isValidName(a.ID) || !isValidName(a.User) || !isValidName(a.Agent) || !isValidName(a.Client) ||
-		n.ExpireTime <= c.Time || n.Used ||
-		len(a.RefreshTokens) > 0 {
+	hasValidIDs := isValidName(n.ID) && isValidName(a.ID)
+	if !hasValidIDs || !isValidName(a.User) || !isValidName(a.Agent) || !isValidName(a.Client) {
+		return nil, ErrInvalid
+	}
+	if n.ExpireTime <= c.Time || n.Used || len(a.RefreshTokens) > 0 {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableCodes, n.ID); ok || authorizationExists(tx, a.ID) {

@@ -281,14 +281,17 @@ func (m *merge) keepsCurrentToken(t *GatewayToken) bool {
 func (m *merge) keepsCurrentTokensOf(agent string) bool {
 	then, isArchived := m.archive.Agent(agent)
 	now, exists := m.current.Agent(agent)
-	return m.opts.KeepTokens && m.knowsArchive && !m.opts.rolledBack && isArchived && exists && now.CreateIndex == then.CreateIndex
+	mayKeepTokens := m.opts.KeepTokens && m.knowsArchive && !m.opts.rolledBack
+	return mayKeepTokens && isArchived && exists && now.CreateIndex == then.CreateIndex
 }
 
 // keepsArchivedToken reports whether a token that is unrevoked in the archive stays valid after the restore.
 func (m *merge) keepsArchivedToken(t *GatewayToken) bool {
 	a, ok := m.archive.Agent(t.Agent)
-	if !m.opts.KeepTokens || !ok || t.CreateIndex <= a.RevokedIndex || m.agentRevoked(a) || m.userRevoked(t.User) ||
-		m.revoked[subject{RevokeToken, t.ID}] || m.revoked[subject{RevokeSession, t.Session}] {
+	if !m.opts.KeepTokens || !ok || t.CreateIndex <= a.RevokedIndex {
+		return false
+	}
+	if m.agentRevoked(a) || m.userRevoked(t.User) || m.revoked[subject{RevokeToken, t.ID}] || m.revoked[subject{RevokeSession, t.Session}] {
 		return false
 	}
 	if u, ok := m.archive.User(t.User); t.User != "" && (!ok || u.HasOwnBlock() || t.CreateIndex <= u.RevokedIndex) {

@@ -64,10 +64,12 @@ func (c *PutSession) apply(tx *txn) (any, error) {
 	if !ok {
 		return nil, ErrNotFound
 	}
-	if f.Kind != FlowLogin || f.Done || f.Attempt == nil || f.Attempt.ID != c.Attempt || f.IdP != c.User.IdP {
+	isSameAttempt := f.Attempt != nil && f.Attempt.ID == c.Attempt
+	if f.Kind != FlowLogin || f.Done || !isSameAttempt || f.IdP != c.User.IdP {
 		return nil, ErrConflict
 	}
-	if !isValidName(s.ID) || s.Hash == ([32]byte{}) || s.User != c.User.ID || s.IdleTime <= 0 || s.ExpireTime <= 0 {
+	hasTimeLimits := s.IdleTime > 0 && s.ExpireTime > 0
+	if !isValidName(s.ID) || s.Hash == ([32]byte{}) || s.User != c.User.ID || !hasTimeLimits {
 		return nil, ErrInvalid
 	}
 	if _, ok := store.Get(tx.db, tableSessions, s.ID); ok {
@@ -142,8 +144,8 @@ func (s *Session) delete(tx *txn) {
 // storeIdentity stores the identity credential from a sign-in, unless a refresh has stored that generation in the meantime.
 func (c *PutSession) storeIdentity(tx *txn) error {
 	n := c.Identity
-	if n.Upstream != IdentityUpstream(c.User.IdP) || n.Subject != UserSubject(c.User.ID) || n.ID != CredentialID(n.Upstream, n.Subject) ||
-		n.State != CredentialActive || len(n.Sealed) > 0 {
+	belongsToUser := n.Upstream == IdentityUpstream(c.User.IdP) && n.Subject == UserSubject(c.User.ID)
+	if !belongsToUser || n.ID != CredentialID(n.Upstream, n.Subject) || n.State != CredentialActive || len(n.Sealed) > 0 {
 		return ErrInvalid
 	}
 	if !tx.view().isFreeGeneration(n.ID, n.Generation) {
@@ -186,7 +188,8 @@ func (v View) isFreeGeneration(signIn string, generation uint64) bool {
 		return true
 	}
 	old, ok := v.Credential(signIn)
-	return ok && old.State == CredentialEnded && old.Generation == generation && next == generation+1 && v.Has(FeatureSignInRefusal)
+	isEndedGeneration := ok && old.State == CredentialEnded && old.Generation == generation
+	return isEndedGeneration && next == generation+1 && v.Has(FeatureSignInRefusal)
 }
 
 // SessionByHash finds a session by the SHA-256 of its cookie.

@@ -46,12 +46,16 @@ func (c Changes) MayConcern(holder Holder, use CredentialUse) bool {
 	}
 	for _, s := range c.revoked {
 		narrow, isNarrow := holder.(NarrowHolder)
-		isUsed := s.Kind == raftfsm.RevokeCredential && (s.ID == use.Grant || s.ID == use.URL || s.ID == use.Headers || s.ID == use.TLS)
+		isUsed := s.Kind == raftfsm.RevokeCredential && use.includes(s.ID)
 		if !isNarrow || isUsed || narrow.MayBeAffectedBy(s) {
 			return true
 		}
 	}
 	return false
+}
+
+func (u CredentialUse) includes(id string) bool {
+	return id == u.Grant || id == u.URL || id == u.Headers || id == u.TLS
 }
 
 // Tracker finds the Changes between successive views of the state.

@@ -108,10 +108,8 @@ func (u CredentialUse) IsRevoked(view raftfsm.View) bool {
 	if view.Index() < since {
 		since = raftfsm.Now // nothing has been applied since, so only pending revocations need a lookup
 	}
-	return (u.Grant != "" && view.Revoked(raftfsm.RevokeCredential, u.Grant, since)) ||
-		(u.URL != "" && view.Revoked(raftfsm.RevokeCredential, u.URL, since)) ||
-		(u.Headers != "" && view.Revoked(raftfsm.RevokeCredential, u.Headers, since)) ||
-		(u.TLS != "" && view.Revoked(raftfsm.RevokeCredential, u.TLS, since))
+	isRevoked := func(id string) bool { return id != "" && view.Revoked(raftfsm.RevokeCredential, id, since) }
+	return isRevoked(u.Grant) || isRevoked(u.URL) || isRevoked(u.Headers) || isRevoked(u.TLS)
 }
 
 // Guard watches one piece of work, from authentication to its last byte. It is safe for concurrent use.
@@ -246,7 +244,7 @@ func (g *Guard) checkAccess(force bool) error {
 	view := g.monitor.state.Read()
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.ctx.Err() == nil && (force || !g.evaluated || g.version != view.Version() || g.isDueLocked()) {
+	if g.ctx.Err() == nil && (force || g.needsEvaluationLocked(view)) {
 		g.evaluated, g.version = true, view.Version()
 		if err := task.Run(func() error { return g.evaluate(view) }); err != nil { // a panic must not count as a passed check
 			g.endLocked(err)
@@ -256,6 +254,10 @@ func (g *Guard) checkAccess(force bool) error {
 		return context.Cause(g.ctx)
 	}
 	return nil
+}
+
+func (g *Guard) needsEvaluationLocked(view raftfsm.View) bool {
+	return !g.evaluated || g.version != view.Version() || g.isDueLocked()
 }
 
 // isDueLocked reports whether a rule has ended, or the holder has expired and no grace is left. A call that its upstream refuses unread

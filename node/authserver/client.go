@@ -202,7 +202,8 @@ func readBasic(r *http.Request) (id string, secret crypto.Secret, err error) {
 	user, password, ok := r.BasicAuth()
 	id, errID := url.QueryUnescape(user)
 	text, errSecret := url.QueryUnescape(password)
-	if !ok || len(r.Header["Authorization"]) > 1 || errID != nil || errSecret != nil || id == "" {
+	isFormEncoded := errID == nil && errSecret == nil
+	if !ok || len(r.Header["Authorization"]) > 1 || !isFormEncoded || id == "" {
 		return "", crypto.Secret{}, refuse(
 			invalidClient, "The Authorization header must be Basic, with the client_id and the secret form-encoded",
 		)

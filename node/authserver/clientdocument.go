@@ -30,12 +30,16 @@ type clientDocument struct {
 // checkDocumentURL validates the URL of a client's metadata document or key set.
 func checkDocumentURL(address string) error {
 	u, err := url.Parse(address)
-	if err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || len(address) > maxRedirectBytes ||
-		strings.ContainsFunc(address, notInURI) ||
-		len(u.Path) < 2 || slices.ContainsFunc(strings.Split(u.Path, "/"), func(part string) bool { return part == "." || part == ".." }) {
+	isHTTPS := err == nil && u.Scheme == "https" && u.Hostname() != "" && u.User == nil
+	if !isHTTPS || len(address) > maxRedirectBytes || strings.ContainsFunc(address, notInURI) || !isDocumentPath(u.Path) {
 		return errors.New("not an https URL with a path")
 	}
 	return nil
+}
+
+// isDocumentPath reports whether a path is more than "/" and has no dot segments.
+func isDocumentPath(path string) bool {
+	return len(path) >= 2 && !slices.ContainsFunc(strings.Split(path, "/"), func(part string) bool { return part == "." || part == ".." })
 }
 
 // readDocument parses the metadata document that was fetched from the URL id.

@@ -93,8 +93,8 @@ func (s *Server) issueWithRefreshToken(ctx context.Context, token AccessToken, s
 	// Compare revocations with the Raft index of the user's sign-in. A user who was revoked while the consent page was open has an
 	// authorization that is newer than the revocation.
 	user, ok := view.User(token.User)
-	if !ok || view.StandingOf(user).IsBlocked || view.Revoked(raftfsm.RevokeUser, user.ID, user.GrantIndex) ||
-		view.Revoked(raftfsm.RevokeToken, token.Authorization, 0) ||
+	isUserRevoked := !ok || view.StandingOf(user).IsBlocked || view.Revoked(raftfsm.RevokeUser, user.ID, user.GrantIndex)
+	if isUserRevoked || view.Revoked(raftfsm.RevokeToken, token.Authorization, 0) ||
 		(token.Session != "" && view.Revoked(raftfsm.RevokeSession, token.Session, raftfsm.Now)) {
 		return nil, refuse(invalidGrant, "The user's access was revoked: have the user sign in again")
 	}

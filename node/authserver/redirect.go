@@ -15,8 +15,8 @@ var errRedirect = errors.New("a redirect URI must use https, http on loopback, o
 // checkRedirectURI verifies that a URI is a safe destination for an authorization code, regardless of the client.
 func checkRedirectURI(uri string) error {
 	u, err := url.Parse(uri)
-	if err != nil || len(uri) > maxRedirectBytes || strings.ContainsFunc(uri, notInURI) || !strings.HasPrefix(uri[len(u.Scheme):], ":/") ||
-		u.User != nil {
+	isMalformed := err != nil || len(uri) > maxRedirectBytes || strings.ContainsFunc(uri, notInURI)
+	if isMalformed || !strings.HasPrefix(uri[len(u.Scheme):], ":/") || u.User != nil {
 		return errRedirect
 	}
 	switch u.Scheme {

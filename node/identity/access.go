@@ -75,8 +75,9 @@ func (a *Authenticator) resolveCaller(t *verifiedToken, grace time.Duration) (Ca
 // resolveCallerAt accepts a token for grace after its expiry. Everything else, revocations above all, is judged by the present.
 func (a *Authenticator) resolveCallerAt(view raftfsm.View, t *verifiedToken, grace time.Duration) (Caller, error) {
 	now := a.now()
-	if last := t.cached.Load(); last != nil && last.version == view.Version() && now.Sub(last.at) < callerTTL && now.After(last.at) &&
-		(last.caller.Expires.IsZero() || now.Before(last.caller.Expires)) {
+	last := t.cached.Load()
+	isCacheFresh := last != nil && last.version == view.Version() && now.Sub(last.at) < callerTTL && now.After(last.at)
+	if isCacheFresh && (last.caller.Expires.IsZero() || now.Before(last.caller.Expires)) {
 		return last.caller, nil
 	}
 	c := Caller{Token: t.id, Scoped: t.scoped, Scopes: t.scopes, Act: t.act, Expires: t.expires, verified: t, index: view.Index()}

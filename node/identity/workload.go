@@ -59,11 +59,18 @@ func isClientCredentialsToken(t *issuer.Token, client string) bool {
 func isWorkload(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
 	_, kubernetes := t.Claims["kubernetes.io"]
 	_, gitlab := t.Claims["pipeline_id"]
-	return (kubernetes && strings.HasPrefix(t.Subject, "system:serviceaccount:")) ||
-		(gitlab && t.String("project_path") != "") ||
-		(t.String("repository_id") != "" && t.String("workflow_ref") != "") || // GitHub Actions
-		strings.HasPrefix(t.Subject, "spiffe://") ||
-		((t.WorkloadsOnly || (p.NamedClients && clientOf(p, t) != "")) && p.UserClaim == "" && oauthClientOf(t) == "")
+	switch {
+	case kubernetes && strings.HasPrefix(t.Subject, "system:serviceaccount:"):
+		return true
+	case gitlab && t.String("project_path") != "":
+		return true
+	case t.String("repository_id") != "" && t.String("workflow_ref") != "": // GitHub Actions
+		return true
+	case strings.HasPrefix(t.Subject, "spiffe://"):
+		return true
+	}
+	mayBeWorkload := t.WorkloadsOnly || (p.NamedClients && clientOf(p, t) != "")
+	return mayBeWorkload && p.UserClaim == "" && oauthClientOf(t) == ""
 }
 
 // isIDToken recognizes ID tokens by their claims, because many providers give them the same typ header as access tokens. Some access tokens
@@ -72,15 +79,17 @@ func isIDToken(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
 	switch {
 	case t.Type == "at+jwt" || t.String("typ") == "Bearer" || t.String("token_use") == "access": // the claims of Keycloak and Cognito
 		return false
-	case t.String("typ") == "ID" || t.String("token_use") == "id" || t.String("nonce") != "" || t.String("at_hash") != "" ||
-		t.String("c_hash") != "":
+	case t.String("typ") == "ID" || t.String("token_use") == "id":
+		return true
+	case t.String("nonce") != "" || t.String("at_hash") != "" || t.String("c_hash") != "":
 		return true
 	}
 	// An ID token from a refresh may have none of these claims. Its audience is the gateway's own client, and it has no scope.
 	_, scope := t.Claims["scope"]
 	_, scp := t.Claims["scp"]
 	client := oauthClientOf(t)
-	return slices.Contains(t.Audience, p.ClientID) && (client == "" || client == p.ClientID) && !scope && !scp && !isMachineToken(p, t)
+	isForOwnClient := slices.Contains(t.Audience, p.ClientID) && (client == "" || client == p.ClientID)
+	return isForOwnClient && !scope && !scp && !isMachineToken(p, t)
 }
 
 // agentOfClient returns the agent whose spec.clients lists an OAuth client with its identity provider, as IDP#CLIENT. Unless qualifiedOnly

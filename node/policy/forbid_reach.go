@@ -55,7 +55,8 @@ func reach(n ast.IsNode, u *raftfsm.Upstream) (canMatch, singlesOut bool) {
 	for _, p := range places {
 		key, value, _ := strings.Cut(p.label, "=")
 		has, isLabelled := u.Labels[key]
-		if p.upstream == u.Name || (isLabelled && has == value) || (p.pattern != "" && f.patterns[p.pattern].Match(types.String(u.Name))) {
+		matchesLabel := isLabelled && has == value
+		if p.upstream == u.Name || matchesLabel || (p.pattern != "" && f.patterns[p.pattern].Match(types.String(u.Name))) {
 			return true, true
 		}
 	}

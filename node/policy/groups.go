@@ -78,5 +78,6 @@ func (q *query) effectOfGroups(who principal, action string) (mayPass, byGroups 
 			permit, forbid = permit || !p.forbid, forbid || p.forbid
 		}
 	}
-	return sometimes || permit, (permit && !always) || (forbid && (sometimes || permit))
+	mayPass = sometimes || permit
+	return mayPass, (permit && !always) || (forbid && mayPass)
 }

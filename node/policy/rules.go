@@ -167,8 +167,7 @@ func writeArguments(arguments []raftfsm.PolicyArgument, forApproval bool) (condi
 		name := string(types.String(a.Name).MarshalCedar())
 		value := "context.arguments[" + name + "]"
 		conditions = append(conditions, "context.arguments has "+name)
-		asDecimal := a.MinDecimal+a.MaxDecimal != "" ||
-			(forApproval && (a.Min != nil || a.Max != nil) && fitsDecimal(a.Min) && fitsDecimal(a.Max))
+		asDecimal := a.MinDecimal+a.MaxDecimal != "" || (forApproval && hasBoundsThatFitDecimal(a))
 		if asDecimal && forApproval {
 			conditions = append(conditions, "context.decimals has "+name)
 		}
@@ -185,6 +184,10 @@ func writeArguments(arguments []raftfsm.PolicyArgument, forApproval bool) (condi
 		}
 	}
 	return conditions
+}
+
+func hasBoundsThatFitDecimal(a raftfsm.PolicyArgument) bool {
+	return (a.Min != nil || a.Max != nil) && fitsDecimal(a.Min) && fitsDecimal(a.Max)
 }
 
 func fitsDecimal(bound *int64) bool {

@@ -234,7 +234,8 @@ func (q *query) forbidsOfUnknownGroups(who principal) (clauses []Clause, isCerta
 	_, denying := q.dependOnGroups(who, false)
 	for _, p := range q.aboutItem(q.dependentOnGroups()) {
 		varies := p.reads[attrEra] || p.reads[attrNetwork] || p.reads[attrTime] || p.reads[attrHeaders]
-		if p.forbid && !p.shadow && !p.isForAnother(who.uid) && (varies || slices.Contains(denying, p.id)) {
+		isEnforcedForbid := p.forbid && !p.shadow
+		if isEnforcedForbid && !p.isForAnother(who.uid) && (varies || slices.Contains(denying, p.id)) {
 			clause := p.clause("", p.tree)
 			clause.Condition = strings.TrimSpace(clause.Condition + " while the user's groups are unknown")
 			clauses, isCertain = append(clauses, clause), isCertain || !varies
@@ -251,8 +252,15 @@ func (q *query) evaluateAllCalls(who principal, p *source) (rest *ast.Policy, ca
 	item := anyItem{q.c, r.Upstream, resource.Type}
 	scope := item.within(p.resource)
 	idp, _ := splitUser(r.User)
-	if !scope.canBeTrue || !p.admitsType(resource.Type) || (r.Item != "" && scope.canBeFalse && p.resource != resource) ||
-		(r.GroupsUnknown != "" && !p.forbid && p.groupProviders[idp]) {
+	if !scope.canBeTrue || !p.admitsType(resource.Type) {
+		return nil, never, never
+	}
+	isForAnotherItem := r.Item != "" && scope.canBeFalse && p.resource != resource
+	if isForAnotherItem {
+		return nil, never, never
+	}
+	permitsByUnknownGroups := r.GroupsUnknown != "" && !p.forbid && p.groupProviders[idp]
+	if permitsByUnknownGroups {
 		return nil, never, never
 	}
 	env := q.env(who.uid, q.unknownContext(p))

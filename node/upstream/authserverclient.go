@@ -82,7 +82,8 @@ func (o *authServerClients) within(u *raftfsm.Upstream, networks []string) (*aut
 
 func allowedNetworks(view raftfsm.View, u *raftfsm.Upstream) []string {
 	// Without authorizeURL, the authorization code grant ignores tokenURL and discovers its server, so tokenURL must not lift the restriction.
-	if u.Issuer != "" || u.Grant.IsCloud() || u.AuthorizeURL != "" || (u.TokenURL != "" && u.Grant != raftfsm.GrantAuthorizationCode) {
+	usesTokenURL := u.TokenURL != "" && u.Grant != raftfsm.GrantAuthorizationCode
+	if u.Issuer != "" || u.Grant.IsCloud() || u.AuthorizeURL != "" || usesTokenURL {
 		return anywhere()
 	}
 	var networks []string

@@ -303,7 +303,10 @@ func (m *Manager) resealConnection(command *raftfsm.ConnectCredential) (*raftfsm
 	view, c := m.store.Read(), &command.Credential
 	f, ok := view.Flow(command.Flow)
 	u, there := view.Upstream(c.Upstream)
-	if !ok || !there || f.Attempt == nil || f.Attempt.ID != command.Attempt || u.BindingIndex != f.UpstreamIndex {
+	if !ok || !there {
+		return nil, ErrChanged
+	}
+	if f.Attempt == nil || f.Attempt.ID != command.Attempt || u.BindingIndex != f.UpstreamIndex {
 		return nil, ErrChanged
 	}
 	access, refreshToken, err := m.sealing.reveal(c.ID, raftfsm.Renewed{

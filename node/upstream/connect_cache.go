@@ -34,7 +34,8 @@ func (m *Manager) target(ctx context.Context, view raftfsm.View, name, user stri
 	began := m.now()
 	// An edit of the upstream replaces its record, and a change of the allowed networks replaces the client.
 	cached, ok := m.targets.Get(name)
-	if ok && cached.upstream == u && cached.authServerClient == o && began.Before(cached.expires) && !isConnectingAgain(view, user, name) {
+	isCacheFresh := ok && cached.upstream == u && cached.authServerClient == o && began.Before(cached.expires)
+	if isCacheFresh && !isConnectingAgain(view, user, name) {
 		return &cached.target, nil
 	}
 	t, err := m.discoverTarget(ctx, o, u)

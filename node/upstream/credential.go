@@ -50,8 +50,10 @@ func (c Credential) Authorization() transport.Authorization {
 // Equal reports whether two credentials add the same secrets to a request.
 func (c Credential) Equal(o Credential) bool {
 	same := func(x, y Field) bool { return x.Name == y.Name && x.Value.Equal(y.Value) }
-	return slices.EqualFunc(c.Header, o.Header, same) && c.Query.Equal(o.Query) && c.URL.Equal(o.URL) &&
-		(c.AWS == nil) == (o.AWS == nil) && (c.AWS == nil || c.AWS.Session.Equal(o.AWS.Session))
+	if !slices.EqualFunc(c.Header, o.Header, same) || !c.Query.Equal(o.Query) || !c.URL.Equal(o.URL) {
+		return false
+	}
+	return (c.AWS == nil) == (o.AWS == nil) && (c.AWS == nil || c.AWS.Session.Equal(o.AWS.Session))
 }
 
 // Secrets returns the values that must not appear in the upstream's responses.

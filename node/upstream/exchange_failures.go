@@ -58,7 +58,8 @@ func (m *Manager) recordExchange(u *raftfsm.Upstream, user string, err error) {
 	hasWorked := m.exchanges.note(m.store.Read(), u, user, err, m.now())
 	failed, ok := errors.AsType[*tokenclient.Error](err)
 	isOneUsersCrash := ok && failed.Status == http.StatusInternalServerError && !isOutage(failed) && m.exchanges.countFailedUsers(u) == 1
-	mayBeUsersOwn := ok && (isRefusal(failed) || isOneUsersCrash) && !errors.Is(err, errSetup) && reasonOf(err) != raftfsm.FailureClient
+	isRefusalOrCrash := ok && (isRefusal(failed) || isOneUsersCrash)
+	mayBeUsersOwn := isRefusalOrCrash && !errors.Is(err, errSetup) && reasonOf(err) != raftfsm.FailureClient
 	if !hasWorked || !mayBeUsersOwn {
 		m.recordTokenResult(u, err)
 	}
@@ -91,8 +92,8 @@ func isRefusal(e *tokenclient.Error) bool {
 
 // isOutage reports whether a failure cannot be due to one user's token. Status 500 can: some servers send it for a deleted user.
 func isOutage(e *tokenclient.Error) bool {
-	return e.Status == 0 || e.Status == http.StatusTooManyRequests || e.Status > http.StatusInternalServerError ||
-		(e.Temporary() && e.Code != "server_error")
+	isUnavailable := e.Status == 0 || e.Status == http.StatusTooManyRequests || e.Status > http.StatusInternalServerError
+	return isUnavailable || (e.Temporary() && e.Code != "server_error")
 }
 
 // note records the result of an exchange, and reports whether any has succeeded with this configuration.
@@ -173,7 +174,8 @@ func (x *exchangeFailures) conditions(u *raftfsm.Upstream, now time.Time) []heal
 func (x *exchangeFailures) recheck(u *raftfsm.Upstream, now time.Time, passesProbe func() bool) {
 	before, ok := x.streakOf(u)
 	idle := now.Sub(before.lastFailure)
-	if !ok || before.isRefusal || before.probe != probeNotPassed || idle < probeInterval || idle > exchangeFailureLifetime || !passesProbe() {
+	awaitsProbe := ok && !before.isRefusal && before.probe == probeNotPassed
+	if !awaitsProbe || idle < probeInterval || idle > exchangeFailureLifetime || !passesProbe() {
 		return
 	}
 	x.mu.Lock()

@@ -132,8 +132,10 @@ func (m *Manager) Identity(s SignIn) (*SealedIdentity, error) {
 // only when the user consents, and a later sign-in must not end the hourly checks.
 func reusableRefreshToken(view raftfsm.View, e endpoint, next *raftfsm.Credential) crypto.Secret {
 	old, ok := view.Credential(next.ID)
-	if !ok || len(old.RefreshHash) == 0 || old.ClientID != next.ClientID || old.TokenURL != next.TokenURL ||
-		!e.Profile(old).Reuse.Repeatable() {
+	if !ok || len(old.RefreshHash) == 0 {
+		return crypto.Secret{}
+	}
+	if old.ClientID != next.ClientID || old.TokenURL != next.TokenURL || !e.Profile(old).Reuse.Repeatable() {
 		return crypto.Secret{}
 	}
 	sealed, ok := view.Secret(raftfsm.RefreshSecret(old.ID, old.Generation))

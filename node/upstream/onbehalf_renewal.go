@@ -82,7 +82,10 @@ func (r *onBehalfRenewals) try(ctx context.Context, c *raftfsm.Credential, user 
 	view := m.store.Read()
 	u, exists := view.Upstream(c.Upstream)
 	now, ok := view.Credential(c.ID)
-	if ctx.Err() != nil || !exists || !ok || renewalKeyOf(now) != renewalKeyOf(c) || !m.usable(now) {
+	if ctx.Err() != nil || !exists || !ok {
+		return nil
+	}
+	if renewalKeyOf(now) != renewalKeyOf(c) || !m.usable(now) {
 		return nil
 	}
 	if _, stopped := view.Stopped(u.Name); stopped || view.Revoked(raftfsm.RevokeCredential, c.ID, raftfsm.Now) {

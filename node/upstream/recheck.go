@@ -62,7 +62,8 @@ func (h *Health) RecheckCredentials(ctx context.Context, list ListTools) {
 				return nil
 			})
 		}
-		if c == nil || c.FailureReason == "" || c.State == raftfsm.CredentialRevoked || stopped || u.SecretWithdrawn() {
+		hasFailed := c != nil && c.FailureReason != ""
+		if !hasFailed || c.State == raftfsm.CredentialRevoked || stopped || u.SecretWithdrawn() {
 			continue
 		}
 		checks.Go(func() error {

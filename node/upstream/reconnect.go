@@ -11,7 +11,10 @@ import (
 // first consent. It returns nothing if the token belongs to another account, or if it is single-use and may have been sent already.
 func (m *Manager) previousRefreshToken(view raftfsm.View, next *raftfsm.Credential) crypto.Secret {
 	old, ok := view.Credential(next.ID)
-	if !ok || len(old.RefreshHash) == 0 || old.Issuer != next.Issuer || old.TokenURL != next.TokenURL || old.ClientID != next.ClientID {
+	if !ok || len(old.RefreshHash) == 0 {
+		return crypto.Secret{}
+	}
+	if old.Issuer != next.Issuer || old.TokenURL != next.TokenURL || old.ClientID != next.ClientID {
 		return crypto.Secret{}
 	}
 	if old.Aside != nil { // it was granted for another recipient, or by another person with the same subject

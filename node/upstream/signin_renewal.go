@@ -65,7 +65,13 @@ func (m *Manager) hasExpiredClaims(view raftfsm.View, c *raftfsm.Credential) boo
 		return false
 	}
 	p, ok := providerOf(view, c)
-	return ok && (len(p.Attributes) > 0 || (p.GroupsClaim != "" && (!view.ProvisionsGroups(p) || hasClaimedGroups(view, c))))
+	if !ok {
+		return false
+	}
+	if len(p.Attributes) > 0 {
+		return true
+	}
+	return p.GroupsClaim != "" && (!view.ProvisionsGroups(p) || hasClaimedGroups(view, c))
 }
 
 // hasClaimedGroups reports whether a sign-in has supplied groups. Forbids read them under SCIM too, but there the claim is often absent.

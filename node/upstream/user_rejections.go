@@ -30,7 +30,12 @@ func (r userRejections) note(u *raftfsm.Upstream, user string, rejected bool) {
 	}
 	view, now := r.m.store.Read(), r.m.now()
 	c, ok := r.m.recent.Find(view, raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user)), raftfsm.View.Credential)
-	if !ok || (!rejected && c.RejectTime == 0) || (rejected && now.Sub(time.UnixMilli(c.RejectTime)) < rejectionRepeat) {
+	if !ok {
+		return
+	}
+	hasNothingToClear := !rejected && c.RejectTime == 0
+	isAlreadyRecorded := rejected && now.Sub(time.UnixMilli(c.RejectTime)) < rejectionRepeat
+	if hasNothingToClear || isAlreadyRecorded {
 		return
 	}
 	key := raftfsm.NoteFailures{Upstream: u.Name, User: user, Generation: c.Generation}

@@ -85,8 +85,8 @@ func CheckKeys(ctx context.Context, p *raftfsm.IdentityProvider) error {
 func isAbsent(err error) bool {
 	var mismatch *oauthmeta.IssuerError
 	status := oauthmeta.StatusOf(err)
-	return (status >= 300 && status < 500 && status != http.StatusTooManyRequests) ||
-		errors.Is(err, oauthmeta.ErrMalformed) || errors.As(err, &mismatch)
+	isRedirectOrRefusal := status >= 300 && status < 500 && status != http.StatusTooManyRequests
+	return isRedirectOrRefusal || errors.Is(err, oauthmeta.ErrMalformed) || errors.As(err, &mismatch)
 }
 
 // fetchKeys downloads the key set that an issuer's metadata names.

@@ -130,7 +130,7 @@ func (l *Login) TakeConnectFlow(ctx context.Context, r *http.Request) (*raftfsm.
 	}
 	flow, ok := l.store.Read().Flow(id)
 	switch {
-	case ok && errors.Is(err, raftfsm.ErrUsed) && !flow.Done && flow.Attempt != nil && flow.Attempt.Node != l.node:
+	case ok && errors.Is(err, raftfsm.ErrUsed) && l.isUnfinishedAtAnotherNode(flow):
 		return f, nil, failed(OutcomeInterrupted, "the callback from %q went to node %s, a former leader", flow.Issuer, flow.Attempt.Node)
 	case ok && err == nil && flow.Attempt == nil:
 		return nil, nil, fmt.Errorf("consume the flow of a callback: %w", cluster.ErrNotLeader)
@@ -154,6 +154,10 @@ func (l *Login) TakeConnectFlow(ctx context.Context, r *http.Request) (*raftfsm.
 		issuer = callback.Get("iss")
 	}
 	return flow, callback, checkIssuer(r, flow.RedirectURI, issuer, flow.IssuerSent, callback)
+}
+
+func (l *Login) isUnfinishedAtAnotherNode(flow *raftfsm.Flow) bool {
+	return !flow.Done && flow.Attempt != nil && flow.Attempt.Node != l.node
 }
 
 // newAttemptID returns a random id for one redemption of an authorization code. Package outbox, which journals it, requires 16 bytes in

@@ -124,8 +124,11 @@ func stillCurrent(view raftfsm.View, failed []refreshedSignIn) (current []refres
 		c, hasCredential := view.Credential(s.credential.ID)
 		u, hasUser := view.User(s.user.ID)
 		p, hasProvider := view.IdentityProvider(s.provider.Name)
-		if hasCredential && hasUser && hasProvider && c.State == raftfsm.CredentialActive && c.Generation == s.credential.Generation &&
-			(s.isUnmarked || u.ClaimsTime == c.ObtainTime) {
+		if !hasCredential || !hasUser || !hasProvider {
+			continue
+		}
+		isSameCredential := c.State == raftfsm.CredentialActive && c.Generation == s.credential.Generation
+		if isSameCredential && (s.isUnmarked || u.ClaimsTime == c.ObtainTime) {
 			s.credential = c
 			s.user = u
 			s.provider = p

@@ -38,7 +38,9 @@ func returnPath(raw string) (string, error) {
 // containsOnly reports whether text has only ASCII letters, digits and the given marks.
 func containsOnly(text, marks string) bool {
 	return !strings.ContainsFunc(text, func(c rune) bool {
-		plain := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z') || ('0' <= c && c <= '9') || strings.ContainsRune(marks, c)
+		isLetter := ('a' <= c && c <= 'z') || ('A' <= c && c <= 'Z')
+		isDigit := '0' <= c && c <= '9'
+		plain := isLetter || isDigit || strings.ContainsRune(marks, c)
 		return !plain
 	})
 }

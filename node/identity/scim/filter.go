@@ -66,8 +66,8 @@ func (not) pinned(string) (string, bool) { return "", false }
 
 func (e comparison) pinned(name string) (string, bool) {
 	v, ok := e.value.(string)
-	return v, ok && e.operator == "eq" && e.path.schema == "" && e.path.sub == "" && e.path.values == nil &&
-		strings.EqualFold(e.path.name, name)
+	isBareName := e.path.schema == "" && e.path.sub == "" && e.path.values == nil
+	return v, ok && e.operator == "eq" && isBareName && strings.EqualFold(e.path.name, name)
 }
 
 // pinned returns the string that a filter requires the named attribute to equal, if there is one. filter may be nil.

@@ -222,10 +222,14 @@ func compared(attribute path, operator string, value any) (expression, error) {
 	switch {
 	case value == nil && operator == "eq":
 		return not{comparison{path: attribute, operator: "pr"}}, nil
-	case !text && operator != "eq" && (!number || operator == "co" || operator == "sw" || operator == "ew"):
+	case !text && operator != "eq" && (!number || isSubstringOperator(operator)):
 		return nil, fmt.Errorf("the operator %s does not support this type of value", operator)
 	}
 	return comparison{attribute, operator, value}, nil
+}
+
+func isSubstringOperator(operator string) bool {
+	return operator == "co" || operator == "sw" || operator == "ew"
 }
 
 // value parses the JSON literal on the right side of a comparison.

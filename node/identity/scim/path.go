@@ -36,7 +36,8 @@ func attribute(word string) (path, error) {
 	}
 	var dotted bool
 	p.name, p.sub, dotted = strings.Cut(rest, ".")
-	if p.name == "" || (dotted && p.sub == "") || strings.ContainsAny(p.name+p.sub, delimiters+":") || strings.Contains(p.sub, ".") {
+	hasEmptyPart := p.name == "" || (dotted && p.sub == "")
+	if hasEmptyPart || strings.ContainsAny(p.name+p.sub, delimiters+":") || strings.Contains(p.sub, ".") {
 		return path{}, fmt.Errorf("%q is not the name of an attribute", word)
 	}
 	return p, nil

@@ -133,7 +133,11 @@ func modulo(number string, by int64) int64 {
 // isSSN reports whether s is a US social security number in a range that can be issued.
 func isSSN(s string) bool {
 	s = stripSeparators(s)
-	return len(s) == 9 && s[:3] != "000" && s[:3] != "666" && s[3:5] != "00" && s[5:] != "0000"
+	if len(s) != 9 {
+		return false
+	}
+	area, group, serial := s[:3], s[3:5], s[5:]
+	return area != "000" && area != "666" && group != "00" && serial != "0000"
 }
 
 // isDNI validates a Spanish DNI or NIE by its check letter.

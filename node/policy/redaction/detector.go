@@ -156,8 +156,8 @@ func (f *form) end(text string, from int) int {
 	}
 	for to := from + place[1]; to > from; to-- {
 		last := rune(text[to-1])
-		if last < utf8.RuneSelf && kindOf(last) != other && !insideRun(text, to) && f.valid(text[from:to]) &&
-			!isPartOfSomethingElse(text, from, to) {
+		isBoundary := last < utf8.RuneSelf && kindOf(last) != other && !insideRun(text, to)
+		if isBoundary && f.valid(text[from:to]) && !isPartOfSomethingElse(text, from, to) {
 			return to
 		}
 	}

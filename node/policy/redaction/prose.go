@@ -201,8 +201,11 @@ func hasKey(text, name string) bool {
 			return false
 		}
 		text = strings.TrimLeft(after, `\`)
-		if before != "" && text != "" && (text[0] == '"' || text[0] == '\'') && before[len(before)-1] == text[0] &&
-			strings.HasPrefix(strings.TrimLeft(text[1:], " \t\r\n"), ":") {
+		if before == "" || text == "" {
+			continue
+		}
+		isQuoted := (text[0] == '"' || text[0] == '\'') && before[len(before)-1] == text[0]
+		if isQuoted && strings.HasPrefix(strings.TrimLeft(text[1:], " \t\r\n"), ":") {
 			return true
 		}
 	}

@@ -28,7 +28,8 @@ func fileName(attempt string) string { return attempt + fileSuffix }
 // parseFileName splits a file name into the id of a token request and a suffix. ok is false if the name does not have that form.
 func parseFileName(name string) (attempt, suffix string, ok bool) {
 	attempt, suffix, ok = strings.Cut(name, fileSuffix)
-	ok = ok && isAttempt(attempt) && (suffix == "" || suffix == newSuffix || strings.HasPrefix(suffix, asideSuffix))
+	isKnownSuffix := suffix == "" || suffix == newSuffix || strings.HasPrefix(suffix, asideSuffix)
+	ok = ok && isAttempt(attempt) && isKnownSuffix
 	return attempt, suffix, ok
 }
 

@@ -31,7 +31,8 @@ func locate(issuer, tokenURL string) (at location) {
 			continue
 		}
 		u, err := url.Parse(raw)
-		if err != nil || u.Scheme != "https" || u.User != nil || (u.Port() != "" && u.Port() != "443") {
+		isHTTPS := err == nil && u.Scheme == "https"
+		if !isHTTPS || u.User != nil || (u.Port() != "" && u.Port() != "443") {
 			return location{tokenPath: at.tokenPath}
 		}
 		at.hosts = append(at.hosts, strings.Split(strings.ToLower(u.Hostname()), "."))

@@ -216,7 +216,8 @@ func (r *Refresher) takeTurn(ctx context.Context, q *queue, w turn) {
 
 func (r *Refresher) isStillDue(q *queue, c *raftfsm.Credential) bool {
 	now, ok := r.Store.Read().Credential(c.ID)
-	return ok && now.Generation == c.Generation && r.mayRefresh(now) && r.queueKeyOf(now) == q.key && r.Cluster.Leads()
+	isSameGeneration := ok && now.Generation == c.Generation
+	return isSameGeneration && r.mayRefresh(now) && r.queueKeyOf(now) == q.key && r.Cluster.Leads()
 }
 
 // Force refreshes a credential in the background, ahead of its queue and as a trial if refreshes are paused. It does nothing unless this

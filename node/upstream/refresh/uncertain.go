@@ -41,7 +41,8 @@ func (r *Refresher) applyReuseRule(ctx context.Context, c *raftfsm.Credential) {
 			return // the grace period would count from a use of which the cluster has no record
 		}
 		// Only the node that made the first try may make the second, and only after it has reported the outcome of the first.
-		if last.Node == r.Node && !last.Again && !last.Overdue && !r.isRunning(last.ID) && !r.isMarked(last.ID) {
+		isOwnFirstTry := last.Node == r.Node && !last.Again
+		if isOwnFirstTry && !last.Overdue && !r.isRunning(last.ID) && !r.isMarked(last.ID) {
 			untrack := r.track(last.ID)
 			r.work.Go(func() {
 				defer untrack()

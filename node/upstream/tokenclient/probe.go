@@ -42,7 +42,8 @@ func (e *Error) IsInconclusive() bool {
 // IsOAuthAnswer reports whether the server sent an OAuth error that is not temporary. Proxies send JSON with a member "error" too, so an
 // unknown code counts only with a status of RFC 6749 section 5.2.
 func (e *Error) IsOAuthAnswer() bool {
-	return e.Outcome == Refused && !e.Temporary() && (e.Code != "" || e.Status == http.StatusBadRequest || e.Status == http.StatusUnauthorized)
+	hasOAuthStatus := e.Status == http.StatusBadRequest || e.Status == http.StatusUnauthorized
+	return e.Outcome == Refused && !e.Temporary() && (e.Code != "" || hasOAuthStatus)
 }
 
 // Temporary reports whether a refusal is due to the server's condition, not to the request.

@@ -82,7 +82,8 @@ func (r Request) String() string {
 // message serializes the complete HTTP request.
 func (r Request) message(now time.Time, userAgent string) (*url.URL, []byte, error) {
 	endpoint, err := url.Parse(r.Endpoint)
-	if err != nil || endpoint.Host == "" || endpoint.User != nil || (endpoint.Scheme != "https" && endpoint.Scheme != "http") {
+	hasHost := err == nil && endpoint.Host != ""
+	if !hasHost || endpoint.User != nil || (endpoint.Scheme != "https" && endpoint.Scheme != "http") {
 		return nil, nil, errors.New("the token endpoint is not an http or https URL")
 	}
 	form := url.Values{}
