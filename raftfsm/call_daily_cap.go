@@ -87,7 +87,8 @@ type ReserveCalls struct {
 
 // next returns the count after the command, or nil if the command changes nothing.
 func (c *ReserveCalls) next(v View) *DailyCount {
-	count, granted := *v.DailyCount(c.Key, c.Day), c.Wanted
+	count := *v.DailyCount(c.Key, c.Day)
+	granted := c.Wanted
 	latest := count.LatestOf(granted.Node)
 	if latest.ID == granted.ID {
 		return nil

@@ -121,7 +121,8 @@ func (c *Barrier) apply(tx *txn) (any, error) {
 	}
 	for old := range store.All(tx.db, tableCluster) {
 		next := *old
-		next.RecoveredIndex, next.ModifyIndex = max(old.RecoveredIndex, min(c.Recovered, tx.index)), tx.index
+		next.RecoveredIndex = max(old.RecoveredIndex, min(c.Recovered, tx.index))
+		next.ModifyIndex = tx.index
 		put(tx, tableCluster, &next)
 		return nil, nil
 	}

@@ -80,7 +80,8 @@ func (c *PutAuditHead) apply(tx *txn) (any, error) {
 			c.Head.Start, c.Head.StartTime = old.Start, old.StartTime // the start never moves back: deleted records do not return
 		}
 		if c.KeepsPast {
-			c.Head.Past, c.Head.Youngest = keptHeads(old, c.Head.Time, c.Broken), old.YoungestDeletion()
+			c.Head.Past = keptHeads(old, c.Head.Time, c.Broken)
+			c.Head.Youngest = old.YoungestDeletion()
 		} else {
 			c.Head.Past = pastHeads(old, &c.Head, c.Broken)
 		}
@@ -110,7 +111,8 @@ func keptHeads(old *AuditHead, now int64, broken bool) (kept []PastHead) {
 	heads := append(slices.Clip(old.Past), PastHead{Chain: old.Chain, Time: old.Time, Broken: broken})
 	breaks := 0
 	for i, h := range heads {
-		period, replacedAt := int64(hourMillis), now
+		period := int64(hourMillis)
+		replacedAt := now
 		if now-h.Time > hourlyHeadsFor {
 			period = pastHeadEvery
 		}

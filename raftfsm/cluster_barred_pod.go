@@ -15,7 +15,8 @@ func (c *BarPod) apply(tx *txn) (any, error) {
 		return nil, ErrNotFound
 	}
 	next := *old
-	next.BarredPod, next.ModifyIndex = c.Pod, tx.index // ModifyTime stays, because it is the time of a removed node's removal
+	next.BarredPod = c.Pod
+	next.ModifyIndex = tx.index // ModifyTime stays, because it is the time of a removed node's removal
 	put(tx, tableNodes, &next)
 	return nil, nil
 }

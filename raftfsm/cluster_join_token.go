@@ -120,7 +120,8 @@ func (m *merge) joinTokens() error {
 			continue
 		}
 		next := *t
-		next.Meta, next.UsedIndex = m.restored(t.Meta), m.mapIndex(t.UsedIndex)
+		next.Meta = m.restored(t.Meta)
+		next.UsedIndex = m.mapIndex(t.UsedIndex)
 		put(m.tx, tableJoinTokens, &next)
 	}
 	return nil

@@ -273,7 +273,8 @@ func (m *merge) nodes() error {
 			continue
 		}
 		next := *n
-		next.Meta, next.RemovedIndex = m.restored(n.Meta), m.tx.index
+		next.Meta = m.restored(n.Meta)
+		next.RemovedIndex = m.tx.index
 		put(m.tx, tableNodes, &next)
 	}
 	return nil

@@ -47,7 +47,8 @@ func (c *Reseal) replace(tx *txn, keyring string, sealed *[]byte) error {
 
 // resealRecord stores a changed copy of the record that c names.
 func resealRecord[T any](c *Reseal, tx *txn, change func(next *T) error) error {
-	table, id := tableOf[T](), c.ID
+	table := tableOf[T]()
+	id := c.ID
 	if cluster, ok := tx.view().Cluster(); ok && table.Schema == tableCluster.Schema {
 		id = cluster.ID
 	}

@@ -137,7 +137,8 @@ func (c *PutIdentityProvider) apply(tx *txn) (any, error) {
 	old, exists := store.Get(tx.db, tableProviders, p.Name)
 	p.ChecksSince = 0
 	if exists {
-		before, p.ChecksSince = &old.Meta, old.ChecksSince
+		before = &old.Meta
+		p.ChecksSince = old.ChecksSince
 	}
 	p.rememberProvisioningTokens(tx.view())
 	p.HadGroups = exists && old.HadGroups && old.Issuer == p.Issuer && p.Provisions()

@@ -34,7 +34,8 @@ func (p *IdentityProvider) HadProvisioningToken(hash []byte) bool {
 
 // rememberProvisioningTokens sets FormerProvisioningHashes and ProvisioningRefusedTime from the record that the provider has in before.
 func (p *IdentityProvider) rememberProvisioningTokens(before View) {
-	p.FormerProvisioningHashes, p.ProvisioningRefusedTime = nil, 0
+	p.FormerProvisioningHashes = nil
+	p.ProvisioningRefusedTime = 0
 	old, ok := before.IdentityProvider(p.Name)
 	if !ok || !before.Has(FeatureFormerProvisioningTokens) {
 		return

@@ -421,7 +421,8 @@ func (v View) WatchUpstreams() Watch { return watchTable(v, tableUpstreams) }
 func (m *merge) upstreams() error {
 	for u := range m.archive.Upstreams() {
 		next := *u
-		next.Meta, next.BindingIndex = m.restored(u.Meta), m.mapIndex(u.BindingIndex)
+		next.Meta = m.restored(u.Meta)
+		next.BindingIndex = m.mapIndex(u.BindingIndex)
 		if err := m.resealFields(&next); err != nil {
 			return err
 		}

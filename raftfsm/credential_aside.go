@@ -110,7 +110,8 @@ func setAside(tx *txn, before View, list []*Credential, now, until int64) {
 		}
 		next := *old
 		next.Aside = &Aside{Until: until, Recipient: digests[u.Name], UserIssuer: userIssuer, RefreshTime: old.RefreshTime}
-		next.State, next.RefreshTime = CredentialAside, 0
+		next.State = CredentialAside
+		next.RefreshTime = 0
 		next.save(tx, now)
 	}
 }
@@ -139,7 +140,8 @@ func (r *Credential) setNeedsSignIn(tx *txn, now int64, needs bool) *Credential 
 
 // reactivateAt brings back the accounts that were set aside from the configuration that an upstream now has again.
 func reactivateAt(tx *txn, u *Upstream, now int64) {
-	recipient, overdue := u.recipientDigest(), int64(0)
+	recipient := u.recipientDigest()
+	overdue := int64(0)
 	for _, c := range credentialsOf(tx, u.Name) {
 		if !c.mayReturn(recipient, now) {
 			continue
@@ -176,7 +178,9 @@ func (r *Credential) mayReturn(recipient [sha256.Size]byte, now int64) bool {
 // reactivate makes an account usable again. If its refresh is overdue, that is scheduled for refreshTime.
 func (r *Credential) reactivate(tx *txn, u *Upstream, now, refreshTime int64) {
 	next := *r
-	next.State, next.Aside, next.RefreshTime = CredentialActive, nil, r.Aside.RefreshTime
+	next.State = CredentialActive
+	next.RefreshTime = r.Aside.RefreshTime
+	next.Aside = nil
 	if next.RefreshTime != 0 && next.RefreshTime <= now {
 		next.RefreshTime = refreshTime
 	}
@@ -191,7 +195,8 @@ func dropAside(tx *txn, list []*Credential, state CredentialState, now int64) (d
 		if old.Aside == nil {
 			continue
 		}
-		next, state := *old, state
+		next := *old
+		state := state
 		if old.AwaitsUser() {
 			state = CredentialRevoked
 		}

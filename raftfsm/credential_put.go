@@ -116,7 +116,8 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 		if c.ReusesRefreshToken && !old.canKeepRefreshToken(n, f) {
 			return nil, ErrConflict
 		}
-		before, n.RevokedIndex = &old.Meta, old.RevokedIndex
+		before = &old.Meta
+		n.RevokedIndex = old.RevokedIndex
 		if err := old.replaceTokens(tx, f); err != nil {
 			return nil, err
 		}
@@ -134,7 +135,8 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	if f.Shared {
 		n.ConnectedBy = f.User
 	}
-	n.UpstreamIndex, n.ObtainTime = u.BindingIndex, c.Time
+	n.UpstreamIndex = u.BindingIndex
+	n.ObtainTime = c.Time
 	n.Attempt = nil
 	n.LastAttempt = c.Attempt
 	if tx.view().Has(FeatureFirstGeneration) {

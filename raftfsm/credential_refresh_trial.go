@@ -63,7 +63,9 @@ func (r *Credential) scheduleTrial(now int64) {
 	if r.Attempt != nil {
 		r.LastAttempt = r.Attempt.ID
 	}
-	r.State, r.Attempt, r.RefreshTime = CredentialActive, nil, due
+	r.State = CredentialActive
+	r.Attempt = nil
+	r.RefreshTime = due
 	r.Failures, r.Problem = 0, ""
 }
 

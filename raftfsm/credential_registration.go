@@ -44,7 +44,8 @@ func (c *PutRegistration) apply(tx *txn) (any, error) {
 	var before *Meta
 	var generation uint64
 	if old, ok := store.Get(tx.db, tableRegistrations, r.Issuer); ok {
-		before, generation = &old.Meta, old.SecretGeneration
+		before = &old.Meta
+		generation = old.SecretGeneration
 	}
 	if err := stamp(tx, c.Time, &r.Meta, before, c.Expect); err != nil {
 		return nil, err

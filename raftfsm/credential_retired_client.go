@@ -178,9 +178,11 @@ func purgeRetiredClients(tx *txn) int {
 func (r *RetiredClient) SealedSecret() SealedValue {
 	value := SealedValue{Place: SealedRetiredSecret, Keyring: KeyringControl, Sealed: r.Secret}
 	if u := r.Upstream; u != nil {
-		value.Binding, value.ModifyIndex = u.secretBinding(), u.ModifyIndex
+		value.Binding = u.secretBinding()
+		value.ModifyIndex = u.ModifyIndex
 	} else if p := r.Provider; p != nil {
-		value.Binding, value.ModifyIndex = Binding{SecretKind, IdentityProviderSecret(p.Name), p.SecretGeneration}, p.CreateIndex
+		value.Binding = Binding{SecretKind, IdentityProviderSecret(p.Name), p.SecretGeneration}
+		value.ModifyIndex = p.CreateIndex
 	}
 	return value
 }

@@ -138,7 +138,8 @@ func (s *State) restoreInto(db *store.DB, in *reader) (index uint64, err error) 
 	}
 	index = binary.BigEndian.Uint64(head[len(snapshotMagic):])
 	// Decoding takes as long as inserting, so the two run concurrently.
-	batches, failed := make(chan []entry, 2), make(chan error, 1)
+	batches := make(chan []entry, 2)
+	failed := make(chan error, 1)
 	go func() {
 		defer close(batches)
 		failed <- s.decodeRecords(in, batches)

@@ -61,7 +61,8 @@ func setBlocksAside(tx *txn, before View, p *IdentityProvider, until int64) erro
 		if a.IdP != p.Name || a.Active {
 			continue
 		}
-		b, scimUser := newBlock("account", a.ID), *a
+		b := newBlock("account", a.ID)
+		scimUser := *a
 		scimUser.Groups = nil // the groups are deleted
 		b.SCIMUser = &scimUser
 		blocks = append(blocks, b)
@@ -134,7 +135,8 @@ func returnDisabledUser(tx *txn, u User, now int64) error {
 		remove(tx, tableSCIMUsers, own)
 	}
 	u.Meta = Meta{}
-	u.RevokedIndex, u.GrantIndex = tx.index, 0
+	u.RevokedIndex = tx.index
+	u.GrantIndex = 0
 	u.save(tx, now)
 	return nil
 }

@@ -87,7 +87,9 @@ func (m *merge) deletedNames() error {
 	}
 	for _, a := range matching(m.tx, tableSCIMUsers, m.missedDeletion) {
 		next := *a
-		next.Active, next.EndIndex, next.ModifyIndex = false, m.tx.index, m.tx.index
+		next.Active = false
+		next.EndIndex = m.tx.index
+		next.ModifyIndex = m.tx.index
 		put(m.tx, tableSCIMUsers, &next)
 	}
 	return nil

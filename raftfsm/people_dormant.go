@@ -76,7 +76,8 @@ func (r *dormantRecord) putLive(tx *txn) {
 
 // save stores the directory's description, and adds the live people that its provider has in from.
 func (d *DormantDirectory) save(tx *txn, from View) {
-	key, idp := d.key(), d.Provider.Name
+	key := d.key()
+	idp := d.Provider.Name
 	put(tx, tableDormant, &dormantRecord{DirectoryKey: key, Directory: d})
 	for u := range store.WithPrefix(from.db, tableUsers, UserID(idp, "")) {
 		put(tx, tableDormant, &dormantRecord{DirectoryKey: key, User: u})
@@ -171,8 +172,10 @@ func purgeDormant(tx *txn, now int64) int {
 			continue
 		}
 		rest := &DormantDirectory{Provider: d.Provider}
-		rest.Provider.CreateIndex, rest.Provider.HadGroups = tx.index, false
-		blocked, people := rest.open(tx.index, nil), tx.view().DormantPeople(d)
+		rest.Provider.CreateIndex = tx.index
+		rest.Provider.HadGroups = false
+		blocked := rest.open(tx.index, nil)
+		people := tx.view().DormantPeople(d)
 		for u := range people.Users() {
 			block := people.BlockOf(u)
 			if block == (Block{}) {

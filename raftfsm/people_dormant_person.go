@@ -23,7 +23,9 @@ func (a *SCIMUser) personKeys() []string {
 
 // recordsOfPerson returns the directory's records that have one of the keys, or are connected with those through other keys.
 func (d *DormantDirectory) recordsOfPerson(v View, keys []string) (found []*dormantRecord) {
-	directory, seenKeys, seenRecords := d.key(), map[string]bool{}, map[*dormantRecord]bool{}
+	directory := d.key()
+	seenKeys := map[string]bool{}
+	seenRecords := map[*dormantRecord]bool{}
 	for queue := slices.Clone(keys); len(queue) > 0; queue = queue[1:] {
 		key := queue[0]
 		if seenKeys[key] {
@@ -37,7 +39,8 @@ func (d *DormantDirectory) recordsOfPerson(v View, keys []string) (found []*dorm
 		for r := range store.Lookup(v.db, dormantByPerson, key) {
 			if r.DirectoryKey == directory && !seenRecords[r] {
 				seenRecords[r] = true
-				found, queue = append(found, r), append(queue, r.personKeys()...)
+				found = append(found, r)
+				queue = append(queue, r.personKeys()...)
 			}
 		}
 	}

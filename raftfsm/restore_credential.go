@@ -13,7 +13,8 @@ func (m *merge) credentials() error {
 			continue
 		}
 		next := *c
-		next.Meta, next.RevokedIndex = m.restored(c.Meta), m.mapIndex(c.RevokedIndex)
+		next.Meta = m.restored(c.Meta)
+		next.RevokedIndex = m.mapIndex(c.RevokedIndex)
 		next.UpstreamIndex = m.mapIndex(c.UpstreamIndex)
 		u, hasUpstream := m.archive.Upstream(c.Upstream)
 		if !c.Shared() {
@@ -80,12 +81,14 @@ func (m *merge) restoreRefreshToken(next, old *Credential) (err error) {
 		next.RefreshHash, next.Revocable = old.RefreshHash, old.Revocable
 		doubtToken(m.tx, next)
 		if old.Attempt != nil {
-			next.State, next.RefreshTime = CredentialActive, max(m.opts.Time, 1)
+			next.State = CredentialActive
+			next.RefreshTime = max(m.opts.Time, 1)
 		}
 	case old.Aside != nil:
 		m.empty(next)
 	default:
-		next.State, next.RefreshTime = CredentialUncertain, 0
+		next.State = CredentialUncertain
+		next.RefreshTime = 0
 		next.Problem = "the credential was restored from a backup without its refresh token"
 	}
 	return err

@@ -86,7 +86,8 @@ func (m *merge) unitedUser(now, then *User) *User {
 	next := *now
 	if !now.Disabled && then.LoginTime > max(now.LoginTime, now.RevokedTime) {
 		next = *then
-		next.Meta, next.RestoreTime = now.Meta, now.RestoreTime
+		next.Meta = now.Meta
+		next.RestoreTime = now.RestoreTime
 		next.copyMarks(now)
 	}
 	next.Sub = cmp.Or(next.Sub, then.Sub) // a block by id creates a record without it
@@ -109,7 +110,8 @@ func (m *merge) scimUsers() error {
 			continue
 		}
 		next := *a
-		next.Meta, next.EndIndex = m.restored(a.Meta), m.mapIndex(a.EndIndex)
+		next.Meta = m.restored(a.Meta)
+		next.EndIndex = m.mapIndex(a.EndIndex)
 		next.ModifyTime = a.ModifyTime // the next restore compares it with that of another archive
 		next.Groups = nil
 		for _, id := range a.Groups {
@@ -174,7 +176,8 @@ func (m *merge) unitedSCIMUser(now, then *SCIMUser, groups []string) SCIMUser {
 	}
 	switch {
 	case then.ModifyTime > now.ModifyTime:
-		next.Groups, next.ModifyTime = groups, then.ModifyTime
+		next.Groups = groups
+		next.ModifyTime = then.ModifyTime
 	case now.ID != then.ID:
 		// The provider has provisioned this person again since the backup. It has also reported the members of every group that the
 		// current state has, so take from the archive only the memberships in other groups.
@@ -184,7 +187,8 @@ func (m *merge) unitedSCIMUser(now, then *SCIMUser, groups []string) SCIMUser {
 		}))
 	}
 	if _, isLinked := m.archive.User(then.User); now.Active && !then.Active && !isLinked { // merge.leavers handles linked SCIM users
-		next.Active, next.EndIndex = false, m.mapIndex(then.EndIndex)
+		next.Active = false
+		next.EndIndex = m.mapIndex(then.EndIndex)
 	}
 	next.ModifyIndex = m.tx.index
 	return next
@@ -212,7 +216,9 @@ func (m *merge) leavers() error {
 		u, _ = view.User(u.ID)
 		if own, ok := view.SCIMUserOf(u.ID); ok && own.Active && u.Disabled {
 			next := *own
-			next.Active, next.EndIndex, next.ModifyIndex = false, m.tx.index, m.tx.index
+			next.Active = false
+			next.EndIndex = m.tx.index
+			next.ModifyIndex = m.tx.index
 			put(m.tx, tableSCIMUsers, &next)
 		}
 	}
@@ -231,7 +237,8 @@ func (m *merge) leavers() error {
 
 // blockingSCIMUser finds an inactive SCIM user that matches a merged user by name, and from which neither state has exempted them.
 func (m *merge) blockingSCIMUser(u *User) (*SCIMUser, bool) {
-	view, unadmitted := m.tx.view(), *u
+	view := m.tx.view()
+	unadmitted := *u
 	unadmitted.AdmitIndex = 0 // an admission in one state does not override a deactivation in the other
 	if _, isMatched := view.BlockingSCIMUser(&unadmitted); !isMatched {
 		return nil, false

@@ -54,8 +54,10 @@ func (m *merge) dormant() error {
 
 // dormantDirectory merges an archived directory with the current one of the same people, by the rules for live directories.
 func (m *merge) dormantDirectory(then *DormantDirectory) error {
-	next, part := new(*then), *m
-	idp, current := then.Provider.Name, then.open(m.tx.index, nil)
+	next := new(*then)
+	part := *m
+	idp := then.Provider.Name
+	current := then.open(m.tx.index, nil)
 	part.directories = map[string]*IdentityProvider{}
 	for _, now := range m.tx.view().DirectoriesWokenBy(&then.Provider) {
 		next.Until = max(next.Until, now.Until)
@@ -64,7 +66,8 @@ func (m *merge) dormantDirectory(then *DormantDirectory) error {
 	if err := wakePeople(m.tx, current, &next.Provider, false, m.opts.Time); err != nil {
 		return err
 	}
-	part.current, part.archive = newView(current.db, m.current.index), newView(m.archive.DormantPeople(then).db, m.archive.index)
+	part.current = newView(current.db, m.current.index)
+	part.archive = newView(m.archive.DormantPeople(then).db, m.archive.index)
 	part.tx = then.open(m.tx.index, nil)
 	if err := part.people(); err != nil {
 		return err

@@ -85,7 +85,8 @@ func (m *merge) prefersArchived(now *Credential) bool {
 
 // unbind sets aside, or else empties, the credentials whose upstream or identity provider the restore replaces or removes.
 func (m *merge) unbind(list []*Credential) error {
-	view, now := m.tx.view(), m.opts.Time
+	view := m.tx.view()
+	now := m.opts.Time
 	setAside(m.tx, m.current, list, now, m.asideUntil())
 	for _, old := range list {
 		c, _ := view.Credential(old.ID)

@@ -22,7 +22,8 @@ func (c *PutRevokedValues) apply(tx *txn) (any, error) {
 	if !isValidName(c.Credential) {
 		return nil, ErrInvalid
 	}
-	id, next := RevokedValuesSecret(c.Credential), uint64(1)
+	id := RevokedValuesSecret(c.Credential)
+	next := uint64(1)
 	if old, ok := store.Get(tx.db, tableSecrets, id); ok {
 		next = old.Generation + 1
 	}

@@ -116,7 +116,8 @@ func (m *merge) adminTokens() error {
 			continue
 		}
 		next := *t
-		next.Meta, next.RevokedIndex = m.restored(t.Meta), m.mapIndex(t.RevokedIndex)
+		next.Meta = m.restored(t.Meta)
+		next.RevokedIndex = m.mapIndex(t.RevokedIndex)
 		// If the archive is from this cluster, a token that the current state lacks has expired and was purged.
 		revokesAll := !m.opts.KeepTokens || m.sameCluster
 		if next.RevokedIndex == 0 && (revokesAll || m.revoked[subject{RevokeToken, t.ID}] || m.userRevoked(t.User)) {

@@ -120,7 +120,8 @@ func (c *TakeCode) apply(tx *txn) (any, error) {
 	}
 	a := old.Authorization
 	if len(c.RefreshHash) > 0 {
-		a.RefreshTokens, a.Family = []RefreshToken{{Hash: c.RefreshHash}}, c.Family
+		a.RefreshTokens = []RefreshToken{{Hash: c.RefreshHash}}
+		a.Family = c.Family
 	}
 	a.ExpireTime = c.ExpireTime
 	if err := stamp(tx, c.Time, &a.Meta, nil, nil); err != nil {

@@ -150,7 +150,8 @@ func (c *RotateGatewayToken) apply(tx *txn) (any, error) {
 		return nil, err
 	}
 	next := *old
-	next.ReplacedBy, next.ExpireTime = c.ID, earlierExpiry(old.ExpireTime, c.EndTime)
+	next.ReplacedBy = c.ID
+	next.ExpireTime = earlierExpiry(old.ExpireTime, c.EndTime)
 	next.ModifyIndex, next.ModifyTime = tx.index, c.Time
 	put(tx, tableGatewayTokens, &next)
 	return nil, nil
@@ -195,8 +196,10 @@ func markTokensSeenBy(tx *txn, now int64, owner string) {
 
 // mergeCurrent updates an archived token from its current record, so that a restore does not undo a rotation or lose SeenBy.
 func (t *GatewayToken) mergeCurrent(now *GatewayToken) {
-	t.ExpireTime, t.UseTime = earlierExpiry(t.ExpireTime, now.ExpireTime), max(t.UseTime, now.UseTime)
-	t.SeenBy, t.ReplacedBy = cmp.Or(now.SeenBy, t.SeenBy), cmp.Or(now.ReplacedBy, t.ReplacedBy)
+	t.ExpireTime = earlierExpiry(t.ExpireTime, now.ExpireTime)
+	t.UseTime = max(t.UseTime, now.UseTime)
+	t.SeenBy = cmp.Or(now.SeenBy, t.SeenBy)
+	t.ReplacedBy = cmp.Or(now.ReplacedBy, t.ReplacedBy)
 }
 
 // GatewayToken finds a gateway token by id.
@@ -254,7 +257,8 @@ func (m *merge) gatewayTokens() error {
 			continue // ids must stay unique across token kinds, because a revocation holds only the id
 		}
 		next := *t
-		next.Meta, next.RevokedIndex = m.restored(t.Meta), m.mapIndex(t.RevokedIndex)
+		next.Meta = m.restored(t.Meta)
+		next.RevokedIndex = m.mapIndex(t.RevokedIndex)
 		if now, ok := m.current.GatewayToken(t.ID); ok && now.Hash == t.Hash {
 			next.mergeCurrent(now)
 		}

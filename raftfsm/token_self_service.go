@@ -51,7 +51,8 @@ func (c *PutGatewayToken) prepareSelfIssued(tx *txn, agent *Agent) error {
 		slices.SortStableFunc(ended, func(a, b *GatewayToken) int { return cmp.Compare(a.ModifyIndex, b.ModifyIndex) })
 		removeEach(tx, tableGatewayTokens, slices.Values(ended[:excess]))
 	}
-	t.SelfIssued, t.Session = true, session.Provider
+	t.SelfIssued = true
+	t.Session = session.Provider
 	return nil
 }
 

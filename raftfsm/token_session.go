@@ -154,14 +154,17 @@ func (c *PutSession) storeIdentity(tx *txn) error {
 	var before *Meta
 	n.RevokedIndex = 0
 	if old, ok := store.Get(tx.db, tableCredentials, n.ID); ok {
-		before, n.RevokedIndex = &old.Meta, old.RevokedIndex
+		before = &old.Meta
+		n.RevokedIndex = old.RevokedIndex
 		replaced := *old
 		deleteTokens(tx, &replaced)
 	}
 	// UpstreamIndex records the sign-in. Credentials that were revoked before it may be obtained again: see signedInAfter.
-	n.UpstreamIndex, n.ObtainTime = tx.index, c.Time
+	n.UpstreamIndex = tx.index
+	n.ObtainTime = c.Time
 	n.Attempt = nil
-	n.LastAttempt, n.FirstGeneration = "", 0
+	n.LastAttempt = ""
+	n.FirstGeneration = 0
 	n.Failures = 0
 	n.Problem = ""
 	if err := stamp(tx, c.Time, &n.Meta, before, nil); err != nil {

@@ -151,7 +151,8 @@ func (g *Guard) Terms() Terms {
 func (g *Guard) SetTerms(terms Terms) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.terms, g.evaluated = terms, false
+	g.terms = terms
+	g.evaluated = false
 }
 
 // Check returns an error unless the state is fresh and the work is still permitted. It also returns the proven age of the state.
@@ -245,7 +246,8 @@ func (g *Guard) checkAccess(force bool) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if g.ctx.Err() == nil && (force || g.needsEvaluationLocked(view)) {
-		g.evaluated, g.version = true, view.Version()
+		g.evaluated = true
+		g.version = view.Version()
 		if err := task.Run(func() error { return g.evaluate(view) }); err != nil { // a panic must not count as a passed check
 			g.endLocked(err)
 		}
@@ -275,7 +277,8 @@ func (g *Guard) isDueLocked() bool {
 
 // evaluate is the one list of everything that ends open work, apart from staleness.
 func (g *Guard) evaluate(view raftfsm.View) (err error) {
-	now, grace := time.Now(), g.terms.expiryGrace()
+	now := time.Now()
+	grace := g.terms.expiryGrace()
 	g.validUntil, err = g.holder.CheckAccess(grace)
 	if err != nil {
 		return err

@@ -112,7 +112,8 @@ func (r *Request) readParameters(view raftfsm.View, query url.Values) (err error
 	case query.Get("code_challenge_method") != "S256" || !isChallenge(query.Get("code_challenge")):
 		return refuse(invalidRequest, "PKCE is required: send a code_challenge, and S256 as the code_challenge_method (RFC 7636)")
 	}
-	r.Challenge, r.Scopes = query.Get("code_challenge"), scopesOf(query.Get("scope"))
+	r.Challenge = query.Get("code_challenge")
+	r.Scopes = scopesOf(query.Get("scope"))
 	r.Resource, err = resourceOf(view, r.issuer, query.Get("resource"))
 	return err
 }
@@ -131,7 +132,8 @@ func (s *Server) Approve(ctx context.Context, r *Request, user, session string) 
 			return "", err
 		}
 	}
-	code, now := randomText(), s.now()
+	code := randomText()
+	now := s.now()
 	record := raftfsm.Code{
 		ID: codeID(code), RedirectURI: r.RedirectURI, Challenge: r.Challenge, ExpireTime: now.Add(codeLifetime).UnixMilli(),
 		Authorization: raftfsm.Authorization{

@@ -106,7 +106,8 @@ func (s *Server) keysOf(ctx context.Context, c *client) (*jose.JSONWebKeySet, er
 // verifyWith verifies a token with the first matching key, and decodes its claims.
 func verifyWith(keys *jose.JSONWebKeySet, token *jwt.JSONWebToken, claims *jwt.Claims) error {
 	const maxTries = 8 // how many keys to try; a client with more must name its key in the kid header
-	kid, tried := token.Headers[0].KeyID, 0
+	kid := token.Headers[0].KeyID
+	tried := 0
 	for _, key := range keys.Keys {
 		if !key.IsPublic() || key.Use == "enc" || (kid != "" && key.KeyID != kid) {
 			continue

@@ -31,7 +31,8 @@ func (s *Server) redeemCode(ctx context.Context, r *tokenRequest) (*tokenRespons
 	if err != nil {
 		return nil, err
 	}
-	now, authorization := s.now(), code.Authorization.ID
+	now := s.now()
+	authorization := code.Authorization.ID
 	family := rand.Text()
 	refresh := newRefreshToken(authorization, family)
 	_, err = s.store.Apply(ctx, &raftfsm.TakeCode{

@@ -99,7 +99,8 @@ func (s *Server) exchange(ctx context.Context, r *tokenRequest) (*tokenResponse,
 // checkExchange refuses unsupported token types and parameters.
 func (r *tokenRequest) checkExchange() error {
 	const base = "urn:ietf:params:oauth:token-type:"
-	subject, requested := strings.TrimPrefix(r.form.Get("subject_token_type"), base), r.form.Get("requested_token_type")
+	subject := strings.TrimPrefix(r.form.Get("subject_token_type"), base)
+	requested := r.form.Get("requested_token_type")
 	switch {
 	case r.form.Get("subject_token") == "" || !slices.Contains([]string{"access_token", "id_token", "jwt"}, subject):
 		return refuse(invalidRequest, "Send a subject_token, with access_token, id_token or jwt as its subject_token_type")

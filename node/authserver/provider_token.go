@@ -42,7 +42,8 @@ func (s *Server) providerToken(r *tokenRequest, subject Subject, resource string
 // signWithinLimit is sign for a token that may be too large. It then shortens the traded claims, replaces the provider's token with a
 // marker, or does both.
 func (s *Server) signWithinLimit(ctx context.Context, view raftfsm.View, t AccessToken) (string, error) {
-	traded, embeddings := t.Traded, []*ProviderToken{t.ProviderToken}
+	traded := t.Traded
+	embeddings := []*ProviderToken{t.ProviderToken}
 	if t.ProviderToken != nil {
 		embeddings = append(embeddings, &ProviderToken{Issued: t.ProviderToken.Issued})
 	}

@@ -33,7 +33,8 @@ func (s *Server) refresh(ctx context.Context, r *tokenRequest) (*tokenResponse, 
 	if err := s.paceRefresh(ctx, a, hashOf(old)); err != nil {
 		return nil, err
 	}
-	now, family := s.now(), familyOf(old)
+	now := s.now()
+	family := familyOf(old)
 	next := newRefreshToken(id, family)
 	rotate := &raftfsm.RotateRefreshToken{
 		Time: now.UnixMilli(), Authorization: id, Old: hashOf(old), New: hashOf(next), Family: hashOf(family),

@@ -121,7 +121,8 @@ func (a *Authenticator) outlivesExpiry(view raftfsm.View, t *verifiedToken, now 
 // reportUse reports that the token is in use, for its last-used time. The gateway's own checks of open streams and idle sessions do not
 // count as a use.
 func (a *Authenticator) reportUse(t *verifiedToken, now time.Time) {
-	last, at := t.lastReported.Load(), now.UnixMilli()
+	last := t.lastReported.Load()
+	at := now.UnixMilli()
 	if a.Used != nil && at-last >= UseEvery.Milliseconds() && t.lastReported.CompareAndSwap(last, at) {
 		a.Used(t.origins, now)
 	}
@@ -253,7 +254,8 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 	if t.isEndedBy(view.StandingOf(&named), since) || (isRenamed && t.isEndedBy(view.StandingOf(user), since)) {
 		return ErrRevoked
 	}
-	c.User, c.UserLimits = user, provider.UserLimits
+	c.User = user
+	c.UserLimits = provider.UserLimits
 	c.Facts = s.resolve(now)
 	if t.provider == "" {
 		c.Paused = IsPaused(view, &named, now)

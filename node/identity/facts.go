@@ -75,7 +75,9 @@ func (s *sources) hasSignedIn() bool { return s.user.LoginTime != 0 }
 // groups returns the user's groups or the reason why they are unknown, which is never the same as having none. Once SCIM supplies groups,
 // it takes precedence over the token's claim, and that claim over the groups of the sign-in. record may be nil.
 func (s *sources) groups(record *raftfsm.SCIMUser, now time.Time) (groups groupNames, unknown string) {
-	p, u, claim := s.provider, s.user, s.token.groups
+	p := s.provider
+	u := s.user
+	claim := s.token.groups
 	switch {
 	case takesGroupsFromSCIM(s.view, p):
 		if record == nil {

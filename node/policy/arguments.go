@@ -70,7 +70,8 @@ func (r *argumentReader) value() (types.Value, error) {
 
 // record converts a JSON object. Members that no policy reads get an opaque value, so `has` still works on them.
 func (r *argumentReader) record(wants func(name string) bool) (types.Value, error) {
-	fields, spelt := types.RecordMap{}, map[string]string{}
+	fields := types.RecordMap{}
+	spelt := map[string]string{}
 	for r.dec.PeekKind() != '}' {
 		token, err := r.dec.ReadToken()
 		if err != nil {

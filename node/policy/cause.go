@@ -99,7 +99,8 @@ func (f causeFinder) explain(n ast.IsNode) string {
 	if len(path) == 0 {
 		return ""
 	}
-	value, problem := f.arguments, test.failure
+	value := f.arguments
+	problem := test.failure
 	for _, name := range path {
 		members := mcp.ObjectOrEmpty(value)
 		value = members.Get(name)

@@ -142,7 +142,8 @@ func compile(v raftfsm.View, before parsed) *compiled {
 		c.places[u.Name] = c.placesOf(u.Name)
 	}
 	if c.hintReaders != nil {
-		c.watches, c.tools = append(c.watches, v.WatchTools()), map[string]hint{}
+		c.watches = append(c.watches, v.WatchTools())
+		c.tools = map[string]hint{}
 		for t := range v.Tools("") {
 			c.tools[raftfsm.ToolID(t.Upstream, t.Name)] = hint{t.ReadOnly, t.Destructive}
 		}

@@ -43,7 +43,8 @@ func (r reads) add(more reads) {
 
 // readsOf returns the context attributes that a policy reads. A policy that uses context as a whole counts as reading all of them.
 func readsOf(p *ast.Policy) reads {
-	found, whole := reads{}, 0
+	found := reads{}
+	whole := 0
 	ast.Inspect(eval.PolicyToNode(p), func(n ast.IsNode) bool {
 		switch v := n.(type) {
 		case ast.NodeTypeVariable:
@@ -81,7 +82,8 @@ func isContext(n ast.IsNode) bool {
 
 // context builds the Cedar context of a request. To save work it omits attributes that no policy reads.
 func (q *query) context(arguments argumentValues, onBehalfOf types.Value) types.RecordMap {
-	c, r := q.c, &q.Request
+	c := q.c
+	r := &q.Request
 	fields := types.RecordMap{attrArguments: arguments.record}
 	if c.reads[attrDecimals] {
 		fields[attrDecimals] = arguments.decimals

@@ -55,7 +55,9 @@ func (c *compiled) callerKey(r *Request) cacheKey {
 		return cacheKey{}
 	}
 	key := c.itemKey(r)
-	key.agent, key.agentIndex, key.user = r.Agent, r.AgentIndex, r.User
+	key.agent = r.Agent
+	key.agentIndex = r.AgentIndex
+	key.user = r.User
 	key.reading = r.reading
 	if c.reads[attrNetwork] {
 		key.network = r.Network
@@ -74,7 +76,8 @@ func (c *compiled) audienceKey(r *Request) cacheKey {
 		return c.callerKey(r)
 	}
 	key := c.itemKey(r)
-	key.audience, key.isInteractive = audience, r.Agent == raftfsm.AgentInteractive
+	key.audience = audience
+	key.isInteractive = r.Agent == raftfsm.AgentInteractive
 	return key
 }
 

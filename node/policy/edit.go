@@ -19,7 +19,8 @@ func WithoutStatements(text string, positions []int) (string, error) {
 			continue
 		}
 		start := one.Position().Offset
-		text, left = text[:start]+strings.TrimLeft(text[start+statementLength(text[start:]):], " \t\r\n"), left-1
+		text = text[:start] + strings.TrimLeft(text[start+statementLength(text[start:]):], " \t\r\n")
+		left = left - 1
 	}
 	if left == 0 {
 		return "", nil

@@ -170,7 +170,8 @@ func (q *query) plan() *plan {
 
 // decide evaluates the request for the agent and, if there is one, the user.
 func (q *query) decide(p *plan) Decision {
-	who, concerned := p.who, p.concerned
+	who := p.who
+	concerned := p.concerned
 	arguments := argumentValues{opaque(), opaque()}
 	if p.read[attrArguments] {
 		var err error
@@ -184,7 +185,8 @@ func (q *query) decide(p *plan) Decision {
 		for i, p := range who {
 			switch one := q.evaluate(p, concerned[i], arguments, shadow); {
 			case one.NeedsApproval():
-				asking, approvers = append(asking, one.Policies...), append(approvers, one.Approvers...)
+				asking = append(asking, one.Policies...)
+				approvers = append(approvers, one.Approvers...)
 			case p.isAllowedBy(one):
 				d.Policies = append(d.Policies, one.Policies...)
 			default:
@@ -234,10 +236,12 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 	// Cedar ignores a policy whose evaluation fails. Deny instead if that policy is a forbid, or an error would bypass it.
 	for _, failed := range diagnostic.Errors {
 		if s := concerned.find(string(failed.PolicyID)); s.unknownFact != "" {
-			d.Allowed, d.UnknownFact = false, q.describeUnknown(s.unknownFact)
+			d.Allowed = false
+			d.UnknownFact = q.describeUnknown(s.unknownFact)
 			d.Errors = append(d.Errors, s.id+": "+d.UnknownFact)
 		} else if s.forbid {
-			d.Allowed, failedForbids = false, append(failedForbids, string(failed.PolicyID))
+			d.Allowed = false
+			failedForbids = append(failedForbids, string(failed.PolicyID))
 			d.Errors = append(d.Errors, fmt.Sprintf("%s: %s", failed.PolicyID, failed.Message))
 		}
 	}

@@ -26,7 +26,8 @@ func (c *compiled) explainUnknownGroups(r Request) string {
 	if idp, _ := splitUser(r.User); r.GroupsUnknown == "" || len(c.byGroupProvider[idp]) == 0 {
 		return ""
 	}
-	q, depends := c.query(r), false
+	q := c.query(r)
+	depends := false
 	for _, who := range principals(r) {
 		possible := false
 		for _, action := range actions() {

@@ -62,7 +62,8 @@ func (p property) unknownMember(tool, prefix string, value jsontext.Value) (prob
 	listsAll := len(p.Patterns) == 0 && (isClosed || (len(p.Additional) == 0 && len(p.Properties) > 0))
 	members := mcp.ObjectOrEmpty(value)
 	for _, m := range members {
-		found, forbidden := "", isClosed
+		found := ""
+		forbidden := isClosed
 		if part, ok := p.Properties[m.Name]; ok {
 			found, forbidden = part.unknownMember(tool, prefix+m.Name+".", m.Value)
 		} else if listsAll {

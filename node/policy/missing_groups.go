@@ -22,7 +22,8 @@ func (e *Engine) MissingGroups(r Request) (missing []string) {
 		_, d := CheckAllForms(e.Check, r)
 		return d.Allowed || d.NeedsApproval()
 	}
-	r.Version, r.AgentIndex = Version{c}, 0 // without an index, these decisions stay out of the cache
+	r.Version = Version{c}
+	r.AgentIndex = 0 // without an index, these decisions stay out of the cache
 	if passes(r) {
 		return nil
 	}

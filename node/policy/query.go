@@ -54,7 +54,8 @@ func (q *query) dependentOnGroups() sources {
 // candidates returns the statements that can apply to the request, and the context attributes that they read. Other statements must be
 // left out, or they would add to the cost of the call, and the names of the arguments that they read would restrict it.
 func (q *query) candidates(who types.EntityUID) (found sources, read reads) {
-	found, read = q.aboutItem(q.heldBy(who)), reads{}
+	found = q.aboutItem(q.heldBy(who))
+	read = reads{}
 	for _, s := range found {
 		read.add(s.reads)
 	}

@@ -39,7 +39,8 @@ func (c *compiled) mentionedGroups(groups []string) (mentioned []string) {
 
 // assuming returns the request as it is if d, which is element i of its relevantDoubts, is true.
 func (r Request) assuming(i int, d person.Doubts) Request {
-	r.Facts, r.reading = r.Assuming(&d), uint8(i+1)
+	r.Facts = r.Assuming(&d)
+	r.reading = uint8(i + 1)
 	return r
 }
 

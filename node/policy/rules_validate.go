@@ -33,7 +33,8 @@ func ExplainRules(v raftfsm.View, rules []raftfsm.PolicyRule) (pointer, problem 
 		}
 		for _, field := range slices.Sorted(maps.Keys(limits)) {
 			for _, a := range limits[field] {
-				rule.Arguments, rule.Approval = []raftfsm.PolicyArgument{a}, nil
+				rule.Arguments = []raftfsm.PolicyArgument{a}
+				rule.Approval = nil
 				if validate(rule) != nil && len(rule.Tools) == 1 {
 					return string(jsontext.Pointer(fmt.Sprint("/", i, "/", field)).AppendToken(a.Name)), explainArgument(v, rule.Tools[0], a.Name)
 				}

@@ -83,7 +83,8 @@ func (v Version) Survey(r Request) *Survey {
 // ForNow returns a survey in which the end of a rule does not make its permit conditional.
 func (s *Survey) ForNow() *Survey {
 	now := *s
-	now.isForNow, now.doubtful = true, nil
+	now.isForNow = true
+	now.doubtful = nil
 	for _, other := range s.doubtful {
 		now.doubtful = append(now.doubtful, other.ForNow())
 	}
@@ -96,7 +97,8 @@ func (s *Survey) Audience(upstream string) (audience string, ok bool) {
 	if r.GroupsUnknown != "" { // an outlook does not have the reason, so all such users of a provider are alike
 		audience, _ = splitUser(r.User)
 	}
-	r.Upstream, r.GroupsUnknown = upstream, ""
+	r.Upstream = upstream
+	r.GroupsUnknown = ""
 	mentioned, ok := s.c.audienceOf(&r)
 	return audience + "#" + mentioned, ok && len(s.doubtful) == 0
 }
@@ -238,7 +240,8 @@ func (q *query) forbidsOfUnknownGroups(who principal) (clauses []Clause, isCerta
 		if isEnforcedForbid && !p.isForAnother(who.uid) && (varies || slices.Contains(denying, p.id)) {
 			clause := p.clause("", p.tree)
 			clause.Condition = strings.TrimSpace(clause.Condition + " while the user's groups are unknown")
-			clauses, isCertain = append(clauses, clause), isCertain || !varies
+			clauses = append(clauses, clause)
+			isCertain = isCertain || !varies
 		}
 	}
 	return clauses, isCertain
@@ -248,7 +251,8 @@ func (q *query) forbidsOfUnknownGroups(who principal) (clauses []Clause, isCerta
 // every call has it, and no call can make the evaluation fail.
 func (q *query) evaluateAllCalls(who principal, p *source) (rest *ast.Policy, can, sure outcome) {
 	never := outcome{canBeFalse: true}
-	r, resource := &q.Request, q.resource
+	r := &q.Request
+	resource := q.resource
 	item := anyItem{q.c, r.Upstream, resource.Type}
 	scope := item.within(p.resource)
 	idp, _ := splitUser(r.User)
@@ -266,7 +270,8 @@ func (q *query) evaluateAllCalls(who principal, p *source) (rest *ast.Policy, ca
 	env := q.env(who.uid, q.unknownContext(p))
 	env.Resource = eval.Variable(resourceVariable)
 	if r.Item != "" {
-		env.Resource, scope = resource, outcome{canBeTrue: true}
+		env.Resource = resource
+		scope = outcome{canBeTrue: true}
 	}
 	rest, keep := p.partial(env)
 	if !keep {

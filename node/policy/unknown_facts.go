@@ -92,7 +92,9 @@ func (q *query) explainUnknownFact() (explanation string) {
 
 // withConditions returns a copy of a statement with other conditions.
 func (s *source) withConditions(conditions []ast.ConditionType) *source {
-	out, statement, tree := *s, *s.statement, *s.tree
+	out := *s
+	statement := *s.statement
+	tree := *s.tree
 	tree.Conditions = conditions
 	statement.tree, statement.policy = &tree, cedar.NewPolicyFromAST((*cedarast.Policy)(&tree))
 	out.statement = &statement

@@ -147,7 +147,8 @@ func (p *typed) findTool(v raftfsm.View) (notes []string) {
 	if !ok || len(t.InputSchema) == 0 {
 		return []string{fmt.Sprintf("%s: the gateway has not seen the tool %s yet", uncheckedArguments, scope.Entity.ID)}
 	}
-	p.tool, p.input = t, readSchema(t.InputSchema)
+	p.tool = t
+	p.input = readSchema(t.InputSchema)
 	for name, property := range p.input.properties {
 		if is, ok := property.cedar(); ok {
 			p.arguments[types.String(name)] = resolved.Attribute{Type: is, Optional: !slices.Contains(p.input.required, name)}
@@ -221,7 +222,8 @@ func (p *typed) schema(all bool) (*resolved.Schema, error) {
 		a.Optional = a.Optional && !all
 		arguments[name] = a
 	}
-	decimal, decimals := resolved.Attribute{Type: resolved.ExtensionType("decimal")}, resolved.RecordType{}
+	decimal := resolved.Attribute{Type: resolved.ExtensionType("decimal")}
+	decimals := resolved.RecordType{}
 	for name := range argumentUseOf(p.policy).decimals {
 		decimals[types.String(name)] = resolved.Attribute{Type: resolved.RecordType{attrFloor: decimal, attrCeiling: decimal}}
 	}

@@ -95,7 +95,8 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		MayUse: permitSecretUse(c, n.audit), AtStep: refreshHook(id, c), Version: n.version, Logger: log, Assert: n.assertionKeys.AssertUpstream,
 		OnSignInRefresh: func(p *raftfsm.IdentityProvider, err error) { signIn.ReportClient(p, err) },
 	})
-	n.upstreamHealth, n.providerHealth = upstream.NewHealth(n.creds), issuers.NewHealth(c.Read, permitSecretUse(c, n.audit))
+	n.upstreamHealth = upstream.NewHealth(n.creds)
+	n.providerHealth = issuers.NewHealth(c.Read, permitSecretUse(c, n.audit))
 	n.health.Watch(n.upstreamHealth.Conditions)
 	n.health.Watch(n.providerHealth.Conditions)
 
@@ -132,7 +133,8 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	verifier := issuers.New(issuers.Config{Dir: n.dir.File("provider-keys"), Logger: log, OnError: onProviderError, Health: n.providerHealth})
 	n.providerKeys = verifier
 	providers := issuers.NewIntrospector(verifier, c)
-	policies, uses := policy.New(c), tokenuse.New(c)
+	policies := policy.New(c)
+	uses := tokenuse.New(c)
 	var authServer *authserver.Server
 	n.auth, authServer = newAuthentication(c, providers, policies, uses, n.revoker, n.metrics, log)
 	n.health.Watch(authServer.Conditions)

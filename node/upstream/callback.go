@@ -225,7 +225,8 @@ func refusedScopes(old *raftfsm.Credential, now []string) []string {
 func (m *Manager) sealConnection(
 	command *raftfsm.ConnectCredential, access, refreshToken crypto.Secret,
 ) (*raftfsm.ConnectCredential, error) {
-	c, view := &command.Credential, m.store.Read()
+	c := &command.Credential
+	view := m.store.Read()
 	if refreshToken.Empty() {
 		refreshToken = m.previousRefreshToken(view, c)
 		command.ReusesRefreshToken = !refreshToken.Empty()
@@ -238,7 +239,8 @@ func (m *Manager) sealConnection(
 	c.Sealed = sealed.Sealed
 	c.RefreshHash = sealed.RefreshHash
 	command.RefreshToken = sealed.RefreshToken
-	c.Repeatable, command.AccessToken = sealed.Repeatable, sealed.AccessToken
+	c.Repeatable = sealed.Repeatable
+	command.AccessToken = sealed.AccessToken
 	return command, nil
 }
 
@@ -300,7 +302,8 @@ func (m *Manager) abandon(ctx context.Context, command *raftfsm.ConnectCredentia
 // resealConnection encrypts a newly connected account's tokens again after the credential's generation (version) or the keys have changed.
 // It fails if the upstream has changed too, because the tokens were issued for the old configuration.
 func (m *Manager) resealConnection(command *raftfsm.ConnectCredential) (*raftfsm.ConnectCredential, error) {
-	view, c := m.store.Read(), &command.Credential
+	view := m.store.Read()
+	c := &command.Credential
 	f, ok := view.Flow(command.Flow)
 	u, there := view.Upstream(c.Upstream)
 	if !ok || !there {
@@ -317,7 +320,8 @@ func (m *Manager) resealConnection(command *raftfsm.ConnectCredential) (*raftfsm
 	}
 	next := *command
 	if next.ReusesRefreshToken { // the stored refresh token may have changed, so look it up again
-		next.ReusesRefreshToken, refreshToken = false, crypto.Secret{}
+		next.ReusesRefreshToken = false
+		refreshToken = crypto.Secret{}
 	}
 	return m.sealConnection(&next, access, refreshToken)
 }

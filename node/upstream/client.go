@@ -120,7 +120,8 @@ func (m *Manager) configuredClient(u *raftfsm.Upstream, issuer string) (tokencli
 		Method: u.ClientAuth, ClientID: u.ClientID, KeyID: u.KeyID, Certificate: u.Certificate, Algorithm: u.PrivateKeyAlg, Audience: issuer,
 	}
 	if u.AuthorizeURL != "" { // there is no metadata to look up
-		auth.Method, auth.Audience = cmp.Or(auth.Method, profileOf(u, issuer, u.TokenURL).SecretAuth(nil)), u.Issuer
+		auth.Method = cmp.Or(auth.Method, profileOf(u, issuer, u.TokenURL).SecretAuth(nil))
+		auth.Audience = u.Issuer
 	}
 	auth.IsAudienceConfigured = u.AssertionAudience != ""
 	if u.AssertionAudience == "endpoint" {

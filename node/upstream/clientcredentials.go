@@ -71,7 +71,8 @@ func (m *Manager) tokenEndpoint(ctx context.Context, o *authServerClient, u *raf
 		if err != nil {
 			return tokenTarget{}, err
 		}
-		p.issuer, p.resource = found.AuthorizationServers[0], resourceOf(u, found.Resource)
+		p.issuer = found.AuthorizationServers[0]
+		p.resource = resourceOf(u, found.Resource)
 	}
 	server, err := o.Server(ctx, p.issuer)
 	p.url = server.TokenEndpoint

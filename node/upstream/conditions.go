@@ -94,7 +94,8 @@ func SharedFailure(view raftfsm.View, u *raftfsm.Upstream) (reason raftfsm.Failu
 
 // Conditions is a source for health.Registry.Watch.
 func (h *Health) Conditions() (all []health.Condition) {
-	view, now := h.m.store.Read(), h.m.now()
+	view := h.m.store.Read()
+	now := h.m.now()
 	users := h.countUsers(view, now)
 	for u := range view.Upstreams() {
 		all = append(all, h.calls.Condition(u, now))

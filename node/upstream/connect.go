@@ -170,7 +170,8 @@ func (m *Manager) findServer(ctx context.Context, o *authServerClient, u *raftfs
 			if ownErr != nil {
 				return found, fmt.Errorf("%w (the upstream is not an authorization server itself either: %w)", err, ownErr)
 			}
-			found.server, found.legacy = server, true
+			found.server = server
+			found.legacy = true
 			return found, nil
 		}
 		if err != nil {

@@ -79,7 +79,8 @@ func profileOf(u *raftfsm.Upstream, issuer, tokenURL string) provider.Profile {
 	if u == nil {
 		return p
 	}
-	p.UnadvertisedPKCE, p.OmitResource = p.UnadvertisedPKCE || u.AllowSilentPKCE, p.OmitResource || u.OmitResource
+	p.UnadvertisedPKCE = p.UnadvertisedPKCE || u.AllowSilentPKCE
+	p.OmitResource = p.OmitResource || u.OmitResource
 	return p.WithReuse(u.Reuse)
 }
 

@@ -104,7 +104,8 @@ func (x *exchangeFailures) note(view raftfsm.View, u *raftfsm.Upstream, user str
 	}
 	x.mu.Lock()
 	defer x.mu.Unlock()
-	r, configuration := x.byUpstream[u.Name], u.ConfigurationIndex()
+	r := x.byUpstream[u.Name]
+	configuration := u.ConfigurationIndex()
 	if r != nil && r.configuration > configuration {
 		return false
 	}

@@ -146,7 +146,8 @@ func (m *Manager) sharedCredential(u *raftfsm.Upstream) *raftfsm.Credential {
 
 // reportFailure counts failures, and reports them unless the same reason was reported recently.
 func (m *Manager) reportFailure(u *raftfsm.Upstream, reason raftfsm.FailureReason, why string, times uint32) {
-	now, key := m.now(), failureKey{u.Name, u.ModifyIndex, reason}
+	now := m.now()
+	key := failureKey{u.Name, u.ModifyIndex, reason}
 	known := m.sharedCredential(u)
 	m.failures.mu.Lock()
 	defer m.failures.mu.Unlock()
@@ -164,7 +165,8 @@ func (m *Manager) reportFailure(u *raftfsm.Upstream, reason raftfsm.FailureReaso
 	command := &raftfsm.NoteFailures{
 		Time: now.UnixMilli(), Upstream: u.Name, UpstreamIndex: u.ModifyIndex, Failures: n.failures, Reason: reason, Problem: why,
 	}
-	n.failures, n.due = 0, now.Add(reportInterval)
+	n.failures = 0
+	n.due = now.Add(reportInterval)
 	m.sendReport(command, func() { n.failures, n.due = n.failures+command.Failures, now.Add(reportRetryDelay) })
 }
 

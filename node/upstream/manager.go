@@ -123,7 +123,8 @@ func New(c Config) *Manager {
 		return nil
 	}
 	m.pool.origin, m.authServerClients.origin = originSecrets{m}, originSecrets{m}
-	m.leader, m.rejections = c.Leader(m), newUserRejections(m)
+	m.leader = c.Leader(m)
+	m.rejections = newUserRejections(m)
 	m.renewals = newOnBehalfRenewals(m)
 	m.signInRenewals = newSignInRenewals(m)
 	m.LastErrors = newLastErrors(c.Store, m.leader, c.Logger)
@@ -188,7 +189,8 @@ func (m *Manager) LocalCredential(ctx context.Context, u *raftfsm.Upstream, user
 // IsConnected reports whether a user has an account or a sign-in that works at an upstream with personal credentials, or can be renewed
 // without them. It reads only this node's state, and opens no secret.
 func (m *Manager) IsConnected(u *raftfsm.Upstream, user string) bool {
-	view, id := m.store.Read(), raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user))
+	view := m.store.Read()
+	id := raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user))
 	c, ok := view.Credential(id)
 	return !view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) && ((ok && m.usable(c)) || m.checkRenewable(u, user, c) == nil)
 }

@@ -152,7 +152,8 @@ func scopeValue(scopes []string) []string {
 
 // exchange performs an RFC 8693 token exchange. If spec.credential.actor is set, the gateway's client is named as the actor.
 func (b *onBehalfRequest) exchange(ctx context.Context) (tokenclient.Response, error) {
-	u, subject := b.upstream, b.subject
+	u := b.upstream
+	subject := b.subject
 	form := url.Values{
 		"grant_type": {grantTokenExchange}, "subject_token": {subject.Access.ExposeString()}, "subject_token_type": {tokenclient.TypeAccessToken},
 		"requested_token_type": {tokenclient.TypeAccessToken}, "scope": scopeValue(u.Scopes),

@@ -76,11 +76,13 @@ func (m *Manager) explainRefusal(
 	if !ok || !errors.Is(err, errSubjectRefused) {
 		return err
 	}
-	advice, canSignInHelp := "", true
+	advice := ""
+	canSignInHelp := true
 	switch {
 	case entraWrongAudience.MatchString(failed.Description):
 		// A sign-in from before the provider's last change may only lack a scope that has been added since.
-		advice, canSignInHelp = audienceFor(u), signIn.UpstreamIndex < p.ModifyIndex
+		advice = audienceFor(u)
+		canSignInHelp = signIn.UpstreamIndex < p.ModifyIndex
 	case entraNoConsent.MatchString(failed.Description):
 		// Only the scope .default makes Entra's consent page include the permissions for other APIs.
 		advice = adviceConsent
@@ -95,7 +97,8 @@ func (m *Manager) explainRefusal(
 	case !canSignInHelp:
 		err = fmt.Errorf("%w: %w", errSetup, err)
 	case !asksForInteraction(failed) && m.isFreshSignIn(u, user, signIn, p):
-		err, canSignInHelp = fmt.Errorf("%w: %w", errFreshSignInRefused, err), false
+		err = fmt.Errorf("%w: %w", errFreshSignInRefused, err)
+		canSignInHelp = false
 	}
 	m.LastErrors.upstreamFailed(u, err)
 	if canSignInHelp {

@@ -56,7 +56,8 @@ func (l *previewLister) list(ctx context.Context, p *Preview) error {
 		return errors.New("the response to tools/list has no list of tools")
 	}
 	cursor, _ := result.Text("nextCursor")
-	p.Name, p.MoreTools = l.text(info, "name"), cursor != "" || len(tools) > maxPreviewTools
+	p.Name = l.text(info, "name")
+	p.MoreTools = cursor != "" || len(tools) > maxPreviewTools
 	for _, t := range tools[:min(len(tools), maxPreviewTools)] {
 		p.Tools = append(p.Tools, PreviewedTool{Name: l.text(t, "name"), Description: l.text(t, "description")})
 	}

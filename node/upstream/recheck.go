@@ -98,14 +98,16 @@ func (h *Health) tokenEndpointHasRecovered(ctx context.Context, u *raftfsm.Upstr
 	if err != nil {
 		return false
 	}
-	target, clientID := tokenTarget{}, u.ClientID
+	target := tokenTarget{}
+	clientID := u.ClientID
 	for c := range view.CredentialsAt(u.Name) {
 		switch {
 		case c.TokenURL == "":
 		case c.State == raftfsm.CredentialActive && c.Failures > 0:
 			return false // the next refresh of this credential is a better test
 		default:
-			target, clientID = tokenTarget{issuer: c.Issuer, url: c.TokenURL}, c.ClientID
+			target = tokenTarget{issuer: c.Issuer, url: c.TokenURL}
+			clientID = c.ClientID
 		}
 	}
 	if target.url == "" {

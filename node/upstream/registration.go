@@ -33,7 +33,8 @@ const teamKeySeparator = "#team/"
 // key identifies the gateway's own client for the upstream: by the issuer, and by the team that owns the upstream. Authorization servers
 // remember consent by client, so with a shared one a team's server would get tokens that users have agreed to only for other servers.
 func (r registrar) key() string {
-	view, issuer := r.store.Read(), r.target.server.Issuer
+	view := r.store.Read()
+	issuer := r.target.server.Issuer
 	for t := range view.Teams() {
 		if t.OwnsName("upstream", r.target.upstream.Name) {
 			return issuer + teamKeySeparator + t.Name
@@ -44,7 +45,8 @@ func (r registrar) key() string {
 
 // clientID returns the configured client id, the URL of the gateway's metadata document, or a dynamically registered client id.
 func (r registrar) clientID(ctx context.Context) (string, error) {
-	u, server := r.target.upstream, r.target.server
+	u := r.target.upstream
+	server := r.target.server
 	document := r.publicURL + PathClientMetadata + issuerPath(r.key())
 	if _, err := discovery.ClientMetadataDocument(document, r.metadata()); err != nil {
 		document = ""
@@ -76,7 +78,8 @@ func (r registrar) metadata() discovery.ClientMetadata {
 // documentSeemsUnreachable reports whether the authorization server probably cannot fetch the gateway's client metadata document. A false
 // positive costs only a dynamic registration, whereas a false negative leaves the user on the server's error page.
 func (r registrar) documentSeemsUnreachable(ctx context.Context, document string) bool {
-	view, issuer := r.store.Read(), r.target.server.Issuer
+	view := r.store.Read()
+	issuer := r.target.server.Issuer
 	if _, ok := view.Registration(r.key()); ok {
 		return true // keep the earlier decision, so that users do not alternate between two clients
 	}
@@ -221,7 +224,8 @@ func (r registrar) register(ctx context.Context, scopes []string, scopesOptional
 	for _, scopes := range scopeChoices {
 		for _, method := range authMethods(r.target.server) {
 			metadata := r.metadata()
-			metadata.Scope, metadata.TokenEndpointAuthMethod = strings.Join(scopes, " "), method
+			metadata.Scope = strings.Join(scopes, " ")
+			metadata.TokenEndpointAuthMethod = method
 			got, err := r.target.Register(ctx, r.target.server.RegistrationEndpoint, metadata)
 			if err == nil {
 				got = r.avoidExpiry(ctx, got, metadata)
@@ -301,7 +305,8 @@ func (r registrar) storeRegistration(ctx context.Context, client newClient, old 
 	next.Scopes = client.scopes
 	var generation uint64
 	if old != nil {
-		generation, *command.Expect = old.SecretGeneration, old.ModifyIndex
+		generation = old.SecretGeneration
+		*command.Expect = old.ModifyIndex
 	}
 	if !client.SecretExpires.IsZero() {
 		next.ExpireTime = client.SecretExpires.UnixMilli()

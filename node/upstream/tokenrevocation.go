@@ -83,7 +83,8 @@ func (e endpoint) discard(ctx context.Context, d *raftfsm.PendingTokenRevocation
 	if err == nil {
 		return nil
 	}
-	d.ID, d.Generation = raftfsm.StrayToken(d.Credential(), refresh.NewAttemptID()), 1
+	d.ID = raftfsm.StrayToken(d.Credential(), refresh.NewAttemptID())
+	d.Generation = 1
 	sealed, sealErr := e.sealing.seal(d.ID, d.Generation, token)
 	if sealErr != nil {
 		return errors.Join(err, sealErr)

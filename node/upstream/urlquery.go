@@ -32,7 +32,8 @@ func (m *Manager) withQuery(c Credential, u *raftfsm.Upstream) (Credential, erro
 
 // queryOf unseals the query of an upstream's URL.
 func (m *Manager) queryOf(u *raftfsm.Upstream) (Credential, error) {
-	view, id := m.store.Read(), raftfsm.CredentialID(u.Name, raftfsm.SubjectURL)
+	view := m.store.Read()
+	id := raftfsm.CredentialID(u.Name, raftfsm.SubjectURL)
 	c, ok := m.recent.Find(view, id, raftfsm.View.Credential)
 	if !ok || !m.usable(c) || view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) {
 		return Credential{}, fmt.Errorf("%w for upstream %s: the values in its URL were revoked: set a new spec.url", ErrNoCredential, u.Name)
@@ -51,7 +52,8 @@ type withoutToken struct {
 
 // Authorize implements transport.Authorizer.
 func (w withoutToken) Authorize() (transport.Authorization, error) {
-	u, origin := w.upstream, originSecrets{w.Manager}
+	u := w.upstream
+	origin := originSecrets{w.Manager}
 	c, err := w.query()
 	if err == nil {
 		c, err = origin.addTo(c, u)

@@ -28,7 +28,8 @@ func (r userRejections) note(u *raftfsm.Upstream, user string, rejected bool) {
 	if !u.PerUser() || user == "" {
 		return
 	}
-	view, now := r.m.store.Read(), r.m.now()
+	view := r.m.store.Read()
+	now := r.m.now()
 	c, ok := r.m.recent.Find(view, raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user)), raftfsm.View.Credential)
 	if !ok {
 		return

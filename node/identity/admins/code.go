@@ -41,7 +41,8 @@ const (
 // same code.
 func UserCode(challenge string) string {
 	sum := sha256.Sum256([]byte("sallyport user code\x00" + challenge))
-	n, digit := new(big.Int).SetBytes(sum[:]), new(big.Int)
+	n := new(big.Int).SetBytes(sum[:])
+	digit := new(big.Int)
 	letters := make([]byte, codeLetters)
 	for i := range letters {
 		n.DivMod(n, big.NewInt(int64(len(alphabet))), digit)

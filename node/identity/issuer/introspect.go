@@ -73,7 +73,8 @@ func newIntrospectionRequest(
 	}
 	form := url.Values{"token": {raw}, "token_type_hint": {"access_token"}}
 	supports := func(a raftfsm.ClientAuth) bool { return slices.Contains(metadata.clientAuths, string(a)) }
-	basic, auth := false, p.ClientAuth
+	basic := false
+	auth := p.ClientAuth
 	if auth == "" && supports(raftfsm.ClientSecretPost) && !supports(raftfsm.ClientSecretBasic) {
 		auth = raftfsm.ClientSecretPost
 	}

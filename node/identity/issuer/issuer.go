@@ -124,7 +124,8 @@ func (i *Issuers) check(
 	if err != nil {
 		return nil, err
 	}
-	token.CriticalMembers, token.WorkloadsOnly = metadata.critical, !metadata.hasSignIn
+	token.CriticalMembers = metadata.critical
+	token.WorkloadsOnly = !metadata.hasSignIn
 	return token, nil
 }
 

@@ -207,7 +207,8 @@ func (s *source) refetch(ctx context.Context) {
 // Only a fetch for a token delays the next one if it fails, so that a background fetch never costs a token its attempt.
 func (s *source) startFetch(ctx context.Context, now time.Time, forToken bool) {
 	fetchDone := make(chan struct{})
-	s.fetchDone, s.attemptTime = fetchDone, now
+	s.fetchDone = fetchDone
+	s.attemptTime = now
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), fetchTimeout)
 	task.Go(func() {
 		defer cancel()

@@ -32,7 +32,8 @@ func (l *Login) clientConfig(record *raftfsm.IdentityProvider, p *provider) (*oa
 	}
 	switch method {
 	case raftfsm.ClientSecretBasic:
-		conf.Endpoint.AuthStyle, conf.ClientSecret = oauth2.AuthStyleInHeader, secret.ExposeString()
+		conf.Endpoint.AuthStyle = oauth2.AuthStyleInHeader
+		conf.ClientSecret = secret.ExposeString()
 	case raftfsm.ClientSecretPost:
 		conf.ClientSecret = secret.ExposeString()
 	default:
@@ -54,7 +55,8 @@ func (l *Login) clientAssertion(record *raftfsm.IdentityProvider, tokenURL strin
 }
 
 func (l *Login) clientSecret(record *raftfsm.IdentityProvider) (crypto.Secret, error) {
-	id, view := raftfsm.IdentityProviderSecret(record.Name), l.store.Read()
+	id := raftfsm.IdentityProviderSecret(record.Name)
+	view := l.store.Read()
 	if now, ok := view.IdentityProvider(record.Name); ok && (now.ClientKey == nil) != (record.ClientKey == nil) {
 		return crypto.Secret{}, failed(OutcomeChanged, "the identity provider was changed during the sign-in") // a key must not be sent
 	}

@@ -201,7 +201,8 @@ func describe(err error, secrets ...string) error {
 func (l *Login) storeSession(
 	ctx context.Context, t *ticket, callback string, user raftfsm.User, session string, granted Granted,
 ) (*http.Cookie, error) {
-	text, now := randomText(), time.UnixMilli(user.LoginTime)
+	text := randomText()
+	now := time.UnixMilli(user.LoginTime)
 	s := raftfsm.Session{
 		ID: "bs-" + strings.ToLower(rand.Text()[:16]), Hash: hashOf(text), User: user.ID, Provider: session,
 		IdleTime: now.Add(idleLifetime).UnixMilli(), ExpireTime: now.Add(absoluteLifetime).UnixMilli(),

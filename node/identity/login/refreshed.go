@@ -71,7 +71,8 @@ func (f RefreshFollower) Run(ctx context.Context) {
 	var cursor scanCursor
 	scans := rate.NewLimiter(rate.Every(minScanPause), scanBurst)
 	for {
-		view, began := f.Login.store.Read(), time.Now()
+		view := f.Login.store.Read()
+		began := time.Now()
 		changed := view.WatchCredentials()
 		unstarted, refreshed := scanSignIns(view, cursor.advance(view, began))
 		pause := scanPauseFactor * time.Since(began)

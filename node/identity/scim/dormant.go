@@ -67,7 +67,8 @@ func (u users) removeDormant(r *request, a *raftfsm.SCIMUser) (*response, error)
 
 // deactivateDormant has the two steps of Server.put. Every failure asks for a retry, because the SCIM user may just have woken.
 func (u users) deactivateDormant(r *request, old *raftfsm.SCIMUser) error {
-	matched, next := u.store.Read().UsersOfPerson(old), *old
+	matched := u.store.Read().UsersOfPerson(old)
+	next := *old
 	next.Active = false
 	command := &raftfsm.DeactivateDormantSCIMUser{Time: u.now().UnixMilli(), IdP: old.IdP, ID: old.ID, AsideUntil: u.graceDeadline(&next)}
 	err := u.apply(r.Context(), "deactivate dormant account "+old.ID, command)

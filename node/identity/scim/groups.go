@@ -176,7 +176,8 @@ func (g groups) update(r *request, change func(*groupChange) error) error {
 // put stores a group's changes. Members are written as additions and removals, so that concurrent additions are not lost. With If-Match,
 // the group record is written even if it is unchanged, to detect a concurrent update.
 func (g groups) put(r *request, old *raftfsm.Group, change *groupChange) error {
-	next, now := &change.group, g.now().UnixMilli()
+	next := &change.group
+	now := g.now().UnixMilli()
 	if next.Name == "" {
 		return badRequest(invalidValue, "displayName is missing.")
 	}

@@ -121,7 +121,8 @@ func (m *membership) apply(op operation) error {
 		return err
 	}
 	if op.name == opReplace || (op.name == opRemove && op.path.values == nil && op.value == nil) {
-		m.replace, m.in = true, nil
+		m.replace = true
+		m.in = nil
 	}
 	if m.in == nil {
 		m.in = make(map[string]bool, len(ids))

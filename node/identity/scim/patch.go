@@ -182,13 +182,15 @@ func (op operation) put(old any) any {
 	if _, several := old.([]any); op.name != opAdd || !several {
 		return op.value
 	}
-	next, known := slices.Clone(valuesOf(old)), map[string]bool{}
+	next := slices.Clone(valuesOf(old))
+	known := map[string]bool{}
 	for _, v := range next {
 		known[canonicalJSON(v)] = true
 	}
 	for _, v := range valuesOf(op.value) {
 		if text := canonicalJSON(v); !known[text] {
-			known[text], next = true, append(next, v)
+			known[text] = true
+			next = append(next, v)
 		}
 	}
 	return next

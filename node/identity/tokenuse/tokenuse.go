@@ -87,7 +87,8 @@ func (u *Uses) Run(ctx context.Context) {
 
 // commit commits a report on the leader. It filters the uses again, because several nodes may report the same token.
 func (u *Uses) commit(ctx context.Context, _ cluster.Peer, uses []raftfsm.TokenUse) (struct{}, error) {
-	view, now := u.cluster.Read(), time.Now().UnixMilli()
+	view := u.cluster.Read()
+	now := time.Now().UnixMilli()
 	command := &raftfsm.UseGatewayTokens{}
 	for _, use := range uses[:min(len(uses), maxBatch)] {
 		use.Time = min(use.Time, now)

@@ -76,7 +76,8 @@ func hasIssuer(number string) bool {
 
 // isCard validates a payment card number by its issuer, its length and its Luhn check digit (ISO/IEC 7812-1 annex B).
 func isCard(s string) bool {
-	number, sum := stripSeparators(s), 0
+	number := stripSeparators(s)
+	sum := 0
 	for i := range len(number) {
 		d := int(number[len(number)-1-i] - '0')
 		if i%2 == 1 {
@@ -161,7 +162,8 @@ func isNIR(s string) bool {
 
 // isAHV validates a Swiss social security number by its EAN-13 check digit.
 func isAHV(s string) bool {
-	number, sum := stripSeparators(s), 0
+	number := stripSeparators(s)
+	sum := 0
 	for i := range len(number) {
 		sum += int(number[i]-'0') * (1 + 2*(i%2))
 	}

@@ -91,7 +91,8 @@ func unescape(text string) (decoded string, found escapes) {
 		out.WriteString(text[copied:at])
 		out.WriteRune(c)
 		at += size
-		copied, found = at, append(found, struct{ original, decoded int32 }{int32(at), int32(out.Len())})
+		copied = at
+		found = append(found, struct{ original, decoded int32 }{int32(at), int32(out.Len())})
 	}
 	if found != nil {
 		out.WriteString(text[copied:])

@@ -125,7 +125,8 @@ func locate(fields []*field, document string) (*located, error) {
 	if err != nil {
 		return nil, err
 	}
-	root, value := new(located), tree.value()
+	root := new(located)
+	value := tree.value()
 	for _, f := range fields {
 		for path := range f.path.SelectLocated(value).Paths() {
 			at := root

@@ -114,7 +114,8 @@ func (a *automaton) grow(at int32, read byte) int32 {
 	case at == 0:
 		a.first[read] = next
 	case !follows:
-		a.branches[branch(at, read)], a.states[at].branches = next, true
+		a.branches[branch(at, read)] = next
+		a.states[at].branches = true
 	}
 	a.states = append(a.states, state{read: read, follows: follows})
 	return next
@@ -132,7 +133,8 @@ func (a *automaton) link(texts []string) {
 			return
 		}
 		for i, text := range texts {
-			read, from := text[len(text)-1-steps], at[i]
+			read := text[len(text)-1-steps]
+			from := at[i]
 			at[i] = a.next(from, read)
 			s := &a.states[at[i]]
 			if from == 0 || s.back != 0 { // states at depth 1 keep the root as their failure link, and a shared suffix is already linked

@@ -30,7 +30,8 @@ func parsePath(text string) (*jsonpath.Path, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the path is not JSONPath such as $.customer.ssn or $..ssn: %s", strings.TrimPrefix(err.Error(), "jsonpath: "))
 	}
-	segments, descents := path.Query().Segments(), 0
+	segments := path.Query().Segments()
+	descents := 0
 	for _, s := range segments {
 		if s.IsDescendant() {
 			descents++

@@ -65,15 +65,18 @@ func (s *selector) objects(how wrapping) (found []extent) {
 		before := s.outcome
 		selected := len(s.selected)
 		marks := len(s.marks)
-		s.at, s.documents = from, s.documents+1
+		s.at = from
+		s.documents = s.documents + 1
 		if s.value(cursor{document: s.documents, steps: s.steps[base:], wrapping: how}); !s.failed {
-			found, at = append(found, extent{from, s.at}), s.at
+			found = append(found, extent{from, s.at})
+			at = s.at
 			continue
 		}
 		s.outcome = before
 		s.selected = s.selected[:selected]
 		s.marks = s.marks[:marks]
-		s.failed, at = false, max(at, s.failedAt) // reading the same bytes again would take quadratic time
+		s.failed = false
+		at = max(at, s.failedAt) // reading the same bytes again would take quadratic time
 	}
 	s.steps = s.steps[:base]
 	return found
@@ -95,12 +98,14 @@ func outside(text string, objects []extent) string {
 
 // mixedText redacts the objects in a string as JSON, and the rest as prose.
 func (w *rewriter) mixedText(s markedString) {
-	text, count := s.token.text, w.count
+	text := s.token.text
+	count := w.count
 	inner := rewriter{pass: w.pass, scanner: w.embedded(text), marks: s.marks}
 	hideProse := func(to int) {
 		if prose := text[inner.at:to]; prose != "" {
 			inner.cut(inner.at, to)
-			inner.out, inner.at = append(inner.out, w.hide(prose, inText)...), to
+			inner.out = append(inner.out, w.hide(prose, inText)...)
+			inner.at = to
 		}
 	}
 	for _, o := range s.objects {
@@ -219,7 +224,8 @@ func hasWords(text, name string) bool {
 
 // spaced returns the words and numbers of a text in lower case, each between spaces.
 func spaced(text string) string {
-	out, previous := []byte{' '}, ' '
+	out := []byte{' '}
+	previous := ' '
 	for _, c := range text + " " {
 		if !unicode.IsLetter(c) && !unicode.IsDigit(c) {
 			c = ' '

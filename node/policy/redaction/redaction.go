@@ -127,7 +127,8 @@ func (e *Engine) At(view raftfsm.View) Version {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	last, watch := e.current.Load(), view.WatchRedactions()
+	last := e.current.Load()
+	watch := view.WatchRedactions()
 	if last != nil && last.watch == watch {
 		return Version{last}
 	}

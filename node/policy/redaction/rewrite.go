@@ -78,9 +78,11 @@ func (w *rewriter) output() []byte {
 		return w.out
 	}
 	slices.SortFunc(w.suffixes, func(a, b insertion) int { return a.at - b.at })
-	out, copied := make([]byte, 0, len(w.out)), 0
+	out := make([]byte, 0, len(w.out))
+	copied := 0
 	for _, suffix := range w.suffixes {
-		out, copied = append(append(out, w.out[copied:suffix.at]...), suffix.text...), suffix.at
+		out = append(append(out, w.out[copied:suffix.at]...), suffix.text...)
+		copied = suffix.at
 	}
 	return append(out, w.out[copied:]...)
 }
@@ -90,7 +92,8 @@ func (w *rewriter) cut(from, to int) {
 	if w.copied == 0 {
 		w.out = slices.Grow(w.out, len(w.text)+len(w.text)/16) // replacements may be longer
 	}
-	w.out, w.copied = append(w.out, w.text[w.copied:from]...), to
+	w.out = append(w.out, w.text[w.copied:from]...)
+	w.copied = to
 }
 
 // replace writes a string in the place of text[from:to].
@@ -119,7 +122,8 @@ func (w *rewriter) mark() *mark {
 }
 
 func (w *rewriter) value(as role) {
-	first, m := w.peek(), w.mark()
+	first := w.peek()
+	m := w.mark()
 	from := w.at
 	switch {
 	case as == asErrorText, as == asWithheld:
@@ -165,7 +169,8 @@ func (w *rewriter) container(as role) {
 		contentType string
 		isBinary    bool
 	)
-	end, separator := w.at+1, "" // the end of the last token that stays
+	end := w.at + 1 // the end of the last token that stays
+	separator := ""
 	names := w.items(func(name token, index int) {
 		if m := w.mark(); m != nil && m.by != nil && m.by.Action == raftfsm.RedactionRemove {
 			w.note(m.by)
@@ -183,7 +188,8 @@ func (w *rewriter) container(as role) {
 			}
 			end, separator = name.to, ":"
 		}
-		from, role := w.at, as
+		from := w.at
+		role := as
 		if as != asData {
 			role = w.itemRole(as, name.text, index, w.text[w.at] == '"')
 		}
@@ -233,7 +239,8 @@ func (w *rewriter) stringValue(s markedString, as role) {
 	text := t.text
 	content, isJSON := w.nested(text)
 	if isJSON = isJSON && s.objects == nil; isJSON {
-		before, inner := w.outcome, rewriter{pass: w.pass, scanner: content, marks: s.marks, out: w.rewritten[w.nesting][:0]}
+		before := w.outcome
+		inner := rewriter{pass: w.pass, scanner: content, marks: s.marks, out: w.rewritten[w.nesting][:0]}
 		isJSON = (s.marks != nil && !s.irregular && inner.replaceMarks()) || inner.document(asData)
 		w.rewritten[w.nesting] = inner.out
 		if !isJSON {
@@ -246,7 +253,8 @@ func (w *rewriter) stringValue(s markedString, as role) {
 	}
 	if !isJSON && as == asFreeText {
 		if notice := w.checkFreeText(text, s.objects); notice != "" {
-			text, s.objects = notice, nil
+			text = notice
+			s.objects = nil
 		}
 	}
 	if s.objects != nil {

@@ -61,7 +61,8 @@ func (s *scanner) fail() {
 	if !s.failed {
 		s.failedAt = min(s.at, len(s.text))
 	}
-	s.failed, s.at = true, len(s.text)
+	s.failed = true
+	s.at = len(s.text)
 }
 
 // finish reports whether the text was exactly one valid value.
@@ -97,7 +98,8 @@ const member = -1
 func (s *scanner) items(read func(name token, index int)) (names []string) {
 	const few = 16 // up to this many names, searching a list is faster than a map
 	var many map[string]bool
-	closing, base := s.text[s.at]+2, len(s.names) // in ASCII, '}' is '{'+2 and ']' is '['+2
+	closing := s.text[s.at] + 2 // in ASCII, '}' is '{'+2 and ']' is '['+2
+	base := len(s.names)
 	s.at++
 	s.depth++
 	for count := 0; !s.failed && s.peek() != closing; count++ {
@@ -151,7 +153,8 @@ func (s *scanner) skip() string {
 
 // literal reads true, false, null or a number, and returns the text of a number.
 func (s *scanner) literal() (number string) {
-	from, words := s.at, [...]string{"true", "false", "null", "NaN", "Infinity", "-Infinity"}
+	from := s.at
+	words := [...]string{"true", "false", "null", "NaN", "Infinity", "-Infinity"}
 	for i, word := range words {
 		if (i < 3 || s.isLenient) && strings.HasPrefix(s.text[from:], word) {
 			s.at += len(word)
@@ -194,14 +197,16 @@ func (s *scanner) digits() {
 // quoted reads a string. Unless that has escapes, the token's text is a part of the document and not a copy.
 func (s *scanner) quoted() token {
 	s.expect('"')
-	text, from := s.text, s.at
+	text := s.text
+	from := s.at
 	at := skipPlain(text, from)
 	if at < len(text) && text[at] == '"' {
 		s.at = at + 1
 		return token{from: from - 1, to: s.at, text: text[from:at]}
 	}
 	s.decoded = slices.Grow(s.decoded[:0], len(text)-from)
-	decoded, requote := append(s.decoded, text[from:at]...), false
+	decoded := append(s.decoded, text[from:at]...)
+	requote := false
 	for at+1 < len(text) && text[at] == '\\' {
 		c, size := rune(shortEscape(text[at+1])), len(`\n`)
 		if c == 0 {
@@ -209,7 +214,8 @@ func (s *scanner) quoted() token {
 				break
 			}
 		}
-		decoded, requote = utf8.AppendRune(decoded, c), requote || c == '/' || size > len(`\n`)
+		decoded = utf8.AppendRune(decoded, c)
+		requote = requote || c == '/' || size > len(`\n`)
 		decoded, at = appendPlain(decoded, text, at+size)
 	}
 	s.at = at

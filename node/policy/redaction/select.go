@@ -117,7 +117,8 @@ func (s *selector) protocolValue(as role) {
 }
 
 func (s *selector) protocolItem(parent role, name string, index int) {
-	from, isOfResult := s.at, parent == asResult && s.depth == 1
+	from := s.at
+	isOfResult := parent == asResult && s.depth == 1
 	switch {
 	case index == member && !s.isDefined(parent, name): // the object that has the member is the root
 		s.documents++
@@ -167,7 +168,8 @@ func (s *selector) document(number int, hiddenBy claim, how wrapping) {
 
 // root returns the cursor at the start of the fields' paths, and pushes its steps. document makes the root from the next value.
 func (s *selector) root(number int, document func(value string) string) cursor {
-	c, base := cursor{document: number}, len(s.steps)
+	c := cursor{document: number}
+	base := len(s.steps)
 	var general []*field
 	for f := range s.rules.fields() {
 		if f.needsTree() {
@@ -203,7 +205,8 @@ func (s *selector) value(c cursor) {
 
 // item advances the paths from a value to one of its members or elements, and reads that.
 func (s *selector) item(parent *cursor, name string, index int) {
-	base, from := len(s.steps), s.at
+	base := len(s.steps)
+	from := s.at
 	located := parent.located.item(name, index)
 	own := claim{document: parent.document}
 	if located != nil {
@@ -271,11 +274,13 @@ func (s *selector) jsonText(t token, hiddenBy claim, how wrapping) bool {
 	if !mayBeJSON {
 		return false
 	}
-	before, selected := s.outcome, len(s.selected)
+	before := s.outcome
+	selected := len(s.selected)
 	inner := selector{selection: s.selection, scanner: content}
 	s.documents++
 	if inner.document(s.documents, hiddenBy, how); !inner.finish() {
-		s.outcome, s.selected = before, s.selected[:selected]
+		s.outcome = before
+		s.selected = s.selected[:selected]
 		return false
 	}
 	s.irregular = s.irregular || inner.irregular

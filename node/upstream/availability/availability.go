@@ -76,7 +76,8 @@ func (t *Tracker) update(u *raftfsm.Upstream, change func(*record)) {
 }
 
 func (r *record) add(failed uint32) {
-	r.failed, r.calls = (r.failed<<1|failed)&(1<<window-1), min(r.calls+1, window)
+	r.failed = (r.failed<<1 | failed) & (1<<window - 1)
+	r.calls = min(r.calls+1, window)
 }
 
 func (r *record) forgetCalls() {
@@ -128,7 +129,8 @@ func (r *record) addFailure(err error, now time.Time) {
 	var outage Outage
 	isOutage := errors.As(err, &outage) && outage.IsOutage()
 	r.add(1)
-	r.hasOutage, r.probeFailed = isOutage, r.probeFailed || isOutage
+	r.hasOutage = isOutage
+	r.probeFailed = r.probeFailed || isOutage
 	r.status = status
 	r.lastFailure = now
 	r.reason = err.Error()

@@ -35,7 +35,8 @@ func (t *Tracker) FailedFor(u *raftfsm.Upstream, caller string, err error, now t
 			r.addFailure(err, now)
 		}
 		if r.failed == 0 { // an unknown condition must not claim that there was no call
-			r.lastFailure, r.reason = now, err.Error()
+			r.lastFailure = now
+			r.reason = err.Error()
 		}
 	})
 }

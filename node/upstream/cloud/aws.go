@@ -112,7 +112,8 @@ func (x Exchange) awsSession(ctx context.Context) (tokenclient.Response, error) 
 		form.Set("WebIdentityToken", r.secret.ExposeString())
 		r.body = []byte(form.Encode())
 	} else {
-		r.secret, r.body = x.Key, []byte(form.Encode())
+		r.secret = x.Key
+		r.body = []byte(form.Encode())
 		err = signForSTS(&AWSKey{ID: u.ClientID, Secret: x.Key}, r, u.Cloud.Region)
 	}
 	if err != nil {

@@ -50,7 +50,8 @@ func (x Exchange) googleIDToken(ctx context.Context) (tokenclient.Response, erro
 // googleKeyRequest builds a JWT bearer grant (RFC 7523) with the service account's key. Google responds with an ID token if the grant has a
 // target_audience.
 func (x Exchange) googleKeyRequest(_ context.Context, audience string) (request, error) {
-	u, now := x.Upstream, time.Now()
+	u := x.Upstream
+	now := time.Now()
 	endpoint := cmp.Or(u.TokenURL, googleTokenURL)
 	private, err := pemfile.PrivateKey(x.Key.Expose())
 	if err != nil {

@@ -59,7 +59,8 @@ func (c *Client) ProtectedResource(ctx context.Context, resourceURL string, chal
 func resourceLocations(u *url.URL, fromChallenge string) []resourceLocation {
 	origin := u.Scheme + "://" + strings.ToLower(u.Host)
 	path := strings.TrimSuffix(u.EscapedPath(), "/")
-	own, query := []string{origin + path}, ""
+	own := []string{origin + path}
+	query := ""
 	if u.RawQuery != "" {
 		query = "?" + u.RawQuery
 		own = append(own, origin+u.EscapedPath()+query)

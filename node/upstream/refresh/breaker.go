@@ -113,7 +113,8 @@ func (b *breaker) awaitTurn(ctx context.Context, w turn) *ticket {
 		var changed <-chan struct{}
 		task.Locked(&b.mu, func() {
 			b.learnFrom(history)
-			t, changed = b.tryAdmit(w, history.accounts), b.changed
+			t = b.tryAdmit(w, history.accounts)
+			changed = b.changed
 		})
 		if t != nil {
 			return t
@@ -140,7 +141,8 @@ func (b *breaker) tryAdmit(w turn, accounts int) *ticket {
 		if b.trialActive || (!w.isForced && !b.mayTry(w)) {
 			return nil
 		}
-		t.trial, b.trialActive = true, true
+		t.trial = true
+		b.trialActive = true
 	case w.kind == singleUse && !w.isAwaited && b.awaited > 0:
 		return nil
 	case !w.isForced && b.needsProbe(w.credential):
@@ -183,7 +185,8 @@ func (b *breaker) mayTry(w turn) bool {
 
 // trialTime returns the earliest time of the next trial, according to the last probe. Even probes that always fail only delay it.
 func (b *breaker) trialTime() time.Time {
-	afterPause, firstSign := b.failedAt.Add(b.pause), b.probe.since
+	afterPause := b.failedAt.Add(b.pause)
+	firstSign := b.probe.since
 	if b.isOpen() {
 		firstSign = b.openedAt
 	}
@@ -226,7 +229,8 @@ func (b *breaker) recordFailure(at time.Time) {
 	if !b.isOpen() {
 		b.openedAt = at
 	}
-	b.failedAt, b.pause = at, min(max(firstPause, 2*b.pause), maxPause)
+	b.failedAt = at
+	b.pause = min(max(firstPause, 2*b.pause), maxPause)
 	b.epoch++
 }
 
@@ -279,7 +283,8 @@ func (t *ticket) finish(c *raftfsm.Credential, f *Failure) {
 	if t == nil {
 		return
 	}
-	e, isLoss := noEvidence, f != nil && f.isUnknown() && (t.kind != reusable || c.Failures == 0)
+	e := noEvidence
+	isLoss := f != nil && f.isUnknown() && (t.kind != reusable || c.Failures == 0)
 	switch {
 	case f == nil:
 		e = endpointWorks

@@ -38,7 +38,8 @@ func (r *Refresher) historyOf(url string) endpointHistory {
 	if now.Before(s.expires) {
 		return s.byURL[url]
 	}
-	s.expires, s.byURL = now.Add(quietPeriod), map[string]endpointHistory{}
+	s.expires = now.Add(quietPeriod)
+	s.byURL = map[string]endpointHistory{}
 	for c := range r.Store.Read().Credentials() {
 		if len(c.RefreshHash) == 0 || c.ModifyTime > now.UnixMilli() { // a time in the future comes from a node with a wrong clock
 			continue

@@ -59,7 +59,8 @@ func (r *Refresher) deliver(ctx context.Context, done *raftfsm.CompleteRefresh) 
 			if next == nil {
 				return
 			}
-			resealed, done = next != done, next
+			resealed = next != done
+			done = next
 		case errors.Is(err, raftfsm.ErrInvalid):
 			r.Logger.Error("the cluster rejected the result of a token refresh", "credential", done.Credential, "error", err)
 			done = withoutDetails(done)

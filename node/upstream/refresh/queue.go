@@ -223,7 +223,8 @@ func (r *Refresher) isStillDue(q *queue, c *raftfsm.Credential) bool {
 // Force refreshes a credential in the background, ahead of its queue and as a trial if refreshes are paused. It does nothing unless this
 // node leads and c is still the current generation.
 func (r *Refresher) Force(c *raftfsm.Credential) {
-	q, requested := r.queueFor(c), time.Now()
+	q := r.queueFor(c)
+	requested := time.Now()
 	isWanted := func() bool { return time.Since(requested) < sendTimeout && r.isStillDue(q, c) }
 	r.work.Go(func() {
 		w := turn{credential: c, kind: q.key.kind, isForced: true, isAwaited: true, isWanted: isWanted}

@@ -135,7 +135,8 @@ func (r *Refresher) Renew(ctx context.Context, credential string, after uint64) 
 			continue
 		}
 		if !requested {
-			requested, failures = true, c.Failures
+			requested = true
+			failures = c.Failures
 			if c.Attempt == nil {
 				if r.inBackoff(c) {
 					next := time.UnixMilli(c.RefreshTime).UTC().Format(time.RFC3339)
@@ -146,7 +147,8 @@ func (r *Refresher) Renew(ctx context.Context, credential string, after uint64) 
 		}
 		err := r.awaitChange(ctx, view.WatchCredential(credential), c) // a watch on a later view could miss a change
 		if errors.Is(err, errNodeUnreachable) {
-			requested, err = false, r.takeOver(ctx, c)
+			requested = false
+			err = r.takeOver(ctx, c)
 		}
 		if err != nil {
 			return err

@@ -16,7 +16,8 @@ const assumedLifetime = time.Hour
 func Times(now, expires time.Time) (expireTime, refreshTime int64) {
 	life := assumedLifetime
 	if !expires.IsZero() {
-		life, expireTime = max(expires.Sub(now), time.Millisecond), expires.UnixMilli()
+		life = max(expires.Sub(now), time.Millisecond)
+		expireTime = expires.UnixMilli()
 	}
 	early := life/5 + rand.N(life/10+1)
 	return expireTime, now.Add(max(life-early, time.Second)).UnixMilli()

@@ -16,7 +16,8 @@ const rescanInterval = time.Minute
 // because the new settings may allow their refresh tokens to be sent again.
 func (r *Refresher) watchReuseRules(ctx context.Context) {
 	for {
-		view, scanned := r.Store.Read(), time.Now()
+		view := r.Store.Read()
+		scanned := time.Now()
 		upstreams, providers := view.WatchUpstreams(), view.WatchIdentityProviders()
 		for c := range view.Credentials() {
 			// Skip credentials with a RefreshTime: their refresh token is already being sent a second time.

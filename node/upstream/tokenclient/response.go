@@ -59,7 +59,8 @@ func (r Request) refusal(got reply, m members, unparsed error, now time.Time) *E
 	delay, delayGiven := retryAfter(got.header, now)
 	verdict, code := r.Profile.Classify(provider.Reply{Status: got.status, Members: m.scalars(), RetryAfter: delayGiven})
 	e := &Error{Outcome: Refused, Verdict: verdict, Status: got.status, Code: code, RetryAfter: delay}
-	e.Description, e.Claims = m.description(got.sent, code), m.claims(got.sent)
+	e.Description = m.description(got.sent, code)
+	e.Claims = m.claims(got.sent)
 	e.Consent = m.scalars()["suberror"] == consentRequired || code == consentRequired
 	if got.status/100 == 2 {
 		e.RefreshToken = m.refreshToken()

@@ -66,7 +66,8 @@ func WatchKey[T any](db *DB, x Index[T], key string) *Signal {
 func (db *DB) watch(space keyspace, key string) *Signal {
 	h := db.history
 	h.mu.Lock()
-	latest, nextChange := h.latest, h.keys.signal(space, key)
+	latest := h.latest
+	nextChange := h.keys.signal(space, key)
 	h.mu.Unlock() // a key can have many records, and comparing them must not hold up a commit
 	if latest != nil && db.hasSameRecords(latest, space, key) {
 		return nextChange
