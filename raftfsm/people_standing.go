@@ -54,6 +54,15 @@ func (v View) BlockOf(u *User) Block {
 	return block
 }
 
+// judgeUser returns the standing of a user, and the committed block, if any, that explains it. One person can have several user ids, and a
+// new id must not let them escape a revocation. So judgeUser reads the user's own record, the records of their aliases and, if the user has
+// no SCIM user of their own, the SCIM users that match by name and the users whom the active ones link. The latest revocation among these
+// users applies, and a pending revocation of any of them blocks the user. If there are several blocks, a disabled user is reported first,
+// then a deactivated or deleted SCIM user, and then a suspension.
+//
+// For example, Alice is suspended while her id is made from her sub claim. An operator then sets spec.claims.user to email, so her next
+// token has a new id, with no stored record. The token still has the same sub claim, which makes the old id an alias. The new id is
+// therefore blocked, and Block.Suspended names the old one.
 func (v View) judgeUser(given *User) (standing Standing, block Block) {
 	u := *given
 	if stored, ok := v.User(u.ID); ok && stored != given {
