@@ -155,8 +155,7 @@ func (s Self) validate() error {
 		}
 	}
 	u, err := url.Parse(s.URL)
-	if err != nil || len(s.URL) > maxURL || u.Scheme != "https" || u.Host == "" || u.User != nil || u.Path != "" || u.RawQuery != "" ||
-		u.Fragment != "" {
+	if err != nil || len(s.URL) > maxURL || !isHTTPSOrigin(u) {
 		return fmt.Errorf("%.80q is not a valid node URL: use a form such as https://gateway.example:8443", s.URL)
 	}
 	if len(s.Version) > maxVersion {
@@ -168,4 +167,10 @@ func (s Self) validate() error {
 		}
 	}
 	return nil
+}
+
+// isHTTPSOrigin reports whether u has only the scheme https, a host and an optional port.
+func isHTTPSOrigin(u *url.URL) bool {
+	hasExtraParts := u.User != nil || u.Path != "" || u.RawQuery != "" || u.Fragment != ""
+	return u.Scheme == "https" && u.Host != "" && !hasExtraParts
 }

@@ -82,7 +82,9 @@ func (mb *membership) reconcile(healthy map[string]time.Duration, began time.Dur
 		return mb.writer.handOver(r, "")
 	}
 	for id, suffrage := range present {
-		if m, ok := view.Node(id); ok && !m.Removed() && !mb.tree.isFollower(id) && (m.Role == raftfsm.RoleVoter || suffrage != raft.Voter) {
+		m, ok := view.Node(id)
+		belongsInRaft := ok && !m.Removed() && !mb.tree.isFollower(id)
+		if belongsInRaft && (m.Role == raftfsm.RoleVoter || suffrage != raft.Voter) {
 			continue
 		}
 		return mb.dismiss(r, view, id)
@@ -115,7 +117,8 @@ func isReadyToLead(r receivedReport) bool {
 func (mb *membership) liveVoter(present map[string]raft.ServerSuffrage, isSuitable func(receivedReport) bool) string {
 	for id, suffrage := range present {
 		got, ok := mb.reports.latest(id)
-		if suffrage == raft.Voter && id != mb.id && ok && mb.bootTime()-got.at < mb.liveness.liveFor() && isSuitable(got) {
+		isOtherVoter := suffrage == raft.Voter && id != mb.id
+		if isOtherVoter && ok && mb.bootTime()-got.at < mb.liveness.liveFor() && isSuitable(got) {
 			return id
 		}
 	}

@@ -85,7 +85,9 @@ func (rt *router) authenticate(ctx context.Context) (Peer, error) {
 }
 
 func checkCaller(route rpc.Route, from Peer) error {
-	if route.Callers == rpc.Anyone || (route.Callers == rpc.Members && from.ID != "") || (route.Callers == rpc.Voters && from.IsVoter()) {
+	admittedAsMember := route.Callers == rpc.Members && from.ID != ""
+	admittedAsVoter := route.Callers == rpc.Voters && from.IsVoter()
+	if route.Callers == rpc.Anyone || admittedAsMember || admittedAsVoter {
 		return nil
 	}
 	return fmt.Errorf("%w: only %s may send the request %s", ErrRefused, route.Callers, route.Pattern)

@@ -230,7 +230,8 @@ func (s *PeerSocket) RTT(peer string) (rtt time.Duration, ok bool) {
 	defer s.mu.Unlock()
 	var newest *quic.Conn
 	for conn, l := range s.live {
-		if l.peer == peer && peer != "" && conn.Context().Err() == nil && (newest == nil || l.number > s.live[newest].number) {
+		isOpenToPeer := l.peer == peer && peer != "" && conn.Context().Err() == nil
+		if isOpenToPeer && (newest == nil || l.number > s.live[newest].number) {
 			newest = conn
 		}
 	}

@@ -164,7 +164,8 @@ func (a *Archive) Load(r io.Reader) (*raftfsm.State, error) {
 // checkState verifies that the state matches the archive's metadata.
 func (a *Archive) checkState(v raftfsm.View) error {
 	c, ok := v.Cluster()
-	if !ok || c.ID != a.Meta.Cluster || c.Incarnation != a.Meta.Incarnation || v.Index() != a.Meta.Index || CountRecords(v) != a.Meta.Records {
+	isSameCluster := ok && c.ID == a.Meta.Cluster && c.Incarnation == a.Meta.Incarnation
+	if !isSameCluster || v.Index() != a.Meta.Index || CountRecords(v) != a.Meta.Records {
 		return fmt.Errorf("%w: %s and %s describe different states", ErrDamaged, nameMeta, nameState)
 	}
 	return nil

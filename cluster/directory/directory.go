@@ -397,7 +397,8 @@ func ValidateAddress(address string) error {
 	const maxAddress = 300
 	host, port, err := net.SplitHostPort(address)
 	number, numberErr := strconv.ParseUint(port, 10, 16)
-	if err != nil || numberErr != nil || number == 0 || host == "" || len(address) > maxAddress {
+	hasPort := err == nil && numberErr == nil && number != 0
+	if !hasPort || host == "" || len(address) > maxAddress {
 		return fmt.Errorf("%.80q is not host:port", address)
 	}
 	return nil

@@ -65,7 +65,8 @@ func (f *Tracker) ageOf(p *check) (age time.Duration, ok bool) {
 	}
 	age = f.boot() - p.boot
 	drift := f.wall().Sub(p.wall) - age
-	if p.epoch != f.epoch.Load() || p.epoch%2 != 0 || age < 0 || drift > maxClockStep || drift < -maxClockStep {
+	clockJumped := age < 0 || drift > maxClockStep || drift < -maxClockStep
+	if p.epoch != f.epoch.Load() || p.epoch%2 != 0 || clockJumped {
 		return age, false
 	}
 	return age, true

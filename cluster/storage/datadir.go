@@ -143,8 +143,9 @@ func (d *DataDir) readMarker(id, fallback string) error {
 	if err := format.Check("data directory "+d.Path, m.Format, known); err != nil {
 		return err
 	}
-	if _, err := os.Stat(LogPath(d.Path)); id == "" && m.Cluster == "" && errors.Is(err, fs.ErrNotExist) &&
-		nodeid.Name(fallback) != fallback && nodeid.Name(fallback) != nodeid.Name(m.Node) {
+	_, logErr := os.Stat(LogPath(d.Path))
+	neverJoined := m.Cluster == "" && errors.Is(logErr, fs.ErrNotExist)
+	if id == "" && neverJoined && nodeid.Name(fallback) != fallback && nodeid.Name(fallback) != nodeid.Name(m.Node) {
 		id = fallback // the node never joined and is retrying under another name
 	}
 	if id != "" && id != m.Node {

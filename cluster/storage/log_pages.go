@@ -115,8 +115,9 @@ func (c *pageCheck) page(id uint64, kinds uint16) (content []byte, flags uint16,
 	}
 	flags = binary.NativeEndian.Uint16(header[8:])
 	pages := 1 + uint64(binary.NativeEndian.Uint32(header[12:]))
-	if binary.NativeEndian.Uint64(header) != id || flags&^kinds != 0 || flags&(flags-1) != 0 || flags == 0 || id+pages > c.high ||
-		(id+pages)*c.pageSize > c.size {
+	hasOneKind := flags&^kinds == 0 && flags&(flags-1) == 0 && flags != 0
+	isInBounds := id+pages <= c.high && (id+pages)*c.pageSize <= c.size
+	if binary.NativeEndian.Uint64(header) != id || !hasOneKind || !isInBounds {
 		return nil, 0, fmt.Errorf("the header of page %d is corrupt", id)
 	}
 	for i := range pages {

@@ -473,7 +473,10 @@ func SameID(a, b jsontext.Value) bool {
 	if bytes.Equal(a, b) {
 		return true
 	}
-	return len(a) > 0 && len(b) > 0 && (a.Kind() == '"' || b.Kind() == '"') && plainID(a) == plainID(b)
+	if len(a) == 0 || len(b) == 0 {
+		return false
+	}
+	return (a.Kind() == '"' || b.Kind() == '"') && plainID(a) == plainID(b)
 }
 
 func plainID(id jsontext.Value) string {

@@ -285,7 +285,8 @@ func (c *ReplyCopier) open(object bool) error {
 		c.object[c.depth] = object
 		c.expectKey = object
 	}
-	if object && c.depth == 3 && c.object[2] && strings.EqualFold(c.name[1], "result") && strings.EqualFold(c.name[2], "_meta") {
+	isNestedObject := object && c.depth == 3 && c.object[2]
+	if isNestedObject && strings.EqualFold(c.name[1], "result") && strings.EqualFold(c.name[2], "_meta") {
 		c.inMeta, c.meta = true, metaCopier{held: c.scratch[2][:0]}
 	}
 	return nil
@@ -308,10 +309,14 @@ func (c *ReplyCopier) begin() {
 		c.capture = scalarToolError
 	case c.depth == 2 && c.name[1] == "result" && c.name[2] == "resultType":
 		c.capture = scalarResultType
-	case c.depth == 2 && c.name[1] == "result" && (c.name[2] == MemberState || c.name[2] == MemberTask) && c.seal.Seals(c.name[2]):
+	case c.depth == 2 && c.name[1] == "result" && isSealable(c.name[2]) && c.seal.Seals(c.name[2]):
 		c.sawTask = c.sawTask || c.name[2] == MemberTask
 		c.capture = scalarSealed
 	}
+}
+
+func isSealable(member string) bool {
+	return member == MemberState || member == MemberTask
 }
 
 // take inspects a buffered value, and returns the bytes to forward in its place.

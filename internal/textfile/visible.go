@@ -13,7 +13,8 @@ func Visible(text string) string {
 	var out strings.Builder
 	for _, c := range text {
 		blank := c == brailleBlank || unicode.In(c, unicode.Variation_Selector, unicode.Other_Default_Ignorable_Code_Point)
-		if (blank || !unicode.IsPrint(c)) && c != '\t' && c != '\n' && c != '\r' {
+		isTabOrLineBreak := c == '\t' || c == '\n' || c == '\r'
+		if (blank || !unicode.IsPrint(c)) && !isTabOrLineBreak {
 			fmt.Fprintf(&out, "[%U]", c)
 		} else {
 			out.WriteRune(c)

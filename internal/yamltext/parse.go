@@ -224,7 +224,8 @@ func copyingMistake(text string) error {
 		}
 		bare := strings.TrimLeft(line, " ")
 		if i := strings.IndexFunc(line, func(r rune) bool {
-			return r != ' ' && r != '\n' && r != '\r' && r != '\t' && (unicode.IsSpace(r) || unicode.Is(unicode.Cf, r))
+			isOrdinarySpace := r == ' ' || r == '\n' || r == '\r' || r == '\t'
+			return !isOrdinarySpace && (unicode.IsSpace(r) || unicode.Is(unicode.Cf, r))
 		}); i >= 0 {
 			r, _ := utf8.DecodeRuneInString(line[i:])
 			return at(i, "has %U, an invisible character or unusual space: delete it and retype the line", r)

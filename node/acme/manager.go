@@ -164,7 +164,10 @@ func (m *Manager) wanted(o *raftfsm.ACMEOrder, allowed []string) []string {
 	// certificate still covers is dropped as late as possible.
 	failed := o.Failure.Name
 	if rest := without(allowed, failed); len(o.Names) > 1 && len(rest) > 0 {
-		if (due && urgent) || (!covers(leaf, failed) && (due || !covers(leaf, rest...))) {
+		if due && urgent {
+			return rest
+		}
+		if !covers(leaf, failed) && (due || !covers(leaf, rest...)) {
 			return rest
 		}
 	}

@@ -71,7 +71,10 @@ func (r Responder) lookup(view raftfsm.View, matches func(*raftfsm.ACMEChallenge
 		// The challenge of a non-voting node (an edge) is answered only by that node. An edge chooses its own name, so it could otherwise get a
 		// certificate for any name that routes to another node. The exceptions are the names that owners have given to many nodes.
 		m, ok := view.Node(o.Node)
-		if ok && (m.Role == raftfsm.RoleVoter || o.Node == r.Node || m.SharesName || o.Challenge.Name == view.MCPHost()) {
+		if !ok {
+			continue
+		}
+		if m.Role == raftfsm.RoleVoter || o.Node == r.Node || m.SharesName || o.Challenge.Name == view.MCPHost() {
 			found, newest = o.Challenge, o.ModifyIndex
 		}
 	}

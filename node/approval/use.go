@@ -67,7 +67,8 @@ func (s *Service) spend(ctx context.Context, from cluster.Peer, u Use) (none str
 func IsUsable(view raftfsm.View, a *raftfsm.Approval, u Use, now time.Time) bool {
 	isAwaited := len(a.Continuation) > 0 && bytes.Equal(a.Continuation, u.Continuation)
 	isGranted := a.State == raftfsm.ApprovalApproved || (a.State == raftfsm.ApprovalUsed && isAwaited)
-	return isGranted && a.Rounds == u.Round && u.Round < maxRounds && !hasLapsed(a, now) && !isVoid(view, a, now)
+	isValidRound := a.Rounds == u.Round && u.Round < maxRounds
+	return isGranted && isValidRound && !hasLapsed(a, now) && !isVoid(view, a, now)
 }
 
 // Outcome is what became of a call that has spent its approval.

@@ -111,9 +111,14 @@ func firstText(line []byte, name string) string {
 
 // skips reports, faster than decoding could, that a line does not match.
 func (f *Filter) skips(line []byte) bool {
-	return (f.ids != nil && !f.ids[firstText(line, `"id":"`)]) ||
-		(f.SlowerThan > 0 && isQuick(line, f.SlowerThan)) ||
-		(f.Only == OnlyFailures && bytes.Contains(line, []byte(`"status":"ok"`))) // an outcome has no arguments that could contain this text
+	if f.ids != nil && !f.ids[firstText(line, `"id":"`)] {
+		return true
+	}
+	if f.SlowerThan > 0 && isQuick(line, f.SlowerThan) {
+		return true
+	}
+	// An outcome has no arguments that could contain this text.
+	return f.Only == OnlyFailures && bytes.Contains(line, []byte(`"status":"ok"`))
 }
 
 // addOutcomes copies its outcome into each record of an allowed request. records must be sorted by time.

@@ -87,7 +87,9 @@ func (f *Filter) literals() (texts [][]byte) {
 
 // mayHave reports whether a block may contain a matching record, judging by its time range and Bloom filter.
 func (f *Filter) mayHave(b block) bool {
-	if b.Since != 0 && ((!f.Until.IsZero() && b.Since >= f.Until.UnixNano()) || (!f.Since.IsZero() && b.Until < f.Since.UnixNano())) {
+	isTooNew := !f.Until.IsZero() && b.Since >= f.Until.UnixNano()
+	isTooOld := !f.Since.IsZero() && b.Until < f.Since.UnixNano()
+	if b.Since != 0 && (isTooNew || isTooOld) {
 		return false
 	}
 	if b.Damaged || len(b.Terms) == 0 {

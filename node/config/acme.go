@@ -40,7 +40,8 @@ func (a *ACME) addFlags(flags *pflag.FlagSet) {
 func (n Node) validateACME() error {
 	a := n.ACME
 	if a.Email == "" {
-		if a.CACert != "" || a.EABKeyID != "" || a.EABKeyFile != "" || (a.Directory != "" && a.Directory != letsEncrypt) {
+		hasCustomDirectory := a.Directory != "" && a.Directory != letsEncrypt
+		if a.CACert != "" || a.EABKeyID != "" || a.EABKeyFile != "" || hasCustomDirectory {
 			return errors.New("an ACME server is configured but acme is not set: give it the email address of the account")
 		}
 		return nil

@@ -130,11 +130,16 @@ func (n Node) validateAdvertise() error {
 		return nil
 	}
 	u, err := url.Parse(n.Advertise)
-	if err != nil || u.Scheme != "https" || u.Host == "" || u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" ||
-		u.Fragment != "" {
+	if err != nil || !isHTTPSOrigin(u) {
 		return fmt.Errorf("advertise %q: is not an https URL without a path, such as https://gateway.example:8443", n.Advertise)
 	}
 	return nil
+}
+
+// isHTTPSOrigin reports whether u has only the scheme https, a host and an optional port. Trailing slashes are allowed.
+func isHTTPSOrigin(u *url.URL) bool {
+	hasExtraParts := u.User != nil || strings.Trim(u.Path, "/") != "" || u.RawQuery != "" || u.Fragment != ""
+	return u.Scheme == "https" && u.Host != "" && !hasExtraParts
 }
 
 // Proxies parses TrustedProxies. A single address becomes a prefix of full length.
@@ -209,8 +214,7 @@ func (n Node) validateLimits() error {
 	if n.ReplaceDeadVoter < 0 || (n.ReplaceDeadVoter > 0 && n.ReplaceDeadVoter < time.Minute) {
 		found = append(found, fmt.Errorf("replace-dead-voter %s: must be at least 1m, or 0 for never", n.ReplaceDeadVoter))
 	}
-	if u, err := url.Parse(n.OTLPEndpoint); err != nil ||
-		(n.OTLPEndpoint != "" && (u.Host == "" || (u.Scheme != "http" && u.Scheme != "https"))) {
+	if n.OTLPEndpoint != "" && !isHTTPURL(n.OTLPEndpoint) {
 		found = append(found, fmt.Errorf("otlp-endpoint %q: is not a URL such as http://127.0.0.1:4318", n.OTLPEndpoint))
 	}
 	if n.Console != ConsoleOn && n.Console != ConsoleReadOnly && n.Console != ConsoleOff {
@@ -229,4 +233,9 @@ func (n Node) validateLimits() error {
 		found = append(found, fmt.Errorf("preset %q: is not one-region or many-regions", n.Preset))
 	}
 	return errors.Join(found...)
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && (u.Scheme == "http" || u.Scheme == "https")
 }

@@ -20,7 +20,10 @@ type CallObserver func(*raftfsm.Upstream, upstream.Call)
 
 // observe ignores the requests that got no permit, and the failures for which a caller, a credential or the gateway is responsible.
 func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, failure *pipeline.Error) {
-	if o == nil || !out.IsUse || !req.WantsResponse() || req.IsAggregate() || isAnsweredBySession(req) {
+	if o == nil || !out.IsUse {
+		return
+	}
+	if !req.WantsResponse() || req.IsAggregate() || isAnsweredBySession(req) {
 		return
 	}
 	u := req.Upstream
@@ -96,6 +99,8 @@ func (a failedAnswer) classify(u *raftfsm.Upstream) upstream.CallOutcome {
 
 // isAnsweredBySession reports whether the session that the gateway keeps answers a request, which then shows nothing about the upstream.
 func isAnsweredBySession(req *pipeline.Request) bool {
-	return req.Session.IsLocal() &&
-		(req.Is("ping") || req.Is("logging/setLevel") || req.Is("resources/subscribe") || req.Is("resources/unsubscribe"))
+	if !req.Session.IsLocal() {
+		return false
+	}
+	return req.Is("ping") || req.Is("logging/setLevel") || req.Is("resources/subscribe") || req.Is("resources/unsubscribe")
 }

@@ -129,8 +129,10 @@ func (f Facts) WithGroups(groups []string) Facts {
 
 // MayBeIn reports whether any reading has the user in a group of their own identity provider, or the groups are unknown.
 func (f *Facts) MayBeIn(group string) bool {
-	return f.GroupsUnknown != "" || slices.Contains(f.Groups, group) ||
-		(f.Doubts != nil && (slices.Contains(f.Doubts.ClaimedGroups, group) || slices.Contains(f.Doubts.FormerGroups, group)))
+	if f.GroupsUnknown != "" || slices.Contains(f.Groups, group) {
+		return true
+	}
+	return f.Doubts != nil && (slices.Contains(f.Doubts.ClaimedGroups, group) || slices.Contains(f.Doubts.FormerGroups, group))
 }
 
 // HasSameReading reports whether two sets of facts are equal apart from their doubts.

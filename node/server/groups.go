@@ -30,7 +30,8 @@ func needsFreshGroups(view raftfsm.View, rules *policy.Engine, a *raftfsm.Author
 	setName, isSet := strings.CutPrefix(name, "sets/")
 	set, setExists := view.Toolset(setName)
 	for u := range view.Upstreams() {
-		covered := name == "" || name == u.Name || (isSet && setExists && toolset.Covers(set, u))
+		isNamed := name == "" || name == u.Name
+		covered := isNamed || (isSet && setExists && toolset.Covers(set, u))
 		r.Upstream = u.Name
 		if covered && rules.UnknownFacts(r) != "" {
 			return true

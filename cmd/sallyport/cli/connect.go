@@ -50,7 +50,8 @@ The variable BROWSER names the program that opens links.
 			if len(urls) == 0 {
 				urls = []string{""} // use the address from the environment or the profile
 			}
-			if signIn && (!save || client != "" || as.tokenFile != "" || as.agent != "") {
+			conflictsWithSignIn := client != "" || as.tokenFile != "" || as.agent != ""
+			if signIn && (!save || conflictsWithSignIn) {
 				return usagef("--sign-in needs --save, and cannot be combined with --token-file, --agent or --print")
 			}
 			if client != "" {

@@ -79,7 +79,8 @@ func columnsOf(rows [][]string) []column {
 			}
 			wide := displayWidth(cell)
 			list[j].width = max(list[j].width, wide)
-			if j == 0 || pairs || isName(list[j].heading) || isState(list[j].heading) || generatedID.MatchString(cell) {
+			keepsFullWidth := j == 0 || pairs || isName(list[j].heading) || isState(list[j].heading)
+			if keepsFullWidth || generatedID.MatchString(cell) {
 				list[j].minWidth = max(list[j].minWidth, wide)
 			}
 		}

@@ -87,10 +87,9 @@ func (t *tour) auditApproval(ctx context.Context, id string, asked wire.AuditRec
 		fmt.Sprintf("%s %s: %s %s/%s", clock(asked), asked.Decision, asked.Agent, asked.Upstream, asked.Item),
 		fmt.Sprintf("%s %s: by %s", clock(decided), decided.Change, decided.By),
 		fmt.Sprintf("%s %s: %s %s/%s", clock(used), used.Decision, used.Agent, used.Upstream, used.Item))
-	t.screen.check(
-		asked.Decision == "asked" && decided.By == identityProvider+"#"+grace && used.Decision == "allowed" &&
-			asked.Approval == id && decided.Approval == id && used.Approval == id,
-		"one id links the request, the approver and the call: "+id)
+	showsEachStep := asked.Decision == "asked" && decided.By == identityProvider+"#"+grace && used.Decision == "allowed"
+	sharesID := asked.Approval == id && decided.Approval == id && used.Approval == id
+	t.screen.check(showsEachStep && sharesID, "one id links the request, the approver and the call: "+id)
 	return nil
 }
 

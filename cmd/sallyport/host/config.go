@@ -133,8 +133,9 @@ func (c Config) problems() (all []problem) {
 // CheckURL checks the URL of a host or a gateway. Its error continues a sentence whose subject is the setting.
 func CheckURL(text string, allowHTTP bool) error {
 	u, err := url.Parse(text)
+	isHTTPURL := err == nil && u.Hostname() != "" && (u.Scheme == "http" || u.Scheme == "https")
 	switch {
-	case err != nil || u.Hostname() == "" || (u.Scheme != "http" && u.Scheme != "https") || u.User != nil || strings.ContainsAny(text, "?#"):
+	case !isHTTPURL || u.User != nil || strings.ContainsAny(text, "?#"):
 		return errors.New("must be an http or https URL without a user or a query")
 	case u.Scheme == "http" && !allowHTTP && !loopback.IsURL(text):
 		return errors.New("must use https, unless it is a loopback address")

@@ -42,8 +42,10 @@ func IsFile(text []byte) bool {
 	}
 	var head map[string]jsontext.Value
 	documents, err := yamltext.Parse(text)
-	return err == nil && len(documents) == 1 && documents[0].Decode(&head) == nil &&
-		head["kind"] == nil && head["servers"] != nil && (head["url"] != nil || head["gateway"] != nil)
+	if err != nil || len(documents) != 1 || documents[0].Decode(&head) != nil {
+		return false
+	}
+	return head["kind"] == nil && head["servers"] != nil && (head["url"] != nil || head["gateway"] != nil)
 }
 
 // Parse decodes and checks the text of a host's file. The error has one line for each problem, which begins with file:line:column.

@@ -82,8 +82,11 @@ func IsPattern(name string) bool { return strings.Contains(name, "*") }
 // Selects reports whether a name with an upstream selects a tool.
 func Selects(name, upstream, tool string) bool {
 	upstreamPattern, toolPattern, ok := Split(name)
-	return ok && Match(upstreamPattern, upstream) && (Match(toolPattern, tool) ||
-		(MayBeShortened(toolPattern) && slices.Contains(Spellings(upstream, tool), upstream+ListSeparator+toolPattern)))
+	if !ok || !Match(upstreamPattern, upstream) {
+		return false
+	}
+	return Match(toolPattern, tool) ||
+		(MayBeShortened(toolPattern) && slices.Contains(Spellings(upstream, tool), upstream+ListSeparator+toolPattern))
 }
 
 // SelectsWithin is Selects for fields in which the upstream is optional. A tool's own name may contain / or __, so such a name selects the

@@ -23,9 +23,10 @@ func (p *Provider) ServeAuthorize(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	p.Asked = append(p.Asked, q)
 	c, err := p.client(q.Get("client_id"))
-	if err != nil || c.RedirectURI != q.Get("redirect_uri") || q.Get("response_type") != "code" || q.Get("state") == "" ||
-		q.Get("code_challenge") == "" || q.Get("code_challenge_method") != "S256" ||
-		(p.openID && (q.Get("nonce") == "" || !slices.Contains(strings.Fields(q.Get("scope")), "openid"))) {
+	isCodeRequest := err == nil && c.RedirectURI == q.Get("redirect_uri") && q.Get("response_type") == "code" && q.Get("state") != ""
+	hasPKCE := q.Get("code_challenge") != "" && q.Get("code_challenge_method") == "S256"
+	isOpenIDRequest := q.Get("nonce") != "" && slices.Contains(strings.Fields(q.Get("scope")), "openid")
+	if !isCodeRequest || !hasPKCE || (p.openID && !isOpenIDRequest) {
 		http.Error(w, fmt.Sprintf("invalid authorization request %s: %v", r.URL.RawQuery, err), http.StatusBadRequest)
 		return
 	}

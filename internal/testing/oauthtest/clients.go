@@ -30,7 +30,8 @@ func (p *Provider) register(w http.ResponseWriter, r *http.Request) {
 	p.Lock()
 	defer p.Unlock()
 	isOffered := slices.Contains(p.Methods, in.Method) || (p.Methods == nil && in.Method == secretBasic)
-	if err != nil || len(in.RedirectURIs) != 1 || in.ApplicationType == "" || !isOffered || !slices.Contains(in.GrantTypes, "refresh_token") {
+	isWellFormed := err == nil && len(in.RedirectURIs) == 1 && in.ApplicationType != ""
+	if !isWellFormed || !isOffered || !slices.Contains(in.GrantTypes, "refresh_token") {
 		WriteError(w, http.StatusBadRequest, "invalid_client_metadata")
 		return
 	}

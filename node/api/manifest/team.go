@@ -96,7 +96,8 @@ func ownedNameProblem(text string) string {
 
 func urlPatternProblem(text string) string {
 	u, err := url.Parse(text)
-	if err != nil || (u.Scheme != "https" && u.Scheme != "http") || u.Hostname() == "" || u.User != nil || strings.ContainsAny(text, "?#") {
+	isHTTPURL := err == nil && (u.Scheme == "https" || u.Scheme == "http") && u.Hostname() != ""
+	if !isHTTPURL || u.User != nil || strings.ContainsAny(text, "?#") {
 		return "is not an http or https URL without a user, query and fragment"
 	}
 	if strings.Contains(strings.TrimPrefix(u.Host, "*.")+u.Path, "*") {

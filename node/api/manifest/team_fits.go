@@ -88,7 +88,8 @@ func Fits[R any](t *raftfsm.Team, record *R) Problems {
 		}
 		// Otherwise the upstream would name the server to which the gateway sends token requests.
 		isCode, isClient := r.Grant == raftfsm.GrantAuthorizationCode, r.Grant == raftfsm.GrantClientCredentials
-		if r.Issuer == "" && ((isCode && r.AuthorizeURL == "") || (isClient && r.TokenURL == "")) {
+		lacksEndpoint := (isCode && r.AuthorizeURL == "") || (isClient && r.TokenURL == "")
+		if r.Issuer == "" && lacksEndpoint {
 			p.addMisfit("/spec/credential/issuer", "is missing", "name an authorization server from spec.issuers of team "+t.Name)
 		}
 	}

@@ -42,8 +42,8 @@ func (in Inspector) roleOf(group Party, p *Plan) string {
 func (in Inspector) dropUnusedRoles(p *Plan) error {
 	after, err := in.after(*p)
 	for r := range in.View.Roles() {
-		if standsForGroup(r) && r.WebhookGeneration == 0 && !after.namesRole(r.Name) && in.namesRole(r.Name) &&
-			in.mayEdit(manifest.KindRole, r.Name) {
+		isPlainGroupRole := standsForGroup(r) && r.WebhookGeneration == 0
+		if isPlainGroupRole && !after.namesRole(r.Name) && in.namesRole(r.Name) && in.mayEdit(manifest.KindRole, r.Name) {
 			p.DeleteRoles = append(p.DeleteRoles, r.Name)
 		}
 	}

@@ -70,7 +70,13 @@ type itemTest func(id string, isTool bool) bool
 func (t target) covers(id string, isTool bool) bool {
 	upstream, name, _ := strings.Cut(id, "/")
 	matches := func(pattern string) bool { return toolname.Match(pattern, name) }
-	return upstream == t.upstream && ((isTool && slices.ContainsFunc(t.tools, matches)) || (!isTool && t.others != nil))
+	if upstream != t.upstream {
+		return false
+	}
+	if isTool {
+		return slices.ContainsFunc(t.tools, matches)
+	}
+	return t.others != nil
 }
 
 // equals is the itemTest for entries that the target has literally.

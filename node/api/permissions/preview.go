@@ -260,8 +260,13 @@ func (c *comparison) describeLimits() {
 func (c *comparison) describeOtherRules() {
 	var names []string
 	for _, s := range c.after.Policies.StatementsOn(c.upstream.Name) {
-		isRelevant := (s.Effect == policy.EffectForbid && c.grant != nil) ||
-			(s.Effect == policy.EffectPermit && (c.grant == nil || (c.requiresApproval() && !slices.Contains(c.policies(), s.Policy))))
+		var isRelevant bool
+		switch s.Effect {
+		case policy.EffectForbid:
+			isRelevant = c.grant != nil
+		case policy.EffectPermit:
+			isRelevant = c.grant == nil || (c.requiresApproval() && !slices.Contains(c.policies(), s.Policy))
+		}
 		if isRelevant && !strings.HasPrefix(s.Holder, "agent ") && (s.End.IsZero() || s.End.After(c.after.Now)) {
 			names = append(names, s.Policy)
 		}

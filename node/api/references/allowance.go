@@ -18,13 +18,14 @@ func allowanceNotes(v raftfsm.View, head *manifest.Envelope) []Warning {
 	}
 	var limited []string
 	for u := range v.Upstreams() {
-		if access.Allowance(v, u) == 0 || (kind == manifest.KindUpstream && u.Name != name) ||
-			(kind == manifest.KindCluster && u.StaleMillis != 0) {
+		isUnaffected := (kind == manifest.KindUpstream && u.Name != name) || (kind == manifest.KindCluster && u.StaleMillis != 0)
+		if access.Allowance(v, u) == 0 || isUnaffected {
 			continue
 		}
 		isLimited := u.Assertion.Enabled && kind != manifest.KindCheck
 		for c := range v.Checks() {
-			isLimited = isLimited || ((kind != manifest.KindCheck || c.Name == name) && !c.Shadow && mayApplyTo(c, u.Name))
+			isRelevant := kind != manifest.KindCheck || c.Name == name
+			isLimited = isLimited || (isRelevant && !c.Shadow && mayApplyTo(c, u.Name))
 		}
 		if isLimited {
 			limited = append(limited, u.Name)

@@ -30,7 +30,8 @@ func (c *checker) checkPermittedGroup(pointer, prefix, id string) {
 func (x *index) isOnlyClaimed(id string) bool {
 	idp, name, _ := strings.Cut(id, "#")
 	p, ok := x.view.IdentityProvider(idp)
-	return ok && p.GroupsClaim != "" && x.view.ProvisionsGroups(p) && !x.knowsGroup(p, name) && x.directoryOf(p).claimed[name]
+	hasBothSources := ok && p.GroupsClaim != "" && x.view.ProvisionsGroups(p)
+	return hasBothSources && !x.knowsGroup(p, name) && x.directoryOf(p).claimed[name]
 }
 
 func (c *checker) checkPermittedGroups(pointer string, groups []string) {

@@ -102,7 +102,8 @@ func (a *Aggregate) readList(ctx context.Context, req *pipeline.Request, t targe
 	// Subrequests use the latest configuration. If that has changed since t was chosen, the list may be specific to this caller, and must
 	// not be stored in an entry that all callers share.
 	u, exists := a.state.Read().Upstream(t.Name)
-	if t.isLocal && t.sharing == byAll && (!exists || u.ModifyIndex != t.ModifyIndex || read.filtered != nil) {
+	isSharedEntry := t.isLocal && t.sharing == byAll
+	if isSharedEntry && (!exists || u.ModifyIndex != t.ModifyIndex || read.filtered != nil) {
 		return nil, 0, reconfigured()
 	}
 	if !t.isLocal && read.filtered != nil {

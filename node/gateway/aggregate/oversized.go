@@ -27,7 +27,8 @@ func (a *Aggregate) noteSize(req *pipeline.Request, u *raftfsm.Upstream, method 
 		return
 	}
 	last, ok := a.oversized.Get(version)
-	if ok && err == nil && last.method == method && (req.Admin || last.principal == req.Caller.Principal()) {
+	fitsNow := ok && err == nil && last.method == method
+	if fitsNow && (req.Admin || last.principal == req.Caller.Principal()) {
 		a.oversized.Delete(version)
 	}
 }

@@ -66,9 +66,9 @@ func (s scope) find(kind toolset.Kind, u *raftfsm.Upstream, name string) (entry 
 		return entry, s.covers(u)
 	}
 	entry, isIncluded = toolset.Find(s.set, kind, u, name)
-	isNeeded := (kind == toolset.Tool && u.PerUser() && name == pipeline.ConnectTool(u)) ||
-		(kind == toolset.Resource && strings.HasPrefix(name, prefix.ViewScheme))
-	return entry, (isIncluded || isNeeded) && s.covers(u)
+	isConnectTool := kind == toolset.Tool && u.PerUser() && name == pipeline.ConnectTool(u)
+	isView := kind == toolset.Resource && strings.HasPrefix(name, prefix.ViewScheme)
+	return entry, (isIncluded || isConnectTool || isView) && s.covers(u)
 }
 
 // allows reports whether the item that a message names is selected. The message must already use the upstream's own names, without

@@ -84,7 +84,9 @@ func isPersonal(u *raftfsm.Upstream) bool { return u.PerUser() || u.Assertion.En
 
 func (r reader) target(u *raftfsm.Upstream) target {
 	isLocal := r.upstreams.IsLocal(u)
-	if (isLocal && r.upstreams.HasOwnSession(r.req, u)) || (!isLocal && r.req.Client.SessionName != "" && r.isInUse(r.req, u)) {
+	hasLocalSession := isLocal && r.upstreams.HasOwnSession(r.req, u)
+	hasRemoteSession := !isLocal && r.req.Client.SessionName != "" && r.isInUse(r.req, u)
+	if hasLocalSession || hasRemoteSession {
 		return r.targetWith(u, isLocal, bySession)
 	}
 	return r.sharedTarget(u, isLocal)

@@ -71,7 +71,8 @@ func (w *watcher) anyMember(u *raftfsm.Upstream) (*pipeline.Request, error) {
 	policies := w.all.aggregate.filters.Policies
 	for _, s := range w.subscriptions() {
 		req, err := policies.Refresh(s.req.WithoutMessage())
-		if err == nil && !req.Caller.Paused && !isPersonal(u) && req.VisibleCaller(u) == w.key.visible && policies.MayUse(req, u) {
+		isActive := err == nil && !req.Caller.Paused
+		if isActive && !isPersonal(u) && req.VisibleCaller(u) == w.key.visible && policies.MayUse(req, u) {
 			req.Client.SessionName, req.Client.Capabilities = "", jsontext.Value(w.key.capabilities)
 			return req, nil
 		}

@@ -205,7 +205,8 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	secrets := t.attempt.Secrets()
 	err = secrets.InError(err)
 	connected := t.connected && !isConnectFailure(err)
-	if isFirstRound && (!connected || (err == nil && (wasRefusedUnread(resp.StatusCode) || attempt.IsRefused(resp)))) {
+	wasRefused := func() bool { return err == nil && (wasRefusedUnread(resp.StatusCode) || attempt.IsRefused(resp)) }
+	if isFirstRound && (!connected || wasRefused()) {
 		p.Delivery().Retract()
 	}
 	c.breaker.record(version, err, !connected && ctx.Err() == nil, time.Now())

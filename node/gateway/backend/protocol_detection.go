@@ -139,8 +139,11 @@ func (c *Client) probe(ctx context.Context, p *permit.Permit) (probed, error) {
 
 func isUnauthorized(err error) bool {
 	e, ok := errors.AsType[*pipeline.Error](err)
-	return (ok && e.Connect != nil) || (errors.Is(err, pipeline.ErrCredentialRefused) && !errors.As(err, new(*noResponseError))) ||
-		errors.Is(err, pipeline.ErrCredentialWanted)
+	if ok && e.Connect != nil {
+		return true
+	}
+	isRefused := errors.Is(err, pipeline.ErrCredentialRefused) && !errors.As(err, new(*noResponseError))
+	return isRefused || errors.Is(err, pipeline.ErrCredentialWanted)
 }
 
 // tryInitialize returns nil if the upstream opens a session with the permit's credential as it is. It ends that session again.

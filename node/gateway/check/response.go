@@ -82,9 +82,9 @@ func isOwnFault(err error) bool {
 	if proxy, ok := errors.AsType[*transport.ProxyError](err); ok {
 		return proxy.Status/100 != 5
 	}
-	return errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) ||
-		errors.Is(err, http.ErrSchemeMismatch) || strings.Contains(err.Error(), "remote error: tls: ") || // crypto/tls has no type for it
-		errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+	isTLSFailure := errors.As(err, new(*tls.CertificateVerificationError)) || errors.As(err, new(tls.RecordHeaderError)) ||
+		errors.Is(err, http.ErrSchemeMismatch) || strings.Contains(err.Error(), "remote error: tls: ") // crypto/tls has no type for it
+	return isTLSFailure || errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
 }
 
 // parseVerdict parses a response. A denial counts whatever follows it, because the reason often quotes the very text that was denied. Any

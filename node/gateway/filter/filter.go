@@ -44,8 +44,11 @@ func (c *Config) For(req *pipeline.Request, outcome *pipeline.Outcome, p *permit
 
 // NeedsWholeReply reports whether the reply must be read completely before any of it is passed on.
 func (f *Filter) NeedsWholeReply() bool {
-	return f.req.Prefixed || f.rewritesResult() || f.beginsTask() || f.readsView() || f.Redactions.For(f.req.RedactionQuery()) != nil ||
-		(f.req.IsAboutItem() && f.hasChecks(f.req.RedactionQuery()))
+	if f.req.Prefixed || f.rewritesResult() || f.beginsTask() || f.readsView() {
+		return true
+	}
+	hasRedactions := f.Redactions.For(f.req.RedactionQuery()) != nil
+	return hasRedactions || (f.req.IsAboutItem() && f.hasChecks(f.req.RedactionQuery()))
 }
 
 // rewritesResult reports whether the request's result is a list, a server description or a task, which the gateway parses and rewrites.

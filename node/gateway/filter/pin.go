@@ -65,8 +65,11 @@ func (f *Filter) undoesPendingChange(item content.Item) bool {
 func isStored(view raftfsm.View, u *raftfsm.Upstream, item content.Item) bool {
 	stored, known := view.Tool(u.Name, item.Name)
 	tool := item.Tool
-	return known && bytes.Equal(stored.Digest, tool.Digest[:]) && stored.ReadOnly == tool.ReadOnly && stored.Destructive == tool.Destructive &&
-		(stored.Description != "" || !tool.HasDescription)
+	if !known || !bytes.Equal(stored.Digest, tool.Digest[:]) {
+		return false
+	}
+	hasSameHints := stored.ReadOnly == tool.ReadOnly && stored.Destructive == tool.Destructive
+	return hasSameHints && (stored.Description != "" || !tool.HasDescription)
 }
 
 func storedForm(item content.Item) raftfsm.Tool {

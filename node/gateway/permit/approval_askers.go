@@ -37,7 +37,8 @@ func (p *Policies) Askers(caller identity.Caller, u *raftfsm.Upstream, tool stri
 	call.AnyTool = false
 	call.Arguments = true
 	for c := range view.Checks() {
-		if isPossible && !c.Results && !c.Shadow && c.Approver != "" && call.IsSelectedBy(c.Agents, c.Groups, c.Upstreams, c.Tools) {
+		canAsk := !c.Results && !c.Shadow && c.Approver != ""
+		if isPossible && canAsk && call.IsSelectedBy(c.Agents, c.Groups, c.Upstreams, c.Tools) {
 			askers = append(askers, approval.Asker{Name: "check " + c.Name, Approver: c.Approver})
 		}
 	}

@@ -132,8 +132,8 @@ func NotAllowed(req *pipeline.Request, action, item string) string {
 func (d *Authorized) Deny(reason, advice string) error {
 	req, policies := d.req, d.authority.cfg.Policies
 	d.recordDenial(reason)
-	if req.Prefixed && !req.IsAggregate() && !policies.MayUse(req, req.Upstream) && policies.UnknownFacts(req, req.Upstream) == "" &&
-		!d.isInCatalogue() {
+	isRoutedByPrefix := req.Prefixed && !req.IsAggregate()
+	if isRoutedByPrefix && !policies.MayUse(req, req.Upstream) && policies.UnknownFacts(req, req.Upstream) == "" && !d.isInCatalogue() {
 		hidden := pipeline.NoUpstream(req.Upstream.Name) // /mcp does not reveal upstreams that the caller may not use
 		hidden.Status = pipeline.Denied
 		return hidden

@@ -26,8 +26,9 @@ type Lease struct {
 // Lease returns a lease for the permit's caller. It returns previous, which may be nil, if that describes the same token and credential.
 func (p *Permit) Lease(previous *Lease) *Lease {
 	generation := p.Attempt().credential.Generation
-	if previous != nil && previous.req.Caller.Token == p.req.Caller.Token && previous.generation == generation &&
-		previous.req.Caller.Expires.Equal(p.req.Caller.Expires) && previous.req.Caller.Presented == p.req.Caller.Presented {
+	hasSameToken := previous != nil && previous.req.Caller.Token == p.req.Caller.Token &&
+		previous.req.Caller.Expires.Equal(p.req.Caller.Expires) && previous.req.Caller.Presented == p.req.Caller.Presented
+	if hasSameToken && previous.generation == generation {
 		return previous
 	}
 	return &Lease{p.authority, p.req.WithoutMessage(), p.use, generation}

@@ -255,7 +255,13 @@ func (r *Request) IsStream() bool {
 // IsTaskRequest reports whether the request reads, updates or cancels an existing task. tasks/list is deliberately not supported: it would
 // show the tasks of other callers who share the credential.
 func (r *Request) IsTaskRequest() bool {
-	return r.Is("tasks/get") || r.Is("tasks/cancel") || (r.Modern && r.Is("tasks/update")) || (!r.Modern && r.Is("tasks/result"))
+	if r.Is("tasks/get") || r.Is("tasks/cancel") {
+		return true
+	}
+	if r.Modern {
+		return r.Is("tasks/update")
+	}
+	return r.Is("tasks/result")
 }
 
 // ConnectTool returns the name of the tool that tells a user where to connect an account at an upstream.

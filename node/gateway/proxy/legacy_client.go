@@ -121,7 +121,8 @@ func replyToLegacy(m *mcp.Message, req *pipeline.Request, f *filter.Filter, out 
 // collectInput asks the client for all of inputRequests, and returns the inputResponses.
 func collectInput(ctx context.Context, req *pipeline.Request, inputRequests jsontext.Value, out *pipeline.Response) (mcp.Object, error) {
 	requests, err := mcp.ParseObject(inputRequests)
-	if (err != nil && inputRequests != nil) || len(requests) > backend.MaxInputRequests || (len(requests) > 0 && req.Client.AcceptsOnlyJSON) {
+	isMalformed := err != nil && inputRequests != nil
+	if isMalformed || len(requests) > backend.MaxInputRequests || (len(requests) > 0 && req.Client.AcceptsOnlyJSON) {
 		return nil, errCannotAsk
 	}
 	methods, pending := make([]string, len(requests)), make([]<-chan *mcp.Message, len(requests))

@@ -297,8 +297,9 @@ func deliver(in source, f *filter.Filter, out *pipeline.Response, next relay) er
 			e.HTTPStatus, e.Data = out.UpstreamErrorReply(f.Request(), in.awaited, e.HTTPStatus, e.Data)
 		}
 		message, err := f.Parse(e.Data)
+		mayBeAwaitedReply := func() bool { return in.awaited != nil && e.IsMessage() && mcp.LooksLikeResponse(e.Data) }
 		switch {
-		case err != nil && (e.HTTPStatus != 0 || (in.awaited != nil && e.IsMessage() && mcp.LooksLikeResponse(e.Data))):
+		case err != nil && (e.HTTPStatus != 0 || mayBeAwaitedReply()):
 			return fmt.Errorf("%w: %w", mcp.ErrReply, err)
 		case err != nil || !e.IsMessage():
 			message, e.Type = filter.Message{}, ""

@@ -24,7 +24,8 @@ type unconnectedUpstream struct {
 // serve answers the requests that need nothing from the upstream, such as initialize and tools/list. All others fail with the error that
 // asks the user to connect an account.
 func (s unconnectedUpstream) serve(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	needsUpstream := (req.Message == nil && !req.Session.IsLocal()) || (req.WantsResponse() && !req.IsAboutUpstream() && !req.IsConnectTool())
+	needsUpstreamSession := req.Message == nil && !req.Session.IsLocal()
+	needsUpstream := needsUpstreamSession || (req.WantsResponse() && !req.IsAboutUpstream() && !req.IsConnectTool())
 	if s.required.Connect.URL == "" || needsUpstream || (req.IsConnectTool() && req.AcceptsURLElicitation()) {
 		return s.required
 	}

@@ -51,7 +51,8 @@ func split(word string) (parts []string) {
 		before, r := runes[i-1], runes[i]
 		// A capital before lowercase letters starts a word, unless only an s follows, as in URLs.
 		afterAcronym := i+2 < len(runes) && unicode.IsLower(runes[i+1])
-		if (unicode.IsUpper(r) && (unicode.IsLower(before) || afterAcronym)) || unspaced(before) || unspaced(r) {
+		isInitialCapital := unicode.IsUpper(r) && (unicode.IsLower(before) || afterAcronym)
+		if isInitialCapital || unspaced(before) || unspaced(r) {
 			parts, from = append(parts, string(runes[from:i])), i
 		}
 	}

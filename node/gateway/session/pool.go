@@ -435,8 +435,9 @@ func (p *Pool[S]) HasOwn(key pipeline.Identity) bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.byClient[clientOf(key)], func(e *entry[S]) bool {
-		return e.key.Upstream.Name == key.Upstream.Name && e.key.Caller == key.Caller && e.key.CallerIndex == key.CallerIndex &&
-			e.key.Headers == key.Headers && e.key.Capabilities == key.Capabilities && e.isOpen() && !e.session.IsStateless()
+		hasSameParties := e.key.Upstream.Name == key.Upstream.Name && e.key.Caller == key.Caller && e.key.CallerIndex == key.CallerIndex
+		matchesKey := hasSameParties && e.key.Headers == key.Headers && e.key.Capabilities == key.Capabilities
+		return matchesKey && e.isOpen() && !e.session.IsStateless()
 	})
 }
 

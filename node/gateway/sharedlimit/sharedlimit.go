@@ -104,7 +104,8 @@ func (b *Budget) Receive(message []byte) {
 	}
 	now := time.Now()
 	id, part, _ := strings.Cut(use.from, "/")
-	if !b.IsMember(id) || id == b.Node || len(part) != 1 || part < "0" || part > "9" || !b.supersedes(use.from, use.sent) {
+	isValidPart := len(part) == 1 && part >= "0" && part <= "9"
+	if !b.IsMember(id) || id == b.Node || !isValidPart || !b.supersedes(use.from, use.sent) {
 		return
 	}
 	signed := use.sent != 0

@@ -35,7 +35,7 @@ func parseAWS(name string, query url.Values) (driver, error) {
 	if parsed, err := arn.Parse(name); err == nil && k.region == "" {
 		k.region = parsed.Region
 	}
-	if u, err := url.Parse(k.endpoint); k.endpoint != "" && (err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http")) {
+	if k.endpoint != "" && !isHTTPURL(k.endpoint) {
 		return nil, errors.New("the endpoint is not a URL such as https://kms.eu-west-2.amazonaws.com")
 	}
 	k.context = map[string]string{}
@@ -46,6 +46,11 @@ func parseAWS(name string, query url.Values) (driver, error) {
 		}
 	}
 	return k, onlyParameters(query, "region", "profile", "endpoint", "context_NAME")
+}
+
+func isHTTPURL(text string) bool {
+	u, err := url.Parse(text)
+	return err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
 }
 
 func (k awsKey) client(ctx context.Context) (*awskms.Client, error) {

@@ -48,7 +48,8 @@ func Parse(text string) (*Key, error) {
 
 func parse(text string, network http.RoundTripper) (*Key, error) {
 	u, err := url.Parse(text)
-	if err != nil || !strings.HasPrefix(text, u.Scheme+"://") || u.User != nil || u.Fragment != "" || len(text) > 2048 {
+	hasScheme := err == nil && strings.HasPrefix(text, u.Scheme+"://")
+	if !hasScheme || u.User != nil || u.Fragment != "" || len(text) > 2048 {
 		return nil, errors.New("the key's URL is malformed: write SCHEME://KEY without credentials, and an ARN as awskms:///ARN")
 	}
 	query, err := url.ParseQuery(u.RawQuery)

@@ -54,10 +54,11 @@ func (c *Client) Err() error { return c.err }
 
 func checkAddress(address string) error {
 	u, err := url.Parse(address)
+	isHTTPURL := err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
 	switch {
 	case address == "":
 		return errors.New("VAULT_ADDR is not set: set it to the URL of Vault or OpenBao")
-	case err != nil || u.Host == "" || u.User != nil || (u.Scheme != "https" && u.Scheme != "http"):
+	case !isHTTPURL || u.User != nil:
 		return errors.New("VAULT_ADDR is not a URL such as https://vault.example:8200")
 	case u.Scheme == "http" && !loopback.IsHost(u.Hostname()):
 		return errors.New("VAULT_ADDR would send secrets unencrypted: use https, or http to a loopback address")

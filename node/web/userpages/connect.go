@@ -37,14 +37,19 @@ type link struct {
 func readLink(upstream string, query url.Values) (link, error) {
 	l := link{upstream: upstream, token: query.Get("token"), scopes: strings.Fields(query.Get("scope")), claims: query.Get("claims")}
 	l.invitation = query.Get("invitation")
-	bad := len(query["token"]) > 1 || len(query["scope"]) > 1 || len(query["claims"]) > 1 ||
-		len(l.token) > maxTokenIDBytes || len(query.Get("scope")) > maxScopeBytes || len(l.claims) > maxClaimsBytes ||
-		len(l.invitation) > maxInvitationBytes || strings.ContainsFunc(l.token, notInName) || strings.ContainsFunc(upstream, notInName) ||
-		slices.ContainsFunc(l.scopes, func(s string) bool { return strings.ContainsFunc(s, notInScope) })
+	isRepeated := len(query["token"]) > 1 || len(query["scope"]) > 1 || len(query["claims"]) > 1
+	isTooLong := len(l.token) > maxTokenIDBytes || len(query.Get("scope")) > maxScopeBytes || len(l.claims) > maxClaimsBytes ||
+		len(l.invitation) > maxInvitationBytes
+	bad := isRepeated || isTooLong || l.hasInvalidCharacter()
 	if bad {
 		return link{}, &Error{Kind: badLink, Err: errLink}
 	}
 	return l, nil
+}
+
+func (l link) hasInvalidCharacter() bool {
+	return strings.ContainsFunc(l.token, notInName) || strings.ContainsFunc(l.upstream, notInName) ||
+		slices.ContainsFunc(l.scopes, func(s string) bool { return strings.ContainsFunc(s, notInScope) })
 }
 
 func notInName(c rune) bool {

@@ -93,8 +93,12 @@ func (c *Handler) unconnected(v *viewer, agent, name string) (missing []connecti
 	set, known := c.store.Read().Toolset(setName)
 	usable := c.access.Usable(v.user.ID, agent)
 	for u := range c.store.Read().Upstreams() {
-		if connectable(u) && (name == "" || u.Name == name || (isSet && known && toolset.Covers(set, u))) && !c.stateOf(v, u).Held &&
-			len(missing) < few && usable(u.Name) {
+		if !connectable(u) {
+			continue
+		}
+		isNamed := name == "" || u.Name == name
+		covered := isNamed || (isSet && known && toolset.Covers(set, u))
+		if covered && !c.stateOf(v, u).Held && len(missing) < few && usable(u.Name) {
 			missing = append(missing, connection{Name: u.Name, Path: PathConnect + "/" + u.Name})
 		}
 	}

@@ -105,7 +105,8 @@ func (p *redirectPage) redirectNow(w http.ResponseWriter) {
 // redirectExternal responds to a form with a page that redirects by itself, and has a link as a fallback.
 func (c *Handler) redirectExternal(w http.ResponseWriter, r *http.Request, address, what string) {
 	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || (u.Scheme != "https" && u.Scheme != "http") || strings.ContainsFunc(address, notInAddress) {
+	isHTTPURL := err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http")
+	if !isHTTPURL || strings.ContainsFunc(address, notInAddress) {
 		c.fail(w, r, &Error{Kind: Server, Err: errUnsafeRedirect}, "")
 		return
 	}

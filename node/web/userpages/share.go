@@ -75,7 +75,8 @@ func (c *Handler) showShare(w http.ResponseWriter, r *http.Request, v *viewer, n
 		page.Account = d.Credential
 	}
 	for own := range c.store.Read().CredentialsOf(raftfsm.UserSubject(v.user.ID)) {
-		if own.IsAccount() && len(own.Sealed) > 0 && own.Issuer != "" && (own.Issuer == d.Issuer || own.Issuer == d.Upstream.ConfiguredServer()) {
+		isConnected := own.IsAccount() && len(own.Sealed) > 0
+		if isConnected && own.Issuer != "" && (own.Issuer == d.Issuer || own.Issuer == d.Upstream.ConfiguredServer()) {
 			page.OwnAccounts = append(page.OwnAccounts, own.Upstream)
 		}
 	}

@@ -64,7 +64,8 @@ func (c *Handler) countTools(user string, entries []entry, server *entry) (count
 	}
 	for _, e := range entries {
 		u, ok := view.Upstream(e.Name)
-		if !ok || !e.IsUsable || e.IsToolset || (set != nil && !toolset.Covers(set, u)) {
+		isUsableServer := ok && e.IsUsable && !e.IsToolset
+		if !isUsableServer || (set != nil && !toolset.Covers(set, u)) {
 			continue
 		}
 		isKnown := false // the gateway learns a server's tools when they are first listed

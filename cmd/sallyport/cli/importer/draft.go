@@ -110,9 +110,10 @@ func checkAddress(address string) (*url.URL, error) {
 	if character, hidden := textfile.Invisible([]byte(address)); hidden {
 		return nil, fmt.Errorf("its address has an invisible character (%s): retype the address", character)
 	}
+	isHTTPURL := err == nil && u.Hostname() != "" && (u.Scheme == "http" || u.Scheme == "https")
 	switch {
 	// Do not include the error of url.Parse: it quotes the address, which may contain a password.
-	case err != nil || u.Hostname() == "" || len(address) > maxValue || (u.Scheme != "http" && u.Scheme != "https"):
+	case !isHTTPURL || len(address) > maxValue:
 		return nil, errors.New("its address is not an http or https URL")
 	case u.User != nil:
 		return nil, errors.New("its address contains a user or password; remove them and give them as a header")

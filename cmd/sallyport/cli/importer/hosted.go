@@ -129,8 +129,9 @@ func (c *conversion) readVariables() error {
 
 func (c *conversion) placeVariable(name, value string, isPath bool) {
 	header := http.CanonicalHeaderKey("X-Env-" + strings.ReplaceAll(name, "_", "-"))
+	isPlainValue := value == "" || isPath || isSetting(name, value)
 	switch _, isTaken := c.headers[header]; {
-	case value == "" || isPath || isSetting(name, value) || (host.SelectsCode(name) && !holdsSecret(value, "")):
+	case isPlainValue || (host.SelectsCode(name) && !holdsSecret(value, "")):
 		c.server.Env[name] = value
 	case host.SelectsCode(name):
 		c.problems = append(c.problems,

@@ -13,7 +13,8 @@ import (
 // loopback, because every request carries a token.
 func Origin(address string) (string, error) {
 	u, err := url.Parse(address)
-	if err != nil || u.Host == "" || u.Hostname() == "" || (u.Scheme != "https" && u.Scheme != "http") {
+	hasHost := err == nil && u.Host != "" && u.Hostname() != ""
+	if !hasHost || (u.Scheme != "https" && u.Scheme != "http") {
 		return "", fmt.Errorf("%q is not the address of a node; use a URL such as https://127.0.0.1:8443", redacted(u, address))
 	}
 	if u.User != nil {

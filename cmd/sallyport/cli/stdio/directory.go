@@ -138,8 +138,8 @@ func (n *nodes) saveCaches(withNearest bool) {
 	for _, d := range n.directories {
 		list, old := d.list, d.cached
 		list.Format, list.Nearest = cacheFormat, nearest
-		changed := list.Authority != old.Authority || !slices.EqualFunc(list.Items, old.Items, nodeRecord.equal) ||
-			list.Fetched.Sub(old.Fetched) > maxCacheAge/30 || (withNearest && nearest != old.Nearest)
+		contentChanged := list.Authority != old.Authority || !slices.EqualFunc(list.Items, old.Items, nodeRecord.equal)
+		changed := contentChanged || list.Fetched.Sub(old.Fetched) > maxCacheAge/30 || (withNearest && nearest != old.Nearest)
 		if d.Cache == nil || list.Fetched.IsZero() || !changed {
 			continue
 		}

@@ -67,8 +67,8 @@ func (r nodeRecord) address() (*url.URL, error) {
 	if err != nil {
 		return nil, fmt.Errorf("parse the node's address: %w", err)
 	}
-	if at.Scheme != "https" || at.Hostname() == "" || at.User != nil || strings.Trim(at.Path, "/") != "" || at.RawQuery != "" ||
-		at.Fragment != "" {
+	hasExtraParts := at.User != nil || strings.Trim(at.Path, "/") != "" || at.RawQuery != "" || at.Fragment != ""
+	if at.Scheme != "https" || at.Hostname() == "" || hasExtraParts {
 		return nil, fmt.Errorf("the node's address %q must have the form https://HOST[:PORT]", r.URL)
 	}
 	return at, nil

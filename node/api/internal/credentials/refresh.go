@@ -74,8 +74,10 @@ func (a *API) refresh(ctx context.Context, id string) (*wire.RefreshAnswer, erro
 // canFetchAgain reports whether the gateway can replace c by itself, from the upstream's client or a user's sign-in.
 func canFetchAgain(v raftfsm.View, c *raftfsm.Credential) bool {
 	u, ok := v.Upstream(c.Upstream)
-	return ok && c.State != raftfsm.CredentialRevoked &&
-		((u.Grant.IsFetched() && c.Subject == raftfsm.SubjectGateway) || (u.Grant.OnBehalf() && !c.Shared()))
+	if !ok || c.State == raftfsm.CredentialRevoked {
+		return false
+	}
+	return (u.Grant.IsFetched() && c.Subject == raftfsm.SubjectGateway) || (u.Grant.OnBehalf() && !c.Shared())
 }
 
 func (a *API) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*wire.RefreshAnswer, error) {

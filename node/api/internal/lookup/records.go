@@ -50,8 +50,8 @@ func RepairedBy(c *raftfsm.Credential, now int64) string {
 		return ""
 	}
 	if strings.HasPrefix(c.Subject, raftfsm.UserSubject("")) {
-		if lost || c.IsRejected() ||
-			(expired && c.State == raftfsm.CredentialActive && c.Grant == raftfsm.GrantAuthorizationCode && !c.IsIdentity()) {
+		isExpiredAccount := expired && c.State == raftfsm.CredentialActive && c.Grant == raftfsm.GrantAuthorizationCode && !c.IsIdentity()
+		if lost || c.IsRejected() || isExpiredAccount {
 			return wire.NeedsUser
 		}
 		return ""

@@ -53,7 +53,8 @@ func backupRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 	for n := range v.Nodes() {
 		retired := wire.RetiredBackupKey{BackupKey: backupKeyOf(v, n.ID), Remaining: voters}
 		end := wire.Time(n.ModifyTime).Add(retiredKeyNotice)
-		if n.Removed() && retired.KEK != "" && now.Before(end) && !retired.IsShared() && backup.IsExpected(v, now) {
+		isRecentlyRetired := n.Removed() && retired.KEK != "" && now.Before(end)
+		if isRecentlyRetired && !retired.IsShared() && backup.IsExpected(v, now) {
 			risks = append(risks, wire.Risk{
 				Kind: "backup", Subject: "node/" + n.ID, Message: retired.Notice(),
 				Remedy: "Check your copy against a new archive with `sallyport backup inspect FILE --key KEY`. This notice ends at " +

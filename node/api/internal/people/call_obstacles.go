@@ -74,7 +74,10 @@ func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.U
 		return
 	}
 	addSpentCap(p, v, raftfsm.CapTool, raftfsm.ToolID(name, call.Item), "The tool's", "its perDay in the toolLimits of server "+name)
-	if tool, isKnown := v.Tool(name, call.Item); upstream.Pin && ((isKnown && tool.Changed()) || (!isKnown && v.IsPinClosed(name))) {
+	tool, isKnown := v.Tool(name, call.Item)
+	isChangedSincePin := upstream.Pin && isKnown && tool.Changed()
+	isNewSincePin := upstream.Pin && !isKnown && v.IsPinClosed(name)
+	if isChangedSincePin || isNewSincePin {
 		add(p, "upstream", name, "Server "+name+" is pinned, and the tool's definition is not accepted.",
 			"Review it with `sallyport tool approve`.")
 	}

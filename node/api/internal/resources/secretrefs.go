@@ -110,8 +110,10 @@ func redirectsRefs(v raftfsm.View, c *raftfsm.PutUpstream) bool {
 		return false
 	}
 	old, ok := v.Upstream(next.Name)
-	return !ok || len(old.SecretRefs) == 0 || old.Address() != next.Address() || c.Query != nil || old.Grant != next.Grant ||
-		destinationChange(old, next) != ""
+	if !ok || len(old.SecretRefs) == 0 {
+		return true
+	}
+	return old.Address() != next.Address() || c.Query != nil || old.Grant != next.Grant || destinationChange(old, next) != ""
 }
 
 // reroutesRefs reports whether a change may alter the headers or query parameters that are sent together with a secret from Vault. Servers

@@ -44,7 +44,10 @@ func redirectsCloudIdentity(v raftfsm.View, c *raftfsm.PutUpstream) bool {
 		return false
 	}
 	old, ok := v.Upstream(next.Name)
-	return !ok || old.Grant != next.Grant || !isSameServer(old, next) || c.Query != nil ||
-		(len(old.ClientSecret) == 0) != (len(next.ClientSecret) == 0) ||
+	if !ok || old.Grant != next.Grant || !isSameServer(old, next) || c.Query != nil {
+		return true
+	}
+	addsOrRemovesSecret := (len(old.ClientSecret) == 0) != (len(next.ClientSecret) == 0)
+	return addsOrRemovesSecret ||
 		raftfsm.FirstChange(old, next, raftfsm.AffectsCloud, raftfsm.AffectsIssuer, raftfsm.AffectsTarget, raftfsm.AffectsRouting) != ""
 }

@@ -63,8 +63,8 @@ func UpstreamDocument(v raftfsm.View, r *raftfsm.Upstream) *manifest.Upstream {
 // storedValue returns the upstream's shared credential, and reports whether that holds an active static value.
 func storedValue(v raftfsm.View, r *raftfsm.Upstream) (*raftfsm.Credential, bool) {
 	c, ok := v.Credential(raftfsm.CredentialID(r.Name, raftfsm.SubjectGateway))
-	return c, ok && r.Grant == raftfsm.GrantStatic && c.Grant == raftfsm.GrantStatic && c.State == raftfsm.CredentialActive &&
-		len(c.Sealed) > 0
+	isStatic := ok && r.Grant == raftfsm.GrantStatic && c.Grant == raftfsm.GrantStatic
+	return c, isStatic && c.State == raftfsm.CredentialActive && len(c.Sealed) > 0
 }
 
 func credentialRevoked(v raftfsm.View, upstream string) bool {
@@ -194,7 +194,8 @@ func redirectsSignIns(old, next *raftfsm.Upstream) bool {
 	before, _, _ := strings.Cut(old.URL, "?")
 	after, _, _ := strings.Cut(next.URL, "?")
 	urlIsResource := next.Resource == "" && !next.OmitResource && next.Grant != raftfsm.GrantJWTBearerOBO
-	return old.Grant != next.Grant || (urlIsResource && before != after) || destinationChange(old, next) != "" ||
+	resourceChanged := urlIsResource && before != after
+	return old.Grant != next.Grant || resourceChanged || destinationChange(old, next) != "" ||
 		raftfsm.FirstChange(old, next, raftfsm.AffectsTarget, raftfsm.AffectsRouting) != ""
 }
 

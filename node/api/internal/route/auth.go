@@ -39,8 +39,9 @@ func (s *Server) authenticate(routes huma.API) func(huma.Context, func(huma.Cont
 		}
 		who, status, problem := s.identify(ctx)
 		who.Address = audit.AddressOf(ctx.RemoteAddr())
-		ownTokenOnly := (problem == "" || who.Suspended) && !needs.Permits(who.Role) && needs.EndsOwnToken != nil &&
-			who.TokenID != "" && needs.EndsOwnToken(ctx, who.TokenID)
+		isIdentified := problem == "" || who.Suspended
+		lacksRole := isIdentified && !needs.Permits(who.Role)
+		ownTokenOnly := lacksRole && needs.EndsOwnToken != nil && who.TokenID != "" && needs.EndsOwnToken(ctx, who.TokenID)
 		ctx = huma.WithValue(ctx, principalKey{}, who)
 		if problem != "" && !ownTokenOnly {
 			// Record rejected tokens, so that operators can find clients that still use a revoked one.
@@ -51,7 +52,8 @@ func (s *Server) authenticate(routes huma.API) func(huma.Context, func(huma.Cont
 			return
 		}
 		previews := needs.Previews && slices.Contains(Everyone.Roles, who.Role) && ctx.Query("dryRun") == "true"
-		if !who.May(needs) && !previews && !ownTokenOnly && (who.Local == "" || !needs.Local) {
+		isPermittedLocally := who.Local != "" && needs.Local
+		if !who.May(needs) && !previews && !ownTokenOnly && !isPermittedLocally {
 			s.Log.WarnContext(ctx.Context(), "admin request denied", "by", who.Short(), "role", who.Role, "operation", ctx.Operation().OperationID)
 			why := fmt.Sprintf("the role %s may not do this", who.Role)
 			if who.Local != "" {
