@@ -23,7 +23,8 @@ type announcement struct {
 }
 
 func newAnnouncement(view raftfsm.View, a *raftfsm.Approval, now time.Time) announcement {
-	caller, user := a.Agent, a.User
+	caller := a.Agent
+	user := a.User
 	if u, ok := view.User(a.User); ok {
 		user = cmp.Or(withoutLinks(u.Name), u.Email, user)
 	}

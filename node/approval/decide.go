@@ -53,7 +53,8 @@ func (s *Service) record(ctx context.Context, from cluster.Peer, d decision) (no
 		}
 		a.Decisions = append(slices.Clip(a.Decisions), made)
 		if len(Awaited(a)) == 0 {
-			a.State, a.ExpireTime = raftfsm.ApprovalApproved, now.Add(useWithin).UnixMilli()
+			a.State = raftfsm.ApprovalApproved
+			a.ExpireTime = now.Add(useWithin).UnixMilli()
 		}
 		return true, nil
 	})
@@ -64,7 +65,8 @@ func Withdrawal(view raftfsm.View, a raftfsm.Approval, now time.Time) (raftfsm.A
 	if !StatusOf(view, &a, now).IsOpen() {
 		return a, ErrNotOpen
 	}
-	a.State, a.ExpireTime = raftfsm.ApprovalWithdrawn, now.UnixMilli()
+	a.State = raftfsm.ApprovalWithdrawn
+	a.ExpireTime = now.UnixMilli()
 	return a, nil
 }
 
@@ -123,7 +125,8 @@ func (s *Service) changeAudited(ctx context.Context, from cluster.Peer, id strin
 	}
 	err := s.change(context.WithoutCancel(ctx), id, ErrNotOpen, edit)
 	if err != nil {
-		record.Status, record.Error = "error", "the decision may not have taken effect: "+err.Error()
+		record.Status = "error"
+		record.Error = "the decision may not have taken effect: " + err.Error()
 		if err := s.cfg.Audit(context.WithoutCancel(ctx), record); err != nil {
 			s.cfg.Logger.Error("the failure of a decision on an approval could not be recorded", "approval", id, "error", err)
 		}

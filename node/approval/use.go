@@ -57,7 +57,8 @@ func (s *Service) spend(ctx context.Context, from cluster.Peer, u Use) (none str
 		a.Rounds = u.Round + 1
 		a.Attempt = u.Attempt
 		a.ExpireTime = now.Add(continueWithin).UnixMilli()
-		a.Outcome, a.Continuation = "", nil
+		a.Outcome = ""
+		a.Continuation = nil
 		return true, nil
 	})
 }
@@ -112,7 +113,8 @@ func (s *Service) noteOutcome(ctx context.Context, from cluster.Peer, r Report) 
 		case a.Outcome != "":
 			return false, nil
 		}
-		a.Outcome, a.Continuation = string(r.Outcome), r.Continuation
+		a.Outcome = string(r.Outcome)
+		a.Continuation = r.Continuation
 		return true, nil
 	})
 }

@@ -17,8 +17,10 @@ const voidInterval = time.Second
 // role. Only the leader runs it.
 func (s *Service) KeepVoid(ctx context.Context) {
 	for ctx.Err() == nil {
-		view, began := s.cfg.Store.Read(), time.Now()
-		void, changed := []string(nil), view.WatchApprovals()
+		view := s.cfg.Store.Read()
+		began := time.Now()
+		void := []string(nil)
+		changed := view.WatchApprovals()
 		for a := range view.LiveApprovals() {
 			if hasLapsed(a, began) {
 				continue

@@ -103,9 +103,11 @@ func (w *announcer) condition(role string) health.Check {
 // announceAll begins the posts that are due. It reports the webhooks' failures as conditions, and returns only failures to record a
 // delivery.
 func (w *announcer) announceAll(ctx context.Context) (err error) {
-	view, now := w.service.cfg.Store.Read(), time.Now()
+	view := w.service.cfg.Store.Read()
+	now := time.Now()
 	w.loadWebhooks(view)
-	waiting, isRoleUntold := unannounced(view, now), false
+	waiting := unannounced(view, now)
+	isRoleUntold := false
 	for _, a := range waiting {
 		isAnnounced := true
 		for _, approver := range Awaited(a) {
@@ -206,9 +208,11 @@ func (e *endpoint) note(d delivery) {
 		e.hasAccepted = e.hasAccepted || d.err == nil
 		e.backoff.Reset()
 	} else {
-		e.failure, pause = d.err, max(pause, e.backoff.Next())
+		e.failure = d.err
+		pause = max(pause, e.backoff.Next())
 	}
-	e.isBusy, e.notBefore = false, d.at.Add(pause)
+	e.isBusy = false
+	e.notBefore = d.at.Add(pause)
 }
 
 // unannounced returns the pending requests that a webhook has yet to accept, oldest first.

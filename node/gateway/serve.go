@@ -209,7 +209,8 @@ func (g *Gateway) authenticate(in *inbound, r *http.Request, audience string) er
 		}
 		return failure
 	}
-	in.request.Caller, in.request.Client.Audience = caller, audience
+	in.request.Caller = caller
+	in.request.Client.Audience = audience
 	in.holder = permit.Holder{Policies: g.policies, Request: &in.request}
 	in.response.Guard = g.cfg.Monitor.Guard(r.Context(), &in.holder, access.Terms{})
 	in.writer.SetCaller(in.response.Guard.Context(), in.request.Payer())
@@ -218,9 +219,11 @@ func (g *Gateway) authenticate(in *inbound, r *http.Request, audience string) er
 
 // findEndpoint looks up the upstream or the scope that the URL names.
 func (g *Gateway) findEndpoint(req *pipeline.Request, r *http.Request) (err error) {
-	view, name := g.cfg.State.Read(), r.PathValue("upstream")
+	view := g.cfg.State.Read()
+	name := r.PathValue("upstream")
 	if name == "" {
-		req.Upstream, req.Prefixed = pipeline.AllUpstreams(), true
+		req.Upstream = pipeline.AllUpstreams()
+		req.Prefixed = true
 		req.Scope, err = aggregate.ParseScope(view, r.PathValue("set"), r.URL.RawQuery)
 		return err
 	}
@@ -244,14 +247,16 @@ func (g *Gateway) describeClient(req *pipeline.Request) (err error) {
 	}
 	switch {
 	case req.Modern:
-		req.Client.Era, req.Client.Capabilities = "modern", req.Message.Meta.ClientCapabilities
+		req.Client.Era = "modern"
+		req.Client.Capabilities = req.Message.Meta.ClientCapabilities
 		// A subrequest from another node names its client's session and era.
 		req.Client.SessionName = req.Header.Get(pipeline.HeaderSession)
 		if req.Header.Get(pipeline.HeaderEra) == "legacy" {
 			req.Client.Era = "legacy"
 		}
 	case req.Session != nil:
-		req.Client.Capabilities, req.Client.Version = req.Session.Capabilities, req.Session.Version
+		req.Client.Capabilities = req.Session.Capabilities
+		req.Client.Version = req.Session.Version
 	case req.Is("initialize"):
 		params := req.Message.ParamMembers()
 		req.Client.Capabilities = params.Get("capabilities")
@@ -262,7 +267,8 @@ func (g *Gateway) describeClient(req *pipeline.Request) (err error) {
 // run serves a client's request or a subrequest, and records how it ended. If err is not nil, the request has failed, and run only reports
 // that failure to the client. No code after run may modify req.
 func (g *Gateway) run(req *pipeline.Request, out *pipeline.Response, err error) (failure *pipeline.Error) {
-	ctx, traceparent := context.Background(), ""
+	ctx := context.Background()
+	traceparent := ""
 	if out.Guard != nil {
 		ctx = out.Guard.Context()
 	}

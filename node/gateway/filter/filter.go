@@ -142,7 +142,8 @@ func (f *Filter) Seal(member, value string) (string, error) {
 func (f *Filter) NoteReply(r mcp.Reply) {
 	switch {
 	case r.IsError:
-		f.outcome.Status, f.outcome.Code = pipeline.RPCError, r.Code
+		f.outcome.Status = pipeline.RPCError
+		f.outcome.Code = r.Code
 	case r.ToolError:
 		f.outcome.Status = pipeline.ToolError
 	case r.ResultType == "input_required":

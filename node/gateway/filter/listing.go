@@ -58,8 +58,10 @@ func (q ListQuery) HashRules() content.Digest {
 	if q.Method != "tools/list" {
 		return content.Digest{}
 	}
-	sum, call := sha256.New(), q.Request.RedactionQuery()
-	call.Upstream, call.AnyTool = q.Upstream.Name, true
+	sum := sha256.New()
+	call := q.Request.RedactionQuery()
+	call.Upstream = q.Upstream.Name
+	call.AnyTool = true
 	for rule := range q.Request.Redactions.Selected(call) {
 		fmt.Fprintf(sum, "%q %d\n", rule.Name, rule.ModifyIndex)
 	}

@@ -94,7 +94,8 @@ func (f *Filter) toolResultOfTask(task pipeline.Task, result mcp.Object) (mcp.Ob
 
 func (f *Filter) taskQuery(task pipeline.Task) redaction.Call {
 	query := f.req.RedactionQuery()
-	query.Tool, query.AnyTool = task.Tool, false
+	query.Tool = task.Tool
+	query.AnyTool = false
 	return query
 }
 
@@ -194,7 +195,8 @@ func redactInputRequests(rules *redaction.Rules, raw jsontext.Value) (_ jsontext
 		if err != nil {
 			return nil, nil, err
 		}
-		requests[i].Value, allNames = mcp.InputRequest(method, params), append(allNames, names...)
+		requests[i].Value = mcp.InputRequest(method, params)
+		allNames = append(allNames, names...)
 	}
 	return requests.JSON(), allNames, nil
 }

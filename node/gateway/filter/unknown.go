@@ -10,9 +10,11 @@ import (
 
 // withoutUninspected removes the parts of a message that no redaction or check would look at, but that a client might read.
 func (f *Filter) withoutUninspected(m Message) (Message, error) {
-	parsed, isChanged := *m.Parsed, m.Parsed.IsIrregular
+	parsed := *m.Parsed
+	isChanged := m.Parsed.IsIrregular
 	if result := f.trimResult(parsed.Result); result != nil {
-		parsed.Result, isChanged = result, true
+		parsed.Result = result
+		isChanged = true
 	}
 	if parsed.Method == "ping" && parsed.Params() != nil {
 		parsed.SetParams(nil)

@@ -57,7 +57,8 @@ func (d *Authorized) hasArgumentChecks() bool {
 
 // refuseIfDenied refuses a call that a person has recently denied, whether or not a policy or check would ask again.
 func (d *Authorized) refuseIfDenied(ctx context.Context, credential string) error {
-	a, req := d.authority, d.req
+	a := d.authority
+	req := d.req
 	if !req.Is("tools/call") {
 		return nil
 	}
@@ -116,7 +117,8 @@ func (d *Authorized) findApproval(ctx context.Context, credential string, record
 }
 
 func newApprovalStep(d *Authorized, credential string) (approvalStep, error) {
-	req, u := d.req, d.req.Upstream
+	req := d.req
+	u := d.req.Upstream
 	sent, err := approval.Canonical(req.Message.Arguments)
 	unredacted, unredactedErr := approval.Canonical(d.received.Message.Arguments)
 	var members string
@@ -171,8 +173,10 @@ func (s approvalStep) findKnown(ctx context.Context, use approval.Use) (a *raftf
 
 // findOrAsk returns the approval that the call may try to spend. If there is none, it asks for one and waits.
 func (s approvalStep) findOrAsk(ctx context.Context) (*raftfsm.Approval, error) {
-	cfg, req := &s.authority.cfg, s.req
-	view, now := cfg.State.Read(), time.Now()
+	cfg := &s.authority.cfg
+	req := s.req
+	view := cfg.State.Read()
+	now := time.Now()
 	switch {
 	case len(s.call.Arguments)+len(s.call.Members) > approval.MaxArguments:
 		return nil, s.Deny(approval.ErrTooLarge.Error(), "call with shorter arguments")
@@ -201,7 +205,8 @@ func (s approvalStep) findOrAsk(ctx context.Context) (*raftfsm.Approval, error) 
 		return nil, s.fail("", err)
 	}
 	asked := s.newRecord(audit.Asked)
-	asked.Approval, asked.Reason = id, "the call needs "+policy.DescribeApprovers(s.approvers)
+	asked.Approval = id
+	asked.Reason = "the call needs " + policy.DescribeApprovers(s.approvers)
 	if err := cfg.Auditor.recordUse(filing, asked); err != nil {
 		return nil, err
 	}

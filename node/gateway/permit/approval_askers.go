@@ -18,7 +18,8 @@ func (p *Policies) Askers(caller identity.Caller, u *raftfsm.Upstream, tool stri
 	if tokenRestriction(req, u) != "" || stopReason(view, u) != "" {
 		return nil
 	}
-	query, isPossible := queryFor(req, u, "", ""), false
+	query := queryFor(req, u, "", "")
+	isPossible := false
 	for i := range 4 { // only the serving node knows the annotations that the caller's own credential lists
 		query.Hints = policy.Hints{IsSet: true, ReadOnly: i&1 != 0, Destructive: i&2 != 0}
 		outlook := version.Survey(query).Outlook("tools/call", u.Name, tool)

@@ -44,7 +44,8 @@ func (p *Permit) SpendApproval(ctx context.Context) error {
 	}
 	a := p.authority
 	err := a.cfg.Approvals.Use(ctx, held.use)
-	held.wasTried, held.mayBeSpent = true, !errors.Is(err, approval.ErrNotUsable)
+	held.wasTried = true
+	held.mayBeSpent = !errors.Is(err, approval.ErrNotUsable)
 	if err == nil {
 		return nil
 	}
@@ -59,7 +60,8 @@ func (p *Permit) SpendApproval(ctx context.Context) error {
 // sealContinuation gives a reply that asks for input the requestState with which the call can continue, and commits that the call awaits
 // this state.
 func (p *Permit) sealContinuation(reply []byte) ([]byte, error) {
-	cfg, use := &p.authority.cfg, p.progress.approval.use
+	cfg := &p.authority.cfg
+	use := p.progress.approval.use
 	reply, state, err := cfg.Sealer.SealApproval(p.req, pipeline.ApprovalRound{ID: use.ID, Round: use.Round + 1}, reply)
 	if state == "" || err != nil {
 		return reply, err

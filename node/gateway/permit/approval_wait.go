@@ -25,7 +25,8 @@ var errWaitedEnough = errors.New("the approval did not come while the call waite
 // confirm, only the client can tell them, so it waits only after they have agreed to open the page.
 func (s approvalStep) await(ctx context.Context, id string) error {
 	cfg := &s.authority.cfg
-	link, limit := approval.URL(cfg.State.Read(), id), defaultWait
+	link := approval.URL(cfg.State.Read(), id)
+	limit := defaultWait
 	if settings, ok := cfg.State.Read().Settings(); ok && settings.ApprovalWaitMillis > 0 {
 		limit = time.Duration(settings.ApprovalWaitMillis) * time.Millisecond
 	}
@@ -35,10 +36,12 @@ func (s approvalStep) await(ctx context.Context, id string) error {
 	var a *raftfsm.Approval
 	awaited := s.approvers
 	for isFirst := true; ; isFirst = false {
-		view, ok := cfg.State.Read(), false
+		view := cfg.State.Read()
+		ok := false
 		changed := view.WatchApprovals()
 		if a, ok = view.Approval(id); ok { // otherwise this node has not applied the request yet
-			status, awaited = approval.StatusOf(view, a, time.Now()), approval.Awaited(a)
+			status = approval.StatusOf(view, a, time.Now())
+			awaited = approval.Awaited(a)
 		}
 		if status != approval.Pending || wait.Err() != nil || (slices.Contains(awaited, policy.ApproverUser) && s.req.ConfirmAction != "accept") {
 			break

@@ -94,7 +94,8 @@ func (d *Authorized) newRecord(verdict string) audit.Record {
 func (d *Authorized) RecordStream() {
 	r := d.newRecord(audit.Allowed)
 	d.authority.cfg.Auditor.Log.Note(r)
-	d.out.Outcome.RecordID, d.out.Outcome.IsUse = r.ID, true
+	d.out.Outcome.RecordID = r.ID
+	d.out.Outcome.IsUse = true
 }
 
 // recordDenial audits a refusal. The refusal stands even if the record cannot be written.

@@ -19,7 +19,8 @@ import (
 
 // authorize decides whether the caller may do what the message asks for.
 func (d *Authorized) authorize(view raftfsm.View) error {
-	req, policies := d.req, d.authority.cfg.Policies
+	req := d.req
+	policies := d.authority.cfg.Policies
 	if reason := stopReason(view, req.Upstream); reason != "" {
 		return d.Deny(reason, pipeline.AdviceStopped)
 	}
@@ -130,7 +131,8 @@ func NotAllowed(req *pipeline.Request, action, item string) string {
 
 // Deny audits a refusal and returns its error.
 func (d *Authorized) Deny(reason, advice string) error {
-	req, policies := d.req, d.authority.cfg.Policies
+	req := d.req
+	policies := d.authority.cfg.Policies
 	d.recordDenial(reason)
 	isRoutedByPrefix := req.Prefixed && !req.IsAggregate()
 	if isRoutedByPrefix && !policies.MayUse(req, req.Upstream) && policies.UnknownFacts(req, req.Upstream) == "" && !d.isInCatalogue() {

@@ -26,7 +26,8 @@ func (d *Authorized) denyAccess(reason, advice string) error {
 // cataloguePage returns the URL of the catalogue, with the upstream's name if it is listed. It returns "" unless the caller acts for a
 // user who can sign in there.
 func (d *Authorized) cataloguePage() string {
-	view, user := d.authority.cfg.State.Read(), d.req.Caller.User
+	view := d.authority.cfg.State.Read()
+	user := d.req.Caller.User
 	settings, ok := view.Settings()
 	if !ok || settings.PublicURL == "" || user == nil || !offersSignIn(view, user.IdP) {
 		return ""

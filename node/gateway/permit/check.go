@@ -21,7 +21,8 @@ import (
 // checkArguments sends the request's redacted arguments and its input to the external checks that apply. If one asks for an approval, the
 // approver of that check is added to d.approvers.
 func (d *Authorized) checkArguments(ctx context.Context) error {
-	a, req := d.authority, d.req
+	a := d.authority
+	req := d.req
 	if req.Checks.IsEmpty() || req.Message == nil || req.IsOwnResponse {
 		return nil
 	}
@@ -75,7 +76,8 @@ func clientPayload(req *pipeline.Request) (payload check.Payload, hasPayload boo
 	if (m.Item() == "" && !req.IsTaskRequest() && !req.Is("tools/call")) || req.Is("completion/complete") {
 		payload.Arguments = m.Params()
 	} else {
-		payload.Arguments, payload.Other = m.Arguments, m.OtherParams()
+		payload.Arguments = m.Arguments
+		payload.Other = m.OtherParams()
 	}
 	if m.HasInput {
 		params := m.ParamMembers()
@@ -98,7 +100,8 @@ func responseAsInput(m *mcp.Message) jsontext.Value {
 // CheckInput is checkArguments for input that the gateway has collected from a session-based client while the call was running. An approval
 // that the call has received still counts, but no new one can be requested.
 func (p *Permit) CheckInput(ctx context.Context, inputResponses jsontext.Value) error {
-	a, query := p.authority, p.req.RedactionQuery()
+	a := p.authority
+	query := p.req.RedactionQuery()
 	query.Arguments = true
 	selected := a.selectChecks(p.req, query)
 	if selected == nil || inputResponses == nil {
@@ -106,14 +109,16 @@ func (p *Permit) CheckInput(ctx context.Context, inputResponses jsontext.Value) 
 	}
 	call := a.checkCall(p.req, query, p.record.Trace, check.Payload{Input: inputResponses})
 	if p.req.Message != nil {
-		call.Arguments, call.MayAsk = p.req.Message.Arguments, p.req.Is("tools/call")
+		call.Arguments = p.req.Message.Arguments
+		call.MayAsk = p.req.Is("tools/call")
 	}
 	outcome := a.cfg.Checks.Run(ctx, selected, call)
 	if outcome.Refusal == nil && !containsAll(p.approvers, outcome.Approvers) {
 		outcome.Refusal = &check.Error{Message: "a check asks for an approval, which a call cannot get once it is running"}
 	}
 	record := a.cfg.Auditor.newRecord(p.req, p.record.Trace, audit.Allowed, policy.Decision{})
-	record.Method, record.Checks = "response", outcome.Notes
+	record.Method = "response"
+	record.Checks = outcome.Notes
 	if outcome.Refusal == nil {
 		return a.cfg.Auditor.recordUse(ctx, record)
 	}
@@ -182,7 +187,8 @@ func (a *Authority) checkCall(req *pipeline.Request, query redaction.Call, trace
 	}
 	switch {
 	case query.Tool != "": // also for a request about the tool's task
-		call.Method, call.Item = "tools/call", query.Tool
+		call.Method = "tools/call"
+		call.Item = query.Tool
 	case req.Message != nil:
 		call.Item = req.Message.Item()
 	}

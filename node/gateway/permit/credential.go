@@ -56,7 +56,8 @@ func (d *Authorized) AwaitAccount(ctx context.Context) error {
 }
 
 func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, error) {
-	a, req := d.authority, d.req
+	a := d.authority
+	req := d.req
 	if req.Caller.Paused {
 		d.recordDenial(errPaused.Error())
 		return upstream.Credential{}, a.connectRequired(req, errPaused, upstream.Question{Prompt: "login"})
@@ -92,7 +93,8 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 }
 
 func (d *Authorized) awaitCredential(ctx context.Context) (upstream.Credential, error) {
-	cfg, req := &d.authority.cfg, d.req
+	cfg := &d.authority.cfg
+	req := d.req
 	for {
 		changed := cfg.State.Read().WatchCredential(req.AccountCredentialID(req.Upstream))
 		current, err := cfg.Policies.Refresh(req)
@@ -149,7 +151,9 @@ func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upst
 		e.Message = prompt.Reason + ", but this gateway does not know its public address"
 		e.Advice = "ask an operator to set spec.publicURL of the Cluster resource"
 	}
-	e.Connect, e.URL, e.Err = prompt, prompt.URL, cause
+	e.Connect = prompt
+	e.URL = prompt.URL
+	e.Err = cause
 	return e
 }
 

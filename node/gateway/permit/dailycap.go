@@ -37,7 +37,8 @@ func (d *Authorized) chargeDailyCaps(ctx context.Context) (err error) {
 
 // dailyCaps returns the caps towards which the request counts, or nil.
 func (d *Authorized) dailyCaps() ([]raftfsm.CapKey, *dailycap.Call) {
-	req, tool := d.req, ""
+	req := d.req
+	tool := ""
 	if !audit.IsCall(req.Method()) {
 		return nil, nil
 	}

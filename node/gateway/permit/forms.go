@@ -53,7 +53,8 @@ func (d *Authorized) checkForms(ctx context.Context, selected check.Selection, c
 	if err != nil || bytes.Equal(arguments, d.req.Message.Arguments) {
 		return first, err
 	}
-	call.Arguments, call.IsUnredacted = arguments, true
+	call.Arguments = arguments
+	call.IsUnredacted = true
 	both := checks.Run(ctx, selected, &call)
 	both.Approvers = union(first.Approvers, both.Approvers)
 	both.Asking = union(first.Asking, both.Asking)
@@ -64,7 +65,8 @@ func (d *Authorized) checkForms(ctx context.Context, selected check.Selection, c
 // redactCentrally returns the caller's arguments with only the redactions that belong to no team. A check's service is outside the gateway,
 // so it never gets what those hide. But a team must not be able to hide an argument from a check, which it cannot change.
 func (d *Authorized) redactCentrally() (jsontext.Value, error) {
-	cfg, req := &d.authority.cfg, d.unchanged
+	cfg := &d.authority.cfg
+	req := d.unchanged
 	teams := slices.Collect(cfg.State.Read().Teams())
 	query := req.RedactionQuery()
 	query.Arguments = true

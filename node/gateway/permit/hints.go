@@ -42,7 +42,8 @@ func (p *Policies) NeedsHints(req *pipeline.Request) (isNeeded, isListed bool) {
 	if req.IsTaskRequest() {
 		query.Item = req.Tasks[0].Tool
 	} else {
-		query.Arguments, decide = req.Message.Arguments, func(q policy.Request) verdict {
+		query.Arguments = req.Message.Arguments
+		decide = func(q policy.Request) verdict {
 			d := p.Decider.Check(q)
 			return verdict{d.Allowed, strings.Join(d.Approvers, ",")}
 		}

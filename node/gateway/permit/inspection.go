@@ -15,7 +15,8 @@ import (
 // prepareInspection does nothing unless a redaction, a check or an approval applies to the data that a request takes to the upstream. It
 // then removes what none of them would look at, and redacts the rest. Later steps see only that request.
 func (d *Authorized) prepareInspection() error {
-	a, req := d.authority, d.req
+	a := d.authority
+	req := d.req
 	if req.Message == nil {
 		return nil
 	}
@@ -33,7 +34,8 @@ func (d *Authorized) prepareInspection() error {
 			d.recordDenial(err.Error())
 			return err
 		}
-		params, isChanged = redacted, isChanged || len(names) > 0
+		params = redacted
+		isChanged = isChanged || len(names) > 0
 		d.out.Outcome.AddRedactions(names)
 	}
 	inspected := new(*req)

@@ -76,7 +76,8 @@ func (l *Lease) Permit(ctx context.Context, method string, serves access.ToolCal
 // is still refused if the credential is revoked, under an emergency stop, and on a stale node.
 func (l *Lease) PermitDelete(ctx context.Context) (*Owned, error) {
 	req := *l.req
-	req.HTTPMethod, req.Began = http.MethodDelete, time.Now()
+	req.HTTPMethod = http.MethodDelete
+	req.Began = time.Now()
 	terms := l.authority.backgroundTerms(&req, l.use, nil)
 	terms.Permitted = nil
 	o, err := l.issue(ctx, &req, closer{l}, terms)
@@ -101,7 +102,8 @@ func (c closer) CheckAccess(time.Duration) (validUntil time.Time, err error) {
 // issue finds the present credential, since the one that was last used may have expired. The guard is checked first, so that no token is
 // refreshed for a request that would not be sent.
 func (l *Lease) issue(ctx context.Context, req *pipeline.Request, holder access.Holder, terms access.Terms) (*Owned, error) {
-	cfg, o := &l.authority.cfg, &Owned{}
+	cfg := &l.authority.cfg
+	o := &Owned{}
 	o.authority = l.authority
 	o.req = req
 	o.use = l.use

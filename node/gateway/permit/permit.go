@@ -93,7 +93,8 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 		return nil, err
 	}
 	p.record = d.newRecord(audit.Allowed)
-	p.record.Credential, p.record.Generation = credential.ID, credential.Generation
+	p.record.Credential = credential.ID
+	p.record.Generation = credential.Generation
 	p.own.approval, err = d.findApproval(ctx, credential.ID, &p.record)
 	if err != nil {
 		return nil, err
@@ -109,7 +110,8 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	if err := a.cfg.Auditor.recordUse(ctx, p.record); err != nil {
 		return nil, err
 	}
-	d.out.Outcome.RecordID, d.out.Outcome.IsUse = p.record.ID, true
+	d.out.Outcome.RecordID = p.record.ID
+	d.out.Outcome.IsUse = true
 	req.AnnounceRecord(p.record.ID)
 	p.approvers = d.approvers
 	p.authority = a
@@ -138,7 +140,8 @@ func (p *Permit) Source() catalog.Credential {
 
 // Identity returns the request's identity, including the parts that describe the credential.
 func (p *Permit) Identity() pipeline.Identity {
-	id, view := p.req.Identity(p.req.Upstream), p.authority.cfg.State.Read()
+	id := p.req.Identity(p.req.Upstream)
+	view := p.authority.cfg.State.Read()
 	id.Generation = p.Attempt().credential.Generation
 	if c, ok := view.Credential(p.use.Grant); ok {
 		id.CredentialIndex = c.RevokedIndex
@@ -175,13 +178,15 @@ func (p *Permit) LastStatus() int { return int(p.progress.lastStatus.Load()) }
 // RecordRepeat audits one more request under the same permit, such as a retry with a renewed credential.
 func (p *Permit) RecordRepeat(ctx context.Context) error {
 	record := p.record
-	record.Time, record.Generation = time.Now(), p.Attempt().credential.Generation
+	record.Time = time.Now()
+	record.Generation = p.Attempt().credential.Generation
 	return p.authority.cfg.Auditor.recordUse(ctx, record)
 }
 
 // Renew replaces the credential that an upstream has refused, and audits the use of the new one.
 func (p *Permit) Renew(ctx context.Context, refused Attempt) error {
-	a, u := p.authority, p.req.Upstream
+	a := p.authority
+	u := p.req.Upstream
 	next, err := a.replaceCredential(ctx, p.req, refused.credential)
 	p.noteTokenRefusal(tokenRefusalOf(err))
 	switch {
@@ -211,7 +216,8 @@ func (p *Permit) Renew(ctx context.Context, refused Attempt) error {
 // TakeRefreshed replaces the credential if it has been refreshed since the permit was issued, and audits the use of the new one. Unlike
 // Renew it forces no refresh, because an upstream may refuse a stream for other reasons than an expired token.
 func (p *Permit) TakeRefreshed(ctx context.Context) bool {
-	a, previous := p.authority, p.Attempt().credential
+	a := p.authority
+	previous := p.Attempt().credential
 	next, err := a.localCredential(ctx, p.req, p.req.Upstream)
 	if err != nil || next.Equal(previous) || !p.HasSameAccount(previous.Generation) {
 		return false
@@ -267,7 +273,8 @@ func (a *Authority) backgroundTerms(req *pipeline.Request, use access.Credential
 func (o *Owned) begin(trace string) (*Owned, error) {
 	auditor := o.authority.cfg.Auditor
 	o.record = auditor.newRecord(o.req, trace, audit.Allowed, policy.Decision{})
-	o.record.Credential, o.record.Generation = o.credential.ID, o.credential.Generation
+	o.record.Credential = o.credential.ID
+	o.record.Generation = o.credential.Generation
 	_, err := o.guard.Check()
 	if err == nil {
 		o.record.Stale = o.guard.HasUsedAllowance()
@@ -300,7 +307,8 @@ func (o *Owned) Close() {
 		outcome.Stale = o.guard.HasUsedAllowance()
 		outcome.Refusal = o.describeRefusal()
 		if ended := o.guard.Err(); ended != nil {
-			outcome.Status, outcome.Problem = pipeline.BackgroundStatus(o.req, ended), ended.Error()
+			outcome.Status = pipeline.BackgroundStatus(o.req, ended)
+			outcome.Problem = ended.Error()
 		}
 		o.authority.cfg.Auditor.RecordOutcome(o.req, &outcome, 0)
 	}
@@ -356,7 +364,8 @@ type concealer struct {
 
 // Secrets returns the matcher that masks this attempt's credential if the upstream echoes it in a response.
 func (t *Attempt) Secrets() *conceal.Secrets {
-	cache, key := t.permit.authority.concealers, t.credential.ID
+	cache := t.permit.authority.concealers
+	key := t.credential.ID
 	if t.assertion != nil {
 		key = t.assertion.Key
 	}

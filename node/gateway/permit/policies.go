@@ -67,8 +67,10 @@ func (p *Policies) MayListItem(req *pipeline.Request, u *raftfsm.Upstream, list 
 	case req.Admin:
 		return true
 	case list == "tools":
-		query.Action, query.Hints.IsSet = "tools/call", true
-		query.Hints.ReadOnly, query.Hints.Destructive = item.Tool.ReadOnly, item.Tool.Destructive
+		query.Action = "tools/call"
+		query.Hints.IsSet = true
+		query.Hints.ReadOnly = item.Tool.ReadOnly
+		query.Hints.Destructive = item.Tool.Destructive
 		return p.Decider.MayList(query)
 	case list == "prompts":
 		query.Action = "prompts/get"
@@ -113,7 +115,8 @@ func (p *Policies) refreshGuarded(req *pipeline.Request) (*pipeline.Request, err
 
 func (p *Policies) refreshWithin(req *pipeline.Request, grace time.Duration) (*pipeline.Request, error) {
 	current := *req
-	current.Began, current.Policies = time.Now(), policy.Version{}
+	current.Began = time.Now()
+	current.Policies = policy.Version{}
 	if req.Admin {
 		return &current, nil
 	}
@@ -158,7 +161,8 @@ func (p *Policies) recheck(req *pipeline.Request) error {
 // queries yields a policy query for each item that the request's message names.
 func (p *Policies) queries(req *pipeline.Request) iter.Seq[policy.Request] {
 	return func(yield func(policy.Request) bool) {
-		m, u := req.Message, req.Upstream
+		m := req.Message
+		u := req.Upstream
 		if m == nil || req.IsConnectTool() {
 			return
 		}
@@ -195,10 +199,15 @@ func (p *Policies) queries(req *pipeline.Request) iter.Seq[policy.Request] {
 func queryFor(req *pipeline.Request, u *raftfsm.Upstream, action, item string) policy.Request {
 	caller := &req.Caller
 	query := policy.NewRequest(caller.Agent, req.Began)
-	query.AgentIndex, query.Version = max(caller.Agent.ModifyIndex, 1), req.Policies
-	query.User, query.Facts = caller.UserID(), caller.Facts
-	query.Action, query.Upstream, query.Item = action, u.Name, item
-	query.Era, query.Headers = req.Client.Era, req.ForwardedHeaders(u)
+	query.AgentIndex = max(caller.Agent.ModifyIndex, 1)
+	query.Version = req.Policies
+	query.User = caller.UserID()
+	query.Facts = caller.Facts
+	query.Action = action
+	query.Upstream = u.Name
+	query.Item = item
+	query.Era = req.Client.Era
+	query.Headers = req.ForwardedHeaders(u)
 	if address, err := netip.ParseAddrPort(req.Client.RemoteAddr); err == nil {
 		query.Network = address.Addr()
 	}

@@ -80,7 +80,8 @@ func presentedFailure(req *pipeline.Request, err error) error {
 		return pipeline.Unauthorized(named)
 	case presented.Refused:
 		e := pipeline.Failure(pipeline.Refused, mcp.CodeDenied, named.Error(), "call with another token, or ask an operator of this gateway")
-		e.IsForModel, e.Err = req.Is("tools/call"), named
+		e.IsForModel = req.Is("tools/call")
+		e.Err = named
 		return e
 	}
 	return pipeline.UpstreamFailure(req, failure, pipeline.AdviceAskOperator)

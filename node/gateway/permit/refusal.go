@@ -72,7 +72,8 @@ type RefusedRequest struct {
 // NoteRefusal keeps an error response as the reason why the permit's request may fail. It returns the Refusal to which to add the body,
 // which is nil if the body must not be recorded.
 func (t *Attempt) NoteRefusal(sent RefusedRequest, resp *http.Response) *Refusal {
-	p, summary := t.permit, "status "+strconv.Itoa(resp.StatusCode)
+	p := t.permit
+	summary := "status " + strconv.Itoa(resp.StatusCode)
 	if mayEchoArguments(sent.Method, resp.StatusCode) && !p.authority.cfg.Auditor.RecordArguments {
 		p.progress.refusal.Store(&Refusal{summary: summary + ", whose text is recorded only with --audit-arguments"})
 		return nil
@@ -98,7 +99,8 @@ func (p *Permit) NoteRefusedHandshake(failure *pipeline.ReplyError) {
 }
 
 func (t *Attempt) newRefusal(summary string, sent http.Header) *Refusal {
-	r, req := &Refusal{summary: summary, secrets: t.sentCredential().Secrets()}, t.permit.req
+	r := &Refusal{summary: summary, secrets: t.sentCredential().Secrets()}
+	req := t.permit.req
 	for _, value := range req.ForwardedHeaders(req.Upstream) {
 		r.callerSecrets = append(r.callerSecrets, crypto.SecretString(value))
 	}

@@ -9,10 +9,12 @@ import (
 // state, and returns that view. The caller and the upstream were looked up before the body was read, so a change may have been committed
 // since.
 func (d *Authorized) bindVersion() (view raftfsm.View, err error) {
-	cfg, req := &d.authority.cfg, &d.bound
+	cfg := &d.authority.cfg
+	req := &d.bound
 	*req, d.req = *d.req, req
 	req.Policies, view = cfg.Policies.Decider.Current()
-	req.Redactions, req.Checks = cfg.Redactions.At(view), cfg.Checks.At(view)
+	req.Redactions = cfg.Redactions.At(view)
+	req.Checks = cfg.Checks.At(view)
 	if !req.Admin {
 		// An error means that the caller's access has ended, for which the request's guard refuses it.
 		if caller, err := cfg.Policies.Callers.At(view, req.Caller); err == nil {

@@ -29,14 +29,16 @@ func NewCredential(c *raftfsm.Credential) *wire.Credential {
 		out.Obtained = wire.Time(c.ModifyTime) // such a credential is never refreshed, so it was obtained when it was last written
 	}
 	if c.Aside != nil {
-		out.AsideUntil, out.Refreshable = wire.Time(c.Aside.Until), false
+		out.AsideUntil = wire.Time(c.Aside.Until)
+		out.Refreshable = false
 		out.Problem = "a change removed this account, which is " + wire.RecoverableUntil(out.AsideUntil) + " by undoing the change"
 	}
 	if c.AwaitsUser() {
 		out.Problem = awaitedSignIn(c)
 	}
 	if c.IsRejected() {
-		out.Rejected, out.Problem = wire.Time(c.RejectTime), cmp.Or(out.Problem, "the server rejects this credential with status 401")
+		out.Rejected = wire.Time(c.RejectTime)
+		out.Problem = cmp.Or(out.Problem, "the server rejects this credential with status 401")
 	}
 	if c.Attempt != nil {
 		out.Attempt = &wire.Attempt{ID: c.Attempt.ID, Node: c.Attempt.Node, Began: wire.Time(c.Attempt.BeginTime), Deadline: out.RefreshAt}
@@ -125,7 +127,8 @@ func (a *API) addPendingRevocations(
 				Generation: d.Generation,
 				Issuer:     d.Issuer, Obtained: wire.Time(d.CreateTime),
 			}
-			known[id], list = c, append(list, c)
+			known[id] = c
+			list = append(list, c)
 		}
 		c.Unrevoked++
 		c.WaitsFor = cmp.Or(c.WaitsFor, other)
@@ -141,7 +144,8 @@ type listCredentialsInput struct {
 }
 
 func (a *API) serveListCredentials(ctx context.Context, in *listCredentialsInput) (*wire.List[wire.Credential], error) {
-	v, now := a.Store.Read(), a.Now()
+	v := a.Store.Read()
+	now := a.Now()
 	user, err := lookup.FindUser(ctx, v, in.User)
 	if err != nil {
 		return nil, err

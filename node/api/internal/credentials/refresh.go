@@ -100,7 +100,8 @@ func (a *API) fetchAgain(ctx context.Context, c *raftfsm.Credential) (*wire.Refr
 		answer.Credential.Problem = failure.Error()
 	}
 	if now.Generation == c.Generation || now.State != raftfsm.CredentialActive {
-		answer.Outcome, answer.Advice = wire.RefreshFailed, "the gateway tries again when a call needs a new token"
+		answer.Outcome = wire.RefreshFailed
+		answer.Advice = "the gateway tries again when a call needs a new token"
 	}
 	return answer, nil
 }
@@ -202,11 +203,14 @@ func outcomeOf(v raftfsm.View, c *raftfsm.Credential, since uint64) *wire.Refres
 	answer := &wire.RefreshAnswer{Credential: NewCredential(c)}
 	switch {
 	case c.State != raftfsm.CredentialActive:
-		answer.Outcome, answer.Advice = wire.RefreshLost, replacementAdvice(v, c)
+		answer.Outcome = wire.RefreshLost
+		answer.Advice = replacementAdvice(v, c)
 	case c.ModifyIndex <= since || c.Attempt != nil:
-		answer.Outcome, answer.Advice = wire.RefreshPending, "the refresh is under way: check the credential again shortly"
+		answer.Outcome = wire.RefreshPending
+		answer.Advice = "the refresh is under way: check the credential again shortly"
 	case c.Failures > 0:
-		answer.Outcome, answer.Advice = wire.RefreshFailed, "the gateway will retry; if failures continue, check the authorization server"
+		answer.Outcome = wire.RefreshFailed
+		answer.Advice = "the gateway will retry; if failures continue, check the authorization server"
 	default:
 		answer.Outcome = wire.RefreshRenewed
 	}

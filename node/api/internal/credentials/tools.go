@@ -80,7 +80,8 @@ func (a *API) serveAskTools(ctx context.Context, in *askInput) (*wire.List[wire.
 	if err != nil {
 		return nil, huma.Error502BadGateway(describeListFailure(route.Caller(ctx), err))
 	}
-	out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
+	out := &wire.List[wire.Tool]{Items: []*wire.Tool{}}
+	view := a.Store.Read()
 	for _, t := range listed {
 		tool := &wire.Tool{
 			Upstream: in.Name, Name: t.Name, Approved: true, Seen: a.Clock().UTC(), ReadOnly: t.ReadOnly, Destructive: t.Destructive,
@@ -104,7 +105,8 @@ func (a *API) serveAskTools(ctx context.Context, in *askInput) (*wire.List[wire.
 type approveInput struct{ Body wire.ApproveTools }
 
 func (a *API) serveApproveTools(ctx context.Context, in *approveInput) (*wire.List[wire.Tool], error) {
-	out, view := &wire.List[wire.Tool]{Items: []*wire.Tool{}}, a.Store.Read()
+	out := &wire.List[wire.Tool]{Items: []*wire.Tool{}}
+	view := a.Store.Read()
 	command, err := approvalCommand(in.Body, view, a.Now())
 	if err != nil || (len(command.Names) == 0 && !view.CanClosePin(command.Upstream)) {
 		return out, err
@@ -152,7 +154,8 @@ func approvalCommand(in wire.ApproveTools, v raftfsm.View, now int64) (*raftfsm.
 		if !ok {
 			return nil, huma.Error404NotFound(fmt.Sprintf("the gateway has not seen a tool %q at upstream %q", name, in.Upstream))
 		}
-		c.Digests, current = append(c.Digests, t.Digest), append(current, hex.EncodeToString(t.Digest))
+		c.Digests = append(c.Digests, t.Digest)
+		current = append(current, hex.EncodeToString(t.Digest))
 	}
 	slices.Sort(current)
 	if len(reviewed) > 0 && !slices.Equal(reviewed, slices.Compact(current)) {

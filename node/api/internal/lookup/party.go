@@ -48,7 +48,8 @@ func PartyOf(ctx context.Context, v raftfsm.View, h permissions.Holder) (permiss
 	case "":
 		return p, huma.Error400BadRequest("give exactly one of agent, user, group, role and everyoneAt")
 	case "provider":
-		p.Slug, p.Description = "everyone", "everyone at "+name
+		p.Slug = "everyone"
+		p.Description = "everyone at " + name
 	case "user":
 		p.Slug = kind
 		if known := UserName(ctx, v, name); known != "" {
@@ -100,7 +101,8 @@ func findRuleGroup(ctx context.Context, v raftfsm.View, text string) (string, er
 		if len(found) == 0 {
 			found = groupsNamed(groups, plain)
 		}
-		ids, known = append(ids, plain), append(known, found...)
+		ids = append(ids, plain)
+		known = append(known, found...)
 	}
 	switch {
 	case len(ids) == 0:
@@ -129,12 +131,14 @@ func groupsNamed(groups []Group, id string) []Group {
 func describeGroup(p *permissions.Party, groups []Group) {
 	if known := groupsNamed(groups, p.Group); len(known) > 0 {
 		g := known[0]
-		p.Slug, p.GroupNames = g.Name, g.Names
+		p.Slug = g.Name
+		p.GroupNames = g.Names
 		p.Description = fmt.Sprintf("the group %s (%s)", g.Name, wire.Count(g.Members, "member"))
 		return
 	}
 	idp, name, _ := strings.Cut(p.Group, "#")
-	p.Slug, p.GroupNames = name, []string{p.Group}
+	p.Slug = name
+	p.GroupNames = []string{p.Group}
 	p.Description = "the group " + name
 	p.Doubt = "No member of the group " + name + " is known yet, so check its spelling."
 	for _, g := range groups {

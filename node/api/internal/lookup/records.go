@@ -30,7 +30,8 @@ func CountIf[T any](all iter.Seq[*T], wanted func(*T) bool) (n int) {
 
 // DailyUse returns today's use of a cap, or the zero value if there is no cap.
 func DailyUse(v raftfsm.View, kind raftfsm.CapKind, name string) manifest.DailyUse {
-	key, day := raftfsm.CapKey{Kind: kind, Name: name}, raftfsm.DayOf(time.Now())
+	key := raftfsm.CapKey{Kind: kind, Name: name}
+	day := raftfsm.DayOf(time.Now())
 	perDay := dailycap.PerDay(v, key)
 	if perDay == 0 {
 		return manifest.DailyUse{}

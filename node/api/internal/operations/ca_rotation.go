@@ -15,7 +15,8 @@ type rotateCAInput struct {
 }
 
 func (a *API) serveRotateCA(ctx context.Context, in *rotateCAInput) (*wire.CARotation, error) {
-	out, what := &wire.CARotation{}, route.Action{Method: "rotate", Kind: "ca"}
+	out := &wire.CARotation{}
+	what := route.Action{Method: "rotate", Kind: "ca"}
 	if in.Force {
 		what.Reason = "forced"
 	}

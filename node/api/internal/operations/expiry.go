@@ -48,7 +48,8 @@ func caRisks(c *raftfsm.Cluster, now time.Time) []wire.Risk {
 
 // expiresSoon reports whether a long-lived token is near the end of its life.
 func expiresSoon(createTime, expireTime int64, now time.Time) bool {
-	life, left := time.UnixMilli(expireTime).Sub(time.UnixMilli(createTime)), time.UnixMilli(expireTime).Sub(now)
+	life := time.UnixMilli(expireTime).Sub(time.UnixMilli(createTime))
+	left := time.UnixMilli(expireTime).Sub(now)
 	return life >= longLife && left > 0 && left <= min(tokenNotice, life/4)
 }
 
@@ -85,7 +86,8 @@ func accountRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 		if u.Grant != raftfsm.GrantAuthorizationCode {
 			continue
 		}
-		expiring, lacking := map[int64]int{}, map[string]int{}
+		expiring := map[int64]int{}
+		lacking := map[string]int{}
 		for c := range v.CredentialsAt(u.Name) {
 			if !c.IsAccount() || c.State != raftfsm.CredentialActive {
 				continue

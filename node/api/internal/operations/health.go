@@ -27,7 +27,8 @@ func (a *API) serveGetHealth(ctx context.Context, _ *struct{}) (*wire.Health, er
 }
 
 func (a *API) examine(ctx context.Context) wire.Health {
-	members, reports := a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{Forecast: true})
+	members := a.Cluster.Members(ctx)
+	reports := a.Activity(ctx, activity.Query{Forecast: true})
 	if len(members) == 0 {
 		return examineAlone(a.Cluster.Status(ctx))
 	}
@@ -72,10 +73,12 @@ func conditionsOf(m wire.Member, report *activity.Report) []health.Condition {
 	case report != nil && len(report.Conditions) > 0:
 		return report.Conditions
 	case report != nil:
-		c.State, c.Message = health.Unknown, fmt.Sprintf("node %s runs version %s, which reports no conditions", m.ID, m.Version)
+		c.State = health.Unknown
+		c.Message = fmt.Sprintf("node %s runs version %s, which reports no conditions", m.ID, m.Version)
 		c.Remedy = "Upgrade the node."
 	case m.Health == "dead" || m.Health == "left":
-		c.State, c.Message = health.Failing, fmt.Sprintf("node %s is down, so its conditions are unknown", m.ID)
+		c.State = health.Failing
+		c.Message = fmt.Sprintf("node %s is down, so its conditions are unknown", m.ID)
 		c.Remedy = "Start the node, or remove it with `sallyport node remove " + m.ID + "`."
 	default:
 		c.Message = fmt.Sprintf("node %s did not respond, so its conditions are unknown", m.ID)
@@ -86,7 +89,8 @@ func conditionsOf(m wire.Member, report *activity.Report) []health.Condition {
 
 // findRisks is the only source of risks, for both doctor and the metric sallyport_risks. The result is incomplete if ctx has ended.
 func findRisks(ctx context.Context, v raftfsm.View, members []wire.Member, reports map[string]*activity.Report) []wire.Risk {
-	risks, voters := []wire.Risk{}, 0
+	risks := []wire.Risk{}
+	voters := 0
 	for _, m := range members {
 		if m.Voter {
 			voters++

@@ -34,7 +34,8 @@ func (a *API) serveListJoinTokens(context.Context, *struct{}) (*wire.List[wire.J
 type createJoinTokenInput struct{ Body wire.JoinTokenRequest }
 
 func (a *API) serveCreateJoinToken(ctx context.Context, in *createJoinTokenInput) (*wire.IssuedJoinToken, error) {
-	role, longest := raftfsm.NodeRole(in.Body.Role), maxJoinTTL
+	role := raftfsm.NodeRole(in.Body.Role)
+	longest := maxJoinTTL
 	if in.Body.Uses > 1 {
 		if role != raftfsm.RoleEdge {
 			return nil, huma.Error422UnprocessableEntity("only tokens for edges are reusable, because a voter holds all keys: create one per voter")

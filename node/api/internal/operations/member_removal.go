@@ -149,7 +149,8 @@ func (a *API) closeWaysBack(ctx context.Context, node string, r *wire.Removal) e
 // findExposedTokens lists the valid tokens that passed through a node. Call it before the removal, which disconnects the node and its audit
 // log. Nodes do not record admin tokens that only read or that they forward, so all valid admin tokens are listed.
 func (a *API) findExposedTokens(ctx context.Context, node string, r *wire.Removal) {
-	view, seen := a.Store.Read(), map[string]bool{}
+	view := a.Store.Read()
+	seen := map[string]bool{}
 	ctx, cancel := context.WithTimeout(ctx, exposureTimeout)
 	defer cancel()
 	err := a.Audit.Search(ctx, audit.Filter{Node: node, Kind: string(audit.KindUse)}, func(record audit.Record) bool {
@@ -175,7 +176,8 @@ func (a *API) findExposedTokens(ctx context.Context, node string, r *wire.Remova
 
 // exposedCredentials returns the ids of the credentials that a node can decrypt.
 func (a *API) exposedCredentials(node string) []string {
-	view, ids := a.Store.Read(), []string{}
+	view := a.Store.Read()
+	ids := []string{}
 	m, ok := view.Node(node)
 	if !ok {
 		return ids

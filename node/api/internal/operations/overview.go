@@ -14,7 +14,8 @@ import (
 )
 
 func (a *API) serveGetOverview(ctx context.Context, _ *struct{}) (*wire.Overview, error) {
-	o, v := &wire.Overview{Nodes: map[string]*wire.NodeActivity{}, Down: map[string][]string{}}, a.Store.Read()
+	o := &wire.Overview{Nodes: map[string]*wire.NodeActivity{}, Down: map[string][]string{}}
+	v := a.Store.Read()
 	reports := a.Activity(ctx, activity.Query{})
 	o.Conditions = MergeConditions(a.Cluster.Members(ctx), reports)
 	addActivity(o, v, reports)
@@ -38,7 +39,8 @@ func addActivity(o *wire.Overview, v raftfsm.View, reports map[string]*activity.
 		}
 	}
 	o.Calls, o.Denied = all.Calls[:], all.Denied[:]
-	o.AddedP50, o.AddedP99 = manifest.Duration(all.Added.Quantile(.5)), manifest.Duration(all.Added.Quantile(.99))
+	o.AddedP50 = manifest.Duration(all.Added.Quantile(.5))
+	o.AddedP99 = manifest.Duration(all.Added.Quantile(.99))
 }
 
 func addState(o *wire.Overview, v raftfsm.View, now int64) {

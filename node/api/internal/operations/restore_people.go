@@ -30,7 +30,8 @@ func (a *API) serveTryRefreshTokens(ctx context.Context, in *trialsInput) (*wire
 
 func (a *API) tryRefreshTokens(ctx context.Context, isDryRun bool) ([]wire.AccountSurvival, error) {
 	v := a.Store.Read()
-	accounts, triable := upstream.CountSurvival(v), 0
+	accounts := upstream.CountSurvival(v)
+	triable := 0
 	for _, n := range accounts {
 		triable += n.Triable
 	}

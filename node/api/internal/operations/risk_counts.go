@@ -55,7 +55,8 @@ func (a *API) CountRisks(ctx context.Context, metrics RiskMetrics) {
 func (a *API) countRisksOnce(ctx context.Context, metrics RiskMetrics) (time.Duration, error) {
 	ctx, cancel := context.WithTimeout(ctx, riskTimeout)
 	defer cancel()
-	members, reports := a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{Forecast: true})
+	members := a.Cluster.Members(ctx)
+	reports := a.Activity(ctx, activity.Query{Forecast: true})
 	began := time.Now()
 	risks := findRisks(ctx, a.Store.Read(), members, reports)
 	if err := ctx.Err(); err != nil { // findRisks has stopped early

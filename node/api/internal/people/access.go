@@ -41,7 +41,8 @@ func (a *API) inspector() permissions.Inspector {
 const usersNeedSecurity = "what users may use is shown only to the roles auditor, security and owner"
 
 func (a *API) serveGetAccess(ctx context.Context, in *accessInput) (*permissions.AccessReport, error) {
-	inspector, page := a.inspector(), permissions.Page{After: in.After, Limit: in.Limit}
+	inspector := a.inspector()
+	page := permissions.Page{After: in.After, Limit: in.Limit}
 	grantee := permissions.Grantee{Agent: in.Agent, User: in.User}
 	switch {
 	case in.User != "" && !route.MaySeeUsers(ctx):
@@ -95,7 +96,8 @@ func (a *API) addUsage(ctx context.Context, q *permissions.MatrixQuery, period s
 	if totals.Incomplete {
 		notes = append(notes, unmarked+"the period has more names than the totals can keep apart.")
 	}
-	q.Calls, q.IsComplete = make(map[permissions.Pair]uint64, len(totals.Groups)), len(notes) == 0
+	q.Calls = make(map[permissions.Pair]uint64, len(totals.Groups))
+	q.IsComplete = len(notes) == 0
 	q.Since = totals.Since.UnixMilli()
 	for _, g := range totals.Groups {
 		q.Calls[permissions.Pair{Agent: g.Agent, Upstream: g.Upstream}] = g.Allowed

@@ -32,7 +32,8 @@ type listApprovalsInput struct {
 }
 
 func (a *API) serveListApprovals(ctx context.Context, in *listApprovalsInput) (*wire.List[wire.CallApproval], error) {
-	view, now := a.Store.Read(), a.Clock()
+	view := a.Store.Read()
+	now := a.Clock()
 	user, err := lookup.FindUser(ctx, view, in.User)
 	if err != nil {
 		return nil, err
@@ -63,7 +64,8 @@ type withdrawApprovalInput struct {
 }
 
 func (a *API) serveWithdrawApproval(ctx context.Context, in *withdrawApprovalInput) (*wire.CallApproval, error) {
-	view, now := a.Store.Read(), a.Clock()
+	view := a.Store.Read()
+	now := a.Clock()
 	stored, ok := view.Approval(in.ID)
 	if !ok {
 		return nil, huma.Error404NotFound(fmt.Sprintf("there is no request for approval %q: `sallyport approval list` shows the ids", in.ID))

@@ -117,7 +117,8 @@ func resolveItem(v raftfsm.View, f *audit.Filter) error {
 		f.Item = policy.FullToolName(v, f.Upstream, f.Item)
 		return nil
 	}
-	f.Pattern, f.Item = cmp.Or(f.Upstream, "*")+"/"+f.Item, ""
+	f.Pattern = cmp.Or(f.Upstream, "*") + "/" + f.Item
+	f.Item = ""
 	if toolname.IsPattern(f.Upstream) {
 		f.Upstream = ""
 	}
@@ -195,7 +196,9 @@ func (a *API) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 		return true
 	})
 	if missing, ok := errors.AsType[audit.MissingError](err); ok {
-		list.Missing, list.Damaged, err = map[string]string{}, map[string][]string{}, nil
+		list.Missing = map[string]string{}
+		list.Damaged = map[string][]string{}
+		err = nil
 		for node, why := range missing {
 			list.Missing[node] = why.Error()
 			if files, ok := errors.AsType[audit.DamagedError](why); ok {

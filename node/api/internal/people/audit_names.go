@@ -14,7 +14,8 @@ import (
 
 // addNames sets UserName and Caller in audit records. The log itself holds only ids, so that it keeps no name of a user who is erased.
 func addNames(ctx context.Context, v raftfsm.View, records []audit.Record) {
-	bearer, isShared := map[string]string{}, map[string]bool{}
+	bearer := map[string]string{}
+	isShared := map[string]bool{}
 	for i := range records {
 		r := &records[i]
 		r.UserName = lookup.UserName(ctx, v, r.User)
@@ -25,7 +26,8 @@ func addNames(ctx context.Context, v raftfsm.View, records []audit.Record) {
 	}
 	for i := range records {
 		r := &records[i]
-		name, token := cmp.Or(r.UserName, r.User), r.Token
+		name := cmp.Or(r.UserName, r.User)
+		token := r.Token
 		if r.UserName != "" && isShared[r.UserName] {
 			name += " (" + r.User + ")"
 		}

@@ -27,7 +27,8 @@ func findGroup(ctx context.Context, v raftfsm.View, text string) (lookup.Group, 
 			id = raftfsm.UserID(g.IdP, text)
 		}
 		if g.ID == id || slices.Contains(g.Names, id) {
-			found, ids = g, append(ids, g.ID)
+			found = g
+			ids = append(ids, g.ID)
 		}
 	}
 	switch {
@@ -68,7 +69,8 @@ func membersOf(v raftfsm.View, g lookup.Group) (users []*raftfsm.User) {
 }
 
 func (a *API) serveListGroups(ctx context.Context, in *route.SearchPage) (*wire.List[wire.Group], error) {
-	v, search := a.Store.Read(), route.SearchPage{Search: route.WithoutAccents(in.Search)}
+	v := a.Store.Read()
+	search := route.SearchPage{Search: route.WithoutAccents(in.Search)}
 	var found []route.SortedItem[lookup.Group]
 	for _, g := range lookup.VisibleGroups(ctx, v) {
 		if in.Matches(g.Names...) || search.Matches(route.WithoutAccents(g.Name)) {

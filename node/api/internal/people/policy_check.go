@@ -166,10 +166,15 @@ func (a *API) policyRequest(ctx context.Context, in wire.PolicyRequest) (_ polic
 	if in.Roles != nil {
 		out.Roles = in.Roles
 	}
-	out.User, out.Facts = in.User, facts
-	out.Action, out.Upstream, out.Item = in.Action, in.Upstream, in.Item
-	out.Arguments, out.Headers = arguments, in.Headers
-	out.Era, out.Network = in.Era, in.Network
+	out.User = in.User
+	out.Facts = facts
+	out.Action = in.Action
+	out.Upstream = in.Upstream
+	out.Item = in.Item
+	out.Arguments = arguments
+	out.Headers = in.Headers
+	out.Era = in.Era
+	out.Network = in.Network
 	if in.Action == "tools/call" {
 		out.Item = policy.FullToolName(view, in.Upstream, in.Item)
 	}

@@ -24,13 +24,15 @@ type usageInput struct {
 
 func (a *API) serveGetUsage(ctx context.Context, in *usageInput) (*wire.Usage, error) {
 	filter := usage.Names{Agent: in.Agent, Upstream: in.Upstream, Tool: in.Tool, User: in.User, Group: in.Group}
-	v, q := a.Store.Read(), usage.Query{Period: in.Period, Filter: filter, By: in.By}
+	v := a.Store.Read()
+	q := usage.Query{Period: in.Period, Filter: filter, By: in.By}
 	if err := resolveUsagePeople(ctx, v, &q); err != nil {
 		return nil, err
 	}
 	u, err := a.readUsage(ctx, q)
 	if in.Limit > 0 && len(u.Groups) > in.Limit {
-		u.Groups, u.Omitted = u.Groups[:in.Limit], len(u.Groups)-in.Limit
+		u.Omitted = len(u.Groups) - in.Limit
+		u.Groups = u.Groups[:in.Limit]
 	}
 	for i, g := range u.Groups {
 		u.Groups[i].UserName = lookup.UserName(ctx, v, g.User)

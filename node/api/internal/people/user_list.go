@@ -15,7 +15,8 @@ import (
 
 // userFilter returns a function that reports whether a user matches a search.
 func userFilter(v raftfsm.View, p route.SearchPage) func(id string, l lookup.UserLabels) bool {
-	named, plain := lookup.MatchUsers(v, p.Search), route.SearchPage{Search: route.WithoutAccents(p.Search)}
+	named := lookup.MatchUsers(v, p.Search)
+	plain := route.SearchPage{Search: route.WithoutAccents(p.Search)}
 	return func(id string, l lookup.UserLabels) bool {
 		_, isNamed := named[id]
 		return isNamed || p.Matches(id, l.Email, l.Login) || plain.Matches(route.WithoutAccents(l.Name))
@@ -51,7 +52,8 @@ type signInsInput struct {
 }
 
 func (a *API) serveListSignIns(ctx context.Context, in *signInsInput) (*wire.List[wire.User], error) {
-	v, users := a.Store.Read(), []*wire.User{}
+	v := a.Store.Read()
+	users := []*wire.User{}
 	for _, r := range latestSignIns(v, in.Provider) {
 		user := newUser(v, r, a.Clock())
 		if route.MaySeeUsers(ctx) {

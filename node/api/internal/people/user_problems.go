@@ -232,7 +232,8 @@ func upstreamOf(c health.Condition) string {
 func (a *API) addProblemCalls(ctx context.Context, u *raftfsm.User, p *wire.UserProblems) {
 	denials := audit.Filter{User: u.ID, Since: a.Clock().Add(-problemPeriod), Limit: problemRecords}
 	failures := denials
-	denials.Kind, denials.Decision = string(audit.KindUse), audit.Denied
+	denials.Kind = string(audit.KindUse)
+	denials.Decision = audit.Denied
 	failures.Only = audit.OnlyFailures
 	var records []audit.Record
 	missing := map[string]string{}

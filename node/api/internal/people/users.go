@@ -38,7 +38,8 @@ func groupsOfUser(v raftfsm.View, id string, now time.Time) *wire.UserGroups {
 	case identity.HasProvisionedGroups(v, u):
 		groups.Source = wire.GroupsFromSCIM
 	default:
-		groups.Source, groups.Time = wire.GroupsFromClaim, wire.Time(u.GroupsTime)
+		groups.Source = wire.GroupsFromClaim
+		groups.Time = wire.Time(u.GroupsTime)
 	}
 	return groups
 }
@@ -67,7 +68,8 @@ func authorizationsOf(v raftfsm.View, user string) (list []*wire.Authorization) 
 }
 
 func newUser(v raftfsm.View, r *raftfsm.User, now time.Time) *wire.User {
-	status, l := statusOf(v, r, now), lookup.LabelsOfUser(v, r)
+	status := statusOf(v, r, now)
+	l := lookup.LabelsOfUser(v, r)
 	return &wire.User{
 		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: l.Name, Email: l.Email, Created: wire.Time(r.CreateTime),
 		LastLogin: wire.Time(r.LoginTime),

@@ -46,7 +46,8 @@ type accessChange struct {
 }
 
 func (a *API) serveGrantAccess(ctx context.Context, in *grantInput) (*wire.AccessAnswer, error) {
-	g, v := in.Body.Grant, a.Store.Read()
+	g := in.Body.Grant
+	v := a.Store.Read()
 	who, err := lookup.FindParty(ctx, v, g.Holder)
 	var approvers permissions.Party
 	if err == nil && g.ApproverGroup != "" {
@@ -177,7 +178,8 @@ func (a *API) runAccessChange(ctx context.Context, c *accessChange) (*wire.Acces
 		if c.Digest != "" && c.Digest != digest {
 			return nil, huma.Error409Conflict("nothing was written, because the policies have changed since the preview: review it again")
 		}
-		c.plan, out.Digest = &plan, digest
+		c.plan = &plan
+		out.Digest = digest
 		request.Team = route.Caller(ctx).Team
 		return a.editsOf(v, &request)
 	}
@@ -200,7 +202,8 @@ func changeOf(v raftfsm.View, plan permissions.Plan) (change wire.ChangeRequest,
 	}
 	put := func(document manifest.Resource) {
 		text, failed := json.Marshal(document)
-		change.Documents, err = append(change.Documents, text), errors.Join(err, failed)
+		change.Documents = append(change.Documents, text)
+		err = errors.Join(err, failed)
 		add(document.Head().Kind, document.Head().Metadata.Name, text)
 	}
 	remove := func(k manifest.Kind, names []string) {

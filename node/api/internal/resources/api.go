@@ -54,7 +54,8 @@ func (a *API) Register(routes route.Table) {
 
 	op := route.Operation(anyRole, http.MethodPost, wire.PathChanges, "change",
 		"Create, replace and delete many resources atomically, authorizing each one.")
-	op.MaxBodyBytes, op.BodyReadTimeout = wire.MaxChangeBytes, 2*time.Minute
+	op.MaxBodyBytes = wire.MaxChangeBytes
+	op.BodyReadTimeout = 2 * time.Minute
 	route.Handle(routes, op, a.serveChange)
 
 	route.Handle(routes, route.Operation(anyRole, http.MethodGet, wire.PathRevisions, "listRevisions",

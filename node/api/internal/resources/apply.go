@@ -58,7 +58,8 @@ func (a *API) answerApply(ctx context.Context, documents []json.RawMessage, mode
 			continue
 		}
 		*item = wire.AppliedDocument{Outcome: e.Outcome, SecretChanged: e.SecretChanged, Losses: e.Losses, Forbidden: e.Forbidden}
-		whole.edits, applied = append(whole.edits, e), append(applied, item)
+		whole.edits = append(whole.edits, e)
+		applied = append(applied, item)
 		if mode.DryRun && e.command != nil {
 			whole.steps = append(whole.steps, e)
 			_ = whole.draft.Apply(e.command) // the documents are independent, so one that fails would leave the others in effect
@@ -75,7 +76,9 @@ func (a *API) answerApply(ctx context.Context, documents []json.RawMessage, mode
 	if mode.DryRun && mode.Preview {
 		var preview callPreview
 		preview, err = a.previewPolicies(ctx, whole)
-		out.Calls, out.Unseen, out.Unexamined = preview.changed, preview.unseen, preview.unexamined
+		out.Calls = preview.changed
+		out.Unseen = preview.unseen
+		out.Unexamined = preview.unexamined
 	}
 	return out, err
 }

@@ -38,7 +38,8 @@ func (a *API) editsOf(v raftfsm.View, in *wire.ChangeRequest) (edits []*edit, er
 	if err != nil {
 		return nil, err
 	}
-	named, kinds := map[wire.ResourceName]bool{}, map[manifest.Kind]bool{}
+	named := map[wire.ResourceName]bool{}
+	kinds := map[manifest.Kind]bool{}
 	var problems manifest.Problems
 	add := func(pointer string, name wire.ResourceName, document []byte) {
 		if named[name] {
@@ -123,7 +124,8 @@ func (a *API) runChange(ctx context.Context, c change) (*changePlan, error) {
 		case err == nil && result.Repeated:
 			return c.recall(a.Store.Read(), result.Index)
 		}
-		p.revision, p.index = revision.ID, result.Index
+		p.revision = revision.ID
+		p.index = result.Index
 		return p, err
 	}
 }

@@ -20,11 +20,14 @@ func (a *API) spareAccounts(c raftfsm.Command) {
 	until := a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
 	switch c := c.(type) {
 	case *raftfsm.PutUpstream:
-		c.Time, c.AsideUntil = a.Now(), until
+		c.Time = a.Now()
+		c.AsideUntil = until
 	case *raftfsm.DeleteUpstream:
-		c.Time, c.AsideUntil = a.Now(), until
+		c.Time = a.Now()
+		c.AsideUntil = until
 	case *raftfsm.PutIdentityProvider:
-		c.Time, c.AsideUntil = a.Now(), until
+		c.Time = a.Now()
+		c.AsideUntil = until
 	case *raftfsm.DeleteIdentityProvider:
 		c.AsideUntil = until
 	}

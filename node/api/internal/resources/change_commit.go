@@ -28,7 +28,8 @@ const (
 )
 
 func (a *API) newRevision(ctx context.Context, message, undoes string) raftfsm.Revision {
-	who, id := route.Caller(ctx), "rev-"+strings.ToLower(rand.Text()[:8])
+	who := route.Caller(ctx)
+	id := "rev-" + strings.ToLower(rand.Text()[:8])
 	return raftfsm.Revision{ID: id, Author: who.By(), Token: who.TokenID, Message: message, Undoes: undoes}
 }
 
@@ -51,7 +52,8 @@ func (a *API) commitRevision(
 	}
 	command := &raftfsm.CommitChange{Revision: r, Part: parts[0]}
 	if len(parts) > 1 {
-		command.Part, command.StagedParts = raftfsm.Part{}, uint64(len(parts))
+		command.Part = raftfsm.Part{}
+		command.StagedParts = uint64(len(parts))
 		if err := a.stage(ctx, r.ID, parts); err != nil {
 			return result, err
 		}
@@ -119,10 +121,12 @@ func (a *API) stage(ctx context.Context, revision string, parts []raftfsm.Part) 
 
 // splitIntoParts encodes the steps, their history and the preconditions in at least one part.
 func splitIntoParts(steps []*edit, preconditions []raftfsm.Precondition) ([]raftfsm.Part, error) {
-	parts, filled := make([]raftfsm.Part, 1), 0
+	parts := make([]raftfsm.Part, 1)
+	filled := 0
 	partFor := func(size int) *raftfsm.Part {
 		if filled > 0 && filled+size > raftfsm.MaxPartBytes {
-			parts, filled = append(parts, raftfsm.Part{}), 0
+			parts = append(parts, raftfsm.Part{})
+			filled = 0
 		}
 		filled += size
 		return &parts[len(parts)-1]

@@ -40,7 +40,8 @@ type edit struct {
 
 // addNotes adds warnings that a strict change may have.
 func (e *edit) addNotes(notes ...string) {
-	e.Warnings, e.Notes = append(e.Warnings, notes...), append(e.Notes, notes...)
+	e.Warnings = append(e.Warnings, notes...)
+	e.Notes = append(e.Notes, notes...)
 }
 
 // resourceKind is the part of resource[D] that does not depend on the document type.
@@ -65,14 +66,16 @@ func (r resource[D]) forbidden(ctx context.Context) string {
 }
 
 func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) error {
-	e.Forbidden, e.Outcome = r.forbidden(ctx), wire.Unchanged
+	e.Forbidden = r.forbidden(ctx)
+	e.Outcome = wire.Unchanged
 	if e.document == nil {
 		var exists bool
 		_, e.version, exists = r.find(v, e.Name)
 		if !exists && !(e.isFinal && hasAnythingAside(v, e.ResourceName)) {
 			return nil
 		}
-		e.Outcome, e.command = wire.Deleted, r.delete(e.Name, route.Caller(ctx).String())
+		e.Outcome = wire.Deleted
+		e.command = r.delete(e.Name, route.Caller(ctx).String())
 		if r.checkDelete != nil {
 			return cmp.Or(r.checkDelete(v, e.Name), e.condition.check(e.version))
 		}
@@ -91,7 +94,8 @@ func (r resource[D]) planEdit(ctx context.Context, v raftfsm.View, e *edit) erro
 	e.result = any(p.result).(manifest.Resource)
 	e.version = p.current
 	e.SecretChanged = p.secretChanged
-	e.Warnings, e.Notes = append(p.warnings, manifest.TextWarnings(e.document)...), p.notes
+	e.Warnings = append(p.warnings, manifest.TextWarnings(e.document)...)
+	e.Notes = p.notes
 	if e.Forbidden != "" && e.command != nil { // the plan has no secrets then, so the draft will not show them as set
 		e.After, err = declaredJSON(e.result)
 	}

@@ -181,7 +181,8 @@ func (p *changePlan) checkForTeam(ctx context.Context, e *edit) error {
 
 // try applies an edit to the draft, and fills in its documents and what it destroys.
 func (p *changePlan) try(e *edit) (err error) {
-	kind, before := p.api.kinds[e.Kind], p.draft.Read()
+	kind := p.api.kinds[e.Kind]
+	before := p.draft.Read()
 	if err := p.draft.Apply(e.command); err != nil {
 		return err
 	}
@@ -190,7 +191,8 @@ func (p *changePlan) try(e *edit) (err error) {
 	if err == nil && e.After == nil {
 		e.After, err = kind.declared(after, e.Name)
 	}
-	e.Losses, e.revoked = destroyedBy(e, before, after, p.api.Clock()), erasesRevocation(e, before, after)
+	e.Losses = destroyedBy(e, before, after, p.api.Clock())
+	e.revoked = erasesRevocation(e, before, after)
 	e.countAccounts(before, after)
 	e.countDormant(before, after)
 	e.noteBlocksAside(before, after)
@@ -238,7 +240,8 @@ func (p *changePlan) preconditions() (all []raftfsm.Precondition) {
 			all = append(all, p.before.Unchanged(target))
 		}
 		if e.coversKind && !counted[e.Kind] {
-			all, counted[e.Kind] = append(all, p.before.SameCount(target)), true
+			all = append(all, p.before.SameCount(target))
+			counted[e.Kind] = true
 		}
 	}
 	return all

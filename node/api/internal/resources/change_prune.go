@@ -53,7 +53,8 @@ func (s *changeScope) refuseForeign(edits []*edit) error {
 func (s *changeScope) addTeam(document []byte) {
 	var t manifest.Team
 	_ = json.Unmarshal(document, &t) // a malformed document is reported when it is planned
-	s.teams, s.hasTeams = append(s.teams, new(t.Record())), true
+	s.teams = append(s.teams, new(t.Record()))
+	s.hasTeams = true
 }
 
 // addRemainingTeams notes the stored teams that the change neither names nor prunes.
@@ -93,12 +94,15 @@ func keepReadOnly(v raftfsm.View, e *edit) bool {
 // postponePrune turns the prune of a resource that a team gives up in the same change into a note that announces it. That leaves time to
 // notice a Team that was left out of the files by mistake.
 func (p *changePlan) postponePrune(v raftfsm.View, e *edit) {
-	trial, text := *e, "is not pruned yet, because a team owned it until now: the next prune deletes it"
+	trial := *e
+	text := "is not pruned yet, because a team owned it until now: the next prune deletes it"
 	_ = (&changePlan{api: p.api, draft: v.Draft()}).try(&trial) // a command that fails destroys nothing
 	if len(trial.Losses) > 0 {
 		text += " and destroys " + trial.Losses.Join(" and ")
 	}
-	e.Outcome, e.command, e.Forbidden = wire.Unchanged, nil, ""
+	e.Outcome = wire.Unchanged
+	e.command = nil
+	e.Forbidden = ""
 	e.addNotes(text + ", unless these files or a team take it over")
 }
 

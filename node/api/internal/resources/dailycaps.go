@@ -12,7 +12,8 @@ import (
 
 // dailyUseOfTools returns today's use of an upstream's capped tools, by their names in toolLimits.
 func dailyUseOfTools(v raftfsm.View, u *raftfsm.Upstream) map[string]manifest.DailyUse {
-	uses, day := map[string]manifest.DailyUse{}, raftfsm.DayOf(time.Now())
+	uses := map[string]manifest.DailyUse{}
+	day := raftfsm.DayOf(time.Now())
 	for name, limits := range u.ToolLimits {
 		if limits.PerDay > 0 {
 			uses[name] = manifest.DailyUse{PerDay: limits.PerDay, Resets: day.End()}

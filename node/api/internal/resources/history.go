@@ -44,7 +44,8 @@ func errNoRevision(id string) error {
 }
 
 func listRevisions(v raftfsm.View, in *historyInput) *wire.List[wire.Revision] {
-	list, skipping := &wire.List[wire.Revision]{Items: []*wire.Revision{}}, in.After != ""
+	list := &wire.List[wire.Revision]{Items: []*wire.Revision{}}
+	skipping := in.After != ""
 	wanted := map[string]*raftfsm.Edit{}
 	for e := range v.EditsOf(string(in.Kind), in.Name) {
 		wanted[e.Revision] = e

@@ -29,7 +29,8 @@ func (a *API) policies() resource[manifest.Policy] {
 			}
 			next, found, invalid := CompilePolicy(v, d)
 			p, err := planned(v, manifest.PolicyOf(&next), &raftfsm.PutPolicy{Time: a.Now(), Policy: next})
-			p.warnings, p.notes = slices.Concat(found.Notes, found.Warnings), found.Notes
+			p.warnings = slices.Concat(found.Notes, found.Warnings)
+			p.notes = found.Notes
 			if p.command != nil || !hasTeams(v) {
 				return p, cmp.Or(invalid, err, checkPolicyLevel(v, &next))
 			}

@@ -160,8 +160,10 @@ func canBeMade(v raftfsm.View, c callKey) bool {
 func (a *API) recordedCalls(ctx context.Context, v raftfsm.View, p *callPreview) (calls map[callKey]int, err error) {
 	ctx, cancel := context.WithTimeout(ctx, previewTimeout)
 	defer cancel()
-	calls, byApproval := map[callKey]int{}, map[string]callKey{}
-	oldest, argumentBytes := a.Clock(), 0
+	calls = map[callKey]int{}
+	byApproval := map[string]callKey{}
+	oldest := a.Clock()
+	argumentBytes := 0
 	var missing audit.MissingError
 	filter := audit.Filter{Kind: string(audit.KindUse), Since: a.Clock().Add(-previewWindow), Limit: previewBatchSize}
 	for {
@@ -202,7 +204,8 @@ func (a *API) recordedCalls(ctx context.Context, v raftfsm.View, p *callPreview)
 		case err != nil && !errors.As(err, &missing):
 			return nil, err
 		case found == filter.Limit:
-			oldest, filter.Before = first.Time, first.Cursor()
+			oldest = first.Time
+			filter.Before = first.Cursor()
 			continue
 		}
 		if len(missing) > 0 {
@@ -219,7 +222,8 @@ func callKeyOf(r *audit.Record, useArguments bool) callKey {
 	}
 	key.argumentsKnown = r.ArgumentsSHA256 == audit.Digest{} // the call had none
 	if useArguments && len(r.Arguments) > 0 {
-		key.arguments, key.argumentsKnown = string(r.Arguments), true
+		key.arguments = string(r.Arguments)
+		key.argumentsKnown = true
 	}
 	return key
 }
@@ -238,8 +242,11 @@ func redactsArguments(v raftfsm.View, upstream string) bool {
 // replayRequest rebuilds the policy request of an audited call, with the attributes that its agent and user have in a state.
 func (a *API) replayRequest(view raftfsm.View, c callKey) policy.Request {
 	r := policy.NewRequest(view.AgentOrEmpty(c.agent), a.Clock())
-	r.User, r.Facts = c.user, identity.FactsOf(view, c.user, r.Time)
-	r.Action, r.Upstream, r.Item = c.method, c.upstream, c.item
+	r.User = c.user
+	r.Facts = identity.FactsOf(view, c.user, r.Time)
+	r.Action = c.method
+	r.Upstream = c.upstream
+	r.Item = c.item
 	r.Era = c.era
 	if c.arguments != "" {
 		r.Arguments = []byte(c.arguments)

@@ -22,7 +22,8 @@ import (
 // that a Role or the Cluster marks as protected. A team gets only what TeamMay permits. Every admin write passes through it
 // (see route.Server.Commit).
 func (a *API) protect(ctx context.Context, c raftfsm.Command) error {
-	may, who := route.Security, route.Caller(ctx)
+	may := route.Security
+	who := route.Caller(ctx)
 	if field := ownerOnlyField(a.Store.Read(), c); field != "" && who.Role != wire.RoleOwner {
 		return errOwnersOnly(field)
 	}
@@ -126,7 +127,8 @@ func protectedBy(v raftfsm.View, c raftfsm.Command) string {
 // operator, would then act as a protected agent.
 func (a *API) earlierAccessWarnings(v raftfsm.View, name string) []string {
 	agent := v.AgentOrEmpty(name)
-	tokens, clients := lookup.ActiveTokens(v, name, a.Clock()), len(agent.Clients)
+	tokens := lookup.ActiveTokens(v, name, a.Clock())
+	clients := len(agent.Clients)
 	if tokens+clients == 0 || protectedAgent(v, agent) != "" {
 		return nil
 	}

@@ -79,7 +79,8 @@ func (a *API) planProvider(ctx context.Context, v raftfsm.View, d *manifest.Iden
 	}
 	p.secretChanged = p.secretChanged || (exists && !bytes.Equal(old.ProvisioningHash, next.ProvisioningHash))
 	leavers := identity.LeaverWarnings(v, &next)
-	p.result, p.warnings = manifest.IdentityProviderOf(&next), slices.Concat(leavers, d.Warnings())
+	p.result = manifest.IdentityProviderOf(&next)
+	p.warnings = slices.Concat(leavers, d.Warnings())
 	if next.Provisions() { // the document is right, and one user whom SCIM has not sent yet must not fail its pipeline
 		p.notes = leavers
 	}

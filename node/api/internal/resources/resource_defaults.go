@@ -59,7 +59,8 @@ func planned[D any, P documentPointer[D]](v raftfsm.View, result P, command raft
 	equal, err := equalDocuments(old, result)
 	*m = stamped
 	if equal {
-		p.command, p.result = nil, old.(P)
+		p.command = nil
+		p.result = old.(P)
 	}
 	return p, err
 }

@@ -23,7 +23,8 @@ func (r resource[D]) put(ctx context.Context, a *API, in *putInput) (*putOutput[
 	if err != nil {
 		return nil, err
 	}
-	e, answer := p.edits[0], p.answer(ctx)
+	e := p.edits[0]
+	answer := p.answer(ctx)
 	item := answer.Items[0]
 	out := &putOutput[D]{Status: http.StatusOK, Body: wire.Applied[D]{
 		Outcome: item.Outcome, SecretChanged: item.SecretChanged, Destroys: item.Destroys, Losses: item.Losses,
@@ -40,7 +41,8 @@ func (r resource[D]) put(ctx context.Context, a *API, in *putInput) (*putOutput[
 	case r.kind == manifest.KindPolicy: // a dry run
 		var preview callPreview
 		preview, err = a.previewPolicies(ctx, p)
-		out.Body.Calls, out.Body.Warnings = preview.changed, append(out.Body.Warnings, preview.unexamined...)
+		out.Body.Calls = preview.changed
+		out.Body.Warnings = append(out.Body.Warnings, preview.unexamined...)
 	}
 	return out, err
 }

@@ -97,7 +97,8 @@ type putOutput[D any] struct {
 // register adds the list, get, put and delete operations of one kind.
 func register[D any, P documentPointer[D]](a *API, routes route.Table, r resource[D]) {
 	setDefaults[D, P](a, &r)
-	path, name := "/v1/"+r.kind.Plural(), string(r.kind)
+	path := "/v1/" + r.kind.Plural()
+	name := string(r.kind)
 	readers, writers := route.Everyone.AndTeams(), r.writeAccess()
 
 	route.Handle(routes, route.Operation(readers, http.MethodGet, path, "list"+name, "List the "+r.kind.Plural()),

@@ -14,7 +14,8 @@ func (a *API) roles() resource[manifest.Role] {
 		writers: route.Security,
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Role) (p plan[manifest.Role], err error) {
 			command := &raftfsm.PutRole{Time: a.Now(), Role: d.Record()}
-			next, hook := &command.Role, webhook{secretID: raftfsm.RoleWebhookSecret(d.Metadata.Name)}
+			next := &command.Role
+			hook := webhook{secretID: raftfsm.RoleWebhookSecret(d.Metadata.Name)}
 			if old, exists := v.Role(next.Name); exists {
 				hook.generation = old.WebhookGeneration
 			}
@@ -25,7 +26,8 @@ func (a *API) roles() resource[manifest.Role] {
 			p, err = planned(v, manifest.RoleOf(next), command)
 			p.warnings = d.Warnings()
 			if command.Webhook != nil {
-				p.command, p.secretChanged = command, true
+				p.command = command
+				p.secretChanged = true
 			}
 			for agent := range v.Agents() {
 				if protectedByRole(next, agent) {

@@ -67,7 +67,8 @@ func (a *API) refReader(ctx context.Context, v raftfsm.View, upstream string) fu
 func (a *API) fillRefs(ctx context.Context, v raftfsm.View, d *manifest.Upstream) error {
 	var problems manifest.Problems
 	old, exists := v.Upstream(d.Metadata.Name)
-	read, filled := a.refReader(ctx, v, d.Metadata.Name), false
+	read := a.refReader(ctx, v, d.Metadata.Name)
+	filled := false
 	for _, f := range d.SecretFields() {
 		ref := f.Secret.Ref()
 		if ref == nil {

@@ -92,7 +92,8 @@ func (a *API) RenewSecrets(ctx context.Context) map[string]error {
 
 // renewUpstream rewrites the upstream if one of its Vault secrets has changed, disappeared or reappeared.
 func (a *API) renewUpstream(ctx context.Context, old *raftfsm.Upstream) error {
-	v, d := a.Store.Read(), manifest.UpstreamOf(old, !old.EachUser)
+	v := a.Store.Read()
+	d := manifest.UpstreamOf(old, !old.EachUser)
 	if old.Grant == raftfsm.GrantStatic && !old.HasOriginSecrets() && credentialRevoked(v, old.Name) {
 		return nil // a revoked credential has no stored copy, and only apply may create a new one
 	}

@@ -43,7 +43,8 @@ func planSettings(
 	}
 	p, err := planned(v, manifest.ClusterOf(&command.Settings), command)
 	if command.Webhook != nil {
-		p.command, p.secretChanged = command, true
+		p.command = command
+		p.secretChanged = true
 	}
 	p.notes = append(publicURLNotes(v, &command.Settings), d.Notes()...)
 	p.warnings = slices.Concat(d.Warnings(), longerAllowanceWarnings(v, &command.Settings), p.notes)
@@ -61,7 +62,8 @@ type webhook struct {
 func (w webhook) seal(
 	ctx context.Context, control route.Sealer, v raftfsm.View, given manifest.Secret,
 ) (generation uint64, _ []byte, _ error) {
-	address, mayCompare := given.Value(), route.Security.Permits(route.Caller(ctx).Role)
+	address := given.Value()
+	mayCompare := route.Security.Permits(route.Caller(ctx).Role)
 	switch {
 	case !given.Given():
 		return 0, nil, nil

@@ -42,7 +42,8 @@ func sharedAccountStatus(v raftfsm.View, u *raftfsm.Upstream, now time.Time) (st
 	status.ConnectURL = upstream.ConnectPage(v, u.Name)
 	status.Problem = upstream.SharedAccountCondition(v, u, now).Message
 	if c, ok := v.SharedAccount(u.Name); ok && len(c.Sealed) > 0 && c.Aside == nil {
-		status.Account, status.ConnectedBy = c.Account, c.ConnectedBy
+		status.Account = c.Account
+		status.ConnectedBy = c.ConnectedBy
 	}
 	return status
 }

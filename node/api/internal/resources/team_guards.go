@@ -70,7 +70,8 @@ func formerNames(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) (former [
 	if err != nil {
 		return nil
 	}
-	host, server := []byte(strings.ToLower(strings.TrimSuffix(address.Hostname(), "."))), references.ServerOf(u.URL)
+	host := []byte(strings.ToLower(strings.TrimSuffix(address.Hostname(), ".")))
+	server := references.ServerOf(u.URL)
 	found := map[string]bool{}
 	for r := range v.Revisions() {
 		for e := range v.Edits(r.ID) {
@@ -81,7 +82,8 @@ func formerNames(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) (former [
 			var before struct{ Spec struct{ URL string } }
 			if json.Unmarshal(e.Before, &before) == nil && references.ServerOf(before.Spec.URL) == server {
 				renamed := *u
-				renamed.Name, found[e.Name] = e.Name, true
+				renamed.Name = e.Name
+				found[e.Name] = true
 				former = append(former, &renamed)
 			}
 		}

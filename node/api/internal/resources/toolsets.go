@@ -24,10 +24,12 @@ func (a *API) adviseSearch(v raftfsm.View, agent *raftfsm.Agent) []string {
 		return nil
 	}
 	q := policy.NewRequest(agent, a.Clock())
-	q.Action, q.Era = "tools/call", "modern"
+	q.Action = "tools/call"
+	q.Era = "modern"
 	count := 0
 	for u := range v.Upstreams() {
-		q.Upstream, q.Item = u.Name, ""
+		q.Upstream = u.Name
+		q.Item = ""
 		for t := range v.Tools(u.Name) {
 			if q.Item == "" && !a.Policies.MayUse(q) {
 				break

@@ -38,7 +38,8 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 			d.Status.SharedAccount = sharedAccountStatus(v, r, a.Clock())
 			d.Status.LastError = manifest.LastErrorOf(r.LastError)
 			_, d.Status.ClientCertExpires = upstream.ClientCertValidity(r)
-			d.Status.Today, d.Status.ToolsToday = lookup.DailyUse(v, raftfsm.CapUpstream, name), dailyUseOfTools(v, r)
+			d.Status.Today = lookup.DailyUse(v, raftfsm.CapUpstream, name)
+			d.Status.ToolsToday = dailyUseOfTools(v, r)
 			return d, r.ModifyIndex, true
 		},
 		plan: func(ctx context.Context, v raftfsm.View, d *manifest.Upstream) (plan[manifest.Upstream], error) {
@@ -83,7 +84,8 @@ func previewUpstream(v raftfsm.View, d *manifest.Upstream) (p plan[manifest.Upst
 		next.ClientSecret = []byte("given")
 	}
 	command := &raftfsm.PutUpstream{Upstream: next} // only for a draft: it has no secrets
-	p.result, p.command = manifest.UpstreamOf(&next, !next.EachUser), command
+	p.result = manifest.UpstreamOf(&next, !next.EachUser)
+	p.command = command
 	if old, exists := v.Upstream(next.Name); exists {
 		p.current = old.ModifyIndex
 		command.Upstream.SecretGeneration = old.SecretGeneration
@@ -92,7 +94,8 @@ func previewUpstream(v raftfsm.View, d *manifest.Upstream) (p plan[manifest.Upst
 		unstamped.Meta = raftfsm.Meta{}
 		equal, err := equalDocuments(UpstreamDocument(v, &unstamped), p.result)
 		if err != nil || equal {
-			p.result, p.command = UpstreamDocument(v, old), nil
+			p.result = UpstreamDocument(v, old)
+			p.command = nil
 		}
 		return p, err
 	}
@@ -119,7 +122,8 @@ func (a *API) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 	command := &raftfsm.PutUpstream{Time: a.Now(), Expect: &p.current}
 	var before manifest.Resource
 	if exists {
-		p.current, next.SecretGeneration = old.ModifyIndex, old.SecretGeneration
+		p.current = old.ModifyIndex
+		next.SecretGeneration = old.SecretGeneration
 		unstamped := *old
 		unstamped.Meta = raftfsm.Meta{}
 		before = UpstreamDocument(v, &unstamped)
@@ -161,7 +165,8 @@ func (a *API) planUpstream(ctx context.Context, v raftfsm.View, d *manifest.Upst
 			"only owners change the headers and parameters that go with secrets from Vault: use a token of the role owner",
 		)
 	}
-	p.secretChanged, p.warnings = p.secretChanged || queryChanged, append(p.warnings, assertionWarnings(v, &next)...)
+	p.secretChanged = p.secretChanged || queryChanged
+	p.warnings = append(p.warnings, assertionWarnings(v, &next)...)
 	p.result = manifest.UpstreamOf(&next, !next.EachUser)
 	// Rewrite an unchanged upstream if its credential was revoked, because applying it again is how an operator requests a new one.
 	if exists && !p.secretChanged && !credentialRevoked(v, next.Name) {

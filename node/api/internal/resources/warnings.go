@@ -63,7 +63,8 @@ func (a *API) storedSecrets(v raftfsm.View, u *raftfsm.Upstream) map[string]cryp
 		}
 		values, _ := a.open(c)
 		parameters, _ := url.QueryUnescape(values.Query)
-		secrets[at+"header/value"], secrets[at+"query"] = crypto.SecretString(values.Main), crypto.SecretString(parameters)
+		secrets[at+"header/value"] = crypto.SecretString(values.Main)
+		secrets[at+"query"] = crypto.SecretString(parameters)
 		for name, value := range values.Headers {
 			secrets[at+"headers/"+name] = crypto.SecretString(value)
 		}

@@ -91,7 +91,8 @@ func (s *Server) identify(ctx huma.Context) (who Principal, status int, problem 
 		who.Suspended = true
 		return who, http.StatusUnauthorized, err.Error()
 	}
-	who.Team, who.Audits = token.Team, s.AlsoAudits(token)
+	who.Team = token.Team
+	who.Audits = s.AlsoAudits(token)
 	if who.User != "" {
 		who.Checked = max(index, token.CreateIndex)
 	}

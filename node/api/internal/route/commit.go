@@ -44,7 +44,8 @@ func (s *Server) auditRecord(ctx context.Context, c Action, failed error) audit.
 		Subject: c.Kind + "/" + c.Name, Decision: audit.Allowed, Reason: c.Reason, Revision: c.Revision,
 	}
 	if failed != nil {
-		r.Status, r.Error = "error", failed.Error()
+		r.Status = "error"
+		r.Error = failed.Error()
 	}
 	return r
 }

@@ -21,7 +21,8 @@ type Page struct {
 // PageOf builds one page from records that are sorted by id. The function made converts a record to a list item, or returns nil to skip it.
 // If there can be many records, all should begin at p.After, as raftfsm.From does.
 func PageOf[R, D any](p Page, all iter.Seq[R], idOf func(R) string, made func(R) *D) *wire.List[D] {
-	list, last := &wire.List[D]{Items: []*D{}}, ""
+	list := &wire.List[D]{Items: []*D{}}
+	last := ""
 	for r := range all {
 		id := idOf(r)
 		if p.After != "" && id <= p.After {
@@ -35,7 +36,8 @@ func PageOf[R, D any](p Page, all iter.Seq[R], idOf func(R) string, made func(R)
 			list.Next = last
 			break
 		}
-		list.Items, last = append(list.Items, one), id
+		list.Items = append(list.Items, one)
+		last = id
 	}
 	return list
 }

@@ -108,7 +108,8 @@ func (s *Server) unknownPath(mux *http.ServeMux) http.HandlerFunc {
 		answer := &huma.ErrorModel{Status: http.StatusNotFound, Detail: "no such path: /v1/openapi.json describes those that exist"}
 		if len(allowed) > 0 {
 			w.Header().Set("Allow", strings.Join(allowed, ", "))
-			answer.Status, answer.Detail = http.StatusMethodNotAllowed, "this path accepts only "+strings.Join(allowed, ", ")
+			answer.Status = http.StatusMethodNotAllowed
+			answer.Detail = "this path accepts only " + strings.Join(allowed, ", ")
 		}
 		answer.Title = http.StatusText(answer.Status)
 		w.Header().Set("Content-Type", "application/problem+json")

@@ -24,7 +24,8 @@ func (s *Server) auditForbidden(ctx huma.Context, _ string, body any) (any, erro
 // AuditRefusal records a request that was refused for its token or role. The refusal stands even if the record cannot be written.
 func (s *Server) AuditRefusal(ctx context.Context, operation, subject, problem string) {
 	clip := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxRefusalText)], "") }
-	who, now := Caller(ctx), s.Clock()
+	who := Caller(ctx)
+	now := s.Clock()
 	problem, _, _ = strings.Cut(problem, ": ") // drop the advice after the colon
 	denied := audit.DeniedCaller{Kind: audit.KindAdmin, Token: who.TokenID}
 	reason, ok := s.Denials.Count(denied, &audit.Record{Time: now, Reason: clip(problem)})

@@ -14,7 +14,8 @@ import (
 )
 
 func (a *API) serveListAdminTokens(_ context.Context, in *route.Page) (*wire.List[wire.AdminToken], error) {
-	view, idOf := a.Store.Read(), func(t *raftfsm.AdminToken) string { return t.ID }
+	view := a.Store.Read()
+	idOf := func(t *raftfsm.AdminToken) string { return t.ID }
 	return route.PageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *wire.AdminToken {
 		return &wire.AdminToken{
 			ID: t.ID, Role: wire.Role(t.Role), Team: t.Team, Name: t.Name, User: t.User, SignIn: t.SignIn, IssuedBy: t.IssuedBy,

@@ -58,7 +58,8 @@ func (a *API) finishLogin(ctx context.Context, in wire.LoginRequest) (*wire.Issu
 		request.Team = confirmation.Teams[0]
 	case in.Team == "":
 	case request.Role == wire.RoleOwner || slices.Contains(confirmation.Teams, in.Team):
-		request.Role, request.Team = wire.RoleTeam, in.Team
+		request.Role = wire.RoleTeam
+		request.Team = in.Team
 	default:
 		return nil, huma.Error403Forbidden(who.User + " is not a member of team " + in.Team + ": ask an owner to add them to its spec.admins")
 	}

@@ -142,7 +142,8 @@ func combineProgress(first wire.Ended, all map[string]wire.Ended) wire.Ended {
 
 // reportIssued adds to the answer for an admin token's revocation which of the tokens that derive from it were revoked, and which are left.
 func (a *API) reportIssued(ctx context.Context, answer *wire.RevocationAnswer, id string, revoked []string) {
-	answer.AdminToken, answer.IssuedRevoked = id, revoked
+	answer.AdminToken = id
+	answer.IssuedRevoked = revoked
 	if len(revoked) > 0 {
 		answer.Ended += fmt.Sprintf(" and %s issued with it (%s)", wire.Count(len(revoked), "admin token"), wire.ShortList(revoked))
 	}

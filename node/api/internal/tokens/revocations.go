@@ -110,7 +110,8 @@ func (a *API) revokeNow(ctx context.Context, credential, reason string) (index u
 		at, failed := a.Commit(ctx, route.Action{Method: "revoke", Kind: "credential", Name: credential, Reason: reason}, command)
 		switch {
 		case failed == nil:
-			index, err = at, nil
+			index = at
+			err = nil
 		case !errors.Is(failed, raftfsm.ErrNotFound): // ErrNotFound means that the token has just been revoked
 			return 0, failed
 		}
@@ -137,13 +138,15 @@ func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 	if in.Kind == string(raftfsm.RevokeUser) {
 		ended, warning = lookup.RevokedUser(a.Store.Read(), subject)
 	}
-	who, before := route.Caller(ctx), a.Store.Read()
+	who := route.Caller(ctx)
+	before := a.Store.Read()
 	request := wire.RevokeRequest{
 		Kind: raftfsm.SubjectKind(in.Kind), Subject: subject, Reason: in.Reason, By: who.String(), Wait: in.Wait, SignOut: isSignOut,
 		Record: audit.Record{Token: who.TokenID, By: who.By(), User: who.User, Address: who.Address, Agent: agent},
 	}
 	if in.Suspend {
-		request.Suspends, request.AsideUntil = true, a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
+		request.Suspends = true
+		request.AsideUntil = a.Clock().Add(raftfsm.AsidePeriod).UnixMilli()
 		request.Record.Change = "suspend"
 		ended = suspendedUser(before, subject)
 	}
@@ -208,7 +211,8 @@ func (a *API) revocationAnswer(p wire.Ended, ended string) *wire.RevocationAnswe
 			stale = p.StopServing
 		}
 		out.StopsServing = stale.Add(max(a.Cluster.LongestAllowance()-bound, 0)).UTC()
-		out.Stopped, out.OnStale = !out.StopsServing.After(a.Clock()), servedStale(v, bound)
+		out.Stopped = !out.StopsServing.After(a.Clock())
+		out.OnStale = servedStale(v, bound)
 	}
 	return out
 }

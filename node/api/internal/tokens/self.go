@@ -21,11 +21,14 @@ func (a *API) registerSelf(routes route.Table) {
 	anyRole := route.Everyone.AndTeams().EvenIfStale()
 	route.Handle(routes, route.Operation(anyRole, http.MethodGet, "/v1/self", "getSelf", "Describe the caller and their permissions"),
 		func(ctx context.Context, _ *struct{}) (*wire.Self, error) {
-			who, v := route.Caller(ctx), a.Store.Read()
+			who := route.Caller(ctx)
+			v := a.Store.Read()
 			self := wire.Self{Token: who.TokenID, Role: who.Role, User: who.User, Name: who.Local, Needs: routes.RefusedTo(who)}
-			self.Team, self.Teams = who.Team, admins.TeamsOf(v, who.User, a.Clock())
+			self.Team = who.Team
+			self.Teams = admins.TeamsOf(v, who.User, a.Clock())
 			if t, ok := v.AdminToken(who.TokenID); ok {
-				self.Name, self.Expires = t.Name, wire.Time(t.ExpireTime)
+				self.Name = t.Name
+				self.Expires = wire.Time(t.ExpireTime)
 			}
 			if u, ok := v.User(who.User); ok {
 				self.Name = cmp.Or(u.Name, u.Email, u.ID)
