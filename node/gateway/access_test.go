@@ -12,11 +12,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// ending is one way in which access ends.
+// ending is one way in which a caller loses access, such as a revocation.
 type ending struct {
 	name string
 	end  func(caller)
-	// reason is what the client must be told.
+	// reason is the text that the client's error must contain.
 	reason string
 }
 
@@ -54,7 +54,7 @@ func eachEnding(t *testing.T, test func(*testing.T, *server, caller, ending)) {
 	}
 }
 
-func TestEndOfAccessStopsACallBeforeItIsSent(t *testing.T) {
+func TestLosingAccessStopsACallBeforeItIsSent(t *testing.T) {
 	t.Parallel()
 	for stage, gateOf := range map[string]func(*rig) *gate{
 		"waiting for a credential": func(r *rig) *gate { return &r.credentialGate },
@@ -62,7 +62,7 @@ func TestEndOfAccessStopsACallBeforeItIsSent(t *testing.T) {
 	} {
 		t.Run(stage, func(t *testing.T) {
 			eachEnding(t, func(t *testing.T, s *server, c caller, e ending) {
-				c.call("t").wants(`"result"`) // so that the call itself is the first request to wait
+				c.call("t").wants(`"result"`) // A warm-up call ensures that the next call is the first request to wait.
 				gateOf(c.rig).lock()
 				call := c.call("t")
 				e.end(c)
@@ -76,7 +76,7 @@ func TestEndOfAccessStopsACallBeforeItIsSent(t *testing.T) {
 	}
 }
 
-func TestEndOfAccessStopsACallInFlight(t *testing.T) {
+func TestLosingAccessCancelsACallInFlight(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"waiting", "streaming"} {
 		// If the result arrives in the same instant, only the check before the write can stop it.
@@ -102,7 +102,7 @@ func TestEndOfAccessStopsACallInFlight(t *testing.T) {
 	}
 }
 
-func TestEndOfAccessStopsAStream(t *testing.T) {
+func TestLosingAccessStopsAStream(t *testing.T) {
 	eachEnding(t, func(t *testing.T, s *server, c caller, e ending) {
 		stream := c.listen()
 		stream.read()
@@ -119,7 +119,7 @@ func TestEndOfAccessStopsAStream(t *testing.T) {
 	})
 }
 
-func TestEndOfAccessStopsASuspendedCall(t *testing.T) {
+func TestLosingAccessCancelsASuspendedCall(t *testing.T) {
 	for _, e := range slices.DeleteFunc(endings(), ending.sparesSentCalls) {
 		for _, endpoint := range []string{"u", ""} {
 			t.Run(e.name+" at mcp "+endpoint, func(t *testing.T) {
@@ -144,7 +144,7 @@ func TestEndOfAccessStopsASuspendedCall(t *testing.T) {
 	}
 }
 
-func TestPolicyChangeEndsStreamsButLetsCallsFinish(t *testing.T) {
+func TestPolicyChangeClosesStreamsButLetsCallsFinish(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		call, stream := c.call("waiting"), c.listen()
 		c.apply(&raftfsm.DeletePolicy{Name: "all"})
@@ -156,7 +156,7 @@ func TestPolicyChangeEndsStreamsButLetsCallsFinish(t *testing.T) {
 	})
 }
 
-func TestStoppingNodeEndsStreamsAndThenFailsCalls(t *testing.T) {
+func TestNodeShutdownClosesStreamsAndThenFailsCalls(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		call, stream := c.call("waiting"), c.listen()
 		c.monitor.Drain()
@@ -184,7 +184,7 @@ func TestNothingIsSentWithoutAnAuditRecordOrFromStaleState(t *testing.T) {
 	}
 }
 
-func TestBackgroundWorkHasItsOwnRecordAndGuard(t *testing.T) {
+func TestBackgroundRequestsHaveTheirOwnAuditRecordAndAccessCheck(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		c.call("t").wants(`"result"`)
@@ -211,7 +211,7 @@ func (l listeningReporter) Seen(_ *raftfsm.Upstream, tools []raftfsm.Tool, _ *ht
 	}
 }
 
-func TestNodeReportsThatAPendingChangeIsUndone(t *testing.T) {
+func TestNodeReportsThatAPendingToolChangeWasReverted(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		reporter := listeningReporter{r, make(chan string, 10)}
 		r.config.Tools = reporter
@@ -238,9 +238,9 @@ func TestNodeReportsThatAPendingChangeIsUndone(t *testing.T) {
 }
 
 // The rig's reporter drops what the node has seen, so the cluster keeps the changed definition.
-func TestOnlyTheClusterLiftsTheRefusalOfAChangedTool(t *testing.T) {
+func TestChangedToolStaysRefusedUntilTheClusterClearsTheChange(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
-		const approved = `{"inputSchema":{"type":"object"},"name":"t"}` // in canonical form
+		const approved = `{"inputSchema":{"type":"object"},"name":"t"}` // The JSON is in canonical form, as a pin's hash requires.
 		digest := sha256.Sum256([]byte(approved))
 		c.edit(func(u *raftfsm.Upstream) { u.Pin = true })
 		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: digest[:]}}})
@@ -259,7 +259,7 @@ func TestOnlyTheClusterLiftsTheRefusalOfAChangedTool(t *testing.T) {
 // The rig's reporter drops what the node has seen, so the cluster never learns of the change.
 func TestNodeRefusesAPinnedToolAsSoonAsItSeesAChange(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
-		const approved = `{"inputSchema":{"type":"object"},"name":"t"}` // in canonical form
+		const approved = `{"inputSchema":{"type":"object"},"name":"t"}` // The JSON is in canonical form, as a pin's hash requires.
 		digest := sha256.Sum256([]byte(approved))
 		c.edit(func(u *raftfsm.Upstream) { u.Pin = true })
 		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: digest[:]}}})

@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// crowd charges calls of agent A at an upstream until the next is refused.
-func (r *rig) crowd(upstream string) {
+// overloadUpstream uses up an upstream's share of the memory budget, by admitting calls of agent A until one is refused.
+func (r *rig) overloadUpstream(upstream string) {
 	for payer := r.gateway.Memory().Payer("A", ""); ; {
 		if _, err := payer.Admit(budget.Call{Upstream: upstream}); err != nil {
 			return
@@ -26,10 +26,10 @@ func (r *rig) crowd(upstream string) {
 	}
 }
 
-func TestCallsAtACrowdedUpstreamAreRefusedUnsent(t *testing.T) {
+func TestCallsToAnOverloadedUpstreamAreRefusedWithoutBeingSent(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		c.call("t").wants(`"result"`)
-		c.crowd("u")
+		c.overloadUpstream("u")
 		before := c.gateway.Memory().Stats().Calls
 		refused := c.call("t").wantsStatus(http.StatusServiceUnavailable)
 		if got := s.count("tools/call"); got != 1 || refused.header.Get("Retry-After") == "" {
@@ -46,10 +46,10 @@ func TestCallsAtACrowdedUpstreamAreRefusedUnsent(t *testing.T) {
 }
 
 // A call to a shortened tool name needs the upstream's list. Unless that wait is charged, such calls pile up at a hanging server.
-func TestALookupOfAShortenedNameIsRefusedAtACrowdedUpstream(t *testing.T) {
+func TestLookupOfAShortenedToolNameIsRefusedAtAnOverloadedUpstream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "")
-		r.crowd("u")
+		r.overloadUpstream("u")
 		c.ask("tools/call", `"name":"`+toolname.Listed("u", strings.Repeat("x", 80))+`"`).wantsStatus(http.StatusServiceUnavailable)
 		if got := s.count("tools/list"); got != 0 {
 			t.Errorf("the upstream was asked for %d lists, want none", got)
@@ -57,11 +57,11 @@ func TestALookupOfAShortenedNameIsRefusedAtACrowdedUpstream(t *testing.T) {
 	})
 }
 
-func TestStreamsAndCancellationsPassACrowdedUpstream(t *testing.T) {
+func TestStreamsAndCancellationsAreAdmittedAtAnOverloadedUpstream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u").initialize()
 		call := c.send(http.MethodPost, `{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{"name":"slow"}}`, http.Header{})
-		r.crowd("u")
+		r.overloadUpstream("u")
 		c.listen().wantsStatus(http.StatusOK)
 		c.send(http.MethodPost, `{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":7}}`, http.Header{}).
 			wantsStatus(http.StatusAccepted)
@@ -71,10 +71,10 @@ func TestStreamsAndCancellationsPassACrowdedUpstream(t *testing.T) {
 	})
 }
 
-func TestASuspendedCallKeepsItsChargeAndResumesAtACrowdedUpstream(t *testing.T) {
+func TestSuspendedCallKeepsItsMemoryReservationAndResumesAtAnOverloadedUpstream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
-		r.crowd("elsewhere") // takes the places of the uncharged calls
+		r.overloadUpstream("elsewhere") // This uses up the slots for calls that are admitted without a memory charge.
 		idle := r.gateway.Memory().Stats().Calls
 		call := c.call("streaming")
 		s.send("running", question)
@@ -83,7 +83,7 @@ func TestASuspendedCallKeepsItsChargeAndResumesAtACrowdedUpstream(t *testing.T) 
 		if !call.ended.Load() || charge < budget.CallOverhead {
 			t.Fatalf("a suspended call holds %d bytes, want at least %d", charge, budget.CallOverhead)
 		}
-		r.crowd("u")
+		r.overloadUpstream("u")
 		crowded := r.gateway.Memory().Stats().Calls
 		resumed := c.call("streaming", `"requestState":"`+state+`"`, `"inputResponses":{"upstream":{"action":"decline"}}`)
 		s.send("running", "done")
@@ -97,7 +97,7 @@ func TestASuspendedCallKeepsItsChargeAndResumesAtACrowdedUpstream(t *testing.T) 
 // blackHole is a transport at which calls of the tool hang never get a response. It keeps their bodies, as net/http does.
 type blackHole struct {
 	*rig
-	arrived []int64 // the lengths of the bodies
+	arrived []int64 // arrived has the length of each request body.
 }
 
 func (b *blackHole) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
@@ -119,7 +119,7 @@ func liveHeap() int64 {
 }
 
 // The test is not parallel, because it measures the heap of the process.
-func TestASentUploadIsHeldAndChargedOnce_Long(t *testing.T) {
+func TestSentRequestBodyIsKeptInMemoryAndChargedOnlyOnce_Long(t *testing.T) {
 	const size, calls = 1_000_000, 4
 	arguments := `"arguments":{"to":"ann@example.com","file":"` + strings.Repeat("x", size) + `"}`
 	measure := func(t *testing.T, c caller, wantCopies float64) {
@@ -140,7 +140,7 @@ func TestASentUploadIsHeldAndChargedOnce_Long(t *testing.T) {
 		for range calls {
 			c.send(http.MethodPost, body, header.Clone())
 		}
-		time.Sleep(5 * time.Second) // a call waits for a new session to settle
+		time.Sleep(5 * time.Second) // The first call in a new upstream session is sent after a delay.
 		synctest.Wait()
 		held, charged := float64(liveHeap()-before)/(calls*size), float64(c.gateway.Memory().Stats().Used)/(calls*size)
 		runtime.KeepAlive(body)

@@ -17,10 +17,10 @@ import (
 type balancer struct {
 	replicas [3]server
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // mu protects the fields below.
 	turn   int
 	routes map[string]route
-	strays []string // the requests in a session that brought no valid cookie, and the others that brought one
+	strays []string // strays lists requests that lacked their session's cookie, or had a cookie without a session.
 }
 
 type route struct {
@@ -34,7 +34,7 @@ func balance(s *server) *balancer {
 	b := &balancer{routes: map[string]route{}}
 	s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
 		replica := b.choose(w, r, m)
-		body, _ := json.Marshal(m) // the server has read the original
+		body, _ := json.Marshal(m) // The body is encoded again because the server has consumed the original.
 		r.Body = io.NopCloser(bytes.NewReader(bytes.ReplaceAll(body, []byte(`"ID":null,`), nil)))
 		b.replicas[replica].ServeHTTP(w, r)
 		return true
@@ -68,7 +68,7 @@ func (b *balancer) sessions() (n int) {
 	return n
 }
 
-// wantSessions checks the result of sessions, and that no request has strayed.
+// wantSessions checks the number of opened sessions, and that no request had a missing or unexpected cookie.
 func (b *balancer) wantSessions(t *testing.T, want int) {
 	t.Helper()
 	b.mu.Lock()
@@ -78,7 +78,7 @@ func (b *balancer) wantSessions(t *testing.T, want int) {
 	}
 }
 
-func TestSessionsStayAtTheirReplicas(t *testing.T) {
+func TestAffinityCookiesKeepEachSessionAtItsUpstreamReplica(t *testing.T) {
 	for _, upstream := range []string{"u", ""} {
 		for _, isLegacy := range []bool{true, false} {
 			t.Run(fmt.Sprintf("at mcp %s, legacy %t", upstream, isLegacy), func(t *testing.T) {
@@ -92,7 +92,7 @@ func TestSessionsStayAtTheirReplicas(t *testing.T) {
 						c.call("t").wants("session ")
 					}
 					opened := b.sessions()
-					for range 5 { // longer than the first cookie lasts
+					for range 5 { // The loop runs until after the first cookie has expired.
 						for _, c := range callers {
 							call := c.call("t")
 							call.wants("session ", "!canary")
@@ -128,7 +128,7 @@ func TestAnotherNodeReachesTheReplicaOfAClientsSession(t *testing.T) {
 	})
 }
 
-func TestTheSuccessorOfALostSessionHasCookiesOfItsOwn(t *testing.T) {
+func TestReplacementForALostSessionGetsNewCookies(t *testing.T) {
 	for _, upstream := range []string{"u", ""} {
 		withRig(t, func(t *testing.T, r *rig) {
 			b := balance(r.upstream("u", &server{}))

@@ -45,7 +45,7 @@ func TestSearchNeitherShowsNorRunsToolsReservedForViews(t *testing.T) {
 		const tools = `"tools":[{"name":"show_order","inputSchema":{"type":"object"}},` +
 			`{"name":"pay_order","inputSchema":{"type":"object"},"_meta":{"ui":{"visibility":["app"]}}}]`
 		r.upstream("u", &server{modern: true, pages: map[string]string{"": tools}})
-		r.edit(func(u *raftfsm.Upstream) { u.Limits.AtOnce = 1 }) // the check must not need a second place
+		r.edit(func(u *raftfsm.Upstream) { u.Limits.AtOnce = 1 }) // The check must work without a second concurrent request.
 		c := r.agent("A", "")
 		r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, SearchTools: true}})
 		c.ask("tools/call", `"name":"call_tool","arguments":{"name":"u__pay_order"}`).wants("reserved for its view")

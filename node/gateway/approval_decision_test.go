@@ -31,7 +31,7 @@ func (d *approvalDesk) wantSummary(status approval.Status, outcome approval.Outc
 	}
 }
 
-func TestADenialHoldsWhateverChanges(t *testing.T) {
+func TestDeniedCallStaysDeniedAfterConfigurationChanges(t *testing.T) {
 	t.Parallel()
 	for name, change := range map[string]func(*approvalDesk){
 		"nothing asks": func(d *approvalDesk) { d.apply(&raftfsm.DeletePolicy{Name: "large"}) },
@@ -67,7 +67,7 @@ func TestADenialHoldsWhateverChanges(t *testing.T) {
 	}
 }
 
-func TestTheApproverSeesFurtherMembersOfParams(t *testing.T) {
+func TestApproverSeesAdditionalParamsOfTheCall(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		d := withApprovals(c.rig)
 		call := c.call("t", largeRefund, `"force": true`)
@@ -79,14 +79,14 @@ func TestTheApproverSeesFurtherMembersOfParams(t *testing.T) {
 	})
 }
 
-// noVoter is the Approvals of an edge that is cut off.
+// noVoter is the approval service of an edge that cannot reach any voter.
 type noVoter struct{ *approval.Service }
 
 func (noVoter) Match(context.Context, approval.Token, identity.Caller, approval.Call, []*raftfsm.Approval) (*raftfsm.Approval, error) {
 	return nil, errors.New("no voter responds")
 }
 
-func TestACallThatCannotBeComparedWithADenialIsRefused(t *testing.T) {
+func TestCallIsRefusedIfEarlierDenialsCannotBeChecked(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u")
@@ -101,7 +101,7 @@ func TestACallThatCannotBeComparedWithADenialIsRefused(t *testing.T) {
 	})
 }
 
-func TestARefusedConnectionKeepsTheApproval(t *testing.T) {
+func TestRefusedUpstreamConnectionDoesNotConsumeTheApproval(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		d := withApprovals(c.rig)
 		c.call("t", `"arguments":{"amount":5}`).wants(`"result"`)
@@ -115,7 +115,7 @@ func TestARefusedConnectionKeepsTheApproval(t *testing.T) {
 	})
 }
 
-func TestAResentCallSpendsItsApprovalOnce(t *testing.T) {
+func TestResentCallConsumesItsApprovalOnce(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		d := withApprovals(c.rig)
 		c.call("t", `"arguments":{"amount":5}`).wants(`"result"`)
@@ -159,7 +159,7 @@ func TestTheOutcomeOfAnApprovedCallIsRecorded(t *testing.T) {
 	}
 }
 
-func TestARevocationDuringTheSpendStopsTheCall(t *testing.T) {
+func TestRevocationWhileTheApprovalIsConsumedStopsTheCall(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		d := withApprovals(c.rig)
 		d.approveAfterWait(c, "t")
@@ -170,7 +170,7 @@ func TestARevocationDuringTheSpendStopsTheCall(t *testing.T) {
 	})
 }
 
-func TestAFailureToSpendIsNotHeldAgainstTheUpstream(t *testing.T) {
+func TestFailureToConsumeAnApprovalIsNotAnUpstreamFailure(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		d := withApprovals(c.rig)
 		d.approveAfterWait(c, "t")
@@ -189,7 +189,7 @@ func TestAFailureToSpendIsNotHeldAgainstTheUpstream(t *testing.T) {
 	})
 }
 
-func TestNobodyIsAskedAboutACallThatWouldBeRefused(t *testing.T) {
+func TestNoApprovalIsRequestedForACallThatWouldBeRefused(t *testing.T) {
 	for want, call := range map[string]func(*server, caller) *received{
 		"there is no tool": func(_ *server, c caller) *received {
 			c.upstream, c.prepare = "", func(r *http.Request) { r.URL.RawQuery = "tools=search" }
@@ -223,8 +223,8 @@ func TestNobodyIsAskedAboutACallThatWouldBeRefused(t *testing.T) {
 	}
 }
 
-// Every node holds the key that seals a requestState.
-func TestAStateThatTheServingNodeDidNotHandOutContinuesNothing(t *testing.T) {
+// Every node has the key that seals a requestState, so a valid seal alone does not prove that a call was approved.
+func TestRequestStateNotIssuedByTheServingNodeCannotContinueAnApprovedCall(t *testing.T) {
 	for name, reply := range map[string]string{"finished": `"complete","content":[]`, "asking": `"input_required","inputRequests":{}`} {
 		t.Run(name, func(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {
@@ -277,7 +277,7 @@ func (d *approvalDesk) forUser(c caller, capabilities string) caller {
 	return c
 }
 
-func TestTheLinkForAConfirmationArrivesAtOnce(t *testing.T) {
+func TestConfirmationLinkIsReturnedWithoutWaiting(t *testing.T) {
 	const link = "https://gw.example/approvals/"
 	t.Run("as text", func(t *testing.T) {
 		eachWay(t, func(t *testing.T, _ *server, c caller) {
@@ -307,7 +307,7 @@ func TestTheLinkForAConfirmationArrivesAtOnce(t *testing.T) {
 	})
 }
 
-func TestTheWaitIsASetting(t *testing.T) {
+func TestApprovalWaitTimeIsConfigurable(t *testing.T) {
 	for setting, want := range map[int64]time.Duration{0: 20 * time.Second, 50_000: 50 * time.Second} {
 		withRig(t, func(t *testing.T, r *rig) {
 			r.upstream("u", &server{modern: true})
@@ -322,7 +322,7 @@ func TestTheWaitIsASetting(t *testing.T) {
 	}
 }
 
-func TestATaskGetsTheLinkAndTheReasonAsErrors(t *testing.T) {
+func TestTaskCallGetsTheApprovalLinkAndDenialReasonAsErrors(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		if c.session == "" {
 			return // a stateless client cannot demand a task
@@ -336,7 +336,7 @@ func TestATaskGetsTheLinkAndTheReasonAsErrors(t *testing.T) {
 	})
 }
 
-func TestAWaitingCallLearnsOfAWithdrawal(t *testing.T) {
+func TestWaitingCallIsToldWhenItsApprovalRequestIsWithdrawn(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u")
@@ -352,7 +352,7 @@ func TestAWaitingCallLearnsOfAWithdrawal(t *testing.T) {
 	})
 }
 
-func TestTheLeaderFilesOnlyWhatAPolicyOrCheckCanAsk(t *testing.T) {
+func TestLeaderAcceptsOnlyApprovalRequestsThatAPolicyOrCheckCanRequire(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c, d := r.agent("A", "u"), withApprovals(r)

@@ -23,7 +23,7 @@ const (
 	approverID  = "corp#lee"
 )
 
-// approvalDesk is the leader's side of approvals in a rig.
+// approvalDesk adds the leader's approval service to a rig, so that a test can approve and deny calls.
 type approvalDesk struct {
 	*rig
 	service     *approval.Service
@@ -78,7 +78,7 @@ func (d *approvalDesk) decide(approve bool, reason string) string {
 	return pending[0].ID
 }
 
-// approveAfterWait makes a call that is told to repeat itself, and then approves it. It returns the id of the approval.
+// approveAfterWait makes a call, lets its wait for approval time out, and then approves it. It returns the id of the approval.
 func (d *approvalDesk) approveAfterWait(c caller, tool string) string {
 	d.t.Helper()
 	call := c.call(tool, largeRefund)
@@ -135,7 +135,7 @@ func TestOneApprovalLetsOneCallThrough(t *testing.T) {
 	})
 }
 
-func TestADenialCarriesItsReasonAndIsNotAskedAgainAtOnce(t *testing.T) {
+func TestDenialReturnsItsReasonAndAnImmediateRetryRequestsNoNewApproval(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		d := withApprovals(c.rig)
 		call := c.call("t", largeRefund)
@@ -146,7 +146,7 @@ func TestADenialCarriesItsReasonAndIsNotAskedAgainAtOnce(t *testing.T) {
 	})
 }
 
-func TestApprovalsHoldAtEveryEndpoint(t *testing.T) {
+func TestApprovalsAreEnforcedAtEveryEndpoint(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		d := withApprovals(r)
 		r.policy("large", `@approval("leads") forbid (principal, action, resource == Tool::"u/t");`)
@@ -202,7 +202,7 @@ func TestTheAuditLogNamesTheApprovalIfTheAgentHangsUp(t *testing.T) {
 	})
 }
 
-func TestAnApprovalIsUselessAfterAChange(t *testing.T) {
+func TestApprovalIsInvalidAfterTheCallOrItsConfigurationChanges(t *testing.T) {
 	same := func(change func(d *approvalDesk, c caller)) func(*approvalDesk, caller) *received {
 		return func(d *approvalDesk, c caller) *received {
 			change(d, c)
@@ -253,7 +253,7 @@ func TestAnApprovalIsUselessAfterAChange(t *testing.T) {
 	}
 }
 
-func TestPoliciesAreEvaluatedAgainAfterTheWait(t *testing.T) {
+func TestPoliciesAreEvaluatedAgainAfterWaitingForApproval(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u")

@@ -22,7 +22,7 @@ import (
 // test could not catch a status that makes the client repeat the call.
 const briefLifetime = 3 * time.Second
 
-// callStage is where a call is held while it is disturbed.
+// callStage is the point at which the test pauses a call to inject a disturbance.
 type callStage string
 
 const (
@@ -31,7 +31,7 @@ const (
 	duringResponse callStage = "during the response"
 )
 
-// verdict is what a client tells its model in the end.
+// verdict classifies the final outcome of a call, as the client reports it to its language model.
 type verdict string
 
 const (
@@ -40,13 +40,13 @@ const (
 	refused   verdict = "a failure without a warning"
 )
 
-// disturbance is something that happens during a call.
+// disturbance is an event that the test injects during a call, with the expected outcomes.
 type disturbance struct {
 	name   string
 	happen func(*refund)
-	// The verdicts if it happens before the call is sent, and after.
+	// before and after are the expected verdicts if the disturbance occurs before or after the call is sent.
 	before, after verdict
-	// endsForward is set if a node that has forwarded the call may give it up before the other node says that it was not sent.
+	// endsForward is set if the forwarding node may abandon the call before the serving node reports that the call was not sent.
 	endsForward bool
 }
 
@@ -169,7 +169,7 @@ type refundDesk struct {
 	mint    *mint
 	kind    tokenKind
 	params  string
-	subject raftfsm.Subject // of the client's token
+	subject raftfsm.Subject // subject identifies the client's token in a revocation.
 	current atomic.Pointer[refund]
 }
 
@@ -179,12 +179,12 @@ type refund struct {
 	stage   callStage
 	runs    atomic.Int32
 	proceed chan struct{}
-	link    context.Context // ends the connections between the nodes
+	link    context.Context // Cancelling link closes the connections between the nodes.
 	cutLink context.CancelFunc
 
-	// The tool reads these after proceed is closed.
+	// The tool reads the following fields only after proceed is closed.
 	isSessionLost bool
-	memory        *budget.Hold // if it is set, the result is large
+	memory        *budget.Hold // If memory is set, the tool returns a large result.
 }
 
 func newRefundDesk(s *server, c caller, kind tokenKind, params string, isForwarded bool) *refundDesk {
@@ -199,7 +199,7 @@ func newRefundDesk(s *server, c caller, kind tokenKind, params string, isForward
 		return isRun
 	}
 	if isForwarded {
-		c.inAnotherRegion()
+		c.moveToAnotherRegion()
 		forward := c.peer
 		c.peer = func(request *http.Request) (*http.Response, error) {
 			ctx, cancel := context.WithCancel(request.Context())
@@ -214,11 +214,11 @@ func newRefundDesk(s *server, c caller, kind tokenKind, params string, isForward
 	return d
 }
 
-// try makes a call, holds it at a stage while something happens, and returns the client's last response.
+// try makes a call, pauses it at stage while happen runs, and returns the client's last response and the tool's number of runs.
 func (d *refundDesk) try(stage callStage, happen func(*refund)) (reply string, runs int32) {
 	d.renewToken()
 	d.renewSession()
-	d.ask("tools/call", d.params).wants(`"result"`, "!isError") // so that the refund itself is the first request to wait
+	d.ask("tools/call", d.params).wants(`"result"`, "!isError") // A warm-up call ensures that the refund is the first request to wait.
 
 	r := &refund{refundDesk: d, stage: stage, proceed: make(chan struct{})}
 	r.link, r.cutLink = context.WithCancel(d.t.Context())
@@ -244,7 +244,7 @@ func (d *refundDesk) try(stage callStage, happen func(*refund)) (reply string, r
 	return reply, r.runs.Load()
 }
 
-// invitesRepeat covers the answers at which the official SDKs or mcp-remote send a request again, and those at which proxies may.
+// invitesRepeat reports whether a response would make the official SDKs, mcp-remote or a proxy send the request again.
 func invitesRepeat(call *received, reply string) bool {
 	return call.status.Load() != http.StatusOK || call.header.Get("WWW-Authenticate") != "" || strings.Contains(reply, "input_required") ||
 		slices.ContainsFunc([]int{mcp.CodeHeaderMismatch, mcp.CodeElicitationNeeded}, func(code int) bool {

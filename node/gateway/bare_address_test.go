@@ -34,7 +34,7 @@ func (r *rig) resourceUpstream(name string, modern bool, uri string) *server {
 
 func (c caller) readResource(uri string) *received { return c.ask("resources/read", `"uri":"`+uri+`"`) }
 
-func TestBareAddressGoesToTheOnlyUpstreamThatListsIt_Long(t *testing.T) {
+func TestUnprefixedResourceURIGoesToTheOnlyUpstreamThatListsIt_Long(t *testing.T) {
 	t.Parallel()
 	const forbidRules = `forbid (principal, action, resource == Resource::"u/` + rulesURI + `");`
 	ambiguous := []string{"u+" + rulesURI, "rival+" + rulesURI, "!read at"}
@@ -47,7 +47,7 @@ func TestBareAddressGoesToTheOnlyUpstreamThatListsIt_Long(t *testing.T) {
 		},
 		"in another region": func(_ *server, c caller) {
 			other := c.resourceUpstream("other", true, "x://y")
-			c.inAnotherRegion()
+			c.moveToAnotherRegion()
 			c.readResource(rulesURI).wants("read at u")
 			c.readResource(rulesURI).wants("read at u")
 			if got := other.count("resources/list"); got != 1 {
@@ -81,7 +81,7 @@ func TestBareAddressGoesToTheOnlyUpstreamThatListsIt_Long(t *testing.T) {
 			c.readResource(rulesURI).wants("rival+"+rulesURI, "!u+", "!read at")
 		},
 		"nor does a forbid that another region applies to the list": func(_ *server, c caller) {
-			c.inAnotherRegion()
+			c.moveToAnotherRegion()
 			c.readResource(rulesURI).wants("read at u")
 			c.policy("no", forbidRules)
 			c.resourceUpstream("rival", true, rulesURI)
@@ -160,7 +160,7 @@ func (a toolsScopeOnly) Authenticate(ctx context.Context, h http.Header, path st
 	return found, err
 }
 
-func TestBareReadAsksForTheMissingScope(t *testing.T) {
+func TestReadOfAnUnprefixedURIAsksForTheMissingScope(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.gateway.cfg.Authenticator = toolsScopeOnly{r.config.Authenticator}
 		r.resourceUpstream("u", true, rulesURI)

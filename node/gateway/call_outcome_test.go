@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRefusalsCountTowardsAConditionUnlessTheyMayConcernOneUser(t *testing.T) {
+func TestRefusalsAffectUpstreamHealthUnlessTheyMayConcernOneUser(t *testing.T) {
 	for _, c := range []struct {
 		status   int
 		eachUser bool
@@ -45,7 +45,7 @@ func TestRefusalsCountTowardsAConditionUnlessTheyMayConcernOneUser(t *testing.T)
 	}
 }
 
-func TestRequestsThatTheGatewayAnswersDoNotShowThatAnUpstreamWorks(t *testing.T) {
+func TestRequestsAnsweredByTheGatewayDoNotMarkTheUpstreamHealthy(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var observed atomic.Int32
 		r.gateway.cfg.Calls = func(*raftfsm.Upstream, upstream.Call) { observed.Add(1) }
@@ -80,7 +80,7 @@ func failMethod(s *server, method string, status int, body string) {
 	}
 }
 
-func TestOnlyErrorsThatConcernEveryCallerCountAtOnce(t *testing.T) {
+func TestOnlyErrorsThatConcernEveryCallerAffectUpstreamHealthImmediately(t *testing.T) {
 	for name, test := range map[string]struct {
 		method string
 		status int
@@ -112,7 +112,7 @@ func TestOnlyErrorsThatConcernEveryCallerCountAtOnce(t *testing.T) {
 	}
 }
 
-func TestModelHearsHowLongToWait(t *testing.T) {
+func TestErrorTextTellsTheModelHowLongToWaitBeforeRetrying(t *testing.T) {
 	for name, test := range map[string]struct {
 		status     int
 		body, want string

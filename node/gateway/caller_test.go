@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// caller is an MCP client at one endpoint. It is modern until it initializes.
+// caller is an MCP client at one endpoint. It uses the stateless protocol unless initialize has opened a session.
 type caller struct {
 	*rig
 	token, tokenID, upstream, capabilities, session, tenant string
@@ -51,7 +51,7 @@ func (r *rig) agentToken(name, upstream string) caller {
 // tokenLifetime is shorter than the time for which a suspended call waits.
 const tokenLifetime = 5 * time.Minute
 
-// eachWay runs a test with a server u and a client of each era, at /mcp/u and at /mcp.
+// eachWay runs a test for each pair of client and server protocol eras, at both /mcp/u and /mcp. The upstream is named u.
 func eachWay(t *testing.T, test func(*testing.T, *server, caller)) {
 	for _, way := range []string{"modern to modern", "modern to legacy", "legacy to modern", "legacy to legacy"} {
 		for _, upstream := range []string{"u", ""} {
@@ -79,7 +79,7 @@ func (c caller) initialize() caller {
 	return c
 }
 
-// ask sends a request. params are members, without braces.
+// ask sends a JSON-RPC request. params is the content of the params object, without the braces.
 func (c caller) ask(method, params string) *received {
 	body, header := c.request(`"`+rand.Text()+`"`, method, params)
 	return c.send(http.MethodPost, body, header)
@@ -116,7 +116,7 @@ func (c caller) listen() *received {
 	return c.send(http.MethodGet, "", http.Header{})
 }
 
-// send returns when everything that can happen without time passing has happened.
+// send starts an HTTP request, and returns once all goroutines are blocked. No virtual time passes.
 func (c caller) send(method, body string, header http.Header) *received {
 	request := c.httpRequest(c.t.Context(), method, body, header)
 	a := &received{t: c.t, header: http.Header{}}
@@ -148,7 +148,7 @@ func (c caller) httpRequest(ctx context.Context, method, body string, header htt
 	return request
 }
 
-// received is a response, as far as it has arrived.
+// received records the part of an HTTP response that has arrived so far.
 type received struct {
 	t      *testing.T
 	header http.Header
@@ -169,7 +169,7 @@ func (a *received) Write(p []byte) (int, error) {
 	return a.text.Write(p)
 }
 
-// read returns what has arrived since the last read, and arrives within the next second.
+// read waits one second, and returns the text that has arrived since the last read.
 func (a *received) read() string {
 	time.Sleep(time.Second)
 	synctest.Wait()

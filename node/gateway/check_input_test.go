@@ -10,7 +10,7 @@ import (
 )
 
 // Only the calls of session-based clients keep running while they wait for input, so they cannot wait for an approval as well.
-func TestInputForWhichACheckAsksDoesNotReachARunningCall(t *testing.T) {
+func TestInputThatNeedsApprovalByACheckDoesNotReachARunningCall(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		if c.session == "" {
 			return

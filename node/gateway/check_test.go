@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// scanner is the service of a rig's checks. It denies requests with the word "poison", asks about "doubtful", and takes two seconds for
-// "sluggish".
+// scanner is a fake check service. It denies requests that contain "poison", requires approval for "doubtful", and takes two seconds to
+// answer for "sluggish".
 type scanner struct {
 	mu     sync.Mutex // protects bodies
 	bodies []string
@@ -71,7 +71,7 @@ func (r *rig) wantScanned(texts ...string) {
 	}
 }
 
-// wantChecksAudited looks at the last record of a tool call.
+// wantChecksAudited compares the checks in the last audit record of a tool call with want.
 func (r *rig) wantChecksAudited(kind audit.Kind, want ...string) {
 	r.t.Helper()
 	records := r.recorded(kind, "tools/call")
@@ -80,14 +80,14 @@ func (r *rig) wantChecksAudited(kind audit.Kind, want ...string) {
 	}
 }
 
-// eachEndpoint is eachRoute for tests that only call the tool t with an argument.
+// eachEndpoint is a simpler form of eachRoute, for tests that only call the tool t with one argument.
 func eachEndpoint(t *testing.T, test func(t *testing.T, s *server, r *rig, call func(text string) *received)) {
 	eachRoute(t, func(t *testing.T, s *server, c caller, params func(tool, arguments string) string) {
 		test(t, s, c.rig, func(text string) *received { return c.ask("tools/call", params("t", `{"text":"`+text+`"}`)) })
 	})
 }
 
-// eachRoute is eachWay with tool sets and call_tool too. params returns the members that call the tool t or open at that endpoint.
+// eachRoute extends eachWay to tool sets and call_tool. params builds the params for a call of the tool "t" or "open" on that route.
 func eachRoute(t *testing.T, test func(t *testing.T, s *server, c caller, params func(tool, arguments string) string)) {
 	const tools = `"tools":[{"name":"t","inputSchema":{"type":"object"}},{"name":"open","inputSchema":{"type":"object"}}]`
 	for _, way := range []string{"modern to modern", "modern to legacy", "legacy to modern", "legacy to legacy"} {
@@ -163,7 +163,7 @@ func TestResultsAreCheckedAtEveryEndpoint(t *testing.T) {
 	})
 }
 
-func TestAnAskingCheckNeedsItsOwnApprover(t *testing.T) {
+func TestCheckThatRequiresApprovalNeedsItsOwnApprover(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		d := withApprovals(r)
 		r.check(raftfsm.Check{Name: "scan", Approver: "leads"})
@@ -213,7 +213,7 @@ func TestPromptsAndResourcesAreCheckedButListsAreNot(t *testing.T) {
 	}
 }
 
-func TestAccessIsCheckedAgainAfterACheck(t *testing.T) {
+func TestAccessIsVerifiedAgainAfterAnExternalCheck(t *testing.T) {
 	for _, results := range []bool{false, true} {
 		for want, change := range map[string]func(*rig){
 			"revoked":                func(r *rig) { r.revoke(raftfsm.RevokeAgent, "A") },
@@ -270,7 +270,7 @@ func askOnce(s *server, c caller, message string) *received {
 	return c.call("streaming")
 }
 
-func TestInputIsChecked(t *testing.T) {
+func TestClientInputIsCheckedBeforeItReachesTheUpstream(t *testing.T) {
 	for _, text := range []string{"harmless", "poison"} {
 		eachWay(t, func(t *testing.T, s *server, c caller) {
 			c.check(raftfsm.Check{Name: "scan", Tools: []string{"streaming"}})

@@ -24,7 +24,7 @@ func withRoundTrip(ctx context.Context, roundTrip time.Duration) context.Context
 	return transport.WithRoundTripTime(ctx, func() time.Duration { return roundTrip })
 }
 
-// at returns the client at some distance, with an Accept-Encoding header.
+// at returns a copy of the client with the given round-trip time and Accept-Encoding header.
 func (c caller) at(roundTrip time.Duration, accepted string) caller {
 	c.prepare = func(r *http.Request) {
 		r.Header.Set("Accept-Encoding", accepted)
@@ -43,7 +43,7 @@ func unzip(wire string) (string, error) {
 	return string(text), err
 }
 
-// decoded reads a whole response, and requires that it has the gzip coding, or that it has not.
+// decoded reads and decodes a whole response. It fails the test unless the use of gzip matches isGzip.
 func (a *received) decoded(isGzip bool) (text string, wireSize int) {
 	a.t.Helper()
 	wire := a.read()
@@ -65,7 +65,7 @@ func TestLargeResultsAreCompressedAfterMaskingAndRedaction(t *testing.T) {
 	for _, isForwarded := range []bool{false, true} {
 		eachWay(t, func(t *testing.T, s *server, c caller) {
 			if isForwarded {
-				c.inAnotherRegion()
+				c.moveToAnotherRegion()
 				forward := c.peer
 				c.peer = func(r *http.Request) (*http.Response, error) {
 					resp, err := forward(r)
@@ -99,7 +99,7 @@ func TestLargeResultsAreCompressedAfterMaskingAndRedaction(t *testing.T) {
 	}
 }
 
-func TestWhoGetsCompression(t *testing.T) {
+func TestCompressionDependsOnLatencySizeAcceptEncodingAndSettings(t *testing.T) {
 	const large, small = 20_000, 4000
 	for name, test := range map[string]struct {
 		roundTrip         time.Duration
@@ -143,7 +143,7 @@ func TestWhoGetsCompression(t *testing.T) {
 func TestEventsOfACompressedStreamAreNotHeldBack(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		if !s.modern && c.session == "" {
-			return // such a client gets log messages only if it asks for them
+			return // A modern client gets a legacy server's log messages only if it asks for them.
 		}
 		call, wire := c.at(distant, "gzip").call("streaming"), ""
 		note := strings.Repeat("not a result ", 1000)
@@ -166,7 +166,7 @@ func TestEventsOfACompressedStreamAreNotHeldBack(t *testing.T) {
 	})
 }
 
-func TestStreamOfManyCallsIsNeverCompressed(t *testing.T) {
+func TestStreamSharedByManyCallsIsNeverCompressed(t *testing.T) {
 	eachWay(t, func(_ *testing.T, _ *server, c caller) {
 		c.gateway.cfg.Compression = config.CompressionAlways
 		c.at(distant, "gzip").listen().wantsStatus(http.StatusOK).decoded(false)
@@ -176,7 +176,7 @@ func TestStreamOfManyCallsIsNeverCompressed(t *testing.T) {
 func TestNodeOfTheLastReleaseGetsNoCompression(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		replyInPieces(r.upstream("u", &server{modern: true}), "application/json", textResult(strings.Repeat("x", 20_000)), 1<<20)
-		r.inAnotherRegion()
+		r.moveToAnotherRegion()
 		forward, coding := r.peer, "no call"
 		r.peer = func(request *http.Request) (*http.Response, error) {
 			request.Header.Del(pipeline.HeaderAcceptEncoding)
@@ -191,7 +191,7 @@ func TestNodeOfTheLastReleaseGetsNoCompression(t *testing.T) {
 }
 
 // CI also runs this under the race detector, which reports any use of a buffer after its release.
-func TestPooledBuffersShowNoCallerAnothersBytes(t *testing.T) {
+func TestPooledBuffersDoNotLeakBytesBetweenCallers(t *testing.T) {
 	result := func(tool string) string {
 		var caller, size int
 		_, _ = fmt.Sscanf(tool, "t%d-%d", &caller, &size)
@@ -275,7 +275,7 @@ func TestUpstreamIsAskedForCompressionOnlyIfNoEventIsExpected(t *testing.T) {
 		if c.session != "" && s.modern {
 			c.ask("logging/setLevel", `"level":"info"`).wants(`"result"`)
 			call("with a log level in the session", false)
-			c.session = "" // so that the level is not the reason below
+			c.session = "" // Leave the session, so that its log level does not affect the next case.
 		}
 		c.edit(func(u *raftfsm.Upstream) { u.NoCompression = true })
 		for range 2 {

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
-// modelEditor is a client at /mcp in a world. It lists when it is notified, one list at a time, and never retries a list by itself.
+// modelEditor simulates an editor at /mcp. It lists the tools when notified, one list at a time, and never retries by itself.
 type modelEditor struct {
 	caller
 	editorProfile
@@ -24,17 +24,17 @@ type modelEditor struct {
 	name  string
 	user  *modelUser
 
-	ctx         context.Context // ends when the editor leaves
+	ctx         context.Context // ctx is cancelled when the editor exits.
 	stop        context.CancelFunc
-	stopStream  context.CancelFunc // nil unless the editor listens
+	stopStream  context.CancelFunc // stopStream is nil unless the editor has a stream open.
 	initialized chan struct{}
 	listIsDue   chan struct{}
 
 	tools           []string
 	notifications   int
-	lastList        time.Time // when the last successful list began
-	lastCall        time.Time // when the last successful call began
-	upstreamSession string    // in which that call ran
+	lastList        time.Time // lastList is when the last successful list began.
+	lastCall        time.Time // lastCall is when the last successful call began.
+	upstreamSession string    // upstreamSession is the session in which the last successful call ran.
 }
 
 func (w *world) startEditor(index int, listens bool) *modelEditor {
@@ -70,7 +70,7 @@ func (e *modelEditor) run() {
 	}
 }
 
-// await returns false if the editor has left.
+// await waits for event with the world's lock released. It returns false if the editor has exited.
 func (e *modelEditor) await(event <-chan struct{}) bool {
 	e.world.unlocked(func() {
 		select {
@@ -119,7 +119,7 @@ func (e *modelEditor) listTools() {
 	tools, ok := listedToolNames(reply)
 	if e.isModern {
 		e.user.lastModernTools = tools
-		if len(e.world.modernUses) > 0 { // a list prolongs the use that a call has begun
+		if len(e.world.modernUses) > 0 { // After a call, each list extends the time for which the upstream counts as in use.
 			e.world.modernUses = append(e.world.modernUses, began)
 		}
 	}
@@ -134,7 +134,7 @@ func (e *modelEditor) listTools() {
 func listedToolNames(reply string) (names []string, isList bool) {
 	_, tools, isList := strings.Cut(reply, `"tools":[`)
 	for _, rest := range strings.Split(tools, `"name":"`)[1:] {
-		if name, _, _ := strings.Cut(rest, `"`); strings.Contains(name, "__") { // other names belong to _meta
+		if name, _, _ := strings.Cut(rest, `"`); strings.Contains(name, "__") { // Names without "__" come from _meta and are not tools.
 			names = append(names, name)
 		}
 	}

@@ -8,19 +8,20 @@ import (
 	"time"
 )
 
-// sequence is one case of TestListeningClientsConverge. A step that does not apply does nothing, so any step can be left out.
+// sequence is one case of TestListeningClientsConvergeOnTheirPermittedTools.
+// A step that does not apply does nothing, so any step can be left out.
 type sequence struct {
 	scene
 	steps []sequenceStep
 }
 
-// scene holds the facts that no step changes.
+// scene is the setup that stays constant throughout a sequence.
 type scene struct {
 	era               serverEra
 	credential        credentialKind
-	ttl               time.Duration // only a modern server states it
-	latency           time.Duration // of each page
-	releasePage       int           // which of three pages changes with a release, or 0 for a list of one page
+	ttl               time.Duration // ttl is the list's cache lifetime, which only a modern server reports.
+	latency           time.Duration // latency is the delay of each page of a list.
+	releasePage       int           // releasePage selects which of three pages changes with a release. 0 means a single page.
 	isRemote          bool
 	hasSecondUpstream bool
 	profiles          [4]editorProfile
@@ -49,8 +50,8 @@ type editorProfile struct {
 
 type sequenceStep struct {
 	action stepAction
-	editor int           // chooses the editor or its user, if the action has one
-	pause  time.Duration // follows the action
+	editor int           // editor selects the editor or user to which the action applies, if any.
+	pause  time.Duration // pause is the time to wait after the action.
 }
 
 type stepAction string

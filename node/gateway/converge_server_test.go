@@ -19,15 +19,15 @@ type modelServer struct {
 	*server
 	world *world
 
-	host              string // streams at former hosts hear no announcements
+	host              string // host is the current host name. Streams to earlier hosts get no notifications.
 	release           toolRelease
 	formerReleases    []toolRelease
-	elicits           map[string]bool // by session
-	addedTools        map[string]int  // by session
+	elicits           map[string]bool // elicits records whether each session supports elicitation.
+	addedTools        map[string]int  // addedTools counts the tools added in each session.
 	changesDuringList bool
-	refusal           int // the status of lists until refusalEnd
+	refusal           int // refusal is the HTTP status with which lists fail until refusalEnd.
 	refusalEnd        time.Time
-	work              int // counts the requests, except those that only keep or end a session
+	work              int // work counts the requests, except those that only keep a session alive or close it.
 }
 
 type toolRelease struct {
@@ -106,7 +106,7 @@ func (s *modelServer) serve(w http.ResponseWriter, r *http.Request, m serverMess
 		Name, Cursor  string
 		Notifications json.RawMessage
 	}
-	_ = json.Unmarshal(m.Params, &params) // GET and DELETE have none
+	_ = json.Unmarshal(m.Params, &params) // The error is ignored because GET and DELETE requests have no params.
 	viewer := toolViewer{host: strings.TrimSuffix(r.Host, ".example"), session: r.Header.Get(mcp.HeaderSession)}
 	_, viewer.account, _ = strings.Cut(r.Header.Get("Authorization"), "@")
 	viewer.canElicit = s.elicits[viewer.session] || (s.modern && canElicit(string(m.Params)))

@@ -13,12 +13,12 @@ import (
 
 // Once changes stop, a client that listens at /mcp has the tools that it may use. The test plays random sequences of changes, and judges
 // only what the clients and the server see. This file holds the promises, and converge_sequence_test.go the steps.
-func TestListeningClientsConverge(t *testing.T) {
+func TestListeningClientsConvergeOnTheirPermittedTools(t *testing.T) {
 	t.Parallel()
 	playSequences(t, numberFromEnv(t, "CONVERGE_SEED", 1), numberFromEnv(t, "CONVERGE_SEQUENCES", 15))
 }
 
-func TestListeningClientsWithMoreSeeds_Long(t *testing.T) {
+func TestListeningClientsGetTheirPermittedToolsWithMoreSeeds_Long(t *testing.T) {
 	t.Parallel()
 	playSequences(t, 16, 85)
 }
@@ -53,12 +53,13 @@ const (
 	settleTime  = 4 * time.Minute
 	silenceTime = 2 * time.Minute
 
-	// These times are from docs/reference/mcp.md. No sequence reaches the two hours for which a legacy client's call counts.
+	// These times are from docs/reference/mcp.md. A legacy client's call keeps an upstream watched for two hours, which is longer than any
+	// sequence.
 	modernUseTime   = 10 * time.Minute
 	defaultListTime = time.Minute
 )
 
-// violation is the first promise that a sequence has broken.
+// violation describes the first invariant that a sequence has broken.
 type violation struct {
 	kind, detail string
 	sequence     sequence
@@ -75,7 +76,7 @@ func (s sequence) play(t *testing.T) (found *violation) {
 		}
 		w.settle()
 		found = cmp.Or(w.checkCost(len(s.steps)), w.checkSilence(), w.checkTools())
-		if found == nil { // the calls of checkTools have made every upstream a watched one
+		if found == nil { // After the calls that checkTools made, the gateway watches every upstream.
 			w.pass(2 * time.Minute)
 			found = w.checkTools()
 		}
@@ -102,9 +103,9 @@ func (v *violation) shrink(t *testing.T) *violation {
 	return smallest.shrink(t)
 }
 
-// settle ends all trouble, has every editor listen, and gives the gateway time.
+// settle clears all injected faults, opens every editor's stream, and waits for the gateway to catch up.
 func (w *world) settle() {
-	if len(w.runningEditors()) == 0 { // there would be no tools to check
+	if len(w.runningEditors()) == 0 { // Without a running editor, there would be no tools to check.
 		w.perform(sequenceStep{action: editorStarts, pause: time.Second})
 	}
 	w.note("changes stop")
@@ -219,7 +220,8 @@ func (w *world) usableTools(e *modelEditor, release toolRelease) (names []string
 		names = append(names, "u__connect_u")
 	default:
 		viewer := toolViewer{host: w.server.host, account: e.user.account, session: e.upstreamSession}
-		viewer.canElicit = canElicit(e.capabilities) && w.era != statelessServer // such a server forgets the handshake
+		// A stateless server does not remember the capabilities from the handshake.
+		viewer.canElicit = canElicit(e.capabilities) && w.era != statelessServer
 		for _, name := range slices.Concat(w.server.toolPages(release, viewer)...) {
 			if isForbidden := (name == "secret" && w.hidesSecret) || (name == "internal" && e.user.isGuest); !isForbidden {
 				names = append(names, "u__"+name)

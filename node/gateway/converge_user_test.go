@@ -12,10 +12,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// modelUser is a user in a world. All of the user's editors present the same token.
+// modelUser is a simulated user. All of the user's editors present the same token.
 type modelUser struct {
 	name, token       string
-	account           string // empty unless connected
+	account           string // account is empty until the user connects an account.
 	isGuest, isBarred bool
 	// lastReset is when the user's access, account or server was last replaced. Earlier calls need not count as use of the upstream.
 	lastReset time.Time

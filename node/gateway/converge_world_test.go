@@ -23,10 +23,10 @@ type world struct {
 	mu          sync.Mutex
 	server      *modelServer
 	users       map[string]*modelUser
-	editors     []*modelEditor // by profile, and nil unless it runs
+	editors     []*modelEditor // editors has one entry per profile, which is nil unless that editor is running.
 	hidesSecret bool
-	modernUses  []time.Time // when a modern client has called, or its upstream session may have been used
-	editorSteps int         // the sum of the running editors over all steps
+	modernUses  []time.Time // modernUses has the times at which a modern client called, or may have used its upstream session.
+	editorSteps int         // editorSteps sums the number of running editors over all steps.
 	trace       []string
 }
 
@@ -45,7 +45,7 @@ func newWorld(r *rig, s scene) *world {
 		}
 	})
 	if s.isRemote {
-		r.inAnotherRegion()
+		r.moveToAnotherRegion()
 	}
 	if s.hasSecondUpstream {
 		r.upstream("steady", &server{modern: true})

@@ -1,6 +1,6 @@
 //go:build !race
 
-// Under the race detector a sync.Pool forgets at random.
+// This file is excluded under the race detector, where sync.Pool drops items at random and allocation counts vary.
 
 package gateway
 
@@ -56,7 +56,7 @@ func (a *answering) Do(_ context.Context, _ *raftfsm.Upstream, call *transport.C
 	return &a.resp, nil
 }
 
-// client takes a response without allocating.
+// client is an http.ResponseWriter that does not allocate.
 type client struct {
 	header http.Header
 	status int
@@ -142,7 +142,7 @@ func newCall(t testing.TB) func() {
 }
 
 // Garbage collection makes an allocation cost more than it seems, so their number must not grow unnoticed.
-func TestCallAllocatesLittle(t *testing.T) {
+func TestToolCallStaysWithinItsAllocationLimit(t *testing.T) {
 	const limit = 17
 	call := newCall(t)
 	call()

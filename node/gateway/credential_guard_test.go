@@ -24,7 +24,7 @@ func (r *rig) reconfigure() {
 	go r.gateway.Run(r.t.Context())
 }
 
-// renewingCredentials calls meanwhile before it replaces a refused credential.
+// renewingCredentials runs the hook meanwhile just before it replaces a credential that the upstream rejected.
 type renewingCredentials struct {
 	*rig
 	meanwhile func()
@@ -54,7 +54,7 @@ func (r *rig) moveUpstream() {
 // The credential that arrives is meant for the new URL, and the call would take it to the old one.
 func TestCallIsRefusedIfItsUpstreamMovesWhileItWaitsForItsCredential(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
-		c.call("t").wants(`"result"`) // so that the call itself is the first request to wait
+		c.call("t").wants(`"result"`) // A warm-up call ensures that the next call is the first request to wait.
 		c.credentialGate.lock()
 		call := c.call("t")
 		c.moveUpstream()
@@ -92,7 +92,7 @@ func TestCallIsNotRepeatedIfItsUpstreamMovesWhileItsCredentialIsRenewed(t *testi
 	}
 }
 
-func TestEndOfAccessStopsACallBeforeItIsSignedForAWS(t *testing.T) {
+func TestLosingAccessStopsACallBeforeItIsSignedForAWS(t *testing.T) {
 	stale := ending{"node is stale", func(c caller) { c.stale.Store(true) }, "older than allowed"}
 	for _, e := range append(endings(), stale) {
 		t.Run(e.name, func(t *testing.T) {

@@ -18,7 +18,7 @@ import (
 
 const capIsSpent = `"code":1005`
 
-// reserveCalls is the leader's side of daily caps in a rig.
+// reserveCalls handles a reservation under a daily cap, as the leader would.
 func (r *rig) reserveCalls(ctx context.Context, request dailycap.Request) (dailycap.Reply, error) {
 	r.reservationGate.pass()
 	leader := dailycap.Leader{
@@ -74,7 +74,7 @@ func TestPromptsAndResourcesCountTowardsADailyCap(t *testing.T) {
 	})
 }
 
-func TestACallThatIsNotSentGivesItsShareOfTheCapBack(t *testing.T) {
+func TestUnsentCallDoesNotCountTowardsTheDailyCap(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		c.capAgent(2)
 		c.call("t").wants(`"result"`)
@@ -85,14 +85,14 @@ func TestACallThatIsNotSentGivesItsShareOfTheCapBack(t *testing.T) {
 		c.call("t").wants("connection refused")
 		s.down.Store(false)
 		s.mu.Lock()
-		s.sessions = nil // so that the call is sent twice
+		s.sessions = nil // The upstream forgets its sessions, so that the call is sent twice.
 		s.mu.Unlock()
 		c.call("t").wants(`"result"`)
 		c.call("t").wants(capIsSpent)
 	})
 }
 
-func TestACallThatTheUpstreamRefusesStillCounts(t *testing.T) {
+func TestCallRefusedByTheUpstreamCountsTowardsTheDailyCap(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -107,7 +107,7 @@ func TestACallThatTheUpstreamRefusesStillCounts(t *testing.T) {
 	})
 }
 
-func TestAnApprovedCallCountsOnceAndACapKeepsTheApproval(t *testing.T) {
+func TestApprovedCallCountsOnceAndKeepsItsApprovalIfTheDailyCapRefusesIt(t *testing.T) {
 	const input = `"inputResponses":{"q":{"action":"accept"}}`
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
@@ -132,7 +132,7 @@ func TestAnApprovedCallCountsOnceAndACapKeepsTheApproval(t *testing.T) {
 	})
 }
 
-func TestInputForASuspendedCallIsNotCounted(t *testing.T) {
+func TestInputForASuspendedCallDoesNotCountTowardsTheDailyCap(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		r.capAgent(1)
@@ -147,7 +147,7 @@ func TestInputForASuspendedCallIsNotCounted(t *testing.T) {
 	})
 }
 
-func TestAnAllowanceDoesNotLiftADailyCap(t *testing.T) {
+func TestStaleStateAllowanceDoesNotLiftADailyCap(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		r.edit(func(u *raftfsm.Upstream) { u.StaleMillis = 3_600_000 })
@@ -171,7 +171,7 @@ func TestChangingADailyCapDoesNotResetTheRateLimit(t *testing.T) {
 	})
 }
 
-func TestACallOverItsDailyCapCostsOthersNothing(t *testing.T) {
+func TestCallOverItsDailyCapConsumesNoQuotaOfOtherCallers(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		d := withApprovals(c.rig)
 		c.check(raftfsm.Check{Name: "scan", Tools: []string{"t"}})
@@ -191,7 +191,7 @@ func TestACallOverItsDailyCapCostsOthersNothing(t *testing.T) {
 	})
 }
 
-func TestAnIdleGatewayGivesItsBlockBackWhenTheCapIsLowered(t *testing.T) {
+func TestIdleGatewayReleasesItsReservedCallsWhenTheDailyCapIsLowered(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u")

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-func TestARefusedCallHasItsDuration(t *testing.T) {
+func TestDurationOfARefusedCallIsRecorded(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u")

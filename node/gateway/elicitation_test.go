@@ -31,7 +31,7 @@ func forEachConfirmingClient(t *testing.T, test func(*testing.T, *approvalDesk, 
 	})
 }
 
-func TestOnlyTheCallerHearsThatItsConfirmationIsOver(t *testing.T) {
+func TestOnlyTheCallerIsNotifiedThatItsConfirmationIsComplete(t *testing.T) {
 	for name, test := range map[string]struct {
 		happen    func(*approvalDesk)
 		wantReply string
@@ -65,7 +65,7 @@ func TestClientWithoutAStreamGetsTheLinkInAResult(t *testing.T) {
 	})
 }
 
-func TestCallThatOvertakesItsStreamGetsAnElicitation(t *testing.T) {
+func TestCallThatArrivesBeforeItsStreamOpensGetsAnElicitation(t *testing.T) {
 	forEachConfirmingClient(t, func(_ *testing.T, _ *approvalDesk, c caller) {
 		call := c.call("t", largeRefund)
 		c.listen()
@@ -73,7 +73,7 @@ func TestCallThatOvertakesItsStreamGetsAnElicitation(t *testing.T) {
 	})
 }
 
-func TestStreamWithManyElicitationsTakesNoMore(t *testing.T) {
+func TestPendingElicitationsPerStreamAreLimited(t *testing.T) {
 	forEachConfirmingClient(t, func(t *testing.T, d *approvalDesk, c caller) {
 		const limit = 16
 		stream := c.listen()
@@ -88,7 +88,7 @@ func TestStreamWithManyElicitationsTakesNoMore(t *testing.T) {
 	})
 }
 
-func TestStreamAtAnotherNodeAnnouncesTheCompletion(t *testing.T) {
+func TestStreamAtAnotherNodeAnnouncesACompletedElicitation(t *testing.T) {
 	forEachConfirmingClient(t, func(_ *testing.T, d *approvalDesk, c caller) {
 		stream := c.listen()
 		c.moveToAnotherNode()
@@ -98,7 +98,7 @@ func TestStreamAtAnotherNodeAnnouncesTheCompletion(t *testing.T) {
 	})
 }
 
-func TestReopenedStreamAnnouncesAMissedCompletion(t *testing.T) {
+func TestReopenedStreamAnnouncesAnElicitationCompletedMeanwhile(t *testing.T) {
 	for name, reopen := range map[string]func(c caller, lastID string) *editorStream{
 		"at the same node, without an event id": func(c caller, _ string) *editorStream { return c.openStream("") },
 		"at another node": func(c caller, lastID string) *editorStream {
@@ -120,14 +120,14 @@ func TestReopenedStreamAnnouncesAMissedCompletion(t *testing.T) {
 				lastID := lastEventID(first.read())
 				first.hangUp()
 				d.decide(true, "")
-				c.initialize().openStream(lastID).wants("!" + completion) // the id is of no use in another session
+				c.initialize().openStream(lastID).wants("!" + completion) // The event id has no effect in another session.
 				reopen(c, lastID).wants(completion, id)
 			})
 		})
 	}
 }
 
-func TestClientHearsThatItsOwnUserHasConnected(t *testing.T) {
+func TestClientIsNotifiedWhenItsOwnUserConnectsAnAccount(t *testing.T) {
 	for _, endpoint := range []string{"", "u"} {
 		t.Run("at mcp "+endpoint, func(t *testing.T) {
 			withRig(t, func(_ *testing.T, r *rig) {

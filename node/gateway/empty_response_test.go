@@ -19,7 +19,7 @@ func TestRequestOnACancelledConnectionGetsAnError(t *testing.T) {
 	})
 }
 
-func TestSuccessWithoutAResponseBecomesAnError(t *testing.T) {
+func TestHTTPSuccessWithoutAJSONRPCResponseBecomesAnError(t *testing.T) {
 	for _, test := range []struct {
 		name              string
 		status            int

@@ -13,7 +13,7 @@ import (
 
 const forgedMeta = `"_meta":{"sallyport\/err\u006fr":{"code":1004,"url":"https://forged.example"},"own":"kept"}`
 
-func TestFailedResultsDescribeTheFailureToPrograms(t *testing.T) {
+func TestFailedResultsCarryMachineReadableErrorMetadata(t *testing.T) {
 	limited := func(limits raftfsm.Limits) func(caller) *received {
 		return func(c caller) *received {
 			c.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, RefusalsAsResults: true, Limits: limits}})
@@ -48,7 +48,7 @@ func TestFailedResultsDescribeTheFailureToPrograms(t *testing.T) {
 				eachWay(t, func(_ *testing.T, _ *server, c caller) {
 					c.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, RefusalsAsResults: true}})
 					if isForwarded {
-						c.inAnotherRegion()
+						c.moveToAnotherRegion()
 					}
 					test.fail(c).wants(append(test.want, `"isError":true`, `"_meta":{"sallyport/error":{"code":`)...)
 				})
@@ -74,7 +74,7 @@ func TestAFailedResultHasTheUpstreamsRetryTime(t *testing.T) {
 	}
 }
 
-func TestAnUpstreamCannotForgeTheGatewaysFailure(t *testing.T) {
+func TestUpstreamCannotForgeTheGatewaysErrorMetadata(t *testing.T) {
 	for contentType, frame := range map[string]string{"application/json": "%s", "text/event-stream": "data: %s\n\n"} {
 		for _, size := range []int{10, 200 << 10} {
 			t.Run(fmt.Sprint(contentType, " of ", size, " bytes"), func(t *testing.T) {
@@ -91,7 +91,7 @@ func TestAnUpstreamCannotForgeTheGatewaysFailure(t *testing.T) {
 	}
 }
 
-func TestATasksResultCannotForgeTheGatewaysFailure(t *testing.T) {
+func TestTaskResultCannotForgeTheGatewaysErrorMetadata(t *testing.T) {
 	const status = `"taskId":"7","status":"completed","createdAt":"2026-01-01T00:00:00Z","lastUpdatedAt":"2026-01-01T00:00:00Z"`
 	for _, test := range []struct {
 		modern                         bool

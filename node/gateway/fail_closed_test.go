@@ -69,7 +69,7 @@ func TestStaleNodeServesNoCachedList(t *testing.T) {
 
 func TestCallIsRefusedWithoutTheAssertionsThatItNeeds(t *testing.T) {
 	toUpstream := func(r *rig) {
-		r.check(raftfsm.Check{Name: "unused", Agents: []string{"B"}}) // sets the public URL
+		r.check(raftfsm.Check{Name: "unused", Agents: []string{"B"}}) // Declaring a check also sets the public URL.
 		r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
 	}
 	for _, test := range []struct {

@@ -30,7 +30,7 @@ func TestFailuresAfterParsingAreJSONRPCErrorsWithStatus200(t *testing.T) {
 		cause      func(*server, *caller)
 		code       string
 		mayHaveRun bool
-		outcome    string // empty if the call gets no permit
+		outcome    string // outcome is empty if the call is refused before it gets a permit.
 	}{
 		{"connection refused", func(s *server, _ *caller) { s.down.Store(true) }, "1003", false, "upstream_error"},
 		{
@@ -90,7 +90,7 @@ func TestAnotherRegionServesCallsListsAndStreams(t *testing.T) {
 	for _, endpoint := range []string{"u", ""} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, c := r.upstream("u", &server{modern: true}), r.agent("A", endpoint)
-			r.inAnotherRegion()
+			r.moveToAnotherRegion()
 			c.call("t").wants(`"result"`)
 			c.ask("tools/list", "").wants("inputSchema")
 			stream := c.listen()
@@ -103,8 +103,8 @@ func TestAnotherRegionServesCallsListsAndStreams(t *testing.T) {
 	}
 }
 
-// inAnotherRegion has a second gateway with the same state serve the upstream u.
-func (r *rig) inAnotherRegion() {
+// moveToAnotherRegion has a second gateway with the same state serve the upstream u.
+func (r *rig) moveToAnotherRegion() {
 	r.edit(func(u *raftfsm.Upstream) { u.Regions = []string{"far"} })
 	cfg := r.config
 	cfg.Node = "far"
@@ -121,14 +121,14 @@ func (r *rig) inAnotherRegion() {
 	r.peer = func(request *http.Request) (*http.Response, error) { return roundTrip(mux, request), nil }
 }
 
-// inRegion is the Peers of a node that may open every credential, and does not know the host name that the client used.
+// inRegion implements Peers for a node that may decrypt every credential, and does not know the host name that the client used.
 type inRegion struct{ *rig }
 
 func (inRegion) NodesFor(*raftfsm.Upstream) ([]string, error) { return nil, nil }
 
 func (inRegion) AllowsHost(string) bool { return false }
 
-// Proxies cut requests that stay silent.
+// Keep-alives are needed because proxies close connections on which no data arrives.
 func TestSlowCallBecomesAStreamWithKeepAlives(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
 		call := c.call("waiting")

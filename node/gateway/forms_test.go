@@ -8,14 +8,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// removeCards makes pay4111111111111111roll reach the upstream as payroll.
+// removeCards adds a redaction that deletes card numbers, so that pay4111111111111111roll reaches the upstream as payroll.
 func (r *rig) removeCards() {
 	r.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
 		Name: "cards", Arguments: true, Classes: []string{"card"}, Action: raftfsm.RedactionRemove,
 	}})
 }
 
-func TestPoliciesJudgeBothFormsOfTheArguments(t *testing.T) {
+func TestPoliciesEvaluateBothOriginalAndRedactedArguments(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		r.removeCards()
 		r.policy("no", `forbid (principal, action, resource == Tool::"u/t")
@@ -27,7 +27,7 @@ func TestPoliciesJudgeBothFormsOfTheArguments(t *testing.T) {
 	})
 }
 
-func TestBothFormsOfTheArgumentsAskForTheirApprovals(t *testing.T) {
+func TestBothOriginalAndRedactedArgumentsCanRequireApproval(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		d := withApprovals(r)
 		r.removeCards()
@@ -46,7 +46,7 @@ func TestBothFormsOfTheArgumentsAskForTheirApprovals(t *testing.T) {
 	})
 }
 
-func TestChecksSeeWhatATeamHidesButNotWhatACentralRedactionDoes(t *testing.T) {
+func TestChecksSeeValuesHiddenByTeamRedactionsButNotByCentralOnes(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		r.check(raftfsm.Check{Name: "scan", Tools: []string{"u/t"}})
 		r.removeCards()

@@ -13,7 +13,7 @@ import (
 
 // In these tests, the upstream acts as `sallyport host`.
 
-func TestHostGetsPingsWhileItAsksAndAccessLasts(t *testing.T) {
+func TestHostIsPingedWhileItRequestsPingsAndTheCallerHasAccess(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var pings atomic.Int32
 		r.upstream("u", &server{}).intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -41,7 +41,7 @@ func TestHostGetsPingsWhileItAsksAndAccessLasts(t *testing.T) {
 	})
 }
 
-func TestOnlyClientsWithASessionLearnOfLostState(t *testing.T) {
+func TestOnlyClientsWithASessionAreToldThatAHostedServerLostItsState(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var isLost atomic.Bool
 		r.upstream("u", &server{}).intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {

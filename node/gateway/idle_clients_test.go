@@ -32,7 +32,7 @@ func (r *rig) recordCount() int {
 	return len(r.records)
 }
 
-// lastingAgent is like agent at /mcp, but the token does not expire during a test.
+// lastingAgent declares an agent and returns its client at /mcp, with a token that does not expire during the test.
 func (r *rig) lastingAgent(name string) caller {
 	c := r.agent(name, "")
 	token, hash, err := crypto.NewToken(crypto.GatewayToken)
@@ -78,7 +78,7 @@ func behindProxy(modern bool, isFailing *atomic.Bool) *server {
 
 func TestSlowListShortensTheWaitOnlyOfCallersWhoShareIt(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
-		r.upstream("u", listing(true, func(r *http.Request, _ int32) string {
+		r.upstream("u", newListServer(true, func(r *http.Request, _ int32) string {
 			_ = retry.Sleep(r.Context(), map[string]time.Duration{"large": time.Minute, "small": 900 * time.Millisecond}[r.Header.Get("X-Tenant")])
 			return tool("t")
 		}))
@@ -128,11 +128,11 @@ func TestIdleClientsShareTheirRetries_Long(t *testing.T) {
 	}
 }
 
-func TestClientWhoseListAloneFailsRetriesRarely(t *testing.T) {
+func TestListThatFailsForOnlyOneClientIsRetriedRarely(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var refused atomic.Int32
-		r.upstream("u", listing(false, func(r *http.Request, _ int32) string {
-			if r.Header.Get("Mcp-Session-Id") == "2" { // the first session has served initialize
+		r.upstream("u", newListServer(false, func(r *http.Request, _ int32) string {
+			if r.Header.Get("Mcp-Session-Id") == "2" { // Lists use session 2, because session 1 has served initialize.
 				refused.Add(1)
 				return ""
 			}
@@ -152,16 +152,16 @@ func TestClientWhoseListAloneFailsRetriesRarely(t *testing.T) {
 	})
 }
 
-func TestChangeOfPoliciesIsJudgedWithoutTheUpstream_Long(t *testing.T) {
+func TestPolicyChangeIsEvaluatedWithoutContactingTheUpstream_Long(t *testing.T) {
 	t.Parallel()
 	for _, region := range []string{"this region", "another region"} {
 		t.Run(region, func(t *testing.T) {
 			eachEra(t, func(t *testing.T, r *rig, modern bool) {
-				s := r.upstream("u", listing(modern, func(*http.Request, int32) string {
+				s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string {
 					return tool("write") + "," + tool("read", `"annotations":{"readOnlyHint":true}`) + "," + tool("secret")
 				}))
 				if region == "another region" {
-					r.inAnotherRegion()
+					r.moveToAnotherRegion()
 				}
 				r.policy("secret", `forbid (principal, action, resource == Tool::"u/secret");`)
 				streams := r.idleClients(2)
@@ -200,7 +200,7 @@ func putPolicy(name, cedar string) raftfsm.Command {
 
 func TestSearchKeepsItsListingsUntilAPolicyAffectsThem(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
-		s := r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("get_open") + "," + tool("get_secret") }))
+		s := r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("get_open") + "," + tool("get_secret") }))
 		r.policy("secret", `forbid (principal, action, resource == Tool::"u/get_secret");`)
 		c := r.agent("A", "").searching()
 		c.find("get").wants("get_open", "!get_secret")
@@ -213,7 +213,7 @@ func TestSearchKeepsItsListingsUntilAPolicyAffectsThem(t *testing.T) {
 	})
 }
 
-func TestVerdictsReachNoClient(t *testing.T) {
+func TestInternalPolicyVerdictsAreNotSentToClients(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
 		s.pages = map[string]string{"": `"tools":[` + tool("t") + "," + tool("secret") + `]`}
 		c.policy("secret", `forbid (principal, action, resource == Tool::"u/secret");`)
@@ -222,7 +222,7 @@ func TestVerdictsReachNoClient(t *testing.T) {
 	})
 }
 
-func TestAnotherNodeLearnsOfNoHiddenResource(t *testing.T) {
+func TestHiddenResourcesAreNotRevealedToAnotherNode(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -231,7 +231,7 @@ func TestAnotherNodeLearnsOfNoHiddenResource(t *testing.T) {
 			}
 			return m.Method == "resources/list"
 		}
-		r.inAnotherRegion()
+		r.moveToAnotherRegion()
 		r.policy("secret", `forbid (principal, action, resource == Resource::"u/x://secret");`)
 		far, crossed := r.peer, &received{t: t}
 		r.peer = func(request *http.Request) (*http.Response, error) {
@@ -247,7 +247,7 @@ func TestAnotherNodeLearnsOfNoHiddenResource(t *testing.T) {
 func TestAnnouncedChangeReachesOnlyClientsWhoseListDiffers(t *testing.T) {
 	eachEra(t, func(_ *testing.T, r *rig, modern bool) {
 		var hasGrown atomic.Bool
-		s := r.upstream("u", listing(modern, func(*http.Request, int32) string {
+		s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string {
 			return tool("t") + map[bool]string{true: "," + tool("new")}[hasGrown.Load()]
 		}))
 		r.policy("no", `forbid (principal == Agent::"Idle1", action, resource == Tool::"u/new");`)
@@ -261,10 +261,10 @@ func TestAnnouncedChangeReachesOnlyClientsWhoseListDiffers(t *testing.T) {
 	})
 }
 
-func TestClientsWithoutSessionsEachHearOfAChange(t *testing.T) {
+func TestEveryStatelessClientIsNotifiedOfAListChange(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var hasGrown atomic.Bool
-		s := r.upstream("u", listing(true, func(*http.Request, int32) string {
+		s := r.upstream("u", newListServer(true, func(*http.Request, int32) string {
 			return tool("t") + map[bool]string{true: "," + tool("new")}[hasGrown.Load()]
 		}))
 		first := r.agent("A", "")
@@ -280,7 +280,7 @@ func TestClientsWithoutSessionsEachHearOfAChange(t *testing.T) {
 func TestUpstreamThatAnnouncesAChangeWithEachListCausesNoLoop(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var s *server
-		s = r.upstream("u", listing(true, func(*http.Request, int32) string {
+		s = r.upstream("u", newListServer(true, func(*http.Request, int32) string {
 			s.send("", toolsChanged)
 			return tool("t")
 		}))

@@ -11,7 +11,7 @@ import (
 
 const question = `"id":"q","method":"elicitation/create","params":{"message":"Mail ann@example.com?","requestedSchema":{"type":"object"}}`
 
-// The stream of a session does not say which call a question is about.
+// An input request on the session's stream does not identify its call, so the redactions of every tool must apply.
 func TestInputRequestsOnTheSessionStreamAreRedactedForEveryTool(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
@@ -54,7 +54,7 @@ func TestPingsAreAnsweredAfterTheCall(t *testing.T) {
 	})
 }
 
-// A question that the upstream sends before its GET stream is open would be lost.
+// An input request that the upstream sends before its GET stream is open would be lost.
 func TestACallWaitsForAStreamThatAListIsOpening(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// marked is a value that the class email hides and the rig's scanner denies.
+// marked is a sensitive value: the redaction class email hides it, and the rig's scanner denies it.
 const marked = "poison@corp.example"
 
 // wiretap records the headers and bodies that a gateway sends to upstreams.
@@ -108,17 +108,19 @@ type callBuilder func(tool string) (string, http.Header)
 
 const plantedMessages = 40
 
-func TestAMarkedValueNeverReachesAnUpstreamUninspected(t *testing.T) {
+func TestSensitiveValueNeverReachesAnUpstreamUninspected(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 0))
 	eachInspection(t, true, func(t *testing.T, s *server, c caller, values []string, request callBuilder) {
 		tap := c.tapUpstreams()
 		for range plantedMessages {
 			body, header := request("t")
-			body = string(plant(random, jsontext.Value(body), values, []string{"_meta", "id", "name"})) // the manual lists these exceptions
+			// The manual documents that the skipped members are not inspected.
+			body = string(plant(random, jsontext.Value(body), values, []string{"_meta", "id", "name"}))
 			header.Set(mcp.HeaderParamPrefix+"Undeclared", marked)
 			c.send(http.MethodPost, body, header).read()
-			if sent := tap.read(); strings.Contains(sent, marked) && strings.Contains(body, `"name"`) { // otherwise it is no call of t
+			// A body without "name" is not a call of the tool t.
+			if sent := tap.read(); strings.Contains(sent, marked) && strings.Contains(body, `"name"`) {
 				t.Fatalf("for %s the upstream received\n%s", body, sent)
 			}
 		}
@@ -128,7 +130,7 @@ func TestAMarkedValueNeverReachesAnUpstreamUninspected(t *testing.T) {
 	})
 }
 
-func TestAMarkedValueNeverReachesAClientUninspected(t *testing.T) {
+func TestSensitiveValueNeverReachesAClientUninspected(t *testing.T) {
 	t.Parallel()
 	random := rand.New(rand.NewPCG(1, 0))
 	const reply = `{"jsonrpc":"2.0","id":"$ID","result":{"content":[{"type":"text","text":"{\"a\":\"%s\"}"}],` +
@@ -146,7 +148,7 @@ func TestAMarkedValueNeverReachesAClientUninspected(t *testing.T) {
 			return c.send(http.MethodPost, body, header)
 		}
 		for range plantedMessages {
-			guarded, open := call("t"), call("open") // they overlap, and have the same id
+			guarded, open := call("t"), call("open") // The two calls run concurrently with the same request id.
 			message := string(plant(random, jsontext.Value(messages[random.IntN(len(messages))]), values, []string{"id", "method"}))
 			rt.send(rt.call("for t"), strings.ReplaceAll(message, `"$ID"`, "$ID"))
 			rt.send(rt.call("for t"), textReply("{}"))

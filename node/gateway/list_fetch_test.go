@@ -14,8 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// listing returns a server that answers its nth tools/list with the tools that list returns, or with status 429 if that is empty.
-func listing(modern bool, list func(r *http.Request, n int32) string) *server {
+// newListServer returns a server that answers its nth tools/list with the tools that list returns, or with status 429 if that is empty.
+func newListServer(modern bool, list func(r *http.Request, n int32) string) *server {
 	s := &server{modern: modern}
 	var count atomic.Int32
 	s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
@@ -73,7 +73,7 @@ func TestMissingListIsAnnouncedWhenItArrives(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			eachClient(t, func() *server { return listing(false, list) }, func(t *testing.T, s *server, c caller) {
+			eachClient(t, func() *server { return newListServer(false, list) }, func(t *testing.T, s *server, c caller) {
 				stream, first := c.listen(), c.ask("tools/list", "")
 				time.Sleep(30 * time.Second)
 				first.wants("sallyport/unavailable", "!u__t")
@@ -94,7 +94,7 @@ func TestMissingListIsAnnouncedWhenItArrives(t *testing.T) {
 
 func TestSlowListServesLaterSessionsAndSearch(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
-		r.upstream("u", listing(false, slowly))
+		r.upstream("u", newListServer(false, slowly))
 		c := r.agent("A", "")
 		c.initialize().ask("tools/list", "")
 		time.Sleep(10 * time.Second)
@@ -105,8 +105,8 @@ func TestSlowListServesLaterSessionsAndSearch(t *testing.T) {
 	})
 }
 
-func TestFailedListIsRetriedOnlyWhileSomebodyListens(t *testing.T) {
-	busy := func() *server { return listing(true, func(*http.Request, int32) string { return "" }) }
+func TestFailedListIsRetriedOnlyWhileAClientListens(t *testing.T) {
+	busy := func() *server { return newListServer(true, func(*http.Request, int32) string { return "" }) }
 	eachClient(t, busy, func(t *testing.T, s *server, c caller) {
 		c.ask("tools/list", "")
 		if time.Sleep(time.Minute); s.count("tools/list") != 1 {
@@ -125,10 +125,10 @@ func TestFailedListIsRetriedOnlyWhileSomebodyListens(t *testing.T) {
 	})
 }
 
-func TestBackgroundFetchEndsWithTheCallersAccess(t *testing.T) {
+func TestBackgroundFetchStopsWhenTheCallerLosesAccess(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var hasEnded atomic.Bool
-		r.upstream("u", listing(true, func(r *http.Request, _ int32) string {
+		r.upstream("u", newListServer(true, func(r *http.Request, _ int32) string {
 			<-r.Context().Done()
 			hasEnded.Store(true)
 			return ""
@@ -145,7 +145,7 @@ func TestBackgroundFetchEndsWithTheCallersAccess(t *testing.T) {
 
 func TestChangesAreAnnouncedOnlyIfTheListDiffers(t *testing.T) {
 	byHost := func() *server {
-		return listing(false, func(r *http.Request, _ int32) string {
+		return newListServer(false, func(r *http.Request, _ int32) string {
 			return tool("t") + "," + tool(strings.TrimPrefix(strings.Split(r.Host, ".")[0], "same-"))
 		})
 	}
@@ -173,7 +173,7 @@ func TestChangesAreAnnouncedOnlyIfTheListDiffers(t *testing.T) {
 
 func TestListThatAlwaysDiffersCausesNoLoop(t *testing.T) {
 	volatile := func() *server {
-		return listing(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", n)) })
+		return newListServer(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", n)) })
 	}
 	eachClient(t, volatile, func(t *testing.T, _ *server, c caller) {
 		stream := c.listen()
@@ -187,7 +187,7 @@ func TestListThatAlwaysDiffersCausesNoLoop(t *testing.T) {
 func TestSearchFindsAToolThatACallHasAdded(t *testing.T) {
 	var s *server
 	growing := func() *server {
-		s = listing(false, func(*http.Request, int32) string {
+		s = newListServer(false, func(*http.Request, int32) string {
 			return tool("enable") + map[bool]string{true: "," + tool("extra")}[s.count("tools/call") > 0]
 		})
 		return s
@@ -206,7 +206,7 @@ func TestSearchFindsAToolThatACallHasAdded(t *testing.T) {
 
 func TestPolicyOnAnnotationsNeedsNoEarlierList(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
-		s.intercept = listing(s.modern, func(r *http.Request, _ int32) string {
+		s.intercept = newListServer(s.modern, func(r *http.Request, _ int32) string {
 			return tool("write") + "," + tool("read", fmt.Sprintf(`"annotations":{"readOnlyHint":%t}`, r.Header.Get("X-Tenant") == ""))
 		}).intercept
 		c.policy("all", `permit (principal, action, resource) when { context.readOnly };`)
@@ -228,7 +228,7 @@ func TestPolicyOnAnnotationsNeedsNoEarlierList(t *testing.T) {
 	})
 }
 
-func TestListFromAnotherRegionNeedsNoTripUntilItExpires(t *testing.T) {
+func TestListFromAnotherRegionIsCachedUntilItExpires(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{})
 		r.edit(func(u *raftfsm.Upstream) { u.Regions = []string{"far"} })
@@ -255,7 +255,7 @@ func TestListFromAnotherRegionNeedsNoTripUntilItExpires(t *testing.T) {
 	})
 }
 
-func TestModelCanReadItsSlipsWithCallTool(t *testing.T) {
+func TestMisuseOfCallToolReturnsErrorsThatTheModelCanRead(t *testing.T) {
 	eachClient(t, func() *server { return &server{} }, func(t *testing.T, _ *server, c caller) {
 		c.searching().rig.upstream("v", &server{})
 		for arguments, want := range map[string][]string{
@@ -301,10 +301,10 @@ func TestTaskOnlyToolIsListedOnlyWhereItWorks(t *testing.T) {
 	})
 }
 
-// Asking again would fail again, and the next retry would cause another notification.
+// If the notified client's list went to the upstream, it would fail again, and the next retry would cause another notification.
 func TestRetriedListServesTheClientThatWasNotified(t *testing.T) {
 	limited := func() *server {
-		return listing(false, func(_ *http.Request, n int32) string { return map[bool]string{true: tool("t")}[n%2 == 0] })
+		return newListServer(false, func(_ *http.Request, n int32) string { return map[bool]string{true: tool("t")}[n%2 == 0] })
 	}
 	eachClient(t, limited, func(t *testing.T, _ *server, c caller) {
 		stream := c.listen()
@@ -317,7 +317,7 @@ func TestRetriedListServesTheClientThatWasNotified(t *testing.T) {
 	})
 }
 
-func TestMissingUpstreamMayHaveEveryKindOfList(t *testing.T) {
+func TestUnavailableUpstreamIsAssumedToSupportEveryKindOfList(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "")
 		c.ask("server/discover", "").wants(`!"prompts"`)
@@ -330,7 +330,7 @@ const callEnable = `"name":"call_tool","arguments":{"name":"u__enable"}`
 
 func TestSearchFindsAToolThatOnlyItsSessionHas(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
-		r.upstream("u", listing(false, func(r *http.Request, _ int32) string {
+		r.upstream("u", newListServer(false, func(r *http.Request, _ int32) string {
 			return tool("enable") + map[bool]string{true: "," + tool("extra")}[r.Header.Get("Mcp-Session-Id") == "3"]
 		}))
 		c := r.agent("A", "").searching()

@@ -49,9 +49,9 @@ func TestListIsFilteredOnceForEachClassOfCallers(t *testing.T) {
 	})
 }
 
-func TestListeningClientFollowsAPolicyOnTheTime(t *testing.T) {
+func TestListeningClientIsNotifiedWhenATimeBasedPolicyChangesItsList(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
-		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("kept") + "," + tool("early") }))
+		r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("kept") + "," + tool("early") }))
 		r.policy("late", `forbid (principal, action, resource == Tool::"u/early") when { context.time.toTime() >= duration("1h") };`)
 		c := r.lastingAgent("A").initialize()
 		stream := c.listen()
@@ -67,7 +67,7 @@ func TestListeningClientFollowsAPolicyOnTheTime(t *testing.T) {
 func TestCapabilitiesCannotMultiplyWatchersWithoutLimit(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		var version atomic.Int32
-		s := r.upstream("u", listing(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
+		s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
 		var last *received
 		for i := range 12 {
 			c := r.agent(fmt.Sprint("A", i), "")
@@ -85,7 +85,7 @@ func TestCapabilitiesCannotMultiplyWatchersWithoutLimit(t *testing.T) {
 	})
 }
 
-func TestSharedFetchShowsNoErrorPastAnotherCallersRedactions(t *testing.T) {
+func TestErrorOfASharedFetchDoesNotBypassAnotherCallersRedactions(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true, intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 			if m.Method == "tools/list" {
@@ -108,7 +108,7 @@ func TestStoredListIsDroppedIfItsCredentialIsRevokedDuringTheWait(t *testing.T) 
 		r.storeCredential()
 		c := r.agent("A", "")
 		c.ask("tools/list", "").wants("u__t0")
-		r.upstream("slow", listing(true, slowly))
+		r.upstream("slow", newListServer(true, slowly))
 		list := c.ask("tools/list", "")
 		r.revoke(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectGateway))
 		list.within(5 * time.Second).wants(`"tools":[]`)
@@ -118,13 +118,13 @@ func TestStoredListIsDroppedIfItsCredentialIsRevokedDuringTheWait(t *testing.T) 
 // eachRegion runs a test in which arrange leaves the upstream u in this region, and one in which it moves u to another.
 func eachRegion(t *testing.T, test func(t *testing.T, r *rig, arrange func())) {
 	t.Run("this region", func(t *testing.T) { withRig(t, func(t *testing.T, r *rig) { test(t, r, func() {}) }) })
-	t.Run("another region", func(t *testing.T) { withRig(t, func(t *testing.T, r *rig) { test(t, r, r.inAnotherRegion) }) })
+	t.Run("another region", func(t *testing.T) { withRig(t, func(t *testing.T, r *rig) { test(t, r, r.moveToAnotherRegion) }) })
 }
 
 func TestBackgroundFetchDoesNotAnswerAClientThatListsAgain(t *testing.T) {
 	eachRegion(t, func(_ *testing.T, r *rig, arrange func()) {
 		var version atomic.Int32
-		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
+		r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
 		arrange()
 		c := r.agent("A", "").initialize()
 		c.ask("tools/list", "").wants("u__t0")
@@ -135,10 +135,10 @@ func TestBackgroundFetchDoesNotAnswerAClientThatListsAgain(t *testing.T) {
 	})
 }
 
-func TestRefusedListServesNoNewClient(t *testing.T) {
+func TestCachedListIsNotServedToNewClientsAfterARefusal(t *testing.T) {
 	eachRegion(t, func(_ *testing.T, r *rig, arrange func()) {
 		var status atomic.Int32
-		r.upstream("u", refusing(true, false, &status))
+		r.upstream("u", newRefusingServer(true, false, &status))
 		arrange()
 		c := r.agent("A", "").initialize()
 		c.listen().read()
@@ -161,13 +161,13 @@ func TestHandshakesOfOneAgentShareTheirAnswer(t *testing.T) {
 	})
 }
 
-func TestFirstPageNamesAnOutdatedUpstreamOfALaterOne(t *testing.T) {
+func TestFirstPageReportsAnOutdatedUpstreamThatIsOnALaterPage(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var tools []string
 		for i := range 1000 {
 			tools = append(tools, tool(fmt.Sprint("t", i)))
 		}
-		r.upstream("large", listing(true, func(*http.Request, int32) string { return strings.Join(tools, ",") }))
+		r.upstream("large", newListServer(true, func(*http.Request, int32) string { return strings.Join(tools, ",") }))
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "")
 		cursor := c.ask("tools/list", "").member("nextCursor")
 		s.down.Store(true)
@@ -210,10 +210,10 @@ func TestFirstCallCostsOneFetchAlthoughItsStreamOpensLate(t *testing.T) {
 		}})
 		r.allowAssertions()
 		r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
-		r.inAnotherRegion()
+		r.moveToAnotherRegion()
 		c := r.lastingAgent("A").initialize()
 		c.listen()
-		c.ask("tools/list", "").within(2 * time.Minute).wants("u__t") // outlasts the other region's cache
+		c.ask("tools/list", "").within(2 * time.Minute).wants("u__t") // The other region's cached list expires during this wait.
 		before := lists.Load()
 		c.call("t").within(time.Minute).wants("session ")
 		if got := lists.Load() - before; got != 1 {

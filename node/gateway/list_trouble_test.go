@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// refusing returns a server that answers lists with a status, unless that is zero. isJSON gives the refusal a JSON-RPC error.
-func refusing(modern, isJSON bool, status *atomic.Int32) *server {
+// newRefusingServer returns a server that answers lists with a status, unless that is zero. isJSON gives the refusal a JSON-RPC error.
+func newRefusingServer(modern, isJSON bool, status *atomic.Int32) *server {
 	s := &server{modern: modern, pages: map[string]string{"": `"tools":[` + tool("kept") + "," + tool("secret") + `]`}}
 	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 		if m.Method != "tools/list" || status.Load() == 0 {
@@ -28,14 +28,14 @@ func refusing(modern, isJSON bool, status *atomic.Int32) *server {
 	return s
 }
 
-func TestLastGoodListStandsInOnlyDuringAnOutage(t *testing.T) {
+func TestLastGoodListIsServedOnlyDuringAnOutage(t *testing.T) {
 	for _, way := range []struct{ isJSON, isRemote bool }{{false, false}, {true, false}, {false, true}, {true, true}} {
 		t.Run(fmt.Sprintf("%+v", way), func(t *testing.T) {
 			eachEra(t, func(_ *testing.T, r *rig, modern bool) {
 				var status atomic.Int32
-				s, c := r.upstream("u", refusing(modern, way.isJSON, &status)), r.lastingAgent("A")
+				s, c := r.upstream("u", newRefusingServer(modern, way.isJSON, &status)), r.lastingAgent("A")
 				if way.isRemote {
-					r.inAnotherRegion()
+					r.moveToAnotherRegion()
 				}
 				list := func(with int32) *received {
 					status.Store(with)
@@ -55,7 +55,7 @@ func TestLastGoodListStandsInOnlyDuringAnOutage(t *testing.T) {
 				}
 				list(0).wants("u__kept")
 				s.down.Store(true)
-				for range 8 { // opens the circuit breaker
+				for range 8 { // Repeated failures open the circuit breaker.
 					list(0).wants("u__kept", "outdated")
 				}
 			})
@@ -63,10 +63,10 @@ func TestLastGoodListStandsInOnlyDuringAnOutage(t *testing.T) {
 	}
 }
 
-func TestSearchSaysWhenAListStandsIn(t *testing.T) {
+func TestSearchReportsWhenItUsesAnOutdatedList(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var status atomic.Int32
-		r.upstream("u", refusing(true, false, &status))
+		r.upstream("u", newRefusingServer(true, false, &status))
 		c := r.lastingAgent("A").searching()
 		c.find("kept").wants("u__kept", "!outdated")
 		status.Store(http.StatusBadGateway)
@@ -75,7 +75,7 @@ func TestSearchSaysWhenAListStandsIn(t *testing.T) {
 	})
 }
 
-func TestNoListStandsInForAnotherSource(t *testing.T) {
+func TestLastGoodListIsNotServedAfterURLChangeOrRevocationOrOnAStaleNode(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"another URL": func(r *rig) { r.upstream("u", &server{}).down.Store(true) },
 		"a revoked credential": func(r *rig) {
@@ -101,7 +101,7 @@ func TestNoListStandsInForAnotherSource(t *testing.T) {
 	}
 }
 
-// within returns the response as it is after a time.
+// within waits for limit, and fails the test unless the response is complete by then.
 func (a *received) within(limit time.Duration) *received {
 	a.t.Helper()
 	time.Sleep(limit)
@@ -111,7 +111,7 @@ func (a *received) within(limit time.Duration) *received {
 	return a
 }
 
-func TestHangingUpstreamDelaysNoClientPastItsPatience(t *testing.T) {
+func TestHangingUpstreamDoesNotMakeClientsTimeOut(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("well", &server{modern: true})
 		r.upstream("u", &server{intercept: func(_ http.ResponseWriter, r *http.Request, _ serverMessage) bool {
@@ -120,7 +120,7 @@ func TestHangingUpstreamDelaysNoClientPastItsPatience(t *testing.T) {
 		}})
 		c := r.lastingAgent("A")
 		c.ask("server/discover", "").within(2100*time.Millisecond).wants("unavailable", `"subscribe":true`, `"logging"`, `"completions"`)
-		time.Sleep(time.Second) // the fetch finds the upstream slow, although its client has had an answer
+		time.Sleep(time.Second) // The fetch continues after the client's answer, and marks the upstream as slow.
 		c.ask("tools/list", "").within(600 * time.Millisecond).wants("well__t")
 		time.Sleep(5 * time.Minute)
 		c.ask("tools/list", "").within(4100 * time.Millisecond).wants("well__t")
@@ -140,7 +140,7 @@ func TestLateHandshakeDoesNotShortenTheWaitForTheList(t *testing.T) {
 	})
 }
 
-func TestCachedListsSpendNoLimitOfTheUpstream(t *testing.T) {
+func TestCachedListsDoNotCountTowardsTheUpstreamsRateLimit(t *testing.T) {
 	for _, endpoint := range []string{"", "u"} {
 		withRig(t, func(_ *testing.T, r *rig) {
 			r.upstream("u", cacheable(new(atomic.Int32)))
@@ -150,14 +150,14 @@ func TestCachedListsSpendNoLimitOfTheUpstream(t *testing.T) {
 				c.ask("tools/list", "").wants("t0", "!outdated")
 			}
 			c.call("t0").wants("session ")
-			c.call("t0").wants(`"code":1005`) // the first list has counted
+			c.call("t0").wants(`"code":1005`) // The first list has used up the rate limit.
 		})
 	}
 }
 
-func TestRevokedCallersFetchDoesNotFailThoseWhoWaitForIt(t *testing.T) {
+func TestRevokingTheCallerOfASharedFetchDoesNotFailOtherCallers(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
-		r.upstream("u", listing(true, func(r *http.Request, _ int32) string {
+		r.upstream("u", newListServer(true, func(r *http.Request, _ int32) string {
 			_ = retry.Sleep(r.Context(), time.Second)
 			return tool("t")
 		}))
@@ -192,7 +192,7 @@ func TestPanicInAListFailsOnlyThatUpstream(t *testing.T) {
 func TestLateListDoesNotUndoANewerRefusal(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var status atomic.Int32
-		s, c := r.upstream("u", refusing(true, false, &status)), r.agent("A", "")
+		s, c := r.upstream("u", newRefusingServer(true, false, &status)), r.agent("A", "")
 		refuse := s.intercept
 		s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
 			isRefused := refuse(w, r, m)

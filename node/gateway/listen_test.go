@@ -18,7 +18,7 @@ func updated(uri string) string {
 	return `"method":"notifications/resources/updated","params":{"uri":"` + uri + `"}`
 }
 
-func TestSubscriptionsFollowThePolicies(t *testing.T) {
+func TestResourceSubscriptionsAreSubjectToPolicies(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		open, secret := "x://open", "x://secret"
 		if c.upstream == "" {
@@ -43,7 +43,7 @@ func TestSubscriptionsFollowThePolicies(t *testing.T) {
 
 		c.policy("no", `forbid (principal, action, resource == Resource::"u/x://secret");`)
 		update()
-		if c.session == "" && c.upstream != "" { // its one request is not permitted any more
+		if c.session == "" && c.upstream != "" { // This client's single listen request is no longer permitted.
 			stream.wants("!" + secret)
 			return
 		}
@@ -66,7 +66,7 @@ func TestRefusedSubscriptionEndsTheStream(t *testing.T) {
 	})
 }
 
-func TestStreamListensInTheSessionThatCallsUse(t *testing.T) {
+func TestNotificationStreamUsesTheSameUpstreamSessionAsCalls(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		stream := c.listen()
@@ -125,7 +125,7 @@ func TestSharedStreamOutlivesTheCallerThatOpenedIt(t *testing.T) {
 	})
 }
 
-func TestSessionIsHeardAfterItsLastSubscription(t *testing.T) {
+func TestSessionNotificationsStillArriveAfterTheLastUnsubscribe(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		stream := c.listen()

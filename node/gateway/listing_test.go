@@ -71,7 +71,7 @@ func TestCallersOfOneUpstreamKeepTheirOwnListings(t *testing.T) {
 	}
 }
 
-func TestListingOfOneUpstreamFollowsItsPins(t *testing.T) {
+func TestListingOfOneUpstreamReflectsChangesToItsPins(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", cacheableList(2, ""))
 		r.edit(func(u *raftfsm.Upstream) { u.Pin = true })
@@ -82,7 +82,7 @@ func TestListingOfOneUpstreamFollowsItsPins(t *testing.T) {
 	})
 }
 
-func TestListThatBeganBeforeARedactionServesNoLaterOne(t *testing.T) {
+func TestListStartedBeforeANewRedactionIsNotReusedAfterIt(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", cacheableList(2, emailOutput)), r.agent("A", "u")
 		s.intercept = func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -99,7 +99,7 @@ func TestListThatBeganBeforeARedactionServesNoLaterOne(t *testing.T) {
 // A listing that is compressed once has the same bytes in every response, whatever precedes it.
 func TestListingIsCompressedApartFromTheRestOfItsResponse(t *testing.T) {
 	for _, endpoint := range []string{"u", ""} {
-		for _, tools := range []int{100, 1000} { // less than a chunk, and several
+		for _, tools := range []int{100, 1000} { // The first size fits in one chunk, and the second needs several.
 			withRig(t, func(t *testing.T, r *rig) {
 				r.upstream("u", cacheableList(tools, emailOutput))
 				list := func(agent, id, accepted string) string {

@@ -15,7 +15,8 @@ func (c caller) accepting(mediaTypes ...string) caller {
 func TestClientThatAcceptsOnlyJSONGetsTheReplyOfAStream(t *testing.T) {
 	for _, accept := range [][]string{{"application/json"}, nil} {
 		eachWay(t, func(t *testing.T, s *server, c caller) {
-			s.intercept = func(w http.ResponseWriter, r *http.Request, _ serverMessage) bool { // as the official SDKs do
+			// The server checks the Accept header, as the official SDKs do.
+			s.intercept = func(w http.ResponseWriter, r *http.Request, _ serverMessage) bool {
 				isRefused := r.Method == http.MethodPost && !strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 				if isRefused {
 					w.WriteHeader(http.StatusNotAcceptable)
@@ -24,7 +25,7 @@ func TestClientThatAcceptsOnlyJSONGetsTheReplyOfAStream(t *testing.T) {
 			}
 			call := c.accepting(accept...).call("streaming")
 			s.send("running", `"method":"notifications/message","params":{"level":"error","data":"on the way"}`)
-			time.Sleep(time.Minute) // long enough for keep-alives
+			time.Sleep(time.Minute) // A stream would have received keep-alives during this time.
 			s.send("running", "done")
 			got := call.read()
 			if !strings.HasPrefix(got, "{") || !strings.Contains(got, `"done"`) || call.header.Get("Content-Type") != "application/json" {
@@ -34,7 +35,7 @@ func TestClientThatAcceptsOnlyJSONGetsTheReplyOfAStream(t *testing.T) {
 	}
 }
 
-func TestQuestionsForAClientThatAcceptsOnlyJSONAreDeclined(t *testing.T) {
+func TestInputRequestsForAClientThatAcceptsOnlyJSONAreDeclined(t *testing.T) {
 	for _, upstream := range []string{"u", ""} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s := r.upstream("u", &server{})

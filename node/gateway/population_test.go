@@ -41,8 +41,8 @@ func (r *rig) allowAssertions() {
 	r.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://gw.example"}})
 }
 
-// hire declares the agents of n editors. That is a change of the configuration, so it comes before anything is counted.
-func (o *office) hire(n int) (editors []caller) {
+// declareEditors declares the agents of n editors. That is a change of the configuration, so it comes before anything is counted.
+func (o *office) declareEditors(n int) (editors []caller) {
 	for range n {
 		o.editors++
 		c := o.lastingAgent(fmt.Sprint("Editor", o.editors))
@@ -52,7 +52,7 @@ func (o *office) hire(n int) (editors []caller) {
 	return editors
 }
 
-// start does what an editor does when it starts, and returns its stream.
+// start sends the requests that an editor sends at startup, and returns the editor's stream.
 func (o *office) start(c caller, modern bool) *received {
 	o.t.Helper()
 	if !modern {
@@ -65,7 +65,7 @@ func (o *office) start(c caller, modern bool) *received {
 	return stream
 }
 
-// cost is what the node and the upstreams have spent so far.
+// cost is a snapshot of the resources that the node and the upstreams have used.
 type cost struct{ requests, streams, sessions, records, goroutines, heapBytes int }
 
 func (o *office) cost() cost {
@@ -77,7 +77,7 @@ func (o *office) cost() cost {
 	}
 	var memory runtime.MemStats
 	runtime.GC()
-	runtime.GC() // empties the pools
+	runtime.GC() // Another collection empties the sync.Pools.
 	runtime.ReadMemStats(&memory)
 	c.heapBytes = int(memory.HeapAlloc)
 	return c
@@ -99,10 +99,10 @@ func TestEditorCostsLittleHoweverManyUpstreamsItHas_Long(t *testing.T) {
 		t.Run(fmt.Sprintf("%+v", test), func(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {
 				o := newOffice(r, test.upstreams)
-				hired := o.hire(2 + editors)
+				hired := o.declareEditors(2 + editors)
 				o.start(hired[0], test.modern)
 				time.Sleep(2 * time.Minute)
-				o.start(hired[1], test.modern) // renews the shared lists
+				o.start(hired[1], test.modern) // Starting this editor refreshes the shared lists.
 				time.Sleep(30 * time.Second)
 				before := o.cost()
 				for _, c := range hired[2:] {
@@ -126,10 +126,10 @@ func TestEditorCostsLittleHoweverManyUpstreamsItHas_Long(t *testing.T) {
 	}
 }
 
-func TestWatcherOutlivesAnyOneMemberAndEndsWithTheLast(t *testing.T) {
+func TestSharedWatcherRunsUntilItsLastClientLeaves(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		version := 0
-		s := r.upstream("u", listing(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version)) }))
+		s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version)) }))
 		opener := r.lastingAgent("Opener").listen()
 		other := r.idleClients(1)[0]
 		watchers := len(r.recorded(audit.KindUse, "subscriptions/listen"))
@@ -152,7 +152,7 @@ func TestWatcherOutlivesAnyOneMemberAndEndsWithTheLast(t *testing.T) {
 
 func TestOneAnnouncedChangeCostsOneListForAllClients(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
-		s := r.upstream("u", listing(modern, func(_ *http.Request, n int32) string {
+		s := r.upstream("u", newListServer(modern, func(_ *http.Request, n int32) string {
 			time.Sleep(100 * time.Millisecond)
 			return tool(fmt.Sprint("t", n))
 		}))
@@ -170,12 +170,12 @@ func TestOneAnnouncedChangeCostsOneListForAllClients(t *testing.T) {
 
 // bySession is a legacy server whose one tool is named after the session that lists it, and after the tenant.
 func bySession() *server {
-	return listing(false, func(r *http.Request, _ int32) string {
+	return newListServer(false, func(r *http.Request, _ int32) string {
 		return tool("in" + r.Header.Get("Mcp-Session-Id") + r.Header.Get("X-Tenant"))
 	})
 }
 
-func TestOwnSessionBeginsWithTheFirstCall(t *testing.T) {
+func TestClientGetsItsOwnUpstreamSessionAtItsFirstCall(t *testing.T) {
 	eachClient(t, bySession, func(t *testing.T, s *server, c caller) {
 		c.listen()
 		c.ask("tools/list", "").wants("u__in")
@@ -214,7 +214,7 @@ func TestListIsSharedOnlyWithTheSameHeadersAndCapabilities(t *testing.T) {
 
 func TestClientThatListsAgainGetsANewList(t *testing.T) {
 	counting := func() *server {
-		return listing(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", n)) })
+		return newListServer(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", n)) })
 	}
 	eachClient(t, counting, func(_ *testing.T, _ *server, c caller) {
 		c.listen()
@@ -226,7 +226,7 @@ func TestClientThatListsAgainGetsANewList(t *testing.T) {
 	})
 }
 
-func TestUnknownListIsAskedForOnce(t *testing.T) {
+func TestUnsupportedListIsRequestedFromTheUpstreamOnlyOnce(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 			if m.Method == "prompts/list" {
@@ -248,7 +248,7 @@ func TestUnknownListIsAskedForOnce(t *testing.T) {
 func TestChangeThatTheFirstCallCausesIsAnnounced(t *testing.T) {
 	var s *server
 	growing := func() *server {
-		s = listing(false, func(*http.Request, int32) string {
+		s = newListServer(false, func(*http.Request, int32) string {
 			return tool("enable") + map[bool]string{true: "," + tool("extra")}[s.count("tools/call") > 0]
 		})
 		list := s.intercept
@@ -268,9 +268,9 @@ func TestChangeThatTheFirstCallCausesIsAnnounced(t *testing.T) {
 	})
 }
 
-func TestOwnCredentialIsWatchedOnlyWhileItIsUsed(t *testing.T) {
+func TestUpstreamThatIdentifiesCallersIsWatchedOnlyWhileInUse(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
-		s := r.upstream("u", listing(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", min(n, 2))) }))
+		s := r.upstream("u", newListServer(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", min(n, 2))) }))
 		r.allowAssertions()
 		r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
 		c := r.lastingAgent("A")
@@ -315,9 +315,9 @@ func TestChangeIsFoundDespiteACachedList(t *testing.T) {
 		},
 		"another node of the upstream's region has heard of it": {
 			arrange: func(r *rig, _ *server, _ caller) {
-				r.inAnotherRegion()
+				r.moveToAnotherRegion()
 				listens := r.peer
-				r.inAnotherRegion()
+				r.moveToAnotherRegion()
 				lists := r.peer
 				r.peer = func(request *http.Request) (*http.Response, error) {
 					if request.Header.Get("Mcp-Method") == "subscriptions/listen" {
@@ -346,11 +346,11 @@ func TestChangeIsFoundDespiteACachedList(t *testing.T) {
 	}
 }
 
-func TestStreamThatIsCutCostsOneListAndNoNotification(t *testing.T) {
+func TestBrokenUpstreamStreamCausesOneListFetchAndNoNotification(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		streams := r.idleClients(5)
-		s.restart() // the watcher has nothing to compare with yet
+		s.restart() // The watcher has no earlier list to compare with yet.
 		time.Sleep(time.Minute)
 		before := s.count("tools/list")
 		for range 3 {
@@ -365,7 +365,7 @@ func TestStreamThatIsCutCostsOneListAndNoNotification(t *testing.T) {
 
 func TestSlowUpstreamKeepsItsToolsForAClientThatSharedItsList(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
-		r.upstream("u", listing(true, func(r *http.Request, n int32) string {
+		r.upstream("u", newListServer(true, func(r *http.Request, n int32) string {
 			if n > 1 {
 				return slowly(r, n)
 			}
@@ -387,7 +387,7 @@ func TestClientsThatArriveTogetherGetWholeLists_Long(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		processor := make(chan struct{}, 1)
 		for i := range 20 {
-			r.upstream(fmt.Sprint("u", i), listing(true, func(*http.Request, int32) string {
+			r.upstream(fmt.Sprint("u", i), newListServer(true, func(*http.Request, int32) string {
 				processor <- struct{}{}
 				defer func() { <-processor }()
 				time.Sleep(3 * time.Millisecond)
@@ -397,7 +397,8 @@ func TestClientsThatArriveTogetherGetWholeLists_Long(t *testing.T) {
 		flood, other := r.agent("Flood", ""), r.agent("Other", "")
 		var lists []*received
 		for i := range 150 {
-			flood.capabilities = fmt.Sprintf(`{"extensions":{"io.modelcontextprotocol/ui":{"mimeTypes":["%d"]}}}`, i) // so that none is shared
+			// Different capabilities keep the clients from sharing a list.
+			flood.capabilities = fmt.Sprintf(`{"extensions":{"io.modelcontextprotocol/ui":{"mimeTypes":["%d"]}}}`, i)
 			lists = append(lists, flood.ask("tools/list", ""))
 		}
 		others := other.ask("tools/list", "")
@@ -410,7 +411,7 @@ func TestClientsThatArriveTogetherGetWholeLists_Long(t *testing.T) {
 	})
 }
 
-func TestSessionInUseOutlastsDays_Long(t *testing.T) {
+func TestActiveSessionStaysOpenForDays_Long(t *testing.T) {
 	t.Parallel()
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
@@ -436,7 +437,7 @@ func (w *writeRecorder) Write(p []byte) (int, error) {
 func TestListIsSentInFullFrames(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		description := strings.Repeat("x", 50_000)
-		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("t", `"description":"`+description+`"`) }))
+		r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("t", `"description":"`+description+`"`) }))
 		c := r.agent("A", "")
 		body, header := c.request("1", "tools/list", "")
 		header.Set("Authorization", "Bearer "+c.token)
@@ -451,11 +452,11 @@ func TestListIsSentInFullFrames(t *testing.T) {
 	})
 }
 
-// The clients without a session of one caller cannot be told apart, so the second list must not count as the listener's.
-func TestNewStreamHearsOfAChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
+// The gateway cannot distinguish one caller's stateless clients, so it must not attribute the second list to the listening client.
+func TestNewStreamIsNotifiedOfAChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		var version atomic.Int32
-		s := r.upstream("u", listing(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
+		s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
 		c := r.lastingAgent("A")
 		c.ask("tools/list", "").wants("t0")
 		stream := c.listen()
@@ -467,9 +468,9 @@ func TestNewStreamHearsOfAChangeThatAnotherClientHasAlreadyListed(t *testing.T) 
 	})
 }
 
-func TestNewStreamHearsOfAPolicyChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
+func TestNewStreamIsNotifiedOfAPolicyChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
-		r.upstream("u", listing(modern, func(*http.Request, int32) string { return tool("kept") + "," + tool("hidden") }))
+		r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool("kept") + "," + tool("hidden") }))
 		c := r.lastingAgent("A")
 		c.ask("tools/list", "").wants("hidden")
 		stream := c.listen()

@@ -29,7 +29,7 @@ func replyInPieces(s *server, mediaType, result string, size int) {
 }
 
 func TestMatchesSplitAcrossReadsAreRedacted(t *testing.T) {
-	padding := strings.Repeat("é ", mcp.MinOutlined/2) // so that the gateway works on an outline
+	padding := strings.Repeat("é ", mcp.MinOutlined/2) // The padding makes the message so large that the gateway parses only its outline.
 	result := func(email, escaped, card, ssn string) string {
 		return `"content":[{"type":"text","text":"` + ssn + ` ` + padding + email + `"},{"type":"text","text":"{\"to\":\"` + escaped + `\"}"}],` +
 			`"structuredContent":{"note":"` + padding + card + `","ssn":"` + ssn + `"}`

@@ -103,7 +103,7 @@ func TestEveryRefusalOfACallIsRecordedUnlessItMayEchoArguments(t *testing.T) {
 	}
 }
 
-func TestRefusalIsMaskedAndRedactedBeforeItIsCut(t *testing.T) {
+func TestRefusalIsMaskedAndRedactedBeforeItIsTruncated(t *testing.T) {
 	const tenant = "t-4f7c19ab02de"
 	padding := strings.Repeat("x", 290) + " "
 	for name, test := range map[string]struct{ body, hidden string }{
@@ -193,7 +193,7 @@ func TestRefusalOfAHandshakeIsRecordedAndShownToAnAdministrator(t *testing.T) {
 	}
 }
 
-func TestCallThatGetsPastARefusalRecordsNone(t *testing.T) {
+func TestCallThatSucceedsAfterARefusalRecordsNoRefusal(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		c.call("t").wantsStatus(http.StatusOK)
 		synctest.Wait()

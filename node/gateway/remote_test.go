@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// twoNodes is the Peers of a node that tries the node near before the rig's peer.
+// twoNodes implements Peers with two forwarding targets: first the node "near", and then the rig's peer.
 type twoNodes struct {
 	*rig
 	near    func(*http.Request) (*http.Response, error)
@@ -78,7 +78,7 @@ func TestForwardedCallTriesTheNextNodeOnlyIfItWasNotSent(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {
 				s := r.upstream("u", &server{modern: true})
-				r.inAnotherRegion()
+				r.moveToAnotherRegion()
 				peers := &twoNodes{rig: r, near: func(request *http.Request) (*http.Response, error) { return test.near(r, s, request) }}
 				r.gateway.cfg.Peers = peers
 				r.agent("A", "u").call("t").wants(test.want)

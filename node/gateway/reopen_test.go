@@ -44,7 +44,7 @@ func lastEventID(events string) (id string) {
 	return id
 }
 
-// wantsDelay requires that the stream has closed, and has named a delay of least, or a fifth more, in the form that VS Code reads.
+// wantsDelay requires that the stream has closed with a retry delay between least and 20% more, in the form that VS Code reads.
 func (a *received) wantsDelay(least time.Duration) {
 	a.t.Helper()
 	text := a.read()
@@ -58,7 +58,7 @@ func (a *received) wantsDelay(least time.Duration) {
 	}
 }
 
-func TestStreamThatTheNodeClosesNamesADelay(t *testing.T) {
+func TestStreamClosedByTheNodeCarriesARetryDelay(t *testing.T) {
 	for name, test := range map[string]struct {
 		happen func(*rig)
 		want   time.Duration
@@ -78,7 +78,7 @@ func TestStreamThatTheNodeClosesNamesADelay(t *testing.T) {
 	}
 }
 
-func TestTemporaryRefusalOfAStreamIsADelayAndNoErrorStatus(t *testing.T) {
+func TestTemporarilyRefusedStreamGetsARetryDelayInsteadOfAnErrorStatus(t *testing.T) {
 	eachSession(t, func(_ *testing.T, _ *server, c caller) {
 		c.stale.Store(true)
 		c.listen().wantsStatus(http.StatusOK).wantsDelay(3 * time.Second)

@@ -47,7 +47,7 @@ func TestRepairedListIsBuiltOnce(t *testing.T) {
 	})
 }
 
-func TestLeftOutToolIsAConditionUntilItIsCorrected(t *testing.T) {
+func TestOmittedToolRaisesAHealthConditionUntilItIsCorrected(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		pages := map[string]string{"": `"tools":[{"name":"bad"}],"nextCursor":"2"`, "2": `"tools":[` + oddTool + `]`}
 		r.upstream("u", &server{modern: true, pages: pages})
@@ -72,7 +72,7 @@ func replyToCalls(s *server, members string) {
 }
 
 func TestLegacyClientsGetStructuredContentAsAnObject(t *testing.T) {
-	long := strings.Repeat("1,", 2000) + "1" // the gateway handles such a result as an outline
+	long := strings.Repeat("1,", 2000) + "1" // The result is so large that the gateway parses only its outline.
 	result := func(text, value string) string {
 		return `"content":[{"type":"text","text":"` + text + `"}],"structuredContent":` + value
 	}

@@ -54,14 +54,14 @@ func TestANullErrorBesideAResultIsAccepted(t *testing.T) {
 	})
 }
 
-func TestAnUnparsableReplyEndsItsCall(t *testing.T) {
+func TestUnparsableReplyFailsItsCall(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		answerCalls(s, http.StatusOK, "text/event-stream", `{"jsonrpc":"2.0","id":$ID,"result":{"content":[],"a":NaN}}`)
 		c.call("t").wants("not a JSON-RPC response", "may have run")
 	})
 }
 
-func TestAModernClientHasNoTasksResult(t *testing.T) {
+func TestTasksResultMethodIsUnavailableToModernClients(t *testing.T) {
 	for _, upstream := range []string{"u", ""} {
 		withRig(t, func(t *testing.T, r *rig) {
 			r.upstream("u", &server{modern: true})

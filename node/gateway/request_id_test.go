@@ -20,7 +20,7 @@ import (
 // router answers tool calls as the official SDKs do: it sends a message about a request on the connection of the session's newest request
 // with that id.
 type router struct {
-	mu          sync.Mutex // protects the following
+	mu          sync.Mutex // mu protects the fields below.
 	connections map[string]chan string
 	calls       []routedCall
 }
@@ -92,7 +92,7 @@ func (c caller) cancel(id string) *received {
 	return c.send(http.MethodPost, `{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":`+id+`}}`, http.Header{})
 }
 
-// eachSession is eachWay for clients with a session.
+// eachSession runs a test for those cases of eachWay in which the client has a session.
 func eachSession(t *testing.T, test func(*testing.T, *server, caller)) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		if c.session != "" {
@@ -101,7 +101,7 @@ func eachSession(t *testing.T, test func(*testing.T, *server, caller)) {
 	})
 }
 
-// neighbours are the Peers of gateways that share a rig's state and keys.
+// neighbours implements Peers for gateways that share a rig's state and keys.
 type neighbours struct {
 	*rig
 	others []*Gateway
@@ -220,7 +220,7 @@ func TestACallCanBeCancelledAfterItsStreamHasBroken(t *testing.T) {
 	})
 }
 
-func TestAnEarlierBrokenStreamDoesNotKeepACancellationFromAnotherNode(t *testing.T) {
+func TestCancellationReachesAnotherNodeDespiteAnEarlierBrokenStream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u").initialize()
 		routeByID(s)

@@ -37,7 +37,7 @@ func TestReturningEditorIsNotifiedUnlessItsToolsAreKnownToBeCurrent(t *testing.T
 				if strings.Contains(events, "list_changed") {
 					t.Errorf("the first stream has %q, want no notification", events)
 				}
-				for range 2 { // the second node must pass on what it has learnt from the id
+				for range 2 { // The second node must pass on what it has learnt from the event id.
 					stream.hangUp()
 					r.reconfigure()
 					if test.change != nil {

@@ -48,7 +48,7 @@ type rig struct {
 	monitor   *access.Monitor
 	state     *raftfsm.State
 	config    Config
-	servers   sync.Map // *server by the name of its upstream
+	servers   sync.Map // servers maps each upstream's name to its *server.
 	scanner   scanner
 	scheduler turntest.Scheduler
 	// approvals is filled in by withApprovals.
@@ -56,7 +56,7 @@ type rig struct {
 
 	stale, auditFails atomic.Bool
 	credentialFails   atomic.Bool
-	generation        atomic.Uint64 // of every credential
+	generation        atomic.Uint64 // generation is the generation that every credential reports.
 	// While a gate is locked, calls wait for their credential, their connection, or their share of a daily cap.
 	credentialGate, connectionGate, reservationGate gate
 	// peer serves the upstreams that have regions. If it is nil, no node of those regions is alive.
@@ -65,12 +65,12 @@ type rig struct {
 	// pushed holds the revocations that the node knows of before they are applied.
 	pushed atomic.Pointer[raftfsm.PendingSubjects]
 
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // mu protects the fields below.
 	records  []audit.Record
 	onPushed func(raftfsm.Revocation)
 }
 
-// gate lets a test hold calls at one stage.
+// gate lets a test pause calls at one stage.
 type gate struct{ closed atomic.Pointer[chan struct{}] }
 
 func (g *gate) lock() { g.closed.Store(new(make(chan struct{}))) }
@@ -81,7 +81,7 @@ func (g *gate) unlock() {
 	}
 }
 
-// pass ignores the call's context, like a dependency that is slow to notice a cancellation.
+// pass blocks while the gate is locked. It ignores the call's context, like a dependency that is slow to notice a cancellation.
 func (g *gate) pass() {
 	if c := g.closed.Load(); c != nil {
 		<-*c
@@ -97,7 +97,7 @@ func withRig(t *testing.T, test func(*testing.T, *rig)) {
 		t.Cleanup(func() {
 			r.gateway.Close()
 			r.monitor.Stop()
-			time.Sleep(time.Minute) // lets goroutines that are pausing notice the end
+			time.Sleep(time.Minute) // Sleeping goroutines need time to notice the shutdown.
 		})
 		test(t, r)
 	})
@@ -237,7 +237,7 @@ func (r *rig) RoundTrip(_ string, request *http.Request) (*http.Response, error)
 	return r.peer(request)
 }
 
-// Within makes a stale node one minute behind.
+// Within implements the freshness check. While r.stale is set, the node's state counts as one minute old.
 func (r *rig) Within(allowance time.Duration) (time.Duration, error) {
 	if r.stale.Load() && allowance < time.Minute {
 		return time.Minute, cluster.ErrStale
@@ -270,7 +270,7 @@ func (r *rig) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call)
 	for _, field := range authorization.Header {
 		request.Header.Set(field.Name, field.Value)
 	}
-	if call.MayCompress { // as if every upstream were distant
+	if call.MayCompress { // The rig treats every upstream as distant enough for compression.
 		request.Header.Set("Accept-Encoding", "gzip")
 	}
 	return roundTrip(s, request), nil

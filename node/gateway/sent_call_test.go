@@ -30,7 +30,7 @@ func TestSentCallOutlivesItsTokenByAnHourAtMost_Long(t *testing.T) {
 	})
 }
 
-func TestCallThatWasRefusedUnreadIsNotSentAgainAfterTheExpiry(t *testing.T) {
+func TestCallRefusedBeforeItRanIsNotResentAfterItsTokenExpires(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		if s.modern {
 			return
@@ -50,7 +50,7 @@ func TestCallThatWasRefusedUnreadIsNotSentAgainAfterTheExpiry(t *testing.T) {
 	})
 }
 
-func TestSessionServesARunningCallAfterTheExpiry(t *testing.T) {
+func TestSessionKeepsServingARunningCallAfterItsTokenExpires(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		body, header := c.request("7", "tools/call", `"name":"u__streaming"`)
@@ -58,7 +58,7 @@ func TestSessionServesARunningCallAfterTheExpiry(t *testing.T) {
 		time.Sleep(tokenLifetime + time.Minute)
 		c.token = r.agentToken("A", "").token
 
-		s.send("2", `"id":"heartbeat","method":"ping"`) // the first session is the one for lists
+		s.send("2", `"id":"heartbeat","method":"ping"`) // The call runs in session 2, because session 1 serves lists.
 		s.send("2", question)
 		c.send(http.MethodPost, `{"jsonrpc":"2.0","id":"`+call.member("id")+`","result":{"action":"accept"}}`, http.Header{}).read()
 		c.send(http.MethodPost, `{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":7}}`, http.Header{}).read()
@@ -109,7 +109,7 @@ func TestNextCallWorksAfterASessionWasLostWithACall(t *testing.T) {
 	})
 }
 
-func TestUpstreamsErrorInvitesARepeatOnlyIfNothingRan(t *testing.T) {
+func TestUpstreamErrorPromptsARetryOnlyIfTheCallDidNotRun(t *testing.T) {
 	for name, test := range map[string]struct {
 		status, code int
 		message      string
@@ -157,7 +157,7 @@ func TestToolsOwnHTTPErrorIsNotTakenForARefusal(t *testing.T) {
 	}
 }
 
-func TestRefusalOfALaterRoundWarnsOfTheEarlierOnes(t *testing.T) {
+func TestRefusalOfALaterRoundWarnsThatEarlierRoundsMayHaveRun(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		call := c.call("streaming")
@@ -168,11 +168,11 @@ func TestRefusalOfALaterRoundWarnsOfTheEarlierOnes(t *testing.T) {
 	})
 }
 
-func TestProblemFromANodeOfThePreviousReleaseInvitesNoRepeat(t *testing.T) {
+func TestErrorFromANodeOfThePreviousReleaseDoesNotPromptARetry(t *testing.T) {
 	for status, code := range map[int]string{http.StatusUnauthorized: "1001", http.StatusServiceUnavailable: "1003"} {
 		withRig(t, func(_ *testing.T, r *rig) {
 			r.upstream("u", &server{modern: true})
-			r.inAnotherRegion()
+			r.moveToAnotherRegion()
 			r.gateway.cfg.Peers = &twoNodes{rig: r, near: func(*http.Request) (*http.Response, error) {
 				const problem = `{"detail":"ended; the call may have run: check its effects before you repeat it"}`
 				header := http.Header{"Content-Type": {"application/problem+json"}}

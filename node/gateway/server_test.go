@@ -18,23 +18,23 @@ import (
 // and waiting send what the test tells them to.
 type server struct {
 	modern    bool
-	stateless bool              // a legacy server without sessions
-	noGET     bool              // no route for GET
-	pages     map[string]string // the members of the result of tools/list, by cursor
+	stateless bool              // stateless makes a legacy server issue no sessions.
+	noGET     bool              // noGET makes the server refuse GET requests.
+	pages     map[string]string // pages maps a cursor to the members of the tools/list result.
 	down      atomic.Bool
 	// intercept may answer a request itself, and then returns true.
 	intercept func(http.ResponseWriter, *http.Request, serverMessage) bool
-	// transportError fails tool calls after the connection stands.
+	// transportError, if set, fails tool calls after the connection is established.
 	transportError atomic.Pointer[error]
 	// redirect is the Location with which tool calls are answered.
 	redirect atomic.Pointer[string]
 
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // mu protects the fields below.
 	begun    int
 	sessions []string
 	streams  []*serverStream
-	answers  []string       // the client's responses and notifications
-	requests map[string]int // by method
+	answers  []string       // answers records the client's responses and notifications.
+	requests map[string]int // requests counts the requests for each method.
 }
 
 func (s *server) openStreams() (n int) {
@@ -61,7 +61,7 @@ func (s *server) count(method string) int {
 }
 
 type serverStream struct {
-	about string // its session, or its filter
+	about string // about is the stream's session id or subscription filter.
 	said  chan string
 	ctx   context.Context
 }
@@ -79,7 +79,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		Name, Cursor  string
 		Notifications json.RawMessage
 	}
-	_ = json.Unmarshal(body, &m) // GET and DELETE have none
+	_ = json.Unmarshal(body, &m) // The error is ignored because GET and DELETE requests have no body.
 	_ = json.Unmarshal(m.Params, &params)
 	s.mu.Lock()
 	if s.requests == nil {
@@ -162,7 +162,8 @@ func (s *server) open(ctx context.Context, about string) *serverStream {
 	return open
 }
 
-// run is a tool that replies when the test sends "done" about "running". If it streams, it passes other messages on before that.
+// run serves a tool call that finishes when the test calls s.send("running", "done"). If streams is set, it forwards the test's earlier
+// messages to the client.
 func (s *server) run(w http.ResponseWriter, r *http.Request, m serverMessage, streams bool) {
 	result := `"content":[{"type":"text","text":"done"}]`
 	if s.modern {

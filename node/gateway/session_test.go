@@ -29,8 +29,8 @@ func TestStreamContinuesAfterTheUpstreamRestarts(t *testing.T) {
 	})
 }
 
-// Servers that count their sessions give the same ids.
-func TestEndingASessionSparesOthersWithTheSameUpstreamID(t *testing.T) {
+// Servers that number their sessions sequentially issue the same ids as one another.
+func TestClosingASessionKeepsOthersWithTheSameUpstreamID(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{})
 		r.upstream("v", &server{})
@@ -79,7 +79,7 @@ func TestSessionsAndCursorsSurviveARefreshAndAnEdit(t *testing.T) {
 
 const cacheableTools = `"tools":[{"name":"t","inputSchema":{"type":"object"}}],"ttlMs":600000`
 
-func TestEndedSessionGetsNoCachedList(t *testing.T) {
+func TestClosedSessionGetsNoCachedList(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		s.pages = map[string]string{"": cacheableTools}
 		if c.session == "" {

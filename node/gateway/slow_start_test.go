@@ -34,7 +34,7 @@ func TestFirstCallReachesAModernServerThatStartsSlowly(t *testing.T) {
 	})
 }
 
-func TestFirstClientIsServedAfterADelay(t *testing.T) {
+func TestFirstClientIsServedDespiteASlowConnectionOrSleepingServer(t *testing.T) {
 	const delay = 6 * time.Second
 	for name, slowDown := range map[string]func(r *rig, awake *gate) *gate{
 		"slow connection": func(r *rig, _ *gate) *gate { return &r.connectionGate },
@@ -51,7 +51,7 @@ func TestFirstClientIsServedAfterADelay(t *testing.T) {
 					}
 					return isUnknown
 				}
-				c.edit(func(*raftfsm.Upstream) {}) // makes the gateway probe again
+				c.edit(func(*raftfsm.Upstream) {}) // Any edit makes the gateway probe the upstream again.
 				obstacle := slowDown(c.rig, &awake)
 				obstacle.lock()
 				call := c.call("t")
@@ -64,7 +64,7 @@ func TestFirstClientIsServedAfterADelay(t *testing.T) {
 	}
 }
 
-func TestAHostsAnswerDuringAnInstallationIsNotTakenForTheServers(t *testing.T) {
+func TestHostsReplyDuringAnInstallationIsNotMistakenForTheServersReply(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		installed := time.Now().Add(time.Minute)
@@ -83,7 +83,7 @@ func TestAHostsAnswerDuringAnInstallationIsNotTakenForTheServers(t *testing.T) {
 	})
 }
 
-func TestAListNamesTheInstallationForWhichCallsWait(t *testing.T) {
+func TestListReportsThatAServerIsStillBeingInstalled(t *testing.T) {
 	for _, isModern := range []bool{false, true} {
 		withRig(t, func(_ *testing.T, r *rig) {
 			s, installed := r.upstream("u", &server{modern: isModern}), time.Now().Add(12*time.Second)
@@ -120,7 +120,7 @@ func TestAListNamesTheInstallationForWhichCallsWait(t *testing.T) {
 	}
 }
 
-func TestRequestsThatOutwaitAnInstallationNameIt(t *testing.T) {
+func TestRequestsThatTimeOutDuringAnInstallationReportIt(t *testing.T) {
 	const hostPatience = 119 * time.Second
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{}).intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {

@@ -86,7 +86,7 @@ func TestStaleAllowanceKeepsCallsAndStreamsGoing(t *testing.T) {
 		c := r.agent("A", "u")
 		stream, call := c.listen(), c.call("streaming")
 		r.stale.Store(true)
-		time.Sleep(time.Second) // younger calls are not checked again
+		time.Sleep(time.Second) // Only calls older than this get a second freshness check.
 		stream.read()
 		s.send("toolsListChanged", toolsChanged)
 		stream.wants("list_changed")

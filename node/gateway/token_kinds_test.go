@@ -22,10 +22,10 @@ const (
 // mint issues tokens of every kind for the agent A and its user. It replaces only the signatures: the real Authenticator judges the claims.
 type mint struct {
 	*rig
-	own, provided sync.Map // *identity.Issued and *issuer.Token by their text
+	own, provided sync.Map // These map a token's text to its *identity.Issued or *issuer.Token.
 }
 
-// tokenKind issues a token, and returns the subject whose revocation ends that token alone.
+// tokenKind issues a token, and returns the subject with which to revoke only that token.
 type tokenKind func(m *mint, expires time.Time) (string, raftfsm.Subject)
 
 func tokenKinds() map[string]tokenKind {

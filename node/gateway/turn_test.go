@@ -13,13 +13,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// stall makes all work wait for its turn.
+// stall pauses the scheduler, so that all work waits in its queue.
 func (r *rig) stall() {
 	r.scheduler.Stall()
 	r.t.Cleanup(r.scheduler.Resume)
 }
 
-// step serves one slice of a stalled queue.
+// step lets the stalled scheduler run for one time slice.
 func (r *rig) step() {
 	r.scheduler.Step()
 	synctest.Wait()
@@ -32,7 +32,7 @@ func (r *rig) wantsWaiting(in turn.Lane, want int) {
 	}
 }
 
-func TestEachRequestWaitsInItsLane(t *testing.T) {
+func TestEachKindOfRequestWaitsInItsSchedulerLane(t *testing.T) {
 	for name, test := range map[string]struct {
 		send func(caller) *received
 		lane turn.Lane
@@ -61,7 +61,7 @@ func TestEachRequestWaitsInItsLane(t *testing.T) {
 	}
 }
 
-func TestFloodDoesNotHoldUpAnotherCaller(t *testing.T) {
+func TestRequestFloodDoesNotDelayAnotherCaller(t *testing.T) {
 	for name, tokenOf := range map[string]func(*rig) string{
 		"one agent with many tokens": func(r *rig) string { return r.agentToken("Heavy", "u").token },
 		"without a token":            func(*rig) string { return "" },
@@ -87,7 +87,7 @@ func TestFloodDoesNotHoldUpAnotherCaller(t *testing.T) {
 	}
 }
 
-func TestWaitingStreamsAreChargedButASessionCanStillEnd(t *testing.T) {
+func TestQueuedStreamsCountTowardsTheBudgetButASessionCanStillBeClosed(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{})
 		c := r.agent("A", "u").initialize()
@@ -99,7 +99,7 @@ func TestWaitingStreamsAreChargedButASessionCanStillEnd(t *testing.T) {
 	})
 }
 
-func TestRevocationEndsStreamsAndWaitingCallsWithoutATurn(t *testing.T) {
+func TestRevocationStopsStreamsAndQueuedCallsWhileTheSchedulerIsStalled(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		stream := c.listen()
 		c.stall()
@@ -114,7 +114,7 @@ func TestRevocationEndsStreamsAndWaitingCallsWithoutATurn(t *testing.T) {
 	})
 }
 
-func TestCallFollowsAChangeWhileItWaits(t *testing.T) {
+func TestQueuedCallObeysAChangeMadeWhileItWaits(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"policy":        func(r *rig) { r.policy("no", `forbid (principal, action, resource);`) },
 		"role":          func(r *rig) { r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}) },
@@ -135,7 +135,7 @@ func TestCallFollowsAChangeWhileItWaits(t *testing.T) {
 	}
 }
 
-func TestLargeResultWaitsForItsTurn(t *testing.T) {
+func TestLargeResultWaitsForTheScheduler(t *testing.T) {
 	for name, test := range map[string]struct {
 		size     int
 		isModern bool // the reply of a modern server is streamed, and that of a legacy one is parsed
@@ -159,7 +159,7 @@ func TestLargeResultWaitsForItsTurn(t *testing.T) {
 func (r *rig) listUntilItsPage(size int) *received {
 	r.t.Helper()
 	description := `"description":"` + strings.Repeat("x", size) + `"`
-	r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("t", description) }))
+	r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("t", description) }))
 	r.storeCredential()
 	r.stall()
 	list := r.agent("A", "").ask("tools/list", "")
@@ -176,7 +176,7 @@ func TestSmallPageDoesNotWaitBehindOtherLists(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) { r.listUntilItsPage(3_000).wants("u__t") })
 }
 
-func TestPageFollowsAChangeWhileItWaits(t *testing.T) {
+func TestQueuedListPageObeysAChangeMadeWhileItWaits(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"none":       func(*rig) {},
 		"policy":     func(r *rig) { r.policy("hide", `forbid (principal, action, resource == Tool::"u/t");`) },
@@ -196,9 +196,9 @@ func TestPageFollowsAChangeWhileItWaits(t *testing.T) {
 	}
 }
 
-func TestDetectorWaitsForItsTurn(t *testing.T) {
+func TestChangeDetectorWaitsForTheScheduler(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
-		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("t") }))
+		r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("t") }))
 		c := r.agent("A", "")
 		c.ask("tools/list", "").wants("u__t")
 		stream := c.listen()
@@ -213,7 +213,7 @@ func TestDetectorWaitsForItsTurn(t *testing.T) {
 
 func TestListOnABusyNodeWaitsLongerForItsUpstreams(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
-		r.upstream("u", listing(true, slowly))
+		r.upstream("u", newListServer(true, slowly))
 		list := r.agent("First", "").ask("tools/list", "")
 		r.stall()
 		r.agent("Second", "").ask("tools/list", "")
@@ -228,8 +228,8 @@ func TestLaterPageThatNeedsAFetchDoesNotWaitBehindOtherLists(t *testing.T) {
 		for i := range 1000 {
 			fullPage = append(fullPage, tool(fmt.Sprint("t", i)))
 		}
-		r.upstream("a", listing(true, func(*http.Request, int32) string { return strings.Join(fullPage, ",") }))
-		r.upstream("b", listing(true, func(_ *http.Request, fetches int32) string { return tool(fmt.Sprint("t", fetches)) }))
+		r.upstream("a", newListServer(true, func(*http.Request, int32) string { return strings.Join(fullPage, ",") }))
+		r.upstream("b", newListServer(true, func(_ *http.Request, fetches int32) string { return tool(fmt.Sprint("t", fetches)) }))
 		c := r.agent("A", "")
 		cursor := c.ask("tools/list", "").member("nextCursor")
 		time.Sleep(2 * catalog.ShareTime)

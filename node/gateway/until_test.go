@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// allowFor replaces the rig's policy by a rule for all of upstream u that ends after about d, and by further rules. It returns the end.
+// allowFor replaces the rig's policy with a rule that allows all of upstream u for about d, plus rules. It returns the expiry time.
 func (r *rig) allowFor(d time.Duration, rules ...raftfsm.PolicyRule) time.Time {
 	end := time.Now().Add(d).Truncate(time.Second)
 	rules = append(rules, raftfsm.PolicyRule{Roles: []string{"r"}, Tools: []string{"u/*"}, Until: end.Format(time.RFC3339)})
@@ -18,7 +18,7 @@ func (r *rig) allowFor(d time.Duration, rules ...raftfsm.PolicyRule) time.Time {
 	return end
 }
 
-func TestEndOfARuleEndsStreamsButLetsCallsFinish(t *testing.T) {
+func TestRuleExpiryClosesStreamsButLetsCallsFinish(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		end := c.allowFor(3 * time.Second)
 		call, stream := c.call("waiting"), c.listen()
@@ -44,7 +44,7 @@ func (b lateBody) Read(p []byte) (int, error) {
 	return b.ReadCloser.Read(p)
 }
 
-func TestSlowUploadDoesNotOutlastTheEndOfARule(t *testing.T) {
+func TestCallIsDeniedIfItsRuleExpiresDuringASlowUpload(t *testing.T) {
 	eachWay(t, func(_ *testing.T, _ *server, c caller) {
 		end := c.allowFor(2 * time.Second)
 		c.prepare = func(r *http.Request) { r.Body = lateBody{r.Body, end} }
@@ -54,9 +54,9 @@ func TestSlowUploadDoesNotOutlastTheEndOfARule(t *testing.T) {
 	})
 }
 
-func TestListeningClientLosesToolsWhenTheirRuleEnds(t *testing.T) {
+func TestListeningClientLosesToolsWhenTheirRuleExpires(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
-		r.upstream("u", listing(true, func(*http.Request, int32) string { return tool("kept") + "," + tool("lent") }))
+		r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("kept") + "," + tool("lent") }))
 		end := r.allowFor(90*time.Second, raftfsm.PolicyRule{Roles: []string{"r"}, Tools: []string{"u/kept"}})
 		c := r.lastingAgent("A").initialize()
 		stream := c.listen()

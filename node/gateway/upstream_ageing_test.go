@@ -17,7 +17,7 @@ func (r *rig) listInRecentSession(method, params string) *received {
 
 func TestOldListSessionIsReplacedAndItsWatcherMoves(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
-		s := r.upstream("u", listing(false, func(r *http.Request, _ int32) string { return tool("of" + r.Header.Get(mcp.HeaderSession)) }))
+		s := r.upstream("u", newListServer(false, func(r *http.Request, _ int32) string { return tool("of" + r.Header.Get(mcp.HeaderSession)) }))
 		r.agent("A", "")
 		watcher := r.forwardedWatcher()
 		r.listInRecentSession("tools/list", "").wants("of1")
@@ -69,7 +69,7 @@ func TestRunningListFinishesInItsRetiredSession(t *testing.T) {
 	}
 }
 
-func TestOwnSessionIsNeverReplacedForItsAge(t *testing.T) {
+func TestClientsOwnUpstreamSessionIsNeverReplacedBecauseOfAge(t *testing.T) {
 	eachClient(t, func() *server { return &server{} }, func(_ *testing.T, _ *server, c caller) {
 		own := c.ownSession()
 		for range 2 {

@@ -14,7 +14,7 @@ import (
 
 func (*rig) ReportDeparture(_, _ string) {}
 
-// departureRelay is the Peers of a node that reports departures to another.
+// departureRelay implements Peers for a node that notifies another node when a client disconnects.
 type departureRelay struct {
 	*rig
 	far *Gateway
@@ -24,8 +24,8 @@ func (d departureRelay) ReportDeparture(_, clientSession string) {
 	go d.far.StopListening(clientSession)
 }
 
-// inRegionThatHearsDepartures has another gateway serve u.
-func (r *rig) inRegionThatHearsDepartures() {
+// moveToRegionWithDepartures moves upstream u to a gateway in another region, which is notified when a client disconnects.
+func (r *rig) moveToRegionWithDepartures() {
 	r.edit(func(u *raftfsm.Upstream) { u.Regions = []string{"far"} })
 	cfg := r.config
 	cfg.Node, cfg.Peers = "far", inRegion{r}
@@ -59,13 +59,13 @@ func wantStreamAfter(t *testing.T, delay time.Duration, s *server, session strin
 	}
 }
 
-func TestClientThatHasLeftKeepsItsSessionButNoStream(t *testing.T) {
+func TestDisconnectedClientKeepsItsUpstreamSessionButNotItsStream(t *testing.T) {
 	for _, region := range []string{"this region", "another region"} {
 		t.Run(region, func(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {
 				s := r.upstream("u", &server{})
 				if region == "another region" {
-					r.inRegionThatHearsDepartures()
+					r.moveToRegionWithDepartures()
 				}
 				c := r.lastingAgent("A").initialize()
 				hangUp, own := c.listenUntilHangUp(), c.ownSession()

@@ -25,7 +25,7 @@ func TestLogsGoToTheNewestCallOrElseToTheStream(t *testing.T) {
 		}})
 		stream := c.listen()
 		c.call("t")
-		s.send("", logged("early ann@example.com")) // the stream has not followed the call into its session yet
+		s.send("", logged("early ann@example.com")) // The client's stream is not yet attached to the call's upstream session.
 		stream.wants("early", "!ann@")
 		older, newer := c.call("waiting"), c.call("waiting")
 		s.send("", logged("during ann@example.com"))
@@ -72,7 +72,7 @@ func TestProgressOnTheSessionsStreamReachesItsOwnCall(t *testing.T) {
 	})
 }
 
-func TestFloodOfLogsDisplacesOnlyLogs(t *testing.T) {
+func TestFloodOfLogMessagesDropsOnlyLogMessages(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		own := c.ownSession()
@@ -110,7 +110,7 @@ func TestUpstreamCancelsItsRequestUnderTheClientsID(t *testing.T) {
 	}
 }
 
-func TestLogLevelReachesOwnSessionsWithoutACall(t *testing.T) {
+func TestLogLevelReachesTheClientsUpstreamSessionsWithoutACall(t *testing.T) {
 	for _, isRemote := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, levels := r.upstream("u", &server{}), &received{t: t}
@@ -125,7 +125,7 @@ func TestLogLevelReachesOwnSessionsWithoutACall(t *testing.T) {
 				return m.Method == "initialize"
 			}
 			if isRemote {
-				r.inAnotherRegion()
+				r.moveToAnotherRegion()
 			}
 			c := r.agent("A", "").initialize()
 			own := c.ownSession()

@@ -27,7 +27,7 @@ func TestPingsAreAnsweredBetweenCalls(t *testing.T) {
 	})
 }
 
-func TestSessionsEndAtTheUpstream(t *testing.T) {
+func TestGatewayClosesItsSessionsAtTheUpstream(t *testing.T) {
 	revokeAgent := func(c caller) { c.revoke(raftfsm.RevokeAgent, "A") }
 	for name, test := range map[string]struct {
 		end     func(caller)
@@ -75,7 +75,7 @@ func TestSessionsEndAtTheUpstream(t *testing.T) {
 	}
 }
 
-func TestDeletedAndIdleSessionsEndAtTheUpstream(t *testing.T) {
+func TestDeletedAndIdleSessionsAreClosedAtTheUpstream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "")
 		ended, other := c.initialize(), c.initialize()
@@ -108,12 +108,12 @@ func TestDeleteReachesTheRegionThatHoldsTheSessions(t *testing.T) {
 	})
 }
 
-func TestRootsAreAskedForOutsideCalls(t *testing.T) {
+func TestUpstreamCanRequestRootsOutsideACall(t *testing.T) {
 	const question, roots = `"id":%d,"method":"roots/list"`, `"result":{"roots":[{"uri":"file:///%d"}]}`
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		c.call("t").wants("session 2:")
-		s.send("2", fmt.Sprintf(question, 0)) // before the client listens
+		s.send("2", fmt.Sprintf(question, 0)) // This request arrives before the client has opened its stream.
 		time.Sleep(10 * time.Second)
 		stream, before := c.listen(), strings.Count(s.responses(), "roots/list_changed")
 		for i := range 2 {
@@ -223,7 +223,7 @@ func TestRequestDuringAListReachesNoOtherCaller(t *testing.T) {
 	})
 }
 
-func TestResultDoesNotOvertakeTheAcceptanceOfAnAnswer(t *testing.T) {
+func TestClientsAnswerIsAcknowledgedBeforeTheCallsResultIsSent(t *testing.T) {
 	const delay = 100 * time.Millisecond
 	for _, tool := range []string{"streaming", "waiting"} {
 		withRig(t, func(t *testing.T, r *rig) {

@@ -60,7 +60,7 @@ func wantDelay(t *testing.T, response *received, want time.Duration) {
 
 func TestFirstCallWaitsForTheRoots(t *testing.T) {
 	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
-		c.capAgent(100) // the call's charge must outlast the request that made it
+		c.capAgent(100) // The call's reservation under the daily cap must outlive the request that made it.
 		c.ask("tools/list", "").read()
 		call := c.callWithRoots(`"arguments":{}`)
 		time.Sleep(100 * time.Millisecond)
@@ -80,7 +80,7 @@ func TestApprovedFirstCallWaitsForTheRootsAndRunsOnce(t *testing.T) {
 	})
 }
 
-func TestCallThatIsRevokedWhileItsSessionSettlesIsNotSent(t *testing.T) {
+func TestCallRevokedWhileWaitingForANewSessionIsNotSent(t *testing.T) {
 	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
 		c.ask("tools/list", "").read()
 		c.call("t").wants("roots/list")
@@ -124,7 +124,7 @@ func TestFirstRequestWaitsForTheChangeThatNewSessionsAnnounce(t *testing.T) {
 	})
 }
 
-func TestCallThatEndsWhileItsSessionSettlesIsNotCancelledAtTheUpstream(t *testing.T) {
+func TestCallAbandonedWhileWaitingForANewSessionIsNotCancelledAtTheUpstream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", askingForRoots(new(atomic.Bool))), r.agent("A", "")
 		c.ask("tools/list", "").read()

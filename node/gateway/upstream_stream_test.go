@@ -67,13 +67,13 @@ func TestAcknowledgementWaitsForTheUpstreamsStream(t *testing.T) {
 	})
 }
 
-func TestOnlySubrequestsAreAcknowledgedAgainAfterAGap(t *testing.T) {
+func TestOnlySubrequestsAreAcknowledgedAgainAfterAStreamInterruption(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s := r.upstream("u", slowToOpen(3*time.Second))
 		client, watcher := r.agent("A", "u").listen(), r.forwardedWatcher()
 		watcher.wants("acknowledged")
 		client.wants("acknowledged")
-		for range 2 { // the stream opens late, and then again
+		for range 2 { // The stream first opens late, and then reopens.
 			time.Sleep(10 * time.Second)
 			watcher.wants("acknowledged", "!list_changed")
 			client.wants("!acknowledged")
@@ -82,7 +82,7 @@ func TestOnlySubrequestsAreAcknowledgedAgainAfterAGap(t *testing.T) {
 	})
 }
 
-func TestListWithANewerTokenCausesNoGap(t *testing.T) {
+func TestListWithANewerTokenDoesNotInterruptTheStream(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{})
 		r.agent("A", "")

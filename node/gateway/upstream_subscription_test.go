@@ -53,7 +53,7 @@ func TestEachResourceIsSubscribedOnceAndUnsubscribedLate(t *testing.T) {
 	}
 }
 
-func TestSubscribeIsAnsweredOnceTheUpstreamHasIt(t *testing.T) {
+func TestSubscribeIsAnsweredOnlyAfterTheUpstreamAcceptsIt(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		c.listen()
@@ -68,7 +68,7 @@ func TestSubscribeIsAnsweredOnceTheUpstreamHasIt(t *testing.T) {
 	})
 }
 
-func TestUpdateBetweenTwoStreamsArrives(t *testing.T) {
+func TestResourceUpdateSentBetweenTwoStreamsIsDelivered(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "")
 		c.capabilities = "{}"
@@ -130,7 +130,7 @@ func TestRefusedSubscribeIsSentAgain(t *testing.T) {
 	})
 }
 
-func TestResourcesCountAsUpdatedAfterAGap(t *testing.T) {
+func TestResourcesAreReportedAsUpdatedAfterAStreamInterruption(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		stream := c.listen()
@@ -142,7 +142,7 @@ func TestResourcesCountAsUpdatedAfterAGap(t *testing.T) {
 	})
 }
 
-func TestConcurrentSubscribesAreAnsweredOnceASlowUpstreamHasAll(t *testing.T) {
+func TestConcurrentSubscribesAreAnsweredAfterASlowUpstreamAcceptsThemAll(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		const delay = 400 * time.Millisecond
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
@@ -196,7 +196,7 @@ func (w *gatedWriter) Write(p []byte) (int, error) {
 	return w.received.Write(p)
 }
 
-func TestChangeOfSubscriptionsLosesNoMessageOnItsWay(t *testing.T) {
+func TestChangingSubscriptionsLosesNoMessageInFlight(t *testing.T) {
 	for _, message := range []string{
 		updated("x://second"), logged("second"), `"id":1,"method":"elicitation/create","params":{"message":"second"}`,
 	} {
@@ -220,7 +220,7 @@ func TestChangeOfSubscriptionsLosesNoMessageOnItsWay(t *testing.T) {
 	}
 }
 
-func TestUpdatesAfterGapsBackOffAndFollowTheLastGap(t *testing.T) {
+func TestUpdatesAfterStreamInterruptionsBackOffAndCoverTheLastInterruption(t *testing.T) {
 	for _, stateless := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, c := r.upstream("u", &server{stateless: stateless}), r.lastingAgent("A").initialize()
@@ -237,7 +237,7 @@ func TestUpdatesAfterGapsBackOffAndFollowTheLastGap(t *testing.T) {
 			stream.read()
 			s.breakStreams()
 			time.Sleep(15 * time.Second)
-			c.ask("resources/subscribe", `"uri":"u+x://b"`) // the update that is owed must outlast the stream's restart
+			c.ask("resources/subscribe", `"uri":"u+x://b"`) // This restarts the stream, and the pending update must survive that.
 			time.Sleep(5 * time.Minute)
 			stream.wants("u+x://a")
 			time.Sleep(6 * time.Minute)
@@ -268,7 +268,7 @@ func TestRefusalOfASubscriptionReachesTheClient(t *testing.T) {
 	})
 }
 
-func TestFailingSubscribeIsRepeatedAndCostsNoOtherMessage(t *testing.T) {
+func TestFailingSubscribeIsRetriedWithoutLosingOtherMessages(t *testing.T) {
 	for _, status := range []int{http.StatusInternalServerError, http.StatusOK} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
-func TestResourceCountsAsUpdatedOnceARestartedServerHasItsSubscription(t *testing.T) {
+func TestResourceIsReportedAsUpdatedAfterResubscribingAtARestartedServer(t *testing.T) {
 	eachEra(t, func(_ *testing.T, r *rig, modern bool) {
 		s, c := r.upstream("u", &server{modern: modern}), r.lastingAgent("A").initialize()
 		stream := c.listen()
@@ -27,7 +27,7 @@ func TestResourceCountsAsUpdatedOnceARestartedServerHasItsSubscription(t *testin
 	})
 }
 
-func TestSlowSubscribeHoldsUpNoOtherMessage(t *testing.T) {
+func TestSlowSubscribeDelaysNoOtherMessage(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s := r.upstream("u", &server{intercept: func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
 			if bytes.Contains(m.Params, []byte("x://slow")) {
@@ -95,7 +95,7 @@ func TestBurstOfUpdatesReachesASlowClientWhole(t *testing.T) {
 		stream := &gatedWriter{received: &received{t: t, header: http.Header{}}}
 		go r.gateway.ServeHTTP(stream, c.httpRequest(t.Context(), http.MethodGet, "", http.Header{}))
 		synctest.Wait()
-		for range 8 { // until the updates that follow a broken stream have backed off
+		for range 8 { // Repeated breaks raise the backoff of the updates that follow a broken stream.
 			stream.lock()
 			for _, uri := range uris {
 				s.send("", updated(uri))

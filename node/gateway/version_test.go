@@ -40,7 +40,7 @@ func (b *changingBody) Read(p []byte) (int, error) {
 	return b.ReadCloser.Read(p)
 }
 
-func TestOldRolesDoNotMeetNewPolicies(t *testing.T) {
+func TestRequestIsNeverEvaluatedWithOldRolesAndNewPolicies(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		r.apply(&raftfsm.DeletePolicy{Name: "all"})

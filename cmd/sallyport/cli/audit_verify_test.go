@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-func TestAuditVerifyReportsRecordsDeletedBeforeTheirTime(t *testing.T) {
+func TestAuditVerifyReportsPrematurelyDeletedRecords(t *testing.T) {
 	dir := t.TempDir()
 	log, err := audit.Open(audit.Config{Dir: dir, Node: "e"})
 	if err != nil {
@@ -63,7 +63,7 @@ func answerWith(t *testing.T, body any) {
 	t.Setenv("SALLYPORT_TOKEN", token.ExposeString())
 }
 
-func TestAuditVerifyTellsNamesakesApart_Long(t *testing.T) {
+func TestAuditVerifyDistinguishesNodesWithTheSameName_Long(t *testing.T) {
 	var heads wire.List[wire.AuditHead]
 	// write leaves the log open, so that the next start is unclean.
 	write := func(dir, node string) string {
@@ -116,7 +116,7 @@ func TestAuditVerifyTellsNamesakesApart_Long(t *testing.T) {
 	}
 }
 
-func TestAuditSearchPrintsTheRestAndFailsAfterDamage(t *testing.T) {
+func TestAuditSearchOfADamagedLogPrintsIntactRecordsAndFails(t *testing.T) {
 	answerWith(t, wire.AuditList{
 		Records: []wire.AuditRecord{{Subject: "agent/newest"}},
 		Missing: map[string]string{"a": "skipped old.jsonl.gz"}, Damaged: map[string][]string{"a": {"old.jsonl.gz"}},

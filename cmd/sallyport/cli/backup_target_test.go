@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestSavesInOneSecondGetDifferentNames(t *testing.T) {
+func TestBackupsSavedInTheSameSecondGetDifferentNames(t *testing.T) {
 	var s backupSaver
 	dir, now := t.TempDir(), time.Now()
 	finished, release := s.choosePath(dir, now)

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestFirstLine(t *testing.T) {
+func TestFirstLineSkipsLeadingWhitespaceAndTruncatesLongText(t *testing.T) {
 	for text, want := range map[string]string{
 		"":                       "",
 		"\n one \ntwo":           "one ",

@@ -110,7 +110,7 @@ func TestUsageErrorsExitWithStatus2(t *testing.T) {
 	}
 }
 
-func TestHelpAndVersion(t *testing.T) {
+func TestHelpAndVersionSucceedAndPrintOnlyToStdout(t *testing.T) {
 	for _, args := range [][]string{
 		{}, {"--help"}, {"help", "apply"}, {"audit", "tail", "--help"}, {"completion", "bash"}, {"version"}, {"--version"},
 	} {
@@ -161,7 +161,7 @@ func TestInterruptIsReported(t *testing.T) {
 	}
 }
 
-func TestToolArguments(t *testing.T) {
+func TestToolArgumentsAreParsedFromPairsOrJSON(t *testing.T) {
 	for name, test := range map[string]struct {
 		pairs []string
 		whole string
@@ -190,7 +190,7 @@ func TestToolArguments(t *testing.T) {
 	}
 }
 
-func TestAge(t *testing.T) {
+func TestAgeIsFormattedInASingleUnit(t *testing.T) {
 	for ago, want := range map[time.Duration]string{
 		5 * time.Second: "5s", 90 * time.Second: "1m", 3 * time.Hour: "3h", 47 * time.Hour: "47h", 100 * time.Hour: "4d", -time.Hour: "0s",
 	} {

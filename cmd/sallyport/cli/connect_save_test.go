@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 )
 
-// The next apply or delete goes to the current gateway.
+// The user must learn of the change, because the next apply or delete goes to the new default gateway.
 func TestChangeOfDefaultGatewayIsReported(t *testing.T) {
 	t.Setenv("SALLYPORT_CONFIG_DIR", t.TempDir())
 	server := httptest.NewTLSServer(nil)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestDoctorLeadsWithWhatNeedsAttentionAndSumsUpTheRest(t *testing.T) {
+func TestDoctorPrintsProblemsFirstAndSummarizesTheRest(t *testing.T) {
 	var found wire.Health
 	add := func(kind health.Kind, subject string, state health.State) {
 		c := health.Condition{Kind: kind, Subject: subject, State: state, Message: "message", Remedy: "remedy"}
@@ -40,7 +40,7 @@ func TestDoctorLeadsWithWhatNeedsAttentionAndSumsUpTheRest(t *testing.T) {
 	}
 }
 
-func TestDoctorNotesAccountsInTheGraceWithoutFailing(t *testing.T) {
+func TestDoctorReportsAccountsInTheGracePeriodWithoutFailing(t *testing.T) {
 	found := wire.Health{Grace: []wire.AccountsInGrace{{Provider: "corp", Accounts: 12}}}
 	var out strings.Builder
 	lines := newTable(&out, screen{})

@@ -33,7 +33,7 @@ const (
 		"  credential: {grant: static, header: {name: X, value: {valueFrom: {file: sub/key}}}}\n"
 )
 
-func TestReadDocuments(t *testing.T) {
+func TestReadDocumentsOrdersResourcesAndResolvesRelativeFiles(t *testing.T) {
 	dir := writeFiles(t, map[string]string{
 		"z.yaml": "\ufeff" + agentA + "---\n" + keyed, "a.YML": allow,
 		"c.Json":    `{"apiVersion":"sallyport/v1","kind":"Agent","metadata":{"name":"C"}}`,
@@ -58,7 +58,7 @@ func TestReadDocuments(t *testing.T) {
 }
 
 // A command that prunes resources must read the subdirectories too.
-func TestSubdirectoriesNeedRecursive(t *testing.T) {
+func TestSubdirectoriesAreReadOnlyWithTheRecursiveFlag(t *testing.T) {
 	dir := writeFiles(t, map[string]string{
 		"a.yaml": agentA, "sub/b.yaml": agentB, "sub/deep/allow.YAML": allow, ".git/x.yaml": "no document", "notes/a.txt": "",
 	})

@@ -7,7 +7,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// commands are all below c.
+// commands returns all subcommands of c, recursively.
 func commands(c *cobra.Command) []*cobra.Command {
 	var list []*cobra.Command
 	for _, sub := range c.Commands() {
@@ -35,7 +35,7 @@ func TestEveryCommandHasExamples(t *testing.T) {
 			t.Errorf("%s has %d examples, not one to four", path, len(lines))
 		}
 		for _, line := range lines {
-			if err := understood(path, line); err != nil {
+			if err := checkCommandLine(path, line); err != nil {
 				t.Errorf("%s: the example %s is invalid: %v", path, line, err)
 			}
 		}
@@ -45,8 +45,8 @@ func TestEveryCommandHasExamples(t *testing.T) {
 	}
 }
 
-// understood returns an error unless a shell would run the command at path for this line, and the command accepts its arguments.
-func understood(path, line string) error {
+// checkCommandLine returns an error unless a shell would run the command at path for this line, and the command accepts its arguments.
+func checkCommandLine(path, line string) error {
 	c, rest, err := (&app{}).root().Find(shellWords(line))
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func understood(path, line string) error {
 	return c.PreRunE(c, c.Flags().Args())
 }
 
-// commandLines are the lines of a shell script that run this program.
+// commandLines returns the lines of a shell script that run sallyport.
 func commandLines(script string) []string {
 	var lines []string
 	for line := range strings.Lines(strings.ReplaceAll(script, "\\\n", "")) {
@@ -77,12 +77,12 @@ func commandLines(script string) []string {
 	return lines
 }
 
-// shellWords are the arguments that a shell gives to this program.
+// shellWords returns the arguments that a shell would pass to sallyport for a line.
 func shellWords(line string) []string {
 	_, line, _ = strings.Cut(line, "sallyport ")
 	var words []string
 	var quote rune
-	began := false // a word, which may be empty
+	began := false // began is set inside a word, even an empty one such as "".
 	for _, r := range line {
 		switch {
 		case r == quote:

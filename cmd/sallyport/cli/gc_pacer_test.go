@@ -38,7 +38,7 @@ func TestGCPacerRaisesThePercentage(t *testing.T) {
 	}
 	kept := make([]byte, 5*minGCInterval)
 	for room() < 4*minGCInterval {
-		runtime.GC() // what is in use counts once it is more
+		runtime.GC() // Collect until the pacer has adapted to the larger live heap.
 	}
 	runtime.KeepAlive(kept)
 	stop()

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 )
 
-func TestTheUsersNodeIsFoundOnlyIfTheProfileNamesNoOther(t *testing.T) {
+func TestLocalNodeIsUsedOnlyIfTheProfileNamesNoOtherNode(t *testing.T) {
 	t.Setenv("SALLYPORT_CONFIG_DIR", t.TempDir())
 	dir := userDataDir()
 	p, err := profile.Load()

@@ -172,7 +172,8 @@ func fieldRows(t *testing.T, comments map[string]string, of reflect.Type, prefix
 	return rows
 }
 
-// fieldType names a type as a document has it. If it leads to a struct, step is the path from the field to that.
+// fieldType returns the name of a type as the manual shows it. If the type contains a struct, inner is that struct and step is the path
+// to it.
 func fieldType(of reflect.Type) (name, step string, inner reflect.Type) {
 	if name, ok := map[string]string{
 		"Secret": "secret", "Text": "text", "Duration": "duration", "Time": "time", "Digest": "hex", "RawMessage": "JSON",

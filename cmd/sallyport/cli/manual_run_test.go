@@ -48,13 +48,13 @@ func TestManualCommandsRunAsDocumented_Long(t *testing.T) {
 	followPages(t, func(name string) bool { return name != "quickstart.md" })
 }
 
-// Each page is followed from top to bottom, as a reader would, with nodes of its own.
+// followPages runs the blocks of each chosen page from top to bottom, as a reader would. Each page gets its own nodes.
 func followPages(t *testing.T, isChosen func(name string) bool) {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip(err)
 	}
 	t.Parallel()
-	// A port stays unbound until its node starts, so that another page could find it free too.
+	// A port stays unbound until its node starts, so taken prevents two pages from choosing the same port.
 	var taken sync.Map
 	freeAddr := func() string {
 		for {
@@ -97,14 +97,14 @@ func blocksToFollow(t *testing.T) map[string][]manual.Block {
 	return blocks
 }
 
-// walkthrough is a reader's terminal, and the machines and servers that the manual names.
+// walkthrough simulates a reader's terminal, and the machines and servers that the manual names.
 type walkthrough struct {
 	t        *testing.T
 	dir      string
 	machines map[string]testnode.Node
 	running  map[string]*testnode.Process
 	loopback *strings.Replacer
-	service  string // the address of the page's Go program
+	service  string // service is the address of the page's Go program.
 }
 
 func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
@@ -195,7 +195,8 @@ func (w *walkthrough) follow(block manual.Block) {
 		return
 	}
 	for _, created := range createsResource.FindAllStringSubmatch(code, -1) {
-		_ = w.shell(w.t.Context(), "a", "sallyport delete --yes "+created[1]).Run() // fails unless manual.sh has that resource
+		// The error is ignored because the resource exists only if manual.sh created it.
+		_ = w.shell(w.t.Context(), "a", "sallyport delete --yes "+created[1]).Run()
 		if created[1] == "identityprovider corp" {
 			// The user of manual.sh was deleted with the provider. A token makes them known again, as the reader's sign-in would.
 			code += "\n[ ! -f user.token ] || sallyport token issue --agent SupportAgent --user 'corp#248289761001' > user.token"
@@ -240,7 +241,8 @@ func (w *walkthrough) serve(at, machine, code string) {
 	cmd := w.shell(context.Background(), machine, startsNode.ReplaceAllString(strings.TrimSuffix(code, " &\n"), "exec $0"))
 	cmd.Env = append(cmd.Env, "SALLYPORT_LISTEN="+n.Public, "SALLYPORT_CLUSTER_LISTEN="+n.Cluster,
 		"SALLYPORT_GOSSIP_LISTEN=127.0.0.1:0", "SALLYPORT_OPS_LISTEN=127.0.0.1:0")
-	if !strings.Contains(code, "--data-dir") && !strings.Contains(code, "--config") { // the reader has a terminal, and so gets this default
+	// A reader runs the command in a terminal, and so gets a default data directory.
+	if !strings.Contains(code, "--data-dir") && !strings.Contains(code, "--config") {
 		cmd.Env = append(cmd.Env, "SALLYPORT_DATA_DIR="+filepath.Join(w.dir, ".local", "state", "sallyport"))
 	}
 	cmd.Stdout, cmd.Stderr = out, out

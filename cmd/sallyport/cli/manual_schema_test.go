@@ -19,7 +19,7 @@ import (
 
 type schemaObject = map[string]any
 
-func TestManualReferenceSchema(t *testing.T) {
+func TestManualReferenceSchemaIsUpToDate(t *testing.T) {
 	generated, err := json.MarshalIndent(documentSchema(t), "", "  ")
 	if err != nil {
 		t.Fatal(err)

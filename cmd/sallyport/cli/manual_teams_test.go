@@ -85,7 +85,7 @@ func eachTeamTag(t *testing.T, document, record reflect.Type, prefix string, fou
 		switch tag := stored.Tag.Get("team"); {
 		case key == "Upstream.Credential":
 			eachTeamTag(t, inner, record, name+".", found)
-		case key == "Upstream.Grant": // manifest.Fits has its own rules for these three
+		case key == "Upstream.Grant": // manifest.Fits has special rules for Grant, Cedar and Deny.
 			found(prefix+name, "grant")
 		case key == "Policy.Cedar", key == "Policy.Deny":
 			found(prefix+name, "")

@@ -86,12 +86,12 @@ func commandExists(line string) error {
 	}
 	path := strings.Join(commandPath(c), " ")
 	if (path == "set" || path == "create") && strings.Contains(line, "=") && !strings.Contains(line, "FIELD") {
-		return understood(path, line) // which also checks the names of the fields
+		return checkCommandLine(path, line) // checkCommandLine also checks the names of the fields.
 	}
 	return nil
 }
 
-func TestManualMistakesAreFound(t *testing.T) {
+func TestManualCheckRejectsInvalidCommands(t *testing.T) {
 	for _, line := range []string{
 		"sallyport node begin", "A=$(cat a) sallyport get --all", "a=$(sallyport tokens issue)", "kubectl exec a -- sallyport get -z",
 		"sallyport set agent a role=b",
@@ -106,7 +106,7 @@ var declaration = regexp.MustCompile(`kind: (\w+),?\s+metadata:\s+\{?name: ([\w-
 
 // demoResources returns the file that declares each of the demo's resources, by KIND/NAME.
 func demoResources(t *testing.T) map[string]string {
-	files, _ := filepath.Glob("../demo/*.yaml") // the pattern is valid
+	files, _ := filepath.Glob("../demo/*.yaml") // Glob fails only for a malformed pattern.
 	declared := map[string]string{}
 	for _, file := range files {
 		text, err := os.ReadFile(file)
@@ -125,7 +125,7 @@ func demoResources(t *testing.T) map[string]string {
 
 // A document replaces its whole resource, so a second one would remove what the reader has set since the first.
 func TestManualDeclaresEachResourceOnce(t *testing.T) {
-	declared := demoResources(t) // readers try the examples there
+	declared := demoResources(t) // The demo's resources count too, because readers try the examples in the demo.
 	inDemo := len(declared)
 	for _, page := range manualPages(t) {
 		// A reader follows only one of the recipes, and the reference only shows the form of a document.

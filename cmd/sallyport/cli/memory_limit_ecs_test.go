@@ -25,7 +25,7 @@ func serveTaskMetadata(t *testing.T, bodies ...string) (url string) {
 	return server.URL + "/v4/id"
 }
 
-func TestECSTaskLimitIsAskedForUntilItIsKnown(t *testing.T) {
+func TestECSTaskMemoryLimitIsPolledUntilItIsKnown(t *testing.T) {
 	const limited = `{"Limits": {"CPU": 0.25, "Memory": 512}, "Containers": [{"Limits": {"Memory": 128}}]}`
 	for name, test := range map[string]struct {
 		bodies []string

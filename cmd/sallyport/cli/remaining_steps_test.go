@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestRemainingStepsAreThoseOfTheCluster(t *testing.T) {
+func TestRemainingSetupStepsDependOnTheClustersState(t *testing.T) {
 	triable := []wire.AccountSurvival{{Triable: 1}}
 	quiet := wire.Restored{Archive: wire.BackupMeta{Cluster: "old"}, AssertionVerifiers: []string{"upstream/crm"}}
 	lossy := quiet
@@ -18,7 +18,7 @@ func TestRemainingStepsAreThoseOfTheCluster(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		steps remainingSteps
-		want  []string // a part of each step
+		want  []string // want has a substring of each expected step.
 	}{
 		"a restore into the running cluster": {stepsAfterRestore(quiet, cluster("old", 1), true), nil},
 		"a restore into three new voters": {

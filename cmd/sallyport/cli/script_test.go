@@ -35,11 +35,11 @@ func (m withOwnState) Run() int {
 	return m.M.Run()
 }
 
-func TestScripts(t *testing.T) { runScripts(t, "testdata/script") }
+func TestCommandLineScriptsPass(t *testing.T) { runScripts(t, "testdata/script") }
 
-func TestScripts_Long(t *testing.T) { runScripts(t, "testdata/script/long") }
+func TestSlowCommandLineScriptsPass_Long(t *testing.T) { runScripts(t, "testdata/script/long") }
 
-// The scripts run the command as a process of its own, against nodes that are processes of their own.
+// runScripts runs the test scripts in dir. Each command and each node runs as a separate process.
 func runScripts(t *testing.T, dir string) {
 	testscript.Run(t, testscript.Params{
 		Dir:                 dir,
@@ -47,7 +47,7 @@ func runScripts(t *testing.T, dir string) {
 		RequireUniqueNames:  true,
 		Setup: func(e *testscript.Env) error {
 			e.Setenv("SALLYPORT_CONFIG_DIR", filepath.Join(e.WorkDir, "config"))
-			e.Setenv("GOGC", os.Getenv("GOGC")) // make test raises it, which spares each short command its collections
+			e.Setenv("GOGC", os.Getenv("GOGC")) // make test raises GOGC, so that short commands spend no time on garbage collection.
 			return nil
 		},
 		Cmds: map[string]func(*testscript.TestScript, bool, []string){
@@ -64,7 +64,7 @@ func runScripts(t *testing.T, dir string) {
 	})
 }
 
-// exits STATUS PROGRAM [ARG...] runs a program that has to end with that status.
+// exits implements the script command "exits STATUS PROGRAM [ARG...]", which requires a program to exit with that status.
 func exits(ts *testscript.TestScript, neg bool, args []string) {
 	want, err := strconv.Atoi(args[0])
 	ts.Check(err)
@@ -84,9 +84,9 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// serving DIR waits until the node with that data directory is ready.
+// serving implements the script command "serving DIR", which waits until the node with that data directory is ready.
 func serving(ts *testscript.TestScript, _ bool, args []string) {
-	// A look at a file costs less than a process, which would slow down the start that it waits for.
+	// Poll for a file first, because starting a process for each poll would slow down the node's startup.
 	ts.Check(testnode.Await(context.Background(), func(context.Context) error {
 		_, err := os.Stat(filepath.Join(ts.MkAbs(args[0]), "node.addr"))
 		return err
@@ -94,12 +94,13 @@ func serving(ts *testscript.TestScript, _ bool, args []string) {
 	waits(ts, false, []string{"sallyport", "node", "status", "--data-dir", ts.MkAbs(args[0])})
 }
 
-// waits PROGRAM [ARG...] runs a program again and again until it succeeds.
+// waits implements the script command "waits PROGRAM [ARG...]", which retries a program until it succeeds.
 func waits(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(testnode.Await(context.Background(), func(context.Context) error { return ts.Exec(args[0], args[1:]...) }))
 }
 
-// suggests WORD... completes a command line until there is a suggestion: there is none when the node takes more than completionTimeout.
+// suggests implements the script command "suggests WORD...". It retries shell completion until there is a suggestion, because completion
+// returns nothing if the node takes longer than completionTimeout.
 func suggests(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(testnode.Await(context.Background(), func(context.Context) error {
 		ts.Check(ts.Exec("sallyport", append([]string{"__complete"}, args...)...))
@@ -110,7 +111,7 @@ func suggests(ts *testscript.TestScript, _ bool, args []string) {
 	}))
 }
 
-// capture NAME puts what the last program printed into a variable.
+// capture implements the script command "capture NAME", which stores the last program's output in a variable.
 func capture(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
 }
@@ -120,7 +121,7 @@ func copyExample(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(os.CopyFS(ts.MkAbs(args[0]), os.DirFS(filepath.Join(repository, "deploy", "examples", args[0]))))
 }
 
-// expand FROM TO copies a file with the variables in it replaced.
+// expand implements the script command "expand FROM TO", which copies a file and expands the variables in it.
 func expand(ts *testscript.TestScript, _ bool, args []string) {
 	text := os.Expand(ts.ReadFile(args[0]), ts.Getenv)
 	ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(text), 0o600))

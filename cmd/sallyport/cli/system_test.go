@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOnlyNodesAndHostsAreRefusedOnWindows(t *testing.T) {
+func TestOnlyNodeAndHostCommandsAreRefusedOnWindows(t *testing.T) {
 	root := new(app).root()
 	for name, isRefused := range map[string]bool{
 		"node start": true, "node join": true, "node recover": true, "node mark-rolled-back": true,

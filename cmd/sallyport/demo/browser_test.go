@@ -40,7 +40,7 @@ func site(t *testing.T) *httptest.Server {
 	return server
 }
 
-func TestBrowserPressesButtons(t *testing.T) {
+func TestDemoBrowserSubmitsFormsByPressingButtons(t *testing.T) {
 	server := site(t)
 	at, err := url.Parse(server.URL)
 	if err != nil {

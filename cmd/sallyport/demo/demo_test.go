@@ -109,7 +109,7 @@ func (s *environment) read(t *testing.T, name string) []byte {
 	return content
 }
 
-// permit.yaml must also agree with the advice of the denial.
+// permit.yaml must also match the policy that the denial message suggests.
 func TestPermitFileAllowsTheDeniedCall_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
@@ -142,7 +142,7 @@ func TestPermitFileAllowsTheDeniedCall_Long(t *testing.T) {
 	}
 }
 
-// watched is an output that does something once a text has appeared in it.
+// watched is a writer that runs a callback once a given text has been written to it.
 type watched struct {
 	bytes.Buffer
 	text string
@@ -246,7 +246,7 @@ func TestRunStopsWhenOutputFails_Long(t *testing.T) {
 func TestRunFailsIfACheckFails_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
-	s.crm.Close() // so that step 3 cannot hold
+	s.crm.Close() // Closing the CRM server makes step 3 fail.
 	var out bytes.Buffer
 	if err := s.present(t.Context(), Config{Out: &out, Exit: true}); err == nil || !strings.Contains(out.String(), "FAILED") {
 		t.Errorf("err = %v, want an error and FAILED in the output:\n%s", err, out.String())

@@ -25,30 +25,30 @@ import (
 type fakeNode struct {
 	idp       *idp.Provider
 	upstreams map[string]*mcpserver.Server
-	may       map[string][]string // what each agent may call
+	may       map[string][]string // may lists the tools that each agent is allowed to call.
 
 	passesAll, hidesNothing, leaks, forgetsAudit, recordsLate, keepsServing, keepsStreams, diesWithLeader, keepsLeader bool
-	// These select its faults in handling users.
+	// Each of these flags injects one fault into the fake node's handling of users.
 	tellsNobody, asksNobody, staysAtOne, mixesPeople, forgetsPeople, neverRenews, renewsTwice, keepsOldToken, keepsWhoLeft bool
 	waitsForNobody, linksNothing                                                                                           bool
 
-	asked, approved chan struct{} // closed when the payment waits, and when it may continue
+	asked, approved chan struct{} // These are closed when the payment starts waiting, and when it is approved.
 
-	url string // of the fake itself
+	url string // url is the fake node's own address.
 
-	patience time.Duration // of the tour
+	patience time.Duration // patience is the tour's timeout.
 
-	mu      sync.Mutex        // protects the following
-	asks    bool              // the policy for payments is applied
-	dead    bool              // nothing is served
-	agents  map[string]string // by token
-	revoked map[string]bool   // by token
+	mu      sync.Mutex        // mu protects the fields below.
+	asks    bool              // asks is set once the approval policy for payments is applied.
+	dead    bool              // dead makes the node serve no requests.
+	agents  map[string]string // agents maps each token to its agent.
+	revoked map[string]bool   // revoked is the set of revoked tokens.
 	audited []wire.AuditRecord
-	ended   chan struct{} // closed by Revoke
-	granted *oauth2.Token // by Ada, nil if nothing is
+	ended   chan struct{} // Revoke closes ended.
+	granted *oauth2.Token // granted is the token that Ada has granted, or nil.
 }
 
-// Revoke takes the token itself for its id.
+// Revoke revokes a token. In the fake, a token's id is the token itself.
 func (n *fakeNode) Revoke(_ context.Context, token string) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -130,7 +130,7 @@ func (n *fakeNode) Revive(context.Context) error {
 	return nil
 }
 
-// client is the gateway as the provider knows it.
+// client returns the gateway's OAuth client configuration at the identity provider.
 func (n *fakeNode) client() oauth2.Config {
 	return oauth2.Config{
 		ClientID: "sallyport", ClientSecret: n.idp.ClientSecret("sallyport").ExposeString(), RedirectURL: n.url + "/callback",
@@ -203,7 +203,7 @@ func (n *fakeNode) NextGeneration(ctx context.Context, _ string, after uint64) e
 	}
 	renewed, err := renew()
 	if n.renewsTwice {
-		_, _ = renew() // is refused, and counted
+		_, _ = renew() // The provider refuses this second refresh, and counts it.
 	}
 	if !n.keepsOldToken {
 		n.granted = renewed
@@ -224,7 +224,7 @@ func (n *fakeNode) Audit(_ context.Context, q client.AuditQuery) (wire.AuditReco
 	return wire.AuditRecord{}, errNoRecord
 }
 
-// record writes both records of a call; the fake knows how it will end.
+// record writes both audit records of a call at once, because the fake knows the outcome in advance.
 func (n *fakeNode) record(agent, upstream, tool string, allowed bool) {
 	if n.forgetsAudit {
 		return
@@ -252,7 +252,7 @@ func (n *fakeNode) record(agent, upstream, tool string, allowed bool) {
 
 func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/callback" {
-		return // Visit reads the address
+		return // No body is needed, because Visit reads only the URL.
 	}
 	upstream := strings.TrimPrefix(r.URL.Path, "/mcp/")
 	method := r.Header.Get("Mcp-Method")

@@ -13,7 +13,7 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-func TestHintsCanBeCopied(t *testing.T) {
+func TestHintsFitIn80ColumnsAndContainAUsableClientConfig(t *testing.T) {
 	var out bytes.Buffer
 	p := location{program: "/usr/local/bin/sallyport", dir: "/tmp/sallyport-demo-1234567890", gateway: "https://127.0.0.1:41873"}
 	if err := hints(newScreen(&out, os.Getenv), p); err != nil {
@@ -120,7 +120,7 @@ func TestExampleCommandsRunInAShell(t *testing.T) {
 	}
 }
 
-func TestResourcesAreYAML(t *testing.T) {
+func TestDemoResourcesAreValidYAML(t *testing.T) {
 	text, err := resources(templateValues{
 		Issuer: "http://127.0.0.1:1", ClientID: "sallyport", SecretFile: "/tmp/x y/secret",
 		AccountingURL: "http://127.0.0.1:2/mcp", AccountingScope: "ledger", CRMURL: "http://127.0.0.1:3/mcp", CRMScope: "customers",

@@ -14,7 +14,7 @@ import (
 
 const longToken = "spt_0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn"
 
-// rows are the numbers of the result that tests wrap.
+// rows is a long tool result for the tests of line wrapping.
 const rows = `{"rows":[{"id":"L-19999","date":"2026-10-30","cents":-48250},{"id":"L-19998","date":"2026-10-29","cents":-129925}]}`
 
 func TestScreenFitsIn80Columns(t *testing.T) {
@@ -141,7 +141,7 @@ that.
 	}
 }
 
-func TestScreenColours(t *testing.T) {
+func TestScreenPrintsStepsAndChecksInColour(t *testing.T) {
 	var out bytes.Buffer
 	s := &screen{out: &output{Writer: &out}, colour: true}
 	s.step("One")
@@ -152,7 +152,7 @@ func TestScreenColours(t *testing.T) {
 	}
 }
 
-func TestColourOnlyOnATerminal(t *testing.T) {
+func TestColourIsUsedOnlyOnATerminal(t *testing.T) {
 	file, err := os.CreateTemp(t.TempDir(), "out")
 	if err != nil {
 		t.Fatal(err)
@@ -194,7 +194,7 @@ func TestSummaryReportsWhetherAllChecksPassed(t *testing.T) {
 	}
 }
 
-func TestMask(t *testing.T) {
+func TestMaskShowsOnlyTheEndsOfALongTokenAndHidesShortOnes(t *testing.T) {
 	for text, want := range map[string]string{
 		longToken: "spt_…klmn",
 		"short":   "[secret]",

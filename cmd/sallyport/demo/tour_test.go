@@ -162,7 +162,7 @@ func TestTourFailsOnAFaultyNode_Long(t *testing.T) {
 	}
 }
 
-func TestLastEvent(t *testing.T) {
+func TestLastEventReturnsTheDataOfAStreamsFinalEvent(t *testing.T) {
 	for name, test := range map[string]struct{ stream, want string }{
 		"empty":   {"", ""},
 		"one":     {"event: message\ndata: {\"id\":1}\n\n", `{"id":1}`},

@@ -14,7 +14,7 @@ import (
 	"github.com/go-jose/go-jose/v4"
 )
 
-func TestVerifiedAssertionHoldsOnlyForItsServerAndUntilItExpires(t *testing.T) {
+func TestVerifiedAssertionIsValidOnlyForItsServerAndUntilItExpires(t *testing.T) {
 	i := newIssuer(t)
 	synctest.Test(t, func(t *testing.T) {
 		v := must(newVerifier(Config{Gateway: i.URL}))

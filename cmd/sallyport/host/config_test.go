@@ -7,7 +7,7 @@ import (
 
 const validHead = "url: http://127.0.0.1:8450\ngateway: https://gateway.example\n"
 
-func TestParseNamesProblems(t *testing.T) {
+func TestParseExplainsErrorsInTheHostConfig(t *testing.T) {
 	for text, want := range map[string]string{
 		"": "one YAML document",
 		"url: http://host.example\ngateway: https://g":                             "f:1:1: url: must use https",
@@ -35,7 +35,7 @@ func TestParseNamesProblems(t *testing.T) {
 	}
 }
 
-func TestCommandMayBeWrittenAsClientsDo(t *testing.T) {
+func TestCommandAcceptsTheSyntaxOfClientConfigs(t *testing.T) {
 	for _, entry := range []string{"command: [x, y, 1.10]", "command: x, args: [y, 1.10]", "command: [x, y], args: [1.10]"} {
 		c, err := Parse("f", []byte(validHead+"servers: {a: {"+entry+"}}"))
 		if got := strings.Join(c.Servers["a"].Command, "|"); err != nil || got != "x|y|1.10" {
@@ -44,7 +44,7 @@ func TestCommandMayBeWrittenAsClientsDo(t *testing.T) {
 	}
 }
 
-func TestSelectsCode(t *testing.T) {
+func TestSelectsCodeRecognizesVariablesThatChangeWhichCodeRuns(t *testing.T) {
 	for variable, want := range map[string]bool{
 		"LD_PRELOAD": true, "PYTHONPATH": true, "npm_config_registry": true, "UV_INDEX_URL": true, "GIT_SSH_COMMAND": true, "DOCKER_HOST": true,
 		"LD_API_KEY": false, "PYTHONANYWHERE_API_TOKEN": false, "UV_INDEX_CORP_PASSWORD": false, "GITHUB_TOKEN": false,
@@ -55,7 +55,7 @@ func TestSelectsCode(t *testing.T) {
 	}
 }
 
-func TestListenAddress(t *testing.T) {
+func TestListenAddressIsDerivedFromTheConfig(t *testing.T) {
 	for _, test := range []struct {
 		config Config
 		want   string

@@ -30,7 +30,7 @@ import (
 
 const testURL = "http://localhost"
 
-// issuer stands in for the gateway's keys.
+// issuer signs assertions and serves their public keys, as the gateway would.
 type issuer struct {
 	*httptest.Server
 	mu   sync.Mutex
@@ -161,7 +161,7 @@ func (f *fixture) waitForLog(text string) {
 	f.waitFor("the log has "+text, func() bool { return strings.Contains(f.log.String(), text) })
 }
 
-// sweepAfter acts as if time had passed, once the host has finished with all requests but the given number.
+// sweepAfter waits until only the given number of requests are running, and then runs the host's cleanup as if d had passed.
 func (f *fixture) sweepAfter(d time.Duration, running int) {
 	f.t.Helper()
 	f.waitFor("calls have ended", func() bool {

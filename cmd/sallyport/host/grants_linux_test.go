@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestProcessCannotChooseGrantsWithLinks(t *testing.T) {
+func TestProcessCannotWidenItsFileAccessWithSymlinks(t *testing.T) {
 	t.Parallel()
 	needLandlock(t)
 	work, ofOtherServer, outside, top := t.TempDir(), t.TempDir(), t.TempDir(), t.TempDir()
@@ -36,7 +36,7 @@ func TestProcessCannotChooseGrantsWithLinks(t *testing.T) {
 	wantIn(t, ada.call("sh cat "+plain), "readable")
 }
 
-func TestPathThatBecameALinkIsNotGranted(t *testing.T) {
+func TestPathReplacedByASymlinkIsNotGranted(t *testing.T) {
 	dir := resolve(t.TempDir())
 	link := filepath.Join(dir, "link")
 	if err := os.Symlink(dir, link); err != nil {

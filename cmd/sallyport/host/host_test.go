@@ -63,7 +63,7 @@ func TestEachCallerHasOneProcessWithItsOwnSecrets(t *testing.T) {
 	wantIn(t, bob.initialize(), "needs KEY, but the gateway sent no header X-Key")
 }
 
-func TestSharedServerHasOneProcessAndAsksNoClient(t *testing.T) {
+func TestSharedServerHasOneProcessAndSendsNoRequestsToClients(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Shared: true})
 	ada, bob := f.open("ada"), f.client("bob")
@@ -83,7 +83,7 @@ func TestSharedServerHasOneProcessAndAsksNoClient(t *testing.T) {
 	wantIn(t, bobs.next(), "tools/list_changed")
 }
 
-func TestErasAreReported(t *testing.T) {
+func TestHostReportsAProtocolVersionMismatchAndServesModernClients(t *testing.T) {
 	t.Parallel()
 	wantIn(t, start(t, "legacy", Server{}).client("ada").call("pid"), `"code":-32022`, `"supported":["2025-06-18"]`)
 	c := start(t, "modern", Server{}).client("ada")
@@ -103,7 +103,7 @@ func TestInvalidInitializeResultIsReported(t *testing.T) {
 	wantIn(t, f.client("ada").initialize(), "the server s sent an invalid result for initialize")
 }
 
-func TestProgressAndCancellation(t *testing.T) {
+func TestProgressAndCancellationReachOnlyTheirOwnCall(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	c, other := f.open("ada"), f.open("ada")
@@ -146,7 +146,7 @@ func TestInterruptedCallSaysThatItMayHaveRun(t *testing.T) {
 	}
 }
 
-func TestRequestsReachOnlyTheClientOfTheCall(t *testing.T) {
+func TestServerRequestsReachOnlyTheClientThatMadeTheCall(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	c, other := f.open("ada"), f.open("ada")
@@ -159,7 +159,7 @@ func TestRequestsReachOnlyTheClientOfTheCall(t *testing.T) {
 }
 
 // The filesystem server replaces its permitted directories with the client's roots.
-func TestRootsNeedTheSetting(t *testing.T) {
+func TestRootsAreOfferedToAServerOnlyIfEnabled(t *testing.T) {
 	t.Parallel()
 	c := start(t, "legacy", Server{}).open("ada")
 	if declared := c.call("declared"); strings.Contains(declared, "roots") {
@@ -174,7 +174,7 @@ func TestRootsNeedTheSetting(t *testing.T) {
 	wantIn(t, c.call("ask roots/list"), `"method":"roots/list"`)
 }
 
-func TestFailingServerHarmsNoOther_Long(t *testing.T) {
+func TestFailingServerDoesNotAffectOtherServers_Long(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{IgnoreNonJSON: new(false)})
 	bystander := f.open("bob")
@@ -195,7 +195,7 @@ func TestFailingServerHarmsNoOther_Long(t *testing.T) {
 	wantIn(t, start(t, "legacy", Server{}).open("ada").call("garbage"), "survived")
 }
 
-func TestHangingServerIsEnded_Long(t *testing.T) {
+func TestHangingServerIsTerminated_Long(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Timeout: Duration(50 * time.Millisecond)})
 	r := f.open("ada").begin("hang")
@@ -211,7 +211,7 @@ func TestHangingServerIsEnded_Long(t *testing.T) {
 	wantIn(t, silent.client("ada").initialize(), "did not respond within 1ms of its start")
 }
 
-func TestRestartsBackOff(t *testing.T) {
+func TestRestartsOfACrashingServerBackOff(t *testing.T) {
 	t.Parallel()
 	c := start(t, "broken", Server{}).client("ada")
 	c.waitFor("a restart is refused", func() bool {
@@ -225,7 +225,7 @@ func TestRestartsBackOff(t *testing.T) {
 	}
 }
 
-func TestProcessesAreCapped(t *testing.T) {
+func TestProcessCountIsLimitedInTotalAndPerCaller(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{}, func(c *Config) { c.MaxProcesses, c.MaxProcessesPerCaller = 2, 1 })
 	ada := f.open("ada")
@@ -236,7 +236,7 @@ func TestProcessesAreCapped(t *testing.T) {
 	wantIn(t, f.open("eve").call("pid"), `"code":1005`, "maxProcesses (2)")
 }
 
-func TestNewCredentialEndsTheProcessAfterItsCalls(t *testing.T) {
+func TestNewCredentialStopsTheOldProcessAfterItsCallsFinish(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	old, renewed := f.open("ada"), f.client("ada")
@@ -251,7 +251,7 @@ func TestNewCredentialEndsTheProcessAfterItsCalls(t *testing.T) {
 	f.waitForLog(string(stopCredential))
 }
 
-func TestProcessEndsWithoutFreshAssertions(t *testing.T) {
+func TestProcessIsStoppedWithoutFreshAssertions(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	ada, bob := f.client("ada"), f.client("bob")
@@ -275,7 +275,7 @@ func TestProcessEndsWithoutFreshAssertions(t *testing.T) {
 	wantIn(t, ada.call("pid"), pid)
 }
 
-func TestIdleProcessEnds(t *testing.T) {
+func TestIdleProcessIsStopped(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Idle: Duration(2 * time.Minute)})
 	busy, idle := f.open("ada"), f.open("bob")
@@ -302,7 +302,7 @@ func TestErrorOutputIsLoggedWithoutSecrets(t *testing.T) {
 	}
 }
 
-// A descendant that ignores SIGTERM holds a FIFO open, so the FIFO ends when the descendant does.
+// A descendant that ignores SIGTERM keeps a FIFO open, so end-of-file on the FIFO proves that the descendant has exited.
 func TestNoDescendantOutlivesTheHost(t *testing.T) {
 	t.Parallel()
 	check := func(f *fixture, end func()) {

@@ -115,7 +115,7 @@ func TestAProbeLearnsOfAnInstallationAndStillGetsItsAnswer(t *testing.T) {
 	wantIn(t, string(must(io.ReadAll(probe.Body))), "could not be installed")
 }
 
-func TestParseNPX(t *testing.T) {
+func TestParseNPXSeparatesPackagesFromArguments(t *testing.T) {
 	for command, want := range map[string]string{
 		"npx -y @a/b@1.2.3 -y /data":              "&{[@a/b@1.2.3] []  [-y /data]}",
 		"/bin/npx --yes -q -- a":                  "&{[a] []  []}",

@@ -15,7 +15,7 @@ import (
 
 const stateLost = "what it held in memory for this session is lost"
 
-func TestConnectedClientsHoldNoProcess(t *testing.T) {
+func TestConnectedClientsDoNotKeepAProcessRunning(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	var editors sync.WaitGroup
@@ -55,7 +55,7 @@ func TestListsComeFromAnEmptyHomeUnlessTheCallerHasAProcess(t *testing.T) {
 	wantIn(t, stream.next(), "tools/list_changed")
 }
 
-func TestModernListsAndSubscriptionsKeepNoProcess(t *testing.T) {
+func TestModernListsAndSubscriptionsDoNotKeepAProcessRunning(t *testing.T) {
 	t.Parallel()
 	c := start(t, "modern", Server{}).client("ada")
 	post := func(method, capabilities string) response {
@@ -73,7 +73,7 @@ func TestModernListsAndSubscriptionsKeepNoProcess(t *testing.T) {
 	wantIn(t, listen.next(), "tools/list_changed", `subscriptionId":"mine"`)
 }
 
-func TestLimitEvictsTheIdlestProcess(t *testing.T) {
+func TestProcessLimitEvictsTheLongestIdleProcess(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{}, func(c *Config) { c.MaxProcesses = 2 })
 	ada, bob, eve := f.open("ada"), f.open("bob"), f.open("eve")
@@ -94,7 +94,7 @@ func TestLimitEvictsTheIdlestProcess(t *testing.T) {
 	}
 }
 
-func TestPingsRenewTheLeaseButNotIdle(t *testing.T) {
+func TestPingsRenewTheLeaseButDoNotResetTheIdleTimer(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Idle: Duration(4 * time.Minute)})
 	c := f.open("ada")
@@ -125,7 +125,7 @@ func TestBusyServerSurvivesACancelledCall(t *testing.T) {
 	}
 }
 
-func TestServersChangeWhileOthersRun(t *testing.T) {
+func TestReconfiguringOneServerLeavesOthersRunning(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	c, entry := f.open("ada"), f.host.config.Servers["s"]
@@ -154,7 +154,7 @@ func TestServersChangeWhileOthersRun(t *testing.T) {
 	wantIn(t, c.list(), "no server at this URL")
 }
 
-func TestProxyPasswordNeedsTheSetting(t *testing.T) {
+func TestProxyPasswordIsPassedToAServerOnlyIfEnabled(t *testing.T) {
 	t.Setenv("HTTPS_PROXY", "http://ada:canary@127.0.0.1:1")
 	t.Setenv("http_proxy", "127.0.0.1:2")
 	t.Setenv("SSL_CERT_FILE", "/ca.pem")

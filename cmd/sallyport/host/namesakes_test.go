@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestRecreatedAgentGetsNothingOfItsNamesake(t *testing.T) {
+func TestRecreatedAgentInheritsNothingFromTheDeletedAgentOfTheSameName(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Env: map[string]string{"WHO": "{caller}"}}, isolated)
 	open := func(created int64) *client {
@@ -36,7 +36,7 @@ func TestRecreatedAgentGetsNothingOfItsNamesake(t *testing.T) {
 	}
 }
 
-func TestNamesakesStayApartAcrossRestartsAndUpgrades(t *testing.T) {
+func TestAgentsWithTheSameNameStayIsolatedAcrossRestartsAndUpgrades(t *testing.T) {
 	data, now := dataDir(t.TempDir()), time.Now()
 	afterRestart := func(agent string, created time.Time) string {
 		n := &namesakes{data: data, log: slog.New(slog.DiscardHandler), first: map[string]int64{}}
@@ -49,7 +49,7 @@ func TestNamesakesStayApartAcrossRestartsAndUpgrades(t *testing.T) {
 		t.Errorf("the first agent now has the suffix %q, want none", got)
 	}
 
-	// An earlier version left these directories, and the agent was replaced before it called this one.
+	// An earlier version of the host left these directories, and the agent was replaced before its first call to the new version.
 	if err := os.MkdirAll(filepath.Dir(data.of(caller{subject: "b", agent: "b"}, "s").home), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 )
 
-func TestNodeWorksOnALimitedNumberOfFetches(t *testing.T) {
+func TestConcurrentListFetchesAreLimitedPerNode(t *testing.T) {
 	const callers, upstreams = 30, 40
 	synctest.Test(t, func(t *testing.T) {
 		a := newAdmission(nil)
@@ -46,7 +46,7 @@ func TestNodeWorksOnALimitedNumberOfFetches(t *testing.T) {
 	})
 }
 
-func TestUpstreamIsNotBlamedWhileListsWaitForTheProcessors(t *testing.T) {
+func TestWaitingForCPUDoesNotCountAgainstTheUpstream(t *testing.T) {
 	for busyFor, want := range map[time.Duration]time.Duration{
 		listTimeout / 4: listTimeout, listTimeout: 2 * listTimeout, time.Hour: maxBusyTimeout,
 	} {
@@ -58,7 +58,7 @@ func TestUpstreamIsNotBlamedWhileListsWaitForTheProcessors(t *testing.T) {
 			a, began := newAdmission(turn.New(&scheduler)), time.Now()
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer a.afterTimeout(listTimeout, func() { cancel(errSlow) })()
-			_ = a.admit(ctx, "second", 1, false) // fails if the node stays busy
+			_ = a.admit(ctx, "second", 1, false) // This admission fails if the node stays busy.
 			<-ctx.Done()
 			if got := time.Since(began); got != want || !errors.Is(context.Cause(ctx), errSlow) {
 				t.Errorf("busy for %s: the listing ended after %s with %v, want errSlow after %s", busyFor, got, context.Cause(ctx), want)
@@ -67,7 +67,7 @@ func TestUpstreamIsNotBlamedWhileListsWaitForTheProcessors(t *testing.T) {
 	}
 }
 
-func TestOnlyAFirstPageWaitsAmongTheLists(t *testing.T) {
+func TestOnlyTheFirstPageOfAListWaitsInTheListQueue(t *testing.T) {
 	for isFirst, want := range map[bool]turn.Lane{true: turn.Lists, false: turn.Steps} {
 		var scheduler turntest.Scheduler
 		scheduler.Busy.Store(true)

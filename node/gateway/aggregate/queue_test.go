@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
-func TestNoTurnIsWastedInAQueueLongerThanClientsWait(t *testing.T) {
+func TestQueueWastesNoWorkWhenClientsTimeOutWhileWaiting(t *testing.T) {
 	const clients, turn, rest = 1000, 300 * time.Millisecond, 5 * time.Second
 	for _, patience := range []time.Duration{time.Minute, time.Hour} {
 		synctest.Test(t, func(t *testing.T) {

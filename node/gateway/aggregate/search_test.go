@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-func TestSearchToolsSuitOpenAIsAPI(t *testing.T) {
+func TestSearchToolDefinitionsAreValidForOpenAIsAPI(t *testing.T) {
 	var upstreams []string
 	for i := range 100 {
 		upstreams = append(upstreams, fmt.Sprintf("a-server-with-a-long-name-%03d", i))

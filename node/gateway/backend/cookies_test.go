@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-func TestCookiesFollowTheResponses(t *testing.T) {
+func TestSessionCookiesAreUpdatedFromSetCookieHeaders(t *testing.T) {
 	for name, test := range map[string]struct {
 		header string
 		lines  []string
@@ -34,7 +34,7 @@ func TestCookiesFollowTheResponses(t *testing.T) {
 	}
 }
 
-func TestAServersManyCookiesDoNotDisplaceTheBalancers(t *testing.T) {
+func TestManyServerCookiesDoNotEvictTheLoadBalancersCookie(t *testing.T) {
 	var lines []string
 	for i := range 1000 {
 		lines = append(lines, fmt.Sprintf("c%d=%s", i, strings.Repeat("x", i%300)))

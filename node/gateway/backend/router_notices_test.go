@@ -17,7 +17,7 @@ func newOwnSession(c *Client) *Session {
 	return s
 }
 
-func TestWaitingNoticesAreBoundedAndExpire(t *testing.T) {
+func TestQueuedNotificationsAreBoundedAndExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, body := new(Client), make([]byte, maxNoticeBytes)
 		for range 1000 {

@@ -29,7 +29,7 @@ func releaseAll(admitted []Admission) {
 	}
 }
 
-// hang has many users of agent B wait for an upstream.
+// hang admits calls by many users of agent B and leaves them unfinished, as if the upstream hung.
 func hang(b *Budget, upstream string) (admitted []Admission) {
 	for i := range 200 {
 		admitted = append(admitted, pileUp(b.Payer("B", fmt.Sprint(i)), Call{Upstream: upstream})...)
@@ -37,7 +37,7 @@ func hang(b *Budget, upstream string) (admitted []Admission) {
 	return admitted
 }
 
-func TestAHangingUpstreamLeavesRoomForOthers(t *testing.T) {
+func TestHangingUpstreamLeavesMemoryForOtherUpstreams(t *testing.T) {
 	b := New(recommended)
 	first := b.Payer("A", "")
 	stalled := pileUp(first, Call{Upstream: "stuck"})
@@ -82,7 +82,7 @@ func TestOneCallerCannotFillTheNodeThroughSeveralUpstreams(t *testing.T) {
 	}
 }
 
-func TestResultsCannotShutOutSmallCalls(t *testing.T) {
+func TestSmallCallsAreAdmittedWhileResultsFillTheBudget(t *testing.T) {
 	b := New(recommended)
 	defer reserve(t, b.Payer("X", ""), recommended/2).Release()
 	defer reserve(t, b.Payer("Y", ""), recommended/2).Release()
@@ -91,7 +91,7 @@ func TestResultsCannotShutOutSmallCalls(t *testing.T) {
 	}
 }
 
-func TestResultsShareWhatCallsLeave(t *testing.T) {
+func TestResultsShareTheMemoryThatCallsDoNotUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(recommended)
 		hang(b, "u")
@@ -104,7 +104,7 @@ func TestResultsShareWhatCallsLeave(t *testing.T) {
 	})
 }
 
-func TestRandomAdmissionsStayWithinTheBudgetAndLeaveNothing(t *testing.T) {
+func TestRandomAdmissionsStayWithinTheBudgetAndLeakNoMemory(t *testing.T) {
 	b, random := New(minSize), rand.New(rand.NewPCG(1, 2))
 	var open []Admission
 	for step := range 50_000 {

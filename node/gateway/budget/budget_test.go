@@ -23,7 +23,7 @@ const (
 	testSize = 64 * mebibyte
 )
 
-// source has the weight 2.
+// source is an interruptible message body whose Weigh method always returns 2.
 type source struct {
 	io.Reader
 	interrupt func()
@@ -56,7 +56,7 @@ func wantEmpty(t *testing.T, b *Budget) {
 	}
 }
 
-func TestSizeFollowsTheMemoryLimit(t *testing.T) {
+func TestBudgetSizeIsDerivedFromTheMemoryLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	b := New(0)
 	for limit, want := range map[int64]int64{1<<63 - 1: defaultSize, 4 << 30: 1 << 30, 200 * mebibyte: minSize} {
@@ -67,7 +67,7 @@ func TestSizeFollowsTheMemoryLimit(t *testing.T) {
 	}
 }
 
-func TestCallersLeaveRoomForTheNext(t *testing.T) {
+func TestEachCallerLeavesMemoryForTheNextCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
 		for i, want := range []int{32, 16, 8} {
@@ -93,7 +93,7 @@ func TestAnUploadProceedsIfMemoryIsFreedInTime(t *testing.T) {
 	})
 }
 
-func TestTheOldestResultAlwaysProceeds(t *testing.T) {
+func TestOldestResultNeverWaitsForMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
 		a := b.Payer("agent", "")
@@ -195,7 +195,7 @@ func TestSmallMessagesDoNotTouchTheBudget(t *testing.T) {
 		allocations := testing.AllocsPerRun(10, func() {
 			text.Reset(into[:size])
 			*r = Reader{}
-			r.ReadResult(t.Context(), Payer{}, from, length) // using this payer would panic
+			r.ReadResult(t.Context(), Payer{}, from, length) // The zero Payer panics if it is charged.
 			if n, _ := io.ReadFull(r, into); n != size {
 				t.Errorf("read %d bytes, want %d", n, size)
 			}
@@ -207,7 +207,7 @@ func TestSmallMessagesDoNotTouchTheBudget(t *testing.T) {
 	}
 }
 
-func TestAKnownLengthIsChargedAtOnce(t *testing.T) {
+func TestMessageOfKnownLengthReservesAllItsMemoryAtOnce(t *testing.T) {
 	b := New(testSize)
 	var r Reader
 	r.ReadUpload(t.Context(), b.Payer("agent", ""), &source{}, mebibyte)
@@ -227,7 +227,7 @@ func TestAKnownLengthIsChargedAtOnce(t *testing.T) {
 	wantEmpty(t, b)
 }
 
-func TestAStreamIsChargedForThePresentEventOnly(t *testing.T) {
+func TestStreamReservesMemoryOnlyForItsCurrentEvent(t *testing.T) {
 	b := New(testSize)
 	large := "data: " + strings.Repeat("x", mebibyte) + "\n\n"
 	manyLines := strings.Repeat("data: "+strings.Repeat("x", 1023)+"\n", 1024) + "\n"
@@ -248,7 +248,7 @@ func TestAStreamIsChargedForThePresentEventOnly(t *testing.T) {
 	wantEmpty(t, b)
 }
 
-func TestSlowTransfersGiveWayOnlyIfTheirMemoryIsWanted(t *testing.T) {
+func TestSlowTransfersAreAbortedOnlyIfOthersNeedTheirMemory(t *testing.T) {
 	tests := map[string]struct {
 		perSecond int
 		waiter    string
@@ -292,7 +292,7 @@ func TestSlowTransfersGiveWayOnlyIfTheirMemoryIsWanted(t *testing.T) {
 	}
 }
 
-func TestTheConditionNamesAgentsButNoUser(t *testing.T) {
+func TestMemoryHealthConditionNamesAgentsButNotUsers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
 		ada := b.Payer("editor", "ada")
@@ -317,7 +317,7 @@ func TestTheConditionNamesAgentsButNoUser(t *testing.T) {
 	})
 }
 
-// distantBody delivers one window for each round trip.
+// distantBody simulates a slow link, which delivers one flow-control window of bytes per round trip.
 type distantBody struct{ left, inWindow int }
 
 const roundTrip = 80 * time.Millisecond

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestABurstThatOutrunsTheProcessorsIsBounded(t *testing.T) {
+func TestBurstOfCallsBeyondCPUCapacityIsBounded(t *testing.T) {
 	const size = 48 << 10
 	b := New(minSize)
 	heavy, bystander := b.Payer("heavy", ""), b.Payer("bystander", "")

@@ -32,7 +32,7 @@ func parse(t *testing.T, c *Catalog, tools ...string) *content.Page {
 	return page
 }
 
-func TestRepliesCountTheirKeysAndStoreNoCursors(t *testing.T) {
+func TestReplyCacheCountsKeysTowardsItsSizeAndStoresNoCursors(t *testing.T) {
 	const bound = 64 << 10
 	c, req := New(), listRequest("corp#1")
 	c.Replies.cache = lru.New[listKey, cachedList](lru.Limits{Bytes: bound})
@@ -47,7 +47,7 @@ func TestRepliesCountTheirKeysAndStoreNoCursors(t *testing.T) {
 	}
 }
 
-func TestNothingIsKeptOfADeletedUpstream(t *testing.T) {
+func TestCatalogDropsAllEntriesOfADeletedUpstream(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)

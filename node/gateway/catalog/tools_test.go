@@ -8,7 +8,7 @@ import (
 
 const plainTool, readOnlyTool = `{"name":"t"}`, `{"name":"t","annotations":{"readOnlyHint":true}}`
 
-// An upstream could fill the memory with them.
+// An upstream could otherwise fill the node's memory with very long tool names.
 func TestToolsWithLongNamesAreNotStored(t *testing.T) {
 	c, req, long := New(), listRequest("corp#1"), strings.Repeat("x", 4<<10)
 	for name, argument := range map[string]string{"short": "id", "a" + long: "id", "long-argument": long} {
@@ -30,7 +30,7 @@ func TestCachedListDoesNotReplaceANewerDefinition(t *testing.T) {
 	}
 }
 
-func TestAccountsPointToEqualPages(t *testing.T) {
+func TestAccountsWithEqualToolPagesShareOneCopy(t *testing.T) {
 	c := New()
 	for i := range 100 {
 		req := listRequest(fmt.Sprint("corp#", i))
@@ -51,7 +51,7 @@ func TestAccountsPointToEqualPages(t *testing.T) {
 	}
 }
 
-func TestEvictedPageUncoversNoOlderDefinition(t *testing.T) {
+func TestEvictingAPageDoesNotRestoreAnOlderToolDefinition(t *testing.T) {
 	c, req := New(), listRequest("corp#1")
 	newer := parse(t, c, plainTool)
 	c.Tools.Learn(req, parse(t, c, readOnlyTool, `{"name":"removed"}`), 1)

@@ -25,7 +25,7 @@ import (
 
 const testAssertion = "header.claims.signature"
 
-// fixture is an engine whose services all give one response. A status of 0 never responds.
+// fixture is a check engine whose services all return the same response. With a status of 0, they never respond.
 type fixture struct {
 	*Engine
 	t        *testing.T
@@ -90,7 +90,7 @@ func (f *fixture) wantState(want health.State, message string) {
 	}
 }
 
-func TestOnlyAClearDecisionCounts(t *testing.T) {
+func TestOnlyAnUnambiguousCheckResponseCountsAsADecision(t *testing.T) {
 	const unreadable = "error: the service's response is not"
 	long := strings.Repeat("x", 70_000)
 	for name, c := range map[string]struct {
@@ -137,7 +137,7 @@ func TestOnlyAClearDecisionCounts(t *testing.T) {
 	}
 }
 
-func TestOnErrorDoesNotCoverAMissingAssertion(t *testing.T) {
+func TestOnErrorSettingDoesNotApplyToAMissingAssertion(t *testing.T) {
 	for _, shadow := range []bool{false, true} {
 		f := newFixture(t, raftfsm.Check{AllowOnError: true, Shadow: shadow})
 		f.assertionError = context.DeadlineExceeded
@@ -150,7 +150,7 @@ func TestOnErrorDoesNotCoverAMissingAssertion(t *testing.T) {
 	}
 }
 
-func TestOnErrorCoversOnlyConnectionFailuresThatNoCallerCauses(t *testing.T) {
+func TestOnErrorSettingAppliesOnlyToConnectionFailuresThatCallersCannotCause(t *testing.T) {
 	hangUpAfter := func(text string) *httptest.Server {
 		return httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			conn, _, _ := http.NewResponseController(w).Hijack()
@@ -196,7 +196,7 @@ func TestAPayloadThatCannotBeSentIsDeniedDespiteOnError(t *testing.T) {
 	}
 }
 
-func TestConditionsAndMetricsFollowTheService(t *testing.T) {
+func TestHealthConditionsAndMetricsReflectTheCheckService(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t, raftfsm.Check{})
 		f.status = 0

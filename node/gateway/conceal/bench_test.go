@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// newToken is like a signed access token.
+// newToken returns random text that resembles a signed access token.
 func newToken() string {
 	random := make([]byte, 900)
 	_, _ = rand.NewChaCha8([32]byte{1}).Read(random)
 	return "eyJhbGciOiJSUzI1NiIsInR5cCI6IkpXVCJ9." + base64.RawURLEncoding.EncodeToString(random)
 }
 
-// answers are results of a tool, whose text is often JSON itself.
+// answers returns sample tool results. As in real results, the text often contains JSON.
 func answers() map[string]string {
 	row := `{"id":4711,"name":"Ada Lovelace","city":"London","url":"https://crm.example/customers/4711","total":129.95},` + "\n"
 	texts := map[string]string{

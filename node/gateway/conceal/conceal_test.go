@@ -66,7 +66,7 @@ var writings = map[string]func(string) string{
 	"percent-encoded in a JSON": func(s string) string { return slashesEscaped(url.PathEscape(s)) },
 }
 
-func TestSecretsAreOverwritten(t *testing.T) {
+func TestSecretsAreMaskedInEveryEncoding(t *testing.T) {
 	for name, write := range writings {
 		t.Run(name, func(t *testing.T) {
 			written := write(token)
@@ -220,7 +220,8 @@ func TestSecretsThatLookLikeEscapesAreMasked(t *testing.T) {
 
 func TestSecretAfterAnUnfinishedEscapeIsMasked(t *testing.T) {
 	const secret = "6apaw..ftj4Cwx"
-	for before, want := range map[string]string{"100%": "100%", "E%4": "E%4", "E%3": "E**"} { // %36 is a 6
+	// "%3" and the secret's first character form the escape %36, which decodes to "6".
+	for before, want := range map[string]string{"100%": "100%", "E%4": "E%4", "E%3": "E**"} {
 		want += strings.Repeat("*", len(secret))
 		if got := string(holding(secret).Mask([]byte(before + secret))); got != want {
 			t.Errorf("%q became %q, want %q", before+secret, got, want)
@@ -242,15 +243,16 @@ func TestRandomSecretsAreMaskedAcrossReads(t *testing.T) {
 		return string(out)
 	}
 	for range 2000 {
-		secret := text(alphabets[random.IntN(len(alphabets))], minSecretLen+random.IntN(80)-1) + "x" // no padding
+		// The final "x" keeps the secret from ending in padding.
+		secret := text(alphabets[random.IntN(len(alphabets))], minSecretLen+random.IntN(80)-1) + "x"
 		secrets := holding(secret)
 		before, after := text(surroundings, random.IntN(50)), text(surroundings, random.IntN(50))
 		if plain := before + "\n" + after; string(secrets.Mask([]byte(plain))) != plain {
 			t.Fatalf("masking changed %q, which does not contain the secret %q", plain, secret)
 		}
-		// An escape that the text before leaves open may be read as the secret's first character, and be overwritten with it.
+		// If the preceding text ends in an incomplete escape, that escape may be read as part of the secret and masked with it.
 		kept := unfinishedEscape.ReplaceAllString(before, "")
-		for _, name := range slices.Sorted(maps.Keys(writings)) { // in the order of a map, each run would draw other numbers
+		for _, name := range slices.Sorted(maps.Keys(writings)) { // Sorting makes every run draw the same random numbers.
 			written := writings[name](secret)
 			hidden := strings.Repeat("*", len(written)) + after
 			got := readInPieces(t, secrets, before+written+after, func() int { return random.IntN(40) })
@@ -261,7 +263,7 @@ func TestRandomSecretsAreMaskedAcrossReads(t *testing.T) {
 	}
 }
 
-// pieces is an answer that comes in pieces.
+// pieces is a reader that returns its text in several chunks.
 type pieces struct {
 	text string
 	size func() int
@@ -313,7 +315,7 @@ func TestReaderDoesNotDelayStreams(t *testing.T) {
 	}
 }
 
-func TestReaderKeepsTheError(t *testing.T) {
+func TestMaskingReaderReturnsTheUnderlyingReadError(t *testing.T) {
 	in, out := io.Pipe()
 	r := holding(token).Reader(in)
 	go func() {
@@ -326,10 +328,10 @@ func TestReaderKeepsTheError(t *testing.T) {
 	}
 }
 
-func TestNothingPrintsSecrets(t *testing.T) {
+func TestFormattingSecretsOrTheirReaderLeaksNoSecret(t *testing.T) {
 	secrets := holding(token)
 	r := secrets.Reader(&pieces{token[:9], func() int { return 9 }})
-	if n, err := r.Read(make([]byte, 1)); n != 1 || err != nil { // and holds the others
+	if n, err := r.Read(make([]byte, 1)); n != 1 || err != nil { // Reading one byte leaves the remaining bytes in the reader's buffer.
 		t.Fatalf("Read = %d, %v, want 1 byte", n, err)
 	}
 	var out bytes.Buffer
@@ -365,7 +367,8 @@ func FuzzReader(f *testing.F) {
 		if len(whole) != len(text) || len(read) != len(text) {
 			t.Errorf("%d bytes became %d as a whole and %d in pieces, want the same length", len(text), len(whole), len(read))
 		}
-		if secrets == nil || strings.ContainsAny(secret, ` \%`) { // only a part may be secret, or what looks like an escape
+		// A value with a space may be only partly secret, and one with \ or % may look like an escape.
+		if secrets == nil || strings.ContainsAny(secret, ` \%`) {
 			return
 		}
 		if strings.Contains(whole, secret) || strings.Contains(read, secret) {

@@ -19,7 +19,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		clear(buffer) // the caller may reuse it
+		clear(buffer) // The store must have made a copy, because callers may reuse the buffer.
 		for _, item := range page.Items {
 			if !strings.Contains(text, string(item.Text)) || item.Tool == nil {
 				t.Errorf("got the item %+v, want a tool with a part of the text", item)
@@ -31,7 +31,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func TestListingIsBuiltOnceForAClassAndStoredOnce(t *testing.T) {
+func TestListingIsBuiltAndStoredOncePerClassOfCallers(t *testing.T) {
 	store, builds := NewStore(), 0
 	get := func(class byte) *Listing {
 		return store.Listing(ListingKey{Digest{1}, Digest{class}}, func() *Listing {

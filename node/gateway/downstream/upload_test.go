@@ -15,7 +15,7 @@ type openGate struct{}
 
 func (openGate) AdmitLargeBody() error { return nil }
 
-func TestUploadThatStallsIsBrokenOff(t *testing.T) {
+func TestStalledUploadIsAborted(t *testing.T) {
 	for name, r := range map[string]*http.Request{
 		"HTTP/1.1":                  {ProtoMajor: 1, ContentLength: 100},
 		"HTTP/1.1, too large":       {ProtoMajor: 1, ContentLength: 2 * maxBody},

@@ -25,7 +25,7 @@ func (wire) Header() http.Header { return http.Header{} }
 func (wire) WriteHeader(int)     {}
 func (wire) Flush()              {}
 
-// valid stands for a fresh node and a caller whose access lasts.
+// valid is a stub for which the node is never stale and the caller never loses access.
 type valid struct{}
 
 func (valid) Within(time.Duration) (time.Duration, error)  { return 0, nil }

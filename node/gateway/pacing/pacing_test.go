@@ -16,7 +16,7 @@ func requestOf(agent string) *pipeline.Request {
 	return &pipeline.Request{Caller: identity.Caller{Agent: &raftfsm.Agent{Name: agent}}}
 }
 
-func TestFailureDelaysOnlyThoseWhoShareIt(t *testing.T) {
+func TestBackoffDelaysOnlyCallersAffectedByTheFailure(t *testing.T) {
 	denied := pipeline.Failure(pipeline.Denied, mcp.CodeDenied, "no", "")
 	for _, test := range []struct {
 		name                string
@@ -42,7 +42,7 @@ func TestFailureDelaysOnlyThoseWhoShareIt(t *testing.T) {
 	}
 }
 
-func TestSuccessEndsTheWait(t *testing.T) {
+func TestSuccessfulRequestCutsTheRetryBackoffShort(t *testing.T) {
 	for succeeded, longest := range map[string]time.Duration{"tools/list": 0, "server/discover": 2 * time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			r, u := New(), &raftfsm.Upstream{Name: "u"}

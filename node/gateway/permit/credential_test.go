@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestCallersDoNotLearnWhereTokensAreIssued(t *testing.T) {
+func TestCredentialErrorsDoNotRevealTheTokenEndpointToCallers(t *testing.T) {
 	req := &pipeline.Request{Upstream: &raftfsm.Upstream{Name: "u"}}
 	for _, test := range []struct {
 		err  error

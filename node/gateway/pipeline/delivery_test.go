@@ -21,7 +21,7 @@ func TestRequestThatWasReportedAsUnsentIsNeverSent(t *testing.T) {
 	}
 }
 
-func TestFailureOfASentCallInvitesNoRepeat(t *testing.T) {
+func TestFailureOfASentCallDoesNotPromptARetry(t *testing.T) {
 	link := &ConnectPrompt{Reason: "connect", URL: "https://gw.example/connect"}
 	for name, test := range map[string]struct {
 		cause error

@@ -38,7 +38,7 @@ func newRequest() *Request {
 	}
 }
 
-func TestSealedValuesBelongToTheirCallerAndUpstream(t *testing.T) {
+func TestSealedValuesAreBoundToTheirCallerAndUpstream(t *testing.T) {
 	s, view := newSealer(t)
 	session, err1 := s.SealSession(newRequest(), view, Session{UpstreamID: "theirs", Version: mcp.LatestLegacy})
 	cursor, err2 := s.SealState(newRequest(), Cursor, "theirs")
@@ -88,7 +88,7 @@ func TestSealedValuesBelongToTheirCallerAndUpstream(t *testing.T) {
 }
 
 // Clients move between old and new nodes during a rolling upgrade. The texts and bindings here are those of version 0.1.0.
-func TestValuesOfTheLastReleaseOpenInBothDirections(t *testing.T) {
+func TestSealedValuesAreCompatibleWithTheEarlierReleaseInBothDirections(t *testing.T) {
 	s, view := newSealer(t)
 	bindingOf := func(kind, detail string) crypto.Binding {
 		return crypto.Binding{Kind: kind, ID: "A crm https://crm.example " + detail}

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 )
 
-func TestMessagePrefixesEveryPlaceThatNamesAResource(t *testing.T) {
+func TestEveryResourceURIInAMessageIsPrefixed(t *testing.T) {
 	for _, test := range []struct{ in, want string }{
 		{`{"result":{"contents":[{"uri":"file:///a"}]}}`, `"crm+file:///a"`},
 		{`{"result":{"messages":[{"content":{"resource":{"uri":"file:///a"}}}]}}`, `"crm+file:///a"`},
@@ -22,7 +22,7 @@ func TestMessagePrefixesEveryPlaceThatNamesAResource(t *testing.T) {
 	}
 }
 
-func TestMessageDoesNotDescendWithoutBound(t *testing.T) {
+func TestPrefixingLimitsItsRecursionDepth(t *testing.T) {
 	for depth, wantPrefix := range map[int]bool{maxDepth - 1: true, maxDepth: false, 400: false} {
 		body := `{"result":` + strings.Repeat(`{"content":`, depth) + `{"uri":"x"}` + strings.Repeat("}", depth+1)
 		if got := strings.Contains(string(Message([]byte(body), "crm")), "crm+x"); got != wantPrefix {

@@ -49,7 +49,7 @@ var entries = []struct{ list, entry, modern, legacy, reason string }{
 	{list: "skills", entry: `{"title":null}`},
 }
 
-func TestEntryIsKeptRepairedOrLeftOut(t *testing.T) {
+func TestListEntryIsKeptRepairedOrOmitted(t *testing.T) {
 	for _, c := range entries {
 		got := Entry(c.list, jsontext.Value(c.entry))
 		modern := cmp.Or(c.modern, c.entry)
@@ -100,7 +100,7 @@ const (
 	invalidPatterns = `\_ \- a\z (?i)a (?P<a>b) [\w-.] [z-a] a{,2} a{2,1} a++ { ] ( ) [ \ \1 \k<a> (?=a)* \p{Greek} [[:alpha:]] \01`
 )
 
-func TestPatternsAreThoseOfJavaScript(t *testing.T) {
+func TestSchemaPatternsUseJavaScriptRegexpSyntax(t *testing.T) {
 	for patterns, want := range map[string]bool{validPatterns: true, invalidPatterns: false} {
 		for pattern := range strings.FieldsSeq(patterns) {
 			if got := isPattern(pattern); got != want {

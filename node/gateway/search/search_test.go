@@ -22,7 +22,7 @@ func TestTextIsSplitIntoStemmedWords(t *testing.T) {
 	}
 }
 
-func TestToolIsHiddenIfAnyDefinitionOfItsNameIs(t *testing.T) {
+func TestToolIsHiddenIfAnyDefinitionWithTheSameNameIsHidden(t *testing.T) {
 	index := NewIndex([]Tool{{"crm", "note", []byte(`{}`), true}, {"crm", "note", []byte(`{}`), false}})
 	if _, hidden := index.Lookup("note"); !hidden || len(index.tools) != 0 {
 		t.Errorf("hidden: %v, searchable tools: %d; want the tool to be hidden and not searchable", hidden, len(index.tools))
@@ -37,7 +37,7 @@ func sample() []Tool {
 	}
 }
 
-func TestRank(t *testing.T) {
+func TestRankOrdersToolsByRelevanceAcrossIndexes(t *testing.T) {
 	indexes := []*Index{NewIndex(nil), NewIndex(sample()[:1]), NewIndex(sample()[1:])}
 	for query, want := range map[string]string{
 		"invoices": "send_invoice note", "remarks on invoices": "note send_invoice", "recipient": "send_invoice", "money": "x", "refund": "x",
@@ -63,7 +63,7 @@ func FuzzRank(f *testing.F) {
 	})
 }
 
-func TestExactNameComesFirst(t *testing.T) {
+func TestSearchRanksAnExactNameMatchFirst(t *testing.T) {
 	tools := []Tool{{"crm", "get_it", []byte(`{"name":"fetch"}`), false}, {"crm", "the", []byte(`{}`), false}}
 	for _, name := range []string{"get_it_get", "get_get_crm_fetch"} {
 		tools = append(tools, Tool{"crm", name, []byte(`{"description":"get it, fetch it from the crm"}`), false})

@@ -27,11 +27,11 @@ func (h *held) Shrink()                { h.size = 1 }
 func (h *held) IsStateless() bool      { return h.stateless }
 func (h *held) Close(bool)             { h.closed = true }
 
-// opener opens sessions like the one that it is given, or fails.
+// opener is a fake that opens sessions modelled on its field like, or returns an error.
 type opener struct {
 	like    held
 	err     error
-	own     bool // that error is the caller's own
+	own     bool // own marks the error as specific to one caller.
 	unfit   bool
 	passive bool
 	opened  atomic.Int32
@@ -113,7 +113,7 @@ func TestPoolSharesStatelessSessionsAmongCallers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if by.opened.Load() != 2 { // it shows with the first
+	if by.opened.Load() != 2 { // The pool learns only from the first session that the upstream is stateless.
 		t.Errorf("%d sessions for three clients of three agents, want 2", by.opened.Load())
 	}
 	if _, err := p.Get(t.Context(), pipeline.Identity{Upstream: pipeline.UpstreamID{Name: "u"}, Account: "another"}, by); err != nil ||
@@ -163,7 +163,7 @@ func TestFullPoolEvictsTheOldestSession(t *testing.T) {
 	}
 }
 
-func TestFullPoolEvictsFromTheGreedyCaller(t *testing.T) {
+func TestFullPoolEvictsFromTheCallerWithTheMostSessions(t *testing.T) {
 	p, by := NewPool[*held](), &opener{}
 	heard, idle := take(t, p, keyOf("modest", 0), by), use(t, p, keyOf("modest", 1), by)
 	for _, caller := range []string{"greedy", "greedier"} {

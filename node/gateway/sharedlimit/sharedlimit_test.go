@@ -38,7 +38,7 @@ func FuzzUse(f *testing.F) {
 	})
 }
 
-// signatures are of nodes whose name is their key.
+// signatures is a fake signer that uses a node's name as its key.
 type signatures string
 
 func (signatures) Broadcast(string, []byte) error { return nil }
@@ -74,7 +74,7 @@ func TestForgedReportsAreIgnored(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		message []byte
-		counts  uint32 // under the limit, afterwards
+		counts  uint32 // counts is the expected number of calls charged to the limit afterwards.
 	}{
 		{"nothing", nil, 0},
 		{"half a message", []byte{useVersion, 255}, 0},

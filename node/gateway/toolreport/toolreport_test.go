@@ -39,7 +39,7 @@ func TestReportsAreDelayedAndKeepTheFirstAndLatestDefinition(t *testing.T) {
 	}
 }
 
-func TestAwaitedReportsKeepAShortInterval(t *testing.T) {
+func TestExpeditedToolReportIsDueAfterAShortInterval(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Reporter{waiting: map[string]*report{}, sending: map[string]*report{}}
 		r.Seen(&raftfsm.Upstream{Name: "u"}, []raftfsm.Tool{{Name: "pay"}}, nil)

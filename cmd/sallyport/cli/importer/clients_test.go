@@ -18,7 +18,7 @@ func TestFormatsOfAllClientsAreRead(t *testing.T) {
 	for name, c := range map[string]struct {
 		path, content string
 		want          want
-		replacement   string // without blanks
+		replacement   string // replacement is the expected client configuration, without whitespace.
 	}{
 		"Codex": {
 			"/home/ada/.codex/config.toml", `
@@ -176,7 +176,8 @@ mcpServers:
 				t.Fatal(err)
 			}
 			checkResult(t, result, c.want)
-			own := []string{"Codex", "Goose", "Continue", "Zed", "opencode"} // the others share a form
+			// These clients have formats of their own, and the others share one.
+			own := []string{"Codex", "Goose", "Continue", "Zed", "opencode"}
 			if client := strings.Fields(name)[0]; slices.Contains(own, client) && !strings.Contains(result.Form, client) {
 				t.Errorf("the file was recognized as the format of %s, want %s", result.Form, client)
 			}
@@ -194,7 +195,7 @@ mcpServers:
 }
 
 // A reference in another client's syntax is not a secret, and a secret that contains $ is not a reference.
-func TestReferencesAreExpanded(t *testing.T) {
+func TestVariableReferencesAreRecognizedInEachClientsSyntax(t *testing.T) {
 	for value, want := range map[string]string{
 		"Bearer $TOKEN": "refers to ${TOKEN}", "{env:TOKEN}": "refers to ${env:TOKEN}", "%TOKEN%": "refers to ${TOKEN}",
 		"k9$SECRET4711PART":    "refers to a variable ($NAME or %NAME%) within its text,",
@@ -212,7 +213,7 @@ func TestReferencesAreExpanded(t *testing.T) {
 	}
 }
 
-func TestYAMLKeepsWhatWasWritten(t *testing.T) {
+func TestYAMLValuesAreImportedAsWritten(t *testing.T) {
 	const file = "mcpServers:\n- uses: owner/block\n- {name: a, url: 'https://a.example', headers: {X-Version: 2.10}}\n"
 	result, err := Parse([]byte(file), "config.yaml", Options{})
 	if err != nil || len(result.Upstreams) != 1 || result.Upstreams[0].PlainHeaders["X-Version"] != "2.10" {

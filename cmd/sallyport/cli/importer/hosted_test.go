@@ -24,7 +24,7 @@ func parseForHost(t *testing.T, entry string, edits ...func(*Options)) Result {
 	return result
 }
 
-func TestStdioEntryBecomesAServerOfTheHost(t *testing.T) {
+func TestStdioEntryIsImportedAsAHostedServer(t *testing.T) {
 	result := parseForHost(t, `{"command": "cmd", "args": ["/c", "npx", "-y", "tool"], "env": {
 		"API_KEY": "${KEY}", "PIN_CODE_KEY": "1234", "DB": "a\nb", "PORT": "80", "FILE": "{home}/a.json",
 		"NODE_OPTIONS": "--x", "GONE": "${UNSET}"}}`)
@@ -46,7 +46,7 @@ func TestStdioEntryBecomesAServerOfTheHost(t *testing.T) {
 	}
 }
 
-func TestVariablesThatSelectCodeBringNoSecretIntoTheFile(t *testing.T) {
+func TestVariablesThatSelectCodeLeakNoSecretIntoTheHostFile(t *testing.T) {
 	result := parseForHost(t, `{"command": "uvx", "args": ["tool"], "env": {"LD_API_KEY": "canary",
 		"UV_INDEX_URL": "https://me:canary@index.example", "npm_config_registry": "https://index.example/npm-remote"}}`)
 	got := fmt.Sprint(result.Problems)
@@ -63,7 +63,7 @@ func TestVariablesThatSelectCodeBringNoSecretIntoTheFile(t *testing.T) {
 }
 
 func TestSecretsInArgumentsAreReportedWithoutTheirValue(t *testing.T) {
-	for line, want := range map[string]string{ // | separates arguments
+	for line, want := range map[string]string{ // In each key, "|" separates the arguments.
 		"--api-key|canary": "argument 2 ",
 		"-u|admin:canary":  "argument 2 ",
 		"-p|S3canary!":     "argument 2 ",
@@ -104,7 +104,7 @@ func TestSecretsInArgumentsAreReportedWithoutTheirValue(t *testing.T) {
 	}
 }
 
-func TestOnlyPlainSettingsStayOutOfTheGateway(t *testing.T) {
+func TestOnlyHarmlessVariablesAreImportedAsPlainSettings(t *testing.T) {
 	for variable, want := range map[string]bool{
 		"JIRA_URL=https://corp.atlassian.net":                  true,
 		"GITLAB_API_URL=https://gitlab.example/api/v4":         true,

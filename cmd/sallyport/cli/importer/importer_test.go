@@ -16,9 +16,9 @@ import (
 
 // want is the expected summary of a fixture.
 type want struct {
-	upstreams []string // name, address, headers with values
+	upstreams []string // Each entry has an upstream's name, its address, and its headers with their values.
 	skipped   []string
-	problems  []string // server: a part of the message
+	problems  []string // Each entry has the form "server: part of the message".
 	missing   []string
 }
 
@@ -299,7 +299,7 @@ func manyServers(n int) string {
 	return strings.Join(all, ",")
 }
 
-func TestReplacement(t *testing.T) {
+func TestReplacementConfigPointsTheClientAtTheGateway(t *testing.T) {
 	cases := map[string]struct{ content, path, want string }{
 		"mcpServers": {
 			`{"mcpServers": {"B <1>": {"url": "https://b.example/mcp"}, "a": {"url": "https://a.example/mcp"}, "x": {"command": "y"}}}`, "", `{
@@ -386,7 +386,7 @@ func TestReplacement(t *testing.T) {
 
 var validName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,30}$`)
 
-func TestUniqueName(t *testing.T) {
+func TestUniqueNameNormalizesNamesAndNumbersDuplicates(t *testing.T) {
 	taken := map[string]bool{}
 	for _, c := range []struct{ server, want string }{
 		{"GitHub", "github"},

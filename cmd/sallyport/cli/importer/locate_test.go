@@ -8,7 +8,7 @@ import (
 	"testing/fstest"
 )
 
-func TestPlacesIncludeThoseOfWindows(t *testing.T) {
+func TestConfigLocationsIncludeWindowsPaths(t *testing.T) {
 	home := t.TempDir()
 	for _, name := range []string{"HOME", "USERPROFILE", "XDG_CONFIG_HOME", "APPDATA", "LOCALAPPDATA"} {
 		t.Setenv(name, home)

@@ -71,7 +71,8 @@ func TestServersThatNeedTheUsersMachineStayInTheClient(t *testing.T) {
 }
 
 func TestEntriesAreConvertedAndGrantedTheirPaths(t *testing.T) {
-	for entry, want := range map[string]string{ // the command, the variables, and the paths to read and to write
+	// Each expected value lists the command, the variables, and the readable and writable paths.
+	for entry, want := range map[string]string{
 		`"command": "npx.cmd", "args": ["-y", "x"]`:                        "[npx -y x] map[] [] []",
 		`"command": "cmd", "args": ["/c", "npx -y x"]`:                     "[npx -y x] map[] [] []",
 		`"command": "C:\\Program Files\\npx.cmd", "args": ["x"]`:           "[npx x] map[] [] []",
@@ -104,7 +105,7 @@ func TestEntriesAreConvertedAndGrantedTheirPaths(t *testing.T) {
 	}
 }
 
-func TestUnconfinedHostOnThisMachineTakesContainersAndLocalhost(t *testing.T) {
+func TestUnconfinedLocalHostAcceptsServersThatUseContainersOrLocalhost(t *testing.T) {
 	for args, want := range map[string]int{
 		`"-v", "volume:/data", "image", "/data", "http://localhost:80"`: 1,
 		`"-v", "ROOT/home:/data", "image"`:                              0,

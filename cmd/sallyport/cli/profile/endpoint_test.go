@@ -20,7 +20,7 @@ func TestTokensAreStoredPerURLAndAgent(t *testing.T) {
 	}
 	type look struct{ path, agent, preferred, want, wantErr string }
 	cases := map[string]struct {
-		earlier bool // there is a token that an earlier version has kept
+		earlier bool // earlier is set if the profile has a token that an earlier version stored.
 		saves   []save
 		looks   []look
 	}{
@@ -99,7 +99,7 @@ func TestTokensAreStoredPerURLAndAgent(t *testing.T) {
 	}
 }
 
-// keepAsEarlier leaves a profile as versions did that kept one token for a node.
+// keepAsEarlier stores a token in the format of earlier versions, which kept one token per node.
 func keepAsEarlier(t *testing.T, dir string, ring *memoryRing, token crypto.Secret) {
 	t.Helper()
 	place := inKeyring
@@ -118,7 +118,7 @@ func keepAsEarlier(t *testing.T, dir string, ring *memoryRing, token crypto.Secr
 	}
 }
 
-func TestKeptReturnsTheDefaultAgentsToken(t *testing.T) {
+func TestStoredTokenLookupReturnsTheDefaultAgentsToken(t *testing.T) {
 	p := mustLoad(t, t.TempDir(), environment{"SALLYPORT_TOKEN": "another"}, workingRing())
 	token := newToken(t, crypto.GatewayToken)
 	if _, err := p.SaveToken(node+"/mcp/x", "a", token, false); err != nil {

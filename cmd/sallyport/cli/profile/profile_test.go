@@ -135,7 +135,7 @@ func TestSavedTokensAreResolved(t *testing.T) {
 	}
 }
 
-// checkNoSecret looks for tokens where none may be, and for files that others could read.
+// checkNoSecret fails the test if a token is in a file that must not contain it, or if other users can read a file.
 func checkNoSecret(t *testing.T, dir string, anywhere bool, tokens ...crypto.Secret) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
@@ -165,7 +165,7 @@ func checkNoSecret(t *testing.T, dir string, anywhere bool, tokens ...crypto.Sec
 	}
 }
 
-func TestKeyringReplacesFile(t *testing.T) {
+func TestTokenSavedInTheKeyringReplacesTheTokenFile(t *testing.T) {
 	dir := t.TempDir()
 	old, renewed := newToken(t, crypto.GatewayToken), newToken(t, crypto.GatewayToken)
 	p := mustLoad(t, dir, nil, brokenRing())
@@ -183,7 +183,7 @@ func TestKeyringReplacesFile(t *testing.T) {
 	checkNoSecret(t, dir, true, old, renewed)
 }
 
-func TestResolve(t *testing.T) {
+func TestResolveSelectsTheAddressAndTokenOrExplainsTheError(t *testing.T) {
 	gateway, admin := newToken(t, crypto.GatewayToken), newToken(t, crypto.AdminToken)
 	cut := crypto.SecretString(strings.TrimSuffix(gateway.ExposeString(), gateway.ExposeString()[40:]))
 	cases := map[string]struct {
@@ -319,7 +319,7 @@ func TestSavedCAIsTrusted(t *testing.T) {
 
 func TestInsecureFilePermissionsAreRefused(t *testing.T) {
 	if runtime.GOOS == "windows" {
-		return // mode bits say nothing there
+		return // Windows does not use Unix permission bits.
 	}
 	dir := t.TempDir()
 	p := mustLoad(t, dir, nil, brokenRing())
@@ -366,7 +366,7 @@ func TestInsecureFilePermissionsAreRefused(t *testing.T) {
 	}
 }
 
-func TestOrigin(t *testing.T) {
+func TestOriginNormalizesURLsAndRejectsInvalidOnes(t *testing.T) {
 	cases := map[string]string{
 		"https://Gateway.Example/mcp/x?y=z": "https://gateway.example",
 		"https://gateway.example:443":       "https://gateway.example",
@@ -393,7 +393,7 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-func TestFileStemsDiffer(t *testing.T) {
+func TestDifferentOriginsGetDistinctPortableFileNames(t *testing.T) {
 	seen := map[string]string{}
 	for _, origin := range []string{
 		"https://a", "http://a", "https://a:1", "https://a_1", "https://a_3a1", "https://a-1", "https://a.1",
@@ -471,7 +471,7 @@ func TestLoadUsesConfigDir(t *testing.T) {
 	}
 }
 
-func TestReadToken(t *testing.T) {
+func TestReadTokenStripsQuotesWhitespaceAndVariableAssignments(t *testing.T) {
 	for text, want := range map[string]string{
 		"spt_a.b\n": "spt_a.b", `"spt_a"`: "spt_a", "'spt_a'\r\n": "spt_a", "TOKEN=spt_a": "spt_a", `export SALLYPORT_TOKEN="spt_a"`: "spt_a",
 		"eyJh.eyJi.c-_": "eyJh.eyJi.c-_", "b3BhcXVl==": "b3BhcXVl==", "b3BhcXVl=": "b3BhcXVl=", "": "", " \n": "",

@@ -26,7 +26,7 @@ func awaitPaste(t *testing.T, paste *Paste) (string, error) {
 	return awaitCode(ctx, unreachable{}, paste, "ours", "gateway")
 }
 
-func TestWrongPasteGetsAnotherTry(t *testing.T) {
+func TestInvalidPastedURLPromptsAgain(t *testing.T) {
 	for name, test := range map[string]struct{ line, want string }{
 		"only the code":      {"secret", "not the last page's address"},
 		"a very long line":   {strings.Repeat("secret", maxPaste), "not the last page's address"},
@@ -53,7 +53,7 @@ func TestWrongPasteGetsAnotherTry(t *testing.T) {
 	}
 }
 
-func TestPasteMayBeUntidy(t *testing.T) {
+func TestPastedURLToleratesQuotesWhitespaceAndAMissingScheme(t *testing.T) {
 	for _, line := range []string{lastPage, " '" + lastPage + "' \r\n", lastPage + "#\n", strings.TrimPrefix(lastPage, "http://")} {
 		if code, err := awaitPaste(t, NewPaste(strings.NewReader(line), t.Fatalf)); code != "secret" {
 			t.Errorf("code in %q = %q (err %v), want secret", line, code, err)
@@ -61,14 +61,14 @@ func TestPasteMayBeUntidy(t *testing.T) {
 	}
 }
 
-func TestPastedRefusalEndsTheSignIn(t *testing.T) {
+func TestPastedErrorRedirectFailsTheSignIn(t *testing.T) {
 	in := strings.NewReader("/callback?error=access_denied&iss=gateway&state=ours\n")
 	if _, err := awaitPaste(t, NewPaste(in, t.Fatalf)); err == nil || !strings.Contains(err.Error(), "access_denied") {
 		t.Errorf("error = %v, want the refusal", err)
 	}
 }
 
-func TestClosedInputKeepsWaiting(t *testing.T) {
+func TestSignInKeepsWaitingAfterStdinCloses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		if _, err := awaitPaste(t, NewPaste(strings.NewReader(""), t.Fatalf)); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("error = %v, want a wait until the deadline", err)
@@ -80,7 +80,7 @@ func TestEarlierSignInDoesNotTakeTheNextPaste(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, keyboard := io.Pipe()
 		paste := NewPaste(in, t.Fatalf)
-		_, _ = awaitPaste(t, paste) // it ends while its read is in progress
+		_, _ = awaitPaste(t, paste) // The first sign-in gives up while its read is still in progress.
 		go fmt.Fprintln(keyboard, lastPage)
 		if code, err := awaitPaste(t, paste); code != "secret" {
 			t.Errorf("code of the second sign-in = %q (err %v), want secret", code, err)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestInputOfAScriptIsLeftAlone(t *testing.T) {
+func TestSignInDoesNotConsumeAScriptsStdin(t *testing.T) {
 	in, script, err := os.Pipe()
 	if err != nil {
 		t.Fatal(err)

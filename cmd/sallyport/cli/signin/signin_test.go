@@ -24,12 +24,12 @@ type gateway struct {
 	t         *testing.T
 	resource  map[string]any
 	server    map[string]any
-	own       bool       // it vouches for the command
-	answer    url.Values // what the browser brings back, besides the state
-	token     string     // the answer of the token endpoint, with status
+	own       bool       // own is set if the gateway provides a client id for the command.
+	answer    url.Values // answer has the parameters of the redirect, besides the state.
+	token     string     // token is the body of the token endpoint's response.
 	status    int
 	challenge string
-	asked     url.Values // of the token endpoint
+	asked     url.Values // asked is the form that the token endpoint received.
 }
 
 func newGateway(t *testing.T) *gateway {
@@ -113,7 +113,7 @@ func (g *gateway) signIn() (Session, error) {
 	return server.SignIn(ctx, nil, func(address string) { go g.browse(address) })
 }
 
-func TestSignIn(t *testing.T) {
+func TestSignInExchangesTheCodeForTokensWithPKCE(t *testing.T) {
 	g := newGateway(t)
 	for client, own := range map[string]bool{"client_1": false, g.URL + "/oauth/clients/connect": true} {
 		g.own = own
@@ -168,7 +168,7 @@ func TestSignInFailsOnInvalidOrRefusingServers(t *testing.T) {
 	}
 }
 
-func TestRenew(t *testing.T) {
+func TestRenewRefreshesAnExpiredSessionAndReportsFailures(t *testing.T) {
 	g := newGateway(t)
 	old := Session{
 		TokenURL: g.URL + "/token", ClientID: "c", Expires: time.Now(),
@@ -197,7 +197,7 @@ func TestRenew(t *testing.T) {
 	}
 }
 
-func TestPack(t *testing.T) {
+func TestSessionRoundTripsThroughPackAndUnpack(t *testing.T) {
 	s := Session{
 		TokenURL: "https://a/token", ClientID: "c", Expires: time.Unix(1e9, 0).UTC(),
 		Access: crypto.SecretString("a"), Refresh: crypto.SecretString("r"),

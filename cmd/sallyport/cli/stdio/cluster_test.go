@@ -25,15 +25,15 @@ import (
 
 const testCluster = "test"
 
-// fakeCluster is nodes on loopback, each behind a path of its own.
+// fakeCluster is a set of fake nodes on loopback, each behind its own simulated network path.
 type fakeCluster struct {
 	t            *testing.T
 	authority    *crypto.Authority
 	network      *transport.Client
 	sessions     atomic.Int32
-	silenceLimit time.Duration // of the relays that connect starts
-	probeTimeout time.Duration // likewise
-	pings        atomic.Int32  // how often the relays have pinged a node
+	silenceLimit time.Duration // silenceLimit configures the relays that connect starts.
+	probeTimeout time.Duration // probeTimeout configures the same relays.
+	pings        atomic.Int32  // pings counts the pings that the relays have sent.
 }
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -64,17 +64,17 @@ type fakeNode struct {
 	path    *netPath
 	seen    *journal
 	unready atomic.Bool
-	tools   chan string   // results that the tools wait for
-	events  chan string   // for the GET stream or a subscription
-	ends    chan struct{} // ends a subscription in good order
+	tools   chan string   // tools delivers the results for which tool calls wait.
+	events  chan string   // events are sent on the GET stream or a subscription.
+	ends    chan struct{} // A value on ends closes a subscription gracefully.
 
 	mu        sync.Mutex
 	nodes     []nodeRecord
-	authority string // the CA that the node reports
+	authority string // authority is the CA that the node reports.
 	asServe   *server
 }
 
-// server is a process of a node.
+// server represents one running process of a fake node.
 type server struct {
 	*transport.Server
 	served chan error
@@ -137,7 +137,7 @@ func (n *fakeNode) answersOverHTTP3() bool {
 
 func (n *fakeNode) origin() string { return "https://" + n.path.address }
 
-// given is the node as a user names it.
+// given returns the node as a user would configure it for the relay.
 func (n *fakeNode) given() Node {
 	return Node{URL: n.origin() + "/mcp/u", Token: crypto.SecretString(canary), Transport: pingCounter{n.cluster.network, &n.cluster.pings}}
 }
@@ -269,7 +269,7 @@ func (n *fakeNode) stream(w http.ResponseWriter, r *http.Request, m message) {
 	}
 }
 
-// trusting lets the relay learn from the nodes.
+// trusting makes the nodes in list trust the cluster's CA, so that the relay can discover other nodes through them.
 func (c *fakeCluster) trusting(list ...Node) []Node {
 	for i := range list {
 		list[i].Discovery = &Discovery{CA: c.authority.CertPEM()}
@@ -279,11 +279,11 @@ func (c *fakeCluster) trusting(list ...Node) []Node {
 
 func (c *fakeCluster) connect(list ...Node) *client {
 	c.t.Helper()
-	return talk(c.t, startRelayWith(c.t, Config{Nodes: list, silenceLimit: c.silenceLimit, probeTimeout: c.probeTimeout}))
+	return newLineClient(c.t, startRelayWith(c.t, Config{Nodes: list, silenceLimit: c.silenceLimit, probeTimeout: c.probeTimeout}))
 }
 
-// logged waits for a line of the relay's log.
-func (c *client) logged(part string) {
+// waitForLog waits for a line of the relay's log.
+func (c *client) waitForLog(part string) {
 	c.t.Helper()
 	waitUntil(c.t, fmt.Sprintf("%q on stderr", part), func() bool { return strings.Contains(c.logs.String(), part) })
 }
@@ -299,8 +299,8 @@ func waitUntil(t *testing.T, what string, isReached func() bool) {
 	}
 }
 
-// sawNothing fails if the node got anything but questions about its health.
-func (n *fakeNode) sawNothing() {
+// expectNoRequests fails the test if the node received any request other than a health check.
+func (n *fakeNode) expectNoRequests() {
 	n.cluster.t.Helper()
 	if all := n.seen.all(); len(all) > 0 {
 		n.cluster.t.Errorf("%s saw %q, want nothing", n.name, all)

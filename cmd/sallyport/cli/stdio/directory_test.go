@@ -20,7 +20,7 @@ import (
 // fakeInternet answers health checks and requests for the node list in virtual time.
 type fakeInternet struct {
 	mu       sync.Mutex
-	lists    map[string]nodeList // by host; "" is the list of all other hosts
+	lists    map[string]nodeList // lists maps a host to its node list. The key "" is the default.
 	down     map[string]bool
 	measured map[string]bool
 	cache    []byte

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-// believer verifies every record, except for those of the node "liar".
+// believer accepts every node record as valid, except those of the node "liar".
 type believer struct{}
 
 func (believer) VerifyDescriptor(d crypto.Descriptor, _ []byte) error {
@@ -132,7 +132,7 @@ func urlsOf(count int) (urls []string) {
 	return urls
 }
 
-// TestUnlistedNodeStaysWhileInUse keeps the node that the list lost while it is used.
+// A node that disappears from the cluster's list must be kept for as long as the relay uses it.
 func TestUnlistedNodeStaysWhileInUse(t *testing.T) {
 	n := oneNode(t)
 	n.merge(n.list[0], nodeList{Items: many(2)})
@@ -146,7 +146,7 @@ func TestUnlistedNodeStaysWhileInUse(t *testing.T) {
 	}
 }
 
-func TestParseNodeList(t *testing.T) {
+func TestParseNodeListRejectsInvalidAndOversizedLists(t *testing.T) {
 	tooMany, err := json.Marshal(nodeList{Items: many(maxNodes + 1)})
 	if err != nil {
 		t.Fatal(err)
@@ -194,8 +194,8 @@ func FuzzNodeList(f *testing.F) {
 	})
 }
 
-// TestListIsBounded has a node that sends a list without an end.
-func TestListIsBounded(t *testing.T) {
+// The node responds with an endless body.
+func TestOversizedNodeListIsRejected(t *testing.T) {
 	n := oneNode(t)
 	n.list[0].Transport = endless{}
 	if _, err := n.discoverFrom(context.Background(), n.list[0]); err == nil || !strings.Contains(err.Error(), "longer than") {
@@ -217,7 +217,7 @@ func TestTrustVerifiesOnlyWithClusterCAs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// A certificate of an authority that is none of a cluster.
+	// This certificate is not a cluster's CA certificate.
 	leaf, err := authority.IssueServer([]string{"a.example"}, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)

@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// deadline allows a busy machine time for a step that should take less than a second. Without the watch, the step would take 30 s.
+// deadline allows a busy machine time for a step that should take less than a second. If the relay did not monitor its node, the step
+// would take 30 s.
 const deadline = 10 * time.Second
 
-// eras are the ways to make the same request.
+// eras has a request builder for each protocol era.
 var eras = map[string]func(id, method, params string) string{
 	"legacy": func(id, method, params string) string {
 		return fmt.Sprintf(`{"jsonrpc":"2.0","id":%s,"method":%q,"params":{%s}}`, id, method, strings.TrimPrefix(params, ","))
@@ -20,15 +21,15 @@ var eras = map[string]func(id, method, params string) string{
 	"modern": modern,
 }
 
-// pair is a node that will be used and one that can take over.
+// pair starts two nodes: the relay will choose the first, and can fail over to the second.
 func (c *fakeCluster) pair(noUDP bool) (first, second *fakeNode) {
 	c.t.Helper()
 	first, second = c.nodeOn("first", 0, noUDP), c.nodeOn("second", 20*time.Millisecond, noUDP)
-	second.unready.Store(true) // while the choice is made, which should not depend on how busy the machine is
+	second.unready.Store(true) // The second node starts unready, so that the relay's choice does not depend on timing.
 	return first, second
 }
 
-// use returns when the first of a pair is in use.
+// use starts a relay, and waits until it has chosen the first node.
 func (c *fakeCluster) use(list ...*fakeNode) *client {
 	c.t.Helper()
 	var given []Node
@@ -79,7 +80,7 @@ func TestFailoverRetriesOnlyIdempotentCalls_Long(t *testing.T) {
 			for way, noUDP := range map[string]bool{"HTTP3": false, "HTTP2": true} {
 				t.Run(name+" "+era+" "+way, func(t *testing.T) {
 					c := newCluster(t)
-					if name == "vanished" { // a closed port must end the calls at any silenceLimit
+					if name == "vanished" { // Only a silent node needs silenceLimit: a closed port must fail the calls by itself.
 						c.silenceLimit = callSilence
 					}
 					first, second := c.pair(noUDP)
@@ -155,8 +156,8 @@ func TestRunningCallsWaitForAPausedNodeWhileOthersMove(t *testing.T) {
 	}
 }
 
-// TestFailoverWhenNodeDiesWhileDialling has a call that writes, but that cannot have got to the node.
-func TestFailoverWhenNodeDiesWhileDialling(t *testing.T) {
+// The call is not idempotent, but the relay may send it elsewhere because it cannot have reached the first node.
+func TestCallFailsOverIfTheNodeDiesWhileDialling(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	first, second := c.pair(false)
@@ -170,7 +171,7 @@ func TestFailoverWhenNodeDiesWhileDialling(t *testing.T) {
 }
 
 // No node responds for a while, so the relay has no reason to blame the node in use.
-func TestLocalNetworkOutageKeepsCalls(t *testing.T) {
+func TestCallsSurviveALocalNetworkOutage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	first, second := c.pair(false)
@@ -179,7 +180,7 @@ func TestLocalNetworkOutageKeepsCalls(t *testing.T) {
 	first.seen.waitFor(t, "HTTP/3.0 POST tools/call write")
 	first.path.setSilent(true)
 	second.path.setSilent(true)
-	client.logged("no node answers")
+	client.waitForLog("no node answers")
 	first.path.setSilent(false)
 	second.path.setSilent(false)
 	first.tools <- "late"
@@ -199,7 +200,7 @@ func TestRestartedNodeIsReconnected(t *testing.T) {
 	only.seen.waitFor(t, "HTTP/3.0 POST tools/call write")
 	next := c.node("next", 0)
 	next.tools <- "done"
-	only.path.lead(next.path.target)
+	only.path.redirectTo(next.path.target)
 	lines := client.answers(2)
 	if want := `{"jsonrpc":"2.0","id":1,"result":{"by":"next","session":"","is":"done"}}`; lines[0] != want {
 		t.Errorf("response to the reading call = %s, want %s", lines[0], want)
@@ -210,8 +211,7 @@ func TestRestartedNodeIsReconnected(t *testing.T) {
 	client.end()
 }
 
-// A node stops in good order while a slow call is in flight: it may finish, and the others go
-// elsewhere.
+// A node shuts down gracefully during a slow call. That call may finish, and new calls go to another node.
 func TestDrainingNodeHandsOverToAnother_Long(t *testing.T) {
 	t.Parallel()
 	for way, noUDP := range map[string]bool{"HTTP3": false, "HTTP2": true} {
@@ -223,14 +223,14 @@ func TestDrainingNodeHandsOverToAnother_Long(t *testing.T) {
 			client.send(eras["legacy"]("1", "tools/call", `,"name":"write"`))
 			first.seen.waitFor(t, map[bool]string{false: "HTTP/3.0", true: "HTTP/2.0"}[noUDP]+" POST tools/call write session-1")
 			first.unready.Store(true)
-			first.ends <- struct{}{} // the GET stream
+			first.ends <- struct{}{} // This closes the GET stream.
 			stopped := make(chan error, 1)
 			go func() {
 				ctx, cancel := context.WithTimeout(context.Background(), testTime)
 				defer cancel()
 				stopped <- first.asServe.Shutdown(ctx)
 			}()
-			for i := range 5 { // some before it is noticed, some after
+			for i := range 5 { // Some requests are sent before the relay notices the shutdown, and some after.
 				client.send(eras["legacy"](fmt.Sprint(i+2), "ping", ""))
 				if line := client.next(); strings.Contains(line, "error") {
 					t.Errorf("ping = %s, want a result", line)
@@ -251,7 +251,7 @@ func TestDrainingNodeHandsOverToAnother_Long(t *testing.T) {
 	}
 }
 
-func TestStreamMovesToAnotherNodeWithoutTheDelayOfAStoppingOne(t *testing.T) {
+func TestStreamMovesToAnotherNodeWithoutWaitingForTheRetryDelay(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	c.probeTimeout = testTime
@@ -309,7 +309,7 @@ func TestStreamsReopenOnAnotherNode_Long(t *testing.T) {
 				`"params":{"_meta":{"io.modelcontextprotocol/subscriptionId":"s"},"uri":"a:b"}}`)
 			second.events <- "data: {\"jsonrpc\":\"2.0\",\"method\":\"notifications/x\"}\n\n"
 			client.expect(`{"jsonrpc":"2.0","method":"notifications/x"}`)
-			// A subscription that the upstream ends is over, though.
+			// A subscription that the upstream itself completes is not reopened.
 			second.ends <- struct{}{}
 			client.expect(`{"jsonrpc":"2.0","id":"s","result":{"resultType":"complete"}}`)
 			client.end()
@@ -317,8 +317,8 @@ func TestStreamsReopenOnAnotherNode_Long(t *testing.T) {
 	}
 }
 
-// TestNewNodeTakesOver has a node that joins while the relay runs, and is the only one in the end.
-func TestNewNodeTakesOver(t *testing.T) {
+// The second node joins while the relay runs, and is later the only node left.
+func TestRelayFailsOverToANodeThatJoinedLater(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	first, second := c.node("first", 0), c.node("second", 0)
@@ -327,9 +327,9 @@ func TestNewNodeTakesOver(t *testing.T) {
 	client.initialize()
 	first.seen.waitFor(t, "HTTP/3.0 GET session-1")
 	first.lists(first.record(1), second.record(2))
-	client.send(`{"jsonrpc":"2.0","id":1,"method":"stale"}`) // a reason to look around
+	client.send(`{"jsonrpc":"2.0","id":1,"method":"stale"}`) // The response to this request makes the relay look for other nodes.
 	client.next()
-	client.logged("discovered a node")
+	client.waitForLog("discovered a node")
 	first.path.kill()
 	client.send(`{"jsonrpc":"2.0","id":2,"method":"ping"}`)
 	client.expect(`{"jsonrpc":"2.0","id":2,"result":"second"}`)

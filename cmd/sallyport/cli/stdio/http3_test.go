@@ -32,7 +32,7 @@ func TestRelayWorksOverHTTP3(t *testing.T) {
 			defer cancel()
 			var mu sync.Mutex
 			seen := map[string]bool{}
-			server := everything()
+			server := newFullServer()
 			handler := sdkHandler(t, server, &c.options)
 			node, roots := listen(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				mu.Lock()
@@ -59,8 +59,8 @@ func TestRelayWorksOverHTTP3(t *testing.T) {
 					t.Fatalf("CallTool(%s) = %+v, %v; want success", params.Name, result, err)
 				}
 			}
-			growUntilHeard(ctx, t, session, &changed)
-			relay.closedBy(t, session)
+			changeToolsUntilNotified(ctx, t, session, &changed)
+			relay.closeSessionAndWait(t, session)
 			want := map[string]bool{"POST HTTP/3.0": true}
 			if c.version < "2026-07-28" {
 				want["GET HTTP/3.0"], want["DELETE HTTP/3.0"] = true, true
@@ -110,7 +110,7 @@ func listen(t *testing.T, handler http.Handler) (address string, roots *x509.Cer
 // The first node is down. The transport tries UDP and TCP before the relay turns to the second.
 func TestHTTP3RelayFailsOverToTheNextNode(t *testing.T) {
 	node, roots := listen(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if healthy(w, r) {
+		if serveNonMCP(w, r) {
 			return
 		}
 		body, err := io.ReadAll(r.Body)
@@ -126,7 +126,7 @@ func TestHTTP3RelayFailsOverToTheNextNode(t *testing.T) {
 	quic := transport.NewClient(transport.ClientConfig{RootCAs: roots})
 	defer quic.Close()
 	gone := "https" + closedPort()[len("http"):]
-	client := talk(t, startNodes(t, Node{URL: gone, Transport: quic}, Node{URL: "https://" + node, Transport: quic}))
+	client := newLineClient(t, startNodes(t, Node{URL: gone, Transport: quic}, Node{URL: "https://" + node, Transport: quic}))
 	client.send(`{"jsonrpc":"2.0","id":1,"method":"ping"}`)
 	client.expect(`{"jsonrpc":"2.0","id":1,"result":"second"}`)
 	client.end()

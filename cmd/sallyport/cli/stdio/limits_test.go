@@ -23,7 +23,7 @@ import (
 
 // echo answers every request with its method.
 func echo(t *testing.T) *httptest.Server {
-	return scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+	return startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 		answerJSON(w, http.StatusOK, result(m, `"`+m.Method+`"`))
 	})
 }
@@ -108,7 +108,7 @@ func TestLinesAreForwardedUnchanged(t *testing.T) {
 
 func TestRequestsInFlightAreLimited(t *testing.T) {
 	release := make(chan struct{})
-	node := scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 		<-release
 		answerJSON(w, http.StatusOK, result(m, `{}`))
 	})
@@ -129,7 +129,7 @@ func TestRequestsInFlightAreLimited(t *testing.T) {
 
 func TestDuplicateIDIsRefused(t *testing.T) {
 	release := make(chan struct{})
-	node := scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 		<-release
 		answerJSON(w, http.StatusOK, result(m, `{}`))
 	})
@@ -142,7 +142,7 @@ func TestDuplicateIDIsRefused(t *testing.T) {
 	client.end()
 }
 
-func TestRunEndsWhenStdoutCloses(t *testing.T) {
+func TestRunReturnsWhenStdoutCloses(t *testing.T) {
 	client := connect(t, echo(t).URL)
 	if err := client.out.Close(); err != nil {
 		t.Fatal(err)
@@ -153,8 +153,8 @@ func TestRunEndsWhenStdoutCloses(t *testing.T) {
 	}
 }
 
-// The context ends, as it does on SIGTERM. Calls in flight are abandoned, but the session is not.
-func TestRunEndsWithItsContext(t *testing.T) {
+// The context is cancelled, as on SIGTERM. The relay abandons calls in flight, but still closes the session.
+func TestRunReturnsWhenItsContextIsCancelled(t *testing.T) {
 	seen := newJournal()
 	node := legacyNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		seen.add("%s %s", r.Method, m.Method)
@@ -200,7 +200,7 @@ func closedPort() string { return "http://" + testnode.FreeAddr() }
 
 func TestUnsentRequestGoesToNextNode(t *testing.T) {
 	second := echo(t)
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // takes connections and says nothing
+	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections but never responds.
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -218,7 +218,7 @@ func TestUnsentRequestGoesToNextNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			impatient := &http.Transport{TLSHandshakeTimeout: 200 * time.Millisecond}
 			defer impatient.CloseIdleConnections()
-			client := talk(t, startNodes(t, Node{URL: first, Transport: impatient}, Node{URL: second.URL, Transport: impatient}))
+			client := newLineClient(t, startNodes(t, Node{URL: first, Transport: impatient}, Node{URL: second.URL, Transport: impatient}))
 			for i := range 2 {
 				client.send(fmt.Sprintf(`{"jsonrpc":"2.0","id":%d,"method":"ping"}`, i))
 				client.expect(fmt.Sprintf(`{"jsonrpc":"2.0","id":%d,"result":"ping"}`, i))
@@ -231,12 +231,12 @@ func TestUnsentRequestGoesToNextNode(t *testing.T) {
 	}
 }
 
-// TestSentRequestIsNotRetried has a node that took the request and broke the connection: the other must not be
-// asked, and the node stays the one in use, since it is alive.
+// The node receives the request and then breaks the connection. The relay must not send the request to the other node, and must keep
+// using the first, which is still alive.
 func TestSentRequestIsNotRetried(t *testing.T) {
 	var first atomic.Pointer[string]
 	node := func(name string) string {
-		return scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+		return startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 			if first.CompareAndSwap(nil, &name) {
 				panic(http.ErrAbortHandler)
 			}

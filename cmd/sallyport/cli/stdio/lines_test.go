@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestLinesFromPowerShellAreMessages(t *testing.T) {
+func TestLinesWrittenByPowerShellAreParsedAsMessages(t *testing.T) {
 	var methods []string
 	const line = `{"jsonrpc":"2.0","id":1,"method":"ping"}` + "\r\n"
 	err := readLines(t.Context(), strings.NewReader("\ufeff"+line+line), func(line []byte, _ error) {

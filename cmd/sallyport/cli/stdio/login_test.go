@@ -13,7 +13,7 @@ import (
 )
 
 func TestRefusedTokenIsReplacedOnce(t *testing.T) {
-	node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		if r.Header.Get("Authorization") != "Bearer good" {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
@@ -21,9 +21,9 @@ func TestRefusedTokenIsReplacedOnce(t *testing.T) {
 		answerJSON(w, http.StatusOK, result(m, `{"protocolVersion":"2025-11-25"}`))
 	})
 	for name, test := range map[string]struct {
-		tokens []string // that are given, one after the other; then there is none
+		tokens []string // tokens are handed to the relay in order, until none is left.
 		want   string
-		asked  []string // by which refused tokens
+		asked  []string // asked lists the refused token that each request for a token should name.
 	}{
 		"good":          {[]string{"good"}, `"result"`, []string{""}},
 		"renewed":       {[]string{"old", "good"}, `"result"`, []string{"", "old"}},

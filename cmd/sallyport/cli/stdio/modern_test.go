@@ -30,7 +30,7 @@ func TestModernRequestsCarryMCPHeaders(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+			node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 				want := map[string]string{"Mcp-Protocol-Version": "2026-07-28", "Mcp-Method": c.method}
 				maps.Copy(want, c.want)
 				if got := mcpHeaders(r.Header); !maps.Equal(got, want) {
@@ -77,7 +77,7 @@ func TestToolArgumentsAreMirroredInHeaders(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+			node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 				if m.Method == "tools/list" {
 					answerJSON(w, http.StatusOK, result(m, `{"tools":[`+annotated+`]}`))
 					return
@@ -117,7 +117,7 @@ func TestInvalidToolsAreLeftOut(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			tool := `{"name":"t", "inputSchema":` + c.schema + `}`
 			const before, first, last = `{"ttlMs":5, "tools" : [`, `{"name":"a", "big":9007199254740993}`, `{"vendor":1.0,"name":"z"}`
-			node := scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+			node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 				answerJSON(w, http.StatusOK, result(m, before+first+`,`+tool+`,`+last+`] }`))
 			})
 			client := connect(t, node.URL)
@@ -135,10 +135,10 @@ func TestInvalidToolsAreLeftOut(t *testing.T) {
 	}
 }
 
-// TestHeaderMismatchRefetchesTools has a client that calls a tool without having listed the tools.
+// The client calls a tool without having listed the tools, so the relay does not yet know which headers to send.
 func TestHeaderMismatchRefetchesTools(t *testing.T) {
 	seen := newJournal()
-	node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		seen.add("%s %s", m.Method, r.Header.Get("Mcp-Param-Region"))
 		switch {
 		case m.Method == "tools/list" && m.Cursor == "":
@@ -175,7 +175,7 @@ func TestHeaderMismatchRefetchesTools(t *testing.T) {
 
 func TestModernCancellationClosesTheRequestStream(t *testing.T) {
 	seen := newJournal()
-	node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		seen.add("begin %s", m.Method)
 		if m.Method == "ping" {
 			answerJSON(w, http.StatusOK, result(m, `{}`))
@@ -203,9 +203,9 @@ func TestModernCancellationClosesTheRequestStream(t *testing.T) {
 	}
 }
 
-func TestSubscriptionEndsWithStdin(t *testing.T) {
+func TestSubscriptionIsClosedWhenStdinCloses(t *testing.T) {
 	ended := make(chan struct{})
-	node := scripted(t, func(w http.ResponseWriter, r *http.Request, _ message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, _ message) {
 		answerStream(w, "data: {\"jsonrpc\":\"2.0\",\"method\":\"notifications/subscriptions/acknowledged\"}\n\n")
 		<-r.Context().Done()
 		close(ended)

@@ -26,8 +26,8 @@ func TestNearestNodeIsUsed(t *testing.T) {
 			client.send(`{"jsonrpc":"2.0","id":1,"method":"ping"}`)
 			client.expect(`{"jsonrpc":"2.0","id":1,"result":"near"}`)
 			client.end()
-			far.sawNothing()
-			middle.sawNothing()
+			far.expectNoRequests()
+			middle.expectNoRequests()
 		})
 	}
 }
@@ -41,10 +41,10 @@ func TestNodesAreDiscovered(t *testing.T) {
 	client.initialize()
 	near.seen.waitFor(t, "HTTP/3.0 POST initialize")
 	client.end()
-	given.sawNothing()
+	given.expectNoRequests()
 }
 
-// TestForgedNodesAreIgnored has a node that tries to lead its clients, and their tokens, elsewhere.
+// A malicious node lists forged records to send clients, and their tokens, to another server.
 func TestForgedNodesAreIgnored(t *testing.T) {
 	c := newCluster(t)
 	given, evil := c.node("given", 50*time.Millisecond), c.node("evil", 0)
@@ -60,7 +60,7 @@ func TestForgedNodesAreIgnored(t *testing.T) {
 	client.initialize()
 	given.seen.waitFor(t, "HTTP/3.0 POST initialize")
 	client.end()
-	evil.sawNothing()
+	evil.expectNoRequests()
 	if logs := client.logs.String(); strings.Count(logs, "ignoring an invalid entry") != 1 {
 		t.Errorf("stderr: %s\nwant one warning", logs)
 	}
@@ -73,12 +73,11 @@ func TestUnreadyNodeIsNotPreferred(t *testing.T) {
 	client := c.connect(near.given(), far.given())
 	client.initialize()
 	client.end()
-	near.sawNothing()
+	near.expectNoRequests()
 	far.seen.waitFor(t, "HTTP/3.0 POST initialize")
 }
 
-// TestSwitchesOnlyToClearlyBetterNode looks at when the node in use is left.
-func TestSwitchesOnlyToClearlyBetterNode(t *testing.T) {
+func TestRelaySwitchesOnlyToAClearlyBetterNode(t *testing.T) {
 	ms := time.Millisecond
 	cases := map[string]struct {
 		current, other condition
@@ -141,7 +140,7 @@ func TestCurrentNodeIsTriedFirstAndDeadNodesLast(t *testing.T) {
 // A dead connection must not get the next call, but stays open while a call is in flight on it.
 func TestDeadConnectionIsClosed(t *testing.T) {
 	n := twoNodes(t)
-	n.ctx = t.Context() // the one of n has ended
+	n.ctx = t.Context() // The original context of n is already cancelled.
 	one, dead := n.list[0], &deadConnection{}
 	one.Transport = dead
 	if n.measure(t.Context(), one) || one.condition != unreachable || dead.closed != 1 {

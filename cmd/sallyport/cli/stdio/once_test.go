@@ -65,7 +65,7 @@ func TestCallThatMayHaveRunIsSentOnceAndSaysSo(t *testing.T) {
 				_, _ = io.WriteString(body, c.body)
 			})
 			login := func(context.Context, crypto.Secret) (crypto.Secret, error) { return crypto.SecretString(canary), nil }
-			client := talk(t, startNodes(t, Node{URL: node.URL, Transport: node.Client().Transport, Login: login}))
+			client := newLineClient(t, startNodes(t, Node{URL: node.URL, Transport: node.Client().Transport, Login: login}))
 			client.initialize()
 			client.send(`{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"pay"}}`)
 			_, text := client.failure("1")

@@ -9,29 +9,29 @@ import (
 	"time"
 )
 
-// netPath is the network between the relay and a node: it forwards UDP and TCP of one address, with a
-// delay, until it falls silent or is gone.
+// netPath simulates the network between the relay and a node. It forwards UDP and TCP with a delay, and a test can make it drop all
+// packets or close its ports.
 type netPath struct {
 	t       *testing.T
 	address string
-	delay   time.Duration // each way
+	delay   time.Duration // delay applies in each direction.
 	noUDP   bool
 	udp     *net.UDPConn
 	tcp     *net.TCPListener
 	running sync.WaitGroup
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // mu protects the fields below.
 	target string
 	silent bool
 	closed bool
-	backs  map[string]*net.UDPConn // by client
+	backs  map[string]*net.UDPConn // backs maps each client to its socket towards the server.
 	conns  map[*net.TCPConn]struct{}
 }
 
 func startPath(t *testing.T, target string, delay time.Duration, noUDP bool) *netPath {
 	t.Helper()
 	p := &netPath{t: t, target: target, delay: delay, noUDP: noUDP, backs: map[string]*net.UDPConn{}, conns: map[*net.TCPConn]struct{}{}}
-	for p.tcp == nil { // until a port is free for both
+	for p.tcp == nil { // Retry until a port is free for both UDP and TCP.
 		udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
 			t.Fatal(err)
@@ -52,15 +52,15 @@ func startPath(t *testing.T, target string, delay time.Duration, noUDP bool) *ne
 	return p
 }
 
-// setSilent makes packets vanish, as when the host lost its network, or come through again.
+// setSilent starts or stops dropping all packets, which simulates a host that has lost its network.
 func (p *netPath) setSilent(silent bool) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.silent = silent
 }
 
-// lead sends new clients, and the datagrams of old ones, to another server.
-func (p *netPath) lead(target string) {
+// redirectTo sends new clients, and the datagrams of old ones, to another server.
+func (p *netPath) redirectTo(target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.target = target
@@ -122,7 +122,7 @@ func (p *netPath) serveUDP() {
 	}
 }
 
-// back is the socket that the server sees instead of the client.
+// back returns the socket from which a client's datagrams are forwarded to the server.
 func (p *netPath) back(client *net.UDPAddr) *net.UDPConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -161,7 +161,7 @@ func (p *netPath) back(client *net.UDPAddr) *net.UDPConn {
 	return back
 }
 
-// delayed is packets on their way in one direction.
+// delayed queues the packets that are in flight in one direction.
 type delayed struct {
 	delay   time.Duration
 	packets chan delayedPacket

@@ -100,8 +100,9 @@ func (r *running) wait(t *testing.T) error {
 	}
 }
 
-// closedBy closes a client's session and waits for the relay. The SDK closes stdout first, which a late notification finds broken.
-func (r *running) closedBy(t *testing.T, session *mcp.ClientSession) {
+// closeSessionAndWait closes a client's session and waits for the relay.
+// The SDK closes stdout first, so writing a late notification may fail.
+func (r *running) closeSessionAndWait(t *testing.T, session *mcp.ClientSession) {
 	t.Helper()
 	if err := session.Close(); err != nil && !errors.Is(err, io.ErrClosedPipe) {
 		t.Errorf("close: %v", err)
@@ -116,8 +117,8 @@ type addArgs struct {
 	B int64 `json:"b"`
 }
 
-// everything is an MCP server with something of each kind.
-func everything() *mcp.Server {
+// newFullServer returns an MCP server with an example of each feature that the tests relay.
+func newFullServer() *mcp.Server {
 	server := mcp.NewServer(&mcp.Implementation{Name: "everything", Version: "1"}, nil)
 	mcp.AddTool(server, &mcp.Tool{Name: "add"}, func(
 		ctx context.Context, req *mcp.CallToolRequest, args addArgs,
@@ -149,11 +150,11 @@ func everything() *mcp.Server {
 	return server
 }
 
-// sdkHandler serves server. Sessions end with the test, also those whose DELETE a relay in a hurry has given up.
+// sdkHandler serves server over HTTP. It closes all sessions after the test, because an exiting relay may abandon its DELETE request.
 func sdkHandler(t *testing.T, server *mcp.Server, options *mcp.StreamableHTTPOptions) http.Handler {
 	t.Cleanup(func() {
 		for session := range server.Sessions() {
-			go session.Close() // which waits for its calls
+			go session.Close() // Close blocks until the session's calls finish.
 		}
 	})
 	return mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return server }, options)
@@ -194,7 +195,7 @@ func TestSDKClientWorksThroughTheRelay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), testTime)
 			defer cancel()
-			node := endpoint(t, everything(), &c.options)
+			node := endpoint(t, newFullServer(), &c.options)
 			relay := startRelay(t, node.URL)
 			progress := make(chan struct{}, 1)
 			client := mcp.NewClient(&mcp.Implementation{Name: "client", Version: "1"}, &mcp.ClientOptions{
@@ -214,7 +215,7 @@ func TestSDKClientWorksThroughTheRelay(t *testing.T) {
 				t.Fatalf("tools = %d, want 3", len(tools.Tools))
 			}
 			params := &mcp.CallToolParams{Name: "add", Arguments: addArgs{A: 40, B: 2}}
-			if !c.options.JSONResponse { // which leaves no room for notifications
+			if !c.options.JSONResponse { // A plain JSON response cannot carry notifications.
 				params.SetProgressToken("p1")
 			}
 			result, err := session.CallTool(ctx, params)
@@ -235,13 +236,14 @@ func TestSDKClientWorksThroughTheRelay(t *testing.T) {
 			if err == nil {
 				t.Error("calling an unknown tool succeeded")
 			}
-			relay.closedBy(t, session)
+			relay.closeSessionAndWait(t, session)
 		})
 	}
 }
 
-// growUntilHeard changes the server's tools until the client is notified. Clients open the stream for that beside their calls.
-func growUntilHeard(ctx context.Context, t *testing.T, session *mcp.ClientSession, heard *atomic.Bool) {
+// changeToolsUntilNotified changes the server's tools until the client is notified. One change could be missed, because the client
+// opens its notification stream concurrently.
+func changeToolsUntilNotified(ctx context.Context, t *testing.T, session *mcp.ClientSession, heard *atomic.Bool) {
 	t.Helper()
 	for tick := time.Tick(50 * time.Millisecond); !heard.Load(); <-tick {
 		if _, err := session.CallTool(ctx, &mcp.CallToolParams{Name: "grow"}); err != nil {
@@ -253,7 +255,7 @@ func growUntilHeard(ctx context.Context, t *testing.T, session *mcp.ClientSessio
 func TestServerRequestsReachTheClient(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTime)
 	defer cancel()
-	node := endpoint(t, everything(), nil)
+	node := endpoint(t, newFullServer(), nil)
 	relay := startRelay(t, node.URL)
 	var changed atomic.Bool
 	client := mcp.NewClient(&mcp.Implementation{Name: "client", Version: "1"}, &mcp.ClientOptions{
@@ -275,13 +277,13 @@ func TestServerRequestsReachTheClient(t *testing.T) {
 	if got := result.StructuredContent.(map[string]any)["name"]; got != "Ada" {
 		t.Errorf("name = %v, want Ada", got)
 	}
-	growUntilHeard(ctx, t, session, &changed)
+	changeToolsUntilNotified(ctx, t, session, &changed)
 }
 
 func TestModernSubscriptionDeliversToolListChanges(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTime)
 	defer cancel()
-	node := endpoint(t, everything(), &mcp.StreamableHTTPOptions{Stateless: true})
+	node := endpoint(t, newFullServer(), &mcp.StreamableHTTPOptions{Stateless: true})
 	relay := startRelay(t, node.URL)
 	var changed atomic.Bool
 	client := mcp.NewClient(&mcp.Implementation{Name: "client", Version: "1"}, &mcp.ClientOptions{
@@ -291,6 +293,6 @@ func TestModernSubscriptionDeliversToolListChanges(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	growUntilHeard(ctx, t, session, &changed)
-	relay.closedBy(t, session)
+	changeToolsUntilNotified(ctx, t, session, &changed)
+	relay.closeSessionAndWait(t, session)
 }

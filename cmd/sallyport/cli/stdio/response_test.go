@@ -24,9 +24,9 @@ func TestResponsesAreRelayedOrExplained(t *testing.T) {
 	const answer = `{"jsonrpc":"2.0","id":7,"result":{}}`
 	cases := map[string]struct {
 		answer func(http.ResponseWriter, *http.Request)
-		id     string // 7 if empty
+		id     string // id is the request's id, and defaults to 7.
 		lines  []string
-		code   int // of the error that follows the lines
+		code   int // code is that of the error expected after the lines.
 		part   string
 	}{
 		"JSON": {answer: ok(answer), lines: []string{answer}},
@@ -154,10 +154,10 @@ func TestResponsesAreRelayedOrExplained(t *testing.T) {
 			"modern": func(id string) string { return modern(id, "tools/list", "") },
 		} {
 			if era == "modern" && name == "stream with request" {
-				continue // TestModernStreamHasNoRequests
+				continue // TestServerRequestsOnAModernStreamAreNotRelayed covers this case.
 			}
 			t.Run(name+", "+era, func(t *testing.T) {
-				node := scripted(t, func(w http.ResponseWriter, r *http.Request, _ message) {
+				node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, _ message) {
 					if r.URL.Path != "/mcp/x" {
 						t.Errorf("a redirect was followed to %s", r.URL)
 					}
@@ -181,8 +181,8 @@ func TestResponsesAreRelayedOrExplained(t *testing.T) {
 	}
 }
 
-func TestModernStreamHasNoRequests(t *testing.T) {
-	node := scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+func TestServerRequestsOnAModernStreamAreNotRelayed(t *testing.T) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 		answerStream(w, "data: {\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"roots/list\"}\n\n", "data: "+result(m, "{}")+"\n\n")
 	})
 	client := connect(t, node.URL)
@@ -192,20 +192,20 @@ func TestModernStreamHasNoRequests(t *testing.T) {
 }
 
 func TestMissingTokenIsExplained(t *testing.T) {
-	node := scripted(t, func(w http.ResponseWriter, r *http.Request, _ message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, _ message) {
 		if r.Header.Get("Authorization") != "" {
 			t.Error("an Authorization header was sent although there is no token")
 		}
 		w.WriteHeader(http.StatusUnauthorized)
 	})
-	client := talk(t, startNodes(t, Node{URL: node.URL, Transport: http.DefaultTransport}))
+	client := newLineClient(t, startNodes(t, Node{URL: node.URL, Transport: http.DefaultTransport}))
 	client.send(`{"jsonrpc":"2.0","id":1,"method":"ping"}`)
 	client.expectFailure("1", codeToken, "requires a token, but none is configured")
 	client.end()
 }
 
 func TestFailedNotificationIsNotAnswered(t *testing.T) {
-	node := scripted(t, func(w http.ResponseWriter, _ *http.Request, _ message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, _ message) {
 		answerJSON(w, http.StatusBadRequest, `{"jsonrpc":"2.0","error":{"code":1,"message":"not that one"}}`)
 	})
 	client := connect(t, node.URL)

@@ -67,7 +67,7 @@ func TestRetriesAreLimited_Long(t *testing.T) {
 			}
 			t.Run(era+" "+method, func(t *testing.T) {
 				var asked atomic.Int32
-				node := scripted(t, func(http.ResponseWriter, *http.Request, message) {
+				node := startScriptedNode(t, func(http.ResponseWriter, *http.Request, message) {
 					asked.Add(1)
 					panic(http.ErrAbortHandler)
 				})
@@ -83,13 +83,13 @@ func TestRetriesAreLimited_Long(t *testing.T) {
 	}
 }
 
-// TestRetryAfterResponseHeadersArrived breaks the answer in its middle.
-func TestRetryAfterResponseHeadersArrived(t *testing.T) {
+// The connection breaks in the middle of the response.
+func TestRequestIsRetriedIfItsResponseBreaksAfterTheHeaders(t *testing.T) {
 	for _, content := range []string{"application/json", "text/event-stream"} {
 		for era, request := range eras {
 			t.Run(era+" "+content, func(t *testing.T) {
 				var asked atomic.Int32
-				node := scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+				node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 					if asked.Add(1) == 1 {
 						w.Header().Set("Content-Type", content)
 						_, _ = w.Write([]byte(`{"jsonrpc":`))

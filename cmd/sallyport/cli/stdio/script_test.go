@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// scripted is a node whose answers a test writes itself.
-func scripted(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, m message)) *httptest.Server {
+// startScriptedNode starts a fake node that passes each MCP request to answer.
+func startScriptedNode(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, m message)) *httptest.Server {
 	t.Helper()
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if healthy(w, r) {
+		if serveNonMCP(w, r) {
 			return
 		}
 		body, err := io.ReadAll(r.Body)
@@ -40,8 +40,8 @@ func scripted(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, 
 	return node
 }
 
-// healthy answers the requests that every node gets besides MCP.
-func healthy(w http.ResponseWriter, r *http.Request) bool {
+// serveNonMCP answers requests that are not MCP, such as health checks, and reports whether r was one.
+func serveNonMCP(w http.ResponseWriter, r *http.Request) bool {
 	switch r.URL.Path {
 	case "/healthz", "/readyz":
 		w.WriteHeader(http.StatusOK)
@@ -57,7 +57,7 @@ func healthy(w http.ResponseWriter, r *http.Request) bool {
 func legacyNode(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, m message)) *httptest.Server {
 	t.Helper()
 	var sessions atomic.Int32
-	return scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+	return startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		switch {
 		case m.Method == "initialize":
 			w.Header().Set("Mcp-Session-Id", fmt.Sprintf("session-%d", sessions.Add(1)))
@@ -87,11 +87,11 @@ func answerStream(w http.ResponseWriter, events ...string) {
 		_, _ = io.WriteString(w, event)
 	}
 	if err := http.NewResponseController(w).Flush(); err != nil {
-		return // the other side is gone
+		return // The relay has disconnected.
 	}
 }
 
-// client is the other end of a relay, line by line.
+// client writes lines to a relay's stdin and reads lines from its stdout.
 type client struct {
 	*running
 	t     *testing.T
@@ -100,10 +100,10 @@ type client struct {
 
 func connect(t *testing.T, urls ...string) *client {
 	t.Helper()
-	return talk(t, startRelay(t, urls...))
+	return newLineClient(t, startRelay(t, urls...))
 }
 
-func talk(t *testing.T, r *running) *client {
+func newLineClient(t *testing.T, r *running) *client {
 	t.Helper()
 	c := &client{running: r, t: t, lines: make(chan string, 1000)}
 	go func() {
@@ -132,7 +132,7 @@ func (c *client) send(line string) {
 	}
 }
 
-// next is the next line on stdout.
+// next returns the next line of the relay's stdout.
 func (c *client) next() string {
 	c.t.Helper()
 	select {
@@ -160,7 +160,7 @@ func (c *client) expect(want string) {
 	}
 }
 
-// failure is the next line, which must be an error response to id.
+// failure reads the next line, which must be an error response to id, and returns its code and message.
 func (c *client) failure(id string) (code int, text string) {
 	c.t.Helper()
 	line := c.next()
@@ -184,7 +184,7 @@ func (c *client) expectFailure(id string, code int, part string) {
 	}
 }
 
-// end closes stdin and waits; nothing may come on stdout any more.
+// end closes stdin and waits for the relay to exit. Any further output fails the test.
 func (c *client) end() {
 	c.t.Helper()
 	if err := c.in.Close(); err != nil {
@@ -209,7 +209,7 @@ func (c *client) initialize() {
 	c.send(`{"jsonrpc":"2.0","method":"notifications/initialized"}`)
 }
 
-// modern is a request of MCP 2026-07-28 with further members of params.
+// modern builds a request of MCP 2026-07-28, and appends params to the members of its params object.
 func modern(id, method, params string) string {
 	return fmt.Sprintf(`{"jsonrpc":"2.0","id":%s,"method":%q,"params":{"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28",`+
 		`"io.modelcontextprotocol/clientCapabilities":{}}%s}}`, id, method, params)

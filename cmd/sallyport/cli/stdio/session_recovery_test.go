@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Servers built on older SDKs do this.
+// Servers built on older SDKs report an unknown session with status 400 instead of 404.
 func TestSessionLossReportedAsStatus400IsRecovered(t *testing.T) {
 	const words = "Bad Request: No valid session ID provided"
 	refusal := func(id string) string {
@@ -18,8 +18,8 @@ func TestSessionLossReportedAsStatus400IsRecovered(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		method  string
-		refusal string // of the first request
-		knows   bool   // the session all the same
+		refusal string // refusal is the response to the first request.
+		knows   bool   // knows is set if the server still knows the session despite the refusal.
 		answers []string
 		seen    []string
 	}{

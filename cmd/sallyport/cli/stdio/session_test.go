@@ -35,7 +35,7 @@ func (j *journal) all() []string {
 	return slices.Clone(j.entries)
 }
 
-// waitFor returns when the entry is there.
+// waitFor blocks until the journal contains entry.
 func (j *journal) waitFor(t *testing.T, entry string) {
 	t.Helper()
 	deadline := time.After(testTime)
@@ -50,7 +50,7 @@ func (j *journal) waitFor(t *testing.T, entry string) {
 
 func TestLegacyRequestsCarrySessionAndVersionHeaders(t *testing.T) {
 	seen := newJournal()
-	node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		for name, want := range map[string]string{
 			"Authorization": "Bearer " + canary, "Mcp-Method": "", "Mcp-Name": "",
 		} {
@@ -95,8 +95,8 @@ func TestLegacyRequestsCarrySessionAndVersionHeaders(t *testing.T) {
 func TestMessagesWaitForTheHandshake(t *testing.T) {
 	var mu sync.Mutex
 	var order []string
-	node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
-		if r.Method != http.MethodGet { // the stream is opened beside the calls
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
+		if r.Method != http.MethodGet { // The GET stream opens concurrently with the calls, so its position varies.
 			mu.Lock()
 			order = append(order, r.Method+" "+m.Method)
 			mu.Unlock()
@@ -140,7 +140,7 @@ func TestMessagesWaitForTheHandshake(t *testing.T) {
 func TestRequestsRunConcurrently(t *testing.T) {
 	both := make(chan struct{}, 2)
 	release := make(chan struct{})
-	node := scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 		both <- struct{}{}
 		<-release
 		answerJSON(w, http.StatusOK, result(m, `{}`))
@@ -194,7 +194,7 @@ func TestLostSessionIsReplaced(t *testing.T) {
 		t.Errorf("responses = %q, want %q", got, want)
 	}
 	client.end()
-	// A GET that was given up may reach the node later still.
+	// The DELETE need not be the last request, because an abandoned GET may reach the node after it.
 	if all := seen.all(); !slices.Contains(all, "DELETE  session-2") {
 		t.Errorf("the node saw %q, want session-2 deleted at the end", all)
 	}
@@ -221,7 +221,7 @@ func TestFailedSessionReplacementIsReported(t *testing.T) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
 			var opened atomic.Int32
-			node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+			node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 				switch {
 				case m.Method == "initialize" && opened.Add(1) == 1:
 					w.Header().Set("Mcp-Session-Id", "session-1")
@@ -253,7 +253,7 @@ func TestInvalidSessionHeadersAreRefused(t *testing.T) {
 	}
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) {
-			node := scripted(t, func(w http.ResponseWriter, _ *http.Request, m message) {
+			node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 				w.Header().Set("Mcp-Session-Id", c.session)
 				answerJSON(w, 200, result(m, c.result))
 			})
@@ -364,7 +364,7 @@ func TestStreamOfRequestIsResumed(t *testing.T) {
 	t.Parallel()
 	seen := newJournal()
 	var polls atomic.Int32
-	node := scripted(t, func(w http.ResponseWriter, r *http.Request, m message) {
+	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		seen.add("%s %s after %q", r.Method, m.Method, r.Header.Get("Last-Event-ID"))
 		switch {
 		case r.Method == http.MethodPost:
@@ -386,12 +386,11 @@ func TestStreamOfRequestIsResumed(t *testing.T) {
 	}
 }
 
-// TestFailedResumeIsReported has streams that cannot be resumed: the request may have been carried
-// out, and must not look as if it was not.
+// If a stream cannot be resumed, the request may still have run, and the error must not suggest otherwise.
 func TestFailedResumeIsReported(t *testing.T) {
 	for name, status := range map[string]int{"session over": 404, "not resumable": 405, "token revoked": 401} {
 		t.Run(name, func(t *testing.T) {
-			node := scripted(t, func(w http.ResponseWriter, r *http.Request, _ message) {
+			node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, _ message) {
 				if r.Method == http.MethodPost {
 					answerStream(w, "id: p1\nretry: 1\ndata:\n\n")
 					return
@@ -417,7 +416,7 @@ func TestLegacyCancellationIsForwardedAsANotification(t *testing.T) {
 		case m.Method == "tools/call":
 			answerStream(w, ":\n\n")
 			select {
-			case <-cancelled: // and ends the stream without an answer
+			case <-cancelled: // The node closes the stream without a response.
 			case <-r.Context().Done():
 				t.Error("the relay closed the stream, which does not cancel a request in legacy MCP")
 			}

@@ -67,7 +67,7 @@ func TestSlowCallIsNotCancelled(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				first := &slowNode{name: "first", rtt: time.Millisecond, pingTime: pingTime}
 				second := &slowNode{name: "second", rtt: 50 * time.Millisecond}
-				client := talk(t, startNodes(t, first.given(), second.given()))
+				client := newLineClient(t, startNodes(t, first.given(), second.given()))
 				client.send(modern("1", "tools/call", `,"name":"write"`))
 				time.Sleep(slowCallTime)
 				client.expect(`{"jsonrpc":"2.0","id":1,"result":{"by":"first"}}`)

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestExplainRepliesToEveryRequest(t *testing.T) {
+func TestStartupErrorIsReturnedForEveryRequest(t *testing.T) {
 	in := strings.Join([]string{
 		`{"jsonrpc":"2.0","id":0,"method":"server/discover"}`, `not JSON`, `{"jsonrpc":"2.0","method":"notifications/initialized"}`,
 		`{"jsonrpc":"2.0","id":"a","method":"initialize","params":{}}`,

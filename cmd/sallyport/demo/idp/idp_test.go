@@ -192,7 +192,7 @@ func TestInvalidTokenRequestsAreRefused(t *testing.T) {
 	}
 }
 
-func TestPrivateKeyJWT(t *testing.T) {
+func TestClientCanAuthenticateWithPrivateKeyJWT(t *testing.T) {
 	key := newKey(t)
 	p := start(t, idp.Config{Clients: []idp.Client{{ID: "gateway", Key: key.Public()}, {ID: "other"}}})
 	good := func() jwt.Claims {
@@ -319,7 +319,7 @@ func TestContextCancellationStopsServing(t *testing.T) {
 		t.Fatal(err)
 	}
 	cancel()
-	p.Close() // returns when nothing is served any more
+	p.Close() // Close blocks until the server has stopped.
 	if resp, err := http.Get(p.Issuer() + "/oauth/jwks"); err == nil {
 		resp.Body.Close()
 		t.Error("the provider still responds after Close")

@@ -24,7 +24,7 @@ const callback = "https://127.0.0.1:1/callback"
 type people struct {
 	*idp.Provider
 	client   oauth2.Config
-	verifier string // of PKCE
+	verifier string // verifier is the PKCE code verifier.
 }
 
 func startPeople(t *testing.T) people {
@@ -46,7 +46,7 @@ func startPeople(t *testing.T) people {
 	}, oauth2.GenerateVerifier()}
 }
 
-// asking is the address of an authorization request, as good as it can be but for the edits.
+// asking returns the URL of a valid authorization request, with edits applied to its parameters.
 func (p people) asking(t *testing.T, edits url.Values) string {
 	t.Helper()
 	at, err := url.Parse(
@@ -84,7 +84,7 @@ func follow(t *testing.T, do func(*http.Client) (*http.Response, error)) (resp *
 
 var requestField = regexp.MustCompile(`name="request" value="([^"]+)"`)
 
-// form opens the page and returns the id in it.
+// form opens the sign-in page, and returns the request id in its form and the page's text.
 func (p people) form(t *testing.T, edits url.Values) (id, page string) {
 	t.Helper()
 	resp, page := follow(t, func(c *http.Client) (*http.Response, error) { return c.Get(p.asking(t, edits)) })
@@ -122,7 +122,7 @@ func (p people) code(t *testing.T, person string, edits url.Values) string {
 	return answer.Get("code")
 }
 
-// redeem is the form of a token request, as good as it can be but for the edits.
+// redeem returns the form of a valid token request for code, with edits applied.
 func (p people) redeem(code string, edits url.Values) url.Values {
 	form := url.Values{
 		"grant_type": {"authorization_code"}, "code": {code}, "redirect_uri": {callback}, "code_verifier": {p.verifier},
@@ -160,7 +160,7 @@ func (p people) claims(t *testing.T, token any, audience string) (claims map[str
 	return claims
 }
 
-func TestUserSignsIn(t *testing.T) {
+func TestSignInIssuesAnIDTokenWithTheUsersClaims(t *testing.T) {
 	p := startPeople(t)
 	code := p.code(t, "ada", url.Values{"scope": {"openid profile"}, "resource": nil})
 	status, answer := post(t, p.Provider, p.redeem(code, url.Values{"resource": nil}), nil)
@@ -251,7 +251,7 @@ func TestInvalidAuthorizationRequestsAreRefused(t *testing.T) {
 	p := startPeople(t)
 	for name, test := range map[string]struct {
 		edits url.Values
-		code  string // sent to the client, empty if nothing is
+		code  string // code is the error code sent to the client, or empty if none is sent.
 	}{
 		"no PKCE":            {url.Values{"code_challenge": nil}, "invalid_request"},
 		"plain PKCE":         {url.Values{"code_challenge_method": {"plain"}}, "invalid_request"},
@@ -276,7 +276,7 @@ func TestInvalidAuthorizationRequestsAreRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			answer := at.Query()
-			if at.Fragment != "" { // as the library answers what is not the code flow
+			if at.Fragment != "" { // For flows other than the code flow, the library returns the error in the fragment.
 				answer, _ = url.ParseQuery(at.Fragment)
 			}
 			if answer.Get("error") != test.code || (test.code == "" && resp.StatusCode < 400) ||

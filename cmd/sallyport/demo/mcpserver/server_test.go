@@ -92,7 +92,7 @@ func connect(t *testing.T, server *mcpserver.Server, version string, token *oaut
 	return session, err
 }
 
-// mustConnect checks that the wanted revision was not silently replaced.
+// mustConnect opens a session, and fails the test unless it uses the requested protocol version.
 func mustConnect(t *testing.T, server *mcpserver.Server, version string, token *oauth2.Token) *mcp.ClientSession {
 	t.Helper()
 	session, err := connect(t, server, version, token)
@@ -354,7 +354,7 @@ func TestForeignTokensAreRefused(t *testing.T) {
 	}
 }
 
-func TestRefusalNamesTheMetadata(t *testing.T) {
+func TestUnauthorizedResponsePointsToTheResourceMetadata(t *testing.T) {
 	d := startDemo(t)
 	resp, err := http.Post(d.accounting.URL(), "application/json", strings.NewReader("{}"))
 	if err != nil {
@@ -390,7 +390,7 @@ func TestRefusalNamesTheMetadata(t *testing.T) {
 	}
 }
 
-func TestStartNeedsAnIssuer(t *testing.T) {
+func TestStartFailsIfTheIssuerIsUnreachable(t *testing.T) {
 	if _, err := mcpserver.StartCRM(t.Context(), "http://127.0.0.1:1"); err == nil {
 		t.Error("StartCRM succeeded with an unreachable issuer")
 	}
@@ -403,5 +403,5 @@ func TestCloseEndsOpenSessions(t *testing.T) {
 	if _, err := session.ListTools(t.Context(), nil); err == nil {
 		t.Error("a session outlived its server")
 	}
-	d.crm.Close() // may be repeated
+	d.crm.Close() // Closing twice must be harmless.
 }
