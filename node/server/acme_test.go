@@ -21,7 +21,8 @@ import (
 
 const acmePublic = "gateway.test"
 
-// acmeNode configures a node that orders from pebble. Only pebble resolves its name: tests dial its address.
+// acmeNode configures a node that orders its certificate from the ACME server Pebble. Only Pebble resolves the node's name, so tests
+// dial its IP address.
 func acmeNode(t *testing.T, pebble *acmetest.Server, id, name string) *fixture {
 	at := testnode.OnLoopback(t.TempDir())
 	f := &fixture{t: t, cfg: testConfig(at.Dir), logs: new(syncBuffer)}
@@ -122,7 +123,7 @@ func TestACMEOrderSurvivesANodeCrash_Long(t *testing.T) {
 		orders int
 	}{
 		"leader at registration": {acmetest.NewAccount, true, 1},
-		"leader at the order":    {acmetest.NewOrder, true, 2}, // the first is never finalized
+		"leader at the order":    {acmetest.NewOrder, true, 2}, // the first order is never finalized
 		"leader at validation":   {acmetest.Challenge, true, 1},
 		"leader at issuance":     {acmetest.Finalize, true, 1},
 		"applicant at issuance":  {acmetest.Finalize, false, 1},

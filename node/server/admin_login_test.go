@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// providerSpec is that of corp, with more fields.
+// providerSpec returns the spec of the identity provider corp, with the given extra fields.
 func (p *people) providerSpec(more string) string {
 	return fmt.Sprintf(`{"issuer":%q,"clientID":%q,"clientSecret":%q,"caCert":%q%s}`,
 		p.idp.Issuer(), oauthtest.ClientID, oauthtest.ClientSecret, p.idp.CA(), more)
@@ -47,7 +47,7 @@ func failsWith(t *testing.T, err error, text string) {
 	}
 }
 
-// adminLogin signs alice in as a device does.
+// adminLogin signs alice in to the admin API as a device would, and returns her admin token.
 func (p *people) adminLogin(through *fixture) wire.IssuedAdminToken {
 	t := p.t
 	node := through.apiClient("")

@@ -42,7 +42,7 @@ func TestLogoutPageRevokesOnlyTheConsolesToken(t *testing.T) {
 	shell := p.adminLogin(f)
 	for _, signsInAgain := range []bool{false, true} {
 		o, token := p.openConsole(f)
-		if signsInAgain { // the console then came from an earlier session
+		if signsInAgain { // the console's token then belongs to an earlier session
 			o.open("/login")
 		}
 		form := o.open("/logout")

@@ -14,13 +14,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// atAll sends a request to the endpoint of all upstreams.
+// atAll changes a request's path to /mcp, the endpoint that combines all upstreams.
 func atAll(r *http.Request) *http.Request {
 	r.URL.Path = "/mcp"
 	return r
 }
 
-// itemsOf reads the names or addresses in the answer to a list.
+// itemsOf returns the names or URIs in a list response, and the upstreams that it reports as missing.
 func itemsOf(t *testing.T, body string) (names []string, missing map[string]string) {
 	t.Helper()
 	var list struct {
@@ -195,7 +195,7 @@ func TestAggregateCallsReachOtherRegions_Long(t *testing.T) {
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "shop", URL: u.URL, Grant: raftfsm.GrantNone, Regions: []string{"there"}}})
 	other.catchesUp(f)
 	rt := f.protocols()["HTTP/2.0"]
-	for range 2 { // the other node knows the tool then
+	for range 2 { // the second time, the other node already knows the tool
 		resp, _ := f.do(rt, atAll(f.legacy("x", "", "0", "initialize",
 			`{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`)))
 		_, body := f.do(
@@ -277,7 +277,7 @@ func TestEachAgentSeesOnlyItsPermittedTools(t *testing.T) {
 	}
 }
 
-// This holds even if the upstream forbids caching its list.
+// Paging causes no further upstream requests, even if the upstream forbids caching its list.
 func TestPagingAsksEachUpstreamOnce(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

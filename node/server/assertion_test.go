@@ -26,7 +26,7 @@ func assertedAt(s *seen) (raw, subject, audience string) {
 	return raw, claims.Sub, claims.Aud
 }
 
-func TestUpstreamsLearnWhoCallsThroughAnEdge_Long(t *testing.T) {
+func TestAssertionIdentifiesTheCallerThroughAnEdge_Long(t *testing.T) {
 	t.Parallel()
 	leader := inRegion(t, "a", "eu")
 	edge := leader.join("e", raftfsm.RoleEdge, "us")

@@ -93,7 +93,7 @@ func auditsAreRead(t *testing.T, g group) {
 	hold(t, "audit records of the joins of nodes b and e", strings.Contains(a.body, "node/b") && strings.Contains(a.body, "node/e"), a.body)
 }
 
-// followAudit reads the audit of the whole cluster from now on.
+// followAudit opens a stream of the new audit records of all nodes.
 func (f *fixture) followAudit(query string) *json.Decoder {
 	f.t.Helper()
 	r, err := http.NewRequestWithContext(f.t.Context(), http.MethodGet, f.URL()+"/v1/audit?follow=true&"+query, nil)

@@ -111,7 +111,7 @@ func TestDenialsAreRecorded(t *testing.T) {
 		Name: "no", Cedar: `forbid (principal, action, resource) when { resource != Tool::"u/t" };`,
 	}})
 	rt := f.protocols()["HTTP/2.0"]
-	// An agent chooses the name; it must not choose whether the denial is recorded.
+	// An agent chooses the tool's name, so a very long name must not keep the denial out of the audit log.
 	for _, tool := range []string{"denied", strings.Repeat("long", 40<<10), strings.Repeat(`\u0001`, 20<<10)} {
 		before := len(f.records(audit.Filter{Decision: audit.Denied}))
 		resp, body := f.do(rt, f.legacy("u", "", "1", "tools/call", `{"name":"`+tool+`","arguments":{}}`))

@@ -22,7 +22,7 @@ func TestAuditSearchNamesNodesWithMissingRecords_Long(t *testing.T) {
 	f := launch(t)
 	stopped := f.join("stopped", raftfsm.RoleEdge, "eu")
 	f.join("removed", raftfsm.RoleEdge, "eu")
-	f.reached("the other node to gossip", func() bool { // or nobody hears that it stops
+	f.reached("the other node to gossip", func() bool { // otherwise no peer would notice that it stops
 		_, known := f.cluster.Liveness("stopped")
 		return known
 	})
@@ -43,7 +43,7 @@ func TestAuditSearchNamesNodesWithMissingRecords_Long(t *testing.T) {
 		},
 		"limit=5000&since=" + url.QueryEscape(time.Now().Add(time.Second).Format(time.RFC3339Nano)): {"stopped": "the node has stopped"},
 		"node=removed": {"removed": "the node was removed"},
-		"limit=1":      {"stopped": "the node has stopped"}, // the newest one is of after the removal
+		"limit=1":      {"stopped": "the node has stopped"}, // the newest record was written after the removal
 	} {
 		f.admin(
 			http.MethodPut, "/v1/agents/Later",

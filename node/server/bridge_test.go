@@ -264,7 +264,7 @@ func TestProgressAndLogsCrossTheBridge(t *testing.T) {
 		strings.Contains(sent.Body, `"io.modelcontextprotocol/logLevel":"error"`), sent.Body)
 }
 
-// Legacy clients do not know x-mcp-header.
+// Legacy clients do not know x-mcp-header, so the gateway must copy the arguments into headers for them.
 func TestParamHeadersAreAddedForLegacyClients(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -345,7 +345,7 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 		var got string
 		for deadline := time.Now().Add(patience); got == ""; {
 			select {
-			case updates <- uri: // perhaps to a stream that has just been closed
+			case updates <- uri: // the update may go to a stream that has just been closed
 			case <-time.After(patience):
 			}
 			select {
@@ -376,8 +376,8 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 	}
 }
 
-// The client then subscribes again, which uses the new credential.
-func TestSubscriptionEndsWithItsCredential(t *testing.T) {
+// Closing the subscription makes the client subscribe again, with the new credential.
+func TestSubscriptionClosesWhenItsCredentialChanges(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	acknowledged := make(chan struct{})
@@ -404,7 +404,7 @@ func TestSubscriptionEndsWithItsCredential(t *testing.T) {
 }
 
 // After the upstream restarts, clients must subscribe again. An upstream that only lacks a stream keeps its session.
-func TestSubscriptionsEndWithTheirSession_Long(t *testing.T) {
+func TestSubscriptionsCloseWhenTheUpstreamLosesTheSession_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	life, restart := context.WithCancel(t.Context())

@@ -19,7 +19,7 @@ import (
 
 // Tom gets into trouble, and Bob is the bystander. Each has an agent, a session at /mcp and an account at crm. They share the node, the
 // OAuth client, and the stream from wiki, which Tom has opened.
-func TestOnePartysTroubleLeavesABystanderAlone_Long(t *testing.T) {
+func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 	t.Parallel()
 	for name, trouble := range map[string]func(*office){
 		"is slow": func(c *office) {
@@ -28,7 +28,7 @@ func TestOnePartysTroubleLeavesABystanderAlone_Long(t *testing.T) {
 				c.background.Go(func() { c.tom.call("crm__t") })
 			}
 			c.expect(c.tom.ask("tools/list", "{}"), "wiki__t")
-			c.listDelay.Store(int64(600 * time.Millisecond)) // longer than a list waits for a listing that is known to be slow
+			c.listDelay.Store(int64(600 * time.Millisecond)) // longer than /mcp waits for an upstream that is known to be slow
 		},
 		"fails": func(c *office) {
 			c.tomsStatus.Store(http.StatusBadGateway)
@@ -86,7 +86,7 @@ func TestOnePartysTroubleLeavesABystanderAlone_Long(t *testing.T) {
 			trouble(c)
 
 			c.expectNoNotification()
-			c.hasGrown.Store(true) // an earlier list, which stands in for a slow one, will not do
+			c.hasGrown.Store(true) // add a tool, so that a cached list cannot satisfy the test
 			for range 2 {
 				c.expect(c.bob.ask("tools/list", "{}"), "crm__new", "wiki__t")
 			}
@@ -97,7 +97,7 @@ func TestOnePartysTroubleLeavesABystanderAlone_Long(t *testing.T) {
 			}
 			c.expectNoNotification()
 			got, want := c.counts(), map[string]int{"bob tools/call": 10, "bob tools/list": 2, "bob refresh": 1}
-			if got["bob tools/list"] == 3 { // on a busy machine, bob's stream to crm can open late, which causes a comparison
+			if got["bob tools/list"] == 3 { // if bob's stream to crm opens late, the gateway lists again to check for changes
 				want["bob tools/list"]++
 			}
 			maps.DeleteFunc(got, func(key string, _ int) bool { return strings.HasPrefix(key, "tom ") })
@@ -115,7 +115,7 @@ type office struct {
 	tom, bob   employee
 	background sync.WaitGroup
 
-	tomsStatus atomic.Int32 // what crm responds to Tom, or zero
+	tomsStatus atomic.Int32 // the HTTP status that crm returns to Tom, or zero for a normal response
 	listDelay  atomic.Int64
 	hasGrown   atomic.Bool // crm lists another tool
 	announce   chan string // makes wiki send a notification
@@ -252,12 +252,12 @@ func (c *office) hire(name string) employee {
 	listen.Body = http.NoBody
 	listen.ContentLength = 0
 	e.events = c.node.stream(c.rt.RoundTripper, listen)
-	// The stream opens before the client has joined the one from wiki, so greet it until it hears.
+	// The client's stream opens before the gateway attaches it to wiki's stream, so repeat the notification until one arrives.
 	until(c.node.t, func() bool {
 		c.announce <- greeting
 		return len(e.events.lines) > 0
 	})
-	// Nobody watches a user's own account before its first call, so the gateway then lists it once more.
+	// The gateway starts to watch a user's account at the first call, and lists its tools once more at that point.
 	c.expect(e.call("crm__t"), "done")
 	until(c.node.t, func() bool { return c.counts()[name+" tools/list"] >= 2 })
 	return e

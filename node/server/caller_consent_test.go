@@ -41,7 +41,7 @@ func redirectURIs(c *callers) {
 			got.StatusCode, got.text,
 		)
 	}
-	// A program on the same computer takes a port that is free (RFC 8252 section 7.3), and nothing else may differ.
+	// A native app picks any free loopback port (RFC 8252 section 7.3), so only the port of the redirect URI may differ.
 	for uri, fine := range map[string]bool{
 		"http://127.0.0.1:1/callback": true, "http://localhost:1/callback": false, "http://127.0.0.1:1/callback2": false,
 		"http://127.0.0.1.evil.example/callback": false,
@@ -118,7 +118,7 @@ func refreshTokensRotate(c *callers) {
 	access, first := a.redeem(edge, "", a.code(b), nil)
 	other.renew(lead, "invalid_grant", first)
 	_, second := a.renew(lead, "", first)
-	// An answer may get lost on its way, so that the one before it is good for a moment.
+	// A token response can get lost, so the previous refresh token stays valid for a short time.
 	_, third := a.renew(edge, "", first)
 	hold(c.t, "a new refresh token with every refresh", first != second && second != third)
 	c.known()

@@ -19,10 +19,10 @@ import (
 type platform struct {
 	c         *callers
 	name      string
-	id, token string // of its gateway token
+	id, token string // the agent's gateway token and its id
 }
 
-// newPlatform makes an agent that the company knows by a client id.
+// newPlatform creates an agent that has a client id at the identity provider.
 func (c *callers) newPlatform(name string) *platform {
 	c.t.Helper()
 	c.apply("Agent", "agents/"+name, `{"roles":["r"],"clients":["`+name+`-app"]}`)
@@ -32,7 +32,7 @@ func (c *callers) newPlatform(name string) *platform {
 	return p
 }
 
-// ask sends a request to the token endpoint of a node, and holds the answer to an error code, or to success if that is empty.
+// ask sends a request to a node's token endpoint. It expects the OAuth error code problem, or success if problem is empty.
 func (p *platform) ask(n *fixture, problem string, form map[string]string) (access string) {
 	p.c.t.Helper()
 	values := url.Values{"client_id": {p.name}, "client_secret": {p.token}}
@@ -49,7 +49,7 @@ func (p *platform) ask(n *fixture, problem string, form map[string]string) (acce
 	return access
 }
 
-// exchange asks for a token to act for whom another one is about (RFC 8693).
+// exchange trades a user's token for one with which the agent acts for that user (RFC 8693).
 func (p *platform) exchange(n *fixture, problem, subject, kind string, changes map[string]string) string {
 	p.c.t.Helper()
 	form := map[string]string{
@@ -117,7 +117,7 @@ func exchanges(c *callers, first, second platform) {
 		c.t.Errorf("token claims = %s (err %v), want the actor Second, then First", payload, err)
 	}
 
-	// The token ends with the first agent's gateway token.
+	// Revoking the first agent's gateway token also revokes the exchanged token.
 	c.ends("token", first.id)
 	c.closed("notes", one, "revoked")
 	c.closed("notes", two, "revoked")
@@ -158,7 +158,7 @@ func assertions(c *callers, _, client platform) {
 	}
 	client.ask(edge, "invalid_target", sign(assertion, map[string]any{"resource": "https://other.example"}))
 	app := c.newApp(edge)
-	app.ask(edge, "unauthorized_client", sign(assertion, map[string]any{"client_id": app.id})) // everybody could say to be it
+	app.ask(edge, "unauthorized_client", sign(assertion, map[string]any{"client_id": app.id})) // anyone can claim a public client's id
 }
 
 // introspection checks that tokens are introspected if the provider requires it, also at edges, which have no client secret.
@@ -188,5 +188,5 @@ func introspection(c *callers, agent platform) {
 		)
 	}
 	hold(c.t, "no unverified call to reach the upstream", len(c.notes.got("")) == before)
-	c.opens("notes", good) // which was asked about less than a minute ago
+	c.opens("notes", good) // this token's introspection result is cached for a minute
 }

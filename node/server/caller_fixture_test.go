@@ -20,9 +20,9 @@ import (
 type company struct {
 	*oauthtest.Provider
 
-	// The provider's lock protects the following. who signs in next, and sid is the session that they get.
+	// The provider's lock protects the following fields. The next sign-in gets the subject who and the session id sid.
 	who, sid string
-	groups   any            // that ID tokens tell of, nil: none
+	groups   any            // the groups claim of ID tokens, or nil to omit it
 	more     map[string]any // other claims of ID tokens
 }
 
@@ -78,7 +78,7 @@ func (c *company) claims(sub string, changes map[string]any) map[string]any {
 	return all
 }
 
-// access is an access token for the gateway (RFC 9068).
+// access returns a JWT access token for the gateway (RFC 9068).
 func (c *company) access(sub string, changes map[string]any) string {
 	return c.Sign("at+jwt", c.claims(sub, changes))
 }
@@ -104,14 +104,14 @@ func newCallers(t *testing.T, nodes ...*fixture) *callers {
 	t.Helper()
 	c := &callers{people: &people{t: t, nodes: nodes}, company: newCompany(t), notes: openStreams(t, onlyModernEra)}
 	c.rt = &transcript{RoundTripper: nodes[0].protocols()["HTTP/2.0"]}
-	c.idp = c.company.Provider // whose certificate browsers trust
+	c.idp = c.company.Provider // the test's browsers trust this provider's certificate
 	c.apply("Cluster", "clusters/default", `{"publicURL":"`+publicAddress+`","registration":true}`)
 	c.provider("corp", c.company, "")
 	c.apply("Upstream", "upstreams/notes", `{"url":"`+c.notes.URL+`","credential":{"grant":"none"}}`)
 	return c
 }
 
-// provider configures an identity provider. more are members of its spec.
+// provider configures an identity provider. The argument more holds extra JSON members of its spec.
 func (c *callers) provider(name string, at *company, more string) {
 	c.t.Helper()
 	ca, err := json.Marshal(string(at.CA()))
@@ -124,7 +124,7 @@ func (c *callers) provider(name string, at *company, more string) {
 	)
 }
 
-// in returns c for a subtest.
+// in returns a copy of c that reports failures to the subtest t.
 func (c *callers) in(t *testing.T) *callers {
 	part, inPart := *c, *c.people
 	inPart.t, part.people = t, &inPart
@@ -196,7 +196,7 @@ func (c *callers) send(n *fixture, method, path, body string, header ...string) 
 	return resp, out
 }
 
-// ends has an operator end access, as `sallyport revoke` does.
+// ends revokes access through the admin API, as `sallyport revoke` does.
 func (c *callers) ends(kind, id string) {
 	c.t.Helper()
 	n := c.nodes[0].in(c.t)
@@ -210,7 +210,7 @@ const (
 	accountDisabled = "https://schemas.openid.net/secevent/risc/event-type/account-disabled"
 )
 
-// logout are the claims of a logout token (OpenID Connect Back-Channel Logout 1.0).
+// logout returns the claims of a logout token (OpenID Connect Back-Channel Logout 1.0).
 func (c *company) logout(changes map[string]any) map[string]any {
 	all := map[string]any{
 		"aud": oauthtest.ClientID, "azp": nil, "sub": nil,

@@ -30,7 +30,7 @@ func TestProviderTokensDetermineTheCallerAndItsAccess(t *testing.T) {
 	}
 }
 
-// recorded is the agent and the user of the last call that was let through.
+// recorded returns the agent and the user in the audit record of the last allowed call.
 func (c *callers) recorded() string {
 	c.t.Helper()
 	uses := c.nodes[0].in(c.t).records(audit.Filter{Upstream: "notes", Kind: string(audit.KindUse)})
@@ -76,7 +76,7 @@ func whoCalls(c *callers) {
 	// A service has no user, so without an agent the policies have no principal.
 	c.closed("notes", c.company.access("some-app", map[string]any{"azp": "some-app"}), "spec.clients")
 
-	// Claims that the provider writes in its own way.
+	// A provider can name the user and the agent in custom claims.
 	c.provider("corp", c.company, `,"claims":{"user":"oid","agent":"tool"}`)
 	c.opens("notes", c.company.access("pairwise", map[string]any{"oid": "o-1", "tool": "editor-app"}))
 	hold(c.t, "the call recorded as agent Editor for corp#o-1", c.recorded() == "Editor corp#o-1", c.recorded())
@@ -99,7 +99,7 @@ func (c *callers) denied(upstream, token, says string) {
 }
 
 func agentAndUser(c *callers) {
-	c.apply("Agent", "agents/Idle", `{"clients":["idle-app"]}`) // without any role
+	c.apply("Agent", "agents/Idle", `{"clients":["idle-app"]}`) // this agent has no role
 	alice, idle := c.company.access("alice", nil), c.company.access("alice", map[string]any{"azp": "idle-app"})
 	c.opens("notes", alice)
 	c.denied("notes", idle, "agent Idle")
@@ -122,7 +122,7 @@ func upstreamsForUsers(c *callers) {
 	c.denied("personal", c.nodes[0].token, "act for a user")
 }
 
-// sameSubjects checks that a provider speaks only for its own users.
+// sameSubjects checks that one provider's token cannot identify another provider's user with the same subject.
 func sameSubjects(c *callers) {
 	other := newCompany(c.t)
 	c.provider("partner", other, "")
@@ -130,7 +130,7 @@ func sameSubjects(c *callers) {
 	hold(c.t, "the call recorded as agent interactive for partner#alice", c.recorded() == "interactive partner#alice", c.recorded())
 	c.denied("notes", c.company.access("mallory", nil), "by policy no-mallory")
 	c.opens("notes", other.access("mallory", nil))
-	c.closed("notes", other.access("alice", map[string]any{"iss": c.company.Issuer()}), "its signature is wrong") // mixed up
+	c.closed("notes", other.access("alice", map[string]any{"iss": c.company.Issuer()}), "its signature is wrong") // claims another issuer
 	c.ends("user", "partner#alice")
 	c.opens("notes", c.company.access("alice", nil))
 	c.closed("notes", other.access("alice", nil), "revoked")
@@ -213,7 +213,7 @@ func provisionedGroups(c *callers) {
 	patch := func(operation string) {
 		c.scim(n, http.MethodPatch, "/Groups/"+group, `{"Operations":[`+operation+`]}`)
 	}
-	for range 3 { // with the same token, and the next call
+	for range 3 { // each change applies to the next call with the same token
 		patch(fmt.Sprintf(`{"op":"add","path":"members","value":[{"value":%q}]}`, user))
 		c.opens("notes", alice)
 		patch(`{"op":"remove","path":"members[value eq \"` + user + `\"]"}`)
@@ -226,7 +226,7 @@ func provisionedGroups(c *callers) {
 	c.scim(n, http.MethodDelete, "/Groups/"+group, "")
 	c.denied("notes", alice, "no policy permits")
 
-	// The answers are as the protocol wants them, and the token of another purpose is none.
+	// Responses follow the SCIM protocol, and a token that was issued for another purpose is refused.
 	resp, got := c.send(n, http.MethodGet, "/idp/corp/scim/v2/Users/"+user, "", "Authorization", "Bearer "+n.token)
 	hold(c.t, "401 for a SCIM request with a gateway token", resp.StatusCode == http.StatusUnauthorized, resp.StatusCode, got)
 	resp, got = c.send(

@@ -108,7 +108,7 @@ func wrongSignatures(c *callers) {
 	)
 	c.closed("notes", c.company.Key.Sign(map[string]any{"b64": true}, c.company.claims("alice", nil)), "unsupported parameter b64")
 
-	// Claims of one token under the signature of another, and of the gateway's own under the company's.
+	// A token is refused if its signature comes from another token, or if the identity provider has signed the claims of a gateway token.
 	other := strings.Split(c.company.access("bob", nil), ".")
 	c.closed("notes", parts[0]+"."+other[1]+"."+parts[2], "its signature is wrong")
 	c.closed("notes", good[:len(good)-4]+"AAAA", "its signature is wrong")
@@ -119,7 +119,7 @@ func wrongSignatures(c *callers) {
 	c.opens("notes", good)
 }
 
-// otherTokens are signed as they should be, by whom they should be, for the right audience, and give no access all the same.
+// otherTokens checks that tokens of other types give no access, even with a valid signature, issuer and audience.
 func otherTokens(c *callers) {
 	for name, test := range map[string]struct {
 		typ    string
@@ -167,7 +167,7 @@ func unknownKeys(c *callers) {
 		unsure := resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != ""
 		hold(c.t, "401 for a token with an unknown key", unsure || resp.StatusCode == http.StatusUnauthorized, resp.StatusCode, body)
 	}
-	most := 5 + int(time.Since(began)/(20*time.Second)) // one more if the first was long ago, and one ahead of tokens
+	most := 5 + int(time.Since(began)/(20*time.Second)) // allows for a periodic fetch and for one prefetch
 	hold(c.t, "the fetches of keys to be rate-limited", fresh.Requests(oauthtest.Keys) <= most, fresh.Requests(oauthtest.Keys))
 	hold(c.t, "no call with an unknown key to reach the upstream", len(c.notes.got("")) == before)
 	c.opens("notes", fresh.access("alice", nil))

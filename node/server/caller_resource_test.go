@@ -91,7 +91,7 @@ func metadataOfResources(c *callers) {
 		}
 		resp, _ := c.send(n, http.MethodGet, "/.well-known/oauth-protected-resource/mcp/nothing", "")
 		hold(c.t, "404 for the metadata of an unknown upstream", resp.StatusCode == http.StatusNotFound, resp.StatusCode)
-		// The server that the metadata names describes itself, under the same name.
+		// The authorization server that the resource metadata names publishes its own metadata, with the same issuer.
 		resp, m := c.send(n, http.MethodGet, "/.well-known/oauth-authorization-server", "")
 		hold(c.t, "200 with the public URL as the issuer", resp.StatusCode == http.StatusOK && m["issuer"] == publicAddress, m["issuer"])
 	}
@@ -177,10 +177,10 @@ func audiencesAreHeldTo(c *callers) {
 			}
 			c.opens("notes", notes)
 			c.closed("other", notes, "it is for another resource than "+publicAddress+"/mcp/other")
-			c.opens("notes", notes) // a refusal elsewhere changes nothing
+			c.opens("notes", notes) // the refusal at another upstream leaves the token valid
 		})
 	}
-	for _, n := range c.nodes { // a client that knows the gateway by the address of a node
+	for _, n := range c.nodes { // a client may use a node's own address instead of the public URL
 		notes := c.ownToken(map[string]string{"resource": n.URL() + "/mcp/notes"})
 		c.opens("notes", notes)
 		c.closed("other", notes, "it is for another resource than "+publicAddress+"/mcp/other")
@@ -195,7 +195,7 @@ func audiencesAreHeldTo(c *callers) {
 		c.closed("notes", c.company.access("alice", map[string]any{"aud": audience}), "the token is not valid")
 	}
 	c.opens("notes", c.company.access("alice", map[string]any{"aud": []string{"https://elsewhere.example", publicAddress}}))
-	c.opens("notes", c.company.access("alice", map[string]any{"aud": publicAddress + "/mcp"})) // which is all upstreams
+	c.opens("notes", c.company.access("alice", map[string]any{"aud": publicAddress + "/mcp"})) // /mcp covers all upstreams
 }
 
 func tokensComeInTheHeader(c *callers) {
@@ -206,7 +206,7 @@ func tokensComeInTheHeader(c *callers) {
 			"the query":        func(r *http.Request) { r.URL.RawQuery = "access_token=" + token },
 			"a cookie":         func(r *http.Request) { r.Header.Set("Cookie", "access_token="+token) },
 			"another header":   func(r *http.Request) { r.Header.Set("X-Access-Token", token) },
-			"an earlier call":  func(*http.Request) {}, // on the same connection, which has just had one
+			"an earlier call":  func(*http.Request) {}, // the connection has just carried a valid token
 			"the proxy's name": func(r *http.Request) { r.Header.Set("Proxy-Authorization", "Bearer "+token) },
 		} {
 			r := n.modern("notes", "1", "t", "{}", "Authorization", "")
@@ -229,7 +229,7 @@ func tokensStayHere(c *callers) {
 	for _, token := range tokens {
 		for _, n := range c.nodes {
 			r := n.modern("notes", "1", "t", "{}", "Authorization", "Bearer "+token, "X-Forwarded-Authorization", token, "Cookie", "t="+token)
-			r.URL.RawQuery = "access_token=" + token // which is no way to call, but a way to get it passed on
+			r.URL.RawQuery = "access_token=" + token // a token in the query must not reach the upstream
 			resp, body := n.in(c.t).do(c.rt, r)
 			hold(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, body)
 		}

@@ -19,7 +19,7 @@ type app struct {
 	c      *callers
 	server *httptest.Server
 	got    chan url.Values
-	id     string // client_id
+	id     string // the app's OAuth client_id
 }
 
 const codeVerifier = "a-verifier-of-forty-three-characters-or-more"
@@ -46,7 +46,7 @@ func (c *callers) newApp(n *fixture) *app {
 
 func (a *app) redirect() string { return a.server.URL + "/callback" }
 
-// address is where the app sends a browser to, with changes. An empty value leaves a parameter out.
+// address returns the app's authorization URL with the given parameters changed. An empty value omits a parameter.
 func (a *app) address(changes map[string]string) string {
 	challenge := sha256.Sum256([]byte(codeVerifier))
 	all := map[string]string{
@@ -85,7 +85,7 @@ func (a *app) code(b *browser) string {
 	return got.Get("code")
 }
 
-// ask sends a request to the token endpoint of a node, and holds the answer to an error code, or to success if that is empty.
+// ask sends a request to a node's token endpoint. It expects the OAuth error code problem, or success if problem is empty.
 func (a *app) ask(n *fixture, problem string, form map[string]string) (access, refresh string) {
 	a.c.t.Helper()
 	values := url.Values{"client_id": {a.id}}
@@ -166,7 +166,7 @@ func (c *callers) browse() *browser {
 
 func wholeWay(c *callers) {
 	lead, edge := c.nodes[0], c.nodes[1]
-	// The app knows only the URL that refused it.
+	// The app starts discovery knowing only the MCP URL that refused its request.
 	resp, _ := edge.in(c.t).do(c.rt, edge.modern("notes", "1", "t", "{}", "Authorization", ""))
 	_, at, _ := strings.Cut(resp.Header.Get("WWW-Authenticate"), `resource_metadata="`)
 	at, _, _ = strings.Cut(at, `"`)
@@ -180,7 +180,7 @@ func wholeWay(c *callers) {
 	}
 	a := c.newApp(edge)
 	b := c.browse()
-	consent := b.open(a.address(nil)) // by way of the company, where alice is signed in
+	consent := b.open(a.address(nil)) // redirects through the identity provider, where alice is signed in
 	for _, says := range []string{"<strong>An app</strong>", "An unverified app", "Alice at", "<strong>notes</strong>", "Call tools"} {
 		b.shows(consent, http.StatusOK, says)
 	}
@@ -201,7 +201,7 @@ func wholeWay(c *callers) {
 	}
 	resp, got := c.post(edge, "/oauth/revoke", url.Values{"client_id": {a.id}, "token": {refresh}})
 	hold(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, got)
-	c.closed("notes", access, "revoked") // at once, on all nodes
+	c.closed("notes", access, "revoked") // the revocation applies immediately on all nodes
 	a.renew(lead, "invalid_grant", refresh)
 }
 

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-// This holds for every HTTP version, before and after the upstream has begun to respond.
+// The call is cancelled with every HTTP version, both before and after the upstream has begun to respond.
 func TestDisconnectCancelsTheCall(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -75,7 +75,7 @@ func TestDisconnectCancelsTheCall(t *testing.T) {
 	}
 }
 
-// A legacy upstream ignores a closed connection.
+// A legacy upstream ignores a closed connection, so it needs an explicit cancellation.
 func TestDisconnectSendsACancellationToALegacyUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

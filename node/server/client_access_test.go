@@ -142,7 +142,7 @@ func TestSessionIDWorksOnlyForItsAgentAndUpstream(t *testing.T) {
 	hold(t, "a sealed session id that hides the upstream's", !strings.Contains(good, "upstream-session") && len(good) > 40, good)
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Roles: []string{"r"}}})
 	_, tokenB := f.issue("B")
-	// Version 0.3 wrote an expiry, which no longer counts.
+	// Version 0.3 put an expiry into session ids, which the gateway now ignores.
 	fresh := fmt.Sprintf(`{"u":"upstream-session","v":"2025-11-25","i":%d,"e":1}`, f.cluster.Read().Index())
 	resp, body := f.do(rt, f.legacy("u", f.session("A", "u", fresh), "1", "tools/call", `{"name":"t"}`))
 	if resp.StatusCode != http.StatusOK || !strings.Contains(body, "done") {
@@ -192,7 +192,7 @@ func TestSessionIDWorksOnlyForItsAgentAndUpstream(t *testing.T) {
 	want(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
 }
 
-func TestCursorsAndStatesBelongToTheirCaller(t *testing.T) {
+func TestCursorsAndRequestStatesWorkOnlyForTheirCaller(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {

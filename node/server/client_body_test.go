@@ -229,7 +229,7 @@ func TestUnknownMethodsAreRefused(t *testing.T) {
 		resp, body := f.do(rt, f.legacy("u", session, "", method, `{}`))
 		want(t, resp, body, http.StatusBadRequest, 0, "does not know the method")
 	}
-	resp, body := f.do(rt, f.legacy("u", session, "", "tools/call", `{"name":"t"}`)) // some servers carry it out, and no limit counts it
+	resp, body := f.do(rt, f.legacy("u", session, "", "tools/call", `{"name":"t"}`)) // a call without an id could run and bypass the limits
 	want(t, resp, body, http.StatusBadRequest, -32600, "is missing")
 	hold(t, "no unknown method to reach the upstream", len(u.got("")) == before, len(u.got("")))
 }

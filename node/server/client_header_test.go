@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Intermediaries decide by these headers (MCP 2026-07-28, server validation).
+// Proxies route and authorize by the MCP headers, so the headers must agree with the body (MCP 2026-07-28, server validation).
 func TestHeadersMustMatchTheBody(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -222,7 +222,7 @@ func TestCORSAllowsOnlyPermittedOrigins(t *testing.T) {
 	hold(t, "401 with a challenge that browsers may read", resp.StatusCode == http.StatusUnauthorized && shown, resp.StatusCode, resp.Header)
 }
 
-// Otherwise a caller without a token could grow the node's memory.
+// If each unknown method created a series, a caller without a token could grow the node's memory.
 func TestInventedMethodsCreateNoMetricSeries(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

@@ -60,7 +60,7 @@ func signedBy(r *http.Request, body, service string) (id string, signedHeaders s
 	return m[1], m[4]
 }
 
-// isTrusted verifies an assertion as a cloud does that trusts the upstream named "federated".
+// isTrusted verifies an assertion as a cloud provider would that trusts the upstream named "federated".
 func (f *fixture) isTrusted(raw, audience string) bool {
 	var keys jose.JSONWebKeySet
 	var claims jwt.Claims
@@ -92,7 +92,7 @@ func TestRequestsToAWSAreSigned_Long(t *testing.T) {
 	f := launchWithPublicURL(t)
 	var sessions atomic.Int64
 	var isShortLived atomic.Bool
-	var refused sync.Map // the error type for a session's key id
+	var refused sync.Map // maps a session's key id to the type of error that it gets
 	sts := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		form, _ := url.ParseQuery(string(body))
@@ -186,7 +186,7 @@ func TestRequestsToGoogleCloudCarryAnIDToken(t *testing.T) {
 	t.Parallel()
 	const account, provider = "mcp@p.iam.gserviceaccount.com", "projects/1/locations/global/workloadIdentityPools/pool/providers/sallyport"
 	f := launchWithPublicURL(t)
-	key, err := rsa.GenerateKey(rand.Reader, 2048) // of the service account, and of Google
+	key, err := rsa.GenerateKey(rand.Reader, 2048) // serves as both the service account's key and Google's
 	if err != nil {
 		t.Fatal(err)
 	}

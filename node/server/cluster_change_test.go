@@ -31,11 +31,11 @@ func TestClusterSurvivesMembershipChanges_Long(t *testing.T) {
 		{"it is committed by a majority", revocationIsCommitted},
 	} {
 		switch part.name {
-		case "it comes back": // at other addresses, of which it tells the leader
+		case "it comes back": // the node restarts at new addresses, and reports them to the leader
 			g.a.cfg.Bootstrap = false
 			g.a.cfg.ClusterListen = testnode.FreeAddr()
 			g.a.restart()
-		case "it is committed by a majority": // at the same address, because there is no leader to be told
+		case "it is committed by a majority": // the node keeps its address, because no leader could record a new one
 			g.a.restart()
 		}
 		if !t.Run(part.name, func(t *testing.T) { part.test(t, g.in(t)) }) {
@@ -57,7 +57,7 @@ func edgeBecomesVoter(t *testing.T, g group) {
 		return err == nil
 	})
 	g.e.wants(g.e.admin("GET", "/v1/status", ""), http.StatusOK, `"role":"voter"`)
-	// It can do all that a voter does.
+	// The former edge is now a full voter, so it can become the leader.
 	g.c.transfers(g.a, g.e)
 	g.e.lead()
 	g.b.wants(g.b.put("upstreams/made-by-e", `{"url":"https://u.example","credential":{"grant":"client_credentials",`+

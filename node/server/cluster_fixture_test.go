@@ -54,7 +54,7 @@ func (f *fixture) logger() *slog.Logger {
 	return slog.New(slog.NewJSONHandler(f.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// in returns the fixture for a subtest.
+// in returns a copy of the fixture that reports failures to the subtest t.
 func (f *fixture) in(t *testing.T) *fixture {
 	part := *f
 	part.t = t
@@ -84,7 +84,7 @@ func (f *fixture) reached(what string, is func() bool) {
 	}
 }
 
-// voters waits until the cluster has so many.
+// voters waits until the cluster has n voters.
 func (f *fixture) voters(n int) {
 	f.t.Helper()
 	f.reached(fmt.Sprint(n, " voters"), func() bool {
@@ -98,7 +98,7 @@ func (f *fixture) voters(n int) {
 	})
 }
 
-// catchesUp waits until the node has applied every entry that another node has now, or a member of its cluster, which may be the leader.
+// catchesUp waits until the node has applied every entry that the given node, or any other member of its cluster, has applied so far.
 func (f *fixture) catchesUp(with *fixture) {
 	f.t.Helper()
 	index := with.cluster.State().Applied()
@@ -112,10 +112,10 @@ func (f *fixture) catchesUp(with *fixture) {
 type answer struct {
 	*http.Response
 	body  string
-	index uint64 // Sallyport-Index, 0: none
+	index uint64 // the Sallyport-Index header, or 0 if it is missing
 }
 
-// admin asks the admin API of the node as the owner. Headers are name, value pairs.
+// admin sends a request to the node's admin API with the owner's token. Headers are name, value pairs.
 func (f *fixture) admin(method, path, body string, header ...string) answer {
 	f.t.Helper()
 	for again := 0; ; again++ {
@@ -123,14 +123,14 @@ func (f *fixture) admin(method, path, body string, header ...string) answer {
 		if err != nil {
 			f.t.Fatalf("%s %s at %s failed: %v", method, path, f.ID(), err)
 		}
-		// A machine that is busy may have the leadership move in the middle of a write.
+		// On a busy machine the leader can change during a write, so a write that gets 503 may be retried.
 		if method == http.MethodGet || a.StatusCode != http.StatusServiceUnavailable || again == 3 {
 			return a
 		}
 	}
 }
 
-// ask is admin for requests that may get no response.
+// ask sends a request to the admin API, and returns a transport error instead of failing the test.
 func (f *fixture) ask(method, path, body string, header ...string) (a answer, err error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
 	defer cancel()
@@ -169,7 +169,7 @@ func (f *fixture) wants(a answer, status int, says string) answer {
 	return a
 }
 
-// put writes a resource, such as agents/A, and returns the index of it.
+// put writes a resource, such as agents/A, and returns the response, which has the write's Raft index.
 func (f *fixture) put(path, spec string, header ...string) answer {
 	f.t.Helper()
 	plural, name, _ := strings.Cut(path, "/")

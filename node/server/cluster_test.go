@@ -40,7 +40,7 @@ func newGroup(t *testing.T) group {
 	return g
 }
 
-// calls has each node make a call with a token, and holds the answer to a status.
+// calls makes a call with a token through each node, and checks the status and text of each response.
 func (g group) calls(upstream, token string, status int, says string) {
 	for _, n := range g.all() {
 		n.t.Helper()
@@ -185,7 +185,7 @@ func repeatedRequests(t *testing.T, g group) {
 			http.StatusGone, "was deleted since",
 		)
 
-		// A secret that is shown once cannot be shown again.
+		// A retry cannot return a secret again that is shown only once.
 		for path, body := range map[string]string{
 			"/v1/tokens": fmt.Sprintf(`{"agent":%q}`, agent), "/v1/admin-tokens": fmt.Sprintf(`{"role":"viewer","name":%q}`, agent),
 			"/v1/join-tokens": `{"role":"edge"}`,
@@ -197,7 +197,7 @@ func repeatedRequests(t *testing.T, g group) {
 				t.Errorf("%s lists %d items, want one more than %d", path, now, before)
 			}
 		}
-		// Another caller does not get this caller's response.
+		// Another caller who uses the same idempotency key does not get the first caller's response.
 		other := first.admin("POST", "/v1/admin-tokens", `{"role":"owner"}`)
 		var token issued
 		if err := json.Unmarshal([]byte(other.body), &token); err != nil {
@@ -213,7 +213,7 @@ func repeatedRequests(t *testing.T, g group) {
 		second.wants(second.admin("DELETE", "/v1/agents/"+agent, "", id...), http.StatusNoContent, "")
 		second.wants(second.admin("DELETE", "/v1/agents/"+agent, ""), http.StatusNotFound, "there is no agent")
 	}
-	// Many at once, through all nodes.
+	// The same write is now sent concurrently through all nodes.
 	var made atomic.Int32
 	var busy sync.WaitGroup
 	g.a.put("agents/Crowd", `{}`)
@@ -244,7 +244,7 @@ func tokensOnAnyNode(t *testing.T, g group) {
 	g.calls("tokens", g.a.token, http.StatusOK, "done")
 	for _, n := range g.all() {
 		made, _ := n.newToken("A")
-		g.calls("tokens", made.Token, http.StatusOK, "done") // at once, also where the replica is behind
+		g.calls("tokens", made.Token, http.StatusOK, "done") // the token works immediately, even on a node that lags
 	}
 }
 
@@ -342,7 +342,7 @@ func oneFetchForAllNodes(t *testing.T, g group) {
 		if fetched.Load() != round {
 			t.Fatalf("%d requests at the token endpoint for %d tokens, want one each", fetched.Load(), round)
 		}
-		refuse.Store(fmt.Sprint("Bearer t", round)) // the next call of any node finds out
+		refuse.Store(fmt.Sprint("Bearer t", round)) // the upstream refuses the current token from the next call on
 	}
 	for _, s := range u.got("tools/call") {
 		if token := s.Header.Get("Authorization"); token != "Bearer t1" && token != "Bearer t2" {
@@ -397,7 +397,7 @@ func callsOfAnotherRegion(t *testing.T, g group) {
 	for _, s := range modern.got("tools/call") {
 		hold(t, "the region's API key at the upstream", s.Header.Get("X-Api-Key") == "eu-secret", s.Header)
 	}
-	// Where the credential is used is where it is recorded.
+	// The call is audited at the node that uses the credential.
 	for _, n := range g.all() {
 		uses := n.records(audit.Filter{Kind: string(audit.KindUse), Upstream: "european", Decision: audit.Allowed})
 		if (n == g.c || n == g.e) && len(uses) > 0 {
@@ -407,14 +407,14 @@ func callsOfAnotherRegion(t *testing.T, g group) {
 	_, stranger := g.a.issue("A")
 	stranger = stranger[:len(stranger)-1] + "!"
 	for proto, rt := range g.e.protocols() {
-		// An event arrives when it is sent, and the end when the client leaves.
+		// A forwarded stream delivers events immediately, and closes at the upstream when the client disconnects.
 		s := g.e.stream(rt, g.e.modern("european", "2", "slow", "{}"))
 		hold(t, "the stream's first event over "+proto, s.next() == note)
 		_ = s.resp.Body.Close()
 		hold(t, "the upstream's call to be cancelled when the client disconnects over "+proto, modern.cancelled(t) == "tools/call")
 		resp, body := g.e.do(rt, g.e.modern("european", "1", "t", "{}", "Authorization", "Bearer "+stranger))
 		want(t, resp, body, http.StatusUnauthorized, 0, "mistyped")
-		// A session of the legacy era stays one, whichever node serves it.
+		// A legacy session stays valid whichever node serves its requests.
 		session := g.e.open(rt, "european-old")
 		for _, n := range []*fixture{g.e, g.b, g.c} {
 			resp, body = n.do(n.protocols()[proto], n.legacy("european-old", session, "1", "tools/call", `{"name":"t"}`))
@@ -430,7 +430,7 @@ func callsOfAnotherRegion(t *testing.T, g group) {
 	last := strings.Join(s.rest(), "")
 	hold(t, "the forwarded stream to end with \"revoked\"", strings.Contains(last, "revoked"), last)
 
-	// A region without nodes.
+	// A call fails if the upstream's region has no nodes.
 	nowhere := fmt.Sprintf(`{"url":%q,"regions":["asia"]}`, modern.URL)
 	g.b.wants(g.b.put("upstreams/asian", nowhere), http.StatusCreated, "")
 	g.e.catchesUp(g.a)
@@ -466,7 +466,7 @@ func listOfNodes(t *testing.T, g group) {
 				t.Fatalf("decode %s: %v", got.body, err)
 			}
 			return len(list.Items) == 4 && !slices.ContainsFunc(list.Items, func(m node) bool {
-				knows := n == g.a || m.ID == n.ID() // it leads
+				knows := n == g.a || m.ID == n.ID() // only the leader, a, knows whether other nodes are serving
 				return !m.Healthy || m.Leader != (m.ID == "a") || knows != (m.Serving == "yes") || (!knows && m.Serving != "unknown")
 			})
 		})

@@ -227,7 +227,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 		t.Errorf("verifying the genuine log = %+v, %v, want a deletion that suits a retention of two days, but not of three", found, err)
 	}
 
-	// The hour ends, which fixes the genuine hash.
+	// Once the hour is over, the genuine hash that was reported for it can no longer be replaced.
 	for _, age := range []time.Duration{2 * time.Hour, 0} {
 		leader.apply(&raftfsm.PutAuditHead{
 			Head: raftfsm.AuditHead{Node: edge.ID(), Chain: genuine[:], Time: time.Now().Add(-age).UnixMilli()}, KeepsPast: true,

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// repeating answers every request with its headers, in all the ways in which servers write them.
+// repeating returns an upstream handler that echoes each request's headers, in the various encodings that servers use.
 func repeating(stream bool) func(http.ResponseWriter, *seen) {
 	return func(w http.ResponseWriter, s *seen) {
 		if s.Method != "tools/call" {

@@ -31,7 +31,7 @@ func (o operator) submitForm(from page, text string) page {
 	return page{}
 }
 
-// applyProposal confirms a preview, which must warn of pipelines.
+// applyProposal checks that a preview warns that a pipeline may undo the change, and then confirms it.
 func (o operator) applyProposal(preview page) page {
 	o.t.Helper()
 	o.shows(preview, http.StatusOK, "pipeline")
@@ -45,7 +45,7 @@ func (o operator) confirmAccess(preview page) page {
 	return o.submitForm(preview, `name="digest"`)
 }
 
-// previewRemoval follows the link that removes the rule of a holder.
+// previewRemoval follows the link that removes a holder's access rule, and returns the preview page.
 func (o operator) previewRemoval(from page, holder string) page {
 	o.t.Helper()
 	const removal = `(access/withdraw[^"]+)">Remove<[^>]+> this rule for `
@@ -193,7 +193,7 @@ func TestReviewExportDescribesAProvisionedUser(t *testing.T) {
 	o.shows(review, http.StatusOK, "user,dir#1,,,never,,Zoe,z@dir.example,active,dir#research,auditor,")
 }
 
-func TestPreviewNamesTheTokenThatMayUndoIt(t *testing.T) {
+func TestConsolePreviewWarnsIfAnotherTokenCreatedThePolicy(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	pipeline := p.operator(f)
@@ -201,14 +201,14 @@ func TestPreviewNamesTheTokenThatMayUndoIt(t *testing.T) {
 	const give, warning = "name=wiki&kind=agent&agent=A&tools=all&until=", "<bdi>deploy</bdi></b> created Policy"
 	pipeline.confirmAccess(pipeline.post("upstreams/give", give))
 	hold(t, "no warning of the session's own token", !strings.Contains(pipeline.post("upstreams/give", give+"2200-01-01").text, warning))
-	for _, day := range []string{"2200-01-01", "2200-01-02"} { // an edit in the console does not end the warning
+	for _, day := range []string{"2200-01-01", "2200-01-02"} { // the warning remains after an edit in the console
 		preview := o.post("upstreams/give", give+day)
 		o.shows(preview, http.StatusOK, warning)
 		o.confirmAccess(preview)
 	}
 }
 
-func TestLiveUsageLeavesOutPeople(t *testing.T) {
+func TestLiveUpdatesOfTheUsagePageOmitUsers(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	p.apply("Policy", "policies/ann", `{"allow":[{"users":["corp#ann"],"tools":["wiki/*"]}]}`)
@@ -251,7 +251,7 @@ func TestConsoleReplacesAStaticKey(t *testing.T) {
 	replace("header=the-third-key&query/app=the-third-app", "the-third-key app=the-third-app&tenant=kept-in-url")
 }
 
-func TestConsoleSendsContainersToAHostWithoutIsolation(t *testing.T) {
+func TestConsoleSuggestsDisablingHostIsolationOnlyForContainers(t *testing.T) {
 	t.Parallel()
 	_, _, o := newWiki(t)
 	for command, isContainer := range map[string]bool{"docker run -i -e KEY=the-key mcp/time": true, "KEY=the-key uvx mcp-time": false} {

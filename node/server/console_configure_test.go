@@ -97,7 +97,7 @@ func TestConsoleFormsChangeOnlyTheirFields(t *testing.T) {
 	o.shows(o.openSection(limits, "needs the role operator")("limits.atOnce=1"), http.StatusForbidden, "")
 }
 
-func TestConsoleAsksBeforeItGivesUpAWorkingKey(t *testing.T) {
+func TestConsoleAsksBeforeReplacingAWorkingKey(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	address := addDesk(t, p)
@@ -116,7 +116,7 @@ func TestConsoleAsksBeforeItGivesUpAWorkingKey(t *testing.T) {
 	o.shows(o.submitForm(refused, "Store anyway"), http.StatusOK, "The key is saved")
 
 	down := scripted(t, onlyModernEra, finished)
-	down.Close() // so that no key can be tested
+	down.Close() // the console cannot test a key while the upstream is down
 	p.apply("Upstream", "upstreams/desk", `{"pin":true,`+keyedSpec(down.URL, "first-key")[1:])
 	o.shows(edit(keyedSpec(down.URL, "first-key")), http.StatusOK, "This change removes these settings: pin.")
 	asked := edit(`{"pin":true,` + keyedSpec(down.URL, "second-key")[1:])

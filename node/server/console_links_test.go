@@ -18,7 +18,7 @@ var anchorPattern = regexp.MustCompile(`<a\s[^>]*?href="([^"]*)"`)
 // followEveryLink opens all pages of the console that can be reached from the overview, and returns their addresses. Only names with
 // "gone" in them may turn out not to exist.
 func (o operator) followEveryLink() (visited []string) {
-	const mostOfAFilter = 6 // the filters of these two pages combine without end
+	const mostOfAFilter = 6 // two pages have endless combinations of filters, so visit only a few
 	count, source := map[string]int{}, map[string]string{}
 	visited = []string{o.base, o.base + "find?q=a"}
 	for i := 0; i < len(visited); i++ {

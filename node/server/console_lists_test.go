@@ -77,7 +77,7 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 	owner, member := p.operator(f), p.operator(f)
 	owner.post("signin", "token="+f.owner)
 	token := regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role=team&team=finance").text)
-	member.shows(member.post("signin", "token="+token), http.StatusForbidden, "team <b>finance</b>") // it returns to the page of keys
+	member.shows(member.post("signin", "token="+token), http.StatusForbidden, "team <b>finance</b>") // redirected to the keys page
 	member.shows(member.post("agents", "name=finance-bot"), http.StatusOK, "<h1>Agent finance-bot")
 	member.shows(member.post("agents/token", "name=finance-bot"), http.StatusOK, "spt_")
 	member.shows(member.confirmAccess(member.post("upstreams/give", "name=ledger&agent=A&tool=t")), http.StatusOK, "Policy finance-ledger-A-")

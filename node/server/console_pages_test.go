@@ -29,7 +29,7 @@ func TestConsoleShowsFirstStepsUntilTheFirstCall(t *testing.T) {
 	f.reached("the charts", func() bool { return strings.Contains(o.open(o.base).text, "chart") })
 }
 
-func TestConsoleShowsAllThatAppliesToAServer(t *testing.T) {
+func TestConsoleServerPageShowsTheRulesThatApply(t *testing.T) {
 	t.Parallel()
 	_, p, o := newWiki(t)
 	p.apply("Upstream", "upstreams/desk", `{"url":"`+p.crm.URL+`","pin":true,"limits":{"perDay":2000},"toolLimits":{"t":{"atOnce":1}},
@@ -77,7 +77,7 @@ func TestConsoleRotatesAToken(t *testing.T) {
 func TestConsoleOffersEachRoleWhatItMayDo(t *testing.T) {
 	t.Parallel()
 	f, p, owner := newWiki(t)
-	controls := regexp.MustCompile(`">(Show its calls|Give access|Rotate|Issue token)<`) // a disabled button has no quote there
+	controls := regexp.MustCompile(`">(Show its calls|Give access|Rotate|Issue token)<`) // does not match disabled buttons
 	for role, want := range map[string]string{
 		"viewer": "", "auditor": "Show its calls", "operator": "Rotate,Issue token", "security": "Show its calls,Give access,Rotate,Issue token",
 	} {

@@ -59,7 +59,7 @@ func TestConsoleListsGroupsAndManagesTheirMembers_Long(t *testing.T) {
 	o.shows(o.open(o.base+group), http.StatusOK, "<dt>Members<dd>50")
 }
 
-func TestConsoleMarksTheEndedRulesOfAGroup(t *testing.T) {
+func TestConsoleMarksTheExpiredRulesOfAGroup(t *testing.T) {
 	t.Parallel()
 	_, p, o := newWiki(t)
 	p.apply("Policy", "policies/eng", `{"allow":[{"groups":["corp#<eng>"],"tools":["wiki/a"]},

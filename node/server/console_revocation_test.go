@@ -33,14 +33,14 @@ func TestConsoleShowsWhichNodesConfirmedARevocation_Long(t *testing.T) {
 	f.reached("the edge to confirm", stateOf(edge.ID(), "confirmed"))
 	hold(t, "a warning for the stopped node, which has not confirmed", stateOf("late", "warn")())
 	hold(t, "a paused page not to reload", o.open(address+"&paused=true").Header.Get("Refresh") == "")
-	// Handing the question to that edge would give 502.
+	// The console must not forward this request to that edge, which would result in a 502.
 	o.shows(o.open(strings.Replace(address, "origin="+f.ID(), "origin=late", 1)), http.StatusNotFound, "is not known")
 
 	late.restart()
 	f.reached("the late node to confirm", stateOf("late", "confirmed"))
 }
 
-func TestConsoleEndsALeakedAdminTokenAndThoseIssuedWithIt(t *testing.T) {
+func TestConsoleRevokesALeakedAdminTokenAndTheTokensItIssued(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

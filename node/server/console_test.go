@@ -29,7 +29,7 @@ func (p *people) operator(at *fixture) operator {
 	return operator{newBrowser(p.t, p.idp, at), at.adminURL + adminconsole.Path}
 }
 
-// post sends a form, which is given as a query.
+// post submits a form whose fields are given as a URL query string.
 func (o operator) post(path, form string) page {
 	o.t.Helper()
 	from := o.open(o.base + "keys")

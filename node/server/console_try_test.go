@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestConsoleChecksAPersonWithoutCalling(t *testing.T) {
+func TestConsoleChecksAUsersAccessWithoutCallingTheUpstream(t *testing.T) {
 	t.Parallel()
 	_, p, o := newWiki(t)
 	p.apply("Policy", "policies/ann", `{"allow":[{"users":["corp#ann"],"tools":["wiki/*"]}]}`)

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestADailyCapHoldsAcrossNodesAndShowsItsUse_Long(t *testing.T) {
+func TestDailyCapIsEnforcedAcrossNodesAndReportsItsUsage_Long(t *testing.T) {
 	leader, edge := withEdge(t)
 	p := newPeople(t, onlyModernEra, leader, edge)
 	token := p.token("corp#alice").Token

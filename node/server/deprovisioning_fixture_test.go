@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newStaff makes a cluster of three voters, with a company that provisions its people.
+// newStaff starts a cluster of three voters, with an identity provider that provisions users through SCIM.
 func newStaff(t *testing.T) *callers {
 	t.Helper()
 	a := inRegion(t, "a", "eu")
@@ -29,8 +29,8 @@ func newStaff(t *testing.T) *callers {
 
 // leaver is a user who leaves the company.
 type leaver struct {
-	name    string // subject
-	sid     string // session at the company
+	name    string // the user's subject at the identity provider
+	sid     string // the user's session id at the identity provider
 	account string // SCIM id
 }
 
@@ -43,7 +43,7 @@ func (c *callers) hire(n *fixture) *leaver {
 	return l
 }
 
-// resource is the user as the provider describes them.
+// resource returns the user as a SCIM resource.
 func (l *leaver) resource(active bool) string {
 	return fmt.Sprintf(
 		`{"schemas":["urn:ietf:params:scim:schemas:core:2.0:User"],"userName":"%s@corp.example","externalId":%q,"active":%t}`, l.name, l.name,
@@ -59,9 +59,9 @@ func (c *callers) subjectOf(l *leaver) string {
 // way is one way in which a provider or an operator reports that a user has left.
 type way struct {
 	name string
-	// says makes the request to a node, and returns when it was answered.
+	// says reports the departure to a node, and returns once the node has responded.
 	says func(*callers, *fixture, *leaver)
-	// back is how the user may have access again. nil: they were not kept from signing in.
+	// back lets the user sign in again. It is nil if this kind of report does not block sign-ins.
 	back func(*callers, *fixture, *leaver)
 }
 
@@ -130,7 +130,7 @@ func (c *callers) logsOutEverywhere(n *fixture, l *leaver) {
 	hold(c.t, "status 204", resp.StatusCode == http.StatusNoContent, resp.StatusCode, got)
 }
 
-// universalLogout is the token that allows the company one such request.
+// universalLogout returns a token that authorizes one Universal Logout request by the identity provider.
 func (c *callers) universalLogout() string {
 	return c.company.Sign("global-token-revocation+jwt", c.company.claims(oauthtest.ClientID, map[string]any{
 		"azp": nil, "aud": publicAddress + pathRevocation, "exp": time.Now().Add(5 * time.Minute).Unix(),
@@ -139,15 +139,15 @@ func (c *callers) universalLogout() string {
 
 // means holds everything that gives a user, or the user's agents, access to the gateway.
 type means struct {
-	tokens  map[string]string // by kind
+	tokens  map[string]string // keyed by the kind of token
 	streams map[string]*stream
 	browser *browser
 	app     *app
 	refresh string
-	held    *oauthtest.Family // at the server of the upstream crm
+	held    *oauthtest.Family // the user's tokens at crm's authorization server
 }
 
-// Kinds of tokens.
+// These kinds of tokens are the keys of means.tokens.
 const (
 	gatewayToken   = "gateway token for the user"
 	ownToken       = "token of the gateway's authorization server"
@@ -187,7 +187,7 @@ func (c *callers) fullAccess(l *leaver) *means {
 	return a
 }
 
-// signedIn counts the nodes that know a browser.
+// signedIn counts the nodes that accept a browser's session.
 func (c *callers) signedIn(b *browser) (count int) {
 	c.t.Helper()
 	take := b.to
@@ -205,7 +205,7 @@ func (c *callers) signedIn(b *browser) (count int) {
 	return count
 }
 
-// ended checks that one kind of access has ended on every node, with its stream.
+// ended checks that every node refuses one kind of token, and that the token's stream has closed.
 func (c *callers) ended(a *means, kind string) {
 	c.t.Helper()
 	c.closed("notes", a.tokens[kind], "revoked")

@@ -11,13 +11,13 @@ import (
 // scimDirectory describes how an identity provider names a user in its tokens and in SCIM.
 type scimDirectory struct {
 	name   string
-	spec   string                            // of the identity provider, besides what all have
-	claims func(id string) map[string]any    // of ID tokens and access tokens
-	user   func(id string) string            // User.ID
-	create func(id string) (resource string) // as it is provisioned
+	spec   string                            // extra members of the identity provider's spec
+	claims func(id string) map[string]any    // returns the claims of the user's ID tokens and access tokens
+	user   func(id string) string            // returns the expected User.ID
+	create func(id string) (resource string) // returns the SCIM resource that provisions the user
 }
 
-// directories have the mappings that Okta and Microsoft Entra ID offer by default, each with the claims that their tokens have with the
+// directories returns the default SCIM mappings of Okta and Microsoft Entra ID, each with the claims that their tokens have with the
 // scopes openid, profile and email.
 func directories() []scimDirectory {
 	okta := scimDirectory{
@@ -104,7 +104,7 @@ func TestDeprovisioningWorksWithEachMapping(t *testing.T) {
 					account = c.scim(c.nodes[0], http.MethodPost, "/Users", d.create(id))
 				}
 				browser.shows(browser.open("/login"), http.StatusOK, "")
-				if account == "" { // they were here first
+				if account == "" { // the user has signed in before being provisioned
 					account = c.scim(c.nodes[0], http.MethodPost, "/Users", d.create(id))
 				}
 				claims := maps.Clone(d.claims(id))
@@ -117,7 +117,7 @@ func TestDeprovisioningWorksWithEachMapping(t *testing.T) {
 				for _, token := range tokens {
 					c.closed("notes", token, "revoked")
 				}
-				if way != "deleted" { // who is deleted cannot sign in there
+				if way != "deleted" { // a deleted user cannot sign in at the identity provider
 					again := c.browse()
 					again.shows(again.open("/login"), http.StatusForbidden, "You have no access")
 				}

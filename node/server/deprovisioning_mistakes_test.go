@@ -12,7 +12,7 @@ import (
 )
 
 // The requests go to a follower, which forwards them.
-func TestMistakesOfTheDirectoryAreNoticed_Long(t *testing.T) {
+func TestSCIMMisconfigurationsAreReported_Long(t *testing.T) {
 	t.Parallel()
 	c := newStaff(t)
 	follower := c.nodes[1]
@@ -22,7 +22,7 @@ func TestMistakesOfTheDirectoryAreNoticed_Long(t *testing.T) {
 	c.company.signsIn(ada.name, ada.sid)
 	c.browse().connect("/connect/crm")
 
-	// A wrong subject shuts her out, but keeps her account.
+	// A wrong subject in SCIM blocks the user, but keeps her connected account.
 	c.scim(follower, http.MethodPatch, path, `{"Operations":[{"op":"replace","path":"externalId","value":"wrong"}]}`)
 	c.known()
 	follower.wants(follower.admin(http.MethodGet, "/v1/health", ""), http.StatusOK, `"provider":"corp","accounts":1`)
@@ -41,7 +41,7 @@ func TestMistakesOfTheDirectoryAreNoticed_Long(t *testing.T) {
 	c.known()
 	hold(t, "her account to be back", c.credential(ada.user()).State == raftfsm.CredentialActive)
 
-	// The token is replaced only at the gateway.
+	// The provisioning token is replaced at the gateway, while the provider still sends the old one.
 	c.provider("corp", c.company, `,"provisioning":{"token":"new-`+provisioningToken+`"}`)
 	follower.reached("the condition on each node, and the counts", func() bool { // a request can meet a change of leader, so repeat them
 		for _, provider := range []string{"corp", "invented"} {

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// This holds from the moment when the identity provider gets its response.
+// Every node must refuse the user by the time the identity provider gets its response.
 func TestDeprovisionedUserHasNoAccessOnAnyNode_Long(t *testing.T) {
 	t.Parallel()
 	staff := newStaff(t)
@@ -110,8 +110,8 @@ func signsOut(c *callers) {
 	c.provider("corp", c.company, spec)
 }
 
-// renewedNoMore checks that a sign-in without offline access, which any logout ends, takes nothing else with it. Calls that need the
-// sign-in ask for a new one, and others continue.
+// renewedNoMore checks that losing a sign-in without offline access, as happens at any logout, revokes nothing else. Calls that need the
+// sign-in ask for a new one, and other calls continue.
 func renewedNoMore(c *callers) {
 	c.company.Lock()
 	c.company.Scope = "openid"
@@ -153,7 +153,7 @@ func onTheWayIn(c *callers) {
 		c.company.signsIn(l.name, l.sid)
 		return l, c.browse()
 	}
-	// leavesAt has them leave when their browser is about to ask the gateway for a path.
+	// leavesAt deprovisions the user just before their browser requests the given path.
 	leavesAt := func(path string, l *leaver, b *browser) {
 		b.to = func(at string) *fixture {
 			if strings.HasPrefix(at, path) && l.account != "" {

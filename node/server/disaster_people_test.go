@@ -29,13 +29,13 @@ import (
 type drill struct {
 	*callers
 	wiki, desk *issuer
-	// After the backup, the tokens of busy are refreshed, those of idle are not, and gone leaves.
+	// These are three users. After the backup, busy refreshes tokens, idle does nothing, and gone leaves the company.
 	busy, idle, gone *leaver
 	tokens           map[*leaver]string
-	browser          *browser // of busy, as are the editor and its refresh token
+	browser          *browser // belongs to the user busy, as do the editor and its refresh token
 	editor           *app
 	editorToken      string
-	accessToken      string // of the editor
+	accessToken      string // the editor's access token
 	archive          bytes.Buffer
 	kek              *crypto.KEK
 }
@@ -118,7 +118,7 @@ func (d *drill) deactivateLeaver() {
 	d.scim(d.node(), http.MethodPut, "/Users/"+d.gone.account, d.gone.resource(false))
 }
 
-// goOn is what happens between the backup and the disaster.
+// goOn simulates the users' activity between the backup and the disaster.
 func (d *drill) goOn() {
 	for _, upstream := range []string{"crm", "wiki", "@corp"} {
 		hold(d.t, "a refresh at "+upstream, d.refresh(upstream, d.busy))
@@ -126,7 +126,7 @@ func (d *drill) goOn() {
 	d.deactivateLeaver()
 }
 
-// restore returns the preview's counts.
+// restore restores the backup, and returns the preview's counts of surviving accounts.
 func (d *drill) restore() []wire.AccountSurvival {
 	source := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(d.archive.Bytes())), nil }
 	found, err := api.VerifyBackup(source, d.kek)
@@ -154,7 +154,8 @@ func (d *drill) restoreIntoRunningCluster() []wire.AccountSurvival {
 	return d.restore()
 }
 
-// loseAllNodes restores late: a pipeline has applied its files, and a user has made the new cluster register its own client at crm.
+// loseAllNodes restores into a new cluster that is already in use: a pipeline has applied its files, and a user has made the cluster
+// register its own client at crm.
 func (d *drill) loseAllNodes() []wire.AccountSurvival {
 	d.goOn()
 	d.node().stop()
@@ -220,7 +221,7 @@ func (d *drill) start() {
 	})
 }
 
-// survivors lets all access tokens expire at their issuers, and counts the people who stay whose calls to an upstream then succeed.
+// survivors expires all access tokens at their issuers, and counts the remaining employees who can still call the upstream.
 func (d *drill) survivors(upstream string) (count int) {
 	d.node().reached("the end of the refresh in flight", func() bool {
 		c := d.credential(d.busy.user())
@@ -249,11 +250,12 @@ func (d *drill) hasRisk(kind, says string) bool {
 }
 
 // The table "Who keeps their accounts" of docs/reference/restore.md states these results.
-func TestProceduresKeepAccountsAndShutOutLeavers_Long(t *testing.T) {
+func TestDisasterRecoveryKeepsAccountsAndBlocksDepartedUsers_Long(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		procedure func(*drill) []wire.AccountSurvival
-		// The counts are of single-use accounts: those announced as lost, and those of busy and idle that work before and after the choice.
+		// These count accounts with single-use refresh tokens: how many the preview reports as lost, and how many of the users busy and idle
+		// still work before and after the operator's choice.
 		announced, survive, afterChoice int
 		isStateCurrent                  bool
 	}{

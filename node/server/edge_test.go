@@ -82,9 +82,9 @@ func TestLeaderTrustsVotersButNotEdges(t *testing.T) {
 		}
 	}
 
-	// A voter verifies for itself what only an edge has seen.
+	// A voter fetches a tool's definition itself, instead of trusting an edge's report.
 	rt := edge.protocols()["HTTP/2.0"]
-	leader.reached("the tool to be known to the cluster", func() bool { // with a later list, if the edge found no voter at the first
+	leader.reached("the tool to be known to the cluster", func() bool { // list again, in case the edge reached no voter at first
 		_, body := edge.do(rt, edge.message("listed", "1", "tools/list", ""))
 		hold(t, "the tool t in the list at the edge", strings.Contains(body, `"t"`), body)
 		tool, known := leader.cluster.Read().Tool("listed", "t")

@@ -13,7 +13,7 @@ import (
 )
 
 // Every way in which others can end a caller's access is tested against every kind of open request.
-func TestEndOfAccessStopsOpenRequests_Long(t *testing.T) {
+func TestLosingAccessCancelsOpenRequests_Long(t *testing.T) {
 	t.Parallel()
 	both := func(f *fixture, change func(u raftfsm.Upstream)) {
 		for _, name := range []string{"new", "old"} {
@@ -69,7 +69,7 @@ func TestEndOfAccessStopsOpenRequests_Long(t *testing.T) {
 					t.Errorf("%s ended with %s, want a JSON-RPC error", what, last)
 				}
 			}
-			// The stream at the upstream's own endpoint and the watcher for /mcp each listen. They and the call end in any order.
+			// The upstream has three open requests, which may close in any order: the call, the client's stream, and the watcher for /mcp.
 			gone := map[string]int{}
 			for range 2 {
 				gone[modern.cancelled(t)]++
@@ -148,7 +148,7 @@ func TestDeletingAnAggregateSessionEndsOnlyItsStreams(t *testing.T) {
 	s.rest()
 }
 
-func TestReplacementsInheritNoSessionsOrCachedLists(t *testing.T) {
+func TestRecreatedResourcesInheritNoSessionsOrCachedLists(t *testing.T) {
 	t.Parallel()
 	const user = "corp#ann"
 	ways := map[string]func(f *fixture){
@@ -210,7 +210,7 @@ func TestReplacementsInheritNoSessionsOrCachedLists(t *testing.T) {
 	}
 }
 
-// enter has a user enter a value for both upstreams.
+// enter stores a user's personal key for both upstreams.
 func (f *fixture) enter(user string) {
 	f.t.Helper()
 	for _, name := range []string{"old", "new"} {

@@ -17,7 +17,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// realUpstream is a server of the go-sdk: stateless speaks 2026-07-28, else sessions.
+// realUpstream starts a server built on the official Go SDK. It speaks MCP 2026-07-28 if stateless is true, and uses sessions otherwise.
 func realUpstream(t *testing.T, stateless bool) (*mcp.Server, string) {
 	t.Helper()
 	s := mcp.NewServer(&mcp.Implementation{Name: "real", Version: "1"}, &mcp.ServerOptions{
@@ -198,9 +198,9 @@ func testClient(t *testing.T, f *fixture, server *mcp.Server, upstream, version 
 		t.Fatal("calling an unknown tool succeeded")
 	}
 	if upstream == "to-both" && version != "2026-07-28" {
-		return // stateless towards old clients: such a server has no stream to notify on
+		return // a stateless server has no stream on which to notify legacy clients
 	}
-	for ctx.Err() == nil { // the client may not listen yet when the first one comes
+	for ctx.Err() == nil { // repeat the notification, because the client may not be listening yet
 		mcp.AddTool(server, &mcp.Tool{Name: "fresh" + rand.Text()},
 			func(context.Context, *mcp.CallToolRequest, struct{}) (*mcp.CallToolResult, any, error) {
 				return &mcp.CallToolResult{}, nil, nil
@@ -215,7 +215,7 @@ func testClient(t *testing.T, f *fixture, server *mcp.Server, upstream, version 
 }
 
 // During the outage, only the proxy in front of the upstream responds.
-func TestEraIsDetectedAgainAfterAnOutage(t *testing.T) {
+func TestUpstreamProtocolEraIsDetectedAgainAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {

@@ -131,7 +131,7 @@ func failingCredentials(t *testing.T, g group) {
 	}
 }
 
-// This includes the credentials of users.
+// Failed refreshes of users' own credentials are reported too.
 func TestFailedRefreshesAreReported_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)

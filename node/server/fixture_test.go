@@ -33,8 +33,8 @@ type fixture struct {
 	cfg   config.Node
 	logs  *syncBuffer
 	roots *x509.CertPool
-	token string // of agent A
-	owner string // admin token
+	token string // the gateway token of agent A
+	owner string // an admin token with the owner role
 	// roster is shared by the fixtures of one cluster.
 	roster *roster
 }
@@ -82,7 +82,7 @@ func launch(t *testing.T) *fixture {
 	return f
 }
 
-// begin makes the cluster, with the agent.
+// begin bootstraps the cluster and creates agent A.
 func (f *fixture) begin() {
 	f.t.Helper()
 	f.restart()
@@ -120,7 +120,7 @@ func (f *fixture) stop() {
 	if err := f.Shutdown(ctx); err != nil {
 		f.t.Errorf("shutdown: %v", err)
 	}
-	if f.t.Failed() && f.logs != nil { // answers say no more than that the log says why
+	if f.t.Failed() && f.logs != nil { // error responses only refer to the node's log, so print it
 		lines := regexp.MustCompile(`.*(ERROR|WARN).*`).FindAllString(f.logs.String(), -1)
 		f.t.Logf("%s warned last:\n%s", f.ID(), strings.Join(lines[max(0, len(lines)-5):], "\n"))
 	}
@@ -191,7 +191,7 @@ func (f *fixture) protocols() map[string]http.RoundTripper {
 	return map[string]http.RoundTripper{"HTTP/1.1": h1, "HTTP/2.0": h2, "HTTP/3.0": h3}
 }
 
-// post makes the request of a client.
+// post builds a client's POST request to an upstream's MCP endpoint.
 func (f *fixture) post(upstream, body string, header ...string) *http.Request {
 	f.t.Helper()
 	return f.request(http.MethodPost, upstream, body, header...)
@@ -218,7 +218,7 @@ func (f *fixture) request(method, upstream, body string, header ...string) *http
 	return r
 }
 
-// modern makes a tools/call of the modern era.
+// modern builds a tools/call request in the modern protocol era.
 func (f *fixture) modern(upstream, id, tool, arguments string, header ...string) *http.Request {
 	f.t.Helper()
 	body := `{"jsonrpc":"2.0","id":` + id + `,"method":"tools/call","params":{"name":"` + tool + `","arguments":` + arguments +

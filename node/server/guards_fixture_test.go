@@ -24,11 +24,11 @@ import (
 )
 
 const (
-	salary  = "987654"           // in every result
-	payee   = "ann@corp.example" // in every call
+	salary  = "987654"           // a sensitive value that every result contains
+	payee   = "ann@corp.example" // a sensitive value that every call contains
 	groupID = "0a21f0f2-0000-4000-8000-000000000001"
 
-	// The identity providers besides corp, which has neither SCIM nor events.
+	// These name the identity providers that send events or use SCIM. The default provider, corp, does neither.
 	withEvents, withUsers, withGroups = "events", "users", "groups"
 )
 
@@ -43,7 +43,7 @@ type stage struct {
 	accounts                   *issuer          // the authorization server at which users connect accounts
 	exchange                   *httptest.Server // exchanges a token for itself with exchangedPrefix
 	editor                     *app             // the client that employees sign in with, which belongs to no agent
-	teamToken                  string           // of the team that owns the names team-*
+	teamToken                  string           // the admin token of the team that owns the names team-*
 	yesterday                  int64            // more than a day ago, in Unix milliseconds
 
 	count  atomic.Int64
@@ -92,7 +92,7 @@ func newStage(t *testing.T) *stage {
 	return s
 }
 
-// serve is the server of every scene, with the tool pay.
+// serve is the upstream handler of every scene. It offers one tool, pay.
 func (st *stage) serve(w http.ResponseWriter, request *seen) {
 	found, ok := st.scenes.Load(request.URL.Path)
 	switch {
@@ -124,7 +124,7 @@ type scene struct {
 	name, agent, upstream string
 	agentLimits           string
 	server                *script
-	grant                 raftfsm.Grant // of the upstream's credential, if it has one
+	grant                 raftfsm.Grant // the grant of the upstream's credential, if it has one
 	region                string
 	pin                   bool
 	perDay                int
@@ -133,20 +133,20 @@ type scene struct {
 
 	provider, source string // source is the kind of token
 	hasAccount       bool
-	groupName, group string // by which guards name the user's group: alone, and as IDP#NAME
+	groupName, group string // the user's group as guards name it: NAME and IDP#NAME
 	user             raftfsm.User
 
 	endpoint endpoint
 	isLegacy bool
 	session  string
-	account  string // the argument
+	account  string // the value of the call's argument "account"
 
-	providerToken atomic.Pointer[string] // which the client presents or has traded
+	providerToken atomic.Pointer[string] // the provider's token, which the client presents or has exchanged
 	toolVersion   atomic.Int64
 	received      atomic.Pointer[string]
 }
 
-// played is what became of a call.
+// played is the outcome of a call: the request that the upstream received, and the response that the client got.
 type played struct{ received, response string }
 
 func (p played) passed() bool {
@@ -196,7 +196,7 @@ func document(kind, name, spec string) string {
 	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, kind, name, spec)
 }
 
-// add declares a central resource.
+// add declares a resource that belongs to no team.
 func (s *scene) add(kind, suffix, spec string, values ...any) {
 	s.documents = append(s.documents, document(kind, s.name+"-"+suffix, fmt.Sprintf(spec, values...)))
 }
@@ -224,7 +224,7 @@ func (s *scene) mustChange(token string, documents ...string) {
 	}
 }
 
-// clear keeps the state small, because each change takes longer with more policies.
+// clear deletes the scene's resources, because every further policy slows down later changes.
 func (s *scene) clear() {
 	s.leader.wants(s.leader.admin(http.MethodPost, "/v1/changes", `{"delete":[`+strings.Join(s.applied, ",")+`]}`), http.StatusOK, "")
 	s.scenes.Delete("/" + s.name)
@@ -405,7 +405,7 @@ func (s *scene) send(method, params string) (response string) {
 	return response
 }
 
-// listAndCall leaves in the nodes whatever they keep for a client that is at work.
+// listAndCall lists the tools and calls one, to fill the nodes' caches as an active client would.
 func (s *scene) listAndCall() {
 	s.node.reached("a list with the tool pay", func() bool { return strings.Contains(s.send("tools/list", ""), `pay"`) })
 	if got := s.call(); !got.passed() {

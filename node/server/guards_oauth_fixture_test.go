@@ -57,13 +57,13 @@ func (s *scene) ownCallers() *callers {
 	return c
 }
 
-// sessionCookie has the length of a real one.
+// sessionCookie returns the scene's session cookie, padded to the length of a real one.
 func (s *scene) sessionCookie() string { return fmt.Sprintf("%043s", s.name) }
 
 // browse returns a browser with the session that signIn has recorded.
 func (s *scene) browse() *browser {
 	b := newBrowser(s.t, s.callers.idp, s.leader)
-	gateway, _ := url.Parse(publicAddress) // a constant
+	gateway, _ := url.Parse(publicAddress) // parsing this constant cannot fail
 	b.client.Jar.SetCookies(gateway, []*http.Cookie{{Name: "__Host-sallyport-session", Value: s.sessionCookie()}})
 	return b
 }
@@ -73,7 +73,7 @@ func (s *scene) authorizeEditor() string {
 	editor, b := *s.editor, s.browse()
 	editor.c = s.ownCallers()
 	callback := b.press(b.open(editor.address(map[string]string{"resource": publicAddress + "/mcp"})), "approve")
-	editor.answer() // only makes room, because the answer may be another scene's
+	editor.answer() // discard one queued callback, which may belong to another scene
 	token, _ := editor.redeem(s.leader, "", callback.Request.URL.Query().Get("code"), nil)
 	return token
 }

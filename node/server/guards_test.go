@@ -10,13 +10,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestEveryGuardHoldsAtEveryPlace(t *testing.T) { tryEveryGuard(t, places()) }
+func TestEveryGuardIsEnforcedWhereverTheCallIsServed(t *testing.T) { tryEveryGuard(t, places()) }
 
-func TestEveryGuardHoldsInEveryCircumstance_Long(t *testing.T) {
+func TestEveryGuardIsEnforcedInEveryConfiguration_Long(t *testing.T) {
 	tryEveryGuard(t, slices.Concat(endpoints(), identities(), credentials(), lateGuards(), teamRules(), otherGuards()))
 }
 
-// tryEveryGuard makes the same call twice for each pair: it must pass without the guard, and be stopped with it.
+// tryEveryGuard makes the same call twice for each pair of guard and circumstance. The call must pass without the guard, and be stopped
+// with it.
 func tryEveryGuard(t *testing.T, circumstances []circumstance) {
 	stage, cells := newStage(t), 0
 	for _, g := range guards() {
@@ -42,7 +43,7 @@ func tryEveryGuard(t *testing.T, circumstances []circumstance) {
 // guard is one protection. Every call asks for the account payroll, so a rule about that account applies to it.
 type guard struct {
 	name    string
-	declare func(*scene) // adds resources
+	declare func(*scene) // adds the resources that make up the guard
 	impose  func(*scene) // acts after the client has connected
 	provoke func(*scene) // runs before the call, with and without the guard
 	holds   func(played) bool
@@ -102,11 +103,11 @@ func guards() []guard {
 	}
 }
 
-// circumstance is an ordinary setting beside the guard.
+// circumstance is a variation of the setup, such as the endpoint or the kind of token, under which every guard must still work.
 type circumstance struct {
 	name    string
-	arrange func(*scene) // before anything is applied
-	react   func(*scene) // after the guard is in place
+	arrange func(*scene) // runs before any resource is applied
+	react   func(*scene) // runs after the guard is in place
 	without []string     // the guards that do not exist in this circumstance
 }
 
@@ -143,9 +144,9 @@ func places() []circumstance {
 }
 
 var (
-	// A valid token of the provider is itself the provider's word that the user has not left.
+	// A valid token from the provider proves that the user has not left, so the leaver guard does not apply.
 	noPause = []string{"leaver"}
-	// An employee's own client has no agent of its own.
+	// An employee's own client belongs to no agent, so there is no agent to revoke.
 	noAgent = []string{"revoked agent"}
 )
 
@@ -168,7 +169,7 @@ func identities() []circumstance {
 	}
 }
 
-// credentials are the ways in which a call reaches the upstream as its user.
+// credentials returns one circumstance for each way in which a call authenticates to the upstream as its user.
 func credentials() []circumstance {
 	return []circumstance{
 		{name: "connected account", arrange: func(s *scene) { s.grant = raftfsm.GrantAuthorizationCode }},
@@ -193,7 +194,7 @@ func lateGuards() []circumstance {
 	}
 }
 
-// disguised is the account payroll after card numbers have been removed.
+// disguised turns into "payroll" when a redaction removes the card number from it.
 const disguised = "pay4111111111111111roll"
 
 func teamRules() []circumstance {
@@ -208,7 +209,7 @@ func teamRules() []circumstance {
 			`{"upstreams":["UP"],"of":"arguments","fields":["$.account"],"action":"remove"}`),
 		team("a team joins the argument", disguised, "Redaction", `{"upstreams":["UP"],"of":"arguments","classes":["card"],"action":"remove"}`),
 		team("a team removes part of the result", "payroll", "Redaction", `{"upstreams":["UP"],"fields":["$.id"],"action":"remove"}`),
-		// The pin and the cap are in the team's own upstream, so the team may do without them.
+		// The pin and the cap are settings of the team's own upstream, so the team is allowed to omit them.
 		{name: "a team declares a second name", without: []string{"pin", "cap"}, react: func(s *scene) {
 			second := s.upstream + "-copy"
 			policy := fmt.Sprintf(`{"allow":[{"agents":[%q],"tools":["%s/*"]}]}`, s.agent, second)

@@ -57,14 +57,14 @@ func (f *fixture) shows(name string, state health.State) bool {
 		strings.Contains(f.told(), fmt.Sprintf("sallyport_health_condition{kind=%q,state=%q,subject=%q} 1\n", c.Kind, state, c.Subject))
 }
 
-// recheck does at once what the node's jobs do periodically. It makes no call as an agent or a user.
+// recheck runs the node's periodic health checks immediately. It makes no call as an agent or a user.
 func (f *fixture) recheck() {
 	f.upstreamHealth.ProbeUpstreams(f.t.Context())
 	f.upstreamHealth.RecheckCredentials(f.t.Context(), listForHealthCheck(f.gateway))
 	f.providerHealth.Recheck(f.t.Context())
 }
 
-// breakable serves next, or only a status while that status is not 0.
+// breakable starts a server that responds with status, or passes requests to next while status is 0.
 func breakable(t *testing.T, status *atomic.Int32, next http.HandlerFunc) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if code := int(status.Load()); code != 0 {
@@ -92,7 +92,7 @@ type breakage struct {
 }
 
 // The test is not parallel, because it sets the environment variables of Vault and OpenTelemetry.
-func TestConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
+func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 	vault := vaulttest.New()
 	t.Cleanup(vault.Close)
 	vault.Configure(t.Setenv)
@@ -261,7 +261,7 @@ func TestEveryJobReportsAndDoctorSeesAllNodes_Long(t *testing.T) {
 	}
 }
 
-func TestBundleContainsNoSecret(t *testing.T) {
+func TestSupportBundleContainsNoSecret(t *testing.T) {
 	t.Parallel()
 	secrets := canaries{}
 	canary := func(name string) string {

@@ -13,7 +13,7 @@ import (
 )
 
 // An auditor with only an email address finds out, with one search in the console, why a user's calls fail.
-func TestHelpdeskExplainsAUsersTroubleOnOnePage(t *testing.T) {
+func TestConsoleExplainsAUsersFailingCallsOnOnePage(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

@@ -53,7 +53,7 @@ func TestCredentialsAreInjectedOverHTTP2(t *testing.T) {
 			t.Fatalf("status %d, want 200 with a body: %s", resp.StatusCode, body)
 		}
 	}
-	for range 4 { // the probe and three calls
+	for range 4 { // the upstream receives one probe and three calls
 		if got := <-seen; got != "HTTP/2.0 k3y key=k" {
 			t.Fatalf("the upstream received %q, want HTTP/2.0 with the header and the query", got)
 		}

@@ -56,7 +56,7 @@ func (f *fixture) able(upstream, id, params string) *http.Request {
 	return f.post(upstream, body, "Mcp-Protocol-Version", "2026-07-28", "Mcp-Method", "tools/call", "Mcp-Name", "t")
 }
 
-// inputWanted is a result that asks a modern client.
+// inputWanted is a result that asks a modern client for input.
 type inputWanted struct {
 	ResultType    string
 	RequestState  string
@@ -75,7 +75,7 @@ func (a answered) wanted(t *testing.T) (w inputWanted) {
 	return w
 }
 
-// pair is a cluster of two nodes, at both of which an upstream can be used.
+// pair starts a cluster of two nodes, each of which can call upstreams.
 func pair(t *testing.T) (first, second *fixture) {
 	t.Helper()
 	first = inRegion(t, "one", "here")
@@ -109,7 +109,7 @@ func TestRetriedCallsLeakNothing(t *testing.T) {
 		len(u.got("notifications/cancelled")) == 0, len(u.got("notifications/cancelled")))
 }
 
-// The request arrives in the call's result, and the client may retry the call at any node.
+// The input request arrives in the call's result, and the client may retry the call at any node.
 func TestLegacyUpstreamsCanAskModernClientsForInput_Long(t *testing.T) {
 	t.Parallel()
 	f, other := pair(t)
@@ -168,7 +168,7 @@ func TestModernClientsAreSentToSignInFirst(t *testing.T) {
 	hold(t, "the retry to be treated as a new call", decode(t, body).wanted(t).ResultType == "input_required", body)
 }
 
-func TestUpstreamIsToldWhenTheAskedClientLosesAccess(t *testing.T) {
+func TestUpstreamIsNotifiedWhenAClientLosesAccessDuringAnInputRequest(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	ended := make(chan struct{})
@@ -212,7 +212,7 @@ func wanting(t *testing.T) *script {
 	})
 }
 
-// The request arrives on the call's stream. The client may respond at any node, and at either endpoint.
+// The input request arrives on the call's stream. The client may respond at any node, and at either endpoint.
 func TestModernUpstreamsCanAskLegacyClientsForInput_Long(t *testing.T) {
 	t.Parallel()
 	f, other := pair(t)

@@ -90,7 +90,7 @@ func (f *fixture) lead() {
 	})
 }
 
-// transfers moves the leadership between two voters through f's admin API. It tries again only if there was an election besides that one.
+// transfers moves the leadership between two voters through f's admin API. It retries only if an unrelated election interfered.
 func (f *fixture) transfers(from, to *fixture) {
 	f.t.Helper()
 	const attempts = 5

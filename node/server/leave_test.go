@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestANodeThatMayNotLeaveKeepsItsStreams(t *testing.T) {
+func TestRefusedLeaveKeepsTheNodesStreamsOpen(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("u", openStreams(t, onlyModernEra).URL)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestStreamAtAnEdgeAnnouncesTheAccountThatAVoterAskedFor_Long(t *testing.T) {
+func TestStreamAtAnEdgeReportsCompletionOfAVotersConnectLink_Long(t *testing.T) {
 	t.Parallel()
 	voter := inRegion(t, "voter", "eu")
 	edge := voter.join("edge", raftfsm.RoleEdge, "us")

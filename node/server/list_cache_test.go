@@ -46,7 +46,7 @@ func TestListsAreCachedUntilTheyExpireOrChange(t *testing.T) {
 		_, body := f.do(rt, f.message("u", "1", method, ""))
 		return body
 	}
-	listed := func(method string) (n int) { // for clients; the gateway itself looks for tools that are called
+	listed := func(method string) (n int) { // counts lists for clients, not the gateway's own tool lookups
 		for _, s := range u.got(method) {
 			if string(s.ID) == "1" {
 				n++
@@ -119,7 +119,7 @@ func TestCachedListsAreSeparatePerUser(t *testing.T) {
 	hold(t, "2 resources/list requests at the upstream", len(u.got("resources/list")) == 2, len(u.got("resources/list")))
 }
 
-// key has a user enter a value for an upstream.
+// key stores a user's personal key for an upstream.
 func (f *fixture) key(upstream, user, value string, upstreamIndex uint64) {
 	f.t.Helper()
 	f.keyOf(1, upstream, user, value, upstreamIndex)

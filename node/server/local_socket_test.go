@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// locally asks over the socket in the data directory. Headers are name, value pairs.
+// locally sends an admin request over the Unix socket in the data directory. Headers are name, value pairs.
 func (f *fixture) locally(method, path, body string, header ...string) answer {
 	f.t.Helper()
 	rt := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -29,7 +29,7 @@ func (f *fixture) locally(method, path, body string, header ...string) answer {
 	return f.through(rt, "http://localhost"+path, method, body, header...)
 }
 
-// through asks the admin API without a token, unless header has one.
+// through sends an admin request over the given transport. The request has no token unless header supplies one.
 func (f *fixture) through(rt http.RoundTripper, url, method, body string, header ...string) (a answer) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
@@ -49,7 +49,7 @@ func (f *fixture) through(rt http.RoundTripper, url, method, body string, header
 		f.t.Fatalf("%s %s failed: %v", method, url, err)
 	}
 	defer a.Body.Close()
-	a.Request = r // a transport of the cluster leaves it out
+	a.Request = r // the cluster's transport does not set this field
 	text, err := io.ReadAll(a.Body)
 	if err != nil {
 		f.t.Fatal(err)
@@ -74,7 +74,7 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 	const may, mayNot = "", "local administration of an edge may only read, and make the edge leave: use a token of the role "
 	for _, c := range []struct {
 		method, path, body string
-		status             int // on a voter
+		status             int // the status that a voter must return
 		onEdge             string
 	}{
 		{"GET", "/v1/agents", "", http.StatusOK, may},
@@ -134,7 +134,7 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 		}
 	}
 
-	// A token counts with its own role, on either kind of node.
+	// A request with a token gets that token's role, on voters and edges alike.
 	viewer := leader.wants(leader.locally("POST", "/v1/admin-tokens", `{"role":"viewer"}`), http.StatusCreated, "")
 	var issued wire.IssuedAdminToken
 	if err := json.Unmarshal([]byte(viewer.body), &issued); err != nil {

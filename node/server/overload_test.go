@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// launchWithSmallBudget starts a node whose callers may hold 32 MiB each.
+// launchWithSmallBudget starts a node whose memory budget allows each caller 32 MiB.
 func launchWithSmallBudget(t *testing.T) *fixture {
 	f := &fixture{t: t, cfg: testConfig(t.TempDir()), logs: new(syncBuffer)}
 	f.cfg.MemoryBudget = 64 << 20
@@ -27,7 +27,7 @@ func launchWithSmallBudget(t *testing.T) *fixture {
 	return f
 }
 
-// fillBudget takes the half of the budget that an agent may hold.
+// fillBudget reserves an agent's whole share of the memory budget, which is half of the total.
 func (f *fixture) fillBudget(agent string) (release func()) {
 	f.t.Helper()
 	memory := f.gateway.Memory()
@@ -141,7 +141,7 @@ func TestUploadsOverTheBudgetAreRefusedBeforeAnythingIsSent_Long(t *testing.T) {
 	f.awaitEmptyBudget()
 }
 
-func TestAtOnceAppliesBeforeALargeBodyIsRead(t *testing.T) {
+func TestConcurrencyLimitAppliesBeforeALargeBodyIsRead(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := scripted(t, bothEras, finished)
@@ -181,7 +181,7 @@ func TestAtOnceAppliesBeforeALargeBodyIsRead(t *testing.T) {
 	})
 }
 
-func TestResultsWaitForTheBudgetOnEveryPath(t *testing.T) {
+func TestResultsWaitForTheMemoryBudgetOnEveryPath(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	result := textResult(300e3)
@@ -199,7 +199,7 @@ func TestResultsWaitForTheBudgetOnEveryPath(t *testing.T) {
 		f.upstream("new-"+name, scripted(t, onlyModernEra, handler).URL)
 		f.upstream("old-"+name, scripted(t, onlyLegacyEra, handler).URL)
 	}
-	f.redaction(raftfsm.Redaction{Name: "r", Classes: []string{"email"}}) // so that no result is streamed
+	f.redaction(raftfsm.Redaction{Name: "r", Classes: []string{"email"}}) // a redaction makes the node buffer every result
 	rt := f.protocols()["HTTP/2.0"]
 	var requests []*http.Request
 	for _, upstream := range []string{"new-json", "new-events", "old-json", "old-events"} {
@@ -234,7 +234,7 @@ func (f *fixture) wantWaiting(rt http.RoundTripper, requests ...*http.Request) {
 	f.awaitEmptyBudget()
 }
 
-func TestForwardedCallsChargeBothNodes_Long(t *testing.T) {
+func TestForwardedCallsCountAgainstTheMemoryBudgetOfBothNodes_Long(t *testing.T) {
 	t.Parallel()
 	f := inRegion(t, "one", "here")
 	other := f.join("two", raftfsm.RoleEdge, "there")
@@ -258,7 +258,7 @@ func TestForwardedCallsChargeBothNodes_Long(t *testing.T) {
 	}
 }
 
-func TestListsFromTheCacheAreCharged_Long(t *testing.T) {
+func TestCachedListsCountAgainstTheMemoryBudget_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	description := strings.Repeat("x", 1000) + " the end"
@@ -275,7 +275,7 @@ func TestListsFromTheCacheAreCharged_Long(t *testing.T) {
 	f.wantWaiting(rt, atAll(f.message("", "1", "tools/list", "")), f.message("u", "1", "tools/list", ""))
 }
 
-func TestAClientThatDoesNotReadGivesWay_Long(t *testing.T) {
+func TestStalledClientIsCutOffWhenTheMemoryBudgetIsFull_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	result := textResult(15e6)
@@ -296,7 +296,7 @@ func TestAClientThatDoesNotReadGivesWay_Long(t *testing.T) {
 	f.awaitEmptyBudget()
 }
 
-func TestAnUpstreamThatTricklesGivesWay_Long(t *testing.T) {
+func TestSlowUpstreamIsCutOffWhenTheMemoryBudgetIsFull_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	start := textResult(15e6)[:15e6]
@@ -328,7 +328,7 @@ func TestAnUpstreamThatTricklesGivesWay_Long(t *testing.T) {
 	f.awaitEmptyBudget()
 }
 
-func TestUnreadStreamsTakeOnlyTheirBuffers_Long(t *testing.T) {
+func TestUnreadStreamsUseMemoryOnlyForTheirBuffers_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	filler := strings.Repeat("x", 10e3)
@@ -360,7 +360,7 @@ func TestUnreadStreamsTakeOnlyTheirBuffers_Long(t *testing.T) {
 	}
 }
 
-func TestEventsWithoutAnEndAreLimited(t *testing.T) {
+func TestUnterminatedStreamEventsAreLimitedInSize(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	parts := map[string]string{"line": strings.Repeat("x", 10e3), "lines": strings.Repeat("x", 10e3) + "\ndata: "}
@@ -380,7 +380,7 @@ func TestEventsWithoutAnEndAreLimited(t *testing.T) {
 }
 
 // The test is not parallel, because its large messages would keep the voters of other tests from sending heartbeats.
-func TestAListHasALimitOverAllItsPages_Long(t *testing.T) {
+func TestListSizeLimitAppliesAcrossPages_Long(t *testing.T) {
 	f := launch(t)
 	description := strings.Repeat("x", 20e3)
 	var page int

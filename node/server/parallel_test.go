@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// filler makes text of a size that only its seed has.
+// filler returns text of the given size that differs for each seed.
 func filler(seed, size int) string {
 	line := fmt.Sprintf("%d-", seed)
 	return strings.Repeat(line, size/len(line)+1)[:size]

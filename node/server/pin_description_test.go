@@ -34,7 +34,7 @@ func TestPinnedToolsGainDescriptionsAfterAnUpgrade_Long(t *testing.T) {
 	f.apply(&raftfsm.DeleteUpstream{Name: "sums"})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "sums", URL: u.URL, Grant: raftfsm.GrantNone, Pin: true}})
 	f.apply(&raftfsm.PutTools{Upstream: "sums", Tools: []raftfsm.Tool{{Name: "add", Digest: tool.Digest, InputSchema: tool.InputSchema}}})
-	f.restart() // or the next report would wait for its turn
+	f.restart() // without a restart, the node would delay its next report of the tools
 	f.apply(&raftfsm.KeepApprovedTools{Upstream: "sums"})
 	listed("the approved description", func(tool *raftfsm.Tool) bool { return tool.ApprovedCopy.Description == "adds numbers" })
 	f.restart()

@@ -14,7 +14,7 @@ func (f *fixture) policy(name, cedar string) {
 	f.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: name, Cedar: cedar}})
 }
 
-// lists is an upstream with items whose spelling must survive.
+// These list items have unusual spacing, escapes and numbers, which the gateway must pass on unchanged.
 const (
 	toolItem     = `{"name":"%s",  "inputSchema":{"type":"object","x-big":9007199254740993,"x-vendor":{"\u00fc":[1.0,1e3]}},"title":"T\u0026"}`
 	promptItem   = `{ "name":"%s","arguments":[]}`
@@ -112,7 +112,7 @@ func TestEveryMethodIsAuthorizedForItsItem(t *testing.T) {
 	legacy := func(method, params string) *http.Request { return f.legacy("u", session, "1", method, params) }
 	for name, c := range map[string]struct {
 		r      *http.Request
-		denied string // empty: allowed
+		denied string // empty if the request is allowed
 	}{
 		"an open tool":               {f.modern("u", "1", "open", `{}`), ""},
 		"a closed tool":              {f.modern("u", "1", "closed", `{}`), `access to u/closed`},

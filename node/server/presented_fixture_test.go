@@ -24,8 +24,8 @@ const (
 	entraMFA = `{"access_token":{"polids":{"essential":true,"values":["9ab03e19-ed42-4168-b6b7-7001fb3e933a"]}}}`
 )
 
-// tenant makes the company an identity provider that treats audiences as Entra ID does, and exchanges its access tokens by all three
-// on-behalf-of grants. Its MCP server files accepts only the results, and answers with their user.
+// tenant is an identity provider that treats audiences as Entra ID does, and exchanges its access tokens by all three on-behalf-of
+// grants. Its MCP server, files, accepts only the exchanged tokens, and responds with the token's user.
 type tenant struct {
 	*callers
 	files *script
@@ -34,13 +34,13 @@ type tenant struct {
 	exchanges  []url.Values
 	subjects   map[string]tenantToken // the access tokens for the gateway, and the assertions
 	results    map[string]tenantToken // the access tokens for files
-	lifetime   int                    // of the results, in seconds; 0 omits expires_in
+	lifetime   int                    // the lifetime of exchanged tokens in seconds; 0 omits expires_in
 	refusal    func(subject string) map[string]any
-	challenges map[string]string // the WWW-Authenticate header with which files refuses the results of a subject token
+	challenges map[string]string // by subject token, the WWW-Authenticate header with which files refuses calls
 }
 
 type tenantToken struct {
-	user, subject string // subject is the token from which it derives
+	user, subject string // subject is the token that was exchanged for this one
 	expires       time.Time
 }
 
@@ -66,11 +66,12 @@ func newTenant(t *testing.T, eras string, nodes ...*fixture) *tenant {
 func recorded(handler http.HandlerFunc, r *http.Request) (body map[string]any) {
 	w := httptest.NewRecorder()
 	handler(w, r)
-	_ = json.Unmarshal(w.Body.Bytes(), &body) // the test fails for want of a member
+	_ = json.Unmarshal(w.Body.Bytes(), &body) // invalid JSON leaves body empty, which fails the test later
 	return body
 }
 
-// applyFiles configures an upstream for files. credential has further members of spec.credential, and spec those of the spec.
+// applyFiles configures an upstream for the server files. The arguments credential and spec add JSON members to spec.credential and
+// spec.
 func (x *tenant) applyFiles(name, grant, credential, spec string) {
 	x.t.Helper()
 	x.apply("Upstream", "upstreams/"+name, fmt.Sprintf(
@@ -90,7 +91,7 @@ func (x *tenant) userToken(user string, changes map[string]any) string {
 	return token
 }
 
-// traded returns the token for which an agent has traded a user's.
+// traded has an agent exchange a user's token at the gateway, and returns the new token.
 func (x *tenant) traded(p *platform, subject, resource string) string {
 	x.t.Helper()
 	return p.ask(x.nodes[0], "", map[string]string{

@@ -12,7 +12,7 @@ import (
 
 // These tests repeat what users have reported about on-behalf-of in other products.
 
-// https://github.com/BerriAI/litellm/issues/31609
+// This test covers the problem reported in https://github.com/BerriAI/litellm/issues/31609.
 func TestPresentedTokenServesEveryKindOfRequest(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	n.token = x.userToken("bob", nil)
@@ -31,7 +31,7 @@ func TestPresentedTokenServesEveryKindOfRequest(t *testing.T) {
 	hold(t, "a list of prompts at the upstream", len(x.files.got("prompts/list")) == 1)
 }
 
-// https://github.com/danny-avila/LibreChat/issues/15569
+// This test covers the problem reported in https://github.com/danny-avila/LibreChat/issues/15569.
 func TestStreamIsOpenedWithANewExchangeAfterARefusal(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	n.token = x.userToken("bob", nil)
@@ -42,7 +42,7 @@ func TestStreamIsOpenedWithANewExchangeAfterARefusal(t *testing.T) {
 	hold(t, "an open stream", s.next() == note)
 }
 
-func TestRefusalsOfEntraReachTheCallerInTheFormThatItActsOn(t *testing.T) {
+func TestEntraRefusalsReachTheCallerAsActionableErrors(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	withClaims := entraError("invalid_grant", 50076, "you must use multi-factor authentication")
 	withClaims["suberror"], withClaims["claims"] = "basic_action", entraMFA

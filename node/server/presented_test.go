@@ -28,7 +28,7 @@ func withPresentedTokens(t *testing.T, eras string) (*tenant, *fixture) {
 	return x, n
 }
 
-func TestPresentedTokensAreExchangedDirectlyAndTradedOnEveryNode_Long(t *testing.T) {
+func TestDirectAndTradedUserTokensAreExchangedOnEveryNode_Long(t *testing.T) {
 	leader, edge := withEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	chat, helper := x.newPlatform("chat"), x.newPlatform("helper")
@@ -88,7 +88,7 @@ func TestConcurrentCallsShareOneExchangeAndWriteNoCredential(t *testing.T) {
 	hold(t, "no condition that waits for a stored credential", !strings.Contains(health, "no credential has been obtained yet"), health)
 }
 
-func TestExchangedTokenServesOnlyItsBearer(t *testing.T) {
+func TestExchangedTokenIsUsedOnlyWithItsSubjectToken(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	first, second := x.userToken("bob", nil), x.userToken("bob", nil)
 	x.reaches("files", first, "bob")
@@ -118,7 +118,7 @@ func TestExchangedTokenServesOnlyItsBearer(t *testing.T) {
 	hold(t, "a combined list without files", strings.Contains(body, `"tools":[`) && !strings.Contains(body, "files__"), body)
 }
 
-func TestRefusedPresentedTokenTroublesNobodyElse(t *testing.T) {
+func TestRefusedPresentedTokenDoesNotAffectOtherCallers(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	x.browse().open("/login?idp=corp")
 	refused := x.userToken("alice", nil)
@@ -226,7 +226,7 @@ func TestRevokedCredentialRefusesOlderTokensEvenAfterANewSignIn(t *testing.T) {
 	x.answers("files", older, http.StatusUnauthorized, "revoked")
 }
 
-func TestExchangeIsRepeatedWhenTheUpstreamsTokenEnds(t *testing.T) {
+func TestExchangeIsRepeatedWhenTheUpstreamsTokenIsNoLongerValid(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
 	x.with(func() { x.lifetime = 0 })
 	token := x.userToken("bob", nil)
@@ -289,7 +289,7 @@ func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
 func TestTradedTokenIsExchangedOnlyWhileTheTokenInsideIsValid(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
-	// Without a record of the user, any change of the provider ends the traded token itself.
+	// Store the user first. Without that record, any change to the provider would invalidate the traded token itself.
 	n.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#bob", IdP: "corp", Subject: "bob"}})
 	for _, c := range []struct {
 		provider      string // members of the provider's spec after the trade

@@ -13,10 +13,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A scan of a table reads one more record for each new colleague. The node's periodic scans are counted too if they run during an event,
-// so each event counts with the least of several runs. The tolerance is for an event's audit records, which are made in the background
-// and so are counted in some runs only.
-func TestOnePersonsEventReadsOnePersonsRecords_Long(t *testing.T) {
+// The test detects table scans, which read more records as users are added. The node's periodic scans can run during an event, so the
+// test takes the lowest count of several runs. The tolerance allows for an event's audit records, which are made in the background and
+// so are counted in some runs only.
+func TestRecordsReadForOneUserDoNotGrowWithTheNumberOfUsers_Long(t *testing.T) {
 	t.Parallel()
 	const newColleagues, tolerance, maxRuns = 60, 45, 8
 	w := newWorkforce(t)
@@ -31,7 +31,7 @@ func TestOnePersonsEventReadsOnePersonsRecords_Long(t *testing.T) {
 	for _, event := range events {
 		before, after := few[event.name], w.measure(event)
 		for run := 1; run < maxRuns && len(after.above(before, tolerance)) > 0; run++ {
-			w.next = nil // repeated events add to a colleague's own records
+			w.next = nil // use a new colleague, because repeated events add to a colleague's records
 			after = after.least(w.measure(event))
 		}
 		t.Logf("%s: %d records, then %d", event.name, before.total(), after.total())
@@ -108,7 +108,7 @@ func (w *workforce) measure(event personalEvent) tableReads {
 	event.run(w.next)
 	reads := w.reads()
 	if strings.HasSuffix(event.name, "/problems") {
-		delete(reads, "credentials") // the upstreams' conditions count them, in a scan that is paced only beyond a thousand
+		delete(reads, "credentials") // health checks scan this table, and are throttled only above 1,000 records
 	}
 	return reads
 }
@@ -215,7 +215,7 @@ func adminEvents() []personalEvent {
 	events := []personalEvent{{"issuing and rotating a token", func(e *colleague) {
 		e.changed(e.node.admin(http.MethodPost, "/v1/tokens/"+e.token(e.user()).ID+"/rotate", "{}"))
 	}}}
-	// The cursor ~ is behind all ids.
+	// The cursor ~ sorts after all ids.
 	for _, path := range []string{
 		"users/$user", "users/$name@corp.example/problems", "tokens?user=$user", "credentials?user=$user", "approvals?user=$user",
 		"access?user=$user", "audit?token=$token&limit=1", "credentials?upstream=notes", "reach?of=users&limit=1", "tokens?agent=$name",
@@ -228,7 +228,7 @@ func adminEvents() []personalEvent {
 	return events
 }
 
-// departures returns the events that use up their colleague.
+// departures returns the events after which a colleague cannot be used for another event.
 func departures() []personalEvent {
 	presses := func(button string) func(*colleague) {
 		return func(e *colleague) {

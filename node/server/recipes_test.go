@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// applyEntraRecipe applies the manual's recipe for the tenant. changes are further replacements.
+// applyEntraRecipe applies the manual's Entra ID configuration to the tenant. The changes are extra text replacements.
 func (x *tenant) applyEntraRecipe(changes ...string) {
 	x.t.Helper()
 	x.applyRecipe("docs/reference/providers.md", "On-behalf-of at Entra ID", append(changes,
@@ -44,7 +44,7 @@ func (x *tenant) applyRecipe(page, heading string, replacements ...string) {
 	}
 }
 
-func TestEntraRecipeOutlivesTheFirstTokens_Long(t *testing.T) {
+func TestDocumentedEntraSetupWorksAfterTheFirstTokensExpire_Long(t *testing.T) {
 	t.Parallel()
 	n := launch(t)
 	x := newTenant(t, onlyModernEra, n)
@@ -81,7 +81,7 @@ func TestEntraSetupWithoutTheAPIScopeIsExplained(t *testing.T) {
 	x.reaches("files", token, "alice")
 }
 
-func TestRecipeAdmitsOnlyChosenClients(t *testing.T) {
+func TestDocumentedSetupAdmitsOnlyChosenClients(t *testing.T) {
 	t.Parallel()
 	n := launch(t)
 	x := newTenant(t, onlyModernEra, n)

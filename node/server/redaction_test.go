@@ -34,7 +34,7 @@ func inPieces(w http.ResponseWriter, text string) {
 	}
 }
 
-// leaking answers every request with planted data, wherever there is room for it.
+// leaking returns an upstream handler that puts the sensitive test data into every possible part of its responses.
 func leaking(stream bool) func(http.ResponseWriter, *seen) {
 	const customer = `{"ssn":"123-45-6789","mail":"ada@corp.example","ada@corp.example":true,"card":4111111111111111,"name":"Ada"}`
 	quoted, _ := json.Marshal(customer)

@@ -80,7 +80,7 @@ func TestNodeOpensReleasedDataDirectory(t *testing.T) {
 		owner := r.read(t, "owner.token")
 		n.holds(t, owner, "/v1/credentials", r.read(t, "credentials.json"))
 		n.holds(t, owner, wire.PathAudit, `{"records":`+r.read(t, "audit.json")+`}`)
-		if history, err := os.ReadFile(r.path("history.json")); err == nil { // releases before 0.2.0 kept none
+		if history, err := os.ReadFile(r.path("history.json")); err == nil { // releases before 0.2.0 kept no history
 			for _, revision := range decoded(t, history).(map[string]any)["items"].([]any) {
 				n.ask(t, http.MethodGet, wire.PathRevisions+"/"+revision.(map[string]any)["id"].(string), owner, nil)
 			}
@@ -109,7 +109,7 @@ func TestNodeRestoresReleasedBackup(t *testing.T) {
 		}
 		owner := strings.TrimSpace(readFile(t, n.AdminTokenPath()))
 		n.ask(t, http.MethodPost, wire.PathRestore+"?keepTokens=true", owner, &body, "Content-Type", form.FormDataContentType())
-		n.holdsResources(t, r, r.read(t, "owner.token"), "modified") // by the restore
+		n.holdsResources(t, r, r.read(t, "owner.token"), "modified") // the restore changes the field "modified"
 		n.serves(t, r)
 	})
 }
@@ -122,10 +122,10 @@ func TestReleasedAPIIsStillServed(t *testing.T) {
 	})
 }
 
-// unwired is a node without sockets, so that it can live in virtual time. It is asked through its handlers.
+// unwired is a node without sockets, so that it can run in virtual time. Tests call its handlers directly.
 type unwired struct{ *Node }
 
-// unwire starts a node as start does, but for the listeners.
+// unwire starts a node as start does, but opens no listeners.
 func unwire(t *testing.T, r release, dir string, bootstrap bool) unwired {
 	t.Helper()
 	cfg := testConfig(dir)
@@ -188,7 +188,7 @@ func (n unwired) request(t *testing.T, method, path, token string, body io.Reade
 	return w
 }
 
-// ask is request for a request that must succeed.
+// ask sends a request, and fails the test unless it succeeds.
 func (n unwired) ask(t *testing.T, method, path, token string, body io.Reader, header ...string) any {
 	t.Helper()
 	w := n.request(t, method, path, token, body, header...)
@@ -206,7 +206,7 @@ func (n unwired) holds(t *testing.T, token, path, was string, free ...string) {
 	}
 }
 
-// holdsResources checks every resource of the release, which still showed the queries of URLs.
+// holdsResources checks that the node has every resource of the release. It allows for the URL queries that the release still showed.
 func (n unwired) holdsResources(t *testing.T, r release, token string, free ...string) {
 	t.Helper()
 	paths := map[string]string{

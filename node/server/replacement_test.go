@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// replacement is a company whose people work while its machines are replaced. Its nodes are those that are to stay for now.
+// replacement is a cluster whose users keep working while its machines are replaced. Its list of nodes omits those being removed.
 type replacement struct {
 	*drill
 	people   []*leaver
@@ -27,7 +27,8 @@ type editorSession struct {
 	tool string
 }
 
-// The operator follows "Replace a machine" in docs/operate/add-nodes.md for every voter and an edge. The last of each role is dead by then.
+// The operator follows "Replace a machine" in docs/operate/add-nodes.md for every voter and an edge. The last node of each role is
+// already down when it is replaced.
 func TestReplacingEveryMachineEndsNoSessionAndLosesNoAccount_Long(t *testing.T) {
 	d := newDrill(t)
 	r := &replacement{drill: d, people: []*leaver{d.busy, d.idle, d.gone}, sessions: map[*fixture][]editorSession{}}

@@ -22,7 +22,7 @@ func TestResumedStreamsAreFiltered(t *testing.T) {
 		case s.Request.Method == http.MethodGet && s.Header.Get("Last-Event-Id") == "1":
 			w.Header().Set("Content-Type", "text/event-stream")
 			if asked.Add(1) == 1 {
-				return // it is not done yet: the client asks again
+				return // close the stream without a result, so that the client resumes it
 			}
 			fmt.Fprintf(w, "id: 2\ndata: {\"jsonrpc\":\"2.0\",\"id\":%s,\"result\":{\"tools\":[{\"name\":\"add\",\"inputSchema\":{}},"+
 				"{\"name\":\"hidden\",\"inputSchema\":{}}]}}\n\n", listID.Load())

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// stream is an answer that is being read line by line.
+// stream is a streaming response that the test reads line by line.
 type stream struct {
 	t     *testing.T
 	lines chan string // closed at the end of the stream
@@ -46,7 +46,7 @@ func (f *fixture) stream(rt http.RoundTripper, r *http.Request) *stream {
 
 const patience = 30 * time.Second
 
-// next is the data of the next event.
+// next waits for the next event and returns its data.
 func (s *stream) next() string {
 	s.t.Helper()
 	select {
@@ -82,7 +82,7 @@ func (s *stream) rest() (out []string) {
 // or finish is closed.
 type streaming struct {
 	*script
-	gone   chan string // what was cancelled
+	gone   chan string // reports each request that was cancelled
 	finish chan struct{}
 }
 
@@ -133,7 +133,7 @@ func (f *fixture) revoke(kind raftfsm.SubjectKind, subject string) {
 	f.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: rand.Text(), Kind: kind, Subject: subject}})
 }
 
-// openStreamRequests are the three kinds of streams that a client can have open.
+// openStreamRequests returns a request for each of the three kinds of streams that a client can open.
 func (f *fixture) openStreamRequests(rt http.RoundTripper, token string) map[string]*http.Request {
 	auth := []string{"Authorization", "Bearer " + token}
 	owner := f.token
@@ -198,7 +198,7 @@ func TestRevocationEndsOpenStreams(t *testing.T) {
 	}
 }
 
-func TestExpiryEndsStreamsButNoRunningCall(t *testing.T) {
+func TestTokenExpiryClosesStreamsButLetsRunningCallsFinish(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := openStreams(t, onlyModernEra)
@@ -210,7 +210,7 @@ func TestExpiryEndsStreamsButNoRunningCall(t *testing.T) {
 	s := f.stream(rt, f.message("new", "2", "subscriptions/listen", `"notifications":{"resourceSubscriptions":["test://r"]}`))
 	hold(t, "the first events", call.next() == note && s.next() == note)
 
-	// A rotation sets the expiry only now, so that a slow machine cannot miss it.
+	// The token gets its expiry only after the streams are open, so that it cannot expire too early on a slow machine.
 	expires := time.Now().Add(time.Second)
 	f.apply(&raftfsm.RotateGatewayToken{Time: time.Now().UnixMilli(), Old: id, EndTime: expires.UnixMilli(), ID: "next", Hash: [32]byte{1}})
 	a := decode(t, strings.Join(s.rest(), ""))

@@ -24,7 +24,7 @@ type seen struct {
 	*http.Request
 	Body   string
 	ID     json.RawMessage
-	Method string // of the message; that of HTTP is Request.Method
+	Method string // the JSON-RPC method; the HTTP method is Request.Method
 	Params json.RawMessage
 }
 
@@ -34,7 +34,7 @@ const (
 	bothEras      = `["2025-11-25","2026-07-28"]`
 )
 
-// nowhere refuses connections. A port that a server has given up may be another test's by now.
+// nowhere is a URL that refuses connections. A closed server's URL would not do, because another test may reuse its port.
 const nowhere = "http://127.0.0.1:1"
 
 // scripted starts an upstream that announces the given versions in discovery.
@@ -78,13 +78,13 @@ func scripted(t *testing.T, eras string, answer func(http.ResponseWriter, *seen)
 	return u
 }
 
-// hangUp closes a server whose streams the node reads for longer than its clients call.
+// hangUp closes a server and its connections, because the node keeps streams open after its clients have finished.
 func hangUp(s *httptest.Server) {
 	s.CloseClientConnections()
 	s.Close()
 }
 
-// got lists the requests with that message, or all if method is empty.
+// got returns the received requests with the given JSON-RPC method, or all requests if method is empty.
 func (u *script) got(method string) (out []*seen) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -120,7 +120,7 @@ func events(w http.ResponseWriter) func(message string) {
 
 const done = `{"resultType":"complete","content":[{"type":"text","text":"done"}]}`
 
-// finished answers every request as a server that does nothing.
+// finished is an upstream handler that answers every request with a trivial success.
 func finished(w http.ResponseWriter, s *seen) {
 	switch s.Method {
 	case "initialize":
@@ -138,7 +138,7 @@ func finished(w http.ResponseWriter, s *seen) {
 	}
 }
 
-// message writes a request of the modern era. params are members, without braces.
+// message builds a request in the modern protocol era. The argument params holds JSON members, without braces.
 func (f *fixture) message(upstream, id, method, params string, header ...string) *http.Request {
 	f.t.Helper()
 	if params != "" {
@@ -158,7 +158,7 @@ func (f *fixture) message(upstream, id, method, params string, header ...string)
 	return f.post(upstream, body, append(h, header...)...)
 }
 
-// legacy writes a request of the legacy era. params is an object, or empty.
+// legacy builds a request in the legacy protocol era. The argument params is a JSON object, or empty.
 func (f *fixture) legacy(upstream, session, id, method, params string, header ...string) *http.Request {
 	f.t.Helper()
 	body := `{"jsonrpc":"2.0","method":"` + method + `"`
@@ -191,12 +191,12 @@ type answered struct {
 		Message string
 		Data    struct{ Advice, RequestID string }
 	}
-	Detail string // of a problem document
+	Detail string // set if the response is a problem document
 	Params json.RawMessage
 	Method string
 }
 
-// text returns all of the error's text for people.
+// text returns all human-readable text of the error.
 func (a answered) text() string {
 	return strings.TrimSpace(a.Error.Message + " " + a.Error.Data.Advice + a.Detail)
 }

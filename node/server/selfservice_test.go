@@ -90,7 +90,7 @@ func TestSelfIssuedTokenCanDoNoMoreThanAgentAndUser(t *testing.T) {
 	}
 }
 
-func TestSelfIssuedTokenLosesItsOpenCalls(t *testing.T) {
+func TestSelfIssuedTokensOpenCallsAreCancelledWhenItLosesAccess(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*fixture, *callers){
 		"revoked user":    func(_ *fixture, c *callers) { c.ends("user", "corp#alice") },
@@ -120,7 +120,7 @@ func TestSelfIssuedTokenLosesItsOpenCalls(t *testing.T) {
 	}
 }
 
-func TestSelfIssuedTokenAsOperatorsSeeIt(t *testing.T) {
+func TestOperatorsCanSeeAndLimitButNotRotateSelfIssuedTokens(t *testing.T) {
 	t.Parallel()
 	n, c := newSelfService(t)
 	own := c.createOwnToken("alice")

@@ -11,13 +11,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestSharedAccountNeedsTheRightToReplaceTheKey(t *testing.T) {
+func TestConnectingASharedAccountNeedsPermissionToReplaceTheCredential(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.giveToTeam("tess")
 	s.apply("Team", "teams/hr", `{"owns":["hr-*"],"admins":["corp#user:harry"]}`)
 	for person, status := range map[string]int{"bob": http.StatusNotFound, "vic": http.StatusForbidden, "harry": http.StatusForbidden} {
-		// Each person is permitted, and has an invitation and a valid form from the time of personal accounts.
+		// The upstream first uses personal accounts, so that each user gets a valid invitation and form before the account becomes shared.
 		s.configure(false, "")
 		b := s.signIn(person)
 		invitation := s.refused(s.token("corp#" + person))
@@ -67,8 +67,8 @@ func TestSharedAccountStaysRevokedForItsTeam(t *testing.T) {
 	s.share(tess, "third")
 }
 
-// A session is old after ten minutes, or once its identity provider has changed.
-func TestSharedAccountNeedsARecentSession(t *testing.T) {
+// A session no longer counts as recent after ten minutes, or once its identity provider has changed.
+func TestConnectingASharedAccountNeedsARecentSignIn(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	b := s.signIn("alice")
@@ -155,7 +155,7 @@ func TestSharedAccountIsChosenAndConnectedInTheConsole(t *testing.T) {
 	preview := o.openSection(section, "All callers share one account")("")
 	o.shows(preview, http.StatusOK, "1 connected account")
 	o.shows(o.applyProposal(preview), http.StatusOK, "of each person")
-	s.applyUpstream("") // with userData
+	s.applyUpstream("") // this version of the upstream sets userData
 	o.shows(o.openSection(section, "")("credential.shared=true"), http.StatusUnprocessableEntity, "set allowService: true")
 	preview = o.openSection(section, "")("credential.shared=true&allowService=true")
 	o.shows(o.applyProposal(preview), http.StatusOK, button+"Reconnect</a>")

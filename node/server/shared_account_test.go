@@ -99,7 +99,7 @@ func TestSharedAccountSurvivesEditsAndTheirRollback(t *testing.T) {
 	s.at.once()
 }
 
-func TestSharedAccountOutlivesItsConnector(t *testing.T) {
+func TestSharedAccountKeepsWorkingAfterTheUserWhoConnectedItLeaves(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.sendIDTokens()
@@ -139,7 +139,7 @@ func TestSharedAccountReportsALostRefreshWhileCallsStillWork(t *testing.T) {
 	s.node.reached("the condition to clear", func() bool { return s.node.shows("credential/crm", health.OK) })
 }
 
-func TestSharedAccountThatIsRejectedAndThenRevokedIsReportedAsEach(t *testing.T) {
+func TestSharedAccountIsReportedAsRejectedAndThenAsRevoked(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.share(s.signIn("alice"), "robot")
@@ -185,12 +185,14 @@ func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
 	hold(t, "no tool of crm, not even one to connect", !strings.Contains(list(), "crm__"), list())
 	heard := f.stream(rt, atAll(f.message("x", "2", "subscriptions/listen", `"notifications":{"toolsListChanged":true}`)))
 	defer heard.resp.Body.Close()
-	heard.next() // the acknowledgement
+	heard.next() // skip the subscription's acknowledgement
 
-	// The watcher that failed without an account wakes the stream once when it opens, so there is one round more than that could serve.
+	// The watcher, which failed while there was no account, sends one notification when it connects. The extra round keeps that
+	// notification from satisfying the test.
 	for _, account := range []string{"first", "second", "third"} {
 		if account != "first" {
-			// The requests of the last round cause delayed checks, which would find the new account too. Their end cannot be observed.
+			// The previous round's requests schedule delayed checks, which would also detect the new account. The test cannot observe when they
+			// finish, so it sleeps.
 			time.Sleep(2 * time.Second)
 			for len(heard.lines) > 0 {
 				heard.next()
@@ -208,7 +210,7 @@ func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
 	hold(t, "the tools to go with the account", !strings.Contains(list(), "crm__"))
 }
 
-func TestSharedAccountIsOpenedOnlyInItsRegion_Long(t *testing.T) {
+func TestSharedAccountIsDecryptedOnlyInItsRegion_Long(t *testing.T) {
 	t.Parallel()
 	voter := inRegion(t, "voter", "eu")
 	near, far := voter.join("near", raftfsm.RoleEdge, "eu"), voter.join("far", raftfsm.RoleEdge, "us")

@@ -51,7 +51,7 @@ func TestRateLimitsCountPerUserAndPerTool(t *testing.T) {
 	}})
 	f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ann", IdP: "corp", Subject: "ann"}})
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Roles: []string{"r"}}})
-	for i, agent := range []string{"A", "B"} { // the person is the same
+	for i, agent := range []string{"A", "B"} { // both agents act for the same user
 		_, token := f.issueFor(agent, "corp#ann")
 		resp, body := f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "Bearer "+token))
 		want(t, resp, body, http.StatusOK, []int{0, 1005}[i], []string{"", "user corp#ann is limited"}[i])

@@ -54,7 +54,7 @@ func TestListenersShareOneUpstreamStream(t *testing.T) {
 	hold(t, "1 shared stream at the upstream", opened.Load() == 1, opened.Load())
 	changes <- struct{}{}
 	hears(first, "1", "list_changed")
-	_ = first.resp.Body.Close() // that of whoever opened the stream
+	_ = first.resp.Body.Close() // disconnect the client that caused the shared stream to open
 	hears(second, "2", "list_changed")
 	hears(third, `"x"`, "list_changed")
 	changes <- struct{}{}

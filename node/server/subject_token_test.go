@@ -55,7 +55,7 @@ func TestRefusedSubjectTokenGivesASignInLinkThatRepairsAccess(t *testing.T) {
 	c.opens("files", token)
 }
 
-func TestTokenEndpointsDescriptionIsOnlyInTheRefusalOfADenial(t *testing.T) {
+func TestTokenEndpointErrorDescriptionIsAuditedButHiddenFromTheCaller(t *testing.T) {
 	t.Parallel()
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")

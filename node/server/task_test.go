@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// busy is an upstream of the modern era whose tool begins a task.
+// busy starts an upstream of the modern era whose tool creates an MCP task.
 func busy(t *testing.T) *script {
 	const state = `"taskId":"t-1","createdAt":"2026-12-17T10:00:00Z","lastUpdatedAt":"2026-12-17T10:00:00Z","ttlMs":null`
 	const ended = state + `,"status":"completed","result":{"content":[{"type":"text","text":"ada@example.com"}]}`
@@ -119,7 +119,7 @@ func TestTasksBelongToTheirCallerAndAreAuthorizedAndRedacted(t *testing.T) {
 	}
 }
 
-// These are the tasks of MCP 2025-11-25.
+// Legacy clients use tasks as MCP 2025-11-25 defines them.
 func TestTasksWorkForLegacyClients(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

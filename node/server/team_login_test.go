@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestMemberSignsInForATeamWhileTheyBelongToIt(t *testing.T) {
+func TestUserCanSignInForATeamOnlyWhileAMember(t *testing.T) {
 	t.Parallel()
 	f, ctx := launch(t), t.Context()
 	p := newPeople(t, onlyModernEra, f)
@@ -43,7 +43,7 @@ func TestMemberSignsInForATeamWhileTheyBelongToIt(t *testing.T) {
 		}
 	}
 
-	// A stream of audit records ends when the team loses the name, and a token when its user leaves the team.
+	// An audit stream closes when the team no longer owns the resource, and a token stops working when its user leaves the team.
 	shrink := func() { p.apply("Team", "teams/ops", `{"owns":["ops-b*"],"admins":["corp#user:alice"]}`) }
 	err = members["ops"].FollowAudit(ctx, client.AuditQuery{Agent: "ops-a"}, shrink, func(wire.AuditRecord) bool { return true })
 	failsWith(t, err, "ended the stream")

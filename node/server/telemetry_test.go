@@ -151,7 +151,7 @@ func TestDashboardsUseOnlyExportedMetrics(t *testing.T) {
 }
 
 // The test checks the alerts in deploy/ if promtool is installed.
-func TestAlertsFire(t *testing.T) {
+func TestPrometheusAlertsFireAsExpected(t *testing.T) {
 	t.Parallel()
 	promtool, err := exec.LookPath("promtool")
 	if err != nil {

@@ -17,10 +17,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// asker makes a request and gives the body of the answer. params are members, without braces.
+// asker sends an MCP request and returns the response body. The argument params holds JSON members, without braces.
 type asker func(method, params string) string
 
-// bothEras has a client of each era at an address behind /mcp/.
+// bothEras returns one client of each protocol era for a path below /mcp/.
 func (f *fixture) bothEras(at string) []asker {
 	rt := f.protocols()["HTTP/2.0"]
 	session := f.open(rt, at)
@@ -47,7 +47,7 @@ func (ask asker) says(t *testing.T, method, params, want string) {
 	}
 }
 
-// hearsChange fails unless a change makes a stream say that the tools have changed.
+// hearsChange checks that change causes a tools/list_changed notification on an open stream.
 func (f *fixture) hearsChange(at string, change func()) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), patience)

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// launchBusy starts a leader whose turns are all counted, and an edge in another region.
+// launchBusy starts a leader whose request queue counts every turn, and an edge in another region.
 func launchBusy(t *testing.T) (leader, edge *fixture, _ *turntest.Scheduler) {
 	scheduler := new(turntest.Scheduler)
 	scheduler.Busy.Store(true)
@@ -23,7 +23,7 @@ func launchBusy(t *testing.T) (leader, edge *fixture, _ *turntest.Scheduler) {
 	return leader, leader.join("edge", raftfsm.RoleEdge, "us"), scheduler
 }
 
-// requestTurns returns the lanes in which requests take their first turn during do.
+// requestTurns runs do, and returns the queue lanes in which its requests were first scheduled.
 func (f *fixture) requestTurns(do func()) string {
 	lanes := []turn.Lane{turn.Anonymous, turn.Calls}
 	before := map[turn.Lane]uint64{}
@@ -40,7 +40,7 @@ func (f *fixture) requestTurns(do func()) string {
 	return strings.Join(used, " and ")
 }
 
-func TestWhichRequestsTakeTurns(t *testing.T) {
+func TestRequestsAreQueuedInTheLaneForTheirRouteAndToken(t *testing.T) {
 	t.Parallel()
 	leader, edge, _ := launchBusy(t)
 	c := newCallers(t, leader, edge)
@@ -86,7 +86,7 @@ func TestWhichRequestsTakeTurns(t *testing.T) {
 	}
 }
 
-func TestConsoleTakesTurnsAsItsAdministrator(t *testing.T) {
+func TestConsoleRequestsAreQueuedAsTheirAdministrators(t *testing.T) {
 	t.Parallel()
 	leader, _, _ := launchBusy(t)
 	o := newPeople(t, onlyModernEra, leader).operator(leader)
@@ -102,7 +102,7 @@ func TestConsoleTakesTurnsAsItsAdministrator(t *testing.T) {
 	}
 }
 
-func TestClusterWorksWhileTheLeadersQueueStandsStill(t *testing.T) {
+func TestClusterWorksWhileTheLeadersRequestQueueIsStalled(t *testing.T) {
 	t.Parallel()
 	leader, edge, scheduler := launchBusy(t)
 	address := openStreams(t, onlyModernEra).URL

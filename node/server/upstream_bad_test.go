@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// misbehaving is how an upstream answers a call, by the name of the tool.
+// misbehaving returns faulty upstream handlers, keyed by the name of the tool that triggers each.
 func misbehaving(elsewhere string) map[string]func(http.ResponseWriter, *seen) {
 	raw := func(status int, contentType, body string) func(http.ResponseWriter, *seen) {
 		return func(w http.ResponseWriter, s *seen) {
@@ -115,7 +115,7 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 			"legacy to modern": f.legacy("new", bridged, "1", "tools/call", `{"name":"`+tool+`","arguments":{}}`),
 		} {
 			if strings.HasSuffix(tool, "task") && way != "modern to modern" && way != "legacy to legacy" {
-				continue // see TestBridge
+				continue // this test checks task results only within one protocol era
 			}
 			resp, body := f.do(rt, r)
 			if resp.Header.Get("Content-Type") == "text/event-stream" {
@@ -140,7 +140,8 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 	f.serves(rt, "old")
 }
 
-// shortTimeout is spec.timeout in milliseconds where a test waits for it. Other calls have to make it on a busy machine.
+// shortTimeout is spec.timeout, in milliseconds, for tests that wait for a timeout. It is long enough for normal calls on a busy
+// machine.
 const shortTimeout = 3000
 
 func TestDownOrSlowUpstreamsReturnClearErrors_Long(t *testing.T) {
@@ -226,7 +227,7 @@ func TestUpstreamHeadersDoNotReachTheClient(t *testing.T) {
 	}
 }
 
-func TestLongUpstreamSessionIsRefused(t *testing.T) {
+func TestOverlongUpstreamSessionIDIsRefused(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	length := 8 << 10

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// ways are a call of tool t of an upstream, by each kind of client at each endpoint.
+// ways returns a call of an upstream's tool t for each kind of client at each endpoint.
 func (f *fixture) ways(rt http.RoundTripper, upstream string) map[string]*http.Request {
 	f.t.Helper()
 	return map[string]*http.Request{
@@ -24,7 +24,7 @@ func (f *fixture) ways(rt http.RoundTripper, upstream string) map[string]*http.R
 	}
 }
 
-// openAll begins a session at the endpoint of all upstreams.
+// openAll opens a legacy session at the aggregate endpoint, /mcp.
 func (f *fixture) openAll(rt http.RoundTripper, capabilities string) (session string) {
 	f.t.Helper()
 	params := `{"protocolVersion":"2025-11-25","capabilities":` + capabilities + `,"clientInfo":{"name":"t","version":"1"}}`
@@ -192,7 +192,7 @@ func TestStreamsClosedByALegacyUpstreamAreResumed(t *testing.T) {
 	f.serves(f.protocols()["HTTP/2.0"], "u")
 }
 
-// Some clients never start a new session by themselves.
+// Sessions must survive, because some clients never start a new session by themselves.
 func TestRestartsDoNotEndClientSessions(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -272,7 +272,7 @@ func TestClientsGetSeparateSessionsAtStatefulUpstreams(t *testing.T) {
 	}
 }
 
-// Servers built on the TypeScript SDK send their requests there, and not on the call's stream.
+// Servers built on the TypeScript SDK send their requests on the session's GET stream, and not on the call's stream.
 func TestUpstreamRequestsOnTheSessionStreamReachTheClient(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

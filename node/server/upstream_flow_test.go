@@ -24,7 +24,7 @@ import (
 // Every byte of a result of many MiB arrives, and the node never buffers all of it.
 func TestLargeResultsStreamThrough_Long(t *testing.T) {
 	const piece, bound = 1 << 20, 20 << 20
-	defer debug.SetGCPercent(debug.SetGCPercent(20)) // so that garbage counts for little, whatever tests before have left in memory
+	defer debug.SetGCPercent(debug.SetGCPercent(20)) // collect often, so that garbage does not distort the measurement
 	f := launch(t)
 	var base, most atomic.Uint64
 	inUse := func() uint64 {
@@ -101,7 +101,7 @@ func TestBufferedResponsesAreBounded(t *testing.T) {
 	}
 }
 
-// Other callers are not delayed in the meantime.
+// The stalled upstream must not delay other callers either.
 func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -150,7 +150,7 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 				<-hanging
 				f.serves(rt, upstream)
 				leave()
-				// TLS says goodbye before it closes: the node may end the stream before the client has left.
+				// TLS sends close_notify before the socket closes, so the node may finish the stream before the client sees its own cancellation.
 				if err := <-left; err != nil && !errors.Is(err, context.Canceled) && proto != "HTTP/3.0" {
 					t.Errorf("%s, %s: the cancelled call = %v, want context.Canceled", proto, tool, err)
 				}
@@ -232,7 +232,7 @@ func TestCallEndsEvenIfTheUpstreamKeepsItsResponseOpen(t *testing.T) {
 	}
 }
 
-// In the modern era, an upstream asks for input in its result.
+// A modern upstream must ask for input in its result, so it may not send requests of its own.
 func TestRequestsFromModernUpstreamsAreNotForwarded(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -279,7 +279,7 @@ func TestRefusedCredentialIsReplacedOnce_Long(t *testing.T) {
 	accept := func(token string) { accepted.Store(&token) }
 	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
 		if s.Header.Get("Authorization") != *accepted.Load() {
-			w.Header().Set("Content-Length", "1000") // of which nothing comes
+			w.Header().Set("Content-Length", "1000") // the announced body is never sent
 			w.WriteHeader(http.StatusUnauthorized)
 			_ = http.NewResponseController(w).Flush()
 			<-s.Context().Done()

@@ -15,11 +15,11 @@ import (
 // publicAddress is the cluster's public URL in tests. Its name does not resolve.
 const publicAddress = "https://gateway.example"
 
-// browser is a person's browser. The public address leads it to the node of its choice.
+// browser simulates a user's browser. The test chooses which node receives its requests for the public address.
 type browser struct {
 	t      *testing.T
 	client *browsertest.Browser
-	// to says which node serves a path.
+	// to returns the node that serves a path.
 	to func(path string) *fixture
 	// fill holds the values that the user types into forms.
 	fill url.Values
@@ -31,7 +31,7 @@ type page struct {
 	text string
 }
 
-// publicly takes requests for the public address to nodes.
+// publicly is a transport that routes requests for the public address to a node.
 type publicly struct {
 	http.RoundTripper
 	b *browser
@@ -132,7 +132,7 @@ func (b *browser) connect(link string) {
 	b.shows(b.press(b.open(link), "connect"), http.StatusOK, "can use <strong>crm</strong> for you now")
 }
 
-// shows holds a page to a status and words.
+// shows checks that a page has the given status and contains the given text.
 func (b *browser) shows(p page, status int, says string) {
 	b.t.Helper()
 	if p.StatusCode != status || !strings.Contains(p.text, says) {

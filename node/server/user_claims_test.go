@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// secondFactor is what Entra's Conditional Access asks for.
+// secondFactor is the claims challenge with which Entra's Conditional Access demands a second factor.
 const secondFactor = `{"access_token":{"acrs":{"essential":true,"value":"c1"}}}`
 
 func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
@@ -21,7 +21,7 @@ func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
 	p.served(alice.Token)
 	hold(t, "no claims in the authorization request", !p.at.request().Has("claims"), p.at.request())
 
-	// The upstream wants it for one tool.
+	// The upstream demands the second factor for one tool.
 	link := p.link(p.call(f, alice.Token, "proved"))
 	hold(t, "the second factor's claims in the link", query(t, link, "claims") == secondFactor, link)
 	b.connect(link)
@@ -29,7 +29,7 @@ func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
 	body := p.call(f, alice.Token, "proved")
 	hold(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
 
-	// The authorization server wants it of a refresh.
+	// The authorization server demands the second factor at a refresh.
 	p.at.as(func(i *issuer) {
 		i.Wants, i.Families[len(i.Families)-1].Access = `{"id_token":{"acr":null}}`, "access-that-nobody-has"
 	})
@@ -64,7 +64,7 @@ func TestRefusedOnBehalfGrantPromptsASignIn_Long(t *testing.T) {
 		link = p.link(p.call(n, alice.Token, "t"))
 		hold(t, "a link with the second factor's claims from "+n.ID(), query(t, link, "claims") == secondFactor, link)
 	}
-	hold(t, "1 token exchange", len(x.requests()) == 1, x.requests()) // it rests
+	hold(t, "1 token exchange", len(x.requests()) == 1, x.requests()) // the refused exchange is in backoff
 	x.mu.Lock()
 	x.wants = ""
 	x.mu.Unlock()

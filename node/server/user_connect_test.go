@@ -36,7 +36,7 @@ func TestUsersConnectUpstreamsAtAnyNode_Long(t *testing.T) {
 			inPart.t = t
 			part.test(t, &inPart, g.in(t))
 		}) {
-			break // the parts go on from each other
+			break // each subtest depends on the previous one
 		}
 	}
 	p.at.once()
@@ -47,7 +47,7 @@ func connectThroughAnyNode(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
 	link := p.refused(alice)
 	b := newBrowser(t, p.idp, g.b)
-	b.to = func(path string) *fixture { // a, which leads, is reached through the others alone
+	b.to = func(path string) *fixture { // the browser uses only followers, never the leader a
 		if strings.HasPrefix(path, "/callback") {
 			return g.c
 		}
@@ -98,7 +98,7 @@ func otherUsersAreNotConnected(t *testing.T, p *people, g group) {
 			a.Error.Code == 1003 && strings.Contains(a.text(), "this token has no user"), a.text(),
 		)
 	}
-	// Alice is signed in where bob's link leads to.
+	// Bob's link is opened in a browser in which alice is signed in.
 	b := newBrowser(t, p.idp, g.c)
 	b.shows(b.open(link), http.StatusForbidden, "acts for a different user")
 	b.shows(b.open("/connect/crm?token="+nobody.ID), http.StatusForbidden, "token has no user")
@@ -124,7 +124,7 @@ func disconnectEndsEverywhere(t *testing.T, p *people, g group) {
 	b := newBrowser(t, p.idp, g.b)
 	b.open("/login")
 	b.shows(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
-	link := p.refused(alice) // at once, on all nodes
+	link := p.refused(alice) // all nodes refuse the call immediately
 	p.revokedAtServer(ends)
 	b.connect(link)
 	p.known()
@@ -175,7 +175,8 @@ func expiredTokensAreRenewedThroughFollowers(t *testing.T, p *people, g group) {
 	p.at.once()
 }
 
-// refusalByTheUpstreamRenewsOnce has an access token revoked behind the gateway's back.
+// refusalByTheUpstreamRenewsOnce checks that the gateway refreshes once when the upstream refuses an access token that the issuer has
+// revoked.
 func refusalByTheUpstreamRenewsOnce(t *testing.T, p *people, g group) {
 	p.at.as(func(i *issuer) { i.Lifetime = 3600 })
 	alice := p.token("corp#alice")
@@ -229,7 +230,7 @@ func (p *people) renews(b *browser) {
 	p.known()
 }
 
-// familyOf finds the tokens that a credential holds.
+// familyOf returns the issuer's token family for a stored credential.
 func (p *people) familyOf(t *testing.T, c *raftfsm.Credential) *oauthtest.Family {
 	t.Helper()
 	got, err := p.nodes[0].creds.Credential(t.Context(), mustUpstream(t, p.nodes[0]), strings.TrimPrefix(c.Subject, "user/"))
@@ -256,7 +257,7 @@ func mustUpstream(t *testing.T, n *fixture) *raftfsm.Upstream {
 	return u
 }
 
-// revokedAtServer waits until tokens were revoked at their server.
+// revokedAtServer waits until the authorization server has revoked a token family.
 func (p *people) revokedAtServer(f *oauthtest.Family) {
 	p.t.Helper()
 	p.nodes[0].in(p.t).reached("the revocation at the authorization server", func() bool {
@@ -266,7 +267,7 @@ func (p *people) revokedAtServer(f *oauthtest.Family) {
 	})
 }
 
-func TestConnectPageExistsOnlyForUsersWhomSomeAgentMayServe(t *testing.T) {
+func TestConnectPageRequiresAnAgentThatMayActForTheUser(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

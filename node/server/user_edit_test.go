@@ -59,7 +59,7 @@ func (e *editedAccount) works() {
 	e.at.once()
 }
 
-func TestUndoingAnEditBringsTheAccountBack_Long(t *testing.T) {
+func TestUndoingAnUpstreamEditRestoresTheConnectedAccount_Long(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(e *editedAccount, address string){
 		"a URL on another server": func(e *editedAccount, _ string) {
@@ -127,10 +127,10 @@ func TestUserIsAskedToConnectAfterAnEdit(t *testing.T) {
 	b := newBrowser(t, e.idp, e.node)
 	b.shows(b.open("/connect"), http.StatusOK, "Not in use: the settings have changed")
 	e.reconnects(b, e.alice)
-	e.revokedAtServer(e.family) // it belongs to the earlier client
+	e.revokedAtServer(e.family) // these tokens belong to the previous OAuth client
 }
 
-func TestAccountThatStaysAsideIsRevokedAtItsServer_Long(t *testing.T) {
+func TestSetAsideAccountIsEventuallyRevokedAtItsIssuer_Long(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*editedAccount){
 		"after seven days": func(e *editedAccount) {
@@ -154,7 +154,7 @@ func TestAccountThatStaysAsideIsRevokedAtItsServer_Long(t *testing.T) {
 	}
 }
 
-func TestAccountWaitsForItsOwnersSignInAfterAnIssuerIsUndone(t *testing.T) {
+func TestAccountNeedsANewSignInAfterAnIssuerChangeIsUndone(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	e.applyProvider(e.idp, e.idp.Issuer()+"/")
@@ -172,7 +172,7 @@ func TestAccountWaitsForItsOwnersSignInAfterAnIssuerIsUndone(t *testing.T) {
 	e.works()
 }
 
-func TestKeptAccountFollowsItsServer(t *testing.T) {
+func TestKeepAccountsPreservesAnAccountWhenTheUpstreamURLChanges(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	e.change(`"keepAccounts":[{"kind":"Upstream","name":"crm"}],`, upstreamDocument("crm", e.crm.URL+"/v2/mcp", "", ""))
@@ -199,7 +199,7 @@ func TestEditDuringARefreshPresentsNoTokenTwice(t *testing.T) {
 	e.at.once()
 }
 
-func TestConsoleAsksBeforeAnEditCostsAccounts(t *testing.T) {
+func TestConsoleAsksBeforeAnEditDisconnectsAccounts(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	o := e.operator(e.node)

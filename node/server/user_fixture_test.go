@@ -15,14 +15,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// people are nodes with the identity provider corp and the upstream crm, which users connect at a discovered issuer.
+// people is a cluster with the identity provider corp and the upstream crm. Users connect their crm accounts at an issuer that the
+// gateway discovers.
 type people struct {
 	t     *testing.T
-	nodes []*fixture // the first leads
+	nodes []*fixture // the first node is the initial leader
 	idp   *oauthtest.Provider
 	at    *issuer
 	crm   *script
-	rt    *transcript // of the agent
+	rt    *transcript // the agent's transport, which records all responses
 }
 
 func newPeople(t *testing.T, eras string, nodes ...*fixture) *people {
@@ -88,7 +89,7 @@ func (p *people) call(n *fixture, token, tool string) (body string) {
 	return body
 }
 
-// uses are a node's records of the calls of t, without the attempts that call had to repeat.
+// uses returns a node's audit records for the tool t, without the attempts that people.call had to retry.
 func (p *people) uses(n *fixture) []audit.Record {
 	all := n.records(audit.Filter{Agent: "A", Upstream: "crm", Item: "t", Kind: string(audit.KindUse)})
 	return slices.DeleteFunc(all, func(r audit.Record) bool { return strings.Contains(r.Reason, cluster.ErrStale.Error()) })
@@ -129,7 +130,7 @@ func withoutInvitation(link string) string {
 	return stable
 }
 
-// link finds the address in the text of a failed tool call.
+// link extracts the URL from the text of a failed tool call.
 func (p *people) link(body string) string {
 	p.t.Helper()
 	var a struct {
@@ -146,7 +147,7 @@ func (p *people) link(body string) string {
 	return link
 }
 
-// credential is the user's own.
+// credential returns a user's stored credential for crm.
 func (p *people) credential(user string) *raftfsm.Credential {
 	p.t.Helper()
 	c, ok := p.nodes[0].cluster.Read().Credential(raftfsm.CredentialID("crm", raftfsm.UserSubject(user)))
@@ -156,7 +157,7 @@ func (p *people) credential(user string) *raftfsm.Credential {
 	return c
 }
 
-// reconnects has a person connect, as they are sent to by their agent.
+// reconnects connects a user's account through the link in their agent's refused call.
 func (p *people) reconnects(b *browser, token issued) {
 	p.t.Helper()
 	b.connect(p.refused(token))
@@ -172,7 +173,7 @@ func (p *people) known() {
 	}
 }
 
-// secrets are all tokens that were ever issued.
+// secrets returns all tokens issued so far, for use in a search for leaks.
 func (p *people) secrets() canaries {
 	p.at.Lock()
 	defer p.at.Unlock()
@@ -199,14 +200,14 @@ func (p *people) kept() {
 	}
 }
 
-// preregister makes the gateway a public client of the issuer, by hand.
+// preregister registers the gateway as a public client at the issuer, without dynamic registration.
 func (p *people) preregister() (more string) {
 	const id = "by-hand"
 	p.at.as(func(i *issuer) { i.Clients[id] = oauthtest.Client{RedirectURI: publicAddress + "/callback"} })
 	return fmt.Sprintf(`,"issuer":%q,"clientID":%q`, p.at.URL, id)
 }
 
-// query reads one parameter of an address.
+// query returns one query parameter of a URL.
 func query(t *testing.T, address, name string) string {
 	t.Helper()
 	u, err := url.Parse(address)

@@ -24,7 +24,7 @@ func TestStepUpRequestsAdditionalScopes(t *testing.T) {
 	)
 	consent := b.open(link)
 	b.shows(consent, http.StatusOK, "<code>write</code> (requested by this link)")
-	p.served(alice.Token) // what there is stays until the user has agreed
+	p.served(alice.Token) // the existing credential works until the user has consented
 	b.shows(b.press(consent, "connect"), http.StatusOK, "for you now")
 	hold(t, "the scopes \"read write\" in the authorization request", p.at.request().Get("scope") == "read write", p.at.request())
 	body := p.call(f, alice.Token, "write")
@@ -100,7 +100,7 @@ func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient_Long(t *testing.T) {
 		})
 	}
 	forget()
-	link := p.refused(alice) // a refresh told
+	link := p.refused(alice) // a failed refresh has revealed that the client is gone
 	b.connect(link)
 	p.served(alice.Token)
 	second := p.at.last()
@@ -215,7 +215,7 @@ func TestCallbackRejectsForeignResponses(t *testing.T) {
 			if !strings.Contains(name, "state") && !strings.Contains(name, "two") {
 				b.shows(b.open(answer), http.StatusConflict, "This link has already been used")
 			}
-			p.served(alice.Token) // by what there was
+			p.served(alice.Token) // the existing credential still works
 			hold(t, "alice's credential to be unchanged", p.credential("corp#alice").Generation == held, p.credential("corp#alice").Generation)
 		})
 	}
@@ -234,7 +234,7 @@ func TestCallbackRejectsForeignResponses(t *testing.T) {
 	p.kept()
 }
 
-// catching keeps the first redirect to the callback from being followed.
+// catching is a transport that intercepts the first redirect to the callback.
 type catching struct {
 	http.RoundTripper
 	answer *string

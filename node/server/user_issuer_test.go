@@ -44,7 +44,7 @@ func (i *issuer) as(change func(*issuer)) {
 	change(i)
 }
 
-// last is the family of the code that was redeemed last.
+// last returns the token family of the most recently redeemed code.
 func (i *issuer) last() oauthtest.Family {
 	i.Lock()
 	defer i.Unlock()
@@ -55,7 +55,7 @@ func (i *issuer) last() oauthtest.Family {
 	return *i.Families[len(i.Families)-1]
 }
 
-// request is the authorization request that came last.
+// request returns the parameters of the latest authorization request.
 func (i *issuer) request() url.Values {
 	i.Lock()
 	defer i.Unlock()

@@ -64,7 +64,7 @@ func TestUsersKeyReachesOnlyItsUpstream(t *testing.T) {
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
 	const key = "key-of-alice-and-nobody-else"
-	var got sync.Map // values of the header
+	var got sync.Map // the header values that the upstream has received
 	keyed := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
 		got.Store(s.Header.Get("X-Api-Key"), true)
 		if s.Header.Get("X-Api-Key") != key {
@@ -87,7 +87,7 @@ func TestUsersKeyReachesOnlyItsUpstream(t *testing.T) {
 	b.shows(enter(key+"\x00"), http.StatusBadRequest, "This key cannot be used")
 	b.shows(enter("mistyped"), http.StatusOK, "crm is connected")
 	p.known()
-	p.refused(alice) // the upstream does not take it
+	p.refused(alice) // the upstream rejects this key
 	b.shows(enter(" "+key+" "), http.StatusOK, "crm is connected")
 	p.known()
 	p.served(alice.Token)
@@ -136,7 +136,7 @@ func TestSignInTokensAreExchangedWithoutConnecting_Long(t *testing.T) {
 			len(uses) == 1 && uses[0].User == "corp#alice" && uses[0].Credential == "crm:user/corp#alice", uses)
 	}
 
-	// Ending the access at one node ends it everywhere, until the next sign-in.
+	// A revocation at one node applies on all nodes, until the user signs in again.
 	g.e.wants(
 		g.e.admin(http.MethodPost, "/v1/revocations", `{"kind":"credential","id":"crm:user/corp#alice","wait":true}`), http.StatusCreated,
 		"committed",

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// elicited is how clients are asked to open an address.
+// elicited is a URL elicitation, which asks a client to open a link.
 type elicited struct {
 	Mode, URL, Message, ElicitationID string
 }
@@ -107,7 +107,7 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 
 	b := newBrowser(t, p.idp, f)
 	agreed := make(chan string)
-	go func() { // with the page open
+	go func() { // the client retries while the user has the page open
 		r := f.post("crm", `{"jsonrpc":"2.0","id":"7","method":"tools/call","params":{"name":"t",`+
 			`"inputResponses":{"sallyport-connect":{"action":"accept"}},`+
 			`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":`+asks+`}}}`,

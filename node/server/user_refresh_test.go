@@ -92,7 +92,7 @@ func TestRefreshContinuesAfterTheLeaderCrashes_Long(t *testing.T) {
 	p.at.as(func(i *issuer) { i.Lifetime = 3600 })
 	p.nodes = left
 	p.served(alice.Token)
-	// People sign in and connect with it as well.
+	// Users can also sign in and connect accounts under the new leader.
 	b := newBrowser(t, p.idp, g.c)
 	b.connect("/connect/crm")
 	b.shows(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
@@ -113,7 +113,7 @@ func TestCallersGetARetryTimeWhileNodesCrash_Long(t *testing.T) {
 	p.known()
 	g.a.lead()
 	c, now := p.credential("corp#alice"), time.Now()
-	g.a.apply(&raftfsm.BeginRefresh{ // as b does when it leads
+	g.a.apply(&raftfsm.BeginRefresh{ // simulates a refresh that b began as the leader
 		Time: now.UnixMilli(), Credential: c.ID, Generation: c.Generation, Attempt: refresh.NewAttemptID(), Node: "b",
 		Deadline: now.Add(time.Minute).UnixMilli(),
 	})
@@ -224,7 +224,7 @@ func TestUserSecretsDoNotLeak(t *testing.T) {
 	hold(t, "alice's credential to be active", p.credential("corp#alice").State == raftfsm.CredentialActive)
 }
 
-func TestAgentLearnsOfAPauseWhichAnOperatorCanEnd_Long(t *testing.T) {
+func TestAgentIsToldOfABackoffThatAnOperatorCanClear_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

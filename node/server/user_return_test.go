@@ -102,7 +102,7 @@ func TestUserConnectsAndReturnsWithEveryKindOfToken(t *testing.T) {
 	}
 }
 
-func TestWhoAmIOffersOnlyUsableAccountsAndReturnsFromASignIn(t *testing.T) {
+func TestWhoAmIListsOnlyUsableAccountsAndItsSignInLinkReturnsToTheApp(t *testing.T) {
 	t.Parallel()
 	n := launch(t)
 	c := newCallers(t, n)

@@ -15,15 +15,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// resourceEdit is one row of TestEveryRouteWritesAlike.
+// resourceEdit is one change to a resource, with the outcome that every admin route must report.
 type resourceEdit struct {
 	why    string
 	role   string
 	kind   manifest.Kind
 	name   string
 	spec   string // empty for a deletion
-	status int    // of the refusal, or 0
-	says   string // a part of the refusal, the warnings or the losses
+	status int    // the expected HTTP status of a refusal, or 0 for success
+	says   string // text expected in the refusal, the warnings or the reported losses
 }
 
 // resourceEdits is a history, in which each row builds on those before it. It begins with alice's account at the upstream crm.
@@ -75,9 +75,9 @@ func (e resourceEdit) document() string {
 	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, e.kind, e.name, e.spec)
 }
 
-// editReport is what a route has answered.
+// editReport is an admin route's response to an edit, in a form that can be compared across routes.
 type editReport struct {
-	status  int      // of the refusal, or 0
+	status  int      // the HTTP status of a refusal, or 0 for success
 	refusal string   // the body of a refusal
 	remarks []string // the losses, and then the warnings
 	isEmpty bool     // the response has no body
@@ -86,7 +86,7 @@ type editReport struct {
 // writingNode is a node that gets all its edits by one route.
 type writingNode struct {
 	*editedAccount
-	tokens map[string]string // by role
+	tokens map[string]string // admin tokens, keyed by role
 }
 
 func (n *writingNode) tokenOf(role string) string {
@@ -190,7 +190,7 @@ func (n *writingNode) effects(after uint64) (all []string) {
 }
 
 // The command line writes through /v1/changes, and its import through PUT.
-func TestEveryRouteWritesAlike(t *testing.T) {
+func TestAllAdminWriteRoutesGiveTheSameResults(t *testing.T) {
 	t.Parallel()
 	start := func() *writingNode { return &writingNode{newEditedAccount(t), map[string]string{}} }
 	reference, resource, apply, console := start(), start(), start(), start()

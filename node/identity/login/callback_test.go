@@ -65,7 +65,7 @@ func TestTakeChecksAndConsumesTheFlow(t *testing.T) {
 // deposed is the store of a leader that loses the leadership while it takes a flow.
 type deposed struct {
 	Store
-	commits bool // which it does not learn
+	commits bool // the write commits, although the deposed leader reports an error
 }
 
 func (d deposed) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {

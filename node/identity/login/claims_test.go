@@ -85,7 +85,7 @@ func entraProfile(string, string) Profile {
 	return known.For("", "https://login.example/tenant/oauth2/v2.0/token")
 }
 
-func TestRefusedUserinfoMeansNoFurtherClaimsOnlyForAnEntraTokenOfAnAPI(t *testing.T) {
+func TestUserinfoRefusalIsToleratedOnlyForAnEntraAPIToken(t *testing.T) {
 	for name, c := range map[string]struct {
 		isEntra bool
 		scope   string
@@ -154,7 +154,7 @@ func (f *fixture) commitRefresh() {
 	})
 }
 
-func TestGroupsFollowRefreshes(t *testing.T) {
+func TestRefreshUpdatesTheUsersGroups(t *testing.T) {
 	type refresh struct{ id, userinfo claims } // a nil id means that the refresh returned no ID token
 	slim, access := claims{"sub": "alice"}, roles("new")["access"]
 	for name, c := range map[string]struct {

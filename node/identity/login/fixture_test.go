@@ -87,7 +87,7 @@ func answer(w http.ResponseWriter, r *http.Request, address string, err error) {
 	}
 }
 
-// newBrowser keeps cookies and trusts the servers of tests.
+// newBrowser returns an HTTP client that keeps cookies and trusts the test servers' certificates.
 func (f *fixture) newBrowser() *http.Client {
 	return &browsertest.New(f.gateway.Client().Transport).Client
 }
@@ -126,7 +126,7 @@ func (f *fixture) stopped(browser *http.Client) (callback string) {
 	return f.get(browser, f.gateway.URL+"/login?idp=corp").Header.Get("Location")
 }
 
-// cookie gives the gateway's cookie of a name that a browser has.
+// cookie returns the value of the named gateway cookie in a browser.
 func (f *fixture) cookie(browser *http.Client, name string) string {
 	f.t.Helper()
 	at, err := url.Parse(f.gateway.URL)

@@ -27,7 +27,7 @@ func TestSignInStoresTheUserAndSession(t *testing.T) {
 		configured raftfsm.ClientAuth
 		secret     string
 		accepted   oidc.AuthMethod
-		listed     []string // in the metadata
+		listed     []string // the values that the provider's metadata lists
 	}{
 		"default is basic":      {"", oauthtest.ClientSecret, oidc.AuthMethodBasic, nil},
 		"as the metadata says":  {"", oauthtest.ClientSecret, oidc.AuthMethodPost, []string{"client_secret_post"}},

@@ -234,7 +234,8 @@ func TestWorkloadIssuersAreNotOffered(t *testing.T) {
 		"keys given":              {f.provider.Issuer() + "/authorize", "{}", false, false},
 		"both":                    {f.provider.Issuer() + "/authorize", "", true, true},
 		"out of order, workloads": {"https://a:b@login.example/", "", true, false},
-		"out of order":            {"https://a:b@login.example/", "", false, true}, // people learn of it there
+		// A misconfigured provider is still offered, so that users see its error.
+		"out of order": {"https://a:b@login.example/", "", false, true},
 	} {
 		f.provider.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { m["authorization_endpoint"] = test.endpoint }})
 		f.state.PutProvider(

@@ -23,7 +23,7 @@ func (f *fixture) followRefresh(extra claims) (u *raftfsm.User, hasWritten bool)
 	return u, f.state.Read().Index() != before.Index()
 }
 
-func TestNameAndAddressFollowRefreshes(t *testing.T) {
+func TestRefreshUpdatesTheUsersNameAndEmail(t *testing.T) {
 	f := newFixtureAt(t, raftfsm.OldestLevel)
 	f.signInWithRefreshToken()
 	if _, hasWritten := f.followRefresh(claims{"email": "a@corp"}); hasWritten {
@@ -51,7 +51,7 @@ func TestNameAndAddressFollowRefreshes(t *testing.T) {
 	}
 }
 
-// From raftfsm.Level13 on, a missing claim can end the groups: see TestWithdrawnClaimsEndAtARefresh.
+// From raftfsm.Level13 on, a refresh without the claim can remove the groups: see TestRefreshRemovesWithdrawnClaims.
 func TestClaimedGroupsStayCurrentUnderSCIM(t *testing.T) {
 	f := newFixtureAt(t, raftfsm.Level12)
 	f.state.PutProvider("corp", f.provider, oauthtest.ClientSecret, func(p *raftfsm.IdentityProvider) {
@@ -78,7 +78,7 @@ func TestClaimedGroupsStayCurrentUnderSCIM(t *testing.T) {
 	}
 }
 
-func TestRefreshesThatLeaveNoMarkAreExaminedOnce(t *testing.T) {
+func TestRefreshThatChangesNothingIsExaminedOncePerLeader(t *testing.T) {
 	f := newFixture(t)
 	f.signInWithRefreshToken()
 	f.commitRefresh()

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestWithdrawnClaimsEndAtARefresh(t *testing.T) {
+func TestRefreshRemovesWithdrawnClaims(t *testing.T) {
 	type refresh struct{ id, userinfo claims } // a nil id is a refresh without an ID token, and a nil userinfo fails
 	none := claims{"sub": "alice"}
 	both := claims{"sub": "alice", "project": "old", "access": roles("old")["access"]}
@@ -17,7 +17,7 @@ func TestWithdrawnClaimsEndAtARefresh(t *testing.T) {
 	for name, c := range map[string]struct {
 		refreshes   []refresh
 		isUpgrading bool
-		want        string // the attribute, and the claimed group
+		want        string // the user's expected attribute and claimed group
 	}{
 		"never repeated":                {refreshes: []refresh{{none, none}, {none, none}}, want: "old"},
 		"repeated, then missing":        {refreshes: []refresh{{both, none}, {none, none}}},

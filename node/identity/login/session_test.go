@@ -16,7 +16,7 @@ import (
 
 func TestSessionsExpireWhenIdleOrOld(t *testing.T) {
 	for name, test := range map[string]struct {
-		steps []time.Duration // between requests
+		steps []time.Duration // the time that passes before each request
 		alive bool
 	}{
 		"used a little before it ends": {[]time.Duration{idleLifetime - time.Minute}, true},
@@ -68,7 +68,7 @@ func TestSessionExtensionsAreRateLimited(t *testing.T) {
 	}
 }
 
-// ending is a store in which a session ends right before it is moved.
+// ending is a store that deletes a session just before the session is extended.
 type ending struct{ *statetest.State }
 
 // Apply implements Store.
@@ -122,7 +122,7 @@ func TestFormTokensDifferBetweenSessions(t *testing.T) {
 	}
 }
 
-func TestEndSignsOutHereAndAtTheProvider(t *testing.T) {
+func TestSignOutAppliesAtTheGatewayAndTheProvider(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	s, _, err := f.who(f.browser)
@@ -156,7 +156,7 @@ func TestEndSignsOutHereAndAtTheProvider(t *testing.T) {
 	}
 }
 
-func TestEndWorksWithoutALogoutEndpoint(t *testing.T) {
+func TestSignOutWorksWithoutALogoutEndpoint(t *testing.T) {
 	f := newFixture(t)
 	f.provider.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { delete(m, "end_session_endpoint") }})
 	f.signIn(f.browser)
@@ -169,7 +169,7 @@ func TestEndWorksWithoutALogoutEndpoint(t *testing.T) {
 	}
 }
 
-func TestEndReportsAFailedWrite(t *testing.T) {
+func TestSignOutReportsAFailedWrite(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	s, _, err := f.who(f.browser)
@@ -201,7 +201,7 @@ func TestConcurrentTabsShareTheFlowCookie(t *testing.T) {
 	}
 }
 
-func TestSessionEndsWithAnInheritedBlock(t *testing.T) {
+func TestSessionIsRefusedOnceItsUserInheritsABlock(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "left@corp"}})

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSelfIssuedTokenNeedsItsAuditRecord(t *testing.T) {
+func TestSelfServiceIssuesNoTokenIfTheAuditWriteFails(t *testing.T) {
 	log, err := audit.Open(audit.Config{Dir: t.TempDir(), Node: "n1"})
 	if err != nil {
 		t.Fatal(err)

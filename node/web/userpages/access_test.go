@@ -21,7 +21,7 @@ type access struct {
 	uses                    map[string]audit.Record
 	ended                   []string
 	connected, disconnected []string
-	err                     error // of Disconnect
+	err                     error // the error that Disconnect returns
 }
 
 // LastUses implements Access.
@@ -82,7 +82,7 @@ func (a *access) revoke(ctx context.Context, kind raftfsm.SubjectKind, subject s
 	return err
 }
 
-// letIn has a user let an app in.
+// letIn records that a user has authorized an app.
 func (f *fixture) letIn(id, user string) {
 	now := time.Now().UnixMilli()
 	a := raftfsm.Authorization{

@@ -52,7 +52,7 @@ func (f *fixture) wantApproval(want raftfsm.ApprovalState) {
 	}
 }
 
-func TestApproverSeesEverythingAndApproves(t *testing.T) {
+func TestApproverSeesTheWholeRequestAndApprovesIt(t *testing.T) {
 	f := newApprovalFixture(t, "leads", `{"amount":12345678901234567890,"memo":"<b>a\u202e1","to":{"n\u200bame":["x"]}}`)
 	f.signIn(f.browser, "bob")
 	f.browser.get(f.gateway.URL+PathApprovals).wants(t, http.StatusOK, "Waiting for you open/refund SupportAgent for")
@@ -116,7 +116,7 @@ func TestTheUserWithdrawsARequestWithoutANewSignIn(t *testing.T) {
 	f.wantApproval(raftfsm.ApprovalWithdrawn)
 }
 
-func TestThePageSaysWhatBecameOfTheCall(t *testing.T) {
+func TestApprovalPageShowsTheOutcomeOfTheCall(t *testing.T) {
 	f := newApprovalFixture(t, "leads", `{}`)
 	f.signIn(f.browser, "bob")
 	for outcome, want := range map[approval.Outcome]string{
@@ -130,7 +130,7 @@ func TestThePageSaysWhatBecameOfTheCall(t *testing.T) {
 	}
 }
 
-func TestAViewerWhoMayHaveJoinedAGroupSignsInAgainOnce(t *testing.T) {
+func TestApprovalPageAsksForOneNewSignInIfGroupsMayBeOutdated(t *testing.T) {
 	f := newApprovalFixture(t, "leads", `{}`)
 	f.signIn(f.browser, "carol")
 	f.browser.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -143,7 +143,7 @@ func TestAViewerWhoMayHaveJoinedAGroupSignsInAgainOnce(t *testing.T) {
 	}
 }
 
-func TestDecisionNeedsTheFormAndARecentSignIn(t *testing.T) {
+func TestApprovalDecisionNeedsAValidFormAndARecentSignIn(t *testing.T) {
 	f := newApprovalFixture(t, "leads", `{}`)
 	var later atomic.Int64
 	f.console.now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }

@@ -33,8 +33,8 @@ func TestSetupPageOffersTheClusterCAOnlyWhereItIsNeeded(t *testing.T) {
 	}
 }
 
-// This fails for a new terminal program that trustAuthority does not know.
-func TestEveryClientTrustsTheAuthorityByItself(t *testing.T) {
+// This test fails if a terminal client is added that trustAuthority does not handle.
+func TestSetupTrustsTheClusterCAOnlyForTheClientProgram(t *testing.T) {
 	g := clientsetup.Gateway{URL: "https://gateway.example/mcp", Program: "sallyport", SignIn: true, Documents: true, Registration: true}
 	clients, err := clientsetup.All(g)
 	if err != nil {

@@ -99,7 +99,7 @@ func TestInvalidCallbacksShowErrorPages(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f.connections.set(func(c *connections) { c.err = nil })
-			f.state.Must(&raftfsm.DeleteUpstream{Name: "crm"}) // with its credentials
+			f.state.Must(&raftfsm.DeleteUpstream{Name: "crm"}) // this also deletes the upstream's credentials
 			f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 				Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantAuthorizationCode,
 			}})

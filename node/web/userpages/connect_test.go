@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestConnectFromALink(t *testing.T) {
+func TestUserConnectsAnAccountFromALink(t *testing.T) {
 	f := newFixture(t)
 	f.token("gt-1", "corp#alice", nil)
 	// The user is not signed in yet, so the link leads through the identity provider back to its page.
@@ -38,7 +38,7 @@ func TestConnectFromALink(t *testing.T) {
 	f.browser.get(f.gateway.URL+"/connect").wants(t, http.StatusOK, "Connected.", "Access: crm.read", "Disconnect")
 }
 
-func TestConnectAndDisconnectFromTheList(t *testing.T) {
+func TestUserConnectsAndDisconnectsAnAccountFromTheList(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	list := f.browser.get(f.gateway.URL + "/connect")
@@ -106,7 +106,7 @@ func TestUserEntersAPersonalKey(t *testing.T) {
 	f.browser.submit(page, "/connect/keys", url.Values{"do": {"enter"}, "value": {
 		"\n",
 	}}).wants(t, http.StatusBadRequest, "This key cannot be used")
-	// An upstream with a shared value has no field for the user.
+	// An upstream with a shared key shows no field for a personal key.
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 		Name: "keys", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Api-Key",
 	}})
@@ -116,7 +116,7 @@ func TestUserEntersAPersonalKey(t *testing.T) {
 	}
 }
 
-func TestAnInvitationLastsThroughSignInAndTheFormForAKey(t *testing.T) {
+func TestInvitationSurvivesSignInAndThePersonalKeyForm(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 		Name: "forbidden", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Api-Key", EachUser: true,
@@ -261,7 +261,7 @@ func TestUpstreamDiscoveryFailureIsShownAndLogged(t *testing.T) {
 	}
 }
 
-func TestConnectionStatusTexts(t *testing.T) {
+func TestConnectionStatusDescribesEachCredentialState(t *testing.T) {
 	f := newFixture(t)
 	now := time.Date(2026, 11, 24, 12, 0, 0, 0, time.UTC)
 	f.console.now = func() time.Time { return now }

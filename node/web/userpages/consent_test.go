@@ -13,11 +13,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// authorizations is a fake authorization server. It refuses the requests that ask to be refused.
+// authorizations is a fake authorization server. A request's own parameters determine whether it is refused.
 type authorizations struct {
 	asked    authserver.Request
 	err      error
-	address  string // where it sends browsers
+	address  string // the URL to which browsers are redirected
 	approved []string
 	denied   int
 }

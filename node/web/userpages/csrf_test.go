@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 )
 
-func TestOrigin(t *testing.T) {
+func TestOriginNormalizesThePublicURL(t *testing.T) {
 	for publicURL, want := range map[string]string{
 		"https://gateway.example": "https://gateway.example", "https://gateway.example:443": "https://gateway.example",
 		"https://gateway.example:8443": "https://gateway.example:8443",
@@ -22,7 +22,7 @@ func TestOrigin(t *testing.T) {
 	}
 }
 
-func TestHostOf(t *testing.T) {
+func TestHostOfReturnsTheASCIIHostAndPort(t *testing.T) {
 	for address, want := range map[string]string{
 		"https://login.example/a": "login.example", "https://login.example:8443": "login.example:8443",
 		"https://аpple.example": "xn--pple-43d.example",

@@ -102,7 +102,7 @@ type connections struct {
 	mu          sync.Mutex // protects the following
 	err         error
 	answer      func(url.Values)
-	address     string // to send browsers to instead
+	address     string // if set, overrides the URL to which browsers are redirected
 	began       []upstream.ConnectRequest
 	finished    int
 	entered     []string
@@ -269,7 +269,7 @@ func (v *view) form(t *testing.T, action string, extra url.Values) url.Values {
 	return nil
 }
 
-// wants holds a page to a status and to texts that it shows.
+// wants checks that a page has the given status and shows all the given texts.
 func (v *view) wants(t *testing.T, status int, texts ...string) {
 	t.Helper()
 	if v.StatusCode != status {
@@ -301,7 +301,7 @@ func (f *fixture) signIn(b *browser, subject string) {
 	b.get(f.gateway.URL+"/login").wants(f.t, http.StatusOK, "Your connections", subject)
 }
 
-// link finds where a link of a page leads.
+// link returns the target of the page's link with the given text.
 func (v *view) link(t *testing.T, text string) string {
 	t.Helper()
 	for n := range v.root.Descendants() {

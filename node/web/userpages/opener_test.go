@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// Without a session, most of these requests get a redirect or an error page, which can cut a popup off like any other response.
-func TestOnlyPagesOnThePopupsWayKeepTheirOpener(t *testing.T) {
+// Without a session, most of these requests get a redirect or an error page. Those need the right Cross-Origin-Opener-Policy too, or a
+// popup loses window.opener.
+func TestOnlyPagesOfThePopupFlowKeepWindowOpener(t *testing.T) {
 	f := newFixture(t)
 	handlers := map[string]http.HandlerFunc{"with a leader": f.console.ServeHTTP, "without a leader": f.console.Interrupted}
 	for want, paths := range map[string][]string{

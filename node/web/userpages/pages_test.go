@@ -41,7 +41,7 @@ func (f *fixture) journey(see func(*view)) {
 	see(f.browser.post(f.gateway.URL+"/logout", page.form(f.t, "/logout", nil)))
 }
 
-func TestHeadersOnEveryPage(t *testing.T) {
+func TestEveryPageHasSecurityHeaders(t *testing.T) {
 	f := newFixture(t)
 	seen := 0
 	f.journey(func(v *view) {
@@ -127,7 +127,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	}
 }
 
-func TestHeadRequestSpendsNoCode(t *testing.T) {
+func TestHeadRequestDoesNotRedeemTheAuthorizationCode(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	callback := f.consented(f.browser)

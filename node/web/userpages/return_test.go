@@ -99,7 +99,7 @@ func TestUserWhoCancelsOrFailsCanGoBackToTheApp(t *testing.T) {
 	}
 }
 
-func TestOnlyTheUsersOwnInvitationOfALiveAgentLeadsAway(t *testing.T) {
+func TestReturnToTheAppNeedsTheUsersOwnInvitationFromAnActiveAgent(t *testing.T) {
 	f := newFixture(t)
 	back := f.withChat()
 	f.state.Must(

@@ -58,7 +58,7 @@ func TestCatalogueShowsHowToSetUpOrRequestEachServer(t *testing.T) {
 	f.browser.get(f.gateway.URL+"/servers").wants(t, http.StatusOK, "crm Connected Set up crm open")
 }
 
-func TestSetupPageHasInstallLinksAndFitsTheSystem(t *testing.T) {
+func TestSetupPageHasInstallLinksAndMatchesTheOperatingSystem(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	for query, endpoint := range map[string]string{"name=crm": "/mcp/crm", "setup=all": "/mcp"} {
@@ -80,7 +80,7 @@ func TestSetupPageHasInstallLinksAndFitsTheSystem(t *testing.T) {
 	f.browser.do(req).wants(t, http.StatusOK, "Run this in PowerShell", "https://nearest.example/mcp/crm")
 }
 
-func TestUnlistedServerChangesNoPageOfAUserWhoMayNotUseIt(t *testing.T) {
+func TestUnlistedServerIsInvisibleToUsersWithoutAccess(t *testing.T) {
 	f := newFixture(t)
 	a := newAuthorizations(f)
 	a.asked.Resource = f.gateway.URL
@@ -139,7 +139,7 @@ func TestHundredsOfServersArePagedAndSearched(t *testing.T) {
 	}
 }
 
-func TestCatalogueHasTheToolSetsOfWhichAUserMayUseSomething(t *testing.T) {
+func TestCatalogueListsToolSetsWithAnItemThatTheUserMayUse(t *testing.T) {
 	f := newFixture(t)
 	f.putServer("forbidden-hr", raftfsm.Listing{})
 	f.state.Must(&raftfsm.PutTools{Upstream: "crm", Tools: []raftfsm.Tool{

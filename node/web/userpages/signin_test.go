@@ -41,7 +41,7 @@ func TestFailedSignInCanBeRetried(t *testing.T) {
 	f.browser.get(f.gateway.URL+page.link(t, "Start again")).wants(t, http.StatusOK, "Connect crm")
 }
 
-func TestSignOut(t *testing.T) {
+func TestSignOutDeletesTheSessionAndLogsOutAtTheProvider(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	page := f.browser.get(f.gateway.URL + "/logout")
@@ -82,7 +82,7 @@ func TestEverySignInOutcomeHasAPage(t *testing.T) {
 	}
 }
 
-func TestSignInUnderAnotherNameBeginsAtThePublicURL(t *testing.T) {
+func TestSignInAtAnotherHostNameRedirectsToThePublicURL(t *testing.T) {
 	f := newFixture(t)
 	visit := func(address string) *httptest.ResponseRecorder {
 		w := httptest.NewRecorder()

@@ -17,7 +17,7 @@ import (
 
 const scriptsForm = PathTokens + "?agent=Scripts"
 
-// fillTokenForm offers alice tokens for ten days, and returns valid entries for her form.
+// fillTokenForm lets alice issue tokens that last up to ten days, and returns valid values for her form.
 func (f *fixture) fillTokenForm() url.Values {
 	f.state.Must(
 		&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Scripts", SelfServiceMillis: (10 * day).Milliseconds()}},
@@ -95,7 +95,7 @@ func TestSelfIssuedTokenNeedsARecentSignIn(t *testing.T) {
 	f.wantTokens(0)
 }
 
-func TestSelfIssuedTokensAtTheLimitNameTheRemedy(t *testing.T) {
+func TestTokenLimitErrorTellsTheUserWhatToDo(t *testing.T) {
 	f := newFixture(t)
 	form := f.fillTokenForm()
 	for i := range raftfsm.MaxSelfIssuedTokens {
