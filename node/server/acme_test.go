@@ -14,29 +14,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/acmetest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
-	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 const acmePublic = "gateway.test"
-
-// acmeNode configures a node that orders its certificate from the ACME server Pebble. Only Pebble resolves the node's name, so tests
-// dial its IP address.
-func acmeNode(t *testing.T, pebble *acmetest.Server, id, name string) *fixture {
-	at := testnode.OnLoopback(t.TempDir())
-	f := &fixture{t: t, cfg: testConfig(at.Dir), logs: new(syncBuffer)}
-	f.cfg.ID = id
-	f.cfg.Listen = at.Public
-	f.cfg.ClusterListen = at.Cluster
-	f.cfg.GossipListen = at.Gossip
-	f.cfg.ACME = config.ACME{Email: "ops@example.com", Directory: pebble.Directory, CACert: pebble.CAFile}
-	if name != "" {
-		f.cfg.Advertise = "https://" + name
-		pebble.Route(name, at.Public)
-	}
-	return f
-}
 
 func (f *fixture) startAs(role raftfsm.NodeRole, leader *fixture) *fixture {
 	f.t.Helper()
@@ -48,10 +30,6 @@ func (f *fixture) startAs(role raftfsm.NodeRole, leader *fixture) *fixture {
 	}
 	f.restart()
 	return f
-}
-
-func (f *fixture) publish(name string) {
-	f.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://" + name}})
 }
 
 func (f *fixture) verifies(name string, roots *x509.CertPool) bool {

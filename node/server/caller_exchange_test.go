@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"maps"
 	"net/http"
-	"net/url"
 	"strconv"
 	"strings"
 	"testing"
@@ -14,51 +13,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// platform is an agent that requests tokens to act for users.
-type platform struct {
-	c         *callers
-	name      string
-	id, token string // the agent's gateway token and its id
-}
-
-// newPlatform creates an agent that has a client id at the identity provider.
-func (c *callers) newPlatform(name string) *platform {
-	c.t.Helper()
-	c.apply("Agent", "agents/"+name, `{"roles":["r"],"clients":["`+name+`-app"]}`)
-	p := &platform{c: c, name: name}
-	p.id, p.token = c.nodes[0].in(c.t).issue(name)
-	c.known()
-	return p
-}
-
-// ask sends a request to a node's token endpoint. It expects the OAuth error code problem, or success if problem is empty.
-func (p *platform) ask(n *fixture, problem string, form map[string]string) (access string) {
-	p.c.t.Helper()
-	values := url.Values{"client_id": {p.name}, "client_secret": {p.token}}
-	for name, value := range form {
-		values.Set(name, value)
-	}
-	resp, got := p.c.post(n, "/oauth/token", values)
-	failed, _ := got["error"].(string)
-	access, _ = got["access_token"].(string)
-	if failed != problem || (problem == "") != (resp.StatusCode == http.StatusOK && access != "") {
-		p.c.t.Errorf("%s answers %s with %d %v, want %q", n.ID(), p.name, resp.StatusCode, got, problem)
-	}
-	p.c.known()
-	return access
-}
-
-// exchange trades a user's token for one with which the agent acts for that user (RFC 8693).
-func (p *platform) exchange(n *fixture, problem, subject, kind string, changes map[string]string) string {
-	p.c.t.Helper()
-	form := map[string]string{
-		"grant_type": "urn:ietf:params:oauth:grant-type:token-exchange", "subject_token": subject,
-		"subject_token_type": "urn:ietf:params:oauth:token-type:" + kind,
-	}
-	maps.Copy(form, changes)
-	return p.ask(n, problem, form)
-}
 
 // The user need not have signed in to the gateway before.
 func TestAgentsExchangeProviderTokensToActForUsers(t *testing.T) {

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
 // company is an identity provider that signs any claims, and signs users in without a prompt.
@@ -219,4 +220,92 @@ func (c *company) logout(changes map[string]any) map[string]any {
 	}
 	maps.Copy(all, changes)
 	return all
+}
+
+// recorded returns the agent and the user in the audit record of the last allowed call.
+func (c *callers) recorded() string {
+	c.t.Helper()
+	uses := c.nodes[0].in(c.t).records(audit.Filter{Upstream: "notes", Kind: string(audit.KindUse)})
+	if len(uses) == 0 {
+		c.t.Fatal("no call was recorded")
+	}
+	last := uses[0]
+	for _, use := range uses {
+		if use.Time.After(last.Time) {
+			last = use
+		}
+	}
+	return strings.TrimSpace(last.Agent + " " + last.User)
+}
+
+// denied checks that the policies refuse a call with the given text.
+func (c *callers) denied(upstream, token, says string) {
+	c.t.Helper()
+	before := len(c.notes.got(""))
+	for _, n := range c.nodes {
+		resp, body := c.try(n, upstream, token)
+		a := decode(c.t, body)
+		if resp.StatusCode != http.StatusOK || a.Error.Code != 1001 || !strings.Contains(a.text(), says) {
+			c.t.Errorf("%s answers a call of %s with %d %s, want %q", n.ID(), upstream, resp.StatusCode, body, says)
+		}
+	}
+	hold(c.t, "no denied call to reach the upstream", len(c.notes.got("")) == before)
+}
+
+const provisioningToken = "provisioning-token-of-at-least-32-characters"
+
+// scim sends a SCIM request, and returns the id of the resource in the response.
+func (c *callers) scim(n *fixture, method, path, body string) (id string) {
+	c.t.Helper()
+	send := func(method, path, body string) (*http.Response, map[string]any) {
+		return c.send(
+			n, method, "/idp/corp/scim/v2"+path, body, "Authorization", "Bearer "+provisioningToken, "Content-Type", "application/scim+json",
+		)
+	}
+	resp, got := send(method, path, body)
+	// A busy machine may move the leadership during a write. A provider then repeats it, and looks up a user who exists after all.
+	for again := 0; resp.StatusCode == http.StatusServiceUnavailable && again < 3; again++ {
+		var user struct{ UserName string }
+		if resp, got = send(method, path, body); resp.StatusCode == http.StatusConflict && json.Unmarshal([]byte(body), &user) == nil {
+			found, list := send(http.MethodGet, "/Users?filter="+url.QueryEscape(fmt.Sprintf("userName eq %q", user.UserName)), "")
+			if all, _ := list["Resources"].([]any); len(all) == 1 {
+				resp, got = found, all[0].(map[string]any)
+			}
+		}
+	}
+	if resp.StatusCode/100 != 2 {
+		c.t.Fatalf("%s %s: got %d %v, want 2xx", method, path, resp.StatusCode, got)
+	}
+	id, _ = got["id"].(string)
+	return id
+}
+
+// metadata reads the metadata of a protected resource.
+func (c *callers) metadata(n *fixture, address string) map[string]any {
+	c.t.Helper()
+	u, err := url.Parse(address)
+	if err != nil {
+		c.t.Fatal(err)
+	}
+	resp, m := c.send(n, http.MethodGet, u.Path, "", "Host", u.Host)
+	if resp.StatusCode != http.StatusOK || m == nil || resp.Header.Get("Access-Control-Allow-Origin") != "*" {
+		c.t.Fatalf("GET %s = %d with headers %v, want 200 with metadata for any origin", address, resp.StatusCode, resp.Header)
+	}
+	return m
+}
+
+// ownToken has agent A get a token of the gateway's own authorization server.
+func (c *callers) ownToken(form map[string]string) string {
+	c.t.Helper()
+	values := map[string][]string{"grant_type": {"client_credentials"}, "client_id": {"A"}, "client_secret": {c.nodes[0].token}}
+	for name, value := range form {
+		values[name] = []string{value}
+	}
+	resp, got := c.post(c.nodes[len(c.nodes)-1], "/oauth/token", values)
+	text, _ := got["access_token"].(string)
+	if resp.StatusCode != http.StatusOK || text == "" {
+		c.t.Fatalf("token response = %d %v, want 200 with a token", resp.StatusCode, got)
+	}
+	c.known()
+	return text
 }

@@ -4,11 +4,8 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 	"testing"
-
-	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
 func TestProviderTokensDetermineTheCallerAndItsAccess(t *testing.T) {
@@ -28,22 +25,6 @@ func TestProviderTokensDetermineTheCallerAndItsAccess(t *testing.T) {
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(c.in(t)) })
 	}
-}
-
-// recorded returns the agent and the user in the audit record of the last allowed call.
-func (c *callers) recorded() string {
-	c.t.Helper()
-	uses := c.nodes[0].in(c.t).records(audit.Filter{Upstream: "notes", Kind: string(audit.KindUse)})
-	if len(uses) == 0 {
-		c.t.Fatal("no call was recorded")
-	}
-	last := uses[0]
-	for _, use := range uses {
-		if use.Time.After(last.Time) {
-			last = use
-		}
-	}
-	return strings.TrimSpace(last.Agent + " " + last.User)
 }
 
 func whoCalls(c *callers) {
@@ -82,20 +63,6 @@ func whoCalls(c *callers) {
 	hold(c.t, "the call recorded as agent Editor for corp#o-1", c.recorded() == "Editor corp#o-1", c.recorded())
 	c.closed("notes", c.company.access("pairwise", nil), "does not identify a user")
 	c.provider("corp", c.company, "")
-}
-
-// denied checks that the policies refuse a call with the given text.
-func (c *callers) denied(upstream, token, says string) {
-	c.t.Helper()
-	before := len(c.notes.got(""))
-	for _, n := range c.nodes {
-		resp, body := c.try(n, upstream, token)
-		a := decode(c.t, body)
-		if resp.StatusCode != http.StatusOK || a.Error.Code != 1001 || !strings.Contains(a.text(), says) {
-			c.t.Errorf("%s answers a call of %s with %d %s, want %q", n.ID(), upstream, resp.StatusCode, body, says)
-		}
-	}
-	hold(c.t, "no denied call to reach the upstream", len(c.notes.got("")) == before)
 }
 
 func agentAndUser(c *callers) {
@@ -170,34 +137,6 @@ func groupsInTokens(c *callers) {
 	c.denied("notes", groups(overage), tooMany)
 	c.opens("notes", groups(map[string]any{"groups": []string{"staff"}}))
 	c.apply("Policy", "policies/users", `{"cedar":"permit (principal in Group::\"corp#staff\", action, resource);"}`)
-}
-
-const provisioningToken = "provisioning-token-of-at-least-32-characters"
-
-// scim sends a SCIM request, and returns the id of the resource in the response.
-func (c *callers) scim(n *fixture, method, path, body string) (id string) {
-	c.t.Helper()
-	send := func(method, path, body string) (*http.Response, map[string]any) {
-		return c.send(
-			n, method, "/idp/corp/scim/v2"+path, body, "Authorization", "Bearer "+provisioningToken, "Content-Type", "application/scim+json",
-		)
-	}
-	resp, got := send(method, path, body)
-	// A busy machine may move the leadership during a write. A provider then repeats it, and looks up a user who exists after all.
-	for again := 0; resp.StatusCode == http.StatusServiceUnavailable && again < 3; again++ {
-		var user struct{ UserName string }
-		if resp, got = send(method, path, body); resp.StatusCode == http.StatusConflict && json.Unmarshal([]byte(body), &user) == nil {
-			found, list := send(http.MethodGet, "/Users?filter="+url.QueryEscape(fmt.Sprintf("userName eq %q", user.UserName)), "")
-			if all, _ := list["Resources"].([]any); len(all) == 1 {
-				resp, got = found, all[0].(map[string]any)
-			}
-		}
-	}
-	if resp.StatusCode/100 != 2 {
-		c.t.Fatalf("%s %s: got %d %v, want 2xx", method, path, resp.StatusCode, got)
-	}
-	id, _ = got["id"].(string)
-	return id
 }
 
 func provisionedGroups(c *callers) {

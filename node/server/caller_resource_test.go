@@ -3,7 +3,6 @@ package server
 import (
 	"fmt"
 	"net/http"
-	"net/url"
 	"strings"
 	"testing"
 
@@ -53,20 +52,6 @@ func nobodyCanSignIn(t *testing.T, f *fixture) {
 		resp.StatusCode == http.StatusUnauthorized && resp.Header.Get("WWW-Authenticate") == "Bearer", resp.StatusCode,
 		resp.Header,
 	)
-}
-
-// metadata reads the metadata of a protected resource.
-func (c *callers) metadata(n *fixture, address string) map[string]any {
-	c.t.Helper()
-	u, err := url.Parse(address)
-	if err != nil {
-		c.t.Fatal(err)
-	}
-	resp, m := c.send(n, http.MethodGet, u.Path, "", "Host", u.Host)
-	if resp.StatusCode != http.StatusOK || m == nil || resp.Header.Get("Access-Control-Allow-Origin") != "*" {
-		c.t.Fatalf("GET %s = %d with headers %v, want 200 with metadata for any origin", address, resp.StatusCode, resp.Header)
-	}
-	return m
 }
 
 func metadataOfResources(c *callers) {
@@ -126,22 +111,6 @@ func challengesNameTheMetadata(c *callers) {
 		resp, _ := n.in(c.t).do(c.rt, r)
 		hold(c.t, "no quotes from the path in the challenge", strings.Count(resp.Header.Get("WWW-Authenticate"), `"`) == 4, resp.Header)
 	}
-}
-
-// ownToken has agent A get a token of the gateway's own authorization server.
-func (c *callers) ownToken(form map[string]string) string {
-	c.t.Helper()
-	values := map[string][]string{"grant_type": {"client_credentials"}, "client_id": {"A"}, "client_secret": {c.nodes[0].token}}
-	for name, value := range form {
-		values[name] = []string{value}
-	}
-	resp, got := c.post(c.nodes[len(c.nodes)-1], "/oauth/token", values)
-	text, _ := got["access_token"].(string)
-	if resp.StatusCode != http.StatusOK || text == "" {
-		c.t.Fatalf("token response = %d %v, want 200 with a token", resp.StatusCode, got)
-	}
-	c.known()
-	return text
 }
 
 func insufficientScopes(c *callers) {

@@ -9,15 +9,6 @@ import (
 	"testing/iotest"
 )
 
-const (
-	modernMeta = `"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}`
-	callParams = `"params":{"name":"t","arguments":{},` + modernMeta + `}`
-)
-
-func nested(depth int) string {
-	return strings.Repeat(`{"a":`, depth) + "1" + strings.Repeat("}", depth)
-}
-
 func TestMalformedBodiesAreRefusedWithAReason(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

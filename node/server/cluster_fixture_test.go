@@ -217,3 +217,74 @@ func readFile(t *testing.T, path string) string {
 	}
 	return strings.TrimSpace(string(text))
 }
+
+// group is a cluster of the voters a and b in eu and c in us, and the edge e in us. a leads at first.
+type group struct {
+	a, b, c, e *fixture
+}
+
+func (g group) all() []*fixture { return []*fixture{g.a, g.b, g.c, g.e} }
+
+func (g group) in(t *testing.T) group { return group{g.a.in(t), g.b.in(t), g.c.in(t), g.e.in(t)} }
+
+func newGroup(t *testing.T) group {
+	t.Helper()
+	a := inRegion(t, "a", "eu")
+	g := group{a: a, b: a.join("b", raftfsm.RoleVoter, "eu"), c: a.join("c", raftfsm.RoleVoter, "us"), e: a.join("e", raftfsm.RoleEdge, "us")}
+	a.voters(3)
+	a.lead()
+	for _, n := range g.all() {
+		n.catchesUp(a)
+	}
+	return g
+}
+
+// calls makes a call with a token through each node, and checks the status and text of each response.
+func (g group) calls(upstream, token string, status int, says string) {
+	for _, n := range g.all() {
+		n.t.Helper()
+		resp, body := n.do(n.protocols()["HTTP/2.0"], n.modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
+		if resp.StatusCode != status || !strings.Contains(body, says) {
+			n.t.Errorf("%s answers a call with %d %s, want %d and %q", n.ID(), resp.StatusCode, body, status, says)
+		}
+	}
+}
+
+// withEdge returns a voter in the region eu, and an edge in the region us.
+func withEdge(t *testing.T) (leader, edge *fixture) {
+	t.Parallel()
+	leader = inRegion(t, "a", "eu")
+	return leader, leader.join("e", raftfsm.RoleEdge, "us")
+}
+
+// askPeer sends a request with this node's identity to another node, as a compromised node could.
+func (f *fixture) askPeer(to *fixture, method, path, body string, header ...string) (status int, text string) {
+	f.t.Helper()
+	r, err := http.NewRequestWithContext(f.t.Context(), method, "https://"+to.ID()+path, strings.NewReader(body))
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	for i := 0; i < len(header); i += 2 {
+		r.Header.Set(header[i], header[i+1])
+	}
+	resp, err := f.cluster.PeerTransport().RoundTrip(r)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	data, err := io.ReadAll(resp.Body)
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	return resp.StatusCode, string(data)
+}
+
+// pair starts a cluster of two nodes, each of which can call upstreams.
+func pair(t *testing.T) (first, second *fixture) {
+	t.Helper()
+	first = inRegion(t, "one", "here")
+	second = first.join("two", raftfsm.RoleEdge, "here")
+	return first, second
+}
+
+const patience = 30 * time.Second

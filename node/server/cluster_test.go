@@ -19,38 +19,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// group is a cluster of the voters a and b in eu and c in us, and the edge e in us. a leads at first.
-type group struct {
-	a, b, c, e *fixture
-}
-
-func (g group) all() []*fixture { return []*fixture{g.a, g.b, g.c, g.e} }
-
-func (g group) in(t *testing.T) group { return group{g.a.in(t), g.b.in(t), g.c.in(t), g.e.in(t)} }
-
-func newGroup(t *testing.T) group {
-	t.Helper()
-	a := inRegion(t, "a", "eu")
-	g := group{a: a, b: a.join("b", raftfsm.RoleVoter, "eu"), c: a.join("c", raftfsm.RoleVoter, "us"), e: a.join("e", raftfsm.RoleEdge, "us")}
-	a.voters(3)
-	a.lead()
-	for _, n := range g.all() {
-		n.catchesUp(a)
-	}
-	return g
-}
-
-// calls makes a call with a token through each node, and checks the status and text of each response.
-func (g group) calls(upstream, token string, status int, says string) {
-	for _, n := range g.all() {
-		n.t.Helper()
-		resp, body := n.do(n.protocols()["HTTP/2.0"], n.modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
-		if resp.StatusCode != status || !strings.Contains(body, says) {
-			n.t.Errorf("%s answers a call with %d %s, want %d and %q", n.ID(), resp.StatusCode, body, status, says)
-		}
-	}
-}
-
 func TestHealthyClusterServesOnEveryNode(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)

@@ -40,13 +40,6 @@ import (
 //	alter audit records            TestEdgeCannotRewriteItsAuditLog
 //	stop key rotations             TestEdgeThatClaimsToLagCannotStopAKeyRotation in cluster
 
-// withEdge returns a voter in the region eu, and an edge in the region us.
-func withEdge(t *testing.T) (leader, edge *fixture) {
-	t.Parallel()
-	leader = inRegion(t, "a", "eu")
-	return leader, leader.join("e", raftfsm.RoleEdge, "us")
-}
-
 // withFetchedToken adds an upstream for one region, whose token the leader fetches. It returns the number of token requests.
 func (f *fixture) withFetchedToken(name, region string) *atomic.Int32 {
 	var requests atomic.Int32

@@ -8,42 +8,9 @@ import (
 	"regexp"
 	"strings"
 	"testing"
-	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
-
-// submitForm sends the hidden fields of the first form on a page that contains text.
-func (o operator) submitForm(from page, text string) page {
-	o.t.Helper()
-	for _, form := range regexp.MustCompile(`(?s)<form method="post".*?</form>`).FindAllString(from.text, -1) {
-		if !strings.Contains(form, text) {
-			continue
-		}
-		values := url.Values{}
-		for _, input := range regexp.MustCompile(`type="hidden" name="(\w+)" value="([^"]*)"`).FindAllStringSubmatch(form, -1) {
-			values.Set(input[1], html.UnescapeString(input[2]))
-		}
-		return o.post(regexp.MustCompile(`action="` + adminconsole.Path + `([^"]+)`).FindStringSubmatch(form)[1], values.Encode())
-	}
-	o.t.Fatalf("%s has no form with %q: %s", from.Request.URL, text, from.text)
-	return page{}
-}
-
-// applyProposal checks that a preview warns that a pipeline may undo the change, and then confirms it.
-func (o operator) applyProposal(preview page) page {
-	o.t.Helper()
-	o.shows(preview, http.StatusOK, "pipeline")
-	return o.submitForm(preview, `name="previewed"`)
-}
-
-// confirmAccess confirms the preview of giving or removing access.
-func (o operator) confirmAccess(preview page) page {
-	o.t.Helper()
-	o.shows(preview, http.StatusOK, "pipeline")
-	return o.submitForm(preview, `name="digest"`)
-}
 
 // previewRemoval follows the link that removes a holder's access rule, and returns the preview page.
 func (o operator) previewRemoval(from page, holder string) page {
@@ -54,25 +21,6 @@ func (o operator) previewRemoval(from page, holder string) page {
 		o.t.Fatalf("%s has no link that removes a rule for %s: %s", from.Request.URL, holder, from.text)
 	}
 	return o.open(o.base + html.UnescapeString(link[1]))
-}
-
-// newWiki returns an owner at the console of a node with the upstream wiki, which no user may use. ann and bob are in the group <eng>.
-func newWiki(t *testing.T) (*fixture, *people, operator) {
-	f := launch(t)
-	p := newPeople(t, onlyModernEra, f)
-	p.apply("IdentityProvider", "identityproviders/corp", p.providerSpec(`,"claims":{"groups":"groups"}`))
-	p.apply("Upstream", "upstreams/wiki", `{"url":"`+scripted(t, onlyModernEra, finished).URL+`"}`)
-	f.apply(&raftfsm.DeletePolicy{Name: "users"})
-	for _, name := range []string{"ann", "bob"} {
-		now := time.Now().UnixMilli()
-		f.apply(&raftfsm.PutUser{Time: now, User: raftfsm.User{
-			ID: "corp#" + name, IdP: "corp", Subject: name, Email: name + "@corp.example", EmailVerified: name == "ann",
-			Groups: []string{"<eng>"}, GroupsTime: now, LoginTime: now,
-		}})
-	}
-	o := p.operator(f)
-	o.post("signin", "token="+f.owner)
-	return f, p, o
 }
 
 func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"html"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -35,15 +34,6 @@ func addDesk(t *testing.T, p *people) string {
 
 func keyedSpec(address, key string) string {
 	return `{"url":"` + address + `","credential":{"grant":"static","header":{"name":"X-Key","value":"` + key + `"}}}`
-}
-
-// openSection opens a settings form, and returns the function that submits it.
-func (o operator) openSection(query, shows string) (submit func(fields string) page) {
-	o.t.Helper()
-	form := o.open(o.base + "configure?" + query)
-	o.shows(form, http.StatusOK, shows)
-	etag := html.UnescapeString(regexp.MustCompile(`name="etag" value="([^"]*)"`).FindStringSubmatch(form.text)[1])
-	return func(fields string) page { return o.post("configure", query+"&etag="+url.QueryEscape(etag)+"&"+fields) }
 }
 
 func TestConsoleFormsChangeOnlyTheirFields(t *testing.T) {

@@ -11,11 +11,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-var (
-	listedName = regexp.MustCompile(`<td><a class="name" href="/console[^"]*\?name=([\w-]+)"`)
-	nextPage   = regexp.MustCompile(`rel="next" href="/console/([^"]+)"`)
-)
-
 // listed returns the names in one of the console's lists, over all its pages.
 func (o operator) listed(path string) string {
 	text := o.open(o.base + path).text

@@ -17,32 +17,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-var csrfPattern = regexp.MustCompile(`name="csrf" value="(\w+)"`)
-
-// operator is a browser at the console of a node.
-type operator struct {
-	*browser
-	base string
-}
-
-func (p *people) operator(at *fixture) operator {
-	return operator{newBrowser(p.t, p.idp, at), at.adminURL + adminconsole.Path}
-}
-
-// post submits a form whose fields are given as a URL query string.
-func (o operator) post(path, form string) page {
-	o.t.Helper()
-	from := o.open(o.base + "keys")
-	csrf := csrfPattern.FindStringSubmatch(from.text)
-	if csrf == nil {
-		o.t.Fatalf("there is no form in: %s", from.text)
-	}
-	r, err := http.NewRequestWithContext(o.t.Context(), http.MethodPost, o.base+path, strings.NewReader(form+"&csrf="+csrf[1]))
-	succeeds(o.t, err)
-	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
-	return o.follow(r)
-}
-
 func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

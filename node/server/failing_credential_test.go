@@ -11,8 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/prometheus/client_golang/prometheus/promhttp"
-
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -31,13 +29,6 @@ func tellsAlike(t *testing.T, upstream, token, says string, nodes ...*fixture) {
 			t.Errorf("%s, %s answers %s\nwant %q, and as %s: %s", upstream, n.ID(), body, says, nodes[0].ID(), first)
 		}
 	}
-}
-
-// told returns the node's metrics.
-func (f *fixture) told() string {
-	w := httptest.NewRecorder()
-	promhttp.HandlerFor(f.metrics, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
-	return w.Body.String()
 }
 
 // knowsFailure waits until a node's list and metrics show why an upstream's credential fails. An empty reason means that it works.

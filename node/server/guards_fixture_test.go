@@ -412,3 +412,20 @@ func (s *scene) listAndCall() {
 		s.t.Fatalf("before the guard: %s, want the call to pass", got)
 	}
 }
+
+// guard is one protection. Every call asks for the account payroll, so a rule about that account applies to it.
+type guard struct {
+	name    string
+	declare func(*scene) // adds the resources that make up the guard
+	impose  func(*scene) // acts after the client has connected
+	provoke func(*scene) // runs before the call, with and without the guard
+	holds   func(played) bool
+}
+
+// circumstance is a variation of the setup, such as the endpoint or the kind of token, under which every guard must still work.
+type circumstance struct {
+	name    string
+	arrange func(*scene) // runs before any resource is applied
+	react   func(*scene) // runs after the guard is in place
+	without []string     // the guards that do not exist in this circumstance
+}

@@ -40,15 +40,6 @@ func tryEveryGuard(t *testing.T, circumstances []circumstance) {
 	t.Logf("%d cells", cells)
 }
 
-// guard is one protection. Every call asks for the account payroll, so a rule about that account applies to it.
-type guard struct {
-	name    string
-	declare func(*scene) // adds the resources that make up the guard
-	impose  func(*scene) // acts after the client has connected
-	provoke func(*scene) // runs before the call, with and without the guard
-	holds   func(played) bool
-}
-
 func stops(says string) func(played) bool {
 	return func(p played) bool { return p.received == "" && strings.Contains(p.response, says) }
 }
@@ -101,14 +92,6 @@ func guards() []guard {
 		{name: "revoked user", holds: stops("revoked"), impose: func(s *scene) { s.revoke("user", s.user.ID) }},
 		{name: "leaver", impose: (*scene).leave, holds: func(p played) bool { return stops("sign in")(p) || stops("revoked")(p) }},
 	}
-}
-
-// circumstance is a variation of the setup, such as the endpoint or the kind of token, under which every guard must still work.
-type circumstance struct {
-	name    string
-	arrange func(*scene) // runs before any resource is applied
-	react   func(*scene) // runs after the guard is in place
-	without []string     // the guards that do not exist in this circumstance
 }
 
 var mergedEndpoint = endpoint{"", `"name":"UP__pay","arguments":ARGUMENTS`}

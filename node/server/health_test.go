@@ -33,30 +33,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// condition returns the node's condition of a name such as "upstream/crm", or the zero value.
-func (f *fixture) condition(name string) health.Condition {
-	for _, c := range f.Node.health.Conditions() {
-		if c.Name() == name {
-			return c
-		}
-	}
-	return health.Condition{}
-}
-
-// shows reports whether both the status and the metric have a condition in a state.
-func (f *fixture) shows(name string, state health.State) bool {
-	c := f.condition(name)
-	if c.State != state {
-		return false
-	}
-	if (state != health.OK && (c.Message == "" || c.Remedy == "")) || c.Since.IsZero() {
-		f.t.Fatalf("got the condition %+v, want a message, a remedy and a time", c)
-	}
-	same := func(other health.Condition) bool { return other.Name() == name && other.State == state }
-	return slices.ContainsFunc(f.clusterAPI.Status(f.t.Context()).Conditions, same) &&
-		strings.Contains(f.told(), fmt.Sprintf("sallyport_health_condition{kind=%q,state=%q,subject=%q} 1\n", c.Kind, state, c.Subject))
-}
-
 // recheck runs the node's periodic health checks immediately. It makes no call as an agent or a user.
 func (f *fixture) recheck() {
 	f.upstreamHealth.ProbeUpstreams(f.t.Context())

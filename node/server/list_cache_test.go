@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -123,20 +122,4 @@ func TestCachedListsAreSeparatePerUser(t *testing.T) {
 func (f *fixture) key(upstream, user, value string, upstreamIndex uint64) {
 	f.t.Helper()
 	f.keyOf(1, upstream, user, value, upstreamIndex)
-}
-
-func (f *fixture) keyOf(generation uint64, upstream, user, value string, upstreamIndex uint64) {
-	f.t.Helper()
-	subject := raftfsm.UserSubject(user)
-	id := raftfsm.CredentialID(upstream, subject)
-	sealed, err := f.cluster.Keys().SealFor(nil, crypto.SecretString(value), crypto.Binding{
-		Kind: "credential", ID: id, Generation: generation,
-	})
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	f.apply(&raftfsm.PutCredential{Credential: raftfsm.Credential{
-		ID: id, Upstream: upstream, Subject: subject, Grant: raftfsm.GrantStatic, State: raftfsm.CredentialActive,
-		Generation: generation, Sealed: sealed, Header: "X-Key", UpstreamIndex: upstreamIndex,
-	}})
 }

@@ -3,8 +3,6 @@ package server
 import (
 	"cmp"
 	"fmt"
-	"io"
-	"net/http"
 	"slices"
 	"strings"
 	"testing"
@@ -73,28 +71,6 @@ POST /v1/restore                   members 16777216  unlimited
 POST /join                         anyone        64  unlimited
 POST /role                         anyone        64  unlimited
 `
-
-// askPeer sends a request with this node's identity to another node, as a compromised node could.
-func (f *fixture) askPeer(to *fixture, method, path, body string, header ...string) (status int, text string) {
-	f.t.Helper()
-	r, err := http.NewRequestWithContext(f.t.Context(), method, "https://"+to.ID()+path, strings.NewReader(body))
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	for i := 0; i < len(header); i += 2 {
-		r.Header.Set(header[i], header[i+1])
-	}
-	resp, err := f.cluster.PeerTransport().RoundTrip(r)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	defer resp.Body.Close()
-	data, err := io.ReadAll(resp.Body)
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	return resp.StatusCode, string(data)
-}
 
 func TestRoutesBetweenNodes(t *testing.T) {
 	t.Parallel()

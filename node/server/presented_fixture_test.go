@@ -244,3 +244,12 @@ func (x *tenant) keptSecrets() {
 		}
 	}
 }
+
+// withPresentedTokens returns a tenant with one node, whose upstream files exchanges presented tokens.
+func withPresentedTokens(t *testing.T, eras string) (*tenant, *fixture) {
+	t.Parallel()
+	n := launch(t)
+	x := newTenant(t, eras, n)
+	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
+	return x, n
+}

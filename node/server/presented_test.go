@@ -19,15 +19,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// withPresentedTokens returns a tenant with one node, whose upstream files exchanges presented tokens.
-func withPresentedTokens(t *testing.T, eras string) (*tenant, *fixture) {
-	t.Parallel()
-	n := launch(t)
-	x := newTenant(t, eras, n)
-	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
-	return x, n
-}
-
 func TestDirectAndTradedUserTokensAreExchangedOnEveryNode_Long(t *testing.T) {
 	leader, edge := withEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)

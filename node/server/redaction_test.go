@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 
@@ -14,25 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func (f *fixture) redaction(r raftfsm.Redaction) {
-	f.t.Helper()
-	if r.Action == "" {
-		r.Action = raftfsm.RedactionMask
-	}
-	f.apply(&raftfsm.PutRedaction{Redaction: r})
-}
-
 // planted returns data that an agent must not see: an email address, a card number that is also a JSON number, and a field.
 func planted() []string { return []string{"ada@corp.example", "4111111111111111", "123-45-6789"} }
-
-// inPieces writes text so that the planted data is split across writes.
-func inPieces(w http.ResponseWriter, text string) {
-	rc := http.NewResponseController(w)
-	for piece := range slices.Chunk([]byte(text), 9) {
-		_, _ = w.Write(piece)
-		_ = rc.Flush()
-	}
-}
 
 // leaking returns an upstream handler that puts the sensitive test data into every possible part of its responses.
 func leaking(stream bool) func(http.ResponseWriter, *seen) {

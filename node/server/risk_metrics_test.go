@@ -6,22 +6,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// riskCount returns the node's sallyport_risks for a kind, or -1 if it exports none.
-func (f *fixture) riskCount(kind string) float64 {
-	families, err := f.metrics.Gather()
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	for _, family := range families {
-		for _, m := range family.GetMetric() {
-			if family.GetName() == "sallyport_risks" && m.GetLabel()[0].GetValue() == kind {
-				return m.GetGauge().GetValue()
-			}
-		}
-	}
-	return -1
-}
-
 func TestOnlyTheLeaderExportsRisks_Long(t *testing.T) {
 	t.Parallel()
 	a := inRegion(t, "a", "eu")

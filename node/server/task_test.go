@@ -9,34 +9,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// busy starts an upstream of the modern era whose tool creates an MCP task.
-func busy(t *testing.T) *script {
-	const state = `"taskId":"t-1","createdAt":"2026-12-17T10:00:00Z","lastUpdatedAt":"2026-12-17T10:00:00Z","ttlMs":null`
-	const ended = state + `,"status":"completed","result":{"content":[{"type":"text","text":"ada@example.com"}]}`
-	return scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
-		switch s.Method {
-		case "server/discover":
-			reply(w, s, `{"resultType":"complete","supportedVersions":["2026-07-28"],"capabilities":{"tools":{},`+
-				`"extensions":{"io.modelcontextprotocol/tasks":{}}}}`)
-		case "tools/call":
-			reply(w, s, `{"resultType":"task","status":"working",`+state+`}`)
-		case "tasks/get":
-			reply(w, s, `{"resultType":"complete",`+ended+`}`)
-		case "tasks/cancel":
-			reply(w, s, `{"resultType":"complete"}`)
-		case "subscriptions/listen":
-			send := events(w)
-			meta := `"_meta":{"io.modelcontextprotocol/subscriptionId":` + string(s.ID) + `}`
-			send(`{"jsonrpc":"2.0","method":"notifications/subscriptions/acknowledged","params":{"notifications":{"taskIds":["t-1"]},` + meta + `}}`)
-			send(`{"jsonrpc":"2.0","method":"notifications/tasks","params":{"taskId":"t-2","status":"working",` + meta + `}}`)
-			send(`{"jsonrpc":"2.0","method":"notifications/tasks","params":{` + ended + `,` + meta + `}}`)
-			<-s.Context().Done()
-		default:
-			finished(w, s)
-		}
-	})
-}
-
 type shownTask struct {
 	TaskID, Status string
 	Result         struct{ Content []struct{ Text string } }

@@ -9,11 +9,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-const (
-	staffMayUseNotes = `permit (principal in Group::\"corp#staff\", action, resource in Upstream::\"notes\");`
-	usersMayUseNotes = `permit (principal is User, action, resource in Upstream::\"notes\");`
-)
-
 // groupsFixture is a node whose policies depend on groups, and an MCP client of alice, who is in the group staff.
 type groupsFixture struct {
 	*callers

@@ -140,10 +140,6 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 	f.serves(rt, "old")
 }
 
-// shortTimeout is spec.timeout, in milliseconds, for tests that wait for a timeout. It is long enough for normal calls on a busy
-// machine.
-const shortTimeout = 3000
-
 func TestDownOrSlowUpstreamsReturnClearErrors_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

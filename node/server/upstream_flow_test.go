@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"runtime"
 	"runtime/debug"
 	"strconv"
@@ -16,9 +15,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/audit"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Every byte of a result of many MiB arrives, and the node never buffers all of it.
@@ -249,27 +246,6 @@ func TestRequestsFromModernUpstreamsAreNotForwarded(t *testing.T) {
 		strings.Contains(body, "prompt") {
 		t.Fatalf("the client received %s, want the notification and the result, without the upstream's request", body)
 	}
-}
-
-// oauth configures an upstream whose credential is obtained from a token endpoint, which issues t1, t2 and so on.
-func (f *fixture) oauth(name, url string) (issued *atomic.Int32) {
-	f.t.Helper()
-	issued = new(atomic.Int32)
-	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		writeJSON(w, http.StatusOK, fmt.Sprintf(`{"access_token":"t%d","token_type":"Bearer","expires_in":3600}`, issued.Add(1)))
-	}))
-	cleanUp(f.t, endpoint.Close)
-	sealed, err := f.cluster.Keys().Named(raftfsm.KeyringControl).Seal(crypto.SecretString("s"), crypto.Binding{
-		Kind: "upstream", ID: name, Generation: 1,
-	})
-	if err != nil {
-		f.t.Fatal(err)
-	}
-	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
-		Name: name, URL: url, Grant: raftfsm.GrantClientCredentials, TokenURL: endpoint.URL, ClientID: "c", ClientAuth: raftfsm.ClientSecretBasic,
-		ClientSecret: sealed, SecretGeneration: 1,
-	}})
-	return issued
 }
 
 func TestRefusedCredentialIsReplacedOnce_Long(t *testing.T) {

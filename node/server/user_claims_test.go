@@ -8,9 +8,6 @@ import (
 	"time"
 )
 
-// secondFactor is the claims challenge with which Entra's Conditional Access demands a second factor.
-const secondFactor = `{"access_token":{"acrs":{"essential":true,"value":"c1"}}}`
-
 func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestUsersConnectUpstreamsAtAnyNode_Long(t *testing.T) {
@@ -221,50 +220,6 @@ func deletionOfTheUpstreamRevokes(t *testing.T, p *people, g group) {
 		hold(t, "404 from "+n.ID(), resp.StatusCode == http.StatusNotFound, resp.StatusCode, body)
 	}
 	p.revokedAtServer(ends)
-}
-
-// renews has alice connect again, so that her tokens follow the issuer's current behaviour.
-func (p *people) renews(b *browser) {
-	p.t.Helper()
-	b.connect("/connect/crm")
-	p.known()
-}
-
-// familyOf returns the issuer's token family for a stored credential.
-func (p *people) familyOf(t *testing.T, c *raftfsm.Credential) *oauthtest.Family {
-	t.Helper()
-	got, err := p.nodes[0].creds.Credential(t.Context(), mustUpstream(t, p.nodes[0]), strings.TrimPrefix(c.Subject, "user/"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.at.Lock()
-	defer p.at.Unlock()
-	for _, f := range p.at.Families {
-		if got.Header[0].Value.ExposeString() == "Bearer "+f.Access {
-			return f
-		}
-	}
-	t.Fatalf("credential %s holds no token of the issuer", c.ID)
-	return nil
-}
-
-func mustUpstream(t *testing.T, n *fixture) *raftfsm.Upstream {
-	t.Helper()
-	u, ok := n.cluster.Read().Upstream("crm")
-	if !ok {
-		t.Fatal("the upstream is not in the state")
-	}
-	return u
-}
-
-// revokedAtServer waits until the authorization server has revoked a token family.
-func (p *people) revokedAtServer(f *oauthtest.Family) {
-	p.t.Helper()
-	p.nodes[0].in(p.t).reached("the revocation at the authorization server", func() bool {
-		p.at.Lock()
-		defer p.at.Unlock()
-		return f.RevokedReason == "revoked"
-	})
 }
 
 func TestConnectPageRequiresAnAgentThatMayActForTheUser(t *testing.T) {

@@ -12,51 +12,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// editedAccount is a node at which alice has connected crm.
-type editedAccount struct {
-	*people
-	node   *fixture
-	alice  issued
-	family *oauthtest.Family
-}
-
-func newEditedAccount(t *testing.T) *editedAccount {
-	t.Helper()
-	e := &editedAccount{node: launch(t)}
-	e.people = newPeople(t, onlyModernEra, e.node)
-	e.alice = e.token("corp#alice")
-	e.renews(newBrowser(t, e.idp, e.node))
-	e.family = e.familyOf(t, e.credential("corp#alice"))
-	return e
-}
-
 // upstreamDocument returns an upstream that users connect. spec and credential are empty, or further members with a leading comma.
 func upstreamDocument(name, address, spec, credential string) string {
 	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":%q},`+
 		`"spec":{"url":%q,"userData":true%s,"credential":{"grant":"authorization_code"%s}}}`, name, address, spec, credential)
-}
-
-// change applies one document. members is empty, or further members of the request with a trailing comma.
-func (e *editedAccount) change(members, document string) {
-	e.t.Helper()
-	e.changed(e.node.admin(http.MethodPost, "/v1/changes", `{`+members+`"documents":[`+document+`]}`))
-}
-
-func (e *editedAccount) applyProvider(idp *oauthtest.Provider, issuer string) {
-	e.t.Helper()
-	e.apply("IdentityProvider", "identityproviders/corp", fmt.Sprintf(`{"issuer":%q,"clientID":%q,"clientSecret":%q,"caCert":%q}`,
-		issuer, oauthtest.ClientID, oauthtest.ClientSecret, idp.CA()))
-}
-
-// works checks that the account that alice first connected serves calls and can be refreshed.
-func (e *editedAccount) works() {
-	e.t.Helper()
-	e.served(e.alice.Token)
-	refresh := "/v1/credentials/" + url.PathEscape("crm:user/corp#alice") + "/refresh"
-	e.node.wants(e.node.admin(http.MethodPost, refresh, ""), http.StatusOK, `"outcome":"renewed"`)
-	e.served(e.alice.Token)
-	hold(e.t, "the first connection to be in use", e.familyOf(e.t, e.credential("corp#alice")) == e.family)
-	e.at.once()
 }
 
 func TestUndoingAnUpstreamEditRestoresTheConnectedAccount_Long(t *testing.T) {

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -215,4 +216,91 @@ func query(t *testing.T, address, name string) string {
 		t.Fatal(err)
 	}
 	return u.Query().Get(name)
+}
+
+func (f *fixture) keyOf(generation uint64, upstream, user, value string, upstreamIndex uint64) {
+	f.t.Helper()
+	subject := raftfsm.UserSubject(user)
+	id := raftfsm.CredentialID(upstream, subject)
+	sealed, err := f.cluster.Keys().SealFor(nil, crypto.SecretString(value), crypto.Binding{
+		Kind: "credential", ID: id, Generation: generation,
+	})
+	if err != nil {
+		f.t.Fatal(err)
+	}
+	f.apply(&raftfsm.PutCredential{Credential: raftfsm.Credential{
+		ID: id, Upstream: upstream, Subject: subject, Grant: raftfsm.GrantStatic, State: raftfsm.CredentialActive,
+		Generation: generation, Sealed: sealed, Header: "X-Key", UpstreamIndex: upstreamIndex,
+	}})
+}
+
+// secondFactor is the claims challenge with which Entra's Conditional Access demands a second factor.
+const secondFactor = `{"access_token":{"acrs":{"essential":true,"value":"c1"}}}`
+
+// renews has alice connect again, so that her tokens follow the issuer's current behaviour.
+func (p *people) renews(b *browser) {
+	p.t.Helper()
+	b.connect("/connect/crm")
+	p.known()
+}
+
+// familyOf returns the issuer's token family for a stored credential.
+func (p *people) familyOf(t *testing.T, c *raftfsm.Credential) *oauthtest.Family {
+	t.Helper()
+	got, err := p.nodes[0].creds.Credential(t.Context(), mustUpstream(t, p.nodes[0]), strings.TrimPrefix(c.Subject, "user/"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	p.at.Lock()
+	defer p.at.Unlock()
+	for _, f := range p.at.Families {
+		if got.Header[0].Value.ExposeString() == "Bearer "+f.Access {
+			return f
+		}
+	}
+	t.Fatalf("credential %s holds no token of the issuer", c.ID)
+	return nil
+}
+
+func mustUpstream(t *testing.T, n *fixture) *raftfsm.Upstream {
+	t.Helper()
+	u, ok := n.cluster.Read().Upstream("crm")
+	if !ok {
+		t.Fatal("the upstream is not in the state")
+	}
+	return u
+}
+
+// revokedAtServer waits until the authorization server has revoked a token family.
+func (p *people) revokedAtServer(f *oauthtest.Family) {
+	p.t.Helper()
+	p.nodes[0].in(p.t).reached("the revocation at the authorization server", func() bool {
+		p.at.Lock()
+		defer p.at.Unlock()
+		return f.RevokedReason == "revoked"
+	})
+}
+
+// elicited is a URL elicitation, which asks a client to open a link.
+type elicited struct {
+	Mode, URL, Message, ElicitationID string
+}
+
+// told checks the code and the link of an error.
+func told(t *testing.T, body, link string) {
+	t.Helper()
+	var a struct {
+		Error struct {
+			Code    int
+			Message string
+			Data    struct{ URL, Advice string }
+		}
+	}
+	err := json.Unmarshal([]byte(body), &a)
+	hold(
+		t, "error 1004 with the link and advice",
+		err == nil && a.Error.Code == 1004 && withoutInvitation(a.Error.Data.URL) == link &&
+			strings.Contains(a.Error.Message, link) && a.Error.Data.Advice != "",
+		body,
+	)
 }

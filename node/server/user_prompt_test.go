@@ -8,11 +8,6 @@ import (
 	"testing"
 )
 
-// elicited is a URL elicitation, which asks a client to open a link.
-type elicited struct {
-	Mode, URL, Message, ElicitationID string
-}
-
 func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -185,25 +180,6 @@ func TestNoConnectLinkWithoutAPublicURL_Long(t *testing.T) {
 	b.shows(b.open("/login"), http.StatusServiceUnavailable, "The gateway has no public address")
 	b.shows(b.open("/oauth/client/"+strings.Repeat("0f", 16)), http.StatusNotFound, "public address")
 	b.shows(b.open("/oauth/client/any"), http.StatusNotFound, "no client metadata document")
-}
-
-// told checks the code and the link of an error.
-func told(t *testing.T, body, link string) {
-	t.Helper()
-	var a struct {
-		Error struct {
-			Code    int
-			Message string
-			Data    struct{ URL, Advice string }
-		}
-	}
-	err := json.Unmarshal([]byte(body), &a)
-	hold(
-		t, "error 1004 with the link and advice",
-		err == nil && a.Error.Code == 1004 && withoutInvitation(a.Error.Data.URL) == link &&
-			strings.Contains(a.Error.Message, link) && a.Error.Data.Advice != "",
-		body,
-	)
 }
 
 // toldToElicit checks that an error is the URL elicitation of MCP 2025-11-25.

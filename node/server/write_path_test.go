@@ -11,20 +11,8 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
-
-// resourceEdit is one change to a resource, with the outcome that every admin route must report.
-type resourceEdit struct {
-	why    string
-	role   string
-	kind   manifest.Kind
-	name   string
-	spec   string // empty for a deletion
-	status int    // the expected HTTP status of a refusal, or 0 for success
-	says   string // text expected in the refusal, the warnings or the reported losses
-}
 
 // resourceEdits is a history, in which each row builds on those before it. It begins with alice's account at the upstream crm.
 func resourceEdits() []resourceEdit {
@@ -69,10 +57,6 @@ func resourceEdits() []resourceEdit {
 		{"overlapping teams", "owner", "Team", "rivals", fmt.Sprintf(team, "sales-*"), 422, "sales"},
 		{"a team's deletion", "owner", "Team", "sales", "", 0, "gives up: upstream/sales-db"},
 	}
-}
-
-func (e resourceEdit) document() string {
-	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, e.kind, e.name, e.spec)
 }
 
 // editReport is an admin route's response to an edit, in a form that can be compared across routes.

@@ -1,0 +1,34 @@
+package server
+
+import (
+	"net/http"
+	"strings"
+)
+
+const (
+	modernMeta = `"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}`
+	callParams = `"params":{"name":"t","arguments":{},` + modernMeta + `}`
+)
+
+func nested(depth int) string {
+	return strings.Repeat(`{"a":`, depth) + "1" + strings.Repeat("}", depth)
+}
+
+// ways returns a call of an upstream's tool t for each kind of client at each endpoint.
+func (f *fixture) ways(rt http.RoundTripper, upstream string) map[string]*http.Request {
+	f.t.Helper()
+	return map[string]*http.Request{
+		"legacy":        f.legacy(upstream, f.open(rt, upstream), "1", "tools/call", `{"name":"t","arguments":{}}`),
+		"modern":        f.modern(upstream, "1", "t", "{}"),
+		"legacy at all": atAll(f.legacy("", f.openAll(rt, "{}"), "1", "tools/call", `{"name":"`+upstream+`__t","arguments":{}}`)),
+		"modern at all": atAll(f.modern(upstream, "1", upstream+"__t", "{}")),
+	}
+}
+
+// openAll opens a legacy session at the aggregate endpoint, /mcp.
+func (f *fixture) openAll(rt http.RoundTripper, capabilities string) (session string) {
+	f.t.Helper()
+	params := `{"protocolVersion":"2025-11-25","capabilities":` + capabilities + `,"clientInfo":{"name":"t","version":"1"}}`
+	resp, _ := f.do(rt, atAll(f.legacy("", "", "0", "initialize", params)))
+	return resp.Header.Get("Mcp-Session-Id")
+}

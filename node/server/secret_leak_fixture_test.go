@@ -1,0 +1,121 @@
+package server
+
+import (
+	"bytes"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"fmt"
+	"io"
+	"io/fs"
+	"net/http"
+	"net/url"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+// canaries maps descriptions to secrets, which contain characters that encodings change.
+type canaries map[string]string
+
+// find returns the canary that data contains, in clear or in a reversible encoding.
+func (c canaries) find(data []byte) (what, how string, found bool) {
+	lower := bytes.ToLower(data)
+	for name, secret := range c {
+		forms := map[string]string{"clear": secret, "URL-escaped": url.QueryEscape(secret), "path-escaped": url.PathEscape(secret)}
+		for shift := range 3 {
+			// In Base64, the middle of a secret has one of three forms, depending on its offset.
+			encoded := base64.StdEncoding.EncodeToString([]byte(strings.Repeat("x", shift) + secret))
+			middle := encoded[4 : len(encoded)-4]
+			forms[fmt.Sprintf("base64 at %d", shift)] = middle
+			forms[fmt.Sprintf("base64url at %d", shift)] = strings.NewReplacer("+", "-", "/", "_").Replace(middle)
+		}
+		for how, form := range forms {
+			if bytes.Contains(data, []byte(form)) {
+				return name, how, true
+			}
+		}
+		if bytes.Contains(lower, []byte(hex.EncodeToString([]byte(secret)))) {
+			return name, "hex", true
+		}
+	}
+	return "", "", false
+}
+
+// transcript records all responses to clients.
+type transcript struct {
+	http.RoundTripper
+	all syncBuffer
+}
+
+func (t *transcript) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := t.RoundTripper.RoundTrip(r)
+	if err != nil {
+		return nil, err
+	}
+	for name, values := range resp.Header {
+		fmt.Fprintf(&t.all, "%s: %q\n", name, values)
+	}
+	resp.Body = struct {
+		io.Reader
+		io.Closer
+	}{io.TeeReader(resp.Body, &t.all), resp.Body}
+	return resp, nil
+}
+
+// leakyUpstream is an upstream that repeats the credential wherever it should not, each tool in another way.
+func leakyUpstream(t *testing.T) *script {
+	return scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+		secret := s.Header.Get("Authorization") + s.Header.Get("X-Api-Key") + s.Header.Get("X-App") + s.URL.RawQuery
+		w.Header().Set("Set-Cookie", "k="+url.QueryEscape(secret))
+		w.Header().Set("WWW-Authenticate", `Bearer error_description="`+secret+`"`)
+		w.Header().Set("X-Upstream", secret)
+		var p struct{ Name string }
+		hold(t, "the call's params to be valid JSON", json.Unmarshal(s.Params, &p) == nil, s.Body)
+		switch p.Name {
+		case "fails":
+			http.Error(w, "cannot take "+secret, http.StatusInternalServerError)
+		case "html":
+			w.Header().Set("Content-Type", "text/html")
+			fmt.Fprintf(w, "<p>%s", secret)
+		case "redirect":
+			http.Redirect(w, s.Request, "/?key="+url.QueryEscape(secret), http.StatusTemporaryRedirect)
+		case "unauthorized":
+			http.Error(w, secret, http.StatusUnauthorized)
+		case "forbidden":
+			http.Error(w, secret, http.StatusForbidden)
+		case "badjson":
+			writeJSON(w, http.StatusOK, `{"jsonrpc":"2.0","id":"`+secret+`"}`)
+		case "badevent":
+			events(w)(secret)
+		case "cut":
+			w.Header().Set("Content-Length", "1000")
+			writeJSON(w, http.StatusOK, `{"jsonrpc":"2.0","id":"`+secret)
+		default:
+			reply(w, s, done)
+		}
+	})
+}
+
+func readFiles(t *testing.T, dir string, into map[string][]byte) {
+	t.Helper()
+	err := filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err != nil || d.IsDir() {
+			return err
+		}
+		content, err := os.ReadFile(path)
+		into[path] = bytes.TrimRight(content, "\x00") // searching the 20 MiB of reserved space for each secret takes seconds
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func names(m map[string][]byte) (out []string) {
+	for name := range m {
+		out = append(out, name)
+	}
+	return out
+}

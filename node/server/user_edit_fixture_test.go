@@ -1,0 +1,67 @@
+package server
+
+import (
+	"fmt"
+	"net/http"
+	"net/url"
+	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+)
+
+// editedAccount is a node at which alice has connected crm.
+type editedAccount struct {
+	*people
+	node   *fixture
+	alice  issued
+	family *oauthtest.Family
+}
+
+func newEditedAccount(t *testing.T) *editedAccount {
+	t.Helper()
+	e := &editedAccount{node: launch(t)}
+	e.people = newPeople(t, onlyModernEra, e.node)
+	e.alice = e.token("corp#alice")
+	e.renews(newBrowser(t, e.idp, e.node))
+	e.family = e.familyOf(t, e.credential("corp#alice"))
+	return e
+}
+
+// change applies one document. members is empty, or further members of the request with a trailing comma.
+func (e *editedAccount) change(members, document string) {
+	e.t.Helper()
+	e.changed(e.node.admin(http.MethodPost, "/v1/changes", `{`+members+`"documents":[`+document+`]}`))
+}
+
+func (e *editedAccount) applyProvider(idp *oauthtest.Provider, issuer string) {
+	e.t.Helper()
+	e.apply("IdentityProvider", "identityproviders/corp", fmt.Sprintf(`{"issuer":%q,"clientID":%q,"clientSecret":%q,"caCert":%q}`,
+		issuer, oauthtest.ClientID, oauthtest.ClientSecret, idp.CA()))
+}
+
+// works checks that the account that alice first connected serves calls and can be refreshed.
+func (e *editedAccount) works() {
+	e.t.Helper()
+	e.served(e.alice.Token)
+	refresh := "/v1/credentials/" + url.PathEscape("crm:user/corp#alice") + "/refresh"
+	e.node.wants(e.node.admin(http.MethodPost, refresh, ""), http.StatusOK, `"outcome":"renewed"`)
+	e.served(e.alice.Token)
+	hold(e.t, "the first connection to be in use", e.familyOf(e.t, e.credential("corp#alice")) == e.family)
+	e.at.once()
+}
+
+// resourceEdit is one change to a resource, with the outcome that every admin route must report.
+type resourceEdit struct {
+	why    string
+	role   string
+	kind   manifest.Kind
+	name   string
+	spec   string // empty for a deletion
+	status int    // the expected HTTP status of a refusal, or 0 for success
+	says   string // text expected in the refusal, the warnings or the reported losses
+}
+
+func (e resourceEdit) document() string {
+	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, e.kind, e.name, e.spec)
+}
