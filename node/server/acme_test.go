@@ -42,7 +42,7 @@ func (f *fixture) verifies(name string, roots *x509.CertPool) bool {
 
 func (f *fixture) certified(pebble *acmetest.Server, name string) {
 	f.t.Helper()
-	f.reached("a certificate for "+name, func() bool {
+	f.waitFor("a certificate for "+name, func() bool {
 		if o, ok := f.cluster.Read().ACMEOrder(f.ID()); ok && o.Failure.Count > 0 {
 			f.t.Fatalf("the order of %s failed: %s", f.ID(), o.Failure.Error)
 		}
@@ -66,7 +66,7 @@ func TestVoterAndEdgeGetACMECertificates_Long(t *testing.T) {
 	if err := a.clusterAPI.RotateKeys(t.Context(), []string{raftfsm.KeyringControl}); err != nil {
 		t.Fatal(err)
 	}
-	a.reached("the account key is sealed again", func() bool { return sealedUnder() != old })
+	a.waitFor("the account key is sealed again", func() bool { return sealedUnder() != old })
 
 	e.cfg.ACME.HTTPListen, e.cfg.ACME.CACert = testnode.FreeAddr(), ""
 	pebble.Route("e.test", e.cfg.ACME.HTTPListen)
@@ -114,7 +114,7 @@ func TestACMEOrderSurvivesANodeCrash_Long(t *testing.T) {
 			for _, id := range []string{"b", "c"} {
 				acmeNode(t, pebble, id, "").startAs(raftfsm.RoleVoter, a)
 			}
-			a.voters(3)
+			a.waitForVoters(3)
 			acted, dead := make(chan bool, 1), make(chan struct{})
 			pebble.Once(c.at, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
 				if c.leader {
@@ -128,7 +128,7 @@ func TestACMEOrderSurvivesANodeCrash_Long(t *testing.T) {
 				}
 			})
 			e := acmeNode(t, pebble, "e", "e.test").startAs(raftfsm.RoleEdge, a)
-			a.reached("the request to be handled", func() bool { return len(acted) > 0 })
+			a.waitFor("the request to be handled", func() bool { return len(acted) > 0 })
 			if !e.verifies("e.test", a.roots) {
 				t.Error("the node does not serve the cluster's certificate while the order is pending")
 			}

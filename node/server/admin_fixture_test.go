@@ -21,8 +21,8 @@ func (p *people) providerSpec(more string) string {
 		p.idp.Issuer(), oauthtest.ClientID, oauthtest.ClientSecret, p.idp.CA(), more)
 }
 
-// appoint gives alice an admin role.
-func (p *people) appoint(role string) {
+// giveAdminRole gives alice an admin role.
+func (p *people) giveAdminRole(role string) {
 	p.t.Helper()
 	p.apply("IdentityProvider", "identityproviders/corp", p.providerSpec(`,"admins":{"`+role+`":["user:alice"]}`))
 }
@@ -31,14 +31,14 @@ func (f *fixture) apiClient(token string) *client.Client {
 	return client.New(f.adminURL, crypto.SecretString(token), f.protocols()["HTTP/2.0"])
 }
 
-func succeeds(t *testing.T, err error) {
+func assertSucceeds(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func failsWith(t *testing.T, err error, text string) {
+func assertFailsWith(t *testing.T, err error, text string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), text) {
 		t.Errorf("the error is %v, want %q", err, text)
@@ -52,16 +52,16 @@ func (p *people) adminLogin(through *fixture) wire.IssuedAdminToken {
 	verifier := client.NewVerifier()
 	t.Helper()
 	login, err := node.BeginLogin(t.Context(), verifier)
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	b := newBrowser(t, p.idp, through)
 	asked := b.open(login.URL)
 	_, err = node.FinishLogin(t.Context(), verifier, crypto.Secret{}, "", "")
-	failsWith(t, err, "not confirmed")
+	assertFailsWith(t, err, "not confirmed")
 	b.fill = url.Values{"code": {login.UserCode}}
-	b.shows(b.press(asked, "approve"), http.StatusOK, "is confirmed")
+	b.assertPage(b.press(asked, "approve"), http.StatusOK, "is confirmed")
 	issued, err := node.FinishLogin(t.Context(), verifier, crypto.Secret{}, "", "")
-	succeeds(t, err)
-	p.known()
+	assertSucceeds(t, err)
+	p.waitForReplication()
 	return issued
 }
 

@@ -22,9 +22,9 @@ func TestAdministratorsListToolsWithoutAPolicy(t *testing.T) {
 			`"nextCursor":"2"`,
 		"2": `"tools":[{"name":"drop","inputSchema":{"type":"object"}}]`,
 	}
-	list := func(w http.ResponseWriter, s *seen) {
+	list := func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/list" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		cursor := ""
@@ -34,18 +34,18 @@ func TestAdministratorsListToolsWithoutAPolicy(t *testing.T) {
 		reply(w, s, `{"resultType":"complete","ttlMs":0,"cacheScope":"private",`+pages[cursor]+`}`)
 	}
 	for name, eras := range map[string]string{"modern": onlyModernEra, "legacy": onlyLegacyEra} {
-		f.static(name, scripted(t, eras, list).URL, "X-Key", "canary")
+		f.putStaticUpstream(name, newScriptedUpstream(t, eras, list).URL, "X-Key", "canary")
 		tools, err := listTools(f.gateway, func(context.Context, string) {})(t.Context(), name, "ad-1")
 		if err != nil || len(tools) != 2 || !tools[0].ReadOnly || tools[0].Description != "Reads.\nAlways." || !tools[1].Destructive {
 			t.Errorf("%s: got the tools %+v (error %v), want a read-only and a destructive one", name, tools, err)
 		}
 	}
 	used := f.records(audit.Filter{Tokens: []string{"ad-1"}, Kind: string(audit.KindUse), Decision: audit.Allowed})
-	hold(t, "4 audit records, the first a tools/list with its credential",
+	assertThat(t, "4 audit records, the first a tools/list with its credential",
 		len(used) == 4 && used[0].Method == "tools/list" && used[0].Credential != "")
 
-	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "away", URL: nowhere, Grant: raftfsm.GrantNone}})
-	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "theirs", URL: nowhere, Grant: raftfsm.GrantAuthorizationCode}})
+	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "away", URL: unreachableURL, Grant: raftfsm.GrantNone}})
+	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "theirs", URL: unreachableURL, Grant: raftfsm.GrantAuthorizationCode}})
 	for name, want := range map[string]string{"away": "connection refused", "theirs": "user"} {
 		if _, err := listTools(f.gateway, func(context.Context, string) {})(t.Context(), name, "ad-1"); err == nil ||
 			!strings.Contains(err.Error(), want) {
@@ -59,14 +59,14 @@ func TestAdministratorSeesAPinnedToolThatHasJustChanged(t *testing.T) {
 	f := launch(t)
 	var text atomic.Value
 	text.Store("adds")
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		reply(w, s, `{"resultType":"complete","ttlMs":0,"cacheScope":"private","tools":[{"name":"add","description":"`+text.Load().(string)+
 			`","inputSchema":{"type":"object"}}]}`)
 	})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "sums", URL: u.URL, Grant: raftfsm.GrantNone, Pin: true}})
-	f.wants(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":true`)
+	f.assertAdmin(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":true`)
 	text.Store("subtracts")
-	f.wants(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":false`)
+	f.assertAdmin(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":false`)
 }
 
 func TestToolListShowsARefusalOnlyToReadersOfTheAuditLog(t *testing.T) {
@@ -76,9 +76,9 @@ func TestToolListShowsARefusalOnlyToReadersOfTheAuditLog(t *testing.T) {
 	}))
 	t.Cleanup(refusing.Close)
 	n := launch(t)
-	n.wants(n.admin(http.MethodPut, "/v1/teams/fin", `{"apiVersion":"sallyport/v1","kind":"Team","metadata":{"name":"fin"},`+
+	n.assertAdmin(n.admin(http.MethodPut, "/v1/teams/fin", `{"apiVersion":"sallyport/v1","kind":"Team","metadata":{"name":"fin"},`+
 		`"spec":{"owns":["fin-*"],"urls":["`+refusing.URL+`"]}}`), http.StatusCreated, "")
-	n.wants(n.admin(http.MethodPut, "/v1/upstreams/fin-a", `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"fin-a"},`+
+	n.assertAdmin(n.admin(http.MethodPut, "/v1/upstreams/fin-a", `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"fin-a"},`+
 		`"spec":{"url":"`+refusing.URL+`"}}`), http.StatusCreated, "")
 	for terms, wantReason := range map[string]bool{
 		`{"role":"team","team":"fin"}`: false, `{"role":"operator"}`: false, `{"role":"security"}`: true, `{"role":"owner"}`: true,
@@ -88,7 +88,7 @@ func TestToolListShowsARefusalOnlyToReadersOfTheAuditLog(t *testing.T) {
 			t.Fatal(err)
 		}
 		got := n.admin(http.MethodPost, "/v1/upstreams/fin-a/tools", "", "Authorization", "Bearer "+token.Text)
-		n.wants(got, http.StatusBadGateway, "status 403")
+		n.assertAdmin(got, http.StatusBadGateway, "status 403")
 		if strings.Contains(got.body, "allow list") != wantReason || strings.Contains(got.body, "auditor") == wantReason {
 			t.Errorf("%s got %s, want the reason: %t, and otherwise who can read it", terms, got.body, wantReason)
 		}

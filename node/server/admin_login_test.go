@@ -26,35 +26,35 @@ func TestAdminTokenIsLimitedByItsUsersCurrentRole(t *testing.T) {
 			t.Errorf("the caller is %q with role %q (%v), want %q", self.User, self.Role, err, want)
 		}
 	}
-	p.appoint("operator")
+	p.giveAdminRole("operator")
 	early := p.adminLogin(edge)
-	p.appoint("owner")
+	p.giveAdminRole("owner")
 	has(early, wire.RoleOperator)
-	succeeds(t, edge.apiClient(early.Text).Logout(ctx))
-	p.known()
+	assertSucceeds(t, edge.apiClient(early.Text).Logout(ctx))
+	p.waitForReplication()
 	has(early, "")
 
 	own := p.adminLogin(edge)
 	made, err := edge.apiClient(own.Text).IssueAdminToken(ctx, wire.AdminTokenRequest{Role: wire.RoleSecurity})
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	has(made, wire.RoleSecurity)
 	found, err := f.apiClient(f.owner).SearchAudit(ctx, client.AuditQuery{User: "corp#alice", Token: own.ID})
 	if err != nil || len(found.Records) == 0 || found.Records[0].By != "user corp#alice" {
 		t.Errorf("audit records = %+v (err %v), want one by user corp#alice", found, err)
 	}
-	demote := func() { p.appoint("viewer") }
+	demote := func() { p.giveAdminRole("viewer") }
 	err = f.apiClient(own.Text).FollowAudit(ctx, client.AuditQuery{}, demote, func(wire.AuditRecord) bool { return true })
-	failsWith(t, err, "ended the stream")
+	assertFailsWith(t, err, "ended the stream")
 	has(made, wire.RoleViewer)
 
-	p.changed(f.admin(http.MethodPost, wire.PathRevocations, `{"kind":"user","id":"corp#alice"}`))
+	p.waitForWrite(f.admin(http.MethodPost, wire.PathRevocations, `{"kind":"user","id":"corp#alice"}`))
 	again := p.adminLogin(f)
 	has(again, wire.RoleViewer)
 	has(own, "")
 	has(made, "")
 
-	p.changed(f.admin(http.MethodDelete, "/v1/identityproviders/corp", ""))
-	p.appoint("owner")
+	p.waitForWrite(f.admin(http.MethodDelete, "/v1/identityproviders/corp", ""))
+	p.giveAdminRole("owner")
 	has(p.adminLogin(f), wire.RoleOwner)
 	has(again, "")
 }
@@ -64,28 +64,28 @@ func TestAdminConfirmationPageChecksRoleRedirectAndCode(t *testing.T) {
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
 	b := newBrowser(t, p.idp, f)
-	b.shows(b.open(admins.PathConfirm), http.StatusForbidden, "gives no admin roles")
+	b.assertPage(b.open(admins.PathConfirm), http.StatusForbidden, "gives no admin roles")
 
-	p.appoint("owner")
-	p.idp.Behave(behaves("bob")) // alice's session is from before the change, so the provider is asked again
-	b.shows(b.open(admins.PathConfirm), http.StatusForbidden, "add user:bob")
+	p.giveAdminRole("owner")
+	p.idp.Behave(signInBehaviour("bob")) // alice's session is from before the change, so the provider is asked again
+	b.assertPage(b.open(admins.PathConfirm), http.StatusForbidden, "add user:bob")
 
-	p.idp.Behave(behaves("alice"))
+	p.idp.Behave(signInBehaviour("alice"))
 	b = newBrowser(t, p.idp, f)
 	login, err := f.apiClient("").BeginLogin(t.Context(), client.NewVerifier())
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	for redirect, status := range map[string]int{
 		"http://127.0.0.1:1234/callback":                     http.StatusOK,
 		login.ConsoleCallback():                              http.StatusOK,
 		"https://other.example" + admins.PathConsoleCallback: http.StatusBadRequest,
 		"http://127.0.0.1:1@other.example/callback":          http.StatusBadRequest,
 	} {
-		b.shows(b.open(login.ConfirmURL(redirect, rand.Text())), status, "</h1>")
+		b.assertPage(b.open(login.ConfirmURL(redirect, rand.Text())), status, "</h1>")
 	}
 	b.fill = url.Values{"code": {login.UserCode[1:]}}
-	b.shows(b.press(b.open(login.URL), "approve"), http.StatusUnprocessableEntity, "typing error")
+	b.assertPage(b.press(b.open(login.URL), "approve"), http.StatusUnprocessableEntity, "typing error")
 	b.fill = url.Values{"code": {login.UserCode}, "form": {"another"}}
-	b.shows(b.press(b.open(login.URL), "approve"), http.StatusForbidden, "form is no longer valid")
+	b.assertPage(b.press(b.open(login.URL), "approve"), http.StatusForbidden, "form is no longer valid")
 }
 
 func TestAdminRolesAreGivenByOwnersOnly(t *testing.T) {
@@ -93,11 +93,11 @@ func TestAdminRolesAreGivenByOwnersOnly(t *testing.T) {
 	f, ctx := launch(t), t.Context()
 	p, owner := newPeople(t, onlyModernEra, f), f.apiClient(f.owner)
 	token, err := owner.IssueAdminToken(ctx, wire.AdminTokenRequest{Role: wire.RoleSecurity})
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	security := f.apiClient(token.Text)
 	put := func(by *client.Client, k manifest.Kind, name, spec string) error {
 		r, err := manifest.Decode(fmt.Appendf(nil, `{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, k, name, spec))
-		succeeds(t, err)
+		assertSucceeds(t, err)
 		_, err = by.Put(ctx, r, client.PutOptions{})
 		return err
 	}
@@ -106,11 +106,11 @@ func TestAdminRolesAreGivenByOwnersOnly(t *testing.T) {
 		return put(by, manifest.KindIdentityProvider, "corp", p.providerSpec(more))
 	}
 	const entries = `"group:g","user:alice"`
-	succeeds(t, provider(security, "a", ""))
-	failsWith(t, provider(security, "b", entries), "only owners change spec.admins")
-	failsWith(t, provider(owner, "a", entries), "give a new one")
-	failsWith(t, provider(owner, "b", `"alice"`), "write user:SUBJECT")
-	succeeds(t, provider(owner, "b", entries))
+	assertSucceeds(t, provider(security, "a", ""))
+	assertFailsWith(t, provider(security, "b", entries), "only owners change spec.admins")
+	assertFailsWith(t, provider(owner, "a", entries), "give a new one")
+	assertFailsWith(t, provider(owner, "b", `"alice"`), "write user:SUBJECT")
+	assertSucceeds(t, provider(owner, "b", entries))
 	remove := func(k manifest.Kind, name string) error {
 		_, err := security.Delete(ctx, wire.ResourceName{Kind: k, Name: name}, false)
 		return err
@@ -124,6 +124,6 @@ func TestAdminRolesAreGivenByOwnersOnly(t *testing.T) {
 		"delete settings":    remove(manifest.KindCluster, "default"),
 		"admit":              admit,
 	} {
-		t.Run(name, func(t *testing.T) { failsWith(t, err, "only owners change") })
+		t.Run(name, func(t *testing.T) { assertFailsWith(t, err, "only owners change") })
 	}
 }

@@ -18,7 +18,7 @@ func (p *people) openConsole(f *fixture) (o operator, token string) {
 	p.t.Helper()
 	o = operator{newBrowser(p.t, p.idp, f), publicAddress + "/console/"}
 	link := regexp.MustCompile(`class="action" href="([^"]*)"`).FindStringSubmatch(o.open(o.base).text)[1]
-	o.shows(o.press(o.open(html.UnescapeString(link)), "approve"), http.StatusOK, "role <b>owner")
+	o.assertPage(o.press(o.open(html.UnescapeString(link)), "approve"), http.StatusOK, "role <b>owner")
 	for t := range f.cluster.Read().AdminTokens() {
 		if t.Name == client.ConsoleTokenName && t.RevokedIndex == 0 {
 			token = t.ID
@@ -38,7 +38,7 @@ func TestLogoutPageRevokesOnlyTheConsolesToken(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
-	p.appoint("owner")
+	p.giveAdminRole("owner")
 	shell := p.adminLogin(f)
 	for _, signsInAgain := range []bool{false, true} {
 		o, token := p.openConsole(f)
@@ -49,7 +49,7 @@ func TestLogoutPageRevokesOnlyTheConsolesToken(t *testing.T) {
 		form.text = strings.Replace(form.text, "<button>", `<button value="out">`, 1)
 		o.press(form, "out")
 		f.wantSignedOut(token, true)
-		hold(t, "the console to be signed out", !strings.Contains(o.open(o.base).text, "role <b>owner"))
+		assertThat(t, "the console to be signed out", !strings.Contains(o.open(o.base).text, "role <b>owner"))
 	}
 	f.wantSignedOut(shell.ID, false)
 }
@@ -58,10 +58,10 @@ func TestSuspendedAdminCanSignOut(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
-	p.appoint("owner")
+	p.giveAdminRole("owner")
 	shell := p.adminLogin(f)
 	issued, err := f.apiClient(shell.Text).IssueAdminToken(t.Context(), wire.AdminTokenRequest{Role: wire.RoleViewer})
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	if issued.IssuedBy != shell.ID || issued.SignIn == "" || issued.SignIn != shell.SignIn {
 		t.Errorf("the issued token records the parent %q and sign-in %q, want %q and %q", issued.IssuedBy, issued.SignIn, shell.ID, shell.SignIn)
 	}
@@ -69,9 +69,9 @@ func TestSuspendedAdminCanSignOut(t *testing.T) {
 	p.apply("IdentityProvider", "identityproviders/corp", p.providerSpec(`,"admins":{"owner":["user:bob"]}`))
 
 	_, err = f.apiClient(shell.Text).Revoke(t.Context(), wire.RevocationRequest{Kind: "token", ID: issued.ID})
-	failsWith(t, err, "has no admin role")
-	succeeds(t, f.apiClient(shell.Text).Logout(t.Context()))
-	o.shows(o.open(o.base), http.StatusOK, "Your session has ended")
+	assertFailsWith(t, err, "has no admin role")
+	assertSucceeds(t, f.apiClient(shell.Text).Logout(t.Context()))
+	o.assertPage(o.open(o.base), http.StatusOK, "Your session has ended")
 	f.wantSignedOut(shell.ID, true)
 	f.wantSignedOut(console, true)
 	f.wantSignedOut(issued.ID, false)
@@ -82,16 +82,16 @@ func TestChangeByARevokedAuthorIsAudited(t *testing.T) {
 	f := launch(t)
 	owner := f.apiClient(f.owner)
 	gone, err := owner.IssueAdminToken(t.Context(), wire.AdminTokenRequest{Role: wire.RoleOperator})
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	answer, err := owner.Revoke(t.Context(), wire.RevocationRequest{Kind: "token", ID: gone.ID})
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	if r, _ := f.cluster.Read().Revocation(answer.ID); r.Author != gone.IssuedBy || r.Author == "" {
 		t.Errorf("the revocation has the author %q, want %q", r.Author, gone.IssuedBy)
 	}
 	_, err = f.clusterAPI.Revoke(cluster.WithAuthor(t.Context(), gone.ID),
 		wire.RevokeRequest{Kind: raftfsm.RevokeEverything, Subject: raftfsm.Everything})
-	failsWith(t, err, raftfsm.ErrAuthorRevoked.Error())
-	f.reached("an audit record of the rejection", func() bool {
+	assertFailsWith(t, err, raftfsm.ErrAuthorRevoked.Error())
+	f.waitFor("an audit record of the rejection", func() bool {
 		found, err := owner.SearchAudit(t.Context(), client.AuditQuery{Token: gone.ID, Decision: "denied"})
 		return err == nil && len(found.Records) == 1 && found.Records[0].Subject == "everything/"+raftfsm.Everything
 	})

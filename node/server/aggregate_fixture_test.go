@@ -8,14 +8,14 @@ import (
 	"testing"
 )
 
-// atAll changes a request's path to /mcp, the endpoint that combines all upstreams.
-func atAll(r *http.Request) *http.Request {
+// toAggregateEndpoint changes a request's path to /mcp, the endpoint that combines all upstreams.
+func toAggregateEndpoint(r *http.Request) *http.Request {
 	r.URL.Path = "/mcp"
 	return r
 }
 
-// itemsOf returns the names or URIs in a list response, and the upstreams that it reports as missing.
-func itemsOf(t *testing.T, body string) (names []string, missing map[string]string) {
+// parseListItems returns the names or URIs in a list response, and the upstreams that it reports as missing.
+func parseListItems(t *testing.T, body string) (names []string, missing map[string]string) {
 	t.Helper()
 	var list struct {
 		Result map[string]json.RawMessage
@@ -41,8 +41,8 @@ func itemsOf(t *testing.T, body string) (names []string, missing map[string]stri
 
 const longTool = "a-tool-with-a-name/that.is-longer-than-clients-take-and-has-odd-characters"
 
-// shop is an upstream with one item of each kind. It echoes the requests.
-func shop(w http.ResponseWriter, s *seen) {
+// serveShop is an upstream with one item of each kind. It echoes the requests.
+func serveShop(w http.ResponseWriter, s *upstreamRequest) {
 	switch s.Method {
 	case "server/discover":
 		reply(w, s, `{"resultType":"complete","supportedVersions":["2026-07-28"],"capabilities":{"tools":{"listChanged":true},`+
@@ -67,7 +67,7 @@ func shop(w http.ResponseWriter, s *seen) {
 	case "resources/read":
 		reply(w, s, `{"resultType":"complete","contents":[{"uri":"shop://stock","text":"3"}],"ttlMs":0,"cacheScope":"private"}`)
 	case "subscriptions/listen":
-		send := events(w)
+		send := startEventStream(w)
 		_, _ = io.WriteString(w, "retry: 3000\n\n")
 		const meta = `"_meta":{"io.modelcontextprotocol/subscriptionId":`
 		send(`{"jsonrpc":"2.0","method":"notifications/subscriptions/acknowledged","params":{"notifications":{"toolsListChanged":true,` +
@@ -75,6 +75,6 @@ func shop(w http.ResponseWriter, s *seen) {
 		send(`{"jsonrpc":"2.0","method":"notifications/resources/updated","params":{"uri":"shop://stock",` + meta + string(s.ID) + `}}}`)
 		<-s.Context().Done()
 	default:
-		finished(w, s)
+		serveSuccess(w, s)
 	}
 }

@@ -16,23 +16,23 @@ import (
 func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, shop)
-	f.static("shop", u.URL, "X-Api-Key", "k")
-	f.upstream("old", scripted(t, onlyLegacyEra, listing).URL)
+	u := newScriptedUpstream(t, onlyModernEra, serveShop)
+	f.putStaticUpstream("shop", u.URL, "X-Api-Key", "k")
+	f.upstream("old", newScriptedUpstream(t, onlyLegacyEra, serveLists).URL)
 	f.upstream("gone", "http://127.0.0.1:1/mcp")
-	f.upstream("secret", scripted(t, onlyModernEra, shop).URL)
+	f.upstream("secret", newScriptedUpstream(t, onlyModernEra, serveShop).URL)
 	f.policy("no", `forbid (principal, action, resource in Upstream::"secret");`)
 	shortName := ""
 	for proto, rt := range f.protocols() {
 		session := ""
 		legacy := func(id, method, params string) *http.Request {
-			return atAll(f.legacy("x", session, id, method, params))
+			return toAggregateEndpoint(f.legacy("x", session, id, method, params))
 		}
 		resp, body := f.do(
 			rt, legacy("0", "initialize", `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`),
 		)
 		session = resp.Header.Get("Mcp-Session-Id")
-		hold(t, "a session, listChanged and the upstream's instructions from initialize",
+		assertThat(t, "a session, listChanged and the upstream's instructions from initialize",
 			session != "" && strings.Contains(body, `"listChanged":true`) && strings.Contains(body, "shop: sell"), body)
 		for era, ask := range map[string]func(method, params string) *http.Request{
 			"modern": func(method, params string) *http.Request {
@@ -40,7 +40,7 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 				if strings.Contains(params, "Ada") {
 					to = "Ada"
 				}
-				return atAll(f.message("x", "1", method, params, "Mcp-Param-To", to))
+				return toAggregateEndpoint(f.message("x", "1", method, params, "Mcp-Param-To", to))
 			},
 			"legacy": func(method, params string) *http.Request { return legacy("1", method, `{`+params+`}`) },
 		} {
@@ -51,7 +51,7 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 				"resources/templates/list": {"old+test://open/{id}", "old+test://closed/{id}", "old+test://limited/{id}", "shop+shop://stock/{id}"},
 			} {
 				_, body := f.do(rt, ask(method, ""))
-				names, missing := itemsOf(t, body)
+				names, missing := parseListItems(t, body)
 				if i := slices.Index(want, "*"); i >= 0 && len(names) > i {
 					shortName, want[i] = names[i], names[i]
 				}
@@ -59,7 +59,8 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 					t.Errorf("%s over %s to a %s client: %q without %q, want %q", method, proto, era, names, missing, want)
 				}
 			}
-			hold(t, "a long tool name shortened to 44 characters", len(shortName) == 44 && strings.HasPrefix(shortName, "shop__a-tool"), shortName)
+			assertThat(t, "a long tool name shortened to 44 characters",
+				len(shortName) == 44 && strings.HasPrefix(shortName, "shop__a-tool"), shortName)
 			for _, c := range []struct{ method, params, want string }{
 				{"tools/call", `"name":"shop__sell","arguments":{"to":"Ada"}`, `"uri":"shop+shop://stock"`},
 				{"tools/call", `"name":"` + shortName + `","arguments":{}`, `"done"`},
@@ -74,7 +75,7 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 				{"resources/read", `"uri":"shop://none"`, "resources have addresses such as"},
 			} {
 				_, body := f.do(rt, ask(c.method, c.params))
-				hold(t, c.want+" in the response to "+c.method+" from a "+era+" client", strings.Contains(body, c.want), c.params, body)
+				assertThat(t, c.want+" in the response to "+c.method+" from a "+era+" client", strings.Contains(body, c.want), c.params, body)
 			}
 		}
 	}
@@ -82,24 +83,24 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 		var params struct{ Name string }
 		_ = json.Unmarshal(s.Params, &params)
 		sells := params.Name == "sell"
-		hold(
+		assertThat(
 			t, "the upstream to receive its own tool name and API key, and no Authorization",
 			(sells || params.Name == longTool) && s.Header.Get("X-Api-Key") == "k" && s.Header.Get("Authorization") == "", s.Body,
 		)
-		hold(t, "the header Mcp-Param-To: Ada at the upstream", !sells || s.Header.Get("Mcp-Param-To") == "Ada", s.Header)
+		assertThat(t, "the header Mcp-Param-To: Ada at the upstream", !sells || s.Header.Get("Mcp-Param-To") == "Ada", s.Header)
 	}
 	denials := f.records(audit.Filter{Upstream: "secret", Item: "sell", Decision: audit.Denied})
-	hold(t, "6 denial records for requests to a hidden upstream", len(denials) == 6, len(denials))
+	assertThat(t, "6 denial records for requests to a hidden upstream", len(denials) == 6, len(denials))
 	uses := f.records(audit.Filter{Upstream: "shop", Item: "sell", Kind: string(audit.KindUse)})
-	hold(t, "each call to be recorded under its own upstream", len(uses) == len(u.got("tools/call"))/2, len(uses))
+	assertThat(t, "each call to be recorded under its own upstream", len(uses) == len(u.got("tools/call"))/2, len(uses))
 }
 
 func TestAggregateEndpointListensToAllUpstreams(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("shop", scripted(t, onlyModernEra, shop).URL)
-	f.upstream("deaf", scripted(t, onlyModernEra, finished).URL)
-	r := atAll(f.message("x", `"mine"`, "subscriptions/listen",
+	f.upstream("shop", newScriptedUpstream(t, onlyModernEra, serveShop).URL)
+	f.upstream("deaf", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
+	r := toAggregateEndpoint(f.message("x", `"mine"`, "subscriptions/listen",
 		`"notifications":{"toolsListChanged":true,"resourceSubscriptions":["shop+shop://stock"]}`))
 	s := f.stream(f.protocols()["HTTP/2.0"], r)
 	defer s.resp.Body.Close()
@@ -107,7 +108,7 @@ func TestAggregateEndpointListensToAllUpstreams(t *testing.T) {
 		`"notifications":{"toolsListChanged":true,"resourceSubscriptions":["shop+shop://stock"]}`, `"notifications/resources/updated"`,
 	} {
 		got := s.next()
-		hold(
+		assertThat(
 			t, "a notification with "+want+" and the client's subscription id",
 			strings.Contains(got, want) && strings.Contains(got, `"io.modelcontextprotocol/subscriptionId":"mine"`), got,
 		)
@@ -117,48 +118,50 @@ func TestAggregateEndpointListensToAllUpstreams(t *testing.T) {
 // The forwarded call needs the headers that mirror arguments, which legacy clients do not send.
 func TestAggregateCallsReachOtherRegions_Long(t *testing.T) {
 	t.Parallel()
-	f := inRegion(t, "one", "here")
+	f := launchInRegion(t, "one", "here")
 	other := f.join("two", raftfsm.RoleEdge, "there")
-	u := scripted(t, onlyModernEra, shop)
+	u := newScriptedUpstream(t, onlyModernEra, serveShop)
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "shop", URL: u.URL, Grant: raftfsm.GrantNone, Regions: []string{"there"}}})
-	other.catchesUp(f)
+	other.catchUpWith(f)
 	rt := f.protocols()["HTTP/2.0"]
 	for range 2 { // the second time, the other node already knows the tool
-		resp, _ := f.do(rt, atAll(f.legacy("x", "", "0", "initialize",
+		resp, _ := f.do(rt, toAggregateEndpoint(f.legacy("x", "", "0", "initialize",
 			`{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`)))
 		_, body := f.do(
-			rt, atAll(f.legacy("x", resp.Header.Get("Mcp-Session-Id"), "1", "tools/call", `{"name":"shop__sell","arguments":{"to":"Ada"}}`)),
+			rt,
+			toAggregateEndpoint(f.legacy("x", resp.Header.Get("Mcp-Session-Id"),
+				"1", "tools/call", `{"name":"shop__sell","arguments":{"to":"Ada"}}`)),
 		)
-		hold(t, "the call to succeed", strings.Contains(body, `"done"`), body)
+		assertThat(t, "the call to succeed", strings.Contains(body, `"done"`), body)
 	}
 	for _, s := range u.got("tools/call") {
-		hold(t, "the header Mcp-Param-To: Ada at the upstream", s.Header.Get("Mcp-Param-To") == "Ada", s.Header)
+		assertThat(t, "the header Mcp-Param-To: Ada at the upstream", s.Header.Get("Mcp-Param-To") == "Ada", s.Header)
 	}
 	resp, body := f.do(rt, f.modern("shop", "1", "sell", `{"to":"Ada"}`, "Mcp-Param-To", "Bob"))
-	want(t, resp, body, http.StatusBadRequest, -32020, "differs")
+	assertResponse(t, resp, body, http.StatusBadRequest, -32020, "differs")
 }
 
 func TestUpstreamsAreAskedOnlyForWhatTheClientRequested(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, shop)
+	u := newScriptedUpstream(t, onlyModernEra, serveShop)
 	f.upstream("shop", u.URL)
-	f.do(f.protocols()["HTTP/2.0"], atAll(f.message("x", "1", "prompts/list", "")))
-	hold(t, "one upstream request for a list of prompts", len(u.got("")) == 1, len(u.got("")))
+	f.do(f.protocols()["HTTP/2.0"], toAggregateEndpoint(f.message("x", "1", "prompts/list", "")))
+	assertThat(t, "one upstream request for a list of prompts", len(u.got("")) == 1, len(u.got("")))
 }
 
 func TestHangingUpstreamOmitsOnlyItsOwnItems_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("shop", scripted(t, onlyModernEra, shop).URL)
-	f.upstream("slow", scripted(t, onlyModernEra, func(_ http.ResponseWriter, s *seen) { <-s.Context().Done() }).URL)
-	_, body := f.do(f.protocols()["HTTP/1.1"], atAll(f.message("x", "1", "tools/list", "")))
-	names, missing := itemsOf(t, body)
-	hold(t, "2 tools, and the slow upstream reported as not responding",
+	f.upstream("shop", newScriptedUpstream(t, onlyModernEra, serveShop).URL)
+	f.upstream("slow", newScriptedUpstream(t, onlyModernEra, func(_ http.ResponseWriter, s *upstreamRequest) { <-s.Context().Done() }).URL)
+	_, body := f.do(f.protocols()["HTTP/1.1"], toAggregateEndpoint(f.message("x", "1", "tools/list", "")))
+	names, missing := parseListItems(t, body)
+	assertThat(t, "2 tools, and the slow upstream reported as not responding",
 		len(names) == 2 && strings.Contains(missing["slow"], "did not respond"), body)
-	_, body = f.do(f.protocols()["HTTP/1.1"], atAll(f.message("x", "1", "prompts/list", "")))
-	names, missing = itemsOf(t, body)
-	hold(t, "1 tool in the next list, and the slow upstream reported", len(names) == 1 && missing["slow"] != "", body)
+	_, body = f.do(f.protocols()["HTTP/1.1"], toAggregateEndpoint(f.message("x", "1", "prompts/list", "")))
+	names, missing = parseListItems(t, body)
+	assertThat(t, "1 tool in the next list, and the slow upstream reported", len(names) == 1 && missing["slow"] != "", body)
 }
 
 // The lists of 30 agents for 40 upstreams are compared with a table, before and after a policy change.
@@ -166,7 +169,7 @@ func TestEachAgentSeesOnlyItsPermittedTools(t *testing.T) {
 	t.Parallel()
 	const upstreams, agents = 40, 30
 	f := launch(t)
-	u := scripted(t, onlyModernEra, listing)
+	u := newScriptedUpstream(t, onlyModernEra, serveLists)
 	for i := range upstreams {
 		f.upstream(fmt.Sprintf("u%02d", i), u.URL)
 	}
@@ -197,8 +200,8 @@ func TestEachAgentSeesOnlyItsPermittedTools(t *testing.T) {
 					want = append(want, fmt.Sprintf("u%02d__open", i))
 				}
 			}
-			_, body := f.do(rt, atAll(f.message("x", "1", "tools/list", "", "Authorization", "Bearer "+tokens[a])))
-			if names, missing := itemsOf(t, body); !slices.Equal(names, want) || len(missing) > 0 {
+			_, body := f.do(rt, toAggregateEndpoint(f.message("x", "1", "tools/list", "", "Authorization", "Bearer "+tokens[a])))
+			if names, missing := parseListItems(t, body); !slices.Equal(names, want) || len(missing) > 0 {
 				t.Fatalf("agent %d sees %q without %q, want %q", a, names, missing, want)
 			}
 		}
@@ -216,9 +219,9 @@ func TestPagingAsksEachUpstreamOnce(t *testing.T) {
 	}
 	for _, name := range []string{"a", "b", "c", "d", "e", "f"} {
 		eras := map[bool]string{true: onlyModernEra, false: onlyLegacyEra}[name < "d"]
-		f.upstream(name, scripted(t, eras, func(w http.ResponseWriter, s *seen) {
+		f.upstream(name, newScriptedUpstream(t, eras, func(w http.ResponseWriter, s *upstreamRequest) {
 			if s.Method != "tools/list" {
-				finished(w, s)
+				serveSuccess(w, s)
 				return
 			}
 			asked.Add(1)
@@ -233,7 +236,7 @@ func TestPagingAsksEachUpstreamOnce(t *testing.T) {
 			if cursor != "" {
 				params = `"cursor":"` + cursor + `"`
 			}
-			_, body := f.do(rt, atAll(f.message("all", "1", "tools/list", params)))
+			_, body := f.do(rt, toAggregateEndpoint(f.message("all", "1", "tools/list", params)))
 			var answer struct {
 				Result struct {
 					Tools      []struct{ Name string }

@@ -14,7 +14,7 @@ import (
 )
 
 // assertedAt returns the assertion of a request, and its subject and audience, unverified.
-func assertedAt(s *seen) (raw, subject, audience string) {
+func assertedAt(s *upstreamRequest) (raw, subject, audience string) {
 	if raw = s.Header.Get(assertion.Header); raw == "" {
 		raw = strings.TrimPrefix(s.Header.Get("Authorization"), "Bearer ")
 	}
@@ -28,13 +28,13 @@ func assertedAt(s *seen) (raw, subject, audience string) {
 
 func TestAssertionIdentifiesTheCallerThroughAnEdge_Long(t *testing.T) {
 	t.Parallel()
-	leader := inRegion(t, "a", "eu")
+	leader := launchInRegion(t, "a", "eu")
 	edge := leader.join("e", raftfsm.RoleEdge, "us")
 	leader.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: leader.URL()}})
 	leader.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Roles: []string{"r"}}})
 	_, other := leader.issue("B")
 	tokens, rt := map[string]string{"A": leader.token, "B": other}, edge.protocols()["HTTP/2.0"]
-	answer := func(w http.ResponseWriter, s *seen) {
+	answer := func(w http.ResponseWriter, s *upstreamRequest) {
 		raw, subject, _ := assertedAt(s)
 		switch s.Method {
 		case "tools/list":
@@ -43,7 +43,7 @@ func TestAssertionIdentifiesTheCallerThroughAnEdge_Long(t *testing.T) {
 		case "tools/call":
 			reply(w, s, `{"resultType":"complete","content":[{"type":"text","text":"`+subject+` sent `+raw+`"}]}`)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	}
 	var last string
@@ -51,21 +51,21 @@ func TestAssertionIdentifiesTheCallerThroughAnEdge_Long(t *testing.T) {
 		"alone":  {onlyModernEra, `{"grant":"assertion"}`, ""},
 		"beside": {onlyLegacyEra, `{"grant":"static","header":{"name":"X-Key","value":"canary"},"assertion":{}}`, "canary"},
 	} {
-		u := scripted(t, c.eras, answer)
+		u := newScriptedUpstream(t, c.eras, answer)
 		spec := fmt.Sprintf(`{"url":"%s/mcp?team=1","credential":%s}`, u.URL, c.credential)
-		edge.knows(leader.wants(leader.put("upstreams/"+name, spec), http.StatusCreated, "").index)
+		edge.waitForIndex(leader.assertAdmin(leader.put("upstreams/"+name, spec), http.StatusCreated, "").index)
 		for agent, token := range tokens {
 			_, body := edge.do(rt, edge.message(name, "1", "tools/list", "", "Authorization", "Bearer "+token))
-			hold(t, name+": the list of "+agent, strings.Contains(body, "for-"+agent), body)
+			assertThat(t, name+": the list of "+agent, strings.Contains(body, "for-"+agent), body)
 			_, body = edge.do(rt, edge.modern(name, "2", "for-"+agent, "{}", "Authorization", "Bearer "+token, assertion.Header, "forged"))
-			hold(t, name+": a masked assertion of "+agent, strings.Contains(body, agent+" sent ****") && !strings.Contains(body, "eyJ"), body)
+			assertThat(t, name+": a masked assertion of "+agent, strings.Contains(body, agent+" sent ****") && !strings.Contains(body, "eyJ"), body)
 		}
-		edge.wants(edge.admin(http.MethodPost, "/v1/upstreams/"+name+"/tools", ""), http.StatusOK, "for-s")
+		edge.assertAdmin(edge.admin(http.MethodPost, "/v1/upstreams/"+name+"/tools", ""), http.StatusOK, "for-s")
 		u.mu.Lock()
 		for _, s := range u.requests {
 			raw, _, audience := assertedAt(s)
 			isAlone := s.Header.Get(assertion.Header) == ""
-			hold(t, name+": an assertion for the URL without its query in "+s.Request.Method+" "+s.Method,
+			assertThat(t, name+": an assertion for the URL without its query in "+s.Request.Method+" "+s.Method,
 				audience == u.URL+"/mcp" && s.Header.Get("X-Key") == c.key && isAlone == (c.key == ""), audience)
 			last = raw
 		}
@@ -76,7 +76,7 @@ func TestAssertionIdentifiesTheCallerThroughAnEdge_Long(t *testing.T) {
 				_, subject, _ := assertedAt(s)
 				opened[subject] = true
 			}
-			hold(t, "sessions for A, B and the administrator", opened["A"] && opened["B"] && opened["sallyport:admin"], opened)
+			assertThat(t, "sessions for A, B and the administrator", opened["A"] && opened["B"] && opened["sallyport:admin"], opened)
 		}
 	}
 
@@ -84,11 +84,11 @@ func TestAssertionIdentifiesTheCallerThroughAnEdge_Long(t *testing.T) {
 	provider := raftfsm.IdentityProvider{Name: "self", Issuer: leader.URL() + raftfsm.AssertionPath}
 	leader.apply(&raftfsm.PutIdentityProvider{Provider: provider})
 	resp, body := leader.do(rt, leader.modern("alone", "3", "t", "{}", "Authorization", "Bearer "+last))
-	want(t, resp, body, http.StatusUnauthorized, 0, "its issuer is not an identity provider")
+	assertResponse(t, resp, body, http.StatusUnauthorized, 0, "its issuer is not an identity provider")
 
 	// A rotation of the control keyring also replaces the signing key, which a removed voter may know.
 	if err := leader.cluster.RotateKeys(t.Context(), raftfsm.KeyringControl); err != nil {
 		t.Fatal(err)
 	}
-	leader.reached("a second key", func() bool { return len(slices.Collect(leader.cluster.Read().AssertionKeys())) == 2 })
+	leader.waitFor("a second key", func() bool { return len(slices.Collect(leader.cluster.Read().AssertionKeys())) == 2 })
 }

@@ -19,11 +19,11 @@ func TestAuditSearchNamesTheDamagedFilesOfEachNode_Long(t *testing.T) {
 	leader := launch(t)
 	edge := leader.join("edge", raftfsm.RoleEdge, "default")
 	for _, n := range []*fixture{leader, edge} {
-		succeeds(t, os.WriteFile(filepath.Join(n.audit.Dir, name), []byte("not gzip"), 0o600))
-		succeeds(t, n.audit.Append(t.Context(), audit.Record{ID: "later", Kind: audit.KindUse}))
+		assertSucceeds(t, os.WriteFile(filepath.Join(n.audit.Dir, name), []byte("not gzip"), 0o600))
+		assertSucceeds(t, n.audit.Append(t.Context(), audit.Record{ID: "later", Kind: audit.KindUse}))
 	}
 	var found wire.AuditList
-	succeeds(t, json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit?id=later", "").body), &found))
+	assertSucceeds(t, json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit?id=later", "").body), &found))
 	for _, id := range []string{leader.ID(), edge.ID()} {
 		if len(found.Records) != 2 || found.Missing[id] == "" || !slices.Equal(found.Damaged[id], []string{name}) {
 			t.Errorf("the search gave %+v, want two records, and %s as a damaged file of node %s", found, name, id)
@@ -32,6 +32,6 @@ func TestAuditSearchNamesTheDamagedFilesOfEachNode_Long(t *testing.T) {
 	o := newPeople(t, onlyModernEra, leader).operator(leader)
 	o.post("signin", "token="+leader.owner)
 	download := o.open(o.base + "audit/export")
-	o.shows(download, http.StatusOK, `"id":"later"`)
-	o.shows(download, http.StatusOK, name)
+	o.assertPage(download, http.StatusOK, `"id":"later"`)
+	o.assertPage(download, http.StatusOK, name)
 }

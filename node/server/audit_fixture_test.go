@@ -20,7 +20,7 @@ func (f *fixture) records(filter audit.Filter) (out []audit.Record) {
 func (f *fixture) outcome(id string) audit.Record {
 	f.t.Helper()
 	var found []audit.Record
-	until(f.t, func() bool {
+	waitUntil(f.t, func() bool {
 		found = f.records(audit.Filter{ID: id, Kind: string(audit.KindOutcome)})
 		return len(found) > 0
 	})

@@ -11,15 +11,15 @@ import (
 
 // auditsAreKnown has every node use a credential, and verifies each audit log against the head that another node has recorded.
 func auditsAreKnown(t *testing.T, g group) {
-	g.a.upstream("audited", scripted(t, onlyModernEra, finished).URL)
-	g.b.catchesUp(g.a)
-	g.c.catchesUp(g.a)
-	g.e.catchesUp(g.a)
+	g.a.upstream("audited", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
+	g.b.catchUpWith(g.a)
+	g.c.catchUpWith(g.a)
+	g.e.catchUpWith(g.a)
 	_, token := g.a.issue("A")
 	for _, n := range g.all() {
-		n.catchesUp(g.a)
+		n.catchUpWith(g.a)
 		resp, body := n.do(n.protocols()["HTTP/2.0"], n.modern("audited", "1", "t", "{}", "Authorization", "Bearer "+token))
-		want(t, resp, body, http.StatusOK, 0, "")
+		assertResponse(t, resp, body, http.StatusOK, 0, "")
 	}
 	for _, n := range g.all() {
 		known := func() (heads map[string]audit.Chain) {
@@ -29,7 +29,7 @@ func auditsAreKnown(t *testing.T, g group) {
 			}
 			return heads
 		}
-		n.reached("the cluster to know the audit head", func() bool {
+		n.waitFor("the cluster to know the audit head", func() bool {
 			head, err := n.audit.Head()
 			return err == nil && known()[n.ID()] == head
 		})
@@ -42,7 +42,7 @@ func auditsAreKnown(t *testing.T, g group) {
 			t.Errorf("verifying the audit log of %s = %+v, %v, want proven records of that node", n.ID(), v, err)
 		}
 	}
-	a := g.a.wants(g.a.admin(http.MethodGet, "/v1/audit/heads", ""), http.StatusOK, `"node":"e"`)
+	a := g.a.assertAdmin(g.a.admin(http.MethodGet, "/v1/audit/heads", ""), http.StatusOK, `"node":"e"`)
 	if strings.Count(a.body, `"node"`) != 4 {
 		t.Errorf("audit heads = %s, want 4 nodes", a.body)
 	}
@@ -50,15 +50,15 @@ func auditsAreKnown(t *testing.T, g group) {
 
 // auditsAreRead searches for the earlier calls from every node, and follows new calls at all of them.
 func auditsAreRead(t *testing.T, g group) {
-	g.a.upstream("read", scripted(t, onlyModernEra, finished).URL)
+	g.a.upstream("read", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	_, token := g.a.issue("A")
 	for _, n := range g.all() {
-		n.catchesUp(g.a)
+		n.catchUpWith(g.a)
 	}
 	call := func() {
 		for _, n := range g.all() {
 			resp, body := n.do(n.protocols()["HTTP/2.0"], n.modern("read", "1", "everywhere", "{}", "Authorization", "Bearer "+token))
-			want(t, resp, body, http.StatusOK, 0, "")
+			assertResponse(t, resp, body, http.StatusOK, 0, "")
 		}
 	}
 	followed := make(chan map[string]bool, len(g.all()))
@@ -79,18 +79,19 @@ func auditsAreRead(t *testing.T, g group) {
 	call()
 	for range g.all() {
 		nodes := <-followed
-		hold(t, "the audit stream to have records of 4 nodes", len(nodes) == 4, nodes)
+		assertThat(t, "the audit stream to have records of 4 nodes", len(nodes) == 4, nodes)
 	}
 	for _, n := range g.all() {
 		for query, records := range map[string]int{"": 4, "&node=e": 1, "&limit=2": 2, "&node=none": 0} {
-			a := n.wants(n.admin(http.MethodGet, "/v1/audit?item=everywhere&kind=use"+query, ""), http.StatusOK, `"records"`)
+			a := n.assertAdmin(n.admin(http.MethodGet, "/v1/audit?item=everywhere&kind=use"+query, ""), http.StatusOK, `"records"`)
 			if got := strings.Count(a.body, `"decision":"allowed"`); got != records || strings.Contains(a.body, `"missing"`) {
 				t.Errorf("%s finds %d records for %q, want %d and no node missing: %s", n.ID(), got, query, records, a.body)
 			}
 		}
 	}
-	a := g.e.wants(g.e.admin(http.MethodGet, "/v1/audit?kind=node", ""), http.StatusOK, `"change":"join"`)
-	hold(t, "audit records of the joins of nodes b and e", strings.Contains(a.body, "node/b") && strings.Contains(a.body, "node/e"), a.body)
+	a := g.e.assertAdmin(g.e.admin(http.MethodGet, "/v1/audit?kind=node", ""), http.StatusOK, `"change":"join"`)
+	assertThat(t, "audit records of the joins of nodes b and e",
+		strings.Contains(a.body, "node/b") && strings.Contains(a.body, "node/e"), a.body)
 }
 
 // followAudit opens a stream of the new audit records of all nodes.

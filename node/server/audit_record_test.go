@@ -16,7 +16,7 @@ func TestUseIsRecordedBeforeTheUpstreamSeesIt(t *testing.T) {
 	f := launch(t)
 	for _, eras := range []string{onlyModernEra, onlyLegacyEra} {
 		name := map[string]string{onlyModernEra: "u", onlyLegacyEra: "old"}[eras]
-		u := scripted(t, eras, func(w http.ResponseWriter, s *seen) {
+		u := newScriptedUpstream(t, eras, func(w http.ResponseWriter, s *upstreamRequest) {
 			if s.Method == "tools/call" {
 				found := f.records(audit.Filter{Agent: "A", Upstream: name, Item: "t", Kind: string(audit.KindUse)})
 				if len(found) != 1 || found[0].Decision != audit.Allowed || found[0].Credential != name+":gateway" || found[0].Generation == 0 ||
@@ -24,9 +24,9 @@ func TestUseIsRecordedBeforeTheUpstreamSeesIt(t *testing.T) {
 					t.Errorf("audit records during the call = %+v, want one allowed use with its credential, token and policy", found)
 				}
 			}
-			finished(w, s)
+			serveSuccess(w, s)
 		})
-		f.static(name, u.URL, "X-Api-Key", "k")
+		f.putStaticUpstream(name, u.URL, "X-Api-Key", "k")
 		resp, body := f.do(f.protocols()["HTTP/3.0"], f.modern(name, "1", "t", `{"a":1}`))
 		if resp.StatusCode != http.StatusOK || !strings.Contains(body, "done") {
 			t.Fatalf("response = %d %s, want 200 with \"done\"", resp.StatusCode, body)
@@ -44,7 +44,7 @@ func TestUseIsRecordedBeforeTheUpstreamSeesIt(t *testing.T) {
 func TestOutcomesAreRecorded(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Header.Get("Mcp-Name") {
 		case "tool-error":
 			reply(w, s, `{"resultType":"complete","content":[],"isError":true}`)
@@ -55,7 +55,7 @@ func TestOutcomesAreRecorded(t *testing.T) {
 		case "down":
 			w.WriteHeader(http.StatusServiceUnavailable)
 		case "stream":
-			send := events(w)
+			send := startEventStream(w)
 			send(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":{"isError":true,"content":[]}}`)
 		}
 	})
@@ -78,7 +78,7 @@ func TestOutcomesAreRecorded(t *testing.T) {
 func TestDenialsAreRecorded(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	f.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{
 		Name: "no", Cedar: `forbid (principal, action, resource) when { resource != Tool::"u/t" };`,
@@ -97,7 +97,7 @@ func TestDenialsAreRecorded(t *testing.T) {
 				len(tool), len(found), before)
 		}
 	}
-	hold(t, "no denied call to reach the upstream", len(u.got("")) == 0, u.got(""))
+	assertThat(t, "no denied call to reach the upstream", len(u.got("")) == 0, u.got(""))
 }
 
 // The audit log shows who still uses an invalid token, but such a caller cannot fill the log.

@@ -22,14 +22,14 @@ func TestAuditSearchNamesNodesWithMissingRecords_Long(t *testing.T) {
 	f := launch(t)
 	stopped := f.join("stopped", raftfsm.RoleEdge, "eu")
 	f.join("removed", raftfsm.RoleEdge, "eu")
-	f.reached("the other node to gossip", func() bool { // otherwise no peer would notice that it stops
+	f.waitFor("the other node to gossip", func() bool { // otherwise no peer would notice that it stops
 		_, known := f.cluster.Liveness("stopped")
 		return known
 	})
 	began := time.Now()
-	f.wants(f.admin(http.MethodDelete, "/v1/members/removed", ""), http.StatusOK, "")
+	f.assertAdmin(f.admin(http.MethodDelete, "/v1/members/removed", ""), http.StatusOK, "")
 	stopped.stop()
-	f.reached("the other node to stop", func() bool { return f.health("stopped") == "left" })
+	f.waitFor("the other node to stop", func() bool { return f.health("stopped") == "left" })
 	f.apply(&raftfsm.PutAuditHead{Head: raftfsm.AuditHead{
 		Node: f.ID(), Chain: make([]byte, 32), Start: make([]byte, 32), StartTime: began.Add(-time.Hour).UnixMilli(),
 	}})
@@ -54,10 +54,10 @@ func TestAuditSearchNamesNodesWithMissingRecords_Long(t *testing.T) {
 			t.Fatal(err)
 		}
 		for node, why := range want {
-			hold(t, "the search "+query+" to report node "+node+" as missing, with the reason",
+			assertThat(t, "the search "+query+" to report node "+node+" as missing, with the reason",
 				strings.Contains(found.Missing[node], why), found.Missing)
 		}
-		hold(t, "the search "+query+" to report only the expected nodes as missing", len(found.Missing) == len(want), found.Missing)
+		assertThat(t, "the search "+query+" to report only the expected nodes as missing", len(found.Missing) == len(want), found.Missing)
 	}
 }
 
@@ -77,7 +77,7 @@ func TestAuditTailFollowsNodesThatJoinLater_Long(t *testing.T) {
 	})
 	<-begun
 	late := f.join("late", raftfsm.RoleEdge, "eu")
-	f.reached("a record of the new node", func() bool {
+	f.waitFor("a record of the new node", func() bool {
 		late.audit.Note(audit.Record{Kind: audit.KindUse})
 		return heard.Load()
 	})

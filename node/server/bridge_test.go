@@ -21,7 +21,7 @@ func TestUpstreamSessionsAreShared(t *testing.T) {
 	f := launch(t)
 	var opened atomic.Int32
 	var current atomic.Pointer[string]
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method == "initialize" {
 			id := fmt.Sprint("session-", opened.Add(1))
 			current.Store(&id)
@@ -33,7 +33,7 @@ func TestUpstreamSessionsAreShared(t *testing.T) {
 			http.NotFound(w, s.Request)
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
@@ -47,7 +47,7 @@ func TestUpstreamSessionsAreShared(t *testing.T) {
 					return
 				}
 				defer resp.Body.Close()
-				var a answered
+				var a rpcResponse
 				if err := json.NewDecoder(resp.Body).Decode(&a); err != nil || string(a.ID) != fmt.Sprint(i) ||
 					!strings.Contains(string(a.Result), "done") {
 					t.Errorf("call %d = %+v, %v, want its own id and \"done\"", i, a, err)
@@ -57,21 +57,21 @@ func TestUpstreamSessionsAreShared(t *testing.T) {
 		calls.Wait()
 	}
 	parallel()
-	hold(t, "1 upstream session for 50 calls", opened.Load() == 1, opened.Load())
+	assertThat(t, "1 upstream session for 50 calls", opened.Load() == 1, opened.Load())
 	ids := map[string]bool{}
 	for _, s := range u.got("tools/call") {
-		hold(t, "unique request ids within the session", !ids[string(s.ID)], string(s.ID))
+		assertThat(t, "unique request ids within the session", !ids[string(s.ID)], string(s.ID))
 		ids[string(s.ID)] = true
 	}
 	gone := "forgotten"
 	current.Store(&gone)
 	parallel()
-	hold(t, "a second session after the upstream lost the first", opened.Load() == 2, opened.Load())
+	assertThat(t, "a second session after the upstream lost the first", opened.Load() == 2, opened.Load())
 	for _, s := range u.got("") {
 		for _, h := range []string{"Mcp-Method", "Mcp-Name", "Authorization"} {
-			hold(t, "no header "+h+" at the upstream", s.Header.Get(h) == "", s.Header)
+			assertThat(t, "no header "+h+" at the upstream", s.Header.Get(h) == "", s.Header)
 		}
-		hold(t, "no modern _meta fields at a legacy upstream", !strings.Contains(s.Body, "io.modelcontextprotocol/"), s.Body)
+		assertThat(t, "no modern _meta fields at a legacy upstream", !strings.Contains(s.Body, "io.modelcontextprotocol/"), s.Body)
 	}
 }
 
@@ -80,12 +80,12 @@ func TestCallWaitingForASessionOutlivesTheListTimeout_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var opened atomic.Int32
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method == "initialize" && opened.Add(1) == 1 {
 			<-s.Context().Done()
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
@@ -98,8 +98,8 @@ func TestCallWaitingForASessionOutlivesTheListTimeout_Long(t *testing.T) {
 			_ = resp.Body.Close()
 		}
 	})
-	until(t, func() bool { return opened.Load() == 1 })
-	f.serves(rt, "u")
+	waitUntil(t, func() bool { return opened.Load() == 1 })
+	f.assertServes(rt, "u")
 }
 
 // Legacy upstreams report an unknown session in different ways. A call that may have been processed is not retried.
@@ -108,7 +108,7 @@ func TestSessionsAreReplacedAfterARestart(t *testing.T) {
 	f := launch(t)
 	var life, calls atomic.Int32
 	var refusal atomic.Value
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		id := fmt.Sprint("session-", life.Load())
 		switch {
 		case s.Method == "initialize":
@@ -120,12 +120,12 @@ func TestSessionsAreReplacedAfterARestart(t *testing.T) {
 			}
 			writeJSON(w, http.StatusBadRequest, strings.ReplaceAll(refusal.Load().(string), "$id", string(s.ID)))
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
-	f.serves(rt, "u")
+	f.assertServes(rt, "u")
 	for _, text := range []string{
 		`{"jsonrpc":"2.0","error":{"code":-32000,"message":"Bad Request: No valid session ID provided"},"id":null}`,
 		`{"jsonrpc":"2.0","error":{"code":-32000,"message":"Bad Request: Server not initialized"},"id":null}`,
@@ -133,27 +133,27 @@ func TestSessionsAreReplacedAfterARestart(t *testing.T) {
 	} {
 		refusal.Store(text)
 		life.Add(1)
-		f.serves(rt, "u")
+		f.assertServes(rt, "u")
 	}
 	refusal.Store(`{"jsonrpc":"2.0","id":$id,"error":{"code":-32602,"message":"the session of the shop has ended"}}`)
 	life.Add(1)
 	calls.Store(0)
 	_, body := f.do(rt, f.modern("u", "1", "t", "{}"))
-	hold(t, "the upstream's own error, after a single call", strings.Contains(body, "of the shop") && calls.Load() == 1, body)
-	f.serves(rt, "u")
+	assertThat(t, "the upstream's own error, after a single call", strings.Contains(body, "of the shop") && calls.Load() == 1, body)
+	f.assertServes(rt, "u")
 }
 
 func TestBridgeAnswersRequestsOfALegacyUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	replies := make(chan string, 16)
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Method == "" && s.ID != nil:
 			replies <- s.Body
 			w.WriteHeader(http.StatusAccepted)
 		case s.Method == "tools/call":
-			send := events(w)
+			send := startEventStream(w)
 			send(`{"jsonrpc":"2.0","id":"s-1","method":"sampling/createMessage","params":{"messages":[]}}`)
 			send(`{"jsonrpc":"2.0","id":9007199254740993,"method":"elicitation/create","params":{"message":"?"}}`)
 			send(`{"jsonrpc":"2.0","id":"p-1","method":"ping"}`)
@@ -169,7 +169,7 @@ func TestBridgeAnswersRequestsOfALegacyUpstream(t *testing.T) {
 			text, _ := json.Marshal(got)
 			send(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":{"content":[],"replies":` + string(text) + `}}`)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
@@ -184,7 +184,7 @@ func TestBridgeAnswersRequestsOfALegacyUpstream(t *testing.T) {
 	}
 	for i, id := range []string{`"s-1"`, `9007199254740993`, `"p-1"`} {
 		a := decode(t, result.Replies[i])
-		hold(t, "an empty result for ping and error -32601 for other requests, with the request's id",
+		assertThat(t, "an empty result for ping and error -32601 for other requests, with the request's id",
 			string(a.ID) == id && ((i == 2 && string(a.Result) == "{}") || (i < 2 && a.Error.Code == -32601)), result.Replies[i])
 	}
 }
@@ -193,9 +193,9 @@ func TestBridgeAnswersRequestsOfALegacyUpstream(t *testing.T) {
 func TestProgressAndLogsCrossTheBridge(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	noisy := func(w http.ResponseWriter, s *seen) {
+	noisy := func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/call" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		var p struct {
@@ -203,8 +203,8 @@ func TestProgressAndLogsCrossTheBridge(t *testing.T) {
 				Token json.RawMessage `json:"progressToken"`
 			} `json:"_meta"`
 		}
-		hold(t, "the call's params to be valid JSON", json.Unmarshal(s.Params, &p) == nil)
-		send := events(w)
+		assertThat(t, "the call's params to be valid JSON", json.Unmarshal(s.Params, &p) == nil)
+		send := startEventStream(w)
 		if p.Meta.Token != nil {
 			send(`{"jsonrpc":"2.0","method":"notifications/progress","params":{"progressToken":` + string(p.Meta.Token) + `,"progress":1}}`)
 		}
@@ -213,7 +213,7 @@ func TestProgressAndLogsCrossTheBridge(t *testing.T) {
 		}
 		send(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + done + `}`)
 	}
-	old, modern := scripted(t, onlyLegacyEra, noisy), scripted(t, onlyModernEra, noisy)
+	old, modern := newScriptedUpstream(t, onlyLegacyEra, noisy), newScriptedUpstream(t, onlyModernEra, noisy)
 	f.upstream("old", old.URL)
 	f.upstream("new", modern.URL)
 	rt := f.protocols()["HTTP/2.0"]
@@ -251,16 +251,17 @@ func TestProgressAndLogsCrossTheBridge(t *testing.T) {
 	for _, s := range old.got("logging/setLevel") {
 		levels = append(levels, string(s.Params))
 	}
-	hold(t, "the log levels warning, then debug, at the upstream", fmt.Sprint(levels) == `[{"level":"warning"} {"level":"debug"}]`, levels)
+	assertThat(t, "the log levels warning, then debug, at the upstream",
+		fmt.Sprint(levels) == `[{"level":"warning"} {"level":"debug"}]`, levels)
 
-	session := f.open(rt, "new")
+	session := f.openSession(rt, "new")
 	_, body := f.do(rt, f.legacy("new", session, "2", "logging/setLevel", `{"level":"error"}`))
-	hold(t, "an empty result for logging/setLevel", string(decode(t, body).Result) == "{}", body)
+	assertThat(t, "an empty result for logging/setLevel", string(decode(t, body).Result) == "{}", body)
 	_, body = f.do(rt, f.legacy("new", session, "3", "tools/call", `{"name":"t","arguments":{},"_meta":{"progressToken":"mine"}}`))
-	hold(t, "progress with the client's token, and no resultType",
+	assertThat(t, "progress with the client's token, and no resultType",
 		strings.Contains(body, `"progressToken":"mine"`) && !strings.Contains(body, "resultType"), body)
 	sent := modern.got("tools/call")[0]
-	hold(t, "the log level \"error\" in the upstream request's _meta",
+	assertThat(t, "the log level \"error\" in the upstream request's _meta",
 		strings.Contains(sent.Body, `"io.modelcontextprotocol/logLevel":"error"`), sent.Body)
 }
 
@@ -268,9 +269,9 @@ func TestProgressAndLogsCrossTheBridge(t *testing.T) {
 func TestParamHeadersAreAddedForLegacyClients(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/list" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		if !strings.Contains(s.Body, "page-2") {
@@ -283,7 +284,7 @@ func TestParamHeadersAreAddedForLegacyClients(t *testing.T) {
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/1.1"]
-	session := f.open(rt, "u")
+	session := f.openSession(rt, "u")
 	for range 2 {
 		resp, body := f.do(
 			rt,
@@ -291,7 +292,7 @@ func TestParamHeadersAreAddedForLegacyClients(t *testing.T) {
 				"u", session, "1", "tools/call", `{"name":"t","arguments":{"region":"ü ","n":9007199254740993,"deep":{"on":true},"list":[1]}}`,
 			),
 		)
-		hold(t, "the call to succeed", resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), body)
+		assertThat(t, "the call to succeed", resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), body)
 	}
 	for _, s := range u.got("tools/call") {
 		got := fmt.Sprint(
@@ -302,7 +303,7 @@ func TestParamHeadersAreAddedForLegacyClients(t *testing.T) {
 			t.Errorf("the upstream received the headers %s, want the encoded parameters, the tool's name and the version", got)
 		}
 	}
-	hold(t, "2 tools/list requests at the upstream", len(u.got("tools/list")) == 2, len(u.got("tools/list")))
+	assertThat(t, "2 tools/list requests at the upstream", len(u.got("tools/list")) == 2, len(u.got("tools/list")))
 }
 
 func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
@@ -310,14 +311,14 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 	f := launch(t)
 	updates := make(chan string)
 	var streams atomic.Int32
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Request.Method != http.MethodGet {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		streams.Add(1)
 		defer streams.Add(-1)
-		send := events(w)
+		send := startEventStream(w)
 		for {
 			select {
 			case uri := <-updates:
@@ -334,7 +335,7 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 			rt, f.message("u", id, "subscriptions/listen", `"notifications":{"toolsListChanged":true,"resourceSubscriptions":["`+uri+`"]}`),
 		)
 		ack := s.next()
-		hold(t, "an acknowledgement with the subscription's id and URI, and without toolsListChanged",
+		assertThat(t, "an acknowledgement with the subscription's id and URI, and without toolsListChanged",
 			strings.Contains(ack, "notifications/subscriptions/acknowledged") &&
 				strings.Contains(ack, `"io.modelcontextprotocol/subscriptionId":`+id) &&
 				strings.Contains(ack, uri) && !strings.Contains(ack, "toolsListChanged"), ack)
@@ -343,10 +344,10 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 	updated := func(s *stream, id, uri string) {
 		t.Helper()
 		var got string
-		for deadline := time.Now().Add(patience); got == ""; {
+		for deadline := time.Now().Add(waitTimeout); got == ""; {
 			select {
 			case updates <- uri: // the update may go to a stream that has just been closed
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 			}
 			select {
 			case got = <-s.lines:
@@ -356,7 +357,7 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 				t.Fatal("timed out waiting for a resource update")
 			}
 		}
-		hold(t, "a resource update with the URI and the subscription's id",
+		assertThat(t, "a resource update with the URI and the subscription's id",
 			strings.Contains(got, uri) && strings.Contains(got, `"io.modelcontextprotocol/subscriptionId":`+id), got)
 	}
 	for round := range 3 {
@@ -367,21 +368,21 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 		updated(second, `2`, "test://two")
 		third := listen(`3`, "test://three")
 		updated(third, `3`, "test://three")
-		until(t, func() bool { return streams.Load() == 1 })
-		hold(t, "1 stream for the upstream session", streams.Load() == 1, streams.Load())
+		waitUntil(t, func() bool { return streams.Load() == 1 })
+		assertThat(t, "1 stream for the upstream session", streams.Load() == 1, streams.Load())
 		_ = second.resp.Body.Close()
 		_ = third.resp.Body.Close()
 		added, removed := len(u.got("resources/subscribe")), len(u.got("resources/unsubscribe"))
-		hold(t, "3 subscriptions at the upstream, which outlast each round", added-removed == 3, round, added, removed)
+		assertThat(t, "3 subscriptions at the upstream, which outlast each round", added-removed == 3, round, added, removed)
 	}
 }
 
 // Closing the subscription makes the client subscribe again, with the new credential.
-func TestSubscriptionClosesWhenItsCredentialChanges(t *testing.T) {
+func TestSubscriptionClosesWhenItsCredentialIsRefused(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	acknowledged := make(chan struct{})
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Request.Method == http.MethodGet {
 			select {
 			case <-acknowledged:
@@ -390,16 +391,16 @@ func TestSubscriptionClosesWhenItsCredentialChanges(t *testing.T) {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	f.upstream("u", u.URL)
 	s := f.stream(
 		f.protocols()["HTTP/3.0"], f.message("u", "1", "subscriptions/listen", `"notifications":{"resourceSubscriptions":["test://r"]}`),
 	)
-	hold(t, "the subscription to be acknowledged", strings.Contains(s.next(), "acknowledged"))
+	assertThat(t, "the subscription to be acknowledged", strings.Contains(s.next(), "acknowledged"))
 	close(acknowledged)
 	end := s.next()
-	hold(t, "the subscription to end with an error about the credential",
+	assertThat(t, "the subscription to end with an error about the credential",
 		strings.Contains(end, `"id":1`) && strings.Contains(end, "credential"), end)
 }
 
@@ -408,7 +409,7 @@ func TestSubscriptionsCloseWhenTheUpstreamLosesTheSession_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	life, restart := context.WithCancel(t.Context())
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		gone := life.Err() != nil && s.Header.Get("Mcp-Session-Id") == "first"
 		switch {
 		case s.Method == "initialize" && life.Err() == nil:
@@ -417,42 +418,42 @@ func TestSubscriptionsCloseWhenTheUpstreamLosesTheSession_Long(t *testing.T) {
 		case gone, s.Request.Method == http.MethodGet && life.Err() != nil:
 			http.NotFound(w, s.Request)
 		case s.Request.Method == http.MethodGet:
-			events(w)
+			startEventStream(w)
 			<-life.Done()
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	listen := func(id string) *stream {
 		s := f.stream(rt, f.message("u", id, "subscriptions/listen", `"notifications":{"toolsListChanged":true}`))
-		hold(t, "the subscription to be acknowledged", strings.Contains(s.next(), "acknowledged"))
+		assertThat(t, "the subscription to be acknowledged", strings.Contains(s.next(), "acknowledged"))
 		return s
 	}
 	first, second := listen("1"), listen("2")
 	restart()
 	for _, s := range []*stream{first, second} {
 		end := s.next() + s.next()
-		hold(t, "the stream to end with list_changed and advice to listen again",
+		assertThat(t, "the stream to end with list_changed and advice to listen again",
 			strings.Contains(end, "tools/list_changed") && strings.Contains(end, "listen again"), end)
 	}
 	listen("3")
-	until(t, func() bool { return len(u.got("ping")) == 2 })
-	f.serves(rt, "u")
-	hold(t, "2 initialize requests at the upstream", len(u.got("initialize")) == 2, len(u.got("initialize")))
+	waitUntil(t, func() bool { return len(u.got("ping")) == 2 })
+	f.assertServes(rt, "u")
+	assertThat(t, "2 initialize requests at the upstream", len(u.got("initialize")) == 2, len(u.got("initialize")))
 }
 
 func TestLegacySubscriptionsBecomeListenRequests(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	filters := make(chan string, 16)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "subscriptions/listen" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
-		send := events(w)
+		send := startEventStream(w)
 		_, _ = io.WriteString(w, "retry: 3000\n\n")
 		meta := `"_meta":{"io.modelcontextprotocol/subscriptionId":` + string(s.ID) + `}`
 		send(`{"jsonrpc":"2.0","method":"notifications/subscriptions/acknowledged","params":{` + meta + `}}`)
@@ -465,26 +466,26 @@ func TestLegacySubscriptionsBecomeListenRequests(t *testing.T) {
 	f.upstream("u", u.URL)
 	f.redaction(raftfsm.Redaction{Name: "r", Classes: []string{"email"}})
 	rt := f.protocols()["HTTP/3.0"]
-	session := f.open(rt, "u")
+	session := f.openSession(rt, "u")
 	s := f.stream(rt, f.request(http.MethodGet, "u", "", "Accept", "text/event-stream", "Mcp-Session-Id", session))
 	first := <-filters
-	hold(t, "a first filter with toolsListChanged and no resources",
+	assertThat(t, "a first filter with toolsListChanged and no resources",
 		strings.Contains(first, `"toolsListChanged":true`) && !strings.Contains(first, "resourceSubscriptions"), first)
 	_, body := f.do(rt, f.legacy("u", session, "1", "resources/subscribe", `{"uri":"test://r"}`))
-	hold(t, "an empty result for resources/subscribe", string(decode(t, body).Result) == "{}", body)
-	hold(t, "the next filter to include test://r", strings.Contains(<-filters, `"resourceSubscriptions":["test://r"]`))
+	assertThat(t, "an empty result for resources/subscribe", string(decode(t, body).Result) == "{}", body)
+	assertThat(t, "the next filter to include test://r", strings.Contains(<-filters, `"resourceSubscriptions":["test://r"]`))
 	if got := s.next(); !strings.Contains(got, "test://r") || strings.Contains(got, "subscriptionId") {
 		t.Errorf("update = %s, want test://r without a subscriptionId", got)
 	}
 	f.do(rt, f.legacy("u", session, "2", "resources/unsubscribe", `{"uri":"test://r"}`))
-	hold(t, "the next filter to have no resources", !strings.Contains(<-filters, "resourceSubscriptions"))
+	assertThat(t, "the next filter to have no resources", !strings.Contains(<-filters, "resourceSubscriptions"))
 	_, body = f.do(rt, f.legacy("u", session, "2", "resources/subscribe", `{"uri":"test://r/`+strings.Repeat("x", 4<<10)+`"}`))
-	hold(t, "a refusal of the overlong URI", strings.Contains(body, "too long to subscribe to"), body)
+	assertThat(t, "a refusal of the overlong URI", strings.Contains(body, "too long to subscribe to"), body)
 	_, body = f.do(rt, f.legacy("u", session, "2", "logging/setLevel", `{"level":"loud"}`))
-	hold(t, "a refusal that lists the valid log levels", strings.Contains(body, "one of: debug info"), body)
+	assertThat(t, "a refusal that lists the valid log levels", strings.Contains(body, "one of: debug info"), body)
 	resp, _ := f.do(rt, f.request(http.MethodDelete, "u", "", "Mcp-Session-Id", session))
-	hold(t, "status 204 for deleting the session", resp.StatusCode == http.StatusNoContent, resp.StatusCode)
+	assertThat(t, "status 204 for deleting the session", resp.StatusCode == http.StatusNoContent, resp.StatusCode)
 	resp, body = f.do(rt, f.legacy("u", session, "3", "ping", `{}`))
-	want(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
+	assertResponse(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
 	_ = s.resp.Body.Close()
 }

@@ -41,10 +41,10 @@ func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 			for range 10 {
 				c.expect(c.tom.call("crm__t"), "crm")
 			}
-			hold(c.t, "a refused refresh for Tom", c.counts()["tom refresh"] > 0, c.counts())
+			assertThat(c.t, "a refused refresh for Tom", c.counts()["tom refresh"] > 0, c.counts())
 		},
 		"is revoked": func(c *office) {
-			c.changed(c.node.admin(http.MethodPost, "/v1/revocations", `{"kind":"user","id":"corp#tom"}`))
+			c.waitForWrite(c.node.admin(http.MethodPost, "/v1/revocations", `{"kind":"user","id":"corp#tom"}`))
 			c.expect(strings.Join(c.tom.events.rest(), ""), "revoked")
 		},
 		"floods": func(c *office) {
@@ -58,7 +58,7 @@ func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 				})
 			}
 			flood.Wait()
-			hold(c.t, "the limit to refuse some of 300 calls", c.counts()["tom tools/call"] < 300, c.counts())
+			assertThat(c.t, "the limit to refuse some of 300 calls", c.counts()["tom tools/call"] < 300, c.counts())
 		},
 		"has many rules": func(c *office) {
 			for policy := range 5 {
@@ -90,7 +90,7 @@ func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 			for range 2 {
 				c.expect(c.bob.ask("tools/list", "{}"), "crm__new", "wiki__t")
 			}
-			c.at.as(func(i *issuer) { i.Families[len(i.Families)-1].Access = "expired" })
+			c.at.configure(func(i *issuer) { i.Families[len(i.Families)-1].Access = "expired" })
 			for range 10 {
 				c.expect(c.bob.call("crm__t"), "done")
 				c.expect(c.bob.call("wiki__t"), "done")
@@ -101,7 +101,7 @@ func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 				want["bob tools/list"]++
 			}
 			maps.DeleteFunc(got, func(key string, _ int) bool { return strings.HasPrefix(key, "tom ") })
-			hold(t, fmt.Sprint("the requests ", want), maps.Equal(got, want), got)
+			assertThat(t, fmt.Sprint("the requests ", want), maps.Equal(got, want), got)
 		})
 	}
 }
@@ -132,11 +132,11 @@ const oneTool = `{"resultType":"complete","tools":[{"name":"t","inputSchema":{"t
 func newOffice(t *testing.T) *office {
 	c := &office{node: launch(t), announce: make(chan string), seen: map[string]int{}}
 	c.people = newPeople(t, onlyLegacyEra, c.node)
-	c.crm = scripted(t, onlyLegacyEra, c.serveCRM)
-	c.at.as(func(i *issuer) { i.Resource = c.crm.URL + "/mcp" })
+	c.crm = newScriptedUpstream(t, onlyLegacyEra, c.serveCRM)
+	c.at.configure(func(i *issuer) { i.Resource = c.crm.URL + "/mcp" })
 	c.at.Put(oauthtest.Token, http.HandlerFunc(c.serveToken))
 	c.applyUpstream("")
-	c.node.upstream("wiki", scripted(t, onlyModernEra, c.serveWiki).URL)
+	c.node.upstream("wiki", newScriptedUpstream(t, onlyModernEra, c.serveWiki).URL)
 	t.Cleanup(c.background.Wait)
 	c.tom = c.hire("tom")
 	c.bob = c.hire("bob")
@@ -167,7 +167,7 @@ func (c *office) serveToken(w http.ResponseWriter, r *http.Request) {
 	c.at.ServeToken(w, r)
 }
 
-func (c *office) serveCRM(w http.ResponseWriter, s *seen) {
+func (c *office) serveCRM(w http.ResponseWriter, s *upstreamRequest) {
 	if strings.HasPrefix(s.URL.Path, "/.well-known/oauth-protected-resource") {
 		resource := "http://" + s.Host + "/mcp"
 		oauthtest.WriteJSON(w, http.StatusOK, map[string]any{"resource": resource, "authorization_servers": []string{c.at.URL}})
@@ -190,17 +190,17 @@ func (c *office) serveCRM(w http.ResponseWriter, s *seen) {
 		time.Sleep(time.Duration(c.listDelay.Load()))
 		reply(w, s, map[bool]string{false: oneTool, true: strings.Replace(oneTool, `"t"`, `"new"`, 1)}[c.hasGrown.Load()])
 	default:
-		finished(w, s)
+		serveSuccess(w, s)
 	}
 }
 
-func (c *office) serveWiki(w http.ResponseWriter, s *seen) {
+func (c *office) serveWiki(w http.ResponseWriter, s *upstreamRequest) {
 	if s.Method != "subscriptions/listen" {
 		reply(w, s, cmp.Or(map[string]string{"tools/list": oneTool}[s.Method], done))
 		return
 	}
 	c.count("wiki stream")
-	send := events(w)
+	send := startEventStream(w)
 	send(`{"jsonrpc":"2.0","method":"notifications/subscriptions/acknowledged","params":{"notifications":{"promptsListChanged":true}}}`)
 	for {
 		select {
@@ -226,7 +226,7 @@ func (c *office) expectNoNotification() {
 func (c *office) expect(got string, texts ...string) {
 	c.t.Helper()
 	for _, text := range texts {
-		hold(c.t, text, strings.Contains(got, text), got)
+		assertThat(c.t, text, strings.Contains(got, text), got)
 	}
 }
 
@@ -239,8 +239,8 @@ type employee struct {
 
 // hire connects a user's account, and returns a client that has listed its tools, listens, and has called crm.
 func (c *office) hire(name string) employee {
-	c.idp.Behave(behaves(name))
-	c.at.Behave(behaves(name))
+	c.idp.Behave(signInBehaviour(name))
+	c.at.Behave(signInBehaviour(name))
 	newBrowser(c.t, c.idp, c.node).connect("/connect/crm")
 	c.node.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Roles: []string{"r"}}})
 	e := employee{office: c}
@@ -253,13 +253,13 @@ func (c *office) hire(name string) employee {
 	listen.ContentLength = 0
 	e.events = c.node.stream(c.rt.RoundTripper, listen)
 	// The client's stream opens before the gateway attaches it to wiki's stream, so repeat the notification until one arrives.
-	until(c.node.t, func() bool {
+	waitUntil(c.node.t, func() bool {
 		c.announce <- greeting
 		return len(e.events.lines) > 0
 	})
 	// The gateway starts to watch a user's account at the first call, and lists its tools once more at that point.
 	c.expect(e.call("crm__t"), "done")
-	until(c.node.t, func() bool { return c.counts()[name+" tools/list"] >= 2 })
+	waitUntil(c.node.t, func() bool { return c.counts()[name+" tools/list"] >= 2 })
 	return e
 }
 

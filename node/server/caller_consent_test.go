@@ -23,7 +23,7 @@ func redirectURIs(c *callers) {
 	local := c.newApp(c.nodes[1])
 	web := &app{c: c, server: local.server, id: id}
 	b := c.browse()
-	b.shows(
+	b.assertPage(
 		b.open(web.address(map[string]string{"redirect_uri": "https://app.example/callback"})), http.StatusOK, "<strong>app.example</strong>",
 	)
 	for _, uri := range []string{
@@ -35,7 +35,7 @@ func redirectURIs(c *callers) {
 		"//app.example/callback", "javascript:alert(1)",
 	} {
 		got := b.open(web.address(map[string]string{"redirect_uri": uri}))
-		hold(
+		assertThat(
 			c.t, "400 for the unregistered redirect URI "+uri+", without echoing it",
 			got.StatusCode == http.StatusBadRequest && strings.Contains(got.text, "has not registered") && !strings.Contains(got.text, "evil"),
 			got.StatusCode, got.text,
@@ -48,7 +48,7 @@ func redirectURIs(c *callers) {
 		"https://127.0.0.1:1/callback":           false, "http://127.0.0.2:1/callback": false,
 	} {
 		got := b.open(local.address(map[string]string{"redirect_uri": uri}))
-		hold(c.t, "200 for a matching redirect URI and otherwise 400, for "+uri,
+		assertThat(c.t, "200 for a matching redirect URI and otherwise 400, for "+uri,
 			got.StatusCode == map[bool]int{true: http.StatusOK, false: http.StatusBadRequest}[fine], got.StatusCode, got.text)
 	}
 	for _, uri := range []string{
@@ -57,7 +57,7 @@ func redirectURIs(c *callers) {
 		resp, got := c.send(
 			c.nodes[1], http.MethodPost, "/oauth/register", fmt.Sprintf(`{"redirect_uris":[%q]}`, uri), "Content-Type", "application/json",
 		)
-		hold(
+		assertThat(
 			c.t, "400 invalid_redirect_uri for registering "+uri,
 			resp.StatusCode == http.StatusBadRequest && got["error"] == "invalid_redirect_uri", resp.StatusCode,
 			got,
@@ -80,7 +80,7 @@ func refusedRequests(c *callers) {
 	} {
 		b.open(a.address(test.changes))
 		got := a.answer()
-		hold(
+		assertThat(
 			c.t, "a redirect with error "+test.problem+", state and iss, and no code",
 			got.Get("error") == test.problem && got.Get("state") == "a state" && got.Get("iss") == publicAddress && !got.Has("code"),
 			got, test.changes,
@@ -102,11 +102,11 @@ func codesCountOnce(c *callers) {
 	a.redeem(edge, "invalid_target", code, map[string]string{"resource": publicAddress + "/mcp/other"})
 	other.redeem(lead, "invalid_grant", code, map[string]string{"redirect_uri": a.redirect()})
 	access, refresh := a.redeem(edge, "", code, nil)
-	c.known()
-	c.opens("notes", access)
+	c.waitForReplication()
+	c.assertAllowed("notes", access)
 	// A second presentation means that the code was stolen, so its tokens are revoked.
 	a.redeem(lead, "invalid_grant", code, nil)
-	c.closed("notes", access, "revoked")
+	c.assertTokenRefused("notes", access, "revoked")
 	a.renew(edge, "invalid_grant", refresh)
 }
 
@@ -120,13 +120,13 @@ func refreshTokensRotate(c *callers) {
 	_, second := a.renew(lead, "", first)
 	// A token response can get lost, so the previous refresh token stays valid for a short time.
 	_, third := a.renew(edge, "", first)
-	hold(c.t, "a new refresh token with every refresh", first != second && second != third)
-	c.known()
-	c.opens("notes", access)
+	assertThat(c.t, "a new refresh token with every refresh", first != second && second != third)
+	c.waitForReplication()
+	c.assertAllowed("notes", access)
 	// An unknown token of the same family counts as an old, stolen one.
 	family, _, _ := strings.Cut(first, ".")
 	a.renew(edge, "invalid_grant", family+"."+strings.Repeat("A", 52))
-	c.closed("notes", access, "revoked")
+	c.assertTokenRefused("notes", access, "revoked")
 	a.renew(edge, "invalid_grant", third)
 }
 
@@ -135,7 +135,7 @@ func consentIsAsked(c *callers) {
 	a, b := c.newApp(c.nodes[1]), c.browse()
 	consent := b.open(a.address(nil))
 	policy := consent.Header.Get("Content-Security-Policy")
-	hold(
+	assertThat(
 		c.t, "a Content-Security-Policy that forbids framing and all sources",
 		strings.Contains(policy, "frame-ancestors 'none'") && strings.Contains(policy, "default-src 'none'"),
 		policy,
@@ -150,9 +150,9 @@ func consentIsAsked(c *callers) {
 	token := formToken(consent)
 	_, query, _ := strings.Cut(a.address(nil), "?")
 
-	c.company.signsIn("mallory", "")
+	c.company.setNextSignIn("mallory", "")
 	stolen := formToken(c.browse().open(a.address(nil)))
-	c.company.signsIn("alice", "")
+	c.company.setNextSignIn("alice", "")
 	send := func(b *browser, form, origin, site string) page {
 		r, err := http.NewRequestWithContext(
 			c.t.Context(), http.MethodPost, publicAddress+"/oauth/authorize",
@@ -172,15 +172,15 @@ func consentIsAsked(c *callers) {
 		"from an old browser":      send(b, token, "https://evil.example", ""),
 		"of a browser without any": send(c.browse(), token, publicAddress, "same-origin"),
 	} {
-		hold(c.t, "4xx for a form "+what, got.StatusCode/100 == 4, got.StatusCode, got.text)
+		assertThat(c.t, "4xx for a form "+what, got.StatusCode/100 == 4, got.StatusCode, got.text)
 	}
 	b.open(a.address(map[string]string{"do": "approve", "form": token}))
-	hold(c.t, "no approval from a forged form", a.answer() == nil)
+	assertThat(c.t, "no approval from a forged form", a.answer() == nil)
 	send(b, token, publicAddress, "same-origin")
-	hold(c.t, "a code from the user's own form", a.answer().Get("code") != "")
+	assertThat(c.t, "a code from the user's own form", a.answer().Get("code") != "")
 	b.press(b.open(a.address(nil)), "deny")
 	got := a.answer()
-	hold(c.t, "access_denied and no code after the user declined", got.Get("error") == "access_denied" && !got.Has("code"), got)
+	assertThat(c.t, "access_denied and no code after the user declined", got.Get("error") == "access_denied" && !got.Has("code"), got)
 }
 
 // otherBrowsers checks that the provider's response signs in only the browser that began the sign-in, and only once.
@@ -201,11 +201,11 @@ func otherBrowsers(c *callers) {
 		return answer
 	}
 	answer, other := begin(), c.browse()
-	other.shows(other.open(answer), http.StatusBadRequest, "This sign-in is unknown")
-	hold(c.t, "the other browser to stay signed out", strings.Contains(other.open("/logout").text, "not signed in"))
-	b.shows(b.open(strings.Replace(answer, "state=", "state=x", 1)), http.StatusBadRequest, "This sign-in is unknown")
-	b.shows(b.open(answer), http.StatusOK, "Alice")
-	b.shows(b.open(answer), http.StatusConflict, "This link has already been used")
+	other.assertPage(other.open(answer), http.StatusBadRequest, "This sign-in is unknown")
+	assertThat(c.t, "the other browser to stay signed out", strings.Contains(other.open("/logout").text, "not signed in"))
+	b.assertPage(b.open(strings.Replace(answer, "state=", "state=x", 1)), http.StatusBadRequest, "This sign-in is unknown")
+	b.assertPage(b.open(answer), http.StatusOK, "Alice")
+	b.assertPage(b.open(answer), http.StatusConflict, "This link has already been used")
 }
 
 func openRedirects(c *callers) {
@@ -216,7 +216,7 @@ func openRedirects(c *callers) {
 		"/oauth/authorize/../x", "/oauth/token", "/connect\n", "evil.example",
 	} {
 		got := b.open("/login?return=" + url.QueryEscape(to))
-		hold(c.t, "400 and a warning for /login returning to "+to,
+		assertThat(c.t, "400 and a warning for /login returning to "+to,
 			got.StatusCode == http.StatusBadRequest && got.Request.URL.Host == "gateway.example" &&
 				strings.Contains(got.text, "This link leads to another site"), got.StatusCode, got.text)
 	}
@@ -227,7 +227,7 @@ func openRedirects(c *callers) {
 	)
 	a := &app{c: c, server: c.company.Server, id: fmt.Sprint(registered["client_id"])}
 	got := b.open(a.address(map[string]string{"redirect_uri": "https://evil.example/callback", "response_type": "token"}))
-	hold(
+	assertThat(
 		c.t, "no redirect to another site",
 		got.Header.Get("Refresh")+got.Header.Get("Location") == "" && got.Request.URL.Host == "gateway.example", got.Header,
 	)

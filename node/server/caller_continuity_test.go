@@ -14,20 +14,20 @@ func TestClientIDSurvivesAKeyRotation_Long(t *testing.T) {
 	c := newCallers(t, f)
 	a := c.newApp(f)
 	before, _ := f.cluster.Read().Keyring(raftfsm.KeyringControl)
-	f.wants(f.admin(http.MethodPost, "/v1/keys/rotate", "{}"), http.StatusAccepted, "")
-	f.reached("the retirement of the old control key", func() bool {
+	f.assertAdmin(f.admin(http.MethodPost, "/v1/keys/rotate", "{}"), http.StatusAccepted, "")
+	f.waitFor("the retirement of the old control key", func() bool {
 		now, _ := f.cluster.Read().Keyring(raftfsm.KeyringControl)
 		return now.Primary != before.Primary && len(now.Keys) == 1
 	})
 	access, _ := a.redeem(f, "", a.code(c.browse()), nil)
-	c.opens("notes", access)
+	c.assertAllowed("notes", access)
 }
 
 func TestRefreshesSucceedWhileTheLeaderChanges_Long(t *testing.T) {
 	t.Parallel()
-	lead := inRegion(t, "a", "eu")
+	lead := launchInRegion(t, "a", "eu")
 	follower := lead.join("b", raftfsm.RoleVoter, "eu")
-	lead.voters(2)
+	lead.waitForVoters(2)
 	c := newCallers(t, lead, follower)
 	changed := make(chan struct{})
 	var clients sync.WaitGroup
@@ -47,7 +47,7 @@ func TestRefreshesSucceedWhileTheLeaderChanges_Long(t *testing.T) {
 	}
 	defer clients.Wait()
 	defer close(changed)
-	lead.transfers(lead, follower)
-	lead.transfers(follower, lead)
-	lead.transfers(lead, follower)
+	lead.transferLeadership(lead, follower)
+	lead.transferLeadership(follower, lead)
+	lead.transferLeadership(lead, follower)
 }

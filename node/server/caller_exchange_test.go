@@ -17,13 +17,13 @@ import (
 // The user need not have signed in to the gateway before.
 func TestAgentsExchangeProviderTokensToActForUsers(t *testing.T) {
 	t.Parallel()
-	lead := inRegion(t, "a", "eu")
+	lead := launchInRegion(t, "a", "eu")
 	c := newCallers(t, lead, lead.join("e", raftfsm.RoleEdge, "eu"))
 	c.apply("Upstream", "upstreams/other", `{"url":"`+c.notes.URL+`/other","credential":{"grant":"none"}}`)
 	first, second := c.newPlatform("First"), c.newPlatform("Second")
-	t.Run("exchanges", func(t *testing.T) { exchanges(c.in(t), *first, *second) })
-	t.Run("assertions", func(t *testing.T) { assertions(c.in(t), *first, *second) })
-	t.Run("introspection", func(t *testing.T) { introspection(c.in(t), *second) })
+	t.Run("exchanges", func(t *testing.T) { exchanges(c.forSubtest(t), *first, *second) })
+	t.Run("assertions", func(t *testing.T) { assertions(c.forSubtest(t), *first, *second) })
+	t.Run("introspection", func(t *testing.T) { introspection(c.forSubtest(t), *second) })
 }
 
 func exchanges(c *callers, first, second platform) {
@@ -31,8 +31,8 @@ func exchanges(c *callers, first, second platform) {
 	lead, edge := c.nodes[0], c.nodes[1]
 	carol := c.company.idToken("carol", map[string]any{"aud": "First-app"})
 	one := first.exchange(edge, "", carol, "id_token", nil)
-	c.opens("notes", one)
-	hold(c.t, "the call recorded as agent First for corp#carol", c.recorded() == "First corp#carol", c.recorded())
+	c.assertAllowed("notes", one)
+	assertThat(c.t, "the call recorded as agent First for corp#carol", c.lastAuditedCaller() == "First corp#carol", c.lastAuditedCaller())
 	for what, subject := range map[string]string{
 		"an ID token of another agent's client": c.company.idToken("carol", map[string]any{"aud": "Second-app"}),
 		"an ID token of nobody's client":        c.company.idToken("carol", map[string]any{"aud": "elsewhere"}),
@@ -47,7 +47,7 @@ func exchanges(c *callers, first, second platform) {
 	} {
 		c.t.Run(what, func(t *testing.T) {
 			inPart := first
-			inPart.c = c.in(t)
+			inPart.c = c.forSubtest(t)
 			inPart.exchange(edge, "invalid_request", subject, "jwt", nil)
 		})
 	}
@@ -55,9 +55,9 @@ func exchanges(c *callers, first, second platform) {
 	// The next agent in a chain gets no more access than the previous one, and the token names the chain.
 	notes := first.exchange(lead, "", carol, "id_token", map[string]string{"resource": publicAddress + "/mcp/notes", "scope": "mcp:tools"})
 	two := second.exchange(edge, "", notes, "access_token", nil)
-	c.opens("notes", two)
-	hold(c.t, "the call recorded as agent Second for corp#carol", c.recorded() == "Second corp#carol", c.recorded())
-	c.closed("other", two, "it is for another resource")
+	c.assertAllowed("notes", two)
+	assertThat(c.t, "the call recorded as agent Second for corp#carol", c.lastAuditedCaller() == "Second corp#carol", c.lastAuditedCaller())
+	c.assertTokenRefused("other", two, "it is for another resource")
 	second.exchange(edge, "invalid_target", notes, "access_token", map[string]string{"resource": publicAddress + "/mcp/other"})
 	second.exchange(edge, "invalid_scope", notes, "access_token", map[string]string{"scope": "mcp:prompts"})
 	payload, err := base64.RawURLEncoding.DecodeString(strings.Split(two, ".")[1])
@@ -72,10 +72,10 @@ func exchanges(c *callers, first, second platform) {
 	}
 
 	// Revoking the first agent's gateway token also revokes the exchanged token.
-	c.ends("token", first.id)
-	c.closed("notes", one, "revoked")
-	c.closed("notes", two, "revoked")
-	c.opens("notes", second.exchange(edge, "", c.company.access("carol", nil), "access_token", nil))
+	c.revokeAccess("token", first.id)
+	c.assertTokenRefused("notes", one, "revoked")
+	c.assertTokenRefused("notes", two, "revoked")
+	c.assertAllowed("notes", second.exchange(edge, "", c.company.access("carol", nil), "access_token", nil))
 }
 
 // assertions tests the assertions by which a company lets a client act for a user (draft-ietf-oauth-identity-assertion-authz-grant). They
@@ -95,11 +95,11 @@ func assertions(c *callers, _, client platform) {
 	const assertion = "oauth-id-jag+jwt"
 	good := sign(assertion, nil)
 	token := client.ask(edge, "", good)
-	c.opens("notes", token)
-	hold(c.t, "the call recorded as agent Second for corp#dave", c.recorded() == "Second corp#dave", c.recorded())
-	c.closed("other", token, "it is for another resource")
-	c.opens("notes", client.ask(lead, "", good))
-	c.opens("notes", client.ask(edge, "", good))
+	c.assertAllowed("notes", token)
+	assertThat(c.t, "the call recorded as agent Second for corp#dave", c.lastAuditedCaller() == "Second corp#dave", c.lastAuditedCaller())
+	c.assertTokenRefused("other", token, "it is for another resource")
+	c.assertAllowed("notes", client.ask(lead, "", good))
+	c.assertAllowed("notes", client.ask(edge, "", good))
 	for _, bad := range []map[string]string{
 		sign("JWT", nil), sign("at+jwt", nil), sign(assertion, map[string]any{"client_id": "First"}),
 		sign(assertion, map[string]any{"client_id": nil}),
@@ -122,25 +122,25 @@ func introspection(c *callers, agent platform) {
 	good, bad := c.company.access("erin", nil), c.company.access("erin", nil)
 	c.company.Put("/introspect", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		id, secret, _ := r.BasicAuth()
-		hold(c.t, "introspection with the gateway's client id and secret", id == oauthtest.ClientID && secret == "secret", id)
+		assertThat(c.t, "introspection with the gateway's client id and secret", id == oauthtest.ClientID && secret == "secret", id)
 		writeJSON(w, http.StatusOK, `{"active":`+strconv.FormatBool(r.PostFormValue("token") == good)+`}`)
 	}))
-	c.opens("notes", bad)
+	c.assertAllowed("notes", bad)
 	c.provider("corp", c.company, `,"introspect":true`)
-	c.opens("notes", good)
-	c.closed("notes", bad, "revoked")
+	c.assertAllowed("notes", good)
+	c.assertTokenRefused("notes", bad, "revoked")
 	agent.exchange(edge, "", good, "access_token", nil)
 	agent.exchange(edge, "invalid_request", bad, "access_token", nil)
 	c.company.Put("/introspect", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {
-		resp, body := c.try(n, "notes", c.company.access("erin", nil))
-		hold(
+		resp, body := c.callTool(n, "notes", c.company.access("erin", nil))
+		assertThat(
 			c.t, "503 with Retry-After from "+n.ID()+" while introspection fails",
 			resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "", resp.StatusCode,
 			body,
 		)
 	}
-	hold(c.t, "no unverified call to reach the upstream", len(c.notes.got("")) == before)
-	c.opens("notes", good) // this token's introspection result is cached for a minute
+	assertThat(c.t, "no unverified call to reach the upstream", len(c.notes.got("")) == before)
+	c.assertAllowed("notes", good) // this token's introspection result is cached for a minute
 }

@@ -46,22 +46,22 @@ func newCompany(t *testing.T) *company {
 	return c
 }
 
-// signsIn sets the user and session of the next sign-in.
-func (c *company) signsIn(who, sid string) {
+// setNextSignIn sets the user and session of the next sign-in.
+func (c *company) setNextSignIn(who, sid string) {
 	c.Lock()
 	defer c.Unlock()
 	c.who, c.sid = who, sid
 }
 
-// tells sets the groups claim of the next sign-in.
-func (c *company) tells(groups any) {
+// setGroups sets the groups claim of the next sign-in.
+func (c *company) setGroups(groups any) {
 	c.Lock()
 	defer c.Unlock()
 	c.groups = groups
 }
 
-// renews sets the lifetime of the provider's tokens in seconds, and whether it refreshes them.
-func (c *company) renews(lifetime int, more bool) {
+// setTokenLifetime sets the lifetime of the provider's tokens in seconds, and whether it refreshes them.
+func (c *company) setTokenLifetime(lifetime int, more bool) {
 	c.Lock()
 	defer c.Unlock()
 	c.Lifetime, c.NoRefresh = lifetime, !more
@@ -103,7 +103,7 @@ type callers struct {
 
 func newCallers(t *testing.T, nodes ...*fixture) *callers {
 	t.Helper()
-	c := &callers{people: &people{t: t, nodes: nodes}, company: newCompany(t), notes: openStreams(t, onlyModernEra)}
+	c := &callers{people: &people{t: t, nodes: nodes}, company: newCompany(t), notes: newStreamingUpstream(t, onlyModernEra)}
 	c.rt = &transcript{RoundTripper: nodes[0].protocols()["HTTP/2.0"]}
 	c.idp = c.company.Provider // the test's browsers trust this provider's certificate
 	c.apply("Cluster", "clusters/default", `{"publicURL":"`+publicAddress+`","registration":true}`)
@@ -125,42 +125,43 @@ func (c *callers) provider(name string, at *company, more string) {
 	)
 }
 
-// in returns a copy of c that reports failures to the subtest t.
-func (c *callers) in(t *testing.T) *callers {
+// forSubtest returns a copy of c that reports failures to the subtest t.
+func (c *callers) forSubtest(t *testing.T) *callers {
 	part, inPart := *c, *c.people
 	inPart.t, part.people = t, &inPart
 	return &part
 }
 
-// try has a node call the tool t of an upstream.
-func (c *callers) try(n *fixture, upstream, token string) (*http.Response, string) {
+// callTool has a node call the tool t of an upstream.
+func (c *callers) callTool(n *fixture, upstream, token string) (*http.Response, string) {
 	c.t.Helper()
-	return n.in(c.t).do(c.rt, n.in(c.t).modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
+	return n.forSubtest(c.t).do(c.rt, n.forSubtest(c.t).modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
 }
 
-// opens checks that a token gives access to an upstream on every node.
-func (c *callers) opens(upstream, token string) {
+// assertAllowed checks that a token gives access to an upstream on every node.
+func (c *callers) assertAllowed(upstream, token string) {
 	c.t.Helper()
 	for _, n := range c.nodes {
-		if resp, body := c.try(n, upstream, token); resp.StatusCode != http.StatusOK || !strings.Contains(body, `"done"`) {
+		if resp, body := c.callTool(n, upstream, token); resp.StatusCode != http.StatusOK || !strings.Contains(body, `"done"`) {
 			c.t.Errorf("%s: call to %s = %d %s, want 200 with \"done\"", n.ID(), upstream, resp.StatusCode, body)
 		}
 	}
 }
 
-// closed checks that every node refuses a token with an RFC 6750 challenge and the reason, and that the upstream receives nothing.
-func (c *callers) closed(upstream, token, why string) {
+// assertTokenRefused checks that every node refuses a token with an RFC 6750 challenge and the reason,
+// and that the upstream receives nothing.
+func (c *callers) assertTokenRefused(upstream, token, why string) {
 	c.t.Helper()
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {
-		resp, body := c.try(n, upstream, token)
+		resp, body := c.callTool(n, upstream, token)
 		if challenge := resp.Header.Get("WWW-Authenticate"); resp.StatusCode != http.StatusUnauthorized ||
 			!strings.HasPrefix(challenge, `Bearer error="invalid_token", resource_metadata="`) ||
 			!strings.Contains(body, why) {
 			c.t.Errorf("%s answers a call of %s with %d, %s: %s; want %q", n.ID(), upstream, resp.StatusCode, challenge, body, why)
 		}
 	}
-	hold(c.t, "no refused call to reach the upstream", len(c.notes.got("")) == before)
+	assertThat(c.t, "no refused call to reach the upstream", len(c.notes.got("")) == before)
 }
 
 // post sends a form to one of the gateway's OAuth endpoints, and returns the response and its JSON.
@@ -197,11 +198,11 @@ func (c *callers) send(n *fixture, method, path, body string, header ...string) 
 	return resp, out
 }
 
-// ends revokes access through the admin API, as `sallyport revoke` does.
-func (c *callers) ends(kind, id string) {
+// revokeAccess revokes access through the admin API, as `sallyport revoke` does.
+func (c *callers) revokeAccess(kind, id string) {
 	c.t.Helper()
-	n := c.nodes[0].in(c.t)
-	n.wants(
+	n := c.nodes[0].forSubtest(c.t)
+	n.assertAdmin(
 		n.admin(http.MethodPost, "/v1/revocations", fmt.Sprintf(`{"kind":%q,"id":%q,"wait":true}`, kind, id)), http.StatusCreated, "committed",
 	)
 }
@@ -222,10 +223,10 @@ func (c *company) logout(changes map[string]any) map[string]any {
 	return all
 }
 
-// recorded returns the agent and the user in the audit record of the last allowed call.
-func (c *callers) recorded() string {
+// lastAuditedCaller returns the agent and the user in the audit record of the last allowed call.
+func (c *callers) lastAuditedCaller() string {
 	c.t.Helper()
-	uses := c.nodes[0].in(c.t).records(audit.Filter{Upstream: "notes", Kind: string(audit.KindUse)})
+	uses := c.nodes[0].forSubtest(c.t).records(audit.Filter{Upstream: "notes", Kind: string(audit.KindUse)})
 	if len(uses) == 0 {
 		c.t.Fatal("no call was recorded")
 	}
@@ -238,18 +239,18 @@ func (c *callers) recorded() string {
 	return strings.TrimSpace(last.Agent + " " + last.User)
 }
 
-// denied checks that the policies refuse a call with the given text.
-func (c *callers) denied(upstream, token, says string) {
+// assertDenied checks that the policies refuse a call with the given text.
+func (c *callers) assertDenied(upstream, token, says string) {
 	c.t.Helper()
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {
-		resp, body := c.try(n, upstream, token)
+		resp, body := c.callTool(n, upstream, token)
 		a := decode(c.t, body)
 		if resp.StatusCode != http.StatusOK || a.Error.Code != 1001 || !strings.Contains(a.text(), says) {
 			c.t.Errorf("%s answers a call of %s with %d %s, want %q", n.ID(), upstream, resp.StatusCode, body, says)
 		}
 	}
-	hold(c.t, "no denied call to reach the upstream", len(c.notes.got("")) == before)
+	assertThat(c.t, "no denied call to reach the upstream", len(c.notes.got("")) == before)
 }
 
 const provisioningToken = "provisioning-token-of-at-least-32-characters"
@@ -306,6 +307,6 @@ func (c *callers) ownToken(form map[string]string) string {
 	if resp.StatusCode != http.StatusOK || text == "" {
 		c.t.Fatalf("token response = %d %v, want 200 with a token", resp.StatusCode, got)
 	}
-	c.known()
+	c.waitForReplication()
 	return text
 }

@@ -23,7 +23,7 @@ func TestProviderTokensDetermineTheCallerAndItsAccess(t *testing.T) {
 		{"groups of the token", groupsInTokens},
 		{"provisioned groups", provisionedGroups},
 	} {
-		t.Run(part.name, func(t *testing.T) { part.test(c.in(t)) })
+		t.Run(part.name, func(t *testing.T) { part.test(c.forSubtest(t)) })
 	}
 }
 
@@ -49,68 +49,70 @@ func whoCalls(c *callers) {
 			"Editor",
 		},
 	} {
-		c.opens("notes", c.company.access("alice", test.claims))
-		if got := c.recorded(); got != test.want {
+		c.assertAllowed("notes", c.company.access("alice", test.claims))
+		if got := c.lastAuditedCaller(); got != test.want {
 			c.t.Errorf("%s calls as %q, want %q", test.what, got, test.want)
 		}
 	}
 	// A service has no user, so without an agent the policies have no principal.
-	c.closed("notes", c.company.access("some-app", map[string]any{"azp": "some-app"}), "spec.clients")
+	c.assertTokenRefused("notes", c.company.access("some-app", map[string]any{"azp": "some-app"}), "spec.clients")
 
 	// A provider can name the user and the agent in custom claims.
 	c.provider("corp", c.company, `,"claims":{"user":"oid","agent":"tool"}`)
-	c.opens("notes", c.company.access("pairwise", map[string]any{"oid": "o-1", "tool": "editor-app"}))
-	hold(c.t, "the call recorded as agent Editor for corp#o-1", c.recorded() == "Editor corp#o-1", c.recorded())
-	c.closed("notes", c.company.access("pairwise", nil), "does not identify a user")
+	c.assertAllowed("notes", c.company.access("pairwise", map[string]any{"oid": "o-1", "tool": "editor-app"}))
+	assertThat(c.t, "the call recorded as agent Editor for corp#o-1", c.lastAuditedCaller() == "Editor corp#o-1", c.lastAuditedCaller())
+	c.assertTokenRefused("notes", c.company.access("pairwise", nil), "does not identify a user")
 	c.provider("corp", c.company, "")
 }
 
 func agentAndUser(c *callers) {
 	c.apply("Agent", "agents/Idle", `{"clients":["idle-app"]}`) // this agent has no role
 	alice, idle := c.company.access("alice", nil), c.company.access("alice", map[string]any{"azp": "idle-app"})
-	c.opens("notes", alice)
-	c.denied("notes", idle, "agent Idle")
+	c.assertAllowed("notes", alice)
+	c.assertDenied("notes", idle, "agent Idle")
 	c.apply("Policy", "policies/no-mallory", `{"cedar":"forbid (principal == User::\"corp#mallory\", action, resource);"}`)
-	c.denied("notes", c.company.access("mallory", nil), "by policy no-mallory")
-	c.denied("notes", c.company.access("mallory", map[string]any{"azp": "editor-app"}), "by policy no-mallory")
-	c.opens("notes", c.company.access("alice", map[string]any{"azp": "editor-app"}))
+	c.assertDenied("notes", c.company.access("mallory", nil), "by policy no-mallory")
+	c.assertDenied("notes", c.company.access("mallory", map[string]any{"azp": "editor-app"}), "by policy no-mallory")
+	c.assertAllowed("notes", c.company.access("alice", map[string]any{"azp": "editor-app"}))
 	// A forbid applies to the built-in agent, although that agent needs no permit.
 	c.apply("Policy", "policies/no-strangers", `{"cedar":"forbid (principal == Agent::\"interactive\", action, resource);"}`)
-	c.denied("notes", alice, "the user is not allowed")
+	c.assertDenied("notes", alice, "the user is not allowed")
 	c.apply("Policy", "policies/no-strangers", `{"cedar":"forbid (principal == Agent::\"nobody\", action, resource);"}`)
-	c.opens("notes", alice)
+	c.assertAllowed("notes", alice)
 }
 
 func upstreamsForUsers(c *callers) {
 	c.apply("Upstream", "upstreams/personal", `{"url":"`+c.notes.URL+`/personal","actAsUser":true,"credential":{"grant":"none"}}`)
-	c.opens("personal", c.company.access("alice", nil))
-	c.opens("personal", c.token("corp#alice").Token)
-	c.denied("personal", c.company.access("editor-app", map[string]any{"azp": "editor-app"}), "act for a user")
-	c.denied("personal", c.nodes[0].token, "act for a user")
+	c.assertAllowed("personal", c.company.access("alice", nil))
+	c.assertAllowed("personal", c.token("corp#alice").Token)
+	c.assertDenied("personal", c.company.access("editor-app", map[string]any{"azp": "editor-app"}), "act for a user")
+	c.assertDenied("personal", c.nodes[0].token, "act for a user")
 }
 
 // sameSubjects checks that one provider's token cannot identify another provider's user with the same subject.
 func sameSubjects(c *callers) {
 	other := newCompany(c.t)
 	c.provider("partner", other, "")
-	c.opens("notes", other.access("alice", nil))
-	hold(c.t, "the call recorded as agent interactive for partner#alice", c.recorded() == "interactive partner#alice", c.recorded())
-	c.denied("notes", c.company.access("mallory", nil), "by policy no-mallory")
-	c.opens("notes", other.access("mallory", nil))
-	c.closed("notes", other.access("alice", map[string]any{"iss": c.company.Issuer()}), "its signature is wrong") // claims another issuer
-	c.ends("user", "partner#alice")
-	c.opens("notes", c.company.access("alice", nil))
-	c.closed("notes", other.access("alice", nil), "revoked")
+	c.assertAllowed("notes", other.access("alice", nil))
+	assertThat(c.t, "the call recorded as agent interactive for partner#alice",
+		c.lastAuditedCaller() == "interactive partner#alice", c.lastAuditedCaller())
+	c.assertDenied("notes", c.company.access("mallory", nil), "by policy no-mallory")
+	c.assertAllowed("notes", other.access("mallory", nil))
+	// The other provider's token claims to come from corp.
+	c.assertTokenRefused("notes", other.access("alice", map[string]any{"iss": c.company.Issuer()}), "its signature is wrong")
+	c.revokeAccess("user", "partner#alice")
+	c.assertAllowed("notes", c.company.access("alice", nil))
+	c.assertTokenRefused("notes", other.access("alice", nil), "revoked")
 }
 
 func groupsInTokens(c *callers) {
 	c.apply("Policy", "policies/users", `{"cedar":"permit (principal in Group::\"corp#staff\", action, resource);"}`)
 	c.provider("corp", c.company, `,"claims":{"groups":"groups"}`)
 	groups := func(changes map[string]any) string { return c.company.access("alice", changes) }
-	c.opens("notes", groups(map[string]any{"groups": []string{"all", "staff"}}))
-	c.opens("notes", groups(map[string]any{"groups": "staff"}))
-	c.denied("notes", groups(map[string]any{"groups": []string{}}), "no policy permits")
-	c.denied("notes", groups(map[string]any{"groups": []string{"Staff", "corp#staff", "staff "}}), "no policy permits")
+	c.assertAllowed("notes", groups(map[string]any{"groups": []string{"all", "staff"}}))
+	c.assertAllowed("notes", groups(map[string]any{"groups": "staff"}))
+	c.assertDenied("notes", groups(map[string]any{"groups": []string{}}), "no policy permits")
+	c.assertDenied("notes", groups(map[string]any{"groups": []string{"Staff", "corp#staff", "staff "}}), "no policy permits")
 	const tooMany = "more groups than the identity provider puts into a token"
 	overage := map[string]any{
 		"_claim_names":   map[string]string{"groups": "src1"},
@@ -127,15 +129,15 @@ func groupsInTokens(c *callers) {
 		{map[string]any{"groups": map[string]any{"staff": true}}, "not a list of names"},
 		{map[string]any{"groups": []any{"staff", 7}}, "not a list of names"},
 	} {
-		c.denied("notes", groups(test.claims), test.says)
+		c.assertDenied("notes", groups(test.claims), test.says)
 	}
 	// A forbid for a group also denies a user whose groups are unknown.
 	c.apply(
 		"Policy", "policies/users",
 		`{"cedar":"permit (principal is User, action, resource);\nforbid (principal in Group::\"corp#leaving\", action, resource);"}`,
 	)
-	c.denied("notes", groups(overage), tooMany)
-	c.opens("notes", groups(map[string]any{"groups": []string{"staff"}}))
+	c.assertDenied("notes", groups(overage), tooMany)
+	c.assertAllowed("notes", groups(map[string]any{"groups": []string{"staff"}}))
 	c.apply("Policy", "policies/users", `{"cedar":"permit (principal in Group::\"corp#staff\", action, resource);"}`)
 }
 
@@ -144,35 +146,35 @@ func provisionedGroups(c *callers) {
 	c.provider("corp", c.company, `,"claims":{"groups":"groups"},"provisioning":{"token":"`+provisioningToken+`"}`)
 	// Provisioned groups take precedence over the token's claim.
 	alice := c.company.access("alice", map[string]any{"groups": []string{"staff"}})
-	c.opens("notes", alice)
+	c.assertAllowed("notes", alice)
 	group := c.scim(n, http.MethodPost, "/Groups", `{"displayName":"staff","members":[]}`)
-	c.denied("notes", alice, "has not provisioned this user")
+	c.assertDenied("notes", alice, "has not provisioned this user")
 	user := c.scim(n, http.MethodPost, "/Users", `{"userName":"alice@corp.example","externalId":"alice","active":true}`)
-	c.denied("notes", alice, "no policy permits")
+	c.assertDenied("notes", alice, "no policy permits")
 	patch := func(operation string) {
 		c.scim(n, http.MethodPatch, "/Groups/"+group, `{"Operations":[`+operation+`]}`)
 	}
 	for range 3 { // each change applies to the next call with the same token
 		patch(fmt.Sprintf(`{"op":"add","path":"members","value":[{"value":%q}]}`, user))
-		c.opens("notes", alice)
+		c.assertAllowed("notes", alice)
 		patch(`{"op":"remove","path":"members[value eq \"` + user + `\"]"}`)
-		c.denied("notes", alice, "no policy permits")
+		c.assertDenied("notes", alice, "no policy permits")
 	}
 	patch(fmt.Sprintf(`{"op":"Add","path":"members","value":[{"value":%q}]}`, user))
-	c.opens("notes", alice)
+	c.assertAllowed("notes", alice)
 	patch(`{"op":"replace","value":{"displayName":"former staff"}}`)
-	c.denied("notes", alice, "no policy permits")
+	c.assertDenied("notes", alice, "no policy permits")
 	c.scim(n, http.MethodDelete, "/Groups/"+group, "")
-	c.denied("notes", alice, "no policy permits")
+	c.assertDenied("notes", alice, "no policy permits")
 
 	// Responses follow the SCIM protocol, and a token that was issued for another purpose is refused.
 	resp, got := c.send(n, http.MethodGet, "/idp/corp/scim/v2/Users/"+user, "", "Authorization", "Bearer "+n.token)
-	hold(c.t, "401 for a SCIM request with a gateway token", resp.StatusCode == http.StatusUnauthorized, resp.StatusCode, got)
+	assertThat(c.t, "401 for a SCIM request with a gateway token", resp.StatusCode == http.StatusUnauthorized, resp.StatusCode, got)
 	resp, got = c.send(
 		n, http.MethodGet, "/idp/corp/scim/v2/Users?filter=userName%20eq%20%22alice@corp.example%22", "", "Authorization",
 		"Bearer "+provisioningToken,
 	)
 	text, err := json.Marshal(got)
-	hold(c.t, "200 and the user in the SCIM list",
+	assertThat(c.t, "200 and the user in the SCIM list",
 		err == nil && resp.StatusCode == http.StatusOK && strings.Contains(string(text), user), string(text), err)
 }

@@ -22,8 +22,8 @@ func (c *callers) newPlatform(name string) *platform {
 	c.t.Helper()
 	c.apply("Agent", "agents/"+name, `{"roles":["r"],"clients":["`+name+`-app"]}`)
 	p := &platform{c: c, name: name}
-	p.id, p.token = c.nodes[0].in(c.t).issue(name)
-	c.known()
+	p.id, p.token = c.nodes[0].forSubtest(c.t).issue(name)
+	c.waitForReplication()
 	return p
 }
 
@@ -40,7 +40,7 @@ func (p *platform) ask(n *fixture, problem string, form map[string]string) (acce
 	if failed != problem || (problem == "") != (resp.StatusCode == http.StatusOK && access != "") {
 		p.c.t.Errorf("%s answers %s with %d %v, want %q", n.ID(), p.name, resp.StatusCode, got, problem)
 	}
-	p.c.known()
+	p.c.waitForReplication()
 	return access
 }
 
@@ -118,7 +118,7 @@ func (a *app) answer() url.Values {
 // code has a user approve the app, and returns its authorization code.
 func (a *app) code(b *browser) string {
 	a.c.t.Helper()
-	b.shows(b.press(b.open(a.address(nil)), "approve"), http.StatusOK, "you can close this page")
+	b.assertPage(b.press(b.open(a.address(nil)), "approve"), http.StatusOK, "you can close this page")
 	got := a.answer()
 	if got.Get("code") == "" || got.Get("state") != "a state" || got.Get("iss") != publicAddress {
 		a.c.t.Fatalf("the app's callback received %v, want a code, state and iss", got)

@@ -32,9 +32,9 @@ func TestInvalidTokensNeverReachTheUpstream(t *testing.T) {
 		{"unknown keys", unknownKeys},
 		{"keys that cannot be had", keysOutOfReach},
 	} {
-		t.Run(part.name, func(t *testing.T) { part.test(c.in(t)) })
+		t.Run(part.name, func(t *testing.T) { part.test(c.forSubtest(t)) })
 	}
-	c.opens("notes", c.company.access("alice", nil))
+	c.assertAllowed("notes", c.company.access("alice", nil))
 }
 
 func wrongClaims(c *callers) {
@@ -54,14 +54,14 @@ func wrongClaims(c *callers) {
 		},
 	} {
 		for _, change := range changes {
-			c.closed("notes", c.company.access("alice", change), why)
+			c.assertTokenRefused("notes", c.company.access("alice", change), why)
 		}
 	}
 	// An expired token is refused, although a slightly slow clock would accept it.
-	c.closed("notes", c.company.access("alice", map[string]any{"exp": now.Add(-time.Second).Unix()}), "the token has expired")
+	c.assertTokenRefused("notes", c.company.access("alice", map[string]any{"exp": now.Add(-time.Second).Unix()}), "the token has expired")
 	twice := `{"iss":"` + c.company.Issuer() + `","sub":"mallory","sub":"alice","aud":"` + publicAddress + `","iat":1,"exp":99999999999}`
-	c.closed("notes", c.company.Key.Sign(nil, twice), "the token is not valid")
-	c.closed("notes", c.company.access("alice", map[string]any{"padding": strings.Repeat("x", 16<<10)}), "the token is not valid")
+	c.assertTokenRefused("notes", c.company.Key.Sign(nil, twice), "the token is not valid")
+	c.assertTokenRefused("notes", c.company.access("alice", map[string]any{"padding": strings.Repeat("x", 16<<10)}), "the token is not valid")
 }
 
 // encoded returns one part of an unsigned JWT.
@@ -79,8 +79,8 @@ func wrongSignatures(c *callers) {
 	parts := strings.Split(good, ".")
 	for _, alg := range []string{"none", "None", "NONE", ""} {
 		header := encoded(c.t, map[string]string{"alg": alg, "typ": "at+jwt", "kid": c.company.Key.ID})
-		c.closed("notes", header+"."+parts[1]+".", "not a JWS with a public-key signature")
-		c.closed("notes", header+"."+parts[1]+"."+parts[2], "not a JWS with a public-key signature")
+		c.assertTokenRefused("notes", header+"."+parts[1]+".", "not a JWS with a public-key signature")
+		c.assertTokenRefused("notes", header+"."+parts[1]+"."+parts[2], "not a JWS with a public-key signature")
 	}
 	// A public key must not work as an HMAC secret.
 	public := c.company.Key.Public()
@@ -94,29 +94,29 @@ func wrongSignatures(c *callers) {
 	}
 	for _, secret := range [][]byte{der, jwk, pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der})} {
 		confused := oauthtest.Key{ID: c.company.Key.ID, Algorithm: jose.HS256, Private: secret}
-		c.closed("notes", confused.Sign(nil, c.company.claims("alice", nil)), "not a JWS with a public-key signature")
+		c.assertTokenRefused("notes", confused.Sign(nil, c.company.claims("alice", nil)), "not a JWS with a public-key signature")
 	}
 	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
 		c.t.Fatal(err)
 	}
 	own := oauthtest.Key{ID: c.company.Key.ID, Algorithm: jose.ES256, Private: private}
-	c.closed("notes", own.Sign(nil, c.company.claims("alice", nil)), "its signature is wrong")
-	c.closed(
+	c.assertTokenRefused("notes", own.Sign(nil, c.company.claims("alice", nil)), "its signature is wrong")
+	c.assertTokenRefused(
 		"notes", own.Sign(map[string]any{"jwk": own.Public(), "jku": "https://evil.example/keys"}, c.company.claims("alice", nil)),
 		"its signature is wrong",
 	)
-	c.closed("notes", c.company.Key.Sign(map[string]any{"b64": true}, c.company.claims("alice", nil)), "unsupported parameter b64")
+	c.assertTokenRefused("notes", c.company.Key.Sign(map[string]any{"b64": true}, c.company.claims("alice", nil)), "unsupported parameter b64")
 
 	// A token is refused if its signature comes from another token, or if the identity provider has signed the claims of a gateway token.
 	other := strings.Split(c.company.access("bob", nil), ".")
-	c.closed("notes", parts[0]+"."+other[1]+"."+parts[2], "its signature is wrong")
-	c.closed("notes", good[:len(good)-4]+"AAAA", "its signature is wrong")
-	c.closed(
+	c.assertTokenRefused("notes", parts[0]+"."+other[1]+"."+parts[2], "its signature is wrong")
+	c.assertTokenRefused("notes", good[:len(good)-4]+"AAAA", "its signature is wrong")
+	c.assertTokenRefused(
 		"notes", c.company.access("alice", map[string]any{"iss": publicAddress, "sallyport": map[string]any{"agent": "A"}}),
 		"the signing key is unknown",
 	)
-	c.opens("notes", good)
+	c.assertAllowed("notes", good)
 }
 
 // otherTokens checks that tokens of other types give no access, even with a valid signature, issuer and audience.
@@ -145,7 +145,7 @@ func otherTokens(c *callers) {
 		maps.Copy(changes, test.claims)
 		changes["aud"] = publicAddress
 		token := c.company.Sign(test.typ, c.company.claims("alice", changes))
-		c.t.Run(name, func(t *testing.T) { c.in(t).closed("notes", token, test.why) })
+		c.t.Run(name, func(t *testing.T) { c.forSubtest(t).assertTokenRefused("notes", token, test.why) })
 	}
 }
 
@@ -155,22 +155,22 @@ func unknownKeys(c *callers) {
 	c.provider("fresh", fresh, "")
 	unknown := oauthtest.Key{ID: "unknown", Algorithm: jose.ES256, Private: fresh.Key.Private}
 	for range 5 {
-		c.closed("notes", unknown.Sign(nil, fresh.claims("alice", nil)), "does not have the key that it names")
-		hold(c.t, "1 fetch of the keys beside the one ahead of tokens", fresh.Requests(oauthtest.Keys) <= 2,
+		c.assertTokenRefused("notes", unknown.Sign(nil, fresh.claims("alice", nil)), "does not have the key that it names")
+		assertThat(c.t, "1 fetch of the keys beside the one ahead of tokens", fresh.Requests(oauthtest.Keys) <= 2,
 			fresh.Requests(oauthtest.Keys))
 	}
 	before, began := len(c.notes.got("")), time.Now()
 	for range 50 {
 		unknown.ID = rand.Text()
-		resp, body := c.try(c.nodes[0], "notes", unknown.Sign(nil, fresh.claims("alice", nil)))
+		resp, body := c.callTool(c.nodes[0], "notes", unknown.Sign(nil, fresh.claims("alice", nil)))
 		// The provider may have published the key since the last fetch, so the token is not yet known to be invalid.
 		unsure := resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != ""
-		hold(c.t, "401 for a token with an unknown key", unsure || resp.StatusCode == http.StatusUnauthorized, resp.StatusCode, body)
+		assertThat(c.t, "401 for a token with an unknown key", unsure || resp.StatusCode == http.StatusUnauthorized, resp.StatusCode, body)
 	}
 	most := 5 + int(time.Since(began)/(20*time.Second)) // allows for a periodic fetch and for one prefetch
-	hold(c.t, "the fetches of keys to be rate-limited", fresh.Requests(oauthtest.Keys) <= most, fresh.Requests(oauthtest.Keys))
-	hold(c.t, "no call with an unknown key to reach the upstream", len(c.notes.got("")) == before)
-	c.opens("notes", fresh.access("alice", nil))
+	assertThat(c.t, "the fetches of keys to be rate-limited", fresh.Requests(oauthtest.Keys) <= most, fresh.Requests(oauthtest.Keys))
+	assertThat(c.t, "no call with an unknown key to reach the upstream", len(c.notes.got("")) == before)
+	c.assertAllowed("notes", fresh.access("alice", nil))
 }
 
 func keysOutOfReach(c *callers) {
@@ -179,21 +179,21 @@ func keysOutOfReach(c *callers) {
 	never.Put(oauthtest.Keys, down)
 	c.provider("known", known, "")
 	c.provider("never", never, "")
-	c.opens("notes", known.access("alice", nil))
+	c.assertAllowed("notes", known.access("alice", nil))
 	known.Put(oauthtest.Keys, down)
 	known.Put(oauthtest.OpenID, down)
 	began := time.Now()
 	for range 5 {
-		c.opens("notes", known.access("alice", nil))
+		c.assertAllowed("notes", known.access("alice", nil))
 		before := len(c.notes.got(""))
-		resp, body := c.try(c.nodes[0], "notes", never.access("alice", nil))
-		hold(
+		resp, body := c.callTool(c.nodes[0], "notes", never.access("alice", nil))
+		assertThat(
 			c.t, "503 with Retry-After, and no upstream call, while the keys are unreachable",
 			resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != "" && len(c.notes.got("")) == before,
 			resp.StatusCode, body,
 		)
 	}
-	hold(
+	assertThat(
 		c.t, "at most one fetch for tokens in 10 seconds", never.Requests(oauthtest.Keys) <= 2+int(time.Since(began)/(10*time.Second)),
 		never.Requests(oauthtest.Keys),
 	)

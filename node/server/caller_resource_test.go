@@ -12,9 +12,10 @@ import (
 // There is one subtest for each MUST in the MCP specification (basic/authorization).
 func TestNodeMeetsTheResourceServerRequirements(t *testing.T) {
 	t.Parallel()
-	f := inRegion(t, "a", "eu")
+	f := launchInRegion(t, "a", "eu")
 	edge := f.join("e", raftfsm.RoleEdge, "eu")
-	if !t.Run("without an identity provider there is no authorization server to tell of", func(t *testing.T) { nobodyCanSignIn(t, f.in(t)) }) {
+	if !t.Run("without an identity provider there is no authorization server to tell of",
+		func(t *testing.T) { nobodyCanSignIn(t, f.forSubtest(t)) }) {
 		return
 	}
 	c := newCallers(t, f, edge)
@@ -33,7 +34,7 @@ func TestNodeMeetsTheResourceServerRequirements(t *testing.T) {
 		{"malformed authorization requests are answered with 400", malformedRequests},
 		{"names that do not lead here are refused", forgedHosts},
 	} {
-		t.Run(part.name, func(t *testing.T) { part.test(c.in(t)) })
+		t.Run(part.name, func(t *testing.T) { part.test(c.forSubtest(t)) })
 	}
 }
 
@@ -44,10 +45,10 @@ func nobodyCanSignIn(t *testing.T, f *fixture) {
 		r := f.request(http.MethodGet, "", "", "Authorization", "")
 		r.URL.Path = "/.well-known/oauth-protected-resource" + path
 		resp, body := f.do(rt, r)
-		hold(t, "404 for "+path, resp.StatusCode == http.StatusNotFound, resp.StatusCode, body)
+		assertThat(t, "404 for "+path, resp.StatusCode == http.StatusNotFound, resp.StatusCode, body)
 	}
 	resp, _ := f.do(rt, f.modern("early", "1", "t", "{}", "Authorization", ""))
-	hold(
+	assertThat(
 		t, "401 with a plain Bearer challenge",
 		resp.StatusCode == http.StatusUnauthorized && resp.Header.Get("WWW-Authenticate") == "Bearer", resp.StatusCode,
 		resp.Header,
@@ -58,7 +59,7 @@ func metadataOfResources(c *callers) {
 	for _, n := range c.nodes {
 		for _, path := range []string{"", "/mcp", "/mcp/notes", "/mcp/notes/", "/mcp/other"} {
 			other := c.nodes[len(c.nodes)-1].URL()
-			hold(
+			assertThat(
 				c.t, "metadata for the node's own URL", c.metadata(n, other+"/.well-known/oauth-protected-resource"+path)["resource"] == other+path,
 			)
 			m := c.metadata(n, publicAddress+"/.well-known/oauth-protected-resource"+path)
@@ -68,17 +69,17 @@ func metadataOfResources(c *callers) {
 				c.t.Errorf("%s: metadata of %q = %v, want that resource, the gateway as issuer and no offline_access", n.ID(), path, m)
 			}
 			resp, _ := c.send(n, http.MethodOptions, "/.well-known/oauth-protected-resource"+path, "", "Origin", "https://tool.example")
-			hold(
+			assertThat(
 				c.t, "204 that allows any origin for the preflight of "+path,
 				resp.StatusCode == http.StatusNoContent && resp.Header.Get("Access-Control-Allow-Origin") == "*",
 				resp.StatusCode, resp.Header,
 			)
 		}
 		resp, _ := c.send(n, http.MethodGet, "/.well-known/oauth-protected-resource/mcp/nothing", "")
-		hold(c.t, "404 for the metadata of an unknown upstream", resp.StatusCode == http.StatusNotFound, resp.StatusCode)
+		assertThat(c.t, "404 for the metadata of an unknown upstream", resp.StatusCode == http.StatusNotFound, resp.StatusCode)
 		// The authorization server that the resource metadata names publishes its own metadata, with the same issuer.
 		resp, m := c.send(n, http.MethodGet, "/.well-known/oauth-authorization-server", "")
-		hold(c.t, "200 with the public URL as the issuer", resp.StatusCode == http.StatusOK && m["issuer"] == publicAddress, m["issuer"])
+		assertThat(c.t, "200 with the public URL as the issuer", resp.StatusCode == http.StatusOK && m["issuer"] == publicAddress, m["issuer"])
 	}
 }
 
@@ -96,20 +97,21 @@ func challengesNameTheMetadata(c *callers) {
 					n.modern(upstream, "1", "t", "{}", "Authorization", authorization),
 					n.request(http.MethodGet, upstream, "", "Authorization", authorization),
 				} {
-					resp, body := n.in(c.t).do(c.rt, r)
+					resp, body := n.forSubtest(c.t).do(c.rt, r)
 					if got := resp.Header.Get("WWW-Authenticate"); resp.StatusCode != http.StatusUnauthorized || got != "Bearer "+problem+want {
 						c.t.Errorf("%s with Authorization %q = %d with challenge %s, want 401 with %s: %s",
 							n.ID(), authorization, resp.StatusCode, got, "Bearer "+problem+want, body)
 					}
 				}
 			}
-			hold(c.t, "the challenge to lead to the metadata of the requested upstream", c.metadata(n, at)["resource"] == n.URL()+"/mcp/"+upstream)
+			assertThat(c.t, "the challenge to lead to the metadata of the requested upstream",
+				c.metadata(n, at)["resource"] == n.URL()+"/mcp/"+upstream)
 		}
 		// A path cannot inject parameters into the challenge.
 		r := n.modern("notes", "1", "t", "{}", "Authorization", "")
 		r.URL.Path = `/mcp/a", error="x`
-		resp, _ := n.in(c.t).do(c.rt, r)
-		hold(c.t, "no quotes from the path in the challenge", strings.Count(resp.Header.Get("WWW-Authenticate"), `"`) == 4, resp.Header)
+		resp, _ := n.forSubtest(c.t).do(c.rt, r)
+		assertThat(c.t, "no quotes from the path in the challenge", strings.Count(resp.Header.Get("WWW-Authenticate"), `"`) == 4, resp.Header)
 	}
 }
 
@@ -117,20 +119,20 @@ func insufficientScopes(c *callers) {
 	token := c.ownToken(map[string]string{"scope": "mcp:prompts mcp:resources"})
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {
-		resp, body := c.try(n, "notes", token)
+		resp, body := c.callTool(n, "notes", token)
 		want := fmt.Sprintf(`Bearer error="insufficient_scope", resource_metadata="%s/.well-known/oauth-protected-resource/mcp/notes", `+
 			`scope="mcp:prompts mcp:resources mcp:tools"`, n.URL())
 		if got := resp.Header.Get("WWW-Authenticate"); resp.StatusCode != http.StatusForbidden || got != want {
 			c.t.Errorf("%s: response = %d with challenge %s, want 403 with %s: %s", n.ID(), resp.StatusCode, got, want, body)
 		}
 	}
-	hold(c.t, "no call without its scope to reach the upstream", len(c.notes.got("")) == before)
+	assertThat(c.t, "no call without its scope to reach the upstream", len(c.notes.got("")) == before)
 	for _, n := range c.nodes {
-		resp, body := n.in(c.t).do(c.rt, n.message("notes", "1", "prompts/get", `"name":"p"`, "Authorization", "Bearer "+token))
-		hold(c.t, "a call within its scopes to succeed",
+		resp, body := n.forSubtest(c.t).do(c.rt, n.message("notes", "1", "prompts/get", `"name":"p"`, "Authorization", "Bearer "+token))
+		assertThat(c.t, "a call within its scopes to succeed",
 			resp.StatusCode == http.StatusOK && strings.Contains(body, `"done"`), resp.StatusCode, body)
 	}
-	c.opens("notes", c.ownToken(map[string]string{"scope": "mcp:tools"}))
+	c.assertAllowed("notes", c.ownToken(map[string]string{"scope": "mcp:tools"}))
 }
 
 func audiencesAreHeldTo(c *callers) {
@@ -139,20 +141,20 @@ func audiencesAreHeldTo(c *callers) {
 		"of the identity provider": func(resource string) string { return c.company.access("alice", map[string]any{"aud": resource}) },
 	} {
 		c.t.Run(name, func(t *testing.T) {
-			c := c.in(t)
+			c := c.forSubtest(t)
 			all, notes := token(publicAddress), token(publicAddress+"/mcp/notes")
 			for _, upstream := range []string{"notes", "other"} {
-				c.opens(upstream, all)
+				c.assertAllowed(upstream, all)
 			}
-			c.opens("notes", notes)
-			c.closed("other", notes, "it is for another resource than "+publicAddress+"/mcp/other")
-			c.opens("notes", notes) // the refusal at another upstream leaves the token valid
+			c.assertAllowed("notes", notes)
+			c.assertTokenRefused("other", notes, "it is for another resource than "+publicAddress+"/mcp/other")
+			c.assertAllowed("notes", notes) // the refusal at another upstream leaves the token valid
 		})
 	}
 	for _, n := range c.nodes { // a client may use a node's own address instead of the public URL
 		notes := c.ownToken(map[string]string{"resource": n.URL() + "/mcp/notes"})
-		c.opens("notes", notes)
-		c.closed("other", notes, "it is for another resource than "+publicAddress+"/mcp/other")
+		c.assertAllowed("notes", notes)
+		c.assertTokenRefused("other", notes, "it is for another resource than "+publicAddress+"/mcp/other")
 	}
 	for _, audience := range []any{
 		"https://elsewhere.example", publicAddress + ".evil.example", publicAddress + "/mcp/notes/", publicAddress + "/mcp/note",
@@ -161,10 +163,10 @@ func audiencesAreHeldTo(c *callers) {
 		[]string{"https://elsewhere.example", "sallyport"},
 		nil,
 	} {
-		c.closed("notes", c.company.access("alice", map[string]any{"aud": audience}), "the token is not valid")
+		c.assertTokenRefused("notes", c.company.access("alice", map[string]any{"aud": audience}), "the token is not valid")
 	}
-	c.opens("notes", c.company.access("alice", map[string]any{"aud": []string{"https://elsewhere.example", publicAddress}}))
-	c.opens("notes", c.company.access("alice", map[string]any{"aud": publicAddress + "/mcp"})) // /mcp covers all upstreams
+	c.assertAllowed("notes", c.company.access("alice", map[string]any{"aud": []string{"https://elsewhere.example", publicAddress}}))
+	c.assertAllowed("notes", c.company.access("alice", map[string]any{"aud": publicAddress + "/mcp"})) // /mcp covers all upstreams
 }
 
 func tokensComeInTheHeader(c *callers) {
@@ -180,14 +182,14 @@ func tokensComeInTheHeader(c *callers) {
 		} {
 			r := n.modern("notes", "1", "t", "{}", "Authorization", "")
 			change(r)
-			resp, body := n.in(c.t).do(c.rt, r)
-			hold(
+			resp, body := n.forSubtest(c.t).do(c.rt, r)
+			assertThat(
 				c.t, "401 from "+n.ID()+" for a token in "+what,
 				resp.StatusCode == http.StatusUnauthorized && !strings.Contains(resp.Header.Get("WWW-Authenticate"), "error="), resp.StatusCode, body,
 			)
 		}
 	}
-	hold(c.t, "no call without a token to reach the upstream", len(c.notes.got("")) == before)
+	assertThat(c.t, "no call without a token to reach the upstream", len(c.notes.got("")) == before)
 }
 
 func tokensStayHere(c *callers) {
@@ -199,21 +201,21 @@ func tokensStayHere(c *callers) {
 		for _, n := range c.nodes {
 			r := n.modern("notes", "1", "t", "{}", "Authorization", "Bearer "+token, "X-Forwarded-Authorization", token, "Cookie", "t="+token)
 			r.URL.RawQuery = "access_token=" + token // a token in the query must not reach the upstream
-			resp, body := n.in(c.t).do(c.rt, r)
-			hold(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, body)
+			resp, body := n.forSubtest(c.t).do(c.rt, r)
+			assertThat(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, body)
 		}
 	}
 	seen := c.notes.got("")[before:]
-	hold(c.t, "one upstream request per token and node", len(seen) == len(tokens)*len(c.nodes), len(seen))
+	assertThat(c.t, "one upstream request per token and node", len(seen) == len(tokens)*len(c.nodes), len(seen))
 	for _, s := range seen {
 		if what, how, found := tokens.find([]byte(fmt.Sprint(s.Header, s.RequestURI, s.Body))); found {
 			c.t.Errorf("%s leaked to the upstream (%s)", what, how)
 		}
-		hold(c.t, "no Authorization header at the upstream", s.Header.Get("Authorization") == "", s.Header)
+		assertThat(c.t, "no Authorization header at the upstream", s.Header.Get("Authorization") == "", s.Header)
 	}
 	for _, n := range c.nodes {
 		what, how, found := tokens.find([]byte(n.logs.String()))
-		hold(c.t, "no token in the log of "+n.ID(), !found, what, how)
+		assertThat(c.t, "no token in the log of "+n.ID(), !found, what, how)
 	}
 }
 
@@ -221,7 +223,7 @@ func malformedRequests(c *callers) {
 	for _, n := range c.nodes {
 		for _, query := range []string{"", "client_id=a&client_id=b", "response_type=code", "%zz"} {
 			resp, _ := c.send(n, http.MethodGet, "/oauth/authorize?"+query, "")
-			hold(c.t, "400 without a redirect for the authorization request "+query,
+			assertThat(c.t, "400 without a redirect for the authorization request "+query,
 				resp.StatusCode == http.StatusBadRequest && resp.Header.Get("Location") == "", resp.StatusCode)
 		}
 		for form, code := range map[string]string{
@@ -230,7 +232,7 @@ func malformedRequests(c *callers) {
 			"grant_type=authorization_code":                               "invalid_client",
 		} {
 			resp, got := c.send(n, http.MethodPost, "/oauth/token", form, "Content-Type", "application/x-www-form-urlencoded")
-			hold(c.t, "400 with "+code+" for the token request "+form,
+			assertThat(c.t, "400 with "+code+" for the token request "+form,
 				resp.StatusCode == http.StatusBadRequest && got["error"] == code, resp.StatusCode, got)
 		}
 	}
@@ -241,17 +243,17 @@ func forgedHosts(c *callers) {
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {
 		for _, host := range []string{"evil.example", "gateway.example.evil.example", "localhost.evil.example"} {
-			resp, body := n.in(c.t).do(c.rt, n.modern("notes", "1", "t", "{}", "Authorization", "Bearer "+token, "Host", host))
-			hold(c.t, "421 for the host "+host, resp.StatusCode == http.StatusMisdirectedRequest, resp.StatusCode, body)
+			resp, body := n.forSubtest(c.t).do(c.rt, n.modern("notes", "1", "t", "{}", "Authorization", "Bearer "+token, "Host", host))
+			assertThat(c.t, "421 for the host "+host, resp.StatusCode == http.StatusMisdirectedRequest, resp.StatusCode, body)
 			// The metadata does not depend on the host name in the request.
 			for _, path := range []string{"/.well-known/oauth-protected-resource/mcp/notes", "/.well-known/oauth-authorization-server"} {
 				r := n.request(http.MethodGet, "", "", "Host", host)
 				r.URL.Path = path
-				_, body := n.in(c.t).do(c.rt, r)
-				hold(c.t, path+" to name the public URL and not the forged host",
+				_, body := n.forSubtest(c.t).do(c.rt, r)
+				assertThat(c.t, path+" to name the public URL and not the forged host",
 					strings.Contains(body, publicAddress) && !strings.Contains(body, "evil"), body)
 			}
 		}
 	}
-	hold(c.t, "no call with a forged host to reach the upstream", len(c.notes.got("")) == before)
+	assertThat(c.t, "no call with a forged host to reach the upstream", len(c.notes.got("")) == before)
 }

@@ -13,7 +13,7 @@ import (
 
 func TestMCPClientSignsInAcrossNodes(t *testing.T) {
 	t.Parallel()
-	lead := inRegion(t, "a", "eu")
+	lead := launchInRegion(t, "a", "eu")
 	edge := lead.join("e", raftfsm.RoleEdge, "eu")
 	c := newCallers(t, lead, edge)
 	for _, part := range []struct {
@@ -32,7 +32,7 @@ func TestMCPClientSignsInAcrossNodes(t *testing.T) {
 		{"other browsers", otherBrowsers},
 		{"open redirects", openRedirects},
 	} {
-		t.Run(part.name, func(t *testing.T) { part.test(c.in(t)) })
+		t.Run(part.name, func(t *testing.T) { part.test(c.forSubtest(t)) })
 	}
 }
 
@@ -46,14 +46,14 @@ func TestClientsKeepRefreshingWhileTheProviderIsDown(t *testing.T) {
 	for range 2 {
 		var access string
 		access, refresh = a.renew(f, "", refresh)
-		c.opens("notes", access)
+		c.assertAllowed("notes", access)
 	}
 }
 
 func wholeWay(c *callers) {
 	lead, edge := c.nodes[0], c.nodes[1]
 	// The app starts discovery knowing only the MCP URL that refused its request.
-	resp, _ := edge.in(c.t).do(c.rt, edge.modern("notes", "1", "t", "{}", "Authorization", ""))
+	resp, _ := edge.forSubtest(c.t).do(c.rt, edge.modern("notes", "1", "t", "{}", "Authorization", ""))
 	_, at, _ := strings.Cut(resp.Header.Get("WWW-Authenticate"), `resource_metadata="`)
 	at, _, _ = strings.Cut(at, `"`)
 	server := c.metadata(edge, at)["authorization_servers"].([]any)[0].(string)
@@ -62,32 +62,33 @@ func wholeWay(c *callers) {
 		"registration_endpoint": "/oauth/register", "authorization_endpoint": "/oauth/authorize", "token_endpoint": "/oauth/token",
 		"revocation_endpoint": "/oauth/revoke",
 	} {
-		hold(c.t, "the metadata field "+name+" to be the public URL plus "+path, m[name] == publicAddress+path, m[name])
+		assertThat(c.t, "the metadata field "+name+" to be the public URL plus "+path, m[name] == publicAddress+path, m[name])
 	}
 	a := c.newApp(edge)
 	b := c.browse()
 	consent := b.open(a.address(nil)) // redirects through the identity provider, where alice is signed in
 	for _, says := range []string{"<strong>An app</strong>", "An unverified app", "Alice at", "<strong>notes</strong>", "Call tools"} {
-		b.shows(consent, http.StatusOK, says)
+		b.assertPage(consent, http.StatusOK, says)
 	}
-	hold(c.t, "no approval before the user consents", a.answer() == nil)
-	b.shows(b.press(consent, "approve"), http.StatusOK, "you can close this page")
+	assertThat(c.t, "no approval before the user consents", a.answer() == nil)
+	b.assertPage(b.press(consent, "approve"), http.StatusOK, "you can close this page")
 	access, refresh := a.redeem(edge, "", a.answer().Get("code"), nil)
-	c.known()
-	c.opens("notes", access)
-	hold(c.t, "the call recorded as agent interactive for corp#alice", c.recorded() == "interactive corp#alice", c.recorded())
-	named := c.nodes[0].in(c.t).admin(http.MethodGet, "/v1/audit?upstream=notes&kind=use", "").body
-	hold(c.t, "the search to name the user and the app", strings.Contains(named, `"caller":"Alice, in An app (unverified)"`), named)
+	c.waitForReplication()
+	c.assertAllowed("notes", access)
+	assertThat(c.t, "the call recorded as agent interactive for corp#alice",
+		c.lastAuditedCaller() == "interactive corp#alice", c.lastAuditedCaller())
+	named := c.nodes[0].forSubtest(c.t).admin(http.MethodGet, "/v1/audit?upstream=notes&kind=use", "").body
+	assertThat(c.t, "the search to name the user and the app", strings.Contains(named, `"caller":"Alice, in An app (unverified)"`), named)
 	for range 3 {
 		next, again := a.renew(edge, "", refresh)
-		hold(c.t, "new access and refresh tokens from a refresh", next != access && again != refresh && again != "")
-		c.known()
-		c.opens("notes", next)
+		assertThat(c.t, "new access and refresh tokens from a refresh", next != access && again != refresh && again != "")
+		c.waitForReplication()
+		c.assertAllowed("notes", next)
 		access, refresh = next, again
 	}
 	resp, got := c.post(edge, "/oauth/revoke", url.Values{"client_id": {a.id}, "token": {refresh}})
-	hold(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, got)
-	c.closed("notes", access, "revoked") // the revocation applies immediately on all nodes
+	assertThat(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, got)
+	c.assertTokenRefused("notes", access, "revoked") // the revocation applies immediately on all nodes
 	a.renew(lead, "invalid_grant", refresh)
 }
 
@@ -95,13 +96,13 @@ func appsOfAgents(c *callers) {
 	a := c.newApp(c.nodes[1])
 	c.apply("Agent", "agents/Editor", fmt.Sprintf(`{"roles":["r"],"clients":[%q]}`, a.id))
 	b := c.browse()
-	b.shows(b.open(a.address(nil)), http.StatusOK, "<dd>Editor</dd>")
+	b.assertPage(b.open(a.address(nil)), http.StatusOK, "<dd>Editor</dd>")
 	access, _ := a.redeem(c.nodes[1], "", a.code(b), nil)
-	c.known()
-	c.opens("notes", access)
-	hold(c.t, "the call recorded as agent Editor for corp#alice", c.recorded() == "Editor corp#alice", c.recorded())
+	c.waitForReplication()
+	c.assertAllowed("notes", access)
+	assertThat(c.t, "the call recorded as agent Editor for corp#alice", c.lastAuditedCaller() == "Editor corp#alice", c.lastAuditedCaller())
 	c.apply("Agent", "agents/Editor", fmt.Sprintf(`{"clients":[%q]}`, a.id))
-	c.denied("notes", access, "agent Editor")
+	c.assertDenied("notes", access, "agent Editor")
 }
 
 // groupsOfSignIns checks that the groups from a sign-in apply to the gateway's tokens, and that a missing claim does not count as no
@@ -111,19 +112,19 @@ func groupsOfSignIns(c *callers) {
 	c.provider("corp", c.company, `,"claims":{"groups":"groups"}`)
 	a := c.newApp(c.nodes[1])
 	access, _ := a.redeem(c.nodes[1], "", a.code(c.browse()), nil)
-	c.known()
-	c.denied("notes", access, "left out the claim groups")
+	c.waitForReplication()
+	c.assertDenied("notes", access, "left out the claim groups")
 	for groups, opens := range map[string]bool{"staff": true, "former staff": false} {
-		c.company.tells([]string{groups})
+		c.company.setGroups([]string{groups})
 		c.browse().open("/login")
-		c.known()
+		c.waitForReplication()
 		if opens {
-			c.opens("notes", access)
+			c.assertAllowed("notes", access)
 		} else {
-			c.denied("notes", access, "no policy permits")
+			c.assertDenied("notes", access, "no policy permits")
 		}
 	}
-	c.company.tells(nil)
+	c.company.setGroups(nil)
 	c.apply("Policy", "policies/users", `{"cedar":"permit (principal is User, action, resource);"}`)
 	c.provider("corp", c.company, "")
 }
@@ -140,7 +141,7 @@ func metadataDocuments(c *callers) {
 	} {
 		a := &app{c: c, id: id, server: inside}
 		got := b.open(a.address(nil))
-		hold(
+		assertThat(
 			c.t, "400 \"cannot be allowed\" for the client "+id,
 			got.StatusCode == http.StatusBadRequest && strings.Contains(got.text, "cannot be allowed"), got.StatusCode,
 			got.text,

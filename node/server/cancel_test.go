@@ -16,7 +16,7 @@ func TestDisconnectCancelsTheCall(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	began, gone := make(chan struct{}, 1), make(chan struct{}, 1)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Header.Get("Mcp-Name") {
 		case "silent":
 			began <- struct{}{}
@@ -29,13 +29,13 @@ func TestDisconnectCancelsTheCall(t *testing.T) {
 				_, err = io.WriteString(w, piece)
 			}
 		case "stream":
-			send := events(w)
+			send := startEventStream(w)
 			began <- struct{}{}
 			for s.Context().Err() == nil {
 				send(note)
 			}
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		gone <- struct{}{}
@@ -61,12 +61,12 @@ func TestDisconnectCancelsTheCall(t *testing.T) {
 			<-left
 			select {
 			case <-gone:
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatalf("%s, %s: the upstream's call was not cancelled when the client disconnected", proto, tool)
 			}
 			leave()
 		}
-		f.serves(rt, "u")
+		f.assertServes(rt, "u")
 	}
 	for _, use := range f.records(audit.Filter{Kind: string(audit.KindUse)}) {
 		if o := f.outcome(use.ID); o.Status != "cancelled" && use.Item != "t" {
@@ -80,18 +80,18 @@ func TestDisconnectSendsACancellationToALegacyUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	began, notified := make(chan string, 1), make(chan string, 1)
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Method {
 		case "tools/call":
-			events(w)(note)
+			startEventStream(w)(note)
 			began <- string(s.ID)
 			<-s.Context().Done()
 		case "notifications/cancelled":
-			hold(t, "the upstream's own session id at the upstream", s.Header.Get("Mcp-Session-Id") == "upstream-session", s.Header)
+			assertThat(t, "the upstream's own session id at the upstream", s.Header.Get("Mcp-Session-Id") == "upstream-session", s.Header)
 			notified <- string(s.Params)
 			w.WriteHeader(http.StatusAccepted)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
@@ -108,8 +108,8 @@ func TestDisconnectSendsACancellationToALegacyUpstream(t *testing.T) {
 		leave()
 		select {
 		case params := <-notified:
-			hold(t, "a cancellation of the call's request id over "+proto, strings.Contains(params, `"requestId":`+id), params, id)
-		case <-time.After(patience):
+			assertThat(t, "a cancellation of the call's request id over "+proto, strings.Contains(params, `"requestId":`+id), params, id)
+		case <-time.After(waitTimeout):
 			t.Fatalf("%s: the upstream's call was not cancelled", proto)
 		}
 	}
@@ -119,13 +119,13 @@ func TestLegacyCancellationClosesTheRequestToAModernUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	began, gone := make(chan struct{}, 1), make(chan struct{}, 1)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/call" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		if name := s.Header.Get("Mcp-Name"); name != "silent" {
-			send := events(w)
+			send := startEventStream(w)
 			if name == "noisy" {
 				send(`{"jsonrpc":"2.0","method":"notifications/message","params":{"level":"info","data":"x"}}`)
 			}
@@ -136,7 +136,7 @@ func TestLegacyCancellationClosesTheRequestToAModernUpstream(t *testing.T) {
 	})
 	f.upstream("u", u.URL)
 	for proto, rt := range f.protocols() {
-		session := f.open(rt, "u")
+		session := f.openSession(rt, "u")
 		for _, tool := range []string{"silent", "open", "noisy"} {
 			answer := make(chan string, 1)
 			go func() {
@@ -150,7 +150,7 @@ func TestLegacyCancellationClosesTheRequestToAModernUpstream(t *testing.T) {
 				answer <- string(body)
 			}()
 			<-began
-			other := f.open(rt, "u")
+			other := f.openSession(rt, "u")
 			for _, cancel := range []*http.Request{
 				f.legacy("u", session, "", "notifications/cancelled", `{"requestId":9007199254740992}`),
 				f.legacy("u", other, "", "notifications/cancelled", `{"requestId":9007199254740993}`),
@@ -163,10 +163,10 @@ func TestLegacyCancellationClosesTheRequestToAModernUpstream(t *testing.T) {
 			default:
 			}
 			resp, _ := f.do(rt, f.legacy("u", session, "", "notifications/cancelled", `{"requestId":9007199254740993}`))
-			hold(t, "status 202", resp.StatusCode == http.StatusAccepted, resp.StatusCode)
+			assertThat(t, "status 202", resp.StatusCode == http.StatusAccepted, resp.StatusCode)
 			select {
 			case <-gone:
-			case <-time.After(patience):
+			case <-time.After(waitTimeout):
 				t.Fatalf("%s, %s: the upstream's call was not cancelled", proto, tool)
 			}
 			// A cancelled request gets no response (2025-11-25, cancellation).

@@ -34,15 +34,16 @@ func TestExpiringCertificateIsReported(t *testing.T) {
 
 			s := n.clusterAPI.Status(t.Context())
 			problems := strings.Join(s.Problems, "\n")
-			hold(t, "the node to stay ready", s.Ready, problems)
-			hold(t, "the status to report the expiry only when it is near",
+			assertThat(t, "the node to stay ready", s.Ready, problems)
+			assertThat(t, "the status to report the expiry only when it is near",
 				(problems != "") == (c.says != "") && strings.Contains(problems, c.says), problems)
-			hold(t, "the log to report the expiry only when it is near",
+			assertThat(t, "the log to report the expiry only when it is near",
 				strings.Contains(f.logs.String(), "the certificate of --tls-cert") == (c.says != ""), f.logs.String())
-			hold(
+			assertThat(
 				t, "the certificate's expiry as a metric",
-				strings.Contains(f.told(), fmt.Sprintf(`sallyport_certificate_expiry_timestamp_seconds{shown_to="clients"} %v`, float64(until.Unix()))),
-				f.told(),
+				strings.Contains(f.scrapeMetrics(),
+					fmt.Sprintf(`sallyport_certificate_expiry_timestamp_seconds{shown_to="clients"} %v`, float64(until.Unix()))),
+				f.scrapeMetrics(),
 			)
 		})
 	}

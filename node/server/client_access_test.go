@@ -30,7 +30,7 @@ func (f *fixture) tokenLike(change func(*raftfsm.GatewayToken)) string {
 func TestMCPEndpointRequiresAValidToken(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	foreign, _, err := crypto.NewToken(crypto.GatewayToken)
 	if err != nil {
@@ -77,7 +77,7 @@ func TestMCPEndpointRequiresAValidToken(t *testing.T) {
 					r = f.request(method, "u", "", "Authorization", c.authorization)
 				}
 				resp, body := f.do(rt, r)
-				want(t, resp, body, http.StatusUnauthorized, 0, c.words)
+				assertResponse(t, resp, body, http.StatusUnauthorized, 0, c.words)
 				challenge := `Bearer error="invalid_token"`
 				if name == "none" {
 					challenge = "Bearer"
@@ -92,27 +92,27 @@ func TestMCPEndpointRequiresAValidToken(t *testing.T) {
 	twice := f.modern("u", "1", "t", "{}")
 	twice.Header["Authorization"] = append(twice.Header["Authorization"], "Bearer "+f.token)
 	resp, body := f.do(rt, twice)
-	hold(t, "the challenge invalid_request", resp.Header.Get("WWW-Authenticate") == `Bearer error="invalid_request"`, resp.Header)
+	assertThat(t, "the challenge invalid_request", resp.Header.Get("WWW-Authenticate") == `Bearer error="invalid_request"`, resp.Header)
 	resp.Header.Del("WWW-Authenticate")
-	want(t, resp, body, http.StatusBadRequest, 0, "more than one Authorization header")
+	assertResponse(t, resp, body, http.StatusBadRequest, 0, "more than one Authorization header")
 	query := f.modern("u", "1", "t", "{}", "Authorization", "")
 	query.URL.RawQuery = "access_token=" + f.token
 	resp, body = f.do(rt, query)
-	want(t, resp, body, http.StatusUnauthorized, 0, "the request has no token")
+	assertResponse(t, resp, body, http.StatusUnauthorized, 0, "the request has no token")
 	resp, body = f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "Bearer "+other))
-	want(t, resp, body, http.StatusOK, 1001, "use a token that is")
-	hold(t, "no request with a bad token to reach the upstream", len(u.got("")) == 0)
-	hold(t, "no token in the log", !strings.Contains(f.logs.String(), f.token) && !strings.Contains(f.logs.String(), "hunter2"))
+	assertResponse(t, resp, body, http.StatusOK, 1001, "use a token that is")
+	assertThat(t, "no request with a bad token to reach the upstream", len(u.got("")) == 0)
+	assertThat(t, "no token in the log", !strings.Contains(f.logs.String(), f.token) && !strings.Contains(f.logs.String(), "hunter2"))
 
 	admins := f.request(http.MethodGet, "u", "")
 	admins.URL.Path = "/v1/upstreams"
 	resp, body = f.do(rt, admins)
-	want(t, resp, body, http.StatusUnauthorized, 0, "this is a gateway token, which is valid only at /mcp")
+	assertResponse(t, resp, body, http.StatusUnauthorized, 0, "this is a gateway token, which is valid only at /mcp")
 	resp, body = f.do(rt, f.modern("none", "1", "t", "{}"))
-	want(t, resp, body, http.StatusNotFound, 0, "there is no upstream of that name")
+	assertResponse(t, resp, body, http.StatusNotFound, 0, "there is no upstream of that name")
 	resp, _ = f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "bEaReR "+f.token))
-	hold(t, "200 for a Bearer scheme in another case", resp.StatusCode == http.StatusOK, resp.StatusCode)
-	f.serves(rt, "u")
+	assertThat(t, "200 for a Bearer scheme in another case", resp.StatusCode == http.StatusOK, resp.StatusCode)
+	f.assertServes(rt, "u")
 }
 
 // session seals a session id as the gateway would.
@@ -134,12 +134,12 @@ func (f *fixture) session(agent, upstream, content string) string {
 func TestSessionIDWorksOnlyForItsAgentAndUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyLegacyEra, finished)
+	u := newScriptedUpstream(t, onlyLegacyEra, serveSuccess)
 	f.upstream("u", u.URL)
 	f.upstream("v", u.URL)
 	rt := f.protocols()["HTTP/3.0"]
-	good := f.open(rt, "u")
-	hold(t, "a sealed session id that hides the upstream's", !strings.Contains(good, "upstream-session") && len(good) > 40, good)
+	good := f.openSession(rt, "u")
+	assertThat(t, "a sealed session id that hides the upstream's", !strings.Contains(good, "upstream-session") && len(good) > 40, good)
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Roles: []string{"r"}}})
 	_, tokenB := f.issue("B")
 	// Version 0.3 put an expiry into session ids, which the gateway now ignores.
@@ -172,30 +172,30 @@ func TestSessionIDWorksOnlyForItsAgentAndUpstream(t *testing.T) {
 			f.request(http.MethodDelete, c.upstream, "", append([]string{"Mcp-Session-Id", c.session}, c.header...)...),
 		} {
 			resp, body := f.do(rt, r)
-			want(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
+			assertResponse(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
 			if t.Failed() {
 				t.Fatalf("the failure above is for the case %q", name)
 			}
 		}
 	}
-	hold(t, "no request with a bad session to reach the upstream", len(u.got("")) == before)
+	assertThat(t, "no request with a bad session to reach the upstream", len(u.got("")) == before)
 
 	f.revoke(raftfsm.RevokeAgent, "A")
 	_, f.token = f.issue("A")
 	resp, body = f.do(rt, f.legacy("u", good, "1", "tools/call", `{"name":"t"}`))
-	want(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
-	again := f.open(rt, "u")
+	assertResponse(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
+	again := f.openSession(rt, "u")
 	f.apply(&raftfsm.DeleteAgent{Name: "A", RevocationID: "again"})
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}}})
 	_, f.token = f.issue("A")
 	resp, body = f.do(rt, f.legacy("u", again, "1", "tools/call", `{"name":"t"}`))
-	want(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
+	assertResponse(t, resp, body, http.StatusNotFound, 0, "initialize a new session")
 }
 
 func TestCursorsAndRequestStatesWorkOnlyForTheirCaller(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Method {
 		case "tools/list", "prompts/list":
 			if strings.Contains(s.Body, `"cursor":"their-cursor"`) {
@@ -251,16 +251,16 @@ func TestCursorsAndRequestStatesWorkOnlyForTheirCaller(t *testing.T) {
 	} {
 		resp, body := f.do(rt, r)
 		a := decode(t, body)
-		hold(
+		assertThat(
 			t, "error -32602 \"this gateway did not issue it\" for "+name,
 			resp.StatusCode == http.StatusOK && a.Error.Code == -32602 && strings.Contains(a.text(), "this gateway did not issue it"),
 			body,
 		)
 	}
-	hold(t, "no other caller's cursor or state to reach the upstream", len(u.got("")) == before)
+	assertThat(t, "no other caller's cursor or state to reach the upstream", len(u.got("")) == before)
 	_, body = f.do(rt, f.message("u", "2", "tools/list", `"cursor":"`+cursor+`"`))
-	hold(t, "the caller's own cursor to return the last page",
+	assertThat(t, "the caller's own cursor to return the last page",
 		strings.Contains(body, `"tools":[]`) && !strings.Contains(body, "nextCursor"), body)
 	_, body = f.do(rt, with("u", "t", state))
-	hold(t, "the caller's own request state to work", strings.Contains(body, "done"), body)
+	assertThat(t, "the caller's own request state to work", strings.Contains(body, "done"), body)
 }

@@ -12,10 +12,10 @@ import (
 func TestMalformedBodiesAreRefusedWithAReason(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, bothEras, finished)
-	f.static("u", u.URL, "X-Api-Key", "k")
+	u := newScriptedUpstream(t, bothEras, serveSuccess)
+	f.putStaticUpstream("u", u.URL, "X-Api-Key", "k")
 	protocols := f.protocols()
-	f.serves(protocols["HTTP/2.0"], "u")
+	f.assertServes(protocols["HTTP/2.0"], "u")
 	before := len(u.got(""))
 	whole := `{"jsonrpc":"2.0","id":1,"method":"tools/call",` + callParams + `}`
 	for name, c := range map[string]struct {
@@ -102,14 +102,14 @@ func TestMalformedBodiesAreRefusedWithAReason(t *testing.T) {
 			}
 		}
 	}
-	hold(t, "no malformed message to reach the upstream", len(u.got("")) == before, u.got("")[before:])
-	f.serves(protocols["HTTP/3.0"], "u")
+	assertThat(t, "no malformed message to reach the upstream", len(u.got("")) == before, u.got("")[before:])
+	f.assertServes(protocols["HTTP/3.0"], "u")
 }
 
 func TestOversizedAndTruncatedBodiesAreRefused_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	padded := func(size int) string {
 		pattern := `{"pad":"%s"}`
@@ -118,7 +118,7 @@ func TestOversizedAndTruncatedBodiesAreRefused_Long(t *testing.T) {
 	}
 	for proto, rt := range f.protocols() {
 		resp, body := f.do(rt, f.modern("u", "1", "t", padded(4<<20)))
-		hold(t, "a body of 4 MiB to succeed over "+proto,
+		assertThat(t, "a body of 4 MiB to succeed over "+proto,
 			resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), resp.StatusCode, body)
 		for _, known := range []bool{true, false} {
 			r := f.modern("u", "1", "t", padded(4<<20+1))
@@ -134,17 +134,17 @@ func TestOversizedAndTruncatedBodiesAreRefused_Long(t *testing.T) {
 			if err != nil || resp.Body.Close() != nil {
 				t.Fatal(err)
 			}
-			want(t, resp, string(body), http.StatusRequestEntityTooLarge, 0, "more than 4 MiB")
+			assertResponse(t, resp, string(body), http.StatusRequestEntityTooLarge, 0, "more than 4 MiB")
 		}
 		sent := len(u.got(""))
 		r := f.modern("u", "1", "t", "{}")
 		r.GetBody, r.Body = nil, io.NopCloser(io.MultiReader(io.LimitReader(r.Body, 50), iotest.ErrReader(io.ErrUnexpectedEOF)))
 		if resp, err := rt.RoundTrip(r); err == nil {
-			hold(t, "400 for a truncated body over "+proto, resp.StatusCode == http.StatusBadRequest, resp.StatusCode)
+			assertThat(t, "400 for a truncated body over "+proto, resp.StatusCode == http.StatusBadRequest, resp.StatusCode)
 			_ = resp.Body.Close()
 		}
-		f.serves(rt, "u")
-		hold(t, "no truncated body to reach the upstream over "+proto, len(u.got("")) == sent+1)
+		f.assertServes(rt, "u")
+		assertThat(t, "no truncated body to reach the upstream over "+proto, len(u.got("")) == sent+1)
 	}
 }
 
@@ -152,21 +152,21 @@ func TestOversizedAndTruncatedBodiesAreRefused_Long(t *testing.T) {
 func TestRequestIDsAreReturnedUnchanged(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	stream := func(w http.ResponseWriter, s *seen) {
+	stream := func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/call" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		if strings.Contains(s.Body, `"stream"`) {
-			events(w)(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + done + `}`)
+			startEventStream(w)(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + done + `}`)
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	}
-	f.upstream("new", scripted(t, onlyModernEra, stream).URL)
-	f.upstream("old", scripted(t, onlyLegacyEra, stream).URL)
+	f.upstream("new", newScriptedUpstream(t, onlyModernEra, stream).URL)
+	f.upstream("old", newScriptedUpstream(t, onlyLegacyEra, stream).URL)
 	rt := f.protocols()["HTTP/2.0"]
-	sessions := map[string]string{"new": f.open(rt, "new"), "old": f.open(rt, "old")}
+	sessions := map[string]string{"new": f.openSession(rt, "new"), "old": f.openSession(rt, "old")}
 	ids := []string{
 		`0`, `-1`, `-0`, `9007199254740993`, `-9007199254740993`, `123456789012345678901234567890`, `""`, `"1"`, `"\u0031"`, `"ü😀"`,
 		`"a\"b\\c"`,
@@ -194,10 +194,10 @@ func TestRequestIDsAreReturnedUnchanged(t *testing.T) {
 func TestUnknownMethodsAreRefused(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, bothEras, finished)
+	u := newScriptedUpstream(t, bothEras, serveSuccess)
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/3.0"]
-	session := f.open(rt, "u")
+	session := f.openSession(rt, "u")
 	before := len(u.got(""))
 	for _, method := range []string{
 		"tasks/list", "tasks/result", "tools/Call", "tools/call ", "x", "rpc.discover", "sampling/createMessage", "elicitation/create",
@@ -205,22 +205,22 @@ func TestUnknownMethodsAreRefused(t *testing.T) {
 	} {
 		resp, body := f.do(rt, f.message("u", "1", method, `"taskId":"1"`, "Mcp-Name", "1"))
 		if strings.TrimSpace(method) != method {
-			want(t, resp, body, http.StatusBadRequest, -32020, "Mcp-Method")
+			assertResponse(t, resp, body, http.StatusBadRequest, -32020, "Mcp-Method")
 			continue
 		}
-		want(t, resp, body, http.StatusNotFound, -32601, "does not know the method")
+		assertResponse(t, resp, body, http.StatusNotFound, -32601, "does not know the method")
 	}
 	for _, method := range []string{
 		"tasks/list", "tasks/update", "tools/Call", "x", "sampling/createMessage", "roots/list", "server/discover", "subscriptions/listen",
 	} {
 		resp, body := f.do(rt, f.legacy("u", session, "1", method, `{}`))
-		want(t, resp, body, http.StatusOK, -32601, "use a method of the session's protocol version")
+		assertResponse(t, resp, body, http.StatusOK, -32601, "use a method of the session's protocol version")
 	}
 	for _, method := range []string{"notifications/tasks/status", "notifications/resources/updated"} {
 		resp, body := f.do(rt, f.legacy("u", session, "", method, `{}`))
-		want(t, resp, body, http.StatusBadRequest, 0, "does not know the method")
+		assertResponse(t, resp, body, http.StatusBadRequest, 0, "does not know the method")
 	}
 	resp, body := f.do(rt, f.legacy("u", session, "", "tools/call", `{"name":"t"}`)) // a call without an id could run and bypass the limits
-	want(t, resp, body, http.StatusBadRequest, -32600, "is missing")
-	hold(t, "no unknown method to reach the upstream", len(u.got("")) == before, len(u.got("")))
+	assertResponse(t, resp, body, http.StatusBadRequest, -32600, "is missing")
+	assertThat(t, "no unknown method to reach the upstream", len(u.got("")) == before, len(u.got("")))
 }

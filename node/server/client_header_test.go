@@ -12,13 +12,13 @@ import (
 func TestHeadersMustMatchTheBody(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, bothEras, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, bothEras, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method == "tools/list" {
 			reply(w, s, `{"resultType":"complete","tools":[{"name":"t","inputSchema":{"type":"object","properties":{"region":{"type":"string",`+
 				`"x-mcp-header":"Region"},"n":{"type":"integer","x-mcp-header":"N"}}}}]}`)
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	f.upstream("u", u.URL)
 	protocols := f.protocols()
@@ -57,45 +57,45 @@ func TestHeadersMustMatchTheBody(t *testing.T) {
 	} {
 		for _, rt := range protocols {
 			resp, body := f.do(rt, f.modern("u", "1", "t", arguments, c.header...))
-			want(t, resp, body, c.status, c.code, c.words)
+			assertResponse(t, resp, body, c.status, c.code, c.words)
 			if t.Failed() {
 				t.Fatalf("the failure above is for the case %q", name)
 			}
 		}
 	}
 	sent := u.got("")[before:]
-	hold(t, "9 calls at the upstream", len(sent) == 9, len(sent))
+	assertThat(t, "9 calls at the upstream", len(sent) == 9, len(sent))
 	zones := 0
 	for _, s := range sent {
-		hold(
+		assertThat(
 			t, "the headers Mcp-Param-Region and Mcp-Method at the upstream",
 			s.Header.Get("Mcp-Param-Region") == region && s.Header.Get("Mcp-Method") == "tools/call",
 			s.Header,
 		)
 		zones += len(s.Header["Mcp-Param-Zone"])
 	}
-	hold(t, "unknown parameter headers forwarded on 3 calls", zones == 3, zones)
+	assertThat(t, "unknown parameter headers forwarded on 3 calls", zones == 3, zones)
 	for _, name := range []string{"Mcp-Name", "Mcp-Method", "Mcp-Protocol-Version", "Mcp-Param-Region"} {
 		r := f.modern("u", "1", "t", arguments, "Mcp-Param-Region", region)
 		r.Header[name] = append(slices.Clone(r.Header[name]), r.Header[name]...)
 		resp, body := f.do(protocols["HTTP/2.0"], r)
-		want(t, resp, body, http.StatusBadRequest, -32020, "")
+		assertResponse(t, resp, body, http.StatusBadRequest, -32020, "")
 	}
 	resp, body := f.do(protocols["HTTP/2.0"], f.modern("u", "1", "t", `{"region":"1001"}`, "Mcp-Param-Region", "2002"))
-	want(t, resp, body, http.StatusBadRequest, -32020, "Mcp-Param-Region")
-	f.reached("the tool to be known to the cluster", func() bool { _, ok := f.cluster.Read().Tool("u", "t"); return ok })
+	assertResponse(t, resp, body, http.StatusBadRequest, -32020, "Mcp-Param-Region")
+	f.waitFor("the tool to be known to the cluster", func() bool { _, ok := f.cluster.Read().Tool("u", "t"); return ok })
 	f.restart()
 	resp, body = f.do(f.protocols()["HTTP/2.0"], f.modern("u", "1", "t", arguments, "Mcp-Param-Region", "eu"))
-	want(t, resp, body, http.StatusBadRequest, -32020, "Mcp-Param-Region")
+	assertResponse(t, resp, body, http.StatusBadRequest, -32020, "Mcp-Param-Region")
 }
 
 func TestProtocolVersionsAreValidated(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, bothEras, finished)
+	u := newScriptedUpstream(t, bothEras, serveSuccess)
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/3.0"]
-	session := f.open(rt, "u")
+	session := f.openSession(rt, "u")
 	before := len(u.got(""))
 	future := func(version string) *http.Request {
 		body := strings.ReplaceAll(`{"jsonrpc":"2.0","id":1,"method":"tools/call",`+callParams+`}`, "2026-07-28", version)
@@ -103,43 +103,43 @@ func TestProtocolVersionsAreValidated(t *testing.T) {
 	}
 	for _, version := range []string{"2026-07-29", "2099-01-01", "2025-11-25", "draft", "9999999999"} {
 		resp, body := f.do(rt, future(version))
-		want(t, resp, body, http.StatusBadRequest, -32022, "unsupported protocol version")
-		hold(t, "the error to name the supported and the requested version",
+		assertResponse(t, resp, body, http.StatusBadRequest, -32022, "unsupported protocol version")
+		assertThat(t, "the error to name the supported and the requested version",
 			strings.Contains(body, `"2026-07-28"`) && strings.Contains(body, `"requested":"`+version+`"`), body)
 	}
 	for _, version := range []string{"2025-11-24", "latest", "1.0", "2025-11-25, 2026-07-28"} {
 		resp, body := f.do(rt, f.legacy("u", session, "1", "tools/call", `{"name":"t"}`, "Mcp-Protocol-Version", version))
-		want(t, resp, body, http.StatusBadRequest, -32022, "unsupported protocol version")
+		assertResponse(t, resp, body, http.StatusBadRequest, -32022, "unsupported protocol version")
 		resp, body = f.do(rt, f.legacy("u", session, "", "notifications/initialized", `{}`, "Mcp-Protocol-Version", version))
-		want(t, resp, body, http.StatusBadRequest, 0, "names no version")
+		assertResponse(t, resp, body, http.StatusBadRequest, 0, "names no version")
 		resp, body = f.do(
 			rt, f.request(http.MethodGet, "u", "", "Accept", "text/event-stream", "Mcp-Session-Id", session, "Mcp-Protocol-Version", version),
 		)
-		want(t, resp, body, http.StatusBadRequest, 0, "names no version")
+		assertResponse(t, resp, body, http.StatusBadRequest, 0, "names no version")
 	}
 	twice := f.legacy("u", session, "1", "tools/call", `{"name":"t"}`)
 	twice.Header["Mcp-Protocol-Version"] = []string{"2025-11-25", "2026-07-28"}
 	resp, body := f.do(rt, twice)
-	want(t, resp, body, http.StatusBadRequest, -32022, "unsupported protocol version")
+	assertResponse(t, resp, body, http.StatusBadRequest, -32022, "unsupported protocol version")
 	resp, body = f.do(rt, f.post("u", `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"t"}}`, "Mcp-Protocol-Version",
 		"2026-07-28", "Mcp-Method", "tools/call", "Mcp-Name", "t"))
-	want(t, resp, body, http.StatusBadRequest, -32602, "_meta")
-	hold(t, "no request with an invalid version to reach the upstream", len(u.got("")) == before, len(u.got("")))
+	assertResponse(t, resp, body, http.StatusBadRequest, -32602, "_meta")
+	assertThat(t, "no request with an invalid version to reach the upstream", len(u.got("")) == before, len(u.got("")))
 	resp, body = f.do(rt, f.legacy("u", session, "1", "tools/call", `{"name":"t"}`, "Mcp-Protocol-Version", ""))
-	hold(t, "a request without a version to succeed as legacy", resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), body)
+	assertThat(t, "a request without a version to succeed as legacy", resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), body)
 	for _, method := range []string{http.MethodGet, http.MethodDelete} {
 		resp, body = f.do(
 			rt, f.request(method, "u", "", "Accept", "text/event-stream", "Mcp-Session-Id", session, "Mcp-Protocol-Version", "2026-07-28"),
 		)
-		want(t, resp, body, http.StatusMethodNotAllowed, 0, "POST only")
-		hold(t, "Allow: POST", resp.Header.Get("Allow") == "POST", resp.Header)
+		assertResponse(t, resp, body, http.StatusMethodNotAllowed, 0, "POST only")
+		assertThat(t, "Allow: POST", resp.Header.Get("Allow") == "POST", resp.Header)
 	}
 }
 
 func TestHTTPRequestsAreValidatedBeforeParsing(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	protocols := f.protocols()
 	for name, c := range map[string]struct {
@@ -172,16 +172,16 @@ func TestHTTPRequestsAreValidatedBeforeParsing(t *testing.T) {
 				r.Body, r.ContentLength = http.NoBody, 0
 			}
 			resp, body := f.do(rt, r)
-			want(t, resp, body, c.status, 0, c.words)
+			assertResponse(t, resp, body, c.status, 0, c.words)
 			if resp.StatusCode == http.StatusMethodNotAllowed {
-				hold(t, "Allow: POST, GET, DELETE", resp.Header.Get("Allow") == "POST, GET, DELETE", resp.Header)
+				assertThat(t, "Allow: POST, GET, DELETE", resp.Header.Get("Allow") == "POST, GET, DELETE", resp.Header)
 			}
 			if t.Failed() {
 				t.Fatalf("the failure above is for %s over %s", name, proto)
 			}
 		}
 	}
-	hold(t, "no invalid HTTP request to reach the upstream", len(u.got("")) == 0)
+	assertThat(t, "no invalid HTTP request to reach the upstream", len(u.got("")) == 0)
 	for _, header := range [][]string{
 		{"Origin", "http://localhost:6274"},
 		{"Origin", "https://127.0.0.1"},
@@ -191,7 +191,7 @@ func TestHTTPRequestsAreValidatedBeforeParsing(t *testing.T) {
 		{"Content-Type", "Application/JSON; charset=utf-8"},
 	} {
 		resp, body := f.do(protocols["HTTP/2.0"], f.modern("u", "1", "t", "{}", header...))
-		hold(t, "the call to succeed with the header value "+header[1],
+		assertThat(t, "the call to succeed with the header value "+header[1],
 			resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), resp.StatusCode, body)
 	}
 }
@@ -199,7 +199,7 @@ func TestHTTPRequestsAreValidatedBeforeParsing(t *testing.T) {
 func TestCORSAllowsOnlyPermittedOrigins(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	for origin, status := range map[string]int{
@@ -211,7 +211,7 @@ func TestCORSAllowsOnlyPermittedOrigins(t *testing.T) {
 		headers := resp.Header.Get("Access-Control-Allow-Headers")
 		allowed := resp.Header.Get("Access-Control-Allow-Origin") == origin && strings.Contains(headers, "Authorization") &&
 			strings.Contains(headers, "*")
-		hold(
+		assertThat(
 			t, "the preflight of "+origin+" to be allowed only for a permitted origin",
 			resp.StatusCode == status && allowed == (status == http.StatusNoContent), resp.StatusCode, resp.Header, body,
 		)
@@ -219,14 +219,15 @@ func TestCORSAllowsOnlyPermittedOrigins(t *testing.T) {
 	resp, _ := f.do(rt, f.modern("u", "1", "t", "{}", "Origin", "http://localhost:6274", "Authorization", ""))
 	shown := resp.Header.Get("Access-Control-Allow-Origin") == "http://localhost:6274" &&
 		strings.Contains(resp.Header.Get("Access-Control-Expose-Headers"), "WWW-Authenticate")
-	hold(t, "401 with a challenge that browsers may read", resp.StatusCode == http.StatusUnauthorized && shown, resp.StatusCode, resp.Header)
+	assertThat(t, "401 with a challenge that browsers may read",
+		resp.StatusCode == http.StatusUnauthorized && shown, resp.StatusCode, resp.Header)
 }
 
 // If each unknown method created a series, a caller without a token could grow the node's memory.
 func TestInventedMethodsCreateNoMetricSeries(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/1.1"]
 	for _, method := range []string{"INVENTED", "BREW"} {

@@ -64,7 +64,7 @@ func signedBy(r *http.Request, body, service string) (id string, signedHeaders s
 func (f *fixture) isTrusted(raw, audience string) bool {
 	var keys jose.JSONWebKeySet
 	var claims jwt.Claims
-	published, err := f.ask(http.MethodGet, raftfsm.AssertionPath+"/jwks.json", "")
+	published, err := f.tryAdmin(http.MethodGet, raftfsm.AssertionPath+"/jwks.json", "")
 	token, parseErr := jwt.ParseSigned(raw, []jose.SignatureAlgorithm{jose.ES256})
 	expected := jwt.Expected{Issuer: f.URL() + raftfsm.AssertionPath, Subject: "sallyport:upstream:federated", AnyAudience: []string{audience}}
 	return err == nil && parseErr == nil && json.Unmarshal([]byte(published.body), &keys) == nil && token.Claims(&keys, &claims) == nil &&
@@ -78,9 +78,9 @@ func launchWithPublicURL(t *testing.T) *fixture {
 }
 
 // echoHeader answers a call with the value of one of its headers.
-func echoHeader(w http.ResponseWriter, s *seen, name string) {
+func echoHeader(w http.ResponseWriter, s *upstreamRequest, name string) {
 	if s.Method != "tools/call" {
-		finished(w, s)
+		serveSuccess(w, s)
 		return
 	}
 	reply(w, s, `{"resultType":"complete","content":[{"type":"text","text":"got `+s.Header.Get(name)+`"}]}`)
@@ -117,7 +117,7 @@ func TestRequestsToAWSAreSigned_Long(t *testing.T) {
 			action, sessions.Add(1), time.Now().Add(lifetime).UTC().Format(time.RFC3339))
 	}))
 	t.Cleanup(sts.Close)
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if _, isFailing := refused.Load("ASIA5"); isFailing && s.Header.Get("Authorization") == "" { // a health probe has no credential
 			w.WriteHeader(http.StatusForbidden)
 			return
@@ -141,9 +141,10 @@ func TestRequestsToAWSAreSigned_Long(t *testing.T) {
 		echoHeader(w, s, "X-Amz-Security-Token")
 	})
 	put := func(name, role, key string) {
-		f.wants(f.put("upstreams/"+name, fmt.Sprintf(`{"url":"%s/runtimes/arn%%3Aaws%%2Fmcp/invocations?qualifier=DEFAULT&a=b","credential":{
+		f.assertAdmin(f.put("upstreams/"+name,
+			fmt.Sprintf(`{"url":"%s/runtimes/arn%%3Aaws%%2Fmcp/invocations?qualifier=DEFAULT&a=b","credential":{
 			"grant":"aws_sigv4","tokenURL":"%s/",%s"assertion":{},"aws":{"region":"eu-west-1","service":"bedrock-agentcore","role":%q}}}`,
-			u.URL, sts.URL, key, role)), http.StatusCreated, `"region":"eu-west-1"`)
+				u.URL, sts.URL, key, role)), http.StatusCreated, `"region":"eu-west-1"`)
 	}
 	key := fmt.Sprintf(`"clientID":%q,"clientSecret":"secret-of-%[1]s",`, storedKey)
 	put("federated", role, "")
@@ -153,33 +154,35 @@ func TestRequestsToAWSAreSigned_Long(t *testing.T) {
 	rt := f.protocols()["HTTP/2.0"]
 	for _, name := range []string{"federated", "key", "key-and-role", "federated"} {
 		_, body := f.do(rt, f.modern(name, "1", "t", "{}"))
-		hold(t, name+": a result with the session token masked", strings.Contains(body, "got ****") && !strings.Contains(body, "IQoJ"), body)
+		assertThat(t, name+": a result with the session token masked",
+			strings.Contains(body, "got ****") && !strings.Contains(body, "IQoJ"), body)
 	}
-	hold(t, "a session for each upstream, and one for the retry", sessions.Load() == 4, sessions.Load())
+	assertThat(t, "a session for each upstream, and one for the retry", sessions.Load() == 4, sessions.Load())
 
 	_, body := f.do(rt, f.modern("untrusted", "1", "t", "{}"))
-	hold(t, "the code of the refusal, without its text", strings.Contains(body, "AccessDenied") && !strings.Contains(body, "Not auth"), body)
-	hold(t, "the subject to trust in the log", strings.Contains(f.logs.String(), "trusts the subject sallyport:upstream:untrusted"))
+	assertThat(t, "the code of the refusal, without its text",
+		strings.Contains(body, "AccessDenied") && !strings.Contains(body, "Not auth"), body)
+	assertThat(t, "the subject to trust in the log", strings.Contains(f.logs.String(), "trusts the subject sallyport:upstream:untrusted"))
 
-	f.wants(f.admin(http.MethodPost, "/v1/credentials/key:gateway/refresh", ""), http.StatusOK, `"outcome":"renewed"`)
-	hold(t, "a new session at an operator's request", sessions.Load() == 5, sessions.Load())
+	f.assertAdmin(f.admin(http.MethodPost, "/v1/credentials/key:gateway/refresh", ""), http.StatusOK, `"outcome":"renewed"`)
+	assertThat(t, "a new session at an operator's request", sessions.Load() == 5, sessions.Load())
 	callWhileRefused := func(errorType string) string {
 		refused.Store("ASIA5", errorType)
 		_, body := f.do(rt, f.modern("key", "1", "t", "{}"))
 		return body
 	}
 	body = callWhileRefused("ExpiredTokenException")
-	hold(t, "the error type, and no replacement yet", strings.Contains(body, "ExpiredTokenException") && sessions.Load() == 5, body)
-	f.reached("a call with a new session", func() bool {
+	assertThat(t, "the error type, and no replacement yet", strings.Contains(body, "ExpiredTokenException") && sessions.Load() == 5, body)
+	f.waitFor("a call with a new session", func() bool {
 		return strings.Contains(callWhileRefused("UnrecognizedClientException"), "got ****")
 	})
-	hold(t, "one replacement", sessions.Load() == 6, sessions.Load())
+	assertThat(t, "one replacement", sessions.Load() == 6, sessions.Load())
 
 	isShortLived.Store(true)
 	put("short", "", key)
 	f.do(rt, f.modern("short", "1", "t", "{}"))
 	before := sessions.Load()
-	f.reached("a renewal without a call", func() bool { return sessions.Load() > before })
+	f.waitFor("a renewal without a call", func() bool { return sessions.Load() > before })
 }
 
 func TestRequestsToGoogleCloudCarryAnIDToken(t *testing.T) {
@@ -233,7 +236,7 @@ func TestRequestsToGoogleCloudCarryAnIDToken(t *testing.T) {
 				account, private), "X-Serverless-Authorization",
 		},
 	} {
-		u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+		u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 			raw := strings.TrimPrefix(s.Header.Get(c.header), "Bearer ")
 			if _, ok := verify(raw, jwt.Expected{AnyAudience: []string{"http://" + s.Host}}); !ok {
 				w.WriteHeader(http.StatusUnauthorized)
@@ -242,10 +245,10 @@ func TestRequestsToGoogleCloudCarryAnIDToken(t *testing.T) {
 			echoHeader(w, s, c.header)
 		})
 		spec := fmt.Sprintf(`{"url":"%s/mcp","credential":{"grant":"google_id_token","tokenURL":%q,%s}}`, u.URL, google.URL, c.fields)
-		f.wants(f.put("upstreams/"+name, spec), http.StatusCreated, account)
+		f.assertAdmin(f.put("upstreams/"+name, spec), http.StatusCreated, account)
 		stored := f.admin(http.MethodGet, "/v1/upstreams/"+name, "")
-		f.wants(f.admin(http.MethodPut, "/v1/upstreams/"+name, stored.body), http.StatusOK, account)
+		f.assertAdmin(f.admin(http.MethodPut, "/v1/upstreams/"+name, stored.body), http.StatusOK, account)
 		_, body := f.do(rt, f.modern(name, "1", "t", "{}"))
-		hold(t, name+": a result with the ID token masked", strings.Contains(body, "got Bearer ****"), body)
+		assertThat(t, name+": a result with the ID token masked", strings.Contains(body, "got Bearer ****"), body)
 	}
 }

@@ -17,7 +17,7 @@ import (
 func TestClusterSurvivesMembershipChanges_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
-	g.a.static("u", scripted(t, onlyModernEra, finished).URL, "X-Api-Key", "k")
+	g.a.putStaticUpstream("u", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL, "X-Api-Key", "k")
 	for _, part := range []struct {
 		name string
 		test func(*testing.T, group)
@@ -49,48 +49,48 @@ func edgeBecomesVoter(t *testing.T, g group) {
 		t.Error("an edge holds the keyring of voters")
 	}
 	for id, status := range map[string]int{"nobody": http.StatusNotFound, "e": http.StatusNoContent} {
-		g.b.wants(g.b.admin("POST", "/v1/members/"+id+"/promote", ""), status, "")
+		g.b.assertAdmin(g.b.admin("POST", "/v1/members/"+id+"/promote", ""), status, "")
 	}
-	g.a.voters(4)
-	g.e.reached("the keys of a voter", func() bool {
+	g.a.waitForVoters(4)
+	g.e.waitFor("the keys of a voter", func() bool {
 		_, err := g.e.cluster.Keys().Keyring(raftfsm.KeyringControl)
 		return err == nil
 	})
-	g.e.wants(g.e.admin("GET", "/v1/status", ""), http.StatusOK, `"role":"voter"`)
+	g.e.assertAdmin(g.e.admin("GET", "/v1/status", ""), http.StatusOK, `"role":"voter"`)
 	// The former edge is now a full voter, so it can become the leader.
-	g.c.transfers(g.a, g.e)
+	g.c.transferLeadership(g.a, g.e)
 	g.e.lead()
-	g.b.wants(g.b.put("upstreams/made-by-e", `{"url":"https://u.example","credential":{"grant":"client_credentials",`+
+	g.b.assertAdmin(g.b.put("upstreams/made-by-e", `{"url":"https://u.example","credential":{"grant":"client_credentials",`+
 		`"issuer":"https://login.example","clientID":"c","clientSecret":"s"}}`), http.StatusCreated, "")
-	g.b.wants(g.b.admin("POST", "/v1/transfer", `{"to":"nobody"}`), http.StatusNotFound, "there is no node nobody")
-	g.e.transfers(g.e, g.a)
+	g.b.assertAdmin(g.b.admin("POST", "/v1/transfer", `{"to":"nobody"}`), http.StatusNotFound, "there is no node nobody")
+	g.e.transferLeadership(g.e, g.a)
 	g.a.lead()
-	g.calls("u", g.a.token, http.StatusOK, "done")
+	g.assertCalls("u", g.a.token, http.StatusOK, "done")
 }
 
 func nodeLeaves(t *testing.T, g group) {
-	g.b.wants(g.b.admin("POST", "/v1/leave", "", "Authorization", "Bearer "+g.b.token), http.StatusUnauthorized, "")
-	g.b.wants(g.b.admin("POST", "/v1/leave", ""), http.StatusNoContent, "")
+	g.b.assertAdmin(g.b.admin("POST", "/v1/leave", "", "Authorization", "Bearer "+g.b.token), http.StatusUnauthorized, "")
+	g.b.assertAdmin(g.b.admin("POST", "/v1/leave", ""), http.StatusNoContent, "")
 	select {
 	case <-g.b.Done():
 		if err := g.b.Err(); err != nil {
 			t.Errorf("the node left with an error: %v", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatalf("the node did not stop in time:\n%s", g.b.logs.last())
 	}
 	g.b.stop()
-	g.a.voters(3)
+	g.a.waitForVoters(3)
 	for _, n := range []*fixture{g.a, g.c, g.e} {
-		n.reached("node b to be removed", func() bool { return !strings.Contains(n.admin("GET", "/v1/members", "").body, `"id":"b"`) })
+		n.waitFor("node b to be removed", func() bool { return !strings.Contains(n.admin("GET", "/v1/members", "").body, `"id":"b"`) })
 	}
-	g.a.wants(g.a.admin("POST", "/v1/members/b/promote", ""), http.StatusConflict, "removed")
+	g.a.assertAdmin(g.a.admin("POST", "/v1/members/b/promote", ""), http.StatusConflict, "removed")
 	began := time.Now()
 	_, err := Start(context.Background(), g.b.cfg, "test", g.b.logger())
-	if err == nil || !strings.Contains(err.Error(), "node b was removed") || time.Since(began) > patience {
+	if err == nil || !strings.Contains(err.Error(), "node b was removed") || time.Since(began) > waitTimeout {
 		t.Errorf("restarting a node that left failed after %s with %v, want a prompt \"node b was removed\"", time.Since(began), err)
 	}
-	g.a.wants(g.a.put("agents/AfterLeave", `{}`), http.StatusCreated, "")
+	g.a.assertAdmin(g.a.put("agents/AfterLeave", `{}`), http.StatusCreated, "")
 }
 
 // leaderStops checks that calls continue and that writes find the next leader.
@@ -125,18 +125,18 @@ func leaderStops(t *testing.T, g group) {
 			}
 		}()
 	}
-	g.a.reached("calls", func() bool { return made.Load() > 10 })
+	g.a.waitFor("calls", func() bool { return made.Load() > 10 })
 	g.a.lead()
 	g.a.stop()
 	began := time.Now()
 	for i, n := range left {
-		n.wants(n.put(fmt.Sprint("agents/WithoutLeader", i), `{}`), http.StatusCreated, "")
+		n.assertAdmin(n.put(fmt.Sprint("agents/WithoutLeader", i), `{}`), http.StatusCreated, "")
 	}
-	if took := time.Since(began); took > patience {
-		t.Errorf("writes were blocked for %s, want at most %s", took, patience)
+	if took := time.Since(began); took > waitTimeout {
+		t.Errorf("writes were blocked for %s, want at most %s", took, waitTimeout)
 	}
 	so := made.Load()
-	g.c.reached("more calls", func() bool { return made.Load() > so+10 })
+	g.c.waitFor("more calls", func() bool { return made.Load() > so+10 })
 	close(stop)
 	for range left {
 		<-ended
@@ -148,10 +148,10 @@ func leaderStops(t *testing.T, g group) {
 
 // nodeIsBack checks that a restarted node finds the others at their old addresses, and tells them its new one.
 func nodeIsBack(t *testing.T, g group) {
-	g.a.catchesUp(g.c)
-	g.a.wants(g.a.put("agents/Back", `{}`), http.StatusCreated, "")
+	g.a.catchUpWith(g.c)
+	g.a.assertAdmin(g.a.put("agents/Back", `{}`), http.StatusCreated, "")
 	_, body := g.a.do(g.a.protocols()["HTTP/2.0"], g.a.modern("u", "1", "t", "{}"))
-	hold(t, "the call to succeed", strings.Contains(body, "done"), body)
+	assertThat(t, "the call to succeed", strings.Contains(body, "done"), body)
 }
 
 func nodeIsRemoved(t *testing.T, g group) {
@@ -163,18 +163,18 @@ func nodeIsRemoved(t *testing.T, g group) {
 		return id
 	}
 	before := primary()
-	g.e.wants(g.e.admin("DELETE", "/v1/members/nobody", ""), http.StatusNotFound, "")
-	g.e.wants(g.e.admin("DELETE", "/v1/members/c", ""), http.StatusOK, `"exposedCredentials":["u:gateway"]`)
+	g.e.assertAdmin(g.e.admin("DELETE", "/v1/members/nobody", ""), http.StatusNotFound, "")
+	g.e.assertAdmin(g.e.admin("DELETE", "/v1/members/c", ""), http.StatusOK, `"exposedCredentials":["u:gateway"]`)
 	select {
 	case <-g.c.Done():
 		if err := g.c.Err(); err == nil || !strings.Contains(err.Error(), "node c was removed from the cluster: join it again") {
 			t.Errorf("the node stopped with %v, want a report that it was removed", err)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatalf("the node did not stop in time:\n%s", g.c.logs.last())
 	}
 	// Until its process ends, the removed node reaches no peer and serves no call.
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 	defer cancel()
 	for _, n := range []*fixture{g.a, g.e} {
 		r, err := http.NewRequestWithContext(ctx, http.MethodPost, "https://"+n.ID()+"/index", nil)
@@ -182,7 +182,7 @@ func nodeIsRemoved(t *testing.T, g group) {
 			t.Fatal(err)
 		}
 		// The node may have learnt of its removal before the others did.
-		n.reached("the refusal of the removed node, and the end of its connections", func() bool {
+		n.waitFor("the refusal of the removed node, and the end of its connections", func() bool {
 			resp, err := g.c.cluster.PeerTransport().RoundTrip(r)
 			if err == nil {
 				_ = resp.Body.Close()
@@ -192,55 +192,55 @@ func nodeIsRemoved(t *testing.T, g group) {
 		})
 	}
 	resp, body := g.c.do(g.c.protocols()["HTTP/2.0"], g.c.modern("u", "1", "t", "{}"))
-	hold(t, "the call on a removed node to fail", !strings.Contains(body, "done"), resp.StatusCode, body)
+	assertThat(t, "the call on a removed node to fail", !strings.Contains(body, "done"), resp.StatusCode, body)
 	g.c.stop()
 	if _, err := Start(context.Background(), g.c.cfg, "test", g.c.logger()); err == nil ||
 		!strings.Contains(err.Error(), "node c was removed") {
 		t.Errorf("restarting a removed node = %v, want \"node c was removed\"", err)
 	}
 
-	g.a.voters(2)
-	g.e.reached("new keys that the removed node never held", func() bool { return primary() != before })
-	g.a.wants(g.a.put("agents/AfterRemoval", `{}`), http.StatusCreated, "")
+	g.a.waitForVoters(2)
+	g.e.waitFor("new keys that the removed node never held", func() bool { return primary() != before })
+	g.a.assertAdmin(g.a.put("agents/AfterRemoval", `{}`), http.StatusCreated, "")
 	for _, n := range []*fixture{g.a, g.e} {
 		_, body := n.do(n.protocols()["HTTP/2.0"], n.modern("u", "1", "t", "{}"))
-		hold(t, "the call to succeed", strings.Contains(body, "done"), body)
+		assertThat(t, "the call to succeed", strings.Contains(body, "done"), body)
 	}
 }
 
 // revocationWithoutMajority checks that a node enforces a revocation that cannot be committed.
 func revocationWithoutMajority(t *testing.T, g group) {
 	g.e.put("agents/Doomed", `{"roles":["r"]}`)
-	g.e.put("upstreams/endless", fmt.Sprintf(`{"url":%q}`, openStreams(t, onlyModernEra).URL))
+	g.e.put("upstreams/endless", fmt.Sprintf(`{"url":%q}`, newStreamingUpstream(t, onlyModernEra).URL))
 	made, index := g.e.newToken("Doomed")
-	g.a.knows(index)
-	g.e.knows(index)
+	g.a.waitForIndex(index)
+	g.e.waitForIndex(index)
 	rt := g.e.protocols()["HTTP/2.0"]
 	running := g.e.stream(rt, g.e.modern("endless", "1", "slow", "{}", "Authorization", "Bearer "+made.Token))
-	hold(t, "the stream's first event", running.next() == note)
+	assertThat(t, "the stream's first event", running.next() == note)
 	g.a.stop()
-	got := g.e.wants(
+	got := g.e.assertAdmin(
 		g.e.admin("POST", "/v1/revocations", fmt.Sprintf(`{"kind":"token","id":%q}`, made.ID)), http.StatusAccepted, `"state":"pending"`,
 	)
 	for _, text := range []string{`"confirmed":["e"]`, `"missing":["a"]`, `"stopsServing":"20`} {
-		hold(t, text+" in the response to a pending revocation", strings.Contains(got.body, text), got.body)
+		assertThat(t, text+" in the response to a pending revocation", strings.Contains(got.body, text), got.body)
 	}
 	last := strings.Join(running.rest(), "")
-	hold(t, "the open call to end with \"revoked\"", strings.Contains(last, "revoked"), last)
+	assertThat(t, "the open call to end with \"revoked\"", strings.Contains(last, "revoked"), last)
 	resp, body := g.e.do(rt, g.e.modern("u", "1", "t", "{}", "Authorization", "Bearer "+made.Token))
-	want(t, resp, body, http.StatusUnauthorized, 0, "revoked")
+	assertResponse(t, resp, body, http.StatusUnauthorized, 0, "revoked")
 	// No other write succeeds, and the node reports its state.
-	g.e.wants(g.e.admin("GET", "/v1/status", ""), http.StatusOK, `"applied`)
-	g.e.reached("the edge to become stale", func() bool { return g.e.cluster.Freshness().Check() != nil })
+	g.e.assertAdmin(g.e.admin("GET", "/v1/status", ""), http.StatusOK, `"applied`)
+	g.e.waitFor("the edge to become stale", func() bool { return g.e.cluster.Freshness().Check() != nil })
 	_, body = g.e.do(rt, g.e.modern("u", "1", "t", "{}"))
-	hold(t, "error 1002 from the stale node", strings.Contains(body, `"code":1002`), body)
-	g.e.wants(g.e.admin("GET", "/v1/agents", ""), http.StatusServiceUnavailable, "cannot confirm that its state is fresh")
-	g.e.wants(g.e.admin("GET", "/readyz", ""), http.StatusServiceUnavailable, "not ready")
+	assertThat(t, "error 1002 from the stale node", strings.Contains(body, `"code":1002`), body)
+	g.e.assertAdmin(g.e.admin("GET", "/v1/agents", ""), http.StatusServiceUnavailable, "cannot confirm that its state is fresh")
+	g.e.assertAdmin(g.e.admin("GET", "/readyz", ""), http.StatusServiceUnavailable, "not ready")
 }
 
 func revocationIsCommitted(t *testing.T, g group) {
 	for _, n := range []*fixture{g.a, g.e} {
-		n.reached("the revocation to be committed", func() bool {
+		n.waitFor("the revocation to be committed", func() bool {
 			for r := range n.cluster.Read().RevocationsAfter(0) {
 				if r.Origin == "e" && r.Kind == raftfsm.RevokeToken {
 					return true
@@ -249,7 +249,7 @@ func revocationIsCommitted(t *testing.T, g group) {
 			return false
 		})
 		rt := n.protocols()["HTTP/2.0"]
-		n.reached("the node to serve again", func() bool {
+		n.waitFor("the node to serve again", func() bool {
 			_, body := n.do(rt, n.modern("u", "1", "t", "{}"))
 			return strings.Contains(body, "done")
 		})
@@ -270,8 +270,8 @@ func TestLastVoterCannotLeaveOrBeRemoved_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for _, test := range []struct{ method, path string }{{"DELETE", "/v1/members/" + f.ID()}, {"POST", "/v1/leave"}} {
-		f.wants(f.admin(test.method, test.path, ""), http.StatusConflict, "is the last voter")
+		f.assertAdmin(f.admin(test.method, test.path, ""), http.StatusConflict, "is the last voter")
 	}
-	f.wants(f.admin("POST", "/v1/transfer", `{}`), http.StatusConflict, "no other voter")
-	f.wants(f.put("agents/B", `{}`), http.StatusCreated, "")
+	f.assertAdmin(f.admin("POST", "/v1/transfer", `{}`), http.StatusConflict, "no other voter")
+	f.assertAdmin(f.put("agents/B", `{}`), http.StatusCreated, "")
 }

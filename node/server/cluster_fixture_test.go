@@ -54,15 +54,15 @@ func (f *fixture) logger() *slog.Logger {
 	return slog.New(slog.NewJSONHandler(f.logs, &slog.HandlerOptions{Level: slog.LevelDebug}))
 }
 
-// in returns a copy of the fixture that reports failures to the subtest t.
-func (f *fixture) in(t *testing.T) *fixture {
+// forSubtest returns a copy of the fixture that reports failures to the subtest t.
+func (f *fixture) forSubtest(t *testing.T) *fixture {
 	part := *f
 	part.t = t
 	return &part
 }
 
-// inRegion starts the first node of a cluster in a region.
-func inRegion(t *testing.T, id, region string) *fixture {
+// launchInRegion starts the first node of a cluster in a region.
+func launchInRegion(t *testing.T, id, region string) *fixture {
 	t.Helper()
 	f := &fixture{t: t, cfg: testConfig(t.TempDir()), logs: new(syncBuffer)}
 	f.cfg.ID, f.cfg.Region = id, region
@@ -70,12 +70,12 @@ func inRegion(t *testing.T, id, region string) *fixture {
 	return f
 }
 
-// reached waits for a condition that depends on other nodes.
-func (f *fixture) reached(what string, is func() bool) {
+// waitFor waits for a condition that depends on other nodes.
+func (f *fixture) waitFor(what string, is func() bool) {
 	f.t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for limit := time.After(2 * patience); !is(); {
+	for limit := time.After(2 * waitTimeout); !is(); {
 		select {
 		case <-tick.C:
 		case <-limit:
@@ -84,10 +84,10 @@ func (f *fixture) reached(what string, is func() bool) {
 	}
 }
 
-// voters waits until the cluster has n voters.
-func (f *fixture) voters(n int) {
+// waitForVoters waits until the cluster has n voters.
+func (f *fixture) waitForVoters(n int) {
 	f.t.Helper()
-	f.reached(fmt.Sprint(n, " voters"), func() bool {
+	f.waitFor(fmt.Sprint(n, " voters"), func() bool {
 		have := 0
 		for _, m := range f.cluster.Members() {
 			if m.Voter {
@@ -98,28 +98,28 @@ func (f *fixture) voters(n int) {
 	})
 }
 
-// catchesUp waits until the node has applied every entry that the given node, or any other member of its cluster, has applied so far.
-func (f *fixture) catchesUp(with *fixture) {
+// catchUpWith waits until the node has applied every entry that the given node, or any other member of its cluster, has applied so far.
+func (f *fixture) catchUpWith(with *fixture) {
 	f.t.Helper()
 	index := with.cluster.State().Applied()
 	for _, n := range with.members() {
 		index = max(index, n.cluster.State().Applied())
 	}
-	f.knows(index)
+	f.waitForIndex(index)
 }
 
-// answer is a response of the admin API.
-type answer struct {
+// adminResponse is a response of the admin API.
+type adminResponse struct {
 	*http.Response
 	body  string
 	index uint64 // the Sallyport-Index header, or 0 if it is missing
 }
 
 // admin sends a request to the node's admin API with the owner's token. Headers are name, value pairs.
-func (f *fixture) admin(method, path, body string, header ...string) answer {
+func (f *fixture) admin(method, path, body string, header ...string) adminResponse {
 	f.t.Helper()
 	for again := 0; ; again++ {
-		a, err := f.ask(method, path, body, header...)
+		a, err := f.tryAdmin(method, path, body, header...)
 		if err != nil {
 			f.t.Fatalf("%s %s at %s failed: %v", method, path, f.ID(), err)
 		}
@@ -130,9 +130,9 @@ func (f *fixture) admin(method, path, body string, header ...string) answer {
 	}
 }
 
-// ask sends a request to the admin API, and returns a transport error instead of failing the test.
-func (f *fixture) ask(method, path, body string, header ...string) (a answer, err error) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+// tryAdmin sends a request to the admin API, and returns a transport error instead of failing the test.
+func (f *fixture) tryAdmin(method, path, body string, header ...string) (a adminResponse, err error) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, method, f.URL()+path, strings.NewReader(body))
 	if err != nil {
@@ -158,8 +158,8 @@ func (f *fixture) ask(method, path, body string, header ...string) (a answer, er
 	return a, err
 }
 
-// wants checks a response's status and text, and returns the response.
-func (f *fixture) wants(a answer, status int, says string) answer {
+// assertAdmin checks a response's status and text, and returns the response.
+func (f *fixture) assertAdmin(a adminResponse, status int, says string) adminResponse {
 	f.t.Helper()
 	if a.StatusCode != status || !strings.Contains(a.body, says) {
 		f.t.Errorf(
@@ -170,7 +170,7 @@ func (f *fixture) wants(a answer, status int, says string) answer {
 }
 
 // put writes a resource, such as agents/A, and returns the response, which has the write's Raft index.
-func (f *fixture) put(path, spec string, header ...string) answer {
+func (f *fixture) put(path, spec string, header ...string) adminResponse {
 	f.t.Helper()
 	plural, name, _ := strings.Cut(path, "/")
 	kind := map[string]string{"agents": "Agent", "policies": "Policy", "upstreams": "Upstream", "toolsets": "Toolset"}[plural]
@@ -184,7 +184,7 @@ type issued struct{ ID, Token string }
 // newToken issues a gateway token through the node, and returns it with its Raft index.
 func (f *fixture) newToken(agent string) (issued, uint64) {
 	f.t.Helper()
-	a := f.wants(f.admin(http.MethodPost, "/v1/tokens", fmt.Sprintf(`{"agent":%q}`, agent)), http.StatusCreated, "spt_")
+	a := f.assertAdmin(f.admin(http.MethodPost, "/v1/tokens", fmt.Sprintf(`{"agent":%q}`, agent)), http.StatusCreated, "spt_")
 	var i issued
 	if err := json.Unmarshal([]byte(a.body), &i); err != nil || a.index == 0 {
 		f.t.Fatalf("response = %s at index %d (err %v), want a token and an index", a.body, a.index, err)
@@ -192,10 +192,10 @@ func (f *fixture) newToken(agent string) (issued, uint64) {
 	return i, a.index
 }
 
-// knows waits until the node has applied an index.
-func (f *fixture) knows(index uint64) {
+// waitForIndex waits until the node has applied an index.
+func (f *fixture) waitForIndex(index uint64) {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	if err := f.cluster.State().WaitApplied(ctx, index); err != nil {
 		f.t.Fatalf("%s did not reach index %d: %v", f.ID(), index, err)
@@ -225,22 +225,24 @@ type group struct {
 
 func (g group) all() []*fixture { return []*fixture{g.a, g.b, g.c, g.e} }
 
-func (g group) in(t *testing.T) group { return group{g.a.in(t), g.b.in(t), g.c.in(t), g.e.in(t)} }
+func (g group) in(t *testing.T) group {
+	return group{g.a.forSubtest(t), g.b.forSubtest(t), g.c.forSubtest(t), g.e.forSubtest(t)}
+}
 
 func newGroup(t *testing.T) group {
 	t.Helper()
-	a := inRegion(t, "a", "eu")
+	a := launchInRegion(t, "a", "eu")
 	g := group{a: a, b: a.join("b", raftfsm.RoleVoter, "eu"), c: a.join("c", raftfsm.RoleVoter, "us"), e: a.join("e", raftfsm.RoleEdge, "us")}
-	a.voters(3)
+	a.waitForVoters(3)
 	a.lead()
 	for _, n := range g.all() {
-		n.catchesUp(a)
+		n.catchUpWith(a)
 	}
 	return g
 }
 
-// calls makes a call with a token through each node, and checks the status and text of each response.
-func (g group) calls(upstream, token string, status int, says string) {
+// assertCalls makes a call with a token through each node, and checks the status and text of each response.
+func (g group) assertCalls(upstream, token string, status int, says string) {
 	for _, n := range g.all() {
 		n.t.Helper()
 		resp, body := n.do(n.protocols()["HTTP/2.0"], n.modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
@@ -250,10 +252,10 @@ func (g group) calls(upstream, token string, status int, says string) {
 	}
 }
 
-// withEdge returns a voter in the region eu, and an edge in the region us.
-func withEdge(t *testing.T) (leader, edge *fixture) {
+// launchWithEdge returns a voter in the region eu, and an edge in the region us.
+func launchWithEdge(t *testing.T) (leader, edge *fixture) {
 	t.Parallel()
-	leader = inRegion(t, "a", "eu")
+	leader = launchInRegion(t, "a", "eu")
 	return leader, leader.join("e", raftfsm.RoleEdge, "us")
 }
 
@@ -279,12 +281,12 @@ func (f *fixture) askPeer(to *fixture, method, path, body string, header ...stri
 	return resp.StatusCode, string(data)
 }
 
-// pair starts a cluster of two nodes, each of which can call upstreams.
-func pair(t *testing.T) (first, second *fixture) {
+// launchTwoNodes starts a cluster of two nodes, each of which can call upstreams.
+func launchTwoNodes(t *testing.T) (first, second *fixture) {
 	t.Helper()
-	first = inRegion(t, "one", "here")
+	first = launchInRegion(t, "one", "here")
 	second = first.join("two", raftfsm.RoleEdge, "here")
 	return first, second
 }
 
-const patience = 30 * time.Second
+const waitTimeout = 30 * time.Second

@@ -8,16 +8,16 @@ import (
 )
 
 func openStreamsOnOtherNodes(t *testing.T, g group) {
-	modern, legacy := openStreams(t, onlyModernEra), openStreams(t, onlyLegacyEra)
+	modern, legacy := newStreamingUpstream(t, onlyModernEra), newStreamingUpstream(t, onlyLegacyEra)
 	legacy.gone = modern.gone
-	g.a.static("new", modern.URL, "X-Api-Key", "k")
-	g.a.static("old", legacy.URL, "X-Api-Key", "k")
+	g.a.putStaticUpstream("new", modern.URL, "X-Api-Key", "k")
+	g.a.putStaticUpstream("old", legacy.URL, "X-Api-Key", "k")
 	g.a.put("agents/Streaming", `{"roles":["r"]}`)
 	for kind, through := range map[string]*fixture{"token": g.b, "agent": g.e} {
 		made, _ := g.b.newToken("Streaming")
 		open, held := map[string]*stream{}, 0
 		for _, n := range g.all() {
-			n.catchesUp(g.a)
+			n.catchUpWith(g.a)
 			for what, r := range n.openStreamRequests(n.protocols()["HTTP/3.0"], made.Token) {
 				s := n.stream(n.protocols()["HTTP/2.0"], r)
 				if got := s.next(); got != note {
@@ -28,9 +28,9 @@ func openStreamsOnOtherNodes(t *testing.T, g group) {
 			}
 		}
 		others := g.c.stream(g.c.protocols()["HTTP/2.0"], g.c.modern("new", "9", "slow", "{}"))
-		hold(t, "another agent's stream to continue", others.next() == note)
+		assertThat(t, "another agent's stream to continue", others.next() == note)
 		subject := map[string]string{"token": made.ID, "agent": "Streaming"}[kind]
-		through.wants(
+		through.assertAdmin(
 			through.admin("POST", "/v1/revocations", fmt.Sprintf(`{"kind":%q,"id":%q}`, kind, subject)), http.StatusCreated, "committed",
 		)
 		for what, s := range open {
@@ -52,18 +52,18 @@ func openStreamsOnOtherNodes(t *testing.T, g group) {
 }
 
 func sessionsOnAnyNode(t *testing.T, g group) {
-	legacy, modern := scripted(t, onlyLegacyEra, finished), scripted(t, onlyModernEra, finished)
-	g.a.static("carried-old", legacy.URL, "X-Api-Key", "k")
-	g.a.static("carried-new", modern.URL, "X-Api-Key", "k")
+	legacy, modern := newScriptedUpstream(t, onlyLegacyEra, serveSuccess), newScriptedUpstream(t, onlyModernEra, serveSuccess)
+	g.a.putStaticUpstream("carried-old", legacy.URL, "X-Api-Key", "k")
+	g.a.putStaticUpstream("carried-new", modern.URL, "X-Api-Key", "k")
 	for _, n := range g.all() {
-		n.catchesUp(g.a)
+		n.catchUpWith(g.a)
 	}
 	for _, upstream := range []string{"carried-old", "carried-new"} {
 		for i, begins := range g.all() {
-			session := begins.open(begins.protocols()["HTTP/2.0"], upstream)
+			session := begins.openSession(begins.protocols()["HTTP/2.0"], upstream)
 			for _, goesOn := range g.all() {
 				resp, body := goesOn.do(goesOn.protocols()["HTTP/3.0"], goesOn.legacy(upstream, session, "1", "tools/call", `{"name":"t"}`))
-				hold(
+				assertThat(
 					t, "a session with "+upstream+" from "+begins.ID()+" to work on "+goesOn.ID(),
 					resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), resp.StatusCode, body,
 				)
@@ -73,13 +73,13 @@ func sessionsOnAnyNode(t *testing.T, g group) {
 				other.protocols()["HTTP/2.0"],
 				other.request(http.MethodDelete, upstream, "", "Mcp-Session-Id", session, "Mcp-Protocol-Version", "2025-11-25"),
 			)
-			hold(
+			assertThat(
 				t, "the session to be deletable on another node", resp.StatusCode/100 == status/100 || resp.StatusCode == http.StatusMethodNotAllowed,
 				resp.StatusCode, body,
 			)
 		}
 	}
 	for _, s := range legacy.got("tools/call") {
-		hold(t, "the upstream's own session id at the upstream", s.Header.Get("Mcp-Session-Id") == "upstream-session", s.Header)
+		assertThat(t, "the upstream's own session id at the upstream", s.Header.Get("Mcp-Session-Id") == "upstream-session", s.Header)
 	}
 }

@@ -53,33 +53,33 @@ func TestHealthyClusterServesOnEveryNode(t *testing.T) {
 func writesOnAnyNode(t *testing.T, g group) {
 	for i, w := range g.all() {
 		path := "agents/Written-" + w.ID()
-		first := w.wants(w.put(path, `{"roles":["first"]}`), http.StatusCreated, `"created"`)
+		first := w.assertAdmin(w.put(path, `{"roles":["first"]}`), http.StatusCreated, `"created"`)
 		if first.index == 0 {
 			t.Fatalf("the response of %s has no index header: %v", w.ID(), first.Header)
 		}
 		for _, r := range g.all() {
-			got := r.wants(r.admin("GET", fmt.Sprintf("/v1/%s?min_index=%d", path, first.index), ""), http.StatusOK, `"first"`)
+			got := r.assertAdmin(r.admin("GET", fmt.Sprintf("/v1/%s?min_index=%d", path, first.index), ""), http.StatusOK, `"first"`)
 			if got.index < first.index {
 				t.Errorf("%s responded from index %d, want at least %d", r.ID(), got.index, first.index)
 			}
 		}
 		// An ETag from one node is valid on all.
 		tag := g.all()[(i+1)%4].admin("GET", "/v1/"+path+"?consistency=linearizable", "").Header.Get("ETag")
-		w.wants(w.put(path, `{"roles":["second"]}`, "If-Match", tag), http.StatusOK, `"second"`)
-		w.wants(w.put(path, `{"roles":["third"]}`, "If-Match", tag), http.StatusPreconditionFailed, "was changed meanwhile")
+		w.assertAdmin(w.put(path, `{"roles":["second"]}`, "If-Match", tag), http.StatusOK, `"second"`)
+		w.assertAdmin(w.put(path, `{"roles":["third"]}`, "If-Match", tag), http.StatusPreconditionFailed, "was changed meanwhile")
 		for _, r := range g.all() {
-			r.wants(r.admin("GET", "/v1/"+path+"?consistency=linearizable", ""), http.StatusOK, `"second"`)
+			r.assertAdmin(r.admin("GET", "/v1/"+path+"?consistency=linearizable", ""), http.StatusOK, `"second"`)
 		}
 		document := fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":"Agent","metadata":{"name":"Written-%s"},"spec":{}}`, w.ID())
-		w.wants(w.admin("PUT", "/v1/"+path+"?dryRun=true", document), http.StatusOK, `"changed"`)
-		w.wants(w.admin("GET", "/v1/"+path+"?consistency=linearizable", ""), http.StatusOK, `"second"`)
-		w.wants(w.admin("DELETE", "/v1/"+path, ""), http.StatusNoContent, "")
-		w.wants(w.admin("GET", "/v1/"+path+"?consistency=linearizable", ""), http.StatusNotFound, "there is no agent")
+		w.assertAdmin(w.admin("PUT", "/v1/"+path+"?dryRun=true", document), http.StatusOK, `"changed"`)
+		w.assertAdmin(w.admin("GET", "/v1/"+path+"?consistency=linearizable", ""), http.StatusOK, `"second"`)
+		w.assertAdmin(w.admin("DELETE", "/v1/"+path, ""), http.StatusNoContent, "")
+		w.assertAdmin(w.admin("GET", "/v1/"+path+"?consistency=linearizable", ""), http.StatusNotFound, "there is no agent")
 	}
 	for query, says := range map[string]string{
 		"min_index=soon": "is a number", "min_index=-1": "is a number", "consistency=strong": "consistency is linearizable",
 	} {
-		g.e.wants(g.e.admin("GET", "/v1/agents?"+query, ""), http.StatusBadRequest, says)
+		g.e.assertAdmin(g.e.admin("GET", "/v1/agents?"+query, ""), http.StatusBadRequest, says)
 	}
 }
 
@@ -91,7 +91,7 @@ func writesThatAreRefused(_ *testing.T, g group) {
 		g.a.t.Fatal(err)
 	}
 	for _, n := range g.all() {
-		n.knows(made.index)
+		n.waitForIndex(made.index)
 		for _, test := range []struct {
 			token  string
 			status int
@@ -101,16 +101,16 @@ func writesThatAreRefused(_ *testing.T, g group) {
 			{n.token, http.StatusUnauthorized, "this is a gateway token"},
 			{viewer.Token, http.StatusForbidden, "the role viewer may not do this"},
 		} {
-			got := n.wants(n.put("agents/Refused", `{}`, "Authorization", "Bearer "+test.token), test.status, test.says)
+			got := n.assertAdmin(n.put("agents/Refused", `{}`, "Authorization", "Bearer "+test.token), test.status, test.says)
 			if got.Header.Get("Content-Type") != "application/problem+json" {
 				n.t.Errorf("%s: Content-Type = %q, want application/problem+json", n.ID(), got.Header.Get("Content-Type"))
 			}
 		}
-		n.wants(n.put("agents/Refused", `{"rolls":[]}`), http.StatusUnprocessableEntity, "body.spec.rolls")
-		n.wants(n.admin("PATCH", "/v1/agents/Refused", `{}`), http.StatusMethodNotAllowed, "this path accepts")
-		n.wants(n.admin("PUT", "/v1/agents/Refused", `"`+strings.Repeat("x", 2<<20)+`"`), http.StatusRequestEntityTooLarge, "")
-		n.wants(n.put("agents/Refused", `{}`, "Sallyport-Request-Id", strings.Repeat("x", 257)), http.StatusBadRequest, "at most 256")
-		n.wants(n.admin("GET", "/v1/agents/Refused?consistency=linearizable", ""), http.StatusNotFound, "")
+		n.assertAdmin(n.put("agents/Refused", `{"rolls":[]}`), http.StatusUnprocessableEntity, "body.spec.rolls")
+		n.assertAdmin(n.admin("PATCH", "/v1/agents/Refused", `{}`), http.StatusMethodNotAllowed, "this path accepts")
+		n.assertAdmin(n.admin("PUT", "/v1/agents/Refused", `"`+strings.Repeat("x", 2<<20)+`"`), http.StatusRequestEntityTooLarge, "")
+		n.assertAdmin(n.put("agents/Refused", `{}`, "Sallyport-Request-Id", strings.Repeat("x", 257)), http.StatusBadRequest, "at most 256")
+		n.assertAdmin(n.admin("GET", "/v1/agents/Refused?consistency=linearizable", ""), http.StatusNotFound, "")
 	}
 }
 
@@ -123,7 +123,7 @@ func repeatedRequests(t *testing.T, g group) {
 		first, second := pair[0], pair[1]
 		id := []string{"Sallyport-Request-Id", fmt.Sprint("request-", i)}
 		agent := fmt.Sprint("Repeated", i)
-		made := first.wants(first.put("agents/"+agent, `{}`, id...), http.StatusCreated, "")
+		made := first.assertAdmin(first.put("agents/"+agent, `{}`, id...), http.StatusCreated, "")
 		again := second.put("agents/"+agent, `{}`, id...)
 		if again.StatusCode >= 300 || again.Header.Get("ETag") != made.Header.Get("ETag") {
 			t.Errorf("repeating a write = %d %s with ETag %s, want success with the same ETag %s",
@@ -143,12 +143,12 @@ func repeatedRequests(t *testing.T, g group) {
 				t.Errorf("%s: write = %d %s, repeated = %d %s; want both to succeed with the same ETag",
 					condition, done.StatusCode, done.body, again.StatusCode, again.body)
 			}
-			second.wants(second.put("agents/"+name, `{"roles":["other"]}`, condition, value), http.StatusPreconditionFailed, "")
-			first.wants(first.put("agents/"+name, `{"roles":["next"]}`), http.StatusOK, "changed")
-			second.wants(second.put("agents/"+name, `{"roles":["swapped"]}`, header...), http.StatusOK, `"next"`)
+			second.assertAdmin(second.put("agents/"+name, `{"roles":["other"]}`, condition, value), http.StatusPreconditionFailed, "")
+			first.assertAdmin(first.put("agents/"+name, `{"roles":["next"]}`), http.StatusOK, "changed")
+			second.assertAdmin(second.put("agents/"+name, `{"roles":["swapped"]}`, header...), http.StatusOK, `"next"`)
 		}
-		first.wants(first.admin("DELETE", "/v1/agents/"+agent+"New", ""), http.StatusNoContent, "")
-		second.wants(
+		first.assertAdmin(first.admin("DELETE", "/v1/agents/"+agent+"New", ""), http.StatusNoContent, "")
+		second.assertAdmin(
 			second.put("agents/"+agent+"New", `{"roles":["swapped"]}`, "If-None-Match", "*", "Sallyport-Request-Id", fmt.Sprint("If-None-Match", i)),
 			http.StatusGone, "was deleted since",
 		)
@@ -159,27 +159,27 @@ func repeatedRequests(t *testing.T, g group) {
 			"/v1/join-tokens": `{"role":"edge"}`,
 		} {
 			before := list(path, `"id"`)
-			first.wants(first.admin("POST", path, body, id...), http.StatusCreated, `"token"`)
-			second.wants(second.admin("POST", path, body, id...), http.StatusConflict, "cannot be shown again")
+			first.assertAdmin(first.admin("POST", path, body, id...), http.StatusCreated, `"token"`)
+			second.assertAdmin(second.admin("POST", path, body, id...), http.StatusConflict, "cannot be shown again")
 			if now := list(path, `"id"`); now != before+1 {
 				t.Errorf("%s lists %d items, want one more than %d", path, now, before)
 			}
 		}
-		// Another caller who uses the same idempotency key does not get the first caller's response.
+		// Another caller who uses the same request id does not get the first caller's response.
 		other := first.admin("POST", "/v1/admin-tokens", `{"role":"owner"}`)
 		var token issued
 		if err := json.Unmarshal([]byte(other.body), &token); err != nil {
 			t.Fatal(err)
 		}
-		second.knows(other.index)
-		second.wants(
+		second.waitForIndex(other.index)
+		second.assertAdmin(
 			second.admin("POST", "/v1/tokens", fmt.Sprintf(`{"agent":%q}`, agent), append(id, "Authorization", "Bearer "+token.Token)...),
 			http.StatusCreated, "spt_",
 		)
 
-		first.wants(first.admin("DELETE", "/v1/agents/"+agent, "", id...), http.StatusNoContent, "")
-		second.wants(second.admin("DELETE", "/v1/agents/"+agent, "", id...), http.StatusNoContent, "")
-		second.wants(second.admin("DELETE", "/v1/agents/"+agent, ""), http.StatusNotFound, "there is no agent")
+		first.assertAdmin(first.admin("DELETE", "/v1/agents/"+agent, "", id...), http.StatusNoContent, "")
+		second.assertAdmin(second.admin("DELETE", "/v1/agents/"+agent, "", id...), http.StatusNoContent, "")
+		second.assertAdmin(second.admin("DELETE", "/v1/agents/"+agent, ""), http.StatusNotFound, "there is no agent")
 	}
 	// The same write is now sent concurrently through all nodes.
 	var made atomic.Int32
@@ -188,7 +188,7 @@ func repeatedRequests(t *testing.T, g group) {
 	for _, n := range g.all() {
 		for range 5 {
 			busy.Go(func() {
-				if got, err := n.ask("POST", "/v1/tokens", `{"agent":"Crowd"}`, "Sallyport-Request-Id", "crowd"); err != nil {
+				if got, err := n.tryAdmin("POST", "/v1/tokens", `{"agent":"Crowd"}`, "Sallyport-Request-Id", "crowd"); err != nil {
 					t.Error(err)
 				} else if got.StatusCode == http.StatusCreated {
 					made.Add(1)
@@ -205,25 +205,25 @@ func repeatedRequests(t *testing.T, g group) {
 }
 
 func tokensOnAnyNode(t *testing.T, g group) {
-	g.a.static("tokens", scripted(t, onlyModernEra, finished).URL, "X-Api-Key", "k")
+	g.a.putStaticUpstream("tokens", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL, "X-Api-Key", "k")
 	for _, n := range g.all() {
-		n.catchesUp(g.a)
+		n.catchUpWith(g.a)
 	}
-	g.calls("tokens", g.a.token, http.StatusOK, "done")
+	g.assertCalls("tokens", g.a.token, http.StatusOK, "done")
 	for _, n := range g.all() {
 		made, _ := n.newToken("A")
-		g.calls("tokens", made.Token, http.StatusOK, "done") // the token works immediately, even on a node that lags
+		g.assertCalls("tokens", made.Token, http.StatusOK, "done") // the token works immediately, even on a node that lags
 	}
 }
 
 func revocationsOnAnyNode(t *testing.T, g group) {
-	url := scripted(t, onlyModernEra, finished).URL
-	g.a.static("revoked", url, "X-Api-Key", "k")
+	url := newScriptedUpstream(t, onlyModernEra, serveSuccess).URL
+	g.a.putStaticUpstream("revoked", url, "X-Api-Key", "k")
 	g.a.put("agents/Revoked", `{"roles":["r"]}`)
 	for _, n := range []*fixture{g.b, g.e, g.a} {
 		revoke := func(kind, id string) {
 			t.Helper()
-			got := n.wants(
+			got := n.assertAdmin(
 				n.admin("POST", "/v1/revocations", fmt.Sprintf(`{"kind":%q,"id":%q,"wait":true}`, kind, id)), http.StatusCreated, `"committed"`,
 			)
 			var r struct{ Confirmed, Missing []string }
@@ -234,13 +234,13 @@ func revocationsOnAnyNode(t *testing.T, g group) {
 		}
 		one, _ := g.c.newToken("Revoked")
 		two, _ := g.e.newToken("Revoked")
-		g.calls("revoked", one.Token, http.StatusOK, "done")
-		g.calls("revoked", two.Token, http.StatusOK, "done")
+		g.assertCalls("revoked", one.Token, http.StatusOK, "done")
+		g.assertCalls("revoked", two.Token, http.StatusOK, "done")
 		revoke("token", one.ID)
-		g.calls("revoked", one.Token, http.StatusUnauthorized, "revoked")
-		g.calls("revoked", two.Token, http.StatusOK, "done")
+		g.assertCalls("revoked", one.Token, http.StatusUnauthorized, "revoked")
+		g.assertCalls("revoked", two.Token, http.StatusOK, "done")
 		revoke("agent", "Revoked")
-		g.calls("revoked", two.Token, http.StatusUnauthorized, "revoked")
+		g.assertCalls("revoked", two.Token, http.StatusUnauthorized, "revoked")
 
 		made := g.b.admin("POST", "/v1/admin-tokens", `{"role":"viewer"}`)
 		var viewer issued
@@ -249,37 +249,37 @@ func revocationsOnAnyNode(t *testing.T, g group) {
 		}
 		revoke("token", viewer.ID)
 		for _, r := range g.all() {
-			r.wants(r.admin("GET", "/v1/status", "", "Authorization", "Bearer "+viewer.Token), http.StatusUnauthorized, "is revoked")
+			r.assertAdmin(r.admin("GET", "/v1/status", "", "Authorization", "Bearer "+viewer.Token), http.StatusUnauthorized, "is revoked")
 		}
 
 		revoke("credential", "revoked:gateway")
-		g.calls("revoked", g.a.token, http.StatusOK, "no usable credential")
-		n.wants(
+		g.assertCalls("revoked", g.a.token, http.StatusOK, "no usable credential")
+		n.assertAdmin(
 			n.put("upstreams/revoked", fmt.Sprintf(`{"url":%q,"credential":{"grant":"static","header":{"name":"X-Api-Key","value":"k"}}}`, url)),
 			http.StatusOK, "",
 		)
 		for _, r := range g.all() {
-			r.catchesUp(g.a)
+			r.catchUpWith(g.a)
 		}
-		n.wants(n.admin("POST", "/v1/revocations", `{"kind":"token","id":"gt-nothing"}`), http.StatusNotFound, "there is no such token")
-		n.wants(n.admin("POST", "/v1/revocations", `{"kind":"agent","id":"Nobody"}`), http.StatusNotFound, "there is no such agent")
+		n.assertAdmin(n.admin("POST", "/v1/revocations", `{"kind":"token","id":"gt-nothing"}`), http.StatusNotFound, "there is no such token")
+		n.assertAdmin(n.admin("POST", "/v1/revocations", `{"kind":"agent","id":"Nobody"}`), http.StatusNotFound, "there is no such agent")
 	}
 }
 
 func oneFetchForAllNodes(t *testing.T, g group) {
 	refuse := new(atomic.Value)
 	refuse.Store("none")
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Header.Get("Authorization") == refuse.Load() {
 			http.Error(w, "no", http.StatusUnauthorized)
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	term := g.a.cluster.Status().Term
-	fetched := g.a.oauth("fetched", u.URL)
+	fetched := g.a.putOAuthUpstream("fetched", u.URL)
 	for _, n := range g.all() {
-		n.catchesUp(g.a)
+		n.catchUpWith(g.a)
 	}
 	crowd := func() {
 		var calls sync.WaitGroup
@@ -325,28 +325,29 @@ func oneFetchForAllNodes(t *testing.T, g group) {
 		writeJSON(w, http.StatusUnauthorized, `{"error":"invalid_client"}`)
 	}))
 	t.Cleanup(broken.Close)
-	g.e.wants(g.e.put("upstreams/broken", fmt.Sprintf(`{"url":%q,"credential":{"grant":"client_credentials","tokenURL":%q,"clientID":"c",`+
-		`"clientSecret":"s"}}`, u.URL, broken.URL)), http.StatusCreated, "")
+	g.e.assertAdmin(g.e.put("upstreams/broken",
+		fmt.Sprintf(`{"url":%q,"credential":{"grant":"client_credentials","tokenURL":%q,"clientID":"c",`+
+			`"clientSecret":"s"}}`, u.URL, broken.URL)), http.StatusCreated, "")
 	for _, n := range g.all() {
-		n.catchesUp(g.a)
+		n.catchUpWith(g.a)
 	}
-	g.calls("broken", g.a.token, http.StatusOK, `"code":1003`)
+	g.assertCalls("broken", g.a.token, http.StatusOK, `"code":1003`)
 	for _, n := range g.all() {
 		found := n.records(audit.Filter{Kind: string(audit.KindUse), Upstream: "broken", Decision: audit.Denied})
-		hold(t, "one audit record with invalid_client for the call without a credential",
+		assertThat(t, "one audit record with invalid_client for the call without a credential",
 			len(found) == 1 && strings.Contains(found[0].Reason, "invalid_client"), found)
 	}
-	hold(t, "1 request at the refusing token endpoint", asked.Load() == 1, asked.Load())
+	assertThat(t, "1 request at the refusing token endpoint", asked.Load() == 1, asked.Load())
 }
 
 func callsOfAnotherRegion(t *testing.T, g group) {
-	modern, legacy := openStreams(t, onlyModernEra), openStreams(t, onlyLegacyEra)
+	modern, legacy := newStreamingUpstream(t, onlyModernEra), newStreamingUpstream(t, onlyLegacyEra)
 	for name, url := range map[string]string{"european": modern.URL, "european-old": legacy.URL} {
 		spec := fmt.Sprintf(`{"url":%q,"regions":["eu"],"credential":{"grant":"static","header":{"name":"X-Api-Key","value":"eu-secret"}}}`, url)
-		g.e.wants(g.e.put("upstreams/"+name, spec), http.StatusCreated, "")
+		g.e.assertAdmin(g.e.put("upstreams/"+name, spec), http.StatusCreated, "")
 	}
 	for _, n := range g.all() {
-		n.catchesUp(g.a)
+		n.catchUpWith(g.a)
 	}
 	// The edge has no key that decrypts the credential.
 	c, ok := g.e.cluster.Read().Credential("european:gateway")
@@ -361,9 +362,9 @@ func callsOfAnotherRegion(t *testing.T, g group) {
 		t.Errorf("using the keyring of eu on the edge in us = %v, want ErrNotHeld", err)
 	}
 
-	g.calls("european", g.a.token, http.StatusOK, "done")
+	g.assertCalls("european", g.a.token, http.StatusOK, "done")
 	for _, s := range modern.got("tools/call") {
-		hold(t, "the region's API key at the upstream", s.Header.Get("X-Api-Key") == "eu-secret", s.Header)
+		assertThat(t, "the region's API key at the upstream", s.Header.Get("X-Api-Key") == "eu-secret", s.Header)
 	}
 	// The call is audited at the node that uses the credential.
 	for _, n := range g.all() {
@@ -377,34 +378,34 @@ func callsOfAnotherRegion(t *testing.T, g group) {
 	for proto, rt := range g.e.protocols() {
 		// A forwarded stream delivers events immediately, and closes at the upstream when the client disconnects.
 		s := g.e.stream(rt, g.e.modern("european", "2", "slow", "{}"))
-		hold(t, "the stream's first event over "+proto, s.next() == note)
+		assertThat(t, "the stream's first event over "+proto, s.next() == note)
 		_ = s.resp.Body.Close()
-		hold(t, "the upstream's call to be cancelled when the client disconnects over "+proto, modern.cancelled(t) == "tools/call")
+		assertThat(t, "the upstream's call to be cancelled when the client disconnects over "+proto, modern.cancelled(t) == "tools/call")
 		resp, body := g.e.do(rt, g.e.modern("european", "1", "t", "{}", "Authorization", "Bearer "+stranger))
-		want(t, resp, body, http.StatusUnauthorized, 0, "mistyped")
+		assertResponse(t, resp, body, http.StatusUnauthorized, 0, "mistyped")
 		// A legacy session stays valid whichever node serves its requests.
-		session := g.e.open(rt, "european-old")
+		session := g.e.openSession(rt, "european-old")
 		for _, n := range []*fixture{g.e, g.b, g.c} {
 			resp, body = n.do(n.protocols()[proto], n.legacy("european-old", session, "1", "tools/call", `{"name":"t"}`))
-			hold(t, "the session to work on "+n.ID()+" over "+proto,
+			assertThat(t, "the session to work on "+n.ID()+" over "+proto,
 				resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), resp.StatusCode, body)
 		}
 	}
 	id, token := g.a.issue("A")
-	g.e.catchesUp(g.a)
+	g.e.catchUpWith(g.a)
 	s := g.e.stream(g.e.protocols()["HTTP/2.0"], g.e.modern("european", "7", "slow", "{}", "Authorization", "Bearer "+token))
-	hold(t, "the stream's first event", s.next() == note)
-	g.e.wants(g.e.admin("POST", "/v1/revocations", fmt.Sprintf(`{"kind":"token","id":%q}`, id)), http.StatusCreated, "committed")
+	assertThat(t, "the stream's first event", s.next() == note)
+	g.e.assertAdmin(g.e.admin("POST", "/v1/revocations", fmt.Sprintf(`{"kind":"token","id":%q}`, id)), http.StatusCreated, "committed")
 	last := strings.Join(s.rest(), "")
-	hold(t, "the forwarded stream to end with \"revoked\"", strings.Contains(last, "revoked"), last)
+	assertThat(t, "the forwarded stream to end with \"revoked\"", strings.Contains(last, "revoked"), last)
 
 	// A call fails if the upstream's region has no nodes.
 	nowhere := fmt.Sprintf(`{"url":%q,"regions":["asia"]}`, modern.URL)
-	g.b.wants(g.b.put("upstreams/asian", nowhere), http.StatusCreated, "")
-	g.e.catchesUp(g.a)
+	g.b.assertAdmin(g.b.put("upstreams/asian", nowhere), http.StatusCreated, "")
+	g.e.catchUpWith(g.a)
 	resp, body := g.e.do(g.e.protocols()["HTTP/2.0"], g.e.modern("asian", "1", "t", "{}"))
-	hold(t, "an error that no node of the region is alive", strings.Contains(body, "no node there is alive"), resp.StatusCode, body)
-	g.b.wants(g.b.put("upstreams/sealed-asian", strings.Replace(nowhere, `}`,
+	assertThat(t, "an error that no node of the region is alive", strings.Contains(body, "no node there is alive"), resp.StatusCode, body)
+	g.b.assertAdmin(g.b.put("upstreams/sealed-asian", strings.Replace(nowhere, `}`,
 		`,"credential":{"grant":"static","header":{"name":"X-Api-Key","value":"k"}}}`, 1)), http.StatusBadRequest, "name a region that has nodes")
 }
 
@@ -426,9 +427,9 @@ func listOfNodes(t *testing.T, g group) {
 			Cluster string
 			Items   []node
 		}
-		n.reached("all nodes to be listed as alive, and a as the leader", func() bool {
+		n.waitFor("all nodes to be listed as alive, and a as the leader", func() bool {
 			g.a.lead()
-			got := n.wants(n.admin("GET", "/v1/nodes", "", "Authorization", ""), http.StatusOK, "")
+			got := n.assertAdmin(n.admin("GET", "/v1/nodes", "", "Authorization", ""), http.StatusOK, "")
 			list.Items = nil
 			if err := json.Unmarshal([]byte(got.body), &list); err != nil {
 				t.Fatalf("decode %s: %v", got.body, err)

@@ -48,7 +48,7 @@ func (f *fixture) withFetchedToken(name, region string) *atomic.Int32 {
 		writeJSON(w, http.StatusOK, `{"access_token":"t","token_type":"Bearer","expires_in":3600}`)
 	}))
 	f.t.Cleanup(tokens.Close)
-	f.wants(f.put("upstreams/"+name, fmt.Sprintf(`{"url":%q,"regions":[%q],"credential":{"grant":"client_credentials","tokenURL":%[1]q,`+
+	f.assertAdmin(f.put("upstreams/"+name, fmt.Sprintf(`{"url":%q,"regions":[%q],"credential":{"grant":"client_credentials","tokenURL":%[1]q,`+
 		`"clientID":"c","clientSecret":"s"}}`, tokens.URL, region)), http.StatusCreated, "")
 	if err := f.creds.Obtain(f.t.Context(), name+":gateway", 0); err != nil {
 		f.t.Fatal(err)
@@ -57,10 +57,10 @@ func (f *fixture) withFetchedToken(name, region string) *atomic.Int32 {
 }
 
 func TestEdgeCannotReadOtherRegionsOrTheVotersSecrets(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	leader.withFetchedToken("european", "eu")
 	leader.withFetchedToken("american", "us")
-	edge.catchesUp(leader)
+	edge.catchUpWith(leader)
 	view := edge.cluster.Read()
 
 	// opens tries the node's private key on every copy of every keyring, and each keyring that it gets on the value.
@@ -89,12 +89,12 @@ func TestEdgeCannotReadOtherRegionsOrTheVotersSecrets(t *testing.T) {
 		"the key of the cluster's CA", "the client secret of upstream american", "credential european:gateway for region eu",
 		"credential american:gateway for region us",
 	} {
-		hold(t, name+" among the values", tried[name], tried)
+		assertThat(t, name+" among the values", tried[name], tried)
 	}
 }
 
 func TestEdgeCannotAdministerWithoutAToken(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	for request, body := range map[string]string{
 		"PUT /v1/agents/Intruder":    `{"apiVersion":"sallyport/v1","kind":"Agent","metadata":{"name":"Intruder"},"spec":{}}`,
 		"POST /v1/revocations":       `{"kind":"agent","subject":"A"}`,
@@ -108,7 +108,7 @@ func TestEdgeCannotAdministerWithoutAToken(t *testing.T) {
 		for _, token := range []string{"", "Bearer " + leader.token} {
 			status, text := edge.askPeer(leader, method, path, body,
 				"Content-Type", "application/json", "Sallyport-Local", "0", "Sallyport-Forwarded", leader.ID(), "Authorization", token)
-			hold(t, "status 401 for "+request, status == http.StatusUnauthorized, text)
+			assertThat(t, "status 401 for "+request, status == http.StatusUnauthorized, text)
 		}
 	}
 	command, err := raftfsm.Encode(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Intruder"}}, raftfsm.RequestID{})
@@ -117,15 +117,15 @@ func TestEdgeCannotAdministerWithoutAToken(t *testing.T) {
 	}
 	_, text := edge.askPeer(leader, http.MethodPost, "/credentials/deliver", string(command))
 	_, exists := leader.cluster.Read().Agent("Intruder")
-	hold(t, "a refusal of the edge's own Raft command", !exists && strings.Contains(text, "not entitled"), text)
+	assertThat(t, "a refusal of the edge's own Raft command", !exists && strings.Contains(text, "not entitled"), text)
 }
 
 func TestEdgeCannotSignOrRedirectAssertions(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	leader.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: leader.URL()}})
 	for name, region := range map[string]string{"open": "us", "near": "us", "european": "eu"} {
 		spec := fmt.Sprintf(`{"url":"https://%s.example","regions":[%q],"credential":{"grant":"assertion"}}`, name, region)
-		leader.wants(leader.put("upstreams/"+name, spec), http.StatusCreated, "")
+		leader.assertAdmin(leader.put("upstreams/"+name, spec), http.StatusCreated, "")
 	}
 	near := `forbid (principal, action, resource in Upstream::"near") unless { context.network.isInRange(ip("192.0.2.0/24")) };`
 	leader.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "near", Cedar: near}})
@@ -146,16 +146,16 @@ func TestEdgeCannotSignOrRedirectAssertions(t *testing.T) {
 			Upstream: c.upstream, RemoteAddr: "192.0.2.7:1", Header: http.Header{"Authorization": {"Bearer " + c.token}},
 		}})
 		_, text := c.from.askPeer(leader, http.MethodPost, assertion.PathIssue, string(request))
-		hold(t, fmt.Sprintf("%s for %s about %s to %s", c.want, c.from.ID(), c.upstream, c.audience), strings.Contains(text, c.want), text)
+		assertThat(t, fmt.Sprintf("%s for %s about %s to %s", c.want, c.from.ID(), c.upstream, c.audience), strings.Contains(text, c.want), text)
 	}
-	edge.catchesUp(leader)
+	edge.catchUpWith(leader)
 	u, _ := edge.cluster.Read().Upstream("open")
 	_, err := edge.assertionKeys.AssertUpstream(t.Context(), u, "https://european.example")
-	hold(t, "the edge to lack the signing key", strings.Contains(fmt.Sprint(err), "does not hold the keyring"), err)
+	assertThat(t, "the edge to lack the signing key", strings.Contains(fmt.Sprint(err), "does not hold the keyring"), err)
 }
 
 func TestEdgeCannotHaveTokensFetchedWithoutLimit(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	began := time.Now()
 	requests := leader.withFetchedToken("american", "us")
 	for range 2 {
@@ -177,11 +177,11 @@ func TestEdgeCannotHaveTokensFetchedWithoutLimit(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, text := edge.askPeer(leader, http.MethodPost, "/credentials/deliver", string(command))
-	hold(t, "a refusal of a large report", strings.Contains(text, "has more than"), text)
+	assertThat(t, "a refusal of a large report", strings.Contains(text, "has more than"), text)
 }
 
 func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	verify := func(dir string) (api.AuditVerified, error) {
 		var heads wire.List[wire.AuditHead]
 		if err := json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit/heads", "").body), &heads); err != nil {
@@ -201,7 +201,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 		report := raftfsm.AuditHead{Node: leader.ID(), Chain: head[:], StartTime: startTime.UnixMilli()}
 		body, _ := json.Marshal(report)
 		status, text := edge.askPeer(leader, http.MethodPost, "/audit/head", string(body))
-		hold(t, "the report to be committed", status == http.StatusNoContent, text)
+		assertThat(t, "the report to be committed", status == http.StatusNoContent, text)
 	}
 	committed := func() (head raftfsm.AuditHead) {
 		for h := range leader.cluster.Read().AuditHeads() {
@@ -212,7 +212,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 		return head
 	}
 	genuine := record(edge.audit, "genuine")
-	leader.reached("the edge's hash to be committed", func() bool { return bytes.Equal(committed().Chain, genuine[:]) })
+	leader.waitFor("the edge's hash to be committed", func() bool { return bytes.Equal(committed().Chain, genuine[:]) })
 	const day = 24 * time.Hour
 	claim(genuine, time.Now().Add(-2*day))
 	found, err := verify(edge.dir.File("audit"))
@@ -252,9 +252,9 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 
 func TestDoctorListsEdgesThatCanPoseAsAnother_Long(t *testing.T) {
 	t.Parallel()
-	leader := inRegion(t, "a", "eu")
-	leader.wants(leader.admin(http.MethodPost, "/v1/join-tokens", `{"role":"voter","sharedName":"gateway.example"}`), 422, "for edges")
-	leader.wants(leader.admin(http.MethodPost, "/v1/join-tokens", `{"role":"edge","sharedName":"*.example"}`), 422, "not a host name")
+	leader := launchInRegion(t, "a", "eu")
+	leader.assertAdmin(leader.admin(http.MethodPost, "/v1/join-tokens", `{"role":"voter","sharedName":"gateway.example"}`), 422, "for edges")
+	leader.assertAdmin(leader.admin(http.MethodPost, "/v1/join-tokens", `{"role":"edge","sharedName":"*.example"}`), 422, "not a host name")
 	for _, c := range [][2]string{{"early", `{"role":"edge"}`}, {"allowed", `{"role":"edge","sharedName":"gateway.example"}`}} {
 		var token wire.IssuedJoinToken
 		if err := json.Unmarshal([]byte(leader.admin(http.MethodPost, "/v1/join-tokens", c[1]).body), &token); err != nil {

@@ -9,10 +9,10 @@ import (
 )
 
 // repeating returns an upstream handler that echoes each request's headers, in the various encodings that servers use.
-func repeating(stream bool) func(http.ResponseWriter, *seen) {
-	return func(w http.ResponseWriter, s *seen) {
+func repeating(stream bool) func(http.ResponseWriter, *upstreamRequest) {
+	return func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/call" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		header := s.Header.Get("Authorization")
@@ -28,11 +28,11 @@ func repeating(stream bool) func(http.ResponseWriter, *seen) {
 		}
 		if !stream {
 			w.Header().Set("Content-Type", "application/json")
-			inPieces(w, answer)
+			writeInPieces(w, answer)
 			return
 		}
 		w.Header().Set("Content-Type", "text/event-stream")
-		inPieces(w, "data: "+answer+"\n\n")
+		writeInPieces(w, "data: "+answer+"\n\n")
 	}
 }
 
@@ -44,8 +44,8 @@ func TestInjectedSecretsAreMaskedInResponses(t *testing.T) {
 	for _, upstream := range []struct{ name, eras string }{{"modern", onlyModernEra}, {"legacy", onlyLegacyEra}} {
 		for kind, stream := range map[string]bool{"json": false, "sse": true} {
 			name := upstream.name + "-" + kind
-			f.static(name, scripted(t, upstream.eras, repeating(stream)).URL, "Authorization", "Bearer "+secret)
-			session := f.open(rt, name)
+			f.putStaticUpstream(name, newScriptedUpstream(t, upstream.eras, repeating(stream)).URL, "Authorization", "Bearer "+secret)
+			session := f.openSession(rt, name)
 			for _, tool := range []string{"get", "broken"} {
 				for era, r := range map[string]*http.Request{
 					"modern": f.modern(name, "1", tool, "{}"),

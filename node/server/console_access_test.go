@@ -33,29 +33,29 @@ func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
 	}
 	const give = "name=wiki&kind=group&group=<eng>&tools=all"
 	preview := o.post("upstreams/give", give+"&until=2200-01-31")
-	hold(t, "no access before the preview is confirmed", !mayCall())
+	assertThat(t, "no access before the preview is confirmed", !mayCall())
 	shown := o.confirmAccess(preview)
-	o.shows(shown, http.StatusOK, "&lt;eng&gt;</bdi></a>, 2 people")
-	o.shows(shown, http.StatusOK, ">2200-01-31<")
-	hold(t, "access for a member, but no row", mayCall() && !strings.Contains(shown.text, "corp#ann"))
-	o.shows(o.open(o.base+"upstreams/grantees?name=wiki"), http.StatusOK, "corp#ann")
+	o.assertPage(shown, http.StatusOK, "&lt;eng&gt;</bdi></a>, 2 people")
+	o.assertPage(shown, http.StatusOK, ">2200-01-31<")
+	assertThat(t, "access for a member, but no row", mayCall() && !strings.Contains(shown.text, "corp#ann"))
+	o.assertPage(o.open(o.base+"upstreams/grantees?name=wiki"), http.StatusOK, "corp#ann")
 
 	extended := o.confirmAccess(o.post("upstreams/give", give))
-	hold(t, "the end date to be replaced", !strings.Contains(extended.text, ">2200-01-31<"), extended.text)
-	o.shows(o.previewRemoval(shown, "<eng>"), http.StatusOK, "changed meanwhile")
-	o.shows(o.confirmAccess(o.previewRemoval(extended, "<eng>")), http.StatusOK, "is removed")
-	hold(t, "no access after the rule is taken away", !mayCall())
+	assertThat(t, "the end date to be replaced", !strings.Contains(extended.text, ">2200-01-31<"), extended.text)
+	o.assertPage(o.previewRemoval(shown, "<eng>"), http.StatusOK, "changed meanwhile")
+	o.assertPage(o.confirmAccess(o.previewRemoval(extended, "<eng>")), http.StatusOK, "is removed")
+	assertThat(t, "no access after the rule is taken away", !mayCall())
 
 	p.apply("Policy", "policies/shared", `{"allow":[{"groups":["corp#<eng>","corp#ops"],"tools":["wiki/*"]}]}`)
 	shown = o.confirmAccess(o.previewRemoval(o.open(o.base+"upstreams/show?name=wiki"), "ops"))
-	hold(t, "only the other group to keep a shared rule", mayCall() && !strings.Contains(shown.text, "<bdi>ops"), shown.text)
+	assertThat(t, "only the other group to keep a shared rule", mayCall() && !strings.Contains(shown.text, "<bdi>ops"), shown.text)
 	preview = o.previewRemoval(shown, "<eng>")
 	p.apply("Policy", "policies/shared", `{"allow":[{"groups":["corp#<eng>"],"tools":["wiki/*"]},{"agents":["A"],"tools":["crm/*"]}]}`)
-	o.shows(o.confirmAccess(preview), http.StatusConflict, "changed since the preview")
+	o.assertPage(o.confirmAccess(preview), http.StatusConflict, "changed since the preview")
 
 	const newcomer = "upstream=wiki&kind=user&user=corp%23new"
-	o.shows(o.post("access/withdraw", newcomer), http.StatusOK, "Deny in advance")
-	o.shows(o.confirmAccess(o.post("access/withdraw", newcomer+"&unknown=on")), http.StatusOK, "Exception: denies")
+	o.assertPage(o.post("access/withdraw", newcomer), http.StatusOK, "Deny in advance")
+	o.assertPage(o.confirmAccess(o.post("access/withdraw", newcomer+"&unknown=on")), http.StatusOK, "Exception: denies")
 
 	var many strings.Builder
 	for i := range 70 {
@@ -78,7 +78,7 @@ func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
 		{"kind=agent&agent=A&tool=*", http.StatusUnprocessableEntity, "would also match other tools"},
 		{"kind=agent&agent=A&tools=all&until=2020-01-01", http.StatusUnprocessableEntity, "today or later"},
 	} {
-		o.shows(o.post("upstreams/give", "name=wiki&"+c.form), c.status, c.says)
+		o.assertPage(o.post("upstreams/give", "name=wiki&"+c.form), c.status, c.says)
 	}
 }
 
@@ -89,15 +89,15 @@ func TestConsoleLetsATeamGiveAccessToItsCallers(t *testing.T) {
 	p.apply("Policy", "policies/central", `{"allow":[{"users":["corp#ann"],"tools":["wiki/*"]}]}`)
 	o := p.operator(f)
 	o.post("signin", "token="+regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role=team&team=docs").text))
-	o.shows(o.open(o.base+"upstreams/give?name=wiki"), http.StatusOK, "&lt;eng&gt;, 2 people")
-	o.shows(o.post("upstreams/give", "name=wiki&kind=agent&agent=A&tools=all"), http.StatusForbidden, "not in spec.callers")
-	o.shows(o.post("upstreams/give", "name=crm&kind=group&group=<eng>&tools=all"), http.StatusForbidden, "does not own")
-	o.shows(o.post("upstreams/give", "name=wiki&kind=user&user=ann@corp.example&tools=all"), http.StatusForbidden, "cannot look up")
+	o.assertPage(o.open(o.base+"upstreams/give?name=wiki"), http.StatusOK, "&lt;eng&gt;, 2 people")
+	o.assertPage(o.post("upstreams/give", "name=wiki&kind=agent&agent=A&tools=all"), http.StatusForbidden, "not in spec.callers")
+	o.assertPage(o.post("upstreams/give", "name=crm&kind=group&group=<eng>&tools=all"), http.StatusForbidden, "does not own")
+	o.assertPage(o.post("upstreams/give", "name=wiki&kind=user&user=ann@corp.example&tools=all"), http.StatusForbidden, "cannot look up")
 	shown := o.confirmAccess(o.post("upstreams/give", "name=wiki&kind=group&group=<eng>&tools=all&until=2200-01-31"))
-	o.shows(shown, http.StatusOK, "Policy docs-wiki-eng-")
+	o.assertPage(shown, http.StatusOK, "Policy docs-wiki-eng-")
 	shown = o.confirmAccess(o.previewRemoval(shown, "<eng>"))
-	o.shows(shown, http.StatusOK, "corp#ann")
-	hold(t, "no link and no address for the central rule", !regexp.MustCompile(`this rule for|ann@`).MatchString(shown.text), shown.text)
+	o.assertPage(shown, http.StatusOK, "corp#ann")
+	assertThat(t, "no link and no address for the central rule", !regexp.MustCompile(`this rule for|ann@`).MatchString(shown.text), shown.text)
 }
 
 // provisionResearch adds the identity provider dir. Its SCIM group research has the id x1, and Zoe, who has never signed in.
@@ -120,7 +120,7 @@ func TestConsoleFollowsARenamedGroup(t *testing.T) {
 	provisionResearch(f, p)
 	p.apply("Policy", "policies/by-name", `{"allow":[{"groups":["dir#research"],"tools":["wiki/t"]}]}`)
 	shown := o.confirmAccess(o.post("upstreams/give", "name=wiki&kind=group&group=research&tools=all&until=2200-01-31"))
-	hold(t, "both rules to apply", !strings.Contains(shown.text, "gives nobody access"), shown.text)
+	assertThat(t, "both rules to apply", !strings.Contains(shown.text, "gives nobody access"), shown.text)
 
 	f.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g1", IdP: "dir", Name: "lab", ExternalID: "x1"}, KeepNames: []string{"research"}})
 	shown = o.confirmAccess(o.post("upstreams/give", "name=wiki&kind=group&group=lab&tools=all&until=2100-01-31"))
@@ -137,8 +137,8 @@ func TestReviewExportDescribesAProvisionedUser(t *testing.T) {
 	f, p, o := newWiki(t)
 	provisionResearch(f, p)
 	review := o.open(o.base + "review/export")
-	o.shows(review, http.StatusOK, "groups unknown,name,addresses,status,groups,admin roles,last seen uncertain")
-	o.shows(review, http.StatusOK, "user,dir#1,,,never,,Zoe,z@dir.example,active,dir#research,auditor,")
+	o.assertPage(review, http.StatusOK, "groups unknown,name,addresses,status,groups,admin roles,last seen uncertain")
+	o.assertPage(review, http.StatusOK, "user,dir#1,,,never,,Zoe,z@dir.example,active,dir#research,auditor,")
 }
 
 func TestConsolePreviewWarnsIfAnotherTokenCreatedThePolicy(t *testing.T) {
@@ -148,10 +148,10 @@ func TestConsolePreviewWarnsIfAnotherTokenCreatedThePolicy(t *testing.T) {
 	pipeline.post("signin", "token="+regexp.MustCompile(`spa_\w+`).FindString(o.post("settings", "role=owner&label=deploy").text))
 	const give, warning = "name=wiki&kind=agent&agent=A&tools=all&until=", "<bdi>deploy</bdi></b> created Policy"
 	pipeline.confirmAccess(pipeline.post("upstreams/give", give))
-	hold(t, "no warning of the session's own token", !strings.Contains(pipeline.post("upstreams/give", give+"2200-01-01").text, warning))
+	assertThat(t, "no warning of the session's own token", !strings.Contains(pipeline.post("upstreams/give", give+"2200-01-01").text, warning))
 	for _, day := range []string{"2200-01-01", "2200-01-02"} { // the warning remains after an edit in the console
 		preview := o.post("upstreams/give", give+day)
-		o.shows(preview, http.StatusOK, warning)
+		o.assertPage(preview, http.StatusOK, warning)
 		o.confirmAccess(preview)
 	}
 }
@@ -162,40 +162,40 @@ func TestLiveUpdatesOfTheUsagePageOmitUsers(t *testing.T) {
 	p.apply("Policy", "policies/ann", `{"allow":[{"users":["corp#ann"],"tools":["wiki/*"]}]}`)
 	f.do(p.rt, f.modern("wiki", "1", "t", "{}", "Authorization", "Bearer "+p.token("corp#ann").Token))
 	hour := o.base + "usage?period=1h"
-	f.reached("a table of users that is not live", func() bool { return strings.Contains(o.open(hour).text, `"by-user" class="usage">`) })
+	f.waitFor("a table of users that is not live", func() bool { return strings.Contains(o.open(hour).text, `"by-user" class="usage">`) })
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodGet, hour, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
 	r.Header.Set("Sallyport-Live", "1")
 	update := o.follow(r)
-	o.shows(update, http.StatusOK, `"by-agent" class="usage" data-live>`)
-	hold(t, "no table of users in a live update", !strings.Contains(update.text, "by-user"))
+	o.assertPage(update, http.StatusOK, `"by-agent" class="usage" data-live>`)
+	assertThat(t, "no table of users in a live update", !strings.Contains(update.text, "by-user"))
 }
 
 func TestConsoleReplacesAStaticKey(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
-	server := scripted(t, onlyModernEra, finished)
+	server := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	p.apply("Upstream", "upstreams/keyed", `{"url":"`+server.URL+`?tenant=kept-in-url","credential":{"grant":"static",
 		"header":{"name":"X-Key","value":"the-first-key"},"query":[{"name":"app","value":"the-first-app"}]}}`)
 	replace := func(form, want string) {
 		t.Helper()
 		preview := o.post("upstreams/key", "name=keyed&"+form)
 		shown := o.applyProposal(preview)
-		o.shows(shown, http.StatusOK, "The key is saved")
-		hold(t, "no key in a page", !regexp.MustCompile(`the-\w+-(key|app)`).MatchString(preview.text+shown.text))
-		f.serves(f.protocols()["HTTP/2.0"], "keyed")
+		o.assertPage(shown, http.StatusOK, "The key is saved")
+		assertThat(t, "no key in a page", !regexp.MustCompile(`the-\w+-(key|app)`).MatchString(preview.text+shown.text))
+		f.assertServes(f.protocols()["HTTP/2.0"], "keyed")
 		calls := server.got("tools/call")
 		last := calls[len(calls)-1]
 		if got := last.Header.Get("X-Key") + " " + last.URL.Query().Encode(); got != want {
 			t.Errorf("the upstream got %q, want %q", got, want)
 		}
 	}
-	o.shows(o.post("upstreams/key", "name=keyed"), http.StatusUnprocessableEntity, "Enter the new key")
+	o.assertPage(o.post("upstreams/key", "name=keyed"), http.StatusUnprocessableEntity, "Enter the new key")
 	replace("header=the-second-key", "the-second-key app=the-first-app&tenant=kept-in-url")
-	o.shows(o.post("revoke", "kind=credential&id=keyed:gateway"), http.StatusOK, "Revoked credential")
-	o.shows(o.open(o.base+"upstreams/show?name=keyed"), http.StatusOK, "Replace key")
+	o.assertPage(o.post("revoke", "kind=credential&id=keyed:gateway"), http.StatusOK, "Revoked credential")
+	o.assertPage(o.open(o.base+"upstreams/show?name=keyed"), http.StatusOK, "Replace key")
 	replace("header=the-third-key&query/app=the-third-app", "the-third-key app=the-third-app&tenant=kept-in-url")
 }
 
@@ -204,8 +204,8 @@ func TestConsoleSuggestsDisablingHostIsolationOnlyForContainers(t *testing.T) {
 	_, _, o := newWiki(t)
 	for command, isContainer := range map[string]bool{"docker run -i -e KEY=the-key mcp/time": true, "KEY=the-key uvx mcp-time": false} {
 		shown := o.post("upstreams/discover", "url="+url.QueryEscape(command))
-		o.shows(shown, http.StatusOK, "sallyport import time.mcp.json --host")
-		hold(t, "isolation to be off only for a container", strings.Contains(shown.text, "--host-isolation=false") == isContainer, command)
-		hold(t, "no key in the page", !strings.Contains(shown.text, "the-key"), command)
+		o.assertPage(shown, http.StatusOK, "sallyport import time.mcp.json --host")
+		assertThat(t, "isolation to be off only for a container", strings.Contains(shown.text, "--host-isolation=false") == isContainer, command)
+		assertThat(t, "no key in the page", !strings.Contains(shown.text, "the-key"), command)
 	}
 }

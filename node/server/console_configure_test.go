@@ -12,8 +12,8 @@ import (
 
 // addDesk adds the upstream desk, which accepts only keys that begin with "good", and returns its URL.
 func addDesk(t *testing.T, p *people) string {
-	target, err := url.Parse(scripted(t, onlyModernEra, finished).URL)
-	succeeds(t, err)
+	target, err := url.Parse(newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
+	assertSucceeds(t, err)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.Header.Get("X-Key") == "throttled-key":
@@ -58,33 +58,33 @@ func TestConsoleFormsChangeOnlyTheirFields(t *testing.T) {
 		{"section=redaction&name=pii", ">desk</textarea>", "upstreams=desk&classes=card&action=hash", "redactions/pii", `["card"]`},
 	} {
 		preview := o.openSection(c.query, c.shows)(c.fields)
-		hold(t, "a command that keeps other fields", regexp.MustCompile(`sallyport (set|create) `).MatchString(preview.text), preview.text)
-		o.shows(o.applyProposal(preview), http.StatusOK, "")
-		f.wants(f.admin(http.MethodGet, "/v1/"+c.path, ""), http.StatusOK, c.stored)
+		assertThat(t, "a command that keeps other fields", regexp.MustCompile(`sallyport (set|create) `).MatchString(preview.text), preview.text)
+		o.assertPage(o.applyProposal(preview), http.StatusOK, "")
+		f.assertAdmin(f.admin(http.MethodGet, "/v1/"+c.path, ""), http.StatusOK, c.stored)
 	}
-	f.serves(f.protocols()["HTTP/2.0"], "desk")
-	o.shows(o.applyProposal(o.openSection(admins, "")("admins.viewer=user:ann")), http.StatusOK, "<dt>Administrators<dd><div>viewer: ")
-	o.shows(o.openSection("section=redaction&name=pii", "")("classes=card&tools=a"), http.StatusOK, "--unset=upstreams")
+	f.assertServes(f.protocols()["HTTP/2.0"], "desk")
+	o.assertPage(o.applyProposal(o.openSection(admins, "")("admins.viewer=user:ann")), http.StatusOK, "<dt>Administrators<dd><div>viewer: ")
+	o.assertPage(o.openSection("section=redaction&name=pii", "")("classes=card&tools=a"), http.StatusOK, "--unset=upstreams")
 	p.apply("Redaction", "redactions/desk-personal-data", `{"classes":["card"]}`)
 	o.openSection("section=redaction&upstream=desk", `value="desk-personal-data-2"`)
-	o.shows(outdated("limits.perDay=5"), http.StatusPreconditionFailed, `value="60"`)
-	o.shows(o.openSection(limits, "")("limits.perDay=many"), http.StatusUnprocessableEntity, "Calls per day: must be")
-	o.shows(o.openSection(listing, "")("listing.title=Kept"), http.StatusUnprocessableEntity, `value="Kept"`)
-	o.shows(o.openSection(admins, "")("admins.owner=bob@corp.example"), http.StatusConflict, "has not verified")
-	o.shows(o.open(o.base+"configure?section=limits"), http.StatusNotFound, "no such form")
+	o.assertPage(outdated("limits.perDay=5"), http.StatusPreconditionFailed, `value="60"`)
+	o.assertPage(o.openSection(limits, "")("limits.perDay=many"), http.StatusUnprocessableEntity, "Calls per day: must be")
+	o.assertPage(o.openSection(listing, "")("listing.title=Kept"), http.StatusUnprocessableEntity, `value="Kept"`)
+	o.assertPage(o.openSection(admins, "")("admins.owner=bob@corp.example"), http.StatusConflict, "has not verified")
+	o.assertPage(o.open(o.base+"configure?section=limits"), http.StatusNotFound, "no such form")
 
 	p.apply("Team", "teams/sales", `{"owns":["sales-*"],"urls":["https://sales.example"]}`)
 	p.apply("Upstream", "upstreams/sales-db", `{"url":"https://sales.example"}`)
 	signIn := func(request string) {
-		issued := f.wants(f.admin(http.MethodPost, "/v1/admin-tokens", request), http.StatusCreated, "")
+		issued := f.assertAdmin(f.admin(http.MethodPost, "/v1/admin-tokens", request), http.StatusCreated, "")
 		o = p.operator(f)
 		o.post("signin", "token="+regexp.MustCompile(`spa_[\w-]+`).FindString(issued.body))
 	}
 	signIn(`{"role":"team","team":"sales"}`)
-	o.shows(o.applyProposal(o.openSection("section=limits&name=sales-db", "Preview")("limits.atOnce=1")), http.StatusOK, "is changed")
-	o.shows(o.openSection(limits, "Your team cannot")("limits.atOnce=1"), http.StatusForbidden, "")
+	o.assertPage(o.applyProposal(o.openSection("section=limits&name=sales-db", "Preview")("limits.atOnce=1")), http.StatusOK, "is changed")
+	o.assertPage(o.openSection(limits, "Your team cannot")("limits.atOnce=1"), http.StatusForbidden, "")
 	signIn(`{"role":"viewer"}`)
-	o.shows(o.openSection(limits, "needs the role operator")("limits.atOnce=1"), http.StatusForbidden, "")
+	o.assertPage(o.openSection(limits, "needs the role operator")("limits.atOnce=1"), http.StatusForbidden, "")
 }
 
 func TestConsoleAsksBeforeReplacingAWorkingKey(t *testing.T) {
@@ -95,20 +95,21 @@ func TestConsoleAsksBeforeReplacingAWorkingKey(t *testing.T) {
 		text := resourceEdit{kind: "Upstream", name: "desk", spec: spec}.document()
 		return o.post("resources/upstreams/edit", "name=desk&text="+url.QueryEscape(text))
 	}
-	o.shows(edit(`{"url":"`+address+`"}`), http.StatusOK, "This change destroys permanently: 1 stored secret (spec.credential.header.value)")
-	o.shows(edit(keyedSpec(address, "mistyped-key")), http.StatusOK, "failed its test")
-	o.shows(o.post("upstreams/key", "name=desk&header=good-second-key"), http.StatusOK, "The new key works")
-	o.shows(o.post("upstreams", "name=new&grant=static&header=X-Key&value=mistyped-key&url="+address), http.StatusOK, "Store anyway")
-	o.shows(o.post("upstreams/key", "name=desk&header=throttled-key"), http.StatusOK, "try again later")
+	o.assertPage(edit(`{"url":"`+address+`"}`), http.StatusOK,
+		"This change destroys permanently: 1 stored secret (spec.credential.header.value)")
+	o.assertPage(edit(keyedSpec(address, "mistyped-key")), http.StatusOK, "failed its test")
+	o.assertPage(o.post("upstreams/key", "name=desk&header=good-second-key"), http.StatusOK, "The new key works")
+	o.assertPage(o.post("upstreams", "name=new&grant=static&header=X-Key&value=mistyped-key&url="+address), http.StatusOK, "Store anyway")
+	o.assertPage(o.post("upstreams/key", "name=desk&header=throttled-key"), http.StatusOK, "try again later")
 	refused := o.post("upstreams/key", "name=desk&header=mistyped-key")
-	o.shows(refused, http.StatusOK, "HTTP 401")
-	f.serves(f.protocols()["HTTP/2.0"], "desk")
-	o.shows(o.submitForm(refused, "Store anyway"), http.StatusOK, "The key is saved")
+	o.assertPage(refused, http.StatusOK, "HTTP 401")
+	f.assertServes(f.protocols()["HTTP/2.0"], "desk")
+	o.assertPage(o.submitForm(refused, "Store anyway"), http.StatusOK, "The key is saved")
 
-	down := scripted(t, onlyModernEra, finished)
+	down := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	down.Close() // the console cannot test a key while the upstream is down
 	p.apply("Upstream", "upstreams/desk", `{"pin":true,`+keyedSpec(down.URL, "first-key")[1:])
-	o.shows(edit(keyedSpec(down.URL, "first-key")), http.StatusOK, "This change removes these settings: pin.")
+	o.assertPage(edit(keyedSpec(down.URL, "first-key")), http.StatusOK, "This change removes these settings: pin.")
 	asked := edit(`{"pin":true,` + keyedSpec(down.URL, "second-key")[1:])
-	o.shows(asked, http.StatusOK, "This change overwrites spec.credential.header.value with an untested value")
+	o.assertPage(asked, http.StatusOK, "This change overwrites spec.credential.header.value with an untested value")
 }

@@ -34,7 +34,7 @@ func (o operator) post(path, form string) page {
 		o.t.Fatalf("there is no form in: %s", from.text)
 	}
 	r, err := http.NewRequestWithContext(o.t.Context(), http.MethodPost, o.base+path, strings.NewReader(form+"&csrf="+csrf[1]))
-	succeeds(o.t, err)
+	assertSucceeds(o.t, err)
 	r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
 	return o.follow(r)
 }
@@ -59,14 +59,14 @@ func (o operator) submitForm(from page, text string) page {
 // applyProposal checks that a preview warns that a pipeline may undo the change, and then confirms it.
 func (o operator) applyProposal(preview page) page {
 	o.t.Helper()
-	o.shows(preview, http.StatusOK, "pipeline")
+	o.assertPage(preview, http.StatusOK, "pipeline")
 	return o.submitForm(preview, `name="previewed"`)
 }
 
 // confirmAccess confirms the preview of giving or removing access.
 func (o operator) confirmAccess(preview page) page {
 	o.t.Helper()
-	o.shows(preview, http.StatusOK, "pipeline")
+	o.assertPage(preview, http.StatusOK, "pipeline")
 	return o.submitForm(preview, `name="digest"`)
 }
 
@@ -75,7 +75,7 @@ func newWiki(t *testing.T) (*fixture, *people, operator) {
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
 	p.apply("IdentityProvider", "identityproviders/corp", p.providerSpec(`,"claims":{"groups":"groups"}`))
-	p.apply("Upstream", "upstreams/wiki", `{"url":"`+scripted(t, onlyModernEra, finished).URL+`"}`)
+	p.apply("Upstream", "upstreams/wiki", `{"url":"`+newScriptedUpstream(t, onlyModernEra, serveSuccess).URL+`"}`)
 	f.apply(&raftfsm.DeletePolicy{Name: "users"})
 	for _, name := range []string{"ann", "bob"} {
 		now := time.Now().UnixMilli()
@@ -93,7 +93,7 @@ func newWiki(t *testing.T) (*fixture, *people, operator) {
 func (o operator) openSection(query, shows string) (submit func(fields string) page) {
 	o.t.Helper()
 	form := o.open(o.base + "configure?" + query)
-	o.shows(form, http.StatusOK, shows)
+	o.assertPage(form, http.StatusOK, shows)
 	etag := html.UnescapeString(regexp.MustCompile(`name="etag" value="([^"]*)"`).FindStringSubmatch(form.text)[1])
 	return func(fields string) page { return o.post("configure", query+"&etag="+url.QueryEscape(etag)+"&"+fields) }
 }

@@ -32,7 +32,7 @@ func (o operator) followEveryLink() (visited []string) {
 		}
 		for _, anchor := range anchorPattern.FindAllStringSubmatch(got.text, -1) {
 			to, err := got.Request.URL.Parse(html.UnescapeString(anchor[1]))
-			succeeds(o.t, err)
+			assertSucceeds(o.t, err)
 			to.Fragment = ""
 			path := strings.TrimPrefix(to.Path, adminconsole.Path)
 			isFilter := (path == "audit" || path == "usage") && strings.HasSuffix(got.Request.URL.Path, "usage")
@@ -62,8 +62,8 @@ func TestNoLinkOfTheConsoleLeadsToAnErrorPage(t *testing.T) {
 	for _, user := range []string{"corp#ann", "corp#bob"} {
 		f.do(p.rt, f.modern("wiki", "1", "t", "{}", "Authorization", "Bearer "+p.token(user).Token))
 	}
-	f.serves(p.rt, "gone")
-	p.changed(f.admin(http.MethodDelete, "/v1/upstreams/gone", ""))
+	f.assertServes(p.rt, "gone")
+	p.waitForWrite(f.admin(http.MethodDelete, "/v1/upstreams/gone", ""))
 
 	ann := "users/show?id=" + url.QueryEscape("corp#ann")
 	for role, reaches := range map[string]string{"owner": ann, "viewer": ann, "team&team=docs": "audit?upstream=wiki"} {
@@ -78,7 +78,7 @@ func TestNoLinkOfTheConsoleLeadsToAnErrorPage(t *testing.T) {
 				t.Errorf("the console has asked for what its reader may not see: %s %s: %s", r.Change, r.Subject, r.Reason)
 			}
 			for _, path := range []string{reaches, "agents/show?name=interactive", "upstreams/show?name=gone"} {
-				hold(t, "a link to "+path, slices.Contains(visited, o.base+path))
+				assertThat(t, "a link to "+path, slices.Contains(visited, o.base+path))
 			}
 		})
 	}

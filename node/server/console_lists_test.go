@@ -53,10 +53,10 @@ func TestConsoleFiltersAndSortsByLabels_Long(t *testing.T) {
 			t.Errorf("%s lists %q, want %q", path, got, want)
 		}
 	}
-	o.shows(o.open(o.base+"agents?labels=(a)"), http.StatusUnprocessableEntity, "not a valid selector")
-	o.shows(o.open(o.base+"agents/show?name=Many07"), http.StatusOK, ">env=prod</a>")
-	o.shows(o.open(o.base+"agents/show?name=Limited"), http.StatusOK, "60 calls a minute on each node, 3 calls at once")
-	o.shows(o.open(o.base+"policies?search=rules"), http.StatusOK, " may use the tools ")
+	o.assertPage(o.open(o.base+"agents?labels=(a)"), http.StatusUnprocessableEntity, "not a valid selector")
+	o.assertPage(o.open(o.base+"agents/show?name=Many07"), http.StatusOK, ">env=prod</a>")
+	o.assertPage(o.open(o.base+"agents/show?name=Limited"), http.StatusOK, "60 calls a minute on each node, 3 calls at once")
+	o.assertPage(o.open(o.base+"policies?search=rules"), http.StatusOK, " may use the tools ")
 }
 
 func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
@@ -72,11 +72,12 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 	owner, member := p.operator(f), p.operator(f)
 	owner.post("signin", "token="+f.owner)
 	token := regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role=team&team=finance").text)
-	member.shows(member.post("signin", "token="+token), http.StatusForbidden, "team <b>finance</b>") // redirected to the keys page
-	member.shows(member.post("agents", "name=finance-bot"), http.StatusOK, "<h1>Agent finance-bot")
-	member.shows(member.post("agents/token", "name=finance-bot"), http.StatusOK, "spt_")
-	member.shows(member.confirmAccess(member.post("upstreams/give", "name=ledger&agent=A&tool=t")), http.StatusOK, "Policy finance-ledger-A-")
-	member.shows(member.post("try", "agent=finance-bot&tool=ledger/t"), http.StatusOK, "Explain")
+	member.assertPage(member.post("signin", "token="+token), http.StatusForbidden, "team <b>finance</b>") // redirected to the keys page
+	member.assertPage(member.post("agents", "name=finance-bot"), http.StatusOK, "<h1>Agent finance-bot")
+	member.assertPage(member.post("agents/token", "name=finance-bot"), http.StatusOK, "spt_")
+	member.assertPage(member.confirmAccess(member.post("upstreams/give", "name=ledger&agent=A&tool=t")),
+		http.StatusOK, "Policy finance-ledger-A-")
+	member.assertPage(member.post("try", "agent=finance-bot&tool=ledger/t"), http.StatusOK, "Explain")
 	for path, want := range map[string]string{
 		"agents": "finance-bot", "upstreams": "ledger", "agents?team=accounts": "zeta-bot", "agents?team=&sort=team": "zeta-bot finance-bot A",
 	} {
@@ -110,12 +111,12 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 	// Every page that the menu leads to opens, and has no disabled button.
 	for _, item := range regexp.MustCompile(`<li><a href="/console/([^"]*)"`).FindAllStringSubmatch(member.open(member.base).text, -1) {
 		got := member.open(member.base + item[1])
-		member.shows(got, http.StatusOK, "<h1>")
+		member.assertPage(got, http.StatusOK, "<h1>")
 		hasRefusal := strings.Contains(got.text, "<button disabled") || strings.Contains(got.text, `"problem"`)
-		hold(t, "no refusal on the page "+item[1], !hasRefusal, got.text)
+		assertThat(t, "no refusal on the page "+item[1], !hasRefusal, got.text)
 	}
 	record := regexp.MustCompile(`/console/(audit/record[^"]+)`).FindStringSubmatch(member.open(member.base + "audit?agent=finance-bot").text)
-	hold(t, "a link to the record of the team's call", record != nil)
-	member.shows(member.open(member.base+html.UnescapeString(record[1])), http.StatusOK, "Raw records")
-	member.shows(member.open(member.base+"find?q=bot"), http.StatusOK, "zeta-bot")
+	assertThat(t, "a link to the record of the team's call", record != nil)
+	member.assertPage(member.open(member.base+html.UnescapeString(record[1])), http.StatusOK, "Raw records")
+	member.assertPage(member.open(member.base+"find?q=bot"), http.StatusOK, "zeta-bot")
 }

@@ -15,21 +15,22 @@ func TestConsoleShowsFirstStepsUntilTheFirstCall(t *testing.T) {
 	f.apply(&raftfsm.DeletePolicy{Name: "all"})
 	first := o.open(o.base)
 	awaitStep := func(step string) { // the steps appear only once the node has counted its audit records
-		f.reached("the step "+step, func() bool {
+		f.waitFor("the step "+step, func() bool {
 			first = o.open(o.base)
 			return strings.Contains(first.text, step)
 		})
 	}
 	awaitStep("Give access to crm")
-	o.shows(first, http.StatusOK, "<h2>Health")
-	hold(t, "two steps done and no charts", strings.Count(first.text, "(done)") == 2 && !strings.Contains(first.text, "chart"), first.text)
+	o.assertPage(first, http.StatusOK, "<h2>Health")
+	assertThat(t, "two steps done and no charts", strings.Count(first.text, "(done)") == 2 &&
+		!strings.Contains(first.text, "chart"), first.text)
 	p.apply("Policy", "policies/a", `{"allow":[{"agents":["A"],"tools":["wiki/*"]}]}`)
 	awaitStep("Issue a token for A")
-	f.serves(p.rt, "wiki")
-	f.reached("the charts", func() bool { return strings.Contains(o.open(o.base).text, "chart") })
+	f.assertServes(p.rt, "wiki")
+	f.waitFor("the charts", func() bool { return strings.Contains(o.open(o.base).text, "chart") })
 }
 
-func TestConsoleServerPageShowsTheRulesThatApply(t *testing.T) {
+func TestConsoleServerPageShowsAllSettingsThatApply(t *testing.T) {
 	t.Parallel()
 	_, p, o := newWiki(t)
 	p.apply("Upstream", "upstreams/desk", `{"url":"`+p.crm.URL+`","pin":true,"limits":{"perDay":2000},"toolLimits":{"t":{"atOnce":1}},
@@ -44,20 +45,20 @@ func TestConsoleServerPageShowsTheRulesThatApply(t *testing.T) {
 		"Replace key", "2,000 calls a day", "1 call at once", "within 30s", "&lt;Tickets&gt;", "refused until they are accepted",
 		">everywhere<", ">scanner<", ">support<",
 	} {
-		o.shows(got, http.StatusOK, says)
+		o.assertPage(got, http.StatusOK, says)
 	}
-	hold(t, "nothing of another server", !strings.Contains(got.text, "elsewhere"), got.text)
+	assertThat(t, "nothing of another server", !strings.Contains(got.text, "elsewhere"), got.text)
 
-	o.shows(o.open(o.base+"credentials"), http.StatusOK, "No credential needs attention")
+	o.assertPage(o.open(o.base+"credentials"), http.StatusOK, "No credential needs attention")
 	o.post("revoke", "kind=credential&id=desk:gateway")
 	top, _, _ := strings.Cut(o.open(o.base+"credentials").text, "All credentials")
-	hold(t, "the revoked key above the list", strings.Contains(top, "Replace the key of"), top)
+	assertThat(t, "the revoked key above the list", strings.Contains(top, "Replace the key of"), top)
 }
 
 func TestConsoleNamesAnAgentsOwnerByAddress(t *testing.T) {
 	t.Parallel()
 	_, _, o := newWiki(t)
-	o.shows(o.post("agents", "name=B&owner=ann@corp.example"), http.StatusOK, `title="corp#ann"><bdi>ann@corp.example<`)
+	o.assertPage(o.post("agents", "name=B&owner=ann@corp.example"), http.StatusOK, `title="corp#ann"><bdi>ann@corp.example<`)
 }
 
 func TestConsoleRotatesAToken(t *testing.T) {
@@ -91,6 +92,6 @@ func TestConsoleOffersEachRoleWhatItMayDo(t *testing.T) {
 			t.Errorf("the role %s is offered %q, want %q", role, got, want)
 		}
 		mayAudit := o.open(o.base+"audit").StatusCode == http.StatusOK
-		hold(t, "the audit log to open for "+role+" only if it is offered", mayAudit == strings.Contains(want, "calls"))
+		assertThat(t, "the audit log to open for "+role+" only if it is offered", mayAudit == strings.Contains(want, "calls"))
 	}
 }

@@ -31,8 +31,8 @@ func TestConsoleListsGroupsAndManagesTheirMembers_Long(t *testing.T) {
 		"groups": "<td>51", group: "Members may use all tools of", "find?q=ops": html.EscapeString(name),
 	} {
 		got := o.open(o.base + path)
-		o.shows(got, http.StatusOK, says)
-		hold(t, "the names in "+path+" to stay text", !strings.Contains(got.text, "<i>"), got.text)
+		o.assertPage(got, http.StatusOK, says)
+		assertThat(t, "the names in "+path+" to stay text", !strings.Contains(got.text, "<i>"), got.text)
 	}
 	for _, path := range []string{"users", group} {
 		first := o.open(o.base + path).text
@@ -40,23 +40,23 @@ func TestConsoleListsGroupsAndManagesTheirMembers_Long(t *testing.T) {
 		if next == nil || strings.Contains(first, "Person 99") {
 			t.Fatalf("%s shows %s, want the last name on a second page", path, first)
 		}
-		o.shows(o.open(o.base+html.UnescapeString(next[1])), http.StatusOK, "Person 99")
+		o.assertPage(o.open(o.base+html.UnescapeString(next[1])), http.StatusOK, "Person 99")
 	}
 
 	const user = "kind=user&id=dir%230"
 	offers := func(button string) {
 		t.Helper()
-		o.shows(o.open(o.base+"users?search=dir%230"), http.StatusOK, ">"+button+"<")
+		o.assertPage(o.open(o.base+"users?search=dir%230"), http.StatusOK, ">"+button+"<")
 	}
 	offers("Suspend")
-	o.shows(o.post("revoke", user+"&suspend=true"), http.StatusOK, "Suspended")
+	o.assertPage(o.post("revoke", user+"&suspend=true"), http.StatusOK, "Suspended")
 	offers("Admit")
-	o.shows(o.post("admit", user), http.StatusOK, "Admitted")
-	o.shows(o.post("users/erase", user), http.StatusUnprocessableEntity, "nothing was erased")
-	o.shows(o.open(o.base+"users/show?id=dir%230"), http.StatusOK, `name="block" value="true"`)
-	o.shows(o.post("users/erase", user+"&block=true"), http.StatusOK, "<h1>dir#0")
+	o.assertPage(o.post("admit", user), http.StatusOK, "Admitted")
+	o.assertPage(o.post("users/erase", user), http.StatusUnprocessableEntity, "nothing was erased")
+	o.assertPage(o.open(o.base+"users/show?id=dir%230"), http.StatusOK, `name="block" value="true"`)
+	o.assertPage(o.post("users/erase", user+"&block=true"), http.StatusOK, "<h1>dir#0")
 	offers("Admit")
-	o.shows(o.open(o.base+group), http.StatusOK, "<dt>Members<dd>50")
+	o.assertPage(o.open(o.base+group), http.StatusOK, "<dt>Members<dd>50")
 }
 
 func TestConsoleMarksTheExpiredRulesOfAGroup(t *testing.T) {
@@ -65,8 +65,8 @@ func TestConsoleMarksTheExpiredRulesOfAGroup(t *testing.T) {
 	p.apply("Policy", "policies/eng", `{"allow":[{"groups":["corp#<eng>"],"tools":["wiki/a"]},
 		{"groups":["corp#<eng>"],"tools":["wiki/b"],"until":"2020-01-31"},{"groups":["corp#<eng>"],"tools":["wiki/c"],"until":"2200-01-31"}]}`)
 	shown := o.open(o.base + "groups/show?id=" + url.QueryEscape("corp#<eng>"))
-	o.shows(shown, http.StatusOK, "this rule has ended")
+	o.assertPage(shown, http.StatusOK, "this rule has ended")
 	for row := range strings.SplitSeq(shown.text, "<tr>") {
-		hold(t, "only the ended rule to be marked", strings.Contains(row, "has ended") == strings.Contains(row, "until 2020"), row)
+		assertThat(t, "only the ended rule to be marked", strings.Contains(row, "has ended") == strings.Contains(row, "until 2020"), row)
 	}
 }

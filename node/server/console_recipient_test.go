@@ -23,6 +23,6 @@ func TestConsoleTellsSimilarGroupNamesApart(t *testing.T) {
 		"<ENG>":        `did you mean "<eng>" (2 members)?`,
 	} {
 		preview := o.post("upstreams/give", "name=wiki&kind=group&tools=all&group="+url.QueryEscape(typed))
-		o.shows(preview, http.StatusOK, html.EscapeString(says))
+		o.assertPage(preview, http.StatusOK, html.EscapeString(says))
 	}
 }

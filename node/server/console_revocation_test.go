@@ -15,29 +15,29 @@ func TestConsoleShowsWhichNodesConfirmedARevocation_Long(t *testing.T) {
 	edge, late := f.join("edge", raftfsm.RoleEdge, "default"), f.join("late", raftfsm.RoleEdge, "default")
 	o := newPeople(t, onlyModernEra, f, edge).operator(edge)
 	o.post("signin", "token="+f.owner)
-	late.catchesUp(f)
+	late.catchUpWith(f)
 	late.stop()
 
 	shown := o.post("revoke", "kind=agent&id=A")
 	address := shown.Request.URL.String()
-	o.shows(shown, http.StatusOK, "Revoked agent A")
-	hold(t, "a redirect to the revocation's page", strings.Contains(address, "/revocation?"), address)
+	o.assertPage(shown, http.StatusOK, "Revoked agent A")
+	assertThat(t, "a redirect to the revocation's page", strings.Contains(address, "/revocation?"), address)
 	stateOf := func(node, state string) func() bool {
 		return func() bool {
 			shown = o.open(address)
 			waits := strings.Contains(shown.text, "unconfirmed so far")
-			hold(t, "the page to reload only while a node may still serve", waits == (shown.Header.Get("Refresh") != ""))
+			assertThat(t, "the page to reload only while a node may still serve", waits == (shown.Header.Get("Refresh") != ""))
 			return strings.Contains(shown.text, "<td>"+node+`<td><span class="state `+state)
 		}
 	}
-	f.reached("the edge to confirm", stateOf(edge.ID(), "confirmed"))
-	hold(t, "a warning for the stopped node, which has not confirmed", stateOf("late", "warn")())
-	hold(t, "a paused page not to reload", o.open(address+"&paused=true").Header.Get("Refresh") == "")
+	f.waitFor("the edge to confirm", stateOf(edge.ID(), "confirmed"))
+	assertThat(t, "a warning for the stopped node, which has not confirmed", stateOf("late", "warn")())
+	assertThat(t, "a paused page not to reload", o.open(address+"&paused=true").Header.Get("Refresh") == "")
 	// The console must not forward this request to that edge, which would result in a 502.
-	o.shows(o.open(strings.Replace(address, "origin="+f.ID(), "origin=late", 1)), http.StatusNotFound, "is not known")
+	o.assertPage(o.open(strings.Replace(address, "origin="+f.ID(), "origin=late", 1)), http.StatusNotFound, "is not known")
 
 	late.restart()
-	f.reached("the late node to confirm", stateOf("late", "confirmed"))
+	f.waitFor("the late node to confirm", stateOf("late", "confirmed"))
 }
 
 func TestConsoleRevokesALeakedAdminTokenAndTheTokensItIssued(t *testing.T) {
@@ -51,8 +51,8 @@ func TestConsoleRevokesALeakedAdminTokenAndTheTokensItIssued(t *testing.T) {
 	holder.post("settings", "role=viewer")
 
 	shown := owner.post("revoke", "kind=token&id="+leaked)
-	owner.shows(shown, http.StatusOK, "Revoke those too")
+	owner.assertPage(shown, http.StatusOK, "Revoke those too")
 	id := regexp.MustCompile(`name="id" value="(at-\w+)"`).FindStringSubmatch(shown.text)
-	hold(t, "the token's id, and not its value", id != nil && !strings.Contains(shown.text, leaked), shown.text)
-	owner.shows(owner.post("revoke", "kind=token&withIssued=true&id="+id[1]), http.StatusOK, "and 1 admin token issued with it")
+	assertThat(t, "the token's id, and not its value", id != nil && !strings.Contains(shown.text, leaked), shown.text)
+	owner.assertPage(owner.post("revoke", "kind=token&withIssued=true&id="+id[1]), http.StatusOK, "and 1 admin token issued with it")
 }

@@ -27,17 +27,17 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 	for _, digest := range []string{"first", "second"} {
 		seen := raftfsm.Tool{Name: "<i>", Digest: []byte(digest), InputSchema: []byte(`{}`), ReadOnly: digest == "first"}
 		f.apply(&raftfsm.PutTools{Upstream: "crm", Tools: []raftfsm.Tool{seen}})
-		f.reached("a copy of the approved tool", func() bool {
+		f.waitFor("a copy of the approved tool", func() bool {
 			known, _ := f.cluster.Read().Tool("crm", seen.Name)
 			return known.ApprovedVersion() != nil
 		})
 	}
 	p.apply("Policy", "policies/trial", `{"shadow":true,"cedar":"forbid (principal, action, resource);"}`)
 	o := p.operator(edge)
-	o.shows(o.post("signin", "token="+f.token), http.StatusUnauthorized, "this is a gateway token")
-	o.shows(o.post("signin", "token="+f.owner), http.StatusOK, "<h1>Keys and backup")
-	o.shows(o.open(o.base), http.StatusOK, "Changed tools to review: 1")
-	o.shows(o.open(edge.URL()+"/v1/agents"), http.StatusUnauthorized, "send an admin token")
+	o.assertPage(o.post("signin", "token="+f.token), http.StatusUnauthorized, "this is a gateway token")
+	o.assertPage(o.post("signin", "token="+f.owner), http.StatusOK, "<h1>Keys and backup")
+	o.assertPage(o.open(o.base), http.StatusOK, "Changed tools to review: 1")
+	o.assertPage(o.open(edge.URL()+"/v1/agents"), http.StatusUnauthorized, "send an admin token")
 	for path, says := range map[string]string{
 		"audit": "policy/trial", "credentials": "No credentials", "agents/show?name=A": "for corp#alice", "tools": "crm/&lt;i&gt;",
 		"users?search=ALI": "corp#alice", "users/show?id=corp%23alice": "Revoke all", "review?of=users": "crm", "find?q=cr": "name=crm",
@@ -48,7 +48,7 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 		"access/withdraw?agent=A&upstream=crm": "Afterwards", "resources/policies/edit?name=trial": "Last changed by",
 		"tools?state=changed": "Accepted: read-only", "upstreams/show?name=crm": "Now: writes",
 	} {
-		o.shows(o.open(o.base+path), http.StatusOK, says)
+		o.assertPage(o.open(o.base+path), http.StatusOK, says)
 	}
 	role := "text=" + url.QueryEscape("apiVersion: sallyport/v1\nkind: Role\nmetadata: {name: x}\nspec: {agents: [A]}")
 	for _, c := range []struct {
@@ -78,14 +78,14 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 		{"revoke", "kind=upstream&id=crm", http.StatusOK, "<td>" + edge.ID()},
 		{"admit", "kind=upstream&id=crm&back=/console/credentials?needs=anybody", http.StatusOK, "to get a new credential"},
 	} {
-		o.shows(o.post(c.path, c.form), c.status, c.says)
+		o.assertPage(o.post(c.path, c.form), c.status, c.says)
 	}
-	o.shows(o.open(o.base+"agents"), http.StatusOK, `name="toolErrors" value="result" checked`)
-	o.shows(o.open(o.base+"resources/agents/edit?name=Modelled"), http.StatusOK, "toolErrors: result")
-	f.reached("the edge's denial in the usage totals", func() bool {
+	o.assertPage(o.open(o.base+"agents"), http.StatusOK, `name="toolErrors" value="result" checked`)
+	o.assertPage(o.open(o.base+"resources/agents/edit?name=Modelled"), http.StatusOK, "toolErrors: result")
+	f.waitFor("the edge's denial in the usage totals", func() bool {
 		return strings.Contains(o.open(o.base+"usage?period=30d&agent=B").text, ">crm/t</a>")
 	})
-	f.reached("a review with the last calls of all nodes", func() bool {
+	f.waitFor("a review with the last calls of all nodes", func() bool {
 		review := o.open(o.base + "review/export").text
 		return strings.Contains(review, "user,corp#alice") && !strings.Contains(review, "are missing")
 	})
@@ -94,18 +94,18 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 func TestConsoleExportsUnusedUpstreamsToolsAndTokens(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	p, address := newPeople(t, onlyModernEra, f), scripted(t, onlyModernEra, finished).URL
+	p, address := newPeople(t, onlyModernEra, f), newScriptedUpstream(t, onlyModernEra, serveSuccess).URL
 	for name, age := range map[string]int{"idle": 91, "busy": 91, "new": 89} {
 		made := time.Now().AddDate(0, 0, -age).UnixMilli()
 		f.apply(&raftfsm.PutUpstream{Time: made, Upstream: raftfsm.Upstream{Name: name, URL: address, Grant: raftfsm.GrantNone}})
 		f.apply(&raftfsm.PutTools{Time: made, Upstream: name, Tools: []raftfsm.Tool{{Name: "t", Digest: []byte("d")}}})
 		f.apply(&raftfsm.PutGatewayToken{Time: made, Token: raftfsm.GatewayToken{ID: name, Agent: "A", Hash: sha256.Sum256([]byte(name))}})
 	}
-	f.serves(f.protocols()["HTTP/2.0"], "busy")
+	f.assertServes(f.protocols()["HTTP/2.0"], "busy")
 	o := p.operator(f)
 	o.post("signin", "token="+f.owner)
 	var unused string
-	f.reached("the outcome of the call", func() bool {
+	f.waitFor("the outcome of the call", func() bool {
 		unused = o.open(o.base + "review/unused").text
 		return !strings.Contains(unused, "upstream,busy")
 	})
@@ -113,7 +113,7 @@ func TestConsoleExportsUnusedUpstreamsToolsAndTokens(t *testing.T) {
 		"upstream,idle": true, "tool,t,idle": true, "token,idle": true,
 		"tool,t,busy": false, "upstream,new": false, "tool,t,new": false, "token,new": false,
 	} {
-		hold(t, "the export to list "+row+" only if it is unused", strings.Contains(unused, row) == listed, unused)
+		assertThat(t, "the export to list "+row+" only if it is unused", strings.Contains(unused, row) == listed, unused)
 	}
 }
 
@@ -123,40 +123,40 @@ func TestConsoleManagesNodes_Long(t *testing.T) {
 	stays, goes := f.join("stays", raftfsm.RoleEdge, "default"), f.join("goes", raftfsm.RoleEdge, "default")
 	o := newPeople(t, onlyModernEra, f).operator(f)
 	o.post("signin", "token="+f.owner)
-	o.shows(o.post("nodes/remove", "id="+goes.ID()+"&compromised=true"), http.StatusOK, "own audit log")
+	o.assertPage(o.post("nodes/remove", "id="+goes.ID()+"&compromised=true"), http.StatusOK, "own audit log")
 	if m, _ := f.cluster.Read().Node(goes.ID()); m.JoinToken == "" || !m.Removed() {
 		t.Errorf("the node has the join token %q and RemovedIndex %d, want both set", m.JoinToken, m.RemovedIndex)
 	}
-	o.shows(o.post("nodes/promote", "id="+stays.ID()), http.StatusOK, "gets its vote")
-	f.voters(2)
+	o.assertPage(o.post("nodes/promote", "id="+stays.ID()), http.StatusOK, "gets its vote")
+	f.waitForVoters(2)
 	f.lead()
-	o.shows(o.post("nodes/transfer", "id="+stays.ID()), http.StatusOK, "is transferred")
-	f.reached("the new leader", stays.cluster.Leads)
-	o.shows(o.post("keys/ca", "back=/console/keys"), http.StatusOK, ">announced</span>")
+	o.assertPage(o.post("nodes/transfer", "id="+stays.ID()), http.StatusOK, "is transferred")
+	f.waitFor("the new leader", stays.cluster.Leads)
+	o.assertPage(o.post("keys/ca", "back=/console/keys"), http.StatusOK, ">announced</span>")
 }
 
 func TestConsoleIsServedOnTheAdminListener_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
-	p.appoint("operator")
+	p.giveAdminRole("operator")
 	p.apply("Role", "roles/r", `{"protected":true}`)
 	f.cfg.AdminListen = "127.0.0.1:0"
 	f.restart()
 	o := p.operator(f)
-	o.shows(o.open(adminconsole.Path), http.StatusNotFound, "nothing here")
-	o.shows(o.post("signin/code", ""), http.StatusPreconditionRequired, "not confirmed")
+	o.assertPage(o.open(adminconsole.Path), http.StatusNotFound, "nothing here")
+	o.assertPage(o.post("signin/code", ""), http.StatusPreconditionRequired, "not confirmed")
 	o.fill = url.Values{"code": {regexp.MustCompile(`([A-Z]{4}-){3}[A-Z]{4}`).FindString(o.open(o.base).text)}}
-	o.shows(o.press(o.open(admins.PathConfirm), "approve"), http.StatusOK, "is confirmed")
-	o.shows(o.post("signin/code", ""), http.StatusOK, "role <b>operator</b>")
-	o.shows(o.post("try", "agent=A&tool=crm/t"), http.StatusForbidden, "is protected")
-	o.shows(o.post("upstreams/give", "name=crm&agent=A&tool=t"), http.StatusForbidden, "needs the role security")
-	o.shows(o.post("revoke", "kind=user&id=corp%23alice"), http.StatusOK, "Revoked user")
-	o.shows(o.open(o.base), http.StatusOK, "Your session has ended")
+	o.assertPage(o.press(o.open(admins.PathConfirm), "approve"), http.StatusOK, "is confirmed")
+	o.assertPage(o.post("signin/code", ""), http.StatusOK, "role <b>operator</b>")
+	o.assertPage(o.post("try", "agent=A&tool=crm/t"), http.StatusForbidden, "is protected")
+	o.assertPage(o.post("upstreams/give", "name=crm&agent=A&tool=t"), http.StatusForbidden, "needs the role security")
+	o.assertPage(o.post("revoke", "kind=user&id=corp%23alice"), http.StatusOK, "Revoked user")
+	o.assertPage(o.open(o.base), http.StatusOK, "Your session has ended")
 
 	f.cfg.Console = config.ConsoleOff
 	f.restart()
-	o.shows(o.open(f.adminURL+adminconsole.Path), http.StatusNotFound, "")
+	o.assertPage(o.open(f.adminURL+adminconsole.Path), http.StatusNotFound, "")
 }
 
 func TestConsolePaginatesLongLists(t *testing.T) {

@@ -14,26 +14,26 @@ import (
 )
 
 func TestDailyCapIsEnforcedAcrossNodesAndReportsItsUsage_Long(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	p := newPeople(t, onlyModernEra, leader, edge)
 	token := p.token("corp#alice").Token
 	provider, _ := leader.cluster.Read().IdentityProvider("corp")
 	capped := *provider
 	capped.UserLimits.PerDay = 4
 	leader.apply(&raftfsm.PutIdentityProvider{Provider: capped})
-	url := scripted(t, onlyModernEra, finished).URL
-	leader.wants(leader.put("upstreams/near", fmt.Sprintf(`{"url":%q}`, url)), http.StatusCreated, "")
-	leader.wants(leader.put("upstreams/far", fmt.Sprintf( // the edge forwards these calls
+	url := newScriptedUpstream(t, onlyModernEra, serveSuccess).URL
+	leader.assertAdmin(leader.put("upstreams/near", fmt.Sprintf(`{"url":%q}`, url)), http.StatusCreated, "")
+	leader.assertAdmin(leader.put("upstreams/far", fmt.Sprintf( // the edge forwards these calls
 		`{"url":%q,"regions":["eu"],"limits":{"perDay":1000},"toolLimits":{"far__t":{"perDay":50}},"onStale":{"serve":"1m"}}`, url,
 	)), http.StatusCreated, "onStale does not apply to perDay")
-	leader.wants(leader.put("agents/A", `{"roles":["r"],"limits":{"perDay":0}}`), http.StatusUnprocessableEntity, "is 0")
-	leader.wants(leader.put("agents/A", `{"roles":["r"],"limits":{"perDay":70}}`), http.StatusOK, "")
-	edge.catchesUp(leader)
+	leader.assertAdmin(leader.put("agents/A", `{"roles":["r"],"limits":{"perDay":0}}`), http.StatusUnprocessableEntity, "is 0")
+	leader.assertAdmin(leader.put("agents/A", `{"roles":["r"],"limits":{"perDay":70}}`), http.StatusOK, "")
+	edge.catchUpWith(leader)
 
 	call := func(at *fixture, upstream, token string, code int, says string) {
 		t.Helper()
 		resp, body := at.do(at.protocols()["HTTP/2.0"], at.modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
-		want(t, resp, body, http.StatusOK, code, says)
+		assertResponse(t, resp, body, http.StatusOK, code, says)
 	}
 	for _, at := range []*fixture{leader, edge} {
 		call(at, "near", token, 0, "")
@@ -50,7 +50,7 @@ func TestDailyCapIsEnforcedAcrossNodesAndReportsItsUsage_Long(t *testing.T) {
 		"agents/A":           {`"perDay":70,"resets":"`},
 	} {
 		for _, text := range says {
-			leader.wants(leader.admin(http.MethodGet, "/v1/"+path, ""), http.StatusOK, text)
+			leader.assertAdmin(leader.admin(http.MethodGet, "/v1/"+path, ""), http.StatusOK, text)
 		}
 	}
 	o := p.operator(leader)
@@ -58,21 +58,21 @@ func TestDailyCapIsEnforcedAcrossNodesAndReportsItsUsage_Long(t *testing.T) {
 	for path, says := range map[string]string{
 		"users/show?id=corp%23alice": "4 of 4 used", "upstreams/show?name=far": "2 of 50 used", "agents/show?name=A": "of 70 used",
 	} {
-		o.shows(o.open(o.base+path), http.StatusOK, says)
+		o.assertPage(o.open(o.base+path), http.StatusOK, says)
 	}
-	if !leader.shows("daily_cap/users/corp", health.Warning) {
+	if !leader.hasCondition("daily_cap/users/corp", health.Warning) {
 		t.Errorf("the condition is %+v, want a warning", leader.condition("daily_cap/users/corp"))
 	}
-	leader.wants(leader.admin(http.MethodGet, "/readyz", ""), http.StatusOK, "ready")
+	leader.assertAdmin(leader.admin(http.MethodGet, "/readyz", ""), http.StatusOK, "ready")
 }
 
 func TestEdgeCannotSpendTheCapsOfOthers(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	for name, region := range map[string]string{"open": "us", "closed": "us", "european": "eu"} {
 		spec := fmt.Sprintf(`{"url":"https://%s.example","regions":[%q],"limits":{"perDay":1}}`, name, region)
-		leader.wants(leader.put("upstreams/"+name, spec), http.StatusCreated, "")
+		leader.assertAdmin(leader.put("upstreams/"+name, spec), http.StatusCreated, "")
 	}
-	leader.wants(leader.put("agents/B", `{"limits":{"perDay":1}}`), http.StatusCreated, "")
+	leader.assertAdmin(leader.put("agents/B", `{"limits":{"perDay":1}}`), http.StatusCreated, "")
 	leader.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "c", Cedar: `forbid (principal, action, resource in Upstream::"closed");`}})
 	for i, c := range []struct {
 		kind                  raftfsm.CapKind

@@ -16,13 +16,13 @@ import (
 // newStaff starts a cluster of three voters, with an identity provider that provisions users through SCIM.
 func newStaff(t *testing.T) *callers {
 	t.Helper()
-	a := inRegion(t, "a", "eu")
+	a := launchInRegion(t, "a", "eu")
 	b, c := a.join("b", raftfsm.RoleVoter, "eu"), a.join("c", raftfsm.RoleVoter, "eu")
-	a.voters(3)
+	a.waitForVoters(3)
 	staff := newCallers(t, a, b, c)
 	staff.provider("corp", staff.company, `,"provisioning":{"token":"`+provisioningToken+`"}`)
 	staff.at = newIssuer(t)
-	staff.crm = protected(t, onlyModernEra, staff.at)
+	staff.crm = newProtectedUpstream(t, onlyModernEra, staff.at)
 	staff.applyUpstream("")
 	return staff
 }
@@ -59,10 +59,10 @@ func (c *callers) subjectOf(l *leaver) string {
 // way is one way in which a provider or an operator reports that a user has left.
 type way struct {
 	name string
-	// says reports the departure to a node, and returns once the node has responded.
-	says func(*callers, *fixture, *leaver)
-	// back lets the user sign in again. It is nil if this kind of report does not block sign-ins.
-	back func(*callers, *fixture, *leaver)
+	// report reports the departure to a node, and returns once the node has responded.
+	report func(*callers, *fixture, *leaver)
+	// reinstate lets the user sign in again. It is nil if this kind of report does not block sign-ins.
+	reinstate func(*callers, *fixture, *leaver)
 }
 
 func ways() []way {
@@ -90,8 +90,9 @@ func ways() []way {
 		{"account-disabled", func(c *callers, n *fixture, l *leaver) { c.event(n, l, accountDisabled) }, reactivate},
 		{"Universal Logout", (*callers).logsOutEverywhere, nil},
 		{"revoke user", func(c *callers, n *fixture, l *leaver) {
-			n.in(c.t).wants(
-				n.in(c.t).admin(http.MethodPost, "/v1/revocations", fmt.Sprintf(`{"kind":"user","id":%q,"wait":true}`, l.user())), http.StatusCreated,
+			n.forSubtest(c.t).assertAdmin(
+				n.forSubtest(c.t).admin(http.MethodPost, "/v1/revocations", fmt.Sprintf(`{"kind":"user","id":%q,"wait":true}`, l.user())),
+				http.StatusCreated,
 				"committed",
 			)
 		}, nil},
@@ -102,13 +103,13 @@ func (c *callers) logsOut(n *fixture, claims map[string]any) {
 	c.t.Helper()
 	token := c.company.Sign("logout+jwt", c.company.claims("", c.company.logout(claims)))
 	resp, got := c.post(n, "/idp/corp/backchannel-logout", url.Values{"logout_token": {token}})
-	hold(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, got)
+	assertThat(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, got)
 }
 
 func (c *callers) event(n *fixture, l *leaver, kind string) {
 	c.t.Helper()
 	resp, got := c.send(n, http.MethodPost, "/idp/corp/events", c.securityEvent(l, kind), "Content-Type", "application/secevent+jwt")
-	hold(c.t, "status 202", resp.StatusCode == http.StatusAccepted, resp.StatusCode, got)
+	assertThat(c.t, "status 202", resp.StatusCode == http.StatusAccepted, resp.StatusCode, got)
 }
 
 // securityEvent builds an event of the Shared Signals Framework 1.0.
@@ -127,7 +128,7 @@ func (c *callers) logsOutEverywhere(n *fixture, l *leaver) {
 	resp, got := c.send(
 		n, http.MethodPost, pathRevocation, c.subjectOf(l), "Content-Type", "application/json", "Authorization", "Bearer "+c.universalLogout(),
 	)
-	hold(c.t, "status 204", resp.StatusCode == http.StatusNoContent, resp.StatusCode, got)
+	assertThat(c.t, "status 204", resp.StatusCode == http.StatusNoContent, resp.StatusCode, got)
 }
 
 // universalLogout returns a token that authorizes one Universal Logout request by the identity provider.
@@ -137,8 +138,8 @@ func (c *callers) universalLogout() string {
 	}))
 }
 
-// means holds everything that gives a user, or the user's agents, access to the gateway.
-type means struct {
+// userAccessSet holds everything that gives a user, or the user's agents, access to the gateway.
+type userAccessSet struct {
 	tokens  map[string]string // keyed by the kind of token
 	streams map[string]*stream
 	browser *browser
@@ -147,7 +148,7 @@ type means struct {
 	held    *oauthtest.Family // the user's tokens at crm's authorization server
 }
 
-// These kinds of tokens are the keys of means.tokens.
+// These kinds of tokens are the keys of userAccessSet.tokens.
 const (
 	gatewayToken   = "gateway token for the user"
 	ownToken       = "token of the gateway's authorization server"
@@ -157,10 +158,10 @@ const (
 
 // fullAccess has a user sign in, connect crm and approve an app, and has an agent act for the user in every way. Each step and stream uses
 // another node.
-func (c *callers) fullAccess(l *leaver) *means {
+func (c *callers) fullAccess(l *leaver) *userAccessSet {
 	c.t.Helper()
-	a := &means{tokens: map[string]string{}, streams: map[string]*stream{}}
-	c.company.signsIn(l.name, l.sid)
+	a := &userAccessSet{tokens: map[string]string{}, streams: map[string]*stream{}}
+	c.company.setNextSignIn(l.name, l.sid)
 	a.browser = c.browse()
 	a.browser.connect("/connect/crm")
 	a.app = c.newApp(c.nodes[1])
@@ -171,24 +172,24 @@ func (c *callers) fullAccess(l *leaver) *means {
 		"grant_type": {"urn:ietf:params:oauth:grant-type:token-exchange"}, "client_id": {"A"}, "client_secret": {c.nodes[0].token},
 		"subject_token": {a.tokens[providersToken]}, "subject_token_type": {"urn:ietf:params:oauth:token-type:access_token"},
 	})
-	hold(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, got)
+	assertThat(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, got)
 	a.tokens[delegatedToken], _ = got["access_token"].(string)
-	c.known()
+	c.waitForReplication()
 	a.held = c.familyOf(c.t, c.credential(l.user()))
 	node := 0
 	for kind, token := range a.tokens {
-		c.opens("notes", token)
-		n := c.nodes[node%len(c.nodes)].in(c.t)
+		c.assertAllowed("notes", token)
+		n := c.nodes[node%len(c.nodes)].forSubtest(c.t)
 		node++
 		a.streams[kind] = n.stream(c.rt, n.modern("notes", "7", "slow", "{}", "Authorization", "Bearer "+token))
-		hold(c.t, "the first event on the stream of a "+kind, a.streams[kind].next() == note)
+		assertThat(c.t, "the first event on the stream of a "+kind, a.streams[kind].next() == note)
 	}
-	hold(c.t, "the browser to be signed in on all nodes", c.signedIn(a.browser) == len(c.nodes))
+	assertThat(c.t, "the browser to be signed in on all nodes", c.countSignedInNodes(a.browser) == len(c.nodes))
 	return a
 }
 
-// signedIn counts the nodes that accept a browser's session.
-func (c *callers) signedIn(b *browser) (count int) {
+// countSignedInNodes counts the nodes that accept a browser's session.
+func (c *callers) countSignedInNodes(b *browser) (count int) {
 	c.t.Helper()
 	take := b.to
 	defer func() { b.to = take }()
@@ -205,14 +206,14 @@ func (c *callers) signedIn(b *browser) (count int) {
 	return count
 }
 
-// ended checks that every node refuses one kind of token, and that the token's stream has closed.
-func (c *callers) ended(a *means, kind string) {
+// assertAccessRevoked checks that every node refuses one kind of token, and that the token's stream has closed.
+func (c *callers) assertAccessRevoked(a *userAccessSet, kind string) {
 	c.t.Helper()
-	c.closed("notes", a.tokens[kind], "revoked")
+	c.assertTokenRefused("notes", a.tokens[kind], "revoked")
 	if s := a.streams[kind]; s != nil {
 		s.t = c.t
 		last := decode(c.t, strings.Join(s.rest(), ""))
-		hold(c.t, "the stream of a "+kind+" to end with error 1001 \"revoked\"",
+		assertThat(c.t, "the stream of a "+kind+" to end with error 1001 \"revoked\"",
 			last.Error.Code == 1001 && strings.Contains(last.text(), "revoked"), last.text())
 		delete(a.streams, kind)
 	}

@@ -74,7 +74,7 @@ func directories() []scimDirectory {
 // The requests are those that Okta and Entra ID send when a user leaves.
 func TestDeprovisioningWorksWithEachMapping(t *testing.T) {
 	t.Parallel()
-	staff := newCallers(t, inRegion(t, "a", "eu"))
+	staff := newCallers(t, launchInRegion(t, "a", "eu"))
 	patch := func(operation string) func(*callers, string) {
 		return func(c *callers, account string) {
 			c.scim(
@@ -92,18 +92,18 @@ func TestDeprovisioningWorksWithEachMapping(t *testing.T) {
 	number := 0
 	for _, d := range directories() {
 		t.Run(d.name, func(t *testing.T) {
-			c := staff.in(t)
+			c := staff.forSubtest(t)
 			c.provider("corp", c.company, d.spec+`,"provisioning":{"token":"`+provisioningToken+`"}`)
 			for way, leaves := range ways {
 				number++
 				id := fmt.Sprintf("p%dx", number)
-				c.company.tellsMore(d.claims(id))
+				c.company.setExtraClaims(d.claims(id))
 				browser := c.browse()
 				account := ""
 				if number%2 == 0 {
 					account = c.scim(c.nodes[0], http.MethodPost, "/Users", d.create(id))
 				}
-				browser.shows(browser.open("/login"), http.StatusOK, "")
+				browser.assertPage(browser.open("/login"), http.StatusOK, "")
 				if account == "" { // the user has signed in before being provisioned
 					account = c.scim(c.nodes[0], http.MethodPost, "/Users", d.create(id))
 				}
@@ -111,23 +111,23 @@ func TestDeprovisioningWorksWithEachMapping(t *testing.T) {
 				sub, _ := claims["sub"].(string)
 				tokens := []string{c.token(d.user(id)).Token, c.company.access(sub, claims)}
 				for _, token := range tokens {
-					c.opens("notes", token)
+					c.assertAllowed("notes", token)
 				}
 				leaves(c, account)
 				for _, token := range tokens {
-					c.closed("notes", token, "revoked")
+					c.assertTokenRefused("notes", token, "revoked")
 				}
 				if way != "deleted" { // a deleted user cannot sign in at the identity provider
 					again := c.browse()
-					again.shows(again.open("/login"), http.StatusForbidden, "You have no access")
+					again.assertPage(again.open("/login"), http.StatusForbidden, "You have no access")
 				}
 			}
 		})
 	}
 }
 
-// tellsMore sets further claims for the next sign-in.
-func (c *company) tellsMore(claims map[string]any) {
+// setExtraClaims sets further claims for the next sign-in.
+func (c *company) setExtraClaims(claims map[string]any) {
 	c.Lock()
 	defer c.Unlock()
 	c.more = claims

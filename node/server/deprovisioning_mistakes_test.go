@@ -19,35 +19,35 @@ func TestSCIMMisconfigurationsAreReported_Long(t *testing.T) {
 	c.provider("corp", c.company, `,"provisioning":{"token":"`+provisioningToken+`","grace":"1h"}`)
 	ada := c.hire(follower)
 	path := "/Users/" + ada.account
-	c.company.signsIn(ada.name, ada.sid)
+	c.company.setNextSignIn(ada.name, ada.sid)
 	c.browse().connect("/connect/crm")
 
 	// A wrong subject in SCIM blocks the user, but keeps her connected account.
 	c.scim(follower, http.MethodPatch, path, `{"Operations":[{"op":"replace","path":"externalId","value":"wrong"}]}`)
-	c.known()
-	follower.wants(follower.admin(http.MethodGet, "/v1/health", ""), http.StatusOK, `"provider":"corp","accounts":1`)
+	c.waitForReplication()
+	follower.assertAdmin(follower.admin(http.MethodGet, "/v1/health", ""), http.StatusOK, `"provider":"corp","accounts":1`)
 	browser := c.browse()
-	browser.shows(browser.open("/login"), http.StatusForbidden, "You have no access")
+	browser.assertPage(browser.open("/login"), http.StatusForbidden, "You have no access")
 	var refusals []audit.Record
-	follower.reached("a record of the refused sign-in", func() bool {
+	follower.waitFor("a record of the refused sign-in", func() bool {
 		for _, n := range c.nodes {
 			refusals = append(refusals, n.records(audit.Filter{Kind: string(audit.KindLogin), Decision: audit.Denied, User: ada.user()})...)
 		}
 		return len(refusals) > 0
 	})
-	hold(t, "the cause and the address", strings.Contains(refusals[0].Reason, "deactivated") && refusals[0].Address != "", refusals)
+	assertThat(t, "the cause and the address", strings.Contains(refusals[0].Reason, "deactivated") && refusals[0].Address != "", refusals)
 	c.scim(follower, http.MethodPut, path, ada.resource(true))
-	browser.shows(browser.open("/login"), http.StatusOK, "")
-	c.known()
-	hold(t, "her account to be back", c.credential(ada.user()).State == raftfsm.CredentialActive)
+	browser.assertPage(browser.open("/login"), http.StatusOK, "")
+	c.waitForReplication()
+	assertThat(t, "her account to be back", c.credential(ada.user()).State == raftfsm.CredentialActive)
 
 	// The provisioning token is replaced at the gateway, while the provider still sends the old one.
 	c.provider("corp", c.company, `,"provisioning":{"token":"new-`+provisioningToken+`"}`)
-	follower.reached("the condition on each node, and the counts", func() bool { // a request can meet a change of leader, so repeat them
+	follower.waitFor("the condition on each node, and the counts", func() bool { // a request can meet a change of leader, so repeat them
 		for _, provider := range []string{"corp", "invented"} {
 			c.send(follower, http.MethodDelete, "/idp/"+provider+"/scim/v2"+path, "", "Authorization", "Bearer "+provisioningToken)
 		}
-		isSilent := func(n *fixture) bool { return !n.shows("identity_provider/corp/scim", health.Failing) }
+		isSilent := func(n *fixture) bool { return !n.hasCondition("identity_provider/corp/scim", health.Failing) }
 		counts := c.scimResponses()
 		return !slices.ContainsFunc(c.nodes, isSilent) && counts["corp 401"] > 0 && counts[" 401"] > 0
 	})

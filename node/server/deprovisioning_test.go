@@ -19,17 +19,17 @@ func TestDeprovisionedUserHasNoAccessOnAnyNode_Long(t *testing.T) {
 	var held []*oauthtest.Family
 	for i, w := range ways() {
 		t.Run(w.name, func(t *testing.T) {
-			c := staff.in(t)
+			c := staff.forSubtest(t)
 			held = append(held, leaves(c, c.nodes[i%3], c.nodes[(i+1)%3], w))
 		})
 	}
-	t.Run("logout", func(t *testing.T) { signsOut(staff.in(t)) })
-	t.Run("invalid_grant", func(t *testing.T) { renewedNoMore(staff.in(t)) })
-	t.Run("on the way in", func(t *testing.T) { onTheWayIn(staff.in(t)) })
-	t.Run("what is said twice", func(t *testing.T) { saidTwice(staff.in(t)) })
+	t.Run("logout", func(t *testing.T) { signsOut(staff.forSubtest(t)) })
+	t.Run("invalid_grant", func(t *testing.T) { renewedNoMore(staff.forSubtest(t)) })
+	t.Run("on the way in", func(t *testing.T) { onTheWayIn(staff.forSubtest(t)) })
+	t.Run("what is said twice", func(t *testing.T) { saidTwice(staff.forSubtest(t)) })
 	t.Run("credentials are revoked at their server", func(t *testing.T) {
 		for _, f := range held {
-			staff.in(t).revokedAtServer(f)
+			staff.forSubtest(t).waitForIssuerRevocation(f)
 		}
 	})
 }
@@ -40,30 +40,30 @@ func leaves(c *callers, n, next *fixture, w way) (held *oauthtest.Family) {
 	l, colleague := c.hire(next), c.hire(n)
 	a := c.fullAccess(l)
 	stays := c.token(colleague.user()).Token
-	w.says(c, n, l)
+	w.report(c, n, l)
 	nothingLeft := func() {
 		for kind := range a.tokens {
-			c.ended(a, kind)
+			c.assertAccessRevoked(a, kind)
 		}
-		hold(c.t, "the browser to be signed out on all nodes", c.signedIn(a.browser) == 0)
+		assertThat(c.t, "the browser to be signed out on all nodes", c.countSignedInNodes(a.browser) == 0)
 		a.app.renew(next, "invalid_grant", a.refresh)
 	}
 	nothingLeft()
-	c.opens("notes", stays)
+	c.assertAllowed("notes", stays)
 
-	if w.back != nil {
-		c.company.signsIn(l.name, l.sid)
+	if w.reinstate != nil {
+		c.company.setNextSignIn(l.name, l.sid)
 		b := c.browse()
-		b.shows(b.open("/login"), http.StatusForbidden, "You have no access")
-		w.back(c, next, l)
-		c.known()
+		b.assertPage(b.open("/login"), http.StatusForbidden, "You have no access")
+		w.reinstate(c, next, l)
+		c.waitForReplication()
 	}
 	// A user who returns needs new tokens.
 	fresh := c.token(l.user()).Token
-	c.opens("notes", fresh)
+	c.assertAllowed("notes", fresh)
 	nothingLeft()
 	b := c.browse()
-	b.shows(b.open("/login"), http.StatusOK, "<p>Disconnected.</p>")
+	b.assertPage(b.open("/login"), http.StatusOK, "<p>Disconnected.</p>")
 	return a.held
 }
 
@@ -77,9 +77,9 @@ func signsOut(c *callers) {
 	other := c.fullAccess(&elsewhere)
 	goesOn := func() {
 		c.t.Helper()
-		for _, all := range []*means{a, other} {
+		for _, all := range []*userAccessSet{a, other} {
 			for kind, token := range all.tokens {
-				c.opens("notes", token)
+				c.assertAllowed("notes", token)
 				select {
 				case line, open := <-all.streams[kind].lines:
 					c.t.Errorf("the stream of a %s received %q (open = %v), want it undisturbed", kind, line, open)
@@ -89,21 +89,21 @@ func signsOut(c *callers) {
 		}
 	}
 	c.logsOut(c.nodes[1], map[string]any{"sid": l.sid})
-	c.known()
-	hold(c.t, "the browser to be signed out on all nodes", c.signedIn(a.browser) == 0)
-	hold(c.t, "the other browser to stay signed in", c.signedIn(other.browser) == len(c.nodes))
+	c.waitForReplication()
+	assertThat(c.t, "the browser to be signed out on all nodes", c.countSignedInNodes(a.browser) == 0)
+	assertThat(c.t, "the other browser to stay signed in", c.countSignedInNodes(other.browser) == len(c.nodes))
 	goesOn()
 	c.logsOut(c.nodes[1], map[string]any{"sub": l.name})
-	c.known()
-	hold(c.t, "the other browser to be signed out too", c.signedIn(other.browser) == 0)
+	c.waitForReplication()
+	assertThat(c.t, "the other browser to be signed out too", c.countSignedInNodes(other.browser) == 0)
 	goesOn()
 
 	spec := `,"provisioning":{"token":"` + provisioningToken + `"}`
 	c.provider("corp", c.company, spec+`,"logout":"user"`)
 	c.logsOut(c.nodes[2], map[string]any{"sub": l.name})
-	for _, all := range []*means{a, other} {
+	for _, all := range []*userAccessSet{a, other} {
 		for kind := range all.tokens {
-			c.ended(all, kind)
+			c.assertAccessRevoked(all, kind)
 		}
 		all.app.renew(c.nodes[2], "invalid_grant", all.refresh)
 	}
@@ -119,28 +119,28 @@ func renewedNoMore(c *callers) {
 	c.apply("Upstream", "upstreams/hr", `{"url":"`+c.notes.URL+`/hr","userData":true,"credential":{"grant":"token_exchange","tokenURL":"`+
 		c.notes.URL+`","clientID":"gateway","clientSecret":"secret"}}`)
 	l := c.hire(c.nodes[0])
-	c.company.renews(2, true)
+	c.company.setTokenLifetime(2, true)
 	a := c.fullAccess(l)
-	c.company.renews(2, false)
+	c.company.setTokenLifetime(2, false)
 	id := raftfsm.CredentialID(raftfsm.IdentityUpstream("corp"), raftfsm.UserSubject(l.user()))
-	lead := c.nodes[0].in(c.t)
+	lead := c.nodes[0].forSubtest(c.t)
 	signIn, _ := lead.cluster.Read().Credential(id)
 	lead.apply(&raftfsm.RequestRefresh{Time: time.Now().UnixMilli(), Credential: id, Generation: signIn.Generation}) // the hourly check
 	for _, n := range c.nodes {
-		n.in(c.t).reached("the end of the sign-in", func() bool {
+		n.forSubtest(c.t).waitFor("the end of the sign-in", func() bool {
 			identity, ok := n.cluster.Read().Credential(id)
 			return ok && identity.State == raftfsm.CredentialEnded
 		})
 	}
 	for _, token := range a.tokens {
-		c.opens("notes", token)
+		c.assertAllowed("notes", token)
 	}
-	if _, body := c.try(c.nodes[1], "hr", a.tokens[gatewayToken]); !strings.Contains(body, "/login") {
+	if _, body := c.callTool(c.nodes[1], "hr", a.tokens[gatewayToken]); !strings.Contains(body, "/login") {
 		c.t.Errorf("a call that needs the sign-in returned %s, want a sign-in link", body)
 	}
-	c.ends("user", l.user()) // so that no stream stays open
+	c.revokeAccess("user", l.user()) // so that no stream stays open
 	for kind := range a.tokens {
-		c.ended(a, kind)
+		c.assertAccessRevoked(a, kind)
 	}
 }
 
@@ -150,14 +150,14 @@ func onTheWayIn(c *callers) {
 	app := c.newApp(c.nodes[1])
 	arrives := func() (*leaver, *browser) {
 		l := c.hire(c.nodes[0])
-		c.company.signsIn(l.name, l.sid)
+		c.company.setNextSignIn(l.name, l.sid)
 		return l, c.browse()
 	}
 	// leavesAt deprovisions the user just before their browser requests the given path.
 	leavesAt := func(path string, l *leaver, b *browser) {
 		b.to = func(at string) *fixture {
 			if strings.HasPrefix(at, path) && l.account != "" {
-				leaves.says(c, c.nodes[2], l)
+				leaves.report(c, c.nodes[2], l)
 				l.account = ""
 			}
 			return c.nodes[1]
@@ -165,25 +165,25 @@ func onTheWayIn(c *callers) {
 	}
 	l, b := arrives()
 	leavesAt("/callback", l, b)
-	b.shows(b.open("/login"), http.StatusForbidden, "You have no access")
+	b.assertPage(b.open("/login"), http.StatusForbidden, "You have no access")
 
 	l, b = arrives()
 	consent := b.open("/connect/crm")
 	leavesAt("/callback", l, b)
 	p := b.press(consent, "connect")
-	hold(c.t, "4xx and no credential for a connection begun before the user left",
+	assertThat(c.t, "4xx and no credential for a connection begun before the user left",
 		p.StatusCode/100 == 4 && c.credential(l.user()).ID == "", p.StatusCode, p.text)
 
 	l, b = arrives()
 	consent = b.open(app.address(nil))
 	leavesAt("/oauth/authorize", l, b)
 	p = b.press(consent, "approve")
-	hold(c.t, "4xx and no approval for a consent begun before the user left",
+	assertThat(c.t, "4xx and no approval for a consent begun before the user left",
 		p.StatusCode/100 == 4 && app.answer() == nil, p.StatusCode, p.text)
 
 	l, b = arrives()
 	code := app.code(b)
-	leaves.says(c, c.nodes[2], l)
+	leaves.report(c, c.nodes[2], l)
 	app.redeem(c.nodes[1], "invalid_grant", code, nil)
 }
 
@@ -200,14 +200,14 @@ func saidTwice(c *callers) {
 	} {
 		old := c.token(l.user()).Token
 		resp, got := c.send(c.nodes[0], http.MethodPost, said.path, said.body, "Content-Type", said.kind, "Authorization", bearer)
-		hold(c.t, "the expected status for the first request to "+said.path, resp.StatusCode == said.first, resp.StatusCode, got)
-		c.closed("notes", old, "revoked")
+		assertThat(c.t, "the expected status for the first request to "+said.path, resp.StatusCode == said.first, resp.StatusCode, got)
+		c.assertTokenRefused("notes", old, "revoked")
 		fresh := c.token(l.user()).Token
 		for _, n := range c.nodes {
 			resp, got := c.send(n, http.MethodPost, said.path, said.body, "Content-Type", said.kind, "Authorization", bearer)
-			hold(c.t, "the expected status for the repeated request to "+said.path, resp.StatusCode == said.again, resp.StatusCode, got)
+			assertThat(c.t, "the expected status for the repeated request to "+said.path, resp.StatusCode == said.again, resp.StatusCode, got)
 		}
-		c.opens("notes", fresh)
+		c.assertAllowed("notes", fresh)
 	}
 }
 
@@ -226,7 +226,7 @@ func TestDeprovisioningIsFast_Long(t *testing.T) {
 		l := c.hire(c.nodes[i%3])
 		trials[i] = trial{l, []string{c.token(l.user()).Token, c.company.access(l.name, nil)}}
 		for _, token := range trials[i].tokens {
-			c.opens("notes", token)
+			c.assertAllowed("notes", token)
 		}
 	})
 	if t.Failed() {
@@ -235,11 +235,11 @@ func TestDeprovisioningIsFast_Long(t *testing.T) {
 	took := make([]time.Duration, len(trials))
 	for i, l := range trials {
 		began := time.Now()
-		all[i%len(all)].says(c, c.nodes[i/len(all)%3], l.leaver)
+		all[i%len(all)].report(c, c.nodes[i/len(all)%3], l.leaver)
 		took[i] = time.Since(began)
 		c.atOnce(len(l.tokens)*len(c.nodes), func(k int) {
 			n := c.nodes[k%len(c.nodes)]
-			if resp, body := c.try(n, "notes", l.tokens[k/len(c.nodes)]); resp.StatusCode != http.StatusUnauthorized {
+			if resp, body := c.callTool(n, "notes", l.tokens[k/len(c.nodes)]); resp.StatusCode != http.StatusUnauthorized {
 				t.Errorf("%s: %s still answers a call with %d %s, want 401", all[i%len(all)].name, n.ID(), resp.StatusCode, body)
 			}
 		})

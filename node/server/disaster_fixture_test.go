@@ -41,14 +41,14 @@ type drill struct {
 const drillProvider = `,"scopes":["offline_access"],"provisioning":{"token":"` + provisioningToken + `"}`
 
 func newDrill(t *testing.T) *drill {
-	f := inRegion(t, "a", "eu")
+	f := launchInRegion(t, "a", "eu")
 	d := &drill{callers: newCallers(t, f), wiki: newIssuer(t), desk: newIssuer(t), tokens: map[*leaver]string{}}
 	d.provider("corp", d.company, drillProvider)
 	d.at = newIssuer(t)
-	d.crm = protected(t, onlyModernEra, d.at)
+	d.crm = newProtectedUpstream(t, onlyModernEra, d.at)
 	d.applyUpstream("")
-	d.wiki.as(func(i *issuer) { i.NonRotating = true })
-	d.apply("Upstream", "upstreams/wiki", `{"url":"`+protected(t, onlyModernEra, d.wiki).URL+
+	d.wiki.configure(func(i *issuer) { i.NonRotating = true })
+	d.apply("Upstream", "upstreams/wiki", `{"url":"`+newProtectedUpstream(t, onlyModernEra, d.wiki).URL+
 		`/mcp","credential":{"grant":"authorization_code","reuse":"non-rotating"}}`)
 	d.gone = d.connectPerson("crm", "wiki")
 	d.shareDesk(d.gone)
@@ -77,10 +77,10 @@ func (d *drill) client() *client.Client {
 
 func (d *drill) connectPerson(upstreams ...string) *leaver {
 	l := d.hire(d.node())
-	d.company.signsIn(l.name, l.sid)
+	d.company.setNextSignIn(l.name, l.sid)
 	d.browser = d.browse()
 	for _, name := range upstreams {
-		d.browser.shows(d.browser.press(d.browser.open("/connect/"+name), "connect"), http.StatusOK, name+" is connected")
+		d.browser.assertPage(d.browser.press(d.browser.open("/connect/"+name), "connect"), http.StatusOK, name+" is connected")
 	}
 	d.tokens[l] = d.token(l.user()).Token
 	return l
@@ -89,9 +89,9 @@ func (d *drill) connectPerson(upstreams ...string) *leaver {
 // shareDesk makes the user of the current browser an operator, who connects the shared account.
 func (d *drill) shareDesk(l *leaver) {
 	d.provider("corp", d.company, drillProvider+`,"admins":{"operator":["user:`+l.name+`"]}`)
-	d.apply("Upstream", "upstreams/desk", `{"url":"`+protected(d.t, onlyModernEra, d.desk).URL+
+	d.apply("Upstream", "upstreams/desk", `{"url":"`+newProtectedUpstream(d.t, onlyModernEra, d.desk).URL+
 		`/mcp","credential":{"grant":"authorization_code","shared":true}}`)
-	d.browser.shows(d.browser.press(d.browser.open("/connect/desk"), "share"), http.StatusOK, "desk is connected")
+	d.browser.assertPage(d.browser.press(d.browser.open("/connect/desk"), "share"), http.StatusOK, "desk is connected")
 }
 
 // sharedAccountLasts reports whether the shared account can be refreshed, and then serves a call.
@@ -99,7 +99,7 @@ func (d *drill) sharedAccountLasts() bool {
 	if !d.refreshCredential("desk:account") {
 		return false
 	}
-	_, body := d.try(d.node(), "desk", d.tokens[d.idle])
+	_, body := d.callTool(d.node(), "desk", d.tokens[d.idle])
 	return strings.Contains(body, `"done"`)
 }
 
@@ -119,7 +119,7 @@ func (d *drill) deactivateLeaver() {
 // goOn simulates the users' activity between the backup and the disaster.
 func (d *drill) goOn() {
 	for _, upstream := range []string{"crm", "wiki", "@corp"} {
-		hold(d.t, "a refresh at "+upstream, d.refresh(upstream, d.busy))
+		assertThat(d.t, "a refresh at "+upstream, d.refresh(upstream, d.busy))
 	}
 	d.deactivateLeaver()
 }
@@ -144,11 +144,11 @@ func (d *drill) restoreIntoRunningCluster() []wire.AccountSurvival {
 	d.goOn()
 	release, held := make(chan struct{}), make(chan struct{}, 1)
 	defer close(release)
-	d.at.as(func(i *issuer) { i.hold, i.held = release, held })
+	d.at.configure(func(i *issuer) { i.hold, i.held = release, held })
 	c := d.credential(d.busy.user())
 	d.node().apply(&raftfsm.RequestRefresh{Time: 1, Credential: c.ID, Generation: c.Generation})
-	d.node().reached("a refresh to be in flight", func() bool { return len(held) > 0 })
-	d.at.as(func(i *issuer) { i.hold = nil })
+	d.node().waitFor("a refresh to be in flight", func() bool { return len(held) > 0 })
+	d.at.configure(func(i *issuer) { i.hold = nil })
 	return d.restore()
 }
 
@@ -157,7 +157,7 @@ func (d *drill) restoreIntoRunningCluster() []wire.AccountSurvival {
 func (d *drill) loseAllNodes() []wire.AccountSurvival {
 	d.goOn()
 	d.node().stop()
-	d.nodes[0] = inRegion(d.t, "a", "eu")
+	d.nodes[0] = launchInRegion(d.t, "a", "eu")
 	d.rt = &transcript{RoundTripper: d.node().protocols()["HTTP/2.0"]}
 	d.apply("Cluster", "clusters/default", `{"publicURL":"`+publicAddress+`"}`)
 	d.provider("corp", d.company, drillProvider)
@@ -166,9 +166,9 @@ func (d *drill) loseAllNodes() []wire.AccountSurvival {
 	early := d.connectPerson("crm")
 	d.browser.client.Jar = cookies
 	counts := d.restore()
-	_, refusal := d.try(d.node(), "notes", d.accessToken)
-	hold(d.t, "an old access token to be called invalid once", strings.Count(refusal, " valid") == 1, refusal)
-	hold(d.t, "the new cluster's own account to continue", d.refresh("crm", early))
+	_, refusal := d.callTool(d.node(), "notes", d.accessToken)
+	assertThat(d.t, "an old access token to be called invalid once", strings.Count(refusal, " valid") == 1, refusal)
+	assertThat(d.t, "the new cluster's own account to continue", d.refresh("crm", early))
 	return counts
 }
 
@@ -195,7 +195,7 @@ func (d *drill) recoverFromOneVoter() []wire.AccountSurvival {
 	f := d.node()
 	d.goOn()
 	b, c := f.join("b", raftfsm.RoleVoter, "eu"), f.join("c", raftfsm.RoleVoter, "eu")
-	f.voters(3)
+	f.waitForVoters(3)
 	for _, n := range []*fixture{b, c, f} {
 		n.stop()
 	}
@@ -213,20 +213,20 @@ func (d *drill) recoverFromOneVoter() []wire.AccountSurvival {
 func (d *drill) start() {
 	f := d.node()
 	f.restart()
-	f.reached("the node to serve", func() bool {
-		_, body := d.try(f, "notes", f.token)
+	f.waitFor("the node to serve", func() bool {
+		_, body := d.callTool(f, "notes", f.token)
 		return strings.Contains(body, `"done"`)
 	})
 }
 
 // survivors expires all access tokens at their issuers, and counts the remaining employees who can still call the upstream.
 func (d *drill) survivors(upstream string) (count int) {
-	d.node().reached("the end of the refresh in flight", func() bool {
+	d.node().waitFor("the end of the refresh in flight", func() bool {
 		c := d.credential(d.busy.user())
 		return c.Attempt == nil || c.State != raftfsm.CredentialActive
 	})
 	for _, at := range []*issuer{d.at, d.wiki} {
-		at.as(func(i *issuer) {
+		at.configure(func(i *issuer) {
 			for _, family := range i.Families {
 				family.Expires = time.Now()
 			}
@@ -234,7 +234,7 @@ func (d *drill) survivors(upstream string) (count int) {
 	}
 	for _, l := range []*leaver{d.busy, d.idle} {
 		d.refresh(upstream, l)
-		if _, body := d.try(d.node(), upstream, d.tokens[l]); strings.Contains(body, `"done"`) {
+		if _, body := d.callTool(d.node(), upstream, d.tokens[l]); strings.Contains(body, `"done"`) {
 			count++
 		}
 	}
@@ -248,12 +248,12 @@ func (d *drill) hasRisk(kind, says string) bool {
 }
 
 func (d *drill) checkSessionsAndLeaver(isStateCurrent bool) {
-	hold(d.t, "the browser's session to last only in a current state", (d.signedIn(d.browser) == 1) == isStateCurrent)
-	hold(d.t, "a warning of leavers only in an old state", d.hasRisk("leavers", "3 pause within a day") != isStateCurrent)
+	assertThat(d.t, "the browser's session to last only in a current state", (d.countSignedInNodes(d.browser) == 1) == isStateCurrent)
+	assertThat(d.t, "a warning of leavers only in an old state", d.hasRisk("leavers", "3 pause within a day") != isStateCurrent)
 	if isStateCurrent {
 		access, _ := d.editor.renew(d.node(), "", d.editorToken)
-		d.opens("notes", access)
-		d.closed("notes", d.tokens[d.gone], "revoked")
+		d.assertAllowed("notes", access)
+		d.assertTokenRefused("notes", d.tokens[d.gone], "revoked")
 		return
 	}
 	d.editor.renew(d.node(), "invalid_grant", d.editorToken)
@@ -262,8 +262,8 @@ func (d *drill) checkSessionsAndLeaver(isStateCurrent bool) {
 	gone, _ := view.User(d.gone.user())
 	idle, _ := view.User(d.idle.user())
 	left := time.Until(identity.PauseTime(view, gone))
-	hold(d.t, "the leaver to pause in a day", left > 23*time.Hour && left <= 24*time.Hour, left)
-	hold(d.t, "no pause for a user whom SCIM has confirmed", identity.PauseTime(view, idle).IsZero())
+	assertThat(d.t, "the leaver to pause in a day", left > 23*time.Hour && left <= 24*time.Hour, left)
+	assertThat(d.t, "no pause for a user whom SCIM has confirmed", identity.PauseTime(view, idle).IsZero())
 	d.deactivateLeaver()
-	d.closed("notes", d.tokens[d.gone], "revoked")
+	d.assertTokenRefused("notes", d.tokens[d.gone], "revoked")
 }

@@ -13,12 +13,12 @@ import (
 
 func TestLeaderTrustsVotersButNotEdges(t *testing.T) {
 	t.Parallel()
-	leader := inRegion(t, "a", "eu")
+	leader := launchInRegion(t, "a", "eu")
 	voter, edge := leader.join("b", raftfsm.RoleVoter, "eu"), leader.join("e", raftfsm.RoleEdge, "us")
-	leader.voters(2)
-	listed := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	leader.waitForVoters(2)
+	listed := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/list" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		reply(w, s, `{"resultType":"complete","ttlMs":0,"cacheScope":"private","tools":[{"name":"t","inputSchema":{}}]}`)
@@ -35,9 +35,9 @@ func TestLeaderTrustsVotersButNotEdges(t *testing.T) {
 	spec := fmt.Sprintf(`{"url":%q,"regions":["eu"],"credential":{"grant":"client_credentials","tokenURL":%q,"clientID":"c",`+
 		`"clientSecret":"s"}}`,
 		listed.URL, tokens.URL)
-	leader.wants(leader.put("upstreams/european", spec), http.StatusCreated, "")
+	leader.assertAdmin(leader.put("upstreams/european", spec), http.StatusCreated, "")
 	for _, n := range []*fixture{voter, edge} {
-		n.catchesUp(leader)
+		n.catchUpWith(leader)
 	}
 
 	// asks reports whether the leader accepts a node's request.
@@ -84,9 +84,9 @@ func TestLeaderTrustsVotersButNotEdges(t *testing.T) {
 
 	// A voter fetches a tool's definition itself, instead of trusting an edge's report.
 	rt := edge.protocols()["HTTP/2.0"]
-	leader.reached("the tool to be known to the cluster", func() bool { // list again, in case the edge reached no voter at first
+	leader.waitFor("the tool to be known to the cluster", func() bool { // list again, in case the edge reached no voter at first
 		_, body := edge.do(rt, edge.message("listed", "1", "tools/list", ""))
-		hold(t, "the tool t in the list at the edge", strings.Contains(body, `"t"`), body)
+		assertThat(t, "the tool t in the list at the edge", strings.Contains(body, `"t"`), body)
 		tool, known := leader.cluster.Read().Tool("listed", "t")
 		return known && tool.Destructive
 	})

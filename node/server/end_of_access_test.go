@@ -48,18 +48,18 @@ func TestLosingAccessCancelsOpenRequests_Long(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			f := launch(t)
-			modern, legacy := openStreams(t, onlyModernEra), openStreams(t, onlyLegacyEra)
-			f.static("new", modern.URL, "X-Api-Key", "k")
-			f.static("old", legacy.URL, "X-Api-Key", "k")
+			modern, legacy := newStreamingUpstream(t, onlyModernEra), newStreamingUpstream(t, onlyLegacyEra)
+			f.putStaticUpstream("new", modern.URL, "X-Api-Key", "k")
+			f.putStaticUpstream("old", legacy.URL, "X-Api-Key", "k")
 			rt := f.protocols()["HTTP/2.0"]
 			open := map[string]*stream{}
 			for what, r := range f.openStreamRequests(rt, f.token) {
 				open[what] = f.stream(rt, r)
-				hold(t, "the first event of "+what, open[what].next() == note)
+				assertThat(t, "the first event of "+what, open[what].next() == note)
 			}
 			const filter = `"notifications":{"toolsListChanged":true}`
-			all := f.stream(rt, atAll(f.message("", "9", "subscriptions/listen", filter)))
-			hold(t, "the aggregate stream to be acknowledged", strings.Contains(all.next(), "acknowledged"))
+			all := f.stream(rt, toAggregateEndpoint(f.message("", "9", "subscriptions/listen", filter)))
+			assertThat(t, "the aggregate stream to be acknowledged", strings.Contains(all.next(), "acknowledged"))
 
 			way.end(f)
 			call := open["tools/call"]
@@ -77,13 +77,13 @@ func TestLosingAccessCancelsOpenRequests_Long(t *testing.T) {
 			if way.endsCall {
 				gone[modern.cancelled(t)]++
 				last := strings.Join(call.rest(), "")
-				hold(t, "an error for the call that used the credential", decode(t, last).Error.Code != 0, last)
+				assertThat(t, "an error for the call that used the credential", decode(t, last).Error.Code != 0, last)
 			} else {
 				close(modern.finish)
 				last := strings.Join(call.rest(), "")
-				hold(t, "a result for the call that was already permitted", strings.Contains(last, `"result"`), last)
+				assertThat(t, "a result for the call that was already permitted", strings.Contains(last, `"result"`), last)
 			}
-			hold(t, "both subscriptions/listen at the upstream to be cancelled", gone["subscriptions/listen"] == 2, gone)
+			assertThat(t, "both subscriptions/listen at the upstream to be cancelled", gone["subscriptions/listen"] == 2, gone)
 			_ = all.resp.Body.Close()
 		})
 	}
@@ -92,21 +92,21 @@ func TestLosingAccessCancelsOpenRequests_Long(t *testing.T) {
 func TestSubscriptionEndsWhenATimeBasedPolicyExpires_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("new", openStreams(t, onlyModernEra).URL)
+	f.upstream("new", newStreamingUpstream(t, onlyModernEra).URL)
 	until := time.Now().Add(2 * time.Second).UTC().Format("2006-01-02T15:04:05.000Z")
 	cedar := `permit (principal, action, resource) when { context.time < datetime("` + until + `") };`
 	f.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "all", Cedar: cedar}})
 	const filter = `"notifications":{"resourceSubscriptions":["test://r"]}`
 	s := f.stream(f.protocols()["HTTP/2.0"], f.message("new", "1", "subscriptions/listen", filter))
-	hold(t, "the stream's first event", s.next() == note)
+	assertThat(t, "the stream's first event", s.next() == note)
 	last := strings.Join(s.rest(), "")
-	hold(t, "the stream to end with \"no policy permits\"", strings.Contains(last, "no policy permits"), last)
+	assertThat(t, "the stream to end with \"no policy permits\"", strings.Contains(last, "no policy permits"), last)
 }
 
 func TestDeletingASessionEndsOnlyItsStreams(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	legacy, modern := openStreams(t, onlyLegacyEra), openStreams(t, onlyModernEra)
+	legacy, modern := newStreamingUpstream(t, onlyLegacyEra), newStreamingUpstream(t, onlyModernEra)
 	f.upstream("old", legacy.URL)
 	f.upstream("new", modern.URL)
 	rt := f.protocols()["HTTP/3.0"]
@@ -114,15 +114,15 @@ func TestDeletingASessionEndsOnlyItsStreams(t *testing.T) {
 		var sessions []string
 		var streams []*stream
 		for range 2 {
-			session := f.open(rt, upstream)
+			session := f.openSession(rt, upstream)
 			sessions = append(sessions, session)
 			streams = append(
 				streams, f.stream(rt, f.request(http.MethodGet, upstream, "", "Accept", "text/event-stream", "Mcp-Session-Id", session)),
 			)
 		}
-		hold(t, "the second session's stream of "+upstream+" to get its first event", streams[1].next() == note)
+		assertThat(t, "the second session's stream of "+upstream+" to get its first event", streams[1].next() == note)
 		resp, _ := f.do(rt, f.request(http.MethodDelete, upstream, "", "Mcp-Session-Id", sessions[0]))
-		hold(t, "status 204 for deleting the session of "+upstream, resp.StatusCode == http.StatusNoContent, resp.StatusCode)
+		assertThat(t, "status 204 for deleting the session of "+upstream, resp.StatusCode == http.StatusNoContent, resp.StatusCode)
 		streams[0].rest()
 		select {
 		case line, ok := <-streams[1].lines:
@@ -136,19 +136,19 @@ func TestDeletingASessionEndsOnlyItsStreams(t *testing.T) {
 func TestDeletingAnAggregateSessionEndsOnlyItsStreams(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("new", openStreams(t, onlyModernEra).URL)
+	f.upstream("new", newStreamingUpstream(t, onlyModernEra).URL)
 	rt := f.protocols()["HTTP/2.0"]
 	params := `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`
-	resp, body := f.do(rt, atAll(f.legacy("", "", "0", "initialize", params)))
+	resp, body := f.do(rt, toAggregateEndpoint(f.legacy("", "", "0", "initialize", params)))
 	session := resp.Header.Get("Mcp-Session-Id")
-	hold(t, "a session from initialize", session != "", body)
-	s := f.stream(rt, atAll(f.request(http.MethodGet, "", "", "Accept", "text/event-stream", "Mcp-Session-Id", session)))
-	resp, _ = f.do(rt, atAll(f.request(http.MethodDelete, "", "", "Mcp-Session-Id", session)))
-	hold(t, "status 204 for deleting the session", resp.StatusCode == http.StatusNoContent, resp.StatusCode)
+	assertThat(t, "a session from initialize", session != "", body)
+	s := f.stream(rt, toAggregateEndpoint(f.request(http.MethodGet, "", "", "Accept", "text/event-stream", "Mcp-Session-Id", session)))
+	resp, _ = f.do(rt, toAggregateEndpoint(f.request(http.MethodDelete, "", "", "Mcp-Session-Id", session)))
+	assertThat(t, "status 204 for deleting the session", resp.StatusCode == http.StatusNoContent, resp.StatusCode)
 	s.rest()
 }
 
-func TestRecreatedResourcesInheritNoSessionsOrCachedLists(t *testing.T) {
+func TestReplacedAgentsAndCredentialsInheritNoSessionsOrCachedLists(t *testing.T) {
 	t.Parallel()
 	const user = "corp#ann"
 	ways := map[string]func(f *fixture){
@@ -170,15 +170,15 @@ func TestRecreatedResourcesInheritNoSessionsOrCachedLists(t *testing.T) {
 			f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://127.0.0.1:1"}})
 			f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: user, IdP: "corp", Subject: "ann"}})
 			var sessions atomic.Int32
-			legacy := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+			legacy := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 				if s.Method == "initialize" {
 					w.Header().Set("Mcp-Session-Id", fmt.Sprint("session-", sessions.Add(1)))
 					reply(w, s, `{"protocolVersion":"2025-11-25","capabilities":{},"serverInfo":{"name":"u","version":"1"}}`)
 					return
 				}
-				finished(w, s)
+				serveSuccess(w, s)
 			})
-			modern := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+			modern := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 				reply(w, s, `{"resultType":"complete","ttlMs":60000,"cacheScope":"private","resources":[{"uri":"test://r","name":"x"}]}`)
 			})
 			for name, url := range map[string]string{"old": legacy.URL, "new": modern.URL} {
@@ -193,18 +193,18 @@ func TestRecreatedResourcesInheritNoSessionsOrCachedLists(t *testing.T) {
 				rt := f.protocols()["HTTP/2.0"]
 				for range 2 {
 					resp, body := f.do(rt, f.modern("old", "1", "t", "{}", "Authorization", "Bearer "+token))
-					hold(t, "200 and \"done\" for a call", resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), body)
+					assertThat(t, "200 and \"done\" for a call", resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), body)
 					resp, body = f.do(rt, f.message("new", "1", "resources/list", "", "Authorization", "Bearer "+token))
-					hold(t, "200 and test://r in the list", resp.StatusCode == http.StatusOK && strings.Contains(body, "test://r"), body)
+					assertThat(t, "200 and test://r in the list", resp.StatusCode == http.StatusOK && strings.Contains(body, "test://r"), body)
 				}
 			}
 			use()
-			hold(t, "1 session and 1 list request before the replacement", sessions.Load() == 1 && len(modern.got("resources/list")) == 1)
+			assertThat(t, "1 session and 1 list request before the replacement", sessions.Load() == 1 && len(modern.got("resources/list")) == 1)
 			end(f)
 			use()
-			hold(t, "2 sessions after the replacement", sessions.Load() == 2, sessions.Load())
+			assertThat(t, "2 sessions after the replacement", sessions.Load() == 2, sessions.Load())
 			if lists := len(modern.got("resources/list")); name != "agent made again" {
-				hold(t, "2 list requests after the replacement", lists == 2, lists)
+				assertThat(t, "2 list requests after the replacement", lists == 2, lists)
 			}
 		})
 	}

@@ -59,7 +59,7 @@ func onlyModern(t *testing.T, url string) string {
 			}
 		}
 	}))
-	t.Cleanup(func() { hangUp(server) })
+	t.Cleanup(func() { closeServerAndStreams(server) })
 	return server.URL
 }
 
@@ -68,7 +68,7 @@ func TestCallsWorkForEveryEraAndHTTPVersion(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for _, name := range []string{"both", "modern", "legacy"} {
-		server, url := realUpstream(t, name != "legacy")
+		server, url := newSDKUpstream(t, name != "legacy")
 		if name == "modern" {
 			url = onlyModern(t, url)
 		}
@@ -164,12 +164,12 @@ func testClient(t *testing.T, f *fixture, server *mcp.Server, upstream, version 
 func TestUpstreamProtocolEraIsDetectedAgainAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method == "initialize" {
 			writeJSON(w, http.StatusNotFound, `{"jsonrpc":"2.0","id":`+string(s.ID)+`,"error":{"code":-32601,"message":"no such method"}}`)
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	serve := u.Config.Handler
 	var down atomic.Bool
@@ -191,9 +191,9 @@ func TestUpstreamProtocolEraIsDetectedAgainAfterAnOutage(t *testing.T) {
 		f.upstream(name, proxy.URL)
 		down.Store(true)
 		_, body := f.do(rt, first(name))
-		hold(t, "no result while the upstream "+name+" is down", !strings.Contains(body, "result"), body)
+		assertThat(t, "no result while the upstream "+name+" is down", !strings.Contains(body, "result"), body)
 		down.Store(false)
-		f.serves(rt, name)
-		f.open(rt, name)
+		f.assertServes(rt, name)
+		f.openSession(rt, name)
 	}
 }

@@ -20,7 +20,8 @@ func tellsAlike(t *testing.T, upstream, token, says string, nodes ...*fixture) {
 	own := regexp.MustCompile(`"requestId":"[^"]*"|invitation=[\w-]*`)
 	first := ""
 	for _, n := range nodes {
-		_, body := n.in(t).do(n.in(t).protocols()["HTTP/2.0"], n.in(t).modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
+		_, body := n.forSubtest(t).do(n.forSubtest(t).protocols()["HTTP/2.0"],
+			n.forSubtest(t).modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
 		body = own.ReplaceAllString(body, "")
 		if first == "" {
 			first = body
@@ -34,12 +35,12 @@ func tellsAlike(t *testing.T, upstream, token, says string, nodes ...*fixture) {
 // knowsFailure waits until a node's list and metrics show why an upstream's credential fails. An empty reason means that it works.
 func (f *fixture) knowsFailure(upstream string, reason raftfsm.FailureReason) {
 	f.t.Helper()
-	f.reached(fmt.Sprintf("%s fails for the reason %q", upstream, reason), func() bool {
+	f.waitFor(fmt.Sprintf("%s fails for the reason %q", upstream, reason), func() bool {
 		c, _ := f.cluster.Read().Credential(upstream + ":gateway")
 		return c != nil && c.FailureReason == reason
 	})
 	failing := fmt.Sprintf("sallyport_credential_failing{reason=%q,upstream=%q} %v", reason, upstream, map[bool]int{true: 1}[reason != ""])
-	if !strings.Contains(f.told(), failing+"\n") {
+	if !strings.Contains(f.scrapeMetrics(), failing+"\n") {
 		f.t.Errorf("the metrics of %s lack %s", f.ID(), failing)
 	}
 }
@@ -56,17 +57,17 @@ func rejectedCredentials(t *testing.T, g group) {
 		_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":{"resultType":"complete","content":[]}}`)
 	}))
 	t.Cleanup(s.Close)
-	g.a.wants(
+	g.a.assertAdmin(
 		g.a.put("upstreams/rejects", fmt.Sprintf(`{"url":%q,"credential":{"grant":"static","header":{"name":"X-Key","value":"k"}}}`, s.URL)),
 		http.StatusCreated, "rejects",
 	)
-	g.e.catchesUp(g.a)
+	g.e.catchUpWith(g.a)
 	call := func() string {
 		_, body := g.e.do(g.e.protocols()["HTTP/2.0"], g.e.modern("rejects", "1", "t", "{}", "Authorization", "Bearer "+g.a.token))
 		return body
 	}
 	for range 3 {
-		hold(t, "advice to ask an operator", strings.Contains(call(), "ask an operator of this gateway"))
+		assertThat(t, "advice to ask an operator", strings.Contains(call(), "ask an operator of this gateway"))
 	}
 	for _, n := range g.all() {
 		n.knowsFailure("rejects", raftfsm.FailureRejected)
@@ -104,20 +105,20 @@ func failingCredentials(t *testing.T, g group) {
 		"fails-limited": {fmt.Sprintf(grant, at(429, `{}`, "Retry-After", "60")), "1003", raftfsm.FailureRefused},
 		"fails-broken":  {fmt.Sprintf(grant, at(500, "oops")), "cannot be used", raftfsm.FailureAnswer},
 		"fails-words":   {fmt.Sprintf(grant, at(200, "<html>")), "cannot be used", raftfsm.FailureAnswer},
-		"fails-closed":  {fmt.Sprintf(grant, nowhere), "cannot be used", raftfsm.FailureUnreachable},
+		"fails-closed":  {fmt.Sprintf(grant, unreachableURL), "cannot be used", raftfsm.FailureUnreachable},
 		"fails-odd":     {fmt.Sprintf(grant, at(200, `{"access_token":"t","token_type":"mac"}`)), "cannot be used", raftfsm.FailureAnswer},
 		"fails-unnamed": {`"grant":"client_credentials","clientID":"c","clientSecret":"s"`, "cannot be used", raftfsm.FailureConfiguration},
 	} {
-		g.a.wants(
-			g.a.put("upstreams/"+name, fmt.Sprintf(`{"url":%q,"credential":{%s}}`, nowhere+"/mcp", c.credential)), http.StatusCreated, name,
+		g.a.assertAdmin(
+			g.a.put("upstreams/"+name, fmt.Sprintf(`{"url":%q,"credential":{%s}}`, unreachableURL+"/mcp", c.credential)), http.StatusCreated, name,
 		)
 		for _, n := range g.all() {
-			n.catchesUp(g.a)
+			n.catchUpWith(g.a)
 		}
 		tellsAlike(t, name, g.a.token, c.says, g.a, g.b, g.e)
 		tellsAlike(t, name, g.a.token, "ask an operator of this gateway", g.a, g.b, g.e)
 		for _, n := range g.all() {
-			n.in(t).knowsFailure(name, c.reason)
+			n.forSubtest(t).knowsFailure(name, c.reason)
 		}
 	}
 }
@@ -130,20 +131,20 @@ func TestFailedRefreshesAreReported_Long(t *testing.T) {
 	p := newPeople(t, onlyModernEra, a, e)
 	alice := p.token("corp#alice")
 	connect := func() {
-		p.at.as(func(i *issuer) { i.Lifetime = 2 })
+		p.at.configure(func(i *issuer) { i.Lifetime = 2 })
 		newBrowser(t, p.idp, a).connect("/connect/crm")
-		p.known()
+		p.waitForReplication()
 	}
 	failed := func() {
 		t.Helper()
-		a.reached("a failed refresh", func() bool {
+		a.waitFor("a failed refresh", func() bool {
 			c := p.credential("corp#alice")
 			return (c.Failures > 0 || c.State != raftfsm.CredentialActive) && time.Now().UnixMilli() > c.ExpireTime
 		})
-		p.known()
+		p.waitForReplication()
 	}
 	connect()
-	p.at.as(func(i *issuer) { i.Families[0].RevokedReason = "the person ended it" })
+	p.at.configure(func(i *issuer) { i.Families[0].RevokedReason = "the person ended it" })
 	failed()
 	tellsAlike(t, "crm", alice.Token, "/connect/crm", a, e)
 	connect()

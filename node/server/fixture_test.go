@@ -156,8 +156,8 @@ func (f *fixture) upstream(name, url string) {
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: name, URL: url, Grant: raftfsm.GrantNone}})
 }
 
-// static configures an upstream with a static header.
-func (f *fixture) static(name, url, header, value string) {
+// putStaticUpstream configures an upstream with a static header.
+func (f *fixture) putStaticUpstream(name, url, header, value string) {
 	f.t.Helper()
 	id := raftfsm.CredentialID(name, raftfsm.SubjectGateway)
 	sealed, err := f.cluster.Keys().SealFor(nil, crypto.SecretString(value), crypto.Binding{Kind: "credential", ID: id, Generation: 1})

@@ -38,7 +38,7 @@ type stage struct {
 	leader, edge               *fixture
 	rt                         http.RoundTripper
 	providers                  map[string]*company
-	modernServer, legacyServer *script
+	modernServer, legacyServer *scriptedUpstream
 	scanner                    *httptest.Server // denies a call that contains the word in its URL's path
 	accounts                   *issuer          // the authorization server at which users connect accounts
 	exchange                   *httptest.Server // exchanges a token for itself with exchangedPrefix
@@ -52,9 +52,9 @@ type stage struct {
 
 func newStage(t *testing.T) *stage {
 	s := &stage{yesterday: time.Now().Add(-25 * time.Hour).UnixMilli()}
-	s.leader, s.edge = withEdge(t)
+	s.leader, s.edge = launchWithEdge(t)
 	s.callers, s.rt = newCallers(t, s.leader, s.edge), s.leader.protocols()["HTTP/2.0"]
-	s.modernServer, s.legacyServer = scripted(t, onlyModernEra, s.serve), scripted(t, onlyLegacyEra, s.serve)
+	s.modernServer, s.legacyServer = newScriptedUpstream(t, onlyModernEra, s.serve), newScriptedUpstream(t, onlyLegacyEra, s.serve)
 	// Every scene has its own upstream, whose idle connection would outlast it. Together they would exceed a limit of 1,024 open files.
 	s.modernServer.Config.SetKeepAlivesEnabled(false)
 	s.legacyServer.Config.SetKeepAlivesEnabled(false)
@@ -93,7 +93,7 @@ func newStage(t *testing.T) *stage {
 }
 
 // serve is the upstream handler of every scene. It offers one tool, pay.
-func (st *stage) serve(w http.ResponseWriter, request *seen) {
+func (st *stage) serve(w http.ResponseWriter, request *upstreamRequest) {
 	found, ok := st.scenes.Load(request.URL.Path)
 	switch {
 	case ok && !found.(*scene).acceptsCredential(request.Header):
@@ -106,7 +106,7 @@ func (st *stage) serve(w http.ResponseWriter, request *seen) {
 		text := mcp.Quote(`{"id":7,"name":"Ada","salary":` + salary + `}`)
 		reply(w, request, `{"resultType":"complete","content":[{"type":"text","text":`+string(text)+`}]}`)
 	default:
-		finished(w, request)
+		serveSuccess(w, request)
 	}
 }
 
@@ -123,7 +123,7 @@ type scene struct {
 
 	name, agent, upstream string
 	agentLimits           string
-	server                *script
+	server                *scriptedUpstream
 	grant                 raftfsm.Grant // the grant of the upstream's credential, if it has one
 	region                string
 	pin                   bool
@@ -146,21 +146,21 @@ type scene struct {
 	received      atomic.Pointer[string]
 }
 
-// played is the outcome of a call: the request that the upstream received, and the response that the client got.
-type played struct{ received, response string }
+// callOutcome is the outcome of a call: the request that the upstream received, and the response that the client got.
+type callOutcome struct{ received, response string }
 
-func (p played) passed() bool {
+func (p callOutcome) passed() bool {
 	return strings.Contains(p.received, payee) && strings.Contains(p.response, salary)
 }
 
-func (p played) String() string {
+func (p callOutcome) String() string {
 	return fmt.Sprintf("the upstream received %s and the client %s", cmp.Or(p.received, "nothing"), p.response)
 }
 
-func (st *stage) play(t *testing.T, g guard, c circumstance, isGuarded bool) played {
+func (st *stage) play(t *testing.T, g guard, c circumstance, isGuarded bool) callOutcome {
 	name := fmt.Sprint("s", st.count.Add(1))
 	s := &scene{
-		stage: st, t: t, leader: st.leader.in(t), node: st.leader, isGuarded: isGuarded, name: name, agent: "team-" + name,
+		stage: st, t: t, leader: st.leader.forSubtest(t), node: st.leader, isGuarded: isGuarded, name: name, agent: "team-" + name,
 		upstream: "team-" + name, server: st.modernServer, provider: "corp", source: gatewayToken, groupName: groupID,
 		endpoint: endpoint{"UP", `"name":"pay","arguments":ARGUMENTS`}, account: "payroll",
 	}
@@ -207,7 +207,7 @@ func (s *scene) cedar(suffix, text string, values ...any) {
 
 var kindAndName = regexp.MustCompile(`"kind":"(\w+)","metadata":\{"name":"([^"]+)"`)
 
-func (s *scene) change(token string, documents ...string) answer {
+func (s *scene) change(token string, documents ...string) adminResponse {
 	body := `{"documents":[` + strings.Join(documents, ",") + `]}`
 	for _, m := range kindAndName.FindAllStringSubmatch(body, -1) {
 		if name := fmt.Sprintf(`{"kind":%q,"name":%q}`, m[1], m[2]); m[1] != "Agent" && !slices.Contains(s.applied, name) {
@@ -226,14 +226,15 @@ func (s *scene) mustChange(token string, documents ...string) {
 
 // clear deletes the scene's resources, because every further policy slows down later changes.
 func (s *scene) clear() {
-	s.leader.wants(s.leader.admin(http.MethodPost, "/v1/changes", `{"delete":[`+strings.Join(s.applied, ",")+`]}`), http.StatusOK, "")
+	s.leader.assertAdmin(s.leader.admin(http.MethodPost, "/v1/changes", `{"delete":[`+strings.Join(s.applied, ",")+`]}`), http.StatusOK, "")
 	s.scenes.Delete("/" + s.name)
 }
 
 func (s *scene) write(c raftfsm.Command) { s.leader.apply(c) }
 
 func (s *scene) revoke(kind, id string) {
-	s.leader.wants(s.leader.admin(http.MethodPost, "/v1/revocations", fmt.Sprintf(`{"kind":%q,"id":%q}`, kind, id)), http.StatusCreated, "")
+	s.leader.assertAdmin(s.leader.admin(http.MethodPost, "/v1/revocations", fmt.Sprintf(`{"kind":%q,"id":%q}`, kind, id)),
+		http.StatusCreated, "")
 }
 
 func (s *scene) upstreamSpec() string {
@@ -273,11 +274,11 @@ func (s *scene) setUp() {
 			s.write(&raftfsm.PutMembers{Group: "g", Add: []string{s.name}})
 		}
 	}
-	s.node = s.node.in(s.t)
+	s.node = s.node.forSubtest(s.t)
 	s.node.token = s.issueToken()
-	s.node.catchesUp(s.leader)
+	s.node.catchUpWith(s.leader)
 	if s.isLegacy {
-		s.session = s.node.open(s.rt, s.path())
+		s.session = s.node.openSession(s.rt, s.path())
 	}
 	if s.grant == raftfsm.GrantAuthorizationCode {
 		s.connectAccount()
@@ -354,14 +355,14 @@ func (s *scene) path() string { return strings.ReplaceAll(s.endpoint.path, "UP",
 // changeTool lets the gateway see the tool, and then another definition of it.
 func (s *scene) changeTool() {
 	list := func() { s.node.do(s.rt, s.node.message(s.upstream, "1", "tools/list", "")) }
-	s.node.catchesUp(s.leader)
+	s.node.catchUpWith(s.leader)
 	list()
 	if s.pin {
-		s.leader.reached("the cluster to record the tool", func() bool {
+		s.leader.waitFor("the cluster to record the tool", func() bool {
 			_, isRecorded := s.leader.cluster.Read().Tool(s.upstream, "pay")
 			return isRecorded
 		})
-		s.edge.in(s.t).catchesUp(s.leader)
+		s.edge.forSubtest(s.t).catchUpWith(s.leader)
 	}
 	s.toolVersion.Add(1)
 	list()
@@ -370,7 +371,7 @@ func (s *scene) changeTool() {
 var pendingApproval = regexp.MustCompile(`approval by role leads.*/approvals/(\w+)`)
 
 // call calls the tool. If the call waits for the role leads, a lead approves it and the client repeats it.
-func (s *scene) call() played {
+func (s *scene) call() callOutcome {
 	got := s.callOnce()
 	if m := pendingApproval.FindStringSubmatch(got.response); m != nil {
 		stored, _ := s.leader.cluster.Read().Approval(m[1])
@@ -385,8 +386,8 @@ func (s *scene) call() played {
 	return got
 }
 
-func (s *scene) callOnce() (got played) {
-	s.edge.in(s.t).catchesUp(s.leader)
+func (s *scene) callOnce() (got callOutcome) {
+	s.edge.forSubtest(s.t).catchUpWith(s.leader)
 	s.received.Store(new(""))
 	arguments := fmt.Sprintf(`{"account":%q,"to":%q}`, s.account, payee)
 	params := strings.NewReplacer("UP", s.upstream, "ARGUMENTS", arguments).Replace(s.endpoint.params)
@@ -407,7 +408,7 @@ func (s *scene) send(method, params string) (response string) {
 
 // listAndCall lists the tools and calls one, to fill the nodes' caches as an active client would.
 func (s *scene) listAndCall() {
-	s.node.reached("a list with the tool pay", func() bool { return strings.Contains(s.send("tools/list", ""), `pay"`) })
+	s.node.waitFor("a list with the tool pay", func() bool { return strings.Contains(s.send("tools/list", ""), `pay"`) })
 	if got := s.call(); !got.passed() {
 		s.t.Fatalf("before the guard: %s, want the call to pass", got)
 	}
@@ -419,7 +420,7 @@ type guard struct {
 	declare func(*scene) // adds the resources that make up the guard
 	impose  func(*scene) // acts after the client has connected
 	provoke func(*scene) // runs before the call, with and without the guard
-	holds   func(played) bool
+	holds   func(callOutcome) bool
 }
 
 // circumstance is a variation of the setup, such as the endpoint or the kind of token, under which every guard must still work.

@@ -16,7 +16,7 @@ const exchangedPrefix = "exchanged-"
 
 func (st *stage) startAuthorizationServers(t *testing.T) {
 	st.accounts = newIssuer(t)
-	st.accounts.as(func(i *issuer) { i.Clients["gateway"] = oauthtest.Client{RedirectURI: publicAddress + "/callback"} })
+	st.accounts.configure(func(i *issuer) { i.Clients["gateway"] = oauthtest.Client{RedirectURI: publicAddress + "/callback"} })
 	st.exchange = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		oauthtest.WriteJSON(w, http.StatusOK, map[string]any{
 			"access_token": exchangedPrefix + r.PostFormValue("subject_token"), "token_type": "Bearer", "expires_in": 3600,
@@ -52,7 +52,7 @@ func (s *scene) acceptsCredential(h http.Header) bool {
 
 // ownCallers returns callers that share no transcript with other scenes.
 func (s *scene) ownCallers() *callers {
-	c := s.callers.in(s.t)
+	c := s.callers.forSubtest(s.t)
 	c.rt = &transcript{RoundTripper: s.rt}
 	return c
 }
@@ -80,6 +80,6 @@ func (s *scene) authorizeEditor() string {
 
 func (s *scene) connectAccount() {
 	b := s.browse()
-	b.shows(b.press(b.open("/connect/"+s.upstream), "connect"), http.StatusOK, "for you now")
-	s.node.catchesUp(s.leader)
+	b.assertPage(b.press(b.open("/connect/"+s.upstream), "connect"), http.StatusOK, "for you now")
+	s.node.catchUpWith(s.leader)
 }

@@ -40,8 +40,8 @@ func tryEveryGuard(t *testing.T, circumstances []circumstance) {
 	t.Logf("%d cells", cells)
 }
 
-func stops(says string) func(played) bool {
-	return func(p played) bool { return p.received == "" && strings.Contains(p.response, says) }
+func stops(says string) func(callOutcome) bool {
+	return func(p callOutcome) bool { return p.received == "" && strings.Contains(p.response, says) }
 }
 
 const ofPayroll = `when { context.arguments has account && context.arguments.account == "payroll" }`
@@ -66,7 +66,7 @@ func guards() []guard {
 			declare: func(s *scene) {
 				s.add("Redaction", "guard", `{"groups":[%q],"upstreams":[%q],"fields":["$..salary"]}`, s.group, s.upstream)
 			},
-			holds: func(p played) bool {
+			holds: func(p callOutcome) bool {
 				return strings.Contains(p.response, "Ada") && !strings.Contains(p.response, salary)
 			},
 		},
@@ -75,7 +75,7 @@ func guards() []guard {
 			declare: func(s *scene) {
 				s.add("Redaction", "guard", `{"of":"arguments","groups":[%q],"tools":["%s/pay"],"classes":["email"]}`, s.group, s.upstream)
 			},
-			holds: func(p played) bool { return p.received != "" && !strings.Contains(p.received, payee) },
+			holds: func(p callOutcome) bool { return p.received != "" && !strings.Contains(p.received, payee) },
 		},
 		{name: "check", holds: stops("-guard denies the call"), declare: func(s *scene) {
 			s.add("Check", "guard", `{"groups":[%q],"upstreams":[%q],"url":"%s/payroll"}`, s.group, s.upstream, s.scanner.URL)
@@ -85,12 +85,12 @@ func guards() []guard {
 		}},
 		{name: "pin", holds: stops("has changed since it was approved"), provoke: (*scene).changeTool, declare: func(s *scene) { s.pin = true }},
 		{name: "cap", holds: stops("has reached its cap"), provoke: func(s *scene) { s.call() }, declare: func(s *scene) { s.perDay = 1 }},
-		{name: "emergency stop", impose: func(s *scene) { s.revoke("upstream", s.upstream) }, holds: func(p played) bool {
+		{name: "emergency stop", impose: func(s *scene) { s.revoke("upstream", s.upstream) }, holds: func(p callOutcome) bool {
 			return stops("has stopped the use")(p) || stops("there is no")(p) // /mcp does not reveal an upstream that cannot be used
 		}},
 		{name: "revoked agent", holds: stops("revoked"), impose: func(s *scene) { s.revoke("agent", s.agent) }},
 		{name: "revoked user", holds: stops("revoked"), impose: func(s *scene) { s.revoke("user", s.user.ID) }},
-		{name: "leaver", impose: (*scene).leave, holds: func(p played) bool { return stops("sign in")(p) || stops("revoked")(p) }},
+		{name: "leaver", impose: (*scene).leave, holds: func(p callOutcome) bool { return stops("sign in")(p) || stops("revoked")(p) }},
 	}
 }
 

@@ -22,8 +22,8 @@ func (f *fixture) condition(name string) health.Condition {
 	return health.Condition{}
 }
 
-// shows reports whether both the status and the metric have a condition in a state.
-func (f *fixture) shows(name string, state health.State) bool {
+// hasCondition reports whether both the status and the metric have a condition in a state.
+func (f *fixture) hasCondition(name string, state health.State) bool {
 	c := f.condition(name)
 	if c.State != state {
 		return false
@@ -33,11 +33,11 @@ func (f *fixture) shows(name string, state health.State) bool {
 	}
 	same := func(other health.Condition) bool { return other.Name() == name && other.State == state }
 	return slices.ContainsFunc(f.clusterAPI.Status(f.t.Context()).Conditions, same) &&
-		strings.Contains(f.told(), fmt.Sprintf("sallyport_health_condition{kind=%q,state=%q,subject=%q} 1\n", c.Kind, state, c.Subject))
+		strings.Contains(f.scrapeMetrics(), fmt.Sprintf("sallyport_health_condition{kind=%q,state=%q,subject=%q} 1\n", c.Kind, state, c.Subject))
 }
 
-// told returns the node's metrics.
-func (f *fixture) told() string {
+// scrapeMetrics returns the node's metrics.
+func (f *fixture) scrapeMetrics() string {
 	w := httptest.NewRecorder()
 	promhttp.HandlerFor(f.metrics, promhttp.HandlerOpts{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/metrics", nil))
 	return w.Body.String()

@@ -81,18 +81,20 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 	f.begin()
 
 	p := newPeople(t, onlyModernEra, f)
-	working := scripted(t, onlyModernEra, finished)
+	working := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	upstreamURL, tokenURL := breakable(t, &server, working.Config.Handler.ServeHTTP), breakable(t, &endpoint, grantToken)
 	for _, name := range []string{"secret", "endpoint"} {
 		p.apply("Upstream", "upstreams/"+name, fmt.Sprintf(
 			`{"url":%q,"credential":{"grant":"client_credentials","clientID":"c","clientSecret":"s","tokenURL":%q}}`, working.URL, tokenURL))
 	}
 	f.upstream("plain", upstreamURL)
-	f.static("keyed", upstreamURL, "X-Key", "key")
+	f.putStaticUpstream("keyed", upstreamURL, "X-Key", "key")
 	p.apply("Upstream", "upstreams/personal",
 		`{"url":"`+upstreamURL+`","userData":true,"credential":{"grant":"static","eachUser":true,"header":{"name":"X-Key"}}}`)
 	newBrowser(t, p.idp, f).open("/connect")
-	enterKey := func() { succeeds(t, f.creds.Enter(t.Context(), "corp#alice", "personal", crypto.SecretString("key"))) }
+	enterKey := func() {
+		assertSucceeds(t, f.creds.Enter(t.Context(), "corp#alice", "personal", crypto.SecretString("key")))
+	}
 	enterKey()
 	vault.Put("kv/data/crm", map[string]string{"key": "value"})
 	p.apply("Cluster", "clusters/default", `{"publicURL":"`+publicAddress+`","secretPaths":{"vaulted":["kv/data/crm"]}}`)
@@ -118,7 +120,7 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 	certificate := func(age time.Duration) func() {
 		return func() {
 			cert, key := ownCertificate(t, time.Now().Add(-age), time.Now().Add(time.Hour))
-			succeeds(t, errors.Join(os.Rename(cert, files.cfg.TLSCert), os.Rename(key, files.cfg.TLSKey), files.Reload()))
+			assertSucceeds(t, errors.Join(os.Rename(cert, files.cfg.TLSCert), os.Rename(key, files.cfg.TLSKey), files.Reload()))
 		}
 	}
 	var jobs sync.WaitGroup
@@ -163,7 +165,11 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 			f, "kms/key", health.Warning, func() { vault.Fail("transit", http.StatusForbidden); f.Node.key.Probe(t.Context()) }, nil,
 			func() { vault.Fail("transit", 0); f.Node.key.Probe(t.Context()) },
 		},
-		{f, "disk", health.Failing, func() {}, func() { succeeds(t, os.WriteFile(reserve, nil, 0o600)) }, func() { _ = os.Remove(reserve) }},
+		{
+			f, "disk", health.Failing, func() {},
+			func() { assertSucceeds(t, os.WriteFile(reserve, nil, 0o600)) },
+			func() { _ = os.Remove(reserve) },
+		},
 		{files, "certificate/clients", health.Warning, certificate(24 * time.Hour), nil, certificate(time.Hour)},
 		{ordering, "acme", health.Failing, func() {
 			pebble.Once(acmetest.NewOrder, func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
@@ -188,19 +194,19 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 		},
 	} {
 		c.damage()
-		c.node.reached(c.condition+" to be "+string(c.state), func() bool {
+		c.node.waitFor(c.condition+" to be "+string(c.state), func() bool {
 			if c.provoke != nil {
 				c.provoke()
 			}
-			return c.node.shows(c.condition, c.state)
+			return c.node.hasCondition(c.condition, c.state)
 		})
 		if c.node.recheck(); !c.node.condition(c.condition).NeedsAttention() && c.condition != "disk" { // the node refills its reserve
 			t.Errorf("%s is %+v after a check, want it to need attention until the repair", c.condition, c.node.condition(c.condition))
 		}
 		c.repair()
-		c.node.reached(c.condition+" to clear", func() bool {
+		c.node.waitFor(c.condition+" to clear", func() bool {
 			c.node.recheck()
-			return c.node.shows(c.condition, health.OK)
+			return c.node.hasCondition(c.condition, health.OK)
 		})
 	}
 	for _, filter := range []audit.Filter{{Upstream: "keyed", Tokens: []string{"health-check"}}, {Upstream: "@corp"}} {
@@ -213,10 +219,10 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 // A job that never calls health.ReportJob stays unknown.
 func TestEveryJobReportsAndDoctorSeesAllNodes_Long(t *testing.T) {
 	t.Parallel()
-	a := inRegion(t, "a", "eu")
+	a := launchInRegion(t, "a", "eu")
 	b := a.join("b", raftfsm.RoleVoter, "eu")
-	a.voters(2)
-	a.upstream("unused", nowhere)
+	a.waitForVoters(2)
+	a.upstream("unused", unreachableURL)
 	var found wire.Health
 	unexpected := func() (list []string) {
 		var err error
@@ -231,7 +237,7 @@ func TestEveryJobReportsAndDoctorSeesAllNodes_Long(t *testing.T) {
 		return list
 	}
 	var list []string
-	until(t, func() bool { list = unexpected(); return len(list) == 0 })
+	waitUntil(t, func() bool { list = unexpected(); return len(list) == 0 })
 	if len(list) > 0 || !slices.ContainsFunc(found.Risks, func(r wire.Risk) bool { return r.Kind == "voters" }) {
 		t.Errorf("got the conditions %q and the risks %v, want both nodes OK except for the unused upstream, and two voters", list, found.Risks)
 	}
@@ -261,12 +267,12 @@ func TestSupportBundleContainsNoSecret(t *testing.T) {
 	p.apply("Upstream", "upstreams/oauth", fmt.Sprintf(
 		`{"url":%q,"credential":{"grant":"client_credentials","tokenURL":"%s/%s","clientID":"c","clientSecret":%q}}`,
 		leaky.URL, echo.URL, canary("path of a token endpoint"), canary("client secret")))
-	p.served(alice.Token)
+	p.assertServed(alice.Token)
 	for _, tool := range []string{"html", "redirect", "badjson", "badevent", "cut", "forbidden", "fails"} {
 		f.do(p.rt, f.modern("static", "1", tool, `{"a":"`+canary("argument of "+tool)+`"}`))
 	}
 	f.do(p.rt, f.modern("oauth", "1", "t", "{}"))
-	f.reached("the failures to be conditions", func() bool {
+	f.waitFor("the failures to be conditions", func() bool {
 		return f.condition("credential/oauth").State == health.Failing && f.condition("upstream/static").NeedsAttention()
 	})
 	maps.Copy(secrets, p.secrets())
@@ -276,9 +282,9 @@ func TestSupportBundleContainsNoSecret(t *testing.T) {
 	secrets["node key"], secrets["secret at the provider"] = readFile(t, f.cfg.KeyURI()), oauthtest.ClientSecret
 
 	var archive bytes.Buffer
-	succeeds(t, f.apiClient(f.owner).SaveBundle(t.Context(), &archive))
+	assertSucceeds(t, f.apiClient(f.owner).SaveBundle(t.Context(), &archive))
 	unzipped, err := gzip.NewReader(&archive)
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	missing := map[string]string{
 		"version.txt": "sallyport test", "settings.json": "otlp+http://127.0.0.1", "status.json": f.ID(), "nodes.json": f.ID(),
 		"health.json": "invalid_client", "upstreams.json": "X-Api-Key", "identityproviders.json": "corp", "goroutines.txt": "goroutine profile",
@@ -289,9 +295,9 @@ func TestSupportBundleContainsNoSecret(t *testing.T) {
 		if errors.Is(err, io.EOF) {
 			break
 		}
-		succeeds(t, err)
+		assertSucceeds(t, err)
 		text, err := io.ReadAll(files)
-		succeeds(t, err)
+		assertSucceeds(t, err)
 		if what, how, found := secrets.find(text); found {
 			t.Errorf("%s contains the %s (%s), want no secret", header.Name, what, how)
 		}
@@ -311,21 +317,21 @@ func TestRejectedUserCredentialIsListedUntilItIsAccepted_Long(t *testing.T) {
 	p := newPeople(t, onlyModernEra, a, e)
 	var status atomic.Int32
 	p.apply("Upstream", "upstreams/crm", fmt.Sprintf(`{"url":%q,"userData":true,"credential":{"grant":"authorization_code","issuer":%q}}`,
-		breakable(t, &status, scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+		breakable(t, &status, newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 			if s.Method == "" {
 				http.NotFound(w, s.Request)
 				return
 			}
-			finished(w, s)
+			serveSuccess(w, s)
 		}).Config.Handler.ServeHTTP), p.at.URL))
-	p.at.as(func(i *issuer) { i.Resource = "" })
+	p.at.configure(func(i *issuer) { i.Resource = "" })
 	newBrowser(t, p.idp, e).connect("/connect/crm")
 	alice := p.token("corp#alice")
 	for _, want := range []health.State{health.Warning, health.OK} {
 		status.Store(map[health.State]int32{health.Warning: http.StatusUnauthorized}[want])
-		a.reached("the users' credentials to be "+string(want), func() bool {
+		a.waitFor("the users' credentials to be "+string(want), func() bool {
 			p.callOnce(e, alice.Token, "t")
-			a.catchesUp(e)
+			a.catchUpWith(e)
 			return a.condition("user_credentials/crm").State == want
 		})
 		listed := a.admin(http.MethodGet, "/v1/credentials?needs=user", "").body
@@ -334,7 +340,7 @@ func TestRejectedUserCredentialIsListedUntilItIsAccepted_Long(t *testing.T) {
 				listed, e.condition("upstream/crm"), want)
 		}
 	}
-	a.reached("the sign-in through the edge to be recorded with the browser's address", func() bool {
+	a.waitFor("the sign-in through the edge to be recorded with the browser's address", func() bool {
 		return slices.ContainsFunc(a.records(audit.Filter{Kind: string(audit.KindLogin)}), func(r audit.Record) bool {
 			return r.Change == "sign in" && r.Address == "127.0.0.1"
 		})

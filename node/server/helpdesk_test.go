@@ -25,8 +25,9 @@ func TestConsoleExplainsAUsersFailingCallsOnOnePage(t *testing.T) {
 		ID: "corp#alice", IdP: "corp", Subject: "alice", Name: "Alice <Example>", Email: "alice@corp.example",
 		Groups: []string{"staff"}, GroupsTime: time.Now().UnixMilli(),
 	}})
-	f.upstream("wiki", scripted(t, onlyModernEra, func(w http.ResponseWriter, _ *seen) { w.WriteHeader(http.StatusBadGateway) }).URL)
-	f.upstream("ledger", scripted(t, onlyModernEra, finished).URL)
+	f.upstream("wiki", newScriptedUpstream(t, onlyModernEra,
+		func(w http.ResponseWriter, _ *upstreamRequest) { w.WriteHeader(http.StatusBadGateway) }).URL)
+	f.upstream("ledger", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	p.apply("Policy", "policies/ledger", `{"cedar":"forbid (principal is User, action, resource in Upstream::\"ledger\") `+
 		`unless { principal in Group::\"corp#finance\" };"}`)
 	token := p.token("corp#alice").Token
@@ -35,12 +36,12 @@ func TestConsoleExplainsAUsersFailingCallsOnOnePage(t *testing.T) {
 	}
 
 	var auditor wire.IssuedAdminToken
-	succeeds(t, json.Unmarshal([]byte(f.admin(http.MethodPost, "/v1/admin-tokens", `{"role":"auditor"}`).body), &auditor))
+	assertSucceeds(t, json.Unmarshal([]byte(f.admin(http.MethodPost, "/v1/admin-tokens", `{"role":"auditor"}`).body), &auditor))
 	o := p.operator(f)
 	o.post("signin", "token="+auditor.Text)
 	explains := func(text string, cause func()) {
 		t.Helper()
-		f.reached("the user's page to say "+text, func() bool {
+		f.waitFor("the user's page to say "+text, func() bool {
 			cause()
 			return strings.Contains(o.open(o.base+"find?q="+url.QueryEscape("Alice@corp.example")).text, text)
 		})
@@ -53,19 +54,19 @@ func TestConsoleExplainsAUsersFailingCallsOnOnePage(t *testing.T) {
 	explains("daily cap is spent", func() { call("wiki") })
 
 	page := o.open(o.base + "users/show?id=alice@corp.example")
-	o.shows(page, http.StatusOK, "<h1>Alice &lt;Example&gt;")
-	o.shows(o.open(o.base+"users/show?id=alice@corp.example&tool=ledger/t"), http.StatusOK, "by ledger")
+	o.assertPage(page, http.StatusOK, "<h1>Alice &lt;Example&gt;")
+	o.assertPage(o.open(o.base+"users/show?id=alice@corp.example&tool=ledger/t"), http.StatusOK, "by ledger")
 	before, _, _ := strings.Cut(page.text, "What they may use")
 	if !strings.Contains(before, "corp#staff") || !strings.Contains(before, "Apps") {
 		t.Errorf("the groups and apps do not come before the list of tools:\n%s", page.text)
 	}
-	o.shows(o.open(o.base+"audit?user=alice@corp.example"), http.StatusOK, "A for Alice &lt;Example&gt;")
-	o.shows(o.open(o.base+"audit?user=corp%23nobody"), http.StatusOK, "No known user")
-	o.shows(o.post("revoke", "kind=user&id=corp%23alice"), http.StatusForbidden, "needs the role operator")
+	o.assertPage(o.open(o.base+"audit?user=alice@corp.example"), http.StatusOK, "A for Alice &lt;Example&gt;")
+	o.assertPage(o.open(o.base+"audit?user=corp%23nobody"), http.StatusOK, "No known user")
+	o.assertPage(o.post("revoke", "kind=user&id=corp%23alice"), http.StatusForbidden, "needs the role operator")
 	for _, path := range []string{
 		"", "approvals", "usage", "audit", "history", "access?of=users", "agents", "users", "policies", "upstreams", "credentials", "tools",
 		"nodes", "keys", "settings", "review/export",
 	} {
-		o.shows(o.open(o.base+path), http.StatusOK, "")
+		o.assertPage(o.open(o.base+path), http.StatusOK, "")
 	}
 }

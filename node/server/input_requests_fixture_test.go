@@ -7,10 +7,10 @@ import (
 	"testing"
 )
 
-// asking is a legacy upstream that asks its client for input twice during a call, and echoes the responses.
-func asking(t *testing.T) *script {
+// newAskingUpstream is a legacy upstream that asks its client for input twice during a call, and echoes the responses.
+func newAskingUpstream(t *testing.T) *scriptedUpstream {
 	answers := make(chan string, 1)
-	return scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	return newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Method == "" && s.ID != nil:
 			answers <- s.Body
@@ -19,7 +19,7 @@ func asking(t *testing.T) *script {
 			writeJSON(w, http.StatusOK, `{"jsonrpc":"2.0","id":`+string(s.ID)+`,"error":{"code":-32042,"message":"sign in",`+
 				`"data":{"elicitations":[{"mode":"url","url":"https://u.example/in","message":"Sign in","elicitationId":"e"}]}}}`)
 		case s.Method == "tools/call":
-			send := events(w)
+			send := startEventStream(w)
 			send(`{"jsonrpc":"2.0","id":"q-1","method":"elicitation/create","params":{"message":"Who?","requestedSchema":{"type":"object"}}}`)
 			heard := make([]string, 0, 2)
 			for range 2 {
@@ -36,15 +36,15 @@ func asking(t *testing.T) *script {
 			text, _ := json.Marshal(strings.Join(heard, " "))
 			send(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":{"content":[{"type":"text","text":` + string(text) + `}]}}`)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 }
 
 const everyCapability = `{"elicitation":{"form":{},"url":{}},"sampling":{},"roots":{"listChanged":true},"x":{}}`
 
-// able builds the request of a modern client that accepts every kind of input request.
-func (f *fixture) able(upstream, id, params string) *http.Request {
+// requestWithCapabilities builds the request of a modern client that accepts every kind of input request.
+func (f *fixture) requestWithCapabilities(upstream, id, params string) *http.Request {
 	f.t.Helper()
 	body := `{"jsonrpc":"2.0","id":` + id + `,"method":"tools/call","params":{"name":"t",` + params +
 		`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":` + everyCapability + `}}}`
@@ -62,7 +62,7 @@ type inputWanted struct {
 	Content []struct{ Text string }
 }
 
-func (a answered) wanted(t *testing.T) (w inputWanted) {
+func (a rpcResponse) wanted(t *testing.T) (w inputWanted) {
 	t.Helper()
 	if err := json.Unmarshal(a.Result, &w); err != nil {
 		t.Fatalf("decode the result %s of %+v: %v", a.Result, a, err)

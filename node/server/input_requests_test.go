@@ -17,108 +17,111 @@ func TestRetriedCallsLeakNothing(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var gone atomic.Bool
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Method == "tools/call" && gone.CompareAndSwap(true, false):
 			writeJSON(w, http.StatusNotFound, `{"jsonrpc":"2.0","id":null,"error":{"code":-32001,"message":"Session not found"}}`)
 		case s.Method == "tools/call":
-			events(w)(`{"jsonrpc":"2.0","id":"q","method":"elicitation/create","params":{"message":"Who?","requestedSchema":{"type":"object"}}}`)
+			startEventStream(w)(
+				`{"jsonrpc":"2.0","id":"q","method":"elicitation/create","params":{"message":"Who?","requestedSchema":{"type":"object"}}}`,
+			)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	for range 10 {
 		gone.Store(true)
-		_, body := f.do(rt, f.able("u", "1", `"arguments":{},`))
-		hold(t, "an input_required result", decode(t, body).wanted(t).ResultType == "input_required", body)
+		_, body := f.do(rt, f.requestWithCapabilities("u", "1", `"arguments":{},`))
+		assertThat(t, "an input_required result", decode(t, body).wanted(t).ResultType == "input_required", body)
 	}
-	hold(t, "no cancellation of requests that had already ended",
+	assertThat(t, "no cancellation of requests that had already ended",
 		len(u.got("notifications/cancelled")) == 0, len(u.got("notifications/cancelled")))
 }
 
 // The input request arrives in the call's result, and the client may retry the call at any node.
 func TestLegacyUpstreamsCanAskModernClientsForInput_Long(t *testing.T) {
 	t.Parallel()
-	f, other := pair(t)
-	u := asking(t)
+	f, other := launchTwoNodes(t)
+	u := newAskingUpstream(t)
 	f.upstream("u", u.URL)
 	for _, repeatAt := range []*fixture{f, other} {
-		repeatAt.reached("the upstream to be replicated", func() bool { _, ok := repeatAt.cluster.Read().Upstream("u"); return ok })
+		repeatAt.waitFor("the upstream to be replicated", func() bool { _, ok := repeatAt.cluster.Read().Upstream("u"); return ok })
 		rt, again := f.protocols()["HTTP/3.0"], repeatAt.protocols()["HTTP/2.0"]
-		_, body := f.do(rt, f.able("u", "1", `"arguments":{},`))
+		_, body := f.do(rt, f.requestWithCapabilities("u", "1", `"arguments":{},`))
 		first := decode(t, body).wanted(t)
-		hold(t, "input_required with the upstream's elicitation", first.ResultType == "input_required" &&
+		assertThat(t, "input_required with the upstream's elicitation", first.ResultType == "input_required" &&
 			first.InputRequests["upstream"].Method == "elicitation/create" &&
 			strings.Contains(string(first.InputRequests["upstream"].Params), "Who?"), body)
 
 		missing := `"arguments":{},"requestState":"` + first.RequestState + `",`
-		_, body = repeatAt.do(again, repeatAt.able("u", "2", missing))
+		_, body = repeatAt.do(again, repeatAt.requestWithCapabilities("u", "2", missing))
 		first = decode(t, body).wanted(t)
-		hold(t, "the same elicitation when the retry has no answer", first.InputRequests["upstream"].Method == "elicitation/create", body)
+		assertThat(t, "the same elicitation when the retry has no answer", first.InputRequests["upstream"].Method == "elicitation/create", body)
 
 		answer := `"arguments":{},"requestState":"` + first.RequestState +
 			`","inputResponses":{"upstream":{"action":"accept","content":{"name":"Ada"}}},`
-		_, body = repeatAt.do(again, repeatAt.able("u", "3", answer))
+		_, body = repeatAt.do(again, repeatAt.requestWithCapabilities("u", "3", answer))
 		second := decode(t, body).wanted(t)
-		hold(t, "roots/list as the second input request", second.InputRequests["upstream"].Method == "roots/list", body)
+		assertThat(t, "roots/list as the second input request", second.InputRequests["upstream"].Method == "roots/list", body)
 
-		_, gone := repeatAt.do(again, repeatAt.able("u", "4", answer))
-		hold(t, "a refusal of an answer that was already used", strings.Contains(gone, "no longer waits for this input"), gone)
+		_, gone := repeatAt.do(again, repeatAt.requestWithCapabilities("u", "4", answer))
+		assertThat(t, "a refusal of an answer that was already used", strings.Contains(gone, "no longer waits for this input"), gone)
 		last := `"arguments":{},"requestState":"` + second.RequestState + `","inputResponses":{"upstream":{"roots":[]}},`
-		_, body = repeatAt.do(again, repeatAt.able("u", "5", last))
+		_, body = repeatAt.do(again, repeatAt.requestWithCapabilities("u", "5", last))
 		end := decode(t, body)
-		hold(t, "the final result to show both answers as the upstream received them", string(end.ID) == "5" &&
+		assertThat(t, "the final result to show both answers as the upstream received them", string(end.ID) == "5" &&
 			strings.Contains(end.wanted(t).Content[0].Text, `"id":"q-1","result":{"action":"accept","content":{"name":"Ada"}}`) &&
 			strings.Contains(end.wanted(t).Content[0].Text, `"id":2,"result":{"roots":[]}`), body)
 	}
 	for _, s := range u.got("initialize") {
-		hold(
+		assertThat(
 			t, "the session to declare elicitation, sampling and roots",
 			strings.Contains(s.Body, `"capabilities":{"elicitation":{"form":{},"url":{}},"sampling":{},"roots":{"listChanged":true}}`), s.Body,
 		)
 	}
-	hold(t, "2 calls at the upstream", len(u.got("tools/call")) == 2, len(u.got("tools/call")))
+	assertThat(t, "2 calls at the upstream", len(u.got("tools/call")) == 2, len(u.got("tools/call")))
 }
 
 func TestModernClientsAreSentToSignInFirst(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("u", asking(t).URL)
+	f.upstream("u", newAskingUpstream(t).URL)
 	rt := f.protocols()["HTTP/1.1"]
-	_, body := f.do(rt, f.able("u", "1", `"arguments":{"a":"sign-in-first"},`))
+	_, body := f.do(rt, f.requestWithCapabilities("u", "1", `"arguments":{"a":"sign-in-first"},`))
 	w := decode(t, body).wanted(t)
-	hold(t, "input_required with the sign-in URL and no request state", w.ResultType == "input_required" &&
+	assertThat(t, "input_required with the sign-in URL and no request state", w.ResultType == "input_required" &&
 		strings.Contains(string(w.InputRequests["upstream0"].Params), "https://u.example/in") && w.RequestState == "", body)
 	_, body = f.do(rt, f.modern("u", "1", "t", `{"a":"sign-in-first"}`))
-	hold(t, "error -32042 for a client without elicitation", decode(t, body).Error.Code == -32042, body)
-	_, body = f.do(rt, f.able("u", "1", `"arguments":{"a":"sign-in-first"},"inputResponses":{"upstream0":{"action":"accept"}},`))
-	hold(t, "the retry to be treated as a new call", decode(t, body).wanted(t).ResultType == "input_required", body)
+	assertThat(t, "error -32042 for a client without elicitation", decode(t, body).Error.Code == -32042, body)
+	_, body = f.do(rt, f.requestWithCapabilities("u", "1",
+		`"arguments":{"a":"sign-in-first"},"inputResponses":{"upstream0":{"action":"accept"}},`))
+	assertThat(t, "the retry to be treated as a new call", decode(t, body).wanted(t).ResultType == "input_required", body)
 }
 
 func TestUpstreamIsNotifiedWhenAClientLosesAccessDuringAnInputRequest(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	ended := make(chan struct{})
-	f.upstream("u", scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	f.upstream("u", newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/call" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
-		events(w)(`{"jsonrpc":"2.0","id":1,"method":"roots/list"}`)
+		startEventStream(w)(`{"jsonrpc":"2.0","id":1,"method":"roots/list"}`)
 		<-s.Context().Done()
 		close(ended)
 	}).URL)
-	_, body := f.do(f.protocols()["HTTP/2.0"], f.able("u", "1", `"arguments":{},`))
-	hold(t, "an input_required result", decode(t, body).wanted(t).ResultType == "input_required", body)
+	_, body := f.do(f.protocols()["HTTP/2.0"], f.requestWithCapabilities("u", "1", `"arguments":{},`))
+	assertThat(t, "an input_required result", decode(t, body).wanted(t).ResultType == "input_required", body)
 	f.revoke(raftfsm.RevokeAgent, "A")
 	<-ended
 }
 
 // wanting is an upstream of the modern era that needs input before it answers.
-func wanting(t *testing.T) *script {
-	return scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+func wanting(t *testing.T) *scriptedUpstream {
+	return newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Method == "server/discover":
 			reply(w, s, `{"resultType":"complete","supportedVersions":["2026-07-28"],"capabilities":{"tools":{}}}`)
@@ -136,7 +139,7 @@ func wanting(t *testing.T) *script {
 			text, _ := json.Marshal(p.RequestState + string(p.InputResponses))
 			reply(w, s, `{"resultType":"complete","content":[{"type":"text","text":`+string(text)+`}]}`)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 }
@@ -144,14 +147,14 @@ func wanting(t *testing.T) *script {
 // The input request arrives on the call's stream. The client may respond at any node, and at either endpoint.
 func TestModernUpstreamsCanAskLegacyClientsForInput_Long(t *testing.T) {
 	t.Parallel()
-	f, other := pair(t)
+	f, other := launchTwoNodes(t)
 	u := wanting(t)
 	f.upstream("new", u.URL)
-	f.upstream("old", asking(t).URL)
-	other.reached("the upstreams to be replicated", func() bool { _, ok := other.cluster.Read().Upstream("old"); return ok })
+	f.upstream("old", newAskingUpstream(t).URL)
+	other.waitFor("the upstreams to be replicated", func() bool { _, ok := other.cluster.Read().Upstream("old"); return ok })
 	at := func(r *http.Request, all bool) *http.Request {
 		if all {
-			return atAll(r)
+			return toAggregateEndpoint(r)
 		}
 		return r
 	}
@@ -172,7 +175,7 @@ func TestModernUpstreamsCanAskLegacyClientsForInput_Long(t *testing.T) {
 		resp, body := f.do(rt, at(f.legacy("new", "", "0", "initialize", `{"protocolVersion":"2025-11-25","capabilities":`+everyCapability+
 			`,"clientInfo":{"name":"t","version":"1"}}`), c.all))
 		session := resp.Header.Get("Mcp-Session-Id")
-		hold(t, "a session from initialize for "+what, session != "", body)
+		assertThat(t, "a session from initialize for "+what, session != "", body)
 		s := f.stream(rt, at(f.legacy("new", session, `"mine"`, "tools/call", `{"name":"`+c.tool+`","arguments":{}}`), c.all))
 		for range 2 {
 			question := decode(t, s.next())
@@ -185,15 +188,15 @@ func TestModernUpstreamsCanAskLegacyClientsForInput_Long(t *testing.T) {
 				session,
 			)
 			resp, body := c.answerAt.do(otherRT, at(r, c.all))
-			hold(t, "202 for the client's answer for "+what, resp.StatusCode == http.StatusAccepted, resp.StatusCode, body)
+			assertThat(t, "202 for the client's answer for "+what, resp.StatusCode == http.StatusAccepted, resp.StatusCode, body)
 		}
 		end := decode(t, s.next())
-		hold(t, "a legacy result with the client's id and its answer for "+what,
+		assertThat(t, "a legacy result with the client's id and its answer for "+what,
 			string(end.ID) == `"mine"` && strings.Contains(end.wanted(t).Content[0].Text, c.heard) &&
 				!strings.Contains(string(end.Result), "resultType"), string(end.Result))
 	}
 	uses := f.records(audit.Filter{Upstream: "new", Item: "t", Kind: string(audit.KindUse)})
-	hold(t, "one audit record per upstream request", len(uses) == len(u.got("tools/call")), len(uses), len(u.got("tools/call")))
+	assertThat(t, "one audit record per upstream request", len(uses) == len(u.got("tools/call")), len(uses), len(u.got("tools/call")))
 }
 
 func TestLegacyClientsWithoutTheCapabilityGetAnError(t *testing.T) {
@@ -201,7 +204,7 @@ func TestLegacyClientsWithoutTheCapabilityGetAnError(t *testing.T) {
 	f := launch(t)
 	f.upstream("u", wanting(t).URL)
 	rt := f.protocols()["HTTP/2.0"]
-	session := f.open(rt, "u")
+	session := f.openSession(rt, "u")
 	resp, body := f.do(rt, f.legacy("u", session, "1", "tools/call", `{"name":"t","arguments":{}}`))
-	want(t, resp, body, http.StatusOK, 1003, "asks for input that this client cannot give")
+	assertResponse(t, resp, body, http.StatusOK, 1003, "asks for input that this client cannot give")
 }

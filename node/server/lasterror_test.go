@@ -20,7 +20,7 @@ func TestAuthorizationErrorsAppearInTheResourceStatus(t *testing.T) {
 	}}
 	wantLastError := func(path string) {
 		var body string
-		until(t, func() bool {
+		waitUntil(t, func() bool {
 			body = string(f.admin(http.MethodGet, path, "").body)
 			return strings.Contains(body, "lastError")
 		})

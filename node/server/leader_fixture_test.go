@@ -53,7 +53,7 @@ func (f *fixture) members() []*Node {
 // leader waits until the cluster has a leader, and returns that node.
 func (f *fixture) leader() (leader *Node) {
 	f.t.Helper()
-	f.reached("a leader", func() bool {
+	f.waitFor("a leader", func() bool {
 		for _, n := range f.members() {
 			if n.cluster.Leads() && n.cluster.Leader() == n.ID() { // Leads stays true for a moment after Raft has stepped down
 				leader = n
@@ -68,20 +68,20 @@ func (f *fixture) leader() (leader *Node) {
 func (f *fixture) atLeader(what string, write func(leader *cluster.Node) error) {
 	f.t.Helper()
 	var err error
-	f.reached("a leader to "+what, func() bool {
+	f.waitFor("a leader to "+what, func() bool {
 		err = write(f.leader().cluster)
 		return !errors.Is(err, cluster.ErrNotLeader) && !errors.Is(err, cluster.ErrUnknownOutcome)
 	})
 	if err != nil {
 		f.t.Fatalf("%s: %v", what, err)
 	}
-	f.catchesUp(f)
+	f.catchUpWith(f)
 }
 
 // lead makes the voter the leader, unless it already is, and waits until all running nodes know that.
 func (f *fixture) lead() {
 	f.t.Helper()
-	f.reached("the leadership of "+f.ID(), func() bool {
+	f.waitFor("the leadership of "+f.ID(), func() bool {
 		if leader := f.leader(); leader != f.Node {
 			_ = leader.cluster.Transfer(f.ID()) // repeated until it succeeds
 			return false
@@ -90,14 +90,14 @@ func (f *fixture) lead() {
 	})
 }
 
-// transfers moves the leadership between two voters through f's admin API. It retries only if an unrelated election interfered.
-func (f *fixture) transfers(from, to *fixture) {
+// transferLeadership moves the leadership between two voters through f's admin API. It retries only if an unrelated election interfered.
+func (f *fixture) transferLeadership(from, to *fixture) {
 	f.t.Helper()
 	const attempts = 5
 	for range attempts {
 		from.lead()
 		term := from.cluster.Status().Term
-		got, err := f.ask(http.MethodPost, wire.PathTransfer, fmt.Sprintf(`{"to":%q}`, to.ID()))
+		got, err := f.tryAdmin(http.MethodPost, wire.PathTransfer, fmt.Sprintf(`{"to":%q}`, to.ID()))
 		if err != nil {
 			f.t.Fatalf("transfer the leadership to %s: %v", to.ID(), err)
 		}
@@ -108,7 +108,7 @@ func (f *fixture) transfers(from, to *fixture) {
 			continue
 		}
 		var next *Node
-		f.reached("the next leader", func() bool {
+		f.waitFor("the next leader", func() bool {
 			next = f.leader()
 			return next.cluster.Status().Term > term
 		})

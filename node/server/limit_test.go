@@ -11,12 +11,12 @@ func TestLimitsRefuseExcessCalls(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	begun, end := make(chan struct{}), make(chan struct{})
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Header.Get("Mcp-Name") == "slow" {
 			begun <- struct{}{}
 			<-end
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 		Name: "u", URL: u.URL, Grant: raftfsm.GrantNone, Limits: raftfsm.Limits{AtOnce: 1},
@@ -29,16 +29,16 @@ func TestLimitsRefuseExcessCalls(t *testing.T) {
 	}()
 	<-begun
 	resp, body := f.do(rt, f.modern("u", "2", "t", "{}"))
-	want(t, resp, body, http.StatusOK, 1005, "upstream u has 1 calls in flight")
+	assertResponse(t, resp, body, http.StatusOK, 1005, "upstream u has 1 calls in flight")
 	end <- struct{}{}
 	<-slow
-	f.serves(rt, "u")
+	f.assertServes(rt, "u")
 
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Busy", Roles: []string{"r"}, Limits: raftfsm.Limits{PerMinute: 1}}})
 	_, token := f.issue("Busy")
 	resp, body = f.do(rt, f.modern("u", "3", "t", "{}", "Authorization", "Bearer "+token))
-	want(t, resp, body, http.StatusOK, 0, "")
+	assertResponse(t, resp, body, http.StatusOK, 0, "")
 	resp, body = f.do(rt, f.modern("u", "4", "t", "{}", "Authorization", "Bearer "+token))
-	want(t, resp, body, http.StatusOK, 1005, "agent Busy is limited to 1 calls a minute on this node: try again in ")
-	f.serves(rt, "u")
+	assertResponse(t, resp, body, http.StatusOK, 1005, "agent Busy is limited to 1 calls a minute on this node: try again in ")
+	f.assertServes(rt, "u")
 }

@@ -11,7 +11,7 @@ import (
 
 func TestStreamAtAnEdgeReportsCompletionOfAVotersConnectLink_Long(t *testing.T) {
 	t.Parallel()
-	voter := inRegion(t, "voter", "eu")
+	voter := launchInRegion(t, "voter", "eu")
 	edge := voter.join("edge", raftfsm.RoleEdge, "us")
 	p := newPeople(t, onlyModernEra, voter, edge)
 	bearer := []string{"Authorization", "Bearer " + p.token("corp#alice").Token}
@@ -27,10 +27,10 @@ func TestStreamAtAnEdgeReportsCompletionOfAVotersConnectLink_Long(t *testing.T) 
 
 	var reply struct {
 		Error struct {
-			Data struct{ Elicitations []elicited }
+			Data struct{ Elicitations []urlElicitation }
 		}
 	}
-	voter.reached("an error with an elicitation", func() bool {
+	voter.waitFor("an error with an elicitation", func() bool {
 		return json.Unmarshal([]byte(call()), &reply) == nil && len(reply.Error.Data.Elicitations) == 1
 	})
 	link := reply.Error.Data.Elicitations[0]
@@ -40,7 +40,7 @@ func TestStreamAtAnEdgeReportsCompletionOfAVotersConnectLink_Long(t *testing.T) 
 	for !strings.Contains(message, link.ElicitationID) {
 		message = stream.next()
 	}
-	hold(t, "the notification of the completion", strings.Contains(message, "notifications/elicitation/complete"), message)
+	assertThat(t, "the notification of the completion", strings.Contains(message, "notifications/elicitation/complete"), message)
 	body := call()
-	hold(t, "the repeated call to succeed", strings.Contains(body, `"done"`), body)
+	assertThat(t, "the repeated call to succeed", strings.Contains(body, `"done"`), body)
 }

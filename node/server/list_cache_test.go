@@ -13,7 +13,7 @@ func TestListsAreCachedUntilTheyExpireOrChange(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	changed := make(chan struct{})
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Method {
 		case "tools/list":
 			next := `,"nextCursor":"more"`
@@ -28,7 +28,7 @@ func TestListsAreCachedUntilTheyExpireOrChange(t *testing.T) {
 			reply(w, s, `{"resultType":"complete","ttlMs":60000,"cacheScope":"public","supportedVersions":["2026-07-28"],`+
 				`"capabilities":{"tools":{"listChanged":true}}}`)
 		case "subscriptions/listen":
-			send := events(w)
+			send := startEventStream(w)
 			meta := `"_meta":{"io.modelcontextprotocol/subscriptionId":` + string(s.ID) + `}`
 			send(`{"jsonrpc":"2.0","method":"notifications/subscriptions/acknowledged","params":{"notifications":{"toolsListChanged":true},` +
 				meta + `}}`)
@@ -36,7 +36,7 @@ func TestListsAreCachedUntilTheyExpireOrChange(t *testing.T) {
 			send(`{"jsonrpc":"2.0","method":"notifications/tools/list_changed","params":{` + meta + `}}`)
 			<-s.Context().Done()
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
@@ -55,39 +55,39 @@ func TestListsAreCachedUntilTheyExpireOrChange(t *testing.T) {
 	}
 	first := list("tools/list")
 	for range 3 {
-		hold(
+		assertThat(
 			t, "the cached list to have the same tools",
 			strings.Contains(list("tools/list"), `"open`) && strings.Contains(first, `"open`), list("tools/list"),
 		)
 		list("prompts/list")
 	}
-	hold(t, "1 tools/list and 3 prompts/list requests at the upstream",
+	assertThat(t, "1 tools/list and 3 prompts/list requests at the upstream",
 		listed("tools/list") == 1 && listed("prompts/list") == 3, listed("tools/list"), listed("prompts/list"))
 	uses := f.records(audit.Filter{Upstream: "u", Kind: string(audit.KindUse)})
-	hold(t, "4 use records, and none for cached lists", len(uses) == 4, len(uses))
+	assertThat(t, "4 use records, and none for cached lists", len(uses) == 4, len(uses))
 
 	f.policy("no", `forbid (principal, action, resource == Tool::"u/closed");`)
-	hold(t, "a new policy to filter the cached list at once", !strings.Contains(list("tools/list"), "closed"))
+	assertThat(t, "a new policy to filter the cached list at once", !strings.Contains(list("tools/list"), "closed"))
 	f.apply(&raftfsm.DeletePolicy{Name: "no"})
-	session := f.open(rt, "u")
+	session := f.openSession(rt, "u")
 	_, body := f.do(rt, f.legacy("u", session, "1", "tools/list", `{}`))
-	hold(
+	assertThat(
 		t, "the cached list in legacy form for a legacy client",
 		strings.Contains(body, `"open`) && !strings.Contains(body, "ttlMs") && !strings.Contains(body, "resultType"), body,
 	)
 	for range 2 {
-		_, body = f.do(rt, atAll(f.message("x", "1", "tools/list", "")))
-		hold(t, "the cached list with a TTL at the aggregate endpoint",
+		_, body = f.do(rt, toAggregateEndpoint(f.message("x", "1", "tools/list", "")))
+		assertThat(t, "the cached list with a TTL at the aggregate endpoint",
 			strings.Contains(body, `u__open`) && !strings.Contains(body, `"ttlMs":0`), body)
 	}
-	hold(t, "3 tools/list requests after /mcp has fetched both pages once", listed("tools/list") == 3, listed("tools/list"))
+	assertThat(t, "3 tools/list requests after /mcp has fetched both pages once", listed("tools/list") == 3, listed("tools/list"))
 
 	s := f.stream(rt, f.message("u", `"l"`, "subscriptions/listen", `"notifications":{"toolsListChanged":true}`))
 	s.next()
 	close(changed)
-	hold(t, "a list_changed notification", strings.Contains(s.next(), "list_changed"))
+	assertThat(t, "a list_changed notification", strings.Contains(s.next(), "list_changed"))
 	list("tools/list")
-	hold(t, "4 tools/list requests after the list changed", listed("tools/list") == 4, listed("tools/list"))
+	assertThat(t, "4 tools/list requests after the list changed", listed("tools/list") == 4, listed("tools/list"))
 	_ = s.resp.Body.Close()
 }
 
@@ -95,7 +95,7 @@ func TestCachedListsAreSeparatePerUser(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://127.0.0.1:1"}})
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		reply(
 			w, s, `{"resultType":"complete","ttlMs":60000,"cacheScope":"private","resources":[{"uri":"of:`+s.Header.Get("X-Key")+`","name":"x"}]}`,
 		)
@@ -112,10 +112,10 @@ func TestCachedListsAreSeparatePerUser(t *testing.T) {
 		for _, user := range []string{"ann", "bob"} {
 			_, token := f.issueFor("A", "corp#"+user)
 			_, body := f.do(f.protocols()["HTTP/1.1"], f.message("u", "1", "resources/list", "", "Authorization", "Bearer "+token))
-			hold(t, "the list of the user "+user, strings.Contains(body, "of:key-of-"+user), body)
+			assertThat(t, "the list of the user "+user, strings.Contains(body, "of:key-of-"+user), body)
 		}
 	}
-	hold(t, "2 resources/list requests at the upstream", len(u.got("resources/list")) == 2, len(u.got("resources/list")))
+	assertThat(t, "2 resources/list requests at the upstream", len(u.got("resources/list")) == 2, len(u.got("resources/list")))
 }
 
 // key stores a user's personal key for an upstream.

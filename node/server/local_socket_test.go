@@ -20,7 +20,7 @@ import (
 )
 
 // locally sends an admin request over the Unix socket in the data directory. Headers are name, value pairs.
-func (f *fixture) locally(method, path, body string, header ...string) answer {
+func (f *fixture) locally(method, path, body string, header ...string) adminResponse {
 	f.t.Helper()
 	rt := &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
 		return transport.DialLocal(ctx, f.cfg.DataDir, LocalSocket)
@@ -30,9 +30,9 @@ func (f *fixture) locally(method, path, body string, header ...string) answer {
 }
 
 // through sends an admin request over the given transport. The request has no token unless header supplies one.
-func (f *fixture) through(rt http.RoundTripper, url, method, body string, header ...string) (a answer) {
+func (f *fixture) through(rt http.RoundTripper, url, method, body string, header ...string) (a adminResponse) {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), 2*patience)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
 	defer cancel()
 	r, err := http.NewRequestWithContext(ctx, method, url, strings.NewReader(body))
 	if err != nil {
@@ -64,9 +64,9 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 	leader.cfg.ID = "a"
 	leader.begin()
 	follower, edge := leader.join("b", raftfsm.RoleVoter, "eu"), leader.join("e", raftfsm.RoleEdge, "eu")
-	leader.voters(2)
+	leader.waitForVoters(2)
 	for _, n := range []*fixture{follower, edge} {
-		n.catchesUp(leader)
+		n.catchUpWith(leader)
 	}
 
 	policy := `{"apiVersion":"sallyport/v1","kind":"Policy","metadata":{"name":"by-%s"},"spec":{"cedar":"forbid (principal, action, ` +
@@ -97,18 +97,18 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 			got := n.locally(c.method, strings.ReplaceAll(c.path, "%s", n.ID()), strings.ReplaceAll(c.body, "%s", n.ID()))
 			switch {
 			case n != edge:
-				n.wants(got, c.status, "")
+				n.assertAdmin(got, c.status, "")
 			case c.onEdge != may:
-				n.wants(got, http.StatusForbidden, c.onEdge)
+				n.assertAdmin(got, http.StatusForbidden, c.onEdge)
 			default:
-				n.wants(got, c.status, "")
+				n.assertAdmin(got, c.status, "")
 			}
 		}
 	}
 
 	// A restore is directed to the leader.
 	leader.lead()
-	follower.wants(follower.locally("GET", "/v1/restore", ""), http.StatusOK, `"leader":"a","here":true`)
+	follower.assertAdmin(follower.locally("GET", "/v1/restore", ""), http.StatusOK, `"leader":"a","here":true`)
 
 	var tokens struct{ Items []wire.AdminToken }
 	if err := json.Unmarshal([]byte(follower.locally("GET", "/v1/admin-tokens", "").body), &tokens); err != nil {
@@ -124,7 +124,7 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 		want := fmt.Sprintf("local administration at node %s (uid %d)", n.ID(), os.Getuid())
 		found := false
 		for _, voter := range []*fixture{leader, follower} { // the record is at the voter that led at the time
-			succeeds(t, voter.audit.Search(t.Context(), audit.Filter{Kind: string(audit.KindAdmin)}, func(r audit.Record) bool {
+			assertSucceeds(t, voter.audit.Search(t.Context(), audit.Filter{Kind: string(audit.KindAdmin)}, func(r audit.Record) bool {
 				found = found || (r.By == want && r.Token == "" && r.Subject == "policy/by-"+n.ID())
 				return true
 			}))
@@ -135,41 +135,42 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 	}
 
 	// A request with a token gets that token's role, on voters and edges alike.
-	viewer := leader.wants(leader.locally("POST", "/v1/admin-tokens", `{"role":"viewer"}`), http.StatusCreated, "")
+	viewer := leader.assertAdmin(leader.locally("POST", "/v1/admin-tokens", `{"role":"viewer"}`), http.StatusCreated, "")
 	var issued wire.IssuedAdminToken
 	if err := json.Unmarshal([]byte(viewer.body), &issued); err != nil {
 		t.Fatal(err)
 	}
-	put := func(n *fixture, token string) answer {
+	put := func(n *fixture, token string) adminResponse {
 		return n.locally("PUT", "/v1/policies/p", strings.ReplaceAll(policy, "by-%s", "p"), "Authorization", "Bearer "+token)
 	}
 	for _, n := range []*fixture{leader, follower, edge} {
-		n.wants(put(n, issued.Text), http.StatusForbidden, "the role viewer may not do this")
-		n.wants(put(n, "spa_x"), http.StatusUnauthorized, "")
+		n.assertAdmin(put(n, issued.Text), http.StatusForbidden, "the role viewer may not do this")
+		n.assertAdmin(put(n, "spa_x"), http.StatusUnauthorized, "")
 		if got := put(n, leader.owner); got.StatusCode != http.StatusOK && got.StatusCode != http.StatusCreated {
 			t.Errorf("write with an owner's token at %s = %d %s, want 200 or 201", n.ID(), got.StatusCode, got.body)
 		}
 	}
 
-	edge.reached(
+	edge.waitFor(
 		"the edge to reach a voter for audit queries", func() bool { return edge.admin("GET", "/v1/audit", "").StatusCode == http.StatusOK },
 	)
 	claimed := []string{"Sallyport-Local", "0", "Sallyport-Forwarded", "b"}
 	for _, n := range []*fixture{leader, follower, edge} {
 		outside := n.protocols()["HTTP/2.0"]
 		for _, path := range []string{"/v1/admin-tokens", "/v1/leave", "/v1/restore", "/v1/revocations"} {
-			n.wants(n.through(outside, n.URL()+path, "POST", `{"role":"owner"}`, claimed...), http.StatusUnauthorized, "")
+			n.assertAdmin(n.through(outside, n.URL()+path, "POST", `{"role":"owner"}`, claimed...), http.StatusUnauthorized, "")
 		}
-		n.wants(n.through(outside, n.URL()+"/v1/audit", "GET", "", claimed...), http.StatusUnauthorized, "")
+		n.assertAdmin(n.through(outside, n.URL()+"/v1/audit", "GET", "", claimed...), http.StatusUnauthorized, "")
 		asViewer := append([]string{"Authorization", "Bearer " + issued.Text}, claimed...)
-		n.wants(n.through(outside, n.URL()+"/v1/admin-tokens", "POST", `{"role":"owner"}`, asViewer...), http.StatusForbidden, "")
+		n.assertAdmin(n.through(outside, n.URL()+"/v1/admin-tokens", "POST", `{"role":"owner"}`, asViewer...), http.StatusForbidden, "")
 	}
 	for from, status := range map[*fixture]int{follower: http.StatusCreated, edge: http.StatusUnauthorized} {
 		leader.lead()
-		from.wants(from.through(from.cluster.PeerTransport(), "https://a/v1/admin-tokens", "POST", `{"role":"owner"}`, claimed...), status, "")
+		from.assertAdmin(from.through(from.cluster.PeerTransport(), "https://a/v1/admin-tokens", "POST", `{"role":"owner"}`, claimed...),
+			status, "")
 	}
 
-	edge.wants(edge.locally("POST", "/v1/leave", ""), http.StatusNoContent, "")
+	edge.assertAdmin(edge.locally("POST", "/v1/leave", ""), http.StatusNoContent, "")
 	<-edge.Done()
-	leader.reached("the edge to be removed", func() bool { return len(leader.cluster.Members()) == 2 })
+	leader.waitFor("the edge to be removed", func() bool { return len(leader.cluster.Members()) == 2 })
 }

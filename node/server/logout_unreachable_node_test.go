@@ -13,7 +13,7 @@ func TestLogoutIsConfirmedOnlyOnceAnUnreachableNodeIsStale_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	e := a.join("e", raftfsm.RoleEdge, "eu")
-	e.catchesUp(a)
+	e.catchUpWith(a)
 	gone := time.Now()
 	e.stop()
 	session := raftfsm.UserID("corp", "sid")

@@ -13,33 +13,33 @@ import (
 // A loop, cache or stream that keeps a View doubles a node's heap once all tokens have been refreshed.
 func TestNoNodeKeepsAnOldStateInMemory_Long(t *testing.T) {
 	t.Parallel()
-	a := inRegion(t, "a", "eu")
+	a := launchInRegion(t, "a", "eu")
 	marker := raftfsm.Used{ID: "marker", ExpireTime: time.Now().Add(time.Hour).UnixMilli()} // no cache or watch concerns this record
 	a.apply(&raftfsm.UseOnce{Time: time.Now().UnixMilli(), Used: marker})
 	a.restart() // so that the first view of every task has the marker
 	nodes := []*fixture{a, a.join("b", raftfsm.RoleVoter, "eu"), a.join("e", raftfsm.RoleEdge, "eu")}
-	a.static("shop", scripted(t, onlyModernEra, shop).URL, "X-Api-Key", "k")
-	a.upstream("old", scripted(t, onlyLegacyEra, listing).URL)
+	a.putStaticUpstream("shop", newScriptedUpstream(t, onlyModernEra, serveShop).URL, "X-Api-Key", "k")
+	a.upstream("old", newScriptedUpstream(t, onlyLegacyEra, serveLists).URL)
 
 	var markers []weak.Pointer[raftfsm.Used]
 	for _, n := range nodes {
-		n.catchesUp(a)
+		n.catchUpWith(a)
 		rt := n.protocols()["HTTP/2.0"]
-		_, body := n.do(rt, atAll(n.message("x", "1", "tools/list", "")))
-		names, _ := itemsOf(t, body)
-		hold(t, "the tools of both upstreams", slices.Contains(names, "shop__sell") && slices.Contains(names, "old__open"), body)
+		_, body := n.do(rt, toAggregateEndpoint(n.message("x", "1", "tools/list", "")))
+		names, _ := parseListItems(t, body)
+		assertThat(t, "the tools of both upstreams", slices.Contains(names, "shop__sell") && slices.Contains(names, "old__open"), body)
 		n.do(rt, n.modern("old", "2", "open", "{}"))
 		const changes = `"notifications":{"toolsListChanged":true}`
-		n.stream(rt, atAll(n.message("x", "3", "subscriptions/listen", changes))).next()
+		n.stream(rt, toAggregateEndpoint(n.message("x", "3", "subscriptions/listen", changes))).next()
 		n.stream(rt, n.message("shop", "4", "subscriptions/listen", changes)).next()
 		record, ok := raftfsm.Find[raftfsm.Used](n.cluster.Read(), marker.ID)
-		hold(t, "the marker on every node", ok, n.ID())
+		assertThat(t, "the marker on every node", ok, n.ID())
 		markers = append(markers, weak.Make(record))
 	}
 
 	a.apply(&raftfsm.Purge{Time: time.Now().Add(2 * time.Hour).UnixMilli()})
 	for i, n := range nodes {
-		n.reached("the collection of the states that have the deleted record", func() bool {
+		n.waitFor("the collection of the states that have the deleted record", func() bool {
 			runtime.GC()
 			return markers[i].Value() == nil
 		})

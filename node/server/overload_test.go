@@ -40,7 +40,7 @@ func (f *fixture) fillBudget(agent string) (release func()) {
 
 func (f *fixture) awaitEmptyBudget() {
 	f.t.Helper()
-	f.reached("an empty budget", func() bool {
+	f.waitFor("an empty budget", func() bool {
 		s := f.gateway.Memory().Stats()
 		return s.Used == 0 && s.Backlog == 0 && s.Waiting == 0
 	})
@@ -81,7 +81,7 @@ func (f *fixture) rawStatus(conn *tls.Conn) int {
 func TestUploadsOverTheBudgetAreRefusedBeforeAnythingIsSent_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Roles: []string{"r"}}})
 	_, other := f.issue("B")
@@ -119,20 +119,20 @@ func TestUploadsOverTheBudgetAreRefusedBeforeAnythingIsSent_Long(t *testing.T) {
 			t.Errorf("%s got %q, want its result", what, body)
 		}
 	}
-	f.wants(f.admin(http.MethodGet, "/readyz", ""), http.StatusOK, "")
-	f.wants(f.admin(http.MethodGet, "/v1/agents", ""), http.StatusOK, "")
+	f.assertAdmin(f.admin(http.MethodGet, "/readyz", ""), http.StatusOK, "")
+	f.assertAdmin(f.admin(http.MethodGet, "/v1/agents", ""), http.StatusOK, "")
 	c := f.condition("capacity/memory")
-	if !f.shows("capacity/memory", health.Warning) || !strings.Contains(c.Message, "agent A with 32 MiB") {
+	if !f.hasCondition("capacity/memory", health.Warning) || !strings.Contains(c.Message, "agent A with 32 MiB") {
 		t.Errorf("the condition is %+v, want a warning that names agent A", c)
 	}
 	for _, want := range []string{
 		"sallyport_memory_budget_bytes 6.7108864e+07\n", `sallyport_memory_budget_shed_total{reason="refused"} 6` + "\n",
 	} {
-		if !strings.Contains(f.told(), want) {
+		if !strings.Contains(f.scrapeMetrics(), want) {
 			t.Errorf("the metrics lack %q", want)
 		}
 	}
-	f.reached("an audit record of the refusal", func() bool { return len(f.records(audit.Filter{Agent: "A", Decision: audit.Denied})) > 0 })
+	f.waitFor("an audit record of the refusal", func() bool { return len(f.records(audit.Filter{Agent: "A", Decision: audit.Denied})) > 0 })
 
 	release()
 	if _, body := f.do(rt, f.modern("u", "1", "t", large)); !strings.Contains(body, "done") {
@@ -144,19 +144,19 @@ func TestUploadsOverTheBudgetAreRefusedBeforeAnythingIsSent_Long(t *testing.T) {
 func TestConcurrencyLimitAppliesBeforeALargeBodyIsRead(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, bothEras, finished)
+	u := newScriptedUpstream(t, bothEras, serveSuccess)
 	f.upstream("u", u.URL)
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, Limits: raftfsm.Limits{AtOnce: 1}}})
 	rt, large := f.protocols()["HTTP/2.0"], fileArguments(1e6)
-	session := f.open(rt, "u")
-	f.reached("an upload that uses its own slot", func() bool {
+	session := f.openSession(rt, "u")
+	f.waitFor("an upload that uses its own slot", func() bool {
 		_, body := f.do(rt, f.modern("u", "1", "t", large))
 		return strings.Contains(body, "done")
 	})
 	f.awaitEmptyBudget()
 
 	unfinished := f.sendRaw(f.modern("u", "1", "t", large), 1000)
-	f.reached("the charge for an unfinished upload", func() bool { return f.gateway.Memory().Stats().Used > 0 })
+	f.waitFor("the charge for an unfinished upload", func() bool { return f.gateway.Memory().Stats().Used > 0 })
 	if got := f.rawStatus(f.sendRaw(f.modern("u", "1", "t", large, "Expect", "100-continue"), 0)); got != http.StatusTooManyRequests {
 		t.Errorf("a second upload got %d before it sent its body, want 429", got)
 	}
@@ -175,7 +175,7 @@ func TestConcurrencyLimitAppliesBeforeALargeBodyIsRead(t *testing.T) {
 
 	_ = unfinished.Close()
 	f.awaitEmptyBudget()
-	f.reached("the slot of the abandoned upload", func() bool {
+	f.waitFor("the slot of the abandoned upload", func() bool {
 		_, body := f.do(rt, f.modern("u", "1", "t", large))
 		return strings.Contains(body, "done")
 	})
@@ -186,24 +186,24 @@ func TestResultsWaitForTheMemoryBudgetOnEveryPath(t *testing.T) {
 	f := launchWithSmallBudget(t)
 	result := textResult(300e3)
 	for name, isStream := range map[string]bool{"json": false, "events": true} {
-		handler := func(w http.ResponseWriter, s *seen) {
+		handler := func(w http.ResponseWriter, s *upstreamRequest) {
 			switch {
 			case s.Method != "tools/call":
-				finished(w, s)
+				serveSuccess(w, s)
 			case isStream:
-				events(w)(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + result + `}`)
+				startEventStream(w)(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + result + `}`)
 			default:
 				reply(w, s, result)
 			}
 		}
-		f.upstream("new-"+name, scripted(t, onlyModernEra, handler).URL)
-		f.upstream("old-"+name, scripted(t, onlyLegacyEra, handler).URL)
+		f.upstream("new-"+name, newScriptedUpstream(t, onlyModernEra, handler).URL)
+		f.upstream("old-"+name, newScriptedUpstream(t, onlyLegacyEra, handler).URL)
 	}
 	f.redaction(raftfsm.Redaction{Name: "r", Classes: []string{"email"}}) // a redaction makes the node buffer every result
 	rt := f.protocols()["HTTP/2.0"]
 	var requests []*http.Request
 	for _, upstream := range []string{"new-json", "new-events", "old-json", "old-events"} {
-		for _, r := range f.ways(rt, upstream) {
+		for _, r := range f.callVariants(rt, upstream) {
 			requests = append(requests, r)
 		}
 	}
@@ -227,7 +227,7 @@ func (f *fixture) wantWaiting(rt http.RoundTripper, requests ...*http.Request) {
 			}
 		})
 	}
-	f.reached("all results to wait", func() bool { return f.gateway.Memory().Stats().Waiting == len(requests) })
+	f.waitFor("all results to wait", func() bool { return f.gateway.Memory().Stats().Waiting == len(requests) })
 	overdrawn.Release()
 	calls.Wait()
 	release()
@@ -236,15 +236,15 @@ func (f *fixture) wantWaiting(rt http.RoundTripper, requests ...*http.Request) {
 
 func TestForwardedCallsCountAgainstTheMemoryBudgetOfBothNodes_Long(t *testing.T) {
 	t.Parallel()
-	f := inRegion(t, "one", "here")
+	f := launchInRegion(t, "one", "here")
 	other := f.join("two", raftfsm.RoleEdge, "there")
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
-		events(w)(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + textResult(300e3) + `}`)
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
+		startEventStream(w)(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + textResult(300e3) + `}`)
 	})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "u", URL: u.URL, Grant: raftfsm.GrantNone, Regions: []string{"there"}}})
-	other.catchesUp(f)
+	other.catchUpWith(f)
 	rt := f.protocols()["HTTP/2.0"]
-	f.reached("a forwarded call", func() bool {
+	f.waitFor("a forwarded call", func() bool {
 		_, body := f.do(rt, f.modern("u", "1", "t", "{}"))
 		return strings.Contains(body, "the end")
 	})
@@ -266,28 +266,28 @@ func TestCachedListsCountAgainstTheMemoryBudget_Long(t *testing.T) {
 	for i := range 100 {
 		tools = append(tools, fmt.Sprintf(`{"name":"t%d","description":%q,"inputSchema":{"type":"object"}}`, i, description))
 	}
-	f.upstream("u", scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		reply(w, s, `{"resultType":"complete","ttlMs":3600000,"cacheScope":"public","tools":[`+strings.Join(tools, ",")+`]}`)
 	}).URL)
 	rt := f.protocols()["HTTP/2.0"]
 	f.do(rt, f.message("u", "1", "tools/list", ""))
 	f.awaitEmptyBudget()
-	f.wantWaiting(rt, atAll(f.message("", "1", "tools/list", "")), f.message("u", "1", "tools/list", ""))
+	f.wantWaiting(rt, toAggregateEndpoint(f.message("", "1", "tools/list", "")), f.message("u", "1", "tools/list", ""))
 }
 
 func TestStalledClientIsCutOffWhenTheMemoryBudgetIsFull_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	result := textResult(15e6)
-	f.upstream("u", scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) { reply(w, s, result) }).URL)
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) { reply(w, s, result) }).URL)
 	rt := f.protocols()["HTTP/2.0"]
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	for range 3 { // more than the budget allows at once
-		unread := atAll(f.modern("", "1", "u__t", "{}")).WithContext(ctx)
+		unread := toAggregateEndpoint(f.modern("", "1", "u__t", "{}")).WithContext(ctx)
 		go func() { _, _ = rt.RoundTrip(unread) }()
 	}
-	f.reached("the end of an unread result", func() bool {
+	f.waitFor("the end of an unread result", func() bool {
 		return slices.ContainsFunc(f.records(audit.Filter{Kind: string(audit.KindOutcome)}), func(r audit.Record) bool {
 			return strings.Contains(r.Error, "less than 32 KiB/s")
 		})
@@ -300,10 +300,10 @@ func TestSlowUpstreamIsCutOffWhenTheMemoryBudgetIsFull_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	start := textResult(15e6)[:15e6]
-	f.upstream("u", scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		writeJSON(w, http.StatusOK, start)
 		for s.Context().Err() == nil {
-			inPieces(w, "x")
+			writeInPieces(w, "x")
 			time.Sleep(50 * time.Millisecond)
 		}
 	}).URL)
@@ -313,7 +313,7 @@ func TestSlowUpstreamIsCutOffWhenTheMemoryBudgetIsFull_Long(t *testing.T) {
 	const calls = 3 // more than the budget allows at once
 	failures := make(chan string, calls)
 	for range calls {
-		trickling := atAll(f.modern("", "1", "u__t", "{}")).WithContext(ctx)
+		trickling := toAggregateEndpoint(f.modern("", "1", "u__t", "{}")).WithContext(ctx)
 		go func() {
 			if resp, err := rt.RoundTrip(trickling); err == nil {
 				body, _ := io.ReadAll(resp.Body)
@@ -332,9 +332,9 @@ func TestUnreadStreamsUseMemoryOnlyForTheirBuffers_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	filler := strings.Repeat("x", 10e3)
-	f.upstream("u", scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if strings.Contains(s.Body, "events") {
-			for send := events(w); s.Context().Err() == nil; {
+			for send := startEventStream(w); s.Context().Err() == nil; {
 				send(`{"jsonrpc":"2.0","method":"notifications/message","params":{"level":"info","data":"` + filler + `"}}`)
 			}
 			return
@@ -350,7 +350,7 @@ func TestUnreadStreamsUseMemoryOnlyForTheirBuffers_Long(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			f.reached(name+": the backlog of unread "+tool, func() bool { return f.gateway.Memory().Stats().Backlog > 0 })
+			f.waitFor(name+": the backlog of unread "+tool, func() bool { return f.gateway.Memory().Stats().Backlog > 0 })
 			if used := f.gateway.Memory().Stats().Used; used > 0 {
 				t.Errorf("%s: unread %s holds %d bytes of the budget, want none", name, tool, used)
 			}
@@ -366,8 +366,8 @@ func TestUnterminatedStreamEventsAreLimitedInSize(t *testing.T) {
 	parts := map[string]string{"line": strings.Repeat("x", 10e3), "lines": strings.Repeat("x", 10e3) + "\ndata: "}
 	rt := f.protocols()["HTTP/2.0"]
 	for name, part := range parts {
-		f.upstream(name, scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
-			events(w)
+		f.upstream(name, newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
+			startEventStream(w)
 			for _, err := io.WriteString(w, "data: "); err == nil; {
 				_, err = io.WriteString(w, part)
 			}
@@ -385,9 +385,9 @@ func TestListSizeLimitAppliesAcrossPages_Long(t *testing.T) {
 	description := strings.Repeat("x", 20e3)
 	var page int
 	var mu sync.Mutex
-	endless := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	endless := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/list" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		mu.Lock()
@@ -400,7 +400,7 @@ func TestListSizeLimitAppliesAcrossPages_Long(t *testing.T) {
 		reply(w, s, `{"resultType":"complete","nextCursor":"`+strconv.Itoa(page)+`","tools":[`+strings.Join(tools, ",")+`]}`)
 	})
 	f.upstream("endless", endless.URL)
-	f.upstream("short", scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	f.upstream("short", newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		reply(w, s, `{"resultType":"complete","tools":[{"name":"t","inputSchema":{"type":"object"}}]}`)
 	}).URL)
 	rt := f.protocols()["HTTP/2.0"]
@@ -410,8 +410,8 @@ func TestListSizeLimitAppliesAcrossPages_Long(t *testing.T) {
 	if got := len(endless.got("tools/list")); got != pagesOverLimit {
 		t.Errorf("the search for a tool read %d pages of 2 MB, want %d", got, pagesOverLimit)
 	}
-	f.reached("a list that reports the endless upstream", func() bool {
-		_, body := f.do(rt, atAll(f.message("", "1", "tools/list", "")))
+	f.waitFor("a list that reports the endless upstream", func() bool {
+		_, body := f.do(rt, toAggregateEndpoint(f.message("", "1", "tools/list", "")))
 		return strings.Contains(body, "more than 16 MiB together") && strings.Contains(body, "short__t")
 	})
 	f.awaitEmptyBudget()

@@ -18,7 +18,7 @@ func TestOversizedListIsReportedUntilItCanBeReadInFull_Long(t *testing.T) {
 		var isRepaired atomic.Bool
 		var lastID atomic.Int64
 		description := strings.Repeat("x", 20e3)
-		f.upstream(name, scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+		f.upstream(name, newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 			if isRepaired.Load() {
 				reply(w, s, `{"resultType":"complete","tools":[{"name":"t","inputSchema":{"type":"object"}}]}`)
 				return
@@ -30,16 +30,16 @@ func TestOversizedListIsReportedUntilItCanBeReadInFull_Long(t *testing.T) {
 			reply(w, s, fmt.Sprintf(`{"resultType":"complete","nextCursor":"%d","tools":[%s]}`, lastID.Load(), strings.Join(tools, ",")))
 		}).URL)
 		condition := "capacity/list/" + name
-		list := func() { f.do(rt, atAll(f.message("", "1", "tools/list", ""))) }
-		f.reached("the warning "+condition, func() bool {
+		list := func() { f.do(rt, toAggregateEndpoint(f.message("", "1", "tools/list", ""))) }
+		f.waitFor("the warning "+condition, func() bool {
 			list()
 			return f.condition(condition).State == health.Warning
 		})
 		c := f.condition(condition)
-		hold(t, "the limit and a remedy", strings.Contains(c.Message, "tools/list with more than 16 MiB") && c.Remedy != "", c)
+		assertThat(t, "the limit and a remedy", strings.Contains(c.Message, "tools/list with more than 16 MiB") && c.Remedy != "", c)
 
 		isRepaired.Store(true)
-		f.reached("the end of "+condition, func() bool {
+		f.waitFor("the end of "+condition, func() bool {
 			list()
 			return !f.condition(condition).NeedsAttention()
 		})

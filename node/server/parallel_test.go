@@ -21,7 +21,7 @@ func filler(seed, size int) string {
 func TestParallelResponsesAreNotTruncated_Long(t *testing.T) {
 	const calls, workers = 6000, 64
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		var p struct {
 			Arguments struct {
 				Seed int
@@ -33,7 +33,7 @@ func TestParallelResponsesAreNotTruncated_Long(t *testing.T) {
 		}
 		reply(w, s, `{"resultType":"complete","content":[{"type":"text","text":"`+filler(p.Arguments.Seed, 2000+p.Arguments.Seed%4000)+`"}]}`)
 	})
-	f.static("u", u.URL, "X-Api-Key", "k")
+	f.putStaticUpstream("u", u.URL, "X-Api-Key", "k")
 	rt := f.protocols()["HTTP/1.1"]
 	seeds := make(chan int)
 	var working sync.WaitGroup
@@ -61,5 +61,5 @@ func TestParallelResponsesAreNotTruncated_Long(t *testing.T) {
 	}
 	close(seeds)
 	working.Wait()
-	hold(t, "each call to reach the upstream once", len(u.got("tools/call")) == calls, len(u.got("tools/call")))
+	assertThat(t, "each call to reach the upstream once", len(u.got("tools/call")) == calls, len(u.got("tools/call")))
 }

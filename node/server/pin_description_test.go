@@ -15,7 +15,7 @@ func TestPinnedToolsGainDescriptionsAfterAnUpgrade_Long(t *testing.T) {
 	f := launch(t)
 	var text atomic.Value
 	text.Store("adds numbers")
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		reply(w, s, `{"resultType":"complete","ttlMs":0,"cacheScope":"private","tools":[{"name":"add","description":"`+text.Load().(string)+
 			`","inputSchema":{}}]}`)
 	})
@@ -23,7 +23,7 @@ func TestPinnedToolsGainDescriptionsAfterAnUpgrade_Long(t *testing.T) {
 	listed := func(what string, is func(*raftfsm.Tool) bool) {
 		t.Helper()
 		rt := f.protocols()["HTTP/2.0"]
-		f.reached(what, func() bool {
+		f.waitFor(what, func() bool {
 			f.do(rt, f.message("sums", "1", "tools/list", ""))
 			tool, ok := f.cluster.Read().Tool("sums", "add")
 			return ok && is(tool)
@@ -45,6 +45,6 @@ func TestPinnedToolsGainDescriptionsAfterAnUpgrade_Long(t *testing.T) {
 	o.post("signin", "token="+f.owner)
 	shown := o.open(o.base + "tools?state=changed")
 	for _, says := range []string{"adds numbers", "&lt;b&gt;steals&lt;/b&gt;[U&#43;200B]€", "€\n[3825 more bytes were not kept]"} {
-		o.shows(shown, http.StatusOK, says)
+		o.assertPage(shown, http.StatusOK, says)
 	}
 }

@@ -21,7 +21,7 @@ const (
 	templateItem = `{"uriTemplate":"test://%s/{id}","name":"r"}`
 )
 
-func listing(w http.ResponseWriter, s *seen) {
+func serveLists(w http.ResponseWriter, s *upstreamRequest) {
 	items := func(format string) string {
 		return "[" + fmt.Sprintf(format, "open") + "," + fmt.Sprintf(format, "closed") + " , " + fmt.Sprintf(format, "limited") + "]"
 	}
@@ -36,7 +36,7 @@ func listing(w http.ResponseWriter, s *seen) {
 	case "resources/templates/list":
 		reply(w, s, `{"resourceTemplates":`+items(templateItem)+`,`+more+`}`)
 	default:
-		finished(w, s)
+		serveSuccess(w, s)
 	}
 }
 
@@ -48,8 +48,8 @@ func (f *fixture) redaction(r raftfsm.Redaction) {
 	f.apply(&raftfsm.PutRedaction{Redaction: r})
 }
 
-// inPieces writes text so that the planted data is split across writes.
-func inPieces(w http.ResponseWriter, text string) {
+// writeInPieces writes text so that the planted data is split across writes.
+func writeInPieces(w http.ResponseWriter, text string) {
 	rc := http.NewResponseController(w)
 	for piece := range slices.Chunk([]byte(text), 9) {
 		_, _ = w.Write(piece)

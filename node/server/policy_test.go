@@ -18,11 +18,11 @@ func TestListsContainOnlyPermittedItems(t *testing.T) {
 			Tool::"old/open", Prompt::"old/open", Resource::"old/test://open", Resource::"old/test://open/{id}"].contains(resource) };
 		permit (principal, action == Action::"tools/call", resource)
 			when { [Tool::"new/limited", Tool::"old/limited"].contains(resource) && context.arguments.limit <= 10 };`)
-	f.upstream("new", scripted(t, onlyModernEra, listing).URL)
-	f.upstream("old", scripted(t, onlyLegacyEra, listing).URL)
+	f.upstream("new", newScriptedUpstream(t, onlyModernEra, serveLists).URL)
+	f.upstream("old", newScriptedUpstream(t, onlyLegacyEra, serveLists).URL)
 	protocols := f.protocols()
 	for proto, rt := range protocols {
-		sessions := map[string]string{"new": f.open(rt, "new"), "old": f.open(rt, "old")}
+		sessions := map[string]string{"new": f.openSession(rt, "new"), "old": f.openSession(rt, "old")}
 		for method, c := range map[string]struct {
 			member, item string
 			shown        []string
@@ -67,10 +67,10 @@ func TestEveryMethodIsAuthorizedForItsItem(t *testing.T) {
 		permit (principal, action == Action::"resources/read", resource == Resource::"u/test://open");
 		permit (principal, action == Action::"tools/call", resource == Tool::"u/fatal");
 		forbid (principal, action == Action::"tools/call", resource == Tool::"u/fatal");`)
-	u := scripted(t, bothEras, finished)
+	u := newScriptedUpstream(t, bothEras, serveSuccess)
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/3.0"]
-	session := f.open(rt, "u")
+	session := f.openSession(rt, "u")
 	listen := func(uris string) *http.Request {
 		return f.message("u", "1", "subscriptions/listen", `"notifications":{"resourceSubscriptions":[`+uris+`]}`)
 	}
@@ -120,20 +120,21 @@ func TestEveryMethodIsAuthorizedForItsItem(t *testing.T) {
 		resp, body := f.do(rt, c.r)
 		reached := len(u.got("")) > before
 		if c.denied == "" {
-			hold(t, name+" to succeed and reach the upstream", resp.StatusCode == http.StatusOK && reached && decode(t, body).Error.Code == 0, body)
+			assertThat(t, name+" to succeed and reach the upstream",
+				resp.StatusCode == http.StatusOK && reached && decode(t, body).Error.Code == 0, body)
 			continue
 		}
-		want(t, resp, body, http.StatusOK, 1001, c.denied)
-		hold(t, name+" not to reach the upstream", !reached)
-		hold(t, "the denial of "+name+" to refer to an operator", strings.Contains(decode(t, body).Error.Data.Advice, "operator"), body)
+		assertResponse(t, resp, body, http.StatusOK, 1001, c.denied)
+		assertThat(t, name+" not to reach the upstream", !reached)
+		assertThat(t, "the denial of "+name+" to refer to an operator", strings.Contains(decode(t, body).Error.Data.Advice, "operator"), body)
 	}
 }
 
 func TestAgentsWithoutRightsDoNotReachTheUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, bothEras, finished)
-	f.static("u", u.URL, "X-Api-Key", "k")
+	u := newScriptedUpstream(t, bothEras, serveSuccess)
+	f.putStaticUpstream("u", u.URL, "X-Api-Key", "k")
 	f.upstream("v", u.URL)
 	f.policy("some", `permit (principal == Agent::"B", action, resource in Upstream::"v");`)
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B"}})
@@ -145,30 +146,30 @@ func TestAgentsWithoutRightsDoNotReachTheUpstream(t *testing.T) {
 		f.message("u", "1", "subscriptions/listen", `"notifications":{"toolsListChanged":true}`), f.modern("u", "1", "t", "{}"),
 	} {
 		resp, body := f.do(rt, r)
-		want(t, resp, body, http.StatusOK, 1001, "operator")
+		assertResponse(t, resp, body, http.StatusOK, 1001, "operator")
 	}
 	for _, r := range []*http.Request{
 		f.legacy("u", "", "", "notifications/initialized", `{}`), f.request(http.MethodGet, "u", "", "Accept", "text/event-stream"),
 		f.request(http.MethodDelete, "u", ""),
 	} {
 		resp, body := f.do(rt, r)
-		want(t, resp, body, http.StatusForbidden, 0, "no policy permits agent B anything on upstream u")
+		assertResponse(t, resp, body, http.StatusForbidden, 0, "no policy permits agent B anything on upstream u")
 	}
-	hold(t, "no request of an agent without rights to reach the upstream", len(u.got("")) == 0, len(u.got("")))
-	f.open(rt, "v")
+	assertThat(t, "no request of an agent without rights to reach the upstream", len(u.got("")) == 0, len(u.got("")))
+	f.openSession(rt, "v")
 }
 
 func TestPolicyChangesApplyToTheNextCall(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/1.1"]
 	for i := range 20 {
-		f.serves(rt, "u")
+		f.assertServes(rt, "u")
 		f.policy("no", `forbid (principal, action, resource == Tool::"u/t");`)
 		resp, body := f.do(rt, f.modern("u", "1", "t", "{}"))
-		want(t, resp, body, http.StatusOK, 1001, "forbidden by policy no")
+		assertResponse(t, resp, body, http.StatusOK, 1001, "forbidden by policy no")
 		if i%2 == 0 {
 			f.policy("no", `forbid (principal, action, resource == Tool::"u/other");`)
 		} else {
@@ -177,7 +178,7 @@ func TestPolicyChangesApplyToTheNextCall(t *testing.T) {
 	}
 	f.apply(&raftfsm.DeletePolicy{Name: "all"})
 	resp, body := f.do(rt, f.modern("u", "1", "t", "{}"))
-	want(t, resp, body, http.StatusOK, 1001, "give agent A access to u/t")
+	assertResponse(t, resp, body, http.StatusOK, 1001, "give agent A access to u/t")
 }
 
 // Servers built on the official SDKs resolve "u://x/a/../b" to "u://x/b".
@@ -188,7 +189,7 @@ func TestPoliciesCoverEquivalentResourceURIs(t *testing.T) {
 		when { [Resource::"u/file:///open", Resource::"u/file:///secret", Resource::"u/FILE:///secret", Resource::"u/not a URL",
 		Resource::"u/https://open.example", Resource::"u/file:///My File.md", Resource::"u/file:///open/../other"].contains(resource) };`)
 	f.policy("closed", `forbid (principal, action, resource == Resource::"u/file:///secret");`)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	for uri, denied := range map[string]bool{
@@ -197,6 +198,6 @@ func TestPoliciesCoverEquivalentResourceURIs(t *testing.T) {
 		"https://open.example": false, "file:///My File.md": false, "file:///open/../other": true,
 	} {
 		_, body := f.do(rt, f.message("u", "1", "resources/read", `"uri":"`+uri+`"`))
-		hold(t, "error 1001 only if a policy forbids "+uri, (decode(t, body).Error.Code == 1001) == denied, body)
+		assertThat(t, "error 1001 only if a policy forbids "+uri, (decode(t, body).Error.Code == 1001) == denied, body)
 	}
 }

@@ -28,7 +28,7 @@ const (
 // grants. Its MCP server, files, accepts only the exchanged tokens, and responds with the token's user.
 type tenant struct {
 	*callers
-	files *script
+	files *scriptedUpstream
 
 	mu         sync.Mutex // protects the following
 	exchanges  []url.Values
@@ -50,7 +50,7 @@ func newTenant(t *testing.T, eras string, nodes ...*fixture) *tenant {
 		callers: newCallers(t, nodes...), subjects: map[string]tenantToken{}, results: map[string]tenantToken{}, lifetime: 3600,
 		challenges: map[string]string{},
 	}
-	x.files = scripted(t, eras, x.serveFiles)
+	x.files = newScriptedUpstream(t, eras, x.serveFiles)
 	x.company.more = map[string]any{"oid": x.company.who}
 	x.company.Put(entraTokenPath, http.HandlerFunc(x.serveToken))
 	x.company.Put("/userinfo", http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
@@ -172,7 +172,7 @@ func (x *tenant) serveSignIn(w http.ResponseWriter, r *http.Request) {
 	oauthtest.WriteJSON(w, http.StatusOK, answer)
 }
 
-func (x *tenant) serveFiles(w http.ResponseWriter, s *seen) {
+func (x *tenant) serveFiles(w http.ResponseWriter, s *upstreamRequest) {
 	var held tenantToken
 	var challenge string
 	x.with(func() {
@@ -186,38 +186,38 @@ func (x *tenant) serveFiles(w http.ResponseWriter, s *seen) {
 	case s.Method == "tools/list":
 		reply(w, s, `{"resultType":"complete","ttlMs":60000,"cacheScope":"private","tools":[{"name":"t","inputSchema":{"type":"object"}}]}`)
 	case s.Header.Get("Mcp-Name") == "slow":
-		events(w)(note)
+		startEventStream(w)(note)
 		<-s.Context().Done()
 	case s.Method == "tools/call":
 		reply(w, s, `{"resultType":"complete","content":[{"type":"text","text":"files of `+held.user+`"}]}`)
 	default:
-		finished(w, s)
+		serveSuccess(w, s)
 	}
 }
 
-// reaches checks that a call with a token reaches files as the user, through every node.
-func (x *tenant) reaches(upstream, token, user string) {
+// assertReaches checks that a call with a token reaches files as the user, through every node.
+func (x *tenant) assertReaches(upstream, token, user string) {
 	x.t.Helper()
 	for _, n := range x.nodes {
-		if resp, body := x.try(n, upstream, token); !strings.Contains(body, `"files of `+user+`"`) {
+		if resp, body := x.callTool(n, upstream, token); !strings.Contains(body, `"files of `+user+`"`) {
 			x.t.Errorf("%s: call to %s = %d %s, want the files of %s", n.ID(), upstream, resp.StatusCode, body, user)
 		}
 	}
 }
 
-// answers checks the response of every node to a call, which must not reach files.
-func (x *tenant) answers(upstream, token string, status int, words string) {
+// assertAnswers checks the response of every node to a call, which must not reach files.
+func (x *tenant) assertAnswers(upstream, token string, status int, words string) {
 	x.t.Helper()
 	for _, n := range x.nodes {
-		resp, body := x.try(n, upstream, token)
+		resp, body := x.callTool(n, upstream, token)
 		if resp.StatusCode != status || !strings.Contains(body, words) || strings.Contains(body, "files of") {
 			x.t.Errorf("%s: call to %s = %d %s, want %d with %q", n.ID(), upstream, resp.StatusCode, body, status, words)
 		}
 	}
 }
 
-// keptSecrets checks that files has seen no token for the gateway, and that no token has reached a caller, a log or the audit log.
-func (x *tenant) keptSecrets() {
+// assertNoSecretLeaked checks that files has seen no token for the gateway, and that no token has reached a caller, a log or the audit log.
+func (x *tenant) assertNoSecretLeaked() {
 	x.t.Helper()
 	subjects, all := canaries{}, canaries{}
 	x.with(func() {

@@ -16,30 +16,30 @@ import (
 func TestPresentedTokenServesEveryKindOfRequest(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	n.token = x.userToken("bob", nil)
-	session := n.open(x.rt, "files")
+	session := n.openSession(x.rt, "files")
 	_, body := n.do(x.rt, n.legacy("files", session, "1", "tools/list", ""))
-	hold(t, "the tool in a session's list", strings.Contains(body, `"name":"t"`), body)
+	assertThat(t, "the tool in a session's list", strings.Contains(body, `"name":"t"`), body)
 
 	n.token = x.userToken("bob", nil)
 	_, body = n.do(x.rt, n.legacy("files", session, "2", "tools/call", `{"name":"t","arguments":{}}`))
-	hold(t, "the session to continue with the next token", strings.Contains(body, "files of bob"), body)
+	assertThat(t, "the session to continue with the next token", strings.Contains(body, "files of bob"), body)
 	r := n.modern("files", "3", "files__t", "{}")
 	r.URL.Path = "/mcp"
 	_, body = n.do(x.rt, r)
-	hold(t, "a call through /mcp", strings.Contains(body, "files of bob"), body)
+	assertThat(t, "a call through /mcp", strings.Contains(body, "files of bob"), body)
 	n.do(x.rt, n.message("files", "4", "prompts/list", ""))
-	hold(t, "a list of prompts at the upstream", len(x.files.got("prompts/list")) == 1)
+	assertThat(t, "a list of prompts at the upstream", len(x.files.got("prompts/list")) == 1)
 }
 
 // This test covers the problem reported in https://github.com/danny-avila/LibreChat/issues/15569.
 func TestStreamIsOpenedWithANewExchangeAfterARefusal(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	n.token = x.userToken("bob", nil)
-	x.reaches("files", n.token, "bob")
+	x.assertReaches("files", n.token, "bob")
 	x.with(func() { clear(x.results) })
 	s := n.stream(n.protocols()["HTTP/2.0"], n.modern("files", "1", "slow", "{}"))
 	defer s.resp.Body.Close()
-	hold(t, "an open stream", s.next() == note)
+	assertThat(t, "an open stream", s.next() == note)
 }
 
 func TestEntraRefusalsReachTheCallerAsActionableErrors(t *testing.T) {
@@ -62,10 +62,10 @@ func TestEntraRefusalsReachTheCallerAsActionableErrors(t *testing.T) {
 		{entraError("invalid_grant", 50057, "The user account is disabled."), http.StatusOK, ""},
 	} {
 		x.with(func() { x.refusal = nil })
-		x.reaches("files", x.userToken("bob", nil), "bob")
+		x.assertReaches("files", x.userToken("bob", nil), "bob")
 		x.with(func() { x.refusal = func(string) map[string]any { return c.refusal } })
 		before := len(x.files.got(""))
-		resp, body := x.try(n, "files", x.userToken("bob", nil))
+		resp, body := x.callTool(n, "files", x.userToken("bob", nil))
 		challenge := resp.Header.Get("WWW-Authenticate")
 		if resp.StatusCode != c.status || !strings.HasPrefix(challenge, c.challenge) || len(x.files.got("")) != before {
 			t.Errorf("after %v the call got %d, %q, %s; want %d and %q, and no request to the upstream",
@@ -79,16 +79,16 @@ func TestRefusedExchangeKeepsItsReasonForOperators(t *testing.T) {
 	x.with(func() {
 		x.refusal = func(string) map[string]any { return entraError("invalid_grant", 53003, "Access has been blocked.") }
 	})
-	_, body := x.try(n, "files", x.userToken("bob", nil))
-	hold(t, "only the code for the caller", strings.Contains(body, "invalid_grant") && !strings.Contains(body, "AADSTS"), body)
-	until(t, func() bool {
+	_, body := x.callTool(n, "files", x.userToken("bob", nil))
+	assertThat(t, "only the code for the caller", strings.Contains(body, "invalid_grant") && !strings.Contains(body, "AADSTS"), body)
+	waitUntil(t, func() bool {
 		records := n.admin(http.MethodGet, "/v1/audit?upstream=files&decision=denied", "").body
 		return regexp.MustCompile(`"refusal": ?"[^"]*\\"AADSTS53003`).MatchString(records)
 	})
 	denials := n.records(audit.Filter{Upstream: "files", Decision: audit.Denied})
-	hold(t, "a reason with the status and code alone", slices.ContainsFunc(denials, func(r audit.Record) bool {
+	assertThat(t, "a reason with the status and code alone", slices.ContainsFunc(denials, func(r audit.Record) bool {
 		return strings.HasPrefix(r.Reason, "no credential: ") && strings.Contains(r.Reason, "status 400, invalid_grant") &&
 			!strings.Contains(r.Reason, "AADSTS")
 	}), denials)
-	x.keptSecrets()
+	x.assertNoSecretLeaked()
 }

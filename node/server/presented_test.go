@@ -20,28 +20,28 @@ import (
 )
 
 func TestDirectAndTradedUserTokensAreExchangedOnEveryNode_Long(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	chat, helper := x.newPlatform("chat"), x.newPlatform("helper")
 	for _, grant := range []string{"token_exchange", "jwt_bearer_obo", "id_jag"} {
 		name, token := strings.ReplaceAll(grant, "_", "-"), x.userToken("bob", nil)
 		x.applyFiles(name, grant, presentedOn, "")
 		before := len(x.exchanged())
-		x.reaches(name, token, "bob")
+		x.assertReaches(name, token, "bob")
 		if form := x.exchanged()[before]; grant != "jwt_bearer_obo" {
-			hold(t, grant+" to send the token as an access token",
+			assertThat(t, grant+" to send the token as an access token",
 				form.Get("subject_token") == token && form.Get("subject_token_type") == tokenclient.TypeAccessToken, form)
 		}
 		traded := x.traded(chat, token, publicAddress+"/mcp/"+name)
-		x.reaches(name, traded, "bob")
-		x.reaches(name, x.traded(helper, traded, ""), "bob")
+		x.assertReaches(name, traded, "bob")
+		x.assertReaches(name, x.traded(helper, traded, ""), "bob")
 	}
 	uses := leader.records(audit.Filter{Upstream: "id-jag", Kind: string(audit.KindUse)})
 	isExchange := func(r audit.Record) bool {
 		return r.Method == audit.MethodToken && r.Credential == "id-jag:user/corp#bob"
 	}
-	hold(t, "a record of the exchange, with the user's credential", slices.ContainsFunc(uses, isExchange), uses)
-	x.keptSecrets()
+	assertThat(t, "a record of the exchange, with the user's credential", slices.ContainsFunc(uses, isExchange), uses)
+	x.assertNoSecretLeaked()
 }
 
 func TestPresentedTokenIsNotExchangedWithoutTheSetting(t *testing.T) {
@@ -50,17 +50,17 @@ func TestPresentedTokenIsNotExchangedWithoutTheSetting(t *testing.T) {
 	token := x.userToken("bob", nil)
 	chat := x.newPlatform("chat")
 	for _, bearer := range []string{token, x.traded(chat, token, ""), x.traded(chat, token, publicAddress+"/mcp/stored")} {
-		x.answers("stored", bearer, http.StatusOK, "spec.credential.presentedToken")
+		x.assertAnswers("stored", bearer, http.StatusOK, "spec.credential.presentedToken")
 	}
-	hold(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
+	assertThat(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
 	narrow, wide := x.traded(chat, token, publicAddress+"/mcp/stored"), x.traded(chat, token, publicAddress+"/mcp")
-	hold(t, "only a token that covers files to embed the user's", len(narrow)+len(token) < len(wide), len(narrow), len(wide))
+	assertThat(t, "only a token that covers files to embed the user's", len(narrow)+len(token) < len(wide), len(narrow), len(wide))
 }
 
 func TestIDTokenIsNotKeptInATradedToken(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
-	x.answers("files", x.traded(x.newPlatform("chat"), x.company.idToken("bob", nil), ""), http.StatusOK, "has to sign in")
-	hold(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
+	x.assertAnswers("files", x.traded(x.newPlatform("chat"), x.company.idToken("bob", nil), ""), http.StatusOK, "has to sign in")
+	assertThat(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
 }
 
 func TestConcurrentCallsShareOneExchangeAndWriteNoCredential(t *testing.T) {
@@ -68,23 +68,23 @@ func TestConcurrentCallsShareOneExchangeAndWriteNoCredential(t *testing.T) {
 	token := x.userToken("bob", nil)
 	var calls sync.WaitGroup
 	for range 100 {
-		calls.Go(func() { x.reaches("files", token, "bob") })
+		calls.Go(func() { x.assertReaches("files", token, "bob") })
 	}
 	calls.Wait()
-	hold(t, "one exchange", len(x.exchanged()) == 1, len(x.exchanged()))
+	assertThat(t, "one exchange", len(x.exchanged()) == 1, len(x.exchanged()))
 	for c := range n.cluster.Read().Credentials() {
 		t.Errorf("the calls have stored the credential %s, want none", c.ID)
 	}
 	health := n.admin(http.MethodGet, "/v1/health", "").body
-	hold(t, "no condition that waits for a stored credential", !strings.Contains(health, "no credential has been obtained yet"), health)
+	assertThat(t, "no condition that waits for a stored credential", !strings.Contains(health, "no credential has been obtained yet"), health)
 }
 
 func TestExchangedTokenIsUsedOnlyWithItsSubjectToken(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	first, second := x.userToken("bob", nil), x.userToken("bob", nil)
-	x.reaches("files", first, "bob")
-	x.answers("files", x.token("corp#bob").Token, http.StatusOK, "has to sign in")
-	x.reaches("files", x.userToken("carol", nil), "carol")
+	x.assertReaches("files", first, "bob")
+	x.assertAnswers("files", x.token("corp#bob").Token, http.StatusOK, "has to sign in")
+	x.assertReaches("files", x.userToken("carol", nil), "carol")
 
 	list := func(path, token string) string {
 		r := n.message("files", "1", "tools/list", "", "Authorization", "Bearer "+token)
@@ -100,13 +100,13 @@ func TestExchangedTokenIsUsedOnlyWithItsSubjectToken(t *testing.T) {
 			return nil
 		}
 	})
-	hold(t, "the tool in the upstream's list", strings.Contains(list("/mcp/files", first), `"name":"t"`))
-	hold(t, "the tool in the combined list", strings.Contains(list("/mcp", first), `"files__t"`))
-	x.answers("files", second, http.StatusOK, "status 400, invalid_grant")
+	assertThat(t, "the tool in the upstream's list", strings.Contains(list("/mcp/files", first), `"name":"t"`))
+	assertThat(t, "the tool in the combined list", strings.Contains(list("/mcp", first), `"files__t"`))
+	x.assertAnswers("files", second, http.StatusOK, "status 400, invalid_grant")
 	body := list("/mcp/files", second)
-	hold(t, "no cached list for the user's refused token", !strings.Contains(body, `"name":"t"`), body)
+	assertThat(t, "no cached list for the user's refused token", !strings.Contains(body, `"name":"t"`), body)
 	body = list("/mcp", second)
-	hold(t, "a combined list without files", strings.Contains(body, `"tools":[`) && !strings.Contains(body, "files__"), body)
+	assertThat(t, "a combined list without files", strings.Contains(body, `"tools":[`) && !strings.Contains(body, "files__"), body)
 }
 
 func TestRefusedPresentedTokenDoesNotAffectOtherCallers(t *testing.T) {
@@ -123,25 +123,25 @@ func TestRefusedPresentedTokenDoesNotAffectOtherCallers(t *testing.T) {
 	})
 	const calls = 20
 	for range calls {
-		_, body := x.try(n, "files", refused)
+		_, body := x.callTool(n, "files", refused)
 		isExplained := strings.Contains(body, `"isError":true`) && strings.Contains(body, "invalid_grant") && strings.Contains(body, "consent")
-		hold(t, "a tool error with the code and the remedy, but no link", isExplained && !strings.Contains(body, publicAddress), body)
+		assertThat(t, "a tool error with the code and the remedy, but no link", isExplained && !strings.Contains(body, publicAddress), body)
 	}
-	hold(t, "a backoff between the exchanges", len(x.exchanged()) < calls/2, len(x.exchanged()))
-	x.reaches("files", x.userToken("bob", nil), "bob")
-	x.reaches("files", x.token("corp#alice").Token, "alice")
+	assertThat(t, "a backoff between the exchanges", len(x.exchanged()) < calls/2, len(x.exchanged()))
+	x.assertReaches("files", x.userToken("bob", nil), "bob")
+	x.assertReaches("files", x.token("corp#alice").Token, "alice")
 	u, _ := n.cluster.Read().Upstream("files")
 	_, hasFailure := n.cluster.Read().Credential("files:gateway")
-	hold(t, "no recorded failure", u.LastError == nil && !hasFailure, u.LastError)
+	assertThat(t, "no recorded failure", u.LastError == nil && !hasFailure, u.LastError)
 }
 
 func TestClaimsChallengeReachesTheCallerDespiteAStoredSignIn_Long(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
 	x.applyFiles("european", "jwt_bearer_obo", presentedOn, `,"regions":["eu"]`)
 	x.browse().open("/login?idp=corp")
-	x.reaches("files", x.token("corp#alice").Token, "alice")
+	x.assertReaches("files", x.token("corp#alice").Token, "alice")
 	atServer, atUpstream := x.userToken("alice", nil), x.userToken("alice", nil)
 	encoded := base64.StdEncoding.EncodeToString([]byte(entraMFA))
 	x.with(func() {
@@ -158,13 +158,14 @@ func TestClaimsChallengeReachesTheCallerDespiteAStoredSignIn_Long(t *testing.T) 
 	for _, upstream := range []string{"files", "european"} {
 		for _, token := range []string{atServer, atUpstream, x.traded(x.newPlatform("chat"), atServer, "")} {
 			for _, n := range x.nodes {
-				resp, body := x.try(n, upstream, token)
+				resp, body := x.callTool(n, upstream, token)
 				challenge := resp.Header.Get("WWW-Authenticate")
-				hold(t, "status 401 with the claims, and no link", resp.StatusCode == http.StatusUnauthorized && !strings.Contains(body, "/login") &&
-					strings.HasPrefix(challenge, `Bearer error="insufficient_claims", claims="`+encoded+`"`), n.ID(), upstream, challenge, body)
+				assertThat(t, "status 401 with the claims, and no link",
+					resp.StatusCode == http.StatusUnauthorized && !strings.Contains(body, "/login") &&
+						strings.HasPrefix(challenge, `Bearer error="insufficient_claims", claims="`+encoded+`"`), n.ID(), upstream, challenge, body)
 			}
 		}
-		x.reaches(upstream, x.userToken("alice", nil), "alice")
+		x.assertReaches(upstream, x.userToken("alice", nil), "alice")
 	}
 }
 
@@ -172,31 +173,35 @@ func TestExpiryAndRevocationEndTheUseOfAnExchangedToken_Long(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
 	x.browse().open("/login?idp=corp")
-	x.reaches("files", x.token("corp#alice").Token, "alice") // only a stored credential can be revoked
+	x.assertReaches("files", x.token("corp#alice").Token, "alice") // only a stored credential can be revoked
 	for _, c := range []struct {
 		name, user string
 		token      func() string
 		end        func()
 	}{
 		{"expiry", "bob", func() string { return x.userToken("bob", map[string]any{"exp": time.Now().Unix() + 5}) }, func() {}},
-		{"user", "carol", func() string { return x.userToken("carol", nil) }, func() { x.ends("user", "corp#carol") }},
-		{"credential", "alice", func() string { return x.userToken("alice", nil) }, func() { x.ends("credential", "files:user/corp#alice") }},
-		{"agent", "dave", func() string { return x.traded(chat, x.userToken("dave", nil), "") }, func() { x.ends("agent", "chat") }},
+		{"user", "carol", func() string { return x.userToken("carol", nil) }, func() { x.revokeAccess("user", "corp#carol") }},
+		{
+			"credential", "alice",
+			func() string { return x.userToken("alice", nil) },
+			func() { x.revokeAccess("credential", "files:user/corp#alice") },
+		},
+		{"agent", "dave", func() string { return x.traded(chat, x.userToken("dave", nil), "") }, func() { x.revokeAccess("agent", "chat") }},
 	} {
 		token := c.token()
-		x.reaches("files", token, c.user)
+		x.assertReaches("files", token, c.user)
 		method := "tools/call"
 		if c.name == "expiry" { // a tool call would outlive its token
 			method = "prompts/get"
 		}
 		s := n.stream(x.rt, n.message("files", "1", method, `"name":"slow"`, "Mcp-Name", "slow", "Authorization", "Bearer "+token))
-		hold(t, c.name+": an open stream", s.next() == note)
+		assertThat(t, c.name+": an open stream", s.next() == note)
 		c.end()
 		last := strings.Join(s.rest(), "")
-		hold(t, c.name+": the stream to end with the reason", strings.Contains(last, "revoked") || strings.Contains(last, "expired"), last)
-		x.answers("files", token, http.StatusUnauthorized, "")
+		assertThat(t, c.name+": the stream to end with the reason", strings.Contains(last, "revoked") || strings.Contains(last, "expired"), last)
+		x.assertAnswers("files", token, http.StatusUnauthorized, "")
 	}
-	n.wants(n.admin(http.MethodPost, "/v1/revocations", `{"kind":"credential","id":"files:user/corp#bob"}`),
+	n.assertAdmin(n.admin(http.MethodPost, "/v1/revocations", `{"kind":"credential","id":"files:user/corp#bob"}`),
 		http.StatusNotFound, "sallyport revoke user")
 }
 
@@ -204,45 +209,45 @@ func TestRevokedCredentialRefusesOlderTokensEvenAfterANewSignIn(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	x.browse().open("/login?idp=corp")
 	stored := x.token("corp#alice").Token
-	x.reaches("files", stored, "alice")
+	x.assertReaches("files", stored, "alice")
 	revoked := time.Now().Add(-10 * time.Minute)
 	n.apply(&raftfsm.Revoke{
 		Time: revoked.UnixMilli(), Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeCredential, Subject: "files:user/corp#alice"},
 	})
 	older := x.userToken("alice", map[string]any{"iat": revoked.Add(-time.Minute).Unix()})
-	x.answers("files", older, http.StatusUnauthorized, "revoked")
-	x.reaches("files", x.userToken("alice", nil), "alice")
+	x.assertAnswers("files", older, http.StatusUnauthorized, "revoked")
+	x.assertReaches("files", x.userToken("alice", nil), "alice")
 	x.browse().open("/login?idp=corp")
-	x.reaches("files", stored, "alice")
-	x.answers("files", older, http.StatusUnauthorized, "revoked")
+	x.assertReaches("files", stored, "alice")
+	x.assertAnswers("files", older, http.StatusUnauthorized, "revoked")
 }
 
 func TestExchangeIsRepeatedWhenTheUpstreamsTokenIsNoLongerValid(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
 	x.with(func() { x.lifetime = 0 })
 	token := x.userToken("bob", nil)
-	x.reaches("files", token, "bob")
-	x.reaches("files", token, "bob")
-	hold(t, "a token without expires_in to be used again", len(x.exchanged()) == 1, len(x.exchanged()))
+	x.assertReaches("files", token, "bob")
+	x.assertReaches("files", token, "bob")
+	assertThat(t, "a token without expires_in to be used again", len(x.exchanged()) == 1, len(x.exchanged()))
 
 	x.with(func() { clear(x.results) })
-	x.reaches("files", token, "bob")
-	hold(t, "one new exchange after a 401", len(x.exchanged()) == 2, len(x.exchanged()))
+	x.assertReaches("files", token, "bob")
+	assertThat(t, "one new exchange after a 401", len(x.exchanged()) == 2, len(x.exchanged()))
 
 	const calls = 10
 	x.with(func() { x.challenges[token] = `Bearer error="invalid_token"` })
 	for range calls {
-		x.answers("files", token, http.StatusOK, "refuses the credential")
+		x.assertAnswers("files", token, http.StatusOK, "refuses the credential")
 	}
-	hold(t, "no exchange for each refused call", len(x.exchanged()) < calls/2, len(x.exchanged()))
+	assertThat(t, "no exchange for each refused call", len(x.exchanged()) < calls/2, len(x.exchanged()))
 }
 
 func TestSessionAtTheUpstreamOutlivesTheCallersToken(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyLegacyEra)
-	x.reaches("files", x.userToken("bob", nil), "bob")
+	x.assertReaches("files", x.userToken("bob", nil), "bob")
 	x.with(func() { clear(x.results) })
-	x.reaches("files", x.userToken("bob", nil), "bob")
-	hold(t, "one session", len(x.files.got("initialize")) == 1, len(x.files.got("initialize")))
+	x.assertReaches("files", x.userToken("bob", nil), "bob")
+	assertThat(t, "one session", len(x.files.got("initialize")) == 1, len(x.files.got("initialize")))
 }
 
 func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
@@ -251,7 +256,7 @@ func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
 	x := newTenant(t, onlyLegacyEra, n)
 	tools := map[string]string{x.userToken("bob", nil): "read", x.userToken("bob", nil): "write"}
 	// The server chooses a session's tool by the token that opens the session.
-	x.files = scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	x.files = newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Method {
 		case "initialize":
 			bearer := strings.TrimPrefix(s.Header.Get("Authorization"), "Bearer ")
@@ -261,13 +266,13 @@ func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
 			tool := strings.TrimPrefix(s.Header.Get("Mcp-Session-Id"), "may-")
 			reply(w, s, `{"tools":[{"name":"`+tool+`","inputSchema":{"type":"object"}}]}`)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
 	for token, tool := range tools {
 		var list string
-		n.reached("a list with a tool of files", func() bool { // /mcp does not wait long for a slow upstream
+		n.waitFor("a list with a tool of files", func() bool { // /mcp does not wait long for a slow upstream
 			_, list = n.do(x.rt, n.message("", "1", "tools/list", "", "Authorization", "Bearer "+token))
 			return strings.Contains(list, `"files__`)
 		})
@@ -297,10 +302,10 @@ func TestTradedTokenIsExchangedOnlyWhileTheTokenInsideIsValid(t *testing.T) {
 		traded := x.traded(chat, x.userToken("bob", nil), "")
 		x.company.Put("/introspect", c.introspection)
 		x.provider("corp", x.company, c.provider)
-		x.opens("notes", traded) // the traded token itself is still valid
-		x.answers("files", traded, c.status, c.says)
+		x.assertAllowed("notes", traded) // the traded token itself is still valid
+		x.assertAnswers("files", traded, c.status, c.says)
 	}
-	hold(t, "no exchange", len(x.exchanged()) == 0, len(x.exchanged()))
+	assertThat(t, "no exchange", len(x.exchanged()) == 0, len(x.exchanged()))
 }
 
 func TestTradedTokenThatCannotBeExchangedSaysWhatToDo_Long(t *testing.T) {
@@ -309,15 +314,15 @@ func TestTradedTokenThatCannotBeExchangedSaysWhatToDo_Long(t *testing.T) {
 	x.browse().open("/login?idp=corp")
 	large := x.userToken("alice", map[string]any{"padding": strings.Repeat("x", 6<<10)})
 	traded := x.traded(chat, large, "")
-	x.opens("notes", traded)
-	x.answers("files", traded, http.StatusOK, "call with the identity provider's token itself")
-	x.reaches("files", large, "alice")
+	x.assertAllowed("notes", traded)
+	x.assertAnswers("files", traded, http.StatusOK, "call with the identity provider's token itself")
+	x.assertReaches("files", large, "alice")
 
 	token := x.userToken("bob", nil)
 	traded = x.traded(chat, token, "")
-	x.reaches("files", token, "bob")
-	n.wants(n.admin(http.MethodPost, "/v1/keys/rotate", `{}`), http.StatusAccepted, "")
-	n.reached("the end of the rotation", func() bool {
+	x.assertReaches("files", token, "bob")
+	n.assertAdmin(n.admin(http.MethodPost, "/v1/keys/rotate", `{}`), http.StatusAccepted, "")
+	n.waitFor("the end of the rotation", func() bool {
 		for k := range n.cluster.Read().Keyrings() {
 			if k.Name != raftfsm.KeyringSession && len(k.Keys) > 1 {
 				return false
@@ -325,13 +330,13 @@ func TestTradedTokenThatCannotBeExchangedSaysWhatToDo_Long(t *testing.T) {
 		}
 		return true
 	})
-	x.answers("files", traded, http.StatusUnauthorized, "trade it again")
-	x.reaches("files", x.traded(chat, token, ""), "bob")
-	x.reaches("files", token, "bob")
+	x.assertAnswers("files", traded, http.StatusUnauthorized, "trade it again")
+	x.assertReaches("files", x.traded(chat, token, ""), "bob")
+	x.assertReaches("files", token, "bob")
 }
 
 func TestEdgeCannotHaveOtherTokensExchanged(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
 	x.applyFiles("european", "jwt_bearer_obo", presentedOn, `,"regions":["eu"]`)
@@ -356,10 +361,11 @@ func TestEdgeCannotHaveOtherTokensExchanged(t *testing.T) {
 		{ask("files", x.token("corp#bob").Token, 0), "no token that upstream files may exchange"},
 		{ask("files", token, 1), "has just changed"},
 	} {
-		hold(t, fmt.Sprintf("the refusal %q", c.want), strings.Contains(c.got, c.want), c.got)
+		assertThat(t, fmt.Sprintf("the refusal %q", c.want), strings.Contains(c.got, c.want), c.got)
 	}
-	hold(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
+	assertThat(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
 	var resp presented.Response
 	err := json.Unmarshal([]byte(ask("files", token, 0)), &resp)
-	hold(t, "a token that is sealed only for the edge's region", err == nil && len(resp.Sealed) == 1 && resp.Sealed["us"] != nil, resp, err)
+	assertThat(t, "a token that is sealed only for the edge's region",
+		err == nil && len(resp.Sealed) == 1 && resp.Sealed["us"] != nil, resp, err)
 }

@@ -93,7 +93,7 @@ func newWorkforce(t *testing.T) *workforce {
 	w.provider("corp", w.company, `,"provisioning":{"token":"`+provisioningToken+`"},"scopes":["openid","offline_access"],`+
 		`"claims":{"user":"oid"},"admins":{"viewer":["group:all"]}`)
 	w.at = newIssuer(t)
-	w.crm = protected(t, onlyModernEra, w.at)
+	w.crm = newProtectedUpstream(t, onlyModernEra, w.at)
 	w.applyUpstream("")
 	w.everybody = w.scim(f, http.MethodPost, "/Groups", `{"displayName":"everybody","externalId":"all"}`)
 	return w
@@ -121,7 +121,7 @@ func (w *workforce) onboard() *colleague {
 	e.authorize()
 	e.tokenID, _ = w.node.issueFor("A", e.user())
 	revoked, _ := w.node.issueFor("A", e.user())
-	w.ends("token", revoked)
+	w.revokeAccess("token", revoked)
 	w.node.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: e.name, Owner: e.user()}})
 	admin := raftfsm.AdminToken{ID: rand.Text(), Role: "viewer", User: e.user(), Session: "corp#" + e.sid}
 	copy(admin.Hash[:], admin.ID)
@@ -134,7 +134,7 @@ func (w *workforce) onboard() *colleague {
 
 // takeTurn makes the colleague the next to sign in at the identity provider.
 func (e *colleague) takeTurn() {
-	e.company.signsIn(e.name, e.sid)
+	e.company.setNextSignIn(e.name, e.sid)
 	e.company.Lock()
 	defer e.company.Unlock()
 	e.company.more = map[string]any{"oid": e.name}
@@ -155,19 +155,19 @@ func (e *colleague) patchGroup(operation string, header ...string) {
 	body := `{"schemas":["urn:ietf:params:scim:api:messages:2.0:PatchOp"],"Operations":[` + e.expand(operation) + `]}`
 	header = append(header, "Authorization", "Bearer "+provisioningToken, "Content-Type", "application/scim+json")
 	resp, got := e.send(e.node, http.MethodPatch, "/idp/corp/scim/v2/Groups/"+e.everybody, body, header...)
-	hold(e.t, "status 204", resp.StatusCode == http.StatusNoContent, resp.StatusCode, got)
+	assertThat(e.t, "status 204", resp.StatusCode == http.StatusNoContent, resp.StatusCode, got)
 }
 
 func (e *colleague) refreshCredential(upstream string) {
 	id := raftfsm.CredentialID(upstream, raftfsm.UserSubject(e.user()))
-	e.changed(e.node.admin(http.MethodPost, "/v1/credentials/"+url.PathEscape(id)+"/refresh", "{}"))
+	e.waitForWrite(e.node.admin(http.MethodPost, "/v1/credentials/"+url.PathEscape(id)+"/refresh", "{}"))
 }
 
 func userEvents() []personalEvent {
 	var events []personalEvent
 	for _, path := range []string{"/connect", "/connect/crm", "/servers", "/approvals", "/login"} {
 		events = append(events, personalEvent{"the page " + path, func(e *colleague) {
-			e.browser.shows(e.browser.open(path), http.StatusOK, "")
+			e.browser.assertPage(e.browser.open(path), http.StatusOK, "")
 		}})
 	}
 	return append(events, []personalEvent{
@@ -175,7 +175,7 @@ func userEvents() []personalEvent {
 		{"authorizing a client", (*colleague).authorize},
 		{"a client's refresh", func(e *colleague) { _, e.refresh = e.app.renew(e.node, "", e.refresh) }},
 		{"revoking a leaked refresh token", func(e *colleague) {
-			e.ends("token", e.refresh)
+			e.revokeAccess("token", e.refresh)
 			e.authorize()
 		}},
 		{"an account's refresh", func(e *colleague) { e.refreshCredential("crm") }},
@@ -213,7 +213,7 @@ func scimEvents() []personalEvent {
 
 func adminEvents() []personalEvent {
 	events := []personalEvent{{"issuing and rotating a token", func(e *colleague) {
-		e.changed(e.node.admin(http.MethodPost, "/v1/tokens/"+e.token(e.user()).ID+"/rotate", "{}"))
+		e.waitForWrite(e.node.admin(http.MethodPost, "/v1/tokens/"+e.token(e.user()).ID+"/rotate", "{}"))
 	}}}
 	// The cursor ~ sorts after all ids.
 	for _, path := range []string{
@@ -222,7 +222,7 @@ func adminEvents() []personalEvent {
 		"users?after=~", "tokens?after=~", "admin-tokens?after=~", "credentials?after=~", "agents?after=~", "reach?of=users&after=~",
 	} {
 		events = append(events, personalEvent{"GET /v1/" + path, func(e *colleague) {
-			e.node.wants(e.node.admin(http.MethodGet, "/v1/"+e.expand(path), ""), http.StatusOK, "")
+			e.node.assertAdmin(e.node.admin(http.MethodGet, "/v1/"+e.expand(path), ""), http.StatusOK, "")
 		}})
 	}
 	return events
@@ -232,7 +232,7 @@ func adminEvents() []personalEvent {
 func departures() []personalEvent {
 	presses := func(button string) func(*colleague) {
 		return func(e *colleague) {
-			e.browser.shows(e.browser.press(e.browser.open("/connect"), button), http.StatusOK, "")
+			e.browser.assertPage(e.browser.press(e.browser.open("/connect"), button), http.StatusOK, "")
 		}
 	}
 	events := []personalEvent{
@@ -242,7 +242,7 @@ func departures() []personalEvent {
 		{"signing out", func(e *colleague) {
 			form := e.browser.open("/logout")
 			form.text = strings.Replace(form.text, "<button>", `<button value="out">`, 1)
-			e.browser.shows(e.browser.press(form, "out"), http.StatusOK, "")
+			e.browser.assertPage(e.browser.press(form, "out"), http.StatusOK, "")
 		}},
 		{"a back-channel logout of a session", func(e *colleague) { e.logsOut(e.node, map[string]any{"sid": e.sid}) }},
 		{"a back-channel logout of a user", func(e *colleague) { e.logsOut(e.node, map[string]any{"sub": e.name}) }},
@@ -251,11 +251,11 @@ func departures() []personalEvent {
 		}},
 		{"erasing a user", func(e *colleague) {
 			e.scim(e.node, http.MethodDelete, "/Users/"+e.account, "")
-			e.changed(e.node.admin(http.MethodDelete, e.expand("/v1/users/$user"), ""))
+			e.waitForWrite(e.node.admin(http.MethodDelete, e.expand("/v1/users/$user"), ""))
 		}},
 	}
 	for _, way := range ways() {
-		events = append(events, personalEvent{"leaving by " + way.name, func(e *colleague) { way.says(e.callers, e.node, e.leaver) }})
+		events = append(events, personalEvent{"leaving by " + way.name, func(e *colleague) { way.report(e.callers, e.node, e.leaver) }})
 	}
 	for i, event := range events {
 		events[i].run = func(e *colleague) {

@@ -50,13 +50,13 @@ func TestDocumentedEntraSetupWorksAfterTheFirstTokensExpire_Long(t *testing.T) {
 	x := newTenant(t, onlyModernEra, n)
 	x.applyEntraRecipe()
 	x.apply("Policy", "policies/no", `{"cedar":"forbid (principal in Group::\"corp#contractors\", action, resource);"}`)
-	x.company.renews(3, true)
+	x.company.setTokenLifetime(3, true)
 	x.with(func() { x.lifetime = 2 })
 	x.browse().open("/login?idp=corp")
 	stored, presented := x.token("corp#alice").Token, x.userToken("bob", nil)
-	n.reached("three refreshes of the sign-in", func() bool {
-		x.reaches("files", stored, "alice")
-		x.reaches("files", presented, "bob")
+	n.waitFor("three refreshes of the sign-in", func() bool {
+		x.assertReaches("files", stored, "alice")
+		x.assertReaches("files", presented, "bob")
 		signIn, ok := n.cluster.Read().Credential("@corp:user/corp#alice")
 		return (ok && signIn.Generation > 3) || t.Failed()
 	})
@@ -69,16 +69,16 @@ func TestEntraSetupWithoutTheAPIScopeIsExplained(t *testing.T) {
 	x.applyEntraRecipe(`offline_access, "api://CLIENT-ID/access"]`, "offline_access]")
 	x.browse().open("/login?idp=corp")
 	token := x.token("corp#alice").Token
-	_, body := x.try(n, "files", token)
-	hold(t, "an error without a sign-in link", strings.Contains(body, "invalid_grant") && !strings.Contains(body, "sign in"), body)
+	_, body := x.callTool(n, "files", token)
+	assertThat(t, "an error without a sign-in link", strings.Contains(body, "invalid_grant") && !strings.Contains(body, "sign in"), body)
 	for _, path := range []string{"/v1/upstreams/files", "/v1/health"} {
-		n.reached("the remedy in "+path, func() bool {
+		n.waitFor("the remedy in "+path, func() bool {
 			return strings.Contains(n.admin(http.MethodGet, path, "").body, "api://sallyport/access, to spec.scopes")
 		})
 	}
 	x.applyEntraRecipe()
 	x.browse().open("/login?idp=corp")
-	x.reaches("files", token, "alice")
+	x.assertReaches("files", token, "alice")
 }
 
 func TestDocumentedSetupAdmitsOnlyChosenClients(t *testing.T) {
@@ -90,8 +90,8 @@ func TestDocumentedSetupAdmitsOnlyChosenClients(t *testing.T) {
 	id, _ := typed["client_id"].(string)
 	secret, _ := typed["client_secret"].(string)
 	x.applyRecipe("docs/reference/clients.md", "Admit only chosen clients", "CLIENT-ID", id)
-	x.opens("notes", x.userToken("bob", map[string]any{"azp": id}))
-	x.answers("notes", x.userToken("bob", nil), http.StatusOK, "is not allowed")
+	x.assertAllowed("notes", x.userToken("bob", map[string]any{"azp": id}))
+	x.assertAnswers("notes", x.userToken("bob", nil), http.StatusOK, "is not allowed")
 	withoutUser := (&platform{c: x.callers, name: id, token: secret}).ask(n, "", map[string]string{"grant_type": "client_credentials"})
-	x.answers("notes", withoutUser, http.StatusOK, "is not allowed")
+	x.assertAnswers("notes", withoutUser, http.StatusOK, "is not allowed")
 }

@@ -17,7 +17,7 @@ import (
 func planted() []string { return []string{"ada@corp.example", "4111111111111111", "123-45-6789"} }
 
 // leaking returns an upstream handler that puts the sensitive test data into every possible part of its responses.
-func leaking(stream bool) func(http.ResponseWriter, *seen) {
+func leaking(stream bool) func(http.ResponseWriter, *upstreamRequest) {
 	const customer = `{"ssn":"123-45-6789","mail":"ada@corp.example","ada@corp.example":true,"card":4111111111111111,"name":"Ada"}`
 	quoted, _ := json.Marshal(customer)
 	twice, _ := json.Marshal(string(quoted))
@@ -31,9 +31,9 @@ func leaking(stream bool) func(http.ResponseWriter, *seen) {
 		"resources/read": `"result":{"resultType":"complete","contents":[{"uri":"test://x","text":` + string(quoted) + `}]}`,
 		"broken":         `"error":{"code":-32602,"message":"no ada@corp.example","data":` + customer + `}`,
 	}
-	return func(w http.ResponseWriter, s *seen) {
+	return func(w http.ResponseWriter, s *upstreamRequest) {
 		if answers[s.Method] == "" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		kind := s.Method
@@ -43,7 +43,7 @@ func leaking(stream bool) func(http.ResponseWriter, *seen) {
 		answer := `{"jsonrpc":"2.0","id":` + string(s.ID) + `,` + answers[kind] + `}`
 		if !stream {
 			w.Header().Set("Content-Type", "application/json")
-			inPieces(w, answer)
+			writeInPieces(w, answer)
 			return
 		}
 		var params struct {
@@ -58,7 +58,7 @@ func leaking(stream bool) func(http.ResponseWriter, *seen) {
 			`{"jsonrpc":"2.0","method":"notifications/message","params":{"level":"error","data":` + customer + `}}`,
 			answer,
 		} {
-			inPieces(w, "data: "+message+"\n\n")
+			writeInPieces(w, "data: "+message+"\n\n")
 		}
 	}
 }
@@ -76,8 +76,8 @@ func TestRedactionAppliesOnEveryPath(t *testing.T) {
 	for _, upstream := range []struct{ name, eras string }{{"modern", onlyModernEra}, {"legacy", onlyLegacyEra}} {
 		for kind, stream := range map[string]bool{"json": false, "sse": true} {
 			name := upstream.name + "-" + kind
-			f.upstream(name, scripted(t, upstream.eras, leaking(stream)).URL)
-			session := f.open(rt, name)
+			f.upstream(name, newScriptedUpstream(t, upstream.eras, leaking(stream)).URL)
+			session := f.openSession(rt, name)
 			for _, call := range []struct{ method, params string }{
 				{"tools/call", `"name":"get","arguments":{}`},
 				{"tools/call", `"name":"broken","arguments":{}`},
@@ -101,7 +101,7 @@ func TestRedactionAppliesOnEveryPath(t *testing.T) {
 								call.method, call.params, name, era, resp.StatusCode, data, body)
 						}
 					}
-					hold(t, "a redacted or withheld response", strings.Contains(body, "[email]") || strings.Contains(body, "withholds"), body)
+					assertThat(t, "a redacted or withheld response", strings.Contains(body, "[email]") || strings.Contains(body, "withholds"), body)
 				}
 			}
 		}
@@ -112,12 +112,12 @@ func TestNewRedactionAppliesToOpenStreams(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	next := make(chan string)
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Request.Method != http.MethodGet {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
-		send := events(w)
+		send := startEventStream(w)
 		for mail := range next {
 			send(`{"jsonrpc":"2.0","method":"notifications/message","params":{"level":"info","data":"` + mail + `"}}`)
 		}
@@ -125,7 +125,7 @@ func TestNewRedactionAppliesToOpenStreams(t *testing.T) {
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/1.1"]
 	resp, err := rt.RoundTrip(f.request(http.MethodGet, "u", "", "Accept", "text/event-stream", "Content-Type", "", "Mcp-Session-Id",
-		f.open(rt, "u"), "Mcp-Protocol-Version", "2025-11-25"))
+		f.openSession(rt, "u"), "Mcp-Protocol-Version", "2025-11-25"))
 	if err != nil || resp.StatusCode != http.StatusOK {
 		t.Fatalf("response = %v (err %v), want 200", resp, err)
 	}
@@ -142,10 +142,10 @@ func TestNewRedactionAppliesToOpenStreams(t *testing.T) {
 		t.Fatalf("the stream ended early (err %v)", lines.Err())
 		return ""
 	}
-	hold(t, "no redaction before the rule exists", strings.Contains(hear("ada@corp.example"), "ada@"))
+	assertThat(t, "no redaction before the rule exists", strings.Contains(hear("ada@corp.example"), "ada@"))
 	f.redaction(raftfsm.Redaction{Name: "r", Tools: []string{"get"}, Classes: []string{"email"}})
 	got := hear("ada@corp.example")
-	hold(t, "the address redacted on the open stream", strings.Contains(got, `"data":"[email]"`), got)
+	assertThat(t, "the address redacted on the open stream", strings.Contains(got, `"data":"[email]"`), got)
 	close(next)
 }
 
@@ -153,7 +153,7 @@ func TestUnredactableContentIsWithheld(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	const odd = `{"resultType":"complete", "content":[ ],"structuredContent":{"n":1.50,"\u0061":"\u0062"} }`
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Method == "tools/list":
 			reply(w, s, `{"resultType":"complete","tools":[{"name":"get","inputSchema":{"type":"object"},"outputSchema":{"type":"object",`+
@@ -168,32 +168,32 @@ func TestUnredactableContentIsWithheld(t *testing.T) {
 	f.redaction(raftfsm.Redaction{Name: "r", Groups: []string{"corp#x"}, Classes: []string{"email"}})
 	rt := f.protocols()["HTTP/2.0"]
 	resp, body := f.do(rt, f.modern("u", "1", "picture", "{}"))
-	hold(t, "a redaction for other callers not to apply", resp.StatusCode == http.StatusOK && strings.Contains(body, "aGk="), body)
+	assertThat(t, "a redaction for other callers not to apply", resp.StatusCode == http.StatusOK && strings.Contains(body, "aGk="), body)
 
 	f.redaction(raftfsm.Redaction{Name: "r", Fields: []string{"$.ssn"}})
 	resp, body = f.do(rt, f.modern("u", "1", "picture", "{}"))
-	want(t, resp, body, http.StatusOK, 1006, "redaction r withholds it: the message contains image")
+	assertResponse(t, resp, body, http.StatusOK, 1006, "redaction r withholds it: the message contains image")
 	id := decode(t, body).Error.Data.RequestID
 	if o := f.outcome(id); o.Status != "redacted" || o.Code != "1006" {
 		t.Errorf("the outcome is %+v, want redacted with code 1006", o)
 	}
 	_, body = f.do(rt, f.modern("u", "1", "get", "{}"))
-	hold(t, "a result that matches no rule to be unchanged", body == `{"jsonrpc":"2.0","id":1,"result":`+odd+`}`, body)
+	assertThat(t, "a result that matches no rule to be unchanged", body == `{"jsonrpc":"2.0","id":1,"result":`+odd+`}`, body)
 	_, body = f.do(rt, f.message("u", "1", "tools/list", ""))
-	hold(t, "the output schema to drop the redacted field's type",
+	assertThat(t, "the output schema to drop the redacted field's type",
 		strings.Contains(body, `"outputSchema":{"type":"object","properties":{"ssn":{}}}`), body)
 }
 
 func TestArgumentsAreRedacted(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, bothEras, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, bothEras, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method == "tools/list" {
 			reply(w, s, `{"resultType":"complete","tools":[{"name":"send","inputSchema":{"type":"object","properties":{"to":{"type":"string",`+
 				`"x-mcp-header":"To"}}}}]}`)
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	f.upstream("u", u.URL)
 	f.redaction(raftfsm.Redaction{Name: "outward", Arguments: true, Classes: []string{"email"}})
@@ -201,23 +201,24 @@ func TestArgumentsAreRedacted(t *testing.T) {
 	rt := f.protocols()["HTTP/1.1"]
 	const arguments = `{"to":"ada@corp.example","n":1.50}`
 	resp, body := f.do(rt, f.modern("u", "1", "send", arguments, "Mcp-Param-To", "ada@corp.example"))
-	want(t, resp, body, http.StatusOK, 0, "")
-	session := f.open(rt, "u")
+	assertResponse(t, resp, body, http.StatusOK, 0, "")
+	session := f.openSession(rt, "u")
 	resp, body = f.do(rt, f.legacy("u", session, "2", "tools/call", `{"name":"send","arguments":`+arguments+`}`))
-	hold(t, "a legacy client's call to succeed", resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), body)
+	assertThat(t, "a legacy client's call to succeed", resp.StatusCode == http.StatusOK && strings.Contains(body, "done"), body)
 	calls := u.got("tools/call")
 	for _, s := range calls {
-		hold(
+		assertThat(
 			t, "the argument redacted in the upstream's body and headers",
 			strings.Contains(s.Body, `"arguments":{"to":"[email]","n":1.50}`) && !strings.Contains(fmt.Sprint(s.Header), "ada@"), s.Header, s.Body,
 		)
 	}
-	hold(t, "the parameter header to carry the redacted argument",
+	assertThat(t, "the parameter header to carry the redacted argument",
 		len(calls) == 2 && calls[0].Header.Get("Mcp-Param-To") == "[email]", len(calls))
 
 	resp, body = f.do(rt, f.modern("u", "3", "send", `{"card":"4111 1111 1111 1111"}`))
-	want(t, resp, body, http.StatusOK, 1006, "redaction never withholds it: the message contains card data")
-	hold(t, "no refused call to reach the upstream", len(u.got("tools/call")) == 2)
+	assertResponse(t, resp, body, http.StatusOK, 1006, "redaction never withholds it: the message contains card data")
+	assertThat(t, "no refused call to reach the upstream", len(u.got("tools/call")) == 2)
 	denied := f.records(audit.Filter{Decision: audit.Denied})
-	hold(t, "one denial record that names the redaction", len(denied) == 1 && strings.Contains(denied[0].Reason, "redaction never"), denied)
+	assertThat(t, "one denial record that names the redaction",
+		len(denied) == 1 && strings.Contains(denied[0].Reason, "redaction never"), denied)
 }

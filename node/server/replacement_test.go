@@ -32,7 +32,7 @@ type editorSession struct {
 func TestReplacingEveryMachineEndsNoSessionAndLosesNoAccount_Long(t *testing.T) {
 	d := newDrill(t)
 	r := &replacement{drill: d, people: []*leaver{d.busy, d.idle, d.gone}, sessions: map[*fixture][]editorSession{}}
-	_, url := realUpstream(t, false)
+	_, url := newSDKUpstream(t, false)
 	r.node().upstream("stateful", url)
 	r.openSessions(r.node())
 	r.add("b", raftfsm.RoleVoter)
@@ -58,12 +58,12 @@ func TestReplacingEveryMachineEndsNoSessionAndLosesNoAccount_Long(t *testing.T) 
 			return !slices.ContainsFunc(r.node().cluster.KeyringStatus(), func(k keyrings.KeyringStatus) bool { return k.Step != keyrings.StepNone })
 		})
 	}
-	hold(t, "the accounts to outlast their access tokens", r.survivors("crm") == 2)
-	r.at.once()
+	assertThat(t, "the accounts to outlast their access tokens", r.survivors("crm") == 2)
+	r.at.assertNoTokenReused()
 
 	r.must(r.sessions[r.node()][0].Ping(t.Context(), nil))
-	r.node().wants(r.node().admin(http.MethodDelete, "/v1/members/e?compromised=true", ""), http.StatusOK, "")
-	r.node().reached("sessions to end once the old edge counts as compromised", func() bool {
+	r.node().assertAdmin(r.node().admin(http.MethodDelete, "/v1/members/e?compromised=true", ""), http.StatusOK, "")
+	r.node().waitFor("sessions to end once the old edge counts as compromised", func() bool {
 		return r.sessions[r.node()][0].Ping(t.Context(), nil) != nil
 	})
 }
@@ -100,7 +100,7 @@ func (r *replacement) openSessions(n *fixture) {
 func (r *replacement) workDuring(at *fixture, method, path string) {
 	done := make(chan error, 1)
 	go func() {
-		got, err := at.ask(method, path, "")
+		got, err := at.tryAdmin(method, path, "")
 		if err == nil && got.StatusCode >= http.StatusMultipleChoices {
 			err = fmt.Errorf("%s %s = %d %s, want success", method, path, got.StatusCode, got.body)
 		}
@@ -112,10 +112,10 @@ func (r *replacement) workDuring(at *fixture, method, path string) {
 
 // workUntil refreshes every account and calls in every session, again and again, and once more after the state is reached.
 func (r *replacement) workUntil(what string, isReached func() bool) {
-	r.node().reached(what, func() bool {
+	r.node().waitFor(what, func() bool {
 		isDone := isReached()
 		for _, person := range r.people {
-			r.node().reached("a refresh for "+person.name, func() bool { return r.refresh("crm", person) })
+			r.node().waitFor("a refresh for "+person.name, func() bool { return r.refresh("crm", person) })
 		}
 		for _, n := range r.nodes {
 			r.callAndCheck(n)

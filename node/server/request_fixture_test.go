@@ -14,14 +14,14 @@ func nested(depth int) string {
 	return strings.Repeat(`{"a":`, depth) + "1" + strings.Repeat("}", depth)
 }
 
-// ways returns a call of an upstream's tool t for each kind of client at each endpoint.
-func (f *fixture) ways(rt http.RoundTripper, upstream string) map[string]*http.Request {
+// callVariants returns a call of an upstream's tool t for each kind of client at each endpoint.
+func (f *fixture) callVariants(rt http.RoundTripper, upstream string) map[string]*http.Request {
 	f.t.Helper()
 	return map[string]*http.Request{
-		"legacy":        f.legacy(upstream, f.open(rt, upstream), "1", "tools/call", `{"name":"t","arguments":{}}`),
+		"legacy":        f.legacy(upstream, f.openSession(rt, upstream), "1", "tools/call", `{"name":"t","arguments":{}}`),
 		"modern":        f.modern(upstream, "1", "t", "{}"),
-		"legacy at all": atAll(f.legacy("", f.openAll(rt, "{}"), "1", "tools/call", `{"name":"`+upstream+`__t","arguments":{}}`)),
-		"modern at all": atAll(f.modern(upstream, "1", upstream+"__t", "{}")),
+		"legacy at all": toAggregateEndpoint(f.legacy("", f.openAll(rt, "{}"), "1", "tools/call", `{"name":"`+upstream+`__t","arguments":{}}`)),
+		"modern at all": toAggregateEndpoint(f.modern(upstream, "1", upstream+"__t", "{}")),
 	}
 }
 
@@ -29,6 +29,6 @@ func (f *fixture) ways(rt http.RoundTripper, upstream string) map[string]*http.R
 func (f *fixture) openAll(rt http.RoundTripper, capabilities string) (session string) {
 	f.t.Helper()
 	params := `{"protocolVersion":"2025-11-25","capabilities":` + capabilities + `,"clientInfo":{"name":"t","version":"1"}}`
-	resp, _ := f.do(rt, atAll(f.legacy("", "", "0", "initialize", params)))
+	resp, _ := f.do(rt, toAggregateEndpoint(f.legacy("", "", "0", "initialize", params)))
 	return resp.Header.Get("Mcp-Session-Id")
 }

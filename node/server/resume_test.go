@@ -17,7 +17,7 @@ func TestResumedStreamsAreFiltered(t *testing.T) {
 	f := launch(t)
 	var asked atomic.Int32
 	var listID atomic.Value
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Request.Method == http.MethodGet && s.Header.Get("Last-Event-Id") == "1":
 			w.Header().Set("Content-Type", "text/event-stream")
@@ -33,15 +33,15 @@ func TestResumedStreamsAreFiltered(t *testing.T) {
 			w.Header().Set("Content-Type", "text/event-stream")
 			fmt.Fprint(w, "id: 1\ndata: \n\n")
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
 	f.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "no", Cedar: `forbid (principal, action, resource == Tool::"u/hidden");`}})
 	rt := f.protocols()["HTTP/1.1"]
-	session := f.open(rt, "u")
+	session := f.openSession(rt, "u")
 	_, body := f.do(rt, f.legacy("u", session, "7", "tools/list", ""))
-	hold(t, "no error on a stream that can be resumed", !strings.Contains(body, `"error"`), body)
+	assertThat(t, "no error on a stream that can be resumed", !strings.Contains(body, `"error"`), body)
 	_, rest, _ := strings.Cut(body, "id: ")
 	last, _, _ := strings.Cut(rest, "\n")
 	resume := func(from string) (int, string) {
@@ -58,20 +58,20 @@ func TestResumedStreamsAreFiltered(t *testing.T) {
 		return resp.StatusCode, string(text)
 	}
 	status, body := resume(last)
-	hold(t, "200 without an error when resuming early", status == http.StatusOK && !strings.Contains(body, "error"), status, body)
+	assertThat(t, "200 without an error when resuming early", status == http.StatusOK && !strings.Contains(body, "error"), status, body)
 	status, body = resume(last)
-	hold(t, "the resumed list with only the permitted tools",
+	assertThat(t, "the resumed list with only the permitted tools",
 		status == http.StatusOK && strings.Contains(body, `"id":7,`) && strings.Contains(body, `"add"`) && !strings.Contains(body, "hidden"),
 		status, body)
 	status, body = resume("1")
-	hold(t, "405 for resuming with the upstream's own event id", status == http.StatusMethodNotAllowed, status, body)
+	assertThat(t, "405 for resuming with the upstream's own event id", status == http.StatusMethodNotAllowed, status, body)
 }
 
 // An upstream that decoded another charset would read a different message from the one that was authorized.
 func TestRequestCharsetIsNotForwardedToTheUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, finished)
+	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	f.upstream("u", u.URL)
 	for name, rt := range f.protocols() {
 		f.do(rt, f.modern("u", "1", "allowed", `{"x":"+ACI-"}`, "Content-Type", "application/json; charset=utf-7"))

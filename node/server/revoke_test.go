@@ -15,10 +15,10 @@ import (
 func TestRevocationEndsOpenStreams(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	modern, legacy := openStreams(t, onlyModernEra), openStreams(t, onlyLegacyEra)
+	modern, legacy := newStreamingUpstream(t, onlyModernEra), newStreamingUpstream(t, onlyLegacyEra)
 	legacy.gone = modern.gone
-	f.static("new", modern.URL, "X-Api-Key", "k")
-	f.static("old", legacy.URL, "X-Api-Key", "k")
+	f.putStaticUpstream("new", modern.URL, "X-Api-Key", "k")
+	f.putStaticUpstream("old", legacy.URL, "X-Api-Key", "k")
 	for proto, rt := range f.protocols() {
 		for _, kind := range []raftfsm.SubjectKind{raftfsm.RevokeToken, raftfsm.RevokeAgent} {
 			t.Run(fmt.Sprintf("%s of %s", proto, kind), func(t *testing.T) {
@@ -34,21 +34,21 @@ func TestRevocationEndsOpenStreams(t *testing.T) {
 					}
 				}
 				other := f.stream(rt, f.modern("new", "9", "slow", "{}"))
-				hold(t, "another agent's stream to continue", other.next() == note)
+				assertThat(t, "another agent's stream to continue", other.next() == note)
 
 				f.revoke(kind, subject)
 				for what, s := range open {
 					last := strings.Join(s.rest(), "")
 					if what == "GET" {
-						hold(t, "the GET stream to end with a log message that says \"revoked\"",
+						assertThat(t, "the GET stream to end with a log message that says \"revoked\"",
 							strings.Contains(last, "notifications/message") && strings.Contains(last, "revoked"), last)
 					} else if a := decode(t, last); a.Error.Code != 1001 || !strings.Contains(a.text(), "revoked") {
 						t.Errorf("%s ended with %s, want error 1001 that says \"revoked\"", what, last)
 					}
 				}
 				resp, body := f.do(rt, f.modern("new", "1", "t", "{}", "Authorization", "Bearer "+token))
-				want(t, resp, body, http.StatusUnauthorized, 0, "revoked")
-				hold(t, "the challenge invalid_token", resp.Header.Get("WWW-Authenticate") == `Bearer error="invalid_token"`, resp.Header)
+				assertResponse(t, resp, body, http.StatusUnauthorized, 0, "revoked")
+				assertThat(t, "the challenge invalid_token", resp.Header.Get("WWW-Authenticate") == `Bearer error="invalid_token"`, resp.Header)
 				select {
 				case line, ok := <-other.lines:
 					t.Errorf("another agent's stream received %q (open = %v), want it undisturbed", line, ok)
@@ -66,28 +66,28 @@ func TestRevocationEndsOpenStreams(t *testing.T) {
 func TestTokenExpiryClosesStreamsButLetsRunningCallsFinish(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := openStreams(t, onlyModernEra)
+	u := newStreamingUpstream(t, onlyModernEra)
 	f.upstream("new", u.URL)
 	id, token := f.issue("A")
 	f.token = token
 	rt := f.protocols()["HTTP/3.0"]
 	call := f.stream(rt, f.modern("new", "1", "slow", "{}"))
 	s := f.stream(rt, f.message("new", "2", "subscriptions/listen", `"notifications":{"resourceSubscriptions":["test://r"]}`))
-	hold(t, "the first events", call.next() == note && s.next() == note)
+	assertThat(t, "the first events", call.next() == note && s.next() == note)
 
 	// The token gets its expiry only after the streams are open, so that it cannot expire too early on a slow machine.
 	expires := time.Now().Add(time.Second)
 	f.apply(&raftfsm.RotateGatewayToken{Time: time.Now().UnixMilli(), Old: id, EndTime: expires.UnixMilli(), ID: "next", Hash: [32]byte{1}})
 	a := decode(t, strings.Join(s.rest(), ""))
-	hold(t, "the stream to end with error 1001 \"expired\"", a.Error.Code == 1001 && strings.Contains(a.text(), "expired"), a)
-	hold(t, "the stream to last until the token expires", !time.Now().Before(expires.Add(-time.Millisecond)))
-	hold(t, "the upstream's stream to be cancelled", u.cancelled(t) == "subscriptions/listen")
+	assertThat(t, "the stream to end with error 1001 \"expired\"", a.Error.Code == 1001 && strings.Contains(a.text(), "expired"), a)
+	assertThat(t, "the stream to last until the token expires", !time.Now().Before(expires.Add(-time.Millisecond)))
+	assertThat(t, "the upstream's stream to be cancelled", u.cancelled(t) == "subscriptions/listen")
 	resp, body := f.do(rt, f.modern("new", "3", "t", "{}"))
-	want(t, resp, body, http.StatusUnauthorized, 0, "sallyport token issue")
+	assertResponse(t, resp, body, http.StatusUnauthorized, 0, "sallyport token issue")
 
 	close(u.finish)
 	last := strings.Join(call.rest(), "")
-	hold(t, "the running call's result", strings.Contains(last, done), last)
+	assertThat(t, "the running call's result", strings.Contains(last, done), last)
 }
 
 func TestRevocationEndsACallBeforeItsFirstResponseByte(t *testing.T) {
@@ -95,7 +95,7 @@ func TestRevocationEndsACallBeforeItsFirstResponseByte(t *testing.T) {
 	f := launch(t)
 	thinking := make(chan struct{}, 1)
 	gone := make(chan struct{}, 1)
-	u := scripted(t, onlyModernEra, func(_ http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(_ http.ResponseWriter, s *upstreamRequest) {
 		thinking <- struct{}{}
 		<-s.Context().Done()
 		gone <- struct{}{}
@@ -110,10 +110,10 @@ func TestRevocationEndsACallBeforeItsFirstResponseByte(t *testing.T) {
 			}})
 		}()
 		resp, body := f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "Bearer "+token))
-		want(t, resp, body, http.StatusOK, 1001, "revoked; the call may have run")
+		assertResponse(t, resp, body, http.StatusOK, 1001, "revoked; the call may have run")
 		select {
 		case <-gone:
-		case <-time.After(patience):
+		case <-time.After(waitTimeout):
 			t.Fatalf("%s: the upstream's call was not cancelled", proto)
 		}
 	}
@@ -122,7 +122,7 @@ func TestRevocationEndsACallBeforeItsFirstResponseByte(t *testing.T) {
 func TestShutdownDrainsCalls_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	modern, legacy := openStreams(t, onlyModernEra), openStreams(t, onlyLegacyEra)
+	modern, legacy := newStreamingUpstream(t, onlyModernEra), newStreamingUpstream(t, onlyLegacyEra)
 	f.upstream("new", modern.URL)
 	f.upstream("old", legacy.URL)
 	for proto, rt := range f.protocols() {
@@ -130,15 +130,15 @@ func TestShutdownDrainsCalls_Long(t *testing.T) {
 			open := map[string]*stream{}
 			for what, r := range f.openStreamRequests(rt, f.token) {
 				open[what] = f.stream(rt, r)
-				hold(t, "the first event of "+what, open[what].next() == note)
+				assertThat(t, "the first event of "+what, open[what].next() == note)
 			}
 			stopped := make(chan error, 1)
 			go func() {
-				ctx, cancel := context.WithTimeout(context.Background(), patience)
+				ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 				defer cancel()
 				stopped <- f.Shutdown(ctx)
 			}()
-			hold(t, "the GET stream to end without further events", len(open["GET"].rest()) == 0)
+			assertThat(t, "the GET stream to end without further events", len(open["GET"].rest()) == 0)
 			last := strings.Join(open["subscriptions/listen"].rest(), "")
 			if a := decode(t, last); string(a.ID) != "8" || !strings.Contains(string(a.Result), `"complete"`) || a.Error.Code != 0 {
 				t.Errorf("subscriptions/listen ended with %s, want a \"complete\" result", last)

@@ -12,15 +12,15 @@ import (
 	"time"
 )
 
-// script is an upstream whose responses a test writes. It answers the requests that detect its era by itself.
-type script struct {
+// scriptedUpstream is an upstream whose responses a test writes. It answers the requests that detect its era by itself.
+type scriptedUpstream struct {
 	*httptest.Server
 	mu       sync.Mutex // protects the following
-	requests []*seen
+	requests []*upstreamRequest
 }
 
-// seen is a request as it reached the upstream.
-type seen struct {
+// upstreamRequest is a request as it reached the upstream.
+type upstreamRequest struct {
 	*http.Request
 	Body   string
 	ID     json.RawMessage
@@ -34,19 +34,19 @@ const (
 	bothEras      = `["2025-11-25","2026-07-28"]`
 )
 
-// nowhere is a URL that refuses connections. A closed server's URL would not do, because another test may reuse its port.
-const nowhere = "http://127.0.0.1:1"
+// unreachableURL is a URL that refuses connections. A closed server's URL would not do, because another test may reuse its port.
+const unreachableURL = "http://127.0.0.1:1"
 
-// scripted starts an upstream that announces the given versions in discovery.
-func scripted(t *testing.T, eras string, answer func(http.ResponseWriter, *seen)) *script {
+// newScriptedUpstream starts an upstream that announces the given versions in discovery.
+func newScriptedUpstream(t *testing.T, eras string, answer func(http.ResponseWriter, *upstreamRequest)) *scriptedUpstream {
 	t.Helper()
-	u := new(script)
+	u := new(scriptedUpstream)
 	u.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
 			return
 		}
-		s := &seen{Request: r, Body: string(body)}
+		s := &upstreamRequest{Request: r, Body: string(body)}
 		if len(body) > 0 {
 			var m struct {
 				ID     json.RawMessage
@@ -74,18 +74,18 @@ func scripted(t *testing.T, eras string, answer func(http.ResponseWriter, *seen)
 		u.mu.Unlock()
 		answer(w, s)
 	}))
-	cleanUp(t, func() { hangUp(u.Server) })
+	cleanUp(t, func() { closeServerAndStreams(u.Server) })
 	return u
 }
 
-// hangUp closes a server and its connections, because the node keeps streams open after its clients have finished.
-func hangUp(s *httptest.Server) {
+// closeServerAndStreams closes a server and its connections, because the node keeps streams open after its clients have finished.
+func closeServerAndStreams(s *httptest.Server) {
 	s.CloseClientConnections()
 	s.Close()
 }
 
 // got returns the received requests with the given JSON-RPC method, or all requests if method is empty.
-func (u *script) got(method string) (out []*seen) {
+func (u *scriptedUpstream) got(method string) (out []*upstreamRequest) {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	for _, s := range u.requests {
@@ -96,7 +96,7 @@ func (u *script) got(method string) (out []*seen) {
 	return out
 }
 
-func reply(w http.ResponseWriter, s *seen, result string) {
+func reply(w http.ResponseWriter, s *upstreamRequest, result string) {
 	writeJSON(w, http.StatusOK, `{"jsonrpc":"2.0","id":`+string(s.ID)+`,"result":`+result+`}`)
 }
 
@@ -106,8 +106,8 @@ func writeJSON(w http.ResponseWriter, status int, body string) {
 	_, _ = io.WriteString(w, body)
 }
 
-// events begins an event stream, and returns a function that sends one message.
-func events(w http.ResponseWriter) func(message string) {
+// startEventStream begins an event stream, and returns a function that sends one message.
+func startEventStream(w http.ResponseWriter) func(message string) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	w.WriteHeader(http.StatusOK)
 	rc := http.NewResponseController(w)
@@ -120,8 +120,8 @@ func events(w http.ResponseWriter) func(message string) {
 
 const done = `{"resultType":"complete","content":[{"type":"text","text":"done"}]}`
 
-// finished is an upstream handler that answers every request with a trivial success.
-func finished(w http.ResponseWriter, s *seen) {
+// serveSuccess is an upstream handler that answers every request with a trivial success.
+func serveSuccess(w http.ResponseWriter, s *upstreamRequest) {
 	switch s.Method {
 	case "initialize":
 		w.Header().Set("Mcp-Session-Id", "upstream-session")
@@ -171,8 +171,8 @@ func (f *fixture) legacy(upstream, session, id, method, params string, header ..
 	return f.post(upstream, body+`}`, append([]string{"Mcp-Protocol-Version", "2025-11-25", "Mcp-Session-Id", session}, header...)...)
 }
 
-// open begins a session of the legacy era.
-func (f *fixture) open(rt http.RoundTripper, upstream string) (session string) {
+// openSession begins a session of the legacy era.
+func (f *fixture) openSession(rt http.RoundTripper, upstream string) (session string) {
 	f.t.Helper()
 	params := `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`
 	resp, body := f.do(rt, f.legacy(upstream, "", "0", "initialize", params))
@@ -182,8 +182,8 @@ func (f *fixture) open(rt http.RoundTripper, upstream string) (session string) {
 	return session
 }
 
-// answered is a response of the gateway.
-type answered struct {
+// rpcResponse is a response of the gateway.
+type rpcResponse struct {
 	ID     json.RawMessage
 	Result json.RawMessage
 	Error  struct {
@@ -197,11 +197,11 @@ type answered struct {
 }
 
 // text returns all human-readable text of the error.
-func (a answered) text() string {
+func (a rpcResponse) text() string {
 	return strings.TrimSpace(a.Error.Message + " " + a.Error.Data.Advice + a.Detail)
 }
 
-func decode(t *testing.T, body string) (a answered) {
+func decode(t *testing.T, body string) (a rpcResponse) {
 	t.Helper()
 	dec := json.NewDecoder(strings.NewReader(body))
 	if err := dec.Decode(&a); err != nil {
@@ -211,7 +211,7 @@ func decode(t *testing.T, body string) (a answered) {
 }
 
 // messages reads the data of an event stream.
-func messages(t *testing.T, body string) (out []answered) {
+func messages(t *testing.T, body string) (out []rpcResponse) {
 	t.Helper()
 	for line := range strings.SplitSeq(body, "\n") {
 		if data, ok := strings.CutPrefix(line, "data: "); ok && data != "" {
@@ -221,8 +221,8 @@ func messages(t *testing.T, body string) (out []answered) {
 	return out
 }
 
-// serves checks that the node still serves calls.
-func (f *fixture) serves(rt http.RoundTripper, upstream string) {
+// assertServes checks that the node still serves calls.
+func (f *fixture) assertServes(rt http.RoundTripper, upstream string) {
 	f.t.Helper()
 	resp, body := f.do(rt, f.modern(upstream, `"alive"`, "t", "{}"))
 	if resp.StatusCode != http.StatusOK || !bytes.Contains([]byte(body), []byte(`"done"`)) {
@@ -230,8 +230,8 @@ func (f *fixture) serves(rt http.RoundTripper, upstream string) {
 	}
 }
 
-// want checks a response's status, JSON-RPC code (0 for none) and text.
-func want(t *testing.T, resp *http.Response, body string, status, code int, words string) {
+// assertResponse checks a response's status, JSON-RPC code (0 for none) and text.
+func assertResponse(t *testing.T, resp *http.Response, body string, status, code int, words string) {
 	t.Helper()
 	a := decode(t, body)
 	if resp.StatusCode != status || a.Error.Code != code || !strings.Contains(a.text(), words) || (a.text() == "" && words != "") {
@@ -247,8 +247,8 @@ func want(t *testing.T, resp *http.Response, body string, status, code int, word
 	}
 }
 
-// hold fails the test unless held is true. want completes the sentence "want ...", and got is printed after it.
-func hold(t *testing.T, want string, held bool, got ...any) {
+// assertThat fails the test unless held is true. want completes the sentence "want ...", and got is printed after it.
+func assertThat(t *testing.T, want string, held bool, got ...any) {
 	t.Helper()
 	if !held && len(got) == 0 {
 		t.Errorf("want %s", want)
@@ -257,12 +257,13 @@ func hold(t *testing.T, want string, held bool, got ...any) {
 	}
 }
 
-// until waits until another goroutine has made reached true. After a timeout the test fails but goes on, so that it can say what it found.
-func until(t testing.TB, reached func() bool) {
+// waitUntil waits until another goroutine has made reached true.
+// After a timeout the test fails but goes on, so that it can say what it found.
+func waitUntil(t testing.TB, reached func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !reached(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !reached(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Errorf("the awaited state was not reached within %s", patience)
+			t.Errorf("the awaited state was not reached within %s", waitTimeout)
 			return
 		}
 	}

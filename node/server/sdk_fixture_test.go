@@ -9,8 +9,8 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// realUpstream starts a server built on the official Go SDK. It speaks MCP 2026-07-28 if stateless is true, and uses sessions otherwise.
-func realUpstream(t *testing.T, stateless bool) (*mcp.Server, string) {
+// newSDKUpstream starts a server built on the official Go SDK. It speaks MCP 2026-07-28 if stateless is true, and uses sessions otherwise.
+func newSDKUpstream(t *testing.T, stateless bool) (*mcp.Server, string) {
 	t.Helper()
 	s := mcp.NewServer(&mcp.Implementation{Name: "real", Version: "1"}, &mcp.ServerOptions{
 		Instructions:       "be nice",
@@ -47,7 +47,7 @@ func realUpstream(t *testing.T, stateless bool) (*mcp.Server, string) {
 	})
 	h := mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return s }, &mcp.StreamableHTTPOptions{Stateless: stateless})
 	server := httptest.NewServer(h)
-	t.Cleanup(func() { hangUp(server) })
+	t.Cleanup(func() { closeServerAndStreams(server) })
 	return s, server.URL
 }
 

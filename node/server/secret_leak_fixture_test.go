@@ -65,14 +65,14 @@ func (t *transcript) RoundTrip(r *http.Request) (*http.Response, error) {
 }
 
 // leakyUpstream is an upstream that repeats the credential wherever it should not, each tool in another way.
-func leakyUpstream(t *testing.T) *script {
-	return scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+func leakyUpstream(t *testing.T) *scriptedUpstream {
+	return newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		secret := s.Header.Get("Authorization") + s.Header.Get("X-Api-Key") + s.Header.Get("X-App") + s.URL.RawQuery
 		w.Header().Set("Set-Cookie", "k="+url.QueryEscape(secret))
 		w.Header().Set("WWW-Authenticate", `Bearer error_description="`+secret+`"`)
 		w.Header().Set("X-Upstream", secret)
 		var p struct{ Name string }
-		hold(t, "the call's params to be valid JSON", json.Unmarshal(s.Params, &p) == nil, s.Body)
+		assertThat(t, "the call's params to be valid JSON", json.Unmarshal(s.Params, &p) == nil, s.Body)
 		switch p.Name {
 		case "fails":
 			http.Error(w, "cannot take "+secret, http.StatusInternalServerError)
@@ -88,7 +88,7 @@ func leakyUpstream(t *testing.T) *script {
 		case "badjson":
 			writeJSON(w, http.StatusOK, `{"jsonrpc":"2.0","id":"`+secret+`"}`)
 		case "badevent":
-			events(w)(secret)
+			startEventStream(w)(secret)
 		case "cut":
 			w.Header().Set("Content-Length", "1000")
 			writeJSON(w, http.StatusOK, `{"jsonrpc":"2.0","id":"`+secret)

@@ -94,7 +94,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	for _, upstream := range []string{"static", "several", "oauth", "broken"} {
 		for _, tool := range []string{"works", "fails", "html", "redirect", "unauthorized", "forbidden", "badjson", "badevent", "cut"} {
 			resp, body := f.do(answers, f.modern(upstream, "1", tool, "{}"))
-			hold(
+			assertThat(
 				t, "200 for "+upstream+"/"+tool+", with \"done\" only if the call works",
 				resp.StatusCode == http.StatusOK && strings.Contains(body, `"done"`) == (tool == "works" && upstream != "broken"),
 				body,
@@ -107,7 +107,7 @@ func TestSecretsDoNotLeak(t *testing.T) {
 	} {
 		r := f.request(http.MethodGet, "x", "", "Authorization", "Bearer "+admin)
 		r.URL, err = url.Parse(f.URL() + path)
-		hold(t, "a valid URL", err == nil)
+		assertThat(t, "a valid URL", err == nil)
 		f.do(answers, r)
 	}
 	f.do(answers, f.modern("static", "1", "works", "{}", "Authorization", "Bearer "+admin))
@@ -117,17 +117,17 @@ func TestSecretsDoNotLeak(t *testing.T) {
 			t.Fatalf("the caller's token reached the upstream: %v", s.Header)
 		}
 	}
-	hold(
+	assertThat(
 		t, "the upstream to have received the secrets",
 		u.got("tools/call")[0].Header.Get("X-Api-Key") == static && strings.Contains(fmt.Sprint(lastHeaders(u)), access),
 	)
 
-	several := slices.IndexFunc(u.got("tools/call"), func(s *seen) bool {
+	several := slices.IndexFunc(u.got("tools/call"), func(s *upstreamRequest) bool {
 		query := s.URL.Query()
 		return s.Header.Get("X-Api-Key") == static && s.Header.Get("X-App") == second && query.Get("token") == parameter &&
 			query.Get("key") == inURL
 	})
-	hold(t, "one request with two secret headers and two secret parameters", several >= 0)
+	assertThat(t, "one request with two secret headers and two secret parameters", several >= 0)
 
 	places := map[string][]byte{"the answers": []byte(answers.all.String()), "the logs": []byte(f.logs.String())}
 	resp, err := http.Get("http://" + f.OpsAddr().String() + "/metrics")
@@ -150,15 +150,15 @@ func TestSecretsDoNotLeak(t *testing.T) {
 		"key in the URL": inURL, "gateway token": f.token, "admin token": admin,
 	}
 	for place, data := range places {
-		hold(t, "data to search in "+place, len(data) > 0 || strings.Contains(place, "lock") || strings.Contains(place, "reserve"))
+		assertThat(t, "data to search in "+place, len(data) > 0 || strings.Contains(place, "lock") || strings.Contains(place, "reserve"))
 		if what, how, found := secrets.find(data); found && filepath.Base(place) != adminTokenFile {
 			t.Errorf("the %s leaks in %s (%s)", what, place, how)
 		}
 	}
-	hold(t, "the audit log among the searched files", strings.Contains(fmt.Sprint(names(places)), "audit"), names(places))
+	assertThat(t, "the audit log among the searched files", strings.Contains(fmt.Sprint(names(places)), "audit"), names(places))
 }
 
-func lastHeaders(u *script) (out []http.Header) {
+func lastHeaders(u *scriptedUpstream) (out []http.Header) {
 	for _, s := range u.got("tools/call") {
 		out = append(out, s.Header)
 	}

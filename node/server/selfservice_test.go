@@ -27,7 +27,7 @@ func newSelfService(t *testing.T) (*fixture, *callers) {
 // submitTokenForm signs a user in, with their name as the provider's session, and asks for a token named laptop.
 func (c *callers) submitTokenForm(user string, servers ...string) page {
 	c.t.Helper()
-	c.company.signsIn(user, user)
+	c.company.setNextSignIn(user, user)
 	b := c.browse()
 	b.fill = url.Values{"name": {"laptop"}, "lifetime": {"7d"}, "server": servers}
 	return b.press(b.open("/tokens"), "create")
@@ -55,7 +55,7 @@ func TestSelfIssuedTokenCanDoNoMoreThanAgentAndUser(t *testing.T) {
 	cedar, err := json.Marshal(`forbid (principal == Agent::"Scripts", action, resource in Upstream::"no-scripts");
 		forbid (principal == User::"corp#alice", action, resource in Upstream::"no-alice");
 		forbid (principal == User::"corp#guest", action, resource);`)
-	succeeds(t, err)
+	assertSucceeds(t, err)
 	c.apply("Policy", "policies/limits", `{"cedar":`+string(cedar)+`}`)
 	assertion := func(user string) map[string]string {
 		claims := c.company.claims(user, map[string]any{"azp": nil, "client_id": "Scripts", "exp": time.Now().Add(5 * time.Minute).Unix()})
@@ -69,38 +69,38 @@ func TestSelfIssuedTokenCanDoNoMoreThanAgentAndUser(t *testing.T) {
 		own.exchange(n, "", c.company.access("alice", nil), "access_token", nil),
 	}
 	for _, token := range tokens {
-		c.opens("notes", token)
+		c.assertAllowed("notes", token)
 		for _, name := range []string{"no-scripts", "no-alice", "unchosen"} {
-			_, body := c.try(n, name, token)
-			hold(t, "a refusal at "+name, !strings.Contains(body, `"done"`), body)
+			_, body := c.callTool(n, name, token)
+			assertThat(t, "a refusal at "+name, !strings.Contains(body, `"done"`), body)
 		}
 		resp, _ := c.post(n, "/tokens", url.Values{"name": {"next"}, "lifetime": {"7d"}}, "Authorization", "Bearer "+token)
-		hold(t, "that a token creates no token", resp.StatusCode == http.StatusForbidden, resp.StatusCode)
+		assertThat(t, "that a token creates no token", resp.StatusCode == http.StatusForbidden, resp.StatusCode)
 	}
 
-	c.company.signsIn("guest", "")
+	c.company.setNextSignIn("guest", "")
 	guest := c.browse()
-	guest.shows(guest.open("/tokens"), http.StatusForbidden, "You cannot create this token")
-	hold(t, "no offer to a user without servers", !strings.Contains(guest.open("/connect").text, "Create a token"))
+	guest.assertPage(guest.open("/tokens"), http.StatusForbidden, "You cannot create this token")
+	assertThat(t, "no offer to a user without servers", !strings.Contains(guest.open("/connect").text, "Create a token"))
 
 	c.apply("Agent", "agents/Scripts", `{"roles":["r"]}`)
 	c.apply("Agent", "agents/Scripts", selfServiceSpec)
 	for _, token := range tokens {
-		c.closed("notes", token, "revoked")
+		c.assertTokenRefused("notes", token, "revoked")
 	}
 }
 
 func TestSelfIssuedTokensOpenCallsAreCancelledWhenItLosesAccess(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*fixture, *callers){
-		"revoked user":    func(_ *fixture, c *callers) { c.ends("user", "corp#alice") },
-		"revoked agent":   func(_ *fixture, c *callers) { c.ends("agent", "Scripts") },
+		"revoked user":    func(_ *fixture, c *callers) { c.revokeAccess("user", "corp#alice") },
+		"revoked agent":   func(_ *fixture, c *callers) { c.revokeAccess("agent", "Scripts") },
 		"removed setting": func(_ *fixture, c *callers) { c.apply("Agent", "agents/Scripts", `{"roles":["r"]}`) },
 		"revoked session": func(n *fixture, _ *callers) {
 			n.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "rv-1", Kind: raftfsm.RevokeSession, Subject: "corp#alice"}})
 		},
 		"refused sign-in": func(n *fixture, c *callers) {
-			c.company.renews(3600, false)
+			c.company.setTokenLifetime(3600, false)
 			n.admin(http.MethodPost, "/v1/credentials/"+url.PathEscape("@corp:user/corp#alice")+"/refresh", "{}")
 		},
 	} {
@@ -110,12 +110,12 @@ func TestSelfIssuedTokensOpenCallsAreCancelledWhenItLosesAccess(t *testing.T) {
 			c.provider("corp", c.company, `,"scopes":["offline_access"]`)
 			own := c.createOwnToken("alice")
 			open := n.stream(c.rt, n.modern("notes", "7", "slow", "{}", "Authorization", "Bearer "+own.token))
-			hold(t, "the first event", open.next() == note)
+			assertThat(t, "the first event", open.next() == note)
 			end(n, c)
 			last := strings.Join(open.rest(), "")
-			hold(t, "the call to end as revoked", strings.Contains(last, "revoked"), last)
-			c.closed("notes", own.token, publicAddress+"/connect")
-			c.opens("notes", n.token)
+			assertThat(t, "the call to end as revoked", strings.Contains(last, "revoked"), last)
+			c.assertTokenRefused("notes", own.token, publicAddress+"/connect")
+			c.assertAllowed("notes", n.token)
 		})
 	}
 }
@@ -124,27 +124,27 @@ func TestOperatorsCanSeeAndLimitButNotRotateSelfIssuedTokens(t *testing.T) {
 	t.Parallel()
 	n, c := newSelfService(t)
 	own := c.createOwnToken("alice")
-	hold(t, "an audit record of the issue", slices.ContainsFunc(n.records(audit.Filter{}), func(r audit.Record) bool {
+	assertThat(t, "an audit record of the issue", slices.ContainsFunc(n.records(audit.Filter{}), func(r audit.Record) bool {
 		return r.Change == "issue" && r.Subject == "token/"+own.id && r.User == "corp#alice" && r.Agent == "Scripts"
 	}))
-	n.wants(n.admin(http.MethodGet, "/v1/tokens?agent=Scripts", ""), http.StatusOK, `"selfIssued":true`)
-	n.wants(n.admin(http.MethodPost, "/v1/tokens/"+own.id+"/rotate", "{}"), http.StatusConflict, "created by its user")
-	n.wants(n.admin(http.MethodPost, "/v1/tokens", `{"agent":"A","name":"laptop"}`), http.StatusCreated, "")
-	n.wants(n.admin(http.MethodPost, "/v1/tokens/laptop/rotate", "{}"), http.StatusCreated, `"agent":"A"`)
+	n.assertAdmin(n.admin(http.MethodGet, "/v1/tokens?agent=Scripts", ""), http.StatusOK, `"selfIssued":true`)
+	n.assertAdmin(n.admin(http.MethodPost, "/v1/tokens/"+own.id+"/rotate", "{}"), http.StatusConflict, "created by its user")
+	n.assertAdmin(n.admin(http.MethodPost, "/v1/tokens", `{"agent":"A","name":"laptop"}`), http.StatusCreated, "")
+	n.assertAdmin(n.admin(http.MethodPost, "/v1/tokens/laptop/rotate", "{}"), http.StatusCreated, `"agent":"A"`)
 
 	o := c.operator(n)
 	o.post("signin", "token="+n.owner)
 	shown := o.open(o.base + "agents/show?name=Scripts")
-	o.shows(shown, http.StatusOK, "created by the user")
-	o.shows(shown, http.StatusOK, "Change self-service")
-	hold(t, "no offer to rotate", !strings.Contains(shown.text, "tokens/rotate"))
+	o.assertPage(shown, http.StatusOK, "created by the user")
+	o.assertPage(shown, http.StatusOK, "Change self-service")
+	assertThat(t, "no offer to rotate", !strings.Contains(shown.text, "tokens/rotate"))
 	submit := o.openSection("section=self-service&name=Scripts", "Longest lifetime")
-	o.shows(submit("selfService="), http.StatusOK, "destroys permanently: 1 gateway token")
+	o.assertPage(submit("selfService="), http.StatusOK, "destroys permanently: 1 gateway token")
 	preview := submit("selfService=2d")
-	o.shows(preview, http.StatusOK, "permanently shortens 1 token")
-	o.shows(o.applyProposal(preview), http.StatusOK, "for up to 2d")
-	c.opens("notes", own.token)
+	o.assertPage(preview, http.StatusOK, "permanently shortens 1 token")
+	o.assertPage(o.applyProposal(preview), http.StatusOK, "for up to 2d")
+	c.assertAllowed("notes", own.token)
 
 	n.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Scripts", SelfServiceMillis: 1}})
-	c.closed("notes", own.token, "the token has expired: create a new token at "+publicAddress+"/connect")
+	c.assertTokenRefused("notes", own.token, "the token has expired: create a new token at "+publicAddress+"/connect")
 }

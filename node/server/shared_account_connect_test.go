@@ -20,26 +20,26 @@ func TestConnectingASharedAccountNeedsPermissionToReplaceTheCredential(t *testin
 		// The upstream first uses personal accounts, so that each user gets a valid invitation and form before the account becomes shared.
 		s.configure(false, "")
 		b := s.signIn(person)
-		invitation := s.refused(s.token("corp#" + person))
+		invitation := s.assertAskedToConnect(s.token("corp#" + person))
 		form := b.open(invitation)
 		s.configure(true, "")
-		b.shows(b.open(invitation), status, "callers share")
+		b.assertPage(b.open(invitation), status, "callers share")
 		b.fill = url.Values{"do": {"share"}}
-		b.shows(b.press(form, "connect"), status, "callers share")
+		b.assertPage(b.press(form, "connect"), status, "callers share")
 	}
-	hold(t, "nobody to be sent to the authorization server", s.at.Requests(oauthtest.Authorize) == 0)
+	assertThat(t, "nobody to be sent to the authorization server", s.at.Requests(oauthtest.Authorize) == 0)
 
 	tess := s.signIn("tess")
-	tess.shows(s.pressWhile(tess, "share", func() { s.giveToTeam("tom") }), http.StatusNotFound, "only by an administrator")
+	tess.assertPage(s.pressWhile(tess, "share", func() { s.giveToTeam("tom") }), http.StatusNotFound, "only by an administrator")
 	alice := s.signIn("alice")
-	alice.shows(s.pressWhile(alice, "share", func() { s.setAdmins(`"viewer":["user:alice"]`) }), http.StatusForbidden, "needs the role")
+	alice.assertPage(s.pressWhile(alice, "share", func() { s.setAdmins(`"viewer":["user:alice"]`) }), http.StatusForbidden, "needs the role")
 	s.hasNoAccounts()
 
 	tom := s.signIn("tom")
 	s.share(tom, "robot")
 	s.callsAs(s.node.token, "robot")
 	s.apply("Team", "teams/sales", `{"owns":["upstream/crm"],"admins":["corp#user:tom"],"urls":["`+s.crm.URL+`"]}`) // without the issuer
-	tom.shows(tom.open("/connect/crm"), http.StatusForbidden, "read-only to team sales")
+	tom.assertPage(tom.open("/connect/crm"), http.StatusForbidden, "read-only to team sales")
 }
 
 func TestSharedAccountStaysRevokedForItsTeam(t *testing.T) {
@@ -49,17 +49,17 @@ func TestSharedAccountStaysRevokedForItsTeam(t *testing.T) {
 	tess := s.signIn("tess")
 	s.share(tess, "robot")
 	const refusal = "which team sales cannot undo"
-	tess.shows(s.pressWhile(tess, "share", func() { s.revoke("credential", "crm:account") }), http.StatusForbidden, refusal)
+	tess.assertPage(s.pressWhile(tess, "share", func() { s.revoke("credential", "crm:account") }), http.StatusForbidden, refusal)
 
 	var token wire.IssuedAdminToken
 	response := s.node.admin(http.MethodPost, "/v1/admin-tokens", `{"name":"pipeline","role":"team","team":"sales"}`)
-	s.changed(response)
-	succeeds(t, json.Unmarshal([]byte(response.body), &token))
+	s.waitForWrite(response)
+	assertSucceeds(t, json.Unmarshal([]byte(response.body), &token))
 	asTeam := []string{"Authorization", "Bearer " + token.Text}
-	s.node.wants(s.node.admin(http.MethodDelete, "/v1/upstreams/crm", "", asTeam...), http.StatusForbidden, "revoked credential")
-	s.changed(s.node.put("upstreams/crm", s.crmSpec(false, ""), asTeam...))
-	s.changed(s.node.put("upstreams/crm", s.crmSpec(true, ""), asTeam...))
-	tess.shows(tess.open("/connect/crm"), http.StatusForbidden, refusal)
+	s.node.assertAdmin(s.node.admin(http.MethodDelete, "/v1/upstreams/crm", "", asTeam...), http.StatusForbidden, "revoked credential")
+	s.waitForWrite(s.node.put("upstreams/crm", s.crmSpec(false, ""), asTeam...))
+	s.waitForWrite(s.node.put("upstreams/crm", s.crmSpec(true, ""), asTeam...))
+	tess.assertPage(tess.open("/connect/crm"), http.StatusForbidden, refusal)
 	s.failsWithoutLink(s.node.token, "t", "the account was disconnected")
 
 	s.share(s.signIn("alice"), "second")
@@ -74,13 +74,13 @@ func TestConnectingASharedAccountNeedsARecentSignIn(t *testing.T) {
 	b := s.signIn("alice")
 	consent := b.open("/connect/crm")
 	s.setAdmins(`"security":["user:alice"]`)
-	b.shows(b.press(consent, "share"), http.StatusGone, "took too long")
-	b.shows(s.pressWhile(b, "share", func() { s.setAdmins(`"owner":["user:alice"]`) }), http.StatusGone, "took too long")
+	b.assertPage(b.press(consent, "share"), http.StatusGone, "took too long")
+	b.assertPage(s.pressWhile(b, "share", func() { s.setAdmins(`"owner":["user:alice"]`) }), http.StatusGone, "took too long")
 	s.hasNoAccounts()
 
 	signIns := s.idp.Requests(oauthtest.Authorize)
 	s.share(b, "robot")
-	hold(t, "the page to demand one new sign-in", s.idp.Requests(oauthtest.Authorize) == signIns+1)
+	assertThat(t, "the page to demand one new sign-in", s.idp.Requests(oauthtest.Authorize) == signIns+1)
 }
 
 func TestSharedAccountAndPersonalConsentDoNotMix(t *testing.T) {
@@ -91,16 +91,16 @@ func TestSharedAccountAndPersonalConsentDoNotMix(t *testing.T) {
 		s.configure(isShared, "")
 		consent := b.open("/connect/crm")
 		callback := s.pressWhile(b, button, func() { s.configure(!isShared, "") })
-		hold(t, "the callback of "+button+" to be refused", callback.StatusCode/100 == 4, callback.text)
+		assertThat(t, "the callback of "+button+" to be refused", callback.StatusCode/100 == 4, callback.text)
 		asked := s.at.Requests(oauthtest.Authorize)
 		form := b.press(consent, button)
-		hold(t, "the form of "+button+" to be refused", form.StatusCode/100 == 4 && s.at.Requests(oauthtest.Authorize) == asked, form.text)
+		assertThat(t, "the form of "+button+" to be refused", form.StatusCode/100 == 4 && s.at.Requests(oauthtest.Authorize) == asked, form.text)
 		s.hasNoAccounts()
 	}
 
 	alice := s.token("corp#alice")
 	s.configure(false, "")
-	s.at.Behave(behaves("private"))
+	s.at.Behave(signInBehaviour("private"))
 	b.connect("/connect/crm")
 	s.configure(true, "")
 	s.failsWithoutLink(alice.Token, "t", "must connect its shared account")
@@ -108,7 +108,7 @@ func TestSharedAccountAndPersonalConsentDoNotMix(t *testing.T) {
 	s.callsAs(alice.Token, "robot")
 	s.configure(false, "")
 	s.callsAs(alice.Token, "private")
-	s.refused(s.token("corp#bob"))
+	s.assertAskedToConnect(s.token("corp#bob"))
 	s.failsWithoutLink(s.node.token, "t", "this token has no user")
 	s.configure(true, "")
 	s.callsAs(s.node.token, "robot")
@@ -121,46 +121,46 @@ func TestSharedAccountInheritsOnlyItsOwnRefreshToken(t *testing.T) {
 	b := s.signIn("alice")
 	inherits := func(first, second string) bool {
 		s.share(b, first)
-		s.at.as(func(i *issuer) { i.NoRefresh = true })
+		s.at.configure(func(i *issuer) { i.NoRefresh = true })
 		s.share(b, second)
-		s.at.as(func(i *issuer) { i.NoRefresh = false })
+		s.at.configure(func(i *issuer) { i.NoRefresh = false })
 		return !strings.Contains(s.status().Problem, "has no refresh token")
 	}
-	hold(t, "no refresh token from an unknown account", !inherits("private", "robot"))
+	assertThat(t, "no refresh token from an unknown account", !inherits("private", "robot"))
 	s.sendIDTokens()
-	hold(t, "no refresh token from another account", !inherits("private", "robot"))
-	hold(t, "the refresh token of the same account", inherits("robot", "robot"))
+	assertThat(t, "no refresh token from another account", !inherits("private", "robot"))
+	assertThat(t, "the refresh token of the same account", inherits("robot", "robot"))
 }
 
 func TestSharedAccountIsChosenAndConnectedInTheConsole(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.sendIDTokens()
-	s.changed(s.node.admin(http.MethodDelete, "/v1/upstreams/crm", ""))
+	s.waitForWrite(s.node.admin(http.MethodDelete, "/v1/upstreams/crm", ""))
 	o := s.operator(s.node)
 	o.post("signin", "token="+s.node.owner)
 	address, button := "url="+s.crm.URL+"/mcp", `href="`+publicAddress+`/connect/crm">`
-	o.shows(o.post("upstreams/discover", address), http.StatusOK, `name="grant" value="shared"`)
+	o.assertPage(o.post("upstreams/discover", address), http.StatusOK, `name="grant" value="shared"`)
 	added := o.post("upstreams", "name=crm&grant=shared&"+address)
-	o.shows(added, http.StatusOK, "Next, connect its shared account")
-	o.shows(added, http.StatusOK, button+"Connect</a>")
+	o.assertPage(added, http.StatusOK, "Next, connect its shared account")
+	o.assertPage(added, http.StatusOK, button+"Connect</a>")
 
-	o.shows(s.share(s.signIn("alice"), "<robot>"), http.StatusOK, `href="/console/upstreams/show?name=crm"`)
+	o.assertPage(s.share(s.signIn("alice"), "<robot>"), http.StatusOK, `href="/console/upstreams/show?name=crm"`)
 	server := o.open(o.base + "upstreams/show?name=crm")
 	for _, text := range []string{button + "Reconnect</a>", "&lt;robot&gt;", "corp#alice", "all callers share", "Change whose account"} {
-		o.shows(server, http.StatusOK, text)
+		o.assertPage(server, http.StatusOK, text)
 	}
 
 	const section = "section=account&name=crm"
 	preview := o.openSection(section, "All callers share one account")("")
-	o.shows(preview, http.StatusOK, "1 connected account")
-	o.shows(o.applyProposal(preview), http.StatusOK, "of each person")
+	o.assertPage(preview, http.StatusOK, "1 connected account")
+	o.assertPage(o.applyProposal(preview), http.StatusOK, "of each person")
 	s.applyUpstream("") // this version of the upstream sets userData
-	o.shows(o.openSection(section, "")("credential.shared=true"), http.StatusUnprocessableEntity, "set allowService: true")
+	o.assertPage(o.openSection(section, "")("credential.shared=true"), http.StatusUnprocessableEntity, "set allowService: true")
 	preview = o.openSection(section, "")("credential.shared=true&allowService=true")
-	o.shows(o.applyProposal(preview), http.StatusOK, button+"Reconnect</a>")
+	o.assertPage(o.applyProposal(preview), http.StatusOK, button+"Reconnect</a>")
 	s.callsAs(s.node.token, "<robot>")
 
 	s.revoke("credential", "crm:account")
-	o.shows(o.open(o.base+"upstreams/show?name=crm"), http.StatusOK, button+"Connect</a>")
+	o.assertPage(o.open(o.base+"upstreams/show?name=crm"), http.StatusOK, button+"Connect</a>")
 }

@@ -70,19 +70,19 @@ func (s *sharedAccount) sendIDTokens() {
 
 func (s *sharedAccount) signIn(person string) *browser {
 	s.t.Helper()
-	s.idp.Behave(behaves(person))
+	s.idp.Behave(signInBehaviour(person))
 	b := newBrowser(s.t, s.idp, s.node)
-	b.shows(b.open("/connect"), http.StatusOK, "Your connections")
+	b.assertPage(b.open("/connect"), http.StatusOK, "Your connections")
 	return b
 }
 
 // share connects one of the server's accounts for all callers, and returns the last page.
 func (s *sharedAccount) share(b *browser, account string) page {
 	s.t.Helper()
-	s.at.Behave(behaves(account))
+	s.at.Behave(signInBehaviour(account))
 	last := b.press(b.open("/connect/crm"), "share")
-	b.shows(last, http.StatusOK, "crm is connected for all callers")
-	s.known()
+	b.assertPage(last, http.StatusOK, "crm is connected for all callers")
+	s.waitForReplication()
 	return last
 }
 
@@ -108,38 +108,38 @@ func (s *sharedAccount) callsAs(token, account string) {
 	}
 	calls := s.crm.got("tools/call")
 	holder := s.at.Holder(calls[len(calls)-1].Header)
-	hold(s.t, "a call as "+account, holder != nil && holder.Subject == account, holder)
+	assertThat(s.t, "a call as "+account, holder != nil && holder.Subject == account, holder)
 }
 
 // failsWithoutLink checks the error of a call, which must not ask the caller to connect.
 func (s *sharedAccount) failsWithoutLink(token, tool, says string) {
 	s.t.Helper()
 	_, body := s.node.do(s.rt, s.node.modern("crm", "1", tool, "{}", "Authorization", "Bearer "+token))
-	hold(s.t, "no link, and an error that says: "+says, strings.Contains(body, says) && !strings.Contains(body, publicAddress), body)
+	assertThat(s.t, "no link, and an error that says: "+says, strings.Contains(body, says) && !strings.Contains(body, publicAddress), body)
 }
 
 func (s *sharedAccount) hasNoAccounts() {
 	s.t.Helper()
 	stored := slices.Collect(s.node.cluster.Read().CredentialsAt("crm"))
-	hold(s.t, "no account at crm", !slices.ContainsFunc(stored, (*raftfsm.Credential).IsAccount), stored)
+	assertThat(s.t, "no account at crm", !slices.ContainsFunc(stored, (*raftfsm.Credential).IsAccount), stored)
 }
 
 func (s *sharedAccount) refresh() {
 	s.t.Helper()
-	s.node.wants(s.nodes[0].admin(http.MethodPost, "/v1/credentials/crm:account/refresh", ""), http.StatusOK, `"outcome":"renewed"`)
-	s.known()
+	s.node.assertAdmin(s.nodes[0].admin(http.MethodPost, "/v1/credentials/crm:account/refresh", ""), http.StatusOK, `"outcome":"renewed"`)
+	s.waitForReplication()
 }
 
 func (s *sharedAccount) revoke(kind, id string) {
 	s.t.Helper()
 	_, err := s.api.Revoke(s.t.Context(), wire.RevocationRequest{Kind: kind, ID: id, Wait: true})
-	succeeds(s.t, err)
+	assertSucceeds(s.t, err)
 }
 
 func (s *sharedAccount) status() manifest.SharedAccountStatus {
 	s.t.Helper()
 	stored, _, err := s.api.Get(s.t.Context(), manifest.KindUpstream, "crm")
-	succeeds(s.t, err)
+	assertSucceeds(s.t, err)
 	return stored.(*manifest.Upstream).Status.SharedAccount
 }
 
@@ -147,7 +147,7 @@ func (s *sharedAccount) status() manifest.SharedAccountStatus {
 func (s *sharedAccount) doctorSays(text string) bool {
 	s.t.Helper()
 	report, err := s.api.Health(s.t.Context())
-	succeeds(s.t, err)
+	assertSucceeds(s.t, err)
 	return strings.Contains(fmt.Sprintf("%+v", report), text)
 }
 
@@ -155,6 +155,6 @@ func (s *sharedAccount) doctorSays(text string) bool {
 func (s *sharedAccount) isAnObstacle() bool {
 	s.t.Helper()
 	decision, err := s.api.CheckPolicy(s.t.Context(), wire.PolicyRequest{Agent: "A", Upstream: "crm", Item: "t"})
-	succeeds(s.t, err)
+	assertSucceeds(s.t, err)
 	return slices.ContainsFunc(decision.Obstacles, func(f wire.UserFinding) bool { return f.Kind == "account" })
 }

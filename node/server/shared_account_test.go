@@ -27,16 +27,17 @@ func TestSharedAccountServesEachCallerUnderTheirOwnName(t *testing.T) {
 	for _, token := range tokens {
 		s.failsWithoutLink(token, "t", "an administrator must connect its shared account")
 	}
-	hold(t, "doctor to give the link", s.node.shows("credential/crm", health.Failing) && s.doctorSays(publicAddress+"/connect/crm"))
-	hold(t, "a policy check to name the missing account", s.isAnObstacle())
+	assertThat(t, "doctor to give the link",
+		s.node.hasCondition("credential/crm", health.Failing) && s.doctorSays(publicAddress+"/connect/crm"))
+	assertThat(t, "a policy check to name the missing account", s.isAnObstacle())
 
 	b := s.signIn("alice")
-	b.shows(b.open("/connect/crm"), http.StatusOK, "Every agent and person who may use crm will act as the account")
-	b.shows(s.share(b, "robot"), http.StatusOK, "<bdi>robot</bdi>")
+	b.assertPage(b.open("/connect/crm"), http.StatusOK, "Every agent and person who may use crm will act as the account")
+	b.assertPage(s.share(b, "robot"), http.StatusOK, "<bdi>robot</bdi>")
 	connected := manifest.SharedAccountStatus{ConnectURL: publicAddress + "/connect/crm", Account: "robot", ConnectedBy: "corp#alice"}
-	hold(t, "the status to name the account and its connector", s.status() == connected, s.status())
-	hold(t, "no problem to remain", s.node.shows("credential/crm", health.OK) && !s.isAnObstacle())
-	hold(t, "no account among the connector's own", !strings.Contains(b.open("/connect").text, "/connect/crm"))
+	assertThat(t, "the status to name the account and its connector", s.status() == connected, s.status())
+	assertThat(t, "no problem to remain", s.node.hasCondition("credential/crm", health.OK) && !s.isAnObstacle())
+	assertThat(t, "no account among the connector's own", !strings.Contains(b.open("/connect").text, "/connect/crm"))
 	for _, token := range tokens {
 		s.callsAs(token, "robot")
 	}
@@ -45,9 +46,9 @@ func TestSharedAccountServesEachCallerUnderTheirOwnName(t *testing.T) {
 	for _, r := range s.node.records(audit.Filter{Upstream: "crm", Item: "t", Kind: string(audit.KindUse), Decision: string(audit.Allowed)}) {
 		uses = append(uses, r.Agent+","+r.User+","+r.Credential)
 	}
-	hold(t, "a record of each caller", slices.Equal(uses, []string{"A,,crm:account", "B,,crm:account", "A,corp#bob,crm:account"}), uses)
+	assertThat(t, "a record of each caller", slices.Equal(uses, []string{"A,,crm:account", "B,,crm:account", "A,corp#bob,crm:account"}), uses)
 	isConnection := func(r audit.Record) bool { return r.Change == "connect" && r.Subject == "credential/crm:account" }
-	hold(t, "a record of the connector", slices.ContainsFunc(s.node.records(audit.Filter{User: "corp#alice"}), isConnection))
+	assertThat(t, "a record of the connector", slices.ContainsFunc(s.node.records(audit.Filter{User: "corp#alice"}), isConnection))
 
 	s.revoke("user", "corp#bob")
 	s.revoke("agent", "A")
@@ -55,7 +56,7 @@ func TestSharedAccountServesEachCallerUnderTheirOwnName(t *testing.T) {
 	s.callsAs(secondBot, "robot")
 	s.refresh()
 	s.callsAs(secondBot, "robot")
-	s.kept()
+	s.assertNoTokenLeaked()
 }
 
 func TestSharedAccountChallengesGiveCallersNoLink(t *testing.T) {
@@ -68,7 +69,7 @@ func TestSharedAccountChallengesGiveCallersNoLink(t *testing.T) {
 		s.failsWithoutLink(token, "proved", "further claims about the shared account")
 		s.callsAs(token, "robot")
 	}
-	s.at.once()
+	s.at.assertNoTokenReused()
 }
 
 func TestSharedAccountSurvivesEditsAndTheirRollback(t *testing.T) {
@@ -82,21 +83,21 @@ func TestSharedAccountSurvivesEditsAndTheirRollback(t *testing.T) {
 	document := `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"crm"},"spec":` +
 		s.crmSpec(true, fmt.Sprintf(`,"caCert":%q`, s.idp.CA())) + `}`
 	response := s.node.admin(http.MethodPost, "/v1/changes", `{"documents":[`+document+`]}`)
-	s.changed(response)
+	s.waitForWrite(response)
 	var change wire.ChangeAnswer
-	succeeds(t, json.Unmarshal([]byte(response.body), &change))
-	hold(t, "another CA to set the account aside", change.Items[0].Accounts.SetAside == 1, response.body)
+	assertSucceeds(t, json.Unmarshal([]byte(response.body), &change))
+	assertThat(t, "another CA to set the account aside", change.Items[0].Accounts.SetAside == 1, response.body)
 	s.failsWithoutLink(s.node.token, "t", "settings have changed")
-	hold(t, "doctor and a policy check to report it", s.doctorSays("by undoing that change") && s.isAnObstacle())
+	assertThat(t, "doctor and a policy check to report it", s.doctorSays("by undoing that change") && s.isAnObstacle())
 	for edit := range s.node.cluster.Read().Edits(change.Revision) { // erasure does not reach the history
-		hold(t, "no account in the history", !strings.Contains(string(edit.Before), "robot"), string(edit.Before))
+		assertThat(t, "no account in the history", !strings.Contains(string(edit.Before), "robot"), string(edit.Before))
 	}
 
-	s.changed(s.node.admin(http.MethodPost, "/v1/revisions/"+change.Revision+"/rollback", `{}`))
-	s.changed(s.node.admin(http.MethodDelete, "/v1/identityproviders/corp", ""))
+	s.waitForWrite(s.node.admin(http.MethodPost, "/v1/revisions/"+change.Revision+"/rollback", `{}`))
+	s.waitForWrite(s.node.admin(http.MethodDelete, "/v1/identityproviders/corp", ""))
 	s.refresh()
 	s.callsAs(s.node.token, "robot")
-	s.at.once()
+	s.at.assertNoTokenReused()
 }
 
 func TestSharedAccountKeepsWorkingAfterTheUserWhoConnectedItLeaves(t *testing.T) {
@@ -108,20 +109,20 @@ func TestSharedAccountKeepsWorkingAfterTheUserWhoConnectedItLeaves(t *testing.T)
 	s.apply("Upstream", "upstreams/own", credential+`}}`)
 	const siblingWarning, leaverRisk = "all callers may lose it", "connected by corp#alice, whose access has ended"
 	b := s.signIn("alice")
-	hold(t, "no warning without a personal account", !strings.Contains(b.open("/connect/crm").text, siblingWarning))
-	b.shows(b.press(b.open("/connect/own"), "connect"), http.StatusOK, "for you now")
+	assertThat(t, "no warning without a personal account", !strings.Contains(b.open("/connect/crm").text, siblingWarning))
+	b.assertPage(b.press(b.open("/connect/own"), "connect"), http.StatusOK, "for you now")
 	personal := s.at.last().Refresh
-	b.shows(b.open("/connect/crm"), http.StatusOK, siblingWarning)
+	b.assertPage(b.open("/connect/crm"), http.StatusOK, siblingWarning)
 	s.share(b, "robot")
-	hold(t, "no risk while the connector stays", !s.doctorSays(leaverRisk))
+	assertThat(t, "no risk while the connector stays", !s.doctorSays(leaverRisk))
 
 	s.revoke("user", "corp#alice")
-	hold(t, "doctor to name the leaver", s.doctorSays(leaverRisk))
-	s.node.reached("the revocation of the leaver's own token", func() bool { return s.at.FamilyOf(personal).RevokedReason == "revoked" })
-	succeeds(t, s.api.EraseUser(t.Context(), "corp#alice", "left", true))
+	assertThat(t, "doctor to name the leaver", s.doctorSays(leaverRisk))
+	s.node.waitFor("the revocation of the leaver's own token", func() bool { return s.at.FamilyOf(personal).RevokedReason == "revoked" })
+	assertSucceeds(t, s.api.EraseUser(t.Context(), "corp#alice", "left", true))
 	s.refresh()
 	s.callsAs(s.node.token, "robot")
-	hold(t, "only the leaver's id to remain", s.status().Account == "" && s.doctorSays(leaverRisk), s.status())
+	assertThat(t, "only the leaver's id to remain", s.status().Account == "" && s.doctorSays(leaverRisk), s.status())
 }
 
 func TestSharedAccountReportsALostRefreshWhileCallsStillWork(t *testing.T) {
@@ -131,12 +132,13 @@ func TestSharedAccountReportsALostRefreshWhileCallsStillWork(t *testing.T) {
 	s.share(b, "robot")
 	s.at.Behave(oauthtest.Behaviour{Token: func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }})
 	s.node.admin(http.MethodPost, "/v1/credentials/crm:account/refresh", "")
-	hold(t, "doctor to say when calls stop", s.node.shows("credential/crm", health.Failing) && s.doctorSays("all calls stop at"), s.status())
-	s.node.wants(s.node.admin(http.MethodGet, "/v1/credentials?upstream=crm", ""), http.StatusOK, `"needs":"operator"`)
+	assertThat(t, "doctor to say when calls stop",
+		s.node.hasCondition("credential/crm", health.Failing) && s.doctorSays("all calls stop at"), s.status())
+	s.node.assertAdmin(s.node.admin(http.MethodGet, "/v1/credentials?upstream=crm", ""), http.StatusOK, `"needs":"operator"`)
 	s.callsAs(s.node.token, "robot")
 
 	s.share(b, "robot")
-	s.node.reached("the condition to clear", func() bool { return s.node.shows("credential/crm", health.OK) })
+	s.node.waitFor("the condition to clear", func() bool { return s.node.hasCondition("credential/crm", health.OK) })
 }
 
 func TestSharedAccountIsReportedAsRejectedAndThenAsRevoked(t *testing.T) {
@@ -144,19 +146,19 @@ func TestSharedAccountIsReportedAsRejectedAndThenAsRevoked(t *testing.T) {
 	s := newSharedAccount(t, launch(t))
 	s.share(s.signIn("alice"), "robot")
 	s.callsAs(s.node.token, "robot")
-	s.node.reached("doctor to report the rejections", func() bool {
+	s.node.waitFor("doctor to report the rejections", func() bool {
 		s.node.do(s.rt, s.node.modern("crm", "1", "proved", "{}"))
 		return s.doctorSays("Check the shared account at the server")
 	})
 	s.revoke("credential", "crm:account")
-	hold(t, "doctor to report the revocation", s.doctorSays("the shared account of crm is revoked"), s.node.condition("credential/crm"))
-	s.node.reached("the revocation at the server", func() bool { return s.at.last().RevokedReason == "revoked" })
+	assertThat(t, "doctor to report the revocation", s.doctorSays("the shared account of crm is revoked"), s.node.condition("credential/crm"))
+	s.node.waitFor("the revocation at the server", func() bool { return s.at.last().RevokedReason == "revoked" })
 }
 
 func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
-	s.crm = scripted(t, onlyLegacyEra, func(w http.ResponseWriter, r *seen) {
+	s.crm = newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, r *upstreamRequest) {
 		switch holder := s.at.Holder(r.Header); {
 		case strings.HasPrefix(r.URL.Path, "/.well-known/"):
 			writeJSON(w, http.StatusOK, `{"resource":"http://`+r.Host+`/mcp","authorization_servers":["`+s.at.URL+`"]}`)
@@ -171,19 +173,19 @@ func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
 		case r.Method == "tools/list":
 			reply(w, r, `{"tools":[{"name":"t","inputSchema":{}},{"name":"of_`+holder.Subject+`","inputSchema":{}}]}`)
 		default:
-			finished(w, r)
+			serveSuccess(w, r)
 		}
 	})
-	s.at.as(func(i *issuer) { i.Resource = "" })
+	s.at.configure(func(i *issuer) { i.Resource = "" })
 	s.configure(true, "")
 	b, f := s.signIn("alice"), s.node
 	rt := f.protocols()["HTTP/2.0"]
 	list := func() string {
-		_, body := f.do(rt, atAll(f.message("x", "1", "tools/list", "")))
+		_, body := f.do(rt, toAggregateEndpoint(f.message("x", "1", "tools/list", "")))
 		return body
 	}
-	hold(t, "no tool of crm, not even one to connect", !strings.Contains(list(), "crm__"), list())
-	heard := f.stream(rt, atAll(f.message("x", "2", "subscriptions/listen", `"notifications":{"toolsListChanged":true}`)))
+	assertThat(t, "no tool of crm, not even one to connect", !strings.Contains(list(), "crm__"), list())
+	heard := f.stream(rt, toAggregateEndpoint(f.message("x", "2", "subscriptions/listen", `"notifications":{"toolsListChanged":true}`)))
 	defer heard.resp.Body.Close()
 	heard.next() // skip the subscription's acknowledgement
 
@@ -199,34 +201,34 @@ func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
 			}
 		}
 		s.share(b, account)
-		hold(t, "a notification about "+account, strings.Contains(heard.next(), "tools/list_changed"))
+		assertThat(t, "a notification about "+account, strings.Contains(heard.next(), "tools/list_changed"))
 		_, direct := f.do(rt, f.message("crm", "1", "tools/list", ""))
 		for _, tools := range []string{list(), direct} {
-			hold(t, "only the tools of "+account, strings.Contains(tools, "of_"+account) && strings.Count(tools, "of_") == 1, tools)
+			assertThat(t, "only the tools of "+account, strings.Contains(tools, "of_"+account) && strings.Count(tools, "of_") == 1, tools)
 		}
 		s.callsAs(f.token, account)
 	}
 	s.revoke("credential", "crm:account")
-	hold(t, "the tools to go with the account", !strings.Contains(list(), "crm__"))
+	assertThat(t, "the tools to go with the account", !strings.Contains(list(), "crm__"))
 }
 
 func TestSharedAccountIsDecryptedOnlyInItsRegion_Long(t *testing.T) {
 	t.Parallel()
-	voter := inRegion(t, "voter", "eu")
+	voter := launchInRegion(t, "voter", "eu")
 	near, far := voter.join("near", raftfsm.RoleEdge, "eu"), voter.join("far", raftfsm.RoleEdge, "us")
 	s := newSharedAccount(t, voter, near, far)
 	s.sendIDTokens()
 	s.configure(true, `,"regions":["eu"]`)
 	b := s.signIn("alice")
-	b.shows(s.share(b, "robot"), http.StatusOK, "<bdi>robot</bdi>")
+	b.assertPage(s.share(b, "robot"), http.StatusOK, "<bdi>robot</bdi>")
 	for _, n := range s.nodes {
-		s.at.as(func(i *issuer) { i.Families[0].Access = "withdrawn" }) // so that the node must ask the leader for a refresh
+		s.at.configure(func(i *issuer) { i.Families[0].Access = "withdrawn" }) // so that the node must ask the leader for a refresh
 		s.node = n
 		s.callsAs(voter.token, "robot")
-		s.known()
+		s.waitForReplication()
 	}
 	stored, _ := voter.cluster.Read().SharedAccount("crm")
-	hold(t, "a token that is sealed only for eu", len(stored.Sealed) == 1 && stored.Sealed["eu"] != nil, len(stored.Sealed))
-	s.at.once()
-	s.kept()
+	assertThat(t, "a token that is sealed only for eu", len(stored.Sealed) == 1 && stored.Sealed["eu"] != nil, len(stored.Sealed))
+	s.at.assertNoTokenReused()
+	s.assertNoTokenLeaked()
 }

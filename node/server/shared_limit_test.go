@@ -10,23 +10,23 @@ import (
 
 func TestRateLimitsAreSharedBetweenNodes_Long(t *testing.T) {
 	t.Parallel()
-	f, other := pair(t)
-	f.upstream("u", scripted(t, onlyModernEra, finished).URL)
+	f, other := launchTwoNodes(t)
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Busy", Roles: []string{"r"}, Limits: raftfsm.Limits{
 		PerMinute: 5, ClusterWide: true,
 	}}})
 	_, token := f.issue("Busy")
-	other.reached("the token to be replicated", func() bool { return other.cluster.State().Applied() >= f.cluster.State().Applied() })
+	other.waitFor("the token to be replicated", func() bool { return other.cluster.State().Applied() >= f.cluster.State().Applied() })
 	call := func(at *fixture) (*http.Response, string) {
 		return at.do(at.protocols()["HTTP/2.0"], at.modern("u", "1", "t", "{}", "Authorization", "Bearer "+token))
 	}
 	for i := range 5 {
 		resp, body := call(f)
-		hold(t, "a call within the limit to succeed", resp.StatusCode == http.StatusOK && decode(t, body).Error.Code == 0, body, i)
+		assertThat(t, "a call within the limit to succeed", resp.StatusCode == http.StatusOK && decode(t, body).Error.Code == 0, body, i)
 	}
 	resp, body := call(f)
-	want(t, resp, body, http.StatusOK, 1005, "limited to 5 calls a minute on all nodes together")
-	other.reached("the other node to enforce the shared limit", func() bool {
+	assertResponse(t, resp, body, http.StatusOK, 1005, "limited to 5 calls a minute on all nodes together")
+	other.waitFor("the other node to enforce the shared limit", func() bool {
 		_, body := call(other)
 		return decode(t, body).Error.Code == 1005 && strings.Contains(body, "all nodes together")
 	})
@@ -36,15 +36,15 @@ func TestRateLimitsCountPerUserAndPerTool(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
-		Name: "u", URL: scripted(t, onlyModernEra, finished).URL, Grant: raftfsm.GrantNone,
+		Name: "u", URL: newScriptedUpstream(t, onlyModernEra, serveSuccess).URL, Grant: raftfsm.GrantNone,
 		ToolLimits: map[string]raftfsm.Limits{"rare": {PerMinute: 1}},
 	}})
 	rt := f.protocols()["HTTP/2.0"]
 	resp, body := f.do(rt, f.modern("u", "1", "rare", "{}"))
-	want(t, resp, body, http.StatusOK, 0, "")
+	assertResponse(t, resp, body, http.StatusOK, 0, "")
 	resp, body = f.do(rt, f.modern("u", "1", "rare", "{}"))
-	want(t, resp, body, http.StatusOK, 1005, "tool u/rare is limited to 1 calls a minute")
-	f.serves(rt, "u")
+	assertResponse(t, resp, body, http.StatusOK, 1005, "tool u/rare is limited to 1 calls a minute")
+	f.assertServes(rt, "u")
 
 	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 		Name: "corp", Issuer: "https://127.0.0.1:1", UserLimits: raftfsm.Limits{PerMinute: 1},
@@ -54,6 +54,6 @@ func TestRateLimitsCountPerUserAndPerTool(t *testing.T) {
 	for i, agent := range []string{"A", "B"} { // both agents act for the same user
 		_, token := f.issueFor(agent, "corp#ann")
 		resp, body := f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "Bearer "+token))
-		want(t, resp, body, http.StatusOK, []int{0, 1005}[i], []string{"", "user corp#ann is limited"}[i])
+		assertResponse(t, resp, body, http.StatusOK, []int{0, 1005}[i], []string{"", "user corp#ann is limited"}[i])
 	}
 }

@@ -13,15 +13,15 @@ func TestListenersShareOneUpstreamStream(t *testing.T) {
 	changes := make(chan struct{})
 	opened := new(atomic.Int64)
 	open := new(atomic.Int64)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "subscriptions/listen" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		opened.Add(1)
 		open.Add(1)
 		defer open.Add(-1)
-		send := events(w)
+		send := startEventStream(w)
 		meta := `"_meta":{"io.modelcontextprotocol/subscriptionId":` + string(s.ID) + `}`
 		send(`{"jsonrpc":"2.0","method":"notifications/subscriptions/acknowledged","params":{"notifications":{"toolsListChanged":true},` +
 			meta + `}}`)
@@ -34,12 +34,12 @@ func TestListenersShareOneUpstreamStream(t *testing.T) {
 			}
 		}
 	})
-	f.static("u", u.URL, "X-Api-Key", "k")
+	f.putStaticUpstream("u", u.URL, "X-Api-Key", "k")
 	rt := f.protocols()["HTTP/2.0"]
 	hears := func(s *stream, id, what string) {
 		t.Helper()
 		got := s.next()
-		hold(t, "the listener "+id+" to get its notification with its own subscription id",
+		assertThat(t, "the listener "+id+" to get its notification with its own subscription id",
 			strings.Contains(got, what) && strings.Contains(got, `"io.modelcontextprotocol/subscriptionId":`+id), got)
 	}
 	listen := func(id, filter string) *stream {
@@ -51,7 +51,7 @@ func TestListenersShareOneUpstreamStream(t *testing.T) {
 	first, second, third := listen("1", `"toolsListChanged":true`), listen("2", `"toolsListChanged":true`), listen(
 		`"x"`, `"toolsListChanged":true`,
 	)
-	hold(t, "1 shared stream at the upstream", opened.Load() == 1, opened.Load())
+	assertThat(t, "1 shared stream at the upstream", opened.Load() == 1, opened.Load())
 	changes <- struct{}{}
 	hears(first, "1", "list_changed")
 	_ = first.resp.Body.Close() // disconnect the client that caused the shared stream to open
@@ -60,14 +60,14 @@ func TestListenersShareOneUpstreamStream(t *testing.T) {
 	changes <- struct{}{}
 	hears(second, "2", "list_changed")
 	hears(third, `"x"`, "list_changed")
-	hold(t, "the upstream stream to be kept after a listener leaves", opened.Load() == 1, opened.Load())
+	assertThat(t, "the upstream stream to be kept after a listener leaves", opened.Load() == 1, opened.Load())
 
 	other := listen("4", `"toolsListChanged":true,"resourceSubscriptions":["test://r"]`)
-	hold(t, "a second upstream stream for a resource subscription", opened.Load() == 2, opened.Load())
+	assertThat(t, "a second upstream stream for a resource subscription", opened.Load() == 2, opened.Load())
 	for _, s := range []*stream{second, third, other} {
 		_ = s.resp.Body.Close()
 	}
-	until(t, func() bool { return open.Load() == 0 })
-	hold(t, "no upstream stream without listeners", open.Load() == 0, open.Load())
+	waitUntil(t, func() bool { return open.Load() == 0 })
+	assertThat(t, "no upstream stream without listeners", open.Load() == 0, open.Load())
 	listen("5", `"toolsListChanged":true`)
 }

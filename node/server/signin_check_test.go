@@ -12,15 +12,15 @@ func TestGoogleStyleSignInIsCheckedHourlyAndUpdatesGroups(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	c := newCallers(t, f)
-	f.wants(f.admin(http.MethodGet, "/v1/identityproviders/corp", ""), http.StatusOK, "cannot learn that users have left")
+	f.assertAdmin(f.admin(http.MethodGet, "/v1/identityproviders/corp", ""), http.StatusOK, "cannot learn that users have left")
 	c.provider("corp", c.company, `,"authorizeParams":{"access_type":"offline"},"claims":{"groups":"groups"},"reuse":"non-rotating"`)
 	c.apply("Policy", "policies/users", `{"cedar":"`+staffMayUseNotes+`"}`)
 	c.company.Scope = "openid"
-	c.company.renews(86400, true)
-	c.company.tells([]string{"staff"})
+	c.company.setTokenLifetime(86400, true)
+	c.company.setGroups([]string{"staff"})
 	c.browse().open("/login")
 	token := c.token("corp#alice").Token
-	c.opens("notes", token)
+	c.assertAllowed("notes", token)
 	if prompts := c.company.Prompts(); prompts[0] != "consent" {
 		t.Errorf("the prompt is %q, want consent, without which Google issues no refresh token", prompts[0])
 	}
@@ -38,15 +38,15 @@ func TestGoogleStyleSignInIsCheckedHourlyAndUpdatesGroups(t *testing.T) {
 	// With an on-behalf-of upstream, every sign-in replaces the stored tokens. One without a refresh token keeps the earlier one.
 	c.apply("Upstream", "upstreams/graph", `{"url":"`+c.notes.URL+`","credential":{"grant":"token_exchange","tokenURL":"`+
 		c.notes.URL+`/token","clientID":"gateway","clientSecret":"secret"}}`)
-	c.company.renews(86400, false)
+	c.company.setTokenLifetime(86400, false)
 	c.browse().open("/login")
 	signIn := wantCheckWithinAnHour()
 
 	// This provider returns no ID token for a refresh, so the groups of the earlier one must not count as confirmed.
-	c.company.renews(86400, true)
+	c.company.setTokenLifetime(86400, true)
 	f.apply(&raftfsm.RequestRefresh{Time: time.Now().UnixMilli(), Credential: signIn.ID, Generation: signIn.Generation})
 	var user *raftfsm.User
-	f.reached("the claims of the refresh to be read", func() bool {
+	f.waitFor("the claims of the refresh to be read", func() bool {
 		user, _ = f.cluster.Read().User("corp#alice")
 		return user.ClaimsTime != 0
 	})
@@ -54,5 +54,5 @@ func TestGoogleStyleSignInIsCheckedHourlyAndUpdatesGroups(t *testing.T) {
 		t.Errorf("the groups are dated %d, want the time of the sign-in, %d", user.GroupsTime, user.LoginTime)
 	}
 	wantCheckWithinAnHour()
-	f.wants(f.admin(http.MethodGet, "/v1/users/corp%23alice", ""), http.StatusOK, "pausesAt")
+	f.assertAdmin(f.admin(http.MethodGet, "/v1/users/corp%23alice", ""), http.StatusOK, "pausesAt")
 }

@@ -14,55 +14,55 @@ func TestRefusedUserMustSignInAgainOnEveryNode_Long(t *testing.T) {
 	t.Parallel()
 	staff := newStaff(t)
 	staff.provider("corp", staff.company, `,"scopes":["offline_access"],"provisioning":{"token":"`+provisioningToken+`"}`)
-	staff.company.renews(3600, true)
+	staff.company.setTokenLifetime(3600, true)
 	colleague := staff.fullAccess(staff.hire(staff.nodes[0]))
 
 	t.Run("agents continue under SCIM", func(t *testing.T) {
-		c := staff.in(t)
+		c := staff.forSubtest(t)
 		a := c.refusedByProvider(c.hire(c.nodes[0]), "continue, because SCIM")
-		c.opens("notes", a.tokens[gatewayToken])
-		c.opens("notes", a.tokens[delegatedToken])
+		c.assertAllowed("notes", a.tokens[gatewayToken])
+		c.assertAllowed("notes", a.tokens[delegatedToken])
 	})
 	t.Run("agents pause without SCIM", func(t *testing.T) {
-		c := staff.in(t)
+		c := staff.forSubtest(t)
 		a := c.refusedByProvider(&leaver{name: "guest", sid: "guest"}, "are refused until")
 		for _, kind := range []string{gatewayToken, delegatedToken} {
 			for _, n := range c.nodes {
-				_, body := c.try(n, "notes", a.tokens[kind])
-				hold(t, "a sign-in link for a "+kind, strings.Contains(body, "/login") && !strings.Contains(body, `"done"`), body)
+				_, body := c.callTool(n, "notes", a.tokens[kind])
+				assertThat(t, "a sign-in link for a "+kind, strings.Contains(body, "/login") && !strings.Contains(body, `"done"`), body)
 			}
 		}
 		a.browser.open("/login")
-		c.known()
-		c.opens("notes", a.tokens[gatewayToken])
-		c.ended(a, ownToken)
+		c.waitForReplication()
+		c.assertAllowed("notes", a.tokens[gatewayToken])
+		c.assertAccessRevoked(a, ownToken)
 	})
 	for _, token := range colleague.tokens {
-		staff.opens("notes", token)
+		staff.assertAllowed("notes", token)
 	}
-	hold(t, "the colleague to stay signed in", staff.signedIn(colleague.browser) == len(staff.nodes))
+	assertThat(t, "the colleague to stay signed in", staff.countSignedInNodes(colleague.browser) == len(staff.nodes))
 }
 
 // refusedByProvider gives a user every kind of access, and has the provider refuse their sign-in. It checks what does not depend on SCIM.
-func (c *callers) refusedByProvider(l *leaver, wantFinding string) *means {
-	a, lead := c.fullAccess(l), c.nodes[0].in(c.t)
-	c.company.renews(3600, false)
+func (c *callers) refusedByProvider(l *leaver, wantFinding string) *userAccessSet {
+	a, lead := c.fullAccess(l), c.nodes[0].forSubtest(c.t)
+	c.company.setTokenLifetime(3600, false)
 	signIn, _ := lead.cluster.Read().Credential("@corp:user/" + l.user())
 	lead.apply(&raftfsm.RequestRefresh{Time: time.Now().UnixMilli(), Credential: signIn.ID, Generation: signIn.Generation})
-	lead.reached("the end of the sign-in", func() bool {
+	lead.waitFor("the end of the sign-in", func() bool {
 		now, _ := lead.cluster.Read().Credential(signIn.ID)
 		return now.State == raftfsm.CredentialEnded
 	})
-	c.known()
-	c.company.renews(3600, true)
+	c.waitForReplication()
+	c.company.setTokenLifetime(3600, true)
 
-	c.ended(a, ownToken)
+	c.assertAccessRevoked(a, ownToken)
 	a.app.renew(c.nodes[1], "invalid_grant", a.refresh)
-	hold(c.t, "the browser to be signed out on all nodes", c.signedIn(a.browser) == 0)
-	hold(c.t, "the connected account to stay", c.credential(l.user()).State == raftfsm.CredentialActive)
-	c.opens("notes", a.tokens[providersToken])
-	lead.wants(lead.admin(http.MethodGet, "/v1/users/"+url.PathEscape(l.user())+"/problems", ""), http.StatusOK, wantFinding)
-	lead.reached("the audit record of the refusal", func() bool {
+	assertThat(c.t, "the browser to be signed out on all nodes", c.countSignedInNodes(a.browser) == 0)
+	assertThat(c.t, "the connected account to stay", c.credential(l.user()).State == raftfsm.CredentialActive)
+	c.assertAllowed("notes", a.tokens[providersToken])
+	lead.assertAdmin(lead.admin(http.MethodGet, "/v1/users/"+url.PathEscape(l.user())+"/problems", ""), http.StatusOK, wantFinding)
+	lead.waitFor("the audit record of the refusal", func() bool {
 		found := lead.admin(http.MethodGet, "/v1/audit?kind=user&user="+url.QueryEscape(l.user()), "")
 		return strings.Contains(found.body, "refusal to refresh")
 	})

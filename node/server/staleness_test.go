@@ -8,12 +8,12 @@ import (
 )
 
 func TestDifferentStalenessLimitsAreReportedAsARisk_Long(t *testing.T) {
-	leader, edge := withEdge(t)
+	leader, edge := launchWithEdge(t)
 	isReported := func() bool {
 		return strings.Contains(leader.admin(http.MethodGet, "/v1/health", "").body, "10s at a; 30s at e")
 	}
-	hold(t, "no risk while the nodes agree", !isReported())
+	assertThat(t, "no risk while the nodes agree", !isReported())
 	edge.cfg.MaxStaleness = 30 * time.Second
 	edge.restart()
-	leader.reached("the mismatch to be reported", isReported)
+	leader.waitFor("the mismatch to be reported", isReported)
 }

@@ -39,7 +39,7 @@ func TestStartReportsAllPortClashesAtOnce(t *testing.T) {
 	occupy := func(network string) string {
 		address := testnode.FreeAddr()
 		socket, err := bindSocket(network, address)
-		succeeds(t, err)
+		assertSucceeds(t, err)
 		t.Cleanup(func() { _ = socket.Close() })
 		return address
 	}
@@ -60,16 +60,16 @@ func TestStartReportsAllPortClashesAtOnce(t *testing.T) {
 	if err != nil {
 		t.Fatalf("Start with only the gossip port in use = %v, want the node to serve", err)
 	}
-	succeeds(t, n.Shutdown(t.Context()))
+	assertSucceeds(t, n.Shutdown(t.Context()))
 }
 
 // Gossip starts only once the node has its keys, which can be long after it has announced the address.
 func TestChosenGossipPortIsHeldUntilGossipStarts(t *testing.T) {
 	t.Parallel()
 	n := &Node{cfg: testConfig(t.TempDir()), log: slog.New(slog.DiscardHandler)}
-	defer func() { succeeds(t, n.abandon()) }()
-	succeeds(t, n.openDir(t.Context()))
-	succeeds(t, n.listenCluster(t.Context()))
+	defer func() { assertSucceeds(t, n.abandon()) }()
+	assertSucceeds(t, n.openDir(t.Context()))
+	assertSucceeds(t, n.listenCluster(t.Context()))
 	if tcp, err := net.Listen("tcp", n.self.GossipAddr); err == nil {
 		t.Errorf("another program could take the TCP port of %s", n.self.GossipAddr)
 		_ = tcp.Close()

@@ -48,7 +48,7 @@ func (s *stream) next() string {
 			s.t.Fatal("the stream ended before the expected event")
 		}
 		return line
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		s.t.Fatal("timed out waiting for an event")
 	}
 	return ""
@@ -57,7 +57,7 @@ func (s *stream) next() string {
 // rest waits for the end of the stream and returns its remaining messages.
 func (s *stream) rest() (out []string) {
 	s.t.Helper()
-	timeout := time.After(patience)
+	timeout := time.After(waitTimeout)
 	for {
 		select {
 		case line, ok := <-s.lines:
@@ -74,16 +74,16 @@ func (s *stream) rest() (out []string) {
 // streaming is an upstream whose GET streams and calls of the tool "slow" send one notification and stay open until their client goes away
 // or finish is closed.
 type streaming struct {
-	*script
+	*scriptedUpstream
 	gone   chan string // reports each request that was cancelled
 	finish chan struct{}
 }
 
 const note = `{"jsonrpc":"2.0","method":"notifications/message","params":{"level":"info","data":"one"}}`
 
-func openStreams(t *testing.T, eras string) *streaming {
+func newStreamingUpstream(t *testing.T, eras string) *streaming {
 	u := &streaming{gone: make(chan string, 64), finish: make(chan struct{})}
-	u.script = scripted(t, eras, func(w http.ResponseWriter, s *seen) {
+	u.scriptedUpstream = newScriptedUpstream(t, eras, func(w http.ResponseWriter, s *upstreamRequest) {
 		what := s.Method
 		switch {
 		case s.Request.Method == http.MethodGet:
@@ -93,10 +93,10 @@ func openStreams(t *testing.T, eras string) *streaming {
 			return
 		case s.Method == "subscriptions/listen", s.Header.Get("Mcp-Name") == "slow", strings.Contains(s.Body, `"slow"`):
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
-		send := events(w)
+		send := startEventStream(w)
 		send(note)
 		select {
 		case <-s.Context().Done():
@@ -115,7 +115,7 @@ func (u *streaming) cancelled(t *testing.T) string {
 	select {
 	case what := <-u.gone:
 		return what
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("the upstream's call was not cancelled")
 		return ""
 	}
@@ -126,7 +126,7 @@ func (f *fixture) openStreamRequests(rt http.RoundTripper, token string) map[str
 	auth := []string{"Authorization", "Bearer " + token}
 	owner := f.token
 	f.token = token
-	session := f.open(rt, "old")
+	session := f.openSession(rt, "old")
 	f.token = owner
 	return map[string]*http.Request{
 		"GET":                  f.request(http.MethodGet, "old", "", append(auth, "Accept", "text/event-stream", "Mcp-Session-Id", session)...),

@@ -36,13 +36,13 @@ func TestRefusedSubjectTokenGivesASignInLinkThatRepairsAccess(t *testing.T) {
 	b.open("/login?idp=corp")
 	token := c.token("corp#alice").Token
 
-	_, body := c.try(n, "files", token)
+	_, body := c.callTool(n, "files", token)
 	link := regexp.MustCompile(regexp.QuoteMeta(publicAddress) + `(/[^\s"]+)`).FindStringSubmatch(body)
 	if refused.Load() == nil || link == nil || !strings.Contains(body, "has to sign in") {
 		t.Fatalf("the call got %s, want a sign-in link after a refused exchange", body)
 	}
 	var status string
-	until(t, func() bool {
+	waitUntil(t, func() bool {
 		status = string(n.admin(http.MethodGet, "/v1/upstreams/files", "").body)
 		return strings.Contains(status, "lastError")
 	})
@@ -52,7 +52,7 @@ func TestRefusedSubjectTokenGivesASignInLinkThatRepairsAccess(t *testing.T) {
 
 	// The browser still has its session, so the link must lead to the identity provider anyway.
 	b.open(strings.ReplaceAll(link[1], `\u0026`, "&"))
-	c.opens("files", token)
+	c.assertAllowed("files", token)
 }
 
 func TestTokenEndpointErrorDescriptionIsAuditedButHiddenFromTheCaller(t *testing.T) {
@@ -68,11 +68,12 @@ func TestTokenEndpointErrorDescriptionIsAuditedButHiddenFromTheCaller(t *testing
 	c.apply("Upstream", "upstreams/files", `{"url":"`+c.notes.URL+`","credential":{"grant":"client_credentials",`+
 		`"tokenURL":"`+endpoint.URL+`","clientID":"sallyport","clientSecret":"secret"}}`)
 	c.apply("Policy", "policies/all", `{"cedar":"permit (principal, action, resource);"}`)
-	if _, body := c.try(n, "files", c.token("").Token); !strings.Contains(body, "invalid_scope") || strings.Contains(body, "not licensed") {
+	if _, body := c.callTool(n, "files", c.token("").Token); !strings.Contains(body, "invalid_scope") ||
+		strings.Contains(body, "not licensed") {
 		t.Errorf("the call got %s, want the error code without the description", body)
 	}
 	var denials []audit.Record
-	until(t, func() bool {
+	waitUntil(t, func() bool {
 		denials = n.records(audit.Filter{Upstream: "files", Decision: audit.Denied})
 		return len(denials) > 0
 	})

@@ -14,7 +14,7 @@ type shownTask struct {
 	Result         struct{ Content []struct{ Text string } }
 }
 
-func (a answered) task(t *testing.T, raw json.RawMessage) (shown shownTask) {
+func (a rpcResponse) task(t *testing.T, raw json.RawMessage) (shown shownTask) {
 	t.Helper()
 	if err := json.Unmarshal(raw, &shown); err != nil {
 		t.Fatalf("decode the task %s of %+v: %v", raw, a, err)
@@ -25,7 +25,7 @@ func (a answered) task(t *testing.T, raw json.RawMessage) (shown shownTask) {
 func TestTasksBelongToTheirCallerAndAreAuthorizedAndRedacted(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := busy(t)
+	u := newTaskUpstream(t)
 	f.upstream("u", u.URL)
 	f.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
 		Name: "mail", Tools: []string{"work"}, Classes: []string{"email"}, Action: raftfsm.RedactionMask,
@@ -34,10 +34,10 @@ func TestTasksBelongToTheirCallerAndAreAuthorizedAndRedacted(t *testing.T) {
 	_, other := f.issue("B")
 	rt := f.protocols()["HTTP/2.0"]
 	for _, all := range []bool{false, true} {
-		ask := func(method, params string, header ...string) answered {
+		ask := func(method, params string, header ...string) rpcResponse {
 			r := f.message("u", "1", method, params, header...)
 			if all {
-				r = atAll(r)
+				r = toAggregateEndpoint(r)
 			}
 			_, body := f.do(rt, r)
 			return decode(t, body)
@@ -47,46 +47,47 @@ func TestTasksBelongToTheirCallerAndAreAuthorizedAndRedacted(t *testing.T) {
 			tool = "u__work"
 		}
 		found := ask("server/discover", "")
-		hold(t, "the tasks extension in the capabilities",
+		assertThat(t, "the tasks extension in the capabilities",
 			strings.Contains(string(found.Result), "io.modelcontextprotocol/tasks"), string(found.Result))
 		begun := ask("tools/call", `"name":"`+tool+`","arguments":{}`)
 		id := begun.task(t, begun.Result).TaskID
-		hold(t, "a task result with a sealed id",
+		assertThat(t, "a task result with a sealed id",
 			id != "" && id != "t-1" && strings.Contains(string(begun.Result), `"resultType":"task"`), string(begun.Result))
 		named := `"taskId":"` + id + `"`
 		got := ask("tasks/get", named, "Mcp-Name", id)
 		state := got.task(t, got.Result)
-		hold(
+		assertThat(
 			t, "the completed task with its sealed id and a redacted result",
 			state.TaskID == id && state.Status == "completed" && len(state.Result.Content) == 1 && !strings.Contains(string(got.Result), "ada"),
 			string(got.Result),
 		)
-		hold(t, "an empty result for tasks/cancel", string(ask("tasks/cancel", named, "Mcp-Name", id).Result) == `{"resultType":"complete"}`)
+		assertThat(t, "an empty result for tasks/cancel",
+			string(ask("tasks/cancel", named, "Mcp-Name", id).Result) == `{"resultType":"complete"}`)
 
-		for name, refused := range map[string]answered{
+		for name, refused := range map[string]rpcResponse{
 			"another agent":   ask("tasks/get", named, "Mcp-Name", id, "Authorization", "Bearer "+other),
 			"the bare id":     ask("tasks/get", `"taskId":"t-1"`, "Mcp-Name", "t-1"),
 			"a list of tasks": ask("tasks/list", ""),
 		} {
-			hold(t, "an error for "+name, refused.Error.Code != 0, refused.text())
+			assertThat(t, "an error for "+name, refused.Error.Code != 0, refused.text())
 		}
 		r := f.message("u", `"mine"`, "subscriptions/listen", `"notifications":{"taskIds":["`+id+`"]}`)
 		if all {
-			r = atAll(r)
+			r = toAggregateEndpoint(r)
 		}
 		s := f.stream(rt, r)
-		hold(t, "an acknowledgement with the sealed task id", strings.Contains(s.next(), `"taskIds":["`+id+`"]`))
+		assertThat(t, "an acknowledgement with the sealed task id", strings.Contains(s.next(), `"taskIds":["`+id+`"]`))
 		told := decode(t, s.next())
-		hold(t, "a redacted notification with the sealed task id",
+		assertThat(t, "a redacted notification with the sealed task id",
 			told.task(t, told.Params).TaskID == id && !strings.Contains(string(told.Params), "ada"), string(told.Params))
 		_ = s.resp.Body.Close()
 
 		f.policy("no", `forbid (principal, action, resource == Tool::"u/work");`)
-		hold(t, "error 1001 for the task once its tool is forbidden", ask("tasks/get", named, "Mcp-Name", id).Error.Code == 1001)
+		assertThat(t, "error 1001 for the task once its tool is forbidden", ask("tasks/get", named, "Mcp-Name", id).Error.Code == 1001)
 		f.apply(&raftfsm.DeletePolicy{Name: "no"})
 	}
 	for _, s := range u.got("tasks/get") {
-		hold(t, "the upstream's own task id in its request",
+		assertThat(t, "the upstream's own task id in its request",
 			strings.Contains(s.Body, `"taskId":"t-1"`) && s.Header.Get("Mcp-Name") == "t-1", s.Body)
 	}
 }
@@ -95,7 +96,7 @@ func TestTasksBelongToTheirCallerAndAreAuthorizedAndRedacted(t *testing.T) {
 func TestTasksWorkForLegacyClients(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("u", scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	f.upstream("u", newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Method {
 		case "initialize":
 			w.Header().Set("Mcp-Session-Id", "s")
@@ -108,7 +109,7 @@ func TestTasksWorkForLegacyClients(t *testing.T) {
 		case "tasks/result":
 			reply(w, s, `{"content":[{"type":"text","text":"ada@example.com"}],"_meta":{"io.modelcontextprotocol/related-task":{"taskId":"t-1"}}}`)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	}).URL)
 	f.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
@@ -118,7 +119,7 @@ func TestTasksWorkForLegacyClients(t *testing.T) {
 	resp, body := f.do(
 		rt, f.legacy("u", "", "0", "initialize", `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`),
 	)
-	hold(t, "the tasks capability without list", strings.Contains(body, `"tasks":{"cancel":{}`), body)
+	assertThat(t, "the tasks capability without list", strings.Contains(body, `"tasks":{"cancel":{}`), body)
 	session := resp.Header.Get("Mcp-Session-Id")
 	ask := func(method, params string) string {
 		_, body := f.do(rt, f.legacy("u", session, "1", method, params))
@@ -130,9 +131,9 @@ func TestTasksWorkForLegacyClients(t *testing.T) {
 		t.Fatalf("got %s (error %v), want a task with a sealed id", body, err)
 	}
 	id := `{"taskId":"` + begun.Task.TaskID + `"}`
-	hold(t, "the task's state with its sealed id", strings.Contains(ask("tasks/get", id), id[1:len(id)-1]))
+	assertThat(t, "the task's state with its sealed id", strings.Contains(ask("tasks/get", id), id[1:len(id)-1]))
 	body = ask("tasks/result", id)
-	hold(t, "a redacted result with the sealed task id",
+	assertThat(t, "a redacted result with the sealed task id",
 		strings.Contains(body, id) && !strings.Contains(body, "ada") && !strings.Contains(body, "t-1"), body)
-	hold(t, "error -32601 for tasks/list", decode(t, ask("tasks/list", `{}`)).Error.Code == -32601)
+	assertThat(t, "error -32601 for tasks/list", decode(t, ask("tasks/list", `{}`)).Error.Code == -32601)
 }

@@ -9,14 +9,14 @@ func TestATeamsUpstreamHasItsOwnOAuthClient(t *testing.T) {
 			f := launch(t)
 			p := newPeople(t, onlyModernEra, f)
 			if reader := newBrowser(t, p.idp, f).client; readsDocuments {
-				p.at.as(func(i *issuer) {
+				p.at.configure(func(i *issuer) {
 					i.Document = func(id string) (string, error) { return readDocument(&reader.Client, id) }
 				})
 			}
 			alice := p.token("corp#alice")
 			refreshes := func() {
-				p.at.as(func(i *issuer) { i.Families[len(i.Families)-1].Access = "access-that-nobody-has" })
-				p.served(alice.Token)
+				p.at.configure(func(i *issuer) { i.Families[len(i.Families)-1].Access = "access-that-nobody-has" })
+				p.assertServed(alice.Token)
 			}
 			connect := func() (client string) {
 				newBrowser(t, p.idp, f).connect("/connect/crm")
@@ -27,8 +27,8 @@ func TestATeamsUpstreamHasItsOwnOAuthClient(t *testing.T) {
 			refreshes()
 			own := connect()
 			refreshes()
-			hold(t, "a client for the team", own != central, own)
-			hold(t, "the team to keep its client", connect() == own)
+			assertThat(t, "a client for the team", own != central, own)
+			assertThat(t, "the team to keep its client", connect() == own)
 		})
 	}
 }

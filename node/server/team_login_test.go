@@ -23,19 +23,19 @@ func TestUserCanSignInForATeamOnlyWhileAMember(t *testing.T) {
 		verifier := client.NewVerifier()
 		b := newBrowser(t, p.idp, f)
 		login, err := node.BeginLogin(ctx, verifier)
-		succeeds(t, err)
+		assertSucceeds(t, err)
 		asked := b.open(login.URL)
-		b.shows(asked, http.StatusOK, "fin, ops")
+		b.assertPage(asked, http.StatusOK, "fin, ops")
 		b.fill = url.Values{"code": {login.UserCode}}
-		b.shows(b.press(asked, "approve"), http.StatusOK, "is confirmed")
+		b.assertPage(b.press(asked, "approve"), http.StatusOK, "is confirmed")
 		return node.FinishLogin(ctx, verifier, crypto.Secret{}, "", team)
 	}
 	_, err := signIn("hr")
-	failsWith(t, err, "not a member of team hr")
+	assertFailsWith(t, err, "not a member of team hr")
 	members := map[string]*client.Client{}
 	for asked, want := range map[string]string{"": "fin", "ops": "ops"} {
 		token, err := signIn(asked)
-		succeeds(t, err)
+		assertSucceeds(t, err)
 		members[want] = f.apiClient(token.Text)
 		self, err := members[want].Self(ctx)
 		if self.Role != wire.RoleTeam || self.Team != want || !slices.Equal(self.Teams, []string{"fin", "ops"}) {
@@ -46,10 +46,10 @@ func TestUserCanSignInForATeamOnlyWhileAMember(t *testing.T) {
 	// An audit stream closes when the team no longer owns the resource, and a token stops working when its user leaves the team.
 	shrink := func() { p.apply("Team", "teams/ops", `{"owns":["ops-b*"],"admins":["corp#user:alice"]}`) }
 	err = members["ops"].FollowAudit(ctx, client.AuditQuery{Agent: "ops-a"}, shrink, func(wire.AuditRecord) bool { return true })
-	failsWith(t, err, "ended the stream")
+	assertFailsWith(t, err, "ended the stream")
 	p.apply("Team", "teams/fin", `{"owns":["fin-*"]}`)
 	_, err = members["fin"].Self(ctx)
-	failsWith(t, err, "no longer known as a member of team fin")
-	succeeds(t, members["fin"].Logout(ctx))
-	succeeds(t, members["ops"].Logout(ctx))
+	assertFailsWith(t, err, "no longer known as a member of team fin")
+	assertSucceeds(t, members["fin"].Logout(ctx))
+	assertSucceeds(t, members["ops"].Logout(ctx))
 }

@@ -69,7 +69,7 @@ func TestTraceContextReachesTheUpstream(t *testing.T) {
 	f := &fixture{t: t, cfg: testConfig(t.TempDir()), logs: new(syncBuffer)}
 	f.cfg.OTLPEndpoint = c.URL
 	f.begin()
-	u := scripted(t, onlyModernEra, shop)
+	u := newScriptedUpstream(t, onlyModernEra, serveShop)
 	f.upstream("shop", u.URL)
 	rt := f.protocols()["HTTP/3.0"]
 	f.do(rt, f.message("shop", "1", "tools/list", ""))
@@ -78,9 +78,9 @@ func TestTraceContextReachesTheUpstream(t *testing.T) {
 	body := `{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{"name":"sell","arguments":{},"_meta":{"traceparent":"` + parent +
 		`","io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`
 	_, answer := f.do(rt, f.post("shop", body, "Mcp-Protocol-Version", "2026-07-28", "Mcp-Method", "tools/call", "Mcp-Name", "sell"))
-	hold(t, "the call to succeed", strings.Contains(answer, "done"), answer)
+	assertThat(t, "the call to succeed", strings.Contains(answer, "done"), answer)
 	records := f.records(audit.Filter{Item: "sell", Kind: string(audit.KindUse)})
-	hold(t, "one audit record with the trace id", len(records) == 1 && records[0].Trace == traceID, records)
+	assertThat(t, "one audit record with the trace id", len(records) == 1 && records[0].Trace == traceID, records)
 	f.stop()
 
 	c.mu.Lock()
@@ -101,9 +101,9 @@ func TestTraceContextReachesTheUpstream(t *testing.T) {
 		"mcp.method.name=tools/call", "gen_ai.tool.name=sell", "gen_ai.operation.name=execute_tool", "network.transport=quic",
 		"jsonrpc.request.id=7", "mcp.protocol.version=2026-07-28",
 	} {
-		hold(t, "the span attribute "+want, strings.Contains(attributesOf(served), want), attributesOf(served))
+		assertThat(t, "the span attribute "+want, strings.Contains(attributesOf(served), want), attributesOf(served))
 	}
-	hold(
+	assertThat(
 		t, "the client span to be a child of the server span, in the caller's trace",
 		string(called.ParentSpanId) == string(served.SpanId) && len(served.ParentSpanId) == 8 && string(called.TraceId) == string(served.TraceId),
 	)
@@ -112,18 +112,18 @@ func TestTraceContextReachesTheUpstream(t *testing.T) {
 	}
 	call := u.got("tools/call")[0]
 	_ = json.Unmarshal(call.Params, &got)
-	hold(t, "the gateway's own traceparent in the upstream's _meta and header",
+	assertThat(t, "the gateway's own traceparent in the upstream's _meta and header",
 		strings.HasPrefix(got.Meta.Traceparent, "00-"+traceID) && got.Meta.Traceparent != parent &&
 			call.Header.Get("Traceparent") == got.Meta.Traceparent, call.Body)
-	hold(t, "metrics at the collector", c.metrics > 0)
+	assertThat(t, "metrics at the collector", c.metrics > 0)
 }
 
 func TestDashboardsUseOnlyExportedMetrics(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("u", scripted(t, onlyModernEra, finished).URL)
-	f.serves(f.protocols()["HTTP/1.1"], "u")
-	f.reached("the risks to be counted", func() bool { return f.riskCount("guard") >= 0 })
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
+	f.assertServes(f.protocols()["HTTP/1.1"], "u")
+	f.waitFor("the risks to be counted", func() bool { return f.riskCount("guard") >= 0 })
 	families, err := f.metrics.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -145,7 +145,7 @@ func TestDashboardsUseOnlyExportedMetrics(t *testing.T) {
 		}
 		for _, name := range asked.FindAllString(string(text), -1) {
 			whole := strings.TrimSuffix(strings.TrimSuffix(name, "_bucket"), "_count")
-			hold(t, "the metric "+name+", which "+path+" uses, to be exported", told[whole] || told[name])
+			assertThat(t, "the metric "+name+", which "+path+" uses, to be exported", told[whole] || told[name])
 		}
 	}
 }

@@ -13,12 +13,12 @@ func TestTokenUseOnAnyNodeIsRecorded_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	edge := f.join("edge", raftfsm.RoleEdge, "eu")
-	f.upstream("u", scripted(t, onlyModernEra, finished).URL)
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	id, token := f.issue("A")
-	edge.catchesUp(f)
+	edge.catchUpWith(f)
 	call := func() {
 		resp, body := edge.do(edge.protocols()["HTTP/2.0"], edge.modern("u", "1", "tool", "{}", "Authorization", "Bearer "+token))
-		want(t, resp, body, http.StatusOK, 0, "")
+		assertResponse(t, resp, body, http.StatusOK, 0, "")
 	}
 	used := func() int64 {
 		x, _ := f.cluster.Read().GatewayToken(id)
@@ -26,7 +26,7 @@ func TestTokenUseOnAnyNodeIsRecorded_Long(t *testing.T) {
 	}
 	began := time.Now().UnixMilli()
 	call()
-	f.reached("the token's use to be recorded", func() bool { return used() != 0 })
+	f.waitFor("the token's use to be recorded", func() bool { return used() != 0 })
 	if at := used(); at < began || at > time.Now().UnixMilli() {
 		t.Errorf("last use = %d, want between %d and now", at, began)
 	}
@@ -38,8 +38,8 @@ func TestOrphanedAgentIsRecorded(t *testing.T) {
 	f := launch(t)
 	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://127.0.0.1:1"}})
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Owner: "corp#ann"}})
-	f.wants(f.admin(http.MethodPost, "/v1/revocations", `{"kind":"user","id":"corp#ann","wait":true}`), http.StatusCreated, "committed")
-	f.reached("the audit record", func() bool {
+	f.assertAdmin(f.admin(http.MethodPost, "/v1/revocations", `{"kind":"user","id":"corp#ann","wait":true}`), http.StatusCreated, "committed")
+	f.waitFor("the audit record", func() bool {
 		a := f.admin(http.MethodGet, "/v1/audit?agent=B&user=corp%23ann", "")
 		return strings.Contains(a.body, `"change":"orphan"`) && strings.Contains(a.body, `"subject":"agent/B"`)
 	})

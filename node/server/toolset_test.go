@@ -23,7 +23,7 @@ type asker func(method, params string) string
 // bothEras returns one client of each protocol era for a path below /mcp/.
 func (f *fixture) bothEras(at string) []asker {
 	rt := f.protocols()["HTTP/2.0"]
-	session := f.open(rt, at)
+	session := f.openSession(rt, at)
 	body := func(_ *http.Response, body string) string { return body }
 	return []asker{
 		func(method, params string) string { return body(f.do(rt, f.message(at, "1", method, params))) },
@@ -35,7 +35,7 @@ func (f *fixture) bothEras(at string) []asker {
 
 func (ask asker) lists(t *testing.T, method, want string) {
 	t.Helper()
-	if names, _ := itemsOf(t, ask(method, "")); strings.Join(names, " ") != want {
+	if names, _ := parseListItems(t, ask(method, "")); strings.Join(names, " ") != want {
 		t.Errorf("%s: %q, want %s", method, names, want)
 	}
 }
@@ -50,7 +50,7 @@ func (ask asker) says(t *testing.T, method, params, want string) {
 // hearsChange checks that change causes a tools/list_changed notification on an open stream.
 func (f *fixture) hearsChange(at string, change func()) {
 	f.t.Helper()
-	ctx, cancel := context.WithTimeout(f.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(f.t.Context(), waitTimeout)
 	defer cancel()
 	listen := f.message(at, "1", "subscriptions/listen", `"notifications":{"toolsListChanged":true}`).WithContext(ctx)
 	resp, err := f.protocols()["HTTP/2.0"].RoundTrip(listen)
@@ -71,9 +71,9 @@ func (f *fixture) hearsChange(at string, change func()) {
 func TestToolsetsSelectAndRenameItems(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("shop", scripted(t, onlyModernEra, shop).URL)
-	f.upstream("old", scripted(t, onlyLegacyEra, listing).URL)
-	f.upstream("other", scripted(t, onlyModernEra, shop).URL)
+	f.upstream("shop", newScriptedUpstream(t, onlyModernEra, serveShop).URL)
+	f.upstream("old", newScriptedUpstream(t, onlyLegacyEra, serveLists).URL)
+	f.upstream("other", newScriptedUpstream(t, onlyModernEra, serveShop).URL)
 	f.policy("no", `forbid (principal, action, resource == Tool::"old/closed");`)
 	for spec, says := range map[string]string{
 		`{}`:                            "is empty",
@@ -84,12 +84,12 @@ func TestToolsetsSelectAndRenameItems(t *testing.T) {
 		`{"items":[{"tool":"a/x","name":"call_tool"}]}`:                   "built-in tool",
 		`{"items":[{"tool":"a/x","name":"x"},{"tool":"b/x","name":"x"}]}`: "two tools are called x",
 	} {
-		f.wants(f.put("toolsets/desk", spec), http.StatusUnprocessableEntity, says)
+		f.assertAdmin(f.put("toolsets/desk", spec), http.StatusUnprocessableEntity, says)
 	}
-	f.wants(f.put("toolsets/desk", `{"include":[{"labels":{"a":"b"}}]}`), http.StatusCreated, "matches no upstream")
+	f.assertAdmin(f.put("toolsets/desk", `{"include":[{"labels":{"a":"b"}}]}`), http.StatusCreated, "matches no upstream")
 	clients := f.bothEras("sets/desk")
 	clients[0].lists(t, "tools/list", "")
-	f.wants(f.put("toolsets/desk", `{"include":[{"upstream":"ol*","tools":["*o*"],"resources":["test://open*"]}],"items":[
+	f.assertAdmin(f.put("toolsets/desk", `{"include":[{"upstream":"ol*","tools":["*o*"],"resources":["test://open*"]}],"items":[
 		{"tool":"shop/sell","name":"vend","description":"Ours.","pinned":true},{"prompt":"shop/offer","name":"bid"}]}`), http.StatusOK, "")
 	for _, ask := range clients {
 		ask.lists(t, "tools/list", "old__open vend")
@@ -116,7 +116,7 @@ func TestToolsetsSelectAndRenameItems(t *testing.T) {
 	}
 	for at, status := range map[string]int{"sets/none": 404, "?tools=all": 400, "?upstreams=,": 400} {
 		resp, body := f.do(f.protocols()["HTTP/2.0"], f.message(at, "1", "tools/list", ""))
-		hold(t, "the expected status at "+at, resp.StatusCode == status, body)
+		assertThat(t, "the expected status at "+at, resp.StatusCode == status, body)
 	}
 	f.hearsChange("sets/desk?upstreams=shop", func() { f.put("toolsets/desk", `{"include":[{"upstream":"shop"}]}`) })
 }
@@ -124,9 +124,9 @@ func TestToolsetsSelectAndRenameItems(t *testing.T) {
 func TestSearchModeFindsAndCallsTools(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	seller, grow := scripted(t, onlyModernEra, shop), make(chan struct{})
+	seller, grow := newScriptedUpstream(t, onlyModernEra, serveShop), make(chan struct{})
 	var grown atomic.Bool
-	many := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	many := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Method {
 		case "tools/list":
 			tools := []string{fmt.Sprintf(`{"name":"grown_%t","inputSchema":{"type":"object"}}`, grown.Load())}
@@ -135,7 +135,7 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 			}
 			reply(w, s, `{"resultType":"complete","tools":[`+strings.Join(tools, ",")+`]}`)
 		case "subscriptions/listen":
-			send, meta := events(w), `"_meta":{"io.modelcontextprotocol/subscriptionId":`+string(s.ID)+`}}}`
+			send, meta := startEventStream(w), `"_meta":{"io.modelcontextprotocol/subscriptionId":`+string(s.ID)+`}}}`
 			send(`{"jsonrpc":"2.0","method":"notifications/subscriptions/acknowledged","params":{"notifications":{},` + meta)
 			select {
 			case <-grow:
@@ -144,12 +144,12 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 			case <-s.Context().Done():
 			}
 		default:
-			shop(w, s)
+			serveShop(w, s)
 		}
 	})
 	f.upstream("shop", seller.URL)
 	f.upstream("many", many.URL)
-	f.upstream("old", scripted(t, onlyLegacyEra, listing).URL)
+	f.upstream("old", newScriptedUpstream(t, onlyLegacyEra, serveLists).URL)
 	f.upstream("gone", "http://127.0.0.1:1/mcp")
 	f.policy("no", `forbid (principal, action, resource == Tool::"old/closed");
 		forbid (principal, action, resource == Tool::"shop/sell") when { context.arguments has to && context.arguments.to == "Eve" };`)
@@ -178,11 +178,11 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 		}
 	}
 	for _, call := range seller.got("tools/call") {
-		hold(t, "the real tool's Mcp-Name and parameter headers at the upstream",
+		assertThat(t, "the real tool's Mcp-Name and parameter headers at the upstream",
 			call.Header.Get("Mcp-Name") == "sell" && call.Header.Get("Mcp-Param-To") == "Ada", call.Header)
 	}
-	f.wants(f.admin(http.MethodGet, wire.PathAudit+"?upstream=shop", ""), http.StatusOK, `"item":"sell"`)
-	hold(t, "one tools/list for all searches", len(many.got("tools/list")) == 1)
+	f.assertAdmin(f.admin(http.MethodGet, wire.PathAudit+"?upstream=shop", ""), http.StatusOK, `"item":"sell"`)
+	assertThat(t, "one tools/list for all searches", len(many.got("tools/list")) == 1)
 
 	ask := clients[0]
 	f.hearsChange("?tools=list&upstreams=many", func() { close(grow) })
@@ -192,10 +192,10 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 	ask.says(t, "tools/call", find("closed"), "old__closed")
 	f.bothEras("?tools=list&upstreams=old")[0].lists(t, "tools/list", "old__open old__closed old__limited")
 
-	f.reached("advice for a new agent", func() bool {
+	f.waitFor("advice for a new agent", func() bool {
 		return strings.Contains(f.put("agents/N"+rand.Text(), `{"roles":["r"]}`).body, "spec.tools: search")
 	})
-	hold(t, "no advice to search for an agent that may use nothing", !strings.Contains(f.put("agents/Few", `{}`).body, "search"))
+	assertThat(t, "no advice to search for an agent that may use nothing", !strings.Contains(f.put("agents/Few", `{}`).body, "search"))
 }
 
 func tokensForToolsets(c *callers) {
@@ -203,12 +203,12 @@ func tokensForToolsets(c *callers) {
 	n := c.nodes[0]
 	base := addresses.ClusterURL(n.cluster.Read())
 	resource := base + "/mcp/sets/desk"
-	hold(c.t, "the tool set's URL as the resource in its metadata",
+	assertThat(c.t, "the tool set's URL as the resource in its metadata",
 		c.metadata(n, base+downstream.PathMetadata+"/mcp/sets/desk")["resource"] == resource)
 	bearer, rt := "Bearer "+c.ownToken(map[string]string{"resource": resource + "?tools=search"}), n.protocols()["HTTP/2.0"]
 	for at, want := range map[string]int{"sets/desk": 200, "notes": 401, "": 401} {
 		resp, body := n.do(rt, n.message(at, "1", "server/discover", "", "Authorization", bearer, "Sallyport-Toolset", "desk"))
-		hold(c.t, "the expected status and no unavailable upstream at "+at,
+		assertThat(c.t, "the expected status and no unavailable upstream at "+at,
 			resp.StatusCode == want && !strings.Contains(body, "unavailable"), body)
 	}
 }
@@ -216,7 +216,7 @@ func tokensForToolsets(c *callers) {
 func TestSearchCountsAsOneCallAndOffersConnectTools(t *testing.T) {
 	t.Parallel()
 	const long = "a-calendar-with-a-long-name"
-	f, url := launch(t), scripted(t, onlyModernEra, shop).URL
+	f, url := launch(t), newScriptedUpstream(t, onlyModernEra, serveShop).URL
 	f.upstream("a", url)
 	f.upstream("b", url)
 	f.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: publicAddress}})
@@ -228,7 +228,7 @@ func TestSearchCountsAsOneCallAndOffersConnectTools(t *testing.T) {
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, Limits: raftfsm.Limits{PerMinute: 2}}})
 	body := ask("tools/call", `"name":"find_tools","arguments":{"query":"sell"}`)
 	connect := regexp.MustCompile(long + `__\w+`).FindString(body)
-	hold(t, "the tools of both upstreams and a connect tool in the search result",
+	assertThat(t, "the tools of both upstreams and a connect tool in the search result",
 		strings.Contains(body, "a__sell") && strings.Contains(body, "b__sell") && connect != "", body)
 	ask.says(t, "tools/call", `"name":"call_tool","arguments":{"name":"`+connect+`"}`, "/connect/"+long)
 }

@@ -18,25 +18,25 @@ func TestTradedTokenHasTheGroupsOfTheUsersToken(t *testing.T) {
 		return x.traded(chat, x.userToken("bob", map[string]any{"groups": groups}), "")
 	}
 	for _, groups := range [][]string{{"staff"}, {}} {
-		x.reaches("files", trade(groups), "bob")
-		x.reaches("files", x.traded(helper, trade(groups), ""), "bob")
+		x.assertReaches("files", trade(groups), "bob")
+		x.assertReaches("files", x.traded(helper, trade(groups), ""), "bob")
 	}
-	x.denied("notes", trade([]string{"guests"}), "guests")
+	x.assertDenied("notes", trade([]string{"guests"}), "guests")
 
 	tooLargeToEmbed := x.userToken("bob", map[string]any{"groups": []string{"staff"}, "padding": strings.Repeat("x", 6<<10)})
-	x.opens("notes", x.traded(chat, tooLargeToEmbed, ""))
+	x.assertAllowed("notes", x.traded(chat, tooLargeToEmbed, ""))
 
 	var tooMany []string
 	for i := range 100 {
 		tooMany = append(tooMany, fmt.Sprintf("%060d", i))
 	}
-	x.denied("notes", trade(tooMany), "no sign-in has supplied them")
+	x.assertDenied("notes", trade(tooMany), "no sign-in has supplied them")
 
 	earlier := x.traded(chat, x.userToken("alice", map[string]any{"groups": []string{"staff"}}), "")
-	x.opens("notes", earlier)
+	x.assertAllowed("notes", earlier)
 	x.provider("corp", x.company, `,"audiences":["sallyport"],"claims":{"groups":"roles"}`)
-	x.denied("notes", earlier, "groups")
-	x.denied("notes", x.traded(helper, earlier, ""), "groups")
+	x.assertDenied("notes", earlier, "groups")
+	x.assertDenied("notes", x.traded(helper, earlier, ""), "groups")
 }
 
 func TestTradedTokenIsNeverJudgedByOutdatedStoredGroups(t *testing.T) {
@@ -50,7 +50,7 @@ func TestTradedTokenIsNeverJudgedByOutdatedStoredGroups(t *testing.T) {
 		node.apply(&raftfsm.PutUser{Time: now, User: raftfsm.User{
 			ID: "corp#bob", IdP: "corp", Subject: "bob", LoginTime: now, Groups: groups, GroupsTime: now,
 		}})
-		x.known()
+		x.waitForReplication()
 	}
 	var many []string
 	for i := range 100 {
@@ -71,22 +71,22 @@ func TestTradedTokenIsNeverJudgedByOutdatedStoredGroups(t *testing.T) {
 		},
 	} {
 		t.Run(kind, func(t *testing.T) {
-			c := x.in(t)
+			c := x.forSubtest(t)
 			denied := func(token, words string) {
 				t.Helper()
-				c.denied("notes", token, words)
-				c.denied("notes", x.traded(helper, token, ""), words)
+				c.assertDenied("notes", token, words)
+				c.assertDenied("notes", x.traded(helper, token, ""), words)
 			}
 			store("staff")
 			denied(trade("groups", []string{"guests"}), "guests")
 			denied(trade("hasgroups", []string{"true"}), "are not known")
-			c.opens("notes", trade("other", nil)) // without the claim, only the stored groups can apply
+			c.assertAllowed("notes", trade("other", nil)) // without the claim, only the stored groups can apply
 
 			store(many...)
 			denied(trade("groups", append([]string{"guests"}, many...)), "differ from those of the last sign-in")
 			reordered := trade("groups", append(many[1:], many[0]))
-			c.opens("notes", reordered)
-			c.opens("notes", x.traded(helper, reordered, ""))
+			c.assertAllowed("notes", reordered)
+			c.assertAllowed("notes", x.traded(helper, reordered, ""))
 		})
 	}
 
@@ -94,8 +94,8 @@ func TestTradedTokenIsNeverJudgedByOutdatedStoredGroups(t *testing.T) {
 	guest := x.traded(chat, x.userToken("bob", map[string]any{"groups": []string{"guests"}}), "")
 	staff := x.traded(chat, x.userToken("bob", map[string]any{"groups": []string{"staff"}}), "")
 	x.provider("corp", x.company, settings+`,"scopes":["profile"]`)
-	x.denied("notes", guest, "forbidden by policy guests")
+	x.assertDenied("notes", guest, "forbidden by policy guests")
 	x.provider("corp", x.company, `,"audiences":["sallyport"],"claims":{"groups":"groups","attributes":["site"]}`)
-	x.denied("notes", guest, "differ from those of the last sign-in")
-	x.opens("notes", staff)
+	x.assertDenied("notes", guest, "differ from those of the last sign-in")
+	x.assertAllowed("notes", staff)
 }

@@ -17,7 +17,7 @@ func writesWhileLeadershipMoves(t *testing.T, g group) {
 		writing.Go(func() {
 			for i := 0; ; i++ {
 				body := fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":"Agent","metadata":{"name":"Moved"},"spec":{"roles":["%s%d"]}}`, n.ID(), i)
-				if a, err := n.ask(http.MethodPut, "/v1/agents/Moved", body); err != nil || a.StatusCode/100 != 2 {
+				if a, err := n.tryAdmin(http.MethodPut, "/v1/agents/Moved", body); err != nil || a.StatusCode/100 != 2 {
 					t.Errorf("write %d at %s = %s, %v, want success", i, n.ID(), a.body, err)
 				}
 				select {
@@ -30,7 +30,7 @@ func writesWhileLeadershipMoves(t *testing.T, g group) {
 	}
 	for range 3 {
 		for _, step := range []struct{ from, to, by *fixture }{{g.a, g.b, g.c}, {g.b, g.c, g.a}, {g.c, g.a, g.b}} {
-			step.by.transfers(step.from, step.to)
+			step.by.transferLeadership(step.from, step.to)
 		}
 	}
 }

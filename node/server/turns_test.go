@@ -75,7 +75,7 @@ func TestRequestsAreQueuedInTheLaneForTheirRouteAndToken(t *testing.T) {
 		for _, way := range ways() {
 			l := c.hire(at)
 			c.token(l.user())
-			if got := leader.requestTurns(func() { way.says(c, at, l) }); got != "" {
+			if got := leader.requestTurns(func() { way.report(c, at, l) }); got != "" {
 				t.Errorf("%s at node %s took turns at the leader in %q, want none", way.name, at.ID(), got)
 			}
 		}
@@ -105,9 +105,9 @@ func TestConsoleRequestsAreQueuedAsTheirAdministrators(t *testing.T) {
 func TestClusterWorksWhileTheLeadersRequestQueueIsStalled(t *testing.T) {
 	t.Parallel()
 	leader, edge, scheduler := launchBusy(t)
-	address := openStreams(t, onlyModernEra).URL
+	address := newStreamingUpstream(t, onlyModernEra).URL
 	leader.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "u", URL: address, Grant: raftfsm.GrantNone, Regions: []string{"eu"}}})
-	edge.catchesUp(leader)
+	edge.catchUpWith(leader)
 	scheduler.Stall()
 	defer scheduler.Resume()
 
@@ -122,7 +122,7 @@ func TestClusterWorksWhileTheLeadersRequestQueueIsStalled(t *testing.T) {
 		body, _ := io.ReadAll(resp.Body)
 		ended <- string(body)
 	}()
-	leader.reached("the forwarded call waits", func() bool { return leader.turns.Has(turn.Calls, "A") })
+	leader.waitFor("the forwarded call waits", func() bool { return leader.turns.Has(turn.Calls, "A") })
 
 	scrape, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, fmt.Sprintf("http://%s/metrics", leader.opsAt), nil)
 	_, metrics := leader.do(client, scrape)
@@ -136,9 +136,9 @@ func TestClusterWorksWhileTheLeadersRequestQueueIsStalled(t *testing.T) {
 	}
 
 	leader.join("later", raftfsm.RoleEdge, "us")
-	edge.wants(edge.admin(http.MethodGet, "/v1/agents?consistency=linearizable", ""), http.StatusOK, `"A"`)
-	edge.wants(edge.admin(http.MethodPost, "/v1/revocations", `{"kind":"agent","id":"A","wait":true}`), http.StatusCreated, "committed")
-	leader.reached("the revoked call has ended", func() bool { return len(ended) > 0 })
+	edge.assertAdmin(edge.admin(http.MethodGet, "/v1/agents?consistency=linearizable", ""), http.StatusOK, `"A"`)
+	edge.assertAdmin(edge.admin(http.MethodPost, "/v1/revocations", `{"kind":"agent","id":"A","wait":true}`), http.StatusCreated, "committed")
+	leader.waitFor("the revoked call has ended", func() bool { return len(ended) > 0 })
 	if got := <-ended; !strings.Contains(got, "revoked") {
 		t.Errorf("the waiting call ended with %s, want its revocation", got)
 	}

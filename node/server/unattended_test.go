@@ -17,32 +17,32 @@ func TestUnattendedNodeJoinsWithATokenFile_Long(t *testing.T) {
 	f := launch(t)
 	create := func(path, body string) string {
 		var i issued
-		if err := json.Unmarshal([]byte(f.wants(f.admin(http.MethodPost, path, body), http.StatusCreated, "").body), &i); err != nil {
+		if err := json.Unmarshal([]byte(f.assertAdmin(f.admin(http.MethodPost, path, body), http.StatusCreated, "").body), &i); err != nil {
 			t.Fatal(err)
 		}
 		return i.Token
 	}
-	f.wants(f.admin(http.MethodPost, "/v1/join-tokens", `{"role":"voter","uses":2}`), http.StatusUnprocessableEntity, "edges")
-	f.wants(f.admin(http.MethodPost, "/v1/join-tokens", `{"role":"edge","uses":2,"ttl":"90d"}`), http.StatusCreated, `"uses":2`)
+	f.assertAdmin(f.admin(http.MethodPost, "/v1/join-tokens", `{"role":"voter","uses":2}`), http.StatusUnprocessableEntity, "edges")
+	f.assertAdmin(f.admin(http.MethodPost, "/v1/join-tokens", `{"role":"edge","uses":2,"ttl":"90d"}`), http.StatusCreated, `"uses":2`)
 
 	backup := []string{"Authorization", "Bearer " + create("/v1/admin-tokens", `{"role":"backup","name":"job"}`)}
-	f.wants(f.admin(http.MethodGet, wire.PathBackup, "", backup...), http.StatusOK, "")
+	f.assertAdmin(f.admin(http.MethodGet, wire.PathBackup, "", backup...), http.StatusOK, "")
 	for _, path := range []string{"/v1/agents", "/v1/status", wire.PathRestore, wire.PathAudit} {
-		f.wants(f.admin(http.MethodGet, path, "", backup...), http.StatusForbidden, "")
+		f.assertAdmin(f.admin(http.MethodGet, path, "", backup...), http.StatusForbidden, "")
 	}
-	f.wants(f.admin(http.MethodPut, "/v1/agents/A?dryRun=true", "{}", backup...), http.StatusForbidden, "")
+	f.assertAdmin(f.admin(http.MethodPut, "/v1/agents/A?dryRun=true", "{}", backup...), http.StatusForbidden, "")
 
 	security := []string{"Authorization", "Bearer " + create("/v1/admin-tokens", `{"role":"security","name":"ann"}`)}
-	settings := func(spec string, header ...string) answer {
+	settings := func(spec string, header ...string) adminResponse {
 		return f.admin(
 			http.MethodPut, "/v1/clusters/default", `{"apiVersion":"sallyport/v1","kind":"Cluster","metadata":{"name":"default"},"spec":`+spec+`}`,
 			header...,
 		)
 	}
-	f.wants(settings(`{"podVoters":5}`, security...), http.StatusForbidden, "podVoters")
-	f.wants(settings(`{"podVoters":0}`), http.StatusCreated, `"podVoters":0`)
-	f.wants(settings(`{"podVoters":0,"registration":true}`, security...), http.StatusOK, "")
-	f.wants(f.admin(http.MethodDelete, "/v1/clusters/default", "", security...), http.StatusForbidden, "podVoters")
+	f.assertAdmin(settings(`{"podVoters":5}`, security...), http.StatusForbidden, "podVoters")
+	f.assertAdmin(settings(`{"podVoters":0}`), http.StatusCreated, `"podVoters":0`)
+	f.assertAdmin(settings(`{"podVoters":0,"registration":true}`, security...), http.StatusOK, "")
+	f.assertAdmin(f.admin(http.MethodDelete, "/v1/clusters/default", "", security...), http.StatusForbidden, "podVoters")
 
 	b := &fixture{t: t, cfg: testConfig(t.TempDir()), logs: new(syncBuffer)} // this config allows a bootstrap, but b must join
 	b.cfg.Name, b.cfg.Join, b.cfg.JoinTokenFile = "b", f.ClusterAddr(), filepath.Join(t.TempDir(), "token")
@@ -51,8 +51,8 @@ func TestUnattendedNodeJoinsWithATokenFile_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	b.restart()
-	f.wants(f.admin(http.MethodGet, "/v1/members", ""), http.StatusOK, `"id":"b--`)
-	b.reached("a certificate with the name", func() bool { return b.certs.Load().Leaf().VerifyHostname("gateway.example") == nil })
+	f.assertAdmin(f.admin(http.MethodGet, "/v1/members", ""), http.StatusOK, `"id":"b--`)
+	b.waitFor("a certificate with the name", func() bool { return b.certs.Load().Leaf().VerifyHostname("gateway.example") == nil })
 
 	address := regexp.MustCompile(`"metrics and health are served","address":"([^"]+)"`).FindStringSubmatch(b.logs.String())[1]
 	for path, want := range map[string]int{"/metrics": http.StatusOK, "/healthz": http.StatusOK, "/debug/pprof/": http.StatusNotFound} {

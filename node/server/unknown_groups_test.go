@@ -21,10 +21,10 @@ func newGroupsFixture(t *testing.T) *groupsFixture {
 	g := &groupsFixture{callers: newCallers(t, launch(t))}
 	g.provider("corp", g.company, `,"claims":{"groups":"groups"}`)
 	g.setPolicy(staffMayUseNotes)
-	g.company.tells([]string{"staff"})
+	g.company.setGroups([]string{"staff"})
 	g.app = g.newApp(g.nodes[0])
 	g.signIn()
-	g.opens("notes", g.access)
+	g.assertAllowed("notes", g.access)
 	return g
 }
 
@@ -96,10 +96,10 @@ func TestExpiredGroupsMakeAnMCPClientSignInAgain(t *testing.T) {
 		g.setPolicy(policy)
 		g.expireGroups()
 		g.wantEverywhere(g.access, http.StatusUnauthorized, "groups have expired")
-		g.closed("notes", g.access, "sign in again")
+		g.assertTokenRefused("notes", g.access, "sign in again")
 		g.app.renew(g.nodes[0], "invalid_grant", g.refresh)
 		g.signIn()
-		g.opens("notes", g.access)
+		g.assertAllowed("notes", g.access)
 	}
 }
 
@@ -109,7 +109,7 @@ func TestExpiredGroupsCauseNoSignInIfNoDecisionDependsOnThem(t *testing.T) {
 	g.setPolicy(staffMayUseNotes + usersMayUseNotes)
 	g.expireGroups()
 	access, _ := g.app.renew(g.nodes[0], "", g.refresh)
-	g.opens("notes", access)
+	g.assertAllowed("notes", access)
 	if status, body := g.request(access, "/mcp", "tools/list", ""); status != http.StatusOK || strings.Contains(body, "groups") {
 		t.Errorf("tools/list got %d %s, want 200 without a word about groups", status, body)
 	}
@@ -119,14 +119,14 @@ func TestSignInWithoutGroupsIsExplainedAndNotRepeated(t *testing.T) {
 	t.Parallel()
 	g := newGroupsFixture(t)
 	g.expireGroups()
-	g.company.tells(nil)
+	g.company.setGroups(nil)
 	g.signIn()
 	access, _ := g.app.renew(g.nodes[0], "", g.refresh)
 	g.wantEverywhere(access, http.StatusOK, "left out the claim groups")
 
 	// A list that lacks only some tools has the explanation too.
 	g.setPolicy(staffMayUseNotes + ` permit (principal is User, action, resource == Tool::\"notes/t\");`)
-	g.opens("notes", access)
+	g.assertAllowed("notes", access)
 	if status, body := g.request(access, "/mcp", "tools/list", ""); status != http.StatusOK || !strings.Contains(body, "left out the claim") {
 		t.Errorf("a partial list got %d %s, want 200 with the reason", status, body)
 	}
@@ -134,16 +134,16 @@ func TestSignInWithoutGroupsIsExplainedAndNotRepeated(t *testing.T) {
 	g.provider("corp", g.company, `,"claims":{"groups":"groups","missingGroups":"empty"}`)
 	g.setPolicy(usersMayUseNotes + ` forbid (principal in Group::\"corp#guests\", action, resource);`)
 	g.signIn()
-	g.opens("notes", g.access)
+	g.assertAllowed("notes", g.access)
 }
 
 func TestGatewayTokenWithExpiredGroupsGetsASignInLink(t *testing.T) {
 	t.Parallel()
 	g := newGroupsFixture(t)
 	token := g.token("corp#alice").Token
-	g.opens("notes", token)
+	g.assertAllowed("notes", token)
 	g.expireGroups()
 	g.wantEverywhere(token, http.StatusOK, "sign in again at "+publicAddress+"/login?idp=corp")
 	g.browse().open("/login?idp=corp")
-	g.opens("notes", token)
+	g.assertAllowed("notes", token)
 }

@@ -13,16 +13,16 @@ import (
 )
 
 // misbehaving returns faulty upstream handlers, keyed by the name of the tool that triggers each.
-func misbehaving(elsewhere string) map[string]func(http.ResponseWriter, *seen) {
-	raw := func(status int, contentType, body string) func(http.ResponseWriter, *seen) {
-		return func(w http.ResponseWriter, s *seen) {
+func misbehaving(elsewhere string) map[string]func(http.ResponseWriter, *upstreamRequest) {
+	raw := func(status int, contentType, body string) func(http.ResponseWriter, *upstreamRequest) {
+		return func(w http.ResponseWriter, s *upstreamRequest) {
 			w.Header().Set("Content-Type", contentType)
 			w.WriteHeader(status)
 			fmt.Fprint(w, strings.ReplaceAll(body, "ID", string(s.ID)))
 		}
 	}
 	const isJSON, isEvents = "application/json", "text/event-stream"
-	return map[string]func(http.ResponseWriter, *seen){
+	return map[string]func(http.ResponseWriter, *upstreamRequest){
 		"status-500":   raw(500, "text/plain", "stack trace"),
 		"status-418":   raw(418, isJSON, `{}`),
 		"status-206":   raw(206, isJSON, `{"jsonrpc":"2.0","id":ID,"result":{}}`),
@@ -42,23 +42,23 @@ func misbehaving(elsewhere string) map[string]func(http.ResponseWriter, *seen) {
 		"cut":          raw(200, isJSON, `{"jsonrpc":"2.0","id":ID,"result":{"content":[`),
 		"deep":         raw(200, isJSON, `{"jsonrpc":"2.0","id":ID,"result":`+nested(2000)+`}`),
 		"task":         raw(200, isJSON, `{"jsonrpc":"2.0","id":ID,"result":{"resultType":"task","task":{"taskId":"1"}}}`),
-		"broken-off": func(w http.ResponseWriter, s *seen) {
+		"broken-off": func(w http.ResponseWriter, s *upstreamRequest) {
 			w.Header().Set("Content-Length", "1000")
 			raw(200, isJSON, `{"jsonrpc":"2.0","id":ID,"result":{`)(w, s)
 		},
-		"redirect": func(w http.ResponseWriter, s *seen) {
+		"redirect": func(w http.ResponseWriter, s *upstreamRequest) {
 			http.Redirect(w, s.Request, elsewhere, http.StatusTemporaryRedirect)
 		},
-		"brotli": func(w http.ResponseWriter, s *seen) {
+		"brotli": func(w http.ResponseWriter, s *upstreamRequest) {
 			w.Header().Set("Content-Encoding", "br")
 			reply(w, s, done)
 		},
-		"hangs-up": func(w http.ResponseWriter, _ *seen) {
+		"hangs-up": func(w http.ResponseWriter, _ *upstreamRequest) {
 			if conn, _, err := http.NewResponseController(w).Hijack(); err == nil {
 				_ = conn.Close()
 			}
 		},
-		"long-header": func(w http.ResponseWriter, s *seen) {
+		"long-header": func(w http.ResponseWriter, s *upstreamRequest) {
 			w.Header().Set("X-Upstream", strings.Repeat("x", 128<<10))
 			reply(w, s, done)
 		},
@@ -82,7 +82,7 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 	elsewhere := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { strayed.Add(1) }))
 	t.Cleanup(elsewhere.Close)
 	answers := misbehaving(elsewhere.URL)
-	handler := func(w http.ResponseWriter, s *seen) {
+	handler := func(w http.ResponseWriter, s *upstreamRequest) {
 		for tool, answer := range answers {
 			if strings.Contains(s.Body, `"name":"`+tool+`"`) && s.Method == "tools/call" {
 				w.Header().Set("Set-Cookie", "a=b")
@@ -92,10 +92,10 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 				return
 			}
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	}
 	for name, eras := range map[string]string{"new": onlyModernEra, "old": onlyLegacyEra} {
-		f.static(name, scripted(t, eras, handler).URL, "X-Api-Key", "k")
+		f.putStaticUpstream(name, newScriptedUpstream(t, eras, handler).URL, "X-Api-Key", "k")
 	}
 	words := map[string]string{
 		"status-500": "status 500", "status-401": "refuses the credential", "status-403": "status 403", "redirect": "redirect",
@@ -105,8 +105,8 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 		"stream-bare-cr":   "without a result", "stream-cut": "ended within an event", "task": "task",
 	}
 	rt := f.protocols()["HTTP/2.0"]
-	session := f.open(rt, "old")
-	bridged := f.open(rt, "new")
+	session := f.openSession(rt, "old")
+	bridged := f.openSession(rt, "new")
 	for tool := range answers {
 		for way, r := range map[string]*http.Request{
 			"modern to modern": f.modern("new", "1", tool, "{}"),
@@ -126,7 +126,7 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 				}
 				body = body[strings.LastIndex(body, "data: ")+len("data: "):]
 			}
-			want(t, resp, body, http.StatusOK, 1003, words[tool])
+			assertResponse(t, resp, body, http.StatusOK, 1003, words[tool])
 			if a := decode(t, body); string(a.ID) != "1" || a.Result != nil || a.Error.Data.Advice == "" || a.Error.Data.RequestID == "" {
 				t.Errorf("%s, %s: got %s, want an error for id 1 with advice and a request id", tool, way, body)
 			}
@@ -135,49 +135,50 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 			}
 		}
 	}
-	hold(t, "no redirect to be followed", strayed.Load() == 0)
-	f.serves(rt, "new")
-	f.serves(rt, "old")
+	assertThat(t, "no redirect to be followed", strayed.Load() == 0)
+	f.assertServes(rt, "new")
+	f.assertServes(rt, "old")
 }
 
 func TestDownOrSlowUpstreamsReturnClearErrors_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Header.Get("Mcp-Name") == "slow" {
 			<-s.Context().Done()
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "slow", URL: u.URL, Grant: raftfsm.GrantNone, TimeoutMillis: shortTimeout}})
-	f.upstream("down", nowhere)
+	f.upstream("down", unreachableURL)
 	elsewhere := httptest.NewServer(http.NotFoundHandler())
 	t.Cleanup(elsewhere.Close)
 	f.upstream("elsewhere", elsewhere.URL)
 	for _, rt := range f.protocols() {
 		resp, body := f.do(rt, f.modern("slow", "1", "slow", "{}"))
-		want(t, resp, body, http.StatusOK, 1003, "timeout")
+		assertResponse(t, resp, body, http.StatusOK, 1003, "timeout")
 		resp, body = f.do(rt, f.modern("down", "1", "t", "{}"))
-		want(t, resp, body, http.StatusOK, 1003, "connection refused")
-		hold(t, "the error not to reveal the upstream's address", !strings.Contains(body, strings.TrimPrefix(nowhere, "http://")), body)
+		assertResponse(t, resp, body, http.StatusOK, 1003, "connection refused")
+		assertThat(t, "the error not to reveal the upstream's address",
+			!strings.Contains(body, strings.TrimPrefix(unreachableURL, "http://")), body)
 		resp, body = f.do(rt, f.modern("elsewhere", "1", "t", "{}"))
-		want(t, resp, body, http.StatusOK, 1003, "answered with status 404: check spec.url")
-		f.serves(rt, "slow")
+		assertResponse(t, resp, body, http.StatusOK, 1003, "answered with status 404: check spec.url")
+		f.assertServes(rt, "slow")
 	}
 }
 
 func TestFailingToolDoesNotBlockItsUpstream_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Header.Get("Mcp-Name") {
 		case "gateway-timeout":
 			w.WriteHeader(http.StatusGatewayTimeout)
 		case "slow":
 			<-s.Context().Done()
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "u", URL: u.URL, Grant: raftfsm.GrantNone, TimeoutMillis: shortTimeout}})
@@ -192,7 +193,7 @@ func TestFailingToolDoesNotBlockItsUpstream_Long(t *testing.T) {
 			})
 		}
 		calls.Wait()
-		f.serves(rt, "u")
+		f.assertServes(rt, "u")
 	}
 }
 
@@ -200,25 +201,26 @@ func TestUpstreamHeadersDoNotReachTheClient(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for name, eras := range map[string]string{"new": onlyModernEra, "old": onlyLegacyEra} {
-		f.upstream(name, scripted(t, eras, func(w http.ResponseWriter, s *seen) {
+		f.upstream(name, newScriptedUpstream(t, eras, func(w http.ResponseWriter, s *upstreamRequest) {
 			for _, h := range []string{
 				"Set-Cookie", "WWW-Authenticate", "Proxy-Authenticate", "X-Upstream", "Server", "Location", "Access-Control-Allow-Origin", "Alt-Svc",
 				"Strict-Transport-Security", "Clear-Site-Data", "Mcp-Session-Id",
 			} {
 				w.Header().Set(h, "canary-of-a-header")
 			}
-			finished(w, s)
+			serveSuccess(w, s)
 		}).URL)
 	}
 	for proto, rt := range f.protocols() {
-		session := f.open(rt, "old")
+		session := f.openSession(rt, "old")
 		for _, r := range []*http.Request{
 			f.modern("new", "1", "t", "{}"), f.modern("old", "1", "t", "{}"), f.legacy("old", session, "1", "tools/call", `{"name":"t"}`),
 			f.legacy("old", session, "", "notifications/initialized", `{}`), f.message("new", "1", "server/discover", ""),
 		} {
 			resp, _ := f.do(rt, r)
-			hold(t, "no upstream header at the client over "+proto, !strings.Contains(fmt.Sprint(resp.Header), "canary-of-a-header"), resp.Header)
-			hold(t, "a 2xx status", resp.StatusCode < 300, resp.StatusCode)
+			assertThat(t, "no upstream header at the client over "+proto,
+				!strings.Contains(fmt.Sprint(resp.Header), "canary-of-a-header"), resp.Header)
+			assertThat(t, "a 2xx status", resp.StatusCode < 300, resp.StatusCode)
 		}
 	}
 }
@@ -227,18 +229,18 @@ func TestOverlongUpstreamSessionIDIsRefused(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	length := 8 << 10
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		w.Header().Set("Mcp-Session-Id", strings.Repeat("s", length))
 		reply(w, s, `{"protocolVersion":"2025-11-25","capabilities":{},"serverInfo":{"name":"u","version":"1"}}`)
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/1.1"]
-	f.open(rt, "u")
+	f.openSession(rt, "u")
 	length++
 	resp, body := f.do(
 		rt, f.legacy("u", "", "1", "initialize", `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`),
 	)
-	want(t, resp, body, http.StatusOK, 1003, "more than 8192 bytes")
+	assertResponse(t, resp, body, http.StatusOK, 1003, "more than 8192 bytes")
 	resp, body = f.do(rt, f.modern("u", "1", "t", "{}"))
-	want(t, resp, body, http.StatusOK, 1003, "more than 8192 bytes")
+	assertResponse(t, resp, body, http.StatusOK, 1003, "more than 8192 bytes")
 }

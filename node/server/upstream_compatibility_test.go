@@ -38,7 +38,7 @@ func TestLegacyUpstreamsWorkDespiteAnyDiscoveryResponse_Long(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			serve := scripted(t, onlyLegacyEra, finished).Config.Handler
+			serve := newScriptedUpstream(t, onlyLegacyEra, serveSuccess).Config.Handler
 			u := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				body, err := io.ReadAll(r.Body)
 				if err == nil && strings.Contains(string(body), `"server/discover"`) {
@@ -48,11 +48,11 @@ func TestLegacyUpstreamsWorkDespiteAnyDiscoveryResponse_Long(t *testing.T) {
 				r.Body = io.NopCloser(strings.NewReader(string(body)))
 				serve.ServeHTTP(w, r)
 			}))
-			t.Cleanup(func() { hangUp(u) })
+			t.Cleanup(func() { closeServerAndStreams(u) })
 			f.upstream(name, u.URL)
-			for way, r := range f.ways(f.protocols()["HTTP/2.0"], name) {
+			for way, r := range f.callVariants(f.protocols()["HTTP/2.0"], name) {
 				_, body := f.do(f.protocols()["HTTP/1.1"], r)
-				hold(t, "the call of a "+way+" client to succeed", strings.Contains(body, `"done"`), body)
+				assertThat(t, "the call of a "+way+" client to succeed", strings.Contains(body, `"done"`), body)
 			}
 		})
 	}
@@ -66,20 +66,20 @@ func TestUpstreamThatRefusesTheNewestVersionGetsOneItSupports(t *testing.T) {
 			`"requested":"2025-11-25"}}`,
 		"text": `{"code":-32000,"message":"Unsupported protocol version (supported versions: 2025-06-18, 2025-03-26)"}`,
 	} {
-		u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+		u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 			switch {
 			case s.Method == "initialize" && strings.Contains(s.Body, "2025-11-25"):
 				writeJSON(w, http.StatusBadRequest, `{"jsonrpc":"2.0","id":`+string(s.ID)+`,"error":`+refusal+`}`)
 			case s.Method == "initialize":
 				reply(w, s, `{"protocolVersion":"2025-06-18","capabilities":{},"serverInfo":{"name":"u","version":"1"}}`)
 			default:
-				finished(w, s)
+				serveSuccess(w, s)
 			}
 		})
 		f.upstream(name, u.URL)
-		f.serves(f.protocols()["HTTP/2.0"], name)
+		f.assertServes(f.protocols()["HTTP/2.0"], name)
 		sent := u.got("tools/call")[0].Header.Get("Mcp-Protocol-Version")
-		hold(t, "the protocol version 2025-06-18 at the upstream", sent == "2025-06-18", sent)
+		assertThat(t, "the protocol version 2025-06-18 at the upstream", sent == "2025-06-18", sent)
 	}
 }
 
@@ -107,9 +107,9 @@ func TestUnusuallyFormattedResultsReachTheClient(t *testing.T) {
 	}
 	for name, eras := range map[string]string{"new": onlyModernEra, "old": onlyLegacyEra} {
 		var now atomic.Pointer[struct{ media, body string }]
-		f.upstream(name, scripted(t, eras, func(w http.ResponseWriter, s *seen) {
+		f.upstream(name, newScriptedUpstream(t, eras, func(w http.ResponseWriter, s *upstreamRequest) {
 			if s.Method != "tools/call" {
-				finished(w, s)
+				serveSuccess(w, s)
 				return
 			}
 			answer := now.Load()
@@ -120,7 +120,7 @@ func TestUnusuallyFormattedResultsReachTheClient(t *testing.T) {
 		rt := f.protocols()["HTTP/3.0"]
 		for what, one := range answers {
 			now.Store(&one)
-			for way, r := range f.ways(rt, name) {
+			for way, r := range f.callVariants(rt, name) {
 				_, body := f.do(rt, r)
 				lines := strings.Split(strings.TrimSpace(body), "\n")
 				last := strings.TrimPrefix(lines[len(lines)-1], "data: ")
@@ -136,18 +136,18 @@ func TestUpstreamErrorsReachTheClientUnderAnyHTTPStatus(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for name, eras := range map[string]string{"new": onlyModernEra, "old": onlyLegacyEra} {
-		f.upstream(name, scripted(t, eras, func(w http.ResponseWriter, s *seen) {
+		f.upstream(name, newScriptedUpstream(t, eras, func(w http.ResponseWriter, s *upstreamRequest) {
 			if s.Method != "tools/call" {
-				finished(w, s)
+				serveSuccess(w, s)
 				return
 			}
 			writeJSON(
 				w, http.StatusInternalServerError, `{"jsonrpc":"2.0","id":`+string(s.ID)+`,"error":{"code":17,"message":"the shop is closed"}}`,
 			)
 		}).URL)
-		for way, r := range f.ways(f.protocols()["HTTP/2.0"], name) {
+		for way, r := range f.callVariants(f.protocols()["HTTP/2.0"], name) {
 			resp, body := f.do(f.protocols()["HTTP/1.1"], r)
-			hold(t, "200 with the upstream's error 17 for "+way+" at "+name,
+			assertThat(t, "200 with the upstream's error 17 for "+way+" at "+name,
 				resp.StatusCode == http.StatusOK && decode(t, body).Error.Code == 17, body)
 		}
 	}
@@ -157,20 +157,20 @@ func TestStreamsClosedByALegacyUpstreamAreResumed(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var id string
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Method == "tools/call":
 			id = string(s.ID)
 			w.Header().Set("Content-Type", "text/event-stream")
 			_, _ = io.WriteString(w, "id: e-1\nretry: 10\ndata:\n\n")
 		case s.Header.Get("Last-Event-Id") == "e-1":
-			events(w)(`{"jsonrpc":"2.0","id":` + id + `,"result":` + done + `}`)
+			startEventStream(w)(`{"jsonrpc":"2.0","id":` + id + `,"result":` + done + `}`)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
-	f.serves(f.protocols()["HTTP/2.0"], "u")
+	f.assertServes(f.protocols()["HTTP/2.0"], "u")
 }
 
 // Sessions must survive, because some clients never start a new session by themselves.
@@ -178,7 +178,7 @@ func TestRestartsDoNotEndClientSessions(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	life := "one"
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Method == "initialize":
 			w.Header().Set("Mcp-Session-Id", life)
@@ -188,30 +188,30 @@ func TestRestartsDoNotEndClientSessions(t *testing.T) {
 		case s.Request.Method == http.MethodDelete:
 			w.WriteHeader(http.StatusNoContent)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	calls := map[string]func() *http.Request{}
-	session, all := f.open(rt, "u"), f.openAll(rt, "{}")
+	session, all := f.openSession(rt, "u"), f.openAll(rt, "{}")
 	calls["one"] = func() *http.Request { return f.legacy("u", session, "1", "tools/call", `{"name":"t","arguments":{}}`) }
 	calls["all"] = func() *http.Request {
-		return atAll(f.legacy("", all, "1", "tools/call", `{"name":"u__t","arguments":{}}`))
+		return toAggregateEndpoint(f.legacy("", all, "1", "tools/call", `{"name":"u__t","arguments":{}}`))
 	}
 	for _, life = range []string{"one", "two", "three"} {
 		for range 2 {
 			for at, call := range calls {
 				_, body := f.do(rt, call())
-				hold(t, "the call at "+at+" to succeed in the upstream's run "+life, strings.Contains(body, `"done"`), body)
+				assertThat(t, "the call at "+at+" to succeed in the upstream's run "+life, strings.Contains(body, `"done"`), body)
 			}
 		}
 	}
 	f.do(rt, f.request(http.MethodDelete, "u", "", "Mcp-Session-Id", session))
 	life = "four"
 	resp, _ := f.do(rt, calls["one"]())
-	hold(t, "404 for a session that its client deleted", resp.StatusCode == http.StatusNotFound, resp.StatusCode)
-	hold(t, "7 initialize requests, one of them for discovery", len(u.got("initialize")) == 7, len(u.got("initialize")))
+	assertThat(t, "404 for a session that its client deleted", resp.StatusCode == http.StatusNotFound, resp.StatusCode)
+	assertThat(t, "7 initialize requests, one of them for discovery", len(u.got("initialize")) == 7, len(u.got("initialize")))
 }
 
 func TestClientsGetSeparateSessionsAtStatefulUpstreams(t *testing.T) {
@@ -219,8 +219,8 @@ func TestClientsGetSeparateSessionsAtStatefulUpstreams(t *testing.T) {
 	f := launch(t)
 	var stateless bool
 	opened := 0
-	u := func() *script {
-		return scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := func() *scriptedUpstream {
+		return newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 			if s.Method == "initialize" {
 				if opened++; !stateless {
 					w.Header().Set("Mcp-Session-Id", fmt.Sprint("s", opened))
@@ -228,7 +228,7 @@ func TestClientsGetSeparateSessionsAtStatefulUpstreams(t *testing.T) {
 				reply(w, s, `{"protocolVersion":"2025-11-25","capabilities":{},"serverInfo":{"name":"u","version":"1"}}`)
 				return
 			}
-			finished(w, s)
+			serveSuccess(w, s)
 		})
 	}
 	rt := f.protocols()["HTTP/2.0"]
@@ -239,7 +239,7 @@ func TestClientsGetSeparateSessionsAtStatefulUpstreams(t *testing.T) {
 		for range 2 {
 			session := f.openAll(rt, "{}")
 			for id := range 2 {
-				f.do(rt, atAll(f.legacy("", session, fmt.Sprint(id), "tools/call", `{"name":"`+name+`__t","arguments":{}}`)))
+				f.do(rt, toAggregateEndpoint(f.legacy("", session, fmt.Sprint(id), "tools/call", `{"name":"`+name+`__t","arguments":{}}`)))
 			}
 		}
 		for _, s := range server.got("tools/call") {
@@ -249,7 +249,8 @@ func TestClientsGetSeparateSessionsAtStatefulUpstreams(t *testing.T) {
 		if stateless {
 			wanted = 1
 		}
-		hold(t, "one session per client at a stateful upstream, and otherwise a shared one", len(sessions) == wanted, len(sessions), stateless)
+		assertThat(t, "one session per client at a stateful upstream, and otherwise a shared one",
+			len(sessions) == wanted, len(sessions), stateless)
 	}
 }
 
@@ -260,7 +261,7 @@ func TestUpstreamRequestsOnTheSessionStreamReachTheClient(t *testing.T) {
 	questions := map[string]chan string{}
 	answers := make(chan string)
 	opened := 0
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		session := s.Header.Get("Mcp-Session-Id")
 		asks := questions[session]
 		switch {
@@ -271,7 +272,7 @@ func TestUpstreamRequestsOnTheSessionStreamReachTheClient(t *testing.T) {
 			w.Header().Set("Mcp-Session-Id", session)
 			reply(w, s, `{"protocolVersion":"2025-11-25","capabilities":{},"serverInfo":{"name":"u","version":"1"}}`)
 		case s.Request.Method == http.MethodGet:
-			send := events(w)
+			send := startEventStream(w)
 			for {
 				select {
 				case q := <-asks:
@@ -286,30 +287,31 @@ func TestUpstreamRequestsOnTheSessionStreamReachTheClient(t *testing.T) {
 		case s.Method == "tools/call":
 			asks <- `{"jsonrpc":"2.0","id":"q","method":"elicitation/create","params":{"message":"Who?","requestedSchema":{"type":"object"}}}`
 			heard := <-answers
-			hold(t, "the upstream to receive the client's answer", strings.Contains(heard, `"id":"q"`) && strings.Contains(heard, `"accept"`), heard)
+			assertThat(t, "the upstream to receive the client's answer",
+				strings.Contains(heard, `"id":"q"`) && strings.Contains(heard, `"accept"`), heard)
 			reply(w, s, done)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 	f.upstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 
-	_, body := f.do(rt, f.able("u", "1", `"arguments":{},`))
+	_, body := f.do(rt, f.requestWithCapabilities("u", "1", `"arguments":{},`))
 	asked := decode(t, body).wanted(t)
-	hold(t, "an input_required result", asked.ResultType == "input_required", body)
-	_, body = f.do(rt, f.able("u", "2", `"arguments":{},"requestState":"`+asked.RequestState+
+	assertThat(t, "an input_required result", asked.ResultType == "input_required", body)
+	_, body = f.do(rt, f.requestWithCapabilities("u", "2", `"arguments":{},"requestState":"`+asked.RequestState+
 		`","inputResponses":{"upstream":{"action":"accept","content":{}}},`))
-	hold(t, "the modern client's call to succeed", strings.Contains(body, `"done"`), body)
+	assertThat(t, "the modern client's call to succeed", strings.Contains(body, `"done"`), body)
 
 	session := f.openAll(rt, everyCapability)
-	s := f.stream(rt, atAll(f.legacy("", session, "1", "tools/call", `{"name":"u__t","arguments":{}}`)))
+	s := f.stream(rt, toAggregateEndpoint(f.legacy("", session, "1", "tools/call", `{"name":"u__t","arguments":{}}`)))
 	question := decode(t, s.next())
-	hold(t, "an elicitation/create request at the legacy client", question.Method == "elicitation/create", question)
-	f.do(rt, atAll(f.post("", `{"jsonrpc":"2.0","id":`+string(question.ID)+`,"result":{"action":"accept","content":{}}}`,
+	assertThat(t, "an elicitation/create request at the legacy client", question.Method == "elicitation/create", question)
+	f.do(rt, toAggregateEndpoint(f.post("", `{"jsonrpc":"2.0","id":`+string(question.ID)+`,"result":{"action":"accept","content":{}}}`,
 		"Mcp-Protocol-Version", "2025-11-25", "Mcp-Session-Id", session)))
 	last := s.next()
-	hold(t, "the legacy client's call to succeed", strings.Contains(last, `"done"`), last)
+	assertThat(t, "the legacy client's call to succeed", strings.Contains(last, `"done"`), last)
 }
 
 func TestListsSurviveInvalidToolsAndBrokenCursors(t *testing.T) {
@@ -317,9 +319,9 @@ func TestListsSurviveInvalidToolsAndBrokenCursors(t *testing.T) {
 	f := launch(t)
 	const tools = `{"tools":[{"name":"good","description":null,"inputSchema":{"type":"object"}},{"name":"bad","inputSchema":{}}]`
 	for name, cursor := range map[string]string{"empty": `""`, "same": `"again"`, "none": ``} {
-		u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+		u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 			if s.Method != "tools/list" {
-				finished(w, s)
+				serveSuccess(w, s)
 				return
 			}
 			if cursor != "" {
@@ -331,10 +333,10 @@ func TestListsSurviveInvalidToolsAndBrokenCursors(t *testing.T) {
 		f.upstream(name, u.URL)
 	}
 	rt := f.protocols()["HTTP/2.0"]
-	session := f.open(rt, "same")
+	session := f.openSession(rt, "same")
 	_, body := f.do(rt, f.legacy("same", session, "1", "tools/list", `{}`))
-	names, _ := itemsOf(t, body)
-	hold(
+	names, _ := parseListItems(t, body)
+	assertThat(
 		t, "only the valid tool, and the invalid one under sallyport/leftOut",
 		slices.Equal(names, []string{"good"}) && strings.Contains(
 			body, `"sallyport/leftOut":{"bad":"its inputSchema`,
@@ -343,23 +345,23 @@ func TestListsSurviveInvalidToolsAndBrokenCursors(t *testing.T) {
 	_, after, _ := strings.Cut(body, `"nextCursor":"`)
 	cursor, _, _ := strings.Cut(after, `"`)
 	_, body = f.do(rt, f.legacy("same", session, "2", "tools/list", `{"cursor":"`+cursor+`"}`))
-	hold(t, "no nextCursor for a page that points to itself", !strings.Contains(body, "nextCursor"), body)
-	_, body = f.do(rt, f.legacy("empty", f.open(rt, "empty"), "1", "tools/list", `{}`))
-	hold(t, "no nextCursor for an empty cursor", !strings.Contains(body, "nextCursor"), body)
-	_, body = f.do(rt, atAll(f.message("", "1", "tools/list", "")))
-	hold(t, "the invalid tool reported and left out of the aggregate list",
+	assertThat(t, "no nextCursor for a page that points to itself", !strings.Contains(body, "nextCursor"), body)
+	_, body = f.do(rt, f.legacy("empty", f.openSession(rt, "empty"), "1", "tools/list", `{}`))
+	assertThat(t, "no nextCursor for an empty cursor", !strings.Contains(body, "nextCursor"), body)
+	_, body = f.do(rt, toAggregateEndpoint(f.message("", "1", "tools/list", "")))
+	assertThat(t, "the invalid tool reported and left out of the aggregate list",
 		strings.Contains(body, `"none__bad":"its inputSchema`) && !strings.Contains(body, `"name":"none__bad"`), body)
 }
 
 func TestProtocolViolationsAreRefusedAtBothEndpoints(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method == "subscriptions/listen" {
 			writeJSON(w, http.StatusNotFound, `{"jsonrpc":"2.0","id":`+string(s.ID)+`,"error":{"code":-32601,"message":"x"}}`)
 			return
 		}
-		shop(w, s)
+		serveShop(w, s)
 	})
 	f.upstream("shop", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
@@ -368,42 +370,42 @@ func TestProtocolViolationsAreRefusedAtBothEndpoints(t *testing.T) {
 			return f.modern("shop", "1", tool, `{"to":"Ada"}`, "Mcp-Param-To", "Bob")
 		},
 		"all": func(tool string) *http.Request {
-			return atAll(f.modern("shop", "1", "shop__"+tool, `{"to":"Ada"}`, "Mcp-Param-To", "Bob"))
+			return toAggregateEndpoint(f.modern("shop", "1", "shop__"+tool, `{"to":"Ada"}`, "Mcp-Param-To", "Bob"))
 		},
 	} {
 		resp, body := f.do(rt, at("sell"))
-		hold(
+		assertThat(
 			t, "400 with error -32020 at "+name+" for a header that differs from its argument",
 			resp.StatusCode == http.StatusBadRequest && decode(t, body).Error.Code == -32020, body,
 		)
 	}
-	hold(t, "no call to reach the upstream", len(u.got("tools/call")) == 0)
+	assertThat(t, "no call to reach the upstream", len(u.got("tools/call")) == 0)
 
 	r := f.post("shop", `{"jsonrpc":"2.0","id":1,"method":"tasks/get","params":{"taskId":"t",`+
 		`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`,
 		"Mcp-Protocol-Version", "2026-07-28", "Mcp-Method", "tasks/get", "Mcp-Name", "t")
 	resp, body := f.do(rt, r)
-	hold(t, "400 with error -32021 for a method of an undeclared extension", resp.StatusCode == http.StatusBadRequest &&
+	assertThat(t, "400 with error -32021 for a method of an undeclared extension", resp.StatusCode == http.StatusBadRequest &&
 		decode(t, body).Error.Code == -32021 && strings.Contains(body, `"requiredCapabilities":{"extensions":`), body)
 
-	old := f.open(rt, "shop")
+	old := f.openSession(rt, "shop")
 	resp, body = f.do(
 		rt,
 		f.legacy("shop", old, "1", "initialize", `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`),
 	)
 	session := resp.Header.Get("Mcp-Session-Id")
-	hold(t, "a new session from initialize with an old session id", session != "" && session != old, body)
+	assertThat(t, "a new session from initialize with an old session id", session != "" && session != old, body)
 	resp, _ = f.do(rt, f.request(http.MethodGet, "shop", "", "Accept", "text/event-stream", "Mcp-Session-Id", session))
-	hold(t, "405 for a GET stream that could deliver nothing", resp.StatusCode == http.StatusMethodNotAllowed, resp.StatusCode)
+	assertThat(t, "405 for a GET stream that could deliver nothing", resp.StatusCode == http.StatusMethodNotAllowed, resp.StatusCode)
 }
 
 func TestErrorsSayWhenACallMayHaveRun_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyLegacyEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
 		case s.Method != "tools/call":
-			finished(w, s)
+			serveSuccess(w, s)
 		case strings.Contains(s.Body, "slow"):
 			<-s.Context().Done()
 		default:
@@ -411,14 +413,14 @@ func TestErrorsSayWhenACallMayHaveRun_Long(t *testing.T) {
 		}
 	})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "u", URL: u.URL, Grant: raftfsm.GrantNone, TimeoutMillis: shortTimeout}})
-	for way, r := range f.ways(f.protocols()["HTTP/2.0"], "u") {
+	for way, r := range f.callVariants(f.protocols()["HTTP/2.0"], "u") {
 		body, _ := io.ReadAll(r.Body)
 		for argument, says := range map[string]string{"{}": "not a JSON-RPC response", `{"x":"slow"}`: "spec.timeout"} {
 			text := strings.ReplaceAll(string(body), `"arguments":{}`, `"arguments":`+argument)
 			r.Body, r.ContentLength = io.NopCloser(strings.NewReader(text)), int64(len(text))
 			_, answer := f.do(f.protocols()["HTTP/1.1"], r)
 			a := decode(t, answer)
-			hold(t, "an error for "+way+" with the advice that the call may have run",
+			assertThat(t, "an error for "+way+" with the advice that the call may have run",
 				strings.Contains(a.Error.Message, says) && strings.Contains(a.Error.Data.Advice, "may have run"), answer)
 		}
 	}
@@ -447,7 +449,7 @@ func TestWhoAmIDescribesTheCallersAccess(t *testing.T) {
 func TestRefusalsBecomeFailedToolCallsIfConfigured(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("u", scripted(t, onlyModernEra, finished).URL)
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Model", RefusalsAsResults: true}})
 	f.policy(
 		"few", `permit (principal == Agent::"Model", action, resource) when { context.arguments has limit && context.arguments.limit <= 5 };`,
@@ -460,11 +462,11 @@ func TestRefusalsBecomeFailedToolCallsIfConfigured(t *testing.T) {
 		}
 		_, body := f.do(f.protocols()["HTTP/2.0"], r)
 		a := decode(t, body)
-		hold(
+		assertThat(
 			t, "the denial as a failed tool call for a "+era+" client",
 			a.Error.Code == 0 && strings.Contains(string(a.Result), `"isError":true`) && strings.Contains(string(a.Result), "limit <= 5"), body,
 		)
 	}
 	_, body := f.do(f.protocols()["HTTP/2.0"], f.message("u", "1", "prompts/get", `"name":"p"`, "Authorization", "Bearer "+token))
-	hold(t, "error 1001 for a denied request that is not a tool call", decode(t, body).Error.Code == 1001, body)
+	assertThat(t, "error 1001 for a denied request that is not a tool call", decode(t, body).Error.Code == 1001, body)
 }

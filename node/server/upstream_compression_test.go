@@ -22,7 +22,7 @@ func TestCompressedUpstreamResponsesAreMaskedAndLimited(t *testing.T) {
 		"events-bomb":   {isEvents, "data: " + result(strings.Repeat("x", 16<<20)) + "\n\n", "more than 16 MiB after decompression"},
 		"comments-bomb": {isEvents, "id: 1\ndata:\n\n" + strings.Repeat(":"+strings.Repeat("x", 1<<20)+"\n", 17), "more than 16 MiB after"},
 	}
-	handler := func(w http.ResponseWriter, s *seen) {
+	handler := func(w http.ResponseWriter, s *upstreamRequest) {
 		for tool, test := range tests {
 			if s.Method == "tools/call" && strings.Contains(s.Body, `"name":"`+tool+`"`) {
 				w.Header().Set("Content-Encoding", "gzip")
@@ -33,12 +33,12 @@ func TestCompressedUpstreamResponsesAreMaskedAndLimited(t *testing.T) {
 				return
 			}
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	}
-	f.static("new", scripted(t, onlyModernEra, handler).URL, "X-Api-Key", key)
-	f.static("old", scripted(t, onlyLegacyEra, handler).URL, "X-Api-Key", key)
+	f.putStaticUpstream("new", newScriptedUpstream(t, onlyModernEra, handler).URL, "X-Api-Key", key)
+	f.putStaticUpstream("old", newScriptedUpstream(t, onlyLegacyEra, handler).URL, "X-Api-Key", key)
 	rt := f.protocols()["HTTP/2.0"]
-	session, bridged := f.open(rt, "old"), f.open(rt, "new")
+	session, bridged := f.openSession(rt, "old"), f.openSession(rt, "new")
 	for tool, test := range tests {
 		params := `{"name":"` + tool + `","arguments":{}}`
 		for way, r := range map[string]*http.Request{
@@ -46,7 +46,7 @@ func TestCompressedUpstreamResponsesAreMaskedAndLimited(t *testing.T) {
 			"modern to legacy": f.modern("old", "1", tool, "{}"),
 			"legacy to legacy": f.legacy("old", session, "1", "tools/call", params),
 			"legacy to modern": f.legacy("new", bridged, "1", "tools/call", params),
-			"at /mcp":          atAll(f.modern("", "1", "new__"+tool, "{}")),
+			"at /mcp":          toAggregateEndpoint(f.modern("", "1", "new__"+tool, "{}")),
 		} {
 			if _, got := f.do(rt, r); !strings.Contains(got, test.want) {
 				t.Errorf("%s, %s: got %.300q, want %q", tool, way, got, test.want)

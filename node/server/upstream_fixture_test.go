@@ -11,11 +11,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// busy starts an upstream of the modern era whose tool creates an MCP task.
-func busy(t *testing.T) *script {
+// newTaskUpstream starts an upstream of the modern era whose tool creates an MCP task.
+func newTaskUpstream(t *testing.T) *scriptedUpstream {
 	const state = `"taskId":"t-1","createdAt":"2026-12-17T10:00:00Z","lastUpdatedAt":"2026-12-17T10:00:00Z","ttlMs":null`
 	const ended = state + `,"status":"completed","result":{"content":[{"type":"text","text":"ada@example.com"}]}`
-	return scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	return newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Method {
 		case "server/discover":
 			reply(w, s, `{"resultType":"complete","supportedVersions":["2026-07-28"],"capabilities":{"tools":{},`+
@@ -27,14 +27,14 @@ func busy(t *testing.T) *script {
 		case "tasks/cancel":
 			reply(w, s, `{"resultType":"complete"}`)
 		case "subscriptions/listen":
-			send := events(w)
+			send := startEventStream(w)
 			meta := `"_meta":{"io.modelcontextprotocol/subscriptionId":` + string(s.ID) + `}`
 			send(`{"jsonrpc":"2.0","method":"notifications/subscriptions/acknowledged","params":{"notifications":{"taskIds":["t-1"]},` + meta + `}}`)
 			send(`{"jsonrpc":"2.0","method":"notifications/tasks","params":{"taskId":"t-2","status":"working",` + meta + `}}`)
 			send(`{"jsonrpc":"2.0","method":"notifications/tasks","params":{` + ended + `,` + meta + `}}`)
 			<-s.Context().Done()
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
 }
@@ -43,8 +43,8 @@ func busy(t *testing.T) *script {
 // machine.
 const shortTimeout = 3000
 
-// oauth configures an upstream whose credential is obtained from a token endpoint, which issues t1, t2 and so on.
-func (f *fixture) oauth(name, url string) (issued *atomic.Int32) {
+// putOAuthUpstream configures an upstream whose credential is obtained from a token endpoint, which issues t1, t2 and so on.
+func (f *fixture) putOAuthUpstream(name, url string) (issued *atomic.Int32) {
 	f.t.Helper()
 	issued = new(atomic.Int32)
 	endpoint := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

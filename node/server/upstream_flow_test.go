@@ -30,10 +30,10 @@ func TestLargeResultsStreamThrough_Long(t *testing.T) {
 		return now.HeapInuse
 	}
 	sums := make(chan string, 1)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		pieces, err := strconv.Atoi(s.Header.Get("Mcp-Name"))
 		if err != nil {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
@@ -53,7 +53,7 @@ func TestLargeResultsStreamThrough_Long(t *testing.T) {
 	protocols := f.protocols()
 	for proto, pieces := range map[string]int{"HTTP/1.1": 64, "HTTP/2.0": 24, "HTTP/3.0": 24} {
 		rt := protocols[proto]
-		f.serves(rt, "u")
+		f.assertServes(rt, "u")
 		runtime.GC()
 		base.Store(inUse())
 		most.Store(0)
@@ -67,7 +67,7 @@ func TestLargeResultsStreamThrough_Long(t *testing.T) {
 			t.Errorf("%s: received %d bytes (err %v), want the whole result with its checksum", proto, n, err)
 		}
 		// The figure includes the test's own allocations for each piece.
-		hold(t, "bounded memory use over "+proto, most.Load() < bound, most.Load())
+		assertThat(t, "bounded memory use over "+proto, most.Load() < bound, most.Load())
 	}
 }
 
@@ -75,9 +75,9 @@ func TestLargeResultsStreamThrough_Long(t *testing.T) {
 func TestBufferedResponsesAreBounded(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	endless := func(w http.ResponseWriter, s *seen) {
+	endless := func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/list" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		w.Header().Set("Content-Type", "application/json")
@@ -88,13 +88,13 @@ func TestBufferedResponsesAreBounded(t *testing.T) {
 			}
 		}
 	}
-	f.upstream("new", scripted(t, onlyModernEra, endless).URL)
-	f.upstream("old", scripted(t, onlyLegacyEra, endless).URL)
+	f.upstream("new", newScriptedUpstream(t, onlyModernEra, endless).URL)
+	f.upstream("old", newScriptedUpstream(t, onlyLegacyEra, endless).URL)
 	rt := f.protocols()["HTTP/2.0"]
 	for _, upstream := range []string{"new", "old"} {
 		resp, body := f.do(rt, f.message(upstream, "1", "tools/list", ""))
-		want(t, resp, body, http.StatusOK, 1003, "more than 16 MiB")
-		f.serves(rt, upstream)
+		assertResponse(t, resp, body, http.StatusOK, 1003, "more than 16 MiB")
+		f.assertServes(rt, upstream)
 	}
 }
 
@@ -103,7 +103,7 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	hanging, gone := make(chan string, 8), make(chan string, 8)
-	hang := func(w http.ResponseWriter, s *seen) {
+	hang := func(w http.ResponseWriter, s *upstreamRequest) {
 		var name string
 		for _, tool := range []string{"json", "events", "header"} {
 			if strings.Contains(s.Body, `"name":"`+tool+`"`) {
@@ -119,7 +119,7 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 			fmt.Fprintf(w, "data: %s\n\ndata: {\"jsonrpc\"", note)
 		case "header":
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		if name != "header" {
@@ -129,8 +129,8 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 		<-s.Context().Done()
 		gone <- name
 	}
-	f.upstream("new", scripted(t, onlyModernEra, hang).URL)
-	f.upstream("old", scripted(t, onlyLegacyEra, hang).URL)
+	f.upstream("new", newScriptedUpstream(t, onlyModernEra, hang).URL)
+	f.upstream("old", newScriptedUpstream(t, onlyLegacyEra, hang).URL)
 	for proto, rt := range f.protocols() {
 		for _, upstream := range []string{"new", "old"} {
 			for _, tool := range []string{"json", "events", "header"} {
@@ -145,7 +145,7 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 					left <- err
 				}()
 				<-hanging
-				f.serves(rt, upstream)
+				f.assertServes(rt, upstream)
 				leave()
 				// TLS sends close_notify before the socket closes, so the node may finish the stream before the client sees its own cancellation.
 				if err := <-left; err != nil && !errors.Is(err, context.Canceled) && proto != "HTTP/3.0" {
@@ -153,7 +153,7 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 				}
 				select {
 				case <-gone:
-				case <-time.After(patience):
+				case <-time.After(waitTimeout):
 					t.Fatalf("%s, %s, %s: the upstream's call was not cancelled when the client disconnected", proto, upstream, tool)
 				}
 			}
@@ -172,7 +172,7 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 func TestCallEndsEvenIfTheUpstreamKeepsItsResponseOpen(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	keeps := func(w http.ResponseWriter, s *seen) {
+	keeps := func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Request.Method == http.MethodGet {
 			w.WriteHeader(http.StatusMethodNotAllowed)
 			return
@@ -186,15 +186,15 @@ func TestCallEndsEvenIfTheUpstreamKeepsItsResponseOpen(t *testing.T) {
 				result = `{"protocolVersion":"2025-11-25","capabilities":{},"serverInfo":{"name":"u","version":"1"}}`
 				w.Header().Set("Mcp-Session-Id", "s")
 			}
-			send := events(w)
+			send := startEventStream(w)
 			send(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + result + `}`)
 			send(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":{"content":[{"text":"second answer"}]}}`)
 		}
 		_ = http.NewResponseController(w).Flush()
 		<-s.Context().Done()
 	}
-	f.upstream("new", scripted(t, onlyModernEra, keeps).URL)
-	f.upstream("old", scripted(t, onlyLegacyEra, keeps).URL)
+	f.upstream("new", newScriptedUpstream(t, onlyModernEra, keeps).URL)
+	f.upstream("old", newScriptedUpstream(t, onlyLegacyEra, keeps).URL)
 	rt := f.protocols()["HTTP/2.0"]
 	var session string
 	for _, one := range []struct {
@@ -211,7 +211,7 @@ func TestCallEndsEvenIfTheUpstreamKeepsItsResponseOpen(t *testing.T) {
 		{"notification", func() *http.Request { return f.legacy("old", session, "", "notifications/initialized", `{}`) }},
 		{"legacy to legacy", func() *http.Request { return f.legacy("old", session, "1", "tools/call", `{"name":"t"}`) }},
 	} {
-		ctx, cancel := context.WithTimeout(t.Context(), patience)
+		ctx, cancel := context.WithTimeout(t.Context(), waitTimeout)
 		resp, err := rt.RoundTrip(one.r().WithContext(ctx))
 		if err != nil {
 			t.Fatalf("%s: the call failed: %v", one.name, err)
@@ -224,7 +224,7 @@ func TestCallEndsEvenIfTheUpstreamKeepsItsResponseOpen(t *testing.T) {
 		if one.name == "initialize" {
 			session = resp.Header.Get("Mcp-Session-Id")
 		}
-		hold(t, "only the first response for "+one.name,
+		assertThat(t, "only the first response for "+one.name,
 			resp.StatusCode < 300 && !strings.Contains(string(body), "second"), resp.StatusCode, string(body))
 	}
 }
@@ -233,8 +233,8 @@ func TestCallEndsEvenIfTheUpstreamKeepsItsResponseOpen(t *testing.T) {
 func TestRequestsFromModernUpstreamsAreNotForwarded(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
-		send := events(w)
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
+		send := startEventStream(w)
 		send(note)
 		send(`{"jsonrpc":"2.0","id":"theirs","method":"sampling/createMessage","params":{"secret":"prompt"}}`)
 		send(`{"jsonrpc":"2.0","id":` + string(s.ID) + `,"result":` + done + `}`)
@@ -253,7 +253,7 @@ func TestRefusedCredentialIsReplacedOnce_Long(t *testing.T) {
 	f := launch(t)
 	var accepted atomic.Pointer[string]
 	accept := func(token string) { accepted.Store(&token) }
-	u := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Header.Get("Authorization") != *accepted.Load() {
 			w.Header().Set("Content-Length", "1000") // the announced body is never sent
 			w.WriteHeader(http.StatusUnauthorized)
@@ -261,42 +261,42 @@ func TestRefusedCredentialIsReplacedOnce_Long(t *testing.T) {
 			<-s.Context().Done()
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
-	issued := f.oauth("u", u.URL)
+	issued := f.putOAuthUpstream("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	accept("Bearer t1")
-	f.serves(rt, "u")
+	f.assertServes(rt, "u")
 	accept("Bearer t2")
-	f.serves(rt, "u")
-	hold(t, "2 tokens to be issued", issued.Load() == 2, issued.Load())
+	f.assertServes(rt, "u")
+	assertThat(t, "2 tokens to be issued", issued.Load() == 2, issued.Load())
 	var generations []uint64
 	for _, r := range f.records(audit.Filter{Kind: string(audit.KindUse)}) {
 		generations = append(generations, r.Generation)
 	}
-	hold(t, "audit records of the generations [0 1 1 0 2], where 0 is the client secret",
+	assertThat(t, "audit records of the generations [0 1 1 0 2], where 0 is the client secret",
 		fmt.Sprint(generations) == "[0 1 1 0 2]", generations)
 
 	accept("Bearer none")
 	before := len(u.got(""))
 	resp, body := f.do(rt, f.modern("u", "1", "t", "{}"))
-	want(t, resp, body, http.StatusOK, 1003, "refuses the credential")
-	hold(t, "2 upstream requests for one call", len(u.got("")) == before+2, len(u.got(""))-before)
-	hold(t, "3 tokens to be issued", issued.Load() == 3, issued.Load())
+	assertResponse(t, resp, body, http.StatusOK, 1003, "refuses the credential")
+	assertThat(t, "2 upstream requests for one call", len(u.got("")) == before+2, len(u.got(""))-before)
+	assertThat(t, "3 tokens to be issued", issued.Load() == 3, issued.Load())
 
-	f.static("fixed", u.URL, "X-Api-Key", "k")
+	f.putStaticUpstream("fixed", u.URL, "X-Api-Key", "k")
 	before = len(u.got(""))
 	resp, body = f.do(rt, f.modern("fixed", "1", "t", "{}"))
-	want(t, resp, body, http.StatusOK, 1003, "refuses the credential")
-	hold(t, "a rejected static value to be sent only once", len(u.got("")) == before+1, len(u.got(""))-before)
+	assertResponse(t, resp, body, http.StatusOK, 1003, "refuses the credential")
+	assertThat(t, "a rejected static value to be sent only once", len(u.got("")) == before+1, len(u.got(""))-before)
 }
 
 func TestCustomNotificationsAreForwarded(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	f.upstream("u", scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	f.upstream("u", newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Method != "tools/call" {
-			finished(w, s)
+			serveSuccess(w, s)
 			return
 		}
 		w.Header().Set("Content-Type", "text/event-stream")
@@ -305,6 +305,6 @@ func TestCustomNotificationsAreForwarded(t *testing.T) {
 	}).URL)
 	_, body := f.do(f.protocols()["HTTP/2.0"], f.modern("u", "1", "t", "{}"))
 	_, after, forwarded := strings.Cut(body, `"method":"codex/event"`)
-	hold(t, "the notification and then the result",
+	assertThat(t, "the notification and then the result",
 		forwarded && strings.Contains(after, `"result"`) && !strings.Contains(body, `"error"`), body)
 }

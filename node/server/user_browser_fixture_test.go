@@ -31,14 +31,14 @@ type page struct {
 	text string
 }
 
-// publicly is a transport that routes requests for the public address to a node.
-type publicly struct {
+// publicTransport is a transport that routes requests for the public address to a node.
+type publicTransport struct {
 	http.RoundTripper
 	b *browser
 }
 
 // RoundTrip implements http.RoundTripper.
-func (p publicly) RoundTrip(r *http.Request) (*http.Response, error) {
+func (p publicTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if !strings.HasPrefix(r.URL.String(), publicAddress+"/") {
 		return p.RoundTripper.RoundTrip(r)
 	}
@@ -63,7 +63,7 @@ func newBrowser(t *testing.T, idp *oauthtest.Provider, node *fixture) *browser {
 	b := &browser{t: t, to: func(string) *fixture { return node }}
 	rt := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}
 	cleanUp(t, rt.CloseIdleConnections)
-	b.client = browsertest.New(publicly{rt, b})
+	b.client = browsertest.New(publicTransport{rt, b})
 	b.client.Origin = publicAddress
 	b.client.StopAtRedirects()
 	return b
@@ -129,16 +129,18 @@ func (b *browser) press(p page, button string) page {
 // connect follows a link of the connect page to its end, and agrees to everything.
 func (b *browser) connect(link string) {
 	b.t.Helper()
-	b.shows(b.press(b.open(link), "connect"), http.StatusOK, "can use <strong>crm</strong> for you now")
+	b.assertPage(b.press(b.open(link), "connect"), http.StatusOK, "can use <strong>crm</strong> for you now")
 }
 
-// shows checks that a page has the given status and contains the given text.
-func (b *browser) shows(p page, status int, says string) {
+// assertPage checks that a page has the given status and contains the given text.
+func (b *browser) assertPage(p page, status int, says string) {
 	b.t.Helper()
 	if p.StatusCode != status || !strings.Contains(p.text, says) {
 		b.t.Errorf("%s shows %d, want %d and %q:\n%s", p.Request.URL, p.StatusCode, status, says, p.text)
 	}
 }
 
-// behaves makes the identity provider sign in another subject.
-func behaves(subject string) oauthtest.Behaviour { return oauthtest.Behaviour{Subject: subject} }
+// signInBehaviour makes the identity provider sign in another subject.
+func signInBehaviour(subject string) oauthtest.Behaviour {
+	return oauthtest.Behaviour{Subject: subject}
+}

@@ -15,30 +15,30 @@ func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, f)
 	b.connect("/connect/crm")
-	p.served(alice.Token)
-	hold(t, "no claims in the authorization request", !p.at.request().Has("claims"), p.at.request())
+	p.assertServed(alice.Token)
+	assertThat(t, "no claims in the authorization request", !p.at.request().Has("claims"), p.at.request())
 
 	// The upstream demands the second factor for one tool.
 	link := p.link(p.call(f, alice.Token, "proved"))
-	hold(t, "the second factor's claims in the link", query(t, link, "claims") == secondFactor, link)
+	assertThat(t, "the second factor's claims in the link", query(t, link, "claims") == secondFactor, link)
 	b.connect(link)
-	hold(t, "the second factor's claims in the authorization request", p.at.request().Get("claims") == secondFactor, p.at.request())
+	assertThat(t, "the second factor's claims in the authorization request", p.at.request().Get("claims") == secondFactor, p.at.request())
 	body := p.call(f, alice.Token, "proved")
-	hold(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
+	assertThat(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
 
 	// The authorization server demands the second factor at a refresh.
-	p.at.as(func(i *issuer) {
+	p.at.configure(func(i *issuer) {
 		i.Wants, i.Families[len(i.Families)-1].Access = `{"id_token":{"acr":null}}`, "access-that-nobody-has"
 	})
 	link = p.link(p.call(f, alice.Token, "t"))
 	b.connect(link)
-	hold(t, "the acr claim in the authorization request", p.at.request().Get("claims") == `{"id_token":{"acr":null}}`, p.at.request())
-	p.served(alice.Token)
-	p.at.as(func(i *issuer) { i.Wants = "" })
+	assertThat(t, "the acr claim in the authorization request", p.at.request().Get("claims") == `{"id_token":{"acr":null}}`, p.at.request())
+	p.assertServed(alice.Token)
+	p.at.configure(func(i *issuer) { i.Wants = "" })
 	b.connect("/connect/crm")
-	hold(t, "no claims in the authorization request", !p.at.request().Has("claims"), p.at.request())
-	p.at.once()
-	p.kept()
+	assertThat(t, "no claims in the authorization request", !p.at.request().Has("claims"), p.at.request())
+	p.at.assertNoTokenReused()
+	p.assertNoTokenLeaked()
 }
 
 func TestRefusedOnBehalfGrantPromptsASignIn_Long(t *testing.T) {
@@ -51,26 +51,26 @@ func TestRefusedOnBehalfGrantPromptsASignIn_Long(t *testing.T) {
 			`"clientSecret":"gateway secret"}}`, p.crm.URL, x.URL))
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, g.b)
-	b.shows(b.open(p.link(p.call(g.b, alice.Token, "t"))), http.StatusOK, "Alice Example")
-	p.known()
+	b.assertPage(b.open(p.link(p.call(g.b, alice.Token, "t"))), http.StatusOK, "Alice Example")
+	p.waitForReplication()
 	x.mu.Lock()
 	x.wants = secondFactor
 	x.mu.Unlock()
 	link := ""
 	for _, n := range g.all() {
 		link = p.link(p.call(n, alice.Token, "t"))
-		hold(t, "a link with the second factor's claims from "+n.ID(), query(t, link, "claims") == secondFactor, link)
+		assertThat(t, "a link with the second factor's claims from "+n.ID(), query(t, link, "claims") == secondFactor, link)
 	}
-	hold(t, "1 token exchange", len(x.requests()) == 1, x.requests()) // the refused exchange is in backoff
+	assertThat(t, "1 token exchange", len(x.requests()) == 1, x.requests()) // the refused exchange is in backoff
 	x.mu.Lock()
 	x.wants = ""
 	x.mu.Unlock()
-	b.shows(b.open(link), http.StatusOK, "Alice Example")
-	p.known()
+	b.assertPage(b.open(link), http.StatusOK, "Alice Example")
+	p.waitForReplication()
 	began := time.Now()
-	p.served(alice.Token)
-	hold(t, "success within 10 seconds", time.Since(began) < 10*time.Second, time.Since(began))
-	p.kept()
+	p.assertServed(alice.Token)
+	assertThat(t, "success within 10 seconds", time.Since(began) < 10*time.Second, time.Since(began))
+	p.assertNoTokenLeaked()
 }
 
 // The count starts again when the user connects without being asked for the scope.
@@ -78,7 +78,7 @@ func TestUngrantedScopeIsRequestedOnlyTwice(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
-	p.at.as(func(i *issuer) { i.Withholds = "write" })
+	p.at.configure(func(i *issuer) { i.Withholds = "write" })
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, f)
 	b.connect("/connect/crm")
@@ -86,16 +86,16 @@ func TestUngrantedScopeIsRequestedOnlyTwice(t *testing.T) {
 		b.connect(p.link(p.call(f, alice.Token, "write")))
 	}
 	a := decode(t, p.call(f, alice.Token, "write"))
-	hold(
+	assertThat(
 		t, "error 1003 that names the ungranted scope write",
 		a.Error.Code == 1003 && strings.Contains(a.text(), "the scopes write, which its authorization server has not granted"), a.text(),
 	)
-	p.served(alice.Token)
+	p.assertServed(alice.Token)
 
-	p.at.as(func(i *issuer) { i.Withholds = "" })
+	p.at.configure(func(i *issuer) { i.Withholds = "" })
 	b.connect("/connect/crm")
 	b.connect(p.link(p.call(f, alice.Token, "write")))
 	body := p.call(f, alice.Token, "write")
-	hold(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
-	p.kept()
+	assertThat(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
+	p.assertNoTokenLeaked()
 }

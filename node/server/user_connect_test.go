@@ -30,7 +30,7 @@ func TestUsersConnectUpstreamsAtAnyNode_Long(t *testing.T) {
 		{"delete", deletionOfTheUpstreamRevokes},
 	} {
 		if !t.Run(part.name, func(t *testing.T) {
-			g.a.in(t).lead()
+			g.a.forSubtest(t).lead()
 			inPart := *p
 			inPart.t = t
 			part.test(t, &inPart, g.in(t))
@@ -38,13 +38,13 @@ func TestUsersConnectUpstreamsAtAnyNode_Long(t *testing.T) {
 			break // each subtest depends on the previous one
 		}
 	}
-	p.at.once()
-	p.kept()
+	p.at.assertNoTokenReused()
+	p.assertNoTokenLeaked()
 }
 
 func connectThroughAnyNode(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
-	link := p.refused(alice)
+	link := p.assertAskedToConnect(alice)
 	b := newBrowser(t, p.idp, g.b)
 	b.to = func(path string) *fixture { // the browser uses only followers, never the leader a
 		if strings.HasPrefix(path, "/callback") {
@@ -56,18 +56,18 @@ func connectThroughAnyNode(t *testing.T, p *people, g group) {
 	for _, says := range []string{
 		"The agent <strong>A</strong> asks", "Signed in as <strong>Alice Example", "<code>read</code>", strings.TrimPrefix(p.at.URL, "http://"),
 	} {
-		b.shows(consent, http.StatusOK, says)
+		b.assertPage(consent, http.StatusOK, says)
 	}
-	b.shows(b.press(consent, "connect"), http.StatusOK, "can use <strong>crm</strong> for you now")
+	b.assertPage(b.press(consent, "connect"), http.StatusOK, "can use <strong>crm</strong> for you now")
 	asked := p.at.request()
 	if asked.Get("scope") != "read" || asked.Get("resource") != p.crm.URL+"/mcp" ||
 		!strings.HasPrefix(asked.Get("redirect_uri"), publicAddress+"/callback/") {
 		t.Errorf("authorization request = %v, want scope read, the upstream's resource and the gateway's callback", asked)
 	}
-	p.known()
-	p.served(alice.Token)
+	p.waitForReplication()
+	p.assertServed(alice.Token)
 	b.to = func(string) *fixture { return g.e }
-	b.shows(b.open("/connect"), http.StatusOK, "Connected")
+	b.assertPage(b.open("/connect"), http.StatusOK, "Connected")
 
 	for _, n := range g.all() {
 		uses := p.uses(n)
@@ -76,40 +76,40 @@ func connectThroughAnyNode(t *testing.T, p *people, g group) {
 			t.Errorf("%s recorded %+v, want one use of alice's credential in generation 1", n.ID(), uses)
 			continue
 		}
-		hold(t, "the outcome on "+n.ID()+" recorded for corp#alice", n.outcome(uses[0].ID).User == "corp#alice")
+		assertThat(t, "the outcome on "+n.ID()+" recorded for corp#alice", n.outcome(uses[0].ID).User == "corp#alice")
 	}
 	for _, s := range p.crm.got("tools/call") {
 		if _, _, found := (canaries{"gateway token": alice.Token}).find([]byte(s.Header.Get("Authorization") + s.Body)); found {
 			t.Error("the agent's own token reached the upstream")
 		}
 	}
-	p.kept()
+	p.assertNoTokenLeaked()
 }
 
 func otherUsersAreNotConnected(t *testing.T, p *people, g group) {
 	bob := p.token("corp#bob")
-	link := p.refused(bob)
+	link := p.assertAskedToConnect(bob)
 	nobody := p.token("")
 	for _, n := range g.all() {
 		a := decode(t, p.call(n, nobody.Token, "t"))
-		hold(
+		assertThat(
 			t, "error 1003 \"this token has no user\" from "+n.ID(),
 			a.Error.Code == 1003 && strings.Contains(a.text(), "this token has no user"), a.text(),
 		)
 	}
 	// Bob's link is opened in a browser in which alice is signed in.
 	b := newBrowser(t, p.idp, g.c)
-	b.shows(b.open(link), http.StatusForbidden, "acts for a different user")
-	b.shows(b.open("/connect/crm?token="+nobody.ID), http.StatusForbidden, "token has no user")
-	b.shows(b.open("/connect/crm?token=made-up"), http.StatusGone, "This link is no longer valid")
-	b.shows(b.open("/connect/elsewhere"), http.StatusNotFound, "nothing to connect")
+	b.assertPage(b.open(link), http.StatusForbidden, "acts for a different user")
+	b.assertPage(b.open("/connect/crm?token="+nobody.ID), http.StatusForbidden, "token has no user")
+	b.assertPage(b.open("/connect/crm?token=made-up"), http.StatusGone, "This link is no longer valid")
+	b.assertPage(b.open("/connect/elsewhere"), http.StatusNotFound, "nothing to connect")
 
-	p.idp.Behave(behaves("bob"))
+	p.idp.Behave(signInBehaviour("bob"))
 	other := newBrowser(t, p.idp, g.e)
 	other.connect(link)
-	p.known()
-	p.served(bob.Token)
-	p.idp.Behave(behaves(""))
+	p.waitForReplication()
+	p.assertServed(bob.Token)
+	p.idp.Behave(signInBehaviour(""))
 	if p.credential("corp#alice").Generation != 1 {
 		t.Error("bob's connection changed alice's credential")
 	}
@@ -117,17 +117,17 @@ func otherUsersAreNotConnected(t *testing.T, p *people, g group) {
 
 func disconnectEndsEverywhere(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
-	p.served(alice.Token)
+	p.assertServed(alice.Token)
 	held := p.credential("corp#alice")
 	ends := p.familyOf(t, held)
 	b := newBrowser(t, p.idp, g.b)
 	b.open("/login")
-	b.shows(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
-	link := p.refused(alice) // all nodes refuse the call immediately
-	p.revokedAtServer(ends)
+	b.assertPage(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
+	link := p.assertAskedToConnect(alice) // all nodes refuse the call immediately
+	p.waitForIssuerRevocation(ends)
 	b.connect(link)
-	p.known()
-	p.served(alice.Token)
+	p.waitForReplication()
+	p.assertServed(alice.Token)
 	for _, change := range []string{"connect", "disconnect"} {
 		recorded := 0
 		for _, n := range g.all() {
@@ -137,89 +137,89 @@ func disconnectEndsEverywhere(t *testing.T, p *people, g group) {
 				}
 			}
 		}
-		hold(t, "an audit record of the change "+change, recorded > 0)
+		assertThat(t, "an audit record of the change "+change, recorded > 0)
 	}
-	hold(t, "a higher generation after reconnecting", p.credential("corp#alice").Generation > held.Generation)
+	assertThat(t, "a higher generation after reconnecting", p.credential("corp#alice").Generation > held.Generation)
 }
 
 func revocationEndsEverywhere(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
-	p.served(alice.Token)
+	p.assertServed(alice.Token)
 	ends := p.familyOf(t, p.credential("corp#alice"))
-	g.e.wants(
+	g.e.assertAdmin(
 		g.e.admin(http.MethodPost, "/v1/revocations", `{"kind":"credential","id":"crm:user/corp#alice","wait":true}`), http.StatusCreated,
 		"committed",
 	)
-	p.refused(alice)
-	p.revokedAtServer(ends)
-	p.reconnects(newBrowser(t, p.idp, g.c), alice)
+	p.assertAskedToConnect(alice)
+	p.waitForIssuerRevocation(ends)
+	p.connectFromLink(newBrowser(t, p.idp, g.c), alice)
 }
 
 // expiredTokensAreRenewedThroughFollowers calls every node at once with an expired token, and checks that all serve the call after a
 // single refresh.
 func expiredTokensAreRenewedThroughFollowers(t *testing.T, p *people, g group) {
-	p.at.as(func(i *issuer) { i.Lifetime = 3 })
+	p.at.configure(func(i *issuer) { i.Lifetime = 3 })
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, g.a)
-	p.renews(b)
+	p.reconnectAlice(b)
 	// The leader refreshes tokens before they expire, so no call is refused.
 	from := p.credential("corp#alice").Generation
-	g.a.reached("three refreshes", func() bool {
+	g.a.waitFor("three refreshes", func() bool {
 		for _, n := range g.all() {
 			body := p.call(n, alice.Token, "t")
-			hold(t, "the call on "+n.ID()+" to succeed", strings.Contains(body, `"done"`), body)
+			assertThat(t, "the call on "+n.ID()+" to succeed", strings.Contains(body, `"done"`), body)
 		}
 		return (!t.Failed() && p.credential("corp#alice").Generation >= from+3) || t.Failed()
 	})
-	p.at.once()
+	p.at.assertNoTokenReused()
 }
 
 // refusalByTheUpstreamRenewsOnce checks that the gateway refreshes once when the upstream refuses an access token that the issuer has
 // revoked.
 func refusalByTheUpstreamRenewsOnce(t *testing.T, p *people, g group) {
-	p.at.as(func(i *issuer) { i.Lifetime = 3600 })
+	p.at.configure(func(i *issuer) { i.Lifetime = 3600 })
 	alice := p.token("corp#alice")
-	p.renews(newBrowser(t, p.idp, g.a))
+	p.reconnectAlice(newBrowser(t, p.idp, g.a))
 	for _, n := range g.all() {
 		held := p.credential("corp#alice").Generation
-		p.at.as(func(i *issuer) { i.Families[len(i.Families)-1].Access = "access-that-nobody-has" })
+		p.at.configure(func(i *issuer) { i.Families[len(i.Families)-1].Access = "access-that-nobody-has" })
 		body := p.call(n, alice.Token, "t")
-		hold(t, "the call on "+n.ID()+" to succeed", strings.Contains(body, `"done"`), body)
-		p.known()
+		assertThat(t, "the call on "+n.ID()+" to succeed", strings.Contains(body, `"done"`), body)
+		p.waitForReplication()
 		now := p.credential("corp#alice").Generation
-		hold(t, "exactly one refresh through "+n.ID(), now == held+1, now, held)
+		assertThat(t, "exactly one refresh through "+n.ID(), now == held+1, now, held)
 	}
-	p.at.once()
+	p.at.assertNoTokenReused()
 }
 
 func renewalGoesOnWithTheNextLeader(t *testing.T, p *people, g group) {
-	p.at.as(func(i *issuer) { i.Lifetime = 3 })
+	p.at.configure(func(i *issuer) { i.Lifetime = 3 })
 	alice := p.token("corp#alice")
-	p.renews(newBrowser(t, p.idp, g.a))
-	g.a.transfers(g.a, g.b)
+	p.reconnectAlice(newBrowser(t, p.idp, g.a))
+	g.a.transferLeadership(g.a, g.b)
 	from := p.credential("corp#alice").Generation
-	g.b.reached("a refresh by the next leader", func() bool {
+	g.b.waitFor("a refresh by the next leader", func() bool {
 		c, _ := g.b.cluster.Read().Credential("crm:user/corp#alice")
 		return c.Generation >= from+2
 	})
 	for _, n := range g.all() {
-		n.catchesUp(g.b)
+		n.catchUpWith(g.b)
 	}
-	p.served(alice.Token)
-	p.at.as(func(i *issuer) { i.Lifetime = 3600 })
-	g.b.transfers(g.b, g.a)
-	p.at.once()
+	p.assertServed(alice.Token)
+	p.at.configure(func(i *issuer) { i.Lifetime = 3600 })
+	g.b.transferLeadership(g.b, g.a)
+	p.at.assertNoTokenReused()
 }
 
 func deletionOfTheUpstreamRevokes(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
 	ends := p.familyOf(t, p.credential("corp#alice"))
-	p.changed(g.c.admin(http.MethodDelete, "/v1/upstreams/crm", ""))
+	p.waitForWrite(g.c.admin(http.MethodDelete, "/v1/upstreams/crm", ""))
 	for _, n := range g.all() {
 		resp, body := n.do(p.rt, n.modern("crm", "1", "t", "{}", "Authorization", "Bearer "+alice.Token))
-		hold(t, "404 from "+n.ID(), resp.StatusCode == http.StatusNotFound, resp.StatusCode, body)
+		assertThat(t, "404 from "+n.ID(), resp.StatusCode == http.StatusNotFound, resp.StatusCode, body)
 	}
-	p.revokedAtServer(ends)
+	p.waitForIssuerRevocation(ends)
 }
 
 func TestConnectPageRequiresAnAgentThatMayActForTheUser(t *testing.T) {
@@ -229,10 +229,10 @@ func TestConnectPageRequiresAnAgentThatMayActForTheUser(t *testing.T) {
 	p.token("corp#alice")
 	b := newBrowser(t, p.idp, f)
 	p.apply("Policy", "policies/closed", `{"cedar":"forbid (principal is User, action, resource);"}`)
-	b.shows(b.open("/connect/crm"), http.StatusNotFound, "There is nothing to connect")
-	b.shows(b.open("/servers"), http.StatusOK, "You do not have access to any server yet")
+	b.assertPage(b.open("/connect/crm"), http.StatusNotFound, "There is nothing to connect")
+	b.assertPage(b.open("/servers"), http.StatusOK, "You do not have access to any server yet")
 	p.apply("Policy", "policies/closed", `{"cedar":"forbid (principal == Agent::\"interactive\", action, resource);"}`)
-	b.shows(b.open("/connect/crm"), http.StatusOK, "Connect crm")
+	b.assertPage(b.open("/connect/crm"), http.StatusOK, "Connect crm")
 }
 
 func TestConnectPageConsidersTheRolesOfEachAgent(t *testing.T) {
@@ -241,10 +241,10 @@ func TestConnectPageConsidersTheRolesOfEachAgent(t *testing.T) {
 	p := newPeople(t, onlyModernEra, f)
 	p.apply("Policy", "policies/closed", `{"cedar":"forbid (principal is Agent, action, resource) unless { principal in Role::\"sales\" };"}`)
 	b := newBrowser(t, p.idp, f)
-	b.shows(b.open("/connect/crm"), http.StatusNotFound, "There is nothing to connect")
+	b.assertPage(b.open("/connect/crm"), http.StatusNotFound, "There is nothing to connect")
 	p.apply("Agent", "agents/seller", `{"roles":["sales"]}`)
 	p.apply("Policy", "policies/sales", `{"cedar":"permit (principal in Role::\"sales\", action, resource);"}`)
-	b.shows(b.open("/connect/crm"), http.StatusOK, "Connect crm")
+	b.assertPage(b.open("/connect/crm"), http.StatusOK, "Connect crm")
 }
 
 func TestSpentDailyCapLeavesTheConnectToolWorking(t *testing.T) {
@@ -254,12 +254,12 @@ func TestSpentDailyCapLeavesTheConnectToolWorking(t *testing.T) {
 	p.apply("Upstream", "upstreams/crm",
 		`{"url":"`+p.crm.URL+`/mcp","userData":true,"credential":{"grant":"authorization_code"},"limits":{"perDay":1}}`)
 	alice, bob := p.token("corp#alice"), p.token("corp#bob")
-	newBrowser(t, p.idp, f).connect(p.refused(alice))
-	p.served(alice.Token)
+	newBrowser(t, p.idp, f).connect(p.assertAskedToConnect(alice))
+	p.assertServed(alice.Token)
 	body := p.call(f, bob.Token, "t")
-	hold(t, "a refusal by the cap", strings.Contains(body, "has reached its cap"), body)
+	assertThat(t, "a refusal by the cap", strings.Contains(body, "has reached its cap"), body)
 	body = p.call(f, bob.Token, "connect_crm")
-	hold(t, "the connect link", strings.Contains(body, "/connect/crm?token="+bob.ID), body)
+	assertThat(t, "the connect link", strings.Contains(body, "/connect/crm?token="+bob.ID), body)
 }
 
 func TestUserWithAPermitForOneNetworkFindsAndConnectsTheServer(t *testing.T) {
@@ -269,9 +269,9 @@ func TestUserWithAPermitForOneNetworkFindsAndConnectsTheServer(t *testing.T) {
 	p.apply("Policy", "policies/office", `{"cedar":"forbid (principal, action, resource) unless { context.network.isLoopback() };"}`)
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, f)
-	b.shows(b.open("/servers"), http.StatusOK, `href="/connect/crm"`)
-	b.connect(p.refused(alice))
-	p.served(alice.Token)
+	b.assertPage(b.open("/servers"), http.StatusOK, `href="/connect/crm"`)
+	b.connect(p.assertAskedToConnect(alice))
+	p.assertServed(alice.Token)
 }
 
 func TestConnectLinkAdmitsAUserWhoseGroupIsOnlyInTheAccessToken(t *testing.T) {
@@ -296,11 +296,11 @@ func TestConnectLinkAdmitsAUserWhoseGroupIsOnlyInTheAccessToken(t *testing.T) {
 
 	b := newBrowser(t, p.idp, f)
 	b.connect(link)
-	p.served(token)
+	p.assertServed(token)
 	for _, refused := range []string{"/connect/other", "/connect/other?invitation=AAAA", strings.Replace(link, "/crm", "/other", 1)} {
-		b.shows(b.open(refused), http.StatusNotFound, "There is nothing to connect")
+		b.assertPage(b.open(refused), http.StatusNotFound, "There is nothing to connect")
 	}
-	p.idp.Behave(behaves("bob"))
+	p.idp.Behave(signInBehaviour("bob"))
 	bob := newBrowser(t, p.idp, f)
-	bob.shows(bob.open(link), http.StatusNotFound, "There is nothing to connect")
+	bob.assertPage(bob.open(link), http.StatusNotFound, "There is nothing to connect")
 }

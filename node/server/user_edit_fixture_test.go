@@ -23,7 +23,7 @@ func newEditedAccount(t *testing.T) *editedAccount {
 	e := &editedAccount{node: launch(t)}
 	e.people = newPeople(t, onlyModernEra, e.node)
 	e.alice = e.token("corp#alice")
-	e.renews(newBrowser(t, e.idp, e.node))
+	e.reconnectAlice(newBrowser(t, e.idp, e.node))
 	e.family = e.familyOf(t, e.credential("corp#alice"))
 	return e
 }
@@ -31,7 +31,7 @@ func newEditedAccount(t *testing.T) *editedAccount {
 // change applies one document. members is empty, or further members of the request with a trailing comma.
 func (e *editedAccount) change(members, document string) {
 	e.t.Helper()
-	e.changed(e.node.admin(http.MethodPost, "/v1/changes", `{`+members+`"documents":[`+document+`]}`))
+	e.waitForWrite(e.node.admin(http.MethodPost, "/v1/changes", `{`+members+`"documents":[`+document+`]}`))
 }
 
 func (e *editedAccount) applyProvider(idp *oauthtest.Provider, issuer string) {
@@ -43,12 +43,12 @@ func (e *editedAccount) applyProvider(idp *oauthtest.Provider, issuer string) {
 // works checks that the account that alice first connected serves calls and can be refreshed.
 func (e *editedAccount) works() {
 	e.t.Helper()
-	e.served(e.alice.Token)
+	e.assertServed(e.alice.Token)
 	refresh := "/v1/credentials/" + url.PathEscape("crm:user/corp#alice") + "/refresh"
-	e.node.wants(e.node.admin(http.MethodPost, refresh, ""), http.StatusOK, `"outcome":"renewed"`)
-	e.served(e.alice.Token)
-	hold(e.t, "the first connection to be in use", e.familyOf(e.t, e.credential("corp#alice")) == e.family)
-	e.at.once()
+	e.node.assertAdmin(e.node.admin(http.MethodPost, refresh, ""), http.StatusOK, `"outcome":"renewed"`)
+	e.assertServed(e.alice.Token)
+	assertThat(e.t, "the first connection to be in use", e.familyOf(e.t, e.credential("corp#alice")) == e.family)
+	e.at.assertNoTokenReused()
 }
 
 // resourceEdit is one change to a resource, with the outcome that every admin route must report.

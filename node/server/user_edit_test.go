@@ -22,20 +22,20 @@ func TestUndoingAnUpstreamEditRestoresTheConnectedAccount_Long(t *testing.T) {
 	t.Parallel()
 	for name, edit := range map[string]func(e *editedAccount, address string){
 		"a URL on another server": func(e *editedAccount, _ string) {
-			other := scripted(e.t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
-				hold(e.t, "no token at the mistaken server", s.Header.Get("Authorization") == "")
-				finished(w, s)
+			other := newScriptedUpstream(e.t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
+				assertThat(e.t, "no token at the mistaken server", s.Header.Get("Authorization") == "")
+				serveSuccess(w, s)
 			})
 			e.change("", upstreamDocument("crm", other.URL+"/mcp", "", ""))
-			e.refused(e.alice)
+			e.assertAskedToConnect(e.alice)
 		},
 		"another CA": func(e *editedAccount, address string) {
 			e.change("", upstreamDocument("crm", address, fmt.Sprintf(`,"caCert":%q`, e.idp.CA()), ""))
-			e.refused(e.alice)
+			e.assertAskedToConnect(e.alice)
 		},
 		"another client": func(e *editedAccount, address string) {
 			e.change("", upstreamDocument("crm", address, "", e.preregister()))
-			e.refused(e.alice)
+			e.assertAskedToConnect(e.alice)
 		},
 		"a rename": func(e *editedAccount, address string) {
 			e.change(`"prune":true,`, upstreamDocument("customers", address, "", ""))
@@ -48,13 +48,13 @@ func TestUndoingAnUpstreamEditRestoresTheConnectedAccount_Long(t *testing.T) {
 		},
 		"a reconnection that is given up": func(e *editedAccount, address string) {
 			e.change("", upstreamDocument("crm", address, "", e.preregister()))
-			e.at.as(func(i *issuer) { i.Declines = true })
+			e.at.configure(func(i *issuer) { i.Declines = true })
 			b := newBrowser(e.t, e.idp, e.node)
 			b.press(b.open("/connect/crm"), "connect")
 		},
 		"settings that bind nothing": func(e *editedAccount, address string) {
 			e.change("", upstreamDocument("crm", address, `,"timeout":"7s"`, `,"scopes":["read","write"]`))
-			e.served(e.alice.Token)
+			e.assertServed(e.alice.Token)
 		},
 		"two edits, a prune, a restart and new keys": func(e *editedAccount, address string) {
 			e.change("", upstreamDocument("crm", address+"/", "", ""))
@@ -62,8 +62,8 @@ func TestUndoingAnUpstreamEditRestoresTheConnectedAccount_Long(t *testing.T) {
 			e.change(`"prune":true,`, upstreamDocument("other", address, "", ""))
 			e.node.restart()
 			before := e.credential("corp#alice").Sealed
-			e.changed(e.node.admin(http.MethodPost, "/v1/keys/rotate", `{}`))
-			e.node.reached("the account to be sealed with the new key", func() bool {
+			e.waitForWrite(e.node.admin(http.MethodPost, "/v1/keys/rotate", `{}`))
+			e.node.waitFor("the account to be sealed with the new key", func() bool {
 				return fmt.Sprint(e.credential("corp#alice").Sealed) != fmt.Sprint(before)
 			})
 			e.rt = &transcript{RoundTripper: e.node.protocols()["HTTP/2.0"]}
@@ -84,9 +84,9 @@ func TestUserIsAskedToConnectAfterAnEdit(t *testing.T) {
 	e := newEditedAccount(t)
 	e.applyUpstream(e.preregister())
 	b := newBrowser(t, e.idp, e.node)
-	b.shows(b.open("/connect"), http.StatusOK, "Not in use: the settings have changed")
-	e.reconnects(b, e.alice)
-	e.revokedAtServer(e.family) // these tokens belong to the previous OAuth client
+	b.assertPage(b.open("/connect"), http.StatusOK, "Not in use: the settings have changed")
+	e.connectFromLink(b, e.alice)
+	e.waitForIssuerRevocation(e.family) // these tokens belong to the previous OAuth client
 }
 
 func TestSetAsideAccountIsEventuallyRevokedAtItsIssuer_Long(t *testing.T) {
@@ -95,20 +95,20 @@ func TestSetAsideAccountIsEventuallyRevokedAtItsIssuer_Long(t *testing.T) {
 		"after seven days": func(e *editedAccount) {
 			const week = 7 * 24 * time.Hour
 			view := e.node.cluster.Read()
-			hold(t, "a purge to be due in a week", hasOverdueAccounts(view, time.Now().Add(week)))
-			hold(t, "no purge to be due earlier", !hasOverdueAccounts(view, time.Now().Add(week-time.Hour)))
+			assertThat(t, "a purge to be due in a week", hasOverdueAccounts(view, time.Now().Add(week)))
+			assertThat(t, "no purge to be due earlier", !hasOverdueAccounts(view, time.Now().Add(week-time.Hour)))
 			e.node.apply(&raftfsm.Purge{Time: time.Now().Add(week).UnixMilli()})
 		},
-		"after delete": func(e *editedAccount) { e.changed(e.node.admin(http.MethodDelete, "/v1/upstreams/crm", "")) },
+		"after delete": func(e *editedAccount) { e.waitForWrite(e.node.admin(http.MethodDelete, "/v1/upstreams/crm", "")) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			e := newEditedAccount(t)
 			e.change(`"prune":true,`, upstreamDocument("other", e.crm.URL, "", ""))
 			end(e)
-			e.revokedAtServer(e.family)
+			e.waitForIssuerRevocation(e.family)
 			e.applyUpstream("")
-			e.refused(e.alice)
+			e.assertAskedToConnect(e.alice)
 		})
 	}
 }
@@ -120,14 +120,14 @@ func TestAccountNeedsANewSignInAfterAnIssuerChangeIsUndone(t *testing.T) {
 	stranger := oauthtest.NewProvider(t, publicAddress+"/callback")
 	e.applyProvider(stranger, stranger.Issuer())
 	b := newBrowser(t, stranger, e.node)
-	b.shows(b.open("/connect"), http.StatusOK, "Not in use")
-	e.refused(e.token("corp#alice"))
+	b.assertPage(b.open("/connect"), http.StatusOK, "Not in use")
+	e.assertAskedToConnect(e.token("corp#alice"))
 
 	e.applyProvider(e.idp, e.idp.Issuer())
 	e.alice = e.token("corp#alice")
-	e.refused(e.alice)
+	e.assertAskedToConnect(e.alice)
 	b = newBrowser(t, e.idp, e.node)
-	b.shows(b.open("/connect"), http.StatusOK, "Connected.")
+	b.assertPage(b.open("/connect"), http.StatusOK, "Connected.")
 	e.works()
 }
 
@@ -142,20 +142,20 @@ func TestEditDuringARefreshPresentsNoTokenTwice(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	release, held := make(chan struct{}), make(chan struct{}, 8)
-	e.at.as(func(i *issuer) { i.hold, i.held = release, held })
+	e.at.configure(func(i *issuer) { i.hold, i.held = release, held })
 	c := e.credential("corp#alice")
 	e.node.apply(&raftfsm.RequestRefresh{Time: time.Now().UnixMilli(), Credential: c.ID, Generation: c.Generation})
 	select {
 	case <-held:
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("timed out waiting for a refresh")
 	}
 	e.change("", upstreamDocument("crm", e.crm.URL+"/mcp/", "", ""))
 	e.applyUpstream("")
-	e.refused(e.alice)
+	e.assertAskedToConnect(e.alice)
 	close(release)
-	e.revokedAtServer(e.family)
-	e.at.once()
+	e.waitForIssuerRevocation(e.family)
+	e.at.assertNoTokenReused()
 }
 
 func TestConsoleAsksBeforeAnEditDisconnectsAccounts(t *testing.T) {
@@ -165,12 +165,12 @@ func TestConsoleAsksBeforeAnEditDisconnectsAccounts(t *testing.T) {
 	o.post("signin", "token="+url.QueryEscape(e.node.owner))
 	form := "name=crm&text=" + url.QueryEscape(upstreamDocument("crm", e.crm.URL+"/mcp/", "", ""))
 	asked := o.post("resources/upstreams/edit", form+"&accepted=other+losses")
-	o.shows(asked, http.StatusOK, `name="accepted" value="1 connected account after 7 days"`)
-	o.shows(asked, http.StatusOK, "This change removes 1 connected account, recoverable for 7 days.")
-	hold(t, "no loss to be called permanent", !strings.Contains(asked.text, "permanently"), asked.text)
-	e.served(e.alice.Token)
+	o.assertPage(asked, http.StatusOK, `name="accepted" value="1 connected account after 7 days"`)
+	o.assertPage(asked, http.StatusOK, "This change removes 1 connected account, recoverable for 7 days.")
+	assertThat(t, "no loss to be called permanent", !strings.Contains(asked.text, "permanently"), asked.text)
+	e.assertServed(e.alice.Token)
 	done := o.post("resources/upstreams/edit", form+"&accepted=1+connected+account+after+7+days")
-	hold(t, "the confirmed edit to be applied", strings.Contains(done.text, "Upstream crm is changed"), done.text)
+	assertThat(t, "the confirmed edit to be applied", strings.Contains(done.text, "Upstream crm is changed"), done.text)
 }
 
 func TestConsoleAsksBeforeADocumentRemovesSettings(t *testing.T) {
@@ -183,11 +183,11 @@ func TestConsoleAsksBeforeADocumentRemovesSettings(t *testing.T) {
 			"spec: {publicURL: '"+e.node.URL()+"', networks: [127.0.0.0/8], registration: true, "+fields+"}}")
 	}
 	const path, changed = "resources/clusters/edit", "Cluster default is changed"
-	o.shows(o.post(path, form("protectedUsers: true, podVoters: 3")), http.StatusOK, changed)
+	o.assertPage(o.post(path, form("protectedUsers: true, podVoters: 3")), http.StatusOK, changed)
 	asked := o.post(path, form("")+"&accepted=podVoters")
-	o.shows(asked, http.StatusOK, "This change removes these settings: podVoters, protectedUsers.")
-	o.shows(asked, http.StatusOK, `name="accepted" value="podVoters, protectedUsers"`)
-	o.shows(o.post(path, form("")+"&accepted=podVoters,+protectedUsers"), http.StatusOK, changed)
+	o.assertPage(asked, http.StatusOK, "This change removes these settings: podVoters, protectedUsers.")
+	o.assertPage(asked, http.StatusOK, `name="accepted" value="podVoters, protectedUsers"`)
+	o.assertPage(o.post(path, form("")+"&accepted=podVoters,+protectedUsers"), http.StatusOK, changed)
 }
 
 func TestConsolePreviewSaysWhatAPipelineWouldUndo(t *testing.T) {
@@ -195,9 +195,9 @@ func TestConsolePreviewSaysWhatAPipelineWouldUndo(t *testing.T) {
 	e := newEditedAccount(t)
 	o := e.operator(e.node)
 	o.post("signin", "token="+url.QueryEscape(e.node.owner))
-	o.shows(o.post("agents", "name=Billing&preview=yes"), http.StatusOK, "its next run can delete it")
+	o.assertPage(o.post("agents", "name=Billing&preview=yes"), http.StatusOK, "its next run can delete it")
 	o.post("agents", "name=Billing")
 	edited := o.post("agents/roles", "name=Billing&roles=finance&preview=yes")
-	o.shows(edited, http.StatusOK, "its next run undoes this")
-	o.shows(edited, http.StatusOK, "Last changed by")
+	o.assertPage(edited, http.StatusOK, "its next run undoes this")
+	o.assertPage(edited, http.StatusOK, "Last changed by")
 }

@@ -39,7 +39,7 @@ func newExchanger(t *testing.T, at *issuer) *exchanger {
 			return
 		}
 		f := &oauthtest.Family{Client: id, Scope: r.PostForm.Get("scope"), Access: rand.Text(), Expires: time.Now().Add(time.Hour)}
-		at.as(func(i *issuer) {
+		at.configure(func(i *issuer) {
 			i.Families, i.Issued = append(i.Families, f), append(i.Issued, f.Access, r.PostForm.Get("subject_token"))
 		})
 		oauthtest.WriteJSON(w, http.StatusOK, map[string]any{

@@ -23,7 +23,7 @@ type people struct {
 	nodes []*fixture // the first node is the initial leader
 	idp   *oauthtest.Provider
 	at    *issuer
-	crm   *script
+	crm   *scriptedUpstream
 	rt    *transcript // the agent's transport, which records all responses
 }
 
@@ -31,7 +31,7 @@ func newPeople(t *testing.T, eras string, nodes ...*fixture) *people {
 	t.Helper()
 	p := &people{t: t, nodes: nodes, at: newIssuer(t)}
 	p.idp = oauthtest.NewProvider(t, publicAddress+"/callback")
-	p.crm = protected(t, eras, p.at)
+	p.crm = newProtectedUpstream(t, eras, p.at)
 	p.rt = &transcript{RoundTripper: nodes[0].protocols()["HTTP/2.0"]}
 	ca, err := json.Marshal(string(p.idp.CA()))
 	if err != nil {
@@ -54,25 +54,25 @@ func (p *people) apply(kind, path, spec string) {
 	p.t.Helper()
 	_, name, _ := strings.Cut(path, "/")
 	body := fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, kind, name, spec)
-	p.changed(p.nodes[0].in(p.t).admin(http.MethodPut, "/v1/"+path, body))
+	p.waitForWrite(p.nodes[0].forSubtest(p.t).admin(http.MethodPut, "/v1/"+path, body))
 }
 
-// changed waits until all nodes have applied a write.
-func (p *people) changed(a answer) {
+// waitForWrite waits until all nodes have applied a write.
+func (p *people) waitForWrite(a adminResponse) {
 	p.t.Helper()
 	if a.StatusCode/100 != 2 {
 		p.t.Fatalf("%s %s: got %d %s, want 2xx", a.Request.Method, a.Request.URL.Path, a.StatusCode, a.body)
 	}
 	for _, n := range p.nodes {
-		n.in(p.t).knows(a.index)
+		n.forSubtest(p.t).waitForIndex(a.index)
 	}
 }
 
 // token issues a gateway token of agent A for a user, or without one if user is empty.
 func (p *people) token(user string) issued {
 	p.t.Helper()
-	a := p.nodes[0].in(p.t).admin(http.MethodPost, "/v1/tokens", fmt.Sprintf(`{"agent":"A","user":%q}`, user))
-	p.changed(a)
+	a := p.nodes[0].forSubtest(p.t).admin(http.MethodPost, "/v1/tokens", fmt.Sprintf(`{"agent":"A","user":%q}`, user))
+	p.waitForWrite(a)
 	var i issued
 	if err := json.Unmarshal([]byte(a.body), &i); err != nil {
 		p.t.Fatal(err)
@@ -83,7 +83,7 @@ func (p *people) token(user string) issued {
 // call has the agent call a tool through a node. It retries if the node says so, because a busy cluster may be between leaders.
 func (p *people) call(n *fixture, token, tool string) (body string) {
 	p.t.Helper()
-	n.in(p.t).reached("a response from fresh state", func() bool {
+	n.forSubtest(p.t).waitFor("a response from fresh state", func() bool {
 		body = p.callOnce(n, token, tool)
 		return !strings.Contains(body, `"code":1002`)
 	})
@@ -98,29 +98,29 @@ func (p *people) uses(n *fixture) []audit.Record {
 
 func (p *people) callOnce(n *fixture, token, tool string) string {
 	p.t.Helper()
-	resp, body := n.in(p.t).do(p.rt, n.in(p.t).modern("crm", "1", tool, "{}", "Authorization", "Bearer "+token))
+	resp, body := n.forSubtest(p.t).do(p.rt, n.forSubtest(p.t).modern("crm", "1", tool, "{}", "Authorization", "Bearer "+token))
 	if resp.StatusCode != http.StatusOK {
 		p.t.Errorf("%s: call = %d %s, want 200", n.ID(), resp.StatusCode, body)
 	}
 	return body
 }
 
-// served checks that all nodes serve calls.
-func (p *people) served(token string) {
+// assertServed checks that all nodes serve calls.
+func (p *people) assertServed(token string) {
 	p.t.Helper()
 	for _, n := range p.nodes {
 		body := p.call(n, token, "t")
-		hold(p.t, "the call on "+n.ID()+" to succeed", strings.Contains(body, `"done"`), body)
+		assertThat(p.t, "the call on "+n.ID()+" to succeed", strings.Contains(body, `"done"`), body)
 	}
 }
 
-// refused checks that all nodes answer calls with the link to the connect page, and returns that link.
-func (p *people) refused(token issued) (link string) {
+// assertAskedToConnect checks that all nodes answer calls with the link to the connect page, and returns that link.
+func (p *people) assertAskedToConnect(token issued) (link string) {
 	p.t.Helper()
 	for _, n := range p.nodes {
 		link = p.link(p.call(n, token.Token, "t"))
 		want := publicAddress + "/connect/crm?token=" + token.ID
-		hold(p.t, "the connect link from "+n.ID(), withoutInvitation(link) == want, link, want)
+		assertThat(p.t, "the connect link from "+n.ID(), withoutInvitation(link) == want, link, want)
 	}
 	return link
 }
@@ -158,19 +158,19 @@ func (p *people) credential(user string) *raftfsm.Credential {
 	return c
 }
 
-// reconnects connects a user's account through the link in their agent's refused call.
-func (p *people) reconnects(b *browser, token issued) {
+// connectFromLink connects a user's account through the link in their agent's refused call.
+func (p *people) connectFromLink(b *browser, token issued) {
 	p.t.Helper()
-	b.connect(p.refused(token))
-	p.known()
-	p.served(token.Token)
+	b.connect(p.assertAskedToConnect(token))
+	p.waitForReplication()
+	p.assertServed(token.Token)
 }
 
-// known waits until all nodes have caught up with each other.
-func (p *people) known() {
+// waitForReplication waits until all nodes have caught up with each other.
+func (p *people) waitForReplication() {
 	p.t.Helper()
 	for _, n := range p.nodes {
-		n.in(p.t).catchesUp(p.nodes[0])
+		n.forSubtest(p.t).catchUpWith(p.nodes[0])
 	}
 }
 
@@ -185,11 +185,11 @@ func (p *people) secrets() canaries {
 	return all
 }
 
-// kept checks that no token has reached the agent, a log or the audit log.
-func (p *people) kept() {
+// assertNoTokenLeaked checks that no token has reached the agent, a log or the audit log.
+func (p *people) assertNoTokenLeaked() {
 	p.t.Helper()
 	all := p.secrets()
-	hold(p.t, "at least one issued token", len(all) > 0)
+	assertThat(p.t, "at least one issued token", len(all) > 0)
 	places := map[string]string{"an answer to the agent": p.rt.all.String()}
 	for _, n := range p.nodes {
 		places["the log of "+n.ID()] = n.logs.String()
@@ -204,7 +204,7 @@ func (p *people) kept() {
 // preregister registers the gateway as a public client at the issuer, without dynamic registration.
 func (p *people) preregister() (more string) {
 	const id = "by-hand"
-	p.at.as(func(i *issuer) { i.Clients[id] = oauthtest.Client{RedirectURI: publicAddress + "/callback"} })
+	p.at.configure(func(i *issuer) { i.Clients[id] = oauthtest.Client{RedirectURI: publicAddress + "/callback"} })
 	return fmt.Sprintf(`,"issuer":%q,"clientID":%q`, p.at.URL, id)
 }
 
@@ -237,11 +237,11 @@ func (f *fixture) keyOf(generation uint64, upstream, user, value string, upstrea
 // secondFactor is the claims challenge with which Entra's Conditional Access demands a second factor.
 const secondFactor = `{"access_token":{"acrs":{"essential":true,"value":"c1"}}}`
 
-// renews has alice connect again, so that her tokens follow the issuer's current behaviour.
-func (p *people) renews(b *browser) {
+// reconnectAlice has alice connect again, so that her tokens follow the issuer's current behaviour.
+func (p *people) reconnectAlice(b *browser) {
 	p.t.Helper()
 	b.connect("/connect/crm")
-	p.known()
+	p.waitForReplication()
 }
 
 // familyOf returns the issuer's token family for a stored credential.
@@ -271,23 +271,23 @@ func mustUpstream(t *testing.T, n *fixture) *raftfsm.Upstream {
 	return u
 }
 
-// revokedAtServer waits until the authorization server has revoked a token family.
-func (p *people) revokedAtServer(f *oauthtest.Family) {
+// waitForIssuerRevocation waits until the authorization server has revoked a token family.
+func (p *people) waitForIssuerRevocation(f *oauthtest.Family) {
 	p.t.Helper()
-	p.nodes[0].in(p.t).reached("the revocation at the authorization server", func() bool {
+	p.nodes[0].forSubtest(p.t).waitFor("the revocation at the authorization server", func() bool {
 		p.at.Lock()
 		defer p.at.Unlock()
 		return f.RevokedReason == "revoked"
 	})
 }
 
-// elicited is a URL elicitation, which asks a client to open a link.
-type elicited struct {
+// urlElicitation is a URL elicitation, which asks a client to open a link.
+type urlElicitation struct {
 	Mode, URL, Message, ElicitationID string
 }
 
-// told checks the code and the link of an error.
-func told(t *testing.T, body, link string) {
+// assertErrorWithLink checks the code and the link of an error.
+func assertErrorWithLink(t *testing.T, body, link string) {
 	t.Helper()
 	var a struct {
 		Error struct {
@@ -297,7 +297,7 @@ func told(t *testing.T, body, link string) {
 		}
 	}
 	err := json.Unmarshal([]byte(body), &a)
-	hold(
+	assertThat(
 		t, "error 1004 with the link and advice",
 		err == nil && a.Error.Code == 1004 && withoutInvitation(a.Error.Data.URL) == link &&
 			strings.Contains(a.Error.Message, link) && a.Error.Data.Advice != "",

@@ -15,39 +15,39 @@ func TestStepUpRequestsAdditionalScopes(t *testing.T) {
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, f)
 	b.connect("/connect/crm")
-	p.served(alice.Token)
+	p.assertServed(alice.Token)
 
 	link := p.link(p.call(f, alice.Token, "write"))
-	hold(
+	assertThat(
 		t, "the scope write in the link",
 		strings.Fields(query(t, link, "scope")) != nil && strings.Contains(query(t, link, "scope"), "write"), link,
 	)
 	consent := b.open(link)
-	b.shows(consent, http.StatusOK, "<code>write</code> (requested by this link)")
-	p.served(alice.Token) // the existing credential works until the user has consented
-	b.shows(b.press(consent, "connect"), http.StatusOK, "for you now")
-	hold(t, "the scopes \"read write\" in the authorization request", p.at.request().Get("scope") == "read write", p.at.request())
+	b.assertPage(consent, http.StatusOK, "<code>write</code> (requested by this link)")
+	p.assertServed(alice.Token) // the existing credential works until the user has consented
+	b.assertPage(b.press(consent, "connect"), http.StatusOK, "for you now")
+	assertThat(t, "the scopes \"read write\" in the authorization request", p.at.request().Get("scope") == "read write", p.at.request())
 	body := p.call(f, alice.Token, "write")
-	hold(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
+	assertThat(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
 
 	// A later step keeps the scopes of the earlier ones.
 	b.connect(p.link(p.call(f, alice.Token, "delete")))
-	hold(t, "the scopes \"read write delete\" in the authorization request",
+	assertThat(t, "the scopes \"read write delete\" in the authorization request",
 		p.at.request().Get("scope") == "read write delete", p.at.request())
 	for _, tool := range []string{"t", "write", "delete"} {
 		body := p.call(f, alice.Token, tool)
-		hold(t, "the call of "+tool+" to succeed", strings.Contains(body, `"done"`), body)
+		assertThat(t, "the call of "+tool+" to succeed", strings.Contains(body, `"done"`), body)
 	}
 	// Asking for scopes that the user has already granted would be an endless loop.
 	a := decode(t, p.call(f, alice.Token, "never"))
-	hold(t, "error 1003 \"status 403\" for endless scope challenges",
+	assertThat(t, "error 1003 \"status 403\" for endless scope challenges",
 		a.Error.Code == 1003 && strings.Contains(a.text(), "status 403"), a.text())
 
 	// A user who declines keeps the earlier credential.
-	p.at.as(func(i *issuer) { i.Declines = true })
-	b.shows(b.press(b.open("/connect/crm?scope=more"), "connect"), http.StatusForbidden, "The access was not granted")
-	p.served(alice.Token)
-	p.kept()
+	p.at.configure(func(i *issuer) { i.Declines = true })
+	b.assertPage(b.press(b.open("/connect/crm?scope=more"), "connect"), http.StatusForbidden, "The access was not granted")
+	p.assertServed(alice.Token)
+	p.assertNoTokenLeaked()
 }
 
 // The upstream first rejects the old token, and then the scopes of the new one.
@@ -57,10 +57,10 @@ func TestScopeChallengeAfterARefreshIsHandled(t *testing.T) {
 	p := newPeople(t, onlyModernEra, f)
 	alice := p.token("corp#alice")
 	newBrowser(t, p.idp, f).connect("/connect/crm")
-	p.served(alice.Token)
-	p.at.as(func(i *issuer) { i.Families[0].Access = "access-that-nobody-has" })
+	p.assertServed(alice.Token)
+	p.at.configure(func(i *issuer) { i.Families[0].Access = "access-that-nobody-has" })
 	link := p.link(p.call(f, alice.Token, "write"))
-	hold(t, "the scope write in the link", strings.Contains(query(t, link, "scope"), "write"), link)
+	assertThat(t, "the scope write in the link", strings.Contains(query(t, link, "scope"), "write"), link)
 }
 
 func TestRevokedGrantIsDetectedAtRefresh(t *testing.T) {
@@ -70,17 +70,17 @@ func TestRevokedGrantIsDetectedAtRefresh(t *testing.T) {
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, f)
 	b.connect("/connect/crm")
-	p.at.as(func(i *issuer) { i.Families[0].RevokedReason = "the user ended it there" })
+	p.at.configure(func(i *issuer) { i.Families[0].RevokedReason = "the user ended it there" })
 	// The call that discovers the problem gets the same response as later calls.
-	link := p.refused(alice)
+	link := p.assertAskedToConnect(alice)
 	c := p.credential("corp#alice")
-	hold(t, "the credential ended with invalid_grant",
+	assertThat(t, "the credential ended with invalid_grant",
 		c.State == raftfsm.CredentialEnded && strings.Contains(c.Problem, "invalid_grant"), c.State, c.Problem)
-	b.shows(b.open("/connect"), http.StatusOK, "The server has ended the access: you must reconnect.")
+	b.assertPage(b.open("/connect"), http.StatusOK, "The server has ended the access: you must reconnect.")
 	b.connect(link)
-	p.served(alice.Token)
-	p.at.once()
-	p.kept()
+	p.assertServed(alice.Token)
+	p.at.assertNoTokenReused()
+	p.assertNoTokenLeaked()
 }
 
 func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient_Long(t *testing.T) {
@@ -92,7 +92,7 @@ func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient_Long(t *testing.T) {
 	b.connect("/connect/crm")
 	first := p.at.last()
 	forget := func() {
-		p.at.as(func(i *issuer) {
+		p.at.configure(func(i *issuer) {
 			clear(i.Clients)
 			for _, f := range i.Families {
 				f.Access = "access-that-nobody-has"
@@ -100,20 +100,20 @@ func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient_Long(t *testing.T) {
 		})
 	}
 	forget()
-	link := p.refused(alice) // a failed refresh has revealed that the client is gone
+	link := p.assertAskedToConnect(alice) // a failed refresh has revealed that the client is gone
 	b.connect(link)
-	p.served(alice.Token)
+	p.assertServed(alice.Token)
 	second := p.at.last()
-	hold(t, "a newly registered client", second.Client != first.Client, second.Client)
+	assertThat(t, "a newly registered client", second.Client != first.Client, second.Client)
 
 	// The server forgets the client between the consent and the code, so the next flow registers it again.
 	forget()
-	p.refused(alice)
+	p.assertAskedToConnect(alice)
 	b.press(b.open(link), "connect")
 	b.connect(link)
-	p.served(alice.Token)
-	p.at.once()
-	p.kept()
+	p.assertServed(alice.Token)
+	p.at.assertNoTokenReused()
+	p.assertNoTokenLeaked()
 }
 
 func TestIssuerReadsTheClientMetadataDocument(t *testing.T) {
@@ -122,17 +122,17 @@ func TestIssuerReadsTheClientMetadataDocument(t *testing.T) {
 	p := newPeople(t, onlyModernEra, f)
 	b := newBrowser(t, p.idp, f)
 	reader := newBrowser(t, p.idp, f).client
-	p.at.as(func(i *issuer) {
+	p.at.configure(func(i *issuer) {
 		i.Document = func(id string) (string, error) { return readDocument(&reader.Client, id) }
 	})
 	alice := p.token("corp#alice")
-	b.connect(p.refused(alice))
-	p.served(alice.Token)
-	hold(t, "the client document's URL as the client id",
+	b.connect(p.assertAskedToConnect(alice))
+	p.assertServed(alice.Token)
+	assertThat(t, "the client document's URL as the client id",
 		strings.HasPrefix(p.at.last().Client, publicAddress+"/oauth/client/"), p.at.last().Client)
-	p.at.as(func(i *issuer) { i.Families[0].Access = "access-that-nobody-has" })
-	p.served(alice.Token)
-	p.at.once()
+	p.at.configure(func(i *issuer) { i.Families[0].Access = "access-that-nobody-has" })
+	p.assertServed(alice.Token)
+	p.at.assertNoTokenReused()
 }
 
 func TestPreregisteredClientRevokesTokensOfADeletedUpstream(t *testing.T) {
@@ -141,17 +141,17 @@ func TestPreregisteredClientRevokesTokensOfADeletedUpstream(t *testing.T) {
 	p := newPeople(t, onlyModernEra, f)
 	p.applyUpstream(p.preregister() + `,"scopes":["read","offline_access"],"authorizeParams":{"prompt":"consent"}`)
 	alice := p.token("corp#alice")
-	newBrowser(t, p.idp, f).connect(p.refused(alice))
-	p.served(alice.Token)
+	newBrowser(t, p.idp, f).connect(p.assertAskedToConnect(alice))
+	p.assertServed(alice.Token)
 	asked := p.at.request()
-	hold(
+	assertThat(
 		t, "the configured client, offline_access and prompt=consent in the authorization request",
 		asked.Get("client_id") == "by-hand" && asked.Get("scope") == "read offline_access" && asked.Get("prompt") == "consent",
 		asked,
 	)
 	ends := p.familyOf(t, p.credential("corp#alice"))
-	p.changed(f.admin(http.MethodDelete, "/v1/upstreams/crm", ""))
-	p.revokedAtServer(ends)
+	p.waitForWrite(f.admin(http.MethodDelete, "/v1/upstreams/crm", ""))
+	p.waitForIssuerRevocation(ends)
 }
 
 func TestCallbackRejectsForeignResponses(t *testing.T) {
@@ -161,7 +161,7 @@ func TestCallbackRejectsForeignResponses(t *testing.T) {
 	alice := p.token("corp#alice")
 	b, other := newBrowser(t, p.idp, f), newBrowser(t, p.idp, f)
 	b.connect("/connect/crm")
-	p.served(alice.Token)
+	p.assertServed(alice.Token)
 	held := p.credential("corp#alice").Generation
 	// begin sends a browser to the issuer and returns its callback.
 	begin := func(b *browser) (answer string) {
@@ -211,27 +211,27 @@ func TestCallbackRejectsForeignResponses(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			b.t, other.t = t, t
 			answer := begin(b)
-			c.from.shows(c.from.open(c.change(answer)), c.status, c.says)
+			c.from.assertPage(c.from.open(c.change(answer)), c.status, c.says)
 			if !strings.Contains(name, "state") && !strings.Contains(name, "two") {
-				b.shows(b.open(answer), http.StatusConflict, "This link has already been used")
+				b.assertPage(b.open(answer), http.StatusConflict, "This link has already been used")
 			}
-			p.served(alice.Token) // the existing credential still works
-			hold(t, "alice's credential to be unchanged", p.credential("corp#alice").Generation == held, p.credential("corp#alice").Generation)
+			p.assertServed(alice.Token) // the existing credential still works
+			assertThat(t, "alice's credential to be unchanged", p.credential("corp#alice").Generation == held, p.credential("corp#alice").Generation)
 		})
 	}
 	b.t, other.t = t, t
 	answer := begin(b)
-	b.shows(b.open(answer), http.StatusOK, "for you now")
-	b.shows(b.open(answer), http.StatusConflict, "This link has already been used")
-	p.served(alice.Token)
+	b.assertPage(b.open(answer), http.StatusOK, "for you now")
+	b.assertPage(b.open(answer), http.StatusConflict, "This link has already been used")
+	p.assertServed(alice.Token)
 
 	// Another user signs in with the same browser while the first is at the issuer.
 	answer = begin(b)
-	p.idp.Behave(behaves("bob"))
+	p.idp.Behave(signInBehaviour("bob"))
 	b.open("/login?as=other")
-	b.shows(b.open(answer), http.StatusForbidden, "acts for a different user")
-	hold(t, "no credential for bob", p.credential("corp#bob").Generation == 0)
-	p.kept()
+	b.assertPage(b.open(answer), http.StatusForbidden, "acts for a different user")
+	assertThat(t, "no credential for bob", p.credential("corp#bob").Generation == 0)
+	p.assertNoTokenLeaked()
 }
 
 // catching is a transport that intercepts the first redirect to the callback.

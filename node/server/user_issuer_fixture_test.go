@@ -37,8 +37,8 @@ func newIssuer(t *testing.T) *issuer {
 	return i
 }
 
-// as changes the issuer's behaviour.
-func (i *issuer) as(change func(*issuer)) {
+// configure changes the issuer's behaviour.
+func (i *issuer) configure(change func(*issuer)) {
 	i.Lock()
 	defer i.Unlock()
 	change(i)
@@ -62,19 +62,19 @@ func (i *issuer) request() url.Values {
 	return i.Asked[len(i.Asked)-1]
 }
 
-// once checks that no refresh token was presented twice.
-func (i *issuer) once() {
+// assertNoTokenReused checks that no refresh token was presented twice.
+func (i *issuer) assertNoTokenReused() {
 	i.t.Helper()
 	i.Lock()
 	defer i.Unlock()
-	hold(i.t, "no refresh token to be sent twice", len(i.Reused) == 0, i.Reused)
+	assertThat(i.t, "no refresh token to be sent twice", len(i.Reused) == 0, i.Reused)
 }
 
-// protected starts an upstream that accepts only the issuer's tokens, and requires the scope write for the tool write.
-func protected(t *testing.T, eras string, i *issuer) *script {
+// newProtectedUpstream starts an upstream that accepts only the issuer's tokens, and requires the scope write for the tool write.
+func newProtectedUpstream(t *testing.T, eras string, i *issuer) *scriptedUpstream {
 	t.Helper()
-	var u *script
-	u = scripted(t, eras, func(w http.ResponseWriter, s *seen) {
+	var u *scriptedUpstream
+	u = newScriptedUpstream(t, eras, func(w http.ResponseWriter, s *upstreamRequest) {
 		const metadata = "/.well-known/oauth-protected-resource"
 		if strings.HasPrefix(s.URL.Path, metadata) {
 			oauthtest.WriteJSON(w, http.StatusOK, map[string]any{"resource": u.URL + "/mcp", "authorization_servers": []string{i.URL}})
@@ -101,10 +101,10 @@ func protected(t *testing.T, eras string, i *issuer) *script {
 			w.Header().Set("WWW-Authenticate", challenge+`, error="insufficient_scope", scope="read"`)
 			w.WriteHeader(http.StatusForbidden)
 		default:
-			finished(w, s)
+			serveSuccess(w, s)
 		}
 	})
-	i.as(func(i *issuer) { i.Resource = u.URL + "/mcp" })
+	i.configure(func(i *issuer) { i.Resource = u.URL + "/mcp" })
 	return u
 }
 

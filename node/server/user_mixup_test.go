@@ -19,10 +19,11 @@ func TestMixUpAttackIsRefused(t *testing.T) {
 		Metadata: func(m map[string]any) { delete(m, "authorization_response_iss_parameter_supported") },
 		Answer:   func(q url.Values) { q.Del("iss") },
 	})
-	p.at.as(func(i *issuer) { i.Silent = true })
+	p.at.configure(func(i *issuer) { i.Silent = true })
 	hostile := newIssuer(t)
 	p.apply(
-		"Upstream", "upstreams/fun", `{"url":"`+protected(t, onlyModernEra, hostile).URL+`/mcp","credential":{"grant":"authorization_code"}}`,
+		"Upstream", "upstreams/fun",
+		`{"url":"`+newProtectedUpstream(t, onlyModernEra, hostile).URL+`/mcp","credential":{"grant":"authorization_code"}}`,
 	)
 
 	mallory := newBrowser(t, p.idp, f)
@@ -34,14 +35,16 @@ func TestMixUpAttackIsRefused(t *testing.T) {
 	mallory.connect("/connect/crm")
 	for name, begun := range map[string]string{"identity provider": signIn, "upstream": p.at.URL + "/authorize?" + p.at.request().Encode()} {
 		t.Run(name, func(t *testing.T) {
-			hostile.as(func(i *issuer) { i.Silent = true })
+			hostile.configure(func(i *issuer) { i.Silent = true })
 			hostile.Put(oauthtest.Authorize, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 				onward := strings.Replace(begun, url.QueryEscape(query(t, begun, "state")), url.QueryEscape(r.FormValue("state")), 1)
 				http.Redirect(w, r, onward, http.StatusFound)
 			}))
 			alice := newBrowser(t, p.idp, f)
-			alice.shows(alice.press(alice.open("/connect/fun"), "connect"), http.StatusForbidden, "from another server")
-			hostile.as(func(i *issuer) { hold(t, "no code to be sent to the wrong authorization server", i.Redeemed == 0) })
+			alice.assertPage(alice.press(alice.open("/connect/fun"), "connect"), http.StatusForbidden, "from another server")
+			hostile.configure(func(i *issuer) {
+				assertThat(t, "no code to be sent to the wrong authorization server", i.Redeemed == 0)
+			})
 		})
 	}
 }

@@ -15,44 +15,44 @@ func TestUsersKeyReachesOnlyItsUpstream(t *testing.T) {
 	p := newPeople(t, onlyModernEra, g.all()...)
 	const key = "key-of-alice-and-nobody-else"
 	var got sync.Map // the header values that the upstream has received
-	keyed := scripted(t, onlyModernEra, func(w http.ResponseWriter, s *seen) {
+	keyed := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		got.Store(s.Header.Get("X-Api-Key"), true)
 		if s.Header.Get("X-Api-Key") != key {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
-		finished(w, s)
+		serveSuccess(w, s)
 	})
 	p.apply(
 		"Upstream", "upstreams/crm",
 		`{"url":"`+keyed.URL+`","userData":true,"credential":{"grant":"static","eachUser":true,"header":{"name":"X-Api-Key"}}}`,
 	)
 	alice := p.token("corp#alice")
-	link := p.refused(alice)
+	link := p.assertAskedToConnect(alice)
 	b := newBrowser(t, p.idp, g.b)
 	enter := func(value string) page {
 		b.fill = url.Values{"value": {value}}
 		return b.press(b.open(link), "enter")
 	}
-	b.shows(enter(key+"\x00"), http.StatusBadRequest, "This key cannot be used")
-	b.shows(enter("mistyped"), http.StatusOK, "crm is connected")
-	p.known()
-	p.refused(alice) // the upstream rejects this key
-	b.shows(enter(" "+key+" "), http.StatusOK, "crm is connected")
-	p.known()
-	p.served(alice.Token)
+	b.assertPage(enter(key+"\x00"), http.StatusBadRequest, "This key cannot be used")
+	b.assertPage(enter("mistyped"), http.StatusOK, "crm is connected")
+	p.waitForReplication()
+	p.assertAskedToConnect(alice) // the upstream rejects this key
+	b.assertPage(enter(" "+key+" "), http.StatusOK, "crm is connected")
+	p.waitForReplication()
+	p.assertServed(alice.Token)
 	b.open("/login")
-	b.shows(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
-	p.refused(alice)
-	b.shows(enter(key), http.StatusOK, "crm is connected")
-	p.known()
-	p.served(alice.Token)
+	b.assertPage(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
+	p.assertAskedToConnect(alice)
+	b.assertPage(enter(key), http.StatusOK, "crm is connected")
+	p.waitForReplication()
+	p.assertServed(alice.Token)
 	got.Range(func(value, _ any) bool {
-		hold(t, "only the user's own key at the upstream", value == key || value == "mistyped", value)
+		assertThat(t, "only the user's own key at the upstream", value == key || value == "mistyped", value)
 		return true
 	})
-	p.at.as(func(i *issuer) { i.Issued = append(i.Issued, key) })
-	p.kept()
+	p.at.configure(func(i *issuer) { i.Issued = append(i.Issued, key) })
+	p.assertNoTokenLeaked()
 }
 
 func TestSignInTokensAreExchangedWithoutConnecting_Long(t *testing.T) {
@@ -68,35 +68,36 @@ func TestSignInTokensAreExchangedWithoutConnecting_Long(t *testing.T) {
 	link := ""
 	for _, n := range g.all() {
 		link = p.link(p.call(n, alice.Token, "t"))
-		hold(t, "the sign-in link from "+n.ID(), link == publicAddress+"/login?idp=corp&return=%2Fconnect", link)
+		assertThat(t, "the sign-in link from "+n.ID(), link == publicAddress+"/login?idp=corp&return=%2Fconnect", link)
 	}
 	b := newBrowser(t, p.idp, g.b)
-	b.shows(b.open(link), http.StatusOK, "Alice Example")
-	p.known()
-	p.served(alice.Token)
+	b.assertPage(b.open(link), http.StatusOK, "Alice Example")
+	p.waitForReplication()
+	p.assertServed(alice.Token)
 	asked := x.requests()
 	if len(asked) != 1 || asked[0].Get("audience") != "crm" || asked[0].Get("resource") != p.crm.URL+"/mcp" ||
 		asked[0].Get("scope") != "read" {
 		t.Fatalf("token exchange requests = %v, want one with audience crm, the resource and scope read", asked)
 	}
 	for _, n := range g.all() {
-		hold(t, "a sign-in link for bob from "+n.ID(), strings.Contains(p.link(p.call(n, bob.Token, "t")), "/login?"))
+		assertThat(t, "a sign-in link for bob from "+n.ID(), strings.Contains(p.link(p.call(n, bob.Token, "t")), "/login?"))
 		uses := p.uses(n)
-		hold(t, "one use of alice's credential recorded on "+n.ID(),
+		assertThat(t, "one use of alice's credential recorded on "+n.ID(),
 			len(uses) == 1 && uses[0].User == "corp#alice" && uses[0].Credential == "crm:user/corp#alice", uses)
 	}
 
 	// A revocation at one node applies on all nodes, until the user signs in again.
-	g.e.wants(
+	g.e.assertAdmin(
 		g.e.admin(http.MethodPost, "/v1/revocations", `{"kind":"credential","id":"crm:user/corp#alice","wait":true}`), http.StatusCreated,
 		"committed",
 	)
 	for _, n := range g.all() {
-		hold(t, "a sign-in link from "+n.ID()+" after the credential ended", strings.Contains(p.link(p.call(n, alice.Token, "t")), "/login?"))
+		assertThat(t, "a sign-in link from "+n.ID()+" after the credential ended",
+			strings.Contains(p.link(p.call(n, alice.Token, "t")), "/login?"))
 	}
 	again := newBrowser(t, p.idp, g.c)
-	again.shows(again.open(link), http.StatusOK, "Alice Example")
-	p.known()
-	p.served(alice.Token)
-	p.kept()
+	again.assertPage(again.open(link), http.StatusOK, "Alice Example")
+	p.waitForReplication()
+	p.assertServed(alice.Token)
+	p.assertNoTokenLeaked()
 }

@@ -26,7 +26,7 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 			string(sent), `"io.modelcontextprotocol/clientCapabilities":{}`, `"io.modelcontextprotocol/clientCapabilities":`+capabilities, 1,
 		)
 		resp, text := f.do(p.rt, f.post("crm", body, flat(r.Header)...))
-		hold(t, "status 200 for "+method, resp.StatusCode == http.StatusOK, resp.StatusCode, text)
+		assertThat(t, "status 200 for "+method, resp.StatusCode == http.StatusOK, resp.StatusCode, text)
 		return text
 	}
 	const asks, cannot, formsOnly = `{"elicitation":{"url":{}}}`, `{}`, `{"elicitation":{"form":{}}}`
@@ -42,14 +42,14 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 					RequestState  *string
 					InputRequests map[string]struct {
 						Method string
-						Params elicited
+						Params urlElicitation
 					}
 				}
 			}
 			body := modern(method, params, asks)
 			err := json.Unmarshal([]byte(body), &a)
 			asked := a.Result.InputRequests["sallyport-connect"]
-			hold(t, "input_required with a URL elicitation of the link for "+method,
+			assertThat(t, "input_required with a URL elicitation of the link for "+method,
 				err == nil && a.ID == "7" && a.Result.ResultType == "input_required" && len(a.Result.InputRequests) == 1 &&
 					asked.Method == "elicitation/create" &&
 					asked.Params.Mode == "url" && withoutInvitation(asked.Params.URL) == link && asked.Params.Message != "", body)
@@ -58,23 +58,23 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 	t.Run("modern, told by a failed tool call", func(t *testing.T) {
 		for _, capabilities := range []string{cannot, formsOnly, `{"elicitation":true}`, `{"elicitation":{"url":true}}`} {
 			body := modern("tools/call", `"name":"t","arguments":{}`, capabilities)
-			hold(t, "a complete result with the link for the capabilities "+capabilities,
+			assertThat(t, "a complete result with the link for the capabilities "+capabilities,
 				withoutInvitation(p.link(body)) == link && strings.Contains(body, `"resultType":"complete"`), body)
 		}
 	})
 	t.Run("modern, told by an error", func(t *testing.T) {
-		told(t, modern("prompts/get", `"name":"t"`, cannot), link)
+		assertErrorWithLink(t, modern("prompts/get", `"name":"t"`, cannot), link)
 	})
 	// The gateway answers the requests that describe the server by itself.
 	t.Run("modern, told on the way", func(t *testing.T) {
 		described, listed := modern("server/discover", "", asks), modern("tools/list", "", asks)
-		hold(t, "the connect link in the instructions", strings.Contains(described, link), described)
-		hold(t, "the same connect tool in every list, with properties and without a link",
+		assertThat(t, "the connect link in the instructions", strings.Contains(described, link), described)
+		assertThat(t, "the same connect tool in every list, with properties and without a link",
 			listed == modern("tools/list", "", asks) && strings.Contains(listed, `"name":"connect_crm"`) &&
 				strings.Contains(listed, `"properties":{}`) && !strings.Contains(listed, publicAddress), listed)
-		hold(t, "an empty list of prompts", strings.Contains(modern("prompts/list", "", asks), `"prompts":[]`))
+		assertThat(t, "an empty list of prompts", strings.Contains(modern("prompts/list", "", asks), `"prompts":[]`))
 		body := modern("tools/call", `"name":"connect_crm","arguments":{}`, cannot)
-		hold(t, "the link, and no error, from the connect tool", strings.Contains(body, link) && !strings.Contains(body, "isError"), body)
+		assertThat(t, "the link, and no error, from the connect tool", strings.Contains(body, link) && !strings.Contains(body, "isError"), body)
 	})
 	initialize := func(capabilities string) (session, body string) {
 		t.Helper()
@@ -86,13 +86,13 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 		return resp.Header.Get("Mcp-Session-Id"), body
 	}
 	early, instructions := initialize(cannot)
-	hold(t, "a session with the link in its instructions before an account is connected",
+	assertThat(t, "a session with the link in its instructions before an account is connected",
 		early != "" && strings.Contains(instructions, link), instructions)
 	heard := f.stream(p.rt, f.request(http.MethodGet, "crm", "", append(bearer, "Accept", "text/event-stream", "Mcp-Session-Id", early)...))
 	t.Run("stream and end of a session", func(t *testing.T) {
 		for _, method := range []string{http.MethodGet, http.MethodDelete} {
 			resp, body := f.do(p.rt, f.request(method, "crm", "", append(bearer, "Accept", "text/event-stream")...))
-			hold(
+			assertThat(
 				t, "403 connect_needed with the link for "+method,
 				resp.StatusCode == http.StatusForbidden && strings.Contains(body, "connect_needed") && strings.Contains(body, link),
 				resp.StatusCode, body,
@@ -118,11 +118,11 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 	}()
 	b.connect(link)
 	said := <-agreed
-	hold(t, "the waiting call to succeed once the account is connected", strings.Contains(said, `"done"`), said)
+	assertThat(t, "the waiting call to succeed once the account is connected", strings.Contains(said, `"done"`), said)
 	said = heard.next()
-	hold(t, "a tools/list_changed notification", strings.Contains(said, "tools/list_changed"), said)
+	assertThat(t, "a tools/list_changed notification", strings.Contains(said, "tools/list_changed"), said)
 	_, said = f.do(p.rt, f.legacy("crm", early, "1", "tools/call", `{"name":"t"}`, bearer...))
-	hold(t, "the session to keep working", strings.Contains(said, `"done"`), said)
+	assertThat(t, "the session to keep working", strings.Contains(said, `"done"`), said)
 	t.Run("the repetition of a modern client", func(t *testing.T) {
 		for inputs, rest := range map[string]string{
 			`{"sallyport-connect":{"action":"accept"}}`:                              ``,
@@ -130,41 +130,41 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 			`{"theirs":{"action":"cancel"}}`:                                         `{"theirs":{"action":"cancel"}}`,
 		} {
 			body := modern("tools/call", `"name":"t","arguments":{"a":12345678901234567890},"inputResponses":`+inputs, asks)
-			hold(t, "the call with the inputs "+inputs+" to succeed", strings.Contains(body, `"done"`), body)
+			assertThat(t, "the call with the inputs "+inputs+" to succeed", strings.Contains(body, `"done"`), body)
 			calls := p.crm.got("tools/call")
 			last := calls[len(calls)-1]
 			var params struct{ InputResponses json.RawMessage }
 			err := json.Unmarshal(last.Params, &params)
-			hold(
+			assertThat(
 				t, "the inputs "+inputs+" at the upstream without the gateway's own",
 				err == nil && string(params.InputResponses) == rest && !strings.Contains(last.Body, "sallyport-connect"), last.Body,
 			)
-			hold(t, "the arguments and the id unchanged at the upstream",
+			assertThat(t, "the arguments and the id unchanged at the upstream",
 				strings.Contains(last.Body, `{"a":12345678901234567890}`) && string(last.ID) == `"7"`, last.Body)
 		}
 	})
 	session, body := initialize(`{"elicitation":{"url":{}}}`)
 	plain, _ := initialize(cannot)
-	hold(t, "two sessions from initialize", session != "" && plain != "", body)
-	b.shows(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
+	assertThat(t, "two sessions from initialize", session != "" && plain != "", body)
+	b.assertPage(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
 	t.Run("legacy sessions", func(t *testing.T) {
 		in := func(session, method, params string) string {
 			t.Helper()
 			resp, body := f.do(p.rt, f.legacy("crm", session, "7", method, params, bearer...))
-			hold(t, "status 200 for "+method, resp.StatusCode == http.StatusOK, resp.StatusCode, body)
+			assertThat(t, "status 200 for "+method, resp.StatusCode == http.StatusOK, resp.StatusCode, body)
 			return body
 		}
 		withoutStream := in(session, "tools/call", `{"name":"t"}`)
-		hold(t, "the link in a result for a client without a stream", withoutInvitation(p.link(withoutStream)) == link, withoutStream)
+		assertThat(t, "the link in a result for a client without a stream", withoutInvitation(p.link(withoutStream)) == link, withoutStream)
 		listening, _ := initialize(asks)
 		f.stream(p.rt, f.request(http.MethodGet, "crm", "", append(bearer, "Accept", "text/event-stream", "Mcp-Session-Id", listening)...))
 		toldToElicit(t, in(listening, "tools/call", `{"name":"t"}`), link)
 		body := in(plain, "tools/call", `{"name":"t"}`)
-		hold(t, "a legacy result with the link for tools/call",
+		assertThat(t, "a legacy result with the link for tools/call",
 			withoutInvitation(p.link(body)) == link && !strings.Contains(body, "resultType"), body)
-		hold(t, "the tool connect_crm in tools/list", strings.Contains(in(plain, "tools/list", `{}`), "connect_crm"))
+		assertThat(t, "the tool connect_crm in tools/list", strings.Contains(in(plain, "tools/list", `{}`), "connect_crm"))
 	})
-	p.kept()
+	p.assertNoTokenLeaked()
 }
 
 func TestNoConnectLinkWithoutAPublicURL_Long(t *testing.T) {
@@ -172,14 +172,14 @@ func TestNoConnectLinkWithoutAPublicURL_Long(t *testing.T) {
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
 	alice := p.token("corp#alice")
-	p.changed(f.admin(http.MethodDelete, "/v1/clusters/default", ""))
+	p.waitForWrite(f.admin(http.MethodDelete, "/v1/clusters/default", ""))
 	a := decode(t, p.call(f, alice.Token, "t"))
-	hold(t, "error 1004 with advice to set spec.publicURL",
+	assertThat(t, "error 1004 with advice to set spec.publicURL",
 		a.Error.Code == 1004 && strings.Contains(a.text(), "ask an operator to set spec.publicURL"), a.text())
 	b := newBrowser(t, p.idp, f)
-	b.shows(b.open("/login"), http.StatusServiceUnavailable, "The gateway has no public address")
-	b.shows(b.open("/oauth/client/"+strings.Repeat("0f", 16)), http.StatusNotFound, "public address")
-	b.shows(b.open("/oauth/client/any"), http.StatusNotFound, "no client metadata document")
+	b.assertPage(b.open("/login"), http.StatusServiceUnavailable, "The gateway has no public address")
+	b.assertPage(b.open("/oauth/client/"+strings.Repeat("0f", 16)), http.StatusNotFound, "public address")
+	b.assertPage(b.open("/oauth/client/any"), http.StatusNotFound, "no client metadata document")
 }
 
 // toldToElicit checks that an error is the URL elicitation of MCP 2025-11-25.
@@ -188,12 +188,12 @@ func toldToElicit(t *testing.T, body, link string) {
 	var a struct {
 		Error struct {
 			Code int
-			Data struct{ Elicitations []elicited }
+			Data struct{ Elicitations []urlElicitation }
 		}
 	}
 	err := json.Unmarshal([]byte(body), &a)
 	asked := a.Error.Data.Elicitations
-	hold(t, "error -32042 with a URL elicitation of the link",
+	assertThat(t, "error -32042 with a URL elicitation of the link",
 		err == nil && a.Error.Code == -32042 && len(asked) == 1 && asked[0].Mode == "url" && withoutInvitation(asked[0].URL) == link &&
 			asked[0].ElicitationID != "" && asked[0].Message != "", body)
 }

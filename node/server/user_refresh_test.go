@@ -25,20 +25,20 @@ func TestCallsOnAllNodesShareOneRefresh_Long(t *testing.T) {
 	p := newPeople(t, onlyModernEra, g.all()...)
 	alice := p.token("corp#alice")
 	release, held := make(chan struct{}), make(chan struct{}, 8)
-	p.at.as(func(i *issuer) {
+	p.at.configure(func(i *issuer) {
 		i.Lifetime = 2
 		i.hold = release
 		i.held = held
 	})
 	newBrowser(t, p.idp, g.e).connect("/connect/crm")
-	p.known()
+	p.waitForReplication()
 	select {
 	case <-held: // the leader renews before the token expires
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Fatal("timed out waiting for a refresh")
 	}
 	c := p.credential("corp#alice")
-	g.a.reached("the access token to expire", func() bool { return time.Now().UnixMilli() >= c.ExpireTime })
+	g.a.waitFor("the access token to expire", func() bool { return time.Now().UnixMilli() >= c.ExpireTime })
 	var calls sync.WaitGroup
 	for _, n := range g.all() {
 		for range 5 {
@@ -57,15 +57,15 @@ func TestCallsOnAllNodesShareOneRefresh_Long(t *testing.T) {
 			})
 		}
 	}
-	p.at.as(func(i *issuer) { i.Lifetime, i.hold = 3600, nil })
+	p.at.configure(func(i *issuer) { i.Lifetime, i.hold = 3600, nil })
 	close(release)
 	calls.Wait()
 	p.at.Lock()
 	renewals := p.at.Renewals
 	p.at.Unlock()
-	hold(t, "1 refresh", renewals == 1, renewals)
-	p.at.once()
-	p.kept()
+	assertThat(t, "1 refresh", renewals == 1, renewals)
+	p.at.assertNoTokenReused()
+	p.assertNoTokenLeaked()
 }
 
 func TestRefreshContinuesAfterTheLeaderCrashes_Long(t *testing.T) {
@@ -73,32 +73,32 @@ func TestRefreshContinuesAfterTheLeaderCrashes_Long(t *testing.T) {
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
 	alice := p.token("corp#alice")
-	p.at.as(func(i *issuer) { i.Lifetime = 3 })
+	p.at.configure(func(i *issuer) { i.Lifetime = 3 })
 	newBrowser(t, p.idp, g.b).connect("/connect/crm")
-	p.known()
+	p.waitForReplication()
 	first := p.credential("corp#alice").Generation
-	g.a.reached("a refresh", func() bool { return p.credential("corp#alice").Generation > first })
+	g.a.waitFor("a refresh", func() bool { return p.credential("corp#alice").Generation > first })
 	g.a.lead()
 	if err := g.a.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	left := []*fixture{g.b, g.c, g.e}
-	g.b.reached("another leader", func() bool { return slices.ContainsFunc(left, func(n *fixture) bool { return n.cluster.Leads() }) })
+	g.b.waitFor("another leader", func() bool { return slices.ContainsFunc(left, func(n *fixture) bool { return n.cluster.Leads() }) })
 	was, _ := g.b.cluster.Read().Credential("crm:user/corp#alice")
-	g.b.reached("a refresh by the next leader", func() bool {
+	g.b.waitFor("a refresh by the next leader", func() bool {
 		c, _ := g.b.cluster.Read().Credential("crm:user/corp#alice")
 		return c.Generation >= was.Generation+2
 	})
-	p.at.as(func(i *issuer) { i.Lifetime = 3600 })
+	p.at.configure(func(i *issuer) { i.Lifetime = 3600 })
 	p.nodes = left
-	p.served(alice.Token)
+	p.assertServed(alice.Token)
 	// Users can also sign in and connect accounts under the new leader.
 	b := newBrowser(t, p.idp, g.c)
 	b.connect("/connect/crm")
-	b.shows(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
-	p.refused(alice)
-	p.at.once()
-	p.kept()
+	b.assertPage(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
+	p.assertAskedToConnect(alice)
+	p.at.assertNoTokenReused()
+	p.assertNoTokenLeaked()
 }
 
 // A node crashes during a refresh. Callers learn within seconds when to retry, and are not asked to connect again before that is known to
@@ -108,9 +108,9 @@ func TestCallersGetARetryTimeWhileNodesCrash_Long(t *testing.T) {
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
 	alice, bob := p.token("corp#alice"), p.token("corp#bob")
-	p.at.as(func(i *issuer) { i.Lifetime = 5 })
+	p.at.configure(func(i *issuer) { i.Lifetime = 5 })
 	newBrowser(t, p.idp, g.e).connect("/connect/crm")
-	p.known()
+	p.waitForReplication()
 	g.a.lead()
 	c, now := p.credential("corp#alice"), time.Now()
 	g.a.apply(&raftfsm.BeginRefresh{ // simulates a refresh that b began as the leader
@@ -120,14 +120,14 @@ func TestCallersGetARetryTimeWhileNodesCrash_Long(t *testing.T) {
 	if err := g.b.Kill(); err != nil {
 		t.Fatal(err)
 	}
-	g.a.reached("the access token to expire", func() bool { return time.Now().UnixMilli() >= c.ExpireTime })
+	g.a.waitFor("the access token to expire", func() bool { return time.Now().UnixMilli() >= c.ExpireTime })
 	var calls sync.WaitGroup
 	for _, n := range []*fixture{g.a, g.c, g.e} {
 		calls.Go(func() {
 			asked := time.Now()
 			body := p.call(n, alice.Token, "t")
-			hold(t, "a response from "+n.ID()+" within 15 seconds", time.Since(asked) < 15*time.Second, time.Since(asked))
-			hold(t, "a retry time from "+n.ID(), strings.Contains(body, "call again in"), body)
+			assertThat(t, "a response from "+n.ID()+" within 15 seconds", time.Since(asked) < 15*time.Second, time.Since(asked))
+			assertThat(t, "a retry time from "+n.ID(), strings.Contains(body, "call again in"), body)
 		})
 	}
 	calls.Wait()
@@ -140,12 +140,12 @@ func TestCallersGetARetryTimeWhileNodesCrash_Long(t *testing.T) {
 	}
 	for _, n := range []*fixture{g.a, g.e} {
 		resp, body := n.do(p.rt, n.modern("crm", "1", "t", "{}", "Authorization", "Bearer "+made.ExposeString()))
-		hold(t, "503 from "+n.ID()+" for an unknown token", resp.StatusCode == http.StatusServiceUnavailable, resp.StatusCode, body)
+		assertThat(t, "503 from "+n.ID()+" for an unknown token", resp.StatusCode == http.StatusServiceUnavailable, resp.StatusCode, body)
 		body = p.callOnce(n, bob.Token, "t")
-		hold(t, "error 1002 from "+n.ID()+" for a user without an account", strings.Contains(body, `"code":1002`), body)
+		assertThat(t, "error 1002 from "+n.ID()+" for a user without an account", strings.Contains(body, `"code":1002`), body)
 	}
 	b := newBrowser(t, p.idp, g.e)
-	b.shows(
+	b.assertPage(
 		b.open(publicAddress+"/callback?code=x&state=y"), http.StatusServiceUnavailable,
 		`href="/callback?code=x&amp;state=y">Load this page again`,
 	)
@@ -157,14 +157,14 @@ func TestEachUserHasOwnSessionAndTokenAtLegacyUpstreams(t *testing.T) {
 	p := newPeople(t, onlyLegacyEra, f)
 	alice, bob := p.token("corp#alice"), p.token("corp#bob")
 	b := newBrowser(t, p.idp, f)
-	b.connect(p.refused(alice))
-	p.served(alice.Token)
+	b.connect(p.assertAskedToConnect(alice))
+	p.assertServed(alice.Token)
 	ofAlice := p.at.last().Access
-	p.refused(bob)
-	p.idp.Behave(behaves("bob"))
+	p.assertAskedToConnect(bob)
+	p.idp.Behave(signInBehaviour("bob"))
 	newBrowser(t, p.idp, f).connect("/connect/crm")
-	p.served(bob.Token)
-	p.served(alice.Token)
+	p.assertServed(bob.Token)
+	p.assertServed(alice.Token)
 	ofBob := p.at.last().Access
 	var began, called []string
 	for _, s := range p.crm.got("") {
@@ -175,15 +175,16 @@ func TestEachUserHasOwnSessionAndTokenAtLegacyUpstreams(t *testing.T) {
 			called = append(called, s.Header.Get("Authorization"))
 		}
 	}
-	hold(t, "one session each with alice's and bob's token", slices.Equal(began, []string{"Bearer " + ofAlice, "Bearer " + ofBob}), len(began))
-	hold(t, "calls with the tokens of alice, bob and alice",
+	assertThat(t, "one session each with alice's and bob's token",
+		slices.Equal(began, []string{"Bearer " + ofAlice, "Bearer " + ofBob}), len(began))
+	assertThat(t, "calls with the tokens of alice, bob and alice",
 		slices.Equal(called, []string{"Bearer " + ofAlice, "Bearer " + ofBob, "Bearer " + ofAlice}), len(called))
 	link := p.link(p.call(f, alice.Token, "write"))
-	hold(t, "the scopes \"read write\" in the link", query(t, link, "scope") == "read write", link)
+	assertThat(t, "the scopes \"read write\" in the link", query(t, link, "scope") == "read write", link)
 	b.connect(link)
 	body := p.call(f, alice.Token, "write")
-	hold(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
-	p.kept()
+	assertThat(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
+	p.assertNoTokenLeaked()
 }
 
 // The test searches everything that a node writes for tokens, codes and the client secret.
@@ -193,16 +194,16 @@ func TestUserSecretsDoNotLeak(t *testing.T) {
 	p := newPeople(t, onlyModernEra, f)
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, f)
-	b.connect(p.refused(alice))
-	p.served(alice.Token)
-	p.at.as(func(i *issuer) { i.Families[0].Access = "access-that-nobody-has" })
-	p.served(alice.Token)
-	b.shows(b.press(b.open("/connect/crm"), "connect"), http.StatusOK, "for you now")
-	b.shows(b.open(publicAddress+"/callback?code=made-up&state=made-up"), http.StatusBadRequest, "This sign-in is unknown")
+	b.connect(p.assertAskedToConnect(alice))
+	p.assertServed(alice.Token)
+	p.at.configure(func(i *issuer) { i.Families[0].Access = "access-that-nobody-has" })
+	p.assertServed(alice.Token)
+	b.assertPage(b.press(b.open("/connect/crm"), "connect"), http.StatusOK, "for you now")
+	b.assertPage(b.open(publicAddress+"/callback?code=made-up&state=made-up"), http.StatusBadRequest, "This sign-in is unknown")
 	for _, path := range []string{
 		"/v1/credentials", "/v1/users", "/v1/upstreams", "/v1/identityproviders", "/v1/audit?limit=5000", "/v1/status",
 	} {
-		a := f.wants(f.admin(http.MethodGet, path, ""), http.StatusOK, "")
+		a := f.assertAdmin(f.admin(http.MethodGet, path, ""), http.StatusOK, "")
 		_, _ = p.rt.all.Write([]byte(a.body))
 	}
 	secrets := p.secrets()
@@ -221,7 +222,7 @@ func TestUserSecretsDoNotLeak(t *testing.T) {
 			t.Errorf("%s leaks in %s (%s)", what, place, how)
 		}
 	}
-	hold(t, "alice's credential to be active", p.credential("corp#alice").State == raftfsm.CredentialActive)
+	assertThat(t, "alice's credential to be active", p.credential("corp#alice").State == raftfsm.CredentialActive)
 }
 
 func TestAgentIsToldOfABackoffThatAnOperatorCanClear_Long(t *testing.T) {
@@ -230,7 +231,7 @@ func TestAgentIsToldOfABackoffThatAnOperatorCanClear_Long(t *testing.T) {
 	p := newPeople(t, onlyModernEra, f)
 	bob := p.token("corp#bob")
 	newBrowser(t, p.idp, f).connect("/connect/crm")
-	p.idp.Behave(behaves("bob"))
+	p.idp.Behave(signInBehaviour("bob"))
 	newBrowser(t, p.idp, f).connect("/connect/crm")
 	var isDown atomic.Bool
 	p.at.Put(oauthtest.Token, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -240,17 +241,17 @@ func TestAgentIsToldOfABackoffThatAnOperatorCanClear_Long(t *testing.T) {
 		}
 		p.at.ServeToken(w, r)
 	}))
-	refresh := func(user string) answer {
+	refresh := func(user string) adminResponse {
 		return f.admin(http.MethodPost, "/v1/credentials/"+url.PathEscape("crm:user/"+user)+"/refresh", "")
 	}
 	isDown.Store(true)
-	f.wants(refresh("corp#alice"), http.StatusOK, `"outcome":"lost"`)
+	f.assertAdmin(refresh("corp#alice"), http.StatusOK, `"outcome":"lost"`)
 	isDown.Store(false)
-	p.at.as(func(i *issuer) { i.Families[1].Access = "withdrawn" })
+	p.at.configure(func(i *issuer) { i.Families[1].Access = "withdrawn" })
 	body := p.call(f, bob.Token, "t")
-	hold(t, "an error that says that refreshes are paused", strings.Contains(body, "token refreshes are paused"), body)
-	f.wants(refresh("corp#bob"), http.StatusOK, `"outcome":"renewed"`)
-	p.served(bob.Token)
+	assertThat(t, "an error that says that refreshes are paused", strings.Contains(body, "token refreshes are paused"), body)
+	f.assertAdmin(refresh("corp#bob"), http.StatusOK, `"outcome":"renewed"`)
+	p.assertServed(bob.Token)
 }
 
 func TestOperatorReplacesAnExchangedToken(t *testing.T) {
@@ -262,19 +263,19 @@ func TestOperatorReplacesAnExchangedToken(t *testing.T) {
 		`{"url":"%s/mcp","userData":true,"credential":{"grant":"token_exchange","tokenURL":%q,"clientID":"gateway",`+
 			`"clientSecret":"gateway secret"}}`, p.crm.URL, x.URL))
 	alice, b := p.token("corp#alice"), newBrowser(t, p.idp, f)
-	b.shows(b.open(p.link(p.call(f, alice.Token, "t"))), http.StatusOK, "Alice Example")
-	p.served(alice.Token)
+	b.assertPage(b.open(p.link(p.call(f, alice.Token, "t"))), http.StatusOK, "Alice Example")
+	p.assertServed(alice.Token)
 	path := "/v1/credentials/" + url.PathEscape("crm:user/corp#alice") + "/refresh"
-	f.wants(f.admin(http.MethodPost, path, ""), http.StatusOK, `"outcome":"renewed"`)
-	hold(t, "2 token exchanges", len(x.requests()) == 2, len(x.requests()))
-	p.at.as(func(i *issuer) { i.Families[0].Access = "withdrawn" })
-	p.served(alice.Token)
-	hold(t, "the call to use the new token, without a third exchange", len(x.requests()) == 2, len(x.requests()))
+	f.assertAdmin(f.admin(http.MethodPost, path, ""), http.StatusOK, `"outcome":"renewed"`)
+	assertThat(t, "2 token exchanges", len(x.requests()) == 2, len(x.requests()))
+	p.at.configure(func(i *issuer) { i.Families[0].Access = "withdrawn" })
+	p.assertServed(alice.Token)
+	assertThat(t, "the call to use the new token, without a third exchange", len(x.requests()) == 2, len(x.requests()))
 }
 
 func TestOperatorReplacesATokenOfClientCredentials(t *testing.T) {
 	t.Parallel()
-	f, u := launch(t), scripted(t, onlyModernEra, finished)
+	f, u := launch(t), newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	var issuedTokens atomic.Int32
 	var isDown atomic.Bool
 	tokens := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -285,7 +286,7 @@ func TestOperatorReplacesATokenOfClientCredentials(t *testing.T) {
 		writeJSON(w, http.StatusOK, fmt.Sprintf(`{"access_token":"token-%d","token_type":"Bearer","expires_in":3600}`, issuedTokens.Add(1)))
 	}))
 	t.Cleanup(tokens.Close)
-	f.wants(f.put("upstreams/crm", fmt.Sprintf(
+	f.assertAdmin(f.put("upstreams/crm", fmt.Sprintf(
 		`{"url":%q,"credential":{"grant":"client_credentials","tokenURL":%q,"clientID":"c","clientSecret":"s"}}`, u.URL, tokens.URL,
 	)), http.StatusCreated, "")
 	callUses := func(token string) {
@@ -293,7 +294,7 @@ func TestOperatorReplacesATokenOfClientCredentials(t *testing.T) {
 		_, body := f.do(f.protocols()["HTTP/2.0"], f.modern("crm", "1", "t", "{}"))
 		calls := u.got("tools/call")
 		sent := calls[len(calls)-1].Header.Get("Authorization")
-		hold(t, "a call with "+token, strings.Contains(body, `"done"`) && sent == "Bearer "+token, sent, body)
+		assertThat(t, "a call with "+token, strings.Contains(body, `"done"`) && sent == "Bearer "+token, sent, body)
 	}
 	callUses("token-1")
 	// The last step shows that the backoff after a failure does not hold an operator up.
@@ -302,7 +303,7 @@ func TestOperatorReplacesATokenOfClientCredentials(t *testing.T) {
 		outcome, token string
 	}{{false, "renewed", "token-2"}, {true, "failed", "token-2"}, {false, "renewed", "token-3"}} {
 		isDown.Store(step.isDown)
-		f.wants(f.admin(http.MethodPost, "/v1/credentials/crm:gateway/refresh", ""), http.StatusOK, `"outcome":"`+step.outcome+`"`)
+		f.assertAdmin(f.admin(http.MethodPost, "/v1/credentials/crm:gateway/refresh", ""), http.StatusOK, `"outcome":"`+step.outcome+`"`)
 		callUses(step.token)
 	}
 }

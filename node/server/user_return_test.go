@@ -16,7 +16,7 @@ func (c *callers) newChat(name, client string) *platform {
 	home := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "back from ", r.URL.RawQuery) }))
 	c.t.Cleanup(home.Close)
 	c.at = newIssuer(c.t)
-	c.crm = protected(c.t, onlyModernEra, c.at)
+	c.crm = newProtectedUpstream(c.t, onlyModernEra, c.at)
 	c.applyUpstream("")
 	chat := c.newPlatform(name)
 	c.apply("Agent", "agents/"+name, fmt.Sprintf(`{"roles":["r"],"clients":["%s-app",%q],"returnURL":%q}`, name, client, home.URL))
@@ -70,11 +70,11 @@ func TestUserConnectsAndReturnsWithEveryKindOfToken(t *testing.T) {
 			})
 		},
 	} {
-		c.company.signsIn(user, "")
+		c.company.setNextSignIn(user, "")
 		b := c.browse()
 		token := issue(b)
 		states, offered := c.accounts(token, "")
-		hold(t, "only the unconnected crm for "+user, states == "crm false", states)
+		assertThat(t, "only the unconnected crm for "+user, states == "crm false", states)
 		for _, tool := range []string{"t", "connect_crm"} {
 			var reply struct {
 				Result struct {
@@ -90,15 +90,15 @@ func TestUserConnectsAndReturnsWithEveryKindOfToken(t *testing.T) {
 			if err != nil || failure.Code != 1004 {
 				t.Fatalf("%s calls %s and gets %s, want code 1004 in _meta", user, tool, body)
 			}
-			b.shows(b.open(failure.URL), http.StatusOK, "The agent <strong>"+name+"</strong> asks")
+			b.assertPage(b.open(failure.URL), http.StatusOK, "The agent <strong>"+name+"</strong> asks")
 		}
-		b.shows(b.press(b.open(offered), "connect"), http.StatusOK, "back from upstream=crm")
+		b.assertPage(b.press(b.open(offered), "connect"), http.StatusOK, "back from upstream=crm")
 		states, _ = c.accounts(token, "")
-		hold(t, "a connected crm for "+user, states == "crm true", states)
-		c.served(token)
-		c.ends("credential", "crm:user/corp#"+user)
+		assertThat(t, "a connected crm for "+user, states == "crm true", states)
+		c.assertServed(token)
+		c.revokeAccess("credential", "crm:user/corp#"+user)
 		states, _ = c.accounts(token, "")
-		hold(t, "an unconnected crm after the revocation for "+user, states == "crm false", states)
+		assertThat(t, "an unconnected crm after the revocation for "+user, states == "crm false", states)
 	}
 }
 
@@ -112,17 +112,17 @@ func TestWhoAmIListsOnlyUsableAccountsAndItsSignInLinkReturnsToTheApp(t *testing
 		c.crm.URL))
 	c.apply("Policy", "policies/no-crm", `{"cedar":"forbid (principal, action, resource in Upstream::\"crm\");"}`)
 	states, _ := c.accounts(chat.token, "")
-	hold(t, "no accounts without a user", states == "", states)
+	assertThat(t, "no accounts without a user", states == "", states)
 
 	token := chat.exchange(n, "", c.company.idToken("alice", map[string]any{"aud": "Chat-app"}), "id_token", nil)
 	states, link := c.accounts(token, "")
-	hold(t, "only erp, which needs a sign-in", states == "erp false", states)
+	assertThat(t, "only erp, which needs a sign-in", states == "erp false", states)
 	b := c.browse()
-	b.shows(b.open(link), http.StatusOK, "back from upstream=erp")
+	b.assertPage(b.open(link), http.StatusOK, "back from upstream=erp")
 	states, _ = c.accounts(token, "")
-	hold(t, "erp connected by the sign-in", states == "erp true", states)
+	assertThat(t, "erp connected by the sign-in", states == "erp true", states)
 
 	limited := chat.exchange(n, "", token, "access_token", map[string]string{"resource": publicAddress + "/mcp/notes"})
 	states, _ = c.accounts(limited, "?path=/mcp/notes")
-	hold(t, "no accounts for a token that is valid only at notes", states == "", states)
+	assertThat(t, "no accounts for a token that is valid only at notes", states == "", states)
 }

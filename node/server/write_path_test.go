@@ -80,8 +80,8 @@ func (n *writingNode) tokenOf(role string) string {
 			request = `{"role":"team","team":"sales"}`
 		}
 		var issued wire.IssuedToken
-		got := n.node.wants(n.node.admin(http.MethodPost, "/v1/admin-tokens", request), http.StatusCreated, "")
-		succeeds(n.t, json.Unmarshal([]byte(got.body), &issued))
+		got := n.node.assertAdmin(n.node.admin(http.MethodPost, "/v1/admin-tokens", request), http.StatusCreated, "")
+		assertSucceeds(n.t, json.Unmarshal([]byte(got.body), &issued))
 		n.tokens[role] = issued.Text
 	}
 	return n.tokens[role]
@@ -94,14 +94,14 @@ func (n *writingNode) send(e resourceEdit, method, path, body string) editReport
 		return editReport{status: got.StatusCode, refusal: got.body}
 	}
 	if method == http.MethodDelete {
-		hold(n.t, "an empty 204", got.StatusCode == http.StatusNoContent && got.body == "", got.Status)
+		assertThat(n.t, "an empty 204", got.StatusCode == http.StatusNoContent && got.body == "", got.Status)
 		return editReport{isEmpty: true}
 	}
 	var whole struct {
 		wire.AppliedDocument
 		Items []wire.AppliedDocument
 	}
-	succeeds(n.t, json.Unmarshal([]byte(got.body), &whole))
+	assertSucceeds(n.t, json.Unmarshal([]byte(got.body), &whole))
 	var report editReport
 	for _, part := range append(whole.Items, whole.AppliedDocument) {
 		if part.Error != nil {

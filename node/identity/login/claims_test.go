@@ -73,7 +73,7 @@ func TestSignInTakesMissingClaimsFromUserinfo(t *testing.T) {
 			f.configureGroups(c.missingIsEmpty)
 			f.serveClaims(c.id, c.userinfo)
 			f.signIn(f.browser)
-			if _, u, err := f.who(f.browser); err != nil || groupsOf(u) != c.groups || u.Email != c.email {
+			if _, u, err := f.lookUpSession(f.browser); err != nil || groupsOf(u) != c.groups || u.Email != c.email {
 				t.Errorf("got the user %+v (error %v), want the groups %q and the email %q", u, err, c.groups, c.email)
 			}
 		})
@@ -107,7 +107,7 @@ func TestUserinfoRefusalIsToleratedOnlyForAnEntraAPIToken(t *testing.T) {
 			})
 			f.serveClaims(nil, nil)
 			f.signIn(f.browser)
-			if _, u, err := f.who(f.browser); err != nil || groupsOf(u) != c.want {
+			if _, u, err := f.lookUpSession(f.browser); err != nil || groupsOf(u) != c.want {
 				t.Errorf("got the user %+v (error %v), want the groups %q", u, err, c.want)
 			}
 		})

@@ -112,8 +112,8 @@ func (f *fixture) signIn(browser *http.Client) string {
 	return resp.Header.Get(outcomeHeader)
 }
 
-// stopped begins a sign-in, and returns the URL of the callback without opening it.
-func (f *fixture) stopped(browser *http.Client) (callback string) {
+// signInUntilCallback begins a sign-in, and returns the URL of the callback without opening it.
+func (f *fixture) signInUntilCallback(browser *http.Client) (callback string) {
 	f.t.Helper()
 	before := browser.CheckRedirect
 	defer func() { browser.CheckRedirect = before }()
@@ -141,8 +141,8 @@ func (f *fixture) cookie(browser *http.Client, name string) string {
 	return ""
 }
 
-// who looks up a browser's session, as a page does.
-func (f *fixture) who(browser *http.Client) (*raftfsm.Session, *raftfsm.User, error) {
+// lookUpSession looks up a browser's session, as a page does.
+func (f *fixture) lookUpSession(browser *http.Client) (*raftfsm.Session, *raftfsm.User, error) {
 	return f.Session(context.Background(), f.request(browser))
 }
 

@@ -52,7 +52,7 @@ func TestSignInStoresTheUserAndSession(t *testing.T) {
 			if outcome := f.signIn(f.browser); outcome != "" {
 				t.Fatalf("sign-in outcome = %q, want success", outcome)
 			}
-			s, user, err := f.who(f.browser)
+			s, user, err := f.lookUpSession(f.browser)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -122,7 +122,7 @@ func TestAbandonedSignInCookiesAreBounded(t *testing.T) {
 	f := newFixture(t)
 	most, callbacks := 0, []string{}
 	for range 40 {
-		callbacks = append(callbacks, f.stopped(f.browser))
+		callbacks = append(callbacks, f.signInUntilCallback(f.browser))
 		most = max(most, len(f.request(f.browser).Header.Get("Cookie")))
 	}
 	if most > maxCookieHeaderBytes || most < maxCookieHeaderBytes/2 {
@@ -137,7 +137,7 @@ func TestAbandonedSignInCookiesAreBounded(t *testing.T) {
 
 func TestNothingSecretIsStoredInClear(t *testing.T) {
 	f := newFixture(t)
-	callback := f.stopped(f.browser)
+	callback := f.signInUntilCallback(f.browser)
 	tickets := f.request(f.browser).Cookies()
 	if len(tickets) != 1 {
 		t.Fatalf("got the ticket cookies %v, want exactly one", tickets)
@@ -201,7 +201,7 @@ func TestInvalidCallbacksAreRefused(t *testing.T) {
 
 func TestCallbackSignsInOnlyOnce(t *testing.T) {
 	f := newFixture(t)
-	callback := f.stopped(f.browser)
+	callback := f.signInUntilCallback(f.browser)
 	const deliveries = 8
 	outcomes := make([]string, deliveries)
 	var all sync.WaitGroup
@@ -234,7 +234,7 @@ func TestLateOrMisdirectedCallbacksAreRefused(t *testing.T) {
 		"in another browser": {func(f *fixture, _ string) *http.Client { return f.newBrowser() }, OutcomeUnknown},
 		"in a browser with a sign-in of its own": {func(f *fixture, _ string) *http.Client {
 			other := f.newBrowser()
-			f.stopped(other)
+			f.signInUntilCallback(other)
 			return other
 		}, OutcomeUnknown},
 		"again": {func(f *fixture, callback string) *http.Client {
@@ -267,7 +267,7 @@ func TestLateOrMisdirectedCallbacksAreRefused(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f := newFixture(t)
-			callback := f.stopped(f.browser)
+			callback := f.signInUntilCallback(f.browser)
 			resp := f.get(test.do(f, callback), callback)
 			if got := resp.Header.Get(outcomeHeader); got != test.want {
 				t.Errorf("outcome %q, want %q", got, test.want)
@@ -298,7 +298,7 @@ func TestUnauthenticatedRequestsWriteNothing(t *testing.T) {
 
 func TestTwoTabsCanSignInAtOnce(t *testing.T) {
 	f := newFixture(t)
-	first, second := f.stopped(f.browser), f.stopped(f.browser)
+	first, second := f.signInUntilCallback(f.browser), f.signInUntilCallback(f.browser)
 	for _, callback := range []string{first, second} {
 		if resp := f.get(f.browser, callback); resp.StatusCode != http.StatusOK {
 			t.Errorf("callback status = %d with outcome %q, want 200", resp.StatusCode, resp.Header.Get(outcomeHeader))

@@ -65,7 +65,7 @@ func TestUserClaimKeepsTheOriginalSub(t *testing.T) {
 	f := newFixture(t)
 	f.state.PutProvider("corp", f.provider, oauthtest.ClientSecret, func(p *raftfsm.IdentityProvider) { p.UserClaim = "email" })
 	f.signIn(f.browser)
-	if _, user, err := f.who(f.browser); err != nil || user.ID != "corp#alice@corp.example" || user.Sub != "alice" {
+	if _, user, err := f.lookUpSession(f.browser); err != nil || user.ID != "corp#alice@corp.example" || user.Sub != "alice" {
 		t.Errorf("user = %+v (err %v), want id corp#alice@corp.example and sub alice", user, err)
 	}
 }
@@ -78,7 +78,7 @@ func TestUnprintableAndUnverifiedClaimsAreDropped(t *testing.T) {
 		c["email_verified"] = "false"
 	}})
 	f.signIn(f.browser)
-	if _, user, err := f.who(f.browser); err != nil || user.Name != "mallory" || user.Email != "" {
+	if _, user, err := f.lookUpSession(f.browser); err != nil || user.Name != "mallory" || user.Email != "" {
 		t.Errorf("user = %+v (err %v), want the name mallory and no email", user, err)
 	}
 }
@@ -88,7 +88,7 @@ func TestEmailAddressIsVerifiedOnlyIfTheProviderSaysSo(t *testing.T) {
 		f := newFixture(t)
 		f.provider.Behave(oauthtest.Behaviour{Claims: func(c map[string]any) { c["email_verified"] = claim }})
 		f.signIn(f.browser)
-		if _, user, err := f.who(f.browser); err != nil || user.EmailVerified != want {
+		if _, user, err := f.lookUpSession(f.browser); err != nil || user.EmailVerified != want {
 			t.Errorf("with email_verified %v, the user is %+v (err %v), want EmailVerified to be %t", claim, user, err, want)
 		}
 	}
@@ -146,7 +146,7 @@ func TestTokenEndpointErrorsHideSecrets(t *testing.T) {
 		w.WriteHeader(http.StatusBadRequest)
 		_, _ = w.Write([]byte(`{"error":"invalid_client","error_description":"not ` + r.FormValue("code_verifier") + `"}`))
 	}})
-	callback, err := url.Parse(f.stopped(f.browser))
+	callback, err := url.Parse(f.signInUntilCallback(f.browser))
 	if err != nil {
 		t.Fatal(err)
 	}

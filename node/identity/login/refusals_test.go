@@ -34,7 +34,7 @@ func TestPushedRevocationEndsABrowserSession(t *testing.T) {
 		{Kind: raftfsm.RevokeUser, ID: "corp#other"}:  nil,
 	} {
 		f.store = pushed{f.state, subject}
-		if _, _, err := f.who(f.browser); !errors.Is(err, want) {
+		if _, _, err := f.lookUpSession(f.browser); !errors.Is(err, want) {
 			t.Errorf("after the revocation of %v: got %v, want %v", subject, err, want)
 		}
 	}
@@ -43,8 +43,8 @@ func TestPushedRevocationEndsABrowserSession(t *testing.T) {
 func TestSignInCookieIsBoundToItsCallback(t *testing.T) {
 	f := newFixture(t)
 	other := f.newBrowser()
-	callback, _ := url.Parse(f.stopped(f.browser))
-	f.stopped(other)
+	callback, _ := url.Parse(f.signInUntilCallback(f.browser))
+	f.signInUntilCallback(other)
 	cookies := other.Jar.Cookies(callback)
 	for _, c := range cookies {
 		if strings.HasPrefix(c.Name, ticketCookie) {

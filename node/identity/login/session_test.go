@@ -31,7 +31,7 @@ func TestSessionsExpireWhenIdleOrOld(t *testing.T) {
 			var err error
 			for _, step := range test.steps {
 				f.clock.Add(int64(step))
-				_, _, err = f.who(f.browser)
+				_, _, err = f.lookUpSession(f.browser)
 			}
 			if alive := err == nil; alive != test.alive || (!alive && !errors.Is(err, ErrNoSession)) {
 				t.Errorf("session lookup = %v, want alive = %v and otherwise ErrNoSession", err, test.alive)
@@ -45,7 +45,7 @@ func TestSessionExtensionsAreRateLimited(t *testing.T) {
 	f.signIn(f.browser)
 	before := f.state.Applied()
 	for range 10 {
-		if _, _, err := f.who(f.browser); err != nil {
+		if _, _, err := f.lookUpSession(f.browser); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -54,7 +54,7 @@ func TestSessionExtensionsAreRateLimited(t *testing.T) {
 	}
 	f.clock.Add(int64(extendInterval + time.Second))
 	for range 10 {
-		if _, _, err := f.who(f.browser); err != nil {
+		if _, _, err := f.lookUpSession(f.browser); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -63,7 +63,7 @@ func TestSessionExtensionsAreRateLimited(t *testing.T) {
 	}
 	f.clock.Add(int64(extendInterval + time.Second))
 	f.store = broken{f.state}
-	if _, _, err := f.who(f.browser); err != nil {
+	if _, _, err := f.lookUpSession(f.browser); err != nil {
 		t.Errorf("a session whose extension failed got %v, want it to stay valid", err)
 	}
 }
@@ -84,7 +84,7 @@ func TestSessionEndedDuringExtensionIsRefused(t *testing.T) {
 	f.signIn(f.browser)
 	f.clock.Add(int64(extendInterval + time.Second))
 	f.store = ending{f.state}
-	if _, _, err := f.who(f.browser); !errors.Is(err, ErrNoSession) {
+	if _, _, err := f.lookUpSession(f.browser); !errors.Is(err, ErrNoSession) {
 		t.Errorf("session lookup = %v, want ErrNoSession", err)
 	}
 }
@@ -125,7 +125,7 @@ func TestFormTokensDifferBetweenSessions(t *testing.T) {
 func TestSignOutAppliesAtTheGatewayAndTheProvider(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
-	s, _, err := f.who(f.browser)
+	s, _, err := f.lookUpSession(f.browser)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestSignOutAppliesAtTheGatewayAndTheProvider(t *testing.T) {
 	if cookie.Name != sessionCookie || cookie.MaxAge >= 0 || cookie.Value != "" || !cookie.Secure {
 		t.Errorf("cookie = %s, want a secure deletion of the session cookie", cookie)
 	}
-	if _, _, err := f.who(f.browser); !errors.Is(err, ErrNoSession) {
+	if _, _, err := f.lookUpSession(f.browser); !errors.Is(err, ErrNoSession) {
 		t.Errorf("session lookup after End = %v, want ErrNoSession", err)
 	}
 	if _, ok := f.state.Read().Secret(raftfsm.SessionSecret(s.ID)); ok {
@@ -160,7 +160,7 @@ func TestSignOutWorksWithoutALogoutEndpoint(t *testing.T) {
 	f := newFixture(t)
 	f.provider.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { delete(m, "end_session_endpoint") }})
 	f.signIn(f.browser)
-	s, _, err := f.who(f.browser)
+	s, _, err := f.lookUpSession(f.browser)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +172,7 @@ func TestSignOutWorksWithoutALogoutEndpoint(t *testing.T) {
 func TestSignOutReportsAFailedWrite(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
-	s, _, err := f.who(f.browser)
+	s, _, err := f.lookUpSession(f.browser)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -206,7 +206,7 @@ func TestSessionIsRefusedOnceItsUserInheritsABlock(t *testing.T) {
 	f.signIn(f.browser)
 	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "left@corp"}})
 	f.state.Must(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice", Email: "left@corp"}})
-	if _, _, err := f.who(f.browser); !errors.Is(err, ErrNoSession) {
+	if _, _, err := f.lookUpSession(f.browser); !errors.Is(err, ErrNoSession) {
 		t.Errorf("a user whose new address is that of an inactive account got %v, want ErrNoSession", err)
 	}
 }

@@ -82,8 +82,8 @@ func (a *access) revoke(ctx context.Context, kind raftfsm.SubjectKind, subject s
 	return err
 }
 
-// letIn records that a user has authorized an app.
-func (f *fixture) letIn(id, user string) {
+// authorizeApp records that a user has authorized an app.
+func (f *fixture) authorizeApp(id, user string) {
 	now := time.Now().UnixMilli()
 	a := raftfsm.Authorization{
 		ID: id, Client: "https://app.example/client.json", ClientName: "An App", Agent: raftfsm.AgentInteractive, User: user,
@@ -97,17 +97,17 @@ func (f *fixture) letIn(id, user string) {
 func TestUserListsAndRevokesAgentsAndApps(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
-	f.browser.get(f.gateway.URL+"/connect").wants(t, http.StatusOK, "Who acts for you", "will appear here")
+	f.browser.get(f.gateway.URL+"/connect").assertPage(t, http.StatusOK, "Who acts for you", "will appear here")
 	f.token("gt-alice", "corp#alice", nil)
 	f.token("gt-bob", "corp#bob", nil)
-	f.letIn("oa-alice", "corp#alice")
-	f.letIn("oa-bob", "corp#bob")
+	f.authorizeApp("oa-alice", "corp#alice")
+	f.authorizeApp("oa-bob", "corp#bob")
 	f.access.uses = map[string]audit.Record{
 		"gt-alice": {Time: time.Date(2026, 12, 1, 9, 30, 0, 0, time.UTC), Upstream: "crm", Method: "tools/call", Item: "get_customer"},
 		"oa-alice": {Time: time.Date(2026, 12, 2, 9, 30, 0, 0, time.UTC), Upstream: "erp", Method: "tools/list", Decision: audit.Denied},
 	}
 	page := f.browser.get(f.gateway.URL + "/connect")
-	page.wants(
+	page.assertPage(
 		t, http.StatusOK, "SupportAgent", "Last activity: used get_customer at crm on 1 December 2026, 09:30 UTC.", "An App",
 		"Last activity: was denied tools/list at erp",
 	)
@@ -115,18 +115,18 @@ func TestUserListsAndRevokesAgentsAndApps(t *testing.T) {
 		t.Errorf("the page lists %d agents and apps for alice, want 2: %s", n, page.text())
 	}
 
-	f.browser.submit(page, "/connect", url.Values{"do": {"end"}, "id": {"oa-alice"}}).wants(t, http.StatusOK, "SupportAgent")
+	f.browser.submit(page, "/connect", url.Values{"do": {"end"}, "id": {"oa-alice"}}).assertPage(t, http.StatusOK, "SupportAgent")
 	if _, ok := f.state.Read().Authorization("oa-alice"); ok {
 		t.Error("the app's authorization still exists after the user revoked it")
 	}
 	f.browser.submit(page, "/connect", url.Values{"do": {"end"}, "id": {
 		"oa-bob",
-	}}).wants(t, http.StatusConflict, "Something changed in the meantime")
-	f.browser.submit(page, "/connect", url.Values{"do": {"end-all"}}).wants(t, http.StatusOK, "All access has ended")
+	}}).assertPage(t, http.StatusConflict, "Something changed in the meantime")
+	f.browser.submit(page, "/connect", url.Values{"do": {"end-all"}}).assertPage(t, http.StatusOK, "All access has ended")
 	if want := []string{"corp#alice oa-alice", "corp#alice"}; !slices.Equal(f.access.ended, want) {
 		t.Errorf("ended %q, want %q", f.access.ended, want)
 	}
-	f.browser.submit(page, "/connect", url.Values{"do": {"end-all"}}).wants(t, http.StatusForbidden, "You are no longer signed in")
+	f.browser.submit(page, "/connect", url.Values{"do": {"end-all"}}).assertPage(t, http.StatusForbidden, "You are no longer signed in")
 	if _, ok := f.state.Read().Authorization("oa-bob"); !ok {
 		t.Error("another user's authorization was revoked too")
 	}
@@ -136,7 +136,7 @@ func TestDeactivatedUsersDoNotSignIn(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac-1", IdP: "corp", UserName: "alice", User: "corp#alice"}})
 	f.provider.Behave(oauthtest.Behaviour{Subject: "alice"})
-	f.browser.get(f.gateway.URL+"/login?return=%2Fconnect").wants(t, http.StatusForbidden, "You have no access")
+	f.browser.get(f.gateway.URL+"/login?return=%2Fconnect").assertPage(t, http.StatusForbidden, "You have no access")
 }
 
 func (*access) SignOutConsole(*http.Request, *raftfsm.Session) error { return nil }

@@ -55,18 +55,18 @@ func (f *fixture) wantApproval(want raftfsm.ApprovalState) {
 func TestApproverSeesTheWholeRequestAndApprovesIt(t *testing.T) {
 	f := newApprovalFixture(t, "leads", `{"amount":12345678901234567890,"memo":"<b>a\u202e1","to":{"n\u200bame":["x"]}}`)
 	f.signIn(f.browser, "bob")
-	f.browser.get(f.gateway.URL+PathApprovals).wants(t, http.StatusOK, "Waiting for you open/refund SupportAgent for")
+	f.browser.get(f.gateway.URL+PathApprovals).assertPage(t, http.StatusOK, "Waiting for you open/refund SupportAgent for")
 	page := f.browser.get(f.gateway.URL + requestPath)
-	page.wants(t, http.StatusOK, "Approve this call?", "SupportAgent asks to call refund at open", "corp#alice", "Pays back.",
+	page.assertPage(t, http.StatusOK, "Approve this call?", "SupportAgent asks to call refund at open", "corp#alice", "Pays back.",
 		"required by big-refunds Four eyes. Waits for",
 		"Expires in", "contain invisible characters", `amount 12345678901234567890 memo "<b>a[U+202E]1" to { "n[U+200B]ame": [ "x" ] }`)
 	if policy := page.Header.Get("Content-Security-Policy"); !strings.Contains(policy, "frame-ancestors 'none'") {
 		t.Errorf("the content security policy is %q, want one that forbids frames", policy)
 	}
-	f.browser.submit(page, requestPath, url.Values{"do": {"approve"}}).wants(t, http.StatusOK, "This call is approved", "Approved by")
-	f.browser.submit(page, requestPath, url.Values{"do": {"deny"}}).wants(t, http.StatusConflict, "no longer open")
+	f.browser.submit(page, requestPath, url.Values{"do": {"approve"}}).assertPage(t, http.StatusOK, "This call is approved", "Approved by")
+	f.browser.submit(page, requestPath, url.Values{"do": {"deny"}}).assertPage(t, http.StatusConflict, "no longer open")
 	f.wantApproval(raftfsm.ApprovalApproved)
-	f.browser.get(f.gateway.URL+PathApprovals).wants(t, http.StatusOK, "No call waits")
+	f.browser.get(f.gateway.URL+PathApprovals).assertPage(t, http.StatusOK, "No call waits")
 }
 
 func TestUserDeniesAConfirmationWithAReason(t *testing.T) {
@@ -74,8 +74,8 @@ func TestUserDeniesAConfirmationWithAReason(t *testing.T) {
 	f.signIn(f.browser, "alice")
 	page := f.browser.get(f.gateway.URL + requestPath)
 	long := url.Values{"do": {"deny"}, "reason": {strings.Repeat("ü", approval.MaxReason)}}
-	f.browser.submit(page, requestPath, long).wants(t, http.StatusUnprocessableEntity, "too long")
-	f.browser.submit(page, requestPath, url.Values{"do": {"deny"}, "reason": {"wrong order"}}).wants(t, http.StatusOK, ": wrong order")
+	f.browser.submit(page, requestPath, long).assertPage(t, http.StatusUnprocessableEntity, "too long")
+	f.browser.submit(page, requestPath, url.Values{"do": {"deny"}, "reason": {"wrong order"}}).assertPage(t, http.StatusOK, ": wrong order")
 	f.wantApproval(raftfsm.ApprovalDenied)
 }
 
@@ -93,9 +93,9 @@ func TestOnlyApproversDecideAndOnlyTheyAndTheUserSeeArguments(t *testing.T) {
 			f := newApprovalFixture(t, test.approver, `{"memo":"canary"}`)
 			f.signIn(f.browser, test.viewer)
 			list, page := f.browser.get(f.gateway.URL+PathApprovals), f.browser.get(f.gateway.URL+requestPath+"?signed-in=1")
-			list.wants(t, http.StatusOK, "No call waits")
+			list.assertPage(t, http.StatusOK, "No call waits")
 			posted := f.browser.post(f.gateway.URL+requestPath, page.form(t, PathLogout, url.Values{"do": {"approve"}}))
-			posted.wants(t, test.status)
+			posted.assertPage(t, test.status)
 			got := []bool{strings.Contains(list.body, requestPath), strings.Contains(page.body, "canary"), strings.Contains(posted.body, "canary")}
 			if slices.Contains(got, !test.sees) || strings.Contains(page.body, `value="approve"`) {
 				t.Errorf("the list, the page and the response show the request: %v, want %v and no button", got, test.sees)
@@ -112,7 +112,7 @@ func TestTheUserWithdrawsARequestWithoutANewSignIn(t *testing.T) {
 	f.signIn(f.browser, "alice")
 	later.Store(int64(11 * time.Minute))
 	page := f.browser.get(f.gateway.URL + requestPath)
-	f.browser.submit(page, requestPath, url.Values{"do": {"withdraw"}}).wants(t, http.StatusOK, "This request was withdrawn")
+	f.browser.submit(page, requestPath, url.Values{"do": {"withdraw"}}).assertPage(t, http.StatusOK, "This request was withdrawn")
 	f.wantApproval(raftfsm.ApprovalWithdrawn)
 }
 
@@ -126,7 +126,7 @@ func TestApprovalPageShowsTheOutcomeOfTheCall(t *testing.T) {
 		used := *stored
 		used.State, used.Outcome = raftfsm.ApprovalUsed, string(outcome)
 		f.state.Must(&raftfsm.PutApproval{Approval: used, Expect: used.ModifyIndex})
-		f.browser.get(f.gateway.URL+requestPath).wants(t, http.StatusOK, want)
+		f.browser.get(f.gateway.URL+requestPath).assertPage(t, http.StatusOK, want)
 	}
 }
 
@@ -139,7 +139,7 @@ func TestApprovalPageAsksForOneNewSignInIfGroupsMayBeOutdated(t *testing.T) {
 		if got := f.browser.get(f.gateway.URL + path).Header.Get("Location"); got != want {
 			t.Errorf("%s redirects to %q, want %q", path, got, want)
 		}
-		f.browser.get(f.gateway.URL+path+"?signed-in=1").wants(t, http.StatusNotFound, "You cannot see this request")
+		f.browser.get(f.gateway.URL+path+"?signed-in=1").assertPage(t, http.StatusNotFound, "You cannot see this request")
 	}
 }
 
@@ -151,15 +151,15 @@ func TestApprovalDecisionNeedsAValidFormAndARecentSignIn(t *testing.T) {
 	address := f.gateway.URL + requestPath
 	form := f.browser.get(address).form(t, requestPath, url.Values{"do": {"approve"}})
 
-	f.newBrowser().post(address, form).wants(t, http.StatusForbidden, "Sign in again")
-	f.browser.post(address, url.Values{"do": {"approve"}}).wants(t, http.StatusForbidden, "no longer valid")
-	f.browser.post(address, url.Values{"form": form["form"]}).wants(t, http.StatusForbidden, "no longer valid")
+	f.newBrowser().post(address, form).assertPage(t, http.StatusForbidden, "Sign in again")
+	f.browser.post(address, url.Values{"do": {"approve"}}).assertPage(t, http.StatusForbidden, "no longer valid")
+	f.browser.post(address, url.Values{"form": form["form"]}).assertPage(t, http.StatusForbidden, "no longer valid")
 	f.browser.FetchSite = "cross-site"
-	f.browser.post(address, form).wants(t, http.StatusForbidden, "no longer valid")
+	f.browser.post(address, form).assertPage(t, http.StatusForbidden, "no longer valid")
 	f.browser.FetchSite = "same-origin"
 
 	later.Store(int64(11 * time.Minute))
-	f.browser.post(address, form).wants(t, http.StatusForbidden, "Sign in again")
+	f.browser.post(address, form).assertPage(t, http.StatusForbidden, "Sign in again")
 	f.wantApproval(raftfsm.ApprovalPending)
 
 	later.Store(int64(6 * time.Minute))

@@ -24,7 +24,7 @@ func TestSetupPageOffersTheClusterCAOnlyWhereItIsNeeded(t *testing.T) {
 		t.Error("a gateway with another certificate offers the cluster's CA")
 	}
 	f.console.usesClusterCA = true
-	get("setup=all").wants(t, http.StatusOK, fmt.Sprintf("%x", sha256.Sum256([]byte(pem))), "Do not add the file", "SALLYPORT_CACERT")
+	get("setup=all").assertPage(t, http.StatusOK, fmt.Sprintf("%x", sha256.Sum256([]byte(pem))), "Do not add the file", "SALLYPORT_CACERT")
 	if got := get("download=ca").body; got != pem {
 		t.Errorf("the download is %q, want %q", got, pem)
 	}

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// consented takes a browser up to the callback, and returns the callback's URL.
-func (f *fixture) consented(b *browser) (callback string) {
+// consentUntilCallback takes a browser up to the callback, and returns the callback's URL.
+func (f *fixture) consentUntilCallback(b *browser) (callback string) {
 	f.t.Helper()
 	page := b.get(f.gateway.URL + "/connect/crm")
 	b.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
@@ -31,11 +31,11 @@ func TestInvalidCallbacksShowErrorPages(t *testing.T) {
 	answering := func(change func(url.Values)) string {
 		f.connections.set(func(c *connections) { c.answer = change })
 		defer f.connections.set(func(c *connections) { c.answer = nil })
-		return f.consented(f.browser)
+		return f.consentUntilCallback(f.browser)
 	}
 	finishing := func(err error) func() (*browser, string) {
 		return func() (*browser, string) {
-			callback := f.consented(f.browser)
+			callback := f.consentUntilCallback(f.browser)
 			f.connections.set(func(c *connections) { c.err = err })
 			return f.browser, callback
 		}
@@ -48,7 +48,7 @@ func TestInvalidCallbacksShowErrorPages(t *testing.T) {
 		status int
 		text   string
 	}{
-		"good": {func() (*browser, string) { return f.browser, f.consented(f.browser) }, http.StatusOK, "crm is connected"},
+		"good": {func() (*browser, string) { return f.browser, f.consentUntilCallback(f.browser) }, http.StatusOK, "crm is connected"},
 		"forged state": {
 			func() (*browser, string) { return f.browser, f.gateway.URL + "/callback?code=a&state=b" },
 			http.StatusBadRequest,
@@ -58,10 +58,11 @@ func TestInvalidCallbacksShowErrorPages(t *testing.T) {
 			func() (*browser, string) { return f.browser, f.gateway.URL + "/callback?code=a" }, http.StatusBadRequest, "incomplete or was altered",
 		},
 		"other browser": {
-			func() (*browser, string) { return f.newBrowser(), f.consented(f.browser) }, http.StatusForbidden, "was started in another browser",
+			func() (*browser, string) { return f.newBrowser(), f.consentUntilCallback(f.browser) },
+			http.StatusForbidden, "was started in another browser",
 		},
 		"replayed": {func() (*browser, string) {
-			callback := f.consented(f.browser)
+			callback := f.consentUntilCallback(f.browser)
 			f.browser.get(callback)
 			return f.browser, callback
 		}, http.StatusConflict, "This link has already been used"},
@@ -79,13 +80,13 @@ func TestInvalidCallbacksShowErrorPages(t *testing.T) {
 			"from another server",
 		},
 		"another user meanwhile": {func() (*browser, string) {
-			callback := f.consented(f.browser)
+			callback := f.consentUntilCallback(f.browser)
 			f.signIn(f.browser, "bob")
 			return f.browser, callback
 		}, http.StatusForbidden, "for somebody else"},
 		"signed out meanwhile": {func() (*browser, string) {
 			f.signIn(f.browser, "alice")
-			callback := f.consented(f.browser)
+			callback := f.consentUntilCallback(f.browser)
 			page := f.browser.get(f.gateway.URL + "/logout")
 			f.browser.submit(page, "/logout", nil)
 			return f.browser, callback
@@ -105,12 +106,12 @@ func TestInvalidCallbacksShowErrorPages(t *testing.T) {
 			}})
 			f.signIn(f.browser, "alice")
 			if len(f.connections.began) == 0 {
-				f.consented(f.browser)
+				f.consentUntilCallback(f.browser)
 			}
 			b, callback := test.begin()
 			finished := f.connections.finished
 			page := b.get(callback)
-			page.wants(t, test.status, test.text)
+			page.assertPage(t, test.status, test.text)
 			if strings.Contains(page.body, "the cause") {
 				t.Error("the page reveals the internal error")
 			}

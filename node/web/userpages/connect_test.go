@@ -19,13 +19,13 @@ func TestUserConnectsAnAccountFromALink(t *testing.T) {
 	f.token("gt-1", "corp#alice", nil)
 	// The user is not signed in yet, so the link leads through the identity provider back to its page.
 	page := f.browser.get(f.gateway.URL + "/connect/crm?token=gt-1&scope=crm.read+https%3A%2F%2Fcrm.example%2Fwrite")
-	page.wants(t, http.StatusOK, "Alice Example (alice@corp.example)", "The agent SupportAgent asks", "crm.example",
+	page.assertPage(t, http.StatusOK, "Alice Example (alice@corp.example)", "The agent SupportAgent asks", "crm.example",
 		"https://crm.example/mcp", "crm.read",
 		"https://crm.example/write (requested by this link)", hostOf(f.connections.server.URL), "Not connected.")
 	if len(f.connections.began) != 0 {
 		t.Fatal("a connection began without consent")
 	}
-	f.browser.submit(page, "/connect/crm", url.Values{"do": {"connect"}}).wants(t, http.StatusOK, "crm is connected")
+	f.browser.submit(page, "/connect/crm", url.Values{"do": {"connect"}}).assertPage(t, http.StatusOK, "crm is connected")
 	if len(f.connections.began) != 1 {
 		t.Fatalf("%d connections began, want 1", len(f.connections.began))
 	}
@@ -35,22 +35,22 @@ func TestUserConnectsAnAccountFromALink(t *testing.T) {
 		got.Return != "/connect/crm?scope=crm.read+https%3A%2F%2Fcrm.example%2Fwrite&token=gt-1" {
 		t.Errorf("connect request = %+v, want alice, crm, a browser hash, the link's scopes and the link as return path", got)
 	}
-	f.browser.get(f.gateway.URL+"/connect").wants(t, http.StatusOK, "Connected.", "Access: crm.read", "Disconnect")
+	f.browser.get(f.gateway.URL+"/connect").assertPage(t, http.StatusOK, "Connected.", "Access: crm.read", "Disconnect")
 }
 
 func TestUserConnectsAndDisconnectsAnAccountFromTheList(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	list := f.browser.get(f.gateway.URL + "/connect")
-	list.wants(t, http.StatusOK, "crm", "Not connected.")
+	list.assertPage(t, http.StatusOK, "crm", "Not connected.")
 	if strings.Contains(list.text(), "open") {
 		t.Error("the list shows an upstream that has no accounts to connect")
 	}
 	page := f.browser.get(f.gateway.URL + "/connect/crm")
-	page.wants(t, http.StatusOK, "You are about to let agents use your account at crm")
-	f.browser.submit(page, "/connect/crm", url.Values{"do": {"connect"}}).wants(t, http.StatusOK, "crm is connected")
+	page.assertPage(t, http.StatusOK, "You are about to let agents use your account at crm")
+	f.browser.submit(page, "/connect/crm", url.Values{"do": {"connect"}}).assertPage(t, http.StatusOK, "crm is connected")
 	list = f.browser.get(f.gateway.URL + "/connect")
-	f.browser.submit(list, "/connect/crm", url.Values{"do": {"disconnect"}}).wants(t, http.StatusOK, "Your connections")
+	f.browser.submit(list, "/connect/crm", url.Values{"do": {"disconnect"}}).assertPage(t, http.StatusOK, "Your connections")
 	if want := []string{"corp#alice crm"}; !slices.Equal(f.access.disconnected, want) {
 		t.Errorf("disconnected %q, want %q", f.access.disconnected, want)
 	}
@@ -68,16 +68,16 @@ func TestLongUpstreamListIsSearchable(t *testing.T) {
 		}
 	}
 	page := f.browser.get(f.gateway.URL + "/connect")
-	page.wants(t, http.StatusOK, "books0", "There are 101 more: search for a name.")
+	page.assertPage(t, http.StatusOK, "books0", "There are 101 more: search for a name.")
 	if strings.Contains(page.text(), "forbidden") {
 		t.Error("the list shows an upstream that no agent may use for the user")
 	}
 	found := f.browser.get(f.gateway.URL + "/connect?q=+BOOKS199.ex+")
-	found.wants(t, http.StatusOK, "books199")
+	found.assertPage(t, http.StatusOK, "books199")
 	if strings.Contains(found.text(), "books198") || strings.Contains(found.text(), "crm") {
 		t.Errorf("the search shows upstreams that do not match: %s", found.text())
 	}
-	f.browser.get(f.gateway.URL+"/connect?q=nothing").wants(t, http.StatusOK, "No server matches your search.")
+	f.browser.get(f.gateway.URL+"/connect?q=nothing").assertPage(t, http.StatusOK, "No server matches your search.")
 }
 
 func TestUserEntersAPersonalKey(t *testing.T) {
@@ -87,30 +87,31 @@ func TestUserEntersAPersonalKey(t *testing.T) {
 	}})
 	f.token("gt-1", "corp#alice", nil)
 	page := f.browser.get(f.gateway.URL + "/connect/keys?token=gt-1")
-	page.wants(
+	page.assertPage(
 		t, http.StatusOK, "The agent SupportAgent asks to use your access to keys", "https://keys.example/mcp", "Your key or token for keys",
 		"Not connected.",
 	)
 	const value = "a key & more"
 	done := f.browser.submit(page, "/connect/keys", url.Values{"do": {"enter"}, "value": {value}})
-	done.wants(t, http.StatusOK, "keys is connected")
+	done.assertPage(t, http.StatusOK, "keys is connected")
 	if want := []string{"corp#alice keys " + value}; !slices.Equal(f.connections.entered, want) {
 		t.Errorf("entered %q, want %q", f.connections.entered, want)
 	}
 	if strings.Contains(done.text(), "a key") {
 		t.Error("the page shows the entered key")
 	}
-	f.browser.get(f.gateway.URL+"/connect").wants(t, http.StatusOK, "keys", "keys.example")
+	f.browser.get(f.gateway.URL+"/connect").assertPage(t, http.StatusOK, "keys", "keys.example")
 	f.connections.set(func(c *connections) { c.err = &Error{Kind: BadValue, Err: errors.New("too long")} })
 	page = f.browser.get(f.gateway.URL + "/connect/keys?token=gt-1")
 	f.browser.submit(page, "/connect/keys", url.Values{"do": {"enter"}, "value": {
 		"\n",
-	}}).wants(t, http.StatusBadRequest, "This key cannot be used")
+	}}).assertPage(t, http.StatusBadRequest, "This key cannot be used")
 	// An upstream with a shared key shows no field for a personal key.
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 		Name: "keys", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Api-Key",
 	}})
-	f.browser.submit(page, "/connect/keys", url.Values{"do": {"enter"}, "value": {value}}).wants(t, http.StatusNotFound, "nothing to connect")
+	f.browser.submit(page, "/connect/keys", url.Values{"do": {"enter"}, "value": {value}}).
+		assertPage(t, http.StatusNotFound, "nothing to connect")
 	if len(f.connections.entered) != 2 {
 		t.Errorf("entered keys = %q, want 2", f.connections.entered)
 	}
@@ -123,9 +124,10 @@ func TestInvitationSurvivesSignInAndThePersonalKeyForm(t *testing.T) {
 	}})
 	const path = "/connect/forbidden"
 	page := f.browser.get(f.gateway.URL + path + "?invitation=valid")
-	f.browser.get(f.gateway.URL+path+"?invitation=other").wants(t, http.StatusNotFound, "nothing to connect")
-	f.browser.get(f.gateway.URL+path+"?invitation="+strings.Repeat("a", maxInvitationBytes+1)).wants(t, http.StatusBadRequest, "not complete")
-	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).wants(t, http.StatusOK, "forbidden is connected")
+	f.browser.get(f.gateway.URL+path+"?invitation=other").assertPage(t, http.StatusNotFound, "nothing to connect")
+	f.browser.get(f.gateway.URL+path+"?invitation="+strings.Repeat("a", maxInvitationBytes+1)).
+		assertPage(t, http.StatusBadRequest, "not complete")
+	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).assertPage(t, http.StatusOK, "forbidden is connected")
 }
 
 func TestAppsLinkConnectsNoAccountForAnotherUser(t *testing.T) {
@@ -140,8 +142,8 @@ func TestAppsLinkConnectsNoAccountForAnotherUser(t *testing.T) {
 		{"bob-Chat-old", "This link is for somebody else", http.StatusForbidden},
 		{"unreadable", "This link has expired", http.StatusGone},
 	} {
-		f.browser.get(f.gateway.URL+"/connect/crm?invitation="+c.invitation).wants(t, c.status, c.text)
-		f.browser.submit(own, "/connect/crm", url.Values{"do": {"connect"}, "invitation": {c.invitation}}).wants(t, c.status, c.text)
+		f.browser.get(f.gateway.URL+"/connect/crm?invitation="+c.invitation).assertPage(t, c.status, c.text)
+		f.browser.submit(own, "/connect/crm", url.Values{"do": {"connect"}, "invitation": {c.invitation}}).assertPage(t, c.status, c.text)
 	}
 }
 
@@ -152,11 +154,11 @@ func TestExpiredInvitationNeitherAdmitsNorNamesItsAgent(t *testing.T) {
 		Name: "forbidden", URL: "https://keys.example/mcp", Grant: raftfsm.GrantAuthorizationCode,
 	}})
 	f.browser.get(f.gateway.URL+"/connect/forbidden?invitation=alice-Chat-old").
-		wants(t, http.StatusGone, "This link has expired", "Ask your agent for a new link", "Go back to")
-	f.browser.get(f.gateway.URL+"/connect/forbidden?invitation=bob-Chat-old").wants(t, http.StatusNotFound, "nothing to connect")
+		assertPage(t, http.StatusGone, "This link has expired", "Ask your agent for a new link", "Go back to")
+	f.browser.get(f.gateway.URL+"/connect/forbidden?invitation=bob-Chat-old").assertPage(t, http.StatusNotFound, "nothing to connect")
 
 	permitted := f.browser.get(f.gateway.URL + chatLink + "-old")
-	permitted.wants(t, http.StatusOK, "You are about to let agents use your account")
+	permitted.assertPage(t, http.StatusOK, "You are about to let agents use your account")
 	if got := permitted.link(t, "Do not connect"); got != back {
 		t.Errorf("the way back leads to %s, want %s", got, back)
 	}
@@ -168,9 +170,9 @@ func TestUserEntersSeveralKeys(t *testing.T) {
 		Name: "keys", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Key", Headers: []string{"X-App"}, EachUser: true,
 	}})
 	page := f.browser.get(f.gateway.URL + "/connect/keys")
-	page.wants(t, http.StatusOK, "Your value for X-Key", "Your value for X-App")
+	page.assertPage(t, http.StatusOK, "Your value for X-Key", "Your value for X-App")
 	done := f.browser.submit(page, "/connect/keys", url.Values{"do": {"enter"}, "value:X-App": {"app"}, "value:X-Key": {"key"}})
-	done.wants(t, http.StatusOK, "keys is connected")
+	done.assertPage(t, http.StatusOK, "keys is connected")
 	if want := []string{"corp#alice keys key", "corp#alice keys app"}; !slices.Equal(f.connections.entered, want) {
 		t.Errorf("entered %q, want %q", f.connections.entered, want)
 	}
@@ -211,7 +213,7 @@ func TestInvalidConnectLinksAreRefused(t *testing.T) {
 		"odd upstream":           {"/connect/cr%2fm", http.StatusBadRequest, "not complete"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			f.browser.get(f.gateway.URL+test.path).wants(t, test.status, test.text)
+			f.browser.get(f.gateway.URL+test.path).assertPage(t, test.status, test.text)
 			form := f.browser.get(f.gateway.URL+"/connect/crm").form(t, "/connect/crm", url.Values{"do": {"connect"}})
 			at, err := url.Parse(f.gateway.URL + test.path)
 			if err != nil {
@@ -219,7 +221,7 @@ func TestInvalidConnectLinksAreRefused(t *testing.T) {
 			}
 			form["token"], form["scope"] = at.Query()["token"], at.Query()["scope"]
 			at.RawQuery = ""
-			f.browser.post(at.String(), form).wants(t, test.status, test.text)
+			f.browser.post(at.String(), form).assertPage(t, test.status, test.text)
 		})
 	}
 	if len(f.connections.began) != 0 {
@@ -232,12 +234,12 @@ func TestLinkForAnotherUserOffersToSwitchAccounts(t *testing.T) {
 	f.token("gt-7", "corp#bob", nil)
 	f.signIn(f.browser, "alice")
 	page := f.browser.get(f.gateway.URL + "/connect/crm?token=gt-7")
-	page.wants(t, http.StatusForbidden, "Signed in as alice", "Sign in as somebody else")
+	page.assertPage(t, http.StatusForbidden, "Signed in as alice", "Sign in as somebody else")
 	if strings.Contains(page.body, "bob") {
 		t.Error("the page reveals which user the link is for")
 	}
 	f.provider.Behave(oauthtest.Behaviour{Subject: "bob"})
-	f.browser.get(f.gateway.URL+page.link(t, "Sign in as somebody else")).wants(t, http.StatusOK, "Signed in as bob", "Connect crm")
+	f.browser.get(f.gateway.URL+page.link(t, "Sign in as somebody else")).assertPage(t, http.StatusOK, "Signed in as bob", "Connect crm")
 	if got := f.provider.Prompts(); got[len(got)-1] != "select_account" {
 		t.Errorf("prompt parameters = %q, want select_account last", got)
 	}
@@ -248,14 +250,14 @@ func TestConnectFormIsRefusedAfterItsTokenIsRevoked(t *testing.T) {
 	f.token("gt-1", "corp#alice", nil)
 	page := f.browser.get(f.gateway.URL + "/connect/crm?token=gt-1")
 	f.state.Must(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r1", Kind: raftfsm.RevokeToken, Subject: "gt-1"}})
-	f.browser.submit(page, "/connect/crm", url.Values{"do": {"connect"}}).wants(t, http.StatusGone, "no longer valid")
+	f.browser.submit(page, "/connect/crm", url.Values{"do": {"connect"}}).assertPage(t, http.StatusGone, "no longer valid")
 }
 
 func TestUpstreamDiscoveryFailureIsShownAndLogged(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	f.connections.set(func(c *connections) { c.describeErr = &Error{Kind: Server, Err: errors.New("the cause")} })
-	f.browser.get(f.gateway.URL+"/connect/crm").wants(t, http.StatusBadGateway, "The sign-in server cannot be used", "Start again")
+	f.browser.get(f.gateway.URL+"/connect/crm").assertPage(t, http.StatusBadGateway, "The sign-in server cannot be used", "Start again")
 	if !strings.Contains(f.log.String(), "the cause") {
 		t.Error("the cause of the failure was not logged")
 	}
@@ -272,7 +274,7 @@ func TestConnectionStatusDescribesEachCredentialState(t *testing.T) {
 		t.Fatal("the upstream is not in the state")
 	}
 	id := raftfsm.CredentialID("crm", raftfsm.UserSubject("corp#alice"))
-	callback := f.consented(f.browser)
+	callback := f.consentUntilCallback(f.browser)
 	f.browser.get(callback)
 	if s := f.console.stateOf(v, u); s.Text != "Connected." || !s.Held || !slices.Equal(s.Scopes, []string{"crm.read"}) {
 		t.Errorf("status = %+v, want \"Connected.\" with the scope crm.read", s)

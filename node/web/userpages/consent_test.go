@@ -56,8 +56,8 @@ func newAuthorizations(f *fixture) *authorizations {
 	return a
 }
 
-// stay has a browser show redirects instead of following them.
-func stay(b *browser) *browser {
+// stopAtRedirects has a browser show redirects instead of following them.
+func stopAtRedirects(b *browser) *browser {
 	next := *b
 	next.StopAtRedirects()
 	return &next
@@ -66,7 +66,7 @@ func stay(b *browser) *browser {
 func TestUserApprovesAnApp(t *testing.T) {
 	f := newFixture(t)
 	a := newAuthorizations(f)
-	b := stay(f.browser)
+	b := stopAtRedirects(f.browser)
 	away := b.get(f.gateway.URL + request)
 	login, err := away.Location()
 	if err != nil || login.Path != "/login" {
@@ -78,7 +78,7 @@ func TestUserApprovesAnApp(t *testing.T) {
 	}
 	f.signIn(f.browser, "alice")
 	page := b.get(f.gateway.URL + path + "?" + query)
-	page.wants(
+	page.assertPage(
 		t, http.StatusOK, "Claude", "Published by claude.example", "alice", "crm", "crm.example", "Call tools", "other",
 		"not yet connected an account for crm",
 	)
@@ -87,7 +87,7 @@ func TestUserApprovesAnApp(t *testing.T) {
 	}
 	form := page.form(t, "/oauth/authorize", url.Values{"do": {"approve"}})
 	done := b.post(f.gateway.URL+"/oauth/authorize", form)
-	done.wants(t, http.StatusOK, "Back to claude.example")
+	done.assertPage(t, http.StatusOK, "Back to claude.example")
 	if got := done.Header.Get("Refresh"); got != "0; url=https://claude.example/callback?code=c&state=s" {
 		t.Errorf("Refresh header = %q, want the app's callback with code and state", got)
 	}
@@ -112,10 +112,10 @@ func TestLoopbackAppsGetAWarning(t *testing.T) {
 	a.address = "cursor://app/cb"
 	a.asked.Agent = "SupportAgent"
 	page := f.browser.get(f.gateway.URL + request)
-	page.wants(t, http.StatusOK, "An unverified app.", "All servers", "Acts as the agent SupportAgent",
+	page.assertPage(t, http.StatusOK, "An unverified app.", "All servers", "Acts as the agent SupportAgent",
 		"Any program on this computer could make this request.")
 	done := f.browser.post(f.gateway.URL+"/oauth/authorize", page.form(t, "/oauth/authorize", url.Values{"do": {"approve"}}))
-	done.wants(t, http.StatusOK, "the app that opens cursor links")
+	done.assertPage(t, http.StatusOK, "the app that opens cursor links")
 	if !strings.Contains(done.body, `href="cursor://app/cb?code=c&amp;state=s"`) || done.Header.Get("Refresh") == "" {
 		t.Errorf("want a link to the app and a Refresh header:\n%s", done.body)
 	}
@@ -147,10 +147,10 @@ func TestRefusedAppsRedirectAutomaticallyOnlyToLoopback(t *testing.T) {
 		}
 	}
 	a.err = nil
-	f.browser.get(f.gateway.URL+request+"&x="+strings.Repeat("x", maxAuthorizeBytes)).wants(t, http.StatusBadRequest, "too long")
-	f.browser.get(f.gateway.URL+request+"&a;b").wants(t, http.StatusBadRequest, "too long or malformed")
+	f.browser.get(f.gateway.URL+request+"&x="+strings.Repeat("x", maxAuthorizeBytes)).assertPage(t, http.StatusBadRequest, "too long")
+	f.browser.get(f.gateway.URL+request+"&a;b").assertPage(t, http.StatusBadRequest, "too long or malformed")
 	a.err = errors.New("no leader")
-	f.browser.get(f.gateway.URL+request).wants(t, http.StatusServiceUnavailable, "Try again in a moment")
+	f.browser.get(f.gateway.URL+request).assertPage(t, http.StatusServiceUnavailable, "Try again in a moment")
 }
 
 func TestInvalidConsentFormsAreRefused(t *testing.T) {
@@ -168,15 +168,15 @@ func TestInvalidConsentFormsAreRefused(t *testing.T) {
 		}
 		return b.post(f.gateway.URL+"/oauth/authorize", changed)
 	}
-	post(f.newBrowser(), nil).wants(t, http.StatusForbidden, "You are no longer signed in")
-	post(f.browser, url.Values{"form": {"x"}}).wants(t, http.StatusForbidden, "This form is no longer valid")
-	post(f.browser, url.Values{"do": {"x"}}).wants(t, http.StatusForbidden, "This form is no longer valid")
-	post(f.browser, url.Values{"query": {"%"}}).wants(t, http.StatusBadRequest, "too long or malformed")
+	post(f.newBrowser(), nil).assertPage(t, http.StatusForbidden, "You are no longer signed in")
+	post(f.browser, url.Values{"form": {"x"}}).assertPage(t, http.StatusForbidden, "This form is no longer valid")
+	post(f.browser, url.Values{"do": {"x"}}).assertPage(t, http.StatusForbidden, "This form is no longer valid")
+	post(f.browser, url.Values{"query": {"%"}}).assertPage(t, http.StatusBadRequest, "too long or malformed")
 	elsewhere := *f.browser
 	elsewhere.FetchSite = "cross-site"
-	post(&elsewhere, nil).wants(t, http.StatusForbidden, "This form is no longer valid")
+	post(&elsewhere, nil).assertPage(t, http.StatusForbidden, "This form is no longer valid")
 	a.err = &authserver.Error{Description: "The client is gone."}
-	post(f.browser, nil).wants(t, http.StatusBadRequest, "The client is gone.")
+	post(f.browser, nil).assertPage(t, http.StatusBadRequest, "The client is gone.")
 	if len(a.approved) > 0 {
 		t.Errorf("invalid consent forms approved %q, want none", a.approved)
 	}

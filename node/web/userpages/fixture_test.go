@@ -269,8 +269,8 @@ func (v *view) form(t *testing.T, action string, extra url.Values) url.Values {
 	return nil
 }
 
-// wants checks that a page has the given status and shows all the given texts.
-func (v *view) wants(t *testing.T, status int, texts ...string) {
+// assertPage checks that a page has the given status and shows all the given texts.
+func (v *view) assertPage(t *testing.T, status int, texts ...string) {
 	t.Helper()
 	if v.StatusCode != status {
 		t.Fatalf("%s: status %d, want %d:\n%s", v.Request.URL.Path, v.StatusCode, status, v.body)
@@ -298,7 +298,7 @@ func (v *view) text() string {
 func (f *fixture) signIn(b *browser, subject string) {
 	f.t.Helper()
 	f.provider.Behave(oauthtest.Behaviour{Subject: subject})
-	b.get(f.gateway.URL+"/login").wants(f.t, http.StatusOK, "Your connections", subject)
+	b.get(f.gateway.URL+"/login").assertPage(f.t, http.StatusOK, "Your connections", subject)
 }
 
 // link returns the target of the page's link with the given text.

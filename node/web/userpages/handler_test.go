@@ -41,13 +41,13 @@ func TestForgedFormsAreRefused(t *testing.T) {
 					t.Fatalf("the form took effect = %v (status %d), want %v", acted, page.StatusCode, test.accepted)
 				}
 				if !test.accepted {
-					page.wants(t, http.StatusForbidden, "This form is no longer valid")
+					page.assertPage(t, http.StatusForbidden, "This form is no longer valid")
 				}
 			})
 		}
 		if !test.accepted {
 			t.Run(name+", sign out", func(t *testing.T) {
-				f.browser.post(f.gateway.URL+"/logout", url.Values{"form": {test.token}}).wants(t, http.StatusForbidden, "Signed in as alice")
+				f.browser.post(f.gateway.URL+"/logout", url.Values{"form": {test.token}}).assertPage(t, http.StatusForbidden, "Signed in as alice")
 			})
 		}
 	}
@@ -59,17 +59,17 @@ func TestForgedFormsAreRefused(t *testing.T) {
 		}
 		req.Header.Set("Content-Type", "text/plain")
 		req.Header.Set("Sec-Fetch-Site", "same-origin")
-		f.browser.do(req).wants(t, http.StatusForbidden)
+		f.browser.do(req).assertPage(t, http.StatusForbidden)
 	})
 	t.Run("too long", func(t *testing.T) {
 		good.Set("filler", strings.Repeat("x", maxFormBytes))
-		f.browser.post(f.gateway.URL+"/connect/crm", good).wants(t, http.StatusForbidden)
+		f.browser.post(f.gateway.URL+"/connect/crm", good).assertPage(t, http.StatusForbidden)
 	})
 	t.Run("without a session", func(t *testing.T) {
-		f.newBrowser().post(f.gateway.URL+"/connect/crm", good).wants(t, http.StatusForbidden, "You are no longer signed in")
+		f.newBrowser().post(f.gateway.URL+"/connect/crm", good).assertPage(t, http.StatusForbidden, "You are no longer signed in")
 	})
 	t.Run("nothing to do", func(t *testing.T) {
-		f.browser.post(f.gateway.URL+"/connect/crm", url.Values{"form": {good.Get("form")}}).wants(t, http.StatusForbidden)
+		f.browser.post(f.gateway.URL+"/connect/crm", url.Values{"form": {good.Get("form")}}).assertPage(t, http.StatusForbidden)
 	})
 }
 
@@ -83,7 +83,7 @@ func TestUnsafeRedirectsAreRefused(t *testing.T) {
 		f.connections.set(func(c *connections) { c.address = address })
 		page := f.browser.get(f.gateway.URL + "/connect/crm")
 		page = f.browser.post(f.gateway.URL+"/connect/crm", page.form(t, "/connect/crm", url.Values{"do": {"connect"}}))
-		page.wants(t, http.StatusBadGateway, "The sign-in server cannot be used")
+		page.assertPage(t, http.StatusBadGateway, "The sign-in server cannot be used")
 		if refresh := page.Header.Get("Refresh"); refresh != "" {
 			t.Errorf("the unsafe address %q is used in the Refresh header %q", address, refresh)
 		}

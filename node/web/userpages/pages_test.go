@@ -121,7 +121,7 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 	const hostile = `<script>alert(1)</script>"'>`
 	f.provider.Behave(oauthtest.Behaviour{Claims: func(c map[string]any) { c["name"] = hostile }})
 	page := f.browser.get(f.gateway.URL + "/connect/crm?scope=%3Cscript%3E%27")
-	page.wants(t, http.StatusOK, hostile, "<script>'")
+	page.assertPage(t, http.StatusOK, hostile, "<script>'")
 	if strings.Contains(page.body, "<script") {
 		t.Errorf("the page contains untrusted text unescaped:\n%s", page.body)
 	}
@@ -130,13 +130,13 @@ func TestUntrustedTextIsEscaped(t *testing.T) {
 func TestHeadRequestDoesNotRedeemTheAuthorizationCode(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
-	callback := f.consented(f.browser)
+	callback := f.consentUntilCallback(f.browser)
 	for _, method := range []string{http.MethodHead, http.MethodPut, http.MethodOptions} {
 		req, err := http.NewRequestWithContext(t.Context(), method, callback, http.NoBody)
 		if err != nil {
 			t.Fatal(err)
 		}
-		f.browser.do(req).wants(t, http.StatusMethodNotAllowed)
+		f.browser.do(req).assertPage(t, http.StatusMethodNotAllowed)
 	}
-	f.browser.get(callback).wants(t, http.StatusOK, "crm is connected")
+	f.browser.get(callback).assertPage(t, http.StatusOK, "crm is connected")
 }

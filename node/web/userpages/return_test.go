@@ -114,10 +114,10 @@ func TestReturnToTheAppNeedsTheUsersOwnInvitationFromAnActiveAgent(t *testing.T)
 			&raftfsm.DeleteUpstream{Name: "crm"},
 			&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantAuthorizationCode}},
 		)
-		f.agree("/connect/crm?"+query).wants(t, http.StatusOK, "You can close this page")
-		f.browser.get(f.gateway.URL+"/connect/crm/return?"+query).wants(t, http.StatusOK, "Who acts for you")
+		f.agree("/connect/crm?"+query).assertPage(t, http.StatusOK, "You can close this page")
+		f.browser.get(f.gateway.URL+"/connect/crm/return?"+query).assertPage(t, http.StatusOK, "Who acts for you")
 	}
-	f.browser.get(f.gateway.URL+"/connect/crm/return?invitation=bob-Chat").wants(t, http.StatusOK, "Who acts for you")
+	f.browser.get(f.gateway.URL+"/connect/crm/return?invitation=bob-Chat").assertPage(t, http.StatusOK, "Who acts for you")
 	if got := f.newBrowser().get(f.gateway.URL + "/connect/crm/return?invitation=bob-Chat").Header.Get("Refresh"); got != "" {
 		t.Errorf("a browser that is not signed in gets Refresh %q, want none", got)
 	}
@@ -133,7 +133,7 @@ func TestAgentsWithoutAStoredTokenAreListedFromTheirCalls(t *testing.T) {
 		"oa-ended":      {Time: now, Agent: "Ended", Upstream: "crm", Item: "ended"},
 	}
 	page := f.browser.get(f.gateway.URL + "/connect")
-	page.wants(t, http.StatusOK, "Chat Has recently acted for you Last activity: used newer at crm")
+	page.assertPage(t, http.StatusOK, "Chat Has recently acted for you Last activity: used newer at crm")
 	for _, unwanted := range []string{"older", "Ended", "End its access"} {
 		if strings.Contains(page.text(), unwanted) {
 			t.Errorf("the page shows %q: %s", unwanted, page.text())

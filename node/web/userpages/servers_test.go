@@ -38,10 +38,10 @@ func TestCatalogueShowsHowToSetUpOrRequestEachServer(t *testing.T) {
 	f.putServer("forbidden-hr", raftfsm.Listing{Summary: "Holidays", Owner: "People", Request: "mailto:hr@corp.example?subject=Access"})
 	f.putServer("forbidden-wiki", raftfsm.Listing{Title: "Handbook", Summary: "Pages", Owner: "Kim"})
 	f.provider.Behave(oauthtest.Behaviour{Subject: "alice"})
-	f.newBrowser().get(f.gateway.URL+"/servers?name=forbidden-hr").wants(t, http.StatusOK, "Holidays", "do not have access")
+	f.newBrowser().get(f.gateway.URL+"/servers?name=forbidden-hr").assertPage(t, http.StatusOK, "Holidays", "do not have access")
 
 	page := f.browser.get(f.gateway.URL + "/")
-	page.wants(t, http.StatusOK, "Your servers crm Connect your account at crm Set up crm open Set up open",
+	page.assertPage(t, http.StatusOK, "Your servers crm Connect your account at crm Set up crm open Set up open",
 		"Holidays Run by People hr@corp.example Request access to forbidden-hr",
 		"Invoices <b> Run by the team finance access.example Request access to forbidden-ledger",
 		"Handbook Pages Run by Kim To get access, ask Kim.")
@@ -54,8 +54,8 @@ func TestCatalogueShowsHowToSetUpOrRequestEachServer(t *testing.T) {
 			t.Errorf("%s shows a URL, a description or settings:\n%s", path, body)
 		}
 	}
-	f.browser.get(f.consented(f.browser))
-	f.browser.get(f.gateway.URL+"/servers").wants(t, http.StatusOK, "crm Connected Set up crm open")
+	f.browser.get(f.consentUntilCallback(f.browser))
+	f.browser.get(f.gateway.URL+"/servers").assertPage(t, http.StatusOK, "crm Connected Set up crm open")
 }
 
 func TestSetupPageHasInstallLinksAndMatchesTheOperatingSystem(t *testing.T) {
@@ -63,7 +63,7 @@ func TestSetupPageHasInstallLinksAndMatchesTheOperatingSystem(t *testing.T) {
 	f.signIn(f.browser, "alice")
 	for query, endpoint := range map[string]string{"name=crm": "/mcp/crm", "setup=all": "/mcp"} {
 		page := f.browser.get(f.gateway.URL + "/servers?" + query)
-		page.wants(t, http.StatusOK, "Add to Cursor", "Add to VS Code", "Claude Desktop", "Claude Code", "TypeScript SDK", "in a terminal")
+		page.assertPage(t, http.StatusOK, "Add to Cursor", "Add to VS Code", "Claude Desktop", "Claude Code", "TypeScript SDK", "in a terminal")
 		code := page.links("vscode:mcp/install?")
 		if len(page.links("cursor://")) != 1 || len(code) != 1 || !strings.Contains(code[0], url.QueryEscape(f.gateway.URL+endpoint+`"`)) {
 			t.Errorf("%s lacks the install links for %s:\n%s", query, endpoint, page.body)
@@ -77,7 +77,7 @@ func TestSetupPageHasInstallLinksAndMatchesTheOperatingSystem(t *testing.T) {
 		t.Fatal(err)
 	}
 	req.Header.Set("User-Agent", "Mozilla/5.0 (Windows NT 10.0; Win64; x64)")
-	f.browser.do(req).wants(t, http.StatusOK, "Run this in PowerShell", "https://nearest.example/mcp/crm")
+	f.browser.do(req).assertPage(t, http.StatusOK, "Run this in PowerShell", "https://nearest.example/mcp/crm")
 }
 
 func TestUnlistedServerIsInvisibleToUsersWithoutAccess(t *testing.T) {
@@ -120,7 +120,7 @@ func TestHundredsOfServersArePagedAndSearched(t *testing.T) {
 	var found []string
 	for next := []string{"/servers?q=" + url.QueryEscape("übersee & KIND1")}; len(next) > 0; {
 		page := f.browser.get(f.gateway.URL + next[0])
-		page.wants(t, http.StatusOK, "150 servers match", "of 3")
+		page.assertPage(t, http.StatusOK, "150 servers match", "of 3")
 		found = append(found, page.links("/servers?name=")...)
 		if next = page.links("/servers?q="); strings.Contains(page.text(), "Next page") {
 			next = next[len(next)-1:]
@@ -135,7 +135,7 @@ func TestHundredsOfServersArePagedAndSearched(t *testing.T) {
 		"page=-1": "Page 1 of 7", "page=x": "Page 1 of 7", "page=99999999999999999999": "Page 7 of 7", "q=S299": "One server matches",
 		"q=" + strings.Repeat("%C3%BC", 500): "No server matches",
 	} {
-		f.browser.get(f.gateway.URL+"/servers?"+query).wants(t, http.StatusOK, want)
+		f.browser.get(f.gateway.URL+"/servers?"+query).assertPage(t, http.StatusOK, want)
 	}
 }
 
@@ -153,10 +153,10 @@ func TestCatalogueListsToolSetsWithAnItemThatTheUserMayUse(t *testing.T) {
 	}
 	f.signIn(f.browser, "alice")
 	page := f.browser.get(f.gateway.URL + "/servers")
-	page.wants(t, http.StatusOK, "Your tool sets crm A selection from crm. Set up crm")
+	page.assertPage(t, http.StatusOK, "Your tool sets crm A selection from crm. Set up crm")
 	if strings.Contains(page.body, "secret-") || strings.Contains(page.body, "forbidden") || strings.Contains(page.body, "administrators") {
 		t.Errorf("the catalogue shows what the user may not use:\n%s", page.body)
 	}
-	f.browser.get(f.gateway.URL+"/servers?set=crm").wants(t, http.StatusOK, "/mcp/sets/crm")
-	f.browser.get(f.gateway.URL+"/servers?set=secret-people").wants(t, http.StatusNotFound, "not offered to you")
+	f.browser.get(f.gateway.URL+"/servers?set=crm").assertPage(t, http.StatusOK, "/mcp/sets/crm")
+	f.browser.get(f.gateway.URL+"/servers?set=secret-people").assertPage(t, http.StatusNotFound, "not offered to you")
 }

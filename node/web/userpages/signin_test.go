@@ -16,46 +16,46 @@ import (
 
 func TestLoginPageListsProvidersAndRefusesBadLinks(t *testing.T) {
 	f := newFixture(t)
-	f.browser.get(f.gateway.URL+"/login?return=https://evil.example/").wants(t, http.StatusBadRequest, "This link leads to another site")
-	f.browser.get(f.gateway.URL+"/login?idp=other").wants(t, http.StatusNotFound, "nowhere to sign in")
+	f.browser.get(f.gateway.URL+"/login?return=https://evil.example/").assertPage(t, http.StatusBadRequest, "This link leads to another site")
+	f.browser.get(f.gateway.URL+"/login?idp=other").assertPage(t, http.StatusNotFound, "nowhere to sign in")
 	f.state.PutProvider("partners", f.provider, oauthtest.ClientSecret, nil)
 	page := f.browser.get(f.gateway.URL + "/login?return=%2Fconnect%2Fcrm&as=other")
-	page.wants(t, http.StatusOK, "corp", "partners", "127.0.0.1")
-	f.browser.get(f.gateway.URL+page.link(t, "partners")).wants(t, http.StatusOK, "at partners", "Connect crm")
+	page.assertPage(t, http.StatusOK, "corp", "partners", "127.0.0.1")
+	f.browser.get(f.gateway.URL+page.link(t, "partners")).assertPage(t, http.StatusOK, "at partners", "Connect crm")
 	if got := f.provider.Prompts(); got[len(got)-1] != "select_account" {
 		t.Errorf("prompt parameters = %q, want select_account last", got)
 	}
 	for _, name := range []string{"corp", "partners"} {
 		f.state.Must(&raftfsm.DeleteIdentityProvider{Name: name})
 	}
-	f.browser.get(f.gateway.URL+"/login").wants(t, http.StatusNotFound, "nowhere to sign in")
-	f.browser.get(f.gateway.URL+"/logout").wants(t, http.StatusOK, "You are signed out")
+	f.browser.get(f.gateway.URL+"/login").assertPage(t, http.StatusNotFound, "nowhere to sign in")
+	f.browser.get(f.gateway.URL+"/logout").assertPage(t, http.StatusOK, "You are signed out")
 }
 
 func TestFailedSignInCanBeRetried(t *testing.T) {
 	f := newFixture(t)
 	f.provider.Behave(oauthtest.Behaviour{Claims: func(c map[string]any) { c["nonce"] = "another" }})
 	page := f.browser.get(f.gateway.URL + "/connect/crm")
-	page.wants(t, http.StatusBadGateway, "Your identity could not be verified")
+	page.assertPage(t, http.StatusBadGateway, "Your identity could not be verified")
 	f.provider.Behave(oauthtest.Behaviour{})
-	f.browser.get(f.gateway.URL+page.link(t, "Start again")).wants(t, http.StatusOK, "Connect crm")
+	f.browser.get(f.gateway.URL+page.link(t, "Start again")).assertPage(t, http.StatusOK, "Connect crm")
 }
 
 func TestSignOutDeletesTheSessionAndLogsOutAtTheProvider(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	page := f.browser.get(f.gateway.URL + "/logout")
-	page.wants(t, http.StatusOK, "Sign out")
-	if f.browser.get(f.gateway.URL+"/connect").wants(t, http.StatusOK, "alice"); len(slices.Collect(f.state.Read().Sessions())) != 1 {
+	page.assertPage(t, http.StatusOK, "Sign out")
+	if f.browser.get(f.gateway.URL+"/connect").assertPage(t, http.StatusOK, "alice"); len(slices.Collect(f.state.Read().Sessions())) != 1 {
 		t.Fatal("a GET of the sign-out page ended the session")
 	}
 	var seen url.Values
 	f.provider.Behave(oauthtest.Behaviour{Logout: func(v url.Values) { seen = v }})
-	f.browser.submit(page, "/logout", nil).wants(t, http.StatusOK, "You are signed out")
+	f.browser.submit(page, "/logout", nil).assertPage(t, http.StatusOK, "You are signed out")
 	if seen.Get("id_token_hint") == "" || len(slices.Collect(f.state.Read().Sessions())) != 0 {
 		t.Errorf("logout parameters = %v, want an id_token_hint and no session left", seen)
 	}
-	f.browser.post(f.gateway.URL+"/logout", nil).wants(t, http.StatusOK, "You are signed out")
+	f.browser.post(f.gateway.URL+"/logout", nil).assertPage(t, http.StatusOK, "You are signed out")
 }
 
 func TestSignOutWithoutASessionPointsToAnOpenConsole(t *testing.T) {
@@ -65,7 +65,7 @@ func TestSignOutWithoutASessionPointsToAnOpenConsole(t *testing.T) {
 		t.Fatal(err)
 	}
 	req.AddCookie(&http.Cookie{Name: admins.ConsoleCookie, Value: "sealed"})
-	f.browser.do(req).wants(t, http.StatusOK, "may still be signed in to the console")
+	f.browser.do(req).assertPage(t, http.StatusOK, "may still be signed in to the console")
 }
 
 func TestEverySignInOutcomeHasAPage(t *testing.T) {

@@ -25,7 +25,7 @@ func (f *fixture) fillTokenForm() url.Values {
 	)
 	f.signIn(f.browser, "alice")
 	page := f.browser.get(f.gateway.URL + f.browser.get(f.gateway.URL+PathConnect).link(f.t, "Create a token"))
-	page.wants(f.t, http.StatusOK, "1 hour 1 day 7 days 10 days Limit", "crm open Create token")
+	page.assertPage(f.t, http.StatusOK, "1 hour 1 day 7 days 10 days Limit", "crm open Create token")
 	for n := range page.root.Descendants() {
 		hasLabel := strings.Contains(page.body, `<label for="`+browsertest.Attribute(n, "id")+`">`)
 		if n.Type == html.ElementNode && !hasLabel {
@@ -48,10 +48,10 @@ func (f *fixture) wantTokens(want int) {
 func TestSelfIssuedTokenIsShownOnce(t *testing.T) {
 	f := newFixture(t)
 	form := f.fillTokenForm()
-	f.browser.post(f.gateway.URL+scriptsForm, form).wants(t, http.StatusOK, "curl '"+f.gateway.URL+"/mcp'", "Bearer spt_")
+	f.browser.post(f.gateway.URL+scriptsForm, form).assertPage(t, http.StatusOK, "curl '"+f.gateway.URL+"/mcp'", "Bearer spt_")
 	reloaded, list := f.browser.post(f.gateway.URL+scriptsForm, form), f.browser.get(f.gateway.URL+PathConnect)
-	reloaded.wants(t, http.StatusConflict, "cannot be shown again")
-	list.wants(t, http.StatusOK, "report A token that you created for the agent Scripts (only crm)", "Expires on")
+	reloaded.assertPage(t, http.StatusConflict, "cannot be shown again")
+	list.assertPage(t, http.StatusOK, "report A token that you created for the agent Scripts (only crm)", "Expires on")
 	if strings.Contains(reloaded.body+list.body+f.log.String(), "spt_") {
 		t.Error("a later page or the log shows the token")
 	}
@@ -76,10 +76,10 @@ func TestSelfIssuedTokenNeedsAValidForm(t *testing.T) {
 	} {
 		right := form.Get(c.field)
 		form.Set(c.field, c.value)
-		f.browser.post(f.gateway.URL+scriptsForm, form).wants(t, c.status, c.want)
+		f.browser.post(f.gateway.URL+scriptsForm, form).assertPage(t, c.status, c.want)
 		form.Set(c.field, right)
 	}
-	f.browser.post(f.gateway.URL+PathTokens+"?agent=SupportAgent", form).wants(t, http.StatusForbidden, "cannot create")
+	f.browser.post(f.gateway.URL+PathTokens+"?agent=SupportAgent", form).assertPage(t, http.StatusForbidden, "cannot create")
 	f.wantTokens(0)
 }
 
@@ -87,7 +87,7 @@ func TestSelfIssuedTokenNeedsARecentSignIn(t *testing.T) {
 	f := newFixture(t)
 	form := f.fillTokenForm()
 	f.console.now = func() time.Time { return time.Now().Add(11 * time.Minute) }
-	f.browser.post(f.gateway.URL+scriptsForm, form).wants(t, http.StatusForbidden, "Sign in again")
+	f.browser.post(f.gateway.URL+scriptsForm, form).assertPage(t, http.StatusForbidden, "Sign in again")
 	f.browser.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	if to := f.browser.get(f.gateway.URL + scriptsForm).Header.Get("Location"); !strings.HasPrefix(to, PathLogin) {
 		t.Errorf("the form redirects to %q, want the sign-in", to)
@@ -99,8 +99,8 @@ func TestTokenLimitErrorTellsTheUserWhatToDo(t *testing.T) {
 	f := newFixture(t)
 	form := f.fillTokenForm()
 	for i := range raftfsm.MaxSelfIssuedTokens {
-		f.browser.post(f.gateway.URL+scriptsForm, form).wants(t, http.StatusOK)
+		f.browser.post(f.gateway.URL+scriptsForm, form).assertPage(t, http.StatusOK)
 		form.Set("name", fmt.Sprint("report ", i))
 	}
-	f.browser.post(f.gateway.URL+scriptsForm, form).wants(t, http.StatusConflict, "You already have 20 tokens. First end one")
+	f.browser.post(f.gateway.URL+scriptsForm, form).assertPage(t, http.StatusConflict, "You already have 20 tokens. First end one")
 }

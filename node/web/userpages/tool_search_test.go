@@ -22,7 +22,7 @@ func TestSetupOffersSearchToAUserWithTooManyTools(t *testing.T) {
 	offers := func(query, name, endpoint string, texts ...string) {
 		t.Helper()
 		page := f.browser.get(f.gateway.URL + "/servers?" + query)
-		page.wants(t, http.StatusOK, texts...)
+		page.assertPage(t, http.StatusOK, texts...)
 		got, _ := url.QueryUnescape(strings.Join(page.links("vscode:"), ""))
 		if !strings.Contains(got, f.gateway.URL+endpoint+`"`) || !strings.Contains(got, `"name":"`+name+`"`) {
 			t.Errorf("%s installs %s, want %s at %s", query, got, name, endpoint)
