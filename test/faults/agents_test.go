@@ -23,7 +23,7 @@ import (
 
 // agents hold gateway tokens and call tools with them through all nodes, before and after their tokens are revoked.
 type agents struct {
-	lastFailure atomic.Value // describes the latest failed call, of which the tally shows only the kind
+	lastFailure atomic.Value // lastFailure describes the latest failed call, because the tally records only its kind.
 
 	cluster *Cluster
 	oracle  *Oracle
@@ -34,21 +34,21 @@ type agents struct {
 	// usedAfterwards is how long calls continue with a revoked token. It exceeds the longest pause and max_staleness.
 	usedAfterwards time.Duration
 
-	calls       *Tally // by what the caller was told
-	served      *Tally // calls that were done, by node
-	revocations *Tally // by what the command said
+	calls       *Tally // calls counts the calls by outcome.
+	served      *Tally // served counts the successful calls by node.
+	revocations *Tally // revocations counts the revoke commands by result.
 	odd         *Tally
-	took        durations // of revocations that were confirmed
+	took        durations // took records how long each confirmed revocation took.
 	calledSoFar atomic.Int64
 
-	mu     sync.Mutex // protects the following
+	mu     sync.Mutex // mu protects the fields below.
 	tokens []token
 }
 
 // token is a gateway token that a simulated agent uses.
 type token struct {
 	id, text string
-	until    time.Duration // a revoked token is used until then; 0 if it is not revoked
+	until    time.Duration // Calls with a revoked token continue until this time. It is 0 for a valid token.
 }
 
 const (
@@ -58,7 +58,7 @@ const (
 	revokeEvery  = 4 * time.Second
 	callPause    = 120 * time.Millisecond
 	callTime     = 10 * time.Second
-	revokeTime   = 60 * time.Second // for one command
+	revokeTime   = 60 * time.Second // This is the timeout of one revoke command.
 )
 
 func newAgents(c *Cluster, o *Oracle, clk clock, seed uint64) *agents {
@@ -87,7 +87,7 @@ func (a *agents) prepare(ctx context.Context, u *upstream) error {
 	return nil
 }
 
-// issue adds a token.
+// issue issues a gateway token at a node, and adds it to the tokens in use.
 func (a *agents) issue(ctx context.Context, node int) error {
 	answer, err := a.cluster.Ask(ctx, node, http.MethodPost, "/v1/tokens", nil, []byte(`{"agent":"`+agentName+`"}`))
 	if err != nil {
@@ -103,7 +103,7 @@ func (a *agents) issue(ctx context.Context, node int) error {
 	return nil
 }
 
-// pick chooses a token that is in use, or one that no revocation has targeted yet.
+// pick chooses a random token that is in use. If live is set, it chooses only among tokens that no revocation has targeted.
 func (a *agents) pick(r *rand.Rand, live bool) (token, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -147,20 +147,20 @@ func (a *agents) retire(id string, until time.Duration) {
 	}
 }
 
-// run works until ctx ends.
+// run calls tools, and issues and revokes tokens, until ctx is done.
 func (a *agents) run(ctx context.Context) {
 	var busy sync.WaitGroup
 	random := func(n int) *rand.Rand { return rand.New(rand.NewPCG(a.seed, uint64(1000+n))) }
 	for node := range a.cluster.Nodes {
-		busy.Go(func() { a.callOnAndOn(ctx, node, random(node)) })
+		busy.Go(func() { a.callInLoop(ctx, node, random(node)) })
 	}
-	busy.Go(func() { a.watchOnAndOn(ctx, random(100)) })
-	busy.Go(func() { a.keepLive(ctx, random(101)) })
-	busy.Go(func() { a.revokeOnAndOn(ctx, random(102)) })
+	busy.Go(func() { a.watchInLoop(ctx, random(100)) })
+	busy.Go(func() { a.replenishTokens(ctx, random(101)) })
+	busy.Go(func() { a.revokeInLoop(ctx, random(102)) })
 	busy.Wait()
 }
 
-func (a *agents) callOnAndOn(ctx context.Context, node int, r *rand.Rand) {
+func (a *agents) callInLoop(ctx context.Context, node int, r *rand.Rand) {
 	for ctx.Err() == nil {
 		if t, ok := a.pick(r, false); ok {
 			a.call(node, t)
@@ -169,8 +169,8 @@ func (a *agents) callOnAndOn(ctx context.Context, node int, r *rand.Rand) {
 	}
 }
 
-// keepLive issues tokens in place of those that were revoked.
-func (a *agents) keepLive(ctx context.Context, r *rand.Rand) {
+// replenishTokens issues tokens in place of those that were revoked.
+func (a *agents) replenishTokens(ctx context.Context, r *rand.Rand) {
 	for ctx.Err() == nil {
 		if a.live() < liveTokens {
 			bounded, cancel := context.WithTimeout(ctx, attemptTime)
@@ -204,10 +204,10 @@ func (a *agents) begin(c Call, tool string) (id string, body []byte, header http
 	return id, body, header
 }
 
-// call makes one call, and counts and returns what the caller is told.
+// call makes one tool call, counts its outcome, and returns that outcome.
 func (a *agents) call(node int, t token) string {
 	told := a.callOnce(node, t)
-	if told == "refused" && a.lives(t.id) {
+	if told == "refused" && a.isLive(t.id) {
 		a.odd.Add("call refused by " + a.cluster.Nodes[node].Role + ", with a token that nobody has revoked")
 	}
 	a.calls.Add(told)
@@ -217,8 +217,8 @@ func (a *agents) call(node int, t token) string {
 	return told
 }
 
-// lives reports whether no revocation has targeted the token yet.
-func (a *agents) lives(id string) bool {
+// isLive reports whether no revocation has targeted the token yet.
+func (a *agents) isLive(id string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	return slices.ContainsFunc(a.tokens, func(t token) bool { return t.id == id && t.until == 0 })
@@ -244,7 +244,7 @@ func (a *agents) callOnce(node int, t token) string {
 		return a.noteOutcome(node, reason(err), err.Error())
 	}
 	a.oracle.Answered(id, resp.StatusCode, text)
-	told := a.told(resp.StatusCode, text)
+	told := a.classifyResponse(resp.StatusCode, text)
 	return a.noteOutcome(node, told, string(text))
 }
 
@@ -259,8 +259,8 @@ func (a *agents) noteOutcome(node int, outcome, detail string) string {
 	return outcome
 }
 
-// told classifies a response in one word, for the tally.
-func (a *agents) told(status int, body []byte) string {
+// classifyResponse classifies a response in one word, for the tally.
+func (a *agents) classifyResponse(status int, body []byte) string {
 	answer := parseReply(body)
 	switch {
 	case status == http.StatusUnauthorized, answer.Error.Code == 1001 && strings.Contains(answer.Error.Message, mayHaveRun):
@@ -272,14 +272,14 @@ func (a *agents) told(status int, body []byte) string {
 	case status == http.StatusServiceUnavailable:
 		return "unavailable"
 	case answer.Error.Code == -32603 && strings.Contains(answer.Error.Message, "recorded"):
-		return "not recorded" // its disk has just lost its power
+		return "not recorded" // The node's disk has just lost power, so the audit record could not be written.
 	}
 	a.odd.Add(fmt.Sprintf("call answered with %d: %.200s", status, body))
 	return "odd"
 }
 
-// watchOnAndOn keeps a stream open for each of some tokens.
-func (a *agents) watchOnAndOn(ctx context.Context, r *rand.Rand) {
+// watchInLoop keeps opening and reading streams until ctx is done.
+func (a *agents) watchInLoop(ctx context.Context, r *rand.Rand) {
 	var busy sync.WaitGroup
 	defer busy.Wait()
 	for ctx.Err() == nil {
@@ -314,8 +314,8 @@ func (a *agents) watch(ctx context.Context, node int, t token) {
 	}
 }
 
-// revokeOnAndOn revokes tokens in a loop. It starts the next revocation while the previous one may still wait for a majority.
-func (a *agents) revokeOnAndOn(ctx context.Context, r *rand.Rand) {
+// revokeInLoop revokes tokens in a loop. It starts the next revocation while the previous one may still wait for a majority.
+func (a *agents) revokeInLoop(ctx context.Context, r *rand.Rand) {
 	var busy sync.WaitGroup
 	defer busy.Wait()
 	slots := make(chan struct{}, 3)
@@ -335,7 +335,8 @@ func (a *agents) revokeOnAndOn(ctx context.Context, r *rand.Rand) {
 	}
 }
 
-// revoke revokes a token at one node after the other until that is confirmed, and calls with it meanwhile and afterwards.
+// revoke retries a token's revocation at one node after another until it is confirmed. Calls with the token continue
+// during and after the revocation.
 func (a *agents) revoke(ctx context.Context, t token, r *rand.Rand) {
 	defer func() { a.retire(t.id, a.clock.now()+a.usedAfterwards) }()
 	for ctx.Err() == nil {
@@ -366,7 +367,7 @@ const (
 	failed     verdict = "failed"
 )
 
-// revoked is what the command prints.
+// revoked is the JSON output of the revoke command.
 type revoked struct {
 	State        string
 	Confirmed    []string
@@ -374,21 +375,21 @@ type revoked struct {
 	StopsServing time.Time
 }
 
-func (a *agents) revokeOnce(ctx context.Context, t token, node int) (verdict, said) {
+func (a *agents) revokeOnce(ctx context.Context, t token, node int) (verdict, commandOutput) {
 	bounded, cancel := context.WithTimeout(context.WithoutCancel(ctx), revokeTime)
 	defer cancel()
 	began := a.clock.now()
 	said, err := a.cluster.CLI(bounded, node, "revoke", "token", t.id, "--wait", "--reason", "faults", "-o", "json")
 	now, wall := a.clock.now(), time.Now()
 	var answer revoked
-	_ = json.Unmarshal([]byte(said.stdout), &answer) // there is none if it failed
+	_ = json.Unmarshal([]byte(said.stdout), &answer) // A failed command may print no JSON.
 	var exit *exec.ExitError
 	v := failed
 	switch {
 	case err == nil:
 		v = confirmed
 		a.took.add(now - began)
-		a.oracle.Ended(t.id, func(e *Ending) {
+		a.oracle.UpdateRevocation(t.id, func(e *Revocation) {
 			if e.Confirmed == 0 {
 				e.Confirmed = now
 			}
@@ -407,7 +408,7 @@ func (a *agents) revokeOnce(ctx context.Context, t token, node int) (verdict, sa
 	case answer.State == "committed":
 		v = incomplete
 		a.note(t, answer, now)
-		a.oracle.Ended(t.id, func(e *Ending) { e.commit(now, wall) })
+		a.oracle.UpdateRevocation(t.id, func(e *Revocation) { e.commit(now, wall) })
 	case !strings.Contains(said.stderr, "reach the node"):
 		a.odd.Add("revoke --wait failed: " + strings.TrimSpace(said.stderr))
 	}
@@ -415,21 +416,22 @@ func (a *agents) revokeOnce(ctx context.Context, t token, node int) (verdict, sa
 	return v, said
 }
 
-// note records when the response says that each node will refuse the token.
+// note records in the oracle from when, according to the command's output, each node refuses the token.
 func (a *agents) note(t token, answer revoked, now time.Duration) {
-	a.oracle.Ended(t.id, func(e *Ending) {
+	a.oracle.UpdateRevocation(t.id, func(e *Revocation) {
 		for i, n := range a.cluster.Nodes {
 			if slices.Contains(answer.Confirmed, n.ID) && e.Refusing[i] == 0 {
 				e.Refusing[i] = now
 			}
 		}
 		if answer.State == "committed" && e.Stops == 0 && !answer.StopsServing.IsZero() {
-			e.Stops = time.Until(answer.StopsServing) + a.clock.now() // in this order, a delay cannot make it too early
+			// The run's clock is read last, so a delay between the two readings can only make the deadline later.
+			e.Stops = time.Until(answer.StopsServing) + a.clock.now()
 		}
 	})
 }
 
-func (e *Ending) commit(at time.Duration, wall time.Time) {
+func (e *Revocation) commit(at time.Duration, wall time.Time) {
 	if e.Committed == 0 {
 		e.Committed, e.Wall = at, wall
 	}
@@ -466,14 +468,14 @@ func (a *agents) confirmCommit(ctx context.Context, t token, node int) error {
 	}
 	for _, item := range list.Items {
 		if item.Subject == t.id {
-			a.oracle.Ended(t.id, func(e *Ending) { e.commit(now, wall) })
+			a.oracle.UpdateRevocation(t.id, func(e *Revocation) { e.commit(now, wall) })
 			return nil
 		}
 	}
 	return fmt.Errorf("the revocation of %s is not committed", t.id)
 }
 
-// durations collects times.
+// durations collects measured durations for the run's summary.
 type durations struct {
 	mu  sync.Mutex
 	all []time.Duration

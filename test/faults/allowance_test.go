@@ -75,7 +75,7 @@ func TestEdgeServesThroughAPartitionUnderAnAllowance(t *testing.T) {
 	revoke(early)
 	awaitCall(early, "refused")
 	block(true)
-	awaitFile("audit/*.jsonl", `"stale":true`) // --max-staleness has passed
+	awaitFile("audit/*.jsonl", `"stale":true`) // A record is marked as stale once --max-staleness has passed.
 	must("the edge is cut off", c.ready(ctx, edge))
 	if got := revoke(late); len(got.Missing) != 1 || got.Stopped || time.Until(got.StopsServing) < 45*time.Minute {
 		t.Errorf("revocation = %+v, want the edge missing, and serving for most of an hour", got)
@@ -89,7 +89,8 @@ func TestEdgeServesThroughAPartitionUnderAnAllowance(t *testing.T) {
 	if got := r.agents.callOnce(edge, early); got == "done" {
 		t.Error("after its restart, the edge serves a token that it had already refused")
 	}
-	must("ask for a token", c.await(ctx, "an OAuth error", func(ctx context.Context) error { // each attempt has 5 s; an election gets 15
+	// The request is retried, because an attempt times out after 5 s and an election may take 15 s.
+	must("ask for a token", c.await(ctx, "an OAuth error", func(ctx context.Context) error {
 		got, err := c.Ask(ctx, edge, http.MethodPost, "/oauth/token", nil, []byte("grant_type=refresh_token"))
 		if err == nil && (got.Status != http.StatusServiceUnavailable || !bytes.Contains(got.Body, []byte(`"error":"temporarily_unavailable"`))) {
 			err = fmt.Errorf("got %d %s", got.Status, got.Body)

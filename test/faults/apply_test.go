@@ -76,7 +76,7 @@ func TestApplyIsAtomicWhenTheLeaderDies(t *testing.T) {
 type applyRun struct {
 	t        *testing.T
 	cluster  *Cluster
-	upstream string         // its URL
+	upstream string         // This is the upstream's URL.
 	served   []atomic.Int64 // the redacted results that each node has returned
 }
 
@@ -225,7 +225,7 @@ func (a *applyRun) applyAndKillLeader(ctx context.Context, generation int, throu
 		wait(ctx, 2*time.Millisecond)
 	}
 	a.must(c.Nodes[leader].kill())
-	wasLogged = logged() > before // otherwise an election that the test did not plan has come first
+	wasLogged = logged() > before // If the line was not logged, an unplanned election has replaced the leader first.
 	err = <-done
 	a.must(c.Nodes[leader].start())
 	a.must(c.await(ctx, "the former leader to be ready", func(ctx context.Context) error { return c.ready(ctx, leader) }))

@@ -56,7 +56,7 @@ func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
 			t.Errorf("the call %s reached the upstream %d times", call, times)
 		}
 	}
-	// The others spent their approvals at a node that died, or whose client gave up, before they were sent.
+	// The remaining calls used up their approvals, but their node died or their client gave up before they were forwarded.
 	t.Logf("%d of %d approved calls reached the upstream, %d of them after a fault", ran, rounds*approvedPerRound, r.afterFault)
 	if r.afterFault == 0 {
 		t.Error("no approved call ran after a fault, so the faults raced with nothing")
@@ -70,7 +70,7 @@ type approvalRun struct {
 	t          *testing.T
 	cluster    *Cluster
 	users      *people
-	arrived    chan struct{} // gets a value for each arrival
+	arrived    chan struct{} // arrived receives a value for each call that reaches the upstream.
 	afterFault int
 
 	mu       sync.Mutex // protects arrivals
@@ -108,7 +108,8 @@ func (r *approvalRun) startUpstream() (address string) {
 }
 
 func (r *approvalRun) runRound(ctx context.Context, round int) {
-	c, agent := r.cluster, fmt.Sprint("payer-", round) // the requests that losing retries file count against an agent's limit
+	// Each round has its own agent, because retries that lose the race create approval requests, which count against the agent's limit.
+	c, agent := r.cluster, fmt.Sprint("payer-", round)
 	r.must(c.await(ctx, "the agent", func(ctx context.Context) error { return c.put(ctx, "agents", "Agent", agent, object{}) }))
 	issued, err := c.setUp(ctx, "token", "issue", "--agent", agent)
 	r.must(err)
@@ -130,7 +131,7 @@ func (r *approvalRun) runRound(ctx context.Context, round int) {
 			return nil
 		}))
 		if decision != "" {
-			// A decision gets more time than one poll, because its form is gone if it is abandoned and succeeds.
+			// The decision does not use the poll's short timeout: if it timed out and still succeeded, a retry would find no form.
 			r.must(c.await(ctx, "the decision", func(context.Context) error { return r.decide(ctx, i%len(c.Nodes), links[call], decision) }))
 		}
 	}

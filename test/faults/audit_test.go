@@ -38,7 +38,7 @@ func readAudit(node int, dir string) (uses []Use, records int, err error) {
 				StalenessMillis int64
 			}
 			if json.Unmarshal(line, &r) != nil {
-				continue // cut off by a kill
+				continue // A kill has truncated this line.
 			}
 			records++
 			switch {

@@ -13,16 +13,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-// authServer puts faults in front of an authorization server that rotates refresh tokens strictly.
+// authServer injects faults into an authorization server whose refresh tokens can be used only once.
 type authServer struct {
 	*oauthtest.Provider
 	recorder *recorder
 
-	mu      sync.Mutex             // protects the following
-	held    map[string]*heldAnswer // by user
-	failing map[string]Kind        // the next refresh, by user
+	mu      sync.Mutex             // mu protects the fields below.
+	held    map[string]*heldAnswer // held has the delayed response of each user.
+	failing map[string]Kind        // failing has the fault that will hit each user's next refresh.
 	outage  http.HandlerFunc       // if set, it responds in place of the token endpoint
-	forgets bool                   // if set, it rejects the gateway's client
+	forgets bool                   // If forgets is set, the server rejects the gateway's OAuth client.
 }
 
 const asPath = "/as"
@@ -30,18 +30,19 @@ const asPath = "/as"
 // heldAnswer is a token response that the test delays after the server has consumed the user's refresh token.
 type heldAnswer struct {
 	arrived chan string // receives the new refresh token, once
-	release chan bool   // whether to answer
+	release chan bool   // Sending true delivers the response, and false drops it.
 }
 
 func newAuthServer(base string, lifetime time.Duration) *authServer {
 	a := &authServer{Provider: oauthtest.New(base+asPath, oauthtest.OAuth), held: map[string]*heldAnswer{}, failing: map[string]Kind{}}
 	a.Clients[oauthtest.ClientID] = oauthtest.Client{RedirectURI: publicURL + "/callback", Secret: oauthtest.ClientSecret}
-	a.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { delete(m, "revocation_endpoint") }}) // only reuse ends a family here
+	// Without a revocation endpoint, only the reuse of a refresh token can revoke a token family.
+	a.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { delete(m, "revocation_endpoint") }})
 	a.setLifetime(lifetime)
 	return a
 }
 
-// handle sets its routes. Everything that is presented to its token endpoint passes a recorder.
+// handle registers the server's routes. The recorder sees every request to the token endpoint.
 func (a *authServer) handle(mux *http.ServeMux, r *recorder) {
 	a.recorder = r
 	mux.HandleFunc("GET "+oauthtest.OAuth+asPath, a.ServeMetadata)
@@ -58,23 +59,23 @@ func (a *authServer) token(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	presented := r.PostFormValue("refresh_token")
-	switch a.fails(a.FamilyOf(presented).Subject) {
+	switch a.faultFor(a.FamilyOf(presented).Subject) {
 	case Limited:
-		a.recorder.refused(presented)
+		a.recorder.forgetRefused(presented)
 		w.Header().Set("Retry-After", "1")
 		w.WriteHeader(http.StatusTooManyRequests)
 		return
 	case Dropped:
 		panic(http.ErrAbortHandler)
 	case Forgotten:
-		a.recorder.refused(presented)
+		a.recorder.forgetRefused(presented)
 		oauthtest.WriteError(w, http.StatusUnauthorized, "invalid_client")
 		return
 	}
 	answer := httptest.NewRecorder()
 	a.ServeToken(answer, r)
 	if presented != "" && answer.Code == http.StatusOK && !a.mayAnswer(r.Context(), a.FamilyOf(presented)) {
-		panic(http.ErrAbortHandler) // the answer is lost
+		panic(http.ErrAbortHandler) // Aborting the connection simulates a lost response.
 	}
 	oauthtest.WriteJSON(w, answer.Code, json.RawMessage(answer.Body.Bytes()))
 }
@@ -99,15 +100,15 @@ func (a *authServer) setOutage(h http.HandlerFunc) {
 	a.outage = h
 }
 
-// know ends the fault Forgotten.
-func (a *authServer) know() {
+// restoreClient undoes the fault Forgotten, so that the server accepts the gateway's client again.
+func (a *authServer) restoreClient() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.forgets = false
 }
 
-// fails returns the fault that hits a user's request before its token is consumed, or "".
-func (a *authServer) fails(user string) Kind {
+// faultFor returns the fault that hits a user's request before its token is consumed, or "".
+func (a *authServer) faultFor(user string) Kind {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	k := a.failing[user]
@@ -118,8 +119,8 @@ func (a *authServer) fails(user string) Kind {
 	return k
 }
 
-// hold delays the response to the user's next refresh.
-func (a *authServer) hold(user string) *heldAnswer {
+// delayResponse delays the response to the user's next refresh.
+func (a *authServer) delayResponse(user string) *heldAnswer {
 	h := &heldAnswer{arrived: make(chan string, 1), release: make(chan bool, 1)}
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -127,8 +128,8 @@ func (a *authServer) hold(user string) *heldAnswer {
 	return h
 }
 
-// letGo cancels a hold that no request has reached.
-func (a *authServer) letGo(user string) {
+// cancelDelay cancels the delay of a user's next refresh, if that refresh has not arrived yet.
+func (a *authServer) cancelDelay(user string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	delete(a.held, user)
@@ -152,8 +153,8 @@ func (a *authServer) mayAnswer(ctx context.Context, next oauthtest.Family) bool 
 	}
 }
 
-// last is the newest refresh token of a user.
-func (a *authServer) last(user string) string {
+// lastRefreshToken is the newest refresh token of a user.
+func (a *authServer) lastRefreshToken(user string) string {
 	a.Lock()
 	defer a.Unlock()
 	newest := new(oauthtest.Family)

@@ -58,7 +58,7 @@ func newTransport(roots *x509.CertPool) *http.Transport {
 
 const maxAnswer = 16 << 20
 
-// do makes a request to a node, once.
+// do sends one request to a node, without retries.
 func (c *Cluster) do(ctx context.Context, node int, method, path, token string, header http.Header, body []byte) (*http.Response, error) {
 	r, err := http.NewRequestWithContext(ctx, method, c.Nodes[node].URL+path, bytes.NewReader(body))
 	if err != nil {
@@ -77,7 +77,7 @@ func (c *Cluster) do(ctx context.Context, node int, method, path, token string, 
 	return c.Nodes[node].web.RoundTrip(r)
 }
 
-// Ask asks the admin API of a node, once. A request without an id gets one.
+// Ask sends one request to a node's admin API, without retries. It adds a request id if there is none.
 func (c *Cluster) Ask(ctx context.Context, node int, method, path string, header http.Header, body []byte) (*Answer, error) {
 	header = header.Clone()
 	if header == nil {

@@ -31,11 +31,12 @@ type Node struct {
 	Dir     string
 
 	web *http.Transport
-	// faulted is held during a fault of the process. The plan keeps those apart, but a busy machine can delay one into the next.
+	// faulted is locked while a fault acts on the process. The schedule does not overlap such faults, but a busy machine
+	// can delay one until the next begins.
 	faulted sync.Mutex
 }
 
-// Cluster is nodes that run as processes.
+// Cluster is a set of nodes, each of which runs as a separate process.
 type Cluster struct {
 	Nodes    []*Node
 	Network  Network
@@ -45,10 +46,10 @@ type Cluster struct {
 	program string
 	dir     string
 	caFile  string
-	token   string // of an owner
+	token   string // This admin token has the owner's role.
 }
 
-// patience bounds every wait for an expected state.
+// patience is the timeout of every wait for an expected state.
 const patience = 3 * time.Minute
 
 // NewCluster prepares nodes below dir and starts none.
@@ -93,7 +94,7 @@ func (n *Node) args(verb string, more ...string) []string {
 	return flags
 }
 
-// reachedAt is where others find the node's cluster address.
+// reachedAt returns the address at which other nodes reach this node.
 func (n *Node) reachedAt() string {
 	if n.Address.AdvertiseCluster != "" {
 		return n.Address.AdvertiseCluster
@@ -122,7 +123,7 @@ func (c *Cluster) Form(ctx context.Context) error {
 	}
 	for i, n := range c.Nodes {
 		if err := c.await(ctx, n.ID+" to see all nodes in their roles", func(ctx context.Context) error {
-			return c.complete(ctx,
+			return c.checkMembership(ctx,
 				i)
 		}); err != nil {
 			return err
@@ -131,7 +132,7 @@ func (c *Cluster) Form(ctx context.Context) error {
 	return nil
 }
 
-// join lets a node join through the first.
+// join joins a node to the cluster through the first node.
 func (c *Cluster) join(ctx context.Context, n *Node) error {
 	create := []string{"node", "token", "create", "--role", n.Role, "--ttl", "10m"}
 	if n.Role == "edge" {
@@ -144,7 +145,7 @@ func (c *Cluster) join(ctx context.Context, n *Node) error {
 	join := n.args("join", "--token", strings.TrimSpace(said.stdout), c.Nodes[0].reachedAt())
 	n.first = join
 	if n.node%2 == 1 {
-		n.again = join // both ways to start again are documented
+		n.again = join // The manual allows a restart with either `node join` or `node start`.
 	}
 	return n.start()
 }
@@ -153,13 +154,13 @@ func (c *Cluster) join(ctx context.Context, n *Node) error {
 func (c *Cluster) trust(ctx context.Context, n *Node) error {
 	roots, err := n.place().AwaitReady(ctx)
 	if err != nil {
-		return fmt.Errorf("%s does not start: %w: %s", n.ID, err, n.lastWords())
+		return fmt.Errorf("%s does not start: %w: %s", n.ID, err, n.lastLogLine())
 	}
 	c.token, err = n.place().AdminToken()
 	if err != nil {
 		return err
 	}
-	pem, err := os.ReadFile(n.place().CAFile()) // copied, since the node's disk comes and goes
+	pem, err := os.ReadFile(n.place().CAFile()) // The CA file is copied, because power faults unmount the node's disk.
 	if err != nil {
 		return err
 	}
@@ -195,7 +196,7 @@ func (c *Cluster) await(ctx context.Context, what string, ask func(context.Conte
 }
 
 func (c *Cluster) ready(ctx context.Context, node int) error {
-	if c.Nodes[node].lost() {
+	if c.Nodes[node].hasGivenUp() {
 		return errGaveUp
 	}
 	answer, err := c.Ask(ctx, node, http.MethodGet, "/readyz", nil, nil)
@@ -220,8 +221,8 @@ type (
 	}
 )
 
-// complete checks that a node knows the leader, and every node with its role and vote.
-func (c *Cluster) complete(ctx context.Context, node int) error {
+// checkMembership checks that a node knows the leader, and every node with its role and vote.
+func (c *Cluster) checkMembership(ctx context.Context, node int) error {
 	var nodes struct{ Items []listed }
 	if err := c.get(ctx, node, "/v1/nodes", &nodes); err != nil {
 		return err
@@ -318,7 +319,7 @@ func (c *Cluster) Leader(ctx context.Context) (int, bool) {
 	}, len(c.Nodes))
 	for i := range c.Nodes {
 		go func() {
-			s, _ := c.status(ctx, i) // one that does not answer does not say that it leads
+			s, _ := c.status(ctx, i) // A node that does not respond is not counted as the leader.
 			answers <- struct {
 				node int
 				s    status
@@ -351,13 +352,13 @@ func (c *Cluster) outboxesEmpty() error {
 	return nil
 }
 
-// said is the output of a command.
-type said struct{ stdout, stderr string }
+// commandOutput is the output of a command.
+type commandOutput struct{ stdout, stderr string }
 
-func (s said) all() string { return strings.TrimSpace(s.stdout + s.stderr) }
+func (s commandOutput) all() string { return strings.TrimSpace(s.stdout + s.stderr) }
 
-// CLI runs a command of an operator who asks one node.
-func (c *Cluster) CLI(ctx context.Context, node int, args ...string) (said, error) {
+// CLI runs a sallyport command against one node, as an operator would.
+func (c *Cluster) CLI(ctx context.Context, node int, args ...string) (commandOutput, error) {
 	cmd := exec.CommandContext(ctx, c.program, args...)
 	cmd.Env = testnode.Environ(
 		"SALLYPORT_ADDR="+c.Nodes[node].URL, "SALLYPORT_TOKEN="+c.token, "SALLYPORT_CACERT="+c.caFile,
@@ -366,11 +367,11 @@ func (c *Cluster) CLI(ctx context.Context, node int, args ...string) (said, erro
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()
-	return said{stdout.String(), stderr.String()}, err
+	return commandOutput{stdout.String(), stderr.String()}, err
 }
 
 // setUp runs a command that prepares a test, at the first node, until it succeeds.
-func (c *Cluster) setUp(ctx context.Context, args ...string) (output said, err error) {
+func (c *Cluster) setUp(ctx context.Context, args ...string) (output commandOutput, err error) {
 	err = c.await(ctx, "sallyport "+args[0], func(context.Context) error { // a command may take longer than one poll
 		output, err = c.CLI(ctx, 0, args...)
 		if err != nil {

@@ -25,7 +25,7 @@ import (
 // poison is the text that makes a command panic.
 const poison = "poisoned"
 
-func TestACommandThatPanicsIsRefusedAndCostsNoCall(t *testing.T) {
+func TestPanickingCommandIsRefusedWithoutFailingAnyCall(t *testing.T) {
 	t.Parallel()
 	r := startPoisonRun(t, 0)
 	c, ctx := r.cluster, r.ctx
@@ -62,7 +62,7 @@ func TestACommandThatPanicsIsRefusedAndCostsNoCall(t *testing.T) {
 		"an apply":    command("apply", "-f", file),
 		"a SCIM user": request(http.MethodPost, "/idp/"+idpName+"/scim/v2/Users", scimToken, scimUser),
 	} {
-		for node, n := range c.Nodes { // two of them forward the write
+		for node, n := range c.Nodes { // The two followers forward the write to the leader.
 			r.must(c.await(ctx, "the refusal of "+name+" at "+n.ID, func(context.Context) error {
 				if lines := c.Findings.Lines(); len(lines) > 0 {
 					return fmt.Errorf("%w: %s", errGaveUp, lines)
@@ -101,7 +101,8 @@ func TestClusterGetsPastACommittedEntryThatPanics(t *testing.T) {
 	_, err := c.setUp(ctx, "revoke", "agent", "leaver")
 	r.must(err)
 
-	r.injectAt("committed-command") // the draft passes, as it does if the panic depends on an entry in flight
+	// The command panics only after its commit, as it would if the panic depended on another entry in flight.
+	r.injectAt("committed-command")
 	const named = "command CommitChange) cannot be applied"
 	r.must(c.await(ctx, "a node to stop at the entry", func(ctx context.Context) error {
 		if r.countInLogs(named) > 0 {
@@ -133,7 +134,7 @@ func TestClusterGetsPastACommittedEntryThatPanics(t *testing.T) {
 	later := r.issueToken("later")
 	for node, n := range c.Nodes {
 		r.must(c.await(ctx, "calls at "+n.ID, func(ctx context.Context) error {
-			return errors.Join(r.callTool(ctx, node, valid), r.callTool(ctx, node, later), c.complete(ctx, node))
+			return errors.Join(r.callTool(ctx, node, valid), r.callTool(ctx, node, later), c.checkMembership(ctx, node))
 		}))
 		if err := r.callTool(ctx, node, revoked); err == nil {
 			t.Errorf("%s accepts a token that was revoked before the entry", n.ID)
@@ -153,7 +154,7 @@ func TestClusterGetsPastACommittedEntryThatPanics(t *testing.T) {
 type poisonRun struct {
 	*applyRun
 	ctx      context.Context
-	triggers string // the directory in which panics are ordered
+	triggers string // Files in this directory tell the nodes where to panic.
 }
 
 func startPoisonRun(t *testing.T, edges int) *poisonRun {
@@ -240,18 +241,18 @@ func (r *poisonRun) startBystander(token string) (stop func()) {
 }
 
 // runOffline runs a command on the data directory of a stopped node, with the same bug as the node.
-func (r *poisonRun) runOffline(n *Node, args ...string) (said, error) {
+func (r *poisonRun) runOffline(n *Node, args ...string) (commandOutput, error) {
 	cmd := exec.CommandContext(r.ctx, n.program, append(args, "--data-dir", n.Dir)...)
 	cmd.Env = testnode.Environ(r.triggersVariable(), "SALLYPORT_CONFIG_DIR="+r.cluster.dir)
 	var stdout, stderr strings.Builder
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
 	err := cmd.Run()
-	return said{stdout.String(), stderr.String()}, err
+	return commandOutput{stdout.String(), stderr.String()}, err
 }
 
-// discardFailedEntry takes the manual's steps on one voter, and checks that the mistakes on the way are refused.
+// discardFailedEntry follows the manual's recovery steps on one voter, and checks that mistaken commands are refused.
 func (r *poisonRun) discardFailedEntry(n *Node) {
-	expect := func(succeeds bool, want string, args ...string) said {
+	expect := func(succeeds bool, want string, args ...string) commandOutput {
 		r.t.Helper()
 		out, err := r.runOffline(n, args...)
 		if (err == nil) != succeeds || !strings.Contains(out.all(), want) {

@@ -18,7 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// connected is an MCP client behind `sallyport connect`, which finds another node for it when its own stops. Its agent acts for a person.
+// connected is an MCP client behind `sallyport connect`, which fails over to another node when the current one stops.
+// Its agent acts for a user.
 type connected struct {
 	name     string
 	cmd      *exec.Cmd
@@ -27,13 +28,13 @@ type connected struct {
 	answered atomic.Int64
 }
 
-// connect starts a client with a program of its own.
+// connect starts a client with its own `sallyport connect` process.
 func (c *Cluster) connect(ctx context.Context, program, name, token string) (*connected, error) {
 	log, err := os.Create(filepath.Join(c.dir, name+".log"))
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // The child process has its own file descriptor.
 	cmd := exec.CommandContext(ctx, program, "connect", c.Nodes[0].URL+"/mcp")
 	cmd.Env = testnode.Environ("SALLYPORT_TOKEN="+token, "SALLYPORT_CACERT="+c.caFile, "SALLYPORT_CONFIG_DIR="+c.dir)
 	cmd.Stderr = log
@@ -48,7 +49,7 @@ func (c *Cluster) connect(ctx context.Context, program, name, token string) (*co
 	return &connected{name: name, cmd: cmd, in: in, out: bufio.NewScanner(out)}, cmd.Start()
 }
 
-// run calls the tools in turn until ctx ends. Every call has to be answered with what the tool says.
+// run calls the tools in turn until ctx is done. Every call must return the tool's result.
 func (c *connected) run(ctx context.Context, f *Findings, tools ...string) {
 	for n := 0; ctx.Err() == nil; n++ {
 		tool := tools[n%len(tools)]
@@ -74,7 +75,7 @@ func (c *connected) call(n int, tool string) error {
 	for c.out.Scan() {
 		var answer struct{ ID *int }
 		if json.Unmarshal(c.out.Bytes(), &answer) != nil || answer.ID == nil || *answer.ID != n {
-			continue // something that nobody asked for
+			continue // This message is not the response to the call.
 		}
 		if !strings.Contains(c.out.Text(), `"text":"noted"`) {
 			return fmt.Errorf("the answer is %s", c.out.Text())

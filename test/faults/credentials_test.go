@@ -22,10 +22,10 @@ type credential struct {
 	Attempt     *struct{ ID, Node string }
 }
 
-// lost is a credential that a node reported to be uncertain, or ended.
-type lost struct {
-	at         time.Duration // when that was seen first
-	told       time.Duration // when its user was told
+// lostCredential records a credential that a node has reported as no longer active.
+type lostCredential struct {
+	at         time.Duration // The watcher first saw the loss at this time.
+	told       time.Duration // The user was asked to reconnect at this time.
 	credential credential
 }
 
@@ -39,17 +39,17 @@ type watcher struct {
 	want    int
 	onLost  func(user string)
 
-	mu      sync.Mutex // protects the following
-	lost    map[string]lost
+	mu      sync.Mutex // mu protects the fields below.
+	lost    map[string]lostCredential
 	samples []sample
 }
 
 // sample holds the counts from one poll.
 type sample struct {
 	at     time.Duration
-	active int // those that the gateway can renew
-	usable int // those with an access token that has not expired
-	due    int // those that are to be renewed now, or are being renewed
+	active int // active counts the credentials that the gateway can refresh.
+	usable int // usable counts the credentials whose access token has not expired.
+	due    int // due counts the credentials whose refresh is due or in progress.
 }
 
 const (
@@ -58,13 +58,13 @@ const (
 )
 
 func newWatcher(c *Cluster, clk clock, want int, onLost func(user string)) *watcher {
-	return &watcher{cluster: c, clock: clk, want: want, onLost: onLost, lost: map[string]lost{}}
+	return &watcher{cluster: c, clock: clk, want: want, onLost: onLost, lost: map[string]lostCredential{}}
 }
 
 func (w *watcher) run(ctx context.Context) {
 	for turn := 0; ctx.Err() == nil; turn++ {
 		if list, err := w.list(ctx, turn%len(w.cluster.Nodes)); err == nil {
-			w.look(list)
+			w.recordSample(list)
 		}
 		wait(ctx, lookEvery)
 	}
@@ -83,8 +83,8 @@ func (w *watcher) list(ctx context.Context, node int) ([]credential, error) {
 	return slices.DeleteFunc(list.Items, func(c credential) bool { return c.ID == ledger+":gateway" }), err
 }
 
-// look records a sample, and makes the users of lost credentials reconnect.
-func (w *watcher) look(list []credential) {
+// recordSample records a sample, and makes the users of lost credentials reconnect.
+func (w *watcher) recordSample(list []credential) {
 	s := sample{at: w.clock.now()}
 	var gone []string
 	w.mu.Lock()
@@ -108,12 +108,12 @@ func (w *watcher) look(list []credential) {
 	}
 }
 
-// isLost notes a credential that is not active. It reports whether its user has to be told. w.mu is held.
+// isLost records a credential that is not active, and reports whether its user must be asked to reconnect. The caller must hold w.mu.
 func (w *watcher) isLost(c credential, now time.Duration) bool {
 	key := c.ID + " " + c.State + " " + c.attempt()
 	l, known := w.lost[key]
 	if !known {
-		l = lost{at: now, credential: c}
+		l = lostCredential{at: now, credential: c}
 	}
 	tell := !known || now-l.told > tellEvery
 	if tell {
@@ -131,9 +131,9 @@ func (c credential) attempt() string {
 	return fmt.Sprint(c.Generation)
 }
 
-// calm reports whether the latest poll showed nearly all credentials as active and not due.
-func (w *watcher) calm() bool {
-	const lookedWithin, most = time.Second, 5 // percent
+// isCalm reports whether the latest poll showed nearly all credentials as active and not due.
+func (w *watcher) isCalm() bool {
+	const lookedWithin, most = time.Second, 5 // most is a percentage of all credentials.
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.samples) == 0 {
@@ -144,7 +144,7 @@ func (w *watcher) calm() bool {
 }
 
 // losses returns all reported losses.
-func (w *watcher) losses() (all []lost) {
+func (w *watcher) losses() (all []lostCredential) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	for _, l := range w.lost {
@@ -171,13 +171,13 @@ func (w *watcher) shares() (active, usable struct{ least, mean float64 }, looks 
 	return active, usable, len(w.samples)
 }
 
-// settled checks that a node shows every credential as active and not due soon.
-func (w *watcher) settled(ctx context.Context, node int) error {
+// checkSettled checks that a node shows every credential as active and not due soon.
+func (w *watcher) checkSettled(ctx context.Context, node int) error {
 	list, err := w.list(ctx, node)
 	if err != nil {
 		return err
 	}
-	w.look(list)
+	w.recordSample(list)
 	if len(list) != w.want {
 		return fmt.Errorf("%s knows %d credentials, not %d", w.cluster.Nodes[node].ID, len(list), w.want)
 	}
@@ -194,11 +194,11 @@ func (w *watcher) settled(ctx context.Context, node int) error {
 	return nil
 }
 
-// rest waits until every credential is settled on every node, and no outbox holds anything.
-func (w *watcher) rest(ctx context.Context) error {
+// awaitSettled waits until every credential is settled on every node, and no outbox holds anything.
+func (w *watcher) awaitSettled(ctx context.Context) error {
 	for i := range w.cluster.Nodes {
 		if err := w.cluster.await(ctx, "every credential to have no refresh in flight",
-			func(ctx context.Context) error { return w.settled(ctx, i) }); err != nil {
+			func(ctx context.Context) error { return w.checkSettled(ctx, i) }); err != nil {
 			return err
 		}
 	}

@@ -64,7 +64,7 @@ func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
 			if round >= 2 {
 				victim = (victim + 1) % len(c.Nodes)
 			}
-			// The fault strikes amid calls, and lasts until the other nodes have made some more.
+			// The fault begins while calls are running, and lasts until the other nodes have served more calls.
 			proceed(120)
 			r.must(fault(victim, true))
 			r.leader(ctx, victim)
@@ -73,7 +73,7 @@ func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
 			r.must(c.await(ctx, "the node to be ready", func(ctx context.Context) error { return c.ready(ctx, victim) }))
 		}
 	})
-	// Each kill can lose a block, and a call of each of the node's callers.
+	// Each kill can waste the part of the cap that the node had reserved, and one call for each of the node's callers.
 	r.wantCount("troubled", dailyCap*90/100, began)
 	t.Logf("of %d calls, the upstream counts %d without faults and %d with them", cappedCalls, r.count("calm"), r.count("troubled"))
 	if lines := c.Findings.Lines(); len(lines) > 0 {
@@ -108,7 +108,8 @@ func (r capRun) awaitCount(ctx context.Context, agent string, n int) {
 	}
 }
 
-// sendCalls declares a capped agent and sends its calls. disturb, if set, allows the first of them, so that the cap outlasts its faults.
+// sendCalls creates an agent with a daily cap and sends its calls. If disturb is set, it releases the first calls in batches, so that the
+// cap is not used up before its faults are over.
 func (r capRun) sendCalls(ctx context.Context, agent string, disturb func(allow func(calls int))) {
 	c := r.cluster
 	r.must(c.put(ctx, "agents", "Agent", agent, object{"limits": object{"perDay": dailyCap}}))
@@ -142,7 +143,7 @@ func (r capRun) sendCalls(ctx context.Context, agent string, disturb func(allow 
 	}
 }
 
-// takeTurn calls until a call is served or meets the cap, so that an outage of any length uses up no turns.
+// takeTurn retries one call until it is served or refused by the cap, so that failures during an outage do not reduce the number of calls.
 func (r capRun) takeTurn(ctx context.Context, node int, token, agent string) (isCapped bool) {
 	for ; ctx.Err() == nil; wait(ctx, time.Second) {
 		response := r.call(ctx, node, token, agent)

@@ -24,7 +24,7 @@ type loopDisks struct {
 }
 
 const (
-	diskBytes    = 1 << 30 // sparse
+	diskBytes    = 1 << 30 // The image is a sparse file, so it takes little real space.
 	mountOptions = "loop,noinit_itable,commit=600"
 
 	// ioctlShutdown and shutdownNoFlush are EXT4_IOC_SHUTDOWN and EXT4_GOING_FLAGS_NOLOGFLUSH of the kernel.
@@ -97,7 +97,7 @@ func (d *loopDisks) Restore(node int) error {
 	return d.mount(node)
 }
 
-// unmount waits for the files of a process that has just ended to be closed.
+// unmount unmounts a node's disk, waiting if the files of the exited process are still open.
 func (d *loopDisks) unmount(node int) error {
 	const attempts = 1500
 	for i := 0; ; i++ {
@@ -129,7 +129,7 @@ func (d *loopDisks) Close() error {
 	return errors.Join(failed...)
 }
 
-// run runs a program of the system.
+// run runs an external program and waits for it to exit.
 func run(program string, args ...string) error {
 	var said bytes.Buffer
 	cmd := exec.Command(program, args...)

@@ -8,15 +8,15 @@ import (
 	"path/filepath"
 )
 
-// Disks hold the data of nodes.
+// Disks provides a disk for each node's data directory.
 type Disks interface {
-	// Dir is where a node's data is.
+	// Dir returns a node's data directory.
 	Dir(node int) string
 	// Cut simulates a power loss on a node's disk, which drops unsynced writes. The node's process must be stopped first, and Restore must be
 	// called once it has exited.
 	Cut(node int) error
 	Restore(node int) error
-	// Kinds are the faults of disks that are possible.
+	// Kinds returns the disk faults that this implementation can inject.
 	Kinds() []Kind
 	Describe() string
 	Close() error

@@ -13,7 +13,7 @@ import (
 
 // Findings collects violations by category.
 type Findings struct {
-	mu    sync.Mutex // protects the following
+	mu    sync.Mutex // mu protects the fields below.
 	found map[string][]string
 	total map[string]int
 }
@@ -44,7 +44,7 @@ func (f *Findings) All(sort string, texts []string) {
 	}
 }
 
-// Count returns the number of findings of a sort.
+// Count returns the number of findings in a category.
 func (f *Findings) Count(sort string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -74,7 +74,7 @@ type Tally struct {
 // NewTally returns an empty Tally.
 func NewTally() *Tally { return &Tally{count: map[string]int{}} }
 
-// Add counts one more.
+// Add increments the count for a name.
 func (t *Tally) Add(name string) {
 	t.mu.Lock()
 	defer t.mu.Unlock()

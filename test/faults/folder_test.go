@@ -23,11 +23,11 @@ func workFolder(t *testing.T) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Logf("the nodes' logs are in %s", dir) // no cleanup runs after a timeout
+	t.Logf("the nodes' logs are in %s", dir) // The path is logged now, because no cleanup runs after a timeout.
 	t.Cleanup(func() {
 		if t.Failed() {
 			printLogEnds(t, dir)
-			findings, _ := os.ReadFile(filepath.Join(dir, findingsFile)) // not every test has a cluster
+			findings, _ := os.ReadFile(filepath.Join(dir, findingsFile)) // A test without a cluster has no findings file.
 			epilogue.Add("failed tests", "%s: the nodes' logs are kept in %s\n%s", t.Name(), dir, findings)
 		} else if base == "" {
 			if err := os.RemoveAll(dir); err != nil {
@@ -38,10 +38,10 @@ func workFolder(t *testing.T) string {
 	return dir
 }
 
-// printLogEnds serves machines, such as those of CI, of which only the output outlasts the run.
+// printLogEnds prints the last lines of each node's log, because CI machines keep only the test's output.
 func printLogEnds(t *testing.T, dir string) {
 	const shown = 30
-	names, _ := fs.Glob(os.DirFS(dir), "*.log") // the pattern is valid
+	names, _ := fs.Glob(os.DirFS(dir), "*.log") // Glob fails only for an invalid pattern.
 	for _, name := range names {
 		text, err := os.ReadFile(filepath.Join(dir, name))
 		if err != nil {

@@ -12,33 +12,33 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Action is what a client asked for.
+// Action is the kind of operation that a client performs on a register.
 type Action string
 
 // The actions on a register. Each value is written at most once, so a value identifies its write.
 const (
 	Write     Action = "write"
 	Swap      Action = "swap"  // a write on condition that the register holds Expect
-	Read      Action = "read"  // linearizable
-	LocalRead Action = "local" // as the node's own replica has it
+	Read      Action = "read"  // Read is a linearizable read.
+	LocalRead Action = "local" // LocalRead reads the node's own replica, which may be stale.
 )
 
 // Outcome is what the client knows of an operation.
 type Outcome string
 
-// The outcomes.
+// An operation has one of these outcomes.
 const (
 	Done    Outcome = "done"
-	Refused Outcome = "refused" // it had and will have no effect
-	Unknown Outcome = "unknown" // it may have an effect now, later or never
+	Refused Outcome = "refused" // The operation has had no effect, and never will.
+	Unknown Outcome = "unknown" // The operation may take effect now, later or never.
 )
 
 // Op is one operation on one register, including its retries.
 type Op struct {
-	Client, Node int // where it was sent first
+	Client, Node int // Node is the node that received the first attempt.
 	Action       Action
 	Key          string
-	Value        string // written or read; a register that was never written holds ""
+	Value        string // Value is the value written or read. A register that was never written holds "".
 	Expect       string
 	Call, Return time.Duration
 	Outcome      Outcome
@@ -75,7 +75,7 @@ func (h *History) Add(o Op) {
 	h.ops = append(h.ops, o)
 }
 
-// ByKey is the history of each register, by the time of the calls.
+// ByKey returns the operations on each register, sorted by their start times.
 func (h *History) ByKey() map[string][]Op {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -172,13 +172,13 @@ func observed(ops []Op) map[string]time.Duration {
 	return seen
 }
 
-// Stale lists the reads of one register that violate bounded staleness. A local read must return a value that was current no earlier than
-// bound before the read began, or no earlier than the write whose index it asked for. No read may return a value that was never written,
-// was refused, or was written after the read.
-func Stale(ops []Op, bound time.Duration) []string {
+// StaleReads lists the reads of one register that violate bounded staleness. A local read must return a value that was current no earlier
+// than bound before the read began, or no earlier than the write whose index it asked for. No read may return a value that was never
+// written, was refused, or was written after the read.
+func StaleReads(ops []Op, bound time.Duration) []string {
 	called := map[string]time.Duration{"": -1}
 	refused := map[string]bool{}
-	effective := map[string]time.Duration{"": -1} // by when the write of a value had surely taken effect
+	effective := map[string]time.Duration{"": -1} // effective maps each value to the time by which its write had certainly taken effect.
 	for _, o := range ops {
 		if !o.writes() {
 			continue
@@ -194,7 +194,7 @@ func Stale(ops []Op, bound time.Duration) []string {
 			effective[value] = at
 		}
 	}
-	swapped := map[string]string{} // what the swap to a value replaced
+	swapped := map[string]string{} // swapped maps each value that a swap wrote to the value that it replaced.
 	for _, o := range ops {
 		if o.Action == Swap && o.Outcome != Refused {
 			swapped[o.Value] = o.Expect
@@ -246,9 +246,9 @@ func Stale(ops []Op, bound time.Duration) []string {
 	return wrong
 }
 
-// Twisted lists the writes to one register that took effect although a retry of the same request was refused. Request ids exist to prevent
-// that.
-func Twisted(ops []Op) []string {
+// RefusedButApplied lists the writes to one register that took effect although a retry of the same request was
+// refused. Request ids exist to prevent that.
+func RefusedButApplied(ops []Op) []string {
 	var wrong []string
 	seen := observed(ops)
 	for _, o := range ops {

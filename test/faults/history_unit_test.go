@@ -11,7 +11,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// op writes an operation in seconds.
+// op builds an operation whose start and end are given in seconds.
 func op(action Action, value string, call, end float64, outcome Outcome) Op {
 	at := func(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 	return Op{Action: action, Key: "k", Value: value, Call: at(call), Return: at(end), Outcome: outcome}
@@ -83,7 +83,7 @@ func TestCheckerRejectsNonLinearizableHistories(t *testing.T) {
 }
 
 // Operations with an unknown outcome make checking slow.
-func TestLinearizableIsFast(t *testing.T) {
+func TestLinearizabilityCheckIsFastDespiteUnknownOutcomes(t *testing.T) {
 	var ops []Op
 	value := ""
 	for i := range 600 {
@@ -121,7 +121,7 @@ func TestCheckerRejectsReadsThatAreTooStale(t *testing.T) {
 	writes := []Op{op(Write, "a", 0, 1, Done), op(Write, "b", 20, 21, Done), op(Write, "c", 40, 41, Done)}
 	for name, c := range map[string]struct {
 		ops  []Op
-		want string // part of what is wrong, empty for nothing
+		want string // want is a substring of the expected violation, or empty if none is expected.
 	}{
 		"current":                        {[]Op{op(LocalRead, "c", 50, 51, Done)}, ""},
 		"as old as may be":               {[]Op{op(LocalRead, "b", 51, 52, Done)}, ""},
@@ -155,7 +155,7 @@ func TestCheckerRejectsReadsThatAreTooStale(t *testing.T) {
 		},
 		"reads that failed say nothing": {[]Op{op(LocalRead, "x", 60, 61, Unknown)}, ""},
 	} {
-		got := Stale(append(append([]Op{}, writes...), c.ops...), bound)
+		got := StaleReads(append(append([]Op{}, writes...), c.ops...), bound)
 		if (c.want == "" && len(got) > 0) || (c.want != "" && (len(got) != 1 || !strings.Contains(got[0], c.want))) {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
@@ -179,10 +179,10 @@ func TestOverlappingOperationsGetSeparateClients(t *testing.T) {
 func TestCheckerRejectsRefusedWritesThatTookEffect(t *testing.T) {
 	denied := op(Write, "a", 0, 1, Unknown)
 	denied.Denied = true
-	if got := Twisted([]Op{denied, op(Read, "", 2, 3, Done)}); len(got) > 0 {
+	if got := RefusedButApplied([]Op{denied, op(Read, "", 2, 3, Done)}); len(got) > 0 {
 		t.Errorf("findings for a refused write that was never read = %q, want none", got)
 	}
-	if got := Twisted([]Op{denied, op(Read, "a", 2, 3, Done)}); len(got) != 1 || !strings.Contains(got[0], "there by 3.000s") {
+	if got := RefusedButApplied([]Op{denied, op(Read, "a", 2, 3, Done)}); len(got) != 1 || !strings.Contains(got[0], "there by 3.000s") {
 		t.Errorf("findings for a refused write that was read = %q, want one with the time of the read", got)
 	}
 }

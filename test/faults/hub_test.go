@@ -21,10 +21,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-// hub serves the gateway's outside world over TLS: an OpenID provider, and an authorization server behind a recorder.
+// hub serves the gateway's external services over TLS: an OpenID provider, and an authorization server whose token requests are recorded.
 type hub struct {
 	url      string
-	ca       []byte // PEM
+	ca       []byte // ca is the hub's CA certificate in PEM.
 	roots    *x509.CertPool
 	mux      *http.ServeMux
 	server   *http.Server
@@ -59,7 +59,7 @@ func startHub(host string, lifetime time.Duration, clk clock) (*hub, error) {
 	return h, nil
 }
 
-// configure applies what users need to connect the upstream.
+// configure applies the resources that let users connect their accounts at the upstream.
 func (h *hub) configure(ctx context.Context, c *Cluster) error {
 	idp := object{"issuer": h.idp.Issuer(), "clientID": oauthtest.ClientID, "caCert": string(h.ca)}
 	return errors.Join(
@@ -90,7 +90,7 @@ func (h *hub) close() error {
 	return err
 }
 
-// selfSigned makes a certificate for an address, which is its own authority.
+// selfSigned creates a self-signed certificate for a host.
 func selfSigned(host string) (tls.Certificate, []byte, error) {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {

@@ -11,7 +11,7 @@ import (
 )
 
 const (
-	// givenUp ends the problem text of an attempt whose node did not report within the deadline of one minute.
+	// givenUp is the end of a credential's problem text when the refreshing node has reported no result within one minute.
 	givenUp = "did not report the result"
 	// longSilence is the shortest outage of a node that can explain a missed deadline.
 	longSilence = 50 * time.Second
@@ -20,7 +20,7 @@ const (
 // judge returns "" if a fault explains why a credential is not active, and otherwise a description of the loss. An outcome may be unknown
 // only if the node or the response was lost between BeginRefresh and storing the response, or if the node could not deliver it for nearly a
 // minute. A short pause or a change of leader explains nothing.
-func judge(l lost, w way, faults []happened) string {
+func judge(l lostCredential, w attemptTrace, faults []injectedFault) string {
 	c := l.credential
 	if c.State != "uncertain" {
 		return fmt.Sprintf("%s is %s since %.1fs: %s", c.ID, c.State, l.at.Seconds(), c.Problem)
@@ -33,7 +33,7 @@ func judge(l lost, w way, faults []happened) string {
 	if at, ok := w.at[StepKept]; ok && !late {
 		to = at
 	}
-	explains := func(h happened) bool {
+	explains := func(h injectedFault) bool {
 		if h.Kind == Lost || h.Kind == Dropped {
 			return h.attempt == c.Attempt.ID
 		}
@@ -52,20 +52,20 @@ func judge(l lost, w way, faults []happened) string {
 		c.ID, l.at.Seconds(), c.Attempt.ID, c.Attempt.Node, w.times(), c.Problem)
 }
 
-// attributeDrops names the attempt that each dropped connection has hit. The server drops a user's next request, which belongs to a later
-// attempt if the gateway has held back the one at which the fault was armed.
-func attributeDrops(faults []happened, losses []lost) {
-	losses = slices.SortedFunc(slices.Values(losses), func(a, b lost) int { return cmp.Compare(a.at, b.at) })
+// attributeDrops assigns each dropped connection to the refresh attempt that it hit. The server drops the user's next request, which
+// belongs to a later attempt if the gateway never sent the attempt for which the fault was set up.
+func attributeDrops(faults []injectedFault, losses []lostCredential) {
+	losses = slices.SortedFunc(slices.Values(losses), func(a, b lostCredential) int { return cmp.Compare(a.at, b.at) })
 	for i, h := range faults {
-		first := slices.IndexFunc(losses, func(l lost) bool { return l.credential.ID == h.credential && l.at >= h.from })
+		first := slices.IndexFunc(losses, func(l lostCredential) bool { return l.credential.ID == h.credential && l.at >= h.from })
 		if h.Kind == Dropped && first >= 0 {
 			faults[i].attempt = losses[first].credential.attempt()
 		}
 	}
 }
 
-// times are the steps that were seen.
-func (w way) times() string {
+// times formats the times at which the attempt reached its steps.
+func (w attemptTrace) times() string {
 	var out []string
 	for _, step := range []Step{StepBegin, StepBegun, StepMarked, StepAnswered, StepKept, StepDone} {
 		if at, ok := w.at[step]; ok {
@@ -78,9 +78,9 @@ func (w way) times() string {
 // undelivered lists the responses that were on disk when a fault hit, and whose new refresh token was never used. Call it after every
 // credential has been refreshed once more. It skips credentials that were lost later, because a token that was marked but not sent is never
 // used either.
-func undelivered(faults []happened, losses []lost, presented func(string) int) (found []string) {
+func undelivered(faults []injectedFault, losses []lostCredential, presented func(string) int) (found []string) {
 	for _, h := range faults {
-		lostLater := slices.ContainsFunc(losses, func(l lost) bool { return l.credential.ID == h.credential && l.at >= h.from })
+		lostLater := slices.ContainsFunc(losses, func(l lostCredential) bool { return l.credential.ID == h.credential && l.at >= h.from })
 		if h.Place == AtKept && h.next != "" && !lostLater && presented(h.next) == 0 {
 			found = append(
 				found,
@@ -92,7 +92,7 @@ func undelivered(faults []happened, losses []lost, presented func(string) int) (
 }
 
 // deliveredLate counts the attempts that continued under another leader and whose new token was used.
-func deliveredLate(faults []happened, presented func(string) int) (n int) {
+func deliveredLate(faults []injectedFault, presented func(string) int) (n int) {
 	for _, h := range faults {
 		if h.deposed && h.next != "" && h.Kind != Lost && presented(h.next) > 0 {
 			n++
@@ -101,8 +101,8 @@ func deliveredLate(faults []happened, presented func(string) int) (n int) {
 	return n
 }
 
-// share scales a minimum count for a four-minute run to another length. Shorter runs are meant for busy machines and need only half.
-func share(of int, length time.Duration) int {
+// scaleMinimum scales a minimum count for a four-minute run to another length. Shorter runs are meant for busy machines and need only half.
+func scaleMinimum(of int, length time.Duration) int {
 	part := float64(of) * length.Minutes() / 4
 	if length < 4*time.Minute {
 		part /= 2

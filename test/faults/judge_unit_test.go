@@ -17,9 +17,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-func TestOnlyLossesExplainedByAFaultAreAccepted(t *testing.T) {
+func TestJudgeAcceptsOnlyCredentialLossesThatAFaultExplains(t *testing.T) {
 	const s = time.Second
-	uncertain := lost{at: 80 * s, credential: credential{ID: "ledger:user/corp#ann", State: "uncertain", Problem: "the outcome is unknown"}}
+	uncertain := lostCredential{at: 80 * s, credential: credential{
+		ID: "ledger:user/corp#ann", State: "uncertain", Problem: "the outcome is unknown",
+	}}
 	uncertain.credential.Attempt = &struct{ ID, Node string }{"a1", "voter1"}
 	given := uncertain
 	given.credential.Problem = "node voter1 began a refresh and " + givenUp
@@ -27,15 +29,15 @@ func TestOnlyLossesExplainedByAFaultAreAccepted(t *testing.T) {
 	ended.credential.State = "ended"
 	none := uncertain
 	none.credential.Attempt = nil
-	seen := way{attempt: "a1", node: "voter1", at: map[Step]time.Duration{StepBegun: 10 * s, StepMarked: 11 * s}}
-	kept := way{attempt: "a1", node: "voter1", at: map[Step]time.Duration{StepBegun: 10 * s, StepKept: 12 * s}}
-	at := func(k Kind, node string, from, to time.Duration) []happened {
-		return []happened{{Placed: Placed{Kind: k}, node: node, attempt: "another", from: from, to: to}}
+	seen := attemptTrace{attempt: "a1", node: "voter1", at: map[Step]time.Duration{StepBegun: 10 * s, StepMarked: 11 * s}}
+	kept := attemptTrace{attempt: "a1", node: "voter1", at: map[Step]time.Duration{StepBegun: 10 * s, StepKept: 12 * s}}
+	at := func(k Kind, node string, from, to time.Duration) []injectedFault {
+		return []injectedFault{{Placed: Placed{Kind: k}, node: node, attempt: "another", from: from, to: to}}
 	}
 	for name, c := range map[string]struct {
-		lost   lost
-		way    way
-		faults []happened
+		lost   lostCredential
+		way    attemptTrace
+		faults []injectedFault
 		fine   bool
 	}{
 		"no fault at all":                    {uncertain, seen, nil, false},
@@ -52,7 +54,7 @@ func TestOnlyLossesExplainedByAFaultAreAccepted(t *testing.T) {
 		"nor to be cut off":                  {uncertain, seen, at(Leader, "voter1", 12*s, 14*s), false},
 		"but for what came after its time":   {given, kept, at(Leader, "voter1", 13*s, 75*s), true},
 		"if it was for long":                 {given, kept, at(Leader, "voter1", 13*s, 29*s), false},
-		"its answer was lost":                {uncertain, seen, []happened{{Placed: Placed{Kind: Lost}, attempt: "a1"}}, true},
+		"its answer was lost":                {uncertain, seen, []injectedFault{{Placed: Placed{Kind: Lost}, attempt: "a1"}}, true},
 		"the answer of another was lost":     {uncertain, seen, at(Lost, "voter1", 12*s, 14*s), false},
 		"no fault ends a credential":         {ended, seen, at(Kill, "voter1", 12*s, 14*s), false},
 		"nor makes it uncertain for nothing": {none, seen, at(Kill, "voter1", 12*s, 14*s), false},
@@ -64,22 +66,22 @@ func TestOnlyLossesExplainedByAFaultAreAccepted(t *testing.T) {
 }
 
 func TestDroppedConnectionExplainsOnlyItsUsersNextLoss(t *testing.T) {
-	loss := func(at time.Duration, id, attempt string) lost {
-		return lost{at: at, credential: credential{ID: id, State: "uncertain", Attempt: &struct{ ID, Node string }{attempt, "voter1"}}}
+	loss := func(at time.Duration, id, attempt string) lostCredential {
+		return lostCredential{at: at, credential: credential{ID: id, State: "uncertain", Attempt: &struct{ ID, Node string }{attempt, "voter1"}}}
 	}
-	losses := []lost{loss(1, "ann", "earlier"), loss(3, "bob", "another's"), loss(5, "ann", "later"), loss(4, "ann", "next")}
-	faults := []happened{{Placed: Placed{Kind: Dropped}, credential: "ann", attempt: "held back", from: 2}}
+	losses := []lostCredential{loss(1, "ann", "earlier"), loss(3, "bob", "another's"), loss(5, "ann", "later"), loss(4, "ann", "next")}
+	faults := []injectedFault{{Placed: Placed{Kind: Dropped}, credential: "ann", attempt: "held back", from: 2}}
 	attributeDrops(faults, losses)
 	for _, l := range losses {
 		attempt := l.credential.attempt()
-		if got, want := judge(l, way{}, faults) == "", attempt == "next"; got != want {
+		if got, want := judge(l, attemptTrace{}, faults) == "", attempt == "next"; got != want {
 			t.Errorf("the loss at the attempt %q is explained: %t, want %t", attempt, got, want)
 		}
 	}
 }
 
-func TestUndeliveredResultsAreFound(t *testing.T) {
-	faults := []happened{
+func TestJudgeFindsUndeliveredRefreshResults(t *testing.T) {
+	faults := []injectedFault{
 		{Placed: Placed{Kind: Kill, Place: AtKept}, attempt: "stored", next: "t1"},
 		{Placed: Placed{Kind: Kill, Place: AtKept}, attempt: "forgotten", next: "t2"},
 		{Placed: Placed{Kind: Kill, Place: AtKept}, credential: "ann's", from: 5, attempt: "delivered", next: "t3"},
@@ -88,9 +90,9 @@ func TestUndeliveredResultsAreFound(t *testing.T) {
 		{Placed: Placed{Kind: Transfer, Place: AtPost}, attempt: "late", next: "t5", deposed: true},
 		{Placed: Placed{Kind: Transfer, Place: AtPost}, attempt: "later", next: "t6", deposed: true},
 	}
-	loss := lost{at: 7, credential: credential{ID: "ann's", State: "uncertain"}}
+	loss := lostCredential{at: 7, credential: credential{ID: "ann's", State: "uncertain"}}
 	presented := func(value string) int { return map[string]int{"t1": 1, "t5": 1}[value] }
-	found := undelivered(faults, []lost{loss}, presented)
+	found := undelivered(faults, []lostCredential{loss}, presented)
 	if len(found) != 2 || !strings.Contains(found[0], "forgotten") || !strings.Contains(found[1], "forgotten too") {
 		t.Errorf("undelivered results = %q, want the two forgotten ones", found)
 	}
@@ -106,11 +108,11 @@ func TestAuthServerInjectsItsFaults(t *testing.T) {
 	mux := http.NewServeMux()
 	a.handle(mux, r)
 	a.Grant(&oauthtest.Family{Client: oauthtest.ClientID, Subject: "ann"})
-	first := a.last("ann")
+	first := a.lastRefreshToken("ann")
 	present := func(value string) (status int) {
 		defer func() {
 			if recover() != nil {
-				status = 0 // no answer
+				status = 0 // Status 0 stands for no response.
 			}
 		}()
 		body := url.Values{"grant_type": {"refresh_token"}, "refresh_token": {value}}.Encode()
@@ -124,8 +126,8 @@ func TestAuthServerInjectsItsFaults(t *testing.T) {
 	if status := present(first); status != http.StatusOK {
 		t.Fatalf("first use of a refresh token = %d, want 200", status)
 	}
-	second := a.last("ann")
-	if len(r.twice()) != 0 {
+	second := a.lastRefreshToken("ann")
+	if len(r.listReused()) != 0 {
 		t.Error("a token that was used once is reported as reused")
 	}
 	if status := present(first); status != http.StatusBadRequest {
@@ -134,17 +136,17 @@ func TestAuthServerInjectsItsFaults(t *testing.T) {
 	if status := present(second); status != http.StatusBadRequest {
 		t.Errorf("using the successor of a reused token = %d, want 400", status)
 	}
-	if all := r.twice(); len(all) != 1 || len(all[0]) != 2 || r.presented(first) != 2 || r.values() != 2 {
+	if all := r.listReused(); len(all) != 1 || len(all[0]) != 2 || r.timesPresented(first) != 2 || r.countTokens() != 2 {
 		t.Errorf("reused tokens = %+v, want one, used twice", all)
 	}
 
 	a.Grant(&oauthtest.Family{Client: oauthtest.ClientID, Subject: "bob"})
-	third := a.last("bob")
-	held := a.hold("bob")
+	third := a.lastRefreshToken("bob")
+	held := a.delayResponse("bob")
 	answered := make(chan int, 1)
 	go func() { answered <- present(third) }()
 	fourth := <-held.arrived
-	if fourth != a.last("bob") || r.presented(third) != 1 {
+	if fourth != a.lastRefreshToken("bob") || r.timesPresented(third) != 1 {
 		t.Error("a delayed response was not recorded before it was sent")
 	}
 	held.release <- false
@@ -159,13 +161,13 @@ func TestAuthServerInjectsItsFaults(t *testing.T) {
 func TestPlanPlacesEveryFaultAtEveryStep(t *testing.T) {
 	kinds := []Kind{Kill, Pause, Transfer, Lost, Leader}
 	take := func(seed uint64, n int) (all []Placed) {
-		next := place(seed, kinds)
+		next := planPlacedFaults(seed, kinds)
 		for range n {
 			all = append(all, next())
 		}
 		return all
 	}
-	const round = 7*9 + 1 // transfers and gentle ones come twice
+	const round = 7*9 + 1 // Leadership transfers and gentle faults occur twice in a round.
 	if !slices.Equal(take(3, 2*round), take(3, 2*round)) {
 		t.Error("the same seed gives different plans")
 	}
@@ -196,13 +198,13 @@ func TestAttemptsCanBeHeldAtAStep(t *testing.T) {
 		}
 	}()
 	report := func(step Step, credential string) {
-		if err := tellStep(s.path, step, credential); err != nil {
+		if err := reportStep(s.path, step, credential); err != nil {
 			t.Error(err)
 		}
 	}
 	report(StepBegin, "")
 	report(StepBegun, "ledger:user/corp#ann")
-	trap, gone := s.set(StepMarked), make(chan struct{})
+	trap, gone := s.setTrap(StepMarked), make(chan struct{})
 	go func() {
 		report(StepMarked, "")
 		close(gone)
@@ -211,7 +213,7 @@ func TestAttemptsCanBeHeldAtAStep(t *testing.T) {
 	if v.credential != "ledger:user/corp#ann" || v.node != "n" || v.step != StepMarked {
 		t.Errorf("held attempt = %+v, want ann's on node n at the step marked", v)
 	}
-	report(StepAnswered, "") // is not held up
+	report(StepAnswered, "") // A step without a trap is not blocked.
 	select {
 	case <-gone:
 		t.Error("the held attempt continued before it was released")
@@ -219,14 +221,14 @@ func TestAttemptsCanBeHeldAtAStep(t *testing.T) {
 	}
 	v.release()
 	<-gone
-	report(StepMarked, "") // neither is another one
-	if w, ok := s.way("a"); !ok || len(w.at) != 4 {
+	report(StepMarked, "") // A trap blocks only one attempt, so this one passes.
+	if w, ok := s.traceOf("a"); !ok || len(w.at) != 4 {
 		t.Errorf("recorded steps = %+v, want 4", w)
 	}
 }
 
-// tellStep reports a step as a node would.
-func tellStep(path string, step Step, credential string) error {
+// reportStep reports a step as a node would.
+func reportStep(path string, step Step, credential string) error {
 	conn, err := net.Dial("unix", path)
 	if err != nil {
 		return err

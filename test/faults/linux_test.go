@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// inside skips a test that needs namespaces.
-func inside(t *testing.T) {
+// requireNamespaces skips the test unless the process runs in its own namespaces.
+func requireNamespaces(t *testing.T) {
 	t.Helper()
 	if !insideNamespaces() {
 		t.Skip("not in namespaces of its own")
@@ -21,7 +21,7 @@ func inside(t *testing.T) {
 
 // Cutting the power loses what was not synced, and keeps what was.
 func TestPowerLossDiscardsOnlyUnsyncedWrites(t *testing.T) {
-	inside(t)
+	requireNamespaces(t)
 	disks, err := newLoopDisks(t.TempDir(), 2)
 	if err != nil {
 		t.Skip("no loop devices:", err)
@@ -99,7 +99,7 @@ func fsync(t *testing.T, f *os.File) {
 }
 
 func TestNamespacesIsolateNodes(t *testing.T) {
-	inside(t)
+	requireNamespaces(t)
 	n, err := newNamespaces(2)
 	if err != nil {
 		t.Fatal(err)
@@ -122,9 +122,9 @@ func TestNamespacesIsolateNodes(t *testing.T) {
 	want := func(what string, from, to int, arrives bool) {
 		t.Helper()
 		ok := false
-		for deadline := time.Now().Add(time.Minute); ; { // the kernel takes a moment to notice a link
+		for deadline := time.Now().Add(time.Minute); ; { // A new link takes a moment to come up.
 			send(t, sockets[from], what, sockets[to].LocalAddr().String())
-			if _, ok = hears(t, sockets[to], "", false); ok == arrives || time.Now().After(deadline) {
+			if _, ok = receivePacket(t, sockets[to], "", false); ok == arrives || time.Now().After(deadline) {
 				break
 			}
 		}

@@ -23,11 +23,11 @@ type load struct {
 	history *History
 	clock   clock
 	seed    uint64
-	// linearizable asks for a consistent read.
+	// linearizable holds the query parameters that request a linearizable read.
 	linearizable url.Values
 
-	writes, reads, locals *Tally // by outcome
-	odd                   *Tally // refusals that nobody expects
+	writes, reads, locals *Tally // These tallies count the operations by outcome.
+	odd                   *Tally // odd counts unexpected refusals.
 	progress              progress
 }
 
@@ -37,8 +37,8 @@ const (
 	registerTime   = 20 * time.Second
 	pauseAtMost    = 150 * time.Millisecond
 
-	attemptTime = 4 * time.Second  // for one attempt
-	writeTime   = 20 * time.Second // for a write with all its repetitions
+	attemptTime = 4 * time.Second  // This is the timeout of one request.
+	writeTime   = 20 * time.Second // This is the timeout of a write, including its retries.
 )
 
 func newLoad(c *Cluster, h *History, clk clock, seed uint64) *load {
@@ -48,7 +48,7 @@ func newLoad(c *Cluster, h *History, clk clock, seed uint64) *load {
 	}
 }
 
-// run works until ctx ends, and then waits for the operations in flight.
+// run runs the clients until ctx is done, and then waits for the operations in flight.
 func (l *load) run(ctx context.Context) {
 	var busy sync.WaitGroup
 	for node := range l.cluster.Nodes {
@@ -67,12 +67,12 @@ type loader struct {
 	number, home int
 	random       *rand.Rand
 	seq          int
-	found        held // what it read last
-	wrote        ack  // what it wrote last
+	found        readValue // found is the result of the client's last read.
+	wrote        ack       // wrote is the client's last acknowledged write.
 }
 
-// held is an earlier value of a register.
-type held struct{ key, value, etag string }
+// readValue is a value that a client has read from a register, with its ETag.
+type readValue struct{ key, value, etag string }
 
 // ack is an acknowledged write.
 type ack struct {
@@ -121,7 +121,7 @@ func (c *loader) swap(key string) {
 		condition = http.Header{"If-None-Match": {"*"}}
 	}
 	o := Op{Client: c.number, Node: c.home, Action: Swap, Key: key, Value: c.value(), Expect: c.found.value}
-	c.found = held{}
+	c.found = readValue{}
 	c.put(o, condition)
 }
 
@@ -137,7 +137,7 @@ func (c *loader) put(o Op, header http.Header) {
 		return
 	}
 	o.Call, o.Outcome = c.clock.now(), Unknown
-	node, sure := c.home, true // sure that no attempt has had an effect
+	node, sure := c.home, true // sure stays true while no attempt can have taken effect.
 	for o.Outcome == Unknown && !o.Denied && c.clock.now() < o.Call+writeTime {
 		answer, err := c.ask(node, http.MethodPut, "/v1/agents/"+o.Key, header, body)
 		switch {
@@ -147,7 +147,7 @@ func (c *loader) put(o Op, header http.Header) {
 			o.Outcome = Done
 			c.wrote = ack{key: o.Key, value: o.Value, index: answer.index(), call: o.Call}
 		default:
-			// All clients write the same few registers, so on a slow machine one can lose every attempt that the leader makes for it.
+			// All clients write the same few registers, so on a slow machine a write can meet a conflict each time that the leader retries it.
 			hasLostRaces := o.Action == Write && answer.Status == http.StatusConflict
 			if answer.Status != http.StatusPreconditionFailed && !hasLostRaces {
 				c.odd.Add(fmt.Sprintf("write refused with %d by %s: %s", answer.Status, c.cluster.Nodes[node].Role, answer.detail()))
@@ -203,7 +203,7 @@ func (c *loader) local(key string) {
 }
 
 // get reads a register at the client's own node.
-func (c *loader) get(key string, query url.Values, tally *Tally) (held, bool) {
+func (c *loader) get(key string, query url.Values, tally *Tally) (readValue, bool) {
 	path := "/v1/agents/" + key
 	if len(query) > 0 {
 		path += "?" + query.Encode()
@@ -211,27 +211,27 @@ func (c *loader) get(key string, query url.Values, tally *Tally) (held, bool) {
 	answer, err := c.ask(c.home, http.MethodGet, path, http.Header{}, nil)
 	if err != nil {
 		tally.Add(reason(err))
-		return held{}, false
+		return readValue{}, false
 	}
 	switch answer.Status {
 	case http.StatusOK:
 		value, err := registerOf(answer.Body)
 		if err != nil {
 			c.cluster.Findings.Add("unreadable answer", "%s at node %d: %v", path, c.home, err)
-			return held{}, false
+			return readValue{}, false
 		}
 		tally.Add("done")
-		return held{key: key, value: value, etag: answer.Header.Get("ETag")}, true
+		return readValue{key: key, value: value, etag: answer.Header.Get("ETag")}, true
 	case http.StatusNotFound:
 		tally.Add("done")
-		return held{key: key}, true
+		return readValue{key: key}, true
 	case http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		tally.Add("unavailable")
 	default:
 		tally.Add("odd")
 		c.odd.Add(fmt.Sprintf("read refused with %d by %s: %s", answer.Status, c.cluster.Nodes[c.home].Role, answer.detail()))
 	}
-	return held{}, false
+	return readValue{}, false
 }
 
 // ask sends one request. The end of the load does not cancel it, which would add unknown outcomes.
@@ -241,7 +241,7 @@ func (c *loader) ask(node int, method, path string, header http.Header, body []b
 	return c.cluster.Ask(ctx, node, method, path, header, body)
 }
 
-// registerOf reads the register out of an agent.
+// registerOf extracts the register's value from the labels of an agent document.
 func registerOf(body []byte) (string, error) {
 	var agent struct {
 		Metadata struct{ Labels map[string]string }
@@ -258,7 +258,8 @@ func reason(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "timed out"
-	case errors.As(err, &op) && op.Op == "dial", strings.Contains(err.Error(), "graceful shutdown GOAWAY"): // the node has not looked at it
+	// In both cases, the node has not processed the request.
+	case errors.As(err, &op) && op.Op == "dial", strings.Contains(err.Error(), "graceful shutdown GOAWAY"):
 		return "unreachable"
 	case strings.Contains(err.Error(), "timeout"):
 		return "timed out"
@@ -268,10 +269,10 @@ func reason(err error) string {
 
 // progress measures the gaps between acknowledged writes.
 type progress struct {
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // mu protects the fields below.
 	last    time.Duration
 	longest time.Duration
-	ended   time.Duration // of the longest
+	ended   time.Duration // The longest gap ended at this time.
 }
 
 func (p *progress) made(at time.Duration) {

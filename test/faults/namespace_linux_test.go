@@ -145,7 +145,7 @@ func (n *namespaces) within(node int, do func() error) error {
 		runtime.LockOSThread()
 		if err := unix.Setns(int(n.nodes[node].Fd()), unix.CLONE_NEWNET); err != nil {
 			done <- fmt.Errorf("enter the network namespace of node %d: %w", node, err)
-			return // the thread is not used again
+			return // The thread stays locked, so the runtime discards it.
 		}
 		err := do()
 		if back := unix.Setns(int(n.home.Fd()), unix.CLONE_NEWNET); back != nil {
@@ -165,7 +165,7 @@ func makeNamespace() (space *os.File, err error) {
 	made := make(chan struct{})
 	go func() {
 		defer close(made)
-		runtime.LockOSThread() // and never unlock: the thread ends with this function
+		runtime.LockOSThread() // The thread is never unlocked, so it exits with this goroutine.
 		if err = unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			err = fmt.Errorf("make a network namespace: %w", err)
 			return

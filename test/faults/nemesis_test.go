@@ -16,9 +16,9 @@ type nemesis struct {
 	cluster *Cluster
 	clock   clock
 	say     func(format string, args ...any)
-	done    *Tally // by kind
+	done    *Tally // done counts the injected faults by kind.
 
-	mu        sync.Mutex // protects the following
+	mu        sync.Mutex // mu protects the fields below.
 	blocked   map[[2]int]int
 	unplugged map[int]int
 	log       []string
@@ -28,7 +28,7 @@ func newNemesis(c *Cluster, clk clock, say func(string, ...any)) *nemesis {
 	return &nemesis{cluster: c, clock: clk, say: say, done: NewTally(), blocked: map[[2]int]int{}, unplugged: map[int]int{}}
 }
 
-// run carries the plan out. When it returns, whether at its end or that of ctx, every fault has been ended.
+// run injects the planned faults. It undoes all of them before it returns, even if ctx is cancelled.
 func (n *nemesis) run(ctx context.Context, faults []Fault) {
 	var busy sync.WaitGroup
 	defer busy.Wait()
@@ -46,17 +46,17 @@ func (n *nemesis) run(ctx context.Context, faults []Fault) {
 	}
 }
 
-// carryOut does one fault, from its beginning to its end.
+// carryOut injects one fault, waits for its duration, and undoes it.
 func (n *nemesis) carryOut(ctx context.Context, f Fault) error {
 	if f.Kind == Leader {
 		leader, ok := n.cluster.Leader(ctx)
 		if !ok {
-			leader = int(f.At/time.Millisecond) % len(n.cluster.Nodes) // nobody leads: anybody will do
+			leader = int(f.At/time.Millisecond) % len(n.cluster.Nodes) // There is no leader, so the fault hits an arbitrary node.
 		}
 		f.Nodes = []int{leader}
 	}
 	if f.onProcess() {
-		for _, i := range f.Nodes { // they are sorted, so two faults cannot deadlock
+		for _, i := range f.Nodes { // The nodes are locked in sorted order, so two faults cannot deadlock.
 			n.cluster.Nodes[i].faulted.Lock()
 			defer n.cluster.Nodes[i].faulted.Unlock()
 		}

@@ -11,27 +11,27 @@ import (
 
 // Network hosts the nodes and connects them.
 type Network interface {
-	// Address tells where a node listens.
+	// Address returns the addresses at which a node listens.
 	Address(node int) Address
 	// Host is where this process can listen for nodes to reach it.
 	Host() string
-	// Start starts a process of a node where that node is.
+	// Start starts a process in the given node's part of the network.
 	Start(node int, cmd *exec.Cmd) error
 	// Block starts or stops dropping the packets from one node to others.
 	Block(from int, to []int, blocked bool) error
 	// Plug takes a node off the network, or puts it back.
 	Plug(node int, plugged bool) error
-	// Kinds are the faults of the network that are possible.
+	// Kinds returns the network faults that this implementation can inject.
 	Kinds() []Kind
 	// Describe returns a short description of the network.
 	Describe() string
 	Close() error
 }
 
-// Address is where a node listens, host:port each, and where others find it if that differs.
+// Address holds a node's listening and advertised addresses, each as host:port.
 type Address struct {
 	Public, Cluster, Gossip, Ops string
-	// Others reach the cluster address there. Empty: at Cluster.
+	// AdvertiseCluster is the address that other nodes dial. If it is empty, they dial Cluster.
 	AdvertiseCluster string
 }
 
@@ -43,8 +43,8 @@ func newNetwork(nodes int) (Network, error) {
 	return newProxies(nodes)
 }
 
-// proxies is a network on loopback. Between nodes stands a UDP proxy that can lose what one sends to another. Gossip does not pass through
-// it, since it decides nothing.
+// proxies is a network on loopback, in which UDP proxies can drop the packets between nodes. Gossip bypasses the
+// proxies, because no decision depends on it.
 type proxies struct {
 	addresses []Address
 	rules     *rules
@@ -67,7 +67,7 @@ func (p *proxies) add(node int) error {
 	if err != nil {
 		return err
 	}
-	p.rules.know(node, free.Cluster)
+	p.rules.registerNode(node, free.Cluster)
 	p.proxies = append(p.proxies, proxy)
 	p.addresses = append(p.addresses, Address{
 		Public: free.Public, Cluster: free.Cluster, Gossip: free.Gossip, Ops: free.Ops, AdvertiseCluster: proxy.addr(),

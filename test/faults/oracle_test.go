@@ -20,8 +20,8 @@ type Call struct {
 	RepeatOf string
 }
 
-// Ending is what the revoking client knows about a token's revocation. A zero time means that the event did not happen.
-type Ending struct {
+// Revocation is what the revoking client knows about a token's revocation. A zero time means that the event did not happen.
+type Revocation struct {
 	Token string
 	// Confirmed is when `revoke --wait` had exited with success: every node refuses the token from then on.
 	Confirmed time.Duration
@@ -32,14 +32,14 @@ type Ending struct {
 	Stops time.Duration
 	// Committed is a time at which the revocation was known to be committed: no node accepts it longer than max_staleness after that.
 	Committed time.Duration
-	Wall      time.Time // of Committed
+	Wall      time.Time // Wall is Committed as a wall-clock time.
 }
 
-// Use is a call that a node's audit log says it let through.
+// Use is a call that a node has forwarded, according to its audit log.
 type Use struct {
 	Node  int
 	Token string
-	ID    string // of the record
+	ID    string // ID identifies the audit record.
 	// Time is when the record was written, before the last freshness check. Staleness is the age of the state at that check.
 	Time      time.Time
 	Staleness time.Duration
@@ -50,18 +50,18 @@ type Oracle struct {
 	mu       sync.Mutex
 	calls    map[string]Call
 	arrivals map[string]time.Duration
-	streamed map[string]time.Duration // when the last event was sent that the caller received
-	endings  map[string]*Ending
+	streamed map[string]time.Duration // streamed has, for each call, the sending time of the last event that the caller received.
+	endings  map[string]*Revocation
 
 	runs         map[string]int
-	safeToRepeat map[string]string // the failures that did not say that the call may have run
-	warned       int               // the number of those that did
+	safeToRepeat map[string]string // safeToRepeat has the failed calls whose error did not warn that the call may have run.
+	warned       int               // warned counts the failed calls whose error warned that the call may have run.
 }
 
 // NewOracle returns an empty Oracle.
 func NewOracle() *Oracle {
 	return &Oracle{
-		calls: map[string]Call{}, arrivals: map[string]time.Duration{}, streamed: map[string]time.Duration{}, endings: map[string]*Ending{},
+		calls: map[string]Call{}, arrivals: map[string]time.Duration{}, streamed: map[string]time.Duration{}, endings: map[string]*Revocation{},
 		runs: map[string]int{}, safeToRepeat: map[string]string{},
 	}
 }
@@ -90,29 +90,29 @@ func (o *Oracle) Received(id string, sent time.Duration) {
 	o.streamed[id] = max(o.streamed[id], sent)
 }
 
-// Ended records new knowledge about a token's revocation.
-func (o *Oracle) Ended(token string, note func(*Ending)) {
+// UpdateRevocation records new knowledge about a token's revocation.
+func (o *Oracle) UpdateRevocation(token string, note func(*Revocation)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.endings[token] == nil {
-		o.endings[token] = &Ending{Token: token, Refusing: map[int]time.Duration{}}
+		o.endings[token] = &Revocation{Token: token, Refusing: map[int]time.Duration{}}
 	}
 	note(o.endings[token])
 }
 
-// Endings lists the known revocations of tokens.
-func (o *Oracle) Endings() []Ending {
+// Revocations lists the known revocations of tokens.
+func (o *Oracle) Revocations() []Revocation {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	var all []Ending
+	var all []Revocation
 	for _, e := range o.endings {
 		all = append(all, *e)
 	}
-	slices.SortFunc(all, func(a, b Ending) int { return cmp.Compare(a.Token, b.Token) })
+	slices.SortFunc(all, func(a, b Revocation) int { return cmp.Compare(a.Token, b.Token) })
 	return all
 }
 
-// Counts tells how many calls were made and how many of them arrived.
+// Counts returns how many calls were made, and how many of them reached the upstream.
 func (o *Oracle) Counts() (calls, arrived int) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

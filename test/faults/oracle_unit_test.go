@@ -13,48 +13,48 @@ func TestOracleFindsCallsAfterRevocation(t *testing.T) {
 	for name, c := range map[string]struct {
 		start, arrived, sent time.Duration
 		node                 int
-		ending               Ending
+		ending               Revocation
 		want                 string
 	}{
 		"never revoked":           {start: 5 * second, arrived: 6 * second},
-		"before the confirmation": {start: 5 * second, arrived: 60 * second, ending: Ending{Confirmed: 6 * second}},
+		"before the confirmation": {start: 5 * second, arrived: 60 * second, ending: Revocation{Confirmed: 6 * second}},
 		"after the confirmation": {
-			start: 7 * second, arrived: 8 * second, ending: Ending{Confirmed: 6 * second}, want: "was confirmed at 6.000s",
+			start: 7 * second, arrived: 8 * second, ending: Revocation{Confirmed: 6 * second}, want: "was confirmed at 6.000s",
 		},
-		"after the confirmation, refused": {start: 7 * second, ending: Ending{Confirmed: 6 * second}},
+		"after the confirmation, refused": {start: 7 * second, ending: Revocation{Confirmed: 6 * second}},
 		"pending at that node": {
-			start: 7 * second, arrived: 8 * second, node: 2, ending: Ending{Refusing: map[int]time.Duration{2: 6 * second}},
+			start: 7 * second, arrived: 8 * second, node: 2, ending: Revocation{Refusing: map[int]time.Duration{2: 6 * second}},
 			want: "was said at 6.000s to refuse",
 		},
 		"pending at another": {
-			start: 7 * second, arrived: 8 * second, node: 1, ending: Ending{Refusing: map[int]time.Duration{2: 6 * second}},
+			start: 7 * second, arrived: 8 * second, node: 1, ending: Revocation{Refusing: map[int]time.Duration{2: 6 * second}},
 		},
-		"within max_staleness of the commit": {start: 15 * second, arrived: 40 * second, ending: Ending{Committed: 6 * second}},
+		"within max_staleness of the commit": {start: 15 * second, arrived: 40 * second, ending: Revocation{Committed: 6 * second}},
 		"later than that": {
-			start: 17 * second, arrived: 18 * second, ending: Ending{Committed: 6 * second}, want: "was committed by 6.000s",
+			start: 17 * second, arrived: 18 * second, ending: Revocation{Committed: 6 * second}, want: "was committed by 6.000s",
 		},
 		"when all were said to have stopped": {
-			start: 17 * second, arrived: 18 * second, ending: Ending{Stops: 16 * second}, want: "were said to stop by 16.000s",
+			start: 17 * second, arrived: 18 * second, ending: Revocation{Stops: 16 * second}, want: "were said to stop by 16.000s",
 		},
-		"before that": {start: 15 * second, arrived: 18 * second, ending: Ending{Stops: 16 * second}},
+		"before that": {start: 15 * second, arrived: 18 * second, ending: Revocation{Stops: 16 * second}},
 		"a stream that ended": {
-			start: second, arrived: second, sent: 6500 * time.Millisecond, ending: Ending{Confirmed: 6 * second},
+			start: second, arrived: second, sent: 6500 * time.Millisecond, ending: Revocation{Confirmed: 6 * second},
 		},
 		"a stream that goes on": {
-			start: second, arrived: second, sent: 8 * second, ending: Ending{Confirmed: 6 * second}, want: "what was sent at 8.000s",
+			start: second, arrived: second, sent: 8 * second, ending: Revocation{Confirmed: 6 * second}, want: "what was sent at 8.000s",
 		},
-		"a stream while it is only committed": {start: second, arrived: second, sent: 8 * second, ending: Ending{Committed: 6 * second}},
+		"a stream while it is only committed": {start: second, arrived: second, sent: 8 * second, ending: Revocation{Committed: 6 * second}},
 	} {
 		o := NewOracle()
 		o.Called(Call{ID: "c", Token: "t", Node: c.node, Start: c.start})
 		if c.arrived > 0 {
 			o.Arrived("c", c.arrived)
-			o.Arrived("c", c.arrived+time.Hour) // only the first counts
+			o.Arrived("c", c.arrived+time.Hour) // Only a call's first arrival counts.
 		}
 		if c.sent > 0 {
 			o.Received("c", c.sent)
 		}
-		o.Ended("t", func(e *Ending) {
+		o.UpdateRevocation("t", func(e *Revocation) {
 			refusing := e.Refusing
 			*e = c.ending
 			if e.Refusing == nil {
@@ -68,10 +68,10 @@ func TestOracleFindsCallsAfterRevocation(t *testing.T) {
 	}
 }
 
-func TestOracleFindsCallsWithoutAuditRecords(t *testing.T) {
+func TestOracleFindsAuditedCallsWithStaleStateOrRevokedTokens(t *testing.T) {
 	committed := time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
 	o := NewOracle()
-	o.Ended("t", func(e *Ending) { e.Committed, e.Wall = time.Second, committed })
+	o.UpdateRevocation("t", func(e *Revocation) { e.Committed, e.Wall = time.Second, committed })
 	for name, c := range map[string]struct {
 		use  Use
 		want string

@@ -20,7 +20,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// outages is a cluster with everything that the table in docs/operate/production.md speaks of.
+// outages is a cluster that uses every feature in the table of outages in docs/operate/production.md.
 type outages struct {
 	scenario
 	hub     *hub
@@ -63,20 +63,20 @@ func TestOutagesStopOnlyWhatTheManualSays(t *testing.T) {
 		t.Run(c.name, func(t *testing.T) {
 			o.t = t
 			c.run(ctx)
-			if err := o.recovered(ctx); err != nil {
+			if err := o.awaitRecovery(ctx); err != nil {
 				t.Fatalf("the cluster did not recover by itself: %v", err)
 			}
 		})
 	}
 	for _, n := range o.Nodes {
-		if fell := n.fell(); len(fell) > 0 {
+		if fell := n.findCrashes(); len(fell) > 0 {
 			t.Errorf("%s fell over: %s", n.ID, fell)
 		}
 	}
 }
 
 func (o *outages) identityProviderDown(ctx context.Context) {
-	node := o.others(ctx)
+	node := o.pickFollower(ctx)
 	o.idpDown.Store(true)
 	o.expect(ctx, node, row{
 		calls: "done", ready: "200", signIn: "status 503", oauthToken: "200", providerTokens: "done", writes: "200", reads: "200",
@@ -88,7 +88,7 @@ func (o *outages) identityProviderDown(ctx context.Context) {
 }
 
 func (o *outages) leaderLost(ctx context.Context) {
-	leader, node := o.leader(ctx), o.others(ctx)
+	leader, node := o.leader(ctx), o.pickFollower(ctx)
 	o.during(ctx, Fault{Kind: Split, Nodes: []int{leader}}, func(ctx context.Context) {
 		o.expect(ctx, node, row{calls: "done", ready: "200", providerTokens: "done", reads: "200"})
 		o.must(o.await(ctx, "the loss to be noticed", func(ctx context.Context) error {
@@ -299,7 +299,7 @@ func formOutages(ctx context.Context, t *testing.T) *outages {
 		o.expect(ctx, node, row{providerTokens: "done"})
 	}
 	o.hub.as.setLifetime(4 * time.Second)
-	for _, name := range o.people.names { // more than one, because an outage may cost the account whose refresh is in flight
+	for _, name := range o.people.names { // Several users connect, because an outage may lose the account whose refresh is in flight.
 		o.must(o.await(ctx, name+" to connect", func(ctx context.Context) error { return o.people.visit(ctx, name) }))
 	}
 	return o

@@ -12,9 +12,8 @@ import (
 
 const outageAccounts = 100
 
-// TestOutagesAndDiskStallsKeepAccounts starts each fault while a refresh is in flight, and counts the accounts that do not work
-// afterwards. No user reconnects.
-func TestOutagesAndDiskStallsKeepAccounts(t *testing.T) {
+// The test starts each fault while a refresh is in flight, and counts the accounts that do not work afterwards. No user reconnects.
+func TestConnectedAccountsSurviveOutagesAndDiskStalls(t *testing.T) {
 	t.Parallel()
 	s := settings(t)
 	s.Program = steppedProgram(t)
@@ -37,28 +36,28 @@ func TestOutagesAndDiskStallsKeepAccounts(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		at      Step
-		fault   func(*testing.T, visit)
+		fault   func(*testing.T, pausedAttempt)
 		maxLost int
 	}{
-		{"disks stall before an attempt is committed", StepBegin, func(t *testing.T, v visit) { r.stallDisks(t, v, 9*time.Second) }, 0},
-		{"disks stall before an attempt is marked", StepBegun, func(t *testing.T, v visit) { r.stallDisks(t, v, 7*time.Second) }, 0},
-		{"503 with Retry-After", StepMarked, func(_ *testing.T, v visit) {
+		{"disks stall before an attempt is committed", StepBegin, func(t *testing.T, v pausedAttempt) { r.stallDisks(t, v, 9*time.Second) }, 0},
+		{"disks stall before an attempt is marked", StepBegun, func(t *testing.T, v pausedAttempt) { r.stallDisks(t, v, 7*time.Second) }, 0},
+		{"503 with Retry-After", StepMarked, func(_ *testing.T, v pausedAttempt) {
 			r.hub.as.setOutage(func(w http.ResponseWriter, req *http.Request) {
-				r.hub.recorder.refused(req.PostFormValue("refresh_token"))
+				r.hub.recorder.forgetRefused(req.PostFormValue("refresh_token"))
 				w.Header().Set("Retry-After", "1")
 				w.WriteHeader(http.StatusServiceUnavailable)
 			})
 			v.release()
 			wait(ctx, 6*time.Second)
 		}, 0},
-		{"bare 503 and a change of leader", StepMarked, func(t *testing.T, v visit) {
+		{"bare 503 and a change of leader", StepMarked, func(t *testing.T, v pausedAttempt) {
 			r.hub.as.setOutage(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) })
 			v.release()
 			wait(ctx, 6*time.Second)
 			if err := r.placer.transfer(ctx, r.placer.node(v.node)); err != nil {
 				t.Error(err)
 			}
-			wait(ctx, 14*time.Second) // longer than a new leader would wait for a probe if it knew of no failure
+			wait(ctx, 14*time.Second) // This is longer than a new leader that knows of no failure would wait for a probe.
 		}, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -111,8 +110,8 @@ func (r *RefreshRun) awaitAllRefreshed(ctx context.Context) (lost int, err error
 	return lost, err
 }
 
-// stallDisks blocks every fsync of every node for d, and releases the held attempt into the stall.
-func (r *RefreshRun) stallDisks(t *testing.T, v visit, d time.Duration) {
+// stallDisks blocks every fsync of every node for d, and lets the paused refresh attempt continue meanwhile.
+func (r *RefreshRun) stallDisks(t *testing.T, v pausedAttempt, d time.Duration) {
 	defer v.release()
 	for _, n := range r.Nodes {
 		restore, err := n.delaySyncs(patience)
@@ -123,7 +122,7 @@ func (r *RefreshRun) stallDisks(t *testing.T, v visit, d time.Duration) {
 	}
 	v.release()
 	time.Sleep(d)
-	if w, _ := r.steps.way(v.attempt); w.at[StepMarked] != 0 {
+	if w, _ := r.steps.traceOf(v.attempt); w.at[StepMarked] != 0 {
 		t.Errorf("the attempt was marked on disk during the stall: %s", w.times())
 	}
 }

@@ -38,7 +38,7 @@ func TestAnOverloadedLeaderStaysWithinItsMemoryAndServesOthers(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	for _, n := range c.Nodes {
-		n.env = []string{"GOGC=", "GOMEMLIMIT=921MiB"} // the limit is what a node derives from a limit of 1 GiB
+		n.env = []string{"GOGC=", "GOMEMLIMIT=921MiB"} // A node derives this GOMEMLIMIT from a memory limit of 1 GiB.
 	}
 	r.must(c.Form(ctx))
 	r.confine()
@@ -77,7 +77,7 @@ func TestAnOverloadedLeaderStaysWithinItsMemoryAndServesOthers(t *testing.T) {
 
 type overloadRun struct {
 	*approvalRun
-	target  int // the leader
+	target  int // target is the index of the leader, which receives the load.
 	tokens  map[string]string
 	running atomic.Int64 // the calls that the upstream is serving
 	refused atomic.Int64 // the calls of the present load that got status 503
@@ -99,7 +99,7 @@ func (r *overloadRun) confine() {
 	for _, n := range r.cluster.Nodes {
 		group, err := os.MkdirTemp(parent, "sallyport-")
 		r.must(err)
-		r.t.Cleanup(func() { _ = os.Remove(group) }) // the nodes have ended by then
+		r.t.Cleanup(func() { _ = os.Remove(group) }) // The nodes have exited before this cleanup runs.
 		r.must(os.WriteFile(filepath.Join(group, "memory.max"), []byte(strconv.Itoa(nodeMemory)), 0))
 		r.must(os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(n.pid()), 0))
 	}
@@ -113,7 +113,7 @@ func (r *overloadRun) takePeak(n *Node) int {
 	r.must(err)
 	found := peakLine.FindSubmatch(status)
 	if found == nil {
-		r.t.Fatalf("%s has ended: %s", n.ID, n.lastWords())
+		r.t.Fatalf("%s has ended: %s", n.ID, n.lastLogLine())
 	}
 	kilobytes, err := strconv.Atoi(string(found[1]))
 	r.must(err)

@@ -35,8 +35,8 @@ type overload struct {
 	uploadBytes, resultBytes int
 	isUnread                 bool
 	toolTime                 time.Duration
-	perSecond                int // zero for a burst
-	// lastsUntilRefused gives a slow machine the time to reach the node's limit.
+	perSecond                int // If perSecond is zero, all calls start at once.
+	// lastsUntilRefused extends the load until the node refuses a call, so that a slow machine also reaches the node's limit.
 	lastsUntilRefused bool
 }
 
@@ -82,7 +82,7 @@ func (r *overloadRun) serveBig(w http.ResponseWriter, in *http.Request, filler [
 	defer r.running.Add(-1)
 	start, _ := io.ReadAll(io.LimitReader(in.Body, 1000))
 	if rest, _ := io.Copy(io.Discard, in.Body); rest > 0 {
-		wait(in.Context(), time.Second) // so that the node holds the upload for a while
+		wait(in.Context(), time.Second) // The delay keeps the upload in the node's memory for a while.
 	}
 	id, size := requestID.FindSubmatch(start), 0
 	if id == nil {

@@ -26,21 +26,21 @@ type people struct {
 	hub     *http.Transport
 	names   []string
 	jars    map[string]http.CookieJar
-	trouble *Tally // why connecting failed
+	trouble *Tally // trouble counts the failed attempts to connect, by reason.
 
-	mu   sync.Mutex // protects the following
+	mu   sync.Mutex // mu protects the fields below.
 	busy map[string]bool
 	work sync.WaitGroup
 	slot chan struct{}
-	made int // connections
+	made int // made counts how often an account was connected.
 }
 
 const (
 	publicURL    = "https://gateway.example"
-	ledger       = "ledger" // the upstream
+	ledger       = "ledger" // Users connect their accounts at this upstream.
 	idpName      = "corp"
-	browserTime  = 10 * time.Second // for one page
-	browsers     = 32               // at a time
+	browserTime  = 10 * time.Second // This is the timeout for loading one page.
+	browsers     = 32               // At most this many browsers run at once.
 	connectPause = 300 * time.Millisecond
 )
 
@@ -94,7 +94,7 @@ func (p *people) connect(ctx context.Context, user string) {
 // formToken matches the token in the forms of the consent page.
 var formToken = regexp.MustCompile(`name="form" value="([^"]+)"`)
 
-// visit walks through the pages once, and signs in if necessary.
+// visit makes one attempt to connect a user's account in a browser, and signs in if necessary.
 func (p *people) visit(ctx context.Context, user string) error {
 	b := p.browserOf(user, rand.IntN(len(p.cluster.Nodes)))
 	page, err := requireOK(b.Open(ctx, publicURL+"/connect/"+ledger))
@@ -141,7 +141,7 @@ func (p *people) browserOf(user string, node int) *browsertest.Browser {
 // requireOK takes the result of a request, and turns any status but 200 into an error.
 func requireOK(page *browsertest.Page, err error) (*browsertest.Page, error) {
 	if err != nil {
-		return nil, plain(err)
+		return nil, normalizeError(err)
 	}
 	if page.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("status %d", page.StatusCode)
@@ -149,8 +149,8 @@ func requireOK(page *browsertest.Page, err error) (*browsertest.Page, error) {
 	return page, nil
 }
 
-// plain removes the variable parts of an error, so that equal errors can be counted.
-func plain(err error) error {
+// normalizeError removes the variable parts of an error, so that equal errors can be counted.
+func normalizeError(err error) error {
 	var at *url.Error
 	if errors.As(err, &at) && at.Timeout() {
 		return errors.New("no answer in time")
@@ -184,7 +184,7 @@ func (p person) RoundTrip(r *http.Request) (*http.Response, error) {
 	return node.web.RoundTrip(out)
 }
 
-// connections is how many were made.
+// connections returns how often users have connected an account.
 func (p *people) connections() int {
 	p.mu.Lock()
 	defer p.mu.Unlock()

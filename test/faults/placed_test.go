@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// Faults that hit only the node of an attempt. Kill, Pause, Power, Unplug and Leader (a partition from the other nodes) do so too.
+// These faults hit only the node that runs a refresh attempt. Kill, Pause, Power, Unplug and Leader (a partition from the other nodes) can
+// be aimed at that node too.
 const (
 	Transfer Kind = "transfer" // leadership is handed to another node
 	Lost     Kind = "lost"     // the authorization server's answer is lost
@@ -22,15 +23,16 @@ const (
 
 // Faults of the authorization server. The first two hit one request, and the last hits all requests while it lasts.
 const (
-	Limited   Kind = "limited"   // it answers 429, and wants to be left alone for a second
-	Dropped   Kind = "dropped"   // it closes the connection before it takes the refresh token
-	Forgotten Kind = "forgotten" // it does not know the gateway's client
+	Limited   Kind = "limited"   // The server responds with 429, and asks for a retry after one second.
+	Dropped   Kind = "dropped"   // The server closes the connection before it consumes the refresh token.
+	Forgotten Kind = "forgotten" // The server rejects the gateway's OAuth client as unknown.
 )
 
-// Place is where in an attempt a fault happens.
+// Place is the point in a refresh attempt at which a fault is injected.
 type Place string
 
-// The places: each step, and the moment at which the authorization server has taken the refresh token and not answered.
+// A fault can be injected at each step of a refresh, and when the authorization server has consumed the refresh token
+// but not yet responded.
 const (
 	AtBegin    = Place(StepBegin)
 	AtBegun    = Place(StepBegun)
@@ -41,7 +43,7 @@ const (
 	AtDone     = Place(StepDone)
 )
 
-// Placed is a fault that hits the next attempt to reach a place.
+// Placed is a fault that hits the next refresh attempt that reaches a given Place.
 type Placed struct {
 	Place Place
 	Kind  Kind
@@ -61,7 +63,7 @@ func (p Placed) String() string {
 // gentleFor is how long a leader can be silent without losing leadership.
 const gentleFor = 600 * time.Millisecond
 
-// lengths lists the faults that hit every place in a round, with their durations. The long ones cause an election.
+// lengths lists the faults that each round injects at every Place, with their durations. The long ones cause an election.
 var lengths = []struct {
 	kind        Kind
 	least, most time.Duration
@@ -91,8 +93,9 @@ func (p Placed) gentle() bool {
 	return false
 }
 
-// place makes an endless plan, the same for the same seed and kinds: every kind comes at every place in a round.
-func place(seed uint64, kinds []Kind) func() Placed {
+// planPlacedFaults returns an endless sequence of faults, determined by the seed and the kinds. Each round injects
+// every kind at every Place.
+func planPlacedFaults(seed uint64, kinds []Kind) func() Placed {
 	random := rand.New(rand.NewPCG(seed, 1))
 	var round []Placed
 	return func() Placed {
@@ -134,20 +137,20 @@ func allPlaced(random *rand.Rand, kinds []Kind) (round []Placed) {
 	return round
 }
 
-// happened is the record of an injected fault.
-type happened struct {
+// injectedFault is the record of an injected fault.
+type injectedFault struct {
 	Placed
 	node       string
 	attempt    string
 	credential string
-	from, to   time.Duration // to is when all was well again
+	from, to   time.Duration // The fault began at from, and was completely over at to.
 	// next is the refresh token that the attempt received, or empty if it has none yet.
 	next string
 	// deposed is set if another node was leader when the attempt continued.
 	deposed bool
 }
 
-// placer makes faults at places.
+// placer injects faults at chosen points of refresh attempts.
 type placer struct {
 	cluster *Cluster
 	nemesis *nemesis
@@ -156,16 +159,16 @@ type placer struct {
 	clock   clock
 	calm    func() bool
 	say     func(format string, args ...any)
-	missed  *Tally // places that no attempt came to in time
+	missed  *Tally // missed counts the places that no refresh attempt reached in time.
 
-	mu  sync.Mutex // protects the following
-	all []happened
+	mu  sync.Mutex // mu protects the fields below.
+	all []injectedFault
 }
 
 const (
-	// arrival bounds how long a place is waited for.
+	// arrival is how long the placer waits for a refresh attempt to reach a Place.
 	arrival = 30 * time.Second
-	// ahead is how many planned faults are searched for a gentle one.
+	// ahead is how far the placer looks ahead in the plan for a fault that may be injected at any time.
 	ahead = 20
 )
 
@@ -183,7 +186,7 @@ func (p *placer) run(ctx context.Context, next func() Placed) {
 			wait(ctx, 50*time.Millisecond)
 			continue
 		}
-		made, err := p.one(ctx, waiting[at])
+		made, err := p.injectFault(ctx, waiting[at])
 		if err != nil && ctx.Err() == nil {
 			p.cluster.Findings.Add("harness", "%s: %v", waiting[at], err)
 		}
@@ -193,12 +196,12 @@ func (p *placer) run(ctx context.Context, next func() Placed) {
 	}
 }
 
-// one waits for an attempt to reach the fault's place, injects the fault, and undoes it. It skips a fault that is not gentle if the cluster
-// is no longer calm by then.
-func (p *placer) one(ctx context.Context, f Placed) (made bool, err error) {
+// injectFault waits for an attempt to reach the fault's place, injects the fault, and undoes it. It skips a fault that is not gentle if the
+// cluster is no longer calm by then.
+func (p *placer) injectFault(ctx context.Context, f Placed) (made bool, err error) {
 	waiting, cancel := context.WithTimeout(ctx, arrival)
 	defer cancel()
-	h, goOn, err := p.arrive(waiting, f)
+	h, goOn, err := p.awaitAttempt(waiting, f)
 	if err != nil {
 		p.missed.Add(string(f.Place))
 		return false, nil
@@ -209,26 +212,26 @@ func (p *placer) one(ctx context.Context, f Placed) (made bool, err error) {
 	}
 	node := p.node(h.node)
 	p.say("%7.1fs %-8s at %-8s of %s on %s for %s", h.from.Seconds(), f.Kind, f.Place, h.credential, h.node, f.For.Round(time.Millisecond))
-	at := p.begun(h)
+	at := p.recordFault(h)
 	p.as.fail(f.Kind, userOf(h.credential))
 	err = p.begin(ctx, node, f.Kind)
-	if !f.Late || f.Kind == Pause { // a process that is stopped does not go on before its time
+	if !f.Late || f.Kind == Pause { // A paused process cannot continue early, even if its attempt is released now.
 		goOn()
 	}
 	wait(ctx, f.For)
 	if f.Late && f.Kind != Pause {
-		p.change(at, func(h *happened) { h.deposed = p.deposed(ctx, node) })
+		p.change(at, func(h *injectedFault) { h.deposed = p.deposed(ctx, node) })
 		goOn()
 	}
-	p.as.know()
+	p.as.restoreClient()
 	err = errors.Join(err, p.end(node, f.Kind))
-	p.change(at, func(h *happened) { h.to = p.clock.now() })
+	p.change(at, func(h *injectedFault) { h.to = p.clock.now() })
 	return true, err
 }
 
-// arrive waits for an attempt at the place. It stays there until goOn is called.
-func (p *placer) arrive(ctx context.Context, f Placed) (happened, func(), error) {
-	h := happened{Placed: f}
+// awaitAttempt waits until a refresh attempt reaches the fault's Place. The attempt is blocked there until the returned function is called.
+func (p *placer) awaitAttempt(ctx context.Context, f Placed) (injectedFault, func(), error) {
+	h := injectedFault{Placed: f}
 	step := Step(f.Place)
 	if f.Place == AtPost {
 		step = StepBegun
@@ -244,17 +247,17 @@ func (p *placer) arrive(ctx context.Context, f Placed) (happened, func(), error)
 	user := userOf(v.credential)
 	switch f.Place {
 	case AtPost:
-		held := p.as.hold(user)
+		held := p.as.delayResponse(user)
 		v.release()
 		select {
 		case h.next = <-held.arrived:
 		case <-ctx.Done():
-			p.as.letGo(user)
+			p.as.cancelDelay(user)
 			return h, nil, ctx.Err()
 		}
 		goOn = sync.OnceFunc(func() { held.release <- f.Kind != Lost })
 	case AtAnswered, AtKept:
-		h.next = p.as.last(user)
+		h.next = p.as.lastRefreshToken(user)
 	}
 	h.from = p.clock.now()
 	return h, goOn, nil
@@ -264,15 +267,15 @@ func (p *placer) node(id string) int {
 	return slices.IndexFunc(p.cluster.Nodes, func(n *Node) bool { return n.ID == id })
 }
 
-// begun notes a fault and returns its number.
-func (p *placer) begun(h happened) int {
+// recordFault records the start of a fault, and returns its index.
+func (p *placer) recordFault(h injectedFault) int {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.all = append(p.all, h)
 	return len(p.all) - 1
 }
 
-func (p *placer) change(at int, how func(*happened)) {
+func (p *placer) change(at int, how func(*injectedFault)) {
 	p.mu.Lock()
 	h := p.all[at]
 	p.mu.Unlock()
@@ -282,7 +285,7 @@ func (p *placer) change(at int, how func(*happened)) {
 	p.all[at] = h
 }
 
-func (p *placer) faults() []happened {
+func (p *placer) faults() []injectedFault {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return slices.Clone(p.all)

@@ -17,18 +17,18 @@ import (
 type process struct {
 	node     int
 	name     string
-	first    []string // arguments of the first start
-	again    []string // and of those that follow
-	env      []string // besides that of this process
+	first    []string // The first start uses these arguments.
+	again    []string // Every restart uses these arguments.
+	env      []string // These variables are added to the test's own environment.
 	program  string
 	network  Network
 	logPath  string
 	findings *Findings
 	work     sync.WaitGroup
 
-	mu      sync.Mutex        // protects the following
+	mu      sync.Mutex        // mu protects the fields below.
 	latest  *testnode.Process // nil before the first start
-	wanted  bool              // it should be running
+	wanted  bool              // wanted is set while the process should be running.
 	started int
 	// unwanted counts the unexpected exits.
 	unwanted int
@@ -42,7 +42,7 @@ func (p *process) start() error {
 	return p.launch()
 }
 
-// restartAfter is how long a supervisor waits before it starts a node again that ended by itself, mostRestarts how often it does.
+// Like a supervisor, the test restarts a node that exits unexpectedly: after restartAfter, and at most mostRestarts times.
 const (
 	restartAfter = time.Second
 	mostRestarts = 10
@@ -51,8 +51,8 @@ const (
 // errGaveUp means that a node does not stay up.
 var errGaveUp = fmt.Errorf("the node ended by itself %d times and was not started again", mostRestarts)
 
-// lost reports whether the supervisor has given up.
-func (p *process) lost() bool {
+// hasGivenUp reports whether the node has exited too often to be restarted again.
+func (p *process) hasGivenUp() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.unwanted >= mostRestarts
@@ -70,7 +70,7 @@ func (p *process) launch() error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // the process has its own
+	defer log.Close() // The child process has its own file descriptor.
 	if _, err := fmt.Fprintf(log, "--- start %d at %s: sallyport %q\n", p.started+1, time.Now().Format(time.RFC3339Nano), args); err != nil {
 		return err
 	}
@@ -99,7 +99,7 @@ func (p *process) watch(latest *testnode.Process) {
 	if !unwanted {
 		return
 	}
-	p.findings.Add("node ended by itself", "%s: %v: %s (%s)", p.name, err, p.lastWords(), p.logPath)
+	p.findings.Add("node ended by itself", "%s: %v: %s (%s)", p.name, err, p.lastLogLine(), p.logPath)
 	time.Sleep(restartAfter)
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -110,10 +110,10 @@ func (p *process) watch(latest *testnode.Process) {
 	}
 }
 
-// kill ends the process as kill -9 does and waits for its end.
+// kill sends SIGKILL to the process, and waits for it to exit.
 func (p *process) kill() error { return p.end(os.Kill) }
 
-// replace ends the process as an operator does and starts another program on its data.
+// replace stops the process gracefully, and starts another program on the same data directory.
 func (p *process) replace(program string) error {
 	if err := p.end(syscall.SIGTERM); err != nil {
 		return err
@@ -147,15 +147,15 @@ func (p *process) signal(s os.Signal) error {
 func (p *process) pause() error  { return p.signal(syscall.SIGSTOP) }
 func (p *process) resume() error { return p.signal(syscall.SIGCONT) }
 
-// close ends the process permanently.
+// close stops the process, and does not restart it.
 func (p *process) close() error {
 	err := p.kill()
 	p.work.Wait()
 	return err
 }
 
-// lastWords returns the last line of the process's log.
-func (p *process) lastWords() string {
+// lastLogLine returns the last line of the process's log.
+func (p *process) lastLogLine() string {
 	text, err := os.ReadFile(p.logPath)
 	if err != nil {
 		return err.Error()
@@ -163,8 +163,8 @@ func (p *process) lastWords() string {
 	return lastLine(text)
 }
 
-// fell lists the signs of a crash, such as a panic, in the process's log.
-func (p *process) fell() []string {
+// findCrashes lists the signs of a crash, such as a panic, in the process's log.
+func (p *process) findCrashes() []string {
 	text, err := os.ReadFile(p.logPath)
 	if err != nil {
 		return []string{err.Error()}

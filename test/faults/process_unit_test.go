@@ -12,7 +12,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// shell is a process that is the shell instead of a node.
+// shell returns a process that runs a shell script instead of a node.
 func shell(t *testing.T, script string) *process {
 	t.Helper()
 	network, err := newProxies(0)
@@ -25,7 +25,7 @@ func shell(t *testing.T, script string) *process {
 	}
 }
 
-func (p *process) says(t *testing.T, text string) {
+func (p *process) waitForLog(t *testing.T, text string) {
 	t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); ; time.Sleep(5 * time.Millisecond) {
 		log, err := os.ReadFile(p.logPath)
@@ -41,12 +41,12 @@ func (p *process) says(t *testing.T, text string) {
 func TestProcessCanBeKilledPausedAndRestarted(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	p := shell(t, "echo up; exec sleep 1000")
-	for range 2 { // the second changes nothing
+	for range 2 { // The second call must have no effect.
 		if err := p.start(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	p.says(t, "\nup\n")
+	p.waitForLog(t, "\nup\n")
 	if err := p.pause(); err != nil {
 		t.Fatal(err)
 	}
@@ -61,16 +61,16 @@ func TestProcessCanBeKilledPausedAndRestarted(t *testing.T) {
 	if err := p.start(); err != nil {
 		t.Fatal(err)
 	}
-	p.says(t, "again\nup\n")
+	p.waitForLog(t, "again\nup\n")
 	if err := p.close(); err != nil {
 		t.Fatal(err)
 	}
-	if lines := p.findings.Lines(); len(lines) > 0 || len(p.fell()) > 0 || p.started != 2 {
-		t.Errorf("findings = %q, crashes = %q, %d starts; want none, none and 2", lines, p.fell(), p.started)
+	if lines := p.findings.Lines(); len(lines) > 0 || len(p.findCrashes()) > 0 || p.started != 2 {
+		t.Errorf("findings = %q, crashes = %q, %d starts; want none, none and 2", lines, p.findCrashes(), p.started)
 	}
 }
 
-// A node that ends by itself is a finding, and is started again, as a supervisor does.
+// A node that exits unexpectedly is reported as a finding, and restarted as a supervisor would restart it.
 func TestUnexpectedExitIsReported(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	p := shell(t, "echo 'panic: oh'; exit 3")
@@ -78,12 +78,12 @@ func TestUnexpectedExitIsReported(t *testing.T) {
 	if err := p.start(); err != nil {
 		t.Fatal(err)
 	}
-	p.says(t, "\nstays\n")
+	p.waitForLog(t, "\nstays\n")
 	if err := p.close(); err != nil {
 		t.Fatal(err)
 	}
 	lines := strings.Join(p.findings.Lines(), "\n")
-	if !strings.Contains(lines, "exit status 3") || !strings.Contains(lines, "panic: oh") || len(p.fell()) != 1 || p.lost() {
-		t.Errorf("got the findings %q and the crashes %q, want exit status 3 and one panic", lines, p.fell())
+	if !strings.Contains(lines, "exit status 3") || !strings.Contains(lines, "panic: oh") || len(p.findCrashes()) != 1 || p.hasGivenUp() {
+		t.Errorf("got the findings %q and the crashes %q, want exit status 3 and one panic", lines, p.findCrashes())
 	}
 }

@@ -12,22 +12,22 @@ import (
 
 // rules holds the pairs of nodes between which packets are dropped.
 type rules struct {
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // mu protects the fields below.
 	nodes   map[netip.AddrPort]int
 	blocked map[[2]int]bool
 }
 
 func newRules() *rules { return &rules{nodes: map[netip.AddrPort]int{}, blocked: map[[2]int]bool{}} }
 
-// know notes where a node's packets come from.
-func (r *rules) know(node int, addr string) {
+// registerNode records the source address of a node's packets.
+func (r *rules) registerNode(node int, addr string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.nodes[netip.MustParseAddrPort(addr)] = node
 }
 
-// whose returns the node that sends from an address, or -1 if it is unknown.
-func (r *rules) whose(addr netip.AddrPort) int {
+// nodeAt returns the node that sends from an address, or -1 if it is unknown.
+func (r *rules) nodeAt(addr netip.AddrPort) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if node, ok := r.nodes[addr]; ok {
@@ -48,7 +48,7 @@ func (r *rules) passes(from, to int) bool {
 	return !r.blocked[[2]int{from, to}]
 }
 
-// udpProxy stands in front of one node. To that node each sender looks like an address of its own, as behind a NAT.
+// udpProxy relays packets to one node. Like a NAT, it gives each sender a separate source address.
 type udpProxy struct {
 	node   int
 	target *net.UDPAddr
@@ -56,7 +56,7 @@ type udpProxy struct {
 	front  *net.UDPConn
 	work   sync.WaitGroup
 
-	mu    sync.Mutex // protects the following
+	mu    sync.Mutex // mu protects the fields below.
 	backs map[netip.AddrPort]*net.UDPConn
 	ended bool
 }
@@ -91,7 +91,7 @@ func (p *udpProxy) forward() {
 			continue
 		}
 		from = netip.AddrPortFrom(from.Addr().Unmap(), from.Port())
-		if !p.rules.passes(p.rules.whose(from), p.node) {
+		if !p.rules.passes(p.rules.nodeAt(from), p.node) {
 			continue
 		}
 		if back, err := p.back(from); err == nil {
@@ -100,7 +100,7 @@ func (p *udpProxy) forward() {
 	}
 }
 
-// back is the socket that stands for a sender.
+// back returns the socket from which the proxy forwards a sender's packets to the node.
 func (p *udpProxy) back(from netip.AddrPort) (*net.UDPConn, error) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -119,7 +119,7 @@ func (p *udpProxy) back(from netip.AddrPort) (*net.UDPConn, error) {
 	return back, nil
 }
 
-// answer takes packets from the node to a sender.
+// answer relays the node's packets back to a sender.
 func (p *udpProxy) answer(back *net.UDPConn, to netip.AddrPort) {
 	buffer := make([]byte, maxPacket)
 	for {
@@ -127,7 +127,7 @@ func (p *udpProxy) answer(back *net.UDPConn, to netip.AddrPort) {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err == nil && p.rules.passes(p.node, p.rules.whose(to)) {
+		if err == nil && p.rules.passes(p.node, p.rules.nodeAt(to)) {
 			_, _ = p.front.WriteToUDPAddrPort(buffer[:n], to)
 		}
 	}

@@ -12,7 +12,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// peer is a UDP socket that stands for a node.
+// peer opens a UDP socket that simulates a node.
 func peer(t *testing.T, addr string) *net.UDPConn {
 	t.Helper()
 	at, err := net.ResolveUDPAddr("udp", addr)
@@ -27,8 +27,8 @@ func peer(t *testing.T, addr string) *net.UDPConn {
 	return c
 }
 
-// hears reports whether a packet arrives, and answers it if asked to. It waits only briefly unless the packet is sure to come.
-func hears(t *testing.T, c *net.UDPConn, reply string, isExpected bool) (text string, ok bool) {
+// receivePacket reports whether a packet arrives, and answers it if asked to. It waits only briefly unless the packet is sure to come.
+func receivePacket(t *testing.T, c *net.UDPConn, reply string, isExpected bool) (text string, ok bool) {
 	t.Helper()
 	limit := 300 * time.Millisecond
 	if isExpected {
@@ -81,13 +81,13 @@ func TestProxiesInjectNetworkFaults(t *testing.T) {
 		nodes = append(nodes, peer(t, p.Address(i).Cluster))
 	}
 	stranger := peer(t, "127.0.0.1:0")
-	// exchange sends from one node to another and back, and tells how far that comes.
+	// exchange sends a packet from one node to another and a reply back, and reports which of them arrived.
 	exchange := func(from *net.UDPConn, to int, want string) string {
 		send(t, from, "question", p.Address(to).AdvertiseCluster)
-		if _, ok := hears(t, nodes[to], "answer", want != "lost"); !ok {
+		if _, ok := receivePacket(t, nodes[to], "answer", want != "lost"); !ok {
 			return "lost"
 		}
-		if text, ok := hears(t, from, "", want == "answered"); !ok || text != "answer" {
+		if text, ok := receivePacket(t, from, "", want == "answered"); !ok || text != "answer" {
 			return "unanswered"
 		}
 		return "answered"

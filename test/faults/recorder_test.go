@@ -17,15 +17,15 @@ import (
 type recorder struct {
 	clock clock
 
-	mu   sync.Mutex // protects the following
+	mu   sync.Mutex // mu protects the fields below.
 	seen map[string][]presentation
 }
 
 // presentation is one request with a refresh token or a code.
 type presentation struct {
 	At   time.Duration
-	From string // host
-	Kind string // grant_type
+	From string // From is the host that sent the request.
+	Kind string // Kind is the request's grant_type.
 }
 
 func newRecorder(clk clock) *recorder {
@@ -36,12 +36,12 @@ func (r *recorder) before(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		at := r.clock.now()
 		body, err := io.ReadAll(io.LimitReader(req.Body, 1<<20))
-		// Even a part of a request may have told the server the token.
+		// A truncated request counts too, because it may already contain the token.
 		if form, bad := url.ParseQuery(string(body)); bad == nil {
 			r.note(form, at, req.RemoteAddr)
 		}
 		if err != nil {
-			return // the node was killed while it sent
+			return // The node was killed while it was sending the request.
 		}
 		req.Body = io.NopCloser(bytes.NewReader(body))
 		next.ServeHTTP(w, req)
@@ -62,8 +62,8 @@ func (r *recorder) note(form url.Values, at time.Duration, from string) {
 	}
 }
 
-// refused removes the latest record of a value that the server refused before processing, since the gateway may send it again.
-func (r *recorder) refused(value string) {
+// forgetRefused removes the latest record of a value that the server refused before processing, since the gateway may send it again.
+func (r *recorder) forgetRefused(value string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if times := r.seen[value]; len(times) > 1 {
@@ -73,15 +73,15 @@ func (r *recorder) refused(value string) {
 	}
 }
 
-// presented tells how often a value came.
-func (r *recorder) presented(value string) int {
+// timesPresented returns how often the server has received a refresh token or code.
+func (r *recorder) timesPresented(value string) int {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return len(r.seen[value])
 }
 
-// values is how many different refresh tokens came.
-func (r *recorder) values() (n int) {
+// countTokens returns how many distinct refresh tokens the server has received.
+func (r *recorder) countTokens() (n int) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, times := range r.seen {
@@ -92,8 +92,8 @@ func (r *recorder) values() (n int) {
 	return n
 }
 
-// twice lists the values that arrived more than once, ordered by their second arrival.
-func (r *recorder) twice() (all [][]presentation) {
+// listReused lists the values that arrived more than once, ordered by their second arrival.
+func (r *recorder) listReused() (all [][]presentation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, times := range r.seen {

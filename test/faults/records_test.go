@@ -24,9 +24,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// TestEveryUpstreamCallHasAnAuditRecordDespiteKills kills nodes at random moments, 200 times unless FAULTS_KILLS says otherwise, while
-// agents call. Every call
-// that reached the upstream has exactly one record of its use; records of calls that did not are at most those under way at the kills.
+// TestEveryUpstreamCallHasAnAuditRecordDespiteKills kills nodes at random moments while agents call, 200 times unless FAULTS_KILLS is set.
+// Every call that reached the upstream must have exactly one audit record. Only a call that was in flight during a kill may have a record
+// without having reached the upstream.
 func TestEveryUpstreamCallHasAnAuditRecordDespiteKills(t *testing.T) {
 	const nodes, callers = 4, 8
 	kills := int(number(t, "FAULTS_KILLS", 200))
@@ -38,7 +38,7 @@ func TestEveryUpstreamCallHasAnAuditRecordDespiteKills(t *testing.T) {
 	var surplus, records atomic.Int64
 	for i := range nodes {
 		all.Go(func() {
-			n := &lone{t: t, dir: filepath.Join(s.Dir, fmt.Sprint(i)), callers: callers, random: rand.New(rand.NewPCG(uint64(i), 1))}
+			n := &singleNode{t: t, dir: filepath.Join(s.Dir, fmt.Sprint(i)), callers: callers, random: rand.New(rand.NewPCG(uint64(i), 1))}
 			if err := n.open(s.Program, upstream.URL); err != nil {
 				t.Errorf("node %d failed: %v", i, err)
 				return
@@ -49,7 +49,7 @@ func TestEveryUpstreamCallHasAnAuditRecordDespiteKills(t *testing.T) {
 					return
 				}
 			}
-			used, err := n.used()
+			used, err := n.countAuditRecords()
 			if err != nil {
 				t.Errorf("node %d failed: %v", i, err)
 			}
@@ -84,14 +84,14 @@ func TestEveryUpstreamCallHasAnAuditRecordDespiteKills(t *testing.T) {
 
 // arrivals is an upstream that counts calls by their arguments.
 type arrivals struct {
-	mu sync.Mutex // protects the following
+	mu sync.Mutex // mu protects the fields below.
 	m  map[string]int
 }
 
 func (a *arrivals) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return // the node was killed while it sent
+		return // The node was killed while it was sending the request.
 	}
 	var m struct {
 		ID     json.RawMessage
@@ -133,8 +133,8 @@ func (a *arrivals) total() (calls, twice int) {
 	return len(a.m), twice
 }
 
-// lone is a single-node cluster.
-type lone struct {
+// singleNode is a single-node cluster.
+type singleNode struct {
 	t       *testing.T
 	dir     string
 	node    testnode.Node
@@ -147,7 +147,7 @@ type lone struct {
 	answers atomic.Int64
 }
 
-func (n *lone) open(program, upstream string) error {
+func (n *singleNode) open(program, upstream string) error {
 	if err := os.MkdirAll(n.dir, 0o700); err != nil {
 		return err
 	}
@@ -175,17 +175,17 @@ func (n *lone) open(program, upstream string) error {
 }
 
 // trust waits for the node's certificate authority.
-func (n *lone) trust() error {
+func (n *singleNode) trust() error {
 	roots, err := n.node.AwaitReady(n.t.Context())
 	if err != nil {
-		return fmt.Errorf("the node does not start: %w: %s", err, n.process.lastWords())
+		return fmt.Errorf("the node does not start: %w: %s", err, n.process.lastLogLine())
 	}
 	n.web = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}
 	n.t.Cleanup(n.web.CloseIdleConnections)
 	return nil
 }
 
-func (n *lone) configure(upstream string) error {
+func (n *singleNode) configure(upstream string) error {
 	owner, err := n.node.AdminToken()
 	if err != nil {
 		return err
@@ -202,7 +202,7 @@ func (n *lone) configure(upstream string) error {
 			return fmt.Errorf("%s %s: %w", r.method, r.path, err)
 		}
 		var issued struct{ Token string }
-		_ = json.Unmarshal(answer, &issued) // the last one has it
+		_ = json.Unmarshal(answer, &issued) // Only the last response contains the token.
 		n.token = issued.Token
 	}
 	if n.token == "" {
@@ -211,12 +211,12 @@ func (n *lone) configure(upstream string) error {
 	return nil
 }
 
-func (n *lone) ask(method, path, token, body string, header http.Header) ([]byte, error) {
+func (n *singleNode) ask(method, path, token, body string, header http.Header) ([]byte, error) {
 	r, err := http.NewRequestWithContext(n.t.Context(), method, n.node.URL()+path, strings.NewReader(body))
 	if err != nil {
 		return nil, err
 	}
-	r.GetBody = nil // so that nobody below repeats it
+	r.GetBody = nil // This keeps net/http from resending the request.
 	r.Header = http.Header{
 		"Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"}, "Authorization": {"Bearer " + token},
 	}
@@ -236,7 +236,7 @@ func (n *lone) ask(method, path, token, body string, header http.Header) ([]byte
 }
 
 // callAndKill has agents call until the node is killed at some moment, and starts it again.
-func (n *lone) callAndKill() error {
+func (n *singleNode) callAndKill() error {
 	stop, before := make(chan struct{}), n.answers.Load()
 	var calling sync.WaitGroup
 	for range n.callers {
@@ -263,7 +263,7 @@ func (n *lone) callAndKill() error {
 	defer func() { close(stop); calling.Wait() }()
 	for deadline := time.Now().Add(time.Minute); n.answers.Load() == before; time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			return fmt.Errorf("no call gets an answer: %s", n.process.lastWords())
+			return fmt.Errorf("no call gets an answer: %s", n.process.lastLogLine())
 		}
 	}
 	time.Sleep(time.Duration(n.random.IntN(int(100 * time.Millisecond))))
@@ -273,8 +273,8 @@ func (n *lone) callAndKill() error {
 	return n.process.start()
 }
 
-// used reads from the audit how often each call is recorded as a use.
-func (n *lone) used() (map[string]int, error) {
+// countAuditRecords counts the audit records of each call.
+func (n *singleNode) countAuditRecords() (map[string]int, error) {
 	if err := n.process.kill(); err != nil {
 		return nil, err
 	}
@@ -298,7 +298,7 @@ func (n *lone) used() (map[string]int, error) {
 	return used, nil
 }
 
-func (n *lone) judge(arrived *arrivals, used map[string]int) {
+func (n *singleNode) judge(arrived *arrivals, used map[string]int) {
 	for digest, times := range used {
 		if times != 1 {
 			n.t.Errorf("a call that reached the upstream %d times has %d records, want 1", arrived.times(digest), times)

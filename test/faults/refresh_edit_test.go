@@ -10,8 +10,8 @@ import (
 	"slices"
 )
 
-// editAndUndo makes a mistaken edit of the upstream and undoes it, twice for every place at which it can hit a refresh. The refresh goes on
-// either under the mistake, or after the leadership has moved and the mistake has been undone.
+// editAndUndo makes a mistaken edit of the upstream and undoes it, twice at each point of a refresh. The paused refresh continues either
+// while the edit is in effect, or after the leader has changed and the edit has been undone.
 func (r *RefreshRun) editAndUndo(ctx context.Context) error {
 	for i, at := range []Place{AtBegin, AtBegun, AtMarked, AtPost, AtAnswered, AtKept, AtDone} {
 		for j, late := range []bool{false, true} {
@@ -29,7 +29,7 @@ func (r *RefreshRun) editAndUndo(ctx context.Context) error {
 func (r *RefreshRun) editAt(ctx context.Context, f Placed, prunes bool) error {
 	waiting, cancel := context.WithTimeout(ctx, arrival)
 	defer cancel()
-	h, goOn, err := r.placer.arrive(waiting, f)
+	h, goOn, err := r.placer.awaitAttempt(waiting, f)
 	if err != nil {
 		return err
 	}
@@ -72,7 +72,8 @@ func (r *RefreshRun) applyOnly(ctx context.Context, name string, spec object) er
 	})
 }
 
-// noteDropped records the accounts that an edit has cost. It may cost only those that were being refreshed, which are never the majority.
+// noteDropped records the accounts that were lost through an edit. Only accounts with a refresh in flight may be
+// lost, and those are never the majority.
 func (r *RefreshRun) noteDropped(ctx context.Context) error {
 	list, err := r.watcher.list(ctx, 0)
 	if err != nil {
@@ -86,7 +87,7 @@ func (r *RefreshRun) noteDropped(ctx context.Context) error {
 		r.Findings.Add("lost without a reason", "an edit that was undone cost %d of %d accounts", len(users), r.users)
 	}
 	for _, user := range users {
-		r.dropped = append(r.dropped, lost{at: r.clock.now(), credential: credential{ID: credentialOf(user)}})
+		r.dropped = append(r.dropped, lostCredential{at: r.clock.now(), credential: credential{ID: credentialOf(user)}})
 	}
 	return nil
 }

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 )
 
-// Summary is a table of what happened.
+// Summary formats the run's statistics as a table.
 func (r *RefreshRun) Summary() string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
@@ -37,7 +37,7 @@ func (r *RefreshRun) Summary() string {
 	row("places", "%s", places)
 	row("places that nothing came to", "%s", r.placer.missed)
 	row("restarts", "%d", restarts)
-	row("refreshes", "%d answered by the authorization server, %d values presented", rotated, r.hub.recorder.values())
+	row("refreshes", "%d answered by the authorization server, %d values presented", rotated, r.hub.recorder.countTokens())
 	row("active credentials", "at least %.1f%%, %.1f%% on average of %d looks", active.least, active.mean, looks)
 	row("with an access token", "at least %.1f%%, %.1f%% on average", usable.least, usable.mean)
 	row("reported as lost", "%s", states)
@@ -45,9 +45,9 @@ func (r *RefreshRun) Summary() string {
 		row("because", "%s", reason)
 	}
 	row("connecting failed", "%s", r.people.trouble)
-	row("delivered by a deposed leader", "%d", deliveredLate(faults, r.hub.recorder.presented))
+	row("delivered by a deposed leader", "%d", deliveredLate(faults, r.hub.recorder.timesPresented))
 	row("came to rest in", "%s", tenth(r.settled))
-	row("presented twice", "%d; the server saw %d again", len(r.hub.recorder.twice()), reused)
+	row("presented twice", "%d; the server saw %d again", len(r.hub.recorder.listReused()), reused)
 	_ = w.Flush() // a strings.Builder does not fail
 	return text.String()
 }

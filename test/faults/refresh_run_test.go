@@ -23,10 +23,10 @@ type RefreshRun struct {
 	people  *people
 	watcher *watcher
 	placer  *placer
-	dropped []lost // the accounts that edits have cost
+	dropped []lostCredential // These accounts were lost through edits of the upstream.
 
-	connected, settled time.Duration // how long it took to connect all users, and to come to rest
-	began              time.Duration // of the faults
+	connected, settled time.Duration // These measure how long it took to connect all users, and for all refreshes to finish.
+	began              time.Duration // The phase with faults began at this time.
 }
 
 const (
@@ -55,7 +55,7 @@ func NewRefreshRun(s Settings, users int) (*RefreshRun, error) {
 		n.env = append(n.env, stepsVariable+"="+r.steps.path)
 	}
 	r.placer = &placer{
-		calm:    func() bool { return r.watcher.calm() },
+		calm:    func() bool { return r.watcher.isCalm() },
 		cluster: c, nemesis: newNemesis(c, r.clock, s.Say), steps: r.steps, as: r.hub.as, clock: r.clock, say: s.Say, missed: NewTally(),
 	}
 	return r, nil
@@ -88,7 +88,7 @@ func (r *RefreshRun) Form(ctx context.Context) error {
 	return err
 }
 
-// kinds are the faults that are possible here.
+// kinds returns the faults that this machine can inject.
 func (r *RefreshRun) kinds() []Kind {
 	possible := slices.Concat([]Kind{Kill, Pause, Transfer, Lost, Limited, Dropped, Forgotten}, r.Network.Kinds(), r.Disks.Kinds())
 	if len(r.Kinds) == 0 {
@@ -105,21 +105,21 @@ func (r *RefreshRun) Do(ctx context.Context) error {
 	busy.Go(func() { r.watcher.run(looking) })
 	r.began = r.clock.now()
 	during, end := context.WithTimeout(ctx, r.Length+patience)
-	busy.Go(func() { // a busy machine needs longer for the same faults
+	busy.Go(func() { // A busy machine needs more time to inject the same number of faults.
 		defer end()
 		wait(during, r.Length)
 		for during.Err() == nil && r.checkCoverage() != nil {
 			wait(during, time.Second)
 		}
 	})
-	r.placer.run(during, place(r.Seed, r.kinds()))
+	r.placer.run(during, planPlacedFaults(r.Seed, r.kinds()))
 	r.Say("%7.1fs all faults have ended", r.clock.now().Seconds())
 	stop()
 	busy.Wait()
 	if err := r.editAndUndo(ctx); err != nil {
 		return err
 	}
-	return r.rest(ctx)
+	return r.awaitSettled(ctx)
 }
 
 // checkCoverage fails while the run has had too few faults and refreshes to be meaningful.
@@ -127,46 +127,46 @@ func (r *RefreshRun) checkCoverage() error {
 	if len(r.Kinds) > 0 {
 		return nil
 	}
-	if n, least := len(r.placer.faults()), share(100, r.Length); n < least {
+	if n, least := len(r.placer.faults()), scaleMinimum(100, r.Length); n < least {
 		return fmt.Errorf("only %d faults, want %d", n, least)
 	}
-	if n, least := r.hub.recorder.values(), share(10*r.users, r.Length); n < least {
+	if n, least := r.hub.recorder.countTokens(), scaleMinimum(10*r.users, r.Length); n < least {
 		return fmt.Errorf("only %d refreshes, want %d", n, least)
 	}
-	if deliveredLate(r.placer.faults(), r.hub.recorder.presented) == 0 {
+	if deliveredLate(r.placer.faults(), r.hub.recorder.timesPresented) == 0 {
 		return errors.New("no deposed leader delivered a refresh result, so that case was not tested")
 	}
 	return nil
 }
 
-// rest waits until every credential has a long-lived token and no attempt is in flight.
-func (r *RefreshRun) rest(ctx context.Context) error {
+// awaitSettled waits until every credential has a long-lived token and no attempt is in flight.
+func (r *RefreshRun) awaitSettled(ctx context.Context) error {
 	r.hub.as.setLifetime(restLifetime)
 	ended := r.clock.now()
 	defer func() { r.settled = r.clock.now() - ended }()
-	return r.watcher.rest(ctx)
+	return r.watcher.awaitSettled(ctx)
 }
 
 // Verify adds a finding for each reused token, unexplained loss, undelivered response and crash.
 func (r *RefreshRun) Verify() {
-	for _, times := range r.hub.recorder.twice() {
+	for _, times := range r.hub.recorder.listReused() {
 		r.Findings.Add("presented twice", "a %s: %+v", times[0].Kind, times)
 	}
 	faults := r.placer.faults()
 	attributeDrops(faults, r.watcher.losses())
 	for _, l := range r.watcher.losses() {
-		w, _ := r.steps.way(l.credential.attempt())
+		w, _ := r.steps.traceOf(l.credential.attempt())
 		if problem := judge(l, w, faults); problem != "" {
 			r.Findings.Add("lost without a reason", "%s", problem)
 		}
 	}
-	r.Findings.All("kept and not delivered", undelivered(faults, append(r.watcher.losses(), r.dropped...), r.hub.recorder.presented))
+	r.Findings.All("kept and not delivered", undelivered(faults, append(r.watcher.losses(), r.dropped...), r.hub.recorder.timesPresented))
 	for _, n := range r.Nodes {
-		r.Findings.All("node fell over", n.fell())
+		r.Findings.All("node fell over", n.findCrashes())
 	}
 }
 
-// Close ends everything.
+// Close stops the cluster and the test's servers.
 func (r *RefreshRun) Close() error {
 	err := r.Cluster.Close()
 	if r.people != nil {

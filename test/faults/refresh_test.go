@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-// Whichever fault or undone edit hits whichever step, no refresh token is sent twice, and every lost account is explained.
+// Faults and undone edits hit every step of a refresh. No refresh token may be sent twice, and every lost account must have an explanation.
 func TestRefreshTokensAreSentOnceUnderFaults(t *testing.T) {
 	s := settings(t)
 	s.Program = steppedProgram(t)
@@ -43,11 +43,11 @@ func TestRefreshTokensAreSentOnceUnderFaults(t *testing.T) {
 	if lines := r.Findings.Lines(); len(lines) > 0 {
 		t.Errorf("repeat it with FAULTS_SEED=%d; logs are in %s:\n%s", s.Seed, s.Dir, strings.Join(lines, "\n"))
 	}
-	r.reaches(t)
+	r.requireCoverage(t)
 }
 
-// reaches checks that the run had enough faults and refreshes to be meaningful.
-func (r *RefreshRun) reaches(t *testing.T) {
+// requireCoverage checks that the run had enough faults and refreshes to be meaningful.
+func (r *RefreshRun) requireCoverage(t *testing.T) {
 	t.Helper()
 	if active, _, _ := r.watcher.shares(); active.least < 90 {
 		failUnlessStalled(t, r.clock.began, "only %.1f%% of the credentials were active at some time, want 90%%", active.least)
@@ -70,8 +70,8 @@ func steppedProgram(t *testing.T) string {
 	return program
 }
 
-// A node is partitioned, with a response on its disk, until the others give the attempt up. Its late delivery must still repair the
-// credential of a user who has not reconnected.
+// A node has stored a token response, and is partitioned until the other nodes abandon the refresh. When it delivers the response late, the
+// credential must work again although the user has not reconnected.
 func TestLateResultRepairsAnOverdueRefresh(t *testing.T) {
 	t.Parallel()
 	s := settings(t)
@@ -97,28 +97,28 @@ func TestLateResultRepairsAnOverdueRefresh(t *testing.T) {
 	looking, stop := context.WithCancel(ctx)
 	var busy sync.WaitGroup
 	busy.Go(func() { r.watcher.run(looking) })
-	const deadline = time.Minute // of package refresh
+	const deadline = time.Minute // This equals the deadline for an attempt in package refresh.
 	r.placer.calm = func() bool { return true }
-	_, err = r.placer.one(ctx, Placed{Place: AtKept, Kind: Leader, For: deadline + 20*time.Second})
+	_, err = r.placer.injectFault(ctx, Placed{Place: AtKept, Kind: Leader, For: deadline + 20*time.Second})
 	stop()
 	busy.Wait()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := r.rest(ctx); err != nil {
+	if err := r.awaitSettled(ctx); err != nil {
 		t.Error(err)
 	}
 	cancel()
 	r.Verify()
 	losses, fault := r.watcher.losses(), r.placer.faults()[0]
 	// The node may have had other attempts in flight. Verify has checked those.
-	given := func(l lost) bool {
+	given := func(l lostCredential) bool {
 		return l.credential.attempt() == fault.attempt && strings.HasSuffix(l.credential.Problem, givenUp)
 	}
 	if !slices.ContainsFunc(losses, given) {
 		t.Errorf("attempt %s was not abandoned; the losses are %+v", fault.attempt, losses)
 	}
-	if n := r.hub.recorder.presented(fault.next); n != 1 {
+	if n := r.hub.recorder.timesPresented(fault.next); n != 1 {
 		t.Errorf("the late attempt's refresh token was used %d times, want once", n)
 	}
 	if n := r.people.connections(); n != r.users {

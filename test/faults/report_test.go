@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Summary is a table of what happened.
+// Summary formats the run's statistics as a table.
 func (r *Run) Summary() string {
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 2, ' ', 0)
@@ -22,7 +22,7 @@ func (r *Run) Summary() string {
 		restarts += n.started - 1
 	}
 	confirmedOnes, committedOnes := 0, 0
-	endings := r.oracle.Endings()
+	endings := r.oracle.Revocations()
 	for _, e := range endings {
 		if e.Confirmed > 0 {
 			confirmedOnes++
@@ -84,7 +84,7 @@ func (n *nemesis) total() int {
 	return len(n.log)
 }
 
-// String gives the quantiles.
+// String formats the quantiles of the durations.
 func (d *durations) String() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()

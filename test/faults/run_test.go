@@ -21,18 +21,18 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Settings are how a run is made.
+// Settings configures a run.
 type Settings struct {
-	Dir           string // must exist and be empty
+	Dir           string // The directory must exist and be empty.
 	Program       string
 	Seed          uint64
 	Length        time.Duration
 	Voters, Edges int
-	Kinds         []Kind // empty for all that are possible
+	Kinds         []Kind // If Kinds is empty, the run injects every fault that the machine supports.
 	Say           func(format string, args ...any)
 }
 
-// maxStaleness is the default of a node, which is what is tested.
+// maxStaleness is the default of --max-staleness, with which the tested nodes run.
 const maxStaleness = 10 * time.Second
 
 // Run is one cluster under faults, and its results.
@@ -73,7 +73,7 @@ func NewRun(s Settings) (*Run, error) {
 	return r, nil
 }
 
-// Form brings the cluster up with all that agents need.
+// Form starts the cluster, and creates the resources that the agents need.
 func (r *Run) Form(ctx context.Context) error {
 	if err := r.Cluster.Form(ctx); err != nil {
 		return err
@@ -108,7 +108,7 @@ func (r *Run) Do(ctx context.Context) error {
 
 	r.Say("%7.1fs all faults have ended", r.clock.now().Seconds())
 	ended := r.clock.now()
-	err := r.recovered(ctx)
+	err := r.awaitRecovery(ctx)
 	r.healed = r.clock.now() - ended
 	// Run the load a little longer on the healed cluster, so that pending operations finish.
 	wait(ctx, 2*time.Second)
@@ -117,19 +117,21 @@ func (r *Run) Do(ctx context.Context) error {
 	return err
 }
 
-// recovered waits until every node is ready and sees the whole cluster.
-func (r *Run) recovered(ctx context.Context) error {
+// awaitRecovery waits until every node is ready and sees the whole cluster.
+func (r *Run) awaitRecovery(ctx context.Context) error {
 	began := time.Now()
 	for i, n := range r.Nodes {
 		if err := r.await(ctx, n.ID+" to be ready again", func(ctx context.Context) error { return r.ready(ctx, i) }); err != nil {
 			return err
 		}
-		// A node may be ready only because of a proof from before the fault, which is about to expire.
+		// A node may still be ready because of a freshness check from before the fault, so wait for a newer check.
 		isRenewed := func(ctx context.Context) error { return r.provedFreshSince(ctx, i, began) }
 		if err := r.await(ctx, n.ID+" to renew its proof of freshness", isRenewed); err != nil {
 			return err
 		}
-		if err := r.await(ctx, n.ID+" to see the whole cluster", func(ctx context.Context) error { return r.complete(ctx, i) }); err != nil {
+		if err := r.await(ctx, n.ID+" to see the whole cluster", func(ctx context.Context) error {
+			return r.checkMembership(ctx, i)
+		}); err != nil {
 			return err
 		}
 	}
@@ -149,7 +151,7 @@ func (r *Run) Verify(ctx context.Context, recovered bool) {
 	r.checkHistory()
 	r.checkCalls()
 	for _, n := range r.Nodes {
-		r.Findings.All("node fell over", n.fell())
+		r.Findings.All("node fell over", n.findCrashes())
 	}
 }
 
@@ -224,7 +226,7 @@ func (r *Run) readAll(ctx context.Context) {
 		for i, n := range r.Nodes {
 			for action, query := range map[Action]url.Values{Read: r.load.linearizable, LocalRead: {}} {
 				o := Op{Client: -1, Node: i, Action: action, Key: key, Call: r.clock.now(), Outcome: Done}
-				o.After = o.Call // the replicas have all reached the last index
+				o.After = o.Call // Every replica has reached the last index, so the read must see all earlier writes.
 				answer, err := r.askUntilAnswered(ctx, i, http.MethodGet, "/v1/agents/"+key+"?"+query.Encode(), nil, nil)
 				if err == nil && answer.Status == http.StatusOK {
 					o.Value, err = registerOf(answer.Body)
@@ -260,8 +262,8 @@ func (r *Run) checkHistory() {
 				r.checked = result
 			}
 		}
-		r.Findings.All("reads against the rules", Stale(ops, maxStaleness))
-		r.Findings.All("refused repetition of a write that took effect", Twisted(ops))
+		r.Findings.All("reads against the rules", StaleReads(ops, maxStaleness))
+		r.Findings.All("refused repetition of a write that took effect", RefusedButApplied(ops))
 	}
 }
 
@@ -278,7 +280,7 @@ func (r *Run) checkCalls() {
 	}
 }
 
-// Close ends the cluster.
+// Close stops the cluster and the test's servers.
 func (r *Run) Close() error {
 	return errors.Join(r.Cluster.Close(), r.upstream.close())
 }

@@ -17,9 +17,9 @@ import (
 )
 
 const (
-	// payTime is how long the tool pay runs. Most faults and revocations meet such a call before its response has begun.
+	// payTime is how long the tool pay runs. It is long enough for most faults and revocations to hit a call before its response has begun.
 	payTime = 1500 * time.Millisecond
-	// mayHaveRun are the words without which docs/review/promises.md calls a failure safe to repeat.
+	// mayHaveRun is the warning in an error message. According to docs/review/promises.md, a call that fails without it is safe to repeat.
 	mayHaveRun = "the call may have run"
 )
 
@@ -59,7 +59,7 @@ func (a *agents) pay(ctx context.Context) {
 	busy.Wait()
 }
 
-// payAsSDK makes one call, and repeats it once with a valid token if the response invites that.
+// payAsSDK makes one call, and repeats it once with a valid token if an SDK would retry after that response.
 func (a *agents) payAsSDK(ctx context.Context, node int, r *rand.Rand) {
 	first := ""
 	for _, isRepeat := range []bool{false, true} {
@@ -117,7 +117,7 @@ func (o *Oracle) RunViolations() (wrong []string) {
 	return wrong
 }
 
-// describeFailures tells how many failures RunViolations had to judge.
+// describeFailures reports how many failed calls RunViolations has checked.
 func (o *Oracle) describeFailures() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -69,7 +69,7 @@ func runScripts(t *testing.T, scripts []script) {
 		t.Run(c.name, func(t *testing.T) {
 			s := &scenario{Run: r, t: t}
 			c.run(s, ctx)
-			if err := r.recovered(ctx); err != nil {
+			if err := r.awaitRecovery(ctx); err != nil {
 				t.Fatalf("the cluster did not recover after the faults: %v", err)
 			}
 		})
@@ -77,27 +77,27 @@ func runScripts(t *testing.T, scripts []script) {
 	r.checkHistory()
 	r.checkCalls()
 	for _, n := range r.Nodes {
-		r.Findings.All("node fell over", n.fell())
+		r.Findings.All("node fell over", n.findCrashes())
 	}
 	if lines := r.Findings.Lines(); len(lines) > 0 {
 		t.Errorf("logs are in %s:\n%s", r.Dir, strings.Join(lines, "\n"))
 	}
 }
 
-// during carries out a fault for as long as something takes.
+// during keeps a fault in effect while do runs.
 func (s *scenario) during(ctx context.Context, f Fault, do func(context.Context)) {
 	s.t.Helper()
 	f.For = time.Hour
 	ends, end := context.WithCancel(ctx)
-	done, before := make(chan error, 1), s.nemesis.blocks()
+	done, before := make(chan error, 1), s.nemesis.countBlockedPairs()
 	go func() { done <- s.nemesis.carryOut(ends, f) }()
-	defer func() { // do may end the test
+	defer func() { // The cleanup is deferred, because do may call t.Fatal.
 		end()
 		if err := <-done; err != nil {
 			s.t.Errorf("the fault %s failed: %v", f, err)
 		}
 	}()
-	for deadline := time.Now().Add(patience); s.nemesis.blocks() == before; time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(patience); s.nemesis.countBlockedPairs() == before; time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			s.t.Fatalf("the fault %s has blocked no packets", f)
 		}
@@ -105,8 +105,8 @@ func (s *scenario) during(ctx context.Context, f Fault, do func(context.Context)
 	do(ctx)
 }
 
-// blocks is how many pairs of nodes are cut now.
-func (n *nemesis) blocks() (count int) {
+// countBlockedPairs returns how many pairs of nodes are currently partitioned.
+func (n *nemesis) countBlockedPairs() (count int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for _, c := range n.blocked {
@@ -147,8 +147,8 @@ func registerBody(key, value string) []byte {
 	return fmt.Appendf(nil, `{"apiVersion":"sallyport/v1","kind":"Agent","spec":{},"metadata":{"name":%q,"labels":{"v":%q}}}`, key, value)
 }
 
-// written writes a register through some node, which has to succeed within the time.
-func (s *scenario) written(ctx context.Context, node int, key, value string, limit time.Duration) time.Duration {
+// mustWrite writes a register through a node. The write must succeed within the time limit.
+func (s *scenario) mustWrite(ctx context.Context, node int, key, value string, limit time.Duration) time.Duration {
 	s.t.Helper()
 	began := time.Now()
 	if answer, err := s.putUntilAnswered(ctx, node, key, value, nil); err != nil || answer.Status > 299 {
@@ -183,12 +183,12 @@ const linearizable = "?consistency=linearizable"
 func (s *scenario) leaderWithEdges(ctx context.Context) {
 	const key = "Alone"
 	old := s.leader(ctx)
-	s.written(ctx, old, key, "before", 20*time.Second)
+	s.mustWrite(ctx, old, key, "before", 20*time.Second)
 	side := append([]int{old}, others(sequence(s.Voters), len(s.Nodes))...)
 	rest := others(side, len(s.Nodes))
 	s.during(ctx, Fault{Kind: Split, Nodes: side}, func(ctx context.Context) {
 		began := s.clock.now()
-		took := s.written(ctx, rest[0], key, "after", 30*time.Second)
+		took := s.mustWrite(ctx, rest[0], key, "after", 30*time.Second)
 		replaced := s.clock.now()
 		s.t.Logf("the others go on after %s", took.Round(time.Millisecond))
 		for s.clock.now() < began+maxStaleness+3*time.Second {
@@ -289,7 +289,7 @@ func (s *scenario) revokePending(ctx context.Context, t token, asked int) {
 	}
 	began := s.clock.now()
 	var v verdict
-	var said said
+	var said commandOutput
 	var busy sync.WaitGroup
 	busy.Go(func() { v, said = s.revokeSaying(ctx, t, asked) })
 	refused := time.Duration(0)
@@ -335,7 +335,7 @@ func (s *scenario) revokePending(ctx context.Context, t token, asked int) {
 	}
 }
 
-func (s *scenario) revokeSaying(ctx context.Context, t token, node int) (verdict, said) {
+func (s *scenario) revokeSaying(ctx context.Context, t token, node int) (verdict, commandOutput) {
 	s.agents.retire(t.id, time.Duration(1<<62))
 	return s.agents.revokeOnce(ctx, t, node)
 }
@@ -362,10 +362,9 @@ func (s *scenario) freshToken(ctx context.Context) token {
 	return t
 }
 
-// A node that cannot be reached stops serving the token within max_staleness of the commit, and so does not hold the revocation up for
-// ever.
+// An unreachable node stops accepting the token within max_staleness of the commit, so the revocation does not wait for that node forever.
 func (s *scenario) revokeWithUnreachable(ctx context.Context) {
-	for _, cut := range []int{s.Voters, s.others(ctx)} { // an edge, and a voter that does not lead
+	for _, cut := range []int{s.Voters, s.pickFollower(ctx)} { // an edge, and a voter that does not lead
 		t := s.freshToken(ctx)
 		name := s.Nodes[cut].ID
 		s.during(ctx, Fault{Kind: Split, Nodes: []int{cut}}, func(ctx context.Context) {
@@ -373,7 +372,7 @@ func (s *scenario) revokeWithUnreachable(ctx context.Context) {
 			ctx, cancel := context.WithTimeout(ctx, 2*time.Minute)
 			defer cancel()
 			var v verdict
-			var said said
+			var said commandOutput
 			var busy sync.WaitGroup
 			began := s.clock.now()
 			busy.Go(func() { v, said = s.revokeSaying(ctx, t, asked) })
@@ -420,7 +419,7 @@ func (s *scenario) revokeWithPausedLeader(ctx context.Context) {
 		}
 		began, refused := s.clock.now(), time.Duration(0)
 		var v verdict
-		var said said
+		var said commandOutput
 		var busy sync.WaitGroup
 		busy.Go(func() { v, said = s.revokeSaying(ctx, t, asked) })
 		for refused == 0 && s.clock.now() < began+30*time.Second {
@@ -446,8 +445,8 @@ func (s *scenario) revokeWithPausedLeader(ctx context.Context) {
 	}
 }
 
-// others is a voter that does not lead.
-func (s *scenario) others(ctx context.Context) int { return (s.leader(ctx) + 1) % s.Voters }
+// pickFollower returns a voter that is not the leader.
+func (s *scenario) pickFollower(ctx context.Context) int { return (s.leader(ctx) + 1) % s.Voters }
 
 // oneWay blocks one direction of a node's traffic. A blocked leader must be replaced, and a blocked edge must not affect other nodes.
 func (s *scenario) oneWay(ctx context.Context, kind Kind, ofLeader bool) {
@@ -457,11 +456,11 @@ func (s *scenario) oneWay(ctx context.Context, kind Kind, ofLeader bool) {
 	}
 	witness := others([]int{victim}, s.Voters)[0]
 	key := fmt.Sprintf("OneWay-%s-%t", kind, ofLeader)
-	s.written(ctx, witness, key, "before", 20*time.Second)
+	s.mustWrite(ctx, witness, key, "before", 20*time.Second)
 	s.during(ctx, Fault{Kind: kind, Nodes: []int{victim}}, func(ctx context.Context) {
 		longest := time.Duration(0)
 		for i, until := 0, s.clock.now()+20*time.Second; s.clock.now() < until; i++ {
-			longest = max(longest, s.written(ctx, witness, key, fmt.Sprint(i), limit))
+			longest = max(longest, s.mustWrite(ctx, witness, key, fmt.Sprint(i), limit))
 			wait(ctx, 50*time.Millisecond)
 		}
 		s.t.Logf("the longest write took %s", longest.Round(time.Millisecond))

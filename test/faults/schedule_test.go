@@ -11,28 +11,28 @@ import (
 	"time"
 )
 
-// Kind is what a fault does.
+// Kind is the type of a fault.
 type Kind string
 
 // The kinds of faults.
 const (
-	Kill   Kind = "kill"   // SIGKILL, then a new process
-	Pause  Kind = "pause"  // SIGSTOP, then SIGCONT
-	Power  Kind = "power"  // unsynced writes are lost, then a new process
+	Kill   Kind = "kill"   // The process gets SIGKILL, and is restarted.
+	Pause  Kind = "pause"  // The process gets SIGSTOP, and later SIGCONT.
+	Power  Kind = "power"  // The node loses its unsynced writes, and is restarted.
 	Slow   Kind = "slow"   // every sync of a disk takes slowSync
-	Split  Kind = "split"  // Nodes and the others do not hear each other
-	Leader Kind = "leader" // whoever leads when it begins is split from the others
-	Deaf   Kind = "deaf"   // Nodes do not hear the others, and are heard
-	Mute   Kind = "mute"   // the others do not hear Nodes, and are heard
-	Unplug Kind = "unplug" // Nodes reach nobody, not even their clients
+	Split  Kind = "split"  // All packets between Fault.Nodes and the other nodes are dropped.
+	Leader Kind = "leader" // The current leader is partitioned from the other nodes.
+	Deaf   Kind = "deaf"   // Packets from the other nodes to Fault.Nodes are dropped.
+	Mute   Kind = "mute"   // Packets from Fault.Nodes to the other nodes are dropped.
+	Unplug Kind = "unplug" // Fault.Nodes are cut off from all nodes and clients.
 )
 
-// Fault is one thing that happens to the cluster.
+// Fault is one scheduled failure of nodes, disks or the network.
 type Fault struct {
-	At    time.Duration // since faults began
-	For   time.Duration // until it is undone
+	At    time.Duration // The fault begins this long after the start of the schedule.
+	For   time.Duration // The fault is undone after this long.
 	Kind  Kind
-	Nodes []int // whom it happens to; for Leader nobody knows before
+	Nodes []int // Nodes lists the affected nodes. A Leader fault chooses its node only when it begins.
 }
 
 func (f Fault) end() time.Duration { return f.At + f.For }
@@ -67,12 +67,12 @@ const (
 	mostGap     = 3 * time.Second
 	mostAtOnce  = 4
 	firstFault  = 2 * time.Second
-	recovery    = 500 * time.Millisecond // between two faults of a process
+	recovery    = 500 * time.Millisecond // This is the least time between two faults of one process.
 	retries     = 40
 	shortestFor = 100 * time.Millisecond
 )
 
-// weight says how often a kind is tried, and bounds how long it lasts.
+// weight sets how often the planner draws a kind of fault, and how long such a fault may last.
 type weight struct {
 	kind        Kind
 	weight      int
@@ -91,7 +91,7 @@ var weights = []weight{
 	{Power, 10, shortestFor, 5 * time.Second},
 }
 
-// plan makes the faults of a run: the same for the same seed, shape and length.
+// plan returns the schedule of faults for a run. The same seed, shape and length give the same schedule.
 func plan(seed uint64, s shape, length time.Duration) []Fault {
 	p := planner{shape: s, random: rand.New(rand.NewPCG(seed, 0)), length: length}
 	for at := firstFault; at < length-time.Second; {
@@ -119,7 +119,7 @@ func (p *planner) add(at time.Duration) {
 			p.faults = append(p.faults, f)
 			return
 		}
-		// The same one may fit if it ends before the calm.
+		// The fault may still fit if it is shortened to finish before the calm period.
 		if into := at % cycle; into < cycle-calm {
 			f.For = min(f.For, cycle-calm-into)
 			if f.For >= shortestFor && p.fits(f) {
@@ -177,7 +177,7 @@ func (p *planner) targets(k Kind) []int {
 		slices.Sort(side)
 		return side
 	case Power:
-		if p.random.IntN(6) == 0 { // the whole site
+		if p.random.IntN(6) == 0 { // Sometimes the fault hits all nodes at once.
 			return sequence(p.nodes())
 		}
 	}
@@ -206,7 +206,7 @@ func (p *planner) fits(f Fault) bool {
 	return true
 }
 
-// impaired counts the voters that cannot be relied on at some time of an interval, f included.
+// impaired counts the voters that f or an already planned fault affects between from and to.
 func (p *planner) impaired(f Fault, from, to time.Duration) int {
 	voters, unknown := map[int]bool{}, 0
 	for _, g := range append(slices.Clone(p.faults), f) {

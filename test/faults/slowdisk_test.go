@@ -53,7 +53,7 @@ func (p *process) delaySyncs(delay time.Duration) (restore func(), err error) {
 
 // isTraced reports whether strace has attached to all threads of a process, which it does one by one.
 func isTraced(pid string) bool {
-	threads, _ := filepath.Glob("/proc/" + pid + "/task/*/status") // the pattern is valid
+	threads, _ := filepath.Glob("/proc/" + pid + "/task/*/status") // Glob fails only for an invalid pattern.
 	for _, path := range threads {
 		if status, err := os.ReadFile(path); err != nil || strings.Contains(string(status), "TracerPid:\t0\n") {
 			return false

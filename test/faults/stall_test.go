@@ -10,7 +10,7 @@ import (
 )
 
 const (
-	// shortestStall is the pause of the whole machine from which nodes miss heartbeats.
+	// shortestStall is the shortest pause of the whole machine that makes nodes miss heartbeats.
 	shortestStall = time.Second
 	// stallAftermath covers the election after a stall, and the longest request that may have suffered from it.
 	stallAftermath = 30 * time.Second
@@ -18,7 +18,7 @@ const (
 
 // stalls notices when this process, and so presumably every node, gets no CPU. Such a stall is a fault that no test has planned.
 type stalls struct {
-	mu              sync.Mutex // protects the following
+	mu              sync.Mutex // mu protects the fields below.
 	lastTick, ended time.Time
 	length          time.Duration
 }
@@ -43,13 +43,13 @@ func (s *stalls) tick() (ended time.Time, length time.Duration) {
 	return s.ended, s.length
 }
 
-// reportUntested prints a gap in the form that .ci/run lists at its end.
+// reportUntested prints what could not be tested, in the format that .ci/run collects for its summary.
 func reportUntested(format string, args ...any) {
 	fmt.Println("NOT TESTED:", fmt.Sprintf(format, args...))
 }
 
-// failUnlessStalled reports a broken promise of speed or availability, which holds only on a machine that runs. since is when the
-// observation began. Promises of safety hold through a stall, and must not be reported with it.
+// failUnlessStalled fails the test for a violation of speed or availability, unless the machine has stalled during the observation that
+// began at since. Do not use it for violations of safety, which a stall does not excuse.
 func failUnlessStalled(t *testing.T, since time.Time, format string, args ...any) {
 	t.Helper()
 	if ended, length := machine.tick(); ended.Add(stallAftermath).After(since) {

@@ -15,10 +15,10 @@ import (
 // stepsVariable names the socket to which a node that was built with the tag faults reports the steps of its refresh attempts.
 const stepsVariable = "SALLYPORT_FAULT_STEPS"
 
-// Step is a step of an attempt to refresh, as package refresh calls it.
+// Step is a step of a refresh attempt, named as in package refresh.
 type Step string
 
-// The steps, in their order.
+// A refresh attempt takes these steps in this order.
 const (
 	StepBegin    Step = "begin"
 	StepBegun    Step = "begun"
@@ -28,32 +28,33 @@ const (
 	StepDone     Step = "done"
 )
 
-// way records when an attempt reached each step. Its credential is known once it has begun.
-type way struct {
+// attemptTrace records when a refresh attempt reached each step. The credential is known only once the attempt has begun.
+type attemptTrace struct {
 	attempt    string
 	node       string
 	credential string
 	at         map[Step]time.Duration
 }
 
-// visit is an attempt that waits at a step for its release.
-type visit struct {
-	way
+// pausedAttempt is a refresh attempt that is blocked at a step until the test releases it.
+type pausedAttempt struct {
+	attemptTrace
 	step    Step
 	release func()
 }
 
-// steps receives the nodes' step reports. It releases every attempt at once, except the one that a trap is waiting for.
+// steps receives the nodes' reports of refresh steps. It lets every attempt continue at once, unless the test has set
+// a trap to block one at that step.
 type steps struct {
 	path     string
 	listener net.Listener
 	clock    clock
 	work     sync.WaitGroup
 
-	mu    sync.Mutex // protects the following
-	ways  map[string]*way
-	wants Step // of the trap, empty if none is set
-	trap  chan visit
+	mu    sync.Mutex // mu protects the fields below.
+	ways  map[string]*attemptTrace
+	wants Step // The trap waits for this step. It is empty if no trap is set.
+	trap  chan pausedAttempt
 }
 
 func listenSteps(path string, clk clock) (*steps, error) {
@@ -61,7 +62,7 @@ func listenSteps(path string, clk clock) (*steps, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &steps{path: path, listener: l, clock: clk, ways: map[string]*way{}}
+	s := &steps{path: path, listener: l, clock: clk, ways: map[string]*attemptTrace{}}
 	s.work.Go(s.accept)
 	return s, nil
 }
@@ -84,7 +85,8 @@ func (s *steps) accept() {
 	}
 }
 
-// serve notes one step of an attempt, and holds the attempt there if it is in the trap, until it is released or its node has ended.
+// serve records one step of a refresh attempt. If a trap is set for that step, it blocks the attempt until the test
+// releases it or its node exits.
 func (s *steps) serve(conn net.Conn) {
 	defer conn.Close()
 	var report struct {
@@ -92,7 +94,7 @@ func (s *steps) serve(conn net.Conn) {
 		Step                      Step
 	}
 	if json.NewDecoder(conn).Decode(&report) != nil {
-		return // the node was killed while it told
+		return // The node was killed while it was sending the report.
 	}
 	released := make(chan struct{})
 	v, trap := s.note(report.Node, report.Attempt, report.Credential, report.Step)
@@ -113,12 +115,12 @@ func (s *steps) serve(conn net.Conn) {
 }
 
 // note records that an attempt has reached a step, and returns the trap if one is waiting for that step. A trap fires once.
-func (s *steps) note(node, attempt, credential string, step Step) (visit, chan visit) {
+func (s *steps) note(node, attempt, credential string, step Step) (pausedAttempt, chan pausedAttempt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w, ok := s.ways[attempt]
 	if !ok {
-		w = &way{attempt: attempt, node: node, at: map[Step]time.Duration{}}
+		w = &attemptTrace{attempt: attempt, node: node, at: map[Step]time.Duration{}}
 		s.ways[attempt] = w
 	}
 	if credential != "" {
@@ -126,14 +128,14 @@ func (s *steps) note(node, attempt, credential string, step Step) (visit, chan v
 	}
 	w.at[step] = s.clock.now()
 	if s.wants != step || (step != StepBegin && w.credential == "") {
-		return visit{}, nil
+		return pausedAttempt{}, nil
 	}
 	trap := s.trap
 	s.wants, s.trap = "", nil
-	return visit{way: w.copy(), step: step}, trap
+	return pausedAttempt{attemptTrace: w.copy(), step: step}, trap
 }
 
-func (w *way) copy() way {
+func (w *attemptTrace) copy() attemptTrace {
 	out := *w
 	out.at = map[Step]time.Duration{}
 	for step, at := range w.at {
@@ -142,9 +144,9 @@ func (w *way) copy() way {
 	return out
 }
 
-// next waits for the next attempt that comes to a step, and holds it there. It must be released.
-func (s *steps) next(ctx context.Context, step Step) (visit, error) {
-	trap := s.set(step)
+// next blocks the next refresh attempt that reaches a step, and returns it. The caller must release it.
+func (s *steps) next(ctx context.Context, step Step) (pausedAttempt, error) {
+	trap := s.setTrap(step)
 	select {
 	case v := <-trap:
 		return v, nil
@@ -156,29 +158,29 @@ func (s *steps) next(ctx context.Context, step Step) (visit, error) {
 	}
 	s.mu.Unlock()
 	select {
-	case v := <-trap: // it came at the last moment
+	case v := <-trap: // An attempt arrived just before the trap was removed.
 		v.release()
 	default:
 	}
-	return visit{}, ctx.Err()
+	return pausedAttempt{}, ctx.Err()
 }
 
-// set sets the trap for the next attempt at a step.
-func (s *steps) set(step Step) chan visit {
-	trap := make(chan visit, 1)
+// setTrap arranges for the next refresh attempt that reaches a step to be blocked there.
+func (s *steps) setTrap(step Step) chan pausedAttempt {
+	trap := make(chan pausedAttempt, 1)
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.wants, s.trap = step, trap
 	return trap
 }
 
-// way returns the steps that an attempt has reported so far.
-func (s *steps) way(attempt string) (way, bool) {
+// traceOf returns the steps that an attempt has reported so far.
+func (s *steps) traceOf(attempt string) (attemptTrace, bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	w, ok := s.ways[attempt]
 	if !ok {
-		return way{}, false
+		return attemptTrace{}, false
 	}
 	return w.copy(), true
 }

@@ -7,13 +7,13 @@ import (
 	"time"
 )
 
-// lastLine is the last thing that a program said.
+// lastLine returns the last line of a program's output.
 func lastLine(text []byte) string {
 	lines := strings.Split(strings.TrimSpace(string(text)), "\n")
 	return lines[len(lines)-1]
 }
 
-// clock counts the time of a run.
+// clock measures the time since the start of a run.
 type clock struct{ began time.Time }
 
 func (c clock) now() time.Duration { return time.Since(c.began) }

@@ -15,12 +15,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
-// holdSetting must be removed for the released program, which refuses its own version there.
+// holdSetting keeps a node compatible with the previous release. That release refuses its own version as the value,
+// so it must start without the setting.
 const holdSetting = "SALLYPORT_COMPATIBLE_WITH=" + config.PreviousRelease
 
 // The cluster runs the current version with compatible-with, writes each kind of file, and returns to the released version, which must read
 // them all. The promises of a rolling upgrade hold in both directions.
-func TestUpgradeCanBeTakenBack(t *testing.T) {
+func TestUpgradeCanBeRolledBack(t *testing.T) {
 	u := newUpgrade(t)
 	released := u.Program
 	var busy sync.WaitGroup
@@ -30,15 +31,15 @@ func TestUpgradeCanBeTakenBack(t *testing.T) {
 	u.must(u.form(ctx))
 	working, stop := context.WithCancel(ctx)
 	defer stop()
-	u.work(working, &busy)
+	u.startClients(working, &busy)
 
 	for node := range u.Nodes {
 		u.replaceHeld(ctx, node, u.today)
 	}
 	u.signInAgain(ctx, u.people.names[0])
 	u.forceSnapshots(ctx)
-	u.signInAgain(ctx, u.people.names[1]) // this one is only in the log
-	u.serves(ctx, "all nodes are new")
+	u.signInAgain(ctx, u.people.names[1]) // This sign-in is only in the Raft log, and not in a snapshot.
+	u.awaitProgress(ctx, "all nodes are new")
 	archive := filepath.Join(u.Dir, "state.tar.gz")
 	u.command(ctx, u.today, "saved", "backup", "save", archive)
 	u.command(ctx, u.today, "held by edge0, voter0, voter1, voter2:", "node", "status")
@@ -48,7 +49,7 @@ func TestUpgradeCanBeTakenBack(t *testing.T) {
 		u.replaceHeld(ctx, node, released)
 	}
 	u.signInAgain(ctx, u.people.names[2])
-	u.serves(ctx, "all nodes are old again")
+	u.awaitProgress(ctx, "all nodes are old again")
 	stop()
 	busy.Wait()
 
@@ -67,7 +68,7 @@ func TestUpgradeCanBeTakenBack(t *testing.T) {
 	u.command(ctx, released, "restored", "backup", "restore", archive, "--keep-tokens", "--yes")
 }
 
-// replaceHeld restarts a node with a program, and keeps the way back open if that is the current version.
+// replaceHeld restarts a node with a program. The current version gets compatible-with, so that a rollback stays possible.
 func (u *upgrade) replaceHeld(ctx context.Context, node int, program string) {
 	u.t.Helper()
 	u.Nodes[node].env = nil

@@ -66,7 +66,7 @@ func TestUpgradeOfAStoppedClusterCanBeHeldAtThePreviousRelease(t *testing.T) {
 			n.env = env
 			u.must(n.replace(program))
 		}
-		u.must(u.recovered(ctx))
+		u.must(u.awaitRecovery(ctx))
 		u.awaitWayBack(ctx, wantWayBack)
 		if got := u.agents.call(0, before); got != "done" {
 			t.Errorf("a call at %s with a token of 0.4.0: %s, want done", program, got)
@@ -126,7 +126,7 @@ func upgradeStoppedCluster(t *testing.T, earlier string) {
 	}))
 	u.must(u.Nodes[2].replace(current))
 	u.must(u.await(ctx, "a write to be accepted", write))
-	u.must(u.recovered(ctx))
+	u.must(u.awaitRecovery(ctx))
 	for node, n := range u.Nodes {
 		if _, err := u.Ask(ctx, node, http.MethodGet, "/v1/agents/after", nil, nil); err != nil {
 			t.Errorf("read the new agent at %s: %v", n.ID, err)

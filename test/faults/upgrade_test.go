@@ -19,20 +19,20 @@ import (
 // upgrade is a cluster of the released version whose nodes are replaced by the current version while clients keep working.
 type upgrade struct {
 	*scenario
-	today   string // program
+	today   string // today is the path of the current version's binary.
 	hub     *hub
 	people  *people
 	watcher *watcher
 	clients []*connected
 
-	mu      sync.Mutex // protects the following
-	applied []string   // policies
+	mu      sync.Mutex // mu protects the fields below.
+	applied []string   // applied lists the policies that were applied successfully.
 }
 
 const (
 	upgradePeople   = 3
-	upgradeLifetime = 8 * time.Second // of access tokens
-	books           = "books"         // the upstream that takes the gateway's own tokens
+	upgradeLifetime = 8 * time.Second // This is the lifetime of access tokens.
+	books           = "books"         // The gateway calls this upstream with its own tokens, not a user's.
 )
 
 // The nodes are replaced one after another, as docs/operate/upgrade.md describes. Whichever version leads, no call may fail, no write
@@ -46,21 +46,21 @@ func TestUpgradeNodeByNodeFailsNoCall(t *testing.T) {
 	u.must(u.form(ctx))
 	working, stop := context.WithCancel(ctx)
 	defer stop()
-	u.work(working, &busy)
+	u.startClients(working, &busy)
 
 	old := u.leader(ctx)
 	voters := others([]int{old, u.Voters}, len(u.Nodes))
-	u.serves(ctx, "all nodes are old")
+	u.awaitProgress(ctx, "all nodes are old")
 	u.replace(ctx, voters[0], u.today)
-	u.serves(ctx, "one follower is new")
-	u.lead(ctx, voters[0])
-	u.serves(ctx, "only the leader is new")
-	u.lead(ctx, old)
-	u.replace(ctx, u.Voters, u.today) // the edge
+	u.awaitProgress(ctx, "one follower is new")
+	u.transferLeadership(ctx, voters[0])
+	u.awaitProgress(ctx, "only the leader is new")
+	u.transferLeadership(ctx, old)
+	u.replace(ctx, u.Voters, u.today) // The node after the last voter is the edge.
 	u.replace(ctx, voters[1], u.today)
-	u.serves(ctx, "only the leader is old")
+	u.awaitProgress(ctx, "only the leader is old")
 	u.replace(ctx, old, u.today)
-	u.serves(ctx, "all nodes are new")
+	u.awaitProgress(ctx, "all nodes are new")
 
 	stop()
 	busy.Wait()
@@ -71,7 +71,7 @@ func TestUpgradeNodeByNodeFailsNoCall(t *testing.T) {
 func (u *upgrade) verifyAll(ctx context.Context) {
 	u.t.Helper()
 	u.hub.as.setLifetime(restLifetime)
-	u.must(u.watcher.rest(ctx))
+	u.must(u.watcher.awaitSettled(ctx))
 	u.useAllTokens()
 	u.Verify(ctx, true)
 	u.verify(ctx)
@@ -97,7 +97,8 @@ func newUpgrade(t *testing.T) *upgrade {
 			t.Error(line)
 		}
 	})
-	r.agents.watchTime, r.agents.usedAfterwards = 3*time.Second, time.Hour // nodes that stop wait for streams
+	// Streams are kept short, because a stopping node waits for them.
+	r.agents.watchTime, r.agents.usedAfterwards = 3*time.Second, time.Hour
 	t.Cleanup(func() { u.must(r.Close()) })
 	u.hub, err = startHub(r.Network.Host(), upgradeLifetime, r.clock)
 	u.must(err)
@@ -152,8 +153,8 @@ func (u *upgrade) form(ctx context.Context) error {
 	})
 }
 
-// work starts all clients. They run until ctx ends.
-func (u *upgrade) work(ctx context.Context, busy *sync.WaitGroup) {
+// startClients starts all clients. They run until ctx ends.
+func (u *upgrade) startClients(ctx context.Context, busy *sync.WaitGroup) {
 	for _, c := range u.clients {
 		busy.Go(func() { c.run(ctx, u.Findings, upstreamName+"__note", books+"__note", ledger+"__note") })
 	}
@@ -197,15 +198,15 @@ func policyFor(role string) string {
 	return fmt.Sprintf("permit (principal in Role::%q, action, resource);", role)
 }
 
-// done returns a progress marker for each kind of client.
-func (u *upgrade) done() map[string]string {
+// progressMarkers returns a progress marker for each kind of client.
+func (u *upgrade) progressMarkers() map[string]string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	far := map[string]string{
 		"policies":             fmt.Sprint(len(u.applied)),
 		"writes":               fmt.Sprint(u.load.writes.Of(string(Done))),
 		"revocations":          fmt.Sprint(u.agents.revocations.Of(string(confirmed))),
-		"token of the gateway": u.hub.as.last(""),
+		"token of the gateway": u.hub.as.lastRefreshToken(""),
 	}
 	for _, n := range u.Nodes {
 		far["calls through "+n.ID] = fmt.Sprint(u.agents.served.Of(n.ID))
@@ -214,17 +215,17 @@ func (u *upgrade) done() map[string]string {
 		far["calls of "+c.name] = fmt.Sprint(c.answered.Load())
 	}
 	for _, person := range u.people.names {
-		far["token of "+person] = u.hub.as.last(person)
+		far["token of "+person] = u.hub.as.lastRefreshToken(person)
 	}
 	return far
 }
 
-// serves waits until every kind of client has made progress.
-func (u *upgrade) serves(ctx context.Context, when string) {
+// awaitProgress waits until every kind of client has made progress.
+func (u *upgrade) awaitProgress(ctx context.Context, when string) {
 	u.t.Helper()
-	began, before := u.clock.now(), u.done()
+	began, before := u.clock.now(), u.progressMarkers()
 	u.must(u.await(ctx, "all callers to be served while "+when, func(context.Context) error {
-		for what, far := range u.done() {
+		for what, far := range u.progressMarkers() {
 			if far == before[what] {
 				return fmt.Errorf("the %s have not gone on", what)
 			}
@@ -239,7 +240,7 @@ func (u *upgrade) replace(ctx context.Context, node int, program string) {
 	u.t.Helper()
 	began := u.clock.now()
 	u.must(u.Nodes[node].replace(program))
-	u.must(u.recovered(ctx))
+	u.must(u.awaitRecovery(ctx))
 	leader, err := u.status(ctx, u.leader(ctx))
 	u.must(err)
 	u.must(u.await(ctx, u.Nodes[node].ID+" to catch up", func(ctx context.Context) error {
@@ -252,8 +253,8 @@ func (u *upgrade) replace(ctx context.Context, node int, program string) {
 	u.Say("%7.1fs %s was replaced within %s", u.clock.now().Seconds(), u.Nodes[node].ID, tenth(u.clock.now()-began))
 }
 
-// lead hands leadership to a node.
-func (u *upgrade) lead(ctx context.Context, node int) {
+// transferLeadership hands leadership to a node.
+func (u *upgrade) transferLeadership(ctx context.Context, node int) {
 	u.t.Helper()
 	id := u.Nodes[node].ID
 	if said, err := u.CLI(ctx, u.leader(ctx), "node", "transfer", id); err != nil {
@@ -293,7 +294,7 @@ func (u *upgrade) verify(ctx context.Context) {
 	for _, odd := range append(u.agents.odd.Lines(), u.load.odd.Lines()...) {
 		u.Findings.Add("odd answer", "%s", odd)
 	}
-	for _, times := range u.hub.recorder.twice() {
+	for _, times := range u.hub.recorder.listReused() {
 		u.Findings.Add("presented twice", "a %s: %+v", times[0].Kind, times)
 	}
 	policies, err := u.content(ctx, 0, "/v1/policies")

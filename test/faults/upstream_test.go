@@ -18,8 +18,8 @@ type upstream struct {
 	oracle   *Oracle
 	clock    clock
 	findings *Findings
-	accepts  func(http.Header) bool // what its callers present
-	key      string                 // that of the one that startUpstream starts
+	accepts  func(http.Header) bool // accepts checks the credentials of a request.
+	key      string                 // key is the API key that startUpstream configures.
 	server   *http.Server
 	url      string
 	ended    chan error
@@ -66,7 +66,7 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	at := u.clock.now()
 	body, err := io.ReadAll(io.LimitReader(r.Body, 1<<20))
 	if err != nil {
-		return // the node was killed while it sent
+		return // The node was killed while it was sending the request.
 	}
 	var m message
 	if err := json.Unmarshal(body, &m); err != nil {
@@ -98,7 +98,7 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = fmt.Fprintf(w, `{"jsonrpc":"2.0","id":%s,"result":%s}`, m.ID, result)
 }
 
-// watch sends events that say when they were sent.
+// watch streams events, each of which contains its sending time.
 func (u *upstream) watch(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	rc := http.NewResponseController(w)

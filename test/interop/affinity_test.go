@@ -37,7 +37,7 @@ func startReplica(t *testing.T, name string) (address string) {
 	return listener.Listener.Addr().String()
 }
 
-// cookieAffinity takes the address to listen at, and those of three replicas.
+// cookieAffinity is a template of HAProxy's configuration. Its arguments are the listening address and the addresses of three replicas.
 const cookieAffinity = `
 defaults
     mode http
@@ -119,7 +119,7 @@ func TestSessionsStayAtTheirReplicasBehindHAProxy(t *testing.T) {
 			}
 		}
 	}
-	if len(replicas) < 2 { // requests outside sessions also take turns, so a replica can be passed over
+	if len(replicas) < 2 { // Requests outside sessions also advance the round robin, so one replica may get no session.
 		t.Errorf("the sessions were at the replicas %v, want several, since sessions share no cookies", replicas)
 	}
 }

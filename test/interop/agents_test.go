@@ -142,7 +142,7 @@ func TestDelegationChainAppearsInTheTokenAndAuditLog(t *testing.T) {
 	}
 }
 
-// chain reads whose an access token is, and the agents that act for them.
+// chain returns the user of an access token, and the agents that act for that user.
 func chain(t *testing.T, token string) (user, actors string) {
 	t.Helper()
 	parsed, err := jwt.ParseSigned(token, []jose.SignatureAlgorithm{jose.ES256})

@@ -57,7 +57,7 @@ func TestJoseVerifiesAnAssertionOnlyForItsUpstream(t *testing.T) {
 	}
 }
 
-// fastMCPLedger completes the manual's lines to a server whose tool names the caller.
+// fastMCPLedger is the Python code that turns the manual's snippet into a server whose tool returns the caller's name.
 const fastMCPLedger = `
 from fastmcp.server.dependencies import get_access_token
 

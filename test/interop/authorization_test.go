@@ -20,8 +20,8 @@ import (
 
 var clientFolder = regexp.MustCompile(`^(.+)-\d{4}-\d\d-\d\dT[0-9-]+Z$`)
 
-// clientSuite runs the client scenarios that the choice names. Their client is the
-// test program, which hands each scenario to the address.
+// clientSuite runs the chosen client scenarios of the conformance suite. The client is this test binary, which passes
+// each scenario to the address at.
 func clientSuite(t *testing.T, env []string, at string, choice ...string) report {
 	t.Helper()
 	self, err := os.Executable()
@@ -93,7 +93,7 @@ func aboutAuthorization(t *testing.T, revision era) (scored, others []string) {
 	return scored, others
 }
 
-// unmet lists the scenarios that need not hold, and why.
+// unmet lists the scenarios that are allowed to fail, with the reasons.
 var unmet = map[string]string{
 	"auth/enterprise-managed-authorization": "nobody can sign in at the identity provider of the suite, " +
 		"which hands its client an ID token instead",
@@ -102,9 +102,8 @@ var unmet = map[string]string{
 	"auth/wif-jwt-bearer": "workload identities are not used as a grant",
 }
 
-// meets reports whether a scenario held, as the suite judges its clients: warnings
-// count. The suite warns of a client metadata document that is not at its own
-// address; here it must be at the gateway's.
+// meets reports whether a scenario passed without warnings, as the suite requires of clients. The suite warns if the client metadata
+// document is not at the URL that it expects; here the document must be at the gateway's URL instead.
 func (r report) meets(name string, n *node) bool {
 	warnings := r.with(name, "WARNING")
 	if name == "auth/basic-cimd" {
@@ -113,8 +112,8 @@ func (r report) meets(name string, n *node) bool {
 	return r.holds(name) && len(warnings) == 0
 }
 
-// The gateway as the client of the suite's MCP servers and authorization servers.
-func TestAuthorizationConformance(t *testing.T) {
+// The gateway acts as the OAuth client of the conformance suite's MCP servers and authorization servers.
+func TestGatewayPassesTheOAuthClientConformanceScenarios(t *testing.T) {
 	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {
@@ -157,7 +156,7 @@ func signedIn(t *testing.T, n *node) (d *driver, at string) {
 }
 
 // Servers of MCP 2025-03-26 have no resource metadata, and some have no metadata at all.
-func TestAuthorizationWithoutMetadata(t *testing.T) {
+func TestGatewayAuthorizesAtServersWithoutMetadata(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, startWitness(t, modern).url)
 	d, at := signedIn(t, n)

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// behalf takes a name, the URL, the credential's other fields, and the client secret.
+// behalf is a configuration template that is filled in with a name, the URL, the credential's other fields, and the client secret.
 const behalf = `
 ---
 apiVersion: sallyport/v1
@@ -36,7 +36,7 @@ func TestOnBehalfGrantsKeepWorkingAcrossRenewals(t *testing.T) {
 		t, "http://"+home, "archive.read",
 	), startResourceServer(t, "http://"+home, "graph.read")
 	board := startResourceServer(t, "http://"+away, "board.read")
-	const lifetime = 4 // seconds
+	const lifetime = 4 // The lifetime is in seconds.
 	resource := func(s *resourceServer) map[string]any {
 		return map[string]any{"scope": s.scopes[0], "audience": s.url, "accessTokenFormat": "jwt", "accessTokenTTL": lifetime}
 	}

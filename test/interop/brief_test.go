@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// brief starts a program that ends by itself, while the test does something for it.
+// brief starts a short-lived program in the background, so that the test can interact with it.
 func brief(t *testing.T, env []string, program string, args ...string) *process {
 	t.Helper()
 	p := background(t, env, program, args...)
@@ -15,7 +15,7 @@ func brief(t *testing.T, env []string, program string, args ...string) *process 
 	return p
 }
 
-// outcome waits for the end of a program that ends by itself.
+// outcome waits for a short-lived program to exit, and returns its error.
 func (p *process) outcome(ctx context.Context, t *testing.T) error {
 	t.Helper()
 	select {

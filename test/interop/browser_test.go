@@ -20,12 +20,11 @@ import (
 // the forms of pages as a browser without scripts does.
 type browser struct {
 	http   *browsertest.Browser
-	public string // authority of the gateway's public URL
-	node   *node  // that answers there
+	public string // public is the host and port of the gateway's public URL.
+	node   *node  // This node receives the requests for the public URL.
 }
 
-// newBrowser opens a browser for which the gateway is at publicURL. Which node
-// answers there is the browser's to choose, as a load balancer would.
+// newBrowser returns a browser that sends the requests for publicURL to a chosen node, as a load balancer would.
 func newBrowser(t *testing.T, n *node, publicURL string) *browser {
 	t.Helper()
 	at, err := url.Parse(publicURL)
@@ -35,7 +34,7 @@ func newBrowser(t *testing.T, n *node, publicURL string) *browser {
 	b := &browser{public: at.Host, node: n}
 	b.http = browsertest.New(&http.Transport{
 		DialContext:       b.dial,
-		DisableKeepAlives: true, // another node may be meant the next time
+		DisableKeepAlives: true, // The next request may have to go to another node.
 		TLSClientConfig:   &tls.Config{RootCAs: n.roots},
 	})
 	return b
@@ -53,7 +52,7 @@ func (b *browser) dial(ctx context.Context, network, addr string) (net.Conn, err
 type page struct {
 	at     *url.URL
 	status int
-	// next is where the page sends the browser by itself, empty if nowhere.
+	// next is the URL to which the page redirects automatically, or empty if there is none.
 	next  string
 	body  string
 	forms []browsertest.Form
@@ -90,7 +89,7 @@ func parsePage(loaded *browsertest.Page, err error) (*page, error) {
 	return &page{at: loaded.Request.URL, status: loaded.StatusCode, next: loaded.ImmediateRefresh(), body: loaded.Source, forms: forms}, nil
 }
 
-// form finds the form that is sent to addresses that contain a text.
+// form returns the page's form whose action URL contains the text to.
 func (p *page) form(to string) (browsertest.Form, error) {
 	for _, f := range p.forms {
 		if strings.Contains(f.Action, to) {
@@ -115,7 +114,7 @@ func (b *browser) agree(ctx context.Context, p *page, user string) (*page, error
 	const most = 5
 	for range most {
 		action := "/interaction/"
-		if p.at.Path == "/oauth2/authorize" { // LemonLDAP::NG
+		if p.at.Path == "/oauth2/authorize" { // This is the path of LemonLDAP::NG's form.
 			action = ""
 		} else if !strings.HasPrefix(p.at.Path, action) {
 			return p, nil

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestChatExampleInBrowser starts deploy/examples/chat as its README says, and has two users click through it.
-func TestChatExampleInBrowser(t *testing.T) {
+// The test starts deploy/examples/chat as its README says, and has two users click through it.
+func TestChatExampleServesTwoUsersInABrowser(t *testing.T) {
 	t.Parallel()
 	chromium, err := exec.LookPath(cmp.Or(os.Getenv("CHROMIUM"), "chromium"))
 	if err != nil {

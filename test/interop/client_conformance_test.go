@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// The suite is the server behind a node. Every check that go-sdk's client passes directly must pass through the gateway.
-func TestClientConformance(t *testing.T) {
+// The conformance suite acts as the upstream. Every check that go-sdk's client passes directly must also pass through the gateway.
+func TestClientConformanceChecksPassThroughTheGateway(t *testing.T) {
 	t.Parallel()
 	sdk := speaker{
 		command: []string{everythingProgram(t, "everything-client")},

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// A tool of everything-server, and its answer.
+// These are the name and the result of one of everything-server's tools.
 const (
 	simpleTool = "test_simple_text"
 	simpleText = "This is a simple text response for testing."
@@ -35,7 +35,7 @@ func TestInspectorWorksWithEveryClientAndServerEra(t *testing.T) {
 }
 
 // The inspector gets only a command, as in an MCP client's configuration. sallyport connect finds the CA and the token by itself.
-func TestInspectorThroughConnect(t *testing.T) {
+func TestInspectorCallsToolsThroughConnect(t *testing.T) {
 	t.Parallel()
 	for eras, upstream := range upstreams {
 		t.Run(eras+" server", func(t *testing.T) {
@@ -89,8 +89,8 @@ func inspect(t *testing.T, env []string, target ...string) {
 	}
 }
 
-// mcp-remote is a stdio server before the node for clients that know no HTTP.
-func TestMCPRemote(t *testing.T) {
+// mcp-remote connects clients that support only stdio to the node's HTTP endpoint.
+func TestStdioClientCallsToolsThroughMCPRemote(t *testing.T) {
 	t.Parallel()
 	for eras, upstream := range upstreams {
 		t.Run(eras+" server", func(t *testing.T) {

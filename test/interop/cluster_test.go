@@ -80,7 +80,7 @@ func (n *node) leader(t *testing.T, nodes []*node) *node {
 	return nil
 }
 
-// knowsToken is nil when the node lets the agent's token pass and has the upstream.
+// knowsToken returns nil once the node accepts the agent's token and knows the upstream.
 func (n *node) knowsToken() error {
 	client := n.client()
 	defer client.CloseIdleConnections()

@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// forAgents takes the public URL, and issuer and client secret of an identity provider. The nodes of tests cannot reach the sites where
-// agents publish their metadata.
+// forAgents is a configuration template that is filled in with the public URL, and issuer and client secret of an identity provider. The
+// nodes of tests cannot reach the sites where agents publish their metadata.
 const forAgents = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -38,17 +38,18 @@ spec: {cedar: "permit (principal is User, action, resource);"}
 
 // codingAgent is an agent for a terminal that people use.
 type codingAgent struct {
-	client  string // that `sallyport connect --print` calls it
+	client  string // This is the agent's name for `sallyport connect --print`.
 	program string
 	env     []string
 	// file is a file that the agent needs in the user's home directory, and config is its content.
 	file, config string
-	// login signs the user in, if the printed settings do not.
+	// login is the command that signs the user in, if the printed settings do not already do so.
 	login string
 	// dialogue is the user's input before the agent shows a URL, and bye is any input afterwards.
 	dialogue []exchange
 	bye      exchange
-	// list shows the server's status or answers the prompt asked. connected is its output if the server has accepted the agent.
+	// list is a command that shows the server's status, or that answers the prompt in the field asked. Its output contains connected if the
+	// server has accepted the agent.
 	list, asked, connected string
 }
 
@@ -61,7 +62,7 @@ var codingAgents = map[string]codingAgent{
 		env:  []string{"CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC=1", "DISABLE_AUTOUPDATER=1"},
 		list: "claude mcp list", connected: "Connected",
 	},
-	// Its list command shows only its configuration files.
+	// Codex's list command shows only what its configuration files contain.
 	"Codex": {
 		client: "codex", program: ".bin/codex", list: "codex app-server", asked: `
 {"id": 1, "method": "initialize", "params": {"clientInfo": {"name": "interop", "version": "1"}}}
@@ -74,7 +75,8 @@ var codingAgents = map[string]codingAgent{
 		env:  []string{"OPENCODE_DISABLE_AUTOUPDATE=1", "OPENCODE_DISABLE_MODELS_FETCH=1"},
 		list: "opencode mcp list", connected: "connected",
 	},
-	// It signs in only at its own prompt, and has no key for a model. Input is lost until it has loaded its commands.
+	// Gemini CLI signs in only at its interactive prompt, and has no API key for a model here. It drops input until it
+	// has loaded its commands.
 	"Gemini CLI": {
 		client: "gemini", program: ".bin/gemini", env: []string{
 			"GEMINI_API_KEY=none", "GOOGLE_GEMINI_BASE_URL=http://127.0.0.1:1", "GEMINI_CLI_TRUST_WORKSPACE=true", "TERM=xterm-256color",
@@ -82,9 +84,9 @@ var codingAgents = map[string]codingAgent{
 		file:   ".gemini/settings.json",
 		config: `{"security": {"auth": {"selectedType": "gemini-api-key"}}, "general": {"enableAutoUpdate": false}}`,
 		login:  "gemini", dialogue: []exchange{
-			// Enter can still take a suggestion that has just left the screen. A command that is typed at once gets only the right one.
+			// Enter can accept a suggestion that has just left the screen. Typing the whole command at once produces only the right suggestion.
 			{"Type your message", "/mcp auth everything"},
-			{"meverything", "\r"}, // the end of a colour, and the suggestion, which shows that the commands are loaded
+			{"meverything", "\r"}, // The "m" closes a colour code before the suggestion, which shows that the commands are loaded.
 			{"Do you want to continue", "\r"},
 		},
 		bye:  exchange{"Successfully authenticated", "\x04\x04"},
@@ -92,7 +94,7 @@ var codingAgents = map[string]codingAgent{
 	},
 }
 
-// lifetime is that of access tokens in forAgents.
+// lifetime is the lifetime of access tokens that forAgents configures.
 const lifetime = time.Minute
 
 var authorizeURL = regexp.MustCompile(`https://127\.0\.0\.1:\d+/oauth/authorize\?[^\s[:cntrl:]]+`)
@@ -113,7 +115,7 @@ func TestCodingAgentsSignInByURL(t *testing.T) {
 		useCodingAgents(t, gateway, alice)
 	})
 
-	<-tokensExpired // so that every agent at home has to renew its token
+	<-tokensExpired // After this wait, every installed agent has to refresh its token.
 	comeBack()
 }
 
@@ -136,7 +138,7 @@ func useCodingAgents(t *testing.T, gateway *node, p *person) (again func()) {
 	}
 }
 
-// useRemote is for clients that do not trust the gateway: they are told to start mcp-remote.
+// useRemote tests mcp-remote, which the printed settings use for clients that do not trust the gateway's certificate.
 func useRemote(t *testing.T, gateway *node, p *person) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
@@ -165,10 +167,10 @@ func useRemote(t *testing.T, gateway *node, p *person) {
 type installedAgent struct {
 	codingAgent
 	env     []string
-	printed string // how it is set up for the gateway
+	printed string // printed holds the settings from `sallyport connect --print`.
 }
 
-// install takes flags for `sallyport connect --print`.
+// install sets the agent up for the gateway. It passes flags on to `sallyport connect --print`.
 func (a codingAgent) install(t *testing.T, gateway *node, flags ...string) *installedAgent {
 	t.Helper()
 	home := t.TempDir()
@@ -208,7 +210,7 @@ func (a *installedAgent) signIn(t *testing.T, p *person) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer keyboard.Close() // programs take its end for the wish to leave
+	defer keyboard.Close() // The input stays open until the end, because the programs quit at EOF.
 	// Claude Code signs in only at a terminal, which must be wide enough not to wrap the URL.
 	login := typed(t, keys, a.env, "script", "-qec", "stty cols 2000\n"+a.printed+a.login, "/dev/null")
 	keys.Close()
@@ -245,7 +247,7 @@ func (a *installedAgent) signIn(t *testing.T, p *person) {
 	}
 }
 
-// finds checks that the agent is at the server.
+// finds checks that the agent can connect to the server.
 func (a *installedAgent) finds(t *testing.T) {
 	t.Helper()
 	keys, keyboard, err := os.Pipe()

@@ -19,7 +19,7 @@ import (
 // company has an identity provider whose name only its proxy can resolve.
 type company struct {
 	issuer   string
-	addr     string // of oidc-provider
+	addr     string // oidc-provider listens at this address.
 	provider *httptest.Server
 	proxy    *url.URL
 }
@@ -49,7 +49,7 @@ func startCompany(t *testing.T) *company {
 			t.Error(err)
 			return
 		}
-		_, _ = client.Write([]byte("HTTP/1.1 200 OK\r\n\r\n")) // its error is that of join too
+		_, _ = client.Write([]byte("HTTP/1.1 200 OK\r\n\r\n")) // If this write fails, join fails on the same connection.
 		join(r.Context(), client, to)
 	}))
 	t.Cleanup(proxy.Close)

@@ -33,7 +33,7 @@ type reportCall struct {
 func TestClientsReadCompressedResults(t *testing.T) {
 	t.Parallel()
 	var records strings.Builder
-	for i := range 10_000 { // several of the parts that the node compresses separately
+	for i := range 10_000 { // The result spans several of the chunks that the node compresses separately.
 		fmt.Fprintf(&records, "record %d of the report; ", i)
 	}
 	report, progressed := records.String(), make(chan struct{}, 1)
@@ -105,8 +105,8 @@ func bodyContains(r *http.Request, text string) bool {
 	return bytes.Contains(body, []byte(text))
 }
 
-// wiretap is a proxy before a node, which records the responses to tool calls as the node sent them. It changes neither a client's
-// Accept-Encoding nor a body. It withholds the list of nodes, because connect would otherwise move to the node itself, which is nearer.
+// wiretap is a proxy in front of a node, which records the responses to tool calls as the node sent them. It changes neither
+// Accept-Encoding nor a body. It hides the list of nodes, because `sallyport connect` would otherwise bypass the proxy.
 type wiretap struct {
 	*httptest.Server
 	endpoint string

@@ -8,7 +8,7 @@ import (
 )
 
 // The shim alone must pass every scenario that the server passes. Otherwise a failure through a node could be the shim's.
-func TestConformanceThroughShim(t *testing.T) {
+func TestConformanceScenariosPassThroughTheShimAlone(t *testing.T) {
 	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {
@@ -18,10 +18,9 @@ func TestConformanceThroughShim(t *testing.T) {
 	}
 }
 
-// Client, node and upstream of one era: every scored scenario passes, and no
-// check that succeeds on the upstream itself fails through the node, scored or
-// not.
-func TestConformanceThroughNode(t *testing.T) {
+// The client and the upstream use the same MCP revision. Every scored scenario must pass, and every check that passes
+// directly must also pass through the node.
+func TestConformanceScenariosPassThroughANode(t *testing.T) {
 	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {
@@ -45,17 +44,16 @@ func compare(t *testing.T, revision era, direct, through report) {
 	settle(t, direct, through)
 }
 
-// uncarried lists, by the era of the suite, the scored scenarios that need not
-// hold when the upstream is of the other era.
+// uncarried lists, for each era of the client, the scored scenarios that may fail when the upstream speaks the other era.
 var uncarried = map[era][]string{
-	// The stateless server's tools of these names ask nothing of their client.
+	// In the stateless server, the tools of these scenarios send no requests to the client.
 	legacy: {"tools-call-sampling", "tools-call-elicitation", "elicitation-sep1034-defaults", "elicitation-sep1330-enums"},
 	// A server with sessions sends its requests for input one by one, without names.
 	modern: {"input-required-result-basic-elicitation", "input-required-result-multiple-input-requests", "input-required-result-multi-round"},
 }
 
 // Client and upstream are of different eras. Every scored scenario passes, except for features that the gateway does not translate.
-func TestConformanceAcrossEras(t *testing.T) {
+func TestConformanceScenariosPassWhenClientAndUpstreamRevisionsDiffer(t *testing.T) {
 	t.Parallel()
 	for revision, upstream := range map[era]string{modern: "legacy", legacy: "modern"} {
 		t.Run(string(revision)+" before "+upstream, func(t *testing.T) {

@@ -11,15 +11,15 @@ import (
 	"testing"
 )
 
-// TestConsoleInBrowser runs console.mjs in Chromium against the demo. With PICTURES=DIR it saves the pictures of the manual there,
-// and with SCREENSHOTS=DIR every page in both themes and at phone width.
-func TestConsoleInBrowser(t *testing.T) { runAgainstDemo(t, "console.mjs") }
+// The test runs console.mjs in Chromium against the demo. With PICTURES=DIR it saves the pictures of the manual there, and with
+// SCREENSHOTS=DIR every page in both themes and at phone width.
+func TestConsolePagesWorkInABrowser(t *testing.T) { runAgainstDemo(t, "console.mjs") }
 
-// TestApprovalInBrowser has the official SDK make calls that a user approves or denies in Chromium, at the width of a phone.
-func TestApprovalInBrowser(t *testing.T) { runAgainstDemo(t, "approvals.mjs") }
+// The test has the official SDK make calls that a user approves or denies in Chromium, at the width of a phone.
+func TestUserApprovesAndDeniesCallsInABrowser(t *testing.T) { runAgainstDemo(t, "approvals.mjs") }
 
-// TestEmployeeInBrowser goes from the gateway's address to a tool call through the entry of an install link, and to a request link.
-func TestEmployeeInBrowser(t *testing.T) { runAgainstDemo(t, "employee.mjs") }
+// An employee opens the gateway's address, calls a tool with the configuration from an install link, and follows a request link.
+func TestEmployeeSetsUpAClientInABrowser(t *testing.T) { runAgainstDemo(t, "employee.mjs") }
 
 func findChromium(t *testing.T) string {
 	t.Helper()

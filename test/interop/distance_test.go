@@ -19,7 +19,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// edgeRoundTrip is far above what a busy machine adds, so that a duration divided by it counts round trips.
+// edgeRoundTrip is the simulated round-trip time. It far exceeds the delays of a busy machine, so dividing a duration
+// by it gives the number of round trips.
 const edgeRoundTrip = 600 * time.Millisecond
 
 // delayed returns an address that relays UDP to target, half of edgeRoundTrip later in each direction.
@@ -35,7 +36,7 @@ func delayed(t *testing.T, target string) string {
 		}()
 		return conn
 	}
-	// relay sends each packet of from, in order, where route says.
+	// relay forwards the packets that arrive at from, in order, to the destination that route returns.
 	relay := func(from net.PacketConn, route func(sender net.Addr) (net.PacketConn, net.Addr)) {
 		queue := make(chan func(), 1<<16)
 		defer close(queue)
@@ -54,7 +55,7 @@ func delayed(t *testing.T, target string) string {
 			due := time.Now().Add(edgeRoundTrip / 2)
 			queue <- func() {
 				time.Sleep(time.Until(due))
-				_, _ = via.WriteTo(packet[:n], to) // QUIC repeats what is lost
+				_, _ = via.WriteTo(packet[:n], to) // QUIC retransmits lost packets.
 			}
 		}
 	}
@@ -73,7 +74,8 @@ func delayed(t *testing.T, target string) string {
 	return front.LocalAddr().String()
 }
 
-// distantResources takes the number of a sample, the URLs of the MCP server and of a token endpoint, and the voter's URL.
+// distantResources is a configuration template that is filled in with the number of a sample, the URLs of the MCP server and of a token
+// endpoint, and the voter's URL.
 const distantResources = `
 {apiVersion: sallyport/v1, kind: Cluster, metadata: {name: default}, spec: {publicURL: %[4]q}}
 ---
@@ -91,9 +93,8 @@ metadata: {name: oauth%[1]d}
 spec: {url: %[2]q, credential: {grant: client_credentials, tokenURL: %[3]q, clientID: gateway, clientSecret: made-up-secret}}
 `
 
-// TestRoundTripsAtADistantEdge measures the round trips that docs/reference/cluster.md lists. It depends on time, so it needs
-// ROUND_TRIPS=1.
-func TestRoundTripsAtADistantEdge(t *testing.T) {
+// The test measures the round trips that docs/reference/cluster.md lists. It depends on time, so it needs ROUND_TRIPS=1.
+func TestMeasureRoundTripsPerOperationAtADistantEdge(t *testing.T) {
 	if os.Getenv("ROUND_TRIPS") == "" {
 		t.Skip("set ROUND_TRIPS=1 to measure")
 	}
@@ -168,7 +169,8 @@ func TestRoundTripsAtADistantEdge(t *testing.T) {
 		voter.sallyport(t, "apply", "-f", writeTemp(t, "resources.yaml", fmt.Sprintf(distantResources, i, echo, tokens.URL, voter.url)))
 		agent := fmt.Sprint("capped", i)
 		capped := issue(agent)
-		ask("/mcp/confined", capped, "tools/list", "", "echo") // waits until the edge has everything, and opens its connections
+		// This request waits until the edge has the configuration, and makes it open its connections.
+		ask("/mcp/confined", capped, "tools/list", "", "echo")
 		ask("/mcp/everything", capped, "tools/list", "", "echo")
 		unknown, _, _ := crypto.NewToken(crypto.GatewayToken)
 		measure("call", func() { call("everything", voter.token) })

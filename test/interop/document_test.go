@@ -13,7 +13,7 @@ import (
 )
 
 // publish serves a client's metadata and returns its URL, which is the client's id (draft-ietf-oauth-client-id-metadata-document). Nodes
-// that start afterwards trust the server like a public one, because they fetch such documents from no other.
+// fetch such documents only from publicly trusted servers, so nodes that start afterwards are made to trust this one.
 func publish(t *testing.T, metadata map[string]any) (clientID string) {
 	t.Helper()
 	const path = "/client.json"

@@ -36,7 +36,7 @@ func TestMain(m *testing.M) {
 type scenario struct {
 	Name    string
 	Version era
-	URL     string // of the MCP server
+	URL     string // This is the URL of the scenario's MCP server.
 	Context json.RawMessage
 }
 
@@ -87,22 +87,20 @@ func or(text, otherwise string) string {
 	return text
 }
 
-// driver plays the people and the agent around a node that is the client of the
-// suite's servers: the operator who configures the upstream, the agent that
-// calls, and the user who connects an account when the call says so.
+// driver makes a node act as the client of the conformance suite's servers. It plays the operator who configures the upstream, the agent
+// that calls, and the user who connects an account when asked.
 type driver struct {
 	t       *testing.T
 	node    *node
-	token   string // of the agent, for the user
+	token   string // With this token, the agent acts for the user.
 	browser *browser
 
-	mu   sync.Mutex // protects the following
+	mu   sync.Mutex // mu protects the fields below.
 	runs int
-	said map[string]string // what came of a scenario, for people
+	said map[string]string // said describes each scenario's outcome for the test's output.
 }
 
-// startDriver gives the address at which it takes scenarios. The browser has to
-// be signed in.
+// startDriver returns a driver and the address at which it accepts scenarios. The browser must be signed in.
 func startDriver(t *testing.T, n *node, token string, b *browser) (d *driver, at string) {
 	t.Helper()
 	d = &driver{t: t, node: n, token: token, browser: b, said: map[string]string{}}
@@ -121,12 +119,10 @@ func (d *driver) take(ctx context.Context, s scenario) error {
 	return err
 }
 
-// calls is how often the tool is called with success: some scenarios change
-// something after the first.
+// calls is the number of successful calls in a scenario. Some scenarios change the server's behaviour after the first call.
 const calls = 2
 
-// patience is how often the user agrees to connect the upstream again. It is more
-// than the gateway may ask for.
+// patience is how often the user agrees to reconnect the account. It exceeds the number of times that the gateway may ask.
 const patience = 5
 
 func (d *driver) run(ctx context.Context, s scenario) error {
@@ -156,7 +152,7 @@ func (d *driver) run(ctx context.Context, s scenario) error {
 	return nil
 }
 
-// name is that of one more upstream.
+// name returns an unused name for an upstream.
 func (d *driver) name() string {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -206,11 +202,11 @@ func (d *driver) configure(name string, s scenario) error {
 	if err != nil {
 		return err
 	}
-	_, err = d.node.try(d.t, "apply", "-f", written(d.t, string(document))) // JSON is YAML
+	_, err = d.node.try(d.t, "apply", "-f", written(d.t, string(document))) // apply reads YAML, of which JSON is a subset.
 	return err
 }
 
-// connect has the user follow the link to the end.
+// connect has the user open the link and connect their account.
 func (d *driver) connect(ctx context.Context, link string) error {
 	p, err := d.browser.open(ctx, link)
 	if err != nil {

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
 )
 
-// usersOnly takes the public URL, and the Cedar principal that is permitted besides the agent.
+// usersOnly is a configuration template that is filled in with the public URL, and the Cedar principal that is permitted besides the agent.
 const usersOnly = `
 ---
 apiVersion: sallyport/v1
@@ -34,9 +34,9 @@ spec:
 `
 
 // Each recipe signs a user in at an emulator of its provider, and keeps the sign-in through several refreshes.
-func TestRecipesSignInAtEmulators(t *testing.T) {
+func TestIdentityProviderRecipesSignUsersInAtEmulators(t *testing.T) {
 	t.Parallel()
-	const tenant = "9188040d-6c67-4c5b-b112-36a304b66dad" // that of the emulator's users
+	const tenant = "9188040d-6c67-4c5b-b112-36a304b66dad" // The emulator's users belong to this tenant.
 	for _, c := range []struct {
 		service, page, heading, host string
 		replacements                 []string
@@ -56,7 +56,8 @@ func TestRecipesSignInAtEmulators(t *testing.T) {
 		},
 		{
 			"google", "google-workspace.md", "Google Workspace", "https://accounts.google.com",
-			[]string{"spec:\n", "spec:\n  clientAuth: client_secret_post\n"}, // which the gateway chooses by itself only at Google's own host
+			// The gateway chooses this method automatically only for Google's real host.
+			[]string{"spec:\n", "spec:\n  clientAuth: client_secret_post\n"},
 			`"users":[{"email":"ann@corp.example","name":"Ann"}]`, "is User",
 		},
 	} {

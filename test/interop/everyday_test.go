@@ -16,9 +16,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// TestEverydayTasksInBrowser takes a new node through an administrator's everyday tasks, all in the console's forms, first as an owner and
-// then as a team. People sign in at oidc-provider, and their apps' real calls show the effect of each task.
-func TestEverydayTasksInBrowser(t *testing.T) {
+// The test takes a new node through an administrator's everyday tasks, all in the console's forms, first as an owner and then as a team.
+// People sign in at oidc-provider, and their apps' real calls show the effect of each task.
+func TestAdminsDoEverydayTasksInTheConsole(t *testing.T) {
 	t.Parallel()
 	chromium := findChromium(t)
 	n := launchNode(t, "start", "--bootstrap")

@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// era is one of the two ways to speak MCP, by the revision that stands for it.
+// era is a generation of MCP, legacy (with sessions) or modern (stateless). Its value is a protocol revision.
 type era string
 
 const (
@@ -33,9 +33,8 @@ var upstreams = map[string]func(*testing.T) string{
 	"dual":   func(t *testing.T) string { return everythingServer(t, modern) },
 }
 
-// everythingServer starts go-sdk's conformance server and gives the URL of its
-// endpoint. For the legacy era it has sessions and knows nothing else; for the
-// modern one it has none, and answers legacy requests too.
+// everythingServer starts go-sdk's conformance server, and returns its URL. The legacy server has sessions and supports only that era. The
+// modern server is stateless, and accepts legacy requests too.
 func everythingServer(t *testing.T, e era) string {
 	t.Helper()
 	program := everythingProgram(t, "everything-server")
@@ -69,7 +68,7 @@ func everythingProgram(t *testing.T, name string) string {
 
 var supportedVersions = regexp.MustCompile(`"supportedVersions":\[[^\]]*\]`)
 
-// modernOnly puts a proxy in front of a server that refuses the legacy era.
+// modernOnly puts a proxy in front of a server. The proxy refuses requests of the legacy era.
 func modernOnly(t *testing.T, endpoint string) string {
 	t.Helper()
 	target, err := url.Parse(endpoint)

@@ -21,7 +21,7 @@ import (
 // framework is an agent framework, with the file in frameworks/ that connects it to the gateway.
 type framework struct {
 	name, file string
-	// isQuick is set if make test-interop installs it. The others take too long to install, and need make test-frameworks.
+	// isQuick is set if `make test-interop` installs the framework. The others take too long to install, and need `make test-frameworks`.
 	isQuick bool
 	// endsRunAt401 is set if an expired token raises an exception in the app. The other frameworks tell the model.
 	endsRunAt401 bool
@@ -100,7 +100,8 @@ func (a *frameworkApp) start(t *testing.T, token string) *agentRun {
 	return r
 }
 
-// startWith begins a run that offers the tools. A list leaves out an upstream that is late, so a stalled machine needs another run.
+// startWith begins a run that offers the given tools to the model. It retries, because on a stalled machine the list
+// of tools can omit a slow upstream.
 func (a *frameworkApp) startWith(t *testing.T, token string, tools ...string) (r *agentRun) {
 	t.Helper()
 	await(t, "a run with the tools", func() error {
@@ -153,7 +154,7 @@ func (r *agentRun) attempt(tool, arguments string) {
 	r.awaitTurn()
 }
 
-// call is attempt, followed by wantResult.
+// call has the model call a tool, and checks that the result contains each wanted text.
 func (r *agentRun) call(tool, arguments string, wanted ...string) (seen string) {
 	r.t.Helper()
 	r.attempt(tool, arguments)

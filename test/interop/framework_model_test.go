@@ -47,7 +47,7 @@ type modelTool struct {
 
 var modelToolName = regexp.MustCompile(`^[a-zA-Z0-9_-]{1,64}$`)
 
-// isAccepted applies the rules for which OpenAI's API refuses a whole request.
+// isAccepted reports whether OpenAI's API would accept the tool's definition. One invalid tool makes that API refuse the whole request.
 func (tool modelTool) isAccepted() bool {
 	return modelToolName.MatchString(tool.Name) && tool.Parameters.Type == "object" && tool.Parameters.Properties != nil
 }

@@ -18,8 +18,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 )
 
-// workplaceResources takes the public URL, the issuer, the client secret there, and the URLs of the desk and of a server that hangs.
-// approvalWait is longer than the five seconds after which OpenAI Agents for Python gives up by default.
+// workplaceResources is a configuration template that is filled in with the public URL, the issuer, the client secret
+// there, and the URLs of the desk and of a server that hangs. approvalWait is longer than the five seconds after
+// which OpenAI Agents for Python gives up by default.
 const workplaceResources = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -88,7 +89,7 @@ spec:
   - {agents: [ChatInOutage], tools: [slow/hang, stuck/*]}
 `
 
-// expiringLifetime is that of a token that expires during a call to the tool report.
+// expiringLifetime is short enough for a token to expire during a call to the tool "report".
 const expiringLifetime = 10 * time.Second
 
 // workplace is the node that all frameworks share, with its upstreams, its users and the model.

@@ -42,8 +42,8 @@ func TestFrameworksPageShowsTheCodeThatRuns(t *testing.T) {
 	}
 }
 
-// The situations mostly wait, so all run at once. t.Parallel would admit only one for each core.
-func TestFrameworksShowTheModelWhatHappened(t *testing.T) {
+// The subtests mostly wait, so they all run at once. t.Parallel would run only one for each core.
+func TestFrameworksPassResultsAndGatewayErrorsToTheModel(t *testing.T) {
 	t.Parallel()
 	situations := map[string]func(*frameworkApp, *testing.T){
 		"two users":        (*frameworkApp).checkTwoUsers,
@@ -98,7 +98,7 @@ func findLink(t *testing.T, text string) string {
 	return link
 }
 
-// Both runs are open at once, so a client or a list that the framework shares between them would show.
+// The runs of both users are open at once, which exposes a framework that shares a client or a tool list between users.
 func (a *frameworkApp) checkTwoUsers(t *testing.T) {
 	ann, bob := a.newUser(t, "ann"), a.newUser(t, "bob")
 	annsResult, bobsResult := connectNotes(t, ann, a.node.url+"/connect/notes"), connectNotes(t, bob, a.node.url+"/connect/notes")
@@ -129,7 +129,7 @@ func (a *frameworkApp) checkMissingAccount(t *testing.T) {
 	after.finish()
 }
 
-// The reason arrives with either value of toolErrors, but the advice only in a result.
+// The model sees the reason for a denial with either value of toolErrors, but sees the advice only if the denial is a tool result.
 func (a *frameworkApp) checkDenial(t *testing.T) {
 	const reason, advice = "is not allowed to call the tool desk/lookup", "ask an operator"
 	for agent, wanted := range map[string][]string{"Chat": {reason, advice}, "ChatWithErrors": {reason}} {
@@ -159,7 +159,7 @@ func (a *frameworkApp) checkRateLimit(t *testing.T) {
 	a.wantRuns(t, done)
 }
 
-// The framework must outwait approvalWait to get the link.
+// The framework gets the approval link only if its timeout is longer than approvalWait.
 func (a *frameworkApp) checkApproval(t *testing.T) {
 	a.checkRepeatAfterApproval(t, "refund", newPerson(t, a.node, "corp", "lead"), "needs approval by role leads")
 }
@@ -205,7 +205,7 @@ func (a *frameworkApp) checkExpiry(t *testing.T) {
 	a.wantRuns(t, 1)
 }
 
-// The upstream stuck answers nothing at all, and slow answers everything but the call.
+// The upstream "stuck" never responds, and the upstream "slow" responds to everything except the tool call.
 func (a *frameworkApp) checkHangingUpstream(t *testing.T) {
 	r := a.startWith(t, a.issueToken(t, "ChatInOutage", a.newUser(t, "ann")), "desk__lookup", "slow__hang")
 	r.call("slow__hang", ownCall(t), "did not respond", "the call may have run")
@@ -214,7 +214,7 @@ func (a *frameworkApp) checkHangingUpstream(t *testing.T) {
 	a.wantRuns(t, 1)
 }
 
-// With its default, elicitation, LangChain pauses the run and gives the link to the app.
+// With the default setting, elicitation, LangChain pauses the run and gives the link to the app.
 func TestFrameworksWithInterruptsGiveLinksToTheApp(t *testing.T) {
 	t.Parallel()
 	f := framework{name: "langchain", file: "langchain-checkpointer.mjs"}

@@ -18,8 +18,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// giteaSettings takes whether the tests run as root, as they do in a container, the port, and the lifetime of access tokens.
-// With INVALIDATE_REFRESH_TOKENS, Gitea refuses a refresh token that is sent twice. Its default RSA key would take seconds to generate.
+// giteaSettings is a template of Gitea's configuration. Its arguments are whether the tests run as root, the port,
+// and the lifetime of access tokens. With INVALIDATE_REFRESH_TOKENS, Gitea refuses a refresh token that is sent
+// twice. Its default RSA key would take seconds to generate.
 const giteaSettings = `
 I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = %t
 [server]
@@ -126,7 +127,7 @@ func (g *gitea) revoke(t *testing.T, b *browser, application string) {
 	if button == nil {
 		t.Fatalf("%s cannot be revoked on %s", application, settings)
 	}
-	f, err := settings.form("/user/settings/applications") // for its CSRF token
+	f, err := settings.form("/user/settings/applications") // This form supplies the CSRF token.
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -100,7 +100,7 @@ func TestBrokenServerIsReportedUntilAReloadRepairsIt(t *testing.T) {
 	token := strings.TrimSpace(n.sallyport(t, "token", "issue", "--agent", "Desk"))
 	doctor := func() string {
 		env := []string{"SALLYPORT_ADDR=" + n.url, "SALLYPORT_TOKEN=" + n.admin, "SALLYPORT_CACERT=" + n.CAFile()}
-		printed, _ := run(t, env, n.program, "doctor") // it exits with 3 if something needs attention
+		printed, _ := run(t, env, n.program, "doctor") // doctor exits with 3 if something needs attention.
 		return printed
 	}
 
@@ -134,7 +134,8 @@ func TestBrokenServerIsReportedUntilAReloadRepairsIt(t *testing.T) {
 	}
 }
 
-// perUserHost records each process's id in a file that is named after its secret. The lease stands in for the assertion's five minutes.
+// perUserHost configures a host whose processes each write their id to a file named after their secret. A short lease replaces the five
+// minutes for which an assertion is valid.
 const perUserHost = `
 url: %s
 gateway: %s
@@ -181,7 +182,7 @@ func TestUsersHaveTheirOwnProcessesUntilRevoked(t *testing.T) {
 	host := startHost(t, n, writeTemp(t, "host.yaml", fmt.Sprintf(perUserHost, address, n.url, n.CAFile(), dir)))
 
 	pids := map[string]int{}
-	for _, name := range []string{"bob", "ada"} { // without renewals, Bob's lease would end first
+	for _, name := range []string{"bob", "ada"} { // Bob goes first, so his lease would expire first if leases were not renewed.
 		user := newPerson(t, n, "corp", name)
 		if err := user.enter(t.Context(), n.url+"/connect/memory", "key-of-"+name); err != nil {
 			t.Fatal(err)

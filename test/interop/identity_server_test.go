@@ -29,7 +29,7 @@ type identityServer struct {
 	issuer, dir string
 	metadata    *oidc.Provider
 	outage      atomic.Pointer[outage]
-	refused     atomic.Int64 // requests that met an outage
+	refused     atomic.Int64 // refused counts the requests that arrived during an outage.
 }
 
 // outage is the response that the proxy gives instead of the server.

@@ -18,25 +18,25 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// maxSilence is how long an agent may be without answers after the death of its
-// node. It is promised to be a second; the rest is for a busy machine.
+// maxSilence is how long an agent may go without responses after its node dies. The manual promises one second, and
+// the rest allows for a busy machine.
 const maxSilence = 5 * time.Second
 
 // eraNames are the inspector's words for eras.
 var eraNames = map[era]string{legacy: "legacy", modern: "modern"}
 
-// held is a session with sallyport connect that the inspector's daemon holds:
-// each of its commands is another program, the session stays the same.
+// held is a session with `sallyport connect` that the inspector's daemon keeps open. Each inspector command is a new
+// process that uses this session.
 type held struct {
 	env []string
-	// starts has a line for each process that the daemon started as the server.
+	// starts is a file with one line for each server process that the daemon has started.
 	starts string
 }
 
-// holdSession has the inspector start sallyport connect before a node.
+// holdSession has the inspector open a session to a node through `sallyport connect`.
 func holdSession(t *testing.T, n *node, e era) *held {
 	t.Helper()
-	// The path of a socket may not be as long as those of t.TempDir.
+	// The paths of t.TempDir are too long for a Unix socket.
 	dir, err := os.MkdirTemp("", "mcpdo")
 	if err != nil {
 		t.Fatal(err)
@@ -57,7 +57,7 @@ func holdSession(t *testing.T, n *node, e era) *held {
 		h.do(t, "daemon", "stop")
 		await(t, "the end of connect", h.ended)
 	})
-	// The daemon would start a server that ended again, and say nothing of it.
+	// The script records each start, because the daemon silently restarts a server that has exited.
 	const counted = `echo "$$" >>"$1"; exec "$2" connect "$3" 2>>"$4"`
 	h.do(t, "connect", "--era", eraNames[e], "--", "sh", "-c", counted, "sh", h.starts, n.program, n.endpoint(), said)
 	return h
@@ -80,7 +80,7 @@ func (h *held) servers() ([]int, error) {
 	return ids, nil
 }
 
-// ended is nil when no process that the daemon started is left.
+// ended returns nil once all processes that the daemon started have exited.
 func (h *held) ended() error {
 	ids, err := h.servers()
 	if errors.Is(err, os.ErrNotExist) {
@@ -133,7 +133,7 @@ func (h *held) watch(t *testing.T) *process {
 	return background(t, h.env, nodeModules(t, ".bin/mcpdo"), h.command("resources/subscribe", watched)...)
 }
 
-// awaitUpdate has the witness say that its resource has changed until the inspector prints it.
+// awaitUpdate sends notifications that the resource has changed, until the inspector prints one.
 func (w *witness) awaitUpdate(t *testing.T, watcher *process) {
 	t.Helper()
 	updates := func() int { return strings.Count(watcher.printed.String(), "resources/updated") }
@@ -149,7 +149,7 @@ func (w *witness) awaitUpdate(t *testing.T, watcher *process) {
 	})
 }
 
-// The call that the node was serving is answered, and so are later calls of the same process and session.
+// The call that is in flight when the node crashes gets a response, and so do later calls in the same process and session.
 func TestInspectorSessionSurvivesANodeCrash(t *testing.T) {
 	for _, e := range []era{legacy, modern} {
 		t.Run(string(e), func(t *testing.T) {
@@ -224,7 +224,7 @@ func TestInspectorUnderLoadLosesNoReadsAndRepeatsNoWrites(t *testing.T) {
 	tests := map[string]struct {
 		era     era
 		tool    string
-		signal  syscall.Signal // for the node
+		signal  syscall.Signal // This signal stops the node.
 		mayFail int
 	}{
 		"legacy, read-only, killed":       {era: legacy, tool: "look", signal: syscall.SIGKILL},

@@ -10,8 +10,8 @@ import (
 	"testing"
 )
 
-// TestGoInstall installs the program by the path of its module, from a repository that stands in for the published one.
-func TestGoInstall(t *testing.T) {
+// The test installs the program by the path of its module, from a repository that stands in for the published one.
+func TestGoInstallBuildsTheProgramFromItsModulePath(t *testing.T) {
 	checkout, err := filepath.Abs("../..")
 	if err != nil {
 		t.Fatal(err)

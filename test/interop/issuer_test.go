@@ -21,8 +21,7 @@ var (
 	asksForBrowser = regexp.MustCompile(`(?m)^https://\S+/oauth/authorize\?\S+$`)
 )
 
-// issuerSuite runs the scenarios for authorization servers of a revision, all
-// that the suite lists. A person lets the suite's client in.
+// issuerSuite runs all of a revision's conformance scenarios for authorization servers. The person approves the suite's client.
 func issuerSuite(ctx context.Context, t *testing.T, revision era, n *node, p *person, client string) report {
 	t.Helper()
 	suite, out := nodeModules(t, ".bin/conformance"), t.TempDir()
@@ -45,7 +44,7 @@ func issuerSuite(ctx context.Context, t *testing.T, revision era, n *node, p *pe
 	}
 	r := report{checks: map[string][]check{}, conforms: running.outcome(ctx, t) == nil}
 	for _, scenario := range listed.FindAllStringSubmatch(printed, -1) {
-		r.checks[scenario[1]] = nil // unless there are results
+		r.checks[scenario[1]] = nil // The scenario is listed even if it produces no results.
 		files, err := filepath.Glob(filepath.Join(out, "authorization-server-"+scenario[1]+"-2*", "checks.json"))
 		if err != nil || len(files) != 1 {
 			continue
@@ -65,7 +64,7 @@ func issuerSuite(ctx context.Context, t *testing.T, revision era, n *node, p *pe
 
 // No revision of MCP requires these scenarios for authorization servers, so the test requires all of them. The suite has none for resource
 // servers, because it sends no tokens.
-func TestIssuerConformance(t *testing.T) {
+func TestGatewayPassesTheAuthorizationServerConformanceScenarios(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
 	client := publish(t, map[string]any{"client_name": "The suite", "redirect_uris": []string{"http://127.0.0.1/callback"}})

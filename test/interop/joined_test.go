@@ -16,15 +16,14 @@ import (
 	"testing"
 )
 
-// The one upstream of these tests has this before its names and addresses at
-// the endpoint of all upstreams.
+// At /mcp, the names and resource URIs of the tests' only upstream have these prefixes.
 const (
 	joinedName = "everything__"
 	joinedURI  = "everything+"
 )
 
-// renaming listens before a shim to the endpoint of all upstreams, and lets the
-// conformance suite use the names that it knows.
+// renaming starts a proxy in front of a shim for /mcp. It adds and removes the upstream's prefixes, so that the
+// conformance suite can use its usual names.
 func renaming(t *testing.T, shim string) string {
 	t.Helper()
 	target, err := url.Parse(shim)
@@ -63,7 +62,7 @@ func renaming(t *testing.T, shim string) string {
 	return server.URL + target.Path
 }
 
-// renamed is an answer with the names that the upstream gave, line by line.
+// renamed is a response body from which the upstream's prefixes are removed line by line.
 type renamed struct {
 	io.Closer
 	in   *bufio.Reader
@@ -83,7 +82,7 @@ func (r *renamed) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// rename rewrites the names in a request for the endpoint. It leaves other bodies unchanged, because the suite sends them on purpose.
+// rename adds the upstream's prefixes to the names in a request. It leaves other bodies unchanged, because the suite sends them on purpose.
 func rename(body []byte, h http.Header) []byte {
 	var message map[string]json.RawMessage
 	var method string
@@ -133,7 +132,7 @@ func rename(body []byte, h http.Header) []byte {
 }
 
 // Every scored scenario passes through /mcp with a single upstream.
-func TestConformanceThroughAggregateEndpoint(t *testing.T) {
+func TestConformanceScenariosPassThroughTheAggregateEndpoint(t *testing.T) {
 	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {

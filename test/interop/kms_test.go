@@ -23,8 +23,8 @@ Aliases:
   - {AliasName: alias/sallyport, TargetKeyId: 11111111-2222-4333-8444-555555555555}
 `
 
-// TestAWSKMS moves a node's key to local-kms, restarts the node during an outage, and opens a backup by the service alone.
-func TestAWSKMS(t *testing.T) {
+// The test moves a node's key to local-kms, restarts the node during an outage of that service, and opens a backup with only the service.
+func TestAWSKMSProtectsTheNodeKeyAndOpensBackups(t *testing.T) {
 	dir, addr := t.TempDir(), testnode.FreeAddr()
 	useStaticAWSCredentials(t)
 	seed, archive := filepath.Join(dir, "seed.yaml"), filepath.Join(dir, "state.tar.gz")

@@ -16,7 +16,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// lifecycleResources takes the public URL, the issuer, the upstream's URL and the reuse rule.
+// lifecycleResources is a configuration template that is filled in with the public URL, the issuer, the upstream's URL and the reuse rule.
 const lifecycleResources = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -62,7 +62,8 @@ const (
 	aliceAccount = "vault:user/corp#alice"
 )
 
-// lifecycle follows the user alice. One server is both the identity provider and the authorization server of the upstream vault.
+// lifecycle is the fixture for testing the user alice from sign-in to deletion. One server is both the identity provider and the
+// authorization server of the upstream "vault".
 type lifecycle struct {
 	t       *testing.T
 	gateway *node
@@ -72,7 +73,7 @@ type lifecycle struct {
 }
 
 // Both servers return name, email and groups only at their userinfo endpoint.
-func TestUserLifecycleAtThirdPartyServers(t *testing.T) {
+func TestUsersAtThirdPartyProvidersSurviveOutagesAndLoseAccessWhenDeleted(t *testing.T) {
 	t.Parallel()
 	for name, launch := range map[string]launcher{"oidc-provider": launchDefaultProvider, "LemonLDAP::NG": launchLemonLDAP} {
 		t.Run(name, func(t *testing.T) {
@@ -92,7 +93,8 @@ func TestUserLifecycleAtThirdPartyServers(t *testing.T) {
 			}
 
 			l.surviveOutage(outage{status: http.StatusServiceUnavailable, retryAfter: "1"})
-			l.configure("non-rotating") // true of both servers, and needed to send a token again after an unknown outcome
+			// Neither server rotates refresh tokens. This setting lets the gateway resend one after an unknown outcome.
+			l.configure("non-rotating")
 			l.surviveOutage(outage{status: http.StatusBadGateway})
 
 			l.setGroups("others")
@@ -230,7 +232,7 @@ func (l *lifecycle) refresh(id string) {
 	l.awaitRefresh(l.startRefresh(id), "active")
 }
 
-// surviveOutage lets the refreshes of both credentials fall into an outage. Afterwards they must succeed without the user.
+// surviveOutage refreshes both credentials during an outage. Afterwards, the refreshes must succeed without any action by the user.
 func (l *lifecycle) surviveOutage(o outage) {
 	l.t.Helper()
 	l.server.refused.Store(0)

@@ -68,7 +68,8 @@ func (m moto) call(t *testing.T, accessKey, service string, header http.Header, 
 	return string(text)
 }
 
-// signedForAWS takes the name and URL of the upstream, the URL of STS, and further fields of the credential.
+// signedForAWS is a configuration template that is filled in with the name and URL of the upstream, the URL of STS,
+// and further fields of the credential.
 const signedForAWS = `
 ---
 apiVersion: sallyport/v1
@@ -88,7 +89,7 @@ metadata: {name: all}
 spec: {cedar: "permit (principal, action, resource);"}
 `
 
-func TestKMSAndSTSAtMoto(t *testing.T) {
+func TestKMSKeysAndSTSRolesWorkAgainstAnAWSEmulator(t *testing.T) {
 	useStaticAWSCredentials(t)
 	aws, echo := startMoto(t), startEcho(t)
 	n := startNode(t, echo)
@@ -115,7 +116,7 @@ func TestKMSAndSTSAtMoto(t *testing.T) {
 		}
 	}
 
-	// KMS: the node's key moves to the service, which alone then opens the data directory and a backup.
+	// The node's key moves to KMS, after which KMS alone is enough to open the data directory and a backup.
 	created := aws.call(t, "test", "kms", http.Header{"X-Amz-Target": {"TrentService.CreateKey"}}, "{}")
 	id := regexp.MustCompile(`key/([-0-9a-f]+)`).FindStringSubmatch(created)[1]
 	key, archive := "awskms://"+id+"?region=eu-west-1&context_role=voter&endpoint="+string(aws), filepath.Join(t.TempDir(), "state.tar.gz")

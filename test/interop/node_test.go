@@ -15,8 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// node is a running sallyport. The agent may use all of the one upstream,
-// everything.
+// node is a running sallyport process. Its agent has full access to its only upstream, which is named "everything".
 type node struct {
 	*process
 	testnode.Node
@@ -77,7 +76,7 @@ func launchNode(t *testing.T, verb string, args ...string) *node {
 	return n
 }
 
-// readAdmin reads the token of the administrator that a first node makes.
+// readAdmin reads the admin token that the first node of a cluster creates.
 func (n *node) readAdmin(t *testing.T) {
 	t.Helper()
 	admin, err := n.AdminToken()
@@ -115,7 +114,7 @@ func (n *node) sallyport(t *testing.T, args ...string) string {
 	return printed
 }
 
-// try is sallyport for commands that may fail.
+// try runs a command as the administrator, and returns its error instead of failing the test.
 func (n *node) try(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	printed, err := run(
@@ -127,7 +126,7 @@ func (n *node) try(t *testing.T, args ...string) (string, error) {
 	return printed, nil
 }
 
-// client trusts the node.
+// client returns an HTTP client that trusts the node's CA.
 func (n *node) client() *http.Client {
 	return &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: n.roots}}}
 }

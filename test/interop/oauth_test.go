@@ -17,10 +17,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// oidc-provider, with refresh tokens that rotate, is the authorization server of
-// upstreams and the identity provider of the people. Each step in the browser is
-// at another node of three.
-func TestOAuthThroughThreeNodes(t *testing.T) {
+// oidc-provider, with rotating refresh tokens, is both the upstreams' authorization server and the users' identity provider. Each step in
+// the browser goes to a different one of three nodes.
+func TestAccountsAreConnectedRefreshedAndDeletedAcrossThreeNodes(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
 	defer cancel()
@@ -74,8 +73,8 @@ func TestOAuthThroughThreeNodes(t *testing.T) {
 	t.Logf("%d refreshes", len(w.provider.events("rotated"))-1)
 }
 
-// refreshes refreshes alice's credentials by command at each node and by the leader's schedule, while calls continue. clients is keyed by
-// upstream.
+// refreshes has alice's credentials refreshed, by a command at each node and by the leader's schedule, while calls
+// continue. clients is keyed by upstream.
 func (w *world) refreshes(ctx context.Context, t *testing.T, clients map[string]string) {
 	t.Helper()
 	rotations := func(client string) int {
@@ -119,13 +118,13 @@ func (w *world) clientCredentials(ctx context.Context, t *testing.T) {
 		"ledger-basic": "client_secret_basic", "ledger-post": "client_secret_post", "ledger-key": "private_key_jwt",
 	} {
 		w.everywhere(ctx, t, name, name)
-		w.provider.tells(t, "granted", 1, func(e event) bool { // one for all nodes
+		w.provider.tells(t, "granted", 1, func(e event) bool { // All nodes share a single token.
 			return e.Client == name && e.Type == "client_credentials" && e.Auth == method && e.Resource == w.ledger.url
 		})
 	}
 }
 
-// deletes deletes a credential of alice, and checks that its server is notified.
+// deletes removes one of alice's credentials, and checks that its authorization server is notified.
 func (w *world) deletes(ctx context.Context, t *testing.T, upstream, client string) {
 	t.Helper()
 	w.nodes[1].sallyport(t, "credential", "delete", upstream+":user/corp#alice", "--wait")
@@ -140,7 +139,7 @@ func (w *world) deletes(ctx context.Context, t *testing.T, upstream, client stri
 	})
 }
 
-// signsOut ends the session here and at the identity provider.
+// signsOut signs the user out of both the gateway and the identity provider.
 func (w *world) signsOut(ctx context.Context, t *testing.T, b *browser) {
 	t.Helper()
 	b.node = w.nodes[1]
@@ -208,7 +207,7 @@ func TestThirdPartyServerAcceptsTheClientMetadataDocument(t *testing.T) {
 	}
 }
 
-// carelessURI is where a client that is no program of ours gets its code.
+// carelessURI is the redirect URI of the test's own OAuth client, which reuses a refresh token on purpose.
 const carelessURI = "http://127.0.0.1:1/callback"
 
 // careless presents a refresh token twice, with a client of its own.

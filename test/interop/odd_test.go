@@ -45,7 +45,7 @@ func TestOddEntriesCostNoClientItsList(t *testing.T) {
 	}
 	env := []string{"SALLYPORT_ADDR=" + n.url, "SALLYPORT_TOKEN=" + n.admin, "SALLYPORT_CACERT=" + n.CAFile()}
 	n.await(t, "doctor to name the tool that is left out", func() error {
-		report, _ := run(t, env, n.program, "doctor") // its exit code also depends on other findings
+		report, _ := run(t, env, n.program, "doctor") // The exit status of doctor is ignored, because it also depends on other findings.
 		if !strings.Contains(report, `"broken"`) {
 			return errors.New(report)
 		}

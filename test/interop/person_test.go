@@ -17,7 +17,7 @@ import (
 // person is a user with a browser and an account at one of the identity providers.
 type person struct {
 	idp, subject string
-	login        string // the name with which they sign in, where that is not the subject
+	login        string // login is the name for signing in, if it differs from the subject.
 	browser      *browser
 }
 
@@ -26,7 +26,7 @@ func newPerson(t *testing.T, gateway *node, idp, subject string) *person {
 	return &person{idp: idp, subject: subject, browser: newBrowser(t, gateway, gateway.url)}
 }
 
-// user is how the gateway knows them.
+// user returns the person's user id at the gateway.
 func (p *person) user() string { return p.idp + "#" + p.subject }
 
 // choices matches the links by which a user chooses an identity provider.
@@ -54,7 +54,7 @@ func (p *person) open(ctx context.Context, address string) (*page, error) {
 	if at.at.Path == giteaLoginPath {
 		return p.agreeAtGitea(ctx, at)
 	}
-	if f, err := at.form("/oauth/choose"); err == nil { // of the embedded provider
+	if f, err := at.form("/oauth/choose"); err == nil { // Only the embedded identity provider shows this form.
 		return p.browser.send(ctx, at, f, url.Values{"person": {p.subject}})
 	}
 	return p.browser.agree(ctx, at, p.subject)
@@ -79,7 +79,7 @@ func (p *person) letIn(ctx context.Context, address string) (back string, err er
 	return at.next, nil
 }
 
-// send is letIn, followed by the redirect to the client.
+// send approves a client at its authorization URL, and follows the redirect back to the client.
 func (p *person) send(ctx context.Context, address string) error {
 	back, err := p.letIn(ctx, address)
 	if err != nil {
@@ -89,7 +89,7 @@ func (p *person) send(ctx context.Context, address string) error {
 	return err
 }
 
-// enter gives the gateway a key of the person, at the address of a connect page.
+// enter submits the person's API key on the connect page at address.
 func (p *person) enter(ctx context.Context, address, key string) error {
 	at, err := p.open(ctx, address)
 	if err != nil {
@@ -108,8 +108,7 @@ func (p *person) enter(ctx context.Context, address, key string) error {
 	return nil
 }
 
-// startEmbedded starts the identity provider that the demo has, whose one person
-// may sign in to the gateway.
+// startEmbedded starts the demo's embedded identity provider, with one user who may sign in to the gateway.
 func startEmbedded(t *testing.T, gateway *node, subject string) *idp.Provider {
 	t.Helper()
 	p, err := idp.Start(context.WithoutCancel(t.Context()), idp.Config{

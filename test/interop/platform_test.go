@@ -21,8 +21,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// platforms takes the public URL, issuer and client secret of the identity
-// provider, and the id of a client of the agent Robot.
+// platforms is a configuration template that is filled in with the public URL, issuer and client secret of the identity provider, and the
+// id of a client of the agent Robot.
 const platforms = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -57,7 +57,7 @@ type platform struct {
 	idp     *provider
 	// tokens are gateway tokens, by agent.
 	tokens map[string]string
-	// document is a client of the agent Robot, and key is its signing key.
+	// document is the metadata URL of a client of the agent Robot, and key is that client's signing key.
 	document string
 	key      jose.JSONWebKey
 	// alice holds the tokens of a user who has signed in to the platform that runs the agents.
@@ -137,7 +137,7 @@ type granted struct {
 	Why     string `json:"error_description"`
 }
 
-// ask asks a node's token endpoint, as an agent with its gateway token.
+// ask sends a request to a node's token endpoint, authenticated with the agent's gateway token.
 func (p *platform) ask(ctx context.Context, t *testing.T, at *node, agent string, form url.Values) (g granted) {
 	t.Helper()
 	client := at.client()

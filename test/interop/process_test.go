@@ -19,14 +19,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// deadline bounds everything that a test waits for.
+// deadline is the timeout of every wait for an expected state.
 const deadline = testnode.Patience
 
 // process is a program that runs until the test ends.
 type process struct {
 	*testnode.Process
 	printed *testnode.Output
-	wanted  bool // the test has it end
+	wanted  bool // wanted is set if the test expects the process to exit.
 }
 
 // background starts a program, and shows the end of what it printed if the
@@ -36,7 +36,7 @@ func background(t *testing.T, env []string, program string, args ...string) *pro
 	return typed(t, nil, env, program, args...)
 }
 
-// typed is background for a program that reads what the test types.
+// typed starts a program in the background, with input as its stdin.
 func typed(t *testing.T, input io.Reader, env []string, program string, args ...string) *process {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -64,7 +64,7 @@ func typed(t *testing.T, input io.Reader, env []string, program string, args ...
 	return p
 }
 
-// end ends the process with a signal before the test ends.
+// end stops the process with a signal during the test.
 func (p *process) end(t *testing.T, signal syscall.Signal) {
 	t.Helper()
 	p.wanted = true
@@ -76,7 +76,7 @@ func (p *process) end(t *testing.T, signal syscall.Signal) {
 	}
 }
 
-// await asks until the answer is yes. It gives up if the program ends.
+// await polls until ready returns nil. It gives up if the program exits.
 func (p *process) await(t *testing.T, what string, ready func() error) {
 	t.Helper()
 	await(t, what, ready, p.Process)
@@ -102,10 +102,11 @@ func await(t *testing.T, what string, ready func() error, needs ...*testnode.Pro
 	}
 }
 
-// run runs a program to its end and gives its standard output.
+// run runs a program until it exits, and returns its standard output.
 func run(t *testing.T, env []string, program string, args ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), deadline) // a cleanup may need it too
+	// Cleanups also run programs, after the test's context has been cancelled.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), deadline)
 	defer cancel()
 	cmd := command(ctx, t, program, args...)
 	cmd.Env = append(cmd.Env, env...)
@@ -118,8 +119,8 @@ func run(t *testing.T, env []string, program string, args ...string) (string, er
 	return stdout.String(), err
 }
 
-// command prepares a program that is asked to stop before it is killed, finds
-// the programs of package.json first, and keeps its files in a folder of the test.
+// command prepares a program with a temporary home directory, and with the programs of package.json first in its PATH. On cancellation, the
+// program is asked to stop before it is killed.
 func command(ctx context.Context, t *testing.T, program string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.CommandContext(ctx, program, args...)

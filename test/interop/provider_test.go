@@ -30,18 +30,18 @@ type provider struct {
 
 // provided is the configuration that provider.mjs takes.
 type provided struct {
-	Issuer    string                    `json:"issuer,omitempty"` // behind a proxy, which says so
+	Issuer    string                    `json:"issuer,omitempty"` // Issuer is set if the provider runs behind a proxy.
 	Clients   []map[string]any          `json:"clients"`
 	Resources map[string]map[string]any `json:"resources"`
 	Documents bool                      `json:"documents"`
-	Lifetime  int                       `json:"lifetime,omitempty"` // seconds
+	Lifetime  int                       `json:"lifetime,omitempty"` // The lifetime is in seconds.
 	Trusts    []string                  `json:"trusts,omitempty"`
-	Groups    map[string][]string       `json:"groups,omitempty"` // by subject
+	Groups    map[string][]string       `json:"groups,omitempty"` // Groups is keyed by the user's subject.
 	Verified  bool                      `json:"verified,omitempty"`
 	KnownAs   map[string]string         `json:"knownAs,omitempty"`
 }
 
-// startProvider starts it on an address.
+// startProvider starts oidc-provider at addr.
 func startProvider(t *testing.T, addr string, env []string, conf provided) *provider {
 	t.Helper()
 	_, port, _ := strings.Cut(addr, ":")
@@ -68,7 +68,7 @@ type event struct {
 // reused is the message of oidc-provider for a refresh token that it sees twice.
 const reused = "refresh token already used"
 
-// events returns the events with a name so far.
+// events returns the events of the given name that have been printed so far.
 func (p *provider) events(name string) (list []event) {
 	for line := range strings.Lines(p.printed.String()) {
 		text, ok := strings.CutPrefix(line, "event "+name+" ")
@@ -80,7 +80,7 @@ func (p *provider) events(name string) (list []event) {
 	return list
 }
 
-// count counts the events with a name that are so.
+// count returns the number of events that have the given name and match the predicate.
 func (p *provider) count(name string, so func(event) bool) int {
 	return len(slices.DeleteFunc(p.events(name), func(e event) bool { return !so(e) }))
 }
@@ -103,11 +103,11 @@ type resourceServer struct {
 	scopes []string
 	verify auth.TokenVerifier
 
-	mu   sync.Mutex // protects the following
-	last string     // access token that was valid
+	mu   sync.Mutex // mu protects the fields below.
+	last string     // last is the most recent valid access token.
 }
 
-// startResourceServer starts one whose tokens a server issues.
+// startResourceServer starts an MCP server that accepts access tokens from issuer.
 func startResourceServer(t *testing.T, issuer string, scopes ...string) *resourceServer {
 	t.Helper()
 	s := &resourceServer{issuer: issuer, scopes: scopes}
@@ -168,10 +168,10 @@ func (s *resourceServer) verifyJWT(ctx context.Context, token string, _ *http.Re
 	}, nil
 }
 
-// introspection is how a resource server asks about tokens (RFC 7662).
+// introspection holds the credentials with which a resource server introspects tokens (RFC 7662).
 type introspection struct{ client, secret string }
 
-// verify checks a token by asking its server.
+// verify returns a verifier that introspects each token at the authorization server.
 func (i introspection) verify(s *resourceServer) auth.TokenVerifier {
 	return func(ctx context.Context, token string, _ *http.Request) (*auth.TokenInfo, error) {
 		form := url.Values{"token": {token}}

@@ -34,9 +34,9 @@ const clientAddress = "127.0.0.7"
 // proxied is a voter and an edge behind a proxy, which clients know as localhost.
 type proxied struct {
 	voter, edge  *node
-	address, url string // of the proxy
+	address, url string // Clients reach the proxy at this address and URL.
 	bank         *bank
-	release      func() // lets the bank's calls finish
+	release      func() // release lets the upstream's blocked calls finish.
 }
 
 func startProxied(t *testing.T, flags ...string) *proxied {
@@ -50,7 +50,7 @@ func startProxied(t *testing.T, flags ...string) *proxied {
 	p.voter.issue(t)
 	ticket := strings.TrimSpace(p.voter.sallyport(t, "node", "token", "create", "--role", "edge"))
 	p.edge = launchNode(t, "join", "--token", ticket, "--advertise", p.url, p.voter.Cluster)
-	// With the PROXY protocol the test cannot reach a node directly, so the flags come with a restart and readiness from another port.
+	// With the PROXY protocol, the test cannot reach a node directly. So it adds the flags in a restart, and checks readiness on another port.
 	flags = append(flags, "--advertise", p.url, "--trusted-proxies", "127.0.0.1/32", "--alt-svc", "off")
 	for _, n := range []*node{p.voter, p.edge} {
 		n.end(t, syscall.SIGTERM)
@@ -166,7 +166,7 @@ func (p *proxied) killEdgeDuringCalls(t *testing.T) {
 	p.bank.wantEachOnce(t, calls)
 }
 
-func TestHAProxy(t *testing.T) {
+func TestGatewayWorksBehindHAProxy(t *testing.T) {
 	t.Parallel()
 	p := startProxied(t, "--proxy-protocol")
 	configuration := printedConfiguration(t, "haproxy", "bind :443", "bind "+p.address, "gateway.example", "localhost",
@@ -179,8 +179,8 @@ func TestHAProxy(t *testing.T) {
 	haproxy.await(t, "the node that passes the health check", p.ready)
 }
 
-// nginxFrame takes a directory and the manual's configuration. It keeps nginx in one process, and its files in the directory.
-// Its proxy_next_upstream stands for a site-wide setting, which the manual's configuration must override.
+// nginxFrame is a configuration template that is filled in with a directory and the manual's configuration. It keeps nginx in one process,
+// and its files in the directory. Its proxy_next_upstream stands for a site-wide setting, which the manual's configuration must override.
 const nginxFrame = `
 daemon off; master_process off; pid %[1]s/pid; error_log stderr;
 events {}
@@ -191,7 +191,7 @@ http {
     %[2]s
 }`
 
-func TestNginx(t *testing.T) {
+func TestGatewayWorksBehindNginx(t *testing.T) {
 	t.Parallel()
 	p := startProxied(t)
 	own := newCertificate(t, "localhost", nil)
@@ -213,7 +213,7 @@ const caddyOptions = `{
 }
 `
 
-func TestCaddy(t *testing.T) {
+func TestGatewayWorksBehindCaddy(t *testing.T) {
 	t.Parallel()
 	program := condaProgram(t, "caddy", "caddy")
 	p := startProxied(t)
@@ -242,7 +242,7 @@ func (p *proxied) checkHostIsPreserved(t *testing.T) {
 	}
 }
 
-// withIdentityProvider takes the public URL, and the provider's issuer, client id and secret.
+// withIdentityProvider is a configuration template that is filled in with the public URL, and the provider's issuer, client id and secret.
 const withIdentityProvider = `
 apiVersion: sallyport/v1
 kind: Cluster

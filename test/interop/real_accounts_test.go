@@ -18,7 +18,7 @@ import (
 const (
 	// tokenSeconds is the lifetime of the access tokens of Gitea, FastMCP and better-auth.
 	tokenSeconds = 8
-	// password is that of every user of those programs.
+	// password is shared by all test users of Gitea and better-auth.
 	password = "correct-horse-battery"
 	// callInterval paces the editors, which would otherwise take the processors from the other tests.
 	callInterval = 250 * time.Millisecond
@@ -31,7 +31,8 @@ const (
 	atBetterAuth = "better-auth"
 )
 
-// realAccounts takes the public URL, Gitea's URL, client id and secret, and the URLs of the two upstreams.
+// realAccounts is a configuration template that is filled in with the public URL, Gitea's URL, client id and secret,
+// and the URLs of the two upstreams.
 const realAccounts = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -59,9 +60,9 @@ metadata: {name: people}
 spec: {cedar: "permit (principal is User, action, resource);"}
 `
 
-// This is the gateway's main job without a mock. Both parts mostly wait for tokens to expire, so they share the servers, and take only one
-// of the few places for parallel tests.
-func TestAccountsAtRealServers(t *testing.T) {
+// This test connects and uses accounts without any mock. Its two parts mostly wait for tokens to expire, so they
+// share the servers and one slot for parallel tests.
+func TestPersonalAndSharedAccountsWorkAtRealServers(t *testing.T) {
 	t.Parallel()
 	provider := startGitea(t)
 	server := startFastMCPProxy(t, provider)
@@ -114,7 +115,7 @@ func peopleUseOwnAccounts(t *testing.T, provider *gitea, server *fastMCPProxy) {
 		bob.wantSignedOut()
 
 		gateway.sallyport(t, "credential", "refresh", alice.signInID())
-		alice.tokens.gone.Store(true) // her editor must still get new tokens
+		alice.tokens.gone.Store(true) // Alice's editor must still be able to refresh its token.
 	})
 }
 
@@ -123,8 +124,8 @@ type colleague struct {
 	*person
 	t        *testing.T
 	editor   *mcp.ClientSession
-	tokens   renewable          // of the editor
-	expiries map[string][]int64 // of the tokens that each upstream has accepted, in Unix seconds
+	tokens   renewable          // These are the editor's tokens.
+	expiries map[string][]int64 // expiries has the expiry times, in Unix seconds, of the tokens that each upstream has accepted.
 }
 
 func newColleague(t *testing.T, gateway *node, provider *gitea, login string) *colleague {
@@ -142,7 +143,7 @@ func newColleague(t *testing.T, gateway *node, provider *gitea, login string) *c
 
 func (c *colleague) signInID() string { return "@corp:user/" + c.user() }
 
-// call returns nil if an upstream takes the caller for this person.
+// call returns nil if the upstream identifies the caller as this person.
 func (c *colleague) call(upstream string) error {
 	ctx, cancel := context.WithTimeout(c.t.Context(), deadline)
 	defer cancel()
@@ -196,7 +197,7 @@ func (c *colleague) awaitLink(upstream string) (link string) {
 	return link
 }
 
-// connect follows the link that a call returns. agree passes the pages of the upstream's authorization server.
+// connect follows the connect link that a call returns. agree fills in the pages of the upstream's authorization server.
 func (c *colleague) connect(upstream string, agree func(context.Context, *page) (*page, error)) {
 	t := c.t
 	t.Helper()

@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// The official SDK sees the same of the reference server through /mcp as directly, apart from the prefixes.
-func TestReferenceServerThroughAggregateEndpoint(t *testing.T) {
+// The official SDK gets the same responses from the reference server through /mcp as directly, apart from the prefixes of names.
+func TestReferenceServerLooksTheSameThroughTheAggregateEndpoint(t *testing.T) {
 	t.Parallel()
 	addr := testnode.FreeAddr()
 	_, port, _ := net.SplitHostPort(addr)

@@ -17,9 +17,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// TestRsyslog runs the manual's configuration. Every line of the audit log must arrive unchanged, although rsyslog first refuses the node
-// and later restarts, and although the node stops right after its last record.
-func TestRsyslog(t *testing.T) {
+// The test runs the manual's configuration. Every line of the audit log must arrive unchanged, although rsyslog first refuses the node and
+// later restarts, and although the node stops right after its last record.
+func TestRsyslogReceivesEveryAuditRecord(t *testing.T) {
 	t.Parallel()
 	ca := newCertificate(t, "ca.example", nil)
 	address := testnode.FreeAddr()

@@ -17,11 +17,11 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// roaming sends every request to the next of some nodes.
+// roaming sends requests to several nodes in turn.
 type roaming struct {
 	http.RoundTripper
 
-	mu    sync.Mutex // protects the following
+	mu    sync.Mutex // mu protects the fields below.
 	hosts []string
 	next  int
 }
@@ -79,7 +79,7 @@ func simple(ctx context.Context, session *mcp.ClientSession) error {
 	return fmt.Errorf("it answers %+v", result)
 }
 
-// caller calls all the time until it is told to stop.
+// caller calls a tool in a loop until it is stopped.
 type caller struct {
 	calls   int
 	longest time.Duration
@@ -105,7 +105,7 @@ func (c *caller) run(ctx context.Context, session *mcp.ClientSession, stop <-cha
 
 // The go-sdk client uses HTTP/3 and a token that the last node issued. Each request of a session may go to another node, and calls
 // continue while the leader dies and another is elected.
-func TestSDKThroughThreeNodes(t *testing.T) {
+func TestGoSDKSessionSpansThreeNodesAndSurvivesLosingTheLeader(t *testing.T) {
 	t.Parallel()
 	for _, e := range []era{legacy, modern} {
 		t.Run(string(e), func(t *testing.T) {

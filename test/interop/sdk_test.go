@@ -16,14 +16,13 @@ import (
 	"github.com/quic-go/quic-go/http3"
 )
 
-// authorized sends every request over HTTP/3 with the gateway token, and keeps
-// a line on each answer.
+// authorized sends every request over HTTP/3 with the gateway token, and records a one-line summary of each response.
 type authorized struct {
 	http3 *http3.Transport
 	token string
 
 	mu      sync.Mutex
-	answers []string // "METHOD PROTOCOL STATUS CONTENT-TYPE"
+	answers []string // Each entry has the form "METHOD PROTOCOL STATUS CONTENT-TYPE".
 }
 
 // overHTTP3 sends requests over HTTP/3 with the agent's token.
@@ -47,7 +46,7 @@ func (a *authorized) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// saw reports whether an answer begins with a text.
+// saw reports whether the summary of any response begins with prefix.
 func (a *authorized) saw(prefix string) bool {
 	return slices.ContainsFunc(a.seen(), func(line string) bool { return strings.HasPrefix(line, prefix) })
 }
@@ -58,14 +57,14 @@ func (a *authorized) seen() []string {
 	return slices.Clone(a.answers)
 }
 
-// The go-sdk client over real HTTP/3, in both eras before servers of both.
-func TestSDKOverHTTP3(t *testing.T) {
+// The go-sdk client uses real HTTP/3, with each combination of legacy and modern clients and servers.
+func TestGoSDKWorksOverHTTP3(t *testing.T) {
 	t.Parallel()
 	for eras, upstream := range upstreams {
 		n := startNode(t, upstream(t))
 		for _, client := range []era{legacy, modern} {
 			t.Run(fmt.Sprintf("%s client, %s server", client, eras), func(t *testing.T) {
-				// The dual server serves legacy clients without sessions, and so without streams.
+				// The server that speaks both eras has no sessions, so it offers legacy clients no streams.
 				useSDK(t, client, client == modern || eras != "dual", n, "/mcp/everything", "", "")
 			})
 			t.Run(fmt.Sprintf("%s client, %s server among all", client, eras), func(t *testing.T) {
@@ -75,7 +74,7 @@ func TestSDKOverHTTP3(t *testing.T) {
 	}
 }
 
-// useSDK uses the items at a path, where tools and resources have the given prefixes.
+// useSDK exercises the endpoint at path with the go-sdk client. tools and resources are the prefixes that names have there.
 func useSDK(t *testing.T, e era, streams bool, n *node, path, tools, resources string) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()

@@ -134,7 +134,7 @@ func (n *node) awaitCondition(t *testing.T, kind health.Kind, state health.State
 	})
 }
 
-// restart starts a node again that has ended.
+// restart starts a stopped node again.
 func (n *node) restart(t *testing.T, args ...string) {
 	t.Helper()
 	n.process = background(t, nil, n.program, n.Args("start", args...)...)

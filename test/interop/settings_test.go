@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// settings is what sallyport prints for a client.
+// settings returns the configuration that sallyport prints for a client.
 func (n *node) settings(t *testing.T, client string, flags ...string) string {
 	t.Helper()
 	args := append(append([]string{"connect", "--print", client}, flags...), n.endpoint())
@@ -71,7 +71,7 @@ func TestClientsConnectWithPrintedSettingsAndAGatewayToken(t *testing.T) {
 	})
 }
 
-// runProgram starts the program that is printed for an SDK.
+// runProgram runs the example program that sallyport prints for an SDK.
 func (n *node) runProgram(t *testing.T, client, file string, start ...string) {
 	t.Helper()
 	dir := t.TempDir()

@@ -23,7 +23,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// botResources takes the public URL, the issuer of the people with the gateway's secret there, that of the workloads, and FastMCP's URL.
+// botResources is a template. Its arguments are the public URL, the users' issuer and the gateway's client secret there, the workloads'
+// issuer, and FastMCP's URL.
 const botResources = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -73,14 +74,14 @@ type auditedCaller struct{ Agent, User string }
 // sharingCluster is a cluster whose callers use one account at FastMCP.
 type sharingCluster struct {
 	t        *testing.T
-	nodes    []*node // those that are running
+	nodes    []*node // Only the running nodes are listed.
 	tokens   map[auditedCaller]string
 	turn     int
 	served   map[auditedCaller]int
-	expiries []int64 // of the tokens that FastMCP has accepted, in Unix seconds
+	expiries []int64 // expiries has the expiry times, in Unix seconds, of the tokens that FastMCP has accepted.
 }
 
-// botSharesAnAccount has a bot with a workload identity, and a person's agent beside it, call FastMCP as one user of Gitea.
+// botSharesAnAccount checks that a bot with a workload identity and a person's agent both call FastMCP as the same Gitea user.
 func botSharesAnAccount(t *testing.T, accounts *gitea, server *fastMCPProxy) {
 	nodes := startCluster(t, startWitness(t, modern).url)
 	first := nodes[0]
@@ -100,7 +101,7 @@ func botSharesAnAccount(t *testing.T, accounts *gitea, server *fastMCPProxy) {
 	c.callAcrossRefreshes(2)
 	await(t, "a moment between refreshes to kill the leader", c.killIdleLeader)
 	killed := time.Now()
-	// This needs the new leader, and the refresh token that the old one stored.
+	// The next refresh needs the new leader, and the refresh token that the old leader stored.
 	await(t, "a refresh by the new leader", func() error {
 		time.Sleep(callInterval)
 		if err := c.call(); err != nil {
@@ -119,7 +120,7 @@ func botSharesAnAccount(t *testing.T, accounts *gitea, server *fastMCPProxy) {
 	if distinct := slices.Compact(slices.Sorted(slices.Values(presented))); len(distinct) != len(presented) || len(presented) < 4 {
 		t.Errorf("FastMCP received the refresh tokens %q, want at least four, each once", presented)
 	}
-	// A call that meets a token just as it is replaced is sent again, with a second record.
+	// A call whose token is replaced at that very moment is sent again, and gets a second audit record.
 	audited := usesOfSharedAccount(t, nodes)
 	if !maps.EqualFunc(audited, c.served, func(records, calls int) bool { return records >= calls }) {
 		t.Errorf("the audit logs have the calls %v, want %v", audited, c.served)
@@ -127,7 +128,7 @@ func botSharesAnAccount(t *testing.T, accounts *gitea, server *fastMCPProxy) {
 	t.Logf("%d refreshes; calls served: %v; in the audit logs: %v", len(presented), c.served, audited)
 }
 
-// startWorkload starts oidc-provider as a platform, and returns the token that its job nightly gets for an audience.
+// startWorkload starts oidc-provider as an issuer of workload identities, and returns the token of the job "nightly" for an audience.
 func startWorkload(t *testing.T, audience string) (issuer, token string) {
 	t.Helper()
 	platform := startProvider(t, testnode.FreeAddr(), nil, provided{
@@ -165,7 +166,7 @@ func (p *person) shareAtFastMCP(t *testing.T, link string) {
 	}
 }
 
-// call has each caller call the node whose turn it is, and returns nil if FastMCP takes them all for the shared account.
+// call makes one call for each caller, at the nodes in turn. It returns nil if FastMCP identifies every caller as the shared account.
 func (c *sharingCluster) call() error {
 	ctx, cancel := context.WithTimeout(c.t.Context(), deadline)
 	defer cancel()

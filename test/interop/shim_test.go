@@ -47,12 +47,12 @@ func shim(t *testing.T, endpoint, token string, roots *x509.CertPool) string {
 	return serve(t, proxy.ServeHTTP) + target.Path
 }
 
-// serve gives the URL of a server for a handler that is a proxy.
+// serve starts a server for a proxy's handler, and returns its URL.
 func serve(t *testing.T, handler http.HandlerFunc) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// A ReverseProxy that still reads the body when the answer comes may cut
-		// the answer (golang/go#40747), and notices no disconnect before.
+		// The body is buffered first. A ReverseProxy that is still reading it may truncate the response (golang/go#40747),
+		// and does not notice a disconnect.
 		body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, maxShimBody))
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusRequestEntityTooLarge)

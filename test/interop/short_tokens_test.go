@@ -20,14 +20,14 @@ import (
 // shortLifetime is the expires_in that a shortTokens proxy announces, in seconds.
 const shortLifetime = 3
 
-// shortTokens is a proxy before an authorization server whose tokens last too long for a test. It shortens their expires_in, and counts
-// the token requests.
+// shortTokens is a proxy in front of an authorization server whose tokens last too long for a test. It shortens their expires_in, and
+// counts the token requests.
 type shortTokens struct {
 	*httptest.Server
 	next http.Handler // must be set before the first request
 
-	mu      sync.Mutex     // protects the following
-	granted map[string]int // by grant type
+	mu      sync.Mutex     // mu protects the fields below.
+	granted map[string]int // granted counts the issued tokens by grant type.
 	refused []string
 }
 
@@ -38,7 +38,7 @@ func startShortTokens(t *testing.T) *shortTokens {
 	return s
 }
 
-// startScript runs a Node.js script behind the proxy, with the arguments for its port, until it listens.
+// startScript starts a Node.js script behind the proxy, and waits until it listens. args returns the script's arguments for a port.
 func (s *shortTokens) startScript(t *testing.T, env []string, args func(port string) []string) {
 	t.Helper()
 	addr := testnode.FreeAddr()

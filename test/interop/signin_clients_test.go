@@ -46,7 +46,7 @@ func useTypeScript(ctx context.Context, t *testing.T, gateway *node, p *person, 
 	return c.answers()
 }
 
-// typeScript is client.mjs at work.
+// typeScript is a running client.mjs, which uses the TypeScript SDK.
 type typeScript struct{ *process }
 
 func startTypeScript(t *testing.T, gateway *node, conf map[string]any) typeScript {
@@ -65,7 +65,7 @@ type clientEvent struct {
 	Another              bool
 }
 
-// said returns the events with a name so far.
+// said returns the events of the given name that have been printed so far.
 func (c typeScript) said(name string) (list []clientEvent) {
 	for line := range strings.Lines(c.printed.String()) {
 		text, ok := strings.CutPrefix(line, "event "+name+" ")
@@ -85,7 +85,7 @@ func (c typeScript) answers() (list []string) {
 	return list
 }
 
-// navigate is how the inspector's command line asks for a browser.
+// navigate matches the line in which the inspector asks the user to open a URL.
 var navigate = regexp.MustCompile(`Please navigate to: (\S+)`)
 
 // useInspector has the inspector sign a user in, and a second run call with the tokens that the first has stored.
@@ -174,10 +174,10 @@ func (r *renewable) Token() (*oauth2.Token, error) {
 	return r.first, nil
 }
 
-// errSignInAgain ends a call at which the go-sdk client would open the browser for a second time.
+// errSignInAgain fails a call for which the go-sdk client would open the browser a second time.
 var errSignInAgain = errors.New("the person has to let the client in again")
 
-// signInGo opens a session at the upstream vault with the go-sdk client, which a person lets in.
+// signInGo opens a session at the upstream "vault" with the go-sdk client, which the person approves in a browser.
 func signInGo(ctx context.Context, t *testing.T, gateway *node, p *person, document string, tokens *renewable) (*mcp.ClientSession, error) {
 	t.Helper()
 	return signInGoAt(ctx, t, gateway.url+"/mcp/vault", p, document, tokens)
@@ -188,7 +188,7 @@ func signInGoAt(
 	ctx context.Context, t *testing.T, endpoint string, p *person, document string, tokens *renewable,
 ) (*mcp.ClientSession, error) {
 	t.Helper()
-	const callback = "http://127.0.0.1:1/callback" // that nobody opens: the test reads the answer
+	const callback = "http://127.0.0.1:1/callback" // This URL is never opened, because the test reads the redirect itself.
 	over := &http.Client{Transport: p.browser.http.Transport}
 	asked := 0
 	conf := &auth.AuthorizationCodeHandlerConfig{

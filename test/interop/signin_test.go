@@ -18,9 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// signedInAt takes the public URL, then issuer and client secret of each of two
-// identity providers, the id of a client of the agent Desk, and the URL of the
-// upstream.
+// signedInAt is a configuration template that is filled in with the public URL, then issuer and client secret of each of two identity
+// providers, the id of a client of the agent Desk, and the URL of the upstream.
 const signedInAt = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -99,7 +98,7 @@ func TestUsersSignInAndAuthorizeThirdPartyClients(t *testing.T) {
 		partner.ClientSecret("sallyport").ExposeString(), document, startVault(t)))
 	guarded(t, nodes, "vault")
 
-	// To the vault they are two, though they have the same subject.
+	// These are two different users, because their identity providers differ, although their subjects are equal.
 	people := []*person{newPerson(t, gateway, "corp", "alice"), newPerson(t, gateway, "partner", "alice")}
 	for _, p := range people {
 		session, err := signInGo(ctx, t, gateway, p, "", &renewable{})

@@ -9,9 +9,8 @@ import (
 	"testing"
 )
 
-// The client of the skills extension in the TypeScript SDK, before the servers that
-// the suite has for it.
-func TestSkillsClient(t *testing.T) {
+// The TypeScript SDK's client for the skills extension runs against the conformance suite's servers.
+func TestSkillsClientPassesItsScenariosThroughTheGateway(t *testing.T) {
 	t.Parallel()
 	sdk := speaker{
 		command: []string{"node", "skills.mjs"},
@@ -24,8 +23,7 @@ func TestSkillsClient(t *testing.T) {
 
 var serverURL = regexp.MustCompile(`Server URL: (\S+)`)
 
-// skillsServer starts the server of a client scenario, which the suite lets run
-// when it is given no client.
+// skillsServer starts the server of a client scenario. The suite keeps that server running if it is given no client command.
 func skillsServer(t *testing.T) (url string) {
 	t.Helper()
 	server := background(t, nil, nodeModules(t, ".bin/conformance"), "client", "--scenario", "sep-2640-client-no-prefetch")

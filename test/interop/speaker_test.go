@@ -15,15 +15,15 @@ import (
 // speaker is a program of an official SDK that is the client in scenarios of the
 // conformance suite.
 type speaker struct {
-	command []string // the URL of the server follows
+	command []string // The server's URL is appended to this command.
 	knows   func(scenario string) bool
-	legacy  bool // it speaks the legacy era alone
+	legacy  bool // legacy is set if the client supports only the legacy era.
 }
 
-// patient is the time limit of a speaker. It is generous for busy machines, and is reached only if a call is never answered.
+// patient is the timeout of an SDK's client program. It is generous for busy machines, and is reached only if a call is never answered.
 const patient = 20 * time.Second
 
-// scenarios runs the chosen scenarios that the speaker knows. path leads from the suite's server to the speaker.
+// scenarios runs those of the chosen scenarios that the client supports. path decides how the client reaches the suite's server.
 func (s speaker) scenarios(t *testing.T, path way, choice ...string) report {
 	t.Helper()
 	at := takeScenarios(t, func(ctx context.Context, one scenario) error {
@@ -60,10 +60,10 @@ func (s speaker) speak(ctx context.Context, t *testing.T, one scenario, url stri
 // way returns the URL at which a client reaches a server until leave is called.
 type way func(server string) (url string, leave func(), err error)
 
-// straight is the way without a node.
+// straight connects the client directly to the server, without a node.
 func straight(server string) (string, func(), error) { return server, func() {}, nil }
 
-// way puts each server behind a node that runs already, as one more upstream.
+// way returns a function that adds each server to the running node as a new upstream.
 func (n *node) way(t *testing.T) way {
 	t.Helper()
 	n.apply(t, anything)

@@ -29,7 +29,7 @@ type check struct {
 // report holds the checks that the suite made, by scenario.
 type report struct {
 	checks map[string][]check
-	// conforms is the suite's own verdict, its exit status: no scored scenario failed.
+	// conforms is set if the suite's exit status says that no scored scenario failed.
 	conforms bool
 }
 
@@ -41,7 +41,7 @@ func suite(t *testing.T, revision era, url string) report {
 	return serverSuite(t, url, "--requirements", string(revision))
 }
 
-// serverSuite runs the server scenarios that the choice names against a URL.
+// serverSuite runs the chosen server scenarios against a URL.
 func serverSuite(t *testing.T, url string, choice ...string) report {
 	t.Helper()
 	out := t.TempDir()
@@ -94,7 +94,7 @@ func (r report) with(scenario, status string) []check {
 	return slices.DeleteFunc(slices.Clone(r.checks[scenario]), func(c check) bool { return c.Status != status })
 }
 
-// holds reports whether a scenario was run, proved something, and had no failure.
+// holds reports whether a scenario has at least one successful check and no failed one.
 func (r report) holds(scenario string) bool {
 	return len(r.with(scenario, "SUCCESS")) > 0 && len(r.with(scenario, "FAILURE")) == 0
 }
@@ -125,7 +125,7 @@ func (r report) lost(other report) []string {
 	return lost
 }
 
-// about is the part of r on the scenarios that begin so.
+// about returns the part of the report for the scenarios whose names begin with prefix.
 func (r report) about(prefix string) report {
 	part := maps.Clone(r.checks)
 	maps.DeleteFunc(part, func(scenario string, _ []check) bool { return !strings.HasPrefix(scenario, prefix) })

@@ -15,21 +15,21 @@ import (
 
 const tasksExtension = "io.modelcontextprotocol/tasks"
 
-// knowsTasks is how client and server declare that they do.
+// knowsTasks is the capability by which a client or server declares support for the tasks extension.
 var knowsTasks = map[string]any{tasksExtension: struct{}{}}
 
 // tasksServer implements only as much as the suite's task scenarios need. Neither go-sdk nor the suite has a server for them.
 type tasksServer struct {
-	mu   sync.Mutex // protects the following
+	mu   sync.Mutex // mu protects the fields below.
 	jobs map[string]*job
 }
 
-// job is a task. It ends after a number of polls, and does not depend on time.
+// job is an MCP task. It finishes after a fixed number of polls, so it does not depend on time.
 type job struct {
-	looks   int            // that still find it at work
-	asks    map[string]any // what its client has yet to answer
-	ended   string         // its status then
-	outcome map[string]any // what it shows then
+	looks   int            // The task is reported as working for this many more polls.
+	asks    map[string]any // The client has yet to answer these requests for input.
+	ended   string         // ended is the task's final status.
+	outcome map[string]any // The finished task's responses contain these fields.
 }
 
 type tasksRequest struct {
@@ -162,7 +162,7 @@ func (s *tasksServer) begin(j *job) map[string]any {
 	return shown(id, "task", "working")
 }
 
-// shown returns the members that every task has.
+// shown returns the JSON fields that every task has.
 func shown(id, resultType, status string) map[string]any {
 	now := time.Now().UTC().Format(time.RFC3339)
 	return map[string]any{

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// account makes every user connect their own account.
+// account is the configuration that makes every user connect their own account.
 const account = `
 ---
 apiVersion: sallyport/v1
@@ -21,7 +21,7 @@ spec:
   credential: {grant: authorization_code, issuer: %q, clientID: sallyport, clientSecret: %q}
 `
 
-// Agents connect before the account of their user is, and find the tool that leads to it.
+// The agents start before their user has connected an account, and must find the tool for connecting one.
 func TestCodingAgentsFindTheConnectToolBeforeAnAccountIsConnected(t *testing.T) {
 	server := everythingServer(t, modern)
 	gateway := startNode(t, server)

@@ -20,7 +20,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// nginxMutualTLS takes the address, the certificate and key, the clients' CA, and the MCP server, which gets the client's name as its key.
+// nginxMutualTLS is a configuration template that is filled in with the address, the certificate and key, the clients' CA, and the MCP
+// server, which gets the client's name as its key.
 const nginxMutualTLS = `
 server {
     listen %s ssl;
@@ -29,7 +30,8 @@ server {
     location / { proxy_pass %s; proxy_set_header X-Api-Key $ssl_client_s_dn; proxy_buffering off; }
 }`
 
-// withClientCert takes a name, the address, and the files of the CA, the certificate and the key.
+// withClientCert is a configuration template that is filled in with a name, the address, and the files of the CA, the
+// certificate and the key.
 const withClientCert = `
 apiVersion: sallyport/v1
 kind: Upstream
@@ -46,7 +48,7 @@ metadata: {name: all}
 spec: {cedar: "permit (principal, action, resource);"}
 `
 
-func TestClientCertificatesAtNginx(t *testing.T) {
+func TestGatewayPresentsClientCertificatesToAnNginxUpstream(t *testing.T) {
 	t.Parallel()
 	echo := startEcho(t)
 	address := testnode.FreeAddr()
@@ -125,7 +127,7 @@ func TestClientCertificatesAtNginx(t *testing.T) {
 	wantClient("hr", "personnel")
 }
 
-// byHand takes the upstream's URL, the issuer and the key's file.
+// byHand is a configuration template that is filled in with the upstream's URL, the issuer and the key's file.
 const byHand = `
 ---
 apiVersion: sallyport/v1
@@ -152,7 +154,7 @@ spec:
 `
 
 // oidc-provider accepts the gateway's assertions for a sign-in and a connected account, and for the refresh and revocation of their tokens.
-func TestPrivateKeyJWTAtAnIdentityProviderAndForCodes(t *testing.T) {
+func TestPrivateKeyJWTAuthenticatesSignInsAndConnectedAccounts(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
 	defer cancel()
@@ -197,7 +199,7 @@ func TestPrivateKeyJWTAtAnIdentityProviderAndForCodes(t *testing.T) {
 	idp.tells(t, "revoked", 1, func(e event) bool { return e.Client == "files" })
 }
 
-// withSeveralKeys takes the upstream's URL.
+// withSeveralKeys is a configuration template that is filled in with the upstream's URL.
 const withSeveralKeys = `
 apiVersion: sallyport/v1
 kind: Upstream

@@ -21,7 +21,7 @@ path "kv/data/crm*"              { capabilities = ["read"] }
 path "old/crm"                   { capabilities = ["read"] }
 `
 
-// referringUpstream takes the upstream's URL and the path of its secret.
+// referringUpstream is a configuration template that is filled in with the upstream's URL and the path of its secret.
 const referringUpstream = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -60,7 +60,7 @@ func startRealVault(t *testing.T) (vault func(args ...string) string) {
 	}
 }
 
-func TestVault(t *testing.T) {
+func TestVaultSuppliesSecretsAndProtectsTheNodeKey(t *testing.T) {
 	vault := startRealVault(t)
 	vault("secrets", "enable", "transit")
 	vault("secrets", "enable", "-path=kv", "-version=2", "kv")
@@ -91,7 +91,7 @@ func TestVault(t *testing.T) {
 		}
 	}
 
-	// Secrets by reference, with both ways to write a path.
+	// The node reads secrets by reference, with both ways to write a path.
 	for _, c := range [][2]string{{"kv/data/crm2", "kv/crm2"}, {"old/crm", "old/crm"}, {"kv/crm", "kv/crm"}} {
 		if err := refer(c[0]).Wait(); err != nil {
 			t.Fatalf("apply with %s: %v", c[0], err)
@@ -103,7 +103,7 @@ func TestVault(t *testing.T) {
 	wantRefusal("kv/hr", "Vault answered 403")
 	wantRefusal("kv/crm3", "check path and key")
 
-	// The transit key: rotation, a backup, and a restart. The new leader reads the secret at once, and finds it deleted.
+	// The transit key is rotated before a backup and a restart. The new leader reads the secret at once, and finds it deleted.
 	vault("write", "-f", "transit/keys/sallyport/rotate")
 	if _, err := run(t, nil, n.program, "keys", "rewrap", key, "--data-dir", n.Dir); err != nil {
 		t.Fatal(err)
@@ -125,7 +125,7 @@ func TestVault(t *testing.T) {
 		return nil
 	})
 
-	// The token: renewed while it is valid, and reported once it is not.
+	// The node renews its Vault token while the token is valid, and reports a problem once it is not.
 	n.await(t, "the renewal of the token", func() error {
 		var lookup struct {
 			Data struct {

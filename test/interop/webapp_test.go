@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// webAppResources takes the public URL, the identity provider's issuer and secret, and the URL of the upstream.
+// webAppResources is a configuration template that is filled in with the public URL, the identity provider's issuer
+// and secret, and the URL of the upstream.
 const webAppResources = `
 {apiVersion: sallyport/v1, kind: Cluster, metadata: {name: default}, spec: {publicURL: %q, registration: true}}
 ---
@@ -24,9 +25,9 @@ const webAppResources = `
   spec: {url: %q, userData: true, credential: {grant: authorization_code, scopes: [read]}}}
 `
 
-// TestWebAppInBrowser runs the official SDK in a page of another site, which signs in and connects an account in popups. The browser knows
-// only an edge, so every page is forwarded to the leader.
-func TestWebAppInBrowser(t *testing.T) {
+// The test runs the official SDK in a page of another site, which signs in and connects an account in popups. The browser knows only an
+// edge, so every page is forwarded to the leader.
+func TestWebAppSignsInAndConnectsAnAccount(t *testing.T) {
 	t.Parallel()
 	chromium := findChromium(t)
 	leader := launchNode(t, "start", "--bootstrap")

@@ -12,7 +12,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// watched is the resource of a witness.
+// watched is the URI of the resource that the witness server offers for subscriptions.
 const watched = "witness://watched"
 
 // witness is an MCP server that records its requests. Its tool look is marked as read-only, and its tool note must not be repeated.
@@ -20,11 +20,11 @@ type witness struct {
 	url    string
 	server *mcp.Server
 
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // mu protects the fields below.
 	requests map[string]int
-	begun    map[string]int // calls, by tool
+	begun    map[string]int // begun counts the started calls of each tool.
 
-	gate   chan struct{} // calls of look with hold wait until it is closed
+	gate   chan struct{} // Calls of the tool "look" with the argument "hold" block until this channel is closed.
 	opened sync.Once
 }
 
@@ -32,8 +32,7 @@ type lookInput struct {
 	Hold bool `json:"hold,omitempty" jsonschema:"wait until the test lets the call end"`
 }
 
-// startWitness starts a witness that speaks both eras, or the legacy one alone,
-// with sessions.
+// startWitness starts a witness server that supports either both eras, or only the legacy era with sessions.
 func startWitness(t *testing.T, e era) *witness {
 	t.Helper()
 	w := &witness{requests: map[string]int{}, begun: map[string]int{}, gate: make(chan struct{})}
@@ -88,14 +87,14 @@ func answer(text string) *mcp.CallToolResult {
 	return &mcp.CallToolResult{Content: []mcp.Content{&mcp.TextContent{Text: text}}}
 }
 
-// begin notes a call.
+// begin counts the start of a call of a tool.
 func (w *witness) begin(tool string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.begun[tool]++
 }
 
-// release lets the calls of look with hold end.
+// release lets the blocked calls of the tool "look" finish.
 func (w *witness) release() { w.opened.Do(func() { close(w.gate) }) }
 
 // calls counts the calls of a tool that have begun.

@@ -21,7 +21,8 @@ const (
 	grantTokenExchange = "urn:ietf:params:oauth:grant-type:token-exchange"
 )
 
-// crossApp takes the identity provider's issuer, secret and CA file, and the URL, client id and secret of the server that trusts it.
+// crossApp is a configuration template that is filled in with the identity provider's issuer, secret and CA file, and the URL, client id
+// and secret of the server that trusts it.
 const crossApp = `
 ---
 apiVersion: sallyport/v1
@@ -40,7 +41,7 @@ spec:
 
 // The gateway registers at Cloudflare's OAuth provider and refreshes an account there, with the recipe for a server that needs no client.
 // It also redeems identity assertions there, which it obtains with a token that a caller presents.
-func TestCloudflareWorkersOAuthProvider(t *testing.T) {
+func TestGatewayObtainsTokensFromCloudflaresOAuthProvider(t *testing.T) {
 	t.Parallel()
 	nodeModules(t, "@cloudflare/workers-oauth-provider")
 	n, server := startNode(t, startEcho(t)), startShortTokens(t)

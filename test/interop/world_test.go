@@ -25,7 +25,7 @@ import (
 // oddSecret contains characters that form encoding changes (RFC 6749 section 2.3.1).
 const oddSecret = "a secret: that / a form + has % to escape"
 
-// people takes the public URL, the issuer and the client secret there.
+// people is a configuration template that is filled in with the public URL, the issuer and the client secret there.
 const people = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -51,7 +51,7 @@ metadata: {name: all}
 spec: {cedar: "permit (principal, action, resource);"}
 `
 
-// gatewayClient is the gateway as the identity provider knows it.
+// gatewayClient returns the gateway's client registration at the identity provider.
 func gatewayClient(publicURL string) map[string]any {
 	return map[string]any{
 		"client_id": "sallyport", "client_secret": oddSecret, "redirect_uris": []string{publicURL + "/callback"},
@@ -59,13 +59,13 @@ func gatewayClient(publicURL string) map[string]any {
 	}
 }
 
-// apply applies documents.
+// apply runs `sallyport apply` with the YAML documents.
 func (n *node) apply(t *testing.T, documents string) {
 	t.Helper()
 	n.sallyport(t, "apply", "-f", written(t, documents))
 }
 
-// written puts documents into a file.
+// written writes documents to a temporary file, and returns its path.
 func written(t *testing.T, documents string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "documents.yaml")
@@ -75,7 +75,7 @@ func written(t *testing.T, documents string) string {
 	return file
 }
 
-// discovered takes the URL.
+// discovered is a template of an upstream whose authorization server the gateway discovers. Its argument is the upstream's URL.
 const discovered = `
 ---
 apiVersion: sallyport/v1
@@ -87,7 +87,7 @@ spec:
   credential: {grant: authorization_code}
 `
 
-// registered takes the URL, the issuer and the client secret there.
+// registered is a configuration template that is filled in with the URL, the issuer and the client secret there.
 const registered = `
 ---
 apiVersion: sallyport/v1
@@ -110,7 +110,7 @@ spec:
   credential: {grant: client_credentials, issuer: %[3]q, clientID: %[1]s, %[4]s, scopes: [ledger.read]}
 `
 
-// services are clients of their own, by how they authenticate.
+// services returns an OAuth client for each method of client authentication, and the documents of the upstreams that use them.
 func services(t *testing.T, ledger, issuer string) (clients []map[string]any, documents string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -151,7 +151,7 @@ type world struct {
 	nodes                 []*node
 	provider              *provider
 	notes, papers, ledger *resourceServer
-	token                 string // of an agent for alice
+	token                 string // With this token, an agent acts for alice.
 }
 
 func startWorld(t *testing.T) *world {
@@ -191,8 +191,7 @@ func startWorld(t *testing.T) *world {
 	return w
 }
 
-// everywhere calls whoami through every node until it answers so: state takes a
-// moment to reach all.
+// everywhere calls whoami through each node until it returns want, because a change takes a moment to reach all nodes.
 func (w *world) everywhere(ctx context.Context, t *testing.T, upstream, want string) {
 	t.Helper()
 	for i, n := range w.nodes {
@@ -206,7 +205,7 @@ func (w *world) everywhere(ctx context.Context, t *testing.T, upstream, want str
 	}
 }
 
-// userLink is where the user connects an upstream or signs in.
+// userLink matches the link at which a user connects an account or signs in.
 var userLink = regexp.MustCompile(`https://\S+/(?:connect/|login\?)[^\s"]+`)
 
 // wantsUser waits until a node tells the agent that the user must act first, and returns the link.

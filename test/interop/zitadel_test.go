@@ -34,7 +34,7 @@ func (s jwtStorage) GetClientByClientID(ctx context.Context, id string) (op.Clie
 	return jwtClient{client}, nil
 }
 
-// exchangedAtZitadel takes the issuer and the upstream's URL.
+// exchangedAtZitadel is a configuration template that is filled in with the issuer and the upstream's URL.
 const exchangedAtZitadel = `
 ---
 apiVersion: sallyport/v1
@@ -63,8 +63,9 @@ metadata: {name: all}
 spec: {cedar: "permit (principal, action, resource);"}
 `
 
-// The example server of zitadel/oidc exchanges (RFC 8693) a presented token, a traded one, and a stored sign-in.
-func TestTokenExchangeAtZitadel(t *testing.T) {
+// The example server of zitadel/oidc exchanges (RFC 8693) three kinds of tokens: one that the caller presents, one that the caller has
+// traded for a gateway's token, and one from a stored sign-in.
+func TestGatewayExchangesUserTokensAtZitadel(t *testing.T) {
 	t.Parallel()
 	n, server := startNode(t, startEcho(t)), startShortTokens(t)
 	chat := oauth2.Config{ClientID: "chat", ClientSecret: "secret", RedirectURL: server.URL + "/logged-out", Scopes: []string{"openid"}}

@@ -66,8 +66,8 @@ metadata: {name: greet}
 spec: {allow: [{agents: [Tester], tools: [greeter/greet]}]}
 `
 
-// TestChart follows docs/operate/kubernetes.md. All steps share one installation.
-func TestChart(t *testing.T) {
+// The test follows docs/operate/kubernetes.md. All steps share one installation.
+func TestHelmChartInstallsAndOperatesAsTheManualSays(t *testing.T) {
 	t.Setenv("SALLYPORT_CACERT", caFile)
 	step := func(name string, f func(*testing.T)) bool {
 		passed := t.Run(name, f)
@@ -118,7 +118,7 @@ func install(t *testing.T, servicesCA string) {
 	waitMembers(t)
 }
 
-// firstCall needs the upstream's key, which a voter can read only after it has logged in to Vault with its pod's token.
+// firstCall makes a call that needs the upstream's key, which a voter can read only after it has logged in to Vault with its pod's token.
 func firstCall(t *testing.T) {
 	retry(t, resources, "sallyport apply -f -"+asAdmin)
 	write(t, agentTokenFile, retry(t, "", "sallyport token issue --agent Tester"+asAdmin))
@@ -152,7 +152,7 @@ func upgradeUnderLoad(t *testing.T) {
 	wantReplaced(t, before, waitMembers(t))
 }
 
-// enlargeVolumes checks the manual's commands. Local volumes cannot really grow.
+// enlargeVolumes checks only that the manual's commands for resizing volumes work, because local volumes cannot really grow.
 func enlargeVolumes(t *testing.T) {
 	const podIDs = kubectl + "get pods -o jsonpath={.items[*].metadata.uid}"
 	before := run(t, podIDs)
@@ -167,7 +167,7 @@ func enlargeVolumes(t *testing.T) {
 	}
 }
 
-// loseVolumes includes pod 0, which must join the others instead of creating a second cluster.
+// loseVolumes deletes the volumes of pods, including pod 0, which must then join the others instead of creating a second cluster.
 func loseVolumes(t *testing.T) {
 	before := waitMembers(t)
 	run(t, kubectl+"delete pvc data-sallyport-voter-0 data-sallyport-edge-0 --wait=false")
@@ -203,7 +203,7 @@ func failLeader(t *testing.T) {
 	wantReplaced(t, before, waitMembers(t))
 }
 
-// processOf returns the id of a pod's node. Only the sandbox's processes are visible.
+// processOf returns the process id of the node in a pod. Only the sandbox's processes are visible.
 func processOf(t *testing.T, pod string) int {
 	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
 	check(t, err)

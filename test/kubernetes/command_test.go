@@ -66,7 +66,7 @@ func start(t *testing.T, line string) (stop func()) {
 	check(t, cmd.Start())
 	return func() {
 		check(t, cmd.Process.Kill())
-		_ = cmd.Wait() // reports the signal
+		_ = cmd.Wait() // The error only reports the signal that stopped the server.
 	}
 }
 

@@ -23,7 +23,7 @@ type load struct {
 	done    chan struct{}
 	callers sync.WaitGroup
 
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // mu protects the fields below.
 	calls    int
 	failures []string
 }

@@ -71,7 +71,7 @@ func runSandbox() error {
 		return err
 	}
 
-	runtime.LockOSThread() // Pdeathsig follows the thread
+	runtime.LockOSThread() // The kernel sends Pdeathsig when the parent thread exits, so this thread must stay alive.
 	ids := []syscall.SysProcIDMap{{HostID: firstID, Size: idCount}}
 	cmd := exec.CommandContext(ctx, root+asTest, os.Args[1:]...)
 	cmd.Args[0] = asSetup

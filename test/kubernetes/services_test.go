@@ -39,7 +39,8 @@ func startServices(t *testing.T) string {
 	check(t, err)
 	listener, err := tls.Listen("tcp", nodeIP+":9443", &tls.Config{Certificates: []tls.Certificate{*certificate}})
 	check(t, err)
-	server := &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)} // pods are killed during handshakes
+	// The log is discarded, because killed pods cause TLS handshake errors.
+	server := &http.Server{Handler: mux, ErrorLog: log.New(io.Discard, "", 0)}
 	go func() { _ = server.Serve(listener) }()
 	t.Cleanup(func() { _ = server.Close() })
 	return string(authority.CertPEM())

@@ -13,7 +13,7 @@ type browser struct {
 	*world
 	client *browsertest.Browser
 	page   response
-	left   url.Values // the query with which it has left the gateway
+	left   url.Values // left is the query of the redirect that led away from the gateway.
 }
 
 func (w *world) newBrowser() *browser {

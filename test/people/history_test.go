@@ -7,10 +7,10 @@ import (
 	"strings"
 )
 
-// drawsPerHistory includes the steps that make no sense in their state, and are skipped.
+// drawsPerHistory is the number of random steps in a history, including those that are skipped because they do not apply.
 const drawsPerHistory = 80
 
-// opening begins half of the histories, with random arguments, so that people have something to lose.
+// opening is the start of half of the histories. Its steps get random arguments, and give people access that later steps can revoke.
 const opening = "edit-grace; provision; provision; name-group; name-group; join-or-leave; join-or-leave; connect; connect; issue"
 
 type step struct {
@@ -20,7 +20,7 @@ type step struct {
 
 type history []step
 
-// drawHistory leaves out some actions and people at random, so that the remaining ones meet more often.
+// drawHistory generates a random history. It omits some actions and people, so that the remaining ones interact more often.
 func drawHistory(seed uint64) (h history) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	var urn []action

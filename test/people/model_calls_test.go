@@ -21,17 +21,20 @@ func (m *model) caller(t *token) *user {
 	return u
 }
 
-// mayEscape reports whether a token has new names, and the gateway lacks the old ones by which SCIM's record would match its user.
+// mayEscape reports whether a token may fail to match its user's SCIM record: the token has new names, and the
+// gateway has not stored the old ones.
 func (m *model) mayEscape(t *token) bool {
 	return t.claims.isRenamed && !m.user(t.under.issuer, t.user.name).isLinked()
 }
 
-// isPaused reports whether a valid token waits for its user's sign-in. SCIM keeps agents going, because providers also expire sign-ins.
+// isPaused reports whether a valid token is refused until its user signs in again. Users whom SCIM manages are exempt, because providers
+// also let sign-ins expire.
 func isPaused(t *token, u *user) bool {
 	return u.isRefused && t.kind != presentedToken && !u.isProvisioned()
 }
 
-// fact is one fact about a caller. A permit needs the first reading, and a forbid applies by either reading or if the fact is unknown.
+// fact is a property of a caller that policies test, with two possible readings. A permit applies only by the first reading. A forbid
+// applies by either, or if the property is unknown.
 type fact struct {
 	first, second []string
 	unknown       bool
@@ -73,7 +76,7 @@ func (m *model) groupsOf(t *token, u *user) fact {
 		isCarried := t.claims.groups != nil && !m.isOutdated(t)
 		return fact{first: claimed, second: claimed, unknown: !isStored && !isCarried}
 	}
-	if m.isOutdated(t) { // either claim may be the right one
+	if m.isOutdated(t) { // After the edit, either the old or the new claim may be the right one.
 		claimed = slices.Concat(claimed, u.stored.groups)
 	}
 	var names, formerNames []string

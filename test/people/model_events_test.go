@@ -27,7 +27,8 @@ func (at *tenant) followRefresh(u *user, c claims) {
 	}
 }
 
-// refuse ends the authorizations of a person's editors, and the tokens that they have created. Their other tokens and their accounts stay.
+// refuse models a refused refresh of a sign-in. It revokes the authorizations of the person's editors, and the tokens that the person has
+// created. Other tokens and accounts remain.
 func (m *model) refuse(p *person) {
 	p.isRefused = true
 	for _, t := range m.tokens {
@@ -37,7 +38,8 @@ func (m *model) refuse(p *person) {
 	}
 }
 
-// setSelfService also shortens or ends the tokens that people have created. A longer lifetime gives nothing back.
+// setSelfService sets the longest lifetime of self-issued tokens, and shortens or revokes existing ones. Raising the
+// limit does not extend them again.
 func (m *model) setSelfService(longest time.Duration) {
 	m.selfService = longest
 	for _, t := range m.tokens {
@@ -67,8 +69,8 @@ func (m *model) passRecord(leaver *person) (newcomer *person) {
 	return newcomer
 }
 
-// holders returns a person and their namesakes at other issuers, whom the end of their access reaches too. The manual promises that only
-// for the same id, so the namesakes become unspecified unless isPromised is set.
+// holders returns a person and the people of the same name at other issuers, who lose access together. The manual promises that only for
+// equal ids, so the others are marked as unspecified unless isPromised is set.
 func (m *model) holders(p *person, isPromised bool) []*person {
 	holders := []*person{p}
 	for issuer, at := range m.tenants {
@@ -88,7 +90,8 @@ func (p *person) block() {
 	}
 }
 
-// revoke ends a person's tokens. Their accounts wait for a sign-in for the time keep, and are destroyed at once if that is zero.
+// revoke revokes a person's tokens. Their connected accounts are kept for the duration keep in case they sign in
+// again, or destroyed at once if keep is zero.
 func (m *model) revoke(p *person, keep time.Duration) {
 	p.revoked = time.Now()
 	for _, t := range m.tokens {
@@ -107,7 +110,7 @@ func (p *person) awaitSignIn(keep time.Duration) {
 	}
 }
 
-// setAside never extends a deadline.
+// setAside suspends an account, and schedules its destruction after keep. An earlier deadline stays in effect.
 func (a *account) setAside(keep time.Duration) {
 	if until := time.Now().Add(keep); a.deadline.IsZero() || until.Before(a.deadline) {
 		a.deadline = until
@@ -116,7 +119,7 @@ func (a *account) setAside(keep time.Duration) {
 
 // erase removes a person's claims and SCIM record. Their blocks stay.
 func (p *person) erase() {
-	p.isUnspecified = p.isUnspecified || p.record.isSuspended // the suspension may not outlast the record
+	p.isUnspecified = p.isUnspecified || p.record.isSuspended // Deleting the SCIM record may also lift the suspension.
 	p.record = record{}
 	for _, u := range p.users {
 		u.signedIn, u.stored = time.Time{}, claims{}
@@ -148,7 +151,7 @@ func (at *tenant) deleteGroup(g *group) {
 	*g = group{}
 }
 
-// purge keeps only the ids of blocked users. SCIM records then no longer block anybody by name.
+// purge deletes a dormant tenant's data, except the ids of blocked users. Its SCIM records then no longer block users by name.
 func (at *tenant) purge() {
 	at.isPurged = true
 	at.groups, at.hadGroups = [2]group{}, false

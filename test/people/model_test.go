@@ -20,14 +20,14 @@ const (
 type claims struct {
 	groups       []string
 	employeeType string
-	domain       string // of the email address
+	domain       string // This is the domain of the email address.
 	isRenamed    bool   // the login and the address are new to both SCIM and the gateway
 }
 
-// model is the state that the manual describes.
+// model is the state that the node should have according to the manual.
 type model struct {
 	settings
-	tenants   map[string]*tenant // by issuer
+	tenants   map[string]*tenant // tenants is keyed by issuer.
 	newcomers map[string]int     // how often each first name's login has passed to another person
 	tokens    []*token
 	destroyed []string // the accounts that must be revoked at their authorization server
@@ -41,8 +41,8 @@ type settings struct {
 	secret      int
 	offline     bool // the scopes include offline_access
 	grace       time.Duration
-	selfService time.Duration // of the agent scripts
-	mailPath    string        // of the upstream at which users have accounts: rightPath, wrongPath or pruned
+	selfService time.Duration // This is the longest lifetime of a self-issued token for the agent "scripts".
+	mailPath    string        // mailPath is rightPath, wrongPath or pruned, for the upstream at which users connect accounts.
 }
 
 const (
@@ -56,13 +56,13 @@ type tenant struct {
 	people       map[string]*person
 	groups       [2]group
 	hadGroups    bool
-	isPurged     bool      // it has been dormant for too long, and holds only blocks
+	isPurged     bool      // The tenant was dormant for too long, and only its blocked ids remain.
 	dormantSince time.Time // zero while the provider has this issuer
 }
 
 type group struct {
 	id, name       string          // empty if the group does not exist
-	members        map[string]bool // by the id of the record
+	members        map[string]bool // members is keyed by the id of the SCIM record.
 	wasContractors bool
 }
 
@@ -70,19 +70,19 @@ type person struct {
 	name          string
 	record        record
 	hasLeft       bool // the SCIM record is inactive or deleted
-	blocked       bool // by a security event or an erasure
+	blocked       bool // A security event or an erasure has blocked the person.
 	suspended     bool
 	isRefused     bool // the provider has refused a refresh, and the person has not signed in since
 	isUnspecified bool // the manual does not say what has become of the person, so the history leaves them alone
 	revoked       time.Time
-	users         map[string]*user // by claims.user, each value of which gives the person another id
+	users         map[string]*user // users is keyed by the setting claims.user, because each of its values gives the person another id.
 }
 
 // record is a SCIM user. Its id is empty if it does not exist.
 type record struct {
 	id, domain    string
 	active        bool
-	wasContractor bool // the record was in that group when the group was deleted
+	wasContractor bool // The record was a member of the contractors' group when that group was deleted.
 	isSuspended   bool // the record has another subject than the person's tokens, and that id is suspended
 }
 
@@ -91,8 +91,8 @@ type user struct {
 	subject    string
 	isKnown    bool // the user has signed in at some time, even if they were erased since
 	signedIn   time.Time
-	stored     claims // of the last sign-in
-	canRefresh bool   // the gateway holds a refresh token of that sign-in
+	stored     claims // These are the claims of the last sign-in.
+	canRefresh bool   // The gateway has a refresh token from the last sign-in.
 	repeated   repeatedClaims
 	account    account
 }
@@ -125,10 +125,10 @@ type token struct {
 	user            *user
 	claims          claims
 	origin          tokenKind // the kind with which a chain of delegations began
-	under           settings  // when the claims were read
+	under           settings  // These settings were in effect when the claims were read.
 	issued, expires time.Time
 	revoked         bool
-	parent          *token // the token or authorization with which this one is revoked
+	parent          *token // Revoking this parent token or authorization also revokes the token.
 }
 
 func (m *model) tenant(issuer string) *tenant {

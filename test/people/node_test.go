@@ -45,7 +45,7 @@ type world struct {
 	owner    string            // an admin token
 	agents   map[string]*token // the agents' own gateway tokens
 	editorID string
-	accounts int // the number connected so far
+	accounts int // accounts counts the accounts connected so far.
 }
 
 func (w *world) setUp() {
@@ -112,7 +112,7 @@ func (w *world) applyProviders() {
 		scopes = append(scopes, "offline_access")
 	}
 	names := object{"groups": "groups", "attributes": []string{"employeeType", fmt.Sprint("unused", w.claimsEdits)}}
-	if w.claimsEdits > 0 { // naming the default must make no difference
+	if w.claimsEdits > 0 { // Setting the default explicitly must make no difference.
 		names["user"] = w.userClaim
 	}
 	w.apply(document("IdentityProvider", "corp", object{
@@ -157,7 +157,7 @@ func (*silentConn) LocalAddr() net.Addr                       { return &net.UDPA
 func (*silentConn) SetDeadline(time.Time) error               { return nil }
 func (*silentConn) SetWriteDeadline(time.Time) error          { return nil }
 
-// must is for errors of the test's own setup.
+// must returns value, and panics if the test's own setup has failed.
 func must[T any](value T, err error) T {
 	if err != nil {
 		panic(err)

@@ -9,7 +9,7 @@ import (
 // independent draws seldom produce.
 type outline struct {
 	people []string
-	stages []string // each lists the steps of which one is drawn, separated by "|"
+	stages []string // Each stage lists alternative steps, separated by "|", of which one is drawn.
 }
 
 const (

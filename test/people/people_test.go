@@ -26,7 +26,7 @@ func TestNodeAgreesWithModelInRelatedSteps_Long(t *testing.T) {
 }
 
 func playRandomHistories(t *testing.T, draw func(seed uint64) history, defaultSteps int) {
-	const workers = 4 // a fixed number, so that every machine plays the same histories
+	const workers = 4 // The number is fixed, so that every machine runs the same histories.
 	wanted := must(strconv.Atoi(cmp.Or(os.Getenv("PEOPLE_STEPS"), strconv.Itoa(defaultSteps))))
 	seed := must(strconv.ParseUint(cmp.Or(os.Getenv("PEOPLE_SEED"), "1"), 10, 64))
 	var total atomic.Int64
@@ -50,7 +50,7 @@ func playRandomHistories(t *testing.T, draw func(seed uint64) history, defaultSt
 	}
 }
 
-// A short random run seldom draws these histories.
+// These histories are written out, because a short random run seldom generates them.
 func TestNodeAgreesWithModelInRareHistories(t *testing.T) {
 	prepare(t)
 	r := newRunner(t, slog.DiscardHandler)

@@ -39,7 +39,7 @@ func (w *world) sendJSON(method, path, bearer string, body object) response {
 	return w.send(newRequest(method, path, bearer, "application/json", string(must(json.Marshal(body)))))
 }
 
-// expect ends the history unless the request has succeeded or been refused as the model says. It returns success.
+// expect aborts the history unless the request has succeeded or failed as the model predicts. It returns its argument.
 func (r response) expect(success bool) bool {
 	if r.Code >= 500 || success != (r.Code < 400) {
 		panic(difference{fmt.Sprintf("the status is %d, want success: %t", r.Code, success), r.String()})
@@ -61,7 +61,7 @@ func (r response) decode(into any) {
 	}
 }
 
-// field returns a string of a response that must be a success.
+// field requires a successful response, and returns one of its string fields.
 func (r response) field(name string) string {
 	r.expect(true)
 	var fields object

@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-// difference is a disagreement between the node and the model. A panic with it ends the history.
+// difference is a disagreement between the node and the model. A step aborts the history by panicking with one.
 type difference struct{ summary, detail string }
 
 type runner struct {
@@ -39,7 +39,7 @@ func (r runner) run(h history) (done history, found *difference) {
 				panic(fmt.Sprintf("%v, after %s", cause, done))
 			}
 			w.stop()
-			time.Sleep(time.Hour) // lets the node's last goroutines end
+			time.Sleep(time.Hour) // This lets the node's remaining goroutines exit in virtual time.
 		}()
 		w.setUp()
 		for _, s := range h {
@@ -58,10 +58,10 @@ func (r runner) run(h history) (done history, found *difference) {
 	return done, found
 }
 
-// isExpiring reports whether the token is so close to its expiry that the tolerance for clocks decides.
+// isExpiring reports whether the token is so close to its expiry that the allowed clock skew decides whether it is accepted.
 func (t *token) isExpiring() bool { return time.Until(t.expires).Abs() < time.Minute+time.Second }
 
-// compare calls with every token that was ever issued.
+// compare makes calls with every token that was ever issued, and compares the outcomes with the model.
 func (r runner) compare(w *world) {
 	for i, t := range w.tokens {
 		check := func(upstream, tool, want string) {
@@ -118,7 +118,7 @@ func (w *world) awaitRevocations() {
 	}
 }
 
-// checkKeptAccounts notices the loss of an account that is set aside, which no call would show before its user returns.
+// checkKeptAccounts checks that the accounts that are set aside still exist. No call would reveal their loss until their users return.
 func (w *world) checkKeptAccounts() {
 	for _, at := range w.tenants {
 		for _, p := range at.people {
@@ -131,7 +131,7 @@ func (w *world) checkKeptAccounts() {
 	}
 }
 
-// shrink removes ever shorter runs of steps for as long as a difference remains.
+// shrink minimizes a failing history. It removes shorter and shorter runs of steps, as long as the node and the model still disagree.
 func (r runner) shrink(h history, d *difference) (history, *difference) {
 	for size := max(len(h)/2, 1); size > 0; {
 		before := len(h)

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// employee returns the person whom the directory means. The directory knows nothing of a mistyped issuer, and goes on with its ids.
+// employee returns the person to whom a SCIM step applies. The SCIM directory keeps using its ids even while the
+// gateway's issuer is mistyped.
 func (w *world) employee(s step) *person {
 	return w.user(rightPath, w.holderOf(s.arguments["who"])).person
 }
@@ -33,7 +34,8 @@ func (w *world) provision(s step) bool {
 		}
 		return true
 	}
-	p.isUnspecified = p.blocked && !p.matchesOnlyByName() && p.users["oid"].isKnown // the other id may need an admission
+	// The person's other id may stay blocked until an administrator admits it.
+	p.isUnspecified = p.blocked && !p.matchesOnlyByName() && p.users["oid"].isKnown
 	p.hasLeft = false
 	p.blocked = p.blocked && p.matchesOnlyByName()
 	p.record.id, p.record.domain, p.record.active = r.field("id"), domain, true
@@ -50,13 +52,14 @@ func (w *world) passLogin(s step) bool {
 	return w.provision(s)
 }
 
-// canLeave is false for a person who was admitted despite an inactive record, which then counts as a namesake's.
+// canLeave reports whether SCIM can deactivate a person. It cannot if they were admitted despite an inactive record,
+// which then counts as another person's.
 func (p *person) canLeave() bool {
 	return !p.isUnspecified && p.record.id != "" && (p.record.active || p.hasLeft)
 }
 
 func (w *world) leave(p *person, keep time.Duration) {
-	p.isUnspecified = p.isUnspecified || p.record.isSuspended // the suspension may not outlast the record
+	p.isUnspecified = p.isUnspecified || p.record.isSuspended // Deleting the SCIM record may also lift the suspension.
 	for _, holder := range w.holders(p, p.record.active && !p.matchesOnlyByName()) {
 		holder.record.active, holder.hasLeft = false, true
 		w.revoke(holder, keep)

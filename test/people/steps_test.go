@@ -7,7 +7,7 @@ import "strings"
 type action struct {
 	name      string
 	weight    int
-	arguments string // keys of choices
+	arguments string // arguments names the step's arguments, which are keys of the map choices.
 	run       func(*world, step) bool
 }
 

@@ -119,7 +119,8 @@ func (w *world) issue(s step) bool {
 		return false
 	}
 	if r := w.admin("tokens", object{"agent": "researcher", "user": u.id()}); r.expect(!u.isShutOut()) {
-		if other := u.users["oid"]; r.field("user") == other.id() { // an id that is not stored also names the user who has it as their sub
+		// The gateway resolves an unknown id to the user who has that id as their sub.
+		if other := u.users["oid"]; r.field("user") == other.id() {
 			u = other
 		}
 		t := w.newToken(gatewayToken, u, claims{}, nil)

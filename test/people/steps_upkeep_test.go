@@ -27,7 +27,7 @@ func (w *world) passMinute(step) bool {
 	return false
 }
 
-// passDays stops the node meanwhile, because its timers would take seconds of real time for each day.
+// passDays advances virtual time while the node is stopped, because the node's timers would take seconds of real time for each day.
 func (w *world) passDays(s step) bool {
 	if w.offline { // the stopped node would miss the hourly refreshes
 		return false

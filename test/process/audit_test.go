@@ -19,21 +19,21 @@ import (
 )
 
 // The node is killed repeatedly. Every call that reached the upstream must have exactly one audit record.
-func TestKilledNodeHasARecordOfEveryUse_Long(t *testing.T) {
+func TestKilledNodeHasAnAuditRecordOfEveryUpstreamCall_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
 	n.start()
-	token := n.serve(s)
+	token := n.addUpstream(s)
 	var number atomic.Int64
 	for range rounds {
 		var callers sync.WaitGroup
 		for range 8 {
-			rt := n.web()
+			rt := n.newTransport()
 			callers.Go(func() {
 				for {
 					arguments := fmt.Sprintf(`{"n":"%d"}`, number.Add(1))
-					status, body, err := exchange(rt, n.message(t, token, "tools/call", "echo", arguments))
+					status, body, err := exchange(rt, n.newRequest(t, token, "tools/call", "echo", arguments))
 					if err != nil {
 						return // the node was killed
 					}
@@ -44,7 +44,7 @@ func TestKilledNodeHasARecordOfEveryUse_Long(t *testing.T) {
 				}
 			})
 		}
-		<-time.After(rand.N(400 * time.Millisecond)) // the moment of the kill is what is random
+		<-time.After(rand.N(400 * time.Millisecond)) // This delay makes the kill come at a random moment.
 		n.kill()
 		callers.Wait()
 		n.start()
@@ -52,7 +52,7 @@ func TestKilledNodeHasARecordOfEveryUse_Long(t *testing.T) {
 	n.stop()
 
 	uses := map[string]int{}
-	for _, r := range records(t, n) {
+	for _, r := range readAuditRecords(t, n) {
 		if r.Kind == "use" && r.Item == "echo" {
 			uses[r.ArgumentsSHA256]++
 			if r.Agent != "A" || r.Upstream != "u" || r.Decision != "allowed" {
@@ -78,11 +78,11 @@ func TestAuditOfAnIdleEdgeIsVerified_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()
-	e := a.member("e", "edge")
+	e := a.startMember("e", "edge")
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	known := func(h *wire.AuditHead) bool { return h.Node == "e" }
-	for limit := within(t); ; {
+	for limit := timeoutContext(t); ; {
 		heads, err := a.admin().AuditHeads(limit)
 		if err != nil {
 			t.Fatal(err)
@@ -92,7 +92,7 @@ func TestAuditOfAnIdleEdgeIsVerified_Long(t *testing.T) {
 		}
 		<-tick.C
 	}
-	if text := a.does("audit", "verify", filepath.Join(e.dir, "audit")); !regexp.MustCompile(`(?m)^e +0 +0 +never +0$`).MatchString(text) {
+	if text := a.mustRun("audit", "verify", filepath.Join(e.dir, "audit")); !regexp.MustCompile(`(?m)^e +0 +0 +never +0$`).MatchString(text) {
 		t.Errorf("want audit verify to report 0 records for the edge:\n%s", text)
 	}
 }

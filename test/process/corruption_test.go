@@ -32,7 +32,7 @@ func copyDir(t testing.TB, from, to string) {
 			return err
 		}
 		if name == "reserve" {
-			return nil // room on the disk with nothing in it, which is made anew
+			return nil // This file only reserves disk space, and the node creates it again.
 		}
 		if entry.IsDir() {
 			return os.MkdirAll(filepath.Join(to, name), 0o700)
@@ -48,8 +48,8 @@ func copyDir(t testing.TB, from, to string) {
 	}
 }
 
-// change rewrites a file of a data directory.
-func change(t testing.TB, path string, how func([]byte) []byte) {
+// rewriteFile rewrites a file of a data directory.
+func rewriteFile(t testing.TB, path string, how func([]byte) []byte) {
 	t.Helper()
 	content, err := os.ReadFile(path)
 	if err != nil {
@@ -66,7 +66,7 @@ func emptied([]byte) []byte { return nil }
 
 func garbage(content []byte) []byte {
 	noise := rand.NewChaCha8([32]byte{1})
-	_, _ = noise.Read(content) // never fails
+	_, _ = noise.Read(content) // This read cannot fail.
 	return content
 }
 
@@ -77,11 +77,11 @@ func remove(t testing.TB, path string) {
 	}
 }
 
-// refused runs a command that has to end with a status and one line on stderr that has all the texts, besides the log.
-func refused(t testing.TB, status int, args []string, texts ...string) {
+// expectRefusal runs a command that must exit with status. Apart from the log, its stderr must be one line that contains all the texts.
+func expectRefusal(t testing.TB, status int, args []string, texts ...string) {
 	t.Helper()
 	p := launch(t, sallyport(t, args...))
-	if got := p.exits(); got != status {
+	if got := p.waitForExit(); got != status {
 		t.Errorf("exit status %d, want %d:\n%s", got, status, p.errOut)
 	}
 	for line := range strings.Lines(p.errOut.String()) {
@@ -96,8 +96,8 @@ func refused(t testing.TB, status int, args []string, texts ...string) {
 	}
 }
 
-// sample makes a data directory with some state, and returns the names of its agents.
-func sample(t testing.TB) (dir string, agents []string) {
+// makeSampleDataDir makes a data directory with some state, and returns the names of its agents.
+func makeSampleDataDir(t testing.TB) (dir string, agents []string) {
 	t.Helper()
 	n := newNode(t)
 	n.start()
@@ -111,8 +111,8 @@ func sample(t testing.TB) (dir string, agents []string) {
 
 func TestNodeRefusesCorruptFiles_Long(t *testing.T) {
 	t.Parallel()
-	whole, _ := sample(t)
-	another, _ := sample(t)
+	whole, _ := makeSampleDataDir(t)
+	another, _ := makeSampleDataDir(t)
 	foreign, err := os.ReadFile(filepath.Join(another, "identity", "node.pem"))
 	if err != nil {
 		t.Fatal(err)
@@ -136,20 +136,20 @@ func TestNodeRefusesCorruptFiles_Long(t *testing.T) {
 			}
 		}, []string{"thesis.txt", "empty or new directory"}},
 		"marker gone":      {func(t *testing.T, dir string) { remove(t, marker(dir)) }, []string{"node.json is missing", "backup"}},
-		"marker truncated": {func(t *testing.T, dir string) { change(t, marker(dir), truncated) }, []string{"node.json", "backup"}},
-		"marker empty":     {func(t *testing.T, dir string) { change(t, marker(dir), emptied) }, []string{"node.json", "backup"}},
-		"marker garbage":   {func(t *testing.T, dir string) { change(t, marker(dir), garbage) }, []string{"node.json", "backup"}},
+		"marker truncated": {func(t *testing.T, dir string) { rewriteFile(t, marker(dir), truncated) }, []string{"node.json", "backup"}},
+		"marker empty":     {func(t *testing.T, dir string) { rewriteFile(t, marker(dir), emptied) }, []string{"node.json", "backup"}},
+		"marker garbage":   {func(t *testing.T, dir string) { rewriteFile(t, marker(dir), garbage) }, []string{"node.json", "backup"}},
 		"marker of a newer": {func(t *testing.T, dir string) {
-			change(t, marker(dir), func([]byte) []byte { return []byte(`{"format":3,"node":"n"}`) })
+			rewriteFile(t, marker(dir), func([]byte) []byte { return []byte(`{"format":3,"node":"n"}`) })
 		}, []string{"later version of sallyport (format 3; this version knows 2)"}},
-		"outbox of a newer": {leaveLaterAnswer, []string{"outbox", "later version of sallyport"}},
+		"outbox of a newer": {storeUnknownCommand, []string{"outbox", "later version of sallyport"}},
 		"marker of an older": {func(t *testing.T, dir string) {
-			change(t, marker(dir), func([]byte) []byte { return []byte(`{"format":1,"node":"n"}`) })
+			rewriteFile(t, marker(dir), func([]byte) []byte { return []byte(`{"format":1,"node":"n"}`) })
 		}, []string{"format 1", "version"}},
 		"log gone": {func(t *testing.T, dir string) { remove(t, log(dir)) }, []string{"raft.db", "backup"}},
 
-		"log empty":   {func(t *testing.T, dir string) { change(t, log(dir), emptied) }, []string{"raft.db", "backup"}},
-		"log garbage": {func(t *testing.T, dir string) { change(t, log(dir), garbage) }, []string{"raft.db", "backup"}},
+		"log empty":   {func(t *testing.T, dir string) { rewriteFile(t, log(dir), emptied) }, []string{"raft.db", "backup"}},
+		"log garbage": {func(t *testing.T, dir string) { rewriteFile(t, log(dir), garbage) }, []string{"raft.db", "backup"}},
 		"log is a directory": {func(t *testing.T, dir string) {
 			remove(t, log(dir))
 			if err := os.Mkdir(log(dir), 0o700); err != nil {
@@ -157,21 +157,23 @@ func TestNodeRefusesCorruptFiles_Long(t *testing.T) {
 			}
 		}, []string{"raft.db"}},
 		"own key gone":      {func(t *testing.T, dir string) { remove(t, tlsKey(dir)) }, []string{"identity/tls.key", "backup"}},
-		"own key truncated": {func(t *testing.T, dir string) { change(t, tlsKey(dir), truncated) }, []string{"identity/tls.key"}},
-		"own key empty":     {func(t *testing.T, dir string) { change(t, tlsKey(dir), emptied) }, []string{"identity/tls.key"}},
-		"own key garbage":   {func(t *testing.T, dir string) { change(t, tlsKey(dir), garbage) }, []string{"identity/tls.key"}},
+		"own key truncated": {func(t *testing.T, dir string) { rewriteFile(t, tlsKey(dir), truncated) }, []string{"identity/tls.key"}},
+		"own key empty":     {func(t *testing.T, dir string) { rewriteFile(t, tlsKey(dir), emptied) }, []string{"identity/tls.key"}},
+		"own key garbage":   {func(t *testing.T, dir string) { rewriteFile(t, tlsKey(dir), garbage) }, []string{"identity/tls.key"}},
 		"wrapping key gone": {func(t *testing.T, dir string) { remove(t, wrapKey(dir)) }, []string{"identity/wrap.key", "backup"}},
 		"own keys swapped": {func(t *testing.T, dir string) {
 			if err := os.Rename(wrapKey(dir), tlsKey(dir)); err != nil {
 				t.Fatal(err)
 			}
 		}, []string{"identity/tls.key"}},
-		"certificate garbage": {func(t *testing.T, dir string) { change(t, certificate(dir), garbage) }, []string{"identity/node.pem", "backup"}},
-		"certificate of another key": {func(t *testing.T, dir string) {
-			change(t, certificate(dir), func([]byte) []byte { return foreign })
+		"certificate garbage": {func(t *testing.T, dir string) {
+			rewriteFile(t, certificate(dir), garbage)
 		}, []string{"identity/node.pem", "backup"}},
-		"list of peers truncated": {func(t *testing.T, dir string) { change(t, peers(dir), truncated) }, []string{"peers.json", "backup"}},
-		"list of peers garbage":   {func(t *testing.T, dir string) { change(t, peers(dir), garbage) }, []string{"peers.json", "backup"}},
+		"certificate of another key": {func(t *testing.T, dir string) {
+			rewriteFile(t, certificate(dir), func([]byte) []byte { return foreign })
+		}, []string{"identity/node.pem", "backup"}},
+		"list of peers truncated": {func(t *testing.T, dir string) { rewriteFile(t, peers(dir), truncated) }, []string{"peers.json", "backup"}},
+		"list of peers garbage":   {func(t *testing.T, dir string) { rewriteFile(t, peers(dir), garbage) }, []string{"peers.json", "backup"}},
 		"key readable by others": {func(t *testing.T, dir string) {
 			if err := os.Chmod(kek(dir), 0o644); err != nil {
 				t.Fatal(err)
@@ -184,8 +186,8 @@ func TestNodeRefusesCorruptFiles_Long(t *testing.T) {
 			}
 		}, []string{"identity/tls.key", "key"}},
 		"key gone":    {func(t *testing.T, dir string) { remove(t, kek(dir)) }, []string{"node.key", "copy"}},
-		"key garbage": {func(t *testing.T, dir string) { change(t, kek(dir), garbage) }, []string{"node.key"}},
-		"key empty":   {func(t *testing.T, dir string) { change(t, kek(dir), emptied) }, []string{"node.key"}},
+		"key garbage": {func(t *testing.T, dir string) { rewriteFile(t, kek(dir), garbage) }, []string{"node.key"}},
+		"key empty":   {func(t *testing.T, dir string) { rewriteFile(t, kek(dir), emptied) }, []string{"node.key"}},
 		"audit is a file": {func(t *testing.T, dir string) {
 			remove(t, filepath.Join(dir, "audit"))
 			if err := os.WriteFile(filepath.Join(dir, "audit"), nil, 0o600); err != nil {
@@ -198,17 +200,17 @@ func TestNodeRefusesCorruptFiles_Long(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "data")
 			copyDir(t, whole, dir)
 			test.harm(t, dir)
-			before := tree(t, dir)
-			refused(t, 1, startArgs(dir), append(test.says, dir)...)
-			if after := tree(t, dir); name == "foreign directory" && after != before {
+			before := listTree(t, dir)
+			expectRefusal(t, 1, startArgs(dir), append(test.says, dir)...)
+			if after := listTree(t, dir); name == "foreign directory" && after != before {
 				t.Errorf("the node modified a foreign directory: %s, previously %s", after, before)
 			}
 		})
 	}
 }
 
-// leaveLaterAnswer stores the result of a refresh as a command that this version does not know.
-func leaveLaterAnswer(t *testing.T, dir string) {
+// storeUnknownCommand stores the result of a refresh as a command that this version does not know.
+func storeUnknownCommand(t *testing.T, dir string) {
 	t.Helper()
 	box, err := outbox.Open(filepath.Join(dir, "outbox"), slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -230,8 +232,8 @@ func leaveLaterAnswer(t *testing.T, dir string) {
 	}
 }
 
-// tree lists a directory.
-func tree(t testing.TB, dir string) string {
+// listTree lists a directory.
+func listTree(t testing.TB, dir string) string {
 	t.Helper()
 	var names []string
 	err := filepath.WalkDir(dir, func(path string, _ fs.DirEntry, err error) error {
@@ -246,7 +248,7 @@ func tree(t testing.TB, dir string) string {
 
 func TestNodeRecreatesDerivedFiles_Long(t *testing.T) {
 	t.Parallel()
-	whole, _ := sample(t)
+	whole, _ := makeSampleDataDir(t)
 	for _, name := range []string{
 		"ca.pem", "node.addr", "quic-reset.key", "cluster-reset.key", "audit", "peers.json", "identity/node.pem", "identity/web.pem",
 		"revocations",
@@ -266,14 +268,14 @@ func TestNodeRecreatesDerivedFiles_Long(t *testing.T) {
 // Corruption either causes a clear error or hits unused bytes.
 func TestLogCorruptionIsDetectedOrHarmless_Long(t *testing.T) {
 	t.Parallel()
-	whole, agents := sample(t)
+	whole, agents := makeSampleDataDir(t)
 	for seed := range uint64(16) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			n := newNode(t)
 			copyDir(t, whole, n.dir)
 			random := rand.New(rand.NewPCG(seed, 1))
-			change(t, filepath.Join(n.dir, "raft", "raft.db"), func(content []byte) []byte {
+			rewriteFile(t, filepath.Join(n.dir, "raft", "raft.db"), func(content []byte) []byte {
 				if seed%8 == 7 {
 					return truncated(content)
 				}
@@ -290,12 +292,12 @@ func TestLogCorruptionIsDetectedOrHarmless_Long(t *testing.T) {
 			n.launch()
 			select {
 			case <-n.ended:
-				if status := n.exits(); status != 1 || !strings.Contains(n.lastLine(), n.dir) || !strings.Contains(n.lastLine(), "backup") {
+				if status := n.waitForExit(); status != 1 || !strings.Contains(n.lastLine(), n.dir) || !strings.Contains(n.lastLine(), "backup") {
 					t.Errorf("exit status %d, want 1 and an error that names the directory and a backup:\n%s", status, n.errOut)
 				}
-			case <-n.announces("serving at"):
-				n.serves()
-				list, err := n.admin().List(within(t), manifest.KindAgent)
+			case <-n.watchStderr("serving at"):
+				n.waitUntilServing()
+				list, err := n.admin().List(timeoutContext(t), manifest.KindAgent)
 				if err != nil {
 					t.Fatal(err)
 				}
@@ -318,7 +320,7 @@ func TestSecondProcessOnADataDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()
-	refused(t, 1, startArgs(n.dir), n.dir, "another sallyport process")
+	expectRefusal(t, 1, startArgs(n.dir), n.dir, "another sallyport process")
 	n.put(agent("A", "r"))
 	n.stop()
 }
@@ -338,10 +340,10 @@ func TestOnlyOneConcurrentBootstrapOfADirectorySucceeds_Long(t *testing.T) {
 		for _, n := range all {
 			select {
 			case <-n.ended:
-				if status := n.exits(); status != 1 || !strings.Contains(n.lastLine(), dir) {
+				if status := n.waitForExit(); status != 1 || !strings.Contains(n.lastLine(), dir) {
 					t.Errorf("exit status %d, want 1 and an error that names the directory:\n%s", status, n.errOut)
 				}
-			case <-n.announces("serving at"):
+			case <-n.watchStderr("serving at"):
 				if winner != nil {
 					t.Fatal("two nodes serve from one directory")
 				}
@@ -351,7 +353,7 @@ func TestOnlyOneConcurrentBootstrapOfADirectorySucceeds_Long(t *testing.T) {
 		if winner == nil {
 			t.Fatal("none of the nodes started, want one")
 		}
-		winner.serves()
+		winner.waitUntilServing()
 		winner.put(agent("A", "r"))
 		winner.stop()
 		winner.start()
@@ -421,7 +423,7 @@ func TestNodeExplainsInvalidConfiguration_Long(t *testing.T) {
 				}
 				args = append(args, "--config", path)
 			}
-			refused(t, test.status, append(args, test.args...), test.says...)
+			expectRefusal(t, test.status, append(args, test.args...), test.says...)
 		})
 	}
 }
@@ -431,10 +433,10 @@ func TestUnwritableDataDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	parent := t.TempDir()
 	if os.Geteuid() == 0 {
-		// Root may write everywhere but where the system itself takes no files.
+		// Root ignores permissions, but even root cannot create files in /proc.
 		parent = "/proc"
 	} else if err := os.Chmod(parent, 0o500); err != nil {
 		t.Fatal(err)
 	}
-	refused(t, 1, startArgs(filepath.Join(parent, "data")), filepath.Join(parent, "data"))
+	expectRefusal(t, 1, startArgs(filepath.Join(parent, "data")), filepath.Join(parent, "data"))
 }

@@ -19,11 +19,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// mounts reports whether the test may mount file systems. It gives this goroutine's thread and its child processes a mount namespace, so
-// that the kernel removes the mounts however the test ends.
-func mounts(t *testing.T) (ok bool) {
+// enterMountNamespace reports whether the test may mount file systems. It gives this goroutine's thread and its child processes a mount
+// namespace, so that the kernel removes the mounts however the test ends.
+func enterMountNamespace(t *testing.T) (ok bool) {
 	t.Helper()
-	runtime.LockOSThread() // permanently: the thread ends with the test
+	runtime.LockOSThread() // The thread is never unlocked, so it exits with the test.
 	if err := syscall.Unshare(syscall.CLONE_NEWNS); err != nil {
 		t.Logf("no mount namespace (%v): what disks do is left to the tests of cluster and audit", err)
 		return false
@@ -39,7 +39,7 @@ func mounts(t *testing.T) (ok bool) {
 func smallDisk(t *testing.T) (dir string, ok bool) {
 	t.Helper()
 	dir = t.TempDir()
-	if !mounts(t) {
+	if !enterMountNamespace(t) {
 		return "", false
 	}
 	if err := syscall.Mount("tmpfs", dir, "tmpfs", 0, "size=48m"); err != nil {
@@ -50,14 +50,14 @@ func smallDisk(t *testing.T) (dir string, ok bool) {
 	return dir, true
 }
 
-// imageDisk makes a file system of a kind in a file. The test is skipped where there are no tools for that, or no loop devices.
+// imageDisk mounts an image file with a file system of the given type. It skips the test if the tools or loop devices are missing.
 func imageDisk(t *testing.T, kind string) (dir string) {
 	t.Helper()
 	if _, err := exec.LookPath("mkfs." + kind); err != nil {
 		t.Skip(err)
 	}
 	dir = t.TempDir()
-	if !mounts(t) {
+	if !enterMountNamespace(t) {
 		t.Skip("no mounts")
 	}
 	image := filepath.Join(t.TempDir(), "image")
@@ -86,8 +86,8 @@ func unmounted(t *testing.T, dir string) {
 	})
 }
 
-// fill writes a file until only leave bytes are free, or the file system is full.
-func fill(t *testing.T, dir string, leave uint64) (path string) {
+// fillDisk writes a file until only leave bytes are free, or the file system is full.
+func fillDisk(t *testing.T, dir string, leave uint64) (path string) {
 	t.Helper()
 	path = filepath.Join(dir, "ballast")
 	f, err := os.Create(path)
@@ -114,12 +114,12 @@ func fill(t *testing.T, dir string, leave uint64) (path string) {
 	return path
 }
 
-// becomes waits until the node's readiness endpoint has the wanted status.
-func (n *node) becomes(rt http.RoundTripper, want int) (body string) {
+// waitForReadiness waits until the node's readiness endpoint has the wanted status.
+func (n *node) waitForReadiness(rt http.RoundTripper, want int) (body string) {
 	n.t.Helper()
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
-	for limit := within(n.t); ; {
+	for limit := timeoutContext(n.t); ; {
 		r, err := http.NewRequestWithContext(limit, http.MethodGet, n.url+"/readyz", nil)
 		if err != nil {
 			n.t.Fatal(err)
@@ -143,13 +143,14 @@ func (n *node) becomes(rt http.RoundTripper, want int) (body string) {
 	}
 }
 
-// reserves waits until the node has reserved the space that it needs on a full disk. If the disk fills up first, it frees space again.
-func (n *node) reserves() {
+// waitForDiskReserve waits until the node has reserved the space that it needs on a full disk. If the disk fills up
+// first, it frees space again.
+func (n *node) waitForDiskReserve() {
 	n.t.Helper()
 	const whole = 20 << 20
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for limit := within(n.t); ; {
+	for limit := timeoutContext(n.t); ; {
 		if st, err := os.Stat(filepath.Join(n.dir, "reserve")); err == nil && st.Size() >= whole {
 			return
 		}
@@ -161,9 +162,9 @@ func (n *node) reserves() {
 	}
 }
 
-func (n *node) calls(t *testing.T, rt http.RoundTripper, token, want string) {
+func (n *node) expectCallResult(t *testing.T, rt http.RoundTripper, token, want string) {
 	t.Helper()
-	status, body, err := exchange(rt, n.message(t, token, "tools/call", "echo", `{"n":"1"}`))
+	status, body, err := exchange(rt, n.newRequest(t, token, "tools/call", "echo", `{"n":"1"}`))
 	if err != nil || !strings.Contains(body, want) {
 		t.Errorf("a call is answered with status %d, %v: %s; want %s", status, err, body, want)
 	}
@@ -179,49 +180,50 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 	n := newNode(t)
 	n.dir = filepath.Join(disk, "data")
 	n.start()
-	first := n.serve(s)
-	second := n.issue("A")
-	third := n.issue("A")
-	rt, admin := n.web(), n.admin()
-	n.calls(t, rt, first, `"done"`)
+	first := n.addUpstream(s)
+	second := n.issueToken("A")
+	third := n.issueToken("A")
+	rt, admin := n.newTransport(), n.admin()
+	n.expectCallResult(t, rt, first, `"done"`)
 	before := len(s.counts())
-	n.reserves()
+	n.waitForDiskReserve()
 
-	// The free space is down to the reserve, so only writes that end access are accepted.
-	ballast := fill(t, disk, 1<<20)
-	if body := n.becomes(rt, http.StatusServiceUnavailable); !strings.Contains(body, "disk") {
+	// Only the reserved space is left, so the node accepts only writes that revoke access.
+	ballast := fillDisk(t, disk, 1<<20)
+	if body := n.waitForReadiness(rt, http.StatusServiceUnavailable); !strings.Contains(body, "disk") {
 		t.Errorf("/readyz does not mention the disk: %s", body)
 	}
-	n.calls(t, rt, first, "cannot be recorded")
+	n.expectCallResult(t, rt, first, "cannot be recorded")
 	var refused *client.Error
-	if _, err := admin.Put(within(t), agent("B", "r"), client.PutOptions{}); !errors.As(err, &refused) ||
+	if _, err := admin.Put(timeoutContext(t), agent("B", "r"), client.PutOptions{}); !errors.As(err, &refused) ||
 		(refused.Status != http.StatusInsufficientStorage && refused.Status != http.StatusServiceUnavailable) {
 		t.Errorf("change on a full disk = %v, want 507 or 503", err)
 	}
-	if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: second.ID}); err != nil {
+	if _, err := admin.Revoke(timeoutContext(t), wire.RevocationRequest{Kind: "token", ID: second.ID}); err != nil {
 		t.Errorf("a revocation on a nearly full disk failed: %v", err)
 	}
-	if status, _, err := exchange(rt, n.message(t, second.Text, "tools/call", "echo", `{}`)); err != nil || status != http.StatusUnauthorized {
+	if status, _, err := exchange(rt, n.newRequest(t, second.Text, "tools/call", "echo", `{}`)); err != nil ||
+		status != http.StatusUnauthorized {
 		t.Errorf("call with a revoked token = %d, %v, want 401", status, err)
 	}
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	n.becomes(rt, http.StatusOK)
-	n.calls(t, rt, first, `"done"`)
+	n.waitForReadiness(rt, http.StatusOK)
+	n.expectCallResult(t, rt, first, `"done"`)
 	n.put(agent("B", "r"))
 
 	// Another program takes the last byte. The node stays up, and catches up on its writes when there is room.
-	ballast = fill(t, disk, 0)
-	n.becomes(rt, http.StatusServiceUnavailable)
-	n.calls(t, rt, first, `"error"`)
-	full := n.announces("the disk is full")
+	ballast = fillDisk(t, disk, 0)
+	n.waitForReadiness(rt, http.StatusServiceUnavailable)
+	n.expectCallResult(t, rt, first, `"error"`)
+	full := n.watchStderr("the disk is full")
 	waiting := make(chan error, 1)
 	go func() {
 		nobody := wire.RevocationRequest{Kind: "agent", ID: "nobody", Reason: strings.Repeat("x", 250)}
 		for {
-			// Each fills the log, until one has to wait for room.
-			if _, err := admin.Revoke(within(t), nobody); !client.IsNotFound(err) {
+			// Each revocation grows the Raft log, until one of them has to wait for disk space.
+			if _, err := admin.Revoke(timeoutContext(t), nobody); !client.IsNotFound(err) {
 				waiting <- err
 				return
 			}
@@ -233,20 +235,21 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 			}
 		}
 	}()
-	n.says("the disk is full")
+	n.waitForStderr("the disk is full")
 	if err := os.Remove(ballast); err != nil {
 		t.Fatal(err)
 	}
-	n.says("there is room on the disk again")
+	n.waitForStderr("there is room on the disk again")
 	if err := <-waiting; err != nil && (!errors.As(err, &refused) || refused.Status != http.StatusServiceUnavailable) {
 		t.Errorf("revocation on a full disk = %v, want success or 503", err)
 	}
-	n.becomes(rt, http.StatusOK)
-	n.calls(t, rt, first, `"done"`)
-	if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: third.ID}); err != nil {
+	n.waitForReadiness(rt, http.StatusOK)
+	n.expectCallResult(t, rt, first, `"done"`)
+	if _, err := admin.Revoke(timeoutContext(t), wire.RevocationRequest{Kind: "token", ID: third.ID}); err != nil {
 		t.Errorf("a revocation failed after disk space was freed: %v", err)
 	}
-	if status, _, err := exchange(rt, n.message(t, third.Text, "tools/call", "echo", `{}`)); err != nil || status != http.StatusUnauthorized {
+	if status, _, err := exchange(rt, n.newRequest(t, third.Text, "tools/call", "echo", `{}`)); err != nil ||
+		status != http.StatusUnauthorized {
 		t.Errorf("call with a revoked token = %d, %v, want 401", status, err)
 	}
 	if seen := s.counts()[`{"n":"1"}`]; seen != before+2 {
@@ -268,26 +271,26 @@ func TestNodeStartsOnAFullDiskAndAcceptsRevocations_Long(t *testing.T) {
 			n.dir = filepath.Join(disk, "data")
 			n.start()
 			n.put(agent("A", "r"))
-			token := n.issue("A")
-			n.reserves()
+			token := n.issueToken("A")
+			n.waitForDiskReserve()
 			n.stop()
-			ballast := fill(t, disk, 0)
+			ballast := fillDisk(t, disk, 0)
 
 			n.start()
-			rt, admin := n.web(), n.admin()
-			if body := n.becomes(rt, http.StatusServiceUnavailable); !strings.Contains(body, "disk") {
+			rt, admin := n.newTransport(), n.admin()
+			if body := n.waitForReadiness(rt, http.StatusServiceUnavailable); !strings.Contains(body, "disk") {
 				t.Errorf("/readyz does not mention the disk: %s", body)
 			}
-			if _, err := admin.Put(within(t), agent("B", "r"), client.PutOptions{}); err == nil {
+			if _, err := admin.Put(timeoutContext(t), agent("B", "r"), client.PutOptions{}); err == nil {
 				t.Error("a change was accepted into the disk space that is reserved for revocations")
 			}
-			if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: token.ID}); err != nil {
+			if _, err := admin.Revoke(timeoutContext(t), wire.RevocationRequest{Kind: "token", ID: token.ID}); err != nil {
 				t.Errorf("a revocation on a full disk failed: %v", err)
 			}
 			if err := os.Remove(ballast); err != nil {
 				t.Fatal(err)
 			}
-			n.becomes(rt, http.StatusOK)
+			n.waitForReadiness(rt, http.StatusOK)
 			n.put(agent("B", "r"))
 			n.stop()
 		})
@@ -298,9 +301,9 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 	t.Parallel()
 	for name, use := range map[string]func(*node){
 		"idle": func(*node) {},
-		"revoking": func(n *node) { // which is not held back by the audit
+		"revoking": func(n *node) { // A failing audit log does not block a revocation.
 			answered := make(chan struct{})
-			asked, cancel := context.WithCancel(within(n.t))
+			asked, cancel := context.WithCancel(timeoutContext(n.t))
 			admin := n.admin()
 			go func() {
 				defer close(answered)
@@ -308,7 +311,7 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 					n.t.Error("a revocation was acknowledged although the disk is read-only")
 				}
 			}()
-			n.exits()
+			n.waitForExit()
 			cancel()
 			<-answered
 		},
@@ -325,13 +328,13 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 				t.Fatalf("remount failed: %v: %s", err, out)
 			}
 			use(n)
-			status, says := n.exits(), []string{n.dir, "read-only file system", "start the node again"}
+			status, says := n.waitForExit(), []string{n.dir, "read-only file system", "start the node again"}
 			for _, text := range says {
 				if status != 1 || !strings.Contains(n.lastLine(), text) {
 					t.Errorf("exit status %d, want 1 and %q in the last line:\n%s", status, text, n.errOut)
 				}
 			}
-			refused(t, 1, startArgs(n.dir), says...)
+			expectRefusal(t, 1, startArgs(n.dir), says...)
 		})
 	}
 }
@@ -349,28 +352,28 @@ func TestFullDisksDoNotBlockTheRepair_Long(t *testing.T) {
 	n.put(agent("A", "r"))
 	n.put(agent("B", "r"))
 	n.put(upstream("crm", "https://crm.example/mcp"))
-	token, records := n.issue("A"), filepath.Join(n.dir, "audit")
-	n.reserves()
+	token, records := n.issueToken("A"), filepath.Join(n.dir, "audit")
+	n.waitForDiskReserve()
 	n.stop()
 	if err := syscall.Mount("tmpfs", records, "tmpfs", 0, "size=1m"); err != nil {
 		t.Fatal(err)
 	}
-	ballast := []string{fill(t, records, 0)}
+	ballast := []string{fillDisk(t, records, 0)}
 	n.start()
-	ballast = append(ballast, fill(t, disk, 0))
-	n.becomes(n.web(), http.StatusServiceUnavailable)
+	ballast = append(ballast, fillDisk(t, disk, 0))
+	n.waitForReadiness(n.newTransport(), http.StatusServiceUnavailable)
 
-	n.does("revoke", "token", token.ID)
-	n.does("delete", "agent", "B")
-	n.does("delete", "upstream", "crm")
-	n.does("backup", "save", filepath.Join(t.TempDir(), "backup"))
+	n.mustRun("revoke", "token", token.ID)
+	n.mustRun("delete", "agent", "B")
+	n.mustRun("delete", "upstream", "crm")
+	n.mustRun("backup", "save", filepath.Join(t.TempDir(), "backup"))
 
 	n.kill()
 	remove(t, ballast[0])
 	remove(t, ballast[1])
 	n.start()
 	for _, subject := range []string{"token/" + token.ID, "agent/B", "upstream/crm", "backup/state"} {
-		for limit := within(t); !strings.Contains(n.does("audit", "search", "-o", "json"), subject); {
+		for limit := timeoutContext(t); !strings.Contains(n.mustRun("audit", "search", "-o", "json"), subject); {
 			if limit.Err() != nil {
 				t.Fatalf("the audit log has no record of %s", subject)
 			}
@@ -387,20 +390,21 @@ func TestRestoreThatDoesNotFitLeavesTheNodeAsItWas_Long(t *testing.T) {
 	n := newNode(t)
 	n.dir = filepath.Join(disk, "data")
 	n.start()
-	token, archive := n.serve(newServer(t)), filepath.Join(t.TempDir(), "backup")
-	for i := range 30 { // with the history, a state of some megabytes in a small archive
+	token, archive := n.addUpstream(newServer(t)), filepath.Join(t.TempDir(), "backup")
+	for i := range 30 { // Together with their history, these writes make a state of several megabytes that compresses to a small archive.
 		n.put(policy(fmt.Sprint("p", i), `permit (principal == Agent::"`+strings.Repeat("x", 50_000)+`", action, resource);`))
 	}
-	n.does("backup", "save", archive)
-	n.reserves()
-	fill(t, disk, 4<<20)
-	if status, _, says := n.asks("backup", "restore", archive, "--yes"); status != 1 || !strings.Contains(says, "too little free space") {
+	n.mustRun("backup", "save", archive)
+	n.waitForDiskReserve()
+	fillDisk(t, disk, 4<<20)
+	if status, _, says := n.runCommand("backup", "restore", archive, "--yes"); status != 1 ||
+		!strings.Contains(says, "too little free space") {
 		t.Errorf("restore: exit status %d, want 1 and a report of the missing space: %s", status, says)
 	}
 	if left, err := os.ReadDir(filepath.Join(n.dir, "raft", "snapshots")); err != nil || len(left) > 0 {
 		t.Errorf("the restore left %v behind (err %v)", left, err)
 	}
-	n.calls(t, n.web(), token, `"done"`)
+	n.expectCallResult(t, n.newTransport(), token, `"done"`)
 	n.put(agent("B", "r"))
 }
 
@@ -417,12 +421,12 @@ func TestNodeStartsWithoutFreeInodesAndAcceptsRevocations_Long(t *testing.T) {
 	n.dir = filepath.Join(disk, "data")
 	n.start()
 	n.put(agent("A", "r"))
-	token := n.issue("A")
-	n.reserves()
+	token := n.issueToken("A")
+	n.waitForDiskReserve()
 	n.stop()
-	for i := 0; os.WriteFile(filepath.Join(disk, fmt.Sprint(i)), nil, 0o600) == nil; i++ { // until no inode is left
+	for i := 0; os.WriteFile(filepath.Join(disk, fmt.Sprint(i)), nil, 0o600) == nil; i++ { // Create empty files until no inode is left.
 	}
 	n.start()
-	n.becomes(n.web(), http.StatusServiceUnavailable)
-	n.does("revoke", "token", token.ID)
+	n.waitForReadiness(n.newTransport(), http.StatusServiceUnavailable)
+	n.mustRun("revoke", "token", token.ID)
 }

@@ -12,10 +12,10 @@ func TestGetAndDescribeShowAProvisionedGroup(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()
-	web := n.web()
+	web := n.newTransport()
 	create := func(method, path, token, body string) (id string) {
 		t.Helper()
-		r, err := http.NewRequestWithContext(within(t), method, n.file("node.addr")+path, strings.NewReader(body))
+		r, err := http.NewRequestWithContext(timeoutContext(t), method, n.readFile("node.addr")+path, strings.NewReader(body))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -32,7 +32,7 @@ func TestGetAndDescribeShowAProvisionedGroup(t *testing.T) {
 		return answer.ID
 	}
 	token := strings.Repeat("made-up-", 4)
-	create("PUT", "/v1/identityproviders/corp", n.file("admin.token"), `{"apiVersion":"sallyport/v1","kind":"IdentityProvider",
+	create("PUT", "/v1/identityproviders/corp", n.readFile("admin.token"), `{"apiVersion":"sallyport/v1","kind":"IdentityProvider",
 		"metadata":{"name":"corp"},"spec":{"issuer":"https://`+freeAddr(t)+`","clientID":"gateway","provisioning":{"token":"`+token+`"}}}`)
 	ada := create("POST", "/idp/corp/scim/v2/Users", token, `{"userName":"ada","externalId":"00u7","displayName":"Ada Lee","active":true}`)
 	create("POST", "/idp/corp/scim/v2/Groups", token, `{"displayName":"R&D/ops","externalId":"00g1","members":[{"value":"`+ada+`"}]}`)
@@ -42,7 +42,7 @@ func TestGetAndDescribeShowAProvisionedGroup(t *testing.T) {
 		"get group R&D/ops -o name":   `^group/corp#00g1\n$`,
 		"describe group corp#R&D/ops": `(?s)policy/ops names the group in a permit.*corp#00u7 +Ada Lee`,
 	} {
-		if got := n.does(strings.Fields(command)...); !regexp.MustCompile(want).MatchString(got) {
+		if got := n.mustRun(strings.Fields(command)...); !regexp.MustCompile(want).MatchString(got) {
 			t.Errorf("%s printed %q, want a match of %s", command, got, want)
 		}
 	}

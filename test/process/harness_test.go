@@ -21,10 +21,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// patience bounds every wait for something that has to happen.
+// patience is the timeout of every wait for an expected state.
 const patience = testnode.Patience
 
-// sallyport prepares the command as a process: this test binary, which TestMain lets be the command under that name.
+// sallyport returns a command that runs this test binary under the name sallyport, which makes TestMain run the real program.
 func sallyport(t testing.TB, args ...string) *exec.Cmd {
 	t.Helper()
 	self, err := os.Executable()
@@ -60,17 +60,17 @@ func launch(t testing.TB, cmd *exec.Cmd) *process {
 	return p
 }
 
-// kill ends the process as kill -9 does. It may have ended before.
+// kill sends SIGKILL to the process, unless it has already exited, and checks that it has not panicked.
 func (p *process) kill() {
 	p.t.Helper()
 	if err := p.Stop(os.Kill); err != nil {
 		p.t.Errorf("kill: %v", err)
 	}
-	p.orderly()
+	p.checkNoCrash()
 }
 
-// orderly checks that the process has not panicked.
-func (p *process) orderly() {
+// checkNoCrash checks that the process has not panicked.
+func (p *process) checkNoCrash() {
 	p.t.Helper()
 	if text := p.errOut.String(); testnode.Crash(text) != "" {
 		p.t.Errorf("the process crashed:\n%s", text)
@@ -84,19 +84,19 @@ func (p *process) signal(s os.Signal) {
 	}
 }
 
-// says waits until the process has written a text to stderr and returns the line.
-func (p *process) says(text string) string {
+// waitForStderr waits until the process has written a text to stderr and returns the line.
+func (p *process) waitForStderr(text string) string {
 	p.t.Helper()
-	return p.line(p.errOut, text)
+	return p.waitForLine(p.errOut, text)
 }
 
-// prints waits until the process has written a text to stdout and returns the line.
-func (p *process) prints(text string) string {
+// waitForStdout waits until the process has written a text to stdout and returns the line.
+func (p *process) waitForStdout(text string) string {
 	p.t.Helper()
-	return p.line(p.out, text)
+	return p.waitForLine(p.out, text)
 }
 
-func (p *process) line(from *testnode.Output, text string) string {
+func (p *process) waitForLine(from *testnode.Output, text string) string {
 	p.t.Helper()
 	line, err := p.AwaitLine(from, text)
 	if err != nil {
@@ -105,8 +105,8 @@ func (p *process) line(from *testnode.Output, text string) string {
 	return line
 }
 
-// announces returns a channel that signals when the process has written a text to stderr. It stays silent if the process exits first.
-func (p *process) announces(text string) <-chan struct{} {
+// watchStderr returns a channel that signals when the process has written a text to stderr. It stays silent if the process exits first.
+func (p *process) watchStderr(text string) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
 		if _, err := p.AwaitLine(p.errOut, text); err == nil {
@@ -116,15 +116,15 @@ func (p *process) announces(text string) <-chan struct{} {
 	return done
 }
 
-// exits waits for the end and returns the exit status.
-func (p *process) exits() int {
+// waitForExit waits until the process exits, and returns its exit status.
+func (p *process) waitForExit() int {
 	p.t.Helper()
 	select {
 	case <-p.ended:
 	case <-time.After(patience):
 		p.t.Fatalf("the process did not exit in time:\n%s", p.errOut)
 	}
-	p.orderly()
+	p.checkNoCrash()
 	return p.cmd.ProcessState.ExitCode()
 }
 
@@ -145,11 +145,11 @@ type node struct {
 	t     testing.TB
 	dir   string
 	args  []string
-	joins []string // arguments of `node join` but for the node's own; nil: it makes a cluster
+	joins []string // joins holds the extra arguments of `node join`. If it is nil, the node bootstraps a cluster.
 	url   string
 }
 
-// newNode chooses a data directory; start starts it.
+// newNode prepares a node with its own data directory, but does not start it.
 func newNode(t testing.TB, args ...string) *node {
 	t.Helper()
 	return &node{t: t, dir: filepath.Join(t.TempDir(), "data"), args: args}
@@ -160,7 +160,7 @@ func startArgs(dir string, more ...string) []string {
 	return append(testnode.Node{Dir: dir}.Args("start", "--bootstrap"), more...)
 }
 
-// joinArgs is startArgs for a joining node.
+// joinArgs returns the arguments of a joining node that does not interfere with other tests.
 func joinArgs(dir string, more ...string) []string {
 	return testnode.Node{Dir: dir}.Args("join", more...)
 }
@@ -178,19 +178,19 @@ func (n *node) launch() {
 func (n *node) start() {
 	n.t.Helper()
 	n.launch()
-	n.serves()
+	n.waitUntilServing()
 }
 
-func (n *node) serves() {
+func (n *node) waitUntilServing() {
 	n.t.Helper()
-	_, n.url, _ = strings.Cut(n.says("serving at https://"), "serving at ")
+	_, n.url, _ = strings.Cut(n.waitForStderr("serving at https://"), "serving at ")
 }
 
 // stop stops the node as a service manager does.
 func (n *node) stop() {
 	n.t.Helper()
 	n.signal(syscall.SIGTERM)
-	if status := n.exits(); status != 0 {
+	if status := n.waitForExit(); status != 0 {
 		n.t.Errorf("stopping: exit status %d, want 0:\n%s", status, n.errOut)
 	}
 }
@@ -199,11 +199,11 @@ func (n *node) stop() {
 func (n *node) clusterAddr() string {
 	n.t.Helper()
 	admin := n.admin()
-	status, err := admin.Status(within(n.t))
+	status, err := admin.Status(timeoutContext(n.t))
 	if err != nil {
 		n.t.Fatal(err)
 	}
-	members, err := admin.Members(within(n.t))
+	members, err := admin.Members(timeoutContext(n.t))
 	if err != nil {
 		n.t.Fatal(err)
 	}
@@ -216,29 +216,29 @@ func (n *node) clusterAddr() string {
 	return ""
 }
 
-// member starts a node that joins the cluster of n.
-func (n *node) member(id, role string, args ...string) *node {
+// startMember starts a node that joins the cluster of n.
+func (n *node) startMember(id, role string, args ...string) *node {
 	n.t.Helper()
-	token, err := n.admin().CreateJoinToken(within(n.t), wire.JoinTokenRequest{Role: role})
+	token, err := n.admin().CreateJoinToken(timeoutContext(n.t), wire.JoinTokenRequest{Role: role})
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	m := newNode(n.t, append([]string{"--id", id}, args...)...)
 	m.joins = []string{"--token", token.Text, n.clusterAddr()}
 	m.start()
-	m.adopt(n)
+	m.copyAdminToken(n)
 	return m
 }
 
-// adopt gives this node the owner's token of the first node, because a node that joins has none of its own.
-func (n *node) adopt(first *node) {
+// copyAdminToken gives this node the owner's token of the first node, because a node that joins has none of its own.
+func (n *node) copyAdminToken(first *node) {
 	n.t.Helper()
-	if err := os.WriteFile(filepath.Join(n.dir, "admin.token"), []byte(first.file("admin.token")), 0o600); err != nil {
+	if err := os.WriteFile(filepath.Join(n.dir, "admin.token"), []byte(first.readFile("admin.token")), 0o600); err != nil {
 		n.t.Fatal(err)
 	}
 }
 
-func (n *node) file(name string) string {
+func (n *node) readFile(name string) string {
 	n.t.Helper()
 	text, err := os.ReadFile(filepath.Join(n.dir, name))
 	if err != nil {
@@ -247,8 +247,8 @@ func (n *node) file(name string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// web returns an HTTP/2 transport that trusts the node. Each start gets a new one, so that no connection leads to a dead process.
-func (n *node) web() *http.Transport {
+// newTransport returns an HTTP/2 transport that trusts the node. Each start gets a new one, so that no connection leads to a dead process.
+func (n *node) newTransport() *http.Transport {
 	n.t.Helper()
 	roots, err := testnode.Node{Dir: n.dir}.Roots()
 	if err != nil {
@@ -259,24 +259,24 @@ func (n *node) web() *http.Transport {
 	return rt
 }
 
-// admin asks the running node as its owner.
+// admin returns a client of the node's admin API that uses the owner's token.
 func (n *node) admin() *client.Client {
 	n.t.Helper()
-	return client.New(n.file("node.addr"), crypto.SecretString(n.file("admin.token")), n.web())
+	return client.New(n.readFile("node.addr"), crypto.SecretString(n.readFile("admin.token")), n.newTransport())
 }
 
-// asks runs a command that asks the node as its owner.
-func (n *node) asks(args ...string) (status int, out, errOut string) {
+// runCommand runs a sallyport command against the node as its owner, and returns the exit status and the output.
+func (n *node) runCommand(args ...string) (status int, out, errOut string) {
 	n.t.Helper()
 	p := launch(n.t, sallyport(n.t, append(args, "--data-dir", n.dir)...))
-	status = p.exits()
+	status = p.waitForExit()
 	return status, p.out.String(), p.errOut.String()
 }
 
-// does is asks for a command that must succeed.
-func (n *node) does(args ...string) (out string) {
+// mustRun runs a command against the node, and fails the test unless it exits with 0.
+func (n *node) mustRun(args ...string) (out string) {
 	n.t.Helper()
-	status, out, errOut := n.asks(args...)
+	status, out, errOut := n.runCommand(args...)
 	if status != 0 {
 		n.t.Fatalf("%v: exit status %d, want 0: %s", args, status, errOut)
 	}
@@ -286,23 +286,23 @@ func (n *node) does(args ...string) (out string) {
 // put applies a document, which has to succeed.
 func (n *node) put(r manifest.Resource) {
 	n.t.Helper()
-	if _, err := n.admin().Put(within(n.t), r, client.PutOptions{}); err != nil {
+	if _, err := n.admin().Put(timeoutContext(n.t), r, client.PutOptions{}); err != nil {
 		n.t.Fatalf("apply %s: %v", r.Head().Metadata.Name, err)
 	}
 }
 
-// issue issues a gateway token.
-func (n *node) issue(agentName string) wire.IssuedToken {
+// issueToken issues a gateway token.
+func (n *node) issueToken(agentName string) wire.IssuedToken {
 	n.t.Helper()
-	issued, err := n.admin().IssueToken(within(n.t), wire.TokenRequest{Agent: agentName})
+	issued, err := n.admin().IssueToken(timeoutContext(n.t), wire.TokenRequest{Agent: agentName})
 	if err != nil {
 		n.t.Fatal(err)
 	}
 	return issued
 }
 
-// within returns the context for a request to a node.
-func within(t testing.TB) context.Context {
+// timeoutContext returns the context for a request to a node.
+func timeoutContext(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	t.Cleanup(cancel)
@@ -325,8 +325,8 @@ func upstream(name, url string) *manifest.Upstream {
 	return &manifest.Upstream{Envelope: envelope(manifest.KindUpstream, name), Spec: manifest.UpstreamSpec{URL: url}}
 }
 
-// everything returns a policy that permits everything to a role.
-func everything(role string) *manifest.Policy {
+// permitAll returns a policy that permits everything to a role.
+func permitAll(role string) *manifest.Policy {
 	return policy("all-"+role, fmt.Sprintf(`permit (principal in Role::%q, action, resource);`, role))
 }
 

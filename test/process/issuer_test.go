@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-func TestApplyNotesAnIssuerThatTheNodeCannotUse_Long(t *testing.T) {
+func TestApplyWarnsOfAnIssuerThatTheNodeCannotUse_Long(t *testing.T) {
 	n := newNode(t)
 	n.start()
 	idp := oauthtest.NewProvider(t, "")
@@ -35,7 +35,7 @@ func TestApplyNotesAnIssuerThatTheNodeCannotUse_Long(t *testing.T) {
 		if err := os.WriteFile(file, fmt.Appendf(nil, document, c.issuer, idp.CA()), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		status, _, errOut := n.asks("apply", "-f", file, c.flag)
+		status, _, errOut := n.runCommand("apply", "-f", file, c.flag)
 		_, note, hasNote := strings.Cut(errOut, "note: identityprovider/corp: the node")
 		if status != 0 || hasNote != (c.want != "") || !strings.Contains(note, c.want) {
 			t.Errorf("apply %s of %s exits with %d and prints %q, want 0 and the note %q", c.flag, c.issuer, status, errOut, c.want)

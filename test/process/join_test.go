@@ -18,22 +18,22 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// parts splits a join token into its id, secret and pin.
-func parts(token string) (id, secret, pin string) {
+// splitJoinToken splits a join token into its id, secret and pin.
+func splitJoinToken(token string) (id, secret, pin string) {
 	list := strings.Split(token, ".")
 	return list[0], list[1], list[2]
 }
 
-func TestNodesJoin_Long(t *testing.T) {
+func TestNodesJoinWithATokenAndRejoinAfterARestart_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	a := newNode(t, "--id", "a", "--region", "eu")
 	a.start()
-	token := a.serve(s)
+	token := a.addUpstream(s)
 
-	status, text, told := a.asks("node", "token", "create", "--role", "voter", "--ttl", "5m")
+	status, text, told := a.runCommand("node", "token", "create", "--role", "voter", "--ttl", "5m")
 	text = strings.TrimSpace(text)
-	id, secret, _ := parts(text)
+	id, secret, _ := splitJoinToken(text)
 	if status != 0 || strings.ContainsAny(text, " \n") || !strings.Contains(told, "join token "+id+" for one node with the role voter") ||
 		strings.Contains(told, secret) {
 		t.Fatalf("exit status %d, stdout %q, stderr %q, want the token alone on stdout and its description on stderr", status, text, told)
@@ -42,25 +42,26 @@ func TestNodesJoin_Long(t *testing.T) {
 	b := newNode(t, "--id", "b", "--region", "eu")
 	b.joins = []string{"--token", text, freeAddr(t), a.clusterAddr()}
 	b.start()
-	b.adopt(a)
+	b.copyAdminToken(a)
 	var edge struct{ ID, Token string }
-	if err := json.Unmarshal([]byte(b.does("node", "token", "create", "--role", "edge", "--region", "us", "-o", "json")), &edge); err != nil {
+	edgeJSON := b.mustRun("node", "token", "create", "--role", "edge", "--region", "us", "-o", "json")
+	if err := json.Unmarshal([]byte(edgeJSON), &edge); err != nil {
 		t.Fatal(err)
 	}
 	// Join through a follower, without showing the token on the command line.
 	e := newNode(t, "--id", "e", "--region", "us")
-	e.process = launch(t, fed(sallyport(t, joinArgs(e.dir, append(e.args, "--token", "-", b.clusterAddr())...)...), edge.Token+"\n"))
-	e.serves()
-	e.adopt(a)
+	e.process = launch(t, withStdin(sallyport(t, joinArgs(e.dir, append(e.args, "--token", "-", b.clusterAddr())...)...), edge.Token+"\n"))
+	e.waitUntilServing()
+	e.copyAdminToken(a)
 	for _, n := range []*node{a, b, e} {
 		if log := n.errOut.String(); strings.Contains(log, secret) || strings.Contains(log, strings.Split(edge.Token, ".")[1]) {
 			t.Error("the log shows the secret of a join token")
 		}
 	}
 
-	a.lists(3, 2)
-	a.takesLead()
-	lines := strings.Split(strings.TrimSpace(a.does("node", "list")), "\n")
+	a.waitForMembers(3, 2)
+	a.takeLeadership()
+	lines := strings.Split(strings.TrimSpace(a.mustRun("node", "list")), "\n")
 	for i, want := range []string{
 		`^ID +ROLE +REGION +STATE +HEALTH +INDEX +LAG +STALENESS +VERSION +CERTIFICATE +URL +SERVING$`,
 		`^a +voter +eu +leader +alive +\d+ +0 +[\d.]+m?s +test +until 20..-..-.. +https://127\.0\.0\.1:\d+ +yes$`,
@@ -72,7 +73,7 @@ func TestNodesJoin_Long(t *testing.T) {
 		}
 	}
 	var list struct{ Items []*wire.Member }
-	if err := json.Unmarshal([]byte(e.does("node", "list", "-o", "json")), &list); err != nil || len(list.Items) != 3 ||
+	if err := json.Unmarshal([]byte(e.mustRun("node", "list", "-o", "json")), &list); err != nil || len(list.Items) != 3 ||
 		list.Items[1].Applied != 0 || list.Items[2].Applied == 0 {
 		t.Errorf("the edge lists %+v (err %v), want 3 nodes and an applied index only for itself", list.Items, err)
 	}
@@ -84,15 +85,15 @@ func TestNodesJoin_Long(t *testing.T) {
 		},
 		e: {`^node +e$`, `^region +us$`, `^role +edge$`, `^state +follower$`, `^ready +true$`},
 	} {
-		a.takesLead()
-		text := n.does("node", "status")
+		a.takeLeadership()
+		text := n.mustRun("node", "status")
 		for _, line := range want {
 			if !regexp.MustCompile(`(?m)` + line).MatchString(text) {
 				t.Errorf("the status has no line %s:\n%s", line, text)
 			}
 		}
 	}
-	tokens := b.does("node", "token", "list")
+	tokens := b.mustRun("node", "token", "list")
 	for _, line := range []string{
 		`^ID +ROLE +REGIONS +EXPIRES +USED BY +CREATED BY +USES$`,
 		`^` + id + ` +voter +- +20.* +b +local administration at node a.*$`,
@@ -102,7 +103,7 @@ func TestNodesJoin_Long(t *testing.T) {
 			t.Errorf("the list of tokens has no line %s, or a secret:\n%s", line, tokens)
 		}
 	}
-	keys := e.does("keys", "status")
+	keys := e.mustRun("keys", "status")
 	for _, line := range []string{
 		`^KEYRING +KEY +PRIMARY +SINCE +VALUES +HELD BY +ROTATION$`, `^control +\d+ +yes +20\S+ \S+ +\d+ +a,b +-$`,
 		`^data/eu +\d+ +yes .* +a,b +-$`,
@@ -114,10 +115,10 @@ func TestNodesJoin_Long(t *testing.T) {
 	}
 	calls := func(n *node) {
 		t.Helper()
-		status, body, err := exchange(n.web(), n.message(t, token, "tools/call", "echo", "{}"))
-		// A node that has just come back may not know yet that its state is fresh.
-		for limit := within(t); status == http.StatusServiceUnavailable && limit.Err() == nil; time.Sleep(100 * time.Millisecond) {
-			status, body, err = exchange(n.web(), n.message(t, token, "tools/call", "echo", "{}"))
+		status, body, err := exchange(n.newTransport(), n.newRequest(t, token, "tools/call", "echo", "{}"))
+		// A node that has just restarted responds with 503 until it has confirmed that its state is fresh.
+		for limit := timeoutContext(t); status == http.StatusServiceUnavailable && limit.Err() == nil; time.Sleep(100 * time.Millisecond) {
+			status, body, err = exchange(n.newTransport(), n.newRequest(t, token, "tools/call", "echo", "{}"))
 		}
 		if err != nil || !strings.Contains(body, `"done"`) {
 			t.Errorf("call on %s = %d %s, %v, want \"done\"", n.dir, status, body, err)
@@ -126,39 +127,39 @@ func TestNodesJoin_Long(t *testing.T) {
 	for _, n := range []*node{a, b, e} {
 		calls(n)
 	}
-	takenBack := strings.TrimSpace(a.does("node", "token", "create", "--role", "edge"))
-	takenID, _, _ := parts(takenBack)
-	a.does("node", "token", "delete", takenID)
-	if text := a.does("node", "token", "list"); strings.Contains(text, takenID) {
+	takenBack := strings.TrimSpace(a.mustRun("node", "token", "create", "--role", "edge"))
+	takenID, _, _ := splitJoinToken(takenBack)
+	a.mustRun("node", "token", "delete", takenID)
+	if text := a.mustRun("node", "token", "list"); strings.Contains(text, takenID) {
 		t.Errorf("a deleted join token is listed:\n%s", text)
 	}
 
-	// A member comes back by the same command, or by one without a token.
+	// A member can restart with its original join command, or with a command that has no token.
 	b.stop()
 	b.start()
 	calls(b)
 	b.kill()
 	b.process = launch(t, sallyport(t, testnode.Node{Dir: b.dir}.Args("start", b.args...)...))
-	b.serves()
+	b.waitUntilServing()
 	calls(b)
 	for _, n := range []*node{e, b, a} {
 		n.stop()
 	}
 }
 
-// fed gives a command its standard input.
-func fed(c *exec.Cmd, text string) *exec.Cmd {
+// withStdin gives a command its standard input.
+func withStdin(c *exec.Cmd, text string) *exec.Cmd {
 	c.Stdin = strings.NewReader(text)
 	return c
 }
 
-// lists waits until the node lists so many members, all alive, with so many votes.
-func (n *node) lists(members, votes int) {
+// waitForMembers waits until the node lists the given numbers of members and votes, and all members are alive.
+func (n *node) waitForMembers(members, votes int) {
 	n.t.Helper()
 	admin := n.admin()
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
-	for limit := within(n.t); ; {
+	for limit := timeoutContext(n.t); ; {
 		list, err := admin.Members(limit)
 		if err != nil {
 			n.t.Fatal(err)
@@ -186,7 +187,7 @@ func (n *node) lists(members, votes int) {
 // withSecret returns a well-formed copy of a join token with another secret.
 func withSecret(t testing.TB, token string) string {
 	t.Helper()
-	id, _, pin := parts(token)
+	id, _, pin := splitJoinToken(token)
 	secret := make([]byte, 24)
 	tail, err := base64.RawURLEncoding.DecodeString(pin)
 	if err != nil {
@@ -203,26 +204,26 @@ func TestInvalidJoinAttemptsAreRefused_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()
-	b := a.member("b", "voter")
+	b := a.startMember("b", "voter")
 	another := newNode(t)
 	another.start()
 	at, bAt := a.clusterAddr(), b.clusterAddr()
 	create := func(args ...string) string {
 		t.Helper()
-		return strings.TrimSpace(a.does(append([]string{"node", "token", "create", "--role", "edge"}, args...)...))
+		return strings.TrimSpace(a.mustRun(append([]string{"node", "token", "create", "--role", "edge"}, args...)...))
 	}
 	expired := create("--ttl", "1s")
-	foreign := strings.TrimSpace(another.does("node", "token", "create", "--role", "edge"))
+	foreign := strings.TrimSpace(another.mustRun("node", "token", "create", "--role", "edge"))
 	takenBack := create()
-	takenID, _, _ := parts(takenBack)
-	a.does("node", "token", "delete", takenID)
+	takenID, _, _ := splitJoinToken(takenBack)
+	a.mustRun("node", "token", "delete", takenID)
 	good := create()
 	mistyped := strings.Replace(good, string(good[0]), map[bool]string{true: "b", false: "a"}[good[0] == 'a'], 1)
-	<-time.After(time.Second) // that the token expires is what is waited for
+	<-time.After(time.Second) // Wait for the token to expire.
 	for name, test := range map[string]struct {
 		token  string
-		args   []string // besides those of a node that could join
-		at     string   // empty: a
+		args   []string // These arguments are added to those of a valid join.
+		at     string   // The node joins through this address, or through node a if it is empty.
 		status int
 		says   []string
 	}{
@@ -276,19 +277,19 @@ func TestInvalidJoinAttemptsAreRefused_Long(t *testing.T) {
 			default:
 				args = append(args, test.at)
 			}
-			refused(t, test.status, joinArgs(dir, args...), test.says...)
+			expectRefusal(t, test.status, joinArgs(dir, args...), test.says...)
 		})
 	}
 	// The refused joins had no effect: their token still admits a node, even in a directory whose start was refused.
 	t.Cleanup(func() {
 		late := newNode(t, "--id", "late")
 		late.joins = []string{"--token", mistyped, at}
-		refused(t, 1, joinArgs(late.dir, late.joins...), "join token")
+		expectRefusal(t, 1, joinArgs(late.dir, late.joins...), "join token")
 		late.joins[1] = good
 		late.start()
-		late.adopt(a)
+		late.copyAdminToken(a)
 		var list struct{ Items []*wire.Member }
-		if err := json.Unmarshal([]byte(a.does("node", "list", "-o", "json")), &list); err != nil {
+		if err := json.Unmarshal([]byte(a.mustRun("node", "list", "-o", "json")), &list); err != nil {
 			t.Fatal(err)
 		}
 		var ids []string
@@ -307,38 +308,38 @@ func TestNodeReportsAnUnreachableLeader_Long(t *testing.T) {
 	a := newNode(t, "--id", "a", "--cluster-listen", listens, "--cluster-advertise", advertised)
 	a.start()
 	b := newNode(t, "--id", "b", "--cluster-listen", freeAddr(t))
-	b.joins = []string{"--token", strings.TrimSpace(a.does("node", "token", "create", "--role", "edge")), listens}
+	b.joins = []string{"--token", strings.TrimSpace(a.mustRun("node", "token", "create", "--role", "edge")), listens}
 	b.start()
-	b.stop() // it finds the leader at the address that it joins by, so it starts again without that
+	b.stop() // The join address lets b reach the leader, so b is restarted without that address.
 	b.process = launch(t, sallyport(t, testnode.Node{Dir: b.dir}.Args("start", b.args...)...))
-	b.serves()
-	if line := b.says("serves no calls until its state is proved fresh"); !strings.Contains(line, "reach a at "+advertised) {
+	b.waitUntilServing()
+	if line := b.waitForStderr("serves no calls until its state is proved fresh"); !strings.Contains(line, "reach a at "+advertised) {
 		t.Errorf("the log does not name the unreachable leader: %s", line)
 	}
-	b.adopt(a)
-	if status, out, _ := b.asks("node", "status"); status != 1 || !strings.Contains(out, "reach a at "+advertised) {
+	b.copyAdminToken(a)
+	if status, out, _ := b.runCommand("node", "status"); status != 1 || !strings.Contains(out, "reach a at "+advertised) {
 		t.Errorf("exit status %d, want 1 and the unreachable leader's address:\n%s", status, out)
 	}
 }
 
-// In a rolling replacement, this signal means that the next node may be stopped.
+// In a rolling replacement, the readiness signal means that the next node may be stopped.
 func TestJoiningVoterSignalsReadinessOnlyAfterPromotion_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()
 	mayGoOn := func(n *node) {
 		t.Helper()
-		r, err := http.NewRequestWithContext(within(t), http.MethodGet, n.url+"/readyz?vote", nil)
+		r, err := http.NewRequestWithContext(timeoutContext(t), http.MethodGet, n.url+"/readyz?vote", nil)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if status, body, err := exchange(n.web(), r); err != nil || status != http.StatusOK {
+		if status, body, err := exchange(n.newTransport(), r); err != nil || status != http.StatusOK {
 			t.Errorf("%s returned %d %s (err %v), want 200", r.URL, status, body, err)
 		}
 	}
 	mayGoOn(a)
 	join := func(id, role string, more ...string) (n *node, told func() string) {
-		token := strings.TrimSpace(a.does("node", "token", "create", "--role", role))
+		token := strings.TrimSpace(a.mustRun("node", "token", "create", "--role", role))
 		n = newNode(t, append([]string{"--id", id}, more...)...)
 		manager, err := net.ListenUnixgram("unixgram", &net.UnixAddr{Name: filepath.Join(t.TempDir(), "notify"), Net: "unixgram"})
 		if err != nil {
@@ -348,7 +349,7 @@ func TestJoiningVoterSignalsReadinessOnlyAfterPromotion_Long(t *testing.T) {
 		c := sallyport(t, joinArgs(n.dir, append(n.args, "--token", token, a.clusterAddr())...)...)
 		c.Env = append(c.Env, "NOTIFY_SOCKET="+manager.LocalAddr().String())
 		n.process = launch(t, c)
-		n.serves()
+		n.waitUntilServing()
 		return n, func() string {
 			_ = manager.SetReadDeadline(time.Now().Add(10 * time.Second))
 			message := make([]byte, 64)
@@ -361,15 +362,15 @@ func TestJoiningVoterSignalsReadinessOnlyAfterPromotion_Long(t *testing.T) {
 	}
 
 	b, toldB := join("b", "voter")
-	b.says("has no vote yet")
+	b.waitForStderr("has no vote yet")
 	if toldB() != "READY=1" {
 		t.Error("the node did not send READY=1 to the service manager")
 	}
-	b.says("the node has its vote")
+	b.waitForStderr("the node has its vote")
 	c, toldC := join("c", "voter", "--wait")
 	mayGoOn(c)
 	e, _ := join("e", "edge", "--wait")
-	mayGoOn(e) // it is to have none
+	mayGoOn(e) // An edge does not wait for a vote.
 	if toldC() != "READY=1" {
 		t.Error("the node did not send READY=1 to the service manager")
 	}

@@ -22,13 +22,13 @@ import (
 )
 
 const (
-	// killTime bounds each loop of kills, except for its first killRounds rounds.
+	// killTime limits how long a test keeps killing its node. The first killRounds rounds run regardless.
 	killTime   = 15 * time.Second
 	killRounds = 3
 	kills      = 20
 )
 
-// rounds yields the numbers of the rounds of a loop of kills.
+// rounds yields round numbers for a test that kills its node repeatedly.
 func rounds(yield func(int) bool) {
 	for i, began := 0, time.Now(); i < kills && (i < killRounds || time.Since(began) < killTime); i++ {
 		if !yield(i) {
@@ -39,11 +39,11 @@ func rounds(yield func(int) bool) {
 
 // ledger holds the acknowledged writes of one writer.
 type ledger struct {
-	resources map[string]string   // kind/name to what the last acknowledged write said
-	unknown   map[string][]string // to what later writes said that were not acknowledged: any of them may have taken effect
-	live      map[string]string   // id of a token to its text
+	resources map[string]string   // resources maps kind/name to the content of the last acknowledged write.
+	unknown   map[string][]string // unknown maps kind/name to later, unacknowledged writes, any of which may have taken effect.
+	live      map[string]string   // live maps the id of each valid token to its text.
 	revoked   map[string]string
-	changes   map[string]int // subject of the audit to how many changes were acknowledged
+	changes   map[string]int // changes counts the acknowledged changes for each audit subject.
 }
 
 // writer writes resources with names of its own until it is stopped.
@@ -88,7 +88,7 @@ func (w *writer) write(t testing.TB, admin *client.Client) error {
 func (w *writer) put(t testing.TB, admin *client.Client, r manifest.Resource) error {
 	key, value := subject(r), spec(r)
 	w.ledger.unknown[key] = append(w.ledger.unknown[key], value)
-	if _, err := admin.Put(within(t), r, client.PutOptions{}); err != nil {
+	if _, err := admin.Put(timeoutContext(t), r, client.PutOptions{}); err != nil {
 		return err
 	}
 	delete(w.ledger.unknown, key)
@@ -97,13 +97,13 @@ func (w *writer) put(t testing.TB, admin *client.Client, r manifest.Resource) er
 	return nil
 }
 
-// token issues a token and revokes every other one.
+// token issues a token, and revokes every second token that it issues.
 func (w *writer) token(t testing.TB, admin *client.Client) error {
 	name := fmt.Sprintf("A%d", w.id)
 	if w.ledger.resources["agent/"+name] == "" {
 		return nil
 	}
-	issued, err := admin.IssueToken(within(t), wire.TokenRequest{Agent: name})
+	issued, err := admin.IssueToken(timeoutContext(t), wire.TokenRequest{Agent: name})
 	if err != nil {
 		return err
 	}
@@ -112,9 +112,9 @@ func (w *writer) token(t testing.TB, admin *client.Client) error {
 	if w.seq%2 == 0 {
 		return nil
 	}
-	// From the request on it counts neither as live nor, until the answer, as revoked.
+	// Until the response to the revocation arrives, the token counts as neither valid nor revoked.
 	delete(w.ledger.live, issued.ID)
-	if _, err := admin.Revoke(within(t), wire.RevocationRequest{Kind: "token", ID: issued.ID}); err != nil {
+	if _, err := admin.Revoke(timeoutContext(t), wire.RevocationRequest{Kind: "token", ID: issued.ID}); err != nil {
 		return err
 	}
 	w.ledger.revoked[issued.ID] = issued.Text
@@ -144,7 +144,7 @@ func verify(t testing.TB, n *node, ledgers []ledger) {
 	t.Helper()
 	admin, found := n.admin(), map[string]string{}
 	for _, k := range manifest.Kinds() {
-		list, err := admin.List(within(t), k)
+		list, err := admin.List(timeoutContext(t), k)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -152,7 +152,7 @@ func verify(t testing.TB, n *node, ledgers []ledger) {
 			found[subject(r)] = spec(r)
 		}
 	}
-	tokens, err := admin.Tokens(within(t), client.TokenQuery{})
+	tokens, err := admin.Tokens(timeoutContext(t), client.TokenQuery{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -182,20 +182,20 @@ func verify(t testing.TB, n *node, ledgers []ledger) {
 				t.Errorf("the audit log has %d records of changes to %s, want at least the %d acknowledged", recorded[key], key, changes)
 			}
 		}
-		probe(t, n, l.live, http.StatusNotFound)
-		probe(t, n, l.revoked, http.StatusUnauthorized)
+		probeTokens(t, n, l.live, http.StatusNotFound)
+		probeTokens(t, n, l.revoked, http.StatusUnauthorized)
 	}
 }
 
-// probe calls a missing upstream with some of the tokens. Only a valid token learns that the upstream does not exist.
-func probe(t testing.TB, n *node, tokens map[string]string, want int) {
+// probeTokens calls a missing upstream with some of the tokens. Only a valid token learns that the upstream does not exist.
+func probeTokens(t testing.TB, n *node, tokens map[string]string, want int) {
 	t.Helper()
-	rt := n.web()
+	rt := n.newTransport()
 	const some = 3
 	left := some
 	for id, text := range tokens {
 		r, err := http.NewRequestWithContext(
-			within(t), http.MethodPost, n.url+"/mcp/nowhere", strings.NewReader(`{"jsonrpc":"2.0","id":1,"method":"ping"}`),
+			timeoutContext(t), http.MethodPost, n.url+"/mcp/nowhere", strings.NewReader(`{"jsonrpc":"2.0","id":1,"method":"ping"}`),
 		)
 		if err != nil {
 			t.Fatal(err)
@@ -225,8 +225,8 @@ type record struct {
 	ArgumentsSHA256                                                          string `json:"argumentsSHA256"`
 }
 
-// records reads the audit segments from disk. A kill may have cut off the last line that a process wrote.
-func records(t testing.TB, n *node) (whole []record) {
+// readAuditRecords reads the audit segments from disk. A kill may have cut off the last line that a process wrote.
+func readAuditRecords(t testing.TB, n *node) (whole []record) {
 	t.Helper()
 	segments, err := filepath.Glob(filepath.Join(n.dir, "audit", "*.jsonl"))
 	if err != nil {
@@ -253,7 +253,7 @@ func records(t testing.TB, n *node) (whole []record) {
 func adminChanges(t testing.TB, n *node) map[string]int {
 	t.Helper()
 	changes := map[string]int{}
-	for _, r := range records(t, n) {
+	for _, r := range readAuditRecords(t, n) {
 		if r.Kind == "admin" && r.Status == "" {
 			changes[r.Subject]++
 		}
@@ -261,7 +261,7 @@ func adminChanges(t testing.TB, n *node) map[string]int {
 	return changes
 }
 
-func TestKilledNodeKeepsWhatItAcknowledged_Long(t *testing.T) {
+func TestKilledNodeKeepsAcknowledgedWrites_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	const parallel = 6
@@ -282,12 +282,12 @@ func TestKilledNodeKeepsWhatItAcknowledged_Long(t *testing.T) {
 				}
 			})
 		}
-		<-time.After(rand.N(600 * time.Millisecond)) // the moment of the kill is what is random
+		<-time.After(rand.N(600 * time.Millisecond)) // This delay makes the kill come at a random moment.
 		n.kill()
 		busy.Wait()
 		if rand.N(3) == 0 {
 			n.launch()
-			<-time.After(rand.N(300 * time.Millisecond)) // before it serves, or right after
+			<-time.After(rand.N(300 * time.Millisecond)) // This kill comes during startup or just after it.
 			n.kill()
 		}
 		n.start()
@@ -320,14 +320,14 @@ func TestKilledBootstrapCanBeRetried_Long(t *testing.T) {
 		n := newNode(t)
 		for range 1 + i%3 {
 			n.launch()
-			<-time.After(rand.N(250 * time.Millisecond)) // the moment of the kill is what is random
+			<-time.After(rand.N(250 * time.Millisecond)) // This delay makes the kill come at a random moment.
 			n.kill()
 		}
 		n.start()
 		n.put(agent("A", "r"))
 		n.kill()
 		n.start()
-		if _, _, err := n.admin().Get(within(t), manifest.KindAgent, "A"); err != nil {
+		if _, _, err := n.admin().Get(timeoutContext(t), manifest.KindAgent, "A"); err != nil {
 			t.Errorf("after the bootstrap was cut off and repeated: %v", err)
 		}
 		n.kill()
@@ -337,7 +337,7 @@ func TestKilledBootstrapCanBeRetried_Long(t *testing.T) {
 // A kill rarely lands within a write. A limit on the size of files cuts one short every time, as a full disk does.
 func TestBootstrapCanBeRetriedAfterAPartialWrite(t *testing.T) {
 	t.Parallel()
-	for _, blocks := range []int{1, 8, 24, 32} { // of 512 bytes
+	for _, blocks := range []int{1, 8, 24, 32} { // A block has 512 bytes.
 		n := newNode(t)
 		cmd := sallyport(t, startArgs(n.dir)...)
 		named := filepath.Join(t.TempDir(), cmd.Args[0])
@@ -346,7 +346,7 @@ func TestBootstrapCanBeRetriedAfterAPartialWrite(t *testing.T) {
 		}
 		cmd.Path, cmd.Args = "/bin/sh", append([]string{"sh", "-c", fmt.Sprintf(`ulimit -f %d; exec "$@"`, blocks), "sh", named}, cmd.Args[1:]...)
 		cut := launch(t, cmd)
-		cut.says("file too large")
+		cut.waitForStderr("file too large")
 		cut.kill()
 
 		n.start()

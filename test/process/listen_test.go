@@ -77,7 +77,7 @@ func (c *certificates) web() *http.Transport {
 // serial requests /healthz and returns the serial number of the server's certificate.
 func serial(t testing.TB, rt http.RoundTripper, url string) string {
 	t.Helper()
-	r, err := http.NewRequestWithContext(within(t), http.MethodGet, url+"/healthz", nil)
+	r, err := http.NewRequestWithContext(timeoutContext(t), http.MethodGet, url+"/healthz", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -102,7 +102,7 @@ func TestSIGHUPSwapsTheCertificateAndKeepsConnections(t *testing.T) {
 
 	files.write(files.cert, []byte("not a certificate"))
 	n.signal(syscall.SIGHUP)
-	n.says("the old one stays")
+	n.waitForStderr("the old one stays")
 	if got := serial(t, files.web(), n.url); got != before {
 		t.Error("an unreadable certificate replaced the working one")
 	}
@@ -111,7 +111,7 @@ func TestSIGHUPSwapsTheCertificateAndKeepsConnections(t *testing.T) {
 	n.signal(syscall.SIGHUP)
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for limit := within(t); serial(t, files.web(), n.url) != after; {
+	for limit := timeoutContext(t); serial(t, files.web(), n.url) != after; {
 		select {
 		case <-tick.C:
 		case <-limit.Done():
@@ -130,14 +130,14 @@ func TestLocalCommandsTrustTheNodesCertificateForAnyName(t *testing.T) {
 		files := newCertificates(t, name)
 		n := newNode(t, "--tls-cert", files.cert, "--tls-key", files.key)
 		n.start()
-		n.does("node", "status")
+		n.mustRun("node", "status")
 		files.issue()
 		n.signal(syscall.SIGHUP)
-		n.does("node", "status")
+		n.mustRun("node", "status")
 
 		stranger := newNode(t)
 		stranger.start()
-		if status, _, told := n.asks("node", "status", "--addr", stranger.url); status != 1 || !strings.Contains(told, "certificate") {
+		if status, _, told := n.runCommand("node", "status", "--addr", stranger.url); status != 1 || !strings.Contains(told, "certificate") {
 			t.Errorf("with another node at the address: exit status %d, want 1 and a certificate error: %s", status, told)
 		}
 	}
@@ -146,7 +146,7 @@ func TestLocalCommandsTrustTheNodesCertificateForAnyName(t *testing.T) {
 // get asks for a page and returns status and body.
 func get(t testing.TB, rt http.RoundTripper, url string) (int, string) {
 	t.Helper()
-	r, err := http.NewRequestWithContext(within(t), http.MethodGet, url, nil)
+	r, err := http.NewRequestWithContext(timeoutContext(t), http.MethodGet, url, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func TestAdminAPICanListenOnASeparateAddress(t *testing.T) {
 	t.Parallel()
 	n := newNode(t, "--admin-listen", "127.0.0.1:0")
 	n.start()
-	rt, admin := n.web(), n.file("admin.addr")
+	rt, admin := n.newTransport(), n.readFile("admin.addr")
 	if admin == n.url {
 		t.Fatalf("the admin API listens at the MCP address %s, want its own", admin)
 	}
@@ -173,13 +173,13 @@ func TestAdminAPICanListenOnASeparateAddress(t *testing.T) {
 			t.Errorf("%s at the admin address is answered with %d, want %d", path, status, want)
 		}
 	}
-	owner := client.New(admin, crypto.SecretString(n.file("admin.token")), rt)
-	if _, err := owner.Put(within(t), agent("A", "r"), client.PutOptions{}); err != nil {
+	owner := client.New(admin, crypto.SecretString(n.readFile("admin.token")), rt)
+	if _, err := owner.Put(timeoutContext(t), agent("A", "r"), client.PutOptions{}); err != nil {
 		t.Error(err)
 	}
-	// Commands on the machine of the node find it by themselves.
+	// Commands on the node's machine find the admin address through the data directory.
 	p := launch(t, sallyport(t, "get", string(manifest.KindAgent), "--data-dir", n.dir))
-	if status := p.exits(); status != 0 || !strings.Contains(p.out.String(), "A") {
+	if status := p.waitForExit(); status != 0 || !strings.Contains(p.out.String(), "A") {
 		t.Errorf("sallyport get: exit status %d, want 0 and agent A: %s%s", status, p.out, p.errOut)
 	}
 	n.stop()
@@ -189,7 +189,7 @@ func TestOpsAddressServesMetricsProfilesAndHealth(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()
-	_, after, _ := strings.Cut(n.says("metrics, profiles and health are served"), `"address":"`)
+	_, after, _ := strings.Cut(n.waitForStderr("metrics, profiles and health are served"), `"address":"`)
 	ops, _, _ := strings.Cut(after, `"`)
 	if host, _, err := net.SplitHostPort(ops); err != nil || host != "127.0.0.1" {
 		t.Fatalf("the log gives the ops address as %q, want it on 127.0.0.1", ops)
@@ -203,7 +203,7 @@ func TestOpsAddressServesMetricsProfilesAndHealth(t *testing.T) {
 	if status, _ := get(t, plain, "http://"+ops+"/debug/pprof/goroutine?debug=1"); status != http.StatusOK {
 		t.Errorf("GET of a pprof profile = %d, want 200", status)
 	}
-	rt := n.web()
+	rt := n.newTransport()
 	for path, want := range map[string]string{"/healthz": "ok", "/readyz": "ready"} {
 		for place, from := range map[string]func() (int, string){
 			"public": func() (int, string) { return get(t, rt, n.url+path) },

@@ -7,22 +7,23 @@ import (
 	"testing"
 )
 
-// A data directory addresses its own node, even if the advertised URL is a load balancer that sends everything to the first node.
+// A command with --data-dir reaches that directory's node, even if the advertised URL is a load balancer that sends
+// everything to the first node.
 func TestDataDirAddressesItsOwnNode_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()
-	token := a.serve(newServer(t))
-	b, e := a.member("b", "voter", "--advertise", a.url), a.member("e", "edge")
-	a.lists(3, 2)
-	for _, n := range []*node{b, e} { // as it is when nobody has put a token there
+	token := a.addUpstream(newServer(t))
+	b, e := a.startMember("b", "voter", "--advertise", a.url), a.startMember("e", "edge")
+	a.waitForMembers(3, 2)
+	for _, n := range []*node{b, e} { // A node that has joined normally has no admin token in its directory.
 		if err := os.Remove(filepath.Join(n.dir, "admin.token")); err != nil {
 			t.Fatal(err)
 		}
 	}
 	says := func(n *node, want int, text string, args ...string) {
 		t.Helper()
-		if status, out, errOut := n.asks(args...); status != want || !strings.Contains(out+errOut, text) {
+		if status, out, errOut := n.runCommand(args...); status != want || !strings.Contains(out+errOut, text) {
 			t.Errorf("%v at %s: exit status %d, want %d and %q:\n%s%s", args, n.id(), status, want, text, out, errOut)
 		}
 	}
@@ -31,10 +32,10 @@ func TestDataDirAddressesItsOwnNode_Long(t *testing.T) {
 	says(b, 0, "through node b at "+a.url, "keys", "rotate")
 	says(e, 0, "A ", "get", "agents")
 	says(e, 1, "of an edge may only read", "token", "issue", "--agent", "A")
-	owner := strings.TrimSpace(b.does("token", "issue", "--admin", "owner"))
+	owner := strings.TrimSpace(b.mustRun("token", "issue", "--admin", "owner"))
 	withToken := sallyport(t, "token", "issue", "--agent", "A", "--data-dir", e.dir)
 	withToken.Env = append(withToken.Env, "SALLYPORT_TOKEN="+owner)
-	if p := launch(t, withToken); p.exits() != 0 {
+	if p := launch(t, withToken); p.waitForExit() != 0 {
 		t.Errorf("the command with an owner's token failed at an edge: %s", p.errOut)
 	}
 
@@ -42,10 +43,11 @@ func TestDataDirAddressesItsOwnNode_Long(t *testing.T) {
 	if err := os.WriteFile(file, []byte(token), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	b.does("call", "u/echo", "--token-file", file)
+	b.mustRun("call", "u/echo", "--token-file", file)
 	says(a, 0, `"kind": "use"`, "audit", "search", "--agent", "A", "--node", "b", "-o", "json")
 
-	// An earlier version has no socket. A command about the node itself must then not go to the node behind the address.
+	// Nodes of earlier versions have no admin socket. A command about one node must not fall back to the advertised URL,
+	// which may lead to another node.
 	socket := filepath.Join(b.dir, "admin.sock")
 	rename := func(from, to string) {
 		t.Helper()
@@ -54,17 +56,17 @@ func TestDataDirAddressesItsOwnNode_Long(t *testing.T) {
 		}
 	}
 	rename(socket, socket+".away")
-	b.adopt(a)
+	b.copyAdminToken(a)
 	says(b, 0, "A ", "get", "agents")
 	says(b, 1, "node a responded at the address of node b", "node", "leave")
 	rename(socket+".away", socket)
 
 	says(b, 0, "node b at "+a.url+" is leaving cluster ", "node", "leave")
-	if status := b.exits(); status != 0 {
+	if status := b.waitForExit(); status != 0 {
 		t.Errorf("the node that left exited with %d, want 0:\n%s", status, b.errOut)
 	}
 	says(b, 1, "no node is running with the data directory "+b.dir, "node", "leave")
 	says(b, 1, "no node is running with the data directory "+b.dir, "call", "u/echo", "--token-file", file)
-	a.lists(2, 1)
+	a.waitForMembers(2, 1)
 	says(a, 0, "removing node e at "+e.url+" from cluster ", "node", "remove", "e")
 }

@@ -7,27 +7,27 @@ import (
 	"testing"
 )
 
-func TestLogoutReturnsCommandsToTheDataDirectory_Long(t *testing.T) {
+func TestCommandsUseTheDataDirectoryAgainAfterLogout_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()
-	n.signsPeopleIn()
-	n.makesAliceAnOwner()
+	n.enableSignIn()
+	n.makeAliceOwner()
 	env := append(noBrowser(), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+t.TempDir(),
 		"SALLYPORT_DATA_DIR="+n.dir)
 	wants := func(status int, text string, args ...string) {
 		t.Helper()
 		p := newStdio(t, env, args...)
-		if got := p.exits(); got != status || !strings.Contains(p.out.String()+p.errOut.String(), text) {
+		if got := p.waitForExit(); got != status || !strings.Contains(p.out.String()+p.errOut.String(), text) {
 			t.Fatalf("%v: exit status %d, want %d and %q in:\n%s%s", args, got, status, text, p.out, p.errOut)
 		}
 	}
 	logIn := func(args ...string) {
 		t.Helper()
 		p := newStdio(t, env, append([]string{"login"}, args...)...)
-		_, page, _ := strings.Cut(p.says("or open "), "or open ")
-		newBrowser(t, n).signsIn(strings.TrimSpace(page))
-		p.prints("signed in as corp#alice")
+		_, page, _ := strings.Cut(p.waitForStderr("or open "), "or open ")
+		newBrowser(t, n).signIn(strings.TrimSpace(page))
+		p.waitForStdout("signed in as corp#alice")
 	}
 
 	logIn(n.url)
@@ -35,15 +35,15 @@ func TestLogoutReturnsCommandsToTheDataDirectory_Long(t *testing.T) {
 	other.start()
 	trusting := env
 	env = append(slices.Clone(env), "SALLYPORT_CACERT="+filepath.Join(other.dir, "ca.pem"))
-	wants(1, "certificate", "logout") // the node has not heard of it, so the token is kept for another try
+	wants(1, "certificate", "logout") // The logout did not reach the node, so the token is kept for a retry.
 	env = trusting
 	wants(0, "leader", "node", "list", "--addr", n.url)
 	wants(0, "signed out", "logout")
 	wants(0, "leader", "node", "list")
 	wants(1, "no token is known", "node", "list", "--addr", n.url)
 
-	logIn() // the profile has kept the address
-	n.does("revoke", "user", "corp#alice")
+	logIn() // The profile still has the node's address.
+	n.mustRun("revoke", "user", "corp#alice")
 	wants(1, "sign in again", "node", "list")
 	wants(0, "signed out", "logout")
 	wants(0, "leader", "node", "list")

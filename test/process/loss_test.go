@@ -15,24 +15,25 @@ func withRevokedToken(t *testing.T) (n *node, token string) {
 	n = newNode(t)
 	n.start()
 	n.put(agent("A", "r"))
-	issued, archive := n.issue("A"), filepath.Join(t.TempDir(), "backup")
-	n.does("backup", "save", archive)
-	for range 2 { // a restore is the quickest way to a snapshot
-		n.does("backup", "restore", archive, "--keep-tokens", "--yes")
+	issued, archive := n.issueToken("A"), filepath.Join(t.TempDir(), "backup")
+	n.mustRun("backup", "save", archive)
+	for range 2 { // A restore is the quickest way to make the node take a snapshot.
+		n.mustRun("backup", "restore", archive, "--keep-tokens", "--yes")
 	}
-	n.does("revoke", "token", issued.ID)
+	n.mustRun("revoke", "token", issued.ID)
 	n.stop()
 	return n, issued.Text
 }
 
-func (n *node) refusesToken(t *testing.T, token string) {
+func (n *node) expectTokenRefused(t *testing.T, token string) {
 	t.Helper()
-	if status, _, err := exchange(n.web(), n.message(t, token, "tools/call", "echo", `{}`)); err != nil || status != http.StatusUnauthorized {
+	if status, _, err := exchange(n.newTransport(), n.newRequest(t, token, "tools/call", "echo", `{}`)); err != nil ||
+		status != http.StatusUnauthorized {
 		t.Errorf("call with a revoked token = %d, %v, want 401", status, err)
 	}
 }
 
-func TestNodeThatLostAFileNeverGoesBackInTime_Long(t *testing.T) {
+func TestNodeThatLostAFileNeverAcceptsARevokedToken_Long(t *testing.T) {
 	t.Parallel()
 	whole, token := withRevokedToken(t)
 	files := []string{"node.json", "node.key"}
@@ -50,9 +51,9 @@ func TestNodeThatLostAFileNeverGoesBackInTime_Long(t *testing.T) {
 	for _, file := range files {
 		for how, harm := range map[string]func(testing.TB, string){
 			"deleted": remove,
-			"emptied": func(t testing.TB, path string) { change(t, path, emptied) },
+			"emptied": func(t testing.TB, path string) { rewriteFile(t, path, emptied) },
 			"truncated": func(t testing.TB, path string) {
-				change(t, path, func(content []byte) []byte { return truncated([]byte(strings.TrimRight(string(content), "\x00"))) })
+				rewriteFile(t, path, func(content []byte) []byte { return truncated([]byte(strings.TrimRight(string(content), "\x00"))) })
 			},
 		} {
 			t.Run(file+" "+how, func(t *testing.T) {
@@ -63,12 +64,12 @@ func TestNodeThatLostAFileNeverGoesBackInTime_Long(t *testing.T) {
 				n.launch()
 				select {
 				case <-n.ended:
-					if status := n.exits(); status != 1 || !strings.Contains(n.lastLine(), n.dir) {
+					if status := n.waitForExit(); status != 1 || !strings.Contains(n.lastLine(), n.dir) {
 						t.Errorf("exit status %d, want 1 and an error that names the damage:\n%s", status, n.errOut)
 					}
-				case <-n.announces("serving at"):
-					n.serves()
-					n.refusesToken(t, token)
+				case <-n.watchStderr("serving at"):
+					n.waitUntilServing()
+					n.expectTokenRefused(t, token)
 					n.put(agent("B", "r"))
 				}
 			})
@@ -80,12 +81,12 @@ func TestNodeWithoutItsLogContinuesWithTheProtectionsOfARestore_Long(t *testing.
 	t.Parallel()
 	n, token := withRevokedToken(t)
 	remove(t, filepath.Join(n.dir, "raft", "raft.db"))
-	refused(t, 1, startArgs(n.dir), "raft.db", "backup", "sallyport node mark-rolled-back")
-	n.does("node", "mark-rolled-back", "--yes")
+	expectRefusal(t, 1, startArgs(n.dir), "raft.db", "backup", "sallyport node mark-rolled-back")
+	n.mustRun("node", "mark-rolled-back", "--yes")
 	for range 2 {
 		n.start()
-		n.refusesToken(t, token)
-		n.does("get", "agent", "A")
+		n.expectTokenRefused(t, token)
+		n.mustRun("get", "agent", "A")
 		n.stop()
 	}
 }

@@ -17,7 +17,7 @@ func TestImportSeparatesSettingsFromSecretsAndKeepsExistingSecrets(t *testing.T)
 		if err := os.WriteFile(file, []byte(content), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		status, _, errOut = n.asks(append(args, file)...)
+		status, _, errOut = n.runCommand(append(args, file)...)
 		return status, errOut
 	}
 	config := func(name, tools string) string {
@@ -43,7 +43,7 @@ func TestImportSeparatesSettingsFromSecretsAndKeepsExistingSecrets(t *testing.T)
 			t.Errorf("%s: exit status %d, want failure: %v, and %q in:\n%s", step.args, status, step.fails, step.want, errOut)
 		}
 	}
-	out := n.does("get", "upstream", "u", "-o", "yaml")
+	out := n.mustRun("get", "upstream", "u", "-o", "yaml")
 	if !strings.Contains(out, "X-Mcp-Tools: echo") || strings.Contains(out, upstreamSecret) {
 		t.Errorf("get must show the plain header and not the key:\n%s", out)
 	}

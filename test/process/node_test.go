@@ -24,11 +24,11 @@ func TestTailShowsOldAndNewRecords_Long(t *testing.T) {
 	n.start()
 	n.put(agent("A"))
 	tail := launch(t, sallyport(t, "audit", "tail", "--data-dir", n.dir, "-o", "json"))
-	tail.prints(`"subject":"agent/A"`)
+	tail.waitForStdout(`"subject":"agent/A"`)
 	n.put(agent("B"))
-	tail.prints(`"subject":"agent/B"`)
+	tail.waitForStdout(`"subject":"agent/B"`)
 	tail.signal(os.Interrupt)
-	if status := tail.exits(); status != 0 {
+	if status := tail.waitForExit(); status != 0 {
 		t.Errorf("exit status %d, want 0: %s", status, tail.errOut)
 	}
 	n.stop()
@@ -52,7 +52,7 @@ func TestSIGHUPReloadsTheCertificate(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.signal(syscall.SIGHUP)
-	n.says("the old one stays")
+	n.waitForStderr("the old one stays")
 	n.stop()
 }
 
@@ -82,9 +82,9 @@ func TestCallsInFlightFinishWhenTheNodeStops(t *testing.T) {
 	n.start()
 	n.put(upstream("slow", slow.URL))
 	n.put(agent("A", "r"))
-	n.put(everything("r"))
+	n.put(permitAll("r"))
 	token := filepath.Join(t.TempDir(), "token")
-	if err := os.WriteFile(token, []byte(n.does("token", "issue", "--agent", "A")), 0o600); err != nil {
+	if err := os.WriteFile(token, []byte(n.mustRun("token", "issue", "--agent", "A")), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	call := launch(t, sallyport(t, "call", "slow/tool", "--data-dir", n.dir, "--token-file", token))
@@ -96,10 +96,10 @@ func TestCallsInFlightFinishWhenTheNodeStops(t *testing.T) {
 		t.Fatal("timed out waiting for the call to reach the upstream")
 	}
 	n.signal(syscall.SIGTERM)
-	n.says("letting the calls in flight finish")
+	n.waitForStderr("letting the calls in flight finish")
 	close(release)
-	call.prints("done")
-	if call.exits() != 0 || n.exits() != 0 {
+	call.waitForStdout("done")
+	if call.waitForExit() != 0 || n.waitForExit() != 0 {
 		t.Errorf("the call or the node failed:\n%s%s", call.errOut, n.errOut)
 	}
 }

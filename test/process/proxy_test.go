@@ -17,12 +17,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// companyProxy is an HTTP proxy that leads to servers by names that only it resolves.
+// companyProxy is an HTTP proxy for servers whose host names only the proxy can resolve.
 type companyProxy struct {
 	*httptest.Server
-	servers map[string]string // HOST:PORT, and where that is
+	servers map[string]string // servers maps each HOST:PORT to the server's real address.
 
-	mu    sync.Mutex // protects the following
+	mu    sync.Mutex // mu protects the fields below.
 	asked []string
 }
 
@@ -88,7 +88,7 @@ func TestOutboundRequestsUseTheConfiguredProxy(t *testing.T) {
 	start.Env = slices.DeleteFunc(start.Env, func(v string) bool { return strings.Contains(strings.ToUpper(v), "_PROXY=") })
 	start.Env = append(start.Env, "HTTPS_PROXY="+proxy.URL)
 	n.process = launch(t, start)
-	n.serves()
+	n.waitUntilServing()
 	up := upstream("u", "https://crm.example.com/mcp")
 	up.Spec.CACert = manifest.NewText(string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: crm.Certificate().Raw})))
 	up.Spec.Credential = manifest.CredentialSpec{
@@ -97,11 +97,11 @@ func TestOutboundRequestsUseTheConfiguredProxy(t *testing.T) {
 	}
 	n.put(up)
 	n.put(agent("A", "r"))
-	n.put(everything("r"))
+	n.put(permitAll("r"))
 	asAgent := sallyport(t, "call", "u/echo", "--data-dir", n.dir)
-	asAgent.Env = append(asAgent.Env, "SALLYPORT_TOKEN="+n.issue("A").Text)
+	asAgent.Env = append(asAgent.Env, "SALLYPORT_TOKEN="+n.issueToken("A").Text)
 	call := launch(t, asAgent)
-	if status := call.exits(); status != 0 || !strings.Contains(call.out.String(), "done") {
+	if status := call.waitForExit(); status != 0 || !strings.Contains(call.out.String(), "done") {
 		t.Errorf("call: exit status %d, want 0 and \"done\": %s%s", status, call.out, call.errOut)
 	}
 	for _, server := range []string{"CONNECT crm.example.com:443", "CONNECT auth.example.com:443"} {

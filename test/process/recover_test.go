@@ -13,14 +13,14 @@ import (
 func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
-	all := threeVoters(t)
-	token := all[0].serve(s)
+	all := startVotersAndEdge(t)
+	token := all[0].addUpstream(s)
 	byID := map[string]*node{}
 	for _, n := range all {
 		byID[n.id()] = n
 	}
 	a, e := byID["a"], byID["e"]
-	if text := runs(t, 1, "node", "recover", "--data-dir", a.dir); !strings.Contains(text, "another sallyport process uses") {
+	if text := runExpectingStatus(t, 1, "node", "recover", "--data-dir", a.dir); !strings.Contains(text, "another sallyport process uses") {
 		t.Errorf("recover on a running node printed %s, want a report of another sallyport process", text)
 	}
 	for _, id := range []string{"b", "c"} {
@@ -29,7 +29,7 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	a.kill() // without a majority it does not stop in peace
+	a.kill() // A node without a majority cannot shut down gracefully.
 
 	var log struct {
 		Node                string
@@ -57,12 +57,12 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 		{2, "needs the index of the entry", []string{"--voters", "a", "--discard-from", "0"}},
 		{2, "takes no argument", []string{"a"}},
 	} {
-		text := runs(t, test.status, append([]string{"node", "recover", "--data-dir", a.dir}, test.args...)...)
+		text := runExpectingStatus(t, test.status, append([]string{"node", "recover", "--data-dir", a.dir}, test.args...)...)
 		if _, err := os.Stat(file); !strings.Contains(text, test.says) || err == nil {
 			t.Errorf("%q printed %s (stat of the recovery file: %v), want %q and no file", test.args, text, err, test.says)
 		}
 	}
-	text := runs(t, 0, "node", "recover", "--data-dir", a.dir, "--voters", "a")
+	text := runExpectingStatus(t, 0, "node", "recover", "--data-dir", a.dir, "--voters", "a")
 	if strings.Contains(text, "node remove e") {
 		t.Errorf("the output gives up the healthy edge: %s", text)
 	}
@@ -73,38 +73,38 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 	}
 
 	a.start()
-	if list := a.does("node", "list"); strings.Contains(list, "joining") {
+	if list := a.mustRun("node", "list"); strings.Contains(list, "joining") {
 		t.Errorf("node list calls a lost voter joining:\n%s", list)
 	}
 	for _, id := range []string{"b", "c"} {
-		if text := a.does("node", "remove", id); id == "b" && strings.Contains(text, "of node c") {
+		if text := a.mustRun("node", "remove", id); id == "b" && strings.Contains(text, "of node c") {
 			t.Errorf("the removal of b recommends the key of the lost voter c: %s", text)
 		}
 	}
-	a.lists(2, 1)
+	a.waitForMembers(2, 1)
 	a.put(agent("After"))
-	e.has([]string{"A", "After"})
+	e.waitForAgents([]string{"A", "After"})
 	for _, n := range []*node{a, e} {
-		calls := n.calling(t, token)
-		calls.goesOn(t)
+		calls := n.startCalls(t, token)
+		calls.waitForMoreCalls(t)
 		calls.stop()
 	}
 	e.stop()
 	e.start()
-	a.member("b2", "voter")
-	a.member("c2", "voter")
-	a.lists(4, 3)
+	a.startMember("b2", "voter")
+	a.startMember("c2", "voter")
+	a.waitForMembers(4, 3)
 }
 
 func TestDoctorReportsAnEdgeThatStartedWithoutItsCluster_Long(t *testing.T) {
 	t.Parallel()
 	voter := newNode(t)
 	voter.start()
-	edge := voter.member("e", "edge")
+	edge := voter.startMember("e", "edge")
 	edge.kill()
 	voter.kill()
 	edge.start()
-	if text := runs(t, 3, "doctor", "--data-dir", edge.dir); !strings.Contains(text, "FAILING  freshness") {
+	if text := runExpectingStatus(t, 3, "doctor", "--data-dir", edge.dir); !strings.Contains(text, "FAILING  freshness") {
 		t.Errorf("doctor printed %s, want the edge's failing freshness", text)
 	}
 }

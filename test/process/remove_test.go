@@ -17,13 +17,13 @@ func TestRemovalListsCredentialsOnlyIfCompromised(t *testing.T) {
 	if err := os.WriteFile(file, []byte(crm), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.does("apply", "-f", file)
-	n.member("e", "edge").kill()
-	text := runs(t, 0, "node", "remove", "e", "--data-dir", n.dir)
+	n.mustRun("apply", "-f", file)
+	n.startMember("e", "edge").kill()
+	text := runExpectingStatus(t, 0, "node", "remove", "e", "--data-dir", n.dir)
 	if !strings.Contains(text, "could decrypt: 1 ") || !strings.Contains(text, "opens captured cookies") || strings.Contains(text, "crm:") {
 		t.Errorf("an ordinary removal printed %s, want a count of credentials and the price of keeping the sessions", text)
 	}
-	text = runs(t, 0, "node", "remove", "e", "--compromised", "--data-dir", n.dir)
+	text = runExpectingStatus(t, 0, "node", "remove", "e", "--compromised", "--data-dir", n.dir)
 	if !strings.Contains(text, "credential crm:gateway") || !strings.Contains(text, "sessions end") {
 		t.Errorf("the removal as compromised printed %s, want each credential and the end of the sessions", text)
 	}

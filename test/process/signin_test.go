@@ -19,8 +19,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// signsPeopleIn gives the node an identity provider that knows alice, and permits her everything.
-func (n *node) signsPeopleIn() {
+// enableSignIn gives the node an identity provider with the user alice, and a policy that permits her everything.
+func (n *node) enableSignIn() {
 	n.t.Helper()
 	provider, err := idp.Start(context.WithoutCancel(n.t.Context()), idp.Config{
 		Clients: []idp.Client{{ID: "sallyport"}}, People: []idp.Person{{Subject: "alice", Name: "Alice"}},
@@ -37,35 +37,35 @@ func (n *node) signsPeopleIn() {
 	n.put(policy("alice", `permit (principal == User::"corp#alice", action, resource);`))
 }
 
-func (n *node) makesAliceAnOwner() {
+func (n *node) makeAliceOwner() {
 	n.t.Helper()
-	provider, file := n.does("get", "identityprovider", "corp", "-o", "yaml"), filepath.Join(n.t.TempDir(), "admins.yaml")
+	provider, file := n.mustRun("get", "identityprovider", "corp", "-o", "yaml"), filepath.Join(n.t.TempDir(), "admins.yaml")
 	provider = strings.Replace(provider, "\nspec:\n", "\nspec:\n  admins: {owner: ['user:alice']}\n", 1)
 	if err := os.WriteFile(file, []byte(provider), 0o600); err != nil {
 		n.t.Fatal(err)
 	}
-	n.does("apply", "-f", file)
+	n.mustRun("apply", "-f", file)
 }
 
-// browser is a user's browser, which follows the pages.
+// browser simulates a user's browser during a sign-in.
 type browser struct {
 	t    *testing.T
 	http *browsertest.Browser
 }
 
 func newBrowser(t *testing.T, n *node) browser {
-	b := browser{t: t, http: browsertest.New(n.web())}
+	b := browser{t: t, http: browsertest.New(n.newTransport())}
 	b.http.Timeout = patience
 	return b
 }
 
-// signsIn opens an address, signs in as alice, approves the program and returns to it. It returns the text of the last page.
-func (b browser) signsIn(address string) string {
+// signIn opens an address, signs in as alice, approves the program and returns to it. It returns the text of the last page.
+func (b browser) signIn(address string) string {
 	b.t.Helper()
-	page := b.mustLoad(b.http.Open(within(b.t), address))
+	page := b.mustLoad(b.http.Open(timeoutContext(b.t), address))
 	for range 5 {
 		if next := page.ImmediateRefresh(); next != "" {
-			page = b.mustLoad(b.http.Open(within(b.t), next))
+			page = b.mustLoad(b.http.Open(timeoutContext(b.t), next))
 			continue
 		}
 		forms, err := browsertest.Forms(page.Source)
@@ -78,7 +78,7 @@ func (b browser) signsIn(address string) string {
 		form := forms[len(forms)-1] // the first form signs out
 		filled := url.Values{"person": {"alice"}, "do": {"approve"}}
 		maps.Copy(filled, form.Inputs)
-		page = b.mustLoad(b.http.Submit(within(b.t), page.Request.URL, form, filled))
+		page = b.mustLoad(b.http.Submit(timeoutContext(b.t), page.Request.URL, form, filled))
 	}
 	b.t.Fatalf("the sign-in did not finish; the last page is %s:\n%s", page.Request.URL, page.Source)
 	return ""
@@ -96,43 +96,43 @@ func (b browser) mustLoad(page *browsertest.Page, err error) *browsertest.Page {
 func noBrowser() []string { return []string{"DISPLAY=", "WAYLAND_DISPLAY=", "BROWSER="} }
 
 // A user without a token signs in once. Neither the next start nor the expiry of the access token needs another sign-in.
-func TestConnectSignsIn(t *testing.T) {
+func TestConnectSignsTheUserInOnlyOnce(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
 	n.start()
-	n.serve(s)
-	n.signsPeopleIn()
+	n.addUpstream(s)
+	n.enableSignIn()
 	dir := filepath.Join(t.TempDir(), "profile")
 	env := append(noBrowser(), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+dir)
 
 	c := newStdio(t, env, "connect", n.url+"/mcp/u")
-	_, address, _ := strings.Cut(c.says("sign in at "), "sign in at ")
+	_, address, _ := strings.Cut(c.waitForStderr("sign in at "), "sign in at ")
 	greeted := make(chan string, 1)
 	go func() {
 		defer close(greeted)
-		greeted <- c.ask("server/discover", "") // as clients do, which do not wait for the person
+		greeted <- c.ask("server/discover", "") // Real clients also send a request before the user has signed in.
 	}()
 	another := newStdio(t, env, "connect", n.url+"/mcp/u")
-	another.says("sign in at ")
-	if page := newBrowser(t, n).signsIn(address); !strings.Contains(page, "You are signed in") {
+	another.waitForStderr("sign in at ")
+	if page := newBrowser(t, n).signIn(address); !strings.Contains(page, "You are signed in") {
 		t.Fatalf("page after the sign-in = %s, want \"You are signed in\"", page)
 	}
 	if got := <-greeted; !strings.Contains(got, "serverInfo") {
 		t.Fatalf("server/discover after the sign-in = %s, want serverInfo", got)
 	}
-	c.tour("")
-	another.tour("")
-	newStdio(t, env, "connect", n.url+"/mcp/u").tour("")
+	c.runSession("")
+	another.runSession("")
+	newStdio(t, env, "connect", n.url+"/mcp/u").runSession("")
 
 	before := expireSignIn(t, dir)
-	newStdio(t, env, "connect", n.url+"/mcp/u").tour("")
+	newStdio(t, env, "connect", n.url+"/mcp/u").runSession("")
 	if after := expireSignIn(t, dir); after == before {
 		t.Error("the expired access token was not refreshed")
 	}
 }
 
-// expireSignIn has the access token in a profile end now, and returns the refresh token.
+// expireSignIn marks the access token in a profile as expired, and returns the refresh token.
 func expireSignIn(t *testing.T, profile string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(profile, "tokens", "sign-in_*"))
@@ -157,7 +157,8 @@ func expireSignIn(t *testing.T, profile string) string {
 	return fmt.Sprint(kept["refresh"])
 }
 
-// remoteNetwork is the network of a browser that cannot reach the command's port. The page that it shows there is the address.
+// remoteNetwork simulates a browser on another machine, which cannot reach the command's callback port. A request to
+// that port returns its own URL as the page.
 type remoteNetwork struct{ http.RoundTripper }
 
 func (n remoteNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -167,12 +168,12 @@ func (n remoteNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusBadGateway, Request: r, Body: io.NopCloser(strings.NewReader(r.URL.String()))}, nil
 }
 
-func TestSaveSignsInOverSSH_Long(t *testing.T) {
+func TestConnectSaveSignsInOverSSH_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()
-	n.serve(newServer(t))
-	n.signsPeopleIn()
+	n.addUpstream(newServer(t))
+	n.enableSignIn()
 	dir := filepath.Join(t.TempDir(), "profile")
 	cmd := sallyport(t, "connect", "--save", n.url+"/mcp")
 	cmd.Env = append(append(cmd.Env, noBrowser()...), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+dir)
@@ -181,58 +182,58 @@ func TestSaveSignsInOverSSH_Long(t *testing.T) {
 		t.Fatal(err)
 	}
 	p := launch(t, cmd)
-	_, link, _ := strings.Cut(p.says("sign in at "), "sign in at ")
-	p.says("paste its address here")
+	_, link, _ := strings.Cut(p.waitForStderr("sign in at "), "sign in at ")
+	p.waitForStderr("paste its address here")
 	fmt.Fprintln(keyboard, link)
-	p.says("that is the link to open")
+	p.waitForStderr("that is the link to open")
 
 	laptop := newBrowser(t, n)
 	laptop.http.Transport = remoteNetwork{laptop.http.Transport}
-	address := laptop.signsIn(link)
+	address := laptop.signIn(link)
 	if len(address) >= 1024 {
 		t.Errorf("the address has %d bytes, want fewer than the 1024 that a terminal of macOS takes in a line", len(address))
 	}
 	fmt.Fprintln(keyboard, address)
-	if status := p.exits(); status != 0 {
+	if status := p.waitForExit(); status != 0 {
 		t.Fatalf("exit status %d, want 0:\n%s", status, p.errOut)
 	}
-	newStdio(t, []string{"SALLYPORT_CONFIG_DIR=" + dir}, "connect", n.url+"/mcp").tour("u__")
+	newStdio(t, []string{"SALLYPORT_CONFIG_DIR=" + dir}, "connect", n.url+"/mcp").runSession("u__")
 }
 
 // In a terminal, the user signs in before any client is started.
-func TestSaveSignsIn_Long(t *testing.T) {
+func TestConnectSaveSignsInFromATerminal_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
 	n.start()
-	n.serve(s)
-	n.signsPeopleIn()
+	n.addUpstream(s)
+	n.enableSignIn()
 	dir := filepath.Join(t.TempDir(), "profile")
 	cmd := sallyport(t, "connect", "--save", n.url+"/mcp")
 	cmd.Env = append(append(cmd.Env, noBrowser()...), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+dir)
 	p := launch(t, cmd)
-	_, address, _ := strings.Cut(p.says("sign in at "), "sign in at ")
-	newBrowser(t, n).signsIn(address)
-	if status := p.exits(); status != 0 {
+	_, address, _ := strings.Cut(p.waitForStderr("sign in at "), "sign in at ")
+	newBrowser(t, n).signIn(address)
+	if status := p.waitForExit(); status != 0 {
 		t.Fatalf("exit status %d, want 0:\n%s", status, p.errOut)
 	}
-	newStdio(t, []string{"SALLYPORT_CONFIG_DIR=" + dir}, "connect", n.url+"/mcp").tour("u__")
+	newStdio(t, []string{"SALLYPORT_CONFIG_DIR=" + dir}, "connect", n.url+"/mcp").runSession("u__")
 
 	for want, args := range map[string][]string{"corp#alice": {"whoami"}, "u__echo": {"tools"}, "done": {"call", "u/echo"}} {
 		cmd := sallyport(t, args...)
 		cmd.Env = append(cmd.Env, "SALLYPORT_CONFIG_DIR="+dir)
-		if p := launch(t, cmd); p.exits() != 0 || !strings.Contains(p.out.String(), want) {
+		if p := launch(t, cmd); p.waitForExit() != 0 || !strings.Contains(p.out.String(), want) {
 			t.Errorf("%v: %s, want success and %q in the output:\n%s%s", args, p.cmd.ProcessState, want, p.out, p.errOut)
 		}
 	}
 }
 
-func TestSaveGoesFromATokenToASignInAndBack_Long(t *testing.T) {
+func TestConnectSaveSwitchesBetweenATokenAndASignIn_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()
-	token := "SALLYPORT_TOKEN=" + n.serve(newServer(t))
-	n.signsPeopleIn()
+	token := "SALLYPORT_TOKEN=" + n.addUpstream(newServer(t))
+	n.enableSignIn()
 	url := n.url + "/mcp"
 	env := append(noBrowser(), "SALLYPORT_CACERT="+filepath.Join(n.dir, "ca.pem"), "SALLYPORT_CONFIG_DIR="+filepath.Join(t.TempDir(), "p"))
 	start := func(args string, more ...string) *process {
@@ -243,7 +244,7 @@ func TestSaveGoesFromATokenToASignInAndBack_Long(t *testing.T) {
 	run := func(want int, args string, more ...string) string {
 		t.Helper()
 		p := start(args, more...)
-		if status := p.exits(); status != want {
+		if status := p.waitForExit(); status != want {
 			t.Fatalf("%s: exit status %d, want %d:\n%s", args, status, want, p.errOut)
 		}
 		return p.out.String()
@@ -260,11 +261,11 @@ func TestSaveGoesFromATokenToASignInAndBack_Long(t *testing.T) {
 	run(2, "connect --sign-in "+url)
 	run(2, "connect --save --sign-in --agent A "+url)
 	p := start("connect --save --sign-in " + url)
-	_, address, _ := strings.Cut(p.says("sign in at "), "sign in at ")
+	_, address, _ := strings.Cut(p.waitForStderr("sign in at "), "sign in at ")
 	wantUser(false, "before the sign-in is complete", "whoami")
 
-	newBrowser(t, n).signsIn(address)
-	if status := p.exits(); status != 0 {
+	newBrowser(t, n).signIn(address)
+	if status := p.waitForExit(); status != 0 {
 		t.Fatalf("exit status %d, want 0:\n%s", status, p.errOut)
 	}
 	wantUser(true, "after the sign-in", "whoami")

@@ -21,8 +21,8 @@ type answer struct {
 	err    error
 }
 
-// ask sends a request and delivers the answer when it has ended.
-func ask(rt http.RoundTripper, r *http.Request) <-chan answer {
+// sendAsync sends a request in the background, and delivers the complete response on the returned channel.
+func sendAsync(rt http.RoundTripper, r *http.Request) <-chan answer {
 	answers := make(chan answer, 1)
 	go func() {
 		var a answer
@@ -32,8 +32,8 @@ func ask(rt http.RoundTripper, r *http.Request) <-chan answer {
 	return answers
 }
 
-// listen sends a request and, as soon as the answer begins, reads it to its end.
-func listen(t testing.TB, rt http.RoundTripper, r *http.Request) <-chan answer {
+// openStream sends a request, waits for the response to begin, and reads the rest in the background.
+func openStream(t testing.TB, rt http.RoundTripper, r *http.Request) <-chan answer {
 	t.Helper()
 	resp, err := rt.RoundTrip(r)
 	if err != nil {
@@ -53,12 +53,12 @@ func listen(t testing.TB, rt http.RoundTripper, r *http.Request) <-chan answer {
 	return answers
 }
 
-// refusesConnections waits until nothing takes connections at an address.
-func refusesConnections(t testing.TB, address string) {
+// waitForClosedPort waits until connections to an address are refused.
+func waitForClosedPort(t testing.TB, address string) {
 	t.Helper()
 	tick := time.NewTicker(10 * time.Millisecond)
 	defer tick.Stop()
-	for limit := within(t); ; {
+	for limit := timeoutContext(t); ; {
 		c, err := net.DialTimeout("tcp", address, patience)
 		if errors.Is(err, syscall.ECONNREFUSED) {
 			return
@@ -74,38 +74,38 @@ func refusesConnections(t testing.TB, address string) {
 	}
 }
 
-func TestStopLetsCallsFinish(t *testing.T) {
+func TestGracefulShutdownLetsCallsFinish(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
 	n.start()
-	token := n.serve(s)
-	h2 := n.web()
+	token := n.addUpstream(s)
+	h2 := n.newTransport()
 	h3 := transport.NewClient(transport.ClientConfig{RootCAs: h2.TLSClientConfig.RootCAs})
 	t.Cleanup(func() { _ = h3.Close() })
 
 	calls := map[string]<-chan answer{
-		"slow over HTTP/2":   ask(h2, n.message(t, token, "tools/call", "slow", "{}")),
-		"slow over HTTP/3":   ask(h3, n.message(t, token, "tools/call", "slow", "{}")),
-		"stream over HTTP/2": ask(h2, n.message(t, token, "tools/call", "stream", "{}")),
-		"stream over HTTP/3": ask(h3, n.message(t, token, "tools/call", "stream", "{}")),
+		"slow over HTTP/2":   sendAsync(h2, n.newRequest(t, token, "tools/call", "slow", "{}")),
+		"slow over HTTP/3":   sendAsync(h3, n.newRequest(t, token, "tools/call", "slow", "{}")),
+		"stream over HTTP/2": sendAsync(h2, n.newRequest(t, token, "tools/call", "stream", "{}")),
+		"stream over HTTP/3": sendAsync(h3, n.newRequest(t, token, "tools/call", "stream", "{}")),
 	}
 	listeners := map[string]<-chan answer{
-		"HTTP/2": listen(t, h2, n.message(t, token, "subscriptions/listen", "", "")),
-		"HTTP/3": listen(t, h3, n.message(t, token, "subscriptions/listen", "", "")),
+		"HTTP/2": openStream(t, h2, n.newRequest(t, token, "subscriptions/listen", "", "")),
+		"HTTP/3": openStream(t, h3, n.newRequest(t, token, "subscriptions/listen", "", "")),
 	}
-	for range len(calls) + 1 { // the listeners share a stream
-		s.waits()
+	for range len(calls) + 1 { // The subscribers share one upstream stream, which counts as one arrival.
+		s.waitForCall()
 	}
 	n.signal(syscall.SIGTERM)
-	refusesConnections(t, strings.TrimPrefix(n.url, "https://"))
+	waitForClosedPort(t, strings.TrimPrefix(n.url, "https://"))
 	for name, listener := range listeners {
 		select {
 		case a := <-listener:
 			if a.err != nil || a.status != http.StatusOK || !strings.Contains(a.body, "begun") {
 				t.Errorf("the stream over %s ended with status %d, %v, want 200 with its first event: %s", name, a.status, a.err, a.body)
 			}
-		case <-within(t).Done():
+		case <-timeoutContext(t).Done():
 			t.Fatalf("the stream over %s did not end", name)
 		}
 	}
@@ -115,7 +115,7 @@ func TestStopLetsCallsFinish(t *testing.T) {
 			t.Errorf("%s ended with status %d, %v, want 200 with \"done\": %s", name, a.status, a.err, a.body)
 		}
 	}
-	if status := n.exits(); status != 0 {
+	if status := n.waitForExit(); status != 0 {
 		t.Errorf("exit status %d, want 0:\n%s", status, n.errOut)
 	}
 }
@@ -126,22 +126,23 @@ func TestShutdownDelayFailsReadinessWhileCallsWork(t *testing.T) {
 	s.release()
 	n := newNode(t, "--shutdown-delay", "1h")
 	n.start()
-	token := n.serve(s)
+	token := n.addUpstream(s)
 	n.signal(syscall.SIGTERM)
-	for limit, status := within(t), 0; status != http.StatusServiceUnavailable; time.Sleep(10 * time.Millisecond) {
+	for limit, status := timeoutContext(t), 0; status != http.StatusServiceUnavailable; time.Sleep(10 * time.Millisecond) {
 		r, err := http.NewRequestWithContext(limit, http.MethodGet, n.url+"/readyz", nil)
 		if err == nil {
-			status, _, err = exchange(n.web(), r)
+			status, _, err = exchange(n.newTransport(), r)
 		}
 		if err != nil {
 			t.Fatalf("got %v, want /readyz to respond with 503", err)
 		}
 	}
-	if a := <-ask(n.web(), n.message(t, token, "tools/call", "slow", "{}")); a.err != nil || !strings.Contains(a.body, `"done"`) {
+	if a := <-sendAsync(n.newTransport(), n.newRequest(t, token, "tools/call", "slow", "{}")); a.err != nil ||
+		!strings.Contains(a.body, `"done"`) {
 		t.Errorf("a call during the delay got status %d, %v: %s, want its result", a.status, a.err, a.body)
 	}
-	n.signal(syscall.SIGTERM) // ends the delay
-	n.exits()
+	n.signal(syscall.SIGTERM) // A second signal cuts the shutdown delay short.
+	n.waitForExit()
 }
 
 func TestShutdownEndsOnTimeoutOrASecondSignal_Long(t *testing.T) {
@@ -152,15 +153,15 @@ func TestShutdownEndsOnTimeoutOrASecondSignal_Long(t *testing.T) {
 			s := newServer(t)
 			n := newNode(t)
 			n.start()
-			token := n.serve(s)
-			call := ask(n.web(), n.message(t, token, "tools/call", "slow", "{}"))
-			s.waits()
+			token := n.addUpstream(s)
+			call := sendAsync(n.newTransport(), n.newRequest(t, token, "tools/call", "slow", "{}"))
+			s.waitForCall()
 			n.signal(syscall.SIGTERM)
-			n.says("stopping")
+			n.waitForStderr("stopping")
 			if again != nil {
 				n.signal(again)
 			}
-			if status := n.exits(); status != 1 || !strings.Contains(n.lastLine(), "calls were cut off") {
+			if status := n.waitForExit(); status != 1 || !strings.Contains(n.lastLine(), "calls were cut off") {
 				t.Errorf("exit status %d, want 1 and \"calls were cut off\":\n%s", status, n.errOut)
 			}
 			if a := <-call; a.err == nil && a.status == http.StatusOK && strings.Contains(a.body, `"done"`) {
@@ -176,9 +177,9 @@ func TestNodeCanBeStoppedDuringStartup(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.launch()
-	n.says("raft")
+	n.waitForStderr("raft")
 	n.signal(syscall.SIGTERM)
-	n.exits()
+	n.waitForExit()
 	n.start()
 	n.stop()
 }

@@ -21,10 +21,10 @@ const upstreamSecret = "the-upstream-wants-this"
 type server struct {
 	*httptest.Server
 	t       testing.TB
-	arrived chan struct{} // one for each call of slow or stream, and each listener
-	letGo   chan struct{} // closed by release
+	arrived chan struct{} // arrived receives a value for each call of slow or stream, and for each subscription.
+	letGo   chan struct{} // release closes this channel to let the waiting calls finish.
 
-	mu   sync.Mutex // protects the following
+	mu   sync.Mutex // mu protects the fields below.
 	seen map[string]int
 	once sync.Once
 }
@@ -43,17 +43,17 @@ func newServer(t testing.TB) *server {
 
 func (s *server) release() { s.once.Do(func() { close(s.letGo) }) }
 
-// waits until a call of slow or stream has arrived.
-func (s *server) waits() {
+// waitForCall waits until a call of slow or stream has arrived.
+func (s *server) waitForCall() {
 	s.t.Helper()
 	select {
 	case <-s.arrived:
-	case <-within(s.t).Done():
+	case <-timeoutContext(s.t).Done():
 		s.t.Fatal("timed out waiting for the call to reach the upstream")
 	}
 }
 
-// counts are how often the tool echo was called with which arguments.
+// counts returns the number of calls of the tool echo for each set of arguments.
 func (s *server) counts() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +78,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
-		http.Error(w, "no message", http.StatusBadRequest) // the node was killed while it sent
+		http.Error(w, "no message", http.StatusBadRequest) // The node was killed while it was sending the request.
 		return
 	}
 	answer := func(result string) {
@@ -129,8 +129,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serve puts the server behind a node, with an agent that may do everything, and returns the agent's token.
-func (n *node) serve(s *server) (token string) {
+// addUpstream puts the server behind a node, with an agent that may do everything, and returns the agent's token.
+func (n *node) addUpstream(s *server) (token string) {
 	n.t.Helper()
 	up := upstream("u", s.URL)
 	up.Spec.Credential = manifest.CredentialSpec{
@@ -138,12 +138,12 @@ func (n *node) serve(s *server) (token string) {
 	}
 	n.put(up)
 	n.put(agent("A", "r"))
-	n.put(everything("r"))
-	return n.issue("A").Text
+	n.put(permitAll("r"))
+	return n.issueToken("A").Text
 }
 
-// message makes a request of a modern client.
-func (n *node) message(t testing.TB, token, method, name, arguments string) *http.Request {
+// newRequest builds an MCP request in the format of revision 2026-07-28.
+func (n *node) newRequest(t testing.TB, token, method, name, arguments string) *http.Request {
 	t.Helper()
 	const meta = `"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}`
 	params := `{"notifications":{"toolsListChanged":true},` + meta + `}`
@@ -151,7 +151,7 @@ func (n *node) message(t testing.TB, token, method, name, arguments string) *htt
 		params = fmt.Sprintf(`{"name":%q,"arguments":%s,%s}`, name, arguments, meta)
 	}
 	body := fmt.Sprintf(`{"jsonrpc":"2.0","id":1,"method":%q,"params":%s}`, method, params)
-	r, err := http.NewRequestWithContext(within(t), http.MethodPost, n.url+"/mcp/u", strings.NewReader(body))
+	r, err := http.NewRequestWithContext(timeoutContext(t), http.MethodPost, n.url+"/mcp/u", strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}

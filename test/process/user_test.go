@@ -12,11 +12,11 @@ import (
 	"testing"
 )
 
-// relay passes TCP on to a node; UDP vanishes, as behind many firewalls.
+// relay forwards TCP connections to a node and drops UDP packets, as many firewalls do.
 type relay struct {
 	url   string
-	taken atomic.Int64 // connections
-	lost  atomic.Int64 // datagrams
+	taken atomic.Int64 // taken counts the accepted TCP connections.
+	lost  atomic.Int64 // lost counts the dropped UDP datagrams.
 }
 
 func newRelay(t testing.TB, node string) *relay {
@@ -58,7 +58,7 @@ func newRelay(t testing.TB, node string) *relay {
 	return r
 }
 
-// pass copies both ways until both have ended.
+// pass copies data between a connection and an address until both directions are closed.
 func pass(in net.Conn, to string) {
 	defer in.Close()
 	out, err := net.Dial("tcp", to)
@@ -77,7 +77,7 @@ func pass(in net.Conn, to string) {
 	<-back
 }
 
-// stdio speaks to a command as an MCP client that started it.
+// stdio is an MCP client that talks to a command over its stdin and stdout.
 type stdio struct {
 	*process
 	in io.WriteCloser
@@ -103,11 +103,11 @@ func (s *stdio) ask(method, params string) string {
 	if _, err := fmt.Fprintf(s.in, `{"jsonrpc":"2.0","id":"q%d","method":%q,"params":{%s%s}}`+"\n", s.id, method, params, meta); err != nil {
 		s.t.Fatal(err)
 	}
-	return s.prints(fmt.Sprintf(`"id":"q%d"`, s.id))
+	return s.waitForStdout(fmt.Sprintf(`"id":"q%d"`, s.id))
 }
 
-// tour sends a client's usual requests for an upstream whose tools begin with prefix, and then closes stdin.
-func (s *stdio) tour(prefix string) {
+// runSession sends a client's usual requests for an upstream whose tools begin with prefix, and then closes stdin.
+func (s *stdio) runSession(prefix string) {
 	s.t.Helper()
 	for _, step := range []struct{ method, params, want string }{
 		{"server/discover", "", `serverInfo"`},
@@ -121,7 +121,7 @@ func (s *stdio) tour(prefix string) {
 	if err := s.in.Close(); err != nil {
 		s.t.Fatal(err)
 	}
-	if status := s.exits(); status != 0 {
+	if status := s.waitForExit(); status != 0 {
 		s.t.Errorf("exit status %d, want 0:\n%s", status, s.errOut)
 	}
 	for line := range strings.Lines(s.out.String()) {
@@ -149,7 +149,7 @@ func TestImportedServerWorksThroughConnect(t *testing.T) {
 	cmd := sallyport(t, "import", file, "--agent", "A", "--data-dir", n.dir)
 	cmd.Env = append(cmd.Env, env...)
 	p := launch(t, cmd)
-	if status := p.exits(); status != 0 {
+	if status := p.waitForExit(); status != 0 {
 		t.Fatalf("import: exit status %d, want 0:\n%s", status, p.errOut)
 	}
 	if !strings.Contains(p.errOut.String(), "local") {
@@ -171,7 +171,7 @@ func TestImportedServerWorksThroughConnect(t *testing.T) {
 	if !ok || len(entry.Args) == 0 || entry.Args[0] != "connect" {
 		t.Fatalf("import printed %s, want an entry that runs connect", p.out)
 	}
-	newStdio(t, env, entry.Args...).tour("u__")
+	newStdio(t, env, entry.Args...).runSession("u__")
 	n.stop()
 }
 
@@ -181,12 +181,12 @@ func TestConnectAndCallFallBackToHTTP2WithoutUDP_Long(t *testing.T) {
 	n := newNode(t)
 	n.start()
 	r := newRelay(t, n.url)
-	env := []string{"SALLYPORT_CACERT=" + filepath.Join(n.dir, "ca.pem"), "SALLYPORT_TOKEN=" + n.serve(s), "SALLYPORT_ADDR=" + r.url}
-	newStdio(t, env, "connect", r.url+"/mcp/u").tour("")
+	env := []string{"SALLYPORT_CACERT=" + filepath.Join(n.dir, "ca.pem"), "SALLYPORT_TOKEN=" + n.addUpstream(s), "SALLYPORT_ADDR=" + r.url}
+	newStdio(t, env, "connect", r.url+"/mcp/u").runSession("")
 
 	cmd := sallyport(t, "call", "u/echo", "n=10", "text=x y")
 	cmd.Env = append(cmd.Env, env...)
-	if p := launch(t, cmd); p.exits() != 0 || strings.TrimSpace(p.out.String()) != "done" {
+	if p := launch(t, cmd); p.waitForExit() != 0 || strings.TrimSpace(p.out.String()) != "done" {
 		t.Errorf("call: %s, want success and \"done\":\n%s%s", p.cmd.ProcessState, p.out, p.errOut)
 	}
 	if s.counts()[`{"n":10,"text":"x y"}`] != 1 {
@@ -198,13 +198,13 @@ func TestConnectAndCallFallBackToHTTP2WithoutUDP_Long(t *testing.T) {
 	n.stop()
 }
 
-// A client that is connected outlives the node.
+// A client of `sallyport connect` keeps working after its node has restarted.
 func TestConnectSurvivesANodeRestart_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t, "--listen", freeAddr(t))
 	n.start()
-	env := []string{"SALLYPORT_CACERT=" + filepath.Join(n.dir, "ca.pem"), "SALLYPORT_TOKEN=" + n.serve(s)}
+	env := []string{"SALLYPORT_CACERT=" + filepath.Join(n.dir, "ca.pem"), "SALLYPORT_TOKEN=" + n.addUpstream(s)}
 	c := newStdio(t, env, "connect", n.url+"/mcp/u")
 	call := func() string { return c.ask("tools/call", `"name":"echo","arguments":{},`) }
 	if got := call(); !strings.Contains(got, `"done"`) {
@@ -222,7 +222,7 @@ func TestConnectSurvivesANodeRestart_Long(t *testing.T) {
 	if err := c.in.Close(); err != nil {
 		t.Fatal(err)
 	}
-	if status := c.exits(); status != 0 {
+	if status := c.waitForExit(); status != 0 {
 		t.Errorf("connect: exit status %d, want 0:\n%s", status, c.errOut)
 	}
 	n.stop()

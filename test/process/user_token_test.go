@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// A request that is repeated, since its answer did not arrive, does not issue another token, though by then the user is known.
+// A retry after a lost response must not issue a second token, even though the first request has made the user known.
 func TestTokenForUserIsIssuedOnce(t *testing.T) {
 	n := newNode(t)
 	n.start()
@@ -21,15 +21,15 @@ func TestTokenForUserIsIssuedOnce(t *testing.T) {
 	})
 	for i, want := range []int{http.StatusCreated, http.StatusConflict, http.StatusConflict} {
 		r, err := http.NewRequestWithContext(
-			within(t), http.MethodPost, n.file("node.addr")+"/v1/tokens", strings.NewReader(`{"agent":"A","user":"corp#alice"}`),
+			timeoutContext(t), http.MethodPost, n.readFile("node.addr")+"/v1/tokens", strings.NewReader(`{"agent":"A","user":"corp#alice"}`),
 		)
 		if err != nil {
 			t.Fatal(err)
 		}
-		r.Header.Set("Authorization", "Bearer "+n.file("admin.token"))
+		r.Header.Set("Authorization", "Bearer "+n.readFile("admin.token"))
 		r.Header.Set("Content-Type", "application/json")
 		r.Header.Set("Sallyport-Request-Id", "once")
-		resp, err := n.web().RoundTrip(r)
+		resp, err := n.newTransport().RoundTrip(r)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -39,7 +39,7 @@ func TestTokenForUserIsIssuedOnce(t *testing.T) {
 			t.Errorf("attempt %d = %d %s, %v, want status %d", i, resp.StatusCode, body, err, want)
 		}
 	}
-	tokens, err := n.admin().Tokens(within(t), client.TokenQuery{User: "corp#alice"})
+	tokens, err := n.admin().Tokens(timeoutContext(t), client.TokenQuery{User: "corp#alice"})
 	if err != nil || len(tokens) != 1 {
 		t.Errorf("%d tokens were issued (err %v), want 1", len(tokens), err)
 	}

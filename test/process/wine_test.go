@@ -53,7 +53,7 @@ func (l *laptop) save(name string, content []byte) {
 	}
 }
 
-// redirected returns text as > writes it in Windows PowerShell.
+// redirected encodes text as the redirection operator > of Windows PowerShell does.
 func redirected(text string) []byte {
 	encoded, _ := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(strings.ReplaceAll(text, "\n", "\r\n"))
 	return []byte(encoded)
@@ -77,15 +77,15 @@ func (l *laptop) commandWithout(variables []string, command string) *exec.Cmd {
 	return c
 }
 
-// wants runs a command, and requires its exit status and a text in its output.
-func (l *laptop) wants(status int, text, command string) string {
+// expectOutput runs a command, and requires its exit status and a text in its output.
+func (l *laptop) expectOutput(status int, text, command string) string {
 	l.t.Helper()
 	return l.finish(launch(l.t, l.command(strings.Fields(command)...)), status, text)
 }
 
 func (l *laptop) finish(p *process, status int, text string) string {
 	l.t.Helper()
-	if got := p.exits(); got != status || !strings.Contains(p.out.String()+p.errOut.String(), text) {
+	if got := p.waitForExit(); got != status || !strings.Contains(p.out.String()+p.errOut.String(), text) {
 		l.t.Errorf("%q: exit status %d, want %d and %q in:\n%s%s", p.cmd.Args[2:], got, status, text, p.out, p.errOut)
 	}
 	return p.out.String()
@@ -115,25 +115,25 @@ func (l *laptop) openedPage() string {
 }
 
 func (l *laptop) trust(n *node) {
-	l.save("ca.pem", redirected(n.file("ca.pem")))
+	l.save("ca.pem", redirected(n.readFile("ca.pem")))
 	l.env = append(l.env, "SALLYPORT_CACERT=ca.pem", "SALLYPORT_ADDR="+n.url)
 }
 
-func TestWindowsRefusesNodesAndHosts(t *testing.T) {
+func TestWindowsBuildRefusesToRunANodeOrAHost(t *testing.T) {
 	l := newLaptop(t)
 	for _, command := range []string{"node start --bootstrap --data-dir data", "node join 127.0.0.1:1", "host host.yaml", "demo"} {
-		l.wants(1, "needs Linux or macOS", command)
+		l.expectOutput(1, "needs Linux or macOS", command)
 	}
 }
 
-func TestWindowsAdministersImportsAndCalls(t *testing.T) {
+func TestWindowsBuildRunsAdminImportAndCallCommands(t *testing.T) {
 	s := newServer(t)
 	n := newNode(t, "--listen", freeAddr(t))
 	l := newLaptop(t)
 	n.start()
 	l.trust(n)
-	l.save("admin.token", redirected(n.file("admin.token")+"\n"))
-	admin := func(text, command string) string { return l.wants(0, text, command+" --token-file admin.token") }
+	l.save("admin.token", redirected(n.readFile("admin.token")+"\n"))
+	admin := func(text, command string) string { return l.expectOutput(0, text, command+" --token-file admin.token") }
 
 	l.save("resources/agent.yaml", redirected("apiVersion: sallyport/v1\nkind: Agent\nmetadata:\n  name: B\n"))
 	admin("agent/B created", `apply -f .\resources`)
@@ -142,22 +142,22 @@ func TestWindowsAdministersImportsAndCalls(t *testing.T) {
 	admin("leader", "node list")
 	admin("saved cluster", "backup save state.tar.gz")
 	admin("saved cluster", "backup save state.tar.gz")
-	l.save("node.key", []byte(n.file("node.key")+"\n"))
-	l.wants(0, "", "backup inspect state.tar.gz --key node.key")
+	l.save("node.key", []byte(n.readFile("node.key")+"\n"))
+	l.expectOutput(0, "", "backup inspect state.tar.gz --key node.key")
 
 	l.save(userFile("AppData/Local/Packages/Claude_pzs8sxrjxfjjc/LocalCache/Roaming/Claude/claude_desktop_config.json"),
 		redirected(fmt.Sprintf(`{"mcpServers": {"u": {"url": %q, "headers": {"X-Api-Key": %q}},
 			"memory": {"command": "cmd", "args": ["/c", "npx", "-y", "@modelcontextprotocol/server-memory"]}}}`, s.URL, upstreamSecret)))
 	admin("in the keyring of the operating system", "import --agent A")
-	l.wants(0, "u__echo", "tools")
-	l.wants(0, "done", "call u/echo text=grüße")
+	l.expectOutput(0, "u__echo", "tools")
+	l.expectOutput(0, "done", "call u/echo text=grüße")
 	piped := l.command("call", "u/echo", "--arg-json", "-")
 	piped.Stdin = strings.NewReader("\ufeff" + `{"text":"grüße"}` + "\r\n")
 	l.finish(launch(t, piped), 0, "done")
 	if got := s.counts(); got[`{"text":"grüße"}`] != 2 {
 		t.Errorf("the upstream received %v, want the same arguments twice", got)
 	}
-	l.connect(n.url + "/mcp").tour("u__")
+	l.connect(n.url + "/mcp").runSession("u__")
 	admin("u/echo", "audit search --agent A")
 	admin("sallyport host sallyport-host.yaml", "import --host http://127.0.0.1:8450")
 
@@ -165,10 +165,10 @@ func TestWindowsAdministersImportsAndCalls(t *testing.T) {
 	call := func() string { return c.ask("tools/call", `"name":"u__echo","arguments":{},`) }
 	call()
 	n.kill()
-	l.wants(1, "check that the node is running", "call u/echo")
+	l.expectOutput(1, "check that the node is running", "call u/echo")
 	n.start()
-	call() // its outcome is unknown if it was written to the lost connection
-	c.tour("u__")
+	call() // This call may fail, because it may be written to the lost connection.
+	c.runSession("u__")
 }
 
 func TestWindowsSignsInWithTheBrowser(t *testing.T) {
@@ -176,22 +176,23 @@ func TestWindowsSignsInWithTheBrowser(t *testing.T) {
 	n := newNode(t)
 	l := newLaptop(t)
 	n.start()
-	n.serve(s)
-	n.signsPeopleIn()
+	n.addUpstream(s)
+	n.enableSignIn()
 	l.trust(n)
 
-	p := launch(t, l.commandWithout([]string{"APPDATA", "PATH"}, "connect --save "+n.url+"/mcp")) // as some MCP clients start it
-	newBrowser(t, n).signsIn(l.openedPage())
+	// Some MCP clients start the command without these variables.
+	p := launch(t, l.commandWithout([]string{"APPDATA", "PATH"}, "connect --save "+n.url+"/mcp"))
+	newBrowser(t, n).signIn(l.openedPage())
 	l.finish(p, 0, "signed in for")
-	l.wants(0, "corp#alice", "whoami")
-	l.connect(n.url + "/mcp").tour("u__")
-	l.wants(0, "$env:", "connect --print claude")
+	l.expectOutput(0, "corp#alice", "whoami")
+	l.connect(n.url + "/mcp").runSession("u__")
+	l.expectOutput(0, "$env:", "connect --print claude")
 
-	n.makesAliceAnOwner()
+	n.makeAliceOwner()
 	p = launch(t, l.command("login"))
-	newBrowser(t, n).signsIn(l.openedPage())
+	newBrowser(t, n).signIn(l.openedPage())
 	l.finish(p, 0, "signed in as corp#alice")
-	l.wants(0, "name: u", "get upstreams -o yaml")
-	l.wants(0, "signed out", "logout")
-	l.wants(1, "no token is known", "get upstreams")
+	l.expectOutput(0, "name: u", "get upstreams -o yaml")
+	l.expectOutput(0, "signed out", "logout")
+	l.expectOutput(1, "no token is known", "get upstreams")
 }
