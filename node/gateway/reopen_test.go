@@ -105,3 +105,17 @@ func TestClientOfAnEarlyRevisionGetsNoEventWithEmptyData(t *testing.T) {
 		stream.wants("retry: ", "!data:", "!id:")
 	})
 }
+
+func TestEachDelayHasANewEventIDAndTheClientListsAfterwards(t *testing.T) {
+	eachSession(t, func(t *testing.T, _ *server, c caller) {
+		c.openStream("").hangUp()
+		c.stale.Store(true)
+		first := lastEventID(c.openStream("").read())
+		second := lastEventID(c.openStream(first).read())
+		if first == second {
+			t.Errorf("two streams have closed with the event id %q, want different ids", first)
+		}
+		c.stale.Store(false)
+		c.openStream(second).wants(toolsChanged)
+	})
+}

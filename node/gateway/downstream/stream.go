@@ -10,14 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-// eventIDSeparator separates the parts of an event id. Sealed values and digests do not contain it.
-const eventIDSeparator = "~"
-
 // Stream is the pipeline.Sink of a legacy client's GET stream, at the node to which the client is connected. Whichever handler supplies
 // the messages, it adds the completions of the gateway's elicitations, and tells the client when to open the stream again.
-//
-// The ids of the pending elicitations are appended to the handler's event id. A client sends the last event id when it reopens the stream,
-// so the wait continues at another node, or after a restart, although no node stores it.
 type Stream struct {
 	*Writer
 	all *Streams
@@ -27,6 +21,7 @@ type Stream struct {
 	// Only the request's goroutine uses these fields.
 	isRegistered bool
 	hasDelay     bool     // the upstream has named its own delay
+	followsGap   bool     // a node has kept the client away for longer than routineDelay
 	brought      []string // the elicitations in Last-Event-Id, until the stream opens
 
 	elicitations elicitations
@@ -40,25 +35,14 @@ type Stream struct {
 // call Release.
 func (all *Streams) New(w *Writer, req *pipeline.Request, out *pipeline.Response) *Stream {
 	s := &Stream{Writer: w, all: all, req: req, out: out}
-	s.handlerID, s.brought = splitEventID(req.Header.Get(mcp.HeaderLastEvent))
-	if len(s.brought) > 0 {
-		req.Header.Set(mcp.HeaderLastEvent, s.handlerID)
+	if text := req.Header.Get(mcp.HeaderLastEvent); text != "" {
+		last := parseEventID(text)
+		s.handlerID = last.handler
+		s.followsGap = strings.HasPrefix(last.mark, gapMark)
+		s.brought = last.elicitations
+		req.Header.Set(mcp.HeaderLastEvent, last.handler)
 	}
 	return s
-}
-
-// splitEventID undoes joinEventID. The parts come from the client, and have not been checked.
-func splitEventID(id string) (handlerID string, elicitations []string) {
-	parts := strings.SplitN(id, eventIDSeparator, 1+maxElicitations)
-	return parts[0], parts[1:]
-}
-
-// joinEventID never returns an empty id, at which clients would keep their previous one.
-func joinEventID(handlerID string, elicitations []string) string {
-	if handlerID != "" && len(elicitations) == 0 {
-		return handlerID
-	}
-	return handlerID + eventIDSeparator + strings.Join(elicitations, eventIDSeparator)
 }
 
 // acceptsEmptyEvents reports whether the client expects events without a message. SDKs from before 2025-11-25 report each as invalid JSON.
@@ -88,6 +72,9 @@ func (s *Stream) Open() error {
 		s.takeElicitation(id)
 	}
 	s.brought = nil
+	if s.followsGap && s.req.Session.IsAtUpstream() { // most servers do not repeat a notification that found no stream
+		return s.Send(mcp.Event{Type: "message", Data: mcp.RequestBody(nil, mcp.ListChangedMethod("tools"), nil)})
+	}
 	return s.Writer.Open()
 }
 
@@ -99,7 +86,7 @@ func (s *Stream) Send(e mcp.Event) error {
 	if e.HasID {
 		s.handlerID = e.ID
 		if ids := s.elicitations.ids(); len(ids) > 0 {
-			e.ID = joinEventID(e.ID, ids)
+			e.ID = eventID{handler: e.ID, elicitations: ids}.String()
 		}
 	}
 	return s.Writer.Send(e)

@@ -60,12 +60,8 @@ func (s *Stream) sendDelay(delay time.Duration) {
 	}
 	s.writing.Lock()
 	defer s.writing.Unlock()
-	// VS Code reads the delay only from an event with a data line. The id is repeated, because the TypeScript SDK remembers only those
-	// of its latest stream.
-	event := mcp.Event{Retry: millis}
-	if ids := slices.Concat(s.brought, s.elicitations.ids()); s.handlerID != "" || len(ids) > 0 {
-		event.ID = joinEventID(s.handlerID, ids)
-		event.HasID = true
-	}
-	s.sendIfOpen(mcp.AppendEvent(nil, event))
+	// The id repeats all parts of the previous one, because the TypeScript SDK remembers only the ids of its latest stream.
+	id := eventID{handler: s.handlerID, mark: newMark(delay > routineDelay), elicitations: slices.Concat(s.brought, s.elicitations.ids())}
+	// VS Code reads the delay only from an event with a data line.
+	s.sendIfOpen(mcp.AppendEvent(nil, mcp.Event{ID: id.String(), HasID: true, Retry: millis}))
 }

@@ -141,7 +141,7 @@ func (s *Stream) completeElicitations(isOver func(pipeline.Awaited) bool) {
 
 // sendWithIDLocked sends an event whose id names the pending elicitations. If the event is lost, the client returns with the previous id.
 func (s *Stream) sendWithIDLocked(e mcp.Event) {
-	e.ID = joinEventID(s.handlerID, s.elicitations.ids())
+	e.ID = eventID{handler: s.handlerID, elicitations: s.elicitations.ids()}.String()
 	e.HasID = acceptsEmptyEvents(s.req)
 	_ = s.Writer.Send(e)
 }
