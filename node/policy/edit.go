@@ -20,7 +20,7 @@ func WithoutStatements(text string, positions []int) (string, error) {
 		}
 		start := one.Position().Offset
 		text = text[:start] + strings.TrimLeft(text[start+statementLength(text[start:]):], " \t\r\n")
-		left = left - 1
+		left--
 	}
 	if left == 0 {
 		return "", nil

@@ -48,7 +48,7 @@ func (s *refusedClients) refused(c clientKey, now time.Time) refusals {
 	if !ok || now.Sub(r.last) > refusalGap {
 		r = refusals{first: now}
 	}
-	r.times = r.times + 1
+	r.times++
 	r.last = now
 	s.refusals[c] = r
 	return r

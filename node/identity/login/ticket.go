@@ -79,7 +79,7 @@ func evictTickets(w http.ResponseWriter, r *http.Request, needed int) {
 		if ticket := strings.TrimRight(c.Name, "0123456789"); needed > maxCookieHeaderBytes || ticket == evicted {
 			// Empty the cookie instead of deleting it, because curl 7 restores a deleted cookie from its jar file.
 			http.SetCookie(w, newCookie(c.Name, "", 5*time.Second))
-			needed = needed - len(c.Value)
+			needed -= len(c.Value)
 			evicted = ticket
 		}
 	}

@@ -26,8 +26,8 @@ func isPartOfSomethingElse(text string, from, to int) bool {
 	}
 	start := max(0, from-contextBytes)
 	text = text[start:min(len(text), to+contextBytes)]
-	from = from - start
-	to = to - start
+	from -= start
+	to -= start
 	m := match{from, to}
 	if lowerIBAN.MatchString(text[from:to]) {
 		if _, around := runAround(text, m, from, isHexDigit); countLetters(around) <= len("cad") {

@@ -66,7 +66,7 @@ func (s *selector) objects(how wrapping) (found []extent) {
 		selected := len(s.selected)
 		marks := len(s.marks)
 		s.at = from
-		s.documents = s.documents + 1
+		s.documents++
 		if s.value(cursor{document: s.documents, steps: s.steps[base:], wrapping: how}); !s.failed {
 			found = append(found, extent{from, s.at})
 			at = s.at
