@@ -58,6 +58,9 @@ func (s Source) IsOAuthAccount() bool { return s == SourcePersonalAccount || s =
 // provider.
 func (s Source) IsFromSignIn() bool { return s.IsOAuthAccount() || s == SourceExchange }
 
+// IsFromPerson reports whether the credential comes from a person's sign-in or key, and not from the upstream's configuration.
+func (s Source) IsFromPerson() bool { return s.IsFromSignIn() || s == SourcePersonalKey }
+
 // NeedsUserToConnect reports whether each user must supply their own credential on the connect page.
 func (s Source) NeedsUserToConnect() bool {
 	return s == SourcePersonalKey || s == SourcePersonalAccount

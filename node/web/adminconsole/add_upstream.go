@@ -109,7 +109,7 @@ func addUpstream(q *request) error {
 // tryListing tests an upstream that was just written, unless that needs an account. It returns a sentence to append to the notice, or
 // adds a warning.
 func (q *request) tryListing(u *manifest.Upstream, applied *client.Applied) string {
-	if record := u.Record(); record.PerUser() || record.SharedAccount {
+	if record := u.Record(); record.Source().IsFromPerson() {
 		return ""
 	}
 	tools, err := q.api.FetchTools(q.ctx, u.Metadata.Name)

@@ -206,7 +206,7 @@ func redirectsSignIns(old, next *raftfsm.Upstream) bool {
 
 // needsRebind reports whether accounts must be connected again because a new CA could certify a different server.
 func needsRebind(old, next *raftfsm.Upstream) bool {
-	return (next.PerUser() || next.SharedAccount) && raftfsm.FirstChange(old, next, raftfsm.AffectsTrust) != ""
+	return next.Source().IsFromPerson() && raftfsm.FirstChange(old, next, raftfsm.AffectsTrust) != ""
 }
 
 // sealValues encrypts the values of a static credential. Unchanged values are encrypted again, because the ciphertext is bound to the
