@@ -129,7 +129,7 @@ test-race: ## Run the quick and the long tests of PACKAGES (all) under the race 
 
 test-interop test-frameworks: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
 test-interop: bin/local-kms bin/_lemonldap bin/_services bin/_vault/bin/vault bin/_moto/bin/moto_server
-test-interop: bin/_fastmcp/bin/python bin/_gitea/bin/gitea bin/_caddy/bin/caddy
+test-interop: bin/_fastmcp/bin/python bin/_gitea/bin/gitea bin/_caddy/bin/caddy bin/_code-server/bin/code-server
 test-interop: nodejs build test/interop/node_modules/.package-lock.json ## Test third-party clients, servers and services with a node
 	$(GO_TEST) -tags interop -count 1 -timeout 40m $(ARGS) ./test/interop
 

@@ -53,11 +53,13 @@ bin/_moto/bin/moto_server: CONDA := moto=5
 bin/_fastmcp/bin/python: CONDA := python=3.12 fastmcp=3.1.0 mcp=1.28.1
 bin/_gitea/bin/gitea: CONDA := gitea=1.25.5
 bin/_caddy/bin/caddy: CONDA := caddy=2.11.2
+bin/_code-server/bin/code-server: CONDA := code-server=4.114.0
 bin/_actionlint/bin/actionlint: CONDA := actionlint=1.7 shellcheck
 
-# Each program gets its own environment from conda-forge. Without micromamba, the tests that need it are skipped. moto emulates AWS.
+# Each program gets its own environment from conda-forge. Without micromamba, the tests that need it are skipped.
+# moto emulates AWS, and code-server is VS Code with its window in a browser.
 bin/_vault/bin/vault bin/_moto/bin/moto_server bin/_fastmcp/bin/python bin/_gitea/bin/gitea bin/_caddy/bin/caddy \
-bin/_actionlint/bin/actionlint:
+bin/_code-server/bin/code-server bin/_actionlint/bin/actionlint:
 	@if ! command -v micromamba >/dev/null; then echo 'NOT TESTED: $(CONDA), because there is no micromamba' >&2; exit; fi; \
 		rm -rf $(@D:/bin=); micromamba create -y -q -p $(CURDIR)/$(@D:/bin=) -c conda-forge $(CONDA)
 

@@ -3,7 +3,7 @@
 //   - the MCP conformance suite, both as a client and as a server,
 //   - the client of the official Go SDK, over HTTP/3,
 //   - the client and the server of the official TypeScript SDK, compared with a direct connection,
-//   - the MCP Inspector and mcp-remote,
+//   - the MCP Inspector, VS Code and mcp-remote,
 //   - agent frameworks, with a stub model, and
 //   - coding agents through which a user signs in.
 //

@@ -1,0 +1,257 @@
+//go:build interop
+
+package interop
+
+import (
+	"context"
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
+)
+
+// editor is an MCP client that stays connected to /mcp all day.
+type editor interface {
+	// listTools returns the tools that the editor would now offer to a model. It does not make the editor fetch them.
+	listTools(ctx context.Context) ([]string, error)
+	// callTool returns the text of the result. If the call opens a link, it lasts until the editor has repeated the call.
+	callTool(ctx context.Context, tool, arguments string) (string, error)
+	// openedLinks returns all links that the editor has opened for its user, in order.
+	openedLinks() []string
+	// finishSignIn takes the redirect that carries the authorization code.
+	finishSignIn(ctx context.Context, redirect *url.URL) error
+}
+
+// refreshMargin is how long before a token's expiry VS Code refreshes it, when it next needs the token.
+const refreshMargin = 5 * time.Minute
+
+// With a lifetime of refreshMargin or less, VS Code would refresh in a loop, and no token would expire.
+func TestWorkdayInVSCode(t *testing.T) {
+	w := startWorkday(t, refreshMargin+10*time.Second)
+	w.editor = startVSCode(t, w.gateway)
+	w.run(t)
+}
+
+func TestWorkdayThroughMCPRemote(t *testing.T) {
+	w := startWorkday(t, 2*time.Minute)
+	w.editor = startMCPRemote(t, w.gateway)
+	w.run(t)
+}
+
+// workdayResources takes the public URL, the lifetime of access tokens, the issuer and the client secret there.
+const workdayResources = `
+apiVersion: sallyport/v1
+kind: Cluster
+metadata: {name: default}
+spec: {publicURL: %q, registration: true, clientDocuments: false, accessTokenLifetime: %s}
+---
+apiVersion: sallyport/v1
+kind: IdentityProvider
+metadata: {name: corp}
+spec: {issuer: %q, clientID: sallyport, clientSecret: %q}
+---
+apiVersion: sallyport/v1
+kind: Policy
+metadata: {name: people}
+spec:
+  cedar: |
+    permit (principal is User, action, resource);
+    @approval("user") forbid (principal, action, resource in Upstream::"bank");
+`
+
+// workday is a day of Alice, who signs in once and then leaves her editor open. The gateway has a single node.
+type workday struct {
+	gateway       *node
+	tokenLifetime time.Duration
+	bank          *bank
+	echoURL       string
+	alice         *person
+	editor        editor
+	linksFollowed int
+}
+
+func startWorkday(t *testing.T, tokenLifetime time.Duration) *workday {
+	t.Helper()
+	address := testnode.FreeAddr()
+	notes := startResourceServer(t, "http://"+address, "read")
+	w := &workday{tokenLifetime: tokenLifetime, echoURL: startEcho(t), gateway: launchNode(t, "start", "--bootstrap")}
+	w.gateway.readAdmin(t)
+	idp := startProvider(t, address, nil, provided{
+		Clients:   []map[string]any{gatewayClient(w.gateway.url)},
+		Resources: map[string]map[string]any{notes.url: {"scope": "read", "audience": notes.url, "accessTokenFormat": "jwt"}},
+	})
+	w.bank = startBank(t, w.gateway, func() {})
+	w.gateway.apply(t, fmt.Sprintf(workdayResources+discovered, w.gateway.url, tokenLifetime, idp.issuer, oddSecret, notes.url))
+	w.alice = newPerson(t, w.gateway, "corp", "alice")
+	return w
+}
+
+// run stops at the first step that fails. With -skip /expiry, it leaves out the long wait.
+func (w *workday) run(t *testing.T) {
+	step := func(name string, do func(*testing.T)) {
+		if !t.Run(name, do) {
+			t.FailNow()
+		}
+	}
+	step("sign-in", w.signIn)
+	// This step also waits for the editor's stream, without which a link would arrive as the text of a result.
+	step("new server", func(t *testing.T) { w.wantNewServer(t, "calendar") })
+	step("account", w.connectAccount)
+	step("confirmation", w.confirmCall)
+	step("restart", func(restart *testing.T) {
+		w.stopNode(restart)
+		w.gateway.process = background(t, nil, w.gateway.program, w.gateway.Args("start")...) // the node outlives this step
+		if _, err := w.gateway.AwaitReady(restart.Context(), w.gateway.Process); err != nil {
+			restart.Fatal(err)
+		}
+		w.wantNewServer(restart, "tickets") // it is added before the editor has reopened its stream
+	})
+
+	// The test pauses here while the sequential tests of all later files run, which hides the wait for the expiry.
+	expired := time.After(w.tokenLifetime + time.Second)
+	t.Parallel()
+	step("expiry", func(t *testing.T) {
+		<-expired
+		w.wantNewServer(t, "wiki")
+	})
+	step("suspension", w.suspend)
+}
+
+func (w *workday) signIn(t *testing.T) {
+	back, err := w.alice.letIn(t.Context(), w.awaitLink(t, "/oauth/authorize"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	redirect, err := url.Parse(back)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := w.editor.finishSignIn(t.Context(), redirect); err != nil {
+		t.Fatal(err)
+	}
+	w.awaitTool(t, "bank__pay")
+}
+
+func (w *workday) connectAccount(t *testing.T) {
+	w.awaitTool(t, "notes__connect_notes")
+	wantResult := w.startCall(t, "notes__connect_notes", "{}")
+	at, err := w.alice.open(t.Context(), w.awaitLink(t, "/connect/notes"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if at, err = w.alice.browser.consent(t.Context(), at); err != nil {
+		t.Fatal(err)
+	}
+	if at, err = w.alice.browser.agree(t.Context(), at, "alice"); err != nil {
+		t.Fatal(err)
+	}
+	if err := at.connected(); err != nil {
+		t.Fatal(err)
+	}
+	wantResult("is connected")
+	w.wantCall(t, "notes__whoami", "{}", "alice")
+}
+
+func (w *workday) confirmCall(t *testing.T) {
+	wantResult := w.startCall(t, "bank__pay", `{"text": "rent"}`)
+	link := w.awaitLink(t, "/approvals/")
+	w.bank.wantEachOnce(t, 0)
+	w.alice.approve(t, link)
+	wantResult("paid")
+	w.bank.wantEachOnce(t, 1)
+}
+
+// stopNode stops the node at the worst time. VS Code reopens a closed stream after a second, unless the stream has named a delay. It first
+// refreshes a token that is within refreshMargin of its expiry, and forgets the sign-in if it cannot connect.
+func (w *workday) stopNode(t *testing.T) {
+	const downtime = 2 * time.Second
+	time.Sleep(w.tokenLifetime - refreshMargin)
+	w.gateway.end(t, syscall.SIGTERM)
+	time.Sleep(downtime)
+}
+
+// suspend expects the editor to lose its tokens, and the new sign-in to tell Alice why.
+func (w *workday) suspend(t *testing.T) {
+	w.gateway.sallyport(t, "suspend", "user", w.alice.user(), "--wait")
+	answered := w.gateway.calls(t)
+	w.startCall(t, "bank__pay", `{"text": "rent"}`) // the editor keeps this call open while it waits for the sign-in
+	at, err := w.alice.open(t.Context(), w.awaitLink(t, "/oauth/authorize"))
+	if err != nil || !strings.Contains(text(at.body), "suspended") {
+		t.Errorf("the sign-in ends at %v (err %v), want a page about the suspension", at, err)
+	}
+	if more := w.gateway.calls(t) - answered; more != 0 {
+		t.Errorf("the gateway accepted %d calls after the suspension, want none", more)
+	}
+}
+
+// wantNewServer adds a server, and calls its tool. The editor learns of the tool only if its stream of notifications works.
+func (w *workday) wantNewServer(t *testing.T, name string) {
+	t.Helper()
+	const server = `{apiVersion: sallyport/v1, kind: Upstream, metadata: {name: %s}, spec: {url: %q, credential: {grant: none}}}`
+	w.gateway.apply(t, fmt.Sprintf(server, name, w.echoURL))
+	w.wantCall(t, name+"__echo", `{"text": "hello"}`, digest("hello"))
+}
+
+func (w *workday) wantCall(t *testing.T, tool, arguments, want string) {
+	t.Helper()
+	w.awaitTool(t, tool)
+	wantResult := w.startCall(t, tool, arguments)
+	wantResult(want)
+}
+
+// startCall calls a tool in the background. The function that it returns waits for a result that contains a text.
+func (w *workday) startCall(t *testing.T, tool, arguments string) (wantResult func(string)) {
+	var result string
+	done := make(chan error, 1)
+	go func() {
+		ctx, cancel := context.WithTimeout(t.Context(), deadline)
+		defer cancel()
+		var err error
+		result, err = w.editor.callTool(ctx, tool, arguments)
+		done <- err
+	}()
+	return func(want string) {
+		t.Helper()
+		if err := <-done; err != nil || !strings.Contains(result, want) {
+			t.Fatalf("%s returned %q (err %v), want %q", tool, result, err, want)
+		}
+	}
+}
+
+// awaitTool waits until the editor offers a tool. It fails at once if the editor asks for another sign-in.
+func (w *workday) awaitTool(t *testing.T, tool string) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), deadline+time.Second)
+	defer cancel()
+	w.gateway.await(t, "the tool "+tool, func() error {
+		if links := w.editor.openedLinks()[w.linksFollowed:]; len(links) > 0 {
+			t.Fatalf("the editor opened %q, want Alice to stay signed in", links)
+		}
+		if tools, err := w.editor.listTools(ctx); !slices.Contains(tools, tool) {
+			return fmt.Errorf("the editor offers %q (err %v)", tools, err)
+		}
+		return nil
+	})
+}
+
+// awaitLink returns the next link that the editor opens, which must lead to a path of the gateway.
+func (w *workday) awaitLink(t *testing.T, path string) string {
+	t.Helper()
+	w.gateway.await(t, "a link to "+path, func() error {
+		if links := w.editor.openedLinks(); len(links) == w.linksFollowed {
+			return fmt.Errorf("the editor has opened only %q", links)
+		}
+		return nil
+	})
+	link := w.editor.openedLinks()[w.linksFollowed]
+	w.linksFollowed++
+	if !strings.HasPrefix(link, w.gateway.url+path) {
+		t.Fatalf("the editor opened %s, want a link to %s", link, path)
+	}
+	return link
+}
