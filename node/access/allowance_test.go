@@ -52,7 +52,7 @@ type expiringHolder time.Time
 
 func (h expiringHolder) CheckAccess(time.Duration) (time.Time, error) { return time.Time(h), nil }
 
-func TestGuardAppliesTheStalenessAllowanceOfItsUpstream(t *testing.T) {
+func TestStaleNodeServesOnlyUpstreamsThatAllowStaleState(t *testing.T) {
 	for name, test := range map[string]struct {
 		upstream raftfsm.Upstream
 		serves   bool
@@ -80,7 +80,7 @@ func TestGuardAppliesTheStalenessAllowanceOfItsUpstream(t *testing.T) {
 	}
 }
 
-func TestReadinessToleratesStaleStateOnlyIfTheClusterOrEveryUpstreamDoes(t *testing.T) {
+func TestStaleNodeStaysReadyOnlyIfTheClusterOrEveryUpstreamAllowsStaleState(t *testing.T) {
 	short, long := raftfsm.Upstream{Name: "short", StaleMillis: 60_000}, raftfsm.Upstream{Name: "long", StaleMillis: 120_000}
 	strict := raftfsm.Upstream{Name: "strict", UserData: true}
 	for name, test := range map[string]struct {
@@ -98,7 +98,7 @@ func TestReadinessToleratesStaleStateOnlyIfTheClusterOrEveryUpstreamDoes(t *test
 	}
 }
 
-func TestCutOffNodeExtendsExpiryOnlyForTokensValidAtTheLastFreshnessProof(t *testing.T) {
+func TestPartitionedNodeExtendsOnlyTokensThatWereValidWhenItLostContact(t *testing.T) {
 	for name, test := range map[string]struct {
 		age, allowance, expiredFor time.Duration
 		want                       bool

@@ -51,7 +51,7 @@ func refuseLeaver(apply func(raftfsm.Command)) {
 	apply(&raftfsm.CompleteRefresh{Time: 1, Credential: signIn, Attempt: "check", Outcome: raftfsm.RefreshExpired, Refused: true})
 }
 
-func TestRevocationRechecksOnlyTheGuardsThatItMayAffect(t *testing.T) {
+func TestRevocationRechecksOnlyTheOpenRequestsThatItMayAffect(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		state, err := raftfsm.New()
 		if err != nil {

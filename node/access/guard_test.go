@@ -13,7 +13,7 @@ type fixedHolder struct{ err error }
 func (h *fixedHolder) CheckAccess(time.Duration) (time.Time, error) { return time.Time{}, h.err }
 
 // The audit record of a subrequest must name the revocation, whichever guard the monitor reaches first.
-func TestGuardReportsARevocationThatCancelledItsParentFirst(t *testing.T) {
+func TestSubrequestReportsTheRevocationThatCancelledItsParentRequest(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)

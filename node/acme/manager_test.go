@@ -46,7 +46,7 @@ func TestCertificateIsRenewedInItsWindowWithANewKey(t *testing.T) {
 	}
 }
 
-func TestRejectedNameDoesNotBlockTheVotersOtherName(t *testing.T) {
+func TestHostNameRejectedByTheCADoesNotBlockTheCertificateForAnotherName(t *testing.T) {
 	for _, problem := range []string{"validate v.private.test", "rejectedIdentifier"} {
 		t.Run(problem, func(t *testing.T) {
 			w := newWorld(t, false)

@@ -191,7 +191,7 @@ func (b *bench) removeAccess(role wire.Role, fields string) answer {
 
 const wholeServer = `"tools":["*"],"promptsAndResources":true`
 
-func TestAccessExceptionAppliesDespiteStaleGroupsAndOnlyAnExactGrantLiftsIt(t *testing.T) {
+func TestUserExcludedFromAccessStaysDeniedUntilExactlyThatExceptionIsLifted(t *testing.T) {
 	for _, level := range []uint16{raftfsm.Level12, raftfsm.Level} {
 		b, call := newHelpDesk(t, level), possibleCall{"corp#ann", "desk", "refund"}
 		b.wants(b.give(wire.RoleOwner, `"group":"sales","tools":["refund"]`), http.StatusOK, "Dr. ann")
@@ -283,7 +283,7 @@ func TestRemovingAccessForAnUnknownUserOrToolRequiresAllowUnknown(t *testing.T) 
 	b.wants(b.removeAccess(wire.RoleOwner, `"user":"corp#new","tool":"next"`), http.StatusOK, "is removed")
 }
 
-func TestGivingAccessAgainCorrectsTheHostedDomain(t *testing.T) {
+func TestGivingAccessToAnotherGoogleDomainReplacesThePreviousDomain(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	b.put("/v1/identityproviders/google", `{"clientID":"c","issuer":"https://accounts.google.com","claims":{"attributes":["hd"]}}`)
 	const everyone = wholeServer + `,"everyoneAt":"google","hostedDomain":`

@@ -138,7 +138,7 @@ func TestAdminTokensAreIssuedListedAndRevoked(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, "POST", "/v1/revocations", `{"kind":"token","id":"at-operator"}`), http.StatusCreated, "committed")
 }
 
-func TestRevocationsNeedAKnownSubjectAndAreListed(t *testing.T) {
+func TestRevocationsAPIRefusesUnknownSubjectsAndListsPastRevocations(t *testing.T) {
 	b := newBench(t)
 	for _, subject := range []string{"token", "agent", "credential"} {
 		b.wants(

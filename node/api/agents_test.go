@@ -10,7 +10,7 @@ import (
 )
 
 // A pipeline may apply a revoked agent's document again. That must not unblock the agent: only an explicit admission does.
-func TestRevokedAgentStaysBlockedUntilAdmitted(t *testing.T) {
+func TestRevokedAgentStaysBlockedUntilAnAdministratorAdmitsItAgain(t *testing.T) {
 	b := newBench(t)
 	const path, spec = "/v1/agents/Robot", `{"clients":["https://robot.example/agent.json"]}`
 	shutOut := func() bool {

@@ -132,7 +132,7 @@ func form(t *testing.T, parts ...string) (body, contentType string) {
 	return out.String(), w.FormDataContentType()
 }
 
-func TestRestorePassesOptionsAndKeyrings(t *testing.T) {
+func TestRestoreEndpointPassesItsOptionsAndKeyringsToTheCluster(t *testing.T) {
 	b := newBench(t)
 	keyrings, err := json.Marshal(map[string][]byte{"control": []byte("wrapped")})
 	if err != nil {

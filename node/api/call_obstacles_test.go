@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPolicyCheckReportsOnlyObstaclesThatAffectTheCheckedCall(t *testing.T) {
+func TestPolicyCheckReportsMissingAccountsAndRevocationsOnlyIfTheyBlockTheCall(t *testing.T) {
 	b := newOffice(t, ada())
 	b.put("/v1/upstreams/notes", `{"url":"https://notes.example/mcp","userData":true,"credential":{"grant":"authorization_code"}}`)
 	b.put("/v1/upstreams/wiki", `{"url":"https://wiki.example/mcp"}`)

@@ -32,7 +32,7 @@ func (b *bench) wantsAccount(want raftfsm.CredentialState) {
 	}
 }
 
-func TestStrictChangeSetsConnectedAccountsAsideAndRollbackRestoresThem(t *testing.T) {
+func TestMovingOrPruningAnUpstreamDisconnectsAccountsAndRollbackRestoresThem(t *testing.T) {
 	for name, body := range map[string]string{
 		"an edit": changeBody(`"strict":true,`, movedUpstream()),
 		"a prune": changeBody(`"strict":true,"prune":true,`, document("/v1/upstreams/renamed", connectSpec)),
@@ -170,7 +170,7 @@ func TestDeletingAPrunedUpstreamDestroysItsConnectedAccounts(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, http.MethodPost, wire.PathChanges, deletion), http.StatusOK, `"outcome":"unchanged"`)
 }
 
-func TestKeepAccountsIsOnlyForOwnersWhoChangeAURLOrIssuer(t *testing.T) {
+func TestKeepAccountsOptionRequiresAnOwnerAndAChangedURLOrIssuer(t *testing.T) {
 	otherServer := document("/v1/upstreams/u", strings.Replace(connectSpec, `"grant"`, `"issuer":"https://as.example","grant"`, 1))
 	otherClaim := strings.Replace(movedProvider(), `"claims":{`, `"claims":{"user":"email",`, 1)
 	renamed := changeBody(`"keepAccounts":[{"kind":"Upstream","name":"new"}],`, document("/v1/upstreams/new", connectSpec))
@@ -233,7 +233,7 @@ func TestErasingAUserRequiresTheSecurityRoleAndADisabledUser(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, path, ""), http.StatusNotFound, "there is no user")
 }
 
-func TestKeepAccountsDoesNotRestoreAccountsThatAreAlreadySetAside(t *testing.T) {
+func TestKeepAccountsOptionDoesNotRestoreAccountsThatAnEarlierChangeDisconnected(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedUpstream()))

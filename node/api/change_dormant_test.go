@@ -24,7 +24,7 @@ func corpWithSCIM(more string) string {
 	return changeBody("", document("/v1/identityproviders/corp", strings.Replace(providerSpec, "{", settings, 1)))
 }
 
-func TestProviderChangesCountTheUsersSetAsideDestroyedOrRestored(t *testing.T) {
+func TestIdentityProviderChangeReportsHowManyUsersItRemovesOrRestores(t *testing.T) {
 	b := withProvisionedAlice(t)
 	lost := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider())).Items[0].Losses.Texts()
 	deleted := b.change(wire.RoleOwner, wire.PathChanges+"?dryRun=true",
@@ -41,7 +41,7 @@ func TestProviderChangesCountTheUsersSetAsideDestroyedOrRestored(t *testing.T) {
 	}
 }
 
-func TestDormantUserCanBeErasedByEmailAddress(t *testing.T) {
+func TestUserOfADeletedProviderCanBeErasedByEmailAddress(t *testing.T) {
 	b := withProvisionedAlice(t)
 	b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp", AsideUntil: 1})
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusConflict, "has not left")

@@ -232,7 +232,7 @@ func TestChangingACheckResourceRequiresTheSecurityRole(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, http.MethodDelete, path, ""), http.StatusForbidden, "security")
 }
 
-func TestLimitOfZeroFailsAStrictChange(t *testing.T) {
+func TestLimitOfZeroIsRefusedInStrictModeAndOtherwiseGetsAWarning(t *testing.T) {
 	b := newBench(t)
 	const spec, warning = `{"limits":{"atOnce":0}}`, "spec.limits.atOnce: is 0, which means no limit"
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(`"strict":true,`, document("/v1/agents/A", spec))), 422,

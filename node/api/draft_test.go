@@ -197,7 +197,7 @@ func assignmentsTo(f manifest.Field) *rapid.Generator[[]manifest.Assignment] {
 	return rapid.Permutation(append(all, manifest.Assignment{Field: f, Operator: manifest.Replace}))
 }
 
-func TestDraftKeepsAConcurrentEdit(t *testing.T) {
+func TestSavingADraftDoesNotOverwriteAConcurrentEdit(t *testing.T) {
 	b := newBench(t)
 	b.set(client.NewDraft(manifest.KindAgent, "a"), "roles=first", "")
 	b.set(client.NewDraft(manifest.KindAgent, "a"), "roles=second", "changed meanwhile")
@@ -207,7 +207,7 @@ func TestDraftKeepsAConcurrentEdit(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, http.MethodGet, "/v1/agents/a", ""), http.StatusOK, `"spec":{"roles":["first","theirs"]}`)
 }
 
-func TestDraftRefusesUnknownFieldsFromANewerNode(t *testing.T) {
+func TestClientRefusesToEditAResourceWithFieldsThatItDoesNotKnow(t *testing.T) {
 	b := newBench(t)
 	b.handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		_, _ = w.Write([]byte(document(r.URL.Path, `{"newer":true}`)))

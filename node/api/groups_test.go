@@ -78,7 +78,7 @@ func TestGroupsComeFromSCIMOrElseFromClaims(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/groups/dir%23g3", ""), http.StatusOK, `"name":"x1","names":[]`)
 }
 
-func TestGroupListsTheRulesThatUseAnyOfItsNames(t *testing.T) {
+func TestGroupDetailsListEveryRuleThatRefersToTheGroupByAnyName(t *testing.T) {
 	b := newBench(t)
 	b.provision()
 	for path, spec := range map[string]string{

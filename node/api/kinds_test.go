@@ -57,7 +57,7 @@ func TestExampleOfEveryKindIsAppliedListedRestoredAndDeleted(t *testing.T) {
 	}
 }
 
-func TestSchemasListTheKinds(t *testing.T) {
+func TestAPISchemasEnumerateTheResourceKinds(t *testing.T) {
 	b := newBench(t)
 	if text := b.do(wire.RoleViewer, http.MethodGet, "/v1/openapi.json", "").body; strings.Contains(text, `"`+manifest.AnyKind+`"`) {
 		t.Error("the OpenAPI description has a placeholder that listKinds does not replace")

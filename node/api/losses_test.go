@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestResponsesReportLossesAsBothTextAndStructuredValues(t *testing.T) {
+func TestResponsesReportWhatAChangeDestroysAsBothTextAndStructuredValues(t *testing.T) {
 	const want = `"destroys":["1 connected account after 7 days"],"losses":[{"kind":"connected_account","count":1,"setAside":true}]`
 	for _, c := range []struct{ method, path, body string }{
 		{http.MethodPost, wire.PathChanges, changeBody("", movedUpstream())},

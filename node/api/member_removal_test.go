@@ -40,7 +40,7 @@ func TestNodeRemovalReportsOrRevokesItsJoinToken(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/e2", ""), http.StatusOK, `{"exposedCredentials":[]}`)
 }
 
-func TestNodeRemovalBlocksThePodUntilAnOwnerAdmitsIt(t *testing.T) {
+func TestRemovingACompromisedNodeBlocksItsPodUntilAnOwnerAdmitsIt(t *testing.T) {
 	b := newBench(t)
 	b.admitEdge("edge-0--abcdef", "edge-0")
 	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/edge-0--abcdef", ""), http.StatusOK, `"pod":"edge-0"`)

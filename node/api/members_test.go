@@ -90,7 +90,7 @@ func TestMembershipErrorsMapToStatuses(t *testing.T) {
 	}
 }
 
-func TestMembersAreListed(t *testing.T) {
+func TestStaleNodeStillListsClusterMembersAndKeyrings(t *testing.T) {
 	b := newBench(t)
 	b.cluster.stale.Store(true) // A stale node must still list the members, so that an operator can find out why it is stale.
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/members", ""), http.StatusOK, `"id":"n1"`)

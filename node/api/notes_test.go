@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestNotesDoNotFailAStrictChange(t *testing.T) {
+func TestInformationalWarningsDoNotFailAChangeInStrictMode(t *testing.T) {
 	b := newBench(t)
 	answer := b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"strict":true,`,
 		document("/v1/upstreams/u", keyedUpstream),

@@ -32,7 +32,7 @@ func TestViewersCannotReadAccessReportsOfUsers(t *testing.T) {
 	}
 }
 
-func TestAccessMatrixMarksUnusedPermitsOnlyIfUsageDataIsComplete(t *testing.T) {
+func TestAccessMatrixShowsPermissionsAsUnusedOnlyIfUsageDataIsComplete(t *testing.T) {
 	b := newBench(t)
 	b.now = b.now.Add(-61 * time.Minute)
 	b.put("/v1/upstreams/u", plainUpstream)

@@ -17,7 +17,7 @@ func (b *bench) writeStrictly(kind, name, spec string) answer {
 	return b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, fmt.Sprintf(request, kind, name, spec))
 }
 
-func TestEveryoneAtRuleIsRefusedForProvidersWithOpenRegistration(t *testing.T) {
+func TestRuleForAllUsersOfAProviderIsRefusedIfAnyoneCanRegisterThere(t *testing.T) {
 	const (
 		private = `{"clientID":"c","issuer":"https://login.example","claims":{"attributes":["hd"]}}`
 		google  = `{"clientID":"c","issuer":"https://accounts.google.com"`

@@ -146,7 +146,7 @@ func TestOperatorsMayChangeUnprotectedResources(t *testing.T) {
 	}
 }
 
-func TestProtectionCanCoverAllLabelsAndUsers(t *testing.T) {
+func TestSettingsCanStopOperatorsFromChangingAnyLabelOrIssuingUserTokens(t *testing.T) {
 	b := newProtectedBench(t, false)
 	b.wants(b.put("/v1/clusters/default", `{"protectedLabels":["*"],"protectedUsers":true}`), http.StatusOK, `"protectedLabels":["*"]`)
 	b.wants(b.send(wire.RoleOperator, newPut("/v1/agents/Free", `{"env":"test"}`, `{}`)), http.StatusForbidden,
@@ -177,7 +177,7 @@ func TestProtectingAnAgentWarnsOfExistingAccess(t *testing.T) {
 	}
 }
 
-func TestProtectedUpstreamKeepsItsQueryAndPin(t *testing.T) {
+func TestOperatorCannotChangeTheURLQueryOrToolPinningOfAProtectedUpstream(t *testing.T) {
 	const sandbox, hidden = `"url":"https://erp.example?project=sandbox"`, `"url":"https://erp.example?project=[hidden]"`
 	parameter := func(name string) string {
 		return `,"pin":true,"credential":{"grant":"static","query":[{"name":"` + name + `","value":"production"}]}`

@@ -18,7 +18,7 @@ func TestUserWithoutASCIMAccountDoesNotFailAStrictChange(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusOK, "neither a SCIM account")
 }
 
-func TestNoteAboutAnotherResourceDoesNotFailAStrictChange(t *testing.T) {
+func TestInformationalWarningAboutAnotherResourceDoesNotFailAChangeInStrictMode(t *testing.T) {
 	b := newCompany(t)
 	change := func(more string) string {
 		spec := `{"issuer":"https://idp.example","clientID":"c","scopes":["openid","offline_access"],"claims":{"groups":"groups"}` + more + `}`

@@ -182,7 +182,7 @@ func TestRefreshReportsEachOutcomeWithoutSecrets(t *testing.T) {
 }
 
 // A refresh request must wait for the attempt in flight, because a second attempt would present the same refresh token twice.
-func TestRefreshJoinsAttemptInFlight(t *testing.T) {
+func TestRefreshRequestWaitsForARunningRefreshInsteadOfStartingAnother(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		b.connect("rt")
@@ -339,7 +339,7 @@ func TestSharedCredentialForUserDataRequiresAllowService(t *testing.T) {
 	b.wants(b.put("/v1/upstreams/u?dryRun=true", connectSpec), http.StatusOK, "created")
 }
 
-func TestAuthorizationCodeClientSecretIsSealedAndKept(t *testing.T) {
+func TestAuthorizationCodeClientSecretIsEncryptedAndKeptAcrossEdits(t *testing.T) {
 	b := newBench(t)
 	spec := func(credential string) string {
 		return `{"url":"https://u.example/mcp","credential":{"grant":"authorization_code"` + credential + `}}`

@@ -238,7 +238,7 @@ func (b *bench) storedStatic() (value string, generation uint64) {
 	return v.ExposeString(), c.Generation
 }
 
-func TestStaticValueIsSealedAndKept(t *testing.T) {
+func TestStaticCredentialIsEncryptedAndKeptAcrossEdits(t *testing.T) {
 	b := newBench(t)
 	got := b.put("/v1/upstreams/u", staticUpstream(`"canary"`))
 	b.wants(got, http.StatusCreated, `"value":{"set":true}`)
@@ -279,7 +279,7 @@ func TestStaticValueIsSealedAndKept(t *testing.T) {
 	}
 }
 
-func TestClientSecretIsSealedAndKept(t *testing.T) {
+func TestClientSecretIsEncryptedAndKeptAcrossEdits(t *testing.T) {
 	b := newBench(t)
 	spec := func(change ...string) string {
 		return strings.NewReplacer(change...).Replace(`{"url":"https://u.example/mcp","credential":{"grant":"client_credentials",` +

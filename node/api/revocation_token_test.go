@@ -50,7 +50,7 @@ func TestRevokingAnAdminTokenListsOrRevokesTheTokensThatItIssued(t *testing.T) {
 	}
 }
 
-func TestRevokingWithIssuedTokensChecksTheRoleAndKeepsTheCallersToken(t *testing.T) {
+func TestCascadingTokenRevocationChecksTheRoleAndSparesTheCallersToken(t *testing.T) {
 	b := newBench(t)
 	revoke := func(by wire.Role, id string) answer {
 		return b.do(by, http.MethodPost, wire.PathRevocations, `{"kind":"token","withIssued":true,"id":"`+id+`"}`)

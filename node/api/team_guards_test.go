@@ -45,7 +45,7 @@ func TestTeamCannotProbeDataOfAReadOnlyUpstreamWithRedactionsOrApprovals(t *test
 	}
 }
 
-func TestSecondUpstreamForTheSameServerIsRefusedIfItBypassesAGuard(t *testing.T) {
+func TestTeamCannotBypassARestrictionWithASecondUpstreamForTheSameServer(t *testing.T) {
 	forbid := func(scope string) request {
 		return newPut("/v1/policies/central", "", fmt.Sprintf(`{"cedar":%q}`, "forbid (principal, action, "+scope+";"))
 	}

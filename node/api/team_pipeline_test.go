@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestExactNameWinsOverAnotherTeamsPrefix(t *testing.T) {
+func TestTeamThatOwnsAnExactNameTakesPrecedenceOverATeamThatOwnsItsPrefix(t *testing.T) {
 	b := newCompany(t, "fin", "hr")
 	const spec = `{"url":"https://b.fin.example"}`
 	wide := newPut("/v1/policies/fin-all", "", `{"allow":[{"agents":["fin-a"],"tools":["fin-*/get"]}]}`)
@@ -105,7 +105,7 @@ func TestTeamCanApplyDocumentedOAuthUpstreamsInStrictMode(t *testing.T) {
 	b.wants(b.do("fin", http.MethodPost, wire.PathChanges, approved), http.StatusOK, "an administrator can protect it")
 }
 
-func TestSkippedPreviewIsReported(t *testing.T) {
+func TestPolicyDryRunTellsTeamsAndViewersThatRecordedCallsWereNotExamined(t *testing.T) {
 	b := newCompany(t, "fin")
 	const path, want = "/v1/policies/fin-b", "recorded calls were not examined"
 	policy := document(path, `{"allow":[{"agents":["fin-a"],"tools":["fin-a/get"]}]}`)

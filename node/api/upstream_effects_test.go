@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestOnlyOwnersRetargetSignInsAndCloudRoles(t *testing.T) {
+func TestOnlyOwnersChangeTheTargetOfATokenExchangeOrCloudRole(t *testing.T) {
 	const (
 		path     = "/v1/upstreams/u"
 		exchange = `"url":"https://a.example/hr","credential":{"grant":"token_exchange","tokenURL":"https://login.example/token"`

@@ -57,7 +57,7 @@ func (b *bench) storedQuery() string {
 	return query
 }
 
-func TestQueryOfURLIsSealedAndKept(t *testing.T) {
+func TestUpstreamURLQueryIsEncryptedAndKeptAcrossEdits(t *testing.T) {
 	b := newBench(t)
 	at := func(url string) string { return `{"url":"` + url + `"}` }
 	for _, c := range []struct {
@@ -109,7 +109,7 @@ func TestRevokedURLQueryMustBeSuppliedAgain(t *testing.T) {
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=canary"}`), http.StatusOK, `"secretChanged":true`)
 }
 
-func TestStaticValuesAreSealedAndKept(t *testing.T) {
+func TestSecretHeadersAndQueryParametersAreEncryptedAndKeptAcrossEdits(t *testing.T) {
 	b := newBench(t)
 	spec := func(key, app, parameter string) string {
 		return `{"url":"https://u.example/mcp","credential":{"grant":"static","header":{"name":"X-Key","value":` + key +

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUserProblemsShowARareDenialDespiteManyRepeatedOnes(t *testing.T) {
+func TestProblemReportForAUserShowsARareDenialDespiteManyRepeatedOnes(t *testing.T) {
 	b := newOffice(t, ada())
 	b.put("/v1/policies/p", `{"allow":[{"groups":["corp#finance"],"tools":["ledger/*"]}]}`)
 	call := audit.Record{Time: b.now, Agent: raftfsm.AgentInteractive, User: "corp#00u7", Method: "tools/call"}

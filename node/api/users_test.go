@@ -36,7 +36,7 @@ func TestClusterSettingsAreStored(t *testing.T) {
 
 const providerSpec = `{"issuer":"https://login.example","clientID":"sallyport","clientSecret":"canary","claims":{"groups":"groups"}}`
 
-func TestIdentityProviderSecretIsSealedAndKept(t *testing.T) {
+func TestIdentityProviderSecretIsEncryptedAndKeptAcrossEdits(t *testing.T) {
 	b := newBench(t)
 	const path = "/v1/identityproviders/corp"
 	spec := func(change ...string) string { return strings.NewReplacer(change...).Replace(providerSpec) }
@@ -103,7 +103,7 @@ func TestProviderWriteSurvivesConcurrentChange(t *testing.T) {
 	}
 }
 
-func TestUsersAreCreatedByTokensAndListed(t *testing.T) {
+func TestIssuingATokenForANewUserAddsThemToTheUserList(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/identityproviders/corp", providerSpec)
 	b.put("/v1/agents/A", `{}`)

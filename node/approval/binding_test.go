@@ -44,7 +44,7 @@ func TestApprovalIsSpentOnlyByItsCallerOnItsCall(t *testing.T) {
 	}
 }
 
-func TestRequestNeedsAValidToken(t *testing.T) {
+func TestRevokedCallerCannotRequestAnApproval(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		d.cfg.Authenticate = func(context.Context, http.Header, string) (identity.Caller, error) {
 			return identity.Caller{Agent: &raftfsm.Agent{Name: "A"}}, identity.ErrRevoked

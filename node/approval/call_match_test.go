@@ -11,7 +11,7 @@ import (
 )
 
 // If the response distinguished a right digest from a wrong one, an edge with any caller's token could guess other callers' arguments.
-func TestAnEdgeCannotTestADigestAgainstAnotherCallersRequest(t *testing.T) {
+func TestEdgeCannotGuessTheArgumentsOfAnotherCallersApprovalRequest(t *testing.T) {
 	otherUser, otherAgent := ann(), ann()
 	otherUser.User = &raftfsm.User{ID: "corp#lee"}
 	otherAgent.Agent = &raftfsm.Agent{Name: "B"}

@@ -203,7 +203,7 @@ func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
 	})
 }
 
-func TestMissingWebhookIsAWarningWhileARequestWaitsForARole(t *testing.T) {
+func TestMissingWebhookRaisesAWarningWhileARequestWaitsForAnApproverRole(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newWebhookBench(t)
 		defer b.lead()()
@@ -262,7 +262,7 @@ func TestWebhookDeliveryHonorsRetryAfter(t *testing.T) {
 	})
 }
 
-func TestAnAnnouncementNamesItsUserAndHasOneLink(t *testing.T) {
+func TestWebhookMessageNamesTheUserAndPointsOnlyToTheApprovalPage(t *testing.T) {
 	b := newWebhookBench(t)
 	b.state.Must(
 		&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://idp.example", ClientID: "c"}},

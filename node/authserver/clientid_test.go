@@ -118,7 +118,7 @@ func TestDisablingRegistrationKeepsOnlyAuthorizedClients(t *testing.T) {
 	}
 }
 
-func TestRegistrationsThatMustBeStoredAreBounded(t *testing.T) {
+func TestLargeClientRegistrationsAreRateLimitedAndExpireIfUnused(t *testing.T) {
 	large := strings.Replace(publicClient, `["`, `["`+callback+strings.Repeat("x", 900)+`", "`, 1)
 	f := withRegistration(t)
 	used, unused := f.registered(large), f.registered(large)

@@ -12,7 +12,7 @@ import (
 )
 
 // The metadata sizes in this test are the limits that the manual states.
-func TestSignInFitsIntoAWindowsCredential(t *testing.T) {
+func TestClientIDAndTokensFitTheSizeLimitOfWindowsCredentialManager(t *testing.T) {
 	for auth, metadataBytes := range map[string]int{"none": 150, "client_secret_post": 100} {
 		if got := sizeOfSignIn(t, metadataBytes, auth); got > 1280 {
 			t.Errorf("with the method %s and %d bytes of metadata, the sign-in takes %d characters, want at most 1280", auth, metadataBytes, got)

@@ -293,7 +293,7 @@ func TestARequestWithoutATokenReservesNothing(t *testing.T) {
 	})
 }
 
-func TestACallSpendsFromAllCapsOrNone(t *testing.T) {
+func TestCallCountsTowardsAllOfItsDailyCapsOrTowardsNone(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 2)
 		w.agent("B", 10)
@@ -356,7 +356,7 @@ func TestFailedReservationForOneCallDoesNotFailOtherWaitingCalls(t *testing.T) {
 	}
 }
 
-func TestCheckFindsASpentCapAtAnyNodeAndReservesNothing(t *testing.T) {
+func TestAnyNodeCanDetectAnExhaustedDailyCapWithoutReservingCalls(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 200)
 		a, b := w.node("a"), w.node("b")

@@ -25,7 +25,7 @@ func (w *world) burst(node *Blocks, agent string, n int) int32 {
 	return made.Load()
 }
 
-func TestOneRequestReservesForAllWaitersAndCaps(t *testing.T) {
+func TestWaitingCallsShareOneReservationRequestForAllTheirDailyCaps(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 150)
 		w.upstream(50)

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestNodesAreTriedByDistanceAndAnAvoidedOneLast(t *testing.T) {
+func TestForwardingPrefersNearbyNodesAndTriesTemporarilyAvoidedNodesLast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		member := func(id string, distance time.Duration) cluster.Member {
 			return cluster.Member{Record: &raftfsm.Node{ID: id, Region: id[:2]}, Health: "alive", RoundTripUDP: distance * time.Millisecond}

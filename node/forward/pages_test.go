@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestSingleUseRequestsAreRecognized(t *testing.T) {
+func TestRequestsThatSpendACodeOrTokenAreClassifiedAsSingleUse(t *testing.T) {
 	t.Parallel()
 	for request, want := range map[string]bool{
 		"POST /oauth/token":                  true, // The request spends a code or a refresh token.

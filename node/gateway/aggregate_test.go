@@ -40,7 +40,7 @@ func TestUnusualCursorsDoNotDuplicateTools(t *testing.T) {
 	}
 }
 
-func TestSearchNeitherShowsNorRunsToolsReservedForViews(t *testing.T) {
+func TestToolSearchNeitherShowsNorRunsToolsReservedForMCPApps(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		const tools = `"tools":[{"name":"show_order","inputSchema":{"type":"object"}},` +
 			`{"name":"pay_order","inputSchema":{"type":"object"},"_meta":{"ui":{"visibility":["app"]}}}]`

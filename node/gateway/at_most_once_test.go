@@ -81,7 +81,7 @@ func TestACallRunsAtMostOnce(t *testing.T) {
 	disturbCalls(t, func(kind string) bool { return kind == "signed-in" })
 }
 
-func TestACallRunsAtMostOnceWithOtherTokens_Long(t *testing.T) {
+func TestACallRunsAtMostOnceForCallersWhoAreNotSignedIn_Long(t *testing.T) {
 	t.Parallel()
 	disturbCalls(t, func(kind string) bool { return kind != "signed-in" })
 }

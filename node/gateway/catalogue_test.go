@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestDenialNamesTheCatalogueOnlyToUsersAndRevealsNoUnlistedUpstream(t *testing.T) {
+func TestDenialRefersUsersToTheServerCatalogueWithoutRevealingUnlistedUpstreams(t *testing.T) {
 	const page = "https://gw.example/servers"
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})

@@ -237,7 +237,7 @@ func TestAccessIsVerifiedAgainAfterAnExternalCheck(t *testing.T) {
 }
 
 // A call is decided by the checks that were in effect when it was authorized, like by its policies and redactions.
-func TestARunningCallKeepsItsChecks(t *testing.T) {
+func TestRunningCallUsesTheExternalChecksConfiguredWhenItStarted(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		r.check(raftfsm.Check{Name: "old", Results: true})

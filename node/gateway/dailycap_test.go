@@ -206,7 +206,7 @@ func TestIdleGatewayReleasesItsReservedCallsWhenTheDailyCapIsLowered(t *testing.
 	})
 }
 
-func TestANodeCannotReserveUnderTheCapOfAToolThatItsCallerMayNotUse(t *testing.T) {
+func TestNodeCannotReserveDailyCapQuotaForAToolForbiddenToItsCaller(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		r.edit(func(u *raftfsm.Upstream) {

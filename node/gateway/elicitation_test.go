@@ -57,7 +57,7 @@ func TestOnlyTheCallerIsNotifiedThatItsConfirmationIsComplete(t *testing.T) {
 	}
 }
 
-func TestClientWithoutAStreamGetsTheLinkInAResult(t *testing.T) {
+func TestClientWithoutAStreamGetsTheApprovalLinkInTheToolResult(t *testing.T) {
 	forEachConfirmingClient(t, func(_ *testing.T, _ *approvalDesk, c caller) {
 		c.call("t", largeRefund).wants(`"isError":true`, "/approvals/", "!-32042")
 		c.openStream("").hangUp()

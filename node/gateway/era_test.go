@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestFailureForOneCallerDoesNotResetTheUpstreamsProtocolEra(t *testing.T) {
+func TestFailureForOneCallerDoesNotResetTheUpstreamsDetectedProtocolVersion(t *testing.T) {
 	for name, trouble := range map[string]func(http.ResponseWriter, *http.Request){
 		"it hangs": func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
 		"it fails": func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusInternalServerError) },

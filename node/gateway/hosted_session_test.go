@@ -13,7 +13,7 @@ import (
 
 // In these tests, the upstream acts as `sallyport host`.
 
-func TestHostIsPingedWhileItRequestsPingsAndTheCallerHasAccess(t *testing.T) {
+func TestUpstreamIsPingedWhileItRequestsPingsAndTheCallerHasAccess(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var pings atomic.Int32
 		r.upstream("u", &server{}).intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {

@@ -76,7 +76,7 @@ func behindProxy(modern bool, isFailing *atomic.Bool) *server {
 	}}
 }
 
-func TestSlowListShortensTheWaitOnlyOfCallersWhoShareIt(t *testing.T) {
+func TestSlowToolListForOneTenantDoesNotShortenAnotherTenantsTimeout(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", newListServer(true, func(r *http.Request, _ int32) string {
 			_ = retry.Sleep(r.Context(), map[string]time.Duration{"large": time.Minute, "small": 900 * time.Millisecond}[r.Header.Get("X-Tenant")])
@@ -94,7 +94,7 @@ func TestSlowListShortensTheWaitOnlyOfCallersWhoShareIt(t *testing.T) {
 	})
 }
 
-func TestIdleClientsShareTheirRetries_Long(t *testing.T) {
+func TestIdleClientsShareRetriesToAFailingUpstream_Long(t *testing.T) {
 	t.Parallel()
 	for _, when := range []string{"before they connect", "while they listen"} {
 		t.Run("the upstream fails "+when, func(t *testing.T) {
@@ -198,7 +198,7 @@ func putPolicy(name, cedar string) raftfsm.Command {
 	return &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: name, Cedar: cedar}}
 }
 
-func TestSearchKeepsItsListingsUntilAPolicyAffectsThem(t *testing.T) {
+func TestToolSearchKeepsItsCachedListsUntilAPolicyChangeAffectsThem(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("get_open") + "," + tool("get_secret") }))
 		r.policy("secret", `forbid (principal, action, resource == Tool::"u/get_secret");`)

@@ -55,7 +55,7 @@ func TestPingsAreAnsweredAfterTheCall(t *testing.T) {
 }
 
 // An input request that the upstream sends before its GET stream is open would be lost.
-func TestACallWaitsForAStreamThatAListIsOpening(t *testing.T) {
+func TestCallIsNotSentWhileTheUpstreamsGETStreamIsStillOpening(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		s.intercept = func(_ http.ResponseWriter, request *http.Request, _ serverMessage) bool {

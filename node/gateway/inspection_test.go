@@ -161,7 +161,7 @@ func TestSensitiveValueNeverReachesAClientUninspected(t *testing.T) {
 	})
 }
 
-func TestUnknownMembersAreCheckedAndOtherwiseArriveUnchanged(t *testing.T) {
+func TestUnknownRequestFieldsDoNotBypassExternalChecks(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		tap, c := r.tapUpstreams(), r.agent("A", "u")
@@ -178,7 +178,7 @@ func TestUnknownMembersAreCheckedAndOtherwiseArriveUnchanged(t *testing.T) {
 	})
 }
 
-func TestADeclaredParamHeaderIsKeptAndCheckedWhereArgumentsAreInspected(t *testing.T) {
+func TestParamHeaderOfAnInspectedCallIsForwardedOnlyIfItMatchesItsArgument(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		const tools = `"tools":[{"name":"t","inputSchema":{"type":"object","properties":{"region":{"type":"string","x-mcp-header":"Region"}}}}]`
 		r.upstream("u", &server{modern: true, pages: map[string]string{"": tools}})

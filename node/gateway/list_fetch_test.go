@@ -65,7 +65,7 @@ func (c caller) find(query string) *received {
 	return c.ask("tools/call", `"name":"find_tools","arguments":{"query":"`+query+`"}`)
 }
 
-func TestMissingListIsAnnouncedWhenItArrives(t *testing.T) {
+func TestClientIsNotifiedWhenAnUnavailableToolListBecomesAvailable(t *testing.T) {
 	for name, list := range map[string]func(*http.Request, int32) string{
 		"slow": slowly,
 		"busy at first": func(_ *http.Request, n int32) string {
@@ -92,7 +92,7 @@ func TestMissingListIsAnnouncedWhenItArrives(t *testing.T) {
 	}
 }
 
-func TestSlowListServesLaterSessionsAndSearch(t *testing.T) {
+func TestToolListThatArrivesLateIsCachedForLaterSessionsAndSearches(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", newListServer(false, slowly))
 		c := r.agent("A", "")
@@ -204,7 +204,7 @@ func TestSearchFindsAToolThatACallHasAdded(t *testing.T) {
 	})
 }
 
-func TestPolicyOnAnnotationsNeedsNoEarlierList(t *testing.T) {
+func TestPolicyOnToolAnnotationsAppliesEvenIfTheClientNeverListedTools(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		s.intercept = newListServer(s.modern, func(r *http.Request, _ int32) string {
 			return tool("write") + "," + tool("read", fmt.Sprintf(`"annotations":{"readOnlyHint":%t}`, r.Header.Get("X-Tenant") == ""))
@@ -302,7 +302,7 @@ func TestTaskOnlyToolIsListedOnlyWhereItWorks(t *testing.T) {
 }
 
 // If the notified client's list went to the upstream, it would fail again, and the next retry would cause another notification.
-func TestRetriedListServesTheClientThatWasNotified(t *testing.T) {
+func TestNotifiedClientGetsTheToolListThatABackgroundRetryFetched(t *testing.T) {
 	limited := func() *server {
 		return newListServer(false, func(_ *http.Request, n int32) string { return map[bool]string{true: tool("t")}[n%2 == 0] })
 	}

@@ -24,7 +24,7 @@ func (d *countingDecider) MayList(r policy.Request) bool {
 	return d.Decider.MayList(r)
 }
 
-func TestListIsFilteredOnceForEachClassOfCallers(t *testing.T) {
+func TestToolListIsFilteredOnceForCallersWithTheSamePoliciesAndRedactions(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		decider := &countingDecider{Decider: r.config.Policies}
 		r.config.Policies = decider
@@ -64,7 +64,7 @@ func TestListeningClientIsNotifiedWhenATimeBasedPolicyChangesItsList(t *testing.
 	})
 }
 
-func TestCapabilitiesCannotMultiplyWatchersWithoutLimit(t *testing.T) {
+func TestClientsWithDifferentCapabilitiesOpenALimitedNumberOfUpstreamStreams(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		var version atomic.Int32
 		s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
@@ -121,7 +121,7 @@ func eachRegion(t *testing.T, test func(t *testing.T, r *rig, arrange func())) {
 	t.Run("another region", func(t *testing.T) { withRig(t, func(t *testing.T, r *rig) { test(t, r, r.moveToAnotherRegion) }) })
 }
 
-func TestBackgroundFetchDoesNotAnswerAClientThatListsAgain(t *testing.T) {
+func TestRepeatedListRequestGetsCurrentToolsDespiteARecentBackgroundFetch(t *testing.T) {
 	eachRegion(t, func(_ *testing.T, r *rig, arrange func()) {
 		var version atomic.Int32
 		r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
@@ -196,7 +196,7 @@ func TestListsForDifferentAssertedGroupsAreKeptApart(t *testing.T) {
 	})
 }
 
-func TestFirstCallCostsOneFetchAlthoughItsStreamOpensLate(t *testing.T) {
+func TestFirstToolCallFetchesTheToolListOnceEvenIfTheUpstreamStreamOpensLate(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var lists atomic.Int32
 		r.upstream("u", &server{modern: true, intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {

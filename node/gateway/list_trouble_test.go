@@ -128,7 +128,7 @@ func TestHangingUpstreamDoesNotMakeClientsTimeOut(t *testing.T) {
 	})
 }
 
-func TestLateHandshakeDoesNotShortenTheWaitForTheList(t *testing.T) {
+func TestSlowUpstreamHandshakeDoesNotShortenTheTimeoutForListingTools(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true, intercept: func(http.ResponseWriter, *http.Request, serverMessage) bool {
 			time.Sleep(1500 * time.Millisecond)
@@ -189,7 +189,7 @@ func TestPanicInAListFailsOnlyThatUpstream(t *testing.T) {
 	})
 }
 
-func TestLateListDoesNotUndoANewerRefusal(t *testing.T) {
+func TestDelayedToolListIsNotServedAfterTheUpstreamRefusesANewerRequest(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var status atomic.Int32
 		s, c := r.upstream("u", newRefusingServer(true, false, &status)), r.agent("A", "")

@@ -76,7 +76,7 @@ func TestNotificationStreamUsesTheSameUpstreamSessionAsCalls(t *testing.T) {
 	})
 }
 
-func TestNewRoleAnnouncesChangedLists(t *testing.T) {
+func TestGivingAnAgentARoleSendsItAListChangedNotification(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "")
@@ -88,7 +88,7 @@ func TestNewRoleAnnouncesChangedLists(t *testing.T) {
 	})
 }
 
-func TestReturnAfterAShortOutageAnnouncesChangedLists(t *testing.T) {
+func TestUpstreamRecoveryAfterAShortOutageTriggersAListChangedNotification(t *testing.T) {
 	for _, modern := range []bool{true, false} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s := r.upstream("u", &server{modern: modern})

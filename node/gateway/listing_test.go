@@ -42,7 +42,7 @@ func TestListOfOneUpstreamIsFilteredOnce(t *testing.T) {
 	})
 }
 
-func TestCallersOfOneUpstreamKeepTheirOwnListings(t *testing.T) {
+func TestCachedToolListIsFilteredSeparatelyForCallersWithDifferentRestrictions(t *testing.T) {
 	for name, test := range map[string]struct {
 		members, hidden string
 		restrict        func(*caller)
@@ -71,7 +71,7 @@ func TestCallersOfOneUpstreamKeepTheirOwnListings(t *testing.T) {
 	}
 }
 
-func TestListingOfOneUpstreamReflectsChangesToItsPins(t *testing.T) {
+func TestCachedToolListOmitsAToolThatDiffersFromItsPinnedDefinition(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", cacheableList(2, ""))
 		r.edit(func(u *raftfsm.Upstream) { u.Pin = true })

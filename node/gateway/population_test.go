@@ -90,7 +90,7 @@ func (c cost) eachSince(before cost, n int) cost {
 	}
 }
 
-func TestEditorCostsLittleHoweverManyUpstreamsItHas_Long(t *testing.T) {
+func TestIdleClientUsesFewResourcesRegardlessOfTheNumberOfUpstreams_Long(t *testing.T) {
 	const editors = 10
 	for _, test := range []struct {
 		upstreams int
@@ -126,7 +126,7 @@ func TestEditorCostsLittleHoweverManyUpstreamsItHas_Long(t *testing.T) {
 	}
 }
 
-func TestSharedWatcherRunsUntilItsLastClientLeaves(t *testing.T) {
+func TestSharedUpstreamStreamStaysOpenUntilItsLastClientLeaves(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		version := 0
 		s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version)) }))
@@ -150,7 +150,7 @@ func TestSharedWatcherRunsUntilItsLastClientLeaves(t *testing.T) {
 	})
 }
 
-func TestOneAnnouncedChangeCostsOneListForAllClients(t *testing.T) {
+func TestListChangedNotificationCausesOneUpstreamFetchForAllClients(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		s := r.upstream("u", newListServer(modern, func(_ *http.Request, n int32) string {
 			time.Sleep(100 * time.Millisecond)
@@ -245,7 +245,7 @@ func TestUnsupportedListIsRequestedFromTheUpstreamOnlyOnce(t *testing.T) {
 	})
 }
 
-func TestChangeThatTheFirstCallCausesIsAnnounced(t *testing.T) {
+func TestClientIsNotifiedWhenItsFirstCallChangesTheToolList(t *testing.T) {
 	var s *server
 	growing := func() *server {
 		s = newListServer(false, func(*http.Request, int32) string {
@@ -300,7 +300,7 @@ func cacheable(version *atomic.Int32) *server {
 	return s
 }
 
-func TestChangeIsFoundDespiteACachedList(t *testing.T) {
+func TestToolListChangeIsDetectedEvenWhileTheListIsCached(t *testing.T) {
 	for name, test := range map[string]struct{ arrange, change func(*rig, *server, caller) }{
 		"the upstream restarts at once": {
 			arrange: func(*rig, *server, caller) {},
@@ -363,7 +363,7 @@ func TestBrokenUpstreamStreamCausesOneListFetchAndNoNotification(t *testing.T) {
 	})
 }
 
-func TestSlowUpstreamKeepsItsToolsForAClientThatSharedItsList(t *testing.T) {
+func TestClientGetsThePreviouslySharedToolListWhenTheUpstreamBecomesSlow(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", newListServer(true, func(r *http.Request, n int32) string {
 			if n > 1 {
@@ -434,7 +434,7 @@ func (w *writeRecorder) Write(p []byte) (int, error) {
 	return w.ResponseRecorder.Write(p)
 }
 
-func TestListIsSentInFullFrames(t *testing.T) {
+func TestLargeToolListIsWrittenInChunksThatFillHTTP2Frames(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		description := strings.Repeat("x", 50_000)
 		r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("t", `"description":"`+description+`"`) }))

@@ -37,7 +37,7 @@ func TestFailedResultWithStatus403IsPassedOnMaskedAndRedacted(t *testing.T) {
 	})
 }
 
-func TestOtherReasonsForStatus403ReachOnlyTheAuditLog(t *testing.T) {
+func TestNonMCPBodyOfAnUpstream403IsAuditedButHiddenFromTheClient(t *testing.T) {
 	const reason = "not on the allow list: " + upstreamKey
 	for name, test := range map[string]struct{ contentType, body string }{
 		"JSON":               {"application/json", `{"error":{"code":403,"message":"` + reason + `"}}`},
@@ -268,7 +268,7 @@ func TestCallsThatWaitForAHandshakeShareItsRefusalOnlyWithTheSameCredential(t *t
 	}
 }
 
-func TestRefusedSuccessorSessionDoesNotReplaceTheRefusalOfAList(t *testing.T) {
+func TestAuditRecordOfARefusedListKeepsItsReasonWhenANewSessionIsAlsoRefused(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var isRefusing atomic.Bool
 		listRefused := make(chan struct{})

@@ -106,7 +106,7 @@ func TestClientOfAnEarlyRevisionGetsNoEventWithEmptyData(t *testing.T) {
 	})
 }
 
-func TestEachDelayHasANewEventIDAndTheClientListsAfterwards(t *testing.T) {
+func TestRefusedStreamsGetDistinctEventIDsAndReconnectingSendsListChanged(t *testing.T) {
 	eachSession(t, func(t *testing.T, _ *server, c caller) {
 		c.openStream("").hangUp()
 		c.stale.Store(true)

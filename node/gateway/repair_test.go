@@ -12,7 +12,7 @@ import (
 // oddTool is in canonical form, so its hash is that of its pin.
 const oddTool = `{"inputSchema":{"properties":{"a":true},"type":"object"},"name":"odd","outputSchema":{"type":"array"},"title":null}`
 
-func TestRepairedToolKeepsThePinOfItsOwnDefinition(t *testing.T) {
+func TestToolPinningComparesTheOriginalDefinitionNotTheRepairedOne(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
 		s.pages = map[string]string{"": `"tools":[null,` + oddTool + `]`}
 		digest := sha256.Sum256([]byte(oddTool))
@@ -94,7 +94,7 @@ func TestLegacyClientsGetStructuredContentAsAnObject(t *testing.T) {
 	}
 }
 
-func TestArrayIsRedactedBeforeItIsWrapped(t *testing.T) {
+func TestArrayResultIsRedactedBeforeItIsWrappedInAnObjectForLegacyClients(t *testing.T) {
 	for _, padding := range []int{0, 4000} {
 		withRig(t, func(_ *testing.T, r *rig) {
 			sent := `"content":[],"structuredContent":[{"email":"ada@example.com","note":"` + strings.Repeat("x", padding) + `"}]`

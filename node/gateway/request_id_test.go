@@ -186,7 +186,7 @@ func breakOff(s *server, resumed string) *string {
 	return id
 }
 
-func TestABrokenStreamResumesAtAnotherNodeWithItsOwnIDAndRules(t *testing.T) {
+func TestStreamResumedAtAnotherNodeKeepsItsRequestIDAndRedactions(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u").initialize()
 		r.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{

@@ -157,7 +157,7 @@ func TestToolsOwnHTTPErrorIsNotTakenForARefusal(t *testing.T) {
 	}
 }
 
-func TestRefusalOfALaterRoundWarnsThatEarlierRoundsMayHaveRun(t *testing.T) {
+func TestCallDeniedAfterAnInputRequestWarnsThatItMayHaveRun(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		call := c.call("streaming")

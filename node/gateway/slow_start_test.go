@@ -64,7 +64,7 @@ func TestFirstClientIsServedDespiteASlowConnectionOrSleepingServer(t *testing.T)
 	}
 }
 
-func TestHostsReplyDuringAnInstallationIsNotMistakenForTheServersReply(t *testing.T) {
+func TestErrorDuringServerInstallationDoesNotMisleadProtocolVersionDetection(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		installed := time.Now().Add(time.Minute)

@@ -78,7 +78,7 @@ func TestQuickCallsFinishAsANodeGoesStale(t *testing.T) {
 	})
 }
 
-func TestStaleAllowanceKeepsCallsAndStreamsGoing(t *testing.T) {
+func TestCallsAndStreamsContinueOnAStaleNodeIfTheUpstreamAllowsStaleState(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		u, _ := r.state.Read().Upstream("u")

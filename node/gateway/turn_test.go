@@ -196,7 +196,7 @@ func TestQueuedListPageObeysAChangeMadeWhileItWaits(t *testing.T) {
 	}
 }
 
-func TestChangeDetectorWaitsForTheScheduler(t *testing.T) {
+func TestListChangeDetectionWaitsInTheSchedulersQueue(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", newListServer(true, func(*http.Request, int32) string { return tool("t") }))
 		c := r.agent("A", "")

@@ -15,7 +15,7 @@ func (r *rig) listInRecentSession(method, params string) *received {
 	return r.subrequest(method, params, http.Header{pipeline.HeaderMaxSessionAge: {"30000"}})
 }
 
-func TestOldListSessionIsReplacedAndItsWatcherMoves(t *testing.T) {
+func TestOldUpstreamSessionForListsIsReplacedAndNotificationsContinue(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", newListServer(false, func(r *http.Request, _ int32) string { return tool("of" + r.Header.Get(mcp.HeaderSession)) }))
 		r.agent("A", "")
@@ -39,7 +39,7 @@ func TestOldListSessionIsReplacedAndItsWatcherMoves(t *testing.T) {
 	})
 }
 
-func TestRunningListFinishesInItsRetiredSession(t *testing.T) {
+func TestPaginatedListFinishesInItsOriginalSessionAfterThatSessionIsReplaced(t *testing.T) {
 	for _, isAbandoned := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s := r.upstream("u", &server{pages: map[string]string{"": `"tools":[],"nextCursor":"second"`}})
@@ -80,7 +80,7 @@ func TestClientsOwnUpstreamSessionIsNeverReplacedBecauseOfAge(t *testing.T) {
 	})
 }
 
-func TestOldListSessionServesWhileNoNewOneOpens(t *testing.T) {
+func TestListsUseTheOldUpstreamSessionWhileANewOneIsRefused(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var isRefusing atomic.Bool
 		s := r.upstream("u", refusingMethod("initialize", &isRefusing))
@@ -98,7 +98,7 @@ func TestOldListSessionServesWhileNoNewOneOpens(t *testing.T) {
 	})
 }
 
-func TestOldListSessionServesWhileInitializeHangs(t *testing.T) {
+func TestListsUseTheOldUpstreamSessionWhileOpeningANewOneHangs(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var hangs atomic.Bool
 		r.upstream("u", &server{intercept: func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
@@ -116,7 +116,7 @@ func TestOldListSessionServesWhileInitializeHangs(t *testing.T) {
 	})
 }
 
-func TestOldListSessionIsReplacedAlthoughInitializeOutlastsTheList(t *testing.T) {
+func TestOldUpstreamSessionForListsIsReplacedEvenIfInitializeIsSlow(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 			if m.Method == "initialize" {

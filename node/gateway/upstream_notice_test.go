@@ -17,7 +17,7 @@ func logged(text string) string {
 	return `"method":"notifications/message","params":{"level":"error","data":"` + text + `"}`
 }
 
-func TestLogsGoToTheNewestCallOrElseToTheStream(t *testing.T) {
+func TestUpstreamLogMessagesGoToTheNewestRunningCallOrElseToTheClientsStream(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		r.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
@@ -86,7 +86,7 @@ func TestFloodOfLogMessagesDropsOnlyLogMessages(t *testing.T) {
 	})
 }
 
-func TestUpstreamCancelsItsRequestUnderTheClientsID(t *testing.T) {
+func TestUpstreamCancellationCarriesTheRequestIDThatTheClientKnows(t *testing.T) {
 	for _, route := range []string{"call to call", "session to call", "session to stream"} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()

@@ -177,7 +177,7 @@ func TestMisconfiguredUpstreamsAreExplained(t *testing.T) {
 	}
 }
 
-func TestRefusedDiscoveryDoesNotRuleOutASession(t *testing.T) {
+func TestGatewayFallsBackToInitializeIfTheUpstreamRefusesDiscovery(t *testing.T) {
 	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s := r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -204,7 +204,7 @@ func TestIgnoredCursorAddsNoDuplicates(t *testing.T) {
 }
 
 // All callers share the gateway's one session at an upstream that issues no session ids.
-func TestRequestDuringAListReachesNoOtherCaller(t *testing.T) {
+func TestElicitationDuringOneCallersListRequestReachesNoOtherCaller(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{stateless: true, intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 			if m.Method != "prompts/list" {

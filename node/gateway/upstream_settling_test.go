@@ -58,7 +58,7 @@ func wantDelay(t *testing.T, response *received, want time.Duration) {
 	}
 }
 
-func TestFirstCallWaitsForTheRoots(t *testing.T) {
+func TestNewSessionDelaysACallUntilTheUpstreamHasTheClientsRoots(t *testing.T) {
 	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
 		c.capAgent(100) // The call's reservation under the daily cap must outlive the request that made it.
 		c.ask("tools/list", "").read()
@@ -70,7 +70,7 @@ func TestFirstCallWaitsForTheRoots(t *testing.T) {
 	})
 }
 
-func TestApprovedFirstCallWaitsForTheRootsAndRunsOnce(t *testing.T) {
+func TestApprovedCallInANewSessionWaitsForTheClientsRootsAndRunsOnce(t *testing.T) {
 	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
 		c.ask("tools/list", "").read()
 		withApprovals(c.rig).approveAfterWait(c, "t")
@@ -90,7 +90,7 @@ func TestCallRevokedWhileWaitingForANewSessionIsNotSent(t *testing.T) {
 	})
 }
 
-func TestWaitForRootsIsGivenUpOnlyIfTheUpstreamStopsAsking(t *testing.T) {
+func TestNewSessionsWaitForClientRootsUntilTheUpstreamStopsRequestingThem(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var hasStopped atomic.Bool
 		r.upstream("u", askingForRoots(&hasStopped))
@@ -103,7 +103,7 @@ func TestWaitForRootsIsGivenUpOnlyIfTheUpstreamStopsAsking(t *testing.T) {
 	})
 }
 
-func TestFirstRequestWaitsForTheChangeThatNewSessionsAnnounce(t *testing.T) {
+func TestNewSessionWaitsForListChangedIfTheUpstreamSentItInEarlierSessions(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		const delay = 300 * time.Millisecond
 		var hasStopped atomic.Bool
@@ -137,7 +137,7 @@ func TestCallAbandonedWhileWaitingForANewSessionIsNotCancelledAtTheUpstream(t *t
 	})
 }
 
-func TestPersonalListSessionOpensNoStreamAtAQuietUpstream(t *testing.T) {
+func TestPerCallerListsStopOpeningStreamsIfTheUpstreamSendsNothingOnThem(t *testing.T) {
 	for isQuiet, want := range map[bool]int{true: 1, false: 3} {
 		withRig(t, func(t *testing.T, r *rig) {
 			var hasStopped atomic.Bool

@@ -54,7 +54,7 @@ func slowToOpen(delay time.Duration) *server {
 	}}
 }
 
-func TestAcknowledgementWaitsForTheUpstreamsStream(t *testing.T) {
+func TestSubscriptionIsAcknowledgedOnlyAfterTheUpstreamStreamOpens(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", slowToOpen(500*time.Millisecond))
 		c := r.agent("A", "u")
@@ -67,7 +67,7 @@ func TestAcknowledgementWaitsForTheUpstreamsStream(t *testing.T) {
 	})
 }
 
-func TestOnlySubrequestsAreAcknowledgedAgainAfterAStreamInterruption(t *testing.T) {
+func TestReopenedUpstreamStreamIsAcknowledgedToInternalListenersButNotToClients(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s := r.upstream("u", slowToOpen(3*time.Second))
 		client, watcher := r.agent("A", "u").listen(), r.forwardedWatcher()

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-func TestEachResourceIsSubscribedOnceAndUnsubscribedLate(t *testing.T) {
+func TestGatewaySubscribesOncePerResourceAndUnsubscribesAfterADelay(t *testing.T) {
 	for _, stateless := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s := r.upstream("u", &server{stateless: stateless, intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -220,7 +220,7 @@ func TestChangingSubscriptionsLosesNoMessageInFlight(t *testing.T) {
 	}
 }
 
-func TestUpdatesAfterStreamInterruptionsBackOffAndCoverTheLastInterruption(t *testing.T) {
+func TestResourceUpdatesCausedByStreamInterruptionsAreThrottledButNotLost(t *testing.T) {
 	for _, stateless := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, c := r.upstream("u", &server{stateless: stateless}), r.lastingAgent("A").initialize()

@@ -48,7 +48,7 @@ func TestSlowSubscribeDelaysNoOtherMessage(t *testing.T) {
 	})
 }
 
-func TestUpdateAfterAFailedSubscribeOutlastsAChangeOfSubscriptions(t *testing.T) {
+func TestResourceUpdateAfterAFailedSubscribeIsDeliveredDespiteANewSubscription(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var hasFailed atomic.Bool
 		r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -66,7 +66,7 @@ func TestUpdateAfterAFailedSubscribeOutlastsAChangeOfSubscriptions(t *testing.T)
 	})
 }
 
-func TestUpdateAfterASlowSubscribeOutlastsAChangeOfSubscriptions(t *testing.T) {
+func TestResourceUpdateAfterASlowSubscribeIsDeliveredDespiteANewSubscription(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 			if bytes.Contains(m.Params, []byte("x://slow")) {

@@ -35,7 +35,7 @@ func (c caller) viewURI() string {
 	return "ui://board/view.html"
 }
 
-func TestViewDomainFitsTheURLThatClaudeCalls(t *testing.T) {
+func TestMCPAppDomainForClaudeIsDerivedFromTheGatewaysURL(t *testing.T) {
 	const upstreams, none = "0123456789abcdef0123456789abcdef.claudemcpcontent.com", `!"domain"`
 	sum := sha256.Sum256([]byte("https://gateway.example/mcp/u"))
 	own := fmt.Sprintf(`"domain":"%x.claudemcpcontent.com"`, sum[:16])
@@ -66,7 +66,7 @@ func TestViewDomainFitsTheURLThatClaudeCalls(t *testing.T) {
 	}
 }
 
-func TestViewUnderChatGPTsKeyHasTheURIByWhichItIsRead(t *testing.T) {
+func TestOpenAIOutputTemplateHasAURIThatClientsCanReadThroughTheGateway(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
 		serveView(s, "")
 		want := `"openai/outputTemplate":"` + c.viewURI() + `"`

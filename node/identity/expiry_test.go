@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestOnlyAccessTokensWithALiveGrantOutliveTheirExpiry(t *testing.T) {
+func TestPartitionedNodeAcceptsExpiredAccessTokensOnlyWhileTheirGrantIsValid(t *testing.T) {
 	past, future := time.Now().Add(-time.Minute), time.Now().Add(time.Hour)
 	raw := "a." + base64.RawURLEncoding.EncodeToString([]byte(`{"iss":"`+gateway+`"}`)) + ".c"
 	for name, test := range map[string]struct {

@@ -48,7 +48,7 @@ func summarize(f person.Facts) string {
 	return text
 }
 
-func TestPresentedAndExchangedTokensYieldTheSameUserFacts(t *testing.T) {
+func TestTokenExchangePreservesTheUsersEmailAttributesAndGroups(t *testing.T) {
 	type claims = map[string]string
 	signIn := raftfsm.User{LoginTime: 1, Email: "old", Claims: claims{"kind": "temp"}, Groups: []string{"inner", "outer"}, GroupsTime: 1}
 	for name, test := range map[string]struct {
@@ -125,7 +125,7 @@ func TestUserRevocationAffectsOnlyTokensExchangedBeforeIt(t *testing.T) {
 	}
 }
 
-func TestDifferentEmailClaimDoesNotBypassAnInheritedRevocation(t *testing.T) {
+func TestDifferentEmailClaimDoesNotBypassTheRevocationOfALinkedUser(t *testing.T) {
 	s, a := provisionedCompany(t, "ann@corp")
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#app", IdP: "corp", Subject: "app", LoginTime: 1, Email: "ann@corp"}})
 	issued := trade(t, s, a, map[string]string{"sub": "app", "email": "other@corp"})

@@ -38,7 +38,7 @@ func TestWritesForAnotherUserDoNotInvalidateCachedGroups(t *testing.T) {
 	}
 }
 
-func TestNestedGroupMembershipIsUncertainUnderEveryNameOfTheGroup(t *testing.T) {
+func TestClaimedGroupNotConfirmedBySCIMCountsAsUncertainUnderAllItsNames(t *testing.T) {
 	s, a := provisionedCompany(t)
 	header := token(t, map[string]string{"sub": "ann", "groups": "7"})
 	for _, name := range []string{"temps", "agency"} {

@@ -80,7 +80,7 @@ func TestMachineTokensNeverCountAsUsers(t *testing.T) {
 	}
 }
 
-func TestQualifiedClientsMatchOnlyTheirProvider(t *testing.T) {
+func TestClientIDWithAProviderPrefixMatchesOnlyThatProvidersTokens(t *testing.T) {
 	for name, test := range map[string]struct {
 		listed, client string
 		named, want    bool

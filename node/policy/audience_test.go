@@ -137,7 +137,7 @@ func TestUsersWithTheSamePoliciesShareCachedResults(t *testing.T) {
 	}
 }
 
-func TestMayUseSoonCachesItsResultWithinTheHour(t *testing.T) {
+func TestPredictionOfUpstreamAccessIsCachedWithinTheHour(t *testing.T) {
 	e := newCrowdEngine(t, `forbid (principal is User, action, resource) when { context.time > datetime("2029-01-01") };`)
 	r := crowdMember(0)
 	r.Upstream, r.Time = "u0", time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -5,7 +5,7 @@ import "testing"
 const tricky = `@id("a;\"b") permit (principal, action, resource) // one;
   when { /* two; */ resource.name == "é;//" };`
 
-func TestWithoutStatementsKeepsTheRestAsWritten(t *testing.T) {
+func TestRemovingCedarStatementsLeavesTheRemainingTextUnchanged(t *testing.T) {
 	text := "// é\n" + permitAll + "\n" + tricky + "\n// last\n" + noHuge + "\n"
 	for _, c := range []struct {
 		positions []int

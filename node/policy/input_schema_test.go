@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUnknownArgumentReportsNamesMissingFromTheInputSchema(t *testing.T) {
+func TestArgumentsNotDeclaredInTheToolsInputSchemaAreDetected(t *testing.T) {
 	const arguments = `{"amout":1,"to":{"iban":"x","bci":"y"}}`
 	for _, c := range []struct {
 		schema, says string

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestNamesGroupFindsGroupsInEveryKindOfRule(t *testing.T) {
+func TestReferencesToAGroupAreFoundInEveryKindOfRule(t *testing.T) {
 	groups := []string{"corp#temps"}
 	cedar := func(text string) raftfsm.Command {
 		return &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: text}}

@@ -99,7 +99,7 @@ func TestUncertainOrUnknownUserFactsCanDenyButNotGrantAccess(t *testing.T) {
 	}
 }
 
-func TestApprovalsAndShadowPoliciesApplyToBothValuesOfAnUncertainEmail(t *testing.T) {
+func TestApprovalAndShadowPoliciesApplyToBothOfAUsersConflictingEmailAddresses(t *testing.T) {
 	s := newStore(t, map[string]string{"p": permitEverybody + `
 		@approval("leads") forbid (principal is User, action, resource) when { principal.email == "old@corp" };
 		@approval("legal") forbid (principal is User, action, resource) when { principal.email == "new@corp" };`})
@@ -124,7 +124,7 @@ func TestUnknownUserFactsAreExplainedOnlyIfTheyAffectTheDecision(t *testing.T) {
 	}
 }
 
-func TestForbidOnAnUncertainUserFactAppliesToTheNormalizedURI(t *testing.T) {
+func TestForbidPolicyForAUsersFormerGroupAppliesToTheNormalizedURI(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": permitAgents + `
 		permit (principal is User, action, resource == Resource::"pay/FILE:///a");
 		forbid (principal in Group::"corp#outer", action, resource == Resource::"pay/file:///a");`}))
@@ -137,7 +137,7 @@ func TestForbidOnAnUncertainUserFactAppliesToTheNormalizedURI(t *testing.T) {
 	}
 }
 
-func TestSurveyReportsAnUnknownAttributeOnlyIfAPolicyReadsIt(t *testing.T) {
+func TestAccessReportMentionsAnUnknownUserAttributeOnlyIfAPolicyReadsIt(t *testing.T) {
 	r := callWith(person.Facts{Unknown: &person.Unknown{Claims: []string{"type"}, Reason: "sign in"}})
 	for cedar, want := range map[string]bool{permitWhen(isContractor): true, permitEverybody: false} {
 		version, _ := New(newStore(t, map[string]string{"p": cedar})).Current()

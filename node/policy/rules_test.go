@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestDenyRulesMakeExceptionsToEveryoneAtRules(t *testing.T) {
+func TestDenyRulesOverrideRulesThatAllowAllUsersOfAProvider(t *testing.T) {
 	state := statetest.New(t, "https://gateway.example")
 	names := strings.Fields
 	wiki, all := names("wiki/*"), names("*/*")

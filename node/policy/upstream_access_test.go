@@ -63,7 +63,7 @@ func TestCallerMayUseAnUpstreamOnlyIfSomeItemIsPermitted(t *testing.T) {
 	}
 }
 
-func TestMayUseSoonConsidersAnyRequestContextWithinTheNextWeek(t *testing.T) {
+func TestPredictionOfUpstreamAccessConsidersAnyRequestWithinTheNextWeek(t *testing.T) {
 	const permit, office = `permit (principal is User, action, resource)`, `{ context.network.isInRange(ip("10.0.0.0/8")) };`
 	const forbid = permit + `; forbid (principal, action, resource)`
 	for cedar, want := range map[string]bool{
@@ -85,7 +85,7 @@ func TestMayUseSoonConsidersAnyRequestContextWithinTheNextWeek(t *testing.T) {
 	}
 }
 
-func TestUserMayUseSoonIgnoresTheAgent(t *testing.T) {
+func TestPredictionOfAUsersUpstreamAccessIgnoresTheAgentsPermissions(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": `permit (principal == User::"corp#ada", action, resource);`}))
 	for user, want := range map[string]bool{"corp#ada": true, "corp#bob": false} {
 		r := Request{Agent: "Unpermitted", User: user, Upstream: "crm", Time: time.Now()}

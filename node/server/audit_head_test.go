@@ -9,8 +9,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-// auditsAreKnown has every node use a credential, and verifies each audit log against the head that another node has recorded.
-func auditsAreKnown(t *testing.T, g group) {
+// testAuditLogsMatchTheirRecordedHeads has every node use a credential, and verifies each audit log against the head that another node has
+// recorded.
+func testAuditLogsMatchTheirRecordedHeads(t *testing.T, g group) {
 	g.a.upstream("audited", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	g.b.catchUpWith(g.a)
 	g.c.catchUpWith(g.a)
@@ -48,8 +49,8 @@ func auditsAreKnown(t *testing.T, g group) {
 	}
 }
 
-// auditsAreRead searches for the earlier calls from every node, and follows new calls at all of them.
-func auditsAreRead(t *testing.T, g group) {
+// testAuditSearchAndFollowOnEveryNode searches for the earlier calls from every node, and follows new calls at all of them.
+func testAuditSearchAndFollowOnEveryNode(t *testing.T, g group) {
 	g.a.upstream("read", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	_, token := g.a.issue("A")
 	for _, n := range g.all() {

@@ -143,7 +143,7 @@ func TestSessionsAreReplacedAfterARestart(t *testing.T) {
 	f.assertServes(rt, "u")
 }
 
-func TestBridgeAnswersRequestsOfALegacyUpstream(t *testing.T) {
+func TestGatewayAnswersPingsAndRefusesUnsupportedRequestsFromALegacyUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	replies := make(chan string, 16)
@@ -190,7 +190,7 @@ func TestBridgeAnswersRequestsOfALegacyUpstream(t *testing.T) {
 }
 
 // Both directions are tested, with the client's own progress token and log level.
-func TestProgressAndLogsCrossTheBridge(t *testing.T) {
+func TestProgressAndLogMessagesAreTranslatedBetweenProtocolVersions(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	noisy := func(w http.ResponseWriter, s *upstreamRequest) {

@@ -11,7 +11,7 @@ import (
 
 // These parts of TestMCPClientSignsInAcrossNodes try to get another party's access.
 
-func redirectURIs(c *callers) {
+func testRedirectURIValidation(c *callers) {
 	resp, got := c.send(
 		c.nodes[1], http.MethodPost, "/oauth/register", `{"redirect_uris":["https://app.example/callback"],"token_endpoint_auth_method":"none"}`,
 		"Content-Type", "application/json",
@@ -65,7 +65,7 @@ func redirectURIs(c *callers) {
 	}
 }
 
-func refusedRequests(c *callers) {
+func testInvalidAuthorizationRequests(c *callers) {
 	a, b := c.newApp(c.nodes[1]), c.browse()
 	for _, test := range []struct {
 		changes map[string]string
@@ -88,7 +88,7 @@ func refusedRequests(c *callers) {
 	}
 }
 
-func codesCountOnce(c *callers) {
+func testAuthorizationCodesAreSingleUse(c *callers) {
 	lead, edge := c.nodes[0], c.nodes[1]
 	a := c.newApp(edge)
 	other := c.newApp(lead)
@@ -110,7 +110,7 @@ func codesCountOnce(c *callers) {
 	a.renew(edge, "invalid_grant", refresh)
 }
 
-func refreshTokensRotate(c *callers) {
+func testRefreshTokenRotation(c *callers) {
 	lead, edge := c.nodes[0], c.nodes[1]
 	a := c.newApp(edge)
 	other := c.newApp(lead)
@@ -130,8 +130,8 @@ func refreshTokensRotate(c *callers) {
 	a.renew(edge, "invalid_grant", third)
 }
 
-// consentIsAsked checks that only the user at the consent page can approve an app.
-func consentIsAsked(c *callers) {
+// testOnlyTheUserCanConsent checks that only the user at the consent page can approve an app.
+func testOnlyTheUserCanConsent(c *callers) {
 	a, b := c.newApp(c.nodes[1]), c.browse()
 	consent := b.open(a.address(nil))
 	policy := consent.Header.Get("Content-Security-Policy")
@@ -183,8 +183,8 @@ func consentIsAsked(c *callers) {
 	assertThat(c.t, "access_denied and no code after the user declined", got.Get("error") == "access_denied" && !got.Has("code"), got)
 }
 
-// otherBrowsers checks that the provider's response signs in only the browser that began the sign-in, and only once.
-func otherBrowsers(c *callers) {
+// testSignInIsBoundToItsBrowser checks that the provider's response signs in only the browser that began the sign-in, and only once.
+func testSignInIsBoundToItsBrowser(c *callers) {
 	b := c.browse()
 	step := func(address string) string {
 		r, err := http.NewRequestWithContext(c.t.Context(), http.MethodGet, address, nil)
@@ -208,7 +208,7 @@ func otherBrowsers(c *callers) {
 	b.assertPage(b.open(answer), http.StatusConflict, "This link has already been used")
 }
 
-func openRedirects(c *callers) {
+func testOpenRedirectsAreRefused(c *callers) {
 	b := c.browse()
 	for _, to := range []string{
 		"https://evil.example", "//evil.example", `/\evil.example`, "/connect//evil.example", "/connect/../..//evil.example",

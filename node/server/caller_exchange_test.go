@@ -21,12 +21,12 @@ func TestAgentsExchangeProviderTokensToActForUsers(t *testing.T) {
 	c := newCallers(t, lead, lead.join("e", raftfsm.RoleEdge, "eu"))
 	c.apply("Upstream", "upstreams/other", `{"url":"`+c.notes.URL+`/other","credential":{"grant":"none"}}`)
 	first, second := c.newPlatform("First"), c.newPlatform("Second")
-	t.Run("exchanges", func(t *testing.T) { exchanges(c.forSubtest(t), *first, *second) })
-	t.Run("assertions", func(t *testing.T) { assertions(c.forSubtest(t), *first, *second) })
-	t.Run("introspection", func(t *testing.T) { introspection(c.forSubtest(t), *second) })
+	t.Run("exchanges", func(t *testing.T) { testTokenExchange(c.forSubtest(t), *first, *second) })
+	t.Run("assertions", func(t *testing.T) { testIdentityAssertionGrant(c.forSubtest(t), *first, *second) })
+	t.Run("introspection", func(t *testing.T) { testTokenIntrospection(c.forSubtest(t), *second) })
 }
 
-func exchanges(c *callers, first, second platform) {
+func testTokenExchange(c *callers, first, second platform) {
 	first.c, second.c = c, c
 	lead, edge := c.nodes[0], c.nodes[1]
 	carol := c.company.idToken("carol", map[string]any{"aud": "First-app"})
@@ -78,9 +78,9 @@ func exchanges(c *callers, first, second platform) {
 	c.assertAllowed("notes", second.exchange(edge, "", c.company.access("carol", nil), "access_token", nil))
 }
 
-// assertions tests the assertions by which a company lets a client act for a user (draft-ietf-oauth-identity-assertion-authz-grant). They
-// are valid until they expire.
-func assertions(c *callers, _, client platform) {
+// testIdentityAssertionGrant tests the assertions by which a company lets a client act for a user
+// (draft-ietf-oauth-identity-assertion-authz-grant). They are valid until they expire.
+func testIdentityAssertionGrant(c *callers, _, client platform) {
 	client.c = c
 	lead, edge := c.nodes[0], c.nodes[1]
 	sign := func(typ string, changes map[string]any) map[string]string {
@@ -115,8 +115,8 @@ func assertions(c *callers, _, client platform) {
 	app.ask(edge, "unauthorized_client", sign(assertion, map[string]any{"client_id": app.id})) // anyone can claim a public client's id
 }
 
-// introspection checks that tokens are introspected if the provider requires it, also at edges, which have no client secret.
-func introspection(c *callers, agent platform) {
+// testTokenIntrospection checks that tokens are introspected if the provider requires it, also at edges, which have no client secret.
+func testTokenIntrospection(c *callers, agent platform) {
 	agent.c = c
 	edge := c.nodes[1]
 	good, bad := c.company.access("erin", nil), c.company.access("erin", nil)

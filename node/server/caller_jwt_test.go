@@ -16,18 +16,18 @@ func TestProviderTokensDetermineTheCallerAndItsAccess(t *testing.T) {
 		name string
 		test func(*callers)
 	}{
-		{"user and agent", whoCalls},
-		{"both have to be allowed", agentAndUser},
-		{"upstreams for users alone", upstreamsForUsers},
-		{"the same subject at two providers", sameSubjects},
-		{"groups of the token", groupsInTokens},
-		{"provisioned groups", provisionedGroups},
+		{"user and agent", testTokenIdentifiesUserAndAgent},
+		{"both have to be allowed", testAgentAndUserMustBothBeAllowed},
+		{"upstreams for users alone", testUpstreamsThatRequireAUser},
+		{"the same subject at two providers", testSameSubjectAtTwoProviders},
+		{"groups of the token", testGroupsFromTokenClaims},
+		{"provisioned groups", testGroupsFromSCIM},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(c.forSubtest(t)) })
 	}
 }
 
-func whoCalls(c *callers) {
+func testTokenIdentifiesUserAndAgent(c *callers) {
 	c.apply("Agent", "agents/Editor", `{"roles":["r"],"clients":["editor-app","https://editor.example/client.json"]}`)
 	for _, test := range []struct {
 		what   string
@@ -65,7 +65,7 @@ func whoCalls(c *callers) {
 	c.provider("corp", c.company, "")
 }
 
-func agentAndUser(c *callers) {
+func testAgentAndUserMustBothBeAllowed(c *callers) {
 	c.apply("Agent", "agents/Idle", `{"clients":["idle-app"]}`) // this agent has no role
 	alice, idle := c.company.access("alice", nil), c.company.access("alice", map[string]any{"azp": "idle-app"})
 	c.assertAllowed("notes", alice)
@@ -81,7 +81,7 @@ func agentAndUser(c *callers) {
 	c.assertAllowed("notes", alice)
 }
 
-func upstreamsForUsers(c *callers) {
+func testUpstreamsThatRequireAUser(c *callers) {
 	c.apply("Upstream", "upstreams/personal", `{"url":"`+c.notes.URL+`/personal","actAsUser":true,"credential":{"grant":"none"}}`)
 	c.assertAllowed("personal", c.company.access("alice", nil))
 	c.assertAllowed("personal", c.token("corp#alice").Token)
@@ -89,8 +89,8 @@ func upstreamsForUsers(c *callers) {
 	c.assertDenied("personal", c.nodes[0].token, "act for a user")
 }
 
-// sameSubjects checks that one provider's token cannot identify another provider's user with the same subject.
-func sameSubjects(c *callers) {
+// testSameSubjectAtTwoProviders checks that one provider's token cannot identify another provider's user with the same subject.
+func testSameSubjectAtTwoProviders(c *callers) {
 	other := newCompany(c.t)
 	c.provider("partner", other, "")
 	c.assertAllowed("notes", other.access("alice", nil))
@@ -105,7 +105,7 @@ func sameSubjects(c *callers) {
 	c.assertTokenRefused("notes", other.access("alice", nil), "revoked")
 }
 
-func groupsInTokens(c *callers) {
+func testGroupsFromTokenClaims(c *callers) {
 	c.apply("Policy", "policies/users", `{"cedar":"permit (principal in Group::\"corp#staff\", action, resource);"}`)
 	c.provider("corp", c.company, `,"claims":{"groups":"groups"}`)
 	groups := func(changes map[string]any) string { return c.company.access("alice", changes) }
@@ -141,7 +141,7 @@ func groupsInTokens(c *callers) {
 	c.apply("Policy", "policies/users", `{"cedar":"permit (principal in Group::\"corp#staff\", action, resource);"}`)
 }
 
-func provisionedGroups(c *callers) {
+func testGroupsFromSCIM(c *callers) {
 	n := c.nodes[0]
 	c.provider("corp", c.company, `,"claims":{"groups":"groups"},"provisioning":{"token":"`+provisioningToken+`"}`)
 	// Provisioned groups take precedence over the token's claim.

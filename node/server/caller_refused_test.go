@@ -26,18 +26,18 @@ func TestInvalidTokensNeverReachTheUpstream(t *testing.T) {
 		name string
 		test func(*callers)
 	}{
-		{"claims", wrongClaims},
-		{"signatures", wrongSignatures},
-		{"tokens for other purposes", otherTokens},
-		{"unknown keys", unknownKeys},
-		{"keys that cannot be had", keysOutOfReach},
+		{"claims", testInvalidClaimsAreRefused},
+		{"signatures", testInvalidSignaturesAreRefused},
+		{"tokens for other purposes", testOtherTokenTypesAreRefused},
+		{"unknown keys", testUnknownKeysCauseFewFetches},
+		{"keys that cannot be had", testUnreachableProviderKeys},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(c.forSubtest(t)) })
 	}
 	c.assertAllowed("notes", c.company.access("alice", nil))
 }
 
-func wrongClaims(c *callers) {
+func testInvalidClaimsAreRefused(c *callers) {
 	now := time.Now()
 	for why, changes := range map[string][]map[string]any{
 		"it has expired":              {{"exp": now.Add(-2 * time.Minute).Unix()}},
@@ -74,7 +74,7 @@ func encoded(t *testing.T, part any) string {
 	return base64.RawURLEncoding.EncodeToString(text)
 }
 
-func wrongSignatures(c *callers) {
+func testInvalidSignaturesAreRefused(c *callers) {
 	good := c.company.access("alice", nil)
 	parts := strings.Split(good, ".")
 	for _, alg := range []string{"none", "None", "NONE", ""} {
@@ -119,8 +119,8 @@ func wrongSignatures(c *callers) {
 	c.assertAllowed("notes", good)
 }
 
-// otherTokens checks that tokens of other types give no access, even with a valid signature, issuer and audience.
-func otherTokens(c *callers) {
+// testOtherTokenTypesAreRefused checks that tokens of other types give no access, even with a valid signature, issuer and audience.
+func testOtherTokenTypesAreRefused(c *callers) {
 	for name, test := range map[string]struct {
 		typ    string
 		claims map[string]any
@@ -149,8 +149,8 @@ func otherTokens(c *callers) {
 	}
 }
 
-// unknownKeys checks that strangers cannot make a node fetch the provider's keys repeatedly.
-func unknownKeys(c *callers) {
+// testUnknownKeysCauseFewFetches checks that strangers cannot make a node fetch the provider's keys repeatedly.
+func testUnknownKeysCauseFewFetches(c *callers) {
 	fresh := newCompany(c.t)
 	c.provider("fresh", fresh, "")
 	unknown := oauthtest.Key{ID: "unknown", Algorithm: jose.ES256, Private: fresh.Key.Private}
@@ -173,7 +173,7 @@ func unknownKeys(c *callers) {
 	c.assertAllowed("notes", fresh.access("alice", nil))
 }
 
-func keysOutOfReach(c *callers) {
+func testUnreachableProviderKeys(c *callers) {
 	down := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })
 	known, never := newCompany(c.t), newCompany(c.t)
 	never.Put(oauthtest.Keys, down)

@@ -15,7 +15,7 @@ func TestNodeMeetsTheResourceServerRequirements(t *testing.T) {
 	f := launchInRegion(t, "a", "eu")
 	edge := f.join("e", raftfsm.RoleEdge, "eu")
 	if !t.Run("without an identity provider there is no authorization server to tell of",
-		func(t *testing.T) { nobodyCanSignIn(t, f.forSubtest(t)) }) {
+		func(t *testing.T) { testNoResourceMetadataWithoutSignIn(t, f.forSubtest(t)) }) {
 		return
 	}
 	c := newCallers(t, f, edge)
@@ -24,21 +24,21 @@ func TestNodeMeetsTheResourceServerRequirements(t *testing.T) {
 		name string
 		test func(*callers)
 	}{
-		{"protected resource metadata is served for the gateway and for each upstream", metadataOfResources},
-		{"401 names the metadata and the scopes", challengesNameTheMetadata},
-		{"403 names all scopes at once", insufficientScopes},
-		{"tokens for another resource are refused", audiencesAreHeldTo},
-		{"a token for a tool set opens that alone", tokensForToolsets},
-		{"tokens are taken from the Authorization header alone, with each request", tokensComeInTheHeader},
-		{"the caller's token does not reach the upstream", tokensStayHere},
-		{"malformed authorization requests are answered with 400", malformedRequests},
-		{"names that do not lead here are refused", forgedHosts},
+		{"protected resource metadata is served for the gateway and for each upstream", testProtectedResourceMetadata},
+		{"401 names the metadata and the scopes", testChallengesNameTheMetadata},
+		{"403 names all scopes at once", testInsufficientScopeChallenge},
+		{"tokens for another resource are refused", testTokenAudienceIsEnforced},
+		{"a token for a tool set opens that alone", testTokenIsLimitedToItsToolset},
+		{"tokens are taken from the Authorization header alone, with each request", testTokenMustBeInTheHeader},
+		{"the caller's token does not reach the upstream", testCallersTokenIsNotForwarded},
+		{"malformed authorization requests are answered with 400", testMalformedAuthorizationIsRefused},
+		{"names that do not lead here are refused", testForgedHostsAreRefused},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(c.forSubtest(t)) })
 	}
 }
 
-func nobodyCanSignIn(t *testing.T, f *fixture) {
+func testNoResourceMetadataWithoutSignIn(t *testing.T, f *fixture) {
 	f.upstream("early", "http://127.0.0.1:1")
 	rt := f.protocols()["HTTP/2.0"]
 	for _, path := range []string{"", "/mcp", "/mcp/early"} {
@@ -55,7 +55,7 @@ func nobodyCanSignIn(t *testing.T, f *fixture) {
 	)
 }
 
-func metadataOfResources(c *callers) {
+func testProtectedResourceMetadata(c *callers) {
 	for _, n := range c.nodes {
 		for _, path := range []string{"", "/mcp", "/mcp/notes", "/mcp/notes/", "/mcp/other"} {
 			other := c.nodes[len(c.nodes)-1].URL()
@@ -85,7 +85,7 @@ func metadataOfResources(c *callers) {
 
 const allScopes = "mcp:tools mcp:prompts mcp:resources"
 
-func challengesNameTheMetadata(c *callers) {
+func testChallengesNameTheMetadata(c *callers) {
 	for _, n := range c.nodes {
 		for _, upstream := range []string{"notes", "other"} {
 			at := n.URL() + "/.well-known/oauth-protected-resource/mcp/" + upstream
@@ -115,7 +115,7 @@ func challengesNameTheMetadata(c *callers) {
 	}
 }
 
-func insufficientScopes(c *callers) {
+func testInsufficientScopeChallenge(c *callers) {
 	token := c.ownToken(map[string]string{"scope": "mcp:prompts mcp:resources"})
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {
@@ -135,7 +135,7 @@ func insufficientScopes(c *callers) {
 	c.assertAllowed("notes", c.ownToken(map[string]string{"scope": "mcp:tools"}))
 }
 
-func audiencesAreHeldTo(c *callers) {
+func testTokenAudienceIsEnforced(c *callers) {
 	for name, token := range map[string]func(resource string) string{
 		"of the gateway":           func(resource string) string { return c.ownToken(map[string]string{"resource": resource}) },
 		"of the identity provider": func(resource string) string { return c.company.access("alice", map[string]any{"aud": resource}) },
@@ -169,7 +169,7 @@ func audiencesAreHeldTo(c *callers) {
 	c.assertAllowed("notes", c.company.access("alice", map[string]any{"aud": publicAddress + "/mcp"})) // /mcp covers all upstreams
 }
 
-func tokensComeInTheHeader(c *callers) {
+func testTokenMustBeInTheHeader(c *callers) {
 	token := c.company.access("alice", nil)
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {
@@ -192,7 +192,7 @@ func tokensComeInTheHeader(c *callers) {
 	assertThat(c.t, "no call without a token to reach the upstream", len(c.notes.got("")) == before)
 }
 
-func tokensStayHere(c *callers) {
+func testCallersTokenIsNotForwarded(c *callers) {
 	tokens := canaries{
 		"gateway token": c.nodes[0].token, "the provider's token": c.company.access("alice", nil), "the gateway's own token": c.ownToken(nil),
 	}
@@ -219,7 +219,7 @@ func tokensStayHere(c *callers) {
 	}
 }
 
-func malformedRequests(c *callers) {
+func testMalformedAuthorizationIsRefused(c *callers) {
 	for _, n := range c.nodes {
 		for _, query := range []string{"", "client_id=a&client_id=b", "response_type=code", "%zz"} {
 			resp, _ := c.send(n, http.MethodGet, "/oauth/authorize?"+query, "")
@@ -238,7 +238,7 @@ func malformedRequests(c *callers) {
 	}
 }
 
-func forgedHosts(c *callers) {
+func testForgedHostsAreRefused(c *callers) {
 	token := c.company.access("alice", nil)
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {

@@ -20,17 +20,17 @@ func TestMCPClientSignsInAcrossNodes(t *testing.T) {
 		name string
 		test func(*callers)
 	}{
-		{"the whole way", wholeWay},
-		{"clients that are somebody's agent", appsOfAgents},
-		{"groups of the sign-in", groupsOfSignIns},
-		{"metadata documents", metadataDocuments},
-		{"redirect URIs", redirectURIs},
-		{"requests that are refused", refusedRequests},
-		{"codes", codesCountOnce},
-		{"refresh tokens", refreshTokensRotate},
-		{"consent", consentIsAsked},
-		{"other browsers", otherBrowsers},
-		{"open redirects", openRedirects},
+		{"the whole way", testFullAuthorizationCodeFlow},
+		{"clients that are somebody's agent", testOAuthClientActsAsItsAgent},
+		{"groups of the sign-in", testGroupsFromSignIn},
+		{"metadata documents", testClientMetadataDocuments},
+		{"redirect URIs", testRedirectURIValidation},
+		{"requests that are refused", testInvalidAuthorizationRequests},
+		{"codes", testAuthorizationCodesAreSingleUse},
+		{"refresh tokens", testRefreshTokenRotation},
+		{"consent", testOnlyTheUserCanConsent},
+		{"other browsers", testSignInIsBoundToItsBrowser},
+		{"open redirects", testOpenRedirectsAreRefused},
 	} {
 		t.Run(part.name, func(t *testing.T) { part.test(c.forSubtest(t)) })
 	}
@@ -50,7 +50,7 @@ func TestClientsKeepRefreshingWhileTheProviderIsDown(t *testing.T) {
 	}
 }
 
-func wholeWay(c *callers) {
+func testFullAuthorizationCodeFlow(c *callers) {
 	lead, edge := c.nodes[0], c.nodes[1]
 	// The app starts discovery knowing only the MCP URL that refused its request.
 	resp, _ := edge.forSubtest(c.t).do(c.rt, edge.modern("notes", "1", "t", "{}", "Authorization", ""))
@@ -92,7 +92,7 @@ func wholeWay(c *callers) {
 	a.renew(lead, "invalid_grant", refresh)
 }
 
-func appsOfAgents(c *callers) {
+func testOAuthClientActsAsItsAgent(c *callers) {
 	a := c.newApp(c.nodes[1])
 	c.apply("Agent", "agents/Editor", fmt.Sprintf(`{"roles":["r"],"clients":[%q]}`, a.id))
 	b := c.browse()
@@ -105,9 +105,9 @@ func appsOfAgents(c *callers) {
 	c.assertDenied("notes", access, "agent Editor")
 }
 
-// groupsOfSignIns checks that the groups from a sign-in apply to the gateway's tokens, and that a missing claim does not count as no
+// testGroupsFromSignIn checks that the groups from a sign-in apply to the gateway's tokens, and that a missing claim does not count as no
 // groups.
-func groupsOfSignIns(c *callers) {
+func testGroupsFromSignIn(c *callers) {
 	c.apply("Policy", "policies/users", `{"cedar":"permit (principal in Group::\"corp#staff\", action, resource);"}`)
 	c.provider("corp", c.company, `,"claims":{"groups":"groups"}`)
 	a := c.newApp(c.nodes[1])
@@ -129,8 +129,8 @@ func groupsOfSignIns(c *callers) {
 	c.provider("corp", c.company, "")
 }
 
-// metadataDocuments checks that a client_id cannot make the gateway fetch from its own network.
-func metadataDocuments(c *callers) {
+// testClientMetadataDocuments checks that a client_id cannot make the gateway fetch from its own network.
+func testClientMetadataDocuments(c *callers) {
 	asked := make(chan string, 8)
 	inside := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { asked <- r.URL.Path }))
 	cleanUp(c.t, inside.Close)

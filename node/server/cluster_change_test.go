@@ -22,13 +22,13 @@ func TestClusterSurvivesMembershipChanges_Long(t *testing.T) {
 		name string
 		test func(*testing.T, group)
 	}{
-		{"an edge becomes a voter", edgeBecomesVoter},
-		{"a node leaves", nodeLeaves},
-		{"the leader stops", leaderStops},
-		{"it comes back", nodeIsBack},
-		{"a node is removed", nodeIsRemoved},
-		{"a revocation without a majority", revocationWithoutMajority},
-		{"it is committed by a majority", revocationIsCommitted},
+		{"an edge becomes a voter", testEdgeBecomesAVoter},
+		{"a node leaves", testNodeLeavesTheCluster},
+		{"the leader stops", testLeaderFailover},
+		{"it comes back", testRestartedNodeRejoins},
+		{"a node is removed", testNodeRemoval},
+		{"a revocation without a majority", testRevocationWithoutAMajority},
+		{"it is committed by a majority", testPendingRevocationIsCommitted},
 	} {
 		switch part.name {
 		case "it comes back": // the node restarts at new addresses, and reports them to the leader
@@ -44,7 +44,7 @@ func TestClusterSurvivesMembershipChanges_Long(t *testing.T) {
 	}
 }
 
-func edgeBecomesVoter(t *testing.T, g group) {
+func testEdgeBecomesAVoter(t *testing.T, g group) {
 	if _, err := g.e.cluster.Keys().Keyring(raftfsm.KeyringControl); err == nil {
 		t.Error("an edge holds the keyring of voters")
 	}
@@ -68,7 +68,7 @@ func edgeBecomesVoter(t *testing.T, g group) {
 	g.assertCalls("u", g.a.token, http.StatusOK, "done")
 }
 
-func nodeLeaves(t *testing.T, g group) {
+func testNodeLeavesTheCluster(t *testing.T, g group) {
 	g.b.assertAdmin(g.b.admin("POST", "/v1/leave", "", "Authorization", "Bearer "+g.b.token), http.StatusUnauthorized, "")
 	g.b.assertAdmin(g.b.admin("POST", "/v1/leave", ""), http.StatusNoContent, "")
 	select {
@@ -93,8 +93,8 @@ func nodeLeaves(t *testing.T, g group) {
 	g.a.assertAdmin(g.a.put("agents/AfterLeave", `{}`), http.StatusCreated, "")
 }
 
-// leaderStops checks that calls continue and that writes find the next leader.
-func leaderStops(t *testing.T, g group) {
+// testLeaderFailover checks that calls continue and that writes find the next leader.
+func testLeaderFailover(t *testing.T, g group) {
 	left := []*fixture{g.c, g.e}
 	var made, failed atomic.Int32
 	stop := make(chan struct{})
@@ -146,15 +146,15 @@ func leaderStops(t *testing.T, g group) {
 	}
 }
 
-// nodeIsBack checks that a restarted node finds the others at their old addresses, and tells them its new one.
-func nodeIsBack(t *testing.T, g group) {
+// testRestartedNodeRejoins checks that a restarted node finds the others at their old addresses, and tells them its new one.
+func testRestartedNodeRejoins(t *testing.T, g group) {
 	g.a.catchUpWith(g.c)
 	g.a.assertAdmin(g.a.put("agents/Back", `{}`), http.StatusCreated, "")
 	_, body := g.a.do(g.a.protocols()["HTTP/2.0"], g.a.modern("u", "1", "t", "{}"))
 	assertThat(t, "the call to succeed", strings.Contains(body, "done"), body)
 }
 
-func nodeIsRemoved(t *testing.T, g group) {
+func testNodeRemoval(t *testing.T, g group) {
 	primary := func() (id uint32) {
 		k, ok := g.e.cluster.Read().Keyring(raftfsm.KeyringControl)
 		if ok {
@@ -208,8 +208,8 @@ func nodeIsRemoved(t *testing.T, g group) {
 	}
 }
 
-// revocationWithoutMajority checks that a node enforces a revocation that cannot be committed.
-func revocationWithoutMajority(t *testing.T, g group) {
+// testRevocationWithoutAMajority checks that a node enforces a revocation that cannot be committed.
+func testRevocationWithoutAMajority(t *testing.T, g group) {
 	g.e.put("agents/Doomed", `{"roles":["r"]}`)
 	g.e.put("upstreams/endless", fmt.Sprintf(`{"url":%q}`, newStreamingUpstream(t, onlyModernEra).URL))
 	made, index := g.e.newToken("Doomed")
@@ -238,7 +238,7 @@ func revocationWithoutMajority(t *testing.T, g group) {
 	g.e.assertAdmin(g.e.admin("GET", "/readyz", ""), http.StatusServiceUnavailable, "not ready")
 }
 
-func revocationIsCommitted(t *testing.T, g group) {
+func testPendingRevocationIsCommitted(t *testing.T, g group) {
 	for _, n := range []*fixture{g.a, g.e} {
 		n.waitFor("the revocation to be committed", func() bool {
 			for r := range n.cluster.Read().RevocationsAfter(0) {

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func openStreamsOnOtherNodes(t *testing.T, g group) {
+func testOpenStreamsOnOtherNodes(t *testing.T, g group) {
 	modern, legacy := newStreamingUpstream(t, onlyModernEra), newStreamingUpstream(t, onlyLegacyEra)
 	legacy.gone = modern.gone
 	g.a.putStaticUpstream("new", modern.URL, "X-Api-Key", "k")
@@ -51,7 +51,7 @@ func openStreamsOnOtherNodes(t *testing.T, g group) {
 	}
 }
 
-func sessionsOnAnyNode(t *testing.T, g group) {
+func testSessionsOnAnyNode(t *testing.T, g group) {
 	legacy, modern := newScriptedUpstream(t, onlyLegacyEra, serveSuccess), newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	g.a.putStaticUpstream("carried-old", legacy.URL, "X-Api-Key", "k")
 	g.a.putStaticUpstream("carried-new", modern.URL, "X-Api-Key", "k")

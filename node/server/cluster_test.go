@@ -26,21 +26,21 @@ func TestHealthyClusterServesOnEveryNode(t *testing.T) {
 		name string
 		test func(*testing.T, group)
 	}{
-		{"writes on any node", writesOnAnyNode},
-		{"audits are known", auditsAreKnown},
-		{"audits are read", auditsAreRead},
-		{"writes that are refused", writesThatAreRefused},
-		{"repeated requests", repeatedRequests},
-		{"tokens", tokensOnAnyNode},
-		{"revocations", revocationsOnAnyNode},
-		{"open streams", openStreamsOnOtherNodes},
-		{"one fetch for all", oneFetchForAllNodes},
-		{"failing credentials", failingCredentials},
-		{"rejected credentials", rejectedCredentials},
-		{"regions", callsOfAnotherRegion},
-		{"sessions", sessionsOnAnyNode},
-		{"list of nodes", listOfNodes},
-		{"writes while leadership moves", writesWhileLeadershipMoves},
+		{"writes on any node", testWritesOnAnyNode},
+		{"audits are known", testAuditLogsMatchTheirRecordedHeads},
+		{"audits are read", testAuditSearchAndFollowOnEveryNode},
+		{"writes that are refused", testRefusedWrites},
+		{"repeated requests", testRepeatedWritesAreIdempotent},
+		{"tokens", testTokensOnAnyNode},
+		{"revocations", testRevocationsOnAnyNode},
+		{"open streams", testOpenStreamsOnOtherNodes},
+		{"one fetch for all", testNodesShareOneTokenFetch},
+		{"failing credentials", testFailingCredentials},
+		{"rejected credentials", testRejectedCredentials},
+		{"regions", testCallsToAnotherRegion},
+		{"sessions", testSessionsOnAnyNode},
+		{"list of nodes", testListingClusterMembers},
+		{"writes while leadership moves", testWritesWhileLeadershipMoves},
 	} {
 		t.Run(part.name, func(t *testing.T) {
 			g := g.in(t)
@@ -50,7 +50,7 @@ func TestHealthyClusterServesOnEveryNode(t *testing.T) {
 	}
 }
 
-func writesOnAnyNode(t *testing.T, g group) {
+func testWritesOnAnyNode(t *testing.T, g group) {
 	for i, w := range g.all() {
 		path := "agents/Written-" + w.ID()
 		first := w.assertAdmin(w.put(path, `{"roles":["first"]}`), http.StatusCreated, `"created"`)
@@ -84,7 +84,7 @@ func writesOnAnyNode(t *testing.T, g group) {
 }
 
 // The leader authorizes a forwarded write by the caller's own token, and its refusal reaches the caller.
-func writesThatAreRefused(_ *testing.T, g group) {
+func testRefusedWrites(_ *testing.T, g group) {
 	made := g.a.admin("POST", "/v1/admin-tokens", `{"role":"viewer"}`)
 	var viewer issued
 	if err := json.Unmarshal([]byte(made.body), &viewer); err != nil {
@@ -114,7 +114,7 @@ func writesThatAreRefused(_ *testing.T, g group) {
 	}
 }
 
-func repeatedRequests(t *testing.T, g group) {
+func testRepeatedWritesAreIdempotent(t *testing.T, g group) {
 	list := func(path, what string) int {
 		t.Helper()
 		return strings.Count(g.b.admin("GET", path+"?consistency=linearizable", "").body, what)
@@ -204,7 +204,7 @@ func repeatedRequests(t *testing.T, g group) {
 	}
 }
 
-func tokensOnAnyNode(t *testing.T, g group) {
+func testTokensOnAnyNode(t *testing.T, g group) {
 	g.a.putStaticUpstream("tokens", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL, "X-Api-Key", "k")
 	for _, n := range g.all() {
 		n.catchUpWith(g.a)
@@ -216,7 +216,7 @@ func tokensOnAnyNode(t *testing.T, g group) {
 	}
 }
 
-func revocationsOnAnyNode(t *testing.T, g group) {
+func testRevocationsOnAnyNode(t *testing.T, g group) {
 	url := newScriptedUpstream(t, onlyModernEra, serveSuccess).URL
 	g.a.putStaticUpstream("revoked", url, "X-Api-Key", "k")
 	g.a.put("agents/Revoked", `{"roles":["r"]}`)
@@ -266,7 +266,7 @@ func revocationsOnAnyNode(t *testing.T, g group) {
 	}
 }
 
-func oneFetchForAllNodes(t *testing.T, g group) {
+func testNodesShareOneTokenFetch(t *testing.T, g group) {
 	refuse := new(atomic.Value)
 	refuse.Store("none")
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
@@ -340,7 +340,7 @@ func oneFetchForAllNodes(t *testing.T, g group) {
 	assertThat(t, "1 request at the refusing token endpoint", asked.Load() == 1, asked.Load())
 }
 
-func callsOfAnotherRegion(t *testing.T, g group) {
+func testCallsToAnotherRegion(t *testing.T, g group) {
 	modern, legacy := newStreamingUpstream(t, onlyModernEra), newStreamingUpstream(t, onlyLegacyEra)
 	for name, url := range map[string]string{"european": modern.URL, "european-old": legacy.URL} {
 		spec := fmt.Sprintf(`{"url":%q,"regions":["eu"],"credential":{"grant":"static","header":{"name":"X-Api-Key","value":"eu-secret"}}}`, url)
@@ -409,7 +409,7 @@ func callsOfAnotherRegion(t *testing.T, g group) {
 		`,"credential":{"grant":"static","header":{"name":"X-Api-Key","value":"k"}}}`, 1)), http.StatusBadRequest, "name a region that has nodes")
 }
 
-func listOfNodes(t *testing.T, g group) {
+func testListingClusterMembers(t *testing.T, g group) {
 	type node struct {
 		ID, Region, URL, Role string
 		Leader, Healthy       bool

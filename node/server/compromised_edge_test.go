@@ -28,7 +28,7 @@ import (
 //	read secrets                   TestEdgeCannotReadOtherRegionsOrTheVotersSecrets
 //	change resources               TestEdgeCannotAdministerWithoutAToken
 //	approve calls                  TestEdgeCannotApproveARequest and TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion in node/approval
-//	sign assertions                TestEdgeCannotSignOrRedirectAssertions, TestEdgeCannotHaveOtherTokensExchanged
+//	sign assertions                TestEdgeCannotSignOrRedirectAssertions, TestEdgeCannotRequestUnauthorizedTokenExchanges
 //	spend daily caps               TestEdgeCannotSpendTheCapsOfOthers
 //	get certificates               TestEdgeJoinsOnlyUnderANameOfItsOwn and TestEdgeCannotChangeItsNameOrURLByARenewal in cluster
 //	give false addresses or tools  TestLeaderTrustsVotersButNotEdges, TestEdgeCannotSignOrRedirectAssertions

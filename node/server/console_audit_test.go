@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestConsoleFindsASlowCallAndSplitsItsTime(t *testing.T) {
+func TestConsoleFindsASlowCallAndShowsGatewayAndServerTimeSeparately(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	p.apply("Agent", "agents/bot", `{}`)

@@ -72,7 +72,7 @@ func directories() []scimDirectory {
 }
 
 // The requests are those that Okta and Entra ID send when a user leaves.
-func TestDeprovisioningWorksWithEachMapping(t *testing.T) {
+func TestSCIMDeprovisioningRevokesAccessWithEachUserIDMapping(t *testing.T) {
 	t.Parallel()
 	staff := newCallers(t, launchInRegion(t, "a", "eu"))
 	patch := func(operation string) func(*callers, string) {

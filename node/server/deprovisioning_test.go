@@ -20,13 +20,13 @@ func TestDeprovisionedUserHasNoAccessOnAnyNode_Long(t *testing.T) {
 	for i, w := range ways() {
 		t.Run(w.name, func(t *testing.T) {
 			c := staff.forSubtest(t)
-			held = append(held, leaves(c, c.nodes[i%3], c.nodes[(i+1)%3], w))
+			held = append(held, testUserLeavesAndReturns(c, c.nodes[i%3], c.nodes[(i+1)%3], w))
 		})
 	}
-	t.Run("logout", func(t *testing.T) { signsOut(staff.forSubtest(t)) })
-	t.Run("invalid_grant", func(t *testing.T) { renewedNoMore(staff.forSubtest(t)) })
-	t.Run("on the way in", func(t *testing.T) { onTheWayIn(staff.forSubtest(t)) })
-	t.Run("what is said twice", func(t *testing.T) { saidTwice(staff.forSubtest(t)) })
+	t.Run("logout", func(t *testing.T) { testSignOutAtTheProvider(staff.forSubtest(t)) })
+	t.Run("invalid_grant", func(t *testing.T) { testRefusedSignInRefresh(staff.forSubtest(t)) })
+	t.Run("on the way in", func(t *testing.T) { testDeprovisioningWhileGainingAccess(staff.forSubtest(t)) })
+	t.Run("what is said twice", func(t *testing.T) { testReplayedRevocation(staff.forSubtest(t)) })
 	t.Run("credentials are revoked at their server", func(t *testing.T) {
 		for _, f := range held {
 			staff.forSubtest(t).waitForIssuerRevocation(f)
@@ -34,8 +34,9 @@ func TestDeprovisionedUserHasNoAccessOnAnyNode_Long(t *testing.T) {
 	})
 }
 
-// leaves has a user leave through one node and return through the next. It returns the user's earlier tokens at the upstream's server.
-func leaves(c *callers, n, next *fixture, w way) (held *oauthtest.Family) {
+// testUserLeavesAndReturns has a user leave through one node and return through the next. It returns the user's earlier tokens at the
+// upstream's server.
+func testUserLeavesAndReturns(c *callers, n, next *fixture, w way) (held *oauthtest.Family) {
 	c.t.Helper()
 	l, colleague := c.hire(next), c.hire(n)
 	a := c.fullAccess(l)
@@ -67,9 +68,9 @@ func leaves(c *callers, n, next *fixture, w way) (held *oauthtest.Family) {
 	return a.held
 }
 
-// signsOut checks that a sign-out at the provider ends only the user's browser sessions, and not agents, apps or accounts. If logouts mean
-// that users leave, it ends everything.
-func signsOut(c *callers) {
+// testSignOutAtTheProvider checks that a sign-out at the provider ends only the user's browser sessions, and not agents, apps or accounts.
+// If logouts mean that users leave, it ends everything.
+func testSignOutAtTheProvider(c *callers) {
 	l := c.hire(c.nodes[0])
 	a := c.fullAccess(l)
 	elsewhere := *l
@@ -110,9 +111,9 @@ func signsOut(c *callers) {
 	c.provider("corp", c.company, spec)
 }
 
-// renewedNoMore checks that losing a sign-in without offline access, as happens at any logout, revokes nothing else. Calls that need the
-// sign-in ask for a new one, and other calls continue.
-func renewedNoMore(c *callers) {
+// testRefusedSignInRefresh checks that losing a sign-in without offline access, as happens at any logout, revokes nothing else. Calls that
+// need the sign-in ask for a new one, and other calls continue.
+func testRefusedSignInRefresh(c *callers) {
 	c.company.Lock()
 	c.company.Scope = "openid"
 	c.company.Unlock()
@@ -144,8 +145,8 @@ func renewedNoMore(c *callers) {
 	}
 }
 
-// onTheWayIn has users leave in the middle of steps that would give them or their agents more access.
-func onTheWayIn(c *callers) {
+// testDeprovisioningWhileGainingAccess has users leave in the middle of steps that would give them or their agents more access.
+func testDeprovisioningWhileGainingAccess(c *callers) {
 	leaves := ways()[0]
 	app := c.newApp(c.nodes[1])
 	arrives := func() (*leaver, *browser) {
@@ -187,8 +188,8 @@ func onTheWayIn(c *callers) {
 	app.redeem(c.nodes[1], "invalid_grant", code, nil)
 }
 
-// saidTwice checks that replaying a revocation, at any node, does not end access that was granted afterwards.
-func saidTwice(c *callers) {
+// testReplayedRevocation checks that replaying a revocation, at any node, does not end access that was granted afterwards.
+func testReplayedRevocation(c *callers) {
 	l := c.hire(c.nodes[0])
 	bearer := "Bearer " + c.universalLogout()
 	for _, said := range []struct {

@@ -64,7 +64,7 @@ func onlyModern(t *testing.T, url string) string {
 }
 
 // The go-sdk's client calls with both eras of client, both eras of upstream and three HTTP versions.
-func TestCallsWorkForEveryEraAndHTTPVersion(t *testing.T) {
+func TestCallsWorkForEveryCombinationOfMCPAndHTTPVersions(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for _, name := range []string{"both", "modern", "legacy"} {

@@ -14,8 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// tellsAlike has an agent call every node, and checks that all give the same reason for the missing credential.
-func tellsAlike(t *testing.T, upstream, token, says string, nodes ...*fixture) {
+// assertSameReplyOnNodes has an agent call every node, and checks that all give the same reason for the missing credential.
+func assertSameReplyOnNodes(t *testing.T, upstream, token, says string, nodes ...*fixture) {
 	t.Helper()
 	own := regexp.MustCompile(`"requestId":"[^"]*"|invitation=[\w-]*`)
 	first := ""
@@ -32,8 +32,9 @@ func tellsAlike(t *testing.T, upstream, token, says string, nodes ...*fixture) {
 	}
 }
 
-// knowsFailure waits until a node's list and metrics show why an upstream's credential fails. An empty reason means that it works.
-func (f *fixture) knowsFailure(upstream string, reason raftfsm.FailureReason) {
+// waitForCredentialFailure waits until a node's list and metrics show why an upstream's credential fails. An empty reason means that it
+// works.
+func (f *fixture) waitForCredentialFailure(upstream string, reason raftfsm.FailureReason) {
 	f.t.Helper()
 	f.waitFor(fmt.Sprintf("%s fails for the reason %q", upstream, reason), func() bool {
 		c, _ := f.cluster.Read().Credential(upstream + ":gateway")
@@ -46,7 +47,7 @@ func (f *fixture) knowsFailure(upstream string, reason raftfsm.FailureReason) {
 }
 
 // An upstream refuses its key only at an edge, and later accepts it again.
-func rejectedCredentials(t *testing.T, g group) {
+func testRejectedCredentials(t *testing.T, g group) {
 	var takes atomic.Bool
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		if !takes.Load() {
@@ -70,17 +71,17 @@ func rejectedCredentials(t *testing.T, g group) {
 		assertThat(t, "advice to ask an operator", strings.Contains(call(), "ask an operator of this gateway"))
 	}
 	for _, n := range g.all() {
-		n.knowsFailure("rejects", raftfsm.FailureRejected)
+		n.waitForCredentialFailure("rejects", raftfsm.FailureRejected)
 	}
 	takes.Store(true)
 	call()
 	for _, n := range g.all() {
-		n.knowsFailure("rejects", "")
+		n.waitForCredentialFailure("rejects", "")
 	}
 }
 
 // A follower reports the same reason as the leader, whatever keeps the leader from obtaining a credential.
-func failingCredentials(t *testing.T, g group) {
+func testFailingCredentials(t *testing.T, g group) {
 	at := func(status int, body string, header ...string) string {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", "application/json")
@@ -115,10 +116,10 @@ func failingCredentials(t *testing.T, g group) {
 		for _, n := range g.all() {
 			n.catchUpWith(g.a)
 		}
-		tellsAlike(t, name, g.a.token, c.says, g.a, g.b, g.e)
-		tellsAlike(t, name, g.a.token, "ask an operator of this gateway", g.a, g.b, g.e)
+		assertSameReplyOnNodes(t, name, g.a.token, c.says, g.a, g.b, g.e)
+		assertSameReplyOnNodes(t, name, g.a.token, "ask an operator of this gateway", g.a, g.b, g.e)
 		for _, n := range g.all() {
-			n.forSubtest(t).knowsFailure(name, c.reason)
+			n.forSubtest(t).waitForCredentialFailure(name, c.reason)
 		}
 	}
 }
@@ -146,10 +147,10 @@ func TestFailedRefreshesAreReported_Long(t *testing.T) {
 	connect()
 	p.at.configure(func(i *issuer) { i.Families[0].RevokedReason = "the person ended it" })
 	failed()
-	tellsAlike(t, "crm", alice.Token, "/connect/crm", a, e)
+	assertSameReplyOnNodes(t, "crm", alice.Token, "/connect/crm", a, e)
 	connect()
 	p.at.CloseClientConnections()
 	p.at.Close()
 	failed()
-	tellsAlike(t, "crm", alice.Token, "cannot be used", a, e)
+	assertSameReplyOnNodes(t, "crm", alice.Token, "cannot be used", a, e)
 }

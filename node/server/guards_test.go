@@ -10,9 +10,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestEveryGuardIsEnforcedWhereverTheCallIsServed(t *testing.T) { tryEveryGuard(t, places()) }
+func TestEveryAccessControlIsEnforcedWhereverTheCallIsServed(t *testing.T) {
+	tryEveryGuard(t, places())
+}
 
-func TestEveryGuardIsEnforcedInEveryConfiguration_Long(t *testing.T) {
+func TestEveryAccessControlIsEnforcedInEveryConfiguration_Long(t *testing.T) {
 	tryEveryGuard(t, slices.Concat(endpoints(), identities(), credentials(), lateGuards(), teamRules(), otherGuards()))
 }
 

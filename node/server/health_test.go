@@ -217,7 +217,7 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 }
 
 // A job that never calls health.ReportJob stays unknown.
-func TestEveryJobReportsAndDoctorSeesAllNodes_Long(t *testing.T) {
+func TestEveryBackgroundJobOnEveryNodeReportsItsHealth_Long(t *testing.T) {
 	t.Parallel()
 	a := launchInRegion(t, "a", "eu")
 	b := a.join("b", raftfsm.RoleVoter, "eu")
@@ -310,7 +310,7 @@ func TestSupportBundleContainsNoSecret(t *testing.T) {
 	}
 }
 
-func TestRejectedUserCredentialIsListedUntilItIsAccepted_Long(t *testing.T) {
+func TestUserCredentialIsShownAsRejectedUntilTheUpstreamAcceptsIt_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	e := a.join("e", raftfsm.RoleEdge, "us")

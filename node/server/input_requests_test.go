@@ -13,7 +13,7 @@ import (
 )
 
 // The call first finds its session gone, and its retry then asks the client for input.
-func TestRetriedCallsLeakNothing(t *testing.T) {
+func TestCallRetriedInANewSessionCanAskForInputAndSendsNoCancellation(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var gone atomic.Bool
@@ -84,7 +84,7 @@ func TestLegacyUpstreamsCanAskModernClientsForInput_Long(t *testing.T) {
 	assertThat(t, "2 calls at the upstream", len(u.got("tools/call")) == 2, len(u.got("tools/call")))
 }
 
-func TestModernClientsAreSentToSignInFirst(t *testing.T) {
+func TestUpstreamsSignInURLReachesModernClientsAsAnInputRequest(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("u", newAskingUpstream(t).URL)
@@ -199,7 +199,7 @@ func TestModernUpstreamsCanAskLegacyClientsForInput_Long(t *testing.T) {
 	assertThat(t, "one audit record per upstream request", len(uses) == len(u.got("tools/call")), len(uses), len(u.got("tools/call")))
 }
 
-func TestLegacyClientsWithoutTheCapabilityGetAnError(t *testing.T) {
+func TestLegacyClientGetsAnErrorIfTheUpstreamAsksForInputThatItCannotGive(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("u", wanting(t).URL)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestStreamAtAnEdgeReportsCompletionOfAVotersConnectLink_Long(t *testing.T) {
+func TestClientAtAnEdgeIsNotifiedWhenItsUserConnectsAnAccountAtAVoter_Long(t *testing.T) {
 	t.Parallel()
 	voter := launchInRegion(t, "voter", "eu")
 	edge := voter.join("edge", raftfsm.RoleEdge, "us")

@@ -64,7 +64,7 @@ func TestChangedToolsAreReported(t *testing.T) {
 	}
 }
 
-func TestClosedPinBlocksNewToolsOnEveryPath_Long(t *testing.T) {
+func TestToolPinningBlocksUnapprovedNewToolsAtEveryEndpoint_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	long := "wipe_" + strings.Repeat("x", 80) // /mcp shortens this name
@@ -140,7 +140,7 @@ func TestClosedPinBlocksNewToolsOnEveryPath_Long(t *testing.T) {
 	}
 }
 
-func TestClosedPinBlocksNewToolsAtAnEdge_Long(t *testing.T) {
+func TestToolPinningBlocksUnapprovedNewToolsAtAnEdge_Long(t *testing.T) {
 	t.Parallel()
 	voter := launchInRegion(t, "voter", "eu")
 	edge := voter.join("edge", raftfsm.RoleEdge, "us")
@@ -177,7 +177,7 @@ func TestClosedPinBlocksNewToolsAtAnEdge_Long(t *testing.T) {
 	}
 }
 
-func TestClosedPinDoesNotBlockTheConnectTool(t *testing.T) {
+func TestToolPinningDoesNotBlockTheToolForConnectingAnAccount(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

@@ -13,7 +13,7 @@ import (
 // These tests repeat what users have reported about on-behalf-of in other products.
 
 // This test covers the problem reported in https://github.com/BerriAI/litellm/issues/31609.
-func TestPresentedTokenServesEveryKindOfRequest(t *testing.T) {
+func TestCallersTokenIsExchangedForListsAsWellAsToolCalls(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	n.token = x.userToken("bob", nil)
 	session := n.openSession(x.rt, "files")
@@ -32,7 +32,7 @@ func TestPresentedTokenServesEveryKindOfRequest(t *testing.T) {
 }
 
 // This test covers the problem reported in https://github.com/danny-avila/LibreChat/issues/15569.
-func TestStreamIsOpenedWithANewExchangeAfterARefusal(t *testing.T) {
+func TestStreamingCallRepeatsTheTokenExchangeIfTheUpstreamRefusesTheToken(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	n.token = x.userToken("bob", nil)
 	x.assertReaches("files", n.token, "bob")

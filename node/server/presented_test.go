@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestDirectAndTradedUserTokensAreExchangedOnEveryNode_Long(t *testing.T) {
+func TestProviderTokensAndDelegatedTokensAreExchangedOnEveryNode_Long(t *testing.T) {
 	leader, edge := launchWithEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	chat, helper := x.newPlatform("chat"), x.newPlatform("helper")
@@ -44,7 +44,7 @@ func TestDirectAndTradedUserTokensAreExchangedOnEveryNode_Long(t *testing.T) {
 	x.assertNoSecretLeaked()
 }
 
-func TestPresentedTokenIsNotExchangedWithoutTheSetting(t *testing.T) {
+func TestCallersTokenIsNotExchangedUnlessTheUpstreamIsConfiguredForIt(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
 	x.applyFiles("stored", "jwt_bearer_obo", "", "")
 	token := x.userToken("bob", nil)
@@ -57,7 +57,7 @@ func TestPresentedTokenIsNotExchangedWithoutTheSetting(t *testing.T) {
 	assertThat(t, "only a token that covers files to embed the user's", len(narrow)+len(token) < len(wide), len(narrow), len(wide))
 }
 
-func TestIDTokenIsNotKeptInATradedToken(t *testing.T) {
+func TestDelegatedTokenObtainedWithAnIDTokenIsNotExchangedForAnUpstreamToken(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
 	x.assertAnswers("files", x.traded(x.newPlatform("chat"), x.company.idToken("bob", nil), ""), http.StatusOK, "has to sign in")
 	assertThat(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
@@ -109,7 +109,7 @@ func TestExchangedTokenIsUsedOnlyWithItsSubjectToken(t *testing.T) {
 	assertThat(t, "a combined list without files", strings.Contains(body, `"tools":[`) && !strings.Contains(body, "files__"), body)
 }
 
-func TestRefusedPresentedTokenDoesNotAffectOtherCallers(t *testing.T) {
+func TestRefusedTokenExchangeDoesNotAffectOtherCallers(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	x.browse().open("/login?idp=corp")
 	refused := x.userToken("alice", nil)
@@ -282,7 +282,7 @@ func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
 	}
 }
 
-func TestTradedTokenIsExchangedOnlyWhileTheTokenInsideIsValid(t *testing.T) {
+func TestDelegatedTokenIsExchangedOnlyWhileTheUsersOriginalTokenIsValid(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
 	// Store the user first. Without that record, any change to the provider would invalidate the traded token itself.
@@ -308,7 +308,7 @@ func TestTradedTokenIsExchangedOnlyWhileTheTokenInsideIsValid(t *testing.T) {
 	assertThat(t, "no exchange", len(x.exchanged()) == 0, len(x.exchanged()))
 }
 
-func TestTradedTokenThatCannotBeExchangedSaysWhatToDo_Long(t *testing.T) {
+func TestFailureToExchangeADelegatedTokenTellsTheCallerWhatToDo_Long(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
 	x.browse().open("/login?idp=corp")
@@ -335,7 +335,7 @@ func TestTradedTokenThatCannotBeExchangedSaysWhatToDo_Long(t *testing.T) {
 	x.assertReaches("files", token, "bob")
 }
 
-func TestEdgeCannotHaveOtherTokensExchanged(t *testing.T) {
+func TestEdgeCannotRequestUnauthorizedTokenExchanges(t *testing.T) {
 	leader, edge := launchWithEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")

@@ -78,15 +78,15 @@ func TestNodeOpensReleasedDataDirectory(t *testing.T) {
 		unpack(t, r.path("data.tar.gz"), dir)
 		n := unwire(t, r, filepath.Join(dir, "n"), false)
 		owner := r.read(t, "owner.token")
-		n.holds(t, owner, "/v1/credentials", r.read(t, "credentials.json"))
-		n.holds(t, owner, wire.PathAudit, `{"records":`+r.read(t, "audit.json")+`}`)
+		n.assertResponseIncludes(t, owner, "/v1/credentials", r.read(t, "credentials.json"))
+		n.assertResponseIncludes(t, owner, wire.PathAudit, `{"records":`+r.read(t, "audit.json")+`}`)
 		if history, err := os.ReadFile(r.path("history.json")); err == nil { // releases before 0.2.0 kept no history
 			for _, revision := range decoded(t, history).(map[string]any)["items"].([]any) {
 				n.ask(t, http.MethodGet, wire.PathRevisions+"/"+revision.(map[string]any)["id"].(string), owner, nil)
 			}
 		}
-		n.holdsResources(t, r, owner)
-		n.serves(t, r)
+		n.assertHasResources(t, r, owner)
+		n.assertCredentialsWork(t, r)
 		agent := `{"apiVersion": "sallyport/v1", "kind": "Agent", "metadata": {"name": "new"}, "spec": {}}`
 		if w := n.request(t, http.MethodPut, "/v1/agents/new", owner, strings.NewReader(agent)); w.Code != http.StatusCreated {
 			t.Errorf("the first write: got %d %s, want 201", w.Code, w.Body)
@@ -109,8 +109,8 @@ func TestNodeRestoresReleasedBackup(t *testing.T) {
 		}
 		owner := strings.TrimSpace(readFile(t, n.AdminTokenPath()))
 		n.ask(t, http.MethodPost, wire.PathRestore+"?keepTokens=true", owner, &body, "Content-Type", form.FormDataContentType())
-		n.holdsResources(t, r, r.read(t, "owner.token"), "modified") // the restore changes the field "modified"
-		n.serves(t, r)
+		n.assertHasResources(t, r, r.read(t, "owner.token"), "modified") // the restore changes the field "modified"
+		n.assertCredentialsWork(t, r)
 	})
 }
 
@@ -118,7 +118,7 @@ func TestNodeRestoresReleasedBackup(t *testing.T) {
 func TestReleasedAPIIsStillServed(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, r release) {
 		n := unwire(t, r, t.TempDir(), true)
-		n.holds(t, "", "/v1/openapi.json", r.read(t, "openapi.json"), "description", "summary", "title", "version")
+		n.assertResponseIncludes(t, "", "/v1/openapi.json", r.read(t, "openapi.json"), "description", "summary", "title", "version")
 	})
 }
 
@@ -198,16 +198,16 @@ func (n unwired) ask(t *testing.T, method, path, token string, body io.Reader, h
 	return decoded(t, w.Body.Bytes())
 }
 
-// holds checks that a response contains everything that the release's response did.
-func (n unwired) holds(t *testing.T, token, path, was string, free ...string) {
+// assertResponseIncludes checks that a response contains everything that the release's response did.
+func (n unwired) assertResponseIncludes(t *testing.T, token, path, was string, free ...string) {
 	t.Helper()
 	for _, line := range missing(decoded(t, []byte(was)), n.ask(t, http.MethodGet, path, token, nil), path, free) {
 		t.Error(line)
 	}
 }
 
-// holdsResources checks that the node has every resource of the release. It allows for the URL queries that the release still showed.
-func (n unwired) holdsResources(t *testing.T, r release, token string, free ...string) {
+// assertHasResources checks that the node has every resource of the release. It allows for the URL queries that the release still showed.
+func (n unwired) assertHasResources(t *testing.T, r release, token string, free ...string) {
 	t.Helper()
 	paths := map[string]string{
 		"Agent": "agents", "Check": "checks", "Cluster": "clusters", "IdentityProvider": "identityproviders", "Policy": "policies",
@@ -228,12 +228,13 @@ func (n unwired) holdsResources(t *testing.T, r release, token string, free ...s
 		if err != nil {
 			t.Fatal(err)
 		}
-		n.holds(t, token, "/v1/"+paths[document["kind"].(string)]+"/"+name, string(text), free...)
+		n.assertResponseIncludes(t, token, "/v1/"+paths[document["kind"].(string)]+"/"+name, string(text), free...)
 	}
 }
 
-// serves checks that the release's tokens keep their agents, users and revocations, and that upstreams get the release's credentials.
-func (n unwired) serves(t *testing.T, r release) {
+// assertCredentialsWork checks that the release's tokens keep their agents, users and revocations, and that upstreams get the release's
+// credentials.
+func (n unwired) assertCredentialsWork(t *testing.T, r release) {
 	t.Helper()
 	for _, c := range []struct{ token, upstream, agent, user, presented string }{
 		{"agent.token", "keyed", "plain", "", "Bearer canary"},

@@ -90,7 +90,7 @@ func TestSelfIssuedTokenCanDoNoMoreThanAgentAndUser(t *testing.T) {
 	}
 }
 
-func TestSelfIssuedTokensOpenCallsAreCancelledWhenItLosesAccess(t *testing.T) {
+func TestRunningCallsAreCancelledWhenTheirSelfIssuedTokenLosesAccess(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*fixture, *callers){
 		"revoked user":    func(_ *fixture, c *callers) { c.revokeAccess("user", "corp#alice") },

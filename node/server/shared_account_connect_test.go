@@ -33,11 +33,11 @@ func TestConnectingASharedAccountNeedsPermissionToReplaceTheCredential(t *testin
 	tess.assertPage(s.pressWhile(tess, "share", func() { s.giveToTeam("tom") }), http.StatusNotFound, "only by an administrator")
 	alice := s.signIn("alice")
 	alice.assertPage(s.pressWhile(alice, "share", func() { s.setAdmins(`"viewer":["user:alice"]`) }), http.StatusForbidden, "needs the role")
-	s.hasNoAccounts()
+	s.assertNoAccounts()
 
 	tom := s.signIn("tom")
 	s.share(tom, "robot")
-	s.callsAs(s.node.token, "robot")
+	s.assertCallsAs(s.node.token, "robot")
 	s.apply("Team", "teams/sales", `{"owns":["upstream/crm"],"admins":["corp#user:tom"],"urls":["`+s.crm.URL+`"]}`) // without the issuer
 	tom.assertPage(tom.open("/connect/crm"), http.StatusForbidden, "read-only to team sales")
 }
@@ -60,10 +60,10 @@ func TestSharedAccountStaysRevokedForItsTeam(t *testing.T) {
 	s.waitForWrite(s.node.put("upstreams/crm", s.crmSpec(false, ""), asTeam...))
 	s.waitForWrite(s.node.put("upstreams/crm", s.crmSpec(true, ""), asTeam...))
 	tess.assertPage(tess.open("/connect/crm"), http.StatusForbidden, refusal)
-	s.failsWithoutLink(s.node.token, "t", "the account was disconnected")
+	s.assertFailsWithoutLink(s.node.token, "t", "the account was disconnected")
 
 	s.share(s.signIn("alice"), "second")
-	s.callsAs(s.node.token, "second")
+	s.assertCallsAs(s.node.token, "second")
 	s.share(tess, "third")
 }
 
@@ -76,7 +76,7 @@ func TestConnectingASharedAccountNeedsARecentSignIn(t *testing.T) {
 	s.setAdmins(`"security":["user:alice"]`)
 	b.assertPage(b.press(consent, "share"), http.StatusGone, "took too long")
 	b.assertPage(s.pressWhile(b, "share", func() { s.setAdmins(`"owner":["user:alice"]`) }), http.StatusGone, "took too long")
-	s.hasNoAccounts()
+	s.assertNoAccounts()
 
 	signIns := s.idp.Requests(oauthtest.Authorize)
 	s.share(b, "robot")
@@ -95,7 +95,7 @@ func TestSharedAccountAndPersonalConsentDoNotMix(t *testing.T) {
 		asked := s.at.Requests(oauthtest.Authorize)
 		form := b.press(consent, button)
 		assertThat(t, "the form of "+button+" to be refused", form.StatusCode/100 == 4 && s.at.Requests(oauthtest.Authorize) == asked, form.text)
-		s.hasNoAccounts()
+		s.assertNoAccounts()
 	}
 
 	alice := s.token("corp#alice")
@@ -103,15 +103,15 @@ func TestSharedAccountAndPersonalConsentDoNotMix(t *testing.T) {
 	s.at.Behave(signInBehaviour("private"))
 	b.connect("/connect/crm")
 	s.configure(true, "")
-	s.failsWithoutLink(alice.Token, "t", "must connect its shared account")
+	s.assertFailsWithoutLink(alice.Token, "t", "must connect its shared account")
 	s.share(b, "robot")
-	s.callsAs(alice.Token, "robot")
+	s.assertCallsAs(alice.Token, "robot")
 	s.configure(false, "")
-	s.callsAs(alice.Token, "private")
+	s.assertCallsAs(alice.Token, "private")
 	s.assertAskedToConnect(s.token("corp#bob"))
-	s.failsWithoutLink(s.node.token, "t", "this token has no user")
+	s.assertFailsWithoutLink(s.node.token, "t", "this token has no user")
 	s.configure(true, "")
-	s.callsAs(s.node.token, "robot")
+	s.assertCallsAs(s.node.token, "robot")
 }
 
 // Some servers issue a refresh token only at an account's first consent.
@@ -159,7 +159,7 @@ func TestSharedAccountIsChosenAndConnectedInTheConsole(t *testing.T) {
 	o.assertPage(o.openSection(section, "")("credential.shared=true"), http.StatusUnprocessableEntity, "set allowService: true")
 	preview = o.openSection(section, "")("credential.shared=true&allowService=true")
 	o.assertPage(o.applyProposal(preview), http.StatusOK, button+"Reconnect</a>")
-	s.callsAs(s.node.token, "<robot>")
+	s.assertCallsAs(s.node.token, "<robot>")
 
 	s.revoke("credential", "crm:account")
 	o.assertPage(o.open(o.base+"upstreams/show?name=crm"), http.StatusOK, button+"Connect</a>")

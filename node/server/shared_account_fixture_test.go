@@ -100,8 +100,8 @@ func (s *sharedAccount) pressWhile(b *browser, button string, meanwhile func()) 
 	return b.press(consent, button)
 }
 
-// callsAs checks that a token's call reaches the server with an account.
-func (s *sharedAccount) callsAs(token, account string) {
+// assertCallsAs checks that a token's call reaches the server with an account.
+func (s *sharedAccount) assertCallsAs(token, account string) {
 	s.t.Helper()
 	if body := s.call(s.node, token, "t"); !strings.Contains(body, `"done"`) {
 		s.t.Fatalf("got %s, want a call as %s to succeed", body, account)
@@ -111,14 +111,14 @@ func (s *sharedAccount) callsAs(token, account string) {
 	assertThat(s.t, "a call as "+account, holder != nil && holder.Subject == account, holder)
 }
 
-// failsWithoutLink checks the error of a call, which must not ask the caller to connect.
-func (s *sharedAccount) failsWithoutLink(token, tool, says string) {
+// assertFailsWithoutLink checks the error of a call, which must not ask the caller to connect.
+func (s *sharedAccount) assertFailsWithoutLink(token, tool, says string) {
 	s.t.Helper()
 	_, body := s.node.do(s.rt, s.node.modern("crm", "1", tool, "{}", "Authorization", "Bearer "+token))
 	assertThat(s.t, "no link, and an error that says: "+says, strings.Contains(body, says) && !strings.Contains(body, publicAddress), body)
 }
 
-func (s *sharedAccount) hasNoAccounts() {
+func (s *sharedAccount) assertNoAccounts() {
 	s.t.Helper()
 	stored := slices.Collect(s.node.cluster.Read().CredentialsAt("crm"))
 	assertThat(s.t, "no account at crm", !slices.ContainsFunc(stored, (*raftfsm.Credential).IsAccount), stored)

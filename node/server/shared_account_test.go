@@ -25,7 +25,7 @@ func TestSharedAccountServesEachCallerUnderTheirOwnName(t *testing.T) {
 	_, secondBot := s.node.issue("B")
 	tokens := []string{s.node.token, secondBot, s.token("corp#bob").Token}
 	for _, token := range tokens {
-		s.failsWithoutLink(token, "t", "an administrator must connect its shared account")
+		s.assertFailsWithoutLink(token, "t", "an administrator must connect its shared account")
 	}
 	assertThat(t, "doctor to give the link",
 		s.node.hasCondition("credential/crm", health.Failing) && s.doctorSays(publicAddress+"/connect/crm"))
@@ -39,7 +39,7 @@ func TestSharedAccountServesEachCallerUnderTheirOwnName(t *testing.T) {
 	assertThat(t, "no problem to remain", s.node.hasCondition("credential/crm", health.OK) && !s.isAnObstacle())
 	assertThat(t, "no account among the connector's own", !strings.Contains(b.open("/connect").text, "/connect/crm"))
 	for _, token := range tokens {
-		s.callsAs(token, "robot")
+		s.assertCallsAs(token, "robot")
 	}
 
 	var uses []string
@@ -52,22 +52,22 @@ func TestSharedAccountServesEachCallerUnderTheirOwnName(t *testing.T) {
 
 	s.revoke("user", "corp#bob")
 	s.revoke("agent", "A")
-	s.failsWithoutLink(s.node.token, "t", "revoked")
-	s.callsAs(secondBot, "robot")
+	s.assertFailsWithoutLink(s.node.token, "t", "revoked")
+	s.assertCallsAs(secondBot, "robot")
 	s.refresh()
-	s.callsAs(secondBot, "robot")
+	s.assertCallsAs(secondBot, "robot")
 	s.assertNoTokenLeaked()
 }
 
-func TestSharedAccountChallengesGiveCallersNoLink(t *testing.T) {
+func TestCallersGetNoConnectLinkWhenASharedAccountLacksScopesOrClaims(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.share(s.signIn("alice"), "robot")
 	for _, token := range []string{s.node.token, s.token("corp#alice").Token} {
-		s.failsWithoutLink(token, "write", "the scopes read write: an administrator must")
-		s.failsWithoutLink(token, "never", "403") // the account has the scope that the server asks for
-		s.failsWithoutLink(token, "proved", "further claims about the shared account")
-		s.callsAs(token, "robot")
+		s.assertFailsWithoutLink(token, "write", "the scopes read write: an administrator must")
+		s.assertFailsWithoutLink(token, "never", "403") // the account has the scope that the server asks for
+		s.assertFailsWithoutLink(token, "proved", "further claims about the shared account")
+		s.assertCallsAs(token, "robot")
 	}
 	s.at.assertNoTokenReused()
 }
@@ -78,7 +78,7 @@ func TestSharedAccountSurvivesEditsAndTheirRollback(t *testing.T) {
 	s.sendIDTokens()
 	s.share(s.signIn("alice"), "robot")
 	s.configure(true, `,"timeout":"7s"`)
-	s.callsAs(s.node.token, "robot")
+	s.assertCallsAs(s.node.token, "robot")
 
 	document := `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"crm"},"spec":` +
 		s.crmSpec(true, fmt.Sprintf(`,"caCert":%q`, s.idp.CA())) + `}`
@@ -87,7 +87,7 @@ func TestSharedAccountSurvivesEditsAndTheirRollback(t *testing.T) {
 	var change wire.ChangeAnswer
 	assertSucceeds(t, json.Unmarshal([]byte(response.body), &change))
 	assertThat(t, "another CA to set the account aside", change.Items[0].Accounts.SetAside == 1, response.body)
-	s.failsWithoutLink(s.node.token, "t", "settings have changed")
+	s.assertFailsWithoutLink(s.node.token, "t", "settings have changed")
 	assertThat(t, "doctor and a policy check to report it", s.doctorSays("by undoing that change") && s.isAnObstacle())
 	for edit := range s.node.cluster.Read().Edits(change.Revision) { // erasure does not reach the history
 		assertThat(t, "no account in the history", !strings.Contains(string(edit.Before), "robot"), string(edit.Before))
@@ -96,7 +96,7 @@ func TestSharedAccountSurvivesEditsAndTheirRollback(t *testing.T) {
 	s.waitForWrite(s.node.admin(http.MethodPost, "/v1/revisions/"+change.Revision+"/rollback", `{}`))
 	s.waitForWrite(s.node.admin(http.MethodDelete, "/v1/identityproviders/corp", ""))
 	s.refresh()
-	s.callsAs(s.node.token, "robot")
+	s.assertCallsAs(s.node.token, "robot")
 	s.at.assertNoTokenReused()
 }
 
@@ -121,7 +121,7 @@ func TestSharedAccountKeepsWorkingAfterTheUserWhoConnectedItLeaves(t *testing.T)
 	s.node.waitFor("the revocation of the leaver's own token", func() bool { return s.at.FamilyOf(personal).RevokedReason == "revoked" })
 	assertSucceeds(t, s.api.EraseUser(t.Context(), "corp#alice", "left", true))
 	s.refresh()
-	s.callsAs(s.node.token, "robot")
+	s.assertCallsAs(s.node.token, "robot")
 	assertThat(t, "only the leaver's id to remain", s.status().Account == "" && s.doctorSays(leaverRisk), s.status())
 }
 
@@ -135,7 +135,7 @@ func TestSharedAccountReportsALostRefreshWhileCallsStillWork(t *testing.T) {
 	assertThat(t, "doctor to say when calls stop",
 		s.node.hasCondition("credential/crm", health.Failing) && s.doctorSays("all calls stop at"), s.status())
 	s.node.assertAdmin(s.node.admin(http.MethodGet, "/v1/credentials?upstream=crm", ""), http.StatusOK, `"needs":"operator"`)
-	s.callsAs(s.node.token, "robot")
+	s.assertCallsAs(s.node.token, "robot")
 
 	s.share(b, "robot")
 	s.node.waitFor("the condition to clear", func() bool { return s.node.hasCondition("credential/crm", health.OK) })
@@ -145,7 +145,7 @@ func TestSharedAccountIsReportedAsRejectedAndThenAsRevoked(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.share(s.signIn("alice"), "robot")
-	s.callsAs(s.node.token, "robot")
+	s.assertCallsAs(s.node.token, "robot")
 	s.node.waitFor("doctor to report the rejections", func() bool {
 		s.node.do(s.rt, s.node.modern("crm", "1", "proved", "{}"))
 		return s.doctorSays("Check the shared account at the server")
@@ -206,7 +206,7 @@ func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
 		for _, tools := range []string{list(), direct} {
 			assertThat(t, "only the tools of "+account, strings.Contains(tools, "of_"+account) && strings.Count(tools, "of_") == 1, tools)
 		}
-		s.callsAs(f.token, account)
+		s.assertCallsAs(f.token, account)
 	}
 	s.revoke("credential", "crm:account")
 	assertThat(t, "the tools to go with the account", !strings.Contains(list(), "crm__"))
@@ -224,7 +224,7 @@ func TestSharedAccountIsDecryptedOnlyInItsRegion_Long(t *testing.T) {
 	for _, n := range s.nodes {
 		s.at.configure(func(i *issuer) { i.Families[0].Access = "withdrawn" }) // so that the node must ask the leader for a refresh
 		s.node = n
-		s.callsAs(voter.token, "robot")
+		s.assertCallsAs(voter.token, "robot")
 		s.waitForReplication()
 	}
 	stored, _ := voter.cluster.Read().SharedAccount("crm")

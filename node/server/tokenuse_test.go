@@ -33,7 +33,7 @@ func TestTokenUseOnAnyNodeIsRecorded_Long(t *testing.T) {
 }
 
 // The audit log shows which agents need a new owner.
-func TestOrphanedAgentIsRecorded(t *testing.T) {
+func TestAuditLogRecordsThatAnAgentsOwnerWasRevoked(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://127.0.0.1:1"}})

@@ -33,22 +33,22 @@ func (f *fixture) bothEras(at string) []asker {
 	}
 }
 
-func (ask asker) lists(t *testing.T, method, want string) {
+func (ask asker) assertListEquals(t *testing.T, method, want string) {
 	t.Helper()
 	if names, _ := parseListItems(t, ask(method, "")); strings.Join(names, " ") != want {
 		t.Errorf("%s: %q, want %s", method, names, want)
 	}
 }
 
-func (ask asker) says(t *testing.T, method, params, want string) {
+func (ask asker) assertReplyContains(t *testing.T, method, params, want string) {
 	t.Helper()
 	if body := ask(method, params); !strings.Contains(body, want) {
 		t.Errorf("%s %s: %s, want %s", method, params, body, want)
 	}
 }
 
-// hearsChange checks that change causes a tools/list_changed notification on an open stream.
-func (f *fixture) hearsChange(at string, change func()) {
+// assertListChangeNotified checks that change causes a tools/list_changed notification on an open stream.
+func (f *fixture) assertListChangeNotified(at string, change func()) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), waitTimeout)
 	defer cancel()
@@ -88,37 +88,37 @@ func TestToolsetsSelectAndRenameItems(t *testing.T) {
 	}
 	f.assertAdmin(f.put("toolsets/desk", `{"include":[{"labels":{"a":"b"}}]}`), http.StatusCreated, "matches no upstream")
 	clients := f.bothEras("sets/desk")
-	clients[0].lists(t, "tools/list", "")
+	clients[0].assertListEquals(t, "tools/list", "")
 	f.assertAdmin(f.put("toolsets/desk", `{"include":[{"upstream":"ol*","tools":["*o*"],"resources":["test://open*"]}],"items":[
 		{"tool":"shop/sell","name":"vend","description":"Ours.","pinned":true},{"prompt":"shop/offer","name":"bid"}]}`), http.StatusOK, "")
 	for _, ask := range clients {
-		ask.lists(t, "tools/list", "old__open vend")
-		ask.lists(t, "prompts/list", "bid")
-		ask.lists(t, "resources/templates/list", "old+test://open/{id}")
-		ask.says(t, "tools/list", "", "Ours.")
-		ask.says(t, "tools/call", `"name":"vend"`, "done")
-		ask.says(t, "prompts/get", `"name":"bid"`, "done")
-		ask.says(t, "completion/complete", `"ref":{"type":"ref/prompt","name":"bid"},"argument":{"name":"a","value":"b"}`, "done")
-		ask.says(t, "tools/call", `"name":"old__closed"`, "1001")
-		ask.says(t, "tools/call", `"name":"old__limited"`, "not served at this address")
-		ask.says(t, "resources/read", `"uri":"shop+shop://stock"`, "not served at this address")
+		ask.assertListEquals(t, "tools/list", "old__open vend")
+		ask.assertListEquals(t, "prompts/list", "bid")
+		ask.assertListEquals(t, "resources/templates/list", "old+test://open/{id}")
+		ask.assertReplyContains(t, "tools/list", "", "Ours.")
+		ask.assertReplyContains(t, "tools/call", `"name":"vend"`, "done")
+		ask.assertReplyContains(t, "prompts/get", `"name":"bid"`, "done")
+		ask.assertReplyContains(t, "completion/complete", `"ref":{"type":"ref/prompt","name":"bid"},"argument":{"name":"a","value":"b"}`, "done")
+		ask.assertReplyContains(t, "tools/call", `"name":"old__closed"`, "1001")
+		ask.assertReplyContains(t, "tools/call", `"name":"old__limited"`, "not served at this address")
+		ask.assertReplyContains(t, "resources/read", `"uri":"shop+shop://stock"`, "not served at this address")
 	}
 	for _, ask := range f.bothEras("sets/desk?tools=search") {
-		ask.lists(t, "tools/list", "find_tools call_tool vend")
-		ask.says(t, "tools/call", `"name":"find_tools","arguments":{"query":"limited"}`, `"tools":[]`)
-		ask.says(t, "tools/call", `"name":"call_tool","arguments":{"name":"vend"}`, "done")
-		ask.says(t, "tools/call", `"name":"call_tool","arguments":{"name":"other__sell"}`, "not served at this address")
+		ask.assertListEquals(t, "tools/list", "find_tools call_tool vend")
+		ask.assertReplyContains(t, "tools/call", `"name":"find_tools","arguments":{"query":"limited"}`, `"tools":[]`)
+		ask.assertReplyContains(t, "tools/call", `"name":"call_tool","arguments":{"name":"vend"}`, "done")
+		ask.assertReplyContains(t, "tools/call", `"name":"call_tool","arguments":{"name":"other__sell"}`, "not served at this address")
 	}
 	for _, ask := range f.bothEras("?upstreams=old,typo") {
-		ask.lists(t, "tools/list", "old__open old__limited")
-		ask.says(t, "tools/list", "", `no upstream \"typo\"`)
-		ask.says(t, "tools/call", `"name":"shop__sell"`, "not served at this address")
+		ask.assertListEquals(t, "tools/list", "old__open old__limited")
+		ask.assertReplyContains(t, "tools/list", "", `no upstream \"typo\"`)
+		ask.assertReplyContains(t, "tools/call", `"name":"shop__sell"`, "not served at this address")
 	}
 	for at, status := range map[string]int{"sets/none": 404, "?tools=all": 400, "?upstreams=,": 400} {
 		resp, body := f.do(f.protocols()["HTTP/2.0"], f.message(at, "1", "tools/list", ""))
 		assertThat(t, "the expected status at "+at, resp.StatusCode == status, body)
 	}
-	f.hearsChange("sets/desk?upstreams=shop", func() { f.put("toolsets/desk", `{"include":[{"upstream":"shop"}]}`) })
+	f.assertListChangeNotified("sets/desk?upstreams=shop", func() { f.put("toolsets/desk", `{"include":[{"upstream":"shop"}]}`) })
 }
 
 func TestSearchModeFindsAndCallsTools(t *testing.T) {
@@ -157,15 +157,17 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 		Name: "r", Tools: []string{"sell"}, Patterns: []raftfsm.RedactionPattern{{Name: "hidden", Expression: "done"}},
 		Action: raftfsm.RedactionMask,
 	}})
-	f.hearsChange("?upstreams=shop", func() { f.put("agents/A", `{"roles":["r"],"tools":"search","pinnedTools":["old/open","old/closed"]}`) })
+	f.assertListChangeNotified("?upstreams=shop", func() {
+		f.put("agents/A", `{"roles":["r"],"tools":"search","pinnedTools":["old/open","old/closed"]}`)
+	})
 	find := func(query string) string { return `"name":"find_tools","arguments":{"query":"` + query + `"}` }
 	clients := f.bothEras("")
 	for _, ask := range clients {
-		ask.lists(t, "tools/list", "find_tools call_tool old__open")
-		ask.says(t, "tools/list", "", `"destructiveHint":true`)
-		ask.says(t, "tools/call", find("selling"), `"tools":[{"name":"shop__sell","inputSchema"`)
-		ask.says(t, "tools/call", find("closed"), `"tools":[],"unavailable":{"gone":`)
-		ask.says(t, "tools/call", find(" "), `"isError":true`)
+		ask.assertListEquals(t, "tools/list", "find_tools call_tool old__open")
+		ask.assertReplyContains(t, "tools/list", "", `"destructiveHint":true`)
+		ask.assertReplyContains(t, "tools/call", find("selling"), `"tools":[{"name":"shop__sell","inputSchema"`)
+		ask.assertReplyContains(t, "tools/call", find("closed"), `"tools":[],"unavailable":{"gone":`)
+		ask.assertReplyContains(t, "tools/call", find(" "), `"isError":true`)
 		for arguments, want := range map[string]string{
 			`{"name":"shop__sell","arguments":{"to":"Ada"}}`: "hidden",
 			`{"name":"shop__sell","arguments":{"to":"Eve"}}`: "not allowed to call the tool shop/sell",
@@ -174,7 +176,7 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 			`{"name":"call_tool"}`:                           "there is no",
 			`{"name":"old__open"}`:                           "done",
 		} {
-			ask.says(t, "tools/call", `"name":"call_tool","arguments":`+arguments, want)
+			ask.assertReplyContains(t, "tools/call", `"name":"call_tool","arguments":`+arguments, want)
 		}
 	}
 	for _, call := range seller.got("tools/call") {
@@ -185,12 +187,12 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 	assertThat(t, "one tools/list for all searches", len(many.got("tools/list")) == 1)
 
 	ask := clients[0]
-	f.hearsChange("?tools=list&upstreams=many", func() { close(grow) })
-	ask.says(t, "tools/call", find("grown"), "many__grown_true")
+	f.assertListChangeNotified("?tools=list&upstreams=many", func() { close(grow) })
+	ask.assertReplyContains(t, "tools/call", find("grown"), "many__grown_true")
 	f.policy("no", `forbid (principal, action, resource == Tool::"shop/sell");`)
-	ask.says(t, "tools/call", find("sell"), `"tools":[]`)
-	ask.says(t, "tools/call", find("closed"), "old__closed")
-	f.bothEras("?tools=list&upstreams=old")[0].lists(t, "tools/list", "old__open old__closed old__limited")
+	ask.assertReplyContains(t, "tools/call", find("sell"), `"tools":[]`)
+	ask.assertReplyContains(t, "tools/call", find("closed"), "old__closed")
+	f.bothEras("?tools=list&upstreams=old")[0].assertListEquals(t, "tools/list", "old__open old__closed old__limited")
 
 	f.waitFor("advice for a new agent", func() bool {
 		return strings.Contains(f.put("agents/N"+rand.Text(), `{"roles":["r"]}`).body, "spec.tools: search")
@@ -198,7 +200,7 @@ func TestSearchModeFindsAndCallsTools(t *testing.T) {
 	assertThat(t, "no advice to search for an agent that may use nothing", !strings.Contains(f.put("agents/Few", `{}`).body, "search"))
 }
 
-func tokensForToolsets(c *callers) {
+func testTokenIsLimitedToItsToolset(c *callers) {
 	c.apply("Toolset", "toolsets/desk", `{"include":[{"upstream":"notes"}]}`)
 	n := c.nodes[0]
 	base := addresses.ClusterURL(n.cluster.Read())
@@ -230,5 +232,5 @@ func TestSearchCountsAsOneCallAndOffersConnectTools(t *testing.T) {
 	connect := regexp.MustCompile(long + `__\w+`).FindString(body)
 	assertThat(t, "the tools of both upstreams and a connect tool in the search result",
 		strings.Contains(body, "a__sell") && strings.Contains(body, "b__sell") && connect != "", body)
-	ask.says(t, "tools/call", `"name":"call_tool","arguments":{"name":"`+connect+`"}`, "/connect/"+long)
+	ask.assertReplyContains(t, "tools/call", `"name":"call_tool","arguments":{"name":"`+connect+`"}`, "/connect/"+long)
 }

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestTradedTokenHasTheGroupsOfTheUsersToken(t *testing.T) {
+func TestDelegatedTokenHasTheGroupsOfTheUsersOriginalToken(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
 	x.provider("corp", x.company, `,"audiences":["sallyport"],"claims":{"groups":"groups"}`)
 	x.apply("Policy", "policies/guests", `{"cedar":"forbid (principal in Group::\"corp#guests\", action, resource);"}`)
@@ -39,7 +39,7 @@ func TestTradedTokenHasTheGroupsOfTheUsersToken(t *testing.T) {
 	x.assertDenied("notes", x.traded(helper, earlier, ""), "groups")
 }
 
-func TestTradedTokenIsNeverJudgedByOutdatedStoredGroups(t *testing.T) {
+func TestDelegatedTokenIsNeverAuthorizedWithOutdatedStoredGroups(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
 	const settings = `,"audiences":["sallyport"],"claims":{"groups":"groups"}`
 	x.provider("corp", x.company, settings)

@@ -8,7 +8,7 @@ import (
 )
 
 // Writers do not notice that leadership is being transferred.
-func writesWhileLeadershipMoves(t *testing.T, g group) {
+func testWritesWhileLeadershipMoves(t *testing.T, g group) {
 	moved := make(chan struct{})
 	var writing sync.WaitGroup
 	defer writing.Wait()

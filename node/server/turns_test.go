@@ -86,7 +86,7 @@ func TestRequestsAreQueuedInTheLaneForTheirRouteAndToken(t *testing.T) {
 	}
 }
 
-func TestConsoleRequestsAreQueuedAsTheirAdministrators(t *testing.T) {
+func TestConsoleRequestsAreQueuedAsAnonymousUnlessTheirCookieIsValid(t *testing.T) {
 	t.Parallel()
 	leader, _, _ := launchBusy(t)
 	o := newPeople(t, onlyModernEra, leader).operator(leader)

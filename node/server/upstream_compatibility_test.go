@@ -16,7 +16,7 @@ import (
 func TestLegacyUpstreamsWorkDespiteAnyDiscoveryResponse_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
-	says := func(status int, media, body string) http.HandlerFunc {
+	respondWith := func(status int, media, body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Content-Type", media)
 			w.WriteHeader(status)
@@ -24,15 +24,15 @@ func TestLegacyUpstreamsWorkDespiteAnyDiscoveryResponse_Long(t *testing.T) {
 		}
 	}
 	for name, answer := range map[string]http.HandlerFunc{
-		"text":      says(500, "text/plain", "no handler"),
-		"json":      says(500, "application/json", `{"message":"no handler"}`),
-		"rpc":       says(500, "application/json", `{"jsonrpc":"2.0","id":"probe","error":{"code":-32601,"message":"x"}}`),
-		"forbidden": says(403, "text/plain", ""),
-		"own":       says(400, "application/json", `{"error":{"code":"invalid_payload"}}`),
-		"null":      says(200, "application/json", `{"jsonrpc":"2.0","id":null,"error":{"code":-32601,"message":"x"}}`),
-		"page":      says(200, "text/html", "<p>hello"),
-		"nothing":   says(204, "", ""),
-		"many":      says(429, "text/plain", "slow down"),
+		"text":      respondWith(500, "text/plain", "no handler"),
+		"json":      respondWith(500, "application/json", `{"message":"no handler"}`),
+		"rpc":       respondWith(500, "application/json", `{"jsonrpc":"2.0","id":"probe","error":{"code":-32601,"message":"x"}}`),
+		"forbidden": respondWith(403, "text/plain", ""),
+		"own":       respondWith(400, "application/json", `{"error":{"code":"invalid_payload"}}`),
+		"null":      respondWith(200, "application/json", `{"jsonrpc":"2.0","id":null,"error":{"code":-32601,"message":"x"}}`),
+		"page":      respondWith(200, "text/html", "<p>hello"),
+		"nothing":   respondWith(204, "", ""),
+		"many":      respondWith(429, "text/plain", "slow down"),
 		"hangs-up":  func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) },
 		"silent":    func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
 	} {

@@ -20,14 +20,14 @@ func TestUsersConnectUpstreamsAtAnyNode_Long(t *testing.T) {
 		name string
 		test func(*testing.T, *people, group)
 	}{
-		{"connect", connectThroughAnyNode},
-		{"other users", otherUsersAreNotConnected},
-		{"disconnect", disconnectEndsEverywhere},
-		{"revoke", revocationEndsEverywhere},
-		{"refresh through followers", expiredTokensAreRenewedThroughFollowers},
-		{"upstream refuses", refusalByTheUpstreamRenewsOnce},
-		{"leader changes", renewalGoesOnWithTheNextLeader},
-		{"delete", deletionOfTheUpstreamRevokes},
+		{"connect", testConnectingThroughAnyNode},
+		{"other users", testOtherUsersAreNotConnected},
+		{"disconnect", testDisconnectAppliesOnEveryNode},
+		{"revoke", testRevocationAppliesOnEveryNode},
+		{"refresh through followers", testExpiredTokensAreRenewedThroughFollowers},
+		{"upstream refuses", testRefusedTokenIsRenewedOnce},
+		{"leader changes", testRenewalContinuesWithTheNextLeader},
+		{"delete", testDeletingTheUpstreamRevokesItsTokens},
 	} {
 		if !t.Run(part.name, func(t *testing.T) {
 			g.a.forSubtest(t).lead()
@@ -42,7 +42,7 @@ func TestUsersConnectUpstreamsAtAnyNode_Long(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-func connectThroughAnyNode(t *testing.T, p *people, g group) {
+func testConnectingThroughAnyNode(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
 	link := p.assertAskedToConnect(alice)
 	b := newBrowser(t, p.idp, g.b)
@@ -86,7 +86,7 @@ func connectThroughAnyNode(t *testing.T, p *people, g group) {
 	p.assertNoTokenLeaked()
 }
 
-func otherUsersAreNotConnected(t *testing.T, p *people, g group) {
+func testOtherUsersAreNotConnected(t *testing.T, p *people, g group) {
 	bob := p.token("corp#bob")
 	link := p.assertAskedToConnect(bob)
 	nobody := p.token("")
@@ -115,7 +115,7 @@ func otherUsersAreNotConnected(t *testing.T, p *people, g group) {
 	}
 }
 
-func disconnectEndsEverywhere(t *testing.T, p *people, g group) {
+func testDisconnectAppliesOnEveryNode(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
 	p.assertServed(alice.Token)
 	held := p.credential("corp#alice")
@@ -142,7 +142,7 @@ func disconnectEndsEverywhere(t *testing.T, p *people, g group) {
 	assertThat(t, "a higher generation after reconnecting", p.credential("corp#alice").Generation > held.Generation)
 }
 
-func revocationEndsEverywhere(t *testing.T, p *people, g group) {
+func testRevocationAppliesOnEveryNode(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
 	p.assertServed(alice.Token)
 	ends := p.familyOf(t, p.credential("corp#alice"))
@@ -155,9 +155,9 @@ func revocationEndsEverywhere(t *testing.T, p *people, g group) {
 	p.connectFromLink(newBrowser(t, p.idp, g.c), alice)
 }
 
-// expiredTokensAreRenewedThroughFollowers calls every node at once with an expired token, and checks that all serve the call after a
+// testExpiredTokensAreRenewedThroughFollowers calls every node at once with an expired token, and checks that all serve the call after a
 // single refresh.
-func expiredTokensAreRenewedThroughFollowers(t *testing.T, p *people, g group) {
+func testExpiredTokensAreRenewedThroughFollowers(t *testing.T, p *people, g group) {
 	p.at.configure(func(i *issuer) { i.Lifetime = 3 })
 	alice := p.token("corp#alice")
 	b := newBrowser(t, p.idp, g.a)
@@ -174,9 +174,9 @@ func expiredTokensAreRenewedThroughFollowers(t *testing.T, p *people, g group) {
 	p.at.assertNoTokenReused()
 }
 
-// refusalByTheUpstreamRenewsOnce checks that the gateway refreshes once when the upstream refuses an access token that the issuer has
+// testRefusedTokenIsRenewedOnce checks that the gateway refreshes once when the upstream refuses an access token that the issuer has
 // revoked.
-func refusalByTheUpstreamRenewsOnce(t *testing.T, p *people, g group) {
+func testRefusedTokenIsRenewedOnce(t *testing.T, p *people, g group) {
 	p.at.configure(func(i *issuer) { i.Lifetime = 3600 })
 	alice := p.token("corp#alice")
 	p.reconnectAlice(newBrowser(t, p.idp, g.a))
@@ -192,7 +192,7 @@ func refusalByTheUpstreamRenewsOnce(t *testing.T, p *people, g group) {
 	p.at.assertNoTokenReused()
 }
 
-func renewalGoesOnWithTheNextLeader(t *testing.T, p *people, g group) {
+func testRenewalContinuesWithTheNextLeader(t *testing.T, p *people, g group) {
 	p.at.configure(func(i *issuer) { i.Lifetime = 3 })
 	alice := p.token("corp#alice")
 	p.reconnectAlice(newBrowser(t, p.idp, g.a))
@@ -211,7 +211,7 @@ func renewalGoesOnWithTheNextLeader(t *testing.T, p *people, g group) {
 	p.at.assertNoTokenReused()
 }
 
-func deletionOfTheUpstreamRevokes(t *testing.T, p *people, g group) {
+func testDeletingTheUpstreamRevokesItsTokens(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
 	ends := p.familyOf(t, p.credential("corp#alice"))
 	p.waitForWrite(g.c.admin(http.MethodDelete, "/v1/upstreams/crm", ""))

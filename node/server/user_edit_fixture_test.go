@@ -40,8 +40,8 @@ func (e *editedAccount) applyProvider(idp *oauthtest.Provider, issuer string) {
 		issuer, oauthtest.ClientID, oauthtest.ClientSecret, idp.CA()))
 }
 
-// works checks that the account that alice first connected serves calls and can be refreshed.
-func (e *editedAccount) works() {
+// assertAccountWorks checks that the account that alice first connected serves calls and can be refreshed.
+func (e *editedAccount) assertAccountWorks() {
 	e.t.Helper()
 	e.assertServed(e.alice.Token)
 	refresh := "/v1/credentials/" + url.PathEscape("crm:user/corp#alice") + "/refresh"

@@ -74,7 +74,7 @@ func TestUndoingAnUpstreamEditRestoresTheConnectedAccount_Long(t *testing.T) {
 			e := newEditedAccount(t)
 			edit(e, e.crm.URL+"/mcp")
 			e.applyUpstream("")
-			e.works()
+			e.assertAccountWorks()
 		})
 	}
 }
@@ -89,7 +89,7 @@ func TestUserIsAskedToConnectAfterAnEdit(t *testing.T) {
 	e.waitForIssuerRevocation(e.family) // these tokens belong to the previous OAuth client
 }
 
-func TestSetAsideAccountIsEventuallyRevokedAtItsIssuer_Long(t *testing.T) {
+func TestAccountOfAPrunedUpstreamIsEventuallyRevokedAtItsIssuer_Long(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*editedAccount){
 		"after seven days": func(e *editedAccount) {
@@ -128,17 +128,17 @@ func TestAccountNeedsANewSignInAfterAnIssuerChangeIsUndone(t *testing.T) {
 	e.assertAskedToConnect(e.alice)
 	b = newBrowser(t, e.idp, e.node)
 	b.assertPage(b.open("/connect"), http.StatusOK, "Connected.")
-	e.works()
+	e.assertAccountWorks()
 }
 
 func TestKeepAccountsPreservesAnAccountWhenTheUpstreamURLChanges(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	e.change(`"keepAccounts":[{"kind":"Upstream","name":"crm"}],`, upstreamDocument("crm", e.crm.URL+"/v2/mcp", "", ""))
-	e.works()
+	e.assertAccountWorks()
 }
 
-func TestEditDuringARefreshPresentsNoTokenTwice(t *testing.T) {
+func TestEditingAnUpstreamDuringARefreshDoesNotReuseARefreshToken(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	release, held := make(chan struct{}), make(chan struct{}, 8)

@@ -158,7 +158,7 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 		assertThat(t, "the link in a result for a client without a stream", withoutInvitation(p.link(withoutStream)) == link, withoutStream)
 		listening, _ := initialize(asks)
 		f.stream(p.rt, f.request(http.MethodGet, "crm", "", append(bearer, "Accept", "text/event-stream", "Mcp-Session-Id", listening)...))
-		toldToElicit(t, in(listening, "tools/call", `{"name":"t"}`), link)
+		assertURLElicitation(t, in(listening, "tools/call", `{"name":"t"}`), link)
 		body := in(plain, "tools/call", `{"name":"t"}`)
 		assertThat(t, "a legacy result with the link for tools/call",
 			withoutInvitation(p.link(body)) == link && !strings.Contains(body, "resultType"), body)
@@ -182,8 +182,8 @@ func TestNoConnectLinkWithoutAPublicURL_Long(t *testing.T) {
 	b.assertPage(b.open("/oauth/client/any"), http.StatusNotFound, "no client metadata document")
 }
 
-// toldToElicit checks that an error is the URL elicitation of MCP 2025-11-25.
-func toldToElicit(t *testing.T, body, link string) {
+// assertURLElicitation checks that an error is the URL elicitation of MCP 2025-11-25.
+func assertURLElicitation(t *testing.T, body, link string) {
 	t.Helper()
 	var a struct {
 		Error struct {

@@ -39,7 +39,7 @@ func (c *callers) accounts(token, query string) (states, link string) {
 	return states, link
 }
 
-func TestUserConnectsAndReturnsWithEveryKindOfToken(t *testing.T) {
+func TestUserConnectsAnAccountAndReturnsToTheAppWithEveryKindOfToken(t *testing.T) {
 	t.Parallel()
 	n := launch(t)
 	c := newCallers(t, n)

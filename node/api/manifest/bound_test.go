@@ -62,7 +62,7 @@ func FuzzBound(f *testing.F) {
 	})
 }
 
-func TestEmptyBoundsAndVariablesGetWarnings(t *testing.T) {
+func TestNullLimitsAndUnexpandedVariablesGetWarnings(t *testing.T) {
 	documents, err := ParseYAML("f", []byte(`{apiVersion: sallyport/v1, kind: Upstream, metadata: {name: u}, spec: {
   url: "https://u.example/mcp", limits: {perMinute: null, atOnce: 1},
   credential: {grant: static, header: {name: Authorization, value: "Bearer ${CRM_KEY}"}}}}`))

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestEveryGrantDeclaresItsFields(t *testing.T) {
+func TestEveryGrantTypeHasARowInTheTableOfCredentialFields(t *testing.T) {
 	for _, grant := range raftfsm.Grants() {
 		if !slices.ContainsFunc(grants, func(g grantInfo) bool { return g.grant == grant }) {
 			t.Errorf("the grant %s needs a row in the table in grants.go", grant)
@@ -15,7 +15,7 @@ func TestEveryGrantDeclaresItsFields(t *testing.T) {
 	}
 }
 
-func TestEveryGrantAcceptsOnlyTheFlagsThatChangeItsSource(t *testing.T) {
+func TestEveryGrantTypeAcceptsTheEachUserAndSharedOptionsOnlyWhereTheyHaveAnEffect(t *testing.T) {
 	for _, grant := range raftfsm.Grants() {
 		plain := CredentialSpec{Grant: grant}
 		for field, flagged := range map[string]*CredentialSpec{

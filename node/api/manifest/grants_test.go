@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestGrantsAndCredentialFieldsAgree(t *testing.T) {
+func TestTableOfGrantTypesListsExactlyTheFieldsOfCredentialSpec(t *testing.T) {
 	var names []string
 	for field := range reflect.TypeFor[CredentialSpec]().Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")

@@ -14,7 +14,7 @@ func resourceWithSpec(t *testing.T, k Kind, fields string) Resource {
 	return documents[0].Resource
 }
 
-func TestReplacementDistinguishesRemovalsFromDefaultsAndNewValues(t *testing.T) {
+func TestReplacingAResourceReportsRemovedSettingsAndOverwrittenSecrets(t *testing.T) {
 	const provider, stored = "issuer: 'https://a.example', clientID: a, ", "clientSecret: {set: true}"
 	for _, c := range []struct {
 		kind                                           Kind
@@ -57,7 +57,7 @@ func TestSettingsOmittedFromADocumentAreReportedAsRemoved(t *testing.T) {
 	}
 }
 
-func TestReplacementReportsDroppedListItemsButNotEditedOnes(t *testing.T) {
+func TestReplacingAResourceReportsDroppedListItemsButNotEditedOnes(t *testing.T) {
 	const (
 		first, second = "{roles: [a], tools: [u/a]}", "{roles: [a], tools: [u/b], prompts: [u/p]}"
 		limited       = "allow: [{roles: [a], tools: [u/a], arguments: {m: {max: 1}, n: {max: 1}}}]"

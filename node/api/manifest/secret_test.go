@@ -46,7 +46,7 @@ func TestRevealEncodesSecretsSoThatTheNodeCanDecodeThem(t *testing.T) {
 	}
 }
 
-func TestResolveReadsEnvironmentAndFiles(t *testing.T) {
+func TestSecretValuesAreReadFromEnvironmentVariablesAndFiles(t *testing.T) {
 	text := `{apiVersion: sallyport/v1, kind: Upstream, metadata: {name: u}, spec: {url: https://u, credential: {grant: static, header: ` +
 		`{name: X, value: {valueFrom: {%s}}}}}}`
 	from := Sources{

@@ -60,7 +60,7 @@ func checkOpenFields[R, P any](t *testing.T, record *R, part *P, open string) {
 }
 
 // Letting teams set a field is a security decision, so each such field must also be listed in this test.
-func TestOnlyTheListedFieldsAreOpenToTeams(t *testing.T) {
+func TestTeamsMaySetOnlyAllowlistedResourceFields(t *testing.T) {
 	const name, common = "finance-a", "Meta Description "
 	upstream := &raftfsm.Upstream{Name: name, Grant: raftfsm.GrantNone}
 	checkOpenFields(t, upstream, upstream, common+`Insecure UserData AllowService ActAsUser Limits ToolLimits Pin TimeoutMillis

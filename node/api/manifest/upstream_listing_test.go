@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestUpstreamListingIsValidatedAndStored(t *testing.T) {
+func TestCatalogueEntryOfAnUpstreamIsValidatedAndStored(t *testing.T) {
 	link := func(request string) Listing { return Listing{Summary: "Invoices", Request: request} }
 	for _, test := range []struct {
 		listing Listing

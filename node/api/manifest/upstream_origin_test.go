@@ -7,7 +7,7 @@ import (
 	jsonv2 "github.com/go-json-experiment/json"
 )
 
-func TestHeadersEndpointsAndExchangesAreValidated(t *testing.T) {
+func TestCredentialHeadersOAuthURLsAndTokenExchangeSettingsAreValidated(t *testing.T) {
 	const (
 		code     = `"grant":"authorization_code",`
 		byHand   = code + `"authorizeURL":"https://app.example/a","tokenURL":"https://as.example/t","clientID":"c"`

@@ -112,7 +112,7 @@ func TestUpstreamAccessReportIsPaginatedAndNotesUnverifiedGroups(t *testing.T) {
 	}
 }
 
-func TestAccessMatrixIsFilteredAndPaginatedAndMarksUnusedPermits(t *testing.T) {
+func TestAccessMatrixIsFilteredAndPaginatedAndShowsUnusedPermissions(t *testing.T) {
 	in := inspect(t, rules("p",
 		raftfsm.PolicyRule{Roles: list{"desk"}, Tools: list{"crm/get"}}, raftfsm.PolicyRule{Agents: list{"B"}, Tools: list{"hr/*", "new/*"}}))
 	calls := map[Pair]uint64{{"A", "crm"}: 2, {"B", "crm"}: 1}

@@ -110,7 +110,7 @@ func TestRulesThatMatchNoUserAreReported(t *testing.T) {
 	}
 }
 
-func TestManyNotesDoNotBecomeAWarning(t *testing.T) {
+func TestTruncatedListOfInformationalWarningsStaysInformational(t *testing.T) {
 	var owners []string
 	for i := range maxWarnings + 1 {
 		owners = append(owners, fmt.Sprint("group:", i))

@@ -93,7 +93,7 @@ func TestNamesThatMatchNothingGetAWarning(t *testing.T) {
 	}
 }
 
-func TestAChangeGetsTheWarningsThatItCauses(t *testing.T) {
+func TestChangeGetsWarningsOnlyAboutResourcesThatItWritesOrBreaks(t *testing.T) {
 	state := newState(t)
 	redaction := func(name, upstream string) raftfsm.Command {
 		return &raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: name, Upstreams: []string{upstream}}}

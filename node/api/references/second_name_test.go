@@ -26,7 +26,7 @@ func newSharedServer(t *testing.T, seed uint64, upstreams int) raftfsm.View {
 	return apply(t, state, &raftfsm.PutRedaction{Redaction: redaction})
 }
 
-func TestCheckingRepresentativeUpstreamsFindsTheSameLostGuardsAsCheckingAll(t *testing.T) {
+func TestComparingASampleOfDuplicateUpstreamsFindsAllBypassedRestrictions(t *testing.T) {
 	for seed := range uint64(50) {
 		view := newSharedServer(t, seed, 12)
 		x := newIndex(view)
@@ -43,7 +43,7 @@ func TestCheckingRepresentativeUpstreamsFindsTheSameLostGuardsAsCheckingAll(t *t
 	}
 }
 
-func TestNumberOfRepresentativeUpstreamsIsBounded(t *testing.T) {
+func TestSampleOfDuplicateUpstreamsToCompareStaysSmall(t *testing.T) {
 	x := newIndex(newSharedServer(t, 1, 400))
 	x.secondName(&raftfsm.Upstream{Name: "new", URL: sharedURL})
 	if got := len(x.representatives[ServerOf(sharedURL)]); got != 8 {
@@ -51,7 +51,7 @@ func TestNumberOfRepresentativeUpstreamsIsBounded(t *testing.T) {
 	}
 }
 
-func TestBypassedEmergencyStopIsReportedBeforeOtherLostGuards(t *testing.T) {
+func TestBypassedEmergencyStopIsReportedBeforeOtherBypassedRestrictions(t *testing.T) {
 	state := newState(t)
 	for _, name := range []string{"a", "b", "stopped"} {
 		apply(t, state, &raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: name, URL: sharedURL, Pin: true}})

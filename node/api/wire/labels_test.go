@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUserLabelsSayWhoMustAct(t *testing.T) {
+func TestUserStatusLabelSaysWhyTheUserHasNoAccess(t *testing.T) {
 	for _, test := range []struct {
 		user User
 		want string

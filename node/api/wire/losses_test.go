@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestLossMessagesMatchThoseOfReleasedVersions(t *testing.T) {
+func TestMessagesAboutDestroyedDataMatchThoseOfReleasedVersions(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		loss Loss

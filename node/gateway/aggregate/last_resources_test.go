@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPersonalResourcesAreRememberedUntilTheUpstreamDropsThem(t *testing.T) {
+func TestResourceURIsAreRememberedPerCallerUntilTheUpstreamStopsListingThem(t *testing.T) {
 	const uri = "wiki://rules"
 	requestOf := func(agent string) *pipeline.Request {
 		return &pipeline.Request{Caller: identity.Caller{Agent: &raftfsm.Agent{Name: agent}}}

@@ -43,7 +43,7 @@ func TestQueueWastesNoWorkWhenClientsTimeOutWhileWaiting(t *testing.T) {
 	}
 }
 
-func TestFloodOfOneCallerDelaysAnotherByOneTurn(t *testing.T) {
+func TestCallerWhoFloodsTheQueueDelaysAnotherCallerByOnlyOneRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, began := newQueue(), time.Now()
 		for range 100 {

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-func TestRefusedInitializeQuotesOnlyTheErrorsOfAHost(t *testing.T) {
+func TestFailedInitializeQuotesTheUpstreamsMessageOnlyForSallyportErrorCodes(t *testing.T) {
 	for code, want := range map[int]bool{mcp.CodeUpstream: true, mcp.CodeLimited: true, mcp.CodeInternal: false} {
 		err := explainInitialize(&pipeline.ReplyError{Code: code, Message: "the server exited"})
 		if got := strings.Contains(err.Error(), "the server exited"); got != want {

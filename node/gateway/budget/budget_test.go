@@ -119,7 +119,7 @@ func TestOldestResultNeverWaitsForMemory(t *testing.T) {
 	})
 }
 
-func TestAFullBacklogRefusesCallsBeforeItDropsResults(t *testing.T) {
+func TestNewCallsAreRefusedBeforeResultsWaitingForMemoryAreDropped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
 		a, other := b.Payer("agent", ""), b.Payer("other", "")

@@ -99,7 +99,7 @@ func TestSecretsInBase64AreOverwritten(t *testing.T) {
 	}
 }
 
-func TestValueEncodedForAHostIsMaskedInItsDecodedForm(t *testing.T) {
+func TestBase64EncodedHeaderSecretIsMaskedInItsDecodedForm(t *testing.T) {
 	for value, want := range map[string]string{
 		"-----BEGIN\nfirstLineOfKey\nsecondLineOfKey\n": `-----BEGIN\n**************\n***************\n`,
 		"longpässword": "*************",

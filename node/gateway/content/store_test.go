@@ -31,7 +31,7 @@ func FuzzParse(f *testing.F) {
 	})
 }
 
-func TestListingIsBuiltAndStoredOncePerClassOfCallers(t *testing.T) {
+func TestFilteredListIsBuiltOnceForCallersWithTheSameAccess(t *testing.T) {
 	store, builds := NewStore(), 0
 	get := func(class byte) *Listing {
 		return store.Listing(ListingKey{Digest{1}, Digest{class}}, func() *Listing {
@@ -50,7 +50,7 @@ func TestListingIsBuiltAndStoredOncePerClassOfCallers(t *testing.T) {
 	}
 }
 
-func TestCompressedFormCountsTowardsTheMemoryOfListings(t *testing.T) {
+func TestCompressedCopyOfAListCountsTowardsTheCacheSize(t *testing.T) {
 	const size = 100_000
 	store := NewStore()
 	store.listings = lru.New[Digest, *Listing](lru.Limits{BytesFunc: func() int { return size * 5 / 2 }})

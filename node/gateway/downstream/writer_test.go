@@ -82,7 +82,7 @@ func (r *retaining) Write(p []byte) (int, error) {
 	return len(p), r.err
 }
 
-func TestReplyEventIsRecycledOnlyAfterASuccessfulWrite(t *testing.T) {
+func TestReplyBufferIsReusedOnlyAfterASuccessfulWrite(t *testing.T) {
 	reply := mcp.Event{Type: "message", Data: bytes.Repeat([]byte("x"), 20_000)}
 	for _, failure := range []error{nil, io.ErrClosedPipe} {
 		client := &retaining{err: failure}

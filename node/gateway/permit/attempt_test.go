@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-func TestSessionPermitCannotSendACallAfterItsCallerIsRevoked(t *testing.T) {
+func TestPermitForDeletingASessionCannotAuthorizeAPOSTRequest(t *testing.T) {
 	attempt := (&Permit{onlyDelete: true}).Attempt()
 	if _, err := attempt.Authorize(&transport.Call{Method: http.MethodPost}); !errors.Is(err, access.ErrNotPermitted) {
 		t.Errorf("got %v, want %v", err, access.ErrNotPermitted)

@@ -124,7 +124,7 @@ func TestSealedValuesAreCompatibleWithTheEarlierReleaseInBothDirections(t *testi
 }
 
 // A field that no Part clears could never be omitted, and one that two parts clear could be omitted by accident.
-func TestEveryFieldOfAnIdentityBelongsToOnePart(t *testing.T) {
+func TestEachIdentityFieldExceptUpstreamIsClearedByExactlyOneFlag(t *testing.T) {
 	full := Identity{"c", 1, "t", "s", UpstreamID{"u", "url", 1}, 1, "a", [32]byte{1}, 1, 1, [32]byte{1}, "{}", [32]byte{1}}
 	for field := range reflect.TypeFor[Identity]().Fields() {
 		parts, want := 0, 1

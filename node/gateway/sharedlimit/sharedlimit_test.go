@@ -54,7 +54,7 @@ func (signatures) IsSignedBy(node, what string, message, voucher []byte) bool {
 }
 
 // An edge gossips reports in its own name and in the names of other nodes.
-func TestForgedReportsAreIgnored(t *testing.T) {
+func TestForgedGossipAboutRateLimitUsageIsIgnored(t *testing.T) {
 	const self, other = "self", "other"
 	b := New(Config{
 		Node: self, IsMember: func(id string) bool { return id == self || id == other }, Cluster: func() Cluster { return signatures(self) },

@@ -9,7 +9,7 @@ import (
 )
 
 // An upstream that keeps changing one tool must not prevent reports about its other tools.
-func TestReportsAreDelayedAndKeepTheFirstAndLatestDefinition(t *testing.T) {
+func TestToolChangeReportsAreRateLimitedAndKeepTheEarliestAndLatestDefinition(t *testing.T) {
 	r := &Reporter{added: make(chan struct{}, 1), waiting: map[string]*report{}, sending: map[string]*report{}}
 	u := &raftfsm.Upstream{Name: "u"}
 	see := func(name, digest string) { r.Seen(u, []raftfsm.Tool{{Name: name, Digest: []byte(digest)}}, nil) }

@@ -397,7 +397,7 @@ func TestOnlyRoutineSecurityEventsKeepConnectedAccounts(t *testing.T) {
 	}
 }
 
-func TestEventRevokesAnUnknownUserIfTheUserClaimIsExplicitlySub(t *testing.T) {
+func TestSecurityEventRevokesAnUnknownUserIfUsersAreIdentifiedByTheSubClaim(t *testing.T) {
 	f := newFixture(t)
 	f.configure(func(p *raftfsm.IdentityProvider) { p.UserClaim = "sub" })
 	event := f.event(risc+"sessions-revoked", map[string]string{"format": "opaque", "id": "newcomer"}, nil)

@@ -35,7 +35,7 @@ func TestIntrospectAuthenticatesWithAPrivateKey(t *testing.T) {
 	}
 }
 
-func TestIntrospectAuthenticatesAndReadsActive(t *testing.T) {
+func TestIntrospectionSendsTheClientSecretAndReportsWhetherTheTokenIsActive(t *testing.T) {
 	const secret = "a secret / that has to be escaped"
 	f := newFixture(t)
 	f.provider.Put("/introspect", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

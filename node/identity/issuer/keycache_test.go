@@ -243,7 +243,7 @@ func TestStaticKeysReplaceDiscovery(t *testing.T) {
 	f.wantFetches(0)
 }
 
-func TestIssuersWithoutSignInAreMarked(t *testing.T) {
+func TestIssuerWithoutASignInEndpointIsTreatedAsWorkloadOnly(t *testing.T) {
 	for endpoint, want := range map[any]bool{
 		nil: true, "": true, "urn:kubernetes:programmatic_authorization": true, "https://login.example/authorize": false,
 	} {

@@ -15,7 +15,7 @@ import (
 )
 
 // The callback of a connect flow is accepted once, before it expires, and only in the browser that began the flow.
-func TestTakeChecksAndConsumesTheFlow(t *testing.T) {
+func TestConnectCallbackIsAcceptedOnceBeforeExpiryAndOnlyInTheSameBrowser(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	recorder := httptest.NewRecorder()
@@ -78,7 +78,7 @@ func (d deposed) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, 
 }
 
 // After a leader change, a callback continues at the node that consumed its flow. If no node did, the next leader accepts it.
-func TestTakeSurvivesALeaderChange(t *testing.T) {
+func TestConnectCallbackIsAcceptedExactlyOnceAcrossALeaderChange(t *testing.T) {
 	for _, commits := range []bool{true, false} {
 		f := newFixture(t)
 		f.signIn(f.browser)

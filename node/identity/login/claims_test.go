@@ -226,7 +226,7 @@ func TestClaimsAreReadAgainAfterAnOutage(t *testing.T) {
 	}
 }
 
-func TestScansSkipUnchangedSignInsBetweenFullScans(t *testing.T) {
+func TestIncrementalScanSkipsSignInsThatHaveNotChanged(t *testing.T) {
 	f := newFixture(t)
 	f.configureGroups(false)
 	f.signInWithRefreshToken()

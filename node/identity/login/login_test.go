@@ -309,7 +309,7 @@ func TestTwoTabsCanSignInAtOnce(t *testing.T) {
 	}
 }
 
-func TestBeginRefusesInvalidRequests(t *testing.T) {
+func TestSignInDoesNotStartWithAnUnknownProviderABadReturnPathOrNoPublicURL(t *testing.T) {
 	f := newFixture(t)
 	for name, test := range map[string]struct{ query, want string }{
 		"unknown provider":   {"idp=other", OutcomeNoProvider},

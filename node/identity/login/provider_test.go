@@ -220,7 +220,7 @@ func TestInvalidMetadataIsRefused(t *testing.T) {
 	}
 }
 
-func TestWorkloadIssuersAreNotOffered(t *testing.T) {
+func TestWorkloadIssuersAreNotOfferedForSignIn(t *testing.T) {
 	f := newFixture(t)
 	for name, test := range map[string]struct {
 		endpoint any

@@ -78,7 +78,7 @@ func TestClaimedGroupsStayCurrentUnderSCIM(t *testing.T) {
 	}
 }
 
-func TestRefreshThatChangesNothingIsExaminedOncePerLeader(t *testing.T) {
+func TestEachLeaderScansARefreshedSignInOnlyOnceIfNothingChanged(t *testing.T) {
 	f := newFixture(t)
 	f.signInWithRefreshToken()
 	f.commitRefresh()

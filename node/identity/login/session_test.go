@@ -201,7 +201,7 @@ func TestConcurrentTabsShareTheFlowCookie(t *testing.T) {
 	}
 }
 
-func TestSessionIsRefusedOnceItsUserInheritsABlock(t *testing.T) {
+func TestSessionIsRefusedOnceTheUsersEmailMatchesADeactivatedAccount(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	f.state.Must(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "ac", IdP: "corp", UserName: "left@corp"}})

@@ -23,7 +23,7 @@ func TestGroupsKeepOnlyTheNamesThatRulesUse(t *testing.T) {
 	}
 }
 
-func TestNestedGroupIsReported(t *testing.T) {
+func TestCreatingANestedGroupLogsAWarning(t *testing.T) {
 	f := newFixture(t)
 	inner, _ := f.want(http.StatusCreated, "POST", "/Groups", `{"displayName":"eu","members":[{"value":"`+f.user("ann")+`"}]}`)["id"].(string)
 	f.want(http.StatusCreated, "POST", "/Groups", `{"displayName":"temps","members":[{"value":"`+inner+`"}]}`)

@@ -96,7 +96,7 @@ func TestScheduledKeyIsPublishedADayBeforeItSigns(t *testing.T) {
 	})
 }
 
-func TestRotationOfTheControlKeyringReplacesTheCurrentAndTheScheduledKey(t *testing.T) {
+func TestKeyringRotationReplacesTheCurrentAndTheNextSigningKey(t *testing.T) {
 	forEachPurpose(t, func(t *testing.T, f fixture) {
 		first := f.after(time.Second, 2)
 		f.rotateControl()

@@ -81,7 +81,7 @@ func TestKeepTokenRenewsTheVaultTokenAndReportsItsHealth(t *testing.T) {
 	}
 }
 
-func TestMissingConfigurationIsAConditionOnlyIfVaultIsNeeded(t *testing.T) {
+func TestMissingVaultAddressIsAHealthProblemOnlyIfVaultIsNeeded(t *testing.T) {
 	conditions, needed := health.New(slog.New(slog.DiscardHandler)), false
 	New(env{}.get).KeepToken(t.Context(), conditions, func() bool { return needed })
 	if got := conditions.Conditions(); len(got) != 0 {

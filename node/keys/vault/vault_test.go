@@ -90,7 +90,7 @@ func TestReadParsesBothKVVersionsAndReportsErrors(t *testing.T) {
 	}
 }
 
-func TestReadAcceptsThePathsOfKVGet(t *testing.T) {
+func TestSecretPathsAreResolvedAsInTheVaultCLI(t *testing.T) {
 	for _, c := range []struct{ path, mount, version, want string }{
 		{"kv/crm", "kv/", "2", "kv/data/crm"},
 		{"kv/data/crm", "kv/", "2", "kv/data/crm"},

@@ -84,7 +84,7 @@ func TestFieldsAreRedactedInsideStringValues(t *testing.T) {
 	}
 }
 
-func TestAFailedToolsWrappedTextIsWithheld(t *testing.T) {
+func TestFieldRedactionWithholdsFreeTextInAFailedToolResult(t *testing.T) {
 	const in = `{"content":[{"type":"text","text":"earns 987654"}],"structuredContent":{"result":"earns 987654"},"isError":true}`
 	if got := textOf(newRules(t, fields("$.salary")).Result(jsontext.Value(in))); strings.Contains(got, "987654") {
 		t.Errorf("result = %s, want it withheld", got)

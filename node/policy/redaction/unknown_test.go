@@ -59,7 +59,7 @@ func TestProtocolMembersSurviveARuleThatMatchesEverything(t *testing.T) {
 	}
 }
 
-func TestAValueHiddenInOneDocumentIsHiddenInTheOthers(t *testing.T) {
+func TestValueRedactedInOneJSONDocumentIsAlsoMaskedInAccompanyingDocuments(t *testing.T) {
 	in := []jsontext.Value{jsontext.Value(`{"note":"secret"}`), jsontext.Value(`{"copy":"no secret","note":1234}`)}
 	got, _, err := newRules(t, fields("$.note")).Documents(in)
 	if want := `[{"note":"[hidden]"},{"copy":"no [hidden]","note":"[hidden]"}]`; string(mcp.Array(got)) != want || err != nil {

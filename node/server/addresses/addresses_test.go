@@ -30,7 +30,7 @@ func machine(addresses, dns string) Machine {
 	}
 }
 
-func TestFinderChoosesTheHostToAnnounce(t *testing.T) {
+func TestNodeChoosesBetweenItsHostNameAndIPAddressToAdvertiseToPeers(t *testing.T) {
 	for name, test := range map[string]struct{ recorded, addresses, dns, want string }{
 		"new, the name resolves to the address":     {"", "192.0.2.1", "2001:db8::1 192.0.2.1", "a"},
 		"new, the name does not resolve":            {"", "192.0.2.1", "", "192.0.2.1"},

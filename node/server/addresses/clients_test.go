@@ -33,7 +33,7 @@ func TestMCPURLServesCallsButNoPages(t *testing.T) {
 	}
 }
 
-func TestListedOriginsMatchExactly(t *testing.T) {
+func TestRequestOriginMustMatchAnAllowedOriginExactly(t *testing.T) {
 	state := statetest.New(t, "https://gateway.example")
 	state.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{
 		Name: raftfsm.SettingsName, PublicURL: "https://gateway.example", AllowedOrigins: []string{"https://chat.example"},

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestAuditListMarksOnlySuccessfulRequestsAsGood(t *testing.T) {
+func TestAuditPageUsesTheSuccessStyleOnlyForSuccessfulRequests(t *testing.T) {
 	page := parseTemplates()["audit"]
 	for status, want := range map[string]string{"ok": "state allowed", "upstream_error": "state warn", "": "state unknown"} {
 		var got strings.Builder

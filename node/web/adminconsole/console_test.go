@@ -88,7 +88,7 @@ func TestEveryRouteIsGuarded(t *testing.T) {
 	}
 }
 
-func TestRoutesNameOperationsOfTheAPI(t *testing.T) {
+func TestConsoleRoutesReferOnlyToExistingAPIOperations(t *testing.T) {
 	w := httptest.NewRecorder()
 	api.New(api.Config{}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/openapi.json", http.NoBody))
 	for key, route := range routes() {

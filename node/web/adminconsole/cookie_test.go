@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestNoticeCountsTheWarningsThatDoNotFit(t *testing.T) {
+func TestNoticeIsTruncatedToFitACookieAndCountsTheOmittedWarnings(t *testing.T) {
 	warnings := slices.Repeat([]string{`policy/p: no agent has the role "süpport"`}, 100)
 	notice := fitNotice("Saved.", warnings)
 	shown := strings.Count(notice, warnings[0])

@@ -69,7 +69,7 @@ func TestResourcesAreDescribedInSentences(t *testing.T) {
 	}
 }
 
-func TestGuardsOfAServerIncludeThoseForAllServers(t *testing.T) {
+func TestRedactionsShownForAServerIncludeThoseThatApplyToAllServers(t *testing.T) {
 	for scope, want := range map[string]bool{
 		"agents: [a]": true, "upstreams: [crm, wiki]": true, "tools: [find]": true, "tools: [w*/find]": true,
 		"upstreams: [crm]": false, "tools: [crm/find]": false,

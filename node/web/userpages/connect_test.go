@@ -130,7 +130,7 @@ func TestInvitationSurvivesSignInAndThePersonalKeyForm(t *testing.T) {
 	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).assertPage(t, http.StatusOK, "forbidden is connected")
 }
 
-func TestAppsLinkConnectsNoAccountForAnotherUser(t *testing.T) {
+func TestConnectLinkFromAnAppCannotBeUsedByAnotherUser(t *testing.T) {
 	f := newFixture(t)
 	f.withChat()
 	own := f.browser.get(f.gateway.URL + chatLink)
@@ -147,7 +147,7 @@ func TestAppsLinkConnectsNoAccountForAnotherUser(t *testing.T) {
 	}
 }
 
-func TestExpiredInvitationNeitherAdmitsNorNamesItsAgent(t *testing.T) {
+func TestExpiredConnectLinkGrantsNoAccessAndDoesNotNameItsAgent(t *testing.T) {
 	f := newFixture(t)
 	back := f.withChat()
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{

@@ -123,7 +123,7 @@ func TestReturnToTheAppNeedsTheUsersOwnInvitationFromAnActiveAgent(t *testing.T)
 	}
 }
 
-func TestAgentsWithoutAStoredTokenAreListedFromTheirCalls(t *testing.T) {
+func TestConnectPageListsRecentlyActiveAgentsThatHaveNoStoredToken(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	now := time.Now()

@@ -58,7 +58,7 @@ func TestSignOutDeletesTheSessionAndLogsOutAtTheProvider(t *testing.T) {
 	f.browser.post(f.gateway.URL+"/logout", nil).assertPage(t, http.StatusOK, "You are signed out")
 }
 
-func TestSignOutWithoutASessionPointsToAnOpenConsole(t *testing.T) {
+func TestSignOutPageWithoutASessionWarnsThatTheConsoleMayStillBeSignedIn(t *testing.T) {
 	f := newFixture(t)
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, f.gateway.URL+"/logout", nil)
 	if err != nil {

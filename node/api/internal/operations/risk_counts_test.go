@@ -52,7 +52,7 @@ func TestFailedRiskCountIsNotReportedAsZero(t *testing.T) {
 	}
 }
 
-func TestUndeclaredKindOfRiskIsCounted(t *testing.T) {
+func TestRiskCountsIncludeUnknownKindsOfRisk(t *testing.T) {
 	if got := countByKind([]wire.Risk{{Kind: "future"}, {Kind: "future"}})["future"]; got != 2 {
 		t.Errorf("got the count %d, want 2", got)
 	}

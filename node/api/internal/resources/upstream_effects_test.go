@@ -59,7 +59,7 @@ func changeValue(v reflect.Value) {
 // The test changes each upstream field under every grant that uses it, and compares the triggered rules with the recorded ones. A
 // difference means that permissions have changed, which belongs in the changelog. The verdict "binding" comes from the state machine, and
 // must never change for a released field.
-func TestChangingEachUpstreamFieldTriggersTheExpectedRules(t *testing.T) {
+func TestPermissionsAndEffectsOfChangingEachUpstreamFieldMatchTheGoldenFile(t *testing.T) {
 	s, reacts := statetest.New(t, ""), map[string]map[string]bool{}
 	s.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, ProtectedLabels: []string{"team"}}})
 	for _, grant := range []raftfsm.Grant{

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestSeveralRevocationsReportTheLeastProgress(t *testing.T) {
+func TestCombinedProgressOfSeveralRevocationsIsThatOfTheSlowest(t *testing.T) {
 	first := wire.Ended{Recorded: true, Progress: revocation.Progress{State: revocation.StateCommitted, Confirmed: []string{"a", "b"}}}
 	slow := wire.Ended{Progress: revocation.Progress{State: revocation.StatePending, Missing: []string{"b"}}}
 	got := combineProgress(first, map[string]wire.Ended{"slow": slow})
