@@ -85,7 +85,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-func TestDeadTargetShowsAsFailures(t *testing.T) {
+func TestBenchmarkReportsCallsToAStoppedServerAsFailures(t *testing.T) {
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":{}}`)
 	}))
@@ -107,7 +107,7 @@ func TestDeadTargetShowsAsFailures(t *testing.T) {
 	}
 }
 
-func TestCompareRunsWithChildProcesses_Long(t *testing.T) {
+func TestComparisonBenchmarkRunsWithChildProcesses_Long(t *testing.T) {
 	upstream, err := peer.Upstream(peer.TLS)
 	if err != nil {
 		t.Fatal(err)

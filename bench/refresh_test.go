@@ -18,7 +18,7 @@ import (
 )
 
 // The refresh benchmark passes or fails by the token endpoint's counts, so they must be exact.
-func TestEndpointCountsRefreshesReplaysAndLimits(t *testing.T) {
+func TestFakeTokenEndpointCountsRefreshesReplaysAndRateLimitedRequests(t *testing.T) {
 	e := newEndpoint(storm{lifetime: time.Minute, limit: 1 << 20})
 	ask := func(token string) int {
 		r := httptest.NewRequest(http.MethodPost, "/token", strings.NewReader(url.Values{"refresh_token": {token}}.Encode()))
@@ -41,7 +41,7 @@ func TestEndpointCountsRefreshesReplaysAndLimits(t *testing.T) {
 	}
 }
 
-func TestEndpointPrintsItsAddressAndStatistics(t *testing.T) {
+func TestFakeTokenEndpointPrintsItsAddressAndStatistics(t *testing.T) {
 	in, end := io.Pipe()
 	var out bytes.Buffer
 	if err := end.Close(); err != nil {
@@ -100,7 +100,7 @@ func writeFile(t *testing.T, text string) string {
 }
 
 // The refreshes must use the given client id and secret.
-func TestStormUsesTheGivenClientAtAnExternalServer_Long(t *testing.T) {
+func TestRefreshBenchmarkUsesTheGivenOAuthClientAtAnExternalServer_Long(t *testing.T) {
 	issued := []string{"one", "two", "three"}
 	var mu sync.Mutex
 	presented := map[string]int{}

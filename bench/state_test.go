@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestGeneratedStateIsDeterministicAndHasACompanysSizes(t *testing.T) {
+func TestGeneratedStateIsDeterministicAndHasRealisticSizes(t *testing.T) {
 	const people = 3
 	state := generatedState(t, people)
 	if first, second := snapshotSum(t, state), snapshotSum(t, generatedState(t, people)); first != second {
@@ -39,7 +39,7 @@ func TestGeneratedStateIsDeterministicAndHasACompanysSizes(t *testing.T) {
 }
 
 // The generator imitates the records of several packages, and this test notices when nodes no longer accept them.
-func TestNodesServeRefreshAndRevokeGeneratedPeople_Long(t *testing.T) {
+func TestNodesAcceptTheUserRecordsThatTheBenchmarkGenerates_Long(t *testing.T) {
 	program, err := os.Executable()
 	check(t, err)
 	args := strings.Fields("-people 40 -leavers 2 -nodes 2 -life 1m -length 1s -preset many-regions -program")

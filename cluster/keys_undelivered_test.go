@@ -9,7 +9,7 @@ import (
 )
 
 // The cases differ in which node may hold uncommitted tokens, and under which key.
-func TestUndeliveredTokensBlockKeyRetirement(t *testing.T) {
+func TestKeyIsNotRetiredWhileUncommittedTokensMayBeEncryptedWithIt(t *testing.T) {
 	const user, upstream, flow = "corp#ann", "crm", "flow"
 	id := raftfsm.CredentialID(upstream, raftfsm.UserSubject(user))
 	sealed := func(key uint32) []byte { return append(binary.BigEndian.AppendUint32([]byte{1, 1}, key), "sealed"...) }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestForwardFailsAtOnceWithoutAMajority_Long(t *testing.T) {
+func TestForwardingToTheLeaderFailsAtOnceWithoutAMajority_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		leader := s.leader()

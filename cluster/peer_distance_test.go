@@ -36,7 +36,7 @@ func TestConcurrentCatchUpsShareTheirRoundTrips(t *testing.T) {
 	})
 }
 
-func TestNearestVoterIsAskedInOneRoundTripUnlessItFails_Long(t *testing.T) {
+func TestEdgeSendsRequestsToTheNearestVoterAndFallsBackToAnother_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		senders := map[string]func(context.Context, string) (string, error){}
 		var near atomic.Value

@@ -71,7 +71,7 @@ func TestLeaderBecomesReadyAfterTheFirstWriteOfItsTermStalls_Long(t *testing.T) 
 }
 
 // If no other node can lead, edges keep following a voter whose disk hangs.
-func TestOnlyVoterKeepsLeadingWithAStuckDisk(t *testing.T) {
+func TestSoleVoterRemainsLeaderWhileItsDiskHangs(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		hang, release := hangingDisk(s)
 		defer release()

@@ -103,7 +103,7 @@ func TestSnapshotReachesADistantEdgeQuickly_Long(t *testing.T) {
 
 // A deployment with 100,000 users writes 400 entries of 1.6 kB a second. A lagging node must receive entries
 // faster than that to catch up.
-func TestDistantNodeCatchesUpFasterThanALargeDeploymentWrites_Long(t *testing.T) {
+func TestReplicationToADistantNodeOutpacesTheWriteRateOfALargeDeployment_Long(t *testing.T) {
 	for kind, id := range map[string]string{"in the group": "e1", "follower": "e2"} {
 		t.Run(kind, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {

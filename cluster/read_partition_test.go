@@ -251,7 +251,7 @@ func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions_Long(t *testing
 }
 
 // A crash of the leader must not make the other nodes stale, even at the lowest permitted maximum staleness.
-func TestFailoverKeepsTheOthersFresh_Long(t *testing.T) {
+func TestLeaderFailoverDoesNotMakeOtherNodesStale_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.MaxStaleness = 6 * time.Second }
 		voters, edges := s.form(3, 1)

@@ -74,7 +74,7 @@ func TestVotersMarkedAsRolledBackInvalidateOldTokensOnceBeforeServing_Long(t *te
 	})
 }
 
-func TestRollbackMarkInvalidatesTokensOnlyIfItIsOnAVoter(t *testing.T) {
+func TestMarkingANodeAsRolledBackInvalidatesTokensOnlyIfItIsAVoter(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.gatewayToken("t")

@@ -165,7 +165,7 @@ func TestLeadershipTransferLetsInFlightWritesFinish(t *testing.T) {
 }
 
 // Raft steps down before the node notices. A request in between must get ErrNotLeader, so that it is retried at the next leader.
-func TestTransferJustAfterSteppingDownReturnsErrNotLeader(t *testing.T) {
+func TestLeadershipTransferJustAfterSteppingDownReturnsErrNotLeader(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
 		old := s.leader()

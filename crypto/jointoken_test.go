@@ -31,7 +31,7 @@ func testStatement(t testing.TB, token JoinToken) JoinStatement {
 	return JoinStatement{Cluster: "c1", TokenID: token.ID, Node: "node-a", Request: request, HPKEKey: newTestWrapKey(t).Public()}
 }
 
-func TestJoinTokenRoundTrip(t *testing.T) {
+func TestJoinTokenIsUnchangedByFormattingAndParsing(t *testing.T) {
 	form := regexp.MustCompile(`^[a-z2-7]{10}\.[0-9A-Za-z_-]{32}\.[0-9A-Za-z_-]{48}$`)
 	seen := map[string]bool{}
 	for range 200 {

@@ -23,7 +23,7 @@ func newTestKeyring(t testing.TB, name string) *Keyring {
 	return keyring
 }
 
-func TestKeyringRoundTrip(t *testing.T) {
+func TestKeyringIsUnchangedByWrappingAndUnwrapping(t *testing.T) {
 	kek := newTestKEK(t)
 	keyring := newTestKeyring(t, "control")
 	sealed, err := keyring.Seal(SecretString(canary), Binding{Kind: "credential", ID: "x"})

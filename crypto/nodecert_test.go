@@ -139,7 +139,7 @@ func TestIssueNodeRefusesInvalidArguments(t *testing.T) {
 	}
 }
 
-func TestIdentityOfRefusesCertificatesWithoutAValidNodeIdentity(t *testing.T) {
+func TestCertificatesWithoutAValidNodeIdentityAreRefused(t *testing.T) {
 	good := voterA.uri().String()
 	if id, err := IdentityOf(&x509.Certificate{URIs: testURIs(t, good)}); err != nil || id != voterA {
 		t.Fatalf("IdentityOf(%s) = %+v, %v, want voterA", good, id, err)

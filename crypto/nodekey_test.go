@@ -14,7 +14,7 @@ import (
 	"time"
 )
 
-func TestNodeKeyRoundTrip(t *testing.T) {
+func TestNodeKeyIsUnchangedBySavingAndLoading(t *testing.T) {
 	key := newTestNodeKey(t)
 	private, err := key.Private()
 	if err != nil {

@@ -34,7 +34,7 @@ func TestKeyringOpensTheValuesThatItSealed(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesOtherBindings(t *testing.T) {
+func TestValueEncryptedForOneRecordCannotBeDecryptedForAnother(t *testing.T) {
 	keyring := newTestKeyring(t, "data")
 	bindings := []Binding{
 		{},
@@ -67,7 +67,7 @@ func TestOpenRefusesOtherBindings(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesOtherKeyring(t *testing.T) {
+func TestValueCannotBeDecryptedWithAnotherKeyring(t *testing.T) {
 	binding := Binding{Kind: "credential", ID: "x"}
 	sealed, err := newTestKeyring(t, "data").Seal(SecretString(canary), binding)
 	if err != nil {
@@ -78,7 +78,7 @@ func TestOpenRefusesOtherKeyring(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesCorruptValues(t *testing.T) {
+func TestDecryptionRefusesCorruptValues(t *testing.T) {
 	keyring := newTestKeyring(t, "data")
 	binding := Binding{Kind: "credential", ID: "x"}
 	sealed, err := keyring.Seal(SecretString(canary), binding)

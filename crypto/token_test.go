@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestTokenRoundTrip(t *testing.T) {
+func TestTokenIsUnchangedByFormattingAndParsing(t *testing.T) {
 	form := regexp.MustCompile(`^sp[ta]_[0-9A-Za-z]{49}$`)
 	seen := map[TokenHash]bool{}
 	for range 200 {

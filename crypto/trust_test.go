@@ -221,7 +221,7 @@ func TestTrustAcceptsBothCAsOnlyDuringARotation(t *testing.T) {
 	}
 }
 
-func TestPoolReturnsACopy(t *testing.T) {
+func TestChangingAReturnedCertPoolDoesNotChangeTheTrustedCAs(t *testing.T) {
 	authority, foreign := newTestAuthority(t), newTestAuthority(t)
 	trust := newTestTrust(t, authority)
 	trust.Pool().AddCert(foreign.cert)

@@ -53,7 +53,7 @@ func clearKeyset(t testing.TB, template *tinkpb.KeyTemplate) []byte {
 	return plain.Bytes()
 }
 
-func TestWrapToRoundTrip(t *testing.T) {
+func TestKeyringWrappedForANodeCanBeUnwrappedWithItsKey(t *testing.T) {
 	key := newTestWrapKey(t)
 	private, err := key.Private()
 	if err != nil {
@@ -102,7 +102,7 @@ func TestWrapToRoundTrip(t *testing.T) {
 	}
 }
 
-func TestWrapToRefusesInvalidNodeIDsAndKeys(t *testing.T) {
+func TestWrappingAKeyringRefusesInvalidNodeIDsAndKeys(t *testing.T) {
 	keyring, public := newTestKeyring(t, "data"), newTestWrapKey(t).Public()
 	tests := map[string]struct {
 		key     []byte

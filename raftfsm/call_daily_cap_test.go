@@ -21,7 +21,7 @@ func (c *ReserveCalls) on(day Day) *ReserveCalls {
 	return c
 }
 
-func TestReservationsGrantNoMoreThanRemains(t *testing.T) {
+func TestNodesCannotReserveMoreCallsThanTheDailyCapAllows(t *testing.T) {
 	r := newReplica(t)
 	for _, step := range []struct {
 		name              string
@@ -56,7 +56,7 @@ func TestReservationsGrantNoMoreThanRemains(t *testing.T) {
 	}
 }
 
-func TestDailyCountsOutliveTheirAgentUntilTheyArePurged(t *testing.T) {
+func TestDailyCallCountsOutliveTheirAgentUntilTheyArePurged(t *testing.T) {
 	r := populated(t)
 	r.must(reserve("a", 1, 10, 25).on(someDay-1), reserve("a", 2, 7, 25), &DeleteAgent{Name: "FinanceAgent", RevocationID: "gone"})
 	r.must(&Purge{ExpiredBefore: someDay.End().Add(-time.Hour).UnixMilli()})
@@ -65,7 +65,7 @@ func TestDailyCountsOutliveTheirAgentUntilTheyArePurged(t *testing.T) {
 	}
 }
 
-func TestRestoreKeepsTheLargerDailyCount(t *testing.T) {
+func TestRestoreKeepsTheLargerDailyCallCount(t *testing.T) {
 	current, archive := populated(t), populated(t)
 	current.must(reserve("a", 1, 10, 99), reserve("a", 2, 30, 99).on(someDay+1), reserve("a", 3, 5, 99).on(someDay+2))
 	archive.must(reserve("a", 1, 20, 99), reserve("a", 2, 20, 99).on(someDay+1), reserve("a", 3, 6, 99).on(someDay+3))

@@ -76,7 +76,7 @@ func TestPastAuditHeadsAreKeptDailyAndAtChainBreaks(t *testing.T) {
 	}
 }
 
-func TestNoReportErasesEarlierAuditHeads(t *testing.T) {
+func TestNewAuditChainHeadsDoNotEraseTheHistoryOfEarlierOnes(t *testing.T) {
 	const day, begin = 24 * hourMillis, 1000 * 24 * hourMillis
 	head := &AuditHead{Time: begin}
 	report := func(after int64, broken bool) {

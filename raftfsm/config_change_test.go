@@ -57,7 +57,7 @@ func TestStagedChangeIsInvisibleUntilItsCommit(t *testing.T) {
 	}
 }
 
-func TestRefusedCommitChangesNothing(t *testing.T) {
+func TestRefusedCommitOfAStagedChangeChangesNothing(t *testing.T) {
 	first := stage("rev-1", 0, step(&PutPolicy{Policy: Policy{Name: "q"}}, 0))
 	then := func(s Step, more ...Command) []Command {
 		return append([]Command{first, stage("rev-1", 1, s)}, more...)
@@ -85,7 +85,7 @@ func TestStagedChangeIsRefusedIfItsAuthorIsRevokedBeforeTheCommit(t *testing.T) 
 	}
 }
 
-func TestStepOfALaterVersionStopsTheReplica(t *testing.T) {
+func TestUnknownCommandInAStagedChangeStopsTheReplica(t *testing.T) {
 	known := step(&DeletePolicy{Name: "p"}, 4)
 	later := slices.Clone(known.Command)
 	later[1] = 0x7f // an unknown command type
@@ -117,7 +117,7 @@ func recorded(id string, documentBytes int) *CommitChange {
 	return &CommitChange{Revision: Revision{ID: id}, Part: Part{Edits: []Edit{edit}}}
 }
 
-func TestHistoryIsBoundedInBytes(t *testing.T) {
+func TestConfigHistoryIsBoundedInBytes(t *testing.T) {
 	r := newReplica(t)
 	const fit = MaxHistoryBytes/MaxPartBytes - 1
 	for i := range fit + 3 {
@@ -129,7 +129,7 @@ func TestHistoryIsBoundedInBytes(t *testing.T) {
 	}
 }
 
-func TestRestoreKeepsHistoryAndDropsStagedParts(t *testing.T) {
+func TestRestoreKeepsConfigHistoryAndDropsUncommittedChanges(t *testing.T) {
 	r := populated(t)
 	r.must(recorded("old", 1), stage("rev-1", 0))
 	archive := restored(t, snapshotOf(t, r.State))

@@ -18,7 +18,7 @@ func TestEveryUpstreamFieldHasAValidAffectsTag(t *testing.T) {
 	}
 }
 
-func TestFirstChangeTreatsEmptyAsAbsent(t *testing.T) {
+func TestComparingUpstreamsTreatsEmptyAndAbsentFieldsAsEqual(t *testing.T) {
 	decoded, planned := &Upstream{}, &Upstream{CACert: []byte{}, TokenParams: map[string]string{}, Issuer: "https://login.example"}
 	if got := FirstChange(decoded, planned, AffectsTrust, AffectsTarget); got != "" {
 		t.Errorf("FirstChange = %q, want none", got)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestEveryGrantConstantIsListed(t *testing.T) {
+func TestEveryGrantConstantIsReturnedByTheGrantsFunction(t *testing.T) {
 	files, err := filepath.Glob("*.go")
 	if err != nil {
 		t.Fatal(err)

@@ -20,7 +20,7 @@ func urlCredential(upstream, value string) *Credential {
 	}
 }
 
-func TestAddressHidesQueryValues(t *testing.T) {
+func TestDisplayedUpstreamURLHidesQueryValues(t *testing.T) {
 	for _, c := range []struct {
 		upstream Upstream
 		want     string

@@ -34,7 +34,7 @@ func annSignsIn(at *PutIdentityProvider) []Command {
 	return []Command{flow, take("again", "code"), session("again", 7, "again", "code")}
 }
 
-func TestEditsSetAccountsAsideUntilTheyAreUndone(t *testing.T) {
+func TestAccountsDisabledByAConfigEditAreRestoredWhenItIsUndone(t *testing.T) {
 	const (
 		active  = "active 1 refresh first due 700 failures 0"
 		aside   = "aside 1 refresh first due 0 failures 0"

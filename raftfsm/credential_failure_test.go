@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestNoteFailuresRecordsAndClearsTheFailuresOfACredential(t *testing.T) {
+func TestFailuresOfACredentialAreRecordedAndCleared(t *testing.T) {
 	const index = 3 // the upstream's ModifyIndex
 	note := func(failures uint32, reason FailureReason) *NoteFailures {
 		return &NoteFailures{Time: 90, Upstream: "crm", UpstreamIndex: index, Failures: failures, Reason: reason, Problem: string(reason)}
@@ -50,7 +50,7 @@ func TestNoteFailuresRecordsAndClearsTheFailuresOfACredential(t *testing.T) {
 }
 
 // An upstream that never got a credential has a placeholder only while there is a failure to report.
-func TestNoteFailuresUsesAPlaceholderCredential(t *testing.T) {
+func TestFailuresOfAnUpstreamWithoutACredentialAreStoredInAPlaceholder(t *testing.T) {
 	for name, after := range map[string]Command{
 		"it works":              &NoteFailures{Upstream: "new"},
 		"it is configured anew": &PutUpstream{Upstream: Upstream{Name: "new", Grant: GrantTokenExchange}},
@@ -72,7 +72,7 @@ func TestNoteFailuresUsesAPlaceholderCredential(t *testing.T) {
 	}
 }
 
-func TestNoteFailuresMarksAUsersCredential(t *testing.T) {
+func TestUsersCredentialIsMarkedAsRejectedUntilItWorksAgain(t *testing.T) {
 	r := connected(t)
 	credential := func() *Credential {
 		for c := range r.Read().CredentialsOf(UserSubject(ann)) {

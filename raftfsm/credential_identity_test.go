@@ -185,7 +185,7 @@ func TestRevokedUserCredentialsReturnAfterSignInOrReentry(t *testing.T) {
 }
 
 // A sign-in without offline access expires with the session at the provider, which does not mean that the user has left.
-func TestExpiredIdentityDoesNotRevokeTheUser(t *testing.T) {
+func TestExpiredSignInDoesNotRevokeTheUser(t *testing.T) {
 	r := identified(t)
 	r.must(&BeginRefresh{Time: 100, Credential: annIdentity, Generation: 1, Attempt: "a1", Node: "node-a", Deadline: 200})
 	r.must(&CompleteRefresh{Time: 110, Credential: annIdentity, Attempt: "a1", Outcome: RefreshExpired})
@@ -199,7 +199,7 @@ func TestExpiredIdentityDoesNotRevokeTheUser(t *testing.T) {
 	}
 }
 
-func TestRejectedIdentityRevokesTheUser(t *testing.T) {
+func TestSignInRejectedByTheProviderRevokesTheUser(t *testing.T) {
 	r := identified(t)
 	r.must(exchanged(r, UserSubject(ann), 1))
 	forAnn := token("t9", "FinanceAgent", 99)

@@ -95,7 +95,7 @@ func TestPendingTokenRevocationCanBePostponedAndCompleted(t *testing.T) {
 }
 
 // A recreated upstream has the same credential ids, so a reused generation would collide with the id of a pending revocation.
-func TestNextGenerationSkipsThoseOfPendingTokenRevocations(t *testing.T) {
+func TestNewCredentialDoesNotReuseTheGenerationNumberOfAPendingRevocation(t *testing.T) {
 	r := connected(t)
 	r.must(&DeleteUpstream{Name: "ledger"}, ledger())
 	u, _ := r.Read().Upstream("ledger")

@@ -353,7 +353,7 @@ func TestRefreshCommandsDriveCredentialStateTransitions(t *testing.T) {
 	}
 }
 
-func TestSameAccountSinceSurvivesRefreshesAndResetsOnReconnecting(t *testing.T) {
+func TestAccountCountsAsTheSameAfterARefreshButNotAfterReconnecting(t *testing.T) {
 	r := connected(t)
 	r.must(&RaiseLevel{Time: 1, Level: Level12})
 	secondBegin, second := begin("a2"), complete("a2", RefreshRenewed)

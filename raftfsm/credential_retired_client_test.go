@@ -59,7 +59,7 @@ func TestReplacedClientSecretIsKeptWhileItsTokensMayNeedRevoking(t *testing.T) {
 	}
 }
 
-func TestRetiredSecretIsResealed(t *testing.T) {
+func TestFormerClientSecretIsReencrypted(t *testing.T) {
 	r := connectedWithSecret(t)
 	r.must(pruneOfLedger())
 	for v := range r.Read().FixedSealedValues() {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestEveryFeatureHasALevelInAscendingOrder(t *testing.T) {
+func TestEveryFeatureIsDeclaredInOrderOfItsCompatibilityLevel(t *testing.T) {
 	lowest := firstRaisedLevel
 	for f := range featureCount {
 		if f.Level() < lowest || f.Level() > Level {
@@ -15,7 +15,7 @@ func TestEveryFeatureHasALevelInAscendingOrder(t *testing.T) {
 	}
 }
 
-func TestEveryFeatureBeginsAtItsLevel(t *testing.T) {
+func TestEveryFeatureIsAvailableOnlyFromItsCompatibilityLevel(t *testing.T) {
 	for level := OldestLevel; level <= Level; level++ {
 		tx := &txn{db: newDB(), index: 1}
 		if level >= firstRaisedLevel {

@@ -60,7 +60,7 @@ func TestCommandsOfRevokedAuthorsAreRejected(t *testing.T) {
 	}
 }
 
-func TestTruncatedAuthorIsRefused(t *testing.T) {
+func TestCommandWithATruncatedAuthorFieldIsRefused(t *testing.T) {
 	data := encodeBy(t, &Barrier{}, "at-1")
 	for length := range len(data) {
 		if _, err := Decode(data[:length]); !errors.Is(err, format.ErrVersion) {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-func TestTryIgnoresOrdinaryCommandErrorsAndChangesNoState(t *testing.T) {
+func TestDryRunIgnoresOrdinaryCommandErrorsAndChangesNoState(t *testing.T) {
 	r := withColleagues(t, 2)
 	before, pooled := snapshotOf(t, r.State), r.strings.bytes
 	view := r.Read()
@@ -37,7 +37,7 @@ func TestTryIgnoresOrdinaryCommandErrorsAndChangesNoState(t *testing.T) {
 	}
 }
 
-func TestDraftsRefuseACommandThatPanics(t *testing.T) {
+func TestDryRunReturnsAnErrorForACommandThatPanics(t *testing.T) {
 	// A state without the table of checks stands in for a bug in PutCheck.
 	var schemas []*store.Schema
 	for _, table := range tables {
@@ -63,7 +63,7 @@ func TestDraftsRefuseACommandThatPanics(t *testing.T) {
 	}
 }
 
-func TestEntryKindNeedsOnlyTheHeader(t *testing.T) {
+func TestCommandNameIsReadFromTheHeaderOfALogEntryAlone(t *testing.T) {
 	authored, err := EncodeBy(&DeleteCheck{Name: "c"}, RequestID{}, "author")
 	if err != nil {
 		t.Fatal(err)

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-func TestLevelOfReturnsTheCompatibilityLevelThatACommandNeeds(t *testing.T) {
+func TestCommandsReportTheCompatibilityLevelThatTheyNeed(t *testing.T) {
 	for name, c := range map[string]struct {
 		command Command
 		want    uint16

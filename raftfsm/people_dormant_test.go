@@ -103,7 +103,7 @@ func TestDeactivationsAndRevocationsApplyToBothLiveAndDormantUsers(t *testing.T)
 	}
 }
 
-func TestUndoKeepsTheOrderOfAnAdmissionAndADeactivation(t *testing.T) {
+func TestLatestDecisionToAdmitOrDeactivateAUserWinsAfterAProviderEditIsUndone(t *testing.T) {
 	for _, mistake := range mistakes() {
 		// Ann's user record has no email address for the SCIM user to match.
 		admission, deactivation := &PutAccess{User: ann}, annsSCIMUser("", false)

@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestOnlyActiveSignInsShowThatAProviderRepeatsAClaim(t *testing.T) {
+func TestOnlyActiveSignInsShowThatAProviderResendsAClaimOnRefresh(t *testing.T) {
 	r := identified(t)
 	r.must(refreshedSignIn(1700)...)
 	for _, repeated := range [][]string{{"project"}, {"groups"}, nil} {

@@ -64,7 +64,7 @@ func TestBlocksAndRevocationsSurviveChangesOfTheSCIMUser(t *testing.T) {
 	}
 }
 
-func TestFormerNamesAreBoundedAndKeepThoseOfStoredUsers(t *testing.T) {
+func TestSCIMUsersNameHistoryIsLimitedButKeepsNamesThatMatchAKnownUser(t *testing.T) {
 	for r, want := range map[*replica]int{connected(t): 0, connectedAtLevel(t): maxFormerNames} {
 		r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(annsNick, true))
 		for i := range 2 * maxFormerNames {

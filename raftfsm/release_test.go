@@ -106,7 +106,7 @@ func TestReleasedFieldNumbersAndTypesDoNotChange(t *testing.T) {
 
 // A node of the previous release stops at a command or field that it does not know. The fields inside a new command, record or field need
 // no tag, because the enclosing entry already has the new level.
-func TestNewCommandsAndFieldsHaveTheNewLevel(t *testing.T) {
+func TestNewCommandsAndFieldsRequireTheNewCompatibilityLevel(t *testing.T) {
 	released := readFormat(t, releasedFormat)
 	for number := commandType(1); newCommand(number) != nil; number++ {
 		if c := newCommand(number); released[fmt.Sprint("command ", number)] == "" && LevelOf(c) != Level {

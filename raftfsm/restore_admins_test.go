@@ -3,7 +3,7 @@ package raftfsm
 import "testing"
 
 // The token's own record has to say that it is revoked: the person may be let in again, and revocations are purged.
-func TestMergeKeepsARevokedUsersAdminTokensRevoked(t *testing.T) {
+func TestRestoreKeepsARevokedUsersAdminTokensRevoked(t *testing.T) {
 	leaves := &Revoke{Time: 70, Revocation: Revocation{ID: "left", Kind: RevokeUser, Subject: ann}}
 	for name, since := range map[string][]Command{
 		"left":           {leaves},

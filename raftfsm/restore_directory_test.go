@@ -165,7 +165,7 @@ func TestRestoreAtAnOlderLevelWritesNoRecordOfANewerLevel(t *testing.T) {
 	}
 }
 
-func TestInactiveSCIMUserInABackupBlocksAUserWhoWasAdmittedDespiteAnother(t *testing.T) {
+func TestRestoringASecondInactiveSCIMRecordBlocksAReadmittedUser(t *testing.T) {
 	user := annWithEmail()
 	inactive := func(id string) *PutSCIMUser {
 		return &PutSCIMUser{Time: 90, MatchByName: true, SCIMUser: SCIMUser{ID: id, IdP: "corp", UserName: id, Emails: []string{user.Email}}}

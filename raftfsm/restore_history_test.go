@@ -15,7 +15,7 @@ func raised(t testing.TB) *replica {
 	return r
 }
 
-func TestLevelIsRaisedOnlyIfEveryMemberSupportsItAndIsNeverLowered(t *testing.T) {
+func TestCompatibilityLevelIsRaisedOnlyIfEveryMemberSupportsItAndIsNeverLowered(t *testing.T) {
 	r := clustered(t)
 	setLevel := func(level uint16) {
 		edge, _ := r.Read().Node("node-e")
@@ -98,7 +98,7 @@ func TestTrimmedLogHistoryCountsAsUnknownRatherThanDiverged(t *testing.T) {
 	}
 }
 
-func TestStateFromBeforeTheUpgradeExcludesAHashedHistory(t *testing.T) {
+func TestStateFromBeforeTheUpgradeIsKnownToLackLogEntriesWrittenAfterIt(t *testing.T) {
 	current, old := raised(t).Read().Period(), clustered(t)
 	for _, c := range []Command{&Barrier{Node: "node-a"}, &RaiseLevel{Time: 30, Level: Level12}} {
 		old.must(c)

@@ -22,7 +22,7 @@ func usable(v View, token string) bool {
 	return ok && valid(v, t)
 }
 
-func TestMergeKeepsLaterRevocations(t *testing.T) {
+func TestRestoreKeepsRevocationsMadeAfterTheBackup(t *testing.T) {
 	const credential = "crm:gateway"
 	revoke := func(kind SubjectKind, subject string) Command {
 		return &Revoke{Time: 8, Revocation: Revocation{ID: "since", Kind: kind, Subject: subject}}
@@ -140,7 +140,7 @@ func TestMergeKeepsLaterRevocations(t *testing.T) {
 }
 
 // A token that one restore has dropped must stay invalid after the next restore.
-func TestSecondMergeDoesNotRestoreTokensThatTheFirstRevoked(t *testing.T) {
+func TestSecondRestoreDoesNotReviveTokensThatTheFirstRevoked(t *testing.T) {
 	r := populated(t)
 	r.must(token("t2", "FinanceAgent", 2))
 	first := snapshotOf(t, r.State)
@@ -178,7 +178,7 @@ func TestRevocationSubmittedAfterARestoreStillTakesEffect(t *testing.T) {
 	}
 }
 
-func TestMergeIntoAnotherClusterKeepsItsMembers(t *testing.T) {
+func TestRestoreIntoAnotherClusterKeepsItsMembers(t *testing.T) {
 	archive := populated(t)
 	archive.must(
 		token("t2", "FinanceAgent", 2), &Revoke{Revocation: Revocation{ID: "r2", Kind: RevokeAgent, Subject: "FinanceAgent"}},
@@ -222,7 +222,7 @@ func TestMergeIntoAnotherClusterKeepsItsMembers(t *testing.T) {
 }
 
 // After the loss of a majority, an archive may have other entries than the cluster under the same indexes.
-func TestMergeOfADivergedLogKeepsAllRevocations(t *testing.T) {
+func TestRestoreOfABackupFromADivergedLogKeepsAllRevocations(t *testing.T) {
 	left, right := populated(t), populated(t)
 	left.must(
 		token("t2", "FinanceAgent", 2), &Revoke{Revocation: Revocation{ID: "left", Kind: RevokeToken, Subject: "t2"}},
@@ -246,7 +246,7 @@ func TestMergeOfADivergedLogKeepsAllRevocations(t *testing.T) {
 	}
 }
 
-func TestMergeOmitsValuesThatCannotBeUnsealed(t *testing.T) {
+func TestRestoreOmitsValuesThatCannotBeDecrypted(t *testing.T) {
 	r := populated(t)
 	r.must(&PutUpstream{Upstream: Upstream{Name: "erp", Grant: GrantClientCredentials, ClientSecret: []byte("s"), SecretGeneration: 4}})
 	archive := restored(t, snapshotOf(t, r.State))
@@ -271,7 +271,7 @@ func TestMergeOmitsValuesThatCannotBeUnsealed(t *testing.T) {
 	m.must(&PutUpstream{Upstream: Upstream{Name: "erp", Grant: GrantClientCredentials, ClientSecret: []byte("new"), SecretGeneration: 5}})
 }
 
-func TestMergeSealsCredentialsOnlyForTheUpstreamsRegions(t *testing.T) {
+func TestRestoreEncryptsCredentialsOnlyForTheUpstreamsRegions(t *testing.T) {
 	r := populated(t)
 	r.must(&PutUpstream{Upstream: Upstream{Name: "crm", Grant: GrantStatic, Regions: []string{"eu"}}, Credential: &Credential{
 		ID: "crm:gateway", Upstream: "crm", Subject: SubjectGateway, Generation: 2, State: CredentialActive, Sealed: regional("v"),
@@ -287,7 +287,7 @@ func TestMergeSealsCredentialsOnlyForTheUpstreamsRegions(t *testing.T) {
 	}
 }
 
-func TestMergeRejectsInvalidInput(t *testing.T) {
+func TestRestoreRejectsInvalidInput(t *testing.T) {
 	retired := func(SealedValue) (map[string][]byte, error) {
 		return map[string][]byte{"": sealed(99, "x"), "eu": sealed(99, "x")}, nil
 	}

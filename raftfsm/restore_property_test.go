@@ -356,7 +356,7 @@ func checkIndexes(t *rapid.T, v View) {
 }
 
 // Access that is refused before a restore is refused after it, whatever has happened since the backup, and also after later commands.
-func TestMergeOfTheSameClusterNeverRestoresRevokedAccess_Long(t *testing.T) {
+func TestRestoreIntoTheSameClusterNeverRevivesRevokedAccess_Long(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		h := newHistory(rt, t, "c1", Level)
 		h.grow(0, 40)
@@ -427,7 +427,7 @@ func checkWorkingTokensKept(t *rapid.T, before, old, after View) {
 	}
 }
 
-func TestMergeOfAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
+func TestRestoreIntoAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		there, here := newHistory(rt, t, "c0", Level), newHistory(rt, t, "c1", Level)
 		there.grow(0, 40)

@@ -23,7 +23,7 @@ func membership(v View, role string) string {
 }
 
 // In the archive, A has the role r by its own record. B, a user, a group and the built-in agent have it by the role's record.
-func TestMergeDoesNotRestoreRemovedRoleAssignments(t *testing.T) {
+func TestRestoreDoesNotBringBackRemovedRoleAssignments(t *testing.T) {
 	agent := func(name string, roles ...string) Command { return &PutAgent{Agent: Agent{Name: name, Roles: roles}} }
 	role := func(r Role) Command { r.Name = "r"; return &PutRole{Role: r} }
 	whole := Role{Agents: []string{"B", AgentInteractive}, Users: []string{ann}, Groups: []string{"corp#staff"}}

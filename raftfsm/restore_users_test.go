@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestMergeRevertsResourcesButKeepsUsersSessionsAndAccounts(t *testing.T) {
+func TestRestoreRevertsResourcesButKeepsUsersSessionsAndAccounts(t *testing.T) {
 	r := connected(t)
 	forAnn := token("t2", "FinanceAgent", 2)
 	forAnn.Token.User = ann
@@ -44,7 +44,7 @@ func TestMergeRevertsResourcesButKeepsUsersSessionsAndAccounts(t *testing.T) {
 	}
 }
 
-func TestMergeOfAnotherIssuerKeepsOnlyThatIssuersUsers(t *testing.T) {
+func TestRestoreOfABackupWithAnotherIssuerKeepsOnlyThatIssuersUsers(t *testing.T) {
 	r := connected(t)
 	forAnn := token("t2", "FinanceAgent", 2)
 	forAnn.Token.User = ann
@@ -61,7 +61,7 @@ func TestMergeOfAnotherIssuerKeepsOnlyThatIssuersUsers(t *testing.T) {
 }
 
 // A pending revocation keeps its id, so later refresh tokens must skip its generation.
-func TestMergeKeepsPendingTokenRevocations(t *testing.T) {
+func TestRestoreKeepsPendingTokenRevocations(t *testing.T) {
 	r := connected(t)
 	archive := snapshotOf(t, r.State)
 	r.must(connectInNewFlow("second", ann, 2, "2nd")...)
@@ -81,7 +81,7 @@ func TestMergeKeepsPendingTokenRevocations(t *testing.T) {
 	}
 }
 
-func TestMergeSetsTheStateOfUserCredentials(t *testing.T) {
+func TestRestoreSetsTheStateOfUserCredentials(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		before, since []Command
@@ -120,7 +120,7 @@ func TestMergeSetsTheStateOfUserCredentials(t *testing.T) {
 }
 
 // A provider is kept without its secret. A registration is dropped, so that the gateway registers again.
-func TestMergeWithoutSecretsKeepsProvidersAndDropsRegistrations(t *testing.T) {
+func TestRestoreWithoutSecretsKeepsProvidersAndDropsRegistrations(t *testing.T) {
 	r := connected(t)
 	nothing := func(SealedValue) (map[string][]byte, error) { return nil, nil }
 	s, err := Merge(newCluster(t).State, r.State, MergeOptions{Reseal: nothing})
@@ -140,7 +140,7 @@ func TestMergeWithoutSecretsKeepsProvidersAndDropsRegistrations(t *testing.T) {
 	m.must(provider("corp", 2), registration("again", 1))
 }
 
-func TestMergeFailsIfASecretCannotBeResealed(t *testing.T) {
+func TestRestoreFailsIfASecretCannotBeReencrypted(t *testing.T) {
 	fails := errors.New("no key")
 	for name, c := range map[string]struct {
 		reseal func() (map[string][]byte, error)

@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestRevokedCoversPendingAndCommittedRevocations(t *testing.T) {
+func TestRevocationCheckCoversPendingAndCommittedRevocations(t *testing.T) {
 	for kind, id := range map[SubjectKind]string{
 		RevokeToken: "t2", RevokeAgent: "FinanceAgent", RevokeCredential: "crm:gateway", RevokeUser: ann, RevokeSession: "corp#sid",
 	} {

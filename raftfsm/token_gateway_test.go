@@ -62,7 +62,7 @@ func TestLastUseOfAGatewayTokenNeverMovesBackwards(t *testing.T) {
 }
 
 // A new owner must know which tokens the previous owner may have kept.
-func TestTokensAreMarkedWhenTheOwnerLeaves(t *testing.T) {
+func TestAgentsTokensAreMarkedAsExposedWhenItsOwnerLeaves(t *testing.T) {
 	for name, c := range map[string]struct {
 		commands []Command
 		left     int64
@@ -105,7 +105,7 @@ func revokeToken(id string) *Revoke {
 }
 
 // A restore brings tokens back, but undoes neither a shortened lifetime nor the mark that their owner has left.
-func TestMergeKeepsTheCurrentRotationStateOfAToken(t *testing.T) {
+func TestRestoreKeepsTheCurrentRotationStateOfAToken(t *testing.T) {
 	r := owned(t)
 	archive := snapshotOf(t, r.State)
 	r.must(

@@ -92,7 +92,7 @@ func TestRetriedRefreshCanKeepEarlierReplacementTokensValid(t *testing.T) {
 	}
 }
 
-func TestClientSurvivesAnyBurstsAndLostResponses_Long(t *testing.T) {
+func TestClientStaysSignedInDespiteBurstsOfRefreshesAndLostResponses_Long(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		r, held := newRotation(t), 0
 		for range rapid.IntRange(1, 6).Draw(rt, "bursts") {

@@ -113,7 +113,7 @@ func TestRestoredSelfServiceSettingAppliesToSelfIssuedTokens(t *testing.T) {
 	}
 }
 
-func TestSelfIssuedTokensAreBounded(t *testing.T) {
+func TestNumberOfSelfIssuedTokensIsLimited(t *testing.T) {
 	r := withSelfService(t)
 	for i := range 3 * MaxSelfIssuedTokens {
 		id := fmt.Sprint("ended ", i)

@@ -60,7 +60,7 @@ func TestBatchedWritesKeepTheirOrderAndBufferALimitedAmount(t *testing.T) {
 	}
 }
 
-func TestClosingTLSDeliversTheLastBatch(t *testing.T) {
+func TestClosingTLSDeliversBufferedWrites(t *testing.T) {
 	pair := newTestPair(t, "test")
 	conn, far := batchingPipe(t)
 	server := tls.Server(conn, &tls.Config{GetCertificate: pair.always(t), SessionTicketsDisabled: true})
@@ -74,7 +74,7 @@ func TestClosingTLSDeliversTheLastBatch(t *testing.T) {
 	}
 }
 
-func TestLastBatchIsDeliveredEvenIfTheTLSCloseAlertTimesOut_Long(t *testing.T) {
+func TestBufferedWritesAreDeliveredEvenIfTheTLSCloseAlertTimesOut_Long(t *testing.T) {
 	conn, far := batchingPipe(t)
 	_, _ = io.WriteString(conn, "last words")
 	deadline := time.Now().Add(time.Second)
@@ -154,7 +154,7 @@ func TestLastResponseCanBeReadAfterAReset(t *testing.T) {
 	}
 }
 
-func TestAbortClosesTheConnectionWithoutWaitingForTheLastBatch(t *testing.T) {
+func TestAbortClosesTheConnectionWithoutWaitingForBufferedWrites(t *testing.T) {
 	conn, _ := batchingPipe(t)
 	aborted, abort := context.WithCancel(t.Context())
 	conn.aborted = aborted
@@ -255,7 +255,7 @@ func (c stallingConn) Close() error {
 	return c.Conn.Close()
 }
 
-func TestShutdownPastItsDeadlineDoesNotWaitForTheLastBatch(t *testing.T) {
+func TestShutdownPastItsDeadlineDoesNotWaitForBufferedWrites(t *testing.T) {
 	stalling := stallingListener{blocked: make(chan context.Context, 1)}
 	server := startServer(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, "ok") }, func(c *ServerConfig) {
 		c.Accepting = func(l net.Listener) net.Listener {

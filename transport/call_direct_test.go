@@ -271,7 +271,7 @@ func TestCallsToInternationalizedHostNamesUseNetHTTP(t *testing.T) {
 	}
 }
 
-func TestTLSUpstreamsTakeTheDirectPathOnlyWithHTTP1(t *testing.T) {
+func TestTLSUpstreamsTakeTheFastPathOnlyWithHTTP1(t *testing.T) {
 	for name, test := range map[string]struct {
 		http2      bool
 		surplus    string // surplus is extra data that the server sends after each response.

@@ -135,7 +135,7 @@ func TestPingSucceedsWhileTheServerDrains(t *testing.T) {
 	}
 }
 
-func TestKnockProbesAServerWithoutReplacingTheConnectionInUse(t *testing.T) {
+func TestClientProbesAServerWithoutReplacingTheConnectionInUse(t *testing.T) {
 	server := startServer(t, echo, nil)
 	host := strings.TrimPrefix(server.url, "https://")
 	client := newTestClient(t, server.pair)
@@ -183,7 +183,7 @@ func TestHangUpClosesTheConnectionAndTheNextCallRedials(t *testing.T) {
 	close(handler.release)
 }
 
-func TestWithPortDefaultsToPort443(t *testing.T) {
+func TestAddressWithoutAPortDefaultsToPort443(t *testing.T) {
 	for host, want := range map[string]string{
 		"a.example":      "a.example:443",
 		"a.example:8443": "a.example:8443",

@@ -205,7 +205,7 @@ func TestCallsAvoidAConnectionThatMayBeClosing_Long(t *testing.T) {
 	})
 }
 
-func TestRefusedCallDoesNotRestartTheIdleTime(t *testing.T) {
+func TestRefusedCallDoesNotRestartTheConnectionsIdleTimer(t *testing.T) {
 	rig := newIdleRig(t, route{bodySize: 2}, func(http.ResponseWriter, *http.Request) {})
 	first, refused := rig.send(0), rig.call
 	rig.pass(3 * time.Second)

@@ -218,7 +218,7 @@ func TestClientDisconnectCancelsTheRequest(t *testing.T) {
 	})
 }
 
-func TestContinueIsSentOnlyIfTheBodyIsRead(t *testing.T) {
+func TestStatus100ContinueIsSentOnlyIfTheBodyIsRead(t *testing.T) {
 	server := startServer(t, func(_ http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/read" {
 			discard(r.Body)

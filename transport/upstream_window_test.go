@@ -70,7 +70,7 @@ func (u *distantUpstream) roundTrips(size int) float64 {
 	return float64(time.Since(began)) / float64(uploadRoundTrip)
 }
 
-func TestUpstreamResponseTakesOneRoundTripPerFlowControlWindow(t *testing.T) {
+func TestUpstreamResponseTakesOneRoundTripForEachWindowOfFlowControl(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		u := newDistantUpstream(t)
 		for size, most := range map[int]float64{200e3: 1, 1e6: 4, 5e6: 20} {

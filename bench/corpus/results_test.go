@@ -9,7 +9,7 @@ import (
 )
 
 // Results that compress better than real ones would flatter the figures for slow links.
-func TestResultsCompressAboutFourfold(t *testing.T) {
+func TestSampleToolResultsCompressAboutFourfold(t *testing.T) {
 	for _, shape := range Shapes() {
 		result := Result(shape, 200_000)
 		if !json.Valid(result) || len(result) < 190_000 || len(result) > 210_000 {

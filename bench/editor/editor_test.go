@@ -66,7 +66,7 @@ func runEditor(t *testing.T, isModern bool, tools int, nodes ...*httptest.Server
 	return e, lists
 }
 
-func TestEditorMovesToAnotherNode(t *testing.T) {
+func TestSimulatedEditorFailsOverToAnotherNode(t *testing.T) {
 	for _, isModern := range []bool{false, true} {
 		t.Run(fmt.Sprint("modern ", isModern), func(t *testing.T) {
 			t.Parallel()

@@ -72,7 +72,7 @@ func TestLatencyIncludesQueueingAtAFixedRate(t *testing.T) {
 	}
 }
 
-func TestOpenedClientClassifiesFailedCalls(t *testing.T) {
+func TestLoadClientClassifiesFailedCalls(t *testing.T) {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Header.Get("Authorization") {
 		case "Bearer good":

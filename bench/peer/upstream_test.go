@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-func TestUpstreamFramesResultsAsAsked(t *testing.T) {
+func TestBenchmarkUpstreamUsesTheRequestedHTTPFraming(t *testing.T) {
 	server := httptest.NewServer(new(upstream))
 	defer server.Close()
 	for _, c := range []struct {

@@ -96,7 +96,7 @@ func TestMedianReturnsTheMiddleValue(t *testing.T) {
 	}
 }
 
-func TestRatioIgnoresSlowdownBetweenRounds(t *testing.T) {
+func TestBenchmarkRatioIgnoresSlowdownBetweenRounds(t *testing.T) {
 	r := &Report{}
 	for _, slow := range []float64{1, 10, 100} {
 		r.Runs = append(r.Runs, &Run{Scenario: "s", Target: "a", PerSecond: 3 * slow}, &Run{Scenario: "s", Target: "b", PerSecond: 2 * slow})
@@ -110,7 +110,7 @@ func TestRatioIgnoresSlowdownBetweenRounds(t *testing.T) {
 	}
 }
 
-func TestIncludeAddsTheResultsOfAnotherProcess(t *testing.T) {
+func TestReportCanIncludeTheResultsOfAnotherProcess(t *testing.T) {
 	dir, theirs := t.TempDir(), sample(t)
 	theirs.Tables = []*Table{{Title: "latency"}}
 	theirs.Goals = []Goal{{Name: "upload"}}

@@ -38,7 +38,7 @@ func TestThreeNodesSeeEachOthersMetadata(t *testing.T) {
 	}
 }
 
-func TestRefreshBroadcastsMetadata(t *testing.T) {
+func TestChangedNodeMetadataIsBroadcast(t *testing.T) {
 	a, b := startNode(t, "a"), startNode(t, "b")
 	join(t, b, a)
 	untilState(t, a, "b", Alive)

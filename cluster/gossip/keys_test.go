@@ -62,7 +62,7 @@ func TestGossipContinuesDuringKeyRotationAndRefusesRetiredKeys(t *testing.T) {
 	}
 }
 
-func TestSetKeysPutsThePrimaryFirst(t *testing.T) {
+func TestPrimaryGossipKeyIsListedFirst(t *testing.T) {
 	tests := map[string]struct{ before, after []byte }{
 		"replace all":                   {[]byte{1, 2, 3}, []byte{4}},
 		"remove from the middle":        {[]byte{1, 2, 3, 4, 5}, []byte{1, 3, 5}},

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-func TestStartTakesOverTheSocketsOfAListener(t *testing.T) {
+func TestGossipTakesOverTheSocketsOfAListener(t *testing.T) {
 	t.Parallel()
 	l, err := Listen(t.Context(), "127.0.0.1:0", slog.New(slog.DiscardHandler))
 	if err != nil {

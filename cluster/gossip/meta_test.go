@@ -83,7 +83,7 @@ func TestMetaDecodeRefusesTruncatedOrMalformedInput(t *testing.T) {
 	}
 }
 
-func TestMetaOfALaterVersionIsRefused(t *testing.T) {
+func TestNodeMetadataOfALaterVersionIsRefused(t *testing.T) {
 	good, err := Meta{Region: "eu"}.encode(false)
 	if err != nil {
 		t.Fatal(err)

@@ -158,7 +158,7 @@ func TestIncomingStreamsAreLimited(t *testing.T) {
 }
 
 // A node of another version must become a member even if its metadata cannot be decoded.
-func TestUnreadableMetaIsIgnored(t *testing.T) {
+func TestUnreadableNodeMetadataIsIgnored(t *testing.T) {
 	a, b := startNode(t, "a"), startNode(t, "b")
 	b.metaMu.Lock()
 	b.Gossip.meta = []byte{metaFormat + 1, 0xff}
@@ -173,7 +173,7 @@ func TestUnreadableMetaIsIgnored(t *testing.T) {
 	poll(t, "a log line about unreadable metadata", func() bool { return a.log.count("ignoring unreadable gossip metadata") == 1 })
 }
 
-func TestNotifyAliveRefusesNonMembersBadAddressesAndOversizedMetadata(t *testing.T) {
+func TestGossipRefusesNonMembersBadAddressesAndOversizedMetadata(t *testing.T) {
 	a := startNode(t, "a")
 	a.set(func() { a.denied["x"] = true })
 	tests := map[string]*memberlist.Node{

@@ -239,7 +239,7 @@ func TestInvalidWrapKeyOfOneNodeDoesNotBlockOtherNodes(t *testing.T) {
 	}
 }
 
-func TestRunFinishesRotationsAndReplacesTheKeysOfRemovedNodes(t *testing.T) {
+func TestLeaderFinishesRotationsAndReplacesTheKeysOfRemovedNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.upstream("crm")
@@ -299,7 +299,7 @@ func TestRunFinishesRotationsAndReplacesTheKeysOfRemovedNodes(t *testing.T) {
 	})
 }
 
-func TestRunLogsAPersistentErrorOnce(t *testing.T) {
+func TestKeyRotationLoopLogsAPersistentErrorOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		k := f.keeper()

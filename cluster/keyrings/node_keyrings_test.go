@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestFirstCreatesTheClusterKeyrings(t *testing.T) {
+func TestNewClusterGetsControlSessionAndDataKeyrings(t *testing.T) {
 	f := newFixture(t)
 	for _, name := range []string{raftfsm.KeyringControl, raftfsm.KeyringSession, raftfsm.KeyringData("eu")} {
 		k, err := f.helds["v1"].Keyring(name)

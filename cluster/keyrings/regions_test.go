@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestMayOpenAllowsListedRegionsOrAllIfTheListIsEmpty(t *testing.T) {
+func TestRegionMayDecryptOnlyIfItIsListedOrTheRegionListIsEmpty(t *testing.T) {
 	for _, c := range []struct {
 		regions []string
 		region  string
@@ -29,7 +29,7 @@ func TestMayOpenAllowsListedRegionsOrAllIfTheListIsEmpty(t *testing.T) {
 	}
 }
 
-func TestSealForCreatesOneCopyForEachAllowedRegion(t *testing.T) {
+func TestCredentialIsEncryptedOnceForEachAllowedRegion(t *testing.T) {
 	f := newFixture(t)
 	f.join("e-us", raftfsm.RoleEdge, "us")
 	f.join("e-eu", raftfsm.RoleEdge, "eu")
@@ -71,7 +71,7 @@ func TestSealForCreatesOneCopyForEachAllowedRegion(t *testing.T) {
 	wantErr(t, err, ErrNotHeld)
 }
 
-func TestOpenHerePrefersTheCopyOfTheNodesOwnRegion(t *testing.T) {
+func TestNodePrefersToDecryptItsOwnRegionsCopyOfACredential(t *testing.T) {
 	f := newFixture(t)
 	f.join("e-us", raftfsm.RoleEdge, "us")
 	b := crypto.Binding{Kind: "credential", ID: "x", Generation: 2}

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestWrapForGivesANodeTheKeyringsOfItsRoleAndRegion(t *testing.T) {
+func TestNodeReceivesTheKeyringsOfItsRoleAndRegion(t *testing.T) {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "eu")
 	f.join("e-us", raftfsm.RoleEdge, "us")
@@ -55,7 +55,7 @@ func TestWrapForGivesANodeTheKeyringsOfItsRoleAndRegion(t *testing.T) {
 	}
 }
 
-func TestWrapForRefusesANodeWithAnInvalidKeyIDOrRegion(t *testing.T) {
+func TestKeyringsAreNotWrappedForANodeWithAnInvalidKeyIDOrRegion(t *testing.T) {
 	f := newFixture(t)
 	f.join("e-us", raftfsm.RoleEdge, "us")
 	f.newKey("a", "us")

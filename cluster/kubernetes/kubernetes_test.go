@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-func TestReviewAcceptsOnlyShortLivedPodTokensOfTheExpectedServiceAccounts(t *testing.T) {
+func TestTokenReviewAcceptsOnlyShortLivedPodTokensOfTheExpectedServiceAccounts(t *testing.T) {
 	var status atomic.Value
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var in struct{ Spec struct{ Audiences []string } }

@@ -36,7 +36,7 @@ func TestRejectedRevocationIsDroppedOnAllNodes(t *testing.T) {
 	})
 }
 
-func TestRejectedEventIsNotAcceptedAgain(t *testing.T) {
+func TestRejectedRevocationIsNotAcceptedAgain(t *testing.T) {
 	inBubble(t, func(w *world) {
 		e := w.nodes["a"].sign(raftfsm.RevokeToken, "no-such-token")
 		if _, err := w.nodes["a"].revoke(e, false, time.Minute); !errors.Is(err, ErrRejected) {
@@ -111,7 +111,7 @@ func TestNodeLearnsOfAPurgedRevocationByItsCommitIndex(t *testing.T) {
 	})
 }
 
-func TestReceiveConfirmsAnAppliedEventWithoutStoringIt(t *testing.T) {
+func TestAlreadyAppliedRevocationIsConfirmedButNotStoredAsPending(t *testing.T) {
 	inBubble(t, func(w *world) {
 		e := w.nodes["a"].sign(raftfsm.RevokeAgent, theAgent)
 		if _, err := w.nodes["a"].revoke(e, true, time.Minute); err != nil {

@@ -22,7 +22,7 @@ func someRevocation() raftfsm.Revocation {
 	}
 }
 
-func TestSignedEventIsVerified(t *testing.T) {
+func TestSignedRevocationIsVerified(t *testing.T) {
 	w := newWorld(t)
 	a, b := w.nodes["a"], w.nodes["b"]
 	e, err := Sign(someRevocation(), 1000, a.key, a.chain)
@@ -58,7 +58,7 @@ func TestExpiredCertificateOfAKnownKeyIsAccepted(t *testing.T) {
 	})
 }
 
-func TestForgedEventsAreRefused(t *testing.T) {
+func TestForgedRevocationsAreRefused(t *testing.T) {
 	w := newWorld(t)
 	a, c, edge := w.nodes["a"], w.nodes["c"], w.nodes["e"]
 	genuine := a.sign(raftfsm.RevokeToken, theToken)

@@ -124,7 +124,7 @@ func TestDroppingTheLastPendingRevocationUnblocksItsSubject(t *testing.T) {
 	}
 }
 
-func TestAddIsIdempotent(t *testing.T) {
+func TestAddingAPendingRevocationIsIdempotent(t *testing.T) {
 	p := open(t, t.TempDir())
 	var told []string
 	stop := p.Added(func(r raftfsm.Revocation) {
@@ -200,7 +200,7 @@ func TestAddRefusesNewRevocationsAtThePendingLimit(t *testing.T) {
 	add(t, p, fakeEvent(maxPending))
 }
 
-func TestCorruptPendingFilesAreReportedAndSetAside(t *testing.T) {
+func TestCorruptPendingRevocationFilesAreReportedAndSetAside(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
 	for n := range 8 {
@@ -272,7 +272,7 @@ func TestOpenRefusesAPathThatIsNotADirectory(t *testing.T) {
 }
 
 // Add must not return before the event is on disk, even if another goroutine is the one that writes it.
-func TestConcurrentAddsReturnOnlyOnceTheEventIsOnDisk(t *testing.T) {
+func TestAddingARevocationConcurrentlyReturnsOnlyOnceItIsOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
 	var all sync.WaitGroup
@@ -292,7 +292,7 @@ func TestConcurrentAddsReturnOnlyOnceTheEventIsOnDisk(t *testing.T) {
 }
 
 // However Add and Drop interleave, the event's file must exist if and only if the event is pending.
-func TestConcurrentAddAndDropKeepMemoryAndDiskConsistent(t *testing.T) {
+func TestConcurrentChangesToPendingRevocationsKeepMemoryAndDiskConsistent(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
 	for range 100 {
@@ -318,7 +318,7 @@ func TestConcurrentAddAndDropKeepMemoryAndDiskConsistent(t *testing.T) {
 
 // A request checks the pending revocations first and the committed state second, so it must always find the
 // revocation in one of them.
-func TestSubjectStaysRefusedWhileTheCommitIsApplied(t *testing.T) {
+func TestTokenStaysRefusedWhileItsRevocationGoesFromPendingToCommitted(t *testing.T) {
 	w := newWorld(t)
 	m := w.nodes["b"]
 	stop := make(chan struct{})

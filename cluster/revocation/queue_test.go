@@ -11,7 +11,7 @@ import (
 )
 
 // Neither an event that one node refuses nor a node that hangs delays other events or nodes.
-func TestOneFailingEventDoesNotBlockOthers(t *testing.T) {
+func TestOneFailingRevocationDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.lead("")
 		w.isolate("e") // Each push to node e hangs until it times out.
@@ -56,7 +56,7 @@ func TestOneFailingEventDoesNotBlockOthers(t *testing.T) {
 	})
 }
 
-func TestPushesAndSubmissionsAreRetriedEveryOneToTwoSeconds(t *testing.T) {
+func TestDeliveryOfARevocationIsRetriedEveryOneToTwoSeconds(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.lead("")
 		w.set(func() { w.refuses = func(string, Event) error { return errors.New("not today") } })

@@ -8,7 +8,7 @@ import (
 )
 
 // Pending revocations that an earlier release stored must still be enforced after an upgrade.
-func TestPendingFilesOfAReleaseAreReadable(t *testing.T) {
+func TestPendingRevocationsStoredByAnEarlierReleaseAreReadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "revocations")
 	if err := os.CopyFS(dir, os.DirFS("testdata/0.1.0-dev")); err != nil {
 		t.Fatal(err)

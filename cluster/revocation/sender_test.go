@@ -254,7 +254,7 @@ func TestRevocationIsCommittedOnceAcrossLeaderChanges(t *testing.T) {
 	})
 }
 
-func TestPendingEventIsDroppedOnlyAfterItIsAppliedLocally(t *testing.T) {
+func TestPendingRevocationIsDroppedOnlyAfterItIsAppliedLocally(t *testing.T) {
 	inBubble(t, func(w *world) {
 		m := w.nodes["b"]
 		w.isolate("b", "a", "c")

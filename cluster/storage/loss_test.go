@@ -170,7 +170,7 @@ func TestFailedSnapshotLeavesNothingBehind(t *testing.T) {
 	}
 }
 
-func TestShrinkReturnsUnusedSpace(t *testing.T) {
+func TestShrinkingTheRaftLogFileFreesUnusedDiskSpace(t *testing.T) {
 	f := newRaftFiles(t)
 	f.setTerm()
 	const entries = shrinkAboveBytes>>20 + 8

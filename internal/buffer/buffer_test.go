@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestBufferNeverShowsEarlierBytes(t *testing.T) {
+func TestReusedBufferDoesNotExposeItsPreviousContents(t *testing.T) {
 	var users sync.WaitGroup
 	for user := range byte(8) {
 		users.Go(func() {
@@ -27,7 +27,7 @@ func TestBufferNeverShowsEarlierBytes(t *testing.T) {
 	users.Wait()
 }
 
-func TestSecondReleaseDoesNothing(t *testing.T) {
+func TestReleasingABufferAgainDoesNothing(t *testing.T) {
 	first := New(4096)
 	first.Release()
 	second := New(4096)

@@ -15,7 +15,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestIsAcceptedFindsGzipInAcceptEncoding(t *testing.T) {
+func TestGzipIsRecognizedInAcceptEncoding(t *testing.T) {
 	for header, want := range map[string]bool{
 		"gzip": true, "GZIP": true, "x-gzip": true, "gzip, deflate, br, zstd": true, "br;q=1.0 , gzip ; Q=0.5": true, "br\ngzip": true,
 		"": false, "identity": false, "*": false, "gzipped": false, "gzip;q=0": false, "gzip;q=0.000, *": false, "gzip, gzip;q=0": false,
@@ -85,7 +85,7 @@ func TestCompressedMessageIsReadableWithoutWaitingForTheNext(t *testing.T) {
 	})
 }
 
-func TestSizeOfAMessageDoesNotDependOnEarlierOnes(t *testing.T) {
+func TestCompressedSizeOfAMessageDoesNotDependOnEarlierOnes(t *testing.T) {
 	message := make([]byte, 1000)
 	_, _ = rand.NewChaCha8([32]byte{}).Read(message)
 	var sent bytes.Buffer

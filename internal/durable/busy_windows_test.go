@@ -10,7 +10,7 @@ import (
 	"golang.org/x/sys/windows"
 )
 
-func TestBusyFilesAreAwaited(t *testing.T) {
+func TestFileOperationsWaitALimitedTimeForABusyFile(t *testing.T) {
 	for name, use := range map[string]func(path string) error{
 		"WriteFile": func(path string) error { return WriteFile(path, nil) },
 		"Replace":   func(path string) error { return Replace(path, func(*os.File) error { return nil }) },

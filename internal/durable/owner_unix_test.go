@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestUpdateKeepsModeOwnerAndLink(t *testing.T) {
+func TestUpdatingAFileKeepsItsModeOwnerAndSymlink(t *testing.T) {
 	file, link := filepath.Join(t.TempDir(), "file"), filepath.Join(t.TempDir(), "link")
 	uid, gid := os.Getuid(), os.Getgid()
 	if uid == 0 {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestCheckHeadAcceptsOnlyTheCurrentFormatVersion(t *testing.T) {
+func TestHeaderCheckAcceptsOnlyTheCurrentFormatVersion(t *testing.T) {
 	for data, want := range map[string]string{
 		"sallyport thing 9\nmore": "",
 		"sallyport thing 10\nmore": "x was written by a later version of sallyport (format 10; this version knows 9): " +

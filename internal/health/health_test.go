@@ -48,7 +48,7 @@ func TestUnchangedConditionKeepsItsTimestampAndIsNotLoggedAgain(t *testing.T) {
 	})
 }
 
-func TestWatchedConditionsFollowTheirSource(t *testing.T) {
+func TestHealthConditionLastsOnlyWhileItsCheckReportsIt(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := New(slog.New(slog.DiscardHandler))
 		current := []Condition{{Kind: Upstream, Subject: "crm", State: Warning}, {Kind: Upstream, Subject: "crm", State: OK}}

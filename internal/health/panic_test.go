@@ -45,7 +45,7 @@ func TestJobThatPanicsStartsAgainAndLeavesAWarningForADay(t *testing.T) {
 	})
 }
 
-func TestSourceThatPanicsHidesNoOtherCondition(t *testing.T) {
+func TestPanicInOneHealthCheckDoesNotHideOtherHealthConditions(t *testing.T) {
 	log, restore := task.RecordPanics(slog.DiscardHandler)
 	defer restore()
 	r := New(log)

@@ -30,7 +30,7 @@ func TestTheLeastRecentlyUsedEntryIsEvictedFirst(t *testing.T) {
 	wantKeys(t, c, "ac")
 }
 
-func TestSizesStayWithinTheByteLimit(t *testing.T) {
+func TestCacheStaysWithinTheByteLimit(t *testing.T) {
 	c := New[rune, int](Limits{Bytes: 10})
 	c.PutSized('a', 1, 6, 0)
 	c.PutSized('a', 1, 4, 0)
@@ -42,7 +42,7 @@ func TestSizesStayWithinTheByteLimit(t *testing.T) {
 	wantKeys(t, c, "b")
 }
 
-func TestEntriesExpire(t *testing.T) {
+func TestCacheEntriesExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := New[rune, int](Limits{TTL: time.Minute})
 		c.Put('a', 1)

@@ -6,7 +6,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func TestOrEmptyReturnsNothingOfAnInvalidValue(t *testing.T) {
+func TestInvalidJSONYieldsAnEmptyObjectOrArray(t *testing.T) {
 	tests := []struct {
 		text           string
 		members, items int

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/corpus"
 )
 
-func TestClosingQuoteAgreesWithAByteLoop(t *testing.T) {
+func TestClosingQuoteOfAJSONStringIsFoundDespiteEscapes(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		pieces := rapid.SampledFrom([]string{`\"`, `\"`, `\"#`, `\\`, `\\\"`, `\]`, `\n`, "é", "abc", "\xdc", "\xa2", "0123456789"})
 		text := []byte(strings.Join(rapid.SliceOfN(pieces, 0, 400).Draw(t, "content"), ""))
@@ -27,7 +27,7 @@ func TestClosingQuoteAgreesWithAByteLoop(t *testing.T) {
 	})
 }
 
-func TestOutlineKeepsAllButThePayload(t *testing.T) {
+func TestLargePayloadsCanBeCutOutOfAResponseAndPutBack(t *testing.T) {
 	long := strings.Repeat(`\"x\\`, MinOutlined)
 	deep := strings.Repeat("[", MinOutlined) + strings.Repeat("]", MinOutlined)
 	for result, want := range map[string]string{

@@ -6,7 +6,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func TestForgottenRecognizesLostSessions(t *testing.T) {
+func TestLostSessionIsRecognizedFromTheServersErrorResponse(t *testing.T) {
 	const words = `"error":{"code":-32000,"message":"Bad Request: No valid session ID provided"}}`
 	const initialized = `"error":{"code":-32000,"message":"Bad Request: Server not initialized"}`
 	for name, c := range map[string]struct {

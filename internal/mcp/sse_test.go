@@ -18,7 +18,7 @@ func TestLineEndsInDataCannotStartAnotherEvent(t *testing.T) {
 	}
 }
 
-func TestARetryFieldCarriesOnlyDigits(t *testing.T) {
+func TestSSERetryFieldCarriesOnlyDigits(t *testing.T) {
 	for value, want := range map[string]string{"3000": "3000", "ada@corp.example": "", "1 ada 2": "", "-1": ""} {
 		e, err := NewEventReader(strings.NewReader("retry: "+value+"\ndata: x\n\n"), 100).Next()
 		if err != nil || e.Retry != want {

@@ -69,7 +69,7 @@ func TestEnvelopeBuildsModernRequests(t *testing.T) {
 	}
 }
 
-func TestResultsTranslateBetweenEras(t *testing.T) {
+func TestResultsAreTranslatedBetweenMCPVersions(t *testing.T) {
 	for _, c := range []struct{ method, legacy, modern string }{
 		{"tools/call", `{"content":[]}`, `{"content":[],"resultType":"complete"}`},
 		{"prompts/get", `{"messages":[]}`, `{"messages":[],"resultType":"complete"}`},
@@ -89,7 +89,7 @@ func TestResultsTranslateBetweenEras(t *testing.T) {
 	}
 }
 
-func TestErrorsTranslateBetweenEras(t *testing.T) {
+func TestErrorsAreTranslatedBetweenMCPVersions(t *testing.T) {
 	for legacy, want := range map[int][2]int{
 		CodeLegacyNotFound: {200, CodeInvalidParams}, CodeMethodNotFound: {404, CodeMethodNotFound},
 		CodeUnsupportedVersion: {400, CodeUnsupportedVersion}, 17: {200, 17},
@@ -100,7 +100,7 @@ func TestErrorsTranslateBetweenEras(t *testing.T) {
 	}
 }
 
-func TestInitializeAndDiscoverResultsTranslate(t *testing.T) {
+func TestInitializeAndDiscoverResultsAreTranslatedBetweenMCPVersions(t *testing.T) {
 	init := object(t, `{"protocolVersion":"2025-06-18","capabilities":{"tools":{},"tasks":{},`+
 		`"extensions":{"io.modelcontextprotocol/ui":{},"x/y":{}}},"serverInfo":{"name":"s","version":"1"},"instructions":"use it"}`)
 	found := DiscoverResult(init)
@@ -118,7 +118,7 @@ func TestInitializeAndDiscoverResultsTranslate(t *testing.T) {
 	}
 }
 
-func TestNotificationsTranslateBetweenEras(t *testing.T) {
+func TestNotificationsAreTranslatedBetweenMCPVersions(t *testing.T) {
 	for _, c := range []struct {
 		method, params string
 		asked          Meta

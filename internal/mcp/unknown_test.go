@@ -6,7 +6,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func TestOtherParamsDependOnTheMethod(t *testing.T) {
+func TestRequestMethodDeterminesWhichParamsCountAsExtra(t *testing.T) {
 	const params = `{"name":"t","uri":"u","arguments":{},"_meta":{},"x":1}`
 	for method, want := range map[string]string{
 		"tools/call": `{"uri":"u","x":1}`, "resources/read": `{"name":"t","x":1}`, "acme/do": `{"name":"t","uri":"u","x":1}`,
@@ -32,7 +32,7 @@ func TestUnknownOptionsAreRemoved(t *testing.T) {
 	}
 }
 
-func TestCaseVariantsAreRemovedOnlyFromTheProtocolsObjects(t *testing.T) {
+func TestWronglyCasedKeysAreRemovedFromMCPObjectsButNotFromToolData(t *testing.T) {
 	for in, want := range map[string]string{
 		`{"content":[],"Content":[1],"iſError":true}`:             `{"content":[]}`,
 		`{"messages":[{"content":{"text":"a","TEXT":"b"}}]}`:      `{"messages":[{"content":{"text":"a"}}]}`,

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestCachesTakeAtMostAQuarterOfTheLimit(t *testing.T) {
+func TestCachesTakeAtMostAQuarterOfTheMemoryLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(-1))
 	for limitMiB, wantMiB := range map[int64]int{250: 98, 1024: 256, 16 << 10: 760, math.MaxInt64 >> 20: 760} {
 		debug.SetMemoryLimit(limitMiB << 20)

@@ -52,7 +52,7 @@ func TestServerAcceptsOnlyWellFormedMetadataOfTheIssuer(t *testing.T) {
 	}
 }
 
-func TestDoMasksSecretsThatTheServerEchoes(t *testing.T) {
+func TestOAuthErrorsMaskSecretsThatTheServerEchoes(t *testing.T) {
 	const secret = "rt/Wq81+zL0pPx7aYt=="
 	body := `{"error":"` + secret + `","error_description":"bad RT/WQ81+ZL or rt%2FWq81%2BzL0p"}`
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, issuer, nil)

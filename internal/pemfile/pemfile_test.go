@@ -60,7 +60,7 @@ func encode(kind string, der []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 }
 
-func TestPairAcceptsCertificatesAndKeyInAnyOrder(t *testing.T) {
+func TestPEMFileMayListCertificatesAndKeyInAnyOrder(t *testing.T) {
 	root, middle, leaf, key, sec1 := chain(t)
 	if got := Ordered(slices.Concat(root, middle, leaf), key); !bytes.Equal(got, slices.Concat(leaf, middle, root)) {
 		t.Errorf("Ordered did not return leaf, intermediate and root in that order:\n%s", got)

@@ -37,7 +37,7 @@ func wantOnePanic(t *testing.T, recorder *task.Recorder, output *bytes.Buffer) {
 	}
 }
 
-func TestWaiterGetsThePanicAsAnError(t *testing.T) {
+func TestWaitingForATaskReturnsItsPanicAsAnError(t *testing.T) {
 	failing := func() error { explode(); return nil }
 	for name, wait := range map[string]func() error{
 		"Run": func() error { return task.Run(failing) },
@@ -66,7 +66,7 @@ func TestWaiterGetsThePanicAsAnError(t *testing.T) {
 	}
 }
 
-func TestDetachedPanicIsRecorded(t *testing.T) {
+func TestPanicInABackgroundTaskIsRecorded(t *testing.T) {
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	for name, start := range map[string]func(){
@@ -93,7 +93,7 @@ func TestPanicIsNotHiddenWithoutARecorder(t *testing.T) {
 	}
 }
 
-func TestKeepRestartsWithBackoffAndLogsOncePerMinute(t *testing.T) {
+func TestPanickingTaskIsRestartedWithBackoffAndLoggedOncePerMinute(t *testing.T) {
 	recorder, output := record(t)
 	synctest.Test(t, func(t *testing.T) {
 		const panics = 8
@@ -125,7 +125,7 @@ func TestRuntimeErrorKeepsItsMessage(t *testing.T) {
 	}
 }
 
-func TestHandlerAbortsAndReportsOnlyFaults(t *testing.T) {
+func TestHandlerPanicAbortsTheRequestAndIsReportedUnlessDeliberate(t *testing.T) {
 	recorder, output := record(t)
 	for _, handle := range []func(){explode, func() { panic(http.ErrAbortHandler) }} {
 		func() {

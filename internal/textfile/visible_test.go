@@ -2,7 +2,7 @@ package textfile
 
 import "testing"
 
-func TestVisibleSpellsOutHiddenCharacters(t *testing.T) {
+func TestInvisibleCharactersAreEscapedForDisplay(t *testing.T) {
 	for text, want := range map[string]string{
 		"Zoë 日本\tא\r\n":        "Zoë 日本\tא\r\n",
 		"pay \u202e001":        "pay [U+202E]001",

@@ -45,7 +45,7 @@ func (m *laneModel) take(of Lane) *waiter {
 	return candidates[0]
 }
 
-func TestRandomHistoriesFollowTheModelAndStarveNoParty(t *testing.T) {
+func TestFairQueueMatchesAReferenceModelAndDoesNotStarveAnyCaller(t *testing.T) {
 	const parties, steps = 5, 2000
 	for seed := range seedtest.Seeds(t, 30) {
 		random, r, now := rand.New(rand.NewPCG(seed, 0)), newRotation(), time.Now()
@@ -91,7 +91,7 @@ func TestRandomHistoriesFollowTheModelAndStarveNoParty(t *testing.T) {
 	}
 }
 
-func TestEachLaneGetsItsShareOfTimeSlices(t *testing.T) {
+func TestEachClassOfRequestsGetsItsShareOfTimeSlices(t *testing.T) {
 	const rounds = 2 * (maxListSkips + 1)
 	for occupied := range 1 << LaneCount { // Each bit says whether one lane has waiters.
 		r := newRotation()

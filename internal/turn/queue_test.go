@@ -23,7 +23,7 @@ func TestQueueDoesNotDelayWorkOnAnIdleNode(t *testing.T) {
 	}
 }
 
-func TestCancelledWaiterLeavesAtOnce(t *testing.T) {
+func TestCancelledRequestLeavesTheQueueAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s turntest.Scheduler
 		q, revoked := New(&s), errors.New("revoked")
@@ -41,7 +41,7 @@ func TestCancelledWaiterLeavesAtOnce(t *testing.T) {
 	})
 }
 
-func TestAnonymousFloodIsBoundedAndLeavesRoom(t *testing.T) {
+func TestOneAnonymousCallerCannotFillTheQueue(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var s turntest.Scheduler
 		q := New(&s)
@@ -60,7 +60,7 @@ func TestAnonymousFloodIsBoundedAndLeavesRoom(t *testing.T) {
 	})
 }
 
-func TestCancellationsThatRaceWithTurnsLoseNoWaiter(t *testing.T) {
+func TestConcurrentCancellationsDoNotLeaveQueuedRequestsBlocked(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // fails if a waiter or the dispatcher is left blocked
 		var s turntest.Scheduler
 		s.Busy.Store(true)

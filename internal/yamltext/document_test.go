@@ -112,7 +112,7 @@ func TestErrorsNameThePosition(t *testing.T) {
 	}
 }
 
-func TestPlaceReturnsLineAndColumnOfAJSONPointer(t *testing.T) {
+func TestJSONPointerIsResolvedToALineAndColumn(t *testing.T) {
 	for text, want := range map[string]string{
 		"a:\n  b: [1,\n    {c: 2}]\n":               "2:3 3:6",
 		"{\n\"a\": {\n \"b\": [1,\n  {\"c\": 2}]}}": "3:2 4:4",
@@ -127,7 +127,7 @@ func TestPlaceReturnsLineAndColumnOfAJSONPointer(t *testing.T) {
 	}
 }
 
-func TestPositionsInAFileOfManyDocuments(t *testing.T) {
+func TestLineNumbersAreCorrectInAFileWithManyYAMLDocuments(t *testing.T) {
 	text := "# all\n"
 	for i := range 5000 {
 		text += fmt.Sprintf("---\nid: n%d\ntext: |\n  --- none\n\n", i)

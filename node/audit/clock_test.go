@@ -238,7 +238,7 @@ func TestSegmentOrderSurvivesAClockSetBack(t *testing.T) {
 }
 
 // The stored position comes from an earlier log in the same directory, written while the clock ran ahead.
-func TestStreamRestartsOnARecreatedLog(t *testing.T) {
+func TestAuditRecordStreamRestartsOnARecreatedLog(t *testing.T) {
 	l := open(t, t.TempDir())
 	l.mustAppend(t, Record{ID: "1"})
 	err := l.Stream(t.Context(), Position{Segment: segmentName(time.Now().Add(10 * year)), Offset: 1000}, func(line []byte, _ Position) error {

@@ -70,7 +70,7 @@ func TestRecordsHeldDuringAWriteFailureAreWrittenOnceAfterRecovery(t *testing.T)
 	}
 }
 
-func TestHeldRecordsOfALaterFormatAreRefused(t *testing.T) {
+func TestAuditLogDoesNotOpenIfItsPendingRecordsHaveANewerFormat(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(dir+".held", []byte("sallyport-held-2\n"), 0o600); err != nil {
 		t.Fatal(err)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestLatestReturnsTheUsersLastCallPerToken(t *testing.T) {
+func TestAuditLogReturnsTheUsersLastCallPerToken(t *testing.T) {
 	l, err := Open(Config{Dir: t.TempDir(), Node: "n1"})
 	if err != nil {
 		t.Fatal(err)
@@ -32,7 +32,7 @@ func TestLatestReturnsTheUsersLastCallPerToken(t *testing.T) {
 	}
 }
 
-func TestLatestFindsUserIDsWithSpecialCharacters(t *testing.T) {
+func TestSearchForLastCallsFindsUserIDsWithSpecialCharacters(t *testing.T) {
 	l, err := Open(Config{Dir: t.TempDir(), Node: "n1"})
 	if err != nil {
 		t.Fatal(err)

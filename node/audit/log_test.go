@@ -176,7 +176,7 @@ func TestAppendFailsWhenUnwritable(t *testing.T) {
 	}
 }
 
-func TestFollowDeliversEachNewRecordOnceAcrossSegments(t *testing.T) {
+func TestFollowingTheAuditLogDeliversEachNewRecordOnceAcrossSegments(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	l := open(t, t.TempDir())

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestConnectionsShareARecentDiscovery(t *testing.T) {
+func TestConnectingAccountsReusesRecentlyDiscoveredOAuthMetadata(t *testing.T) {
 	const bob = "corp#bob"
 	for name, c := range map[string]struct {
 		wasDown bool // the server was down while ann connected

@@ -95,7 +95,7 @@ func TestOutdatedConnectionsAreNotStoredAndTheirTokensAreRevoked(t *testing.T) {
 }
 
 // The client registration with which the flow began is replaced before the user returns.
-func TestFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
+func TestOAuthFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
@@ -137,7 +137,7 @@ func TestCodeIsRedeemedOnlyOnceAndOnlyForAConsumedFlow(t *testing.T) {
 }
 
 // If the audit record cannot be written, the authorization code must not leave the node.
-func TestCodeIsNotSentWithoutAnAuditRecord(t *testing.T) {
+func TestAuthorizationCodeIsNotSentWithoutAnAuditRecord(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	flow := f.begin()
@@ -235,7 +235,7 @@ func TestRestartedNodeStoresTokensFromTheOutbox(t *testing.T) {
 	}
 }
 
-func TestSecretsOfConnectionsAreSealed(t *testing.T) {
+func TestSecretsOfConnectedAccountsAreEncrypted(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	c := f.connect()
@@ -250,7 +250,7 @@ func TestSecretsOfConnectionsAreSealed(t *testing.T) {
 }
 
 // Earlier versions used one client and one redirect URI at every server.
-func TestLegacyClientsKeepWorking(t *testing.T) {
+func TestOAuthClientsRegisteredByEarlierReleasesKeepWorking(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})

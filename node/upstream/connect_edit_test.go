@@ -83,7 +83,7 @@ func TestClientWhoseSecretExpiresIsAvoidedOrReplacedInTime(t *testing.T) {
 	}
 }
 
-func TestCallToAMistypedURLCannotUseAnAccountThatWasSetAside(t *testing.T) {
+func TestConnectedAccountIsNotUsedForAMistypedUpstreamURL(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	right := *f.setUpAccounts(a)
 	f.connect()

@@ -13,7 +13,7 @@ import (
 )
 
 // Upstreams of revision 2025-03-26 are their own authorization servers, and some have no metadata.
-func TestConnectUpstreamsWithoutResourceMetadata(t *testing.T) {
+func TestAccountsCanBeConnectedAtUpstreamsWithoutResourceMetadata(t *testing.T) {
 	for name, test := range map[string]struct {
 		paths string // the paths that the upstream serves besides its token endpoints
 		page  string // the body for all other paths, or empty for status 404

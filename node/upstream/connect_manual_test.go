@@ -22,7 +22,7 @@ func (f *fixture) bindByHand(a *authority, issuer string) *raftfsm.Upstream {
 }
 
 // The authorization server behaves as NetSuite documents: two hosts, PKCE, Basic authentication, and a lifetime as a string.
-func TestEndpointsGivenByHandNeedNoMetadata(t *testing.T) {
+func TestConfiguredOAuthEndpointsNeedNoMetadata(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	u := f.bindByHand(a, "")
@@ -51,7 +51,7 @@ func TestEndpointsGivenByHandNeedNoMetadata(t *testing.T) {
 	}
 }
 
-func TestEndpointsGivenByHandAcceptOnlyTheConfiguredIssuer(t *testing.T) {
+func TestExplicitOAuthEndpointsAcceptOnlyTheConfiguredIssuer(t *testing.T) {
 	for issuer, want := range map[string]error{"https://as.example": nil, "https://other.example": ErrIssuer, "": ErrIssuer} {
 		f, a := newFixture(t), newAuthority(t)
 		f.setUpAccounts(a)

@@ -12,7 +12,7 @@ import (
 )
 
 // A server without streams answers GET with 405 before it looks for a token.
-func TestChallengeIsRequestedWithPOST(t *testing.T) {
+func TestUpstreamsAuthenticationChallengeIsRequestedWithPOST(t *testing.T) {
 	f := newFixture(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method != http.MethodPost || r.Header.Get("Mcp-Method") != "tools/list" || r.Header.Get("Authorization") != "" {

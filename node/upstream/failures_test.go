@@ -123,7 +123,7 @@ func TestTokenRequestFailuresAreRecordedInTheReplicatedState(t *testing.T) {
 }
 
 // A failure inside the node says nothing about the server.
-func TestLocalFailuresAreNotReported(t *testing.T) {
+func TestLocalFailuresAreNotRecordedAsCredentialFailures(t *testing.T) {
 	f := newFixture(t)
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) { grant(w, "t", "") })
 	u := f.put(raftfsm.Upstream{TokenURL: s.URL}, "x")
@@ -134,7 +134,7 @@ func TestLocalFailuresAreNotReported(t *testing.T) {
 	}
 }
 
-func TestRepeatedRejectionsAreRecorded(t *testing.T) {
+func TestRepeatedRejectionsOfACredentialAreRecorded(t *testing.T) {
 	f := newFixture(t)
 	var status atomic.Int64
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
@@ -163,7 +163,7 @@ func TestRepeatedRejectionsAreRecorded(t *testing.T) {
 	f.waitForFailure("crm", "")
 }
 
-func TestEdgesMayReportOnlyRejections(t *testing.T) {
+func TestEdgesMayReportUpstreamRejectionsButNotTokenEndpointFailures(t *testing.T) {
 	f := newFixture(t)
 	u := f.put(raftfsm.Upstream{TokenURL: "https://as.example", Regions: []string{"eu"}}, "x")
 	note := func(reason raftfsm.FailureReason) *raftfsm.NoteFailures {

@@ -75,7 +75,7 @@ func TestOnlyTheLeaderCachesFetchFailures(t *testing.T) {
 	}
 }
 
-func TestObtainRefusesUnknownCredentialsAndFetchesOncePerGeneration(t *testing.T) {
+func TestLeaderRefusesUnknownCredentialsAndFetchesEachTokenOnlyOnce(t *testing.T) {
 	f := newFixture(t)
 	var fetches atomic.Int64
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -152,7 +152,7 @@ func TestFollowerElectedDuringItsRequestStillGetsAToken(t *testing.T) {
 }
 
 // A user who has connected an account at another node must not be asked again by a node that lags.
-func TestNodeCatchesUpBeforeAskingToConnect(t *testing.T) {
+func TestLaggingNodeCatchesUpBeforeAskingAUserToConnectAnAccount(t *testing.T) {
 	f := newFixture(t)
 	u := f.setUpAccounts(newAuthority(t))
 	f.catchUp = func() error { return errors.New("no leader") }

@@ -399,7 +399,7 @@ func base64JSON(v any) string {
 }
 
 // The claims that the provider demands for a refresh are requested in the next sign-in, which is prompted at once.
-func TestSignInRefreshCanDemandClaims(t *testing.T) {
+func TestClaimsThatTheProviderDemandsAtARefreshAreRequestedAtTheNextSignIn(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
 	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 	f.signIn(

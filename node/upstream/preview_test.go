@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPreviewListsNameAndTools(t *testing.T) {
+func TestPreviewOfAnUpstreamShowsItsNameAndTools(t *testing.T) {
 	const tools = `"tools":[{"name":"find","description":"Finds key-1."}]`
 	stateless := respondWith(http.StatusOK, `{"jsonrpc":"2.0","id":1,"result":{"_meta":{"`+mcp.MetaServerInfo+`":{"name":"CRM"}},`+tools+`}}`)
 	var sessions atomic.Int32

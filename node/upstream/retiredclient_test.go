@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRetiredClientOfAnUpstreamRevokesOnlyAtItsOwnEndpoint(t *testing.T) {
+func TestFormerOAuthClientOfAnUpstreamRevokesTokensOnlyAtItsOwnEndpoint(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	u := *f.setUpAccounts(a)
 	secret, err := f.held.Named(raftfsm.KeyringControl).Seal(crypto.SecretString("old"), crypto.ClientSecretBinding(u.Name, 1))
@@ -33,7 +33,7 @@ func TestRetiredClientOfAnUpstreamRevokesOnlyAtItsOwnEndpoint(t *testing.T) {
 	}
 }
 
-func TestRetiredClientOfAProviderRevokesSignIns(t *testing.T) {
+func TestSignInTokensAreRevokedWithTheIdentityProvidersFormerOAuthClient(t *testing.T) {
 	s := newBothServers(t)
 	put := func(issuer, client string) raftfsm.Command {
 		return &raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: issuer, ClientID: client}}

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestOnlyCallsRefreshASignInWhoseClaimsHaveExpired(t *testing.T) {
+func TestExpiredSignInClaimsAreRefreshedForCallsButNotForLists(t *testing.T) {
 	for name, c := range map[string]struct {
 		groupsClaim   string
 		life          time.Duration

@@ -14,8 +14,8 @@ import (
 	"time"
 )
 
-// TestEdgeServesThroughAPartitionUnderAnAllowance cuts an edge off from the voter, and kills it during the partition.
-func TestEdgeServesThroughAPartitionUnderAnAllowance(t *testing.T) {
+// TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed cuts an edge off from the voter, and kills it during the partition.
+func TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed(t *testing.T) {
 	t.Parallel()
 	const voter, edge = 0, 1
 	s := settings(t)

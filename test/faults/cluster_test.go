@@ -49,7 +49,7 @@ type Cluster struct {
 	token   string // This admin token has the owner's role.
 }
 
-// patience is the timeout of every wait for an expected state.
+// patience is a generous timeout for requests and for waits such as Cluster.await. Some other waits set their own limits.
 const patience = 3 * time.Minute
 
 // NewCluster prepares nodes below dir and starts none.

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-func TestJudgeAcceptsOnlyCredentialLossesThatAFaultExplains(t *testing.T) {
+func TestCheckerAcceptsOnlyCredentialLossesThatAFaultExplains(t *testing.T) {
 	const s = time.Second
 	uncertain := lostCredential{at: 80 * s, credential: credential{
 		ID: "ledger:user/corp#ann", State: "uncertain", Problem: "the outcome is unknown",
@@ -65,7 +65,7 @@ func TestJudgeAcceptsOnlyCredentialLossesThatAFaultExplains(t *testing.T) {
 	}
 }
 
-func TestDroppedConnectionExplainsOnlyItsUsersNextLoss(t *testing.T) {
+func TestCheckerAttributesOnlyAUsersNextCredentialLossToADroppedConnection(t *testing.T) {
 	loss := func(at time.Duration, id, attempt string) lostCredential {
 		return lostCredential{at: at, credential: credential{ID: id, State: "uncertain", Attempt: &struct{ ID, Node string }{attempt, "voter1"}}}
 	}
@@ -80,7 +80,7 @@ func TestDroppedConnectionExplainsOnlyItsUsersNextLoss(t *testing.T) {
 	}
 }
 
-func TestJudgeFindsUndeliveredRefreshResults(t *testing.T) {
+func TestCheckerFindsUndeliveredRefreshResults(t *testing.T) {
 	faults := []injectedFault{
 		{Placed: Placed{Kind: Kill, Place: AtKept}, attempt: "stored", next: "t1"},
 		{Placed: Placed{Kind: Kill, Place: AtKept}, attempt: "forgotten", next: "t2"},
@@ -158,7 +158,7 @@ func TestAuthServerInjectsItsFaults(t *testing.T) {
 	}
 }
 
-func TestPlanPlacesEveryFaultAtEveryStep(t *testing.T) {
+func TestFaultPlanInjectsEveryFaultAtEveryStepOfARefresh(t *testing.T) {
 	kinds := []Kind{Kill, Pause, Transfer, Lost, Leader}
 	take := func(seed uint64, n int) (all []Placed) {
 		next := planPlacedFaults(seed, kinds)
@@ -187,7 +187,7 @@ func TestPlanPlacesEveryFaultAtEveryStep(t *testing.T) {
 }
 
 // Only the attempt that reaches the trapped step waits for its release.
-func TestAttemptsCanBeHeldAtAStep(t *testing.T) {
+func TestRefreshCanBePausedAtAChosenStep(t *testing.T) {
 	s, err := listenSteps(t.TempDir()+"/steps", clock{time.Now()})
 	if err != nil {
 		t.Fatal(err)

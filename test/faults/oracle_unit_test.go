@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestOracleFindsCallsAfterRevocation(t *testing.T) {
+func TestCheckerFindsCallsAfterRevocation(t *testing.T) {
 	const second = time.Second
 	for name, c := range map[string]struct {
 		start, arrived, sent time.Duration
@@ -68,7 +68,7 @@ func TestOracleFindsCallsAfterRevocation(t *testing.T) {
 	}
 }
 
-func TestOracleFindsAuditedCallsWithStaleStateOrRevokedTokens(t *testing.T) {
+func TestCheckerFindsAuditedCallsWithStaleStateOrRevokedTokens(t *testing.T) {
 	committed := time.Date(2026, 11, 1, 12, 0, 0, 0, time.UTC)
 	o := NewOracle()
 	o.UpdateRevocation("t", func(e *Revocation) { e.Committed, e.Wall = time.Second, committed })
@@ -91,7 +91,7 @@ func TestOracleFindsAuditedCallsWithStaleStateOrRevokedTokens(t *testing.T) {
 	}
 }
 
-func TestOracleFindsCallsThatRanTwiceOrWithoutWarning(t *testing.T) {
+func TestCheckerFindsCallsThatRanTwiceOrRanButFailedWithoutAWarning(t *testing.T) {
 	const stale, warning = `{"error":{"code":1002}}`, `{"error":{"code":1003,"message":"` + mayHaveRun + `"}}`
 	for name, c := range map[string]struct {
 		status           int

@@ -33,14 +33,14 @@ type outages struct {
 // TestOutagesStopOnlyWhatTheManualSays has one subtest for each row of the table in docs/operate/production.md. Other tests cover the rest:
 //
 //   - revocations without a majority or in a region that is cut off: TestRevocationsHoldThroughPartitionsAndPauses
-//   - allowances: TestEdgeServesThroughAPartitionUnderAnAllowance
+//   - allowances: TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed
 //   - agents of users whom the provider no longer confirms: TestAgentsPauseADayAfterTheLastConfirmation
 //   - the provider's keys over time and across a restart: TestCachedKeysOutlastAnOutage, TestKeysSurviveARestartWhileTheIssuerIsDown
 //   - upstreams whose regions are on the other side: TestFailuresAfterParsingAreJSONRPCErrorsWithStatus200
 //   - on-behalf-of tokens while the provider is down: TestProviderOutageFailsOnlyTheGrantsThatNeedIt
 //   - clients that refresh meanwhile: TestClientsKeepRefreshingWhileTheProviderIsDown
 //   - tokens that must be introspected: TestIntrospectedTokensStopWithinAMinuteOfAnOutage
-//   - a full leader that nobody can replace: TestFullDisksDoNotBlockTheRepair_Long, TestNodeSurvivesAFullDiskAndEnforcesRevocations
+//   - a full leader that nobody can replace: TestRevokeDeleteAndBackupWorkOnFullDisks_Long, TestNodeSurvivesAFullDiskAndEnforcesRevocations
 func TestOutagesStopOnlyWhatTheManualSays(t *testing.T) {
 	t.Parallel()
 	if !insideNamespaces() {

@@ -11,7 +11,7 @@ import (
 
 var allKinds = []Kind{Kill, Pause, Power, Slow, Split, Leader, Deaf, Mute, Unplug}
 
-func TestPlanIsReproducibleFromItsSeed(t *testing.T) {
+func TestFaultPlanIsReproducibleFromItsSeed(t *testing.T) {
 	const length = 5 * time.Minute
 	for seed := range uint64(200) {
 		s := shape{voters: 3, edges: 2, kinds: allKinds}
@@ -43,7 +43,7 @@ func TestPlanIsReproducibleFromItsSeed(t *testing.T) {
 }
 
 // In a calm period, the healthy voters are a majority and reach each other.
-func TestPlanKeepsAHealthyMajorityInCalmPeriods(t *testing.T) {
+func TestFaultPlanKeepsAHealthyMajorityInCalmPeriods(t *testing.T) {
 	for _, s := range []shape{{3, 2, allKinds}, {5, 3, allKinds}, {1, 0, allKinds}, {3, 0, allKinds}} {
 		for seed := range uint64(50) {
 			faults := plan(seed, s, 3*time.Minute)
@@ -96,7 +96,7 @@ func voters(nodes []int, s shape) (n int) {
 	return n
 }
 
-func TestPlanUsesOnlyTheGivenKinds(t *testing.T) {
+func TestFaultPlanUsesOnlyTheRequestedKindsOfFault(t *testing.T) {
 	for _, f := range plan(1, shape{voters: 1, kinds: []Kind{Pause, Split, Leader}}, time.Minute) {
 		if f.Kind != Pause || f.Nodes[0] != 0 {
 			t.Errorf("the plan has %s, want only pauses of node 0", f)

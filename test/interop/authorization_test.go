@@ -109,7 +109,7 @@ func (r report) meets(name string, n *node) bool {
 	if name == "auth/basic-cimd" {
 		return len(r.with(name, "FAILURE")) == 0 && len(warnings) == 1 && strings.HasPrefix(warnings[0].Details.ClientID, n.url+"/oauth/client/")
 	}
-	return r.holds(name) && len(warnings) == 0
+	return r.hasPassed(name) && len(warnings) == 0
 }
 
 // The gateway acts as the OAuth client of the conformance suite's MCP servers and authorization servers.

@@ -23,7 +23,7 @@ const (
 // trusting returns the environment that makes a Node.js program trust the node's CA.
 func (n *node) trusting() []string { return []string{"NODE_EXTRA_CA_CERTS=" + n.CAFile()} }
 
-func TestInspectorWorksWithEveryClientAndServerEra(t *testing.T) {
+func TestInspectorWorksWithEveryClientAndServerProtocolVersion(t *testing.T) {
 	for eras, upstream := range upstreams {
 		n := startNode(t, upstream(t))
 		for _, client := range []string{"legacy", "modern"} {

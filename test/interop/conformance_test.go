@@ -34,7 +34,7 @@ func TestConformanceScenariosPassThroughANode(t *testing.T) {
 func compare(t *testing.T, revision era, direct, through report) {
 	t.Helper()
 	for _, scenario := range scored(t, revision) {
-		if !through.holds(scenario) {
+		if !through.hasPassed(scenario) {
 			t.Errorf("the scored scenario %s failed: %s", scenario, through.failures(scenario))
 		}
 	}
@@ -63,7 +63,7 @@ func TestConformanceScenariosPassWhenClientAndUpstreamRevisionsDiffer(t *testing
 			required := scored(t, revision)
 			for _, scenario := range required {
 				switch {
-				case through.holds(scenario):
+				case through.hasPassed(scenario):
 					held++
 				case slices.Contains(uncarried[revision], scenario):
 					t.Logf("not carried: %s: %s", scenario, through.failures(scenario))

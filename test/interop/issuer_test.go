@@ -76,7 +76,7 @@ func TestGatewayPassesTheAuthorizationServerConformanceScenarios(t *testing.T) {
 		t.Run(string(revision), func(t *testing.T) {
 			got := issuerSuite(ctx, t, revision, n, p, client)
 			for scenario := range got.checks {
-				if warnings := got.with(scenario, "WARNING"); !got.holds(scenario) || len(warnings) > 0 {
+				if warnings := got.with(scenario, "WARNING"); !got.hasPassed(scenario) || len(warnings) > 0 {
 					t.Errorf("scenario %s has the failures %s and the warnings %+v, want none", scenario, got.failures(scenario), warnings)
 				}
 			}

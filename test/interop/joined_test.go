@@ -140,7 +140,7 @@ func TestConformanceScenariosPassThroughTheAggregateEndpoint(t *testing.T) {
 			through := suite(t, revision, renaming(t, shim(t, n.url+"/mcp", n.token, n.roots)))
 			held, required := 0, scored(t, revision)
 			for _, scenario := range required {
-				if through.holds(scenario) {
+				if through.hasPassed(scenario) {
 					held++
 				} else {
 					t.Errorf("the scored scenario %s failed: %s", scenario, through.failures(scenario))

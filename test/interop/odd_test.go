@@ -24,7 +24,7 @@ spec: {include: [{upstream: everything}]}
 
 // A server lists about 2,000 malformed or unusual entries, and the SDKs for TypeScript and Go read them in both eras at each kind of
 // endpoint. ODD_SEED chooses other random schemas.
-func TestOddEntriesCostNoClientItsList(t *testing.T) {
+func TestSDKClientsCanReadListsDespiteMalformedUpstreamEntries(t *testing.T) {
 	t.Parallel()
 	seed := cmp.Or(os.Getenv("ODD_SEED"), "1")
 	n := startNode(t, awaitServerURL(t, background(t, nil, "node", "odd/server.mjs", seed)))

@@ -94,8 +94,8 @@ func (r report) with(scenario, status string) []check {
 	return slices.DeleteFunc(slices.Clone(r.checks[scenario]), func(c check) bool { return c.Status != status })
 }
 
-// holds reports whether a scenario has at least one successful check and no failed one.
-func (r report) holds(scenario string) bool {
+// hasPassed reports whether a scenario has at least one successful check and no failed one.
+func (r report) hasPassed(scenario string) bool {
 	return len(r.with(scenario, "SUCCESS")) > 0 && len(r.with(scenario, "FAILURE")) == 0
 }
 
@@ -168,13 +168,13 @@ func (r report) failures(scenario string) string {
 	return strings.Join(text, "; ")
 }
 
-func TestReportFindsChecksLostThroughTheNode(t *testing.T) {
+func TestReportFindsConformanceChecksThatPassDirectlyButNotThroughTheGateway(t *testing.T) {
 	t.Parallel()
 	ok, bad, info := check{ID: "a", Status: "SUCCESS"}, check{ID: "a", Status: "FAILURE", Message: "broken"}, check{ID: "a", Status: "INFO"}
 	direct := report{checks: map[string][]check{"s": {ok, ok, info}}}
 	tests := map[string]struct {
 		through []check
-		holds   bool
+		passed  bool
 		lost    []string
 	}{
 		"the same":             {[]check{ok, ok, info}, true, nil},
@@ -187,8 +187,8 @@ func TestReportFindsChecksLostThroughTheNode(t *testing.T) {
 	for name, test := range tests {
 		t.Run(name, func(t *testing.T) {
 			through := report{checks: map[string][]check{"s": test.through}}
-			if got := through.holds("s"); got != test.holds {
-				t.Errorf("holds is %v, want %v", got, test.holds)
+			if got := through.hasPassed("s"); got != test.passed {
+				t.Errorf("hasPassed is %v, want %v", got, test.passed)
 			}
 			if got := direct.lost(through); !slices.Equal(got, test.lost) {
 				t.Errorf("lost %q, want %q", got, test.lost)

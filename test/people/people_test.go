@@ -20,7 +20,7 @@ func TestNodeAgreesWithModel(t *testing.T) {
 	playRandomHistories(t, drawHistory, 500)
 }
 
-func TestNodeAgreesWithModelInRelatedSteps_Long(t *testing.T) {
+func TestUserAccessMatchesAReferenceModelInSequencesOfRelatedChanges_Long(t *testing.T) {
 	prepare(t)
 	playRandomHistories(t, drawFromOutline, 1200)
 }
@@ -51,7 +51,7 @@ func playRandomHistories(t *testing.T, draw func(seed uint64) history, defaultSt
 }
 
 // These histories are written out, because a short random run seldom generates them.
-func TestNodeAgreesWithModelInRareHistories(t *testing.T) {
+func TestUserAccessMatchesAReferenceModelInRareSequencesOfChanges(t *testing.T) {
 	prepare(t)
 	r := newRunner(t, slog.DiscardHandler)
 	for _, text := range []string{

@@ -340,7 +340,7 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 }
 
 // The audit log has a disk of its own here. On a shared one, it could use the reserve that the Raft log releases.
-func TestFullDisksDoNotBlockTheRepair_Long(t *testing.T) {
+func TestRevokeDeleteAndBackupWorkOnFullDisks_Long(t *testing.T) {
 	t.Parallel()
 	disk, ok := smallDisk(t)
 	if !ok {

@@ -9,7 +9,7 @@ import (
 
 // A command with --data-dir reaches that directory's node, even if the advertised URL is a load balancer that sends
 // everything to the first node.
-func TestDataDirAddressesItsOwnNode_Long(t *testing.T) {
+func TestDataDirFlagSendsCommandsToTheNodeThatOwnsTheDirectory_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()

@@ -77,7 +77,7 @@ func TestNodeThatLostAFileNeverAcceptsARevokedToken_Long(t *testing.T) {
 	}
 }
 
-func TestNodeWithoutItsLogContinuesWithTheProtectionsOfARestore_Long(t *testing.T) {
+func TestNodeThatLostItsLogStartsOnceMarkedAsRolledBackAndRefusesRevokedTokens_Long(t *testing.T) {
 	t.Parallel()
 	n, token := withRevokedToken(t)
 	remove(t, filepath.Join(n.dir, "raft", "raft.db"))

@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-func TestTailShowsOldAndNewRecords_Long(t *testing.T) {
+func TestAuditTailShowsOldAndNewRecords_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

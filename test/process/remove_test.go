@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestRemovalListsCredentialsOnlyIfCompromised(t *testing.T) {
+func TestRemovingANodeListsExposedCredentialsOnlyIfItWasCompromised(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

@@ -47,7 +47,7 @@ func TestPruningDeletesOnlyItsOwnSurplusArchives(t *testing.T) {
 	}
 }
 
-func TestConcurrentPruningLosesTrackOfNoArchive(t *testing.T) {
+func TestConcurrentPruningKeepsExactlyTheRequestedNumberOfBackups(t *testing.T) {
 	dir := t.TempDir()
 	var saves sync.WaitGroup
 	for _, name := range strings.Split("abcdefgh", "") {

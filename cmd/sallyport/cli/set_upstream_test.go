@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestCreateChoosesTheGrantUnlessItIsGiven(t *testing.T) {
+func TestCreateUpstreamDetectsTheGrantTypeUnlessOneIsGiven(t *testing.T) {
 	const oauth = `{"status":401,"issuer":"https://as.example"}`
 	for _, c := range []struct {
 		discovery, assignment string

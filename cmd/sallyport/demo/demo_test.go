@@ -49,7 +49,7 @@ func onStage(t *testing.T) *environment {
 }
 
 // No secret may appear in the output or in the logs.
-func TestEveryCheckPassesOnRealNodes(t *testing.T) {
+func TestEveryDemoCheckPassesOnRealNodes(t *testing.T) {
 	s := onStage(t)
 	var out bytes.Buffer
 	if err := s.present(t.Context(), Config{Version: "test", Out: &out, Exit: true}); err != nil {
@@ -110,7 +110,7 @@ func (s *environment) read(t *testing.T, name string) []byte {
 }
 
 // permit.yaml must also match the policy that the denial message suggests.
-func TestPermitFileAllowsTheDeniedCall_Long(t *testing.T) {
+func TestDemosExamplePolicyAllowsTheCallThatWasDenied_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
 	finance, err := s.newAgent(t.Context(), financeAgent, "")
@@ -158,7 +158,7 @@ func (w *watched) Write(p []byte) (int, error) {
 	return n, err
 }
 
-func TestRunStaysUpAndCleansUp_Long(t *testing.T) {
+func TestDemoRunsUntilInterruptedAndThenRemovesItsFiles_Long(t *testing.T) {
 	place := t.TempDir()
 	t.Setenv("TMPDIR", place)
 	structured := slog.Default()
@@ -221,7 +221,7 @@ func TestInterruptedTourCleansUpWithoutReportingFailure_Long(t *testing.T) {
 	}
 }
 
-func TestRunFailsWithoutATemporaryDirectory(t *testing.T) {
+func TestDemoFailsWithoutATemporaryDirectory(t *testing.T) {
 	t.Setenv("TMPDIR", filepath.Join(t.TempDir(), "missing"))
 	err := Run(t.Context(), Config{Version: "test", Out: &bytes.Buffer{}, Exit: true})
 	if !errors.Is(err, fs.ErrNotExist) || !strings.HasPrefix(err.Error(), "start the demo: create a temporary directory: ") {
@@ -233,7 +233,7 @@ type closed struct{}
 
 func (closed) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
 
-func TestRunStopsWhenOutputFails_Long(t *testing.T) {
+func TestDemoStopsWhenOutputFails_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
 	for _, exit := range []bool{true, false} {
@@ -243,7 +243,7 @@ func TestRunStopsWhenOutputFails_Long(t *testing.T) {
 	}
 }
 
-func TestRunFailsIfACheckFails_Long(t *testing.T) {
+func TestDemoFailsIfACheckFails_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
 	s.crm.Close() // Closing the CRM server makes step 3 fail.

@@ -222,7 +222,7 @@ func TestBriefScreenShowsDetailsOnlyOfFailedSteps(t *testing.T) {
 	}
 }
 
-func TestBriefHintsFitOneScreen(t *testing.T) {
+func TestBriefDemoHintsFitOneScreen(t *testing.T) {
 	var out bytes.Buffer
 	s := newScreen(&out, os.Getenv)
 	s.summary()

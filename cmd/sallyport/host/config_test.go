@@ -44,7 +44,7 @@ func TestCommandAcceptsTheSyntaxOfClientConfigs(t *testing.T) {
 	}
 }
 
-func TestSelectsCodeRecognizesVariablesThatChangeWhichCodeRuns(t *testing.T) {
+func TestEnvironmentVariablesThatChangeWhichCodeRunsAreRecognized(t *testing.T) {
 	for variable, want := range map[string]bool{
 		"LD_PRELOAD": true, "PYTHONPATH": true, "npm_config_registry": true, "UV_INDEX_URL": true, "GIT_SSH_COMMAND": true, "DOCKER_HOST": true,
 		"LD_API_KEY": false, "PYTHONANYWHERE_API_TOKEN": false, "UV_INDEX_CORP_PASSWORD": false, "GITHUB_TOKEN": false,

@@ -251,7 +251,7 @@ func TestNewCredentialStopsTheOldProcessAfterItsCallsFinish(t *testing.T) {
 	f.waitForLog(string(stopCredential))
 }
 
-func TestProcessIsStoppedWithoutFreshAssertions(t *testing.T) {
+func TestProcessIsStoppedWithoutFreshIdentityAssertionsFromTheGateway(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	ada, bob := f.client("ada"), f.client("bob")

@@ -93,7 +93,7 @@ func TestCallersAreToldOfALongInstallation(t *testing.T) {
 	}
 }
 
-func TestAProbeLearnsOfAnInstallationAndStillGetsItsAnswer(t *testing.T) {
+func TestProbeIsNotifiedOfAPackageInstallationAndLaterGetsItsResponse(t *testing.T) {
 	needLandlock(t)
 	dir := t.TempDir()
 	writeFile(t, dir+"/bin/npm", "#!/bin/sh\nuntil [ -e "+dir+"/bin/end ]; do sleep 0.05; done; exit 1")

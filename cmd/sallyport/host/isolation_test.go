@@ -30,7 +30,7 @@ func writeFile(t *testing.T, path, text string) string {
 	return path
 }
 
-func TestCallersKeepTheirOwnDirectoriesUntilForgotten(t *testing.T) {
+func TestEachCallerKeepsPrivateDirectoriesUntilTheyAreExplicitlyDeleted(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Env: map[string]string{"PLACES": "{home} {tmp} {work}"}}, isolated)
 	ada, bob := f.open("ada"), f.open("bob")
@@ -95,7 +95,7 @@ func TestProcessesAreConfined(t *testing.T) {
 	}
 }
 
-func TestProgramOutsideTheSystemsPathsRuns(t *testing.T) {
+func TestServerInstalledOutsideSystemDirectoriesCanRun(t *testing.T) {
 	t.Parallel()
 	needLandlock(t)
 	prefix := t.TempDir()

@@ -38,7 +38,7 @@ func TestConnectedClientsDoNotKeepAProcessRunning(t *testing.T) {
 	wantIn(t, f.open("bob").list(), "list for key-of-bob")
 }
 
-func TestListsComeFromAnEmptyHomeUnlessTheCallerHasAProcess(t *testing.T) {
+func TestToolListDoesNotRevealFilesInAnotherCallersHomeDirectory(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Idle: Duration(time.Minute)}, isolated)
 	ada, bob := f.open("ada"), f.client("bob")

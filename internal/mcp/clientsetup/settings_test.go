@@ -208,7 +208,7 @@ func TestSDKSnippetsContainTheURLAndCA(t *testing.T) {
 	}
 }
 
-func TestAskReadsSignInMethods(t *testing.T) {
+func TestSignInMethodsAreReadFromTheGatewaysOAuthMetadata(t *testing.T) {
 	const documents = `{"client_id_metadata_document_supported": true}`
 	const itself = `{"resource": "` + crm + `"}`
 	const people = `{"client_id_metadata_document_supported": true, "registration_endpoint": "https://gateway.example/oauth/register"}`

@@ -64,7 +64,7 @@ func TestStopAtRedirectsReturnsTheRedirect(t *testing.T) {
 	}
 }
 
-func TestOnlyARefreshWithoutDelayIsImmediate(t *testing.T) {
+func TestRefreshHeaderIsAnImmediateRedirectOnlyIfItsDelayIsZero(t *testing.T) {
 	for header, want := range map[string][2]string{"0; url=/a": {"/a", "/a"}, "5; url=/a": {"/a", ""}, "5": {}, "": {}} {
 		page := Page{Response: &http.Response{StatusCode: http.StatusOK, Header: http.Header{"Refresh": {header}}}}
 		if got := [2]string{page.Next(), page.ImmediateRefresh()}; got != want {

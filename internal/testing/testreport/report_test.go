@@ -59,7 +59,7 @@ func TestReportShowsWhatGoTestFound(t *testing.T) {
 	}
 }
 
-func TestSlowPackageHidesNoProgress(t *testing.T) {
+func TestProgressIsPrintedWhileASlowPackageIsStillRunning(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		events, goTest := io.Pipe()
 		go func() {

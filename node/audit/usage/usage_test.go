@@ -296,7 +296,7 @@ func logLines(t testing.TB, records []audit.Record) (lines [][]byte) {
 	return lines
 }
 
-func TestCountingAllocatesNothing(t *testing.T) {
+func TestCountingUsageAllocatesNothing(t *testing.T) {
 	lines := logLines(t, by("ada", call("1", "a crm get", "ok", 0)...))
 	s := newState(audit.Position{})
 	now := time.Now()

@@ -1,8 +1,8 @@
 // Package repair puts list entries and tool results into a form that clients can read.
 //
 // The MCP SDKs validate a list as a whole, so at /mcp one malformed entry would cost a client the entries of all upstreams. The rules here
-// follow what the SDKs refuse, and TestOddEntriesCostNoClientItsList in test/interop compares the two. A repair changes only what the
-// client gets: policies, pins, redactions and checks read the upstream's own text.
+// follow what the SDKs refuse, and TestSDKClientsCanReadListsDespiteMalformedUpstreamEntries in test/interop compares the two. A repair
+// changes only what the client gets: policies, pins, redactions and checks read the upstream's own text.
 package repair
 
 import (

@@ -101,7 +101,7 @@ func TestUpstreamHealthReflectsTheResultsOfCallsAndProbes(t *testing.T) {
 }
 
 // A restarted node must not claim that there was no call in the last hour: the usage totals may show some.
-func TestUnknownConditionStatesThePeriodWithoutCalls(t *testing.T) {
+func TestHealthMessageOfAnIdleUpstreamSaysHowLongItHasHadNoCalls(t *testing.T) {
 	var tracker Tracker
 	u, now := &raftfsm.Upstream{Name: "crm"}, time.Unix(1_800_000_000, 0)
 	if got, want := tracker.Condition(u, now).Message, "no call since the node started or the upstream changed"; got != want {

@@ -2,7 +2,7 @@ package credentialparts
 
 import "testing"
 
-func TestFillInReplacesHiddenQueryValuesWithStoredOnes(t *testing.T) {
+func TestMaskedURLQueryValuesAreReplacedWithTheStoredOnes(t *testing.T) {
 	for _, c := range []struct {
 		shown, values, want string
 		ok                  bool

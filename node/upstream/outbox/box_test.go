@@ -110,7 +110,7 @@ func TestOutboxRecordsAnAttemptStoresItsResponseAndDropsIt(t *testing.T) {
 	ok(t, b.Mark(m)) // The id can be used again, because Drop has removed its file.
 }
 
-func TestEntriesAreOrderedAndNameTheirKeys(t *testing.T) {
+func TestOutboxEntriesAreOrderedAndNameTheirEncryptionKeys(t *testing.T) {
 	b := open(t, t.TempDir())
 	for _, n := range []int{3, 1, 4, 2} {
 		ok(t, b.Mark(markOf(n)))
@@ -137,7 +137,7 @@ func TestEntriesAreOrderedAndNameTheirKeys(t *testing.T) {
 	}
 }
 
-func TestInvalidMarksAndResponsesAreRefused(t *testing.T) {
+func TestInvalidAttemptRecordsAndResponsesAreRefused(t *testing.T) {
 	with := func(change func(*Mark)) Mark {
 		m := markOf(1)
 		change(&m)
@@ -214,7 +214,7 @@ func (g *gated) sync() error {
 	return <-g.syncing
 }
 
-func TestConcurrentMarksShareSyncs(t *testing.T) {
+func TestConcurrentlyRecordedRefreshAttemptsShareAnFsync(t *testing.T) {
 	const marks = 64
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, t.TempDir())
@@ -274,7 +274,7 @@ func TestFailedSyncFailsAllWaitingOperations(t *testing.T) {
 	})
 }
 
-func TestConcurrentMarksOfOneAttemptSucceedOnce(t *testing.T) {
+func TestRecordingTheSameRefreshAttemptConcurrentlySucceedsOnlyOnce(t *testing.T) {
 	b := open(t, t.TempDir())
 	var all sync.WaitGroup
 	errs := make(chan error, 16)
@@ -339,7 +339,7 @@ func TestConcurrentAttemptsDoNotInterfere(t *testing.T) {
 }
 
 // A response that arrives while its attempt is dropped is either stored and then dropped, or refused as late.
-func TestConcurrentAnswerAndDropStayConsistent(t *testing.T) {
+func TestStoringAResponseWhileItsAttemptIsDeletedLeavesTheOutboxEmpty(t *testing.T) {
 	b := open(t, t.TempDir())
 	for n := range 50 {
 		ok(t, b.Mark(markOf(n)))

@@ -293,7 +293,7 @@ func TestFailedStepIsReportedAndSucceedsOnRetry(t *testing.T) {
 }
 
 // A mark that fails in its last step may be found by the next run, which is harmless.
-func TestFailedMarkLeavesNoEntry(t *testing.T) {
+func TestFailureToRecordARefreshAttemptLeavesTheOutboxEmpty(t *testing.T) {
 	for failAt := range 3 {
 		b := open(t, t.TempDir())
 		b.disk = &failing{disk: b.disk, stepsLeft: failAt}

@@ -70,7 +70,7 @@ func TestTruncatedAndCorruptFilesAreDetected(t *testing.T) {
 const forgedMark = `{"attempt":"00000000000000000000000000000001","credential":"c","generation":1,"kind":"refresh",` +
 	`"time":"2026-10-01T12:00:00Z","incarnation":"r"}`
 
-func TestNonCanonicalMarksAreRejected(t *testing.T) {
+func TestNonCanonicalAttemptRecordsAreRejected(t *testing.T) {
 	with := func(old, replacement string) string {
 		return magic + strings.Replace(forgedMark, old, replacement, 1) + "\n"
 	}

@@ -41,7 +41,7 @@ func namesIn(t testing.TB, dir string) []string {
 }
 
 // A corrupt entry still shows that its attempt may have been sent. It survives restarts until the attempt is dropped.
-func TestCorruptAttemptsCountAsSent(t *testing.T) {
+func TestRefreshAttemptWithACorruptRecordIsAssumedToHaveBeenSent(t *testing.T) {
 	for name, damage := range map[string]func(path string) error{
 		"torn":      func(path string) error { return os.Truncate(path, 100) },
 		"empty":     func(path string) error { return os.Truncate(path, 0) },

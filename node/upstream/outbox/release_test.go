@@ -8,7 +8,7 @@ import (
 )
 
 // An outbox that a released version wrote must stay readable, so that an upgrade loses no attempt or uncommitted response.
-func TestReleasedOutboxIsReadable(t *testing.T) {
+func TestOutboxWrittenByAReleasedVersionIsReadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "outbox")
 	if err := os.CopyFS(dir, os.DirFS("testdata/0.1.0-dev")); err != nil {
 		t.Fatal(err)

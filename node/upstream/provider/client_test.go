@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSecretAuthPrefersListedMethods(t *testing.T) {
+func TestClientAuthenticationPrefersMethodsThatTheServerAdvertises(t *testing.T) {
 	for name, test := range map[string]struct {
 		known  []raftfsm.ClientAuth
 		listed []string

@@ -54,7 +54,7 @@ func TestProfileIsSelectedOnlyForItsProvidersURLs(t *testing.T) {
 	}
 }
 
-func TestProvidersHaveTheirDocumentedReuseRule(t *testing.T) {
+func TestProvidersHaveTheirDocumentedRefreshTokenReuseRule(t *testing.T) {
 	// A provider has a rule other than strict only if its documentation promises that for every customer.
 	lax := map[string]string{
 		"entra": "overlapping", "google": "non-rotating", "dropbox": "non-rotating", "hubspot": "non-rotating", "figma": "non-rotating",
@@ -108,7 +108,7 @@ func TestShippedProfilesAreValid(t *testing.T) {
 	}
 }
 
-func TestJudgeClassifiesErrorResponses(t *testing.T) {
+func TestTokenEndpointErrorsAreClassifiedForEachProvider(t *testing.T) {
 	reply := func(status int, members map[string]string) Reply { return Reply{Status: status, Members: members} }
 	text := func(pairs ...string) map[string]string {
 		m := map[string]string{}
@@ -197,7 +197,7 @@ func TestProfilesRecordDeviationsFromTheStandard(t *testing.T) {
 	}
 }
 
-func TestWithReuseOverridesTheProfile(t *testing.T) {
+func TestRefreshTokenReuseSettingOverridesTheProvidersDefault(t *testing.T) {
 	for setting, want := range map[string]struct {
 		reuse        Reuse
 		keepsMissing bool

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestReuseSettingsAreParsed(t *testing.T) {
+func TestRefreshTokenReuseSettingsAreParsed(t *testing.T) {
 	for text, want := range map[string]Reuse{
 		"strict":         {},
 		"grace: 30s":     {Rule: Grace, Window: 30 * time.Second},

@@ -153,7 +153,7 @@ func slowAgain(w *world) {
 }
 
 // Some servers omit the refresh token from a response to mean that the old one stays valid.
-func TestProfileDecidesWhetherTheOldTokenStays(t *testing.T) {
+func TestProviderProfileDecidesWhetherARefreshTokenIsKeptIfNoNewOneIsIssued(t *testing.T) {
 	for _, keeps := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorld(t)
@@ -171,7 +171,7 @@ func TestProfileDecidesWhetherTheOldTokenStays(t *testing.T) {
 	}
 }
 
-func TestFailedOrLateBeginSendsNothingAndKeepsTheAccount(t *testing.T) {
+func TestRefreshTokenIsKeptAndNotSentIfCommittingTheAttemptFailsOrIsSlow(t *testing.T) {
 	for name, c := range map[string]struct {
 		apply    func(context.Context, *world, raftfsm.Command) error
 		failures uint32

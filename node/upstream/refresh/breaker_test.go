@@ -134,7 +134,7 @@ func TestAuthorizationServerOutageLosesOnlyAFewAccounts_Long(t *testing.T) {
 	}
 }
 
-func TestNewLeaderLosesNoFurtherAccountInAnOutage(t *testing.T) {
+func TestLeaderChangeDuringAProviderOutageDoesNotLoseMoreAccounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.addAccounts(10)
@@ -152,7 +152,7 @@ func TestNewLeaderLosesNoFurtherAccountInAnOutage(t *testing.T) {
 	})
 }
 
-func TestBrokenProbeOrAccountsDelayOthersOnlyBriefly(t *testing.T) {
+func TestFailingProbesOrAccountsOnlyBrieflyDelayRefreshesOfHealthyAccounts(t *testing.T) {
 	for name, c := range map[string]struct {
 		probeFails  bool
 		probeResult *Failure
@@ -192,7 +192,7 @@ func TestBrokenProbeOrAccountsDelayOthersOnlyBriefly(t *testing.T) {
 	}
 }
 
-func TestReusableAccountThatKeepsFailingDoesNotLengthenThePause(t *testing.T) {
+func TestRepeatedFailuresOfAReusableRefreshTokenDoNotDelayOtherAccounts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.server.reusableFor = map[string]bool{credentialID: true}

@@ -91,7 +91,7 @@ func TestServerThatRefusesEveryTokenCountsAsAnOutage(t *testing.T) {
 	})
 }
 
-func TestRefreshesResumeThoughNoProbePasses(t *testing.T) {
+func TestRefreshesResumeAfterAnOutageEvenIfAllProbesFail(t *testing.T) {
 	for name, c := range map[string]struct {
 		probe *Failure
 		pause time.Duration

@@ -341,7 +341,7 @@ func TestModelSendsNoTokenTwice(t *testing.T) {
 	})
 }
 
-func TestModelSendsNoTokenTwiceWithinWiderBounds_Long(t *testing.T) {
+func TestLargerModelOfTheRefreshProtocolNeverSendsATokenTwice_Long(t *testing.T) {
 	exploreEach(t, map[string]bounds{
 		"two crashes":                                {attempts: 2, crashes: 2, giveUps: 1},
 		"three attempts":                             {attempts: 3, unknown: 1, losses: 1, giveUps: 1},

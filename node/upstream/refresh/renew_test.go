@@ -25,7 +25,7 @@ func (w *world) leftByOther() {
 }
 
 // The node that began the attempt is unreachable.
-func TestRenewTakesOverOnlyReusableTokens(t *testing.T) {
+func TestRefreshBegunByAnUnreachableNodeIsRetriedOnlyIfItsTokenIsReusable(t *testing.T) {
 	for name, c := range map[string]struct {
 		rule      provider.Rule
 		err       error

@@ -68,7 +68,7 @@ func TestOverdueAttemptIsRepairedOnlyIfNothingWasSent(t *testing.T) {
 	}
 }
 
-func TestRejectedOutcomeKeepsAnUnsentToken(t *testing.T) {
+func TestUnsentRefreshTokenStaysUsableIfTheClusterRejectsTheFailureReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		fails(Failure{NotSent: true, Reason: "not UTF-8"})(w)

@@ -382,7 +382,7 @@ func TestCancellationInFlightHasAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestBeforeFirstByteRunsAfterConnectingAndBeforeSending(t *testing.T) {
+func TestRequestHookRunsAfterConnectingAndBeforeSending(t *testing.T) {
 	e := serve(t, Config{}, []string{"http/1.1"}, writeText(http11("200 OK", isJSON, good)))
 	r := e.refresh()
 	called := 0

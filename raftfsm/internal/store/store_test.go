@@ -172,7 +172,7 @@ func TestNULTerminatesAKeyOnlyInIndexesThatOptIn(t *testing.T) {
 	}
 }
 
-func TestReadsAreCountedInAllVersions(t *testing.T) {
+func TestStoreCountsItsOwnReadsAndThoseOfItsForks(t *testing.T) {
 	db := newCommitted(&person{id: "1", team: "a"}, &person{id: "2", team: "a"}, &person{id: "3"})
 	take := db.CountReads()
 	Get(db, people, "1")
@@ -183,7 +183,7 @@ func TestReadsAreCountedInAllVersions(t *testing.T) {
 	}
 }
 
-func TestMisuseOfVersionsPanics(t *testing.T) {
+func TestStorePanicsOnInvalidWritesForksAndCommits(t *testing.T) {
 	for name, misuse := range map[string]func(*DB){
 		"writing a frozen version":   func(db *DB) { Put(db, people, &person{}) },
 		"forking a writable version": func(db *DB) { db.Fork().Fork() },

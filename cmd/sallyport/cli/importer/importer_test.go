@@ -188,7 +188,7 @@ func checkNoSecret(t *testing.T, result Result) {
 	}
 }
 
-func TestQuestionableServersGetNotes(t *testing.T) {
+func TestImportWarnsAboutServersThatMayNotWork(t *testing.T) {
 	cases := map[string]struct{ server, note string }{
 		"loopback":     {`{"url": "http://[::1]:80/mcp"}`, "on this machine"},
 		"old address":  {`{"url": "https://a.example/v1/sse"}`, "ends in /sse"},
@@ -221,7 +221,7 @@ func TestQuestionableServersGetNotes(t *testing.T) {
 }
 
 // A key in the URL is stored as a hidden credential, so it needs no note.
-func TestKeyInURLIsImportedWithoutANote(t *testing.T) {
+func TestKeyInURLIsImportedWithoutAWarning(t *testing.T) {
 	result, err := Parse([]byte(`{"mcpServers": {"a": {"url": "https://a.example/mcp?api_key=${KEY:-canary}"}}}`), "", Options{})
 	if err != nil || len(result.Upstreams) != 1 {
 		t.Fatalf("Parse = %+v, %v; want one upstream", result, err)

@@ -70,7 +70,7 @@ func TestServersThatNeedTheUsersMachineStayInTheClient(t *testing.T) {
 	}
 }
 
-func TestEntriesAreConvertedAndGrantedTheirPaths(t *testing.T) {
+func TestImportConvertsStdioCommandsAndGrantsAccessToTheirPaths(t *testing.T) {
 	// Each expected value lists the command, the variables, and the readable and writable paths.
 	for entry, want := range map[string]string{
 		`"command": "npx.cmd", "args": ["-y", "x"]`:                        "[npx -y x] map[] [] []",

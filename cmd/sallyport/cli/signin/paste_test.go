@@ -76,7 +76,7 @@ func TestSignInKeepsWaitingAfterStdinCloses(t *testing.T) {
 	})
 }
 
-func TestEarlierSignInDoesNotTakeTheNextPaste(t *testing.T) {
+func TestAbandonedSignInDoesNotConsumeTheURLPastedForTheNextOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, keyboard := io.Pipe()
 		paste := NewPaste(in, t.Fatalf)

@@ -179,7 +179,7 @@ func TestCachedNodesAreUsedOnlyIfTheConfiguredNodeIsDown(t *testing.T) {
 	}
 }
 
-func TestNearestOfAThousandNodesIsFoundByASample(t *testing.T) {
+func TestNearestOfAThousandNodesIsFoundByProbingASample(t *testing.T) {
 	hosts := []string{"near-0"}
 	for i := range 999 {
 		hosts = append(hosts, fmt.Sprintf("far%d-%d", i%30, i))
@@ -204,7 +204,7 @@ func TestNearestOfAThousandNodesIsFoundByASample(t *testing.T) {
 	})
 }
 
-func TestSampleIncludesTheNearestNodeOfThePreviousRun(t *testing.T) {
+func TestProbedNodesIncludeTheNearestNodeOfThePreviousRun(t *testing.T) {
 	n := oneNode(t)
 	discovered := n.merge(n.list[0], nodeList{Items: many(1000)})
 	n.list[0].directory.cached.Nearest = "n700"

@@ -46,7 +46,7 @@ func believing(n *nodes) *nodes {
 	return n
 }
 
-func TestMergeAcceptsOnlyValidCurrentRecords(t *testing.T) {
+func TestNodeDiscoveryIgnoresInvalidAndOutdatedRecords(t *testing.T) {
 	at := func(id string, index uint64, url string) nodeRecord {
 		return nodeRecord{ID: id, URL: url, Index: index}
 	}
@@ -133,7 +133,7 @@ func urlsOf(count int) (urls []string) {
 }
 
 // A node that disappears from the cluster's list must be kept for as long as the relay uses it.
-func TestUnlistedNodeStaysWhileInUse(t *testing.T) {
+func TestRelayRemembersANodeThatIsNoLongerListedWhileItIsInUse(t *testing.T) {
 	n := oneNode(t)
 	n.merge(n.list[0], nodeList{Items: many(2)})
 	n.current = n.list[1]

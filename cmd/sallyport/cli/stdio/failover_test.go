@@ -126,7 +126,7 @@ func TestFailoverRetriesOnlyIdempotentCalls_Long(t *testing.T) {
 	}
 }
 
-func TestRunningCallsWaitForAPausedNodeWhileOthersMove(t *testing.T) {
+func TestRunningCallsWaitForAPausedNodeWhileOtherRequestsFailOver(t *testing.T) {
 	t.Parallel()
 	for era, request := range eras {
 		t.Run(era, func(t *testing.T) {

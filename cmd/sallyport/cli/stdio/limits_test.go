@@ -142,7 +142,7 @@ func TestDuplicateIDIsRefused(t *testing.T) {
 	client.end()
 }
 
-func TestRunReturnsWhenStdoutCloses(t *testing.T) {
+func TestRelayStopsWhenStdoutCloses(t *testing.T) {
 	client := connect(t, echo(t).URL)
 	if err := client.out.Close(); err != nil {
 		t.Fatal(err)
@@ -154,7 +154,7 @@ func TestRunReturnsWhenStdoutCloses(t *testing.T) {
 }
 
 // The context is cancelled, as on SIGTERM. The relay abandons calls in flight, but still closes the session.
-func TestRunReturnsWhenItsContextIsCancelled(t *testing.T) {
+func TestRelayStopsWhenItsContextIsCancelled(t *testing.T) {
 	seen := newJournal()
 	node := legacyNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		seen.add("%s %s", r.Method, m.Method)
@@ -175,7 +175,7 @@ func TestRunReturnsWhenItsContextIsCancelled(t *testing.T) {
 	seen.waitFor(t, "DELETE ")
 }
 
-func TestRunReturnsStdinErrors(t *testing.T) {
+func TestRelayReturnsStdinErrors(t *testing.T) {
 	broken := errors.New("broken")
 	err := Run(t.Context(), Config{
 		Nodes: []Node{{URL: "https://127.0.0.1:1", Transport: http.DefaultTransport}},

@@ -20,7 +20,7 @@ func (pingedNode) RTT(string) (time.Duration, bool)           { return time.Mill
 func (pingedNode) Knock(context.Context, string) error        { return errSilent }
 func (pingedNode) HangUp(string)                              {}
 
-func TestProbeAbandonsANodeOnlyIfItSentNothing(t *testing.T) {
+func TestRelayAbandonsANodeOnlyIfTheNodeStaysSilentAfterAPing(t *testing.T) {
 	for name, test := range map[string]struct{ answersPing, sendsData, wantLeft bool }{
 		"nothing arrives":                         {wantLeft: true},
 		"the answer is noticed after the timeout": {answersPing: true},

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-func TestCallThatMayHaveRunIsSentOnceAndSaysSo(t *testing.T) {
+func TestCallThatMayHaveRunIsNotRetriedAndFailsWithAWarning(t *testing.T) {
 	const (
 		problem, plain, stream = "application/problem+json", "application/json", "text/event-stream"
 		sessionError           = `{"jsonrpc":"2.0","id":1,"error":{"code":-32000,"message":"no such session"`

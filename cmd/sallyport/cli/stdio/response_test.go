@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestResponsesAreRelayedOrExplained(t *testing.T) {
+func TestRelayForwardsValidResponsesAndTurnsInvalidOnesIntoErrors(t *testing.T) {
 	ok := func(body string) func(http.ResponseWriter, *http.Request) {
 		return func(w http.ResponseWriter, _ *http.Request) { answerJSON(w, http.StatusOK, body) }
 	}

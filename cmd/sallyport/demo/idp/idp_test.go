@@ -66,7 +66,7 @@ func post(t *testing.T, p *idp.Provider, form url.Values, edit func(*http.Reques
 	return resp.StatusCode, answer
 }
 
-func TestSecretClientGetsTokenForResource(t *testing.T) {
+func TestClientWithASecretGetsATokenForTheRequestedResource(t *testing.T) {
 	for _, style := range []oauth2.AuthStyle{oauth2.AuthStyleInHeader, oauth2.AuthStyleInParams} {
 		p := start(t, idp.Config{
 			Clients:       []idp.Client{{ID: "gate way", Scopes: []string{"ledger.read", "ledger.write"}}},
