@@ -54,6 +54,11 @@ func (s *Server) client(ctx context.Context, view raftfsm.View, id string) (*cli
 			Description: "The client is unknown, or its registration has ended: remove this server from the app and add it again",
 		}
 	}
+	if err != nil && checkDocumentURL(id) == nil {
+		// Anyone can choose the URL, so only the log says how its server responded.
+		return nil, unknownClientError(err, "The gateway could not fetch a valid metadata document from the app's site: "+
+			"try again in a minute, or ask an operator to look up the reason in the gateway's log")
+	}
 	if err != nil {
 		return nil, unknownClientError(err, "The client is unknown: client_id must be the https URL of a metadata document, "+
 			"the id of an unexpired registration, "+

@@ -2,6 +2,7 @@ package authserver
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -43,6 +44,24 @@ func TestInvalidClientDocumentsAreRefused(t *testing.T) {
 		if _, err := f.Authorize(t.Context(), authorizeQuery(map[string]string{"client_id": id})); err == nil {
 			t.Errorf("%s: the invalid client document was accepted", name)
 		}
+	}
+}
+
+func TestFailedFirstFetchIsReportedWithoutRevealingTheResponse(t *testing.T) {
+	f := newFixture(t)
+	descriptions := map[string]bool{}
+	for _, status := range []int{http.StatusForbidden, http.StatusNotFound, http.StatusOK} {
+		path := fmt.Sprint("/blocked", status)
+		f.serve(path, func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "<p>Are you human?", status) })
+		_, err := f.Authorize(t.Context(), authorizeQuery(map[string]string{"client_id": "https://example.com" + path}))
+		refusal, ok := errors.AsType[*Error](err)
+		if !ok || refusal.Code != invalidClient || !strings.Contains(refusal.Description, "could not fetch") {
+			t.Fatalf("status %d: error = %v, want invalid_client that mentions the fetch", status, err)
+		}
+		descriptions[refusal.Description] = true
+	}
+	if len(descriptions) != 1 {
+		t.Errorf("descriptions = %v, want the same for every response", descriptions)
 	}
 }
 
