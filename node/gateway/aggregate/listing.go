@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
+	"github.com/sallyport-gateway/sallyport/node/gateway/repair"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -88,6 +89,9 @@ func (r reader) build(u *raftfsm.Upstream, method string, list *content.List) *c
 			continue
 		}
 		definition = prefix.Item(u.Name, member, definition)
+		if member == "tools" {
+			definition = repair.MergedTool(definition)
+		}
 		if entry.Name != "" {
 			definition = definition.Set("name", mcp.Quote(entry.Name))
 		}

@@ -28,6 +28,8 @@ var (
 	rootIDSyntax = regexp.MustCompile(`^(https?://[-\w.]+(:\d{1,4})?(/[-\w./~:@]*)?|urn:[a-z\d][-a-z\d]{0,30}:[-\w.:]+|` +
 		`([A-Z]|\w*[-./])[-\w./]*)?#?$`)
 	innerIDSyntax = regexp.MustCompile(`^#/?[\w$][-\w./$]*$`)
+	// stableIDSyntax matches ids that stay the same when Ajv resolves them as references, unlike "./a.json" and "a/b.json".
+	stableIDSyntax = regexp.MustCompile(`^((https?://[a-z][-a-z\d.]*(:[1-9]\d{3})?)?(/\w[-\w.]*)+|urn:[-a-z\d.:]+|\w[-\w.]*)#?$`)
 )
 
 type compiler struct {
@@ -52,7 +54,9 @@ func compiles(schema jsontext.Value) bool {
 		if !rootIDSyntax.MatchString(id.text) {
 			return false
 		}
-		c.rootID = strings.TrimSuffix(id.text, "#")
+		if stableIDSyntax.MatchString(id.text) {
+			c.rootID = strings.TrimSuffix(id.text, "#")
+		}
 	}
 	return c.collectAnchors(root) && c.checkSchema(root)
 }
@@ -129,9 +133,16 @@ func (c *compiler) checkKeyword(schema *node, keyword string, value *node) bool 
 		hasInvalidName := slices.ContainsFunc(value.names, func(name string) bool { return !isPattern(name) })
 		return value.kind == '{' && !hasInvalidName && c.checkSchemas(value)
 	case "dependencies":
-		return value.kind == '{' && value.all(func(n *node) bool { return isListOfStrings(n) || c.checkSchema(n) })
+		return value.kind == '{' && len(value.children) <= maxSchemaWidth && value.all(c.checkDependency)
 	}
 	return isValidAssertion(schema, keyword, value)
+}
+
+func (c *compiler) checkDependency(dependency *node) bool {
+	if isListOfStrings(dependency) {
+		return len(dependency.children) <= maxSchemaWidth
+	}
+	return c.checkSchema(dependency)
 }
 
 // isValidAssertion checks a keyword that has no subschemas.

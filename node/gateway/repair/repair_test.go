@@ -2,10 +2,13 @@ package repair
 
 import (
 	"cmp"
+	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 func tool(members string) string {
@@ -83,14 +86,46 @@ var schemas = map[string]bool{
 	`"not":{"required":true}`:                                   false,
 	`"patternProperties":{"(":{}}`:                              false,
 	`"exclusiveMinimum":true`:                                   false,
-	`"enum":[]`:                                                 false,
-	`"id":"a"`:                                                  false,
+	`"$id":"Tree","not":{"$ref":"Tree"}`:                        true,
+	`"$id":"./a.json","not":{"$ref":"#"}`:                       true,
+	`"$id":"./a.json","not":{"$ref":"./a.json"}`:                false,
+	`"$id":"a/b.json","not":{"$ref":"a/b.json"}`:                false,
+	`"enum":[]`: false,
+	`"id":"a"`:  false,
 }
 
 func TestOnlySchemasThatAjvAcceptsCompile(t *testing.T) {
 	for keywords, want := range schemas {
 		if got := compiles(jsontext.Value(`{"type":"object",` + keywords + `}`)); got != want {
 			t.Errorf("compiles(%s) = %t, want %t", keywords, got, want)
+		}
+	}
+}
+
+func TestTooManyDependenciesDoNotCompile(t *testing.T) {
+	for width, want := range map[int]bool{maxSchemaWidth: true, maxSchemaWidth + 1: false} {
+		names := make([]string, width)
+		for i := range names {
+			names[i] = strconv.Quote(strconv.Itoa(i))
+		}
+		for _, members := range []string{strings.Join(names, `:["a"],`) + `:["a"]`, `"a":[` + strings.Join(names, ",") + `]`} {
+			if got := compiles(jsontext.Value(`{"dependencies":{` + members + `}}`)); got != want {
+				t.Errorf("%d dependencies (%.20s...) compile: %t, want %t", width, members, got, want)
+			}
+		}
+	}
+}
+
+func TestMergedToolHasNoOutputSchemaID(t *testing.T) {
+	for _, c := range []struct{ entry, want string }{
+		{withInput(`,"$id":"A"`), withInput(`,"$id":"A"`)},
+		{withOutput(`,"properties":{"$id":{}}`), withOutput(`,"properties":{"$id":{}}`)},
+		{withOutput(`,"$id":""`), withOutput("")},
+		{withOutput(`,"$id":"A","not":{"$ref":"#"}`), withOutput(`,"not":{"$ref":"#"}`)},
+		{withOutput(`,"$id":"A","prefixItems":[{"$ref":"A"}]`), tool("")},
+	} {
+		if got := MergedTool(mcp.ObjectOrEmpty(jsontext.Value(c.entry))).JSON(); string(got) != c.want {
+			t.Errorf("%s becomes %s, want %s", c.entry, got, c.want)
 		}
 	}
 }

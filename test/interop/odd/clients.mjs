@@ -21,6 +21,7 @@ async function readList(client, list) {
 }
 
 async function check(url, client, Transport, wantedResult) {
+  const isDirect = url.endsWith('/everything');
   await client.connect(new Transport(new URL(url), { requestInit: { headers: { authorization: `Bearer ${token}` } } }));
   for (const list of Object.keys(methods)) {
     const got = new Map(withoutPrefixes(await readList(client, list)).map((entry) => [entry.name, entry]));
@@ -28,8 +29,10 @@ async function check(url, client, Transport, wantedResult) {
       if (/^plain/.test(entry?.name)) assert.deepEqual(got.get(entry.name), entry);
       if (/^odd/.test(entry?.name)) assert(got.has(entry.name), `${url} lacks ${JSON.stringify(entry)}`);
     }
+    // The SDKs cache output schemas by id, so ids could collide in a list of several servers.
+    if (list === 'tools') assert.equal([...got.values()].some((tool) => tool.outputSchema?.$id !== undefined), isDirect, `ids at ${url}`);
   }
-  const result = await client.callTool({ name: url.endsWith('/everything') ? 'array' : 'everything__array', arguments: {} });
+  const result = await client.callTool({ name: isDirect ? 'array' : 'everything__array', arguments: {} });
   assert.deepEqual(result.structuredContent, wantedResult);
   await client.close();
 }

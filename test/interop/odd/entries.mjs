@@ -90,8 +90,17 @@ export function randomTools(seed, count) {
   });
 }
 
+// Random schemas seldom refer to their own id, and are never wide.
+const rareTools = [
+  ...['./a.json', 'a/b.json', 'Tree', '/tree', 'https://b.example:8443/t'].map(($id) => ({ $id, properties: { a: { $ref: $id } } })),
+  { not: { dependencies: Object.fromEntries(Array.from({ length: 5000 }, (_, i) => [`p${i}`, ['a']])) } },
+  { $id: 'Result' },
+  { $id: '' },
+].map((output, i) => ({ name: `odd-rare-${i}`, inputSchema: { type: 'object' }, outputSchema: { type: 'object', ...output } }));
+
 export function oddLists(seed) {
   const lists = Object.fromEntries(Object.keys(wellFormed).map((list) => [list, withEachFault(list)]));
   lists.tools.push(...randomTools(seed, 400), { name: 'array', inputSchema: { type: 'object' }, outputSchema: { type: 'array' } });
+  lists.tools.push(...rareTools);
   return lists;
 }
