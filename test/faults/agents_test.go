@@ -21,17 +21,18 @@ import (
 	"time"
 )
 
-// agents hold gateway tokens and call tools with them through all nodes, before and after their tokens are revoked.
+// agents simulates agents that call tools through all nodes, both before and after their gateway tokens are revoked.
 type agents struct {
-	lastFailure atomic.Value // lastFailure describes the latest failed call, because the tally records only its kind.
+	lastFailure atomic.Value // lastFailure has the details of the latest failed call, for the test's error message.
 
 	cluster *Cluster
 	oracle  *Oracle
 	clock   clock
 	seed    uint64
-	// watchTime is how long a stream is kept open.
+	// watchTime is how long an agent keeps the response stream of the tool "watch" open.
 	watchTime time.Duration
-	// usedAfterwards is how long calls continue with a revoked token. It exceeds the longest pause and max_staleness.
+	// usedAfterwards is how long agents keep calling with a token after its revocation. It is longer than any pause of a node and than
+	// --max-staleness, so that a node which wrongly accepts the token is caught.
 	usedAfterwards time.Duration
 
 	calls       *Tally // calls counts the calls by outcome.
@@ -68,7 +69,7 @@ func newAgents(c *Cluster, o *Oracle, clk clock, seed uint64) *agents {
 	}
 }
 
-// prepare makes the agent, its policy and its upstream.
+// prepare creates the agent, its policy and its upstream, and issues the first tokens.
 func (a *agents) prepare(ctx context.Context, u *upstream) error {
 	const cedar = `permit (principal in Role::"callers", action, resource); permit (principal is User, action, resource);`
 	key := object{"grant": "static", "header": object{"name": upstreamKeyHeader, "value": u.key}}
@@ -103,7 +104,7 @@ func (a *agents) issue(ctx context.Context, node int) error {
 	return nil
 }
 
-// pick chooses a random token that is in use. If live is set, it chooses only among tokens that no revocation has targeted.
+// pick chooses a random token that is in use. If the parameter live is true, it skips the tokens that the test has begun to revoke.
 func (a *agents) pick(r *rand.Rand, live bool) (token, bool) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -190,7 +191,7 @@ func wait(ctx context.Context, d time.Duration) {
 	}
 }
 
-// begin names a call, registers it with the oracle and builds its request.
+// begin gives a tool call a unique id, records the call for the checks after the run, and builds its request.
 func (a *agents) begin(c Call, tool string) (id string, body []byte, header http.Header) {
 	id = fmt.Sprintf("call-%d", a.calledSoFar.Add(1))
 	body = fmt.Appendf(nil, `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":%q,"arguments":{"call":%q},`+
@@ -217,7 +218,7 @@ func (a *agents) call(node int, t token) string {
 	return told
 }
 
-// isLive reports whether no revocation has targeted the token yet.
+// isLive reports whether the token is in use and the test has not begun to revoke it.
 func (a *agents) isLive(id string) bool {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -228,7 +229,8 @@ func (a *agents) callOnce(node int, t token) string {
 	ctx, cancel := context.WithTimeout(context.Background(), callTime)
 	defer cancel()
 	id, body, header := a.begin(Call{Token: t.id, Node: node}, "note")
-	// A connection that is still being set up when its node closes the listener is reset. No request was sent, as with a refused dial.
+	// sent records whether the request was written. A stopping node resets connections that are still being set up. Such a call never left the
+	// client, so it counts as "unreachable" and not as a lost connection.
 	var sent atomic.Bool
 	ctx = httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{WroteHeaders: func() { sent.Store(true) }})
 	resp, err := a.cluster.do(ctx, node, http.MethodPost, "/mcp/"+upstreamName, t.text, header, body)
@@ -248,7 +250,7 @@ func (a *agents) callOnce(node int, t token) string {
 	return a.noteOutcome(node, told, string(text))
 }
 
-// expectedOutcomes are those that a call to a chosen node can have while nodes restart and tokens are revoked.
+// expectedOutcomes are the outcomes of a call that do not count as failures while nodes restart and tokens are revoked.
 var expectedOutcomes = []string{"done", "refused", "unreachable"}
 
 // noteOutcome keeps the detail of an unexpected outcome, and returns the outcome.
@@ -259,7 +261,7 @@ func (a *agents) noteOutcome(node int, outcome, detail string) string {
 	return outcome
 }
 
-// classifyResponse classifies a response in one word, for the tally.
+// classifyResponse returns a short label for the response to a tool call, such as "done" or "refused", under which the call is counted.
 func (a *agents) classifyResponse(status int, body []byte) string {
 	answer := parseReply(body)
 	switch {
@@ -291,7 +293,7 @@ func (a *agents) watchInLoop(ctx context.Context, r *rand.Rand) {
 	}
 }
 
-// watch reads a stream until it ends or time is up.
+// watch calls the streaming tool "watch", and records the events that arrive until the stream closes or a.watchTime has passed.
 func (a *agents) watch(ctx context.Context, node int, t token) {
 	ctx, cancel := context.WithTimeout(ctx, a.watchTime)
 	defer cancel()
@@ -416,7 +418,7 @@ func (a *agents) revokeOnce(ctx context.Context, t token, node int) (verdict, co
 	return v, said
 }
 
-// note records in the oracle from when, according to the command's output, each node refuses the token.
+// note records what the output of the revoke command promises: which nodes already refuse the token, and when the others stop serving.
 func (a *agents) note(t token, answer revoked, now time.Duration) {
 	a.oracle.UpdateRevocation(t.id, func(e *Revocation) {
 		for i, n := range a.cluster.Nodes {
@@ -425,7 +427,8 @@ func (a *agents) note(t token, answer revoked, now time.Duration) {
 			}
 		}
 		if answer.State == "committed" && e.Stops == 0 && !answer.StopsServing.IsZero() {
-			// The run's clock is read last, so a delay between the two readings can only make the deadline later.
+			// This converts the deadline to the time since the start of the run. a.clock is read last, so a delay between the two readings can only
+			// make the deadline later, and cannot cause a false failure.
 			e.Stops = time.Until(answer.StopsServing) + a.clock.now()
 		}
 	})
@@ -450,8 +453,8 @@ func (a *agents) findCommit(ctx context.Context, t token, r *rand.Rand) {
 	}
 }
 
-// confirmCommit tells the oracle if a node has applied the token's revocation. The state in the list of tokens would be no evidence,
-// because that shows pending revocations too.
+// confirmCommit checks that a node lists the token's revocation as committed, and records the time. It reads /v1/revocations, because
+// /v1/tokens shows a token as revoked even before the commit.
 func (a *agents) confirmCommit(ctx context.Context, t token, node int) error {
 	ctx, cancel := context.WithTimeout(ctx, attemptTime)
 	defer cancel()

@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed cuts an edge off from the voter, and kills it during the partition.
+// The setting onStale allows nodes to serve from stale state for an hour. The edge is cut off from the only voter, and must keep serving
+// calls, even after it is killed and restarted during the partition.
 func TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed(t *testing.T) {
 	t.Parallel()
 	const voter, edge = 0, 1
@@ -75,7 +76,8 @@ func TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed(t *testing.T) {
 	revoke(early)
 	awaitCall(early, "refused")
 	block(true)
-	awaitFile("audit/*.jsonl", `"stale":true`) // A record is marked as stale once --max-staleness has passed.
+	// Wait until the edge has been cut off for longer than --max-staleness. Its audit records then say that its state is stale.
+	awaitFile("audit/*.jsonl", `"stale":true`)
 	must("the edge is cut off", c.ready(ctx, edge))
 	if got := revoke(late); len(got.Missing) != 1 || got.Stopped || time.Until(got.StopsServing) < 45*time.Minute {
 		t.Errorf("revocation = %+v, want the edge missing, and serving for most of an hour", got)
@@ -89,7 +91,8 @@ func TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed(t *testing.T) {
 	if got := r.agents.callOnce(edge, early); got == "done" {
 		t.Error("after its restart, the edge serves a token that it had already refused")
 	}
-	// The request is retried, because an attempt times out after 5 s and an election may take 15 s.
+	// The partitioned edge must answer a token request with temporarily_unavailable. The request is retried, because each attempt times out
+	// after 5 s, and the edge may wait 15 s for a leader to be elected.
 	must("ask for a token", c.await(ctx, "an OAuth error", func(ctx context.Context) error {
 		got, err := c.Ask(ctx, edge, http.MethodPost, "/oauth/token", nil, []byte("grant_type=refresh_token"))
 		if err == nil && (got.Status != http.StatusServiceUnavailable || !bytes.Contains(got.Body, []byte(`"error":"temporarily_unavailable"`))) {

@@ -24,8 +24,8 @@ const (
 	personalData     = "kim@corp.example"
 )
 
-// Every configuration of this test allows the tool lookup, redacts its result, and forbids the tool erase. Any mixture of two
-// configurations breaks one of those rules.
+// Every configuration in this test allows the tool "lookup", redacts its result, and forbids the tool "erase". A half-applied configuration
+// would break one of those rules, which the concurrent calls would reveal.
 func TestApplyIsAtomicWhenTheLeaderDies(t *testing.T) {
 	s := settings(t)
 	c, err := NewCluster(s.Dir, s.Program, 3, 0)
@@ -53,7 +53,7 @@ func TestApplyIsAtomicWhenTheLeaderDies(t *testing.T) {
 	const staged, committed = "staged a part of a change", "admin change"
 	for i, round := range []struct {
 		throughLeader bool
-		logLine       string // the leader is killed as soon as it logs this
+		logLine       string // The leader is killed as soon as this text appears in its log.
 	}{{true, staged}, {false, staged}, {false, committed}} {
 		began := time.Now()
 		wasLogged, err := a.applyAndKillLeader(ctx, i+1, round.throughLeader, round.logLine)
@@ -77,7 +77,7 @@ type applyRun struct {
 	t        *testing.T
 	cluster  *Cluster
 	upstream string         // This is the upstream's URL.
-	served   []atomic.Int64 // the redacted results that each node has returned
+	served   []atomic.Int64 // served counts, for each node, the correctly redacted results that it has returned.
 }
 
 func (a *applyRun) must(err error) {
@@ -94,7 +94,7 @@ func (a *applyRun) startUpstream() {
 	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		var m message
 		if json.NewDecoder(r.Body).Decode(&m) != nil {
-			return // the node was killed while it sent the request
+			return // The body is incomplete if the node was killed while sending it.
 		}
 		if m.Params.Name == "erase" {
 			a.cluster.Findings.Add("forbidden call", "the tool erase has run")
@@ -107,8 +107,8 @@ func (a *applyRun) startUpstream() {
 	a.t.Cleanup(func() { _ = server.Close() })
 }
 
-// writeConfiguration writes one generation of the configuration and returns the file's path. Each generation gives the agent another role,
-// forbids erase to that role only, and replaces the permit and the redaction with ones of other names.
+// writeConfiguration writes a numbered version (generation) of the configuration, and returns the file's path. Each generation gives the
+// agent a new role, forbids the tool "erase" to that role only, and renames the permit policy and the redaction.
 func (a *applyRun) writeConfiguration(generation int) string {
 	var text strings.Builder
 	add := func(kind, name, spec string) {
@@ -129,7 +129,7 @@ func (a *applyRun) writeConfiguration(generation int) string {
 	return path
 }
 
-// startCalls calls both tools at every node until stop is called.
+// startCalls keeps calling the tools "lookup" and "erase" at every node, until the returned function is called.
 func (a *applyRun) startCalls(ctx context.Context) (stop func()) {
 	issued, err := a.cluster.setUp(ctx, "token", "issue", "--agent", "caller")
 	a.must(err)
@@ -164,13 +164,13 @@ func (a *applyRun) post(ctx context.Context, node int, token, tool string) (stri
 		return "", err
 	}
 	defer resp.Body.Close()
-	response, _ := io.ReadAll(resp.Body) // a truncated response must not reveal anything either
+	response, _ := io.ReadAll(resp.Body) // A read error is ignored, so that a truncated response is checked for unredacted data too.
 	return string(response), nil
 }
 
 func (a *applyRun) call(ctx context.Context, node int, token, tool string) {
 	switch text, err := a.post(ctx, node, token, tool); {
-	case err != nil: // the node is down
+	case err != nil: // Connection errors are expected, because the test kills nodes.
 	case strings.Contains(text, personalData):
 		a.cluster.Findings.Add("unredacted result", "node %d returned %s", node, text)
 	case tool == "lookup" && strings.Contains(text, "is not allowed"):
@@ -193,7 +193,8 @@ func (a *applyRun) awaitCalls(ctx context.Context) {
 	}
 }
 
-// applyAndKillLeader applies a generation, kills the leader once it logs a line, and starts it again. It returns the command's error.
+// applyAndKillLeader runs `sallyport apply` with one generation of the configuration, kills the leader as soon as it logs logLine, and
+// restarts it. It returns whether the line was logged, and the command's error.
 func (a *applyRun) applyAndKillLeader(ctx context.Context, generation int, throughLeader bool, logLine string) (wasLogged bool, err error) {
 	c, path := a.cluster, a.writeConfiguration(generation)
 	var leader int
@@ -225,14 +226,16 @@ func (a *applyRun) applyAndKillLeader(ctx context.Context, generation int, throu
 		wait(ctx, 2*time.Millisecond)
 	}
 	a.must(c.Nodes[leader].kill())
-	wasLogged = logged() > before // If the line was not logged, an unplanned election has replaced the leader first.
+	// The line can be missing from this node's log if an unplanned election chose another leader during the apply.
+	wasLogged = logged() > before
 	err = <-done
 	a.must(c.Nodes[leader].start())
 	a.must(c.await(ctx, "the former leader to be ready", func(ctx context.Context) error { return c.ready(ctx, leader) }))
 	return wasLogged, err
 }
 
-// awaitOneGeneration returns the generation of the configuration, and fails unless all resources on all nodes have it.
+// awaitOneGeneration checks that all resources on all nodes have the same label "generation", which shows that no configuration is half
+// applied. It returns that generation.
 func (a *applyRun) awaitOneGeneration(ctx context.Context) (generation int) {
 	found := map[string]int{}
 	for node := range a.cluster.Nodes {

@@ -21,7 +21,7 @@ import (
 const approvedPerRound, leastRounds = 12, 4
 
 // In each round a user approves some calls, denies one and ignores one. Every call is then retried at all three nodes at once. The leader
-// is killed or paused as soon as the first calls have reached the upstream, while the others are spending their approvals.
+// is killed or paused as soon as the first calls have reached the upstream, while the other calls are still in progress.
 func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
 	t.Parallel()
 	s := settings(t)
@@ -47,7 +47,8 @@ func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
 		c.put(ctx, "policies", "Policy", "ask", object{"cedar": `@approval("leads") forbid (principal, action, resource == Tool::"bank/pay");`}),
 	))
 	rounds := 0
-	for ; rounds < leastRounds || (r.afterFault == 0 && rounds < 4*leastRounds); rounds++ { // on a busy machine, a fault can come too late
+	// On a busy machine, all calls of a round may finish before its fault begins. Extra rounds run until some call has outlasted a fault.
+	for ; rounds < leastRounds || (r.afterFault == 0 && rounds < 4*leastRounds); rounds++ {
 		r.runRound(ctx, rounds)
 	}
 	ran := 0
@@ -56,7 +57,8 @@ func TestApprovedCallsRunAtMostOnceWhileLeadersDie(t *testing.T) {
 			t.Errorf("the call %s reached the upstream %d times", call, times)
 		}
 	}
-	// The remaining calls used up their approvals, but their node died or their client gave up before they were forwarded.
+	// Not every approved call has to reach the upstream. A call can use up its approval, and then lose its node or its
+	// client before it is forwarded.
 	t.Logf("%d of %d approved calls reached the upstream, %d of them after a fault", ran, rounds*approvedPerRound, r.afterFault)
 	if r.afterFault == 0 {
 		t.Error("no approved call ran after a fault, so the faults raced with nothing")
@@ -73,7 +75,7 @@ type approvalRun struct {
 	arrived    chan struct{} // arrived receives a value for each call that reaches the upstream.
 	afterFault int
 
-	mu       sync.Mutex // protects arrivals
+	mu       sync.Mutex // mu protects the map arrivals.
 	arrivals map[string]int
 }
 
@@ -90,7 +92,7 @@ func (r *approvalRun) startUpstream() (address string) {
 	server := &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, in *http.Request) {
 		var m message
 		if json.NewDecoder(in.Body).Decode(&m) != nil {
-			return // the node was killed while it sent the request
+			return // The body is incomplete if the node was killed while sending it.
 		}
 		if m.Method == "tools/call" {
 			r.mu.Lock()
@@ -108,7 +110,8 @@ func (r *approvalRun) startUpstream() (address string) {
 }
 
 func (r *approvalRun) runRound(ctx context.Context, round int) {
-	// Each round has its own agent, because retries that lose the race create approval requests, which count against the agent's limit.
+	// Each round has its own agent, to stay below the limit on an agent's pending approval requests. A retry that finds its approval already
+	// used creates a new request.
 	c, agent := r.cluster, fmt.Sprint("payer-", round)
 	r.must(c.await(ctx, "the agent", func(ctx context.Context) error { return c.put(ctx, "agents", "Agent", agent, object{}) }))
 	issued, err := c.setUp(ctx, "token", "issue", "--agent", agent)
@@ -131,7 +134,8 @@ func (r *approvalRun) runRound(ctx context.Context, round int) {
 			return nil
 		}))
 		if decision != "" {
-			// The decision does not use the poll's short timeout: if it timed out and still succeeded, a retry would find no form.
+			// The decision uses the test's context instead of the 5-second context of await. If the browser gave up on a decision that the node then
+			// stored, every retry would fail, because the page of a decided request has no form.
 			r.must(c.await(ctx, "the decision", func(context.Context) error { return r.decide(ctx, i%len(c.Nodes), links[call], decision) }))
 		}
 	}
@@ -151,7 +155,8 @@ func (r *approvalRun) runRound(ctx context.Context, round int) {
 		}
 	}
 	fault, repair := c.Nodes[leader].kill, c.Nodes[leader].start
-	if round == 1 { // a paused leader wakes up believing that it still leads
+	// One round pauses the leader instead of killing it, because a resumed leader at first believes that it still leads.
+	if round == 1 {
 		fault, repair = c.Nodes[leader].pause, c.Nodes[leader].resume
 	}
 	r.must(fault())
@@ -167,7 +172,7 @@ func (r *approvalRun) runRound(ctx context.Context, round int) {
 	r.must(c.await(ctx, "the former leader to be ready", func(ctx context.Context) error { return c.ready(ctx, leader) }))
 }
 
-// leader waits until a node other than except leads.
+// leader waits for a leader and returns its index. It ignores the node whose index is in the parameter except.
 func (r *approvalRun) leader(ctx context.Context, except int) (leader int) {
 	r.must(r.cluster.await(ctx, "a leader", func(ctx context.Context) error {
 		for leader = range r.cluster.Nodes {
@@ -183,7 +188,8 @@ func (r *approvalRun) leader(ctx context.Context, except int) (leader int) {
 	return leader
 }
 
-// retry repeats a call until the node asks for a new approval or, for a call that was not approved, until it gives any verdict.
+// retry repeats a call until the node's answer is final. An approved call is repeated until its approval is used up and the node asks for a
+// new one. Any other call is repeated until the node reports it as denied or pending.
 func (r *approvalRun) retry(ctx context.Context, node int, token, call, link string) {
 	for ; ctx.Err() == nil; wait(ctx, 50*time.Millisecond) {
 		response := r.call(ctx, node, token, call)
@@ -198,7 +204,8 @@ func (r *approvalRun) retry(ctx context.Context, node int, token, call, link str
 
 var approvalLink = regexp.MustCompile(publicURL + `/approvals/\w+`)
 
-// call returns the first message of the response. For a call that waits, that is the progress notification with the link.
+// call calls the tool "pay", and returns the first message of the response. If the call waits for approval, that message is a progress
+// notification with the link to the approval page.
 func (r *approvalRun) call(ctx context.Context, node int, token, call string) string {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
@@ -220,7 +227,7 @@ func (r *approvalRun) call(ctx context.Context, node int, token, call string) st
 	return "the response ended without a message"
 }
 
-// decide signs in at a node, and presses a button on a request's page.
+// decide signs in at a node as the approver, opens the approval page at link, and submits the decision "approve" or "deny".
 func (r *approvalRun) decide(ctx context.Context, node int, link, decision string) error {
 	browser := r.users.browserOf("u0", node)
 	page, err := requireOK(browser.Open(ctx, link))

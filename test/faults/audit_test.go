@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// readAudit returns the calls that a node's audit log shows as forwarded, and the number of records. It skips calls that failed the last
-// check before the upstream, or whose outcome is unknown.
+// readAudit returns the calls that a node's audit log shows as forwarded to the upstream, and the total number of records. It skips calls
+// that the node refused just before forwarding, and calls whose outcome was not recorded.
 func readAudit(node int, dir string) (uses []Use, records int, err error) {
 	segments, err := filepath.Glob(filepath.Join(dir, "audit", "*.jsonl"))
 	if err != nil {
@@ -38,7 +38,7 @@ func readAudit(node int, dir string) (uses []Use, records int, err error) {
 				StalenessMillis int64
 			}
 			if json.Unmarshal(line, &r) != nil {
-				continue // A kill has truncated this line.
+				continue // A line can be incomplete if the node was killed while writing it.
 			}
 			records++
 			switch {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-func TestAuditFilesAreParsed(t *testing.T) {
+func TestReadAuditReturnsOnlyCallsThatWereForwardedToTheUpstream(t *testing.T) {
 	dir := t.TempDir()
 	if _, _, err := readAudit(0, dir); err == nil {
 		t.Error("readAudit succeeded without an audit log, want an error")

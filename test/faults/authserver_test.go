@@ -19,9 +19,9 @@ type authServer struct {
 	recorder *recorder
 
 	mu      sync.Mutex             // mu protects the fields below.
-	held    map[string]*heldAnswer // held has the delayed response of each user.
+	held    map[string]*heldAnswer // held has an entry for each user whose next token response is to be delayed.
 	failing map[string]Kind        // failing has the fault that will hit each user's next refresh.
-	outage  http.HandlerFunc       // if set, it responds in place of the token endpoint
+	outage  http.HandlerFunc       // If outage is set, it handles all requests in place of the token endpoint.
 	forgets bool                   // If forgets is set, the server rejects the gateway's OAuth client.
 }
 
@@ -29,14 +29,14 @@ const asPath = "/as"
 
 // heldAnswer is a token response that the test delays after the server has consumed the user's refresh token.
 type heldAnswer struct {
-	arrived chan string // receives the new refresh token, once
+	arrived chan string // arrived receives the new refresh token when the response is ready to be sent.
 	release chan bool   // Sending true delivers the response, and false drops it.
 }
 
 func newAuthServer(base string, lifetime time.Duration) *authServer {
 	a := &authServer{Provider: oauthtest.New(base+asPath, oauthtest.OAuth), held: map[string]*heldAnswer{}, failing: map[string]Kind{}}
 	a.Clients[oauthtest.ClientID] = oauthtest.Client{RedirectURI: publicURL + "/callback", Secret: oauthtest.ClientSecret}
-	// Without a revocation endpoint, only the reuse of a refresh token can revoke a token family.
+	// The revocation endpoint is hidden from the gateway, so that the server revokes a user's tokens only when a refresh token is reused.
 	a.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { delete(m, "revocation_endpoint") }})
 	a.setLifetime(lifetime)
 	return a
@@ -80,8 +80,8 @@ func (a *authServer) token(w http.ResponseWriter, r *http.Request) {
 	oauthtest.WriteJSON(w, answer.Code, json.RawMessage(answer.Body.Bytes()))
 }
 
-// fail arms a fault of the authorization server: Forgotten starts now, Limited and Dropped hit the user's next refresh. It ignores other
-// kinds.
+// fail sets up a fault of the authorization server. The kind Forgotten (reject the gateway's client) starts at once. The kinds Limited
+// (status 429) and Dropped (close the connection) hit the user's next refresh. Other kinds are ignored.
 func (a *authServer) fail(k Kind, user string) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -100,14 +100,14 @@ func (a *authServer) setOutage(h http.HandlerFunc) {
 	a.outage = h
 }
 
-// restoreClient undoes the fault Forgotten, so that the server accepts the gateway's client again.
+// restoreClient makes the authorization server accept the gateway's OAuth client again, after a fault of the kind Forgotten.
 func (a *authServer) restoreClient() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
 	a.forgets = false
 }
 
-// faultFor returns the fault that hits a user's request before its token is consumed, or "".
+// faultFor returns the fault to inject into a user's current token request, or "" if the request is to be served normally.
 func (a *authServer) faultFor(user string) Kind {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -135,7 +135,7 @@ func (a *authServer) cancelDelay(user string) {
 	delete(a.held, user)
 }
 
-// mayAnswer waits while the response is held, and reports whether to send it.
+// mayAnswer blocks while the test delays the user's token response, and then reports whether to send the response or to drop it.
 func (a *authServer) mayAnswer(ctx context.Context, next oauthtest.Family) bool {
 	a.mu.Lock()
 	h, ok := a.held[next.Subject]

@@ -25,7 +25,7 @@ type Answer struct {
 	Body   []byte
 }
 
-// detail returns the detail of a problem document.
+// detail returns the field "detail" of a JSON error response, or else the start of the body.
 func (a *Answer) detail() string {
 	var problem struct{ Detail string }
 	if json.Unmarshal(a.Body, &problem) == nil && problem.Detail != "" {
@@ -64,7 +64,7 @@ func (c *Cluster) do(ctx context.Context, node int, method, path, token string, 
 	if err != nil {
 		return nil, err
 	}
-	r.GetBody = nil // keeps net/http from resending the request
+	r.GetBody = nil // Without GetBody, net/http cannot resend the request by itself.
 	if body == nil {
 		r.Body = http.NoBody
 	} else {
@@ -98,7 +98,8 @@ func (c *Cluster) Ask(ctx context.Context, node int, method, path string, header
 	return &Answer{Status: resp.StatusCode, Header: resp.Header, Body: text}, nil
 }
 
-// askUntilAnswered repeats a request under one id while the node is unavailable, as it is after an election that the test did not plan.
+// askUntilAnswered retries an admin request while the node is unavailable, for example during an unplanned election. All attempts have the
+// same request id, so a write takes effect only once.
 func (c *Cluster) askUntilAnswered(ctx context.Context, node int, method, path string, header http.Header, body []byte) (*Answer, error) {
 	withID := http.Header{requestIDHeader: {newRequestID()}}
 	maps.Copy(withID, header)

@@ -31,8 +31,8 @@ type Node struct {
 	Dir     string
 
 	web *http.Transport
-	// faulted is locked while a fault acts on the process. The schedule does not overlap such faults, but a busy machine
-	// can delay one until the next begins.
+	// faulted is locked while a fault, such as a kill or a pause, acts on the node's process. Such faults are planned not to overlap, but on a
+	// busy machine one may still be running when the next begins.
 	faulted sync.Mutex
 }
 
@@ -85,7 +85,7 @@ func (n *Node) place() testnode.Node {
 	return testnode.Node{Dir: n.Dir, Public: n.Address.Public, Cluster: n.Address.Cluster, Gossip: n.Address.Gossip, Ops: n.Address.Ops}
 }
 
-// args are the arguments of `sallyport node VERB`, with the flags that every start of the node has.
+// args returns the arguments of `sallyport node VERB`, including the flags for the node's id, region and addresses.
 func (n *Node) args(verb string, more ...string) []string {
 	flags := append(n.place().Args(verb, more...), "--id", n.ID, "--region", n.Region, "--advertise", n.URL)
 	if n.Address.AdvertiseCluster != "" {
@@ -145,7 +145,7 @@ func (c *Cluster) join(ctx context.Context, n *Node) error {
 	join := n.args("join", "--token", strings.TrimSpace(said.stdout), c.Nodes[0].reachedAt())
 	n.first = join
 	if n.node%2 == 1 {
-		n.again = join // The manual allows a restart with either `node join` or `node start`.
+		n.again = join // Every second node restarts with `node join` instead of `node start`, because the manual allows both.
 	}
 	return n.start()
 }
@@ -160,7 +160,8 @@ func (c *Cluster) trust(ctx context.Context, n *Node) error {
 	if err != nil {
 		return err
 	}
-	pem, err := os.ReadFile(n.place().CAFile()) // The CA file is copied, because power faults unmount the node's disk.
+	// The CA file is copied off the node's disk, because a simulated power loss unmounts that disk.
+	pem, err := os.ReadFile(n.place().CAFile())
 	if err != nil {
 		return err
 	}
@@ -173,7 +174,7 @@ func (c *Cluster) trust(ctx context.Context, n *Node) error {
 	return nil
 }
 
-// await polls until ask returns nil.
+// await calls the function ask until it returns nil or the wait times out. Each attempt has a timeout of 5 seconds.
 func (c *Cluster) await(ctx context.Context, what string, ask func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
@@ -209,7 +210,7 @@ func (c *Cluster) ready(ctx context.Context, node int) error {
 	return nil
 }
 
-// listed is a node in the list for clients, and member is a node in the list for operators.
+// The type listed is an item of /v1/nodes, and the type member is an item of /v1/members.
 type (
 	listed struct {
 		ID, Role        string
@@ -221,7 +222,7 @@ type (
 	}
 )
 
-// checkMembership checks that a node knows the leader, and every node with its role and vote.
+// checkMembership checks that a node reports exactly one leader, and lists every node as healthy and with the right role.
 func (c *Cluster) checkMembership(ctx context.Context, node int) error {
 	var nodes struct{ Items []listed }
 	if err := c.get(ctx, node, "/v1/nodes", &nodes); err != nil {
@@ -278,7 +279,7 @@ func (c *Cluster) put(ctx context.Context, path, kind, name string, spec object)
 	return nil
 }
 
-// status is a node's report about itself.
+// status holds the fields of a node's response to /v1/status.
 type status struct {
 	ID           string
 	State        string
@@ -335,7 +336,7 @@ func (c *Cluster) Leader(ctx context.Context) (int, bool) {
 	return leader, leader >= 0
 }
 
-// outboxSign is the file that identifies a directory as an outbox.
+// outboxSign names the marker file that is in every outbox, the directory where a node keeps refresh results until they are committed.
 const outboxSign = "OUTBOX"
 
 func (c *Cluster) outboxesEmpty() error {
@@ -372,7 +373,8 @@ func (c *Cluster) CLI(ctx context.Context, node int, args ...string) (commandOut
 
 // setUp runs a command that prepares a test, at the first node, until it succeeds.
 func (c *Cluster) setUp(ctx context.Context, args ...string) (output commandOutput, err error) {
-	err = c.await(ctx, "sallyport "+args[0], func(context.Context) error { // a command may take longer than one poll
+	// The command uses the outer context, because it may need more than the 5 seconds that await allows for one attempt.
+	err = c.await(ctx, "sallyport "+args[0], func(context.Context) error {
 		output, err = c.CLI(ctx, 0, args...)
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, output.stderr)
@@ -382,7 +384,7 @@ func (c *Cluster) setUp(ctx context.Context, args ...string) (output commandOutp
 	return output, err
 }
 
-// Close stops all processes and removes everything except the logs and the findings.
+// Close stops all nodes, and removes their disks and network. It keeps the logs, and writes the violations found to a file.
 func (c *Cluster) Close() error {
 	failed := []error{os.WriteFile(filepath.Join(c.dir, findingsFile), []byte(strings.Join(c.Findings.Lines(), "\n")), 0o600)}
 	for _, n := range c.Nodes {

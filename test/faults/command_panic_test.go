@@ -22,10 +22,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// poison is the text that makes a command panic.
+// poison is the trigger of the injected panics: a node panics when it processes a Raft command or a tool list that contains this text.
 const poison = "poisoned"
 
-func TestPanickingCommandIsRefusedWithoutFailingAnyCall(t *testing.T) {
+func TestPanickingRaftCommandIsRefusedWithoutFailingAnyToolCall(t *testing.T) {
 	t.Parallel()
 	r := startPoisonRun(t, 0)
 	c, ctx := r.cluster, r.ctx
@@ -62,7 +62,8 @@ func TestPanickingCommandIsRefusedWithoutFailingAnyCall(t *testing.T) {
 		"an apply":    command("apply", "-f", file),
 		"a SCIM user": request(http.MethodPost, "/idp/"+idpName+"/scim/v2/Users", scimToken, scimUser),
 	} {
-		for node, n := range c.Nodes { // The two followers forward the write to the leader.
+		// Each write is tried at every node, so that writes which a follower forwards to the leader are covered too.
+		for node, n := range c.Nodes {
 			r.must(c.await(ctx, "the refusal of "+name+" at "+n.ID, func(context.Context) error {
 				if lines := c.Findings.Lines(); len(lines) > 0 {
 					return fmt.Errorf("%w: %s", errGaveUp, lines)
@@ -92,8 +93,9 @@ func TestPanickingCommandIsRefusedWithoutFailingAnyCall(t *testing.T) {
 	}
 }
 
-// The test follows the section "An entry that stops every node" of docs/operate/recover.md. The bug stays in place throughout.
-func TestClusterGetsPastACommittedEntryThatPanics(t *testing.T) {
+// The test follows the section "An entry that stops every node" of docs/operate/recover.md. The injected panic stays active throughout, so
+// the recovery must work without a fixed binary.
+func TestClusterRecoversByDiscardingACommittedRaftEntryThatPanics(t *testing.T) {
 	t.Parallel()
 	r := startPoisonRun(t, 1)
 	c, ctx, voters := r.cluster, r.ctx, r.cluster.Nodes[:3]
@@ -101,7 +103,8 @@ func TestClusterGetsPastACommittedEntryThatPanics(t *testing.T) {
 	_, err := c.setUp(ctx, "revoke", "agent", "leaver")
 	r.must(err)
 
-	// The command panics only after its commit, as it would if the panic depended on another entry in flight.
+	// The leader normally tries a Raft command out first, and refuses it if it panics. Here the command panics only after its commit, as it
+	// would if the bug depended on another entry in flight.
 	r.injectAt("committed-command")
 	const named = "command CommitChange) cannot be applied"
 	r.must(c.await(ctx, "a node to stop at the entry", func(ctx context.Context) error {
@@ -150,7 +153,7 @@ func TestClusterGetsPastACommittedEntryThatPanics(t *testing.T) {
 	}
 }
 
-// poisonRun is a cluster of three voters in which commands can be made to panic.
+// poisonRun is a cluster with three voters into which the test can inject panics.
 type poisonRun struct {
 	*applyRun
 	ctx      context.Context
@@ -189,7 +192,7 @@ func agentDocument(name string) string {
 	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":"Agent","metadata":{"name":%q},"spec":{}}`, name)
 }
 
-// issueToken creates an agent and returns a token of it.
+// issueToken creates an agent, and returns a new gateway token for that agent.
 func (r *poisonRun) issueToken(agent string) string {
 	r.must(r.cluster.await(r.ctx, "the agent "+agent, func(ctx context.Context) error {
 		return r.cluster.put(ctx, "agents", "Agent", agent, object{})
@@ -217,7 +220,8 @@ func (r *poisonRun) callTool(ctx context.Context, node int, token string) error 
 	return err
 }
 
-// startBystander calls a tool at every node until stop is called, and fails the test if one call fails.
+// startBystander simulates an agent that has nothing to do with the panics. It calls a tool at every node until the returned function is
+// called, and any failed call fails the test.
 func (r *poisonRun) startBystander(token string) (stop func()) {
 	ctx, cancel := context.WithCancel(r.ctx)
 	var callers sync.WaitGroup
@@ -240,7 +244,7 @@ func (r *poisonRun) startBystander(token string) (stop func()) {
 	}
 }
 
-// runOffline runs a command on the data directory of a stopped node, with the same bug as the node.
+// runOffline runs a sallyport command on the data directory of a stopped node. The injected panic is active in that command too.
 func (r *poisonRun) runOffline(n *Node, args ...string) (commandOutput, error) {
 	cmd := exec.CommandContext(r.ctx, n.program, append(args, "--data-dir", n.Dir)...)
 	cmd.Env = testnode.Environ(r.triggersVariable(), "SALLYPORT_CONFIG_DIR="+r.cluster.dir)
@@ -264,7 +268,7 @@ func (r *poisonRun) discardFailedEntry(n *Node) {
 	r.must(json.Unmarshal([]byte(expect(true, n.ID, "node", "recover", "-o", "json").stdout), &position))
 	recovery := []string{"node", "recover", "--voters", "voter0,voter1,voter2", "--edges", "edge0"}
 	failed := position.FailedEntry
-	if failed == nil { // the entry has not reached this voter
+	if failed == nil { // A voter that never received the panicking Raft entry has nothing to discard.
 		expect(true, "at its next start", recovery...)
 		return
 	}

@@ -34,7 +34,7 @@ func (c *Cluster) connect(ctx context.Context, program, name, token string) (*co
 	if err != nil {
 		return nil, err
 	}
-	defer log.Close() // The child process has its own file descriptor.
+	defer log.Close() // Closing the log here is safe, because the child process has its own file descriptor.
 	cmd := exec.CommandContext(ctx, program, "connect", c.Nodes[0].URL+"/mcp")
 	cmd.Env = testnode.Environ("SALLYPORT_TOKEN="+token, "SALLYPORT_CACERT="+c.caFile, "SALLYPORT_CONFIG_DIR="+c.dir)
 	cmd.Stderr = log
@@ -75,7 +75,7 @@ func (c *connected) call(n int, tool string) error {
 	for c.out.Scan() {
 		var answer struct{ ID *int }
 		if json.Unmarshal(c.out.Bytes(), &answer) != nil || answer.ID == nil || *answer.ID != n {
-			continue // This message is not the response to the call.
+			continue // Skip notifications and any other message without this call's id.
 		}
 		if !strings.Contains(c.out.Text(), `"text":"noted"`) {
 			return fmt.Errorf("the answer is %s", c.out.Text())

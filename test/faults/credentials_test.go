@@ -29,7 +29,8 @@ type lostCredential struct {
 	credential credential
 }
 
-// tellEvery is how often a user with a lost credential is asked to reconnect. It keeps a lagging replica from causing a second reconnect.
+// tellEvery is the least time between two requests that a user reconnect the same lost account. Without it, a lagging node that still lists
+// the account as lost would make the user reconnect twice.
 const tellEvery = 5 * time.Second
 
 // watcher polls the list of credentials, through each node in turn.
@@ -44,7 +45,7 @@ type watcher struct {
 	samples []sample
 }
 
-// sample holds the counts from one poll.
+// sample holds the numbers of credentials in each state, from one poll of /v1/credentials.
 type sample struct {
 	at     time.Duration
 	active int // active counts the credentials that the gateway can refresh.
@@ -79,11 +80,12 @@ func (w *watcher) list(ctx context.Context, node int) ([]credential, error) {
 	}
 	var list struct{ Items []credential }
 	err = answer.decode(&list)
-	// The shared credential holds no token here. It only shows operators problems that affect all users.
+	// Only the users' credentials are counted. The gateway's own entry for this upstream has no token, and exists only to
+	// report problems that affect all users.
 	return slices.DeleteFunc(list.Items, func(c credential) bool { return c.ID == ledger+":gateway" }), err
 }
 
-// recordSample records a sample, and makes the users of lost credentials reconnect.
+// recordSample counts the listed credentials by state, and asks the users whose credentials are no longer active to reconnect.
 func (w *watcher) recordSample(list []credential) {
 	s := sample{at: w.clock.now()}
 	var gone []string
@@ -123,7 +125,8 @@ func (w *watcher) isLost(c credential, now time.Duration) bool {
 	return tell
 }
 
-// attempt identifies the event that caused the credential's state: its attempt, or else its generation.
+// attempt returns the id of the credential's refresh attempt, or its generation number if there is no attempt. The value distinguishes two
+// losses of the same credential.
 func (c credential) attempt() string {
 	if c.Attempt != nil {
 		return c.Attempt.ID
@@ -131,9 +134,11 @@ func (c credential) attempt() string {
 	return fmt.Sprint(c.Generation)
 }
 
-// isCalm reports whether the latest poll showed nearly all credentials as active and not due.
+// isCalm reports whether the cluster is keeping up with refreshes: in a recent poll, nearly all credentials were active
+// and few were due for a refresh.
 func (w *watcher) isCalm() bool {
-	const lookedWithin, most = time.Second, 5 // most is a percentage of all credentials.
+	// The poll must be less than a second old. At most 5% of the credentials may be inactive, and at most 5% due for a refresh.
+	const lookedWithin, most = time.Second, 5
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if len(w.samples) == 0 {
@@ -143,7 +148,7 @@ func (w *watcher) isCalm() bool {
 	return w.clock.now()-s.at < lookedWithin && 100*(w.want-s.active) <= most*w.want && 100*s.due <= most*w.want
 }
 
-// losses returns all reported losses.
+// losses returns an entry for each time that a credential was seen to have stopped being active.
 func (w *watcher) losses() (all []lostCredential) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -171,7 +176,7 @@ func (w *watcher) shares() (active, usable struct{ least, mean float64 }, looks 
 	return active, usable, len(w.samples)
 }
 
-// checkSettled checks that a node shows every credential as active and not due soon.
+// checkSettled checks that a node lists every credential as active, with no refresh in flight or due in the next 10 minutes.
 func (w *watcher) checkSettled(ctx context.Context, node int) error {
 	list, err := w.list(ctx, node)
 	if err != nil {
@@ -194,7 +199,8 @@ func (w *watcher) checkSettled(ctx context.Context, node int) error {
 	return nil
 }
 
-// awaitSettled waits until every credential is settled on every node, and no outbox holds anything.
+// awaitSettled waits until all refreshes are over: every node lists all credentials as active, and has no uncommitted
+// refresh result on disk.
 func (w *watcher) awaitSettled(ctx context.Context) error {
 	for i := range w.cluster.Nodes {
 		if err := w.cluster.await(ctx, "every credential to have no refresh in flight",

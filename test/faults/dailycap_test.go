@@ -18,12 +18,13 @@ const (
 	callersPerNode = 4
 )
 
-// Two agents send 3,000 calls each through three nodes, under a cap of 1,000. The second does so while nodes are killed and cut off.
-func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
+// Two agents, each limited to 1,000 calls a day, send 3,000 calls each through three nodes. The first agent calls a healthy cluster, and
+// the second calls while nodes are killed and partitioned.
+func TestDailyCallLimitIsNotExceededWhileNodesAreKilledAndPartitioned(t *testing.T) {
 	t.Parallel()
 	s := settings(t)
 	if untilReset := time.Until(time.Now().Truncate(24 * time.Hour).Add(24 * time.Hour)); untilReset < 5*time.Minute {
-		time.Sleep(untilReset) // the cap would reset during the test
+		time.Sleep(untilReset) // Wait until midnight UTC has passed, or the daily cap would reset during the test.
 	}
 	c, err := NewCluster(s.Dir, s.Program, 3, 0)
 	if err != nil {
@@ -73,7 +74,8 @@ func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
 			r.must(c.await(ctx, "the node to be ready", func(ctx context.Context) error { return c.ready(ctx, victim) }))
 		}
 	})
-	// Each kill can waste the part of the cap that the node had reserved, and one call for each of the node's callers.
+	// With faults, only 90% of the daily cap has to be served. A killed node loses the share of the cap that it had
+	// reserved, and its calls in flight.
 	r.wantCount("troubled", dailyCap*90/100, began)
 	t.Logf("of %d calls, the upstream counts %d without faults and %d with them", cappedCalls, r.count("calm"), r.count("troubled"))
 	if lines := c.Findings.Lines(); len(lines) > 0 {
@@ -81,7 +83,7 @@ func TestADailyCapHoldsWhileNodesAreKilledAndCutOff(t *testing.T) {
 	}
 }
 
-// capRun uses the upstream and the client of an approvalRun.
+// capRun is the fixture of the daily cap test. It embeds approvalRun to reuse its upstream, which counts calls, and its client.
 type capRun struct{ *approvalRun }
 
 func (r capRun) count(agent string) int {
@@ -108,8 +110,8 @@ func (r capRun) awaitCount(ctx context.Context, agent string, n int) {
 	}
 }
 
-// sendCalls creates an agent with a daily cap and sends its calls. If disturb is set, it releases the first calls in batches, so that the
-// cap is not used up before its faults are over.
+// sendCalls creates an agent with a daily cap and sends its calls. The optional function disturb injects faults. It releases the first
+// calls in batches through its argument, so that the cap is not used up before the faults are over.
 func (r capRun) sendCalls(ctx context.Context, agent string, disturb func(allow func(calls int))) {
 	c := r.cluster
 	r.must(c.put(ctx, "agents", "Agent", agent, object{"limits": object{"perDay": dailyCap}}))

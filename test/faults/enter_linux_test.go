@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// insideVariable is set for the process that runs in namespaces.
+// insideVariable names the environment variable that tells the re-executed test binary that it runs in its own Linux namespaces.
 const insideVariable = "FAULTS_INSIDE"
 
 func insideNamespaces() bool { return os.Getenv(insideVariable) != "" }
@@ -24,7 +24,8 @@ func runInside() (status int, err error) {
 	if err := needIP(); err != nil {
 		return 0, err
 	}
-	runtime.LockOSThread() // the kernel sends the parent-death signal when the parent thread exits
+	// The kernel sends Pdeathsig to the child when the thread that started it exits, so this thread must stay alive.
+	runtime.LockOSThread()
 	defer runtime.UnlockOSThread()
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Stdin = os.Stdin

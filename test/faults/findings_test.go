@@ -11,7 +11,7 @@ import (
 	"sync"
 )
 
-// Findings collects violations by category.
+// Findings collects the violations of the cluster's guarantees that a test finds, grouped by category.
 type Findings struct {
 	mu    sync.Mutex // mu protects the fields below.
 	found map[string][]string
@@ -21,7 +21,7 @@ type Findings struct {
 // mostFindings bounds the findings kept for each category, because one bug can show a thousand times.
 const mostFindings = 20
 
-// NewFindings makes an empty list.
+// NewFindings returns an empty collection of violations.
 func NewFindings() *Findings {
 	return &Findings{found: map[string][]string{}, total: map[string]int{}}
 }
@@ -65,7 +65,7 @@ func (f *Findings) Lines() []string {
 	return lines
 }
 
-// Tally counts things by name.
+// Tally is a set of named counters that is safe for concurrent use.
 type Tally struct {
 	mu    sync.Mutex
 	count map[string]int
@@ -112,5 +112,5 @@ func (t *Tally) Lines() []string {
 	return lines
 }
 
-// String is all the counts in one line.
+// String formats all counters on one line.
 func (t *Tally) String() string { return cmp.Or(strings.Join(t.Lines(), ", "), "none") }

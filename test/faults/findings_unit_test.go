@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestFindingsAreGroupedAndBounded(t *testing.T) {
+func TestViolationReportGroupsByCategoryAndLimitsTheLinesOfEach(t *testing.T) {
 	f := NewFindings()
 	if lines := f.Lines(); len(lines) > 0 {
 		t.Errorf("findings = %q, want none", lines)

@@ -12,10 +12,11 @@ import (
 
 const findingsFile = "findings.txt"
 
-// epilogue has the folders and findings of the failed tests. TestMain prints it last, where it is not buried in the nodes' logs.
+// epilogue collects the log folder and the violations of each failed test. TestMain prints it last, so that it is easy
+// to find in long output.
 var epilogue = NewFindings()
 
-// workFolder makes a folder that stays if the test fails.
+// workFolder creates a temporary folder for the nodes' data and logs. The folder is kept if the test fails or FAULTS_DIR is set.
 func workFolder(t *testing.T) string {
 	t.Helper()
 	base := os.Getenv("FAULTS_DIR")
@@ -27,7 +28,8 @@ func workFolder(t *testing.T) string {
 	t.Cleanup(func() {
 		if t.Failed() {
 			printLogEnds(t, dir)
-			findings, _ := os.ReadFile(filepath.Join(dir, findingsFile)) // A test without a cluster has no findings file.
+			// The error is ignored, because only tests that started a cluster have this file.
+			findings, _ := os.ReadFile(filepath.Join(dir, findingsFile))
 			epilogue.Add("failed tests", "%s: the nodes' logs are kept in %s\n%s", t.Name(), dir, findings)
 		} else if base == "" {
 			if err := os.RemoveAll(dir); err != nil {

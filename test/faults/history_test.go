@@ -12,18 +12,18 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Action is the kind of operation that a client performs on a register.
+// Action is the kind of operation that a client performs on a register: a single named value, whose history is checked for linearizability.
 type Action string
 
-// The actions on a register. Each value is written at most once, so a value identifies its write.
+// Clients perform these actions on a register. No value is written twice, so a value that is read identifies the write that stored it.
 const (
 	Write     Action = "write"
-	Swap      Action = "swap"  // a write on condition that the register holds Expect
+	Swap      Action = "swap"  // Swap is a compare-and-swap: it writes only if the current value is Op.Expect.
 	Read      Action = "read"  // Read is a linearizable read.
 	LocalRead Action = "local" // LocalRead reads the node's own replica, which may be stale.
 )
 
-// Outcome is what the client knows of an operation.
+// Outcome says whether an operation took effect, as far as its client knows.
 type Outcome string
 
 // An operation has one of these outcomes.
@@ -42,11 +42,11 @@ type Op struct {
 	Expect       string
 	Call, Return time.Duration
 	Outcome      Outcome
-	// A local read with min_index must see the write at that index, and every write acknowledged before that write began, at After. Sees is
-	// that write's value if it was to this register.
+	// After and Sees are set for a local read that passes the Raft index of an earlier write as min_index. After is when that write began: the
+	// read must reflect all writes acknowledged before then. Sees is that write's value, if it was to the same register.
 	After time.Duration
 	Sees  string
-	// Denied is set if a retry was refused after a try with an unknown outcome.
+	// Denied is set if one attempt of a write had an unknown outcome, and the cluster then refused its retry.
 	Denied bool
 }
 
@@ -68,7 +68,7 @@ type History struct {
 	ops []Op
 }
 
-// Add records a finished operation. Failed reads constrain nothing and are skipped.
+// Add records a finished operation. Callers leave out failed reads, which say nothing about the stored value.
 func (h *History) Add(o Op) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -89,7 +89,8 @@ func (h *History) ByKey() map[string][]Op {
 	return all
 }
 
-// register is the model of a register. A refused swap constrains nothing, because a deposed leader may have compared with a stale value.
+// register is the sequential model of one stored value, against which porcupine checks linearizability. It does not check refused
+// compare-and-swaps, because a deposed leader may have compared with a stale value.
 var register = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
@@ -110,7 +111,7 @@ var register = porcupine.Model{
 	DescribeState:     func(state any) string { return fmt.Sprintf("%q", state) },
 }
 
-// Linearizable checks the writes and linearizable reads of one register. The info is for porcupine.Visualize.
+// Linearizable checks that the writes and consistent reads of one register are linearizable. Its second result is for porcupine.Visualize.
 func Linearizable(ops []Op, limit time.Duration) (porcupine.CheckResult, porcupine.LinearizationInfo) {
 	var history []porcupine.Operation
 	last := time.Duration(0)
@@ -123,7 +124,7 @@ func Linearizable(ops []Op, limit time.Duration) (porcupine.CheckResult, porcupi
 			continue
 		}
 		if o.Outcome == Unknown {
-			// A write that no client saw can be ordered after all other operations, or left out.
+			// A write with an unknown outcome whose value no client saw may never have happened, so it is left out of the check.
 			if _, ok := seen[o.Value]; !ok {
 				continue
 			}
@@ -172,9 +173,9 @@ func observed(ops []Op) map[string]time.Duration {
 	return seen
 }
 
-// StaleReads lists the reads of one register that violate bounded staleness. A local read must return a value that was current no earlier
-// than bound before the read began, or no earlier than the write whose index it asked for. No read may return a value that was never
-// written, was refused, or was written after the read.
+// StaleReads lists the reads of one register that returned a wrong or outdated value. A local read may lag by at most the duration bound,
+// and must reflect the write whose index it passed as min_index. No read may return a value that was never written, was refused, or was
+// written after the read.
 func StaleReads(ops []Op, bound time.Duration) []string {
 	called := map[string]time.Duration{"": -1}
 	refused := map[string]bool{}
@@ -231,7 +232,7 @@ func StaleReads(ops []Op, bound time.Duration) []string {
 			continue
 		}
 		if o.Action != LocalRead {
-			continue // Linearizable reports this case in more detail
+			continue // Consistent reads are checked by the function Linearizable instead.
 		}
 		if o.Sees != "" && effective[o.Value] < called[o.Sees] {
 			wrong = append(wrong, fmt.Sprintf("%s: it asked for the index of %q, which was written later than that", o, o.Sees))

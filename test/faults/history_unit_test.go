@@ -82,7 +82,7 @@ func TestCheckerRejectsNonLinearizableHistories(t *testing.T) {
 	}
 }
 
-// Operations with an unknown outcome make checking slow.
+// A write with an unknown outcome may take effect at any later time, which multiplies the orders that the checker has to try.
 func TestLinearizabilityCheckIsFastDespiteUnknownOutcomes(t *testing.T) {
 	var ops []Op
 	value := ""
@@ -162,7 +162,7 @@ func TestCheckerRejectsReadsThatAreTooStale(t *testing.T) {
 	}
 }
 
-func TestOverlappingOperationsGetSeparateClients(t *testing.T) {
+func TestHistoryVisualizationGivesOverlappingOperationsDifferentClientIDs(t *testing.T) {
 	var history []porcupine.Operation
 	for i, until := range []int64{100, 3, 9, 8} {
 		history = append(history, porcupine.Operation{Call: int64(2 * i), Return: until})

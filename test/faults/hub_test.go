@@ -24,7 +24,7 @@ import (
 // hub serves the gateway's external services over TLS: an OpenID provider, and an authorization server whose token requests are recorded.
 type hub struct {
 	url      string
-	ca       []byte // ca is the hub's CA certificate in PEM.
+	ca       []byte // ca is the PEM certificate that nodes must trust to reach this server.
 	roots    *x509.CertPool
 	mux      *http.ServeMux
 	server   *http.Server
@@ -53,7 +53,7 @@ func startHub(host string, lifetime time.Duration, clk clock) (*hub, error) {
 	h.idp = oauthtest.New(h.url+"/idp", oauthtest.OpenID)
 	h.idp.Clients[oauthtest.ClientID] = oauthtest.Client{RedirectURI: publicURL + "/callback"}
 	h.mux.Handle("/idp/", http.StripPrefix("/idp", h.idp))
-	silent := log.New(io.Discard, "", 0) // killed nodes cause TLS errors
+	silent := log.New(io.Discard, "", 0) // The server's error log is discarded, because killed nodes cause TLS handshake errors.
 	h.server = &http.Server{Handler: h.mux, ReadHeaderTimeout: 10 * time.Second, ErrorLog: silent}
 	go func() { h.ended <- h.server.Serve(l) }()
 	return h, nil
@@ -69,14 +69,14 @@ func (h *hub) configure(ctx context.Context, c *Cluster) error {
 	)
 }
 
-// connectedUpstream returns the upstream that users connect.
+// connectedUpstream returns the spec of the upstream at which each user connects their own account through OAuth.
 func (h *hub) connectedUpstream() object {
 	upstream := h.upstream("authorization_code")
 	upstream["userData"], upstream["credential"].(object)["reuse"] = true, "strict"
 	return upstream
 }
 
-// upstream returns an upstream that accepts the tokens of the authorization server.
+// upstream returns the spec of an upstream whose tokens the gateway gets from the test's authorization server, with the given OAuth grant.
 func (h *hub) upstream(grant string) object {
 	credential := object{"grant": grant, "issuer": h.as.Issuer(), "clientID": oauthtest.ClientID, "clientSecret": oauthtest.ClientSecret}
 	return object{"url": h.url + "/mcp", "caCert": string(h.ca), "credential": credential}

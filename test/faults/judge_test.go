@@ -11,15 +11,16 @@ import (
 )
 
 const (
-	// givenUp is the end of a credential's problem text when the refreshing node has reported no result within one minute.
+	// givenUp is how a credential's error message ends when the cluster has abandoned its refresh, because the refreshing node reported no
+	// result within one minute.
 	givenUp = "did not report the result"
-	// longSilence is the shortest outage of a node that can explain a missed deadline.
+	// longSilence is how long a fault must last to excuse a node for missing the one-minute deadline for reporting a refresh result.
 	longSilence = 50 * time.Second
 )
 
-// judge returns "" if a fault explains why a credential is not active, and otherwise a description of the loss. An outcome may be unknown
-// only if the node or the response was lost between BeginRefresh and storing the response, or if the node could not deliver it for nearly a
-// minute. A short pause or a change of leader explains nothing.
+// judge returns "" if an injected fault explains why a credential was lost, and otherwise a description of the loss. There are two valid
+// explanations. Either the node or the token response was lost during the refresh, before the response was on disk. Or a fault kept the
+// node from reporting the result for nearly a minute. A short pause or a change of leader must not lose a credential.
 func judge(l lostCredential, w attemptTrace, faults []injectedFault) string {
 	c := l.credential
 	if c.State != "uncertain" {
@@ -52,8 +53,8 @@ func judge(l lostCredential, w attemptTrace, faults []injectedFault) string {
 		c.ID, l.at.Seconds(), c.Attempt.ID, c.Attempt.Node, w.times(), c.Problem)
 }
 
-// attributeDrops assigns each dropped connection to the refresh attempt that it hit. The server drops the user's next request, which
-// belongs to a later attempt if the gateway never sent the attempt for which the fault was set up.
+// attributeDrops finds out which refresh attempt each dropped connection really hit. The authorization server drops the user's next
+// request. If the targeted attempt was never sent, that request belongs to a later attempt.
 func attributeDrops(faults []injectedFault, losses []lostCredential) {
 	losses = slices.SortedFunc(slices.Values(losses), func(a, b lostCredential) int { return cmp.Compare(a.at, b.at) })
 	for i, h := range faults {
@@ -64,7 +65,7 @@ func attributeDrops(faults []injectedFault, losses []lostCredential) {
 	}
 }
 
-// times formats the times at which the attempt reached its steps.
+// times formats when the refresh attempt reached each of its steps, for failure messages.
 func (w attemptTrace) times() string {
 	var out []string
 	for _, step := range []Step{StepBegin, StepBegun, StepMarked, StepAnswered, StepKept, StepDone} {
@@ -75,9 +76,9 @@ func (w attemptTrace) times() string {
 	return strings.Join(out, ", ")
 }
 
-// undelivered lists the responses that were on disk when a fault hit, and whose new refresh token was never used. Call it after every
-// credential has been refreshed once more. It skips credentials that were lost later, because a token that was marked but not sent is never
-// used either.
+// undelivered lists the token responses that a node had saved to disk before a fault, but whose new refresh token the cluster never used.
+// Call it after every credential has been refreshed once more. It skips credentials that were lost later, because a later fault can also
+// keep the token from being sent.
 func undelivered(faults []injectedFault, losses []lostCredential, presented func(string) int) (found []string) {
 	for _, h := range faults {
 		lostLater := slices.ContainsFunc(losses, func(l lostCredential) bool { return l.credential.ID == h.credential && l.at >= h.from })
@@ -91,7 +92,8 @@ func undelivered(faults []injectedFault, losses []lostCredential, presented func
 	return found
 }
 
-// deliveredLate counts the attempts that continued under another leader and whose new token was used.
+// deliveredLate counts the refreshes whose result was kept although their node lost leadership midway. A later use of the new refresh token
+// proves that the result was kept.
 func deliveredLate(faults []injectedFault, presented func(string) int) (n int) {
 	for _, h := range faults {
 		if h.deposed && h.next != "" && h.Kind != Lost && presented(h.next) > 0 {
@@ -101,7 +103,8 @@ func deliveredLate(faults []injectedFault, presented func(string) int) (n int) {
 	return n
 }
 
-// scaleMinimum scales a minimum count for a four-minute run to another length. Shorter runs are meant for busy machines and need only half.
+// scaleMinimum takes the number of faults or refreshes required of a four-minute run, and scales it to a run of the given length. Shorter
+// runs are meant for busy machines, so their requirement is also halved.
 func scaleMinimum(of int, length time.Duration) int {
 	part := float64(of) * length.Minutes() / 4
 	if length < 4*time.Minute {

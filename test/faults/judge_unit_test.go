@@ -65,7 +65,7 @@ func TestCheckerAcceptsOnlyCredentialLossesThatAFaultExplains(t *testing.T) {
 	}
 }
 
-func TestCheckerAttributesOnlyAUsersNextCredentialLossToADroppedConnection(t *testing.T) {
+func TestDroppedTokenRequestExcusesOnlyTheNextLossOfThatUsersCredential(t *testing.T) {
 	loss := func(at time.Duration, id, attempt string) lostCredential {
 		return lostCredential{at: at, credential: credential{ID: id, State: "uncertain", Attempt: &struct{ ID, Node string }{attempt, "voter1"}}}
 	}
@@ -80,7 +80,7 @@ func TestCheckerAttributesOnlyAUsersNextCredentialLossToADroppedConnection(t *te
 	}
 }
 
-func TestCheckerFindsUndeliveredRefreshResults(t *testing.T) {
+func TestCheckerFindsRefreshTokensThatWereSavedToDiskButNeverUsed(t *testing.T) {
 	faults := []injectedFault{
 		{Placed: Placed{Kind: Kill, Place: AtKept}, attempt: "stored", next: "t1"},
 		{Placed: Placed{Kind: Kill, Place: AtKept}, attempt: "forgotten", next: "t2"},
@@ -101,8 +101,9 @@ func TestCheckerFindsUndeliveredRefreshResults(t *testing.T) {
 	}
 }
 
-// The recorder must notice a reused refresh token, and the server must revoke its family.
-func TestAuthServerInjectsItsFaults(t *testing.T) {
+// This checks the fake authorization server itself. It must record the reuse of a refresh token and revoke that token's successor, and it
+// must be able to delay and drop a response.
+func TestFakeAuthServerDetectsRefreshTokenReuseAndCanDropResponses(t *testing.T) {
 	clk := clock{time.Now()}
 	r, a := newRecorder(clk), newAuthServer("https://hub", time.Minute)
 	mux := http.NewServeMux()
@@ -167,7 +168,7 @@ func TestFaultPlanInjectsEveryFaultAtEveryStepOfARefresh(t *testing.T) {
 		}
 		return all
 	}
-	const round = 7*9 + 1 // Leadership transfers and gentle faults occur twice in a round.
+	const round = 7*9 + 1 // One round of the plan has 9 faults at each of the 7 points of a refresh, plus one lost response.
 	if !slices.Equal(take(3, 2*round), take(3, 2*round)) {
 		t.Error("the same seed gives different plans")
 	}
@@ -186,7 +187,7 @@ func TestFaultPlanInjectsEveryFaultAtEveryStepOfARefresh(t *testing.T) {
 	}
 }
 
-// Only the attempt that reaches the trapped step waits for its release.
+// This checks the harness that pauses refreshes: only the first report of the chosen step blocks, until the test releases it.
 func TestRefreshCanBePausedAtAChosenStep(t *testing.T) {
 	s, err := listenSteps(t.TempDir()+"/steps", clock{time.Now()})
 	if err != nil {
@@ -213,7 +214,7 @@ func TestRefreshCanBePausedAtAChosenStep(t *testing.T) {
 	if v.credential != "ledger:user/corp#ann" || v.node != "n" || v.step != StepMarked {
 		t.Errorf("held attempt = %+v, want ann's on node n at the step marked", v)
 	}
-	report(StepAnswered, "") // A step without a trap is not blocked.
+	report(StepAnswered, "") // This report returns at once, because the test pauses only at StepMarked.
 	select {
 	case <-gone:
 		t.Error("the held attempt continued before it was released")
@@ -221,13 +222,13 @@ func TestRefreshCanBePausedAtAChosenStep(t *testing.T) {
 	}
 	v.release()
 	<-gone
-	report(StepMarked, "") // A trap blocks only one attempt, so this one passes.
+	report(StepMarked, "") // setTrap pauses only once, so a second report of the same step returns at once.
 	if w, ok := s.traceOf("a"); !ok || len(w.at) != 4 {
 		t.Errorf("recorded steps = %+v, want 4", w)
 	}
 }
 
-// reportStep reports a step as a node would.
+// reportStep reports a step of a token refresh to the test's Unix socket, as a node would, and waits until the test lets it continue.
 func reportStep(path string, step Step, credential string) error {
 	conn, err := net.Dial("unix", path)
 	if err != nil {

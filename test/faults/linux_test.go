@@ -98,7 +98,7 @@ func fsync(t *testing.T, f *os.File) {
 	}
 }
 
-func TestNamespacesIsolateNodes(t *testing.T) {
+func TestNetworkNamespacesCanBlockAndRestoreTrafficBetweenNodes(t *testing.T) {
 	requireNamespaces(t)
 	n, err := newNamespaces(2)
 	if err != nil {
@@ -122,7 +122,8 @@ func TestNamespacesIsolateNodes(t *testing.T) {
 	want := func(what string, from, to int, arrives bool) {
 		t.Helper()
 		ok := false
-		for deadline := time.Now().Add(time.Minute); ; { // A new link takes a moment to come up.
+		// The packet is sent repeatedly, because a new network link takes a moment to come up.
+		for deadline := time.Now().Add(time.Minute); ; {
 			send(t, sockets[from], what, sockets[to].LocalAddr().String())
 			if _, ok = receivePacket(t, sockets[to], "", false); ok == arrives || time.Now().After(deadline) {
 				break

@@ -16,8 +16,8 @@ import (
 	"time"
 )
 
-// load runs clients that write and read registers on all nodes. A register is a label of an agent. Each is used only briefly, which keeps
-// its history short enough to check.
+// load runs clients that write and read registers (single named values) on all nodes. Each register is stored as a label of an Agent
+// resource. Clients move on to new registers regularly, so that each history stays short enough for the linearizability check.
 type load struct {
 	cluster *Cluster
 	history *History
@@ -27,7 +27,7 @@ type load struct {
 	linearizable url.Values
 
 	writes, reads, locals *Tally // These tallies count the operations by outcome.
-	odd                   *Tally // odd counts unexpected refusals.
+	odd                   *Tally // odd counts the unexpected error responses, by their text.
 	progress              progress
 }
 
@@ -61,7 +61,7 @@ func (l *load) run(ctx context.Context) {
 	busy.Wait()
 }
 
-// loader is one client, which does one thing at a time.
+// loader is one simulated client of the admin API, which runs one read or write at a time.
 type loader struct {
 	*load
 	number, home int
@@ -110,7 +110,7 @@ func (c *loader) write(key string) {
 	c.put(Op{Client: c.number, Node: c.home, Action: Write, Key: key, Value: c.value()}, http.Header{})
 }
 
-// swap replaces the value that the client last read from the register, if there is one.
+// swap does a compare-and-swap against the value of the client's last read. If that read was not of this key, it reads the key instead.
 func (c *loader) swap(key string) {
 	if c.found.key != key {
 		c.read(key)
@@ -137,7 +137,7 @@ func (c *loader) put(o Op, header http.Header) {
 		return
 	}
 	o.Call, o.Outcome = c.clock.now(), Unknown
-	node, sure := c.home, true // sure stays true while no attempt can have taken effect.
+	node, sure := c.home, true // sure stays true as long as it is certain that no attempt of this write has taken effect.
 	for o.Outcome == Unknown && !o.Denied && c.clock.now() < o.Call+writeTime {
 		answer, err := c.ask(node, http.MethodPut, "/v1/agents/"+o.Key, header, body)
 		switch {
@@ -147,7 +147,8 @@ func (c *loader) put(o Op, header http.Header) {
 			o.Outcome = Done
 			c.wrote = ack{key: o.Key, value: o.Value, index: answer.index(), call: o.Call}
 		default:
-			// All clients write the same few registers, so on a slow machine a write can meet a conflict each time that the leader retries it.
+			// Status 409 is legitimate even for an unconditional write. All clients write the same few keys, so on a slow machine each of the
+			// leader's retries can collide with another client's write.
 			hasLostRaces := o.Action == Write && answer.Status == http.StatusConflict
 			if answer.Status != http.StatusPreconditionFailed && !hasLostRaces {
 				c.odd.Add(fmt.Sprintf("write refused with %d by %s: %s", answer.Status, c.cluster.Nodes[node].Role, answer.detail()))
@@ -202,7 +203,7 @@ func (c *loader) local(key string) {
 	}
 }
 
-// get reads a register at the client's own node.
+// get reads the value of a key at the node to which this client is assigned, and counts the outcome.
 func (c *loader) get(key string, query url.Values, tally *Tally) (readValue, bool) {
 	path := "/v1/agents/" + key
 	if len(query) > 0 {
@@ -234,7 +235,8 @@ func (c *loader) get(key string, query url.Values, tally *Tally) (readValue, boo
 	return readValue{}, false
 }
 
-// ask sends one request. The end of the load does not cancel it, which would add unknown outcomes.
+// ask sends one admin request with a timeout of its own. Stopping the clients does not cancel it, because the outcome
+// of a cancelled write would be unknown.
 func (c *loader) ask(node int, method, path string, header http.Header, body []byte) (*Answer, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), attemptTime)
 	defer cancel()
@@ -258,7 +260,7 @@ func reason(err error) string {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return "timed out"
-	// In both cases, the node has not processed the request.
+	// After a failed dial or a graceful HTTP/2 GOAWAY, the node has certainly not processed the request.
 	case errors.As(err, &op) && op.Op == "dial", strings.Contains(err.Error(), "graceful shutdown GOAWAY"):
 		return "unreachable"
 	case strings.Contains(err.Error(), "timeout"):
@@ -272,7 +274,7 @@ type progress struct {
 	mu      sync.Mutex // mu protects the fields below.
 	last    time.Duration
 	longest time.Duration
-	ended   time.Duration // The longest gap ended at this time.
+	ended   time.Duration // ended is when the longest gap between two acknowledged writes was over.
 }
 
 func (p *progress) made(at time.Duration) {

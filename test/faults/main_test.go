@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// statusUnsettled is the exit status of a process that got its namespaces but may not use them, as for ordinary users on Ubuntu 24.04.
+// statusUnsettled is the exit status of the re-executed test binary if it may create Linux namespaces but not configure them. That happens
+// to ordinary users on Ubuntu 24.04.
 const statusUnsettled = 77
 
 func TestMain(m *testing.M) {

@@ -26,7 +26,8 @@ type namespaces struct {
 	subnet uint8
 }
 
-// lastSubnet gives each network its own names and addresses, so that several clusters can run at once.
+// lastSubnet numbers the test networks. Each derives its interface names and addresses from its number, so that several
+// clusters can run at once.
 var lastSubnet atomic.Uint32
 
 const (
@@ -129,7 +130,7 @@ func (n *namespaces) Plug(node int, plugged bool) error {
 	return ip(fmt.Sprintf("link set %s %s", n.linkOf(node), state))
 }
 
-// Close takes the network down at once: the kernel itself removes the links of a namespace some time after its last process has ended.
+// Close deletes the bridge and the links explicitly, because the kernel would remove them only some time after the last process has exited.
 func (n *namespaces) Close() error {
 	failed := []error{n.home.Close(), ip("link del " + n.bridge())}
 	for node, space := range n.nodes {
@@ -145,7 +146,7 @@ func (n *namespaces) within(node int, do func() error) error {
 		runtime.LockOSThread()
 		if err := unix.Setns(int(n.nodes[node].Fd()), unix.CLONE_NEWNET); err != nil {
 			done <- fmt.Errorf("enter the network namespace of node %d: %w", node, err)
-			return // The thread stays locked, so the runtime discards it.
+			return // Returning with the OS thread still locked makes the Go runtime discard the thread.
 		}
 		err := do()
 		if back := unix.Setns(int(n.home.Fd()), unix.CLONE_NEWNET); back != nil {
@@ -165,7 +166,8 @@ func makeNamespace() (space *os.File, err error) {
 	made := make(chan struct{})
 	go func() {
 		defer close(made)
-		runtime.LockOSThread() // The thread is never unlocked, so it exits with this goroutine.
+		// The thread moves into the new namespace, so no other goroutine may use it. It is never unlocked, and so exits with this goroutine.
+		runtime.LockOSThread()
 		if err = unix.Unshare(unix.CLONE_NEWNET); err != nil {
 			err = fmt.Errorf("make a network namespace: %w", err)
 			return

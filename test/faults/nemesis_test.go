@@ -76,7 +76,7 @@ func (n *nemesis) carryOut(ctx context.Context, f Fault) error {
 		end = node.resume()
 	case Slow:
 		restore, err := n.cluster.Nodes[f.Nodes[0]].delaySyncs(slowSync)
-		if err != nil { // the system may forbid tracing
+		if err != nil { // The fault is skipped if the system does not let strace attach to the node.
 			n.say("skipped: %v", err)
 			return nil
 		}

@@ -13,7 +13,7 @@ import (
 type Network interface {
 	// Address returns the addresses at which a node listens.
 	Address(node int) Address
-	// Host is where this process can listen for nodes to reach it.
+	// Host returns the IP address at which nodes can reach the servers that the test starts.
 	Host() string
 	// Start starts a process in the given node's part of the network.
 	Start(node int, cmd *exec.Cmd) error
@@ -43,8 +43,8 @@ func newNetwork(nodes int) (Network, error) {
 	return newProxies(nodes)
 }
 
-// proxies is a network on loopback, in which UDP proxies can drop the packets between nodes. Gossip bypasses the
-// proxies, because no decision depends on it.
+// proxies is a network on loopback, in which UDP proxies can drop the packets between nodes. Gossip traffic bypasses the proxies, because
+// the guarantees under test do not depend on gossip.
 type proxies struct {
 	addresses []Address
 	rules     *rules

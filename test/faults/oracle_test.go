@@ -13,7 +13,7 @@ import (
 // Call is one tool call. Its arguments carry a unique name, which the upstream records.
 type Call struct {
 	ID    string
-	Token string // id of the gateway token
+	Token string // Token is the id of the gateway token that the call uses.
 	Node  int
 	Start time.Duration
 	// RepeatOf is the ID of the call that this one repeats, if any.
@@ -25,14 +25,14 @@ type Revocation struct {
 	Token string
 	// Confirmed is when `revoke --wait` had exited with success: every node refuses the token from then on.
 	Confirmed time.Duration
-	// Refusing holds, by node, when that node was reported to refuse the token, while the revocation was still waiting for a majority or for
-	// unreachable nodes.
+	// Refusing maps a node's index to the time at which the revoke command reported that this node refuses the token. It is filled while the
+	// revocation still waits for a majority or for unreachable nodes.
 	Refusing map[int]time.Duration
 	// Stops is the reported time by which every node that has not learned of the revocation stops serving.
 	Stops time.Duration
-	// Committed is a time at which the revocation was known to be committed: no node accepts it longer than max_staleness after that.
+	// Committed is when the test learned that the revocation was committed. No node may accept the token more than --max-staleness later.
 	Committed time.Duration
-	Wall      time.Time // Wall is Committed as a wall-clock time.
+	Wall      time.Time // Wall is the same moment as the field Committed, as a wall-clock time for comparison with audit records.
 }
 
 // Use is a call that a node has forwarded, according to its audit log.
@@ -40,7 +40,8 @@ type Use struct {
 	Node  int
 	Token string
 	ID    string // ID identifies the audit record.
-	// Time is when the record was written, before the last freshness check. Staleness is the age of the state at that check.
+	// Time is when the audit record was written. Staleness is how old the node's replicated state was when the node checked it afterwards,
+	// just before forwarding the call.
 	Time      time.Time
 	Staleness time.Duration
 }
@@ -66,7 +67,7 @@ func NewOracle() *Oracle {
 	}
 }
 
-// Called notes a call before it is made.
+// Called records a tool call just before the client sends it.
 func (o *Oracle) Called(c Call) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -83,14 +84,14 @@ func (o *Oracle) Arrived(id string, at time.Duration) {
 	}
 }
 
-// Received notes that the caller received an event which the upstream sent at that time.
+// Received records that a call's client received a streamed event. The parameter sent is when the upstream sent that event.
 func (o *Oracle) Received(id string, sent time.Duration) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.streamed[id] = max(o.streamed[id], sent)
 }
 
-// UpdateRevocation records new knowledge about a token's revocation.
+// UpdateRevocation passes the record of a token's revocation to the function note, which may change it. It creates the record if necessary.
 func (o *Oracle) UpdateRevocation(token string, note func(*Revocation)) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -119,10 +120,12 @@ func (o *Oracle) Counts() (calls, arrived int) {
 	return len(o.calls), len(o.arrivals)
 }
 
-// streamGrace is how long after the confirmation an event may still be on its way from the upstream to a node that has ended the stream.
+// streamGrace is the tolerance for open streams: a client may still receive events that the upstream sent up to this long after the
+// revocation of its token was confirmed.
 const streamGrace = time.Second
 
-// Violations lists the calls that should have been refused. It judges by a call's start, because every check of the call comes later.
+// Violations lists the calls and streams that were served although their token was revoked. A call counts only if it started after the
+// revocation had to be in effect, because an earlier call may have been authorized in time.
 func (o *Oracle) Violations(maxStaleness time.Duration) []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -163,9 +166,9 @@ func (o *Oracle) Violations(maxStaleness time.Duration) []string {
 	return wrong
 }
 
-// AuditViolations lists the uses that contradict the node's own record of its last freshness check: the state was older than allowed, or so
-// fresh that it contained the revocation. A call is forwarded at or after its record's time, so the state that allowed it was current at
-// that time minus the staleness (truncated to milliseconds), or later.
+// AuditViolations lists the forwarded calls whose own audit records show that they should have been refused. Either the node's state was
+// older than maxStaleness, or it was recent enough to contain the token's revocation. The state was at least as recent as the record's time
+// minus the recorded staleness, which is truncated to milliseconds.
 func (o *Oracle) AuditViolations(uses []Use, maxStaleness time.Duration) []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

@@ -49,7 +49,7 @@ func TestCheckerFindsCallsAfterRevocation(t *testing.T) {
 		o.Called(Call{ID: "c", Token: "t", Node: c.node, Start: c.start})
 		if c.arrived > 0 {
 			o.Arrived("c", c.arrived)
-			o.Arrived("c", c.arrived+time.Hour) // Only a call's first arrival counts.
+			o.Arrived("c", c.arrived+time.Hour) // A second arrival of the same call at the upstream must not change the verdict.
 		}
 		if c.sent > 0 {
 			o.Received("c", c.sent)
@@ -91,7 +91,7 @@ func TestCheckerFindsAuditedCallsWithStaleStateOrRevokedTokens(t *testing.T) {
 	}
 }
 
-func TestCheckerFindsCallsThatRanTwiceOrRanButFailedWithoutAWarning(t *testing.T) {
+func TestCheckerFindsCallsThatRanTwiceOrRanAlthoughReportedSafeToRetry(t *testing.T) {
 	const stale, warning = `{"error":{"code":1002}}`, `{"error":{"code":1003,"message":"` + mayHaveRun + `"}}`
 	for name, c := range map[string]struct {
 		status           int

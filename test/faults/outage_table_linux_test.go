@@ -26,14 +26,14 @@ type outages struct {
 	hub     *hub
 	people  *people
 	idpDown atomic.Bool
-	caller  token // a gateway token
-	job     token // a token of the identity provider
+	caller  token // caller is an agent's token that the gateway has issued.
+	job     token // job is a workload's access token that the identity provider has issued.
 }
 
 // TestOutagesStopOnlyWhatTheManualSays has one subtest for each row of the table in docs/operate/production.md. Other tests cover the rest:
 //
 //   - revocations without a majority or in a region that is cut off: TestRevocationsHoldThroughPartitionsAndPauses
-//   - allowances: TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed
+//   - serving from stale state (onStale): TestPartitionedEdgeKeepsServingWhileStaleStateIsAllowed
 //   - agents of users whom the provider no longer confirms: TestAgentsPauseADayAfterTheLastConfirmation
 //   - the provider's keys over time and across a restart: TestCachedKeysOutlastAnOutage, TestKeysSurviveARestartWhileTheIssuerIsDown
 //   - upstreams whose regions are on the other side: TestFailuresAfterParsingAreJSONRPCErrorsWithStatus200
@@ -116,7 +116,8 @@ func (o *outages) majorityLost(ctx context.Context) {
 	o.expectNoLeader(ctx, 0)
 }
 
-// expectNoLeader checks a node that has just lost contact with the majority.
+// expectNoLeader checks that a node which has just lost contact with the majority keeps serving at first, and refuses
+// requests once its state is stale.
 func (o *outages) expectNoLeader(ctx context.Context, node int) {
 	o.expect(ctx, node, row{calls: "done", ready: "200", providerTokens: "done", reads: "200"})
 	o.awaitUnready(ctx, node)
@@ -126,7 +127,7 @@ func (o *outages) expectNoLeader(ctx context.Context, node int) {
 	})
 }
 
-// diskFull fills the leader's disk with files of the given size.
+// diskFull fills the leader's disk with files of the given size, and checks that another voter takes over. Empty files use up the inodes.
 func (o *outages) diskFull(ctx context.Context, fileBytes int) {
 	full := o.leader(ctx)
 	ballast := filepath.Join(filepath.Dir(o.Nodes[full].Dir), "ballast")
@@ -150,10 +151,11 @@ func (o *outages) diskFull(ctx context.Context, fileBytes int) {
 	o.awaitRefresh(ctx)
 }
 
-// row holds the expected response to each kind of request. Empty fields are not tried.
+// row is one row of the manual's table of outages: the expected response to each kind of request. A request whose field
+// is empty is not sent.
 type row struct{ calls, ready, signIn, oauthToken, providerTokens, writes, reads, status, revocations, backup string }
 
-// expect sends the requests at the same time, and each only once.
+// expect sends a node each kind of request for which want has a value, concurrently and without retries, and checks the responses.
 func (o *outages) expect(ctx context.Context, node int, want row) {
 	o.t.Helper()
 	admin := func(method, path string, body []byte) func() string {
@@ -290,7 +292,8 @@ func formOutages(ctx context.Context, t *testing.T) *outages {
 		o.Cluster.put(ctx, "agents", "Agent", "Job", object{"roles": []string{"callers"}, "clients": []string{idpName + "#job"}}),
 		o.Cluster.put(ctx, "agents", "Agent", "Written", object{}),
 	))
-	o.caller = o.freshToken(ctx) // the calls fetch the upstream's token, which lasts an hour
+	// freshToken also calls the upstream, so the gateway fetches an upstream token now. That token lasts an hour, and so outlives all outages.
+	o.caller = o.freshToken(ctx)
 	o.job.text = o.hub.idp.Sign("at+jwt", object{
 		"iss": o.hub.idp.Issuer(), "aud": publicURL, "sub": "job", "client_id": "job", "iat": time.Now().Unix(),
 		"exp": time.Now().Add(time.Hour).Unix(),
@@ -305,7 +308,8 @@ func formOutages(ctx context.Context, t *testing.T) *outages {
 	return o
 }
 
-// routeHub lets the identity provider go down, and puts the test's upstream behind the hub's authorization server.
+// routeHub adds two routes to the test's TLS server. The identity provider answers 503 while o.idpDown is set, and /mcp forwards calls that
+// carry OAuth tokens to the test's upstream.
 func (o *outages) routeHub() {
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
 		o.hub.mux.HandleFunc(method+" /idp/", func(w http.ResponseWriter, r *http.Request) {

@@ -28,7 +28,7 @@ func TestConnectedAccountsSurviveOutagesAndDiskStalls(t *testing.T) {
 	}()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 	defer cancel()
-	r.hub.as.setLifetime(6 * time.Second) // every account becomes due during every fault
+	r.hub.as.setLifetime(6 * time.Second) // Access tokens are short-lived, so that every account needs a refresh during every fault.
 	if err := r.Form(ctx); err != nil {
 		t.Fatalf("form the cluster: %v", err)
 	}
@@ -57,7 +57,9 @@ func TestConnectedAccountsSurviveOutagesAndDiskStalls(t *testing.T) {
 			if err := r.placer.transfer(ctx, r.placer.node(v.node)); err != nil {
 				t.Error(err)
 			}
-			wait(ctx, 14*time.Second) // This is longer than a new leader that knows of no failure would wait for a probe.
+			// The outage continues under the new leader, which does not know of the earlier failures. 14 s is longer than that leader would hold
+			// refreshes back while it probes the token endpoint.
+			wait(ctx, 14*time.Second)
 		}, 2},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -84,7 +86,8 @@ func TestConnectedAccountsSurviveOutagesAndDiskStalls(t *testing.T) {
 	}
 }
 
-// awaitAllRefreshed waits until every active credential has a newer generation than at the call. It returns how many are not active.
+// awaitAllRefreshed waits until every active credential has been refreshed once more. It returns the number of users
+// without an active credential.
 func (r *RefreshRun) awaitAllRefreshed(ctx context.Context) (lost int, err error) {
 	generations := map[string]uint64{}
 	err = r.await(ctx, "all accounts to be refreshed", func(ctx context.Context) error {

@@ -22,7 +22,7 @@ import (
 
 const (
 	nodeMemory = 1 << 30
-	// overloadTime is how long one load lasts at most. A node's memory peaks within the first seconds.
+	// overloadTime is how long each burst of calls normally lasts. It can be short, because a node's memory peaks within the first seconds.
 	overloadTime = 5 * time.Second
 )
 
@@ -79,8 +79,8 @@ type overloadRun struct {
 	*approvalRun
 	target  int // target is the index of the leader, which receives the load.
 	tokens  map[string]string
-	running atomic.Int64 // the calls that the upstream is serving
-	refused atomic.Int64 // the calls of the present load that got status 503
+	running atomic.Int64 // running counts the calls that the upstream is serving right now.
+	refused atomic.Int64 // refused counts the calls of the current burst that got status 503.
 }
 
 func (n *Node) pid() string {
@@ -99,7 +99,8 @@ func (r *overloadRun) confine() {
 	for _, n := range r.cluster.Nodes {
 		group, err := os.MkdirTemp(parent, "sallyport-")
 		r.must(err)
-		r.t.Cleanup(func() { _ = os.Remove(group) }) // The nodes have exited before this cleanup runs.
+		// Only an empty cgroup can be removed. The nodes have exited by the time this cleanup runs.
+		r.t.Cleanup(func() { _ = os.Remove(group) })
 		r.must(os.WriteFile(filepath.Join(group, "memory.max"), []byte(strconv.Itoa(nodeMemory)), 0))
 		r.must(os.WriteFile(filepath.Join(group, "cgroup.procs"), []byte(n.pid()), 0))
 	}
@@ -142,7 +143,8 @@ func (r *overloadRun) prepare(ctx context.Context) {
 	r.target = r.leader(ctx, -1)
 }
 
-// applyOrdinaryWork has one agent send documents to a slow tool, fetch reports and keep many slow calls open, all at once.
+// applyOrdinaryWork checks that heavy but legitimate use is not refused as overload. One agent uploads large documents, fetches large
+// results and keeps many slow calls open, all at once.
 func (r *overloadRun) applyOrdinaryWork(ctx context.Context) {
 	began := time.Now()
 	var loads sync.WaitGroup
@@ -162,7 +164,8 @@ func (r *overloadRun) applyOrdinaryWork(ctx context.Context) {
 	r.t.Logf("ordinary work: %d MiB", r.takePeak(r.cluster.Nodes[r.target])>>20)
 }
 
-// applyAtHangingUpstream sends small calls that would together take more than the node's memory, if it admitted all of them.
+// applyAtHangingUpstream sends thousands of small calls to an upstream that never answers. The node must refuse some of them, because
+// together they would exceed its memory.
 func (r *overloadRun) applyAtHangingUpstream(ctx context.Context) {
 	l := overload{
 		name: "stalled calls", agent: "plain", calls: 8000, perSecond: 1000, path: "/mcp/stuck", uploadBytes: 60e3, toolTime: time.Hour,
@@ -179,7 +182,8 @@ func (r *overloadRun) applyAtHangingUpstream(ctx context.Context) {
 	}
 }
 
-// apply runs one load while a bystander makes small calls to the upstream big, and checks the memory of all nodes.
+// apply sends one burst of calls to the leader, and checks the peak memory of all nodes. Meanwhile another agent makes small calls to the
+// upstream "big", which must all succeed.
 func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (outcomes map[string]int) {
 	name := fmt.Sprintf("%d %s over %s", l.calls, l.name, protocol)
 	loaded, stop := context.WithCancel(ctx)
@@ -224,7 +228,8 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (o
 	return outcomes
 }
 
-// awaitEnd returns when a load has lasted long enough.
+// awaitEnd waits until overloadTime has passed and all calls of the burst are due to have started. If l.lastsUntilRefused is set, it waits
+// up to a minute more for the first refused call.
 func (r *overloadRun) awaitEnd(ctx context.Context, l overload) {
 	wait(ctx, max(overloadTime, l.startOf(l.calls)))
 	for end := time.Now().Add(time.Minute); l.lastsUntilRefused && r.refused.Load() == 0 && ctx.Err() == nil && time.Now().Before(end); {
@@ -232,7 +237,7 @@ func (r *overloadRun) awaitEnd(ctx context.Context, l overload) {
 	}
 }
 
-// isIdle returns nil once the leader has ended the calls of the last load, and its admin API answers.
+// isIdle returns nil once the upstream has no calls left in progress, and the leader's admin API responds.
 func (r *overloadRun) isIdle(ctx context.Context) error {
 	if n := r.running.Load(); n > 0 {
 		return fmt.Errorf("the upstream still serves %d calls", n)

@@ -28,7 +28,7 @@ import (
 
 const callsPerConnection = 200
 
-// overload is a series of equal calls by one agent.
+// overload describes a burst of identical tool calls by one agent.
 type overload struct {
 	name, agent, path        string
 	calls                    int
@@ -86,7 +86,7 @@ func (r *overloadRun) serveBig(w http.ResponseWriter, in *http.Request, filler [
 	}
 	id, size := requestID.FindSubmatch(start), 0
 	if id == nil {
-		return // the node has cancelled the call
+		return // The request id is missing if the node cancelled the call before sending the body.
 	}
 	if found := resultSize.FindSubmatch(start); found != nil {
 		size, _ = strconv.Atoi(string(found[1]))
@@ -102,7 +102,8 @@ func (r *overloadRun) serveBig(w http.ResponseWriter, in *http.Request, filler [
 	_, _ = io.WriteString(w, `"}]}}`)
 }
 
-// connect returns a client with a connection of its own. Its windows are small, so that unread results stay in the node.
+// connect returns a client with a connection of its own. Its flow-control windows are small, so that results which the client does not read
+// stay in the node's memory.
 func (r *overloadRun) connect(protocol string) (client http.RoundTripper, closeClient func()) {
 	const window = 128 << 10
 	trust := &tls.Config{RootCAs: r.cluster.Nodes[r.target].web.TLSClientConfig.RootCAs}
@@ -120,7 +121,7 @@ func (r *overloadRun) connect(protocol string) (client http.RoundTripper, closeC
 	return h2, h2.CloseIdleConnections
 }
 
-// newCall returns a function that makes one call of a load, and describes how it ended.
+// newCall returns a function that makes one tool call as l describes it, and returns a label for the outcome, such as "ok" or "503".
 func (r *overloadRun) newCall(l overload) func(context.Context, http.RoundTripper) string {
 	tool := "get"
 	if l.path == "/mcp" {
@@ -165,7 +166,7 @@ func (r *overloadRun) newCall(l overload) func(context.Context, http.RoundTrippe
 	}
 }
 
-// send makes all calls of a load, and counts how they end.
+// send makes all the calls that l describes, and counts them by outcome.
 func (r *overloadRun) send(ctx context.Context, l overload, protocol string) (outcomes map[string]int) {
 	outcomes = map[string]int{}
 	call := r.newCall(l)

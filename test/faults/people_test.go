@@ -91,7 +91,7 @@ func (p *people) connect(ctx context.Context, user string) {
 	})
 }
 
-// formToken matches the token in the forms of the consent page.
+// formToken extracts the CSRF token from the form on a consent or approval page.
 var formToken = regexp.MustCompile(`name="form" value="([^"]+)"`)
 
 // visit makes one attempt to connect a user's account in a browser, and signs in if necessary.
@@ -122,7 +122,8 @@ func (p *people) visit(ctx context.Context, user string) error {
 	return nil
 }
 
-// newBrowser returns a browser without cookies that reaches the gateway at one node. Its forms have Origin, but no Sec-Fetch-Site.
+// newBrowser returns a browser without cookies that reaches the gateway at one node. It submits forms with the header
+// Origin, but without Sec-Fetch-Site.
 func (p *people) newBrowser(user string, node int) *browsertest.Browser {
 	b := browsertest.New(person{p, user, node})
 	b.Origin = publicURL
@@ -165,7 +166,8 @@ func normalizeError(err error) error {
 	return err
 }
 
-// person routes one user's browser. The gateway's host name leads to one node, and all other requests go to the hub with the user's name.
+// person is the HTTP transport of one user's browser. It sends requests for the gateway's public URL to one node. All other requests go to
+// the test's identity provider and authorization server, with a header that names the user.
 type person struct {
 	*people
 	user string

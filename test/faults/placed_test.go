@@ -14,14 +14,14 @@ import (
 	"time"
 )
 
-// These faults hit only the node that runs a refresh attempt. Kill, Pause, Power, Unplug and Leader (a partition from the other nodes) can
-// be aimed at that node too.
+// These kinds of fault exist only in the tests of token refreshes, and target the node that runs a refresh. Those tests also use the
+// general kinds Kill, Pause, Power, Unplug and Leader.
 const (
-	Transfer Kind = "transfer" // leadership is handed to another node
-	Lost     Kind = "lost"     // the authorization server's answer is lost
+	Transfer Kind = "transfer" // The refreshing node hands Raft leadership to another node.
+	Lost     Kind = "lost"     // The authorization server rotates the refresh token, but its response is lost.
 )
 
-// Faults of the authorization server. The first two hit one request, and the last hits all requests while it lasts.
+// These are faults of the authorization server. Limited and Dropped hit one request, and Forgotten hits all requests while it lasts.
 const (
 	Limited   Kind = "limited"   // The server responds with 429, and asks for a retry after one second.
 	Dropped   Kind = "dropped"   // The server closes the connection before it consumes the refresh token.
@@ -43,12 +43,12 @@ const (
 	AtDone     = Place(StepDone)
 )
 
-// Placed is a fault that hits the next refresh attempt that reaches a given Place.
+// Placed is a fault that is timed to hit a token refresh at a chosen point. It hits the next refresh that reaches that point.
 type Placed struct {
 	Place Place
 	Kind  Kind
 	For   time.Duration
-	// Late holds the attempt until the fault is over. Otherwise the attempt continues as soon as the fault has begun.
+	// If Late is set, the refresh stays blocked for the duration of the fault. Otherwise it continues as soon as the fault has begun.
 	Late bool
 }
 
@@ -63,7 +63,8 @@ func (p Placed) String() string {
 // gentleFor is how long a leader can be silent without losing leadership.
 const gentleFor = 600 * time.Millisecond
 
-// lengths lists the faults that each round injects at every Place, with their durations. The long ones cause an election.
+// lengths lists the faults to inject at every point of a token refresh, each with its shortest and longest duration. The long pauses and
+// partitions cause an election.
 var lengths = []struct {
 	kind        Kind
 	least, most time.Duration
@@ -81,8 +82,8 @@ var lengths = []struct {
 	{Power, 50 * time.Millisecond, time.Second},
 }
 
-// gentle reports whether a fault may be injected at any time. Other faults wait until overdue refreshes have caught up, because killing a
-// node in a burst of refreshes loses all of them.
+// gentle reports whether a fault is mild enough to be injected at any time. Harsher faults wait until the cluster has no backlog of
+// refreshes, because killing a node during a burst of refreshes would lose all of those accounts.
 func (p Placed) gentle() bool {
 	switch p.Kind {
 	case Transfer, Lost, Limited, Dropped, Forgotten:
@@ -93,8 +94,8 @@ func (p Placed) gentle() bool {
 	return false
 }
 
-// planPlacedFaults returns an endless sequence of faults, determined by the seed and the kinds. Each round injects
-// every kind at every Place.
+// planPlacedFaults returns a generator of an endless sequence of faults, determined by the seed. The sequence consists of shuffled rounds,
+// each of which combines the given kinds of fault with the points of a token refresh.
 func planPlacedFaults(seed uint64, kinds []Kind) func() Placed {
 	random := rand.New(rand.NewPCG(seed, 1))
 	var round []Placed
@@ -111,7 +112,8 @@ func planPlacedFaults(seed uint64, kinds []Kind) func() Placed {
 func allPlaced(random *rand.Rand, kinds []Kind) (round []Placed) {
 	for _, at := range []Place{AtBegin, AtBegun, AtMarked, AtPost, AtAnswered, AtKept, AtDone} {
 		for _, l := range lengths {
-			// At other places, Unplug has the same effect as Leader.
+			// Unplugging a node is planned only around its request to the authorization server. At the other points of a refresh, it has the same
+			// effect as partitioning the leader, which is planned anyway.
 			toNobody := l.kind == Unplug && at != AtMarked && at != AtPost && at != AtAnswered
 			if !slices.Contains(kinds, l.kind) || toNobody {
 				continue
@@ -137,16 +139,16 @@ func allPlaced(random *rand.Rand, kinds []Kind) (round []Placed) {
 	return round
 }
 
-// injectedFault is the record of an injected fault.
+// injectedFault records when a fault was injected, and which node, refresh attempt and credential it hit.
 type injectedFault struct {
 	Placed
 	node       string
 	attempt    string
 	credential string
-	from, to   time.Duration // The fault began at from, and was completely over at to.
-	// next is the refresh token that the attempt received, or empty if it has none yet.
+	from, to   time.Duration // These are the times at which the fault began and at which it was completely undone.
+	// next is the new refresh token that the authorization server had issued to this attempt before the fault, or "" if it had issued none.
 	next string
-	// deposed is set if another node was leader when the attempt continued.
+	// deposed is set if the refreshing node had lost leadership by the time the test let the refresh continue.
 	deposed bool
 }
 
@@ -159,21 +161,21 @@ type placer struct {
 	clock   clock
 	calm    func() bool
 	say     func(format string, args ...any)
-	missed  *Tally // missed counts the places that no refresh attempt reached in time.
+	missed  *Tally // missed counts, for each point of a refresh, how often the test timed out waiting for a refresh to get there.
 
 	mu  sync.Mutex // mu protects the fields below.
 	all []injectedFault
 }
 
 const (
-	// arrival is how long the placer waits for a refresh attempt to reach a Place.
+	// arrival limits the wait for a token refresh to reach the point at which a fault is to be injected.
 	arrival = 30 * time.Second
-	// ahead is how far the placer looks ahead in the plan for a fault that may be injected at any time.
+	// ahead is how many upcoming faults are searched for a mild one, while the harsh ones wait for a backlog of refreshes to clear.
 	ahead = 20
 )
 
-// run injects faults one after another until ctx ends, and undoes the last one too. Faults that are not gentle wait until the cluster is
-// calm, and gentle ones overtake them.
+// run injects and undoes faults one after another until ctx is done. While the cluster has a backlog of refreshes, it postpones harsh
+// faults such as kills, and injects only mild ones (see Placed.gentle).
 func (p *placer) run(ctx context.Context, next func() Placed) {
 	var waiting []Placed
 	for ctx.Err() == nil {
@@ -196,8 +198,8 @@ func (p *placer) run(ctx context.Context, next func() Placed) {
 	}
 }
 
-// injectFault waits for an attempt to reach the fault's place, injects the fault, and undoes it. It skips a fault that is not gentle if the
-// cluster is no longer calm by then.
+// injectFault waits for a token refresh to reach f.Place, injects the fault, and undoes it. It returns false if no refresh gets there, or
+// if the fault is a harsh one and the cluster has a backlog of refreshes by then.
 func (p *placer) injectFault(ctx context.Context, f Placed) (made bool, err error) {
 	waiting, cancel := context.WithTimeout(ctx, arrival)
 	defer cancel()
@@ -215,7 +217,8 @@ func (p *placer) injectFault(ctx context.Context, f Placed) (made bool, err erro
 	at := p.recordFault(h)
 	p.as.fail(f.Kind, userOf(h.credential))
 	err = p.begin(ctx, node, f.Kind)
-	if !f.Late || f.Kind == Pause { // A paused process cannot continue early, even if its attempt is released now.
+	// With the fault Pause, the refresh can always be released now, because the stopped process cannot continue before it is resumed.
+	if !f.Late || f.Kind == Pause {
 		goOn()
 	}
 	wait(ctx, f.For)
@@ -229,7 +232,7 @@ func (p *placer) injectFault(ctx context.Context, f Placed) (made bool, err erro
 	return true, err
 }
 
-// awaitAttempt waits until a refresh attempt reaches the fault's Place. The attempt is blocked there until the returned function is called.
+// awaitAttempt waits until a token refresh reaches the point f.Place. The refresh is blocked there until the returned function is called.
 func (p *placer) awaitAttempt(ctx context.Context, f Placed) (injectedFault, func(), error) {
 	h := injectedFault{Placed: f}
 	step := Step(f.Place)
@@ -337,7 +340,7 @@ func (p *placer) transfer(ctx context.Context, node int) error {
 	return nil
 }
 
-// deposed reports whether another node leads.
+// deposed reports whether a node other than the given one is the leader. It polls briefly, in case an election is under way.
 func (p *placer) deposed(ctx context.Context, node int) bool {
 	for range 5 {
 		if leader, ok := p.cluster.Leader(ctx); ok && leader != node {

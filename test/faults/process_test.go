@@ -27,7 +27,7 @@ type process struct {
 	work     sync.WaitGroup
 
 	mu      sync.Mutex        // mu protects the fields below.
-	latest  *testnode.Process // nil before the first start
+	latest  *testnode.Process // latest is the most recently started process, or nil before the first start.
 	wanted  bool              // wanted is set while the process should be running.
 	started int
 	// unwanted counts the unexpected exits.
@@ -42,13 +42,14 @@ func (p *process) start() error {
 	return p.launch()
 }
 
-// Like a supervisor, the test restarts a node that exits unexpectedly: after restartAfter, and at most mostRestarts times.
+// Like a supervisor, the test restarts a node that exits unexpectedly. These constants are the delay before a restart, and the number of
+// exits after which the test gives up.
 const (
 	restartAfter = time.Second
 	mostRestarts = 10
 )
 
-// errGaveUp means that a node does not stay up.
+// errGaveUp means that a node has exited unexpectedly so often that the test no longer restarts it.
 var errGaveUp = fmt.Errorf("the node ended by itself %d times and was not started again", mostRestarts)
 
 // hasGivenUp reports whether the node has exited too often to be restarted again.
@@ -70,7 +71,7 @@ func (p *process) launch() error {
 	if err != nil {
 		return err
 	}
-	defer log.Close() // The child process has its own file descriptor.
+	defer log.Close() // Closing the log here is safe, because the child process has its own file descriptor.
 	if _, err := fmt.Fprintf(log, "--- start %d at %s: sallyport %q\n", p.started+1, time.Now().Format(time.RFC3339Nano), args); err != nil {
 		return err
 	}
@@ -87,7 +88,7 @@ func (p *process) launch() error {
 	return nil
 }
 
-// watch waits for a process to exit. An unexpected exit is a finding, and the node is restarted.
+// watch waits for a process to exit. If the test did not stop the process, watch records a failure and restarts the node.
 func (p *process) watch(latest *testnode.Process) {
 	err := latest.Wait()
 	p.mu.Lock()

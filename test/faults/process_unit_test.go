@@ -41,7 +41,7 @@ func (p *process) waitForLog(t *testing.T, text string) {
 func TestProcessCanBeKilledPausedAndRestarted(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	p := shell(t, "echo up; exec sleep 1000")
-	for range 2 { // The second call must have no effect.
+	for range 2 { // Starting a process that already runs must have no effect.
 		if err := p.start(); err != nil {
 			t.Fatal(err)
 		}
@@ -70,8 +70,8 @@ func TestProcessCanBeKilledPausedAndRestarted(t *testing.T) {
 	}
 }
 
-// A node that exits unexpectedly is reported as a finding, and restarted as a supervisor would restart it.
-func TestUnexpectedExitIsReported(t *testing.T) {
+// The harness must record a failure when a node's process exits by itself, and must restart the process as a supervisor would.
+func TestHarnessReportsAndRestartsAProcessThatExitsUnexpectedly(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	p := shell(t, "echo 'panic: oh'; exit 3")
 	p.again = []string{"-c", "echo stays; exec sleep 1000"}

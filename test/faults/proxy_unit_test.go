@@ -27,7 +27,8 @@ func peer(t *testing.T, addr string) *net.UDPConn {
 	return c
 }
 
-// receivePacket reports whether a packet arrives, and answers it if asked to. It waits only briefly unless the packet is sure to come.
+// receivePacket reads one UDP packet, and sends reply back unless it is empty. It waits long if isExpected is set, and
+// otherwise only 300 ms.
 func receivePacket(t *testing.T, c *net.UDPConn, reply string, isExpected bool) (text string, ok bool) {
 	t.Helper()
 	limit := 300 * time.Millisecond
@@ -64,7 +65,7 @@ func send(t *testing.T, c *net.UDPConn, text, to string) {
 	}
 }
 
-func TestProxiesInjectNetworkFaults(t *testing.T) {
+func TestUDPProxiesDropPacketsOnlyInTheBlockedDirection(t *testing.T) {
 	goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	p, err := newProxies(3)
 	if err != nil {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// recorder wraps a token endpoint and records every refresh token and code that reaches it, whatever the response is.
+// recorder wraps a token endpoint and records every refresh token and authorization code that reaches it, whatever the response is.
 type recorder struct {
 	clock clock
 
@@ -21,7 +21,7 @@ type recorder struct {
 	seen map[string][]presentation
 }
 
-// presentation is one request with a refresh token or a code.
+// presentation records one request that presented a refresh token or an authorization code to the token endpoint.
 type presentation struct {
 	At   time.Duration
 	From string // From is the host that sent the request.
@@ -36,12 +36,12 @@ func (r *recorder) before(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		at := r.clock.now()
 		body, err := io.ReadAll(io.LimitReader(req.Body, 1<<20))
-		// A truncated request counts too, because it may already contain the token.
+		// The body is recorded even after a read error, because a truncated request may already contain the refresh token.
 		if form, bad := url.ParseQuery(string(body)); bad == nil {
 			r.note(form, at, req.RemoteAddr)
 		}
 		if err != nil {
-			return // The node was killed while it was sending the request.
+			return // Reading the body fails if the node was killed while sending it.
 		}
 		req.Body = io.NopCloser(bytes.NewReader(body))
 		next.ServeHTTP(w, req)
@@ -62,7 +62,8 @@ func (r *recorder) note(form url.Values, at time.Duration, from string) {
 	}
 }
 
-// forgetRefused removes the latest record of a value that the server refused before processing, since the gateway may send it again.
+// forgetRefused removes the latest recorded use of a refresh token. It is for requests that the server refused without consuming the token,
+// because sending such a token again is not a reuse.
 func (r *recorder) forgetRefused(value string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -92,7 +93,8 @@ func (r *recorder) countTokens() (n int) {
 	return n
 }
 
-// listReused lists the values that arrived more than once, ordered by their second arrival.
+// listReused returns the requests for each refresh token or authorization code that arrived more than once, in the
+// order of the first reuse.
 func (r *recorder) listReused() (all [][]presentation) {
 	r.mu.Lock()
 	defer r.mu.Unlock()

@@ -91,7 +91,7 @@ type arrivals struct {
 func (a *arrivals) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return // The node was killed while it was sending the request.
+		return // Reading the body fails if the node was killed while sending it.
 	}
 	var m struct {
 		ID     json.RawMessage
@@ -174,7 +174,7 @@ func (n *singleNode) open(program, upstream string) error {
 	return n.configure(upstream)
 }
 
-// trust waits for the node's certificate authority.
+// trust waits until the node is ready, and creates an HTTP transport that trusts the node's CA.
 func (n *singleNode) trust() error {
 	roots, err := n.node.AwaitReady(n.t.Context())
 	if err != nil {
@@ -202,7 +202,8 @@ func (n *singleNode) configure(upstream string) error {
 			return fmt.Errorf("%s %s: %w", r.method, r.path, err)
 		}
 		var issued struct{ Token string }
-		_ = json.Unmarshal(answer, &issued) // Only the last response contains the token.
+		// The error is ignored, because only the last response, from POST /v1/tokens, has to contain a token.
+		_ = json.Unmarshal(answer, &issued)
 		n.token = issued.Token
 	}
 	if n.token == "" {
@@ -235,7 +236,7 @@ func (n *singleNode) ask(method, path, token, body string, header http.Header) (
 	return answer, err
 }
 
-// callAndKill has agents call until the node is killed at some moment, and starts it again.
+// callAndKill starts concurrent tool calls, kills the node at a random moment while they run, and restarts it.
 func (n *singleNode) callAndKill() error {
 	stop, before := make(chan struct{}), n.answers.Load()
 	var calling sync.WaitGroup
@@ -253,7 +254,7 @@ func (n *singleNode) callAndKill() error {
 				if _, err := n.ask(http.MethodPost, "/mcp/u", n.token, body, http.Header{
 					"Mcp-Protocol-Version": {"2026-07-28"}, "Mcp-Method": {"tools/call"}, "Mcp-Name": {"t"},
 				}); err != nil {
-					time.Sleep(time.Millisecond) // the node is down
+					time.Sleep(time.Millisecond) // Calls fail while the node is down. The pause avoids a busy loop.
 					continue
 				}
 				n.answers.Add(1)

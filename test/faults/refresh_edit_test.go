@@ -10,8 +10,9 @@ import (
 	"slices"
 )
 
-// editAndUndo makes a mistaken edit of the upstream and undoes it, twice at each point of a refresh. The paused refresh continues either
-// while the edit is in effect, or after the leader has changed and the edit has been undone.
+// editAndUndo pauses a token refresh, changes the upstream's URL or name as if by mistake, and undoes the change. It
+// does so twice for each point of a refresh. The first time, the refresh continues while the mistake is in effect. The
+// second time, it continues after a change of leader and the undo.
 func (r *RefreshRun) editAndUndo(ctx context.Context) error {
 	for i, at := range []Place{AtBegin, AtBegun, AtMarked, AtPost, AtAnswered, AtKept, AtDone} {
 		for j, late := range []bool{false, true} {
@@ -56,7 +57,7 @@ func (r *RefreshRun) editAt(ctx context.Context, f Placed, prunes bool) error {
 	return r.await(ctx, "the accounts that were set aside to return", r.noteDropped)
 }
 
-// applyOnly applies an upstream, and prunes the others.
+// applyOnly applies one upstream with the option prune, which deletes all other upstreams.
 func (r *RefreshRun) applyOnly(ctx context.Context, name string, spec object) error {
 	document := object{"apiVersion": "sallyport/v1", "kind": "Upstream", "metadata": object{"name": name}, "spec": spec}
 	body, err := json.Marshal(object{"prune": true, "documents": []object{document}})
@@ -72,8 +73,8 @@ func (r *RefreshRun) applyOnly(ctx context.Context, name string, spec object) er
 	})
 }
 
-// noteDropped records the accounts that were lost through an edit. Only accounts with a refresh in flight may be
-// lost, and those are never the majority.
+// noteDropped records the accounts that did not come back after an edit of the upstream was undone. Only accounts with a refresh in flight
+// may be lost, so losing more than half of them fails the test.
 func (r *RefreshRun) noteDropped(ctx context.Context) error {
 	list, err := r.watcher.list(ctx, 0)
 	if err != nil {
@@ -92,7 +93,8 @@ func (r *RefreshRun) noteDropped(ctx context.Context) error {
 	return nil
 }
 
-// reconnectAll has the users without an active account connect, and fails while there are any.
+// reconnectAll makes every user without an active account connect again. It returns an error if there was such a user,
+// so that callers can poll it.
 func (r *RefreshRun) reconnectAll(ctx context.Context) error {
 	r.people.work.Wait()
 	list, err := r.watcher.list(ctx, 0)

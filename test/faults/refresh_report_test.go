@@ -48,6 +48,6 @@ func (r *RefreshRun) Summary() string {
 	row("delivered by a deposed leader", "%d", deliveredLate(faults, r.hub.recorder.timesPresented))
 	row("came to rest in", "%s", tenth(r.settled))
 	row("presented twice", "%d; the server saw %d again", len(r.hub.recorder.listReused()), reused)
-	_ = w.Flush() // a strings.Builder does not fail
+	_ = w.Flush() // Flush cannot fail, because it writes to a strings.Builder.
 	return text.String()
 }

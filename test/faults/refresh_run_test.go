@@ -61,7 +61,7 @@ func NewRefreshRun(s Settings, users int) (*RefreshRun, error) {
 	return r, nil
 }
 
-// Form brings the cluster up and has all users connect.
+// Form starts the cluster, and waits until every user has connected an account at the upstream.
 func (r *RefreshRun) Form(ctx context.Context) error {
 	if err := r.Cluster.Form(ctx); err != nil {
 		return err
@@ -69,7 +69,8 @@ func (r *RefreshRun) Form(ctx context.Context) error {
 	if err := r.hub.configure(ctx, r.Cluster); err != nil {
 		return err
 	}
-	const cedar = `permit (principal is User, action, resource);` // users can connect only upstreams that they may use
+	// The users need this policy, because they can connect an account only at an upstream that they are permitted to use.
+	const cedar = `permit (principal is User, action, resource);`
 	if err := r.Cluster.put(ctx, "policies", "Policy", "users", object{"cedar": cedar}); err != nil {
 		return err
 	}
@@ -97,15 +98,16 @@ func (r *RefreshRun) kinds() []Kind {
 	return slices.DeleteFunc(possible, func(k Kind) bool { return !slices.Contains(r.Kinds, k) })
 }
 
-// Do injects faults for the length of the run while users reconnect lost credentials. It then makes and undoes mistaken edits,
-// and waits for all refreshes to finish.
+// Do injects faults for the length of the run, while users reconnect the accounts that are lost. It then makes and undoes mistaken edits of
+// the upstream, and waits for all refreshes to finish.
 func (r *RefreshRun) Do(ctx context.Context) error {
 	looking, stop := context.WithCancel(ctx)
 	var busy sync.WaitGroup
 	busy.Go(func() { r.watcher.run(looking) })
 	r.began = r.clock.now()
 	during, end := context.WithTimeout(ctx, r.Length+patience)
-	busy.Go(func() { // A busy machine needs more time to inject the same number of faults.
+	// The faults continue beyond r.Length until there have been enough of them, which takes longer on a busy machine.
+	busy.Go(func() {
 		defer end()
 		wait(during, r.Length)
 		for during.Err() == nil && r.checkCoverage() != nil {
@@ -139,7 +141,8 @@ func (r *RefreshRun) checkCoverage() error {
 	return nil
 }
 
-// awaitSettled waits until every credential has a long-lived token and no attempt is in flight.
+// awaitSettled makes the authorization server issue long-lived tokens, and waits until every credential has one and no
+// refresh is in flight.
 func (r *RefreshRun) awaitSettled(ctx context.Context) error {
 	r.hub.as.setLifetime(restLifetime)
 	ended := r.clock.now()
@@ -147,7 +150,8 @@ func (r *RefreshRun) awaitSettled(ctx context.Context) error {
 	return r.watcher.awaitSettled(ctx)
 }
 
-// Verify adds a finding for each reused token, unexplained loss, undelivered response and crash.
+// Verify records a failure for each reused refresh token, each lost account that no fault explains, each token response that was saved but
+// never used, and each crash of a node.
 func (r *RefreshRun) Verify() {
 	for _, times := range r.hub.recorder.listReused() {
 		r.Findings.Add("presented twice", "a %s: %+v", times[0].Kind, times)

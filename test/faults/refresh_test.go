@@ -14,7 +14,8 @@ import (
 	"time"
 )
 
-// Faults and undone edits hit every step of a refresh. No refresh token may be sent twice, and every lost account must have an explanation.
+// At every step of a token refresh, the test injects faults, and also edits the upstream and undoes the edit. No refresh token may be sent
+// twice, and an account may be lost only if an injected fault explains the loss.
 func TestRefreshTokensAreSentOnceUnderFaults(t *testing.T) {
 	s := settings(t)
 	s.Program = steppedProgram(t)
@@ -72,7 +73,7 @@ func steppedProgram(t *testing.T) string {
 
 // A node has stored a token response, and is partitioned until the other nodes abandon the refresh. When it delivers the response late, the
 // credential must work again although the user has not reconnected.
-func TestLateResultRepairsAnOverdueRefresh(t *testing.T) {
+func TestCredentialWorksAgainWhenAPartitionedNodeDeliversItsRefreshResultLate(t *testing.T) {
 	t.Parallel()
 	s := settings(t)
 	s.Program = steppedProgram(t)
@@ -97,7 +98,8 @@ func TestLateResultRepairsAnOverdueRefresh(t *testing.T) {
 	looking, stop := context.WithCancel(ctx)
 	var busy sync.WaitGroup
 	busy.Go(func() { r.watcher.run(looking) })
-	const deadline = time.Minute // This equals the deadline for an attempt in package refresh.
+	// The cluster abandons a refresh whose node reports no result for this long. The value is copied from package refresh.
+	const deadline = time.Minute
 	r.placer.calm = func() bool { return true }
 	_, err = r.placer.injectFault(ctx, Placed{Place: AtKept, Kind: Leader, For: deadline + 20*time.Second})
 	stop()
@@ -111,7 +113,8 @@ func TestLateResultRepairsAnOverdueRefresh(t *testing.T) {
 	cancel()
 	r.Verify()
 	losses, fault := r.watcher.losses(), r.placer.faults()[0]
-	// The node may have had other attempts in flight. Verify has checked those.
+	// Only the refresh that the fault targeted must have been abandoned. The partition may have hit other refreshes too,
+	// which r.Verify has checked.
 	given := func(l lostCredential) bool {
 		return l.credential.attempt() == fault.attempt && strings.HasSuffix(l.credential.Problem, givenUp)
 	}

@@ -71,7 +71,7 @@ func (r *Run) Summary() string {
 	verdict("at most one run", "calls that ran twice or without warning", r.oracle.describeFailures())
 	verdict("revoked is refused", "revoked tokens accepted", fmt.Sprintf("%d tokens", len(endings)))
 	verdict("and by the audit", "checks that contradict the audit", fmt.Sprintf("%d uses", r.uses))
-	_ = w.Flush() // a strings.Builder does not fail
+	_ = w.Flush() // Flush cannot fail, because it writes to a strings.Builder.
 	return text.String()
 }
 

@@ -21,7 +21,7 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// Settings configures a run.
+// Settings configures one run of a cluster under injected faults.
 type Settings struct {
 	Dir           string // The directory must exist and be empty.
 	Program       string
@@ -35,7 +35,7 @@ type Settings struct {
 // maxStaleness is the default of --max-staleness, with which the tested nodes run.
 const maxStaleness = 10 * time.Second
 
-// Run is one cluster under faults, and its results.
+// Run holds a test cluster, the clients that use it while faults are injected, and the results that they record.
 type Run struct {
 	Settings
 	*Cluster
@@ -49,14 +49,14 @@ type Run struct {
 
 	planned  int
 	compared bool
-	formed   time.Duration // how long it took to form the cluster
-	healed   time.Duration // how long it took to recover
+	formed   time.Duration // formed is how long it took to start the cluster.
+	healed   time.Duration // healed is how long the cluster took to recover after the last fault.
 	checked  porcupine.CheckResult
 	keys     int
 	uses     int
 }
 
-// NewRun prepares a run.
+// NewRun prepares the cluster and its clients, and starts the upstream. It does not start the nodes.
 func NewRun(s Settings) (*Run, error) {
 	c, err := NewCluster(s.Dir, s.Program, s.Voters, s.Edges)
 	if err != nil {
@@ -85,7 +85,7 @@ func (r *Run) Form(ctx context.Context) error {
 	return nil
 }
 
-// Do makes faults for the length of the run while clients work, and then waits until the cluster has recovered.
+// Do injects faults for the length of the run while clients work, and then waits until the cluster has recovered.
 func (r *Run) Do(ctx context.Context) error {
 	shape := shape{voters: r.Voters, edges: r.Edges}
 	for _, k := range slices.Concat([]Kind{Kill, Pause}, tracerKinds(), r.Network.Kinds(), r.Disks.Kinds()) {
@@ -124,7 +124,8 @@ func (r *Run) awaitRecovery(ctx context.Context) error {
 		if err := r.await(ctx, n.ID+" to be ready again", func(ctx context.Context) error { return r.ready(ctx, i) }); err != nil {
 			return err
 		}
-		// A node may still be ready because of a freshness check from before the fault, so wait for a newer check.
+		// Being ready does not prove recovery, because a node stays ready for a while without a leader. So also wait until a leader has confirmed
+		// the node's state after the faults.
 		isRenewed := func(ctx context.Context) error { return r.provedFreshSince(ctx, i, began) }
 		if err := r.await(ctx, n.ID+" to renew its proof of freshness", isRenewed); err != nil {
 			return err
@@ -170,11 +171,12 @@ func (r *Run) sameIndex(ctx context.Context) error {
 	return nil
 }
 
-// compare checks that all nodes have the same content.
+// compare checks that all nodes list the same agents, policies, upstreams, tokens and revocations.
 func (r *Run) compare(ctx context.Context) {
 	for _, path := range []string{"/v1/agents", "/v1/policies", "/v1/upstreams", "/v1/tokens", "/v1/revocations?limit=10000"} {
 		contents := r.contents(ctx, path)
-		// A background write, such as the last use of a token, may have landed between the reads. Real divergence persists.
+		// If the nodes differ, read them again. A background write, such as a token's time of last use, may have been committed between the
+		// reads, whereas a real divergence persists.
 		for tries := 1; len(contents) > 1 && tries < 3; tries++ {
 			wait(ctx, time.Second)
 			contents = r.contents(ctx, path)
@@ -205,7 +207,7 @@ func (r *Run) contents(ctx context.Context, path string) map[string][]string {
 	return contents
 }
 
-// content returns a node's list, sorted by ids and names.
+// content fetches a list from a node's admin API, and returns its items as sorted JSON, so that the lists of two nodes can be compared.
 func (r *Run) content(ctx context.Context, node int, path string) (string, error) {
 	answer, err := r.askUntilAnswered(ctx, node, http.MethodGet, path, nil, nil)
 	if err != nil {
@@ -220,7 +222,7 @@ func (r *Run) content(ctx context.Context, node int, path string) (string, error
 	return string(text), err
 }
 
-// readAll adds a final read of every register on every node to the history, which exposes lost writes.
+// readAll reads every key once more at every node, and adds the reads to the history, so that the checks notice lost writes.
 func (r *Run) readAll(ctx context.Context) {
 	for key := range r.history.ByKey() {
 		for i, n := range r.Nodes {
@@ -244,7 +246,7 @@ func (r *Run) readAll(ctx context.Context) {
 	}
 }
 
-// checkTime bounds the check of one register.
+// checkTime is the timeout of the linearizability check of one key's history.
 const checkTime = time.Minute
 
 func (r *Run) checkHistory() {

@@ -17,7 +17,8 @@ import (
 )
 
 const (
-	// payTime is how long the tool pay runs. It is long enough for most faults and revocations to hit a call before its response has begun.
+	// payTime is how long the upstream's tool "pay" takes. It is long enough for most faults and revocations to hit a call
+	// before its response has begun.
 	payTime = 1500 * time.Millisecond
 	// mayHaveRun is the warning in an error message. According to docs/review/promises.md, a call that fails without it is safe to repeat.
 	mayHaveRun = "the call may have run"
@@ -32,7 +33,7 @@ type reply struct {
 	}
 }
 
-// parseReply reads a JSON body, or the last event of a stream. The reply is zero if that is no JSON-RPC response.
+// parseReply parses a JSON-RPC response from a JSON body, or from the last event of a stream. It returns the zero value if there is none.
 func parseReply(body []byte) (r reply) {
 	_ = json.Unmarshal(bytes.TrimPrefix([]byte(lastLine(body)), []byte("data: ")), &r)
 	return r
@@ -45,7 +46,7 @@ func invitesRepeat(status int, body []byte) bool {
 		(status >= 300 && bytes.Contains(body, []byte("Unauthorized")))
 }
 
-// pay makes slow calls at every node until ctx ends.
+// pay keeps calling the slow tool "pay" at every node until ctx is done.
 func (a *agents) pay(ctx context.Context) {
 	var busy sync.WaitGroup
 	for node := range a.cluster.Nodes {
@@ -85,7 +86,8 @@ func (a *agents) payAsSDK(ctx context.Context, node int, r *rand.Rand) {
 	}
 }
 
-// Answered notes the complete response to a call.
+// Answered records whether the response to a failed call warned that the call may have run. Without that warning, the
+// call must not have reached the upstream.
 func (o *Oracle) Answered(id string, status int, body []byte) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -97,7 +99,8 @@ func (o *Oracle) Answered(id string, status int, body []byte) {
 	}
 }
 
-// RunViolations lists the calls that ran more than once, counting their repeats, or that ran although they were said to be safe to repeat.
+// RunViolations lists the calls that the upstream ran more than once, counting a client's retry as the same call. It also lists the calls
+// that ran although their error implied that they were safe to repeat.
 func (o *Oracle) RunViolations() (wrong []string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()

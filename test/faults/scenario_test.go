@@ -19,7 +19,7 @@ type scenario struct {
 	t *testing.T
 }
 
-// script is a fault that the random plan produces too rarely or too briefly.
+// script is a named, fixed sequence of faults and checks. Scripts cover situations that random faults produce too rarely or too briefly.
 type script struct {
 	name string
 	run  func(*scenario, context.Context)
@@ -35,7 +35,7 @@ func TestRevocationsHoldThroughPartitionsAndPauses(t *testing.T) {
 	})
 }
 
-func TestWritesGoOnThroughOneWayFaultsAndSlowDisks(t *testing.T) {
+func TestWritesContinueDuringOneWayPartitionsAndWithASlowLeaderDisk(t *testing.T) {
 	t.Parallel()
 	runScripts(t, []script{
 		{"a leader that does not hear", func(s *scenario, ctx context.Context) { s.oneWay(ctx, Deaf, true) }},
@@ -47,7 +47,7 @@ func TestWritesGoOnThroughOneWayFaultsAndSlowDisks(t *testing.T) {
 	})
 }
 
-// runScripts takes one cluster through the scripts, and then checks its whole history.
+// runScripts runs each script as a subtest on one shared cluster, and then checks all recorded calls for violations.
 func runScripts(t *testing.T, scripts []script) {
 	settings := settings(t)
 	settings.Voters, settings.Edges = 3, 2
@@ -84,14 +84,14 @@ func runScripts(t *testing.T, scripts []script) {
 	}
 }
 
-// during keeps a fault in effect while do runs.
+// during keeps a network fault in effect while the function do runs.
 func (s *scenario) during(ctx context.Context, f Fault, do func(context.Context)) {
 	s.t.Helper()
 	f.For = time.Hour
 	ends, end := context.WithCancel(ctx)
 	done, before := make(chan error, 1), s.nemesis.countBlockedPairs()
 	go func() { done <- s.nemesis.carryOut(ends, f) }()
-	defer func() { // The cleanup is deferred, because do may call t.Fatal.
+	defer func() { // The fault is undone in a deferred call, because the function do may call t.Fatal.
 		end()
 		if err := <-done; err != nil {
 			s.t.Errorf("the fault %s failed: %v", f, err)
@@ -132,7 +132,7 @@ func (s *scenario) leader(ctx context.Context) int {
 	return leader
 }
 
-// put writes a register through a node, once.
+// put stores a value in a label of the agent named key, through the given node and without retries.
 func (s *scenario) put(ctx context.Context, node int, key, value string) (*Answer, error) {
 	ctx, cancel := context.WithTimeout(ctx, 20*time.Second)
 	defer cancel()
@@ -147,7 +147,8 @@ func registerBody(key, value string) []byte {
 	return fmt.Appendf(nil, `{"apiVersion":"sallyport/v1","kind":"Agent","spec":{},"metadata":{"name":%q,"labels":{"v":%q}}}`, key, value)
 }
 
-// mustWrite writes a register through a node. The write must succeed within the time limit.
+// mustWrite stores a value under a key through the given node, and returns how long that took. The write must succeed
+// within the time limit.
 func (s *scenario) mustWrite(ctx context.Context, node int, key, value string, limit time.Duration) time.Duration {
 	s.t.Helper()
 	began := time.Now()
@@ -161,7 +162,7 @@ func (s *scenario) mustWrite(ctx context.Context, node int, key, value string, l
 	return took
 }
 
-// read reads a register, and returns its value or the reason why there is none.
+// read returns the value stored under a key at the given node. If the read fails, it returns the error's text and false.
 func (s *scenario) read(ctx context.Context, node int, key, query string) (value string, ok bool) {
 	ctx, cancel := context.WithTimeout(ctx, attemptTime)
 	defer cancel()
@@ -193,7 +194,7 @@ func (s *scenario) leaderWithEdges(ctx context.Context) {
 		s.t.Logf("the others go on after %s", took.Round(time.Millisecond))
 		for s.clock.now() < began+maxStaleness+3*time.Second {
 			for _, node := range side {
-				// Every later linearizable read must see the write.
+				// A node on the old leader's side may refuse a linearizable read, but must not return the value that the majority has replaced.
 				if value, ok := s.read(ctx, node, key, linearizable); ok && value != "after" {
 					s.t.Errorf("%s returned %q to a linearizable read after the value was replaced", s.Nodes[node].ID, value)
 				}
@@ -241,9 +242,9 @@ func (s *scenario) leaderWithEdges(ctx context.Context) {
 // Without a majority a revocation is pending: the command says so and exits with 1. The node that was asked, and the nodes that it reaches,
 // refuse the token within a second. The revocation is committed automatically once there is a majority again.
 func (s *scenario) revokeWithoutMajority(ctx context.Context) {
-	for _, asked := range []int{0, 1, s.Voters} { // two voters and an edge
+	for _, asked := range []int{0, 1, s.Voters} { // The revocation is requested at two different voters and at an edge, in turn.
 		t := s.freshToken(ctx)
-		// Each voter is isolated, and the edges stay with the first.
+		// Cutting off voters 1 and 2 leaves no majority anywhere. The edges still reach voter 0.
 		apart := []Fault{{Kind: Split, Nodes: []int{1}}, {Kind: Split, Nodes: []int{2}}}
 		s.during(ctx, apart[0], func(ctx context.Context) {
 			s.during(ctx, apart[1], func(ctx context.Context) { s.revokePending(ctx, t, asked) })
@@ -268,11 +269,12 @@ func (s *scenario) revokeWithoutMajority(ctx context.Context) {
 	}
 }
 
-// refusesWithin is how soon a node must refuse a token after it has received the revocation: one second, plus one because all nodes share a
-// machine.
+// refusesWithin is how soon a node must refuse a token after it has received the revocation. The promise is one second, and the test allows
+// another second because all nodes share one machine.
 const refusesWithin = 2 * time.Second
 
-// measureStartup returns how long the program now takes to start. On a busy machine, a revocation reaches its node that much later.
+// measureStartup returns how long the sallyport command currently takes to start. Time limits for `sallyport revoke` are extended by that
+// much, so that a busy machine does not fail the test.
 func (s *scenario) measureStartup(ctx context.Context) time.Duration {
 	began := time.Now()
 	if _, err := s.CLI(ctx, 0, "--help"); err != nil {
@@ -281,7 +283,8 @@ func (s *scenario) measureStartup(ctx context.Context) time.Duration {
 	return time.Since(began)
 }
 
-// revokePending revokes a token at a node that has no majority, while the node can still prove that its state is fresh.
+// revokePending revokes a token at a node that has just lost the majority, but still serves calls. The node must refuse the token promptly,
+// although the revocation cannot be committed.
 func (s *scenario) revokePending(ctx context.Context, t token, asked int) {
 	name := s.Nodes[asked].ID
 	if told := s.agents.call(asked, t); told != "done" {
@@ -319,7 +322,7 @@ func (s *scenario) revokePending(ctx context.Context, t token, asked int) {
 	if told := s.agents.call(asked, t); told == "done" {
 		s.t.Errorf("%s accepts the token after it has said that the revocation is pending", name)
 	}
-	// The node keeps the revocation on disk.
+	// The uncommitted revocation must survive a kill and a restart of the node.
 	if err := s.Nodes[asked].kill(); err != nil {
 		s.t.Error(err)
 	}
@@ -364,7 +367,7 @@ func (s *scenario) freshToken(ctx context.Context) token {
 
 // An unreachable node stops accepting the token within max_staleness of the commit, so the revocation does not wait for that node forever.
 func (s *scenario) revokeWithUnreachable(ctx context.Context) {
-	for _, cut := range []int{s.Voters, s.pickFollower(ctx)} { // an edge, and a voter that does not lead
+	for _, cut := range []int{s.Voters, s.pickFollower(ctx)} { // First an edge is cut off, and then a voter that is not the leader.
 		t := s.freshToken(ctx)
 		name := s.Nodes[cut].ID
 		s.during(ctx, Fault{Kind: Split, Nodes: []int{cut}}, func(ctx context.Context) {
@@ -467,7 +470,8 @@ func (s *scenario) oneWay(ctx context.Context, kind Kind, ofLeader bool) {
 	})
 }
 
-// A retried swap whose first response was lost must get that response again, not a conflict with its own write.
+// repeatedSwap sends a conditional write (If-Match) twice with the same request id, as a client does after losing the response. The retry
+// must get the same response, not a conflict with its own first attempt.
 func (s *scenario) repeatedSwap(ctx context.Context) {
 	for node, n := range s.Nodes {
 		key := "Swap-" + n.ID

@@ -14,12 +14,12 @@ import (
 // Kind is the type of a fault.
 type Kind string
 
-// The kinds of faults.
+// The random schedule draws from these kinds of fault.
 const (
 	Kill   Kind = "kill"   // The process gets SIGKILL, and is restarted.
 	Pause  Kind = "pause"  // The process gets SIGSTOP, and later SIGCONT.
 	Power  Kind = "power"  // The node loses its unsynced writes, and is restarted.
-	Slow   Kind = "slow"   // every sync of a disk takes slowSync
+	Slow   Kind = "slow"   // Every fsync of the node is delayed by slowSync.
 	Split  Kind = "split"  // All packets between Fault.Nodes and the other nodes are dropped.
 	Leader Kind = "leader" // The current leader is partitioned from the other nodes.
 	Deaf   Kind = "deaf"   // Packets from the other nodes to Fault.Nodes are dropped.
@@ -58,8 +58,8 @@ type shape struct {
 
 func (s shape) nodes() int { return s.voters + s.edges }
 
-// Durations of a schedule. Each cycle ends with a calm period, in which a majority of voters is healthy for long enough to elect a leader
-// and make progress.
+// These constants shape the random schedule of faults, which is divided into cycles. Each cycle ends with a calm period, in which a
+// majority of voters is healthy for long enough to elect a leader and make progress.
 const (
 	cycle       = 18 * time.Second
 	calm        = 7 * time.Second
@@ -108,7 +108,7 @@ type planner struct {
 	faults []Fault
 }
 
-// add plans a fault that begins at the given time, if one fits.
+// add draws random faults that begin at the given time, and schedules the first one that is compatible with those already planned.
 func (p *planner) add(at time.Duration) {
 	for range retries {
 		f, ok := p.draw(at)
@@ -119,7 +119,8 @@ func (p *planner) add(at time.Duration) {
 			p.faults = append(p.faults, f)
 			return
 		}
-		// The fault may still fit if it is shortened to finish before the calm period.
+		// The fault was rejected at its full length. Try it shortened, so that it is over before the part of the cycle in
+		// which a majority must be healthy.
 		if into := at % cycle; into < cycle-calm {
 			f.For = min(f.For, cycle-calm-into)
 			if f.For >= shortestFor && p.fits(f) {
@@ -154,7 +155,7 @@ func (p *planner) draw(at time.Duration) (Fault, bool) {
 	return Fault{}, false
 }
 
-// possible reports whether the kind makes sense in a cluster of that size.
+// possible reports whether a kind of fault is enabled and applies to this cluster. Network faults need more than one node.
 func (p *planner) possible(k Kind) bool {
 	return slices.Contains(p.kinds, k) && (p.nodes() > 1 || Fault{Kind: k}.onProcess())
 }
@@ -164,7 +165,7 @@ func (p *planner) targets(k Kind) []int {
 	case Leader:
 		return nil
 	case Split:
-		// Choose one edge alone, or a proper subset of the voters with any of the edges.
+		// One side of the partition is either a single edge, or some but not all of the voters together with random edges.
 		if (p.edges > 0 && p.random.IntN(3) == 0) || p.voters == 1 {
 			return []int{p.voters + p.random.IntN(p.edges)}
 		}
@@ -177,7 +178,7 @@ func (p *planner) targets(k Kind) []int {
 		slices.Sort(side)
 		return side
 	case Power:
-		if p.random.IntN(6) == 0 { // Sometimes the fault hits all nodes at once.
+		if p.random.IntN(6) == 0 { // One in six power losses hits all nodes at once.
 			return sequence(p.nodes())
 		}
 	}
@@ -206,7 +207,7 @@ func (p *planner) fits(f Fault) bool {
 	return true
 }
 
-// impaired counts the voters that f or an already planned fault affects between from and to.
+// impaired counts the voters that f or an already planned fault affects in the given period.
 func (p *planner) impaired(f Fault, from, to time.Duration) int {
 	voters, unknown := map[int]bool{}, 0
 	for _, g := range append(slices.Clone(p.faults), f) {
@@ -246,7 +247,7 @@ func sequence(n int) []int {
 	return all
 }
 
-// others lists the numbers below n that are not among nodes.
+// others returns the indexes of the nodes in a cluster of size n that are not in the given list.
 func others(nodes []int, n int) []int {
 	return slices.DeleteFunc(sequence(n), func(i int) bool { return slices.Contains(nodes, i) })
 }
@@ -257,7 +258,7 @@ func overlap(a, b []int) bool {
 
 func rand64(r *rand.Rand, n time.Duration) time.Duration { return time.Duration(r.Int64N(int64(n))) }
 
-// logUniform draws a time so that short and long ones are equally frequent.
+// logUniform draws a random duration within the given bounds, such that each order of magnitude is equally likely.
 func logUniform(r *rand.Rand, least, most time.Duration) time.Duration {
 	low, high := math.Log(float64(least)), math.Log(float64(most))
 	return time.Duration(math.Exp(low + r.Float64()*(high-low)))

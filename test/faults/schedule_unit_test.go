@@ -42,8 +42,9 @@ func TestFaultPlanIsReproducibleFromItsSeed(t *testing.T) {
 	}
 }
 
-// In a calm period, the healthy voters are a majority and reach each other.
-func TestFaultPlanKeepsAHealthyMajorityInCalmPeriods(t *testing.T) {
+// Each cycle of the fault schedule ends with a calm period. In that period, a majority of the voters must be healthy and connected, so that
+// the cluster can make progress.
+func TestFaultPlanRegularlyLeavesAMajorityOfVotersHealthy(t *testing.T) {
 	for _, s := range []shape{{3, 2, allKinds}, {5, 3, allKinds}, {1, 0, allKinds}, {3, 0, allKinds}} {
 		for seed := range uint64(50) {
 			faults := plan(seed, s, 3*time.Minute)
@@ -107,7 +108,7 @@ func TestFaultPlanUsesOnlyTheRequestedKindsOfFault(t *testing.T) {
 	}
 }
 
-func TestLogUniformStaysInRange(t *testing.T) {
+func TestLogUniformRandomDurationsStayWithinTheirBounds(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 1))
 	short := 0
 	const n = 10000

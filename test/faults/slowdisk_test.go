@@ -41,7 +41,8 @@ func (p *process) delaySyncs(delay time.Duration) (restore func(), err error) {
 	if err != nil {
 		return nil, fmt.Errorf("slow disks need strace: %w", err)
 	}
-	restore = func() { _ = running.Stop(syscall.SIGTERM) } // strace detaches, which lets blocked calls continue
+	// On SIGTERM strace detaches from the node, which lets the delayed fsync calls continue.
+	restore = func() { _ = running.Stop(syscall.SIGTERM) }
 	for end := time.Now().Add(patience); !isTraced(pid); time.Sleep(10 * time.Millisecond) {
 		if !running.Running() || time.Now().After(end) {
 			restore()
@@ -62,7 +63,8 @@ func isTraced(pid string) bool {
 	return len(threads) > 0
 }
 
-// slowLeaderDisk slows down the leader's disk during writes. The leader must hand over, and the other nodes must serve all the while.
+// slowLeaderDisk slows down the leader's disk during writes. The leader must hand over leadership, and the other nodes
+// must serve calls throughout.
 func (s *scenario) slowLeaderDisk(ctx context.Context) {
 	t, slow := s.freshToken(ctx), s.leader(ctx)
 	healthy := others([]int{slow}, len(s.Nodes))
@@ -77,7 +79,8 @@ func (s *scenario) slowLeaderDisk(ctx context.Context) {
 	defer stop()
 	writer.Go(func() {
 		for i := 0; writing.Err() == nil; i++ {
-			_, _ = s.put(writing, healthy[0], "SlowDisk", fmt.Sprint(i)) // a write may time out
+			// These writes only keep the slow disk busy, so it does not matter if they time out.
+			_, _ = s.put(writing, healthy[0], "SlowDisk", fmt.Sprint(i))
 			wait(writing, 50*time.Millisecond)
 		}
 	})

@@ -12,7 +12,8 @@ import (
 const (
 	// shortestStall is the shortest pause of the whole machine that makes nodes miss heartbeats.
 	shortestStall = time.Second
-	// stallAftermath covers the election after a stall, and the longest request that may have suffered from it.
+	// stallAftermath is how long after a stall of the whole machine slow or failed requests are still excused. It covers
+	// an election and the longest request.
 	stallAftermath = 30 * time.Second
 )
 
@@ -31,7 +32,8 @@ func (s *stalls) watch() {
 	}
 }
 
-// tick records that the process runs, and returns the latest stall.
+// tick notes the current time, and treats a long gap since the previous tick as a stall of the machine. It returns the
+// end and length of the latest stall.
 func (s *stalls) tick() (ended time.Time, length time.Duration) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -48,8 +50,8 @@ func reportUntested(format string, args ...any) {
 	fmt.Println("NOT TESTED:", fmt.Sprintf(format, args...))
 }
 
-// failUnlessStalled fails the test for a violation of speed or availability, unless the machine has stalled during the observation that
-// began at since. Do not use it for violations of safety, which a stall does not excuse.
+// failUnlessStalled fails the test for a slow or failed request, unless the whole machine has stalled after, or shortly before, the given
+// time. Do not use it for violations of safety, which a stall does not excuse.
 func failUnlessStalled(t *testing.T, since time.Time, format string, args ...any) {
 	t.Helper()
 	if ended, length := machine.tick(); ended.Add(stallAftermath).After(since) {

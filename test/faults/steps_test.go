@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// stepsVariable names the socket to which a node that was built with the tag faults reports the steps of its refresh attempts.
+// stepsVariable is the environment variable with the path of the test's Unix socket. A node built with the tag "faults" reports each step
+// of its token refreshes there.
 const stepsVariable = "SALLYPORT_FAULT_STEPS"
 
 // Step is a step of a refresh attempt, named as in package refresh.
@@ -28,7 +29,7 @@ const (
 	StepDone     Step = "done"
 )
 
-// attemptTrace records when a refresh attempt reached each step. The credential is known only once the attempt has begun.
+// attemptTrace records when a refresh attempt reached each step. The field credential is empty until the node has reported StepBegun.
 type attemptTrace struct {
 	attempt    string
 	node       string
@@ -43,8 +44,8 @@ type pausedAttempt struct {
 	release func()
 }
 
-// steps receives the nodes' reports of refresh steps. It lets every attempt continue at once, unless the test has set
-// a trap to block one at that step.
+// steps is the server to which nodes report each step of a token refresh. It lets the refresh continue at once, unless the test has called
+// setTrap to pause a refresh at that step.
 type steps struct {
 	path     string
 	listener net.Listener
@@ -53,7 +54,7 @@ type steps struct {
 
 	mu    sync.Mutex // mu protects the fields below.
 	ways  map[string]*attemptTrace
-	wants Step // The trap waits for this step. It is empty if no trap is set.
+	wants Step // wants is the step at which the next refresh is to be paused, or "" if there is none.
 	trap  chan pausedAttempt
 }
 
@@ -85,7 +86,7 @@ func (s *steps) accept() {
 	}
 }
 
-// serve records one step of a refresh attempt. If a trap is set for that step, it blocks the attempt until the test
+// serve records one reported step of a token refresh. If the test has asked to pause at that step, serve blocks the refresh until the test
 // releases it or its node exits.
 func (s *steps) serve(conn net.Conn) {
 	defer conn.Close()
@@ -94,7 +95,7 @@ func (s *steps) serve(conn net.Conn) {
 		Step                      Step
 	}
 	if json.NewDecoder(conn).Decode(&report) != nil {
-		return // The node was killed while it was sending the report.
+		return // The report is incomplete if the node was killed while sending it.
 	}
 	released := make(chan struct{})
 	v, trap := s.note(report.Node, report.Attempt, report.Credential, report.Step)
@@ -114,7 +115,8 @@ func (s *steps) serve(conn net.Conn) {
 	}
 }
 
-// note records that an attempt has reached a step, and returns the trap if one is waiting for that step. A trap fires once.
+// note records that a token refresh has reached a step. If the test is waiting to pause a refresh at that step, note also returns the
+// channel on which the test waits. Only the first such refresh gets the channel.
 func (s *steps) note(node, attempt, credential string, step Step) (pausedAttempt, chan pausedAttempt) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -158,7 +160,7 @@ func (s *steps) next(ctx context.Context, step Step) (pausedAttempt, error) {
 	}
 	s.mu.Unlock()
 	select {
-	case v := <-trap: // An attempt arrived just before the trap was removed.
+	case v := <-trap: // A refresh may have been paused just as ctx expired. It must be released, or it would stay blocked.
 		v.release()
 	default:
 	}

@@ -75,7 +75,7 @@ func TestPanicsInAParserAndInAJobDoNotFailUnrelatedCalls(t *testing.T) {
 func (r *poisonRun) serveTool(name, description string) string {
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, request *http.Request) {
 		var m message
-		_ = json.NewDecoder(request.Body).Decode(&m) // a probe has no body
+		_ = json.NewDecoder(request.Body).Decode(&m) // The error is ignored, because the gateway's health probes have no body.
 		reply := object{"jsonrpc": "2.0", "id": m.ID}
 		switch m.Method {
 		case "server/discover":
@@ -91,7 +91,8 @@ func (r *poisonRun) serveTool(name, description string) string {
 		w.Header().Set("Content-Type", "application/json")
 		_ = json.NewEncoder(w).Encode(reply)
 	}))
-	l, err := net.Listen("tcp", net.JoinHostPort(r.cluster.Network.Host(), "0")) // nodes in namespaces cannot reach loopback
+	// The default listener is replaced, because nodes in their own network namespaces cannot reach the test's loopback address.
+	l, err := net.Listen("tcp", net.JoinHostPort(r.cluster.Network.Host(), "0"))
 	r.must(errors.Join(err, server.Listener.Close()))
 	server.Listener = l
 	server.Start()
@@ -117,7 +118,7 @@ func (r *poisonRun) listContains(ctx context.Context, node int, token, path, tex
 	return err
 }
 
-// hasCondition returns nil if a node has the condition in the state.
+// hasCondition returns nil if a node's /v1/status lists the health condition with the given name ("kind/subject") in the given state.
 func (r *poisonRun) hasCondition(ctx context.Context, node int, name, state string) error {
 	var s struct {
 		Conditions []struct{ Kind, Subject, State string }

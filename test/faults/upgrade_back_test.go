@@ -15,12 +15,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
-// holdSetting keeps a node compatible with the previous release. That release refuses its own version as the value,
-// so it must start without the setting.
+// holdSetting is the environment setting that keeps a node of the current version compatible with the previous release, so that it can be
+// rolled back. The previous release itself rejects this value, and must be started without it.
 const holdSetting = "SALLYPORT_COMPATIBLE_WITH=" + config.PreviousRelease
 
-// The cluster runs the current version with compatible-with, writes each kind of file, and returns to the released version, which must read
-// them all. The promises of a rolling upgrade hold in both directions.
+// The cluster is upgraded with --compatible-with, and writes Raft logs, snapshots, audit logs and a backup. It is then rolled back to the
+// previous release, which must read all of those files. No call may fail and no write may be lost in either direction.
 func TestUpgradeCanBeRolledBack(t *testing.T) {
 	u := newUpgrade(t)
 	released := u.Program
@@ -38,7 +38,8 @@ func TestUpgradeCanBeRolledBack(t *testing.T) {
 	}
 	u.signInAgain(ctx, u.people.names[0])
 	u.forceSnapshots(ctx)
-	u.signInAgain(ctx, u.people.names[1]) // This sign-in is only in the Raft log, and not in a snapshot.
+	// This sign-in comes after the snapshots, so the previous release will have to read it from the Raft log.
+	u.signInAgain(ctx, u.people.names[1])
 	u.awaitProgress(ctx, "all nodes are new")
 	archive := filepath.Join(u.Dir, "state.tar.gz")
 	u.command(ctx, u.today, "saved", "backup", "save", archive)
@@ -53,7 +54,8 @@ func TestUpgradeCanBeRolledBack(t *testing.T) {
 	stop()
 	busy.Wait()
 
-	// A kill fails the calls in flight, so it comes after the load. Each version starts once after an unclean stop of the current one.
+	// Both versions must be able to start on the data that the current version leaves behind when it is killed. This is tested after the
+	// clients have stopped, because a kill would fail their calls.
 	follower := others([]int{u.leader(ctx)}, u.Voters)[0]
 	u.replaceHeld(ctx, follower, u.today)
 	for _, program := range []string{u.today, released} {
@@ -68,7 +70,8 @@ func TestUpgradeCanBeRolledBack(t *testing.T) {
 	u.command(ctx, released, "restored", "backup", "restore", archive, "--keep-tokens", "--yes")
 }
 
-// replaceHeld restarts a node with a program. The current version gets compatible-with, so that a rollback stays possible.
+// replaceHeld restarts a node with the given binary. The current version is started with the setting compatible-with,
+// so that a rollback stays possible.
 func (u *upgrade) replaceHeld(ctx context.Context, node int, program string) {
 	u.t.Helper()
 	u.Nodes[node].env = nil
@@ -78,7 +81,7 @@ func (u *upgrade) replaceHeld(ctx context.Context, node int, program string) {
 	u.replace(ctx, node, program)
 }
 
-// command runs an operator's command at the first node. It must succeed and print want.
+// command runs the given sallyport binary against the first node. The command must succeed, and its output must contain the text in want.
 func (u *upgrade) command(ctx context.Context, program, want string, args ...string) {
 	u.t.Helper()
 	operator := *u.Cluster
@@ -98,7 +101,8 @@ func (u *upgrade) signInAgain(ctx context.Context, person string) {
 // forceSnapshots rewrites a large policy until every node has taken its first snapshot.
 func (u *upgrade) forceSnapshots(ctx context.Context) {
 	u.t.Helper()
-	padding := strings.Repeat("x", 60<<10) // a policy may have 64 KiB
+	// The padding brings the policy close to its size limit of 64 KiB, so that few writes are needed to trigger a snapshot.
+	padding := strings.Repeat("x", 60<<10)
 	writes := 0
 	for _, n := range u.Nodes {
 		u.must(u.await(ctx, n.ID+" to take a snapshot", func(ctx context.Context) error {

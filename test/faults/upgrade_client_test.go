@@ -9,8 +9,9 @@ import (
 	"testing"
 )
 
-// Pipelines and laptops are upgraded later than the cluster, and the previous release does not know deny rules.
-func TestUpgradeKeepsDenyRulesFromAnOlderCommandLine(t *testing.T) {
+// The sallyport command in CI jobs and on laptops is often older than the cluster. The previous release does not know a policy's deny
+// rules, but its `get` followed by `apply` must not remove them.
+func TestDenyRulesSurviveGetAndApplyByAnOlderCLIAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
 	ctx, u := formEarlier(t, settings(t).Program)
 	rules := []object{{"agents": []string{"intern"}, "tools": []string{"ledger/pay"}}}

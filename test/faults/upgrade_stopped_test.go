@@ -21,8 +21,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
-// There is no rolling upgrade from a release before the previous one. The cluster is stopped, and then started with the current version.
-func TestUpgradeOfAStoppedClusterSkipsARelease(t *testing.T) {
+// A rolling upgrade works only from the previous release. From older releases, all nodes are stopped first, and then
+// started with the current version.
+func TestUpgradeOfAStoppedClusterCanSkipReleases(t *testing.T) {
 	t.Parallel()
 	releases := strings.Fields(os.Getenv("EARLIER"))
 	if len(releases) == 0 {
@@ -51,9 +52,9 @@ func formEarlier(t *testing.T, earlier string) (context.Context, *upgrade) {
 	return ctx, u
 }
 
-// A stopped cluster of 0.4.0 that starts with compatible-with gains the features of the previous release, and can go on with that release
-// until the upgrade is finished.
-func TestUpgradeOfAStoppedClusterCanBeHeldAtThePreviousRelease(t *testing.T) {
+// A stopped cluster of version 0.4.0 is started with the current binary, with compatible-with set to the previous release. The previous
+// release must then be able to run on its data. Once the cluster has run without that setting, the previous release must refuse the data.
+func TestUpgradeOfAStoppedClusterCanStayCompatibleWithThePreviousRelease(t *testing.T) {
 	t.Parallel()
 	ctx, u := formEarlier(t, filepath.Join(os.Getenv("OLDEST_HELD"), "sallyport"))
 	released, before := filepath.Join(os.Getenv("RELEASED"), "sallyport"), u.freshToken(ctx)
@@ -82,7 +83,8 @@ func TestUpgradeOfAStoppedClusterCanBeHeldAtThePreviousRelease(t *testing.T) {
 	}
 }
 
-// awaitWayBack waits until the first node names a release to which the cluster can go back, or none if release is empty.
+// awaitWayBack waits until the first node's status names the given release as the one to which the cluster can be rolled back. An empty
+// string means that the status must name none.
 func (u *upgrade) awaitWayBack(ctx context.Context, release string) {
 	u.t.Helper()
 	u.must(u.await(ctx, "the cluster's level to rise", func(ctx context.Context) error {
@@ -135,13 +137,14 @@ func upgradeStoppedCluster(t *testing.T, earlier string) {
 			t.Errorf("a call at %s with a token of the earlier release: %s, want done", n.ID, got)
 		}
 	}
-	u.freshToken(ctx) // waits until every node accepts a new token
+	u.freshToken(ctx) // This checks that the upgraded cluster can issue a token that every node accepts.
 	for _, line := range u.Findings.Lines() {
 		t.Error(line)
 	}
 }
 
-// refusesToStart runs the current version on a stopped node whose peers still run the earlier release.
+// refusesToStart checks that the current version refuses to start on a node whose peers still run a release that is too old, and that it
+// leaves the node's data unchanged.
 func (u *upgrade) refusesToStart(ctx context.Context, n *Node) {
 	u.t.Helper()
 	before := u.digests(n.place().Dir)
@@ -155,7 +158,7 @@ func (u *upgrade) refusesToStart(ctx context.Context, n *Node) {
 	}
 }
 
-// runUntilExit starts a program on a stopped node, and returns its output once it has ended.
+// runUntilExit runs `node start` with the given binary on a stopped node's data, and returns the output once the process has exited.
 func (u *upgrade) runUntilExit(ctx context.Context, n *Node, program string) (string, error) {
 	u.t.Helper()
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)

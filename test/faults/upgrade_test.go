@@ -32,7 +32,8 @@ type upgrade struct {
 const (
 	upgradePeople   = 3
 	upgradeLifetime = 8 * time.Second // This is the lifetime of access tokens.
-	books           = "books"         // The gateway calls this upstream with its own tokens, not a user's.
+	// The gateway calls the upstream "books" with tokens from the client credentials grant, not with a user's.
+	books = "books"
 )
 
 // The nodes are replaced one after another, as docs/operate/upgrade.md describes. Whichever version leads, no call may fail, no write
@@ -56,7 +57,7 @@ func TestUpgradeNodeByNodeFailsNoCall(t *testing.T) {
 	u.transferLeadership(ctx, voters[0])
 	u.awaitProgress(ctx, "only the leader is new")
 	u.transferLeadership(ctx, old)
-	u.replace(ctx, u.Voters, u.today) // The node after the last voter is the edge.
+	u.replace(ctx, u.Voters, u.today) // Voters are numbered first, so the index u.Voters is the edge.
 	u.replace(ctx, voters[1], u.today)
 	u.awaitProgress(ctx, "only the leader is old")
 	u.replace(ctx, old, u.today)
@@ -67,7 +68,8 @@ func TestUpgradeNodeByNodeFailsNoCall(t *testing.T) {
 	u.verifyAll(ctx)
 }
 
-// verifyAll checks all promises. The clients must have stopped.
+// verifyAll checks that the upgrade failed no call, lost no write, reused no refresh token and accepted no revoked
+// token. The clients must have stopped.
 func (u *upgrade) verifyAll(ctx context.Context) {
 	u.t.Helper()
 	u.hub.as.setLifetime(restLifetime)
@@ -97,13 +99,15 @@ func newUpgrade(t *testing.T) *upgrade {
 			t.Error(line)
 		}
 	})
-	// Streams are kept short, because a stopping node waits for them.
+	// Streams last only 3 s, because a stopping node waits for them. Revoked tokens stay in use for the whole test.
 	r.agents.watchTime, r.agents.usedAfterwards = 3*time.Second, time.Hour
 	t.Cleanup(func() { u.must(r.Close()) })
 	u.hub, err = startHub(r.Network.Host(), upgradeLifetime, r.clock)
 	u.must(err)
 	t.Cleanup(func() { u.must(u.hub.close()) })
-	accepts := func(h http.Header) bool { // a node lists the tools without a token to learn which scopes the upstream asks for
+	// The upstream requires a valid token, except for tools/list: a node sends that without a token to learn which scopes
+	// the upstream asks for.
+	accepts := func(h http.Header) bool {
 		return u.hub.as.Unexpired(h) || (h.Get("Authorization") == "" && h.Get("Mcp-Method") == "tools/list")
 	}
 	u.hub.mux.Handle("/mcp", &upstream{oracle: r.oracle, clock: r.clock, findings: r.Findings, accepts: accepts})
@@ -164,7 +168,8 @@ func (u *upgrade) startClients(ctx context.Context, busy *sync.WaitGroup) {
 	busy.Go(func() { u.operate(ctx) })
 }
 
-// operate applies policies through all nodes in turn, with either program. If a node is unreachable or asks for a retry, it uses the next.
+// operate simulates an operator who keeps applying policies, alternating between the old and the new sallyport command and using each node
+// in turn. If a node is unreachable or asks for a retry, the operator tries the next node.
 func (u *upgrade) operate(ctx context.Context) {
 	newer := *u.Cluster
 	newer.program = u.today
@@ -198,7 +203,8 @@ func policyFor(role string) string {
 	return fmt.Sprintf("permit (principal in Role::%q, action, resource);", role)
 }
 
-// progressMarkers returns a progress marker for each kind of client.
+// progressMarkers returns, for each activity such as writes, calls and token refreshes, a value that changes whenever
+// the activity succeeds.
 func (u *upgrade) progressMarkers() map[string]string {
 	u.mu.Lock()
 	defer u.mu.Unlock()
@@ -235,7 +241,7 @@ func (u *upgrade) awaitProgress(ctx context.Context, when string) {
 	u.Say("%7.1fs everybody was served while %s, within %s", u.clock.now().Seconds(), when, tenth(u.clock.now()-began))
 }
 
-// replace restarts a node with a program, and waits until it has rejoined and caught up.
+// replace restarts a node with the given binary, and waits until it has rejoined and caught up.
 func (u *upgrade) replace(ctx context.Context, node int, program string) {
 	u.t.Helper()
 	began := u.clock.now()
@@ -268,7 +274,7 @@ func (u *upgrade) transferLeadership(ctx context.Context, node int) {
 	}))
 }
 
-// useAllTokens calls with every token at every node. The oracle knows which of them were revoked.
+// useAllTokens makes a call with every token at every node, so that the later checks notice any node that accepts a revoked token.
 func (u *upgrade) useAllTokens() {
 	u.agents.mu.Lock()
 	tokens := slices.Clone(u.agents.tokens)

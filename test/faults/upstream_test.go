@@ -12,8 +12,8 @@ import (
 	"time"
 )
 
-// upstream is an MCP server (2026-07-28) that notes which calls reach it. Its tool note answers at once, and pay after payTime. watch
-// sends an event now and then until the caller is gone.
+// upstream is an MCP server (revision 2026-07-28) that records which calls reach it. Its tool "note" responds at once, "pay" responds after
+// payTime, and "watch" streams events until the caller disconnects.
 type upstream struct {
 	oracle   *Oracle
 	clock    clock
@@ -66,7 +66,7 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	at := u.clock.now()
 	body, err := io.ReadAll(io.LimitReader(r.Body, 1<<20))
 	if err != nil {
-		return // The node was killed while it was sending the request.
+		return // Reading the body fails if the node was killed while sending it.
 	}
 	var m message
 	if err := json.Unmarshal(body, &m); err != nil {

@@ -86,7 +86,8 @@ func TestHelmChartInstallsAndOperatesAsTheManualSays(t *testing.T) {
 	step("rolling upgrade under load", upgradeUnderLoad)
 	step("larger volumes", enlargeVolumes)
 	step("lost volumes", loseVolumes)
-	// DNS may report the old addresses of the replaced pods for its TTL of 30 s, and nodes look each other up every 15 s.
+	// Before DNS is stopped, the nodes must learn the new addresses of the replaced pods. DNS may return the old ones for its TTL of 30 s, and
+	// nodes look each other up every 15 s.
 	time.Sleep(50 * time.Second)
 	stopDNS()
 	step("leader failure without DNS", failLeader)
@@ -104,7 +105,7 @@ func install(t *testing.T, servicesCA string) {
 	run(t, "helm lint --strict "+kit+"/chart.tgz")
 	pipe(t, values, "helm install sallyport "+kit+"/chart.tgz -n mcp --wait --timeout 15m -f -")
 
-	// The test is a client outside the cluster, which does not use the cluster's DNS.
+	// The test runs outside Kubernetes and does not use its DNS, so the names of the Services are added to /etc/hosts.
 	hosts := run(t, "cat /etc/hosts") + "\n"
 	for _, service := range []string{"sallyport", "sallyport-admin"} {
 		hosts += run(t, kubectl+"get service "+service+" -o jsonpath={.spec.clusterIP}") + " " + service + ".mcp.svc\n"
@@ -177,8 +178,8 @@ func loseVolumes(t *testing.T) {
 	call(t)
 }
 
-// failLeader freezes the leader, which looks like the loss of its machine and keeps the kubelet from restarting it. Later it kills the
-// process, which must then start and find the others without DNS too.
+// failLeader stops the leader with SIGSTOP, which looks like the loss of its machine and keeps the kubelet from restarting it. The others
+// must elect a new leader while DNS is down. The stopped process is then killed, and must restart and rejoin, still without DNS.
 func failLeader(t *testing.T) {
 	before := waitMembers(t)
 	var leader string
@@ -189,7 +190,8 @@ func failLeader(t *testing.T) {
 	}
 	pid := processOf(t, leader)
 	check(t, syscall.Kill(pid, syscall.SIGSTOP))
-	write(t, agentTokenFile, retry(t, "", "sallyport token issue --agent Tester"+asAdmin)) // only a new leader can commit this
+	// Issuing a token is a write, so its success proves that a new leader has been elected.
+	write(t, agentTokenFile, retry(t, "", "sallyport token issue --agent Tester"+asAdmin))
 	call(t)
 
 	const restartCount = "jsonpath={.status.containerStatuses[0].restartCount}"
@@ -199,7 +201,8 @@ func failLeader(t *testing.T) {
 	retry(t, "", kubectl+"wait pod/"+leader+" --for "+restartCount+"="+strconv.Itoa(restarts+1))
 	waitPods(t)
 
-	startDNS(t) // gossip, which decides whether a member is listed as alive, needs DNS to reconnect
+	// DNS is restarted before the members are checked. A member is listed as alive only once gossip has reconnected, and gossip needs DNS.
+	startDNS(t)
 	wantReplaced(t, before, waitMembers(t))
 }
 
@@ -234,7 +237,8 @@ type member struct {
 	Voter, Leader bool
 }
 
-// waitMembers waits until there is a leader and every pod is a live member, the voters with their votes. It returns them by pod.
+// waitMembers waits until the Sallyport cluster has a leader, every pod is a live member, and every voter pod has a vote in Raft. It
+// returns the members by pod name.
 func waitMembers(t *testing.T) (byPod map[string]member) {
 	t.Helper()
 	eventually(t, "the members", func() error {
@@ -259,7 +263,7 @@ func waitMembers(t *testing.T) (byPod map[string]member) {
 	return byPod
 }
 
-// wantReplaced checks that exactly the pods in want have become new nodes.
+// wantReplaced checks that the listed pods, and no others, have a different node id than before.
 func wantReplaced(t *testing.T, before, after map[string]member, want ...string) {
 	t.Helper()
 	got := slices.DeleteFunc(slices.Sorted(maps.Keys(after)), func(pod string) bool { return before[pod].ID == after[pod].ID })

@@ -54,7 +54,8 @@ func retry(t *testing.T, stdin, line string) (out string) {
 	return out
 }
 
-// start runs a server with its output in /var/log. Unless it is stopped, it ends with the sandbox.
+// start runs a server in the background, with its output in /var/log. The server runs until the returned function is
+// called or the test binary exits.
 func start(t *testing.T, line string) (stop func()) {
 	t.Helper()
 	args := strings.Fields(line)

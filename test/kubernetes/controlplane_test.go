@@ -30,7 +30,8 @@ func startKubernetes(t *testing.T) {
 	run(t, "hostname "+nodeName)
 	write(t, "/etc/hosts", "127.0.0.1 localhost\n"+nodeIP+" "+nodeName+"\n")
 	write(t, "/etc/resolv.conf", "")
-	// Both ends of the link are in the sandbox. It exists because Kubernetes needs an address besides loopback, and a default route.
+	// Kubernetes needs a default route and an address besides loopback, so the test creates a veth pair. Both of its ends
+	// stay in the test's network namespace.
 	pipe(t, `link set lo up
 link add eth0 type veth peer name eth1
 address add `+nodeIP+`/24 dev eth0
@@ -77,7 +78,8 @@ networking: {serviceSubnet: `+serviceCIDR+`}
 	start(t, "kube-scheduler --kubeconfig "+configDir+"/scheduler.conf --leader-elect=false --secure-port 0")
 }
 
-// startContainerd and startKubelet switch off whatever would need rights on the machine: cgroups, AppArmor, OOM scores and sysctls.
+// startContainerd starts containerd and imports the images. Like startKubelet, it switches off the features that need privileges on the
+// host, such as cgroups, AppArmor and OOM scores.
 func startContainerd(t *testing.T) {
 	write(t, "/etc/containerd/config.toml", `version = 2
 [plugins."io.containerd.grpc.v1.cri"]
@@ -133,7 +135,8 @@ func startDNS(t *testing.T) (stop func()) {
 	return start(t, "coredns -conf /etc/Corefile")
 }
 
-// createVolumes stands in for a storage driver. A released volume is not used again, so there are more than the pods need at one time.
+// createVolumes creates local PersistentVolumes in place of a storage driver. It creates spare ones, because Kubernetes does not reuse a
+// volume whose claim was deleted.
 func createVolumes(t *testing.T) {
 	objects := `apiVersion: storage.k8s.io/v1
 kind: StorageClass
@@ -159,7 +162,8 @@ spec:
 	pipe(t, objects, "kubectl create -f -")
 }
 
-// pauseArchive returns the image that holds a pod's namespaces, in the format of `docker save`. Its program is this test binary.
+// pauseArchive builds the Kubernetes "pause" image, whose process keeps a pod's namespaces alive, in the format of `docker save`. The
+// image's program is this test binary.
 func pauseArchive(t *testing.T) string {
 	program, err := os.ReadFile(asTest)
 	check(t, err)

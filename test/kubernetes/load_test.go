@@ -18,7 +18,7 @@ import (
 const greetAda = `{"jsonrpc": "2.0", "id": 1, "method": "tools/call", "params": {"name": "greet", "arguments": {"name": "Ada"}, "_meta": {
 	"io.modelcontextprotocol/protocolVersion": "2026-07-28", "io.modelcontextprotocol/clientCapabilities": {}}}}`
 
-// load calls the tool through the Service, and never repeats a call that failed.
+// load keeps calling the tool "greet" through the gateway's Kubernetes Service. It never retries, so every failed call is recorded.
 type load struct {
 	done    chan struct{}
 	callers sync.WaitGroup

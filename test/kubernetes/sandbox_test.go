@@ -19,12 +19,12 @@ import (
 )
 
 const (
-	// The sandbox's user ids 0 to 65535 are these ids on the machine.
+	// The user ids 0 to 65535 in the test's user namespace map to this range of unprivileged ids on the host.
 	firstID, idCount = 1_000_000, 1 << 16
 
-	kit = "/kit" // the programs and the release, inside the sandbox
+	kit = "/kit" // kit is the directory inside the sandbox that has the Kubernetes binaries and Sallyport's release files.
 
-	// The test binary starts itself again under these names.
+	// The test binary is re-executed with one of these names in os.Args[0], which tells TestMain what to do.
 	asSetup = "sandbox-setup"
 	asTest  = kit + "/test"
 	asPause = "/pause"
@@ -37,7 +37,7 @@ func TestMain(m *testing.M) {
 		err = enterRoot()
 	case asTest:
 		m.Run()
-	case asPause: // the first process of every pod
+	case asPause: // The test binary also serves as the "pause" container of every pod, which only waits for SIGTERM.
 		ctx, stop := signal.NotifyContext(context.Background(), unix.SIGTERM)
 		<-ctx.Done()
 		stop()
@@ -50,7 +50,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runSandbox runs the tests in new namespaces. The kernel ends all of their processes and mounts together with the first process.
+// runSandbox runs the tests in new Linux namespaces. When the first process in them exits, the kernel kills all the
+// others and removes their mounts.
 func runSandbox() error {
 	if os.Geteuid() != 0 {
 		return errors.New("this test needs root, to give its user namespace a range of user ids")
@@ -93,7 +94,8 @@ func runSandbox() error {
 	return nil
 }
 
-// copyKit copies the programs and the release into root, because the sandbox's users may be unable to read the originals.
+// copyKit copies the Kubernetes binaries and Sallyport's release files into the sandbox's root directory, because the sandbox's users may
+// be unable to read the originals.
 func copyKit(root string) error {
 	files := map[string]string{"test": "/proc/self/exe"}
 	for _, name := range []string{

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-// servicesURL is an address and not a name, so that the services stay reachable while DNS is down.
+// servicesURL is where the test's upstream and fake Vault listen. It has an IP address, so that they stay reachable while DNS is down.
 const servicesURL = "https://" + nodeIP + ":9443"
 
 // startServices serves an upstream that wants an API key, and a stand-in for Vault that holds the key. It returns their CA in PEM.

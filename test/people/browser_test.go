@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 )
 
-// browser follows redirects until it shows a page or leaves the gateway.
+// browser simulates a user's browser. It follows redirects within the gateway, and stops at a redirect to another host.
 type browser struct {
 	*world
 	client *browsertest.Browser
@@ -40,7 +40,7 @@ func (b *browser) load(r *http.Request) {
 	}
 }
 
-// comeBack returns from an authorization server with a code.
+// comeBack opens the gateway's OAuth callback with the given code, as if the authorization server had redirected the browser back.
 func (b *browser) comeBack(code string) {
 	b.page.expect(true)
 	b.open(strings.TrimPrefix(b.left.Get("redirect_uri"), publicURL) + "?" + url.Values{"code": {code}, "state": b.left["state"]}.Encode())
@@ -48,7 +48,7 @@ func (b *browser) comeBack(code string) {
 
 func (b *browser) press(button string) { b.submit(button, url.Values{}) }
 
-// submit sends the form that has a button, with the values that the user has entered.
+// submit finds the form with the given button on the current page, fills in the values, and submits it.
 func (b *browser) submit(button string, values url.Values) {
 	form, err := browsertest.FormWithButton(b.page.Body.String(), button)
 	if err != nil {

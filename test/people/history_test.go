@@ -7,10 +7,12 @@ import (
 	"strings"
 )
 
-// drawsPerHistory is the number of random steps in a history, including those that are skipped because they do not apply.
+// drawsPerHistory is the number of random steps in one generated test sequence (a history). Steps that turn out to be
+// impossible and are skipped count too.
 const drawsPerHistory = 80
 
-// opening is the start of half of the histories. Its steps get random arguments, and give people access that later steps can revoke.
+// opening lists the steps with which half of the random sequences begin. They give people access, so that later steps
+// have something to revoke.
 const opening = "edit-grace; provision; provision; name-group; name-group; join-or-leave; join-or-leave; connect; connect; issue"
 
 type step struct {
@@ -20,7 +22,8 @@ type step struct {
 
 type history []step
 
-// drawHistory generates a random history. It omits some actions and people, so that the remaining ones interact more often.
+// drawHistory generates a random sequence of steps. Each sequence uses only some of the actions and people, so that its
+// steps affect each other more often.
 func drawHistory(seed uint64) (h history) {
 	random := rand.New(rand.NewPCG(seed, 0))
 	var urn []action
@@ -40,7 +43,7 @@ func drawHistory(seed uint64) (h history) {
 	return h
 }
 
-// drawArguments fills in the arguments that the steps lack.
+// drawArguments chooses a random value for each argument that a step does not have yet.
 func (h history) drawArguments(random *rand.Rand, people ...string) {
 	values := maps.Clone(choices)
 	values["who"] = people

@@ -11,7 +11,9 @@ func (m *model) caller(t *token) *user {
 	u := t.user
 	if t.kind == presentedToken {
 		u = m.user(t.under.issuer, u.name)
-		if !t.issued.After(u.revoked.Add(time.Minute)) { // the provider's clock may be ahead
+		// The identity provider's tokens are refused even if they were issued up to a minute after the user's revocation,
+		// because the provider's clock may be ahead.
+		if !t.issued.After(u.revoked.Add(time.Minute)) {
 			return nil
 		}
 	}
@@ -21,20 +23,20 @@ func (m *model) caller(t *token) *user {
 	return u
 }
 
-// mayEscape reports whether a token may fail to match its user's SCIM record: the token has new names, and the
-// gateway has not stored the old ones.
+// mayEscape reports whether the gateway may be unable to match a token to its user's SCIM record, so that the outcome of a call is
+// unspecified. That happens if the token has a changed login and email address, and the gateway never stored the old ones.
 func (m *model) mayEscape(t *token) bool {
 	return t.claims.isRenamed && !m.user(t.under.issuer, t.user.name).isLinked()
 }
 
-// isPaused reports whether a valid token is refused until its user signs in again. Users whom SCIM manages are exempt, because providers
-// also let sign-ins expire.
+// isPaused reports whether calls with a valid token are denied until the user signs in again, because the identity provider refused to
+// refresh their sign-in. Users whom SCIM manages are exempt, because such a refusal may only mean that the sign-in expired.
 func isPaused(t *token, u *user) bool {
 	return u.isRefused && t.kind != presentedToken && !u.isProvisioned()
 }
 
-// fact is a property of a caller that policies test, with two possible readings. A permit applies only by the first reading. A forbid
-// applies by either, or if the property is unknown.
+// fact is a property of a caller that policies test, such as their groups. The token, the last sign-in and SCIM can disagree about it, so
+// it has two lists of values. A permit applies only if both lists match. A forbid applies if either matches, or if the property is unknown.
 type fact struct {
 	first, second []string
 	unknown       bool
@@ -48,7 +50,7 @@ func (f fact) mayBeContractor() bool {
 	return f.unknown || slices.Contains(f.first, contractor) || slices.Contains(f.second, contractor)
 }
 
-// allowedTools says for each tool of the upstream wiki whether a valid token may call it.
+// allowedTools returns, for each tool of the upstream "wiki", whether the policies allow a call with this valid token.
 func (m *model) allowedTools(t *token, u *user) map[string]bool {
 	groups, employeeType, address := m.groupsOf(t, u), m.employeeTypeOf(t, u), m.addressOf(t, u)
 	return map[string]bool{
@@ -76,7 +78,8 @@ func (m *model) groupsOf(t *token, u *user) fact {
 		isCarried := t.claims.groups != nil && !m.isOutdated(t)
 		return fact{first: claimed, second: claimed, unknown: !isStored && !isCarried}
 	}
-	if m.isOutdated(t) { // After the edit, either the old or the new claim may be the right one.
+	// If the provider's spec.claims was edited after the token was issued, both the token's groups and those of the last sign-in count.
+	if m.isOutdated(t) {
 		claimed = slices.Concat(claimed, u.stored.groups)
 	}
 	var names, formerNames []string

@@ -10,7 +10,8 @@ func (u *user) signIn(c claims) {
 	u.repeated = repeatedClaims{}
 }
 
-// followRefresh stores the claims of a refreshed sign-in. A missing claim counts only if the provider is known to repeat it in refreshes.
+// followRefresh updates a user's stored claims after a refresh of their sign-in. Some providers leave claims out of refreshed tokens. So a
+// missing claim clears the stored value only if a refresh for some user has included that claim.
 func (at *tenant) followRefresh(u *user, c claims) {
 	u.repeated.groups = u.repeated.groups || c.groups != nil
 	u.repeated.employeeType = u.repeated.employeeType || c.employeeType != ""
@@ -27,8 +28,8 @@ func (at *tenant) followRefresh(u *user, c claims) {
 	}
 }
 
-// refuse models a refused refresh of a sign-in. It revokes the authorizations of the person's editors, and the tokens that the person has
-// created. Other tokens and accounts remain.
+// refuse updates the model after the identity provider has refused to refresh a person's sign-in. That revokes the OAuth tokens of the
+// person's editors, and the tokens that the person created. Other tokens and connected accounts remain.
 func (m *model) refuse(p *person) {
 	p.isRefused = true
 	for _, t := range m.tokens {
@@ -50,16 +51,19 @@ func (m *model) setSelfService(longest time.Duration) {
 	}
 }
 
-// passRecord gives a leaver's login and SCIM record to a newcomer, who gets none of the groups. The leaver stays shut out.
+// passRecord gives the login and SCIM record of a person who has left to a new employee, who inherits none of the groups. The person who
+// left still has no access.
 func (m *model) passRecord(leaver *person) (newcomer *person) {
 	m.newcomers[leaver.firstName()]++
 	newcomer = m.user(rightPath, m.holderOf(leaver.firstName())).person
 	newcomer.record, leaver.record = record{id: leaver.record.id}, record{}
-	newcomer.revoked = leaver.revoked // the provider's tokens from before the departure are refused for both
+	// Identity provider tokens that were issued before the former employee left are refused for the new employee too.
+	newcomer.revoked = leaver.revoked
 	for _, g := range m.tenant(rightPath).groups {
 		delete(g.members, newcomer.record.id)
 	}
-	// The leaver and their namesake now match the newcomer's record by login, so the newcomer's revocations may reach them.
+	// The user with the former employee's name at the other issuer now matches the new employee's SCIM record by login. Revoking the new
+	// employee may or may not affect that user, so the test stops checking them.
 	if m.tenants[wrongPath] != nil {
 		m.user(wrongPath, leaver.name).isUnspecified = true
 	}
@@ -69,8 +73,8 @@ func (m *model) passRecord(leaver *person) (newcomer *person) {
 	return newcomer
 }
 
-// holders returns a person and the people of the same name at other issuers, who lose access together. The manual promises that only for
-// equal ids, so the others are marked as unspecified unless isPromised is set.
+// holders returns a person and the people of the same name at other issuers, all of whom a revocation affects. The manual promises that
+// only if their ids are equal, which the caller states with isPromised. Otherwise the test stops checking those other people.
 func (m *model) holders(p *person, isPromised bool) []*person {
 	holders := []*person{p}
 	for issuer, at := range m.tenants {
@@ -82,7 +86,8 @@ func (m *model) holders(p *person, isPromised bool) []*person {
 	return holders
 }
 
-// block keeps a person out until they are admitted or reactivated. It deactivates their own SCIM record.
+// block denies a person access until an administrator admits them or the provider reactivates them. It also deactivates their SCIM record,
+// if that record has their id.
 func (p *person) block() {
 	p.blocked = true
 	if !p.matchesOnlyByName() {
@@ -90,8 +95,8 @@ func (p *person) block() {
 	}
 }
 
-// revoke revokes a person's tokens. Their connected accounts are kept for the duration keep in case they sign in
-// again, or destroyed at once if keep is zero.
+// revoke revokes a person's tokens in the model. The parameter keep is how long their connected accounts are kept in case they sign in
+// again. Zero destroys the accounts at once.
 func (m *model) revoke(p *person, keep time.Duration) {
 	p.revoked = time.Now()
 	for _, t := range m.tokens {
@@ -110,23 +115,27 @@ func (p *person) awaitSignIn(keep time.Duration) {
 	}
 }
 
-// setAside suspends an account, and schedules its destruction after keep. An earlier deadline stays in effect.
+// setAside schedules the destruction of a connected account after the given duration. If it already has an earlier
+// deadline, that one stays.
 func (a *account) setAside(keep time.Duration) {
 	if until := time.Now().Add(keep); a.deadline.IsZero() || until.Before(a.deadline) {
 		a.deadline = until
 	}
 }
 
-// erase removes a person's claims and SCIM record. Their blocks stay.
+// erase removes a person's stored claims and SCIM record from the model. A blocked person stays blocked.
 func (p *person) erase() {
-	p.isUnspecified = p.isUnspecified || p.record.isSuspended // Deleting the SCIM record may also lift the suspension.
+	// The manual does not say whether a suspension outlasts the deletion of the suspended SCIM record, so the test stops
+	// checking such a person.
+	p.isUnspecified = p.isUnspecified || p.record.isSuspended
 	p.record = record{}
 	for _, u := range p.users {
 		u.signedIn, u.stored = time.Time{}, claims{}
 	}
 }
 
-// nameGroup names or renames a group. Former names count until another group takes them.
+// nameGroup names or renames a SCIM group. A forbid policy on the group's former name still applies to its members,
+// until a group takes that name.
 func (at *tenant) nameGroup(g *group, name string) {
 	at.hadGroups = true
 	g.wasContractors = g.wasContractors || g.name == contractor
@@ -151,7 +160,8 @@ func (at *tenant) deleteGroup(g *group) {
 	*g = group{}
 }
 
-// purge deletes a dormant tenant's data, except the ids of blocked users. Its SCIM records then no longer block users by name.
+// purge deletes the users and groups of an issuer that has been out of the configuration for a week. Only the ids of blocked users remain,
+// so a person who was blocked only by the login in a SCIM record is no longer blocked.
 func (at *tenant) purge() {
 	at.isPurged = true
 	at.groups, at.hadGroups = [2]group{}, false
@@ -162,7 +172,8 @@ func (at *tenant) purge() {
 	}
 }
 
-// setIssuer makes the people of the current issuer dormant, and wakes those of the new one.
+// setIssuer models a change of the identity provider's issuer. It revokes the users' gateway-issued tokens, and keeps the old issuer's
+// users for a week in case the change is undone. Users that were kept for the new issuer become active again.
 func (m *model) setIssuer(issuer string) {
 	for _, t := range m.tokens {
 		t.revoked = t.kind != presentedToken
@@ -176,7 +187,8 @@ func (m *model) setIssuer(issuer string) {
 	m.issuer = issuer
 }
 
-// settle starts, stops and enforces the deadlines of accounts and dormant people. It runs after each step.
+// settle runs after each step, and applies the model's retention periods. It deletes the users of a replaced issuer and the unusable
+// connected accounts once their time is up.
 func (m *model) settle() {
 	for _, at := range m.tenants {
 		if !at.dormantSince.IsZero() && time.Since(at.dormantSince) > week {

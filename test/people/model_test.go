@@ -10,7 +10,8 @@ const (
 	week = 7 * day
 )
 
-// Groups, the attribute employeeType and the domains of addresses all take these values. Policies permit the first and forbid the second.
+// These values serve as group names, as values of the attribute employeeType, and as email domains. The test's policies
+// permit "staff" and forbid "contractor".
 const (
 	staff      = "staff"
 	contractor = "contractor"
@@ -21,28 +22,30 @@ type claims struct {
 	groups       []string
 	employeeType string
 	domain       string // This is the domain of the email address.
-	isRenamed    bool   // the login and the address are new to both SCIM and the gateway
+	isRenamed    bool   // isRenamed gives the token a changed login and email address, which neither SCIM nor the gateway has seen.
 }
 
 // model is the state that the node should have according to the manual.
 type model struct {
 	settings
 	tenants   map[string]*tenant // tenants is keyed by issuer.
-	newcomers map[string]int     // how often each first name's login has passed to another person
+	newcomers map[string]int     // newcomers counts, for each first name, how often its login has been given to a new employee.
 	tokens    []*token
-	destroyed []string // the accounts that must be revoked at their authorization server
+	destroyed []string // destroyed names the deleted accounts whose tokens the gateway must revoke at their authorization server.
 }
 
-// settings are the parts of the configuration that steps edit.
+// settings are the parts of the gateway's configuration that the test's random steps can change.
 type settings struct {
-	issuer      string // rightPath, wrongPath or pruned
+	// issuer is the path of the identity provider's issuer URL: rightPath, wrongPath, or the constant pruned if the provider is deleted.
+	issuer      string
 	userClaim   string
 	claimsEdits int
 	secret      int
-	offline     bool // the scopes include offline_access
+	offline     bool // offline is set if sign-ins request the scope offline_access, and so get a refresh token.
 	grace       time.Duration
 	selfService time.Duration // This is the longest lifetime of a self-issued token for the agent "scripts".
-	mailPath    string        // mailPath is rightPath, wrongPath or pruned, for the upstream at which users connect accounts.
+	// mailPath is the path in the URL of the upstream "mail": rightPath, wrongPath, or the constant pruned if the upstream is deleted.
+	mailPath string
 }
 
 const (
@@ -51,31 +54,39 @@ const (
 	pruned    = ""
 )
 
-// tenant holds the people of one issuer. Their namesakes at another issuer share nothing with them.
+// tenant holds the people and groups of one OpenID issuer. A person of the same name at another issuer is a separate person.
 type tenant struct {
-	people       map[string]*person
-	groups       [2]group
-	hadGroups    bool
-	isPurged     bool      // The tenant was dormant for too long, and only its blocked ids remain.
-	dormantSince time.Time // zero while the provider has this issuer
+	people    map[string]*person
+	groups    [2]group
+	hadGroups bool
+	// isPurged is set once the issuer has been out of use for over a week. Only the ids of its blocked users remain then.
+	isPurged bool
+	// dormantSince is when this issuer was removed from the configuration. It is zero while the issuer is in use.
+	dormantSince time.Time
 }
 
 type group struct {
-	id, name       string          // empty if the group does not exist
+	id, name       string          // The id and the name are empty if the group does not exist.
 	members        map[string]bool // members is keyed by the id of the SCIM record.
 	wasContractors bool
 }
 
 type person struct {
-	name          string
-	record        record
-	hasLeft       bool // the SCIM record is inactive or deleted
-	blocked       bool // A security event or an erasure has blocked the person.
-	suspended     bool
-	isRefused     bool // the provider has refused a refresh, and the person has not signed in since
-	isUnspecified bool // the manual does not say what has become of the person, so the history leaves them alone
+	name    string
+	record  record
+	hasLeft bool // hasLeft is set if the person's SCIM record was deactivated or deleted.
+	// blocked is set if the person was denied access by an account-disabled event, or when their data was deleted.
+	blocked   bool
+	suspended bool
+	// isRefused is set if the identity provider has refused to refresh the person's sign-in, and they have not signed in since.
+	isRefused bool
+	// isUnspecified is set once the manual does not define the person's access. The test then skips their steps, and
+	// checks only their revoked tokens.
+	isUnspecified bool
 	revoked       time.Time
-	users         map[string]*user // users is keyed by the setting claims.user, because each of its values gives the person another id.
+	// users has the person's two gateway identities, under the keys "sub" and "oid". The setting claims.user selects which
+	// of these claims is the user id.
+	users map[string]*user
 }
 
 // record is a SCIM user. Its id is empty if it does not exist.
@@ -83,13 +94,14 @@ type record struct {
 	id, domain    string
 	active        bool
 	wasContractor bool // The record was a member of the contractors' group when that group was deleted.
-	isSuspended   bool // the record has another subject than the person's tokens, and that id is suspended
+	// isSuspended is set if an administrator has suspended the record's externalId, which differs from the subject in the person's tokens.
+	isSuspended bool
 }
 
 type user struct {
 	*person
 	subject    string
-	isKnown    bool // the user has signed in at some time, even if they were erased since
+	isKnown    bool // isKnown is set if the user has ever signed in, even if their data was erased later.
 	signedIn   time.Time
 	stored     claims // These are the claims of the last sign-in.
 	canRefresh bool   // The gateway has a refresh token from the last sign-in.
@@ -97,14 +109,15 @@ type user struct {
 	account    account
 }
 
-// repeatedClaims says which claims the refreshes of a sign-in have carried.
+// repeatedClaims records which claims the identity provider has included in its ID tokens when it refreshed a user's sign-in.
 type repeatedClaims struct{ groups, employeeType bool }
 
-// account is a connected account. Its name is empty if the user has none.
+// account is the account that a user has connected at the upstream "mail". Its name is empty if the user has none.
 type account struct {
 	name, mailPath string
 	needsSignIn    bool
-	deadline       time.Time // zero unless the account is set aside
+	// deadline is when an account that has become unusable is destroyed. It is zero while the account is usable.
+	deadline time.Time
 }
 
 type tokenKind string
@@ -124,11 +137,12 @@ type token struct {
 	value, refresh  string
 	user            *user
 	claims          claims
-	origin          tokenKind // the kind with which a chain of delegations began
-	under           settings  // These settings were in effect when the claims were read.
+	origin          tokenKind // origin is the kind of the first token in the chain of exchanges that produced this one.
+	under           settings  // The field under has the gateway's settings from the time at which the token's claims were read.
 	issued, expires time.Time
 	revoked         bool
-	parent          *token // Revoking this parent token or authorization also revokes the token.
+	// parent is the token or OAuth authorization from which this token derives. Revoking the parent revokes this token too.
+	parent *token
 }
 
 func (m *model) tenant(issuer string) *tenant {
@@ -138,7 +152,8 @@ func (m *model) tenant(issuer string) *tenant {
 	return m.tenants[issuer]
 }
 
-// user returns the user that a name stands for at an issuer, under the current claims.user.
+// user returns the model's user for a name at an issuer, and creates the person if necessary. The setting claims.user selects which of the
+// person's two identities is returned.
 func (m *model) user(issuer, name string) *user {
 	people := m.tenant(issuer).people
 	if people[name] == nil {
@@ -149,17 +164,18 @@ func (m *model) user(issuer, name string) *user {
 	return people[name].users[m.userClaim]
 }
 
-// newcomerSuffix distinguishes the people who hold one login after each other.
+// newcomerSuffix is appended to a name each time its login is given to a new employee: "ada" is followed by "ada-next".
 const newcomerSuffix = "-next"
 
-// holderOf returns the name of the person who now has the login of a first name.
+// holderOf returns the name of the person who currently has a login: for example "ada", or "ada-next" once her login has been reassigned.
 func (m *model) holderOf(firstName string) string {
 	return firstName + strings.Repeat(newcomerSuffix, m.newcomers[firstName])
 }
 
 func (p *person) firstName() string { return strings.ReplaceAll(p.name, newcomerSuffix, "") }
 
-// externalID is the person's sub, except for cy, whose SCIM record matches only by login.
+// externalID returns the externalId of the person's SCIM record. It equals the claim "sub" of their tokens, except for the person "cy",
+// whose record the gateway can therefore match only by login.
 func (p *person) externalID() string {
 	if p.name == "cy" {
 		return "hr-cy"

@@ -35,15 +35,15 @@ permit (principal is User, action, resource == Tool::"wiki/permit_address")
 forbid (principal is User, action, resource == Tool::"wiki/forbid_address")
   when { principal has email && principal.email like "*@contractor.example" };`
 
-// world is the node and the model of one history.
+// world holds the real node and the reference model to which one sequence of steps is applied.
 type world struct {
 	model
 	outside  *outside
 	dir      string
 	log      *slog.Logger
 	node     server.Simulated
-	owner    string            // an admin token
-	agents   map[string]*token // the agents' own gateway tokens
+	owner    string            // owner is an admin token with the role "owner".
+	agents   map[string]*token // agents maps each agent's name to its own gateway token.
 	editorID string
 	accounts int // accounts counts the accounts connected so far.
 }
@@ -99,7 +99,9 @@ func (w *world) apply(documents ...object) {
 }
 
 func (w *world) applyProviders() {
-	if w.issuer == pruned { // a prune deletes only resources of the kinds that it declares
+	// To delete the identity provider "corp", the test applies another provider, because `apply --prune` deletes only
+	// resources of the kinds that it is given.
+	if w.issuer == pruned {
 		w.apply(document("IdentityProvider", "jobs", object{"issuer": w.outside.issuer("/jobs"), "claims": object{"agent": "sub"}}))
 		return
 	}
@@ -112,7 +114,8 @@ func (w *world) applyProviders() {
 		scopes = append(scopes, "offline_access")
 	}
 	names := object{"groups": "groups", "attributes": []string{"employeeType", fmt.Sprint("unused", w.claimsEdits)}}
-	if w.claimsEdits > 0 { // Setting the default explicitly must make no difference.
+	// claims.user is left out until the first edit of the claims. This also checks that spelling out its default, "sub", changes nothing.
+	if w.claimsEdits > 0 {
 		names["user"] = w.userClaim
 	}
 	w.apply(document("IdentityProvider", "corp", object{
@@ -133,7 +136,7 @@ func (w *world) applyUpstreams() {
 	}))
 }
 
-// silentConn is the socket of a node without peers.
+// silentConn is a fake cluster socket for a node without peers. It discards all writes, and never receives a packet.
 type silentConn struct {
 	once   sync.Once
 	closed chan struct{}
@@ -149,7 +152,7 @@ func (c *silentConn) Close() error {
 	return nil
 }
 
-// SetReadDeadline closes the socket, because quic-go sets a deadline only to end its reading.
+// SetReadDeadline closes the socket, because quic-go sets a read deadline only to interrupt its read loop at shutdown.
 func (c *silentConn) SetReadDeadline(time.Time) error { return c.Close() }
 
 func (*silentConn) WriteTo(p []byte, _ net.Addr) (int, error) { return len(p), nil }

@@ -5,8 +5,8 @@ import (
 	"strings"
 )
 
-// outline is the shape of a short history about one person. Some rules matter only after four or five particular steps in order, which
-// independent draws seldom produce.
+// outline is a template for a short random sequence of steps about one person. Some access rules matter only after four or five particular
+// steps in order, which fully random sequences seldom contain.
 type outline struct {
 	people []string
 	stages []string // Each stage lists alternative steps, separated by "|", of which one is drawn.
@@ -18,24 +18,26 @@ const (
 )
 
 var outlines = []outline{
-	// A person loses access, and comes back under another id.
+	// A person loses access, and then tries to regain it under another user id, after the setting claims.user has changed.
 	{choices["who"], []string{
 		"provision | sign-in | present | trade", "suspend | suspend | disable | revoke-user | deactivate",
 		"edit-user-claim", "pass-minute", getAccess, "admit | enable | provision", getAccess,
 	}},
-	// A person loses access through a record that matches only by name, and has tokens with the old names and with new ones.
+	// The person "cy" loses access through a SCIM record that matches only by login. They have tokens with both their old
+	// login and a changed one.
 	{[]string{"cy"}, []string{
 		"provision", getAccess, "present names=new domain=staff", "revoke-login | suspend-record | deactivate",
 		"pass-minute", signIn, "present", "admit | provision", signIn,
 	}},
-	// A person loses access while they are dormant, and then the issuer returns.
+	// A person loses access while the identity provider is configured with a wrong issuer. Then the right issuer is restored.
 	{choices["who"], []string{
 		"provision", getAccess, "edit-issuer to=" + wrongPath, "deactivate | deprovision | disable | disable | suspend | revoke-user",
 		"undo-issuer", "pass-minute", getAccess,
 	}},
 }
 
-// drawFromOutline puts an arbitrary step before a quarter of the stages, so that the rules also meet events that no outline foresees.
+// drawFromOutline generates a sequence of steps from a random template in outlines. It inserts an arbitrary extra step before a quarter of
+// the steps, to cover combinations that no template foresees.
 func drawFromOutline(seed uint64) history {
 	random := rand.New(rand.NewPCG(seed, 0))
 	o := pick(random, outlines)

@@ -17,13 +17,14 @@ import (
 
 type object = map[string]any
 
-// outside plays the identity provider, the upstreams and their authorization server. It listens on loopback outside of virtual time, so
-// it reads no clock. An account's authorization code is its name.
+// outside is one fake server for the identity provider, the upstreams and their authorization server. It runs outside the virtual time of
+// synctest, so it must not read the clock. It uses the authorization code as the name of the connected account.
 type outside struct {
-	url     string
-	key     oauthtest.Key
-	signIn  atomic.Pointer[object] // the identity provider's next token response
-	revoked sync.Map               // the names of the accounts that the gateway has revoked with its client secret
+	url    string
+	key    oauthtest.Key
+	signIn atomic.Pointer[object] // signIn is the response that the identity provider gives to the next token request.
+	// revoked has the names of the accounts whose tokens the gateway has revoked here, with the right client secret.
+	revoked sync.Map
 }
 
 const mailSecret = "mail-secret"
@@ -43,7 +44,8 @@ func startOutside(t *testing.T) *outside {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { oauthtest.WriteJSON(w, http.StatusOK, answer(r)) })
 	}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		// net/http reads from its idle connections, which would stop virtual time. The gateway's own client for MCP calls does not.
+		// Connections are closed after each request, because net/http keeps reading from idle ones, which keeps synctest from advancing time. MCP
+		// calls are exempt, because the gateway's own client for them does not read while idle.
 		if r.Header.Get("Mcp-Method") == "" {
 			w.Header().Set("Connection", "close")
 		}
@@ -89,7 +91,7 @@ func (o *outside) revoke(r *http.Request) object {
 	return nil
 }
 
-// serveMCP answers each call with the name of the account that it has used.
+// serveMCP answers each tool call with the name of the account whose access token the gateway sent.
 func (o *outside) serveMCP(w http.ResponseWriter, r *http.Request) {
 	var request struct {
 		ID     json.RawMessage

@@ -26,7 +26,8 @@ func TestUserAccessMatchesAReferenceModelInSequencesOfRelatedChanges_Long(t *tes
 }
 
 func playRandomHistories(t *testing.T, draw func(seed uint64) history, defaultSteps int) {
-	const workers = 4 // The number is fixed, so that every machine runs the same histories.
+	// The number of workers decides which seeds are used, so it is fixed to make every machine run the same sequences.
+	const workers = 4
 	wanted := must(strconv.Atoi(cmp.Or(os.Getenv("PEOPLE_STEPS"), strconv.Itoa(defaultSteps))))
 	seed := must(strconv.ParseUint(cmp.Or(os.Getenv("PEOPLE_SEED"), "1"), 10, 64))
 	var total atomic.Int64
@@ -50,7 +51,7 @@ func playRandomHistories(t *testing.T, draw func(seed uint64) history, defaultSt
 	}
 }
 
-// These histories are written out, because a short random run seldom generates them.
+// These sequences of steps are written out, because a short random run seldom generates them.
 func TestUserAccessMatchesAReferenceModelInRareSequencesOfChanges(t *testing.T) {
 	prepare(t)
 	r := newRunner(t, slog.DiscardHandler)

@@ -39,7 +39,8 @@ func (w *world) sendJSON(method, path, bearer string, body object) response {
 	return w.send(newRequest(method, path, bearer, "application/json", string(must(json.Marshal(body)))))
 }
 
-// expect aborts the history unless the request has succeeded or failed as the model predicts. It returns its argument.
+// expect aborts the current sequence of steps unless the request succeeded or failed as the parameter success says. A status of 500 or
+// above always aborts. It returns its argument.
 func (r response) expect(success bool) bool {
 	if r.Code >= 500 || success != (r.Code < 400) {
 		panic(difference{fmt.Sprintf("the status is %d, want success: %t", r.Code, success), r.String()})
@@ -84,7 +85,8 @@ func (w *world) patch(resource, op, path string, value any) response {
 	})
 }
 
-// requestToken asks the token endpoint for t, and keeps t for later calls if the model says that the request succeeds.
+// requestToken posts a form to /oauth/token, and checks that the request succeeds or fails as expected. On success it stores the new token
+// in t, and adds t to the tokens that are checked after each step.
 func (w *world) requestToken(t *token, success bool, form url.Values) {
 	r := w.send(newRequest(http.MethodPost, "/oauth/token", "", formType, form.Encode()))
 	if !r.expect(success) {
@@ -110,7 +112,7 @@ func (w *world) sign(typ string, payload object) string {
 	return w.outside.key.Sign(object{"typ": typ}, payload)
 }
 
-// signClaims returns a JWT about a user.
+// signClaims returns a JWT with a user's ids and the given claims, signed by the identity provider.
 func (w *world) signClaims(typ string, u *user, c claims, lifetime time.Duration, payload object) string {
 	login, address := u.login(), u.address(c.domain)
 	if c.isRenamed {
@@ -138,7 +140,7 @@ func (w *world) sendEvent(u *user, profile, kind string, members object) {
 	w.send(newRequest(http.MethodPost, "/idp/corp/events", "", "application/secevent+jwt", event)).expect(true)
 }
 
-// The outcomes of a call.
+// A tool call has one of these outcomes. "denied" means that a valid token may not make the call, and "refused" means status 401.
 const (
 	allowed     = "allowed"
 	denied      = "denied"

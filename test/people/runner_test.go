@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// difference is a disagreement between the node and the model. A step aborts the history by panicking with one.
+// difference is a disagreement between the real node and the reference model. A step panics with a difference to abort
+// the sequence of steps.
 type difference struct{ summary, detail string }
 
 type runner struct {
@@ -25,7 +26,8 @@ func newRunner(t *testing.T, log slog.Handler) runner {
 	return runner{t: t, outside: startOutside(t), log: slog.New(log), outcomes: map[string]int{}}
 }
 
-// run plays a history on a new node. It returns the steps that were not skipped, up to the first difference.
+// run applies a sequence of steps to a new node and to the reference model, until the two disagree. It returns the steps that it carried
+// out, and the disagreement if there is one.
 func (r runner) run(h history) (done history, found *difference) {
 	synctest.Test(r.t, func(t *testing.T) {
 		time.Sleep(time.Until(time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)))
@@ -118,7 +120,8 @@ func (w *world) awaitRevocations() {
 	}
 }
 
-// checkKeptAccounts checks that the accounts that are set aside still exist. No call would reveal their loss until their users return.
+// checkKeptAccounts checks that the gateway has not revoked a connected account that the model still keeps. Calls cannot check this for an
+// account that is temporarily unusable, such as a suspended user's.
 func (w *world) checkKeptAccounts() {
 	for _, at := range w.tenants {
 		for _, p := range at.people {
@@ -131,7 +134,7 @@ func (w *world) checkKeptAccounts() {
 	}
 }
 
-// shrink minimizes a failing history. It removes shorter and shorter runs of steps, as long as the node and the model still disagree.
+// shrink minimizes a failing sequence of steps. It removes ever smaller blocks of steps, as long as the node and the model still disagree.
 func (r runner) shrink(h history, d *difference) (history, *difference) {
 	for size := max(len(h)/2, 1); size > 0; {
 		before := len(h)

@@ -5,10 +5,10 @@ import (
 	"time"
 )
 
-// refreshNow brings the hourly refresh of a user's sign-in forward.
+// refreshNow makes the gateway refresh a user's sign-in at the identity provider now, instead of at the next hourly refresh.
 func (w *world) refreshNow(u *user) response {
 	r := w.admin("credentials/"+url.PathEscape("@corp:user/"+u.id())+"/refresh", object{})
-	time.Sleep(2 * time.Second) // the leader stores the claims in the background
+	time.Sleep(2 * time.Second) // Give the node time to store the refreshed claims, which it does in the background.
 	return r
 }
 
@@ -22,7 +22,8 @@ func (w *world) refreshSignIn(s step) bool {
 	return true
 }
 
-// endSignIn has the provider answer the refresh of a user's sign-in with invalid_grant. It reports whether there was such a sign-in.
+// endSignIn makes the identity provider reject the refresh of a user's sign-in with invalid_grant. It returns false if the user has no
+// sign-in that can be refreshed.
 func (w *world) endSignIn(u *user, description string) bool {
 	if !u.canRefresh {
 		return false

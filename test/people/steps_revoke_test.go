@@ -7,12 +7,13 @@ import (
 	"time"
 )
 
-// ifSubIsKnown skips a step unless the gateway knows which sub belongs to the user's id.
+// ifSubIsKnown wraps a step so that it is skipped unless the gateway knows the user's claim "sub": either that claim is
+// the user id, or the user has signed in.
 func ifSubIsKnown(run func(*world, step) bool) func(*world, step) bool {
 	return func(w *world, s step) bool { return (w.userClaim == "sub" || w.who(s).hasSignedIn()) && run(w, s) }
 }
 
-// revokeHolders revokes both the live and the dormant holder of an id, and returns them.
+// revokeHolders revokes, in the model, the people who have the user's id at the current issuer and at former ones. It returns those people.
 func (w *world) revokeHolders(u *user, keep time.Duration) []*person {
 	holders := w.holders(u.person, w.userClaim == "sub")
 	for _, p := range holders {
@@ -53,7 +54,9 @@ func (w *world) disable(s step) bool {
 
 func (w *world) enable(s step) bool {
 	u := w.who(s)
-	if u.hasLeft && u.matchesOnlyByName() { // the event names another subject than the SCIM record
+	// The step is skipped for a person who was deactivated through a SCIM record that matches only by login, because the account-enabled event
+	// would name a different subject than that record.
+	if u.hasLeft && u.matchesOnlyByName() {
 		return false
 	}
 	w.sendEvent(u, "risc", "account-enabled", object{})
@@ -125,7 +128,8 @@ func (w *world) suspend(s step) bool {
 	return true
 }
 
-// suspendRecord suspends the subject of a SCIM record that matches its person only by name.
+// suspendRecord suspends a person by the externalId of their SCIM record. It applies only if that id differs from the subject of their
+// tokens, so that the gateway has to match the two by login.
 func (w *world) suspendRecord(s step) bool {
 	p := w.who(s).person
 	if !p.record.active || !p.matchesOnlyByName() {
@@ -144,7 +148,9 @@ func (w *world) admit(s step) bool {
 	if !u.isShutOut() {
 		return false
 	}
-	if u.hasLeft && u.matchesOnlyByName() && !u.hasStoredNames() { // the manual says that earlier tokens would otherwise work again
+	// A person who was blocked only by the login in a SCIM record is revoked before being admitted again. The manual says that their earlier
+	// tokens would otherwise work again.
+	if u.hasLeft && u.matchesOnlyByName() && !u.hasStoredNames() {
 		w.revokeUser(s)
 	}
 	if u.record.isSuspended {
@@ -164,7 +170,9 @@ func (w *world) erase(s step) bool {
 	}
 	w.sendJSON(http.MethodDelete, "/v1/users/"+url.PathEscape(u.id())+"?block=true", w.owner, nil).expect(true)
 	for _, p := range w.revokeHolders(u, 0) {
-		p.isUnspecified = p.isUnspecified || !p.users[w.userClaim].hasSignedIn() // there may be no dormant user to erase
+		// If the person of this name at a former issuer never signed in, the gateway may have nothing to erase, so the test
+		// stops checking that person.
+		p.isUnspecified = p.isUnspecified || !p.users[w.userClaim].hasSignedIn()
 		p.blocked = true
 		p.erase()
 	}

@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
-// employee returns the person to whom a SCIM step applies. The SCIM directory keeps using its ids even while the
-// gateway's issuer is mistyped.
+// employee returns the person to whom a SCIM step applies. That is always a person of the right issuer, because the SCIM client keeps using
+// the same records while the gateway is configured with a wrong one.
 func (w *world) employee(s step) *person {
 	return w.user(rightPath, w.holderOf(s.arguments["who"])).person
 }
 
-// provision creates, reactivates or updates a record.
+// provision creates, reactivates or updates a person's SCIM record.
 func (w *world) provision(s step) bool {
 	p, domain := w.employee(s), cmp.Or(s.arguments["domain"], staff)
 	method, path := http.MethodPut, "Users/"+p.record.id
@@ -34,7 +34,8 @@ func (w *world) provision(s step) bool {
 		}
 		return true
 	}
-	// The person's other id may stay blocked until an administrator admits it.
+	// SCIM reactivates the id from the claim "sub". If the person has also signed in under the id from "oid", that id may stay blocked, so the
+	// test stops checking them.
 	p.isUnspecified = p.blocked && !p.matchesOnlyByName() && p.users["oid"].isKnown
 	p.hasLeft = false
 	p.blocked = p.blocked && p.matchesOnlyByName()
@@ -42,7 +43,8 @@ func (w *world) provision(s step) bool {
 	return true
 }
 
-// passLogin hires somebody under a leaver's login. As Okta does, the directory finds the inactive record by that login, and updates it.
+// passLogin gives the login of a person who has left to a new employee. Like Okta, the SCIM client reuses the inactive record with that
+// login instead of creating a new one.
 func (w *world) passLogin(s step) bool {
 	leaver := w.employee(s)
 	if w.issuer != rightPath || !leaver.hasLeft || leaver.record.id == "" || leaver.matchesOnlyByName() {
@@ -52,14 +54,15 @@ func (w *world) passLogin(s step) bool {
 	return w.provision(s)
 }
 
-// canLeave reports whether SCIM can deactivate a person. It cannot if they were admitted despite an inactive record,
-// which then counts as another person's.
+// canLeave reports whether a step may deactivate a person through SCIM. It may not if an administrator has admitted them although their
+// SCIM record is inactive, because the gateway then treats the record as someone else's.
 func (p *person) canLeave() bool {
 	return !p.isUnspecified && p.record.id != "" && (p.record.active || p.hasLeft)
 }
 
 func (w *world) leave(p *person, keep time.Duration) {
-	p.isUnspecified = p.isUnspecified || p.record.isSuspended // Deleting the SCIM record may also lift the suspension.
+	// Deactivating or deleting a suspended SCIM record may also lift the suspension, so the test stops checking such a person.
+	p.isUnspecified = p.isUnspecified || p.record.isSuspended
 	for _, holder := range w.holders(p, p.record.active && !p.matchesOnlyByName()) {
 		holder.record.active, holder.hasLeft = false, true
 		w.revoke(holder, keep)
@@ -84,7 +87,9 @@ func (w *world) deprovision(s step) bool {
 	w.scim(http.MethodDelete, "Users/"+p.record.id, nil).expect(true)
 	w.leave(p, 0)
 	p.record = record{}
-	p.blocked = p.blocked || p.hasStoredNames() // a new record with the same name may be a newcomer's
+	// A person who has signed in stays blocked after their SCIM record is deleted, because a new record with the same
+	// login may belong to someone else.
+	p.blocked = p.blocked || p.hasStoredNames()
 	return true
 }
 

@@ -37,7 +37,8 @@ func (w *world) createToken(s step) bool {
 	return true
 }
 
-// tradeOwnToken uses a self-issued token as a client secret.
+// tradeOwnToken gets an access token through the client credentials grant. The client secret is a token that the user
+// has created for themselves.
 func (w *world) tradeOwnToken(s step) bool {
 	source := w.latest(s, ownToken)
 	if source == nil || source.isExpiring() {

@@ -2,8 +2,8 @@ package people
 
 import "strings"
 
-// action is a kind of step. It changes both the node and the model. If it makes no sense in the current state it returns false and does
-// nothing, so that any part of a history is a history too.
+// action is a kind of test step, which changes both the real node and the reference model. If it is impossible in the current state, its
+// function does nothing and returns false. So steps can be removed freely when a failing sequence is minimized.
 type action struct {
 	name      string
 	weight    int
@@ -11,7 +11,7 @@ type action struct {
 	run       func(*world, step) bool
 }
 
-// choices lists the values of each argument. An empty value omits the argument.
+// choices lists the values from which each argument of a step is drawn at random. An empty value omits the argument.
 var choices = map[string][]string{
 	"who":    {"ada", "bob", "cy"},
 	"groups": {"", "other", staff, staff, contractor, contractor + "," + staff},
@@ -23,7 +23,9 @@ var choices = map[string][]string{
 	"to":     {wrongPath, pruned},
 	"grace":  {"0h", "36h", "36h"},
 	"life":   {"0h", "36h", "720h", "720h"},
-	"hours":  {"25", "25", "97", "193"}, // no sum of these is near a deadline
+	// These are the hours that the step "pass-days" skips. Their sums avoid the lifetimes of tokens and accounts, so that
+	// no check falls right on an expiry.
+	"hours": {"25", "25", "97", "193"},
 }
 
 const withClaims = "who groups type domain"

@@ -50,7 +50,8 @@ func (w *world) connect(s step) bool {
 	}
 	if b := w.openSignedIn(s, "/connect/mail"); b != nil {
 		u := w.who(s)
-		for issuer := range w.tenants { // connecting again replaces an account that is set aside under the same id
+		// The new account replaces any account that the gateway still keeps under the same user id, even one from a former issuer.
+		for issuer := range w.tenants {
 			w.user(issuer, u.name).account = account{}
 		}
 		w.accounts++
@@ -66,7 +67,7 @@ func (w *world) newToken(kind tokenKind, u *user, c claims, parent *token) *toke
 	return &token{kind: kind, origin: kind, user: u, claims: c, parent: parent, under: w.settings, issued: time.Now().Truncate(time.Second)}
 }
 
-// latest returns the person's newest token of some kinds, or nil.
+// latest returns the newest token that belongs to the step's person and has one of the given kinds, or nil.
 func (w *world) latest(s step, kinds ...tokenKind) *token {
 	for _, t := range slices.Backward(w.tokens) {
 		if t.user.name == w.who(s).name && slices.Contains(kinds, t.kind) {
@@ -99,7 +100,9 @@ func (w *world) approveEditor(s step) bool {
 
 func (w *world) refreshEditor(s step) bool {
 	old := w.latest(s, editorToken)
-	if old == nil || (!old.isRevoked() && w.groupsOf(old, old.user).unknown) { // the gateway may then ask for a sign-in
+	// The step is also skipped if the user's groups are unknown, because the gateway may then demand a new sign-in instead
+	// of refreshing the token.
+	if old == nil || (!old.isRevoked() && w.groupsOf(old, old.user).unknown) {
 		return false
 	}
 	success := !old.isRevoked() && time.Since(old.issued) < 30*day
@@ -109,8 +112,8 @@ func (w *world) refreshEditor(s step) bool {
 	return true
 }
 
-// isLinked reports whether the gateway can tell from the user's id alone which sub and which SCIM record are theirs. The manual promises
-// nothing about another id, until its user has signed in.
+// isLinked reports whether the gateway can find a user's claim "sub" and SCIM record from their user id. The manual promises that only if
+// the user has signed in, or if their id is the record's externalId.
 func (u *user) isLinked() bool { return u.hasSignedIn() || u.subject == u.externalID() }
 
 func (w *world) issue(s step) bool {
@@ -119,7 +122,8 @@ func (w *world) issue(s step) bool {
 		return false
 	}
 	if r := w.admin("tokens", object{"agent": "researcher", "user": u.id()}); r.expect(!u.isShutOut()) {
-		// The gateway resolves an unknown id to the user who has that id as their sub.
+		// The gateway may issue the token for the person's other id, from the claim "oid". It does so if the requested id is unknown, but is the
+		// claim "sub" of a known user.
 		if other := u.users["oid"]; r.field("user") == other.id() {
 			u = other
 		}
@@ -130,7 +134,7 @@ func (w *world) issue(s step) bool {
 	return true
 }
 
-// providerToken returns an access token that the app chat has got from the identity provider.
+// providerToken returns a user's access token, as the identity provider would issue it to the client "chat-app".
 func (w *world) providerToken(s step) *token {
 	const lifetime = 3 * day
 	t := w.newToken(presentedToken, w.who(s), s.claims(), nil)
