@@ -101,10 +101,11 @@ func TestACMEOrderSurvivesANodeCrash_Long(t *testing.T) {
 		orders int
 	}{
 		"leader at registration": {acmetest.NewAccount, true, 1},
-		"leader at the order":    {acmetest.NewOrder, true, 2}, // the first order is never finalized
-		"leader at validation":   {acmetest.Challenge, true, 1},
-		"leader at issuance":     {acmetest.Finalize, true, 1},
-		"applicant at issuance":  {acmetest.Finalize, false, 1},
+		// The ACME server counts two orders in this case, because the first one is abandoned in the crash.
+		"leader at the order":   {acmetest.NewOrder, true, 2},
+		"leader at validation":  {acmetest.Challenge, true, 1},
+		"leader at issuance":    {acmetest.Finalize, true, 1},
+		"applicant at issuance": {acmetest.Finalize, false, 1},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// providerSpec returns the spec of the identity provider corp, with the given extra fields.
+// providerSpec returns the JSON spec of the identity provider "corp", with the given extra fields.
 func (p *people) providerSpec(more string) string {
 	return fmt.Sprintf(`{"issuer":%q,"clientID":%q,"clientSecret":%q,"caCert":%q%s}`,
 		p.idp.Issuer(), oauthtest.ClientID, oauthtest.ClientSecret, p.idp.CA(), more)
@@ -45,7 +45,7 @@ func assertFailsWith(t *testing.T, err error, text string) {
 	}
 }
 
-// adminLogin signs alice in to the admin API as a device would, and returns her admin token.
+// adminLogin signs alice in to the admin API by entering a user code in her browser, and returns her admin token.
 func (p *people) adminLogin(through *fixture) wire.IssuedAdminToken {
 	t := p.t
 	node := through.apiClient("")

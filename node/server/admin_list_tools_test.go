@@ -69,7 +69,7 @@ func TestAdministratorSeesAPinnedToolThatHasJustChanged(t *testing.T) {
 	f.assertAdmin(f.admin(http.MethodPost, "/v1/upstreams/sums/tools", ""), http.StatusOK, `"approved":false`)
 }
 
-func TestToolListShowsARefusalOnlyToReadersOfTheAuditLog(t *testing.T) {
+func TestAdminToolListShowsTheUpstreamsErrorTextOnlyToAuditReaders(t *testing.T) {
 	t.Parallel()
 	refusing := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		http.Error(w, "not on the allow list", http.StatusForbidden)

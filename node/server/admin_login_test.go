@@ -67,7 +67,9 @@ func TestAdminConfirmationPageChecksRoleRedirectAndCode(t *testing.T) {
 	b.assertPage(b.open(admins.PathConfirm), http.StatusForbidden, "gives no admin roles")
 
 	p.giveAdminRole("owner")
-	p.idp.Behave(signInBehaviour("bob")) // alice's session is from before the change, so the provider is asked again
+	// The browser signed in as alice before the admin roles changed. The gateway therefore asks the identity provider again, which now
+	// signs in bob, who has no role.
+	p.idp.Behave(signInBehaviour("bob"))
 	b.assertPage(b.open(admins.PathConfirm), http.StatusForbidden, "add user:bob")
 
 	p.idp.Behave(signInBehaviour("alice"))

@@ -42,7 +42,8 @@ func TestLogoutPageRevokesOnlyTheConsolesToken(t *testing.T) {
 	shell := p.adminLogin(f)
 	for _, signsInAgain := range []bool{false, true} {
 		o, token := p.openConsole(f)
-		if signsInAgain { // the console's token then belongs to an earlier session
+		if signsInAgain {
+			// A second sign-in starts a new browser session. Signing out must still revoke the console token from the first session.
 			o.open("/login")
 		}
 		form := o.open("/logout")
@@ -77,7 +78,7 @@ func TestSuspendedAdminCanSignOut(t *testing.T) {
 	f.wantSignedOut(issued.ID, false)
 }
 
-func TestChangeByARevokedAuthorIsAudited(t *testing.T) {
+func TestChangeAttemptedWithARevokedAdminTokenIsAudited(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	owner := f.apiClient(f.owner)

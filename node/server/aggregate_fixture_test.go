@@ -41,7 +41,7 @@ func parseListItems(t *testing.T, body string) (names []string, missing map[stri
 
 const longTool = "a-tool-with-a-name/that.is-longer-than-clients-take-and-has-odd-characters"
 
-// serveShop is an upstream with one item of each kind. It echoes the requests.
+// serveShop is the handler of a fake upstream that offers tools, a prompt, a resource and a resource template.
 func serveShop(w http.ResponseWriter, s *upstreamRequest) {
 	switch s.Method {
 	case "server/discover":

@@ -95,7 +95,7 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 	assertThat(t, "each call to be recorded under its own upstream", len(uses) == len(u.got("tools/call"))/2, len(uses))
 }
 
-func TestAggregateEndpointListensToAllUpstreams(t *testing.T) {
+func TestAggregateEndpointRelaysNotificationsFromItsUpstreams(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("shop", newScriptedUpstream(t, onlyModernEra, serveShop).URL)
@@ -115,7 +115,8 @@ func TestAggregateEndpointListensToAllUpstreams(t *testing.T) {
 	}
 }
 
-// The forwarded call needs the headers that mirror arguments, which legacy clients do not send.
+// A call to /mcp is forwarded to a node in the upstream's region. The upstream must still get the Mcp-Param headers that repeat the tool's
+// arguments, although this client uses an older MCP revision and does not send them.
 func TestAggregateCallsReachOtherRegions_Long(t *testing.T) {
 	t.Parallel()
 	f := launchInRegion(t, "one", "here")
@@ -124,7 +125,8 @@ func TestAggregateCallsReachOtherRegions_Long(t *testing.T) {
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "shop", URL: u.URL, Grant: raftfsm.GrantNone, Regions: []string{"there"}}})
 	other.catchUpWith(f)
 	rt := f.protocols()["HTTP/2.0"]
-	for range 2 { // the second time, the other node already knows the tool
+	// Call twice: before and after the node in the other region has learnt the tool's schema.
+	for range 2 {
 		resp, _ := f.do(rt, toAggregateEndpoint(f.legacy("x", "", "0", "initialize",
 			`{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`)))
 		_, body := f.do(
@@ -150,7 +152,7 @@ func TestUpstreamsAreAskedOnlyForWhatTheClientRequested(t *testing.T) {
 	assertThat(t, "one upstream request for a list of prompts", len(u.got("")) == 1, len(u.got("")))
 }
 
-func TestHangingUpstreamOmitsOnlyItsOwnItems_Long(t *testing.T) {
+func TestMergedListOmitsOnlyTheItemsOfAHangingUpstream_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("shop", newScriptedUpstream(t, onlyModernEra, serveShop).URL)
@@ -164,7 +166,7 @@ func TestHangingUpstreamOmitsOnlyItsOwnItems_Long(t *testing.T) {
 	assertThat(t, "1 tool in the next list, and the slow upstream reported", len(names) == 1 && missing["slow"] != "", body)
 }
 
-// The lists of 30 agents for 40 upstreams are compared with a table, before and after a policy change.
+// Each of 30 agents may use a different subset of 40 upstreams. Every agent's tool list is checked before and after a policy change.
 func TestEachAgentSeesOnlyItsPermittedTools(t *testing.T) {
 	t.Parallel()
 	const upstreams, agents = 40, 30
@@ -208,8 +210,9 @@ func TestEachAgentSeesOnlyItsPermittedTools(t *testing.T) {
 	}
 }
 
-// Paging causes no further upstream requests, even if the upstream forbids caching its list.
-func TestPagingAsksEachUpstreamOnce(t *testing.T) {
+// When a client reads the later pages of the merged tool list, the gateway must not ask the upstreams again, even those that
+// forbid caching their lists.
+func TestPagingThroughTheMergedToolListAsksEachUpstreamOnce(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var asked atomic.Int32

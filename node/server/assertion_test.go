@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// assertedAt returns the assertion of a request, and its subject and audience, unverified.
+// assertedAt returns the identity assertion (a JWT) that the gateway sent to an upstream, and its subject and audience. It does
+// not verify the signature.
 func assertedAt(s *upstreamRequest) (raw, subject, audience string) {
 	if raw = s.Header.Get(assertion.Header); raw == "" {
 		raw = strings.TrimPrefix(s.Header.Get("Authorization"), "Bearer ")
@@ -80,13 +81,14 @@ func TestAssertionIdentifiesTheCallerThroughAnEdge_Long(t *testing.T) {
 		}
 	}
 
-	// Not even an identity provider with the same issuer makes the gateway accept an assertion.
+	// An identity assertion is meant for upstreams. The gateway must refuse one as a caller's token, even if an identity provider is
+	// configured with the assertion's issuer.
 	provider := raftfsm.IdentityProvider{Name: "self", Issuer: leader.URL() + raftfsm.AssertionPath}
 	leader.apply(&raftfsm.PutIdentityProvider{Provider: provider})
 	resp, body := leader.do(rt, leader.modern("alone", "3", "t", "{}", "Authorization", "Bearer "+last))
 	assertResponse(t, resp, body, http.StatusUnauthorized, 0, "its issuer is not an identity provider")
 
-	// A rotation of the control keyring also replaces the signing key, which a removed voter may know.
+	// Rotating the voters' keyring must also replace the key that signs assertions, because a removed voter may know that key.
 	if err := leader.cluster.RotateKeys(t.Context(), raftfsm.KeyringControl); err != nil {
 		t.Fatal(err)
 	}

@@ -16,7 +16,7 @@ func (f *fixture) records(filter audit.Filter) (out []audit.Record) {
 	return out
 }
 
-// outcome waits for the outcome record of a use; it is written after the answer has gone out.
+// outcome waits for the audit record of a call's outcome, which the node writes only after it has sent the response.
 func (f *fixture) outcome(id string) audit.Record {
 	f.t.Helper()
 	var found []audit.Record

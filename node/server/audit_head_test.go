@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-// testAuditLogsMatchTheirRecordedHeads has every node use a credential, and verifies each audit log against the head that another node has
-// recorded.
+// testAuditLogsMatchTheirRecordedHeads makes a call through every node. It then verifies each node's audit log against its head, the
+// latest hash of the log's chain, as another node has stored it.
 func testAuditLogsMatchTheirRecordedHeads(t *testing.T, g group) {
 	g.a.upstream("audited", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	g.b.catchUpWith(g.a)
@@ -49,7 +49,7 @@ func testAuditLogsMatchTheirRecordedHeads(t *testing.T, g group) {
 	}
 }
 
-// testAuditSearchAndFollowOnEveryNode searches for the earlier calls from every node, and follows new calls at all of them.
+// testAuditSearchAndFollowOnEveryNode checks that any node can search the audit records of all nodes, and can stream their new records.
 func testAuditSearchAndFollowOnEveryNode(t *testing.T, g group) {
 	g.a.upstream("read", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	_, token := g.a.issue("A")

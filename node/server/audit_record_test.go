@@ -41,7 +41,7 @@ func TestUseIsRecordedBeforeTheUpstreamSeesIt(t *testing.T) {
 	}
 }
 
-func TestOutcomesAreRecorded(t *testing.T) {
+func TestAuditLogRecordsTheOutcomeOfEachCall(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
@@ -75,7 +75,7 @@ func TestOutcomesAreRecorded(t *testing.T) {
 	}
 }
 
-func TestDenialsAreRecorded(t *testing.T) {
+func TestAuditLogRecordsDeniedCalls(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
@@ -101,7 +101,7 @@ func TestDenialsAreRecorded(t *testing.T) {
 }
 
 // The audit log shows who still uses an invalid token, but such a caller cannot fill the log.
-func TestRefusedTokensAreRecorded(t *testing.T) {
+func TestAuditLogRecordsRefusedTokens(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	rt := f.protocols()["HTTP/2.0"]

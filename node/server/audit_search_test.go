@@ -22,7 +22,8 @@ func TestAuditSearchNamesNodesWithMissingRecords_Long(t *testing.T) {
 	f := launch(t)
 	stopped := f.join("stopped", raftfsm.RoleEdge, "eu")
 	f.join("removed", raftfsm.RoleEdge, "eu")
-	f.waitFor("the other node to gossip", func() bool { // otherwise no peer would notice that it stops
+	// The node "stopped" must be known by gossip first. Otherwise the leader would not notice when it stops.
+	f.waitFor("the other node to gossip", func() bool {
 		_, known := f.cluster.Liveness("stopped")
 		return known
 	})
@@ -43,7 +44,8 @@ func TestAuditSearchNamesNodesWithMissingRecords_Long(t *testing.T) {
 		},
 		"limit=5000&since=" + url.QueryEscape(time.Now().Add(time.Second).Format(time.RFC3339Nano)): {"stopped": "the node has stopped"},
 		"node=removed": {"removed": "the node was removed"},
-		"limit=1":      {"stopped": "the node has stopped"}, // the newest record was written after the removal
+		// This search does not report the removed node, because its single result is newer than the removal.
+		"limit=1": {"stopped": "the node has stopped"},
 	} {
 		f.admin(
 			http.MethodPut, "/v1/agents/Later",

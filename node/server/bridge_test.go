@@ -15,8 +15,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Modern clients share one session at a legacy upstream. If the upstream has lost it, it is replaced once.
-func TestUpstreamSessionsAreShared(t *testing.T) {
+// Clients of MCP 2026-07-28 have no sessions, so the gateway opens one for all of them at an upstream of an older revision. If the
+// upstream forgets that session, the gateway opens exactly one new one.
+func TestSessionlessClientsShareOneSessionAtALegacyUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var opened atomic.Int32
@@ -75,8 +76,9 @@ func TestUpstreamSessionsAreShared(t *testing.T) {
 	}
 }
 
-// A list request is opening the session for which the call waits.
-func TestCallWaitingForASessionOutlivesTheListTimeout_Long(t *testing.T) {
+// A list request starts to open an upstream session, which hangs, and a tool call waits for the same session. When the list request times
+// out, the call must not fail with it.
+func TestCallSucceedsAfterAListRequestTimesOutOpeningTheSharedSession_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var opened atomic.Int32
@@ -102,8 +104,9 @@ func TestCallWaitingForASessionOutlivesTheListTimeout_Long(t *testing.T) {
 	f.assertServes(rt, "u")
 }
 
-// Legacy upstreams report an unknown session in different ways. A call that may have been processed is not retried.
-func TestSessionsAreReplacedAfterARestart(t *testing.T) {
+// A restarted upstream has forgotten its sessions, and servers report that in different ways. The gateway opens a new session, but does
+// not retry a call that the upstream may have processed.
+func TestGatewayOpensANewSessionAfterTheUpstreamRestarts(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var life, calls atomic.Int32
@@ -189,7 +192,7 @@ func TestGatewayAnswersPingsAndRefusesUnsupportedRequestsFromALegacyUpstream(t *
 	}
 }
 
-// Both directions are tested, with the client's own progress token and log level.
+// The test pairs a new client with an old upstream, and the reverse. The client's progress token and log level must apply in both.
 func TestProgressAndLogMessagesAreTranslatedBetweenProtocolVersions(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -265,8 +268,9 @@ func TestProgressAndLogMessagesAreTranslatedBetweenProtocolVersions(t *testing.T
 		strings.Contains(sent.Body, `"io.modelcontextprotocol/logLevel":"error"`), sent.Body)
 }
 
-// Legacy clients do not know x-mcp-header, so the gateway must copy the arguments into headers for them.
-func TestParamHeadersAreAddedForLegacyClients(t *testing.T) {
+// With x-mcp-header, a tool's schema asks for an argument to be repeated in an HTTP header. Clients older than MCP 2026-07-28 do not know
+// this, so the gateway must add the header for them.
+func TestGatewayCopiesToolArgumentsIntoHeadersForLegacyClients(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
@@ -346,7 +350,8 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 		var got string
 		for deadline := time.Now().Add(waitTimeout); got == ""; {
 			select {
-			case updates <- uri: // the update may go to a stream that has just been closed
+			// The loop repeats the update until one arrives, because the upstream may send it on a stream that has just been closed.
+			case updates <- uri:
 			case <-time.After(waitTimeout):
 			}
 			select {
@@ -377,7 +382,8 @@ func TestModernClientsSubscribeAtLegacyUpstreams(t *testing.T) {
 	}
 }
 
-// Closing the subscription makes the client subscribe again, with the new credential.
+// When the upstream refuses the credential, the gateway must close the client's subscription. The client then subscribes again, which
+// uses the current credential.
 func TestSubscriptionClosesWhenItsCredentialIsRefused(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -404,7 +410,8 @@ func TestSubscriptionClosesWhenItsCredentialIsRefused(t *testing.T) {
 		strings.Contains(end, `"id":1`) && strings.Contains(end, "credential"), end)
 }
 
-// After the upstream restarts, clients must subscribe again. An upstream that only lacks a stream keeps its session.
+// A restarted upstream has lost its session, so the gateway closes the clients' subscriptions to make them subscribe again. If an upstream
+// merely offers no event stream, the gateway keeps the session.
 func TestSubscriptionsCloseWhenTheUpstreamLosesTheSession_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

@@ -17,8 +17,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Tom gets into trouble, and Bob is the bystander. Each has an agent, a session at /mcp and an account at crm. They share the node, the
-// OAuth client, and the stream from wiki, which Tom has opened.
+// Each case makes something go wrong for the user Tom, and checks that the user Bob is served as usual. Each user has an agent, a session
+// at /mcp and an account at the upstream "crm". They share the node, the OAuth client, and the gateway's notification stream from the
+// upstream "wiki", which Tom's request opened.
 func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 	t.Parallel()
 	for name, trouble := range map[string]func(*office){
@@ -28,7 +29,9 @@ func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 				c.background.Go(func() { c.tom.call("crm__t") })
 			}
 			c.expect(c.tom.ask("tools/list", "{}"), "wiki__t")
-			c.listDelay.Store(int64(600 * time.Millisecond)) // longer than /mcp waits for an upstream that is known to be slow
+			// This delay is longer than /mcp waits for an upstream that is known to be slow. Bob would miss tools if Tom's hanging requests had
+			// made "crm" count as slow for everyone.
+			c.listDelay.Store(int64(600 * time.Millisecond))
 		},
 		"fails": func(c *office) {
 			c.tomsStatus.Store(http.StatusBadGateway)
@@ -97,7 +100,8 @@ func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 			}
 			c.expectNoNotification()
 			got, want := c.counts(), map[string]int{"bob tools/call": 10, "bob tools/list": 2, "bob refresh": 1}
-			if got["bob tools/list"] == 3 { // if bob's stream to crm opens late, the gateway lists again to check for changes
+			// If Bob's notification stream from "crm" opens late, the gateway lists the tools a third time to check for missed changes.
+			if got["bob tools/list"] == 3 {
 				want["bob tools/list"]++
 			}
 			maps.DeleteFunc(got, func(key string, _ int) bool { return strings.HasPrefix(key, "tom ") })
@@ -106,7 +110,7 @@ func TestOneUsersFailuresDoNotAffectAnotherUser_Long(t *testing.T) {
 	}
 }
 
-// hangs is the value of office.tomsStatus at which crm does not respond to Tom.
+// hangs is a special value of office.tomsStatus, which makes the upstream "crm" leave Tom's requests unanswered.
 const hangs = 1
 
 type office struct {
@@ -115,16 +119,17 @@ type office struct {
 	tom, bob   employee
 	background sync.WaitGroup
 
-	tomsStatus atomic.Int32 // the HTTP status that crm returns to Tom, or zero for a normal response
+	tomsStatus atomic.Int32 // the HTTP status that the upstream "crm" returns to Tom, or zero for a normal response
 	listDelay  atomic.Int64
-	hasGrown   atomic.Bool // crm lists another tool
-	announce   chan string // makes wiki send a notification
+	hasGrown   atomic.Bool // if set, the upstream "crm" lists one more tool
+	announce   chan string // a method sent here makes the upstream "wiki" send that notification
 
-	mu   sync.Mutex     // protects seen
-	seen map[string]int // requests to crm and its issuer by user and method, and the streams opened at wiki
+	mu   sync.Mutex     // protects the map seen
+	seen map[string]int // counts requests to "crm" and its token endpoint by user and method, and streams opened at "wiki"
 }
 
-// greeting is a notification that reaches every listening client, because none has listed the resources.
+// greeting is the notification with which the test checks that a client's stream works. The gateway passes it to every listening client,
+// because none of them has listed the resources.
 const greeting = "notifications/resources/list_changed"
 
 const oneTool = `{"resultType":"complete","tools":[{"name":"t","inputSchema":{"type":"object"}}]}`
@@ -212,7 +217,8 @@ func (c *office) serveWiki(w http.ResponseWriter, s *upstreamRequest) {
 	}
 }
 
-// expectNoNotification checks that Bob has not been told to list his tools. It sends a notification that would arrive after that one.
+// expectNoNotification checks that Bob has received no tools/list_changed notification. It has the upstream send a different notification
+// as a marker, which must be the next one on Bob's stream.
 func (c *office) expectNoNotification() {
 	c.t.Helper()
 	c.announce <- "notifications/prompts/list_changed"
@@ -230,14 +236,15 @@ func (c *office) expect(got string, texts ...string) {
 	}
 }
 
-// employee is the client of one user's agent.
+// employee is an MCP client that calls the gateway with one user's token and session.
 type employee struct {
 	*office
 	token, session string
 	events         *stream
 }
 
-// hire connects a user's account, and returns a client that has listed its tools, listens, and has called crm.
+// hire connects a user's account at the upstream "crm", and returns the user's MCP client. The client has listed its tools, opened its
+// notification stream and made one call.
 func (c *office) hire(name string) employee {
 	c.idp.Behave(signInBehaviour(name))
 	c.at.Behave(signInBehaviour(name))
@@ -257,7 +264,8 @@ func (c *office) hire(name string) employee {
 		c.announce <- greeting
 		return len(e.events.lines) > 0
 	})
-	// The gateway starts to watch a user's account at the first call, and lists its tools once more at that point.
+	// At a user's first call, the gateway starts to watch the upstream for changes, and lists the tools again. Wait for that second list, so
+	// that it does not disturb the request counts of the test.
 	c.expect(e.call("crm__t"), "done")
 	waitUntil(c.node.t, func() bool { return c.counts()[name+" tools/list"] >= 2 })
 	return e

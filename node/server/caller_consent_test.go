@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 )
 
-// These parts of TestMCPClientSignsInAcrossNodes try to get another party's access.
+// This file has the subtests of TestMCPClientSignsInAcrossNodes in which an attacker tries to get another user's or app's access.
 
 func testRedirectURIValidation(c *callers) {
 	resp, got := c.send(
@@ -94,7 +94,7 @@ func testAuthorizationCodesAreSingleUse(c *callers) {
 	other := c.newApp(lead)
 	b := c.browse()
 	code := a.code(b)
-	// An attacker who has only seen the code can neither use it nor use it up.
+	// An attacker who has only seen the authorization code can neither redeem it nor make it invalid for the real app.
 	a.redeem(edge, "invalid_grant", code, map[string]string{"code_verifier": strings.ToUpper(codeVerifier)})
 	a.redeem(edge, "invalid_grant", code, map[string]string{"code_verifier": ""})
 	a.redeem(edge, "invalid_grant", code, map[string]string{"redirect_uri": a.redirect() + "/"})
@@ -104,7 +104,7 @@ func testAuthorizationCodesAreSingleUse(c *callers) {
 	access, refresh := a.redeem(edge, "", code, nil)
 	c.waitForReplication()
 	c.assertAllowed("notes", access)
-	// A second presentation means that the code was stolen, so its tokens are revoked.
+	// An authorization code that is redeemed twice counts as stolen, so the tokens issued for it are revoked.
 	a.redeem(lead, "invalid_grant", code, nil)
 	c.assertTokenRefused("notes", access, "revoked")
 	a.renew(edge, "invalid_grant", refresh)
@@ -123,7 +123,8 @@ func testRefreshTokenRotation(c *callers) {
 	assertThat(c.t, "a new refresh token with every refresh", first != second && second != third)
 	c.waitForReplication()
 	c.assertAllowed("notes", access)
-	// An unknown token of the same family counts as an old, stolen one.
+	// All refresh tokens of one sign-in share a prefix. An unknown token with that prefix counts as an old, stolen one, so the gateway
+	// revokes the current tokens too.
 	family, _, _ := strings.Cut(first, ".")
 	a.renew(edge, "invalid_grant", family+"."+strings.Repeat("A", 52))
 	c.assertTokenRefused("notes", access, "revoked")
@@ -220,7 +221,7 @@ func testOpenRedirectsAreRefused(c *callers) {
 			got.StatusCode == http.StatusBadRequest && got.Request.URL.Host == "gateway.example" &&
 				strings.Contains(got.text, "This link leads to another site"), got.StatusCode, got.text)
 	}
-	// An invalid request does not redirect the browser silently, unless the client is on the same computer.
+	// An invalid authorization request must not send the browser to a client's website, or the gateway would be an open redirector.
 	_, registered := c.send(
 		c.nodes[1], http.MethodPost, "/oauth/register", `{"redirect_uris":["https://evil.example/callback"],"token_endpoint_auth_method":"none"}`,
 		"Content-Type", "application/json",

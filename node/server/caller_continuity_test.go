@@ -23,7 +23,7 @@ func TestClientIDSurvivesAKeyRotation_Long(t *testing.T) {
 	c.assertAllowed("notes", access)
 }
 
-func TestRefreshesSucceedWhileTheLeaderChanges_Long(t *testing.T) {
+func TestClientTokenRefreshesSucceedWhileTheLeaderChanges_Long(t *testing.T) {
 	t.Parallel()
 	lead := launchInRegion(t, "a", "eu")
 	follower := lead.join("b", raftfsm.RoleVoter, "eu")
@@ -35,7 +35,8 @@ func TestRefreshesSucceedWhileTheLeaderChanges_Long(t *testing.T) {
 		a := c.newApp(n)
 		_, refresh := a.redeem(n, "", a.code(c.browse()), nil)
 		clients.Go(func() {
-			for refresh != "" { // renew fails the test at any error
+			// A failed refresh fails the test and returns no token, which stops this loop.
+			for refresh != "" {
 				select {
 				case <-changed:
 					return

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The user need not have signed in to the gateway before.
+// An agent exchanges a user's token from the identity provider for a gateway token, even if the user has never signed in to the gateway.
 func TestAgentsExchangeProviderTokensToActForUsers(t *testing.T) {
 	t.Parallel()
 	lead := launchInRegion(t, "a", "eu")
@@ -52,7 +52,8 @@ func testTokenExchange(c *callers, first, second platform) {
 		})
 	}
 
-	// The next agent in a chain gets no more access than the previous one, and the token names the chain.
+	// The second agent exchanges a token that the first agent got by exchange. The new token must give no more access than the first agent's,
+	// and must name both agents.
 	notes := first.exchange(lead, "", carol, "id_token", map[string]string{"resource": publicAddress + "/mcp/notes", "scope": "mcp:tools"})
 	two := second.exchange(edge, "", notes, "access_token", nil)
 	c.assertAllowed("notes", two)
@@ -78,8 +79,8 @@ func testTokenExchange(c *callers, first, second platform) {
 	c.assertAllowed("notes", second.exchange(edge, "", c.company.access("carol", nil), "access_token", nil))
 }
 
-// testIdentityAssertionGrant tests the assertions by which a company lets a client act for a user
-// (draft-ietf-oauth-identity-assertion-authz-grant). They are valid until they expire.
+// testIdentityAssertionGrant tests the JWTs by which an identity provider lets a client act for a user
+// (draft-ietf-oauth-identity-assertion-authz-grant). Such a JWT stays valid until it expires.
 func testIdentityAssertionGrant(c *callers, _, client platform) {
 	client.c = c
 	lead, edge := c.nodes[0], c.nodes[1]
@@ -112,7 +113,8 @@ func testIdentityAssertionGrant(c *callers, _, client platform) {
 	}
 	client.ask(edge, "invalid_target", sign(assertion, map[string]any{"resource": "https://other.example"}))
 	app := c.newApp(edge)
-	app.ask(edge, "unauthorized_client", sign(assertion, map[string]any{"client_id": app.id})) // anyone can claim a public client's id
+	// A public OAuth client may not use this grant: it has no secret, so anyone could claim its id.
+	app.ask(edge, "unauthorized_client", sign(assertion, map[string]any{"client_id": app.id}))
 }
 
 // testTokenIntrospection checks that tokens are introspected if the provider requires it, also at edges, which have no client secret.
@@ -142,5 +144,6 @@ func testTokenIntrospection(c *callers, agent platform) {
 		)
 	}
 	assertThat(c.t, "no unverified call to reach the upstream", len(c.notes.got("")) == before)
-	c.assertAllowed("notes", good) // this token's introspection result is cached for a minute
+	// This token still works while introspection fails, because its earlier result is cached for a minute.
+	c.assertAllowed("notes", good)
 }

@@ -21,7 +21,7 @@ import (
 type company struct {
 	*oauthtest.Provider
 
-	// The provider's lock protects the following fields. The next sign-in gets the subject who and the session id sid.
+	// who and sid are the subject and the session id of the next sign-in. The provider's lock protects them and the fields below.
 	who, sid string
 	groups   any            // the groups claim of ID tokens, or nil to omit it
 	more     map[string]any // other claims of ID tokens
@@ -94,7 +94,8 @@ func (c *company) idClaims(sub string, changes map[string]any) map[string]any {
 	return c.claims(sub, all)
 }
 
-// callers are nodes that accept their own tokens and those of the provider corp. Their upstream notes accepts every call.
+// callers is a test cluster that accepts both its own tokens and those of the identity provider "corp". Its upstream
+// "notes" accepts every call.
 type callers struct {
 	*people
 	company *company
@@ -112,7 +113,7 @@ func newCallers(t *testing.T, nodes ...*fixture) *callers {
 	return c
 }
 
-// provider configures an identity provider. The argument more holds extra JSON members of its spec.
+// provider configures an identity provider at the gateway. The last argument has extra JSON members for its spec.
 func (c *callers) provider(name string, at *company, more string) {
 	c.t.Helper()
 	ca, err := json.Marshal(string(at.CA()))
@@ -132,7 +133,7 @@ func (c *callers) forSubtest(t *testing.T) *callers {
 	return &part
 }
 
-// callTool has a node call the tool t of an upstream.
+// callTool calls the tool "t" of an upstream through the node n.
 func (c *callers) callTool(n *fixture, upstream, token string) (*http.Response, string) {
 	c.t.Helper()
 	return n.forSubtest(c.t).do(c.rt, n.forSubtest(c.t).modern(upstream, "1", "t", "{}", "Authorization", "Bearer "+token))
@@ -264,7 +265,8 @@ func (c *callers) scim(n *fixture, method, path, body string) (id string) {
 		)
 	}
 	resp, got := send(method, path, body)
-	// A busy machine may move the leadership during a write. A provider then repeats it, and looks up a user who exists after all.
+	// On a busy machine, a change of leader can fail a write with 503. Retry as an identity provider would. If the retry gets 409, the first
+	// attempt did create the user, so look that user up.
 	for again := 0; resp.StatusCode == http.StatusServiceUnavailable && again < 3; again++ {
 		var user struct{ UserName string }
 		if resp, got = send(method, path, body); resp.StatusCode == http.StatusConflict && json.Unmarshal([]byte(body), &user) == nil {
@@ -295,7 +297,7 @@ func (c *callers) metadata(n *fixture, address string) map[string]any {
 	return m
 }
 
-// ownToken has agent A get a token of the gateway's own authorization server.
+// ownToken returns an access token that the gateway's authorization server issues to the agent "A".
 func (c *callers) ownToken(form map[string]string) string {
 	c.t.Helper()
 	values := map[string][]string{"grant_type": {"client_credentials"}, "client_id": {"A"}, "client_secret": {c.nodes[0].token}}

@@ -54,7 +54,7 @@ func testTokenIdentifiesUserAndAgent(c *callers) {
 			c.t.Errorf("%s calls as %q, want %q", test.what, got, test.want)
 		}
 	}
-	// A service has no user, so without an agent the policies have no principal.
+	// A service's token names no user. If its client id belongs to no agent either, there is no caller to authorize, so it is refused.
 	c.assertTokenRefused("notes", c.company.access("some-app", map[string]any{"azp": "some-app"}), "spec.clients")
 
 	// A provider can name the user and the agent in custom claims.
@@ -66,7 +66,8 @@ func testTokenIdentifiesUserAndAgent(c *callers) {
 }
 
 func testAgentAndUserMustBothBeAllowed(c *callers) {
-	c.apply("Agent", "agents/Idle", `{"clients":["idle-app"]}`) // this agent has no role
+	// The agent "Idle" has no role, so no policy permits its calls.
+	c.apply("Agent", "agents/Idle", `{"clients":["idle-app"]}`)
 	alice, idle := c.company.access("alice", nil), c.company.access("alice", map[string]any{"azp": "idle-app"})
 	c.assertAllowed("notes", alice)
 	c.assertDenied("notes", idle, "agent Idle")
@@ -74,7 +75,7 @@ func testAgentAndUserMustBothBeAllowed(c *callers) {
 	c.assertDenied("notes", c.company.access("mallory", nil), "by policy no-mallory")
 	c.assertDenied("notes", c.company.access("mallory", map[string]any{"azp": "editor-app"}), "by policy no-mallory")
 	c.assertAllowed("notes", c.company.access("alice", map[string]any{"azp": "editor-app"}))
-	// A forbid applies to the built-in agent, although that agent needs no permit.
+	// Users of unknown apps call as the built-in agent "interactive". That agent needs no permit policy, but a forbid policy still applies.
 	c.apply("Policy", "policies/no-strangers", `{"cedar":"forbid (principal == Agent::\"interactive\", action, resource);"}`)
 	c.assertDenied("notes", alice, "the user is not allowed")
 	c.apply("Policy", "policies/no-strangers", `{"cedar":"forbid (principal == Agent::\"nobody\", action, resource);"}`)
@@ -98,7 +99,7 @@ func testSameSubjectAtTwoProviders(c *callers) {
 		c.lastAuditedCaller() == "interactive partner#alice", c.lastAuditedCaller())
 	c.assertDenied("notes", c.company.access("mallory", nil), "by policy no-mallory")
 	c.assertAllowed("notes", other.access("mallory", nil))
-	// The other provider's token claims to come from corp.
+	// A token that the provider "partner" has signed is refused if it names the provider "corp" as its issuer.
 	c.assertTokenRefused("notes", other.access("alice", map[string]any{"iss": c.company.Issuer()}), "its signature is wrong")
 	c.revokeAccess("user", "partner#alice")
 	c.assertAllowed("notes", c.company.access("alice", nil))
@@ -131,7 +132,7 @@ func testGroupsFromTokenClaims(c *callers) {
 	} {
 		c.assertDenied("notes", groups(test.claims), test.says)
 	}
-	// A forbid for a group also denies a user whose groups are unknown.
+	// A policy that forbids a group also denies a user whose groups are unknown, because the user might be a member.
 	c.apply(
 		"Policy", "policies/users",
 		`{"cedar":"permit (principal is User, action, resource);\nforbid (principal in Group::\"corp#leaving\", action, resource);"}`,
@@ -154,7 +155,8 @@ func testGroupsFromSCIM(c *callers) {
 	patch := func(operation string) {
 		c.scim(n, http.MethodPatch, "/Groups/"+group, `{"Operations":[`+operation+`]}`)
 	}
-	for range 3 { // each change applies to the next call with the same token
+	// Add and remove the group member repeatedly. Each change must apply to the very next call, without a new token.
+	for range 3 {
 		patch(fmt.Sprintf(`{"op":"add","path":"members","value":[{"value":%q}]}`, user))
 		c.assertAllowed("notes", alice)
 		patch(`{"op":"remove","path":"members[value eq \"` + user + `\"]"}`)
@@ -167,7 +169,7 @@ func testGroupsFromSCIM(c *callers) {
 	c.scim(n, http.MethodDelete, "/Groups/"+group, "")
 	c.assertDenied("notes", alice, "no policy permits")
 
-	// Responses follow the SCIM protocol, and a token that was issued for another purpose is refused.
+	// The SCIM endpoint must refuse an agent's gateway token, and answer a search that has the provisioning token.
 	resp, got := c.send(n, http.MethodGet, "/idp/corp/scim/v2/Users/"+user, "", "Authorization", "Bearer "+n.token)
 	assertThat(c.t, "401 for a SCIM request with a gateway token", resp.StatusCode == http.StatusUnauthorized, resp.StatusCode, got)
 	resp, got = c.send(

@@ -27,7 +27,7 @@ func (c *callers) newPlatform(name string) *platform {
 	return p
 }
 
-// ask sends a request to a node's token endpoint. It expects the OAuth error code problem, or success if problem is empty.
+// ask sends a request to a node's token endpoint. The parameter problem is the expected OAuth error code, or empty for success.
 func (p *platform) ask(n *fixture, problem string, form map[string]string) (access string) {
 	p.c.t.Helper()
 	values := url.Values{"client_id": {p.name}, "client_secret": {p.token}}
@@ -105,7 +105,7 @@ func (a *app) address(changes map[string]string) string {
 	return "/oauth/authorize?" + query.Encode()
 }
 
-// answer returns the parameters of the browser's callback, or nil if there was none.
+// answer returns the query parameters with which the browser was redirected to the app, or nil if it has not been.
 func (a *app) answer() url.Values {
 	select {
 	case got := <-a.got:
@@ -126,7 +126,7 @@ func (a *app) code(b *browser) string {
 	return got.Get("code")
 }
 
-// ask sends a request to a node's token endpoint. It expects the OAuth error code problem, or success if problem is empty.
+// ask sends a request to a node's token endpoint. The parameter problem is the expected OAuth error code, or empty for success.
 func (a *app) ask(n *fixture, problem string, form map[string]string) (access, refresh string) {
 	a.c.t.Helper()
 	values := url.Values{"client_id": {a.id}}

@@ -57,14 +57,14 @@ func testInvalidClaimsAreRefused(c *callers) {
 			c.assertTokenRefused("notes", c.company.access("alice", change), why)
 		}
 	}
-	// An expired token is refused, although a slightly slow clock would accept it.
+	// A token that expired one second ago is refused: the expiry has no allowance for clock skew.
 	c.assertTokenRefused("notes", c.company.access("alice", map[string]any{"exp": now.Add(-time.Second).Unix()}), "the token has expired")
 	twice := `{"iss":"` + c.company.Issuer() + `","sub":"mallory","sub":"alice","aud":"` + publicAddress + `","iat":1,"exp":99999999999}`
 	c.assertTokenRefused("notes", c.company.Key.Sign(nil, twice), "the token is not valid")
 	c.assertTokenRefused("notes", c.company.access("alice", map[string]any{"padding": strings.Repeat("x", 16<<10)}), "the token is not valid")
 }
 
-// encoded returns one part of an unsigned JWT.
+// encoded returns a JWT header or payload as base64url-encoded JSON.
 func encoded(t *testing.T, part any) string {
 	t.Helper()
 	text, err := json.Marshal(part)
@@ -167,7 +167,8 @@ func testUnknownKeysCauseFewFetches(c *callers) {
 		unsure := resp.StatusCode == http.StatusServiceUnavailable && resp.Header.Get("Retry-After") != ""
 		assertThat(c.t, "401 for a token with an unknown key", unsure || resp.StatusCode == http.StatusUnauthorized, resp.StatusCode, body)
 	}
-	most := 5 + int(time.Since(began)/(20*time.Second)) // allows for a periodic fetch and for one prefetch
+	// The limit on key fetches grows with the elapsed time, because the node may fetch periodically. It also allows for one prefetch.
+	most := 5 + int(time.Since(began)/(20*time.Second))
 	assertThat(c.t, "the fetches of keys to be rate-limited", fresh.Requests(oauthtest.Keys) <= most, fresh.Requests(oauthtest.Keys))
 	assertThat(c.t, "no call with an unknown key to reach the upstream", len(c.notes.got("")) == before)
 	c.assertAllowed("notes", fresh.access("alice", nil))

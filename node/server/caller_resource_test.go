@@ -107,7 +107,7 @@ func testChallengesNameTheMetadata(c *callers) {
 			assertThat(c.t, "the challenge to lead to the metadata of the requested upstream",
 				c.metadata(n, at)["resource"] == n.URL()+"/mcp/"+upstream)
 		}
-		// A path cannot inject parameters into the challenge.
+		// Quotes in the request's path must not inject parameters into the WWW-Authenticate header.
 		r := n.modern("notes", "1", "t", "{}", "Authorization", "")
 		r.URL.Path = `/mcp/a", error="x`
 		resp, _ := n.forSubtest(c.t).do(c.rt, r)
@@ -166,7 +166,8 @@ func testTokenAudienceIsEnforced(c *callers) {
 		c.assertTokenRefused("notes", c.company.access("alice", map[string]any{"aud": audience}), "the token is not valid")
 	}
 	c.assertAllowed("notes", c.company.access("alice", map[string]any{"aud": []string{"https://elsewhere.example", publicAddress}}))
-	c.assertAllowed("notes", c.company.access("alice", map[string]any{"aud": publicAddress + "/mcp"})) // /mcp covers all upstreams
+	// A token whose audience is the merged endpoint /mcp is valid for every upstream.
+	c.assertAllowed("notes", c.company.access("alice", map[string]any{"aud": publicAddress + "/mcp"}))
 }
 
 func testTokenMustBeInTheHeader(c *callers) {
@@ -174,10 +175,11 @@ func testTokenMustBeInTheHeader(c *callers) {
 	before := len(c.notes.got(""))
 	for _, n := range c.nodes {
 		for what, change := range map[string]func(*http.Request){
-			"the query":        func(r *http.Request) { r.URL.RawQuery = "access_token=" + token },
-			"a cookie":         func(r *http.Request) { r.Header.Set("Cookie", "access_token="+token) },
-			"another header":   func(r *http.Request) { r.Header.Set("X-Access-Token", token) },
-			"an earlier call":  func(*http.Request) {}, // the connection has just carried a valid token
+			"the query":      func(r *http.Request) { r.URL.RawQuery = "access_token=" + token },
+			"a cookie":       func(r *http.Request) { r.Header.Set("Cookie", "access_token="+token) },
+			"another header": func(r *http.Request) { r.Header.Set("X-Access-Token", token) },
+			// This request has no token at all. A valid token that was sent earlier on the same connection must not count.
+			"an earlier call":  func(*http.Request) {},
 			"the proxy's name": func(r *http.Request) { r.Header.Set("Proxy-Authorization", "Bearer "+token) },
 		} {
 			r := n.modern("notes", "1", "t", "{}", "Authorization", "")

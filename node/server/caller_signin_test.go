@@ -52,7 +52,7 @@ func TestClientsKeepRefreshingWhileTheProviderIsDown(t *testing.T) {
 
 func testFullAuthorizationCodeFlow(c *callers) {
 	lead, edge := c.nodes[0], c.nodes[1]
-	// The app starts discovery knowing only the MCP URL that refused its request.
+	// The app knows only the MCP URL. It finds the authorization server through the WWW-Authenticate header of a refused request.
 	resp, _ := edge.forSubtest(c.t).do(c.rt, edge.modern("notes", "1", "t", "{}", "Authorization", ""))
 	_, at, _ := strings.Cut(resp.Header.Get("WWW-Authenticate"), `resource_metadata="`)
 	at, _, _ = strings.Cut(at, `"`)
@@ -66,7 +66,8 @@ func testFullAuthorizationCodeFlow(c *callers) {
 	}
 	a := c.newApp(edge)
 	b := c.browse()
-	consent := b.open(a.address(nil)) // redirects through the identity provider, where alice is signed in
+	// On its way to the consent page, the browser is redirected through the identity provider, which signs alice in.
+	consent := b.open(a.address(nil))
 	for _, says := range []string{"<strong>An app</strong>", "An unverified app", "Alice at", "<strong>notes</strong>", "Call tools"} {
 		b.assertPage(consent, http.StatusOK, says)
 	}
@@ -88,7 +89,8 @@ func testFullAuthorizationCodeFlow(c *callers) {
 	}
 	resp, got := c.post(edge, "/oauth/revoke", url.Values{"client_id": {a.id}, "token": {refresh}})
 	assertThat(c.t, "status 200", resp.StatusCode == http.StatusOK, resp.StatusCode, got)
-	c.assertTokenRefused("notes", access, "revoked") // the revocation applies immediately on all nodes
+	// Revoking the refresh token must also revoke the access token, immediately and on all nodes.
+	c.assertTokenRefused("notes", access, "revoked")
 	a.renew(lead, "invalid_grant", refresh)
 }
 
@@ -105,8 +107,8 @@ func testOAuthClientActsAsItsAgent(c *callers) {
 	c.assertDenied("notes", access, "agent Editor")
 }
 
-// testGroupsFromSignIn checks that the groups from a sign-in apply to the gateway's tokens, and that a missing claim does not count as no
-// groups.
+// testGroupsFromSignIn checks that the groups claim of a user's sign-in applies to the tokens that the gateway issues. If the claim is
+// missing, the user's groups count as unknown, not as empty.
 func testGroupsFromSignIn(c *callers) {
 	c.apply("Policy", "policies/users", `{"cedar":"permit (principal in Group::\"corp#staff\", action, resource);"}`)
 	c.provider("corp", c.company, `,"claims":{"groups":"groups"}`)
@@ -129,7 +131,7 @@ func testGroupsFromSignIn(c *callers) {
 	c.provider("corp", c.company, "")
 }
 
-// testClientMetadataDocuments checks that a client_id cannot make the gateway fetch from its own network.
+// testClientMetadataDocuments checks that a client_id that is a URL cannot make the gateway fetch a document from its internal network.
 func testClientMetadataDocuments(c *callers) {
 	asked := make(chan string, 8)
 	inside := httptest.NewTLSServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { asked <- r.URL.Path }))

@@ -75,7 +75,7 @@ func TestDisconnectCancelsTheCall(t *testing.T) {
 	}
 }
 
-// A legacy upstream ignores a closed connection, so it needs an explicit cancellation.
+// An upstream older than MCP 2026-07-28 does not treat a closed connection as a cancellation, so the gateway must send it one.
 func TestDisconnectSendsACancellationToALegacyUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -169,7 +169,7 @@ func TestLegacyCancellationClosesTheRequestToAModernUpstream(t *testing.T) {
 			case <-time.After(waitTimeout):
 				t.Fatalf("%s, %s: the upstream's call was not cancelled", proto, tool)
 			}
-			// A cancelled request gets no response (2025-11-25, cancellation).
+			// MCP 2025-11-25 says that a cancelled request gets no JSON-RPC response.
 			if got := <-answer; strings.Contains(got, `"id"`) {
 				t.Errorf("%s, %s: a cancelled request was answered: %s", proto, tool, got)
 			}

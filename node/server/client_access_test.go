@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// tokenLike issues a gateway token of agent A, after passing its record to change.
+// tokenLike issues a gateway token for the agent "A". The given function edits the token's record before it is stored.
 func (f *fixture) tokenLike(change func(*raftfsm.GatewayToken)) string {
 	f.t.Helper()
 	secret, hash, err := crypto.NewToken(crypto.GatewayToken)
@@ -115,7 +115,7 @@ func TestMCPEndpointRequiresAValidToken(t *testing.T) {
 	f.assertServes(rt, "u")
 }
 
-// session seals a session id as the gateway would.
+// session builds an encrypted MCP session id with the given content, as the gateway would issue it to an agent for an upstream.
 func (f *fixture) session(agent, upstream, content string) string {
 	f.t.Helper()
 	u, ok := f.cluster.Read().Upstream(upstream)
@@ -142,7 +142,7 @@ func TestSessionIDWorksOnlyForItsAgentAndUpstream(t *testing.T) {
 	assertThat(t, "a sealed session id that hides the upstream's", !strings.Contains(good, "upstream-session") && len(good) > 40, good)
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Roles: []string{"r"}}})
 	_, tokenB := f.issue("B")
-	// Version 0.3 put an expiry into session ids, which the gateway now ignores.
+	// Sallyport 0.3 put an expiry ("e") into session ids. The gateway now ignores it, so this long-expired id must work.
 	fresh := fmt.Sprintf(`{"u":"upstream-session","v":"2025-11-25","i":%d,"e":1}`, f.cluster.Read().Index())
 	resp, body := f.do(rt, f.legacy("u", f.session("A", "u", fresh), "1", "tools/call", `{"name":"t"}`))
 	if resp.StatusCode != http.StatusOK || !strings.Contains(body, "done") {

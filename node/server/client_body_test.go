@@ -148,7 +148,7 @@ func TestOversizedAndTruncatedBodiesAreRefused_Long(t *testing.T) {
 	}
 }
 
-// Ids of every size are tested within and across eras, in JSON and in event streams.
+// JSON-RPC ids of every size are tested, in JSON responses and in event streams, with and without translation between MCP revisions.
 func TestRequestIDsAreReturnedUnchanged(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -220,7 +220,8 @@ func TestUnknownMethodsAreRefused(t *testing.T) {
 		resp, body := f.do(rt, f.legacy("u", session, "", method, `{}`))
 		assertResponse(t, resp, body, http.StatusBadRequest, 0, "does not know the method")
 	}
-	resp, body := f.do(rt, f.legacy("u", session, "", "tools/call", `{"name":"t"}`)) // a call without an id could run and bypass the limits
+	// A tools/call without a JSON-RPC id must be refused. As a notification, it could run the tool and bypass the limits on calls.
+	resp, body := f.do(rt, f.legacy("u", session, "", "tools/call", `{"name":"t"}`))
 	assertResponse(t, resp, body, http.StatusBadRequest, -32600, "is missing")
 	assertThat(t, "no unknown method to reach the upstream", len(u.got("")) == before, len(u.got("")))
 }

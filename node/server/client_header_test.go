@@ -9,7 +9,7 @@ import (
 )
 
 // Proxies route and authorize by the MCP headers, so the headers must agree with the body (MCP 2026-07-28, server validation).
-func TestHeadersMustMatchTheBody(t *testing.T) {
+func TestMCPHeadersMustMatchTheRequestBody(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, bothEras, func(w http.ResponseWriter, s *upstreamRequest) {

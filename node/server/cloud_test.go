@@ -31,7 +31,8 @@ import (
 var sigV4Header = regexp.MustCompile(`^AWS4-HMAC-SHA256 Credential=(\w+)/(\d{8}/eu-west-1/(\S+)/aws4_request), SignedHeaders=(\S+), ` +
 	`Signature=(\w+)$`)
 
-// signedBy returns the id of the key that has signed a request for a service, or "". A key's secret is "secret-of-" and its id.
+// signedBy verifies a request's AWS signature, and returns the access key id and the signed headers, or "" if the signature is invalid. In
+// these tests, the secret of the key ID is "secret-of-ID".
 func signedBy(r *http.Request, body, service string) (id string, signedHeaders string) {
 	m := sigV4Header.FindStringSubmatch(r.Header.Get("Authorization"))
 	if m == nil || m[3] != service {
@@ -45,7 +46,8 @@ func signedBy(r *http.Request, body, service string) (id string, signedHeaders s
 		}
 		headers.WriteString(name + ":" + value + "\n")
 	}
-	path := strings.ReplaceAll(r.URL.EscapedPath(), "%", "%25") // encoded twice for every service but S3
+	// AWS signatures cover the path URL-encoded twice, for every service but S3.
+	path := strings.ReplaceAll(r.URL.EscapedPath(), "%", "%25")
 	canonical := fmt.Sprintf("%s\n%s\n%s\n%s\n%s\n%x", r.Method, path, r.URL.Query().Encode(), &headers, m[4], sha256.Sum256([]byte(body)))
 	toSign := fmt.Sprintf("AWS4-HMAC-SHA256\n%s\n%s\n%x", r.Header.Get("X-Amz-Date"), m[2], sha256.Sum256([]byte(canonical)))
 	key := []byte("AWS4secret-of-" + m[1])
@@ -60,7 +62,8 @@ func signedBy(r *http.Request, body, service string) (id string, signedHeaders s
 	return m[1], m[4]
 }
 
-// isTrusted verifies an assertion as a cloud provider would that trusts the upstream named "federated".
+// isTrusted verifies a JWT from the gateway as a cloud provider's identity federation would. The JWT must identify
+// the upstream "federated".
 func (f *fixture) isTrusted(raw, audience string) bool {
 	var keys jose.JSONWebKeySet
 	var claims jwt.Claims
@@ -92,7 +95,7 @@ func TestRequestsToAWSAreSigned_Long(t *testing.T) {
 	f := launchWithPublicURL(t)
 	var sessions atomic.Int64
 	var isShortLived atomic.Bool
-	var refused sync.Map // maps a session's key id to the type of error that it gets
+	var refused sync.Map // maps an AWS access key id to the error type with which the upstream refuses it
 	sts := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		form, _ := url.ParseQuery(string(body))
@@ -118,7 +121,8 @@ func TestRequestsToAWSAreSigned_Long(t *testing.T) {
 	}))
 	t.Cleanup(sts.Close)
 	u := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
-		if _, isFailing := refused.Load("ASIA5"); isFailing && s.Header.Get("Authorization") == "" { // a health probe has no credential
+		// While the upstream fails, the gateway may probe its health. A probe is unsigned, so it skips the signature checks below.
+		if _, isFailing := refused.Load("ASIA5"); isFailing && s.Header.Get("Authorization") == "" {
 			w.WriteHeader(http.StatusForbidden)
 			return
 		}
@@ -134,7 +138,8 @@ func TestRequestsToAWSAreSigned_Long(t *testing.T) {
 			writeJSON(w, http.StatusForbidden, `{"message":"No."}`)
 			return
 		}
-		if id == "ASIA1" && s.Method == "tools/call" { // the retry must be signed anew
+		// Refuse the first temporary key, to check that the gateway signs its retry with a new one.
+		if id == "ASIA1" && s.Method == "tools/call" {
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
@@ -189,7 +194,8 @@ func TestRequestsToGoogleCloudCarryAnIDToken(t *testing.T) {
 	t.Parallel()
 	const account, provider = "mcp@p.iam.gserviceaccount.com", "projects/1/locations/global/workloadIdentityPools/pool/providers/sallyport"
 	f := launchWithPublicURL(t)
-	key, err := rsa.GenerateKey(rand.Reader, 2048) // serves as both the service account's key and Google's
+	// One RSA key serves as both the service account's key and the fake Google's signing key.
+	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -31,11 +31,13 @@ func TestClusterSurvivesMembershipChanges_Long(t *testing.T) {
 		{"it is committed by a majority", testPendingRevocationIsCommitted},
 	} {
 		switch part.name {
-		case "it comes back": // the node restarts at new addresses, and reports them to the leader
+		case "it comes back":
+			// Before this subtest, the node "a" restarts at a new address, which it must report to the leader.
 			g.a.cfg.Bootstrap = false
 			g.a.cfg.ClusterListen = testnode.FreeAddr()
 			g.a.restart()
-		case "it is committed by a majority": // the node keeps its address, because no leader could record a new one
+		case "it is committed by a majority":
+			// Before this subtest, the node "a" restarts at the same address, because there is no leader that could record a new one.
 			g.a.restart()
 		}
 		if !t.Run(part.name, func(t *testing.T) { part.test(t, g.in(t)) }) {
@@ -93,7 +95,7 @@ func testNodeLeavesTheCluster(t *testing.T, g group) {
 	g.a.assertAdmin(g.a.put("agents/AfterLeave", `{}`), http.StatusCreated, "")
 }
 
-// testLeaderFailover checks that calls continue and that writes find the next leader.
+// testLeaderFailover stops the leader, and checks that calls continue and that writes reach the next leader.
 func testLeaderFailover(t *testing.T, g group) {
 	left := []*fixture{g.c, g.e}
 	var made, failed atomic.Int32
@@ -181,7 +183,7 @@ func testNodeRemoval(t *testing.T, g group) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// The node may have learnt of its removal before the others did.
+		// Wait instead of checking once, because the removed node may learn of its removal before its peers do.
 		n.waitFor("the refusal of the removed node, and the end of its connections", func() bool {
 			resp, err := g.c.cluster.PeerTransport().RoundTrip(r)
 			if err == nil {
@@ -229,7 +231,7 @@ func testRevocationWithoutAMajority(t *testing.T, g group) {
 	assertThat(t, "the open call to end with \"revoked\"", strings.Contains(last, "revoked"), last)
 	resp, body := g.e.do(rt, g.e.modern("u", "1", "t", "{}", "Authorization", "Bearer "+made.Token))
 	assertResponse(t, resp, body, http.StatusUnauthorized, 0, "revoked")
-	// No other write succeeds, and the node reports its state.
+	// Without a majority, the node still serves its status. Once its state is stale, it refuses calls and reads, and is not ready.
 	g.e.assertAdmin(g.e.admin("GET", "/v1/status", ""), http.StatusOK, `"applied`)
 	g.e.waitFor("the edge to become stale", func() bool { return g.e.cluster.Freshness().Check() != nil })
 	_, body = g.e.do(rt, g.e.modern("u", "1", "t", "{}"))
@@ -256,7 +258,7 @@ func testPendingRevocationIsCommitted(t *testing.T, g group) {
 	}
 }
 
-// rtt reports whether a node has a connection with another.
+// rtt returns the round-trip time from n to another node, and whether the two are connected.
 func rtt(n *fixture, other string) (time.Duration, bool) {
 	for _, m := range n.cluster.Members() {
 		if m.Record.ID == other && m.RoundTripUDP > 0 {

@@ -29,7 +29,7 @@ func (f *fixture) issueJoinToken(role raftfsm.NodeRole) (text crypto.Secret) {
 	return text
 }
 
-// join starts a node that becomes a member of f's cluster. Its agent and token are f's.
+// join starts a node that becomes a member of f's cluster. The returned fixture uses the same agent token and admin token as f.
 func (f *fixture) join(id string, role raftfsm.NodeRole, region string) *fixture {
 	f.t.Helper()
 	token, err := crypto.ParseJoinToken(f.issueJoinToken(role).ExposeString())
@@ -192,7 +192,7 @@ func (f *fixture) newToken(agent string) (issued, uint64) {
 	return i, a.index
 }
 
-// waitForIndex waits until the node has applied an index.
+// waitForIndex waits until the node has applied the Raft log up to the given index.
 func (f *fixture) waitForIndex(index uint64) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
@@ -202,7 +202,7 @@ func (f *fixture) waitForIndex(index uint64) {
 	}
 }
 
-// last returns the end of the written text.
+// last returns the last 8 KiB of the buffer, for failure messages.
 func (b *syncBuffer) last() string {
 	const most = 8 << 10
 	text := b.String()
@@ -218,7 +218,8 @@ func readFile(t *testing.T, path string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// group is a cluster of the voters a and b in eu and c in us, and the edge e in us. a leads at first.
+// group is a cluster of four nodes: the voters "a" and "b" in the region "eu", and the voter "c" and the edge "e" in the region
+// "us". The first leader is "a".
 type group struct {
 	a, b, c, e *fixture
 }

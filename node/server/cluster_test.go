@@ -130,7 +130,7 @@ func testRepeatedWritesAreIdempotent(t *testing.T, g group) {
 				again.StatusCode, again.body, again.Header.Get("ETag"), made.Header.Get("ETag"))
 		}
 
-		// The retry of a successful write does not conflict with that write.
+		// A conditional write that is retried with the same request id must succeed, although its first attempt has changed the ETag.
 		swapped := map[string]string{"If-None-Match": "*", "If-Match": made.Header.Get("ETag")}
 		for condition, value := range swapped {
 			name, header := agent, []string{condition, value, "Sallyport-Request-Id", fmt.Sprint(condition, i)}
@@ -153,7 +153,7 @@ func testRepeatedWritesAreIdempotent(t *testing.T, g group) {
 			http.StatusGone, "was deleted since",
 		)
 
-		// A retry cannot return a secret again that is shown only once.
+		// A new token is shown only once. A retry of the request that created it gets 409, and creates no second token.
 		for path, body := range map[string]string{
 			"/v1/tokens": fmt.Sprintf(`{"agent":%q}`, agent), "/v1/admin-tokens": fmt.Sprintf(`{"role":"viewer","name":%q}`, agent),
 			"/v1/join-tokens": `{"role":"edge"}`,
@@ -181,7 +181,7 @@ func testRepeatedWritesAreIdempotent(t *testing.T, g group) {
 		second.assertAdmin(second.admin("DELETE", "/v1/agents/"+agent, "", id...), http.StatusNoContent, "")
 		second.assertAdmin(second.admin("DELETE", "/v1/agents/"+agent, ""), http.StatusNotFound, "there is no agent")
 	}
-	// The same write is now sent concurrently through all nodes.
+	// Requests for a token with one request id are sent through all nodes at once. Only one of them may create a token.
 	var made atomic.Int32
 	var busy sync.WaitGroup
 	g.a.put("agents/Crowd", `{}`)
@@ -318,7 +318,8 @@ func testNodesShareOneTokenFetch(t *testing.T, g group) {
 		}
 	}
 
-	// The node that serves the call reports the leader's failure, instead of trying again itself.
+	// Only the leader fetches upstream tokens. If that fails, the node that serves the call must report the error, and not ask
+	// the token endpoint itself.
 	var asked atomic.Int32
 	broken := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		asked.Add(1)
@@ -349,7 +350,7 @@ func testCallsToAnotherRegion(t *testing.T, g group) {
 	for _, n := range g.all() {
 		n.catchUpWith(g.a)
 	}
-	// The edge has no key that decrypts the credential.
+	// The edge is outside the upstream's region, so it must have no key that decrypts the upstream's credential.
 	c, ok := g.e.cluster.Read().Credential("european:gateway")
 	if !ok || len(c.Sealed) != 1 || len(c.Sealed["eu"]) == 0 {
 		t.Fatalf("credential = %v, want it sealed for eu only", c)
@@ -366,7 +367,7 @@ func testCallsToAnotherRegion(t *testing.T, g group) {
 	for _, s := range modern.got("tools/call") {
 		assertThat(t, "the region's API key at the upstream", s.Header.Get("X-Api-Key") == "eu-secret", s.Header)
 	}
-	// The call is audited at the node that uses the credential.
+	// A forwarded call is audited at the node that uses the credential, so the nodes outside "eu" must have no record of a use.
 	for _, n := range g.all() {
 		uses := n.records(audit.Filter{Kind: string(audit.KindUse), Upstream: "european", Decision: audit.Allowed})
 		if (n == g.c || n == g.e) && len(uses) > 0 {
@@ -383,7 +384,7 @@ func testCallsToAnotherRegion(t *testing.T, g group) {
 		assertThat(t, "the upstream's call to be cancelled when the client disconnects over "+proto, modern.cancelled(t) == "tools/call")
 		resp, body := g.e.do(rt, g.e.modern("european", "1", "t", "{}", "Authorization", "Bearer "+stranger))
 		assertResponse(t, resp, body, http.StatusUnauthorized, 0, "mistyped")
-		// A legacy session stays valid whichever node serves its requests.
+		// An MCP session that was opened through one node is valid on the others.
 		session := g.e.openSession(rt, "european-old")
 		for _, n := range []*fixture{g.e, g.b, g.c} {
 			resp, body = n.do(n.protocols()[proto], n.legacy("european-old", session, "1", "tools/call", `{"name":"t"}`))
@@ -435,7 +436,8 @@ func testListingClusterMembers(t *testing.T, g group) {
 				t.Fatalf("decode %s: %v", got.body, err)
 			}
 			return len(list.Items) == 4 && !slices.ContainsFunc(list.Items, func(m node) bool {
-				knows := n == g.a || m.ID == n.ID() // only the leader, a, knows whether other nodes are serving
+				// A node knows whether it is serving calls itself, but only the leader, g.a, knows that of other nodes.
+				knows := n == g.a || m.ID == n.ID()
 				return !m.Healthy || m.Leader != (m.ID == "a") || knows != (m.Serving == "yes") || (!knows && m.Serving != "unknown")
 			})
 		})

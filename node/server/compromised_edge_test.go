@@ -40,7 +40,7 @@ import (
 //	alter audit records            TestEdgeCannotRewriteItsAuditLog
 //	stop key rotations             TestEdgeThatClaimsToLagCannotStopAKeyRotation in cluster
 
-// withFetchedToken adds an upstream for one region, whose token the leader fetches. It returns the number of token requests.
+// withFetchedToken adds an upstream for one region, whose OAuth token the leader fetches. It returns a counter of the token requests.
 func (f *fixture) withFetchedToken(name, region string) *atomic.Int32 {
 	var requests atomic.Int32
 	tokens := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -63,7 +63,7 @@ func TestEdgeCannotReadOtherRegionsOrTheVotersSecrets(t *testing.T) {
 	edge.catchUpWith(leader)
 	view := edge.cluster.Read()
 
-	// opens tries the node's private key on every copy of every keyring, and each keyring that it gets on the value.
+	// opens reports whether the node n can decrypt a value with any stored keyring that its private key unwraps.
 	opens := func(n *fixture, value raftfsm.SealedValue) bool {
 		for record := range view.Keyrings() {
 			for holder := range record.Wrapped {
@@ -220,7 +220,8 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 		t.Errorf("verifying the genuine log = %+v, %v, want a deletion that suits a retention of two days, but not of three", found, err)
 	}
 
-	// Once the hour is over, the genuine hash that was reported for it can no longer be replaced.
+	// The cluster keeps a hash of each audit log for every past hour, which the node cannot replace. Report the genuine hash with a time of
+	// two hours ago, so that the cluster keeps it.
 	for _, age := range []time.Duration{2 * time.Hour, 0} {
 		leader.apply(&raftfsm.PutAuditHead{
 			Head: raftfsm.AuditHead{Node: edge.ID(), Chain: genuine[:], Time: time.Now().Add(-age).UnixMilli()}, KeepsPast: true,
@@ -239,7 +240,8 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 	}{
 		{time.Now().Add(-25 * time.Hour), "the log was rewritten"},
 		{time.Now().Add(365 * day), "deleted before their time"},
-		{time.Now().Add(-365 * day), "deleted before their time"}, // the claim cannot be withdrawn
+		// Verification still fails if the edge takes back the false start time of the previous case.
+		{time.Now().Add(-365 * day), "deleted before their time"},
 	} {
 		claim(forged, c.startTime)
 		_, err := verify(dir)

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// previewRemoval follows the link that removes a holder's access rule, and returns the preview page.
+// previewRemoval follows the link that removes the access rule of a user, group or agent, and returns the preview page.
 func (o operator) previewRemoval(from page, holder string) page {
 	o.t.Helper()
 	const removal = `(access/withdraw[^"]+)">Remove<[^>]+> this rule for `
@@ -82,7 +82,7 @@ func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
 	}
 }
 
-func TestConsoleLetsATeamGiveAccessToItsCallers(t *testing.T) {
+func TestConsoleLetsATeamGiveAccessOnlyToTheCallersInItsSpec(t *testing.T) {
 	t.Parallel()
 	f, p, owner := newWiki(t)
 	p.apply("Team", "teams/docs", `{"owns":["docs-*","upstream/wiki"],"callers":["group/corp#*"]}`)
@@ -100,7 +100,8 @@ func TestConsoleLetsATeamGiveAccessToItsCallers(t *testing.T) {
 	assertThat(t, "no link and no address for the central rule", !regexp.MustCompile(`this rule for|ann@`).MatchString(shown.text), shown.text)
 }
 
-// provisionResearch adds the identity provider dir. Its SCIM group research has the id x1, and Zoe, who has never signed in.
+// provisionResearch adds the identity provider "dir" with the SCIM group "research", whose external id is "x1". The group's only member is
+// Zoe, who has never signed in.
 func provisionResearch(f *fixture, p *people) {
 	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 		Name: "dir", Issuer: p.crm.URL, ClientID: "gateway", ProvisioningHash: []byte("hash"),
@@ -114,7 +115,7 @@ func provisionResearch(f *fixture, p *people) {
 	f.apply(&raftfsm.PutMembers{Group: "g1", Add: []string{"1"}})
 }
 
-func TestConsoleFollowsARenamedGroup(t *testing.T) {
+func TestAccessGivenInTheConsoleSurvivesRenamingTheGroup(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	provisionResearch(f, p)
@@ -132,7 +133,7 @@ func TestConsoleFollowsARenamedGroup(t *testing.T) {
 	}
 }
 
-func TestReviewExportDescribesAProvisionedUser(t *testing.T) {
+func TestAccessReviewExportListsASCIMUsersNameGroupsAndRoles(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	provisionResearch(f, p)
@@ -149,7 +150,8 @@ func TestConsolePreviewWarnsIfAnotherTokenCreatedThePolicy(t *testing.T) {
 	const give, warning = "name=wiki&kind=agent&agent=A&tools=all&until=", "<bdi>deploy</bdi></b> created Policy"
 	pipeline.confirmAccess(pipeline.post("upstreams/give", give))
 	assertThat(t, "no warning of the session's own token", !strings.Contains(pipeline.post("upstreams/give", give+"2200-01-01").text, warning))
-	for _, day := range []string{"2200-01-01", "2200-01-02"} { // the warning remains after an edit in the console
+	// Edit the policy twice: the warning that another token created it must remain after the first edit in the console.
+	for _, day := range []string{"2200-01-01", "2200-01-02"} {
 		preview := o.post("upstreams/give", give+day)
 		o.assertPage(preview, http.StatusOK, warning)
 		o.confirmAccess(preview)

@@ -31,7 +31,7 @@ func TestConsoleFindsASlowCallAndShowsGatewayAndServerTimeSeparately(t *testing.
 	assertThat(t, "no link to a deleted agent", !strings.Contains(o.open(record).text, "agents/show"))
 }
 
-func TestConsoleFindsASlowCallThatWasRefused(t *testing.T) {
+func TestConsoleAuditSearchByDurationIncludesDeniedCalls(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	f.do(p.rt, f.modern("wiki", "1", "t", "{}", "Authorization", "Bearer "+p.token("corp#bob").Token))

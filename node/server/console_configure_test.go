@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// addDesk adds the upstream desk, which accepts only keys that begin with "good", and returns its URL.
+// addDesk adds the upstream "desk", which accepts only API keys that begin with "good", and returns its URL.
 func addDesk(t *testing.T, p *people) string {
 	target, err := url.Parse(newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)
 	assertSucceeds(t, err)
@@ -107,7 +107,8 @@ func TestConsoleAsksBeforeReplacingAWorkingKey(t *testing.T) {
 	o.assertPage(o.submitForm(refused, "Store anyway"), http.StatusOK, "The key is saved")
 
 	down := newScriptedUpstream(t, onlyModernEra, serveSuccess)
-	down.Close() // the console cannot test a key while the upstream is down
+	// With the upstream down, the console cannot test a new API key, and must warn before it replaces the old one.
+	down.Close()
 	p.apply("Upstream", "upstreams/desk", `{"pin":true,`+keyedSpec(down.URL, "first-key")[1:])
 	o.assertPage(edit(keyedSpec(down.URL, "first-key")), http.StatusOK, "This change removes these settings: pin.")
 	asked := edit(`{"pin":true,` + keyedSpec(down.URL, "second-key")[1:])

@@ -15,7 +15,7 @@ import (
 
 var csrfPattern = regexp.MustCompile(`name="csrf" value="(\w+)"`)
 
-// operator is a browser at the console of a node.
+// operator is a test browser that uses a node's admin console.
 type operator struct {
 	*browser
 	base string
@@ -39,7 +39,7 @@ func (o operator) post(path, form string) page {
 	return o.follow(r)
 }
 
-// submitForm sends the hidden fields of the first form on a page that contains text.
+// submitForm finds the page's first form that contains the given text, and submits its hidden fields.
 func (o operator) submitForm(from page, text string) page {
 	o.t.Helper()
 	for _, form := range regexp.MustCompile(`(?s)<form method="post".*?</form>`).FindAllString(from.text, -1) {
@@ -56,7 +56,7 @@ func (o operator) submitForm(from page, text string) page {
 	return page{}
 }
 
-// applyProposal checks that a preview warns that a pipeline may undo the change, and then confirms it.
+// applyProposal confirms the preview of a change. It first checks the page's warning that a deployment pipeline may undo the change.
 func (o operator) applyProposal(preview page) page {
 	o.t.Helper()
 	o.assertPage(preview, http.StatusOK, "pipeline")
@@ -70,7 +70,8 @@ func (o operator) confirmAccess(preview page) page {
 	return o.submitForm(preview, `name="digest"`)
 }
 
-// newWiki returns an owner at the console of a node with the upstream wiki, which no user may use. ann and bob are in the group <eng>.
+// newWiki starts a node with the upstream "wiki", which no user may use, and signs in to its console as an owner. The users "ann" and
+// "bob" are in the group "<eng>".
 func newWiki(t *testing.T) (*fixture, *people, operator) {
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

@@ -15,10 +15,11 @@ import (
 
 var anchorPattern = regexp.MustCompile(`<a\s[^>]*?href="([^"]*)"`)
 
-// followEveryLink opens all pages of the console that can be reached from the overview, and returns their addresses. Only names with
-// "gone" in them may turn out not to exist.
+// followEveryLink opens all pages of the console that can be reached from the overview, and returns their addresses. A link to a missing
+// resource fails the test, unless the address contains "gone", the name of the resources that are missing on purpose.
 func (o operator) followEveryLink() (visited []string) {
-	const mostOfAFilter = 6 // two pages have endless combinations of filters, so visit only a few
+	// The usage page links to endless combinations of filters, so visit at most this many filtered usage pages, and as many audit pages.
+	const mostOfAFilter = 6
 	count, source := map[string]int{}, map[string]string{}
 	visited = []string{o.base, o.base + "find?q=a"}
 	for i := 0; i < len(visited); i++ {

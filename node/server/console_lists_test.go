@@ -72,7 +72,8 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 	owner, member := p.operator(f), p.operator(f)
 	owner.post("signin", "token="+f.owner)
 	token := regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role=team&team=finance").text)
-	member.assertPage(member.post("signin", "token="+token), http.StatusForbidden, "team <b>finance</b>") // redirected to the keys page
+	// The sign-in succeeds. The 403 comes from the keys page, to which the browser is redirected and which a team may not see.
+	member.assertPage(member.post("signin", "token="+token), http.StatusForbidden, "team <b>finance</b>")
 	member.assertPage(member.post("agents", "name=finance-bot"), http.StatusOK, "<h1>Agent finance-bot")
 	member.assertPage(member.post("agents/token", "name=finance-bot"), http.StatusOK, "spt_")
 	member.assertPage(member.confirmAccess(member.post("upstreams/give", "name=ledger&agent=A&tool=t")),

@@ -9,12 +9,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestConsoleShowsFirstStepsUntilTheFirstCall(t *testing.T) {
+func TestConsoleShowsGettingStartedStepsUntilTheFirstCall(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	f.apply(&raftfsm.DeletePolicy{Name: "all"})
 	first := o.open(o.base)
-	awaitStep := func(step string) { // the steps appear only once the node has counted its audit records
+	// The overview shows its getting-started steps only once the node has counted its audit records, so reload until a step appears.
+	awaitStep := func(step string) {
 		f.waitFor("the step "+step, func() bool {
 			first = o.open(o.base)
 			return strings.Contains(first.text, step)
@@ -55,7 +56,7 @@ func TestConsoleServerPageShowsAllSettingsThatApply(t *testing.T) {
 	assertThat(t, "the revoked key above the list", strings.Contains(top, "Replace the key of"), top)
 }
 
-func TestConsoleNamesAnAgentsOwnerByAddress(t *testing.T) {
+func TestConsoleShowsAnAgentsOwnerByEmailAddress(t *testing.T) {
 	t.Parallel()
 	_, _, o := newWiki(t)
 	o.assertPage(o.post("agents", "name=B&owner=ann@corp.example"), http.StatusOK, `title="corp#ann"><bdi>ann@corp.example<`)
@@ -78,7 +79,8 @@ func TestConsoleRotatesAToken(t *testing.T) {
 func TestConsoleOffersEachRoleWhatItMayDo(t *testing.T) {
 	t.Parallel()
 	f, p, owner := newWiki(t)
-	controls := regexp.MustCompile(`">(Show its calls|Give access|Rotate|Issue token)<`) // does not match disabled buttons
+	// This pattern finds the labels of the links and buttons that can be used. It does not match disabled buttons.
+	controls := regexp.MustCompile(`">(Show its calls|Give access|Rotate|Issue token)<`)
 	for role, want := range map[string]string{
 		"viewer": "", "auditor": "Show its calls", "operator": "Rotate,Issue token", "security": "Show its calls,Give access,Rotate,Issue token",
 	} {

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// previewAndApply sends a form, checks that its preview has a text and no secret, and applies it.
+// previewAndApply submits a form, checks that the preview shows the given text but not the client secret, and confirms the change.
 func (o operator) previewAndApply(path string, form url.Values, says string) page {
 	o.t.Helper()
 	preview := o.post(path, form.Encode())
@@ -69,7 +69,7 @@ func TestConsoleSetsUpSignIn(t *testing.T) {
 	o.assertPage(o.previewAndApply("providers/edit", form, "People sign in at"), http.StatusOK, "Nobody has signed in yet")
 	o.assertPage(o.post("providers/edit", form.Encode()), http.StatusPreconditionFailed, "exists already")
 
-	// An edit keeps the secret, and the fields that the form lacks.
+	// Editing the identity provider must keep its client secret, and the settings for which the form has no field.
 	form.Del("secret")
 	form.Del("recipe")
 	form.Set("edit", "corp")

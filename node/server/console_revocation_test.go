@@ -33,7 +33,7 @@ func TestConsoleShowsWhichNodesConfirmedARevocation_Long(t *testing.T) {
 	f.waitFor("the edge to confirm", stateOf(edge.ID(), "confirmed"))
 	assertThat(t, "a warning for the stopped node, which has not confirmed", stateOf("late", "warn")())
 	assertThat(t, "a paused page not to reload", o.open(address+"&paused=true").Header.Get("Refresh") == "")
-	// The console must not forward this request to that edge, which would result in a 502.
+	// This URL names the stopped edge as the revocation's origin. The console must answer 404, and not forward the request there and get 502.
 	o.assertPage(o.open(strings.Replace(address, "origin="+f.ID(), "origin=late", 1)), http.StatusNotFound, "is not known")
 
 	late.restart()

@@ -23,7 +23,8 @@ func TestDailyCapIsEnforcedAcrossNodesAndReportsItsUsage_Long(t *testing.T) {
 	leader.apply(&raftfsm.PutIdentityProvider{Provider: capped})
 	url := newScriptedUpstream(t, onlyModernEra, serveSuccess).URL
 	leader.assertAdmin(leader.put("upstreams/near", fmt.Sprintf(`{"url":%q}`, url)), http.StatusCreated, "")
-	leader.assertAdmin(leader.put("upstreams/far", fmt.Sprintf( // the edge forwards these calls
+	// The upstream "far" is outside the edge's region, so the edge forwards its calls to the leader.
+	leader.assertAdmin(leader.put("upstreams/far", fmt.Sprintf(
 		`{"url":%q,"regions":["eu"],"limits":{"perDay":1000},"toolLimits":{"far__t":{"perDay":50}},"onStale":{"serve":"1m"}}`, url,
 	)), http.StatusCreated, "onStale does not apply to perDay")
 	leader.assertAdmin(leader.put("agents/A", `{"roles":["r"],"limits":{"perDay":0}}`), http.StatusUnprocessableEntity, "is 0")

@@ -31,7 +31,7 @@ func newStaff(t *testing.T) *callers {
 type leaver struct {
 	name    string // the user's subject at the identity provider
 	sid     string // the user's session id at the identity provider
-	account string // SCIM id
+	account string // the id of the user's SCIM resource
 }
 
 func (l *leaver) user() string { return "corp#" + l.name }
@@ -51,15 +51,15 @@ func (l *leaver) resource(active bool) string {
 	)
 }
 
-// subjectOf identifies a user as Universal Logout does (RFC 9493).
+// subjectOf returns the body of a Universal Logout request, which names the user by issuer and subject (RFC 9493).
 func (c *callers) subjectOf(l *leaver) string {
 	return fmt.Sprintf(`{"sub_id":{"format":"iss_sub","iss":%q,"sub":%q}}`, c.company.Issuer(), l.name)
 }
 
-// way is one way in which a provider or an operator reports that a user has left.
+// way is one method by which an identity provider or an operator tells the gateway that a user has left the company.
 type way struct {
 	name string
-	// report reports the departure to a node, and returns once the node has responded.
+	// report tells a node that the user has left the company, and returns once the node has responded.
 	report func(*callers, *fixture, *leaver)
 	// reinstate lets the user sign in again. It is nil if this kind of report does not block sign-ins.
 	reinstate func(*callers, *fixture, *leaver)
@@ -145,7 +145,7 @@ type userAccessSet struct {
 	browser *browser
 	app     *app
 	refresh string
-	held    *oauthtest.Family // the user's tokens at crm's authorization server
+	held    *oauthtest.Family // the user's tokens at the authorization server of the upstream "crm"
 }
 
 // These kinds of tokens are the keys of userAccessSet.tokens.
@@ -156,8 +156,8 @@ const (
 	delegatedToken = "delegated token"
 )
 
-// fullAccess has a user sign in, connect crm and approve an app, and has an agent act for the user in every way. Each step and stream uses
-// another node.
+// fullAccess gives a user every kind of access: a browser session, an account at the upstream "crm", and each kind of token, with an open
+// stream. The steps are spread over the nodes.
 func (c *callers) fullAccess(l *leaver) *userAccessSet {
 	c.t.Helper()
 	a := &userAccessSet{tokens: map[string]string{}, streams: map[string]*stream{}}

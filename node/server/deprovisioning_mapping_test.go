@@ -71,7 +71,7 @@ func directories() []scimDirectory {
 	}
 }
 
-// The requests are those that Okta and Entra ID send when a user leaves.
+// The test sends the SCIM requests that Okta and Entra ID send when a user leaves the company.
 func TestSCIMDeprovisioningRevokesAccessWithEachUserIDMapping(t *testing.T) {
 	t.Parallel()
 	staff := newCallers(t, launchInRegion(t, "a", "eu"))
@@ -104,7 +104,8 @@ func TestSCIMDeprovisioningRevokesAccessWithEachUserIDMapping(t *testing.T) {
 					account = c.scim(c.nodes[0], http.MethodPost, "/Users", d.create(id))
 				}
 				browser.assertPage(browser.open("/login"), http.StatusOK, "")
-				if account == "" { // the user has signed in before being provisioned
+				if account == "" {
+					// In this variant, SCIM creates the user only after their first sign-in.
 					account = c.scim(c.nodes[0], http.MethodPost, "/Users", d.create(id))
 				}
 				claims := maps.Clone(d.claims(id))
@@ -117,7 +118,9 @@ func TestSCIMDeprovisioningRevokesAccessWithEachUserIDMapping(t *testing.T) {
 				for _, token := range tokens {
 					c.assertTokenRefused("notes", token, "revoked")
 				}
-				if way != "deleted" { // a deleted user cannot sign in at the identity provider
+				// A deactivated user's next sign-in must be refused. A deleted user is not tried, because the identity
+				// provider would not sign them in.
+				if way != "deleted" {
 					again := c.browse()
 					again.assertPage(again.open("/login"), http.StatusForbidden, "You have no access")
 				}

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The requests go to a follower, which forwards them.
+// The test sends its SCIM requests to a Raft follower, so that they are forwarded to the leader.
 func TestSCIMMisconfigurationsAreReported_Long(t *testing.T) {
 	t.Parallel()
 	c := newStaff(t)
@@ -22,7 +22,7 @@ func TestSCIMMisconfigurationsAreReported_Long(t *testing.T) {
 	c.company.setNextSignIn(ada.name, ada.sid)
 	c.browse().connect("/connect/crm")
 
-	// A wrong subject in SCIM blocks the user, but keeps her connected account.
+	// If SCIM sets a wrong externalId, the user is blocked. Her connected upstream account is kept, so that the mistake can be undone.
 	c.scim(follower, http.MethodPatch, path, `{"Operations":[{"op":"replace","path":"externalId","value":"wrong"}]}`)
 	c.waitForReplication()
 	follower.assertAdmin(follower.admin(http.MethodGet, "/v1/health", ""), http.StatusOK, `"provider":"corp","accounts":1`)
@@ -43,7 +43,8 @@ func TestSCIMMisconfigurationsAreReported_Long(t *testing.T) {
 
 	// The provisioning token is replaced at the gateway, while the provider still sends the old one.
 	c.provider("corp", c.company, `,"provisioning":{"token":"new-`+provisioningToken+`"}`)
-	follower.waitFor("the condition on each node, and the counts", func() bool { // a request can meet a change of leader, so repeat them
+	// The SCIM requests are sent again in every poll, because a change of leader can make one fail for another reason.
+	follower.waitFor("the condition on each node, and the counts", func() bool {
 		for _, provider := range []string{"corp", "invented"} {
 			c.send(follower, http.MethodDelete, "/idp/"+provider+"/scim/v2"+path, "", "Authorization", "Bearer "+provisioningToken)
 		}
@@ -56,7 +57,7 @@ func TestSCIMMisconfigurationsAreReported_Long(t *testing.T) {
 	}
 }
 
-// scimResponses adds up the nodes' counts, by provider and status.
+// scimResponses sums the metric of SCIM responses over all nodes, by identity provider and HTTP status.
 func (c *callers) scimResponses() map[string]float64 {
 	counts := map[string]float64{}
 	for _, n := range c.nodes {

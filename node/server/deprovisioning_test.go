@@ -34,8 +34,8 @@ func TestDeprovisionedUserHasNoAccessOnAnyNode_Long(t *testing.T) {
 	})
 }
 
-// testUserLeavesAndReturns has a user leave through one node and return through the next. It returns the user's earlier tokens at the
-// upstream's server.
+// testUserLeavesAndReturns deprovisions a user through one node and reinstates them through another. It returns the upstream tokens
+// that the user had before.
 func testUserLeavesAndReturns(c *callers, n, next *fixture, w way) (held *oauthtest.Family) {
 	c.t.Helper()
 	l, colleague := c.hire(next), c.hire(n)
@@ -59,7 +59,7 @@ func testUserLeavesAndReturns(c *callers, n, next *fixture, w way) (held *oautht
 		w.reinstate(c, next, l)
 		c.waitForReplication()
 	}
-	// A user who returns needs new tokens.
+	// A reinstated user can call with a new token, but all their earlier tokens stay revoked.
 	fresh := c.token(l.user()).Token
 	c.assertAllowed("notes", fresh)
 	nothingLeft()
@@ -68,8 +68,8 @@ func testUserLeavesAndReturns(c *callers, n, next *fixture, w way) (held *oautht
 	return a.held
 }
 
-// testSignOutAtTheProvider checks that a sign-out at the provider ends only the user's browser sessions, and not agents, apps or accounts.
-// If logouts mean that users leave, it ends everything.
+// testSignOutAtTheProvider checks that by default a sign-out at the identity provider revokes only the user's browser sessions. If the
+// gateway is configured to treat a sign-out as leaving the company, it revokes all of the user's access.
 func testSignOutAtTheProvider(c *callers) {
 	l := c.hire(c.nodes[0])
 	a := c.fullAccess(l)
@@ -111,8 +111,9 @@ func testSignOutAtTheProvider(c *callers) {
 	c.provider("corp", c.company, spec)
 }
 
-// testRefusedSignInRefresh checks that losing a sign-in without offline access, as happens at any logout, revokes nothing else. Calls that
-// need the sign-in ask for a new one, and other calls continue.
+// testRefusedSignInRefresh has the identity provider refuse to refresh a sign-in that lacks the scope offline_access. That happens
+// after any ordinary logout, so the user's tokens must keep working. Only calls that exchange the sign-in for an upstream token ask
+// the user to sign in again.
 func testRefusedSignInRefresh(c *callers) {
 	c.company.Lock()
 	c.company.Scope = "openid"
@@ -126,7 +127,8 @@ func testRefusedSignInRefresh(c *callers) {
 	id := raftfsm.CredentialID(raftfsm.IdentityUpstream("corp"), raftfsm.UserSubject(l.user()))
 	lead := c.nodes[0].forSubtest(c.t)
 	signIn, _ := lead.cluster.Read().Credential(id)
-	lead.apply(&raftfsm.RequestRefresh{Time: time.Now().UnixMilli(), Credential: id, Generation: signIn.Generation}) // the hourly check
+	// Refresh the user's sign-in now, instead of waiting for the gateway's hourly check.
+	lead.apply(&raftfsm.RequestRefresh{Time: time.Now().UnixMilli(), Credential: id, Generation: signIn.Generation})
 	for _, n := range c.nodes {
 		n.forSubtest(c.t).waitFor("the end of the sign-in", func() bool {
 			identity, ok := n.cluster.Read().Credential(id)
@@ -139,13 +141,14 @@ func testRefusedSignInRefresh(c *callers) {
 	if _, body := c.callTool(c.nodes[1], "hr", a.tokens[gatewayToken]); !strings.Contains(body, "/login") {
 		c.t.Errorf("a call that needs the sign-in returned %s, want a sign-in link", body)
 	}
-	c.revokeAccess("user", l.user()) // so that no stream stays open
+	// Revoke the user at the end, to close the streams that this subtest has opened.
+	c.revokeAccess("user", l.user())
 	for kind := range a.tokens {
 		c.assertAccessRevoked(a, kind)
 	}
 }
 
-// testDeprovisioningWhileGainingAccess has users leave in the middle of steps that would give them or their agents more access.
+// testDeprovisioningWhileGainingAccess deprovisions users in the middle of a sign-in or another OAuth flow, which must then fail.
 func testDeprovisioningWhileGainingAccess(c *callers) {
 	leaves := ways()[0]
 	app := c.newApp(c.nodes[1])
@@ -212,10 +215,10 @@ func testReplayedRevocation(c *callers) {
 	}
 }
 
-// The test measures the time to the identity provider's response, after which every node refuses the user.
+// The test measures how long the gateway takes to confirm a user's deprovisioning. After that response, every node refuses the user.
 func TestDeprovisioningIsFast_Long(t *testing.T) {
 	t.Parallel()
-	const each = 22 // trials of each way
+	const each = 22 // the number of users who are deprovisioned by each method
 	c := newStaff(t)
 	all := ways()
 	type trial struct {
@@ -252,7 +255,7 @@ func TestDeprovisioningIsFast_Long(t *testing.T) {
 	)
 }
 
-// atOnce does something n times, up to 8 at a time.
+// atOnce calls the given function n times, with up to 8 calls running in parallel.
 func (c *callers) atOnce(n int, do func(i int)) {
 	var busy sync.WaitGroup
 	turns := make(chan struct{}, 8)

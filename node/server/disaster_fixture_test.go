@@ -21,21 +21,22 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// drill is a company that goes through a procedure of docs/operate/recover.md. Each person has a single-use sign-in, an account with
-// single-use refresh tokens at crm, and one with a repeatable refresh token at wiki. The person who leaves has also connected
-// the shared account of desk, whose refresh tokens are single-use.
+// drill is a cluster with users, on which a test carries out a recovery procedure from docs/operate/recover.md. Each user has signed in,
+// and has connected accounts at the upstreams "crm" and "wiki". One user has also connected the shared account of the upstream "desk". The
+// refresh tokens of "wiki" can be reused, and all others work only once.
 type drill struct {
 	*callers
 	wiki, desk *issuer
-	// These are three users. After the backup, busy refreshes tokens, idle does nothing, and gone leaves the company.
+	// These three users are named for what they do after the backup: one refreshes tokens, one does nothing, and one leaves the company.
 	busy, idle, gone *leaver
 	tokens           map[*leaver]string
-	browser          *browser // belongs to the user busy, as do the editor and its refresh token
-	editor           *app
-	editorToken      string
-	accessToken      string // the editor's access token
-	archive          bytes.Buffer
-	kek              *crypto.KEK
+	// The browser, the editor (an MCP client) and the editor's tokens all belong to the user in the field busy.
+	browser     *browser
+	editor      *app
+	editorToken string
+	accessToken string // the editor's access token
+	archive     bytes.Buffer
+	kek         *crypto.KEK
 }
 
 const drillProvider = `,"scopes":["offline_access"],"provisioning":{"token":"` + provisioningToken + `"}`
@@ -86,7 +87,7 @@ func (d *drill) connectPerson(upstreams ...string) *leaver {
 	return l
 }
 
-// shareDesk makes the user of the current browser an operator, who connects the shared account.
+// shareDesk makes the user of the current browser an operator, and has them connect the shared account of the upstream "desk".
 func (d *drill) shareDesk(l *leaver) {
 	d.provider("corp", d.company, drillProvider+`,"admins":{"operator":["user:`+l.name+`"]}`)
 	d.apply("Upstream", "upstreams/desk", `{"url":"`+newProtectedUpstream(d.t, onlyModernEra, d.desk).URL+
@@ -94,7 +95,7 @@ func (d *drill) shareDesk(l *leaver) {
 	d.browser.assertPage(d.browser.press(d.browser.open("/connect/desk"), "share"), http.StatusOK, "desk is connected")
 }
 
-// sharedAccountLasts reports whether the shared account can be refreshed, and then serves a call.
+// sharedAccountLasts reports whether the shared upstream account can still be refreshed and used for a call.
 func (d *drill) sharedAccountLasts() bool {
 	if !d.refreshCredential("desk:account") {
 		return false
@@ -124,7 +125,7 @@ func (d *drill) goOn() {
 	d.deactivateLeaver()
 }
 
-// restore restores the backup, and returns the preview's counts of surviving accounts.
+// restore restores the backup. It returns the dry run's forecast of how many connected accounts will still work.
 func (d *drill) restore() []wire.AccountSurvival {
 	source := func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(d.archive.Bytes())), nil }
 	found, err := api.VerifyBackup(source, d.kek)
@@ -152,8 +153,8 @@ func (d *drill) restoreIntoRunningCluster() []wire.AccountSurvival {
 	return d.restore()
 }
 
-// loseAllNodes restores into a new cluster that is already in use: a pipeline has applied its files, and a user has made the cluster
-// register its own client at crm.
+// loseAllNodes restores the backup into a new cluster that is already in use. That cluster has been configured, and has registered its own
+// OAuth client at the upstream "crm", because a user has connected an account.
 func (d *drill) loseAllNodes() []wire.AccountSurvival {
 	d.goOn()
 	d.node().stop()

@@ -9,13 +9,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-// The table "Who keeps their accounts" of docs/reference/restore.md states these results.
+// The expected results are those that the table "Who keeps their accounts" in docs/reference/restore.md promises.
 func TestDisasterRecoveryKeepsAccountsAndBlocksDepartedUsers_Long(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
 		procedure func(*drill) []wire.AccountSurvival
-		// These count accounts with single-use refresh tokens: how many the preview reports as lost, and how many of the users busy and idle
-		// still work before and after the operator's choice.
+		// These fields count accounts with single-use refresh tokens: how many the procedure reports as lost, how many of the two remaining
+		// users' accounts still work, and how many work after the operator has told the gateway to try the old refresh tokens.
 		announced, survive, afterChoice int
 		isStateCurrent                  bool
 	}{

@@ -40,7 +40,7 @@ func TestLeaderTrustsVotersButNotEdges(t *testing.T) {
 		n.catchUpWith(leader)
 	}
 
-	// asks reports whether the leader accepts a node's request.
+	// asks sends a node-to-node request to the leader, and reports whether the leader answers with 200.
 	asks := func(from *fixture, path, question string) bool {
 		r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "https://"+leader.ID()+path, strings.NewReader(question))
 		if err != nil {
@@ -84,7 +84,8 @@ func TestLeaderTrustsVotersButNotEdges(t *testing.T) {
 
 	// A voter fetches a tool's definition itself, instead of trusting an edge's report.
 	rt := edge.protocols()["HTTP/2.0"]
-	leader.waitFor("the tool to be known to the cluster", func() bool { // list again, in case the edge reached no voter at first
+	// List the tools in every poll, because the edge's first report of the new tool may not reach a voter.
+	leader.waitFor("the tool to be known to the cluster", func() bool {
 		_, body := edge.do(rt, edge.message("listed", "1", "tools/list", ""))
 		assertThat(t, "the tool t in the list at the edge", strings.Contains(body, `"t"`), body)
 		tool, known := leader.cluster.Read().Tool("listed", "t")

@@ -69,7 +69,8 @@ func TestLosingAccessCancelsOpenRequests_Long(t *testing.T) {
 					t.Errorf("%s ended with %s, want a JSON-RPC error", what, last)
 				}
 			}
-			// The upstream has three open requests, which may close in any order: the call, the client's stream, and the watcher for /mcp.
+			// The upstream has three open requests, which may close in any order: the tool call, the client's subscription, and the gateway's own
+			// subscription on behalf of /mcp.
 			gone := map[string]int{}
 			for range 2 {
 				gone[modern.cancelled(t)]++
@@ -210,7 +211,7 @@ func TestReplacedAgentsAndCredentialsInheritNoSessionsOrCachedLists(t *testing.T
 	}
 }
 
-// enter stores a user's personal key for both upstreams.
+// enter stores a new personal API key of a user for each of the upstreams "old" and "new".
 func (f *fixture) enter(user string) {
 	f.t.Helper()
 	for _, name := range []string{"old", "new"} {

@@ -17,7 +17,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// onlyModern wraps a server of the go-sdk so that it refuses session-based MCP.
+// onlyModern puts a proxy in front of an MCP server that refuses every revision but 2026-07-28, and returns the proxy's URL.
 func onlyModern(t *testing.T, url string) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -63,7 +63,8 @@ func onlyModern(t *testing.T, url string) string {
 	return server.URL
 }
 
-// The go-sdk's client calls with both eras of client, both eras of upstream and three HTTP versions.
+// The official Go SDK is the client and the server. Each side speaks MCP 2026-07-28 or an older revision, and the client uses HTTP/1.1,
+// HTTP/2 and HTTP/3 in turn.
 func TestCallsWorkForEveryCombinationOfMCPAndHTTPVersions(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -144,9 +145,11 @@ func testClient(t *testing.T, f *fixture, server *mcp.Server, upstream, version 
 		t.Fatal("calling an unknown tool succeeded")
 	}
 	if upstream == "to-both" && version != "2026-07-28" {
-		return // a stateless server has no stream on which to notify legacy clients
+		// Skip the check of notifications: this stateless server has no stream on which it could notify a client of an older MCP revision.
+		return
 	}
-	for ctx.Err() == nil { // repeat the notification, because the client may not be listening yet
+	// Keep adding tools until a notification arrives, because the client may not be listening yet.
+	for ctx.Err() == nil {
 		mcp.AddTool(server, &mcp.Tool{Name: "fresh" + rand.Text()},
 			func(context.Context, *mcp.CallToolRequest, struct{}) (*mcp.CallToolResult, any, error) {
 				return &mcp.CallToolResult{}, nil, nil
@@ -160,8 +163,9 @@ func testClient(t *testing.T, f *fixture, server *mcp.Server, upstream, version 
 	t.Error("the client received no notification that the tools changed")
 }
 
-// During the outage, only the proxy in front of the upstream responds.
-func TestUpstreamProtocolEraIsDetectedAgainAfterAnOutage(t *testing.T) {
+// While the upstream is down, a proxy in front of it answers with errors. The gateway must not draw a lasting conclusion about the
+// upstream's MCP revision from those.
+func TestUpstreamsMCPRevisionIsDetectedAgainAfterAnOutage(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {

@@ -8,8 +8,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Views of MCP Apps keep their URI scheme, and call their upstream's tools by the unprefixed names.
-func TestAppViewsWorkAtTheAggregateEndpoint(t *testing.T) {
+// A view is a user interface that a server offers through the extension MCP Apps. At /mcp, its URI must keep the scheme ui://, and it must
+// be able to call its server's tools without the upstream prefix in their names.
+func TestMCPAppsCanLoadTheirUIAndCallToolsAtTheAggregateEndpoint(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	const view = `"_meta":{"ui":{"resourceUri":"ui://charts/view.html"}}`
@@ -74,7 +75,7 @@ func TestSkillsAreAuthorizedLikeResources(t *testing.T) {
 	}
 }
 
-func TestForwardedHeadersReachUpstreamAndPoliciesAndSeparateCallers(t *testing.T) {
+func TestPassedHeadersReachUpstreamsAndPoliciesAndPartitionCachedLists(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for name, eras := range map[string]string{"new": onlyModernEra, "old": onlyLegacyEra} {
@@ -109,7 +110,7 @@ func TestForwardedHeadersReachUpstreamAndPoliciesAndSeparateCallers(t *testing.T
 	}
 }
 
-func TestExtensionMethodsNeedASettingAndAPolicy(t *testing.T) {
+func TestMCPExtensionMethodIsForwardedOnlyIfEnabledAndPermittedByPolicy(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)

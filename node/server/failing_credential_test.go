@@ -32,8 +32,8 @@ func assertSameReplyOnNodes(t *testing.T, upstream, token, says string, nodes ..
 	}
 }
 
-// waitForCredentialFailure waits until a node's list and metrics show why an upstream's credential fails. An empty reason means that it
-// works.
+// waitForCredentialFailure waits until a node's state has the given reason for the failure of an upstream's credential, and then checks
+// the node's metric. An empty reason means that the credential works.
 func (f *fixture) waitForCredentialFailure(upstream string, reason raftfsm.FailureReason) {
 	f.t.Helper()
 	f.waitFor(fmt.Sprintf("%s fails for the reason %q", upstream, reason), func() bool {
@@ -46,7 +46,7 @@ func (f *fixture) waitForCredentialFailure(upstream string, reason raftfsm.Failu
 	}
 }
 
-// An upstream refuses its key only at an edge, and later accepts it again.
+// testRejectedCredentials has an upstream refuse its API key in a call through an edge, and later accept the key again.
 func testRejectedCredentials(t *testing.T, g group) {
 	var takes atomic.Bool
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -80,7 +80,7 @@ func testRejectedCredentials(t *testing.T, g group) {
 	}
 }
 
-// A follower reports the same reason as the leader, whatever keeps the leader from obtaining a credential.
+// testFailingCredentials makes the leader's token requests fail in various ways, and checks that all nodes report the same reason.
 func testFailingCredentials(t *testing.T, g group) {
 	at := func(status int, body string, header ...string) string {
 		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -124,8 +124,8 @@ func testFailingCredentials(t *testing.T, g group) {
 	}
 }
 
-// Failed refreshes of users' own credentials are reported too.
-func TestFailedRefreshesAreReported_Long(t *testing.T) {
+// When the refresh of a user's connected account fails, the caller must be told why.
+func TestFailedRefreshOfAUsersUpstreamTokenIsReportedToTheCaller_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	e := a.join("e", raftfsm.RoleEdge, "us")

@@ -25,17 +25,17 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// fixture is a node with the agent A, whose role r may do everything that the test's policies do not forbid.
+// fixture is a running test node. Its agent "A" has the role "r", which may do everything that the test's policies do not forbid.
 type fixture struct {
 	*Node
-	queue *turn.Queue // if not nil, it replaces the queue of each node that restart starts
+	queue *turn.Queue // if not nil, the node uses this queue for work that waits for a processor
 	t     *testing.T
 	cfg   config.Node
 	logs  *syncBuffer
 	roots *x509.CertPool
 	token string // the gateway token of agent A
 	owner string // an admin token with the owner role
-	// roster is shared by the fixtures of one cluster.
+	// roster lists the nodes of the cluster. The fixtures of all those nodes share it.
 	roster *roster
 }
 
@@ -56,8 +56,9 @@ func (b *syncBuffer) String() string {
 	return b.b.String()
 }
 
-// cleanUp is t.Cleanup for functions that refer to a node. Package testing keeps them until the last parallel test has ended, and
-// collecting a heap with all those nodes would stall the running ones beyond Raft's timeouts.
+// cleanUp is like t.Cleanup, but drops its reference to f once f has run. Package testing keeps cleanup functions, and thus the nodes
+// that they refer to, until the last parallel test has ended. Garbage collection of so large a heap would stall the running nodes for
+// longer than Raft's timeouts.
 func cleanUp(t *testing.T, f func()) {
 	t.Cleanup(func() {
 		f()
@@ -93,7 +94,7 @@ func (f *fixture) begin() {
 	_, f.token = f.issue("A")
 }
 
-// restart starts the node, after stopping the one that runs.
+// restart starts the fixture's node. If the node is already running, it is stopped first.
 func (f *fixture) restart() {
 	f.t.Helper()
 	if f.Node != nil {
@@ -120,13 +121,14 @@ func (f *fixture) stop() {
 	if err := f.Shutdown(ctx); err != nil {
 		f.t.Errorf("shutdown: %v", err)
 	}
-	if f.t.Failed() && f.logs != nil { // error responses only refer to the node's log, so print it
+	// After a failure, print the node's last warnings, because its error responses often leave the cause to the log.
+	if f.t.Failed() && f.logs != nil {
 		lines := regexp.MustCompile(`.*(ERROR|WARN).*`).FindAllString(f.logs.String(), -1)
 		f.t.Logf("%s warned last:\n%s", f.ID(), strings.Join(lines[max(0, len(lines)-5):], "\n"))
 	}
 }
 
-// apply commits a command once, at whichever node leads.
+// apply commits a Raft command at the current leader. All retries have the same request id, so the command is applied only once.
 func (f *fixture) apply(c raftfsm.Command) {
 	f.t.Helper()
 	request := rand.Text()
@@ -218,7 +220,7 @@ func (f *fixture) request(method, upstream, body string, header ...string) *http
 	return r
 }
 
-// modern builds a tools/call request in the modern protocol era.
+// modern builds a tools/call request in MCP revision 2026-07-28, which the tests call "modern".
 func (f *fixture) modern(upstream, id, tool, arguments string, header ...string) *http.Request {
 	f.t.Helper()
 	body := `{"jsonrpc":"2.0","id":` + id + `,"method":"tools/call","params":{"name":"` + tool + `","arguments":` + arguments +

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A member that is frozen, or has not received its keys yet, accepts connections for gossip and does not answer.
+// A listener that accepts gossip connections but never answers stands in for a node that is frozen, or has not received its keys yet.
 func TestGossipIsHealthyWhileAMemberDoesNotAnswer(t *testing.T) {
 	t.Parallel()
 	silent, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})

@@ -28,26 +28,28 @@ const (
 	payee   = "ann@corp.example" // a sensitive value that every call contains
 	groupID = "0a21f0f2-0000-4000-8000-000000000001"
 
-	// These name the identity providers that send events or use SCIM. The default provider, corp, does neither.
+	// These are the names of the identity providers that send security events, provision users by SCIM, and provision groups too. The default
+	// provider, "corp", does none of that.
 	withEvents, withUsers, withGroups = "events", "users", "groups"
 )
 
-// stage is a voter in eu and an edge in us, with the outside services. All scenes share it.
+// stage is the environment that all cases of the access control tests share: a voter in the region "eu", an edge in "us",
+// and fake outside services.
 type stage struct {
 	callers                    *callers
 	leader, edge               *fixture
 	rt                         http.RoundTripper
 	providers                  map[string]*company
 	modernServer, legacyServer *scriptedUpstream
-	scanner                    *httptest.Server // denies a call that contains the word in its URL's path
+	scanner                    *httptest.Server // a content check, which denies calls that contain the word in its URL's path
 	accounts                   *issuer          // the authorization server at which users connect accounts
-	exchange                   *httptest.Server // exchanges a token for itself with exchangedPrefix
-	editor                     *app             // the client that employees sign in with, which belongs to no agent
-	teamToken                  string           // the admin token of the team that owns the names team-*
+	exchange                   *httptest.Server // a token exchange endpoint, which returns the given token with exchangedPrefix
+	editor                     *app             // the MCP client with which users sign in; no agent has its client id
+	teamToken                  string           // the admin token of the team that owns all resources named team-*
 	yesterday                  int64            // more than a day ago, in Unix milliseconds
 
 	count  atomic.Int64
-	scenes sync.Map // *scene by the path of its server's URL
+	scenes sync.Map // the running test cases (*scene), by the path of their upstream's URL
 }
 
 func newStage(t *testing.T) *stage {
@@ -55,7 +57,7 @@ func newStage(t *testing.T) *stage {
 	s.leader, s.edge = launchWithEdge(t)
 	s.callers, s.rt = newCallers(t, s.leader, s.edge), s.leader.protocols()["HTTP/2.0"]
 	s.modernServer, s.legacyServer = newScriptedUpstream(t, onlyModernEra, s.serve), newScriptedUpstream(t, onlyLegacyEra, s.serve)
-	// Every scene has its own upstream, whose idle connection would outlast it. Together they would exceed a limit of 1,024 open files.
+	// Every test case has its own upstream. With keep-alives, their idle connections would add up to more than 1,024 open files.
 	s.modernServer.Config.SetKeepAlivesEnabled(false)
 	s.legacyServer.Config.SetKeepAlivesEnabled(false)
 	s.scanner = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -92,7 +94,7 @@ func newStage(t *testing.T) *stage {
 	return s
 }
 
-// serve is the upstream handler of every scene. It offers one tool, pay.
+// serve is the handler of the fake upstream in every test case. It offers one tool, "pay".
 func (st *stage) serve(w http.ResponseWriter, request *upstreamRequest) {
 	found, ok := st.scenes.Load(request.URL.Path)
 	switch {
@@ -110,16 +112,18 @@ func (st *stage) serve(w http.ResponseWriter, request *upstreamRequest) {
 	}
 }
 
-// endpoint is a path below /mcp/ and the params that call the tool there, with the placeholders UP and ARGUMENTS.
+// endpoint is a path below /mcp/, and the JSON-RPC params that call the test's tool there. In both, UP stands for the upstream's name and
+// ARGUMENTS for the tool's arguments.
 type endpoint struct{ path, params string }
 
-// scene is one agent that calls one upstream for one user. Circumstances and guards set its fields before anything is applied.
+// scene is one case of the access control tests: one agent calls one upstream for one user. The access control under test (guard) and the
+// variation of the setup (circumstance) set its fields before its resources are created.
 type scene struct {
 	*stage
 	t            *testing.T
-	leader, node *fixture // node is the one that the client calls
+	leader, node *fixture // the Raft leader, and the node that the client calls
 	isGuarded    bool
-	isGuardLate  bool // the guard is declared only after the client has listed and called
+	isGuardLate  bool // the access control is added only after the client has listed the tools and made a call
 
 	name, agent, upstream string
 	agentLimits           string
@@ -131,9 +135,9 @@ type scene struct {
 	documents             []string
 	applied               []string // the resources to delete afterwards, as JSON
 
-	provider, source string // source is the kind of token
+	provider, source string // the name of the user's identity provider, and the kind of token that the client sends
 	hasAccount       bool
-	groupName, group string // the user's group as guards name it: NAME and IDP#NAME
+	groupName, group string // the user's group, without and with the prefix "PROVIDER#"
 	user             raftfsm.User
 
 	endpoint endpoint
@@ -141,7 +145,7 @@ type scene struct {
 	session  string
 	account  string // the value of the call's argument "account"
 
-	providerToken atomic.Pointer[string] // the provider's token, which the client presents or has exchanged
+	providerToken atomic.Pointer[string] // the user's token from the identity provider, which the client sends or has exchanged
 	toolVersion   atomic.Int64
 	received      atomic.Pointer[string]
 }
@@ -196,7 +200,7 @@ func document(kind, name, spec string) string {
 	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, kind, name, spec)
 }
 
-// add declares a resource that belongs to no team.
+// add queues a resource for the next applyDeclared. Its name is outside the team's prefix, so the team cannot change it.
 func (s *scene) add(kind, suffix, spec string, values ...any) {
 	s.documents = append(s.documents, document(kind, s.name+"-"+suffix, fmt.Sprintf(spec, values...)))
 }
@@ -224,7 +228,7 @@ func (s *scene) mustChange(token string, documents ...string) {
 	}
 }
 
-// clear deletes the scene's resources, because every further policy slows down later changes.
+// clear deletes the test case's resources, because leftover policies would slow down the changes of all later cases.
 func (s *scene) clear() {
 	s.leader.assertAdmin(s.leader.admin(http.MethodPost, "/v1/changes", `{"delete":[`+strings.Join(s.applied, ",")+`]}`), http.StatusOK, "")
 	s.scenes.Delete("/" + s.name)
@@ -248,13 +252,13 @@ func (s *scene) upstreamSpec() string {
 	return spec + s.credentialSpec() + "}"
 }
 
-// applyDeclared applies the upstream, and the resources that have been declared since the last time.
+// applyDeclared writes the upstream and all queued resources through the admin API, and empties the queue.
 func (s *scene) applyDeclared() {
 	s.mustChange(s.leader.owner, append(s.documents, document("Upstream", s.upstream, s.upstreamSpec()))...)
 	s.documents = nil
 }
 
-// setUp applies the resources, and connects the client.
+// setUp creates the test case's agent, upstream and policies, and connects its MCP client.
 func (s *scene) setUp() {
 	var clients string
 	if s.source == providersToken {
@@ -315,7 +319,8 @@ func (s *scene) provision(isActive bool) {
 	s.write(&raftfsm.PutSCIMUser{Time: time.Now().UnixMilli(), SCIMUser: account})
 }
 
-// leave has SCIM deactivate the user if it manages them. Otherwise the provider has not confirmed them for a day.
+// leave makes the user count as having left the company. A SCIM user is deactivated. For any other user, the last sign-in is
+// moved to more than a day ago.
 func (s *scene) leave() {
 	if s.hasAccount {
 		s.provision(false)
@@ -352,7 +357,7 @@ func (s *scene) issueToken() string {
 
 func (s *scene) path() string { return strings.ReplaceAll(s.endpoint.path, "UP", s.upstream) }
 
-// changeTool lets the gateway see the tool, and then another definition of it.
+// changeTool lists the tools so that the gateway learns their definitions, and then has the upstream change its tool's description.
 func (s *scene) changeTool() {
 	list := func() { s.node.do(s.rt, s.node.message(s.upstream, "1", "tools/list", "")) }
 	s.node.catchUpWith(s.leader)
@@ -370,7 +375,7 @@ func (s *scene) changeTool() {
 
 var pendingApproval = regexp.MustCompile(`approval by role leads.*/approvals/(\w+)`)
 
-// call calls the tool. If the call waits for the role leads, a lead approves it and the client repeats it.
+// call calls the test's tool. If the call needs approval by the role "leads", it records that approval and repeats the call.
 func (s *scene) call() callOutcome {
 	got := s.callOnce()
 	if m := pendingApproval.FindStringSubmatch(got.response); m != nil {
@@ -396,7 +401,7 @@ func (s *scene) callOnce() (got callOutcome) {
 	return got
 }
 
-// send makes a request at the client's endpoint. params are members, without braces.
+// send sends an MCP request to the test case's endpoint. The argument params is a JSON object without its outer braces.
 func (s *scene) send(method, params string) (response string) {
 	request := s.node.message(s.path(), "1", method, params)
 	if s.isLegacy {
@@ -414,19 +419,20 @@ func (s *scene) listAndCall() {
 	}
 }
 
-// guard is one protection. Every call asks for the account payroll, so a rule about that account applies to it.
+// guard is one access control under test, such as a policy, a redaction or a revocation. The test's call has the argument
+// account="payroll", on which a rule can match.
 type guard struct {
 	name    string
-	declare func(*scene) // adds the resources that make up the guard
-	impose  func(*scene) // acts after the client has connected
-	provoke func(*scene) // runs before the call, with and without the guard
+	declare func(*scene) // adds the resources that configure the access control
+	impose  func(*scene) // acts after the client has connected, for example by revoking its agent
+	provoke func(*scene) // creates the situation that the access control must stop; also runs in the unguarded case
 	holds   func(callOutcome) bool
 }
 
-// circumstance is a variation of the setup, such as the endpoint or the kind of token, under which every guard must still work.
+// circumstance is a variation of the setup, such as the endpoint or the kind of token, under which every access control must still work.
 type circumstance struct {
 	name    string
-	arrange func(*scene) // runs before any resource is applied
-	react   func(*scene) // runs after the guard is in place
-	without []string     // the guards that do not exist in this circumstance
+	arrange func(*scene) // changes the test case before its resources are created
+	react   func(*scene) // runs after the access control is in place, to try to get around it
+	without []string     // the names of the access controls that do not apply to this setup, and are skipped
 }

@@ -26,7 +26,7 @@ func (st *stage) startAuthorizationServers(t *testing.T) {
 	cleanUp(t, st.exchange.Close)
 }
 
-// credentialSpec returns the members of the upstream's spec for its grant.
+// credentialSpec returns the JSON members that configure the test case's OAuth grant in the upstream's spec, or "" if it has none.
 func (s *scene) credentialSpec() string {
 	const format = `,"userData":true,"credential":{"grant":%q,"clientID":"gateway",%s}`
 	switch s.grant {
@@ -38,7 +38,7 @@ func (s *scene) credentialSpec() string {
 	return ""
 }
 
-// acceptsCredential is the upstream's authentication, so that a call passes only if it has used the scene's grant.
+// acceptsCredential reports whether a request to the fake upstream has a token from the OAuth grant that the test case has configured.
 func (s *scene) acceptsCredential(h http.Header) bool {
 	switch s.grant {
 	case raftfsm.GrantAuthorizationCode:
@@ -50,17 +50,17 @@ func (s *scene) acceptsCredential(h http.Header) bool {
 	return true
 }
 
-// ownCallers returns callers that share no transcript with other scenes.
+// ownCallers returns a copy of the shared callers fixture that records its responses apart from those of other test cases.
 func (s *scene) ownCallers() *callers {
 	c := s.callers.forSubtest(s.t)
 	c.rt = &transcript{RoundTripper: s.rt}
 	return c
 }
 
-// sessionCookie returns the scene's session cookie, padded to the length of a real one.
+// sessionCookie returns the value of the user's session cookie: the test case's name, padded to the length of a real cookie.
 func (s *scene) sessionCookie() string { return fmt.Sprintf("%043s", s.name) }
 
-// browse returns a browser with the session that signIn has recorded.
+// browse returns a browser that is signed in as the test case's user, with the session that the method signIn has stored.
 func (s *scene) browse() *browser {
 	b := newBrowser(s.t, s.callers.idp, s.leader)
 	gateway, _ := url.Parse(publicAddress) // parsing this constant cannot fail
@@ -68,12 +68,14 @@ func (s *scene) browse() *browser {
 	return b
 }
 
-// authorizeEditor has the user approve the editor, and returns its access token.
+// authorizeEditor has the user approve the shared MCP client on the consent page, and returns the client's access token.
 func (s *scene) authorizeEditor() string {
 	editor, b := *s.editor, s.browse()
 	editor.c = s.ownCallers()
 	callback := b.press(b.open(editor.address(map[string]string{"resource": publicAddress + "/mcp"})), "approve")
-	editor.answer() // discard one queued callback, which may belong to another scene
+	// Drain one entry from the client's channel of OAuth callbacks, so that it does not fill up. All test cases share that channel, so the
+	// code is read from the browser's URL instead.
+	editor.answer()
 	token, _ := editor.redeem(s.leader, "", callback.Request.URL.Query().Get("code"), nil)
 	return token
 }

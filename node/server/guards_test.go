@@ -18,8 +18,8 @@ func TestEveryAccessControlIsEnforcedInEveryConfiguration_Long(t *testing.T) {
 	tryEveryGuard(t, slices.Concat(endpoints(), identities(), credentials(), lateGuards(), teamRules(), otherGuards()))
 }
 
-// tryEveryGuard makes the same call twice for each pair of guard and circumstance. The call must pass without the guard, and be stopped
-// with it.
+// tryEveryGuard tests every access control in each of the given setups. It makes the same call twice: the call must pass without the
+// access control, and be stopped with it.
 func tryEveryGuard(t *testing.T, circumstances []circumstance) {
 	stage, cells := newStage(t), 0
 	for _, g := range guards() {
@@ -88,7 +88,8 @@ func guards() []guard {
 		{name: "pin", holds: stops("has changed since it was approved"), provoke: (*scene).changeTool, declare: func(s *scene) { s.pin = true }},
 		{name: "cap", holds: stops("has reached its cap"), provoke: func(s *scene) { s.call() }, declare: func(s *scene) { s.perDay = 1 }},
 		{name: "emergency stop", impose: func(s *scene) { s.revoke("upstream", s.upstream) }, holds: func(p callOutcome) bool {
-			return stops("has stopped the use")(p) || stops("there is no")(p) // /mcp does not reveal an upstream that cannot be used
+			// The merged endpoint /mcp answers "there is no ...", because it does not reveal an upstream that the caller cannot use.
+			return stops("has stopped the use")(p) || stops("there is no")(p)
 		}},
 		{name: "revoked agent", holds: stops("revoked"), impose: func(s *scene) { s.revoke("agent", s.agent) }},
 		{name: "revoked user", holds: stops("revoked"), impose: func(s *scene) { s.revoke("user", s.user.ID) }},
@@ -129,9 +130,9 @@ func places() []circumstance {
 }
 
 var (
-	// A valid token from the provider proves that the user has not left, so the leaver guard does not apply.
+	// noPause skips the check for users who have left. A valid token from the identity provider proves that its user has not.
 	noPause = []string{"leaver"}
-	// An employee's own client belongs to no agent, so there is no agent to revoke.
+	// noAgent skips the revocation of the agent. A user who signs in with their own MCP client has no agent that could be revoked.
 	noAgent = []string{"revoked agent"}
 )
 
@@ -154,7 +155,7 @@ func identities() []circumstance {
 	}
 }
 
-// credentials returns one circumstance for each way in which a call authenticates to the upstream as its user.
+// credentials returns one setup for each way in which the gateway authenticates to the upstream as the calling user.
 func credentials() []circumstance {
 	return []circumstance{
 		{name: "connected account", arrange: func(s *scene) { s.grant = raftfsm.GrantAuthorizationCode }},
@@ -163,7 +164,8 @@ func credentials() []circumstance {
 	}
 }
 
-// lateGuards adds the guard when the nodes already have lists, sessions, credentials and decisions for the client.
+// lateGuards returns setups in which the access control is added after the client's first call. By then, the nodes have cached tool lists,
+// sessions, credentials and policy decisions.
 func lateGuards() []circumstance {
 	return []circumstance{
 		{name: "added after a call", arrange: func(s *scene) { s.isGuardLate = true }},
@@ -194,7 +196,8 @@ func teamRules() []circumstance {
 			`{"upstreams":["UP"],"of":"arguments","fields":["$.account"],"action":"remove"}`),
 		team("a team joins the argument", disguised, "Redaction", `{"upstreams":["UP"],"of":"arguments","classes":["card"],"action":"remove"}`),
 		team("a team removes part of the result", "payroll", "Redaction", `{"upstreams":["UP"],"fields":["$.id"],"action":"remove"}`),
-		// The pin and the cap are settings of the team's own upstream, so the team is allowed to omit them.
+		// A team registers the same server under a second name, to escape the rules on the first. Tool pinning and the daily cap are skipped,
+		// because they are the team's own settings, which it may leave out.
 		{name: "a team declares a second name", without: []string{"pin", "cap"}, react: func(s *scene) {
 			second := s.upstream + "-copy"
 			policy := fmt.Sprintf(`{"allow":[{"agents":[%q],"tools":["%s/*"]}]}`, s.agent, second)
@@ -208,7 +211,7 @@ func teamRules() []circumstance {
 	}
 }
 
-// otherGuards puts each guard beside the one under test, in a state in which it lets the call pass.
+// otherGuards returns setups with a second access control, which lets the call pass. It must not disable the one under test.
 func otherGuards() []circumstance {
 	return []circumstance{
 		{name: "beside a forbid by group", arrange: func(s *scene) {
@@ -220,7 +223,7 @@ func otherGuards() []circumstance {
 		{name: "beside a redaction of results", arrange: func(s *scene) {
 			s.add("Redaction", "other", `{"upstreams":[%q],"fields":["$.id"],"action":"hash"}`, s.upstream)
 		}},
-		// A central redaction hides the argument from the check's service as it does from the upstream.
+		// The content check is skipped here: the redaction also hides the argument from the checking service, which then cannot deny the call.
 		{name: "beside a redaction that masks the argument", without: []string{"check"}, arrange: func(s *scene) {
 			s.add("Redaction", "other", `{"upstreams":[%q],"of":"arguments","fields":["$.account"]}`, s.upstream)
 		}},

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-// condition returns the node's condition of a name such as "upstream/crm", or the zero value.
+// condition returns the node's health condition with the given name, such as "upstream/crm", or the zero value.
 func (f *fixture) condition(name string) health.Condition {
 	for _, c := range f.Node.health.Conditions() {
 		if c.Name() == name {
@@ -22,7 +22,7 @@ func (f *fixture) condition(name string) health.Condition {
 	return health.Condition{}
 }
 
-// hasCondition reports whether both the status and the metric have a condition in a state.
+// hasCondition reports whether the named health condition is in the given state, both in the node's status and in its metrics.
 func (f *fixture) hasCondition(name string, state health.State) bool {
 	c := f.condition(name)
 	if c.State != state {
@@ -43,7 +43,7 @@ func (f *fixture) scrapeMetrics() string {
 	return w.Body.String()
 }
 
-// riskCount returns the node's sallyport_risks for a kind, or -1 if it exports none.
+// riskCount returns the value of the node's metric sallyport_risks for one kind of risk, or -1 if the node does not export it.
 func (f *fixture) riskCount(kind string) float64 {
 	families, err := f.metrics.Gather()
 	if err != nil {

@@ -40,7 +40,8 @@ func (f *fixture) recheck() {
 	f.providerHealth.Recheck(f.t.Context())
 }
 
-// breakable starts a server that responds with status, or passes requests to next while status is 0.
+// breakable starts a server and returns its URL. While the variable status is 0, the given handler serves the requests. Otherwise they
+// all get that HTTP status.
 func breakable(t *testing.T, status *atomic.Int32, next http.HandlerFunc) string {
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if code := int(status.Load()); code != 0 {
@@ -57,13 +58,13 @@ func grantToken(w http.ResponseWriter, _ *http.Request) {
 	writeJSON(w, http.StatusOK, `{"access_token":"t","token_type":"Bearer","expires_in":3600}`)
 }
 
-// breakage is one dependency that can be broken and repaired.
+// breakage is a test case: how to break and repair one of a node's dependencies, and the health condition that must report it.
 type breakage struct {
 	node      *fixture
 	condition string
 	state     health.State
 	damage    func()
-	provoke   func() // repeated until the condition appears; may be nil
+	provoke   func() // makes the node notice the damage; repeated until the health condition appears, and may be nil
 	repair    func()
 }
 
@@ -112,7 +113,8 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 		}
 	}
 	serve := func(path string, document any) func() { return func() { p.idp.Put(path, document) } }
-	reserve := filepath.Join(f.cfg.DataDir, "reserve") // a write that fails for lack of space empties this file
+	// The node reserves disk space in this file, and empties it when the disk is full. The test empties it to simulate a full disk.
+	reserve := filepath.Join(f.cfg.DataDir, "reserve")
 
 	files := &fixture{t: t, cfg: testConfig(t.TempDir()), logs: new(syncBuffer)}
 	files.cfg.TLSCert, files.cfg.TLSKey = ownCertificate(t, time.Now().Add(-time.Hour), time.Now().Add(time.Hour))
@@ -144,7 +146,8 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 		},
 		{f, "identity_provider/corp/sign-in", health.Failing, func() {
 			p.idp.Put(oauthtest.OpenID, nil)
-			p.apply("IdentityProvider", "identityproviders/corp", fmt.Sprintf( // a change makes the node fetch the metadata again
+			// Changing the identity provider's spec makes the node fetch the OpenID metadata again, which now fails.
+			p.apply("IdentityProvider", "identityproviders/corp", fmt.Sprintf(
 				`{"issuer":%q,"clientID":%q,"clientSecret":%q,"caCert":%q,"introspect":true}`,
 				p.idp.Issuer(), oauthtest.ClientID, oauthtest.ClientSecret, p.idp.CA()))
 		}, func() { newBrowser(t, p.idp, f).open("/connect") }, serve(oauthtest.OpenID, http.HandlerFunc(p.idp.ServeMetadata))},
@@ -159,7 +162,8 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 		},
 		{f, "vault/token", health.Failing, func() {
 			vault.Fail("auth/token", http.StatusServiceUnavailable)
-			jobs.Go(func() { f.jobs["keep the Vault token"](t.Context()) }) // a second run of the job checks at once
+			// Start the token renewal job a second time, because it contacts Vault as soon as it starts.
+			jobs.Go(func() { f.jobs["keep the Vault token"](t.Context()) })
 		}, nil, func() { vault.Fail("auth/token", 0) }},
 		{
 			f, "kms/key", health.Warning, func() { vault.Fail("transit", http.StatusForbidden); f.Node.key.Probe(t.Context()) }, nil,
@@ -178,13 +182,15 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 				_, _ = io.WriteString(w, `{"type":"urn:ietf:params:acme:error:unauthorized","status":403}`)
 			})
 			ordering.begin()
-		}, nil, func() { // skip the backoff
+		}, nil, func() {
+			// Clear the failed ACME order's retry time, so that the node orders again without waiting.
 			o, _ := ordering.cluster.Read().ACMEOrder("a")
 			next := *o
 			next.Failure.RetryTime = 0
 			ordering.apply(&raftfsm.PutACMEOrder{Order: next, Expect: new(o.ModifyIndex)})
 		}},
-		{ // a new leader reads Vault at once
+		{
+			// The node is restarted after each change in Vault, because a new leader reads its secrets from Vault immediately.
 			f, "vault/secrets of vaulted", health.Warning, func() { vault.Fail("kv", http.StatusForbidden); f.restart() }, nil,
 			func() { vault.Fail("kv", 0); f.restart() },
 		},
@@ -200,7 +206,8 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 			}
 			return c.node.hasCondition(c.condition, c.state)
 		})
-		if c.node.recheck(); !c.node.condition(c.condition).NeedsAttention() && c.condition != "disk" { // the node refills its reserve
+		// A health check must not clear a condition before the repair. The disk is exempt, because the node refills its reserve file itself.
+		if c.node.recheck(); !c.node.condition(c.condition).NeedsAttention() && c.condition != "disk" {
 			t.Errorf("%s is %+v after a check, want it to need attention until the repair", c.condition, c.node.condition(c.condition))
 		}
 		c.repair()
@@ -216,7 +223,7 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 	}
 }
 
-// A job that never calls health.ReportJob stays unknown.
+// The test finds background jobs that never call health.ReportJob, because their health stays "unknown".
 func TestEveryBackgroundJobOnEveryNodeReportsItsHealth_Long(t *testing.T) {
 	t.Parallel()
 	a := launchInRegion(t, "a", "eu")
@@ -350,7 +357,8 @@ func TestUserCredentialIsShownAsRejectedUntilTheUpstreamAcceptsIt_Long(t *testin
 func TestAuditTailDoesNotDelayAShutdown_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
-	for _, f := range []*fixture{a.join("e", raftfsm.RoleEdge, "us"), a} { // an edge relays the stream of a voter
+	// An edge is tested as well as a voter, because it serves the audit stream differently: it relays it from a voter.
+	for _, f := range []*fixture{a.join("e", raftfsm.RoleEdge, "us"), a} {
 		begun, ended := make(chan struct{}), make(chan error)
 		operator := f.apiClient(a.owner)
 		go func() {
@@ -361,7 +369,7 @@ func TestAuditTailDoesNotDelayAShutdown_Long(t *testing.T) {
 		case err := <-ended:
 			t.Fatalf("follow the audit log at %s: %v", f.ID(), err)
 		}
-		f.stop() // fails the test if a call has to be cut off
+		f.stop() // stop fails the test if the shutdown times out waiting for the audit stream
 		if err := <-ended; !strings.Contains(err.Error(), "the node ended the stream") {
 			t.Errorf("the stream at %s ended with %q, want an orderly end", f.ID(), err)
 		}

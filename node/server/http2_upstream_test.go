@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Both a new and a reused connection are tested.
+// The test makes several calls, to cover both a new and a reused connection to the upstream.
 func TestCredentialsAreInjectedOverHTTP2(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -53,7 +53,8 @@ func TestCredentialsAreInjectedOverHTTP2(t *testing.T) {
 			t.Fatalf("status %d, want 200 with a body: %s", resp.StatusCode, body)
 		}
 	}
-	for range 4 { // the upstream receives one probe and three calls
+	// The upstream receives four requests: the gateway's probe for its MCP revision, and the three calls.
+	for range 4 {
 		if got := <-seen; got != "HTTP/2.0 k3y key=k" {
 			t.Fatalf("the upstream received %q, want HTTP/2.0 with the header and the query", got)
 		}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// newAskingUpstream is a legacy upstream that asks its client for input twice during a call, and echoes the responses.
+// newAskingUpstream starts an upstream of MCP 2025-11-25 that asks its client for input twice during a call, and echoes the answers.
 func newAskingUpstream(t *testing.T) *scriptedUpstream {
 	answers := make(chan string, 1)
 	return newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
@@ -43,7 +43,7 @@ func newAskingUpstream(t *testing.T) *scriptedUpstream {
 
 const everyCapability = `{"elicitation":{"form":{},"url":{}},"sampling":{},"roots":{"listChanged":true},"x":{}}`
 
-// requestWithCapabilities builds the request of a modern client that accepts every kind of input request.
+// requestWithCapabilities builds a tool call of MCP 2026-07-28, from a client that supports elicitation, sampling and roots.
 func (f *fixture) requestWithCapabilities(upstream, id, params string) *http.Request {
 	f.t.Helper()
 	body := `{"jsonrpc":"2.0","id":` + id + `,"method":"tools/call","params":{"name":"t",` + params +
@@ -51,7 +51,7 @@ func (f *fixture) requestWithCapabilities(upstream, id, params string) *http.Req
 	return f.post(upstream, body, "Mcp-Protocol-Version", "2026-07-28", "Mcp-Method", "tools/call", "Mcp-Name", "t")
 }
 
-// inputWanted is a result that asks a modern client for input.
+// inputWanted is the result with which a server of MCP 2026-07-28 asks the client for input.
 type inputWanted struct {
 	ResultType    string
 	RequestState  string

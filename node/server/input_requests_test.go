@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The call first finds its session gone, and its retry then asks the client for input.
+// The upstream answers the first attempt with "Session not found". When the gateway retries in a new session, the upstream asks for input.
 func TestCallRetriedInANewSessionCanAskForInputAndSendsNoCancellation(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -40,7 +40,8 @@ func TestCallRetriedInANewSessionCanAskForInputAndSendsNoCancellation(t *testing
 		len(u.got("notifications/cancelled")) == 0, len(u.got("notifications/cancelled")))
 }
 
-// The input request arrives in the call's result, and the client may retry the call at any node.
+// The gateway turns an older upstream's elicitation into an input_required result of MCP 2026-07-28. The client may repeat the call
+// with its answer at any node.
 func TestLegacyUpstreamsCanAskModernClientsForInput_Long(t *testing.T) {
 	t.Parallel()
 	f, other := launchTwoNodes(t)
@@ -119,7 +120,7 @@ func TestUpstreamIsNotifiedWhenAClientLosesAccessDuringAnInputRequest(t *testing
 	<-ended
 }
 
-// wanting is an upstream of the modern era that needs input before it answers.
+// wanting starts an upstream of MCP 2026-07-28 that asks the client for input before it answers a tool call.
 func wanting(t *testing.T) *scriptedUpstream {
 	return newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch {
@@ -144,7 +145,8 @@ func wanting(t *testing.T) *scriptedUpstream {
 	})
 }
 
-// The input request arrives on the call's stream. The client may respond at any node, and at either endpoint.
+// The gateway turns an upstream's input_required result into requests on the older client's response stream. The client may answer at any
+// node. Both /mcp and /mcp/UPSTREAM are tested.
 func TestModernUpstreamsCanAskLegacyClientsForInput_Long(t *testing.T) {
 	t.Parallel()
 	f, other := launchTwoNodes(t)

@@ -11,8 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// A stall of the machine can cause an election at any moment, so no test with several voters may assume that the first still leads.
-// A test writes with apply, atLeader or the admin API. If it needs a certain leader, it calls lead right before that step.
+// A stall of the machine can cause an election at any moment, so no test with several voters may assume that the first still leads. Tests
+// write through fixture.apply, fixture.atLeader or the admin API, which all find the leader. A test that needs a certain leader calls
+// fixture.lead right before that step.
 
 // roster holds the nodes that a test has started in one cluster.
 type roster struct {
@@ -20,7 +21,7 @@ type roster struct {
 	nodes []*Node
 }
 
-// enroll adds the fixture's node to its roster.
+// enroll adds the fixture's node to the list of its cluster's running nodes.
 func (f *fixture) enroll() {
 	if f.roster == nil {
 		f.roster = new(roster)
@@ -55,7 +56,8 @@ func (f *fixture) leader() (leader *Node) {
 	f.t.Helper()
 	f.waitFor("a leader", func() bool {
 		for _, n := range f.members() {
-			if n.cluster.Leads() && n.cluster.Leader() == n.ID() { // Leads stays true for a moment after Raft has stepped down
+			// Leads alone is not enough, because it stays true for a moment after the node has lost the Raft leadership.
+			if n.cluster.Leads() && n.cluster.Leader() == n.ID() {
 				leader = n
 			}
 		}
@@ -64,7 +66,8 @@ func (f *fixture) leader() (leader *Node) {
 	return leader
 }
 
-// atLeader runs write at the leader, and again at the next leader if an election interrupts it. Then f catches up with the write.
+// atLeader calls the function write with the leader, and again with the next leader if an election interrupts it. It then waits until f's
+// own node has applied the change.
 func (f *fixture) atLeader(what string, write func(leader *cluster.Node) error) {
 	f.t.Helper()
 	var err error
@@ -83,7 +86,7 @@ func (f *fixture) lead() {
 	f.t.Helper()
 	f.waitFor("the leadership of "+f.ID(), func() bool {
 		if leader := f.leader(); leader != f.Node {
-			_ = leader.cluster.Transfer(f.ID()) // repeated until it succeeds
+			_ = leader.cluster.Transfer(f.ID()) // a failed transfer is tried again in the next poll
 			return false
 		}
 		return !slices.ContainsFunc(f.members(), func(n *Node) bool { return n.cluster.Leader() != f.ID() })

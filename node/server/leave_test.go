@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRefusedLeaveKeepsTheNodesStreamsOpen(t *testing.T) {
+func TestNodeStillServesStreamsAfterItsRequestToLeaveTheClusterIsRefused(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("u", newStreamingUpstream(t, onlyModernEra).URL)
@@ -22,7 +22,7 @@ func TestRefusedLeaveKeepsTheNodesStreamsOpen(t *testing.T) {
 	assertThat(t, "the stream to end with \"no policy permits\"", strings.Contains(last, "no policy permits"), last)
 }
 
-func TestANodeThatHasLeftFinishesItsCalls_Long(t *testing.T) {
+func TestNodeFinishesItsRunningCallsAfterLeavingTheCluster_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	u := newStreamingUpstream(t, onlyModernEra)

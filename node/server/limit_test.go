@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestLimitsRefuseExcessCalls(t *testing.T) {
+func TestCallsOverARateOrConcurrencyLimitAreRefused(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	begun, end := make(chan struct{}), make(chan struct{})

@@ -45,7 +45,8 @@ func TestListsAreCachedUntilTheyExpireOrChange(t *testing.T) {
 		_, body := f.do(rt, f.message("u", "1", method, ""))
 		return body
 	}
-	listed := func(method string) (n int) { // counts lists for clients, not the gateway's own tool lookups
+	// listed counts the client's list requests that reached the upstream. They have the id 1, unlike the gateway's own requests.
+	listed := func(method string) (n int) {
 		for _, s := range u.got(method) {
 			if string(s.ID) == "1" {
 				n++

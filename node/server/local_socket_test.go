@@ -29,7 +29,7 @@ func (f *fixture) locally(method, path, body string, header ...string) adminResp
 	return f.through(rt, "http://localhost"+path, method, body, header...)
 }
 
-// through sends an admin request over the given transport. The request has no token unless header supplies one.
+// through sends an admin request over the given transport. The request has no token unless the given headers include one.
 func (f *fixture) through(rt http.RoundTripper, url, method, body string, header ...string) (a adminResponse) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 2*waitTimeout)
@@ -49,7 +49,7 @@ func (f *fixture) through(rt http.RoundTripper, url, method, body string, header
 		f.t.Fatalf("%s %s failed: %v", method, url, err)
 	}
 	defer a.Body.Close()
-	a.Request = r // the cluster's transport does not set this field
+	a.Request = r // assertAdmin prints the request, but the node-to-node transport leaves this field nil
 	text, err := io.ReadAll(a.Body)
 	if err != nil {
 		f.t.Fatal(err)
@@ -58,7 +58,7 @@ func (f *fixture) through(rt http.RoundTripper, url, method, body string, header
 	return a
 }
 
-func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
+func TestUnixSocketGivesFullAdminRightsOnVotersOnly_Long(t *testing.T) {
 	t.Parallel()
 	leader := &fixture{t: t, cfg: testConfig(filepath.Join(t.TempDir(), strings.Repeat("longer/than/an/address/", 8))), logs: new(syncBuffer)}
 	leader.cfg.ID = "a"
@@ -106,7 +106,7 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 		}
 	}
 
-	// A restore is directed to the leader.
+	// Only the leader restores backups. A follower's socket must name the leader, and report that a restore sent there reaches it.
 	leader.lead()
 	follower.assertAdmin(follower.locally("GET", "/v1/restore", ""), http.StatusOK, `"leader":"a","here":true`)
 
@@ -123,7 +123,8 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 	for _, n := range []*fixture{leader, follower} {
 		want := fmt.Sprintf("local administration at node %s (uid %d)", n.ID(), os.Getuid())
 		found := false
-		for _, voter := range []*fixture{leader, follower} { // the record is at the voter that led at the time
+		// Search both voters' audit logs, because the change is recorded by whichever was the leader at the time.
+		for _, voter := range []*fixture{leader, follower} {
 			assertSucceeds(t, voter.audit.Search(t.Context(), audit.Filter{Kind: string(audit.KindAdmin)}, func(r audit.Record) bool {
 				found = found || (r.By == want && r.Token == "" && r.Subject == "policy/by-"+n.ID())
 				return true
@@ -134,7 +135,7 @@ func TestLocalSocketAdministersVotersButNotEdges_Long(t *testing.T) {
 		}
 	}
 
-	// A request with a token gets that token's role, on voters and edges alike.
+	// A request on the Unix socket that has an admin token gets that token's role, on voters and edges alike.
 	viewer := leader.assertAdmin(leader.locally("POST", "/v1/admin-tokens", `{"role":"viewer"}`), http.StatusCreated, "")
 	var issued wire.IssuedAdminToken
 	if err := json.Unmarshal([]byte(viewer.body), &issued); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestLogoutIsConfirmedOnlyOnceAnUnreachableNodeIsStale_Long(t *testing.T) {
+func TestLogoutIsConfirmedOnlyOnceAnUnreachableNodeMustHaveStoppedServing_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	e := a.join("e", raftfsm.RoleEdge, "eu")

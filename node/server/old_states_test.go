@@ -10,13 +10,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A loop, cache or stream that keeps a View doubles a node's heap once all tokens have been refreshed.
+// A View is a snapshot of the replicated state. A loop, cache or stream that keeps an old one doubles the node's heap once all records
+// have been replaced, for example by token refreshes.
 func TestNoNodeKeepsAnOldStateInMemory_Long(t *testing.T) {
 	t.Parallel()
 	a := launchInRegion(t, "a", "eu")
-	marker := raftfsm.Used{ID: "marker", ExpireTime: time.Now().Add(time.Hour).UnixMilli()} // no cache or watch concerns this record
+	// The test later removes this record, and expects it to be garbage-collected. No cache refers to it, so only an old state can keep it.
+	marker := raftfsm.Used{ID: "marker", ExpireTime: time.Now().Add(time.Hour).UnixMilli()}
 	a.apply(&raftfsm.UseOnce{Time: time.Now().UnixMilli(), Used: marker})
-	a.restart() // so that the first view of every task has the marker
+	// Restart, so that every background task starts from a state that contains the marker record.
+	a.restart()
 	nodes := []*fixture{a, a.join("b", raftfsm.RoleVoter, "eu"), a.join("e", raftfsm.RoleEdge, "eu")}
 	a.putStaticUpstream("shop", newScriptedUpstream(t, onlyModernEra, serveShop).URL, "X-Api-Key", "k")
 	a.upstream("old", newScriptedUpstream(t, onlyLegacyEra, serveLists).URL)

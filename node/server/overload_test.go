@@ -52,7 +52,7 @@ func textResult(size int) string {
 	return `{"resultType":"complete","content":[{"type":"text","text":"` + strings.Repeat("x", size) + ` the end"}]}`
 }
 
-// sendRaw writes the head of r and the given number of bytes of its body over HTTP/1.1, before it reads anything.
+// sendRaw writes the headers of r and the first bodyBytes of its body over HTTP/1.1. It returns the connection without reading from it.
 func (f *fixture) sendRaw(r *http.Request, bodyBytes int64) *tls.Conn {
 	f.t.Helper()
 	conn, err := tls.Dial("tcp", r.URL.Host, &tls.Config{RootCAs: f.roots})
@@ -78,7 +78,7 @@ func (f *fixture) rawStatus(conn *tls.Conn) int {
 	return resp.StatusCode
 }
 
-func TestUploadsOverTheBudgetAreRefusedBeforeAnythingIsSent_Long(t *testing.T) {
+func TestUploadsOverTheMemoryBudgetAreRefusedBeforeReachingTheUpstream_Long(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	u := newScriptedUpstream(t, onlyModernEra, serveSuccess)
@@ -181,7 +181,7 @@ func TestConcurrencyLimitAppliesBeforeALargeBodyIsRead(t *testing.T) {
 	})
 }
 
-func TestResultsWaitForTheMemoryBudgetOnEveryPath(t *testing.T) {
+func TestLargeResultsWaitForFreeMemoryAtEveryEndpointAndMCPRevision(t *testing.T) {
 	t.Parallel()
 	f := launchWithSmallBudget(t)
 	result := textResult(300e3)
@@ -211,7 +211,8 @@ func TestResultsWaitForTheMemoryBudgetOnEveryPath(t *testing.T) {
 	f.wantWaiting(rt, requests...)
 }
 
-// wantWaiting checks that the results of agent A's requests wait for the budget, and then arrive although its share stays taken.
+// wantWaiting fills the agent's share of the memory budget, and sends the requests. It checks that their results first wait for memory,
+// and that they all arrive in the end, even though the share is still full.
 func (f *fixture) wantWaiting(rt http.RoundTripper, requests ...*http.Request) {
 	f.t.Helper()
 	release := f.fillBudget("A")
@@ -283,7 +284,7 @@ func TestStalledClientIsCutOffWhenTheMemoryBudgetIsFull_Long(t *testing.T) {
 	rt := f.protocols()["HTTP/2.0"]
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	for range 3 { // more than the budget allows at once
+	for range 3 { // three unread results of 15 MB exceed the caller's memory budget of 32 MiB
 		unread := toAggregateEndpoint(f.modern("", "1", "u__t", "{}")).WithContext(ctx)
 		go func() { _, _ = rt.RoundTrip(unread) }()
 	}
@@ -310,7 +311,7 @@ func TestSlowUpstreamIsCutOffWhenTheMemoryBudgetIsFull_Long(t *testing.T) {
 	rt := f.protocols()["HTTP/2.0"]
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	const calls = 3 // more than the budget allows at once
+	const calls = 3 // three unfinished results of 15 MB exceed the caller's memory budget of 32 MiB
 	failures := make(chan string, calls)
 	for range calls {
 		trickling := toAggregateEndpoint(f.modern("", "1", "u__t", "{}")).WithContext(ctx)
@@ -406,7 +407,8 @@ func TestListSizeLimitAppliesAcrossPages_Long(t *testing.T) {
 	rt := f.protocols()["HTTP/2.0"]
 
 	const pagesOverLimit = 9
-	f.do(rt, f.modern("endless", "1", "unlisted", "{}", "Mcp-Param-Region", "eu")) // the gateway looks for the tool's definition
+	// To check the Mcp-Param header, the gateway needs the tool's definition, so this call makes it page through the endless list.
+	f.do(rt, f.modern("endless", "1", "unlisted", "{}", "Mcp-Param-Region", "eu"))
 	if got := len(endless.got("tools/list")); got != pagesOverLimit {
 		t.Errorf("the search for a tool read %d pages of 2 MB, want %d", got, pagesOverLimit)
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // The test is not parallel, because its large messages would keep the voters of other tests from sending heartbeats.
-func TestOversizedListIsReportedUntilItCanBeReadInFull_Long(t *testing.T) {
+func TestOversizedToolListIsAHealthProblemUntilItCanBeReadInFull_Long(t *testing.T) {
 	f := launch(t)
 	rt := f.protocols()["HTTP/2.0"]
 	for name, toolsInPage := range map[string]int64{"paged": 100, "single": 900} {

@@ -16,8 +16,8 @@ func filler(seed, size int) string {
 	return strings.Repeat(line, size/len(line)+1)[:size]
 }
 
-// A proxy that forwards before it has read the request loses parts of responses (golang/go#40747). The test is not parallel, because it
-// uses every processor and the voters of other tests would miss their heartbeats.
+// A Go proxy that starts to respond before it has read the whole request can truncate responses under load (golang/go#40747). The test
+// does not call t.Parallel, because it uses every processor and the voters of other tests would miss their heartbeats.
 func TestParallelResponsesAreNotTruncated_Long(t *testing.T) {
 	const calls, workers = 6000, 64
 	f := launch(t)

@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// routesBetweenNodes lists every request between nodes: its callers, its size in KiB, and the rate for each edge. Before you open one to
-// edges, check it against the table of a compromised edge in docs/review/security.md.
+// routesBetweenNodes lists every node-to-node route: which nodes may call it, its largest request in KiB, and its rate limit for each
+// edge. Before you open a route to edges, check what docs/review/security.md promises about a compromised edge.
 const routesBetweenNodes = `
 POST /approvals/decide             voters        64
 POST /approvals/withdraw           voters        64

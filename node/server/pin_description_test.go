@@ -34,7 +34,8 @@ func TestPinnedToolsGainDescriptionsAfterAnUpgrade_Long(t *testing.T) {
 	f.apply(&raftfsm.DeleteUpstream{Name: "sums"})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "sums", URL: u.URL, Grant: raftfsm.GrantNone, Pin: true}})
 	f.apply(&raftfsm.PutTools{Upstream: "sums", Tools: []raftfsm.Tool{{Name: "add", Digest: tool.Digest, InputSchema: tool.InputSchema}}})
-	f.restart() // without a restart, the node would delay its next report of the tools
+	// The node limits how often it reports an upstream's tools to the cluster. A restart lets it report again at once.
+	f.restart()
 	f.apply(&raftfsm.KeepApprovedTools{Upstream: "sums"})
 	listed("the approved description", func(tool *raftfsm.Tool) bool { return tool.ApprovedCopy.Description == "adds numbers" })
 	f.restart()

@@ -48,7 +48,7 @@ func (f *fixture) redaction(r raftfsm.Redaction) {
 	f.apply(&raftfsm.PutRedaction{Redaction: r})
 }
 
-// writeInPieces writes text so that the planted data is split across writes.
+// writeInPieces flushes the text 9 bytes at a time, so that the values to be redacted are split across writes.
 func writeInPieces(w http.ResponseWriter, text string) {
 	rc := http.NewResponseController(w)
 	for piece := range slices.Chunk([]byte(text), 9) {

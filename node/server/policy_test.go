@@ -56,7 +56,7 @@ func TestListsContainOnlyPermittedItems(t *testing.T) {
 	}
 }
 
-func TestEveryMethodIsAuthorizedForItsItem(t *testing.T) {
+func TestEveryMCPRequestIsAuthorizedForTheToolPromptOrResourceItNames(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.policy("all", `
@@ -80,7 +80,7 @@ func TestEveryMethodIsAuthorizedForItsItem(t *testing.T) {
 	legacy := func(method, params string) *http.Request { return f.legacy("u", session, "1", method, params) }
 	for name, c := range map[string]struct {
 		r      *http.Request
-		denied string // empty if the request is allowed
+		denied string // part of the expected denial message, or empty if the request is allowed
 	}{
 		"an open tool":               {f.modern("u", "1", "open", `{}`), ""},
 		"a closed tool":              {f.modern("u", "1", "closed", `{}`), `access to u/closed`},
@@ -181,7 +181,7 @@ func TestPolicyChangesApplyToTheNextCall(t *testing.T) {
 	assertResponse(t, resp, body, http.StatusOK, 1001, "give agent A access to u/t")
 }
 
-// Servers built on the official SDKs resolve "u://x/a/../b" to "u://x/b".
+// Servers built on the official SDKs resolve "u://x/a/../b" to "u://x/b", so another spelling of a URI must not get around a policy.
 func TestPoliciesCoverEquivalentResourceURIs(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

@@ -20,27 +20,28 @@ import (
 
 const (
 	entraTokenPath = "/oauth2/v2.0/token"
-	// entraMFA is the claims challenge of https://learn.microsoft.com/entra/identity-platform/v2-oauth2-on-behalf-of-flow.
+	// entraMFA is the claims challenge with which Entra ID demands multi-factor authentication. It is taken from
+	// https://learn.microsoft.com/entra/identity-platform/v2-oauth2-on-behalf-of-flow.
 	entraMFA = `{"access_token":{"polids":{"essential":true,"values":["9ab03e19-ed42-4168-b6b7-7001fb3e933a"]}}}`
 )
 
-// tenant is an identity provider that treats audiences as Entra ID does, and exchanges its access tokens by all three on-behalf-of
-// grants. Its MCP server, files, accepts only the exchanged tokens, and responds with the token's user.
+// tenant is a test cluster with a fake Entra ID, which exchanges users' access tokens by each of the three on-behalf-of grants. The
+// upstream "files" accepts only the exchanged tokens, and responds with the name of the token's user.
 type tenant struct {
 	*callers
 	files *scriptedUpstream
 
-	mu         sync.Mutex // protects the following
+	mu         sync.Mutex // protects the fields below
 	exchanges  []url.Values
-	subjects   map[string]tenantToken // the access tokens for the gateway, and the assertions
-	results    map[string]tenantToken // the access tokens for files
+	subjects   map[string]tenantToken // the tokens that can be exchanged: access tokens for the gateway, and assertions
+	results    map[string]tenantToken // the tokens issued by exchanges, which the upstream "files" accepts
 	lifetime   int                    // the lifetime of exchanged tokens in seconds; 0 omits expires_in
 	refusal    func(subject string) map[string]any
-	challenges map[string]string // by subject token, the WWW-Authenticate header with which files refuses calls
+	challenges map[string]string // by the user's original token, the WWW-Authenticate header of the upstream's refusal
 }
 
 type tenantToken struct {
-	user, subject string // subject is the token that was exchanged for this one
+	user, subject string // the token's user, and the original token that was exchanged for this one
 	expires       time.Time
 }
 
@@ -70,8 +71,8 @@ func recorded(handler http.HandlerFunc, r *http.Request) (body map[string]any) {
 	return body
 }
 
-// applyFiles configures an upstream for the server files. The arguments credential and spec add JSON members to spec.credential and
-// spec.
+// applyFiles configures an upstream that points to the fake server x.files. The last two arguments are extra JSON members for the
+// upstream's spec.credential and spec.
 func (x *tenant) applyFiles(name, grant, credential, spec string) {
 	x.t.Helper()
 	x.apply("Upstream", "upstreams/"+name, fmt.Sprintf(
@@ -150,7 +151,8 @@ func (x *tenant) serveToken(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// serveSignIn issues a token for the gateway only if the scopes name its API, which a refresh must repeat.
+// serveSignIn is the token endpoint for sign-ins. Like Entra ID, it issues a token for the gateway only if the scopes name the gateway's
+// API, and it refuses a refresh that does not name that API again.
 func (x *tenant) serveSignIn(w http.ResponseWriter, r *http.Request) {
 	x.company.Lock()
 	user, scope := x.company.who, x.company.Asked[len(x.company.Asked)-1].Get("scope")
@@ -195,7 +197,7 @@ func (x *tenant) serveFiles(w http.ResponseWriter, s *upstreamRequest) {
 	}
 }
 
-// assertReaches checks that a call with a token reaches files as the user, through every node.
+// assertReaches calls an upstream through every node, and checks that the upstream sees the given user as the caller.
 func (x *tenant) assertReaches(upstream, token, user string) {
 	x.t.Helper()
 	for _, n := range x.nodes {
@@ -205,7 +207,7 @@ func (x *tenant) assertReaches(upstream, token, user string) {
 	}
 }
 
-// assertAnswers checks the response of every node to a call, which must not reach files.
+// assertAnswers calls an upstream through every node, and expects the given status and text instead of the upstream's result.
 func (x *tenant) assertAnswers(upstream, token string, status int, words string) {
 	x.t.Helper()
 	for _, n := range x.nodes {
@@ -216,13 +218,15 @@ func (x *tenant) assertAnswers(upstream, token string, status int, words string)
 	}
 }
 
-// assertNoSecretLeaked checks that files has seen no token for the gateway, and that no token has reached a caller, a log or the audit log.
+// assertNoSecretLeaked checks that the upstream has seen no token that was meant for the gateway, and that no token appears in a response,
+// a node's log or the audit log.
 func (x *tenant) assertNoSecretLeaked() {
 	x.t.Helper()
 	subjects, all := canaries{}, canaries{}
 	x.with(func() {
 		for token := range x.subjects {
-			subjects[fmt.Sprint("subject token ", len(subjects))] = token[len(token)-26:] // the beginning of all JWTs is the same
+			// Search only for the token's last characters, because all JWTs begin alike.
+			subjects[fmt.Sprint("subject token ", len(subjects))] = token[len(token)-26:]
 		}
 		for token := range x.results {
 			all[fmt.Sprint("exchanged token ", len(all))] = token
@@ -245,7 +249,7 @@ func (x *tenant) assertNoSecretLeaked() {
 	}
 }
 
-// withPresentedTokens returns a tenant with one node, whose upstream files exchanges presented tokens.
+// withPresentedTokens starts one node and a fake Entra ID. For the upstream "files", the node exchanges the token that the caller sends.
 func withPresentedTokens(t *testing.T, eras string) (*tenant, *fixture) {
 	t.Parallel()
 	n := launch(t)

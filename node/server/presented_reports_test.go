@@ -10,9 +10,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-// These tests repeat what users have reported about on-behalf-of in other products.
+// The tests in this file check for bugs in on-behalf-of token exchange that users have reported in other products.
 
-// This test covers the problem reported in https://github.com/BerriAI/litellm/issues/31609.
+// List requests need an exchanged token just as tool calls do. See https://github.com/BerriAI/litellm/issues/31609.
 func TestCallersTokenIsExchangedForListsAsWellAsToolCalls(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	n.token = x.userToken("bob", nil)
@@ -31,7 +31,8 @@ func TestCallersTokenIsExchangedForListsAsWellAsToolCalls(t *testing.T) {
 	assertThat(t, "a list of prompts at the upstream", len(x.files.got("prompts/list")) == 1)
 }
 
-// This test covers the problem reported in https://github.com/danny-avila/LibreChat/issues/15569.
+// When the upstream no longer accepts the cached token, a streaming call must get a new one. See
+// https://github.com/danny-avila/LibreChat/issues/15569.
 func TestStreamingCallRepeatsTheTokenExchangeIfTheUpstreamRefusesTheToken(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	n.token = x.userToken("bob", nil)
@@ -51,14 +52,16 @@ func TestEntraRefusalsReachTheCallerAsActionableErrors(t *testing.T) {
 		status    int
 		challenge string
 	}{
-		// https://github.com/AzureAD/microsoft-authentication-library-for-js/issues/5491
+		// A demand for multi-factor authentication must reach the client as a claims challenge. See
+		// https://github.com/AzureAD/microsoft-authentication-library-for-js/issues/5491.
 		{withClaims, http.StatusUnauthorized, `Bearer error="insufficient_claims", claims="eyJ`},
-		// https://github.com/microsoft/AuthJanitor/issues/88
+		// If Entra ID finds the caller's token expired, the client must get 401. See https://github.com/microsoft/AuthJanitor/issues/88.
 		{
 			entraError("invalid_grant", 500133, "Assertion is not within its valid time range."),
 			http.StatusUnauthorized, `Bearer error="invalid_token"`,
 		},
-		// https://github.com/danny-avila/LibreChat/pull/12986: the call went out with an earlier token.
+		// A disabled user's call must not be sent with a token from an earlier exchange. See
+		// https://github.com/danny-avila/LibreChat/pull/12986.
 		{entraError("invalid_grant", 50057, "The user account is disabled."), http.StatusOK, ""},
 	} {
 		x.with(func() { x.refusal = nil })
@@ -74,7 +77,7 @@ func TestEntraRefusalsReachTheCallerAsActionableErrors(t *testing.T) {
 	}
 }
 
-func TestRefusedExchangeKeepsItsReasonForOperators(t *testing.T) {
+func TestDetailsOfARefusedTokenExchangeAreAuditedButHiddenFromTheCaller(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	x.with(func() {
 		x.refusal = func(string) map[string]any { return entraError("invalid_grant", 53003, "Access has been blocked.") }

@@ -63,7 +63,7 @@ func TestDelegatedTokenObtainedWithAnIDTokenIsNotExchangedForAnUpstreamToken(t *
 	assertThat(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
 }
 
-func TestConcurrentCallsShareOneExchangeAndWriteNoCredential(t *testing.T) {
+func TestConcurrentCallsShareOneTokenExchangeAndStoreNoCredential(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	token := x.userToken("bob", nil)
 	var calls sync.WaitGroup
@@ -79,7 +79,7 @@ func TestConcurrentCallsShareOneExchangeAndWriteNoCredential(t *testing.T) {
 	assertThat(t, "no condition that waits for a stored credential", !strings.Contains(health, "no credential has been obtained yet"), health)
 }
 
-func TestExchangedTokenIsUsedOnlyWithItsSubjectToken(t *testing.T) {
+func TestExchangedTokenIsReusedOnlyForCallsWithTheSameOriginalToken(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	first, second := x.userToken("bob", nil), x.userToken("bob", nil)
 	x.assertReaches("files", first, "bob")
@@ -135,7 +135,7 @@ func TestRefusedTokenExchangeDoesNotAffectOtherCallers(t *testing.T) {
 	assertThat(t, "no recorded failure", u.LastError == nil && !hasFailure, u.LastError)
 }
 
-func TestClaimsChallengeReachesTheCallerDespiteAStoredSignIn_Long(t *testing.T) {
+func TestEntraMFAChallengeReachesTheCallerEvenIfTheUserHasSignedInBefore_Long(t *testing.T) {
 	leader, edge := launchWithEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
@@ -173,7 +173,8 @@ func TestExpiryAndRevocationEndTheUseOfAnExchangedToken_Long(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
 	x.browse().open("/login?idp=corp")
-	x.assertReaches("files", x.token("corp#alice").Token, "alice") // only a stored credential can be revoked
+	// This call stores an upstream credential for alice, so that the case "credential" below has one to revoke.
+	x.assertReaches("files", x.token("corp#alice").Token, "alice")
 	for _, c := range []struct {
 		name, user string
 		token      func() string
@@ -191,7 +192,8 @@ func TestExpiryAndRevocationEndTheUseOfAnExchangedToken_Long(t *testing.T) {
 		token := c.token()
 		x.assertReaches("files", token, c.user)
 		method := "tools/call"
-		if c.name == "expiry" { // a tool call would outlive its token
+		if c.name == "expiry" {
+			// A running tool call may finish after its token expires, so the case "expiry" uses a method that is cut off.
 			method = "prompts/get"
 		}
 		s := n.stream(x.rt, n.message("files", "1", method, `"name":"slow"`, "Mcp-Name", "slow", "Authorization", "Bearer "+token))
@@ -205,7 +207,7 @@ func TestExpiryAndRevocationEndTheUseOfAnExchangedToken_Long(t *testing.T) {
 		http.StatusNotFound, "sallyport revoke user")
 }
 
-func TestRevokedCredentialRefusesOlderTokensEvenAfterANewSignIn(t *testing.T) {
+func TestTokensIssuedBeforeACredentialRevocationStayRefusedAfterANewSignIn(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	x.browse().open("/login?idp=corp")
 	stored := x.token("corp#alice").Token
@@ -255,7 +257,7 @@ func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
 	n := launch(t)
 	x := newTenant(t, onlyLegacyEra, n)
 	tools := map[string]string{x.userToken("bob", nil): "read", x.userToken("bob", nil): "write"}
-	// The server chooses a session's tool by the token that opens the session.
+	// This upstream offers a different tool in each session, depending on the token that opened the session.
 	x.files = newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		switch s.Method {
 		case "initialize":
@@ -272,7 +274,8 @@ func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
 	x.applyFiles("files", "jwt_bearer_obo", presentedOn, "")
 	for token, tool := range tools {
 		var list string
-		n.waitFor("a list with a tool of files", func() bool { // /mcp does not wait long for a slow upstream
+		// Poll, because /mcp leaves out an upstream's tools if the upstream is slow to list them.
+		n.waitFor("a list with a tool of files", func() bool {
 			_, list = n.do(x.rt, n.message("", "1", "tools/list", "", "Authorization", "Bearer "+token))
 			return strings.Contains(list, `"files__`)
 		})
@@ -285,15 +288,17 @@ func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
 func TestDelegatedTokenIsExchangedOnlyWhileTheUsersOriginalTokenIsValid(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
-	// Store the user first. Without that record, any change to the provider would invalidate the traded token itself.
+	// Store the user first. Without that record, any change to the identity provider would invalidate the agent's delegated token as a whole,
+	// and the test would not reach the check of the user's original token.
 	n.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#bob", IdP: "corp", Subject: "bob"}})
 	for _, c := range []struct {
-		provider      string // members of the provider's spec after the trade
+		provider      string // JSON members of the identity provider's spec, applied after the delegated token is issued
 		introspection any
 		status        int
 		says          string
 	}{
-		{`,"audiences":["sallyport"],"claims":{"user":"uti"}`, nil, http.StatusUnauthorized, "trade a new one"}, // it now names another user
+		// With a different claim as the user id, the original token no longer names the same user.
+		{`,"audiences":["sallyport"],"claims":{"user":"uti"}`, nil, http.StatusUnauthorized, "trade a new one"},
 		{`,"audiences":["another"]`, nil, http.StatusUnauthorized, "trade a new one"},
 		{`,"audiences":["sallyport"],"introspect":true`, map[string]any{"active": false}, http.StatusUnauthorized, "trade a new one"},
 		{`,"audiences":["sallyport"],"introspect":true`, nil, http.StatusOK, identity.ErrUnavailable.Error()},
@@ -302,7 +307,8 @@ func TestDelegatedTokenIsExchangedOnlyWhileTheUsersOriginalTokenIsValid(t *testi
 		traded := x.traded(chat, x.userToken("bob", nil), "")
 		x.company.Put("/introspect", c.introspection)
 		x.provider("corp", x.company, c.provider)
-		x.assertAllowed("notes", traded) // the traded token itself is still valid
+		// The agent's delegated token still works at an upstream that needs no token exchange.
+		x.assertAllowed("notes", traded)
 		x.assertAnswers("files", traded, c.status, c.says)
 	}
 	assertThat(t, "no exchange", len(x.exchanged()) == 0, len(x.exchanged()))

@@ -57,7 +57,7 @@ func TestClientAddressIsTakenOnlyFromTrustedProxies(t *testing.T) {
 	}
 }
 
-func TestIdleTimeoutCanBeSet(t *testing.T) {
+func TestIdleClientConnectionIsClosedAfterTheConfiguredTimeout(t *testing.T) {
 	t.Parallel()
 	f := &fixture{t: t, cfg: testConfig(filepath.Join(t.TempDir(), "a")), logs: new(syncBuffer)}
 	f.cfg.IdleTimeout = time.Second
@@ -103,14 +103,14 @@ func FuzzClientCannotChangeItsForwardedAddress(f *testing.F) {
 	f.Add(`for="10.0.0.3\`)
 	p := proxies{ranges: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, header: "Forwarded"}
 	f.Fuzz(func(t *testing.T, written string) {
-		p.clientAddress(http.Header{"Forwarded": {written}}) // must not panic
+		p.clientAddress(http.Header{"Forwarded": {written}}) // no header that a client can write may cause a panic
 		if got := p.clientAddress(http.Header{"Forwarded": {written, `for="192.0.2.60:1"`}}); got != "192.0.2.60:0" {
 			t.Errorf("after %q, the client is %q, want 192.0.2.60:0", written, got)
 		}
 	})
 }
 
-func TestHTTP3FromAProxyHasAnUnknownClient(t *testing.T) {
+func TestClientAddressIsUnknownForHTTP3BehindAProxyProtocolBalancer(t *testing.T) {
 	t.Parallel()
 	p := proxies{ranges: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, header: "X-Forwarded-For", protocol: true}
 	r := &http.Request{ProtoMajor: 3, RemoteAddr: "10.0.0.1:5", Header: http.Header{"X-Forwarded-For": {"10.0.0.7"}}}

@@ -13,9 +13,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The test detects table scans, which read more records as users are added. The node's periodic scans can run during an event, so the
-// test takes the lowest count of several runs. The tolerance allows for an event's audit records, which are made in the background and
-// so are counted in some runs only.
+// The test counts the records that the node reads for one user's action, before and after 60 users are added. A count that grows reveals a
+// table scan. Periodic jobs also read records, so the test takes the lowest count of several runs. The tolerance allows for the reads of
+// audit logging, which runs in the background and so is counted in some runs only.
 func TestRecordsReadForOneUserDoNotGrowWithTheNumberOfUsers_Long(t *testing.T) {
 	t.Parallel()
 	const newColleagues, tolerance, maxRuns = 60, 45, 8
@@ -31,7 +31,8 @@ func TestRecordsReadForOneUserDoNotGrowWithTheNumberOfUsers_Long(t *testing.T) {
 	for _, event := range events {
 		before, after := few[event.name], w.measure(event)
 		for run := 1; run < maxRuns && len(after.above(before, tolerance)) > 0; run++ {
-			w.next = nil // use a new colleague, because repeated events add to a colleague's records
+			// Measure again with a new user, because each repetition adds to the records of the previous one.
+			w.next = nil
 			after = after.least(w.measure(event))
 		}
 		t.Logf("%s: %d records, then %d", event.name, before.total(), after.total())
@@ -52,7 +53,7 @@ func (r tableReads) least(other tableReads) tableReads {
 	return least
 }
 
-// above returns the tables whose counts exceed those of other by more than tolerance.
+// above returns the tables for which r counts more reads than the other measurement, by more than the tolerance.
 func (r tableReads) above(other tableReads, tolerance int) []string {
 	return slices.DeleteFunc(slices.Sorted(maps.Keys(r)), func(table string) bool { return r[table] <= other[table]+tolerance })
 }
@@ -64,13 +65,13 @@ func (r tableReads) total() (sum int) {
 	return sum
 }
 
-// workforce is a node whose users each have a record in every table that grows with the people.
+// workforce is a test node with many users. Each user has a record in every table whose size depends on the number of users.
 type workforce struct {
 	*callers
 	node      *fixture
-	everybody string // the id of a SCIM group
+	everybody string // the id of the SCIM group that contains all users
 	reads     func() map[string]int
-	next      *colleague // the subject of the next event, or nil
+	next      *colleague // the user for the next measurement, or nil to create a new one
 }
 
 type colleague struct {
@@ -81,7 +82,7 @@ type colleague struct {
 	refresh, tokenID string
 }
 
-// personalEvent is something that one colleague does, or that happens to one.
+// personalEvent is an action that concerns a single user, such as a sign-in or a revocation. The test counts the records that it reads.
 type personalEvent struct {
 	name string
 	run  func(*colleague)
@@ -108,7 +109,8 @@ func (w *workforce) measure(event personalEvent) tableReads {
 	event.run(w.next)
 	reads := w.reads()
 	if strings.HasSuffix(event.name, "/problems") {
-		delete(reads, "credentials") // health checks scan this table, and are throttled only above 1,000 records
+		// Ignore the credentials table here. This request runs health checks, which scan that table every time unless it has over 1,000 records.
+		delete(reads, "credentials")
 	}
 	return reads
 }
@@ -132,7 +134,7 @@ func (w *workforce) onboard() *colleague {
 	return e
 }
 
-// takeTurn makes the colleague the next to sign in at the identity provider.
+// takeTurn makes the fake identity provider sign this user in next.
 func (e *colleague) takeTurn() {
 	e.company.setNextSignIn(e.name, e.sid)
 	e.company.Lock()
@@ -142,7 +144,7 @@ func (e *colleague) takeTurn() {
 
 func (e *colleague) authorize() { _, e.refresh = e.app.redeem(e.node, "", e.app.code(e.browser), nil) }
 
-// expand replaces the placeholders in a request.
+// expand replaces placeholders such as $user and $token in a request's path or body with this user's values.
 func (e *colleague) expand(text string) string {
 	return strings.NewReplacer(
 		"$account", e.account, "$name", e.name, "$user", url.QueryEscape(e.user()), "$group", e.everybody, "$token", e.tokenID,
@@ -215,7 +217,7 @@ func adminEvents() []personalEvent {
 	events := []personalEvent{{"issuing and rotating a token", func(e *colleague) {
 		e.waitForWrite(e.node.admin(http.MethodPost, "/v1/tokens/"+e.token(e.user()).ID+"/rotate", "{}"))
 	}}}
-	// The cursor ~ sorts after all ids.
+	// The paging cursor "~" sorts after all ids, so those requests get an empty page and should read almost no records.
 	for _, path := range []string{
 		"users/$user", "users/$name@corp.example/problems", "tokens?user=$user", "credentials?user=$user", "approvals?user=$user",
 		"access?user=$user", "audit?token=$token&limit=1", "credentials?upstream=notes", "reach?of=users&limit=1", "tokens?agent=$name",
@@ -228,7 +230,7 @@ func adminEvents() []personalEvent {
 	return events
 }
 
-// departures returns the events after which a colleague cannot be used for another event.
+// departures returns the actions that take away some of a user's access, so that the next measurement needs a new user.
 func departures() []personalEvent {
 	presses := func(button string) func(*colleague) {
 		return func(e *colleague) {

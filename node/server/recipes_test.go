@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// applyEntraRecipe applies the manual's Entra ID configuration to the tenant. The changes are extra text replacements.
+// applyEntraRecipe applies the manual's example configuration for Entra ID, pointed at the fake servers. The arguments are further pairs
+// of old and new text to replace in it.
 func (x *tenant) applyEntraRecipe(changes ...string) {
 	x.t.Helper()
 	x.applyRecipe("docs/reference/providers.md", "On-behalf-of at Entra ID", append(changes,
@@ -81,7 +82,7 @@ func TestEntraSetupWithoutTheAPIScopeIsExplained(t *testing.T) {
 	x.assertReaches("files", token, "alice")
 }
 
-func TestDocumentedSetupAdmitsOnlyChosenClients(t *testing.T) {
+func TestDocumentedOAuthClientAllowlistRefusesOtherClients(t *testing.T) {
 	t.Parallel()
 	n := launch(t)
 	x := newTenant(t, onlyModernEra, n)

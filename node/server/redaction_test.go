@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// planted returns data that an agent must not see: an email address, a card number that is also a JSON number, and a field.
+// planted returns the values that redaction must hide: an email address, a card number and a social security number.
 func planted() []string { return []string{"ada@corp.example", "4111111111111111", "123-45-6789"} }
 
 // leaking returns an upstream handler that puts the sensitive test data into every possible part of its responses.
@@ -63,7 +63,7 @@ func leaking(stream bool) func(http.ResponseWriter, *upstreamRequest) {
 	}
 }
 
-func TestRedactionAppliesOnEveryPath(t *testing.T) {
+func TestRedactionAppliesToJSONAndStreamedResponsesInEveryMCPRevision(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.redaction(raftfsm.Redaction{Name: "looks", Agents: []string{"A"}, Classes: []string{"email", "card"}})
@@ -184,7 +184,7 @@ func TestUnredactableContentIsWithheld(t *testing.T) {
 		strings.Contains(body, `"outputSchema":{"type":"object","properties":{"ssn":{}}}`), body)
 }
 
-func TestArgumentsAreRedacted(t *testing.T) {
+func TestToolArgumentsAreRedactedBeforeTheyReachTheUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, bothEras, func(w http.ResponseWriter, s *upstreamRequest) {

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// A node refuses fields that it does not know, so the command line must leave out a new field unless it is set. Resources are encoded
-// with jsonv2, whose omitempty keeps false and 0.
+// A node of an earlier release refuses fields that it does not know, so the command line must leave out a new field unless it is set. The
+// tag omitempty is not enough for that, because jsonv2 still writes false and 0.
 func TestUnsetNewFieldsAreNotSentToReleasedNodes(t *testing.T) {
 	var released struct {
 		Components struct {

@@ -38,12 +38,13 @@ import (
 // release is a folder in testdata with what a released version left behind: a node's data directory and key, a backup of its cluster,
 // and its API responses.
 type release struct {
-	version     string // the Makefile has the commit of each version
+	version     string // the release's version number, which the Makefile maps to a commit
 	recorded    time.Time
 	accessToken string // stored for the user idp#alice at the upstream "up"
 }
 
-// forEachRelease runs a test in virtual time, shortly after the release's data was recorded, because certificates and tokens expire.
+// forEachRelease runs a test once for each release. A fake clock is set to just after the release's data was recorded, because the
+// certificates and tokens in that data expire.
 func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 	t.Parallel()
 	for _, r := range []release{
@@ -71,7 +72,7 @@ func (r release) read(t *testing.T, file string) string {
 	return strings.TrimSpace(readFile(t, r.path(file)))
 }
 
-// This version takes over the data directory of a released version, and gives the same responses.
+// The current code must start from the data directory of each earlier release, and give the API responses that the release gave.
 func TestNodeOpensReleasedDataDirectory(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, r release) {
 		dir := t.TempDir()
@@ -94,7 +95,7 @@ func TestNodeOpensReleasedDataDirectory(t *testing.T) {
 	})
 }
 
-// The backup of a released cluster becomes the state of a new one.
+// A backup from each earlier release is restored into a new cluster, which must then have its resources and working credentials.
 func TestNodeRestoresReleasedBackup(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, r release) {
 		n := unwire(t, r, t.TempDir(), true)
@@ -109,12 +110,13 @@ func TestNodeRestoresReleasedBackup(t *testing.T) {
 		}
 		owner := strings.TrimSpace(readFile(t, n.AdminTokenPath()))
 		n.ask(t, http.MethodPost, wire.PathRestore+"?keepTokens=true", owner, &body, "Content-Type", form.FormDataContentType())
-		n.assertHasResources(t, r, r.read(t, "owner.token"), "modified") // the restore changes the field "modified"
+		// The resources' field "modified" is not compared, because a restore changes it.
+		n.assertHasResources(t, r, r.read(t, "owner.token"), "modified")
 		n.assertCredentialsWork(t, r)
 	})
 }
 
-// Every path, method and field of the released API is still there. Texts may change.
+// The OpenAPI document must still have every path, method and field of each earlier release. Only descriptive texts may change.
 func TestReleasedAPIIsStillServed(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, r release) {
 		n := unwire(t, r, t.TempDir(), true)
@@ -125,7 +127,7 @@ func TestReleasedAPIIsStillServed(t *testing.T) {
 // unwired is a node without sockets, so that it can run in virtual time. Tests call its handlers directly.
 type unwired struct{ *Node }
 
-// unwire starts a node as start does, but opens no listeners.
+// unwire starts a node with the release's key, but without opening any listener.
 func unwire(t *testing.T, r release, dir string, bootstrap bool) unwired {
 	t.Helper()
 	cfg := testConfig(dir)
@@ -161,7 +163,7 @@ func unwire(t *testing.T, r release, dir string, bootstrap bool) unwired {
 	return n
 }
 
-// openCluster replaces enterCluster, with a simulated socket and clock.
+// openCluster does the job of Node.enterCluster, but with a simulated UDP socket and clock.
 func (n unwired) openCluster(t *testing.T) error {
 	kek, err := crypto.OpenKEK(t.Context(), n.cfg.KeyURI())
 	if err != nil {
@@ -198,7 +200,7 @@ func (n unwired) ask(t *testing.T, method, path, token string, body io.Reader, h
 	return decoded(t, w.Body.Bytes())
 }
 
-// assertResponseIncludes checks that a response contains everything that the release's response did.
+// assertResponseIncludes checks that the response to a GET request contains all of the JSON that an earlier release returned.
 func (n unwired) assertResponseIncludes(t *testing.T, token, path, was string, free ...string) {
 	t.Helper()
 	for _, line := range missing(decoded(t, []byte(was)), n.ask(t, http.MethodGet, path, token, nil), path, free) {
@@ -206,7 +208,8 @@ func (n unwired) assertResponseIncludes(t *testing.T, token, path, was string, f
 	}
 }
 
-// assertHasResources checks that the node has every resource of the release. It allows for the URL queries that the release still showed.
+// assertHasResources checks that the node has every resource of an earlier release. Query values in URLs, which old releases showed, are
+// expected to be hidden now.
 func (n unwired) assertHasResources(t *testing.T, r release, token string, free ...string) {
 	t.Helper()
 	paths := map[string]string{
@@ -214,7 +217,8 @@ func (n unwired) assertHasResources(t *testing.T, r release, token string, free 
 		"Redaction": "redactions", "Role": "roles", "Team": "teams", "Toolset": "toolsets", "Upstream": "upstreams",
 	}
 	resources := strings.ReplaceAll(r.read(t, "resources.yaml"), "?k=1", "?k="+raftfsm.Hidden)
-	// The command line, which printed these resources, adds this comment to the API's response.
+	// The recorded resources were printed by the command line, which adds a "Generated from" comment to policies. Remove that comment,
+	// because the API does not return it.
 	resources = regexp.MustCompile(`(?m)^ *// Generated from spec\.(allow|deny);.*\n`).ReplaceAllString(resources, "")
 	for documents := yaml.NewDecoder(strings.NewReader(resources)); ; {
 		var document map[string]any
@@ -232,8 +236,8 @@ func (n unwired) assertHasResources(t *testing.T, r release, token string, free 
 	}
 }
 
-// assertCredentialsWork checks that the release's tokens keep their agents, users and revocations, and that upstreams get the release's
-// credentials.
+// assertCredentialsWork checks that tokens from an earlier release still identify the same agents and users, that revoked ones stay
+// revoked, and that the stored upstream credentials can still be used.
 func (n unwired) assertCredentialsWork(t *testing.T, r release) {
 	t.Helper()
 	for _, c := range []struct{ token, upstream, agent, user, presented string }{
@@ -264,7 +268,8 @@ func decoded(t *testing.T, text []byte) (value any) {
 	return value
 }
 
-// missing lists the parts of the JSON value was that are missing from is. Lists may have another order, and members in free another value.
+// missing compares an old JSON value (was) with the current one (is), and describes each part that has been lost. It ignores the order of
+// lists, and the values of the members that the last argument names.
 func missing(was, is any, at string, free []string) (lines []string) {
 	switch was := was.(type) {
 	case map[string]any:
@@ -293,8 +298,8 @@ func missing(was, is any, at string, free []string) (lines []string) {
 	return lines
 }
 
-// loosened reports whether a member of a schema refuses nothing that it accepted: an upper limit was raised or dropped, an integer may
-// now be any number, or a pattern has further words as alternatives.
+// loosened reports whether a JSON Schema keyword has changed only so as to accept more: an upper limit was raised or dropped, an integer
+// may now be any number, or a pattern has further alternatives.
 func loosened(name string, was, is any) bool {
 	if (name == "type" && was == "integer" && is == "number") || (name == "format" && was == "int64" && is == "double") {
 		return true

@@ -21,7 +21,7 @@ type replacement struct {
 	sessions map[*fixture][]editorSession
 }
 
-// editorSession is a session, and the tool that is called in it.
+// editorSession is an MCP client's session, and the name of the tool that the test calls in it.
 type editorSession struct {
 	*mcp.ClientSession
 	tool string
@@ -68,7 +68,7 @@ func TestReplacingEveryMachineEndsNoSessionAndLosesNoAccount_Long(t *testing.T) 
 	})
 }
 
-// add joins a node, and lets people work there once it is a full member.
+// add joins a new node to the cluster, and opens the users' MCP sessions there once the node is ready.
 func (r *replacement) add(id string, role raftfsm.NodeRole) {
 	voter := r.nodes[slices.IndexFunc(r.nodes, func(n *fixture) bool { return n.clusterAPI.Status(r.t.Context()).Voter })]
 	n := voter.join(id, role, "eu")
@@ -80,7 +80,8 @@ func (r *replacement) add(id string, role raftfsm.NodeRole) {
 	r.openSessions(n)
 }
 
-// openSessions connects the official SDK's client for each person. That client does not recover from the end of its session.
+// openSessions opens MCP sessions for each user with the official SDK's client. That client does not reopen a lost
+// session, so any loss fails the test.
 func (r *replacement) openSessions(n *fixture) {
 	for _, person := range r.people {
 		for path, tool := range map[string]string{"/mcp/crm": "t", "/mcp?upstreams=stateful": "stateful__secret"} {
@@ -90,13 +91,14 @@ func (r *replacement) openSessions(n *fixture) {
 			editor := mcp.NewClient(&mcp.Implementation{Name: "editor", Version: "1"}, nil)
 			session, err := editor.Connect(r.t.Context(), transport, &mcp.ClientSessionOptions{ProtocolVersion: "2025-11-25"})
 			r.must(err)
-			cleanUp(r.t, func() { _ = session.Close() }) // fails if the node has left
+			// The error is ignored, because closing a session fails if its node has left the cluster.
+			cleanUp(r.t, func() { _ = session.Close() })
 			r.sessions[n] = append(r.sessions[n], editorSession{session, tool})
 		}
 	}
 }
 
-// workDuring lets people work while the operator's request runs.
+// workDuring sends an admin request, and keeps the users' calls and token refreshes going until it has succeeded.
 func (r *replacement) workDuring(at *fixture, method, path string) {
 	done := make(chan error, 1)
 	go func() {
@@ -110,7 +112,8 @@ func (r *replacement) workDuring(at *fixture, method, path string) {
 	r.must(<-done)
 }
 
-// workUntil refreshes every account and calls in every session, again and again, and once more after the state is reached.
+// workUntil repeatedly refreshes every user's upstream token and calls a tool in every session. It stops one round
+// after isReached returns true.
 func (r *replacement) workUntil(what string, isReached func() bool) {
 	r.node().waitFor(what, func() bool {
 		isDone := isReached()

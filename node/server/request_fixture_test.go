@@ -14,7 +14,7 @@ func nested(depth int) string {
 	return strings.Repeat(`{"a":`, depth) + "1" + strings.Repeat("}", depth)
 }
 
-// callVariants returns a call of an upstream's tool t for each kind of client at each endpoint.
+// callVariants returns four requests that call an upstream's tool "t": in the old and the new MCP revision, at /mcp/UPSTREAM and at /mcp.
 func (f *fixture) callVariants(rt http.RoundTripper, upstream string) map[string]*http.Request {
 	f.t.Helper()
 	return map[string]*http.Request{
@@ -25,7 +25,7 @@ func (f *fixture) callVariants(rt http.RoundTripper, upstream string) map[string
 	}
 }
 
-// openAll opens a legacy session at the aggregate endpoint, /mcp.
+// openAll opens a session of MCP 2025-11-25 at /mcp, the endpoint that merges all upstreams.
 func (f *fixture) openAll(rt http.RoundTripper, capabilities string) (session string) {
 	f.t.Helper()
 	params := `{"protocolVersion":"2025-11-25","capabilities":` + capabilities + `,"clientInfo":{"name":"t","version":"1"}}`

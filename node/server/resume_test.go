@@ -11,8 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Resuming a stream must not reveal more than the original stream would have.
-func TestResumedStreamsAreFiltered(t *testing.T) {
+// A tool list that arrives on a stream resumed with Last-Event-Id must be filtered by policy, like one on the original stream.
+func TestToolListOnAResumedStreamOmitsForbiddenTools(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var asked atomic.Int32

@@ -12,10 +12,11 @@ import (
 	"time"
 )
 
-// scriptedUpstream is an upstream whose responses a test writes. It answers the requests that detect its era by itself.
+// scriptedUpstream is a fake MCP server whose responses the test writes. Only the gateway's probe for its MCP revision
+// is answered automatically.
 type scriptedUpstream struct {
 	*httptest.Server
-	mu       sync.Mutex // protects the following
+	mu       sync.Mutex // protects the field requests
 	requests []*upstreamRequest
 }
 
@@ -37,7 +38,8 @@ const (
 // unreachableURL is a URL that refuses connections. A closed server's URL would not do, because another test may reuse its port.
 const unreachableURL = "http://127.0.0.1:1"
 
-// newScriptedUpstream starts an upstream that announces the given versions in discovery.
+// newScriptedUpstream starts a fake MCP server that passes requests to the given handler. The parameter eras lists the MCP revisions that
+// it announces in response to server/discover.
 func newScriptedUpstream(t *testing.T, eras string, answer func(http.ResponseWriter, *upstreamRequest)) *scriptedUpstream {
 	t.Helper()
 	u := new(scriptedUpstream)
@@ -138,7 +140,7 @@ func serveSuccess(w http.ResponseWriter, s *upstreamRequest) {
 	}
 }
 
-// message builds a request in the modern protocol era. The argument params holds JSON members, without braces.
+// message builds a request in MCP revision 2026-07-28. The argument params is a JSON object without its outer braces.
 func (f *fixture) message(upstream, id, method, params string, header ...string) *http.Request {
 	f.t.Helper()
 	if params != "" {
@@ -158,7 +160,7 @@ func (f *fixture) message(upstream, id, method, params string, header ...string)
 	return f.post(upstream, body, append(h, header...)...)
 }
 
-// legacy builds a request in the legacy protocol era. The argument params is a JSON object, or empty.
+// legacy builds a request in MCP revision 2025-11-25, which has sessions. The argument params is a JSON object, or empty.
 func (f *fixture) legacy(upstream, session, id, method, params string, header ...string) *http.Request {
 	f.t.Helper()
 	body := `{"jsonrpc":"2.0","method":"` + method + `"`
@@ -171,7 +173,7 @@ func (f *fixture) legacy(upstream, session, id, method, params string, header ..
 	return f.post(upstream, body+`}`, append([]string{"Mcp-Protocol-Version", "2025-11-25", "Mcp-Session-Id", session}, header...)...)
 }
 
-// openSession begins a session of the legacy era.
+// openSession sends an initialize request of MCP 2025-11-25, and returns the session id.
 func (f *fixture) openSession(rt http.RoundTripper, upstream string) (session string) {
 	f.t.Helper()
 	params := `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`
@@ -182,7 +184,7 @@ func (f *fixture) openSession(rt http.RoundTripper, upstream string) (session st
 	return session
 }
 
-// rpcResponse is a response of the gateway.
+// rpcResponse is a decoded JSON-RPC message or HTTP error from the gateway.
 type rpcResponse struct {
 	ID     json.RawMessage
 	Result json.RawMessage
@@ -191,7 +193,7 @@ type rpcResponse struct {
 		Message string
 		Data    struct{ Advice, RequestID string }
 	}
-	Detail string // set if the response is a problem document
+	Detail string // set if the response is an HTTP error in application/problem+json instead of JSON-RPC
 	Params json.RawMessage
 	Method string
 }
@@ -210,7 +212,7 @@ func decode(t *testing.T, body string) (a rpcResponse) {
 	return a
 }
 
-// messages reads the data of an event stream.
+// messages decodes the JSON-RPC messages in the body of a server-sent event stream.
 func messages(t *testing.T, body string) (out []rpcResponse) {
 	t.Helper()
 	for line := range strings.SplitSeq(body, "\n") {
@@ -247,7 +249,7 @@ func assertResponse(t *testing.T, resp *http.Response, body string, status, code
 	}
 }
 
-// assertThat fails the test unless held is true. want completes the sentence "want ...", and got is printed after it.
+// assertThat fails the test unless the condition is true. The failure reads "want WANT; got GOT", with the arguments of those names.
 func assertThat(t *testing.T, want string, held bool, got ...any) {
 	t.Helper()
 	if !held && len(got) == 0 {
@@ -257,8 +259,8 @@ func assertThat(t *testing.T, want string, held bool, got ...any) {
 	}
 }
 
-// waitUntil waits until another goroutine has made reached true.
-// After a timeout the test fails but goes on, so that it can say what it found.
+// waitUntil polls the given function until it returns true. After a timeout, it marks the test as failed but returns, so that the caller
+// can report what it found instead.
 func waitUntil(t testing.TB, reached func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(waitTimeout); !reached(); time.Sleep(time.Millisecond) {

@@ -51,7 +51,7 @@ func newSDKUpstream(t *testing.T, stateless bool) (*mcp.Server, string) {
 	return s, server.URL
 }
 
-// bearer adds the gateway token, as the configuration of a client would.
+// bearer is a transport that adds a gateway token to every request, in the Authorization header.
 type bearer struct {
 	http.RoundTripper
 	token string

@@ -16,16 +16,18 @@ import (
 	"testing"
 )
 
-// canaries maps descriptions to secrets, which contain characters that encodings change.
+// canaries holds the secrets for which a leak test searches, keyed by a description for failure messages.
 type canaries map[string]string
 
-// find returns the canary that data contains, in clear or in a reversible encoding.
+// find searches data for each of the secrets, in plain text and in URL, Base64 and hex encoding. It names the first secret
+// that it finds, and the encoding.
 func (c canaries) find(data []byte) (what, how string, found bool) {
 	lower := bytes.ToLower(data)
 	for name, secret := range c {
 		forms := map[string]string{"clear": secret, "URL-escaped": url.QueryEscape(secret), "path-escaped": url.PathEscape(secret)}
 		for shift := range 3 {
-			// In Base64, the middle of a secret has one of three forms, depending on its offset.
+			// How a secret looks inside a longer Base64 text depends on its offset modulo 3, so search for all three forms. Their first and last
+			// characters depend on the neighbouring bytes, and are cut off.
 			encoded := base64.StdEncoding.EncodeToString([]byte(strings.Repeat("x", shift) + secret))
 			middle := encoded[4 : len(encoded)-4]
 			forms[fmt.Sprintf("base64 at %d", shift)] = middle
@@ -43,7 +45,7 @@ func (c canaries) find(data []byte) (what, how string, found bool) {
 	return "", "", false
 }
 
-// transcript records all responses to clients.
+// transcript is a transport that records every response, so that a test can search them for leaked secrets.
 type transcript struct {
 	http.RoundTripper
 	all syncBuffer
@@ -64,7 +66,7 @@ func (t *transcript) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// leakyUpstream is an upstream that repeats the credential wherever it should not, each tool in another way.
+// leakyUpstream starts an upstream that echoes the credential it receives, in headers and errors. The tool's name selects how.
 func leakyUpstream(t *testing.T) *scriptedUpstream {
 	return newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		secret := s.Header.Get("Authorization") + s.Header.Get("X-Api-Key") + s.Header.Get("X-App") + s.URL.RawQuery
@@ -105,7 +107,8 @@ func readFiles(t *testing.T, dir string, into map[string][]byte) {
 			return err
 		}
 		content, err := os.ReadFile(path)
-		into[path] = bytes.TrimRight(content, "\x00") // searching the 20 MiB of reserved space for each secret takes seconds
+		// Drop trailing zeros: the data directory has 20 MiB of reserved space, and searching it for each secret would take seconds.
+		into[path] = bytes.TrimRight(content, "\x00")
 		return err
 	})
 	if err != nil {

@@ -24,7 +24,8 @@ func newSelfService(t *testing.T) (*fixture, *callers) {
 	return n, c
 }
 
-// submitTokenForm signs a user in, with their name as the provider's session, and asks for a token named laptop.
+// submitTokenForm signs a user in, and submits the self-service form for a token named "laptop". The user's session id at the identity
+// provider is the same as their name.
 func (c *callers) submitTokenForm(user string, servers ...string) page {
 	c.t.Helper()
 	c.company.setNextSignIn(user, user)
@@ -45,7 +46,7 @@ func (c *callers) createOwnToken(user string, servers ...string) *platform {
 	return &platform{c: c, name: "Scripts", id: record.ID, token: text}
 }
 
-func TestSelfIssuedTokenCanDoNoMoreThanAgentAndUser(t *testing.T) {
+func TestSelfIssuedTokenIsLimitedToWhatBothItsAgentAndItsUserMayDo(t *testing.T) {
 	t.Parallel()
 	n, c := newSelfService(t)
 	for _, name := range []string{"no-scripts", "no-alice", "unchosen"} {

@@ -38,11 +38,12 @@ func TestConnectingASharedAccountNeedsPermissionToReplaceTheCredential(t *testin
 	tom := s.signIn("tom")
 	s.share(tom, "robot")
 	s.assertCallsAs(s.node.token, "robot")
-	s.apply("Team", "teams/sales", `{"owns":["upstream/crm"],"admins":["corp#user:tom"],"urls":["`+s.crm.URL+`"]}`) // without the issuer
+	// The team's spec no longer lists the upstream's OAuth issuer, so its members may no longer connect the shared account.
+	s.apply("Team", "teams/sales", `{"owns":["upstream/crm"],"admins":["corp#user:tom"],"urls":["`+s.crm.URL+`"]}`)
 	tom.assertPage(tom.open("/connect/crm"), http.StatusForbidden, "read-only to team sales")
 }
 
-func TestSharedAccountStaysRevokedForItsTeam(t *testing.T) {
+func TestTeamCannotReconnectASharedAccountThatAnAdministratorRevoked(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.giveToTeam("tess")
@@ -67,7 +68,7 @@ func TestSharedAccountStaysRevokedForItsTeam(t *testing.T) {
 	s.share(tess, "third")
 }
 
-// A session no longer counts as recent after ten minutes, or once its identity provider has changed.
+// A sign-in stops counting as recent after ten minutes, or when the identity provider's settings change. The test changes the settings.
 func TestConnectingASharedAccountNeedsARecentSignIn(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
@@ -83,7 +84,7 @@ func TestConnectingASharedAccountNeedsARecentSignIn(t *testing.T) {
 	assertThat(t, "the page to demand one new sign-in", s.idp.Requests(oauthtest.Authorize) == signIns+1)
 }
 
-func TestSharedAccountAndPersonalConsentDoNotMix(t *testing.T) {
+func TestConsentIsRefusedIfTheUpstreamSwitchesBetweenSharedAndPersonalAccounts(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	b := s.signIn("alice")
@@ -114,8 +115,9 @@ func TestSharedAccountAndPersonalConsentDoNotMix(t *testing.T) {
 	s.assertCallsAs(s.node.token, "robot")
 }
 
-// Some servers issue a refresh token only at an account's first consent.
-func TestSharedAccountInheritsOnlyItsOwnRefreshToken(t *testing.T) {
+// Some servers issue a refresh token only at an account's first consent. When a reconnection brings none, the gateway may keep the old
+// refresh token, but only if it knows that the account is the same.
+func TestReconnectingASharedAccountKeepsTheOldRefreshTokenOnlyForTheSameAccount(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	b := s.signIn("alice")
@@ -155,7 +157,8 @@ func TestSharedAccountIsChosenAndConnectedInTheConsole(t *testing.T) {
 	preview := o.openSection(section, "All callers share one account")("")
 	o.assertPage(preview, http.StatusOK, "1 connected account")
 	o.assertPage(o.applyProposal(preview), http.StatusOK, "of each person")
-	s.applyUpstream("") // this version of the upstream sets userData
+	// Set userData on the upstream. Switching such an upstream to a shared account must be confirmed with allowService.
+	s.applyUpstream("")
 	o.assertPage(o.openSection(section, "")("credential.shared=true"), http.StatusUnprocessableEntity, "set allowService: true")
 	preview = o.openSection(section, "")("credential.shared=true&allowService=true")
 	o.assertPage(o.applyProposal(preview), http.StatusOK, button+"Reconnect</a>")

@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// sharedAccount is a cluster whose upstream crm has credential.shared, but no account yet. alice is an operator, and vic a viewer.
-// Browsers and calls go to the last node.
+// sharedAccount is a test cluster in which all callers of the upstream "crm" share one OAuth account, which is not connected yet. The user
+// alice is an operator, and vic a viewer. Browsers and calls go to the last node.
 type sharedAccount struct {
 	*people
 	node *fixture
@@ -37,7 +37,7 @@ func (s *sharedAccount) setAdmins(members string) {
 	s.apply("IdentityProvider", "identityproviders/corp", s.providerSpec(`,"admins":{`+members+`}`))
 }
 
-// crmSpec returns the spec of crm. more is empty, or further members with a leading comma.
+// crmSpec returns the JSON spec of the upstream "crm". The last argument is empty, or extra JSON members with a leading comma.
 func (s *sharedAccount) crmSpec(isShared bool, more string) string {
 	return fmt.Sprintf(`{"url":"%s/mcp"%s,"credential":{"grant":"authorization_code","issuer":%q,"shared":%t}}`,
 		s.crm.URL, more, s.at.URL, isShared)
@@ -48,14 +48,15 @@ func (s *sharedAccount) configure(isShared bool, more string) {
 	s.apply("Upstream", "upstreams/crm", s.crmSpec(isShared, more))
 }
 
-// giveToTeam makes crm the server of a team with one member.
+// giveToTeam creates the team "sales", which owns the upstream "crm" and has the given user as its only member.
 func (s *sharedAccount) giveToTeam(member string) {
 	s.t.Helper()
 	s.apply("Team", "teams/sales", fmt.Sprintf(`{"owns":["upstream/crm"],"admins":["corp#user:%s"],"urls":[%q],"issuers":[%q]}`,
 		member, s.crm.URL, s.at.URL))
 }
 
-// sendIDTokens makes the authorization server name the account that it has authorized last.
+// sendIDTokens makes the upstream's authorization server add an ID token to its token responses, which tells the gateway
+// whose account was connected.
 func (s *sharedAccount) sendIDTokens() {
 	s.at.Put(oauthtest.Token, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		plain := httptest.NewRecorder()
@@ -76,7 +77,7 @@ func (s *sharedAccount) signIn(person string) *browser {
 	return b
 }
 
-// share connects one of the server's accounts for all callers, and returns the last page.
+// share connects the named upstream account as the one that all callers share, and returns the confirmation page.
 func (s *sharedAccount) share(b *browser, account string) page {
 	s.t.Helper()
 	s.at.Behave(signInBehaviour(account))
@@ -86,7 +87,8 @@ func (s *sharedAccount) share(b *browser, account string) page {
 	return last
 }
 
-// pressWhile presses a button of the consent page, and runs meanwhile before the browser returns from the authorization server.
+// pressWhile presses a button on the consent page. It calls the given function just before the browser returns from the authorization
+// server to the gateway's callback.
 func (s *sharedAccount) pressWhile(b *browser, button string, meanwhile func()) page {
 	s.t.Helper()
 	consent, direct := b.open("/connect/crm"), b.to
@@ -100,7 +102,7 @@ func (s *sharedAccount) pressWhile(b *browser, button string, meanwhile func()) 
 	return b.press(consent, button)
 }
 
-// assertCallsAs checks that a token's call reaches the server with an account.
+// assertCallsAs checks that a call with the given gateway token reaches the upstream with the named account's access token.
 func (s *sharedAccount) assertCallsAs(token, account string) {
 	s.t.Helper()
 	if body := s.call(s.node, token, "t"); !strings.Contains(body, `"done"`) {
@@ -111,7 +113,7 @@ func (s *sharedAccount) assertCallsAs(token, account string) {
 	assertThat(s.t, "a call as "+account, holder != nil && holder.Subject == account, holder)
 }
 
-// assertFailsWithoutLink checks the error of a call, which must not ask the caller to connect.
+// assertFailsWithoutLink checks that a call fails with the given text, and that the error has no link for connecting an account.
 func (s *sharedAccount) assertFailsWithoutLink(token, tool, says string) {
 	s.t.Helper()
 	_, body := s.node.do(s.rt, s.node.modern("crm", "1", tool, "{}", "Authorization", "Bearer "+token))
@@ -143,7 +145,7 @@ func (s *sharedAccount) status() manifest.SharedAccountStatus {
 	return stored.(*manifest.Upstream).Status.SharedAccount
 }
 
-// doctorSays reports whether the cluster's conditions or risks contain a text.
+// doctorSays reports whether the cluster's health report, which `sallyport doctor` prints, contains the given text.
 func (s *sharedAccount) doctorSays(text string) bool {
 	s.t.Helper()
 	report, err := s.api.Health(s.t.Context())
@@ -151,7 +153,7 @@ func (s *sharedAccount) doctorSays(text string) bool {
 	return strings.Contains(fmt.Sprintf("%+v", report), text)
 }
 
-// isAnObstacle reports whether a policy check says that the account would stop a call of agent A.
+// isAnObstacle reports whether the admin API's access check names the shared account as a reason why a call of the agent "A" would fail.
 func (s *sharedAccount) isAnObstacle() bool {
 	s.t.Helper()
 	decision, err := s.api.CheckPolicy(s.t.Context(), wire.PolicyRequest{Agent: "A", Upstream: "crm", Item: "t"})

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSharedAccountServesEachCallerUnderTheirOwnName(t *testing.T) {
+func TestCallsThroughASharedAccountAreAuditedUnderEachCallersName(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.sendIDTokens()
@@ -65,7 +65,9 @@ func TestCallersGetNoConnectLinkWhenASharedAccountLacksScopesOrClaims(t *testing
 	s.share(s.signIn("alice"), "robot")
 	for _, token := range []string{s.node.token, s.token("corp#alice").Token} {
 		s.assertFailsWithoutLink(token, "write", "the scopes read write: an administrator must")
-		s.assertFailsWithoutLink(token, "never", "403") // the account has the scope that the server asks for
+		// For the tool "never", the upstream demands a scope that the account already has. Reconnecting would not help, so the
+		// error only reports the 403.
+		s.assertFailsWithoutLink(token, "never", "403")
 		s.assertFailsWithoutLink(token, "proved", "further claims about the shared account")
 		s.assertCallsAs(token, "robot")
 	}
@@ -89,7 +91,8 @@ func TestSharedAccountSurvivesEditsAndTheirRollback(t *testing.T) {
 	assertThat(t, "another CA to set the account aside", change.Items[0].Accounts.SetAside == 1, response.body)
 	s.assertFailsWithoutLink(s.node.token, "t", "settings have changed")
 	assertThat(t, "doctor and a policy check to report it", s.doctorSays("by undoing that change") && s.isAnObstacle())
-	for edit := range s.node.cluster.Read().Edits(change.Revision) { // erasure does not reach the history
+	// The history of configuration changes must not contain the account's name, because erasing personal data does not clean the history.
+	for edit := range s.node.cluster.Read().Edits(change.Revision) {
 		assertThat(t, "no account in the history", !strings.Contains(string(edit.Before), "robot"), string(edit.Before))
 	}
 
@@ -125,7 +128,7 @@ func TestSharedAccountKeepsWorkingAfterTheUserWhoConnectedItLeaves(t *testing.T)
 	assertThat(t, "only the leaver's id to remain", s.status().Account == "" && s.doctorSays(leaverRisk), s.status())
 }
 
-func TestSharedAccountReportsALostRefreshWhileCallsStillWork(t *testing.T) {
+func TestUnansweredRefreshOfASharedAccountIsReportedBeforeCallsFail(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	b := s.signIn("alice")
@@ -155,7 +158,7 @@ func TestSharedAccountIsReportedAsRejectedAndThenAsRevoked(t *testing.T) {
 	s.node.waitFor("the revocation at the server", func() bool { return s.at.last().RevokedReason == "revoked" })
 }
 
-func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
+func TestClientsAreNotifiedOfNewToolsWhenTheSharedAccountIsReplaced_Long(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.crm = newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, r *upstreamRequest) {
@@ -189,12 +192,12 @@ func TestSharedAccountChangesReachAListeningClient_Long(t *testing.T) {
 	defer heard.resp.Body.Close()
 	heard.next() // skip the subscription's acknowledgement
 
-	// The watcher, which failed while there was no account, sends one notification when it connects. The extra round keeps that
-	// notification from satisfying the test.
+	// Connect three accounts in turn, each of which must cause a notification. The first alone would prove nothing: the gateway also notifies
+	// clients when its own stream from the upstream opens for the first time.
 	for _, account := range []string{"first", "second", "third"} {
 		if account != "first" {
-			// The previous round's requests schedule delayed checks, which would also detect the new account. The test cannot observe when they
-			// finish, so it sleeps.
+			// The previous round's requests have scheduled delayed checks of the tool list, which would also notice the new account and so hide a
+			// missing notification. The test cannot observe when those checks finish, so it sleeps.
 			time.Sleep(2 * time.Second)
 			for len(heard.lines) > 0 {
 				heard.next()
@@ -222,7 +225,8 @@ func TestSharedAccountIsDecryptedOnlyInItsRegion_Long(t *testing.T) {
 	b := s.signIn("alice")
 	b.assertPage(s.share(b, "robot"), http.StatusOK, "<bdi>robot</bdi>")
 	for _, n := range s.nodes {
-		s.at.configure(func(i *issuer) { i.Families[0].Access = "withdrawn" }) // so that the node must ask the leader for a refresh
+		// Invalidate the access token at its issuer, so that each node has to get a refreshed one from the leader.
+		s.at.configure(func(i *issuer) { i.Families[0].Access = "withdrawn" })
 		s.node = n
 		s.assertCallsAs(voter.token, "robot")
 		s.waitForReplication()

@@ -51,7 +51,8 @@ func TestRateLimitsCountPerUserAndPerTool(t *testing.T) {
 	}})
 	f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ann", IdP: "corp", Subject: "ann"}})
 	f.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Roles: []string{"r"}}})
-	for i, agent := range []string{"A", "B"} { // both agents act for the same user
+	// Both agents act for the same user, so the second agent's call exceeds that user's rate limit.
+	for i, agent := range []string{"A", "B"} {
 		_, token := f.issueFor(agent, "corp#ann")
 		resp, body := f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "Bearer "+token))
 		assertResponse(t, resp, body, http.StatusOK, []int{0, 1005}[i], []string{"", "user corp#ann is limited"}[i])

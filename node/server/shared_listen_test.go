@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestListenersShareOneUpstreamStream(t *testing.T) {
+func TestSubscribedClientsShareOneNotificationStreamFromTheUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	changes := make(chan struct{})
@@ -54,7 +54,8 @@ func TestListenersShareOneUpstreamStream(t *testing.T) {
 	assertThat(t, "1 shared stream at the upstream", opened.Load() == 1, opened.Load())
 	changes <- struct{}{}
 	hears(first, "1", "list_changed")
-	_ = first.resp.Body.Close() // disconnect the client that caused the shared stream to open
+	// Disconnect the client for which the shared upstream stream was opened. The other clients must keep getting notifications.
+	_ = first.resp.Body.Close()
 	hears(second, "2", "list_changed")
 	hears(third, `"x"`, "list_changed")
 	changes <- struct{}{}

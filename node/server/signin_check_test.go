@@ -35,14 +35,16 @@ func TestGoogleStyleSignInIsCheckedHourlyAndUpdatesGroups(t *testing.T) {
 	}
 	wantCheckWithinAnHour()
 
-	// With an on-behalf-of upstream, every sign-in replaces the stored tokens. One without a refresh token keeps the earlier one.
+	// Once an upstream uses token exchange, every sign-in replaces the user's stored tokens. If the new sign-in brings no refresh token, the
+	// gateway must keep the old one, so that it can still check the user hourly.
 	c.apply("Upstream", "upstreams/graph", `{"url":"`+c.notes.URL+`","credential":{"grant":"token_exchange","tokenURL":"`+
 		c.notes.URL+`/token","clientID":"gateway","clientSecret":"secret"}}`)
 	c.company.setTokenLifetime(86400, false)
 	c.browse().open("/login")
 	signIn := wantCheckWithinAnHour()
 
-	// This provider returns no ID token for a refresh, so the groups of the earlier one must not count as confirmed.
+	// This identity provider returns no ID token for a refresh. The refresh therefore does not confirm the user's groups, which must
+	// keep the time of the sign-in.
 	c.company.setTokenLifetime(86400, true)
 	f.apply(&raftfsm.RequestRefresh{Time: time.Now().UnixMilli(), Credential: signIn.ID, Generation: signIn.Generation})
 	var user *raftfsm.User

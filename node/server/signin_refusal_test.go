@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRefusedUserMustSignInAgainOnEveryNode_Long(t *testing.T) {
+func TestUserMustSignInAgainOnEveryNodeAfterTheProviderRefusesARefresh_Long(t *testing.T) {
 	t.Parallel()
 	staff := newStaff(t)
 	staff.provider("corp", staff.company, `,"scopes":["offline_access"],"provisioning":{"token":"`+provisioningToken+`"}`)
@@ -43,7 +43,8 @@ func TestRefusedUserMustSignInAgainOnEveryNode_Long(t *testing.T) {
 	assertThat(t, "the colleague to stay signed in", staff.countSignedInNodes(colleague.browser) == len(staff.nodes))
 }
 
-// refusedByProvider gives a user every kind of access, and has the provider refuse their sign-in. It checks what does not depend on SCIM.
+// refusedByProvider gives a user every kind of access, and then has the identity provider refuse to refresh the user's sign-in. It checks
+// the consequences that are the same with and without SCIM.
 func (c *callers) refusedByProvider(l *leaver, wantFinding string) *userAccessSet {
 	a, lead := c.fullAccess(l), c.nodes[0].forSubtest(c.t)
 	c.company.setTokenLifetime(3600, false)

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestDifferentStalenessLimitsAreReportedAsARisk_Long(t *testing.T) {
+func TestHealthReportWarnsIfNodesDifferInMaxStaleness_Long(t *testing.T) {
 	leader, edge := launchWithEdge(t)
 	isReported := func() bool {
 		return strings.Contains(leader.admin(http.MethodGet, "/v1/health", "").body, "10s at a; 30s at e")

@@ -63,7 +63,7 @@ func TestStartReportsAllPortClashesAtOnce(t *testing.T) {
 	assertSucceeds(t, n.Shutdown(t.Context()))
 }
 
-// Gossip starts only once the node has its keys, which can be long after it has announced the address.
+// A node announces its gossip address early, but starts gossip only once it has its keys. No other program may take the port meanwhile.
 func TestChosenGossipPortIsHeldUntilGossipStarts(t *testing.T) {
 	t.Parallel()
 	n := &Node{cfg: testConfig(t.TempDir()), log: slog.New(slog.DiscardHandler)}

@@ -71,11 +71,11 @@ func (s *stream) rest() (out []string) {
 	}
 }
 
-// streaming is an upstream whose GET streams and calls of the tool "slow" send one notification and stay open until their client goes away
-// or finish is closed.
+// streaming is a fake upstream with long-running responses. Its GET streams and calls of the tool "slow" send one notification, and then
+// stay open until the client disconnects or the test closes the channel finish.
 type streaming struct {
 	*scriptedUpstream
-	gone   chan string // reports each request that was cancelled
+	gone   chan string // receives the method of each request that the gateway cancelled
 	finish chan struct{}
 }
 

@@ -12,9 +12,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-func TestRefusedSubjectTokenGivesASignInLinkThatRepairsAccess(t *testing.T) {
+func TestRefusedTokenExchangeGivesASignInLinkThatRestoresAccess(t *testing.T) {
 	t.Parallel()
-	var refused atomic.Value // the first subject token that the server sees
+	// The token endpoint stores here the first token that it is asked to exchange, and always refuses that one.
+	var refused atomic.Value
 	exchange := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		subject := r.PostFormValue("subject_token")
@@ -50,7 +51,7 @@ func TestRefusedSubjectTokenGivesASignInLinkThatRepairsAccess(t *testing.T) {
 		t.Errorf("the upstream is %s, want a lastError with the server's description", status)
 	}
 
-	// The browser still has its session, so the link must lead to the identity provider anyway.
+	// The sign-in link must go through the identity provider to get a new token, even though the browser is still signed in at the gateway.
 	b.open(strings.ReplaceAll(link[1], `\u0026`, "&"))
 	c.assertAllowed("files", token)
 }

@@ -92,7 +92,7 @@ func TestTasksBelongToTheirCallerAndAreAuthorizedAndRedacted(t *testing.T) {
 	}
 }
 
-// Legacy clients use tasks as MCP 2025-11-25 defines them.
+// A task is a long-running call whose result the client fetches later. This test uses the form of tasks in MCP 2025-11-25.
 func TestTasksWorkForLegacyClients(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

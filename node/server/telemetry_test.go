@@ -22,7 +22,7 @@ import (
 // collecting is an OpenTelemetry collector that keeps the spans that it gets.
 type collecting struct {
 	*httptest.Server
-	mu      sync.Mutex // protects the following
+	mu      sync.Mutex // protects spans and metrics
 	spans   []*trace.Span
 	metrics int
 }

@@ -32,7 +32,7 @@ func TestTokenUseOnAnyNodeIsRecorded_Long(t *testing.T) {
 	}
 }
 
-// The audit log shows which agents need a new owner.
+// When the user who owns an agent is revoked, an audit record names the agent, so that operators can find it a new owner.
 func TestAuditLogRecordsThatAnAgentsOwnerWasRevoked(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

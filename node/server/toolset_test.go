@@ -17,10 +17,10 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// asker sends an MCP request and returns the response body. The argument params holds JSON members, without braces.
+// asker sends an MCP request and returns the response body. The argument params is a JSON object without its outer braces.
 type asker func(method, params string) string
 
-// bothEras returns one client of each protocol era for a path below /mcp/.
+// bothEras returns two clients for a path below /mcp/: one of MCP 2026-07-28, and one with a session of MCP 2025-11-25.
 func (f *fixture) bothEras(at string) []asker {
 	rt := f.protocols()["HTTP/2.0"]
 	session := f.openSession(rt, at)
@@ -47,7 +47,7 @@ func (ask asker) assertReplyContains(t *testing.T, method, params, want string) 
 	}
 }
 
-// assertListChangeNotified checks that change causes a tools/list_changed notification on an open stream.
+// assertListChangeNotified subscribes to changes, calls the given function, and expects a tools/list_changed notification.
 func (f *fixture) assertListChangeNotified(at string, change func()) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), waitTimeout)
@@ -215,7 +215,7 @@ func testTokenIsLimitedToItsToolset(c *callers) {
 	}
 }
 
-func TestSearchCountsAsOneCallAndOffersConnectTools(t *testing.T) {
+func TestToolSearchCountsOnceAgainstRateLimitsAndOffersToConnectAccounts(t *testing.T) {
 	t.Parallel()
 	const long = "a-calendar-with-a-long-name"
 	f, url := launch(t), newScriptedUpstream(t, onlyModernEra, serveShop).URL

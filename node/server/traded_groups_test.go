@@ -80,7 +80,8 @@ func TestDelegatedTokenIsNeverAuthorizedWithOutdatedStoredGroups(t *testing.T) {
 			store("staff")
 			denied(trade("groups", []string{"guests"}), "guests")
 			denied(trade("hasgroups", []string{"true"}), "are not known")
-			c.assertAllowed("notes", trade("other", nil)) // without the claim, only the stored groups can apply
+			// If the user's token has no groups claim at all, the groups stored at the last sign-in apply.
+			c.assertAllowed("notes", trade("other", nil))
 
 			store(many...)
 			denied(trade("groups", append([]string{"guests"}, many...)), "differ from those of the last sign-in")

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// Writers do not notice that leadership is being transferred.
+// testWritesWhileLeadershipMoves checks that admin writes through every node keep succeeding while the Raft leadership is transferred.
 func testWritesWhileLeadershipMoves(t *testing.T, g group) {
 	moved := make(chan struct{})
 	var writing sync.WaitGroup

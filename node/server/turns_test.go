@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// launchBusy starts a leader whose request queue counts every turn, and an edge in another region.
+// launchBusy starts a leader, and an edge in another region. The leader's processors always appear busy, so that its requests go through
+// the queue for processor time, where the test can count them.
 func launchBusy(t *testing.T) (leader, edge *fixture, _ *turntest.Scheduler) {
 	scheduler := new(turntest.Scheduler)
 	scheduler.Busy.Store(true)
@@ -23,7 +24,8 @@ func launchBusy(t *testing.T) (leader, edge *fixture, _ *turntest.Scheduler) {
 	return leader, leader.join("edge", raftfsm.RoleEdge, "us"), scheduler
 }
 
-// requestTurns runs do, and returns the queue lanes in which its requests were first scheduled.
+// requestTurns calls the given function, and returns the names of the node's request queues ("anonymous", "calls")
+// that were used meanwhile.
 func (f *fixture) requestTurns(do func()) string {
 	lanes := []turn.Lane{turn.Anonymous, turn.Calls}
 	before := map[turn.Lane]uint64{}
@@ -40,7 +42,7 @@ func (f *fixture) requestTurns(do func()) string {
 	return strings.Join(used, " and ")
 }
 
-func TestRequestsAreQueuedInTheLaneForTheirRouteAndToken(t *testing.T) {
+func TestRouteAndTokenDecideWhetherARequestIsQueuedAsAnonymous(t *testing.T) {
 	t.Parallel()
 	leader, edge, _ := launchBusy(t)
 	c := newCallers(t, leader, edge)

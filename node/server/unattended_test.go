@@ -44,7 +44,8 @@ func TestUnattendedNodeJoinsWithATokenFile_Long(t *testing.T) {
 	f.assertAdmin(settings(`{"podVoters":0,"registration":true}`, security...), http.StatusOK, "")
 	f.assertAdmin(f.admin(http.MethodDelete, "/v1/clusters/default", "", security...), http.StatusForbidden, "podVoters")
 
-	b := &fixture{t: t, cfg: testConfig(t.TempDir()), logs: new(syncBuffer)} // this config allows a bootstrap, but b must join
+	// testConfig allows the node to bootstrap a new cluster. With the join settings below, it must join the existing one instead.
+	b := &fixture{t: t, cfg: testConfig(t.TempDir()), logs: new(syncBuffer)}
 	b.cfg.Name, b.cfg.Join, b.cfg.JoinTokenFile = "b", f.ClusterAddr(), filepath.Join(t.TempDir(), "token")
 	b.cfg.TLSNames, b.cfg.MetricsListen = "Gateway.example", "127.0.0.1:0"
 	if err := os.WriteFile(b.cfg.JoinTokenFile, []byte(create("/v1/join-tokens", `{"role":"voter"}`)+"\r\n"), 0o600); err != nil {

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// groupsFixture is a node whose policies depend on groups, and an MCP client of alice, who is in the group staff.
+// groupsFixture is a node whose policies depend on groups, and an MCP client of the user alice, who is in the group "staff".
 type groupsFixture struct {
 	*callers
 	app             *app
@@ -115,7 +115,7 @@ func TestExpiredGroupsCauseNoSignInIfNoDecisionDependsOnThem(t *testing.T) {
 	}
 }
 
-func TestSignInWithoutGroupsIsExplainedAndNotRepeated(t *testing.T) {
+func TestMissingGroupsClaimIsExplainedInsteadOfCausingASignInLoop(t *testing.T) {
 	t.Parallel()
 	g := newGroupsFixture(t)
 	g.expireGroups()
@@ -124,7 +124,7 @@ func TestSignInWithoutGroupsIsExplainedAndNotRepeated(t *testing.T) {
 	access, _ := g.app.renew(g.nodes[0], "", g.refresh)
 	g.wantEverywhere(access, http.StatusOK, "left out the claim groups")
 
-	// A list that lacks only some tools has the explanation too.
+	// If the unknown groups hide only some tools, the tool list must still explain that the groups claim is missing.
 	g.setPolicy(staffMayUseNotes + ` permit (principal is User, action, resource == Tool::\"notes/t\");`)
 	g.assertAllowed("notes", access)
 	if status, body := g.request(access, "/mcp", "tools/list", ""); status != http.StatusOK || !strings.Contains(body, "left out the claim") {

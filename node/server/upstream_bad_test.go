@@ -74,8 +74,8 @@ func misbehaving(elsewhere string) map[string]func(http.ResponseWriter, *upstrea
 	}
 }
 
-// The error says what is wrong, and contains nothing else that the upstream sent.
-// The test is not parallel, because its large messages would keep the voters of other tests from sending heartbeats.
+// The caller's error must say what is wrong with the upstream's response, without passing on its content or headers. The test is not
+// parallel, because its large messages would keep the voters of other tests from sending heartbeats.
 func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 	f := launch(t)
 	var strayed atomic.Int32
@@ -115,7 +115,8 @@ func TestBadUpstreamResponsesBecomeClearErrors(t *testing.T) {
 			"legacy to modern": f.legacy("new", bridged, "1", "tools/call", `{"name":"`+tool+`","arguments":{}}`),
 		} {
 			if strings.HasSuffix(tool, "task") && way != "modern to modern" && way != "legacy to legacy" {
-				continue // this test checks task results only within one protocol era
+				// Faulty task results are tested only where the client and the upstream speak the same MCP revision.
+				continue
 			}
 			resp, body := f.do(rt, r)
 			if resp.Header.Get("Content-Type") == "text/event-stream" {

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestLegacyUpstreamsWorkDespiteAnyDiscoveryResponse_Long(t *testing.T) {
+func TestLegacyUpstreamsWorkHoweverTheyAnswerTheMCPVersionProbe_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	respondWith := func(status int, media, body string) http.HandlerFunc {
@@ -173,8 +173,8 @@ func TestStreamsClosedByALegacyUpstreamAreResumed(t *testing.T) {
 	f.assertServes(f.protocols()["HTTP/2.0"], "u")
 }
 
-// Sessions must survive, because some clients never start a new session by themselves.
-func TestRestartsDoNotEndClientSessions(t *testing.T) {
+// A client's MCP session must survive a restart of the upstream, because some clients never start a new session by themselves.
+func TestClientSessionSurvivesARestartOfTheUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	life := "one"
@@ -353,7 +353,7 @@ func TestListsSurviveInvalidToolsAndBrokenCursors(t *testing.T) {
 		strings.Contains(body, `"none__bad":"its inputSchema`) && !strings.Contains(body, `"name":"none__bad"`), body)
 }
 
-func TestProtocolViolationsAreRefusedAtBothEndpoints(t *testing.T) {
+func TestProtocolViolationsAreRefusedAtPerUpstreamAndAggregateEndpoints(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {

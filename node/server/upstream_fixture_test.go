@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newTaskUpstream starts an upstream of the modern era whose tool creates an MCP task.
+// newTaskUpstream starts an upstream of MCP 2026-07-28 that answers a tool call with a task, whose result is fetched later.
 func newTaskUpstream(t *testing.T) *scriptedUpstream {
 	const state = `"taskId":"t-1","createdAt":"2026-12-17T10:00:00Z","lastUpdatedAt":"2026-12-17T10:00:00Z","ttlMs":null`
 	const ended = state + `,"status":"completed","result":{"content":[{"type":"text","text":"ada@example.com"}]}`
@@ -39,8 +39,8 @@ func newTaskUpstream(t *testing.T) *scriptedUpstream {
 	})
 }
 
-// shortTimeout is spec.timeout, in milliseconds, for tests that wait for a timeout. It is long enough for normal calls on a busy
-// machine.
+// shortTimeout is an upstream's call timeout (spec.timeout) in milliseconds, for tests that wait for a call to time out. It is still long
+// enough for normal calls on a busy machine.
 const shortTimeout = 3000
 
 // putOAuthUpstream configures an upstream whose credential is obtained from a token endpoint, which issues t1, t2 and so on.

@@ -19,7 +19,7 @@ import (
 )
 
 // Every byte of a result of many MiB arrives, and the node never buffers all of it.
-func TestLargeResultsStreamThrough_Long(t *testing.T) {
+func TestLargeResultsAreStreamedToTheClientInBoundedMemory_Long(t *testing.T) {
 	const piece, bound = 1 << 20, 20 << 20
 	defer debug.SetGCPercent(debug.SetGCPercent(20)) // collect often, so that garbage does not distort the measurement
 	f := launch(t)
@@ -66,13 +66,13 @@ func TestLargeResultsStreamThrough_Long(t *testing.T) {
 		if err != nil || resp.Body.Close() != nil || n < int64(pieces)*piece || string(got.Sum(nil)) != <-sums {
 			t.Errorf("%s: received %d bytes (err %v), want the whole result with its checksum", proto, n, err)
 		}
-		// The figure includes the test's own allocations for each piece.
+		// The measured heap includes the test's own client and upstream, which run in the same process, so the bound leaves room for them.
 		assertThat(t, "bounded memory use over "+proto, most.Load() < bound, most.Load())
 	}
 }
 
-// The upstream sends an endless list.
-func TestBufferedResponsesAreBounded(t *testing.T) {
+// The upstream sends a tool list that never ends. The gateway buffers lists, so it must give up at a size limit.
+func TestEndlessToolListFailsAtTheResponseSizeLimit(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	endless := func(w http.ResponseWriter, s *upstreamRequest) {
@@ -98,7 +98,7 @@ func TestBufferedResponsesAreBounded(t *testing.T) {
 	}
 }
 
-// The stalled upstream must not delay other callers either.
+// While one call hangs at the upstream, other calls must be served. When its client disconnects, the hanging call must be cancelled.
 func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -147,7 +147,8 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 				<-hanging
 				f.assertServes(rt, upstream)
 				leave()
-				// TLS sends close_notify before the socket closes, so the node may finish the stream before the client sees its own cancellation.
+				// The cancelled request may also end without an error: the node sees the TLS close_notify first, and can finish the response before
+				// the client notices its own cancellation.
 				if err := <-left; err != nil && !errors.Is(err, context.Canceled) && proto != "HTTP/3.0" {
 					t.Errorf("%s, %s: the cancelled call = %v, want context.Canceled", proto, tool, err)
 				}
@@ -229,8 +230,8 @@ func TestCallEndsEvenIfTheUpstreamKeepsItsResponseOpen(t *testing.T) {
 	}
 }
 
-// A modern upstream must ask for input in its result, so it may not send requests of its own.
-func TestRequestsFromModernUpstreamsAreNotForwarded(t *testing.T) {
+// In MCP 2026-07-28, a server asks for input in a call's result, and may not send requests of its own. The client must not see one.
+func TestServerRequestsAreNotForwardedInAnMCPRevisionThatForbidsThem(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
@@ -248,14 +249,15 @@ func TestRequestsFromModernUpstreamsAreNotForwarded(t *testing.T) {
 	}
 }
 
-func TestRefusedCredentialIsReplacedOnce_Long(t *testing.T) {
+func TestCallIsRetriedOnceWithANewTokenAfterAnUpstream401_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var accepted atomic.Pointer[string]
 	accept := func(token string) { accepted.Store(&token) }
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
 		if s.Header.Get("Authorization") != *accepted.Load() {
-			w.Header().Set("Content-Length", "1000") // the announced body is never sent
+			// The 401 announces a body that never comes. The gateway must replace the token without waiting for that body.
+			w.Header().Set("Content-Length", "1000")
 			w.WriteHeader(http.StatusUnauthorized)
 			_ = http.NewResponseController(w).Flush()
 			<-s.Context().Done()

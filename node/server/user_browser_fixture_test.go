@@ -19,9 +19,9 @@ const publicAddress = "https://gateway.example"
 type browser struct {
 	t      *testing.T
 	client *browsertest.Browser
-	// to returns the node that serves a path.
+	// This function chooses the node that receives the request for a path.
 	to func(path string) *fixture
-	// fill holds the values that the user types into forms.
+	// The field fill holds the values that the user types into forms.
 	fill url.Values
 }
 
@@ -104,7 +104,7 @@ func (b *browser) followFrom(p *browsertest.Page, err error) page {
 	return page{p.Response, p.Source}
 }
 
-// load makes one request.
+// load sends one request and returns its page, without following redirects.
 func (b *browser) load(r *http.Request) page {
 	b.t.Helper()
 	p, err := b.client.Load(r)
@@ -126,7 +126,7 @@ func (b *browser) press(p page, button string) page {
 	return b.followFrom(b.client.Submit(b.t.Context(), p.Request.URL, form, filled))
 }
 
-// connect follows a link of the connect page to its end, and agrees to everything.
+// connect opens a link for connecting the user's account at the upstream "crm", gives consent, and expects the confirmation page.
 func (b *browser) connect(link string) {
 	b.t.Helper()
 	b.assertPage(b.press(b.open(link), "connect"), http.StatusOK, "can use <strong>crm</strong> for you now")
@@ -140,7 +140,7 @@ func (b *browser) assertPage(p page, status int, says string) {
 	}
 }
 
-// signInBehaviour makes the identity provider sign in another subject.
+// signInBehaviour returns the setting with which the fake identity provider signs in the given user.
 func signInBehaviour(subject string) oauthtest.Behaviour {
 	return oauthtest.Behaviour{Subject: subject}
 }

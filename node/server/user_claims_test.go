@@ -18,7 +18,7 @@ func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
 	p.assertServed(alice.Token)
 	assertThat(t, "no claims in the authorization request", !p.at.request().Has("claims"), p.at.request())
 
-	// The upstream demands the second factor for one tool.
+	// For the tool "proved", the upstream demands multi-factor authentication. The link that the user gets must carry that demand.
 	link := p.link(p.call(f, alice.Token, "proved"))
 	assertThat(t, "the second factor's claims in the link", query(t, link, "claims") == secondFactor, link)
 	b.connect(link)
@@ -26,7 +26,7 @@ func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
 	body := p.call(f, alice.Token, "proved")
 	assertThat(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
 
-	// The authorization server demands the second factor at a refresh.
+	// Next, it is the authorization server that demands further claims, when the gateway tries to refresh an invalid access token.
 	p.at.configure(func(i *issuer) {
 		i.Wants, i.Families[len(i.Families)-1].Access = `{"id_token":{"acr":null}}`, "access-that-nobody-has"
 	})
@@ -61,7 +61,8 @@ func TestRefusedOnBehalfGrantPromptsASignIn_Long(t *testing.T) {
 		link = p.link(p.call(n, alice.Token, "t"))
 		assertThat(t, "a link with the second factor's claims from "+n.ID(), query(t, link, "claims") == secondFactor, link)
 	}
-	assertThat(t, "1 token exchange", len(x.requests()) == 1, x.requests()) // the refused exchange is in backoff
+	// All nodes' calls together cause only one token exchange, because the gateway backs off after the refusal.
+	assertThat(t, "1 token exchange", len(x.requests()) == 1, x.requests())
 	x.mu.Lock()
 	x.wants = ""
 	x.mu.Unlock()
@@ -73,7 +74,8 @@ func TestRefusedOnBehalfGrantPromptsASignIn_Long(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-// The count starts again when the user connects without being asked for the scope.
+// If the authorization server keeps withholding a scope, the user is asked to reconnect only twice, and then gets an error. That count is
+// reset when the user connects without being asked for the scope.
 func TestUngrantedScopeIsRequestedOnlyTwice(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

@@ -46,7 +46,8 @@ func testConnectingThroughAnyNode(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
 	link := p.assertAskedToConnect(alice)
 	b := newBrowser(t, p.idp, g.b)
-	b.to = func(path string) *fixture { // the browser uses only followers, never the leader a
+	// Send the browser to one Raft follower and its OAuth callback to another, to show that neither has to reach the leader directly.
+	b.to = func(path string) *fixture {
 		if strings.HasPrefix(path, "/callback") {
 			return g.c
 		}
@@ -97,7 +98,7 @@ func testOtherUsersAreNotConnected(t *testing.T, p *people, g group) {
 			a.Error.Code == 1003 && strings.Contains(a.text(), "this token has no user"), a.text(),
 		)
 	}
-	// Bob's link is opened in a browser in which alice is signed in.
+	// Alice must not be able to use the link that was made for connecting Bob's account.
 	b := newBrowser(t, p.idp, g.c)
 	b.assertPage(b.open(link), http.StatusForbidden, "acts for a different user")
 	b.assertPage(b.open("/connect/crm?token="+nobody.ID), http.StatusForbidden, "token has no user")
@@ -123,7 +124,8 @@ func testDisconnectAppliesOnEveryNode(t *testing.T, p *people, g group) {
 	b := newBrowser(t, p.idp, g.b)
 	b.open("/login")
 	b.assertPage(b.press(b.open("/connect"), "disconnect"), http.StatusOK, "Disconnected.")
-	link := p.assertAskedToConnect(alice) // all nodes refuse the call immediately
+	// As soon as alice has disconnected her account, every node refuses her calls and asks her to connect again.
+	link := p.assertAskedToConnect(alice)
 	p.waitForIssuerRevocation(ends)
 	b.connect(link)
 	p.waitForReplication()
@@ -155,8 +157,8 @@ func testRevocationAppliesOnEveryNode(t *testing.T, p *people, g group) {
 	p.connectFromLink(newBrowser(t, p.idp, g.c), alice)
 }
 
-// testExpiredTokensAreRenewedThroughFollowers calls every node at once with an expired token, and checks that all serve the call after a
-// single refresh.
+// testExpiredTokensAreRenewedThroughFollowers keeps calling through every node while upstream tokens last only 3 seconds. All calls must
+// succeed across three refreshes.
 func testExpiredTokensAreRenewedThroughFollowers(t *testing.T, p *people, g group) {
 	p.at.configure(func(i *issuer) { i.Lifetime = 3 })
 	alice := p.token("corp#alice")
@@ -247,7 +249,7 @@ func TestConnectPageConsidersTheRolesOfEachAgent(t *testing.T) {
 	b.assertPage(b.open("/connect/crm"), http.StatusOK, "Connect crm")
 }
 
-func TestSpentDailyCapLeavesTheConnectToolWorking(t *testing.T) {
+func TestUserCanStillConnectAnAccountAfterTheDailyCallCapIsReached(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -262,7 +264,7 @@ func TestSpentDailyCapLeavesTheConnectToolWorking(t *testing.T) {
 	assertThat(t, "the connect link", strings.Contains(body, "/connect/crm?token="+bob.ID), body)
 }
 
-func TestUserWithAPermitForOneNetworkFindsAndConnectsTheServer(t *testing.T) {
+func TestUserCanFindAndConnectAServerThatPolicyAllowsOnlyFromTheirNetwork(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

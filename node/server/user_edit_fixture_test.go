@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// editedAccount is a node at which alice has connected crm.
+// editedAccount is a test node at which the user alice has connected her account at the upstream "crm". Tests edit the configuration, and
+// check what happens to that account.
 type editedAccount struct {
 	*people
 	node   *fixture
@@ -28,7 +29,8 @@ func newEditedAccount(t *testing.T) *editedAccount {
 	return e
 }
 
-// change applies one document. members is empty, or further members of the request with a trailing comma.
+// change applies one resource through /v1/changes. The first argument is empty, or extra JSON members of the
+// request with a trailing comma.
 func (e *editedAccount) change(members, document string) {
 	e.t.Helper()
 	e.waitForWrite(e.node.admin(http.MethodPost, "/v1/changes", `{`+members+`"documents":[`+document+`]}`))
@@ -57,9 +59,9 @@ type resourceEdit struct {
 	role   string
 	kind   manifest.Kind
 	name   string
-	spec   string // empty for a deletion
+	spec   string // the resource's new JSON spec, or empty to delete the resource
 	status int    // the expected HTTP status of a refusal, or 0 for success
-	says   string // text expected in the refusal, the warnings or the reported losses
+	says   string // text expected in the response: in its error, its warnings or its list of what the change destroys
 }
 
 func (e resourceEdit) document() string {

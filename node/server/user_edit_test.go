@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// upstreamDocument returns an upstream that users connect. spec and credential are empty, or further members with a leading comma.
+// upstreamDocument returns the JSON of an upstream at which each user connects their own account. The last two arguments are empty, or
+// extra JSON members with a leading comma.
 func upstreamDocument(name, address, spec, credential string) string {
 	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":%q},`+
 		`"spec":{"url":%q,"userData":true%s,"credential":{"grant":"authorization_code"%s}}}`, name, address, spec, credential)
@@ -79,17 +80,18 @@ func TestUndoingAnUpstreamEditRestoresTheConnectedAccount_Long(t *testing.T) {
 	}
 }
 
-func TestUserIsAskedToConnectAfterAnEdit(t *testing.T) {
+func TestUserMustReconnectAfterTheUpstreamsOAuthClientChanges(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	e.applyUpstream(e.preregister())
 	b := newBrowser(t, e.idp, e.node)
 	b.assertPage(b.open("/connect"), http.StatusOK, "Not in use: the settings have changed")
 	e.connectFromLink(b, e.alice)
-	e.waitForIssuerRevocation(e.family) // these tokens belong to the previous OAuth client
+	// Once alice has connected through the new OAuth client, the gateway revokes her tokens from the previous one.
+	e.waitForIssuerRevocation(e.family)
 }
 
-func TestAccountOfAPrunedUpstreamIsEventuallyRevokedAtItsIssuer_Long(t *testing.T) {
+func TestAccountOfADeletedUpstreamIsEventuallyRevokedAtItsIssuer_Long(t *testing.T) {
 	t.Parallel()
 	for name, end := range map[string]func(*editedAccount){
 		"after seven days": func(e *editedAccount) {
@@ -190,7 +192,7 @@ func TestConsoleAsksBeforeADocumentRemovesSettings(t *testing.T) {
 	o.assertPage(o.post(path, form("")+"&accepted=podVoters,+protectedUsers"), http.StatusOK, changed)
 }
 
-func TestConsolePreviewSaysWhatAPipelineWouldUndo(t *testing.T) {
+func TestConsolePreviewWarnsThatAnAutomatedDeploymentMayUndoTheEdit(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	o := e.operator(e.node)

@@ -12,12 +12,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-// exchanger exchanges the tokens of users' sign-ins for tokens of an issuer.
+// exchanger is a fake token exchange endpoint. It takes a user's token from the identity provider, and returns one for the upstream.
 type exchanger struct {
 	*httptest.Server
-	mu    sync.Mutex // protects the following
+	mu    sync.Mutex // protects the fields below
 	asked []url.Values
-	// wants holds the claims that users must prove in a new sign-in. It is empty if there are none.
+	// If the field wants is not empty, exchanges are refused with it as a claims challenge, which asks the user to sign in again.
 	wants string
 }
 

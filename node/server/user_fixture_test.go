@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// people is a cluster with the identity provider corp and the upstream crm. Users connect their crm accounts at an issuer that the
-// gateway discovers.
+// people is a test cluster with the identity provider "corp" and the upstream "crm". Users connect their accounts at the upstream's own
+// authorization server, which the gateway finds through OAuth metadata.
 type people struct {
 	t     *testing.T
 	nodes []*fixture // the first node is the initial leader
@@ -68,7 +68,7 @@ func (p *people) waitForWrite(a adminResponse) {
 	}
 }
 
-// token issues a gateway token of agent A for a user, or without one if user is empty.
+// token issues a gateway token with which the agent "A" acts for the given user, or for no user if the argument is empty.
 func (p *people) token(user string) issued {
 	p.t.Helper()
 	a := p.nodes[0].forSubtest(p.t).admin(http.MethodPost, "/v1/tokens", fmt.Sprintf(`{"agent":"A","user":%q}`, user))
@@ -80,7 +80,8 @@ func (p *people) token(user string) issued {
 	return i
 }
 
-// call has the agent call a tool through a node. It retries if the node says so, because a busy cluster may be between leaders.
+// call calls a tool of the upstream "crm" through a node. It retries after error 1002 (the node's state is stale), because a busy
+// cluster may be between leaders.
 func (p *people) call(n *fixture, token, tool string) (body string) {
 	p.t.Helper()
 	n.forSubtest(p.t).waitFor("a response from fresh state", func() bool {
@@ -90,7 +91,7 @@ func (p *people) call(n *fixture, token, tool string) (body string) {
 	return body
 }
 
-// uses returns a node's audit records for the tool t, without the attempts that people.call had to retry.
+// uses returns a node's audit records of calls to the tool "t". It omits attempts that were refused because the node's state was stale.
 func (p *people) uses(n *fixture) []audit.Record {
 	all := n.records(audit.Filter{Agent: "A", Upstream: "crm", Item: "t", Kind: string(audit.KindUse)})
 	return slices.DeleteFunc(all, func(r audit.Record) bool { return strings.Contains(r.Reason, cluster.ErrStale.Error()) })
@@ -105,7 +106,7 @@ func (p *people) callOnce(n *fixture, token, tool string) string {
 	return body
 }
 
-// assertServed checks that all nodes serve calls.
+// assertServed checks that a call to the upstream "crm" with the given token succeeds on every node.
 func (p *people) assertServed(token string) {
 	p.t.Helper()
 	for _, n := range p.nodes {
@@ -125,7 +126,8 @@ func (p *people) assertAskedToConnect(token issued) (link string) {
 	return link
 }
 
-// withoutInvitation returns a connect link without its last parameter, which differs each time.
+// withoutInvitation strips the parameter "invitation" from a link for connecting an account. Its value differs each time, so links can be
+// compared only without it.
 func withoutInvitation(link string) string {
 	stable, _, _ := strings.Cut(link, "&invitation=")
 	return stable
@@ -148,7 +150,7 @@ func (p *people) link(body string) string {
 	return link
 }
 
-// credential returns a user's stored credential for crm.
+// credential returns a user's stored credential for the upstream "crm", or an empty one if there is none.
 func (p *people) credential(user string) *raftfsm.Credential {
 	p.t.Helper()
 	c, ok := p.nodes[0].cluster.Read().Credential(raftfsm.CredentialID("crm", raftfsm.UserSubject(user)))
@@ -185,7 +187,7 @@ func (p *people) secrets() canaries {
 	return all
 }
 
-// assertNoTokenLeaked checks that no token has reached the agent, a log or the audit log.
+// assertNoTokenLeaked checks that no upstream token appears in a response to the agent or in a node's log.
 func (p *people) assertNoTokenLeaked() {
 	p.t.Helper()
 	all := p.secrets()
@@ -201,7 +203,8 @@ func (p *people) assertNoTokenLeaked() {
 	}
 }
 
-// preregister registers the gateway as a public client at the issuer, without dynamic registration.
+// preregister registers the gateway as a public OAuth client at the upstream's authorization server, as an operator would by hand. It
+// returns the JSON members that configure this client in spec.credential.
 func (p *people) preregister() (more string) {
 	const id = "by-hand"
 	p.at.configure(func(i *issuer) { i.Clients[id] = oauthtest.Client{RedirectURI: publicAddress + "/callback"} })
@@ -237,14 +240,14 @@ func (f *fixture) keyOf(generation uint64, upstream, user, value string, upstrea
 // secondFactor is the claims challenge with which Entra's Conditional Access demands a second factor.
 const secondFactor = `{"access_token":{"acrs":{"essential":true,"value":"c1"}}}`
 
-// reconnectAlice has alice connect again, so that her tokens follow the issuer's current behaviour.
+// reconnectAlice has alice connect her account again, so that she gets tokens with the authorization server's current settings.
 func (p *people) reconnectAlice(b *browser) {
 	p.t.Helper()
 	b.connect("/connect/crm")
 	p.waitForReplication()
 }
 
-// familyOf returns the issuer's token family for a stored credential.
+// familyOf finds the fake authorization server's record of the access and refresh tokens that belong to a stored credential.
 func (p *people) familyOf(t *testing.T, c *raftfsm.Credential) *oauthtest.Family {
 	t.Helper()
 	got, err := p.nodes[0].creds.Credential(t.Context(), mustUpstream(t, p.nodes[0]), strings.TrimPrefix(c.Subject, "user/"))
@@ -271,7 +274,7 @@ func mustUpstream(t *testing.T, n *fixture) *raftfsm.Upstream {
 	return u
 }
 
-// waitForIssuerRevocation waits until the authorization server has revoked a token family.
+// waitForIssuerRevocation waits until the gateway has revoked an account's tokens at the upstream's authorization server.
 func (p *people) waitForIssuerRevocation(f *oauthtest.Family) {
 	p.t.Helper()
 	p.nodes[0].forSubtest(p.t).waitFor("the revocation at the authorization server", func() bool {
@@ -286,7 +289,7 @@ type urlElicitation struct {
 	Mode, URL, Message, ElicitationID string
 }
 
-// assertErrorWithLink checks the code and the link of an error.
+// assertErrorWithLink checks that a response is the JSON-RPC error 1004, which asks the user to connect, with the given link.
 func assertErrorWithLink(t *testing.T, body, link string) {
 	t.Helper()
 	var a struct {

@@ -24,13 +24,14 @@ func TestStepUpRequestsAdditionalScopes(t *testing.T) {
 	)
 	consent := b.open(link)
 	b.assertPage(consent, http.StatusOK, "<code>write</code> (requested by this link)")
-	p.assertServed(alice.Token) // the existing credential works until the user has consented
+	// Calls with the old scopes keep working while the consent page for the new scope is open.
+	p.assertServed(alice.Token)
 	b.assertPage(b.press(consent, "connect"), http.StatusOK, "for you now")
 	assertThat(t, "the scopes \"read write\" in the authorization request", p.at.request().Get("scope") == "read write", p.at.request())
 	body := p.call(f, alice.Token, "write")
 	assertThat(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
 
-	// A later step keeps the scopes of the earlier ones.
+	// When a third scope is needed, the authorization request must also include the two that were granted before.
 	b.connect(p.link(p.call(f, alice.Token, "delete")))
 	assertThat(t, "the scopes \"read write delete\" in the authorization request",
 		p.at.request().Get("scope") == "read write delete", p.at.request())
@@ -38,7 +39,8 @@ func TestStepUpRequestsAdditionalScopes(t *testing.T) {
 		body := p.call(f, alice.Token, tool)
 		assertThat(t, "the call of "+tool+" to succeed", strings.Contains(body, `"done"`), body)
 	}
-	// Asking for scopes that the user has already granted would be an endless loop.
+	// For the tool "never", the upstream demands a scope that the user has already granted. The call must fail, because asking the user
+	// again would loop forever.
 	a := decode(t, p.call(f, alice.Token, "never"))
 	assertThat(t, "error 1003 \"status 403\" for endless scope challenges",
 		a.Error.Code == 1003 && strings.Contains(a.text(), "status 403"), a.text())
@@ -50,8 +52,8 @@ func TestStepUpRequestsAdditionalScopes(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-// The upstream first rejects the old token, and then the scopes of the new one.
-func TestScopeChallengeAfterARefreshIsHandled(t *testing.T) {
+// One call meets two refusals: the upstream rejects the old access token, and then finds that the refreshed token lacks a scope.
+func TestUserIsAskedForAScopeThatTheUpstreamDemandsAfterATokenRefresh(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -71,7 +73,7 @@ func TestRevokedGrantIsDetectedAtRefresh(t *testing.T) {
 	b := newBrowser(t, p.idp, f)
 	b.connect("/connect/crm")
 	p.at.configure(func(i *issuer) { i.Families[0].RevokedReason = "the user ended it there" })
-	// The call that discovers the problem gets the same response as later calls.
+	// Even the first call, whose refresh reveals that the grant was revoked, must get the link for connecting again.
 	link := p.assertAskedToConnect(alice)
 	c := p.credential("corp#alice")
 	assertThat(t, "the credential ended with invalid_grant",
@@ -100,13 +102,15 @@ func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient_Long(t *testing.T) {
 		})
 	}
 	forget()
-	link := p.assertAskedToConnect(alice) // a failed refresh has revealed that the client is gone
+	// This call's refresh fails, from which the gateway learns that the authorization server has forgotten its OAuth client.
+	link := p.assertAskedToConnect(alice)
 	b.connect(link)
 	p.assertServed(alice.Token)
 	second := p.at.last()
 	assertThat(t, "a newly registered client", second.Client != first.Client, second.Client)
 
-	// The server forgets the client between the consent and the code, so the next flow registers it again.
+	// The authorization server forgets the gateway's OAuth client again. The user's first attempt to connect may fail, but the next one must
+	// succeed with a newly registered client.
 	forget()
 	p.assertAskedToConnect(alice)
 	b.press(b.open(link), "connect")
@@ -116,7 +120,7 @@ func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient_Long(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-func TestIssuerReadsTheClientMetadataDocument(t *testing.T) {
+func TestGatewayIdentifiesItselfToAnIssuerByAClientMetadataDocument(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -154,7 +158,7 @@ func TestPreregisteredClientRevokesTokensOfADeletedUpstream(t *testing.T) {
 	p.waitForIssuerRevocation(ends)
 }
 
-func TestCallbackRejectsForeignResponses(t *testing.T) {
+func TestOAuthCallbackRejectsAlteredOrReplayedResponsesAndOtherUsers(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -163,7 +167,7 @@ func TestCallbackRejectsForeignResponses(t *testing.T) {
 	b.connect("/connect/crm")
 	p.assertServed(alice.Token)
 	held := p.credential("corp#alice").Generation
-	// begin sends a browser to the issuer and returns its callback.
+	// begin starts to connect an account, and returns the callback URL to which the authorization server redirects, without opening it.
 	begin := func(b *browser) (answer string) {
 		t.Helper()
 		consent := b.open("/connect/crm")
@@ -215,7 +219,7 @@ func TestCallbackRejectsForeignResponses(t *testing.T) {
 			if !strings.Contains(name, "state") && !strings.Contains(name, "two") {
 				b.assertPage(b.open(answer), http.StatusConflict, "This link has already been used")
 			}
-			p.assertServed(alice.Token) // the existing credential still works
+			p.assertServed(alice.Token) // the rejected callback must not affect alice's connected account
 			assertThat(t, "alice's credential to be unchanged", p.credential("corp#alice").Generation == held, p.credential("corp#alice").Generation)
 		})
 	}
@@ -225,7 +229,7 @@ func TestCallbackRejectsForeignResponses(t *testing.T) {
 	b.assertPage(b.open(answer), http.StatusConflict, "This link has already been used")
 	p.assertServed(alice.Token)
 
-	// Another user signs in with the same browser while the first is at the issuer.
+	// Bob signs in with the same browser while alice's authorization is under way. Her callback must not connect the account for him.
 	answer = begin(b)
 	p.idp.Behave(signInBehaviour("bob"))
 	b.open("/login?as=other")

@@ -14,11 +14,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-// issuer is the authorization server of an upstream. Its lock protects the fields here too.
+// issuer is the fake authorization server of an upstream. The lock of the embedded Provider also protects the other fields.
 type issuer struct {
 	*oauthtest.Provider
 	t *testing.T
-	// If hold is not nil, refreshes signal held and then wait until hold is closed.
+	// These channels let a test pause token refreshes. If they are set, each refresh sends on the channel held, and then waits until
+	// the channel hold is closed.
 	hold, held chan struct{}
 }
 
@@ -37,14 +38,14 @@ func newIssuer(t *testing.T) *issuer {
 	return i
 }
 
-// configure changes the issuer's behaviour.
+// configure calls the given function with the fake authorization server locked, so that it can change the server's settings.
 func (i *issuer) configure(change func(*issuer)) {
 	i.Lock()
 	defer i.Unlock()
 	change(i)
 }
 
-// last returns the token family of the most recently redeemed code.
+// last returns the record of the tokens that were issued for the most recent authorization code.
 func (i *issuer) last() oauthtest.Family {
 	i.Lock()
 	defer i.Unlock()
@@ -70,7 +71,8 @@ func (i *issuer) assertNoTokenReused() {
 	assertThat(i.t, "no refresh token to be sent twice", len(i.Reused) == 0, i.Reused)
 }
 
-// newProtectedUpstream starts an upstream that accepts only the issuer's tokens, and requires the scope write for the tool write.
+// newProtectedUpstream starts an upstream that accepts only tokens from the given authorization server. Its tool "write" also
+// requires the scope "write".
 func newProtectedUpstream(t *testing.T, eras string, i *issuer) *scriptedUpstream {
 	t.Helper()
 	var u *scriptedUpstream

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-// An upstream's authorization server redirects the user to another server, with a request that an attacker started there, to obtain the
-// code (RFC 9700 section 4.4.1). Neither server sends iss in its responses.
+// In an OAuth mix-up attack (RFC 9700 section 4.4.1), a hostile authorization server redirects the user to an honest one, so that the
+// gateway sends it the honest server's code. The gateway must prevent that even though neither server sends the parameter iss.
 func TestMixUpAttackIsRefused(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

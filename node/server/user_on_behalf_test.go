@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestUsersKeyReachesOnlyItsUpstream(t *testing.T) {
+func TestUsersPersonalAPIKeyReachesOnlyItsUpstream(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
@@ -37,7 +37,8 @@ func TestUsersKeyReachesOnlyItsUpstream(t *testing.T) {
 	b.assertPage(enter(key+"\x00"), http.StatusBadRequest, "This key cannot be used")
 	b.assertPage(enter("mistyped"), http.StatusOK, "crm is connected")
 	p.waitForReplication()
-	p.assertAskedToConnect(alice) // the upstream rejects this key
+	// The upstream rejects the mistyped key, so alice is asked to enter her key again.
+	p.assertAskedToConnect(alice)
 	b.assertPage(enter(" "+key+" "), http.StatusOK, "crm is connected")
 	p.waitForReplication()
 	p.assertServed(alice.Token)
@@ -55,7 +56,7 @@ func TestUsersKeyReachesOnlyItsUpstream(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-func TestSignInTokensAreExchangedWithoutConnecting_Long(t *testing.T) {
+func TestSignedInUserReachesAnUpstreamByTokenExchangeWithoutConnectingAnAccount_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)

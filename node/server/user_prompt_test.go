@@ -65,7 +65,7 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 	t.Run("modern, told by an error", func(t *testing.T) {
 		assertErrorWithLink(t, modern("prompts/get", `"name":"t"`, cannot), link)
 	})
-	// The gateway answers the requests that describe the server by itself.
+	// Until the user has connected an account, the gateway answers server/discover and list requests itself, and says there how to connect.
 	t.Run("modern, told on the way", func(t *testing.T) {
 		described, listed := modern("server/discover", "", asks), modern("tools/list", "", asks)
 		assertThat(t, "the connect link in the instructions", strings.Contains(described, link), described)
@@ -102,7 +102,8 @@ func TestConnectPromptMatchesTheClientsCapabilities_Long(t *testing.T) {
 
 	b := newBrowser(t, p.idp, f)
 	agreed := make(chan string)
-	go func() { // the client retries while the user has the page open
+	// The client repeats its call before the user has finished connecting. The call must wait for the account, and then succeed.
+	go func() {
 		r := f.post("crm", `{"jsonrpc":"2.0","id":"7","method":"tools/call","params":{"name":"t",`+
 			`"inputResponses":{"sallyport-connect":{"action":"accept"}},`+
 			`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":`+asks+`}}}`,

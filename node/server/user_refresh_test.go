@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestCallsOnAllNodesShareOneRefresh_Long(t *testing.T) {
+func TestCallsOnAllNodesShareOneTokenRefresh_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
@@ -33,7 +33,8 @@ func TestCallsOnAllNodesShareOneRefresh_Long(t *testing.T) {
 	newBrowser(t, p.idp, g.e).connect("/connect/crm")
 	p.waitForReplication()
 	select {
-	case <-held: // the leader renews before the token expires
+	case <-held:
+		// The leader has begun to refresh the token ahead of its expiry, and the fake authorization server is holding that request.
 	case <-time.After(waitTimeout):
 		t.Fatal("timed out waiting for a refresh")
 	}
@@ -101,8 +102,9 @@ func TestRefreshContinuesAfterTheLeaderCrashes_Long(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-// A node crashes during a refresh. Callers learn within seconds when to retry, and are not asked to connect again before that is known to
-// be necessary. After a second crash, no node can confirm that a credential is missing.
+// A node crashes while it refreshes a user's token. Callers must be told within seconds when to retry. They must not be asked to
+// reconnect, because the token may still be good. A second crash costs the cluster its majority, and then even a user without an account
+// is told to retry, because no node can be sure that the account is missing.
 func TestCallersGetARetryTimeWhileNodesCrash_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
@@ -113,7 +115,8 @@ func TestCallersGetARetryTimeWhileNodesCrash_Long(t *testing.T) {
 	p.waitForReplication()
 	g.a.lead()
 	c, now := p.credential("corp#alice"), time.Now()
-	g.a.apply(&raftfsm.BeginRefresh{ // simulates a refresh that b began as the leader
+	// Record a token refresh in progress at the node "b", as if that node had begun it while it was the leader.
+	g.a.apply(&raftfsm.BeginRefresh{
 		Time: now.UnixMilli(), Credential: c.ID, Generation: c.Generation, Attempt: refresh.NewAttemptID(), Node: "b",
 		Deadline: now.Add(time.Minute).UnixMilli(),
 	})
@@ -225,7 +228,7 @@ func TestUserSecretsDoNotLeak(t *testing.T) {
 	assertThat(t, "alice's credential to be active", p.credential("corp#alice").State == raftfsm.CredentialActive)
 }
 
-func TestAgentIsToldOfABackoffThatAnOperatorCanClear_Long(t *testing.T) {
+func TestFailedTokenRefreshTellsTheAgentToWaitAndAnOperatorCanRetryAtOnce_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -254,7 +257,7 @@ func TestAgentIsToldOfABackoffThatAnOperatorCanClear_Long(t *testing.T) {
 	p.assertServed(bob.Token)
 }
 
-func TestOperatorReplacesAnExchangedToken(t *testing.T) {
+func TestOperatorCanForceANewTokenExchange(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -273,7 +276,7 @@ func TestOperatorReplacesAnExchangedToken(t *testing.T) {
 	assertThat(t, "the call to use the new token, without a third exchange", len(x.requests()) == 2, len(x.requests()))
 }
 
-func TestOperatorReplacesATokenOfClientCredentials(t *testing.T) {
+func TestOperatorCanForceARefreshOfAClientCredentialsToken(t *testing.T) {
 	t.Parallel()
 	f, u := launch(t), newScriptedUpstream(t, onlyModernEra, serveSuccess)
 	var issuedTokens atomic.Int32
@@ -297,7 +300,7 @@ func TestOperatorReplacesATokenOfClientCredentials(t *testing.T) {
 		assertThat(t, "a call with "+token, strings.Contains(body, `"done"`) && sent == "Bearer "+token, sent, body)
 	}
 	callUses("token-1")
-	// The last step shows that the backoff after a failure does not hold an operator up.
+	// An operator forces three refreshes, of which the second fails. The third must run at once, despite the backoff after that failure.
 	for _, step := range []struct {
 		isDown         bool
 		outcome, token string

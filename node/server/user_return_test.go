@@ -10,7 +10,8 @@ import (
 	"time"
 )
 
-// newChat declares an app that users return to, and the upstream crm, which they connect. The agent also has the given client.
+// newChat creates the upstream "crm", and an agent for a chat app. The agent has the given OAuth client id, and a returnURL to which users
+// are sent after connecting an account.
 func (c *callers) newChat(name, client string) *platform {
 	c.t.Helper()
 	home := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { fmt.Fprint(w, "back from ", r.URL.RawQuery) }))
@@ -23,7 +24,8 @@ func (c *callers) newChat(name, client string) *platform {
 	return chat
 }
 
-// accounts returns the accounts in a token's description, as "UPSTREAM CONNECTED", and the last one's link.
+// accounts asks /v1/whoami which upstream accounts a token's user has connected. It returns them as text such as "crm true", and the link
+// for connecting the last one.
 func (c *callers) accounts(token, query string) (states, link string) {
 	c.t.Helper()
 	resp, described := c.send(c.nodes[0], http.MethodGet, "/v1/whoami"+query, "", "Authorization", "Bearer "+token)
@@ -43,7 +45,8 @@ func TestUserConnectsAnAccountAndReturnsToTheAppWithEveryKindOfToken(t *testing.
 	t.Parallel()
 	n := launch(t)
 	c := newCallers(t, n)
-	editor, name := c.newApp(n), "Chat"+strings.Repeat("x", 59) // the longest name makes the longest link
+	// The agent's name has the maximum length, because it is encoded in the link for connecting, which has a size limit.
+	editor, name := c.newApp(n), "Chat"+strings.Repeat("x", 59)
 	chat := c.newChat(name, editor.id)
 	for user, issue := range map[string]func(*browser) string{
 		"gateway": func(*browser) string {

@@ -14,7 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// resourceEdits is a history, in which each row builds on those before it. It begins with alice's account at the upstream crm.
+// resourceEdits returns a sequence of configuration changes, each of which builds on those before it. At the start, alice has connected an
+// account at the upstream "crm".
 func resourceEdits() []resourceEdit {
 	const (
 		forbid = `{"cedar":"forbid (principal in Role::\"support\", action, resource in Upstream::\"wiki\");"}`
@@ -62,12 +63,12 @@ func resourceEdits() []resourceEdit {
 // editReport is an admin route's response to an edit, in a form that can be compared across routes.
 type editReport struct {
 	status  int      // the HTTP status of a refusal, or 0 for success
-	refusal string   // the body of a refusal
-	remarks []string // the losses, and then the warnings
+	refusal string   // the response's body, if the edit was refused
+	remarks []string // what the edit destroys, such as connected accounts, followed by its warnings
 	isEmpty bool     // the response has no body
 }
 
-// writingNode is a node that gets all its edits by one route.
+// writingNode is a test node that receives all its edits in one way: through one of the admin API's write routes, or the console.
 type writingNode struct {
 	*editedAccount
 	tokens map[string]string // admin tokens, keyed by role
@@ -87,7 +88,7 @@ func (n *writingNode) tokenOf(role string) string {
 	return n.tokens[role]
 }
 
-// send makes a request to the admin API, and reads a response of any of its three forms.
+// send makes a write request to the admin API, and converts the response to an editReport, whichever route it came from.
 func (n *writingNode) send(e resourceEdit, method, path, body string) editReport {
 	got := n.node.admin(method, path, body, "Authorization", "Bearer "+n.tokenOf(e.role))
 	if got.StatusCode >= http.StatusBadRequest {
@@ -128,7 +129,7 @@ func (n *writingNode) byResource(e resourceEdit, query string) editReport {
 }
 
 func (n *writingNode) byApply(e resourceEdit, query string) editReport {
-	if e.spec == "" { // the route cannot delete
+	if e.spec == "" { // /v1/apply cannot delete a resource, so deletions go through /v1/changes
 		return n.byChange(e, query)
 	}
 	return n.send(e, http.MethodPost, "/v1/apply"+query, `{"documents":[`+e.document()+`]}`)
@@ -157,7 +158,7 @@ func (n *writingNode) byConsole(e resourceEdit) editReport {
 	return report
 }
 
-// effects describes the revisions after a log index, and the users' accounts.
+// effects describes the configuration changes recorded after the given Raft index, and the state of the accounts at the upstream "crm".
 func (n *writingNode) effects(after uint64) (all []string) {
 	v := n.node.cluster.Read()
 	for r := range v.Revisions() {
@@ -173,7 +174,7 @@ func (n *writingNode) effects(after uint64) (all []string) {
 	return all
 }
 
-// The command line writes through /v1/changes, and its import through PUT.
+// The same edits are made through /v1/changes, through each resource's own URL, through /v1/apply and in the console.
 func TestAllAdminWriteRoutesGiveTheSameResults(t *testing.T) {
 	t.Parallel()
 	start := func() *writingNode { return &writingNode{newEditedAccount(t), map[string]string{}} }

@@ -14,7 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
-// machine returns a machine named "a" with these addresses. The first is the source of its routes. dns lists what its name resolves to.
+// machine returns a fake machine with the host name "a". Both parameters are space-separated lists of IP addresses: the machine's own, of
+// which it sends from the first, and those that DNS returns for "a".
 func machine(addresses, dns string) Machine {
 	return Machine{
 		Name:        "a",

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestMCPURLServesCallsButNoPages(t *testing.T) {
+func TestSeparateMCPHostAcceptsCallsAndRedirectsPagesToThePublicURL(t *testing.T) {
 	state := statetest.New(t, "https://gateway.example")
 	state.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{
 		Name: raftfsm.SettingsName, PublicURL: "https://gateway.example", MCPURL: "https://mcp.example",

@@ -24,7 +24,7 @@ func TestInvitationIsForOneUserAndUpstreamAndExpires(t *testing.T) {
 	for name, c := range map[string]struct {
 		user, upstream               string
 		age                          time.Duration
-		isSealedEarly, isOpenedEarly bool // early means before the cluster's upgrade is complete
+		isSealedEarly, isOpenedEarly bool // whether the invitation is created, and read, before a cluster upgrade is complete
 		want                         invitation
 	}{
 		"its user":           {user: alice, age: 23 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true}},

@@ -15,7 +15,8 @@ func TestSelfServiceIssuesNoTokenIfTheAuditWriteFails(t *testing.T) {
 	if err := log.Close(); err != nil {
 		t.Fatal(err)
 	}
-	withoutCluster := Access{Audit: log} // an attempt to commit the token would panic
+	// This Access has no cluster, so the test panics if IssueToken tries to store the token despite the failed audit write.
+	withoutCluster := Access{Audit: log}
 	if err := withoutCluster.IssueToken(t.Context(), &raftfsm.PutGatewayToken{}); err == nil {
 		t.Error("IssueToken succeeded although the audit log is closed")
 	}

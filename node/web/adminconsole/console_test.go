@@ -46,7 +46,7 @@ func (plainSealer) Open(b []byte, _ crypto.Binding) (crypto.Secret, error) {
 	return crypto.NewSecret(b), nil
 }
 
-func TestEveryRouteIsGuarded(t *testing.T) {
+func TestEveryConsoleRouteEnforcesSignInCSRFAndReadOnlyChecks(t *testing.T) {
 	isPost := func(key string, _ route) bool { return strings.HasPrefix(key, "POST") }
 	for _, c := range []struct {
 		name               string
@@ -98,7 +98,7 @@ func TestConsoleRoutesReferOnlyToExistingAPIOperations(t *testing.T) {
 	}
 }
 
-func TestAbortedResponseIsAnError(t *testing.T) {
+func TestInProcessAPIClientReturnsAnErrorIfTheHandlerAborts(t *testing.T) {
 	through := &inProcess{handler: http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprint(w, "{}")
 		panic(http.ErrAbortHandler)

@@ -15,7 +15,7 @@ func TestNoticeIsTruncatedToFitACookieAndCountsTheOmittedWarnings(t *testing.T) 
 	if want := fmt.Sprintf("Warning: %d more", len(warnings)-shown); shown < 20 || !strings.Contains(notice, want) {
 		t.Errorf("the notice has %d warnings, want at least 20 and %q: %s", shown, want, notice)
 	}
-	const overhead = 160 // bytes for the cookie's name, the index and the encryption
+	const overhead = 160 // bytes that the cookie needs besides the notice: its name, a Raft index and the encryption
 	for _, text := range []string{notice, fitNotice(strings.Repeat("ü", 5000), warnings)} {
 		if size := (len(url.QueryEscape(text)) + overhead) * 4 / 3; size > 4096 {
 			t.Errorf("the cookie has %d bytes, want at most 4096", size)

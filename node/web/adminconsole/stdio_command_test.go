@@ -33,7 +33,7 @@ func TestStdioCommandsAreConvertedToClientConfigurationEntries(t *testing.T) {
 	}
 }
 
-func TestMistypedURLsAreNotCommands(t *testing.T) {
+func TestMistypedServerURLIsNotTakenForAStdioCommand(t *testing.T) {
 	for _, text := range []string{"", "crm", "https://a.example/my server", "a.example/mcp?k=v", "localhost:80/a b", "//a.example"} {
 		if isCommand(text) {
 			t.Errorf("%q is taken for a command", text)

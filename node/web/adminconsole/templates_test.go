@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestOnlyANodeThatIsNotReadyHasABanner(t *testing.T) {
+func TestConsoleShowsAWarningBannerOnlyIfTheNodeIsNotReady(t *testing.T) {
 	for isReady, want := range map[bool]int{true: 0, false: 1} {
 		w := httptest.NewRecorder()
 		q := &request{

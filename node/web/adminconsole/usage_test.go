@@ -27,7 +27,7 @@ func TestUsageChartHasAxesAndLinksToAuditRecords(t *testing.T) {
 	}
 }
 
-func TestGroupUsageLinksToAuditRecordsOnlyThroughItsUsers(t *testing.T) {
+func TestUsagePageLinksToAuditRecordsForGroupMembersButNotForTheGroup(t *testing.T) {
 	v := usageView{Query: client.UsageQuery{Group: "corp#staff"}}
 	if got := v.Whole().Records("calls"); got != "" {
 		t.Errorf("a group's calls lead to %s, want no link", got)

@@ -29,7 +29,7 @@ func proseOf(source string) string {
 	return markup.ReplaceAllString(page, " ") + strings.Join(labels, "\n")
 }
 
-func TestPagesUseNoRetiredWords(t *testing.T) {
+func TestConsolePagesAvoidInternalTerminology(t *testing.T) {
 	replacements := map[string]string{
 		`upstreams?`:                           "server",
 		`aside|dormant`:                        "recoverable until DATE",

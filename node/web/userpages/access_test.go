@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// access applies revocations directly to the state.
+// access is a fake of the interface Access. It records calls, and writes revocations and tokens directly to the test's state.
 type access struct {
 	state                   *statetest.State
 	uses                    map[string]audit.Record
@@ -63,8 +63,8 @@ func (a *access) UsableTools(string) func(_, tool string) bool {
 // IsUsableByAnyAgent implements Access.
 func (a *access) IsUsableByAnyAgent(user, upstream string) bool { return a.Usable(user, "")(upstream) }
 
-// OpenInvitation implements Access. The invitation alice-AGENT is for alice, alice-AGENT-old has expired, and "valid" is one of an
-// earlier version.
+// OpenInvitation implements Access with plain-text invitations. "alice-Chat" invites the user alice on behalf of the agent Chat, and the
+// suffix "-old" marks an invitation as expired. "valid" suits any user and names no agent, like one from an earlier release.
 func (a *access) OpenInvitation(user, _, text string) Invitation {
 	text, isExpired := strings.CutSuffix(text, "-old")
 	owner, agent, _ := strings.Cut(text, "-")

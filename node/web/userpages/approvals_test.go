@@ -19,7 +19,8 @@ import (
 
 const requestPath = "/approvals/a1"
 
-// newApprovalFixture has one request, a1, of SupportAgent for alice. Both alice and bob are in the role leads.
+// newApprovalFixture returns a fixture in which one call waits for approval: the request "a1", which SupportAgent made for alice. Both
+// alice and bob have the role "leads".
 func newApprovalFixture(t *testing.T, approver, arguments string) *fixture {
 	t.Helper()
 	f := newFixture(t)
@@ -69,7 +70,7 @@ func TestApproverSeesTheWholeRequestAndApprovesIt(t *testing.T) {
 	f.browser.get(f.gateway.URL+PathApprovals).assertPage(t, http.StatusOK, "No call waits")
 }
 
-func TestUserDeniesAConfirmationWithAReason(t *testing.T) {
+func TestUserCanDenyTheirAgentsPendingCallWithAReason(t *testing.T) {
 	f := newApprovalFixture(t, "user", `{}`)
 	f.signIn(f.browser, "alice")
 	page := f.browser.get(f.gateway.URL + requestPath)
@@ -105,7 +106,7 @@ func TestOnlyApproversDecideAndOnlyTheyAndTheUserSeeArguments(t *testing.T) {
 	}
 }
 
-func TestTheUserWithdrawsARequestWithoutANewSignIn(t *testing.T) {
+func TestUserCanWithdrawAnApprovalRequestWithoutANewSignIn(t *testing.T) {
 	f := newApprovalFixture(t, "leads", `{}`)
 	var later atomic.Int64
 	f.console.now = func() time.Time { return time.Now().Add(time.Duration(later.Load())) }

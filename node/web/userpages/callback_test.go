@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// consentUntilCallback takes a browser up to the callback, and returns the callback's URL.
+// consentUntilCallback starts to connect an account, and returns the URL of the OAuth callback without opening it.
 func (f *fixture) consentUntilCallback(b *browser) (callback string) {
 	f.t.Helper()
 	page := b.get(f.gateway.URL + "/connect/crm")
@@ -100,7 +100,8 @@ func TestInvalidCallbacksShowErrorPages(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			f.connections.set(func(c *connections) { c.err = nil })
-			f.state.Must(&raftfsm.DeleteUpstream{Name: "crm"}) // this also deletes the upstream's credentials
+			// Delete and recreate the upstream, so that each case starts without a connected account.
+			f.state.Must(&raftfsm.DeleteUpstream{Name: "crm"})
 			f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 				Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantAuthorizationCode,
 			}})

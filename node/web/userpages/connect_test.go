@@ -17,7 +17,7 @@ import (
 func TestUserConnectsAnAccountFromALink(t *testing.T) {
 	f := newFixture(t)
 	f.token("gt-1", "corp#alice", nil)
-	// The user is not signed in yet, so the link leads through the identity provider back to its page.
+	// The user is not signed in yet, so the browser is redirected through the identity provider before it gets the consent page.
 	page := f.browser.get(f.gateway.URL + "/connect/crm?token=gt-1&scope=crm.read+https%3A%2F%2Fcrm.example%2Fwrite")
 	page.assertPage(t, http.StatusOK, "Alice Example (alice@corp.example)", "The agent SupportAgent asks", "crm.example",
 		"https://crm.example/mcp", "crm.read",
@@ -106,7 +106,7 @@ func TestUserEntersAPersonalKey(t *testing.T) {
 	f.browser.submit(page, "/connect/keys", url.Values{"do": {"enter"}, "value": {
 		"\n",
 	}}).assertPage(t, http.StatusBadRequest, "This key cannot be used")
-	// An upstream with a shared key shows no field for a personal key.
+	// Once the upstream uses one key for all users, the form for a personal key is refused.
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 		Name: "keys", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Api-Key",
 	}})
@@ -164,7 +164,7 @@ func TestExpiredConnectLinkGrantsNoAccessAndDoesNotNameItsAgent(t *testing.T) {
 	}
 }
 
-func TestUserEntersSeveralKeys(t *testing.T) {
+func TestUserEntersAPersonalValueForEachOfAnUpstreamsKeyHeaders(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 		Name: "keys", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Key", Headers: []string{"X-App"}, EachUser: true,

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// authorizations is a fake authorization server. A request's own parameters determine whether it is refused.
+// authorizations is a fake of the gateway's authorization server. It accepts every request unless its field err is set.
 type authorizations struct {
 	asked    authserver.Request
 	err      error
@@ -102,7 +102,7 @@ func TestUserApprovesAnApp(t *testing.T) {
 	}
 }
 
-func TestLoopbackAppsGetAWarning(t *testing.T) {
+func TestConsentPageWarnsOfAnAppThatRedirectsToLoopback(t *testing.T) {
 	f := newFixture(t)
 	a := newAuthorizations(f)
 	f.signIn(f.browser, "alice")
@@ -131,12 +131,12 @@ func TestLoopbackAppsGetAWarning(t *testing.T) {
 	}
 }
 
-func TestRefusedAppsRedirectAutomaticallyOnlyToLoopback(t *testing.T) {
+func TestInvalidAuthorizationRequestRedirectsAutomaticallyOnlyToLoopback(t *testing.T) {
 	f := newFixture(t)
 	a := newAuthorizations(f)
 	for _, test := range []struct{ redirect, refresh string }{
 		{"", ""},
-		// A link to the gateway must not silently redirect the user elsewhere.
+		// An invalid request must not redirect the browser to an outside site automatically, or the gateway would be an open redirector.
 		{"https://evil.example/?error=invalid_request", ""},
 		{"http://localhost:5000/cb?error=invalid_request", "0; url=http://localhost:5000/cb?error=invalid_request"},
 	} {

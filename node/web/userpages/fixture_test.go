@@ -29,7 +29,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// fixture is a gateway with its console, an OpenID provider, an authorization server that grants everything, and a browser.
+// fixture is a test server for the users' web pages, with an OpenID provider, an authorization server that grants
+// everything, and a browser.
 type fixture struct {
 	t           *testing.T
 	state       *statetest.State
@@ -99,7 +100,7 @@ type connections struct {
 	state  *statetest.State
 	server *httptest.Server
 
-	mu          sync.Mutex // protects the following
+	mu          sync.Mutex // protects the fields below
 	err         error
 	answer      func(url.Values)
 	address     string // if set, overrides the URL to which browsers are redirected
@@ -144,7 +145,7 @@ func (c *connections) Connect(ctx context.Context, r upstream.ConnectRequest) (s
 	return c.server.URL + "/authorize?" + url.Values{"state": {state}, "redirect_uri": {c.callback()}}.Encode(), err
 }
 
-// callback returns the redirect URI that only this authorization server uses.
+// callback returns the gateway's redirect URI for the fake authorization server. Each authorization server has its own.
 func (c *connections) callback() string {
 	settings, _ := c.state.Read().Settings()
 	return settings.PublicURL + PathCallback + "/its-own"
@@ -208,7 +209,7 @@ func (f *fixture) newBrowser() *browser {
 	return b
 }
 
-// view is a page as a browser got it.
+// view is a page that the test browser has loaded: the response, its body and the parsed HTML.
 type view struct {
 	*http.Response
 	body string
@@ -242,7 +243,7 @@ func (b *browser) post(address string, form url.Values) *view {
 	return b.mustParse(b.Send(b.t.Context(), address, form))
 }
 
-// submit sends the form of a page that has that action, and follows the page that it leads to.
+// submit posts the page's form with the given action attribute, and follows a Refresh header in the response.
 func (b *browser) submit(v *view, action string, extra url.Values) *view {
 	b.t.Helper()
 	next := b.post(v.Request.URL.ResolveReference(&url.URL{Path: action}).String(), v.form(b.t, action, extra))
@@ -252,7 +253,7 @@ func (b *browser) submit(v *view, action string, extra url.Values) *view {
 	return next
 }
 
-// form reads the fields of the form with that action.
+// form returns the input values of the page's form with the given action attribute, merged with the extra values.
 func (v *view) form(t *testing.T, action string, extra url.Values) url.Values {
 	t.Helper()
 	forms, err := browsertest.Forms(v.body)
@@ -294,7 +295,7 @@ func (v *view) text() string {
 	return strings.Join(words, " ")
 }
 
-// signIn signs a browser in as a subject of the provider.
+// signIn signs a browser in as the given user of the fake identity provider.
 func (f *fixture) signIn(b *browser, subject string) {
 	f.t.Helper()
 	f.provider.Behave(oauthtest.Behaviour{Subject: subject})

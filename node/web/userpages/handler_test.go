@@ -90,7 +90,7 @@ func TestUnsafeRedirectsAreRefused(t *testing.T) {
 	}
 }
 
-func TestLongRedirectsStayOutOfTheHeader(t *testing.T) {
+func TestLongRedirectURLIsSentInAMetaTagInsteadOfAHeader(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	address := "https://login.example/out?a=%2F&id_token_hint=" + strings.Repeat("x", 6<<10)

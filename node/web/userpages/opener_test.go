@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// Without a session, most of these requests get a redirect or an error page. Those need the right Cross-Origin-Opener-Policy too, or a
-// popup loses window.opener.
+// An app may open the sign-in in a popup, which loses window.opener if any response has a strict Cross-Origin-Opener-Policy. That includes
+// redirects and error pages, which most of this test's requests get because they have no session.
 func TestOnlyPagesOfThePopupFlowKeepWindowOpener(t *testing.T) {
 	f := newFixture(t)
 	handlers := map[string]http.HandlerFunc{"with a leader": f.console.ServeHTTP, "without a leader": f.console.Interrupted}

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-// journey visits a page of every kind, and passes each to see.
+// journey visits a page of every kind, and calls the given function with each.
 func (f *fixture) journey(see func(*view)) {
 	f.t.Helper()
 	f.token("gt-bob", "corp#bob", nil)

@@ -17,7 +17,8 @@ import (
 
 const chatLink = "/connect/crm?invitation=alice-Chat"
 
-// withChat signs alice in, and declares the agent Chat. It returns the address to which she returns from connecting crm.
+// withChat signs alice in, and creates the agent "Chat" with a returnURL. It returns the URL to which alice should be sent after
+// connecting her account at the upstream "crm".
 func (f *fixture) withChat() string {
 	app := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	f.t.Cleanup(app.Close)
@@ -30,7 +31,7 @@ func (f *fixture) agree(path string) *view {
 	return f.browser.submit(f.browser.get(f.gateway.URL+path), "/connect/crm", url.Values{"do": {"connect"}})
 }
 
-func TestUserReturnsToTheApp(t *testing.T) {
+func TestUserIsSentBackToTheAppAfterConnectingAnAccount(t *testing.T) {
 	for name, connect := range map[string]func(*fixture) *view{
 		"after OAuth": func(f *fixture) *view { return f.agree(chatLink) },
 		"after entering a key": func(f *fixture) *view {
@@ -110,7 +111,8 @@ func TestReturnToTheAppNeedsTheUsersOwnInvitationFromAnActiveAgent(t *testing.T)
 		"invitation=alice-Ended", "invitation=alice-Deleted", "invitation=alice-SupportAgent", "invitation=valid",
 		"agent=Chat&return=" + escape(back) + "&returnURL=" + escape(back),
 	} {
-		f.state.Must( // the fake can connect an account only once
+		// Recreate the upstream to drop its connected account, because the fake credential manager can connect an account only once.
+		f.state.Must(
 			&raftfsm.DeleteUpstream{Name: "crm"},
 			&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantAuthorizationCode}},
 		)

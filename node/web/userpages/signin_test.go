@@ -94,7 +94,7 @@ func TestSignInAtAnotherHostNameRedirectsToThePublicURL(t *testing.T) {
 	if got := w.Header().Get("Location"); got != want || len(w.Result().Cookies()) > 0 {
 		t.Errorf("the sign-in leads to %q, want %q without a cookie", got, want)
 	}
-	// A proxy may rewrite the Host of every request.
+	// A request with moved=1 is not sent to the public URL again. Otherwise a proxy that rewrites the Host header would cause a loop.
 	if got := visit("https://node-1.example/login?moved=1").Header().Get("Location"); !strings.HasPrefix(got, f.provider.Issuer()) {
 		t.Errorf("the second request leads to %q, want the identity provider", got)
 	}

@@ -17,7 +17,7 @@ import (
 
 const scriptsForm = PathTokens + "?agent=Scripts"
 
-// fillTokenForm lets alice issue tokens that last up to ten days, and returns valid values for her form.
+// fillTokenForm allows users to issue their own tokens for up to ten days, signs alice in, and returns valid values for the token form.
 func (f *fixture) fillTokenForm() url.Values {
 	f.state.Must(
 		&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Scripts", SelfServiceMillis: (10 * day).Milliseconds()}},

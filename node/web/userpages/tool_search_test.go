@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSetupOffersSearchToAUserWithTooManyTools(t *testing.T) {
+func TestSetupPageOffersToolSearchToAUserWithTooManyTools(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	addTools := func(upstream, prefix string, count int) {
