@@ -10,7 +10,7 @@ import (
 
 var errStale = errors.New("stale")
 
-// agedNode is a node whose last proof of freshness has a fixed age. Its staleness bound is 10 s.
+// agedNode is a fake node that last confirmed its state with the cluster a fixed time ago. It counts as stale after 10 seconds.
 type agedNode struct {
 	*raftfsm.State
 	age time.Duration
@@ -98,7 +98,7 @@ func TestStaleNodeStaysReadyOnlyIfTheClusterOrEveryUpstreamAllowsStaleState(t *t
 	}
 }
 
-func TestPartitionedNodeExtendsOnlyTokensThatWereValidWhenItLostContact(t *testing.T) {
+func TestPartitionedNodeAcceptsExpiredTokensOnlyIfTheyWereValidWhenItLostContact(t *testing.T) {
 	for name, test := range map[string]struct {
 		age, allowance, expiredFor time.Duration
 		want                       bool

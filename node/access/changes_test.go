@@ -21,7 +21,8 @@ func (h *countingHolder) CheckAccess(time.Duration) (time.Time, error) {
 
 func (h *countingHolder) MayBeAffectedBy(s raftfsm.Subject) bool { return s.ID == h.user }
 
-// wideHolder hides the MayBeAffectedBy method of a Holder, so that every revocation rechecks it.
+// wideHolder wraps the caller of an open request and hides its optional method MayBeAffectedBy. Without that method to filter revocations,
+// the caller's access must be checked again after every revocation.
 type wideHolder struct{ Holder }
 
 type freshNode struct{ push func(raftfsm.Revocation) }
@@ -33,7 +34,8 @@ func (n *freshNode) Added(f func(raftfsm.Revocation)) (stop func()) {
 	return func() {}
 }
 
-// refuseLeaver signs the leaver in, and has the identity provider refuse the refresh of that sign-in.
+// refuseLeaver simulates a user who has left the company: the user "corp#leaver" signs in, and the identity provider then
+// refuses to refresh the sign-in.
 func refuseLeaver(apply func(raftfsm.Command)) {
 	const user, signIn = "corp#leaver", "@corp:user/corp#leaver"
 	flow := raftfsm.Flow{ID: "f", Kind: raftfsm.FlowLogin, IdP: "corp", Issuer: "https://idp.example", ClientID: "c", ExpireTime: 9}

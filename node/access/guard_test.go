@@ -12,7 +12,8 @@ type fixedHolder struct{ err error }
 
 func (h *fixedHolder) CheckAccess(time.Duration) (time.Time, error) { return time.Time{}, h.err }
 
-// The audit record of a subrequest must name the revocation, whichever guard the monitor reaches first.
+// A revocation can cancel a parent request before the access of its subrequest is checked again. The subrequest's error must still be the
+// revocation, so that its audit record gives the real cause.
 func TestSubrequestReportsTheRevocationThatCancelledItsParentRequest(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {

@@ -26,7 +26,8 @@ const (
 	day    = 24 * time.Hour
 )
 
-// world steps managers and an issuer by hand, against Pebble and with a clock that tests advance.
+// world is the fixture for ACME tests. It has a Pebble server (a test CA) and a clock that tests advance. Nothing runs in the background:
+// the tests run each step of obtaining a certificate explicitly.
 type world struct {
 	*testing.T
 	pebble   *acmetest.Server
@@ -52,7 +53,8 @@ func (w *world) check(err error) {
 
 func (w *world) now() time.Time { return time.Now().Add(w.ahead) }
 
-// issuer returns a new Issuer each time, as after a change of leader, so that no limit can depend on an Issuer's memory.
+// issuer returns a new Issuer on every call, as if the leader had changed. This proves that rate limits and backoffs are kept in the
+// replicated state and not in memory.
 func (w *world) issuer() *Issuer {
 	i, err := NewIssuer(IssuerConfig{
 		ACME: w.settings, Store: w.state, Control: w.state.Control, Now: w.now, Log: slog.New(slog.DiscardHandler),
@@ -104,7 +106,8 @@ func (w *world) edge() *Manager {
 	return w.join("e", raftfsm.RoleEdge, "e.test")
 }
 
-// settle runs the manager and the issuer until they stop writing, and checks the node's problem and the total number of orders.
+// settle runs the certificate manager m and the issuer until the cluster state stops changing. It then checks that m's error matches the
+// text in problem, and that the CA has received the given total number of orders.
 func (w *world) settle(m *Manager, problem string, orders int) {
 	w.Helper()
 	for range 20 {
@@ -124,7 +127,8 @@ func errorMatches(err error, text string) bool {
 	return (err == nil && text == "") || (err != nil && text != "" && strings.Contains(err.Error(), text))
 }
 
-// checkCertificate checks the DNS names of the certificate that is served for name. The fallback certificate has no names.
+// checkCertificate checks that the certificate served for the given TLS server name has exactly the DNS names in want. An empty want
+// expects the fallback certificate, which has no DNS names.
 func (w *world) checkCertificate(m *Manager, name string, want ...string) *x509.Certificate {
 	w.Helper()
 	cert, err := m.GetCertificate(&tls.ClientHelloInfo{ServerName: name})

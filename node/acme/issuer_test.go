@@ -76,7 +76,7 @@ func TestIssuerAcceptsOnlyCSRsForTheNodesOwnNames(t *testing.T) {
 	}
 }
 
-func TestRepeatedOrdersFromAnEdgeAreRateLimited(t *testing.T) {
+func TestRepeatedCertificateOrdersFromAnEdgeNodeAreRateLimited(t *testing.T) {
 	for name, c := range map[string]struct {
 		answeredBy, refusal string
 		orders              int
@@ -100,7 +100,7 @@ func TestRepeatedOrdersFromAnEdgeAreRateLimited(t *testing.T) {
 	}
 }
 
-func TestVotersShareTheBackoffAfterAFailedOrder(t *testing.T) {
+func TestVotingNodesShareTheBackoffAfterAFailedCertificateOrder(t *testing.T) {
 	w := newWorld(t, false)
 	a, b := w.join("a", raftfsm.RoleVoter, public), w.join("b", raftfsm.RoleVoter, public)
 	w.settle(a, "check that TCP port 80", 1)

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestCertificateIsRenewedInItsWindowWithANewKey(t *testing.T) {
+func TestCertificateIsRenewedWithANewKeyWhenRenewalIsDue(t *testing.T) {
 	for name, c := range map[string]struct {
 		info        string
 		notYet, due time.Duration
@@ -35,7 +35,8 @@ func TestCertificateIsRenewedInItsWindowWithANewKey(t *testing.T) {
 				t.Error("the key was not replaced")
 			}
 			order, err := w.pebble.DB.GetOrderByIssuedSerial(hex.EncodeToString(old.SerialNumber.Bytes()))
-			// Pebble cannot replace a certificate whose serial number needs a leading zero in DER.
+			// Pebble, the test CA, fails to mark an order as replaced if the certificate's serial number needs a leading zero in DER.
+			// The check ignores that case.
 			if padded := old.SerialNumber.BitLen()%8 == 0; err != nil || (!order.IsReplaced && !padded) {
 				t.Errorf("the renewal did not name the certificate that it replaces: %v", err)
 			}
@@ -55,12 +56,14 @@ func TestHostNameRejectedByTheCADoesNotBlockTheCertificateForAnotherName(t *test
 			}
 			m := w.join("v", raftfsm.RoleVoter, "v.private.test")
 			w.route(public, "n1")
-			w.settle(m, problem, 3) // The three orders are for both names, for the accepted name, and for both again.
+			// Three ACME orders are expected: one for both host names, one for only the name that the CA accepts, and one for both again.
+			w.settle(m, problem, 3)
 			old := w.checkCertificate(m, public, public)
 			w.ahead = 62 * day
 			w.check(w.issuer().step(t.Context()))
 			for range 2 {
-				_ = m.step(t.Context()) // The step still fails because of the rejected name.
+				// The error is expected, because the CA still rejects one of the node's two host names.
+				_ = m.step(t.Context())
 				w.check(w.issuer().step(t.Context()))
 			}
 			if w.checkCertificate(m, public, public).Equal(old) {
@@ -88,7 +91,7 @@ func TestEveryNodesCertificateCoversTheMCPHostWhicheverNodeServesIt(t *testing.T
 	w.checkCertificate(voter, shared, public, shared)
 }
 
-func TestNewPublicURLOrDirectoryOrdersANewCertificate(t *testing.T) {
+func TestChangingThePublicURLOrACMEDirectoryOrdersANewCertificate(t *testing.T) {
 	w := newWorld(t, false)
 	m := w.join("v", raftfsm.RoleVoter, "localhost")
 	w.route(public, "v")

@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newHelpDesk returns a bench with the upstreams desk and wiki, the agents A and B, and four users. The users ann and bob are in the group
-// sales, and bob and cy are in the group leads.
+// newHelpDesk returns a fixture with the upstreams "desk" and "wiki", the agents A and B, and four users. The users ann and bob are in the
+// group "sales", and bob and cy are in the group "leads".
 func newHelpDesk(t *testing.T, level uint16) *bench {
 	b := newBenchAt(t, level)
 	b.put("/v1/identityproviders/corp", `{"clientID":"c","issuer":"https://login.example","claims":{"groups":"groups"}}`)
@@ -44,7 +44,7 @@ func (b *bench) recordSignIn(name string, at int64, groups ...string) {
 
 type possibleCall struct{ caller, upstream, item string }
 
-// decisions returns the policy engine's verdict for every combination of caller and item that newHelpDesk sets up.
+// decisions returns the policy engine's verdict for every call that the agents and users of newHelpDesk could make to its upstreams.
 func (b *bench) decisions() map[possibleCall]string {
 	engine, v, all := policy.New(b.store), b.store.Read(), map[possibleCall]string{}
 	actions := map[string]string{
@@ -69,7 +69,8 @@ func (b *bench) decisions() map[possibleCall]string {
 	return all
 }
 
-// predictedVerdict returns what a preview says about a call, or "" if it does not name the caller.
+// predictedVerdict returns the verdict that the preview of an access change shows for the call c, or "" if the preview
+// does not list c's caller.
 func predictedVerdict(p *permissions.AccessPreview, c possibleCall) string {
 	for _, o := range p.Outcomes {
 		switch {
@@ -87,7 +88,8 @@ func predictedVerdict(p *permissions.AccessPreview, c possibleCall) string {
 	return ""
 }
 
-// accessStep is a random request to give or remove access. It lists the callers and items whose verdicts the request may change.
+// accessStep is a randomly generated API request that gives or removes access. It also lists the callers, and the tools, prompts and
+// resources, whose access the request is allowed to change.
 type accessStep struct {
 	path, fields, upstream string
 	callers, items         []string

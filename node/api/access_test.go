@@ -329,13 +329,13 @@ func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
 	}
 }
 
-func TestAuditFollowStopsWhenTheTokenIsRevoked(t *testing.T) {
+func TestLiveAuditStreamClosesWhenItsAdminTokenIsRevoked(t *testing.T) {
 	checkFollowStops(t, func(b *bench) {
 		b.apply(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "rv", Kind: raftfsm.RevokeToken, Subject: "at-security"}})
 	})
 }
 
-func TestAuditFollowStopsOnAPendingRevocationOrAStaleNode(t *testing.T) {
+func TestLiveAuditStreamClosesOnAPendingRevocationOrAStaleNode(t *testing.T) {
 	for name, event := range map[string]func(*bench){
 		"stale": func(b *bench) { b.cluster.stale.Store(true) },
 		"pending": func(b *bench) {
@@ -353,8 +353,8 @@ func TestAuditFollowStopsOnAPendingRevocationOrAStaleNode(t *testing.T) {
 	}
 }
 
-// checkFollowStops streams the audit log and runs event. It checks that the stream then closes without delivering a record of the agent
-// Unheard.
+// checkFollowStops opens a live stream of the audit log and calls the function event. The stream must then close without delivering any
+// record of the agent named "Unheard".
 func checkFollowStops(t *testing.T, event func(*bench)) {
 	b := newBench(t)
 	server := httptest.NewServer(b.handler)
@@ -381,7 +381,7 @@ func checkFollowStops(t *testing.T, event func(*bench)) {
 			lines <- scanner.Text()
 		}
 	}()
-	// The stream may begin a moment after its headers, so write until it delivers a record.
+	// The audit stream may miss records that are written just after its response headers, so this function appends records until one arrives.
 	told := func() string {
 		for {
 			if err := b.audit.Append(ctx, audit.Record{Kind: audit.KindUse, Agent: "A"}); err != nil {
@@ -410,7 +410,8 @@ func checkFollowStops(t *testing.T, event func(*bench)) {
 	}
 }
 
-// An operator can issue tokens for any user, and so must not choose who receives users' sign-in tokens.
+// In a token exchange, the gateway sends a user's sign-in token to the upstream's tokenURL. An operator can issue gateway tokens for any
+// user, so an operator who could also set that URL could collect every user's sign-in token.
 func TestOnlyOwnersChangeWhereSignInTokensAreSent(t *testing.T) {
 	b := newBench(t)
 	const path = "/v1/upstreams/hr"
@@ -425,7 +426,7 @@ func TestOnlyOwnersChangeWhereSignInTokensAreSent(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, http.MethodPut, path, spec("https://evil.example/token", "")), http.StatusForbidden, "role owner")
 }
 
-// The pages of a list together have the same items as the whole list.
+// Reading a list page by page must return the same items as reading it in one request.
 func TestListsArePaginated(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A pipeline may apply a revoked agent's document again. That must not unblock the agent: only an explicit admission does.
+// A CI job may apply a revoked agent's definition again. That must not unblock the agent: only a call to the admit endpoint does.
 func TestRevokedAgentStaysBlockedUntilAnAdministratorAdmitsItAgain(t *testing.T) {
 	b := newBench(t)
 	const path, spec = "/v1/agents/Robot", `{"clients":["https://robot.example/agent.json"]}`
@@ -39,7 +39,8 @@ func TestRevokedAgentStaysBlockedUntilAnAdministratorAdmitsItAgain(t *testing.T)
 			Name: "Robot", Clients: []string{"https://robot.example/agent.json"}, Roles: []string{"r"}, Labels: map[string]string{"by": "another"},
 		}})
 	}
-	for range 2 { // Admitting the agent a second time changes nothing.
+	// The request that unblocks the agent is sent twice, to check that it is idempotent.
+	for range 2 {
 		b.wants(b.do(wire.RoleOwner, http.MethodPost, path+"/admit", ""), http.StatusOK, `"by":"another"`)
 		if shutOut() {
 			t.Error("the agent is still blocked after it was admitted")

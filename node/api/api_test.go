@@ -49,7 +49,8 @@ type store struct {
 	// before is called just before the next command is applied, to simulate a concurrent writer.
 	before func()
 	fail   error
-	ending atomic.Pointer[raftfsm.PendingSubjects] // the subjects of revocations that are not committed yet
+	// ending has the tokens, users and other subjects whose revocation the node has received but Raft has not committed yet.
+	ending atomic.Pointer[raftfsm.PendingSubjects]
 }
 
 func (s *store) Read() raftfsm.View { return s.Store.Read().With(s.ending.Load()) }
@@ -68,7 +69,8 @@ func (s *store) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 type brittleAudit struct {
 	*audit.Log
 	broken bool
-	holds  bool // whether records can be buffered while the log is broken
+	// If holds is set, the broken audit log reports that it has buffered a record (audit.ErrHeld) where buffering is allowed.
+	holds bool
 }
 
 func (b *brittleAudit) Append(ctx context.Context, r audit.Record) error {
@@ -85,7 +87,7 @@ func (b *brittleAudit) AppendOrHold(ctx context.Context, r audit.Record) error {
 	return b.Append(ctx, r)
 }
 
-// fixedCluster is a fake cluster whose local node is n1. The other nodes' confirmations are canned.
+// fixedCluster is a fake cluster whose local node is n1. There are no other nodes: tests set what those would have reported.
 type fixedCluster struct {
 	allowance time.Duration
 	store     *store
@@ -93,13 +95,15 @@ type fixedCluster struct {
 	stale     atomic.Bool
 	// fail is the error that the cluster's operations return.
 	fail error
-	// progress is the progress that a committed revocation reports.
+	// progress is what the fake reports for a committed revocation, such as which nodes have confirmed it.
 	progress revocation.Progress
-	waited   bool // whether the last call of Revoke asked to wait for confirmations
-	ends     int
-	asked    []string // the operations that were called on the cluster, in order
-	lost     bool     // if set, new join tokens are not stored
-	// catchUp brings the replica up to date. It is nil if the replica does not lag.
+	// waited records whether the last call of Revoke asked to wait until the other nodes confirm the revocation.
+	waited bool
+	ends   int
+	asked  []string // the operations that were called on the cluster, in order
+	// If lost is set, the fake returns new join tokens without storing them.
+	lost bool
+	// catchUp applies the writes that this node has not replicated yet. Tests set it to simulate a lagging node.
 	catchUp func()
 	// revoking serializes parallel calls of Revoke.
 	revoking sync.Mutex
@@ -210,7 +214,7 @@ func newBench(t *testing.T) *bench {
 	return newBenchAt(t, raftfsm.Level)
 }
 
-// newBenchAt is like newBench, but the cluster runs at the given feature level.
+// newBenchAt is like newBench, but with the given cluster feature level. A lower level simulates a cluster that is not upgraded yet.
 func newBenchAt(t *testing.T, level uint16) *bench {
 	t.Helper()
 	b := &bench{
@@ -293,7 +297,7 @@ type answer struct {
 	body string
 }
 
-// do makes a request with the token of a role. Headers are name, value pairs.
+// do sends a request with the admin token of the given role, or without a token if role is empty. headers alternates names and values.
 func (b *bench) do(role wire.Role, method, path, body string, headers ...string) answer {
 	b.t.Helper()
 	r := httptest.NewRequestWithContext(b.t.Context(), method, path, strings.NewReader(body))

@@ -66,7 +66,7 @@ func TestApplyHandlesEachDocumentIndependently(t *testing.T) {
 	check("a viewer", b.applyAll(wire.RoleViewer, "", good), "403")
 }
 
-func TestApplyPreviewCoversAllDocumentsTogether(t *testing.T) {
+func TestApplyPreviewShowsTheCombinedEffectOfAllDocuments(t *testing.T) {
 	b := newBench(t)
 	for _, name := range []string{"A", "B"} {
 		b.put("/v1/agents/"+name, `{}`)

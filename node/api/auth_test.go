@@ -107,7 +107,7 @@ func TestInvalidTokensAreRefused(t *testing.T) {
 	}
 }
 
-func TestStaleNodeServesOnlyDiagnosisAndRepair(t *testing.T) {
+func TestStaleNodeServesOnlyDiagnosticAndRepairEndpoints(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	b.cluster.stale.Store(true)
@@ -121,12 +121,14 @@ func TestPendingRevocationRefusesAdminToken(t *testing.T) {
 	b.store.ending.Store(&raftfsm.PendingSubjects{{Kind: raftfsm.RevokeToken, ID: "at-security"}: {}})
 	b.wants(b.do(wire.RoleSecurity, "GET", "/v1/status", ""), http.StatusUnauthorized, "is revoked")
 	b.wants(b.do(wire.RoleOwner, "GET", "/v1/status", ""), http.StatusOK, "")
-	b.store.ending.Store(nil) // The pending revocation is rejected, so the token works again.
+	// Simulate that the pending revocation is dropped instead of committed. The admin token must then work again.
+	b.store.ending.Store(nil)
 	b.wants(b.do(wire.RoleSecurity, "GET", "/v1/status", ""), http.StatusOK, "")
 }
 
-// A token that was issued through another node a moment ago is known as soon as this one catches up.
-func TestUnknownTokenIsLookedUpAfterCatchingUp(t *testing.T) {
+// A token that another node has just issued may not have been replicated to this node yet. The node must therefore catch up with the Raft
+// log before it refuses an unknown token.
+func TestLaggingNodeCatchesUpWithTheRaftLogBeforeRefusingAnUnknownToken(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	text, hash, err := crypto.NewToken(crypto.AdminToken)

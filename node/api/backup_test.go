@@ -64,7 +64,7 @@ func (f fixedBackups) RestoreTarget() (cluster.RestoreTarget, error) {
 
 func (f fixedBackups) RecordBackup(context.Context) error { return f.ask("record the backup") }
 
-// kekFile returns the path of the key-encryption key, which the test supplies as the first entry of f.asked.
+// kekFile returns the path of the file with the key-encryption key. A test passes the path to the fake by storing "kek PATH" in f.asked[0].
 func (f fixedBackups) kekFile() string {
 	if len(f.asked) == 0 {
 		return ""
@@ -72,7 +72,7 @@ func (f fixedBackups) kekFile() string {
 	return strings.TrimPrefix(f.asked[0], "kek ")
 }
 
-func TestABackupIsStreamed(t *testing.T) {
+func TestBackupEndpointStreamsTheArchive(t *testing.T) {
 	b := newBench(t)
 	path := filepath.Join(t.TempDir(), "kek")
 	if err := crypto.CreateKEKFile(path); err != nil {
@@ -176,7 +176,7 @@ func TestRestoreEndpointPassesItsOptionsAndKeyringsToTheCluster(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, "GET", "/v1/openapi.json", ""), http.StatusOK, "multipart/form-data")
 }
 
-func TestRestoreErrorsMapToStatuses(t *testing.T) {
+func TestBackupRestoreErrorsMapToHTTPStatusCodes(t *testing.T) {
 	b := newBench(t)
 	body, kind := form(t, "archive", "canary")
 	for _, test := range []struct {

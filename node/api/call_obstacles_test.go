@@ -68,7 +68,8 @@ func TestPolicyCheckSuggestsAnAllowRuleIfOneCanExpressTheCall(t *testing.T) {
 	for _, c := range []struct{ call, rule string }{
 		{agent + `"action":"prompts/get","item":"summary"`, `{"agents":["A"],"prompts":["desk/summary"]}`},
 		{user + `"action":"resources/read","item":"file:///a?b=c"`, `{"users":["corp#ann"],"resources":["desk/file:///a?b=c"]}`},
-		{agent + `"action":"prompts/get","item":"a*"`, ""}, // No rule is suggested, because a rule would treat the * as a wildcard.
+		// No allow rule must be suggested for a prompt named "a*", because a rule would treat the * as a wildcard.
+		{agent + `"action":"prompts/get","item":"a*"`, ""},
 	} {
 		check := func() answer {
 			return b.do(wire.RoleAuditor, "POST", wire.PathPolicyCheck, `{"upstream":"desk",`+c.call+`}`)

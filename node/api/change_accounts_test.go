@@ -127,7 +127,7 @@ func TestUserStaysBlockedAfterAProviderEditOrPruneIsUndone(t *testing.T) {
 	}
 }
 
-func TestInactiveProvisionedAccountsAreNotCountedAsDestroyed(t *testing.T) {
+func TestConfigChangeDoesNotReportInactiveSCIMAccountsAsDestroyed(t *testing.T) {
 	b := newBenchAt(t, raftfsm.OldestLevel)
 	b.connect("rt")
 	for name, isActive := range map[string]bool{"bob": true, "carol": false, "dave": false} {
@@ -143,7 +143,7 @@ func TestInactiveProvisionedAccountsAreNotCountedAsDestroyed(t *testing.T) {
 	}
 }
 
-func TestChangesReportTheUserBlocksThatTheyRemove(t *testing.T) {
+func TestConfigChangesReportWhenTheyDeleteTheBlockOnAUser(t *testing.T) {
 	const deletion, lost = `{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`, `"1 user block"`
 	blocked := func() *bench {
 		b := newBench(t)

@@ -19,7 +19,8 @@ const (
 	keyedUpstream = `{"url":"https://u.example","credential":{"grant":"static","header":{"name":"X","value":"canary"}}}`
 )
 
-// changeBody returns the JSON of a ChangeRequest for the documents. members has any extra JSON members, each followed by a comma.
+// changeBody returns the JSON body of a request that applies the given resource documents. The parameter members adds JSON fields to the
+// body, each with a trailing comma, such as `"strict":true,`.
 func changeBody(members string, documents ...string) string {
 	return `{` + members + `"documents":[` + strings.Join(documents, ",") + `]}`
 }
@@ -41,7 +42,7 @@ func manyPolicies() (documents []string) {
 	return documents
 }
 
-func TestLargeChangeTakesEffectAtomically(t *testing.T) {
+func TestLargeConfigChangeTakesEffectAtomically(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/policies/pruned", `{"cedar":"permit (principal, action, resource);"}`)
 	before := b.store.Read().Index()
@@ -57,7 +58,7 @@ func TestLargeChangeTakesEffectAtomically(t *testing.T) {
 	}
 }
 
-func TestRefusedChangeChangesNothing(t *testing.T) {
+func TestRefusedConfigChangeLeavesAllResourcesUnchanged(t *testing.T) {
 	agent := document("/v1/agents/A", `{"clients":["c"]}`)
 	for name, c := range map[string]struct {
 		role   wire.Role
@@ -89,7 +90,7 @@ func TestRefusedChangeChangesNothing(t *testing.T) {
 	}
 }
 
-func TestChangeIsPlannedAgainAfterAConflictingWrite(t *testing.T) {
+func TestConfigChangeIsRecomputedAfterAConflictingWrite(t *testing.T) {
 	b := newBench(t)
 	b.store.before = func() { b.apply(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p3"}}) }
 	if item := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", manyPolicies()...)).Items[3]; item.Outcome != wire.Changed {
@@ -109,7 +110,7 @@ func TestOneChangeCanMoveAClientIDOrIssuerBetweenResources(t *testing.T) {
 	}
 }
 
-func TestChangeIsRefusedWhileAnOldNodeIsAMember(t *testing.T) {
+func TestAtomicConfigChangeIsRefusedWhileANodeRunsAnOldVersion(t *testing.T) {
 	b := newBenchAt(t, raftfsm.OldestLevel)
 	n, _ := b.store.Read().Node("n1")
 	old := *n
@@ -152,7 +153,7 @@ func TestDryRunSaysWhichAccountsAreDisconnected(t *testing.T) {
 	}
 }
 
-func TestDryRunFindsTheCallsThatAChangePutsAtRisk(t *testing.T) {
+func TestDryRunReportsRecordedCallsThatAConfigChangeMightDeny(t *testing.T) {
 	limit := func(most int) string {
 		return fmt.Sprintf(`{"allow":[{"roles":["r"],"tools":["u/read"],"arguments":{"n":{"max":%d}}}]}`, most)
 	}
@@ -240,7 +241,7 @@ func TestLimitOfZeroIsRefusedInStrictModeAndOtherwiseGetsAWarning(t *testing.T) 
 	b.wants(b.put("/v1/agents/A", spec), http.StatusCreated, warning)
 }
 
-func TestConcurrentChangesAreNotInterleaved(t *testing.T) {
+func TestConcurrentConfigChangesAreNotInterleaved(t *testing.T) {
 	agent := func(name, role string) string { return document("/v1/agents/"+name, `{"roles":["`+role+`"]}`) }
 	addZ := changeBody("", agent("Z", "payer"))
 	for name, c := range map[string]struct {

@@ -39,7 +39,7 @@ func (b *bench) openDraft(k manifest.Kind, name string) *client.Draft {
 	return d
 }
 
-// write applies an assignment to the draft and stores the result, as `sallyport set` does.
+// write sets one field in d, the client's local copy of a resource, and saves the resource through the API, as `sallyport set` does.
 func (b *bench) write(d *client.Draft, a manifest.Assignment) error {
 	c, ctx := b.ownerClient(), b.t.Context()
 	if err := c.Assign(ctx, d, a); err != nil {
@@ -55,7 +55,8 @@ func (b *bench) write(d *client.Draft, a manifest.Assignment) error {
 	return err
 }
 
-// set applies the assignment in text. It expects an error that contains want, or no error if want is empty.
+// set parses text as an argument of `sallyport set` and applies it to the resource in d. The error must contain the string want,
+// or be nil if want is empty.
 func (b *bench) set(d *client.Draft, text, want string) {
 	b.t.Helper()
 	a, err := manifest.ParseAssignment(d.Resource.Head().Kind, text)
@@ -70,12 +71,13 @@ func (b *bench) set(d *client.Draft, text, want string) {
 // anySecret is a value that passes validation as an API key, a SCIM token and a webhook URL.
 const anySecret = "https://hooks.example/0123456789abcdef"
 
-// withSecrets replaces the placeholders in a document with anySecret.
+// withSecrets fills in a dummy secret wherever a resource document has a placeholder for one, such as {"set":true} or [hidden].
 func withSecrets(document string) string {
 	return strings.NewReplacer(keepStored, `"`+anySecret+`"`, raftfsm.Hidden, anySecret).Replace(document)
 }
 
-// fullSpecs returns specs of every kind, with many fields and secrets that an edit could lose.
+// fullSpecs returns example specs for every kind of resource. They set many fields and secrets, so that a test
+// notices if an edit drops one.
 func fullSpecs() map[manifest.Kind][]string {
 	const server = `{"url":"https://u.example/mcp?key=[hidden]","pin":true,"limits":{"perMinute":9,"perDay":99},"timeout":"5s",
 		"listing":{"summary":"<R&D>","title":"T"},"toolLimits":{"a.b":{"atOnce":1}},"plainHeaders":{"X-P":"1"},"credential":`
@@ -116,7 +118,7 @@ func candidatesFor(f manifest.Field) []string {
 	}[f.Type]
 }
 
-// valuesBeside returns all values of r by their JSON pointers, except those of one field.
+// valuesBeside returns all values of the resource r outside the field f, keyed by JSON pointer.
 func valuesBeside(r manifest.Resource, f manifest.Field) map[jsontext.Pointer]string {
 	own := jsontext.Pointer(strings.ToLower("/" + strings.ReplaceAll(f.Path, ".", "/")))
 	text, _ := json.Marshal(manifest.Declared(r))
@@ -135,8 +137,8 @@ func valuesBeside(r manifest.Resource, f manifest.Field) map[jsontext.Pointer]st
 	}
 }
 
-// Every field of every kind is set, in a random order, so that each edit also meets the results of others. Whether or not the node accepts
-// an edit, neither the draft nor the stored resource may differ in another field, and the secrets must still have their values.
+// The test sets every field of every kind of resource, in random order. Whether the node accepts or refuses an edit, all other fields and
+// all secrets must keep their values, both in the client's copy and in the stored resource.
 func TestSettingAFieldChangesNoOtherFieldOrSecret_Long(t *testing.T) {
 	for _, k := range manifest.Kinds() {
 		if len(fullSpecs()[k]) == 0 {
@@ -197,7 +199,7 @@ func assignmentsTo(f manifest.Field) *rapid.Generator[[]manifest.Assignment] {
 	return rapid.Permutation(append(all, manifest.Assignment{Field: f, Operator: manifest.Replace}))
 }
 
-func TestSavingADraftDoesNotOverwriteAConcurrentEdit(t *testing.T) {
+func TestSavingAnEditedResourceDoesNotOverwriteAConcurrentEdit(t *testing.T) {
 	b := newBench(t)
 	b.set(client.NewDraft(manifest.KindAgent, "a"), "roles=first", "")
 	b.set(client.NewDraft(manifest.KindAgent, "a"), "roles=second", "changed meanwhile")

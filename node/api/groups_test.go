@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// provision adds the identity provider dir, whose SCIM group "R&D / ops" has Zoe, Émile and an account without a user.
+// provision adds the identity provider "dir" with the SCIM group "R&D / ops". The group's members are Zoe, Émile, and a SCIM account that
+// is not linked to a gateway user.
 func (b *bench) provision() {
 	b.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 		Name: "dir", Issuer: "https://dir.example", ProvisioningHash: []byte("hash"), GroupsClaim: "groups",

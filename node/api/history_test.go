@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// lastRollback returns the path that rolls back the newest revision.
+// lastRollback returns the API path that rolls back the most recent configuration change.
 func (b *bench) lastRollback() string {
 	return wire.PathRevisions + "/" + slices.Collect(b.store.Read().Revisions())[0].ID + "/rollback"
 }
@@ -91,7 +91,7 @@ func TestRollbackUndoesOneRevisionUnlessItsResourcesHaveChanged(t *testing.T) {
 	}
 }
 
-func TestRollbackRestoresNoSecret(t *testing.T) {
+func TestConfigRollbackDoesNotRestoreOldSecrets(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/upstreams/u", keyedUpstream)
 	creation := b.lastRollback()

@@ -27,7 +27,7 @@ func TestApplyStopsWhenTheClientDisconnects(t *testing.T) {
 	}
 }
 
-func TestTranslationOfRulesStopsAtTheSizeLimit(t *testing.T) {
+func TestTranslatingRulesToCedarStopsAtThePolicySizeLimit(t *testing.T) {
 	rule := raftfsm.PolicyRule{Tools: []string{"crm/" + strings.Repeat("x", 1000)}}
 	for i := range 1000 {
 		rule.Agents = append(rule.Agents, fmt.Sprint("a", i))

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// admitEdge adds an edge with the reusable join token "shared", and records pod as its pod.
+// admitEdge adds an edge (a non-voting node) that runs in the given Kubernetes pod and has joined with the reusable join token "shared".
 func (b *bench) admitEdge(id, pod string) {
 	b.t.Helper()
 	if _, ok := b.store.Read().JoinToken("shared"); !ok {
@@ -64,7 +64,7 @@ func TestRemovingACompromisedNodeListsUpstreamsConfinedToItsRegion(t *testing.T)
 	b.wants(got, http.StatusOK, "even of those that never contacted it: there")
 }
 
-func TestRemovalListsTheTokensThatPassedThroughTheNode(t *testing.T) {
+func TestNodeRemovalListsTheTokensThatPassedThroughTheNode(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	used, unused := b.issue(`{"agent":"A"}`), b.issue(`{"agent":"A"}`)

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestMembershipOperationsReachTheCluster(t *testing.T) {
+func TestMembershipEndpointsCallTheMatchingClusterOperations(t *testing.T) {
 	b := newBench(t)
 	for _, test := range []struct {
 		method, path, body string
@@ -57,7 +57,7 @@ func TestMembershipOperationsReachTheCluster(t *testing.T) {
 	}
 }
 
-func TestMembershipErrorsMapToStatuses(t *testing.T) {
+func TestClusterMembershipErrorsMapToHTTPStatusCodes(t *testing.T) {
 	b := newBench(t)
 	for _, test := range []struct {
 		err    error
@@ -104,7 +104,8 @@ func TestStaleNodeStillListsClusterMembersAndKeyrings(t *testing.T) {
 	}
 }
 
-// The removal of a voter lists all credentials, and that of an edge lists the credentials of its region.
+// Removing a node reports which credentials the node could decrypt: all of them for a Raft voter, and only those of its own region for an
+// edge (a non-voting node).
 func TestNodeRemovalListsExposedCredentials(t *testing.T) {
 	b := newBench(t)
 	b.wants(b.put("/v1/upstreams/u", staticUpstream(`"canary"`)), http.StatusCreated, "created")
@@ -157,7 +158,8 @@ func TestJoinTokensAreIssuedListedAndDeleted(t *testing.T) {
 	if strings.Contains(got.body+b.log.String(), secret) {
 		t.Error("a response or the log contains the join token's secret")
 	}
-	b.cluster.lost = true // Simulate the retry of a request that already succeeded, which stores no new token.
+	// Simulate the retry of a request that has already created a join token. The retry stores nothing, so the API must report a conflict.
+	b.cluster.lost = true
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/join-tokens", `{"role":"edge"}`), http.StatusConflict, "cannot be shown again")
 	b.cluster.lost = false
 	for body, says := range map[string]string{
@@ -181,7 +183,7 @@ func TestJoinTokensAreIssuedListedAndDeleted(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/join-tokens", ""), http.StatusOK, `"usedBy":"n2"`)
 }
 
-func TestRevocationReportsItsProgress(t *testing.T) {
+func TestRevocationReportsUnconfirmedNodesAndWhenTheyStopServing(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	const one, wait = `{"kind":"agent","id":"A"}`, `{"kind":"agent","id":"A","wait":true}`
@@ -205,7 +207,8 @@ func TestRevocationReportsItsProgress(t *testing.T) {
 	if got := revoke(wait, http.StatusCreated); !b.cluster.waited || !got.Stopped || !slices.Equal(got.OnStale, []string{"patient"}) {
 		t.Errorf("waited = %v, revocation = %+v; want a wait, nodes stopped, and \"patient\" under OnStale", b.cluster.waited, got)
 	}
-	// The allowance counts from the node's last proof of freshness, which was one --max-staleness before StopServing.
+	// Let nodes serve for 10 minutes after they lose contact with the cluster. The unreachable node lost contact a minute ago, so the API must
+	// report that it serves for 9 more minutes.
 	b.cluster.allowance = 10 * time.Minute
 	if got := revoke(wait, http.StatusCreated); got.Stopped || !got.StopsServing.Equal(b.now.Add(9*time.Minute)) {
 		t.Errorf("revocation under an allowance = %+v, want nodes serving for another 9 minutes", got)

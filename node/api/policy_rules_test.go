@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// writeStrictly sends one resource as a strict change, and returns the response whatever its status.
+// writeStrictly applies one resource in strict mode, in which warnings count as errors. It returns the response whatever its status.
 func (b *bench) writeStrictly(kind, name, spec string) answer {
 	const request = `{"strict":true,"documents":[{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}]}`
 	return b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, fmt.Sprintf(request, kind, name, spec))
@@ -84,7 +84,8 @@ func TestDenyRulesSurviveAWriteByAClientThatKnowsOnlyTheirCedarText(t *testing.T
 	b.wants(b.do(wire.RoleViewer, http.MethodGet, "/v1/policies/p", ""), http.StatusOK, `"deny":[{"agents":["A"],"tools":["u/drop"]}]`)
 }
 
-// A node of 0.5.0 denies every call while a stored policy has an entity type that it does not know.
+// The new kinds of policy rules must wait until all nodes are upgraded. A node of version 0.5.0 would deny every call if a stored policy
+// used a Cedar entity type that it does not know.
 func TestNewRuleKindsAreRefusedUntilTheUpgradeFinishes(t *testing.T) {
 	b := newBenchAt(t, raftfsm.Level12)
 	for _, spec := range []string{

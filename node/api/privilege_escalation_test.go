@@ -13,8 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newProtectedBench returns a bench with a label and the role vault, which has agents, users and a group. If protected is true, the label
-// and the role are protected.
+// newProtectedBench returns a fixture with the label "team" and the role "vault", which has agents, a user and a group. If protected is
+// true, both are marked as protected, which stops operators from assigning them.
 func newProtectedBench(t *testing.T, protected bool) *bench {
 	t.Helper()
 	b := newBench(t)
@@ -58,7 +58,7 @@ func (b *bench) send(role wire.Role, r request) answer {
 	return b.do(role, r.method, r.path, r.body)
 }
 
-// Each admin role tries every way to gain the access that policies give to others.
+// With the token of each admin role, the test tries the known ways to escalate privileges, such as giving a protected role to a new agent.
 func TestProtectedAccessCannotBeGainedByLesserAdminRoles(t *testing.T) {
 	ways := map[string]request{
 		"new agent with the role":          newPut("/v1/agents/Mine", "", `{"roles":["vault"]}`),
@@ -160,7 +160,8 @@ func TestSettingsCanStopOperatorsFromChangingAnyLabelOrIssuingUserTokens(t *test
 	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/tokens", forBob), http.StatusCreated, "")
 }
 
-// An agent keeps its tokens and clients when it becomes protected, so an operator who has them could still act as the agent.
+// Operators cannot issue tokens for a protected agent. But the agent keeps its earlier tokens and OAuth clients, with which an operator
+// could still act as the agent, so the API must warn about them.
 func TestProtectingAnAgentWarnsOfExistingAccess(t *testing.T) {
 	const warning = "agent Free keeps 1 active token and 1 client from before it was protected: `sallyport revoke agent Free`"
 	for path, spec := range map[string]string{

@@ -74,7 +74,7 @@ func (b *bench) sealed(id string, generation uint64, text string) []byte {
 	return sealed
 }
 
-// access returns a sealed access token for the given generation of alice's credential.
+// access returns an encrypted access token for alice's credential. generation is the credential's version, which each refresh increments.
 func (b *bench) access(generation uint64) map[string][]byte {
 	b.t.Helper()
 	sealed, err := b.keys.SealFor(nil, crypto.SecretString("canary"), crypto.CredentialBinding(alices, generation))
@@ -148,7 +148,7 @@ func (idleRefresher) FetchAgain(context.Context, *raftfsm.Credential) error {
 
 func refreshPath(id string) string { return "/v1/credentials/" + url.PathEscape(id) + "/refresh" }
 
-func TestRefreshReportsEachOutcomeWithoutSecrets(t *testing.T) {
+func TestCredentialRefreshReportsEachOutcomeWithoutSecrets(t *testing.T) {
 	for outcome, want := range map[raftfsm.RefreshOutcome][]string{
 		raftfsm.RefreshRenewed: {`"outcome":"renewed"`, `"state":"active"`, `"generation":2`},
 		raftfsm.RefreshKept: {
@@ -205,7 +205,7 @@ func TestRefreshRequestWaitsForARunningRefreshInsteadOfStartingAnother(t *testin
 	})
 }
 
-func TestRefreshWaitTimesOut(t *testing.T) {
+func TestWaitingForACredentialRefreshTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBench(t)
 		b.connect("rt")
@@ -221,7 +221,7 @@ func TestRefreshWaitTimesOut(t *testing.T) {
 	})
 }
 
-func TestUnrefreshableCredentialsAreExplained(t *testing.T) {
+func TestRefreshEndpointExplainsWhyACredentialCannotBeRefreshed(t *testing.T) {
 	revoke := func(b *bench, id string) {
 		b.wants(b.do(wire.RoleOperator, "POST", "/v1/revocations", `{"kind":"credential","id":"`+id+`"}`), http.StatusCreated, "committed")
 	}
@@ -285,8 +285,9 @@ func TestUnrefreshableCredentialsAreExplained(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, "POST", refreshPath(alices), ""), http.StatusForbidden, "operator")
 }
 
-// The node that receives a refresh request may not have replicated the credential yet, and other callers may change it first.
-func TestRefreshHandlesConcurrentChanges(t *testing.T) {
+// A request to refresh a credential must succeed even if the node has not replicated the credential yet, or if another refresh finishes
+// just before the request is committed.
+func TestCredentialRefreshSucceedsDespiteReplicationLagOrAConcurrentRefresh(t *testing.T) {
 	b := newBench(t)
 	b.cluster.catchUp = func() { b.connect("rt") }
 	ended := b.actAsLeader(raftfsm.RefreshRenewed)
@@ -373,8 +374,8 @@ func TestAuthorizationCodeClientSecretIsEncryptedAndKeptAcrossEdits(t *testing.T
 	}
 }
 
-// Some servers revoke a user's other tokens along with the one that is named. The gateway therefore defers the revocation until the user
-// has no other credential at that server, or until an operator releases it.
+// When asked to revoke one token, some OAuth servers revoke all of the user's tokens. The gateway therefore defers such a request until the
+// user has no other credential at that server, or until an operator orders it to be sent.
 func TestDeferredTokenRevocationsAreListedAndReleased(t *testing.T) {
 	b := newBench(t)
 	b.connect("first")

@@ -28,7 +28,7 @@ func TestResourcesCanBeWrittenReadListedAndDeleted(t *testing.T) {
 		t.Errorf("ETag of GET = %s, want %s from the PUT", got.Header.Get("ETag"), first)
 	}
 
-	// Putting back the response of a GET changes nothing.
+	// A PUT whose body is the response of a GET must leave the resource unchanged.
 	got = b.do(wire.RoleOwner, "PUT", "/v1/agents/FinanceAgent", got.body)
 	b.wants(got, http.StatusOK, `"outcome":"unchanged"`)
 	if got.Header.Get("ETag") != first {
@@ -142,7 +142,7 @@ func TestConflictingWritesAreRetried(t *testing.T) {
 	b.wants(b.put("/v1/agents/A", `{"roles":["again"]}`, "If-Match", tag2), http.StatusPreconditionFailed, "was changed meanwhile")
 }
 
-func TestClusterErrorsMapToStatuses(t *testing.T) {
+func TestClusterErrorsMapToHTTPStatusCodes(t *testing.T) {
 	b := newBench(t)
 	for _, test := range []struct {
 		err    error
@@ -166,7 +166,8 @@ func TestClusterErrorsMapToStatuses(t *testing.T) {
 func TestEveryWriteIsAuditedBeforeItIsApplied(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
-	b.put("/v1/agents/A", `{}`) // This write changes nothing, so it is not audited.
+	// Writing the same agent a second time changes nothing, so it must add no audit record.
+	b.put("/v1/agents/A", `{}`)
 	b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"A"}`)
 	b.do(wire.RoleOwner, "POST", "/v1/admin-tokens", `{"role":"viewer"}`)
 	b.do(wire.RoleSecurity, "POST", "/v1/revocations", `{"kind":"agent","id":"A","reason":"left"}`)
@@ -224,7 +225,7 @@ const staticSpec = `{"url":"https://u.example/mcp","credential":{"grant":"static
 
 func staticUpstream(value string) string { return strings.Replace(staticSpec, "%s", value, 1) }
 
-// storedStatic decrypts the stored value of upstream u.
+// storedStatic returns the decrypted API key of the upstream "u", and the version number of that credential.
 func (b *bench) storedStatic() (value string, generation uint64) {
 	b.t.Helper()
 	c, ok := b.store.Read().Credential("u:gateway")

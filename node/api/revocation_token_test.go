@@ -75,7 +75,7 @@ func jwtWith(claims string) string {
 	return "eyJhbGciOiJFUzI1NiJ9." + base64.RawURLEncoding.EncodeToString([]byte(claims)) + "." + strings.Repeat("canary", 100)
 }
 
-// parseTestAccessToken is a stub parser that recognizes two access tokens: one of an editor and one of an app.
+// parseTestAccessToken is a stub parser that accepts only the fake access tokens jwtWith("editor") and jwtWith("app").
 func parseTestAccessToken(text string) (*authserver.AccessToken, error) {
 	switch text {
 	case jwtWith("editor"):
@@ -121,7 +121,7 @@ func TestOAuthClientTokensCanBeRevokedByValue(t *testing.T) {
 	}
 }
 
-func TestTokenReferenceHasNoSecret(t *testing.T) {
+func TestIdentifierDerivedFromATokenNeverContainsItsSecret(t *testing.T) {
 	join, err := crypto.NewJoinToken([32]byte{1})
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ const (
 	crmPaths = `{"secretPaths":{"u":["kv/data/crm"],"other":["kv/data/hr"]}}`
 )
 
-// refBench is a bench with a fake Vault server. The upstream u is allowed to refer to the path kv/data/crm.
+// refBench is the admin API fixture with a fake Vault server. The upstream "u" is allowed to use the Vault secret at kv/data/crm.
 type refBench struct {
 	*bench
 	vault  *vaulttest.Server
@@ -131,10 +131,11 @@ func TestSecretRefTracksChangesInVault(t *testing.T) {
 	}
 }
 
-func TestSecretRefRenewalDoesNotUndoARevocation(t *testing.T) {
+func TestRereadingAVaultSecretDoesNotRestoreARevokedCredential(t *testing.T) {
 	b := newRefBench(t)
 	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 201, "")
-	b.store.before = func() { // Revoke the credential between the read from Vault and the commit.
+	// Simulate a race: the credential is revoked after the gateway has read its new value from Vault, but before that value is stored.
+	b.store.before = func() {
 		b.apply(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "rv", Kind: raftfsm.RevokeCredential, Subject: "u:gateway"}})
 	}
 	for _, token := range []string{"canary-2", "canary-3"} {
@@ -147,7 +148,7 @@ func TestSecretRefRenewalDoesNotUndoARevocation(t *testing.T) {
 	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 200, `"changed"`)
 }
 
-func TestOnlyOwnersChangeASecretRefDestination(t *testing.T) {
+func TestOnlyOwnersChangeWhereAVaultSecretIsSent(t *testing.T) {
 	b := newRefBench(t)
 	b.wants(b.putCluster(wire.RoleSecurity, `{"secretPaths":{"u":["kv"]}}`), 403, "spec.secretPaths")
 	b.wants(b.do(wire.RoleSecurity, "DELETE", "/v1/clusters/default", ""), 403, "spec.secretPaths")
@@ -208,7 +209,7 @@ func TestSecretDeletedInVaultIsReportedAsNeedingAnOperator(t *testing.T) {
 	}
 }
 
-func TestSecretRefDryRunSeesPlannedPaths(t *testing.T) {
+func TestDryRunAcceptsVaultPathsThatTheSameRequestAllows(t *testing.T) {
 	const body = `{"documents":[{"apiVersion":"sallyport/v1","kind":"Cluster","metadata":{"name":"default"},"spec":` + crmPaths + `},` +
 		`{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"u"},"spec":` + staticRef + `}]}`
 	b := newRefBench(t)

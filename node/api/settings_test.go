@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestApprovalWebhookIsSealedAndNeverShown(t *testing.T) {
+func TestApprovalWebhookURLIsEncryptedAndNeverShown(t *testing.T) {
 	t.Run("of the cluster", func(t *testing.T) {
 		const path = "/v1/clusters/default"
 		b := newBench(t)
@@ -21,8 +21,8 @@ func TestApprovalWebhookIsSealedAndNeverShown(t *testing.T) {
 	})
 }
 
-// testWebhook checks that the approval webhook of the resource at path is sealed and never shown. base and other are JSON members of the
-// resource's spec.
+// testWebhook checks that the approval webhook URL of the resource at path is stored encrypted and never shown. The parameters base and
+// other are JSON fields for the resource's spec: base is in every write, and other is added to test an unrelated edit.
 func testWebhook(t *testing.T, b *bench, path, secretID, base, other string) {
 	const first, second = "https://hooks.example/canary-1", "https://hooks.example/canary-2"
 	spec := func(webhook string) string { return `{` + base + `,"approvalWebhook":` + webhook + `}` }
@@ -52,7 +52,7 @@ func testWebhook(t *testing.T, b *bench, path, secretID, base, other string) {
 
 	guess := document(path, spec(`"`+first+`",`+other))
 	b.wants(b.do(wire.RoleOperator, "PUT", path, guess), http.StatusForbidden, "security")
-	// A dry run must not reveal whether a guess of the webhook is right.
+	// The webhook URL is a secret. An operator's dry run must report "unchanged" even for a wrong URL, or it could be used to test guesses.
 	b.wants(b.do(wire.RoleOperator, "PUT", path+"?dryRun=true", guess), http.StatusOK, "unchanged")
 	for _, path := range []string{path, "/v1/audit", wire.PathRevisions} {
 		if got := b.do(wire.RoleOwner, "GET", path, ""); strings.Contains(got.body+b.log.String(), "canary") {

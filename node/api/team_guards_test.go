@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// bank is the spec of an upstream whose URL the team fin may not use. Tests store it under a name that the team owns.
+// bank is the spec of an upstream whose URL the team "fin" is not allowed to use. Tests store it under one of the team's names, to get an
+// upstream that the team owns but cannot edit.
 const bank = `{"url":"https://bank.central.example"}`
 
 func (b *bench) wantsWarning(says string, want bool) {
@@ -32,7 +33,7 @@ func TestTeamCannotProbeDataOfAReadOnlyUpstreamWithRedactionsOrApprovals(t *test
 	b.wants(got, http.StatusOK, "could guess its data")
 	b.wants(got, http.StatusOK, "would read the arguments")
 
-	// The team can still apply its stored redaction unchanged, so its pipeline keeps working.
+	// The team must still be able to apply its existing redaction unchanged, so that a CI job that applies all its files keeps working.
 	b.wants(b.send("fin", guess), http.StatusOK, "unchanged")
 	guess.body = strings.Replace(guess.body, "^40", "^41", 1)
 	b.wants(b.send("fin", guess), http.StatusForbidden, "could guess its data")

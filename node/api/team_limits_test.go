@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// costlyRedaction returns the spec of a redaction whose patterns each have the given number of long repetitions.
+// costlyRedaction returns the spec of a redaction whose regular expressions are expensive to compile. It has the given number of patterns,
+// each of which contains x{1000} the given number of times.
 func costlyRedaction(upstream string, patterns, repetitions int) string {
 	var list []string
 	for i := range patterns {
@@ -29,7 +30,7 @@ func largePolicy(team string) string {
 	return `{"allow":[` + strings.Repeat(rule+",", 5) + rule + `]}`
 }
 
-func TestNewPatternsAndRedactionsHaveALimitedSize(t *testing.T) {
+func TestOversizedNewRedactionsAndRedactionPatternsAreRefused(t *testing.T) {
 	b := newCompany(t, "fin")
 	b.wants(b.put("/v1/redactions/ids", costlyRedaction("fin-a", 1, 11)), http.StatusUnprocessableEntity, "lower the counts")
 	b.wants(b.put("/v1/redactions/ids", costlyRedaction("fin-a", 26, 10)), http.StatusUnprocessableEntity, "split it")
@@ -44,7 +45,7 @@ func TestNewPatternsAndRedactionsHaveALimitedSize(t *testing.T) {
 	b.wants(b.put("/v1/redactions/ids", costlyRedaction("fin-a", 1, 12)), http.StatusUnprocessableEntity, "lower the counts")
 }
 
-func TestTeamCannotExceedItsTotalSizeLimit(t *testing.T) {
+func TestTeamCannotExceedTheTotalSizeLimitForItsPoliciesOrRedactions(t *testing.T) {
 	for _, c := range []struct {
 		collection string
 		spec       func(team string) string
@@ -73,7 +74,7 @@ func TestTeamCannotExceedItsTotalSizeLimit(t *testing.T) {
 			oneMore := path("fin", c.tooMany)
 			b.wants(b.do("fin", http.MethodPut, oneMore+"?dryRun=true", document(oneMore, c.spec("fin"))), http.StatusForbidden, refusal)
 			b.wants(put("hr", 0, c.spec("hr")), http.StatusCreated, "")
-			// Over its limit, the team can still run its pipeline and change other things.
+			// A team that is over its size limit must still be able to apply its existing resources unchanged, and to add an agent.
 			b.change("fin", wire.PathChanges, changeBody("", append(documents, document("/v1/agents/fin-b", `{}`))...))
 			b.wants(b.do("fin", http.MethodDelete, path("fin", 0), ""), http.StatusNoContent, "")
 		})

@@ -64,7 +64,7 @@ func TestPreviewForATeamMatchesTheAppliedChange(t *testing.T) {
 	}
 }
 
-func TestAnotherTeamsChangeDoesNotFailAnUnchangedPipeline(t *testing.T) {
+func TestReapplyingUnchangedResourcesSucceedsAfterAnotherTeamsChange(t *testing.T) {
 	b := newCompany(t, "fin", "hr")
 	listTool := func(schema string) {
 		b.apply(&raftfsm.PutTools{Upstream: "hr-a", Tools: []raftfsm.Tool{{Name: "get", Digest: []byte(schema), InputSchema: []byte(schema)}}})

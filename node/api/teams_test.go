@@ -21,14 +21,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// teamSpec returns the spec of a team whose resource names, hosts and label are derived from name. owns has extra entries for spec.owns,
-// each with a leading comma.
+// teamSpec returns the spec of a team that owns the resources named "<name>-*", with matching hosts and a label. The parameter owns is JSON
+// text that is appended to the list of owned names, so it must be empty or begin with a comma.
 func teamSpec(name, owns string) string {
 	return fmt.Sprintf(`{"owns":["%[1]s-*"%[2]s],"urls":["https://*.%[1]s.example"],"issuers":["https://login.%[1]s.example"],`+
 		`"callers":["agent/shared-*","group/corp#*"],"labels":["team=%[1]s"]}`, name, owns)
 }
 
-// teamFiles returns one document of each kind that a team can own, all named TEAM-a.
+// teamFiles returns one resource document of each kind that a team can own. For the team "fin", they are all named "fin-a".
 func teamFiles(team string) []string {
 	var files []string
 	for _, f := range [][2]string{
@@ -44,7 +44,8 @@ func teamFiles(team string) []string {
 	return files
 }
 
-// newCompany returns a gateway in which each team has applied its teamFiles. b.tokens holds each team's token under the team's name.
+// newCompany returns a fixture with the given teams, each of which owns one resource of every kind that teams can own. Each team's admin
+// token is in the fixture's map tokens, under the team's name.
 func newCompany(t *testing.T, teams ...string) *bench {
 	t.Helper()
 	b := newBench(t)
@@ -212,7 +213,7 @@ func TestTeamCannotEscapeItsScopeThroughResourcesThatItOwns(t *testing.T) {
 
 const vaultValue = `{"valueFrom":{"vault":{"path":"secret/a","key":"k"}}}`
 
-func TestReadOnlyResourceDoesNotStopATeamsPipeline(t *testing.T) {
+func TestTeamCanReapplyAReadOnlyResourceUnchanged(t *testing.T) {
 	b := newCompany(t, "fin")
 	spec := `{"url":"https://x.fin.example","passHeaders":["X-Tenant"],"credential":{"grant":"static","header":{"name":"X","value":%s}}}`
 	file := func(value string) string { return document("/v1/upstreams/fin-x", fmt.Sprintf(spec, value)) }
@@ -278,7 +279,7 @@ func TestRandomChangesOfATeamLeaveOtherUpstreamsAlone(t *testing.T) {
 	}
 }
 
-func TestEachTeamPrunesOnlyItsOwnNames(t *testing.T) {
+func TestApplyWithPruneDeletesOnlyTheTeamsOwnResources(t *testing.T) {
 	teams := []string{"fin", "hr", "ops", "web", "law", "lab"}
 	b := newCompany(t, teams...)
 	all := b.storedNames()
@@ -299,7 +300,8 @@ func TestEachTeamPrunesOnlyItsOwnNames(t *testing.T) {
 		b.change(role, wire.PathChanges, changeBody(members+`"yes":true,`, agent))
 		all = slices.DeleteFunc(all, func(name string) bool { return strings.HasSuffix(name, "/"+team+"-a") && name != "agent/"+team+"-a" })
 	}
-	// An owner's prune also spares the resources of a team that the same change adds or removes.
+	// With "prune", a change deletes the resources that it does not list. An owner's prune must keep the resources of teams, even of a team
+	// that the same change adds or removes.
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,"yes":true,`,
 		document("/v1/teams/shared", `{"owns":["shared-*"]}`), document("/v1/agents/central", `{}`)))
 	if got := slices.DeleteFunc(b.storedNames(), func(name string) bool { return name == "agent/central" }); !slices.Equal(got, all) {
@@ -347,7 +349,8 @@ func TestTeamTokenStopsWorkingWhenItsTeamIsDeleted(t *testing.T) {
 
 func TestTeamReadsOnlyItsOwnAuditRecordsAndSeesNoArguments(t *testing.T) {
 	b := newCompany(t, "fin", "hr")
-	b.mustIssue("fin", "/v1/tokens", `{"agent":"fin-a"}`) // This writes an admin audit record that mentions the team's agent.
+	// Issuing a token writes an admin audit record that names the team's agent. The team's audit searches below must not return that record.
+	b.mustIssue("fin", "/v1/tokens", `{"agent":"fin-a"}`)
 	for _, call := range [][2]string{{"fin-a", "hr-a"}, {"hr-a", "hr-a"}, {"shared-bot", "fin-a"}} {
 		err := b.audit.Append(t.Context(), audit.Record{
 			Time: time.Now(), ID: call[0], Kind: audit.KindUse, Agent: call[0], Upstream: call[1], Method: "tools/call", Item: "get",

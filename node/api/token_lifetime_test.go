@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestEveryWriteWarnsOfAShortTokenLifetime(t *testing.T) {
+func TestEveryWayOfSettingAShortTokenLifetimeGetsAWarning(t *testing.T) {
 	const path, short, warning = "/v1/clusters/default", `{"accessTokenLifetime":"5m"}`, "VS Code refreshes"
 	b := newBench(t)
 	b.wants(b.do(wire.RoleOwner, http.MethodPut, path, document(path, short)), http.StatusCreated, warning)

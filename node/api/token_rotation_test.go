@@ -23,7 +23,7 @@ func (b *bench) rotate(reference, body string) wire.RotatedToken {
 	return rotated
 }
 
-func TestRotationReplacesATokenAfterTheOverlap(t *testing.T) {
+func TestRotatedTokenExpiresAfterTheOverlapPeriod(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	b.put("/v1/upstreams/u", `{"url":"https://u.example"}`)
@@ -56,7 +56,8 @@ func TestRotationReplacesATokenAfterTheOverlap(t *testing.T) {
 		t.Errorf("the old token expires at %s, want in 24 hours", last.Old.Expires)
 	}
 	b.now = b.now.Add(50 * time.Hour)
-	b.rotate(last.ID, `{"overlap":"720h"}`) // A long overlap must not extend the old token's lifetime.
+	// The overlap is how long the old token stays valid after a rotation. Even 720 hours must not extend its original expiry.
+	b.rotate(last.ID, `{"overlap":"720h"}`)
 	if r, _ := b.store.Read().GatewayToken(last.ID); r.ExpireTime != last.Expires.UnixMilli() {
 		t.Errorf("the stored token expires at %s, want %s", wire.Time(r.ExpireTime), last.Expires)
 	}

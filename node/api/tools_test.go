@@ -30,7 +30,8 @@ func TestToolApprovalCoversOnlyTheReviewedDefinition(t *testing.T) {
 	for _, fields := range []string{`,"digests":["02"]`, `,"names":["run"],"digests":[""]`, `,"names":["run","other"],"digests":["03"]`} {
 		b.wants(approve(fields), http.StatusConflict, "review it again")
 	}
-	b.store.before = func() { see("run", 0x04) } // The tool changes between the API's check and the commit.
+	// Simulate a race: the definition of the tool "run" changes after the API has checked the approval, but before the approval is stored.
+	b.store.before = func() { see("run", 0x04) }
 	b.wants(approve(`,"digests":["03"]`), http.StatusConflict, "review it again")
 	wantApproved("run", 0x01)
 

@@ -26,7 +26,7 @@ func TestOnlyOwnersChangeTheTargetOfATokenExchangeOrCloudRole(t *testing.T) {
 		{hr, strings.Replace(hr, `"api://hr"`, `"api://payroll"`, 1), 403},
 		{hr, strings.Replace(hr, "hr/.default", "payroll/.default", 1), 403},
 		{hr, strings.Replace(hr, "example/hr", "example/v2", 1), 200},
-		// The URL is also the OAuth resource of the token exchange.
+		// A token exchange sends the upstream's URL as the OAuth resource parameter, so even a change of the URL's path needs an owner.
 		{exchange, strings.Replace(exchange, "example/hr", "example/payroll", 1), 403},
 		{exchange, exchange + `,"omitResource":true`, 403},
 		{exchange, exchange + `,"presentedToken":true`, 403},

@@ -34,7 +34,8 @@ func newKeyPair(t *testing.T) (cert, renewed, key string) {
 		}
 		return strconv.Quote(string(pemfile.EncodeChain([][]byte{der})))
 	}
-	der, _ := x509.MarshalPKCS8PrivateKey(private) // cannot fail for a P-256 key
+	// The error is ignored, because marshaling a P-256 key cannot fail.
+	der, _ := x509.MarshalPKCS8PrivateKey(private)
 	return certify(2090), certify(2091), strconv.Quote(string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})))
 }
 
@@ -53,7 +54,7 @@ func (b *bench) storedParts(id string) (values credentialparts.Values) {
 	return values
 }
 
-func TestClientKeyIsSealedAndBoundToTheOrigin(t *testing.T) {
+func TestTLSClientKeyIsEncryptedAndBoundToTheUpstreamsOrigin(t *testing.T) {
 	b := newBench(t)
 	cert, renewed, key := newKeyPair(t)
 	otherCert, _, otherKey := newKeyPair(t)
@@ -90,7 +91,7 @@ func withFixedHeader(host, value string) string {
 	return `{"url":"https://` + host + `","credential":{"grant":"authorization_code","headers":[{"name":"x-gate","value":` + value + `}]}}`
 }
 
-func TestFixedHeadersAreSealedAndBoundToTheOrigin(t *testing.T) {
+func TestSecretHeadersAreEncryptedAndBoundToTheUpstreamsOrigin(t *testing.T) {
 	b := newBench(t)
 	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", `"canary1"`)), 201, `"headers":[{"name":"x-gate","value":{"set":true}}]`)
 	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", keepStored)), 200, "unchanged")
@@ -105,7 +106,7 @@ func TestFixedHeadersAreSealedAndBoundToTheOrigin(t *testing.T) {
 	b.wantsHidden("canary")
 }
 
-func TestFixedHeadersAreRenewedFromVaultUntilRevoked(t *testing.T) {
+func TestSecretHeadersAreUpdatedFromVaultUntilRevoked(t *testing.T) {
 	b := newRefBench(t)
 	spec := withFixedHeader("u.example", crmRef)
 	b.wants(b.putUpstream(wire.RoleOwner, spec), 201, crmRef)
@@ -119,7 +120,8 @@ func TestFixedHeadersAreRenewedFromVaultUntilRevoked(t *testing.T) {
 		}
 	}
 	renew("canary-2", "canary-2")
-	b.store.before = func() { // Revoke the credential between the read from Vault and the commit.
+	// Simulate a race: the credential is revoked after the gateway has read its new value from Vault, but before that value is stored.
+	b.store.before = func() {
 		b.apply(&raftfsm.Revoke{Time: 1, Revocation: raftfsm.Revocation{ID: "rv", Kind: raftfsm.RevokeCredential, Subject: "u:headers"}})
 	}
 	renew("canary-3", "")
@@ -155,7 +157,7 @@ func TestOnlyOwnersChangeTokenExchangeParameters(t *testing.T) {
 	b.wants(put(wire.RoleOperator, `,"subjectTokenType":"jwt"`), 200, `"changed"`)
 }
 
-func TestOperatorStoresAUsersKeys(t *testing.T) {
+func TestOperatorCanStoreAUsersPersonalAPIKeysForAnUpstream(t *testing.T) {
 	b := newBench(t)
 	b.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://corp.example"}})
 	b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ann", IdP: "corp", Subject: "ann"}})
@@ -168,7 +170,8 @@ func TestOperatorStoresAUsersKeys(t *testing.T) {
 	b.wants(set(wire.RoleViewer, id, both), 403, "")
 	b.wants(set(wire.RoleOperator, "u:gateway", both), 404, "eachUser")
 	b.wants(set(wire.RoleOperator, "u:user/corp#bob", both), 404, "unknown")
-	for _, name := range []string{"dan", "daniel"} { // Both user ids belong to one person, because they share a sub.
+	// The users dan and daniel get the same OpenID sub claim, so they are one person. Suspending dan must therefore block daniel too.
+	for _, name := range []string{"dan", "daniel"} {
 		b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + name, IdP: "corp", Subject: name, Sub: "00u4"}})
 	}
 	b.apply(&raftfsm.PutAccess{User: "corp#dan", Barred: true})

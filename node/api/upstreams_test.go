@@ -137,7 +137,8 @@ func TestSecretHeadersAndQueryParametersAreEncryptedAndKeptAcrossEdits(t *testin
 	b.wantsHidden("canary")
 }
 
-// Another CA could vouch for another server, which must not get the users' credentials.
+// With a different CA certificate, a different server could answer at the upstream's URL. That server must not receive the credentials that
+// users have already connected.
 func TestChangingCACertInvalidatesUserCredentials(t *testing.T) {
 	b := newBench(t)
 	bound := func(spec string) uint64 {

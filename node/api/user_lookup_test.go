@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newOffice returns a bench whose users have signed in at the identity provider corp, in the group staff.
+// newOffice returns a fixture in which the given users have signed in at the identity provider "corp", as members of the group "staff".
 func newOffice(t *testing.T, users ...raftfsm.User) *bench {
 	b := newBench(t)
 	b.put("/v1/identityproviders/corp", providerSpec)
@@ -105,7 +105,7 @@ func TestRevokingAUserReportsWhoLostAccess(t *testing.T) {
 	}
 }
 
-func TestUnverifiedNameGainsNoAccess(t *testing.T) {
+func TestUserGainsNoAccessThroughAnUnverifiedName(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "mallory", Email: "boss@corp.example", Login: "cfo@corp.example"})
 	b.apply(&raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{
 		ID: "ac", IdP: "corp", UserName: "lee@corp.example", Emails: []string{"ceo@corp.example"}, User: "corp#lee", Active: true,

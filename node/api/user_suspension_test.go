@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUserStaysSuspendedUntilAdmitted(t *testing.T) {
+func TestUserStaysSuspendedUntilAnAdministratorLiftsTheSuspension(t *testing.T) {
 	const suspension, admission = `{"kind":"user","id":"ada.e","suspend":true}`, `{"kind":"user","id":"corp#00u7"}`
 	held := newBenchAt(t, raftfsm.OldestLevel)
 	held.wants(held.do(wire.RoleOperator, "POST", wire.PathRevocations, suspension), http.StatusConflict, "every node is upgraded")
@@ -39,7 +39,7 @@ func TestUserStaysSuspendedUntilAdmitted(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"status":"active"`)
 }
 
-func TestTeamsDoNotSeeSuspensions(t *testing.T) {
+func TestTeamsCannotSeeWhichUsersAreSuspended(t *testing.T) {
 	b := newCompany(t, "sales")
 	for _, body := range []string{`{"kind":"user","id":"corp#ada","suspend":true,"reason":"fraud"}`, `{"kind":"agent","id":"sales-a"}`} {
 		b.wants(b.do(wire.RoleOwner, "POST", wire.PathRevocations, body), http.StatusCreated, "")

@@ -122,7 +122,7 @@ func TestIssuingATokenForANewUserAddsThemToTheUserList(t *testing.T) {
 	}
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/users/corp%23bob", ""), http.StatusNotFound, `there is no user \"corp#bob\"`)
 
-	// Issuing a token keeps the record of a user who has signed in.
+	// Bob has already signed in. Issuing a token for him must not overwrite his name, email address or sign-in time.
 	b.apply(&raftfsm.PutUser{Time: 1, User: raftfsm.User{
 		ID: "corp#bob", IdP: "corp", Subject: "bob", Name: "Bob", Email: "bob@corp.example", LoginTime: 5,
 	}})

@@ -20,8 +20,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// desk is the approval service of a leader. The agent A calls for the user ann. Ann and lee have the role leads, and kim has the role
-// legal.
+// desk is a fixture with the approval service of a leader node. Calls come from the agent A on behalf of the user ann. The users ann and
+// lee have the role "leads", and kim has the role "legal".
 type desk struct {
 	*Service
 	t     *testing.T
@@ -82,7 +82,8 @@ func (d desk) ask(arguments string, approvers ...string) (string, error) {
 	return d.Request(d.t.Context(), d.requestFor(arguments, approvers...))
 }
 
-// approved creates a request, has lee approve it, and returns the Use that would spend the approval.
+// approved creates an approval request for a call with the given arguments, and has the user lee approve it. It returns the value to pass
+// to Service.Use to consume the approval.
 func (d desk) approved(arguments string) Use {
 	d.t.Helper()
 	id, err := d.ask(arguments, "leads")
@@ -113,8 +114,9 @@ func TestUserWhoIsBlockedByNameCannotApprove(t *testing.T) {
 func TestOnlyTheRequiredApproversCanApproveARequest(t *testing.T) {
 	for _, tt := range []struct {
 		approvers, users string
-		wantErr          error // the error of the last decision
-		want             Status
+		// The listed users try to approve the request in turn. wantErr is the error that the last of them must get.
+		wantErr error
+		want    Status
 	}{
 		{"leads", "lee", nil, Approved},
 		{"leads", "ann", ErrNotApprover, Pending},
@@ -150,7 +152,7 @@ func TestEdgeCannotApproveARequest(t *testing.T) {
 	})
 }
 
-func TestApprovalCanBeUsedAgainOnlyByTheSameAttempt(t *testing.T) {
+func TestUsingAnApprovalIsIdempotentButASecondCallCannotReuseIt(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		use := d.approved("{}")
 		approved, _ := d.state.Read().Approval(use.ID)
@@ -163,7 +165,8 @@ func TestApprovalCanBeUsedAgainOnlyByTheSameAttempt(t *testing.T) {
 				t.Errorf("use %d returned %v, want %v", i, err, tt.want)
 			}
 		}
-		// A deposed leader's write was built from the version before the use.
+		// Simulate a delayed write from a former leader that still sees the approval as unused. The write must fail, or the
+		// approval could be used twice.
 		late := &raftfsm.PutApproval{Approval: *approved, Expect: approved.ModifyIndex}
 		if _, err := d.state.Apply(t.Context(), late); !errors.Is(err, raftfsm.ErrConflict) {
 			t.Errorf("a write from an old version returned %v, want ErrConflict", err)
@@ -171,7 +174,7 @@ func TestApprovalCanBeUsedAgainOnlyByTheSameAttempt(t *testing.T) {
 	})
 }
 
-func TestStoppingAnUpstreamVoidsRequestsEvenAfterTheStopIsLifted(t *testing.T) {
+func TestStoppingAnUpstreamInvalidatesItsApprovalRequestsPermanently(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		id, _ := d.ask("{}", "leads")
 		stop := raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUpstream, Subject: "u", OriginIndex: d.state.Applied()}
@@ -213,7 +216,7 @@ func TestUpstreamEditVoidsApprovalsUnlessItOnlyChangesLabels(t *testing.T) {
 	})
 }
 
-func TestDecisionIsRefusedIfItCannotBeAudited(t *testing.T) {
+func TestApprovalDecisionIsRefusedIfItCannotBeAudited(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		id, _ := d.ask("{}", "leads")
 		d.cfg.Audit = func(context.Context, audit.Record) error { return errors.New("the disk is full") }
@@ -228,7 +231,7 @@ func TestDecisionIsRefusedIfItCannotBeAudited(t *testing.T) {
 	})
 }
 
-func TestOnlyOpenRequestsCanBeWithdrawn(t *testing.T) {
+func TestOnlyOpenApprovalRequestsCanBeWithdrawn(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		use := d.approved("{}")
 		denied, _ := d.ask(`{"n":1}`, "leads")
@@ -246,7 +249,7 @@ func TestOnlyOpenRequestsCanBeWithdrawn(t *testing.T) {
 	})
 }
 
-func TestLookingForDenialsAllocatesNothingIfThereAreNone(t *testing.T) {
+func TestLookupOfDeniedApprovalRequestsAllocatesNothingIfThereAreNone(t *testing.T) {
 	var denials Denials
 	view, caller := statetest.New(t, "").Read(), ann()
 	if n := testing.AllocsPerRun(100, func() { denials.Of(view, caller, "u", "refund") }); n != 0 {
@@ -254,7 +257,7 @@ func TestLookingForDenialsAllocatesNothingIfThereAreNone(t *testing.T) {
 	}
 }
 
-func TestDeniedRequestsCountTowardsTheLimitForAnHourAndAreThenPurged(t *testing.T) {
+func TestDeniedApprovalRequestsCountTowardsTheRequestLimitForAnHourAndAreThenPurged(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		for i := range maxHourlyOfCaller {
 			id, err := d.ask(fmt.Sprintf(`{"n":%d}`, i), "leads")
@@ -281,7 +284,7 @@ func TestDeniedRequestsCountTowardsTheLimitForAnHourAndAreThenPurged(t *testing.
 	})
 }
 
-func TestColleaguesRequestsDoNotCountAgainstAUser(t *testing.T) {
+func TestOtherUsersApprovalRequestsDoNotCountTowardsAUsersLimit(t *testing.T) {
 	state, now := statetest.New(t, "https://gw.example"), time.Now()
 	for i := range 600 {
 		state.Must(&raftfsm.PutApproval{Time: now.UnixMilli(), Arguments: []byte("sealed"), Approval: raftfsm.Approval{
@@ -309,7 +312,7 @@ func TestCanonicalJSONPreservesDifferencesThatAServerCanObserve(t *testing.T) {
 	}
 }
 
-func TestCallsDoNotWaitForTheAuditRecordOfADecision(t *testing.T) {
+func TestCallsDoNotWaitForTheAuditRecordOfAnApprovalDecision(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		id, _ := d.ask("{}", "leads")
 		d.cfg.Audit = func(context.Context, audit.Record) error {

@@ -10,8 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The leader checks this itself, because any node can ask it to spend an approval.
-func TestApprovalIsSpentOnlyByItsCallerOnItsCall(t *testing.T) {
+// Any node can ask the leader to consume an approval. So the leader must verify the caller and the call itself, and not trust that node.
+func TestApprovalCanBeUsedOnlyByItsRequesterForTheApprovedCall(t *testing.T) {
 	callAs := func(agent, user string, err error) func(desk, *Use) {
 		return func(d desk, _ *Use) {
 			d.cfg.Authenticate = func(context.Context, http.Header, string) (identity.Caller, error) {

@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// If the response distinguished a right digest from a wrong one, an edge with any caller's token could guess other callers' arguments.
+// An edge (a non-voting node) looks up approval requests at the leader by the hash of a call. If right and wrong hashes got different
+// responses, a compromised edge with any caller's token could guess other callers' arguments.
 func TestEdgeCannotGuessTheArgumentsOfAnotherCallersApprovalRequest(t *testing.T) {
 	otherUser, otherAgent := ann(), ann()
 	otherUser.User = &raftfsm.User{ID: "corp#lee"}

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// edge returns a peer that has the role of an edge and the id of the only node, which is in the region eu.
+// edge returns the identity of an edge (a non-voting node) in the region "eu", for use as the sender of requests to the leader.
 func edge() cluster.Peer { return cluster.Peer{ID: "n1", Role: string(raftfsm.RoleEdge)} }
 
 func TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion(t *testing.T) {
@@ -55,7 +55,8 @@ func TestApprovedCallThatAwaitsInputContinuesOnlyWithItsRecordedState(t *testing
 			{round(1, make([]byte, 32)), ErrNotUsable},
 			{round(1, state), nil},
 			{report("later", Succeeded, nil), nil},
-			{report("later", AwaitsInput, state), nil}, // This report is ignored, because the call has succeeded.
+			// The call has already succeeded, so a late report that it awaits input must be ignored and must not reopen the approval.
+			{report("later", AwaitsInput, state), nil},
 			{round(2, state), ErrNotUsable},
 		} {
 			if !errors.Is(step.got, step.want) {
@@ -65,7 +66,7 @@ func TestApprovedCallThatAwaitsInputContinuesOnlyWithItsRecordedState(t *testing
 	})
 }
 
-func TestTheReplicatedStateRevealsNoArguments(t *testing.T) {
+func TestReplicatedStateDoesNotRevealTheArgumentsOfApprovalRequests(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		r := d.requestFor(`{"amount":900}`, "leads")
 		r.Policies = []string{"check scan: 900 is a lot"}
@@ -83,7 +84,7 @@ func TestTheReplicatedStateRevealsNoArguments(t *testing.T) {
 	})
 }
 
-func TestMalformedRequestsStayOutOfTheLog(t *testing.T) {
+func TestMalformedApprovalRequestsAreNotWrittenToTheRaftLog(t *testing.T) {
 	long := strings.Repeat("x", 900<<10)
 	for name, spoil := range map[string]func(*Request){
 		"arguments":  func(r *Request) { r.Call.Arguments = `"` + long + `"` },
@@ -113,7 +114,7 @@ func TestMalformedRequestsStayOutOfTheLog(t *testing.T) {
 	})
 }
 
-// Version 0.2.0 stored the digest in clear, and sealed only the arguments.
+// The test stores an approval in the format of version 0.2.0, which encrypted the call's arguments but not the call's hash.
 func TestAnApprovalFromBeforeAnUpgradeWorksAfterIt(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		r := d.requestFor(`{"n":1}`, "leads")

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// googleChat is an incoming webhook of Google Chat, which refuses every member that is not a field of its Message.
+// googleChat is a fake Google Chat webhook. Like the real one, it refuses a message that has unknown JSON fields.
 type googleChat struct {
 	texts    []string
 	refusals int
@@ -33,7 +33,7 @@ func (c *googleChat) RoundTrip(r *http.Request) (*http.Response, error) {
 	return w.Result(), nil
 }
 
-func TestGoogleChatGetsOnlyTheText(t *testing.T) {
+func TestGoogleChatWebhookReceivesOnlyTheTextField(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b, chat := newWebhookBench(t), new(googleChat)
 		b.setWebhook()

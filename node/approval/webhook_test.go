@@ -25,7 +25,7 @@ import (
 
 const webhookURL = "https://canary-host.example/canary-path"
 
-// webhookBench is a leader with a fake webhook. It runs in virtual time.
+// webhookBench is a fixture in which a leader node posts approval requests to a fake webhook. It runs in virtual time.
 type webhookBench struct {
 	t      *testing.T
 	state  *statetest.State
@@ -35,7 +35,8 @@ type webhookBench struct {
 	respond    func(body string) (status int, err error)
 	bodies     []string
 	retryAfter string
-	posts      map[string][]time.Time // the times of the posts, keyed by the URL's query
+	// posts records when each webhook was called. The webhooks are told apart by the query string of their URL, which is the key.
+	posts map[string][]time.Time
 }
 
 func newWebhookBench(t *testing.T) *webhookBench {
@@ -100,14 +101,14 @@ func (b *webhookBench) ask(id, tool string, approvers ...string) {
 	}})
 }
 
-// lead runs the leader's task until the returned function is called.
+// lead starts the leader's background task that posts approval requests to the webhook. The returned function stops the task.
 func (b *webhookBench) lead() (stop func()) {
 	ctx, cancel := context.WithCancel(b.t.Context())
 	go Announce(ctx, New(Config{Store: b.state, Control: b.state.Control}, nil), b, b.health)
 	return func() { cancel(); synctest.Wait() }
 }
 
-// after lets time pass, checks the webhook's condition, and returns the messages that were posted meanwhile.
+// after sleeps for d, checks that the webhook's health state equals want, and returns the messages that were posted in the meantime.
 func (b *webhookBench) after(d time.Duration, want health.State) (bodies []string) {
 	b.t.Helper()
 	time.Sleep(d)
@@ -124,7 +125,7 @@ func (b *webhookBench) after(d time.Duration, want health.State) (bodies []strin
 	return bodies
 }
 
-func TestRequestIsAnnouncedOnceInSlacksFormat(t *testing.T) {
+func TestApprovalRequestIsPostedToTheWebhookOnceInSlackFormat(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newWebhookBench(t)
 		b.setWebhook()
@@ -183,7 +184,7 @@ func TestFailingWebhookIsReportedAndRetriedByTheNextLeader(t *testing.T) {
 	}
 }
 
-func TestRejectedMessageDoesNotBlockOthers(t *testing.T) {
+func TestMessageRejectedByTheWebhookDoesNotBlockOtherMessages(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newWebhookBench(t)
 		b.setWebhook()

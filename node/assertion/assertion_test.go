@@ -27,7 +27,8 @@ import (
 
 const audience = "https://crm.example/mcp"
 
-// fixture has a voter that signs assertions for the upstream crm, and the cache of a node that requests them.
+// fixture has both sides of identity assertions, the signed JWTs that tell an upstream who is calling: the issuer that signs them for the
+// upstream "crm", and a node's cache that requests them.
 type fixture struct {
 	t      *testing.T
 	state  *statetest.State
@@ -36,7 +37,8 @@ type fixture struct {
 	caller identity.Caller
 
 	isDown, isRevoked atomic.Bool
-	asked, awaited    atomic.Int64 // all requests to the voter, and those that a call waited for
+	// asked counts all requests to sign an assertion. awaited counts only the requests that blocked a call, and not background renewals.
+	asked, awaited atomic.Int64
 }
 
 type inCall struct{}
@@ -97,7 +99,7 @@ func (f *fixture) keySet() (set jose.JSONWebKeySet) {
 	return set
 }
 
-// verify checks an assertion as an upstream does, and returns its claims and the id of its key.
+// verify validates an identity assertion (a JWT) as an upstream would, and returns its claims and the id of the signing key.
 func (f *fixture) verify(raw string, keys jose.JSONWebKeySet) (c claims, key string) {
 	f.t.Helper()
 	token, err := jwt.ParseSigned(raw, []jose.SignatureAlgorithm{jose.ES256})
@@ -113,7 +115,7 @@ func (f *fixture) verify(raw string, keys jose.JSONWebKeySet) (c claims, key str
 	return c, token.Headers[0].KeyID
 }
 
-func TestClaimsNameTheCaller(t *testing.T) {
+func TestIdentityAssertionClaimsNameTheCaller(t *testing.T) {
 	all := raftfsm.Assertion{Email: true, Groups: true}
 	for _, c := range []struct {
 		name   string
@@ -162,7 +164,7 @@ func TestClaimsNameTheCaller(t *testing.T) {
 	}
 }
 
-func TestVoterSignsAssertionsOnlyForValidRequests(t *testing.T) {
+func TestIdentityAssertionsAreSignedOnlyForValidRequests(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*fixture, *Request)
 		want   error
@@ -207,7 +209,7 @@ func TestVoterSignsAssertionsOnlyForValidRequests(t *testing.T) {
 	}
 }
 
-func TestAssertionOfAnActiveCallerIsRenewedInTheBackground(t *testing.T) {
+func TestIdentityAssertionOfAnActiveCallerIsRenewedInTheBackground(t *testing.T) {
 	for _, pause := range []time.Duration{time.Second, 4*time.Minute + 50*time.Second} {
 		synctest.Test(t, func(t *testing.T) {
 			f := newFixture(t)
@@ -260,7 +262,7 @@ func TestCallsStopWithinTheAssertionLifetimeIfRenewalFails(t *testing.T) {
 	}
 }
 
-func TestChangedClaimsGetANewAssertion(t *testing.T) {
+func TestCallerGetsANewIdentityAssertionWhenItsClaimsChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.putUpstream(func(u *raftfsm.Upstream) { u.Assertion.Groups = true })
@@ -277,7 +279,7 @@ func TestChangedClaimsGetANewAssertion(t *testing.T) {
 	})
 }
 
-func TestRecreatedAgentGetsItsOwnAssertion(t *testing.T) {
+func TestRecreatedAgentDoesNotReuseTheDeletedAgentsIdentityAssertion(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		for _, c := range []struct {
@@ -296,8 +298,9 @@ func TestRecreatedAgentGetsItsOwnAssertion(t *testing.T) {
 	})
 }
 
-// The verifier here is the least forgiving one: it fetches the keys only when their max-age has passed.
-func TestKeysRotateWithoutAFailedCall(t *testing.T) {
+// The test simulates the worst case for a rotation of signing keys: an upstream that caches the public keys for their full max-age, and
+// does not fetch them again when it sees an unknown key id.
+func TestAssertionSigningKeysRotateWithoutAFailedCall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		if _, err := f.issuer.Keys.Current(t.Context()); err != nil {
@@ -329,7 +332,7 @@ func TestKeysRotateWithoutAFailedCall(t *testing.T) {
 	})
 }
 
-func TestNoKeyIsCreatedUntilAnUpstreamNeedsOne(t *testing.T) {
+func TestNoAssertionSigningKeyIsCreatedUntilAnUpstreamNeedsOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.state.Must(&raftfsm.DeleteUpstream{Name: "crm"})
@@ -344,7 +347,7 @@ func TestNoKeyIsCreatedUntilAnUpstreamNeedsOne(t *testing.T) {
 	})
 }
 
-func TestCacheDropsAssertionsOfAWithdrawnKey(t *testing.T) {
+func TestCacheDropsIdentityAssertionsSignedWithAWithdrawnKey(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		old, err := f.get()

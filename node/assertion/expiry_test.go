@@ -31,7 +31,7 @@ func TestExpiredTokenGetsAssertionsForCheckServicesButNotForUpstreams(t *testing
 	}
 }
 
-func TestCallThatOutlivesItsTokenRenewsWithTheCallersNextToken(t *testing.T) {
+func TestCallWhoseTokenHasExpiredRenewsItsIdentityAssertionWithTheCallersNewerToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		if _, err := f.get(); err != nil {

@@ -98,8 +98,9 @@ func TestAuthorizeRefusesInvalidRequests(t *testing.T) {
 	}
 }
 
-// A client may name a node's own URL as the resource. That URL is accepted once the cluster has signed it.
-func TestNodeURLIsAcceptedAsResource(t *testing.T) {
+// An OAuth client may use one node's own URL as the resource parameter, instead of the gateway's public URL. The URL is accepted only if it
+// carries the cluster's signature.
+func TestURLOfASingleNodeIsAcceptedAsTheOAuthResource(t *testing.T) {
 	f := newFixture(t)
 	known, _ := f.state.Read().Node("n1")
 	n := *known

@@ -16,7 +16,8 @@ func TestCLIClientIsKnownWithoutRegistration(t *testing.T) {
 		len(published.URIs) != 1 {
 		t.Fatalf("client document = %+v (err %v), want its own URL as the id and one redirect URI", published, err)
 	}
-	const back = "http://127.0.0.1:4711/callback" // The CLI listens on any free port.
+	// The port is arbitrary: the CLI receives its OAuth callback on any free port, so the server must accept every port.
+	const back = "http://127.0.0.1:4711/callback"
 	as := map[string]string{"client_id": published.ID, "redirect_uri": back}
 	r, err := f.Authorize(t.Context(), authorizeQuery(as))
 	if err != nil || r.ClientHost() != "gateway.test" || r.Agent != raftfsm.AgentInteractive {

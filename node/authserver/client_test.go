@@ -44,7 +44,8 @@ func TestClientCredentialsGrantIssuesTokensToAgents(t *testing.T) {
 	if token := f.accessToken(got); token.Agent != "RobotAgent" || token.Client != signerID || token.GatewayToken != "" {
 		t.Errorf("token = %+v, want RobotAgent with the signing client and no gateway token", token)
 	}
-	// The client still has its keys after the revocation, so it is refused until the agent is admitted again.
+	// Revoking an agent does not take away its OAuth client's private key. The client must therefore be refused until an administrator
+	// explicitly unblocks the agent.
 	f.state.Must(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeAgent, Subject: "RobotAgent"}})
 	again := map[string]string{
 		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
@@ -165,7 +166,7 @@ func TestClientMayListSeveralAuthMethods(t *testing.T) {
 	f.postToken(map[string]string{
 		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),
 	}).wants(t, "")
-	// The client is known, but has not authenticated.
+	// A request that has the client's id but no signed assertion is unauthenticated, and must not get a token.
 	f.postToken(map[string]string{"grant_type": grantCredentials, "client_id": signerID}).wants(t, unauthorizedClient)
 }
 
@@ -208,10 +209,12 @@ func TestClientsOfARevokedAgentStayBlocked(t *testing.T) {
 	}
 }
 
-// Anyone can publish a client document with a key, so authenticating with such a key must not cause a write.
+// Anyone can publish an OAuth client metadata document and authenticate with its key. Such requests must not write to the Raft
+// log, or strangers could fill it.
 func TestAnonymousRequestsWriteNoState(t *testing.T) {
 	f := newFixture(t)
-	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent"}}) // The client no longer belongs to any agent.
+	// Store RobotAgent without its OAuth client, so that the client's request below counts as a stranger's.
+	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent"}})
 	before := f.state.Applied()
 	f.postToken(map[string]string{
 		"grant_type": grantCredentials, "client_assertion_type": assertionType, "client_assertion": f.signAssertion(nil),

@@ -47,7 +47,7 @@ func TestInvalidClientDocumentsAreRefused(t *testing.T) {
 	}
 }
 
-func TestFailedFirstFetchIsReportedWithoutRevealingTheResponse(t *testing.T) {
+func TestFailedFetchOfNewClientMetadataIsReportedWithoutRevealingTheResponse(t *testing.T) {
 	f := newFixture(t)
 	descriptions := map[string]bool{}
 	for _, status := range []int{http.StatusForbidden, http.StatusNotFound, http.StatusOK} {
@@ -97,7 +97,7 @@ func TestClientDocumentURLsAreValidated(t *testing.T) {
 	}
 }
 
-func TestStaleDocumentIsUsedWhileItsServerIsDown(t *testing.T) {
+func TestStaleClientMetadataIsUsedWhileItsServerIsDown(t *testing.T) {
 	f := newFixture(t)
 	refresh := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken
 	f.serve("/app.json", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) })
@@ -110,8 +110,9 @@ func TestStaleDocumentIsUsedWhileItsServerIsDown(t *testing.T) {
 	}
 }
 
-// Anonymous callers fill the cache of client documents and stall as many fetches as they can. An authorized client must still be served.
-func TestAnonymousFetchesDoNotDelayClientsInUse(t *testing.T) {
+// The test has anonymous callers fill the cache of OAuth client metadata documents and stall as many downloads as they can. A client that a
+// user has already authorized must still be served.
+func TestMetadataFetchesForUnknownClientsDoNotDelayAuthorizedClients(t *testing.T) {
 	f := newFixture(t)
 	refresh := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken
 	refresh = f.renew(refresh, nil).wants(t, "").RefreshToken

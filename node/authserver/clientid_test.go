@@ -20,7 +20,7 @@ func withRegistration(t *testing.T) *fixture {
 	return f
 }
 
-// registered registers a client, and returns the parameters that name and authenticate it.
+// registered registers an OAuth client with the given metadata. It returns the form fields client_id and, if there is one, client_secret.
 func (f *fixture) registered(metadata string) map[string]string {
 	f.t.Helper()
 	got := f.register(metadata)
@@ -42,7 +42,7 @@ func (f *fixture) isKnown(client map[string]string) bool {
 
 func (f *fixture) storedClients() int { return len(slices.Collect(f.state.Read().Clients())) }
 
-func TestRegistrationsAreStoredOnlyOnceAuthorized(t *testing.T) {
+func TestClientRegistrationIsStoredOnlyAfterAUserAuthorizesTheClient(t *testing.T) {
 	f := withRegistration(t)
 	client := f.registered(publicClient)
 	before, ids := f.state.Applied(), map[string]bool{}
@@ -62,7 +62,7 @@ func TestRegistrationsAreStoredOnlyOnceAuthorized(t *testing.T) {
 	}
 }
 
-func TestConcurrentFirstRegistrationsShareOneKey(t *testing.T) {
+func TestConcurrentFirstRegistrationsShareOneKeyForSigningClientIDs(t *testing.T) {
 	f := withRegistration(t)
 	var all sync.WaitGroup
 	for range 20 {
@@ -82,14 +82,14 @@ func TestClientIDStaysValidAfterItsRegistrationIsPurged(t *testing.T) {
 	f.wait(2 * authorizationIdleTimeout)
 	for _, purgeBefore := range []int64{0, f.millis()} {
 		f.state.Must(&raftfsm.Purge{ExpiredBefore: purgeBefore})
-		// The error is invalid_grant, because few clients offer a new sign-in after invalid_client.
+		// The expired refresh token must get invalid_grant and not invalid_client, because few clients offer a new sign-in after invalid_client.
 		f.renew(refresh, client).wants(t, invalidGrant)
 		f.approveFrom("", client)
 	}
 	f.redeem(f.approveFrom("", client), client).wants(t, "")
 }
 
-func TestOnlyClientIDsOfThisGatewayAreKnown(t *testing.T) {
+func TestOnlyClientIDsIssuedByThisGatewayAreAccepted(t *testing.T) {
 	f := withRegistration(t)
 	id := f.registered(publicClient)["client_id"]
 	content, _, _ := strings.Cut(id, ".")
@@ -129,7 +129,8 @@ func TestLargeClientRegistrationsAreRateLimitedAndExpireIfUnused(t *testing.T) {
 	if got.ResponseRecorder.Code != http.StatusTooManyRequests || got.Header().Get("Retry-After") == "" {
 		t.Errorf("status = %d, want 429 with Retry-After", got.ResponseRecorder.Code)
 	}
-	f.registered(publicClient) // An ordinary client can still register when the limit is reached.
+	// The rate limit applies only to registrations with large metadata, so an ordinary client must still be able to register.
+	f.registered(publicClient)
 	refresh := f.redeem(f.approve(used), used).wants(t, "").RefreshToken
 	f.wait(unusedRegistrationTTL + time.Second)
 	f.renew(refresh, used).wants(t, "")

@@ -63,7 +63,8 @@ func TestCodeReplayRevokesTheAuthorization(t *testing.T) {
 	if _, ok := f.state.Read().Authorization(f.accessToken(first).Authorization); ok {
 		t.Error("the authorization still exists after its code was replayed")
 	}
-	f.redeem(code, nil).wants(t, invalidGrant) // A further replay is refused too, although the authorization is already revoked.
+	// A third use of the authorization code must fail too, after the second use has revoked the tokens.
+	f.redeem(code, nil).wants(t, invalidGrant)
 }
 
 func TestRevokingTheUserOrAgentRevokesAccess(t *testing.T) {
@@ -99,7 +100,8 @@ func TestRefreshRotatesTheToken(t *testing.T) {
 		next.RefreshToken == first.RefreshToken {
 		t.Errorf("token = %+v, response = %s; want /mcp/crm, mcp:tools and a new refresh token", token, next.Body)
 	}
-	// Narrowed scopes apply to one token only (RFC 6749 section 6), and each refresh extends the authorization.
+	// A refresh with fewer scopes narrows only one access token, so later refreshes must get all scopes again (RFC 6749 section 6). Each
+	// refresh must also restart the authorization's idle timeout.
 	for range 3 {
 		f.wait(authorizationIdleTimeout - time.Hour)
 		next = f.renew(next.RefreshToken, nil)
@@ -140,7 +142,8 @@ func TestReusedRefreshTokenOfAnAuthenticatedClientDoesNotSignOutItsOtherWorkers(
 	client := f.registered(strings.Replace(publicClient, `"none"`, `"client_secret_post"`, 1))
 	stale := f.redeem(f.approve(map[string]string{"client_id": client["client_id"]}), client).wants(t, "").RefreshToken
 	newest := f.renew(stale, client).wants(t, "").RefreshToken
-	// Until the newest refresh token is used, presenting the previous one counts as a retry after a lost response.
+	// The old refresh token is accepted the first time, because the client might have missed the response with its replacement. Once the
+	// replacement has been used, the old token must be refused.
 	for _, want := range []string{"", invalidGrant} {
 		f.wait(time.Minute)
 		f.renew(stale, client).wants(t, want)
@@ -172,14 +175,15 @@ func TestRefreshTokenReuseRevokesTheAuthorizationOfAnEditorWithAClientSecret(t *
 	}
 }
 
-func TestRefreshIsRepeatedAfterALostResponse(t *testing.T) {
+func TestTokenRefreshCanBeRetriedAfterALostResponse(t *testing.T) {
 	f := newFixture(t)
 	held := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken
 	lost := f.renew(held, nil).wants(t, "").RefreshToken
 	f.wait(48 * time.Hour)
 	next := f.renew(held, nil).wants(t, "").RefreshToken
 	next = f.renew(next, nil).wants(t, "").RefreshToken
-	// If the token from the "lost" response is used after all, two parties have tokens, so the authorization is revoked.
+	// The server assumed that the first refresh response never arrived. If its refresh token is used after all, it may have been stolen, so
+	// all tokens of the authorization must stop working.
 	f.renew(lost, nil).wants(t, invalidGrant)
 	f.renew(next, nil).wants(t, invalidGrant)
 }
@@ -194,5 +198,6 @@ func TestInvalidRefreshRequestsAreRefused(t *testing.T) {
 	f.renew(refresh, map[string]string{"client_id": "https://example.com/other.json"}).wants(t, invalidGrant)
 	f.renew(refresh, map[string]string{"scope": "mcp:resources"}).wants(t, invalidScope)
 	f.wait(time.Minute)
-	f.renew(refresh, nil).wants(t, "") // None of the refused requests has consumed the token.
+	// The refresh token must still work, because refused requests do not consume it.
+	f.renew(refresh, nil).wants(t, "")
 }

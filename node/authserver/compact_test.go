@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The metadata sizes in this test are the limits that the manual states.
+// Some clients store their id and tokens in one Windows Credential Manager entry, which has room for 1,280 characters. The test uses the
+// largest client metadata for which the manual promises that they fit.
 func TestClientIDAndTokensFitTheSizeLimitOfWindowsCredentialManager(t *testing.T) {
 	for auth, metadataBytes := range map[string]int{"none": 150, "client_secret_post": 100} {
 		if got := sizeOfSignIn(t, metadataBytes, auth); got > 1280 {
@@ -73,7 +74,8 @@ func TestCompactTokensAreIssuedOnlyOnceEveryNodeSupportsThem(t *testing.T) {
 			}
 		}
 		if !isUpgraded {
-			f.state.RaiseLevel() // Tokens in the older format must stay valid after the upgrade.
+			// Finish the cluster's upgrade now, to check that an access token issued in the older format stays valid.
+			f.state.RaiseLevel()
 		}
 		authorization := f.accessToken(got).Authorization
 		for _, revoker := range []string{other["client_id"], client["client_id"]} {

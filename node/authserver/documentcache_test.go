@@ -29,8 +29,8 @@ func (f *fixture) publishHostedApp() {
 	f.document("/keys.json", jose.JSONWebKeySet{Keys: []jose.JSONWebKey{{Key: f.key.Public(), KeyID: "k1"}}})
 }
 
-// allowHostedApp signs in with an app that has a jwks_uri. The returned function refreshes the token, and expects the given error code, or
-// success if the code is empty.
+// allowHostedApp authorizes an OAuth client that publishes its keys at a jwks_uri. The returned function refreshes the client's token and
+// expects the given OAuth error code, or success if the code is empty.
 func (f *fixture) allowHostedApp() (refresh func(want string)) {
 	f.publishHostedApp()
 	proof := func() map[string]string {
@@ -46,7 +46,7 @@ func (f *fixture) allowHostedApp() (refresh func(want string)) {
 	}
 }
 
-// wantCondition expects a health condition whose message contains text, or no condition if text is empty.
+// wantCondition checks that the server reports a health problem whose message contains text, or no problem if text is empty.
 func (f *fixture) wantCondition(text string) {
 	f.t.Helper()
 	message := ""
@@ -79,7 +79,8 @@ func TestUnreachableClientDocumentDoesNotSignUsersOut(t *testing.T) {
 				f.wait(time.Second)
 				refresh(unavailable)
 
-				f.Server = New(f.conf) // A new server has an empty cache, as after a restart or a change of leader.
+				// Replace the server to empty its cache of client metadata documents, as a restart or a change of leader would.
+				f.Server = New(f.conf)
 				refresh(unavailable)
 				f.wantCondition("neither sign in nor refresh")
 
@@ -112,7 +113,8 @@ func TestDeletingAClientDocumentBlocksItsAgentWithinAnHour(t *testing.T) {
 		f.serve("/robot.json", http.NotFound)
 		f.wait(staleTTL / 2)
 	}
-	f.wantCondition("") // The condition clears once the last failure is older than failureNotice.
+	// The health warning about the client's missing metadata document must be gone, because the last failed fetch is no longer recent.
+	f.wantCondition("")
 }
 
 func TestAnonymousRequestsRaiseNoHealthCondition(t *testing.T) {

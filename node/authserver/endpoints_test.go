@@ -23,7 +23,7 @@ func (f *fixture) settings(change func(*raftfsm.Settings)) {
 	f.state.Must(&raftfsm.PutSettings{Settings: s})
 }
 
-func TestMetadataReflectsTheSettings(t *testing.T) {
+func TestAuthorizationServerMetadataReflectsTheClusterSettings(t *testing.T) {
 	f := newFixture(t)
 	var m map[string]any
 	if err := json.Unmarshal(f.get(PathMetadata).Body.Bytes(), &m); err != nil {
@@ -114,7 +114,8 @@ func TestDynamicRegistrationValidatesMetadataAndCreatesAUsableClient(t *testing.
 		"client_id": n.ID, "client_secret": "x",
 	}).wants(t, invalidClient)
 	refresh := f.redeem(f.approve(map[string]string{"client_id": n.ID}), client).wants(t, "").RefreshToken
-	f.wait(2 * unusedRegistrationTTL) // A user has authorized the client, so it does not expire as unused.
+	// Wait until an unused client registration would have expired. This client must remain valid, because a user has authorized it.
+	f.wait(2 * unusedRegistrationTTL)
 	f.renew(refresh, client).wants(t, "")
 
 	got = f.register(`{"redirect_uris": ["cursor://x/cb"], "token_endpoint_auth_method": "none"}`)
@@ -148,7 +149,8 @@ func TestRevocationEndpointRevokesOnlyTheClientsOwnTokens(t *testing.T) {
 	given = f.redeem(f.approve(nil), nil).wants(t, "")
 	revoke(appID, given.AccessToken).wants(t, "")
 	f.renew(given.RefreshToken, nil).wants(t, invalidGrant)
-	revoke(appID, given.AccessToken).wants(t, "") // Revoking an already revoked authorization succeeds.
+	// Revoking the same token a second time must also succeed (RFC 7009 section 2.2).
+	revoke(appID, given.AccessToken).wants(t, "")
 
 	form := map[string]string{"client_id": "FinanceAgent", "client_secret": f.agent, "grant_type": grantCredentials}
 	form["token"] = f.postToken(form).AccessToken
@@ -156,7 +158,7 @@ func TestRevocationEndpointRevokesOnlyTheClientsOwnTokens(t *testing.T) {
 	revoke(signerID, "x").wants(t, invalidClient)
 }
 
-func TestRunStopsWithItsContext(t *testing.T) {
+func TestAuthorizationServerRunReturnsWhenItsContextIsCancelled(t *testing.T) {
 	f := newFixture(t)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

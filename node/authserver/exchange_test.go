@@ -33,7 +33,7 @@ func TestTokenExchangeIssuesATokenForTheAgentAndTheUser(t *testing.T) {
 		got.IssuedTokenType != tokenTypeAccess {
 		t.Errorf("token = %+v, response = %s; want a 300 s token of FinanceAgent for alice, with its actors and origins", token, got.Body)
 	}
-	// A client without its own agent presents an agent's gateway token.
+	// An OAuth client that belongs to no agent can act as one by sending that agent's gateway token as the actor_token.
 	got = f.exchangeFor("alice", map[string]string{
 		"client_id": appID, "client_secret": "", "actor_token": f.agent, "actor_token_type": tokenTypeAccess,
 	})
@@ -140,7 +140,8 @@ func TestIdentityAssertionGrantAcceptsOnlyValidAssertions(t *testing.T) {
 		got.Scope != "mcp:tools" || got.RefreshToken != "" {
 		t.Errorf("token = %+v, want RobotAgent for alice at /mcp/crm with mcp:tools, and no refresh token", token)
 	}
-	redeem(nil, nil).wants(t, "") // This assertion can be redeemed again until it expires.
+	// A client that authenticates may redeem the same identity assertion again until the assertion expires.
+	redeem(nil, nil).wants(t, "")
 	app := func(id string) *reply {
 		return redeem(func(s *Subject) { s.ID, s.Client = id, appID }, map[string]string{
 			"client_id": appID, "client_assertion": "", "client_assertion_type": "",
@@ -149,6 +150,7 @@ func TestIdentityAssertionGrantAcceptsOnlyValidAssertions(t *testing.T) {
 	if token := f.accessToken(app("j2")); token.User != "corp#alice" || token.Agent != raftfsm.AgentInteractive || token.Client != appID {
 		t.Errorf("token = %+v, want the interactive agent for alice with the app's client", token)
 	}
-	app("j2").wants(t, invalidGrant) // A replayed assertion is refused.
+	// A public client must not redeem the same identity assertion (here with the id j2) twice.
+	app("j2").wants(t, invalidGrant)
 	app("j3").wants(t, "")
 }

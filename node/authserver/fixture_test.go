@@ -30,9 +30,11 @@ import (
 )
 
 const (
-	base     = "https://gateway.test"
-	appID    = "https://example.com/app.json"   // a public client
-	signerID = "https://example.com/robot.json" // a client that authenticates with a private key
+	base = "https://gateway.test"
+	// appID is the id of a public OAuth client, which has no secret or key.
+	appID = "https://example.com/app.json"
+	// signerID is the id of an OAuth client that authenticates with a private key.
+	signerID = "https://example.com/robot.json"
 	callback = "https://example.com/callback"
 	verifier = "a-verifier-of-forty-three-characters-or-more"
 )
@@ -47,11 +49,12 @@ type fixture struct {
 	key   *ecdsa.PrivateKey // the private key of the client signerID
 	agent string            // gateway token of FinanceAgent
 
-	mu      sync.Mutex // protects the following
+	// mu protects the fields below.
+	mu      sync.Mutex
 	clock   time.Time
 	pages   map[string]http.HandlerFunc // the handlers of the fake example.com, by path
 	fetched int
-	// tokens holds the subject tokens and assertions that the identity provider has issued.
+	// tokens maps each token of the fake identity provider to the identity that verifying the token yields.
 	tokens map[string]Subject
 }
 
@@ -60,7 +63,7 @@ func newFixture(t testing.TB) *fixture {
 	return newFixtureAt(t, raftfsm.Level)
 }
 
-// newFixtureAt is like newFixture, but the cluster runs at the given feature level.
+// newFixtureAt is like newFixture, but with the given cluster feature level. A lower level simulates a cluster that is not upgraded yet.
 func newFixtureAt(t testing.TB, level uint16) *fixture {
 	t.Helper()
 	f := &fixture{
@@ -182,8 +185,8 @@ func (f *fixture) authenticateAgent(_ context.Context, text string) (agent, id, 
 	return t.Agent, t.ID, t.User, nil
 }
 
-// authorizeQuery returns the parameters of a valid authorization request of the public client, with changes applied. An empty value in
-// changes omits that parameter.
+// authorizeQuery returns the query of a valid OAuth authorization request from the test's public client. The map changes overrides
+// parameters, and an empty value removes one.
 func authorizeQuery(changes map[string]string) url.Values {
 	sum := sha256.Sum256([]byte(verifier))
 	q := map[string]string{
@@ -272,7 +275,7 @@ func (f *fixture) postToken(fields map[string]string) *reply {
 	return f.post(PathToken, valuesOf(fields))
 }
 
-// redeem exchanges an authorization code for tokens as the public client. changes overrides form fields.
+// redeem exchanges an authorization code for tokens as the test's public client. The map changes overrides form fields.
 func (f *fixture) redeem(code string, changes map[string]string) *reply {
 	f.t.Helper()
 	fields := map[string]string{"grant_type": grantCode, "client_id": appID, "redirect_uri": callback, "code": code, "code_verifier": verifier}
@@ -287,7 +290,7 @@ func (f *fixture) renew(refresh string, changes map[string]string) *reply {
 	return f.postToken(fields)
 }
 
-// signAssertion returns a signed client assertion for the client signerID. changes overrides its claims.
+// signAssertion returns a JWT with which the client signerID authenticates (private_key_jwt). The map changes overrides its claims.
 func (f *fixture) signAssertion(changes map[string]any) string {
 	f.t.Helper()
 	claims := map[string]any{"iss": signerID, "sub": signerID, "aud": base, "exp": f.time().Add(5 * time.Minute).Unix(), "jti": rand.Text()}
@@ -329,7 +332,7 @@ func (r *reply) wants(t testing.TB, code string) *reply {
 	return r
 }
 
-// accessToken reads the access token of a response.
+// accessToken verifies the access token in a successful token response, and returns its claims.
 func (f *fixture) accessToken(r *reply) *AccessToken {
 	f.t.Helper()
 	token, err := f.Verify(r.wants(f.t, "").AccessToken)

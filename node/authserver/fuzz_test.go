@@ -57,7 +57,8 @@ func FuzzVerify(f *testing.F) {
 	f.Add("eyJhbGciOiJub25lIiwidHlwIjoiYXQrand0In0.e30.", []byte(`{"aud": [], "exp": -1, "iat": "x"}`))
 	f.Fuzz(func(t *testing.T, text string, claims []byte) {
 		token, err := x.Verify(text)
-		// The signature is not compared, because its last base64 character has unused bits that may vary.
+		// An accepted token must have the genuine token's header and payload. Its signature text may differ, because the last base64
+		// character has unused bits.
 		if err == nil && (token.Agent != "FinanceAgent" || !strings.HasPrefix(text, good[:strings.LastIndex(good, ".")])) {
 			t.Fatalf("the altered token %q verified as %+v", text, token)
 		}

@@ -7,7 +7,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-func TestTokenRequestsAreCounted(t *testing.T) {
+func TestTokenRequestsAreCountedInMetrics(t *testing.T) {
 	f := newFixture(t)
 	registry := prometheus.NewRegistry()
 	f.metrics = newMetrics(registry)

@@ -11,12 +11,14 @@ import (
 	"testing"
 )
 
-// Each row is a request that other authorization servers have been reported to refuse.
+// Each case imitates an unusual request of a real OAuth client, which other authorization servers have been reported to refuse.
 func TestClientsWithQuirksSignInAndRefresh(t *testing.T) {
 	const public = `"token_endpoint_auth_method": "none", `
 	for name, c := range map[string]struct {
-		metadata             string // registration metadata other than redirect_uris, as JSON members
-		registered, redirect string // the registered and requested redirect URIs; both default to callback
+		metadata string // registration metadata other than redirect_uris, as JSON members
+		// registered is the redirect URI that the client registers, and redirect is the one that it then requests. An empty value
+		// means the default test URI.
+		registered, redirect string
 		authorize, refresh   map[string]string
 	}{
 		"an unknown member": {metadata: public + `"resource": "` + base + `", `},
@@ -79,7 +81,7 @@ func TestClientWithALostRegistrationIsToldToRegisterAgain(t *testing.T) {
 	}
 }
 
-func TestRefreshDoesNotOutliveAConcurrentRevocation(t *testing.T) {
+func TestTokenRefreshCannotEscapeAConcurrentRevocation(t *testing.T) {
 	f := newFixture(t)
 	for range 20 {
 		held := f.redeem(f.approve(nil), nil).wants(t, "").RefreshToken

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// signIn returns the refresh token of a new authorization of the public client.
+// signIn runs the authorization code flow for the test's public client, and returns the refresh token.
 func (f *fixture) signIn() string {
 	f.t.Helper()
 	return f.redeem(f.approve(nil), nil).wants(f.t, "").RefreshToken
 }
 
-// refreshInARow refreshes count times, and returns the last token.
+// refreshInARow makes the given number of token refreshes, each with the previous refresh token, and returns the last refresh token.
 func (f *fixture) refreshInARow(token string, count int) string {
 	f.t.Helper()
 	for range count {
@@ -24,7 +24,8 @@ func (f *fixture) refreshInARow(token string, count int) string {
 	return token
 }
 
-// skipDelays makes delays advance the fixture's clock, and returns their running total.
+// skipDelays makes the server advance the fake clock instead of sleeping when it throttles a refresh. It returns a pointer
+// to the total time skipped.
 func (f *fixture) skipDelays() *time.Duration {
 	total := new(time.Duration)
 	f.sleep = func(_ context.Context, delay time.Duration) error {
@@ -37,7 +38,8 @@ func (f *fixture) skipDelays() *time.Duration {
 
 func TestOnlyRapidlyRepeatedRefreshesAreDelayed(t *testing.T) {
 	for name, c := range map[string]struct {
-		rounds, requests int // each round sends the same refresh token in this number of requests
+		// The client refreshes in the given number of rounds. requests is how often it sends the same refresh token within one round.
+		rounds, requests int
 		pause            time.Duration
 		wantDelays       int
 	}{
@@ -85,7 +87,7 @@ func TestDelayedRefreshDoesNotConsumeItsTokenOrDelayOtherSignIns(t *testing.T) {
 	f.refreshInARow(token, 1)
 }
 
-func TestNumberOfWaitingRefreshesIsLimited(t *testing.T) {
+func TestNumberOfThrottledTokenRefreshesWaitingAtOnceIsLimited(t *testing.T) {
 	for waiting, want := range map[int32]time.Duration{maxWaiting - 1: 2 * refreshInterval, maxWaiting: 0} {
 		f := newFixture(t)
 		total := f.skipDelays()
@@ -97,7 +99,7 @@ func TestNumberOfWaitingRefreshesIsLimited(t *testing.T) {
 	}
 }
 
-func TestRevocationAppliesToADelayedRefresh(t *testing.T) {
+func TestRevocationAppliesToATokenRefreshThatIsBeingThrottled(t *testing.T) {
 	f := newFixture(t)
 	token := f.refreshInARow(f.signIn(), freeRounds)
 	id, _ := authorizationOf(token)
@@ -129,7 +131,7 @@ func TestRefreshDelayDoesNotCountAgainstTheReuseGracePeriod(t *testing.T) {
 	f.refreshInARow(newest, 1)
 }
 
-func TestRefreshDelayIsBoundedForAnyOrderOfRequests(t *testing.T) {
+func TestDelayOfAThrottledTokenRefreshIsBoundedForAnyOrderOfRequests(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	pacer := newRefreshPacer()
 	now := time.Unix(1e9, 0)

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// network routes requests to the fixture and to one MCP endpoint.
+// network is an in-memory http.RoundTripper that serves the authorization server under test and a fake MCP endpoint.
 type network struct{ f *fixture }
 
 func (n network) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -39,7 +39,7 @@ func (n network) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// authorize has a client of the official SDK obtain a token after a 401, and refresh it.
+// authorize gives a 401 response to an OAuth handler of the official MCP SDK, and returns the claims of the access token that it obtains.
 func (f *fixture) authorize(handler auth.OAuthHandler) *AccessToken {
 	f.t.Helper()
 	req := httptest.NewRequest(http.MethodPost, base+"/mcp/crm", http.NoBody)

@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-func TestClientsSeeTheClusterCAOnlyWithoutAnotherCertificate(t *testing.T) {
+func TestClientsSeeTheClusterCAOnlyIfNoOtherCertificateOrHTTPProxyIsConfigured(t *testing.T) {
 	for name, c := range map[string]struct {
 		node Node
 		want bool

@@ -2,7 +2,7 @@ package config
 
 import "testing"
 
-func TestSizesNeedABinaryUnit(t *testing.T) {
+func TestSizeSettingsRequireABinaryUnitSuchAsMiB(t *testing.T) {
 	for text, want := range map[string]Size{"0": 0, "64MiB": 64 << 20, "512Mi": 512 << 20, "2GiB": 2 << 30, "1Gi": 1 << 30} {
 		var got Size
 		if err := got.Set(text); err != nil || got != want {

@@ -21,12 +21,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// world is a leader with a real state machine, in virtual time that begins at midnight. Agents use their names as tokens.
+// world is the fixture for daily call limits: a leader with a real state machine, in virtual time that begins at midnight. For simplicity,
+// an agent's bearer token is its name.
 type world struct {
 	store            *storetest.Store
 	leader           Leader
 	requests, writes atomic.Int32
-	// before and after may delay or lose a request and its reply.
+	// The hooks before and after run around each request to the leader. They sleep to simulate latency, or return an error to simulate a
+	// lost request or a lost reply.
 	before, after func(Request) error
 }
 
@@ -94,7 +96,7 @@ func take(node *Blocks, agent string) (*Charge, error) {
 	return node.Take(context.Background(), keys, callOf(agent))
 }
 
-// calls makes n calls, and returns how many were let through.
+// calls makes n calls as the given agent, and returns how many of them the daily limits allowed.
 func calls(node *Blocks, agent string, n int) (made int) {
 	for range n {
 		if charge, err := take(node, agent); err == nil && charge.Spend() {
@@ -112,7 +114,7 @@ func want[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-func TestConcurrentCallsShareReservationsAndStopAskingOnceTheCapIsSpent(t *testing.T) {
+func TestConcurrentCallsShareQuotaRequestsAndStopAskingTheLeaderAtTheDailyCap(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1000)
 		w.before = func(Request) error { time.Sleep(time.Millisecond); return nil }
@@ -135,7 +137,7 @@ func TestConcurrentCallsShareReservationsAndStopAskingOnceTheCapIsSpent(t *testi
 	})
 }
 
-func TestCapResetsAndReservationsExpireAtMidnight(t *testing.T) {
+func TestDailyCapResetsAndReservedQuotaExpiresAtMidnight(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 500)
 		a, b := w.node("a"), w.node("b")
@@ -153,7 +155,7 @@ func TestCapResetsAndReservationsExpireAtMidnight(t *testing.T) {
 	})
 }
 
-func TestLeadersClockDecidesWhenACapResets(t *testing.T) {
+func TestLeadersClockDecidesWhenADailyCapResets(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 10)
 		reply := Reply{Calls: 1, Day: 20_000, ValidFor: time.Minute, PerDay: 10, Reserved: 10, Index: 99}
@@ -172,7 +174,7 @@ func TestLeadersClockDecidesWhenACapResets(t *testing.T) {
 	})
 }
 
-func TestLostReservationReplyDoesNotWasteAnyOfTheCap(t *testing.T) {
+func TestLostReplyFromTheLeaderWastesNoDailyQuota(t *testing.T) {
 	for _, lost := range []error{cluster.ErrUnknownOutcome, cluster.ErrNoLeader} {
 		withWorld(t, func(t *testing.T, w *world) {
 			w.agent("A", 5)
@@ -188,7 +190,7 @@ func TestLostReservationReplyDoesNotWasteAnyOfTheCap(t *testing.T) {
 	}
 }
 
-func TestACallWaitsForANewLeader(t *testing.T) {
+func TestCallThatNeedsDailyQuotaWaitsForALeaderElection(t *testing.T) {
 	for _, failure := range []error{cluster.ErrNotLeader, cluster.ErrUnknownOutcome, cluster.ErrStale} {
 		withWorld(t, func(t *testing.T, w *world) {
 			w.agent("A", 10)
@@ -204,7 +206,7 @@ func TestACallWaitsForANewLeader(t *testing.T) {
 	}
 }
 
-func TestCancelledCallStopsWaitingAndLeavesItsReservationToTheNextCall(t *testing.T) {
+func TestCancelledCallStopsWaitingAndLeavesItsDailyQuotaToTheNextCall(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1)
 		w.before = func(Request) error { time.Sleep(2 * time.Second); return nil }
@@ -218,7 +220,7 @@ func TestCancelledCallStopsWaitingAndLeavesItsReservationToTheNextCall(t *testin
 	})
 }
 
-func TestALeaderThatLagsBehindTheNodeReservesNothing(t *testing.T) {
+func TestLeaderGrantsNoDailyQuotaIfItsStateIsOlderThanTheRequestingNodes(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 10)
 		request := Request{Call: callOf("A"), Want: Want{Kind: raftfsm.CapAgent, Name: "A", ID: 1}, Index: w.Read().Index() + 1}
@@ -228,7 +230,7 @@ func TestALeaderThatLagsBehindTheNodeReservesNothing(t *testing.T) {
 	})
 }
 
-func TestNodeWithoutALeaderSpendsItsReservedCallsAndThenRefuses(t *testing.T) {
+func TestNodeWithoutALeaderUsesItsReservedDailyQuotaAndThenRefusesCalls(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1000)
 		node := w.node("a")
@@ -238,7 +240,7 @@ func TestNodeWithoutALeaderSpendsItsReservedCallsAndThenRefuses(t *testing.T) {
 	})
 }
 
-func TestAChangedCapAppliesAtOnceAndKeepsTheCount(t *testing.T) {
+func TestChangedDailyCapAppliesAtOnceAndKeepsTodaysCallCount(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 100_000)
 		a, b := w.node("a"), w.node("b")
@@ -256,7 +258,7 @@ func TestAChangedCapAppliesAtOnceAndKeepsTheCount(t *testing.T) {
 	})
 }
 
-func TestIdleNodeReturnsItsReservedCallsWhenTheCapIsLowered(t *testing.T) {
+func TestIdleNodeReturnsItsReservedQuotaWhenTheDailyCapIsLowered(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 100_000)
 		idle := w.node("idle")
@@ -273,7 +275,7 @@ func TestIdleNodeReturnsItsReservedCallsWhenTheCapIsLowered(t *testing.T) {
 	})
 }
 
-func TestARequestWithoutAnIDReservesNothing(t *testing.T) {
+func TestRequestForDailyQuotaWithoutARequestIDIsRefused(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 10)
 		_, err := w.node("a").ask(t.Context(), Request{Call: callOf("A"), Want: Want{Kind: raftfsm.CapAgent, Name: "A"}})
@@ -282,7 +284,7 @@ func TestARequestWithoutAnIDReservesNothing(t *testing.T) {
 	})
 }
 
-func TestARequestWithoutATokenReservesNothing(t *testing.T) {
+func TestRequestForDailyQuotaWithoutTheCallersTokenReservesNothing(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1000)
 		calls(w.node("a"), "A", 1)
@@ -310,7 +312,7 @@ func TestCallCountsTowardsAllOfItsDailyCapsOrTowardsNone(t *testing.T) {
 	})
 }
 
-func TestASlowOrRefusedCallerDoesNotHoldUpOthers(t *testing.T) {
+func TestSlowOrRefusedRequestForDailyQuotaDoesNotDelayOtherCallers(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("slow", 10)
 		w.agent("A", 10)
@@ -336,7 +338,7 @@ func TestASlowOrRefusedCallerDoesNotHoldUpOthers(t *testing.T) {
 	})
 }
 
-func TestFailedReservationForOneCallDoesNotFailOtherWaitingCalls(t *testing.T) {
+func TestFailedQuotaReservationForOneCallDoesNotFailOtherWaitingCalls(t *testing.T) {
 	for failure, made := range map[error]int{errors.New("the request is too large"): 1, cluster.ErrNoLeader: 0} {
 		withWorld(t, func(t *testing.T, w *world) {
 			w.agent("odd", 0)
@@ -374,7 +376,7 @@ func TestAnyNodeCanDetectAnExhaustedDailyCapWithoutReservingCalls(t *testing.T) 
 	})
 }
 
-func TestNoFaultLetsMoreCallsThroughThanTheCap(test *testing.T) {
+func TestDailyCapIsNeverExceededUnderInjectedFaults(test *testing.T) {
 	rapid.Check(test, func(t *rapid.T) {
 		rapid.SyncTest(t, func(t *rapid.T) {
 			w := newWorld(test)
@@ -415,14 +417,14 @@ func TestNoFaultLetsMoreCallsThroughThanTheCap(test *testing.T) {
 	})
 }
 
-func TestCallsWithoutACapAllocateNothing(t *testing.T) {
+func TestDailyCapCheckAllocatesNothingIfNoCapApplies(t *testing.T) {
 	limits := raftfsm.Limits{PerMinute: 1}
 	caller := &identity.Caller{Agent: &raftfsm.Agent{Limits: limits}, User: &raftfsm.User{}, UserLimits: limits}
 	u := &raftfsm.Upstream{Name: "u", Limits: limits, ToolLimits: map[string]raftfsm.Limits{"other": {PerDay: 1}, "t*": limits}}
 	want(t, "allocations", testing.AllocsPerRun(10, func() { want(t, "caps", len(KeysOf(caller, u, "t")), 0) }), 0)
 }
 
-func TestANearlySpentCapIsAWarningThatNamesNoUser(t *testing.T) {
+func TestNearlyExhaustedDailyCapRaisesAWarningThatNamesNoUser(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 10)
 		w.must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{

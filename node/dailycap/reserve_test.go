@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// burst makes n concurrent calls at a node whose leader is a second away, and returns how many were let through.
+// burst makes n concurrent calls while each request to the leader takes one second. It returns how many calls the daily limits allowed.
 func (w *world) burst(node *Blocks, agent string, n int) int32 {
 	w.before = func(Request) error {
 		time.Sleep(time.Second)
@@ -35,7 +35,7 @@ func TestWaitingCallsShareOneReservationRequestForAllTheirDailyCaps(t *testing.T
 	})
 }
 
-func TestBurstBeyondTheAgentsCapDoesNotWasteTheUpstreamsCap(t *testing.T) {
+func TestCallsBeyondAnAgentsDailyCapDoNotUseUpTheUpstreamsDailyCap(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 5)
 		w.agent("B", 0)
@@ -45,7 +45,7 @@ func TestBurstBeyondTheAgentsCapDoesNotWasteTheUpstreamsCap(t *testing.T) {
 	})
 }
 
-func TestNodeReservesEachCapSeparatelyIfTheLeaderCannotBatchThem(t *testing.T) {
+func TestNodeRequestsQuotaForEachDailyCapSeparatelyIfTheLeaderCannotBatchThem(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 10)
 		w.upstream(7)
@@ -58,7 +58,7 @@ func TestNodeReservesEachCapSeparatelyIfTheLeaderCannotBatchThem(t *testing.T) {
 	})
 }
 
-func TestReservationExcludesCancelledCalls(t *testing.T) {
+func TestNoDailyQuotaIsReservedForCancelledCalls(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 50)
 		node, key := w.node("a"), raftfsm.CapKey{Kind: raftfsm.CapAgent, Name: "A"}

@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// oneConnection is a listener that accepts the connections in a channel.
+// oneConnection is a fake net.Listener whose Accept returns the connections that the test sends on the channel.
 type oneConnection chan net.Conn
 
 func (l oneConnection) Accept() (net.Conn, error) {
@@ -25,7 +25,7 @@ func (l oneConnection) Accept() (net.Conn, error) {
 func (oneConnection) Close() error   { return nil }
 func (oneConnection) Addr() net.Addr { return &net.TCPAddr{} }
 
-func TestSlowWriteLeavesItsConnectionUsable(t *testing.T) {
+func TestConnectionStaysUsableAfterAHandlerOutlastsTheBodyReadDeadline(t *testing.T) {
 	for _, test := range []struct{ name, path, body string }{
 		{"the handler is the first to read", "/", "{}"},
 		{"the body is empty", "/", ""},

@@ -9,7 +9,8 @@ import (
 func TestRequestsThatSpendACodeOrTokenAreClassifiedAsSingleUse(t *testing.T) {
 	t.Parallel()
 	for request, want := range map[string]bool{
-		"POST /oauth/token":                  true, // The request spends a code or a refresh token.
+		// A token request consumes an authorization code or a refresh token, so it counts as single-use.
+		"POST /oauth/token":                  true,
 		"GET /callback?code=x":               true,
 		"GET /callback/issuer?code=x":        true,
 		"POST /connect/crm":                  true,

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 )
 
-func TestTokenRequestsAreRepeatedThroughAnElection(t *testing.T) {
+func TestForwardedOAuthTokenRequestsAreRetriedDuringALeaderElection(t *testing.T) {
 	type outcome struct {
 		status     int
 		leaderLost bool

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// present authenticates with an access token of the gateway that has the given claims.
+// present authenticates a request with a fake gateway-issued access token that has the given claims.
 func present(t *testing.T, s *store, claims Issued) (Caller, error) {
 	claims.Audience = gateway
 	a := New(Config{State: s, Own: func(string) (*Issued, error) { return &claims, nil }, IsExtended: func(time.Time) bool { return true }})
@@ -19,7 +19,7 @@ func present(t *testing.T, s *store, claims Issued) (Caller, error) {
 	return a.Authenticate(t.Context(), http.Header{"Authorization": {"Bearer " + raw}}, "/mcp/x")
 }
 
-// authorize records that ann has authorized a client of the agent B.
+// authorize stores an OAuth grant by which the user ann lets an app call on her behalf as the agent B.
 func (s *store) authorize(id string, expires time.Time) {
 	granted := raftfsm.Authorization{ID: id, Client: "app", Agent: "B", User: ann}
 	s.do(&raftfsm.PutCode{Code: raftfsm.Code{ID: id, Authorization: granted, ExpireTime: 1}})
@@ -73,7 +73,8 @@ func TestExchangedTokenIsLimitedToUpstreamsThatAllItsParentsAllow(t *testing.T) 
 	for other, want := range map[string][]string{"all": {"x", "y"}, "y and z": {"y"}, "only z": nil} {
 		claims := Issued{Agent: "A", Origins: []string{"x and y", other}, Index: s.Read().Index(), Expires: time.Now().Add(time.Hour)}
 		c, err := present(t, s, claims)
-		if !slices.Equal(c.Upstreams, want) || errors.Is(err, ErrToken) != (want == nil) { // an empty list would mean all upstreams
+		// If the parent tokens have no upstream in common, the token must be refused, because an empty list would allow all upstreams.
+		if !slices.Equal(c.Upstreams, want) || errors.Is(err, ErrToken) != (want == nil) {
 			t.Errorf("with %s: got the upstreams %q and the error %v, want %q, or a refusal if that is empty", other, c.Upstreams, err, want)
 		}
 	}

@@ -75,7 +75,8 @@ func TestGracePeriodAcceptsExpiredTokensButNotRevokedOnes(t *testing.T) {
 		}
 	}
 	expect(time.Hour, nil)
-	expect(0, ErrExpired) // An acceptance within the grace period must not be cached.
+	// Without a grace period, the expired token must be refused, although it was just accepted with a grace period of an hour.
+	expect(0, ErrExpired)
 	expect(time.Minute, ErrExpired)
 	s.do(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "of t", Kind: raftfsm.RevokeToken, Subject: "t"}})
 	signOut(s, "corp#one")

@@ -55,7 +55,8 @@ func TestTokenExchangePreservesTheUsersEmailAttributesAndGroups(t *testing.T) {
 		stored raftfsm.User
 		scim   []string
 		token  claims
-		want   string // the expected email address, attribute and groups, as summarize formats them
+		// want is the user's expected email address, attribute and groups, in the format of the function summarize.
+		want string
 	}{
 		"nothing is supplied":       {token: claims{}, want: "/ unknown true/kind"},
 		"an unverified address":     {token: claims{"email": "new", "email_verified": "false"}, want: "/ unknown true/kind"},
@@ -86,7 +87,7 @@ func TestTokenExchangePreservesTheUsersEmailAttributesAndGroups(t *testing.T) {
 	}
 }
 
-func TestShorteningAnExchangedTokenBypassesNoPolicyRule(t *testing.T) {
+func TestDroppingClaimsToShrinkAnExchangedTokenBypassesNoPolicyRule(t *testing.T) {
 	s, a := provisionedCompany(t)
 	a.NamesGroup = func(group string) bool { return group == "corp#outer" }
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann", LoginTime: 1, Claims: map[string]string{"kind": "staff"}}})
@@ -135,7 +136,7 @@ func TestDifferentEmailClaimDoesNotBypassTheRevocationOfALinkedUser(t *testing.T
 	}
 }
 
-func TestShortenedExchangedTokenKeepsGroupIDsThatRulesUse(t *testing.T) {
+func TestShrinkingAnExchangedTokenKeepsTheGroupIDsThatPoliciesUse(t *testing.T) {
 	s, a := provisionedCompany(t)
 	s.do(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "o", IdP: "corp", Name: "outer", ExternalID: "7f3a"}})
 	a.NamesGroup = func(group string) bool { return group == "corp#outer" }

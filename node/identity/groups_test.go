@@ -16,7 +16,8 @@ func TestGroupsComeFromTheClaimUntilSCIMSuppliesThem(t *testing.T) {
 		return &raftfsm.PutGroup{Group: raftfsm.Group{ID: key, IdP: "corp", Name: name, ExternalID: external}}
 	}
 	join := func(key string) raftfsm.Command { return &raftfsm.PutMembers{Group: key, Add: []string{"ac"}} }
-	var cache groupsCache // The steps share one cache, to check that each of them invalidates it.
+	// All steps of the test share one cache of group memberships, so a step fails if its change leaves stale groups in the cache.
+	var cache groupsCache
 	type commands = []raftfsm.Command
 	for _, step := range []struct {
 		name     string

@@ -215,7 +215,8 @@ func TestTokenUseIsReportedHourly(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		for range 150 { // Each iteration stands for one minute.
+		// Use the token once a minute for 150 minutes. Use is reported at most once an hour, so this must produce three reports.
+		for range 150 {
 			use(one)
 			time.Sleep(time.Minute)
 		}
@@ -262,7 +263,8 @@ func TestPendingRevocationsRefuseTokens(t *testing.T) {
 	if _, err := a.Authenticate(t.Context(), two, "/mcp/x"); !errors.Is(err, ErrRevoked) {
 		t.Errorf("a token of an agent with a pending revocation got %v, want ErrRevoked", err)
 	}
-	s.setPending() // The pending revocation is rejected, so the token works again.
+	// Simulate that the pending revocation is dropped instead of committed. The token must then work again.
+	s.setPending()
 	if _, err := a.Authenticate(t.Context(), one, "/mcp/x"); err != nil {
 		t.Errorf("after the revocation was rejected, got %v, want no error", err)
 	}

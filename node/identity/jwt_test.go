@@ -118,7 +118,7 @@ func TestSignOutRevokesTheTokensOfTheSession(t *testing.T) {
 	if _, err := a.Authenticate(t.Context(), ended, "/mcp/x"); !errors.Is(err, ErrRevoked) || !errors.Is(a.currentErr(c), ErrRevoked) {
 		t.Errorf("the provider's token of the ended session got %v, want ErrRevoked", err)
 	}
-	// A token that this node has not seen before is refused too.
+	// Another token of the signed-out session must be refused too, although this node has never seen or cached it.
 	if _, err := a.Authenticate(t.Context(), token(t, map[string]string{
 		"sub": "alice", "sid": "one", "jti": "x",
 	}), "/mcp/x"); !errors.Is(err, ErrRevoked) {
@@ -148,7 +148,8 @@ func signOut(s *store, session string) {
 	s.do(&raftfsm.Revoke{Time: now, Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeSession, Subject: session}})
 }
 
-// Agents may act for users who have never signed in at the gateway, as long as no other person can have received the same id.
+// An agent may have a token for a user who has never signed in at the gateway. That token must stop working when the user is revoked, and
+// when the provider's issuer changes, because the same user id could then belong to another person.
 func TestDelegatedTokensOfUnknownUsersCanBeRevoked(t *testing.T) {
 	s, a, _ := newCompany(t)
 	delegated := &verifiedToken{id: "t", agent: "A", user: "corp#carol", index: s.Read().Index()}
@@ -269,7 +270,8 @@ func TestUsersCannotPoseAsServiceAccounts(t *testing.T) {
 	}
 }
 
-// An agent that authenticates with a key has no gateway token to revoke, so its delegated tokens must be revoked through the agent itself.
+// An agent that authenticates with a private key has no gateway token that could be revoked. So revoking the agent itself must invalidate
+// the tokens that it has delegated to other agents.
 func TestRevokingADelegatingAgentRevokesDerivedTokens(t *testing.T) {
 	s, a, _ := newCompany(t)
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#alice", IdP: "corp", Subject: "alice"}})

@@ -20,7 +20,7 @@ const (
 // hour returns the time n hours after the start of a test, in Unix milliseconds.
 func hour(n int64) int64 { return 1_800_000_000_000 + n*time.Hour.Milliseconds() }
 
-// signIn records a sign-in of ann. Without a refresh token, no credential is stored.
+// signIn records that the user ann signed in at the given time. If withRefreshToken is set, it also stores a refresh token for her.
 func (s *store) signIn(now int64, withRefreshToken bool) {
 	s.signInWithScope(now, withRefreshToken, raftfsm.ScopeOffline)
 }
@@ -46,7 +46,7 @@ func (s *store) signInWithScope(now int64, withRefreshToken bool, scope string) 
 	s.do(session)
 }
 
-// refreshSignIn records a refresh of ann's sign-in.
+// refreshSignIn records an attempt to refresh the user ann's tokens at the identity provider, with the given outcome.
 func (s *store) refreshSignIn(now int64, outcome raftfsm.RefreshOutcome) {
 	c, _ := s.Read().Credential(annSignIn)
 	done := &raftfsm.CompleteRefresh{Time: now, Credential: c.ID, Attempt: rand.Text(), Outcome: outcome, NextTime: now + 1}
@@ -87,7 +87,7 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 	restore := func(at int64) step {
 		return func(s *store) { s.rollBack(hour(at)) }
 	}
-	// Nodes below level 9 stored a sign-in at Google without a scope.
+	// oldGoogleSignIn stores a Google sign-in without its OAuth scope, as older versions of the gateway did (before feature level 9).
 	oldGoogleSignIn := func(s *store) { s.signInWithScope(hour(0), true, "") }
 	google := raftfsm.IdentityProvider{AuthorizeParams: map[string]string{"access_type": "offline"}}
 	scim := raftfsm.IdentityProvider{ProvisioningHash: make([]byte, 32)}
@@ -99,8 +99,10 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 	const rejected, unknown, failed, renewed = raftfsm.RefreshExpired, raftfsm.RefreshUncertain, raftfsm.RefreshKept, raftfsm.RefreshRenewed
 	for name, c := range map[string]struct {
 		provider raftfsm.IdentityProvider
-		steps    []step // the steps that follow a sign-in with a refresh token at hour 0
-		pausedAt int64  // the hour at which the user's agents are paused, or 0 for never
+		// steps are the events to simulate. Before them, the user always signs in at hour 0 and gets a refresh token.
+		steps []step
+		// pausedAt is the hour from which agents may no longer call on the user's behalf, or 0 if that never happens.
+		pausedAt int64
 	}{
 		"the sign-in expires":    {steps: []step{upgrade(0), refresh(1, renewed), refresh(2, rejected)}, pausedAt: 25},
 		"HTTP 500":               {steps: []step{upgrade(0), refresh(1, renewed), refresh(2, unknown)}, pausedAt: 25},
@@ -142,7 +144,9 @@ func TestAgentsPauseADayAfterTheLastConfirmation(t *testing.T) {
 			for _, step := range c.steps {
 				step(s)
 			}
-			s.do(&raftfsm.PutIdentityProvider{Provider: c.provider}) // Applying the provider again must not restart the 24-hour period.
+			// A user's agents are paused 24 hours after the provider last confirmed the user. Saving the provider again
+			// must not restart that period.
+			s.do(&raftfsm.PutIdentityProvider{Provider: c.provider})
 			header, a := s.issueFor("t", ann), New(Config{State: s})
 			limit := cmp.Or(c.pausedAt, 1000)
 			for at, want := range map[int64]bool{limit - 1: false, limit: c.pausedAt != 0} {

@@ -9,12 +9,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A machine token acts as the agent that lists its client id, without a user. The token is refused until such an agent exists.
+// A token that an identity provider issues to a machine authenticates as the agent that is configured with its client id, and has no user.
+// If there is no such agent, the token is refused.
 func TestMachineTokensNeverCountAsUsers(t *testing.T) {
 	for name, test := range map[string]struct {
 		provider raftfsm.IdentityProvider
 		claims   map[string]string
-		id       string // the client id that the agent must list, or empty for a user's token
+		// id is the client id that an agent needs in its configuration to match the token. It is empty if the token belongs to a person.
+		id string
 	}{
 		"Entra":            {claims: map[string]string{"azp": "app", "azpacr": "1", "sub": "oid", "oid": "oid", "roles": "X"}, id: "app"},
 		"Entra, version 1": {claims: map[string]string{"appid": "app", "appidacr": "2", "sub": "oid"}, id: "app"},

@@ -5,8 +5,9 @@ import (
 	"testing"
 )
 
-// A field that the caches ignore would give a user the decisions and lists of their earlier facts.
-func TestCacheKeyCoversEveryFieldOfAUsersFacts(t *testing.T) {
+// Policy decisions and tool lists are cached by a user's facts, such as groups and email address. If the cache key omitted a field, a
+// change to that field would leave stale results in use.
+func TestPolicyCacheKeyCoversEveryFieldThatDescribesAUser(t *testing.T) {
 	newFacts := func() *Facts { return &Facts{Unknown: new(Unknown), Doubts: new(Doubts)} }
 	values := map[reflect.Kind]reflect.Value{
 		reflect.String: reflect.ValueOf("x"), reflect.Bool: reflect.ValueOf(true),

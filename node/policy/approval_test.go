@@ -29,8 +29,9 @@ func TestForbidWithAnApprovalAnnotationRequiresApproval(t *testing.T) {
 		policies  policies
 		r         Request
 		approvers []string
-		reason    string // empty if the call is allowed
-		isHidden  bool
+		// reason is text that the explanation of the denial must contain, or empty if the call must be allowed.
+		reason   string
+		isHidden bool
 	}{
 		"below the limit": {policies: policies{"p": permitAll, "a": askLarge}, r: payment(`{"amount":500}`)},
 		"above the limit": {
@@ -80,7 +81,8 @@ func TestForbidWithAnApprovalAnnotationRequiresApproval(t *testing.T) {
 		},
 	} {
 		e := New(newStore(t, c.policies))
-		for range 2 { // the second round may use the cache
+		// Check twice, because the second decision may come from the engine's cache and must be the same.
+		for range 2 {
 			d := e.Check(c.r)
 			if d.Allowed != (c.reason == "") || !slices.Equal(d.Approvers, c.approvers) || !strings.Contains(d.Reason(), c.reason) {
 				t.Errorf("%s: got %+v (%s), want the approvers %v and the reason %q", name, d, d.Reason(), c.approvers, c.reason)
@@ -95,7 +97,7 @@ func TestForbidWithAnApprovalAnnotationRequiresApproval(t *testing.T) {
 	}
 }
 
-func TestShadowPoliciesReportApprovals(t *testing.T) {
+func TestPoliciesInShadowModeReportCallsThatWouldNeedApproval(t *testing.T) {
 	for _, c := range []struct{ enforced, shadow, want string }{
 		{permitAll, askLarge, "would need approval by role leads: policy trial"},
 		{permitAll + askAlways, askLarge, "would need approval by role leads and confirmation by the user: policy p#2, trial"},

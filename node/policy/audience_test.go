@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// drawCallerPolicy draws a policy with a condition on the caller. Callers for whom the condition differs must not share cached results.
+// drawCallerPolicy generates a random Cedar policy whose condition depends on the caller. Such policies reveal a cache that wrongly
+// shares results between callers.
 func drawCallerPolicy(t *rapid.T) string {
 	pick := func(options ...string) string { return rapid.SampledFrom(options).Draw(t, "part") }
 	return fmt.Sprintf("%s (principal%s, action, resource%s) %s { %s };", pick("permit", "forbid"),
@@ -89,7 +90,8 @@ func TestResultsCachedAcrossCallersEqualUncachedResults(t *testing.T) {
 
 const crowdUpstreams, crowdTools = 40, 10
 
-// newCrowdEngine returns an engine in which each upstream permits a pattern of tools to one group. more is further Cedar text.
+// newCrowdEngine returns a policy engine with many upstreams, each of which lets one group call its get_* tools. The parameter more is the
+// text of an additional Cedar policy, or empty.
 func newCrowdEngine(t failer, more string) *Engine {
 	s := newStore(t, nil)
 	for i := range crowdUpstreams {
@@ -103,7 +105,7 @@ func newCrowdEngine(t failer, more string) *Engine {
 	return New(s)
 }
 
-// crowdMember returns the request of a person with ten groups, four of which the policies name.
+// crowdMember returns a policy request from the nth test user. Each user is in ten groups, of which only four appear in policies.
 func crowdMember(n int) Request {
 	r := Request{Agent: raftfsm.AgentInteractive, AgentIndex: 1, User: fmt.Sprint("corp#person", n), Action: "tools/call"}
 	for i := range 4 {
@@ -137,7 +139,7 @@ func TestUsersWithTheSamePoliciesShareCachedResults(t *testing.T) {
 	}
 }
 
-func TestPredictionOfUpstreamAccessIsCachedWithinTheHour(t *testing.T) {
+func TestWhetherACallerMaySoonUseAnUpstreamIsCachedWithinTheHour(t *testing.T) {
 	e := newCrowdEngine(t, `forbid (principal is User, action, resource) when { context.time > datetime("2029-01-01") };`)
 	r := crowdMember(0)
 	r.Upstream, r.Time = "u0", time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)
@@ -156,7 +158,8 @@ func TestPredictionOfUpstreamAccessIsCachedWithinTheHour(t *testing.T) {
 	}
 }
 
-// Each iteration decides on one tool or upstream for one of 10,000 people, who list 400 tools in turn.
+// BenchmarkListForManyPeople simulates 10,000 users who each list 400 tools. One iteration is one policy decision about whether a user may
+// see a tool or use an upstream.
 func BenchmarkListForManyPeople(b *testing.B) {
 	var people []Request
 	for n := range 10_000 {

@@ -23,7 +23,8 @@ func TestOnlyPoliciesWithANewTextAreParsedAgain(t *testing.T) {
 	}
 }
 
-// The policies have 2 MiB of text, which is what one team may have. Calls wait for this work after a change.
+// BenchmarkCompile compiles 2 MiB of policies, the maximum for one team. The time matters because calls wait for the
+// compilation after a policy change.
 func BenchmarkCompile(b *testing.B) {
 	s := newStore(b, nil)
 	for i := range 40 {

@@ -346,7 +346,8 @@ func TestConditionsReadTheRequestContext(t *testing.T) {
 			!strings.Contains(condition, "getTag") {
 			t.Errorf("Validate refused the condition %s: %v", condition, err)
 		}
-		for range 2 { // The second round may be answered from the cache.
+		// Check twice, because the second decision may come from the engine's cache and must be the same.
+		for range 2 {
 			if d := e.Check(r); d.Allowed != holds {
 				t.Errorf("condition %s: got %+v, want Allowed = %t", condition, d, holds)
 			}
@@ -362,7 +363,7 @@ func TestConditionsReadTheRequestContext(t *testing.T) {
 	}
 }
 
-func TestShadowPoliciesOnlyReport(t *testing.T) {
+func TestPoliciesInShadowModeReportDecisionsWithoutEnforcingThem(t *testing.T) {
 	s := newStore(t, map[string]string{"all": `permit (principal, action, resource);`})
 	e := New(s)
 	r := Request{Agent: "A", AgentIndex: 1, Action: "tools/call", Upstream: "crm", Item: "get"}

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestUnknownGroupsAreReportedOnlyWhereTheyMatter(t *testing.T) {
+func TestUnknownGroupMembershipIsReportedOnlyIfItAffectsThePolicyDecision(t *testing.T) {
 	const (
 		staff    = `permit (principal in Group::"corp#staff", action, resource in Upstream::"crm");`
 		everyone = `permit (principal is User, action, resource);`

@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// drawCondition draws a Cedar condition. It mixes expressions that the index understands, ones that it does not, and ones that raise
-// errors.
+// drawCondition generates a random Cedar condition. It mixes expressions by which the engine can index a policy, expressions that it cannot
+// index, and expressions whose evaluation fails.
 func drawCondition(t *rapid.T, depth int) string {
 	kind := rapid.IntRange(0, 7).Draw(t, "kind")
 	switch {
@@ -63,7 +63,8 @@ func drawPolicy(t *rapid.T) string {
 	return text + ";"
 }
 
-// decideWithoutIndex has Cedar evaluate every policy, with entities and a context that it builds without the engine's code.
+// decideWithoutIndex computes the expected decision by having the Cedar library evaluate all policies. It builds Cedar's inputs itself, so
+// that it shares no code with the engine under test.
 func decideWithoutIndex(all *cedar.PolicySet, r Request, n int) (isAllowed bool, reasons []string) {
 	uid := func(kind types.EntityType, id string) types.EntityUID {
 		return types.NewEntityUID(kind, types.String(id))
@@ -119,7 +120,9 @@ func TestIndexedEngineDecidesAsCedarDoesWithAllPolicies(t *testing.T) {
 		}
 		s.apply(&raftfsm.PutRole{Role: raftfsm.Role{Name: "one", Agents: []string{"A"}, Groups: []string{"corp#staff"}}})
 		texts := rapid.SliceOfN(rapid.Custom(drawPolicy), 1, 5).Draw(t, "policies")
-		if rapid.Bool().Draw(t, "everything") { // without a wide permit, few calls would show whether a forbid applies
+		// Sometimes add a policy that permits everything. Otherwise most calls would be denied by default, which would hide
+		// errors in forbid policies.
+		if rapid.Bool().Draw(t, "everything") {
 			texts = append(texts, "permit (principal, action, resource);")
 		}
 		texts = append(texts, "permit (principal, action, resource) when { false };")
@@ -163,8 +166,9 @@ func TestIndexedEngineDecidesAsCedarDoesWithAllPolicies(t *testing.T) {
 	})
 }
 
-// Each policy is about the tools eng/a and eng/b, or about upstreams that match eng*, and reads the argument id.
-func TestPolicyAboutOtherItemsDoesNotAffectADecision(t *testing.T) {
+// Each case has a policy that checks the argument "id" of certain tools. That policy must have no effect on calls to a
+// tool that it does not cover.
+func TestPolicyAboutOtherToolsDoesNotAffectACall(t *testing.T) {
 	rule := func(tools ...string) string {
 		return RulesToCedar([]raftfsm.PolicyRule{{
 			Agents: []string{"A"}, Tools: tools, Arguments: []raftfsm.PolicyArgument{{Name: "id", Max: new(int64(5))}},
@@ -218,7 +222,7 @@ func TestToolHintsAreNeededOnlyIfAPolicyReadsThem(t *testing.T) {
 }
 
 // The test measures cost in allocations, because they do not depend on the load of the machine.
-func TestCostDoesNotDependOnRulesAboutOtherUpstreams(t *testing.T) {
+func TestCostOfAPolicyDecisionDoesNotDependOnRulesAboutOtherUpstreams(t *testing.T) {
 	r := Request{
 		Agent: raftfsm.AgentInteractive, User: "corp#ann", Action: "tools/call", Upstream: "u0", Item: "a", Arguments: jsontext.Value(`{"n":1}`),
 	}

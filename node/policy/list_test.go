@@ -10,13 +10,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// conditions draws Cedar conditions. Each reads its own argument, so that trying all arguments finds every outcome.
+// conditions generates random Cedar conditions on a tool's arguments. Each comparison reads a different argument, so that the test can
+// reach every outcome by trying all combinations of values.
 type conditions struct {
 	*rapid.T
 	values [][]string // the values to try for each argument, of which some meet its condition and some do not
 }
 
-// maxArguments limits the size of the search, which tries 3^maxArguments combinations of arguments.
+// maxArguments limits how many tool arguments the random policies read, because the test tries 3^maxArguments combinations of their values.
 const maxArguments = 5
 
 func (c *conditions) draw(depth int) string {
@@ -67,8 +68,8 @@ func (c *conditions) arguments() []string {
 	return all
 }
 
-// An item is listed if and only if there are arguments with which it may be called.
-func TestListedItemsAreCallable(t *testing.T) {
+// A tool must appear in the tool list if and only if the policies allow a call to it with some arguments.
+func TestToolIsListedExactlyIfPoliciesAllowSomeCallToIt(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := &conditions{T: t}
 		policies := map[string]string{}
@@ -80,7 +81,8 @@ func TestListedItemsAreCallable(t *testing.T) {
 				text += rapid.SampledFrom([]string{" when", " unless"}).Draw(t, "clause") + " { " + c.draw(3) + " }"
 			}
 			policies[fmt.Sprint("p", i)] = text + ";"
-			// Partial evaluation drops a policy with a false clause, even if an earlier clause always fails and so would forbid the call.
+			// A forbid policy with two clauses can make a listed tool uncallable, so no exact match is required then. Listing ignores the policy if
+			// its second clause is false, but a call is denied if evaluating the first clause fails.
 			exact = exact && (effect == "permit" || clauses == 1)
 		}
 		e, r := New(newStore(t, policies)), finance("")

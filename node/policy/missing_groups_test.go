@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestMissingGroupsAreThoseThatWouldPermitTheCall(t *testing.T) {
+func TestGroupsSuggestedToADeniedUserAreThoseThatWouldPermitTheCall(t *testing.T) {
 	s := newStore(t, map[string]string{
 		"direct":    `permit (principal in Group::"corp#finance", action, resource in Upstream::"ledger");`,
 		"role":      `permit (principal in Role::"auditors", action, resource == Tool::"ledger/read");`,

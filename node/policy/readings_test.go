@@ -39,9 +39,10 @@ func TestUncertainOrUnknownUserFactsCanDenyButNotGrantAccess(t *testing.T) {
 	const inOther = `principal in Group::"corp#other"`
 	const inOuter, noType = `principal in Group::"corp#outer"`, "attribute type of user corp#ann is not known: sign in"
 	for name, test := range map[string]struct {
-		cedar  string
-		facts  person.Facts
-		denial string // empty if the call is allowed
+		cedar string
+		facts person.Facts
+		// denial is text that the explanation of the denial must contain, or empty if the call must be allowed.
+		denial string
 	}{
 		"a claimed group is forbidden":     {forbidWhen(inOuter), nested, "lists corp#outer, although SCIM does not"},
 		"also through a role":              {forbidWhen(`principal in Role::"outsiders"`), nested, "lists corp#outer, although"},
@@ -80,7 +81,8 @@ func TestUncertainOrUnknownUserFactsCanDenyButNotGrantAccess(t *testing.T) {
 			e, r, want := New(s), callWith(test.facts), test.denial == ""
 			version, _ := e.Current()
 			certain := callWith(person.Facts{Email: r.Email, Groups: r.Groups})
-			for range 2 { // the second round is answered from the caches
+			// Check twice, because the second round is answered from the engine's caches and must give the same results.
+			for range 2 {
 				e.Check(certain)
 				e.MayList(certain)
 				if d := e.Check(r); d.Allowed != want || !strings.Contains(d.Reason(), test.denial) {
@@ -115,7 +117,7 @@ func TestUnknownUserFactsAreExplainedOnlyIfTheyAffectTheDecision(t *testing.T) {
 	for cedar, want := range map[string]bool{
 		forbidWhen(isContractor): true, permitWhen(isContractor): true, forbidWhen(`principal.hasTag("site")`): false,
 		forbidWhen(isContractor + ` && resource in Upstream::"other"`): false,
-		// The upstream stays hidden whatever value the attribute has.
+		// No policy permits the user here, so the user's unknown attribute makes no difference and needs no explanation.
 		permitAgents + `forbid (principal, action, resource) when { ` + isContractor + ` };`: false,
 	} {
 		if got := New(newStore(t, map[string]string{"p": cedar})).UnknownFacts(r); (got != "") != want {

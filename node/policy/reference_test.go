@@ -15,11 +15,14 @@ import (
 // rule is a random policy in a structured form, which the reference implementation can evaluate without parsing Cedar.
 type rule struct {
 	forbid bool
-	who    string // the principal: anybody, an agent, a user, a role or a group
+	// who is the policy's principal: an agent, a user, a role or a group, or empty for any principal.
+	who    string
 	action string // the action, or empty for any action
-	what   string // the resource: anything, an upstream, a label or an item
-	known  string // a condition that does not depend on the call's arguments
-	asks   string // a condition on the arguments
+	// what is the policy's resource: an upstream, a label, a tool or a prompt, or empty for any resource.
+	what  string
+	known string // a condition that does not depend on the call's arguments
+	// asks is a Cedar condition on the call's arguments, or empty for none.
+	asks string
 }
 
 type verdict int
@@ -67,7 +70,7 @@ func (r rule) cedar() string {
 	return text + ";"
 }
 
-// concerns reports whether the rule applies to the request for the principal who.
+// concerns reports whether the rule's principal, action and resource match the request q. The parameter who is the agent or user to match.
 func (r rule) concerns(q Request, who string) bool {
 	holders := map[string][]string{
 		"Agent::A": {"", "Agent::A", "Role::one"}, "Agent::B": {"", "Agent::B", "Role::two"},
@@ -91,7 +94,8 @@ func (r rule) knows(q Request) verdict {
 	return yes
 }
 
-// judges returns the rule's verdict for the argument n, which is a number, -1 if it is missing, or -2 if it is a string.
+// judges evaluates the rule's conditions for a call with one argument, whose value is n. Two values are special: -1 stands for a missing
+// argument, and -2 for a string instead of a number.
 func (r rule) judges(q Request, n int) verdict {
 	if known := r.knows(q); known != yes {
 		return known
@@ -106,7 +110,7 @@ func (r rule) judges(q Request, n int) verdict {
 	return no
 }
 
-// reference is the reference implementation of a decision. It evaluates the policies one by one.
+// reference computes whether the request q should be allowed, by evaluating the policies one by one without the engine under test.
 func reference(rules []rule, q Request, outcome func(rule) (counts, stops bool)) bool {
 	who := []string{"Agent::" + q.Agent}
 	if q.User != "" {
@@ -131,8 +135,8 @@ func reference(rules []rule, q Request, outcome func(rule) (counts, stops bool))
 	return true
 }
 
-// TestDecisionsAndListsMatchTheReferenceImplementation compares decisions and lists with a reference for random policies and requests,
-// while the policies change.
+// The test changes random policies between random requests. The engine must always agree with a simple reference implementation on which
+// calls are allowed and which tools and prompts are listed.
 func TestDecisionsAndListsMatchTheReferenceImplementation(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := newStore(t, nil)
@@ -183,7 +187,8 @@ func compare(t *rapid.T, e *Engine, rules []rule) {
 	if n >= 0 {
 		q.Arguments = jsontext.Value(fmt.Sprintf(`{"n":%d}`, n))
 	}
-	// A list request has no arguments. So a permit that reads arguments may still apply, and a forbid is certain only if it reads none.
+	// A tool's arguments are not known when tools are listed. So a permit policy that depends on arguments shows the tool, and a forbid policy
+	// that depends on arguments does not hide it.
 	listed := reference(rules, q, func(r rule) (counts, stops bool) {
 		v := r.knows(q)
 		return v == yes, v == failed || (v == yes && r.asks == "")

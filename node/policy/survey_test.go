@@ -18,7 +18,7 @@ func surveyOf(s *store, r Request) *Survey {
 	return version.Survey(r)
 }
 
-func TestPredictedToolAccessIncludesTheVerdictAndItsConditions(t *testing.T) {
+func TestToolAccessReportIncludesTheVerdictAndItsConditions(t *testing.T) {
 	rule := raftfsm.PolicyRule{Roles: []string{"desk"}, Tools: []string{"crm/other", "crm/get"}}
 	limited, approved := rule, rule
 	limited.Arguments = []raftfsm.PolicyArgument{{Name: "n", Max: new(int64(5))}}
@@ -55,7 +55,7 @@ func TestPredictedToolAccessIncludesTheVerdictAndItsConditions(t *testing.T) {
 	}
 }
 
-func TestPredictedToolAccessIsConsistentWithActualPolicyDecisions(t *testing.T) {
+func TestToolAccessReportIsConsistentWithActualPolicyDecisions(t *testing.T) {
 	statement := rapid.Custom(func(t *rapid.T) string {
 		pick := func(of ...string) string { return rapid.SampledFrom(of).Draw(t, "part") }
 		test := func() string {

@@ -14,8 +14,8 @@ func engineWithRules(t *testing.T, rules ...raftfsm.PolicyRule) *Engine {
 	return New(s)
 }
 
-// The engine is compared with one that has only the Cedar text, and so evaluates each expiry as a condition. The clock jumps both forwards
-// and backwards.
+// One engine gets rules with expiry dates. A second engine gets only their Cedar translation, in which each expiry is a condition on the
+// time. Both must decide alike while the clock jumps forwards and backwards.
 func TestExpiringRulesBehaveLikeTheirCedarTranslation(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 0))
 	pick := func(choices ...string) string { return choices[random.IntN(len(choices))] }

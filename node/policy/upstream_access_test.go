@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A caller who may use no item of an upstream does not reach it, whatever the form of the policies.
+// A caller must be kept away from an upstream unless some tool, prompt or resource there is permitted, however the policies are written.
 func TestCallerMayUseAnUpstreamOnlyIfSomeItemIsPermitted(t *testing.T) {
 	rules := RulesToCedar([]raftfsm.PolicyRule{{
 		Agents: []string{"a"}, Tools: []string{"crm/get_customer", "crm/search_*"}, Resources: []string{"files/x"},
@@ -15,7 +15,8 @@ func TestCallerMayUseAnUpstreamOnlyIfSomeItemIsPermitted(t *testing.T) {
 	const all, to = `permit (principal, action, resource); `, `permit (principal == Agent::"a", action, resource)`
 	for name, c := range map[string]struct {
 		cedar string
-		uses  []string // which of the upstreams crm, files and mail the caller may use
+		// uses lists which of the upstreams "crm", "files" and "mail" the caller must be allowed to use.
+		uses []string
 	}{
 		"rules for several tools": {rules, []string{"crm", "files"}},
 		"one tool":                {`permit (principal, action, resource == Tool::"crm/get");`, []string{"crm"}},
@@ -63,7 +64,7 @@ func TestCallerMayUseAnUpstreamOnlyIfSomeItemIsPermitted(t *testing.T) {
 	}
 }
 
-func TestPredictionOfUpstreamAccessConsidersAnyRequestWithinTheNextWeek(t *testing.T) {
+func TestUpstreamCountsAsUsableSoonIfPoliciesAllowAnyRequestWithinAWeek(t *testing.T) {
 	const permit, office = `permit (principal is User, action, resource)`, `{ context.network.isInRange(ip("10.0.0.0/8")) };`
 	const forbid = permit + `; forbid (principal, action, resource)`
 	for cedar, want := range map[string]bool{
@@ -85,7 +86,7 @@ func TestPredictionOfUpstreamAccessConsidersAnyRequestWithinTheNextWeek(t *testi
 	}
 }
 
-func TestPredictionOfAUsersUpstreamAccessIgnoresTheAgentsPermissions(t *testing.T) {
+func TestWhetherAUserMaySoonUseAnUpstreamDoesNotDependOnTheAgentsPermissions(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": `permit (principal == User::"corp#ada", action, resource);`}))
 	for user, want := range map[string]bool{"corp#ada": true, "corp#bob": false} {
 		r := Request{Agent: "Unpermitted", User: user, Upstream: "crm", Time: time.Now()}

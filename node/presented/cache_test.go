@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// voter is a fake that issues numbered tokens. It also replaces the keyrings, and leaves the tokens unencrypted.
+// voter fakes the voting node that performs OAuth token exchanges for other nodes. It issues numbered tokens, and does not encrypt them.
 type voter struct {
 	upstream.Keys
 	*raftfsm.State
@@ -36,7 +36,8 @@ func (v *voter) ask(context.Context, Request) (Response, error) {
 	return Response{Sealed: map[string][]byte{"here": fmt.Append(nil, v.asked)}, Lifetime: v.lifetime}, nil
 }
 
-// newCall returns a function that gets the token of one caller, whose own token lasts for two hours.
+// newCall returns a function that gets an upstream token for a fixed caller through a new cache. The caller's own token, which is exchanged
+// for the upstream token, expires in two hours.
 func newCall(t *testing.T, v *voter) func(*raftfsm.Upstream) (string, error) {
 	state, err := raftfsm.New()
 	if err != nil {
@@ -75,7 +76,7 @@ func TestExchangedTokenIsRenewedEarlyUntilTheCallersTokenExpires(t *testing.T) {
 	})
 }
 
-func TestFailedExchangeIsCachedUntilItsBackoffExpires(t *testing.T) {
+func TestFailedTokenExchangeIsCachedUntilItsBackoffExpires(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &voter{lifetime: time.Hour, failure: &Failure{Kind: Unavailable, RetryAfter: time.Minute}}
 		call, u := newCall(t, v), &raftfsm.Upstream{Name: "files"}

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-func TestMalformedVariablesDoNotStopTheNode(t *testing.T) {
+func TestMalformedOpenTelemetryEnvironmentVariablesDoNotStopTheNode(t *testing.T) {
 	collector := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	defer collector.Close()
 	secure, ca := httptest.NewTLSServer(nil), filepath.Join(t.TempDir(), "ca.pem")
@@ -46,7 +46,7 @@ func TestMalformedVariablesDoNotStopTheNode(t *testing.T) {
 	}
 }
 
-func TestFailedExportsAreReportedAsHealthConditions(t *testing.T) {
+func TestFailedTelemetryExportsAreReportedAsHealthProblems(t *testing.T) {
 	var status atomic.Int32
 	collector := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(int(status.Load())) }))
 	defer collector.Close()

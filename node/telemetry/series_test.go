@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-func TestSeriesOfDeletedUpstreamsDisappear(t *testing.T) {
+func TestMetricSeriesOfDeletedUpstreamsAreRemoved(t *testing.T) {
 	var pushed atomic.Value
 	collector := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		if body, _ := io.ReadAll(r.Body); r.URL.Path == "/v1/metrics" {
@@ -70,7 +70,8 @@ func recordCall(all *Telemetry, upstream, tool string) {
 	span.End("", "")
 }
 
-// scrapeCalls returns the count of each series by UPSTREAM/TOOL. The overflow series has neither.
+// scrapeCalls returns the number of calls in each Prometheus series, keyed by "UPSTREAM/TOOL". Calls beyond the limit on series have
+// neither label, so their key is "/".
 func scrapeCalls(t *testing.T, registry *prometheus.Registry) map[string]uint64 {
 	t.Helper()
 	families, err := registry.Gather()
@@ -93,8 +94,9 @@ func scrapeCalls(t *testing.T, registry *prometheus.Registry) map[string]uint64 
 	return calls
 }
 
-func TestSeriesStayBoundedWhileUpstreamsAreCreatedAndDeleted(t *testing.T) {
-	const rounds, tools = 300, 10 // Together, the rounds create more than maxSeries series.
+func TestNumberOfMetricSeriesStaysBoundedWhileUpstreamsAreCreatedAndDeleted(t *testing.T) {
+	// 300 short-lived upstreams with 10 tools each would exceed the limit on metric series, unless the series of deleted upstreams are freed.
+	const rounds, tools = 300, 10
 	var current string
 	registry := prometheus.NewRegistry()
 	all := startTelemetry(t, Config{Registry: registry, HasUpstream: func(name string) bool { return name == "staying" || name == current }})
@@ -113,7 +115,7 @@ func TestSeriesStayBoundedWhileUpstreamsAreCreatedAndDeleted(t *testing.T) {
 	}
 }
 
-func TestUpstreamsShareTheLimitOnSeries(t *testing.T) {
+func TestAllUpstreamsShareOneLimitOnMetricSeries(t *testing.T) {
 	const upstreams = maxSeries + 9
 	registry := prometheus.NewRegistry()
 	all := startTelemetry(t, Config{Registry: registry})
@@ -123,7 +125,8 @@ func TestUpstreamsShareTheLimitOnSeries(t *testing.T) {
 	if got := scrapeCalls(t, registry); len(got) != maxSeries || got["/"] != 10 {
 		t.Errorf("scraped %d series and %d calls as overflow, want %d and 10", len(got), got["/"], maxSeries)
 	}
-	// The first upstream has a series with its tool's name, the second one without it, and the third uses the overflow series.
+	// Recording a call must not allocate for any kind of metric series. These three upstreams cover a series with the tool's name, a series
+	// without it, and the shared series for calls beyond the limit.
 	for _, upstream := range []string{"u0", fmt.Sprint("u", itemSeries), fmt.Sprint("u", upstreams-1)} {
 		o := Operation{Method: "tools/call", Upstream: upstream, Tool: "get"}
 		if got := testing.AllocsPerRun(100, func() { all.series.record(t.Context(), clientSide, o, "", 0.1) }); got != 0 {
@@ -135,7 +138,8 @@ func TestUpstreamsShareTheLimitOnSeries(t *testing.T) {
 func TestCollectorGetsOneMetricWithTheConfiguredTemporalityAndAggregation(t *testing.T) {
 	for _, c := range []struct {
 		temporality, aggregation string
-		want                     uint64 // the calls in the second export
+		// want is the number of calls that the second export of metrics must report to the OpenTelemetry collector.
+		want uint64
 	}{
 		{"cumulative", "explicit_bucket_histogram", 4},
 		{"delta", "explicit_bucket_histogram", 2},

@@ -8,8 +8,8 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 )
 
-// With more tools than series, each upstream must still get its own series.
-func TestSeriesLimitMergesToolNamesBeforeUpstreamNames(t *testing.T) {
+// One upstream has more tools than the limit on metric series. Upstreams that are called later must still get series of their own.
+func TestMetricCardinalityLimitDropsToolNamesBeforeUpstreamNames(t *testing.T) {
 	registry := prometheus.NewRegistry()
 	all, err := New(t.Context(), Config{Registry: registry, Node: "n1"})
 	if err != nil {
@@ -28,7 +28,8 @@ func TestSeriesLimitMergesToolNamesBeforeUpstreamNames(t *testing.T) {
 		call(fmt.Sprint("late", i), "any")
 	}
 	call("large", "tool1")
-	found := map[string]map[string]uint64{} // calls by upstream and tool
+	// found has the number of calls in the scraped metrics, keyed by upstream and then by tool.
+	found := map[string]map[string]uint64{}
 	families, err := registry.Gather()
 	if err != nil {
 		t.Fatal(err)
@@ -46,7 +47,8 @@ func TestSeriesLimitMergesToolNamesBeforeUpstreamNames(t *testing.T) {
 			found[upstream][tool] += m.GetHistogram().GetSampleCount()
 		}
 	}
-	delete(found, "") // Series without an upstream describe the node itself.
+	// Ignore metrics without an upstream label, because they describe the node itself and not calls.
+	delete(found, "")
 	if large := found["large"]; large["tool1"] != 2 || large[otherItem] != 2*maxSeries-itemSeries || len(found) != 101 ||
 		found["late99"][otherItem] != 1 {
 		t.Errorf("%d upstreams; the large one has %d series and %d calls as \"other\"; want 101 upstreams and only tool names merged",

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestScrubKeepsOnlyTheHostsOfURLs(t *testing.T) {
+func TestSupportBundleKeepsOnlyTheHostsOfURLs(t *testing.T) {
 	for text, want := range map[string]string{
 		"https://host":     "https://host",
 		"https://[::1]:8/": "https://[::1]:8",

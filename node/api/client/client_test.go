@@ -61,7 +61,7 @@ func TestClientGetsListsAndDeletesResources(t *testing.T) {
 	}
 }
 
-func TestPutSendsSecrets(t *testing.T) {
+func TestClientSendsSecretValuesWhenItWritesAResource(t *testing.T) {
 	text := `{"apiVersion":"sallyport/v1","kind":"Upstream","metadata":{"name":"u"},"spec":{"url":"https://u",` +
 		`"credential":{"grant":"static","header":{"name":"X","value":%s}}}}`
 	c, last, sent := serve(
@@ -109,7 +109,8 @@ func TestErrorResponsesBecomeReadableErrors(t *testing.T) {
 }
 
 func TestUnreachableNodeErrorNamesTheAddress(t *testing.T) {
-	const nowhere = "http://127.0.0.1:1" // The port of a closed test server is not used here, because another test could reuse it.
+	// Nothing listens on port 1. The port of a closed test server would be unreliable, because another test could reuse it.
+	const nowhere = "http://127.0.0.1:1"
 	_, err := New(nowhere, crypto.Secret{}, http.DefaultTransport).Status(t.Context())
 	if err == nil || !strings.Contains(err.Error(), "reach the node at "+nowhere) {
 		t.Errorf("err = %v, want it to name the node's address", err)

@@ -16,9 +16,10 @@ import (
 
 // failingTransport fails a number of requests, and then responds with an empty JSON object.
 type failingTransport struct {
-	failures  int
-	err       error
-	connected bool // the failures come after a connection was established
+	failures int
+	err      error
+	// If connected is set, requests fail after the connection is established, so the server may have received them.
+	connected bool
 
 	attempts int
 	body     string // the body of the last request

@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// hasField reports whether a path of JSON names exists below a type.
+// hasField reports whether the type t has a nested field at path, which is a list of JSON field names.
 func hasField(t reflect.Type, path []string) bool {
 	for t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()

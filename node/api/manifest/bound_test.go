@@ -32,7 +32,8 @@ func TestNumericBoundsKeepTheirDecimalPlaces(t *testing.T) {
 		var got []byte
 		if err != nil {
 			got = []byte(err.Error())
-		} else { // Round-trip the document through the request body and the stored record.
+		} else {
+			// Convert the policy to a request body, then to a stored record and back, to check that no conversion changes its numbers.
 			sent, _ := Reveal(documents[0].Resource)
 			received, err := Decode(sent)
 			if err != nil {

@@ -119,7 +119,7 @@ func TestPublicURLIsNormalised(t *testing.T) {
 	}
 }
 
-// A node of an earlier version refuses fields that it does not know.
+// Newer fields such as "protected" must be left out of the JSON when unset, because older nodes refuse fields that they do not know.
 func TestUnsetProtectionFieldsAreOmitted(t *testing.T) {
 	role := &Role{Envelope: Envelope{APIVersion: APIVersion, Kind: KindRole, Metadata: Metadata{Name: "finance"}}}
 	for _, r := range []Resource{role, settings(func(*ClusterSpec) {})} {

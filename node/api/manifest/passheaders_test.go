@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestReservedPassHeadersAreRefused(t *testing.T) {
+func TestReservedHeadersCannotBeConfiguredToPassThroughToAnUpstream(t *testing.T) {
 	for name, says := range map[string]string{
 		"X-Tenant": "", "x-region": "", "Authorization": "is reserved", "cookie": "is reserved", "X-Forwarded-For": "is reserved",
 		"Mcp-Session-Id": "is reserved",

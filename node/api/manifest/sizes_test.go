@@ -73,7 +73,8 @@ func TestEveryListFieldHasASizeLimitAndLinearValidationCost(t *testing.T) {
 				if _, err := Decode(f.document(k, f.limit+1)); err == nil || !strings.Contains(err.Error(), want) {
 					t.Errorf("decoding one element too many: got %v, want %q", err, want)
 				}
-				// Within the size limit, validation may allocate in proportion to the number of elements. Beyond it, the cost must stay nearly flat.
+				// Ten times as many list elements may take 12 times the allocations within the size limit. Beyond the limit they may take only twice as
+				// many, because an oversized list must be refused early.
 				for n, factor := range map[int]float64{f.limit / 10: 12, f.limit + 1: 2} {
 					if one, ten := allocationsToCheck(f.document(k, n)), allocationsToCheck(f.document(k, 10*n)); ten > factor*one {
 						t.Errorf("%d elements take %v allocations and %d take %v, want at most %v times as many", n, one, 10*n, ten, factor)

@@ -16,7 +16,7 @@ func financeTeam() *raftfsm.Team {
 	}
 }
 
-// fillForeign sets a field to a value that none of financeTeam's allowlists permits.
+// fillForeign sets v to a value that is outside everything that the test's team is allowed to use, such as the string "foreign".
 func fillForeign(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
@@ -43,7 +43,8 @@ func fillForeign(v reflect.Value) {
 	}
 }
 
-// checkOpenFields sets the fields of part one at a time. It checks that a team may write record only if that field is listed in open.
+// checkOpenFields checks which fields of a resource a team may set freely. It sets each field of *part, which is the resource *record or a
+// struct inside it, to an arbitrary value. Only the fields named in the space-separated list open may be accepted.
 func checkOpenFields[R, P any](t *testing.T, record *R, part *P, open string) {
 	t.Helper()
 	if p := Fits(financeTeam(), record); p != nil {
@@ -82,7 +83,7 @@ func TestTeamsMaySetOnlyAllowlistedResourceFields(t *testing.T) {
 	checkOpenFields(t, toolset, toolset, common+"Include Items")
 }
 
-func TestURLsOfATeamAreComparedAfterParsing(t *testing.T) {
+func TestTeamURLAllowlistComparesParsedURLs(t *testing.T) {
 	patterns := []string{"https://*.finance.example", "https://mcp.billing.example/mcp", "http://127.0.0.1:9100"}
 	for address, want := range map[string]bool{
 		"https://a.finance.example/mcp":           true,
@@ -108,7 +109,7 @@ func TestURLsOfATeamAreComparedAfterParsing(t *testing.T) {
 	}
 }
 
-func TestTeamValidationNamesTheField(t *testing.T) {
+func TestTeamValidationErrorNamesTheInvalidField(t *testing.T) {
 	owns := []string{"a-*"}
 	for want, spec := range map[string]TeamSpec{
 		"spec.owns: is empty":                    {},

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// behalf returns an upstream whose grant acts on behalf of users, after applying change to its credential.
+// behalf returns an upstream that obtains tokens on behalf of users with the given OAuth grant. The function change edits its credential.
 func behalf(grant raftfsm.Grant, change func(*CredentialSpec)) *Upstream {
 	return upstream(func(u *Upstream) {
 		u.Spec.UserData = true

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPlainHeadersAreValidated(t *testing.T) {
+func TestNonSecretHeadersOfAnUpstreamAreValidated(t *testing.T) {
 	for _, test := range []struct{ name, value, want string }{
 		{"X-MCP-Tools", "get_me, search", ""},
 		{"User-Agent", "corp/1", ""},
@@ -39,7 +39,7 @@ func TestPlainHeadersAreValidated(t *testing.T) {
 	}
 }
 
-func TestKeyInAPlainHeaderGetsAWarning(t *testing.T) {
+func TestAPIKeyInANonSecretHeaderGetsAWarning(t *testing.T) {
 	const key = "7Hq2mZ9xW4pL8vB3nR6t"
 	u := Upstream{Spec: UpstreamSpec{PlainHeaders: map[string]string{"X-Api-Key": key, "X-Project": key, "X-Auth-Mode": "basic"}}}
 	if got := u.Warnings(); len(got) != 1 || !strings.Contains(got[0], "X-Api-Key") || strings.Contains(got[0], key) {
@@ -47,7 +47,7 @@ func TestKeyInAPlainHeaderGetsAWarning(t *testing.T) {
 	}
 }
 
-func TestMaskingNoteNamesOnlyTheUnmaskedParameters(t *testing.T) {
+func TestWarningNamesOnlyTheURLParametersThatAreNotMaskedInResponses(t *testing.T) {
 	u := Upstream{Spec: UpstreamSpec{URL: "https://a.example/?code=7Hq2mZ9xW4pL8vB3nR6t&project=a&bare&kept=[hidden]&key=short&project=b"}}
 	if got, want := u.MaskingNote(), "responses: project, key;"; !strings.Contains(got, want) {
 		t.Errorf("the note is %q, want %q in it", got, want)

@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// upstream builds a valid Upstream, applies change to it and returns it.
+// upstream builds a valid Upstream, lets the function change modify it, and returns it.
 func upstream(change func(*Upstream)) *Upstream {
 	u := &Upstream{
 		Envelope: Envelope{APIVersion: APIVersion, Kind: KindUpstream, Metadata: Metadata{Name: "crm"}},
@@ -230,7 +230,7 @@ func TestCombinedKeyAndCertificateFileIsSplit(t *testing.T) {
 	}
 }
 
-func TestLikelyMistakesGetWarnings(t *testing.T) {
+func TestLikelyMistakesInAnUpstreamSpecGetWarnings(t *testing.T) {
 	bare := upstream(func(u *Upstream) { static(u).Name, static(u).Value = "authorization", secret("canary") })
 	key, _ := rsa.GenerateKey(rand.Reader, 2048)
 	der, err := x509.CreateCertificate(
@@ -297,7 +297,7 @@ func TestValidationReportsAllProblemsAtOnce(t *testing.T) {
 }
 
 // Secrets do not round-trip, because a document shows that a secret is set but never its value.
-func TestRecordsRoundTripExceptForSecrets(t *testing.T) {
+func TestUpstreamSpecsRoundTripThroughStorageExceptForSecrets(t *testing.T) {
 	key := keyPEM(t, elliptic.P256())
 	for name, change := range map[string]func(*Upstream){
 		"plain":  func(u *Upstream) { u.Spec.Credential.Grant = raftfsm.GrantNone },

@@ -86,7 +86,7 @@ func TestParseYAMLAcceptsJSON(t *testing.T) {
 }
 
 // A YAML scalar is parsed as the type of its destination field, whether or not it is quoted.
-func TestScalarsAreKeptAsWritten(t *testing.T) {
+func TestYAMLScalarsAreParsedAsTheTypeOfTheirField(t *testing.T) {
 	documents, err := ParseYAML("f", []byte(`apiVersion: sallyport/v1
 kind: Upstream
 metadata: {name: u, labels: {cost-center: 0420, version: 1.10}}
@@ -114,7 +114,7 @@ spec:
 	}
 }
 
-// The output of `get -o json` can be applied, for one resource or many.
+// `sallyport get -o json` wraps several resources in {"items": [...]}. That output must be valid input for `sallyport apply`.
 func TestParseAcceptsResourceLists(t *testing.T) {
 	const agent = `{"apiVersion": "sallyport/v1", "kind": "Agent", "metadata": {"name": "%s", "created": "2026-01-02T03:04:05Z"}, "spec": {}}`
 	list := "{\"items\": [" + fmt.Sprintf(agent, "A0")

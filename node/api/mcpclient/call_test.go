@@ -16,7 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// endpointOf starts an MCP server and returns a client for it. The server checks the required parts of each request, then calls answer.
+// endpointOf starts a fake MCP server and returns a client for it. The server validates each request, and then lets the function
+// answer write the response.
 func endpointOf(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, m *mcp.Message)) Client {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -88,7 +89,8 @@ func TestCallToolWarnsOnceIfTheCallMayHaveRun(t *testing.T) {
 	}
 	const problem = "application/problem+json"
 	for name, test := range map[string]struct {
-		answer   func(http.ResponseWriter, *http.Request, *mcp.Message) // nil if no node listens
+		// answer writes the server's response. If it is nil, the client calls an address at which nothing listens.
+		answer   func(http.ResponseWriter, *http.Request, *mcp.Message)
 		warnings int
 	}{
 		"in message and advice": {fixedAnswer(200, "application/json", failure(mcp.WarnMayHaveRun("timeout"))), 1},
@@ -115,7 +117,8 @@ func TestCallToolWarnsOnceIfTheCallMayHaveRun(t *testing.T) {
 	}
 }
 
-// A server that speaks TLS answers plain HTTP before it has read the request, and resets the connection.
+// A TLS server rejects a plain HTTP request without reading all of it, so the client may see only a connection reset. The client's error
+// must suggest https even then.
 func TestPlainHTTPCallToATLSServerSuggestsHTTPS(t *testing.T) {
 	server := httptest.NewTLSServer(http.NotFoundHandler())
 	defer server.Close()
@@ -176,7 +179,7 @@ func TestCallToolExplainsAnInvalidToolDefinition(t *testing.T) {
 	}
 }
 
-func TestListToolsFollowsPages(t *testing.T) {
+func TestListToolsFetchesEveryPageOfTheToolList(t *testing.T) {
 	pages := map[string]string{
 		"":    `{"tools":[{"name":"a","x":1}],"nextCursor":"two","_meta":{"sallyport/unavailable":{"crm":"no answer"}}}`,
 		"two": `{"tools":[{"name":"b"}],"_meta":{"sallyport/outdated":{"wiki":"status 502"}}}`,

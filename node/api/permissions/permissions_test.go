@@ -36,8 +36,8 @@ func agent(name string, roles ...string) raftfsm.Command {
 	return &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Roles: roles}}
 }
 
-// inspect returns an Inspector for a state with the agents A and B (in the role desk), the agent C, the user i#u, and the upstreams crm, hr
-// and new.
+// inspect returns an Inspector for a test state to which the given commands are applied. The state has the agents A and B in the role
+// "desk", the agent C, the user "i#u", and the upstreams "crm", "hr" and "new".
 func inspect(t testing.TB, commands ...raftfsm.Command) Inspector {
 	s := statetest.New(t, "https://gateway.example")
 	s.Must(slices.Concat(upstream("crm", "get", "put"), upstream("hr", "pay"), upstream("new"))...)
@@ -205,8 +205,9 @@ func TestIncompleteListOfLostAccessIsMarkedAsIncomplete(t *testing.T) {
 	}
 }
 
-// BenchmarkMatrix has 1,000 agents, and 1,000 upstreams of 20 tools. Each agent has a policy of its own, with a limit, and one of 20 roles
-// that may use 50 upstreams. Every permit was used, so the filter for unused ones examines all agents.
+// BenchmarkMatrix measures the report of who may use what, for 1,000 agents and 1,000 upstreams of 20 tools. Each agent has its own policy,
+// and one of 20 roles that may use 50 upstreams each. Every permission has been used, which is the worst case for the filter for unused
+// permissions: it must examine all agents.
 func BenchmarkMatrix(b *testing.B) {
 	var commands []raftfsm.Command
 	var tools []string

@@ -54,7 +54,8 @@ func TestRulesThatMatchNoUserAreReported(t *testing.T) {
 	onlySCIM.Provider.GroupsClaim = ""
 	const warning, risk, note = "warning", "note and risk", "note"
 	for name, c := range map[string]struct {
-		commands       commands // the last command is the change under test
+		// commands are applied in order. The last one is the change whose warnings are checked, and the others set up the state.
+		commands       commands
 		written        manifest.Kind
 		severity, text string
 	}{
@@ -121,7 +122,7 @@ func TestTruncatedListOfInformationalWarningsStaysInformational(t *testing.T) {
 	}
 }
 
-func TestGroupOfManyApproverRolesIsReadOnce(t *testing.T) {
+func TestConfigCheckReadsAGroupOnceEvenIfManyApproverRolesUseIt(t *testing.T) {
 	readsWith := func(roles int) int {
 		state := newState(t)
 		view := apply(t, state, corpWithSCIM(), &raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "all"}},

@@ -21,7 +21,7 @@ func apply(t *testing.T, state *raftfsm.State, commands ...raftfsm.Command) raft
 	return state.Read()
 }
 
-// newState returns a state with the upstream crm, whose tools are known, and the upstream mail, whose tools are not.
+// newState returns a state with two upstreams: "crm", whose tool list is stored, and "mail", whose tool list is not known yet.
 func newState(t *testing.T) *raftfsm.State {
 	state, err := raftfsm.New()
 	if err != nil {
@@ -41,7 +41,7 @@ func newState(t *testing.T) *raftfsm.State {
 	return state
 }
 
-func TestNamesThatMatchNothingGetAWarning(t *testing.T) {
+func TestReferencesToUnknownResourcesOrToolsGetAWarning(t *testing.T) {
 	view := newState(t).Read()
 	forbid := func(scope string) string { return fmt.Sprintf(`{cedar: 'forbid %s;'}`, scope) }
 	for _, c := range []struct{ kind, spec, want string }{
@@ -166,7 +166,7 @@ func TestARedactionThatLosesItsUpstreamGetsAWarning(t *testing.T) {
 	}
 }
 
-func TestAChangeSaysWhichToolsItCouldNotCheck(t *testing.T) {
+func TestConfigChangeReportsToolNamesThatItCouldNotVerify(t *testing.T) {
 	for tool, want := range map[string]int{"mail/send": 1, "mail/*": 0, "crm/lookup": 0} {
 		state := newState(t)
 		before := state.Read()
@@ -178,7 +178,7 @@ func TestAChangeSaysWhichToolsItCouldNotCheck(t *testing.T) {
 	}
 }
 
-func TestReferenceCheckReportsWhenItStopsAtItsLimit(t *testing.T) {
+func TestCheckForDanglingReferencesReportsWhenItStopsEarly(t *testing.T) {
 	view := newState(t).Read()
 	for _, c := range []struct {
 		pattern           string
@@ -203,7 +203,8 @@ func TestChangeReportsThatIdentityAssertionsLimitServingWhileStale(t *testing.T)
 	stale, asserted := upstream(raftfsm.Upstream{StaleMillis: hour}), raftfsm.Assertion{Enabled: true}
 	for name, c := range map[string]struct {
 		commands []raftfsm.Command
-		noted    string // the resources that get a note
+		// noted names the resources that must get an informational warning, separated by spaces.
+		noted string
 	}{
 		"assertions":     {[]raftfsm.Command{upstream(raftfsm.Upstream{StaleMillis: hour, Assertion: asserted})}, "crm"},
 		"check":          {[]raftfsm.Command{stale, check(raftfsm.Check{})}, "crm scan"},

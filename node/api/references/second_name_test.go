@@ -12,7 +12,8 @@ import (
 
 const sharedURL = "https://shared.example/mcp"
 
-// newSharedServer returns a state with many upstreams at one URL. Each has a pin, a redaction, both or neither.
+// newSharedServer returns a state in which the given number of upstreams share one URL. Each upstream randomly gets pinned tool
+// definitions, a redaction, both or neither.
 func newSharedServer(t *testing.T, seed uint64, upstreams int) raftfsm.View {
 	state, random := newState(t), rand.New(rand.NewPCG(seed, 0))
 	redaction := raftfsm.Redaction{Name: "emails", Classes: []string{"email"}}

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestExpiredRuleGetsANoteInsteadOfAWarning(t *testing.T) {
+func TestExpiredPolicyRuleGetsAnInformationalNoteInsteadOfAWarning(t *testing.T) {
 	policy := manifest.PolicyOf(&raftfsm.Policy{Name: "p", Rules: []raftfsm.PolicyRule{{Until: "2999-01-01"}, {Until: "2020-01-01"}}})
 	found := Of(t.Context(), newState(t).Read(), policy)
 	if len(found) != 1 || !slices.ContainsFunc(found, func(w Warning) bool { return w.IsNote && w.Pointer == "/spec/allow/1/until" }) {

@@ -36,7 +36,7 @@ func TestMessagesAboutDestroyedDataMatchThoseOfReleasedVersions(t *testing.T) {
 	}
 }
 
-func TestOnlyIrreversibleLossesAreCalledPermanent(t *testing.T) {
+func TestDataLossMessagesSayPermanentOnlyIfTheLossIsIrreversible(t *testing.T) {
 	got := Losses{
 		{Kind: LostConnectedAccount, Count: 2, SetAside: true},
 		{Kind: LostConnectedAccount, Count: 1},

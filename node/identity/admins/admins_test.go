@@ -89,7 +89,7 @@ func TestLoginConfirmationIsRedeemedOnceAndOnlyWithItsVerifier(t *testing.T) {
 	}
 }
 
-func TestMistypedUserCodeIsDetected(t *testing.T) {
+func TestMistypedDeviceLoginCodeIsDetected(t *testing.T) {
 	code := UserCode("challenge")
 	if got, ok := ParseUserCode(strings.ToLower(strings.ReplaceAll(code, "-", " "))); !ok || got != code {
 		t.Fatalf("code %s in lower case with spaces parses as %q, %t, want the code", code, got, ok)

@@ -31,11 +31,14 @@ type fixture struct {
 	store    *storetest.Store
 	provider *oauthtest.Provider
 	record   raftfsm.IdentityProvider
-	clock    atomic.Int64 // Unix seconds
-	log      bytes.Buffer
+	// clock is the fake current time, in Unix seconds.
+	clock atomic.Int64
+	log   bytes.Buffer
 
-	ended []string // the subjects passed to End and EndSession since the last check
-	fail  error    // if set, End and EndSession return this error and do nothing
+	// ended lists the users, sessions and tokens that the server has tried to revoke since the last call of the method want.
+	ended []string
+	// If fail is set, every attempt to revoke access returns this error and revokes nothing.
+	fail error
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -95,7 +98,7 @@ func (f *fixture) must(cs ...raftfsm.Command) {
 	}
 }
 
-// configure applies change to the identity provider corp, and stores it.
+// configure lets the function change edit the identity provider "corp", and stores the result.
 func (f *fixture) configure(change func(*raftfsm.IdentityProvider)) {
 	f.t.Helper()
 	change(&f.record)
@@ -124,7 +127,7 @@ func (f *fixture) post(endpoint http.HandlerFunc, contentType, authorization, bo
 	return w
 }
 
-// want checks the status of a response, and which subjects the request revoked.
+// want checks the status of the response w, and that the request revoked exactly the users, sessions and tokens listed in ended.
 func (f *fixture) want(w *httptest.ResponseRecorder, status int, ended ...string) {
 	f.t.Helper()
 	if w.Code != status {

@@ -70,7 +70,8 @@ func TestLogoutRevokesAdminSignIns(t *testing.T) {
 	}
 }
 
-// If the provider has LogoutEndsUser set, a logout also revokes the user.
+// A back-channel logout from the identity provider closes the user's browser sessions. With the provider's setting LogoutEndsUser, it also
+// revokes all of the user's access.
 func TestLogoutClosesBrowserSessions(t *testing.T) {
 	endsUser := func(p *raftfsm.IdentityProvider) { p.LogoutEndsUser = true }
 	for _, c := range []struct {
@@ -78,8 +79,9 @@ func TestLogoutClosesBrowserSessions(t *testing.T) {
 		typ     string
 		changes map[string]any
 		record  func(*raftfsm.IdentityProvider)
-		left    int // how many of the browser sessions s1 and s2 must remain
-		want    []string
+		// left is how many of the user's two browser sessions must remain after the logout.
+		left int
+		want []string
 	}{
 		{name: "session", typ: "logout+jwt", left: 1},
 		{name: "as Keycloak types it", typ: "JWT", changes: map[string]any{"typ": "Logout"}, left: 1},
@@ -112,8 +114,9 @@ func TestLogoutClosesBrowserSessions(t *testing.T) {
 	}
 }
 
-// Users are identified by another claim, but the provider's logout token has only sub.
-func TestLogoutMatchesSubWithAnotherUserClaim(t *testing.T) {
+// The gateway is configured to identify users by the email claim, but a logout token has only the sub claim. The logout must
+// still find the right user.
+func TestLogoutFindsTheUserBySubEvenIfUsersAreIdentifiedByEmail(t *testing.T) {
 	f := newFixture(t)
 	f.configure(func(p *raftfsm.IdentityProvider) { p.UserClaim = "email" })
 	signIn := func(session string) {

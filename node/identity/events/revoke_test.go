@@ -62,7 +62,8 @@ func TestGlobalTokenRevocationRevokesTheIdentifiedUser(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.post(f.Revoke, "application/json", "", alice), http.StatusUnauthorized)
 	f.want(f.post(f.Revoke, "application/json", "Bearer "+f.provider.Sign("logout+jwt", f.logoutClaims()), alice), http.StatusForbidden)
-	// A token is accepted only once in the cluster, because it could otherwise revoke any other subject.
+	// The JWT that authorizes a revocation does not name the user, so a replay could revoke someone else. It must work once, and
+	// then be refused by every node.
 	f.want(f.post(f.Revoke, "application/json", f.revocation(nil), alice), http.StatusNoContent, "user corp#alice")
 	f.want(
 		f.post(f.newNode().Revoke, "application/json", f.revocation(nil), strings.Replace(alice, "alice", "bob", 1)), http.StatusUnauthorized,

@@ -49,7 +49,7 @@ func credentialChange(entity, change, credential string) map[string]any {
 
 func email(address string) map[string]any { return map[string]any{"format": "email", "email": address} }
 
-func TestEventsAreAcceptedInEachTransmittersFormat(t *testing.T) {
+func TestSecurityEventsAreAcceptedInEachProvidersFormat(t *testing.T) {
 	f := newFixture(t)
 	f.configure(func(p *raftfsm.IdentityProvider) {
 		p.EventAudiences = []string{"https://sp.example.com/caep", "sallyport"}
@@ -94,7 +94,7 @@ func TestEventsAreAcceptedInEachTransmittersFormat(t *testing.T) {
 				"user": {"format": "iss_sub", "iss": "ISSUER", "sub": "alice"}},
 			"events": {"https://schemas.openid.net/secevent/caep/event-type/session-revoked": {
 				"initiating_entity": "policy", "reason_admin": {"en": "Landspeed Policy Violation: C076E82F"}, "event_timestamp": 1615304991
-			}}}`, "session corp#s1, user corp#alice"}, // No sign-in at the gateway came from that session, so the user is revoked too.
+			}}}`, "session corp#s1, user corp#alice"}, // The gateway does not know the revoked session s1, so it revokes the whole user too.
 	} {
 		t.Run(name, func(t *testing.T) {
 			raw := f.provider.Sign("secevent+jwt", strings.ReplaceAll(c.payload, "ISSUER", f.provider.Issuer()))
@@ -144,7 +144,7 @@ func TestEachSecurityEventTypeHasItsExpectedEffect(t *testing.T) {
 	}
 }
 
-func TestSubjectFormatsResolveToUsers(t *testing.T) {
+func TestEachSubjectFormatOfASecurityEventResolvesToItsUser(t *testing.T) {
 	f := newFixture(t)
 	issSub := func(issuer string) map[string]any {
 		return map[string]any{"format": "iss_sub", "iss": issuer, "sub": "alice"}
@@ -176,14 +176,15 @@ func TestSubjectFormatsResolveToUsers(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			status := http.StatusAccepted
 			if c.want == nil {
-				status = http.StatusBadRequest // After a success, the provider would wrongly assume that the user is signed out.
+				// An event that identifies no user must be refused. A success status would make the provider assume that the user is signed out.
+				status = http.StatusBadRequest
 			}
 			f.want(f.push(f.Server, f.event(caep+"session-revoked", c.subject, initiatedBy("admin"))), status, c.want...)
 		})
 	}
 }
 
-func TestRoutineEventsCloseOnlySessionsByDefault(t *testing.T) {
+func TestRoutineSecurityEventsCloseSessionsButDoNotRevokeTheUserByDefault(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind    string
 		payload map[string]any
@@ -236,7 +237,7 @@ func TestEventsWithUnsupportedCriticalSubjectMembersAreIgnored(t *testing.T) {
 	}
 }
 
-func TestEventsDisableAndEnableAccounts(t *testing.T) {
+func TestSecurityEventsDisableAndEnableUserAccounts(t *testing.T) {
 	f := newFixture(t)
 	active := func(want bool) {
 		t.Helper()
@@ -251,7 +252,7 @@ func TestEventsDisableAndEnableAccounts(t *testing.T) {
 	f.pass(time.Minute)
 	f.want(f.push(f.Server, f.event(risc+"account-disabled", bob, nil)), http.StatusAccepted, "user corp#bob")
 	active(false)
-	// An older event does not enable bob again, however late it arrives.
+	// An account-enabled event that was issued before bob was disabled must not enable him, even though it arrives later.
 	f.pass(time.Minute)
 	f.want(f.push(f.Server, enabled), http.StatusAccepted)
 	active(false)
@@ -261,7 +262,7 @@ func TestEventsDisableAndEnableAccounts(t *testing.T) {
 	f.want(f.push(f.Server, f.event(risc+"account-enabled", bob, nil)), http.StatusAccepted)
 	active(true)
 
-	// A user without a SCIM account is blocked too, even one who has never signed in.
+	// An account-disabled event must also block carol, who has no SCIM account and has never signed in.
 	carol := map[string]any{"format": "iss_sub", "iss": f.provider.Issuer(), "sub": "carol"}
 	f.want(f.push(f.Server, f.event(risc+"account-disabled", carol, nil)), http.StatusAccepted, "user corp#carol")
 	if u, _ := f.store.Read().User("corp#carol"); u == nil || !u.Disabled {
@@ -313,13 +314,14 @@ func TestInvalidSecurityEventsAreRefused(t *testing.T) {
 	f.want(f.post(f.Events, "application/json", "", signed(nil)), http.StatusBadRequest)
 }
 
-func TestFailedEventCanBeRetriedAndTakesEffectOnce(t *testing.T) {
+func TestFailedSecurityEventCanBeRetriedAndTakesEffectOnce(t *testing.T) {
 	f := newFixture(t)
 	raw := f.event(risc+"sessions-revoked", email("alice@corp.example"), nil)
 	f.fail = errors.New("a node does not answer")
 	f.want(f.push(f.Server, raw), http.StatusServiceUnavailable, "user corp#alice")
 	f.fail = nil
-	f.pass(30 * 24 * time.Hour) // Even a very old event is accepted, because the access that it revokes may still be valid.
+	// A retry of the security event must be accepted even 30 days later, because the access that it revokes may still be valid.
+	f.pass(30 * 24 * time.Hour)
 	f.want(f.push(f.Server, raw), http.StatusAccepted, "user corp#alice")
 	f.want(f.push(f.Server, raw), http.StatusAccepted)
 

@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestIsTenantMatchesVersion1Issuers(t *testing.T) {
+func TestEntraV1IssuerMatchesOnlyTheProviderOfTheSameTenant(t *testing.T) {
 	const tenant = "0a21f0f2-0000-4000-8000-000000000001"
 	for _, test := range []struct {
 		provider, issuer string

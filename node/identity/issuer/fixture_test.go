@@ -12,13 +12,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// fixture is one configured provider and a manual clock.
+// fixture is a token verifier with one fake identity provider, and a clock that tests advance.
 type fixture struct {
 	*Issuers
 	t        *testing.T
 	provider *oauthtest.Provider
 	record   *raftfsm.IdentityProvider
-	clock    atomic.Int64 // Unix seconds
+	// clock is the fake current time, in Unix seconds.
+	clock atomic.Int64
 }
 
 func newFixture(t *testing.T) *fixture {
@@ -34,7 +35,7 @@ func (f *fixture) time() time.Time { return time.Unix(f.clock.Load(), 0) }
 
 func (f *fixture) pass(d time.Duration) { f.clock.Add(int64(d / time.Second)) }
 
-// claims returns the claims of a valid access token, with changes. A nil value removes a claim.
+// claims returns the claims of a valid access token, overridden by the map changes. A nil value in that map removes the claim.
 func (f *fixture) claims(changes map[string]any) map[string]any {
 	claims := map[string]any{
 		"iss": f.provider.Issuer(), "sub": "alice", "aud": "https://gateway.example", "jti": "j1", "iat": f.clock.Load(),

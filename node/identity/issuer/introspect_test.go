@@ -18,7 +18,8 @@ import (
 
 func TestIntrospectAuthenticatesWithAPrivateKey(t *testing.T) {
 	f, key := newFixture(t), oauthtest.NewKey()
-	der, _ := x509.MarshalPKCS8PrivateKey(key) // cannot fail for a P-256 key
+	// The error is ignored, because marshaling a P-256 key cannot fail.
+	der, _ := x509.MarshalPKCS8PrivateKey(key)
 	private := crypto.NewSecret(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}))
 	for audience, forIssuer := range map[string]bool{f.provider.Issuer(): true, f.provider.Issuer() + "/introspect": false} {
 		f.provider.Put("/introspect", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -21,33 +21,37 @@ import (
 
 func down(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusServiceUnavailable) }
 
-func TestUnknownKeyTriggersAFetch(t *testing.T) {
+func TestTokenWithAnUnknownKeyIDTriggersAJWKSFetch(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.provider.Key, nil)
 	f.wantFetches(1)
 	unknown, next := newECKey(t, "unknown", elliptic.P256(), jose.ES256), newECKey(t, "next", elliptic.P256(), jose.ES256)
 
 	f.provider.Publish(f.provider.Key, next)
-	f.want(next, nil) // An unknown key triggers a fetch, even right after the previous fetch.
+	// A token signed with a newly published key must trigger a fetch of the provider's keys, even right after the first fetch.
+	f.want(next, nil)
 	f.wantFetches(2)
 	f.want(unknown, ErrToken)
 	f.want(unknown, ErrToken)
 	f.wantFetches(3)
 	f.provider.Publish(f.provider.Key, next, unknown)
 	f.pass(missingTTL)
-	f.want(unknown, ErrUnavailable) // The key may have been published since the last fetch, so the token is not called invalid.
+	// The rate limit prevents another fetch of the provider's keys. The unknown key may have been published in the meantime, so the error must
+	// be "unavailable" and not "invalid token".
+	f.want(unknown, ErrUnavailable)
 	f.wantFetches(3)
 	f.pass(fetchInterval)
 	f.want(unknown, nil)
 	f.wantFetches(4)
-	// A token that pairs a valid key's id with another algorithm must not cause that key to be refused afterwards.
+	// Send a forged token that has the id of the provider's key but another algorithm. Genuine tokens with that key id
+	// must still work afterwards.
 	f.pass(fetchInterval)
 	f.want(newRSAKey(t, f.provider.Key.ID, 2048), ErrToken)
 	f.want(f.provider.Key, nil)
 }
 
-// An attacker can invent key ids, so not every unknown id may cause a fetch.
-func TestKeyFetchesAreRateLimited(t *testing.T) {
+// An attacker can send tokens with invented key ids. If each one caused a fetch of the keys, the gateway would flood the identity provider.
+func TestJWKSFetchesAreRateLimited(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.provider.Key, nil)
 	key := f.provider.Key
@@ -63,7 +67,7 @@ func TestKeyFetchesAreRateLimited(t *testing.T) {
 	}
 }
 
-func TestConcurrentRequestsShareOneFetch(t *testing.T) {
+func TestConcurrentTokenVerificationsShareOneJWKSFetch(t *testing.T) {
 	f := newFixture(t)
 	began, release := make(chan struct{}), make(chan struct{})
 	f.provider.Put(oauthtest.Keys, http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -108,7 +112,8 @@ func TestCachedKeysOutlastAnOutage(t *testing.T) {
 	f.pass(minRetryDelay)
 	f.want(f.provider.Key, nil)
 	f.settle()
-	f.pass(minRetryDelay) // the second failure doubled the delay
+	// The second failed fetch of the keys has doubled the retry delay, so waiting only minRetryDelay must not lead to another fetch.
+	f.pass(minRetryDelay)
 	f.want(f.provider.Key, nil)
 	f.settle()
 	f.wantFetches(3)
@@ -120,7 +125,7 @@ func TestCachedKeysOutlastAnOutage(t *testing.T) {
 	f.want(f.provider.Key, nil)
 }
 
-func TestWithdrawnKeysStopWorking(t *testing.T) {
+func TestTokensAreRefusedOnceTheProviderWithdrawsTheirSigningKey(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.provider.Key, nil)
 	release := make(chan struct{})
@@ -129,14 +134,17 @@ func TestWithdrawnKeysStopWorking(t *testing.T) {
 		_, _ = w.Write([]byte(`{"keys":[]}`))
 	}))
 	f.pass(refreshAge)
-	f.want(f.provider.Key, nil) // The cached key is used without waiting for the fetch to finish.
+	// The fetch of the provider's keys is blocked until release is closed. The token must be accepted with the cached key in the meantime.
+	f.want(f.provider.Key, nil)
 	close(release)
 	f.settle()
 	f.wantFetches(2)
 	f.pass(fetchInterval)
-	f.want(f.provider.Key, ErrToken) // The provider has withdrawn the key.
+	// The provider no longer publishes its signing key, so a token signed with that key must now be refused.
+	f.want(f.provider.Key, ErrToken)
 
-	// A key that was withdrawn while the gateway was idle is not accepted from the cache.
+	// Publish the key so that it is cached again, and then withdraw it while no tokens arrive. After a long idle time, even the first token
+	// must be checked against freshly fetched keys.
 	f.provider.Publish(f.provider.Key)
 	f.pass(missingTTL)
 	f.want(f.provider.Key, nil)
@@ -153,10 +161,11 @@ func TestCachedKeysSurviveAProviderChangeDuringAnOutage(t *testing.T) {
 	f.record.ModifyIndex++
 	f.want(f.provider.Key, nil)
 	f.pass(time.Minute)
-	f.want(f.provider.Key, ErrUnavailable) // Changing the provider did not reset the age of the cached keys.
+	// The cached keys must expire maxAge after they were fetched, although the provider's configuration was edited in between.
+	f.want(f.provider.Key, ErrUnavailable)
 }
 
-func TestChangingTheCADuringAnOutageDiscardsTheKeys(t *testing.T) {
+func TestChangingAProvidersCADuringAnOutageDiscardsItsCachedSigningKeys(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.provider.Key, nil)
 	f.provider.Put(oauthtest.Keys, http.HandlerFunc(down))
@@ -165,7 +174,7 @@ func TestChangingTheCADuringAnOutageDiscardsTheKeys(t *testing.T) {
 	f.want(f.provider.Key, ErrUnavailable)
 }
 
-func TestKeysArePrefetchedBeforeTheFirstToken(t *testing.T) {
+func TestProviderSigningKeysAreFetchedBeforeTheFirstTokenArrives(t *testing.T) {
 	f := newFixture(t)
 	prefetchAfter := func(d time.Duration, fetches int) {
 		t.Helper()
@@ -186,7 +195,8 @@ func TestKeysArePrefetchedBeforeTheFirstToken(t *testing.T) {
 
 	prefetchAfter(maxAge, 5)
 	f.provider.Publish(f.provider.Key)
-	f.want(f.provider.Key, nil) // the failed prefetch does not make the token wait for a retry
+	// The provider is reachable again. The token must be accepted at once, without a backoff from the background fetch that just failed.
+	f.want(f.provider.Key, nil)
 }
 
 func TestChangingTheProviderFetchesItsKeysAgain(t *testing.T) {
@@ -198,13 +208,14 @@ func TestChangingTheProviderFetchesItsKeysAgain(t *testing.T) {
 	f.want(f.provider.Key, ErrToken)
 	f.record.ModifyIndex++
 	f.record.CACert = nil
-	f.want(f.provider.Key, ErrUnavailable) // Without the CA, the provider's TLS certificate is not trusted.
+	// With the CA certificate removed from the configuration, the provider's TLS certificate is untrusted and its keys cannot be fetched.
+	f.want(f.provider.Key, ErrUnavailable)
 	f.record.ModifyIndex++
 	f.record.CACert = []byte("none")
 	f.want(f.provider.Key, ErrUnavailable)
 }
 
-func TestUnusableMetadataIsRefused(t *testing.T) {
+func TestUnusableOpenIDProviderMetadataIsRefused(t *testing.T) {
 	for name, change := range map[string]func(f *fixture, metadata map[string]any){
 		"another issuer": func(f *fixture, m map[string]any) { m["issuer"] = f.provider.Issuer() + "/" },
 		"keys over http": func(f *fixture, m map[string]any) {
@@ -230,7 +241,7 @@ func TestUnusableMetadataIsRefused(t *testing.T) {
 	}
 }
 
-func TestStaticKeysReplaceDiscovery(t *testing.T) {
+func TestConfiguredSigningKeysAreUsedInsteadOfOpenIDDiscovery(t *testing.T) {
 	f := newFixture(t)
 	other := newECKey(t, "other", elliptic.P256(), jose.ES256)
 	keys, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{other.Public()}})
@@ -258,7 +269,7 @@ func TestIssuerWithoutASignInEndpointIsTreatedAsWorkloadOnly(t *testing.T) {
 	}
 }
 
-func TestEventIssuerMayHaveItsOwnKeys(t *testing.T) {
+func TestIssuerOfSecurityEventsMayHaveItsOwnSigningKeys(t *testing.T) {
 	const signals = "/.well-known/ssf-configuration"
 	f := newFixture(t)
 	issuer := f.provider.Issuer() + "/tenant"
@@ -266,7 +277,8 @@ func TestEventIssuerMayHaveItsOwnKeys(t *testing.T) {
 	f.record.EventIssuer = issuer
 	verify := func(key oauthtest.Key, want error) {
 		t.Helper()
-		f.Issuers = New(Config{Logger: f.log, Now: f.time}) // Discard the keys that the previous step cached.
+		// Use a new verifier for each check, so that no signing keys are cached from the previous check.
+		f.Issuers = New(Config{Logger: f.log, Now: f.time})
 		raw := key.Sign(map[string]any{"typ": "secevent+jwt"}, f.claims(map[string]any{"iss": issuer, "exp": nil}))
 		token, err := f.VerifyEvent(t.Context(), f.record, raw)
 		if !errors.Is(err, want) {
@@ -276,14 +288,17 @@ func TestEventIssuerMayHaveItsOwnKeys(t *testing.T) {
 			t.Errorf("critical members %q, want [tenant]", token.CriticalMembers)
 		}
 	}
-	verify(f.provider.Key, nil) // If the event issuer has no metadata document, the provider's keys are used.
+	// The issuer of security events publishes no metadata yet, so events must be verified with the identity provider's own keys.
+	verify(f.provider.Key, nil)
 	f.provider.Put(signals+"/tenant", http.HandlerFunc(down))
-	verify(f.provider.Key, ErrUnavailable) // The metadata is unavailable and could name other keys, so there is no fallback.
+	// The event issuer's metadata cannot be fetched and might name other keys, so the verifier must not fall back to the provider's keys.
+	verify(f.provider.Key, ErrUnavailable)
 	f.provider.Put("/event-keys", jose.JSONWebKeySet{Keys: []jose.JSONWebKey{other.Public()}})
 	f.provider.Put(signals+"/tenant", map[string]any{
 		"issuer": issuer, "jwks_uri": f.provider.Issuer() + "/event-keys", "critical_subject_members": []string{"tenant"},
 	})
 	verify(other, nil)
 	verify(f.provider.Key, ErrToken)
-	f.want(other, ErrToken) // The event issuer's key is not valid for access tokens.
+	// The key that signs security events must not be accepted for access tokens.
+	f.want(other, ErrToken)
 }

@@ -34,7 +34,7 @@ func TestKeysSurviveARestartWhileTheIssuerIsDown(t *testing.T) {
 	}
 }
 
-func TestKeysAreNotStoredAfterClose(t *testing.T) {
+func TestFetchedSigningKeysAreNotStoredAfterTheVerifierIsClosed(t *testing.T) {
 	f, dir := newFixture(t), t.TempDir()
 	f.Issuers = New(Config{Dir: dir, Logger: slog.New(slog.DiscardHandler), Now: f.time})
 	f.Issuers.Close()

@@ -159,7 +159,7 @@ func TestVerifyRefusesInvalidTokens(t *testing.T) {
 	f.want(f.provider.Key, nil)
 }
 
-func TestVerifyEventNeedsNoExpiry(t *testing.T) {
+func TestSecurityEventTokenNeedsNoExpiryClaim(t *testing.T) {
 	f := newFixture(t)
 	events := map[string]any{"events": map[string]any{}, "exp": nil}
 	if _, err := f.VerifyEvent(t.Context(), f.record, f.provider.Sign("secevent+jwt", f.claims(events))); err != nil {
@@ -217,7 +217,7 @@ func FuzzToken(f *testing.F) {
 		if err != nil && !errors.Is(err, ErrToken) {
 			t.Errorf("parse = %v, want ErrToken", err)
 		}
-		// If two parsers read different issuers, a token could be checked against the wrong provider.
+		// IssuerOf and parse must read the same issuer from a token, or the token could be verified against the wrong identity provider.
 		if err == nil && token.Issuer != "" && token.Issuer != IssuerOf(raw) {
 			t.Errorf("IssuerOf = %q, but parse found the issuer %q", IssuerOf(raw), token.Issuer)
 		}

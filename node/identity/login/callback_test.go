@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The callback of a connect flow is accepted once, before it expires, and only in the browser that began the flow.
+// The test covers the OAuth callback with which a user finishes connecting an account at an upstream.
 func TestConnectCallbackIsAcceptedOnceBeforeExpiryAndOnlyInTheSameBrowser(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
@@ -62,10 +62,11 @@ func TestConnectCallbackIsAcceptedOnceBeforeExpiryAndOnlyInTheSameBrowser(t *tes
 	}
 }
 
-// deposed is the store of a leader that loses the leadership while it takes a flow.
+// deposed is the store of a node that loses leadership during a write. Every write returns ErrUnknownOutcome.
 type deposed struct {
 	Store
-	commits bool // the write commits, although the deposed leader reports an error
+	// If commits is set, the write takes effect even though the writer is told that its outcome is unknown.
+	commits bool
 }
 
 func (d deposed) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, error) {
@@ -77,7 +78,8 @@ func (d deposed) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, 
 	return raftfsm.Result{}, cluster.ErrUnknownOutcome
 }
 
-// After a leader change, a callback continues at the node that consumed its flow. If no node did, the next leader accepts it.
+// The leader loses leadership while it marks an OAuth callback as used. If that write was committed, the same node must finish the
+// callback. Otherwise, the next leader must accept the callback.
 func TestConnectCallbackIsAcceptedExactlyOnceAcrossALeaderChange(t *testing.T) {
 	for _, commits := range []bool{true, false} {
 		f := newFixture(t)

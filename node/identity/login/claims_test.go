@@ -80,7 +80,7 @@ func TestSignInTakesMissingClaimsFromUserinfo(t *testing.T) {
 	}
 }
 
-// entraProfile is the profile of a provider whose token endpoint has the path of Entra ID.
+// entraProfile returns the provider-specific behaviour for Microsoft Entra ID, which the gateway recognizes by the token endpoint's path.
 func entraProfile(string, string) Profile {
 	return known.For("", "https://login.example/tenant/oauth2/v2.0/token")
 }
@@ -114,7 +114,7 @@ func TestUserinfoRefusalIsToleratedOnlyForAnEntraAPIToken(t *testing.T) {
 	}
 }
 
-// fakeSignIns returns the same ID token for every credential.
+// fakeSignIns is a fake store of users' sign-in tokens. It returns the same ID token for every user.
 type fakeSignIns struct {
 	id   string
 	uses int
@@ -131,7 +131,7 @@ func (s *fakeSignIns) RecordUse(context.Context, *raftfsm.Credential) error {
 
 const aliceSignIn = "@corp:user/corp#alice"
 
-// signInWithRefreshToken signs alice in with the group "old".
+// signInWithRefreshToken signs the user alice in as a member of the group "old", and stores a refresh token for her.
 func (f *fixture) signInWithRefreshToken() {
 	f.sealTokens = func(Granted) (*SealedTokens, error) {
 		hash := hashOf("refresh token")
@@ -143,7 +143,7 @@ func (f *fixture) signInWithRefreshToken() {
 	f.signIn(f.browser)
 }
 
-// commitRefresh records a successful refresh, an hour after the previous one.
+// commitRefresh records a successful refresh of alice's sign-in tokens, dated an hour after she last obtained tokens.
 func (f *fixture) commitRefresh() {
 	c, _ := f.state.Read().Credential(aliceSignIn)
 	now, attempt := c.ObtainTime+time.Hour.Milliseconds(), rand.Text()
@@ -154,8 +154,9 @@ func (f *fixture) commitRefresh() {
 	})
 }
 
-func TestRefreshUpdatesTheUsersGroups(t *testing.T) {
-	type refresh struct{ id, userinfo claims } // a nil id means that the refresh returned no ID token
+func TestTokenRefreshUpdatesTheUsersGroups(t *testing.T) {
+	// refresh has the claims that one token refresh yields in the ID token and at the userinfo endpoint. A nil id means no ID token.
+	type refresh struct{ id, userinfo claims }
 	slim, access := claims{"sub": "alice"}, roles("new")["access"]
 	for name, c := range map[string]struct {
 		refreshes      []refresh
@@ -226,7 +227,7 @@ func TestClaimsAreReadAgainAfterAnOutage(t *testing.T) {
 	}
 }
 
-func TestIncrementalScanSkipsSignInsThatHaveNotChanged(t *testing.T) {
+func TestScanForRefreshedSignInsSkipsThoseUnchangedSinceTheLastScan(t *testing.T) {
 	f := newFixture(t)
 	f.configureGroups(false)
 	f.signInWithRefreshToken()

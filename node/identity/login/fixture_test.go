@@ -18,7 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// fixture is a gateway without pages. It reports the outcome of a request in the status and a header.
+// fixture serves the gateway's sign-in endpoints against a fake identity provider. Instead of rendering HTML pages, it reports each outcome
+// in the HTTP status and a response header.
 type fixture struct {
 	*Login
 	t        *testing.T
@@ -36,7 +37,7 @@ func newFixture(t *testing.T) *fixture {
 	return newFixtureAt(t, raftfsm.Level)
 }
 
-// newFixtureAt is newFixture for a cluster that uses a given level.
+// newFixtureAt is like newFixture, but with the given cluster feature level. A lower level simulates a cluster that is not upgraded yet.
 func newFixtureAt(t *testing.T, level uint16) *fixture {
 	t.Helper()
 	f := &fixture{t: t}
@@ -141,7 +142,7 @@ func (f *fixture) cookie(browser *http.Client, name string) string {
 	return ""
 }
 
-// lookUpSession looks up a browser's session, as a page does.
+// lookUpSession returns the session and the user that the browser's cookie identifies.
 func (f *fixture) lookUpSession(browser *http.Client) (*raftfsm.Session, *raftfsm.User, error) {
 	return f.Session(context.Background(), f.request(browser))
 }

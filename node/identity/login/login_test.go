@@ -27,7 +27,8 @@ func TestSignInStoresTheUserAndSession(t *testing.T) {
 		configured raftfsm.ClientAuth
 		secret     string
 		accepted   oidc.AuthMethod
-		listed     []string // the values that the provider's metadata lists
+		// listed is the value of token_endpoint_auth_methods_supported in the identity provider's metadata.
+		listed []string
 	}{
 		"default is basic":      {"", oauthtest.ClientSecret, oidc.AuthMethodBasic, nil},
 		"as the metadata says":  {"", oauthtest.ClientSecret, oidc.AuthMethodPost, []string{"client_secret_post"}},
@@ -94,7 +95,7 @@ func TestCookiesAreSecureAndExpire(t *testing.T) {
 	}
 }
 
-// A return path may be as long as an OAuth authorization request, which does not fit in one cookie.
+// The path to return to after a sign-in is kept in cookies. It can be a whole OAuth authorization request, which exceeds one cookie's 4 kB.
 func TestLongReturnPathsAreSplitAcrossCookies(t *testing.T) {
 	f := newFixture(t)
 	long := pathAuthorize + "?state=" + strings.Repeat("s", maxAuthorizeBytes-len(pathAuthorize+"?state="))
@@ -135,7 +136,7 @@ func TestAbandonedSignInCookiesAreBounded(t *testing.T) {
 	}
 }
 
-func TestNothingSecretIsStoredInClear(t *testing.T) {
+func TestSignInStoresNoSecretInPlaintext(t *testing.T) {
 	f := newFixture(t)
 	callback := f.signInUntilCallback(f.browser)
 	tickets := f.request(f.browser).Cookies()
@@ -160,7 +161,7 @@ func TestNothingSecretIsStoredInClear(t *testing.T) {
 	}
 }
 
-func TestInvalidCallbacksAreRefused(t *testing.T) {
+func TestInvalidSignInCallbacksAreRefused(t *testing.T) {
 	set := func(name, value string) oauthtest.Behaviour {
 		return oauthtest.Behaviour{Answer: func(v url.Values) {
 			if v.Set(name, value); value == "" {
@@ -218,7 +219,8 @@ func TestCallbackSignsInOnlyOnce(t *testing.T) {
 	}
 	all.Wait()
 	slices.Sort(outcomes)
-	// A callback that arrives after the browser has dropped the ticket is unknown.
+	// Exactly one of the concurrent callbacks must succeed. The others fail as already used, or as unknown if the first has already
+	// cleared the sign-in cookie.
 	if outcomes[0] != "" || slices.ContainsFunc(outcomes[1:], func(o string) bool { return o != OutcomeUsed && o != OutcomeUnknown }) ||
 		f.provider.Requests(oauthtest.Token) != 1 || len(f.sessions()) != 1 {
 		t.Errorf("outcomes = %q with %d token requests and %d sessions, want one success, one request and one session",
@@ -226,7 +228,7 @@ func TestCallbackSignsInOnlyOnce(t *testing.T) {
 	}
 }
 
-func TestLateOrMisdirectedCallbacksAreRefused(t *testing.T) {
+func TestLateOrMisdirectedSignInCallbacksAreRefused(t *testing.T) {
 	for name, test := range map[string]struct {
 		do   func(f *fixture, callback string) *http.Client
 		want string
@@ -329,7 +331,7 @@ func TestSignInDoesNotStartWithAnUnknownProviderABadReturnPathOrNoPublicURL(t *t
 	}
 }
 
-// Code exchanges queue up, and delay other sign-ins only for as long as they take.
+// Only a limited number of authorization codes are exchanged at a time. A further sign-in must wait for a free slot instead of failing.
 func TestConcurrentCodeExchangesAreLimited(t *testing.T) {
 	f := newFixture(t)
 	for range maxConcurrentExchanges {
@@ -351,7 +353,7 @@ func TestConcurrentCodeExchangesAreLimited(t *testing.T) {
 	}
 }
 
-func TestAccountSelectionUsesASupportedPrompt(t *testing.T) {
+func TestAccountSelectionUsesAnOpenIDPromptValueThatTheProviderSupports(t *testing.T) {
 	f := newFixture(t)
 	f.get(f.browser, f.gateway.URL+"/login?idp=corp&prompt=select_account")
 	f.provider.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { m["prompt_values_supported"] = []string{"none", "login"} }})
@@ -363,7 +365,7 @@ func TestAccountSelectionUsesASupportedPrompt(t *testing.T) {
 	}
 }
 
-func TestPromptFollowsScopesAndAuthorizeParams(t *testing.T) {
+func TestOpenIDPromptParameterDependsOnTheConfiguredScopesAndParameters(t *testing.T) {
 	f := newFixture(t)
 	for _, test := range []struct {
 		params map[string]string
@@ -394,7 +396,7 @@ func (broken) Apply(context.Context, raftfsm.Command) (raftfsm.Result, error) {
 	return raftfsm.Result{}, context.DeadlineExceeded
 }
 
-func TestClaimsParameterIsForwarded(t *testing.T) {
+func TestOpenIDClaimsParameterIsForwardedToTheProvider(t *testing.T) {
 	f := newFixture(t)
 	const claims = `{"access_token":{"acrs":{"essential":true,"value":"c1"}}}`
 	w := httptest.NewRecorder()

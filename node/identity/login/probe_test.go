@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestProbeSuggestsTheIssuerForTheURLOfItsMetadata(t *testing.T) {
+func TestProviderCheckSuggestsTheIssuerURLWhenGivenTheMetadataURL(t *testing.T) {
 	const want = "http://127.0.0.1:0/realms/corp"
 	_, err := Probe(t.Context(), &raftfsm.IdentityProvider{Issuer: want + "/.well-known/openid-configuration"})
 	if err == nil || !strings.HasSuffix(err.Error(), "probably "+want) {

@@ -60,8 +60,9 @@ func TestInvalidIDTokensAreRefused(t *testing.T) {
 	}
 }
 
-// The provider names a user by the original sub when it reports that the user has left.
-func TestUserClaimKeepsTheOriginalSub(t *testing.T) {
+// Even if users are identified by another claim, their sub claim must be stored. The identity provider uses sub when it
+// reports that a user has left.
+func TestSubClaimIsStoredEvenIfUsersAreIdentifiedByAnotherClaim(t *testing.T) {
 	f := newFixture(t)
 	f.state.PutProvider("corp", f.provider, oauthtest.ClientSecret, func(p *raftfsm.IdentityProvider) { p.UserClaim = "email" })
 	f.signIn(f.browser)
@@ -186,7 +187,7 @@ func TestProviderErrorsAreReportedWithTheirReason(t *testing.T) {
 	}
 }
 
-func TestInvalidMetadataIsRefused(t *testing.T) {
+func TestSignInRefusesInvalidProviderMetadata(t *testing.T) {
 	set := func(name string, value any) func(map[string]any) {
 		return func(m map[string]any) { m[name] = value }
 	}
@@ -234,7 +235,7 @@ func TestWorkloadIssuersAreNotOfferedForSignIn(t *testing.T) {
 		"keys given":              {f.provider.Issuer() + "/authorize", "{}", false, false},
 		"both":                    {f.provider.Issuer() + "/authorize", "", true, true},
 		"out of order, workloads": {"https://a:b@login.example/", "", true, false},
-		// A misconfigured provider is still offered, so that users see its error.
+		// A provider with an invalid authorization endpoint is still offered on the sign-in page, so that users see the error.
 		"out of order": {"https://a:b@login.example/", "", false, true},
 	} {
 		f.provider.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) { m["authorization_endpoint"] = test.endpoint }})

@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// followRefresh refreshes alice's sign-in with an ID token of these claims. It returns her record, and whether the follower wrote anything.
+// followRefresh simulates a token refresh for alice whose ID token has the extra claims, and runs the task that copies claims to user
+// records. It returns her record, and whether the task wrote to the cluster state.
 func (f *fixture) followRefresh(extra claims) (u *raftfsm.User, hasWritten bool) {
 	id := claims{"iss": f.provider.Issuer(), "aud": oauthtest.ClientID, "exp": 1, "sub": "alice"}
 	maps.Copy(id, extra)
@@ -51,8 +52,9 @@ func TestRefreshUpdatesTheUsersNameAndEmail(t *testing.T) {
 	}
 }
 
-// From raftfsm.Level13 on, a refresh without the claim can remove the groups: see TestRefreshRemovesWithdrawnClaims.
-func TestClaimedGroupsStayCurrentUnderSCIM(t *testing.T) {
+// The test runs at an older cluster feature level, at which a token refresh without a groups claim keeps the user's groups.
+// TestRefreshRemovesWithdrawnClaims covers the newer behaviour, from raftfsm.Level13 on.
+func TestGroupsFromTokenClaimsAreUpdatedEvenIfSCIMIsEnabled(t *testing.T) {
 	f := newFixtureAt(t, raftfsm.Level12)
 	f.state.PutProvider("corp", f.provider, oauthtest.ClientSecret, func(p *raftfsm.IdentityProvider) {
 		p.GroupsClaim, p.ProvisioningHash = "access.roles", []byte("hash")

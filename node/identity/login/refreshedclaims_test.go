@@ -10,14 +10,17 @@ import (
 )
 
 func TestRefreshRemovesWithdrawnClaims(t *testing.T) {
-	type refresh struct{ id, userinfo claims } // a nil id is a refresh without an ID token, and a nil userinfo fails
+	// refresh has the claims that one token refresh yields in the ID token and at the userinfo endpoint. A nil id means no ID token, and a nil
+	// userinfo makes the endpoint fail.
+	type refresh struct{ id, userinfo claims }
 	none := claims{"sub": "alice"}
 	both := claims{"sub": "alice", "project": "old", "access": roles("old")["access"]}
 	empty := claims{"sub": "alice", "project": "", "access": claims{"roles": []string{}}}
 	for name, c := range map[string]struct {
 		refreshes   []refresh
 		isUpgrading bool
-		want        string // the user's expected attribute and claimed group
+		// want is the expected value of both the user's attribute "project" and the user's group, or empty if both must be removed.
+		want string
 	}{
 		"never repeated":                {refreshes: []refresh{{none, none}, {none, none}}, want: "old"},
 		"repeated, then missing":        {refreshes: []refresh{{both, none}, {none, none}}},

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// pushed is a store that has received a revocation which is not committed yet.
+// pushed is a store that simulates a pending revocation: another node has announced it, but Raft has not committed it yet.
 type pushed struct {
 	*statetest.State
 	subject raftfsm.Subject
@@ -20,7 +20,7 @@ func (p pushed) Read() raftfsm.View {
 	return p.State.Read().With(&raftfsm.PendingSubjects{p.subject: {}})
 }
 
-func TestPushedRevocationEndsABrowserSession(t *testing.T) {
+func TestRevocationInvalidatesABrowserSessionBeforeItIsCommitted(t *testing.T) {
 	f := newFixture(t)
 	f.serveClaims(claims{"sid": "one"}, nil)
 	f.signIn(f.browser)

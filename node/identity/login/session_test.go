@@ -108,7 +108,7 @@ func TestInvalidCookiesHaveNoSession(t *testing.T) {
 	}
 }
 
-func TestFormTokensDifferBetweenSessions(t *testing.T) {
+func TestCSRFTokensDifferBetweenSessions(t *testing.T) {
 	f := newFixture(t)
 	other := f.newBrowser()
 	f.signIn(f.browser)
@@ -182,8 +182,9 @@ func TestSignOutReportsAFailedWrite(t *testing.T) {
 	}
 }
 
-// Two tabs of a new session each begin a connect flow before either has a response.
-func TestConcurrentTabsShareTheFlowCookie(t *testing.T) {
+// Two browser tabs start to connect an upstream account at the same time. Both must get the same cookie, or the second would overwrite the
+// first and break its OAuth callback.
+func TestConcurrentBrowserTabsGetTheSameOAuthFlowCookie(t *testing.T) {
 	f := newFixture(t)
 	ask := func(session string) [32]byte {
 		r := httptest.NewRequest(http.MethodPost, "/connect/crm", nil)

@@ -24,7 +24,7 @@ func (f *fixture) disabled(user string) bool {
 }
 
 // The test covers each way in which a provider can deactivate a user, and also a repetition of each request.
-func TestDeactivationRevokesBeforeResponding(t *testing.T) {
+func TestSCIMDeactivationRevokesTheUsersAccessBeforeResponding(t *testing.T) {
 	for _, request := range []struct {
 		method, body string
 		status       int
@@ -99,7 +99,7 @@ func TestDeactivationRevokesAccessEvenIfTheClientDisconnects(t *testing.T) {
 	}
 }
 
-func TestInvalidRequestStillDeactivates(t *testing.T) {
+func TestPartlyInvalidSCIMRequestStillDeactivatesTheUser(t *testing.T) {
 	for name, request := range map[string][2]string{
 		"an unknown operation": {"PATCH", `{"Operations": [{"op": "frobnicate"}, {"op": "replace", "value": {"active": false}}]}`},
 		"a name that is taken": {"PATCH", `{"Operations": [{"op": "replace", "value": {"active": false, "userName": "eve"}}]}`},
@@ -120,7 +120,7 @@ func TestInvalidRequestStillDeactivates(t *testing.T) {
 			if a := f.scimUser(id); a.Active || a.UserName != "bob" || a.User != "corp#x-bob" {
 				t.Errorf("account = %+v, want it inactive and otherwise unchanged", a)
 			}
-			// The same invalid request is refused if it leaves the user active.
+			// Invalid content is tolerated only in a deactivation. With "active" changed to true, the request must be refused.
 			active := strings.NewReplacer(`"active": false`, `"active": true`, `"active": "False"`, `"active": true`).Replace(request[1])
 			if w := f.do(request[0], "/Users/"+id, active); w.Code/100 != 4 {
 				t.Errorf("status %d for %.100s, want 4xx", w.Code, active)
@@ -129,7 +129,7 @@ func TestInvalidRequestStillDeactivates(t *testing.T) {
 	}
 }
 
-func TestRemappingAnAccountRevokesItsPreviousUser(t *testing.T) {
+func TestLinkingASCIMAccountToAnotherUserRevokesThePreviousUser(t *testing.T) {
 	f := newFixture(t)
 	id := f.user("bob")
 	f.want(http.StatusOK, "PATCH", "/Users/"+id, `{"Operations": [{"op": "replace", "path": "externalId", "value": "y"}]}`)

@@ -20,7 +20,7 @@ const token = "provisioning-token"
 // store wraps the test store so that a test can intercept commands before they are applied.
 type store struct {
 	*storetest.Store
-	// intercept may change the state before a command, or make it fail.
+	// intercept runs before each write. Tests use it to simulate a concurrent change, or return an error from it to make the write fail.
 	intercept func(raftfsm.Command) error
 }
 
@@ -52,7 +52,7 @@ func newFixture(t testing.TB) *fixture {
 	return newFixtureAt(t, raftfsm.Level)
 }
 
-// newFixtureAt is like newFixture, but the cluster runs at the given feature level.
+// newFixtureAt is like newFixture, but with the given cluster feature level. A lower level simulates a cluster that is not upgraded yet.
 func newFixtureAt(t testing.TB, level uint16) *fixture {
 	t.Helper()
 	f := &fixture{store: &store{Store: storetest.New(t)}, t: t}
@@ -78,7 +78,7 @@ func newFixtureAt(t testing.TB, level uint16) *fixture {
 	return f
 }
 
-// must applies commands without calling intercept, and fails the test on an error.
+// must applies commands directly to the store, bypassing the hook intercept. It fails the test on an error.
 func (f *fixture) must(cs ...raftfsm.Command) {
 	f.t.Helper()
 	for _, c := range cs {

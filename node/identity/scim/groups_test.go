@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestGroupsKeepOnlyTheNamesThatRulesUse(t *testing.T) {
+func TestFormerGroupNamesAreRememberedOnlyIfPoliciesUseThem(t *testing.T) {
 	for level, want := range map[uint16]string{raftfsm.Level: "temps", raftfsm.OldestLevel: ""} {
 		f := newFixtureAt(t, level)
 		ann := f.user("ann")

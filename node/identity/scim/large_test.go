@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The provider sends the whole member list, which is compared with the current members.
-func TestGroupLargerThanOneCommandCanBeReplaced(t *testing.T) {
+// The identity provider sends a group's whole member list in one SCIM request, with more changes than fit in one Raft command.
+func TestGroupMemberListTooLargeForOneRaftCommandCanBeReplaced(t *testing.T) {
 	f := newFixture(t)
 	const all = changesPerCommand + 500
 	member := func(i int) string {

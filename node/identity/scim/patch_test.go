@@ -170,8 +170,8 @@ func TestInvalidPatchesAreRefused(t *testing.T) {
 	}
 }
 
-// A small body can copy one value to many places. It must be refused before the result is built.
-func TestPatchAmplificationIsRefusedEarly(t *testing.T) {
+// A small SCIM patch can copy one value into thousands of list elements. The server must refuse it before allocating the huge result.
+func TestSmallSCIMPatchThatWouldBuildAHugeResourceIsRefusedEarly(t *testing.T) {
 	elements := `"list": [` + strings.TrimSuffix(strings.Repeat(`{"a": 1},`, 2000), ",") + `]`
 	var operations, attributes []string
 	for i := range maxOperations {

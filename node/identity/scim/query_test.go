@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// listed returns one attribute of each resource in a list.
+// listed gets the SCIM list at path, and returns the value of the given attribute for each resource in it.
 func (f *fixture) listed(path, attribute string) (values []string) {
 	for _, resource := range valuesOf(f.want(http.StatusOK, "GET", path, "")["Resources"]) {
 		values = append(values, resource.(object)[attribute].(string))
@@ -17,7 +17,7 @@ func (f *fixture) listed(path, attribute string) (values []string) {
 	return values
 }
 
-func TestMemberFiltersReturnTheSameGroupsWithAndWithoutIDs(t *testing.T) {
+func TestSCIMFiltersOnMembersReturnTheMatchingGroups(t *testing.T) {
 	f := newFixture(t)
 	ann, bob := f.user("ann"), f.user("bob")
 	ids := strings.NewReplacer("ANN", ann, "BOB", bob, "UPPER", strings.ToUpper(bob))
@@ -47,7 +47,7 @@ func TestMemberFiltersReturnTheSameGroupsWithAndWithoutIDs(t *testing.T) {
 	}
 }
 
-func TestAUserIsFoundByEachOfManyAddresses(t *testing.T) {
+func TestSCIMUserIsFoundByEachOfTheirEmailAddresses(t *testing.T) {
 	f := newFixture(t)
 	var emails []string
 	for i := range 20 {

@@ -12,9 +12,10 @@ import (
 type exchange struct {
 	method, path, body string
 	status             int
-	name               string // the placeholder by which later exchanges refer to the id in this response
-	answer             string
-	ended              []string
+	// name is a placeholder for the resource id that the response returns, so that later requests in the file can refer to the resource.
+	name   string
+	answer string
+	ended  []string
 }
 
 // recorded reads a file of exchanges. A line's prefix gives its meaning: "> " begins a request, "< " begins the response, "ended " names a
@@ -63,7 +64,8 @@ func TestRecordedProviderRequestsGetTheExpectedResponses(t *testing.T) {
 	for _, file := range files {
 		t.Run(strings.TrimSuffix(filepath.Base(file), ".txt"), func(t *testing.T) {
 			f := newFixture(t)
-			var ids []string // pairs of a placeholder and the id that replaces it
+			// ids alternates between a placeholder in the testdata file and the real resource id that the server assigned.
+			var ids []string
 			for _, e := range recorded(t, file) {
 				known := strings.NewReplacer(ids...)
 				got := f.want(e.status, e.method, known.Replace(e.path), known.Replace(e.body))

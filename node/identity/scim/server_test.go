@@ -51,14 +51,14 @@ func TestUnauthenticatedRequestsAreRefusedWithoutDetail(t *testing.T) {
 	}
 }
 
-func TestTokenIsAcceptedWithOrWithoutTheScheme(t *testing.T) {
+func TestSCIMTokenIsAcceptedWithOrWithoutTheBearerPrefix(t *testing.T) {
 	f := newFixture(t)
 	for _, header := range []string{"bearer " + token, token} {
 		f.want(http.StatusOK, "GET", "/Users", "", "Authorization", header)
 	}
 }
 
-func TestProvidersAreIsolated(t *testing.T) {
+func TestIdentityProvidersCannotAccessEachOthersSCIMResources(t *testing.T) {
 	f := newFixture(t)
 	bob := f.user("bob")
 	group, _ := f.want(http.StatusCreated, "POST", "/Groups", `{"displayName": "g", "members": [{"value": "`+bob+`"}]}`)["id"].(string)
@@ -269,7 +269,7 @@ func TestIfMatchProtectsGroupMembers(t *testing.T) {
 	}
 }
 
-func TestConcurrentChangesAreAllKept(t *testing.T) {
+func TestConcurrentSCIMUpdatesAreAllKept(t *testing.T) {
 	f := newFixture(t)
 	bob := f.user("bob")
 	group, _ := f.want(http.StatusCreated, "POST", "/Groups", `{"displayName": "g"}`)["id"].(string)
@@ -303,7 +303,7 @@ func TestConcurrentChangesAreAllKept(t *testing.T) {
 	}
 }
 
-func TestDeactivationRevokesDespiteEndlessConflicts(t *testing.T) {
+func TestSCIMDeactivationRevokesAccessEvenIfEveryWriteConflicts(t *testing.T) {
 	f := newFixture(t)
 	bob := f.user("bob")
 	f.intercept = func(raftfsm.Command) error { return raftfsm.ErrConflict }
@@ -367,7 +367,7 @@ func TestPatchAddsRemovesAndReplacesGroupMembers(t *testing.T) {
 	}
 }
 
-func TestDiscoveryEndpointsListAndServeTheirResources(t *testing.T) {
+func TestSCIMMetadataEndpointsListAndServeTheirResources(t *testing.T) {
 	f := newFixture(t)
 	config := f.want(http.StatusOK, "GET", "/ServiceProviderConfig", "")
 	if canonicalJSON(config["patch"]) != `{"supported":true}` ||
@@ -394,7 +394,7 @@ func TestDiscoveryEndpointsListAndServeTheirResources(t *testing.T) {
 		"multiValued": false, "required": true, "caseExact": false, "mutability": "readWrite", "returned": "default", "uniqueness": "server"}`)
 }
 
-func TestIndexedAndScannedFiltersAgree(t *testing.T) {
+func TestSCIMFiltersReturnTheSameResultsWithAndWithoutAnIndex(t *testing.T) {
 	f := newFixture(t)
 	a, b := f.user("a"), f.user("b")
 	group, _ := f.want(http.StatusCreated, "POST", "/Groups", `{"displayName": "G", "members": [{"value": "`+a+`"}]}`)["id"].(string)

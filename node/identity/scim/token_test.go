@@ -13,7 +13,8 @@ import (
 
 func TestOnlyAReplacedOrRemovedSCIMTokenRaisesAHealthCondition(t *testing.T) {
 	for name, c := range map[string]struct {
-		steps  string // the actions to run in order; the provider's initial SCIM token is "a"
+		// steps are space-separated actions: "set=b" configures the SCIM token b, and "send=b" sends a request with it. The initial token is a.
+		steps  string
 		want   string
 		writes int
 	}{

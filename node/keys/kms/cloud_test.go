@@ -21,7 +21,7 @@ import (
 
 const gcpKeyName = "projects/p/locations/global/keyRings/r/cryptoKeys/k"
 
-// cloud fakes the key services and token endpoints of the three clouds. Its cipher reverses the bytes.
+// cloud fakes the key management services and token endpoints of AWS, Google Cloud and Azure. It "encrypts" by reversing the bytes.
 type cloud struct {
 	*httptest.Server
 	status atomic.Int32 // the HTTP status with which the key services fail, or 0 if they work
@@ -48,7 +48,7 @@ func newCloud(t *testing.T) *cloud {
 	mux.Handle("POST v.vault.azure.net/keys/", c.service("Bearer https://vault.azure.net", azureService))
 	c.Server = httptest.NewServer(mux)
 	t.Cleanup(c.Close)
-	// Explicit credentials keep the default chains away from metadata addresses and from the developer's own accounts.
+	// Set fake credentials, so that the cloud SDKs neither contact instance metadata services nor use the developer's own accounts.
 	for name, value := range map[string]string{
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_ENDPOINT_URL": c.URL,
 		"AWS_CONFIG_FILE": os.DevNull, "AWS_SHARED_CREDENTIALS_FILE": os.DevNull, "AWS_PROFILE": "", "AWS_REGION": "", "AWS_DEFAULT_REGION": "",
@@ -76,7 +76,7 @@ func serviceAccount(t *testing.T, tokenURL string) string {
 
 type message = map[string]any
 
-// service returns the handler of a fake key service, which responds with status 400 if operate returns nil.
+// service returns the handler of a fake key management service. The function operate computes the response, or returns nil for status 400.
 func (c *cloud) service(authorization string, operate func(*http.Request, message) message) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in message

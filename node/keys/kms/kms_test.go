@@ -52,9 +52,11 @@ func TestUnreachableKMSIsAnOutageButLocalErrorsAreNot(t *testing.T) {
 	c.Close()
 	for url, outage := range map[string]bool{
 		"awskms://alias/k?region=eu-west-2&endpoint=" + c.URL: true,
-		"awskms://alias/k?endpoint=" + c.URL:                  false, // The URL lacks a region.
-		"gcpkms://" + gcpKeyName:                              true,
-		"azurekeyvault://v.vault.azure.net/keys/k":            false, // The ciphertext is not in Azure's format.
+		// This AWS key URL lacks a region, which is a configuration error and not an outage.
+		"awskms://alias/k?endpoint=" + c.URL: false,
+		"gcpkms://" + gcpKeyName:             true,
+		// The test's ciphertext is not in Azure's format, so decryption fails locally, which is not an outage.
+		"azurekeyvault://v.vault.azure.net/keys/k": false,
 	} {
 		key, err := parse(url, c)
 		if err != nil {
@@ -66,7 +68,7 @@ func TestUnreachableKMSIsAnOutageButLocalErrorsAreNot(t *testing.T) {
 	}
 }
 
-func TestMistakesInTheConfigurationAreNotOutages(t *testing.T) {
+func TestKMSConfigurationErrorsAreNotReportedAsOutages(t *testing.T) {
 	cloud := newCloud(t)
 	page := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "<html>") }))
 	defer page.Close()
@@ -112,7 +114,7 @@ func TestMistakesInTheConfigurationAreNotOutages(t *testing.T) {
 	}
 }
 
-func TestFailuresOfTheNetworkAreClassified(t *testing.T) {
+func TestKMSNetworkErrorsAreClassifiedAsOutagesOrMisconfigurations(t *testing.T) {
 	for _, c := range []struct{ cause, want error }{
 		{&net.DNSError{IsNotFound: true}, ErrMisconfigured},
 		{&net.DNSError{IsTimeout: true}, ErrUnavailable},

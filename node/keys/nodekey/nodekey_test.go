@@ -19,11 +19,12 @@ import (
 
 const service, other, own = "hashivault://one", "hashivault://two", "data/node.key"
 
-// machine is a working directory with a data directory in it, and a Vault.
+// machine simulates the host of one node. It has a working directory that contains the data directory, and a fake Vault server.
 type machine struct {
 	t     *testing.T
 	vault *vaulttest.Server
-	crash bool              // WriteFile fails after it has written
+	// If crash is set, writing a file succeeds on disk but returns an error, to simulate a crash right after the write.
+	crash bool
 	onLog func(line string) // called for each log line, if set
 }
 
@@ -128,7 +129,7 @@ func TestRewrapMovesTheNodeKeyBetweenFilesAndKeyServices(t *testing.T) {
 	}
 }
 
-func TestRefusedRewrapChangesNothing(t *testing.T) {
+func TestRefusedRewrapOfTheNodeKeyChangesNothing(t *testing.T) {
 	for name, c := range map[string]struct {
 		from, to, want string
 		prepare        func(*machine)
@@ -150,7 +151,7 @@ func TestRefusedRewrapChangesNothing(t *testing.T) {
 	}
 }
 
-func TestStartFinishesInterruptedRewrap(t *testing.T) {
+func TestStartupFinishesAnInterruptedRewrapOfTheNodeKey(t *testing.T) {
 	m := newMachine(t)
 	m.create("outside")
 	m.must(os.Symlink("../outside", own))
@@ -162,7 +163,7 @@ func TestStartFinishesInterruptedRewrap(t *testing.T) {
 	m.restarts(service, k)
 	m.clearIn(k)
 
-	// An interrupted move back to a key file leaves this file.
+	// Simulate a crash while the node's key was being moved from the key service back to a file, which leaves a ".new" file behind.
 	m.must(k.KEK().CreateFile(own + ".new"))
 	m.must(k.KEK().CreateFile("outside"))
 	k = m.create(service)
@@ -171,7 +172,7 @@ func TestStartFinishesInterruptedRewrap(t *testing.T) {
 	m.restarts("outside", k)
 }
 
-func TestOpenWaitsForTheKeyServiceOnlyDuringAnOutage(t *testing.T) {
+func TestLoadingTheNodeKeyWaitsForTheKeyServiceOnlyDuringAnOutage(t *testing.T) {
 	m := newMachine(t)
 	k := m.create(service)
 	var logged string

@@ -18,7 +18,8 @@ import (
 
 const oldARN, newARN = "arn:aws:kms:eu-west-2:111122223333:key/old", "arn:aws:kms:eu-west-2:111122223333:key/new"
 
-// startAWS starts a fake AWS KMS whose ciphertext is the key's ARN followed by the plaintext. target is the ARN that alias/k names.
+// startAWS starts a fake AWS KMS whose ciphertext is the key's ARN followed by the plaintext. Tests store an ARN in target to choose the
+// key that the alias "alias/k" points to.
 func startAWS(t *testing.T) (url string, target *atomic.Pointer[string]) {
 	target = new(atomic.Pointer[string])
 	target.Store(new(oldARN))
@@ -58,12 +59,13 @@ func wantCondition(t *testing.T, k *Key, want health.State, message string) {
 	}
 }
 
-func TestNodeKeyStillOpensAfterItsKMSAliasMoves(t *testing.T) {
+func TestNodeKeyCanBeDecryptedAfterItsKMSAliasPointsToAnotherKey(t *testing.T) {
 	for _, recorded := range []bool{true, false} {
 		m := newMachine(t)
 		url, target := startAWS(t)
 		k := m.create(url)
-		if !recorded { // A key file of version 0.1.0 has no ARN, and gets it at the next start.
+		if !recorded {
+			// Simulate a key file from version 0.1.0, which did not record the ARN of the KMS key. The next start must add the ARN.
 			w := *k.wrapped.Load()
 			w.ARN = ""
 			m.must(k.store(&w))
@@ -90,7 +92,7 @@ func TestNodeKeyStillOpensAfterItsKMSAliasMoves(t *testing.T) {
 	}
 }
 
-func TestProbeNoticesThatTheNextStartWouldFail(t *testing.T) {
+func TestHealthCheckWarnsIfTheKeyServiceNoLongerDecryptsTheNodeKey(t *testing.T) {
 	m := newMachine(t)
 	k := m.create(service)
 	wantCondition(t, k, health.OK, "")
@@ -106,7 +108,7 @@ func TestProbeNoticesThatTheNextStartWouldFail(t *testing.T) {
 	}
 }
 
-func TestOpenWaitsOnlyBrieflyForAMissingTokenFile(t *testing.T) {
+func TestLoadingTheNodeKeyWaitsOnlyBrieflyForAMissingTokenFile(t *testing.T) {
 	m := newMachine(t)
 	t.Setenv("VAULT_TOKEN", "")
 	t.Setenv("VAULT_TOKEN_FILE", "none")

@@ -18,7 +18,8 @@ type fixture struct {
 	state *statetest.State
 }
 
-// memorySealer keeps secrets in memory, so that a test can rotate the control keyring without distributing a real key.
+// memorySealer fakes encryption by keeping the secrets in memory, so that a test can rotate the cluster's encryption key without creating
+// and distributing a real one.
 type memorySealer struct {
 	placeholder []byte
 	secrets     map[crypto.Binding]crypto.Secret
@@ -33,7 +34,8 @@ func (s memorySealer) Open(_ []byte, b crypto.Binding) (crypto.Secret, error) {
 	return s.secrets[b], nil
 }
 
-// forEachPurpose runs a test in virtual time, from one second before the second key is due, with the leader's task running.
+// forEachPurpose runs a test once for the keys that sign access tokens, and once for those that sign identity assertions. Each run begins
+// in virtual time one second before the first key rotation, with the rotation task running.
 func forEachPurpose(t *testing.T, test func(*testing.T, fixture)) {
 	for _, p := range []Purpose{AccessTokens, Assertions} {
 		t.Run(string(p), func(t *testing.T) {
@@ -56,7 +58,7 @@ func forEachPurpose(t *testing.T, test func(*testing.T, fixture)) {
 	}
 }
 
-// after waits, checks the number of published keys, and returns the id of the key that signs.
+// after sleeps for d, checks how many public keys are published, and returns the id of the current signing key.
 func (f fixture) after(d time.Duration, published int) string {
 	f.t.Helper()
 	time.Sleep(d)
@@ -71,7 +73,7 @@ func (f fixture) after(d time.Duration, published int) string {
 	return key.KeyID
 }
 
-// rotateControl records a new primary key of the control keyring, as the removal of a voter does.
+// rotateControl simulates a rotation of the key that encrypts the signing keys, as happens when a voting node is removed from the cluster.
 func (f fixture) rotateControl() {
 	ring, _ := f.state.Read().Keyring(raftfsm.KeyringControl)
 	next := *ring
@@ -82,7 +84,7 @@ func (f fixture) rotateControl() {
 	synctest.Wait()
 }
 
-func TestScheduledKeyIsPublishedADayBeforeItSigns(t *testing.T) {
+func TestNextSigningKeyIsPublishedADayBeforeItIsUsed(t *testing.T) {
 	forEachPurpose(t, func(t *testing.T, f fixture) {
 		first := f.after(0, 1)
 		if f.after(time.Second, 2) != first || f.after(24*time.Hour-time.Second, 2) != first {
@@ -111,7 +113,7 @@ func TestKeyringRotationReplacesTheCurrentAndTheNextSigningKey(t *testing.T) {
 	})
 }
 
-func TestWithdrawReplacesExposedKeysAtOnceAndOnlyOnce(t *testing.T) {
+func TestExposedSigningKeysAreReplacedImmediatelyAndOnlyOnce(t *testing.T) {
 	forEachPurpose(t, func(t *testing.T, f fixture) {
 		first := f.after(time.Second, 2)
 		removal := f.state.Read().Index() + 1

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-// tokenServer is Vault's token API without a network, for virtual time. Its token has a TTL of one hour.
+// tokenServer fakes Vault's token API in memory, so that tests can use virtual time. Its token has a TTL of one hour.
 type tokenServer struct {
 	expires, maxExpires time.Time
 	renewable           bool

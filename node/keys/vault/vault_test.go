@@ -157,7 +157,8 @@ func TestKubernetesLoginIsRepeatedAfterADenialUnlessTheTokenIsNew(t *testing.T) 
 	wantToken(t, c, "t1")
 	c.auth.obtained = c.auth.obtained.Add(-2 * reloginAfter)
 	wantToken(t, c, "t1")
-	for range 2 { // The second denial causes no login, because the token is still new.
+	// The first read that Vault denies must cause a new login. The second must not, because the client's Vault token is then still new.
+	for range 2 {
 		if _, err := c.Read(t.Context(), "kv/denied"); !errors.Is(err, ErrDenied) {
 			t.Errorf("got %v, want a denial", err)
 		}

@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// masker returns a function that masks all classes in a text.
+// masker returns a function that masks every built-in class of sensitive data, such as email addresses and card numbers, in a text.
 func masker(t *testing.T) func(string) string {
 	rules := newRules(t, class(Classes()...))
 	return func(text string) string { return (&pass{rules: rules, budget: MaxBytes}).hide(text, inText) }
 }
 
-func TestDataClassesMatchInUnusualContexts(t *testing.T) {
+func TestSensitiveDataIsDetectedInUnusualSurroundingText(t *testing.T) {
 	mask := masker(t)
 	for text, want := range map[string]string{
 		"IBANDE89370400440532013000":                                        "IBAN[iban]",
@@ -60,16 +60,19 @@ func TestDataClassesMatchInUnusualContexts(t *testing.T) {
 	}
 }
 
-func TestDataClassesDoNotMaskLookalikes(t *testing.T) {
+func TestValuesThatOnlyResembleSensitiveDataAreNotMasked(t *testing.T) {
 	mask := masker(t)
 	for _, text := range []string{
 		"react@18.2.0", "react@19.0.0-rc.next", "actions/checkout@v4.1.1", "lodash@4.x", "react%4018.2.0", "root@10.0.0.1", "icon@2x.png",
 		"git@github.com:org/repo", "git@gist.github.com:0a1b.git", "ssh://git@github.com/org/repo", `cloning\ngit@github.com:org\/repo`,
 		"0.4111111111111111", "2026-12-17T10:00:00.12345678Z", "0x00ab123456c0", "F00DAB123456C0FFEE00112233445566",
 		"Zm9vYmFyYmF6cXV4MTIz7AB123456C7cXV1eHF1dXV4MTIzNDU2", "41111111-1111-1111-8abc-0123456789ab",
-		"490154203237518",        // an IMEI has a card's check digit, but not the length of a Visa card
-		"DE5137040044053201300",  // valid check digits, but one digit short
-		"XX46370400440532013000", // valid check digits, but no country
+		// A phone's IMEI passes the check digit test for payment cards, but this one is too short for a Visa card.
+		"490154203237518",
+		// This looks like a German IBAN and has valid check digits, but is one digit too short.
+		"DE5137040044053201300",
+		// This looks like an IBAN and has valid check digits, but XX is not a country code.
+		"XX46370400440532013000",
 	} {
 		if got := mask(text); got != text {
 			t.Errorf("masking %q = %q, want it unchanged", text, got)
@@ -77,7 +80,7 @@ func TestDataClassesDoNotMaskLookalikes(t *testing.T) {
 	}
 }
 
-// withCheckDigit appends the digit that makes a card number valid. It counts from the left, unlike the product.
+// withCheckDigit appends the Luhn check digit to a card number. It deliberately computes the digit differently from the code under test.
 func withCheckDigit(digits string) string {
 	sum := 0
 	for i, c := range digits {
@@ -104,7 +107,7 @@ func TestPaymentCardsOfEveryNetworkAreDetected(t *testing.T) {
 	}
 }
 
-// lookalikes returns a generator for each kind of value that agents need unchanged.
+// lookalikes returns generators of harmless values, such as commit ids and UUIDs, that redaction could mistake for sensitive data.
 func lookalikes(random *rand.Rand) map[string]func() string {
 	bytes := func(n int) (b []byte) {
 		for range n {
@@ -121,7 +124,7 @@ func lookalikes(random *rand.Rand) map[string]func() string {
 	}
 }
 
-func TestDataClassesDoNotMaskOrdinaryIdentifiersOrNumbers(t *testing.T) {
+func TestBuiltInDetectorsDoNotMaskOrdinaryIdentifiersOrNumbers(t *testing.T) {
 	mask := masker(t)
 	for kind := range lookalikes(nil) {
 		generate := lookalikes(rand.New(rand.NewPCG(1, 2)))[kind]

@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// samples returns examples of each data class, in the formats in which people write them.
+// samples returns examples of each built-in class of sensitive data, such as phone numbers, in the formats in which people write them.
 func samples() map[string][]string {
 	return map[string][]string{
 		"email": {"ada@corp.example", "a.b+c_d@x-y.co.uk", "jürgen@müller.example"},
@@ -75,7 +75,7 @@ func TestSensitiveDataIsRedactedAnywhereInRandomResults(t *testing.T) {
 	})
 }
 
-// plant returns a random JSON document that contains text somewhere.
+// plant returns a random JSON document that has the given text at a random position. levels limits the depth of nesting.
 func plant(t *rapid.T, text string, levels int) string {
 	around := rapid.SampledFrom([]string{"%", "see %.", "\"%\"", "a\\%\\b", "{%}", "\t%\u2028", "[%, 2]"}).Draw(t, "around")
 	within := string(appendQuoted(nil, strings.ReplaceAll(around, "%", text)))
@@ -98,7 +98,8 @@ func plant(t *rapid.T, text string, levels int) string {
 			return `[true,` + plant(t, text, levels-1) + `]`
 		}
 	case "json":
-		if levels > 1 { // One level is reserved, because the result embeds the whole document as a string again.
+		// Encoding JSON inside a string needs a spare level of nesting, because the test later encodes the whole document as a string again.
+		if levels > 1 {
 			return string(appendQuoted(nil, plant(t, text, levels-2)))
 		}
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// pair has the same redactions compiled by both the product and the reference implementation.
+// pair has one set of redaction rules compiled twice, for comparison: by the real code, and by the tests' simple reference implementation.
 type pair struct {
 	product   *redaction.Rules
 	reference *Rules
@@ -63,8 +63,8 @@ func newPairs(t testing.TB) (pairs []pair) {
 	return pairs
 }
 
-// difference redacts the input as every kind of message, and describes the first difference between the two implementations. If a message
-// has several faults, they may give different reasons for withholding it.
+// difference redacts the input with both the real and the reference implementation, as each kind of MCP message, and describes the first
+// difference. If both refuse a message that has several faults, their reasons may differ.
 func (p pair) difference(in string) string {
 	type redact = func(jsontext.Value) (jsontext.Value, []string, error)
 	type params = func(string, jsontext.Value) (jsontext.Value, []string, error)
@@ -147,8 +147,8 @@ func hasColon(text string) bool {
 	return decoded != text && hasColon(decoded)
 }
 
-// mayWrapText reports whether n contains a string that is wrapped only in arrays, single-member objects or JSON-encoded strings. See
-// wrapped_text_test.go.
+// mayWrapText reports whether n could be free text in a thin JSON wrapper, such as {"result":"text"}. A wrapper consists only of arrays,
+// single-member objects and JSON-encoded strings. wrapped_text_test.go covers such values.
 func (n *node) mayWrapText() bool {
 	if n.inner != nil {
 		return n.inner.mayWrapText()
@@ -161,7 +161,8 @@ func (n *node) has(is func(*node) bool) bool {
 	return is(n) || (n.inner != nil && n.inner.has(is)) || slices.ContainsFunc(n.items, func(item *node) bool { return item.has(is) })
 }
 
-// generator writes random messages from a small vocabulary, so that paths match and values repeat.
+// generator produces random JSON messages. It uses few distinct names and values, so that the redaction rules' JSONPaths often match and
+// the same value often occurs twice.
 type generator struct {
 	*rand.Rand
 	samples []string
@@ -179,7 +180,7 @@ func (g generator) oneOf(choices ...string) string { return choices[g.IntN(len(c
 
 func (g generator) oneIn(n int) bool { return g.IntN(n) == 0 }
 
-// damage sometimes inserts, replaces or deletes a byte.
+// damage occasionally corrupts text by inserting, replacing or deleting a byte. It tries to do so with a probability of 1/odds.
 func (g generator) damage(text string, odds int) string {
 	if text == "" || !g.oneIn(odds) {
 		return text
@@ -208,7 +209,7 @@ func (g generator) text() (text string) {
 	return text
 }
 
-// quote writes a string with a random choice of escapes.
+// quote encodes text as a JSON string, and chooses at random which characters to escape.
 func (g generator) quote(text string) string {
 	if !g.oneIn(4) {
 		return strings.ReplaceAll(string(quote(nil, text)), "\uFFFD", g.oneOf("\uFFFD", "\xff\xc3", `\ud800`, `\udc00\u0061`))
@@ -287,7 +288,7 @@ func (g generator) message() string {
 	return g.damage(g.space()+g.join("{", members[g.IntN(3):], "}")+g.space(), 8)
 }
 
-func TestRandomMessagesAreRedactedLikeTheReference(t *testing.T) {
+func TestRandomMessagesAreRedactedAsInTheReferenceImplementation(t *testing.T) {
 	pairs := newPairs(t)
 	rapid.Check(t, func(t *rapid.T) {
 		g := newGenerator(rapid.Uint64().Draw(t, "seed"))
@@ -299,7 +300,7 @@ func TestRandomMessagesAreRedactedLikeTheReference(t *testing.T) {
 	})
 }
 
-func TestDataClassesMatchAsInTheReferenceImplementation(t *testing.T) {
+func TestSensitiveDataIsDetectedAsInTheReferenceImplementation(t *testing.T) {
 	p := newPairs(t)[0]
 	rapid.Check(t, func(t *rapid.T) {
 		g := newGenerator(rapid.Uint64().Draw(t, "seed"))
@@ -311,8 +312,9 @@ func TestDataClassesMatchAsInTheReferenceImplementation(t *testing.T) {
 	})
 }
 
-// Compact JSON inside a text is redacted by a fast path, unless something besides the selected fields could change.
-func TestCompactJSONIsRedactedLikeTheReference(t *testing.T) {
+// Redaction has a fast path for JSON without whitespace that is embedded in a string. The inputs include values that rule out the fast
+// path, such as a second copy of a redacted value.
+func TestCompactJSONIsRedactedAsInTheReferenceImplementation(t *testing.T) {
 	pairs := newPairs(t)
 	for _, value := range []string{`"secret"`, `"ab"`, `"two\nlines"`, `1500`, `{"b":"secret"}`, `null`} {
 		for _, other := range []string{
@@ -331,7 +333,7 @@ func TestCompactJSONIsRedactedLikeTheReference(t *testing.T) {
 	}
 }
 
-// edgeCases returns messages at the limits of the syntax and of the classes.
+// edgeCases returns borderline inputs for redaction: malformed or deeply nested JSON, and values that barely are or are not sensitive data.
 func edgeCases() []string {
 	cases := []string{
 		``, ` `, `{`, `[1,]`, `{"a":1,}`, `[,1]`, `{,}`, `{"a"}`, `{"a":}`, `{1:2}`, `[1 2]`, `[}`, `1 1`,
@@ -384,7 +386,8 @@ func BenchmarkResult(b *testing.B) {
 		product, reference := redaction.RulesOf(b, r), newReference(b, []raftfsm.Redaction{r}, redaction.ClassSearches())
 		for _, shape := range corpus.Shapes() {
 			if r.Fields != nil && shape == corpus.Prose {
-				continue // A field rule would withhold prose instead of redacting it.
+				// A rule that selects JSON fields refuses a plain-text result outright, so there is no redaction to measure.
+				continue
 			}
 			body := corpus.Result(shape, 200_000)
 			run := func(name string, redact func(jsontext.Value) (jsontext.Value, []string, error)) {

@@ -49,7 +49,7 @@ func newStore(t testing.TB, rules ...raftfsm.Redaction) *store {
 	return s
 }
 
-// opener is a fake keyring that returns the sealed bytes unchanged as the secret.
+// opener is a fake keyring whose decryption returns the ciphertext unchanged.
 type opener struct{}
 
 func (opener) Open(sealed []byte, b crypto.Binding) (crypto.Secret, error) {

@@ -10,7 +10,7 @@ import (
 )
 
 // The reference implementation is a naive search, which tries each value at each position.
-func TestKnownValueSearchMatchesTheReferenceImplementation(t *testing.T) {
+func TestSearchForCopiesOfRedactedValuesMatchesANaiveSearch(t *testing.T) {
 	some := func(least, most int) *rapid.Generator[string] {
 		return rapid.StringOfN(rapid.SampledFrom([]rune("aab1 ä")), least, most, -1)
 	}

@@ -234,7 +234,7 @@ func TestRedactedArgumentIsAlsoMaskedInOtherArguments(t *testing.T) {
 	}
 }
 
-func TestHashIsStableAndDependsOnTheKey(t *testing.T) {
+func TestHashOfARedactedValueIsStableAndDependsOnTheKey(t *testing.T) {
 	hashing := func(key string, r raftfsm.Redaction) *Rules {
 		r.Action, r.HashKey = raftfsm.RedactionHash, []byte(key)
 		return newRules(t, r)

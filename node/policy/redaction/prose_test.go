@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// withText returns a result with one text item. %s in structured stands for the same text.
+// withText returns an MCP tool result with one text item. If the parameter structured is not empty, it becomes the structuredContent, with
+// each %s replaced by the quoted text.
 func withText(text, structured string) jsontext.Value {
 	quoted := string(mcp.Quote(text))
 	if structured != "" {
@@ -21,7 +22,7 @@ func withText(text, structured string) jsontext.Value {
 	return jsontext.Value(`{"content":[{"type":"text","text":` + quoted + `}]` + structured + `}`)
 }
 
-func TestFieldsAreFoundInTextThatIsNotCleanJSON(t *testing.T) {
+func TestFieldsAreRedactedInTextThatIsOnlyPartlyJSON(t *testing.T) {
 	const wrapped, restated, notJSON, named = `{"result":%s}`, `{"name":"Ada","id":7}`, "text that is not JSON", "names the field"
 	for name, c := range map[string]struct{ field, text, structured, want, withheld string }{
 		"heading":      {"$..salary", `Found 1: {"name": "Ada", "salary": 987654}.`, wrapped, `Found 1: {"name":"Ada","salary":"[hidden]"}.`, ""},
@@ -53,7 +54,8 @@ func TestFieldsAreFoundInTextThatIsNotCleanJSON(t *testing.T) {
 	}
 }
 
-// The values are too short to be masked merely for repeating a value of the text item, so the field rule itself must find them.
+// Servers often wrap structured content in an object such as {"result": ...}. A rule for the field $.pin must still find the
+// field inside that wrapper.
 func TestFieldsAreRedactedInsideWrapperObjectsOfStructuredContent(t *testing.T) {
 	const filter = "$.cards[?@.own].pin"
 	for _, c := range []struct{ field, structured, want string }{

@@ -9,13 +9,13 @@ import (
 	"unicode/utf8"
 )
 
-// detector is a named search for data by its format: a built-in class or a custom pattern.
+// detector finds one kind of sensitive data in a text, using either a built-in class such as "email" or a custom regular expression.
 type detector struct {
 	name   string
 	search search
 }
 
-// search calls found for each match in text.
+// search is a function that scans a text and passes the byte range of each match to the callback found.
 type search = func(text string, found func(from, to int))
 
 const maxPatternBytes = 512
@@ -58,7 +58,7 @@ func kindOf(c rune) charKind {
 	return other
 }
 
-// kindAt classifies the character that starts at the byte offset at.
+// kindAt reports whether the character at the given byte offset is a letter, a digit or something else.
 func kindAt(text string, at int) charKind {
 	c := rune(text[at])
 	if c >= utf8.RuneSelf {
@@ -67,7 +67,7 @@ func kindAt(text string, at int) charKind {
 	return kindOf(c)
 }
 
-// insideRun reports whether the offset at lies inside a run of digits or a run of letters.
+// insideRun reports whether the given byte offset lies between two digits or between two letters.
 func insideRun(text string, at int) bool {
 	if at <= 0 || at >= len(text) {
 		return false

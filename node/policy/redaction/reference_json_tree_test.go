@@ -20,7 +20,8 @@ const maxInner = 3
 // node is a parsed JSON value that keeps member order and number spelling, so that it can be written back with only the redactions changed.
 type node struct {
 	kind jsontext.Kind
-	// fixed marks a protocol value that is never redacted. envelope marks an object whose member names are never redacted.
+	// The flag fixed exempts a value from redaction because MCP needs it, as with a cursor. The flag envelope exempts only the
+	// member names of an object.
 	fixed, envelope bool
 
 	text  string   // the decoded string, or the literal text of any other scalar
@@ -30,7 +31,7 @@ type node struct {
 	index map[string]int
 	// inner is the JSON object or array that this string contains, or nil.
 	inner *node
-	// by is the redaction rule whose JSONPath selects this value for hiding, or nil.
+	// The field by is the redaction rule whose JSONPath matches this value, or nil if no rule does.
 	by *rule
 }
 
@@ -85,7 +86,8 @@ func read(dec *jsontext.Decoder, depth, within int) (*node, error) {
 	return n, err
 }
 
-// innerOf parses text if it is a JSON object or array, and otherwise returns nil. within is the current nesting depth.
+// innerOf parses text if it is a JSON object or array, and otherwise returns nil. The parameter within counts how many JSON strings
+// already enclose the text.
 func innerOf(text string, within int) *node {
 	trimmed := strings.TrimLeft(text, " \t\r\n")
 	if within == maxInner || trimmed == "" || (trimmed[0] != '{' && trimmed[0] != '[') {
@@ -144,7 +146,8 @@ func (n *node) value() any {
 	case '"':
 		return n.text
 	case '0':
-		f, _ := strconv.ParseFloat(n.text, 64) // out-of-range numbers become infinite, which still compares correctly
+		// The error is ignored: a number that is out of range becomes infinity, which JSONPath filters still compare correctly.
+		f, _ := strconv.ParseFloat(n.text, 64)
 		return f
 	case 'n':
 		return nil
@@ -153,7 +156,7 @@ func (n *node) value() any {
 	}
 }
 
-// at returns the node at a path that package jsonpath found in n.value().
+// at returns the descendant of n at the given path, which must be the location of a JSONPath match in n.
 func (n *node) at(path spec.NormalizedPath) *node {
 	for _, selector := range path {
 		switch s := selector.(type) {

@@ -5,13 +5,14 @@ import (
 	"slices"
 )
 
-// minEmbeddedBytes is the minimum length at which a hidden value is also hidden inside longer words. Shorter values must stand alone.
+// minEmbeddedBytes is the length from which copies of a redacted value are masked even inside longer words. Shorter values are masked only
+// where they form a whole word or number.
 const minEmbeddedBytes = 4
 
-// known maps each value that a rule has selected by JSONPath to that rule. Such values are also hidden everywhere else in the same message.
+// known maps the value of each redacted field to the rule that redacts it, so that copies elsewhere in the message can be redacted too.
 type known map[string]*rule
 
-// add records every string and number in the subtree n as a value to hide. by is the rule that selected n.
+// add records every string and number in the subtree n as a value that the given rule redacts.
 func (k known) add(n *node, by *rule) {
 	for _, item := range n.items {
 		k.add(item, by)
@@ -27,22 +28,26 @@ func (k known) add(n *node, by *rule) {
 	}
 }
 
-// automaton finds all known values in one pass over a text (Aho-Corasick). It scans backwards, so its state at each position gives the
-// longest value that starts there. Most states have a single successor, stored as the next element of states, because a full transition
-// table would need far more memory.
+// automaton finds all copies of redacted values in one pass over a text (Aho-Corasick). It scans backwards, so its state at each position
+// gives the longest value that starts there. To save memory, it has no full transition table: most states have a single successor, which is
+// the next element of the slice states.
 type automaton struct {
-	states   []state
-	first    [256]int32 // the transitions of the root state
+	states []state
+	// first maps each input byte to the state that follows the automaton's root state.
+	first    [256]int32
 	branches map[branch]int32
 	values   []value // the strings to find; index 0 is unused and means none
 }
 
 // state is a state of the Aho-Corasick automaton. It represents a suffix of one or more of the strings to find.
 type state struct {
-	read    byte
-	follows bool  // this state's parent is the previous element of automaton.states
-	back    int32 // the failure link: the state of the longest proper prefix that is also a suffix of some value
-	value   int32 // the longest value that starts at the current position
+	read byte
+	// follows is set if this state's parent in the trie is stored directly before it, so that the transition needs no map entry.
+	follows bool
+	// back is the Aho-Corasick failure link: the state to fall back to when this state has no transition for the next byte.
+	back int32
+	// value is the index in automaton.values of the longest search string that matches in this state, or 0 if none does.
+	value int32
 }
 
 type branch struct {
@@ -51,9 +56,10 @@ type branch struct {
 }
 
 type value struct {
-	size    int
-	by      *rule
-	shorter int32 // the next shorter value that starts at the same position
+	size int
+	by   *rule
+	// shorter is the index in automaton.values of the longest other search string that is a prefix of this one, or 0 if there is none.
+	shorter int32
 }
 
 func newAutomaton(k known) *automaton {
@@ -82,7 +88,7 @@ func (a *automaton) add(text string, by *rule) {
 	a.values = append(a.values, value{size: len(text), by: by})
 }
 
-// next returns the successor of state at for the byte read, or 0 if there is none.
+// next returns the state that follows the given state on the given input byte, or 0 if there is no such transition.
 func (a *automaton) next(at int32, read byte) int32 {
 	if at == 0 {
 		return a.first[read]
@@ -106,8 +112,8 @@ func (a *automaton) grow(at int32, read byte) int32 {
 	return next
 }
 
-// link computes the failure links. texts holds the values, longest first. They are walked in lockstep (breadth first), because a failure
-// link points to a shallower state.
+// link computes the Aho-Corasick failure links for the search strings in texts, which must be sorted longest first. It works breadth first,
+// because each link depends on the links of shallower states.
 func (a *automaton) link(texts []string) {
 	at := make([]int32, len(texts))
 	for steps := 0; ; steps++ {
@@ -121,7 +127,8 @@ func (a *automaton) link(texts []string) {
 			read, from := text[len(text)-1-steps], at[i]
 			at[i] = a.next(from, read)
 			s := &a.states[at[i]]
-			if from == 0 || s.back != 0 { // states at depth 1 keep the root as their failure link, and a shared suffix is already linked
+			// Skip states whose failure link is already right: children of the root, and states that an earlier search string has linked.
+			if from == 0 || s.back != 0 {
 				continue
 			}
 			s.back = a.step(a.states[from].back, read)
@@ -134,7 +141,7 @@ func (a *automaton) link(texts []string) {
 	}
 }
 
-// step consumes one byte, following failure links as needed.
+// step returns the automaton's state after one more input byte. It follows Aho-Corasick failure links until a transition exists.
 func (a *automaton) step(at int32, read byte) int32 {
 	for {
 		if next := a.next(at, read); next != 0 || at == 0 {
@@ -150,7 +157,8 @@ func (a *automaton) find(text string, found func(from, to int, by *rule)) {
 		return
 	}
 	type hit struct{ from, value int32 }
-	var hits []hit // in right-to-left order
+	// hits collects the matches from right to left, because the text is scanned backwards.
+	var hits []hit
 	state := int32(0)
 	for at := len(text) - 1; at >= 0; at-- {
 		state = a.step(state, text[at])

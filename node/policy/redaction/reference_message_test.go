@@ -7,7 +7,8 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-// Result redacts a JSON-RPC result. names lists the rules that hid something. If the whole result must be withheld, err is an *Error.
+// Result redacts a JSON-RPC result, and also returns the names of the rules that changed it. It returns an *Error if the result
+// must not be delivered at all.
 func (r *Rules) Result(v jsontext.Value) (_ jsontext.Value, names []string, err error) {
 	p, n, err := r.begin(v)
 	if err != nil {
@@ -22,8 +23,8 @@ func (r *Rules) Result(v jsontext.Value) (_ jsontext.Value, names []string, err 
 	return p.end(v, n)
 }
 
-// markDocuments flags for hiding the fields that the rules' JSONPaths select: in structured content, in _meta, and in every string that
-// contains JSON.
+// markDocuments finds the fields of a result that match the rules' JSONPaths, and flags them for redaction. It searches structuredContent,
+// _meta, and every string that contains JSON.
 func (p *pass) markDocuments(result *node) error {
 	if !p.rules.hasPaths {
 		return nil
@@ -111,14 +112,16 @@ func (n *node) contentType() string {
 	return "binary"
 }
 
-// checkFreeText decides whether a text item may pass when some rule selects fields by JSONPath, which cannot find them in free text.
+// checkFreeText handles a text item that is not JSON, in which JSONPath rules cannot find their fields. It returns an error if the
+// item could leak such a field.
 func (p *pass) checkFreeText(text, result *node) error {
 	structured, failed := result.member("structuredContent"), result.member("isError")
 	switch {
 	case !p.rules.hasPaths || text.inner != nil || strings.TrimSpace(text.text) == "":
 		return nil
 	case structured != nil && structured.kind == '{':
-		return nil // the text restates structuredContent, and values hidden there are also hidden here
+		// The text item is assumed to repeat structuredContent. It is safe, because the values redacted there are also masked in the text.
+		return nil
 	case failed != nil && failed.kind == 't':
 		by := p.rules.firstFieldRule()
 		text.text = "the tool reported an error, whose text is withheld by redaction " + by.Name
@@ -153,7 +156,8 @@ func (r *Rules) Failure(v jsontext.Value) (_ jsontext.Value, names []string, err
 
 // Params redacts the params of a request or notification from an upstream. It returns nil params for a log message that must be dropped.
 func (r *Rules) Params(method string, v jsontext.Value) (_ jsontext.Value, names []string, err error) {
-	var read []string // the members that can contain data
+	// read names the fields of params that can contain sensitive data and so must be redacted.
+	var read []string
 	switch method {
 	case "notifications/progress":
 		read = []string{"message"}
@@ -162,7 +166,8 @@ func (r *Rules) Params(method string, v jsontext.Value) (_ jsontext.Value, names
 	case "sampling/createMessage", "elicitation/create":
 		read = []string{"messages", "message", "systemPrompt", "requestedSchema"}
 	default:
-		return v, nil, nil // change notifications and pings carry no data
+		// Other messages, such as pings and list_changed notifications, have no data to redact.
+		return v, nil, nil
 	}
 	if len(v) == 0 {
 		return v, nil, nil
@@ -189,7 +194,8 @@ func (r *Rules) Params(method string, v jsontext.Value) (_ jsontext.Value, names
 	return p.end(v, n)
 }
 
-// withhold replaces n with a notice. It is used where a rule that selects by JSONPath cannot determine whether the value is sensitive.
+// withhold replaces the whole value n with the notice "withheld by redaction NAME". It is for values, such as free text, in which a
+// JSONPath rule cannot look for its fields.
 func (n *node) withhold(by *rule) {
 	*n = node{kind: '"', text: "withheld by redaction " + by.Name, fixed: true}
 }

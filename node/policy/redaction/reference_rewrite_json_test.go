@@ -24,10 +24,12 @@ const hashBytes = 8
 
 // pass is the state of redacting one message.
 type pass struct {
-	rules   *Rules
-	known   known
-	values  *automaton // finds other occurrences of the values that rules have selected by JSONPath
-	applied []string   // the names of the rules that hid something
+	rules *Rules
+	known known
+	// values searches the rest of the message for copies of the values of redacted fields.
+	values *automaton
+	// applied has the names of the redaction rules that have changed this message.
+	applied []string
 	changed bool
 }
 
@@ -48,7 +50,7 @@ func (r *Rules) begin(v jsontext.Value) (*pass, *node, error) {
 	return &pass{rules: r, known: known{}}, n, nil
 }
 
-// replacement returns what takes the place of text, such as a mask or a hash. by is the rule that hides it.
+// replacement returns the string that the given rule substitutes for sensitive text, such as a mask or a hash.
 func (p *pass) replacement(by *rule, label, text string) (string, error) {
 	if by.Action == raftfsm.RedactionRefuse {
 		return "", &Error{by.Name, "the message contains " + label + " data"}
@@ -57,7 +59,8 @@ func (p *pass) replacement(by *rule, label, text string) (string, error) {
 	switch {
 	case by.Action == raftfsm.RedactionRemove:
 		return "", nil
-	case by.Action == raftfsm.RedactionMask, len(by.HashKey) == 0: // mask if the hash key was lost in a restore
+	// A rule that hashes values falls back to masking if it has no hash key, which can happen after a restore from a backup.
+	case by.Action == raftfsm.RedactionMask, len(by.HashKey) == 0:
 		return "[" + label + "]", nil
 	}
 	key, err := by.keys.Open(by.HashKey, keyrings.HashKeyBinding(by.Name))
@@ -69,7 +72,7 @@ func (p *pass) replacement(by *rule, label, text string) (string, error) {
 	return "[" + label + " " + hex.EncodeToString(sum.Sum(nil)[:hashBytes]) + "]", nil
 }
 
-// note records that a rule has hidden something.
+// note records that the given redaction rule has changed the message.
 func (p *pass) note(by *rule) {
 	p.changed = true
 	if !slices.Contains(p.applied, by.Name) {
@@ -77,8 +80,8 @@ func (p *pass) note(by *rule) {
 	}
 }
 
-// mark flags the values in document that the rules' JSONPaths select, and remembers them so that they are hidden elsewhere in the message
-// too.
+// mark flags for redaction the values in document that match the rules' JSONPaths. It also remembers those values, so that copies elsewhere
+// in the message are redacted too.
 func (p *pass) mark(document *node) error {
 	var value any
 	for _, rule := range p.rules.rules {
@@ -160,7 +163,8 @@ func (n *node) plain(dst []byte) []byte {
 			}
 			dst = item.plain(dst)
 		}
-		return append(dst, byte(n.kind)+2) // in ASCII, '}' is '{'+2 and ']' is '['+2
+		// Adding 2 turns an opening bracket into its closing bracket: in ASCII, '}' is '{'+2 and ']' is '['+2.
+		return append(dst, byte(n.kind)+2)
 	}
 	return append(dst, n.text...)
 }
@@ -184,7 +188,7 @@ func (p *pass) array(dst []byte, n *node) ([]byte, error) {
 	return append(dst, ']'), nil
 }
 
-// removes reports whether n is to be omitted entirely, and records the rule if so.
+// removes reports whether a redaction rule deletes the value n instead of masking it. If so, it records that the rule was applied.
 func (p *pass) removes(n *node) bool {
 	if n.by == nil || n.by.Action != raftfsm.RedactionRemove {
 		return false
@@ -232,7 +236,8 @@ func (p *pass) name(n *node, i int, taken *names) (string, error) {
 	return taken.reserve(name), nil
 }
 
-// names is the set of member names in use in one object. Each maps to the last numeric suffix tried for it.
+// names has the member names of one JSON object, to keep them unique after redaction. Each name maps to the last number that was appended
+// to tell its duplicates apart, as in "[email] 2".
 type names map[string]int
 
 func namesOf(n *node) names {
@@ -272,7 +277,7 @@ func (p *pass) text(n *node) (string, error) {
 	return p.hide(n.text, inText)
 }
 
-// number appends a number, or a string if the number is redacted.
+// number appends a JSON number to dst. If the number is sensitive, it appends the redacted form as a JSON string instead.
 func (p *pass) number(dst []byte, text string) ([]byte, error) {
 	read := integral(text)
 	out, err := p.hide(read, inNumber)
@@ -303,7 +308,8 @@ func integral(text string) string {
 
 func quote(dst []byte, text string) []byte {
 	out, err := jsontext.AppendQuote(dst, text)
-	if err != nil { // invalid UTF-8, as in a truncated string
+	if err != nil {
+		// Quoting fails on invalid UTF-8, which a truncated string can contain. Replace the invalid bytes and try again.
 		out, _ = jsontext.AppendQuote(dst, strings.ToValidUTF8(text, "\uFFFD"))
 	}
 	return out

@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The reference_ files are a second implementation of redaction, which shares only the classes with the product; class_test.go checks
-// those. It parses a message into a tree with jsontext and decodes every string. It is slow but plain, and defines the right output.
+// The files reference_*_test.go are a slow but simple second implementation of redaction, which defines the right output for the tests. It
+// parses a message into a tree and decodes every string. It shares only the detectors of sensitive data with the real code, and
+// class_test.go tests those.
 
-// Rules is the reference's counterpart of redaction.Rules.
+// Rules is a set of compiled redaction rules in the tests' reference implementation. It mirrors redaction.Rules.
 type Rules struct {
 	rules                  []*rule
 	hasPaths, hasDetectors bool

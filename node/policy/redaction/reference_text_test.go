@@ -11,13 +11,15 @@ import (
 // maxEscapes is the maximum number of levels of JSON escaping that are undone when searching a text.
 const maxEscapes = 3
 
-// hidden is the label in the mask of a value that a rule has selected by JSONPath.
+// hidden is the word in the mask "[hidden]", which replaces the value of a redacted field.
 const hidden = "hidden"
 
-// reading is a text with some levels of escapes decoded, and a map back to offsets in the original.
+// reading is a text whose JSON escapes have been decoded zero or more times. It keeps each byte's original offset, so that a match in the
+// decoded text can be redacted in the original.
 type reading struct {
 	text string
-	from []int // the original offset of each byte and of the end; nil if nothing was decoded
+	// from[i] is the offset that byte i had before escapes were decoded, with one more entry for the end. It is nil if nothing was decoded.
+	from []int
 }
 
 func (r reading) origin(at int) int {
@@ -86,7 +88,8 @@ type span struct {
 	text     string // the matched text, with escapes decoded
 }
 
-// stricter reports whether a's action is stricter than b's.
+// stricter reports whether the redaction rule a has a stricter action than the rule b, such as refusing a message
+// instead of masking a value.
 func stricter(a, b *rule) bool {
 	return slices.Index(Actions(), a.Action) > slices.Index(Actions(), b.Action)
 }
@@ -100,8 +103,8 @@ const (
 	inNumber
 )
 
-// shouldHide reports whether to hide another occurrence of a value that is hidden elsewhere in the message. A plain word used as a member
-// name, or a short number, is probably a coincidence.
+// shouldHide reports whether a copy of a redacted value must be masked at this kind of position. A JSON key that is a plain word, or a
+// short number, is left alone, because it probably equals the value by coincidence.
 func (in place) shouldHide(value string) bool {
 	switch in {
 	case inName:
@@ -112,7 +115,8 @@ func (in place) shouldHide(value string) bool {
 	return true
 }
 
-// hide redacts in text the matches of built-in data classes and custom patterns, and the values that are hidden elsewhere in the message.
+// hide returns text with all sensitive data redacted: matches of the built-in detectors and of custom patterns, and copies of the
+// values of redacted fields.
 func (p *pass) hide(text string, in place) (string, error) {
 	var found []span
 	r := reading{text: text}
@@ -132,7 +136,8 @@ func (p *pass) hide(text string, in place) (string, error) {
 	at := 0
 	for i := 0; i < len(found); {
 		s := found[i]
-		for i++; i < len(found) && found[i].from < s.to; i++ { // merge overlapping spans, using the stricter rule
+		// Merge overlapping matches into one range, which is redacted by the strictest of their rules.
+		for i++; i < len(found) && found[i].from < s.to; i++ {
 			if stricter(found[i].by, s.by) {
 				s.by = found[i].by
 				s.label = found[i].label

@@ -19,7 +19,8 @@ func FuzzPatternSizeCoversTheCompiledProgram(f *testing.F) {
 		}
 		parsed, _ := syntax.Parse(expression, syntax.Perl)
 		program, err := syntax.Compile(parsed.Simplify())
-		const fixed = 2 // every program has an instruction that fails and one that matches
+		// Every compiled regular expression has two instructions, "fail" and "match", that patternSize does not count.
+		const fixed = 2
 		if err == nil && len(program.Inst) > size+fixed {
 			t.Errorf("patternSize(%q) = %d, but the program has %d instructions", expression, size, len(program.Inst))
 		}
@@ -55,7 +56,8 @@ func TestRulesAreCompiledOnceAndOnlyWhenACallNeedsThem(t *testing.T) {
 			t.Fatal("store the redaction:", err, failed, result.Err)
 		}
 	}
-	huge := raftfsm.RedactionPattern{Name: "id", Expression: "E[0-9]" + strings.Repeat(`x{0,1000}`, 6)} // over the limit for new patterns
+	// This pattern is too large to be accepted in a new redaction, so compiling it needlessly would show in the count of allocations.
+	huge := raftfsm.RedactionPattern{Name: "id", Expression: "E[0-9]" + strings.Repeat(`x{0,1000}`, 6)}
 	put(raftfsm.Redaction{Name: "ids", Upstreams: []string{"ledger"}, Patterns: []raftfsm.RedactionPattern{huge}})
 	if got := testing.AllocsPerRun(1, func() { New(state, nil).For(Call{Upstream: "crm"}) }); got > 100 {
 		t.Errorf("the first call of another upstream makes %v allocations, want at most 100", got)

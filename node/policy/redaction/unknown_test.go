@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestMembersThatMCPDoesNotDefineAreRedacted(t *testing.T) {
+func TestJSONFieldsThatMCPDoesNotDefineAreRedacted(t *testing.T) {
 	for _, c := range []struct{ method, format string }{
 		{"", `{"content":[],"extra":%s}`},
 		{"", `{"content":[{"type":"resource_link","_meta":%s}]}`},
@@ -47,7 +47,7 @@ func TestMembersThatMCPDoesNotDefineAreRedacted(t *testing.T) {
 	}
 }
 
-func TestProtocolMembersSurviveARuleThatMatchesEverything(t *testing.T) {
+func TestMCPProtocolFieldsSurviveARedactionThatMatchesEverything(t *testing.T) {
 	rules := newRules(t, raftfsm.Redaction{Patterns: []raftfsm.RedactionPattern{{Name: "x", Expression: `[a-z0-9]+`}}})
 	const result = `{"content":[{"type":"text","mimeType":"text/html;profile=mcp-app"}],"resultType":"complete","ttlMs":5}`
 	if got := textOf(rules.Result(jsontext.Value(result))); got != result {

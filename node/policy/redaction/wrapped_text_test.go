@@ -49,7 +49,7 @@ func TestTextWrappedInJSONIsWithheldEvenIfItMentionsNoRedactedField(t *testing.T
 	}
 }
 
-func TestOrdinaryStringsAreNotMistakenForWrappedText(t *testing.T) {
+func TestOrdinaryJSONStringsAreNotWithheldAsFreeText(t *testing.T) {
 	rules := newRules(t, fields("$..salary"))
 	for _, value := range []string{
 		`{"status":"ok"}`, `{"result":""}`, `{"result":[]}`, `{"result":"passed","id":7}`, `{"tags":["a","b"]}`, `[{"result":"passed"}]`,

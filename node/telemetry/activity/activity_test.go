@@ -12,7 +12,8 @@ func TestAddedLatencyQuantilesExcludeRetries(t *testing.T) {
 		at := now.Add(i * time.Second)
 		ctx := r.Arrived(t.Context(), at)
 		r.Forwarded(ctx, at.Add((i+1)*time.Millisecond))
-		r.Forwarded(ctx, at.Add(time.Second)) // a retry does not count
+		// Forwarding the request a second time simulates a retry, which must not count towards the latency that the gateway adds.
+		r.Forwarded(ctx, at.Add(time.Second))
 	}
 	added := r.Report(now.Add(2 * time.Minute)).Added
 	for q, want := range map[float64]time.Duration{.5: 50 * time.Millisecond, .99: 99 * time.Millisecond} {

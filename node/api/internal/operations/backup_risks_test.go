@@ -11,7 +11,8 @@ import (
 
 func TestDoctorReportsMissingBackups(t *testing.T) {
 	const never = -1000 * day
-	// The durations in the table are measured from the moment when the account is connected.
+	// In each case, the cluster is upgraded at the time level, backed up at saved, and checked at now. All three are offsets from the moment
+	// when a user connects an upstream account.
 	for name, c := range map[string]struct {
 		noAccount         bool
 		level, saved, now time.Duration
@@ -69,7 +70,8 @@ func TestDoctorReportsARemovedVotersBackupKeyForAWeek(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	s.Must(&raftfsm.PutBackupKey{Key: raftfsm.BackupKey{Node: "n1", KEK: "1f", PublicKey: []byte("public"), Proof: []byte("proof")}})
 	s.Must(&raftfsm.RemoveNode{Time: s.now.UnixMilli(), ID: "n1"})
-	wantRisk(t, backupRisks(s.Read(), s.now), "") // the cluster neither has nor needs backups
+	// No risk is expected yet, because the cluster has never been backed up and has no data that needs a backup.
+	wantRisk(t, backupRisks(s.Read(), s.now), "")
 	s.Must(&raftfsm.RecordBackup{Time: s.now.UnixMilli()})
 	wantRisk(t, backupRisks(s.Read(), s.now.Add(6*day)), "1f of node n1 opens no new backup")
 	wantRisk(t, backupRisks(s.Read(), s.now.Add(8*day)), "")

@@ -27,7 +27,7 @@ type listedMembers struct {
 
 func (l listedMembers) Members(context.Context) []wire.Member { return l.members }
 
-func TestFailedRiskCountIsNotReportedAsZero(t *testing.T) {
+func TestRisksThatCouldNotBeCheckedAreNotReportedAsZeroRisks(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	s.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
 	a := &API{

@@ -24,7 +24,7 @@ func newState(t *testing.T, level uint16) testState {
 	return testState{s, time.Unix(1_800_000_000, 0).UTC()}
 }
 
-// putUpstream writes the upstream u, at which users connect accounts.
+// putUpstream stores the upstream "u", for which each user connects their own account through OAuth.
 func (s testState) putUpstream(address string, scopes ...string) {
 	s.Must(&raftfsm.PutUpstream{
 		Time: s.now.UnixMilli(), AsideUntil: s.now.Add(raftfsm.AsidePeriod).UnixMilli(),
@@ -32,7 +32,7 @@ func (s testState) putUpstream(address string, scopes ...string) {
 	})
 }
 
-// connect gives corp#alice an account at u, with the scope read and a refresh token.
+// connect stores an OAuth account of the user corp#alice at the upstream "u", with the scope "read" and a refresh token.
 func (s testState) connect() {
 	const user = "corp#alice"
 	s.putUpstream("https://u.example")

@@ -17,7 +17,7 @@ func (incompleteAudit) Search(context.Context, audit.Filter, func(audit.Record) 
 	return audit.MissingError{"n2": context.DeadlineExceeded}
 }
 
-func TestDryRunNamesNodesWhoseCallsItCouldNotRead(t *testing.T) {
+func TestPolicyDryRunNamesNodesWhoseRecordedCallsItCouldNotRead(t *testing.T) {
 	a := New(route.Config{Audit: incompleteAudit{}, Clock: time.Now}, Config{})
 	view := statetest.New(t, "").Read()
 	if p, err := a.replayCalls(t.Context(), view, view); err != nil || len(p.unexamined) != 1 || !strings.Contains(p.unexamined[0], "n2") {

@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// upstreamVerdicts reports which rules are triggered when an upstream changes from old to next. The view v must contain old.
+// upstreamVerdicts runs each of the admin API's checks for sensitive edits, such as a new destination for credentials, on an upstream that
+// changes from old to next. It reports by name which checks are triggered. The state v must contain old.
 func upstreamVerdicts(v raftfsm.View, old, next *raftfsm.Upstream) map[string]bool {
 	put, draft := &raftfsm.PutUpstream{Upstream: *next}, v.Draft()
 	err := draft.Apply(put)
@@ -56,9 +57,9 @@ func changeValue(v reflect.Value) {
 	}
 }
 
-// The test changes each upstream field under every grant that uses it, and compares the triggered rules with the recorded ones. A
-// difference means that permissions have changed, which belongs in the changelog. The verdict "binding" comes from the state machine, and
-// must never change for a released field.
+// The test edits each field of an upstream, for each grant type that uses the field, and records which checks for sensitive edits are
+// triggered. A difference from the golden file means that permissions have changed, which belongs in the changelog. The check "binding" is
+// part of the Raft state machine, so its result must never change for a released field.
 func TestPermissionsAndEffectsOfChangingEachUpstreamFieldMatchTheGoldenFile(t *testing.T) {
 	s, reacts := statetest.New(t, ""), map[string]map[string]bool{}
 	s.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, ProtectedLabels: []string{"team"}}})
@@ -77,7 +78,8 @@ func TestPermissionsAndEffectsOfChangingEachUpstreamFieldMatchTheGoldenFile(t *t
 			d := manifest.UpstreamOf(&next, true)
 			if field.Name == "Name" || strings.Contains(d.Validate().Error(), "belongs to grant") ||
 				reflect.DeepEqual(manifest.UpstreamOf(old, true).Record(), d.Record()) {
-				continue // A resource document cannot express this change.
+				// Skip this field, because administrators cannot make such an edit through a resource document.
+				continue
 			}
 			for rule, verdict := range upstreamVerdicts(s.Read(), old, &next) {
 				if reacts[field.Name] == nil {
