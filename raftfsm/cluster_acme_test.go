@@ -21,7 +21,7 @@ func TestACMECommandsRefuseInvalidOrConflictingWrites(t *testing.T) {
 	})
 }
 
-func TestRestoreChoosesTheACMEAccountAndKeepsTheCurrentOrder(t *testing.T) {
+func TestRestoreUsesTheBackupsACMEAccountOnlyIfTheClusterHasNoneRegistered(t *testing.T) {
 	old := clustered(t)
 	old.must(acmeAccount("archived", "archived"), &PutACMEOrder{Order: ACMEOrder{Node: "node-a", URL: "archived"}})
 	for name, c := range map[string]struct {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRestoreKeepsAuditHeadsApartByCluster(t *testing.T) {
+func TestRestoreKeepsTheLatestAuditLogHashOfEachClusterSeparately(t *testing.T) {
 	report := func(r *replica, time int64) []byte {
 		r.must(&PutAuditHead{Head: AuditHead{Node: founding().Node.ID, Chain: make([]byte, 32), Time: time}})
 		return snapshotOf(t, r.State)
@@ -48,7 +48,7 @@ func TestRestoreKeepsAuditHeadsApartByCluster(t *testing.T) {
 	}
 }
 
-func TestPastAuditHeadsAreKeptDailyAndAtChainBreaks(t *testing.T) {
+func TestPastAuditLogHashesAreKeptOncePerDayAndWhereTheHashChainBreaks(t *testing.T) {
 	const hour = 60 * 60 * 1000
 	now := AuditHead{Chain: []byte{0}, Time: 1000 * hour}
 	tell := func(after int64, broken bool, start int64) int {
@@ -76,7 +76,7 @@ func TestPastAuditHeadsAreKeptDailyAndAtChainBreaks(t *testing.T) {
 	}
 }
 
-func TestNewAuditChainHeadsDoNotEraseTheHistoryOfEarlierOnes(t *testing.T) {
+func TestNewlyReportedAuditLogHashesDoNotEraseEarlierOnes(t *testing.T) {
 	const day, begin = 24 * hourMillis, 1000 * 24 * hourMillis
 	head := &AuditHead{Time: begin}
 	report := func(after int64, broken bool) {

@@ -89,7 +89,7 @@ func TestPutKeyringStoresOnlyValidKeyrings(t *testing.T) {
 	})
 }
 
-func TestPutKeyringTracksKeyHistoryAndKeysIndex(t *testing.T) {
+func TestKeyringRecordsWhenEachKeyWasAddedAndWhenItsKeysLastChanged(t *testing.T) {
 	r := clustered(t)
 	k := ring(KeyringSession, sessionKey, "node-a", "node-e")
 	k.Keys[0].CreateIndex, k.Keys[0].CreateTime = 99, 7
@@ -102,7 +102,8 @@ func TestPutKeyringTracksKeyHistoryAndKeysIndex(t *testing.T) {
 	if got.Keys[0] != want[0] || got.Keys[1] != want[1] || got.ExposedIndex != 0 || got.KeysIndex != added || got.CreateIndex != 1 {
 		t.Fatalf("keyring = %+v, want the keys %+v", got, want)
 	}
-	// Writing the same keys again leaves KeysIndex unchanged, but changing the primary key advances it. A key's time only moves forward.
+	// KeysIndex is the Raft log index at which a keyring's keys last changed. Writing the same keys again must not advance it, but choosing
+	// another primary key must. An attempt to backdate a key's CreateTime is ignored.
 	again := *got
 	again.Keys = []KeyringKey{want[0], {ID: 50, CreateTime: 3}}
 	r.must(&PutKeyring{Time: 21, Keyring: again})
@@ -116,7 +117,7 @@ func TestPutKeyringTracksKeyHistoryAndKeysIndex(t *testing.T) {
 	}
 }
 
-func TestKeyringExposureIsRecordedAndSurvivesNewKeys(t *testing.T) {
+func TestKeyringStaysMarkedAsExposedAfterANodeLosesItsRightToIt(t *testing.T) {
 	voters := func(t testing.TB) *replica {
 		r := clustered(t)
 		r.must(admit("voter", member("node-v", RoleVoter, "us"), KeyringControl, KeyringSession, KeyringData("eu")))
@@ -156,7 +157,8 @@ func TestKeyringExposureIsRecordedAndSurvivesNewKeys(t *testing.T) {
 			if fmt.Sprint(exposed) != fmt.Sprint(c.exposed) || fmt.Sprint(keeps) != fmt.Sprint(c.keeps) {
 				t.Fatalf("exposed %v, want %v; %s keeps %v, want %v", exposed, c.exposed, c.node, keeps, c.keeps)
 			}
-			// The record of the exposure stays after new keys are added.
+			// A keyring is exposed once a node that knew its keys has lost the right to them. Adding a key must not clear that fact, because the
+			// older keys still have to be rotated.
 			for _, name := range exposed {
 				k, _ := r.Read().Keyring(name)
 				next := *k
@@ -170,7 +172,7 @@ func TestKeyringExposureIsRecordedAndSurvivesNewKeys(t *testing.T) {
 	}
 }
 
-func TestResealReplacesAValueOnlyIfItHasNotChanged(t *testing.T) {
+func TestReencryptionReplacesASecretOnlyIfItHasNotChangedMeanwhile(t *testing.T) {
 	secret, value := sealed(controlKey, "secret"), sealed(euKey, "value")
 	fresh := func(t testing.TB) *replica {
 		r := clustered(t)
@@ -246,7 +248,7 @@ func TestResealReplacesAValueOnlyIfItHasNotChanged(t *testing.T) {
 	empty.refuses(ErrNotFound, &Reseal{Place: SealedCAKey, Old: sum(ca), New: []byte("x")})
 }
 
-func TestKeyringsForAThousandNodesApplyAndNeedCommandLevel8(t *testing.T) {
+func TestKeyringCanBeStoredForAThousandNodes(t *testing.T) {
 	r := clustered(t)
 	rotate := &PutKeyring{Keyring: ring(KeyringSession, sessionKey, "node-a", "node-e")}
 	rotate.Keyring.Wrapped["node-a"] = make([]byte, 1000*1500)

@@ -31,7 +31,7 @@ func TestSetClusterAcceptsOnlyAValidFoundingVoterAndKeyrings(t *testing.T) {
 }
 
 func TestPutClusterRefusesStaleOrInvalidUpdates(t *testing.T) {
-	// with returns a command that stores a modified copy of the initial cluster record.
+	// The function with returns a command that stores the initial cluster record, as edited by the function change.
 	with := func(change func(*Cluster)) *PutCluster {
 		c := founding().Cluster
 		change(&c)
@@ -81,8 +81,9 @@ func TestPutClusterRefusesStaleOrInvalidUpdates(t *testing.T) {
 	})
 }
 
-// A writer that read before a resealing must not bring back a value sealed under the old key.
-func TestStaleWritersCannotUndoResealing(t *testing.T) {
+// Resealing encrypts a stored value again under a new key. A writer that read the record earlier and writes it back must not reinstate the
+// ciphertext of the old key.
+func TestStaleWriteCannotUndoTheReencryptionOfASecret(t *testing.T) {
 	r := clustered(t)
 	announced := founding().Cluster
 	announced.NextCA, announced.NextCAKey = []byte("next"), sealed(controlKey, "next")
@@ -111,7 +112,8 @@ func TestStaleWritersCannotUndoResealing(t *testing.T) {
 	if u, _ := r.Read().Upstream("crm"); !bytes.Equal(u.ClientSecret, sealed(50, "secret")) || u.URL == "" {
 		t.Fatalf("the stale writer undid re-sealing of the client secret: %+v", u)
 	}
-	// The next CA takes over with its stored key and certificate.
+	// Promote the next certificate authority (CA), using an outdated copy of the cluster record. The CA's private key must keep the newer
+	// ciphertext that is already stored.
 	switched := announced
 	switched.CACert = announced.NextCA
 	switched.CAKey = announced.NextCAKey
@@ -123,7 +125,7 @@ func TestStaleWritersCannotUndoResealing(t *testing.T) {
 	}
 	only := ring(KeyringControl, 50, "node-a")
 	r.must(&PutKeyring{Keyring: only})
-	// A new secret needs a new generation, and must be sealed under a current key.
+	// A new client secret is accepted only with the next version number (generation), and only if its encryption key is still in the keyring.
 	upstream.SecretGeneration, upstream.ClientSecret = 2, sealed(controlKey, "late")
 	r.refuses(ErrConflict, &PutUpstream{Upstream: upstream})
 	upstream.ClientSecret = sealed(50, "new")
@@ -267,7 +269,7 @@ func TestAdmitNodeConsumesTheTokenAndStoresWrappedKeyrings(t *testing.T) {
 			t.Errorf("keyring %s is wrapped for %d nodes, want %d", name, len(k.Wrapped), want)
 		}
 	}
-	// The used token cannot admit a node with another name.
+	// A join token is single-use, so the token "edge" must not admit a second node.
 	r.refuses(ErrUsed, admit("edge", member("node-c", RoleEdge, "us")))
 	before := contents(t, v)
 	if r.must(c); !bytes.Equal(contents(t, r.Read()), before) {
@@ -308,7 +310,7 @@ func TestPutNodeRefusesStaleOrInvalidUpdates(t *testing.T) {
 	}
 }
 
-func TestRetiredNodeExposesTheSessionKeyringOnlyOnceItIsCompromised(t *testing.T) {
+func TestSessionKeysOfARetiredNodeNeedRotationOnlyIfItIsDeclaredCompromised(t *testing.T) {
 	r := clustered(t)
 	wantExposure := func(session, data uint64) {
 		t.Helper()
@@ -326,7 +328,8 @@ func TestRetiredNodeExposesTheSessionKeyringOnlyOnceItIsCompromised(t *testing.T
 	r.must(retire, retire)
 	wantExposure(0, retired)
 	distrusted := r.next + 1
-	r.must(distrust, retire, distrust) // Repeating a command must not invalidate the new sessions too.
+	// Only the first command that marks the node as compromised may count. A repeat must not invalidate the sessions that began since.
+	r.must(distrust, retire, distrust)
 	wantExposure(distrusted, retired)
 }
 

@@ -18,7 +18,7 @@ func step(c Command, version uint64) Step {
 	return Step{Command: data, Version: version}
 }
 
-// stage returns a command that stages one part of a change. The part expires at time 100.
+// stage returns a command that uploads one part of a configuration change, to be committed later. The part expires at time 100.
 func stage(revision string, number uint64, steps ...Step) *StageChange {
 	return &StageChange{Time: 10, Staged: StagedPart{Revision: revision, Number: number, ExpireTime: 100, Part: Part{Steps: steps}}}
 }
@@ -34,7 +34,7 @@ func revisionIDs(v View) (ids []string) {
 	return ids
 }
 
-func TestStagedChangeIsInvisibleUntilItsCommit(t *testing.T) {
+func TestStagedConfigChangeIsInvisibleUntilItIsCommitted(t *testing.T) {
 	r := populated(t)
 	r.must(&PutAgent{Agent: Agent{Name: "Other"}})
 	watch := r.Read().WatchPolicies()
@@ -88,14 +88,15 @@ func TestStagedChangeIsRefusedIfItsAuthorIsRevokedBeforeTheCommit(t *testing.T) 
 func TestUnknownCommandInAStagedChangeStopsTheReplica(t *testing.T) {
 	known := step(&DeletePolicy{Name: "p"}, 4)
 	later := slices.Clone(known.Command)
-	later[1] = 0x7f // an unknown command type
+	// Byte 1 of an encoded command is its type, and no command has the type 0x7f.
+	later[1] = 0x7f
 	data := bytes.Replace(encode(t, stage("rev-1", 0, known), RequestID{}), known.Command, later, 1)
 	if _, err := newReplica(t).Apply(1, data); !errors.Is(err, format.ErrVersion) {
 		t.Errorf("got %v, want format.ErrVersion", err)
 	}
 }
 
-func TestCommandAppliedToADraftDoesNotChangeTheState(t *testing.T) {
+func TestCommandAppliedToADraftCopyDoesNotChangeTheLiveState(t *testing.T) {
 	r := populated(t)
 	view := r.Read()
 	watch := view.WatchPolicies()

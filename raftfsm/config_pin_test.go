@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestNewToolsNeedApprovalOnceTheToolPinIsClosed(t *testing.T) {
+func TestNewToolsOfAPinnedUpstreamNeedApprovalOnceItsToolListIsFrozen(t *testing.T) {
 	put := func(url string, isPinned bool) Command {
 		return &PutUpstream{Upstream: Upstream{Name: "wiki", URL: url, Grant: GrantNone, Pin: isPinned}}
 	}
@@ -45,7 +45,7 @@ func TestNewToolsNeedApprovalOnceTheToolPinIsClosed(t *testing.T) {
 	}
 }
 
-func TestRestoreNeverReopensAClosedToolPin(t *testing.T) {
+func TestRestoreNeverUnfreezesTheApprovedToolListOfAnUpstream(t *testing.T) {
 	r := clustered(t)
 	r.must(&PutUpstream{Upstream: Upstream{Name: "wiki", URL: "https://a.example", Grant: GrantNone, Pin: true}})
 	open := restored(t, snapshotOf(t, r.State)).State

@@ -8,7 +8,8 @@ func TestProviderRecordsTheLogIndexAtWhichItsUsersOrClaimsChanged(t *testing.T) 
 	corp, typo, claims := corpAt("https://corp.example"), corpAt("https://corp.example/"), corpAt("https://corp.example")
 	claims.Provider.Attributes = []string{"department"}
 	for name, c := range map[string]struct {
-		do             steps // the commands, of which the first gets log index 2
+		// do lists the commands to apply. The first gets Raft log index 2, and the expected indexes count from there.
+		do             steps
 		people, claims uint64
 	}{
 		"before the level":             {steps{corp, claims, typo}, 0, 0},

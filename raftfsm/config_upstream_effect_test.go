@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestEveryUpstreamFieldHasAValidAffectsTag(t *testing.T) {
+func TestEveryUpstreamFieldDeclaresInATagWhatChangingItAffects(t *testing.T) {
 	effects := []Effect{
 		AffectsAddress, AffectsTrust, AffectsIssuer, AffectsClient, AffectsTarget, AffectsRouting, AffectsClaims, AffectsCloud, AffectsOwnRule,
 		AffectsNothing,

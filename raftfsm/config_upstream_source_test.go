@@ -34,7 +34,7 @@ func TestEveryGrantConstantIsReturnedByTheGrantsFunction(t *testing.T) {
 	}
 }
 
-func TestEveryGrantHasASourceThatAgreesWithItsFields(t *testing.T) {
+func TestEveryGrantTypeMapsToTheExpectedCredentialSource(t *testing.T) {
 	personal := UserSubject("ann")
 	isCovered := map[Grant]bool{}
 	for _, c := range []struct {

@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-// sealQuery returns the command that moves the query ?key=VALUE of an upstream, as read at index, into a sealed credential.
+// sealQuery returns the command that moves the query ?key=VALUE out of an upstream's URL and into an encrypted credential. The parameter
+// index is the Raft log index of the upstream's record, as the command's author read it.
 func sealQuery(upstream string, index uint64, url, value string) *SealQuery {
 	return &SealQuery{
 		Time: 80, Upstream: upstream, Index: index, URL: url, Query: "key=" + Hidden, Credential: *urlCredential(upstream, value),
@@ -50,7 +51,8 @@ func TestOriginNormalizesHostAndPort(t *testing.T) {
 	}
 }
 
-// Sealing a query must keep users' credentials valid, and leave no cleartext in the state.
+// The query of an upstream's URL may contain an API key. Encrypting the query must leave no cleartext copy in the state, and must not
+// disconnect users' accounts, although the stored URL changes.
 func TestSealQueryEncryptsTheURLQueryAndKeepsCredentials(t *testing.T) {
 	const clear = "https://ledger.example/mcp?key=canary"
 	r := signedIn(t)
@@ -93,7 +95,7 @@ func TestSealQueryEncryptsTheURLQueryAndKeepsCredentials(t *testing.T) {
 	}
 }
 
-func TestSealedQueryIsReplacedKeptOrDroppedWithTheUpstreamURL(t *testing.T) {
+func TestEncryptedURLQueryIsReplacedKeptOrDroppedWhenTheUpstreamIsEdited(t *testing.T) {
 	r := connected(t)
 	put := func(query *Credential, change func(*PutUpstream)) *PutUpstream {
 		c := ledger()
@@ -107,7 +109,8 @@ func TestSealedQueryIsReplacedKeptOrDroppedWithTheUpstreamURL(t *testing.T) {
 		return c.State
 	}
 	r.must(put(urlCredential("ledger", "one"), as))
-	r.refuses(ErrConflict, put(urlCredential("ledger", "two"), as)) // A new value needs a new generation.
+	// Another value for the URL's query is refused, because the command reuses the version number (generation) of the stored value.
+	r.refuses(ErrConflict, put(urlCredential("ledger", "two"), as))
 	r.refuses(ErrInvalid, put(urlCredential("crm", "two"), as))
 	r.must(put(nil, func(c *PutUpstream) { c.Upstream.UserData = true }))
 	if got := state(SubjectURL); got != CredentialActive {

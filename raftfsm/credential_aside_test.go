@@ -7,10 +7,12 @@ import (
 	"testing"
 )
 
-// asideUntil is the time until which the edits in these tests can be undone without losing accounts.
+// asideUntil is the deadline for undoing a configuration edit in these tests. Until then, the accounts that the edit disconnected are set
+// aside, which means that they are stored but not used.
 const asideUntil = 5000
 
-// edited returns a command that applies change to the upstream ledger, and sets the affected accounts aside until asideUntil.
+// edited returns a command that stores the upstream "ledger", as modified by the function change. Accounts that the edit disconnects remain
+// recoverable until the time asideUntil.
 func edited(change func(*PutUpstream)) *PutUpstream {
 	c := ledger()
 	c.AsideUntil = asideUntil
@@ -111,7 +113,7 @@ func TestAccountsDisabledByAConfigEditAreRestoredWhenItIsUndone(t *testing.T) {
 	}
 }
 
-func TestAccountThatIsSetAsideIsNotRefreshed(t *testing.T) {
+func TestAccountDisabledByAConfigEditIsNotRefreshed(t *testing.T) {
 	r := connected(t)
 	r.must(ledgerAt("https://typo.example"))
 	r.refuses(ErrConflict, begin("a1"))
@@ -132,7 +134,7 @@ func TestAccountsReactivatedByAnUndoGetStaggeredRefreshTimes(t *testing.T) {
 	}
 }
 
-func TestConnectingAgainReplacesAnAccountThatIsSetAside(t *testing.T) {
+func TestReconnectingReplacesAnAccountThatAConfigEditDisabled(t *testing.T) {
 	for client, wantRevocations := range map[string]int{"client": 0, "another client": 1} {
 		r := connected(t)
 		r.must(ledgerAt("https://new.example"))
@@ -150,8 +152,9 @@ func TestConnectingAgainReplacesAnAccountThatIsSetAside(t *testing.T) {
 	}
 }
 
-// Some servers give a user the same refresh token at every consent.
-func TestRenamedUpstreamTakesOverTheSameRefreshToken(t *testing.T) {
+// Some authorization servers give a user the same refresh token at every consent. Purging the account under the upstream's old name must
+// then not revoke the token that the account under the new name uses.
+func TestRefreshTokenIssuedAgainAfterAnUpstreamIsRenamedIsNotRevoked(t *testing.T) {
 	r := connected(t)
 	r.must(&DeleteUpstream{Name: "ledger", Time: 30, AsideUntil: asideUntil}, edited(func(c *PutUpstream) { c.Upstream.Name = "books" }))
 	flow, again := connectFlow("again", ann), connect("again", "code", ann, 1, "first")
@@ -164,7 +167,7 @@ func TestRenamedUpstreamTakesOverTheSameRefreshToken(t *testing.T) {
 	}
 }
 
-func TestKeepAccountsIsRefusedUnlessOnlyTheAddressChanges(t *testing.T) {
+func TestConfigEditMayKeepConnectedAccountsOnlyIfJustTheAddressChanges(t *testing.T) {
 	keeping := func(change func(*Upstream)) *PutUpstream {
 		return edited(func(c *PutUpstream) {
 			c.KeepAccounts = true
@@ -183,7 +186,7 @@ func TestKeepAccountsIsRefusedUnlessOnlyTheAddressChanges(t *testing.T) {
 	})
 }
 
-func TestRecipientDigestDoesNotChangeBetweenReleases(t *testing.T) {
+func TestHashThatBindsAccountsToAnUpstreamIsStableAcrossReleases(t *testing.T) {
 	u := ledger().Upstream
 	u.EachUser, u.Headers, u.TokenParams, u.CACert = true, []string{"X-Key"}, map[string]string{"b": "2", "a": "1"}, []byte("ca")
 	const want = "fe4a4167f33398a74786782784ee058ed3bffd5d2dec341631247f419aac2689"
@@ -192,7 +195,7 @@ func TestRecipientDigestDoesNotChangeBetweenReleases(t *testing.T) {
 	}
 }
 
-func TestRecipientDigestCoversExactlyTheFieldsThatAccountsAreBoundTo(t *testing.T) {
+func TestUpstreamHashCoversExactlyTheFieldsWhoseChangeDisconnectsAccounts(t *testing.T) {
 	base := Upstream{EachUser: true}
 	for field := range reflect.TypeFor[Upstream]().Fields() {
 		changed := base
@@ -213,7 +216,7 @@ func TestRecipientDigestCoversExactlyTheFieldsThatAccountsAreBoundTo(t *testing.
 	}
 }
 
-// restoredOver returns the state after restoring archive over r.
+// restoredOver treats the replica archive as a backup, restores it into the state of r, and returns the result as a new replica.
 func restoredOver(r, archive *replica) *replica {
 	r.t.Helper()
 	snapshot, err := Merge(r.State, archive.State, MergeOptions{Time: 200, KeepTokens: true, Reseal: sameValue})
@@ -223,7 +226,7 @@ func restoredOver(r, archive *replica) *replica {
 	return restored(r.t, written(r.t, snapshot))
 }
 
-func TestRestoreSetsAccountsAsideAndBringsThemBackLikeAnEdit(t *testing.T) {
+func TestRestoreDisablesAndReenablesConnectedAccountsAsAConfigEditDoes(t *testing.T) {
 	r := connected(t)
 	want := summaryOf(r.Read(), annLedger)
 	right := restored(t, snapshotOf(t, r.State))
@@ -259,7 +262,7 @@ func TestBackupFromBeforeAnIssuerMoveDoesNotUnblockADepartedUser(t *testing.T) {
 	}
 }
 
-func TestRestoreSetsAnAccountAsideDuringARefreshOnlyIfItsTokenIsRepeatable(t *testing.T) {
+func TestAccountThatARestoreDisablesMidRefreshIsKeptOnlyIfItsTokenIsReusable(t *testing.T) {
 	for isRepeatable, want := range map[bool]CredentialState{true: CredentialActive, false: CredentialEmpty} {
 		r, archive := connected(t), signedIn(t)
 		archive.must(ledgerAt("https://former.example"))

@@ -4,7 +4,7 @@ import (
 	"testing"
 )
 
-func TestConnectCredentialRequiresTheAttemptThatConsumedTheFlow(t *testing.T) {
+func TestOnlyTheCallbackThatClaimedAnOAuthFlowMayStoreItsCredential(t *testing.T) {
 	taken := []Command{connectFlow("f2", ann), take("f2", "c2")}
 	change := func(f func(*ConnectCredential)) *ConnectCredential {
 		c := connect("f2", "c2", ann, 2, "other")
@@ -84,8 +84,9 @@ func TestConnectCredentialRequiresTheAttemptThatConsumedTheFlow(t *testing.T) {
 	})
 }
 
-// A credential's issuer and client come from its flow, and its Raft metadata from the command.
-func TestCredentialTakesItsIssuerFromTheFlow(t *testing.T) {
+// The command that stores a credential is not trusted to name the issuer or the OAuth client: both are copied from the stored OAuth flow. A
+// refresh attempt or revocation that the command claims is ignored too.
+func TestCredentialTakesItsIssuerFromTheOAuthFlowThatCreatedIt(t *testing.T) {
 	r := connected(t)
 	c := connect("f2", "c2", bob, 1, "other")
 	c.Credential.Issuer, c.Credential.TokenURL = "https://evil.example", "https://evil.example/token"
@@ -107,7 +108,7 @@ func TestCredentialTakesItsIssuerFromTheFlow(t *testing.T) {
 	}
 }
 
-// If two credentials had the same single-use refresh token, it would be sent twice.
+// If two credentials stored the same single-use refresh token, each would send it, so the authorization server would see it twice.
 func TestOnlyOneCredentialHoldsAGivenRefreshToken(t *testing.T) {
 	r := connected(t)
 	r.must(connectInNewFlow("bob", bob, 1, "first")...)
@@ -119,14 +120,14 @@ func TestOnlyOneCredentialHoldsAGivenRefreshToken(t *testing.T) {
 		t.Error("bob's credential has no Problem that explains why it is not refreshed")
 	}
 	r.refuses(ErrConflict, &BeginRefresh{Time: 100, Credential: bobLedger, Generation: 1, Attempt: "b1", Node: "node-a", Deadline: 160})
-	// A refresh can also return a token that another credential holds.
+	// Ann's refresh returns the refresh token "second", which bob's credential already has. Only bob's credential may keep that token.
 	r.must(connectInNewFlow("bob2", bob, 2, "second")...)
 	r.must(begin("a1"), complete("a1", RefreshRenewed))
 	if a, b := summaryOf(r.Read(), annLedger), summaryOf(r.Read(), bobLedger); a != "active 2 due 0 failures 0" ||
 		b != "active 2 refresh second due 700 failures 0" {
 		t.Fatalf("got %s, %s, want the second credential to hold its new refresh token", a, b)
 	}
-	// Once bob's credential is revoked, another credential may store the same token.
+	// Once bob's credential is revoked, ann's credential may store the refresh token that bob's had.
 	r.must(&Revoke{Revocation: Revocation{ID: "rb", Kind: RevokeCredential, Subject: bobLedger}})
 	r.must(connectInNewFlow("ann2", ann, 3, "second")...)
 	if a := summaryOf(r.Read(), annLedger); a != "active 3 refresh second due 700 failures 0" {

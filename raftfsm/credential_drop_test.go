@@ -2,15 +2,16 @@ package raftfsm
 
 import "testing"
 
-// moved returns a command that changes the URL of the upstream ledger to another host.
+// moved returns a command that changes the URL of the upstream "ledger" to another host.
 func moved() *PutUpstream {
 	c := ledger()
 	c.Upstream.URL = "https://elsewhere.example/mcp"
 	return c
 }
 
-// Users' credentials are dropped exactly if their tokens would be sent elsewhere, or were issued to another client.
-func TestUserCredentialsAreDroppedOnlyIfTheirRecipientOrClientChanges(t *testing.T) {
+// An edit of an upstream must discard users' credentials if it changes where their tokens are sent, or the OAuth client that uses them.
+// Every other edit must keep the credentials.
+func TestUpstreamEditDropsUserTokensOnlyIfTheirDestinationOrOAuthClientChanges(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Upstream)
 		binds  bool

@@ -3,7 +3,8 @@ package raftfsm
 import "testing"
 
 func TestFailuresOfACredentialAreRecordedAndCleared(t *testing.T) {
-	const index = 3 // the upstream's ModifyIndex
+	// This is the Raft log index at which the fixture stored the upstream "crm". A failure report must name that version of the upstream.
+	const index = 3
 	note := func(failures uint32, reason FailureReason) *NoteFailures {
 		return &NoteFailures{Time: 90, Upstream: "crm", UpstreamIndex: index, Failures: failures, Reason: reason, Problem: string(reason)}
 	}
@@ -39,7 +40,8 @@ func TestFailuresOfACredentialAreRecordedAndCleared(t *testing.T) {
 			State: CredentialActive,
 		}}
 	}
-	r.must(next(2)) // A new token does not clear the rejections, because the upstream may reject it too.
+	// Storing a new token must not reset the count of rejections by the upstream, which may reject the new token too.
+	r.must(next(2))
 	shown(3, FailureRejected)
 	r.must(note(0, ""))
 	shown(0, "")
@@ -49,7 +51,8 @@ func TestFailuresOfACredentialAreRecordedAndCleared(t *testing.T) {
 	shown(0, "")
 }
 
-// An upstream that never got a credential has a placeholder only while there is a failure to report.
+// Failures are stored in the credential's record. An upstream without a credential therefore gets an empty record as a placeholder, which
+// is deleted once there is no failure to report.
 func TestFailuresOfAnUpstreamWithoutACredentialAreStoredInAPlaceholder(t *testing.T) {
 	for name, after := range map[string]Command{
 		"it works":              &NoteFailures{Upstream: "new"},

@@ -12,7 +12,8 @@ const (
 	annFiles    = "files:user/corp#ann"
 )
 
-// identity returns a command that signs ann in and stores her tokens at a generation. If refresh is empty, she gets no refresh token.
+// identity returns a command that signs the user ann in, and stores her tokens from the identity provider under the given version number
+// (generation). If the parameter refresh is empty, she gets no refresh token.
 func identity(id string, h byte, flow string, generation uint64, refresh string) *PutSession {
 	c := session(id, h, flow, "code "+flow)
 	c.Identity = &Credential{
@@ -32,7 +33,8 @@ func signIn(name string, h byte, generation uint64, refresh string) []Command {
 	return []Command{loginFlow(name, "corp"), take(name, "code "+name), identity("bs-"+name, h, name, generation, refresh)}
 }
 
-// identified extends the state of signedIn with ann's sign-in tokens, and with an upstream that is called on behalf of users.
+// identified returns the fixture signedIn with two additions: ann's tokens from the identity provider, and the upstream "files", which is
+// called with tokens exchanged on a user's behalf.
 func identified(t testing.TB) *replica {
 	t.Helper()
 	r := signedIn(t)
@@ -52,7 +54,7 @@ func exchanged(r *replica, subject string, generation uint64) *PutCredential {
 	}}
 }
 
-func TestSignInStoresAnIdentityCredential(t *testing.T) {
+func TestSignInStoresTheIdentityProvidersTokensAsACredential(t *testing.T) {
 	r := identified(t)
 	c, ok := r.Read().Credential(annIdentity)
 	if !ok || !c.IsIdentity() || c.Generation != 1 || len(c.Sealed) != 0 || c.UpstreamIndex == 0 {
@@ -66,7 +68,8 @@ func TestSignInStoresAnIdentityCredential(t *testing.T) {
 	if _, ok := r.Read().Secret(IdentitySecret(annIdentity, 1)); ok {
 		t.Error("the tokens of the previous sign-in are still stored")
 	}
-	// A sign-in that was slower than a refresh succeeds, and keeps the refreshed tokens.
+	// This sign-in has lost a race: newer tokens are already stored as version (generation) 2. It must still create a session, but must not
+	// overwrite the stored tokens.
 	r.must(signIn("late", 10, 2, "sign-in 3")...)
 	if c, _ := r.Read().Credential(annIdentity); c.Generation != 2 || !bytes.Equal(c.RefreshHash, refreshHash("sign-in 2")) {
 		t.Errorf("credential after a late sign-in = %+v, want that of sign-in 2", c)
@@ -139,18 +142,18 @@ func TestInvalidIdentityCredentialIsRejected(t *testing.T) {
 	})
 }
 
-func TestRevokedUserCredentialsReturnAfterSignInOrReentry(t *testing.T) {
+func TestUserCanReplaceARevokedCredentialBySigningInOrEnteringAKeyAgain(t *testing.T) {
 	r := identified(t)
 	r.refuses(ErrInvalid, exchanged(r, SubjectGateway, 1))
 	r.must(exchanged(r, UserSubject(ann), 1), exchanged(r, UserSubject(ann), 2))
 	r.refuses(ErrConflict, exchanged(r, UserSubject(ann), 2))
 	r.must(&Revoke{Time: 80, Revocation: Revocation{ID: "r8", Kind: RevokeCredential, Subject: annFiles}})
 	r.refuses(ErrConflict, exchanged(r, UserSubject(ann), 4))
-	// Signing in again restores the access.
+	// After ann signs in again, tokens that are exchanged on her behalf may be stored again despite the earlier revocation.
 	r.must(signIn("again", 9, 2, "sign-in 2")...)
 	r.must(exchanged(r, UserSubject(ann), 4))
 
-	// Users may enter their own keys again after a revocation.
+	// At an upstream where each user enters a personal API key, a user whose key was revoked may enter a key again.
 	r.must(&PutUpstream{Time: 85, Upstream: Upstream{Name: "keys", Grant: GrantStatic, Header: "X-Api-Key", EachUser: true}})
 	entered := func(generation uint64, subject string) *PutCredential {
 		k, _ := r.Read().Upstream("keys")
@@ -173,7 +176,7 @@ func TestRevokedUserCredentialsReturnAfterSignInOrReentry(t *testing.T) {
 		t.Errorf("credential after the header changed = %+v, want it empty", c)
 	}
 
-	// A change of the audience discards the exchanged token.
+	// An exchanged token is issued for one audience, so changing the upstream's audience must discard the stored token.
 	u, _ := r.Read().Upstream("files")
 	next := *u
 	next.Audience = "elsewhere"
@@ -184,7 +187,8 @@ func TestRevokedUserCredentialsReturnAfterSignInOrReentry(t *testing.T) {
 	r.refuses(ErrConflict, &PutCredential{Time: 95, Credential: exchanged(r, UserSubject(ann), 9).Credential})
 }
 
-// A sign-in without offline access expires with the session at the provider, which does not mean that the user has left.
+// Without the scope offline_access, a refresh token expires with the user's session at the identity provider. Such an expiry does not mean
+// that the user has left the organization.
 func TestExpiredSignInDoesNotRevokeTheUser(t *testing.T) {
 	r := identified(t)
 	r.must(&BeginRefresh{Time: 100, Credential: annIdentity, Generation: 1, Attempt: "a1", Node: "node-a", Deadline: 200})

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// accessAlone connects ledger again, without a refresh token.
+// accessAlone returns the commands with which ann reconnects her account at the upstream "ledger" and gets no refresh token.
 func accessAlone() []Command {
 	commands := connectInNewFlow("again", ann, 2, "")
 	commands[2].(*ConnectCredential).AccessToken = sealed(controlKey, "access")
@@ -94,7 +94,8 @@ func TestPendingTokenRevocationCanBePostponedAndCompleted(t *testing.T) {
 	}
 }
 
-// A recreated upstream has the same credential ids, so a reused generation would collide with the id of a pending revocation.
+// The id of a queued token revocation consists of the credential's id and version number (generation). A recreated upstream has the same
+// credential ids as before, so a new credential must skip the numbers that are still in the queue.
 func TestNewCredentialDoesNotReuseTheGenerationNumberOfAPendingRevocation(t *testing.T) {
 	r := connected(t)
 	r.must(&DeleteUpstream{Name: "ledger"}, ledger())
@@ -110,7 +111,7 @@ func TestNewCredentialDoesNotReuseTheGenerationNumberOfAPendingRevocation(t *tes
 	if got := summaryOf(r.Read(), annLedger); got != "active 2 refresh other due 700 failures 0" {
 		t.Fatalf("credential = %q, want \"active 2 refresh other due 700 failures 0\"", got)
 	}
-	// Credentials whose ids only share a prefix do not affect each other's generations.
+	// Version numbers (generations) are counted for each credential id, even if one id is a prefix of another.
 	for id, want := range map[string]uint64{annLedger: 3, bobLedger: 1, annLedger + "/1": 1, "ledger:user/corp#an": 1} {
 		if next := r.Read().NextGeneration(id); next != want {
 			t.Errorf("the next generation of %s is %d, want %d", id, next, want)
@@ -143,8 +144,9 @@ func TestOnlyReusableRefreshTokensMayHaveSeveralHolders(t *testing.T) {
 	}
 }
 
-// The old token is kept only if no refresh may be presenting it.
-func TestReconnectWithoutARefreshTokenKeepsTheOldOneIfIdle(t *testing.T) {
+// If a user reconnects an account and the server issues no refresh token, the gateway keeps the previous one. That is refused if a refresh
+// may be using up the previous token at that moment.
+func TestReconnectingKeepsTheOldRefreshTokenUnlessARefreshMayUseItUp(t *testing.T) {
 	kept := func(generation uint64, refresh string, repeatable bool) *ConnectCredential {
 		c := connect("again", "code again", ann, generation, refresh)
 		c.ReusesRefreshToken, c.Credential.Repeatable = true, repeatable
@@ -166,8 +168,9 @@ func TestReconnectWithoutARefreshTokenKeepsTheOldOneIfIdle(t *testing.T) {
 	})
 }
 
-// Siblings are the credentials of the same user, client and server.
-func TestPendingTokenRevocationFindsSiblingCredentials(t *testing.T) {
+// The siblings of a token are the credentials of the same user, OAuth client and authorization server. They matter because some servers
+// invalidate all of them when one token is revoked.
+func TestQueuedTokenRevocationFindsTheUsersOtherCredentialsAtTheSameServer(t *testing.T) {
 	const now = 500
 	for _, c := range []struct {
 		name       string

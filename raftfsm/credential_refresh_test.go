@@ -18,7 +18,7 @@ func refreshHash(name string) []byte {
 	return h[:]
 }
 
-// connectFlow returns the flow that connects the upstream ledger.
+// connectFlow returns a command that begins the OAuth flow in which a user connects an account at the upstream "ledger".
 func connectFlow(id, user string) *PutFlow {
 	return &PutFlow{Time: 30, Flow: Flow{
 		ID: id, Kind: FlowConnect, User: user, Upstream: "ledger", UpstreamIndex: ledgerIndex, Issuer: issuer, TokenURL: issuer + "/token",
@@ -27,7 +27,8 @@ func connectFlow(id, user string) *PutFlow {
 	}, Sealed: sealed(controlKey, "verifier of "+id)}
 }
 
-// connect returns a command that stores a user's credential from a consumed flow. If refresh is empty, it has no refresh token.
+// connect returns a command that stores the credential which a user obtained in an OAuth flow. If the parameter refresh is empty, the
+// credential has no refresh token.
 func connect(flow, attempt, user string, generation uint64, refresh string) *ConnectCredential {
 	c := &ConnectCredential{Time: 60, Flow: flow, Attempt: attempt, Credential: Credential{
 		ID: CredentialID("ledger", UserSubject(user)), Upstream: "ledger", Subject: UserSubject(user), Grant: GrantAuthorizationCode,
@@ -40,7 +41,7 @@ func connect(flow, attempt, user string, generation uint64, refresh string) *Con
 	return c
 }
 
-// connectInNewFlow returns the commands of a whole flow in which a user connects the upstream ledger.
+// connectInNewFlow returns the commands of a whole OAuth flow in which a user connects an account at the upstream "ledger".
 func connectInNewFlow(name, user string, generation uint64, refresh string) []Command {
 	return []Command{connectFlow(name, user), take(name, "code "+name), connect(name, "code "+name, user, generation, refresh)}
 }
@@ -52,10 +53,11 @@ func ledger() *PutUpstream {
 	}}
 }
 
-// ledgerIndex is the log index at which connected creates the upstream ledger.
+// ledgerIndex is the Raft log index at which the fixture function connected creates the upstream "ledger".
 const ledgerIndex = 17
 
-// connected extends the state of signedIn with ann's account at the upstream ledger. It has generation 1 and the refresh token "first".
+// connected returns the fixture signedIn, plus an account of the user ann at the upstream "ledger". Her credential has version number
+// (generation) 1 and the refresh token "first".
 func connected(t testing.TB) *replica {
 	t.Helper()
 	r := signedIn(t)
@@ -416,13 +418,14 @@ func TestDueCredentialsAreListedInOrderOfTheirDueTime(t *testing.T) {
 	for range r.Read().CredentialsDue(5000) {
 		break // The iterator must support stopping early.
 	}
-	r.must(begin("a1")) // A credential with an attempt in flight is due at the attempt's deadline.
+	// While a refresh is in progress, its credential is listed as due at the refresh's deadline, which is time 160 here.
+	r.must(begin("a1"))
 	if got := due(160); !slices.Equal(got, []int64{100, 100, 160}) {
 		t.Errorf("due times = %v, want [100 100 160]", got)
 	}
 }
 
-func TestSecretsAreResealedAndBlockRetirementOfTheirKey(t *testing.T) {
+func TestSecretsCanBeReencryptedAndAKeyInUseCannotBeRemoved(t *testing.T) {
 	id := RefreshSecret(annLedger, 1)
 	reseal := func(change func(*Reseal)) *Reseal {
 		c := &Reseal{Place: SealedSecret, ID: id, Old: sum(sealed(controlKey, "first")), New: sealed(controlKey, "again"), Generation: 1}
@@ -443,7 +446,7 @@ func TestSecretsAreResealedAndBlockRetirementOfTheirKey(t *testing.T) {
 	if after, _ := r.Read().Secret(id); after.ModifyIndex != before.ModifyIndex || string(after.Sealed[6:]) != "again" {
 		t.Fatalf("resealed secret = %+v, previously %+v; want the new value and the same ModifyIndex", after, before)
 	}
-	// A key cannot be retired while a Secret is sealed under it.
+	// An encryption key must not be removed from its keyring while a stored Secret is still encrypted with it.
 	next := ring(KeyringControl, 50, "node-a")
 	next.Keys = append(next.Keys, KeyringKey{ID: controlKey})
 	only := ring(KeyringControl, 50, "node-a")

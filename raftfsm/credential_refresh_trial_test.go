@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// newCluster is the cluster that is bootstrapped after the loss of all nodes.
+// newCluster returns the state of an empty cluster with a new id, as an operator would bootstrap it after losing all nodes.
 func newCluster(t testing.TB) *replica {
 	r, bootstrap := newReplica(t), founding()
 	bootstrap.Cluster.ID = "new"
@@ -14,7 +14,7 @@ func newCluster(t testing.TB) *replica {
 	return r
 }
 
-// wouldSendToken reports whether an attempt that began now would send a credential's single-use refresh token.
+// wouldSendToken reports whether a refresh that began now would be allowed to send the credential's single-use refresh token.
 func wouldSendToken(v View, id string) bool {
 	c, ok := v.Credential(id)
 	if !ok || len(c.RefreshHash) == 0 || !c.mayBegin(&BeginRefresh{}) {
@@ -80,7 +80,8 @@ func TestPossiblySpentRefreshTokenIsSentOnlyWithAnOwnersConsent(t *testing.T) {
 					archive = snapshotOf(t, r.State)
 				case "lose":
 					r = newCluster(t)
-				case "rewind": // The state is rolled back without any record of a recovery.
+				case "rewind":
+					// Go back to an earlier snapshot without recording a recovery, as if the nodes were started from old disks.
 					r = restored(t, first)
 				case "restore":
 					r = restore(t, r, archive, true)
@@ -114,7 +115,7 @@ func rolledBack(r *replica) *replica {
 	return restored(r.t, written(r.t, s))
 }
 
-func TestTrialRefreshWaitsForTokenExpiryAndIsNotRetriedWithinAGracePeriod(t *testing.T) {
+func TestRefreshTokenFromABackupIsTriedOnlyOnceWhenTheAccessTokenExpires(t *testing.T) {
 	r := restoredOver(newCluster(t), connected(t))
 	r.must(ownersChoice(r.Read()))
 	if c, _ := r.Read().Credential(annLedger); c.RefreshTime != c.ExpireTime {
@@ -134,7 +135,7 @@ func TestConsentToTryRefreshTokensDoesNotApplyAfterALaterRecovery(t *testing.T) 
 	r.refuses(ErrConflict, choice)
 }
 
-func TestRefreshTokenFromAnOutboxCountsAsPossiblySpentAfterARecovery(t *testing.T) {
+func TestRefreshTokenFromANodesDiskCountsAsPossiblyUsedAfterAClusterRecovery(t *testing.T) {
 	r := connected(t)
 	steps := connectInNewFlow("late", bob, 1, "bob's")
 	r.must(&RaiseLevel{Time: 1, Level: Level12}, steps[0], steps[1])

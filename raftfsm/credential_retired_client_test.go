@@ -6,14 +6,15 @@ import (
 	"testing"
 )
 
-// ledgerWithClient returns the edit that gives ledger a client and its secret.
+// ledgerWithClient returns a command that sets the OAuth client id and client secret of the upstream "ledger".
 func ledgerWithClient(id, secret string, generation uint64) *PutUpstream {
 	return edited(func(c *PutUpstream) {
 		c.Upstream.ClientID, c.Upstream.ClientSecret, c.Upstream.SecretGeneration = id, sealed(controlKey, secret), generation
 	})
 }
 
-// connectedWithSecret returns the state of connected at Level12, with the client secret "old" for the upstream ledger.
+// connectedWithSecret returns a state at compatibility level 12 in which ann has an account at the upstream "ledger", whose OAuth client
+// has the secret "old".
 func connectedWithSecret(t *testing.T) *replica {
 	r := connected(t)
 	r.must(&RaiseLevel{Time: 1, Level: Level12}, ledgerWithClient("client", "old", 1))
@@ -24,7 +25,8 @@ func pruneOfLedger() *DeleteUpstream {
 	return &DeleteUpstream{Name: "ledger", Time: 30, AsideUntil: asideUntil}
 }
 
-// retiredSecretOfAnn returns the retired secret that would revoke ann's token for ledger, or "".
+// retiredSecretOfAnn returns the former OAuth client secret that is kept for revoking ann's token at the upstream "ledger". It returns ""
+// if none is kept.
 func retiredSecretOfAnn(v View) string {
 	r, ok := v.RetiredClientFor(&PendingTokenRevocation{Upstream: "ledger", Issuer: issuer, ClientID: "client", RevocationURL: revokeURL})
 	if !ok || len(r.Secret) == 0 {
@@ -70,7 +72,8 @@ func TestFormerClientSecretIsReencrypted(t *testing.T) {
 	}
 }
 
-// viewAfterRestore returns the result of a restore. It marks the retired secrets that were sealed again.
+// viewAfterRestore restores a backup and returns the resulting state. It appends ", resealed" to each former client secret that the restore
+// encrypts again, so that tests can recognize those secrets.
 func viewAfterRestore(t *testing.T, current, archive *replica) View {
 	t.Helper()
 	merged, err := Merge(current.State, archive.State, MergeOptions{Time: 200, Reseal: func(v SealedValue) (map[string][]byte, error) {

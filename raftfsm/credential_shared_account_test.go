@@ -9,11 +9,12 @@ import (
 
 const (
 	deskAccount = "desk:account"
-	// deskLogin is the account's name at its authorization server.
+	// deskLogin is the login name that the shared account of the upstream "desk" has at its authorization server.
 	deskLogin = "Annabel"
 )
 
-// desk returns a command that stores the upstream desk, which has a shared account and the same issuer and client as ledger.
+// desk returns a command that stores the upstream "desk", whose callers all share one account. It has the same issuer and OAuth client as
+// the upstream "ledger".
 func desk(changes ...func(*PutUpstream)) *PutUpstream {
 	c := undone()
 	c.Upstream.Name, c.Upstream.SharedAccount = "desk", true
@@ -30,7 +31,8 @@ func revokeDesk() *Revoke {
 	return &Revoke{Time: 120, Revocation: Revocation{ID: "rd", Kind: RevokeCredential, Subject: deskAccount}}
 }
 
-// consent takes a user's flow as far as its callback, and returns the command that stores the refresh token for a subject.
+// consent runs a user's OAuth flow up to the callback. It returns the final command without applying it. That command stores the refresh
+// token for the given subject, which is a user or the shared account.
 func (r *replica) consent(user, upstream, subject, refresh string) *ConnectCredential {
 	r.t.Helper()
 	u, _ := r.Read().Upstream(upstream)
@@ -43,7 +45,7 @@ func (r *replica) consent(user, upstream, subject, refresh string) *ConnectCrede
 	return c
 }
 
-// shareDesk adds desk, and has ann connect its shared account with the refresh token "shared".
+// shareDesk adds the upstream "desk", and has the user ann connect its shared account with the refresh token "shared".
 func (r *replica) shareDesk() *replica {
 	r.t.Helper()
 	r.must(NewRaiseLevel(1, Level13), desk())
@@ -51,7 +53,8 @@ func (r *replica) shareDesk() *replica {
 	return r
 }
 
-// refreshOfDesk returns the commands that rotate the shared account's refresh token from a generation to the token next.
+// refreshOfDesk returns the commands that begin and complete a refresh of the shared account at the upstream "desk". The parameter
+// generation is the credential's current version, and next is the new refresh token.
 func refreshOfDesk(generation uint64, next string) (*BeginRefresh, *CompleteRefresh) {
 	begun, done := begin(next), complete(next, RefreshRenewed)
 	begun.Credential, begun.Generation = deskAccount, generation
@@ -189,7 +192,7 @@ func TestSharedAccountKeepsOnlyTheIDOfTheErasedUserWhoConnectedIt(t *testing.T) 
 	}
 }
 
-func TestSwitchingToASharedAccountSetsPersonalOnesAside(t *testing.T) {
+func TestSwitchingAnUpstreamToASharedAccountDisablesItsPersonalAccounts(t *testing.T) {
 	r, shared := connected(t), edited(func(c *PutUpstream) { c.Upstream.SharedAccount = true })
 	keeping := *shared
 	keeping.KeepAccounts = true
@@ -208,7 +211,7 @@ func TestSwitchingToASharedAccountSetsPersonalOnesAside(t *testing.T) {
 	}
 }
 
-func TestAccountIsStoredOnlyAsTheKindThatWasConsentedTo(t *testing.T) {
+func TestAccountIsStoredAsSharedOrPersonalOnlyIfTheUserConsentedToThat(t *testing.T) {
 	type steps = []Command
 	own, shared := UserSubject(bob), SubjectAccount
 	revokeBob := &Revoke{Time: 120, Revocation: Revocation{ID: "ru", Kind: RevokeUser, Subject: bob}}
@@ -254,7 +257,7 @@ func TestSharedAccountNeedsTheAuthorizationCodeGrant(t *testing.T) {
 	signedIn(t).shareDesk().refuses(ErrInvalid, desk(func(c *PutUpstream) { c.Upstream.Grant = GrantStatic }))
 }
 
-func TestRecipientDigestIsStableAcrossReleasesWithAndWithoutASharedAccount(t *testing.T) {
+func TestUpstreamHashIsStableAcrossReleasesWithAndWithoutASharedAccount(t *testing.T) {
 	for want, c := range map[string]*PutUpstream{
 		"621deecdf9c0b7906aca699e02ea4c6d96a0b1395c44789aa80494384bf3812b": desk(unshared), // Version 0.5.0 stores this digest.
 		"4c96771688dc27d2a64e79b584f483332cca76f0b04c8cfa1db6606aae92fbac": desk(),
@@ -265,9 +268,9 @@ func TestRecipientDigestIsStableAcrossReleasesWithAndWithoutASharedAccount(t *te
 	}
 }
 
-// Some servers revoke all tokens of an account and client together, so a revocation waits for the account's other credentials. But the
-// revocation of a departed user's token must not wait for a shared account, which may last for years.
-func TestRevocationWaitsOnlyForAccountsOfItsOwnSubject(t *testing.T) {
+// Some authorization servers revoke all tokens of an account together, so the gateway delays revoking a token while its owner has other
+// credentials there. A departed user's token must not wait for a shared account, though, which may stay connected for years.
+func TestTokenRevocationIsDelayedOnlyByOtherAccountsOfTheSameOwner(t *testing.T) {
 	for name, c := range map[string]struct {
 		revoke             *Revoke
 		connector, subject string

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// replica applies commands at consecutive indexes.
+// replica wraps a State for tests, and applies each command at the next Raft log index.
 type replica struct {
 	*State
 	t    testing.TB
@@ -33,7 +33,7 @@ func encode(t testing.TB, c Command, id RequestID) []byte {
 	return data
 }
 
-// try applies a command under a request id.
+// try applies a command and returns its result, even if the command is refused. The request id lets the state detect a repeated request.
 func (r *replica) try(c Command, id RequestID) Result {
 	r.t.Helper()
 	r.next++
@@ -61,7 +61,7 @@ func (r *replica) must(cs ...Command) {
 	}
 }
 
-// refuses checks the outcome of a command, and that a refused one changes nothing.
+// refuses applies a command, and checks that it fails with the wanted error and leaves the state unchanged.
 func (r *replica) refuses(want error, c Command) {
 	r.t.Helper()
 	before := contents(r.t, r.Read())
@@ -81,7 +81,7 @@ type attempt struct {
 	want   error
 }
 
-// runAttempts tries each attempt on a new state.
+// runAttempts runs each test case as a subtest, on a new state that the function fresh creates.
 func runAttempts(t *testing.T, fresh func(testing.TB) *replica, list []attempt) {
 	t.Helper()
 	for _, a := range list {
@@ -111,7 +111,7 @@ func written(t testing.TB, s *Snapshot) []byte {
 	return b.Bytes()
 }
 
-// contents encodes a view without its index and history, which every log entry changes.
+// contents serializes a state for comparisons. It omits the Raft log index and the log's history, which even a refused command changes.
 func contents(t testing.TB, v View) []byte {
 	t.Helper()
 	m, err := newCodec()
@@ -151,7 +151,7 @@ func token(id, agent string, h byte) *PutGatewayToken {
 
 func regional(value string) map[string][]byte { return map[string][]byte{"eu": []byte(value)} }
 
-// sealed returns value in the format of a ciphertext under key, without encrypting it.
+// sealed returns a fake ciphertext: a header that names the given key, followed by the unencrypted value.
 func sealed(key uint32, value string) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{1, 1}, key), value...)
 }
@@ -162,7 +162,7 @@ const (
 	euKey
 )
 
-// founding returns the command that creates a cluster with the voter node-a in the region eu.
+// founding returns the command that creates a cluster whose only member is the Raft voter "node-a" in the region "eu".
 func founding() *SetCluster {
 	a := member("node-a", RoleVoter, "eu")
 	return &SetCluster{
@@ -198,7 +198,7 @@ func joinToken(id string, role NodeRole, regions ...string) *PutJoinToken {
 	return &PutJoinToken{Time: 2, Token: JoinToken{ID: id, PublicKey: key[:], Role: role, Regions: regions, ExpireTime: 1000, By: "a1"}}
 }
 
-// admit lets a node join with a token, and gives it keyrings.
+// admit returns a command that adds a node to the cluster with a join token, and gives the node a copy of each named keyring.
 func admit(token string, n Node, keyrings ...string) *AdmitNode {
 	c := &AdmitNode{Time: 10, TokenID: token, Node: n, Wrapped: map[string][]byte{}}
 	for _, k := range keyrings {
@@ -207,8 +207,8 @@ func admit(token string, n Node, keyrings ...string) *AdmitNode {
 	return c
 }
 
-// clustered returns a state with the voter node-a and the edge node-e, both in eu, and unused join tokens for a voter anywhere and for an
-// edge in eu.
+// clustered returns a state with the Raft voter "node-a" and the non-voting edge node "node-e", both in the region "eu". It also has two
+// unused join tokens: "voter" for any region, and "edge" for the regions "eu" and "us".
 func clustered(t testing.TB) *replica {
 	t.Helper()
 	r := newReplica(t)
@@ -220,7 +220,7 @@ func clustered(t testing.TB) *replica {
 	return r
 }
 
-// populated returns a state with a cluster and one of each basic resource. Its log index is 7.
+// populated returns a state with a cluster and one of each basic resource. Creating them takes the Raft log up to index 7.
 func populated(t testing.TB) *replica {
 	t.Helper()
 	r := newReplica(t)

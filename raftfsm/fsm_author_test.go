@@ -77,6 +77,7 @@ func TestSignInCannotBeRedeemedAfterItsBrowserSignedOut(t *testing.T) {
 	)
 	token := AdminToken{ID: "at-1", Hash: hashOf(1), Role: "owner", User: "corp#ada", SignIn: "bs-ended"}
 	r.refuses(ErrRevoked, &PutAdminToken{CheckedIndex: r.Applied(), Token: token})
-	token.IssuedBy = "at-0" // A token that outlives the sign-in may still issue other tokens.
+	// An admin token that is issued by another admin token is accepted even after the browser has signed out.
+	token.IssuedBy = "at-0"
 	r.must(&PutAdminToken{CheckedIndex: r.Applied(), Token: token})
 }

@@ -51,7 +51,7 @@ func TestRepeatedRequestReturnsTheFirstResultAndChangesNothing(t *testing.T) {
 	}
 }
 
-func TestZeroRequestIDIsNotRemembered(t *testing.T) {
+func TestCommandsWithoutARequestIDAreNotDeduplicated(t *testing.T) {
 	r := newReplica(t)
 	for range 2 {
 		if res := r.try(&PutAgent{Agent: Agent{Name: "A"}}, RequestID{}); res.Repeated || res.Index != r.next {
@@ -122,8 +122,8 @@ func TestEveryCommandOutcomeRoundTripsThroughItsStoredNumber(t *testing.T) {
 	}
 }
 
-// A command that replicas cannot read would stop all of them, so it must not enter the log.
-func TestUnreadableCommandsAreNotEncoded(t *testing.T) {
+// A command that replicas cannot decode would stop all of them, so Encode must refuse it before it enters the Raft log.
+func TestEncodeRefusesCommandsThatReplicasCouldNotDecode(t *testing.T) {
 	labels := map[string]string{}
 	for n := range 5000 {
 		labels[fmt.Sprint(n)] = ""
@@ -142,8 +142,9 @@ func TestUnreadableCommandsAreNotEncoded(t *testing.T) {
 	}
 }
 
-// A record is larger than its command, because it also has indexes and times. The largest one must still fit into a snapshot.
-func TestLargestRecordIsRestored(t *testing.T) {
+// A stored record is larger than the command that wrote it, because it gains log indexes and timestamps. A snapshot must be readable even
+// if it has the record of the largest allowed command.
+func TestLargestPossibleRecordCanBeRestoredFromASnapshot(t *testing.T) {
 	r := newReplica(t)
 	text := make([]byte, MaxCommandBytes-64)
 	for i := range text {

@@ -38,7 +38,7 @@ func TestDryRunIgnoresOrdinaryCommandErrorsAndChangesNoState(t *testing.T) {
 }
 
 func TestDryRunReturnsAnErrorForACommandThatPanics(t *testing.T) {
-	// A state without the table of checks stands in for a bug in PutCheck.
+	// To simulate a bug, build a state that lacks the table to which the command PutCheck writes, so that the command panics.
 	var schemas []*store.Schema
 	for _, table := range tables {
 		if table.Schema != tableChecks.Schema {
@@ -78,7 +78,8 @@ func TestCommandNameIsReadFromTheHeaderOfALogEntryAlone(t *testing.T) {
 	}
 }
 
-// BenchmarkDraft compares the draft of a command with its application, among 100,000 people. Give it a small count, as in -benchtime 20x.
+// BenchmarkDraft compares the cost of a command's dry run with that of applying it, in a state with 100,000 users. Run it with few
+// iterations, such as -benchtime 20x.
 func BenchmarkDraft(b *testing.B) {
 	const people = 100_000
 	r := withColleagues(b, people)

@@ -37,7 +37,7 @@ func TestCommandsUpdateTheStateOrFailWithTheExpectedError(t *testing.T) {
 	if n := count(r.Read().RevocationsAfter(0)); n != 1 {
 		t.Fatalf("%d revocations after a repeated one, want 1", n)
 	}
-	// The view from before the refused commands still shows the old state.
+	// A view is immutable, so v must still be at Raft log index 7, where it was taken, although more commands were applied since.
 	if v.Index() != 7 {
 		t.Fatalf("the view's index = %d, want 7", v.Index())
 	}
@@ -65,7 +65,7 @@ func TestRevocationSurvivesLaterWritesToTheAgent(t *testing.T) {
 	}
 }
 
-func TestCredentialWritesRequireTheNextGeneration(t *testing.T) {
+func TestCredentialWritesRequireTheNextVersionNumber(t *testing.T) {
 	r := populated(t)
 	put := func(gen, upstream uint64) *PutCredential {
 		return &PutCredential{Credential: Credential{
@@ -201,7 +201,8 @@ func TestSnapshotOfALaterVersionIsDistinguishedFromCorruption(t *testing.T) {
 		if !errors.Is(err, format.ErrVersion) || !strings.Contains(err.Error(), c.says) || r.Applied() != 0 {
 			t.Errorf("%s: %v, at %d; want %q", name, err, r.Applied(), c.says)
 		}
-		// A later format may have another checksum, so corruption is detectable only in the other cases.
+		// With any one byte corrupted, the snapshot must be reported as corrupt instead of as written by a later version. The case "format" is
+		// skipped, because the checksum of an unknown format cannot be verified.
 		for i := len(snapshotMagic); i < len(c.data) && name != "format"; i++ {
 			flipped := bytes.Clone(c.data)
 			flipped[i] ^= 1

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// fill gives every field a value, so that all records have the same name and refer to each other.
+// fill sets every exported string field of a record to "x", so that all records have the same name and their references resolve.
 func fill(v reflect.Value) {
 	switch v.Kind() {
 	case reflect.String:
@@ -20,7 +20,7 @@ func fill(v reflect.Value) {
 	}
 }
 
-// stateWithEveryTable returns a state that has one record in each table. change may edit each record.
+// stateWithEveryTable returns a state that has one record in each table. The function change may edit each record before it is stored.
 func stateWithEveryTable(t *testing.T, change func(record any)) *State {
 	r := newReplica(t)
 	db := newDB()
@@ -68,7 +68,7 @@ func TestEveryTableIsRestoredOrDeliberatelyDropped(t *testing.T) {
 	}
 }
 
-func TestTablesHaveTheirOwnNumbersNamesAndTypes(t *testing.T) {
+func TestStateTablesHaveUniqueNumbersNamesAndRecordTypes(t *testing.T) {
 	for i, a := range tables {
 		for _, b := range tables[:i] {
 			if a.Number <= b.Number || a.Name == b.Name || a.Type == b.Type {

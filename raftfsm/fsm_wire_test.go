@@ -6,8 +6,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/wiretest"
 )
 
-// Nodes report these records to the leader as JSON.
-func TestReportedRecordsKeepTheirJSONNames(t *testing.T) {
+// Nodes send these record types to the leader as JSON, so renaming a field would break a cluster that runs two versions.
+func TestRecordsSentToTheLeaderKeepTheirJSONFieldNames(t *testing.T) {
 	wiretest.CheckJSON[Tool](t, "CreateIndex", "ModifyIndex", "CreateTime", "ModifyTime",
 		"Upstream", "Name", "Digest", "Approved", "InputSchema", "ReadOnly", "Destructive", "Kept", "Description")
 	wiretest.CheckJSON[ToolVersion](t, "Digest", "InputSchema", "ReadOnly", "Destructive", "Description")

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// everyCommand returns a command of each type that has an effect on the fuzzed state.
+// everyCommand returns an example of each command type, written to act on the records in the fuzz tests' initial state.
 func everyCommand() []Command {
 	cluster := founding()
 	removed := ring(KeyringControl, controlKey, "node-a")
@@ -66,7 +66,7 @@ func everyCommand() []Command {
 	return slices.Concat(commands, everyPeopleCommand(), everyAccessCommand())
 }
 
-// everyPeopleCommand is the part of everyCommand that is about users and their connected accounts.
+// everyPeopleCommand returns an example of each command type that concerns users and their connected accounts.
 func everyPeopleCommand() []Command {
 	forAnn := token("y", "FinanceAgent", 17)
 	forAnn.Token.User = ann
@@ -200,7 +200,7 @@ func FuzzApply(f *testing.F) {
 	})
 }
 
-// assemble builds a snapshot from the bytes between its header and trailer.
+// assemble builds a snapshot from encoded records, adding the header, the record count and a valid checksum.
 func assemble(index uint64, body []byte, count uint64) []byte {
 	out := binary.BigEndian.AppendUint64([]byte(snapshotMagic), index)
 	out = append(append(out, body...), trailerMark)

@@ -201,7 +201,7 @@ func (g *generator) putSigningKey() Command {
 	return &PutSigningKey{Time: g.time, Key: k, Private: g.value(KeyringControl)}
 }
 
-// checkAccess checks that a revoked user has no access left, and that spent values stay spent.
+// checkAccess checks, after a command, that revoked users have no access left, and that used single-use values have not become valid again.
 func (h *history) checkAccess(before, after View, c Command) {
 	h.t.Helper()
 	_, purged := c.(*Purge)
@@ -243,7 +243,7 @@ func (h *history) checkAccess(before, after View, c Command) {
 	}
 }
 
-// endsAccess reports whether a command may end the access of users or clients.
+// endsAccess reports whether a command may revoke the access of users or OAuth clients.
 func endsAccess(c Command) bool {
 	switch c := c.(type) {
 	case *CompleteRefresh:

@@ -6,12 +6,13 @@ func (g *generator) raiseLevel() Command {
 	return NewRaiseLevel(g.time, rapid.Uint16Range(Level12, Level).Draw(g.T, "level"))
 }
 
-// sets draws whether a command has an optional field of a level. Nodes write such a field only once the cluster uses that level.
+// sets decides at random whether a command gets an optional field that was introduced at the given compatibility level. Like a real node,
+// it never sets the field before the cluster uses that level.
 func (g *generator) sets(level uint16, field string) bool {
 	return g.view.UsesLevel(level) && rapid.Bool().Draw(g.T, field)
 }
 
-// graceDeadline draws the time until which a user who loses access keeps their connected accounts, or 0.
+// graceDeadline returns a random time until which the connected accounts of a user who loses access are kept, or 0 for no grace period.
 func (g *generator) graceDeadline() int64 {
 	if !g.sets(Level12, "grace") {
 		return 0
@@ -46,8 +47,8 @@ func (g *generator) deactivateDormantSCIMUser() Command {
 	return c
 }
 
-// changeIssuer draws a change of issuer, which makes a provider's users dormant or brings them back. putIdentityProvider does so too
-// seldom for a short run.
+// changeIssuer generates a command that switches an identity provider between two issuers. That takes the users of one issuer out of use,
+// and brings back those of the other. The generator putIdentityProvider causes this too seldom for a short test run.
 func (g *generator) changeIssuer() Command {
 	p := IdentityProvider{Name: g.someIdP(), Issuer: rapid.SampledFrom([]string{"issuer1", "https://idp.example"}).Draw(g.T, "issuer")}
 	return &PutIdentityProvider{Time: g.time, Provider: p, AsideUntil: g.asideUntil()}

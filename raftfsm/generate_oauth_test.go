@@ -26,8 +26,8 @@ func (g *generator) people() []func() Command {
 	}
 }
 
-// peopled returns the first commands of a random log, in which a user connects an upstream and approves a client. They let the random
-// commands reach refreshes.
+// peopled returns fixed commands with which a random test can begin: a user connects an account at an upstream and approves an OAuth
+// client. Random commands alone would seldom get that far, and would then have no tokens to refresh.
 func peopled() []Command {
 	const user = "idp1#sub1"
 	now, later := timeAt(1), timeAt(200)
@@ -96,7 +96,7 @@ func (g *generator) putSettings() Command {
 
 func (g *generator) deleteSettings() Command { return &DeleteSettings{Name: SettingsName} }
 
-// secretOf draws a change of a client secret: kept, replaced or taken away.
+// secretOf chooses at random whether a client secret is kept, replaced or removed, and returns the version number and secret for that edit.
 func (g *generator) secretOf(stored uint64) (generation uint64, secret []byte) {
 	switch rapid.IntRange(0, 3).Draw(g.T, "secret") {
 	case 0, 1:
@@ -163,7 +163,7 @@ func (g *generator) takeFlow() Command {
 	return &TakeFlow{Time: g.time, ID: g.someFlow(), Attempt: Attempt{ID: g.attempt(), Node: g.someNode()}}
 }
 
-// attempt draws the id of a new attempt, or rarely one that may have been used.
+// attempt returns an id for a token refresh or code exchange. The id is usually new, but occasionally one that may have been used before.
 func (g *generator) attempt() string {
 	if g.rarely() {
 		return g.pick("attempt", 3)
@@ -171,7 +171,7 @@ func (g *generator) attempt() string {
 	return fmt.Sprint("attempt at ", g.view.index)
 }
 
-// taken draws a flow that a callback has consumed, and returns it with the id of that attempt.
+// taken picks a random OAuth flow whose callback has already arrived, and returns it with the id of the callback's code exchange.
 func (g *generator) taken(kind FlowKind) (*Flow, string) {
 	var flows []*Flow
 	for f := range g.view.Flows() {
@@ -237,7 +237,8 @@ func (g *generator) deleteRegistration() Command {
 	return &DeleteRegistration{Issuer: g.pick("issuer", 2), ClientID: g.pick("client", 2)}
 }
 
-// refreshToken draws a refresh token and its hash. It is usually new, but sometimes one that a credential may hold, or none.
+// refreshToken generates a refresh token and its hash. The token is usually new. Sometimes it is nil, or one that another credential may
+// already have.
 func (g *generator) refreshToken() (value, hash []byte) {
 	name := fmt.Sprint("token at ", g.view.index)
 	switch rapid.IntRange(0, 7).Draw(g.T, "refresh token") {
@@ -271,7 +272,7 @@ func (g *generator) connectCredential() Command {
 	return c
 }
 
-// revocable draws the access token that a credential without a refresh token stores for a later revocation.
+// revocable returns a random access token, or nil. A credential without a refresh token stores such a token in order to revoke it later.
 func (g *generator) revocable(refresh []byte) []byte {
 	if (len(refresh) > 0) != g.rarely() || rapid.Bool().Draw(g.T, "not revocable") {
 		return nil
@@ -281,7 +282,7 @@ func (g *generator) revocable(refresh []byte) []byte {
 
 func (g *generator) dueTime() int64 { return g.after(-100, 200) }
 
-// refreshable draws a credential, mostly one with a refresh token.
+// refreshable picks a random credential, usually one that has a refresh token.
 func (g *generator) refreshable() *Credential {
 	var list []*Credential
 	for c := range g.view.Credentials() {
@@ -359,7 +360,7 @@ func (g *generator) endPendingTokenRevocation() Command {
 	return &EndPendingTokenRevocation{ID: g.somePendingTokenRevocation()}
 }
 
-// bindingUpstream draws an edit of an upstream with connected accounts, which may or may not invalidate those accounts.
+// bindingUpstream generates a random edit of an upstream at which users connect accounts. Some of the edits invalidate those accounts.
 func (g *generator) bindingUpstream() Command {
 	u := Upstream{Name: g.pick("upstream", 2), Grant: GrantAuthorizationCode}
 	if old, ok := g.view.Upstream(u.Name); ok && old.Grant == u.Grant {
@@ -382,7 +383,7 @@ func (g *generator) asideUntil() int64 {
 	return g.after(1, 300)
 }
 
-// resealSecret draws what Reseal needs for a Secret.
+// resealSecret picks a random Secret as the target of the re-encryption command c, and returns that Secret's current ciphertext.
 func (g *generator) resealSecret(c *Reseal) (old []byte) {
 	c.ID = one(g, "secret", 2, g.view.Secrets(), func(s *Secret) string { return s.ID })
 	if s, ok := g.view.Secret(c.ID); ok {

@@ -99,7 +99,8 @@ func TestDecodeRoundTripsCommandsAndRejectsOtherData(t *testing.T) {
 	}
 }
 
-// The previous release stops only at commands and fields that it does not know.
+// Once an upgrade is finished, a node of the previous release must stop. It stops only at commands and fields that it does not know, so
+// both the command that finishes the upgrade and the stored record must contain such a field.
 func TestPreviousReleaseCannotReadAFinishedUpgrade(t *testing.T) {
 	for _, level := range []uint16{ReleasedLevel, Level} {
 		r, raise := clustered(t), NewRaiseLevel(1, level)
@@ -112,7 +113,7 @@ func TestPreviousReleaseCannotReadAFinishedUpgrade(t *testing.T) {
 	}
 }
 
-func TestClusterHeldAtAnOlderLevelRefusesANewerBackup(t *testing.T) {
+func TestClusterAtAnOlderCompatibilityLevelRefusesANewerBackup(t *testing.T) {
 	held, upgraded := clustered(t), clustered(t)
 	held.must(NewRaiseLevel(1, ReleasedLevel))
 	upgraded.must(NewRaiseLevel(1, Level))

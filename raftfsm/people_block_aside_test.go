@@ -14,13 +14,13 @@ func annWithEmail() User {
 	return u
 }
 
-// annsSCIMUser returns the command that stores a SCIM user who matches ann by her email address, and is linked to user.
+// annsSCIMUser returns a command that stores a SCIM record with ann's email address as its name, linked to the given user id.
 func annsSCIMUser(user string, active bool) *PutSCIMUser {
 	record := SCIMUser{ID: "ac", IdP: "corp", UserName: annsEmail, User: user, Active: active}
 	return &PutSCIMUser{Time: 25, SCIMUser: record, MatchByName: true}
 }
 
-// wantsAnnsSignIn signs ann in at the current issuer, and checks whether she is refused.
+// wantsAnnsSignIn signs the user ann in at the identity provider "corp", and checks that she is refused exactly if isRefused is true.
 func (r *replica) wantsAnnsSignIn(isRefused bool) {
 	r.t.Helper()
 	p, _ := r.Read().IdentityProvider("corp")
@@ -87,7 +87,9 @@ func TestUsersAreBlockedAgainWhenAnEditOfTheProviderIsUndone(t *testing.T) {
 func TestInactiveSCIMUserBlocksByNameAgainAfterAProviderEditIsUndone(t *testing.T) {
 	for _, isAdmitted := range []bool{false, true} {
 		r := connected(t)
-		r.must(annsSCIMUser("", false)) // The gateway does not know ann's email address yet, so she is not disabled.
+		// Store an inactive SCIM record with ann's email address. It does not block her yet, because the gateway learns her address only when she
+		// signs in.
+		r.must(annsSCIMUser("", false))
 		if isAdmitted {
 			r.must(&PutAccess{User: ann})
 		}
@@ -103,7 +105,7 @@ func TestSCIMReactivationUnblocksUserAfterIssuerChangeIsUndone(t *testing.T) {
 	r.wantsAnnsSignIn(false)
 }
 
-func TestRevocationOfAUserOutlastsAnUndoneEdit(t *testing.T) {
+func TestUserStaysRevokedAfterAnIdentityProviderEditIsUndone(t *testing.T) {
 	r := connected(t)
 	r.must(&Revoke{Time: 25, Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: ann}}, corpAt("https://corp.example/"))
 	during := r.Read().Index()
@@ -122,7 +124,7 @@ func TestBlockedUserOfAFormerIssuerIsReducedToAnIDAfterTheDeadline(t *testing.T)
 	}
 }
 
-func TestRestoreKeepsTheUserBlocksThatAProviderEditSetAside(t *testing.T) {
+func TestRestoreKeepsTheBlocksOnUsersOfAFormerIssuer(t *testing.T) {
 	r := connected(t)
 	r.must(annsSCIMUser(ann, true))
 	before := restored(t, snapshotOf(t, r.State))

@@ -13,7 +13,8 @@ func upgraded(r *replica) *replica {
 	return r
 }
 
-// mistakes returns the edits that make the people of corp dormant. corpAt(modelIssuers[0]) undoes them.
+// mistakes returns two accidental edits of the identity provider "corp": a mistyped issuer, and a removal. After either, its users are
+// dormant, which means stored but not in use. The command corpAt(modelIssuers[0]) undoes both edits.
 func mistakes() map[string]Command {
 	return map[string]Command{
 		"a typo":  corpAt(modelIssuers[1]),
@@ -49,7 +50,7 @@ func TestUndoingAProviderEditRestoresItsUsersUnchanged(t *testing.T) {
 	}
 }
 
-func TestProviderRemembersItsGroupsAndIssuersAfterAnUndo(t *testing.T) {
+func TestIdentityProviderKeepsItsGroupAndIssuerHistoryWhenAnEditIsUndone(t *testing.T) {
 	for name, mistake := range mistakes() {
 		r, moved := upgraded(connected(t)), keptAt("https://new.example")
 		moved.Provider.ProvisioningHash = []byte("hash")
@@ -61,7 +62,7 @@ func TestProviderRemembersItsGroupsAndIssuersAfterAnUndo(t *testing.T) {
 	}
 }
 
-func TestDeactivationsAndRevocationsApplyToBothLiveAndDormantUsers(t *testing.T) {
+func TestDeactivationsAndRevocationsApplyToUsersOfCurrentAndFormerIssuers(t *testing.T) {
 	type steps = []Command
 	typo, prune, undo := mistakes()["a typo"], mistakes()["a prune"], corpAt(modelIssuers[0])
 	revoke := &Revoke{Time: 40, Revocation: Revocation{ID: "r", Kind: RevokeUser, Subject: ann}}
@@ -105,7 +106,7 @@ func TestDeactivationsAndRevocationsApplyToBothLiveAndDormantUsers(t *testing.T)
 
 func TestLatestDecisionToAdmitOrDeactivateAUserWinsAfterAProviderEditIsUndone(t *testing.T) {
 	for _, mistake := range mistakes() {
-		// Ann's user record has no email address for the SCIM user to match.
+		// The deactivation names ann only by her email address, which the gateway does not know yet. So it can affect her only at her sign-in.
 		admission, deactivation := &PutAccess{User: ann}, annsSCIMUser("", false)
 		for isBlocked, steps := range map[bool][]Command{true: {admission, deactivation}, false: {deactivation, admission}} {
 			for _, r := range []*replica{connected(t), upgraded(connected(t))} {
@@ -117,7 +118,7 @@ func TestLatestDecisionToAdmitOrDeactivateAUserWinsAfterAProviderEditIsUndone(t 
 	}
 }
 
-func TestBlockedUserStaysBlockedAfterBeingDormant(t *testing.T) {
+func TestUserStaysBlockedWhenTheirIdentityProviderIsRemovedAndBroughtBack(t *testing.T) {
 	named, alias := &PutUser{User: annWithEmail()}, &PutUser{User: annUnderNewID()}
 	for cause, blocking := range map[string][]Command{
 		"a suspension":         {suspensionOf(ann)},
@@ -150,7 +151,7 @@ func rebuiltAtLevel(t *testing.T) *replica {
 	return upgraded(r)
 }
 
-func TestDormantPersonalDataIsErasedAndPurged(t *testing.T) {
+func TestPersonalDataOfAFormerIssuersUsersCanBeErasedAndPurged(t *testing.T) {
 	block := &PutAccess{User: ann, Barred: true}
 	for _, mistake := range mistakes() {
 		for name, c := range map[string]struct {
@@ -183,7 +184,7 @@ func TestAdminTokenForAnotherIssuersUserIsRefusedAfterTheIssuerChangeIsUndone(t 
 	r.refuses(ErrRevoked, issue)
 }
 
-func TestDeactivatingOneDormantUserReadsNoRecordsOfOtherUsers(t *testing.T) {
+func TestDeactivatingAUserOfAFormerIssuerReadsNoRecordsOfOtherUsers(t *testing.T) {
 	readsAmong := func(people int) map[string]int {
 		r := upgraded(withColleagues(t, people))
 		r.must(corpAt(modelIssuers[1]))
@@ -197,7 +198,7 @@ func TestDeactivatingOneDormantUserReadsNoRecordsOfOtherUsers(t *testing.T) {
 	}
 }
 
-func TestRestoreDestroysTheConnectedAccountOfABlockedDormantUser(t *testing.T) {
+func TestRestoreDestroysTheConnectedAccountOfABlockedUserOfAFormerIssuer(t *testing.T) {
 	archive := upgraded(connected(t))
 	archive.must(corpAt(modelIssuers[1]))
 	for isBlocked, want := range map[bool]CredentialState{true: CredentialRevoked, false: CredentialAside} {

@@ -7,7 +7,8 @@ import (
 
 const tempsID = "11111111-0000-4000-8000-000000000001"
 
-// namedGroup returns a command that stores a group, and keeps the names temps and tempsID as if policies referred to them.
+// namedGroup returns a command that stores a group. The command asks to remember "temps" and tempsID as former names of the group, as the
+// gateway does for names that policies refer to.
 func namedGroup(id, name, externalID string) *PutGroup {
 	return &PutGroup{Group: Group{ID: id, IdP: "corp", Name: name, ExternalID: externalID}, KeepNames: []string{"temps", tempsID}}
 }

@@ -5,14 +5,15 @@ import (
 	"testing"
 )
 
-// directoryWrite returns the command that stores the SCIM user "ac", with a grace period for connected accounts.
+// directoryWrite returns a command that stores the SCIM record with the id "ac". If a user loses access through this command, their
+// connected accounts are kept for a grace period.
 func directoryWrite(user, externalID string, active bool) *PutSCIMUser {
 	c := annsSCIMUser(user, active)
 	c.SCIMUser.ExternalID, c.AsideUntil = externalID, asideUntil
 	return c
 }
 
-// annInGroups returns a state in which ann is in the group hr, and was in a deleted group that policies still refer to.
+// annInGroups returns a state in which the user ann is in the group "hr", and was in the deleted group "temps", which policies still name.
 func annInGroups(t *testing.T, level uint16) *replica {
 	r := connected(t)
 	r.must(&RaiseLevel{Time: 1, Level: level}, directoryWrite(ann, "1", true))
@@ -61,7 +62,7 @@ func TestGroupsAndSuspensionDoNotPassToTheNextHolderOfASCIMUser(t *testing.T) {
 	}
 }
 
-func TestConnectedAccountsReturnOnlyToTheSamePerson(t *testing.T) {
+func TestConnectedAccountsSurviveASCIMCorrectionButDoNotPassToAnotherPerson(t *testing.T) {
 	type steps = []Command
 	wrong, right := directoryWrite(dora, "1", true), directoryWrite(ann, "1", true)
 	for name, c := range map[string]struct {
@@ -105,9 +106,9 @@ func TestNewSCIMUserOfAReturningPersonReplacesTheirInactiveOne(t *testing.T) {
 	}
 }
 
-// The state machine computes these fields, so the leader's check of a command's level cannot keep them out of the snapshots of a cluster
-// at an older level.
-func TestComputedSCIMFieldsAreStoredOnlyOnceTheClusterUsesTheirLevel(t *testing.T) {
+// Older nodes cannot read newer fields, so the leader refuses commands that have them during an upgrade. Fields such as ReactivateTime are
+// computed by the state machine instead, which must therefore check the cluster's compatibility level itself.
+func TestComputedSCIMFieldsAreStoredOnlyOnceAllNodesCanReadThem(t *testing.T) {
 	for level, want := range map[uint16]bool{Level12: false, Level13: true} {
 		r := annInGroups(t, level)
 		r.must(directoryWrite(ann, "1", false), directoryWrite(ann, "1", true))

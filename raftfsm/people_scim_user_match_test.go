@@ -5,7 +5,8 @@ import (
 	"testing"
 )
 
-const dora = "corp#0a21f0f2" // Her provider provisions this user under a name that is not her subject.
+// dora is the id of a user whose SCIM record does not contain her OpenID subject, so that it can be matched to her only by name.
+const dora = "corp#0a21f0f2"
 
 // nicknamed returns a SCIM user whose external id is the mail nickname, as Microsoft Entra provisions it by default.
 func nicknamed(id string, active bool) *PutSCIMUser {
@@ -23,7 +24,7 @@ func signInDora(n byte) []Command {
 	return []Command{loginFlow(flow, "corp"), take(flow, "c-dora"), c}
 }
 
-// A SCIM user that matches only by name can block a user, but never grant access.
+// A SCIM record that shares only an email address or login name with a user can block that user, but can never grant access.
 func TestSCIMUsersMatchUsersByEmailOrLogin(t *testing.T) {
 	own := func(active bool) Command {
 		return &PutSCIMUser{Time: 60, MatchByName: true, SCIMUser: SCIMUser{
@@ -77,7 +78,8 @@ func TestSCIMUsersMatchUsersByEmailOrLogin(t *testing.T) {
 	}
 }
 
-// A newcomer with the same address is not blocked, and is not revoked when the old account is finally deleted.
+// The test also gives the departed user's email address to a new employee. That employee must not be blocked, nor be revoked when the
+// departed user's SCIM record is deleted.
 func TestInactiveSCIMUserBlocksUserWhoNeverSignedIn(t *testing.T) {
 	r := fuzzed(t)
 	r.must(nicknamed("dora", true), nicknamed("dora", false))
@@ -103,8 +105,9 @@ func TestInactiveSCIMUserBlocksUserWhoNeverSignedIn(t *testing.T) {
 	r.refuses(ErrNotFound, &PutAccess{Time: 70, User: "nowhere#x"})
 }
 
-func TestUpstreamStaysStoppedUntilItIsAdmittedAgain(t *testing.T) {
-	r := fuzzed(t) // In this state, the upstream ledger is stopped.
+func TestRevokedUpstreamStaysStoppedUntilAnOperatorReadmitsIt(t *testing.T) {
+	// In this fixture, the upstream "ledger" is already stopped by a revocation.
+	r := fuzzed(t)
 	stopped := func(want SubjectKind, upstream string) {
 		t.Helper()
 		if got, is := r.Read().Stopped(upstream); is != (want != "") || got != want {
@@ -122,7 +125,8 @@ func TestUpstreamStaysStoppedUntilItIsAdmittedAgain(t *testing.T) {
 	r.must(&Admit{Time: 91, Kind: RevokeEverything, Subject: Everything})
 	stopped(RevokeUpstream, "ledger")
 	stopped("", "crm")
-	late := *everything // This revocation comes from a node that was partitioned during the steps above.
+	// A node that was partitioned delivers its copy of the emergency stop only after the stop was lifted. The copy must have no effect.
+	late := *everything
 	late.Revocation.ID = "late"
 	r.must(&late)
 	stopped("", "crm")

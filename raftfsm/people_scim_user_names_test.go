@@ -82,7 +82,7 @@ func TestSCIMUsersNameHistoryIsLimitedButKeepsNamesThatMatchAKnownUser(t *testin
 	}
 }
 
-func TestDeactivationThatRenamesAffectsTheUsersOfTheOldName(t *testing.T) {
+func TestSCIMUpdateThatDeactivatesAndRenamesAffectsUsersWithTheOldName(t *testing.T) {
 	r := connectedAtLevel(t)
 	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(annsNick, true))
 	if got := r.Read().AffectedUsers(&annsRenamedSCIMUser(false).SCIMUser); len(got) != 2 || got[1] != ann {

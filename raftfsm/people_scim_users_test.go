@@ -15,7 +15,8 @@ func group(id string) *PutGroup {
 	return &PutGroup{Time: 60, Group: Group{ID: id, IdP: "corp", Name: "the " + id}}
 }
 
-// provisioned returns commands that create SCIM users, groups, a role, and a client with an authorization for ann and a code for bob.
+// provisioned returns commands that create SCIM users, groups, a role and an OAuth client. The user ann has authorized that client, and bob
+// has an authorization code for it.
 func provisioned() []Command {
 	anns := code("code-ann", ann, "au-ann")
 	anns.Code.Authorization.Session = "corp#sid-ann"
@@ -40,7 +41,7 @@ func provisioned() []Command {
 	}
 }
 
-// everyAccessCommand is the part of everyCommand that is about accounts and the authorization of clients.
+// everyAccessCommand returns an example of each command type that concerns access: roles, SCIM users, OAuth clients and the like.
 func everyAccessCommand() []Command {
 	return []Command{
 		&PutRole{Role: Role{Name: "finance", Users: []string{ann}}},
@@ -156,7 +157,7 @@ func TestDisabledUserGetsNoTokensCodesOrSessions(t *testing.T) {
 	checkNoAccess(t, r.Read(), ann)
 }
 
-// A user whom the gateway has never seen may already have tokens of the identity provider.
+// A user whom the gateway has never seen may already have tokens from the identity provider, so the revocation must be recorded anyway.
 func TestRevokingAnUnknownUserCreatesARevokedRecord(t *testing.T) {
 	r := fuzzed(t)
 	r.must(&Revoke{Time: 90, Revocation: Revocation{ID: "ru", Kind: RevokeUser, Subject: carol}})
@@ -171,7 +172,8 @@ func TestRevokingAnUnknownUserCreatesARevokedRecord(t *testing.T) {
 	}
 }
 
-// A revocation that a partition has delayed does not revoke access that a later decision granted.
+// A network partition can delay a revocation until after the user was deactivated and reactivated. The reactivation is the newer decision,
+// so the user must keep access.
 func TestDelayedRevocationOfAUserIsSupersededByALaterReactivation(t *testing.T) {
 	r := fuzzed(t)
 	seen := r.Applied()

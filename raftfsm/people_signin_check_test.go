@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// refreshedSignIn refreshes ann's sign-in, which leaves it at generation 2.
+// refreshedSignIn returns the commands that refresh ann's tokens from the identity provider, from version (generation) 1 to 2.
 func refreshedSignIn(refreshTime int64) []Command {
 	return []Command{
 		&BeginRefresh{Time: 100, Credential: annIdentity, Generation: 1, Attempt: "check", Node: "node-a", Deadline: 160},

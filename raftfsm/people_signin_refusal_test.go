@@ -7,8 +7,8 @@ import (
 
 const annsOtherID = "corp#ann@corp.example"
 
-// beingChecked extends the state of connected with a refresh of ann's sign-in in flight. Ann has authorized an editor under each of her
-// two ids, and bob has authorized one too.
+// beingChecked returns a state in which a refresh of ann's tokens at the identity provider is in progress. Ann has two user ids, and has
+// authorized an MCP client under each. The user bob has authorized one too.
 func beingChecked(t *testing.T) *replica {
 	r, other := connected(t), userOf("corp", "ann@corp.example")
 	other.Sub = "ann"

@@ -15,7 +15,8 @@ func userOf(idp, subject string) User {
 	return User{ID: UserID(idp, subject), IdP: idp, Subject: subject, Name: subject}
 }
 
-// provider returns a command that stores an identity provider. generation is that of its client secret, or 0 if it has none.
+// provider returns a command that stores an identity provider. The parameter generation is the version number of the provider's client
+// secret, or 0 for no secret.
 func provider(name string, generation uint64) *PutIdentityProvider {
 	c := &PutIdentityProvider{Time: 20, Provider: IdentityProvider{
 		Name: name, Issuer: "https://" + name + ".example", SecretGeneration: generation,
@@ -54,8 +55,8 @@ func session(id string, h byte, flow, attempt string) *PutSession {
 	}
 }
 
-// signedIn returns a state with the identity providers corp and other, the users ann and bob of corp, settings, a registration, and a
-// session of ann.
+// signedIn returns a state with the identity providers "corp" and "other", the users ann and bob at "corp", the cluster's settings, an
+// OAuth client registration, and a browser session of ann.
 func signedIn(t testing.TB) *replica {
 	t.Helper()
 	r := populated(t)
@@ -245,7 +246,8 @@ func TestSecretsAreCreatedReplacedAndDeletedWithTheirRecords(t *testing.T) {
 	has(IdentityProviderSecret("other"), 0)
 	has(RegistrationSecret(issuer), 1)
 	has(SessionSecret("s1"), 1)
-	has(FlowSecret("login"), 0) // The secret of a finished flow is deleted.
+	// The sign-in flow "login" has finished, so its secret (the PKCE verifier) must be gone.
+	has(FlowSecret("login"), 0)
 
 	r.must(provider("corp", 2), registration("again", 2), loginFlow("open", "corp"))
 	has(IdentityProviderSecret("corp"), 2)
@@ -253,7 +255,8 @@ func TestSecretsAreCreatedReplacedAndDeletedWithTheirRecords(t *testing.T) {
 	has(FlowSecret("open"), 1)
 
 	r.must(take("open", "code"))
-	has(FlowSecret("open"), 1) // The callback still needs the secret of a consumed flow.
+	// The callback has claimed the sign-in flow "open", but still needs the flow's secret (the PKCE verifier) to redeem the code.
+	has(FlowSecret("open"), 1)
 	r.must(&Purge{ExpiredBefore: 200})
 	has(SessionSecret("s1"), 1)
 	r.must(&Purge{ExpiredBefore: 1001})
@@ -291,13 +294,14 @@ func TestDeletingAProviderSignsOutOnlyItsOwnUsers(t *testing.T) {
 	}
 }
 
-// elsewhere gives an identity provider another issuer.
+// elsewhere changes the issuer URL in a command that stores an identity provider, and returns the command.
 func elsewhere(c *PutIdentityProvider) *PutIdentityProvider {
 	c.Provider.Issuer = "https://other.example"
 	return c
 }
 
-// Existing users must not pass to another issuer, or to a new provider that reuses the name.
+// The same subject at another issuer may be another person. So users must not survive a change of their identity provider's issuer, nor its
+// deletion, after which a new provider could take the name.
 func TestChangingTheIssuerDeletesUsers(t *testing.T) {
 	for name, c := range map[string]Command{
 		"another issuer": elsewhere(provider("corp", 2)),
@@ -346,8 +350,9 @@ func TestChangingTheIssuerDeletesUsers(t *testing.T) {
 	}
 }
 
-// The result of a code exchange may be delivered late, but other flows get no result after they expire.
-func TestPurgeKeepsConsumedConnectFlowsLongerThanOtherFlows(t *testing.T) {
+// A node that has redeemed the code of an account connection may deliver the tokens late, so that OAuth flow is kept beyond its expiry.
+// Sign-in flows and flows without a callback expect no late result.
+func TestPurgeKeepsOAuthFlowsLongerIfAnAccountsTokensMayStillArrive(t *testing.T) {
 	r := signedIn(t)
 	r.must(connectFlow("waits", ann), connectFlow("taken", ann), take("taken", "code"), loginFlow("login2", "corp"), take("login2", "code2"))
 	r.must(&Purge{Time: 1001 + flowGrace})

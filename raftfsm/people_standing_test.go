@@ -10,7 +10,7 @@ import (
 // annsNewID is ann's id after a change of the claim that identifies users.
 const annsNewID = "corp#object-1"
 
-// annsNick is the user to whom ann's SCIM user is linked if the provider does not send her subject by SCIM.
+// annsNick is the user id to which ann's SCIM record is linked if the identity provider sends her nickname instead of her OpenID subject.
 const annsNick = "corp#nick"
 
 func connectedAtLevel(t testing.TB) *replica { return upgraded(connected(t)) }
@@ -106,7 +106,7 @@ func TestPendingRevocationAlsoBlocksTheUsersAliases(t *testing.T) {
 	}
 }
 
-func TestLosingAccessSetsAsideOrDestroysAUsersConnectedAccounts(t *testing.T) {
+func TestLosingAccessDisablesOrDestroysAUsersConnectedAccounts(t *testing.T) {
 	type steps = []Command
 	const active, aside, revoked = CredentialActive, CredentialAside, CredentialRevoked
 	deactivation := func(link string) Command {
@@ -173,7 +173,7 @@ func TestErasingAUserAlsoErasesTheirAliases(t *testing.T) {
 	}
 }
 
-func TestCommandsIgnoreAliasesAndStoreNoDigestsAtAnOlderLevel(t *testing.T) {
+func TestBlockingAUserDoesNotAffectTheirOtherIDsAtAnOlderCompatibilityLevel(t *testing.T) {
 	r, left := connected(t), annsSCIMUser(annsNewID, false)
 	r.must(&PutUser{User: annUnderNewID()}, left, userRevocation(annsNewID, 0), &DeleteSCIMUser{ID: left.SCIMUser.ID})
 	r.must(annSignsIn(corpAt("https://corp.example"))...)
@@ -195,7 +195,7 @@ func TestPasswordChangeDoesNotSupersedeADelayedRevocation(t *testing.T) {
 	}
 }
 
-func TestRestoreSuppliesTheSubOfAUserWhoWasBlockedByID(t *testing.T) {
+func TestRestoreExtendsAUsersBlockToAnAliasThatOnlyTheBackupKnows(t *testing.T) {
 	archive, r := connectedAtLevel(t), rebuiltAtLevel(t)
 	archive.must(&PutUser{User: annUnderNewID()})
 	r.must(corpAt(modelIssuers[0]), &PutAccess{Time: 50, User: annsNewID, Barred: true})

@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestProviderCannotLiftASuspensionThatIsInheritedByName(t *testing.T) {
+func TestIdentityProviderCannotLiftTheSuspensionOfAUserMatchedByEmail(t *testing.T) {
 	disabled, enabled := &PutAccess{User: ann, Barred: true}, &PutAccess{User: ann}
 	renamed := annsSCIMUser(annsNick, true)
 	renamed.SCIMUser.UserName = "married@corp.example"
@@ -35,14 +35,14 @@ func TestSuspensionFollowsASCIMUserThatIsRelinkedToAnUnknownUser(t *testing.T) {
 	}
 }
 
-func TestSuspensionSurvivesWhenABlockSetAsideByThePreviousReleaseReturns(t *testing.T) {
+func TestUserStaysSuspendedWhenAnIssuerChangeMadeByAnOlderReleaseIsUndone(t *testing.T) {
 	r := connected(t)
 	r.must(annsSCIMUser(ann, false), corpAt(modelIssuers[1]))
 	upgraded(r).must(suspensionOf(ann), keptAt(modelIssuers[0]), annsSCIMUser(ann, true))
 	r.wantsAnnsSignIn(true)
 }
 
-func TestSuspendedUserKeepsAccountsAcrossDormancyAndRestores(t *testing.T) {
+func TestSuspendedUserKeepsAccountsAcrossUndoneProviderEditsAndRestores(t *testing.T) {
 	for name, edit := range map[string]Command{"no edit": corpAt(modelIssuers[0]), "a typo": corpAt(modelIssuers[1])} {
 		r := connectedAtLevel(t)
 		earlier := restored(t, snapshotOf(t, r.State))

@@ -8,12 +8,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// holdsToken reports whether a credential has a token.
+// holdsToken reports whether a credential is in one of the states in which it still stores a token.
 func holdsToken(c *Credential) bool {
 	return c.State == CredentialActive || c.State == CredentialUncertain || c.State == CredentialAside
 }
 
-// checkSecrets checks that exactly the records that need a Secret have one.
+// checkSecrets checks that every record which needs a stored Secret has one, and that no Secret is left without such a record.
 func (h *history) checkSecrets(v View) {
 	h.t.Helper()
 	owners := map[string]uint64{}
@@ -83,13 +83,13 @@ func (h *history) checkSecrets(v View) {
 	}
 }
 
-// presentation is a refresh attempt that the state has allowed, with its outcome if that has been reported.
+// presentation records that the state machine allowed an attempt to send a refresh token, and the attempt's outcome once that is reported.
 type presentation struct {
 	BeginRefresh
 	outcome RefreshOutcome
 }
 
-// checkRefresh tracks which attempt may present which refresh token, independently of the state.
+// checkRefresh keeps the test's own record of the attempts to send each refresh token, and checks every accepted command against it.
 func (h *history) checkRefresh(before, after View, c Command, res Result) {
 	h.t.Helper()
 	if res.Err != nil || res.Repeated {
@@ -130,7 +130,8 @@ func (h *history) checkRefresh(before, after View, c Command, res Result) {
 	}
 }
 
-// tokenOf identifies a credential's refresh token by where it was first stored, so that resealing does not change the result.
+// tokenOf returns an identifier for a credential's refresh token. It uses the Secret's id and Raft log index instead of the ciphertext,
+// which changes when the token is encrypted again.
 func tokenOf(v View, c *Credential) string {
 	s, ok := v.Secret(RefreshSecret(c.ID, c.Generation))
 	if !ok {
@@ -161,7 +162,7 @@ func (h *history) checkBegin(after View, c *BeginRefresh) {
 	h.presented[token] = append(h.presented[token], &presentation{BeginRefresh: *c})
 }
 
-// checkKept checks a refresh token that outlives a new connection against its earlier presentations.
+// checkKept checks that a reconnected account keeps its previous single-use refresh token only if no earlier refresh may have used it up.
 func (h *history) checkKept(before, after View, c *ConnectCredential) {
 	now, ok := after.Credential(c.Credential.ID)
 	if !c.ReusesRefreshToken || !ok || now.ModifyIndex != after.index || len(now.RefreshHash) == 0 {
@@ -194,7 +195,8 @@ func (h *history) checkComplete(before, after View, c *CompleteRefresh) {
 		h.t.Fatalf("%+v was accepted although it is not the last of the attempts %+v", c, list)
 	}
 	p := list[i]
-	// A failed retry leaves the outcome of the first attempt unknown.
+	// A refresh may get a result only while its outcome is unknown. That includes a retry that failed without using the token, because the
+	// first try may still have used it.
 	isOpen := p.outcome == "" || p.outcome == RefreshUncertain || (p.Again && p.outcome == RefreshKept)
 	if !isOpen {
 		h.t.Fatalf("%+v was accepted although the attempt already had the outcome %q", c, p.outcome)
@@ -216,7 +218,7 @@ func (h *history) checkComplete(before, after View, c *CompleteRefresh) {
 	}
 }
 
-// checkPeople checks that single-use values are used once, and that sessions end with the records that they depend on.
+// checkPeople checks that single-use values such as OAuth flows are used once, and that no session outlives the records that it depends on.
 func (h *history) checkPeople(before, after View, c Command) {
 	h.t.Helper()
 	for old := range before.Flows() {
@@ -274,7 +276,8 @@ func (h *history) checkPeople(before, after View, c Command) {
 	}
 }
 
-// wasSetAside reports whether a user was dormant at the provider's issuer. Below Level12, only blocks and revocations return.
+// wasSetAside reports whether u is a user who was stored away by an earlier edit of the identity provider, and who returns now that p has
+// their issuer again. Below compatibility level 12, only blocked or revoked users return.
 func wasSetAside(before View, p *IdentityProvider, u *User) bool {
 	for _, d := range before.DirectoriesWokenBy(p) {
 		if _, ok := before.DormantPeople(d).User(u.ID); ok {
@@ -284,7 +287,7 @@ func wasSetAside(before View, p *IdentityProvider, u *User) bool {
 	return u.CreateIndex > before.index && (u.Disabled || u.RevokedIndex != 0)
 }
 
-// changesUsersOf reports whether a command may end the records of an identity provider or a user.
+// changesUsersOf reports whether a command edits or deletes the given identity provider, or the provider of the given user.
 func changesUsersOf(c Command, idp, user string) bool {
 	changed := ""
 	switch c := c.(type) {
@@ -296,7 +299,7 @@ func changesUsersOf(c Command, idp, user string) bool {
 	return changed != "" && (idp == changed || strings.HasPrefix(user, UserID(changed, "")))
 }
 
-// checkDue checks that the due credentials are listed completely and in order.
+// checkDue checks that CredentialsDue lists all credentials that are due for a refresh, in the order of their due times.
 func (h *history) checkDue(v View) {
 	h.t.Helper()
 	var want, got []int64

@@ -1,6 +1,6 @@
 package raftfsm
 
-// shareUpstream connects a shared account as the user that peopled creates, because random commands seldom achieve that.
+// shareUpstream adds an upstream and has the user "idp1#sub1" connect its shared account. Random commands seldom complete these steps.
 func (h *history) shareUpstream() {
 	index := h.state.Applied() + 1
 	now := timeAt(index)
@@ -21,7 +21,8 @@ func (h *history) shareUpstream() {
 	}
 }
 
-// checkAccountKinds checks that each account in use is of the kind that its upstream has, and that a shared one waits for no sign-in.
+// checkAccountKinds checks that each account in use is shared or personal as its upstream requires, and that a shared account never depends
+// on a user signing in again.
 func (h *history) checkAccountKinds(v View) {
 	h.t.Helper()
 	for c := range v.Credentials() {
@@ -40,7 +41,7 @@ func (h *history) checkAccountKinds(v View) {
 	}
 }
 
-// checkSharedAccounts checks that a working shared account is disturbed only by a command about it or about its upstream.
+// checkSharedAccounts checks that a working shared account stays usable, unless the command concerns that account or its upstream.
 func (h *history) checkSharedAccounts(before, after View, c Command) {
 	h.t.Helper()
 	for old := range before.CredentialsOf(SubjectAccount) {

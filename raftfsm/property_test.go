@@ -11,22 +11,23 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// history is a log, its results, and the invariants that follow from them.
+// history is one run of a property test: the Raft log so far, the resulting state, and the bookkeeping for checking invariants.
 type history struct {
 	t       *rapid.T
 	state   *replica
 	entries [][]byte
-	// dead has the tokens that have ever been invalid. The key includes CreateIndex, because the id of a deleted token may be reused.
+	// dead is the set of tokens that have ever been invalid, and must therefore stay so. The map key is a token's id and CreateIndex, because
+	// the id of a deleted token may be reused.
 	dead map[string]bool
-	// foreign is true after a restore from another cluster, whose join tokens admitted nodes that this cluster lacks.
+	// foreign is true once another cluster's backup has been restored. Used join tokens may then name nodes that this cluster does not have.
 	foreign bool
 	// admitted maps a join token's id and CreateIndex to the node that used it.
 	admitted map[string]string
-	// presented lists the attempts to use each refresh token. The keys come from tokenOf.
+	// presented lists the attempts to send each refresh token, keyed by the identifier that the function tokenOf returns.
 	presented map[string][]*presentation
 }
 
-// raiseTo raises the cluster's level, as finishing an upgrade does, unless the history already uses that level.
+// raiseTo raises the cluster's compatibility level, as finishing an upgrade does, unless the cluster already uses that level.
 func (h *history) raiseTo(level uint16) {
 	if level < Level12 || h.state.Read().UsesLevel(level) {
 		return
@@ -36,8 +37,8 @@ func (h *history) raiseTo(level uint16) {
 	}
 }
 
-// newHistory usually starts a cluster at the given highest level, like a new real cluster. Otherwise it starts lower, and a random step
-// may raise the level.
+// newHistory creates the cluster for a run of a property test. Usually the cluster starts at the compatibility level in the parameter
+// highest, as a new cluster does. Sometimes it starts lower, so that a random command can upgrade it.
 func newHistory(t *rapid.T, tb testing.TB, cluster string, highest uint16) *history {
 	h := &history{t: t, state: newReplica(tb), dead: map[string]bool{}, admitted: map[string]string{}, presented: map[string][]*presentation{}}
 	c := founding()
@@ -109,7 +110,8 @@ func (h *history) check(before, after View, c Command, res Result) {
 	h.checkDue(after)
 }
 
-// recordsOf encodes a view without the parts that a refused command changes too: its index, its record of requests and its history.
+// recordsOf serializes a state for comparisons. It omits what even a refused command changes: the Raft log index, the remembered request
+// ids and the log's history.
 func recordsOf(t *rapid.T, v View) []byte {
 	m, err := newCodec()
 	if err != nil {
@@ -154,7 +156,7 @@ func (h *history) checkNodes(before, after View) {
 			h.t.Fatalf("join token %s was used at %d, but the node is %+v", t.ID, t.UsedIndex, n)
 		}
 	}
-	// Every node after the first came with a token of its own.
+	// A command may add at most one node, and must use up a join token to do so.
 	if grown := count(after.Nodes()) - count(before.Nodes()); grown > 1 || (grown == 1 && countUsed(after) == countUsed(before)) {
 		h.t.Fatalf("%d nodes were added while used join tokens went from %d to %d, want at most one node, with a token",
 			grown, countUsed(before), countUsed(after))
@@ -170,7 +172,7 @@ func countUsed(v View) (n int) {
 	return n
 }
 
-// valid reports whether a token is valid by comparing indexes, as authentication does.
+// valid reports whether a token is unrevoked, and was created after the last revocation of its agent and of its user.
 func valid(v View, t *GatewayToken) bool {
 	if u, ok := v.User(t.User); t.User != "" && (!ok || u.Disabled || t.CreateIndex <= u.RevokedIndex) {
 		return false
@@ -256,13 +258,15 @@ func (h *history) checkCredentials(before, after View, c Command, res Result) {
 		}
 		u, ok := after.Upstream(now.Upstream)
 		if !ok && now.State == CredentialRevoked && len(now.Sealed) == 0 {
-			continue // A revoked credential is kept after its upstream is pruned.
+			// A revoked credential may lack an upstream, because its record is kept when the upstream is removed from the configuration.
+			continue
 		}
 		if !ok || holdsToken(now) != (len(now.Sealed) > 0) {
 			h.t.Fatalf("credential %+v of upstream %+v has no upstream, or copies that do not match its state, after %T %+v", now, u, c, res)
 		}
 		for region := range now.Sealed {
-			// Users' credentials outlive a change of regions. The copies for other regions are removed one by one.
+			// A credential has an encrypted copy for each region that its upstream allows. After the regions are edited, a user's credential may
+			// still have its older copies for other regions, because those are removed later.
 			old, had := before.Credential(now.ID)
 			if outlived := had && now.Subject != SubjectGateway && old.Generation == now.Generation && old.Sealed[region] != nil; !outlived &&
 				!mayOpen(u.Regions, region) {
@@ -341,7 +345,8 @@ func TestReplicasReachTheSameStateFromTheSameLog(t *testing.T) {
 		whole, rest := newReplica(t), restored(t, middle)
 		for i, data := range h.entries {
 			index := uint64(i + 1)
-			if err := whole.Try(data); err != nil { // Only the leader tries entries before it proposes them, so Try must not change the state.
+			// Only the leader does a dry run of each entry, so replicas would diverge if Try changed the state. Call it on one replica only.
+			if err := whole.Try(data); err != nil {
 				rt.Fatalf("the draft of entry %d: %v", index, err)
 			}
 			first, err := whole.Apply(index, data)

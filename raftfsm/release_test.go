@@ -12,18 +12,20 @@ import (
 	"testing"
 )
 
-// releasedFormat lists the commands, records and fields of the previous release. It changes only after a release, with -record-format.
+// releasedFormat is the file that lists the commands, records and fields of the previous release. It is rewritten only after a release, by
+// running the tests with the flag -record-format.
 const releasedFormat = "testdata/format-0.6.0.txt"
 
 var recordFormat = flag.Bool("record-format", false, "write the current format to "+releasedFormat)
 
-// formatEntry is a command, a record or one of their fields.
+// formatEntry describes one element of the stored format: a command type, a record type, or a field of either.
 type formatEntry struct {
 	parent string // the path of the enclosing entry, or "" for a command or a record
 	field  reflect.StructField
 }
 
-// currentFormat returns all entries by a path of stored numbers, such as "command 4.2.11". Go names are not stored, so they may change.
+// currentFormat returns every command, record and field of the stored format. The keys consist of type and field numbers, such as "command
+// 4.2.11", because Go names are not stored and may change.
 func currentFormat() map[string]formatEntry {
 	entries := map[string]formatEntry{}
 	var add func(path string, e formatEntry)
@@ -52,7 +54,7 @@ func currentFormat() map[string]formatEntry {
 	return entries
 }
 
-// storedType describes a type without its Go name.
+// storedType describes a type by its structure, such as "[]string", so that renaming a Go type does not count as a change of format.
 func storedType(t reflect.Type) string {
 	switch t.Kind() {
 	case reflect.Pointer:
@@ -68,7 +70,7 @@ func storedType(t reflect.Type) string {
 	}
 }
 
-// readFormat returns the stored types of a recorded format by path.
+// readFormat reads a file that lists a release's stored format, and returns the type of each command, record and field.
 func readFormat(t *testing.T, file string) map[string]string {
 	t.Helper()
 	text, err := os.ReadFile(file)
@@ -83,7 +85,7 @@ func readFormat(t *testing.T, file string) map[string]string {
 	return types
 }
 
-// Every later version must read the logs and snapshots of a release.
+// Field numbers and types are frozen once released, because all later versions must read that release's Raft logs and snapshots.
 func TestReleasedFieldNumbersAndTypesDoNotChange(t *testing.T) {
 	current := currentFormat()
 	if *recordFormat {
@@ -104,8 +106,8 @@ func TestReleasedFieldNumbersAndTypesDoNotChange(t *testing.T) {
 	}
 }
 
-// A node of the previous release stops at a command or field that it does not know. The fields inside a new command, record or field need
-// no tag, because the enclosing entry already has the new level.
+// A node of the previous release stops at a command or field that it does not know, so each new one must declare the new compatibility
+// level. A field does so with the struct tag "since", unless it is inside a command, record or field that is itself new.
 func TestNewCommandsAndFieldsRequireTheNewCompatibilityLevel(t *testing.T) {
 	released := readFormat(t, releasedFormat)
 	for number := commandType(1); newCommand(number) != nil; number++ {
@@ -131,7 +133,9 @@ func TestNewCommandsAndFieldsRequireTheNewCompatibilityLevel(t *testing.T) {
 		switch e.field.Type.Kind() {
 		case reflect.Struct, reflect.Array:
 			accepted = accepted[1:]
-		case reflect.Slice, reflect.Map: // omitzero would encode an empty slice or map, which LevelOf regards as unset.
+		case reflect.Slice, reflect.Map:
+			// Slices and maps need omitempty. With omitzero, an empty one would be encoded and reach older nodes, although LevelOf treats it as
+			// unset.
 			accepted = accepted[:1]
 		}
 		if !slices.ContainsFunc(accepted, func(option string) bool { return slices.Contains(options, option) }) {
@@ -141,7 +145,7 @@ func TestNewCommandsAndFieldsRequireTheNewCompatibilityLevel(t *testing.T) {
 }
 
 func TestCommandNamesAreStableAndUnique(t *testing.T) {
-	// The file has the names that %T printed in released versions, by command number.
+	// The golden file lists the names that released versions gave the commands, in the order of the commands' type numbers.
 	golden, err := os.ReadFile("testdata/command-names.txt")
 	if err != nil {
 		t.Fatal(err)

@@ -2,7 +2,8 @@ package raftfsm
 
 import "testing"
 
-// The token's own record has to say that it is revoked: the person may be let in again, and revocations are purged.
+// A restore must mark the admin token itself as revoked. The revocation of its user is not enough, because the user may be readmitted, and
+// old revocations are purged.
 func TestRestoreKeepsARevokedUsersAdminTokensRevoked(t *testing.T) {
 	leaves := &Revoke{Time: 70, Revocation: Revocation{ID: "left", Kind: RevokeUser, Subject: ann}}
 	for name, since := range map[string][]Command{
@@ -17,7 +18,8 @@ func TestRestoreKeepsARevokedUsersAdminTokensRevoked(t *testing.T) {
 				r.must(&PutAdminToken{Token: token, CheckedIndex: r.Applied()})
 			}
 			archive := snapshotOf(t, r.State)
-			if !sameCluster { // The new cluster learns that ann has left, but has never seen her token.
+			// Restore into a new cluster, which will record ann's revocation without ever having seen her admin token.
+			if !sameCluster {
 				c := founding()
 				c.Cluster.ID = "c2"
 				r = newReplica(t)

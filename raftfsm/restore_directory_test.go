@@ -11,7 +11,7 @@ func scimAccount(id, user string, active bool) *PutSCIMUser {
 	return &PutSCIMUser{Time: 150, MatchByName: true, SCIMUser: SCIMUser{ID: id, IdP: "corp", UserName: "ann", User: user, Active: active}}
 }
 
-func TestRestoreIntoAnotherClusterLetsADeactivationWin(t *testing.T) {
+func TestRestoreIntoAnotherClusterKeepsDeactivatedUsersBlocked(t *testing.T) {
 	signIn := &PutUser{Time: 180, User: userOf("corp", "ann")}
 	for name, c := range map[string]struct {
 		archived, current Command
@@ -123,7 +123,7 @@ func TestRestoredUserIsUnconfirmedUntilSCIMASignInOrAnOperatorConfirmsThem(t *te
 	}
 }
 
-func TestRestoreKeepsOnlyTheGrantsThatWereValid(t *testing.T) {
+func TestRestoreKeepsAClientsOAuthGrantUnlessItsAgentWasRevoked(t *testing.T) {
 	for _, isRevoked := range []bool{false, true} {
 		r := connected(t)
 		archive := snapshotOf(t, r.State)
@@ -146,7 +146,7 @@ func TestRestoreKeepsOnlyTheGrantsThatWereValid(t *testing.T) {
 	}
 }
 
-func TestRestoreAtAnOlderLevelWritesNoRecordOfANewerLevel(t *testing.T) {
+func TestRestoreAtAnOlderCompatibilityLevelWritesNothingThatOlderNodesCannotRead(t *testing.T) {
 	r, other, bootstrap := connected(t), newReplica(t), founding()
 	bootstrap.Cluster.ID = "held"
 	other.must(bootstrap)
@@ -170,7 +170,8 @@ func TestRestoringASecondInactiveSCIMRecordBlocksAReadmittedUser(t *testing.T) {
 	inactive := func(id string) *PutSCIMUser {
 		return &PutSCIMUser{Time: 90, MatchByName: true, SCIMUser: SCIMUser{ID: id, IdP: "corp", UserName: id, Emails: []string{user.Email}}}
 	}
-	for _, archived := range []string{"a", "z"} { // These ids sort before and after the id of the cluster's own SCIM user.
+	// The backup's SCIM record gets an id that sorts before or after "m", the id of the cluster's record. The order must not matter.
+	for _, archived := range []string{"a", "z"} {
 		archive, r := populated(t), newCluster(t)
 		archive.must(provider("corp", 1), inactive(archived))
 		r.must(provider("corp", 1), &PutUser{Time: 80, User: user}, inactive("m"), &PutAccess{User: ann})

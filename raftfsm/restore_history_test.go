@@ -8,7 +8,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// raised returns the replica of clustered, raised to Level12.
+// raised returns the state of a cluster with two nodes that has been upgraded to compatibility level 12.
 func raised(t testing.TB) *replica {
 	r := clustered(t)
 	r.must(&RaiseLevel{Time: 20, Level: Level12})
@@ -41,8 +41,9 @@ func TestCompatibilityLevelIsRaisedOnlyIfEveryMemberSupportsItAndIsNeverLowered(
 	}
 }
 
-// The model of a history is the list of its entries. Replicas fork from each other's snapshots under a new leader.
-func TestHistoryHashesAndPeriodsMatchAReferenceListOfLogEntries_Long(t *testing.T) {
+// Each state stores a summary of the Raft log that produced it. The test creates diverging logs, by letting new leaders continue from
+// random earlier snapshots, and checks the summaries against plain lists of the applied entries.
+func TestStoredSummaryOfTheRaftLogAgreesWithTheAppliedEntries_Long(t *testing.T) {
 	type version struct {
 		entries  []int
 		view     View
@@ -53,7 +54,8 @@ func TestHistoryHashesAndPeriodsMatchAReferenceListOfLogEntries_Long(t *testing.
 		versions := []version{{nil, r.Read(), snapshotOf(t, r.State)}}
 		for entry := range 12 {
 			from := versions[len(versions)-1]
-			var c Command = &DeleteAgent{Name: "missing"} // A refused command is part of the history too.
+			// This command is refused, but it is a Raft log entry, and must therefore count in the log's history.
+			var c Command = &DeleteAgent{Name: "missing"}
 			if rapid.Bool().Draw(rt, "new leader") {
 				from = versions[rapid.IntRange(0, entry).Draw(rt, "from")]
 				r, c = restored(t, from.snapshot), &Barrier{Node: fmt.Sprint(entry)}
@@ -108,7 +110,7 @@ func TestStateFromBeforeTheUpgradeIsKnownToLackLogEntriesWrittenAfterIt(t *testi
 	}
 }
 
-func TestDivergenceFromBeforeTheUpgradeChangesTheHash(t *testing.T) {
+func TestRaftLogsThatDivergedBeforeAnUpgradeGetDifferentHistoryHashes(t *testing.T) {
 	current, _ := clustered(t).Read().Cluster()
 	afterRestore := *current
 	afterRestore.Incarnation++
@@ -128,7 +130,7 @@ func TestDivergenceFromBeforeTheUpgradeChangesTheHash(t *testing.T) {
 	}
 }
 
-func TestArchiveFromALostLogStaysUnknownAfterASecondRecovery(t *testing.T) {
+func TestBackupWithWritesLostInARecoveryStillCountsAsDivergedAfterASecondRecovery(t *testing.T) {
 	before, lost, current := raised(t), raised(t), raised(t)
 	lost.must(&PutAgent{Agent: Agent{Name: "a"}})
 	for range 2 {

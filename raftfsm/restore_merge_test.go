@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-// restore merges an archive into the current state of r.
+// restore restores a backup into the state of r, and returns the result as a new replica. The parameter keep sets the option KeepTokens.
 func restore(t *testing.T, r *replica, archive []byte, keep bool) *replica {
 	t.Helper()
 	s, err := Merge(r.State, restored(t, archive).State, MergeOptions{KeepTokens: keep, Time: 1000, Reseal: sameValue})
@@ -43,7 +43,8 @@ func TestRestoreKeepsRevocationsMadeAfterTheBackup(t *testing.T) {
 		since []Command
 		token bool // whether the token is usable after a restore with KeepTokens
 		state CredentialState
-		fresh CredentialState // the credential's state at the upstream that had none in the archive
+		// fresh is the expected state of the credential of the upstream "erp", which has no credential in the backup.
+		fresh CredentialState
 	}{
 		{"nothing", nil, true, CredentialActive, ""},
 		{"token revoked", []Command{revoke(RevokeToken, "t2")}, false, CredentialActive, ""},
@@ -113,7 +114,8 @@ func TestRestoreKeepsRevocationsMadeAfterTheBackup(t *testing.T) {
 					t.Errorf("usable tokens: t1 %v, t2 %v, t3 %v; want false, %v, %v",
 						usable(v, "t1"), usable(v, "t2"), usable(v, "t3"), keep && c.token, keepsNewer)
 				}
-				// An MCP session records the index at which it began, which node/gateway compares with the agent's revocation.
+				// A revoked or deleted agent must be blocked after the restore, and its earlier MCP sessions must be refused. The gateway decides that
+				// by comparing the Raft log index at which a session began with that of the agent's revocation.
 				a, _ := v.Agent("FinanceAgent")
 				ended := strings.HasPrefix(c.name, "agent revoked") || strings.HasPrefix(c.name, "agent deleted")
 				if a.IsBlocked() != ended {
@@ -161,7 +163,7 @@ func TestSecondRestoreDoesNotReviveTokensThatTheFirstRevoked(t *testing.T) {
 	}
 }
 
-// Another node may accept a revocation before the restore, and submit it afterwards.
+// A node may accept a revocation before a backup is restored, and submit it to the leader only afterwards.
 func TestRevocationSubmittedAfterARestoreStillTakesEffect(t *testing.T) {
 	r := populated(t)
 	r.must(&Revoke{Time: 8, Revocation: Revocation{ID: "old", Kind: RevokeAgent, Subject: "FinanceAgent"}}, token("t2", "FinanceAgent", 2))
@@ -214,14 +216,14 @@ func TestRestoreIntoAnotherClusterKeepsItsMembers(t *testing.T) {
 				cl, removed, used, unused)
 		}
 	}
-	// A node stays, even if another cluster has removed a node with the same name.
+	// The backup comes from a cluster that removed its own "node-z". Restoring it must not remove this cluster's node of the same name.
 	fresh.must(joinToken("join", RoleEdge), admit("join", member("node-z", RoleEdge, "eu")))
 	if n, _ := restore(t, fresh, snapshotOf(t, archive.State), false).Read().Node("node-z"); n.Removed() {
 		t.Error("a restore removed a member")
 	}
 }
 
-// After the loss of a majority, an archive may have other entries than the cluster under the same indexes.
+// After a cluster recovers from losing most of its voters, its Raft log and a backup may have different entries at the same indexes.
 func TestRestoreOfABackupFromADivergedLogKeepsAllRevocations(t *testing.T) {
 	left, right := populated(t), populated(t)
 	left.must(
@@ -324,7 +326,7 @@ func TestRestoreRejectsInvalidInput(t *testing.T) {
 	}
 }
 
-// A node keeps accepting revocations while a restore stops the writes, and submits them afterwards.
+// Writes are paused while a backup is restored, but nodes still accept revocations, and submit them to the leader afterwards.
 func TestRestoreDoesNotSupersedeADelayedRevocationOfAnAgent(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		r := populated(t)

@@ -10,23 +10,26 @@ import (
 	"pgregory.net/rapid"
 )
 
-// This model states what docs/reference/restore.md promises about people. The steps change ann's access, and bob must stay unaffected.
-// From Level13 on, ann has also connected a shared account, which is refreshed after every step.
+// This file tests random sequences of edits, backups and restores against the promises about users in docs/reference/restore.md. The steps
+// change the access of the user ann, and must never affect bob. From compatibility level 13 on, ann has also connected a shared account,
+// which is refreshed after every step.
 
 var modelIssuers = [2]string{"https://corp.example", "https://typo.example"}
 
-// personFacts is what a state knows about the user ann at one issuer.
+// personFacts is what the reference model expects a cluster or a backup to know about the user ann at one issuer.
 type personFacts struct {
-	// departures has a bit for each step that removed ann's access. lifted has the bits that were set when she last regained it.
+	// departures is a bit set of the test steps that removed ann's access. lifted is a copy of it from when she last regained access.
 	departures, lifted uint64
-	mayBeOut           bool // A deactivation in the cluster or in the archive wins, even over a later reactivation.
+	// mayBeOut is true if the model allows ann to be blocked. A restore may block her if either the cluster or the backup has her deactivated,
+	// even if the other has a later reactivation.
+	mayBeOut bool
 	// These are the times at which ann was last revoked, added to the group and removed from it.
 	revoked, joinedGroup, leftGroup int64
 }
 
 type directoryFacts struct {
 	ann [len(modelIssuers)]personFacts
-	// since is the time from which the cluster has had the provider's records without a break.
+	// The field since is the time from which the cluster has had the identity provider's users without them being replaced or lost.
 	since int64
 }
 
@@ -36,15 +39,16 @@ type modelArchive struct {
 }
 
 type directoryModel struct {
-	r        *replica
-	link     string // the SCIMUser.User of ann's SCIM users, or empty if they match her only by name
+	r *replica
+	// link is the user id to which ann's SCIM records are linked. If it is empty, they match her only by email address.
+	link     string
 	level    uint16
 	steps    int
 	facts    directoryFacts
 	archives map[string]modelArchive
 	// hasDeleted is set once the provider has been deleted, which revokes its users' refresh tokens for good.
 	hasDeleted bool
-	// spent has the hashes of the shared account's refresh tokens that any cluster has presented.
+	// spent has the hashes of the shared account's refresh tokens that any cluster has sent. None of them may be sent again.
 	spent map[string]bool
 }
 
@@ -69,7 +73,7 @@ func runDirectoryModel(t *testing.T, level uint16, link string, steps []string) 
 func (m *directoryModel) now() int64    { return 100 + int64(m.steps) }
 func (m *directoryModel) newID() string { return fmt.Sprint("id", m.steps) }
 
-// person returns the facts that apply at the current issuer, or nil without a provider.
+// person returns the model's facts about ann at the identity provider's current issuer, or nil if the provider does not exist.
 func (m *directoryModel) person() *personFacts {
 	for i, issuer := range modelIssuers {
 		if p, ok := m.r.Read().IdentityProvider("corp"); ok && p.Issuer == issuer {
@@ -83,7 +87,8 @@ func (m *directoryModel) run(step string) error {
 	switch verb, name, _ := strings.Cut(step, " "); verb {
 	case "wait":
 	case "save":
-		archive := &State{} // The archive can share the current view, because Merge only reads it.
+		// The simulated backup can share memory with the live state, because a restore only reads the backup.
+		archive := &State{}
 		archive.current.Store(new(m.r.Read()))
 		m.archives[name] = modelArchive{archive, m.facts}
 	case "restore":
@@ -122,12 +127,12 @@ func (m *directoryModel) applyProvider(issuer int) {
 	m.r.must(c)
 }
 
-// swapDirectory records that the provider's users were replaced, so that a later restore may merge two sets of users. Dormant users keep
-// their blocks and groups.
+// swapDirectory notes that the identity provider's users were replaced as a whole, so a later restore may merge two sets of users. The
+// model's facts about ann remain, because the replaced users are stored with their blocks and groups.
 func (m *directoryModel) swapDirectory() { m.facts.since = m.now() }
 
-// runForAnn runs a step that concerns ann, and updates p. It reads from the state whether she still has access instead of predicting that,
-// because this model is about restores, and other tests cover the commands.
+// runForAnn runs a test step that concerns the user ann, and updates the model's facts p. It reads from the real state whether she still
+// has access, because the model verifies only restores. Other tests cover the individual commands.
 func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	now, wasOut, accountID := m.now(), m.isOut(), m.newID()
 	account, hasAccount := m.r.Read().SCIMUserNamed("corp", annsEmail)
@@ -141,7 +146,8 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 		c := annsSCIMUser(m.link, step == "activate")
 		c.Time, c.SCIMUser.ID = now, accountID
 		m.r.must(c)
-		p.joinedGroup = now // a restore takes the groups of the record that changed last
+		// Any write of ann's SCIM record may count as joining the group, because a restore takes the groups of the record that changed last.
+		p.joinedGroup = now
 		if step == "delete" {
 			m.r.must(&DeleteSCIMUser{Time: now, ID: accountID})
 		}
@@ -171,7 +177,8 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	if _, ok := m.r.Read().SCIMUserNamed("corp", annsEmail); !ok {
 		p.joinedGroup, p.leftGroup = 0, 0
 	}
-	for i := range m.facts.ann { // A departure also applies to ann's dormant record at the other issuer, if there is one.
+	// A step that blocks ann may also block the record that is kept of her under the identity provider's other issuer.
+	for i := range m.facts.ann {
 		m.facts.ann[i].mayBeOut = m.facts.ann[i].mayBeOut || slices.Contains([]string{"deactivate", "delete", "block", "erase", "suspend"}, step)
 	}
 	p.mayBeOut = m.isOut()
@@ -232,8 +239,8 @@ func (m *directoryModel) restore(archive modelArchive) error {
 	return nil
 }
 
-// refreshSharedAccount checks that no step except the loss of the cluster has harmed the shared account, and refreshes it if a leader
-// would.
+// refreshSharedAccount checks that the shared account can still be refreshed after a step, unless the step replaced the cluster. It then
+// refreshes the account, if a real leader would be allowed to.
 func (m *directoryModel) refreshSharedAccount(before View, step string) error {
 	v := m.r.Read()
 	c, ok := v.Credential(deskAccount)
@@ -283,7 +290,8 @@ func (m *directoryModel) check() error {
 	return nil
 }
 
-// directoryRound lists the choices for each turn of a round. Rounds reach far more conflicts between states than steps in any order do.
+// directoryRound returns the steps to choose from at each position of a round: changes to the user ann, then backups, then an accident,
+// then repairs. This order yields far more conflicts between cluster and backup than a fully random one.
 func directoryRound() [][]string {
 	forAnn := strings.Fields("sign-in activate activate deactivate deactivate delete revoke block admit erase join-group leave-group wait")
 	forAnn = append(forAnn, "suspend")
@@ -296,11 +304,13 @@ func directoryRound() [][]string {
 func TestRestoresKeepDepartedUsersBlockedAndOtherUsersActive_Long(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		var steps []string
-		for _, choices := range slices.Repeat(directoryRound(), 7) { // personFacts has bits for 63 steps
+		// Seven rounds of nine steps make 63 steps, the most that the 64-bit sets in personFacts can track.
+		for _, choices := range slices.Repeat(directoryRound(), 7) {
 			steps = append(steps, rapid.SampledFrom(choices).Draw(rt, "step"))
 		}
 		link := rapid.SampledFrom([]string{ann, ""}).Draw(rt, "link")
-		if link == "" { // the manual promises nothing for admitted users whom SCIM knows only by name
+		// Leave out the step "admit" if SCIM matches ann only by name, because the manual does not promise what a restore does in that case.
+		if link == "" {
 			steps = filter(steps, func(step string) bool { return step != "admit" })
 		}
 		level := rapid.SampledFrom([]uint16{Level, Level12}).Draw(rt, "level")
@@ -310,7 +320,7 @@ func TestRestoresKeepDepartedUsersBlockedAndOtherUsersActive_Long(t *testing.T) 
 	})
 }
 
-// These sequences are listed explicitly, because random histories seldom produce them.
+// The test runs fixed sequences of edits, backups and restores that the randomized test seldom generates.
 func TestRareSequencesOfRestoresKeepDepartedUsersBlocked(t *testing.T) {
 	for _, steps := range []string{
 		"sign-in, save A, deactivate, save B, delete-provider, restore A, restore B",

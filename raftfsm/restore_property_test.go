@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
-// resealing fakes the keys of both clusters. It returns a copy for each region that has a keyring, and records the requests.
+// resealing fakes the re-encryption of a backup's secrets with the current cluster's keys, and records which secrets it was asked for.
 type resealing struct {
 	current View
 	asked   map[string][]byte
@@ -36,7 +36,7 @@ func (r *resealing) reseal(v SealedValue) (map[string][]byte, error) {
 	return map[string][]byte{"eu": under(KeyringData("eu")), "us": under(KeyringData("us"))}, nil
 }
 
-// mergedBy merges two states, and checks the invariants of every merge.
+// mergedBy restores a backup into the current state, checks the invariants that every restore must keep, and returns the result.
 func mergedBy(t *rapid.T, tb testing.TB, current, archive *replica, keep bool) *replica {
 	t.Helper()
 	r := &resealing{current: current.Read(), asked: map[string][]byte{}}
@@ -70,13 +70,13 @@ func mergedBy(t *rapid.T, tb testing.TB, current, archive *replica, keep bool) *
 	return m
 }
 
-// isHeld reports whether a user's merged credential is the one that the cluster had before.
+// isHeld reports whether a user's credential after a restore is the one that the cluster already had, and not the backup's.
 func isHeld(before View, c *Credential) bool {
 	was, ok := before.Credential(c.ID)
 	return ok && !c.Shared() && was.CreateIndex == c.CreateIndex && (was.State != CredentialEmpty || c.State == CredentialEmpty)
 }
 
-// checkKept checks the parts that come from the current state: the cluster itself, and the revocations.
+// checkKept checks that a restore has preserved the cluster's own identity, members and revocations.
 func checkKept(t *rapid.T, before, old, after View) {
 	t.Helper()
 	was, _ := before.Cluster()
@@ -132,7 +132,7 @@ func checkKept(t *rapid.T, before, old, after View) {
 	}
 }
 
-// checkPeopleMerged checks the users' records, and that no single-use value has come back.
+// checkPeopleMerged checks the users' records after a restore, and that the backup has brought back no session or single-use value.
 func checkPeopleMerged(t *rapid.T, before, old, after View) {
 	t.Helper()
 	for s := range after.Sessions() {
@@ -159,10 +159,12 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 	}
 	for c := range before.Credentials() {
 		if then, ok := old.Credential(c.ID); ok && then.State == CredentialActive && then.ObtainTime > c.ObtainTime {
-			continue // The archive's newer version may replace the credential.
+			// Skip a credential of which the backup has a newer version, because the restore may replace it.
+			continue
 		}
 		if u, ok := after.User(c.User()); ok && u.RevokedIndex == after.index {
-			continue // the archive shows that the user has left
+			// The restore itself revoked this user, so their credential need not survive.
+			continue
 		}
 		_, hasUser := before.User(c.User())
 		if (hasUser || c.IsSharedAccount()) && c.IsAccount() && c.State == CredentialActive && c.Attempt == nil && len(c.Sealed) > 0 {
@@ -219,7 +221,7 @@ func checkPeopleMerged(t *rapid.T, before, old, after View) {
 
 func (n *Node) meta() *Meta { return &n.Meta }
 
-// checkRestored checks the parts that come from the archive.
+// checkRestored checks the records that a restore takes from the backup, such as agents, upstreams and policies.
 func checkRestored(t *rapid.T, before, old, after View) {
 	t.Helper()
 	if a, b := count(old.Agents()), count(after.Agents()); a != b {
@@ -263,7 +265,8 @@ func checkRestored(t *rapid.T, before, old, after View) {
 		}
 	}
 	for c := range before.Credentials() {
-		// An archived account replaces an empty record and keeps its own generation. If its user is revoked, the generation advances from there.
+		// A credential that the restore empties must get a higher version number (generation). The exception is an empty record that was replaced
+		// by the backup's account and then revoked: its number continues from the backup's.
 		archived, isArchived := old.Credential(c.ID)
 		isReplaced := isArchived && holdsToken(archived) && c.State == CredentialEmpty && after.state(c.ID) == CredentialRevoked
 		if now, ok := after.Credential(c.ID); ok && !holdsToken(now) && !isHeld(before, now) && !isReplaced && now.Generation <= c.Generation {
@@ -299,7 +302,7 @@ func (v View) state(credential string) CredentialState {
 	return c.State
 }
 
-// checkIndexes checks that no record has a later index than the state, so that the log can continue.
+// checkIndexes checks that no record names a Raft log index beyond the state's own, which would make it seem newer than later writes.
 func checkIndexes(t *rapid.T, v View) {
 	t.Helper()
 	check := func(what string, indexes ...uint64) {
@@ -401,7 +404,8 @@ func TestRestoreIntoTheSameClusterNeverRevivesRevokedAccess_Long(t *testing.T) {
 	})
 }
 
-// checkWorkingTokensKept checks that a token issued after the backup works exactly if the archive has the same agent and issuer.
+// checkWorkingTokensKept checks the tokens that were issued after the backup. Such a token must survive the restore exactly if the backup
+// has its agent and, for a user's token, the same issuer for that user.
 func checkWorkingTokensKept(t *rapid.T, before, old, after View) {
 	now := timeAt(after.index)
 	for x := range before.GatewayTokens() {
@@ -418,7 +422,8 @@ func checkWorkingTokensKept(t *rapid.T, before, old, after View) {
 			want = want && ok && p.sharesIssuerWith(then)
 		}
 		if u, ok := after.User(x.User); ok && u.RevokedIndex == after.index {
-			continue // the archive shows that the user has left
+			// The restore itself revoked this user, so their token need not work.
+			continue
 		}
 		kept, ok := after.GatewayTokenByHash(x.Hash)
 		if works := ok && after.CheckGatewayToken(kept, now) == nil; works != want {
@@ -432,7 +437,8 @@ func TestRestoreIntoAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 		there, here := newHistory(rt, t, "c0", Level), newHistory(rt, t, "c1", Level)
 		there.grow(0, 40)
 		here.grow(0, 20)
-		here.raiseTo(there.state.Read().LevelInUse()) // a cluster refuses the archive of a higher level
+		// Upgrade the target cluster first, because a cluster refuses a backup from a higher compatibility level.
+		here.raiseTo(there.state.Read().LevelInUse())
 		keep := rapid.Bool().Draw(rt, "keep tokens")
 		before, old := here.state.Read(), there.state.Read()
 		here.state = mergedBy(rt, t, here.state, there.state, keep)
@@ -448,9 +454,10 @@ func TestRestoreIntoAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 				refused = true
 			}
 			if u, ok := after.User(x.User); ok {
-				// This cluster may have deactivated a SCIM user with the user's name.
+				// The restored token must also be refused if the target cluster has an inactive SCIM record that matches the token's user by name.
 				a, isBarred := before.SCIMUser(u.BarredBy)
-				// If both states have the user, the restore applies an archived revocation again unless a sign-in followed it.
+				// If both the cluster and the backup have the user, the restore repeats the backup's revocation of that user, unless the backup shows a
+				// later sign-in. The token must then be refused too.
 				then, isArchived := old.User(x.User)
 				isRepeated := isArchived && then.RevokedIndex > then.GrantIndex && u.RevokedIndex == after.index
 				refused = refused || (isBarred && !a.Active) || isRepeated

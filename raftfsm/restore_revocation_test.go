@@ -49,7 +49,7 @@ func TestNewerBackupRestoresAnEmergencyStopUnlessItWasLiftedSince(t *testing.T) 
 	}
 }
 
-func TestRestoreKeepsTheProvidersTokensOfAnAgentRevoked(t *testing.T) {
+func TestRestoreKeepsTheTimeAtWhichAnAgentWasRevoked(t *testing.T) {
 	for _, name := range []string{"FinanceAgent", AgentInteractive} {
 		r := populated(t)
 		archive := snapshotOf(t, r.State)

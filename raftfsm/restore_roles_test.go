@@ -22,7 +22,8 @@ func membership(v View, role string) string {
 	return strings.Join(slices.Compact(who), " ")
 }
 
-// In the archive, A has the role r by its own record. B, a user, a group and the built-in agent have it by the role's record.
+// A role can be assigned in two places. In the backup, the record of the agent "A" names the role "r", while the role's record names the
+// agent "B", a user, a group and the built-in agent.
 func TestRestoreDoesNotBringBackRemovedRoleAssignments(t *testing.T) {
 	agent := func(name string, roles ...string) Command { return &PutAgent{Agent: Agent{Name: name, Roles: roles}} }
 	role := func(r Role) Command { r.Name = "r"; return &PutRole{Role: r} }
@@ -46,9 +47,11 @@ func TestRestoreDoesNotBringBackRemovedRoleAssignments(t *testing.T) {
 		{"agent taken from the role", []Command{role(withoutB)}, "A corp#ann corp#staff interactive"},
 		{"user taken from the role", []Command{role(Role{Agents: whole.Agents, Groups: whole.Groups})}, "A B corp#staff interactive"},
 		{"group taken from the role", []Command{role(Role{Agents: whole.Agents, Users: whole.Users})}, "A B corp#ann interactive"},
-		{"role deleted", []Command{&DeleteRole{Name: "r"}}, "A"}, // The agent A keeps the role, because its own record names it.
+		// The agent "A" keeps the deleted role, because the assignment is stored in the agent's own record.
+		{"role deleted", []Command{&DeleteRole{Name: "r"}}, "A"},
 		{"role deleted and made again", []Command{&DeleteRole{Name: "r"}, role(Role{Agents: []string{"B"}})}, "A B"},
-		{"agents deleted", []Command{gone("A"), gone("B")}, all}, // Deleted agents return blocked, so their roles grant nothing.
+		// Deleted agents get their roles back. That is safe, because a restore brings such agents back blocked.
+		{"agents deleted", []Command{gone("A"), gone("B")}, all},
 		{"agent deleted and made again", []Command{gone("A"), agent("A")}, "B corp#ann corp#staff interactive"},
 		{"agent taken from the role, then deleted", []Command{role(noAgents), gone("B")}, "A corp#ann corp#staff"},
 		{"all deleted", []Command{&DeleteRole{Name: "r"}, gone("A"), gone("B")}, "A B"},

@@ -60,12 +60,14 @@ func TestRestoreOfABackupWithAnotherIssuerKeepsOnlyThatIssuersUsers(t *testing.T
 	}
 }
 
-// A pending revocation keeps its id, so later refresh tokens must skip its generation.
+// A queued revocation of a refresh token survives a restore. Its id contains the credential's version number (generation), so new refresh
+// tokens must skip that number.
 func TestRestoreKeepsPendingTokenRevocations(t *testing.T) {
 	r := connected(t)
 	archive := snapshotOf(t, r.State)
 	r.must(connectInNewFlow("second", ann, 2, "2nd")...)
-	r.must(moved()) // This queues the token of generation 2 for revocation.
+	// Moving the upstream to another host discards ann's second refresh token, and queues it for revocation.
+	r.must(moved())
 	m := restore(t, r, archive, true)
 	if got := summaryOf(m.Read(), annLedger); got != "uncertain 1 due 0 failures 0" || count(m.Read().PendingTokenRevocations()) != 1 {
 		t.Fatalf("credential = %q with %d pending revocations, want it uncertain with 1", got, count(m.Read().PendingTokenRevocations()))
@@ -81,7 +83,7 @@ func TestRestoreKeepsPendingTokenRevocations(t *testing.T) {
 	}
 }
 
-func TestRestoreSetsTheStateOfUserCredentials(t *testing.T) {
+func TestUserCredentialsAfterARestoreReflectEventsBeforeAndSinceTheBackup(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		before, since []Command
@@ -119,7 +121,8 @@ func TestRestoreSetsTheStateOfUserCredentials(t *testing.T) {
 	}
 }
 
-// A provider is kept without its secret. A registration is dropped, so that the gateway registers again.
+// If a backup's secrets cannot be decrypted, an identity provider is restored without its client secret. A dynamic OAuth client
+// registration is dropped instead, so that the gateway registers again.
 func TestRestoreWithoutSecretsKeepsProvidersAndDropsRegistrations(t *testing.T) {
 	r := connected(t)
 	nothing := func(SealedValue) (map[string][]byte, error) { return nil, nil }

@@ -92,7 +92,7 @@ func TestRevokeIsIdempotentAndRefusesInvalidRevocations(t *testing.T) {
 	})
 }
 
-func TestLateRevocationSparesAccessGrantedAfterANewerOne(t *testing.T) {
+func TestDelayedRevocationIsIgnoredIfAccessWasRevokedAndGrantedAgainSince(t *testing.T) {
 	const agent, credential = "FinanceAgent", "crm:gateway"
 	revokeAgent := func(id string) Command {
 		return &Revoke{Revocation: Revocation{ID: id, Kind: RevokeAgent, Subject: agent}}
@@ -183,7 +183,7 @@ func TestLateRevocationSparesAccessGrantedAfterANewerOne(t *testing.T) {
 	}
 }
 
-// ended returns the log index at which a subject was last revoked.
+// ended returns the Raft log index at which an agent, credential or token was last revoked, or 0.
 func ended(v View, kind SubjectKind, id string) uint64 {
 	switch kind {
 	case RevokeAgent:
@@ -202,9 +202,9 @@ func ended(v View, kind SubjectKind, id string) uint64 {
 	return 0
 }
 
-// A command for a shared credential cannot set the fields that only a refresh may set. Only upstreams that users connect have a binding
-// index.
-func TestPutUpstreamClearsRefreshStateAndTracksBindingIndex(t *testing.T) {
+// PutUpstream must ignore a refresh token, refresh attempt or revocation in the credential that it stores. BindingIndex, the Raft log index
+// of the last edit that invalidated users' credentials, is set only if users connect accounts at the upstream.
+func TestPutUpstreamIgnoresRefreshFieldsAndRecordsWhenAccountsWereInvalidated(t *testing.T) {
 	r := populated(t)
 	hash := hashOf(7)
 	put := func(grant Grant, generation uint64) Upstream {

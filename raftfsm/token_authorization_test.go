@@ -16,7 +16,7 @@ func code(id, user, authorization string) *PutCode {
 	return &PutCode{Time: 62, Code: Code{ID: id, RedirectURI: "https://client.example/cb", Challenge: "c", ExpireTime: 120, Authorization: a}}
 }
 
-// redeem returns a command that redeems an authorization code for the refresh token with the given number.
+// redeem returns a command that redeems an authorization code. The hash of the new refresh token is derived from the parameter refresh.
 func redeem(code string, refresh byte) *TakeCode {
 	h := hashOf(refresh)
 	return &TakeCode{Time: 63, ID: code, RefreshHash: h[:], ExpireTime: 5000, Family: []byte("family")}
@@ -90,7 +90,7 @@ func withTime(c *RotateRefreshToken, now int64) *RotateRefreshToken {
 	return c
 }
 
-func TestAuthorizationsArePurged(t *testing.T) {
+func TestPurgeRemovesExpiredOAuthCodesClientsAuthorizationsAndSigningKeys(t *testing.T) {
 	r := fuzzed(t)
 	r.must(
 		&UseOnce{Used: Used{ID: "j", ExpireTime: 100}},
@@ -116,7 +116,7 @@ func TestAuthorizationsArePurged(t *testing.T) {
 	}
 }
 
-func TestRestoreKeepsTheKeyForClientIDs(t *testing.T) {
+func TestRestorePrefersTheBackupsKeyForOAuthClientIDsToTheCurrentOne(t *testing.T) {
 	for name, c := range map[string]struct{ current, archived, want string }{
 		"a new cluster":                {"", "archived", "archived"},
 		"a new cluster with a key":     {"current", "archived", "archived"},

@@ -10,7 +10,7 @@ func rotateToken(old, id string, h byte) *RotateGatewayToken {
 	return &RotateGatewayToken{Time: 100, Old: old, EndTime: 200, ID: id, Hash: hashOf(h), ExpireTime: 900}
 }
 
-// owned returns a state in which ann owns FinanceAgent, which has the token t2 for bob.
+// owned returns a state in which the user ann owns the agent "FinanceAgent", and that agent's token "t2" was issued for the user bob.
 func owned(t testing.TB) *replica {
 	r := signedIn(t)
 	issue := token("t2", "FinanceAgent", 2)
@@ -54,14 +54,15 @@ func TestLastUseOfAGatewayTokenNeverMovesBackwards(t *testing.T) {
 	r := owned(t)
 	r.must(
 		&UseGatewayTokens{Uses: []TokenUse{{"none", 70}, {"t2", 70}}},
-		&UseGatewayTokens{Uses: []TokenUse{{"t2", 60}}}, // A node reports an earlier use late.
+		// This report of a use at time 60 arrives late, and must not overwrite the use at time 70.
+		&UseGatewayTokens{Uses: []TokenUse{{"t2", 60}}},
 	)
 	if x, _ := r.Read().GatewayToken("t2"); x.UseTime != 70 {
 		t.Errorf("UseTime = %d, want 70", x.UseTime)
 	}
 }
 
-// A new owner must know which tokens the previous owner may have kept.
+// The new owner of an agent needs to know of which tokens the departed owner may still have a copy.
 func TestAgentsTokensAreMarkedAsExposedWhenItsOwnerLeaves(t *testing.T) {
 	for name, c := range map[string]struct {
 		commands []Command
@@ -104,7 +105,8 @@ func revokeToken(id string) *Revoke {
 	return &Revoke{Time: 90, Revocation: Revocation{ID: "end " + id, Kind: RevokeToken, Subject: id}}
 }
 
-// A restore brings tokens back, but undoes neither a shortened lifetime nor the mark that their owner has left.
+// After the backup, a token's lifetime is shortened by a rotation, and the token is flagged because its agent's owner has left. Restoring
+// the backup must undo neither change.
 func TestRestoreKeepsTheCurrentRotationStateOfAToken(t *testing.T) {
 	r := owned(t)
 	archive := snapshotOf(t, r.State)

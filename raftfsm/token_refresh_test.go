@@ -9,7 +9,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-// rotation presents refresh tokens of the authorization au-ann. Tokens are numbered in the order of their issue, and the first is 0.
+// rotation plays an OAuth client of the user ann that redeems refresh tokens. Tokens are numbered from 0 in the order of their issue.
 type rotation struct {
 	*replica
 	now             int64

@@ -13,7 +13,7 @@ func scriptsAgent(longest int64) *PutAgent {
 	return &PutAgent{Time: 90, Agent: Agent{Name: "Scripts", Owner: bob, SelfServiceMillis: longest}}
 }
 
-// selfIssued creates a token of ann at the time 100.
+// selfIssued returns a command with which the user ann issues a token for herself at time 100.
 func selfIssued(id string, expires int64) *PutGatewayToken {
 	return &PutGatewayToken{Time: 100, BrowserSession: "browser", Token: GatewayToken{
 		ID: id, Name: id, Hash: sha256.Sum256([]byte(id)), Agent: "Scripts", User: ann, ExpireTime: expires,
@@ -47,7 +47,7 @@ func (r *replica) wantTokenCheck(id string, want error) {
 	}
 }
 
-func TestSelfIssuedTokenIsCheckedAtItsCommit(t *testing.T) {
+func TestSelfIssuedTokenIsStoredOnlyWithAValidLifetimeNameUserAndAgent(t *testing.T) {
 	next, forBob, namesake, admitted := selfIssued("next", 1100), selfIssued("next", 1100), selfIssued("next", 1100), scriptsAgent(1000)
 	forBob.Token.User = bob
 	namesake.Token.Name = "own"
@@ -139,7 +139,7 @@ func TestSelfIssuedTokenIsNotMarkedAsExposedWhenTheAgentsOwnerLeaves(t *testing.
 	}
 }
 
-// beginSelfService signs in the user that peopled creates, and issues a token as that user, which random commands seldom achieve.
+// beginSelfService signs in the user "idp1#sub1", who then issues their own token. Random commands seldom complete these steps.
 func (h *history) beginSelfService() {
 	const lifetime = 5 * 24 * 60 * 60 * second
 	now := timeAt(h.state.Applied())
@@ -160,7 +160,8 @@ func (h *history) beginSelfService() {
 	}
 }
 
-// endsSelfIssued reports whether t is self-issued and must be invalid, because its user is missing or refused, or its session is revoked.
+// endsSelfIssued reports whether t is a token that a user issued for themselves and that must now be invalid. That is so if the user is
+// missing, the identity provider has refused them, or the session in which they issued it is revoked.
 func endsSelfIssued(v View, t *GatewayToken) bool {
 	u, ok := v.User(t.User)
 	return t.SelfIssued && (!ok || u.RefusedTime != 0 || v.Revoked(RevokeSession, t.Session, t.CreateIndex))

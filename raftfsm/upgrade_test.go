@@ -14,7 +14,8 @@ import (
 	"pgregory.net/rapid"
 )
 
-// While a cluster is upgraded, nodes of the released program and of this one apply the same log, and may begin with each other's snapshots.
+// During a rolling upgrade, nodes of the last release and of this version apply the same Raft log and load each other's snapshots. So both
+// versions must compute identical states.
 func TestUpgradeReachesTheSameStateAsTheReleasedVersion(t *testing.T) {
 	program := filepath.Join(os.Getenv("RELEASED"), "replay")
 	if _, err := os.Stat(program); err != nil {
@@ -38,8 +39,8 @@ func TestUpgradeReachesTheSameStateAsTheReleasedVersion(t *testing.T) {
 	})
 }
 
-// drawCommand omits several types of commands, so this test applies an example of every type in random orders. Each has a request id, which
-// puts its outcome into the snapshot.
+// The generator of random commands omits several command types, so this test applies an example of every type, in random orders, with both
+// this version and the last release. Each command has a request id, so that its result is part of the compared snapshots.
 func TestUpgradeAgreesOnEveryTypeOfCommand(t *testing.T) {
 	program := filepath.Join(os.Getenv("RELEASED"), "replay")
 	level, start := releasedLevel(t, program), snapshotOf(t, fuzzed(t).State)
@@ -56,7 +57,7 @@ func TestUpgradeAgreesOnEveryTypeOfCommand(t *testing.T) {
 	})
 }
 
-// growWithin applies some random commands that are not beyond a level.
+// growWithin applies up to 40 random commands, and skips those that need a higher compatibility level than the given one.
 func (h *history) growWithin(level uint16) {
 	for range rapid.IntRange(0, 40).Draw(h.t, "commands") {
 		if c, id := drawCommand(h.t, h.state.Read()); LevelOf(c) <= level {
@@ -76,7 +77,8 @@ func releasedLevel(t *testing.T, program string) (level uint16) {
 	return level
 }
 
-// replay has the released program restore a snapshot, if there is one, and apply entries. It returns the resulting snapshot.
+// replay runs the last release's state machine as a process, which loads the snapshot, if any, and applies the Raft log entries. It returns
+// the snapshot of the resulting state.
 func replay(t *rapid.T, program string, snapshot []byte, entries [][]byte) []byte {
 	var in, out, problem bytes.Buffer
 	for _, data := range append([][]byte{snapshot}, entries...) {

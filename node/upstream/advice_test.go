@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRefusalsNameTheSettingToChange(t *testing.T) {
+func TestAdviceForOAuthErrorsNamesTheSettingToChange(t *testing.T) {
 	refused := func(code, said string) error {
 		return fmt.Errorf("ask for a token: %w",
 			&tokenclient.Error{Outcome: tokenclient.Refused, Status: http.StatusBadRequest, Code: code, Description: said})

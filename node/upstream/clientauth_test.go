@@ -16,7 +16,8 @@ const (
 	secretBasic = discovery.AuthClientSecretBasic
 )
 
-// newRegisteringFixture returns a fixture whose upstream crm has a server that registers clients with the given methods.
+// newRegisteringFixture returns a fixture with the upstream "crm", and that upstream's authorization server. The server supports dynamic
+// client registration with the given client authentication methods.
 func newRegisteringFixture(t *testing.T, methods ...string) (*fixture, *oauthtest.Provider) {
 	f, s := newFixture(t), oauthtest.NewServer(t)
 	s.Methods = methods
@@ -25,14 +26,14 @@ func newRegisteringFixture(t *testing.T, methods ...string) (*fixture, *oauthtes
 	return f, s
 }
 
-// listBothMethods makes a server's metadata offer both ways to send a secret, whichever its registration endpoint accepts.
+// listBothMethods makes an authorization server advertise client_secret_basic and client_secret_post, even if it accepts only one of them.
 func listBothMethods(s *oauthtest.Provider) {
 	s.Behave(oauthtest.Behaviour{Metadata: func(m map[string]any) {
 		m["token_endpoint_auth_methods_supported"] = []string{secretBasic, secretPost}
 	}})
 }
 
-// connectAt takes ann through a whole connect flow at a server.
+// connectAt runs the whole OAuth flow in which the user ann connects her account at the authorization server s.
 func (f *fixture) connectAt(s *oauthtest.Provider) error {
 	f.t.Helper()
 	page := httptest.NewRecorder()
@@ -44,7 +45,7 @@ func (f *fixture) connectAt(s *oauthtest.Provider) error {
 	return f.Finish(f.t.Context(), f.takeFlow(callback.String()), callback.Query())
 }
 
-// usesAccountAt connects, refreshes and revokes ann's account, and returns the client that the server saw.
+// usesAccountAt connects, refreshes and revokes ann's account at the authorization server s, and returns the OAuth client that was used.
 func (f *fixture) usesAccountAt(s *oauthtest.Provider) oauthtest.Client {
 	f.t.Helper()
 	if err := f.connectAt(s); err != nil {
@@ -123,7 +124,7 @@ func TestSecondConnectSucceedsIfTheServerConfirmedTheWrongAuthMethod(t *testing.
 	f.usesAccountAt(s)
 }
 
-func TestStoredBasicClientIsReplacedOnlyIfItFails(t *testing.T) {
+func TestOAuthClientRegisteredWithBasicAuthIsReplacedOnlyIfTheServerRejectsIt(t *testing.T) {
 	for name, test := range map[string]struct {
 		pythonSDK bool
 		want      string
@@ -136,7 +137,8 @@ func TestStoredBasicClientIsReplacedOnlyIfItFails(t *testing.T) {
 			s.PythonSDK = test.pythonSDK
 			listBothMethods(s)
 			f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#bob", IdP: "corp", Subject: "bob"}})
-			f.beginAs("corp#bob") // This registers a client with Basic, since the server still refuses the preferred method.
+			// Bob's OAuth flow makes the gateway register a client with client_secret_basic, the only method that the server accepts so far.
+			f.beginAs("corp#bob")
 			s.Lock()
 			s.Methods = []string{secretBasic, secretPost}
 			s.Unlock()
@@ -147,7 +149,7 @@ func TestStoredBasicClientIsReplacedOnlyIfItFails(t *testing.T) {
 	}
 }
 
-func TestRefusalOfANewClientKeepsTheReason(t *testing.T) {
+func TestErrorQuotesTheServersReasonForRefusingANewlyRegisteredClient(t *testing.T) {
 	f, s := newRegisteringFixture(t, secretBasic)
 	s.PythonSDK = true
 	err := f.connectAt(s)

@@ -15,7 +15,7 @@ import (
 func TestConnectingAccountsReusesRecentlyDiscoveredOAuthMetadata(t *testing.T) {
 	const bob = "corp#bob"
 	for name, c := range map[string]struct {
-		wasDown bool // the server was down while ann connected
+		wasDown bool // the authorization server was down while the user ann connected her account
 		edit    func(*fixture, raftfsm.Upstream)
 		after   time.Duration
 		user    string

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestOutdatedConnectionsAreNotStoredAndTheirTokensAreRevoked(t *testing.T) {
+func TestTokensOfAnOAuthFlowThatBecameOutdatedAreRevokedInsteadOfStored(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(*fixture, *authority)
 		asked     int
@@ -76,7 +76,8 @@ func TestOutdatedConnectionsAreNotStoredAndTheirTokensAreRevoked(t *testing.T) {
 			if ended := strings.Join(a.revokedTokens(), " "); ended != c.ended {
 				t.Errorf("revoked %q, want %q", ended, c.ended)
 			}
-			// A refresh drops its outbox entry only after it has notified the waiting callers.
+			// Poll until the outbox, the on-disk record of token requests, is empty. A refresh deletes its entry only after it has woken its
+			// callers.
 			for deadline := time.Now().Add(10 * time.Second); len(f.outbox.Entries()) != 0; time.Sleep(time.Millisecond) {
 				if time.Now().After(deadline) {
 					t.Fatalf("the outbox holds %+v, want it empty", f.outbox.Entries())
@@ -94,7 +95,7 @@ func TestOutdatedConnectionsAreNotStoredAndTheirTokensAreRevoked(t *testing.T) {
 	}
 }
 
-// The client registration with which the flow began is replaced before the user returns.
+// The gateway's OAuth client registration is replaced while the user is at the consent page, so the code belongs to the former client.
 func TestOAuthFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
@@ -113,8 +114,9 @@ func TestOAuthFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
 	}
 }
 
-// The test also checks that a sign-in flow cannot be used to connect an account.
-func TestCodeIsRedeemedOnlyOnceAndOnlyForAConsumedFlow(t *testing.T) {
+// An authorization code may be redeemed only after the callback has claimed its OAuth flow. The flow must also be one for connecting an
+// account, not for signing in.
+func TestAuthorizationCodeIsRedeemedOnlyOnceAndOnlyAfterItsCallback(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	for name, change := range map[string]func(*raftfsm.Flow){
@@ -147,25 +149,25 @@ func TestAuthorizationCodeIsNotSentWithoutAnAuditRecord(t *testing.T) {
 	}
 }
 
-// cutOff is an unreachable leader: every delivery fails.
+// cutOff is a fake Leader that cannot be reached: every attempt to send it a command fails.
 type cutOff struct {
 	Leader
 	leave context.CancelFunc
 }
 
-// Deliver implements Leader.
+// Deliver cancels the caller's context and fails, as if the node stopped while the cluster had no leader.
 func (c cutOff) Deliver(context.Context, raftfsm.Command) error {
 	c.leave()
 	return errors.New("nobody leads")
 }
 
-// stalledLeader times out on every delivery until recovered is closed.
+// stalledLeader is a fake Leader at which every command times out until the channel recovered is closed.
 type stalledLeader struct {
 	Leader
 	recovered chan struct{}
 }
 
-// Deliver implements Leader.
+// Deliver reports a timeout until the channel recovered is closed, and then forwards commands to the wrapped Leader.
 func (s stalledLeader) Deliver(ctx context.Context, c raftfsm.Command) error {
 	select {
 	case <-s.recovered:
@@ -175,7 +177,7 @@ func (s stalledLeader) Deliver(ctx context.Context, c raftfsm.Command) error {
 	}
 }
 
-func TestConnectionIsStoredAfterAStallThatOutlastsTheCallback(t *testing.T) {
+func TestAccountIsStoredEvenIfTheLeaderStallsUntilAfterTheOAuthCallback(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	u := f.setUpAccounts(a)
 	flow, recovered := f.begin(), make(chan struct{})
@@ -195,8 +197,9 @@ func TestConnectionIsStoredAfterAStallThatOutlastsTheCallback(t *testing.T) {
 	}
 }
 
-// The node stops after it has received the tokens, but before it has delivered them to the leader.
-func TestRestartedNodeStoresTokensFromTheOutbox(t *testing.T) {
+// A node stops after it has received a user's OAuth tokens, but before it has passed them to the leader. After the restart, it must recover
+// the tokens from its outbox, the on-disk record of token requests and responses.
+func TestRestartedNodeCommitsTheTokensThatItHadSavedOnDisk(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	u := f.setUpAccounts(a)
 	flow, lost := f.begin(), f.begin()
@@ -217,7 +220,7 @@ func TestRestartedNodeStoresTokensFromTheOutbox(t *testing.T) {
 	if err := f.deliverConnection(ctx, command); err == nil {
 		t.Fatal("deliverConnection succeeded without a leader, want an error")
 	}
-	// The outbox records that this attempt was sent, but has no response for it.
+	// Simulate a second code exchange whose response was lost: the on-disk outbox records only that the request was sent.
 	if err := f.outbox.Mark(outbox.Mark{
 		Attempt: lost.Attempt.ID, Credential: command.Credential.ID, Kind: kindCode, Time: f.now(), Incarnation: f.process,
 	}); err != nil {
@@ -249,7 +252,7 @@ func TestSecretsOfConnectedAccountsAreEncrypted(t *testing.T) {
 	}
 }
 
-// Earlier versions used one client and one redirect URI at every server.
+// Earlier releases registered the same redirect URI at every authorization server, whereas new registrations get one for each server.
 func TestOAuthClientsRegisteredByEarlierReleasesKeepWorking(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)

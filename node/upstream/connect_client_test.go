@@ -19,8 +19,9 @@ import (
 // strictServer is an authorization server that restricts each client to the scopes of its registration.
 type strictServer struct {
 	*httptest.Server
-	documents      bool // announce support for client metadata documents
-	documentStatus int  // the authorization page's HTTP status for a client with a metadata document
+	documents bool // announce support for client metadata documents
+	// documentStatus is the HTTP status of the authorization page for a client that identifies itself by a client metadata document.
+	documentStatus int
 	refuses        func(scope string) bool
 
 	mu     sync.Mutex
@@ -65,7 +66,7 @@ func newStrictServer(t *testing.T) *strictServer {
 	return s
 }
 
-// authorizationRequest starts a connect flow for ann, and returns the parameters that her browser would send.
+// authorizationRequest starts the OAuth flow for ann's account, and returns the query that her browser would send to the consent page.
 func (f *fixture) authorizationRequest(moreScopes ...string) url.Values {
 	f.t.Helper()
 	to, err := f.Connect(f.t.Context(), ConnectRequest{User: ann, Upstream: "crm", Question: Question{Scopes: moreScopes}})
@@ -117,7 +118,7 @@ func TestRegistrationWithoutScopesIsReplacedWhenTheServerRejectsThem(t *testing.
 	}
 }
 
-func TestConfiguredIssuerKeepsTheScopesOfTheUpstream(t *testing.T) {
+func TestScopesThatTheUpstreamAdvertisesAreRequestedEvenWithAConfiguredIssuer(t *testing.T) {
 	elsewhere := newAuthority(t)
 	for challenge, want := range map[string]string{
 		`Bearer scope="narrow"`: "narrow",
@@ -150,8 +151,9 @@ func TestConnectChoosesMetadataDocumentOrDynamicRegistration(t *testing.T) {
 	for name, test := range map[string]struct {
 		publicURL, setting string
 		documentStatus     int
-		closed             bool   // the server refuses registrations
-		want               []bool // whether each attempt uses the document; the user never returns
+		closed             bool // the server refuses registrations
+		// want says, for each of several OAuth flows that the user abandons, whether the gateway identifies itself by its metadata document.
+		want []bool
 	}{
 		"public gateway":               {public, "", 200, false, []bool{true, false, false}},
 		"document is rejected":         {public, "", 400, false, []bool{false, false}},

@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// withRegistration lets clients register at the authority. Secrets expire after secretLife, unless that is 0.
+// withRegistration adds dynamic client registration to the fake authorization server. The client secrets that it issues expire after
+// secretLife, or never if that is 0.
 func (a *authority) withRegistration(t *testing.T, methods string, secretLife time.Duration) {
 	var registered atomic.Int64
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -36,7 +37,7 @@ func (a *authority) withRegistration(t *testing.T, methods string, secretLife ti
 	a.metadata = fmt.Sprintf(`,"registration_endpoint":%q,"token_endpoint_auth_methods_supported":[%s]`, s.URL, methods)
 }
 
-// checkRefreshable checks that ann's account still has a client with which it can be refreshed.
+// checkRefreshable checks that the gateway still has an OAuth client with which it can refresh ann's account.
 func (f *fixture) checkRefreshable() {
 	f.t.Helper()
 	account := f.annsAccount()

@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The user is already connected. The stored credential must stay usable unless the response brings a better one.
+// A user who already has a connected account connects it again, and the token endpoint misbehaves. The stored credential must keep working,
+// unless the response has a usable new token.
 func TestBadCodeExchangeResponsesKeepTheExistingCredential_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer http.HandlerFunc
@@ -19,8 +20,9 @@ func TestBadCodeExchangeResponsesKeepTheExistingCredential_Long(t *testing.T) {
 		token  string        // the token that calls use afterwards, or empty for the old one
 		scope  string        // the stored scope, or empty for the requested one
 		life   time.Duration // the token's lifetime, or 0 if it is unknown
-		reuses bool          // the previous refresh token is kept
-		stray  string        // an unusable new token, which is revoked once the old credential is gone
+		reuses bool          // whether the credential is expected to keep its previous refresh token
+		// stray is a token from an unusable response. The gateway must revoke it once the user's existing credential is gone.
+		stray string
 	}{
 		"late":               {answer: late, kind: ErrServer, says: "outcome of the token request is unknown"},
 		"hangs up":           {answer: hangsUp, kind: ErrServer, says: "outcome of the token request is unknown"},
@@ -110,13 +112,13 @@ func TestBadCodeExchangeResponsesKeepTheExistingCredential_Long(t *testing.T) {
 	}
 }
 
-// An upstream refuses a token, which causes a refresh. The refresh token is presented again only if the response says that it was not
-// consumed.
+// The upstream rejects an access token, so the gateway refreshes it, and the token endpoint misbehaves. The gateway may send the same
+// refresh token again only if the response shows that the token was not used up.
 func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		answer http.HandlerFunc
 		state  raftfsm.CredentialState // the expected state, or empty for active
-		says   string                  // text in the credential's problem, or empty if the refresh succeeds
+		says   string                  // text expected in Credential.Problem, or empty if the refresh succeeds
 		token  string                  // the token that calls use afterwards, or empty for the old one
 		scope  string                  // the stored scope, or empty if it is unchanged
 		next   string                  // the refresh token that is sent next, or empty if there is none
@@ -171,7 +173,8 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 			}
 			asked, times := a.tokenRequests(), 1
 			if c.says != "" && c.next != "" {
-				times = max(2, len(asked)) // The token was not consumed, so the refresh is retried while the call waits.
+				// Expect at least two token requests: the failure did not use up the refresh token, so the gateway retries while the call waits.
+				times = max(2, len(asked))
 			}
 			if len(asked) != times || asked[0].Get("refresh_token") != "refresh-1" || asked[0].Get("resource") != u.URL || a.strays != 0 {
 				t.Fatalf("token requests = %v and %d to other addresses, want %d with the refresh token and the resource", asked, a.strays, times)
@@ -205,7 +208,8 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 				t.Errorf("scope = %q, lifetime = %s; want %q, %s", now.Scope, life, c.scope, c.life)
 			}
 			a.setTokenHandler(nil)
-			f.clock.Store(int64(2 * time.Second)) // Skip the backoff that follows a failure.
+			// Advance the clock beyond the backoff that follows a failed refresh.
+			f.clock.Store(int64(2 * time.Second))
 			err = f.refresh.Renew(t.Context(), now.ID, now.Generation)
 			var presented []string
 			for _, form := range a.tokenRequests() {
@@ -216,7 +220,8 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 				want = nil
 			}
 			if c.says != "" && c.state == raftfsm.CredentialActive {
-				return // The credential is still in backoff, because package refresh has its own clock.
+				// The next refresh cannot be checked here. It is still in backoff, because the package refresh does not use the test's clock.
+				return
 			}
 			if !slices.Equal(presented, want) || (err == nil) != (c.next != "") {
 				t.Errorf("the next refresh sent %q (err %v), want %q", presented, err, want)
@@ -225,8 +230,9 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 	}
 }
 
-// A refresh token from an otherwise unusable response is used for the next attempt, but one call causes only a few attempts.
-func TestSalvagedRefreshTokenIsUsedWithBoundedRetries(t *testing.T) {
+// The token endpoint keeps returning a new refresh token but no access token. The gateway retries with each new refresh token, but one MCP
+// call must cause at most four token requests.
+func TestRefreshTokenFromAnUnusableResponseIsUsedForALimitedNumberOfRetries(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	u := f.setUpAccounts(a)
 	f.connect()

@@ -106,7 +106,8 @@ func (a *authority) revokedTokens() []string {
 // publicBase is the address of the cluster in tests.
 const publicBase = "https://gateway.example"
 
-// setUpAccounts stores what ann needs to connect an account, and returns the upstream crm, whose client is registered at a.
+// setUpAccounts stores the settings, identity provider and user that ann needs to connect an account. It returns the upstream "crm", which
+// uses the given authorization server.
 func (f *fixture) setUpAccounts(a *authority) *raftfsm.Upstream {
 	f.t.Helper()
 	f.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: publicBase}})
@@ -115,7 +116,7 @@ func (f *fixture) setUpAccounts(a *authority) *raftfsm.Upstream {
 	return f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, ClientID: "me", Scopes: []string{"read", "write"}})
 }
 
-// putOAuthCRM stores u as the upstream crm, with the authorization code grant.
+// putOAuthCRM stores u as the upstream "crm", with the authorization code grant.
 func (f *fixture) putOAuthCRM(u raftfsm.Upstream) *raftfsm.Upstream {
 	f.t.Helper()
 	u.Name, u.Grant = "crm", raftfsm.GrantAuthorizationCode
@@ -131,7 +132,7 @@ func (f *fixture) apply(c raftfsm.Command) {
 	}
 }
 
-// begin starts a connect flow for ann, and consumes it as her callback would.
+// begin starts the OAuth flow in which the user ann connects an account, and marks the flow as used, as the callback handler would.
 func (f *fixture) begin() *raftfsm.Flow {
 	f.t.Helper()
 	return f.beginAs(ann)
@@ -146,7 +147,7 @@ func (f *fixture) beginAs(user string) *raftfsm.Flow {
 	return f.takeFlow(to)
 }
 
-// takeFlow consumes the flow that the state parameter of a URL identifies.
+// takeFlow finds the OAuth flow that a URL's state parameter identifies, marks it as used, as the callback handler would, and returns it.
 func (f *fixture) takeFlow(address string) *raftfsm.Flow {
 	f.t.Helper()
 	at, err := url.Parse(address)
@@ -164,12 +165,12 @@ func (f *fixture) takeFlow(address string) *raftfsm.Flow {
 	return flow
 }
 
-// finish completes a flow with a code from the authority.
+// finish completes an OAuth flow, as if the authorization server had redirected the browser back with a code.
 func (f *fixture) finish(flow *raftfsm.Flow) error {
 	return f.Finish(f.t.Context(), flow, url.Values{"code": {"code"}, "iss": {flow.Issuer}})
 }
 
-// connect runs a whole connect flow for ann, and returns her credential.
+// connect runs the whole OAuth flow in which the user ann connects an account, and returns her stored credential.
 func (f *fixture) connect() *raftfsm.Credential {
 	f.t.Helper()
 	if err := f.finish(f.begin()); err != nil {
@@ -178,7 +179,7 @@ func (f *fixture) connect() *raftfsm.Credential {
 	return f.annsAccount()
 }
 
-// annsAccount returns ann's credential for crm, and fails the test if she has none.
+// annsAccount returns the credential of the user ann for the upstream "crm", and fails the test if she has none.
 func (f *fixture) annsAccount() *raftfsm.Credential {
 	f.t.Helper()
 	c, ok := f.store.Read().Credential("crm:user/" + ann)
@@ -217,10 +218,10 @@ func respondWith(status int, body string) http.HandlerFunc {
 	}
 }
 
-// late does not respond until the client has given up.
+// late is an HTTP handler that never responds, and returns when the client gives up.
 func late(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() }
 
-// twice writes two answers to one request.
+// twice is a faulty token endpoint that writes two HTTP responses, with different tokens, to one request.
 func twice(w http.ResponseWriter, _ *http.Request) {
 	conn, _, err := http.NewResponseController(w).Hijack()
 	if err != nil {
@@ -244,7 +245,7 @@ func redirects(w http.ResponseWriter, r *http.Request) {
 
 func hangsUp(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }
 
-// isOne reports whether err matches kind. A nil kind matches only a nil error.
+// isOne reports whether err is or wraps the expected error kind. If kind is nil, err must be nil too.
 func isOne(err, kind error) bool {
 	return (kind == nil && err == nil) || (kind != nil && errors.Is(err, kind))
 }

@@ -15,8 +15,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// inside returns addresses that the guard blocks. They are reserved for documentation (RFC 5737, RFC 3849), so that a broken guard makes
-// these tests contact no real service. Package discovery tests the private ranges and the metadata services without a connection.
+// inside returns non-public addresses, which the protection against server-side request forgery must block. They are reserved for
+// documentation (RFC 5737, RFC 3849), so no real service is contacted even if that protection is broken. The package discovery tests
+// private ranges and cloud metadata addresses, without opening a connection.
 func inside() map[string]string {
 	return map[string]string{
 		"plain": "http://192.0.2.1", "TLS": "https://192.0.2.1", "IPv6": "https://[2001:db8::1]", "mapped": "https://[::ffff:192.0.2.1]",
@@ -211,7 +212,7 @@ func TestUnusableAuthorizationServersAreRefusedBeforeTheRedirect(t *testing.T) {
 	}
 }
 
-// metadata returns the metadata of the authorization server at base, with one additional JSON member.
+// metadata returns the JSON metadata of an authorization server with the given base URL, extended by the given JSON member.
 func metadata(base, member string) string {
 	return fmt.Sprintf(
 		`{"issuer":%q,"authorization_endpoint":%q,"token_endpoint":%q,%s}`, base, base+"/authorize?tenant=t", base+"/token", member,
@@ -225,8 +226,8 @@ func countFlows(f *fixture) (n int) {
 	return n
 }
 
-// Connect fails for upstreams with other grants, and for a gateway without a public URL to redirect to.
-func TestUpstreamsWithoutAccountsCannotBeConnected(t *testing.T) {
+// Connect must fail if the upstream does not exist or does not use OAuth accounts, or if the gateway has no public URL for the callback.
+func TestConnectingAnAccountRequiresAnOAuthUpstreamAndAPublicURL(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "open", URL: "https://open.example/mcp", Grant: raftfsm.GrantNone}})

@@ -12,11 +12,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Upstreams of revision 2025-03-26 are their own authorization servers, and some have no metadata.
+// In MCP revision 2025-03-26, an MCP server is its own authorization server, and may publish no OAuth metadata at all.
 func TestAccountsCanBeConnectedAtUpstreamsWithoutResourceMetadata(t *testing.T) {
 	for name, test := range map[string]struct {
 		paths string // the paths that the upstream serves besides its token endpoints
-		page  string // the body for all other paths, or empty for status 404
+		page  string // the response body for paths that the upstream does not serve, or empty for status 404
 		token string // the path at which the code must be redeemed
 		says  string
 	}{

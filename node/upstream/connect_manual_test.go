@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// bindByHand configures the endpoints of a by hand, with a client secret.
+// bindByHand stores the upstream "crm" with a client secret and explicit OAuth endpoints, so that no metadata has to be fetched.
 func (f *fixture) bindByHand(a *authority, issuer string) *raftfsm.Upstream {
 	f.t.Helper()
 	secret := must(f.held.Named(raftfsm.KeyringControl).Seal(crypto.SecretString("secret"), crypto.ClientSecretBinding("crm", 1)))
@@ -21,7 +21,8 @@ func (f *fixture) bindByHand(a *authority, issuer string) *raftfsm.Upstream {
 	})
 }
 
-// The authorization server behaves as NetSuite documents: two hosts, PKCE, Basic authentication, and a lifetime as a string.
+// The fake authorization server follows NetSuite's documentation: its authorization and token endpoints are on different hosts, it uses
+// PKCE and Basic authentication, and it sends expires_in as a string.
 func TestConfiguredOAuthEndpointsNeedNoMetadata(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A server without streams answers GET with 405 before it looks for a token.
+// An MCP server without event streams answers GET with 405 before it checks for a token, so only POST gets its WWW-Authenticate header.
 func TestUpstreamsAuthenticationChallengeIsRequestedWithPOST(t *testing.T) {
 	f := newFixture(t)
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

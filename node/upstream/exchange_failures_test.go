@@ -20,7 +20,7 @@ const (
 	annRefused  = `{"error":"invalid_grant","error_description":"ann@corp.example is disabled"}`
 )
 
-// exchanging is a node with the upstream crm, whose users' tokens it exchanges.
+// exchanging is a fixture for a node that exchanges users' sign-in tokens for access tokens of the upstream "crm".
 type exchanging struct {
 	*fixture
 	servers  *bothServers
@@ -47,7 +47,7 @@ func (x exchanging) present(times, users int) {
 	}
 }
 
-// wantStreak checks the health condition that reports consecutive failed exchanges. If want is empty, there must be no such condition.
+// wantStreak checks the state of the health warning about consecutive failed token exchanges. If want is empty, there must be no warning.
 func (x exchanging) wantStreak(when string, want health.State) {
 	x.t.Helper()
 	var got health.Condition
@@ -92,7 +92,7 @@ func TestTokenExchangesThatFailForAllUsersRaiseAHealthCondition(t *testing.T) {
 	}
 }
 
-func TestFailedExchangesOfStoredSignInsCountTowardsTheFailureStreak(t *testing.T) {
+func TestFailedExchangesOfStoredSignInTokensCountTowardsAHealthWarning(t *testing.T) {
 	for _, grant := range []raftfsm.Grant{raftfsm.GrantTokenExchange, raftfsm.GrantJWTBearerOBO, raftfsm.GrantIDJAG} {
 		t.Run(string(grant), func(t *testing.T) {
 			x := newExchanging(t, grant)
@@ -158,7 +158,7 @@ func TestOneUsersFailureDoesNotFailAnUpstreamThatWorks(t *testing.T) {
 	}
 }
 
-func TestExchangeFailureConditionClearsAfterAProbeOrATimeout(t *testing.T) {
+func TestHealthWarningAboutFailedTokenExchangesClearsAfterAProbeOrATimeout(t *testing.T) {
 	x := newExchanging(t, raftfsm.GrantTokenExchange)
 	recheckAfter := func(d time.Duration) {
 		x.clock.Add(int64(d))

@@ -39,8 +39,8 @@ func (f *fixture) waitForFailure(upstream string, reason raftfsm.FailureReason) 
 	}
 }
 
-// awaitReports waits until no failure report is in flight. A report appears in the state before its sender returns, and a failure in that
-// interval would be counted but not reported.
+// awaitReports waits until the node has finished reporting credential failures to the leader. Seeing a report in the replicated state is
+// not enough: until the sending goroutine returns, a further failure would be counted but not reported.
 func (f *fixture) awaitReports() {
 	for {
 		f.failures.mu.Lock()
@@ -54,7 +54,8 @@ func (f *fixture) awaitReports() {
 }
 
 func TestTokenRequestFailuresAreRecordedInTheReplicatedState(t *testing.T) {
-	const nowhere = "http://127.0.0.1:1" // The port is fixed, because another test might reuse the port of a closed server.
+	// Nothing listens on port 1. The port of a closed test server would not do, because another test might reuse it.
+	const nowhere = "http://127.0.0.1:1"
 	for name, c := range map[string]struct {
 		status int
 		body   string
@@ -122,7 +123,7 @@ func TestTokenRequestFailuresAreRecordedInTheReplicatedState(t *testing.T) {
 	}
 }
 
-// A failure inside the node says nothing about the server.
+// A local failure, here that of writing the audit record, does not mean that the credential or its authorization server is at fault.
 func TestLocalFailuresAreNotRecordedAsCredentialFailures(t *testing.T) {
 	f := newFixture(t)
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) { grant(w, "t", "") })
@@ -163,7 +164,7 @@ func TestRepeatedRejectionsOfACredentialAreRecorded(t *testing.T) {
 	f.waitForFailure("crm", "")
 }
 
-func TestEdgesMayReportUpstreamRejectionsButNotTokenEndpointFailures(t *testing.T) {
+func TestEdgeNodesMayReportRejectedCredentialsButNotTokenEndpointFailures(t *testing.T) {
 	f := newFixture(t)
 	u := f.put(raftfsm.Upstream{TokenURL: "https://as.example", Regions: []string{"eu"}}, "x")
 	note := func(reason raftfsm.FailureReason) *raftfsm.NoteFailures {

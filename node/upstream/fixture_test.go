@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// store adds pending revocations to its views.
+// store wraps the test's replicated state, so that reads also see revocations that are announced but not yet committed.
 type store struct {
 	*storetest.Store
 	ending raftfsm.PendingSubjects
@@ -26,41 +26,42 @@ type store struct {
 func (s *store) Read() raftfsm.View { return s.State.Read().With(&s.ending) }
 
 type fixture struct {
-	loginTime int64 // the time of the sign-ins that signIn stores; zero makes them old
+	// loginTime is the time that the method signIn records for a sign-in. With the default of 0, the user signed in long ago.
+	loginTime int64
 
 	*Manager
 	t     *testing.T
 	store *store
 	held  *keyrings.Held
 	clock atomic.Int64 // nanoseconds that are added to the real time
-	// If forbidden is set, auditing fails with this error, so that no secret may be sent.
+	// If the field forbidden is set, writing an audit record fails with that error, which must stop the gateway from sending secrets.
 	forbidden error
 	// elsewhere is the leader's Manager, or nil if this node leads.
 	elsewhere atomic.Pointer[Manager]
-	asked     atomic.Int64 // the number of Obtain requests to the leader
-	// catchUp, if set, runs when the state is brought up to date.
+	asked     atomic.Int64 // how often this node has asked the leader to obtain a token
+	// catchUp, if set, is called when the Manager asks to bring its copy of the replicated state up to date.
 	catchUp func() error
 }
 
-// relation is the Leader through which the fixture's Manager reaches the leader.
+// relation is a fake of the interface Leader, through which the Manager under test talks to the cluster's leader.
 type relation struct{ *fixture }
 
-// Leads implements Leader.
+// Leads reports that the node is the leader, unless the test has made another Manager the leader.
 func (r relation) Leads() bool { return r.elsewhere.Load() == nil }
 
-// Obtain implements Leader.
+// Obtain counts a request for a token, and forwards it to the leader's Manager.
 func (r relation) Obtain(ctx context.Context, credential string, after uint64) error {
 	r.asked.Add(1)
 	return r.elsewhere.Load().Obtain(ctx, credential, after)
 }
 
-// Deliver implements Leader.
+// Deliver applies a command directly to the test's state, instead of sending it to a leader.
 func (r relation) Deliver(ctx context.Context, c raftfsm.Command) error {
 	_, err := r.store.Apply(ctx, c)
 	return err
 }
 
-// CatchUp implements Leader.
+// CatchUp calls the fixture's hook catchUp, if the test has set one.
 func (r relation) CatchUp(context.Context) error {
 	if r.catchUp == nil {
 		return nil
@@ -68,10 +69,10 @@ func (r relation) CatchUp(context.Context) error {
 	return r.catchUp()
 }
 
-// WaitFresh implements Leader.
+// WaitFresh returns at once, because the test's state is never out of date.
 func (relation) WaitFresh(context.Context) error { return nil }
 
-// IsReachable implements Leader.
+// IsReachable reports every node as reachable.
 func (relation) IsReachable(context.Context, string) bool { return true }
 
 func newFixture(t *testing.T) *fixture {

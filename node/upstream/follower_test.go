@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// leads is the Leader that the leader's own Manager uses.
+// leads wraps a Leader so that the Manager which uses it always regards its own node as the cluster's leader.
 type leads struct{ Leader }
 
 func (leads) Leads() bool { return true }
@@ -55,8 +55,9 @@ func TestFollowerAsksTheLeaderToFetchTheToken(t *testing.T) {
 	}
 }
 
-// The leader's pause after a failure is enough: a follower that remembered failures too would go on failing when another node leads.
-func TestOnlyTheLeaderCachesFetchFailures(t *testing.T) {
+// Only the leader backs off after a failed token request. If followers cached the failure too, they would keep failing calls after a new
+// leader took over.
+func TestOnlyTheLeaderCachesFailedTokenRequests(t *testing.T) {
 	f := newFixture(t)
 	var fetches atomic.Int64
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -93,7 +94,8 @@ func TestLeaderRefusesUnknownCredentialsAndFetchesEachTokenOnlyOnce(t *testing.T
 			t.Errorf("Obtain(%s) = %v, want ErrNoCredential", name, err)
 		}
 	}
-	for range 2 { // The second request comes from a node that has not yet seen the result of the first.
+	// Ask the leader for the same token twice, as a lagging follower would. Only the first request may reach the token endpoint.
+	for range 2 {
 		if err := f.Obtain(t.Context(), "crm:gateway", 0); err != nil {
 			t.Fatal(err)
 		}
@@ -138,7 +140,7 @@ func TestCredentialWithAPendingRevocationIsRefused(t *testing.T) {
 	}
 }
 
-// A node may become the leader after it has looked up the leader, but before it sends its request.
+// A follower may be elected just before it asks the leader for a token, so that it sends the request to itself.
 func TestFollowerElectedDuringItsRequestStillGetsAToken(t *testing.T) {
 	f := newFixture(t)
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) { grant(w, "t", `,"expires_in":3600`) })
@@ -151,7 +153,7 @@ func TestFollowerElectedDuringItsRequestStillGetsAToken(t *testing.T) {
 	}
 }
 
-// A user who has connected an account at another node must not be asked again by a node that lags.
+// A user may have just connected an account through another node. A node whose state lags behind must not ask them to connect it again.
 func TestLaggingNodeCatchesUpBeforeAskingAUserToConnectAnAccount(t *testing.T) {
 	f := newFixture(t)
 	u := f.setUpAccounts(newAuthority(t))

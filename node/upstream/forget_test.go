@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-func TestRejectionsAreForgottenWhenTheirUpstreamIsChangedOrDeleted(t *testing.T) {
+func TestCredentialRejectionsAreForgottenWhenTheUpstreamIsChangedOrDeleted(t *testing.T) {
 	f := newFixture(t)
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusUnauthorized) }))
 	t.Cleanup(s.Close)

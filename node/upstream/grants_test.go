@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestEveryGrantHasTheTokenRequestAndAdviceThatItsSourceNeeds(t *testing.T) {
+func TestEveryGrantTypeDefinesTheTokenRequestAndErrorAdviceThatItNeeds(t *testing.T) {
 	for _, grant := range raftfsm.Grants() {
 		source := (&raftfsm.Upstream{Grant: grant}).Source()
 		row := tokenGrants[grant]

@@ -60,7 +60,7 @@ func TestTokenIsReplacedWhenDueExpiredOrRejected(t *testing.T) {
 	f := newFixture(t)
 	var fetches atomic.Int64
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) {
-		// The expiry is computed from the real time, so add the offset of the test's clock.
+		// Each token should last 100 seconds on the test's clock. The gateway adds expires_in to the real time, so include the clock's offset.
 		grant(w, fmt.Sprintf("token-%d", fetches.Add(1)), fmt.Sprintf(`,"expires_in":"%d"`, 100+f.clock.Load()/int64(time.Second)))
 	})
 	u := f.put(raftfsm.Upstream{TokenURL: s.URL}, "x")
@@ -78,7 +78,8 @@ func TestTokenIsReplacedWhenDueExpiredOrRejected(t *testing.T) {
 	endpoint{f.Manager}.Fetch(t.Context(), due)
 	get("token-2")
 	f.clock.Store(int64((81 + 96) * time.Second))
-	second := get("token-3") // The previous token is within its expiry margin, and was not renewed in the background.
+	// By now "token-2" is about to expire and has not been renewed in the background, so the call itself must fetch a new token.
+	second := get("token-3")
 	// A late rejection of an older token must not discard the current one.
 	if c, err := f.Rejected(t.Context(), u, "", first); err != nil || c.Generation != second.Generation {
 		t.Fatalf("Rejected for an older generation = %+v, %v, want the current credential", c, err)
@@ -176,7 +177,7 @@ func TestTokenLifetimeDeterminesExpiryAndRenewalTimes(t *testing.T) {
 		took := time.Since(began)
 		c, _ := f.store.Read().Credential("crm:gateway")
 		within := func(at int64, from, to time.Duration) bool {
-			// Times are stored in milliseconds.
+			// Allow 1 ms on either side, because stored times are truncated to milliseconds.
 			return at >= began.Add(from).UnixMilli()-1 && at <= began.Add(to+took).UnixMilli()+1
 		}
 		if (want.expires == unknown && c.ExpireTime != 0) || (want.expires != unknown && !within(c.ExpireTime, want.expires, want.expires)) {
@@ -188,8 +189,8 @@ func TestTokenLifetimeDeterminesExpiryAndRenewalTimes(t *testing.T) {
 	}
 }
 
-// The server's delay applies even if it is longer than the gateway's own backoff.
-func TestRetryAfterIsHonored(t *testing.T) {
+// The gateway must wait as long as the token endpoint's Retry-After header asks, even if its own backoff is shorter.
+func TestTokenEndpointsRetryAfterHeaderIsHonored(t *testing.T) {
 	for after, want := range map[string]time.Duration{"120": 2 * time.Minute, "86400": 24 * time.Hour} {
 		f := newFixture(t)
 		var fetches atomic.Int64
@@ -290,7 +291,8 @@ func TestClientSecretIsNotSentWithoutAnAuditRecord(t *testing.T) {
 	}
 }
 
-// documentServer serves documents by path, in which BASE stands for its own address, and issues tokens at /token.
+// documentServer starts a server that serves the given documents by path, and issues tokens at /token. In the documents, it replaces the
+// placeholder BASE with its own URL.
 func documentServer(t *testing.T, documents map[string]string) (base string) {
 	t.Helper()
 	s := tokenServer(t, func(w http.ResponseWriter, r *http.Request) {
@@ -369,14 +371,14 @@ func TestIssuerIsFoundThroughTheUpstream(t *testing.T) {
 		if (err == nil) != (c.says == "") || (err != nil && !strings.Contains(err.Error(), c.says)) {
 			t.Errorf("%s: %v, want %q", name, err, c.says)
 		}
-		// No user is there to consent to the scopes that an upstream asks for.
+		// With the client credentials grant, no user consents to scopes. So the gateway must not adopt the scopes that the upstream advertises.
 		if stored, ok := f.store.Read().Credential("crm:gateway"); ok && stored.Scope != "" {
 			t.Errorf("%s: stored scope = %q, want none", name, stored.Scope)
 		}
 	}
 }
 
-func TestTokenOfAnOldConfigurationIsDropped(t *testing.T) {
+func TestTokenIsDiscardedIfTheUpstreamWasEditedWhileItWasFetched(t *testing.T) {
 	f := newFixture(t)
 	reached, release := make(chan struct{}), make(chan struct{})
 	s := tokenServer(t, func(w http.ResponseWriter, r *http.Request) {

@@ -29,7 +29,8 @@ func TestOnBehalfTokenInUseIsRenewedBeforeItExpires(t *testing.T) {
 	}
 	f.clock.Add(int64(50 * time.Minute))
 	applied := f.store.Applied()
-	if got, err := f.Credential(t.Context(), u, ann); err != nil || got.Generation != 1 { // the authorization server has not responded yet
+	// The authorization server is holding back the renewed token. The call must get the current token (generation 1) without waiting.
+	if got, err := f.Credential(t.Context(), u, ann); err != nil || got.Generation != 1 {
 		t.Fatalf("got generation %d (%v), want 1 without waiting for the renewal", got.Generation, err)
 	}
 	release <- struct{}{}
@@ -68,7 +69,7 @@ func TestProviderOutageFailsOnlyTheGrantsThatNeedIt(t *testing.T) {
 			expires := time.Now().Add(test.signInExpires)
 			f.signIn(provider, "s1", IdentityTokens{crypto.SecretString("ann's"), idToken(expires)}, "refresh 1", expires)
 			provider.Close()
-			// The user is not asked to sign in, which could not succeed either.
+			// While the identity provider is down, the error must not be ErrConnect, which would ask the user for a sign-in that cannot succeed.
 			if _, err := f.Credential(t.Context(), u, ann); (err != nil) != test.needsProvider || errors.Is(err, ErrConnect) {
 				t.Errorf("Credential = %v, want a failure: %t, and never ErrConnect", err, test.needsProvider)
 			}

@@ -93,7 +93,7 @@ func TestRefusalOfARecentSignInPromptsAgainOnlyIfInteractionIsRequired(t *testin
 	}
 }
 
-// awaitState waits for a report that the Manager sends in the background.
+// awaitState polls until the function isReached returns true, for at most a minute. Tests use it to wait for the Manager's background work.
 func (f *fixture) awaitState(what string, isReached func() bool) {
 	f.t.Helper()
 	ctx, cancel := context.WithTimeout(f.t.Context(), time.Minute)

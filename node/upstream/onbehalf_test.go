@@ -20,7 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// bothServers is an identity provider and an authorization server, which record their requests.
+// bothServers is one test server that plays both the identity provider and an upstream's authorization server, and records the requests.
 type bothServers struct {
 	*httptest.Server
 	t *testing.T
@@ -35,7 +35,8 @@ func newBothServers(t *testing.T) *bothServers {
 	t.Helper()
 	s := &bothServers{t: t}
 	s.Server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if r.Method == http.MethodGet { // These servers publish no metadata.
+		// A GET request asks for OAuth metadata, which this fake server does not publish.
+		if r.Method == http.MethodGet {
 			http.NotFound(w, r)
 			return
 		}
@@ -77,7 +78,7 @@ func idToken(expires time.Time) crypto.Secret {
 	return crypto.SecretString("eyJhbGciOiJFUzI1NiJ9." + base64JSON(map[string]any{"sub": "ann", "exp": expires.Unix()}) + ".c2ln")
 }
 
-// signIn stores a sign-in of ann at the identity provider corp, with the given tokens.
+// signIn stores a sign-in of the user ann at the identity provider "corp", with the given tokens.
 func (f *fixture) signIn(s *bothServers, name string, tokens IdentityTokens, refresh string, expires time.Time) {
 	f.t.Helper()
 	secret, err := f.sealing.seal(raftfsm.IdentityProviderSecret("corp"), 1, crypto.SecretString("corp secret"))
@@ -127,7 +128,7 @@ func (f *fixture) must(commands ...raftfsm.Command) {
 	}
 }
 
-// putOnBehalfUpstream stores the upstream crm with a grant that obtains tokens on behalf of users.
+// putOnBehalfUpstream stores the upstream "crm" with an OAuth grant that obtains tokens on behalf of users.
 func (f *fixture) putOnBehalfUpstream(s *bothServers, grant raftfsm.Grant, change func(*raftfsm.Upstream)) *raftfsm.Upstream {
 	f.t.Helper()
 	u := raftfsm.Upstream{
@@ -293,8 +294,9 @@ func TestOnBehalfGrantsExchangeTheUsersSignInTokens(t *testing.T) {
 	}
 }
 
-// The tokens of a sign-in expire, and are refreshed before the next exchange.
-func TestSignInThatHasExpiredIsRenewed(t *testing.T) {
+// If a user's tokens from the identity provider have expired, the gateway must refresh them before it exchanges them for an upstream's
+// token.
+func TestExpiredSignInTokensAreRefreshedBeforeATokenExchange(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
 	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 	f.signIn(
@@ -318,7 +320,7 @@ func TestSignInThatHasExpiredIsRenewed(t *testing.T) {
 		t.Errorf("sign-in credential = %+v, want it active in generation 2", identity)
 	}
 
-	// The refresh returned no ID token, so a grant that needs one requires a new sign-in.
+	// The ID-JAG grant needs a valid ID token. The identity provider returned none at the refresh, so the user must sign in again.
 	jag := f.putOnBehalfUpstream(s, raftfsm.GrantIDJAG, func(u *raftfsm.Upstream) { u.Audience = "https://as.example" })
 	if _, err := f.Credential(t.Context(), jag, ann); !errors.Is(err, ErrConnect) {
 		t.Errorf("Credential without an ID token = %v, want ErrConnect", err)
@@ -358,7 +360,8 @@ func TestRefusedOrRevokedOnBehalfGrantNeedsANewSignIn(t *testing.T) {
 		if _, err := f.Credential(t.Context(), u, ann); !errors.Is(err, ErrConnect) {
 			t.Errorf("Credential after the refusal %s = %v, want ErrConnect", refuses, err)
 		}
-		f.clock.Add(int64(time.Minute)) // Let the cached failure expire.
+		// Advance the clock until the cached refusal has expired, so that the next call reaches the token endpoint.
+		f.clock.Add(int64(time.Minute))
 	}
 	refuses = "invalid_target"
 	if _, err := f.Credential(t.Context(), u, ann); err == nil || errors.Is(err, ErrConnect) {
@@ -382,7 +385,7 @@ func TestRefusedOrRevokedOnBehalfGrantNeedsANewSignIn(t *testing.T) {
 	}
 }
 
-func TestUnneededSignInTokensAreNotStored(t *testing.T) {
+func TestSignInTokensAreNotStoredIfNoUpstreamNeedsThem(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
 	f.signIn(s, "s1", IdentityTokens{crypto.SecretString("ann's"), idToken(time.Now().Add(time.Hour))}, "r", time.Now().Add(time.Hour))
 	for c := range f.store.Read().Credentials() {
@@ -398,7 +401,8 @@ func base64JSON(v any) string {
 	return base64.RawURLEncoding.EncodeToString(text)
 }
 
-// The claims that the provider demands for a refresh are requested in the next sign-in, which is prompted at once.
+// An identity provider may refuse a refresh with interaction_required and a parameter "claims". The gateway must then ask the user to sign
+// in at once, and pass that parameter on.
 func TestClaimsThatTheProviderDemandsAtARefreshAreRequestedAtTheNextSignIn(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
 	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
@@ -441,7 +445,7 @@ func TestProvidersRefusalDeterminesThePromptAndClaimsOfTheNextSignIn(t *testing.
 	}
 }
 
-func TestRefusedSubjectTokenNeedsSignIn(t *testing.T) {
+func TestUserMustSignInAgainIfATokenExchangeRefusesTheirToken(t *testing.T) {
 	for _, test := range []struct {
 		code, description string
 		want              bool

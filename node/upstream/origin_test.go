@@ -38,7 +38,8 @@ func newClientCert(t *testing.T, name string) (cert []byte, key string) {
 	return pemfile.EncodeChain([][]byte{der}), string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: keyDER}))
 }
 
-// putGuarded stores an upstream with a client certificate for subject, and a service token as Cloudflare Access takes it.
+// putGuarded stores an upstream that is behind an access proxy. The upstream gets a TLS client certificate with the given subject, and a
+// secret header like that of Cloudflare Access.
 func (f *fixture) putGuarded(u raftfsm.Upstream, subject string) *raftfsm.Upstream {
 	f.t.Helper()
 	var key string
@@ -57,7 +58,8 @@ func (f *fixture) putGuarded(u raftfsm.Upstream, subject string) *raftfsm.Upstre
 	return stored
 }
 
-// gate is an upstream and an authorization server over TLS. It records the client certificate and the service token of each request.
+// gate is a TLS server that plays both an upstream and its authorization server. It records the client certificate and the Cloudflare
+// Access header of each request.
 type gate struct {
 	*httptest.Server
 	issuer    string
@@ -114,7 +116,7 @@ func (g *gate) wantSeen(t *testing.T, want ...string) {
 	}
 }
 
-func TestOriginSecretsAccompanyDiscoveryAndTokenRequests(t *testing.T) {
+func TestClientCertificateAndSecretHeadersAccompanyMetadataAndTokenRequests(t *testing.T) {
 	f, g := newFixture(t), newGate(t)
 	var audited []string
 	f.mayUse = func(_ context.Context, _, credential string) error { audited = append(audited, credential); return nil }
@@ -127,7 +129,8 @@ func TestOriginSecretsAccompanyDiscoveryAndTokenRequests(t *testing.T) {
 	if !slices.ContainsFunc(c.Secrets(), crypto.SecretString("gate").Equal) {
 		t.Error("the fixed header is not among the secrets to conceal")
 	}
-	// The four requests fetch the challenge, two metadata documents and the token.
+	// The client certificate "gateway" and the secret header "gate" must accompany all four requests: one for the upstream's 401 challenge,
+	// two for OAuth metadata, and one for the token.
 	g.wantSeen(t, slices.Repeat([]string{"gateway/gate"}, 4)...)
 	slices.Sort(audited)
 	want := slices.Concat([]string{"crm:gateway"}, slices.Repeat([]string{"crm:headers"}, 4), slices.Repeat([]string{"crm:tls"}, 4))
@@ -136,7 +139,7 @@ func TestOriginSecretsAccompanyDiscoveryAndTokenRequests(t *testing.T) {
 	}
 }
 
-func TestPlainHeadersAreSentOnlyToTheOriginAndAreNotMasked(t *testing.T) {
+func TestNonSecretHeadersAreSentOnlyToTheUpstreamsOriginAndAreNotMasked(t *testing.T) {
 	for _, hasOtherIssuer := range []bool{false, true} {
 		f := newFixture(t)
 		g := newGate(t)
@@ -163,7 +166,7 @@ func TestPlainHeadersAreSentOnlyToTheOriginAndAreNotMasked(t *testing.T) {
 	}
 }
 
-func TestConfiguredUserAgentAccompaniesDiscoveryAndTokenRequests(t *testing.T) {
+func TestConfiguredUserAgentAccompaniesOAuthMetadataAndTokenRequests(t *testing.T) {
 	f, g := newFixture(t), newGate(t)
 	g.userAgent = "corp/1"
 	record := g.upstream("crm", raftfsm.GrantClientCredentials)
@@ -175,7 +178,7 @@ func TestConfiguredUserAgentAccompaniesDiscoveryAndTokenRequests(t *testing.T) {
 	}
 }
 
-func TestOriginSecretsDoNotReachAnotherOrigin(t *testing.T) {
+func TestClientCertificateAndSecretHeadersAreNotSentToAnotherOrigin(t *testing.T) {
 	f := newFixture(t)
 	g := newGate(t)
 	other := newGate(t)
@@ -208,7 +211,7 @@ func TestConnectionsAreSeparateByClientCertificate(t *testing.T) {
 	g.wantSeen(t, "one/", "two/", "/", "one/", "renewed/")
 }
 
-func TestOriginSecretsAreWithheldIfRevokedOrNotAudited(t *testing.T) {
+func TestClientCertificateAndSecretHeadersAreWithheldIfRevokedOrNotAudited(t *testing.T) {
 	for _, revoked := range []string{"crm:headers", "crm:tls", ""} {
 		f, g := newFixture(t), newGate(t)
 		u := f.putGuarded(g.upstream("crm", raftfsm.GrantNone), "gateway")
@@ -234,7 +237,7 @@ func must[T any](value T, err error) T {
 	return value
 }
 
-func TestClientCertificateConditionFollowsItsExpiry(t *testing.T) {
+func TestHealthWarnsBeforeAClientCertificateExpiresAndFailsAfterwards(t *testing.T) {
 	f := newFixture(t)
 	u := f.putGuarded(raftfsm.Upstream{Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantNone}, "gateway")
 	for days, want := range map[int]health.State{70: health.OK, 80: health.Warning, 101: health.Failing} {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSignInFollowsTheIdentityProvidersReuseSetting(t *testing.T) {
+func TestSignInSurvivesA502AtRefreshOnlyIfTheProviderAllowsTokenReuse(t *testing.T) {
 	for reuse, want := range map[string]raftfsm.CredentialState{"": raftfsm.CredentialUncertain, "overlapping": raftfsm.CredentialActive} {
 		f, s := newFixture(t), newBothServers(t)
 		f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
@@ -28,7 +28,7 @@ func TestSignInFollowsTheIdentityProvidersReuseSetting(t *testing.T) {
 	}
 }
 
-func TestSignInUsesTheProvidersProfile(t *testing.T) {
+func TestRefreshTokenOfAGoogleSignInIsTreatedAsNonRotating(t *testing.T) {
 	c := &raftfsm.Credential{
 		Upstream: raftfsm.IdentityUpstream("corp"), Issuer: "https://accounts.google.com", TokenURL: "https://oauth2.googleapis.com/token",
 	}

@@ -62,7 +62,7 @@ func TestPreviewOfAnUpstreamShowsItsNameAndTools(t *testing.T) {
 	}
 }
 
-func TestPreviewFollowsTheChallengesOfProxies(t *testing.T) {
+func TestUpstreamPreviewFindsTheIssuerBehindCloudflareAccessAndAmazonAPIGateway(t *testing.T) {
 	for name, c := range map[string]struct {
 		status         int
 		header, scheme string

@@ -28,14 +28,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// known describes a real provider, with the responses from its documentation. $access, $refresh and $life are placeholders.
+// known describes a real OAuth provider, with the responses from its documentation. In those responses, $access, $refresh and $life stand
+// for the access token, the refresh token and the lifetime.
 type known struct {
 	profile, issuer, token string
 	refresh                string // the refresh endpoint, if it is not the token endpoint
 	auth                   raftfsm.ClientAuth
-	first, next            string // the responses to a code and to a refresh; next defaults to first
-	limited                string // the body of a response with status 429
-	stranger, revoked      answer // the responses to a wrong client secret and to a revoked refresh token
+	// first is the response to a code exchange, and next the response to a refresh. If next is empty, first serves for both.
+	first, next       string
+	limited           string // the body of a response with status 429
+	stranger, revoked answer // the responses to a wrong client secret and to a revoked refresh token
 }
 
 type answer struct {
@@ -175,7 +177,7 @@ func knownProviders() []known {
 	}
 }
 
-// actor is a server on loopback that imitates a provider. Connections to the provider's hosts are redirected to it.
+// actor is a server on loopback that imitates a real OAuth provider. The test redirects connections for the provider's hosts to it.
 type actor struct {
 	known
 	*httptest.Server
@@ -249,7 +251,7 @@ func (a *actor) saw() []string {
 	return slices.Clone(a.presented)
 }
 
-// newActor starts an actor, and returns it with a client that sends all requests to it.
+// newActor starts a server that imitates the provider k, and returns it with a token client that sends all requests to that server.
 func newActor(t *testing.T, k known) (*actor, *tokenclient.Client) {
 	t.Helper()
 	a := &actor{known: k}
@@ -303,7 +305,7 @@ func (f *fixture) comesBack(u *raftfsm.Upstream, k known) error {
 	return f.Finish(f.t.Context(), taken, url.Values{"code": {"code"}})
 }
 
-func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
+func TestAccountIsConnectedRefreshedAndRevokedAtEachSimulatedProvider_Long(t *testing.T) {
 	for _, k := range knownProviders() {
 		t.Run(k.profile, func(t *testing.T) {
 			t.Parallel()
@@ -335,7 +337,7 @@ func TestConnectionLifecycleWorksWithEachProvider_Long(t *testing.T) {
 			}
 			f.checkToken(u, "access-1")
 
-			// A refusal that is not about the token must leave the credential usable.
+			// costsNothing checks that a refusal for an unrelated reason, such as a rate limit, does not count as having used up the refresh token.
 			costsNothing := func(refusal answer) {
 				a.refuses(refusal)
 				_, failed := endpoint{f.Manager}.Refresh(t.Context(), f.annsAccount(), crypto.SecretString("refresh-1"))

@@ -8,13 +8,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// idTokenOf returns an ID token for a subject, with only the parts that a client reads when it comes directly from the issuer.
+// idTokenOf returns an ID token with only a subject and a fake signature. That suffices, because the signature of a token that comes
+// directly from the token endpoint is not verified.
 func idTokenOf(subject string) string {
 	part := func(text string) string { return base64.RawURLEncoding.EncodeToString([]byte(text)) }
 	return part(`{"alg":"RS256"}`) + "." + part(fmt.Sprintf(`{"sub":%q}`, subject)) + "." + part("signature")
 }
 
-// The server sends no refresh token the second time. The old one is kept unless it is known to be another account's.
+// When the user reconnects an account, the authorization server issues no new refresh token. The gateway keeps the previous one, unless it
+// belongs to another account or may already have been used up.
 func TestReconnectingKeepsTheRefreshToken(t *testing.T) {
 	answer := func(subject, more string) string {
 		if subject != "" {
@@ -23,7 +25,7 @@ func TestReconnectingKeepsTheRefreshToken(t *testing.T) {
 		return `{"access_token":"t","token_type":"Bearer","expires_in":3600` + more + `}`
 	}
 	for name, c := range map[string]struct {
-		first, second string // the subjects of the ID tokens of the two connections
+		first, second string // the subject in the ID token when the user first connects, and when they reconnect
 		reuse         string
 		meanwhile     func(*fixture, *raftfsm.Credential)
 		lost          bool

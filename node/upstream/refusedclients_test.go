@@ -27,14 +27,15 @@ func registeringAuthority(a *authority) {
 	a.metadata = fmt.Sprintf(`,"registration_endpoint":%q,"token_endpoint_auth_methods_supported":["none"]`, a.URL+"/register")
 }
 
-// No user is disconnected until the server has refused the gateway's client repeatedly.
-func TestClientIsConsideredLostOnlyAfterRepeatedRefusals(t *testing.T) {
+// If an authorization server has forgotten the gateway's registered OAuth client, its users must connect again. One refusal of the client
+// is not enough for the gateway to conclude that.
+func TestOAuthClientRegistrationIsGivenUpOnlyAfterRepeatedRefusals(t *testing.T) {
 	const after = forgottenAfter + time.Second
 	for name, test := range map[string]struct {
-		others  bool            // another user is connected as the same client
-		waits   []time.Duration // the time that passes before each refusal
+		others  bool            // whether a second user has connected an account through the same OAuth client
+		waits   []time.Duration // the time that passes before each refresh that the server refuses
 		works   int             // the number of refusals after which a refresh succeeds, or 0 for never
-		forgets bool            // the client counts as lost after the last refusal
+		forgets bool            // whether the gateway must finally conclude that the server has forgotten its client
 	}{
 		"once":                            {waits: []time.Duration{0}},
 		"twice, and no other is harmed":   {waits: []time.Duration{0, time.Second}, forgets: true},
@@ -85,7 +86,7 @@ func TestClientIsConsideredLostOnlyAfterRepeatedRefusals(t *testing.T) {
 	}
 }
 
-// A client that an operator has configured is never considered lost.
+// If an operator has configured the OAuth client, invalid_client may only mean a wrong secret. So users' accounts must stay connected.
 func TestCorrectingTheClientSecretRestoresCredentialsAtOnce(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	u := f.setUpAccounts(a)

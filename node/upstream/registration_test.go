@@ -68,7 +68,7 @@ func newForgetful(t *testing.T) *forgetful {
 	return s
 }
 
-// beginFlows has ann begin n connect flows without finishing them, and returns the client id of each.
+// beginFlows has the user ann begin n OAuth flows without finishing them, and returns the client id that the gateway used in each.
 func (f *fixture) beginFlows(n int) (clients []string) {
 	f.t.Helper()
 	for range n {
@@ -90,7 +90,7 @@ func TestRegistrationLostByTheServerIsReplaced(t *testing.T) {
 	for name, test := range map[string]struct {
 		page    func(known bool) int // the authorization page's status; if nil, the page rejects unknown clients
 		forgets bool
-		want    string // the client ids of the next three connect flows
+		want    string // the client ids that the gateway is expected to use in the next three OAuth flows
 	}{
 		"it is known":                         {nil, false, "[client-1 client-1 client-1]"},
 		"its page tells":                      {nil, true, "[client-2 client-2 client-2]"},

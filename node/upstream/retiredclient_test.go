@@ -45,7 +45,8 @@ func TestSignInTokensAreRevokedWithTheIdentityProvidersFormerOAuthClient(t *test
 		"another client": {put(s.URL, "other"), &raftfsm.Purge{}, revokeAnn},
 	} {
 		f := newFixture(t)
-		f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil) // The gateway stores sign-in tokens only if an upstream needs them.
+		// Add an upstream that uses token exchange, because the gateway would otherwise have no reason to store the tokens of ann's sign-in.
+		f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 		f.signIn(s, "first", IdentityTokens{Access: crypto.SecretString("access")}, "refresh", time.Now().Add(time.Hour))
 		s.setTokenHandler(func(url.Values) (int, string) { return 200, "{}" })
 		f.must(commands...)

@@ -52,7 +52,9 @@ func TestExpiredSignInClaimsAreRefreshedForCallsButNotForLists(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			if c.isCall { // The leader shares a refresh that is needed, and ignores another node's request for an unnecessary one.
+			// Ask the leader for the refresh as another node would. That must cause no additional request to the identity provider, whether or not a
+			// refresh was needed.
+			if c.isCall {
 				if err := f.Obtain(t.Context(), signIn.ID, signIn.Generation); err != nil {
 					t.Fatal(err)
 				}

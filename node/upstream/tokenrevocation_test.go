@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// sendRevocations sends the pending token revocations, as the leader's task does, and returns those that remain.
+// sendRevocations sends the queued token revocations to their authorization servers, as the leader would, and returns those still queued.
 func (f *fixture) sendRevocations() (left []*raftfsm.PendingTokenRevocation) {
 	f.t.Helper()
 	for d := range f.store.Read().PendingTokenRevocations() {
@@ -23,7 +23,7 @@ func (f *fixture) sendRevocations() (left []*raftfsm.PendingTokenRevocation) {
 	return left
 }
 
-// A failed revocation is retried, and finally given up.
+// The test also checks that the gateway retries a revocation request which the authorization server fails, and eventually gives up.
 func TestTokensAreRevokedAtTheirServer(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
@@ -68,7 +68,7 @@ func TestTokensAreRevokedAtTheirServer(t *testing.T) {
 	}
 }
 
-// The revocation uses the client details that were stored with it.
+// A queued token revocation stores the details of its OAuth client, so it can still be sent after the upstream has been deleted.
 func TestTokensOfDeletedUpstreamsAreRevoked(t *testing.T) {
 	for name, u := range map[string]raftfsm.Upstream{
 		"registered by hand":     {URL: "https://crm.example/mcp", ClientID: "me"},
@@ -98,8 +98,8 @@ func TestTokensOfDeletedUpstreamsAreRevoked(t *testing.T) {
 	}
 }
 
-// Revoking a token can invalidate the user's other connections with the same client. So the revocation waits until those are gone, unless
-// an operator forces it.
+// At some authorization servers, revoking one token invalidates all tokens of the same user and OAuth client. So the gateway delays the
+// revocation until the user has no other account connected there, unless an operator forces it.
 func TestTokenRevocationWaitsWhileTheUserHasAnotherConnection(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
@@ -135,7 +135,8 @@ func TestTokenRevocationWaitsWhileTheUserHasAnotherConnection(t *testing.T) {
 		t.Errorf("pending = %+v, revoked = %q; want one waiting and two revoked", left, a.revokedTokens())
 	}
 	revoke("r3")
-	f.clock.Add(int64(2 * finishTimeout)) // After this time, the failed code exchange no longer counts as in progress.
+	// Revocations wait while the user may be connecting an account. Advance the clock until the earlier, failed code exchange has timed out.
+	f.clock.Add(int64(2 * finishTimeout))
 	if left := f.sendRevocations(); len(left) != 0 || len(a.revokedTokens()) != 4 {
 		t.Errorf("without other connections: pending = %+v, revoked = %q; want none pending and four revoked", left, a.revokedTokens())
 	}
@@ -153,7 +154,8 @@ func TestAccessTokensAreRevokedWithoutARefreshToken(t *testing.T) {
 	}
 }
 
-// At other servers, a revocation waits until it cannot invalidate another credential.
+// Amazon Cognito revokes only the token that it is given, so the gateway revokes at once. Other authorization servers may revoke the user's
+// other tokens too, so there the gateway waits until those are no longer in use.
 func TestRevocationDoesNotWaitAtServersThatRevokeSingleTokens(t *testing.T) {
 	for name, c := range map[string]struct {
 		issuer, server string

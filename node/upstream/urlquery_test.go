@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestURLQueriesOfEarlierReleasesAreSealed(t *testing.T) {
+func TestURLQueriesThatEarlierReleasesStoredInClearAreEncrypted(t *testing.T) {
 	f := newFixture(t)
 	stored := func() *raftfsm.Upstream {
 		u, _ := f.store.Read().Upstream("files")
@@ -36,7 +36,8 @@ func TestURLQueriesOfEarlierReleasesAreSealed(t *testing.T) {
 	}
 }
 
-// The query also goes with the requests that discover the upstream's authorization server, but not to that server.
+// The query of an upstream's URL may contain an API key. It must also accompany the requests for OAuth metadata that go to the upstream,
+// but must never reach the authorization server.
 func TestURLQueryIsSentOnlyToTheUpstream(t *testing.T) {
 	f := newFixture(t)
 	resource := ""

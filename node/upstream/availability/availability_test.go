@@ -21,8 +21,11 @@ type outage struct{ error }
 func (outage) IsOutage() bool { return true }
 
 func TestUpstreamHealthReflectsTheResultsOfCallsAndProbes(t *testing.T) {
-	// Calls: s succeeds, c may be cached, f fails with 404, d cannot dial, o reports an outage. Probes: p gets 401, n 404, x 502.
-	// Others: m waits a minute, h an hour, e edits the upstream, ! stops it. A and B are failures that may concern only that caller.
+	// Each character of the field events is one event:
+	//   - A call succeeds (s), succeeds but may have been cached (c), gets 404 (f), cannot connect (d) or reports an outage (o).
+	//   - A call of caller A or B fails in a way that may concern only that caller (A, B).
+	//   - A health probe gets 401 (p), 404 (n) or 502 (x).
+	//   - A minute (m) or an hour (h) passes, or the upstream is edited (e) or stopped (!).
 	for name, c := range map[string]struct {
 		events string
 		want   health.State
@@ -100,7 +103,8 @@ func TestUpstreamHealthReflectsTheResultsOfCallsAndProbes(t *testing.T) {
 	}
 }
 
-// A restarted node must not claim that there was no call in the last hour: the usage totals may show some.
+// A node knows only of the calls since it started. After a restart it must not claim "no call in the last hour", which the usage statistics
+// might contradict.
 func TestHealthMessageOfAnIdleUpstreamSaysHowLongItHasHadNoCalls(t *testing.T) {
 	var tracker Tracker
 	u, now := &raftfsm.Upstream{Name: "crm"}, time.Unix(1_800_000_000, 0)

@@ -21,7 +21,7 @@ type reply struct {
 	body   string
 }
 
-// scripted answers requests in memory with its replies, in order.
+// scripted is an http.RoundTripper that returns prepared replies in order, and records the requested URLs.
 type scripted struct {
 	replies []reply
 	urls    []string
@@ -52,7 +52,7 @@ func awsError(status int, code, message string) []reply {
 		`</Code><Message>` + message + `</Message></Error><RequestId>1</RequestId></ErrorResponse>`}}
 }
 
-func TestRefusalsAreClassifiedAndNameNoSecret(t *testing.T) {
+func TestCloudTokenServiceErrorsAreClassifiedAndRevealNoSecret(t *testing.T) {
 	const aws, google = raftfsm.GrantAWSSigV4, raftfsm.GrantGoogleIDToken
 	federated := reply{200, `{"access_token":"ya29.federated-token","token_type":"Bearer","expires_in":3600}`}
 	for _, c := range []struct {
@@ -93,7 +93,7 @@ func TestRefusalsAreClassifiedAndNameNoSecret(t *testing.T) {
 	}
 }
 
-func TestRequestsGoToThePublicEndpointsOnlyAfterTheAuditRecord(t *testing.T) {
+func TestTokenRequestsGoToAWSAndGoogleOnlyAfterAnAuditRecordIsWritten(t *testing.T) {
 	for grant, want := range map[raftfsm.Grant][]string{
 		raftfsm.GrantAWSSigV4: {"https://sts.eu-west-1.amazonaws.com/"},
 		raftfsm.GrantGoogleIDToken: {

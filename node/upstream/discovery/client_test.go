@@ -18,7 +18,7 @@ import (
 
 type dialFunc = func(ctx context.Context, network, address string) (net.Conn, error)
 
-func TestAddressIsCheckedWhenItIsDialled(t *testing.T) {
+func TestBlockedAddressIsRefusedAtTheTimeOfDialling(t *testing.T) {
 	var connections atomic.Int64
 	count := func(_ net.Conn, state http.ConnState) {
 		if state == http.StateNew {
@@ -75,7 +75,7 @@ func TestAddressIsCheckedWhenItIsDialled(t *testing.T) {
 	}
 }
 
-func TestMalformedResponsesAreRefused(t *testing.T) {
+func TestMalformedOAuthMetadataResponsesAreRefused(t *testing.T) {
 	s := newSite(t)
 	jsonOf := func(body string) http.HandlerFunc {
 		return func(w http.ResponseWriter, _ *http.Request) {
@@ -85,7 +85,7 @@ func TestMalformedResponsesAreRefused(t *testing.T) {
 	}
 	tests := map[string]struct {
 		answer http.HandlerFunc
-		want   string // a part of the error; empty for none
+		want   string // text in the expected error, or empty for success
 	}{
 		"fine":      {jsonOf(`{"issuer":"x"}`), ""},
 		"not found": {http.NotFound, "status 404"},
@@ -130,7 +130,7 @@ func TestMalformedResponsesAreRefused(t *testing.T) {
 	}
 }
 
-func TestFieldNamesAreCaseSensitive(t *testing.T) {
+func TestOAuthMetadataFieldNamesAreCaseSensitive(t *testing.T) {
 	s := newSite(t)
 	s.put("/", `{"Issuer":"x"}`)
 	var m ServerMetadata
@@ -139,7 +139,7 @@ func TestFieldNamesAreCaseSensitive(t *testing.T) {
 	}
 }
 
-func TestSlowServerTimesOut(t *testing.T) {
+func TestMetadataRequestToASlowServerTimesOut(t *testing.T) {
 	s := newSite(t)
 	gone := make(chan struct{})
 	s.answerBy(func(w http.ResponseWriter, r *http.Request) {
@@ -190,8 +190,8 @@ type closed struct {
 
 func (c *closed) Close() error { c.closed.Store(true); return nil }
 
-// The server answers one request, and closes the connection after reading any other. On a reused connection, net/http would repeat
-// idempotent requests.
+// The test server answers one request. For any further request, it reads it and closes the connection. That would make net/http resend an
+// idempotent request if the connection had been reused.
 func TestTransportNeverRetriesARequest(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

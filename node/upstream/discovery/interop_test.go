@@ -20,8 +20,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
 )
 
-// The test follows a 401 of the Go SDK's resource server to the metadata of zitadel's authorization server.
-func TestDiscoveryWorksWithThirdPartyServers(t *testing.T) {
+// The test starts from the 401 response of a server built with the MCP Go SDK, and must find the metadata of an authorization server built
+// with zitadel's library.
+func TestOAuthMetadataDiscoveryWorksWithThirdPartyServers(t *testing.T) {
 	provider, err := idp.Start(t.Context(), idp.Config{Clients: []idp.Client{{ID: "sallyport"}}})
 	if err != nil {
 		t.Fatal(err)

@@ -29,7 +29,7 @@ func TestResourceMetadataURLsAreTriedInOrder(t *testing.T) {
 	mcp := s.URL + "/a/mcp"
 	tests := map[string]struct {
 		upstream  string // the path of the upstream's URL
-		header    string // the metadata location that the challenge names
+		header    string // the metadata URL in the upstream's WWW-Authenticate header
 		documents map[string]string
 		resource  string // the expected resource, or empty if an error is expected
 		asked     []string
@@ -166,7 +166,7 @@ func TestInvalidUpstreamURLsAreRefusedWithoutLeakingPasswords(t *testing.T) {
 	}
 }
 
-func TestErrorsOmitTheQuery(t *testing.T) {
+func TestMetadataLookupErrorsOmitTheURLQuery(t *testing.T) {
 	s := newSite(t)
 	challenge := oauthmeta.Challenge{ResourceMetadata: s.URL + "/m?key=hidden"}
 	_, err := s.client.ProtectedResource(t.Context(), s.URL+"/mcp?key=hidden", challenge)
@@ -175,7 +175,7 @@ func TestErrorsOmitTheQuery(t *testing.T) {
 	}
 }
 
-func TestHostIsCaseInsensitive(t *testing.T) {
+func TestResourceMetadataURLsLowercaseTheHostButNotThePath(t *testing.T) {
 	u, err := url.Parse("https://MCP.Example/Mcp")
 	if err != nil {
 		t.Fatal(err)

@@ -129,7 +129,7 @@ func TestMetadataWithInvalidEndpointsIsRefused(t *testing.T) {
 	}
 }
 
-func TestInvalidIssuersAreNotFetched(t *testing.T) {
+func TestMetadataIsNotFetchedForInvalidIssuerURLs(t *testing.T) {
 	client := New(Config{})
 	for _, issuer := range []string{
 		"", "as.example", "ftp://as.example", "https://as.example?x", "https://as.example?", "https://as.example#", "https://u@as.example",
@@ -141,7 +141,7 @@ func TestInvalidIssuersAreNotFetched(t *testing.T) {
 	}
 }
 
-// issuerAt returns a handler that serves authorization server metadata for any issuer path of the site.
+// issuerAt returns a handler that serves valid authorization server metadata for every issuer URL below the test server s.
 func issuerAt(s *site) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		path, _ := strings.CutPrefix(r.URL.Path, "/.well-known/oauth-authorization-server")
@@ -150,7 +150,7 @@ func issuerAt(s *site) http.HandlerFunc {
 	}
 }
 
-func TestOnlySuccessfulLookupsAreCached(t *testing.T) {
+func TestOnlySuccessfulOAuthMetadataLookupsAreCached(t *testing.T) {
 	s := newSite(t)
 	if _, err := s.client.Server(t.Context(), s.URL); err == nil {
 		t.Fatal("the lookup succeeded although no metadata is served")
@@ -167,7 +167,7 @@ func TestOnlySuccessfulLookupsAreCached(t *testing.T) {
 	}
 }
 
-func TestConcurrentCallersShareOneLookup(t *testing.T) {
+func TestConcurrentCallersShareOneOAuthMetadataLookup(t *testing.T) {
 	s := newSite(t)
 	release, begun := make(chan struct{}), make(chan struct{}, 100)
 	s.answerBy(func(w http.ResponseWriter, r *http.Request) {
@@ -202,7 +202,7 @@ func TestConcurrentCallersShareOneLookup(t *testing.T) {
 	}
 }
 
-func TestLookupsInFlightAreLimited(t *testing.T) {
+func TestNumberOfConcurrentOAuthMetadataLookupsIsLimited(t *testing.T) {
 	s := newSite(t)
 	s.answerBy(issuerAt(s))
 	s.client.lookupSlots.TryAcquire(maxIssuers)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// counting counts the syncs of the directory.
+// counting wraps a disk, and counts how often the outbox's directory is synced.
 type counting struct {
 	disk
 	syncs atomic.Int64
@@ -51,14 +51,16 @@ func slowed(parallel int) func(disk) disk {
 	}
 }
 
-// inParallel runs b.N attempts through operation with the given concurrency, and reports how many shared a sync of the directory.
+// inParallel calls the function operation b.N times with the given concurrency. It reports the throughput, and how many calls shared each
+// fsync of the outbox's directory.
 func inParallel(b *testing.B, parallel int, medium func(disk) disk, operation func(box *Box, n int) error) {
 	box := open(b, b.TempDir())
 	box.maxEntries, box.maxBytes = 1<<30, 1<<40
 	c := &counting{disk: medium(box.disk)}
 	box.disk = c
 	var next atomic.Int64
-	b.SetParallelism(parallel) // This is multiplied by GOMAXPROCS, so run with -cpu 1.
+	// SetParallelism multiplies its argument by GOMAXPROCS, so run the benchmarks with -cpu 1 to get exactly this concurrency.
+	b.SetParallelism(parallel)
 	b.ResetTimer()
 	b.RunParallel(func(pb *testing.PB) {
 		for pb.Next() {
@@ -83,7 +85,8 @@ var parallels = []struct {
 	n    int
 }{{"1", 1}, {"16", 16}, {"64", 64}}
 
-// Run BenchmarkMark and BenchmarkAttempt with -cpu 1, so that the number in each name is the actual concurrency.
+// BenchmarkMark measures how fast the outbox records that a token request is about to be sent. Run it and BenchmarkAttempt with -cpu 1, so
+// that "parallel=N" in the results is the actual concurrency.
 func BenchmarkMark(b *testing.B) {
 	for _, on := range media {
 		for _, p := range parallels {
@@ -94,7 +97,7 @@ func BenchmarkMark(b *testing.B) {
 	}
 }
 
-// BenchmarkAttempt measures a whole attempt: Mark, Answer with 4 KiB, and Drop.
+// BenchmarkAttempt measures all disk writes for one token request: recording the request, storing a 4 KiB response, and deleting both.
 func BenchmarkAttempt(b *testing.B) {
 	sealed := make([]byte, 4<<10)
 	for _, on := range media {

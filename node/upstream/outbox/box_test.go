@@ -71,7 +71,8 @@ func wantError(t testing.TB, err, want error) {
 func TestOutboxRecordsAnAttemptStoresItsResponseAndDropsIt(t *testing.T) {
 	b := open(t, filepath.Join(t.TempDir(), "outbox"))
 	m := markOf(1)
-	m.Time = time.Now() // This time has a monotonic clock reading, which cannot be stored.
+	// time.Now includes a monotonic clock reading, which is not stored. The time that is read back must be equal all the same.
+	m.Time = time.Now()
 	ok(t, b.Mark(m))
 	for range 2 {
 		e, there := b.Get(m.Attempt)
@@ -107,7 +108,8 @@ func TestOutboxRecordsAnAttemptStoresItsResponseAndDropsIt(t *testing.T) {
 		ok(t, b.Drop(m.Attempt))
 		b = reopen(t, b)
 	}
-	ok(t, b.Mark(m)) // The id can be used again, because Drop has removed its file.
+	// An attempt with the same id can be recorded again, because Drop has removed the earlier attempt's file.
+	ok(t, b.Mark(m))
 }
 
 func TestOutboxEntriesAreOrderedAndNameTheirEncryptionKeys(t *testing.T) {
@@ -202,7 +204,7 @@ func TestFullOutboxRefusesNewRequestsButStoresResponses(t *testing.T) {
 	ok(t, b.Mark(markOf(4)))
 }
 
-// gated is a disk whose syncs of the directory wait for the test.
+// gated is a disk on which each fsync of the directory blocks until the test sends its result.
 type gated struct {
 	disk
 	syncs   int
@@ -223,7 +225,8 @@ func TestConcurrentlyRecordedRefreshAttemptsShareAnFsync(t *testing.T) {
 		var all sync.WaitGroup
 		begin := func(n int) { all.Go(func() { try(t, b.Mark(markOf(n))) }) }
 		begin(0)
-		synctest.Wait() // The first sync has begun, so it does not cover the marks that follow.
+		// Wait until the first attempt is blocked in its fsync. The attempts that are recorded from now on need a second fsync, which they share.
+		synctest.Wait()
 		for n := 1; n < marks; n++ {
 			begin(n)
 		}
@@ -244,7 +247,8 @@ func TestConcurrentlyRecordedRefreshAttemptsShareAnFsync(t *testing.T) {
 	})
 }
 
-// A failed sync may have discarded the writes that arrived while it ran, and the next sync would not report that.
+// A failed fsync may have discarded the writes that arrived while it ran, and the next fsync would not report that. So those writes must
+// fail too.
 func TestFailedSyncFailsAllWaitingOperations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := open(t, t.TempDir())
@@ -265,7 +269,8 @@ func TestFailedSyncFailsAllWaitingOperations(t *testing.T) {
 		if list := b.Entries(); len(list) != 0 {
 			t.Fatalf("entries = %+v, want none", list)
 		}
-		for n := range 2 { // Nothing was sent, so the same attempts may be marked again.
+		// Recording the two attempts failed, so their token requests were never sent. The outbox must accept the same attempts again.
+		for n := range 2 {
 			go func() { errs <- b.Mark(markOf(n)) }()
 			synctest.Wait()
 			g.syncing <- nil
@@ -296,7 +301,7 @@ func TestRecordingTheSameRefreshAttemptConcurrentlySucceedsOnlyOnce(t *testing.T
 	}
 }
 
-func TestConcurrentAttemptsDoNotInterfere(t *testing.T) {
+func TestConcurrentWritesToDifferentOutboxEntriesDoNotInterfere(t *testing.T) {
 	const workers, each = 16, 12
 	b := open(t, t.TempDir())
 	var all sync.WaitGroup
@@ -338,7 +343,7 @@ func TestConcurrentAttemptsDoNotInterfere(t *testing.T) {
 	}
 }
 
-// A response that arrives while its attempt is dropped is either stored and then dropped, or refused as late.
+// Answer and Drop race for the same entry. Either the response is stored and then deleted, or it is refused because the entry is gone.
 func TestStoringAResponseWhileItsAttemptIsDeletedLeavesTheOutboxEmpty(t *testing.T) {
 	b := open(t, t.TempDir())
 	for n := range 50 {
@@ -371,7 +376,8 @@ func TestFullDiskFailsWritesCleanly(t *testing.T) {
 		t.Fatalf("test setup: filling the disk = %v, want ENOSPC", err)
 	}
 	ok(t, filler.Close())
-	sealed := make([]byte, 16<<10) // The response does not fit into the file's last block.
+	// A response of 16 KiB does not fit into the file's last disk block, so storing it needs space that the full disk lacks.
+	sealed := make([]byte, 16<<10)
 	wantError(t, b.Mark(markOf(2)), syscall.ENOSPC)
 	wantError(t, b.Answer(idOf(1), 1, sealed), syscall.ENOSPC)
 	b = reopen(t, b)
@@ -395,7 +401,7 @@ func TestClosedOutboxRefusesWrites(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesForeignDirectories(t *testing.T) {
+func TestOutboxRefusesToOpenAFileASymlinkOrADirectoryOfUnrelatedFiles(t *testing.T) {
 	for name, prepare := range map[string]func(dir string) error{
 		"a file":           func(dir string) error { return os.WriteFile(dir, nil, 0o600) },
 		"a link":           func(dir string) error { return os.Symlink(filepath.Dir(dir), dir) },
@@ -416,7 +422,7 @@ func TestOpenRefusesForeignDirectories(t *testing.T) {
 	}
 }
 
-func TestFilesAreReadableOnlyByTheirOwner(t *testing.T) {
+func TestOutboxFilesAreReadableOnlyByTheirOwner(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data", "outbox")
 	ok(t, os.MkdirAll(dir, 0o777))
 	ok(t, os.Chmod(dir, 0o777))
@@ -431,7 +437,7 @@ func TestFilesAreReadableOnlyByTheirOwner(t *testing.T) {
 	}
 }
 
-// answerKeys returns the ids of the keys that seal the stored responses, in order and without duplicates.
+// answerKeys returns the ids of the keys that encrypt the outbox's stored responses, sorted and without duplicates.
 func answerKeys(b *Box) (keys []uint32) {
 	for _, e := range b.Entries() {
 		if e.Answered {

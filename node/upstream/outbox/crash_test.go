@@ -18,13 +18,15 @@ import (
 
 var errCrashed = errors.New("the machine is gone")
 
-// mortal is a disk in memory that crashes at a chosen step. Names are durable from the next sync on, and content as soon as it is written.
+// mortal is an in-memory disk that crashes at a chosen operation. File contents survive a crash as soon as they are written. The creation,
+// renaming or removal of a file is certain to survive only after the directory is synced.
 type mortal struct {
-	stepsLeft int // the number of steps until the crash
+	stepsLeft int // the number of disk operations that succeed before the crash
 	durable   map[string]*inode
 	now       map[string]*inode
-	pending   []func(map[string]*inode) // changes of names since the last sync
-	// torn keeps a part of the write that the crash interrupted. It is nil if the crash interrupted no write.
+	pending   []func(map[string]*inode) // creations, renamings and removals of files since the directory was last synced
+	// The function torn applies only the given number of bytes of the write that the crash interrupted, and returns that write's full length.
+	// It is nil if the crash interrupted no write.
 	torn func(part int) (whole int)
 }
 
@@ -38,7 +40,8 @@ func newMortal(steps int) *mortal {
 	}
 }
 
-// step counts a step. If the disk crashes there, torn decides how much of the step survives.
+// step counts one disk operation, and returns errCrashed from the chosen operation on. The function torn, if not nil, can apply a part of
+// the interrupted operation later.
 func (d *mortal) step(torn func(part int) int) error {
 	switch d.stepsLeft {
 	case -1:
@@ -113,8 +116,8 @@ func (d *mortal) sync() error {
 	return nil
 }
 
-// remains yields every state that the disk may have after the crash: any subset of the unsynced changes of names, and any part of the
-// write in progress. A kill of the process alone keeps all of them.
+// remains yields every state that the disk may have after a power loss: any subset of the unsynced directory changes, combined with any
+// part of the interrupted write. This includes the state after a mere kill of the process, in which nothing is lost.
 func (d *mortal) remains(yield func(map[string]*inode)) {
 	for chosen := range 1 << len(d.pending) {
 		m := maps.Clone(d.durable)
@@ -135,12 +138,12 @@ func (d *mortal) remains(yield func(map[string]*inode)) {
 	}
 }
 
-// promises records which operations on one attempt were requested, and which the box has confirmed.
+// promises records, for one outbox entry, which operations the test has started, and which of them the outbox has reported as successful.
 type promises struct {
 	asked, confirmed struct{ mark, answer, drop bool }
 }
 
-// live marks, answers and drops two overlapping attempts until the disk crashes, and returns which operations were confirmed.
+// live takes two interleaved outbox entries through Mark, Answer and Drop until the disk crashes. It returns which operations succeeded.
 func live(b *Box) [2]promises {
 	var p [2]promises
 	do := func(asked, confirmed *bool, operation func() error) {
@@ -233,7 +236,7 @@ func checkPromises(t *testing.T, when string, b *Box, n int, p promises) {
 	}
 }
 
-// failing is a disk on which one step fails and all others succeed.
+// failing is a disk on which one chosen operation fails and all others succeed.
 type failing struct {
 	disk
 	stepsLeft int
@@ -265,8 +268,10 @@ func (f *failing) remove(name string) error {
 
 func (f *failing) sync() error { return f.step(f.disk.sync) }
 
-func TestFailedStepIsReportedAndSucceedsOnRetry(t *testing.T) {
-	for failAt := range 6 { // Mark has three steps (write, rename, sync), Answer has one, and Drop has two (remove, sync).
+func TestOutboxWriteReportsADiskErrorAndCanBeRetried(t *testing.T) {
+	// Fail each of the six disk operations in turn: three in Box.Mark (write, rename, sync), one in Box.Answer, and two in Box.Drop (remove,
+	// sync).
+	for failAt := range 6 {
 		t.Run(strconv.Itoa(failAt), func(t *testing.T) {
 			b := open(t, t.TempDir())
 			b.disk = &failing{disk: b.disk, stepsLeft: failAt}
@@ -292,7 +297,7 @@ func TestFailedStepIsReportedAndSucceedsOnRetry(t *testing.T) {
 	}
 }
 
-// A mark that fails in its last step may be found by the next run, which is harmless.
+// The test checks only the running process. If the final fsync fails, the attempt's file may reappear after a restart, which is harmless.
 func TestFailureToRecordARefreshAttemptLeavesTheOutboxEmpty(t *testing.T) {
 	for failAt := range 3 {
 		b := open(t, t.TempDir())
@@ -305,7 +310,7 @@ func TestFailureToRecordARefreshAttemptLeavesTheOutboxEmpty(t *testing.T) {
 	}
 }
 
-// halting is a disk that reports an error although the response has become durable.
+// halting is a disk that appends to a file successfully, but then returns an error as if the write had failed.
 type halting struct{ disk }
 
 func (h halting) extend(name string, at int64, tail []byte) error {
@@ -322,7 +327,8 @@ func TestResponseCanBeStoredAfterAFailedWrite(t *testing.T) {
 		t.Errorf("entry after a failed write = %+v, want it without a response", e)
 	}
 	b.disk = real
-	ok(t, b.Answer(idOf(1), 8, answerOf(2)[:20])) // A shorter response must overwrite the first one completely.
+	// The failed write has left a longer response in the file. Storing a shorter one must leave none of those bytes behind.
+	ok(t, b.Answer(idOf(1), 8, answerOf(2)[:20]))
 	if e, _ := reopen(t, b).Get(idOf(1)); !e.Answered || e.KeyID != 8 || e.Bytes != 20 {
 		t.Errorf("got the entry %+v, want a response of 20 bytes under key 8", e)
 	}
@@ -367,7 +373,8 @@ func TestConfirmedWritesSurviveAKill(t *testing.T) {
 	}
 }
 
-// recordLine records a line of the process, which prints each operation before it begins and again when it is confirmed.
+// recordLine parses one line of the child process's output into the map said. The child prints a line before each outbox operation, and
+// another once the operation has succeeded.
 func recordLine(t *testing.T, said map[int]*promises, line string) {
 	what, number, _ := strings.Cut(line, " ")
 	n, err := strconv.Atoi(number)

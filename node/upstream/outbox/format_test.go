@@ -27,10 +27,11 @@ func sealedWith(content string) []byte {
 	return append([]byte(content), sum[:]...)
 }
 
-func TestTruncatedAndCorruptFilesAreDetected(t *testing.T) {
+func TestTruncatedAndCorruptOutboxFilesAreDetected(t *testing.T) {
 	mark := marked(t, markOf(1))
 	whole := answered(t, mark, answer{keyID: 3, sealed: answerOf(1)})
-	// Corruption of the mark loses the whole entry. Corruption after the mark leaves the mark.
+	// An outbox file has the record of a request (the mark), followed by the response. Corruption in the first part must make the file
+	// unreadable. Corruption in the response must be detected, and leave the first part readable.
 	check := func(what string, at int, data []byte) {
 		t.Helper()
 		m, size, err := decodeMark(data)
@@ -58,7 +59,8 @@ func TestTruncatedAndCorruptFilesAreDetected(t *testing.T) {
 		check("flipped", bit/8, flipped)
 	}
 	check("longer", len(whole), append(bytes.Clone(whole), 0))
-	other := marked(t, markOf(2)) // This mark has the same length as the original.
+	// Put the response behind the record of another request, which has the same length. The checksum must reveal the mismatch.
+	other := marked(t, markOf(2))
 	if _, err := decodeAnswer(append(other, whole[len(mark):]...), len(other)); err == nil {
 		t.Error("a response was accepted after the mark of another attempt")
 	}
@@ -70,7 +72,7 @@ func TestTruncatedAndCorruptFilesAreDetected(t *testing.T) {
 const forgedMark = `{"attempt":"00000000000000000000000000000001","credential":"c","generation":1,"kind":"refresh",` +
 	`"time":"2026-10-01T12:00:00Z","incarnation":"r"}`
 
-func TestNonCanonicalAttemptRecordsAreRejected(t *testing.T) {
+func TestOutboxRejectsRequestRecordsWithANonCanonicalEncoding(t *testing.T) {
 	with := func(old, replacement string) string {
 		return magic + strings.Replace(forgedMark, old, replacement, 1) + "\n"
 	}
@@ -107,7 +109,7 @@ func TestNonCanonicalAttemptRecordsAreRejected(t *testing.T) {
 	}
 }
 
-func TestNonCanonicalResponsesAreRejected(t *testing.T) {
+func TestOutboxRejectsStoredResponsesWithANonCanonicalEncoding(t *testing.T) {
 	mark := sealedWith(magic + forgedMark + "\n")
 	decode := func(tail string) (answer, error) { return decodeAnswer(sealedWith(string(mark)+tail), len(mark)) }
 	if _, err := decode(`{"key":1,"bytes":2}` + "\nab"); err != nil {
@@ -133,7 +135,8 @@ func TestNonCanonicalResponsesAreRejected(t *testing.T) {
 	}
 }
 
-// FuzzDecode fuzzes the two parts of a file with correct checksums, which would otherwise stop the fuzzer, and then the raw file.
+// FuzzDecode decodes arbitrary outbox files. Each input is tried as it is, and also with valid checksums added, because the fuzzer would
+// otherwise never get past the checksums.
 func FuzzDecode(f *testing.F) {
 	mark := marked(f, markOf(1))
 	whole := answered(f, mark, answer{keyID: 1 << 31, sealed: answerOf(2)})

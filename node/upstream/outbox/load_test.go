@@ -40,7 +40,8 @@ func namesIn(t testing.TB, dir string) []string {
 	return names
 }
 
-// A corrupt entry still shows that its attempt may have been sent. It survives restarts until the attempt is dropped.
+// Even a corrupt outbox file shows that a refresh token may have been sent. So its entry must survive restarts until it is deleted with
+// Drop.
 func TestRefreshAttemptWithACorruptRecordIsAssumedToHaveBeenSent(t *testing.T) {
 	for name, damage := range map[string]func(path string) error{
 		"torn":      func(path string) error { return os.Truncate(path, 100) },
@@ -101,12 +102,14 @@ func TestOutboxOfALaterFormatIsRefusedAndLeftUnchanged(t *testing.T) {
 			path := filepath.Join(dir, fileName(idOf(1)))
 			whole, err := os.ReadFile(path)
 			ok(t, err)
-			// The checksums cover the mark and the whole file.
+			// Edit the file to look like a later format. Then recompute both checksums, of the request's record and of the whole file, so that the
+			// file does not count as corrupt.
 			text := strings.Replace(string(whole[:len(whole)-sha256.Size]), c.old, c.new, 1)
 			mark, rest, _ := strings.Cut(text, `"}`+"\n")
 			mark += `"}` + "\n"
 			ok(t, os.WriteFile(path, sealedWith(string(sealedWith(mark))+rest[sha256.Size:]), 0o600))
-			ok(t, os.WriteFile(filepath.Join(dir, fileName(idOf(2))), nil, 0o600)) // A successful Open would quarantine this corrupt file.
+			// Add a corrupt file, which Open would normally rename. That reveals whether Open changes the directory before it refuses it.
+			ok(t, os.WriteFile(filepath.Join(dir, fileName(idOf(2))), nil, 0o600))
 			ok(t, os.WriteFile(filepath.Join(dir, "foreign"), nil, 0o600))
 			before := namesIn(t, dir)
 			_, err = Open(dir, slog.New(slog.DiscardHandler))
@@ -149,7 +152,7 @@ func replace(path string, by func() error) error {
 	return by()
 }
 
-func TestCorruptionAfterOpenIsDetected(t *testing.T) {
+func TestFileCorruptedWhileTheOutboxIsOpenIsDetected(t *testing.T) {
 	dir := filled(t)
 	b := open(t, dir)
 	ok(t, flip(filepath.Join(dir, fileName(idOf(1)))))
@@ -163,8 +166,8 @@ func TestCorruptionAfterOpenIsDetected(t *testing.T) {
 	wantError(t, err, fs.ErrNotExist)
 }
 
-// A truncated or corrupt response is discarded, but its attempt still counts as sent.
-func TestAttemptWithACorruptResponseStillCountsAsSent(t *testing.T) {
+// A truncated or corrupt response in the outbox is discarded, but the record that its token request was sent must remain.
+func TestTokenRequestWhoseStoredResponseIsCorruptStillCountsAsSent(t *testing.T) {
 	for name, damage := range map[string]func(path string, size int64) error{
 		"torn": func(path string, size int64) error { return os.Truncate(path, size-1) },
 		"zeroed": func(path string, size int64) error {
@@ -192,7 +195,7 @@ func TestAttemptWithACorruptResponseStillCountsAsSent(t *testing.T) {
 	}
 }
 
-func TestRestoredFileWinsOverCorruptCopy(t *testing.T) {
+func TestOutboxPrefersARestoredFileToItsQuarantinedCorruptCopy(t *testing.T) {
 	dir := filled(t)
 	path := filepath.Join(dir, fileName(idOf(1)))
 	good, err := os.ReadFile(path)
@@ -210,7 +213,7 @@ func TestRestoredFileWinsOverCorruptCopy(t *testing.T) {
 	}
 }
 
-func TestUnrecognizedFilesAreQuarantined(t *testing.T) {
+func TestUnrecognizedFilesInTheOutboxAreQuarantined(t *testing.T) {
 	dir := filled(t)
 	foreign := []string{
 		"notes.txt", "lost+found", idOf(3), fileName("A" + idOf(3)[1:]), fileName(idOf(3)) + ".bak", "." + fileName(idOf(3)), "x.aside.y",
@@ -218,7 +221,8 @@ func TestUnrecognizedFilesAreQuarantined(t *testing.T) {
 	for _, name := range foreign {
 		ok(t, os.WriteFile(filepath.Join(dir, name), []byte(name), 0o600))
 	}
-	long := strings.Repeat("n", 255) // This name is too long to take the quarantine suffix.
+	// The outbox renames unknown files by adding a suffix. That is impossible for a name of the maximum length, and Open must still succeed.
+	long := strings.Repeat("n", 255)
 	ok(t, os.WriteFile(filepath.Join(dir, long), nil, 0o600))
 	b := open(t, dir)
 	b = reopen(t, b)
@@ -235,9 +239,10 @@ func TestUnrecognizedFilesAreQuarantined(t *testing.T) {
 	}
 }
 
-func TestUnfinishedFilesAreIgnored(t *testing.T) {
+func TestOutboxIgnoresTemporaryFilesOfInterruptedWrites(t *testing.T) {
 	dir := filled(t)
-	for n, from := range map[int]int{1: 2, 3: 1} { // Temporary files are ignored even if their content is complete.
+	// Copy valid entries to the temporary names that an interrupted write leaves. Open must ignore such files even though they are complete.
+	for n, from := range map[int]int{1: 2, 3: 1} {
 		data, err := os.ReadFile(filepath.Join(dir, fileName(idOf(from))))
 		ok(t, err)
 		ok(t, os.WriteFile(filepath.Join(dir, fileName(idOf(n))+newSuffix), data, 0o600))
@@ -251,7 +256,7 @@ func TestUnfinishedFilesAreIgnored(t *testing.T) {
 	}
 }
 
-func TestOutboxOpensWithoutItsClaimFile(t *testing.T) {
+func TestOutboxRecreatesAMissingMarkerFileAndKeepsItsEntries(t *testing.T) {
 	dir := filled(t)
 	ok(t, os.Remove(filepath.Join(dir, claimName)))
 	if list := open(t, dir).Entries(); len(list) != 2 {

@@ -7,7 +7,8 @@ import (
 	"testing"
 )
 
-// An outbox that a released version wrote must stay readable, so that an upgrade loses no attempt or uncommitted response.
+// The outbox stores token requests and their responses on disk. It must read the files of a released version, or an upgrade would lose
+// tokens.
 func TestOutboxWrittenByAReleasedVersionIsReadable(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "outbox")
 	if err := os.CopyFS(dir, os.DirFS("testdata/0.1.0-dev")); err != nil {

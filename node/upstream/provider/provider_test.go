@@ -55,7 +55,8 @@ func TestProfileIsSelectedOnlyForItsProvidersURLs(t *testing.T) {
 }
 
 func TestProvidersHaveTheirDocumentedRefreshTokenReuseRule(t *testing.T) {
-	// A provider has a rule other than strict only if its documentation promises that for every customer.
+	// The default rule "strict" never sends a refresh token twice. A provider may have a laxer rule only if its documentation allows that
+	// reuse for every customer.
 	lax := map[string]string{
 		"entra": "overlapping", "google": "non-rotating", "dropbox": "non-rotating", "hubspot": "non-rotating", "figma": "non-rotating",
 		"atlassian": "grace: 10m", "linear": "grace: 30m",
@@ -71,7 +72,7 @@ func TestProvidersHaveTheirDocumentedRefreshTokenReuseRule(t *testing.T) {
 	}
 }
 
-func TestShippedProfilesAreValid(t *testing.T) {
+func TestBuiltInOAuthProviderProfilesAreValid(t *testing.T) {
 	names := map[string]bool{"default": true}
 	for _, known := range shipped() {
 		p := known.withStandardErrors()
@@ -180,7 +181,7 @@ func TestTokenEndpointErrorsAreClassifiedForEachProvider(t *testing.T) {
 	}
 }
 
-func TestProfilesRecordDeviationsFromTheStandard(t *testing.T) {
+func TestProviderProfilesRecordDeviationsFromStandardOAuth(t *testing.T) {
 	figma := For("", "https://api.figma.com/v1/oauth/token")
 	if figma.RefreshURL != "https://api.figma.com/v1/oauth/refresh" || !figma.OmitGrantType {
 		t.Errorf("Figma: RefreshURL = %q, OmitGrantType = %v, want its refresh endpoint and true", figma.RefreshURL, figma.OmitGrantType)
@@ -215,7 +216,7 @@ func TestRefreshTokenReuseSettingOverridesTheProvidersDefault(t *testing.T) {
 	}
 }
 
-func TestEachVerdictHasADescriptiveString(t *testing.T) {
+func TestEachClassOfTokenEndpointErrorHasADescriptiveString(t *testing.T) {
 	for v, want := range map[Verdict]string{
 		UnknownEffect: "unknown", RefusedEarly: "before", InvalidToken: "no longer",
 		InvalidClient: "client",
@@ -226,8 +227,8 @@ func TestEachVerdictHasADescriptiveString(t *testing.T) {
 	}
 }
 
-// The leader looks a profile up several times for each refresh.
-func TestLookupDoesNotAllocateForEachProfile(t *testing.T) {
+// The leader looks up the OAuth provider's profile several times for each token refresh, so the lookup has to be cheap.
+func TestProviderLookupAllocatesLessThanOncePerKnownProvider(t *testing.T) {
 	got := testing.AllocsPerRun(10, func() { For("https://login.example", "https://login.example/token") })
 	if limit := len(shipped()); int(got) >= limit {
 		t.Errorf("a lookup makes %.0f allocations, want fewer than the %d profiles", got, limit)

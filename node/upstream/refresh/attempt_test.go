@@ -117,7 +117,7 @@ func TestRefreshResponseDeterminesTheCredentialsState(t *testing.T) {
 	}
 }
 
-// recoveredAt returns a setup function that records a recovery of the cluster from a log whose last entry was at index.
+// recoveredAt returns a setup function that records a disaster recovery of the cluster, from a Raft log that ended at the given index.
 func recoveredAt(index uint64) func(*world) {
 	return func(w *world) { w.must(&raftfsm.Barrier{Node: "a", Recovered: index}) }
 }
@@ -141,7 +141,8 @@ func losesFirst(after time.Duration) func(*world) {
 	}
 }
 
-// slowAgain loses the first response, and delays the second attempt until half of the grace period has passed.
+// slowAgain makes the first refresh response get lost. It then delays the retry by three seconds, which is over half of the period in which
+// the server accepts the same refresh token again.
 func slowAgain(w *world) {
 	losesFirst(0)(w)
 	w.onApply = func(_ context.Context, c raftfsm.Command) (error, bool) {
@@ -185,7 +186,8 @@ func TestRefreshTokenIsKeptAndNotSentIfCommittingTheAttemptFailsOrIsSlow(t *test
 			select {
 			case err := <-committed:
 				return err
-			case <-ctx.Done(): // As with Raft, cancelling does not stop the commit.
+			case <-ctx.Done():
+				// As with Raft, a caller that gives up does not learn the result, and the command may still be committed.
 				return errUnknown
 			}
 		}, 1},
@@ -248,7 +250,7 @@ func TestTokenIsNotSentIfRecordingTheAttemptFailsOrIsSlow(t *testing.T) {
 	}
 }
 
-func TestRestartRecoversFromACrashAtEachStep(t *testing.T) {
+func TestRestartedNodeRecoversFromACrashAtEachStepOfARefresh(t *testing.T) {
 	for _, c := range []struct {
 		at        Step
 		reuse     provider.Reuse
@@ -283,8 +285,9 @@ func TestRestartRecoversFromACrashAtEachStep(t *testing.T) {
 	}
 }
 
-// Before the recovery, the node may have delivered the response to the voters that were lost, and they may have spent the new token.
-func TestTokenFromTheOutboxIsNotSentAfterARecovery(t *testing.T) {
+// A node finds a new refresh token in its on-disk outbox after the cluster was recovered from the loss of its majority. The lost nodes may
+// already have received and used that token, so it must not be sent.
+func TestRefreshTokenSavedOnDiskIsNotSentAfterAClusterRecovery(t *testing.T) {
 	for _, isUpgraded := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			w := newWorldAt(t, raftfsm.OldestLevel)
@@ -304,8 +307,9 @@ func TestTokenFromTheOutboxIsNotSentAfterARecovery(t *testing.T) {
 	}
 }
 
-// The credential is deleted and connected again, under the same generation, between BeginRefresh and the request.
-func TestAttemptSendsOnlyTheTokenItBeganWith(t *testing.T) {
+// After a refresh has begun but before its request is sent, the account is deleted and connected again. The new credential has the same
+// version number (generation), but the refresh must not send its token.
+func TestRefreshSendsOnlyTheTokenThatWasStoredWhenItBegan(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		changed := false
@@ -352,7 +356,7 @@ func TestRefreshIsDueAt70To80PercentOfTheLifetime(t *testing.T) {
 	}
 }
 
-// The problem text of a failed attempt must not contain the refresh token.
+// The error text that a failed refresh stores in Credential.Problem must not contain the refresh token.
 func TestFailedAttemptDoesNotLeakTheRefreshToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)

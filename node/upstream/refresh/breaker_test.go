@@ -21,7 +21,7 @@ var (
 	refusal      = &Failure{Answered: true, Reason: "invalid_request"}
 )
 
-// addAccounts connects more users, up to a total of n. All are due, and are refreshed in the order of their numbers.
+// addAccounts connects accounts for more users, up to a total of n. All are due for a refresh, in the order of the users' numbers.
 func (w *world) addAccounts(n int) {
 	w.t.Helper()
 	for i := 1; i < n; i++ {
@@ -37,7 +37,7 @@ func (w *world) addAccounts(n int) {
 func accountUser(i int) string  { return fmt.Sprintf("corp#u%03d", i) }
 func accountToken(i int) string { return fmt.Sprintf("first-%d", i) }
 
-// lead runs the leader's task until the returned function is called or the test ends.
+// lead runs the leader's background refresh loop until the returned function is called or the test ends.
 func (w *world) lead(r *Refresher) (stop func()) {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	var running sync.WaitGroup
@@ -47,7 +47,7 @@ func (w *world) lead(r *Refresher) (stop func()) {
 	return stop
 }
 
-// wantAccounts checks that at most maxLost accounts are lost and that all others have been refreshed.
+// wantAccounts checks that at most maxLost accounts are no longer active, and that all others have been refreshed.
 func (w *world) wantAccounts(maxLost int) {
 	w.t.Helper()
 	lost, waiting := 0, 0
@@ -63,7 +63,7 @@ func (w *world) wantAccounts(maxLost int) {
 	}
 }
 
-// failWhile makes refreshes take 100 ms, and end with an unknown outcome whenever down returns true.
+// failWhile makes each refresh request take 100 ms. While the function down returns true, the requests get no response.
 func (w *world) failWhile(down func(token string) bool) {
 	w.server.before = func(_ context.Context, token string) *Failure {
 		time.Sleep(100 * time.Millisecond)
@@ -74,7 +74,7 @@ func (w *world) failWhile(down func(token string) bool) {
 	}
 }
 
-// between returns a function that reports whether the time since the call is in a range.
+// between returns a function that reports whether the current time is in a window. The window's bounds, from and to, are relative to now.
 func between(from, to time.Duration) func() bool {
 	start := time.Now()
 	return func() bool { return time.Since(start) >= from && time.Since(start) < to }
@@ -209,12 +209,13 @@ func TestRepeatedFailuresOfAReusableRefreshTokenDoNotDelayOtherAccounts(t *testi
 	})
 }
 
-func TestTrialRefreshesPreferReusableTokensAndRunOneAtATime(t *testing.T) {
+func TestFirstRefreshesAfterAnOutagePreferReusableTokensAndRunOneAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.server.before = loses
 		r := w.process("one", nil)
-		w.attempt(r) // This attempt has an unknown outcome, so the first account is lost.
+		// This refresh gets no response, so the first account's single-use refresh token can never be sent again.
+		w.attempt(r)
 		r = w.restart(r)
 		w.addAccounts(10)
 		w.server.reusableFor = map[string]bool{upstreamName + ":user/" + accountUser(9): true}
@@ -238,7 +239,7 @@ func TestTrialRefreshesPreferReusableTokensAndRunOneAtATime(t *testing.T) {
 	})
 }
 
-func TestRenewFailsFastDuringAnOutage(t *testing.T) {
+func TestTokenRenewalFailsFastDuringAnAuthorizationServerOutage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.addAccounts(2)

@@ -15,10 +15,10 @@ const (
 	user         = "corp#ann"
 )
 
-// credentialID is raftfsm.CredentialID(upstreamName, raftfsm.UserSubject(user)).
+// credentialID is the id of the test user's credential. It spells out the result of raftfsm.CredentialID, so that it can be a constant.
 const credentialID = upstreamName + ":user/" + user
 
-// replica applies commands to a real state, at increasing indexes.
+// replica applies commands directly to the real state machine, without running Raft.
 type replica struct {
 	*storetest.Store
 	t testing.TB
@@ -43,7 +43,7 @@ func (r *replica) must(cs ...raftfsm.Command) {
 	}
 }
 
-// connect applies the commands with which a user connects the upstream.
+// connect applies the commands with which the test user connects an account, given its encrypted refresh token and that token's hash.
 func (r *replica) connect(flow string, sealed, hash []byte) error {
 	r.t.Helper()
 	return r.connectAs(user, flow, sealed, hash)
@@ -82,7 +82,7 @@ const (
 	usKey
 )
 
-// sealedUnder returns value in the format of a ciphertext under key (see raftfsm/cluster_sealed.go), without encrypting it.
+// sealedUnder returns a fake ciphertext: a header that names the given key (see raftfsm/cluster_sealed.go), and the unencrypted value.
 func sealedUnder(key uint32, value string) []byte {
 	return append(binary.BigEndian.AppendUint32([]byte{1, 1}, key), value...)
 }

@@ -14,7 +14,8 @@ import (
 
 func accountID(i int) string { return upstreamName + ":user/" + accountUser(i) }
 
-// counts returns the number of refresh tokens and of probes that the server has received.
+// counts returns how many refresh requests and how many health probes the fake authorization server has received. It fails the test if a
+// single-use refresh token was sent twice.
 func (w *world) counts() (tokens, probes int) {
 	w.server.mu.Lock()
 	defer w.server.mu.Unlock()
@@ -26,7 +27,7 @@ func (w *world) counts() (tokens, probes int) {
 	return tokens, w.server.probes
 }
 
-// renewEvery renews the first account n times, and returns how often that worked within a second.
+// renewEvery refreshes the first account n times at the given interval, and returns how many of the refreshes succeeded within a second.
 func (w *world) renewEvery(r *Refresher, interval time.Duration, n int) (renewed int) {
 	for range n {
 		time.Sleep(interval)
@@ -138,7 +139,7 @@ func TestForcedRefreshResumesRefreshesThatAnOutagePaused(t *testing.T) {
 	})
 }
 
-func TestProbesAreASmallShareOfRequests(t *testing.T) {
+func TestHealthProbesAreASmallShareOfTheRequestsToATokenEndpoint(t *testing.T) {
 	for name, c := range map[string]struct {
 		probe     *Failure
 		maxProbes int
@@ -158,7 +159,7 @@ func TestProbesAreASmallShareOfRequests(t *testing.T) {
 	}
 }
 
-func TestProbesDoNotKeepARateLimitExhausted(t *testing.T) {
+func TestHealthProbesDoNotKeepATokenEndpointsRateLimitExhausted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		limited := &Failure{Verdict: provider.RefusedEarly, Limited: true}
@@ -198,7 +199,7 @@ func TestNewLeaderWaitsForAnAnswerWhileEarlierRefreshesAreInFlight(t *testing.T)
 	}
 }
 
-func TestEmptyQueueHasNoGoroutine(t *testing.T) {
+func TestEmptyRefreshQueueHasNoGoroutine(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		r := w.process("one", nil)

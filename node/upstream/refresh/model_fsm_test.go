@@ -9,31 +9,31 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// change is a command of the model, in a compact form that can be a map key.
+// change describes a write to the replicated state for the model checker, in a compact form that can be a map key.
 type change struct {
 	kind    changeKind
 	attempt int8
 	node    int8
 	gen     int8
 	outcome raftfsm.RefreshOutcome
-	value   int8 // the number of the refresh token that the command stores
+	value   int8 // the serial number of the refresh token that the command stores
 }
 
 type changeKind int8
 
 const (
 	nothing  changeKind = iota
-	begins              // applies BeginRefresh
-	ends                // applies CompleteRefresh
-	revokes             // applies Revoke
-	connects            // runs a connect flow, and applies ConnectCredential
-	restarts            // the upstream is deleted, made again and connected, so that generations begin anew
-	edits               // applies a PutUpstream that does not change where tokens are sent
+	begins              // a node records the start of a refresh, with the command BeginRefresh
+	ends                // a node records the outcome of a refresh, with the command CompleteRefresh
+	revokes             // the credential is revoked, with the command Revoke
+	connects            // the user connects the account through an OAuth flow
+	restarts            // the upstream is deleted, recreated and connected, which resets the credential's version number
+	edits               // the upstream is edited in a way that does not change where tokens are sent
 	leaves              // the user who connected the account is revoked, and their identity provider is deleted
 )
 
-// replicated caches the transitions of the real raftfsm.State in a table. Equivalent states share a number. Each transition is computed
-// once, by replaying its log on a new State.
+// replicated lets the model checker use the real raftfsm.State cheaply. It numbers the distinct states, and caches the result of each
+// command in each state. A result is computed once, by replaying the commands on a new State.
 type replicated struct {
 	t        testing.TB
 	upstream raftfsm.Upstream
@@ -53,15 +53,15 @@ type result struct {
 	err   error
 }
 
-// facts are the parts of a state that the model reads.
+// facts are the fields of the stored credential that the model checker reads.
 type facts struct {
 	state   raftfsm.CredentialState
 	gen     int8
-	attempt int8 // the attempt in flight, or 0
+	attempt int8 // the id of the refresh attempt in progress, or 0
 	node    int8
-	last    int8 // the last completed attempt, or 0
-	value   int8 // the number of the stored refresh token, or 0
-	next    int8 // the generation that a new connection would get
+	last    int8 // the id of the last completed refresh attempt, or 0
+	value   int8 // the serial number of the stored refresh token, or 0
+	next    int8 // the version number (generation) that the credential would get if the user reconnected
 }
 
 func newReplicated(t testing.TB, isShared bool) *replicated {
@@ -72,7 +72,7 @@ func newReplicated(t testing.TB, isShared bool) *replicated {
 	return r
 }
 
-// apply returns the state and the error that a command leads to.
+// apply applies a command to the state with the given number, and returns the number of the next state and the command's error.
 func (r *replicated) apply(state int16, c change) (int16, error) {
 	key := transition{state, c}
 	if known, ok := r.applied[key]; ok {
@@ -84,7 +84,8 @@ func (r *replicated) apply(state int16, c change) (int16, error) {
 	return next, err
 }
 
-// number replays a log, and returns the number of the resulting state and the error of the last command.
+// number applies a list of commands to a new state. It returns the number that identifies the resulting state, and the last command's
+// error.
 func (r *replicated) number(log []change) (int16, error) {
 	s := newReplica(r.t)
 	s.must(&raftfsm.PutUpstream{Time: 1, Upstream: r.upstream})

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// crash kills a node's process and restarts it. The node's replica stays as stale as it was.
+// crash explores a crash and restart of node n. The node keeps its on-disk outbox and its possibly outdated copy of the replicated state.
 func (x *explorer) crash(m model, n int) {
 	p := &m.nodes[n]
 	m.left.crashes--
@@ -21,7 +21,7 @@ func (x *explorer) crash(m model, n int) {
 	x.visit(fmt.Sprintf("%d: crashes and starts again", n), m)
 }
 
-// attemptSteps models attempt.go, and delivery.go for the delivery of the outcome.
+// attemptSteps explores the possible next steps of the refresh attempt on node n. It mirrors the code in attempt.go and delivery.go.
 func (x *explorer) attemptSteps(m model, n int) {
 	switch r := m.nodes[n].run; r.at {
 	case idle:
@@ -52,7 +52,7 @@ func (x *explorer) attemptSteps(m model, n int) {
 	}
 }
 
-// newAttempt models how a queue starts an attempt once Refresher.isStillDue allows it.
+// newAttempt explores the start of a refresh attempt on node n, under the conditions that Refresher.isStillDue checks in the real code.
 func (x *explorer) newAttempt(m model, n int) {
 	f := x.raft.facts[m.nodes[n].view]
 	if m.left.attempts == 0 || f.value == 0 || f.state != raftfsm.CredentialActive {
@@ -76,7 +76,7 @@ func (x *explorer) newAttempt(m model, n int) {
 	x.visit(fmt.Sprintf("%d: starts attempt %d for generation %d", n, m.attempts, f.gen), m)
 }
 
-// beginStep models the Apply in attempt.begin, and the code after it.
+// beginStep explores the results of proposing BeginRefresh, as attempt.begin does. The node may or may not learn whether it was committed.
 func (x *explorer) beginStep(m model, n int) {
 	r := m.nodes[n].run
 	c := change{kind: begins, attempt: r.attempt, node: int8(n), gen: r.gen}
@@ -98,7 +98,7 @@ func (x *explorer) beginStep(m model, n int) {
 	x.later(m, c, fmt.Sprintf("%d: begin %d is under way, and nobody knows", n, r.attempt))
 }
 
-// later puts a command in flight, so that a later step either commits or loses it.
+// later adds a command to the simulated network, where a later step either commits or loses it.
 func (x *explorer) later(m model, c change, step string) {
 	for i := range m.net {
 		if m.net[i].kind == nothing {
@@ -122,7 +122,8 @@ func (x *explorer) afterBegin(m model, n int, err error) {
 	x.visit(step, m)
 }
 
-// catchUp models Cluster.CatchUp, which returns after everything that earlier leaders may have committed.
+// catchUp brings node n's copy of the state up to date, like Cluster.CatchUp. It returns false while a BeginRefresh is still in transit,
+// because the real call waits for all commands that earlier leaders may have committed.
 func (m *model) catchUp(n int) bool {
 	for _, c := range m.net {
 		if c.kind == begins {
@@ -133,7 +134,8 @@ func (m *model) catchUp(n int) bool {
 	return true
 }
 
-// withdrawStep models attempt.withdraw.
+// withdrawStep mirrors attempt.withdraw: a node that does not know whether its BeginRefresh was committed catches up, and cancels the
+// attempt if it was.
 func (x *explorer) withdrawStep(m model, n int) {
 	if !m.catchUp(n) {
 		return
@@ -147,7 +149,8 @@ func (x *explorer) withdrawStep(m model, n int) {
 	x.visit(fmt.Sprintf("%d: withdraws", n), m)
 }
 
-// beforeSending models attempt.send until the attempt is marked in the outbox.
+// beforeSending explores the first part of attempt.send, in which the node records the attempt on disk, or fails to, before sending the
+// token.
 func (x *explorer) beforeSending(m model, n int) {
 	late := m
 	late.nodes[n].run.at, late.nodes[n].run.outcome = delivering, kept
@@ -194,7 +197,7 @@ func (x *explorer) serve(m model, n int) {
 	x.visit(fmt.Sprintf("%d: the server consumes token %d", n, r.value), m)
 }
 
-// lose models attempt.fail for a request whose outcome is unknown.
+// lose explores the loss of a refresh request or its response. As in attempt.fail, the node cannot tell whether the token was used up.
 func (x *explorer) lose(m model, n int, step string) {
 	if m.left.losses == 0 {
 		return
@@ -211,7 +214,8 @@ func (x *explorer) lose(m model, n int, step string) {
 	x.visit(fmt.Sprintf("%d: %s", n, step), m)
 }
 
-// finishStep models attempt.finish until it calls deliver.
+// finishStep mirrors the first part of attempt.finish, in which the node saves a refresh's outcome on disk before reporting it to the
+// leader.
 func (x *explorer) finishStep(m model, n int) {
 	p := &m.nodes[n]
 	if p.run.onDisk && x.mutation != forgetsAnswers {
@@ -221,7 +225,8 @@ func (x *explorer) finishStep(m model, n int) {
 	x.visit(fmt.Sprintf("%d: keeps what came of attempt %d", n, p.run.attempt), m)
 }
 
-// courier models Refresher.deliver, reconcile and drop. Afterwards the thread continues at the place given by then.
+// courier explores how a node reports a refresh's outcome to the leader and deletes its on-disk record, as Refresher.deliver, reconcile and
+// drop do. The parameter then is the position at which the simulated goroutine continues afterwards.
 func (x *explorer) courier(m model, n int, r thread, then place, of func(*model) *thread) {
 	switch r.at {
 	case delivering:
@@ -259,7 +264,7 @@ func (x *explorer) courier(m model, n int, r thread, then place, of func(*model)
 	}
 }
 
-// delivered models the part of deliver after Complete.
+// delivered mirrors how Refresher.deliver handles the leader's reply to the command CompleteRefresh.
 func (x *explorer) delivered(m model, n int, r thread, err error, of func(*model) *thread) {
 	of(&m).at = dropping
 	switch {
@@ -271,14 +276,14 @@ func (x *explorer) delivered(m model, n int, r thread, err error, of func(*model
 	x.visit(fmt.Sprintf("%d: complete %d (%s): %v", n, r.attempt, outcomes[r.outcome], err), m)
 }
 
-// acknowledged checks that a refresh token was really stored if its node was told that it is durable.
+// acknowledged checks that a new refresh token has really reached the replicated state when the node that obtained it believes so.
 func (x *explorer) acknowledged(m *model, r thread) {
 	if m.stored&(1<<r.got) == 0 {
 		x.violation("token %d was acknowledged and is not stored", r.got)
 	}
 }
 
-// settleSteps models Settle.
+// settleSteps explores the next steps of Refresher.Settle, with which a restarted node resolves the refreshes that its crash interrupted.
 func (x *explorer) settleSteps(m model, n int) {
 	p := &m.nodes[n]
 	switch s := p.settle; s.at {
@@ -306,7 +311,7 @@ func (x *explorer) settleSteps(m model, n int) {
 	}
 }
 
-// settleEntry models how Settle handles an outbox entry, including Refresher.outcomeOfEntry.
+// settleEntry explores how a restarted node resolves a refresh that it finds in its on-disk outbox. It mirrors Refresher.outcomeOfEntry.
 func (x *explorer) settleEntry(m model, n int) {
 	p := &m.nodes[n]
 	for _, e := range p.box {
@@ -316,7 +321,8 @@ func (x *explorer) settleEntry(m model, n int) {
 		p.settle = thread{at: delivering, attempt: e.attempt, gen: e.gen, outcome: e.outcome, got: e.got, onDisk: true}
 		if e.outcome == none {
 			p.settle.outcome = uncertain
-			if x.raft.facts[p.view].attempt != e.attempt { // This models Refresher.credentialOfEntry.
+			// As in Refresher.credentialOfEntry, an outbox entry without a response is just deleted if the credential no longer names its attempt.
+			if x.raft.facts[p.view].attempt != e.attempt {
 				p.settle.at = dropping
 			}
 		}
@@ -330,13 +336,15 @@ func (x *explorer) settleEntry(m model, n int) {
 	x.visit(fmt.Sprintf("%d: its outbox is settled", n), m)
 }
 
-// settleUnmarked models Refresher.unsent.
+// settleUnmarked mirrors Refresher.unsent: a restarted node cancels a refresh that it began but never recorded on disk, and so never sent.
 func (x *explorer) settleUnmarked(m model, n int) {
 	p := &m.nodes[n]
 	f := x.raft.facts[p.settle.view]
-	own := f.attempt != 0 && m.author[f.attempt] == int8(1+n)+2*p.incarnation // This models Refresher.isOwn.
+	// Like Refresher.isOwn, ask whether the node began the refresh attempt since its last restart.
+	own := f.attempt != 0 && m.author[f.attempt] == int8(1+n)+2*p.incarnation
 	if x.mutation == settlesItsOwn {
-		own = f.attempt != 0 && p.run.attempt == f.attempt // The injected bug uses Refresher.isRunning instead.
+		// The injected bug recognizes the process's own refresh attempt only while that attempt is still running.
+		own = f.attempt != 0 && p.run.attempt == f.attempt
 	}
 	if f.state != raftfsm.CredentialActive || f.attempt == 0 || f.node != int8(n) || own || p.has(f.attempt) {
 		p.settle = thread{at: emptying}
@@ -350,7 +358,8 @@ func (x *explorer) settleUnmarked(m model, n int) {
 	x.visit(fmt.Sprintf("%d: takes attempt %d for one that was never sent", n, f.attempt), m)
 }
 
-// giveUpStep models Refresher.giveUp. Clocks may differ, so the deadline can pass at any step.
+// giveUpStep explores how a node declares an overdue refresh's outcome unknown, as Refresher.giveUp does. Clocks may differ, so a refresh
+// can seem overdue at any step.
 func (x *explorer) giveUpStep(m model, n int) {
 	f := x.raft.facts[m.nodes[n].view]
 	if m.left.giveUps == 0 || f.attempt == 0 || f.state != raftfsm.CredentialActive || m.nodes[n].run.attempt == f.attempt {

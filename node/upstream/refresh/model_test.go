@@ -10,21 +10,22 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The model has two nodes that may both believe that they lead, and one credential whose server rotates tokens strictly. Every
-// interleaving of the steps (most are in model_steps_test.go) is explored up to the bounds. The replicated state is the real raftfsm.State
-// (model_fsm_test.go), and each step names the function that it models.
+// This file is a model checker for the token refresh protocol. It simulates two nodes that may both believe that they lead, and one
+// credential with single-use refresh tokens. It explores every interleaving of their steps, up to a limited number of faults. Most steps
+// are in model_steps_test.go, and name the real function that they mirror. The replicated state is the real raftfsm.State (see
+// model_fsm_test.go).
 
-// bounds limits how often each outside event may happen.
+// bounds limits how often each kind of event may happen in one simulated run, which keeps the model checker's search finite.
 type bounds struct {
-	attempts int8 // refresh attempts that may begin
-	crashes  int8 // node crashes, each followed by a restart
-	unknown  int8 // commands whose proposer does not learn whether they were committed
-	losses   int8 // requests or answers of the server that are lost
-	repeats  int8 // commands that are committed twice
-	giveUps  int8 // attempts that are given up at their deadline
+	attempts int8 // how many refresh attempts may begin
+	crashes  int8 // how many times a node may crash and restart
+	unknown  int8 // how many times a node may fail to learn whether its Raft command was committed
+	losses   int8 // how many refresh requests or responses may be lost
+	repeats  int8 // how many Raft commands may be committed twice
+	giveUps  int8 // how many refresh attempts may be abandoned as overdue
 	revokes  int8
-	connects int8 // times that the user connects the account again
-	restarts int8 // times that the upstream is deleted, recreated and connected, which resets generations
+	connects int8 // how many times the user may connect the account again
+	restarts int8 // how many times the upstream may be deleted, recreated and connected again
 	// shared makes the credential a shared account. At any step, its upstream may then be edited, or the user who connected it may leave.
 	shared bool
 }
@@ -34,53 +35,53 @@ type mutation int
 
 const (
 	faithful            mutation = iota
-	noMark                       // nothing is on disk before the token is sent
-	noCompareAndSet              // an attempt goes on though its Begin was refused
-	sendsForOthers               // a leader sends the token for an attempt that it did not begin
-	retriesUnknown               // an unknown outcome is treated as if the token was not consumed
-	settlesWithoutCatch          // a restarted node reads its replica without catching up
-	settlesItsOwn                // Settle treats the running process's attempts as abandoned
-	readsTokenLater              // the token is read from a later state than the one in which the attempt is current
-	withdrawsUnlooked            // the node does not check whether a Begin of unknown outcome was committed
-	forgetsAnswers               // the answer is delivered without being kept on disk
-	settlesEntriesFirst          // Settle looks for unmarked attempts after it has settled the marked ones
-	acceptsAnyAnswer             // a delivery with an unknown outcome is treated as a success
+	noMark                       // bug: the refresh token is sent without first recording the attempt on disk
+	noCompareAndSet              // bug: a refresh continues although its command BeginRefresh was refused
+	sendsForOthers               // bug: a leader sends the refresh token for an attempt that it did not begin
+	retriesUnknown               // bug: a refresh without a response is treated as if it had not used up the token
+	settlesWithoutCatch          // bug: a restarted node acts on its copy of the state without updating it first
+	settlesItsOwn                // bug: the cleanup after a restart treats the new process's refreshes as abandoned
+	readsTokenLater              // bug: the refresh token is read after the attempt began, when it may have been replaced
+	withdrawsUnlooked            // bug: a node that gets no reply to BeginRefresh does not check whether it was committed
+	forgetsAnswers               // bug: the token response is passed to the leader without first being saved on disk
+	settlesEntriesFirst          // bug: a restarted node empties its outbox first, so that sent refreshes then seem unsent
+	acceptsAnyAnswer             // bug: a node that gets no reply to CompleteRefresh assumes that it was committed
 )
 
-// place is the position of a node's thread in the protocol.
+// place is the point in the refresh protocol that a simulated goroutine has reached, like a program counter.
 type place int8
 
 const (
 	idle        place = iota
-	beginning         // before Apply in attempt.begin
-	withdrawing       // in attempt.withdraw, before CatchUp
-	begun             // after attempt.begin
-	marked            // after Outbox.Mark in attempt.send
-	sending           // in Endpoint.Refresh, while the request is in transit
-	answering         // in Endpoint.Refresh, while the response is in transit
-	answered          // before attempt.finish
-	delivering        // in deliver, before Complete
-	conflicting       // in Refresher.reconcile, before CatchUp
-	dropping          // before Outbox.Drop
-	catching          // in Settle, before CatchUp
-	settling          // in Settle, after CatchUp
-	scanned           // in Settle, after it has read the state
-	emptying          // in Settle, before it takes an entry of the outbox
+	beginning         // the node is about to propose the command BeginRefresh (attempt.begin)
+	withdrawing       // the node got no reply to BeginRefresh, and must find out whether it was committed (attempt.withdraw)
+	begun             // BeginRefresh is committed, but the attempt is not yet recorded on disk
+	marked            // the attempt is recorded on disk, but its request is not yet sent (attempt.send)
+	sending           // the refresh request is on its way to the authorization server
+	answering         // the authorization server's response is on its way to the node
+	answered          // the refresh request is over, but its outcome is not yet saved on disk (attempt.finish)
+	delivering        // the node is about to report the refresh's outcome to the leader (Refresher.deliver)
+	conflicting       // the leader has refused the refresh's outcome, and the node must catch up (Refresher.reconcile)
+	dropping          // the node is about to delete the attempt's record from its disk (Outbox.Drop)
+	catching          // the restarted node is about to update its copy of the state (Refresher.Settle)
+	settling          // the restarted node has updated its copy of the state, and is about to read it
+	scanned           // the restarted node has read the state, and is about to look for refreshes that it never sent
+	emptying          // the restarted node is about to resolve the next refresh in its on-disk outbox
 )
 
-// thread is the state of a goroutine that runs attempt.run or Settle.
+// thread is a simulated goroutine. It runs either a refresh (attempt.run) or the cleanup after a restart (Refresher.Settle).
 type thread struct {
 	at      place
 	attempt int8
 	gen     int8
-	value   int8 // the number of the refresh token to send
-	got     int8 // the number of the refresh token received
-	outcome int8 // an index into outcomes
-	onDisk  bool // the attempt is marked in the outbox
+	value   int8 // the serial number of the refresh token to send
+	got     int8 // the serial number of the refresh token in the server's response
+	outcome int8 // the result of the refresh, as an index into the slice outcomes
+	onDisk  bool // whether the refresh attempt is recorded in the node's on-disk outbox
 	view    int16
 }
 
-// outcomes lets a thread store its outcome as an index, which keeps the model's states small.
+// outcomes lists the possible results of a refresh. The model checker stores an index into this list, which keeps its states small.
 var outcomes = []raftfsm.RefreshOutcome{"", raftfsm.RefreshRenewed, raftfsm.RefreshKept, raftfsm.RefreshEnded, raftfsm.RefreshUncertain}
 
 const (
@@ -91,15 +92,15 @@ const (
 	uncertain
 )
 
-// entry is a file of the outbox.
+// entry simulates a file of the outbox, in which a node records a refresh attempt and later its response.
 type entry struct {
 	attempt, incarnation int8
-	gen, outcome, got    int8 // outcome is none until a response is stored
+	gen, outcome, got    int8 // the field outcome is 0 (none) until the server's response is stored
 }
 
 // process is the state of one node in the model.
 type process struct {
-	view        int16 // the number of the state that the node's replica has reached
+	view        int16 // identifies the version of the replicated state that this node sees, which may be outdated
 	incarnation int8
 	run, settle thread
 	box         [2]entry
@@ -107,19 +108,22 @@ type process struct {
 
 // model is one state of the whole system: the replicated state, the nodes, the network and the authorization server.
 type model struct {
-	fsm       int16
-	nodes     [2]process
-	net       [3]change // commands in flight, which may still be committed
-	attempts  int8
-	author    [5]int8 // the process that began each attempt, as 1 + node + 2*incarnation
-	values    int8    // the number of refresh tokens issued
-	fresh     uint16  // a bit for each token that the server would accept
+	fsm      int16
+	nodes    [2]process
+	net      [3]change // commands in flight, which may still be committed
+	attempts int8
+	// author identifies the process that began each refresh attempt. It is encoded as 1 + the node's number + 2 * its count of restarts.
+	author    [5]int8
+	values    int8   // the number of refresh tokens issued
+	fresh     uint16 // a bit for each token that the server would accept
 	presented uint16
 	stored    uint16 // a bit for each token that was ever in the replicated state
 	left      bounds
-	excused   bool // a crash or a lost message after a mark justifies an uncertain credential
-	gaveUp    bool
-	crashed   bool // a node crashed before it had marked its attempt
+	// excused is set once a message is lost, or a node crashes when it may have sent the refresh token. Either is a valid reason for the
+	// refresh's outcome to stay unknown.
+	excused bool
+	gaveUp  bool
+	crashed bool // whether a node crashed during a refresh, before recording it on disk or after saving its outcome
 }
 
 type explorer struct {
@@ -134,7 +138,7 @@ type explorer struct {
 	ends     map[raftfsm.CredentialState]int
 }
 
-// explore looks for violations whose text contains sought.
+// explore runs the model checker with the given limits and injected bug. It looks for a violation whose message contains the string sought.
 func explore(t testing.TB, left bounds, broken mutation, sought string) *explorer {
 	t.Helper()
 	x := &explorer{
@@ -210,14 +214,15 @@ func (x *explorer) check(m *model) {
 	}
 }
 
-// checkUndisturbed verifies that an event leads back to the same state, so that it needs no interleavings of its own.
+// checkUndisturbed verifies that an event leaves the shared account unchanged. The model checker then need not explore what follows the
+// event.
 func (x *explorer) checkUndisturbed(m *model, event changeKind, name string) {
 	if next, err := x.raft.apply(m.fsm, change{kind: event}); next != m.fsm || err != nil {
 		x.violation("%s changes the shared account from %+v to %+v (err %v)", name, x.raft.facts[m.fsm], x.raft.facts[next], err)
 	}
 }
 
-// quiet reports whether nothing is under way.
+// quiet reports whether the simulated system is at rest: all nodes are idle, their outboxes are empty, and no command is in transit.
 func (m *model) quiet() bool {
 	for _, n := range m.nodes {
 		if n.run.at != idle || n.settle.at != idle || n.box != [2]entry{} {
@@ -235,7 +240,7 @@ func (x *explorer) commit(m *model, c change) error {
 	return err
 }
 
-// surroundings explores the steps of Raft, the server, the user and the operator.
+// surroundings explores the events that happen outside the nodes, such as a Raft command being lost or committed late, or a revocation.
 func (x *explorer) surroundings(m model) {
 	for i, c := range m.net {
 		if c.kind == nothing {
@@ -300,7 +305,7 @@ func (x *explorer) stepsOf(m model, n int) {
 	x.giveUpStep(m, n)
 }
 
-// put models Outbox.Mark, or Outbox.Answer if the attempt already has an entry.
+// put adds an entry to the simulated outbox, or replaces that of the same refresh attempt. It returns false if the outbox is full.
 func (p *process) put(e entry) bool {
 	for i := range p.box {
 		if p.box[i].attempt == e.attempt {
@@ -317,7 +322,7 @@ func (p *process) put(e entry) bool {
 	return false
 }
 
-// drop models Outbox.Drop.
+// drop removes a refresh attempt's entry from the simulated outbox, as Outbox.Drop does.
 func (p *process) drop(attempt int8) {
 	for i := range p.box {
 		if p.box[i].attempt == attempt {

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// manyClients is a server at which each account has its own client, and therefore its own queue.
+// manyClients is a fake authorization server at which each account has its own OAuth client, and therefore its own refresh queue.
 type manyClients struct{ *server }
 
 func (manyClients) RateLimitKey(c *raftfsm.Credential) string { return c.ID }
@@ -48,7 +48,8 @@ func TestRefreshesWithWaitingCallersRunBeforeTheBacklog(t *testing.T) {
 				var calling sync.WaitGroup
 				for i := range callers {
 					calling.Go(func() {
-						// Two refreshes run at a time. The timeout allows for those in flight, one that already waits for the limiter, and the callers' own.
+						// The timeout is met only if the callers overtake the backlog. With two refreshes at a time, it allows four rounds: one for the
+						// refreshes in progress, one for a refresh that already waits for the rate limiter, and two for the four callers.
 						ctx, cancel := context.WithTimeout(t.Context(), 4*refreshTakes)
 						defer cancel()
 						if err := r.Renew(ctx, accountID(accounts-1-i), 1); err != nil {

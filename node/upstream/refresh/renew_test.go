@@ -24,7 +24,7 @@ func (w *world) leftByOther() {
 	w.gone = []string{"b"}
 }
 
-// The node that began the attempt is unreachable.
+// The unreachable node may already have sent the refresh token, so another node may send it only if the provider allows reuse.
 func TestRefreshBegunByAnUnreachableNodeIsRetriedOnlyIfItsTokenIsReusable(t *testing.T) {
 	for name, c := range map[string]struct {
 		rule      provider.Rule
@@ -58,7 +58,7 @@ func TestRefreshBegunByAnUnreachableNodeIsRetriedOnlyIfItsTokenIsReusable(t *tes
 	}
 }
 
-func TestNewLeaderWaitsForFreshState(t *testing.T) {
+func TestNewLeaderRefreshesNoTokenUntilItsStateIsUpToDate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.fresh = make(chan struct{})
@@ -80,10 +80,11 @@ func TestNewLeaderWaitsForFreshState(t *testing.T) {
 	})
 }
 
-func TestRenewRedirectsAfterLosingLeadership(t *testing.T) {
+func TestTokenRenewalReturnsErrNotLeaderIfTheNodeLosesLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
-		w.fresh = make(chan struct{}) // The channel is never closed, so the state never becomes fresh.
+		// The channel is never closed, so Renew is still waiting for an up-to-date state when the node loses its leadership.
+		w.fresh = make(chan struct{})
 		r := w.process("one", nil)
 		time.AfterFunc(3*time.Second, func() {
 			w.mu.Lock()
@@ -96,7 +97,7 @@ func TestRenewRedirectsAfterLosingLeadership(t *testing.T) {
 	})
 }
 
-// hesitant is a store whose nth read is out of date by the time that it returns.
+// hesitant is a Store that delays the result of one chosen Read by a second, so that the caller gets an outdated state.
 type hesitant struct {
 	Store
 	left atomic.Int32
@@ -110,7 +111,7 @@ func (s *hesitant) Read() raftfsm.View {
 	return view
 }
 
-func TestRenewDoesNotMissAConcurrentResult(t *testing.T) {
+func TestTokenRenewalNoticesARefreshThatFinishesConcurrently(t *testing.T) {
 	for n := range int32(12) {
 		synctest.Test(t, func(t *testing.T) {
 			r := newWorld(t).process("one", func(Step, string) { time.Sleep(10 * time.Millisecond) })

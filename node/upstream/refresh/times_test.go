@@ -34,7 +34,7 @@ func TestRefreshIsDueBeforeTheRefreshTokenExpires(t *testing.T) {
 	}
 }
 
-// expiringServer issues access tokens for a day, and refresh tokens that expire at nextEnd.
+// expiringServer issues access tokens that last a day, and refresh tokens that expire at the time that the function nextEnd returns.
 type expiringServer struct {
 	*server
 	nextEnd func() time.Time
@@ -73,7 +73,9 @@ func TestIdleAccountIsRefreshedOnlyWhileThatExtendsItsGrant(t *testing.T) {
 					}
 					return time.Now().Add(lifetime)
 				}}
-				w.attempt(r) // The account was connected long ago, so the lifetime is known only after the second response.
+				// Refresh twice before the measurement. The fixture's account was connected long ago, so the gateway can work out the refresh token's
+				// lifetime only from the second response.
+				w.attempt(r)
 				w.attempt(r)
 				w.lead(r)
 				time.Sleep(5 * lifetime)

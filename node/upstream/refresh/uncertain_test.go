@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestChangedReuseRuleAppliesToUncertainCredentials(t *testing.T) {
+func TestRefreshWithAnUnknownOutcomeIsRetriedOnceTokenReuseIsAllowed(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, after string
 		state         raftfsm.CredentialState
@@ -45,9 +45,10 @@ func TestChangedReuseRuleAppliesToUncertainCredentials(t *testing.T) {
 	}
 }
 
-// The node crashes and stays down until the leader has given its attempt up. It then restarts twice: the second process finds no mark in
-// either case, and must not conclude that a token which was sent is unused.
-func TestOverdueAttemptIsRepairedOnlyIfNothingWasSent(t *testing.T) {
+// A node crashes during a refresh, before or after sending the token, and stays down until the leader has abandoned the refresh. It then
+// restarts twice. The first restart deletes any on-disk record of the request, and the second must not take the missing record as proof
+// that the token was never sent.
+func TestCredentialRecoversFromAnAbandonedRefreshOnlyIfItsTokenWasNeverSent(t *testing.T) {
 	for step, want := range map[Step]raftfsm.CredentialState{StepBegun: raftfsm.CredentialActive, StepAnswered: raftfsm.CredentialUncertain} {
 		t.Run(string(step), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

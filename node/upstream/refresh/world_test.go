@@ -23,7 +23,8 @@ import (
 
 var errUnknown = errors.New("nobody knows what came of it")
 
-// world is a cluster with one replica, one credential and its authorization server, and the data directory of one node.
+// world is the fixture of the refresh tests: a replicated state with one credential, a fake authorization server, and a node's data
+// directory.
 type world struct {
 	t   testing.TB
 	dir string
@@ -31,13 +32,13 @@ type world struct {
 
 	mu      sync.Mutex // protects the fields below
 	replica *replica
-	follows bool // the node is not the leader
-	// If onApply is set and returns true, its error is returned and the command is not applied.
+	follows bool // if true, the node under test is a follower instead of the leader
+	// The hook onApply, if set, sees each command first. If it returns true, the command is not applied, and the caller gets the hook's error.
 	onApply    func(context.Context, raftfsm.Command) (error, bool)
 	onComplete func(*raftfsm.CompleteRefresh) (error, bool)
 	stale      *raftfsm.View // if set, Read returns this view instead of the current one
-	fresh      chan struct{} // closed when the state becomes fresh, or nil if it already is
-	gone       []string      // nodes that do not answer
+	fresh      chan struct{} // the node's state counts as outdated until this channel is closed; nil means up to date
+	gone       []string      // the ids of the nodes that count as unreachable
 
 	server *server
 	sealer *sealer
@@ -48,7 +49,7 @@ func newWorld(t testing.TB) *world {
 	return newWorldAt(t, raftfsm.Level)
 }
 
-// newWorldAt is newWorld for a cluster that uses a given level.
+// newWorldAt returns the fixture of the refresh tests, for a cluster at the given compatibility level.
 func newWorldAt(t testing.TB, level uint16) *world {
 	t.Helper()
 	w := &world{
@@ -185,14 +186,15 @@ func (w *world) attempt(r *Refresher) {
 	w.t.Helper()
 	c := w.credential()
 	done := make(chan struct{})
-	go func() { // The attempt needs its own goroutine, because a simulated crash exits it.
+	// The refresh needs its own goroutine, because tests simulate a crash by calling runtime.Goexit in it.
+	go func() {
 		defer close(done)
 		r.newAttempt(r.queueFor(c), nil, c).run(r.ctx, func() {})
 	}()
 	<-done
 }
 
-// restart closes a Refresher and starts a new one, which settles the unfinished attempts.
+// restart simulates a restart of the node. It closes a Refresher and returns a new one, which has resolved the interrupted refreshes.
 func (w *world) restart(old *Refresher) *Refresher {
 	w.t.Helper()
 	old.Close()
@@ -217,7 +219,7 @@ func (w *world) credential() *raftfsm.Credential {
 	return c
 }
 
-// checkSettled checks the credential's state and generation, and that the outbox is empty.
+// checkSettled checks the credential's state and version number (generation), and that no refresh is left in the node's on-disk outbox.
 func (w *world) checkSettled(state raftfsm.CredentialState, generation uint64) *raftfsm.Credential {
 	w.t.Helper()
 	c := w.credential()
@@ -233,7 +235,7 @@ func (w *world) checkSettled(state raftfsm.CredentialState, generation uint64) *
 	return c
 }
 
-// checkPresented checks how often each refresh token was presented.
+// checkPresented checks how often the authorization server has received each refresh token.
 func (w *world) checkPresented(want map[string]int) {
 	w.t.Helper()
 	w.server.mu.Lock()
@@ -253,13 +255,14 @@ type server struct {
 	issued      int
 	disposed    []string
 	probes      int
-	probeFails  func() bool     // if nil, all probes pass
-	probeResult *Failure        // the result of a failing probe, or nil for a lost response
-	reusableFor map[string]bool // credentials whose refresh token does not rotate, whatever the profile says
+	probeFails  func() bool     // reports whether a health probe of the server fails; if nil, all succeed
+	probeResult *Failure        // the result of a failing health probe, or nil for a lost response
+	reusableFor map[string]bool // the ids of credentials whose refresh token is reusable, as an exception
 
-	// If before returns a failure, the server does not process the request. If after returns one, it replaces the server's response.
+	// These hooks inject faults. A failure from the hook "before" keeps the server from processing the request. A failure from the hook
+	// "after" replaces the response to a request that was processed.
 	before, after func(ctx context.Context, token string) *Failure
-	keeps         bool // the server issues no new refresh token
+	keeps         bool // if true, the server's responses have no new refresh token
 }
 
 func newServer() *server {
@@ -344,7 +347,7 @@ func (s *server) RevokeTokens(_ context.Context, _ *raftfsm.Credential, r raftfs
 	return nil
 }
 
-// sealer is a fake that produces the format of sealed values without encrypting them.
+// sealer is a fake of the gateway's token encryption. Its output has the format of a ciphertext, but is not encrypted.
 type sealer struct {
 	mu     sync.Mutex // protects the fields below
 	key    uint32

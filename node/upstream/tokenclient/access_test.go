@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-func TestAccessHeadersAreSentAndMaskedInErrors(t *testing.T) {
+func TestSecretHeadersAreSentToTheTokenEndpointAndMaskedInErrors(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(http.StatusBadRequest)
@@ -30,7 +30,8 @@ func TestAccessHeadersAreSentAndMaskedInErrors(t *testing.T) {
 	}
 }
 
-// Snowflake's client ids and secrets are Base64, which form encoding would change.
+// OAuth form-encodes the client id and secret for Basic authentication. Snowflake's are Base64 with "+", "/" and "=", and must be sent as
+// is.
 func TestSnowflakeGetsPlainBasicAuthentication(t *testing.T) {
 	const endpoint = "https://org-account.snowflakecomputing.com/oauth/token-request"
 	r := Request{Profile: provider.For(endpoint, endpoint), Auth: ClientAuth{ClientID: "a+b=", Secret: crypto.SecretString("c/d=")}}

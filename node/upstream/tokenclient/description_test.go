@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A server may echo the request's secrets. The rest of its description helps the operator.
+// A token endpoint's error description may repeat secrets from the request. Those must be masked, and the rest kept for the operator.
 func TestErrorDescriptionIsMaskedAndShortened(t *testing.T) {
 	const refreshToken, secret = "rt/Wq81+zL0pPx7aYt==", "cl13nt-s3cret"
 	for name, c := range map[string]struct{ body, want string }{

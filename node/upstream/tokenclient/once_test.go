@@ -23,7 +23,7 @@ import (
 
 const presented = "rt-1f2e3d-secret"
 
-// endpoint is a server that counts the requests that reach it, whatever protocol it then pretends to speak.
+// endpoint is a fake token endpoint on a raw connection, so that tests can reply with any bytes. It counts connections and requests.
 type endpoint struct {
 	net.Listener
 	url    string
@@ -46,7 +46,8 @@ func certificate(t *testing.T) (tls.Certificate, *x509.CertPool) {
 	return s.TLS.Certificates[0], roots
 }
 
-// serve starts a server that calls answer for each request. Unless protocols is nil, the server uses TLS and offers those protocols.
+// serve starts a fake token endpoint that calls the function answer for each request. If the parameter protocols is not nil, the server
+// uses TLS and offers those protocols by ALPN.
 func serve(t *testing.T, conf Config, protocols []string, answer func(net.Conn)) *endpoint {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -108,7 +109,8 @@ func (t *tally) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// saw waits until all connections are closed, and returns the numbers of connections, requests and stray bytes.
+// saw stops the server, waits for its connections to close, and returns the numbers of connections, requests, and bytes outside any
+// request.
 func (e *endpoint) saw() (connections, requests, stray int) {
 	_ = e.Close()
 	e.done.Wait()
@@ -144,7 +146,8 @@ func http11(status, header, body string) string {
 const (
 	isJSON = "Content-Type: application/json\r\n"
 	good   = `{"access_token":"at-1","token_type":"Bearer","expires_in":3600,"refresh_token":"rt-2"}`
-	// The server sends empty SETTINGS and then says that it has processed nothing, after which net/http repeats the request.
+	// These are raw HTTP/2 frames: empty SETTINGS, followed by GOAWAY or by a reset with REFUSED_STREAM. Both claim that the request was not
+	// processed, which would make net/http send it again.
 	settings      = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"
 	goAway        = settings + "\x00\x00\x08\x07\x00\x00\x00\x00\x00" + "\x00\x00\x00\x00\x00\x00\x00\x00"
 	refusedStream = settings + "\x00\x00\x04\x03\x00\x00\x00\x00\x01" + "\x00\x00\x00\x07"
@@ -200,7 +203,7 @@ func reset(c net.Conn) {
 	_ = c.Close()
 }
 
-func TestBrokenConnectionsAreNotRetried(t *testing.T) {
+func TestTokenRequestIsNotRetriedAfterItsConnectionBreaks(t *testing.T) {
 	for _, protocols := range [][]string{nil, {"http/1.1"}, {"h2", "http/1.1"}} {
 		for name, answer := range breakdowns() {
 			t.Run(fmt.Sprintf("%v/%s", protocols, name), func(t *testing.T) {
@@ -218,8 +221,9 @@ func TestBrokenConnectionsAreNotRetried(t *testing.T) {
 	}
 }
 
-func TestLateResponsesTimeOut(t *testing.T) {
-	gone := func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) } // This blocks until the client closes the connection.
+func TestTokenRequestTimesOutIfTheResponseIsTooSlow(t *testing.T) {
+	// The function gone plays a server that stays silent: it blocks until the client closes the connection.
+	gone := func(c net.Conn) { _, _ = c.Read(make([]byte, 1)) }
 	for name, answer := range map[string]func(net.Conn){
 		"never": gone,
 		"in the middle": func(c net.Conn) {
@@ -250,7 +254,7 @@ func TestLateResponsesTimeOut(t *testing.T) {
 	}
 }
 
-// stopped is the connection of a process that is paused after sending its request, and resumes after the deadline.
+// stopped wraps a connection to simulate a process that is paused after sending its request, and resumes after the request's deadline.
 type stopped struct {
 	net.Conn
 	goesOn func()
@@ -289,7 +293,7 @@ func TestPausedProcessStillReadsItsResponse(t *testing.T) {
 	}
 }
 
-func TestSecondResponseIsIgnored(t *testing.T) {
+func TestSecondResponseToOneTokenRequestIsIgnored(t *testing.T) {
 	second := strings.ReplaceAll(strings.ReplaceAll(good, "at-1", "at-9"), "rt-2", "rt-9")
 	e := serve(
 		t, Config{}, []string{"http/1.1"},
@@ -299,7 +303,7 @@ func TestSecondResponseIsIgnored(t *testing.T) {
 	if err != nil || a.AccessToken.ExposeString() != "at-1" || a.RefreshToken.ExposeString() != "rt-2" {
 		t.Errorf("err = %v, want the tokens of the first response", err)
 	}
-	// The next request does not see leftovers of the first.
+	// Each request must use a new connection, so that it cannot read a surplus response to an earlier request.
 	e = serve(t, Config{}, nil, writeText(http11("200 OK", isJSON, good)))
 	for range 2 {
 		if _, err := e.client.Do(t.Context(), e.refresh()); err != nil {
@@ -369,7 +373,7 @@ func TestFailureBeforeTheFirstByteIsReportedAsNotSent(t *testing.T) {
 	cancel(nil)
 }
 
-func TestCancellationInFlightHasAnUnknownOutcome(t *testing.T) {
+func TestTokenRequestCancelledInFlightHasAnUnknownOutcome(t *testing.T) {
 	errOffice := errors.New("no longer the leader")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	e := serve(t, Config{}, []string{"http/1.1"}, func(c net.Conn) {

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 )
 
-func TestProbePassesOnlyAtAWorkingServer(t *testing.T) {
+func TestHealthProbePassesOnlyAtAWorkingTokenEndpoint(t *testing.T) {
 	for _, c := range []struct {
 		status, body           string
 		passes, isInconclusive bool
@@ -43,7 +43,7 @@ func TestProbePassesOnlyAtAWorkingServer(t *testing.T) {
 	}
 }
 
-func TestDelayedRequestIsNotSent(t *testing.T) {
+func TestTokenRequestIsNotSentIfConnectingOrAuditingTookTooLong(t *testing.T) {
 	for name, c := range map[string]struct{ dial, audit time.Duration }{
 		"stalled audit log": {0, 9 * time.Second},
 		"slow connection":   {19 * time.Second, 0},

@@ -62,7 +62,7 @@ func sent(t *testing.T, r Request) (*http.Request, url.Values) {
 	return req, form
 }
 
-func TestRequestIsEncodedAsHTTP(t *testing.T) {
+func TestTokenRequestIsEncodedAsAValidHTTPRequest(t *testing.T) {
 	r := Request{
 		Endpoint: "https://login.example:8443/oauth/token?tenant=a", Profile: provider.Default(),
 		Form: url.Values{
@@ -236,7 +236,7 @@ func TestAssertionCarriesCertificateThumbprints(t *testing.T) {
 	}
 }
 
-func TestRefreshFollowsTheProvidersDialect(t *testing.T) {
+func TestRefreshRequestUsesTheFormatThatItsProviderRequires(t *testing.T) {
 	token := crypto.SecretString(presented)
 	figma := Refresh(profileOf("https://api.figma.com/v1/oauth/token"), "https://api.figma.com/v1/oauth/token", token)
 	figma.Auth = ClientAuth{ClientID: "cid", Secret: crypto.SecretString("s")}

@@ -39,7 +39,7 @@ func TestTokenResponsesAreParsed(t *testing.T) {
 	type want struct {
 		access, refresh, id string
 		scopes              []string
-		expiry, refreshEnd  time.Duration // the lifetimes of the two tokens, or 0 if unknown
+		expiry, refreshEnd  time.Duration // the lifetimes of the access token and the refresh token, or 0 if unknown
 	}
 	with := func(members string) reply {
 		return jsonReply(`{"access_token":"at-1","token_type":"Bearer"` + members + `}`)
@@ -159,11 +159,12 @@ func lasts(end time.Time) time.Duration {
 	return end.Sub(began)
 }
 
-func TestUnusableResponsesHaveAnUnknownOutcome(t *testing.T) {
+func TestUnusableTokenResponseLeavesTheRequestsOutcomeUnknown(t *testing.T) {
 	with := func(members string) reply {
 		return jsonReply(`{"access_token":"at-1","refresh_token":"rt-2"` + members + `}`)
 	}
-	const kept = true // The error keeps the refresh token of the response.
+	// kept marks the cases in which the returned error must carry the new refresh token from the otherwise unusable response.
+	const kept = true
 	for name, test := range map[string]struct {
 		got  reply
 		kept bool
@@ -291,7 +292,7 @@ func TestOAuthErrorsAreClassified(t *testing.T) {
 	}
 }
 
-func TestOtherErrorsHaveAnUnknownOutcome(t *testing.T) {
+func TestUnrecognizedErrorResponseLeavesATokenRequestsOutcomeUnknown(t *testing.T) {
 	for name, got := range map[string]reply{
 		"400 without an error":  replyOf(400, "application/json", `{"message":"no"}`),
 		"400 with HTML":         replyOf(400, "text/html", `<html>`),
@@ -384,7 +385,7 @@ func TestRetryAfterIsParsedAndCapped(t *testing.T) {
 	}
 }
 
-// FuzzRead checks that every response yields usable tokens, or an *Error that does not quote the server.
+// FuzzRead checks that every response of a token endpoint yields either usable tokens, or an *Error that does not quote the response.
 func FuzzRead(f *testing.F) {
 	for _, body := range []string{
 		good, `{"ok":false,"error":"invalid_refresh_token"}`, `{"ok":true,"authed_user":{"access_token":"xoxp"}}`, `{"error":"invalid_grant"}`,
@@ -426,7 +427,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// FuzzReply fuzzes a token endpoint's response.
+// FuzzReply parses arbitrary bytes as an HTTP response, and checks that an accepted response has a final status and a body of bounded size.
 func FuzzReply(f *testing.F) {
 	f.Add([]byte(http11("200 OK", isJSON, good)))
 	f.Add([]byte("HTTP/1.1 103 Early Hints\r\n\r\n" + http11("400 Bad Request", isJSON, `{"error":"invalid_grant"}`)))
@@ -453,8 +454,8 @@ func TestPrintingOrLoggingARequestOmitsItsSecrets(t *testing.T) {
 	}
 }
 
-// MayRepeat reports whether the request may be repeated regardless of the provider's reuse rule, because it was not sent or was refused
-// before processing.
+// MayRepeat reports whether the failed request is safe to repeat even with a single-use token, because it was never sent, or the server
+// refused it before using up the token.
 func (e *Error) MayRepeat() bool {
 	return e.Outcome == NotSent || (e.Outcome == Refused && e.Verdict.Unconsumed())
 }

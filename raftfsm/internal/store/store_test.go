@@ -23,7 +23,7 @@ var (
 	byTag  = StopAtNUL(NewMultiIndex(people, func(p *person) []string { return p.tags }))
 )
 
-// model is the expected content of one version of the table people.
+// model is a plain map with the records that the table "people" is expected to contain, keyed by id.
 type model map[string]*person
 
 func (m model) where(wanted func(*person) bool) (found []*person) {
@@ -36,7 +36,7 @@ func (m model) where(wanted func(*person) bool) (found []*person) {
 	return found
 }
 
-// version is a DB with its model.
+// version pairs one version of the database with the records that it is expected to contain.
 type version struct {
 	db   *DB
 	want model
@@ -44,7 +44,8 @@ type version struct {
 
 func (v version) fork() version { return version{v.db.Fork(), maps.Clone(v.want)} }
 
-// drawPerson draws from enough ids for trees of three levels. Tags are unsorted and may repeat.
+// drawPerson returns a random record. There are 2,000 possible ids, so that the B-trees grow three levels deep. The record's tags are
+// unsorted and may repeat.
 func drawPerson(r *rand.Rand) *person {
 	p := &person{id: fmt.Sprint(r.IntN(2000)), team: []string{"", "a", "ab", "b", "c"}[r.IntN(5)]}
 	for range r.IntN(4) {
@@ -66,7 +67,8 @@ func (v version) write(t *testing.T, r *rand.Rand) {
 	delete(v.want, p.id)
 }
 
-// check compares every kind of read with the model as it was before the read. It calls meanwhile from within the loops.
+// check compares the result of every kind of read with the records that were expected when the read began. It calls the function meanwhile
+// in the middle of iterations, so that a test can write during a read.
 func (v version) check(t *testing.T, r *rand.Rand, meanwhile func()) {
 	same := func(read string, records iter.Seq[*person], want []*person) {
 		var got []*person
@@ -104,7 +106,8 @@ func (v version) check(t *testing.T, r *rand.Rand, meanwhile func()) {
 	same("Descend", Descend(v.db, byTeam), backwards)
 }
 
-// Other goroutines read, watch and fork earlier versions while the writer continues, which the race detector checks.
+// Goroutines read, watch and fork earlier versions of the store while the test keeps writing, so that the race detector can find memory
+// that is shared unsafely.
 func TestEveryVersionOfTheStoreMatchesAReferenceMap(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	latest := version{newCommitted(), model{}}
@@ -137,7 +140,7 @@ func TestEveryVersionOfTheStoreMatchesAReferenceMap(t *testing.T) {
 	if height := latest.db.tables[people.Schema.Number].records.(recordBTree).Height(); height < 3 {
 		t.Errorf("the tree has %d levels, want at least 3 so that inner nodes are split", height)
 	}
-	// Deleting all records merges the inner nodes again.
+	// Delete all records in ten batches, to exercise the merging of the B-tree's inner nodes.
 	for digit := range 10 {
 		old, next := latest, latest.fork()
 		for p := range WithPrefix(next.db, people, fmt.Sprint(digit)) {

@@ -59,7 +59,7 @@ func TestWatchesFireOnlyForWhatTheyWatch(t *testing.T) {
 	}
 }
 
-func TestAWaiterIsWokenAfterAGarbageCollection(t *testing.T) {
+func TestWatchStillFiresAfterAGarbageCollection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := newCommitted()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
@@ -77,7 +77,7 @@ func TestAWaiterIsWokenAfterAGarbageCollection(t *testing.T) {
 	})
 }
 
-func TestWatchesKeepNothingInMemory(t *testing.T) {
+func TestAbandonedWatchesAndWatchedRecordsAreGarbageCollected(t *testing.T) {
 	ann := &person{id: "ann"}
 	db, record := newCommitted(ann), weak.Make(ann)
 	keys, kept := db.history.keys, WatchRecord(db, people, "ann")
