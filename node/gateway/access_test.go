@@ -16,7 +16,7 @@ import (
 type ending struct {
 	name string
 	end  func(caller)
-	// reason is the text that the client's error must contain.
+	// reason is a text that must appear in the error that the client gets after losing access.
 	reason string
 }
 
@@ -42,7 +42,7 @@ func endings() []ending {
 	}
 }
 
-// eachEnding runs a test for every way of ending access, in every era and at both endpoints.
+// eachEnding runs a test for each way in which a caller can lose access, combined with each MCP revision and endpoint of eachWay.
 func eachEnding(t *testing.T, test func(*testing.T, *server, caller, ending)) {
 	for _, e := range endings() {
 		t.Run(e.name, func(t *testing.T) {
@@ -62,7 +62,9 @@ func TestLosingAccessStopsACallBeforeItIsSent(t *testing.T) {
 	} {
 		t.Run(stage, func(t *testing.T) {
 			eachEnding(t, func(t *testing.T, s *server, c caller, e ending) {
-				c.call("t").wants(`"result"`) // A warm-up call ensures that the next call is the first request to wait.
+				// A first call completes the gateway's handshake with the upstream, so that the request which the test pauses
+				// next is the tool call itself.
+				c.call("t").wants(`"result"`)
 				gateOf(c.rig).lock()
 				call := c.call("t")
 				e.end(c)
@@ -79,7 +81,8 @@ func TestLosingAccessStopsACallBeforeItIsSent(t *testing.T) {
 func TestLosingAccessCancelsACallInFlight(t *testing.T) {
 	t.Parallel()
 	for _, tool := range []string{"waiting", "streaming"} {
-		// If the result arrives in the same instant, only the check before the write can stop it.
+		// With a delay, the gateway has time to cancel the call in the background. Without one, the result arrives just as access is lost, and
+		// only the access check before writing the response can withhold it.
 		for timing, delay := range map[string]time.Duration{"idle": time.Second, "result arrives at once": 0} {
 			t.Run(tool+", "+timing, func(t *testing.T) {
 				eachEnding(t, func(t *testing.T, s *server, c caller, e ending) {
@@ -108,7 +111,8 @@ func TestLosingAccessStopsAStream(t *testing.T) {
 		stream.read()
 		e.end(c)
 		s.send("", `"method":"notifications/tools/list_changed","params":{"from":"the upstream"}`)
-		// A stream at /mcp goes on for the other upstreams.
+		// The endpoint /mcp merges all upstreams, so its stream stays open when only one upstream is lost. It must just drop
+		// that upstream's messages.
 		if c.upstream == "" && (e.name == "credential revoked" || e.name == "upstream stopped") {
 			stream.wants("!from")
 			return
@@ -119,7 +123,7 @@ func TestLosingAccessStopsAStream(t *testing.T) {
 	})
 }
 
-func TestLosingAccessCancelsASuspendedCall(t *testing.T) {
+func TestLosingAccessCancelsACallThatWaitsForClientInput(t *testing.T) {
 	for _, e := range slices.DeleteFunc(endings(), ending.sparesSentCalls) {
 		for _, endpoint := range []string{"u", ""} {
 			t.Run(e.name+" at mcp "+endpoint, func(t *testing.T) {
@@ -199,7 +203,7 @@ func TestBackgroundRequestsHaveTheirOwnAuditRecordAndAccessCheck(t *testing.T) {
 	})
 }
 
-// listeningReporter keeps the descriptions of the tools that are reported, and never delivers them.
+// listeningReporter captures the descriptions of the tools that the node reports, instead of sending the reports to the cluster.
 type listeningReporter struct {
 	*rig
 	descriptions chan string
@@ -237,10 +241,12 @@ func TestNodeReportsThatAPendingToolChangeWasReverted(t *testing.T) {
 	})
 }
 
-// The rig's reporter drops what the node has seen, so the cluster keeps the changed definition.
-func TestChangedToolStaysRefusedUntilTheClusterClearsTheChange(t *testing.T) {
+// A tool's definition changes after it was approved, and then changes back. The node's reports never reach the cluster in this test, so the
+// tool must stay refused until the test updates the cluster's record itself.
+func TestChangedToolIsRefusedUntilTheClusterRecordsItsApprovedDefinitionAgain(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
-		const approved = `{"inputSchema":{"type":"object"},"name":"t"}` // The JSON is in canonical form, as a pin's hash requires.
+		// The definition is written as canonical JSON, so that its SHA-256 equals the digest that the gateway computes for the tool.
+		const approved = `{"inputSchema":{"type":"object"},"name":"t"}`
 		digest := sha256.Sum256([]byte(approved))
 		c.edit(func(u *raftfsm.Upstream) { u.Pin = true })
 		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: digest[:]}}})
@@ -256,10 +262,12 @@ func TestChangedToolStaysRefusedUntilTheClusterClearsTheChange(t *testing.T) {
 	})
 }
 
-// The rig's reporter drops what the node has seen, so the cluster never learns of the change.
+// A pinned tool may be called only while it matches its approved definition. The node's reports never reach the cluster in this test, so
+// the node must refuse the changed tool on its own.
 func TestNodeRefusesAPinnedToolAsSoonAsItSeesAChange(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
-		const approved = `{"inputSchema":{"type":"object"},"name":"t"}` // The JSON is in canonical form, as a pin's hash requires.
+		// The definition is written as canonical JSON, so that its SHA-256 equals the digest that the gateway computes for the tool.
+		const approved = `{"inputSchema":{"type":"object"},"name":"t"}`
 		digest := sha256.Sum256([]byte(approved))
 		c.edit(func(u *raftfsm.Upstream) { u.Pin = true })
 		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: digest[:]}}})
@@ -271,7 +279,7 @@ func TestNodeRefusesAPinnedToolAsSoonAsItSeesAChange(t *testing.T) {
 		c.ask("tools/list", "").wants("!inputSchema")
 		c.call("t").wants("has changed since it was approved")
 
-		// Neither an edit nor the approval of an earlier definition makes the node forget what it has seen.
+		// The changed tool must stay refused after an unrelated edit of the upstream, and after its old definition is stored again.
 		c.edit(func(u *raftfsm.Upstream) { u.Labels = map[string]string{"team": "a"} })
 		c.call("t").wants("has changed since it was approved")
 		c.apply(&raftfsm.PutTools{Upstream: "u", Tools: []raftfsm.Tool{{Name: "t", Digest: digest[:], ReadOnly: true}}})

@@ -45,7 +45,8 @@ func TestCallsToAnOverloadedUpstreamAreRefusedWithoutBeingSent(t *testing.T) {
 	})
 }
 
-// A call to a shortened tool name needs the upstream's list. Unless that wait is charged, such calls pile up at a hanging server.
+// The gateway shortens long tool names, and needs the upstream's tool list to resolve them. A call that waits for that list must count
+// against the memory budget, or such calls would pile up at a hanging server.
 func TestLookupOfAShortenedToolNameIsRefusedAtAnOverloadedUpstream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "")
@@ -74,7 +75,9 @@ func TestStreamsAndCancellationsAreAdmittedAtAnOverloadedUpstream(t *testing.T) 
 func TestSuspendedCallKeepsItsMemoryReservationAndResumesAtAnOverloadedUpstream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
-		r.overloadUpstream("elsewhere") // This uses up the slots for calls that are admitted without a memory charge.
+		// A node admits its first few calls without reserving memory. Use up that allowance at another upstream, so that the next
+		// call has to reserve memory.
+		r.overloadUpstream("elsewhere")
 		idle := r.gateway.Memory().Stats().Calls
 		call := c.call("streaming")
 		s.send("running", question)
@@ -94,10 +97,12 @@ func TestSuspendedCallKeepsItsMemoryReservationAndResumesAtAnOverloadedUpstream(
 	})
 }
 
-// blackHole is a transport at which calls of the tool hang never get a response. It keeps their bodies, as net/http does.
+// blackHole is a transport that never answers calls of the tool "hang". Like net/http, it keeps their request
+// bodies in memory while they wait.
 type blackHole struct {
 	*rig
-	arrived []int64 // arrived has the length of each request body.
+	// arrived records the body size in bytes of each call that the transport has left unanswered.
+	arrived []int64
 }
 
 func (b *blackHole) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
@@ -119,7 +124,7 @@ func liveHeap() int64 {
 }
 
 // The test is not parallel, because it measures the heap of the process.
-func TestSentRequestBodyIsKeptInMemoryAndChargedOnlyOnce_Long(t *testing.T) {
+func TestSentRequestBodyIsStoredAndCountedInTheMemoryBudgetOnlyOnce_Long(t *testing.T) {
 	const size, calls = 1_000_000, 4
 	arguments := `"arguments":{"to":"ann@example.com","file":"` + strings.Repeat("x", size) + `"}`
 	measure := func(t *testing.T, c caller, wantCopies float64) {
@@ -140,7 +145,8 @@ func TestSentRequestBodyIsKeptInMemoryAndChargedOnlyOnce_Long(t *testing.T) {
 		for range calls {
 			c.send(http.MethodPost, body, header.Clone())
 		}
-		time.Sleep(5 * time.Second) // The first call in a new upstream session is sent after a delay.
+		// Wait until all calls have been sent, because the gateway may delay the first call in a new upstream session.
+		time.Sleep(5 * time.Second)
 		synctest.Wait()
 		held, charged := float64(liveHeap()-before)/(calls*size), float64(c.gateway.Memory().Stats().Used)/(calls*size)
 		runtime.KeepAlive(body)

@@ -12,15 +12,16 @@ import (
 	"time"
 )
 
-// balancer spreads the requests for a server over three replicas, which all give out the same session ids. Like AWS's, it routes by a
-// cookie that has a new value in every response, and lasts for a while.
+// balancer is a fake load balancer in front of three replicas of a server, whose session ids overlap. Like AWS's load balancer, it keeps a
+// client at one replica with a cookie that expires, and that every response renews.
 type balancer struct {
 	replicas [3]server
 
 	mu     sync.Mutex // mu protects the fields below.
 	turn   int
 	routes map[string]route
-	strays []string // strays lists requests that lacked their session's cookie, or had a cookie without a session.
+	// strays lists the faulty requests: those in a session that lacked its routing cookie, and those outside a session that had a cookie.
+	strays []string
 }
 
 type route struct {
@@ -34,7 +35,8 @@ func balance(s *server) *balancer {
 	b := &balancer{routes: map[string]route{}}
 	s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
 		replica := b.choose(w, r, m)
-		body, _ := json.Marshal(m) // The body is encoded again because the server has consumed the original.
+		// Rebuild the request body for the replica, because the fake server has already read the original.
+		body, _ := json.Marshal(m)
 		r.Body = io.NopCloser(bytes.NewReader(bytes.ReplaceAll(body, []byte(`"ID":null,`), nil)))
 		b.replicas[replica].ServeHTTP(w, r)
 		return true
@@ -92,7 +94,9 @@ func TestAffinityCookiesKeepEachSessionAtItsUpstreamReplica(t *testing.T) {
 						c.call("t").wants("session ")
 					}
 					opened := b.sessions()
-					for range 5 { // The loop runs until after the first cookie has expired.
+					// Five rounds take longer than a cookie's lifetime, so the calls reach the right replica only if the gateway
+					// stores the renewed cookies.
+					for range 5 {
 						for _, c := range callers {
 							call := c.call("t")
 							call.wants("session ", "!canary")
@@ -106,7 +110,8 @@ func TestAffinityCookiesKeepEachSessionAtItsUpstreamReplica(t *testing.T) {
 					if isLegacy {
 						callers[0].listen()
 						callers[0].send(http.MethodDelete, "", http.Header{}).wantsStatus(http.StatusNoContent).read()
-						b.wantSessions(t, b.sessions()) // at /mcp, the stream may open a session of its own
+						// Check only the cookies here and accept any number of sessions, because the notification stream at /mcp may open one more.
+						b.wantSessions(t, b.sessions())
 					}
 				})
 			})

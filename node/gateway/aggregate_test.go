@@ -21,8 +21,8 @@ func TestAggregateListCountsAsOneCallForRateLimits(t *testing.T) {
 	})
 }
 
-// Some servers write an empty cursor where they mean none.
-func TestUnusualCursorsDoNotDuplicateTools(t *testing.T) {
+// On their last page, some servers send an empty nextCursor or repeat the previous one, instead of omitting it.
+func TestEmptyOrRepeatedPaginationCursorsDoNotDuplicateTools(t *testing.T) {
 	page := func(tool, next string) string {
 		return fmt.Sprintf(`"tools":[{"name":%q,"inputSchema":{"type":"object"}}],"nextCursor":%q`, tool, next)
 	}
@@ -45,7 +45,8 @@ func TestToolSearchNeitherShowsNorRunsToolsReservedForMCPApps(t *testing.T) {
 		const tools = `"tools":[{"name":"show_order","inputSchema":{"type":"object"}},` +
 			`{"name":"pay_order","inputSchema":{"type":"object"},"_meta":{"ui":{"visibility":["app"]}}}]`
 		r.upstream("u", &server{modern: true, pages: map[string]string{"": tools}})
-		r.edit(func(u *raftfsm.Upstream) { u.Limits.AtOnce = 1 }) // The check must work without a second concurrent request.
+		// Allow only one request at a time, to show that looking up a tool's visibility does not need a second slot beside the call.
+		r.edit(func(u *raftfsm.Upstream) { u.Limits.AtOnce = 1 })
 		c := r.agent("A", "")
 		r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, SearchTools: true}})
 		c.ask("tools/call", `"name":"call_tool","arguments":{"name":"u__pay_order"}`).wants("reserved for its view")
@@ -56,7 +57,7 @@ func TestToolSearchNeitherShowsNorRunsToolsReservedForMCPApps(t *testing.T) {
 	})
 }
 
-func TestOnlyServedCapabilitiesAreAnnounced(t *testing.T) {
+func TestGatewayAnnouncesOnlyTheUpstreamCapabilitiesThatItSupports(t *testing.T) {
 	eachWay(t, func(_ *testing.T, _ *server, c caller) {
 		if c.session == "" {
 			c.ask("server/discover", "").wants(`"tools"`, "!events")

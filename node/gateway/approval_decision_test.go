@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// wantSummary requires the status and the outcome of the only request.
+// wantSummary checks that exactly one approval request exists, and that it has the given status and outcome.
 func (d *approvalDesk) wantSummary(status approval.Status, outcome approval.Outcome) {
 	d.t.Helper()
 	var got []string
@@ -79,7 +79,7 @@ func TestApproverSeesAdditionalParamsOfTheCall(t *testing.T) {
 	})
 }
 
-// noVoter is the approval service of an edge that cannot reach any voter.
+// noVoter is an approval service that fails to look up earlier decisions, as on a node that cannot reach any Raft voter.
 type noVoter struct{ *approval.Service }
 
 func (noVoter) Match(context.Context, approval.Token, identity.Caller, approval.Call, []*raftfsm.Approval) (*raftfsm.Approval, error) {
@@ -223,7 +223,8 @@ func TestNoApprovalIsRequestedForACallThatWouldBeRefused(t *testing.T) {
 	}
 }
 
-// Every node has the key that seals a requestState, so a valid seal alone does not prove that a call was approved.
+// A client continues a call by sending back the encrypted requestState that it was given. Every node has the key for that value, so a value
+// that decrypts correctly does not prove that the call was approved.
 func TestRequestStateNotIssuedByTheServingNodeCannotContinueAnApprovedCall(t *testing.T) {
 	for name, reply := range map[string]string{"finished": `"complete","content":[]`, "asking": `"input_required","inputRequests":{}`} {
 		t.Run(name, func(t *testing.T) {
@@ -259,7 +260,7 @@ func TestRequestStateNotIssuedByTheServingNodeCannotContinueAnApprovedCall(t *te
 	}
 }
 
-// forUser returns a client of the agent A that acts for lee, who must confirm the calls of the tool t.
+// forUser returns a client that acts for the user "lee", and adds a policy that makes the user confirm each call of the tool "t".
 func (d *approvalDesk) forUser(c caller, capabilities string) caller {
 	d.t.Helper()
 	d.apply(&raftfsm.PutRole{Role: raftfsm.Role{Name: "r", Users: []string{approverID}}})
@@ -325,7 +326,8 @@ func TestApprovalWaitTimeIsConfigurable(t *testing.T) {
 func TestTaskCallGetsTheApprovalLinkAndDenialReasonAsErrors(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		if c.session == "" {
-			return // a stateless client cannot demand a task
+			// Skip stateless clients, because MCP 2026-07-28 has no way for a client to ask that a call run as a task.
+			return
 		}
 		d := withApprovals(c.rig)
 		call := c.call("t", largeRefund, `"task":{}`)

@@ -23,7 +23,7 @@ const (
 	approverID  = "corp#lee"
 )
 
-// approvalDesk adds the leader's approval service to a rig, so that a test can approve and deny calls.
+// approvalDesk adds the leader's approval service to the test gateway, so that a test can approve and deny calls.
 type approvalDesk struct {
 	*rig
 	service     *approval.Service
@@ -35,7 +35,7 @@ func newApprovalDesk(r *rig) *approvalDesk {
 	return &approvalDesk{rig: r, store: &storetest.Store{State: r.state}}
 }
 
-// withApprovals makes calls with an amount above 500 need approval by the user lee.
+// withApprovals adds a policy under which tool calls with an argument "amount" above 500 need the approval of the user "lee".
 func withApprovals(r *rig) *approvalDesk {
 	d := newApprovalDesk(r)
 	d.service = approval.New(approval.Config{
@@ -65,7 +65,7 @@ func (d *approvalDesk) pending() []*raftfsm.Approval {
 	})
 }
 
-// decide decides the only pending request and returns its id.
+// decide approves or denies the only pending approval request, and returns its id.
 func (d *approvalDesk) decide(approve bool, reason string) string {
 	d.t.Helper()
 	pending := d.pending()
@@ -78,7 +78,8 @@ func (d *approvalDesk) decide(approve bool, reason string) string {
 	return pending[0].ID
 }
 
-// approveAfterWait makes a call, lets its wait for approval time out, and then approves it. It returns the id of the approval.
+// approveAfterWait makes a call that needs approval, and waits until the gateway tells the client to try again later. It then approves the
+// request, so that the next identical call can run, and returns the request's id.
 func (d *approvalDesk) approveAfterWait(c caller, tool string) string {
 	d.t.Helper()
 	call := c.call(tool, largeRefund)
@@ -160,7 +161,8 @@ func TestApprovalsAreEnforcedAtEveryEndpoint(t *testing.T) {
 	})
 }
 
-// lostResponses lets the leader commit each write, and then loses its response if lose says so.
+// lostResponses is an approval service that simulates lost responses from the leader. It commits each write, and then returns the error
+// from the function lose, if any.
 type lostResponses struct {
 	*approval.Service
 	lose func(context.Context) error
@@ -282,7 +284,7 @@ func TestAFailedCallNeedsANewApproval(t *testing.T) {
 	})
 }
 
-func TestARetryWithInputContinuesTheApprovedCallOnce(t *testing.T) {
+func TestApprovedCallThatAsksForInputCanBeContinuedOnlyOnce(t *testing.T) {
 	const input = `"inputResponses":{"q":{"action":"accept"},"upstream":{"action":"accept"}}`
 	for _, upstream := range []string{"u", ""} {
 		for name, state := range map[string]string{"with state": `,"requestState":"step-2"`, "without state": ""} {
@@ -331,7 +333,8 @@ func TestARetryWithInputContinuesTheApprovedCallOnce(t *testing.T) {
 func TestACancelledCallDoesNotRunWhenItIsApproved(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		if c.session == "" {
-			return // a stateless client cancels by closing the connection
+			// Skip stateless clients, because they cancel by closing the connection instead of sending notifications/cancelled.
+			return
 		}
 		d, tool := withApprovals(c.rig), "t"
 		if c.upstream == "" {

@@ -18,11 +18,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// briefLifetime makes a token expire before the response to a slow call becomes an event stream. From then on the status is 200, so the
-// test could not catch a status that makes the client repeat the call.
+// briefLifetime is the lifetime of the tokens in these tests. A token must expire before the gateway starts sending keep-alives
+// for a slow call, because that fixes the HTTP status at 200. The tests could then not detect a wrong status, such as 401, that
+// makes clients repeat the call.
 const briefLifetime = 3 * time.Second
 
-// callStage is the point at which the test pauses a call to inject a disturbance.
+// callStage is the point at which a test pauses a call to inject a fault, such as the expiry of the token.
 type callStage string
 
 const (
@@ -31,7 +32,7 @@ const (
 	duringResponse callStage = "during the response"
 )
 
-// verdict classifies the final outcome of a call, as the client reports it to its language model.
+// verdict classifies what a client finally learns about its call: it succeeded, it was refused, or it failed but may have run.
 type verdict string
 
 const (
@@ -40,13 +41,15 @@ const (
 	refused   verdict = "a failure without a warning"
 )
 
-// disturbance is an event that the test injects during a call, with the expected outcomes.
+// disturbance is a fault that a test injects during a call, such as a revocation, together with the call's expected outcomes.
 type disturbance struct {
 	name   string
 	happen func(*refund)
-	// before and after are the expected verdicts if the disturbance occurs before or after the call is sent.
+	// The field before is the call's expected outcome if the fault occurs before the call is sent upstream. The field after
+	// applies if it occurs later.
 	before, after verdict
-	// endsForward is set if the forwarding node may abandon the call before the serving node reports that the call was not sent.
+	// endsForward is true if the fault can make a node abandon a call that it has forwarded to another node. The first node then cannot know
+	// that the call was never sent upstream, so it may warn that the call may have run.
 	endsForward bool
 }
 
@@ -148,7 +151,8 @@ func TestAnApprovalRunsOneCallAndOnlyWithAValidToken(t *testing.T) {
 	}
 }
 
-// verdictOf reads only what frameworks show to a model, which excludes an error's data.
+// verdictOf classifies a response as a success, a refusal, or a warning that the call may have run. It ignores the "data" of an error,
+// because agent frameworks do not show that field to the model.
 func verdictOf(reply string) verdict {
 	m, err := mcp.ParseLenient([]byte(reply[max(strings.Index(reply, "{"), 0):]))
 	switch {
@@ -162,29 +166,33 @@ func verdictOf(reply string) verdict {
 	return refused
 }
 
-// refundDesk is a client that repeats requests as the SDKs do, and a tool that counts its runs.
+// refundDesk is a fixture for detecting calls that run twice. Its client retries requests as the MCP SDKs do, and its upstream counts
+// the runs of a refund tool.
 type refundDesk struct {
 	caller
-	server  *server
-	mint    *mint
-	kind    tokenKind
-	params  string
-	subject raftfsm.Subject // subject identifies the client's token in a revocation.
+	server *server
+	mint   *mint
+	kind   tokenKind
+	params string
+	// subject is the value to put in a revocation in order to revoke the client's current token.
+	subject raftfsm.Subject
 	current atomic.Pointer[refund]
 }
 
-// refund is one call that the model makes at a refundDesk.
+// refund is the state of one tool call under test, including how often the upstream has run it.
 type refund struct {
 	*refundDesk
 	stage   callStage
 	runs    atomic.Int32
 	proceed chan struct{}
-	link    context.Context // Cancelling link closes the connections between the nodes.
+	// The context link is cancelled to simulate a broken connection between the forwarding node and the serving node.
+	link    context.Context
 	cutLink context.CancelFunc
 
-	// The tool reads the following fields only after proceed is closed.
+	// The following fields need no lock, because the fake tool reads them only after the channel proceed is closed.
 	isSessionLost bool
-	memory        *budget.Hold // If memory is set, the tool returns a large result.
+	// memory is a reservation with which the test fills the node's memory budget. If it is set, the tool returns a large result.
+	memory *budget.Hold
 }
 
 func newRefundDesk(s *server, c caller, kind tokenKind, params string, isForwarded bool) *refundDesk {
@@ -214,11 +222,14 @@ func newRefundDesk(s *server, c caller, kind tokenKind, params string, isForward
 	return d
 }
 
-// try makes a call, pauses it at stage while happen runs, and returns the client's last response and the tool's number of runs.
+// try makes a tool call, pauses it at the given stage, and calls the function happen to inject a fault. It returns the client's final
+// response and how often the tool ran.
 func (d *refundDesk) try(stage callStage, happen func(*refund)) (reply string, runs int32) {
 	d.renewToken()
 	d.renewSession()
-	d.ask("tools/call", d.params).wants(`"result"`, "!isError") // A warm-up call ensures that the refund is the first request to wait.
+	// A first call completes the gateway's handshake with the upstream, so that the request which the test pauses
+	// next is the tool call itself.
+	d.ask("tools/call", d.params).wants(`"result"`, "!isError")
 
 	r := &refund{refundDesk: d, stage: stage, proceed: make(chan struct{})}
 	r.link, r.cutLink = context.WithCancel(d.t.Context())

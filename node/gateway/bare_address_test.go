@@ -151,7 +151,7 @@ func TestUnprefixedResourceURIGoesToTheOnlyUpstreamThatListsIt_Long(t *testing.T
 	}
 }
 
-// toolsScopeOnly makes every token one that has only the scope mcp:tools.
+// toolsScopeOnly is an Authenticator that limits every token to the OAuth scope "mcp:tools".
 type toolsScopeOnly struct{ Authenticator }
 
 func (a toolsScopeOnly) Authenticate(ctx context.Context, h http.Header, path string) (identity.Caller, error) {

@@ -67,7 +67,8 @@ const (
 	failedResultReply  = `{"jsonrpc":"2.0","id":$ID,"result":{"isError":true,"content":[{"type":"text","text":"its own words"}]}}`
 )
 
-// failMethod makes s answer a method with Retry-After and a body, in which $ID stands for the request's id.
+// failMethod makes the server s answer an MCP method with the given HTTP status and body, and "Retry-After: 37". It replaces $ID in the
+// body with the request's id.
 func failMethod(s *server, method string, status int, body string) {
 	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 		if m.Method == method {

@@ -24,11 +24,12 @@ import (
 type caller struct {
 	*rig
 	token, tokenID, upstream, capabilities, session, tenant string
-	// prepare, if set, may change each request before it is sent.
+	// prepare is an optional hook that can change each HTTP request before it is sent.
 	prepare func(*http.Request)
 }
 
-// agent declares an agent of the role r, and returns its client at an upstream, or at /mcp if that is empty.
+// agent creates an agent with the role "r", which may do everything. It returns the agent's client for /mcp/UPSTREAM, or for
+// /mcp if upstream is empty.
 func (r *rig) agent(name, upstream string) caller {
 	r.t.Helper()
 	r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Roles: []string{"r"}}})
@@ -48,10 +49,11 @@ func (r *rig) agentToken(name, upstream string) caller {
 	return c
 }
 
-// tokenLifetime is shorter than the time for which a suspended call waits.
+// tokenLifetime is how long test tokens are valid. It is short enough for a token to expire while a call waits for the client's input.
 const tokenLifetime = 5 * time.Minute
 
-// eachWay runs a test for each pair of client and server protocol eras, at both /mcp/u and /mcp. The upstream is named u.
+// eachWay runs a test for every combination of a client and a server that each speak "modern" MCP (2026-07-28) or "legacy" MCP (with
+// sessions). The upstream is named "u", and each combination runs at both /mcp/u and the merged endpoint /mcp.
 func eachWay(t *testing.T, test func(*testing.T, *server, caller)) {
 	for _, way := range []string{"modern to modern", "modern to legacy", "legacy to modern", "legacy to legacy"} {
 		for _, upstream := range []string{"u", ""} {
@@ -100,7 +102,7 @@ func (c caller) request(id, method, params string) (body string, _ http.Header) 
 	return fmt.Sprintf(`{"jsonrpc":"2.0","id":%s,"method":%q,"params":{%s}}`, id, method, params), header
 }
 
-// call calls a tool of upstream u.
+// call calls a tool of the upstream "u". At the merged endpoint /mcp, it adds the upstream's prefix to the tool's name.
 func (c caller) call(tool string, params ...string) *received {
 	if c.upstream == "" {
 		tool = "u__" + tool
@@ -108,7 +110,7 @@ func (c caller) call(tool string, params ...string) *received {
 	return c.ask("tools/call", strings.Join(append(params, `"name":"`+tool+`"`), ","))
 }
 
-// listen opens the stream for changes of the tools.
+// listen opens the stream on which the client is notified of changes to the tool list.
 func (c caller) listen() *received {
 	if c.session == "" {
 		return c.ask("subscriptions/listen", `"notifications":{"toolsListChanged":true}`)
@@ -116,7 +118,7 @@ func (c caller) listen() *received {
 	return c.send(http.MethodGet, "", http.Header{})
 }
 
-// send starts an HTTP request, and returns once all goroutines are blocked. No virtual time passes.
+// send starts an HTTP request, and returns once the gateway has answered or is blocked. It does not advance the fake clock.
 func (c caller) send(method, body string, header http.Header) *received {
 	request := c.httpRequest(c.t.Context(), method, body, header)
 	a := &received{t: c.t, header: http.Header{}}
@@ -155,7 +157,7 @@ type received struct {
 	status atomic.Int32
 	ended  atomic.Bool
 
-	mu   sync.Mutex // protects text
+	mu   sync.Mutex // mu protects the field text.
 	text bytes.Buffer
 }
 
@@ -178,7 +180,8 @@ func (a *received) read() string {
 	return string(a.text.Next(a.text.Len()))
 }
 
-// wants requires the next read to contain the texts, and not to contain those that begin with an exclamation mark.
+// wants reads the newly arrived part of the response, and checks that it contains each of the texts. A text with the prefix
+// "!" must be absent instead.
 func (a *received) wants(texts ...string) {
 	a.t.Helper()
 	got := a.read()
@@ -198,7 +201,7 @@ func (a *received) wantsStatus(want int) *received {
 	return a
 }
 
-// member returns the first string member with the given name in the next read.
+// member reads the newly arrived part of the response, and returns the value of the first JSON string field with the given name.
 func (a *received) member(name string) string {
 	a.t.Helper()
 	text := a.read()

@@ -9,8 +9,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Only the calls of session-based clients keep running while they wait for input, so they cannot wait for an approval as well.
-func TestInputThatNeedsApprovalByACheckDoesNotReachARunningCall(t *testing.T) {
+// An external check asks for approval of the input that a client sends to a running call. Such input cannot wait for an approval, so it
+// must be denied. Only clients with a session send input in this way.
+func TestClientInputToARunningCallIsDeniedIfAnExternalCheckRequiresApproval(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		if c.session == "" {
 			return

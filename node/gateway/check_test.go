@@ -20,7 +20,7 @@ import (
 // scanner is a fake check service. It denies requests that contain "poison", requires approval for "doubtful", and takes two seconds to
 // answer for "sluggish".
 type scanner struct {
-	mu     sync.Mutex // protects bodies
+	mu     sync.Mutex // mu protects the field bodies.
 	bodies []string
 }
 
@@ -44,7 +44,7 @@ func (s *scanner) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(response))}, nil
 }
 
-// read returns the requests since the last read.
+// read returns the request bodies that the check service has received since read was last called.
 func (s *scanner) read() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -71,7 +71,7 @@ func (r *rig) wantScanned(texts ...string) {
 	}
 }
 
-// wantChecksAudited compares the checks in the last audit record of a tool call with want.
+// wantChecksAudited compares want with the decisions of external checks in the latest tool call's audit record of the given kind.
 func (r *rig) wantChecksAudited(kind audit.Kind, want ...string) {
 	r.t.Helper()
 	records := r.recorded(kind, "tools/call")
@@ -80,14 +80,16 @@ func (r *rig) wantChecksAudited(kind audit.Kind, want ...string) {
 	}
 }
 
-// eachEndpoint is a simpler form of eachRoute, for tests that only call the tool t with one argument.
+// eachEndpoint runs a test for every way to reach a tool, like eachRoute. The test gets a function that calls the tool
+// "t" with one text argument.
 func eachEndpoint(t *testing.T, test func(t *testing.T, s *server, r *rig, call func(text string) *received)) {
 	eachRoute(t, func(t *testing.T, s *server, c caller, params func(tool, arguments string) string) {
 		test(t, s, c.rig, func(text string) *received { return c.ask("tools/call", params("t", `{"text":"`+text+`"}`)) })
 	})
 }
 
-// eachRoute extends eachWay to tool sets and call_tool. params builds the params for a call of the tool "t" or "open" on that route.
+// eachRoute runs a test for each pair of MCP revisions and each way to reach a tool: at /mcp/u, at /mcp, in a tool set, and through
+// call_tool. The function params builds the parameters that call the tool "t" or "open" in that way.
 func eachRoute(t *testing.T, test func(t *testing.T, s *server, c caller, params func(tool, arguments string) string)) {
 	const tools = `"tools":[{"name":"t","inputSchema":{"type":"object"}},{"name":"open","inputSchema":{"type":"object"}}]`
 	for _, way := range []string{"modern to modern", "modern to legacy", "legacy to modern", "legacy to legacy"} {
@@ -120,7 +122,7 @@ func eachRoute(t *testing.T, test func(t *testing.T, s *server, c caller, params
 	}
 }
 
-func TestArgumentsAreCheckedAtEveryEndpoint(t *testing.T) {
+func TestExternalChecksInspectToolArgumentsAtEveryEndpoint(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		r.check(raftfsm.Check{Name: "scan", Tools: []string{"u/t"}})
 		r.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
@@ -143,7 +145,7 @@ func TestArgumentsAreCheckedAtEveryEndpoint(t *testing.T) {
 	})
 }
 
-func TestResultsAreCheckedAtEveryEndpoint(t *testing.T) {
+func TestExternalChecksInspectToolResultsAtEveryEndpoint(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		r.check(raftfsm.Check{Name: "scan", Results: true, Tools: []string{"t"}})
 		call("poison").wants("check scan denies the result: rule 7", "may have run", "!poison")
@@ -182,7 +184,7 @@ func TestCheckThatRequiresApprovalNeedsItsOwnApprover(t *testing.T) {
 	})
 }
 
-func TestChecksThatDoNotEnforceAreAudited(t *testing.T) {
+func TestShadowAndFailOpenChecksLetCallsThroughButAreAudited(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u")
@@ -197,7 +199,7 @@ func TestChecksThatDoNotEnforceAreAudited(t *testing.T) {
 	})
 }
 
-func TestPromptsAndResourcesAreCheckedButListsAreNot(t *testing.T) {
+func TestExternalChecksInspectPromptsAndResourcesButNotLists(t *testing.T) {
 	for _, results := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			r.upstream("u", &server{modern: true})
@@ -236,7 +238,8 @@ func TestAccessIsVerifiedAgainAfterAnExternalCheck(t *testing.T) {
 	}
 }
 
-// A call is decided by the checks that were in effect when it was authorized, like by its policies and redactions.
+// An external check is replaced while a call runs. The call's result must still go to the old check, because a call keeps the configuration
+// under which it was authorized.
 func TestRunningCallUsesTheExternalChecksConfiguredWhenItStarted(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
@@ -250,7 +253,7 @@ func TestRunningCallUsesTheExternalChecksConfiguredWhenItStarted(t *testing.T) {
 	})
 }
 
-// askOnce makes a tool call of s ask for input, and returns the call.
+// askOnce starts a tool call during which the server s asks the client for input with the given message. It returns the call's response.
 func askOnce(s *server, c caller, message string) *received {
 	request := `"method":"elicitation/create","params":{"message":"` + message + `","requestedSchema":{"type":"object"}}`
 	if !s.modern {
@@ -288,14 +291,14 @@ func TestClientInputIsCheckedBeforeItReachesTheUpstream(t *testing.T) {
 	}
 }
 
-func TestRequestsForInputAreCheckedLikeResults(t *testing.T) {
+func TestExternalResultChecksAlsoInspectElicitationRequests(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		c.check(raftfsm.Check{Name: "scan", Results: true})
 		askOnce(s, c, "poison").wants("check scan denies the result", "!poison")
 	})
 }
 
-func TestResultsOfTasksAreChecked(t *testing.T) {
+func TestExternalChecksInspectTheResultsOfMCPTasks(t *testing.T) {
 	for _, modern := range []bool{true, false} {
 		for _, upstream := range []string{"u", ""} {
 			withRig(t, func(t *testing.T, r *rig) {
@@ -334,7 +337,7 @@ func TestResultsOfTasksAreChecked(t *testing.T) {
 	}
 }
 
-func TestAResultOnAResumedStreamIsChecked(t *testing.T) {
+func TestExternalChecksInspectAResultOnAResumedStream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u").initialize()
 		r.check(raftfsm.Check{Name: "scan", Results: true, Tools: []string{"t"}})

@@ -24,7 +24,7 @@ func withRoundTrip(ctx context.Context, roundTrip time.Duration) context.Context
 	return transport.WithRoundTripTime(ctx, func() time.Duration { return roundTrip })
 }
 
-// at returns a copy of the client with the given round-trip time and Accept-Encoding header.
+// The method at returns a copy of the client that appears to have the given round-trip time, and sends the given Accept-Encoding header.
 func (c caller) at(roundTrip time.Duration, accepted string) caller {
 	c.prepare = func(r *http.Request) {
 		r.Header.Set("Accept-Encoding", accepted)
@@ -33,7 +33,7 @@ func (c caller) at(roundTrip time.Duration, accepted string) caller {
 	return c
 }
 
-// unzip returns the text of a gzip response, or of its beginning.
+// unzip decompresses a gzip response. If the response is incomplete, it returns the text so far along with the error.
 func unzip(wire string) (string, error) {
 	r, err := gzip.NewReader(strings.NewReader(wire))
 	if err != nil {
@@ -143,7 +143,9 @@ func TestCompressionDependsOnLatencySizeAcceptEncodingAndSettings(t *testing.T) 
 func TestEventsOfACompressedStreamAreNotHeldBack(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		if !s.modern && c.session == "" {
-			return // A modern client gets a legacy server's log messages only if it asks for them.
+			// The test sends a log message. Skip a stateless client of a session-based server, because it gets log messages
+			// only if it asks for them.
+			return
 		}
 		call, wire := c.at(distant, "gzip").call("streaming"), ""
 		note := strings.Repeat("not a result ", 1000)
@@ -173,7 +175,7 @@ func TestStreamSharedByManyCallsIsNeverCompressed(t *testing.T) {
 	})
 }
 
-func TestNodeOfTheLastReleaseGetsNoCompression(t *testing.T) {
+func TestResponseToAnOlderForwardingNodeIsNotCompressed(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		replyInPieces(r.upstream("u", &server{modern: true}), "application/json", textResult(strings.Repeat("x", 20_000)), 1<<20)
 		r.moveToAnotherRegion()
@@ -190,7 +192,7 @@ func TestNodeOfTheLastReleaseGetsNoCompression(t *testing.T) {
 	})
 }
 
-// CI also runs this under the race detector, which reports any use of a buffer after its release.
+// CI also runs this test under the race detector, which can catch the use of a buffer after its return to the pool.
 func TestPooledBuffersDoNotLeakBytesBetweenCallers(t *testing.T) {
 	result := func(tool string) string {
 		var caller, size int
@@ -235,7 +237,7 @@ func TestPooledBuffersDoNotLeakBytesBetweenCallers(t *testing.T) {
 	})
 }
 
-func TestUpstreamIsAskedForCompressionOnlyIfNoEventIsExpected(t *testing.T) {
+func TestUpstreamIsAskedForCompressionOnlyIfNoStreamedEventsAreExpected(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		var asked atomic.Bool
 		answer := func(mediaType string) {

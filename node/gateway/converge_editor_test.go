@@ -16,7 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
-// modelEditor simulates an editor at /mcp. It lists the tools when notified, one list at a time, and never retries by itself.
+// modelEditor simulates an MCP client, such as a code editor, that is connected to /mcp. It lists the tools whenever it is notified of a
+// change, and never retries a failed request.
 type modelEditor struct {
 	caller
 	editorProfile
@@ -24,15 +25,17 @@ type modelEditor struct {
 	name  string
 	user  *modelUser
 
-	ctx         context.Context // ctx is cancelled when the editor exits.
-	stop        context.CancelFunc
-	stopStream  context.CancelFunc // stopStream is nil unless the editor has a stream open.
+	ctx  context.Context // ctx is cancelled when the editor exits.
+	stop context.CancelFunc
+	// stopStream closes the editor's notification stream. It is nil if no stream is open.
+	stopStream  context.CancelFunc
 	initialized chan struct{}
 	listIsDue   chan struct{}
 
-	tools           []string
-	notifications   int
-	lastList        time.Time // lastList is when the last successful list began.
+	tools         []string
+	notifications int
+	// lastList is the start time of the editor's last successful tools/list request.
+	lastList        time.Time
 	lastCall        time.Time // lastCall is when the last successful call began.
 	upstreamSession string    // upstreamSession is the session in which the last successful call ran.
 }
@@ -70,7 +73,7 @@ func (e *modelEditor) run() {
 	}
 }
 
-// await waits for event with the world's lock released. It returns false if the editor has exited.
+// await waits for the channel event, and releases the simulation's lock meanwhile. It returns false if the editor has exited.
 func (e *modelEditor) await(event <-chan struct{}) bool {
 	e.world.unlocked(func() {
 		select {
@@ -81,7 +84,7 @@ func (e *modelEditor) await(event <-chan struct{}) bool {
 	return e.ctx.Err() == nil
 }
 
-// enqueue runs work beside the editor's other work, once the handshake is complete.
+// enqueue runs the function work in a new goroutine, under the simulation's lock, once the editor's MCP handshake is complete.
 func (e *modelEditor) enqueue(work func()) {
 	go func() {
 		e.world.mu.Lock()
@@ -119,7 +122,9 @@ func (e *modelEditor) listTools() {
 	tools, ok := listedToolNames(reply)
 	if e.isModern {
 		e.user.lastModernTools = tools
-		if len(e.world.modernUses) > 0 { // After a call, each list extends the time for which the upstream counts as in use.
+		// Once a stateless client has made a call, each list request also prolongs the time for which the gateway watches the
+		// upstream, so record its time.
+		if len(e.world.modernUses) > 0 {
 			e.world.modernUses = append(e.world.modernUses, began)
 		}
 	}
@@ -134,7 +139,8 @@ func (e *modelEditor) listTools() {
 func listedToolNames(reply string) (names []string, isList bool) {
 	_, tools, isList := strings.Cut(reply, `"tools":[`)
 	for _, rest := range strings.Split(tools, `"name":"`)[1:] {
-		if name, _, _ := strings.Cut(rest, `"`); strings.Contains(name, "__") { // Names without "__" come from _meta and are not tools.
+		// Tool names have the form UPSTREAM__TOOL. Other "name" fields in the response belong to its _meta, and are skipped.
+		if name, _, _ := strings.Cut(rest, `"`); strings.Contains(name, "__") {
 			names = append(names, name)
 		}
 	}
@@ -166,7 +172,7 @@ func (e *modelEditor) receive(message string) {
 	}
 }
 
-// openStream keeps a stream open until closeStream.
+// openStream opens the editor's notification stream, and reopens it whenever it breaks, until closeStream is called.
 func (e *modelEditor) openStream() {
 	if e.stopStream != nil {
 		return
@@ -188,7 +194,8 @@ func (e *modelEditor) readStream(ctx context.Context) {
 		request = e.post(ctx, "subscriptions/listen", `"notifications":{"toolsListChanged":true}`)
 		if !e.lastList.IsZero() {
 			e.listIfOvertaken()
-			// Another editor's list in this very instant may still reach the gateway before the stream does.
+			// Check again a moment later, because another editor of the same user may list at this very instant, before the
+			// gateway sees the new stream.
 			time.AfterFunc(time.Nanosecond, func() { e.enqueue(e.listIfOvertaken) })
 		}
 	}
@@ -204,9 +211,9 @@ func (e *modelEditor) readStream(ctx context.Context) {
 	e.note("has no stream")
 }
 
-// listIfOvertaken lists again if another of the user's modern editors has got different tools since. No server can tell one caller's
-// modern clients apart, so the gateway assumes that a new stream belongs to the client that listed last. The manual advises such clients
-// to list after opening a stream. Doing so only in this case keeps the extra list from hiding faults.
+// listIfOvertaken lists the tools again if another stateless editor of the same user has received a different list more recently. The
+// gateway cannot tell one user's stateless clients apart, so it assumes that a new stream belongs to the client that listed last. The
+// manual advises listing after every new stream, but that would hide missing notifications from this test.
 func (e *modelEditor) listIfOvertaken() {
 	if !slices.Equal(e.user.lastModernTools, e.tools) {
 		e.requestList()

@@ -8,20 +8,24 @@ import (
 	"time"
 )
 
-// sequence is one case of TestListeningClientsConvergeOnTheirPermittedTools.
-// A step that does not apply does nothing, so any step can be left out.
+// sequence is one random test case: a fixed setup and a list of steps. A step that is impossible in the current state does nothing, so any
+// step can be removed to shrink a failing case.
 type sequence struct {
 	scene
 	steps []sequenceStep
 }
 
-// scene is the setup that stays constant throughout a sequence.
+// scene is the part of a random test case that never changes: the kinds of server, credential and clients.
 type scene struct {
-	era               serverEra
-	credential        credentialKind
-	ttl               time.Duration // ttl is the list's cache lifetime, which only a modern server reports.
-	latency           time.Duration // latency is the delay of each page of a list.
-	releasePage       int           // releasePage selects which of three pages changes with a release. 0 means a single page.
+	era        serverEra
+	credential credentialKind
+	// ttl is how long the server allows its tool list to be cached. Only servers of MCP 2026-07-28 report it.
+	ttl time.Duration
+	// latency is how long the server takes to return each page of its tool list.
+	latency time.Duration
+	// releasePage selects which of the tool list's three pages differs when the server changes its tools. If it is 0,
+	// the list has only one page.
+	releasePage       int
 	isRemote          bool
 	hasSecondUpstream bool
 	profiles          [4]editorProfile
@@ -40,7 +44,8 @@ type credentialKind string
 const (
 	sharedKey     credentialKind = "a shared key"
 	userAssertion credentialKind = "identity assertions"
-	userAccounts  credentialKind = "users' accounts" // ann begins with an account, and bob without
+	// With userAccounts, each user connects their own upstream account. The user "ann" starts with one, and "bob" without.
+	userAccounts credentialKind = "users' accounts"
 )
 
 type editorProfile struct {
@@ -50,7 +55,8 @@ type editorProfile struct {
 
 type sequenceStep struct {
 	action stepAction
-	editor int           // editor selects the editor or user to which the action applies, if any.
+	// editor is the index of the simulated client that the action affects. Actions on a user affect that client's user.
+	editor int
 	pause  time.Duration // pause is the time to wait after the action.
 }
 
@@ -112,7 +118,8 @@ func randomScene(random *rand.Rand) scene {
 	return s
 }
 
-// randomSequence varies the length, because a later step often repairs what an earlier one broke.
+// randomSequence generates a test case from a seed. It varies the number of steps, because in a long case a later step often refreshes a
+// wrong tool list, and so hides the bug.
 func randomSequence(seed uint64) sequence {
 	random := rand.New(rand.NewPCG(seed, 0))
 	s := sequence{scene: randomScene(random)}
@@ -152,7 +159,8 @@ func randomSequence(seed uint64) sequence {
 	return s
 }
 
-// simplifications returns the sequences that are simpler than s in one respect.
+// simplifications returns the variants of the test case s that have one step removed or one setting simplified. They are used
+// to shrink a failing case.
 func (s sequence) simplifications() (simpler []sequence) {
 	add := func(simplify func(*sequence)) {
 		c := sequence{s.scene, slices.Clone(s.steps)}

@@ -14,20 +14,26 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
-// modelServer is the upstream u of a world. Its tools are named after the facts on which they depend, so a wrong list shows its cause.
+// modelServer simulates the upstream "u". Its tool names include the server's version, its host and other inputs, so a wrong tool list
+// shows which input is out of date.
 type modelServer struct {
 	*server
 	world *world
 
-	host              string // host is the current host name. Streams to earlier hosts get no notifications.
-	release           toolRelease
-	formerReleases    []toolRelease
-	elicits           map[string]bool // elicits records whether each session supports elicitation.
-	addedTools        map[string]int  // addedTools counts the tools added in each session.
+	// host is the server's current host name, which changes when the test moves the upstream. Streams opened at a former
+	// host get no notifications.
+	host           string
+	release        toolRelease
+	formerReleases []toolRelease
+	elicits        map[string]bool // elicits records whether each session supports elicitation.
+	// addedTools counts, by session id, the tools that calls of the tool "add" have added to that session.
+	addedTools        map[string]int
 	changesDuringList bool
-	refusal           int // refusal is the HTTP status with which lists fail until refusalEnd.
-	refusalEnd        time.Time
-	work              int // work counts the requests, except those that only keep a session alive or close it.
+	// refusal is the HTTP status with which the server rejects tools/list until the time refusalEnd.
+	refusal    int
+	refusalEnd time.Time
+	// work counts the requests that the server has received, except pings and session deletions.
+	work int
 }
 
 type toolRelease struct {
@@ -35,7 +41,7 @@ type toolRelease struct {
 	replaced                  time.Time
 }
 
-// toolViewer is what the server knows about the sender of a request.
+// toolViewer holds the properties of a request that determine which tools the simulated server lists.
 type toolViewer struct {
 	host, account, session string
 	canElicit              bool
@@ -133,7 +139,8 @@ func (s *modelServer) serve(w http.ResponseWriter, r *http.Request, m serverMess
 	case method == "tools/list" && time.Now().Before(s.refusalEnd):
 		w.WriteHeader(s.refusal)
 	case method == "tools/list":
-		page, _ := strconv.Atoi(params.Cursor) // the first page has no cursor
+		// The cursor is the page number. The first request has no cursor, so the ignored error leaves page at 0.
+		page, _ := strconv.Atoi(params.Cursor)
 		s.respond(w, m, s.listPage(r, viewer, page))
 	case method == "tools/call" && params.Name == "add":
 		s.addedTools[viewer.session]++
@@ -154,7 +161,8 @@ func (s *modelServer) serveStream(w http.ResponseWriter, r *http.Request, viewer
 	s.world.note(fmt.Sprint("    server's stream ends ", viewer))
 }
 
-// listPage reads the tools before it waits, so a change in that time makes the page obsolete before it arrives.
+// listPage returns one page of the tool list. It builds the page before it simulates the latency, so a change during that wait makes
+// the page arrive out of date.
 func (s *modelServer) listPage(r *http.Request, viewer toolViewer, page int) (members string) {
 	var tools []string
 	for _, name := range s.toolPages(s.release, viewer)[page] {

@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// Once changes stop, a client that listens at /mcp has the tools that it may use. The test plays random sequences of changes, and judges
-// only what the clients and the server see. This file holds the promises, and converge_sequence_test.go the steps.
+// The test makes random changes to policies, users and the server. Once the changes stop, every client with a notification stream at /mcp
+// must end up with exactly the tools that it may use. This file has the checks, and converge_sequence_test.go generates the changes.
 func TestListeningClientsConvergeOnTheirPermittedTools(t *testing.T) {
 	t.Parallel()
 	playSequences(t, numberFromEnv(t, "CONVERGE_SEED", 1), numberFromEnv(t, "CONVERGE_SEQUENCES", 15))
@@ -49,17 +49,19 @@ func numberFromEnv(t *testing.T, name string, fallback uint64) uint64 {
 }
 
 const (
-	// settleTime allows for several backoffs of a minute, one after the other.
+	// settleTime is how long the gateway gets to update all clients after the last change. It covers several consecutive
+	// retry delays of one minute.
 	settleTime  = 4 * time.Minute
 	silenceTime = 2 * time.Minute
 
-	// These times are from docs/reference/mcp.md. A legacy client's call keeps an upstream watched for two hours, which is longer than any
-	// sequence.
+	// modernUseTime is how long the gateway watches an upstream for changes after a stateless client's call. For clients with
+	// sessions it is two hours, which no test case reaches. defaultListTime is how long a tool list is cached by default. Both are
+	// from docs/reference/mcp.md.
 	modernUseTime   = 10 * time.Minute
 	defaultListTime = time.Minute
 )
 
-// violation describes the first invariant that a sequence has broken.
+// violation describes the first check that failed in a random test case, with the steps and the trace that led to it.
 type violation struct {
 	kind, detail string
 	sequence     sequence
@@ -76,7 +78,9 @@ func (s sequence) play(t *testing.T) (found *violation) {
 		}
 		w.settle()
 		found = cmp.Or(w.checkCost(len(s.steps)), w.checkSilence(), w.checkTools())
-		if found == nil { // After the calls that checkTools made, the gateway watches every upstream.
+		// Check the tools a second time. The first check made tool calls, after which the gateway must watch the upstream, so outdated
+		// lists are no longer excused.
+		if found == nil {
 			w.pass(2 * time.Minute)
 			found = w.checkTools()
 		}
@@ -87,7 +91,7 @@ func (s sequence) play(t *testing.T) (found *violation) {
 	return found
 }
 
-// shrink simplifies the sequence for as long as it breaks the same promise.
+// shrink simplifies a failing test case step by step, for as long as it still fails the same check.
 func (v *violation) shrink(t *testing.T) *violation {
 	smallest := v
 	for i := 0; i < len(smallest.sequence.simplifications()); {
@@ -105,7 +109,8 @@ func (v *violation) shrink(t *testing.T) *violation {
 
 // settle clears all injected faults, opens every editor's stream, and waits for the gateway to catch up.
 func (w *world) settle() {
-	if len(w.runningEditors()) == 0 { // Without a running editor, there would be no tools to check.
+	// Start an editor if none is running, because the checks need at least one client's tool list.
+	if len(w.runningEditors()) == 0 {
 		w.perform(sequenceStep{action: editorStarts, pause: time.Second})
 	}
 	w.note("changes stop")
@@ -115,23 +120,25 @@ func (w *world) settle() {
 		e.openStream()
 	}
 	w.pass(settleTime)
-	// The gateway stops watching an upstream modernUseTime after a modern client's call. That can cause traffic, so it
-	// must not happen during the checks.
+	// The gateway stops watching an upstream when modernUseTime has passed since a stateless client used it, which can cause requests. Wait
+	// until no such moment is near, because a later check requires that there be no traffic.
 	endsNearChecks := func(use time.Time) bool { return time.Until(use.Add(modernUseTime)).Abs() <= silenceTime+time.Minute }
 	for minutes := 0; minutes < 30 && slices.ContainsFunc(w.modernUses, endsNearChecks); minutes++ {
 		w.pass(time.Minute)
 	}
 }
 
-// checkCost finds loops and missing backoffs. The exact costs are the subject of population_test.go and idle_clients_test.go.
+// checkCost puts generous limits on the numbers of notifications and upstream requests, to detect loops and missing backoffs. Tighter
+// limits are tested in population_test.go and idle_clients_test.go.
 func (w *world) checkCost(steps int) *violation {
-	// A step can take tools away, and their return is a second change.
+	// Allow two notifications per step, because one step, such as an outage, can make tools disappear and later return.
 	for _, e := range w.runningEditors() {
 		if limit := 2 * steps; e.notifications > limit {
 			return &violation{kind: "too many notifications", detail: fmt.Sprintf("%s got %d, want at most %d", e.name, e.notifications, limit)}
 		}
 	}
-	// A step may cost each editor a new session with its stream, the gateway's list and the editor's own.
+	// For each step and editor, allow the requests that open one upstream session and its stream, plus two fetches of the tool list: one by
+	// the gateway and one by the editor.
 	const sessionRequests = 4
 	if limit := (w.editorSteps + 2) * (sessionRequests + 2*w.server.pageCount()); w.server.work > limit {
 		return &violation{kind: "too many requests", detail: fmt.Sprintf("the server got %d, want at most %d", w.server.work, limit)}
@@ -139,7 +146,8 @@ func (w *world) checkCost(steps int) *violation {
 	return nil
 }
 
-// checkSilence requires that neither time, a token's refresh nor an unrelated policy causes any traffic.
+// checkSilence checks that an idle gateway sends no upstream requests and no notifications, even when tokens are refreshed or an
+// unrelated policy is added.
 func (w *world) checkSilence() *violation {
 	w.note("silence begins")
 	traffic := func() (requests, notifications int) {
@@ -165,22 +173,23 @@ func (w *world) checkSilence() *violation {
 	return nil
 }
 
-// mayConfuseModernClients reports whether one caller's modern clients may have got different releases that no stream has announced. The
-// gateway cannot tell which of them listens, so any policy then causes a notification.
+// mayConfuseModernClients reports whether one user's stateless clients may hold different versions of the tool list. The gateway cannot
+// tell those clients apart, so it may then notify them after any policy change, even an unrelated one.
 func (w *world) mayConfuseModernClients() bool {
 	isModern := func(e *modelEditor) bool { return e.isModern }
 	return w.credential != sharedKey && len(w.server.formerReleases) > 0 && slices.ContainsFunc(w.runningEditors(), isModern)
 }
 
-// checkTools compares each editor's tools with those of the upstream session in which its next call runs. The call comes after the
-// tools are read, because it may repair them.
+// checkTools checks that each editor has the tools that it may use. Those depend on the editor's upstream session, which a tool call
+// reveals. The editors' lists are saved before that call, because the call could make the gateway correct a wrong list.
 func (w *world) checkTools() *violation {
 	w.note("tools are checked")
 	tools, releases := map[*modelEditor][]string{}, map[*modelEditor][]toolRelease{}
 	for _, e := range w.runningEditors() {
 		tools[e], releases[e] = e.tools, w.permittedReleases(e)
 	}
-	for _, e := range w.runningEditors() { // one at a time, because after an outage calls fail until the first has succeeded
+	// The editors call one at a time, because after an outage the circuit breaker refuses other calls until the first has succeeded.
+	for _, e := range w.runningEditors() {
 		e.enqueue(func() { e.callTool("kept") })
 		w.pass(time.Second)
 	}
@@ -196,8 +205,9 @@ func (w *world) checkTools() *violation {
 	return nil
 }
 
-// permittedReleases applies the manual's limit: an upstream that can tell users apart is watched only after a call. Without one, the
-// editor may keep any release that a cache could hold at its last list.
+// permittedReleases returns the versions of the server's tool list that the editor may correctly have. Normally that is only the current
+// one. But the gateway watches an upstream with per-user credentials only after a tool call. Until then, any version is acceptable that
+// could have been in the cache when the editor last listed.
 func (w *world) permittedReleases(e *modelEditor) []toolRelease {
 	permitted := []toolRelease{w.server.release}
 	isInUse := e.lastCall.After(e.user.lastReset) && (!e.isModern || time.Since(e.lastCall) < modernUseTime)
@@ -220,7 +230,7 @@ func (w *world) usableTools(e *modelEditor, release toolRelease) (names []string
 		names = append(names, "u__connect_u")
 	default:
 		viewer := toolViewer{host: w.server.host, account: e.user.account, session: e.upstreamSession}
-		// A stateless server does not remember the capabilities from the handshake.
+		// A server without sessions forgets the client's capabilities after the handshake, so it never lists the tools that need elicitation.
 		viewer.canElicit = canElicit(e.capabilities) && w.era != statelessServer
 		for _, name := range slices.Concat(w.server.toolPages(release, viewer)...) {
 			if isForbidden := (name == "secret" && w.hidesSecret) || (name == "internal" && e.user.isGuest); !isForbidden {

@@ -14,12 +14,14 @@ import (
 
 // modelUser is a simulated user. All of the user's editors present the same token.
 type modelUser struct {
-	name, token       string
-	account           string // account is empty until the user connects an account.
+	name, token string
+	// account is the name of the user's account at the upstream. It is empty until the user connects one.
+	account           string
 	isGuest, isBarred bool
-	// lastReset is when the user's access, account or server was last replaced. Earlier calls need not count as use of the upstream.
+	// lastReset is when the user's access, their account or the upstream's URL last changed. Calls before that time no longer oblige the
+	// gateway to watch the upstream for this user.
 	lastReset time.Time
-	// lastModernTools is the last list that any of the user's modern editors got.
+	// lastModernTools is the latest tool list that any of the user's stateless (MCP 2026-07-28) clients received.
 	lastModernTools []string
 }
 
@@ -57,7 +59,8 @@ func (w *world) mustConnect(user *modelUser) bool {
 	return w.credential == userAccounts && user.account == ""
 }
 
-// connectAccount applies the commands of a real OAuth flow, because the gateway must tell their result from that of a refresh.
+// connectAccount connects a new upstream account for the user. It applies the same Raft commands as a real OAuth flow, because the gateway
+// must distinguish a new account from a token refresh.
 func (w *world) connectAccount(user *modelUser) {
 	if w.credential != userAccounts {
 		return
@@ -102,7 +105,8 @@ func (w *world) disconnectAccount(user *modelUser) {
 	}
 }
 
-// storedAccounts serves users' credentials from the state. A token ends with "@" and the name of its account.
+// storedAccounts provides each user's upstream credential from the cluster state. Its tokens end in "@ACCOUNT", so that the fake
+// server can tell who is calling.
 type storedAccounts struct{ *rig }
 
 func (s storedAccounts) Credential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error) {

@@ -13,20 +13,25 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// world surrounds a gateway with a server, users and their editors, and performs the steps of a sequence on them.
+// world is the simulation in which a random test case runs: a gateway, an upstream server, users, and the users' editors as MCP clients.
 type world struct {
 	*rig
 	scene
 	began time.Time
 
-	// mu protects the following, including the server, the users and the editors. Their goroutines hold it except while they wait.
-	mu          sync.Mutex
-	server      *modelServer
-	users       map[string]*modelUser
-	editors     []*modelEditor // editors has one entry per profile, which is nil unless that editor is running.
+	// mu protects the fields below, including the state inside the server, the users and the editors. The simulation's goroutines release
+	// it only while they block.
+	mu     sync.Mutex
+	server *modelServer
+	users  map[string]*modelUser
+	// editors has a slot for each simulated client. A slot is nil while its client is not running.
+	editors     []*modelEditor
 	hidesSecret bool
-	modernUses  []time.Time // modernUses has the times at which a modern client called, or may have used its upstream session.
-	editorSteps int         // editorSteps sums the number of running editors over all steps.
+	// modernUses records each time at which a stateless client may have used the upstream. The test derives from it when the gateway
+	// stops watching that upstream.
+	modernUses []time.Time
+	// editorSteps grows at each step by the number of running editors. It scales the limit on upstream requests in checkCost.
+	editorSteps int
 	trace       []string
 }
 
@@ -140,7 +145,8 @@ func (w *world) performAtGateway(action stepAction, user *modelUser) {
 		w.server.host = fmt.Sprint("host", w.state.Applied())
 		w.edit(func(u *raftfsm.Upstream) { u.URL = w.server.url() })
 		for _, user := range w.users {
-			user.setAccount("") // an account is valid only for its URL
+			// Changing the upstream's URL disconnects every user's account, because an account is bound to the URL.
+			user.setAccount("")
 		}
 	}
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// staticCredential returns a credential without allocating.
+// staticCredential provides a fixed credential without allocating, so that it does not distort the gateway's allocation count.
 type staticCredential struct {
 	*rig
 	header []upstream.Field
@@ -33,7 +33,7 @@ func (s staticCredential) Credential(context.Context, *raftfsm.Upstream, string)
 	return upstream.Credential{ID: "u:gateway", Generation: 1, Header: s.header}, nil
 }
 
-// answering is an upstream that responds without allocating.
+// answering is a fake upstream that responds without allocating, so that it does not distort the gateway's allocation count.
 type answering struct {
 	text   []byte
 	header http.Header
@@ -44,7 +44,7 @@ type answering struct {
 func (a *answering) Read(p []byte) (int, error) { return a.body.Read(p) }
 func (a *answering) Close() error               { return nil }
 
-// Do implements Transports.
+// Do returns the prepared response, or the supported protocol versions if the request is server/discover.
 func (a *answering) Do(_ context.Context, _ *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
 	if _, err := call.Authorizer.Authorize(); err != nil {
 		return nil, err
@@ -72,7 +72,8 @@ func (c *client) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// newCall returns a function that makes one tool call through the whole gateway, except for HTTP and the unsealing of the credential.
+// newCall returns a function that makes one tool call through the whole gateway. The network and the decryption of
+// the credential are faked.
 func newCall(t testing.TB) func() {
 	t.Helper()
 	state, err := raftfsm.New()
@@ -141,7 +142,7 @@ func newCall(t testing.TB) func() {
 	}
 }
 
-// Garbage collection makes an allocation cost more than it seems, so their number must not grow unnoticed.
+// Every allocation on the path of a tool call adds work for the garbage collector, so this test fails if their number grows.
 func TestToolCallStaysWithinItsAllocationLimit(t *testing.T) {
 	const limit = 17
 	call := newCall(t)

@@ -17,14 +17,15 @@ func (r *rig) useCredentials(source permit.Credentials) {
 	r.reconfigure()
 }
 
-// reconfigure replaces the rig's gateway after a change of r.config.
+// reconfigure replaces the test gateway with a new one, so that changes to r.config take effect.
 func (r *rig) reconfigure() {
 	r.gateway.Close()
 	r.gateway = New(r.config)
 	go r.gateway.Run(r.t.Context())
 }
 
-// renewingCredentials runs the hook meanwhile just before it replaces a credential that the upstream rejected.
+// renewingCredentials renews a credential that the upstream has rejected. It first calls its function meanwhile, so that a test can change
+// something during the renewal.
 type renewingCredentials struct {
 	*rig
 	meanwhile func()
@@ -38,7 +39,7 @@ func (c renewingCredentials) Rejected(
 	return c.Credential(ctx, u, user)
 }
 
-// awsCredentials adds an AWS key to the rig's credential.
+// awsCredentials adds an AWS key to the test credential, so that the gateway signs its upstream requests for AWS.
 type awsCredentials struct{ *rig }
 
 func (c awsCredentials) Credential(ctx context.Context, u *raftfsm.Upstream, user string) (upstream.Credential, error) {
@@ -51,10 +52,13 @@ func (r *rig) moveUpstream() {
 	r.edit(func(u *raftfsm.Upstream) { u.URL = "http://moved.example/mcp" })
 }
 
-// The credential that arrives is meant for the new URL, and the call would take it to the old one.
-func TestCallIsRefusedIfItsUpstreamMovesWhileItWaitsForItsCredential(t *testing.T) {
+// The upstream's URL changes while a call waits for its credential. If the call went on, it would send the new URL's
+// credential to the old URL.
+func TestCallIsRefusedIfTheUpstreamURLChangesWhileItWaitsForItsCredential(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
-		c.call("t").wants(`"result"`) // A warm-up call ensures that the next call is the first request to wait.
+		// A first call completes the gateway's handshake with the upstream, so that the request which the test pauses
+		// next is the tool call itself.
+		c.call("t").wants(`"result"`)
 		c.credentialGate.lock()
 		call := c.call("t")
 		c.moveUpstream()
@@ -64,7 +68,7 @@ func TestCallIsRefusedIfItsUpstreamMovesWhileItWaitsForItsCredential(t *testing.
 	})
 }
 
-func TestCallIsNotRepeatedIfItsUpstreamMovesWhileItsCredentialIsRenewed(t *testing.T) {
+func TestCallIsNotRepeatedIfTheUpstreamURLChangesWhileItsCredentialIsRenewed(t *testing.T) {
 	for _, moves := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")

@@ -18,7 +18,7 @@ import (
 
 const capIsSpent = `"code":1005`
 
-// reserveCalls handles a reservation under a daily cap, as the leader would.
+// reserveCalls acts as the Raft leader when the node asks for a share of a daily limit on calls.
 func (r *rig) reserveCalls(ctx context.Context, request dailycap.Request) (dailycap.Reply, error) {
 	r.reservationGate.pass()
 	leader := dailycap.Leader{
@@ -85,7 +85,8 @@ func TestUnsentCallDoesNotCountTowardsTheDailyCap(t *testing.T) {
 		c.call("t").wants("connection refused")
 		s.down.Store(false)
 		s.mu.Lock()
-		s.sessions = nil // The upstream forgets its sessions, so that the call is sent twice.
+		// The upstream forgets its sessions, so the gateway has to resend the next call in a new one. That call must count only once.
+		s.sessions = nil
 		s.mu.Unlock()
 		c.call("t").wants(`"result"`)
 		c.call("t").wants(capIsSpent)
@@ -147,7 +148,7 @@ func TestInputForASuspendedCallDoesNotCountTowardsTheDailyCap(t *testing.T) {
 	})
 }
 
-func TestStaleStateAllowanceDoesNotLiftADailyCap(t *testing.T) {
+func TestDailyCapStillAppliesOnANodeThatIsAllowedToServeWhileCutOff(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		r.edit(func(u *raftfsm.Upstream) { u.StaleMillis = 3_600_000 })
@@ -226,7 +227,7 @@ func TestNodeCannotReserveDailyCapQuotaForAToolForbiddenToItsCaller(t *testing.T
 	})
 }
 
-func TestTheWaitForADailyCapCountsAsTheGatewaysTime(t *testing.T) {
+func TestTimeSpentReservingDailyQuotaIsAuditedAsGatewayLatency(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u")

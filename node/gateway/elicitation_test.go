@@ -23,7 +23,8 @@ func (n neighbours) OfferElicitation(_ context.Context, stream [sha256.Size]byte
 	return slices.ContainsFunc(n.others, func(g *Gateway) bool { return g.TakeElicitation(stream, id) })
 }
 
-// forEachConfirmingClient runs a test with each kind of session, for a client whose user must confirm the calls of the tool t.
+// forEachConfirmingClient runs a test for each kind of session-based client, under a policy that makes the user confirm
+// every call of the tool "t".
 func forEachConfirmingClient(t *testing.T, test func(*testing.T, *approvalDesk, caller)) {
 	eachSession(t, func(t *testing.T, _ *server, c caller) {
 		d := withApprovals(c.rig)
@@ -120,7 +121,8 @@ func TestReopenedStreamAnnouncesAnElicitationCompletedMeanwhile(t *testing.T) {
 				lastID := lastEventID(first.read())
 				first.hangUp()
 				d.decide(true, "")
-				c.initialize().openStream(lastID).wants("!" + completion) // The event id has no effect in another session.
+				// Another session that presents the same Last-Event-ID must not receive this session's notification.
+				c.initialize().openStream(lastID).wants("!" + completion)
 				reopen(c, lastID).wants(completion, id)
 			})
 		})

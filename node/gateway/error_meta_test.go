@@ -57,7 +57,7 @@ func TestFailedResultsCarryMachineReadableErrorMetadata(t *testing.T) {
 	}
 }
 
-func TestAFailedResultHasTheUpstreamsRetryTime(t *testing.T) {
+func TestFailedToolResultIncludesTheUpstreamsRetryAfterValue(t *testing.T) {
 	for contentType, body := range map[string]string{"text/plain": "slow down", "application/json": `{"error":"slow down"}`} {
 		t.Run(contentType, func(t *testing.T) {
 			eachWay(t, func(_ *testing.T, s *server, c caller) {

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestSearchIsRefusedIfTheNodeGoesStaleMeanwhile(t *testing.T) {
+func TestToolSearchIsRefusedIfTheNodesStateBecomesStaleDuringIt(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "")
@@ -35,8 +35,8 @@ func TestSearchIsRefusedIfTheNodeGoesStaleMeanwhile(t *testing.T) {
 	})
 }
 
-// The other region may not know of the revocation yet.
-func TestCallOfAnAgentRevokedMeanwhileIsNotForwarded(t *testing.T) {
+// The node must check for revocations just before it forwards a call, because the node in the other region may not have learnt of them yet.
+func TestCallIsNotForwardedIfItsAgentIsRevokedAfterAuthentication(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		r.edit(func(u *raftfsm.Upstream) { u.Regions = []string{"far"} })
@@ -67,9 +67,11 @@ func TestStaleNodeServesNoCachedList(t *testing.T) {
 	})
 }
 
-func TestCallIsRefusedWithoutTheAssertionsThatItNeeds(t *testing.T) {
+func TestCallIsRefusedIfARequiredIdentityAssertionCannotBeSigned(t *testing.T) {
 	toUpstream := func(r *rig) {
-		r.check(raftfsm.Check{Name: "unused", Agents: []string{"B"}}) // Declaring a check also sets the public URL.
+		// This check never applies to the test's agent. It is declared because the helper also sets the public URL, which
+		// identity assertions need.
+		r.check(raftfsm.Check{Name: "unused", Agents: []string{"B"}})
 		r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
 	}
 	for _, test := range []struct {
@@ -95,7 +97,7 @@ func TestCallIsRefusedWithoutTheAssertionsThatItNeeds(t *testing.T) {
 	}
 }
 
-func TestErrorThatAClientSendsAsInputIsChecked(t *testing.T) {
+func TestExternalChecksInspectAClientsErrorResponseToAnElicitation(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u").initialize()
 		r.check(raftfsm.Check{Name: "scan"})
@@ -108,7 +110,7 @@ func TestErrorThatAClientSendsAsInputIsChecked(t *testing.T) {
 	})
 }
 
-func TestStatusOfAnotherTaskIsWithheld(t *testing.T) {
+func TestTaskStatusIsWithheldIfTheUpstreamReturnsADifferentTask(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u").initialize()
 		const status = `"status":"working","createdAt":"2026-01-01T00:00:00Z","lastUpdatedAt":"2026-01-01T00:00:00Z"`

@@ -30,7 +30,8 @@ func TestFailuresAfterParsingAreJSONRPCErrorsWithStatus200(t *testing.T) {
 		cause      func(*server, *caller)
 		code       string
 		mayHaveRun bool
-		outcome    string // outcome is empty if the call is refused before it gets a permit.
+		// outcome is the expected status in the call's outcome audit record. It is empty if the call fails too early to get such a record.
+		outcome string
 	}{
 		{"connection refused", func(s *server, _ *caller) { s.down.Store(true) }, "1003", false, "upstream_error"},
 		{
@@ -86,7 +87,7 @@ func TestFailuresAfterParsingAreJSONRPCErrorsWithStatus200(t *testing.T) {
 	}
 }
 
-func TestAnotherRegionServesCallsListsAndStreams(t *testing.T) {
+func TestCallsListsAndStreamsAreForwardedToTheUpstreamsRegion(t *testing.T) {
 	for _, endpoint := range []string{"u", ""} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, c := r.upstream("u", &server{modern: true}), r.agent("A", endpoint)
@@ -103,7 +104,8 @@ func TestAnotherRegionServesCallsListsAndStreams(t *testing.T) {
 	}
 }
 
-// moveToAnotherRegion has a second gateway with the same state serve the upstream u.
+// moveToAnotherRegion restricts the upstream "u" to the region "far", and starts a second gateway there. The first gateway must then
+// forward requests for "u" to it.
 func (r *rig) moveToAnotherRegion() {
 	r.edit(func(u *raftfsm.Upstream) { u.Regions = []string{"far"} })
 	cfg := r.config
@@ -121,7 +123,8 @@ func (r *rig) moveToAnotherRegion() {
 	r.peer = func(request *http.Request) (*http.Response, error) { return roundTrip(mux, request), nil }
 }
 
-// inRegion implements Peers for a node that may decrypt every credential, and does not know the host name that the client used.
+// inRegion is a stub for the node in the upstream's own region, which serves calls instead of forwarding them. It allows no Host header,
+// because a forwarded call must not depend on the host name that the client used.
 type inRegion struct{ *rig }
 
 func (inRegion) NodesFor(*raftfsm.Upstream) ([]string, error) { return nil, nil }

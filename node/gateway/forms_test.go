@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// removeCards adds a redaction that deletes card numbers, so that pay4111111111111111roll reaches the upstream as payroll.
+// removeCards adds a redaction that deletes card numbers from arguments. For example, "pay4111111111111111roll" becomes "payroll".
 func (r *rig) removeCards() {
 	r.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{
 		Name: "cards", Arguments: true, Classes: []string{"card"}, Action: raftfsm.RedactionRemove,
@@ -54,7 +54,8 @@ func TestChecksSeeValuesHiddenByTeamRedactionsButNotByCentralOnes(t *testing.T) 
 			Name: "mail", Upstreams: []string{"u"}, Arguments: true, Classes: []string{"email"}, Action: raftfsm.RedactionMask,
 		}})
 		call("poi4111111111111111son").wants("check scan denies the call: rule 7")
-		// The team owns the names of both redactions, but the one for cards covers all upstreams, which makes it central.
+		// Give both redactions to a team. The redaction "cards" applies to all upstreams, so it still counts as the operators' own, and the
+		// external check must not see card numbers.
 		r.apply(&raftfsm.PutTeam{Team: raftfsm.Team{Name: "sales", Owns: []raftfsm.NamePattern{"redaction/mail", "redaction/cards"}}})
 		r.scanner.read()
 		call(marked+" 4111111111111111").wants("check scan denies the call: judged before redaction", "!rule 7")

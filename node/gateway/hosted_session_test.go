@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// In these tests, the upstream acts as `sallyport host`.
+// The fake upstream imitates `sallyport host`, which asks the gateway for regular pings through a response header.
 
 func TestUpstreamIsPingedWhileItRequestsPingsAndTheCallerHasAccess(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {

@@ -45,7 +45,8 @@ func (r *rig) lastingAgent(name string) caller {
 	return c
 }
 
-// idleClients opens sessions at /mcp for n agents, each of which listens and lists once. It returns their streams.
+// idleClients connects n agents to /mcp. Each opens a session and a notification stream, and lists the tools once.
+// It returns their streams.
 func (r *rig) idleClients(n int) (streams []*received) {
 	for i := range n {
 		c := r.lastingAgent(fmt.Sprint("Idle", i)).initialize()
@@ -132,7 +133,8 @@ func TestListThatFailsForOnlyOneClientIsRetriedRarely(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var refused atomic.Int32
 		r.upstream("u", newListServer(false, func(r *http.Request, _ int32) string {
-			if r.Header.Get("Mcp-Session-Id") == "2" { // Lists use session 2, because session 1 has served initialize.
+			// Refuse lists only in upstream session 2, which belongs to agent A. Session 1 is the gateway's shared session, and keeps working.
+			if r.Header.Get("Mcp-Session-Id") == "2" {
 				refused.Add(1)
 				return ""
 			}
@@ -166,7 +168,8 @@ func TestPolicyChangeIsEvaluatedWithoutContactingTheUpstream_Long(t *testing.T) 
 				r.policy("secret", `forbid (principal, action, resource == Tool::"u/secret");`)
 				streams := r.idleClients(2)
 				before := s.count("tools/list")
-				time.Sleep(2 * time.Hour) // the catalog forgets the listings
+				// Let the cached tool lists expire, to show that the gateway does not need them to evaluate a policy change.
+				time.Sleep(2 * time.Hour)
 				for _, step := range []struct {
 					change        raftfsm.Command
 					first, second string

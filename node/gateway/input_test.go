@@ -11,7 +11,8 @@ import (
 
 const question = `"id":"q","method":"elicitation/create","params":{"message":"Mail ann@example.com?","requestedSchema":{"type":"object"}}`
 
-// An input request on the session's stream does not identify its call, so the redactions of every tool must apply.
+// When an upstream asks for input on its session's GET stream, the gateway cannot know which tool is asking. It must therefore apply
+// the redactions of all tools.
 func TestInputRequestsOnTheSessionStreamAreRedactedForEveryTool(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
@@ -42,7 +43,7 @@ func TestInputRequestsInASharedSessionAreRefused(t *testing.T) {
 	})
 }
 
-func TestPingsAreAnsweredAfterTheCall(t *testing.T) {
+func TestGatewayAnswersAnUpstreamsPingAfterACallHasFinished(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{})
 		call := r.agent("A", "u").call("t")
@@ -54,7 +55,8 @@ func TestPingsAreAnsweredAfterTheCall(t *testing.T) {
 	})
 }
 
-// An input request that the upstream sends before its GET stream is open would be lost.
+// A tool may ask for input on the upstream's GET stream. That request would be lost if the gateway sent the call
+// before the stream was open.
 func TestCallIsNotSentWhileTheUpstreamsGETStreamIsStillOpening(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")

@@ -17,13 +17,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// marked is a sensitive value: the redaction class email hides it, and the rig's scanner denies it.
+// marked is the sensitive value that must not leak in these tests. Redactions hide it as an email address, and the fake check service
+// denies it for the word "poison".
 const marked = "poison@corp.example"
 
 // wiretap records the headers and bodies that a gateway sends to upstreams.
 type wiretap struct {
 	*rig
-	mu   sync.Mutex // protects sent
+	mu   sync.Mutex // mu protects the field sent.
 	sent strings.Builder
 }
 
@@ -41,7 +42,7 @@ func (w *wiretap) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.C
 	return w.rig.Do(ctx, u, call)
 }
 
-// read returns what was sent since the last read.
+// read returns the headers and bodies that were sent to upstreams since read was last called.
 func (w *wiretap) read() string {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -49,7 +50,8 @@ func (w *wiretap) read() string {
 	return w.sent.String()
 }
 
-// plant adds a member with one of the values to a random object in v, or replaces one. It leaves the members in skip alone.
+// plant puts one of the given values at a random place in the JSON value v, as a new field or in place of an existing one. It never changes
+// the fields named in skip.
 func plant(random *rand.Rand, v jsontext.Value, values, skip []string) jsontext.Value {
 	if items, err := mcp.ParseArray(v); err == nil {
 		i := random.IntN(len(items))
@@ -69,7 +71,7 @@ func plant(random *rand.Rand, v jsontext.Value, values, skip []string) jsontext.
 	return o.Set(names[random.IntN(len(names))], jsontext.Value(values[random.IntN(len(values))])).JSON()
 }
 
-// inspections are the ways to guard the tool t, each with the values that it must not let pass.
+// inspections lists the redactions and the external check that can protect the tool "t". Each comes with JSON values that it must block.
 var inspections = map[string]struct {
 	apply  func(r *rig, arguments bool)
 	values []string
@@ -89,8 +91,8 @@ var inspections = map[string]struct {
 	}, []string{`"` + marked + `"`, `{"` + marked + `":1}`}},
 }
 
-// eachInspection runs a test for every way to guard the tool t, at every endpoint and pair of eras. request returns the body and header
-// of a call with the id 1.
+// eachInspection runs a test for each redaction or check in the map inspections, at every endpoint and for each pair of MCP revisions. The
+// test gets a function request that builds the body and header of a tool call.
 func eachInspection(t *testing.T, arguments bool, test func(t *testing.T, s *server, c caller, values []string, request callBuilder)) {
 	for name, inspection := range inspections {
 		t.Run(name, func(t *testing.T) {
@@ -115,11 +117,11 @@ func TestSensitiveValueNeverReachesAnUpstreamUninspected(t *testing.T) {
 		tap := c.tapUpstreams()
 		for range plantedMessages {
 			body, header := request("t")
-			// The manual documents that the skipped members are not inspected.
+			// Put the sensitive value anywhere except in "_meta", "id" and "name", which the manual documents as not inspected.
 			body = string(plant(random, jsontext.Value(body), values, []string{"_meta", "id", "name"}))
 			header.Set(mcp.HeaderParamPrefix+"Undeclared", marked)
 			c.send(http.MethodPost, body, header).read()
-			// A body without "name" is not a call of the tool t.
+			// If the random change has removed the tool's name, the request no longer calls the protected tool, so forwarding it is not a leak.
 			if sent := tap.read(); strings.Contains(sent, marked) && strings.Contains(body, `"name"`) {
 				t.Fatalf("for %s the upstream received\n%s", body, sent)
 			}
@@ -148,7 +150,9 @@ func TestSensitiveValueNeverReachesAClientUninspected(t *testing.T) {
 			return c.send(http.MethodPost, body, header)
 		}
 		for range plantedMessages {
-			guarded, open := call("t"), call("open") // The two calls run concurrently with the same request id.
+			// Call the protected tool "t" and the unprotected tool "open" concurrently with the same request id, to check that their
+			// responses are not mixed up.
+			guarded, open := call("t"), call("open")
 			message := string(plant(random, jsontext.Value(messages[random.IntN(len(messages))]), values, []string{"id", "method"}))
 			rt.send(rt.call("for t"), strings.ReplaceAll(message, `"$ID"`, "$ID"))
 			rt.send(rt.call("for t"), textReply("{}"))

@@ -66,7 +66,7 @@ func TestCallsOverAUsersLimitConsumeNoQuotaOfTheAgentsOtherUsers(t *testing.T) {
 	})
 }
 
-func TestCallsOverALimitDoNotHideOtherDenials(t *testing.T) {
+func TestFloodOfRateLimitedCallsDoesNotKeepPolicyDenialsOutOfTheAuditLog(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u")

@@ -14,7 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newListServer returns a server that answers its nth tools/list with the tools that list returns, or with status 429 if that is empty.
+// newListServer returns a server that answers its nth tools/list request with the result of the function list. If that function returns "",
+// the server responds with status 429.
 func newListServer(modern bool, list func(r *http.Request, n int32) string) *server {
 	s := &server{modern: modern}
 	var count atomic.Int32
@@ -41,7 +42,7 @@ func slowly(r *http.Request, _ int32) string {
 	return tool("t")
 }
 
-// eachClient runs a test with a client of each era at /mcp.
+// eachClient runs a test at /mcp twice: with a stateless client of MCP 2026-07-28, and with a session-based client of an earlier revision.
 func eachClient(t *testing.T, s func() *server, test func(*testing.T, *server, caller)) {
 	for _, era := range []string{"modern", "legacy"} {
 		t.Run(era, func(t *testing.T) {
@@ -143,7 +144,7 @@ func TestBackgroundFetchStopsWhenTheCallerLosesAccess(t *testing.T) {
 	})
 }
 
-func TestChangesAreAnnouncedOnlyIfTheListDiffers(t *testing.T) {
+func TestClientIsNotifiedOfAChangeOnlyIfItsToolListDiffers(t *testing.T) {
 	byHost := func() *server {
 		return newListServer(false, func(r *http.Request, _ int32) string {
 			return tool("t") + "," + tool(strings.TrimPrefix(strings.Split(r.Host, ".")[0], "same-"))
@@ -171,7 +172,7 @@ func TestChangesAreAnnouncedOnlyIfTheListDiffers(t *testing.T) {
 	})
 }
 
-func TestListThatAlwaysDiffersCausesNoLoop(t *testing.T) {
+func TestToolListThatDiffersOnEveryFetchCausesNoNotificationLoop(t *testing.T) {
 	volatile := func() *server {
 		return newListServer(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", n)) })
 	}
@@ -273,7 +274,7 @@ func TestMisuseOfCallToolReturnsErrorsThatTheModelCanRead(t *testing.T) {
 	})
 }
 
-func TestTaskOnlyToolIsListedOnlyWhereItWorks(t *testing.T) {
+func TestToolThatRequiresTasksIsHiddenIfClientAndServerRevisionsDiffer(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		s.pages = map[string]string{"": `"tools":[` + tool("work", `"execution":{"taskSupport":"required"}`) + `]`}
 		if s.modern == (c.session != "") {
@@ -301,7 +302,8 @@ func TestTaskOnlyToolIsListedOnlyWhereItWorks(t *testing.T) {
 	})
 }
 
-// If the notified client's list went to the upstream, it would fail again, and the next retry would cause another notification.
+// The upstream refuses every other tools/list request. The notified client must get the list from the successful retry, because a new fetch
+// would fail and start an endless cycle of retries and notifications.
 func TestNotifiedClientGetsTheToolListThatABackgroundRetryFetched(t *testing.T) {
 	limited := func() *server {
 		return newListServer(false, func(_ *http.Request, n int32) string { return map[bool]string{true: tool("t")}[n%2 == 0] })

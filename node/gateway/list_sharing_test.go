@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// countingDecider counts the items that the policies are asked about.
+// countingDecider counts how often the policies are evaluated to decide whether a caller may see an item of a list.
 type countingDecider struct {
 	permit.Decider
 	asked atomic.Int32
@@ -102,7 +102,7 @@ func TestErrorOfASharedFetchDoesNotBypassAnotherCallersRedactions(t *testing.T) 
 	})
 }
 
-func TestStoredListIsDroppedIfItsCredentialIsRevokedDuringTheWait(t *testing.T) {
+func TestCachedToolListIsDroppedIfItsCredentialIsRevokedDuringTheRequest(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", cacheable(new(atomic.Int32)))
 		r.storeCredential()
@@ -115,7 +115,8 @@ func TestStoredListIsDroppedIfItsCredentialIsRevokedDuringTheWait(t *testing.T) 
 	})
 }
 
-// eachRegion runs a test in which arrange leaves the upstream u in this region, and one in which it moves u to another.
+// eachRegion runs a test twice. In the first run, the function arrange does nothing. In the second, it moves the
+// upstream "u" to another region.
 func eachRegion(t *testing.T, test func(t *testing.T, r *rig, arrange func())) {
 	t.Run("this region", func(t *testing.T) { withRig(t, func(t *testing.T, r *rig) { test(t, r, func() {}) }) })
 	t.Run("another region", func(t *testing.T) { withRig(t, func(t *testing.T, r *rig) { test(t, r, r.moveToAnotherRegion) }) })
@@ -128,7 +129,7 @@ func TestRepeatedListRequestGetsCurrentToolsDespiteARecentBackgroundFetch(t *tes
 		arrange()
 		c := r.agent("A", "").initialize()
 		c.ask("tools/list", "").wants("u__t0")
-		// The new watcher may have missed a change, which causes a background fetch.
+		// Opening a notification stream makes the gateway fetch the tool list in the background, in case it has missed a change.
 		c.listen().wants("!list_changed")
 		version.Add(1)
 		c.ask("tools/list", "").wants("u__t1")
@@ -149,7 +150,7 @@ func TestCachedListIsNotServedToNewClientsAfterARefusal(t *testing.T) {
 	})
 }
 
-func TestHandshakesOfOneAgentShareTheirAnswer(t *testing.T) {
+func TestRepeatedHandshakesOfOneAgentDoNotExhaustTheUpstreamsRateLimit(t *testing.T) {
 	eachEra(t, func(_ *testing.T, r *rig, modern bool) {
 		r.upstream("u", &server{modern: modern})
 		r.edit(func(u *raftfsm.Upstream) { u.Limits.PerMinute = 6 })
@@ -176,8 +177,9 @@ func TestFirstPageReportsAnOutdatedUpstreamThatIsOnALaterPage(t *testing.T) {
 	})
 }
 
-// Two tokens of one user can carry different groups, and be used in turns.
-func TestListsForDifferentAssertedGroupsAreKeptApart(t *testing.T) {
+// One user can alternate between two tokens that carry different groups. The upstream may list different tools for each, so each
+// needs its own cache entry.
+func TestToolListsAreCachedSeparatelyForEachSetOfUserGroups(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		w := newWorld(r, scene{credential: userAssertion})
 		var version atomic.Int32
@@ -213,7 +215,8 @@ func TestFirstToolCallFetchesTheToolListOnceEvenIfTheUpstreamStreamOpensLate(t *
 		r.moveToAnotherRegion()
 		c := r.lastingAgent("A").initialize()
 		c.listen()
-		c.ask("tools/list", "").within(2 * time.Minute).wants("u__t") // The other region's cached list expires during this wait.
+		// Wait two minutes after listing, so that the cached tool list at the other region's node expires.
+		c.ask("tools/list", "").within(2 * time.Minute).wants("u__t")
 		before := lists.Load()
 		c.call("t").within(time.Minute).wants("session ")
 		if got := lists.Load() - before; got != 1 {

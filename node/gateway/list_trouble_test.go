@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newRefusingServer returns a server that answers lists with a status, unless that is zero. isJSON gives the refusal a JSON-RPC error.
+// newRefusingServer returns a server that rejects tools/list with the HTTP status in the variable status, or succeeds while that is 0. If
+// isJSON is true, the rejection is marked as JSON, and so is read as a JSON-RPC error.
 func newRefusingServer(modern, isJSON bool, status *atomic.Int32) *server {
 	s := &server{modern: modern, pages: map[string]string{"": `"tools":[` + tool("kept") + "," + tool("secret") + `]`}}
 	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -55,7 +56,8 @@ func TestLastGoodListIsServedOnlyDuringAnOutage(t *testing.T) {
 				}
 				list(0).wants("u__kept")
 				s.down.Store(true)
-				for range 8 { // Repeated failures open the circuit breaker.
+				// Fail often enough to open the circuit breaker. The last good tool list must be served both before and after that.
+				for range 8 {
 					list(0).wants("u__kept", "outdated")
 				}
 			})
@@ -101,7 +103,7 @@ func TestLastGoodListIsNotServedAfterURLChangeOrRevocationOrOnAStaleNode(t *test
 	}
 }
 
-// within waits for limit, and fails the test unless the response is complete by then.
+// within sleeps for the given time, and fails the test unless the response is complete by then.
 func (a *received) within(limit time.Duration) *received {
 	a.t.Helper()
 	time.Sleep(limit)
@@ -120,7 +122,9 @@ func TestHangingUpstreamDoesNotMakeClientsTimeOut(t *testing.T) {
 		}})
 		c := r.lastingAgent("A")
 		c.ask("server/discover", "").within(2100*time.Millisecond).wants("unavailable", `"subscribe":true`, `"logging"`, `"completions"`)
-		time.Sleep(time.Second) // The fetch continues after the client's answer, and marks the upstream as slow.
+		// The request to the hanging upstream continues in the background. Wait until the gateway regards that upstream as slow, so that the next
+		// list barely waits for it.
+		time.Sleep(time.Second)
 		c.ask("tools/list", "").within(600 * time.Millisecond).wants("well__t")
 		time.Sleep(5 * time.Minute)
 		c.ask("tools/list", "").within(4100 * time.Millisecond).wants("well__t")
@@ -150,7 +154,8 @@ func TestCachedListsDoNotCountTowardsTheUpstreamsRateLimit(t *testing.T) {
 				c.ask("tools/list", "").wants("t0", "!outdated")
 			}
 			c.call("t0").wants("session ")
-			c.call("t0").wants(`"code":1005`) // The first list has used up the rate limit.
+			// The limit of two requests is now used up, by the one uncached list and the first call. So this call gets the rate limit error, 1005.
+			c.call("t0").wants(`"code":1005`)
 		})
 	}
 }
@@ -168,7 +173,7 @@ func TestRevokingTheCallerOfASharedFetchDoesNotFailOtherCallers(t *testing.T) {
 	})
 }
 
-// panickingReporter stands for any fault in the code that reads the list of the upstream u.
+// panickingReporter panics when it is given the tools of the upstream "u", to simulate a bug in the code that processes tool lists.
 type panickingReporter struct{ *rig }
 
 func (panickingReporter) Seen(u *raftfsm.Upstream, _ []raftfsm.Tool, _ *http.Request) {
@@ -177,7 +182,7 @@ func (panickingReporter) Seen(u *raftfsm.Upstream, _ []raftfsm.Tool, _ *http.Req
 	}
 }
 
-func TestPanicInAListFailsOnlyThatUpstream(t *testing.T) {
+func TestPanicWhileListingOneUpstreamsToolsDoesNotAffectOtherUpstreams(t *testing.T) {
 	eachEra(t, func(_ *testing.T, r *rig, modern bool) {
 		r.config.Tools = panickingReporter{r}
 		r.reconfigure()

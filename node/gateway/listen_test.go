@@ -11,7 +11,7 @@ import (
 
 const toolsChanged = `"method":"notifications/tools/list_changed"`
 
-// relistenDelay is how long /mcp waits before it reopens a stream.
+// relistenDelay is how long the gateway waits before it reopens a broken notification stream to an upstream, for clients at /mcp.
 const relistenDelay = 5 * time.Second
 
 func updated(uri string) string {
@@ -43,7 +43,9 @@ func TestResourceSubscriptionsAreSubjectToPolicies(t *testing.T) {
 
 		c.policy("no", `forbid (principal, action, resource == Resource::"u/x://secret");`)
 		update()
-		if c.session == "" && c.upstream != "" { // This client's single listen request is no longer permitted.
+		// A stateless client at /mcp/u subscribed to both resources in one request. The new policy forbids that whole request, so expect no
+		// update of the allowed resource here.
+		if c.session == "" && c.upstream != "" {
 			stream.wants("!" + secret)
 			return
 		}

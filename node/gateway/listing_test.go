@@ -14,7 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// cacheableList returns a server whose tools have the given further members, and are named t0, t1 and so on.
+// cacheableList returns a server with a cacheable list of count tools, named "t0", "t1" and so on. The JSON fields in
+// members are added to each tool.
 func cacheableList(count int, members string) *server {
 	tools := make([]string, count)
 	for i := range tools {
@@ -31,7 +32,7 @@ func redactEmail(agents ...string) *raftfsm.PutRedaction {
 	}}
 }
 
-func TestListOfOneUpstreamIsFilteredOnce(t *testing.T) {
+func TestCachedToolListIsNotFilteredAgainForEachRequest(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		const tools = 2000
 		r.upstream("u", cacheableList(tools, ""))
@@ -96,10 +97,12 @@ func TestListStartedBeforeANewRedactionIsNotReusedAfterIt(t *testing.T) {
 	})
 }
 
-// A listing that is compressed once has the same bytes in every response, whatever precedes it.
-func TestListingIsCompressedApartFromTheRestOfItsResponse(t *testing.T) {
+// The gateway compresses a tool list once and reuses the result. Responses with different request ids must therefore contain
+// the same compressed bytes.
+func TestCompressedToolListIsReusedAcrossResponses(t *testing.T) {
 	for _, endpoint := range []string{"u", ""} {
-		for _, tools := range []int{100, 1000} { // The first size fits in one chunk, and the second needs several.
+		// A list of 100 tools is written to the client in one chunk, and a list of 1000 in several.
+		for _, tools := range []int{100, 1000} {
 			withRig(t, func(t *testing.T, r *rig) {
 				r.upstream("u", cacheableList(tools, emailOutput))
 				list := func(agent, id, accepted string) string {
@@ -121,7 +124,7 @@ func TestListingIsCompressedApartFromTheRestOfItsResponse(t *testing.T) {
 	}
 }
 
-func TestCachedListWaitsForMemory(t *testing.T) {
+func TestServingACachedToolListWaitsWhileTheMemoryBudgetIsFull(t *testing.T) {
 	for _, endpoint := range []string{"u", ""} {
 		withRig(t, func(t *testing.T, r *rig) {
 			r.upstream("u", cacheableList(1000, emailOutput))

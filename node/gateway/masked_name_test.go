@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestMaskedToolNameIsReportedUntilTheUpstreamChanges(t *testing.T) {
+func TestToolNameThatContainsTheCredentialRaisesAWarningUntilTheUpstreamIsEdited(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		listing := func(name string) *server {
 			return &server{modern: true, pages: map[string]string{"": `"tools":[{"name":"` + name + `","inputSchema":{"type":"object"}}]`}}

@@ -12,10 +12,11 @@ func (c caller) accepting(mediaTypes ...string) caller {
 	return c
 }
 
-func TestClientThatAcceptsOnlyJSONGetsTheReplyOfAStream(t *testing.T) {
+func TestStreamedResultIsSentAsPlainJSONToAClientThatAcceptsOnlyJSON(t *testing.T) {
 	for _, accept := range [][]string{{"application/json"}, nil} {
 		eachWay(t, func(t *testing.T, s *server, c caller) {
-			// The server checks the Accept header, as the official SDKs do.
+			// Like the official SDKs, the upstream refuses a POST that does not accept event streams, so the gateway must not pass on
+			// the client's Accept header.
 			s.intercept = func(w http.ResponseWriter, r *http.Request, _ serverMessage) bool {
 				isRefused := r.Method == http.MethodPost && !strings.Contains(r.Header.Get("Accept"), "text/event-stream")
 				if isRefused {
@@ -25,7 +26,8 @@ func TestClientThatAcceptsOnlyJSONGetsTheReplyOfAStream(t *testing.T) {
 			}
 			call := c.accepting(accept...).call("streaming")
 			s.send("running", `"method":"notifications/message","params":{"level":"error","data":"on the way"}`)
-			time.Sleep(time.Minute) // A stream would have received keep-alives during this time.
+			// Wait long enough for keep-alives to be due. This client must get none, because they would turn the response into an event stream.
+			time.Sleep(time.Minute)
 			s.send("running", "done")
 			got := call.read()
 			if !strings.HasPrefix(got, "{") || !strings.Contains(got, `"done"`) || call.header.Get("Content-Type") != "application/json" {

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// panickingTransport stands for any fault in the code that reads the response to a tool call. It panics once.
+// panickingTransport panics after the first tool call has been sent, to simulate a bug in the code that reads the response.
 type panickingTransport struct {
 	*rig
 	hasPanicked atomic.Bool

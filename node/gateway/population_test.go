@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// office is a rig with many upstreams. Half of them keep sessions, a quarter are modern, and a quarter are stateless servers of the earlier
-// era. The first four can tell their callers apart.
+// office is a test gateway with many upstreams. Half of them use sessions, a quarter speak MCP 2026-07-28, and a quarter speak an earlier
+// revision without sessions. The first four receive each caller's identity.
 type office struct {
 	*rig
 	all     []*server
@@ -41,7 +41,8 @@ func (r *rig) allowAssertions() {
 	r.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://gw.example"}})
 }
 
-// declareEditors declares the agents of n editors. That is a change of the configuration, so it comes before anything is counted.
+// declareEditors creates n agents, and returns a client for each. Call it before measuring, so that the work caused by this
+// configuration change is not counted.
 func (o *office) declareEditors(n int) (editors []caller) {
 	for range n {
 		o.editors++
@@ -77,7 +78,8 @@ func (o *office) cost() cost {
 	}
 	var memory runtime.MemStats
 	runtime.GC()
-	runtime.GC() // Another collection empties the sync.Pools.
+	// Collect a second time, because objects in a sync.Pool survive one garbage collection.
+	runtime.GC()
 	runtime.ReadMemStats(&memory)
 	c.heapBytes = int(memory.HeapAlloc)
 	return c
@@ -102,7 +104,8 @@ func TestIdleClientUsesFewResourcesRegardlessOfTheNumberOfUpstreams_Long(t *test
 				hired := o.declareEditors(2 + editors)
 				o.start(hired[0], test.modern)
 				time.Sleep(2 * time.Minute)
-				o.start(hired[1], test.modern) // Starting this editor refreshes the shared lists.
+				// A second client refreshes the cached tool lists that all clients share, so that this one-time work is not measured below.
+				o.start(hired[1], test.modern)
 				time.Sleep(30 * time.Second)
 				before := o.cost()
 				for _, c := range hired[2:] {
@@ -113,7 +116,8 @@ func TestIdleClientUsesFewResourcesRegardlessOfTheNumberOfUpstreams_Long(t *test
 				}
 				time.Sleep(2 * time.Minute)
 				idle := o.cost()
-				// The rig has no connections, which take two of an editor's six goroutines and about half of its 150 kB.
+				// A real idle client may cost 6 goroutines and 150 kB. The limits here are lower, because this test has no network connections, which
+				// account for 2 goroutines and half of the memory.
 				if got := idle.eachSince(before, editors); got.streams != 0 || got.sessions != 0 || got.goroutines > 4 || got.heapBytes > 75_000 {
 					t.Errorf("an idle editor costs %+v, want no stream or session, at most 4 goroutines and at most 75 kB", got)
 				}
@@ -168,7 +172,8 @@ func TestListChangedNotificationCausesOneUpstreamFetchForAllClients(t *testing.T
 	})
 }
 
-// bySession is a legacy server whose one tool is named after the session that lists it, and after the tenant.
+// bySession returns a session-based server with one tool. The tool's name contains the request's session id and X-Tenant header, so a test
+// can see where a list came from.
 func bySession() *server {
 	return newListServer(false, func(r *http.Request, _ int32) string {
 		return tool("in" + r.Header.Get("Mcp-Session-Id") + r.Header.Get("X-Tenant"))
@@ -212,7 +217,7 @@ func TestListIsSharedOnlyWithTheSameHeadersAndCapabilities(t *testing.T) {
 	})
 }
 
-func TestClientThatListsAgainGetsANewList(t *testing.T) {
+func TestRepeatedToolListRequestFromOneClientBypassesTheSharedCache(t *testing.T) {
 	counting := func() *server {
 		return newListServer(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", n)) })
 	}
@@ -279,7 +284,9 @@ func TestUpstreamThatIdentifiesCallersIsWatchedOnlyWhileInUse(t *testing.T) {
 			t.Errorf("the upstream has %d streams before any call, want none", s.openStreams())
 		}
 		c.call("t1").wants("session ")
-		if stream.wants("tools/list_changed"); s.openStreams() != 1 { // the list has changed while nobody watched
+		// The call makes the gateway start watching the upstream. It finds that the tools have changed in the meantime,
+		// and must notify the client.
+		if stream.wants("tools/list_changed"); s.openStreams() != 1 {
 			t.Errorf("the upstream has %d streams after a call, want 1", s.openStreams())
 		}
 		if time.Sleep(12 * time.Minute); s.openStreams() != 0 {
@@ -288,7 +295,8 @@ func TestUpstreamThatIdentifiesCallersIsWatchedOnlyWhileInUse(t *testing.T) {
 	})
 }
 
-// cacheable is a modern server whose list may be cached for an hour. Its one tool is named after version.
+// cacheable returns a server whose tool list may be cached for an hour. Its only tool is named "t" followed by the
+// current value of version.
 func cacheable(version *atomic.Int32) *server {
 	s := &server{modern: true}
 	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -350,7 +358,8 @@ func TestBrokenUpstreamStreamCausesOneListFetchAndNoNotification(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		streams := r.idleClients(5)
-		s.restart() // The watcher has no earlier list to compare with yet.
+		// Break the stream once before counting, because the first time the gateway has no earlier tool list to compare with.
+		s.restart()
 		time.Sleep(time.Minute)
 		before := s.count("tools/list")
 		for range 3 {
@@ -381,8 +390,8 @@ func TestClientGetsThePreviouslySharedToolListWhenTheUpstreamBecomesSlow(t *test
 	})
 }
 
-// The upstreams stand in for a busy processor: together they finish 333 lists a second.
-func TestClientsThatArriveTogetherGetWholeLists_Long(t *testing.T) {
+// To simulate an overloaded CPU, the upstreams together answer only one list request at a time, and each takes 3 ms.
+func TestBurstOfClientsOnAnOverloadedNodeGetsCompleteToolLists_Long(t *testing.T) {
 	t.Parallel()
 	withRig(t, func(t *testing.T, r *rig) {
 		processor := make(chan struct{}, 1)
@@ -397,7 +406,7 @@ func TestClientsThatArriveTogetherGetWholeLists_Long(t *testing.T) {
 		flood, other := r.agent("Flood", ""), r.agent("Other", "")
 		var lists []*received
 		for i := range 150 {
-			// Different capabilities keep the clients from sharing a list.
+			// Give each client different capabilities, so that the gateway cannot answer them all from one cached list.
 			flood.capabilities = fmt.Sprintf(`{"extensions":{"io.modelcontextprotocol/ui":{"mimeTypes":["%d"]}}}`, i)
 			lists = append(lists, flood.ask("tools/list", ""))
 		}
@@ -423,7 +432,7 @@ func TestActiveSessionStaysOpenForDays_Long(t *testing.T) {
 	})
 }
 
-// writeRecorder remembers the longest write, which limits the largest frame of an HTTP/2 connection.
+// writeRecorder records the size of the largest write to a response, because that size bounds the frames that HTTP/2 sends.
 type writeRecorder struct {
 	*httptest.ResponseRecorder
 	longest int
@@ -452,7 +461,8 @@ func TestLargeToolListIsWrittenInChunksThatFillHTTP2Frames(t *testing.T) {
 	})
 }
 
-// The gateway cannot distinguish one caller's stateless clients, so it must not attribute the second list to the listening client.
+// One stateless client listens, and another with the same token lists the changed tools. The gateway cannot tell them apart, so it must
+// still notify the listener.
 func TestNewStreamIsNotifiedOfAChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		var version atomic.Int32

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// replyInPieces makes s answer tool calls with result, of which each read of the gateway gets at most size bytes.
+// replyInPieces makes the server s answer tool calls with the given result, written in chunks of at most size bytes.
 func replyInPieces(s *server, mediaType, result string, size int) {
 	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 		if m.Method != "tools/call" {
@@ -22,14 +22,16 @@ func replyInPieces(s *server, mediaType, result string, size int) {
 			body = mcp.AppendEvent(nil, mcp.Event{Data: body})
 		}
 		for piece := range slices.Chunk(body, size) {
-			_, _ = w.Write(piece) // the rig's pipe never joins two writes
+			// The test transport is an unbuffered pipe, so the gateway receives each chunk in a separate read.
+			_, _ = w.Write(piece)
 		}
 		return true
 	}
 }
 
-func TestMatchesSplitAcrossReadsAreRedacted(t *testing.T) {
-	padding := strings.Repeat("é ", mcp.MinOutlined/2) // The padding makes the message so large that the gateway parses only its outline.
+func TestSensitiveValuesSplitAcrossReadsAreRedacted(t *testing.T) {
+	// The padding makes the response large enough for the gateway's fast path, which parses only the outer structure of a message.
+	padding := strings.Repeat("é ", mcp.MinOutlined/2)
 	result := func(email, escaped, card, ssn string) string {
 		return `"content":[{"type":"text","text":"` + ssn + ` ` + padding + email + `"},{"type":"text","text":"{\"to\":\"` + escaped + `\"}"}],` +
 			`"structuredContent":{"note":"` + padding + card + `","ssn":"` + ssn + `"}`
@@ -52,8 +54,9 @@ func TestMatchesSplitAcrossReadsAreRedacted(t *testing.T) {
 	})
 }
 
-// The outline skips a payload without validating it, so redaction must reject what a client's parser could read in another way.
-func TestMalformedPayloadIsWithheld(t *testing.T) {
+// The gateway's parser does not validate the inner JSON of large responses. Redaction must therefore reject malformed JSON, in which a
+// lenient client could still find the hidden field.
+func TestRedactionWithholdsALargeResultWithMalformedJSON(t *testing.T) {
 	padding := `"pad":"` + strings.Repeat("x", mcp.MinOutlined) + `"`
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		c.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "pii", Fields: []string{"$.ssn"}, Action: raftfsm.RedactionMask}})

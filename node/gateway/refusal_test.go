@@ -64,7 +64,8 @@ func TestNonMCPBodyOfAnUpstream403IsAuditedButHiddenFromTheClient(t *testing.T) 
 	}
 }
 
-// wantsRefusal checks the refusal in the last outcome of a method. A leading "!" marks a text that no field of the record may have.
+// wantsRefusal checks that the upstream's reason for refusing a method, as stored in the latest outcome audit record, contains each of the
+// texts. A text with the prefix "!" must be absent from the whole record.
 func (r *rig) wantsRefusal(method string, texts ...string) {
 	r.t.Helper()
 	synctest.Wait()
@@ -103,7 +104,7 @@ func TestEveryRefusalOfACallIsRecordedUnlessItMayEchoArguments(t *testing.T) {
 	}
 }
 
-func TestRefusalIsMaskedAndRedactedBeforeItIsTruncated(t *testing.T) {
+func TestUpstreamErrorTextIsMaskedAndRedactedBeforeItIsTruncated(t *testing.T) {
 	const tenant = "t-4f7c19ab02de"
 	padding := strings.Repeat("x", 290) + " "
 	for name, test := range map[string]struct{ body, hidden string }{
@@ -129,7 +130,7 @@ func TestRefusalIsMaskedAndRedactedBeforeItIsTruncated(t *testing.T) {
 	}
 }
 
-func TestEncodedRefusalsAreDecodedOrWithheld(t *testing.T) {
+func TestEncodedUpstreamErrorBodiesAreDecodedOrOmittedInTheAuditLog(t *testing.T) {
 	for name, test := range map[string]struct{ contentType, body, want, hidden string }{
 		"address in a page": {"text/html", "<p>no seat for lovelace&#64;corp.example</p>", "no seat for", "lovelace"},
 		"key in a page":     {"text/html", "<p>bad key &#107;" + upstreamKey[1:5] + "&#97;" + upstreamKey[6:] + "</p>", "bad key", "ey0f9"},
@@ -179,7 +180,8 @@ func TestRefusalOfAHandshakeIsRecordedAndShownToAnAdministrator(t *testing.T) {
 				}
 				c := r.agent("A", "")
 				call := c.call("t")
-				time.Sleep(5 * time.Second) // in virtual time, the wait for the bodies ends
+				// Advance the fake clock past the time for which the gateway waits for the bodies of the upstream's error responses.
+				time.Sleep(5 * time.Second)
 				call.wants("upstream u", "!secret reason")
 				r.wantsRefusal("tools/call", "secret reason", "!"+upstreamKey)
 				c.ask("tools/list", "").wants("!secret reason")
@@ -193,7 +195,7 @@ func TestRefusalOfAHandshakeIsRecordedAndShownToAnAdministrator(t *testing.T) {
 	}
 }
 
-func TestCallThatSucceedsAfterARefusalRecordsNoRefusal(t *testing.T) {
+func TestAuditRecordOfASuccessfulCallOmitsAnEarlierUpstreamRefusal(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		c.call("t").wantsStatus(http.StatusOK)
 		synctest.Wait()
@@ -214,8 +216,8 @@ func TestRefusalInAnUnknownEncodingIsRecordedWithoutItsText(t *testing.T) {
 	})
 }
 
-// refusingHandshakes returns a server without sessions. Once isRefusing is set, it refuses each handshake after a second,
-// with a numbered reason.
+// refusingHandshakes returns a server without sessions. While isRefusing is true, it rejects each initialize request after one second. The
+// errors are numbered, so that a test can tell them apart.
 func refusingHandshakes(isRefusing *atomic.Bool) *server {
 	var refused atomic.Int32
 	return &server{stateless: true, intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -247,7 +249,8 @@ func TestCallsThatWaitForAHandshakeShareItsRefusalOnlyWithTheSameCredential(t *t
 					Name: "mail", Agents: []string{"A"}, Classes: []string{"email"}, Action: raftfsm.RedactionMask,
 				}})
 				opener, waiter := r.lastingAgent("A"), r.lastingAgent("B")
-				opener.call("t").wantsStatus(http.StatusOK) // from now on, all callers share one session
+				// From this first call, the gateway learns that the upstream is stateless, so later callers share one handshake.
+				opener.call("t").wantsStatus(http.StatusOK)
 				time.Sleep(20 * time.Minute)
 				isRefusing.Store(true)
 				opener.call("t")
@@ -281,7 +284,8 @@ func TestAuditRecordOfARefusedListKeepsItsReasonWhenANewSessionIsAlsoRefused(t *
 			case m.Method == "prompts/list":
 				http.Error(w, "no prompts today", http.StatusMisdirectedRequest)
 				close(listRefused)
-				time.Sleep(500 * time.Millisecond) // the list's record waits for the end of this body
+				// Keep the error response open, so that the new session is refused before the gateway writes the audit record for prompts/list.
+				time.Sleep(500 * time.Millisecond)
 			default:
 				return false
 			}

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// twoNodes implements Peers with two forwarding targets: first the node "near", and then the rig's peer.
+// twoNodes is a fake Peers that offers two nodes to forward a call to: first "near", whose behaviour the test defines, and then "far".
 type twoNodes struct {
 	*rig
 	near    func(*http.Request) (*http.Response, error)
@@ -93,7 +93,7 @@ func TestForwardedCallTriesTheNextNodeOnlyIfItWasNotSent(t *testing.T) {
 	}
 }
 
-// onCall returns an intercept that answers tool calls.
+// onCall returns a hook for server.intercept that passes tool calls to the function answer, and leaves other requests to the server.
 func onCall(answer func(http.ResponseWriter, *http.Request, serverMessage)) func(http.ResponseWriter, *http.Request, serverMessage) bool {
 	return func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
 		if m.Method == "tools/call" {

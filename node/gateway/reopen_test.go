@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// editorStream is a GET stream that its client can close.
+// editorStream is a client's GET stream for notifications, which a test can close from the client's side.
 type editorStream struct {
 	*received
 	cancel context.CancelFunc
@@ -44,7 +44,8 @@ func lastEventID(events string) (id string) {
 	return id
 }
 
-// wantsDelay requires that the stream has closed with a retry delay between least and 20% more, in the form that VS Code reads.
+// wantsDelay checks that the stream has closed with an SSE "retry" field, in the form that VS Code understands. The delay must be the given
+// minimum plus at most 20% of jitter.
 func (a *received) wantsDelay(least time.Duration) {
 	a.t.Helper()
 	text := a.read()

@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// oddTool is in canonical form, so its hash is that of its pin.
+// oddTool is a tool definition that the gateway has to repair for older clients. It is canonical JSON, so its SHA-256 equals the digest
+// that the gateway computes.
 const oddTool = `{"inputSchema":{"properties":{"a":true},"type":"object"},"name":"odd","outputSchema":{"type":"array"},"title":null}`
 
 func TestToolPinningComparesTheOriginalDefinitionNotTheRepairedOne(t *testing.T) {
@@ -26,7 +27,7 @@ func TestToolPinningComparesTheOriginalDefinitionNotTheRepairedOne(t *testing.T)
 	})
 }
 
-func TestRedactionLeavesNoDanglingReferenceForLegacyClients(t *testing.T) {
+func TestRedactionLeavesNoDanglingRefInOutputSchemasForOlderClients(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		const properties = `{"email":{"items":{}},"other":{"$ref":"#/properties/email/items"}}`
 		r.upstream("u", cacheableList(2, `,"outputSchema":{"type":"object","properties":`+properties+`}`))
@@ -36,7 +37,7 @@ func TestRedactionLeavesNoDanglingReferenceForLegacyClients(t *testing.T) {
 	})
 }
 
-func TestRepairedListIsBuiltOnce(t *testing.T) {
+func TestInvalidToolDefinitionsAreNotRepairedAgainForEachRequest(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		const tools = 2000
 		r.upstream("u", cacheableList(tools, `,"_meta":[]`+emailOutput))
@@ -72,7 +73,8 @@ func replyToCalls(s *server, members string) {
 }
 
 func TestLegacyClientsGetStructuredContentAsAnObject(t *testing.T) {
-	long := strings.Repeat("1,", 2000) + "1" // The result is so large that the gateway parses only its outline.
+	// This text makes a result large enough for the gateway's fast path, which parses only the outer structure of a message.
+	long := strings.Repeat("1,", 2000) + "1"
 	result := func(text, value string) string {
 		return `"content":[{"type":"text","text":"` + text + `"}],"structuredContent":` + value
 	}

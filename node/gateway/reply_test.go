@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-// answerCalls makes s answer tool calls with a body, in which $ID stands for the call's id. An event stream stays open afterwards.
+// answerCalls makes the server s answer tool calls with the given status, media type and body. It replaces $ID in the body with the call's
+// id. If the response is an event stream, it stays open afterwards.
 func answerCalls(s *server, status int, mediaType, body string) {
 	s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
 		if m.Method != "tools/call" {
@@ -61,7 +62,7 @@ func TestUnparsableReplyFailsItsCall(t *testing.T) {
 	})
 }
 
-func TestTasksResultMethodIsUnavailableToModernClients(t *testing.T) {
+func TestTasksResultMethodIsUnavailableToStatelessClients(t *testing.T) {
 	for _, upstream := range []string{"u", ""} {
 		withRig(t, func(t *testing.T, r *rig) {
 			r.upstream("u", &server{modern: true})
@@ -70,7 +71,7 @@ func TestTasksResultMethodIsUnavailableToModernClients(t *testing.T) {
 	}
 }
 
-func TestALargeReplyOnAnOpenStreamIsOneWholeEvent(t *testing.T) {
+func TestLargeResultAfterAKeepAliveIsSentAsOneCompleteSSEEvent(t *testing.T) {
 	text := strings.Repeat("x", 2*pipeline.BodyChunk)
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		for _, space := range []string{"", "\n", "\r"} {
@@ -78,7 +79,8 @@ func TestALargeReplyOnAnOpenStreamIsOneWholeEvent(t *testing.T) {
 			replyInPieces(&upstream, "application/json", `"content":[`+space+`{"type":"text","text":"`+text+`"}]`, 1<<20)
 			s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
 				if m.Method == "tools/call" {
-					time.Sleep(20 * time.Second) // a keep-alive opens the stream meanwhile
+					// Delay the result until the gateway has sent a keep-alive, which turns its response to the client into an event stream.
+					time.Sleep(20 * time.Second)
 				}
 				return upstream.intercept(w, r, m)
 			}

@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// router answers tool calls as the official SDKs do: it sends a message about a request on the connection of the session's newest request
-// with that id.
+// router imitates how the official SDKs' servers route responses: by session and request id. If two calls in a session have the same id,
+// the messages of both go to the newer call's connection.
 type router struct {
 	mu          sync.Mutex // mu protects the fields below.
 	connections map[string]chan string
@@ -27,7 +27,7 @@ type router struct {
 
 type routedCall struct{ key, id, params string }
 
-// routeByID makes s answer tool calls through a router.
+// routeByID makes the server s route its responses to tool calls by request id, and returns the router through which the test sends them.
 func routeByID(s *server) *router {
 	rt := &router{connections: map[string]chan string{}}
 	s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
@@ -36,7 +36,8 @@ func routeByID(s *server) *router {
 		}
 		events, key := make(chan string, 8), r.Header.Get(mcp.HeaderSession)+string(m.ID)
 		rt.mu.Lock()
-		if s.modern { // each request has its own connection
+		// A server of MCP 2026-07-28 answers each request on its own connection, so give every call a unique key.
+		if s.modern {
 			key = fmt.Sprint(len(rt.calls))
 		}
 		rt.connections[key], rt.calls = events, append(rt.calls, routedCall{key, string(m.ID), string(m.Params)})
@@ -55,7 +56,7 @@ func routeByID(s *server) *router {
 	return rt
 }
 
-// call returns the newest call whose params contain a text.
+// call returns the latest tool call that the server has received with the given text in its parameters.
 func (rt *router) call(text string) routedCall {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -67,7 +68,7 @@ func (rt *router) call(text string) routedCall {
 	return routedCall{}
 }
 
-// send sends a message about a call, in which $ID stands for the call's id.
+// send writes a message to the response stream of the given call, after replacing $ID with the call's request id.
 func (rt *router) send(about routedCall, message string) {
 	rt.mu.Lock()
 	defer rt.mu.Unlock()
@@ -80,7 +81,7 @@ func textReply(text string) string {
 	return `{"jsonrpc":"2.0","id":$ID,"result":{"content":[{"type":"text","text":"` + text + `"}]}}`
 }
 
-// callWithID calls a tool of upstream u in a session.
+// callWithID calls a tool of the upstream "u" with the given JSON-RPC request id. The client must have a session.
 func (c caller) callWithID(id, tool, params string) *received {
 	if c.upstream == "" {
 		tool = "u__" + tool
@@ -92,7 +93,7 @@ func (c caller) cancel(id string) *received {
 	return c.send(http.MethodPost, `{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":`+id+`}}`, http.Header{})
 }
 
-// eachSession runs a test for those cases of eachWay in which the client has a session.
+// eachSession runs a test with a session-based client, against servers of both MCP revisions and at both /mcp/u and /mcp.
 func eachSession(t *testing.T, test func(*testing.T, *server, caller)) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		if c.session != "" {
@@ -101,7 +102,7 @@ func eachSession(t *testing.T, test func(*testing.T, *server, caller)) {
 	})
 }
 
-// neighbours implements Peers for gateways that share a rig's state and keys.
+// neighbours is a fake Peers that passes cancellations on to the test's other gateways.
 type neighbours struct {
 	*rig
 	others []*Gateway
@@ -119,7 +120,7 @@ func (n neighbours) Cancel(_ context.Context, key [sha256.Size]byte) iter.Seq[st
 	return slices.Values(ids)
 }
 
-// moveToAnotherNode sends the rig's further requests to a new node.
+// moveToAnotherNode starts a second gateway with the same cluster state, and sends the test's further requests to it.
 func (r *rig) moveToAnotherNode() {
 	first, config := r.gateway, r.config
 	config.Node, config.Peers = "other", neighbours{r, []*Gateway{first}}
@@ -169,7 +170,8 @@ func TestACancellationFindsItsCallThroughAnyNode(t *testing.T) {
 	}
 }
 
-// breakOff makes the tool calls of s send one event with an id, and then lose their connection. It returns the last call's id.
+// breakOff makes the server s break the connection of each tool call after one event. A GET that resumes the stream receives the message in
+// the parameter resumed. The returned pointer holds the latest call's request id.
 func breakOff(s *server, resumed string) *string {
 	id := new(string)
 	s.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
@@ -202,7 +204,9 @@ func TestStreamResumedAtAnotherNodeKeepsItsRequestIDAndRedactions(t *testing.T) 
 			event, _, _ = strings.Cut(event, "\n")
 			r.moveToAnotherNode()
 			c.send(http.MethodGet, "", http.Header{mcp.HeaderLastEvent: {event}}).wants(`"id":7,`, want)
-			c.send(http.MethodGet, "", http.Header{}).wants(": open\n\n", "!result") // no request's rules apply to this stream
+			// A stream that is opened without Last-Event-ID belongs to no call. It must not deliver the result, because the call's
+			// redactions would not apply.
+			c.send(http.MethodGet, "", http.Header{}).wants(": open\n\n", "!result")
 		}
 	})
 }

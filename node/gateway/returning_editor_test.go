@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestReturningEditorIsNotifiedUnlessItsToolsAreKnownToBeCurrent(t *testing.T) {
+func TestReconnectingClientGetsListChangedUnlessItsToolsAreKnownToBeCurrent(t *testing.T) {
 	addServer := func(r *rig) { r.upstream("wiki", &server{modern: true}) }
 	hideTool := func(r *rig) { r.policy("hide", `forbid (principal, action, resource == Tool::"u/t");`) }
 	redeploy := func(r *rig) { r.servers.Store("u", &server{modern: true, pages: map[string]string{"": `"tools":[]`}}) }
@@ -37,7 +37,9 @@ func TestReturningEditorIsNotifiedUnlessItsToolsAreKnownToBeCurrent(t *testing.T
 				if strings.Contains(events, "list_changed") {
 					t.Errorf("the first stream has %q, want no notification", events)
 				}
-				for range 2 { // The second node must pass on what it has learnt from the event id.
+				// Reconnect to a fresh node twice. The first fresh node knows the client's tool list only from Last-Event-ID, and must preserve that
+				// knowledge in its own event ids.
+				for range 2 {
 					stream.hangUp()
 					r.reconfigure()
 					if test.change != nil {
@@ -58,7 +60,8 @@ func TestReturningEditorIsNotifiedUnlessItsToolsAreKnownToBeCurrent(t *testing.T
 	}
 }
 
-// A load balancer sends each of an editor's requests to a random node, while tools are hidden and shown, and nodes restart.
+// Each of a client's requests goes to a random node, as behind a load balancer. Meanwhile policies hide and reveal
+// tools, and nodes restart.
 func TestEditorBehindALoadBalancerAlwaysGetsThePermittedTools(t *testing.T) {
 	for seed := range uint64(20) {
 		withRig(t, func(t *testing.T, r *rig) {

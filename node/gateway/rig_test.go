@@ -40,8 +40,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// rig is a gateway in virtual time, with real state, identities, policies, redactions and seals, but without sockets.
-// Agents of the role r may do everything.
+// rig is the test fixture for a gateway. It has real cluster state, authentication, policies, redactions and encryption, but a fake clock
+// and no sockets. Agents with the role "r" may do everything.
 type rig struct {
 	t         *testing.T
 	gateway   *Gateway
@@ -51,18 +51,20 @@ type rig struct {
 	servers   sync.Map // servers maps each upstream's name to its *server.
 	scanner   scanner
 	scheduler turntest.Scheduler
-	// approvals is filled in by withApprovals.
+	// approvals is the gateway's approval service. It is empty until a test calls withApprovals.
 	approvals struct{ permit.Approvals }
 
 	stale, auditFails atomic.Bool
 	credentialFails   atomic.Bool
-	generation        atomic.Uint64 // generation is the generation that every credential reports.
-	// While a gate is locked, calls wait for their credential, their connection, or their share of a daily cap.
+	// generation is the version number of every upstream credential. Tests increment it to simulate a token refresh.
+	generation atomic.Uint64
+	// A test locks one of these gates to pause calls while they get their credential, connect to the upstream, or reserve
+	// quota under a daily limit.
 	credentialGate, connectionGate, reservationGate gate
-	// peer serves the upstreams that have regions. If it is nil, no node of those regions is alive.
+	// peer handles the requests that the gateway forwards to a node in another region. If it is nil, no such node is alive.
 	peer func(*http.Request) (*http.Response, error)
 
-	// pushed holds the revocations that the node knows of before they are applied.
+	// pushed holds the revocations that have been sent directly to this node, and have not yet arrived through the Raft log.
 	pushed atomic.Pointer[raftfsm.PendingSubjects]
 
 	mu       sync.Mutex // mu protects the fields below.
@@ -70,7 +72,7 @@ type rig struct {
 	onPushed func(raftfsm.Revocation)
 }
 
-// gate lets a test pause calls at one stage.
+// gate is a barrier at which calls block for as long as a test keeps it locked.
 type gate struct{ closed atomic.Pointer[chan struct{}] }
 
 func (g *gate) lock() { g.closed.Store(new(make(chan struct{}))) }
@@ -97,7 +99,8 @@ func withRig(t *testing.T, test func(*testing.T, *rig)) {
 		t.Cleanup(func() {
 			r.gateway.Close()
 			r.monitor.Stop()
-			time.Sleep(time.Minute) // Sleeping goroutines need time to notice the shutdown.
+			// Advance the fake clock so that sleeping goroutines wake up and exit, because synctest fails if any remain.
+			time.Sleep(time.Minute)
 		})
 		test(t, r)
 	})
@@ -203,7 +206,7 @@ func (r *rig) onPush() {
 	f(raftfsm.Revocation{})
 }
 
-// storeCredential adds the record that a revocation of u's credential needs.
+// storeCredential stores a static credential for the upstream "u", so that a test can revoke it.
 func (r *rig) storeCredential() {
 	r.t.Helper()
 	stored, _ := r.state.Read().Upstream("u")
@@ -218,7 +221,7 @@ func (r *rig) storeCredential() {
 func (*rig) Others(uint64) uint32                                  { return 0 }
 func (*rig) Seen(*raftfsm.Upstream, []raftfsm.Tool, *http.Request) {}
 
-// IsPending implements filter.ToolReporter. The rig never delivers a report.
+// IsPending implements filter.ToolReporter. Reports of changed tools are always pending, because the tests never send them to a leader.
 func (*rig) IsPending(_, _ string) bool { return true }
 func (*rig) AllowsHost(string) bool     { return true }
 func (*rig) AllowsOrigin(string) bool   { return true }
@@ -237,7 +240,8 @@ func (r *rig) RoundTrip(_ string, request *http.Request) (*http.Response, error)
 	return r.peer(request)
 }
 
-// Within implements the freshness check. While r.stale is set, the node's state counts as one minute old.
+// Within returns an error if the node's copy of the cluster state is older than allowance. While r.stale is set, that copy
+// counts as one minute old.
 func (r *rig) Within(allowance time.Duration) (time.Duration, error) {
 	if r.stale.Load() && allowance < time.Minute {
 		return time.Minute, cluster.ErrStale
@@ -270,13 +274,15 @@ func (r *rig) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call)
 	for _, field := range authorization.Header {
 		request.Header.Set(field.Name, field.Value)
 	}
-	if call.MayCompress { // The rig treats every upstream as distant enough for compression.
+	// The real transport asks only distant upstreams for compression. This fake asks whenever the call allows it.
+	if call.MayCompress {
 		request.Header.Set("Accept-Encoding", "gzip")
 	}
 	return roundTrip(s, request), nil
 }
 
-// roundTrip runs a handler concurrently with its caller, as over a connection.
+// roundTrip serves a request with the handler h in a new goroutine. It returns once the headers are written, and
+// streams the body through a pipe.
 func roundTrip(h http.Handler, request *http.Request) *http.Response {
 	ctx, hangUp := context.WithCancel(request.Context())
 	from, to := io.Pipe()
@@ -361,7 +367,7 @@ func (r *rig) upstream(name string, s *server) *server {
 	return s
 }
 
-// edit changes the upstream u.
+// edit calls the function change on a copy of the configuration of the upstream "u", and stores the result.
 func (r *rig) edit(change func(*raftfsm.Upstream)) {
 	r.t.Helper()
 	stored, _ := r.state.Read().Upstream("u")

@@ -58,7 +58,8 @@ func TestSessionKeepsServingARunningCallAfterItsTokenExpires(t *testing.T) {
 		time.Sleep(tokenLifetime + time.Minute)
 		c.token = r.agentToken("A", "").token
 
-		s.send("2", `"id":"heartbeat","method":"ping"`) // The call runs in session 2, because session 1 serves lists.
+		// The upstream sends a ping in its session "2", in which the call runs. Session "1" is the one that the gateway uses for lists.
+		s.send("2", `"id":"heartbeat","method":"ping"`)
 		s.send("2", question)
 		c.send(http.MethodPost, `{"jsonrpc":"2.0","id":"`+call.member("id")+`","result":{"action":"accept"}}`, http.Header{}).read()
 		c.send(http.MethodPost, `{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":7}}`, http.Header{}).read()
@@ -73,7 +74,7 @@ func TestSessionKeepsServingARunningCallAfterItsTokenExpires(t *testing.T) {
 	})
 }
 
-func TestSuspendedCallContinuesWithTheNextToken(t *testing.T) {
+func TestCallWaitingForInputCanBeContinuedWithANewTokenAfterTheOldOneExpires(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		call := c.call("streaming")
@@ -89,7 +90,7 @@ func TestSuspendedCallContinuesWithTheNextToken(t *testing.T) {
 	})
 }
 
-func TestNextCallWorksAfterASessionWasLostWithACall(t *testing.T) {
+func TestNextCallSucceedsAfterTheUpstreamLosesItsSessionDuringACall(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
 		if s.modern {
 			return
@@ -113,7 +114,7 @@ func TestUpstreamErrorPromptsARetryOnlyIfTheCallDidNotRun(t *testing.T) {
 	for name, test := range map[string]struct {
 		status, code int
 		message      string
-		// isRefusal is set if stateless MCP defines the error as a refusal.
+		// isRefusal is true if, under MCP 2026-07-28, this error guarantees that the tool did not run.
 		isRefusal bool
 	}{
 		"the tool found nothing":        {http.StatusNotFound, -32000, "no such order", false},
@@ -141,7 +142,7 @@ func TestUpstreamErrorPromptsARetryOnlyIfTheCallDidNotRun(t *testing.T) {
 	}
 }
 
-func TestToolsOwnHTTPErrorIsNotTakenForARefusal(t *testing.T) {
+func TestHTTPErrorFromAToolIsNotRetriedAndWarnsThatTheCallMayHaveRun(t *testing.T) {
 	for status, body := range map[int]string{
 		http.StatusNotFound: `{"detail":"Order not found"}`, http.StatusBadRequest: "The checkout session has expired", http.StatusSeeOther: "",
 	} {

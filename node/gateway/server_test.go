@@ -14,26 +14,30 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// server is an MCP server for a rig. Most tools reply with their session and params. The tool slow never replies, and the tools streaming
-// and waiting send what the test tells them to.
+// server is a fake upstream MCP server. Most tools echo their session id and parameters. The tool "slow" never replies, and the tools
+// "streaming" and "waiting" run until the test finishes them with the method send.
 type server struct {
-	modern    bool
-	stateless bool              // stateless makes a legacy server issue no sessions.
-	noGET     bool              // noGET makes the server refuse GET requests.
-	pages     map[string]string // pages maps a cursor to the members of the tools/list result.
-	down      atomic.Bool
-	// intercept may answer a request itself, and then returns true.
+	modern bool
+	// stateless makes the server answer initialize without a session id. It applies only to MCP revisions before 2026-07-28.
+	stateless bool
+	noGET     bool // noGET makes the server refuse GET requests.
+	// pages maps a pagination cursor to the JSON fields of the tools/list result for that page. The first page has the cursor "".
+	pages map[string]string
+	down  atomic.Bool
+	// intercept is an optional hook that sees each request first. If it returns true, it has written the response, and the
+	// server does nothing more.
 	intercept func(http.ResponseWriter, *http.Request, serverMessage) bool
 	// transportError, if set, fails tool calls after the connection is established.
 	transportError atomic.Pointer[error]
-	// redirect is the Location with which tool calls are answered.
+	// redirect, if set, makes the server answer tool calls with an HTTP redirect to this location.
 	redirect atomic.Pointer[string]
 
 	mu       sync.Mutex // mu protects the fields below.
 	begun    int
 	sessions []string
 	streams  []*serverStream
-	answers  []string       // answers records the client's responses and notifications.
+	// answers records the JSON-RPC responses and notifications that the server has received from the gateway.
+	answers  []string
 	requests map[string]int // requests counts the requests for each method.
 }
 
@@ -61,7 +65,8 @@ func (s *server) count(method string) int {
 }
 
 type serverStream struct {
-	about string // about is the stream's session id or subscription filter.
+	// about is the label by which server.send selects this stream: its session id, its subscription filter, or "running" for a tool call.
+	about string
 	said  chan string
 	ctx   context.Context
 }
@@ -162,8 +167,8 @@ func (s *server) open(ctx context.Context, about string) *serverStream {
 	return open
 }
 
-// run serves a tool call that finishes when the test calls s.send("running", "done"). If streams is set, it forwards the test's earlier
-// messages to the client.
+// run serves a tool call that finishes when the test calls s.send("running", "done"). If the parameter streams is true, the response is an
+// event stream, which also carries the messages that the test sends before "done".
 func (s *server) run(w http.ResponseWriter, r *http.Request, m serverMessage, streams bool) {
 	result := `"content":[{"type":"text","text":"done"}]`
 	if s.modern {
@@ -212,7 +217,8 @@ func (s *server) stream(w http.ResponseWriter, r *http.Request, about string, fi
 	}
 }
 
-// send writes a message, given by its members, to the streams whose session or filter contains a text.
+// send writes a JSON-RPC message with the given fields to the server's open streams. The parameter about selects the streams by a part of
+// their session id or subscription filter. "running" selects tool calls, and "" selects all.
 func (s *server) send(about, members string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -223,7 +229,7 @@ func (s *server) send(about, members string) {
 	}
 }
 
-// restart breaks the streams off and forgets the sessions.
+// restart simulates a restart of the server, by closing all its streams and forgetting its sessions.
 func (s *server) restart() {
 	s.mu.Lock()
 	s.sessions = nil

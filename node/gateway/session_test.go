@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestServerWithoutGETKeepsItsSession(t *testing.T) {
+func TestSessionSurvivesIfTheUpstreamRefusesTheGETStream(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{noGET: true})
 		c := r.agent("A", "u").initialize()
@@ -29,7 +29,7 @@ func TestStreamContinuesAfterTheUpstreamRestarts(t *testing.T) {
 	})
 }
 
-// Servers that number their sessions sequentially issue the same ids as one another.
+// Two upstreams can issue the same session id, here "1". Closing the session at one upstream must not affect the session at the other.
 func TestClosingASessionKeepsOthersWithTheSameUpstreamID(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{})
@@ -48,7 +48,7 @@ func TestRequestStateCannotBeForged(t *testing.T) {
 	})
 }
 
-func TestSessionServesOnlyTheForwardedHeadersThatOpenedIt(t *testing.T) {
+func TestUpstreamSessionIsNotReusedForRequestsWithDifferentForwardedHeaders(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		c.edit(func(u *raftfsm.Upstream) { u.PassHeaders = []string{"X-Tenant"} })
 		c.tenant = "theirs"
@@ -63,7 +63,7 @@ func TestSessionServesOnlyTheForwardedHeadersThatOpenedIt(t *testing.T) {
 	})
 }
 
-func TestSessionsAndCursorsSurviveARefreshAndAnEdit(t *testing.T) {
+func TestSessionsAndCursorsSurviveACredentialRefreshAndAnUpstreamEdit(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		s.pages = map[string]string{"": `"tools":[],"nextCursor":"2"`, "2": `"tools":[{"name":"last","inputSchema":{"type":"object"}}]`}
 		before, cursor := c.call("t").member("text"), ""

@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The upstream acts as `sallyport host` with a modern server that npx has to download first.
+// The upstream responds only after 20 seconds, like `sallyport host` while npx downloads a server. The gateway must still detect that
+// it speaks MCP 2026-07-28.
 func TestFirstCallReachesAModernServerThatStartsSlowly(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, started := r.upstream("u", &server{modern: true}), time.Now().Add(20*time.Second)
@@ -51,7 +52,8 @@ func TestFirstClientIsServedDespiteASlowConnectionOrSleepingServer(t *testing.T)
 					}
 					return isUnknown
 				}
-				c.edit(func(*raftfsm.Upstream) {}) // Any edit makes the gateway probe the upstream again.
+				// Even an empty edit of the upstream makes the gateway detect its protocol version again, as it does for the very first client.
+				c.edit(func(*raftfsm.Upstream) {})
 				obstacle := slowDown(c.rig, &awake)
 				obstacle.lock()
 				call := c.call("t")
@@ -69,7 +71,8 @@ func TestErrorDuringServerInstallationDoesNotMisleadProtocolVersionDetection(t *
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		installed := time.Now().Add(time.Minute)
 		s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
-			if time.Now().After(installed) && m.Method != "initialize" { // a modern server never accepts initialize
+			// After the installation, serve everything except initialize, which a server of MCP 2026-07-28 never accepts.
+			if time.Now().After(installed) && m.Method != "initialize" {
 				return false
 			}
 			w.Header().Set("Content-Type", "application/json")

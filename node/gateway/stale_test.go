@@ -10,8 +10,8 @@ import (
 
 const progress = `"method":"notifications/progress","params":{"progressToken":"p","progress":1}`
 
-// A node that is cut off does not learn of revocations.
-func TestStreamsStopOnAStaleNode(t *testing.T) {
+// A node that is cut off from the cluster cannot learn of revocations, so it must stop delivering notifications.
+func TestNodeCutOffFromTheClusterStopsDeliveringNotifications(t *testing.T) {
 	for name, noticed := range map[string]time.Duration{"idle": time.Second, "as it wakes up": 0} {
 		t.Run(name, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, s *server, c caller) {
@@ -27,7 +27,7 @@ func TestStreamsStopOnAStaleNode(t *testing.T) {
 	}
 }
 
-func TestStaleNodeHoldsResponsesBack(t *testing.T) {
+func TestNodeWithholdsResponsesWhileItIsCutOffFromTheCluster(t *testing.T) {
 	catchUp := func(with raftfsm.SubjectKind, subject string) func(*rig) {
 		return func(r *rig) {
 			r.revoke(with, subject)
@@ -69,7 +69,7 @@ func TestStaleNodeHoldsResponsesBack(t *testing.T) {
 	}
 }
 
-func TestQuickCallsFinishAsANodeGoesStale(t *testing.T) {
+func TestCallThatHasJustStartedStillFinishesWhenItsNodeIsCutOff(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		call := c.call("waiting")
 		c.stale.Store(true)
@@ -86,7 +86,8 @@ func TestCallsAndStreamsContinueOnAStaleNodeIfTheUpstreamAllowsStaleState(t *tes
 		c := r.agent("A", "u")
 		stream, call := c.listen(), c.call("streaming")
 		r.stale.Store(true)
-		time.Sleep(time.Second) // Only calls older than this get a second freshness check.
+		// Let the call run for a second, because the gateway checks again that its state is current only for calls that have run for a while.
+		time.Sleep(time.Second)
 		stream.read()
 		s.send("toolsListChanged", toolsChanged)
 		stream.wants("list_changed")

@@ -19,13 +19,17 @@ const (
 	mintUser                  = "corp#ann"
 )
 
-// mint issues tokens of every kind for the agent A and its user. It replaces only the signatures: the real Authenticator judges the claims.
+// mint issues every kind of token for the agent "A" and its user. Only signature verification is faked: the real
+// Authenticator checks the claims.
 type mint struct {
 	*rig
-	own, provided sync.Map // These map a token's text to its *identity.Issued or *issuer.Token.
+	// These maps hold the claims of each token by its text: own for tokens that the gateway issued, and provided for those
+	// of the identity provider.
+	own, provided sync.Map
 }
 
-// tokenKind issues a token, and returns the subject with which to revoke only that token.
+// tokenKind is a function that issues one kind of token. It returns the token, and the subject that a revocation must name
+// to revoke only that token.
 type tokenKind func(m *mint, expires time.Time) (string, raftfsm.Subject)
 
 func tokenKinds() map[string]tokenKind {

@@ -13,13 +13,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// stall pauses the scheduler, so that all work waits in its queue.
+// stall simulates a fully loaded CPU: it pauses the gateway's scheduler, so that all requests wait in its queues.
 func (r *rig) stall() {
 	r.scheduler.Stall()
 	r.t.Cleanup(r.scheduler.Resume)
 }
 
-// step lets the stalled scheduler run for one time slice.
+// step lets the paused scheduler run queued work for one time slice, and waits until that work has finished or blocked.
 func (r *rig) step() {
 	r.scheduler.Step()
 	synctest.Wait()
@@ -32,7 +32,7 @@ func (r *rig) wantsWaiting(in turn.Lane, want int) {
 	}
 }
 
-func TestEachKindOfRequestWaitsInItsSchedulerLane(t *testing.T) {
+func TestEachKindOfRequestWaitsInTheRightSchedulerQueue(t *testing.T) {
 	for name, test := range map[string]struct {
 		send func(caller) *received
 		lane turn.Lane
@@ -87,7 +87,7 @@ func TestRequestFloodDoesNotDelayAnotherCaller(t *testing.T) {
 	}
 }
 
-func TestQueuedStreamsCountTowardsTheBudgetButASessionCanStillBeClosed(t *testing.T) {
+func TestQueuedStreamsCountTowardsTheMemoryBudgetButASessionCanStillBeClosed(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{})
 		c := r.agent("A", "u").initialize()
@@ -114,7 +114,7 @@ func TestRevocationStopsStreamsAndQueuedCallsWhileTheSchedulerIsStalled(t *testi
 	})
 }
 
-func TestQueuedCallObeysAChangeMadeWhileItWaits(t *testing.T) {
+func TestQueuedCallIsRefusedIfAccessIsLostWhileItWaits(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"policy":        func(r *rig) { r.policy("no", `forbid (principal, action, resource);`) },
 		"role":          func(r *rig) { r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A"}}) },
@@ -137,8 +137,10 @@ func TestQueuedCallObeysAChangeMadeWhileItWaits(t *testing.T) {
 
 func TestLargeResultWaitsForTheScheduler(t *testing.T) {
 	for name, test := range map[string]struct {
-		size     int
-		isModern bool // the reply of a modern server is streamed, and that of a legacy one is parsed
+		size int
+		// isModern selects a server of MCP 2026-07-28, whose response the gateway streams in chunks. It parses an older
+		// server's response as a whole.
+		isModern bool
 	}{"before it is filtered": {10_000, false}, "before a chunk is written": {200_000, true}} {
 		t.Run(name, func(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {
@@ -154,8 +156,8 @@ func TestLargeResultWaitsForTheScheduler(t *testing.T) {
 	}
 }
 
-// listUntilItsPage lists an upstream that has one tool of the given size. It stalls the queue, and lets the request advance until only the
-// sending of its page is left.
+// listUntilItsPage requests a tool list that has one tool of the given size, with the scheduler paused. It then advances the scheduler step
+// by step, until all that remains is to write the response.
 func (r *rig) listUntilItsPage(size int) *received {
 	r.t.Helper()
 	description := `"description":"` + strings.Repeat("x", size) + `"`
@@ -172,11 +174,11 @@ func (r *rig) listUntilItsPage(size int) *received {
 	return list
 }
 
-func TestSmallPageDoesNotWaitBehindOtherLists(t *testing.T) {
+func TestSmallToolListIsSentWithoutQueueingBehindOtherLists(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) { r.listUntilItsPage(3_000).wants("u__t") })
 }
 
-func TestQueuedListPageObeysAChangeMadeWhileItWaits(t *testing.T) {
+func TestQueuedToolListRespectsAPolicyChangeOrRevocationMadeWhileItWaits(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"none":       func(*rig) {},
 		"policy":     func(r *rig) { r.policy("hide", `forbid (principal, action, resource == Tool::"u/t");`) },

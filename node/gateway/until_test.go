@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// allowFor replaces the rig's policy with a rule that allows all of upstream u for about d, plus rules. It returns the expiry time.
+// allowFor replaces the test's allow-all policy with a rule that allows the tools of the upstream "u" and expires after about d. The given
+// rules are added to the policy. It returns the expiry time.
 func (r *rig) allowFor(d time.Duration, rules ...raftfsm.PolicyRule) time.Time {
 	end := time.Now().Add(d).Truncate(time.Second)
 	rules = append(rules, raftfsm.PolicyRule{Roles: []string{"r"}, Tools: []string{"u/*"}, Until: end.Format(time.RFC3339)})

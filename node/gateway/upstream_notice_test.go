@@ -25,7 +25,9 @@ func TestUpstreamLogMessagesGoToTheNewestRunningCallOrElseToTheClientsStream(t *
 		}})
 		stream := c.listen()
 		c.call("t")
-		s.send("", logged("early ann@example.com")) // The client's stream is not yet attached to the call's upstream session.
+		// The upstream logs before the gateway has attached the client's stream to the new upstream session. The message
+		// must still arrive, redacted.
+		s.send("", logged("early ann@example.com"))
 		stream.wants("early", "!ann@")
 		older, newer := c.call("waiting"), c.call("waiting")
 		s.send("", logged("during ann@example.com"))
@@ -35,7 +37,7 @@ func TestUpstreamLogMessagesGoToTheNewestRunningCallOrElseToTheClientsStream(t *
 	})
 }
 
-func TestSharedSessionsRelayNoLogs(t *testing.T) {
+func TestLogMessagesFromSharedUpstreamSessionsDoNotReachClients(t *testing.T) {
 	for _, stateless := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, c := r.upstream("u", &server{stateless: stateless}), r.agent("A", "").initialize()

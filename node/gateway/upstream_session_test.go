@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPingsAreAnsweredBetweenCalls(t *testing.T) {
+func TestGatewayAnswersAnUpstreamsPingInAnIdleSession(t *testing.T) {
 	eachClient(t, func() *server { return &server{} }, func(t *testing.T, s *server, c caller) {
 		c.capabilities = "{}"
 		if c.session != "" {
@@ -27,7 +27,7 @@ func TestPingsAreAnsweredBetweenCalls(t *testing.T) {
 	})
 }
 
-func TestGatewayClosesItsSessionsAtTheUpstream(t *testing.T) {
+func TestGatewayClosesUpstreamSessionsWhenTheirCallersAccessIsRevoked(t *testing.T) {
 	revokeAgent := func(c caller) { c.revoke(raftfsm.RevokeAgent, "A") }
 	for name, test := range map[string]struct {
 		end     func(caller)
@@ -91,7 +91,7 @@ func TestDeletedAndIdleSessionsAreClosedAtTheUpstream(t *testing.T) {
 	})
 }
 
-func TestDeleteReachesTheRegionThatHoldsTheSessions(t *testing.T) {
+func TestSessionDeletionIsForwardedToTheUpstreamsRegion(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		c := r.agent("A", "").initialize()
 		r.upstream("u", &server{})
@@ -113,7 +113,8 @@ func TestUpstreamCanRequestRootsOutsideACall(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "").initialize()
 		c.call("t").wants("session 2:")
-		s.send("2", fmt.Sprintf(question, 0)) // This request arrives before the client has opened its stream.
+		// The upstream asks for the client's roots before the client has opened a stream, so the gateway must queue the request.
+		s.send("2", fmt.Sprintf(question, 0))
 		time.Sleep(10 * time.Second)
 		stream, before := c.listen(), strings.Count(s.responses(), "roots/list_changed")
 		for i := range 2 {
@@ -128,7 +129,7 @@ func TestUpstreamCanRequestRootsOutsideACall(t *testing.T) {
 	})
 }
 
-func TestRequestForRootsWaitsForTheNextCall(t *testing.T) {
+func TestUpstreamsRootsRequestIsDeliveredWithTheClientsNextCall(t *testing.T) {
 	eachClient(t, func() *server { return &server{} }, func(t *testing.T, s *server, c caller) {
 		session := map[bool]string{true: "1", false: "2"}[c.session == ""]
 		c.call("t").wants("session " + session)
@@ -177,7 +178,7 @@ func TestMisconfiguredUpstreamsAreExplained(t *testing.T) {
 	}
 }
 
-func TestGatewayFallsBackToInitializeIfTheUpstreamRefusesDiscovery(t *testing.T) {
+func TestGatewayFallsBackToInitializeIfTheUpstreamRefusesServerDiscover(t *testing.T) {
 	for _, status := range []int{http.StatusUnauthorized, http.StatusForbidden} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s := r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -194,7 +195,7 @@ func TestGatewayFallsBackToInitializeIfTheUpstreamRefusesDiscovery(t *testing.T)
 	}
 }
 
-func TestIgnoredCursorAddsNoDuplicates(t *testing.T) {
+func TestUpstreamThatIgnoresThePaginationCursorCausesNoDuplicateTools(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		page := `"tools":[` + tool("t") + `],"nextCursor":"2"`
 		r.upstream("u", &server{pages: map[string]string{"": page, "2": page}})
@@ -203,7 +204,8 @@ func TestIgnoredCursorAddsNoDuplicates(t *testing.T) {
 	})
 }
 
-// All callers share the gateway's one session at an upstream that issues no session ids.
+// If an upstream issues no session ids, all callers share the gateway's session with it. A question that the upstream asks one caller
+// must not leak to the others.
 func TestElicitationDuringOneCallersListRequestReachesNoOtherCaller(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{stateless: true, intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {

@@ -14,8 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// askingForRoots returns a server that asks for roots like the official SDKs, whose first request is lost without a stream. Its tools say
-// whether their session has the roots.
+// askingForRoots returns a server that requests the client's MCP roots after each roots/list_changed notification, until hasStopped is set.
+// It imitates the official SDKs, whose initial request is lost if no stream is open. Its tools report whether the roots have arrived.
 func askingForRoots(hasStopped *atomic.Bool) *server {
 	s := &server{}
 	var rooted sync.Map
@@ -35,7 +35,7 @@ func askingForRoots(hasStopped *atomic.Bool) *server {
 	return s
 }
 
-// callWithRoots makes a call, and answers the request for roots that must come first.
+// callWithRoots calls the tool "t", and answers the roots/list request that the upstream sends before the tool runs.
 func (c caller) callWithRoots(params string) *received {
 	c.t.Helper()
 	call := c.call("t", params)
@@ -60,7 +60,8 @@ func wantDelay(t *testing.T, response *received, want time.Duration) {
 
 func TestNewSessionDelaysACallUntilTheUpstreamHasTheClientsRoots(t *testing.T) {
 	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
-		c.capAgent(100) // The call's reservation under the daily cap must outlive the request that made it.
+		// Set a daily limit on calls, to check that the call keeps its reserved quota while the client answers roots/list in a separate request.
+		c.capAgent(100)
 		c.ask("tools/list", "").read()
 		call := c.callWithRoots(`"arguments":{}`)
 		time.Sleep(100 * time.Millisecond)
@@ -96,7 +97,8 @@ func TestNewSessionsWaitForClientRootsUntilTheUpstreamStopsRequestingThem(t *tes
 		r.upstream("u", askingForRoots(&hasStopped))
 		c := r.agent("A", "")
 		c.ask("tools/list", "").read()
-		wantDelay(t, c.initialize().call("t"), 2*time.Second) // this client does not answer
+		// The client never answers the upstream's request for roots, so the gateway sends the call after its maximum wait of two seconds.
+		wantDelay(t, c.initialize().call("t"), 2*time.Second)
 		hasStopped.Store(true)
 		wantDelay(t, c.initialize().call("t"), 2*time.Second)
 		wantDelay(t, c.initialize().call("t"), 0)

@@ -13,7 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-// subrequest sends a request of agent A to u, as another node does for /mcp.
+// subrequest sends a request of the agent "A" for the upstream "u", in the form in which another node forwards it on
+// behalf of a client at /mcp.
 func (r *rig) subrequest(method, params string, extra http.Header) *received {
 	c := r.agentToken("A", "u")
 	body, header := c.request("1", method, params)
@@ -58,7 +59,8 @@ func TestSubscriptionIsAcknowledgedOnlyAfterTheUpstreamStreamOpens(t *testing.T)
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", slowToOpen(500*time.Millisecond))
 		c := r.agent("A", "u")
-		c.capabilities = "{}" // only the subscription needs the stream
+		// Declare no client capabilities, so that the subscription is the gateway's only reason to open the upstream's GET stream.
+		c.capabilities = "{}"
 		stream := c.listen()
 		if got := stream.status.Load(); got != 0 {
 			t.Errorf("got status %d before the upstream's stream was open, want no response", got)
@@ -73,7 +75,9 @@ func TestReopenedUpstreamStreamIsAcknowledgedToInternalListenersButNotToClients(
 		client, watcher := r.agent("A", "u").listen(), r.forwardedWatcher()
 		watcher.wants("acknowledged")
 		client.wants("acknowledged")
-		for range 2 { // The stream first opens late, and then reopens.
+		// In the first round, the upstream's stream opens late. In the second, it reopens after a break. Each time, only the internal listener
+		// must get a new acknowledgement.
+		for range 2 {
 			time.Sleep(10 * time.Second)
 			watcher.wants("acknowledged", "!list_changed")
 			client.wants("!acknowledged")
@@ -82,7 +86,7 @@ func TestReopenedUpstreamStreamIsAcknowledgedToInternalListenersButNotToClients(
 	})
 }
 
-func TestListWithANewerTokenDoesNotInterruptTheStream(t *testing.T) {
+func TestListingToolsWithANewerTokenDoesNotInterruptTheUpstreamStream(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{})
 		r.agent("A", "")
@@ -94,7 +98,7 @@ func TestListWithANewerTokenDoesNotInterruptTheStream(t *testing.T) {
 	})
 }
 
-func TestSharedStreamsHaveABoundedNumberOfCapabilities(t *testing.T) {
+func TestNumberOfSharedUpstreamStreamsIsBoundedDespiteManyClientCapabilitySets(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var plain atomic.Int32
 		s := r.upstream("u", &server{modern: true, intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {

@@ -91,13 +91,15 @@ func TestHangingSubscribeDelaysNoOtherCaller(t *testing.T) {
 			return false
 		}})
 		c := r.agent("A", "u")
-		c.call("t").read() // from now on, the gateway knows that callers can share a session
+		// From this first call, the gateway learns that the upstream is stateless, so the two agents below share one upstream session.
+		c.call("t").read()
 		c.ask("subscriptions/listen", `"notifications":{"resourceSubscriptions":["x://hangs"]}`)
 		r.agent("B", "u").ask("subscriptions/listen", `"notifications":{"resourceSubscriptions":["x://b"]}`).wants("acknowledged")
 	})
 }
 
-// refusingMethod returns a server with logging that answers a method with an error while isRefusing is set.
+// refusingMethod returns a server that supports logging and subscriptions. It answers the given MCP method with an error
+// while isRefusing is true.
 func refusingMethod(method string, isRefusing *atomic.Bool) *server {
 	s := &server{}
 	s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -116,7 +118,7 @@ func refusingMethod(method string, isRefusing *atomic.Bool) *server {
 	return s
 }
 
-func TestRefusedSubscribeIsSentAgain(t *testing.T) {
+func TestRefusedResourceSubscriptionIsRetriedForTheNextListener(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var isRefusing atomic.Bool
 		s, c := r.upstream("u", refusingMethod("resources/subscribe", &isRefusing)), r.agent("A", "u")
@@ -164,7 +166,7 @@ func TestConcurrentSubscribesAreAnsweredAfterASlowUpstreamAcceptsThemAll(t *test
 	})
 }
 
-func TestSubscribeIsRepeatedOnlyAfterAnOutage(t *testing.T) {
+func TestResourceSubscriptionIsRetriedAfterStatus429ButNotAfter403(t *testing.T) {
 	for status, want := range map[int]int{http.StatusTooManyRequests: 2, http.StatusForbidden: 1} {
 		withRig(t, func(t *testing.T, r *rig) {
 			var hasRefused atomic.Bool
@@ -185,7 +187,7 @@ func TestSubscribeIsRepeatedOnlyAfterAnOutage(t *testing.T) {
 	}
 }
 
-// gatedWriter is the connection of a client that reads nothing while its gate is locked.
+// gatedWriter is a response writer that blocks while its gate is locked, to simulate a client that has stopped reading.
 type gatedWriter struct {
 	*received
 	gate
@@ -237,7 +239,9 @@ func TestResourceUpdatesCausedByStreamInterruptionsAreThrottledButNotLost(t *tes
 			stream.read()
 			s.breakStreams()
 			time.Sleep(15 * time.Second)
-			c.ask("resources/subscribe", `"uri":"u+x://b"`) // This restarts the stream, and the pending update must survive that.
+			// Subscribing to a second resource restarts the gateway's upstream subscription. The delayed update for the first
+			// resource must survive that.
+			c.ask("resources/subscribe", `"uri":"u+x://b"`)
 			time.Sleep(5 * time.Minute)
 			stream.wants("u+x://a")
 			time.Sleep(6 * time.Minute)

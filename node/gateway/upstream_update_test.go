@@ -19,7 +19,9 @@ func TestResourceIsReportedAsUpdatedAfterResubscribingAtARestartedServer(t *test
 		c.ask("resources/subscribe", `"uri":"u+x://a"`)
 		s.restart()
 		time.Sleep(2 * time.Second)
-		stream.read() // the resource can still change unnoticed
+		// Discard the notifications so far. The resource can change unnoticed until the gateway has subscribed again, so
+		// another update must follow then.
+		stream.read()
 		time.Sleep(time.Minute)
 		stream.wants("resources/updated", "u+x://a")
 		time.Sleep(10 * time.Minute)
@@ -84,7 +86,7 @@ func TestResourceUpdateAfterASlowSubscribeIsDeliveredDespiteANewSubscription(t *
 	})
 }
 
-func TestBurstOfUpdatesReachesASlowClientWhole(t *testing.T) {
+func TestSlowClientReceivesEveryResourceUpdateOfABurst(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.lastingAgent("A").initialize()
 		var uris []string
@@ -95,7 +97,8 @@ func TestBurstOfUpdatesReachesASlowClientWhole(t *testing.T) {
 		stream := &gatedWriter{received: &received{t: t, header: http.Header{}}}
 		go r.gateway.ServeHTTP(stream, c.httpRequest(t.Context(), http.MethodGet, "", http.Header{}))
 		synctest.Wait()
-		for range 8 { // Repeated breaks raise the backoff of the updates that follow a broken stream.
+		// Repeat the burst. If bursts broke the stream, the gateway's backoff would grow with each round, and the updates would arrive too late.
+		for range 8 {
 			stream.lock()
 			for _, uri := range uris {
 				s.send("", updated(uri))

@@ -26,7 +26,8 @@ func TestCallInFlightKeepsTheRedactionsUnderWhichItWasAllowed(t *testing.T) {
 	})
 }
 
-// changingBody commits a change when the gateway begins to read the body, which is after it has authenticated the caller.
+// changingBody is a request body that calls the function change at its first read. That lets a test change the configuration just after the
+// gateway has authenticated the caller.
 type changingBody struct {
 	io.ReadCloser
 	change func()

@@ -10,7 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// serveView gives a server a view that asks for a domain, and a tool that names the view under ChatGPT's key.
+// serveView makes the server s offer an MCP App: an HTML resource that asks to be hosted at the given domain, and a tool that refers to the
+// resource through "openai/outputTemplate".
 func serveView(s *server, domain string) {
 	view := `"uri":"ui://board/view.html","_meta":{"ui":{"prefersBorder":true,"domain":"` + domain + `"}}`
 	results := map[string]string{

@@ -46,7 +46,7 @@ func TestAuditVerifyReportsPrematurelyDeletedRecords(t *testing.T) {
 	}
 }
 
-// answerWith points the commands at a server that answers every request with body.
+// answerWith starts a fake node that answers every request with body as JSON, and sets the environment so that commands use that node.
 func answerWith(t *testing.T, body any) {
 	voter := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
@@ -65,7 +65,8 @@ func answerWith(t *testing.T, body any) {
 
 func TestAuditVerifyDistinguishesNodesWithTheSameName_Long(t *testing.T) {
 	var heads wire.List[wire.AuditHead]
-	// write leaves the log open, so that the next start is unclean.
+	// The function write adds one record to the audit log in dir. It does not close the log, so to the next audit.Open the
+	// node seems to have crashed.
 	write := func(dir, node string) string {
 		log, err := audit.Open(audit.Config{Dir: dir, Node: node})
 		if err != nil {

@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-func TestPruningDeletesOnlyItsOwnSurplusArchives(t *testing.T) {
-	// Each step is a verb and a file. "save" and "other" are backups of two clusters with --keep 2.
+func TestBackupPruningDeletesOnlyTheOldestBackupsOfTheSameCluster(t *testing.T) {
+	// Each step has the form ACTION:FILE. The action "save" saves a backup with --keep 2, and "other" does the same for a second cluster. The
+	// field want lists the files that must remain.
 	for name, c := range map[string]struct{ steps, want string }{
 		"the oldest goes, whatever its name": {"save:c save:b save:a", "a b"},
 		"a stranger's file":                  {"write:a save:b save:c save:d", "a c d"},
@@ -65,7 +66,7 @@ func TestConcurrentPruningKeepsExactlyTheRequestedNumberOfBackups(t *testing.T) 
 	}
 }
 
-func TestPruningCleansUpAfterAKilledSave(t *testing.T) {
+func TestBackupPruningRemovesTemporaryFilesOfAnInterruptedBackup(t *testing.T) {
 	dir := t.TempDir()
 	const running, day = ".sallyport-2.tar.gz.7.tmp", 24 * time.Hour
 	for name, age := range map[string]time.Duration{"a": 0, running: 0, ".sallyport-1.tar.gz.7.tmp": day, archiveListFile + ".lock": day} {

@@ -15,7 +15,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// sallyport runs the command in this process.
+// sallyport runs the sallyport command with args in the test's own process, and returns its exit status, stdout and stderr.
 func sallyport(t *testing.T, stdin string, args ...string) (status int, out, errOut string) {
 	t.Helper()
 	t.Setenv("SALLYPORT_CONFIG_DIR", t.TempDir())
@@ -147,7 +147,7 @@ func TestCommandExplainsThatNoNodeIsConfigured(t *testing.T) {
 	}
 }
 
-func TestInterruptIsReported(t *testing.T) {
+func TestInterruptedCommandFailsAndSaysThatItWasInterrupted(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	var stderr bytes.Buffer

@@ -30,7 +30,7 @@ func TestShellCompletionsMatchExistingCommands(t *testing.T) {
 	}
 }
 
-func TestCompletionDoesNotWaitForANode(t *testing.T) {
+func TestShellCompletionDoesNotHangOnAnUnresponsiveNode(t *testing.T) {
 	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 )
 
-// The user must learn of the change, because the next apply or delete goes to the new default gateway.
+// The user must be told when the default gateway changes, because the next `sallyport apply` or `sallyport delete` will act on the new one.
 func TestChangeOfDefaultGatewayIsReported(t *testing.T) {
 	t.Setenv("SALLYPORT_CONFIG_DIR", t.TempDir())
 	server := httptest.NewTLSServer(nil)

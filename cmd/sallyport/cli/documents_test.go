@@ -57,8 +57,9 @@ func TestReadDocumentsOrdersResourcesAndResolvesRelativeFiles(t *testing.T) {
 	}
 }
 
-// A command that prunes resources must read the subdirectories too.
-func TestSubdirectoriesAreReadOnlyWithTheRecursiveFlag(t *testing.T) {
+// Subdirectories are skipped without -R. The skipped files must be reported, because pruning would otherwise delete the
+// resources that they declare.
+func TestSubdirectoriesAreSkippedWithoutTheRecursiveFlag(t *testing.T) {
 	dir := writeFiles(t, map[string]string{
 		"a.yaml": agentA, "sub/b.yaml": agentB, "sub/deep/allow.YAML": allow, ".git/x.yaml": "no document", "notes/a.txt": "",
 	})
@@ -82,7 +83,7 @@ func TestSubdirectoriesAreReadOnlyWithTheRecursiveFlag(t *testing.T) {
 	}
 }
 
-func TestHiddenDirectoriesAreNotPruned(t *testing.T) {
+func TestSkippedDocumentsInHiddenDirectoriesAreReported(t *testing.T) {
 	dir := writeFiles(t, map[string]string{"a.yaml": agentA, "..data/a.yaml": agentA, ".github/ci.yml": "on: push", ".team/.b/b.yaml": agentB})
 	from := documents{paths: []string{dir}, recursive: true}
 	if found, err := from.read(nil); err != nil || len(found) != 1 {
@@ -98,14 +99,14 @@ func TestHiddenDirectoriesAreNotPruned(t *testing.T) {
 	}
 }
 
-func TestDuplicateIsFoundWhenPathHasAColon(t *testing.T) {
+func TestDuplicateResourceIsDetectedWhenItsFilePathHasAColon(t *testing.T) {
 	from := documents{paths: []string{writeFiles(t, map[string]string{"c:x/a.yaml": agentA, "c:x/b.yaml": agentA})}, recursive: true}
 	if _, err := from.read(nil); err == nil || !strings.Contains(err.Error(), "agent/A is declared at") {
 		t.Errorf("read = %v, want a report of the duplicate agent/A", err)
 	}
 }
 
-// Secrets may be missing if the command does not need them.
+// Some commands do not need the values of secrets, so they can read a document that refers to a secret file which does not exist.
 func TestReadDocumentsCanTolerateMissingSecrets(t *testing.T) {
 	var missing []string
 	from := documents{

@@ -16,7 +16,8 @@ func commands(c *cobra.Command) []*cobra.Command {
 	return list
 }
 
-// isGroup reports whether a command only groups others. The usage of one that also runs by itself, such as host, names its arguments.
+// isGroup reports whether a command only groups subcommands. A command such as `sallyport host` has subcommands but also runs by itself. It
+// is recognized by the arguments in its usage line.
 func isGroup(c *cobra.Command) bool { return c.HasSubCommands() && c.Use == c.Name() }
 
 func TestEveryCommandHasExamples(t *testing.T) {
@@ -45,7 +46,7 @@ func TestEveryCommandHasExamples(t *testing.T) {
 	}
 }
 
-// checkCommandLine returns an error unless a shell would run the command at path for this line, and the command accepts its arguments.
+// checkCommandLine checks that a line of shell invokes the subcommand named by path, such as "node start", with valid flags and arguments.
 func checkCommandLine(path, line string) error {
 	c, rest, err := (&app{}).root().Find(shellWords(line))
 	if err != nil {
@@ -55,7 +56,8 @@ func checkCommandLine(path, line string) error {
 		return usagef("this is %q", got)
 	}
 	if c.Flags().Lookup("yes") != nil {
-		rest = append(rest, "--yes") // there is no terminal where the command could ask
+		// Without --yes, the command would fail here, because it has no terminal on which to ask for confirmation.
+		rest = append(rest, "--yes")
 	}
 	if err := c.ParseFlags(rest); err != nil {
 		return err
@@ -82,7 +84,8 @@ func shellWords(line string) []string {
 	_, line, _ = strings.Cut(line, "sallyport ")
 	var words []string
 	var quote rune
-	began := false // began is set inside a word, even an empty one such as "".
+	// began is true while the loop is inside a word, so that the next character extends that word instead of starting a new one.
+	began := false
 	for _, r := range line {
 		switch {
 		case r == quote:

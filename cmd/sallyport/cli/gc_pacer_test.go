@@ -25,13 +25,14 @@ func TestGCPercentageFollowsTheLiveHeap(t *testing.T) {
 	}
 }
 
-func TestGCPacerRaisesThePercentage(t *testing.T) {
+func TestGCPacerMakesCollectionsLessFrequentOnASmallHeap(t *testing.T) {
 	room := func() uint64 {
 		s := []metrics.Sample{{Name: "/gc/heap/goal:bytes"}, {Name: "/gc/heap/live:bytes"}}
 		metrics.Read(s)
 		return s[0].Value.Uint64() - s[1].Value.Uint64()
 	}
-	defer debug.SetGCPercent(debug.SetGCPercent(100)) // the pacer does nothing if the environment sets GOGC
+	// Use Go's default percentage for this test, because the pacer turns itself off if GOGC has set another value.
+	defer debug.SetGCPercent(debug.SetGCPercent(100))
 	stop := paceCollector()
 	for room() < minGCInterval*8/10 {
 		runtime.GC()

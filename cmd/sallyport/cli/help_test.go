@@ -24,7 +24,7 @@ func TestHelpFitsTheTerminal(t *testing.T) {
 	}
 }
 
-func TestHelpListsEveryCommandUnderATask(t *testing.T) {
+func TestHelpListsEveryCommandOnceUnderItsGroupHeading(t *testing.T) {
 	root := (&app{}).root()
 	var out bytes.Buffer
 	root.SetOut(&out)
@@ -40,7 +40,7 @@ func TestHelpListsEveryCommandUnderATask(t *testing.T) {
 	}
 }
 
-func TestTextIsWrapped(t *testing.T) {
+func TestHelpTextIsWrappedAtTheGivenWidth(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"a paragraph":    {"one two three four\nfive\n\nsix", "one two\nthree four\nfive\n\nsix"},
 		"indented":       {"one:\n  a: 1\n  b: 2\ntwo", "one:\n  a: 1\n  b: 2\ntwo"},

@@ -24,7 +24,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 )
 
-// Everything below this line of a page comes from the code.
+// generatedMark is the line that separates the introduction of a reference page from the part that is generated from the code.
 const generatedMark = "<!-- The rest of this page is generated from the code by make docs. -->\n"
 
 func TestManualReference(t *testing.T) {
@@ -86,7 +86,8 @@ func commandReference() string {
 	return "\n" + strings.Join(index, ",\n") + "\n" + sections
 }
 
-// flagTable lists the flags of c that differ from those of a command that is described elsewhere.
+// flagTable returns a Markdown table of the flags of c. It omits the flags that c shares with the second command,
+// which is documented elsewhere.
 func flagTable(c, described *cobra.Command) string {
 	rows := ""
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
@@ -111,7 +112,7 @@ func flagTable(c, described *cobra.Command) string {
 
 const fieldHeader = "\n| Field | Type | Meaning |\n|---|---|---|\n"
 
-// documentTypes returns the struct type of each kind that a file can contain.
+// documentTypes returns the Go type of each kind of YAML document, such as Agent or Upstream.
 func documentTypes(t *testing.T) map[manifest.Kind]reflect.Type {
 	types := map[manifest.Kind]reflect.Type{manifest.KindPolicyTest: reflect.TypeFor[manifest.PolicyTest]()}
 	for _, k := range manifest.Kinds() {
@@ -134,7 +135,8 @@ func resourceReference(t *testing.T) (text string) {
 	return text
 }
 
-// fieldRows describes the fields of a struct and of the structs in it. seen has the path at which each struct was first described.
+// fieldRows returns a Markdown table row for each field of a struct, including nested fields. The map seen records where each struct type
+// was first described, so that no type is described twice.
 func fieldRows(t *testing.T, comments map[string]string, of reflect.Type, prefix string, seen map[reflect.Type]string) (rows string) {
 	for field := range of.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
@@ -172,8 +174,8 @@ func fieldRows(t *testing.T, comments map[string]string, of reflect.Type, prefix
 	return rows
 }
 
-// fieldType returns the name of a type as the manual shows it. If the type contains a struct, inner is that struct and step is the path
-// to it.
+// fieldType returns the manual's name for a Go type, such as "list". If the type contains a struct, it also returns that struct as inner.
+// The result step is what the container adds to a field's path, such as "[]" for a list.
 func fieldType(of reflect.Type) (name, step string, inner reflect.Type) {
 	if name, ok := map[string]string{
 		"Secret": "secret", "Text": "text", "Duration": "duration", "Time": "time", "Digest": "hex", "RawMessage": "JSON",
@@ -199,7 +201,7 @@ func fieldType(of reflect.Type) (name, step string, inner reflect.Type) {
 	}
 }
 
-// fieldComments reads the comments of a package's struct fields, by Type.Field.
+// fieldComments returns the doc comments of all struct fields in the package at dir. The keys have the form "Type.Field".
 func fieldComments(t *testing.T, dir string) map[string]string {
 	comments := map[string]string{}
 	for _, spec := range declared[*ast.TypeSpec](t, dir) {

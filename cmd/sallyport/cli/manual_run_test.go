@@ -35,7 +35,8 @@ var (
 	urlHost         = regexp.MustCompile(`https?://([\w.-]+)`)
 )
 
-// prerequisites lists the pages that a reader must have followed before a page. They run as the beginning of that page's test.
+// prerequisites maps a page of the manual to the pages that a reader must follow first. The test of the page runs
+// their commands before its own.
 var prerequisites = map[string][]string{
 	"docs/operate/recover.md": {"docs/operate/backup.md", "docs/operate/add-nodes.md"},
 }
@@ -48,13 +49,15 @@ func TestManualCommandsRunAsDocumented_Long(t *testing.T) {
 	followPages(t, func(name string) bool { return name != "quickstart.md" })
 }
 
-// followPages runs the blocks of each chosen page from top to bottom, as a reader would. Each page gets its own nodes.
+// followPages runs the code blocks of the manual pages that isChosen selects, from top to bottom, as a reader would.
+// Each page gets its own nodes.
 func followPages(t *testing.T, isChosen func(name string) bool) {
 	if _, err := exec.LookPath("bash"); err != nil {
 		t.Skip(err)
 	}
 	t.Parallel()
-	// A port stays unbound until its node starts, so taken prevents two pages from choosing the same port.
+	// A port still looks free until its node starts. The map taken records the chosen ports, so that the tests of two
+	// pages never get the same one.
 	var taken sync.Map
 	freeAddr := func() string {
 		for {
@@ -81,7 +84,7 @@ func followPages(t *testing.T, isChosen func(name string) bool) {
 	}
 }
 
-// blocksToFollow returns the blocks that each page's test runs, by the page's path.
+// blocksToFollow maps the path of each manual page to the code blocks that its test runs, including those of its prerequisite pages.
 func blocksToFollow(t *testing.T) map[string][]manual.Block {
 	isSkipped := func(b manual.Block) bool { return b.Mark == "" || strings.HasPrefix(b.Mark, "not run: ") }
 	blocks := map[string][]manual.Block{}
@@ -104,7 +107,8 @@ type walkthrough struct {
 	machines map[string]testnode.Node
 	running  map[string]*testnode.Process
 	loopback *strings.Replacer
-	service  string // service is the address of the page's Go program.
+	// service is the address on which the manual page's example Go program listens, if the page has one.
+	service string
 }
 
 func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
@@ -133,7 +137,8 @@ func newWalkthrough(t *testing.T, freeAddr func() string) *walkthrough {
 	return w
 }
 
-// writeIDToken saves the ID token that a reader's own app has once a user has signed in there.
+// writeIDToken writes an OpenID ID token for the user "ada" to ada.jwt. The manual assumes that the reader's app
+// got such a token at sign-in.
 func (w *walkthrough) writeIDToken(provider *oauthtest.Provider) {
 	token := provider.Sign("JWT", jwt.Claims{
 		Issuer: provider.Issuer(), Subject: "ada", Audience: jwt.Audience{"CHAT-CLIENT-ID"},
@@ -166,7 +171,7 @@ func manualUpstream(t *testing.T) string {
 	return listener.URL
 }
 
-// prepare sets up the cluster for pages that do not begin by creating one.
+// prepare starts a node and configures it with testdata/manual.sh, for manual pages that assume a running cluster.
 func (w *walkthrough) prepare() {
 	const path = "testdata/manual.sh"
 	script, err := os.ReadFile(path)
@@ -195,10 +200,10 @@ func (w *walkthrough) follow(block manual.Block) {
 		return
 	}
 	for _, created := range createsResource.FindAllStringSubmatch(code, -1) {
-		// The error is ignored because the resource exists only if manual.sh created it.
+		// Delete the resource first, in case the setup script manual.sh has created it. If it has not, the deletion fails harmlessly.
 		_ = w.shell(w.t.Context(), "a", "sallyport delete --yes "+created[1]).Run()
 		if created[1] == "identityprovider corp" {
-			// The user of manual.sh was deleted with the provider. A token makes them known again, as the reader's sign-in would.
+			// Deleting the identity provider has also deleted the test user. Issuing a token for that user creates them again, as a sign-in would.
 			code += "\n[ ! -f user.token ] || sallyport token issue --agent SupportAgent --user 'corp#248289761001' > user.token"
 		}
 	}
@@ -234,14 +239,15 @@ func (w *walkthrough) follow(block manual.Block) {
 	w.t.Logf("%s\n%s", block.At, out)
 }
 
-// serve runs a block that ends by starting a node, as in a terminal of its own.
+// serve runs a code block whose last command starts a node. It returns once the node is serving, and leaves the node running.
 func (w *walkthrough) serve(at, machine, code string) {
 	w.stop(machine, syscall.SIGTERM)
 	n, out := w.machines[machine], &testnode.Output{}
 	cmd := w.shell(context.Background(), machine, startsNode.ReplaceAllString(strings.TrimSuffix(code, " &\n"), "exec $0"))
 	cmd.Env = append(cmd.Env, "SALLYPORT_LISTEN="+n.Public, "SALLYPORT_CLUSTER_LISTEN="+n.Cluster,
 		"SALLYPORT_GOSSIP_LISTEN=127.0.0.1:0", "SALLYPORT_OPS_LISTEN=127.0.0.1:0")
-	// A reader runs the command in a terminal, and so gets a default data directory.
+	// A node gets a default data directory when a reader starts it from a terminal. The test has no terminal, so it
+	// sets that directory itself.
 	if !strings.Contains(code, "--data-dir") && !strings.Contains(code, "--config") {
 		cmd.Env = append(cmd.Env, "SALLYPORT_DATA_DIR="+filepath.Join(w.dir, ".local", "state", "sallyport"))
 	}
@@ -294,7 +300,8 @@ func (w *walkthrough) stop(machine string, signal os.Signal) {
 	}
 }
 
-// shell runs code with the variables that earlier blocks exported, and without the profile or proxy of whoever runs the test.
+// shell returns a bash command that runs code with the variables that earlier code blocks exported. It does not inherit the developer's
+// Sallyport profile or proxy settings.
 func (w *walkthrough) shell(ctx context.Context, machine, code string) *exec.Cmd {
 	code = strings.ReplaceAll(code, "/var/lib/sallyport", w.machines[machine].Dir)
 	cmd := exec.CommandContext(ctx, "bash", "-euo", "pipefail", "-c", "[ ! -f ~/.exported ] || . ~/.exported\n"+code)

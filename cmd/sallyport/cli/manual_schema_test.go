@@ -35,7 +35,7 @@ func TestManualReferenceSchemaIsUpToDate(t *testing.T) {
 	}
 }
 
-// documentSchema uses draft 7 of JSON Schema, which most editors implement.
+// documentSchema generates the JSON Schema of Sallyport's YAML documents. It uses draft 7, which most editors implement.
 func documentSchema(t *testing.T) schemaObject {
 	comments := fieldComments(t, repository+"/node/api/manifest")
 	types := documentTypes(t)
@@ -99,7 +99,8 @@ func schemaOfType(comments map[string]string, of reflect.Type) schemaObject {
 	}
 }
 
-// schemaOfElement accepts unquoted scalars for strings, as the parser does, because they are common in labels and lists of values.
+// schemaOfElement returns the JSON Schema for an element of a list or map. Where a string is expected, it also allows numbers and booleans,
+// because the YAML parser accepts them without quotes.
 func schemaOfElement(comments map[string]string, of reflect.Type) schemaObject {
 	if of.Kind() == reflect.String {
 		return schemaObject{"type": []string{"string", "number", "boolean"}}
@@ -136,14 +137,16 @@ func schemaOfFields(comments map[string]string, of reflect.Type) (properties sch
 			s["enum"] = values
 		}
 		properties[name] = s
-		if options == "" && name != "clientID" { // an identity provider for workloads has no client
+		// A field without JSON options such as omitempty is required. The exception is clientID, which an identity provider
+		// for workloads does not need.
+		if options == "" && name != "clientID" {
 			required = append(required, name)
 		}
 	}
 	return properties, required
 }
 
-func TestSchemaAgreesWithTheParser(t *testing.T) {
+func TestJSONSchemaAcceptsTheSameDocumentsAsTheYAMLParser(t *testing.T) {
 	var schema jsonschema.Schema
 	if err := json.Unmarshal([]byte(manifest.JSONSchema), &schema); err != nil {
 		t.Fatal(err)

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// storedAs names the record's field for each field of a document that has another name there.
+// storedAs maps a field of a YAML document to the corresponding field of the record in raftfsm, wherever their names differ.
 var storedAs = map[string]string{
 	"Upstream.Compression": "NoCompression", "Upstream.Timeout": "TimeoutMillis", "Upstream.ClientKey": "ClientCert",
 	"Upstream.OnStale": "StaleMillis", "Upstream.AWS": "Cloud", "Upstream.Google": "Cloud", "Upstream.PrivateKey": "ClientSecret",
@@ -20,7 +20,7 @@ var storedAs = map[string]string{
 	"Upstream.Shared": "SharedAccount", "Agent.SelfService": "SelfServiceMillis",
 }
 
-// teamLimit describes the values of a field with a tag "team", as manifest.Fits defines them.
+// teamLimit translates a field's struct tag "team" into the manual's description of the values that a team may give the field.
 func teamLimit(t *testing.T, tag string) string {
 	rule, _, _ := strings.Cut(tag, ":")
 	limit, ok := map[string]string{
@@ -49,7 +49,7 @@ func grantNames() (names []string) {
 	return names
 }
 
-// teamReference lists the fields of each kind by the values that a team may give them.
+// teamReference generates the manual's table of the values that a team may set in each field of each kind of resource.
 func teamReference(t *testing.T) string {
 	records := map[manifest.Kind]reflect.Type{
 		manifest.KindUpstream: reflect.TypeFor[raftfsm.Upstream](), manifest.KindAgent: reflect.TypeFor[raftfsm.Agent](),
@@ -75,7 +75,8 @@ func teamReference(t *testing.T) string {
 	return text
 }
 
-// eachTeamTag calls found with the path of each field of a document's struct, and the tag "team" that decides it.
+// eachTeamTag calls the function found for each field of a document type. It passes the field's path and the struct tag "team" of the
+// stored field, which limits the values that teams may set.
 func eachTeamTag(t *testing.T, document, record reflect.Type, prefix string, found func(path, tag string)) {
 	for field := range document.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")
@@ -85,7 +86,8 @@ func eachTeamTag(t *testing.T, document, record reflect.Type, prefix string, fou
 		switch tag := stored.Tag.Get("team"); {
 		case key == "Upstream.Credential":
 			eachTeamTag(t, inner, record, name+".", found)
-		case key == "Upstream.Grant": // manifest.Fits has special rules for Grant, Cedar and Deny.
+		// For the fields Grant, Cedar and Deny, what a team may set is coded in manifest.Fits instead of a struct tag.
+		case key == "Upstream.Grant":
 			found(prefix+name, "grant")
 		case key == "Policy.Cedar", key == "Policy.Deny":
 			found(prefix+name, "")

@@ -25,13 +25,14 @@ func manualPages(t *testing.T) []manual.Page {
 }
 
 var (
-	// invocation finds the program where a shell or kubectl exec would run it, and not as the name of a user or a namespace.
+	// invocation matches a sallyport command line in a shell script. It does not match "sallyport" as an argument, such as the
+	// name of a Kubernetes namespace.
 	invocation = regexp.MustCompile(`(?m)(?:^|[(|;]|&&| --) *(?:\w+=(?:\$\([^)]*\)|\S*) +)*(sallyport [^\n;&]*)`)
 	inlineCall = regexp.MustCompile("`(sallyport [a-z][^`]*)`")
 	makeCall   = regexp.MustCompile("(?m)(?:^|`)make ([a-z-]+)")
 )
 
-// Commands that no test can run still have to exist, with their flags.
+// Some examples in the manual cannot be run by a test. This test checks at least that the commands and flags in all examples exist.
 func TestManualCommandsExist(t *testing.T) {
 	makefile, err := os.ReadFile(repository + "/Makefile")
 	if err != nil {
@@ -65,7 +66,7 @@ func TestManualCommandsExist(t *testing.T) {
 	}
 }
 
-// commandExists checks the names in a command line. Values are often placeholders, and are not checked.
+// commandExists checks that the subcommand and the flags in a command line exist. It ignores their values, which are often placeholders.
 func commandExists(line string) error {
 	c, rest, err := (&app{}).root().Find(shellWords(line))
 	if err != nil {
@@ -86,7 +87,8 @@ func commandExists(line string) error {
 	}
 	path := strings.Join(commandPath(c), " ")
 	if (path == "set" || path == "create") && strings.Contains(line, "=") && !strings.Contains(line, "FIELD") {
-		return checkCommandLine(path, line) // checkCommandLine also checks the names of the fields.
+		// The commands "set" and "create" take FIELD=VALUE arguments. The full check verifies that those fields exist.
+		return checkCommandLine(path, line)
 	}
 	return nil
 }
@@ -123,12 +125,15 @@ func demoResources(t *testing.T) map[string]string {
 	return declared
 }
 
-// A document replaces its whole resource, so a second one would remove what the reader has set since the first.
+// Applying a YAML document replaces the whole resource. If the manual declared a resource twice, the second example would undo the
+// reader's earlier settings.
 func TestManualDeclaresEachResourceOnce(t *testing.T) {
-	declared := demoResources(t) // The demo's resources count too, because readers try the examples in the demo.
+	// Readers try the manual's examples in the demo, so an example must not replace one of the demo's resources either.
+	declared := demoResources(t)
 	inDemo := len(declared)
 	for _, page := range manualPages(t) {
-		// A reader follows only one of the recipes, and the reference only shows the form of a document.
+		// Provider guides may reuse names, because a reader follows only one of them. So may the resource reference, whose examples
+		// are not meant to be applied.
 		isRecipe := strings.HasPrefix(page.Path, "docs/guides/providers/") || page.Path == "docs/reference/providers.md"
 		if !strings.HasPrefix(page.Path, "docs/") || isRecipe || page.Path == "docs/reference/resources.md" {
 			continue
@@ -172,7 +177,7 @@ func TestManualResourcesAreValid(t *testing.T) {
 	}
 }
 
-// A reader searches the troubleshooting page for the text of an error, so the page must follow when a message is reworded.
+// Readers search the troubleshooting page for the text of an error, so every message that it quotes must still appear in the source code.
 func TestTroubleshootingQuotesRealMessages(t *testing.T) {
 	var source strings.Builder
 	root := os.DirFS(repository)

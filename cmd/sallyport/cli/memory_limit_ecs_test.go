@@ -11,7 +11,8 @@ import (
 	"time"
 )
 
-// serveTaskMetadata answers successive requests with the given bodies, and later ones with the last.
+// serveTaskMetadata starts a fake ECS task metadata endpoint. It responds with the given bodies in order, and then
+// keeps repeating the last one.
 func serveTaskMetadata(t *testing.T, bodies ...string) (url string) {
 	var requests atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// cgroupFiles returns a root file system with /proc/self/cgroup and, in pairs of name and content, files below /sys/fs/cgroup.
+// cgroupFiles returns a fake root file system in which /proc/self/cgroup contains memberships. The remaining arguments are pairs of a file
+// name below /sys/fs/cgroup and that file's content.
 func cgroupFiles(memberships string, files ...string) fstest.MapFS {
 	root := fstest.MapFS{"proc/self/cgroup": {Data: []byte(memberships)}}
 	for i := 0; i < len(files); i += 2 {

@@ -25,7 +25,7 @@ func TestMalformedOTelVariablesAreUnsetWithAWarning(t *testing.T) {
 	}
 }
 
-func TestOTelLogOmitsValues(t *testing.T) {
+func TestOpenTelemetryErrorsAreLoggedWithoutHeaderValues(t *testing.T) {
 	var out strings.Builder
 	log := logr.New(otelLog{slog.New(slog.NewJSONHandler(&out, nil))})
 	log.Error(errors.New("missing '='"), "parse headers", "input", "Authorization: Bearer canary")

@@ -7,7 +7,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// Text from agents, upstreams and edges must not control the terminal or forge lines.
+// Tables show untrusted text, such as names chosen by agents and upstreams. Such text must not be able to control the
+// terminal or add fake rows.
 func TestTablesEscapeControlCharacters(t *testing.T) {
 	for name, c := range map[string]struct {
 		human func(*table)

@@ -11,7 +11,7 @@ import (
 	"pgregory.net/rapid"
 )
 
-func TestDataOutputRoundTripsAndEscapesControlCharacters(t *testing.T) {
+func TestJSONAndYAMLOutputRoundTripsAndEscapesControlCharacters(t *testing.T) {
 	read := map[string]func([]byte, any) error{
 		"json": json.Unmarshal,
 		"yaml": func(text []byte, v any) error { return yaml.Unmarshal(text, v) },
@@ -36,7 +36,7 @@ func TestDataOutputRoundTripsAndEscapesControlCharacters(t *testing.T) {
 	})
 }
 
-// anything generates a JSON value of at most the given depth.
+// The function anything returns a generator of random JSON values that are nested at most depth levels deep.
 func anything(depth int) *rapid.Generator[any] {
 	if depth == 0 {
 		return rapid.OneOf(text().AsAny(), rapid.Bool().AsAny(), rapid.Just[any](nil))

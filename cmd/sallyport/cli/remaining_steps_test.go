@@ -18,7 +18,8 @@ func TestRemainingSetupStepsDependOnTheClustersState(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		steps remainingSteps
-		want  []string // want has a substring of each expected step.
+		// want lists, for each follow-up step that the operator should be shown, a text that the step must contain.
+		want []string
 	}{
 		"a restore into the running cluster": {stepsAfterRestore(quiet, cluster("old", 1), true), nil},
 		"a restore into three new voters": {

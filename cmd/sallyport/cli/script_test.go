@@ -23,7 +23,7 @@ func TestMain(m *testing.M) {
 	testscript.Main(withOwnState{m}, map[string]func(){"sallyport": func() { os.Exit(Main(Build{Version: "test"})) }})
 }
 
-// withOwnState keeps the tests, and the programs that they start, away from the data directory of the user who runs them.
+// withOwnState runs the tests with a temporary XDG_STATE_HOME, so that they never touch the developer's own Sallyport data directory.
 type withOwnState struct{ *testing.M }
 
 func (m withOwnState) Run() int {
@@ -86,7 +86,8 @@ func exits(ts *testscript.TestScript, neg bool, args []string) {
 
 // serving implements the script command "serving DIR", which waits until the node with that data directory is ready.
 func serving(ts *testscript.TestScript, _ bool, args []string) {
-	// Poll for a file first, because starting a process for each poll would slow down the node's startup.
+	// Wait for the file node.addr before polling with `sallyport node status`, because running that command repeatedly
+	// would slow the node's startup.
 	ts.Check(testnode.Await(context.Background(), func(context.Context) error {
 		_, err := os.Stat(filepath.Join(ts.MkAbs(args[0]), "node.addr"))
 		return err
@@ -116,7 +117,7 @@ func capture(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Setenv(args[0], strings.TrimSpace(ts.ReadFile("stdout")))
 }
 
-// copyExample NAME copies a directory of deploy/examples.
+// copyExample implements the script command "example NAME", which copies deploy/examples/NAME into the script's directory.
 func copyExample(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(os.CopyFS(ts.MkAbs(args[0]), os.DirFS(filepath.Join(repository, "deploy", "examples", args[0]))))
 }
@@ -127,8 +128,8 @@ func expand(ts *testscript.TestScript, _ bool, args []string) {
 	ts.Check(os.WriteFile(ts.MkAbs(args[1]), []byte(text), 0o600))
 }
 
-// startUpstream NAME runs an MCP server that wants the header X-Api-Key: upstream-secret, and puts its URL into a variable. Its tool
-// echo says what it is called with.
+// startUpstream implements the script command "upstream NAME", which starts an MCP server and stores its URL in the variable NAME. The
+// server requires the header "X-Api-Key: upstream-secret". Its tool "echo" returns its arguments.
 func startUpstream(ts *testscript.TestScript, _ bool, args []string) {
 	server := mcp.NewServer(&mcp.Implementation{Name: "echo", Version: "1"}, nil)
 	tool := &mcp.Tool{Name: "echo", Description: "says what it is called with", InputSchema: json.RawMessage(`{"type":"object"}`)}

@@ -6,7 +6,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
 )
 
-// startVault runs a fake Vault and sets the variables for it. kv/data/echo holds the key that startUpstream wants.
+// startVault starts a fake Vault and points the script's environment at it. Its secret kv/data/echo contains the API key of the
+// server from startUpstream.
 func startVault(ts *testscript.TestScript, _ bool, _ []string) {
 	s := vaulttest.New()
 	ts.Defer(s.Close)

@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 )
 
-// shown returns a table as it is printed on a screen.
+// shown returns the text that is printed on the screen s for a table that the function human fills in.
 func shown(t *testing.T, s screen, human func(*table)) string {
 	t.Helper()
 	var out bytes.Buffer

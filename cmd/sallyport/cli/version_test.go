@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestBuildsWithoutATagReportTheRelease(t *testing.T) {
+func TestUntaggedBuildReportsTheCurrentReleaseAsItsVersion(t *testing.T) {
 	for _, c := range []struct{ linked, module, want string }{
 		{"", "v0.0.0-20261227000000-46a2c168abcd", release + "-g46a2c168"},
 		{"", "v0.0.0-20261227000000-46a2c168abcd+dirty", release + "-g46a2c168-dirty"},
@@ -23,7 +23,8 @@ func TestBuildsWithoutATagReportTheRelease(t *testing.T) {
 	}
 }
 
-// make dist sets these versions, but the files can also be used from the source.
+// `make dist` writes the version into the Helm chart and the Compose file. The checked-in copies must be current too, because
+// people also use them directly.
 func TestDeploymentFilesNameTheRelease(t *testing.T) {
 	for file, want := range map[string]string{
 		"helm/Chart.yaml": "\nversion: " + release + "\nappVersion: " + release + "\n",

@@ -46,7 +46,7 @@ func TestDemoBrowserSubmitsFormsByPressingButtons(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The public name does not resolve. The balancer leads it to the site.
+	// The host gateway.invalid does not exist in DNS. The demo's balancer sends requests for it to the test server.
 	b, err := newBrowser(&balancer{public: "gateway.invalid", node: at.Host, nodes: http.DefaultTransport, others: http.DefaultTransport})
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestDemoBrowserSubmitsFormsByPressingButtons(t *testing.T) {
 	}
 }
 
-// A URL can contain an authorization code.
+// Errors must not quote URLs, because a URL can contain a secret, such as an OAuth authorization code.
 func TestBrowserErrorsOmitURLs(t *testing.T) {
 	server := site(t)
 	b, err := newBrowser(&balancer{others: http.DefaultTransport})

@@ -23,7 +23,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// TestMain lets the demo's host start the test binary as its stdio server.
+// TestMain makes the test binary act as the demo's stdio MCP server if it is started with NotesFlag, because the demo runs
+// its own executable for that.
 func TestMain(m *testing.M) {
 	if !slices.Contains(os.Args, "--"+NotesFlag) {
 		os.Exit(m.Run())
@@ -33,7 +34,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// onStage starts a demo environment that is separate from those of other tests.
+// onStage starts the demo's nodes, identity provider and MCP servers for one test, and stops them when the test finishes.
 func onStage(t *testing.T) *environment {
 	t.Helper()
 	s, err := startEnvironment(t.Context(), "test")
@@ -48,14 +49,14 @@ func onStage(t *testing.T) *environment {
 	return s
 }
 
-// No secret may appear in the output or in the logs.
+// This test runs the whole demo. It also checks that no token or client secret appears in the output or in the logs.
 func TestEveryDemoCheckPassesOnRealNodes(t *testing.T) {
 	s := onStage(t)
 	var out bytes.Buffer
 	if err := s.present(t.Context(), Config{Version: "test", Out: &out, Exit: true}); err != nil {
 		t.Errorf("the demo failed: %v:\n%s", err, out.String())
 	}
-	// The text after the tour is checked too.
+	// Also print the example commands that follow the tour, so that the checks of the output cover them.
 	if err := s.printExamples(t.Context(), newScreen(&out, os.Getenv), "/usr/local/bin/sallyport"); err != nil {
 		t.Error(err)
 	}
@@ -73,13 +74,14 @@ func TestEveryDemoCheckPassesOnRealNodes(t *testing.T) {
 		}
 	}
 	for line := range strings.Lines(text) {
-		// A path that the user copies cannot be shortened.
+		// Lines with the demo's directory may exceed 80 columns, because users must be able to copy the whole path.
 		if columns := utf8.RuneCountInString(strings.TrimSuffix(line, "\n")); columns > 80 && !strings.Contains(line, s.dir) {
 			t.Errorf("a line has %d columns, want at most 80: %s", columns, line)
 		}
 	}
 
-	// A JWT needs its dot, because the base64 of an audit record's chain hash can contain "eyJ" by chance.
+	// This pattern finds leaked secrets. For a JWT it requires a dot after the "eyJ" part, because a Base64 hash in the audit log
+	// can contain "eyJ" by chance.
 	secret := regexp.MustCompile(
 		`spt_[0-9A-Za-z]{8}|spa_[0-9A-Za-z]{8}|eyJ[\w-]+\.|` + regexp.QuoteMeta(s.provider.ClientSecret(oauthClient).ExposeString()),
 	)
@@ -109,7 +111,7 @@ func (s *environment) read(t *testing.T, name string) []byte {
 	return content
 }
 
-// permit.yaml must also match the policy that the denial message suggests.
+// The demo writes an example policy to permit.yaml. That policy must allow the denied call, and match the advice in the denial message.
 func TestDemosExamplePolicyAllowsTheCallThatWasDenied_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
@@ -246,7 +248,8 @@ func TestDemoStopsWhenOutputFails_Long(t *testing.T) {
 func TestDemoFailsIfACheckFails_Long(t *testing.T) {
 	t.Parallel()
 	s := onStage(t)
-	s.crm.Close() // Closing the CRM server makes step 3 fail.
+	// Stop the demo's CRM server, so that the step of the tour that calls it fails.
+	s.crm.Close()
 	var out bytes.Buffer
 	if err := s.present(t.Context(), Config{Out: &out, Exit: true}); err == nil || !strings.Contains(out.String(), "FAILED") {
 		t.Errorf("err = %v, want an error and FAILED in the output:\n%s", err, out.String())

@@ -21,31 +21,38 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// fakeNode imitates the parts of a node that the tour sees, and can be told to get some of them wrong.
+// fakeNode imitates a gateway node for the demo's tour. Its boolean fields inject faults, which the tour's checks must detect.
 type fakeNode struct {
 	idp       *idp.Provider
 	upstreams map[string]*mcpserver.Server
-	may       map[string][]string // may lists the tools that each agent is allowed to call.
+	// The map may lists, for each agent, the tools that it is allowed to call.
+	may map[string][]string
 
 	passesAll, hidesNothing, leaks, forgetsAudit, recordsLate, keepsServing, keepsStreams, diesWithLeader, keepsLeader bool
 	// Each of these flags injects one fault into the fake node's handling of users.
 	tellsNobody, asksNobody, staysAtOne, mixesPeople, forgetsPeople, neverRenews, renewsTwice, keepsOldToken, keepsWhoLeft bool
 	waitsForNobody, linksNothing                                                                                           bool
 
-	asked, approved chan struct{} // These are closed when the payment starts waiting, and when it is approved.
+	// The channel asked is closed when the payment call starts to wait for approval, and the channel approved when it is approved.
+	asked, approved chan struct{}
 
 	url string // url is the fake node's own address.
 
-	patience time.Duration // patience is the tour's timeout.
+	// patience is how long the tour waits for an open stream to close after its token is revoked.
+	patience time.Duration
 
-	mu      sync.Mutex        // mu protects the fields below.
-	asks    bool              // asks is set once the approval policy for payments is applied.
-	dead    bool              // dead makes the node serve no requests.
+	mu sync.Mutex // mu protects the fields below.
+	// asks becomes true when the tour applies the policy that makes payments wait for approval.
+	asks bool
+	// dead is true while the node simulates a crash and serves no requests.
+	dead    bool
 	agents  map[string]string // agents maps each token to its agent.
 	revoked map[string]bool   // revoked is the set of revoked tokens.
 	audited []wire.AuditRecord
-	ended   chan struct{} // Revoke closes ended.
-	granted *oauth2.Token // granted is the token that Ada has granted, or nil.
+	// The channel ended is closed when a token is revoked, which cancels the open streams.
+	ended chan struct{}
+	// granted is the OAuth token for the calendar of the user Ada. It is nil until she has connected her account.
+	granted *oauth2.Token
 }
 
 // Revoke revokes a token. In the fake, a token's id is the token itself.
@@ -96,7 +103,7 @@ func (n *fakeNode) recordPayment(r wire.AuditRecord) {
 	n.audited = append(n.audited, r)
 }
 
-// servePayment forwards the call once it is approved.
+// servePayment holds the tour's payment call until it is approved, and then forwards it to the upstream "accounting".
 func (n *fakeNode) servePayment(w http.ResponseWriter, r *http.Request) {
 	if !n.waitsForNobody {
 		n.recordPayment(wire.AuditRecord{Kind: "use", Decision: "asked"})
@@ -107,7 +114,8 @@ func (n *fakeNode) servePayment(w http.ResponseWriter, r *http.Request) {
 	n.forward(w, r, "accounting", nil)
 }
 
-// The fake acts as every node of its cluster.
+// KillLeader pretends that the leader has died. The lost node and the surviving node have the same URL, because one
+// fake plays the whole cluster.
 
 func (n *fakeNode) KillLeader(context.Context) (lost, left nodeRef, err error) {
 	n.mu.Lock()
@@ -203,7 +211,8 @@ func (n *fakeNode) NextGeneration(ctx context.Context, _ string, after uint64) e
 	}
 	renewed, err := renew()
 	if n.renewsTwice {
-		_, _ = renew() // The provider refuses this second refresh, and counts it.
+		// Inject the fault of using a refresh token twice. The identity provider counts the reuse, which the tour must detect.
+		_, _ = renew()
 	}
 	if !n.keepsOldToken {
 		n.granted = renewed
@@ -224,7 +233,8 @@ func (n *fakeNode) Audit(_ context.Context, q client.AuditQuery) (wire.AuditReco
 	return wire.AuditRecord{}, errNoRecord
 }
 
-// record writes both audit records of a call at once, because the fake knows the outcome in advance.
+// record adds a call to the fake audit log. An allowed call gets its "use" and "outcome" records together, because the fake
+// assumes that it succeeds.
 func (n *fakeNode) record(agent, upstream, tool string, allowed bool) {
 	if n.forgetsAudit {
 		return
@@ -252,7 +262,8 @@ func (n *fakeNode) record(agent, upstream, tool string, allowed bool) {
 
 func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if r.URL.Path == "/callback" {
-		return // No body is needed, because Visit reads only the URL.
+		// The OAuth callback page can be empty, because the method Visit reads only the URL to which it was redirected.
+		return
 	}
 	upstream := strings.TrimPrefix(r.URL.Path, "/mcp/")
 	method := r.Header.Get("Mcp-Method")
@@ -386,7 +397,7 @@ func (n *fakeNode) forward(w http.ResponseWriter, r *http.Request, upstream stri
 	}
 }
 
-// redacted returns a response as an agent sees it.
+// redacted hides the customer's SSN and email address in a response, if the Authorization header belongs to the support agent.
 func (n *fakeNode) redacted(text []byte, authorization string) []byte {
 	n.mu.Lock()
 	defer n.mu.Unlock()

@@ -53,7 +53,8 @@ func TestHintsFitIn80ColumnsAndContainAUsableClientConfig(t *testing.T) {
 	}
 }
 
-// Stand-ins for the programs print their arguments. curl must receive valid JSON.
+// The test replaces curl, npx and sallyport with scripts that print their arguments, to check that the demo's example
+// commands are quoted correctly.
 func TestExampleCommandsRunInAShell(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "it's here")
 	if err := os.Mkdir(dir, 0o700); err != nil {
@@ -74,7 +75,8 @@ func TestExampleCommandsRunInAShell(t *testing.T) {
 	text, _, _ = strings.Cut(text, "\nClaude")
 	var script strings.Builder
 	for line := range strings.Lines(text) {
-		if strings.HasPrefix(line, "  ") { // a heading has no indent
+		// Only indented lines are commands. The other lines are headings.
+		if strings.HasPrefix(line, "  ") {
 			script.WriteString(line)
 		}
 	}

@@ -17,7 +17,7 @@ const longToken = "spt_0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmn"
 // rows is a long tool result for the tests of line wrapping.
 const rows = `{"rows":[{"id":"L-19999","date":"2026-10-30","cents":-48250},{"id":"L-19998","date":"2026-10-29","cents":-129925}]}`
 
-func TestScreenFitsIn80Columns(t *testing.T) {
+func TestDemoOutputFitsIn80Columns(t *testing.T) {
 	tests := map[string]struct {
 		print func(*screen)
 		want  string
@@ -206,7 +206,7 @@ func TestMaskShowsOnlyTheEndsOfALongTokenAndHidesShortOnes(t *testing.T) {
 	}
 }
 
-func TestBriefScreenShowsDetailsOnlyOfFailedSteps(t *testing.T) {
+func TestBriefDemoOutputShowsDetailsOnlyOfFailedSteps(t *testing.T) {
 	var out bytes.Buffer
 	s := newScreen(&out, os.Getenv)
 	s.brief = true

@@ -16,7 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-// walk runs the tour against a fake node and returns its output.
+// walk runs the demo's tour against a fake node, in which the function spoil may inject faults. It returns the output, and
+// whether all checks passed.
 func walk(t *testing.T, spoil func(*fakeNode)) (text string, held bool) {
 	t.Helper()
 	provider, err := idp.Start(t.Context(), idp.Config{

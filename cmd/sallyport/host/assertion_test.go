@@ -38,8 +38,9 @@ func TestVerifiedAssertionIsValidOnlyForItsServerAndUntilItExpires(t *testing.T)
 	})
 }
 
-// The other server has the key that signs the assertions, so a host that read its keys would accept them.
-func TestKeysAreReadOnlyFromTheGateway(t *testing.T) {
+// The gateway's metadata or a redirect points to the keys of a foreign issuer. The host must not fetch those keys, or it would accept
+// identity assertions that the foreign issuer has signed.
+func TestHostFetchesSigningKeysOnlyFromTheGateway(t *testing.T) {
 	t.Parallel()
 	other := newIssuer(t)
 	for name, serve := range map[string]http.HandlerFunc{

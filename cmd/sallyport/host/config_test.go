@@ -35,7 +35,7 @@ func TestParseExplainsErrorsInTheHostConfig(t *testing.T) {
 	}
 }
 
-func TestCommandAcceptsTheSyntaxOfClientConfigs(t *testing.T) {
+func TestHostConfigAcceptsACommandAsAListOrWithSeparateArgs(t *testing.T) {
 	for _, entry := range []string{"command: [x, y, 1.10]", "command: x, args: [y, 1.10]", "command: [x, y], args: [1.10]"} {
 		c, err := Parse("f", []byte(validHead+"servers: {a: {"+entry+"}}"))
 		if got := strings.Join(c.Servers["a"].Command, "|"); err != nil || got != "x|y|1.10" {

@@ -30,7 +30,7 @@ import (
 
 const testURL = "http://localhost"
 
-// issuer signs assertions and serves their public keys, as the gateway would.
+// issuer is a fake gateway. It signs identity assertions, the JWTs that tell the host who is calling, and serves the keys that verify them.
 type issuer struct {
 	*httptest.Server
 	mu   sync.Mutex
@@ -66,7 +66,7 @@ func (i *issuer) rotate(testing.TB) {
 	i.keys = append(i.keys, jose.JSONWebKey{Key: must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), KeyID: fmt.Sprint(len(i.keys))})
 }
 
-// sign returns an assertion for the server s. changes replace its claims.
+// sign returns a JWT that identifies user to the hosted server "s". The entries of the map changes override the default claims.
 func (i *issuer) sign(user string, changes map[string]any) string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -95,7 +95,7 @@ func (l *logBuffer) String() string {
 	return l.text.String()
 }
 
-// fixture is a running host with one server, named s.
+// fixture is a running `sallyport host` that serves one stdio server, named "s".
 type fixture struct {
 	t       testing.TB
 	host    *Host
@@ -183,7 +183,7 @@ func (f *fixture) waitForProcesses(n int) {
 
 func isolated(c *Config) { c.Isolation = true }
 
-// client acts as the gateway for one caller.
+// client sends requests to the host as the gateway would, on behalf of one caller.
 type client struct {
 	*fixture
 	assertion, key, session string
@@ -193,7 +193,7 @@ func (f *fixture) client(user string) *client {
 	return &client{fixture: f, assertion: f.issuer.sign(user, nil), key: "key-of-" + user}
 }
 
-// open returns a client with a session, in which it has declared sampling and roots.
+// open returns a client for user that has opened an MCP session with the capabilities "sampling" and "roots".
 func (f *fixture) open(user string) *client {
 	f.t.Helper()
 	c := f.client(user)
@@ -226,7 +226,7 @@ func (c *client) post(members string) response {
 	return c.send(http.MethodPost, "{\n\"jsonrpc\":\"2.0\","+members+"}")
 }
 
-// begin calls a tool with the id 7 and the progress token "p". Without a session, the call is of the modern era.
+// begin starts a tool call with the request id 7 and the progress token "p". A client without a session uses the stateless MCP 2026-07-28.
 func (c *client) begin(tool string) response {
 	meta := `"progressToken":"p"`
 	if c.session == "" {
@@ -235,7 +235,7 @@ func (c *client) begin(tool string) response {
 	return c.post(fmt.Sprintf("\"id\":7,\"method\":\"tools/call\",\"params\":{\"name\":%q,\r\n\"_meta\":{%s}}", tool, meta))
 }
 
-// call returns the text of a tool's result, or else the whole response.
+// call calls a tool and returns the text of its result. If there is no result, as after an error, it returns the whole response.
 func (c *client) call(tool string) string {
 	body := c.begin(tool).next()
 	var m struct{ Result *struct{ Text string } }
@@ -247,7 +247,7 @@ func (c *client) call(tool string) string {
 
 func (c *client) list() string { return c.post(`"id":1,"method":"tools/list"`).next() }
 
-// next returns the next message, or "end".
+// next returns the next JSON-RPC message of the response, or the text "end" if the event stream has closed.
 func (r response) next() string {
 	if mcp.MediaType(r.Header) != "text/event-stream" {
 		defer r.Body.Close()

@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-func TestOnlyAssertionsForTheServerAreAccepted(t *testing.T) {
+func TestHostAcceptsOnlyValidIdentityAssertionsForTheServer(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	for name, assertion := range map[string]string{
@@ -158,7 +158,8 @@ func TestServerRequestsReachOnlyTheClientThatMadeTheCall(t *testing.T) {
 	wantIn(t, c.call("ask elicitation/create"), "no client can answer")
 }
 
-// The filesystem server replaces its permitted directories with the client's roots.
+// MCP roots are off by default, because a client could use them to widen a server's access: the filesystem server replaces its allowed
+// directories with the client's roots.
 func TestRootsAreOfferedToAServerOnlyIfEnabled(t *testing.T) {
 	t.Parallel()
 	c := start(t, "legacy", Server{}).open("ada")
@@ -302,7 +303,8 @@ func TestErrorOutputIsLoggedWithoutSecrets(t *testing.T) {
 	}
 }
 
-// A descendant that ignores SIGTERM keeps a FIFO open, so end-of-file on the FIFO proves that the descendant has exited.
+// The server spawns a child process that ignores SIGTERM and keeps a FIFO open. End-of-file on the FIFO proves that
+// the child has been killed.
 func TestNoDescendantOutlivesTheHost(t *testing.T) {
 	t.Parallel()
 	check := func(f *fixture, end func()) {

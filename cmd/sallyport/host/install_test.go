@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// fakeNPM installs a package whose program is the test binary. It stops halfway if the file "stall" is beside it, and fails at "fail".
+// fakeNPM is a script that imitates npm. It installs a package that runs the test binary. If its directory has a file named "stall", it
+// hangs halfway. If it has a file named "fail", it exits with an error.
 const fakeNPM = `#!/bin/sh
 mkdir -p node_modules/.bin node_modules/@a/b
 echo '{"dependencies":{"@a/b":"1"}}' >package.json
@@ -103,7 +104,8 @@ func TestProbeIsNotifiedOfAPackageInstallationAndLaterGetsItsResponse(t *testing
 	in := f.host.pool.installer
 	in.mu.Lock()
 	for _, i := range in.latest {
-		i.began = i.began.Add(-installTimeout / 2) // a request waits however long the installation has taken so far
+		// Pretend that the installation began long ago. A new request must still wait for it instead of timing out at once.
+		i.began = i.began.Add(-installTimeout / 2)
 	}
 	in.mu.Unlock()
 	probe := f.client("ada").post(

@@ -62,7 +62,8 @@ func TestEachCallerKeepsPrivateDirectoriesUntilTheyAreExplicitlyDeleted(t *testi
 func TestProcessesAreConfined(t *testing.T) {
 	t.Parallel()
 	needLandlock(t)
-	// The granted directory is a parent of the host's file and of all callers' directories.
+	// The server may read the directory parent. The host's configuration and other callers' data are inside it, and must
+	// stay unreadable nonetheless.
 	parent := t.TempDir()
 	shared := t.TempDir()
 	outside := writeFile(t, filepath.Join(t.TempDir(), "file"), "canary")
@@ -113,7 +114,7 @@ func TestServerInstalledOutsideSystemDirectoriesCanRun(t *testing.T) {
 	wantIn(t, c.call("sh ls "+prefix), "Permission denied")
 }
 
-func TestOldKernelIsReportedOrRefused(t *testing.T) {
+func TestHostWarnsOrRefusesToStartIfTheKernelCannotIsolateServers(t *testing.T) {
 	for _, test := range []struct {
 		version    int
 		isRequired bool

@@ -49,7 +49,8 @@ func TestAgentsWithTheSameNameStayIsolatedAcrossRestartsAndUpgrades(t *testing.T
 		t.Errorf("the first agent now has the suffix %q, want none", got)
 	}
 
-	// An earlier version of the host left these directories, and the agent was replaced before its first call to the new version.
+	// Simulate directories that an older version of the host created for an agent "b". An agent that is created later with the same
+	// name must not inherit them.
 	if err := os.MkdirAll(filepath.Dir(data.of(caller{subject: "b", agent: "b"}, "s").home), 0o700); err != nil {
 		t.Fatal(err)
 	}

@@ -57,7 +57,8 @@ func TestServerThatNeverStartsIsReportedToCallsProbesAndMetrics(t *testing.T) {
 		r.next()
 		return r.StatusCode
 	}
-	before, call := probe(), f.client("Agent").begin("pid") // an agent without a user has no key of its own
+	// Call as an agent without a user. The failure then cannot be blamed on one user's personal key, so it marks the whole server as failing.
+	before, call := probe(), f.client("Agent").begin("pid")
 	if body := call.next(); call.Header.Get(mcp.HeaderServerFailing) == "" {
 		t.Errorf("the error %s lacks the header %s", body, mcp.HeaderServerFailing)
 	}

@@ -39,7 +39,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runServer is a stdio server whose tools are named after what they do.
+// runServer runs the stdio MCP server that the tests host. A tool's name is a command: "pid" returns the process id,
+// and "env KEY" a variable.
 func runServer(isModern bool) {
 	send := func(body []byte) { fmt.Printf("%s\n", body) }
 	reply := func(id jsontext.Value, text string) {

@@ -27,7 +27,8 @@ func TestConcurrentListFetchesAreLimitedPerNode(t *testing.T) {
 				}
 				admitted.Add(1)
 				for range upstreams {
-					a.begin() // the upstream never responds
+					// Start a fetch and never finish it, as if the upstream did not respond.
+					a.begin()
 				}
 			})
 		}
@@ -46,7 +47,7 @@ func TestConcurrentListFetchesAreLimitedPerNode(t *testing.T) {
 	})
 }
 
-func TestWaitingForCPUDoesNotCountAgainstTheUpstream(t *testing.T) {
+func TestUpstreamListTimeoutIsExtendedWhileTheNodesCPUIsOverloaded(t *testing.T) {
 	for busyFor, want := range map[time.Duration]time.Duration{
 		listTimeout / 4: listTimeout, listTimeout: 2 * listTimeout, time.Hour: maxBusyTimeout,
 	} {
@@ -58,7 +59,9 @@ func TestWaitingForCPUDoesNotCountAgainstTheUpstream(t *testing.T) {
 			a, began := newAdmission(turn.New(&scheduler)), time.Now()
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer a.afterTimeout(listTimeout, func() { cancel(errSlow) })()
-			_ = a.admit(ctx, "second", 1, false) // This admission fails if the node stays busy.
+			// Queue a request, so that work is waiting for the CPU. Its error is ignored, because it is expected to time out if
+			// the scheduler stays stalled.
+			_ = a.admit(ctx, "second", 1, false)
 			<-ctx.Done()
 			if got := time.Since(began); got != want || !errors.Is(context.Cause(ctx), errSlow) {
 				t.Errorf("busy for %s: the listing ended after %s with %v, want errSlow after %s", busyFor, got, context.Cause(ctx), want)

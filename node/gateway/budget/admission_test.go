@@ -8,10 +8,10 @@ import (
 	"testing/synctest"
 )
 
-// recommended is the budget of a node with 1 GB.
+// recommended is the size in bytes of the memory budget for calls on a node with 1 GB of RAM.
 const recommended = 230 << 20
 
-// pileUp admits small calls until one is refused.
+// pileUp fills the memory budget with small calls until one is refused, and returns the admitted calls.
 func pileUp(p Payer, call Call) (admitted []Admission) {
 	call.Upload = new(Reader)
 	for {
@@ -72,7 +72,7 @@ func TestHangingUpstreamLeavesMemoryForOtherUpstreams(t *testing.T) {
 	wantEmpty(t, b)
 }
 
-func TestOneCallerCannotFillTheNodeThroughSeveralUpstreams(t *testing.T) {
+func TestOneCallerCannotExhaustTheMemoryBudgetThroughSeveralUpstreams(t *testing.T) {
 	b := New(recommended)
 	for i := range 4 {
 		pileUp(b.Payer("A", ""), Call{Upstream: fmt.Sprint(i)})
@@ -82,7 +82,7 @@ func TestOneCallerCannotFillTheNodeThroughSeveralUpstreams(t *testing.T) {
 	}
 }
 
-func TestSmallCallsAreAdmittedWhileResultsFillTheBudget(t *testing.T) {
+func TestSmallCallsAreAdmittedWhileLargeResultsFillTheMemoryBudget(t *testing.T) {
 	b := New(recommended)
 	defer reserve(t, b.Payer("X", ""), recommended/2).Release()
 	defer reserve(t, b.Payer("Y", ""), recommended/2).Release()
@@ -91,7 +91,7 @@ func TestSmallCallsAreAdmittedWhileResultsFillTheBudget(t *testing.T) {
 	}
 }
 
-func TestResultsShareTheMemoryThatCallsDoNotUse(t *testing.T) {
+func TestRunningCallsReduceTheMemoryAvailableForResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(recommended)
 		hang(b, "u")
@@ -104,7 +104,7 @@ func TestResultsShareTheMemoryThatCallsDoNotUse(t *testing.T) {
 	})
 }
 
-func TestRandomAdmissionsStayWithinTheBudgetAndLeakNoMemory(t *testing.T) {
+func TestRandomlyAdmittedCallsStayWithinTheMemoryBudgetAndLeakNothing(t *testing.T) {
 	b, random := New(minSize), rand.New(rand.NewPCG(1, 2))
 	var open []Admission
 	for step := range 50_000 {

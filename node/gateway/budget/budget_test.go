@@ -23,7 +23,7 @@ const (
 	testSize = 64 * mebibyte
 )
 
-// source is an interruptible message body whose Weigh method always returns 2.
+// source is a fake message body. Its method Weigh reports that processing the message takes twice its size in memory.
 type source struct {
 	io.Reader
 	interrupt func()
@@ -41,7 +41,8 @@ func reserve(t *testing.T, a Payer, size int64) *Hold {
 	return h
 }
 
-// startResult begins a result that needs size bytes, and returns once it has them or waits.
+// startResult reserves size bytes of memory for a tool result in a goroutine. It returns once the reservation has succeeded or is blocked.
+// The channel delivers the outcome.
 func startResult(ctx context.Context, a Payer, size int64) (*Hold, chan error) {
 	h, done := a.NewHold(), make(chan error, 1)
 	go func() { done <- h.await(ctx, size, resultBuffers) }()
@@ -147,8 +148,9 @@ func TestNewCallsAreRefusedBeforeResultsWaitingForMemoryAreDropped(t *testing.T)
 	})
 }
 
-// Each call holds an upload while it waits for its result, and some are cancelled. In virtual time, a deadlock fails the test.
-func TestRandomCallsFinishWithinTheBudget(t *testing.T) {
+// Each call keeps memory for its request body while it waits for memory for its result, and some calls are cancelled. If that causes a
+// deadlock, synctest fails the test.
+func TestRandomConcurrentCallsShareTheMemoryBudgetWithoutDeadlock(t *testing.T) {
 	const largest = 4 * mebibyte
 	body := make([]byte, largest)
 	for seed := range uint64(20) {
@@ -187,7 +189,7 @@ func TestRandomCallsFinishWithinTheBudget(t *testing.T) {
 	}
 }
 
-func TestSmallMessagesDoNotTouchTheBudget(t *testing.T) {
+func TestSmallMessagesAreReadWithoutReservingOrAllocatingMemory(t *testing.T) {
 	const size = Small - 2
 	text, into := bytes.NewReader(nil), make([]byte, Small)
 	from, r := &source{Reader: text}, new(Reader)
@@ -195,7 +197,8 @@ func TestSmallMessagesDoNotTouchTheBudget(t *testing.T) {
 		allocations := testing.AllocsPerRun(10, func() {
 			text.Reset(into[:size])
 			*r = Reader{}
-			r.ReadResult(t.Context(), Payer{}, from, length) // The zero Payer panics if it is charged.
+			// An empty Payer panics if memory is reserved through it, which proves that a small message reserves none.
+			r.ReadResult(t.Context(), Payer{}, from, length)
 			if n, _ := io.ReadFull(r, into); n != size {
 				t.Errorf("read %d bytes, want %d", n, size)
 			}
@@ -335,7 +338,8 @@ func (d *distantBody) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// If the budget filled up with the beginnings of messages, only the oldest would proceed.
+// Many results arrive at once. If each got a little memory and none got enough to finish, the memory budget would fill up, and they
+// would be read one at a time.
 func TestABurstOfResultsOfUnknownLengthIsReadInParallel(t *testing.T) {
 	const results = 200
 	for size, wantParallel := range map[int]float64{200e3: 50, 1e6: 20, 2e6: 10, 5e6: 2} {

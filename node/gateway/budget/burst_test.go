@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestBurstOfCallsBeyondCPUCapacityIsBounded(t *testing.T) {
+func TestCallsQueuedForTheCPUUseABoundedShareOfMemory(t *testing.T) {
 	const size = 48 << 10
 	b := New(minSize)
 	heavy, bystander := b.Payer("heavy", ""), b.Payer("bystander", "")

@@ -22,7 +22,8 @@ func TestLargeClientRecordsEvictIdleClientsButNotListeningOnes(t *testing.T) {
 	large.put(cell)
 	for i := range memlimit.QuietClients.Bytes() / (maxRow * cellBytes) {
 		key := ClientKey{Session: fmt.Sprint(i)}
-		clients.findLocked(key).served = large // filling each row would take seconds
+		// Give every client the same prebuilt large record, because building one for each client would take seconds.
+		clients.findLocked(key).served = large
 		clients.NoteServed(key, cell)
 	}
 

@@ -8,7 +8,7 @@ import (
 
 const plainTool, readOnlyTool = `{"name":"t"}`, `{"name":"t","annotations":{"readOnlyHint":true}}`
 
-// An upstream could otherwise fill the node's memory with very long tool names.
+// The catalog skips tools with very long names, so that an upstream cannot use them to fill the node's memory.
 func TestToolsWithLongNamesAreNotStored(t *testing.T) {
 	c, req, long := New(), listRequest("corp#1"), strings.Repeat("x", 4<<10)
 	for name, argument := range map[string]string{"short": "id", "a" + long: "id", "long-argument": long} {

@@ -25,7 +25,7 @@ import (
 
 const testAssertion = "header.claims.signature"
 
-// fixture is a check engine whose services all return the same response. With a status of 0, they never respond.
+// fixture is an Engine whose external check services are faked. They all respond with the fields status and body, or hang if status is 0.
 type fixture struct {
 	*Engine
 	t        *testing.T
@@ -34,7 +34,7 @@ type fixture struct {
 	status   int
 	body     string
 	requests []*http.Request
-	// assertionError is the failure to get an identity assertion.
+	// assertionError, if set, is returned when the engine asks for the identity assertion that it sends to a check service.
 	assertionError error
 }
 
@@ -137,7 +137,7 @@ func TestOnlyAnUnambiguousCheckResponseCountsAsADecision(t *testing.T) {
 	}
 }
 
-func TestOnErrorSettingDoesNotApplyToAMissingAssertion(t *testing.T) {
+func TestAllowOnErrorDoesNotApplyIfTheChecksIdentityAssertionIsUnavailable(t *testing.T) {
 	for _, shadow := range []bool{false, true} {
 		f := newFixture(t, raftfsm.Check{AllowOnError: true, Shadow: shadow})
 		f.assertionError = context.DeadlineExceeded
@@ -150,7 +150,7 @@ func TestOnErrorSettingDoesNotApplyToAMissingAssertion(t *testing.T) {
 	}
 }
 
-func TestOnErrorSettingAppliesOnlyToConnectionFailuresThatCallersCannotCause(t *testing.T) {
+func TestAllowOnErrorAppliesOnlyToConnectionFailuresThatCallersCannotCause(t *testing.T) {
 	hangUpAfter := func(text string) *httptest.Server {
 		return httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 			conn, _, _ := http.NewResponseController(w).Hijack()
@@ -186,7 +186,7 @@ func TestOnErrorSettingAppliesOnlyToConnectionFailuresThatCallersCannotCause(t *
 	}
 }
 
-func TestAPayloadThatCannotBeSentIsDeniedDespiteOnError(t *testing.T) {
+func TestOversizedOrMalformedArgumentsAreDeniedEvenIfTheCheckFailsOpen(t *testing.T) {
 	for _, arguments := range []string{`{"a":"` + strings.Repeat("x", maxPayload) + `"}`, `{"a":1,"a":2}`, `{},"agent":"Other"`} {
 		f := newFixture(t, raftfsm.Check{AllowOnError: true})
 		if got := f.run(t.Context(), arguments); got.Refusal == nil || len(f.requests) > 0 {
@@ -227,7 +227,7 @@ func TestHealthConditionsAndMetricsReflectTheCheckService(t *testing.T) {
 	})
 }
 
-func TestSelectingNoCheckDoesNotAllocate(t *testing.T) {
+func TestLookingUpExternalChecksDoesNotAllocateIfNoneApplies(t *testing.T) {
 	f := newFixture(t, raftfsm.Check{Agents: []string{"Other"}, Tools: []string{"crm/*"}})
 	view, call := f.state.Read(), redaction.Call{Agent: "A", Upstream: "crm", Tool: "get", Arguments: true}
 	if got := testing.AllocsPerRun(10, func() { f.Select(f.At(view), call) }); got != 0 {

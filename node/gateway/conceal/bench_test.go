@@ -32,7 +32,7 @@ func answers() map[string]string {
 	return answers
 }
 
-func TestShortResponsesDoNotAllocate(t *testing.T) {
+func TestMaskingAResponseWithoutSecretsDoesNotAllocate(t *testing.T) {
 	secrets := holding("Bearer " + newToken())
 	for name, answer := range answers() {
 		text := []byte(answer)

@@ -89,7 +89,8 @@ func TestSecretsInBase64AreOverwritten(t *testing.T) {
 			for after := range 4 {
 				text := encoding.EncodeToString([]byte("{{{{"[:before] + token + "}}}}"[:after]))
 				got := strings.Trim(string(secrets.Mask([]byte(text))), "=")
-				// The first and the last Base64 character hold less than one byte of the secret.
+				// The Base64 characters at either end of the secret may also encode bits of the neighbouring bytes, so only the
+				// characters between them are masked.
 				from, to := (before*8+5)/6, (before+len(token))*8/6
 				if want := text[:from] + strings.Repeat("*", to-from) + strings.TrimRight(text[to:], "="); got != want {
 					t.Errorf("%s, %d bytes before and %d after: %s became %s, want %s", name, before, after, text, got, want)
@@ -196,7 +197,7 @@ func TestTextWithoutSecretsIsUnchanged(t *testing.T) {
 	}
 }
 
-func TestLongPrefixOfASecretAtTheEndIsMasked(t *testing.T) {
+func TestTruncatedSecretAtTheEndOfATextIsMaskedUnlessItIsVeryShort(t *testing.T) {
 	for text, want := range map[string]string{
 		"Bearer " + token[:20]: "Bearer " + strings.Repeat("*", 20),
 		"Bearer " + token[:5]:  "Bearer " + token[:5],
@@ -220,7 +221,8 @@ func TestSecretsThatLookLikeEscapesAreMasked(t *testing.T) {
 
 func TestSecretAfterAnUnfinishedEscapeIsMasked(t *testing.T) {
 	const secret = "6apaw..ftj4Cwx"
-	// "%3" and the secret's first character form the escape %36, which decodes to "6".
+	// In the last case, "%3" and the secret's leading "6" form the escape "%36". That escape itself decodes to "6", so "%3" is
+	// masked as part of the secret.
 	for before, want := range map[string]string{"100%": "100%", "E%4": "E%4", "E%3": "E**"} {
 		want += strings.Repeat("*", len(secret))
 		if got := string(holding(secret).Mask([]byte(before + secret))); got != want {
@@ -243,16 +245,18 @@ func TestRandomSecretsAreMaskedAcrossReads(t *testing.T) {
 		return string(out)
 	}
 	for range 2000 {
-		// The final "x" keeps the secret from ending in padding.
+		// Append "x" so that the random secret never ends in "=", which would be treated as Base64 padding.
 		secret := text(alphabets[random.IntN(len(alphabets))], minSecretLen+random.IntN(80)-1) + "x"
 		secrets := holding(secret)
 		before, after := text(surroundings, random.IntN(50)), text(surroundings, random.IntN(50))
 		if plain := before + "\n" + after; string(secrets.Mask([]byte(plain))) != plain {
 			t.Fatalf("masking changed %q, which does not contain the secret %q", plain, secret)
 		}
-		// If the preceding text ends in an incomplete escape, that escape may be read as part of the secret and masked with it.
+		// If the text before the secret ends in an incomplete escape such as "%3", masking may cover that escape too. The
+		// test accepts both results.
 		kept := unfinishedEscape.ReplaceAllString(before, "")
-		for _, name := range slices.Sorted(maps.Keys(writings)) { // Sorting makes every run draw the same random numbers.
+		// Visit the encodings in a fixed order, so that the seeded test is reproducible.
+		for _, name := range slices.Sorted(maps.Keys(writings)) {
 			written := writings[name](secret)
 			hidden := strings.Repeat("*", len(written)) + after
 			got := readInPieces(t, secrets, before+written+after, func() int { return random.IntN(40) })
@@ -290,8 +294,9 @@ func readInPieces(t testing.TB, secrets *Secrets, text string, size func() int) 
 	return string(out)
 }
 
-// The next chunk is sent only after the previous one has been read.
-func TestReaderDoesNotDelayStreams(t *testing.T) {
+// The test writes one chunk at a time. The reader must pass each chunk on at once, and hold back only bytes that could
+// be the start of a secret.
+func TestMaskingReaderHoldsBackOnlyThePossibleStartOfASecret(t *testing.T) {
 	tests := map[string][]struct{ comes, leaves string }{
 		"events":                 {{"data: 1\n\n", "data: 1\n\n"}, {"data: 2\n\n", "data: 2\n\n"}},
 		"an event with a head":   {{"data: " + token[:9] + "\n\n", "data: " + token[:9] + "\n\n"}},
@@ -331,7 +336,8 @@ func TestMaskingReaderReturnsTheUnderlyingReadError(t *testing.T) {
 func TestFormattingSecretsOrTheirReaderLeaksNoSecret(t *testing.T) {
 	secrets := holding(token)
 	r := secrets.Reader(&pieces{token[:9], func() int { return 9 }})
-	if n, err := r.Read(make([]byte, 1)); n != 1 || err != nil { // Reading one byte leaves the remaining bytes in the reader's buffer.
+	// Read only one byte, so that the reader still buffers a part of the secret when it is printed below.
+	if n, err := r.Read(make([]byte, 1)); n != 1 || err != nil {
 		t.Fatalf("Read = %d, %v, want 1 byte", n, err)
 	}
 	var out bytes.Buffer
@@ -346,7 +352,8 @@ func TestFormattingSecretsOrTheirReaderLeaksNoSecret(t *testing.T) {
 	}
 }
 
-// The upstream chooses a secret that almost matches at every offset of its response.
+// A malicious upstream could issue a repetitive secret that matches at nearly every offset of its response, which is the
+// worst case for the search.
 func TestRepetitiveSecretsDoNotSlowTheSearch(t *testing.T) {
 	secret := strings.Repeat("a", 4000)
 	text := strings.Repeat("a", 10000)
@@ -367,7 +374,7 @@ func FuzzReader(f *testing.F) {
 		if len(whole) != len(text) || len(read) != len(text) {
 			t.Errorf("%d bytes became %d as a whole and %d in pieces, want the same length", len(text), len(whole), len(read))
 		}
-		// A value with a space may be only partly secret, and one with \ or % may look like an escape.
+		// Skip secrets that need not be masked literally: in "Bearer x" only a part is secret, and a backslash or "%" may be read as an escape.
 		if secrets == nil || strings.ContainsAny(secret, ` \%`) {
 			return
 		}

@@ -19,7 +19,8 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		clear(buffer) // The store must have made a copy, because callers may reuse the buffer.
+		// Overwrite the input to check that the store has copied it, because real callers reuse their buffers.
+		clear(buffer)
 		for _, item := range page.Items {
 			if !strings.Contains(text, string(item.Text)) || item.Tool == nil {
 				t.Errorf("got the item %+v, want a tool with a part of the text", item)

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-func TestClaimsChallengeIsInTheErrorOnceAStreamHasBegun(t *testing.T) {
+func TestOAuthClaimsChallengeIsSentInTheErrorBodyIfHeadersWereAlreadySent(t *testing.T) {
 	message, err := mcp.Parse([]byte(`{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"read"}}`))
 	if err != nil {
 		t.Fatal(err)

@@ -38,7 +38,7 @@ func TestStalledUploadIsAborted(t *testing.T) {
 	}
 }
 
-func TestCompleteUploadLeavesNoDeadline(t *testing.T) {
+func TestReadDeadlineIsClearedAfterTheRequestBodyIsRead(t *testing.T) {
 	for _, version := range []int{1, 2, 3} {
 		synctest.Test(t, func(t *testing.T) {
 			here, there := net.Pipe()

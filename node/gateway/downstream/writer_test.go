@@ -18,14 +18,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// wire is an http.ResponseWriter over a connection without buffers.
+// wire is an http.ResponseWriter that writes directly to a connection, so that a write blocks if the client does not read.
 type wire struct{ net.Conn }
 
 func (wire) Header() http.Header { return http.Header{} }
 func (wire) WriteHeader(int)     {}
 func (wire) Flush()              {}
 
-// valid is a stub for which the node is never stale and the caller never loses access.
+// The type valid is a stub whose checks always pass: the node's state is up to date, and the caller still has access.
 type valid struct{}
 
 func (valid) Within(time.Duration) (time.Duration, error)  { return 0, nil }

@@ -8,12 +8,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// peers holds the counts that other nodes have reported.
+// peers maps the id of a cluster-wide rate limit to the number of calls that other nodes have counted against it.
 type peers map[uint64]uint32
 
 func (p peers) Others(limit uint64) uint32 { return p[limit] }
 
-// takeAll takes requests until one is refused, without releasing any.
+// takeAll asks the limiter to admit requests until it refuses one, and checks the number admitted and the error. It returns the function
+// that releases the last admitted request.
 func takeAll(t *testing.T, l *Limiter, key Key, now time.Time, want int, wantRefusal string) (release func()) {
 	t.Helper()
 	for taken := 0; ; taken++ {

@@ -22,7 +22,8 @@ func TestPermitForDeletingASessionCannotAuthorizeAPOSTRequest(t *testing.T) {
 	}
 }
 
-// The scopes of a challenge reach the agent, in the link at which the user grants them.
+// The scopes in an upstream's WWW-Authenticate header become part of a link that the agent sees. An upstream that put the credential among
+// them would leak it to the agent.
 func TestScopeChallengeThatEchoesTheCredentialIsIgnored(t *testing.T) {
 	const secret = "token-0f9a8b7c6d5e4"
 	p := &Permit{

@@ -28,7 +28,7 @@ func FuzzExcerptIsOneShortLineWithoutSecrets(f *testing.F) {
 	})
 }
 
-func TestRefusalIsNotSharedWithAnotherCredential(t *testing.T) {
+func TestUpstreamsRefusalIsSharedOnlyAmongCallersWithTheSameCredential(t *testing.T) {
 	for name, test := range map[string]struct {
 		other pipeline.Identity
 		want  bool

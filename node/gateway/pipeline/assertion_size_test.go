@@ -14,7 +14,7 @@ type refusedWith int
 func (s refusedWith) Error() string       { return fmt.Sprint("status ", int(s)) }
 func (s refusedWith) UpstreamStatus() int { return int(s) }
 
-func TestRefusalOfALargeAssertionNamesTheRemedy(t *testing.T) {
+func TestErrorSuggestsARemedyIfAnUpstreamRejectsAnOversizedIdentityAssertion(t *testing.T) {
 	caller := identity.Caller{Agent: &raftfsm.Agent{Name: "A"}, User: &raftfsm.User{ID: "corp#ann"}}
 	for i := range 200 {
 		caller.Groups = append(caller.Groups, fmt.Sprintf("corp#%036d", i))

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAdviceNeverSuggestsALoginPageAsTheURL(t *testing.T) {
+func TestRedirectErrorNeverSuggestsALoginPageAsTheUpstreamURL(t *testing.T) {
 	for location, isSuggested := range map[string]bool{
 		"/mcp/": true, "https://new.example/v2/tools": true, "https://auth.example/mcp": true, "/authors": true,
 		"https://team.cloudflareaccess.com/cdn-cgi/access/login/crm.example?kid=1": false,

@@ -87,7 +87,8 @@ func TestSealedValuesAreBoundToTheirCallerAndUpstream(t *testing.T) {
 	}
 }
 
-// Clients move between old and new nodes during a rolling upgrade. The texts and bindings here are those of version 0.1.0.
+// During a rolling upgrade, clients carry encrypted session ids and cursors between old and new nodes. This test spells out the
+// formats of version 0.1.0.
 func TestSealedValuesAreCompatibleWithTheEarlierReleaseInBothDirections(t *testing.T) {
 	s, view := newSealer(t)
 	bindingOf := func(kind, detail string) crypto.Binding {
@@ -123,7 +124,8 @@ func TestSealedValuesAreCompatibleWithTheEarlierReleaseInBothDirections(t *testi
 	}
 }
 
-// A field that no Part clears could never be omitted, and one that two parts clear could be omitted by accident.
+// Identity.Without clears the fields that a Part flag selects. A field without a flag could never be left out of a cache key, and a field
+// with two flags could be left out by accident.
 func TestEachIdentityFieldExceptUpstreamIsClearedByExactlyOneFlag(t *testing.T) {
 	full := Identity{"c", 1, "t", "s", UpstreamID{"u", "url", 1}, 1, "a", [32]byte{1}, 1, 1, [32]byte{1}, "{}", [32]byte{1}}
 	for field := range reflect.TypeFor[Identity]().Fields() {

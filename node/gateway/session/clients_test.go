@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
-// At its own limit a caller loses its oldest sessions. At the global limit, the oldest session of any caller is evicted.
+// A caller that exceeds the per-caller limit on sessions loses its own oldest session. At the node's total limit, the oldest
+// session of any caller is evicted.
 func TestOldestClientSessionsAreEvicted(t *testing.T) {
 	k := NewClients()
 	set := func(caller, id string) {
@@ -52,8 +53,9 @@ func TestOldestClientSessionsAreEvicted(t *testing.T) {
 	}
 }
 
-// The subscribed URIs in all of a caller's sessions share one byte limit, at which its oldest sessions are evicted.
-func TestWatchedURIsAreBounded_Long(t *testing.T) {
+// The total size of the resource URIs to which one caller subscribes is limited across all its sessions. Beyond that limit, the caller's
+// oldest sessions are evicted.
+func TestMemoryForSubscribedResourceURIsIsLimitedPerCaller_Long(t *testing.T) {
 	k := NewClients()
 	const sessions = 2 * maxWatchedEach / maxWatchedURI / maxWatchedURIs
 	for i := range sessions * maxWatchedURIs {

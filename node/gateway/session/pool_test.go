@@ -27,11 +27,12 @@ func (h *held) Shrink()                { h.size = 1 }
 func (h *held) IsStateless() bool      { return h.stateless }
 func (h *held) Close(bool)             { h.closed = true }
 
-// opener is a fake that opens sessions modelled on its field like, or returns an error.
+// opener opens fake sessions for the pool. Each is a copy of the field named like. If err is set, opening fails instead.
 type opener struct {
-	like    held
-	err     error
-	own     bool // own marks the error as specific to one caller.
+	like held
+	err  error
+	// own is true if err concerns only the caller that tried to open the session, so that other waiting callers should try for themselves.
+	own     bool
 	unfit   bool
 	passive bool
 	opened  atomic.Int32
@@ -52,7 +53,7 @@ func (o *opener) Failed(error) bool { return o.own }
 
 func (o *opener) IsPassive() bool { return o.passive }
 
-// take returns a session that is in use.
+// take gets a session from the pool and does not release it, so the session stays in use.
 func take(t *testing.T, p *Pool[*held], key pipeline.Identity, by *opener) *held {
 	t.Helper()
 	s, err := p.Get(t.Context(), key, by)
@@ -62,7 +63,7 @@ func take(t *testing.T, p *Pool[*held], key pipeline.Identity, by *opener) *held
 	return s
 }
 
-// use returns a session that has been used and is idle.
+// The function use gets a session from the pool and releases it at once, so the returned session is idle.
 func use(t *testing.T, p *Pool[*held], key pipeline.Identity, by *opener) *held {
 	t.Helper()
 	s := take(t, p, key, by)
@@ -113,7 +114,8 @@ func TestPoolSharesStatelessSessionsAmongCallers(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if by.opened.Load() != 2 { // The pool learns only from the first session that the upstream is stateless.
+	// Two sessions are expected: the first client's, which reveals that the upstream is stateless, and one that the other clients share.
+	if by.opened.Load() != 2 {
 		t.Errorf("%d sessions for three clients of three agents, want 2", by.opened.Load())
 	}
 	if _, err := p.Get(t.Context(), pipeline.Identity{Upstream: pipeline.UpstreamID{Name: "u"}, Account: "another"}, by); err != nil ||
@@ -128,7 +130,8 @@ func TestPoolLetsWaitersRetryAfterAnotherCallersFailure(t *testing.T) {
 	if _, err := p.Get(t.Context(), pipeline.Identity{}, &opener{err: down}); !errors.Is(err, down) || len(p.entries) != 0 {
 		t.Errorf("Get with the upstream down = %v with %d entries, want its error and none", err, len(p.entries))
 	}
-	// A caller that waits for another caller's session does not share that caller's failure.
+	// A second caller waits while the first opens a session. If that fails for a reason specific to the first caller, the second
+	// must open its own session.
 	e, _ := p.reserve(pipeline.Identity{}, false)
 	waited := make(chan error)
 	by := &opener{}
@@ -183,7 +186,8 @@ func TestPoolRefusesRatherThanEvictASessionInUse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, by := NewPool[*held](), &opener{}
 		var all []*held
-		for _, caller := range []string{"A", "B"} { // A's sessions leave room for B's
+		// Each of the two callers takes as many sessions as one caller may have. Together they fill the pool.
+		for _, caller := range []string{"A", "B"} {
 			for i := range maxSessionsEach {
 				all = append(all, take(t, p, keyOf(caller, i), by))
 			}
@@ -210,7 +214,7 @@ func TestPoolRefusesRatherThanEvictASessionInUse(t *testing.T) {
 	})
 }
 
-func TestListeningDoesNotProlongASession(t *testing.T) {
+func TestListeningForNotificationsDoesNotResetASessionsIdleTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPool[*held]()
 		s := use(t, p, keyOf("A", 0), &opener{})
@@ -253,7 +257,7 @@ func TestWaitingCallsAreLimitedPerCallerAndResumedOnce(t *testing.T) {
 	}
 }
 
-// heldOpener opens its first session only when it is released.
+// heldOpener blocks each attempt to open a session until the test signals on the channel release.
 type heldOpener struct {
 	opener
 	release chan struct{}

@@ -53,7 +53,8 @@ func (signatures) IsSignedBy(node, what string, message, voucher []byte) bool {
 	return bytes.Equal(sum, voucher)
 }
 
-// An edge gossips reports in its own name and in the names of other nodes.
+// Nodes gossip how many calls they have counted against a cluster-wide rate limit. A compromised node must not be able to
+// forge another node's report.
 func TestForgedGossipAboutRateLimitUsageIsIgnored(t *testing.T) {
 	const self, other = "self", "other"
 	b := New(Config{
@@ -74,7 +75,8 @@ func TestForgedGossipAboutRateLimitUsageIsIgnored(t *testing.T) {
 	for _, c := range []struct {
 		what    string
 		message []byte
-		counts  uint32 // counts is the expected number of calls charged to the limit afterwards.
+		// counts is how many calls of other nodes the rate limit should count after the message has been received.
+		counts uint32
 	}{
 		{"nothing", nil, 0},
 		{"half a message", []byte{useVersion, 255}, 0},

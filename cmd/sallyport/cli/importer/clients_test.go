@@ -8,8 +8,8 @@ import (
 	"testing"
 )
 
-// Each client has its own format for a server with a key, a server with a sign-in, and a program.
-func TestFormatsOfAllClientsAreRead(t *testing.T) {
+// MCP clients differ in how their configuration files describe a server with an API key, a server with OAuth, and a local program.
+func TestImportReadsTheConfigFormatOfEverySupportedClient(t *testing.T) {
 	const (
 		key   = "tickets https://tickets.example/mcp Authorization=Bearer canary"
 		login = "calendar https://calendar.example/mcp OAuth"
@@ -18,7 +18,8 @@ func TestFormatsOfAllClientsAreRead(t *testing.T) {
 	for name, c := range map[string]struct {
 		path, content string
 		want          want
-		replacement   string // replacement is the expected client configuration, without whitespace.
+		// replacement is the expected client configuration after the import, which points at the gateway. Whitespace is left out.
+		replacement string
 	}{
 		"Codex": {
 			"/home/ada/.codex/config.toml", `
@@ -176,7 +177,7 @@ mcpServers:
 				t.Fatal(err)
 			}
 			checkResult(t, result, c.want)
-			// These clients have formats of their own, and the others share one.
+			// The following clients each have their own configuration format, so the importer must name the client when it reports the format.
 			own := []string{"Codex", "Goose", "Continue", "Zed", "opencode"}
 			if client := strings.Fields(name)[0]; slices.Contains(own, client) && !strings.Contains(result.Form, client) {
 				t.Errorf("the file was recognized as the format of %s, want %s", result.Form, client)
@@ -194,7 +195,8 @@ mcpServers:
 	}
 }
 
-// A reference in another client's syntax is not a secret, and a secret that contains $ is not a reference.
+// Clients write references to variables as $TOKEN, {env:TOKEN}, %TOKEN% and so on. The importer must not store such a reference as the
+// secret, nor mistake a password that contains "$" for a reference.
 func TestVariableReferencesAreRecognizedInEachClientsSyntax(t *testing.T) {
 	for value, want := range map[string]string{
 		"Bearer $TOKEN": "refers to ${TOKEN}", "{env:TOKEN}": "refers to ${env:TOKEN}", "%TOKEN%": "refers to ${TOKEN}",

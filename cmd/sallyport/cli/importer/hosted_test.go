@@ -63,7 +63,8 @@ func TestSecretsInLoaderAndRegistryVariablesAreNotWrittenToTheHostConfig(t *test
 }
 
 func TestSecretsInArgumentsAreReportedWithoutTheirValue(t *testing.T) {
-	for line, want := range map[string]string{ // In each key, "|" separates the arguments.
+	// Each key lists a program's arguments, separated by "|". Its value says which argument must be reported as a secret, if any.
+	for line, want := range map[string]string{
 		"--api-key|canary": "argument 2 ",
 		"-u|admin:canary":  "argument 2 ",
 		"-p|S3canary!":     "argument 2 ",

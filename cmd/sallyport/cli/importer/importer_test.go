@@ -14,12 +14,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-// want is the expected summary of a fixture.
+// want is the expected result of importing a sample client configuration.
 type want struct {
-	upstreams []string // Each entry has an upstream's name, its address, and its headers with their values.
+	// upstreams describes each imported upstream in the form "NAME URL HEADER=VALUE".
+	upstreams []string
 	skipped   []string
-	problems  []string // Each entry has the form "server: part of the message".
-	missing   []string
+	// problems lists the expected problems, each in the form "SERVER: part of the message".
+	problems []string
+	missing  []string
 }
 
 func environ(values map[string]string) func(string) (string, bool) {
@@ -161,7 +163,8 @@ func checkResult(t *testing.T, result Result, want want) {
 	checkNoSecret(t, result)
 }
 
-// checkLines checks that each line has the server and the text of its pattern.
+// checkLines compares got with want line by line. A line of want has the form "SERVER: TEXT", and matches a line about that
+// server which contains the text.
 func checkLines(t *testing.T, what string, got, want []string) {
 	t.Helper()
 	if len(got) != len(want) {
@@ -176,7 +179,7 @@ func checkLines(t *testing.T, what string, got, want []string) {
 	}
 }
 
-// checkNoSecret checks that no printable part of the result contains a secret of the fixtures.
+// checkNoSecret fails the test if printing the import's result reveals a secret. The secrets in the sample files contain the word "canary".
 func checkNoSecret(t *testing.T, result Result) {
 	t.Helper()
 	replacement, err := result.Replacement("https://node.example:8443/")
@@ -220,7 +223,7 @@ func TestImportWarnsAboutServersThatMayNotWork(t *testing.T) {
 	}
 }
 
-// A key in the URL is stored as a hidden credential, so it needs no note.
+// The gateway stores an API key that is part of a URL as a hidden credential, so the importer has no reason to warn about it.
 func TestKeyInURLIsImportedWithoutAWarning(t *testing.T) {
 	result, err := Parse([]byte(`{"mcpServers": {"a": {"url": "https://a.example/mcp?api_key=${KEY:-canary}"}}}`), "", Options{})
 	if err != nil || len(result.Upstreams) != 1 {
@@ -231,7 +234,7 @@ func TestKeyInURLIsImportedWithoutAWarning(t *testing.T) {
 	}
 }
 
-func TestUnusableServersAreReported(t *testing.T) {
+func TestImportReportsInvalidOrUnsupportedServerEntries(t *testing.T) {
 	cases := map[string]struct{ server, problem string }{
 		"web socket":         {`{"type": "ws", "url": "wss://a.example"}`, `transport "ws"`},
 		"no URL":             {`{"url": "a.example/mcp"}`, "not an http or https URL"},
@@ -267,7 +270,7 @@ func TestUnusableServersAreReported(t *testing.T) {
 	}
 }
 
-func TestInvalidFilesAreRefused(t *testing.T) {
+func TestImportRefusesInvalidClientConfigFiles(t *testing.T) {
 	cases := map[string]struct{ content, err string }{
 		"empty":               {"", "unexpected end"},
 		"not JSON":            {"{\n  \"mcpServers\": {,}\n}", "line 2"},

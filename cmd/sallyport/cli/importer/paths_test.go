@@ -10,7 +10,8 @@ import (
 	"testing"
 )
 
-// parseOnMachine parses an entry in which ROOT is a directory with a user's home, the host's file, and some programs.
+// parseOnMachine imports one server entry of a client configuration. It first replaces "ROOT" in the entry with a temporary directory that
+// contains a user's home, the configuration file of `sallyport host`, and some programs.
 func parseOnMachine(t *testing.T, entry string, edits ...func(*Options)) (result Result, root string) {
 	t.Helper()
 	root = resolve(t.TempDir())
@@ -33,7 +34,7 @@ func parseOnMachine(t *testing.T, entry string, edits ...func(*Options)) (result
 	})...), root
 }
 
-func TestServersThatNeedTheUsersMachineStayInTheClient(t *testing.T) {
+func TestImportSkipsServersThatMustRunOnTheUsersMachine(t *testing.T) {
 	for entry, want := range map[string]string{
 		`"command": "C:\\tools\\tracker.bat"`:                                   "only on Windows",
 		`"command": "powershell", "args": ["-File", "a.ps1"]`:                   "only on Windows",

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestHeaderIsPlainOnlyIfNeitherNameNorValueCouldBeASecret(t *testing.T) {
+func TestHeaderIsImportedAsPlainTextOnlyIfNeitherNameNorValueSuggestsASecret(t *testing.T) {
 	env := func(string) (string, bool) { return "acme", true }
 	for _, test := range []struct {
 		name, value string
@@ -36,7 +36,7 @@ func TestHeaderIsPlainOnlyIfNeitherNameNorValueCouldBeASecret(t *testing.T) {
 	}
 }
 
-func TestHeadersThatTheGatewaySetsAreLeftOut(t *testing.T) {
+func TestImportOmitsHeadersThatTheGatewaySetsItself(t *testing.T) {
 	for _, name := range []string{"Accept-Encoding", "accept", "Origin", "Content-Length", "Sec-Fetch-Mode", "MCP-Protocol-Version"} {
 		file := fmt.Sprintf(`{"mcpServers": {"a": {"url": "https://a.example", "headers": {%q: "identity"}}}}`, name)
 		result, err := Parse([]byte(file), "", Options{})

@@ -20,7 +20,8 @@ func TestTokensAreStoredPerURLAndAgent(t *testing.T) {
 	}
 	type look struct{ path, agent, preferred, want, wantErr string }
 	cases := map[string]struct {
-		earlier bool // earlier is set if the profile has a token that an earlier version stored.
+		// earlier makes the test start with a token in the format of older Sallyport versions, which stored one token per node.
+		earlier bool
 		saves   []save
 		looks   []look
 	}{

@@ -22,7 +22,7 @@ import (
 
 const node = "https://127.0.0.1:8443"
 
-// memoryRing is a keyring that works, or that fails with err.
+// memoryRing is an in-memory fake of the operating system's keyring. If err is set, its operations fail.
 type memoryRing struct {
 	secrets map[string]string
 	err     error
@@ -91,7 +91,7 @@ func newCA(t *testing.T) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})
 }
 
-func TestSavedTokensAreResolved(t *testing.T) {
+func TestSavedTokensAreReadBackFromTheKeyringOrAFile(t *testing.T) {
 	for name, ring := range map[string]*memoryRing{"keyring": workingRing(), "file": brokenRing()} {
 		t.Run(name, func(t *testing.T) {
 			dir := filepath.Join(t.TempDir(), "sallyport")
@@ -135,7 +135,8 @@ func TestSavedTokensAreResolved(t *testing.T) {
 	}
 }
 
-// checkNoSecret fails the test if a token is in a file that must not contain it, or if other users can read a file.
+// checkNoSecret fails the test if a file in dir is readable by other users, or contains one of the tokens. Files in the folder "tokens" may
+// contain them, unless the parameter anywhere is true.
 func checkNoSecret(t *testing.T, dir string, anywhere bool, tokens ...crypto.Secret) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
@@ -410,7 +411,7 @@ func TestDifferentOriginsGetDistinctPortableFileNames(t *testing.T) {
 	}
 }
 
-// silentRing is a keyring that asks the user for a password and never gets it.
+// silentRing is a fake keyring whose operations block, like a locked keyring that waits for the user's password.
 type silentRing struct{ end chan struct{} }
 
 func (r silentRing) Set(string, string, string) error { <-r.end; return nil }
@@ -442,7 +443,7 @@ func TestUnresponsiveKeyringTimesOut(t *testing.T) {
 	})
 }
 
-func TestLoadUsesConfigDir(t *testing.T) {
+func TestProfileIsLoadedFromTheConfiguredDirectory(t *testing.T) {
 	dir := t.TempDir()
 	t.Setenv("SALLYPORT_CONFIG_DIR", dir)
 	t.Setenv("SALLYPORT_ADDR", "")

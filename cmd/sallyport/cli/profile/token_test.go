@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-func TestOnlyTheGivenAdminTokenIsForgotten(t *testing.T) {
+func TestSavedAdminTokenIsDeletedOnlyIfItMatchesTheGivenOne(t *testing.T) {
 	for _, ring := range []*memoryRing{workingRing(), brokenRing()} {
 		dir, token := t.TempDir(), newToken(t, crypto.AdminToken)
 		p := mustLoad(t, dir, nil, ring)

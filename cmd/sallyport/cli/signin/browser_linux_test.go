@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestBrowserVariableNamesTheProgram(t *testing.T) {
+func TestBrowserEnvironmentVariableSelectsTheProgramThatOpensURLs(t *testing.T) {
 	const address = "https://gateway.example/?a=%s&b=$(c) d"
 	dir := t.TempDir()
 	opened := filepath.Join(dir, "opened")

@@ -14,7 +14,7 @@ import (
 
 const lastPage = "http://127.0.0.1:1/callback?code=secret&iss=gateway&state=ours"
 
-// unreachable is a loopback port at which no browser arrives.
+// unreachable is a listener that never accepts the browser's redirect, so a sign-in can finish only with a pasted URL.
 type unreachable struct{ net.Listener }
 
 func (unreachable) Accept() (net.Conn, error) { return nil, net.ErrClosed }
@@ -80,7 +80,8 @@ func TestAbandonedSignInDoesNotConsumeTheURLPastedForTheNextOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		in, keyboard := io.Pipe()
 		paste := NewPaste(in, t.Fatalf)
-		_, _ = awaitPaste(t, paste) // The first sign-in gives up while its read is still in progress.
+		// Nothing is pasted, so the first sign-in times out. Its read of stdin stays pending, and must not swallow the next line.
+		_, _ = awaitPaste(t, paste)
 		go fmt.Fprintln(keyboard, lastPage)
 		if code, err := awaitPaste(t, paste); code != "secret" {
 			t.Errorf("code of the second sign-in = %q (err %v), want secret", code, err)

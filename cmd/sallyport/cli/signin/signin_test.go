@@ -18,15 +18,17 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-// gateway is the MCP endpoint /mcp/u and an authorization server, whose responses a test can change.
+// gateway is a fake gateway with the MCP endpoint /mcp/u and an OAuth authorization server. Tests change its responses through its fields.
 type gateway struct {
 	*httptest.Server
-	t         *testing.T
-	resource  map[string]any
-	server    map[string]any
-	own       bool       // own is set if the gateway provides a client id for the command.
-	answer    url.Values // answer has the parameters of the redirect, besides the state.
-	token     string     // token is the body of the token endpoint's response.
+	t        *testing.T
+	resource map[string]any
+	server   map[string]any
+	// own makes the gateway offer a built-in OAuth client id for the sallyport command, so that the command need not register a client.
+	own bool
+	// answer holds the query parameters with which the browser is redirected back after sign-in. The method browse adds "state".
+	answer    url.Values
+	token     string // token is the body of the token endpoint's response.
 	status    int
 	challenge string
 	asked     url.Values // asked is the form that the token endpoint received.
@@ -83,7 +85,8 @@ func (g *gateway) write(w http.ResponseWriter, status int, body any) {
 	}
 }
 
-// browse acts as the browser in which the user opens the address.
+// browse simulates the user's browser for an authorization URL. It visits the redirect URI twice: first with a wrong state, which must be
+// ignored, and then with the right one.
 func (g *gateway) browse(address string) {
 	at, err := url.Parse(address)
 	if err != nil {

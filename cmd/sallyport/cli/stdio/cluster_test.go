@@ -27,13 +27,16 @@ const testCluster = "test"
 
 // fakeCluster is a set of fake nodes on loopback, each behind its own simulated network path.
 type fakeCluster struct {
-	t            *testing.T
-	authority    *crypto.Authority
-	network      *transport.Client
-	sessions     atomic.Int32
-	silenceLimit time.Duration // silenceLimit configures the relays that connect starts.
-	probeTimeout time.Duration // probeTimeout configures the same relays.
-	pings        atomic.Int32  // pings counts the pings that the relays have sent.
+	t         *testing.T
+	authority *crypto.Authority
+	network   *transport.Client
+	sessions  atomic.Int32
+	// silenceLimit, if set, overrides how long a relay waits for a call's response from a node that has stopped responding.
+	silenceLimit time.Duration
+	// probeTimeout, if set, overrides how long a relay waits for a node to answer a ping.
+	probeTimeout time.Duration
+	// pings counts the liveness checks that relays have sent to the cluster's nodes.
+	pings atomic.Int32
 }
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
@@ -57,20 +60,24 @@ func newCluster(t *testing.T) *fakeCluster {
 	return c
 }
 
-// fakeNode is a node with an upstream that has a tool "read", a tool "write" and notifications.
+// fakeNode imitates a gateway node. It serves an idempotent tool "read", a non-idempotent tool "write", and notifications.
 type fakeNode struct {
 	cluster *fakeCluster
 	name    string
 	path    *netPath
 	seen    *journal
 	unready atomic.Bool
-	tools   chan string   // tools delivers the results for which tool calls wait.
-	events  chan string   // events are sent on the GET stream or a subscription.
-	ends    chan struct{} // A value on ends closes a subscription gracefully.
+	// A tool call blocks until the test sends its result on the channel tools.
+	tools chan string
+	// The node forwards each value from the channel events to the client's open notification stream.
+	events chan string
+	// Sending on the channel ends makes the node close the open notification stream gracefully.
+	ends chan struct{}
 
-	mu        sync.Mutex
-	nodes     []nodeRecord
-	authority string // authority is the CA that the node reports.
+	mu    sync.Mutex
+	nodes []nodeRecord
+	// authority is the cluster's CA certificate in PEM, which the node includes in its list of nodes.
+	authority string
 	asServe   *server
 }
 
@@ -115,7 +122,8 @@ func (c *fakeCluster) nodeOn(name string, delay time.Duration, noUDP bool) *fake
 		tools: make(chan string, 10), events: make(chan string, 10), ends: make(chan struct{}, 1),
 	}
 	n.asServe = c.serve(n)
-	// On a busy machine TCP may win the race for the first connection, and the client then keeps to it at that address.
+	// The client dials QUIC and TCP, and keeps using whichever connects first to an address. On a busy machine TCP may win, so retry with a
+	// new address until HTTP/3 is used.
 	for range 10 {
 		n.path = startPath(c.t, n.asServe.Addr().String(), delay, noUDP)
 		if noUDP || n.answersOverHTTP3() {
@@ -137,7 +145,7 @@ func (n *fakeNode) answersOverHTTP3() bool {
 
 func (n *fakeNode) origin() string { return "https://" + n.path.address }
 
-// given returns the node as a user would configure it for the relay.
+// The method given returns the URL, token and transport with which a user would configure the relay to use this node.
 func (n *fakeNode) given() Node {
 	return Node{URL: n.origin() + "/mcp/u", Token: crypto.SecretString(canary), Transport: pingCounter{n.cluster.network, &n.cluster.pings}}
 }
@@ -152,7 +160,7 @@ func (p pingCounter) Ping(ctx context.Context, host string) error {
 	return p.Client.Ping(ctx, host)
 }
 
-// record returns the cluster's signed record of the node.
+// record returns this node's entry for the cluster's list of nodes, signed by the cluster's CA.
 func (n *fakeNode) record(index uint64) nodeRecord {
 	n.cluster.t.Helper()
 	return signed(n.cluster.t, n.cluster.authority, nodeRecord{ID: n.name, Region: "eu", Role: "voter", URL: n.origin(), Index: index})
@@ -269,7 +277,7 @@ func (n *fakeNode) stream(w http.ResponseWriter, r *http.Request, m message) {
 	}
 }
 
-// trusting makes the nodes in list trust the cluster's CA, so that the relay can discover other nodes through them.
+// trusting adds the cluster's CA to each node configuration in list, so that the relay can verify the other nodes that it discovers.
 func (c *fakeCluster) trusting(list ...Node) []Node {
 	for i := range list {
 		list[i].Discovery = &Discovery{CA: c.authority.CertPEM()}
@@ -282,7 +290,7 @@ func (c *fakeCluster) connect(list ...Node) *client {
 	return newLineClient(c.t, startRelayWith(c.t, Config{Nodes: list, silenceLimit: c.silenceLimit, probeTimeout: c.probeTimeout}))
 }
 
-// waitForLog waits for a line of the relay's log.
+// waitForLog waits until the relay's log contains the given text.
 func (c *client) waitForLog(part string) {
 	c.t.Helper()
 	waitUntil(c.t, fmt.Sprintf("%q on stderr", part), func() bool { return strings.Contains(c.logs.String(), part) })

@@ -17,10 +17,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-// fakeInternet answers health checks and requests for the node list in virtual time.
+// fakeInternet is an HTTP transport that answers health checks and requests for the node list for any host. It has no sockets,
+// so it works under synctest.
 type fakeInternet struct {
-	mu       sync.Mutex
-	lists    map[string]nodeList // lists maps a host to its node list. The key "" is the default.
+	mu sync.Mutex
+	// lists maps a host name to the list of cluster nodes that the host serves. Hosts without an entry serve the list under "".
+	lists    map[string]nodeList
 	down     map[string]bool
 	measured map[string]bool
 	cache    []byte
@@ -30,7 +32,7 @@ func newInternet(list nodeList) *fakeInternet {
 	return &fakeInternet{lists: map[string]nodeList{"": list}, down: map[string]bool{}, measured: map[string]bool{}}
 }
 
-// RoundTrip takes 10 ms for hosts whose name begins with "near", and 100 ms for the others.
+// RoundTrip simulates distance: a request takes 10 ms if the host's name begins with "near", and 100 ms otherwise.
 func (f *fakeInternet) RoundTrip(r *http.Request) (*http.Response, error) {
 	host := r.URL.Host
 	time.Sleep(map[bool]time.Duration{true: 10, false: 100}[strings.HasPrefix(host, "near")] * time.Millisecond)
@@ -69,7 +71,8 @@ func (f *fakeInternet) change(edit func()) {
 	edit()
 }
 
-// connect returns the nodes of a run for https://given, once the first has been chosen. ca is the CA that the user has configured.
+// connect creates a relay's node pool with the single configured node https://given, and waits until the pool has chosen a node to use. The
+// parameter ca is the CA certificate that the user has configured, if any.
 func (f *fakeInternet) connect(t *testing.T, ca []byte) *nodes {
 	t.Helper()
 	discovery := &Discovery{CA: ca, Cache: f, Transport: func([]byte) http.RoundTripper { return f }}
@@ -88,7 +91,8 @@ func (n *nodes) hosts() (current string, all []string) {
 	return n.current.url.Host, all
 }
 
-// newList returns the list of a new cluster. Each host has the form REGION or REGION-NUMBER.
+// newList creates a cluster CA, and returns a signed node list with one node for each host. A host name such as "far-2" puts its
+// node in the region "far".
 func newList(t *testing.T, hosts ...string) nodeList {
 	t.Helper()
 	authority, err := crypto.NewAuthority(testCluster, time.Now())
@@ -103,7 +107,7 @@ func newList(t *testing.T, hosts ...string) nodeList {
 	return list
 }
 
-func TestClusterCAIsLearnedUnlessOneIsConfigured(t *testing.T) {
+func TestRelayTakesTheClusterCAFromTheNodeListUnlessOneIsConfigured(t *testing.T) {
 	list, foreign := newList(t, "near"), newList(t)
 	silent := list
 	silent.Authority = ""

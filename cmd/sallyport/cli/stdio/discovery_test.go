@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-// believer accepts every node record as valid, except those of the node "liar".
+// believer is a fake signature verifier. It accepts the record of every node except the one named "liar".
 type believer struct{}
 
 func (believer) VerifyDescriptor(d crypto.Descriptor, _ []byte) error {
@@ -23,7 +23,7 @@ func (believer) VerifyDescriptor(d crypto.Descriptor, _ []byte) error {
 	return nil
 }
 
-// addresses returns the known addresses, except for the configured one.
+// addresses returns the URLs of the discovered nodes. It skips the first node, which the user configured.
 func (n *nodes) addresses() []string {
 	var list []string
 	for _, one := range n.list[1:] {
@@ -39,7 +39,7 @@ func oneNode(t *testing.T) *nodes {
 	return believing(n)
 }
 
-// believing lets the first node of n supply lists, without scanning in the background.
+// believing makes the pool n accept node lists from its first node with a fake signature check. It starts no background search for nodes.
 func believing(n *nodes) *nodes {
 	first := n.list[0]
 	first.directory = &directory{configured: first, pinned: true, verifier: believer{}, transport: first.Transport}
@@ -194,7 +194,7 @@ func FuzzNodeList(f *testing.F) {
 	})
 }
 
-// The node responds with an endless body.
+// The node sends a node list that never ends, so the relay must stop reading at its size limit.
 func TestOversizedNodeListIsRejected(t *testing.T) {
 	n := oneNode(t)
 	n.list[0].Transport = endless{}
@@ -203,7 +203,7 @@ func TestOversizedNodeListIsRejected(t *testing.T) {
 	}
 }
 
-func TestTrustVerifiesOnlyWithClusterCAs(t *testing.T) {
+func TestNodeRecordsAreVerifiedOnlyWithTheClusterCAsInABundle(t *testing.T) {
 	authority, err := crypto.NewAuthority(testCluster, time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -217,7 +217,7 @@ func TestTrustVerifiesOnlyWithClusterCAs(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// This certificate is not a cluster's CA certificate.
+	// Issue a server certificate, to test CA bundles that contain something other than a cluster's CA.
 	leaf, err := authority.IssueServer([]string{"a.example"}, time.Now(), time.Hour)
 	if err != nil {
 		t.Fatal(err)

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// deadline allows a busy machine time for a step that should take less than a second. If the relay did not monitor its node, the step
-// would take 30 s.
+// deadline is the longest that a failover may take. It normally takes under a second, and the rest is a margin for busy machines. A relay
+// that did not monitor its node would need 30 s.
 const deadline = 10 * time.Second
 
-// eras has a request builder for each protocol era.
+// eras has a request builder for each generation of MCP: "legacy" (up to 2025-11-25, with sessions) and "modern" (2026-07-28, stateless).
 var eras = map[string]func(id, method, params string) string{
 	"legacy": func(id, method, params string) string {
 		return fmt.Sprintf(`{"jsonrpc":"2.0","id":%s,"method":%q,"params":{%s}}`, id, method, strings.TrimPrefix(params, ","))
@@ -29,7 +29,7 @@ func (c *fakeCluster) pair(noUDP bool) (first, second *fakeNode) {
 	return first, second
 }
 
-// use starts a relay, and waits until it has chosen the first node.
+// The method use starts a relay for the given nodes, and waits until the relay has chosen the first of them.
 func (c *fakeCluster) use(list ...*fakeNode) *client {
 	c.t.Helper()
 	var given []Node
@@ -45,7 +45,8 @@ func (c *fakeCluster) use(list ...*fakeNode) *client {
 	return client
 }
 
-// start makes a client of that era ready to call tools.
+// start starts a relay and returns a client that has listed the tools. The parameter era selects the MCP revision: "legacy"
+// (with a session) or "modern".
 func (c *fakeCluster) start(era string, list ...*fakeNode) *client {
 	c.t.Helper()
 	client := c.use(list...)
@@ -57,7 +58,8 @@ func (c *fakeCluster) start(era string, list ...*fakeNode) *client {
 	return client
 }
 
-// answers reads n lines and sorts them by id, which is one digit.
+// answers reads n responses from the relay and sorts them by request id. Sorting them as text is enough, because
+// the tests use one-digit ids.
 func (c *client) answers(n int) []string {
 	c.t.Helper()
 	var lines []string
@@ -68,7 +70,7 @@ func (c *client) answers(n int) []string {
 	return lines
 }
 
-// A node dies while an idempotent call and another call are in flight.
+// A node dies while two calls are in flight. The relay must repeat the idempotent call at another node, and fail the other call.
 func TestFailoverRetriesOnlyIdempotentCalls_Long(t *testing.T) {
 	t.Parallel()
 	deaths := map[string]func(*netPath){
@@ -80,7 +82,9 @@ func TestFailoverRetriesOnlyIdempotentCalls_Long(t *testing.T) {
 			for way, noUDP := range map[string]bool{"HTTP3": false, "HTTP2": true} {
 				t.Run(name+" "+era+" "+way, func(t *testing.T) {
 					c := newCluster(t)
-					if name == "vanished" { // Only a silent node needs silenceLimit: a closed port must fail the calls by itself.
+					// Shorten the timeout only for the node that drops packets. A killed node closes its ports, which the relay must notice without
+					// waiting for that timeout.
+					if name == "vanished" {
 						c.silenceLimit = callSilence
 					}
 					first, second := c.pair(noUDP)
@@ -116,7 +120,7 @@ func TestFailoverRetriesOnlyIdempotentCalls_Long(t *testing.T) {
 							t.Error("the writing call was retried")
 						}
 					}
-					// New requests go to the live node.
+					// After the failover, new requests must go to the second node.
 					client.send(request("3", "ping", ""))
 					client.expect(`{"jsonrpc":"2.0","id":3,"result":"second"}`)
 					client.end()
@@ -170,7 +174,8 @@ func TestCallFailsOverIfTheNodeDiesWhileDialling(t *testing.T) {
 	client.end()
 }
 
-// No node responds for a while, so the relay has no reason to blame the node in use.
+// All nodes become unreachable at once, as when a laptop loses its network. The relay must keep waiting for the running
+// call instead of failing it.
 func TestCallsSurviveALocalNetworkOutage(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -188,7 +193,7 @@ func TestCallsSurviveALocalNetworkOutage(t *testing.T) {
 	client.end()
 }
 
-// The only node restarts, and does not know the connections of its previous process.
+// The only node restarts at the same address, and so loses its connections. The relay must reconnect, and repeat only the idempotent call.
 func TestRestartedNodeIsReconnected(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
@@ -217,20 +222,23 @@ func TestDrainingNodeHandsOverToAnother_Long(t *testing.T) {
 	for way, noUDP := range map[string]bool{"HTTP3": false, "HTTP2": true} {
 		t.Run(way, func(t *testing.T) {
 			c := newCluster(t)
-			c.probeTimeout = testTime // a busy machine can delay a ping for so long that the relay is right to leave the node
+			// Use a long ping timeout. On a busy machine, a late ping would otherwise make the relay abandon the first node and its running call.
+			c.probeTimeout = testTime
 			first, second := c.pair(noUDP)
 			client := c.start("legacy", first, second)
 			client.send(eras["legacy"]("1", "tools/call", `,"name":"write"`))
 			first.seen.waitFor(t, map[bool]string{false: "HTTP/3.0", true: "HTTP/2.0"}[noUDP]+" POST tools/call write session-1")
 			first.unready.Store(true)
-			first.ends <- struct{}{} // This closes the GET stream.
+			// The first node closes the client's notification stream, as a real node does when it shuts down.
+			first.ends <- struct{}{}
 			stopped := make(chan error, 1)
 			go func() {
 				ctx, cancel := context.WithTimeout(context.Background(), testTime)
 				defer cancel()
 				stopped <- first.asServe.Shutdown(ctx)
 			}()
-			for i := range 5 { // Some requests are sent before the relay notices the shutdown, and some after.
+			// Send several requests, so that some go out before the relay notices the shutdown and some after. All must succeed.
+			for i := range 5 {
 				client.send(eras["legacy"](fmt.Sprint(i+2), "ping", ""))
 				if line := client.next(); strings.Contains(line, "error") {
 					t.Errorf("ping = %s, want a result", line)
@@ -266,7 +274,7 @@ func TestStreamMovesToAnotherNodeWithoutWaitingForTheRetryDelay(t *testing.T) {
 	client.end()
 }
 
-// The test kills only the node at which a session and a subscription are open.
+// The node that serves the client's notification stream goes away. The relay must reopen the stream at the second node.
 func TestStreamsReopenOnAnotherNode_Long(t *testing.T) {
 	t.Parallel()
 	t.Run("legacy", func(t *testing.T) {
@@ -327,7 +335,8 @@ func TestRelayFailsOverToANodeThatJoinedLater(t *testing.T) {
 	client.initialize()
 	first.seen.waitFor(t, "HTTP/3.0 GET session-1")
 	first.lists(first.record(1), second.record(2))
-	client.send(`{"jsonrpc":"2.0","id":1,"method":"stale"}`) // The response to this request makes the relay look for other nodes.
+	// The fake node answers the method "stale" with an error about outdated state, which makes the relay fetch the node list again.
+	client.send(`{"jsonrpc":"2.0","id":1,"method":"stale"}`)
 	client.next()
 	client.waitForLog("discovered a node")
 	first.path.kill()
@@ -337,7 +346,7 @@ func TestRelayFailsOverToANodeThatJoinedLater(t *testing.T) {
 	client.end()
 }
 
-// The node reports that it is not ready, although it would still answer.
+// The first node starts to fail its readiness check. The relay must move to the second node, although the first still answers requests.
 func TestRelaySwitchesAwayFromAnUnreadyNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)

@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// The test uses the SDK's client on stdio, the relay, QUIC, and the SDK's server.
+// This is an end-to-end test: the MCP SDK's client talks to the relay over stdio, and the relay talks to the SDK's server over HTTP/3.
 func TestRelayWorksOverHTTP3(t *testing.T) {
 	for name, c := range map[string]struct {
 		version string

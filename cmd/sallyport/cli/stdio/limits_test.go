@@ -21,14 +21,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// echo answers every request with its method.
+// echo starts a fake node that answers every request with the name of the request's method.
 func echo(t *testing.T) *httptest.Server {
 	return startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 		answerJSON(w, http.StatusOK, result(m, `"`+m.Method+`"`))
 	})
 }
 
-func TestInvalidLinesAreRefused(t *testing.T) {
+func TestRelayAnswersInvalidStdinLinesWithJSONRPCErrors(t *testing.T) {
 	t.Parallel()
 	cases := map[string]struct {
 		line string
@@ -91,7 +91,7 @@ func TestLastLineWithoutNewlineIsRelayed(t *testing.T) {
 	}
 }
 
-func TestLinesAreForwardedUnchanged(t *testing.T) {
+func TestRelayForwardsMessagesByteForByte(t *testing.T) {
 	const line = `{"id" : 9007199254740993,"x":1,"x":2,"jsonrpc":"2.0","method":"tools/call","params":{"a":1.0,"b":"\u003c"},"vendor":[ ]}`
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if body, err := io.ReadAll(r.Body); err != nil || string(body) != line {
@@ -127,7 +127,7 @@ func TestRequestsInFlightAreLimited(t *testing.T) {
 	client.end()
 }
 
-func TestDuplicateIDIsRefused(t *testing.T) {
+func TestRelayRefusesARequestWhoseIDIsAlreadyInFlight(t *testing.T) {
 	release := make(chan struct{})
 	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 		<-release
@@ -200,7 +200,8 @@ func closedPort() string { return "http://" + testnode.FreeAddr() }
 
 func TestUnsentRequestGoesToNextNode(t *testing.T) {
 	second := echo(t)
-	silent, err := net.Listen("tcp", "127.0.0.1:0") // This listener accepts connections but never responds.
+	// This listener never responds, which simulates a node whose TLS handshake hangs.
+	silent, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -233,7 +234,7 @@ func TestUnsentRequestGoesToNextNode(t *testing.T) {
 
 // The node receives the request and then breaks the connection. The relay must not send the request to the other node, and must keep
 // using the first, which is still alive.
-func TestSentRequestIsNotRetried(t *testing.T) {
+func TestToolCallThatReachedANodeIsNotRetriedAfterItsConnectionBreaks(t *testing.T) {
 	var first atomic.Pointer[string]
 	node := func(name string) string {
 		return startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {

@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// pingedNode is a connection on which every request succeeds, no new connection can be opened, and a ping does what the test says.
+// pingedNode is a fake transport to a node. HTTP requests succeed, attempts to open a new connection fail, and Ping
+// calls the function itself.
 type pingedNode func(ctx context.Context) error
 
 func (pingedNode) RoundTrip(*http.Request) (*http.Response, error) {

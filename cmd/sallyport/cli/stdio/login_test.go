@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-func TestRefusedTokenIsReplacedOnce(t *testing.T) {
+func TestRelayRetriesOnceWithANewTokenAfterStatus401(t *testing.T) {
 	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		if r.Header.Get("Authorization") != "Bearer good" {
 			w.WriteHeader(http.StatusUnauthorized)
@@ -21,9 +21,12 @@ func TestRefusedTokenIsReplacedOnce(t *testing.T) {
 		answerJSON(w, http.StatusOK, result(m, `{"protocolVersion":"2025-11-25"}`))
 	})
 	for name, test := range map[string]struct {
-		tokens []string // tokens are handed to the relay in order, until none is left.
+		// tokens are returned one by one each time the relay asks for a token. Once they run out, the sign-in fails.
+		tokens []string
 		want   string
-		asked  []string // asked lists the refused token that each request for a token should name.
+		// asked lists the expected argument of each call to the login function: the token that the node has just
+		// refused, or "" on the first call.
+		asked []string
 	}{
 		"good":          {[]string{"good"}, `"result"`, []string{""}},
 		"renewed":       {[]string{"old", "good"}, `"result"`, []string{"", "old"}},

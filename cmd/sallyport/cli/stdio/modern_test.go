@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-func TestModernRequestsCarryMCPHeaders(t *testing.T) {
+func TestRelayAddsMCPHeadersToStatelessRequests(t *testing.T) {
 	cases := map[string]struct {
 		method, params string
 		want           map[string]string
@@ -101,7 +101,7 @@ func TestToolArgumentsAreMirroredInHeaders(t *testing.T) {
 	}
 }
 
-func TestInvalidToolsAreLeftOut(t *testing.T) {
+func TestRelayOmitsToolsWithInvalidHeaderAnnotationsFromToolLists(t *testing.T) {
 	properties := func(p string) string { return `{"type":"object","properties":{"a":` + p + `}}` }
 	cases := map[string]struct {
 		schema string
@@ -135,8 +135,9 @@ func TestInvalidToolsAreLeftOut(t *testing.T) {
 	}
 }
 
-// The client calls a tool without having listed the tools, so the relay does not yet know which headers to send.
-func TestHeaderMismatchRefetchesTools(t *testing.T) {
+// A tool's schema says which arguments must be copied into Mcp-Param headers. This client calls a tool without listing first, so the relay
+// must fetch the schema after the node reports a missing header.
+func TestRelayFetchesToolSchemasAndRetriesAfterAMissingParamHeaderError(t *testing.T) {
 	seen := newJournal()
 	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		seen.add("%s %s", m.Method, r.Header.Get("Mcp-Param-Region"))
@@ -160,7 +161,7 @@ func TestHeaderMismatchRefetchesTools(t *testing.T) {
 	client := connect(t, node.URL)
 	client.send(modern("1", "tools/call", `,"name":"run","arguments":{"region":"eu"}`))
 	client.expect(`{"jsonrpc":"2.0","id":1,"result":{}}`)
-	// Nothing can be discovered for a tool that has no such parameter.
+	// The tool "unknown" is not in the list, so the relay learns no header for it, and passes the node's error on without a retry.
 	client.send(modern("2", "tools/call", `,"name":"unknown"`))
 	client.expect(`{"jsonrpc":"2.0","id":2,"error":{"code":-32020,"message":"Mcp-Param-Region is missing"}}`)
 	client.end()
@@ -173,7 +174,7 @@ func TestHeaderMismatchRefetchesTools(t *testing.T) {
 	}
 }
 
-func TestModernCancellationClosesTheRequestStream(t *testing.T) {
+func TestCancellingAStatelessRequestClosesItsHTTPStream(t *testing.T) {
 	seen := newJournal()
 	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		seen.add("begin %s", m.Method)
@@ -192,7 +193,8 @@ func TestModernCancellationClosesTheRequestStream(t *testing.T) {
 			client.expect(`{"jsonrpc":"2.0","method":"notifications/x"}`)
 			client.send(`{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":"\u0061"}}`)
 			seen.waitFor(t, "end "+method)
-			client.send(modern(`"a"`, "ping", "")) // the id is free again
+			// After the cancellation, the client must be able to reuse the request id "a".
+			client.send(modern(`"a"`, "ping", ""))
 			client.expect(`{"jsonrpc":"2.0","id":"a","result":{}}`)
 			client.send(`{"jsonrpc":"2.0","method":"notifications/cancelled","params":{"requestId":"b"}}`)
 			client.end()
@@ -217,7 +219,7 @@ func TestSubscriptionIsClosedWhenStdinCloses(t *testing.T) {
 	<-ended
 }
 
-func TestRelayMixesLegacyAndModernRequests(t *testing.T) {
+func TestOneRelayServesBothSessionBasedAndStatelessRequests(t *testing.T) {
 	node := legacyNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		switch {
 		case m.Method == "server/discover":

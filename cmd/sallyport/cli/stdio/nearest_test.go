@@ -32,7 +32,7 @@ func TestNearestNodeIsUsed(t *testing.T) {
 	}
 }
 
-func TestNodesAreDiscovered(t *testing.T) {
+func TestRelayDiscoversAndUsesANearerNodeThanTheConfiguredOne(t *testing.T) {
 	c := newCluster(t)
 	given, near := c.node("given", 100*time.Millisecond), c.node("near", 0)
 	given.lists(given.record(1), near.record(2))
@@ -140,7 +140,8 @@ func TestCurrentNodeIsTriedFirstAndDeadNodesLast(t *testing.T) {
 // A dead connection must not get the next call, but stays open while a call is in flight on it.
 func TestDeadConnectionIsClosed(t *testing.T) {
 	n := twoNodes(t)
-	n.ctx = t.Context() // The original context of n is already cancelled.
+	// twoNodes has cancelled the pool's context, so give the pool a live one.
+	n.ctx = t.Context()
 	one, dead := n.list[0], &deadConnection{}
 	one.Transport = dead
 	if n.measure(t.Context(), one) || one.condition != unreachable || dead.closed != 1 {
@@ -162,7 +163,8 @@ func (*deadConnection) Ping(context.Context, string) error  { return errors.New(
 func (*deadConnection) Knock(context.Context, string) error { return errors.New("silent") }
 func (d *deadConnection) HangUp(string)                     { d.closed++ }
 
-// twoNodes returns two nodes that receive no requests.
+// twoNodes returns a pool with the nodes https://current and https://other. The pool is closed, so that no background
+// probe changes their state.
 func twoNodes(t *testing.T) *nodes {
 	t.Helper()
 	refused := Node{Transport: refusing{}}

@@ -14,7 +14,8 @@ import (
 type netPath struct {
 	t       *testing.T
 	address string
-	delay   time.Duration // delay applies in each direction.
+	// delay is the one-way latency that is added to every packet.
+	delay   time.Duration
 	noUDP   bool
 	udp     *net.UDPConn
 	tcp     *net.TCPListener
@@ -24,8 +25,9 @@ type netPath struct {
 	target string
 	silent bool
 	closed bool
-	backs  map[string]*net.UDPConn // backs maps each client to its socket towards the server.
-	conns  map[*net.TCPConn]struct{}
+	// backs maps a client's address to the UDP socket through which its datagrams are forwarded to the server.
+	backs map[string]*net.UDPConn
+	conns map[*net.TCPConn]struct{}
 }
 
 func startPath(t *testing.T, target string, delay time.Duration, noUDP bool) *netPath {
@@ -59,7 +61,7 @@ func (p *netPath) setSilent(silent bool) {
 	p.silent = silent
 }
 
-// redirectTo sends new clients, and the datagrams of old ones, to another server.
+// redirectTo forwards all further UDP datagrams and new TCP connections to target, as if another process had taken over the node's address.
 func (p *netPath) redirectTo(target string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -161,7 +163,7 @@ func (p *netPath) back(client *net.UDPAddr) *net.UDPConn {
 	return back
 }
 
-// delayed queues the packets that are in flight in one direction.
+// delayed is a queue that simulates network latency, by delivering each packet after a fixed delay.
 type delayed struct {
 	delay   time.Duration
 	packets chan delayedPacket
@@ -214,7 +216,8 @@ func (p *netPath) serveTCP() {
 	}
 }
 
-// copyTCP forwards one direction. Data sent while the path is silent is lost permanently.
+// copyTCP copies data from one TCP connection to the other, with the simulated latency. It discards the data during
+// an outage set by setSilent.
 func (p *netPath) copyTCP(to, from *net.TCPConn) {
 	p.mu.Lock()
 	p.conns[from] = struct{}{}

@@ -19,7 +19,7 @@ import (
 
 const testTime = 60 * time.Second
 
-// canary is the token in every test. It must appear only in the header.
+// canary is the bearer token that the tests give to the relay. It may appear in the Authorization header, but never in output or logs.
 const canary = "spt_canarycanarycanary"
 
 type logBuffer struct {
@@ -40,7 +40,7 @@ func (b *logBuffer) String() string {
 	return string(b.all)
 }
 
-// running is a relay under test with the client's ends of its pipes.
+// The type running represents a started relay, with the pipes to its stdin and stdout, and its log.
 type running struct {
 	in   *io.PipeWriter
 	out  *io.PipeReader
@@ -88,7 +88,7 @@ func startRelayWith(t *testing.T, config Config) *running {
 	return r
 }
 
-// wait returns what Run returned.
+// wait waits for the relay to exit, and returns the error from Run.
 func (r *running) wait(t *testing.T) error {
 	t.Helper()
 	select {
@@ -154,13 +154,14 @@ func newFullServer() *mcp.Server {
 func sdkHandler(t *testing.T, server *mcp.Server, options *mcp.StreamableHTTPOptions) http.Handler {
 	t.Cleanup(func() {
 		for session := range server.Sessions() {
-			go session.Close() // Close blocks until the session's calls finish.
+			// Close the session in a goroutine, because Close blocks until the session's calls finish.
+			go session.Close()
 		}
 	})
 	return mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return server }, options)
 }
 
-// endpoint serves server and demands the token.
+// endpoint serves an MCP server over HTTP, and refuses requests that lack the tests' bearer token.
 func endpoint(t *testing.T, server *mcp.Server, options *mcp.StreamableHTTPOptions) *httptest.Server {
 	t.Helper()
 	handler := sdkHandler(t, server, options)
@@ -215,7 +216,8 @@ func TestSDKClientWorksThroughTheRelay(t *testing.T) {
 				t.Fatalf("tools = %d, want 3", len(tools.Tools))
 			}
 			params := &mcp.CallToolParams{Name: "add", Arguments: addArgs{A: 40, B: 2}}
-			if !c.options.JSONResponse { // A plain JSON response cannot carry notifications.
+			// Ask for progress only if the response is an event stream, because a plain JSON response cannot carry notifications.
+			if !c.options.JSONResponse {
 				params.SetProgressToken("p1")
 			}
 			result, err := session.CallTool(ctx, params)
@@ -280,7 +282,7 @@ func TestServerRequestsReachTheClient(t *testing.T) {
 	changeToolsUntilNotified(ctx, t, session, &changed)
 }
 
-func TestModernSubscriptionDeliversToolListChanges(t *testing.T) {
+func TestStatelessClientsSubscriptionDeliversToolListChanges(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), testTime)
 	defer cancel()
 	node := endpoint(t, newFullServer(), &mcp.StreamableHTTPOptions{Stateless: true})

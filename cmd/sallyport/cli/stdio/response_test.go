@@ -26,8 +26,9 @@ func TestRelayForwardsValidResponsesAndTurnsInvalidOnesIntoErrors(t *testing.T) 
 		answer func(http.ResponseWriter, *http.Request)
 		id     string // id is the request's id, and defaults to 7.
 		lines  []string
-		code   int // code is that of the error expected after the lines.
-		part   string
+		// code is the JSON-RPC error code that the relay must write to stdout after the expected lines, or 0 for no error.
+		code int
+		part string
 	}{
 		"JSON": {answer: ok(answer), lines: []string{answer}},
 		"with newlines": {
@@ -154,7 +155,8 @@ func TestRelayForwardsValidResponsesAndTurnsInvalidOnesIntoErrors(t *testing.T) 
 			"modern": func(id string) string { return modern(id, "tools/list", "") },
 		} {
 			if era == "modern" && name == "stream with request" {
-				continue // TestServerRequestsOnAModernStreamAreNotRelayed covers this case.
+				// MCP 2026-07-28 has no requests from the server. TestServerRequestsOnAModernStreamAreNotRelayed checks that the relay drops them.
+				continue
 			}
 			t.Run(name+", "+era, func(t *testing.T) {
 				node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, _ message) {

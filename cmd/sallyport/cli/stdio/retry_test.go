@@ -57,8 +57,9 @@ func TestOnlyIdempotentRequestsAreRetried(t *testing.T) {
 	}
 }
 
-// The node is alive, but breaks off every request.
-func TestRetriesAreLimited_Long(t *testing.T) {
+// The node passes its health checks, but aborts every MCP request. The relay must give up after maxRetries, and must not
+// repeat the tool call at all.
+func TestRelayRetriesAnAbortedRequestALimitedNumberOfTimes_Long(t *testing.T) {
 	t.Parallel()
 	for era, request := range eras {
 		for method, want := range map[string]int32{"tools/list": 1 + maxRetries, listenMethod: 1 + maxRetries, "tools/call": 1} {

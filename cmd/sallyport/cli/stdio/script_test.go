@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// startScriptedNode starts a fake node that passes each MCP request to answer.
+// startScriptedNode starts a fake node that calls the function answer to handle each MCP request.
 func startScriptedNode(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, m message)) *httptest.Server {
 	t.Helper()
 	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -53,7 +53,8 @@ func serveNonMCP(w http.ResponseWriter, r *http.Request) bool {
 	return true
 }
 
-// legacyNode is a scripted node that opens sessions session-1, session-2, ... by itself.
+// legacyNode starts a fake node for MCP 2025-11-25. It handles the handshake itself, with the session ids "session-1", "session-2" and so
+// on, and passes other requests to the function answer.
 func legacyNode(t *testing.T, answer func(w http.ResponseWriter, r *http.Request, m message)) *httptest.Server {
 	t.Helper()
 	var sessions atomic.Int32
@@ -80,14 +81,15 @@ func answerJSON(w http.ResponseWriter, status int, body string) {
 	_, _ = io.WriteString(w, body)
 }
 
-// answerStream writes events as they are given and flushes them.
+// answerStream responds with a stream of server-sent events, which must already be formatted, and flushes it.
 func answerStream(w http.ResponseWriter, events ...string) {
 	w.Header().Set("Content-Type", "text/event-stream")
 	for _, event := range events {
 		_, _ = io.WriteString(w, event)
 	}
 	if err := http.NewResponseController(w).Flush(); err != nil {
-		return // The relay has disconnected.
+		// A failed flush only means that the relay has disconnected, which is not a test failure.
+		return
 	}
 }
 
@@ -198,7 +200,7 @@ func (c *client) end() {
 	}
 }
 
-// initialize opens a legacy session.
+// initialize opens a session with the handshake of MCP 2025-11-25.
 func (c *client) initialize() {
 	c.t.Helper()
 	c.send(`{"jsonrpc":"2.0","id":"init","method":"initialize","params":{"protocolVersion":"2025-11-25","capabilities":{},` +
@@ -209,7 +211,8 @@ func (c *client) initialize() {
 	c.send(`{"jsonrpc":"2.0","method":"notifications/initialized"}`)
 }
 
-// modern builds a request of MCP 2026-07-28, and appends params to the members of its params object.
+// modern builds a request of MCP 2026-07-28. The argument params adds JSON members to the request's parameters, and must be
+// empty or begin with a comma.
 func modern(id, method, params string) string {
 	return fmt.Sprintf(`{"jsonrpc":"2.0","id":%s,"method":%q,"params":{"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28",`+
 		`"io.modelcontextprotocol/clientCapabilities":{}}%s}}`, id, method, params)

@@ -17,9 +17,11 @@ func TestSessionLossReportedAsStatus400IsRecovered(t *testing.T) {
 		return fmt.Sprintf(`{"jsonrpc":"2.0","id":%d,"result":{"session":%q}}`, id, session)
 	}
 	for name, c := range map[string]struct {
-		method  string
-		refusal string // refusal is the response to the first request.
-		knows   bool   // knows is set if the server still knows the session despite the refusal.
+		method string
+		// refusal is the body of the 400 response with which the server rejects the first request.
+		refusal string
+		// knows is true if the session is still valid at the server, so that the 400 response does not mean a lost session.
+		knows   bool
 		answers []string
 		seen    []string
 	}{

@@ -91,12 +91,14 @@ func TestLegacyRequestsCarrySessionAndVersionHeaders(t *testing.T) {
 	}
 }
 
-// The client sends all messages at once.
+// The client sends all its messages without waiting for the response to initialize. The relay must hold the later ones
+// until it has the session id.
 func TestMessagesWaitForTheHandshake(t *testing.T) {
 	var mu sync.Mutex
 	var order []string
 	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
-		if r.Method != http.MethodGet { // The GET stream opens concurrently with the calls, so its position varies.
+		// Leave the GET request out of the recorded order, because the relay opens that stream concurrently with the calls.
+		if r.Method != http.MethodGet {
 			mu.Lock()
 			order = append(order, r.Method+" "+m.Method)
 			mu.Unlock()
@@ -137,7 +139,7 @@ func TestMessagesWaitForTheHandshake(t *testing.T) {
 	}
 }
 
-func TestRequestsRunConcurrently(t *testing.T) {
+func TestRelayForwardsRequestsConcurrently(t *testing.T) {
 	both := make(chan struct{}, 2)
 	release := make(chan struct{})
 	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
@@ -162,7 +164,7 @@ func TestRequestsRunConcurrently(t *testing.T) {
 	client.end()
 }
 
-func TestLostSessionIsReplaced(t *testing.T) {
+func TestRelayOpensANewSessionWhenTheServerHasLostTheOldOne(t *testing.T) {
 	seen := newJournal()
 	var both sync.WaitGroup
 	both.Add(2)
@@ -175,7 +177,8 @@ func TestLostSessionIsReplaced(t *testing.T) {
 		case r.Method == http.MethodDelete:
 			w.WriteHeader(http.StatusNoContent)
 		case session == "session-1":
-			// Both requests find the same session lost.
+			// Wait until both of the client's requests have arrived, so that they learn of the lost session together. Only
+			// one new session may result.
 			both.Done()
 			both.Wait()
 			answerJSON(w, http.StatusNotFound, `{"jsonrpc":"2.0","id":null,"error":{"code":-32001,"message":"Session not found"}}`)
@@ -194,7 +197,7 @@ func TestLostSessionIsReplaced(t *testing.T) {
 		t.Errorf("responses = %q, want %q", got, want)
 	}
 	client.end()
-	// The DELETE need not be the last request, because an abandoned GET may reach the node after it.
+	// The relay must delete the new session when it exits. Search all requests, because a cancelled GET may reach the node after the DELETE.
 	if all := seen.all(); !slices.Contains(all, "DELETE  session-2") {
 		t.Errorf("the node saw %q, want session-2 deleted at the end", all)
 	}
@@ -265,7 +268,7 @@ func TestInvalidSessionHeadersAreRefused(t *testing.T) {
 	}
 }
 
-func TestGetStreamIsResumed(t *testing.T) {
+func TestBrokenGETStreamIsResumedFromTheLastEventID(t *testing.T) {
 	t.Parallel()
 	seen := newJournal()
 	var streams atomic.Int32
@@ -333,7 +336,8 @@ func TestGetStreamReopensAfterSessionLoss(t *testing.T) {
 	}
 }
 
-// The servers refuse the first GET in different ways. If a 404 counted as a lost session, the relay would open sessions endlessly.
+// Servers without a notification stream refuse the GET request with various statuses. If the relay took such a 404 for a lost session, it
+// would open new sessions endlessly.
 func TestSessionWorksWithoutGetStream(t *testing.T) {
 	for _, status := range []int{200, 400, 401, 404, 405} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
@@ -360,7 +364,7 @@ func TestSessionWorksWithoutGetStream(t *testing.T) {
 	}
 }
 
-func TestStreamOfRequestIsResumed(t *testing.T) {
+func TestBrokenResponseStreamIsResumedFromTheLastEventID(t *testing.T) {
 	t.Parallel()
 	seen := newJournal()
 	var polls atomic.Int32
@@ -387,7 +391,7 @@ func TestStreamOfRequestIsResumed(t *testing.T) {
 }
 
 // If a stream cannot be resumed, the request may still have run, and the error must not suggest otherwise.
-func TestFailedResumeIsReported(t *testing.T) {
+func TestCallFailsWithAnErrorIfItsResponseStreamCannotBeResumed(t *testing.T) {
 	for name, status := range map[string]int{"session over": 404, "not resumable": 405, "token revoked": 401} {
 		t.Run(name, func(t *testing.T) {
 			node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, _ message) {
@@ -405,7 +409,7 @@ func TestFailedResumeIsReported(t *testing.T) {
 	}
 }
 
-func TestLegacyCancellationIsForwardedAsANotification(t *testing.T) {
+func TestCancellationInASessionIsForwardedAsANotification(t *testing.T) {
 	seen := newJournal()
 	cancelled := make(chan struct{})
 	node := legacyNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
@@ -416,7 +420,8 @@ func TestLegacyCancellationIsForwardedAsANotification(t *testing.T) {
 		case m.Method == "tools/call":
 			answerStream(w, ":\n\n")
 			select {
-			case <-cancelled: // The node closes the stream without a response.
+			// Once the cancellation arrives, the fake node closes the call's stream without sending a response.
+			case <-cancelled:
 			case <-r.Context().Done():
 				t.Error("the relay closed the stream, which does not cancel a request in legacy MCP")
 			}

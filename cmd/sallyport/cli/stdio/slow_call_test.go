@@ -17,7 +17,7 @@ import (
 
 const slowCallTime = 5 * time.Minute
 
-// slowNode is a healthy node whose tools take slowCallTime. It has no sockets, so that it can live in virtual time.
+// slowNode is a fake of a healthy node whose tool calls take slowCallTime. It uses no sockets, so it works with the fake clock of synctest.
 type slowNode struct {
 	name     string
 	rtt      time.Duration
@@ -60,8 +60,9 @@ func (n *slowNode) RTT(string) (time.Duration, bool)    { return n.rtt, true }
 func (n *slowNode) Knock(context.Context, string) error { return nil }
 func (n *slowNode) HangUp(string)                       {}
 
-// A node that answers pings keeps its call, even if it answers so late that the relay has already found another node ready.
-func TestSlowCallIsNotCancelled(t *testing.T) {
+// The relay must keep waiting for a slow call as long as the node answers pings. That applies even if the pings are slow
+// and another node is ready.
+func TestSlowCallIsNotCancelledWhileItsNodeAnswersPings(t *testing.T) {
 	for name, pingTime := range map[string]time.Duration{"prompt pings": time.Millisecond, "late pings": defaultProbeTimeout * 9 / 10} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -112,7 +112,7 @@ func TestClientWithASecretGetsATokenForTheRequestedResource(t *testing.T) {
 	}
 }
 
-func TestTokenWithoutResourceIsForTheProviderOnly(t *testing.T) {
+func TestTokenRequestedWithoutAResourceHasTheProviderAsItsAudience(t *testing.T) {
 	p := start(t, idp.Config{Clients: []idp.Client{{ID: "gateway", Scopes: []string{"a", "b"}}}})
 	status, answer := post(t, p, url.Values{
 		"grant_type": {"client_credentials"}, "scope": {""}, "resource": {""},
@@ -276,7 +276,7 @@ func newKey(t *testing.T) *ecdsa.PrivateKey {
 	return key
 }
 
-func TestBothDiscoveryDocumentsAreTheSame(t *testing.T) {
+func TestOpenIDAndOAuthMetadataDocumentsAreIdentical(t *testing.T) {
 	p := start(t, idp.Config{})
 	var documents [2]map[string]any
 	for i, path := range []string{"/.well-known/openid-configuration", "/.well-known/oauth-authorization-server"} {
@@ -312,7 +312,7 @@ func TestStartRefusesMissingOrDuplicateClientIDs(t *testing.T) {
 	}
 }
 
-func TestContextCancellationStopsServing(t *testing.T) {
+func TestIdentityProviderStopsWhenItsContextIsCancelled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	p, err := idp.Start(ctx, idp.Config{})
 	if err != nil {

@@ -20,7 +20,7 @@ import (
 
 const callback = "https://127.0.0.1:1/callback"
 
-// people is a provider with two people, and a client that may sign them in.
+// people is a fixture with an identity provider that knows the users Ada and Grace, and an OAuth client that may sign them in.
 type people struct {
 	*idp.Provider
 	client   oauth2.Config
@@ -61,7 +61,8 @@ func (p people) asking(t *testing.T, edits url.Values) string {
 	return at.String()
 }
 
-// follow follows redirects as long as they stay at the provider.
+// follow sends a request through the function do, and follows redirects within the identity provider. It stops at the redirect
+// to the client's callback.
 func follow(t *testing.T, do func(*http.Client) (*http.Response, error)) (resp *http.Response, body string) {
 	t.Helper()
 	browser := &http.Client{CheckRedirect: func(r *http.Request, _ []*http.Request) error {
@@ -98,7 +99,8 @@ func (p people) form(t *testing.T, edits url.Values) (id, page string) {
 	return field[1], page
 }
 
-// choose presses a button, and returns the response for the client.
+// choose submits the sign-in form as the given person. It returns the status and the query parameters of the redirect
+// back to the OAuth client.
 func (p people) choose(t *testing.T, id, person string) (status int, answer url.Values) {
 	t.Helper()
 	resp, _ := follow(t, func(c *http.Client) (*http.Response, error) {
@@ -122,7 +124,7 @@ func (p people) code(t *testing.T, person string, edits url.Values) string {
 	return answer.Get("code")
 }
 
-// redeem returns the form of a valid token request for code, with edits applied.
+// redeem returns the form values of a token request that exchanges an authorization code. The values in edits replace the valid defaults.
 func (p people) redeem(code string, edits url.Values) url.Values {
 	form := url.Values{
 		"grant_type": {"authorization_code"}, "code": {code}, "redirect_uri": {callback}, "code_verifier": {p.verifier},
@@ -142,7 +144,7 @@ func (p people) refresh(token any, edits url.Values) url.Values {
 	return form
 }
 
-// claims verifies a token for an audience.
+// claims verifies that the provider issued a JWT for the given audience, and returns the JWT's claims.
 func (p people) claims(t *testing.T, token any, audience string) (claims map[string]any) {
 	t.Helper()
 	text, _ := token.(string)
@@ -219,7 +221,7 @@ func TestUserConsentYieldsRotatingRefreshTokens(t *testing.T) {
 		t.Errorf("%d refreshes and %d replays, want 1 and 0", used, again)
 	}
 
-	// Presenting the first token again revokes the tokens that were issued for it.
+	// Reusing a refresh token that has been rotated must fail, and must also revoke the refresh token that replaced it.
 	if status, again := post(t, p.Provider, p.refresh(first, nil), nil); status != http.StatusBadRequest || again["error"] != "invalid_grant" {
 		t.Errorf("replay of a refresh token = %d %v, want 400 invalid_grant", status, again)
 	}
@@ -251,7 +253,8 @@ func TestInvalidAuthorizationRequestsAreRefused(t *testing.T) {
 	p := startPeople(t)
 	for name, test := range map[string]struct {
 		edits url.Values
-		code  string // code is the error code sent to the client, or empty if none is sent.
+		// code is the OAuth error expected in the redirect to the client. It is empty if the provider must show an error without redirecting.
+		code string
 	}{
 		"no PKCE":            {url.Values{"code_challenge": nil}, "invalid_request"},
 		"plain PKCE":         {url.Values{"code_challenge_method": {"plain"}}, "invalid_request"},
@@ -346,7 +349,7 @@ func TestInvalidOrRevokedRefreshTokensAreRefused(t *testing.T) {
 	if status := revoke(other); status != http.StatusOK {
 		t.Errorf("revocation by another client, want 200: %d", status)
 	}
-	// The refused requests have not invalidated the token.
+	// The refresh token must still work, despite the invalid requests and another client's attempt to revoke it.
 	status, answer := post(t, p.Provider, p.refresh(token, nil), nil)
 	if status != http.StatusOK {
 		t.Fatalf("refresh = %d %v, want 200", status, answer)
@@ -361,7 +364,7 @@ func TestInvalidOrRevokedRefreshTokensAreRefused(t *testing.T) {
 	}
 }
 
-func TestClientsRegisterThemselves(t *testing.T) {
+func TestProviderSupportsDynamicClientRegistration(t *testing.T) {
 	p := startPeople(t)
 	send := func(kind, body string) (int, map[string]any) {
 		resp, err := http.Post(p.Issuer()+"/oauth/register", kind, strings.NewReader(body))

@@ -28,7 +28,7 @@ const (
 	callback = "https://127.0.0.1:1/callback"
 )
 
-// demo is an identity provider with all servers behind it.
+// demo is a fixture with the demo's identity provider and the three MCP servers that accept its tokens.
 type demo struct {
 	idp                       *idp.Provider
 	accounting, crm, calendar *mcpserver.Server
@@ -134,7 +134,7 @@ func textOf(result *mcp.CallToolResult) string {
 	return text.String()
 }
 
-func TestAccountingServesLegacyAndModernClients(t *testing.T) {
+func TestAccountingServerServesClientsOfOldAndNewMCPRevisions(t *testing.T) {
 	d := startDemo(t)
 	for _, version := range []string{legacy, modern} {
 		t.Run(version, func(t *testing.T) {
@@ -189,7 +189,7 @@ func TestAccountingServesLegacyAndModernClients(t *testing.T) {
 	}
 }
 
-func TestCRMServesLegacyAndModernClients(t *testing.T) {
+func TestCRMServerServesClientsOfOldAndNewMCPRevisions(t *testing.T) {
 	d := startDemo(t)
 	for _, version := range []string{legacy, modern} {
 		t.Run(version, func(t *testing.T) {
@@ -237,7 +237,7 @@ func TestCRMServesLegacyAndModernClients(t *testing.T) {
 	}
 }
 
-// personToken lets a person grant access to the calendar.
+// personToken runs the OAuth authorization code flow as the given person, and returns their access token for the calendar server.
 func (d demo) personToken(t *testing.T, person string) *oauth2.Token {
 	t.Helper()
 	conf := oauth2.Config{
@@ -271,7 +271,7 @@ func (d demo) personToken(t *testing.T, person string) *oauth2.Token {
 	return token
 }
 
-func TestCalendarBelongsToTheTokenSubject(t *testing.T) {
+func TestCalendarServerListsTheAppointmentsOfTheTokensUser(t *testing.T) {
 	d := startDemo(t)
 	for _, version := range []string{legacy, modern} {
 		for person, first := range map[string]string{"ada": "The engine, with Charles", "grace": "Moths, in the relay room"} {
@@ -326,7 +326,7 @@ func TestInvalidArgumentsReturnToolErrors(t *testing.T) {
 	}
 }
 
-func TestForeignTokensAreRefused(t *testing.T) {
+func TestServerRefusesTokensWithTheWrongIssuerAudienceOrScope(t *testing.T) {
 	d, other := startDemo(t), startDemo(t)
 	other.idp.RegisterResource(d.accounting.URL())
 	tests := map[string]*oauth2.Token{
