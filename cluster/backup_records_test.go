@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestBackupIncludesEveryVotersRewrappedKEK(t *testing.T) {
+func TestBackupIncludesTheLatestWrappedKeyEncryptionKeyOfEveryVoter(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		var moved atomic.Bool
 		s.change = func(c *Config) {

@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-// restartWithCertificateFrom restarts a node with a certificate that the leader issued when its clock showed issued.
+// restartWithCertificateFrom restarts the node with a certificate that was issued at the given time, so that a test can give it one that
+// has expired or is not valid yet.
 func (n *simNode) restartWithCertificateFrom(issued time.Time) {
 	t := n.s.t
 	t.Helper()

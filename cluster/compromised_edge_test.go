@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// In these tests, an edge tries what the table in docs/review/security.md says that it cannot do. node/server/compromised_edge_test.go
-// lists the tests for all its cells.
+// In these tests, a compromised edge node attempts actions that docs/review/security.md promises it cannot perform.
+// node/server/compromised_edge_test.go lists the tests for each of those promises.
 
 func TestEdgeCannotChangeItsNameOrURLByARenewal(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
@@ -74,7 +74,7 @@ func TestEdgeCannotForgeARevocation(t *testing.T) {
 		checkErr(t, err, "")
 		own.Signature, err = edge.identity.Key.Sign("sallyport revocation v1", content)
 		checkErr(t, err, "")
-		// The signature is valid, so only the signer's role can cause a refusal.
+		// Check that the edge's own signature is valid, so that the refusals below can only be due to the signer being an edge.
 		checkErr(t, own.Verify(func([]*x509.Certificate) (string, error) { return edge.id, nil }), "")
 
 		for _, forged := range []revocation.Event{altered, own} {

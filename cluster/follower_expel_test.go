@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-// raiseTerm stores a Raft term in the data directory of a stopped node.
+// raiseTerm overwrites the Raft term in a stopped node's data directory, so that the node restarts with a higher term than the leader.
 func (n *simNode) raiseTerm(term uint64) {
 	n.s.t.Helper()
 	log, err := storage.OpenLog(storage.LogPath(n.path), storage.NewRetrier(n.s.t.Context(), n.s.log.logger(n.id), storage.NewReserve(n.path)))
@@ -19,10 +19,10 @@ func (n *simNode) raiseTerm(term uint64) {
 	checkErr(n.s.t, log.Close(), "")
 }
 
-// withHealth gives each node a registry of health conditions.
+// withHealth enables health reporting in a node's configuration, so that a test can inspect the node's warnings.
 func withHealth(c *Config) { c.Health = health.New(slog.New(slog.DiscardHandler)) }
 
-// needsAttention reports whether a node has a condition of that name that needs attention.
+// needsAttention reports whether the node's health condition with the given name currently shows a problem.
 func (n *simNode) needsAttention(name string) bool {
 	return slices.ContainsFunc(n.conditions.Conditions(), func(c health.Condition) bool { return c.Name() == name && c.NeedsAttention() })
 }
@@ -47,7 +47,9 @@ func TestEdgeWithAHigherTermDeposesNoLeader(t *testing.T) {
 			_, err := leader.PromoteNode(testContext(t), rogue.id)
 			checkErr(t, err, "cannot become a voter")
 			s.mustPut(write)
-			s.waitForAgents(edges, write) // An honest edge has a higher term after a rollback of the voters, and must keep serving.
+			// The edge with the higher Raft term must still receive writes, because an honest edge also has a higher term after the voters were
+			// restored from older disks.
+			s.waitForAgents(edges, write)
 			s.until("the edges are fresh", time.Minute, allFresh(edges))
 			checkErr(t, leader.Transfer(""), "")
 			s.newLeader(leader)
@@ -61,7 +63,7 @@ func TestEdgeWithAHigherTermDeposesNoLeader(t *testing.T) {
 	})
 }
 
-func TestEdgeWithEntriesOfAHigherTermIsNotFresh(t *testing.T) {
+func TestEdgeFailsTheFreshnessCheckIfItsRaftLogHasAHigherTermThanTheLeader(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(1, 1)
 		older := indexResponse{Follow: true, Index: 1, Term: voters[0].currentRaft().CurrentTerm() - 1}

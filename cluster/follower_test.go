@@ -18,8 +18,8 @@ import (
 
 var manyEdges = flag.Int("edges", 5, "how many edges TestRevocationReachesFollowers simulates")
 
-// formWithFollowers forms a cluster of voters and four edges: e1 is in the Raft group, e2 and e3 replicate from voters, and e4
-// replicates from e2.
+// formWithFollowers forms a cluster of voters and four edges. Only e1 is a member of the Raft group. The others are followers, which fetch
+// the Raft log from another node: e2 and e3 from voters, and e4 from e2.
 func (s *sim) formWithFollowers(voters int) (vs, es []*simNode) {
 	s.change = func(c *Config) { c.RaftEdges, c.fanOut = 1, 1 }
 	vs, es = s.form(voters, 1)
@@ -47,7 +47,7 @@ func TestFollowersFormOneReplicationTreePerRegion(t *testing.T) {
 	}
 }
 
-func TestFollowersStayFreshWhenTheirParentOrTheLeaderFails_Long(t *testing.T) {
+func TestEdgesStayUpToDateWhenTheirReplicationSourceOrTheLeaderFails_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.formWithFollowers(3)
 		leaf, open := es[3], s.wires.saveCuts()
@@ -82,7 +82,9 @@ func TestFollowersCatchUpFromASnapshotAndCanJoinTheRaftGroup_Long(t *testing.T) 
 		short.TrailingLogs = 0
 		checkErr(t, errors.Join(v.currentRaft().ReloadConfig(short), v.currentRaft().Snapshot().Error()), "")
 		es[1].start()
-		for _, name := range []string{"c", "d"} { // The leaf first installs the snapshot, and then restarts with later entries.
+		// Restart the last edge of the replication chain twice. The first time it must install the snapshot, and the second time it must start
+		// from that snapshot plus the entries after it.
+		for _, name := range []string{"c", "d"} {
 			leaf.stop()
 			leaf.start()
 			s.until("fresh", time.Minute, allFresh(es))
@@ -124,7 +126,8 @@ func TestFollowersAcceptOnlySegmentsSignedByVoters(t *testing.T) {
 		checkErr(t, leaf.follower.takeSegment(sign(v, v.id, next-1, term)), "the source sent entries")
 		checkErr(t, leaf.follower.takeSegment(sign(v, v.id, next, term+1)), "cluster lacks")
 
-		s.wires.block(v.id, parent.id) // The parent now falls behind, and keeps answering that it has no new entries.
+		// Cut off the edge from which e4 replicates. That edge keeps answering that it has no new entries, and e4 must stay up to date anyway.
+		s.wires.block(v.id, parent.id)
 		s.mustPut("held-back")
 		s.remains("fresh", 11*time.Second, allFresh(es[3:]))
 
@@ -133,7 +136,8 @@ func TestFollowersAcceptOnlySegmentsSignedByVoters(t *testing.T) {
 	})
 }
 
-// Time is virtual, so only the links' latency of 20 ms each way counts, and not the shared processors.
+// The test measures how long a revocation takes to reach all edges. It runs in virtual time, so the result depends on the simulated latency
+// of 20 ms each way, and not on the machine's load.
 func TestRevocationReachesFollowers(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.RaftEdges = min(*manyEdges/4, defaultRaftEdges) }
@@ -195,7 +199,7 @@ func TestEdgesStopIfTheyHaveEntriesLostInARecovery_Long(t *testing.T) {
 	})
 }
 
-func TestFollowerFindsNewVotersAtItsSeeds_Long(t *testing.T) {
+func TestFollowerFindsNewVotersThroughItsSeedAddresses_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.formWithFollowers(1)
 		for _, e := range es[1:] {

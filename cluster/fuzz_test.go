@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// roundTrip decodes a message. An accepted message must keep its meaning when it is encoded again.
+// roundTrip decodes data as a peer message of type T, and reports whether that succeeded. If so, it also checks that encoding and decoding
+// the message again does not change it.
 func roundTrip[T any](t *testing.T, data []byte) (v T, ok bool) {
 	t.Helper()
 	if err := peerProtocol().Read(bytes.NewReader(data), &v); err != nil {
@@ -92,7 +93,7 @@ func FuzzPeerMessages(f *testing.F) {
 	})
 }
 
-// FuzzRecoveryFile fuzzes the file that an operator writes for a recovery.
+// FuzzRecoveryFile fuzzes the parser of the file that lists the surviving nodes when an operator recovers a cluster from a lost quorum.
 func FuzzRecoveryFile(f *testing.F) {
 	for _, text := range []string{
 		`{"voters":["v1"]}`, `{"voters":["v1","v2"],"edges":["e1"]}`, `{"voters":["v1","v1"]}`, `{"edges":["v1"]}`, `{"voters":["gone","v1"]}`,

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// diverge gives each node a different state that the log did not produce. The applied index is unchanged, so Raft
-// does not notice.
+// diverge corrupts the state of each given node in a different way, so that it no longer matches the Raft log. The applied index stays the
+// same, so Raft does not notice.
 func (s *sim) diverge(nodes ...*simNode) {
 	s.t.Helper()
 	s.converge()
@@ -33,7 +33,8 @@ func (s *sim) diverge(nodes ...*simNode) {
 }
 
 func TestOnlyTheNodeWithADivergedHistoryStops_Long(t *testing.T) {
-	for _, id := range []string{"v1", "v2", "e1"} { // These are the leader, another voter and an edge.
+	// Corrupt the state of each kind of node in turn: the leader (v1), another voter (v2) and an edge (e1).
+	for _, id := range []string{"v1", "v2", "e1"} {
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				s.form(3, 2)

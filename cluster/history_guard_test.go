@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// moveVoters restarts the voters at new addresses, which nodes that are down do not learn.
+// moveVoters restarts each voter at a new IP address. A node that is down meanwhile knows only the old addresses when it returns.
 func (s *sim) moveVoters(voters ...*simNode) {
 	for i, n := range voters {
 		n.stop()
@@ -81,8 +81,8 @@ func TestOldMajorityCannotEraseTheCurrentVoter(t *testing.T) {
 	}
 }
 
-// The rolled-back voters reuse the up-to-date voter's last term and write past the end of its log, so Raft's own
-// consistency check passes.
+// Two of three voters restart from old disk copies and accept new writes. They reuse the third voter's last Raft term, so Raft's own
+// consistency check passes. The third voter must still stop rather than mix their entries with its own.
 func TestRolledBackMajorityCannotAppendToAnUpToDateVotersLog(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
@@ -124,7 +124,8 @@ func TestFollowerDefersEntriesWhileTheLeaderCannotConfirmItsHistory(t *testing.T
 				s.level = c.level
 				voters, _ := s.form(2, 0)
 				leader, n := voters[0], voters[1]
-				for _, method := range []string{"GET ", "POST "} { // A pattern with a host overrides the node's real handler.
+				// Make the leader answer history checks with the case's HTTP status. A pattern with a host takes precedence over the real handler.
+				for _, method := range []string{"GET ", "POST "} {
 					leader.peerNet.members.mux.HandleFunc(method+leader.id+pathLacks, func(w http.ResponseWriter, _ *http.Request) {
 						w.WriteHeader(c.status)
 					})
@@ -189,7 +190,7 @@ func TestDivergedEdgeStopsIfTheLeadersSnapshotIsOlderThanItsOwn(t *testing.T) {
 func TestAppliedIndexIsPersistedWhenARevocationIsApplied(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
-		// Revoke several tokens, so that the test cannot pass because a periodic save happened to follow the revocation.
+		// Revoke three tokens. With only one, a periodic save of the applied index could make the test pass by coincidence.
 		for _, id := range names("t", 3) {
 			s.gatewayToken(id)
 			progress, err := s.leader().revoke(id, false, 10*time.Second)
@@ -226,13 +227,14 @@ func TestLaggingVoterIsNotMistakenForADivergedOne_Long(t *testing.T) {
 		last := s.leader()
 		last.compact(0)
 		crashAll(s.running()...)
-		startAll(last, behind) // The new leader cannot commit until the lagging voter has installed its snapshot.
+		// Start only two voters, so that the leader can commit nothing until the lagging one has installed the leader's snapshot.
+		startAll(last, behind)
 		s.converge()
 		s.waitForAgents([]*simNode{behind}, "later")
 	})
 }
 
-func TestSurvivorsOfARecoveryMayHaveDifferentLogs_Long(t *testing.T) {
+func TestRecoverySucceedsWhenTheSurvivingVotersHaveDifferentRaftLogs_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		deposed := s.leader()

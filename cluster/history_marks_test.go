@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestLeaderOfAnUncommittedRestoreStops_Long(t *testing.T) {
+func TestFormerLeaderStopsIfItsBackupRestoreWasNeverCommitted_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		level uint16
 		want  error
@@ -55,7 +55,7 @@ func TestInterruptedRestoreWithOneVoterDownBlocksElectionsUntilRecovery(t *testi
 	})
 }
 
-func TestInterruptedRestoreMarkIsClearedIfAMajorityHasTheRestoredState(t *testing.T) {
+func TestNodeThatCrashedInARestoreCanLeadAgainIfAMajorityHasTheRestoredState(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		former := s.leader()
@@ -70,7 +70,7 @@ func TestInterruptedRestoreMarkIsClearedIfAMajorityHasTheRestoredState(t *testin
 	})
 }
 
-func TestInterruptedRestoreMarkIsClearedIfTheRestoredStateWasNeverStored(t *testing.T) {
+func TestNodeThatCrashedInARestoreCanLeadAgainIfTheRestoredStateWasNeverStored(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		former, archive := s.leader(), s.saveBackup()

@@ -22,8 +22,8 @@ type disasters struct {
 	names    int
 }
 
-// After every step, all serving nodes must have the same state and refuse the revoked tokens. A node may stop only
-// if the step expects it to. rotatingProvider checks that no refresh token is sent twice.
+// The test applies crashes, restores, recoveries and disk rollbacks in random order. After each, all serving nodes must have the same state
+// and refuse the revoked tokens, no node may have stopped unexpectedly, and no refresh token may have been used twice.
 func TestOneHistoryThroughRandomDisasters(t *testing.T) { playDisasters(t, 0, 1) }
 
 func TestServingNodesAgreeOnTheStateAfterMoreRandomDisasters_Long(t *testing.T) {
@@ -66,7 +66,8 @@ func (d *disasters) voters() []*simNode {
 	return voters
 }
 
-// work makes the writes of an ordinary day: it connects an account, refreshes all accounts, revokes a token, and may take a backup.
+// work simulates normal use between failures: it connects a user's account, refreshes all accounts, revokes a token and
+// sometimes takes a backup.
 func (d *disasters) work() {
 	token := d.name("t")
 	d.gatewayToken(token)
@@ -86,7 +87,7 @@ func (d *disasters) work() {
 	d.compactSome()
 }
 
-// lostWork makes the same writes as work, but expects the next disaster to lose them.
+// lostWork calls the method work for writes that the next failure will lose, so the token that it revokes need not stay revoked.
 func (d *disasters) lostWork() {
 	d.work()
 	d.revoked = d.revoked[:len(d.revoked)-1]
@@ -158,7 +159,8 @@ func (d *disasters) restore() {
 	d.crash()
 }
 
-// recover recovers the cluster from a voter that has missed the latest writes. The lost voters then return, at first cut off from it.
+// recover crashes two voters and recovers the cluster from the third, which has missed the latest writes. It then restarts the two behind a
+// network partition, and checks that they stop once the partition heals.
 func (d *disasters) recover() {
 	voters, edge := d.voters(), d.edge()
 	survivor, lost := voters[0], voters[1:]
@@ -191,8 +193,8 @@ func (d *disasters) rollBackAll() {
 	startAll(voters...)
 }
 
-// rollBackTwo restores two voters from disk snapshots without marking them as rolled back. It then recovers the
-// cluster from the third, which has lost nothing.
+// rollBackTwo restarts two voters from old disk copies, skipping the step in which the operator declares the rollback. It then recovers the
+// cluster from the third voter, which still has all writes.
 func (d *disasters) rollBackTwo() {
 	voters, edge := d.voters(), d.edge()
 	current, old := voters[0], voters[1:]

@@ -89,7 +89,7 @@ func TestPodsMayShareOnlyTheConfiguredHostName_Long(t *testing.T) {
 		join("g", leader.self.URL, "--pod-shared-name")
 		join("g", "https://g.example", "").crash()
 		time.Sleep(time.Minute)
-		join("g", "https://g.example", "") // The new pod takes over the host name of the dead member that it replaces.
+		join("g", "https://g.example", "") // Pod "g" has crashed, so its replacement may join with the same host name.
 
 		byToken := s.add("h", "eu")
 		byToken.self.URL = "https://gateway.example"

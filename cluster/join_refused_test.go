@@ -92,14 +92,14 @@ func TestJoinIsRefusedForAnInvalidTokenNodeIDOrRegion(t *testing.T) {
 	})
 }
 
-func TestTokenOfAnotherClusterIsRefused(t *testing.T) {
+func TestJoinTokenOfAnotherClusterIsRefused(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
 		other := newSim(t)
 		theirs := other.bootstrap("x1")
 		token := other.token(raftfsm.RoleVoter)
 		s.add("v2", "eu").mustNotJoin("a token of another cluster", token, "pin", first)
-		// A forged token with the right pin is unknown to the cluster.
+		// Giving the other cluster's token this cluster's CA fingerprint (the pin) must not help, because this cluster never issued the token.
 		block := s.token(raftfsm.RoleVoter)
 		token.Pin = block.Pin
 		s.add("v3", "eu").mustNotJoin("a token of another cluster with this pin", token, "no such join token", first)
@@ -122,7 +122,7 @@ func TestUnreachableNodeCannotJoin_Long(t *testing.T) {
 			n.self.ClusterAddr = wrong
 			n.mustNotJoin("the address "+wrong, s.token(raftfsm.RoleEdge), "is not host:port", leader)
 		}
-		// The error names the one voter that cannot reach the node.
+		// If just one voter cannot reach the joining node, the join must fail with an error that names that voter.
 		half := s.add("e3", "eu")
 		blocked := "v1"
 		if leader.id == blocked {
@@ -137,7 +137,7 @@ func TestUnreachableNodeCannotJoin_Long(t *testing.T) {
 	})
 }
 
-// sendJoinRequest sends a join request that was changed before it is signed.
+// sendJoinRequest builds a join request, lets the function change modify it, and then signs and sends it.
 func (n *simNode) sendJoinRequest(token crypto.JoinToken, via *simNode, change func(*JoinRequest)) (JoinAnswer, error) {
 	s := n.s
 	s.t.Helper()

@@ -28,7 +28,7 @@ func TestJoinedNodesGetCertificatesAndState(t *testing.T) {
 		if stood := time.Since(entered); stood < stableFor {
 			t.Errorf("v2 was promoted after %s, want at least stableFor", stood)
 		}
-		// A follower accepts joining nodes too.
+		// New nodes must also be able to join through v2, which is not the leader.
 		v3, e1 := s.add("v3", "us"), s.add("e1", "ap")
 		for n, token := range map[*simNode]crypto.JoinToken{v3: s.token(raftfsm.RoleVoter), e1: s.token(raftfsm.RoleEdge, "ap", "us")} {
 			if err := n.join(token, v2); err != nil {
@@ -80,7 +80,8 @@ func TestJoinedNodesGetCertificatesAndState(t *testing.T) {
 	})
 }
 
-// The leader may commit the write that consumes the join token although the joining node never gets the response.
+// The leader may spend a single-use join token although its response never reaches the joining node. That node must then be able to
+// retry with the same token.
 func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
@@ -112,7 +113,7 @@ func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 			t.Fatal("the data directory is marked as a member although the join failed")
 		}
 
-		// No other node can use the token meanwhile, even with the same node id.
+		// Only the node that spent the join token may retry with it. Any other node is refused, even if it claims the same node ID.
 		impostor := s.add("e1x", "us")
 		impostor.id = "e1"
 		impostor.mustNotJoin("another node of the same name", token, "used by another node", leader)
@@ -137,7 +138,7 @@ func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 	})
 }
 
-// A compromised edge still has its join token. Joining again must not change its identity.
+// A compromised edge still has its join token. Repeating the join with another URL must not get it a certificate for that URL.
 func TestRepeatedJoinKeepsTheAdmittedURL(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
@@ -162,8 +163,8 @@ func TestRepeatedJoinKeepsTheAdmittedURL(t *testing.T) {
 	})
 }
 
-// A renewal validates the node's description of itself as strictly as a join does.
-func TestRenewalCannotChangeAnEdgesIdentity(t *testing.T) {
+// A certificate renewal must validate what a node reports about itself, such as its version string, as strictly as a join does.
+func TestCertificateRenewalRefusesControlCharactersInTheNodesVersion(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
 		e1 := s.addMember("e1", raftfsm.RoleEdge, "eu")
@@ -182,8 +183,8 @@ func TestRenewalCannotChangeAnEdgesIdentity(t *testing.T) {
 	})
 }
 
-// Keys may rotate after the leader has wrapped them for a joining node but before it admits the node. The node
-// must still get the new keys.
+// A key rotation may happen after the leader has encrypted the keys for a joining node, but before it admits the node. The node must
+// still receive the new keys.
 func TestNodeJoiningDuringKeyRotationGetsTheCurrentKeys_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
@@ -197,7 +198,7 @@ func TestNodeJoiningDuringKeyRotationGetsTheCurrentKeys_Long(t *testing.T) {
 		go func() {
 			defer close(stopped)
 			for {
-				_ = leader.RotateKeys(context.Background()) // Most calls fail because a rotation is already in progress.
+				_ = leader.RotateKeys(context.Background()) // The error is ignored, because most calls find a rotation already in progress.
 				select {
 				case <-stop:
 					return
@@ -243,7 +244,7 @@ func TestJoinSucceedsThroughALaggingMember_Long(t *testing.T) {
 			t.Errorf("join through a member that is behind: %v", err)
 		}
 
-		// If the first member is cut off from the leader, the node joins through the next address.
+		// A joining node gets two addresses. If the member at the first is cut off from the leader, the node must try the second.
 		token = s.token(raftfsm.RoleEdge)
 		s.wires.cut([]string{behind.id}, ids(slices.DeleteFunc(slices.Clone(voters), func(n *simNode) bool { return n == behind })...))
 		time.Sleep(5 * time.Second)
@@ -253,7 +254,7 @@ func TestJoinSucceedsThroughALaggingMember_Long(t *testing.T) {
 	})
 }
 
-func TestJoinSendsNoRequestToAServerThatFailsThePinCheck(t *testing.T) {
+func TestJoinSendsNoRequestToAServerWhoseCADoesNotMatchTheJoinToken(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.bootstrap("v1")
 		impostor := newSim(t)

@@ -47,7 +47,7 @@ func (p platform) pod(token string) SeekConfig {
 	return SeekConfig{JoinConfig: JoinConfig{Pods: platform{p.authority, token}}}
 }
 
-// seek looks for the cluster for 20 seconds, and runs the node if it has joined.
+// seek tries for up to 20 seconds to find and join a cluster through the given nodes, and starts the node if it has joined.
 func (n *simNode) seek(cfg SeekConfig, via ...*simNode) error {
 	n.openDataDir()
 	cfg.DataDir = n.data
@@ -66,7 +66,7 @@ func (n *simNode) seek(cfg SeekConfig, via ...*simNode) error {
 	return n.openOn(cfg.Conn, false)
 }
 
-// checkErr checks that err contains says, or that it is nil if says is empty.
+// checkErr fails the test unless the message of err contains the given text. If the text is empty, err must be nil.
 func checkErr(t *testing.T, err error, says string) {
 	t.Helper()
 	if (err == nil) != (says == "") || (err != nil && !strings.Contains(err.Error(), says)) {
@@ -74,7 +74,7 @@ func checkErr(t *testing.T, err error, says string) {
 	}
 }
 
-func TestOnlyTheFirstSeedBootstraps(t *testing.T) {
+func TestOnlyTheFirstNodeOfTheSeedListBootstrapsTheCluster(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		a := s.add("a", "eu")
 		b := s.add("b", "eu")
@@ -122,7 +122,7 @@ func TestPodsJoinAndReplaceDeadMembers_Long(t *testing.T) {
 	})
 }
 
-func TestPodVoterLimitCanBeConfigured(t *testing.T) {
+func TestPodCannotJoinAsAVoterBeyondTheConfiguredLimit(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		p := newPlatform(s)
 		s.change = func(c *Config) { c.Pods, c.PodVoters = p, 1 }

@@ -19,8 +19,8 @@ func TestRemovingAVoterRotatesTheSessionKeyOnlyIfItIsCompromised(t *testing.T) {
 		first, _ := leader.Read().Keyring(raftfsm.KeyringSession)
 		gone.stop()
 
-		// remove removes a node, and returns the ids of two session keys: the one with which the new gossip key was first sealed, and the
-		// one that remains in the keyring afterwards.
+		// remove removes a node and waits for the resulting key rotations. It returns the IDs of two keys of the session keyring: the key that
+		// first encrypted the new gossip key, and the key that is left at the end.
 		remove := func(r Removal) (sealedGossip, remaining uint32) {
 			before, _ := leader.Read().Cluster()
 			if _, err := leader.RemoveNode(testContext(t), r); err != nil {

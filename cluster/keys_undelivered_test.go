@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The cases differ in which node may hold uncommitted tokens, and under which key.
+// A node that has just obtained OAuth tokens keeps them encrypted until Raft commits them. Retiring their key before then would lose them.
 func TestKeyIsNotRetiredWhileUncommittedTokensMayBeEncryptedWithIt(t *testing.T) {
 	const user, upstream, flow = "corp#ann", "crm", "flow"
 	id := raftfsm.CredentialID(upstream, raftfsm.UserSubject(user))

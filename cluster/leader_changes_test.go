@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 )
 
-// A request to a leader that dies goes to the next leader as soon as there is one, without waiting for its timeout.
+// A request that was forwarded to a leader that then crashes must be sent to the new leader at once, without first timing out.
 func TestForwardedRequestsAreRetriedAsSoonAsANewLeaderIsElected_Long(t *testing.T) {
 	const soon = 500 * time.Millisecond
 	for name, ask := range map[string]func(*simNode) error{

@@ -17,17 +17,18 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testContext bounds a test's waits. The limit can be generous, because tests wait for states and not for time.
+// testContext returns a context that expires after a minute, so that a test fails instead of hanging.
 func testContext(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// tempDir uses a file system in memory if it has room, because these tests sync often and never lose power.
+// tempDir returns a temporary directory, in /dev/shm if that has enough room, because these tests call fsync often and a disk is slow.
 func tempDir(t testing.TB) string {
 	t.Helper()
-	const memory, needed = "/dev/shm", 1 << 30 // A container's /dev/shm has only 64 MB by default.
+	// Require 1 GiB of free space, which rules out the default 64 MB /dev/shm of a container.
+	const memory, needed = "/dev/shm", 1 << 30
 	if usable, err := storage.NewDisk(memory).Usable(); err != nil || usable < needed {
 		return t.TempDir()
 	}
@@ -118,7 +119,7 @@ func (a singleNodeFixture) start(d *DataDir, duties ...LeaderTask) *Node {
 	return n
 }
 
-// refused opens a node that must refuse to run, and returns the error.
+// refused expects Open to fail on the data directory, and returns its error. The optional function change adjusts the configuration first.
 func (a singleNodeFixture) refused(d *DataDir, change func(*Config)) error {
 	a.t.Helper()
 	cfg := a.config(d)

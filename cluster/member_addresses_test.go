@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// lookupIP resolves the name ID.test to the address of that node.
+// lookupIP is the simulation's DNS resolver. It resolves a name such as "v1.test" to the address of the node "v1".
 func (s *sim) lookupIP(_ context.Context, _, host string) ([]netip.Addr, error) {
 	for _, n := range s.all() {
 		if host == n.id+".test" {
@@ -33,7 +33,7 @@ func (s *sim) recordedAddr(id string) string {
 	return m.ClusterAddr
 }
 
-// warns reports whether the node's own diagnosis has a problem whose message contains text.
+// warns reports whether the node has a health warning whose message contains the given text.
 func (n *simNode) warns(text string) bool {
 	return slices.ContainsFunc(n.reporter.diagnosis.currentConditions(), func(c health.Condition) bool {
 		return c.NeedsAttention() && strings.Contains(c.Message, text)
@@ -41,7 +41,8 @@ func (n *simNode) warns(text string) bool {
 }
 
 func TestNewAddressIsRecordedOnlyIfItIsReachable_Long(t *testing.T) {
-	for _, id := range []string{"v1", "v2"} { // These are the leader and another voter.
+	// Change the address of the leader (v1) in one subtest, and that of the other voter (v2) in the next.
+	for _, id := range []string{"v1", "v2"} {
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				var announced atomic.Pointer[string]
@@ -119,7 +120,7 @@ func TestNodesWorkAcrossAPathWithAnMTUOf1280(t *testing.T) {
 	})
 }
 
-func TestMemberKeepsItsRecordedRegion(t *testing.T) {
+func TestMemberRestartedWithAnotherRegionKeepsItsRecordedRegionAndWarns(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(1, 1)
 		binding := crypto.Binding{Kind: "test", ID: "x"}
@@ -129,7 +130,8 @@ func TestMemberKeepsItsRecordedRegion(t *testing.T) {
 		}
 		n := edges[0]
 		n.stop()
-		// Clear the locally stored region, which is also missing after an upgrade.
+		// Erase the region from the node's data directory, as if an older release had written it, so that only the
+		// cluster's state has the region.
 		if err := (directory.LastKnown{}).Save(&DataDir{Path: n.path}); err != nil {
 			t.Fatal(err)
 		}

@@ -8,14 +8,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A new node applies the cluster record, with the sealed gossip keys, long before it gets the keyring that decrypts them.
+// A new node receives the encrypted gossip keys before the keyring that decrypts them, so its first attempt to start gossip fails. It must
+// try again as soon as a keyring changes.
 func TestGossipTriesToStartAsSoonAsAKeyringChanges(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(1, 0)
 		n := voters[0].node()
 		s.advanceTime(time.Minute)
 
-		// Each attempt asks for the node's load. It then fails at the address, because a simulation cannot use real sockets.
+		// Count the attempts to start gossip through the callback load, which each attempt calls once. The invalid listen address makes every
+		// attempt fail before it opens a real socket.
 		var attempts atomic.Int32
 		gs := &gossiper{replica: n.gossiper.replica, keyRotator: n.gossiper.keyRotator, listen: "no address"}
 		gs.load = func() (calls int, draining bool) {

@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// formHeld makes a cluster of v1, v2, v3 and e1, of which only v1 has the setting compatible-with.
+// formHeld forms a cluster of three voters and an edge. The voter v1 runs as with --compatible-with, which keeps the whole cluster on the
+// Raft commands of the oldest supported release.
 func (s *sim) formHeld() {
 	s.change = func(c *Config) { c.Self.Level = raftfsm.OldestLevel }
 	s.bootstrap("v1")
@@ -31,7 +32,7 @@ func (s *sim) recordedLevel(id string) uint16 {
 
 func (s *sim) isUpgraded() bool { return s.leader().Read().UsesLevel(raftfsm.Level) }
 
-func TestAnyMemberInCompatibilityModeKeepsTheCommandLevelFromRising_Long(t *testing.T) {
+func TestOneMemberInCompatibilityModeKeepsTheClusterFromUsingNewRaftCommands_Long(t *testing.T) {
 	for _, id := range []string{"v3", "e1"} {
 		t.Run(id, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
@@ -47,7 +48,7 @@ func TestAnyMemberInCompatibilityModeKeepsTheCommandLevelFromRising_Long(t *test
 	}
 }
 
-func TestClusterBootstrappedInCompatibilityModeUsesTheOlderCommandLevel(t *testing.T) {
+func TestClusterBootstrappedInCompatibilityModeUsesOnlyTheOlderRaftCommands(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.Self.Level = raftfsm.ReleasedLevel }
 		if got := s.bootstrap("v1").Read().LevelInUse(); got != raftfsm.ReleasedLevel {
@@ -56,7 +57,7 @@ func TestClusterBootstrappedInCompatibilityModeUsesTheOlderCommandLevel(t *testi
 	})
 }
 
-func TestCommandLevelRisesToTheHighestThatAllMembersSupport_Long(t *testing.T) {
+func TestClusterUsesTheNewestRaftCommandsThatAllMembersSupport_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.formHeld()
 		s.nodes["v1"].restartWithLevel(raftfsm.ReleasedLevel)
@@ -99,7 +100,7 @@ func TestNodeInCompatibilityModeStopsIfTheUpgradeHasFinished_Long(t *testing.T) 
 	}
 }
 
-func TestNodeCannotJoinWithALowerCommandLevelThanTheClusterUses(t *testing.T) {
+func TestNodeCannotJoinUnlessItSupportsTheRaftCommandsThatTheClusterUses(t *testing.T) {
 	for name, test := range map[string]struct {
 		cluster, joiner uint16
 		want            string

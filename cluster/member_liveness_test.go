@@ -7,8 +7,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A lagging voter may hold tokens under an old key. An edge cannot keep a key in use by claiming to lag.
-func TestLaggingEdgesDoNotDelayARotation(t *testing.T) {
+// A key rotation keeps waiting for a lagging voter, which may have tokens encrypted with the old key. It waits only briefly for an edge, so
+// that a compromised edge cannot keep a key in use by claiming to lag.
+func TestLaggingEdgesDelayAKeyRotationOnlyBriefly(t *testing.T) {
 	const bound = 10 * time.Second
 	for _, c := range []struct {
 		role raftfsm.NodeRole
@@ -18,7 +19,8 @@ func TestLaggingEdgesDoNotDelayARotation(t *testing.T) {
 		{raftfsm.RoleVoter, time.Second, true},
 		{raftfsm.RoleVoter, time.Hour, true},
 		{raftfsm.RoleEdge, time.Second, true},
-		{raftfsm.RoleEdge, bound, true}, // The rotation still waits, because the edge's clock may differ from the leader's.
+		// At exactly the staleness limit, a key rotation still waits for an edge, to allow for clock skew.
+		{raftfsm.RoleEdge, bound, true},
 		{raftfsm.RoleEdge, bound + maxSkew, false},
 	} {
 		if got := mayDelayRotation(c.role, c.age, bound); got != c.want {

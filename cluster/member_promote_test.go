@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPromotingAnEdgeWithARaisedTermIsRefused_Long(t *testing.T) {
+func TestEdgeWithAHigherRaftTermThanTheLeaderCannotBePromoted_Long(t *testing.T) {
 	for name, form := range map[string]func(*sim) (voters, edges []*simNode){
 		"in the Raft group": func(s *sim) (_, _ []*simNode) { return s.form(1, 1) },
 		"follower":          func(s *sim) (_, _ []*simNode) { return s.formWithFollowers(1) },
@@ -33,20 +33,22 @@ func TestPromotingAnEdgeWithARaisedTermIsRefused_Long(t *testing.T) {
 	}
 }
 
-// More than maxVoterLag entries are committed between two reports of the new node.
+// A new node gets its vote once it lags by at most maxVoterLag Raft entries. That must also happen if the leader commits more entries than
+// that between two of the node's status reports.
 func TestJoiningNodeIsPromotedToVoterInABusyCluster_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		leader := s.bootstrap("v1")
 		s.addMember("v2", raftfsm.RoleVoter, "eu")
 		s.until("v2 has its vote", 15*time.Second, func() bool {
-			s.mustPut(names("a", 12)...) // This makes 600 writes a second.
+			s.mustPut(names("a", 12)...) // Keep the cluster busy: 12 writes at each poll, every 20 ms, make 600 writes a second.
 			voters, _ := configuration(leader.Node)
 			return len(voters) == 2
 		})
 	})
 }
 
-// Below raftfsm.Level12, a successful freshness check is the only evidence that a node shares the leader's history.
+// In a cluster that is compatible with old releases, nodes do not compare their Raft histories. A returning node must therefore have had
+// its state confirmed by the leader recently before it may vote again.
 func TestReturningNodeIsPromotedOnlyAfterANewFreshnessCheck(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.level = raftfsm.OldestLevel

@@ -29,7 +29,8 @@ func copyDir(t *testing.T, from, to string) {
 	}
 }
 
-// A node whose data was restored from a copy has forgotten its acknowledgements and votes.
+// A node that starts from an old copy of its data directory has forgotten Raft entries and votes that it acknowledged. Letting it take part
+// could lose committed writes.
 func TestNodeStartedFromAnOldCopyOfItsDataDirectoryStops_Long(t *testing.T) {
 	for _, compacted := range []bool{false, true} {
 		name := map[bool]string{false: "it gets entries", true: "it gets a snapshot"}[compacted]
@@ -44,7 +45,8 @@ func TestNodeStartedFromAnOldCopyOfItsDataDirectoryStops_Long(t *testing.T) {
 				s.waitForMembers(ids(voters...), nil)
 				s.mustPut(names("A", 30)...)
 				s.waitForAgents(voters, "A29")
-				time.Sleep(3 * time.Second) // Let the node report its applied index to the leader.
+				// Let the node report its progress, so that the leader can later notice that the node has gone back to older data.
+				time.Sleep(3 * time.Second)
 				n.stop()
 				if compacted {
 					leader.compact(0)
@@ -58,7 +60,8 @@ func TestNodeStartedFromAnOldCopyOfItsDataDirectoryStops_Long(t *testing.T) {
 				}
 				s.remains("the node is not fresh", 10*time.Second, func() bool { return !n.fresh() })
 				s.mustPut("after")
-				n.stop() // The leader has refilled the node's log by now, but the next start must still fail.
+				// The leader has resent the missing Raft entries by now, but the node must remember that it was an old copy and refuse to start again.
+				n.stop()
 				if err := n.open(false); !errors.Is(err, ErrOldData) {
 					t.Errorf("the next start returned %v, want %v", err, ErrOldData)
 				}
@@ -96,7 +99,7 @@ func (n *simNode) move(addr net.IP) {
 	n.self.ClusterAddr = n.addr.String()
 }
 
-// Some rounds move two nodes at once, so that neither knows the other's new address.
+// Nodes restart at new IP addresses, first one at a time and then in pairs, in which neither knows the other's new address.
 func TestNodesRejoinAtNewAddresses_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
@@ -209,7 +212,7 @@ func TestKeysOfARemovedNodeAreReplaced(t *testing.T) {
 	})
 }
 
-// recoverBy writes a recovery file.
+// recoverBy writes the file that makes the node recover from a lost quorum at its next start, with the members listed in r.
 func (n *simNode) recoverBy(r recovery) {
 	n.s.t.Helper()
 	data, err := json.Marshal(r)
@@ -291,7 +294,7 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 		if now, _ := left.Read().Cluster(); now.RecoveredIndex != recovered.RecoveredIndex {
 			t.Errorf("the cluster was recovered at index %d, and now at %d", recovered.RecoveredIndex, now.RecoveredIndex)
 		}
-		// The lost voters are removed and replaced.
+		// The recovered cluster must be able to remove the crashed voters and admit new ones.
 		for _, n := range voters {
 			if n != left {
 				if _, err := left.RemoveNode(testContext(t), Removal{ID: n.id}); err != nil {
@@ -305,7 +308,7 @@ func TestRecoveryRestoresALostQuorum(t *testing.T) {
 	})
 }
 
-// Only a voter that knows every command of its log can recover the cluster.
+// Recovering from a lost quorum replays the Raft log, so it must fail if the log has a command from a later release.
 func TestRecoveryFailsIfTheLogHasAnUnknownCommand(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		n := s.bootstrap("v1")

@@ -40,7 +40,7 @@ func (n *simNode) revive() {
 	n.failure = nil
 }
 
-// attempts tries to reach a node over several peer protocols, and returns the error of each attempt.
+// attempts sends a peer request and Raft messages to the given node, and returns the resulting errors by protocol name.
 func (s *sim) attempts(sock *transport.PeerSocket, to string) map[string]error {
 	s.t.Helper()
 	ctx, cancel := context.WithTimeout(testContext(s.t), 10*time.Second)
@@ -133,7 +133,7 @@ func TestRemovedNodeIsDisconnectedAndCannotReturn(t *testing.T) {
 					sock := s.socket(gone, certificate)
 					s.allRefused("the removed node", sock, to.id, "")
 				}
-				// The removed node cannot join again with its old keys or id either.
+				// Even with a valid join token and a new data directory, a node must be refused if it has the removed node's keys or ID.
 				again := s.add("again", "eu")
 				again.openDataDir()
 				for _, file := range []string{"identity/tls.key", "identity/wrap.key"} {
@@ -171,7 +171,8 @@ func TestLeaderIsRemovedOnlyByItsSuccessor(t *testing.T) {
 	})
 }
 
-// A voter that was away while it was removed must not disturb the others when it is back.
+// A voter that was removed during a partition still believes that it is a member. When the partition heals, it must stop
+// without deposing the leader.
 func TestVoterRemovedWhileOfflineStopsWithoutCausingAnElection_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(4, 0)
@@ -201,7 +202,7 @@ func TestNonMembersAreRefused(t *testing.T) {
 		voters, edges := s.form(3, 1)
 		leader := s.leader()
 		cluster := leader.record().ID
-		other, err := crypto.NewAuthority(cluster, time.Now()) // This foreign CA has the same name as the cluster's.
+		other, err := crypto.NewAuthority(cluster, time.Now()) // Create an impostor CA that has the cluster's name but another key.
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -247,7 +248,7 @@ func TestNonMembersAreRefused(t *testing.T) {
 			s.socket(edges[0], forge(elsewhere, crypto.Identity{Cluster: "elsewhere", Node: "v2", Role: "voter"})), leader.id, "not accepted",
 		)
 
-		// An edge is a member, but cannot speak Raft, even with a self-signed certificate that claims another role.
+		// Voters must refuse Raft messages from an edge, whether it shows its real certificate or a self-signed one that claims to be a voter's.
 		e := edges[0]
 		real, err := e.identity.PeerCertificate()
 		if err != nil {
@@ -272,7 +273,7 @@ func TestNonMembersAreRefused(t *testing.T) {
 		if !s.log.hasLine(leader.id, "Raft stream from a node that is not a voter") {
 			t.Error("the refused Raft stream from an edge was not logged")
 		}
-		// The test would prove nothing if a voter's message were refused too.
+		// As a control, Raft messages with a valid voter's certificate must be accepted.
 		certificate := forge(ours, crypto.Identity{Cluster: cluster, Node: "v2", Role: "voter"})
 		if err := s.speakRaft(s.socket(voters[1], certificate), leader.id); err != nil {
 			t.Errorf("a voter's Raft stream was refused: %v", err)

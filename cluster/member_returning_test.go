@@ -67,7 +67,8 @@ func TestVoterIgnoresARemovalNoticeFromAnEdge(t *testing.T) {
 	})
 }
 
-// A service manager keeps restarting the lost voters, which the operator has not removed yet.
+// The cluster is recovered from one voter. The other two come back with their old data before the operator has removed them, and are
+// restarted whenever they stop, as systemd would do.
 func TestReturningDivergedVotersDoNotStopTheRecoveredVoter_Long(t *testing.T) {
 	for name, level := range map[string]uint16{"upgraded": raftfsm.Level, "compatible with the last release": raftfsm.OldestLevel} {
 		t.Run(name, func(t *testing.T) {

@@ -16,7 +16,8 @@ func TestVersionCheckAtStartFailsForAnOutdatedVoterButNotForAnEdge(t *testing.T)
 	for name, claimOldRelease := range map[string]func(*simNode){
 		"low level": func(n *simNode) { claimLevel(n, raftfsm.OldestLevel-1) },
 		"no route": func(n *simNode) {
-			for _, method := range []string{"GET ", "POST "} { // A pattern with a host overrides the node's real handler.
+			// Answer version queries with 404, like an old release. A pattern with a host takes precedence over the node's real handler.
+			for _, method := range []string{"GET ", "POST "} {
 				n.peerNet.members.mux.HandleFunc(method+n.id+pathLevel, http.NotFound)
 			}
 		},

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-// cloneOf copies the data directory of a running node to a new machine.
+// cloneOf returns a new, stopped node that has the ID of n and a copy of its data directory, as if its machine had been cloned.
 func (s *sim) cloneOf(n *simNode) *simNode {
 	s.t.Helper()
 	clone := s.add(n.id+"-clone", "eu")
@@ -33,11 +33,12 @@ func TestCloneOfARunningNodeDoesNotStart_Long(t *testing.T) {
 	})
 }
 
-func TestCloneThatCannotReachItsOriginalStops_Long(t *testing.T) {
+func TestClonedNodeStopsEvenIfItCannotReachTheOriginal_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		_, edges := s.form(3, 1)
 		n := edges[0]
-		time.Sleep(5 * time.Second) // Let the original receive the whole log, so that its clone is not taken for an old copy.
+		// Let the edge receive the whole Raft log before it is cloned. Otherwise the clone would be refused as outdated instead of as a clone.
+		time.Sleep(5 * time.Second)
 		s.wires.block(n.id, n.id)
 		clone := s.cloneOf(n)
 		clone.start()
@@ -54,7 +55,8 @@ func TestCloneThatCannotReachItsOriginalStops_Long(t *testing.T) {
 
 func TestLeaderKeepsTheOlderOfTwoProcessesWithTheSameNodeID(t *testing.T) {
 	type report struct {
-		at, started    time.Duration // Both times are in seconds.
+		// The field at is when the leader receives the report, and started is when the reporting process started, both in seconds.
+		at, started    time.Duration
 		process        string
 		began, applied uint64
 		want           error

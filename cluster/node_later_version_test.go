@@ -47,7 +47,7 @@ func populatedDataDir(t *testing.T, nodes singleNodeFixture) (path string) {
 	return d.Path
 }
 
-// The node must report that the data is from a later version, and leave all files unchanged.
+// A node whose data directory was written by a later release must refuse to run, say why, and leave all files unchanged.
 func TestDataOfALaterVersionIsRefused_Long(t *testing.T) {
 	nodes := newSingleNodeFixture(t)
 	whole := populatedDataDir(t, nodes)
@@ -124,7 +124,7 @@ func TestDataOfALaterVersionIsRefused_Long(t *testing.T) {
 	}
 }
 
-// The node does not fall back to an older snapshot.
+// After failing to read a snapshot of a later release, the node must also refuse older snapshots, to which Raft would fall back.
 func TestSnapshotOfALaterVersionStopsTheNode(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {
@@ -202,7 +202,7 @@ func appendLog(t *testing.T, dir string, data []byte) {
 	}
 }
 
-// addSnapshot adds a changed copy of the newest snapshot as a newer one.
+// addSnapshot passes the Raft snapshot in dir through the function how, and stores the result as a newer snapshot.
 func addSnapshot(t *testing.T, dir string, how func([]byte) []byte) {
 	t.Helper()
 	snaps, err := raft.NewFileSnapshotStore(filepath.Join(dir, "raft"), 2, io.Discard)

@@ -75,7 +75,7 @@ func TestSecondNodeCannotOpenADataDirectoryInUse(t *testing.T) {
 	}
 }
 
-func TestOpenRefusesADirectoryWithoutANode(t *testing.T) {
+func TestNodeDoesNotStartOnAnEmptyDataDirectoryWithoutBootstrap(t *testing.T) {
 	nodes := newSingleNodeFixture(t)
 	err := nodes.refused(openDir(t, tempDir(t)), func(c *Config) { c.Bootstrap = false })
 	if !errors.Is(err, ErrNoNode) {
@@ -99,7 +99,7 @@ func TestOpenRefusesATooSmallStalenessBound(t *testing.T) {
 	}
 }
 
-func TestUnknownCommandStopsTheNode(t *testing.T) {
+func TestUnknownRaftCommandStopsTheNode(t *testing.T) {
 	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	n := nodes.start(openDir(t, tempDir(t)))
@@ -194,8 +194,9 @@ func TestFullDiskAcceptsOnlyRevocationsAndRenewals(t *testing.T) {
 	}
 }
 
-// The node must stop cleanly, because Raft panics if it cannot store its term, and writes to a deleted file are lost.
-func TestUnwritableLogStopsTheNode(t *testing.T) {
+// The Raft log's directory disappears while the node runs. The node must stop with a clear error, instead of panicking in Raft or
+// acknowledging writes that will be lost.
+func TestUnwritableRaftLogStopsTheNode(t *testing.T) {
 	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	d := openDir(t, tempDir(t))

@@ -13,7 +13,7 @@ import (
 // farAway is the latency between a distant edge and the voters, in each direction.
 const farAway = 150 * time.Millisecond
 
-func TestConcurrentCatchUpsShareTheirRoundTrips(t *testing.T) {
+func TestConcurrentCatchUpCallsShareRoundTripsToTheLeader(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(1, 1)
 		s.wires.slowDown(voters[0].id, edges[0].id, farAway)
@@ -74,7 +74,7 @@ func TestEdgeSendsRequestsToTheNearestVoterAndFallsBackToAnother_Long(t *testing
 			return by, time.Since(began), err
 		}
 		s.advanceTime(30 * time.Second)
-		_, _, err := ask("") // The first request makes the edge measure its distance to the other voters.
+		_, _, err := ask("") // Send a warm-up request, which makes the edge measure its latency to the voters.
 		checkErr(t, err, "")
 		s.advanceTime(10 * time.Second)
 		if by, took, err := ask(""); by != nearest.id || took > 3*nearby {

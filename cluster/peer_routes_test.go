@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// echoRoute registers a route on all nodes that are started afterwards. It returns a function that sends a request on it.
+// echoRoute makes every node that starts afterwards echo the peer requests for route. It returns a function that sends such a request
+// from one node to another.
 func (s *sim) echoRoute(route rpc.Route) func(from, to *simNode, text string) error {
 	senders := map[string]func(context.Context, string, string) (string, error){}
 	s.tamper = func(n *Node) {
@@ -43,7 +44,8 @@ func TestPeerRouteRefusesUnauthorizedRolesAndOversizedRequests(t *testing.T) {
 		_, err := leader.PromoteNode(t.Context(), edge.id)
 		checkErr(t, err, "")
 		s.waitForMembers(ids(leader, voters[1], edge), nil)
-		checkErr(t, send(edge, leader, ""), "") // The promoted node is accepted on the connection that it opened as an edge.
+		// After its promotion to voter, the former edge may use the voters-only route without reconnecting.
+		checkErr(t, send(edge, leader, ""), "")
 	})
 }
 

@@ -49,7 +49,8 @@ func TestLeaderBecomesReadyAfterTheFirstWriteOfItsTermStalls_Long(t *testing.T) 
 		s.change = func(c *Config) {
 			c.beforeLogWrite = func(logs []*raft.Log) {
 				if logs[0].Type == raft.LogNoop && hangs.CompareAndSwap(true, false) {
-					time.Sleep(12 * time.Second) // This exceeds the timeout for adding an entry to the log.
+					// Stall the write for 12 s, so that the new leader's attempt to add its own first entry to the Raft log times out.
+					time.Sleep(12 * time.Second)
 				}
 			}
 		}
@@ -70,7 +71,7 @@ func TestLeaderBecomesReadyAfterTheFirstWriteOfItsTermStalls_Long(t *testing.T) 
 	})
 }
 
-// If no other node can lead, edges keep following a voter whose disk hangs.
+// A leader whose disk hangs normally gives way to another voter. The only voter must stay leader, so that the edges keep serving calls.
 func TestSoleVoterRemainsLeaderWhileItsDiskHangs(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		hang, release := hangingDisk(s)
@@ -79,7 +80,8 @@ func TestSoleVoterRemainsLeaderWhileItsDiskHangs(t *testing.T) {
 		voter := s.leader()
 		hang()
 		go func() { _ = voter.put("late") }()
-		for i := range 100 { // 100 reads would overflow Raft's queue of leadership checks.
+		// Read 100 times while the disk hangs. If each read queued a leadership check in Raft, that queue would fill up and block.
+		for i := range 100 {
 			if _, err := edges[0].ReadIndex(testContext(t)); err != nil {
 				t.Fatalf("read %d during the write: %v", i, err)
 			}
@@ -132,7 +134,8 @@ func TestLeaderWithASlowDiskHandsOverToAFasterVoter_Long(t *testing.T) {
 				voters, _ := s.form(3, 0)
 				isSlow.Store(true)
 				for i := range 12 {
-					_ = s.leader().put(fmt.Sprint("A", i)) // A write during the transfer may fail.
+					// The error is ignored because a write may fail while leadership moves to another voter.
+					_ = s.leader().put(fmt.Sprint("A", i))
 					time.Sleep(200 * time.Millisecond)
 					for _, n := range voters[1:] {
 						if err := n.Freshness().Check(); err != nil {

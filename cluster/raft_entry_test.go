@@ -23,7 +23,7 @@ func commandEntry(t *testing.T, index uint64, c raftfsm.Command) *raft.Log {
 	return &raft.Log{Index: index, Term: 3, Type: raft.LogCommand, Data: data}
 }
 
-// stoppingFSM returns a state machine whose fatal errors do not block, and the list in which they are collected.
+// stoppingFSM returns a Raft state machine that appends its fatal errors to the returned slice, instead of blocking until the node stops.
 func stoppingFSM(state *raftfsm.State) (*fsm, *[]error) {
 	stop, reasons := make(chan struct{}), new([]error)
 	close(stop)
@@ -43,7 +43,9 @@ func TestPanicWhileApplyingAnEntryReportsItsIndexButNotItsContent(t *testing.T) 
 
 func TestLeaderRefusesACommandThatPanicsInADryRun(t *testing.T) {
 	w := &writer{replica: &replica{state: new(raftfsm.State)}}
-	w.transfers.Add(1) // This writer has no Raft, so make it return ErrNotLeader for a command that passes the dry run.
+	// Pretend that leadership is being transferred. A command that wrongly passes the dry run then fails with ErrNotLeader, instead of
+	// reaching the Raft instance that this test lacks.
+	w.transfers.Add(1)
 	for _, c := range []raftfsm.Command{&raftfsm.CommitChange{}, &raftfsm.PutSCIMUser{}, &raftfsm.Purge{}, &raftfsm.Revoke{}} {
 		if _, err := w.commit(t.Context(), c, raftfsm.RequestID{}, ""); !errors.Is(err, raftfsm.ErrPanicked) {
 			t.Errorf("commit(%T) = %v, want ErrPanicked", c, err)
@@ -51,7 +53,7 @@ func TestLeaderRefusesACommandThatPanicsInADryRun(t *testing.T) {
 	}
 }
 
-func TestNothingIsAppliedAfterAFailedEntry(t *testing.T) {
+func TestNoRaftEntryIsAppliedAfterOneHasFailed(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)
@@ -78,7 +80,7 @@ func TestNothingIsAppliedAfterAFailedEntry(t *testing.T) {
 	}
 }
 
-func TestRecoveryDiscardsTheEndOfTheLogAndWithholdsSingleUseTokens(t *testing.T) {
+func TestRecoveryThatDiscardsRaftEntriesTreatsRefreshTokensAsPossiblySpent(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.mustPut("before")
@@ -102,7 +104,7 @@ func TestRecoveryDiscardsTheEndOfTheLogAndWithholdsSingleUseTokens(t *testing.T)
 		checkErr(t, stopped.DiscardFrom(kept+1), "nothing may be discarded")
 		checkErr(t, stopped.Close(), "")
 
-		// No command panics here, so the test writes the file that Recover would.
+		// Write the recovery file by hand, because DiscardFrom refuses to discard Raft entries unless applying one of them panics.
 		plan := fmt.Appendf(nil, `{"voters":[%q],"discardFrom":%d}`, left.id, kept+1)
 		checkErr(t, os.WriteFile(filepath.Join(left.path, recoveryFile), plan, 0o600), "")
 		left.start()

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// heldFSM applies nothing until release is closed.
+// heldFSM is a Raft state machine whose Apply blocks until the channel release is closed.
 type heldFSM struct {
 	raft.MockFSM
 	release chan struct{}
@@ -40,7 +40,8 @@ func TestPendingWritesReturnAnErrorWhenRaftShutsDown(t *testing.T) {
 		r := newRaftInstance(started, nil)
 		<-r.LeaderCh()
 
-		// After a shutdown, Raft chooses at random between the next queued entry and stopping, so it almost never applies them all.
+		// Queue 64 writes, so that some are almost certainly still pending at shutdown. Raft chooses at random between applying the next
+		// queued entry and stopping.
 		const entries = 64
 		results := make(chan error, entries)
 		for range entries {

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// loseLog stops the node, deletes its log and checks that it no longer starts.
+// loseLog stops the node, deletes its Raft log file, and checks that the node then refuses to start.
 func (n *simNode) loseLog() {
 	n.s.t.Helper()
 	n.stop()
@@ -24,7 +24,7 @@ func (n *simNode) loseLog() {
 	n.stop()
 }
 
-func TestVotersThatAllLostTheirLogsRestartOnlyIfMarkedAsRolledBack(t *testing.T) {
+func TestVotersWithDeletedRaftLogsRestartOnlyAfterARollbackIsDeclared(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.gatewayToken("t")
@@ -44,7 +44,8 @@ func TestVotersThatAllLostTheirLogsRestartOnlyIfMarkedAsRolledBack(t *testing.T)
 		for _, n := range voters {
 			n.start()
 		}
-		voters[0].loseLog() // The rollback mark covers only one loss, so a second loss must be refused.
+		// Declaring a rollback lets a node start without its Raft log only once. If the log is deleted again, the node must refuse to start.
+		voters[0].loseLog()
 		for _, n := range voters[1:] {
 			s.until(n.id+" is fresh", time.Minute, n.fresh)
 			if n.acceptsToken("t") || !n.has("kept") {

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 )
 
-// stopped reads the log of a node that does not run.
+// stopped opens the data directory of a stopped node, so that a test can inspect its Raft log or start a recovery.
 func (n *simNode) stopped() *Stopped {
 	n.s.t.Helper()
 	s, err := OpenStopped(n.path)
@@ -21,8 +21,8 @@ func (n *simNode) stopped() *Stopped {
 	return s
 }
 
-// A leader that is cut off keeps appending entries. Its log, and that of an edge with it, becomes longer than the others' but not more
-// recent.
+// A partitioned leader keeps appending entries that are never committed. Its Raft log, and that of an edge on its side, grows longer than
+// the majority's but ends in an older term. A recovery must prefer the newer term.
 func TestRecoveryRequiresTheMostUpToDateLogNotTheLongest_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
@@ -111,5 +111,5 @@ func TestOpenStoppedRefusesADirectoryWithoutANodeOrLog(t *testing.T) {
 	if _, err := os.Stat(storage.LogPath(empty)); err == nil {
 		t.Error("OpenStopped created a log")
 	}
-	closeDir(t, openDir(t, empty)) // The failed OpenStopped must have released the directory's lock.
+	closeDir(t, openDir(t, empty)) // Open the data directory once more, to check that the failed OpenStopped released its lock.
 }

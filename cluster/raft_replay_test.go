@@ -36,13 +36,16 @@ func TestRestartedPartitionedNodeServesUntilItsStalenessAllowanceExpires_Long(t 
 					n.compact(10)
 				}
 				s.gatewayToken("revoked")
-				time.Sleep(3 * time.Second) // Let the node store its proof of freshness.
+				// Give the node time to save when the leader last confirmed its state. It needs that record to serve calls after the restart.
+				time.Sleep(3 * time.Second)
 				p, err := s.leader().revoke("revoked", true, time.Minute)
 				if err != nil {
 					t.Fatal(err)
 				}
 				s.until("the revocation is applied", time.Minute, func() bool { return n.State().Applied() >= p.Index })
-				copyDir(t, n.path, n.path+"-killed") // Copying the directory of the running node simulates a kill, which saves nothing on exit.
+				// Copy the data directory while the node runs. Restarting from this copy simulates a kill, because it lacks
+				// what a clean shutdown saves.
+				copyDir(t, n.path, n.path+"-killed")
 				s.wires.isolate(n.id)
 				cut := time.Now()
 				n.stop()
@@ -72,14 +75,15 @@ func TestRestartedPartitionedNodeServesUntilItsStalenessAllowanceExpires_Long(t 
 	}
 }
 
-func TestClockSkewCancelsTheStalenessAllowanceButNotFreshness(t *testing.T) {
+func TestNodeWithClockSkewServesCurrentStateButNotStaleState(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = withAllowance
 		_, edges := s.form(1, 1)
 		n := edges[0]
 		s.until("the edge is fresh", time.Minute, n.fresh)
 		s.wires.isolate(n.id)
-		time.Sleep(time.Second) // Wait for responses in flight, which would overwrite the skew that is set below.
+		// Wait for the leader's responses in flight, which would overwrite the clock skew that the test sets next.
+		time.Sleep(time.Second)
 		n.readIndexer.skew.Store(int64(2 * maxSkew))
 		if err := n.readIndexer.refuseSkew(); err == nil || !n.fresh() {
 			t.Fatalf("got the error %v and fresh %v, want an error and a node that is still fresh", err, n.fresh())
@@ -91,12 +95,13 @@ func TestClockSkewCancelsTheStalenessAllowanceButNotFreshness(t *testing.T) {
 	})
 }
 
-func TestNodeMarkedAsRolledBackIsNotReadyWithoutALeader(t *testing.T) {
+func TestNodeRestoredFromADiskCopyIsNotReadyWithoutALeader(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = withAllowance
 		_, edges := s.form(1, 1)
 		n := edges[0]
-		time.Sleep(3 * time.Second) // Let the node store its proof of freshness.
+		// Give the node time to save when the leader last confirmed its state, which would normally let it serve calls after a restart.
+		time.Sleep(3 * time.Second)
 		s.wires.isolate(n.id)
 		n.stop()
 		n.markRolledBack()

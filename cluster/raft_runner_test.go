@@ -34,8 +34,8 @@ func TestInterruptedBootstrapIsRetried(t *testing.T) {
 	}
 }
 
-// A service that always starts with --bootstrap must not create a new cluster after losing its log.
-func TestBootstrapRefusesADataDirectoryThatLostItsLog(t *testing.T) {
+// A node that is always started with --bootstrap must not create a new, empty cluster if its Raft log file has been deleted.
+func TestBootstrapRefusesAMembersDataDirectoryWithoutItsRaftLog(t *testing.T) {
 	nodes := newSingleNodeFixture(t)
 	d := openDir(t, tempDir(t))
 	n := nodes.start(d)
@@ -80,7 +80,7 @@ func TestCorruptSnapshotIsDetected(t *testing.T) {
 	if err := n.currentRaft().Snapshot().Error(); err != nil {
 		t.Fatal(err)
 	}
-	// With a complete log, the node could rebuild the state without the snapshot.
+	// Delete the first Raft log entry. Otherwise the node could replay the whole log and would not need the snapshot that the test corrupts.
 	if err := n.runner.store.DeleteRange(1, 1); err != nil {
 		t.Fatal(err)
 	}

@@ -9,8 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Entries written while a node was away reach it, however slow its connection is and however many there are.
-func TestLargeEntriesReachSlowNodes_Long(t *testing.T) {
+// An edge that was disconnected must catch up on megabytes of Raft entries over a link of only 2 or 10 Mbit/s.
+func TestLargeRaftEntriesAreReplicatedOverSlowLinks_Long(t *testing.T) {
 	for name, c := range map[string]struct {
 		preset         Preset
 		entries, bytes int
@@ -38,7 +38,7 @@ func TestLargeEntriesReachSlowNodes_Long(t *testing.T) {
 					}
 				}
 				s.wires.restore(before)
-				// Allow three times the pure transfer time, plus some seconds for the nodes to reconnect.
+				// The edge must catch up within three times what the bytes take at the link's bandwidth, plus 15 s for reconnecting.
 				enough := 3*time.Duration(c.entries*c.bytes*8/c.megabits)*time.Microsecond + 15*time.Second
 				s.until("the slow node has caught up and is fresh", enough, func() bool {
 					return far.State().Applied() >= s.leader().State().Applied() && far.Freshness().Check() == nil
@@ -64,7 +64,8 @@ func TestShutdownDoesNotWaitForTheTransferOfASnapshot_Long(t *testing.T) {
 				s.until("the transfer begins", time.Minute, func() bool { return s.log.hasLine("e1", "creating new snapshot") })
 				began := time.Now()
 				s.nodes[id].stop()
-				if took := time.Since(began); took > 5*time.Second { // Time is virtual, so the machine's load cannot affect this limit.
+				// The shutdown is timed on a virtual clock, so a busy machine cannot make it exceed 5 s.
+				if took := time.Since(began); took > 5*time.Second {
 					t.Errorf("the shutdown took %s, want at most 5s", took)
 				}
 				s.nodes[id].start()
@@ -74,7 +75,8 @@ func TestShutdownDoesNotWaitForTheTransferOfASnapshot_Long(t *testing.T) {
 	}
 }
 
-// With 100,000 people, a snapshot must arrive at about 4 MB/s, or the entries that follow it may be deleted before they are fetched.
+// A cluster with 100,000 users must transfer a Raft snapshot at about 4 MB/s. Any slower, and the leader may trim the log entries that
+// follow the snapshot before the edge can fetch them.
 func TestSnapshotReachesADistantEdgeQuickly_Long(t *testing.T) {
 	for kind, id := range map[string]string{"in the group": "e1", "follower": "e2"} {
 		t.Run(kind, func(t *testing.T) {

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// compact takes a snapshot and keeps at most trailing log entries.
+// compact takes a Raft snapshot and trims the log. The parameter trailing is the number of entries to keep.
 func (n *simNode) compact(trailing uint64) {
 	n.s.t.Helper()
 	r := n.currentRaft()
@@ -54,7 +54,7 @@ func TestFarBehindNodeGetsASnapshot_Long(t *testing.T) {
 			if s.log.hasLine(away.id, "the same snapshot was installed several times") {
 				t.Errorf("%s wrongly reported a snapshot livelock", away.id)
 			}
-			// The node has its keys too, and works after a restart.
+			// The node that installed the snapshot must still be able to decrypt its keyring, and must keep the state across a restart.
 			if _, err := away.Keys().Keyring(raftfsm.KeyringSession); err != nil {
 				t.Error(err)
 			}
@@ -78,13 +78,14 @@ func TestNodeJoiningAfterLogCompactionGetsTheFullState(t *testing.T) {
 	})
 }
 
-// This reproduces hashicorp/raft issue 697: a follower has uncommitted entries at and after the index of the snapshot that it receives.
+// This test reproduces hashicorp/raft issue 697: a follower whose log has uncommitted entries beyond the leader's snapshot installs that
+// snapshot again and again. The node's watchdog must break the loop by restarting Raft.
 func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 	for name, watched := range map[string]bool{"with the watchdog": true, "without the watchdog": false} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
 				if !watched {
-					// This disables the watchdog, because the state machine still reports to the original detector.
+					// Disable the livelock watchdog by giving it a new detector, to which no snapshot installation is ever reported.
 					s.tamper = func(n *Node) { n.runner.stuck = newLivelock() }
 				}
 				voters, _ := s.form(3, 0)
@@ -144,7 +145,7 @@ func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 				if again := installed(); again != healed {
 					t.Errorf("%d more snapshots were installed after the livelock was resolved, want 0", again-healed)
 				}
-				// The node can lead with its restarted Raft instance.
+				// The watchdog has restarted Raft on the former leader. Check that this node can still become leader and commit writes.
 				if err := s.leader().Transfer(old.id); err != nil {
 					t.Fatal(err)
 				}
@@ -156,7 +157,7 @@ func TestWatchdogResolvesAnInstallSnapshotLivelock_Long(t *testing.T) {
 	}
 }
 
-// Sending and restoring a large snapshot takes minutes, so the watchdog must judge by the index and not by time.
+// Installing a large snapshot takes minutes, so repeated installations must be detected by their Raft index, however far apart they are.
 func TestInstallingTheSameSnapshotThreeTimesIsReportedAsALivelock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLivelock()

@@ -22,7 +22,7 @@ import (
 
 const testLogBytes = 256 << 10
 
-// rewritePolicy writes four times testLogBytes to the log, while the state stays small.
+// rewritePolicy overwrites one policy 64 times, which grows the Raft log by four times testLogBytes while the state stays small.
 func (s *sim) rewritePolicy() {
 	s.t.Helper()
 	for i := range 64 {
@@ -39,7 +39,7 @@ func (n *simNode) hasSmallLog() bool {
 	return last == 0 || n.runner.store.StartOfTail(last, testLogBytes) == first
 }
 
-func TestLogIsTrimmedByBytes_Long(t *testing.T) {
+func TestRaftLogIsTrimmedWhenItExceedsItsSizeLimit_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.tamper = func(n *Node) { n.runner.trimmer.policy.least.bytes = testLogBytes / 3 }
 		voters, edges := s.form(3, 1)
@@ -90,7 +90,8 @@ func TestFailedSnapshotIsReportedAsAHealthCondition(t *testing.T) {
 	})
 }
 
-// forEachKind runs a test on a voter, an edge in the Raft group, a follower of a voter and a follower of an edge.
+// forEachKind runs the function test once for each way in which a node can receive the Raft log: as a voter, as an edge in the Raft group,
+// by fetching it from a voter, and by fetching it from an edge.
 func forEachKind(t *testing.T, tamper func(*Node), test func(t *testing.T, s *sim, n *simNode)) {
 	for kind, id := range map[string]string{"voter": "v3", "edge in the group": "e1", "follower": "e2", "follower of an edge": "e4"} {
 		t.Run(kind, func(t *testing.T) {
@@ -103,7 +104,7 @@ func forEachKind(t *testing.T, tamper func(*Node), test func(t *testing.T, s *si
 	}
 }
 
-// putPolicy writes a policy of the given size, and returns its index.
+// putPolicy writes a policy of the given size in bytes, and returns the Raft index of that write.
 func (s *sim) putPolicy(name string, size int) uint64 {
 	s.t.Helper()
 	policy := raftfsm.Policy{Name: name, Cedar: strings.Repeat(" ", size)}
@@ -114,7 +115,8 @@ func (s *sim) putPolicy(name string, size int) uint64 {
 	return res.Index
 }
 
-// The model knows the size of every entry ever written. The state grows and shrinks, and the node restarts at random.
+// The test writes policies of random sizes and restarts the node at random. From the sizes of the Raft entries, it computes when a snapshot
+// is due and how much of the log must remain, and compares that with what the node does.
 func TestSnapshotTimingAndLogTrimmingMatchAReferenceModel_Long(t *testing.T) {
 	for seed := range seedtest.Seeds(t, 3) {
 		simulate(t, func(t *testing.T, s *sim) {
@@ -123,7 +125,7 @@ func TestSnapshotTimingAndLogTrimmingMatchAReferenceModel_Long(t *testing.T) {
 				n.runner.trimmer.policy = trimPolicy{share: 0.25, least: logSpan{leastEntries, leastBytes}}
 			}
 			random, n := rand.New(rand.NewPCG(seed, 0)), s.bootstrap("v1")
-			time.Sleep(10 * time.Second) // Let the leader finish its initial writes.
+			time.Sleep(10 * time.Second) // Let the new leader finish its own startup writes, so that they do not mix with the test's.
 			sizes := []int64{0}          // sizes has the size of each log entry, by index.
 			newest, wantFirst, taken := n.runner.snapshots.Newest(), uint64(1), 0
 			for step := range 600 {
@@ -162,9 +164,11 @@ func TestSnapshotTimingAndLogTrimmingMatchAReferenceModel_Long(t *testing.T) {
 	}
 }
 
-// The test covers the worst case: the voters take their next snapshot right after the transfer of the previous one has begun.
+// The voters take another snapshot while a node is still installing the previous one. They must keep enough of the Raft log for that node
+// to catch up without a second snapshot.
 func TestNodeCatchesUpFromTheLogAfterASlowSnapshotInstall_Long(t *testing.T) {
-	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = 600 } // 600 entries exceed Raft's log cache.
+	// Take a snapshot every 600 entries. That is more than Raft caches in memory, so the cache cannot supply entries that were trimmed.
+	tamper := func(n *Node) { n.runner.trimmer.policy.least.entries = 600 }
 	forEachKind(t, tamper, func(t *testing.T, s *sim, n *simNode) {
 		snapshots := s.leader().runner.snapshots
 		writeInterval := func() {
@@ -177,7 +181,8 @@ func TestNodeCatchesUpFromTheLogAfterASlowSnapshotInstall_Long(t *testing.T) {
 		n.stop()
 		writeInterval()
 		writeInterval()
-		time.Sleep(3 * time.Second) // Wait for the timeout of any batch that the leader read before it trimmed the log.
+		// Let pending replication requests time out, so that the stopped node cannot receive entries that the leader has since trimmed.
+		time.Sleep(3 * time.Second)
 		var isInstalling atomic.Bool
 		proceed, release := context.WithCancel(t.Context())
 		defer release()
@@ -201,7 +206,7 @@ func TestNodeCatchesUpFromTheLogAfterASlowSnapshotInstall_Long(t *testing.T) {
 	})
 }
 
-func TestLostSnapshotIsReplacedSoThatNodesCanJoin(t *testing.T) {
+func TestCorruptOrDeletedRaftSnapshotIsReplacedSoThatNodesCanJoin(t *testing.T) {
 	for name, harm := range map[string]func(dir string) error{
 		"corrupt":           func(dir string) error { return os.Truncate(filepath.Join(dir, "state.bin"), 100) },
 		"corrupt metadata":  func(dir string) error { return os.Truncate(filepath.Join(dir, "meta.json"), 10) },
@@ -225,7 +230,7 @@ func TestLostSnapshotIsReplacedSoThatNodesCanJoin(t *testing.T) {
 
 func TestSnapshotSizeIsMeasuredBeforeWritingOnlyIfDiskSpaceIsLow(t *testing.T) {
 	for name, c := range map[string]struct {
-		previous, size, spare int // All three sizes are in MiB.
+		previous, size, spare int // These are the sizes of the previous snapshot, the new snapshot and the spare disk space, in MiB.
 		stopping              bool
 		encodings, written    int
 		err                   error
@@ -260,7 +265,7 @@ func TestSnapshotSizeIsMeasuredBeforeWritingOnlyIfDiskSpaceIsLow(t *testing.T) {
 	}
 }
 
-func TestRestartedNodeContinuesFromItsOwnLog_Long(t *testing.T) {
+func TestRestartedNodeCatchesUpFromItsOwnRaftLogWithoutASnapshot_Long(t *testing.T) {
 	forEachKind(t, nil, func(t *testing.T, s *sim, n *simNode) {
 		s.mustPut(names("a", 20)...)
 		s.waitForAgents([]*simNode{n}, "a19")

@@ -8,13 +8,14 @@ import (
 	"time"
 )
 
-// catchUpVariants are the ways in which a request waits for a token or an account that another node may just have stored.
+// catchUpVariants lists the two methods with which a node waits until it has the cluster's latest writes.
 var catchUpVariants = map[string]func(*Node, context.Context) error{
 	"CatchUp":        (*Node).CatchUp,
 	"CatchUpBriefly": (*Node).CatchUpBriefly,
 }
 
-// Every restart of a leader begins with a handover, during which the voters know no leader for a moment.
+// A leader transfers leadership before it stops, and for a moment no node knows a leader. A call to CatchUp in that moment must wait for
+// the new leader instead of failing.
 func TestCatchUpSucceedsWhileTheLeaderHandsOverAndStops_Long(t *testing.T) {
 	for name, catchUp := range catchUpVariants {
 		t.Run(name, func(t *testing.T) {

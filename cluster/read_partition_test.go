@@ -20,7 +20,8 @@ func (n *simNode) readIndex(limit time.Duration) (uint64, error) {
 
 func (n *simNode) fresh() bool { return n.Freshness().Check() == nil }
 
-// waitUntilStale waits until the node is stale, and fails the test if that is later than since plus the maximum staleness.
+// waitUntilStale waits until the node considers its state too old to serve calls. That must happen within the node's maximum staleness,
+// counted from the given time.
 func (n *simNode) waitUntilStale(since time.Time) {
 	n.s.t.Helper()
 	n.s.until(n.id+" is stale", time.Until(since.Add(n.Freshness().Bound()))+100*time.Millisecond, func() bool { return !n.fresh() })
@@ -41,7 +42,7 @@ func TestPartitionedLeaderIsReplacedAndRejoinsWithoutAnElection(t *testing.T) {
 		s.wires.isolate(old.id)
 		cut := time.Now()
 
-		// The old leader does not know yet that it is cut off.
+		// The isolated leader still believes that it leads, so it attempts the write and cannot know whether it was committed.
 		if err := old.put("lost"); !errors.Is(err, ErrUnknownOutcome) {
 			t.Errorf("write at a partitioned leader = %v, want ErrUnknownOutcome", err)
 		}
@@ -82,7 +83,7 @@ func TestPartitionedLeaderIsReplacedAndRejoinsWithoutAnElection(t *testing.T) {
 	})
 }
 
-func TestABackupWaitsForAnElectionOnlyIfItCanSucceed(t *testing.T) {
+func TestBackupWaitsForAnElectionButFailsAtOnceWithoutAMajority(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
 		n := s.leader()
@@ -102,7 +103,8 @@ func TestABackupWaitsForAnElectionOnlyIfItCanSucceed(t *testing.T) {
 	})
 }
 
-// raft.VerifyLeader would wrongly succeed here, because it counts edges towards the quorum.
+// A leader that reaches edges but no other voter must not confirm that its state is current. It cannot rely on raft.VerifyLeader for that,
+// which counts the non-voting edges towards the quorum.
 func TestLeaderThatReachesOnlyEdgesCannotConfirmFreshness(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 2)
@@ -141,7 +143,7 @@ func TestLeaderThatReachesOnlyEdgesCannotConfirmFreshness(t *testing.T) {
 	})
 }
 
-// statusOf returns this node's view of another: whether it serves calls, and how many problems it has.
+// statusOf returns what n reports about another node: whether it serves calls and how many problems it has, for example "yes 0".
 func (n *simNode) statusOf(of *simNode) string {
 	for _, m := range n.Members() {
 		if m.Record.ID == of.id {
@@ -189,14 +191,15 @@ func TestPartitionedEdgeBecomesStale(t *testing.T) {
 	})
 }
 
-// Links fail in one direction while writes continue. The simulation checks throughout that no node with an old state counts as fresh.
+// Network links fail in one direction while writes continue. Throughout, the simulation checks that no node with an outdated state
+// considers itself up to date.
 func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions_Long(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		cut   func(s *sim, leader, follower, other string)
-		keeps bool   // keeps is set if the leader must stay the same.
-		terms uint64 // terms is the maximum number of elections.
-		least int    // least is the minimum number of acknowledged writes.
+		keeps bool   // keeps is true if the partition must not change the leader.
+		terms uint64 // terms is the maximum number of Raft elections that the partition may cause.
+		least int    // least is the minimum number of writes that must succeed during the partition.
 	}{
 		{"leader hears nobody", func(s *sim, l, _, _ string) { s.wires.deafen(l) }, false, 3, 45},
 		{"leader is heard by nobody", func(s *sim, l, _, _ string) { s.wires.mute(l) }, false, 3, 45},
@@ -250,13 +253,13 @@ func TestWritesContinueWithFewElectionsUnderAsymmetricPartitions_Long(t *testing
 	}
 }
 
-// A crash of the leader must not make the other nodes stale, even at the lowest permitted maximum staleness.
+// A new leader must be elected before the other nodes start to refuse calls, even with the lowest permitted --max-staleness.
 func TestLeaderFailoverDoesNotMakeOtherNodesStale_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.MaxStaleness = 6 * time.Second }
 		voters, edges := s.form(3, 1)
 		for i := range 4 {
-			// Each round isolates the leader at a different point between two freshness checks.
+			// Nodes check in with the leader periodically. Vary the delay, so that each round isolates the leader at another point of that period.
 			time.Sleep(time.Duration(i) * 300 * time.Millisecond)
 			old := s.leader()
 			s.wires.isolate(old.id)
@@ -269,8 +272,8 @@ func TestLeaderFailoverDoesNotMakeOtherNodesStale_Long(t *testing.T) {
 	})
 }
 
-// A leader that wakes from a pause starts a quorum check that no voter will acknowledge. It cannot renew its proof
-// of freshness until it abandons that check.
+// A leader that is deposed while it waits for a quorum to confirm a read must give up that wait. Until it does, it cannot ask the new
+// leader, and its state goes stale.
 func TestDeposedLeaderStopsWaitingForItsQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// signRevocation signs and encodes a revocation event. Unlike revocation.Sign, it also signs for an edge.
+// signRevocation returns an encoded revocation of the token, signed by n. It bypasses revocation.Sign, which would refuse an edge's key.
 func (n *simNode) signRevocation(token string) []byte {
 	n.s.t.Helper()
 	e := revocation.Event{Time: time.Now().UnixMilli(), Chain: n.identity.Chain(), Revocation: raftfsm.Revocation{

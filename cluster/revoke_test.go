@@ -33,7 +33,7 @@ func (s *sim) gatewayToken(id string) {
 	})
 }
 
-// refuses reports whether a node refuses a token, or is stale and refuses all tokens.
+// refuses reports whether the node would refuse the token, either because it is revoked or because the node's state is too old to serve.
 func (n *simNode) refuses(id string) bool {
 	return n.Read().Revoked(raftfsm.RevokeToken, id, 0) || !n.fresh()
 }
@@ -145,7 +145,7 @@ func TestRevocationWithoutQuorumIsEnforcedAndCommittedLater(t *testing.T) {
 			}
 			done <- p
 		}()
-		// The node does not know yet that the leader is gone.
+		// The revocation must reach the connected edge within 800 ms, even though the voter has not yet noticed that the leader is gone.
 		s.until("the reachable nodes refuse the token", 800*time.Millisecond, func() bool { return left.refuses("t1") && edges[0].refuses("t1") })
 		p := <-done
 		missing := append(ids(dead...), away.id)
@@ -156,7 +156,7 @@ func TestRevocationWithoutQuorumIsEnforcedAndCommittedLater(t *testing.T) {
 		if took := time.Since(died); took > 10*time.Second {
 			t.Errorf("Revoke took %s to report the state pending, want at most 10s", took)
 		}
-		// Revoke another token once the lack of a quorum is known.
+		// By now the remaining voter knows that there is no quorum. A second revocation must still take effect on the reachable nodes.
 		go func() {
 			p, err := left.revoke("t2", false, 30*time.Second)
 			if err != nil {
@@ -202,7 +202,7 @@ func TestRevocationWithoutQuorumIsEnforcedAndCommittedLater(t *testing.T) {
 	})
 }
 
-// The voter that accepted a revocation may be lost before it reaches the leader. The nodes that received it then submit it.
+// A voter accepts a revocation and passes it to an edge, but crashes without reaching the leader. The edge must submit it to the leader.
 func TestRevocationIsCommittedEvenIfItsOriginNodeIsLost(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
@@ -228,10 +228,13 @@ func TestRevocationIsCommittedEvenIfItsOriginNodeIsLost(t *testing.T) {
 	})
 }
 
-// Redeeming a code twice revokes its tokens, so a request that the lost leader may have carried out must not go to the next leader.
+// ForwardOnce is for requests that must not run twice, such as redeeming an OAuth authorization code. If a leader may have handled the
+// request before it became unreachable, the request must not be sent to the next leader.
 func TestForwardOnceDoesNotResendARequestToTheNextLeader(t *testing.T) {
 	for name, c := range map[string]struct {
-		lost func(*sim, *simNode) // lost runs on the first leader when it handles the request.
+		// The function lost makes the first leader unreachable while it handles the request. If it is nil, that leader declines
+		// the request and steps down.
+		lost func(*sim, *simNode)
 		want error
 	}{
 		"it is carried out, and the leader is lost": {func(s *sim, n *simNode) { s.wires.isolate(n.id) }, ErrUnknownOutcome},
@@ -268,7 +271,8 @@ func TestForwardOnceDoesNotResendARequestToTheNextLeader(t *testing.T) {
 	}
 }
 
-// The voters have stopped responding, but are not yet known to be down.
+// An edge forwards a request just after the leader has stopped responding, before the edge knows that. It must
+// quickly turn to another voter.
 func TestForwardingIsNotDelayedByUnresponsiveVoters(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
@@ -309,7 +313,7 @@ func TestForwardingIsNotDelayedByUnresponsiveVoters(t *testing.T) {
 	})
 }
 
-// A node that has been unreachable for longer than the maximum staleness serves no calls, so its confirmation is not needed.
+// A node that has been unreachable for longer than --max-staleness refuses all calls, so a revocation need not wait for its confirmation.
 func TestRevocationDoesNotWaitForStaleNodes(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 2)
@@ -331,7 +335,8 @@ func TestRevocationDoesNotWaitForStaleNodes(t *testing.T) {
 		if missing, took := revoke(leader, "t1"); !slices.Equal(missing, []string{edges[0].id}) || took < bound/2 || took > 2*bound {
 			t.Errorf("Revoke reported %v missing after %s, want the edge, after about the staleness bound of %s", missing, took, bound)
 		}
-		// The follower has to ask the leader which nodes are stale.
+		// The isolated edge has stopped serving by now, so Revoke must return at once. Test this on the leader, and on another voter, which has
+		// to ask the leader about the edge.
 		for at, id := range map[*simNode]string{leader: "t2", follower: "t3"} {
 			if missing, took := revoke(at, id); !slices.Equal(missing, []string{edges[0].id}) || took > time.Second {
 				t.Errorf("Revoke reported %v missing after %s, want the stale edge within 1s", missing, took)

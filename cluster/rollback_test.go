@@ -29,7 +29,7 @@ func (n *simNode) acceptsToken(id string) bool {
 	return ok && view.CheckGatewayToken(token, time.Now().UnixMilli()) == nil
 }
 
-func TestVotersMarkedAsRolledBackInvalidateOldTokensOnceBeforeServing_Long(t *testing.T) {
+func TestClusterRestartedFromDiskCopiesInvalidatesOldTokensOnceBeforeServing_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		s.gatewayToken("t")
@@ -57,7 +57,9 @@ func TestVotersMarkedAsRolledBackInvalidateOldTokensOnceBeforeServing_Long(t *te
 			n.markRolledBack()
 		}
 		all := slices.Concat(voters, edges)
-		for _, n := range all { // The last voter starts late, and the edge's log is ahead of the rolled-back voters.
+		// Start the nodes one by one. This covers a voter that returns after the other two have elected a leader, and an edge that still has
+		// writes from after the voters' disk copies were taken.
+		for _, n := range all {
 			n.start()
 			if n != voters[0] {
 				s.until(n.id+" is fresh", time.Minute, n.fresh)
@@ -74,7 +76,7 @@ func TestVotersMarkedAsRolledBackInvalidateOldTokensOnceBeforeServing_Long(t *te
 	})
 }
 
-func TestMarkingANodeAsRolledBackInvalidatesTokensOnlyIfItIsAVoter(t *testing.T) {
+func TestDeclaringADiskRollbackInvalidatesTokensOnlyIfTheNodeIsAVoter(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.gatewayToken("t")

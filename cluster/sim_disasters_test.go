@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-// This file has the disasters that can happen to a simulated cluster, and an operator's procedures.
+// This file has helpers that crash, roll back, restore and recover the nodes of a simulated cluster.
 
 func except(nodes []*simNode, omitted ...*simNode) []*simNode {
 	return slices.DeleteFunc(slices.Clone(nodes), func(n *simNode) bool { return slices.Contains(omitted, n) })
@@ -28,7 +28,7 @@ func startAll(nodes ...*simNode) {
 	}
 }
 
-// reportConditions gives each node that starts from now on a health registry.
+// reportConditions enables health reporting on every node that starts afterwards, so that a test can inspect the node's warnings.
 func (s *sim) reportConditions() {
 	s.change = func(c *Config) { c.Health = health.New(c.Logger) }
 }
@@ -37,7 +37,8 @@ func (n *simNode) warnsOf(subject string) bool {
 	return slices.ContainsFunc(n.conditions.Conditions(), func(c health.Condition) bool { return c.Subject == subject && c.NeedsAttention() })
 }
 
-// acceptLoss resets the invariant checks after a disaster that is expected to lose acknowledged writes and terms.
+// acceptLoss makes the simulation forget the acknowledged writes and past leaders. A test calls it after a failure that is meant to lose
+// data, which the invariant checks would otherwise report.
 func (s *sim) acceptLoss() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -45,7 +46,8 @@ func (s *sim) acceptLoss() {
 	clear(s.leaders)
 }
 
-// copyDisks takes disk snapshots of the nodes. The returned function puts them back, while the nodes do not run.
+// copyDisks stops the nodes, copies their data directories and restarts them. The returned function restores those copies, and must be
+// called while the nodes are stopped.
 func (s *sim) copyDisks(nodes ...*simNode) (putBack func()) {
 	crashAll(nodes...)
 	for _, n := range nodes {
@@ -112,7 +114,7 @@ func (n *simNode) beginRestore(archive []byte) <-chan error {
 	return ended
 }
 
-// dieInRestore cuts off and stops the leader as soon as the first of the given nodes has stored the restored state.
+// dieInRestore makes the leader n restore a backup, and crashes it as soon as any of the given nodes has stored the restored state.
 func (n *simNode) dieInRestore(storing ...*simNode) {
 	n.s.wires.delay(5 * time.Millisecond)
 	ended := n.beginRestore(n.s.saveBackup())
@@ -122,7 +124,8 @@ func (n *simNode) dieInRestore(storing ...*simNode) {
 	before := n.s.wires.saveCuts()
 	n.s.wires.isolate(n.id)
 	n.stop()
-	time.Sleep(100 * time.Millisecond) // Keep the node isolated until the packets in flight have been dropped.
+	// Keep the node isolated until its last packets have been dropped, so that its peers see a crash and not a clean shutdown.
+	time.Sleep(100 * time.Millisecond)
 	n.s.wires.restore(before)
 	if err := <-ended; err == nil {
 		n.s.t.Fatal("test setup: the restore was not interrupted")
@@ -157,7 +160,7 @@ func (s *sim) converge() {
 	})
 }
 
-// stopsWith waits until a node fails for one of the reasons, and stops it.
+// stopsWith waits until the node reports a fatal error, checks that it is one of the given errors, and shuts the node down.
 func (n *simNode) stopsWith(reasons ...error) {
 	n.s.t.Helper()
 	n.waitForFailure()

@@ -25,7 +25,7 @@ func (s *sim) advanceTime(d time.Duration) {
 	s.unwatch = s.startWatch()
 }
 
-// watch checks the invariants repeatedly.
+// watch checks the cluster's invariants, such as one leader per Raft term, on all running nodes every 25 ms until stop is closed.
 func (s *sim) watch(stop <-chan struct{}) {
 	const every = 25 * time.Millisecond
 	tick := time.NewTicker(every)
@@ -61,7 +61,8 @@ func (s *sim) checkInvariants(n *simNode, node *Node) {
 	fresh := node.Freshness().Check()
 	applied := node.State().Applied()
 	commit := node.currentRaft().CommitIndex()
-	if applied > commit { // A snapshot can arrive before the watcher has seen its sender's commit index.
+	// A node that has just installed a snapshot may be ahead of its own commit index, so read the other nodes' commit indexes too.
+	if applied > commit {
 		for _, n := range s.running() {
 			if other := n.node(); other != nil {
 				commit = max(commit, other.currentRaft().CommitIndex())
@@ -84,9 +85,10 @@ func (s *sim) checkInvariants(n *simNode, node *Node) {
 		}
 		s.cluster = c.ID
 	}
-	// A follower that received a snapshot learns the commit index only afterwards, so the other nodes' commit index counts too.
+	// Track the highest commit index of any node, because a node that installs a snapshot updates its own only afterwards.
 	s.commit = max(s.commit, commit)
-	if applied > s.commit && (!formed || c.Incarnation == 0) { // A restore is installed before it is committed.
+	// No node may apply an uncommitted entry. Restored clusters are exempt, because Raft installs a restored state before committing it.
+	if applied > s.commit && (!formed || c.Incarnation == 0) {
 		s.t.Errorf("node %s has applied index %d, beyond the highest commit index %d", n.id, applied, s.commit)
 	}
 	if fresh == nil && applied < required {
@@ -98,7 +100,8 @@ func (s *sim) checkInvariants(n *simNode, node *Node) {
 	}
 }
 
-// required returns the lowest index that a node must have applied to count as fresh.
+// required returns the Raft index of the last write that was acknowledged more than the given duration ago. A node that considers itself up
+// to date must have applied that write.
 func (s *sim) required(bound time.Duration) uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()

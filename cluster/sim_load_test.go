@@ -18,11 +18,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// register is one read or write in the linearizability test. Each key is stored in the labels of one agent.
+// register describes one read or write of a key in the linearizability test. A key is an agent's name, and its value is
+// in a label of that agent.
 type register struct {
 	write bool
 	key   string
-	value int // value is set only for a write.
+	value int // value is the number that a write stores. A read leaves it unset.
 }
 
 // registers returns the linearizability model, in which each key is an independent register that starts at 0.
@@ -63,7 +64,7 @@ type load struct {
 	acked   map[string]int // acked has the highest acknowledged value of each key.
 }
 
-// load starts clients that write and read until end is called.
+// load starts clients that read and write random keys until the method end is called.
 func (s *sim) load(clients, keys int) *load {
 	ctx, stop := context.WithCancel(context.Background())
 	l := &load{s: s, keys: keys, stop: stop, acked: map[string]int{}}
@@ -97,7 +98,8 @@ func (l *load) record(client int, in register, out any, call time.Time, returned
 	l.history = append(l.history, porcupine.Operation{ClientId: client, Input: in, Output: out, Call: call.UnixNano(), Return: returned})
 }
 
-// write sends one request to the current leader, and repeats it until its outcome is known or it times out.
+// write stores a new value for the key through the current leader, and records the operation for the linearizability check. It retries for
+// up to 10 s while the outcome is unknown.
 func (l *load) write(ctx context.Context, client int, key string) {
 	l.mu.Lock()
 	l.next++
@@ -184,7 +186,7 @@ func checkLinearizable(t *testing.T, history []porcupine.Operation, least int) {
 	}
 }
 
-// The cluster grows from three voters to five and shrinks to three, two of which are new.
+// While clients read and write, the cluster grows from three voters to five, and then shrinks to three again.
 func TestMembershipChangesUnderLoadLoseNoWrites_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)

@@ -12,8 +12,8 @@ import (
 	"github.com/quic-go/quic-go/testutils/simnet"
 )
 
-// wires is a simulated network in virtual time. It delays each packet, and drops it if its direction is cut by the
-// time of arrival. It must be created in a synctest bubble.
+// wires is a simulated network with latency and one-way partitions. A packet is dropped if its path is partitioned at the time of arrival.
+// The network must be created inside synctest.Test.
 type wires struct {
 	mu         sync.Mutex        // mu protects the fields below.
 	names      map[string]string // names maps addresses to node names.
@@ -26,15 +26,16 @@ type wires struct {
 	running    sync.WaitGroup
 }
 
-// link is the connection of a node with little bandwidth. Packets that overflow its queue are lost.
+// link models a node's network connection with limited bandwidth. Packets that overflow its queue are dropped.
 type link struct {
 	bytesPerSecond int
-	free           map[[2]string]time.Time // free is the time at which each direction will have sent its queued packets.
+	// free maps a sender and a receiver to the time at which all their queued packets will have been transmitted.
+	free map[[2]string]time.Time
 }
 
 const routerQueue = 200 * time.Millisecond
 
-// pass returns the time at which a packet has crossed the link, or false if the queue drops it.
+// pass queues a packet of the given size on the link, and returns when its transmission will finish. It returns false if the queue is full.
 func (l *link) pass(way [2]string, size int) (through time.Time, ok bool) {
 	now := time.Now()
 	through = now
@@ -127,7 +128,7 @@ func (w *wires) block(from, to string) {
 	w.cuts[[2]string{from, to}] = true
 }
 
-// cut cuts both directions between each node of one side and each of the other.
+// cut partitions two groups of nodes from each other, in both directions.
 func (w *wires) cut(one, other []string) {
 	for _, a := range one {
 		for _, b := range other {
@@ -222,7 +223,7 @@ func (p *port) deliver(w *wires) {
 		packet, pause := p.next()
 		if packet != nil {
 			if !w.lost(*packet) {
-				p.to.RecvPacket(*packet) // This blocks while the receiver's buffer is full.
+				p.to.RecvPacket(*packet) // RecvPacket blocks, rather than dropping the packet, while the receiver's buffer is full.
 			}
 			continue
 		}
@@ -260,7 +261,7 @@ func (s *wireSocket) Close() error {
 	return nil
 }
 
-// saveCuts returns a copy of the current partitions, which restore puts back.
+// saveCuts returns a copy of the current network partitions, which can later be passed to the method restore.
 func (w *wires) saveCuts() map[[2]string]bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -273,7 +274,7 @@ func (w *wires) restore(cuts map[[2]string]bool) {
 	w.cuts = cuts
 }
 
-// unblock lets both directions between two nodes through again.
+// unblock removes the partition between two nodes, in both directions.
 func (w *wires) unblock(a, b string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()

@@ -9,7 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// socket opens another socket beside a node's own. It presents the given certificate, or none if that is nil, and trusts every peer.
+// socket opens an extra peer socket on n's simulated machine, from which a test can send its own requests. The socket presents the given
+// certificate, or none if that is nil, and trusts every peer.
 func (s *sim) socket(n *simNode, certificate *tls.Certificate) *transport.PeerSocket {
 	s.t.Helper()
 	s.mu.Lock()

@@ -11,14 +11,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// rotatingProvider issues single-use refresh tokens, and refreshes them as a gateway's leader does. It fails the
-// test if a token is sent twice, unless an owner has allowed a retry since its last use.
+// rotatingProvider simulates an OAuth provider whose refresh tokens are single-use, and the leader that refreshes them. It fails the test
+// if a refresh token is used twice, unless an administrator has allowed a retry in between.
 type rotatingProvider struct {
 	*sim
 	choices int
-	// chosenFor is the cluster record from when an owner last allowed retries. A restore or recovery cancels that permission.
+	// chosenFor is the cluster's record at the time when an administrator last allowed refresh tokens to be retried. It is kept to detect a
+	// later restore or recovery, which cancels that permission.
 	chosenFor raftfsm.Cluster
-	sent      map[string]int // sent maps each token's hash to the value of choices when the token was last sent.
+	// sent maps the hash of each used refresh token to how many times retries had been allowed (the field choices) at its last use.
+	sent map[string]int
 }
 
 const providerUpstream, providerIssuer = "ledger", "https://as.example"

@@ -23,7 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// simulate runs a test in a bubble of virtual time, on a simulated network and real files.
+// simulate calls f with an empty simulated cluster, which has virtual time (testing/synctest), a simulated network and real files.
 func simulate(t *testing.T, f func(t *testing.T, s *sim)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -40,23 +40,23 @@ type sim struct {
 	dir   string
 	log   *journal
 	begun time.Time
-	// change is applied to the configuration of every node that is opened.
+	// The function change, if set, adjusts the configuration of every node before the node is opened.
 	change func(*Config)
-	// tamper changes a node before it starts.
+	// The function tamper, if set, can modify the internals of every node just before the node starts.
 	tamper func(*Node)
 	duties []LeaderTask
-	// level is the command level of the first node, if it is not 0.
+	// level, unless 0, limits the first node to that version of the Raft commands, as --compatible-with does.
 	level uint16
-	// unwatch stops the checks of the invariants.
+	// unwatch stops the goroutine that checks the cluster's invariants in the background.
 	unwatch func()
 
 	mu        sync.Mutex // mu protects the fields below.
 	nodes     map[string]*simNode
 	cluster   string
-	leaders   map[uint64]string // leaders has the established leader of each term.
+	leaders   map[uint64]string // leaders maps each Raft term to its leader, to detect two leaders in one term.
 	acked     []acknowledged
 	commit    uint64 // commit is the highest commit index seen on any node.
-	strangers int    // strangers counts the extra sockets that tests have opened.
+	strangers int    // strangers counts the sockets that sim.socket has opened, to give each its own IP address.
 }
 
 // simNode is a simulated node that keeps its identity and data across restarts.
@@ -68,12 +68,12 @@ type simNode struct {
 	addr  *net.UDPAddr
 	path  string
 	data  *DataDir
-	// doomed is set if the test allows the node to stop with an error, and failure is that error.
+	// A test sets doomed if it expects that the node may stop with a fatal error. The field failure then records that error.
 	doomed  bool
 	failure error
 }
 
-// acknowledged is the highest index of a write that had been acknowledged by a given time.
+// acknowledged records that writes up to a Raft index had been reported as successful by a certain time.
 type acknowledged struct {
 	index uint64
 	at    time.Time
@@ -147,7 +147,7 @@ func (n *simNode) openDataDir() {
 	}
 }
 
-// open runs the node on its directory.
+// open starts the node from its data directory, on a new simulated socket.
 func (n *simNode) open(bootstrap bool) error {
 	n.openDataDir()
 	return n.openOn(n.s.wires.listen(n.id, n.addr), bootstrap)
@@ -166,7 +166,8 @@ func (n *simNode) openOn(conn net.PacketConn, bootstrap bool) error {
 	if err != nil {
 		return err
 	}
-	// Report enough free space for writes but too little for the disk reserve, which would take 20 MB for each node.
+	// Report enough free disk space for writes, but too little for the node to create its emergency reserve file, which would take
+	// 20 MB for each simulated node.
 	node.disk = &storage.Disk{Stat: func(string) (free, total uint64, err error) { return 2 * storage.LowSpaceBytes, 1 << 40, nil }}
 	if s.tamper != nil {
 		s.tamper(node)
@@ -278,7 +279,7 @@ func (s *sim) addMember(id string, role raftfsm.NodeRole, region string) *simNod
 	return n
 }
 
-// form makes a cluster of voters v1, v2, ... and edges e1, e2, ..., and waits until all the voters have their vote and all are fresh.
+// form creates a cluster with the given numbers of voters (v1, v2, ...) and edges (e1, e2, ...), and waits until all are ready to serve.
 func (s *sim) form(voters, edges int) (vs, es []*simNode) {
 	s.t.Helper()
 	vs = append(vs, s.bootstrap("v1"))
@@ -292,7 +293,7 @@ func (s *sim) form(voters, edges int) (vs, es []*simNode) {
 	return vs, es
 }
 
-// waitForMembers waits until all members know this committed Raft configuration and are fresh.
+// waitForMembers waits until Raft's committed membership is exactly the given voters and edges, and those nodes are up to date.
 func (s *sim) waitForMembers(voters, edges []string) {
 	s.t.Helper()
 	s.until("voters "+strings.Join(voters, " ")+", edges "+strings.Join(edges, " "), time.Minute, func() bool {
@@ -319,7 +320,7 @@ func (s *sim) waitForMembers(voters, edges []string) {
 	})
 }
 
-// configuration returns a node's copy of the Raft configuration.
+// configuration returns the sorted IDs of the voting and the non-voting Raft members, as known to n.
 func configuration(n *Node) (voters, others []string) {
 	for _, server := range n.currentRaft().GetConfiguration().Configuration().Servers {
 		if server.Suffrage == raft.Voter {
@@ -393,7 +394,7 @@ func (s *sim) remains(what string, how time.Duration, holds func() bool) {
 	}
 }
 
-// ack notes that a write was acknowledged.
+// ack records that the write at the given Raft index has succeeded, so that the invariant checks require up-to-date nodes to have it.
 func (s *sim) ack(index uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -403,7 +404,7 @@ func (s *sim) ack(index uint64) {
 	s.acked = append(s.acked, acknowledged{index, time.Now()})
 }
 
-// put writes an agent through a node, which must lead, and notes the acknowledgement.
+// put makes a sample write on n, which must be the leader: it stores an agent with the given name.
 func (n *simNode) put(name string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -414,7 +415,7 @@ func (n *simNode) put(name string) error {
 	return err
 }
 
-// mustPut writes through the current leader.
+// mustPut stores an agent for each name through the current leader, and fails the test on an error.
 func (s *sim) mustPut(names ...string) {
 	s.t.Helper()
 	for _, name := range names {
@@ -424,7 +425,7 @@ func (s *sim) mustPut(names ...string) {
 	}
 }
 
-// record returns the cluster's record in the node's replica.
+// record returns the cluster-wide record, with the cluster's ID and CA, from this node's copy of the state.
 func (n *simNode) record() *raftfsm.Cluster {
 	c, _ := n.Read().Cluster()
 	return c
@@ -461,7 +462,7 @@ func (j *journal) logger(node string) *slog.Logger {
 	return slog.New(slog.NewTextHandler(j, nil)).With("on", node)
 }
 
-// hasLine reports whether a node has logged a line that contains all of parts.
+// hasLine reports whether the node has logged a line that contains all the given strings.
 func (j *journal) hasLine(node string, parts ...string) bool {
 	return j.count(node, parts...) > 0
 }

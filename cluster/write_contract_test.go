@@ -22,15 +22,17 @@ func TestApplyContract(t *testing.T) {
 	})
 }
 
-// checkApplyContract checks the results and errors of Apply. The store must be at the previous release's command level.
+// checkApplyContract checks the results and errors of store.Apply. The store must be limited to the previous release's Raft commands,
+// because one case expects a newer command to be refused.
 func checkApplyContract(t *testing.T, store keyrings.Store) {
 	agent := raftfsm.Agent{Name: "A"}
 	var last uint64
 	for _, c := range []struct {
-		name     string
-		command  raftfsm.Command
-		want     error
-		isLogged bool // isLogged is set if the command enters the log, so that its result has an index and any error.
+		name    string
+		command raftfsm.Command
+		want    error
+		// isLogged is true if the command is written to the Raft log, even if applying it then fails. Only then does its result have an index.
+		isLogged bool
 	}{
 		{"success", &raftfsm.PutAgent{Agent: agent}, nil, true},
 		{"conflict", &raftfsm.PutAgent{Agent: agent, Expect: new(uint64(1))}, raftfsm.ErrConflict, true},

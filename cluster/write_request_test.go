@@ -8,7 +8,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// During a rolling upgrade, a request can be retried on a leader of another version, which must derive the same ids.
+// Request IDs keep a retried write from being applied twice. During a rolling upgrade the retry may reach a leader of another release, so
+// all releases must derive the same IDs.
 func TestRequestIDsMatchReleasedVersions(t *testing.T) {
 	ctx := WithRequest(t.Context(), "r1")
 	for _, write := range []struct {

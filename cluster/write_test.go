@@ -18,7 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A write with an unknown outcome is retried at the next leader, whose log may already contain it.
+// A leader fails during a write, so the client retries at the next leader. The write must take effect exactly once, whether or not the
+// first attempt was replicated.
 func TestWriteRetriedAtTheNextLeaderTakesEffectOnce(t *testing.T) {
 	for name, arrives := range map[string]bool{"the first try arrives": true, "the first try does not arrive": false} {
 		t.Run(name, func(t *testing.T) {
@@ -53,7 +54,7 @@ func TestWriteRetriedAtTheNextLeaderTakesEffectOnce(t *testing.T) {
 				s.ack(res.Index)
 				s.wires.heal()
 				s.waitForAgents(voters, "A")
-				// Wait for late rejections of the old term's heartbeats, which would make Raft step down in the new term.
+				// Before the old leader leads again, let the delayed rejections of its earlier heartbeats arrive. They would make it step down again.
 				time.Sleep(5 * time.Second)
 				if err := next.Transfer(old.id); err != nil {
 					t.Fatal(err)
@@ -63,7 +64,7 @@ func TestWriteRetriedAtTheNextLeaderTakesEffectOnce(t *testing.T) {
 				if err != nil || !again.Repeated || again.Index != res.Index {
 					t.Errorf("third attempt = %+v, %v, want a repeat of the second, %+v", again, err, res)
 				}
-				// Another kind of command, or another request, is another write.
+				// A write counts as a retry only if both its request ID and its command type match. Check that changing either makes it a new write.
 				if res, err := third.Apply(try(), &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "P"}}); err != nil || res.Repeated {
 					t.Errorf("a different write of the same request = %+v, %v, want it to take effect", res, err)
 				}
@@ -75,8 +76,8 @@ func TestWriteRetriedAtTheNextLeaderTakesEffectOnce(t *testing.T) {
 	}
 }
 
-// A client repeats a rotation request with the same id, as it does after a lost response.
-func TestRetriedRotationsTakeEffectOnce(t *testing.T) {
+// A client that has lost a response repeats its request with the same request ID. The CA or key rotation must not advance twice.
+func TestRetriedCAAndKeyRotationRequestsTakeEffectOnce(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
 		leader := s.leader()
@@ -92,7 +93,7 @@ func TestRetriedRotationsTakeEffectOnce(t *testing.T) {
 			time.Sleep(2 * time.Second)
 		}
 
-		// The first call simulates an attempt that was interrupted after one keyring. The others are its retries.
+		// First rotate only one keyring, as if the request had been interrupted there. Then retry it twice for all keyrings (nil).
 		for _, names := range [][]string{{raftfsm.KeyringControl}, nil, nil} {
 			if err := leader.RotateKeys(request("3"), names...); err != nil {
 				t.Errorf("rotate the keyrings %v: %v", names, err)
@@ -106,7 +107,7 @@ func TestRetriedRotationsTakeEffectOnce(t *testing.T) {
 	})
 }
 
-// The leader's background tasks write the same records as operators do, which must not make an operator's request fail.
+// An operator's request must not fail with a conflict just because a background task of the leader is updating the same record.
 func TestOperatorRequestSucceedsDespiteAWriteInFlight(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 1)
@@ -127,7 +128,7 @@ func TestOperatorRequestSucceedsDespiteAWriteInFlight(t *testing.T) {
 		retired := *c
 		retired.GossipKeys = c.GossipKeys[1:]
 		underWay(&raftfsm.PutCluster{Cluster: retired})
-		for range 2 { // The second call is a retry after a lost response.
+		for range 2 { // Send the same request twice, as a client does after a lost response. The CA rotation must advance only once.
 			if step, err := leader.RotateCA(WithRequest(ctx, "1"), true); err != nil || step != CAAnnounced {
 				t.Errorf("RotateCA while a gossip key is being retired = %q, %v, want the step announced", step, err)
 			}
@@ -149,7 +150,8 @@ func TestLeadershipTransferLetsInFlightWritesFinish(t *testing.T) {
 			id := c.DataDir.Node
 			c.beforeLogWrite = func([]*raft.Log) {
 				if slow.Load() && id != "v1" && id != "v2" {
-					time.Sleep(200 * time.Millisecond) // The delay lets the next leader store the entry long before a quorum does.
+					// Slow down the disks of v3 to v5, so that v2 has the entry and could take over as leader before the write is committed.
+					time.Sleep(200 * time.Millisecond)
 				}
 			}
 		}
@@ -164,7 +166,8 @@ func TestLeadershipTransferLetsInFlightWritesFinish(t *testing.T) {
 	})
 }
 
-// Raft steps down before the node notices. A request in between must get ErrNotLeader, so that it is retried at the next leader.
+// For a moment after Raft has stepped down, the node still believes that it leads. A transfer request in that moment must fail with
+// ErrNotLeader, so that the caller retries at the new leader.
 func TestLeadershipTransferJustAfterSteppingDownReturnsErrNotLeader(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
@@ -189,7 +192,7 @@ func TestLeadershipTransferJustAfterSteppingDownReturnsErrNotLeader(t *testing.T
 }
 
 // If two operators request the next step of a CA rotation at once, the rotation must advance by only one step.
-func TestConcurrentRotationRequestsAdvanceOnlyOneStep(t *testing.T) {
+func TestConcurrentCARotationRequestsAdvanceOnlyOneStep(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
 		leader, ctx := s.leader(), testContext(t)
@@ -220,7 +223,8 @@ func TestRotateKeysRefusesUnknownKeyringsAndThoseAlreadyRotating(t *testing.T) {
 		if err := n.RotateKeys(testContext(t), raftfsm.KeyringSession); err != nil {
 			t.Fatal(err)
 		}
-		err := n.RotateKeys(testContext(t)) // The rotation of the other keyrings starts despite the error.
+		// Now rotate all keyrings. This must fail for the session keyring, which is already rotating, but start for all the others.
+		err := n.RotateKeys(testContext(t))
 		if !errors.Is(err, keyrings.ErrRotationInProgress) || !strings.Contains(err.Error(), raftfsm.KeyringSession) ||
 			strings.Contains(err.Error(), raftfsm.KeyringControl) {
 			t.Errorf("with a rotation in progress: err = %v, want it to name only %s", err, raftfsm.KeyringSession)
@@ -233,7 +237,8 @@ func TestRotateKeysRefusesUnknownKeyringsAndThoseAlreadyRotating(t *testing.T) {
 	})
 }
 
-// A member stops when it meets an unknown command, so the leader must not commit one that any member lacks.
+// A node stops when it has to apply a Raft command that it does not know. So the leader must refuse a newer command until every
+// member has been upgraded.
 func TestNewCommandsAreRefusedUntilAllMembersSupportThem(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		const later = raftfsm.Level + 1
@@ -294,8 +299,9 @@ func TestMemberOfAnEarlierReleaseBlocksAllButRevocationsAndItsRemoval(t *testing
 	})
 }
 
-// A node that claims to know no command must not block all writes, including its own removal.
-func TestMemberCannotLowerItsCommandLevel(t *testing.T) {
+// The leader commits only Raft commands that all members support. An edge that suddenly claims to support none must not be able to block
+// all writes, including its own removal.
+func TestMemberCannotBlockWritesByClaimingToSupportNoRaftCommands(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
 		liar := s.addMember("e1", raftfsm.RoleEdge, "eu")
@@ -342,7 +348,7 @@ func TestSlowLeaderTaskDoesNotDelaySteppingDown(t *testing.T) {
 	})
 }
 
-// A node's proof of freshness is void once a snapshot has rolled its state back.
+// Restarting Raft resets a node's state to its last snapshot. The node must not consider itself up to date until it has caught up again.
 func TestRaftRestartMakesTheStateStale(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		_, edges := s.form(3, 1)
@@ -352,7 +358,8 @@ func TestRaftRestartMakesTheStateStale(t *testing.T) {
 		}
 		s.mustPut("A", "B", "C")
 		s.waitForAgents(edges, "C")
-		time.Sleep(3 * time.Second) // Let the edge pass a freshness check that covers these writes.
+		// Give the edge time to confirm with the leader that it is up to date. The restart of Raft must invalidate that confirmation.
+		time.Sleep(3 * time.Second)
 		if !e.fresh() {
 			t.Fatal("the edge is not fresh")
 		}
@@ -375,7 +382,8 @@ func TestShutdownDuringARaftRestartStopsTheNewInstance(t *testing.T) {
 		gate := &gate{reached: make(chan struct{}), open: make(chan struct{})}
 		s.change = func(c *Config) { c.Logger = slog.New(gated{c.Logger.Handler(), gate}) }
 		n := s.bootstrap("v1")
-		gate.at.Store("initial configuration") // Raft logs this message partway through its start.
+		// Pause the restart of Raft halfway, by blocking the logger on a message that Raft logs while it starts.
+		gate.at.Store("initial configuration")
 		n.runner.stuck.found <- struct{}{}
 		<-gate.reached
 		ended := make(chan struct{})
@@ -383,7 +391,8 @@ func TestShutdownDuringARaftRestartStopsTheNewInstance(t *testing.T) {
 			defer close(ended)
 			n.stop()
 		}()
-		// Virtual time stands still meanwhile, since other goroutines wait for the logger.
+		// Yield many times to let the shutdown proceed. time.Sleep would hang, because virtual time stands still while
+		// goroutines wait for a mutex.
 		for range 100_000 {
 			runtime.Gosched()
 		}
@@ -392,7 +401,7 @@ func TestShutdownDuringARaftRestartStopsTheNewInstance(t *testing.T) {
 	})
 }
 
-// gate blocks the first goroutine that logs a given message.
+// gate pauses the first goroutine that logs a chosen message, until the test closes the channel open.
 type gate struct {
 	at            atomic.Value
 	once          sync.Once

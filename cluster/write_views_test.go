@@ -25,7 +25,8 @@ func TestReplacedRecordsAreGarbageCollectedOnAllNodes_Long(t *testing.T) {
 						agent, _ := n.Read().Agent("a")
 						replaced = append(replaced, weak.Make(agent))
 					}
-					if i == 1 { // A join wakes the tasks that watch the membership, which must not keep the old state alive.
+					// Add a node midway, which wakes the tasks that watch the membership. They must not keep a reference to the state that they then read.
+					if i == 1 {
 						s.addMember("e5", raftfsm.RoleEdge, "eu")
 					}
 					ctx, cancel := context.WithTimeout(t.Context(), patience)

@@ -18,7 +18,8 @@ import (
 	"time"
 )
 
-// batchingPipe returns a connection that batches, and its other end. A write to the socket blocks until that end reads.
+// batchingPipe returns the two ends of a net.Pipe, of which the first combines small writes into batches. Sending a batch blocks
+// until the second end reads it.
 func batchingPipe(t *testing.T) (*batchingConn, net.Conn) {
 	near, far := net.Pipe()
 	t.Cleanup(func() { _ = far.Close() })
@@ -44,7 +45,7 @@ func TestBatchedWritesKeepTheirOrderAndBufferALimitedAmount(t *testing.T) {
 			if err != nil {
 				return
 			}
-			clear(part) // TLS reuses its buffer after a write, so the connection must have copied the bytes.
+			clear(part) // Overwrite the buffer after the write, as TLS does, to check that the connection has copied the bytes.
 			accepted.Add(int64(n))
 			rest = rest[n:]
 		}
@@ -83,7 +84,9 @@ func TestBufferedWritesAreDeliveredEvenIfTheTLSCloseAlertTimesOut_Long(t *testin
 		_, _ = io.WriteString(conn, "alert")
 		_ = conn.Close()
 	}()
-	time.Sleep(2 * time.Until(deadline)) // The test uses real time, because virtual time stops while a goroutine waits for a mutex.
+	// Start reading only after the write deadline has passed. This sleep is in real time, because synctest's clock stops while a
+	// goroutine waits for a mutex.
+	time.Sleep(2 * time.Until(deadline))
 	if got, err := io.ReadAll(far); string(got) != "last words" {
 		t.Errorf("after a pause, the client read %q with error %v, want the last batch", got, err)
 	}
@@ -94,12 +97,12 @@ func TestWriteTimesOutForAStalledClientButNotForASlowOne(t *testing.T) {
 		conn, far := batchingPipe(t)
 		_ = far.SetDeadline(time.Time{})
 		go func() { _, _ = io.Copy(io.Discard, conn) }()
-		go func() { // The client keeps sending pings, even when it no longer reads.
+		go func() { // The client keeps sending data even after it has stopped reading. That must not extend the server's write timeout.
 			for _, err := io.WriteString(far, "ping"); err == nil; _, err = io.WriteString(far, "ping") {
 				time.Sleep(time.Second)
 			}
 		}()
-		// The writes are too large for a batch, because waiting for a batch's mutex would stop virtual time.
+		// Make each write too large to be batched. A batched write would wait for a mutex, during which synctest's clock cannot advance.
 		failed, part := make(chan time.Time), make([]byte, maxBatch+1)
 		go func() {
 			for _, err := conn.Write(part); err == nil; {
@@ -122,14 +125,16 @@ func TestWriteTimesOutForAStalledClientButNotForASlowOne(t *testing.T) {
 		case <-time.After(time.Hour):
 			t.Fatal("the write still blocks an hour after the client stopped reading")
 		}
-		time.Sleep(time.Second) // Let the goroutine that sends pings exit.
+		// Let the client's goroutine wake up and exit, because synctest fails a test that leaves a goroutine behind.
+		time.Sleep(time.Second)
 	})
 }
 
 func TestHTTP1StartsBatchingOnlyWhenAFullBufferIsWritten(t *testing.T) {
 	for size, wantBatch := range map[int]bool{http1Buffer - 1: false, http1Buffer: true} {
 		near, far := net.Pipe()
-		_ = far.Close() // With the other end closed, a direct write fails but a batched write succeeds.
+		// Close the other end to reveal whether a write is batched: a direct write then fails, while a batched one is only buffered and succeeds.
+		_ = far.Close()
 		conn := &batchingConn{Conn: near, buffers: newBatchPool(), aborted: t.Context()}
 		enableBatching(&tls.ClientHelloInfo{Conn: conn, SupportedProtos: []string{"http/1.1"}})
 		if _, err := conn.Write(make([]byte, size)); (err == nil) != wantBatch {
@@ -138,12 +143,12 @@ func TestHTTP1StartsBatchingOnlyWhenAFullBufferIsWritten(t *testing.T) {
 	}
 }
 
-// resetConn is a connection whose peer has sent its last bytes and a reset.
+// resetConn simulates a connection that the peer has reset: writes fail, but data that the peer sent earlier can still be read.
 type resetConn struct{ net.Conn }
 
 func (resetConn) Write([]byte) (int, error) { return 0, syscall.EPIPE }
 
-func TestLastResponseCanBeReadAfterAReset(t *testing.T) {
+func TestReceivedDataCanStillBeReadAfterAWriteFailsWithAConnectionReset(t *testing.T) {
 	conn, far := batchingPipe(t)
 	conn.Conn = resetConn{conn.Conn}
 	_, _ = io.WriteString(conn, "a window update")
@@ -206,7 +211,8 @@ func (c countedWrites) Write(p []byte) (int, error) {
 }
 
 func TestHTTP2ResponseTakesFewerWritesThanTLSRecords(t *testing.T) {
-	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1)) // With a second processor, each write would be sent before a batch could form.
+	// Run on one processor. With two, the sending goroutine could flush each write at once, and no writes would be combined.
+	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const records, recordSize = 256, 16 << 10
 	body := bytes.Repeat([]byte("x"), records*recordSize)
 	var counter writeCounter
@@ -226,7 +232,8 @@ func TestHTTP2ResponseTakesFewerWritesThanTLSRecords(t *testing.T) {
 type stallingListener struct {
 	net.Listener
 	isStalled atomic.Bool
-	blocked   chan context.Context // blocked receives a context that is cancelled when the connection is closed.
+	// When a write blocks, this channel receives a context that is cancelled once the write's connection is closed.
+	blocked chan context.Context
 }
 
 func (l *stallingListener) Accept() (net.Conn, error) {

@@ -18,8 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
-// startScriptedServer starts a server that answers each request on a connection with the next of texts, and closes the
-// connection after the last.
+// startScriptedServer starts a TCP server that answers the requests on each connection with the given raw responses, in order, and
+// then closes the connection.
 func startScriptedServer(t *testing.T, texts ...string) (url string, connections *atomic.Int32) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
@@ -84,10 +84,10 @@ func direct(t *testing.T, limits UpstreamLimits) *CallTransport {
 	return rt
 }
 
-func TestDirectCallsReuseAConnectionOnlyWhenItIsSafe(t *testing.T) {
+func TestHTTP1FastPathReusesAConnectionOnlyAfterACleanKeepAliveResponse(t *testing.T) {
 	for name, c := range map[string]struct {
 		answers     []string
-		connections int32 // connections is how many connections two calls must use.
+		connections int32 // connections is the expected number of connections after two calls: 1 if the first is reused.
 	}{
 		"length": {[]string{"HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok", "HTTP/1.1 200 OK\r\nContent-Length: 2\r\n\r\nok"}, 1},
 		"chunks": {
@@ -130,7 +130,8 @@ func TestDirectCallsReuseAConnectionOnlyWhenItIsSafe(t *testing.T) {
 	}
 }
 
-// awaitClosed waits until the client can see that the server has closed the connection after its response.
+// awaitClosed waits until the client can tell that its idle connection is unusable, so that the next call does not race with the server's
+// close. It returns at once if the test expects a single, reused connection.
 func awaitClosed(t *testing.T, rt *CallTransport, connections int32) {
 	t.Helper()
 	if connections == 1 {
@@ -152,7 +153,7 @@ func awaitClosed(t *testing.T, rt *CallTransport, connections int32) {
 	t.Error("the connection was not closed in time")
 }
 
-func TestDirectCallsFailOnMalformedResponses(t *testing.T) {
+func TestHTTP1FastPathFailsOnMalformedResponses(t *testing.T) {
 	for name, c := range map[string]struct{ answer, want string }{
 		"nothing":          {"", "read the response"},
 		"no HTTP":          {"hello\r\n\r\n", "malformed"},
@@ -172,7 +173,7 @@ func TestDirectCallsFailOnMalformedResponses(t *testing.T) {
 	}
 }
 
-func TestDirectCallSendsOnlyValidRequests(t *testing.T) {
+func TestUpstreamCallAddsCredentialsAndRefusesHeaderInjection(t *testing.T) {
 	var calls atomic.Int32
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		calls.Add(1)
@@ -183,9 +184,9 @@ func TestDirectCallSendsOnlyValidRequests(t *testing.T) {
 	}))
 	defer upstream.Close()
 	rt := direct(t, UpstreamLimits{})
-	// Large bodies are sent through net/http and small ones directly. The upstream must see no difference.
+	// The transport sends small bodies with its own HTTP/1.1 client, and large ones through net/http. Both must produce the same request.
 	for _, body := range []string{"", "{}", strings.Repeat("x", 2*maxDirectBody)} {
-		// Headers that are added once the connection is established replace the caller's.
+		// The Authorizer's credential headers must replace the caller's headers of the same name. A credential with a line break must be refused.
 		for _, c := range []struct{ value, query, want string }{
 			{"s", "", "200 OK POST /mcp?a=b 1st " + body},
 			{"s", "key=k&x", "200 OK POST /mcp?a=b&key=k&x 1st " + body},
@@ -210,7 +211,7 @@ func TestDirectCallSendsOnlyValidRequests(t *testing.T) {
 	}
 }
 
-func TestDirectCallStopsWhenItsContextIsCancelled(t *testing.T) {
+func TestHTTP1FastPathAbortsACallWhenItsContextIsCancelled(t *testing.T) {
 	arrived, release := make(chan struct{}), make(chan struct{})
 	upstream := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {
 		close(arrived)
@@ -227,7 +228,7 @@ func TestDirectCallStopsWhenItsContextIsCancelled(t *testing.T) {
 	if got, err := post(ctx, t, rt, upstream.URL, "{}", nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("got %q, %v, want context.Canceled", got, err)
 	}
-	// If the context is cancelled right after the connection is established, the request is not sent.
+	// Now cancel the context from the Authorizer, which runs between connecting and sending. That call must fail too.
 	ctx, cancel = context.WithCancel(t.Context())
 	url, _ := startScriptedServer(t, "HTTP/1.1 200 OK\r\nContent-Length: 0\r\n\r\n")
 	if got, err := post(ctx, t, rt, url, "{}", func() (Authorization, error) { cancel(); return Authorization{}, nil }); !errors.Is(err,
@@ -236,7 +237,7 @@ func TestDirectCallStopsWhenItsContextIsCancelled(t *testing.T) {
 	}
 }
 
-func TestIdleDirectConnectionsAreClosed(t *testing.T) {
+func TestHTTP1FastPathClosesIdleConnections(t *testing.T) {
 	upstream := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
 	closed := make(chan struct{}, 1)
 	upstream.Config.ConnState = func(_ net.Conn, s http.ConnState) {
@@ -295,7 +296,8 @@ func TestTLSUpstreamsTakeTheFastPathOnlyWithHTTP1(t *testing.T) {
 				conn, _, _ := http.NewResponseController(w).Hijack()
 				t.Cleanup(func() { _ = conn.Close() })
 				_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n"+string(body))
-				if conns.Load() > 1 { // The first connection belongs to net/http, which would log the extra data.
+				// Send no unsolicited data on the first connection. The transport opens that one through net/http, which would log a complaint.
+				if conns.Load() > 1 {
 					_, _ = io.WriteString(conn, test.surplus)
 				}
 			}))

@@ -33,7 +33,7 @@ func newCertFiles(t *testing.T, commonName string) *certFiles {
 	return f
 }
 
-// handshake advances the clock by later, and returns the common name of the certificate that a handshake then gets.
+// handshake advances the clock by the given duration, and returns the common name of the certificate that a TLS handshake would then get.
 func (f *certFiles) handshake(t *testing.T, later time.Duration) string {
 	t.Helper()
 	f.clock = f.clock.Add(later)
@@ -138,7 +138,7 @@ func TestServerPresentsAReloadedCertificateWithoutARestart(t *testing.T) {
 			t.Fatal(err)
 		}
 		forEachProtocol(t, func(t *testing.T, protocol string) {
-			// The client trusts the new certificate alone.
+			// The client trusts only the new certificate, so the request fails if the server still presents the old one.
 			answer := get(t, server.client(t, protocol), server.url, "")
 			if got := answer.TLS.PeerCertificates[0].Subject.CommonName; got != name {
 				t.Errorf("served %q, want %q", got, name)

@@ -14,7 +14,7 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// udpPath forwards datagrams to a server, until it is cut.
+// udpPath is a UDP relay in front of a server. A test sets the field cut to make it drop all datagrams.
 type udpPath struct {
 	url  string
 	host string
@@ -86,7 +86,8 @@ func TestPingSucceedsOnlyWhileTheConnectedServerResponds(t *testing.T) {
 		t.Error("RTT is known although there is no connection")
 	}
 	get(t, &http.Client{Transport: client, Timeout: patience}, path.url, "HTTP/3.0 ")
-	for range 3 * uniStreams { // The test sends more pings than the limit of open streams.
+	// Each ping uses a QUIC stream. Send more pings than the stream limit, to check that the streams are released.
+	for range 3 * uniStreams {
 		if err := client.Ping(within(t, patience), path.host); err != nil {
 			t.Fatalf("Ping of a live server: %v", err)
 		}
@@ -97,7 +98,8 @@ func TestPingSucceedsOnlyWhileTheConnectedServerResponds(t *testing.T) {
 
 	path.cut.Store(true)
 	var err error
-	for i := 0; err == nil && i < 5; i++ { // Packets that passed just before the cut still count as answers.
+	// Try up to five times, because a packet that was already in flight when the path was cut can still make a ping succeed.
+	for i := 0; err == nil && i < 5; i++ {
 		err = client.Ping(within(t, 300*time.Millisecond), path.host)
 	}
 	mustBe(t, "Ping of a server that is silent", err, context.DeadlineExceeded)
@@ -110,7 +112,7 @@ func TestPingSucceedsOnlyWhileTheConnectedServerResponds(t *testing.T) {
 	}
 }
 
-// A draining server accepts no new calls, but it must not look dead while calls are in flight.
+// A server that is shutting down refuses new calls, but must still answer pings, so that clients do not abandon their calls in flight.
 func TestPingSucceedsWhileTheServerDrains(t *testing.T) {
 	handler := newBlockingHandler()
 	server := startServer(t, handler.serve, nil)
@@ -164,7 +166,7 @@ func TestHangUpClosesTheConnectionAndTheNextCallRedials(t *testing.T) {
 	client := newTestClient(t, server.pair)
 	calls := &http.Client{Transport: client, Timeout: patience}
 	host := strings.TrimPrefix(server.url, "https://")
-	client.HangUp(host) // HangUp does nothing if there is no connection.
+	client.HangUp(host) // Check that HangUp is harmless before any connection exists.
 	answer, err := calls.Get(server.url + "/stream")
 	if err != nil {
 		t.Fatal(err)
@@ -179,7 +181,7 @@ func TestHangUpClosesTheConnectionAndTheNextCallRedials(t *testing.T) {
 	if !errors.As(context.Cause(conn.Context()), &closed) || closed.Remote {
 		t.Errorf("the connection was closed with %v, want a local application close", context.Cause(conn.Context()))
 	}
-	get(t, calls, server.url, "at once") // This call opens a new connection.
+	get(t, calls, server.url, "at once") // After HangUp, the next request must succeed on a new connection.
 	close(handler.release)
 }
 

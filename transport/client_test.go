@@ -63,7 +63,7 @@ func TestClientPrefersHTTP3(t *testing.T) {
 		}
 		checkAnswer(t, answer, "HTTP/3.0 body")
 	}
-	// HTTP/3 also works with a host name. The port must not affect the certificate check.
+	// Repeat the request with a host name instead of an IP address. The certificate must be checked against that name without the port.
 	get(t, client, strings.Replace(server.url, "127.0.0.1", "localhost", 1), "HTTP/3.0 ")
 }
 
@@ -86,14 +86,14 @@ func TestLargeDownloadPrefersTCP(t *testing.T) {
 	}
 }
 
-func TestClientFallsBackToTCP(t *testing.T) {
+func TestClientFallsBackToTCPWhenUDPIsBlocked(t *testing.T) {
 	server, pair := startWithoutUDP(t, echo)
 	transport := newTestClient(t, pair)
 	client := &http.Client{Transport: transport, Timeout: patience}
 	big := strings.Repeat("x", 1<<20)
 	bodies := map[string]io.Reader{
 		"replayable": strings.NewReader(big),
-		// http.NewRequest sets no GetBody for this reader, so it cannot be replayed.
+		// MultiReader hides the reader's type from net/http, so this body can be read only once. The fallback to TCP must still send all of it.
 		"a stream": io.MultiReader(strings.NewReader(big)),
 	}
 	for name, body := range bodies {
@@ -165,7 +165,7 @@ func TestClientChecksCertificates(t *testing.T) {
 	}
 }
 
-// A call that may have been handled must not be made again.
+// The server aborts a request after reading it. The client must not resend the request, because it may already have taken effect.
 func TestClientDoesNotRetrySentRequests(t *testing.T) {
 	var calls atomic.Int64
 	server := startServer(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -277,7 +277,7 @@ func TestCloseIdleConnectionsLeavesOpenStreams(t *testing.T) {
 	get(t, client, server.url, "at once")
 }
 
-func TestCloseIsIdempotentAndLaterRequestsFail(t *testing.T) {
+func TestClientCloseIsIdempotentAndLaterRequestsFail(t *testing.T) {
 	server := startServer(t, echo, nil)
 	unused := NewClient(ClientConfig{})
 	if err := unused.Close(); err != nil {
@@ -296,7 +296,7 @@ func TestCloseIsIdempotentAndLaterRequestsFail(t *testing.T) {
 	}
 }
 
-func TestHeldBodyDefersCloseAndIsReusableOnlyIfUnread(t *testing.T) {
+func TestRequestBodyKeptForARetryStaysOpenAndIsReusableOnlyIfUnread(t *testing.T) {
 	newRequest := func(getBody bool) (*http.Request, *closeRecorder) {
 		body := &closeRecorder{Reader: strings.NewReader("body")}
 		r := httptest.NewRequest(http.MethodPost, "https://node.example/", body)

@@ -21,9 +21,10 @@ import (
 
 func TestIdleConnectionIsReusedUnlessTheServersTimeoutIsNear(t *testing.T) {
 	for _, c := range []struct {
-		keepAlive       string
-		roundTrip       time.Duration
-		reused, avoided []time.Duration // These are idle times in milliseconds.
+		keepAlive string
+		roundTrip time.Duration
+		// These are the idle times, in milliseconds, after which the connection must be reused and must not be reused, respectively.
+		reused, avoided []time.Duration
 	}{
 		{"", 0, []time.Duration{0, 3900, 8000, 80000}, []time.Duration{4000, 5000, 7900}},
 		{"", 600 * time.Millisecond, []time.Duration{3300}, []time.Duration{3400}},
@@ -46,7 +47,7 @@ func TestIdleConnectionIsReusedUnlessTheServersTimeoutIsNear(t *testing.T) {
 	}
 }
 
-func TestWaitingForAStreamIsNotIdleTime(t *testing.T) {
+func TestWaitingForAStreamedResponseDoesNotCountAsConnectionIdleTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		timer := newIdleTimer(&http.Response{ContentLength: -1}, time.Now())
 		body, server := io.Pipe()
@@ -119,12 +120,14 @@ func newIdleRig(t *testing.T, via route, respond http.HandlerFunc) *idleRig {
 		rig.calls.netHTTP.pool.Proxy = http.ProxyURL(startTunnel(t, rig.upstream.Listener.Addr().String()))
 	}
 	rig.call = Call{Method: http.MethodPost, URL: rig.upstream.URL, Header: http.Header{}, Body: buffer.Whole(make([]byte, via.bodySize))}
-	rig.send(0) // This is a warm-up, because the first call over TLS always goes through net/http.
+	// Make a warm-up call. The first call over TLS always goes through net/http, and only later ones can use the
+	// transport's own HTTP/1.1 client.
+	rig.send(0)
 	rig.requests.Store(0)
 	return rig
 }
 
-// startTunnel starts a proxy, itself behind TLS, that connects every client to address.
+// startTunnel starts an HTTPS proxy that tunnels every CONNECT request to the given address.
 func startTunnel(t *testing.T, address string) *url.URL {
 	proxy := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		server, err := net.Dial("tcp", address)
@@ -162,7 +165,7 @@ func (r *idleRig) send(unread time.Duration) string {
 	return resp.Header.Get("X-Connection")
 }
 
-func TestCallsAvoidAConnectionThatMayBeClosing_Long(t *testing.T) {
+func TestUpstreamCallsDoNotReuseAConnectionNearTheServersIdleTimeout_Long(t *testing.T) {
 	const second = time.Second
 	forEachRoute(t, func(t *testing.T, via route) {
 		for name, c := range map[string]struct {
@@ -219,8 +222,9 @@ func TestRefusedCallDoesNotRestartTheConnectionsIdleTimer(t *testing.T) {
 	}
 }
 
-// Requests to external checks and identity providers use an http.Client, which must avoid such connections too.
-func TestHTTPClientsAvoidAConnectionThatMayBeClosing(t *testing.T) {
+// A connection that has been idle for about five seconds may be closed by the server just as it is reused. Requests through a plain
+// http.Client, such as those to identity providers, must use a new connection then, as MCP calls do.
+func TestHTTPClientsDoNotReuseAConnectionNearTheServersIdleTimeout(t *testing.T) {
 	rig := newIdleRig(t, route{bodySize: maxDirectBody + 1}, func(http.ResponseWriter, *http.Request) {})
 	first := rig.send(0)
 	rig.pass(commonIdleTimeout)

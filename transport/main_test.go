@@ -24,12 +24,12 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is the timeout for events that should happen immediately.
+// patience is how long a test waits for an expected event before it fails. It is generous because the machine may be busy.
 const patience = 30 * time.Second
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// testPair is a self-signed certificate for loopback in PEM.
+// testPair is a self-signed certificate for the loopback address, and its private key, both in PEM.
 type testPair struct{ cert, key []byte }
 
 func newTestPair(t testing.TB, commonName string) testPair {
@@ -161,7 +161,7 @@ func forEachProtocol(t *testing.T, test func(t *testing.T, protocol string)) {
 	}
 }
 
-// get fails the test unless the answer is 200 with the wanted body.
+// get sends a GET request, and fails the test unless the response has status 200 and the body wantBody.
 func get(t *testing.T, client *http.Client, url, wantBody string) *http.Response {
 	t.Helper()
 	answer, err := client.Get(url)

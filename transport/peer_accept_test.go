@@ -38,10 +38,10 @@ var attempts = map[string]func(p *testPeer, peer string) error{
 
 func TestRefusedPeerConnectionsReportTheReason(t *testing.T) {
 	tests := map[string]struct {
-		// spoil makes node-a unable to connect to node-b, although both keep running.
+		// The function spoil introduces the fault that keeps node-a from connecting to node-b.
 		spoil   func(t *testing.T, c *testCluster, a, b *testPeer)
 		want    []string
-		refused bool // refused is set if the remote node refuses the connection.
+		refused bool // refused is true if the error must be a refusal by node-b, rather than a failure on node-a's side.
 	}{
 		"the dialler was removed": {
 			func(_ *testing.T, c *testCluster, _, _ *testPeer) { c.remove("node-a") },
@@ -101,7 +101,7 @@ func TestDialFailsIfThePeerHasNoUsableAddress(t *testing.T) {
 	c, a, _ := startTwo(t)
 	c.addrs["node-x"] = "no port"
 	c.addrs["node-y"] = "127.0.0.1:https"
-	c.addrs["node-z"] = "[::1]:7443" // An IPv4 socket cannot reach this address.
+	c.addrs["node-z"] = "[::1]:7443" // The dialling node has an IPv4 socket, so this IPv6 address is unusable for it.
 	for id, want := range map[string]string{
 		"node-w": "reach node-w for test-streams/1: find its address: node-w is not a node of this cluster",
 		"node-x": "write HOST:PORT",
@@ -112,7 +112,8 @@ func TestDialFailsIfThePeerHasNoUsableAddress(t *testing.T) {
 	}
 }
 
-// The node is removed after its certificate was verified, but before the connection is registered, so Disconnect cannot close it.
+// A peer is removed from the cluster just after its certificate was verified, when Disconnect does not know its connection yet. The
+// connection must be refused all the same.
 func TestPeerRemovedDuringTheHandshakeIsRefused(t *testing.T) {
 	for _, incoming := range []bool{true, false} {
 		t.Run(fmt.Sprintf("incoming %v", incoming), func(t *testing.T) {
@@ -184,7 +185,7 @@ func TestPeerIsServedTheProtocolItWasAuthenticatedFor(t *testing.T) {
 	}
 }
 
-func TestPeerRenewsItsCertificate(t *testing.T) {
+func TestPeerConnectionsPresentARenewedCertificateWithoutARestart(t *testing.T) {
 	c := newTestCluster(t)
 	serials := make(chan *big.Int, 10)
 	var certificate atomic.Pointer[tls.Certificate]
@@ -230,7 +231,8 @@ func TestPeerRenewsItsCertificate(t *testing.T) {
 	if got := await(t, "the call", serials); got.Cmp(leafOf(t, certificate.Load()).SerialNumber) != 0 {
 		t.Error("the call presented the old certificate, want the renewed one")
 	}
-	// Both sides disconnect, because b would otherwise use its old connection until a's packet has arrived.
+	// Disconnect on both nodes to force a new handshake. Otherwise node-b could reuse the old connection before it
+	// learns that node-a closed it.
 	disconnect := func() {
 		a.Disconnect("node-b")
 		b.Disconnect("node-a")
@@ -274,7 +276,7 @@ func TestProbeVerifiesThePeerAndLeavesNoConnectionOpen(t *testing.T) {
 			t.Errorf("the probe took %s, want at most the handshake timeout plus 1s", took)
 		}
 
-		// A client that keeps the connection open, or sends data, is disconnected.
+		// A probe connection exists only to test reachability, so the server must close it if the client sends data or keeps it open.
 		conn, err := a.quic.Dial(t.Context(), b.Addr(), &tls.Config{InsecureSkipVerify: true, NextProtos: []string{ProbeProtocol}}, nil)
 		if err != nil {
 			t.Fatal(err)
@@ -305,7 +307,7 @@ func TestProbeVerifiesThePeerAndLeavesNoConnectionOpen(t *testing.T) {
 	})
 }
 
-// A server that completes the handshake and then stays silent is not a peer.
+// The server completes the QUIC handshake but never confirms that it accepts the connection. The dial must time out instead of hanging.
 func TestDialTimesOutIfThePeerNeverAccepts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)

@@ -20,7 +20,8 @@ func TestPeerCallsCarryIdentityHeadersAndLargeBodies(t *testing.T) {
 	a := c.start(t, "node-a", listenLoopback(t), nil)
 	b := c.start(t, "node-b", listenLoopback(t), func(_ *PeerConfig, mux *http.ServeMux) {
 		mux.HandleFunc("/echo", func(w http.ResponseWriter, r *http.Request) {
-			w.Header().Set("Connection", "keep-alive") // MCP servers send this header, which HTTP/3 forbids.
+			// MCP servers often send this header, but HTTP/3 forbids it, so the peer transport has to remove it.
+			w.Header().Set("Connection", "keep-alive")
 			w.Header().Set("Request-Host", r.Host)
 			w.Header().Set("Answer", r.Header.Get("Question"))
 			w.WriteHeader(http.StatusAccepted)
@@ -30,7 +31,7 @@ func TestPeerCallsCarryIdentityHeadersAndLargeBodies(t *testing.T) {
 	})
 	a.mustCall(t, a.calls, "https://node-b/who", `node-b sees "node-a" true 1`)
 	b.mustCall(t, b.calls, "https://node-a/who", `node-a sees "node-b" true 1`)
-	// A node can call itself, because a leader may forward a request to itself.
+	// A node must be able to call itself, because a leader may forward a request to its own node ID.
 	b.mustCall(t, b.calls, "https://node-b/who", `node-b sees "node-b" true 1`)
 	a.mustCall(t, a.calls, "https://node-b/nothing", "")
 
@@ -95,7 +96,7 @@ func newWaiting() *waiting {
 	return &waiting{begun: make(chan struct{}, 100), ended: make(chan error, 100)}
 }
 
-// ServeHTTP sends the header of an answer, and nothing more until the caller is gone.
+// ServeHTTP sends the response headers, and then blocks until the request is cancelled.
 func (h *waiting) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = http.NewResponseController(w).Flush()
 	h.begun <- struct{}{}
@@ -177,7 +178,7 @@ func TestPeerClientsHaveTheirOwnConnections(t *testing.T) {
 		t.Errorf("two clients have %d connections, want 2", got)
 	}
 
-	// The connection with the open response is not idle, so it must stay open.
+	// Of the two clients' connections, only the unused one may be closed. The connection of a.calls still has a response in progress.
 	a.calls.CloseIdleConnections()
 	other.CloseIdleConnections()
 	b.awaitCount(t, 1, calls)
@@ -221,7 +222,8 @@ func TestConcurrentPeerCallsAreLimited(t *testing.T) {
 	calls.Wait()
 	ctx, cancel = context.WithTimeout(context.Background(), patience)
 	defer cancel()
-	for err != nil && ctx.Err() == nil { // Retry until the earlier handlers have returned.
+	// Retry, because the cancelled calls count towards the concurrency limit until their handlers have returned.
+	for err != nil && ctx.Err() == nil {
 		_, err = a.call(ctx, join, "https://b/who")
 	}
 	if err != nil {
@@ -241,7 +243,7 @@ func TestConcurrentPeerCallsAreLimited(t *testing.T) {
 }
 
 // Responses that agents leave unread must not block other calls on the same connection.
-func TestUnreadPeerResponsesDoNotStallOthers(t *testing.T) {
+func TestUnreadPeerResponsesDoNotStallOtherCallsOnTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, time.Millisecond, time.Millisecond)

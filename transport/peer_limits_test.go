@@ -22,7 +22,7 @@ func (s *PeerSocket) count(which func(*livePeer) bool) (n int) {
 	return n
 }
 
-// awaitCount waits until exactly want connections match the filter.
+// awaitCount waits until the given number of the socket's connections satisfy the predicate, and fails the test after a timeout.
 func (s *PeerSocket) awaitCount(t *testing.T, want int, which func(*livePeer) bool) {
 	t.Helper()
 	for deadline := time.Now().Add(patience); s.count(which) != want; time.Sleep(time.Millisecond) {
@@ -41,7 +41,7 @@ func TestConnectionsAreLimitedPerPeerAndPerAnonymousAddress(t *testing.T) {
 		a.mustCall(t, clients[i], "https://node-b/who", `node-b sees "node-a" true 1`)
 	}
 	b.awaitCount(t, maxConnsPerPeer, incoming)
-	// The first connection was closed to make room for the last, and is opened again.
+	// The server has closed the first client's connection to stay within the per-peer limit. That client must reconnect by itself.
 	a.mustCall(t, clients[0], "https://node-b/who", `node-b sees "node-a" true 1`)
 
 	for range anonymousConnsPerIP {

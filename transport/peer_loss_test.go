@@ -24,7 +24,8 @@ func TestPeerRTTIsMeasuredOnlyWhileConnected(t *testing.T) {
 		}
 		begun := time.Now()
 		a.open(t, b)
-		// The handshake and the peer's acceptance take one round trip each, and the first byte half of one.
+		// A round trip takes 80 ms. Opening the first stream needs 2.5 of them: one for the handshake, one for the peer's confirmation,
+		// and half for the first byte.
 		if took := time.Since(begun); took > 3*80*time.Millisecond {
 			t.Errorf("the first stream took %s, want at most three round trips", took)
 		}
@@ -57,14 +58,14 @@ func TestUnresponsivePeerTimesOutButAQuietStreamStaysOpen(t *testing.T) {
 			_, err := here.Read(make([]byte, 1))
 			calling <- err
 		}()
-		time.Sleep(time.Minute) // Keep-alives must keep the idle stream open for this long.
+		time.Sleep(time.Minute) // Stay silent for much longer than the idle timeout. QUIC keep-alives must keep the stream open.
 		select {
 		case err := <-calling:
 			t.Fatalf("a quiet stream ended: %v", err)
 		default:
 		}
 
-		// Only one way is cut: nothing from node-b arrives.
+		// Make node-b look dead to node-a, by dropping every packet that node-b sends.
 		network.cut(func(p simnet.Packet) bool { return p.From.String() == b.Addr().String() })
 		begun := time.Now()
 		mustFail(t, "read", <-calling, "stream with node-b: ")
@@ -72,7 +73,7 @@ func TestUnresponsivePeerTimesOutButAQuietStreamStaysOpen(t *testing.T) {
 		if took < 3*time.Second || took > peerIdleTimeout+peerKeepAlive {
 			t.Errorf("the dead peer was detected after %s, want about 6s", took)
 		}
-		synctest.Wait() // quic-go fails the streams before it cancels the connection's context.
+		synctest.Wait() // Let quic-go finish closing the connection, which it does only after it has failed the read on the stream.
 		if _, ok := a.RTT("node-b"); ok {
 			t.Error("RTT is known for a dead connection")
 		}
@@ -89,7 +90,7 @@ func TestUnresponsivePeerTimesOutButAQuietStreamStaysOpen(t *testing.T) {
 	})
 }
 
-// killable is a socket whose process can be killed. It then sends nothing more, not even a close.
+// killable is a socket that drops all outgoing packets once the flag dead is set, as if its process had been killed.
 type killable struct {
 	net.PacketConn
 	dead atomic.Bool
@@ -102,14 +103,15 @@ func (k *killable) WriteTo(p []byte, addr net.Addr) (int, error) {
 	return k.PacketConn.WriteTo(p, addr)
 }
 
-// Close leaves the socket open for the next process.
+// Close does nothing, so that the restarted node can reuse the underlying socket.
 func (k *killable) Close() error { return nil }
 
 // SetReadBuffer and SetWriteBuffer keep quic-go from warning that it cannot set the buffer sizes.
 func (k *killable) SetReadBuffer(int) error  { return nil }
 func (k *killable) SetWriteBuffer(int) error { return nil }
 
-// Whichever side restarts, the other must detect it from a QUIC stateless reset.
+// When either end of a peer connection is killed and restarts, the other must notice at once from a QUIC stateless
+// reset, not from a timeout.
 func TestPeerRestartIsDetectedByStatelessReset(t *testing.T) {
 	for name, restartDialler := range map[string]bool{"the dialler": true, "the accepter": false} {
 		t.Run(name, func(t *testing.T) {
@@ -122,19 +124,21 @@ func TestPeerRestartIsDetectedByStatelessReset(t *testing.T) {
 				a := c.start(t, "node-a", conn, withKey)
 				b := c.start(t, "node-b", conns[1], nil)
 
-				var survivor net.Conn // survivor is node-b's end of the stream.
+				var survivor net.Conn // survivor is the stream's end at node-b, the node that is not restarted.
 				if restartDialler {
 					_, survivor = a.open(t, b)
 				} else {
 					survivor, _ = b.open(t, a)
 				}
-				time.Sleep(peerKeepAlive / 4) // Wait for the stateless reset tokens, which arrive after the handshake.
+				// Let the nodes exchange their QUIC stateless reset tokens after the handshake. Without its token, a reset would be ignored.
+				time.Sleep(peerKeepAlive / 4)
 				conn.dead.Store(true)
 				a.stop(t)
 				a = c.start(t, "node-a", conns[0], withKey)
 
 				begun := time.Now()
-				exchange(t, survivor, nil, strings.Repeat("x", 100)) // quic-go sends a stateless reset only for packets larger than 42 bytes.
+				// Send 100 bytes, because quic-go answers with a stateless reset only if a packet is larger than 42 bytes.
+				exchange(t, survivor, nil, strings.Repeat("x", 100))
 				_, err := survivor.Read(make([]byte, 1))
 				mustFail(t, "read from a peer that restarted", err, "stateless reset")
 				if errors.Is(err, net.ErrClosed) {

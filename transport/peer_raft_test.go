@@ -21,8 +21,8 @@ func (l raftLayer) Dial(address raft.ServerAddress, timeout time.Duration) (net.
 	return l.PeerStreams.Dial(ctx, string(address))
 }
 
-// The streams must cope with how Raft's transport uses them: it pools them, closes them from other goroutines, and
-// sets no deadlines on incoming ones.
+// The test runs hashicorp/raft's real transport over peer streams, because it uses them in demanding ways: it pools them, closes them from
+// other goroutines, and sets no deadlines on incoming ones.
 func TestRaftTransportWorksOverPeerStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)

@@ -63,8 +63,9 @@ func TestClosedPeerStreamDeliversItsDataAndThenEOF(t *testing.T) {
 	}
 }
 
-// If one side missed that a stream was closed, the stream would count against QUIC's stream limit forever.
-func TestClosedPeerStreamsReleaseTheirStreamCredit(t *testing.T) {
+// The test opens and closes more streams than QUIC allows at once on a connection. That works only if both sides
+// release each closed stream.
+func TestClosedPeerStreamsNoLongerCountTowardsTheQUICStreamLimit(t *testing.T) {
 	_, a, b := startTwo(t)
 	for name, dialler := range map[string]bool{"the dialler closes first": true, "the accepter closes first": false} {
 		t.Run(name, func(t *testing.T) {
@@ -100,7 +101,7 @@ func TestUnreadPeerStreamsDoNotStallOthers_Long(t *testing.T) {
 			here, there := a.open(t, b)
 			defer there.Close()
 			defer here.Close()
-			// Read part of the stream first, so that its flow control window grows.
+			// Write 8 MiB and read only 3. The reading enlarges the stream's flow control window, so that as much unread data as possible piles up.
 			writers.Go(func() { _, _ = here.Write(make([]byte, 8<<20)) })
 			if _, err := io.ReadFull(there, make([]byte, 3<<20)); err != nil {
 				t.Fatal(err)
@@ -202,7 +203,7 @@ func TestPeerStreamTimesOutAtItsDeadlineAndItsConnectionIsNotReused(t *testing.T
 	})
 }
 
-// A peer that allows no more streams on a connection may be dead, so the next dial must use a new connection.
+// If opening a stream times out because a connection is at its stream limit, the peer may be dead. The next dial must use a new connection.
 func TestPeerConnectionThatGrantsNoStreamsIsNotReused(t *testing.T) {
 	_, a, b := startTwo(t)
 	b.echo(t)
@@ -287,7 +288,7 @@ func TestConcurrentDialsToAPeerShareOneHandshake(t *testing.T) {
 		defer conn.Close()
 	}
 
-	// A caller that gives up does not cancel the handshake for the others.
+	// Cancelling one dial must not break the handshake that a later dial to the same peer shares.
 	c.start(t, "node-c", listenLoopback(t), nil).echo(t)
 	ctx, cancel := context.WithCancel(context.Background())
 	cancel()

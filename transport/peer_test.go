@@ -148,7 +148,7 @@ func listenLoopback(t testing.TB) net.PacketConn {
 	return conn
 }
 
-// start runs a node whose handlers respond with their own id and the peer's.
+// start runs a peer node on conn. Its handler for /who responds with the node's ID and the caller's identity.
 func (c *testCluster) start(t testing.TB, id string, conn net.PacketConn, configure func(*PeerConfig, *http.ServeMux)) *testPeer {
 	t.Helper()
 	certificate := c.certificate(id)
@@ -236,7 +236,7 @@ func (p *testPeer) tryDial(peer string) (net.Conn, error) {
 	return p.streams.Dial(ctx, peer)
 }
 
-// open dials, and returns both ends of the stream.
+// open opens a stream from p to another peer, and returns both of its ends.
 func (p *testPeer) open(t testing.TB, to *testPeer) (here, there net.Conn) {
 	t.Helper()
 	here = p.dial(t, to.id)
@@ -249,7 +249,7 @@ func (p *testPeer) open(t testing.TB, to *testPeer) (here, there net.Conn) {
 	return here, there
 }
 
-// exchange writes to one end and reads from the other.
+// exchange writes the text to the first connection, and checks that it is read from the second. Passing nil for either skips that step.
 func exchange(t testing.TB, from, to net.Conn, text string) {
 	t.Helper()
 	if from != nil {
@@ -353,7 +353,7 @@ func newTestLog() (*slog.Logger, *lockedBuffer) {
 	return slog.New(slog.NewTextHandler(out, nil)), out
 }
 
-// peerFrom returns the caller's node id from a handler's context. ok is false if the protocol is anonymous.
+// peerFrom returns the calling node's ID from a handler's context. It returns false if the caller did not authenticate as a node.
 func peerFrom(ctx context.Context) (peer string, ok bool) {
 	from := incomingPeerOf(ctx)
 	if from == nil || from.peer == "" {

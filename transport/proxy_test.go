@@ -82,8 +82,8 @@ func TestDialViaOpensACONNECTTunnelAndReportsProxyErrors(t *testing.T) {
 	}
 }
 
-func TestDialViaStopsWhenItsContextEnds(t *testing.T) {
-	l := listenTCP(t) // The proxy never answers.
+func TestDialThroughAProxyStopsWhenItsContextExpires(t *testing.T) {
+	l := listenTCP(t) // This listener stands for a proxy that never responds, so only the context can stop the dial.
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	if _, err := dialVia(ctx, &url.URL{Scheme: "http", Host: l.Addr().String()}, "login.example:443"); err == nil {

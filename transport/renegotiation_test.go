@@ -19,8 +19,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 )
 
-// Go's TLS server cannot renegotiate, so the server is OpenSSL's, whose command R asks for the certificate in a second handshake.
-func TestOnlyAClientWithACertificateRenegotiates(t *testing.T) {
+// The test runs openssl s_server, because Go's TLS server cannot renegotiate. Typing "R" on its input makes it request a client
+// certificate in a second handshake.
+func TestTLSRenegotiationIsAllowedOnlyWithAClientCertificate(t *testing.T) {
 	if _, err := exec.LookPath("openssl"); err != nil {
 		t.Skip("openssl is not installed")
 	}
@@ -74,7 +75,7 @@ func TestOnlyAClientWithACertificateRenegotiates(t *testing.T) {
 	}
 }
 
-func TestCallWithACertificateFallsBackToHTTP1OnDemand(t *testing.T) {
+func TestCallWithAClientCertificateFallsBackToHTTP1IfTheServerRequiresIt(t *testing.T) {
 	var refused, served atomic.Int32
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { served.Add(1) }))
 	server.TLS = &tls.Config{NextProtos: []string{"h2", "http/1.1"}}
@@ -88,7 +89,8 @@ func TestCallWithACertificateFallsBackToHTTP1OnDemand(t *testing.T) {
 					return
 				}
 			}
-			_, _ = io.WriteString(conn, settings+reset) // This resets stream 1 with HTTP_1_1_REQUIRED.
+			// Send raw HTTP/2 frames that reject the request with the error HTTP_1_1_REQUIRED, which must make the client fall back to HTTP/1.1.
+			_, _ = io.WriteString(conn, settings+reset)
 			_, _ = io.Copy(io.Discard, conn)
 		},
 	}

@@ -8,11 +8,12 @@ import (
 	"testing"
 )
 
-func TestReservedServerRefusesConnectionsUntilItIsOpen(t *testing.T) {
+func TestServerWithAReservedPortRefusesConnectionsUntilItIsOpened(t *testing.T) {
 	pair := newTestPair(t, "node")
 	config := ServerConfig{Handler: http.NotFoundHandler(), GetCertificate: pair.always(t)}
 	var s *Server
-	// Use a port below the ephemeral range, which the system gives to no other socket while it is released.
+	// Find a free port below the ephemeral range. The port is unbound for a while during the test, and the kernel could give an
+	// ephemeral one to another socket.
 	for port := 9000; s == nil; port++ {
 		config.Addr = (&net.TCPAddr{IP: net.IPv4(127, 0, 0, 1), Port: port}).String()
 		var err error

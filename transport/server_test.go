@@ -23,7 +23,7 @@ import (
 	"github.com/quic-go/quic-go/http3"
 )
 
-func TestOneHandlerServesEveryProtocol(t *testing.T) {
+func TestOneHandlerServesHTTP1HTTP2AndHTTP3(t *testing.T) {
 	server := startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		body, err := io.ReadAll(r.Body)
 		if err != nil {
@@ -77,7 +77,7 @@ func TestOversizedHeadersAreRefused(t *testing.T) {
 
 		answer, err = request(64 << 10)
 		if protocol == "HTTP/2.0" && err != nil && strings.Contains(err.Error(), "larger than peer's advertised limit") {
-			return // The HTTP/2 client enforces the server's advertised limit itself.
+			return // The HTTP/2 client knows the server's header limit and refused to send the request, so there is no response to check.
 		}
 		if err != nil {
 			t.Fatal(err)
@@ -91,7 +91,8 @@ func TestOversizedHeadersAreRefused(t *testing.T) {
 
 func TestServerClosesAConnectionThatSendsHeadersTooSlowly(t *testing.T) {
 	server := startServer(t, func(http.ResponseWriter, *http.Request) {}, func(c *ServerConfig) {
-		c.Limits.ReadHeaderTimeout = time.Second // This timeout also limits the TLS handshake, so it cannot be much shorter.
+		// Keep the test short, but allow a full second, because ReadHeaderTimeout also limits the TLS handshake.
+		c.Limits.ReadHeaderTimeout = time.Second
 	})
 	conn, err := tls.Dial("tcp", server.Addr().String(), &tls.Config{RootCAs: server.pair.pool(t)})
 	if err != nil {
@@ -145,7 +146,7 @@ func TestHopByHopHeadersAreRemoved(t *testing.T) {
 			}
 			answer := get(t, client, server.url+"/"+strings.ReplaceAll(ending, " ", "%20"), want)
 			for _, name := range []string{"Connection", "Keep-Alive", "Proxy-Connection", "Upgrade"} {
-				// Only HTTP/3 is checked, because net/http itself drops the headers that would break HTTP/2.
+				// Check the removal of hop-by-hop headers only for HTTP/3. For HTTP/2, net/http itself drops those that would break the protocol.
 				if value := answer.Header.Get(name); value != "" && protocol == "HTTP/3.0" {
 					t.Errorf("%s, %s: the hop-by-hop header %s: %s was not removed", protocol, ending, name, value)
 				}
@@ -176,7 +177,7 @@ func TestResponseControllerSupportsDeadlinesAndFlush(t *testing.T) {
 	})
 }
 
-// An event must reach the client while the handler still runs.
+// The server must not buffer server-sent events: each flushed event must reach the client before the handler returns.
 func TestStreamedEventsArriveWhileTheHandlerRuns(t *testing.T) {
 	server := startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		for i := range 3 {
@@ -247,9 +248,9 @@ func TestStatus100ContinueIsSentOnlyIfTheBodyIsRead(t *testing.T) {
 	})
 }
 
-// A client that resets its streams (CVE-2023-44487) must not get more handlers to run than one that waits. quic-go
-// counts a stream that was reset until the handler has noticed.
-func TestResetStreamsDoNotMultiplyHandlers(t *testing.T) {
+// In a Rapid Reset attack (CVE-2023-44487), a client cancels its requests at once to run more handlers than the stream limit allows. A
+// cancelled HTTP/3 stream must keep counting towards that limit while its handler is busy.
+func TestResettingStreamsCannotExceedTheLimitOfConcurrentHandlers(t *testing.T) {
 	const limit = 3
 	var running, most atomic.Int64
 	started, release := make(chan struct{}, 100), make(chan struct{})
@@ -264,7 +265,7 @@ func TestResetStreamsDoNotMultiplyHandlers(t *testing.T) {
 			}
 		}
 		started <- struct{}{}
-		<-release // The handler deliberately ignores the cancellation of its context.
+		<-release // Ignore the request's cancellation, so that the handler keeps running after the client has reset its stream.
 	}, func(c *ServerConfig) { c.Limits.ConcurrentStreams = limit })
 
 	client := server.client(t, "HTTP/3.0")
@@ -287,7 +288,7 @@ func TestResetStreamsDoNotMultiplyHandlers(t *testing.T) {
 		cancel()
 		mustBe(t, "a cancelled call", await(t, "a cancelled call", failed), context.Canceled)
 	}
-	// Every stream is taken by a handler that has not noticed that its client is gone.
+	// The handlers of the cancelled requests still use up the stream limit, so further requests must time out.
 	for range 5 {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Millisecond)
 		mustBe(t, "a call without a stream", call(ctx), context.DeadlineExceeded)
@@ -318,7 +319,7 @@ func TestResumedSessionsDoNotUse0RTT(t *testing.T) {
 		get(t, client, server.url, "ok")
 		transport.CloseIdleConnections()
 	}
-	// A request that asks for 0-RTT by its method must still find the handshake complete.
+	// http3.MethodGet0RTT asks to send the request as replayable early data. The response must still come only after the full TLS handshake.
 	r, err := http.NewRequestWithContext(t.Context(), http3.MethodGet0RTT, server.url, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -352,7 +353,7 @@ func TestResumedSessionsDoNotUse0RTT(t *testing.T) {
 	}
 }
 
-func TestHandshakesAboveTheRateLimitStillSucceed(t *testing.T) {
+func TestQUICHandshakesAboveTheRateLimitSucceedAfterAddressValidation(t *testing.T) {
 	server := startServer(t, func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, "ok") }, func(c *ServerConfig) {
 		c.Limits.HandshakesPerSecond = 1
 	})
@@ -384,8 +385,8 @@ func TestListenReportsInvalidAddressesAndPortsInUse(t *testing.T) {
 	_, err = Listen(ServerConfig{Addr: "127.0.0.1:99999"})
 	mustFail(t, "a port out of range", err, "invalid port")
 
-	// Listen must release the TCP port if the UDP port is in use.
-	// These ports are below the ephemeral range, so no outgoing connection can take the TCP port.
+	// If only the UDP port is in use, Listen must fail and release the TCP port with the same number. Choose a port below the ephemeral range,
+	// so that no unrelated connection takes the TCP port meanwhile.
 	const lowest, highest = 10_000, 32_000
 	var udp *net.UDPConn
 	for err = net.ErrClosed; err != nil; {
@@ -401,7 +402,7 @@ func TestListenReportsInvalidAddressesAndPortsInUse(t *testing.T) {
 	_ = tcp.Close()
 }
 
-func TestHandshakeErrorsAreNotWarnings(t *testing.T) {
+func TestTLSHandshakeErrorsAreNotLoggedAsWarnings(t *testing.T) {
 	var out bytes.Buffer
 	log := newErrorLog(slog.New(slog.NewTextHandler(&out, nil)))
 	log.Printf("http: TLS handshake error from %s: EOF", "192.0.2.1:1")

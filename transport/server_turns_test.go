@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 )
 
-// startBusyServer starts a server whose scheduler is busy, so that all queued work is counted. Its handler reads
-// each body, and bypasses the queue for the path /exempt.
+// startBusyServer starts a server that believes its processors to be overloaded, so that clients' work has to wait in a queue, which tests
+// can observe. Requests for the path /exempt bypass that queue.
 func startBusyServer(t *testing.T) (*testServer, *turntest.Scheduler) {
 	scheduler := new(turntest.Scheduler)
 	scheduler.Busy.Store(true)
@@ -29,7 +29,7 @@ func startBusyServer(t *testing.T) (*testServer, *turntest.Scheduler) {
 	}, func(c *ServerConfig) { c.Turns = turn.New(scheduler) }), scheduler
 }
 
-func TestHandshakeIsQueuedOnceUnderTheClientsIPAddress(t *testing.T) {
+func TestBusyServerQueuesEachTLSHandshakeOnceByClientIPAddress(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, protocol string) {
 		s, scheduler := startBusyServer(t)
 		party := "tcp 127.0.0.1/32"
@@ -62,7 +62,7 @@ func TestHandshakeQueueTimeIsLimitedAndDoesNotCountTowardsTheHeaderTimeout(t *te
 			server := newTCPServer(nil, ServerConfig{GetCertificate: pair.always(t), Turns: turn.New(&scheduler)}, limits)
 			near, far := net.Pipe()
 			defer near.Close()
-			// Verification is skipped because the certificate is not yet valid in virtual time.
+			// Skip certificate verification, because synctest's clock starts in the year 2000, before the certificate is valid.
 			go discard(tls.Client(far, &tls.Config{InsecureSkipVerify: true}))
 			_ = near.SetDeadline(time.Now().Add(limits.ReadHeaderTimeout))
 			if err := tls.Server(near, server.TLSConfig).HandshakeContext(context.Background()); (err == nil) != wantsSuccess {

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-// blockingHandler sends an event, waits until it is released or cancelled, and then finishes its response.
+// blockingHandler keeps requests in flight until the test closes the channel release, or until they are cancelled.
 type blockingHandler struct {
 	started, cancelled, release chan struct{}
 }
@@ -79,7 +79,7 @@ func TestShutdownLetsCallsFinish(t *testing.T) {
 		if err := await(t, "Serve to return", server.served); err != nil {
 			t.Errorf("Serve: %v, want nil after Shutdown", err)
 		}
-		server.served <- nil // The test's cleanup also reads from this channel.
+		server.served <- nil // Put a result back, because the cleanup of startServer also waits for Serve's result on this channel.
 
 		// New clients are refused during the shutdown.
 		if answer, err := server.client(t, "HTTP/1.1").Get(server.url + "/"); err == nil {
@@ -217,14 +217,14 @@ func TestServeReturnsAnErrorWhenItsSocketIsClosed(t *testing.T) {
 	}
 }
 
-// A killed node cannot close its connections, so its successor sends a stateless reset.
+// A killed server cannot close its QUIC connections. After the restart it must send a stateless reset, so that clients need not time out.
 func TestStatelessResetNotifiesClientsOfARestart(t *testing.T) {
 	key := [32]byte{1, 2, 3}
 	server := startServer(t, newBlockingHandler().serve, func(c *ServerConfig) { c.ResetKey = &key })
 	client := server.client(t, "HTTP/3.0")
 	get(t, client, server.url, "at once")
 
-	_ = server.quic.Close() // This simulates a kill, because it sends nothing to the clients.
+	_ = server.quic.Close() // Simulate a kill by closing the QUIC transport directly, which does not notify the clients.
 	if err := await(t, "Serve to return after losing its socket", server.served); err == nil {
 		t.Fatal("Serve returned nil after losing its socket, want an error")
 	}
@@ -257,7 +257,7 @@ func TestShutdownDoesNotWaitForAClientThatWasInItsHandshake(t *testing.T) {
 		return nil
 	}
 	config := &tls.Config{InsecureSkipVerify: true, NextProtos: []string{"h2"}, VerifyConnection: beginShutdown}
-	// The dial may fail, because the stopping server may close the connection.
+	// A dial error is acceptable, because the shutdown begins during the handshake and may close the connection.
 	if conn, err := tls.Dial("tcp", strings.TrimPrefix(server.url, "https://"), config); err == nil {
 		defer conn.Close()
 		const emptySettings = "\x00\x00\x00\x04\x00\x00\x00\x00\x00"

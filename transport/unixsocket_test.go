@@ -27,7 +27,7 @@ func TestLocalSocketSupportsLongPathsAndReplacesStaleFiles(t *testing.T) {
 			if _, err := DialLocal(t.Context(), dir, "s"); err == nil {
 				t.Fatal("DialLocal succeeded before the socket was created")
 			}
-			for range 2 { // The second listener must replace the socket file that the first left behind.
+			for range 2 { // Listen twice at the same path. The second listener must replace the socket file that the first left behind.
 				serveOne(t, dir)
 			}
 			if _, err := DialLocal(t.Context(), dir, "s"); err == nil {

@@ -22,14 +22,15 @@ import (
 
 const (
 	uploadRoundTrip = 80 * time.Millisecond
-	// clientBuffer is how many bytes a client may read from a request body beyond the flow control window.
+	// clientBuffer is the tolerance, in bytes, for request data that an HTTP client has buffered but not sent yet.
 	clientBuffer = 64 << 10
-	// settled is a virtual time after which every window is full and every grace period has ended.
+	// settled is how long a test waits, in virtual time, for uploads to fill their flow control windows and for the
+	// server to drop unread bodies.
 	settled = 5 * time.Second
 )
 
-// uploadLink is one connection to a server, in virtual time. Its handler reads as many bytes as the parameter "first" says, waits until
-// resume is closed, and reads the rest. Without that parameter it does not wait.
+// uploadLink is a client and a server on one simulated connection, for testing uploads. If a request has the query parameter "first", the
+// handler reads that many bytes of the body, and then pauses until the channel resume is closed.
 type uploadLink struct {
 	t      *testing.T
 	client http.RoundTripper
@@ -42,7 +43,8 @@ type uploadLink struct {
 
 func (l *uploadLink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if first, err := strconv.ParseInt(r.URL.Query().Get("first"), 10, 64); err == nil {
-		_, _ = io.CopyN(io.Discard, r.Body, first) // The error is ignored because the next read returns it again.
+		// The error is ignored because reading the rest of the body, below, returns the same error.
+		_, _ = io.CopyN(io.Discard, r.Body, first)
 		<-*l.resume.Load()
 	}
 	switch _, err := io.Copy(io.Discard, r.Body); {
@@ -79,7 +81,7 @@ func (l *uploadLink) send(ctx context.Context, method, query string, body io.Rea
 	}
 }
 
-// park starts calls whose handlers stop reading after the first bytes.
+// park starts count uploads in the background. The server pauses each after reading the number of bytes given by the parameter first.
 func (l *uploadLink) park(count int, first, size int64) {
 	for range count {
 		l.calls.Go(func() {
@@ -88,8 +90,7 @@ func (l *uploadLink) park(count int, first, size int64) {
 	}
 }
 
-// roundTrips uploads a body that the handler reads at once, and returns the duration in round trips. It fails the
-// test if the call stalls.
+// roundTrips uploads size bytes, and returns how many network round trips that took. It fails the test if the upload stalls.
 func (l *uploadLink) roundTrips(size int64) float64 {
 	l.t.Helper()
 	ctx, cancel := context.WithTimeout(l.t.Context(), settled)
@@ -98,7 +99,9 @@ func (l *uploadLink) roundTrips(size int64) float64 {
 	if l.send(ctx, http.MethodPost, "", l.body(size), size); l.completed.Load() == before {
 		l.t.Errorf("an upload of %d bytes has stalled", size)
 	}
-	synctest.Wait() // Wait until the client has released the stream, or it would open another connection for the 250th call.
+	// Wait until the client has released the stream. If a test has used up the connection's other streams, the next call would otherwise
+	// open a second connection.
+	synctest.Wait()
 	return float64(time.Since(began)) / float64(uploadRoundTrip)
 }
 
@@ -163,7 +166,8 @@ func (l *uploadLink) connectHTTP2() {
 	l.client = &http.Transport{TLSClientConfig: trust, ForceAttemptHTTP2: true, DialContext: dial}
 	l.t.Cleanup(func() {
 		_ = errors.Join(near.Close(), server.Close())
-		time.Sleep(settled) // Let the bytes in flight arrive, because virtual time stops when the test returns.
+		// Let the goroutines that simulate latency deliver their last bytes and exit. Virtual time stops once the test returns.
+		time.Sleep(settled)
 	})
 }
 
@@ -184,7 +188,8 @@ func (q connQueue) Accept() (net.Conn, error) {
 	return nil, net.ErrClosed
 }
 
-// delay copies bytes with half a round trip of delay, and without a limit on their rate.
+// delay simulates one direction of a network link: it copies bytes between two connections, with a latency of half of
+// uploadRoundTrip and unlimited bandwidth.
 func delay(from, to net.Conn) {
 	type chunk struct {
 		bytes []byte
@@ -196,7 +201,7 @@ func delay(from, to net.Conn) {
 		defer to.Close()
 		for c := range wire {
 			time.Sleep(time.Until(c.due))
-			_, _ = to.Write(c.bytes) // The write fails only after the test has closed the connection.
+			_, _ = to.Write(c.bytes) // The error is ignored because a write fails only after the test has closed the connection.
 		}
 	}()
 	for buffer := make([]byte, 32<<10); ; {
@@ -208,7 +213,7 @@ func delay(from, to net.Conn) {
 	}
 }
 
-// forEachLink runs a test over HTTP/2, HTTP/3 and a peer connection, or only over the named kinds.
+// forEachLink runs the function test over HTTP/2, HTTP/3 and a connection between nodes. If kinds are given, it runs only those.
 func forEachLink(t *testing.T, test func(t *testing.T, kind string, l *uploadLink), kinds ...string) {
 	connect := map[string]func(*uploadLink){
 		"HTTP2": (*uploadLink).connectHTTP2, "HTTP3": (*uploadLink).connectHTTP3, "peer": (*uploadLink).connectPeer,
@@ -234,7 +239,7 @@ func forEachLink(t *testing.T, test func(t *testing.T, kind string, l *uploadLin
 
 func TestLargeUploadTakesFewRoundTrips(t *testing.T) {
 	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
-		for range 3 { // Warm up until the sender's congestion window is no longer the limit.
+		for range 3 { // Upload three times before measuring, so that the slow start of congestion control does not affect the result.
 			l.roundTrips(1e6)
 		}
 		if got, most := l.roundTrips(1e6), cmp.Or(map[string]float64{"HTTP2": 1.1}[kind], 3); got > most {
@@ -257,7 +262,8 @@ func TestFlowControlWindowGrowsAsTheBodyIsRead(t *testing.T) {
 	}, "HTTP3", "peer")
 }
 
-// The handler never reads these bodies, so the limit also applies to callers who have not authenticated.
+// A connection may buffer only a limited amount of request data that no handler has read. Otherwise even an unauthenticated client could
+// exhaust the server's memory.
 func TestUnreadBodiesAreBounded(t *testing.T) {
 	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) { checkHTTP2Window(t, l) }, "HTTP2")
 }
@@ -273,8 +279,9 @@ func checkHTTP2Window(t *testing.T, l *uploadLink) {
 	}
 }
 
-// A QUIC client can fill streams that never reach a handler, so only the connection's window limits them.
-func TestUnacceptedQUICStreamsAreBounded(t *testing.T) {
+// A QUIC client can send data on streams that the server never accepts. The connection's flow control window must limit how much of
+// that data the server buffers.
+func TestDataBufferedOnUnacceptedQUICStreamsIsLimited(t *testing.T) {
 	for name, window := range map[string]int{"client": clientWindow, "anonymous peer": peerWindow} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -315,10 +322,12 @@ func TestUnacceptedQUICStreamsAreBounded(t *testing.T) {
 	}
 }
 
-// A cancelled upload must neither keep its part of the connection's window nor give it back twice.
+// A cancelled upload must return its share of the connection's flow control window exactly once, so that the window
+// neither shrinks nor grows.
 func TestCancelledUploadsLeaveTheFlowControlWindowUnchanged_Long(t *testing.T) {
 	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
-		for range 4 { // Together, the rounds send more than the connection's flow control window.
+		// Four rounds of cancelled uploads exceed the connection's flow control window, so a leak would stall the upload that follows.
+		for range 4 {
 			ctx, cancel := context.WithTimeout(t.Context(), settled)
 			for range unreadBudget / uploadWindow {
 				l.calls.Go(func() { l.send(ctx, http.MethodPost, "first=0", l.body(2*uploadWindow), 2*uploadWindow) })
@@ -334,14 +343,15 @@ func TestCancelledUploadsLeaveTheFlowControlWindowUnchanged_Long(t *testing.T) {
 	}, "HTTP2", "HTTP3")
 }
 
-func TestUnreadBodiesDoNotStallOthers_Long(t *testing.T) {
+func TestUnreadRequestBodiesDoNotStallOtherUploadsOnTheConnection_Long(t *testing.T) {
 	forEachLink(t, func(t *testing.T, kind string, l *uploadLink) {
 		const kept = unreadBudget / uploadWindow
 		large := cmp.Or(map[string]int{"peer": peerWindow}[kind], clientWindow)/initialUploadWindow + 5
 		l.park(large, 0, uploadWindow)
 		l.park(249-large, 0, smallBody)
 		time.Sleep(settled)
-		for range 4 { // Together, these uploads exceed what is left of the connection's flow control window.
+		// Upload more in total than the unread bodies have left of the connection's flow control window. None of these uploads may stall.
+		for range 4 {
 			l.roundTrips(4 << 20)
 		}
 		if completed, dropped := l.finish(); dropped != int64(large-kept) || completed+dropped != 249+4 {
@@ -353,7 +363,8 @@ func TestUnreadBodiesDoNotStallOthers_Long(t *testing.T) {
 func TestUploadsThatCannotStallOtherStreamsAreNotDropped(t *testing.T) {
 	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) {
 		const many, size = 2 * unreadBudget / uploadWindow, 2 * smallBody
-		for range 2 { // The second round checks that the first has released its budget for unread bodies.
+		// Run twice, to check that the first round's uploads no longer count towards the connection's limit on unread request data.
+		for range 2 {
 			for range many {
 				slow, w := io.Pipe()
 				l.calls.Go(func() { l.send(t.Context(), http.MethodPost, "", slow, -1) })

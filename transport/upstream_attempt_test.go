@@ -14,7 +14,7 @@ import (
 	"golang.org/x/net/http2"
 )
 
-// hangUpIfSet returns a handler that clears the flag and closes the connection without a response, if the flag is set.
+// hangUpIfSet returns a handler that closes the connection without responding, once for each time that the test sets the flag.
 func hangUpIfSet(flag *atomic.Bool) http.HandlerFunc {
 	return func(http.ResponseWriter, *http.Request) {
 		if flag.Swap(false) {
@@ -56,7 +56,8 @@ func TestUnsentCallIsRetriedOnAnotherConnection(t *testing.T) {
 		rig := newIdleRig(t, via, func(http.ResponseWriter, *http.Request) {})
 		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{GotConn: func(got httptrace.GotConnInfo) {
 			if got.Reused {
-				_ = got.Conn.Close() // net/http closes the connection like this when the server has closed its side.
+				// Close the reused connection just before the request is written, as net/http does when it sees that the server has closed it.
+				_ = got.Conn.Close()
 			}
 		}})
 		if _, err := rig.calls.Do(ctx, &rig.call); err != nil || rig.requests.Load() != 1 {
@@ -65,7 +66,8 @@ func TestUnsentCallIsRetriedOnAnotherConnection(t *testing.T) {
 	})
 }
 
-// startFramedUpstream starts an HTTP/2 server that answers the first complete request with fail, and later ones with status 200.
+// startFramedUpstream starts a minimal HTTP/2 server. The function fail writes the frames that answer the first request, and all
+// later requests get status 200.
 func startFramedUpstream(t *testing.T, requests *atomic.Int32, fail func(*http2.Framer, uint32) error) *httptest.Server {
 	s := httptest.NewUnstartedServer(nil)
 	s.EnableHTTP2 = true

@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// startFirewall returns an address that accepts connections and never writes. If hangsUp is set, it ends its side of each.
+// startFirewall imitates a firewall that blocks TLS: it returns an address that accepts TCP connections but never sends data. If hangsUp is
+// true, it also closes its side of each connection.
 func startFirewall(t *testing.T, hangsUp bool) string {
 	listener, err := net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
@@ -64,7 +65,8 @@ func TestDialErrorReportsATimeoutOrHangUpDuringTheTLSHandshake(t *testing.T) {
 	}
 }
 
-// net/http finishes the handshake of a call that has given up, and passes the connection to the next call.
+// If a call is cancelled during a slow TLS handshake, net/http completes the handshake and keeps the connection for the next call. The
+// connection's idle time must count from the end of that handshake.
 func TestTLSHandshakeDoesNotCountAsConnectionIdleTime(t *testing.T) {
 	rig := newIdleRig(t, route{isTLS: true}, func(http.ResponseWriter, *http.Request) {})
 	pool := rig.calls.netHTTP

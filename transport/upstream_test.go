@@ -20,7 +20,8 @@ func startUpstream(t *testing.T, handler http.HandlerFunc) (*httptest.Server, te
 	pair := newTestPair(t, "upstream")
 	upstream := httptest.NewUnstartedServer(handler)
 	upstream.EnableHTTP2 = true
-	upstream.Config.ErrorLog = log.New(io.Discard, "", 0) // The tests abort connections on purpose, so the errors are not logged.
+	// Discard the server's error log, because the tests abort connections on purpose.
+	upstream.Config.ErrorLog = log.New(io.Discard, "", 0)
 	upstream.TLS = newTLSConfig(pair.certificate(t))
 	upstream.StartTLS()
 	t.Cleanup(upstream.Close)

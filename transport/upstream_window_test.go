@@ -13,14 +13,14 @@ import (
 	"time"
 )
 
-// distantUpstream is one HTTP/2 connection with a round trip of 80 ms and unlimited bandwidth, in virtual time.
+// distantUpstream is an HTTP/2 server and its client, connected by a simulated link with a round trip of 80 ms and unlimited bandwidth.
 type distantUpstream struct {
 	t      *testing.T
 	client *http.Transport
 	sent   atomic.Int64
 }
 
-// ServeHTTP responds with as many bytes as the query says.
+// ServeHTTP sends a response body whose size in bytes is given by the URL's query string.
 func (u *distantUpstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	part := make([]byte, 10_000)
 	for left, _ := strconv.Atoi(r.URL.RawQuery); left > 0; left -= len(part) {
@@ -46,9 +46,10 @@ func newDistantUpstream(t *testing.T) *distantUpstream {
 	u.client.DialContext = func(context.Context, string, string) (net.Conn, error) { return near, nil }
 	t.Cleanup(func() {
 		_ = errors.Join(near.Close(), server.Close())
-		time.Sleep(settled) // Let the bytes in flight arrive, because virtual time stops when the test returns.
+		// Let the goroutines that simulate latency deliver their last bytes and exit. Virtual time stops once the test returns.
+		time.Sleep(settled)
 	})
-	u.roundTrips(1) // The first call completes the handshake, so that later calls do not measure it.
+	u.roundTrips(1) // Make a warm-up call, so that the TLS handshake is not part of later measurements.
 	return u
 }
 
@@ -83,7 +84,7 @@ func TestUpstreamResponseTakesOneRoundTripForEachWindowOfFlowControl(t *testing.
 	})
 }
 
-func TestUnreadResponsesOfAnUpstreamDoNotStallOthers(t *testing.T) {
+func TestUnreadUpstreamResponsesDoNotStallOtherCallsOnTheConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const unread = 300
 		u := newDistantUpstream(t)

@@ -82,7 +82,7 @@ func sampleOffsets(content []byte) iter.Seq[int] {
 	}
 }
 
-// Only flips in gzip's own metadata, such as the time in its header, go unnoticed.
+// Verify must detect every flipped bit that changes the archive's content. It may miss one in gzip's own metadata, such as the timestamp.
 func TestVerifyDetectsFlippedBitsInAnArchive(t *testing.T) {
 	s := newSample(t, 1)
 	plain := unzip(t, s.content)
@@ -266,7 +266,7 @@ func TestDecompressionBombIsRefused(t *testing.T) {
 	}
 }
 
-func TestValuesThatCannotBeUnsealedAreListed(t *testing.T) {
+func TestArchiveValuesThatCannotBeDecryptedAreListedInTheError(t *testing.T) {
 	s := newSample(t, 3)
 	other := crypto.Binding{Kind: "other", ID: "other", Generation: 1}
 	sealed := map[string][]byte{}
@@ -294,8 +294,8 @@ func TestValuesThatCannotBeUnsealedAreListed(t *testing.T) {
 	}
 }
 
-// An intact archive with an unknown format or field is attributed to a later version. If it is also corrupt, the
-// corruption is reported instead.
+// An intact archive with an unknown format number or field must be reported as written by a later version of Sallyport. If the archive is
+// also corrupt, the corruption must be reported instead.
 func TestArchivesOfALaterVersionAreRefused(t *testing.T) {
 	replace := func(at int, old, new string) func([]entry) {
 		return func(e []entry) { e[at].content = bytes.Replace(e[at].content, []byte(old), []byte(new), 1) }
@@ -337,7 +337,7 @@ func TestArchivesOfALaterVersionAreRefused(t *testing.T) {
 			if !errors.Is(err, format.ErrVersion) || errors.Is(err, backup.ErrDamaged) || !strings.Contains(err.Error(), test.says) {
 				t.Errorf("err = %v, want ErrVersion that says %q", err, test.says)
 			}
-			content[len(content)-6] ^= 1 // This corrupts gzip's checksum.
+			content[len(content)-6] ^= 1 // Corrupt the gzip checksum, which is in the last 8 bytes of the archive.
 			if err := s.open(content); !errors.Is(err, backup.ErrDamaged) || errors.Is(err, format.ErrVersion) {
 				t.Errorf("a corrupt archive of a later version: err = %v, want ErrDamaged and not ErrVersion", err)
 			}
@@ -345,7 +345,7 @@ func TestArchivesOfALaterVersionAreRefused(t *testing.T) {
 	}
 }
 
-func TestWriteErrorsAreReported(t *testing.T) {
+func TestWritingAnArchiveReturnsTheErrorOfTheDestination(t *testing.T) {
 	s := newSample(t, 1)
 	full := errors.New("full")
 	for n := range 3 {
@@ -405,7 +405,8 @@ func FuzzVerify(f *testing.F) {
 	})
 }
 
-// FuzzEntries fuzzes the content of the entries, which checksums hide from FuzzVerify.
+// FuzzEntries fuzzes the files inside an archive and then repairs their checksums. FuzzVerify cannot reach the parsers of those files,
+// because its inputs already fail the checksum test.
 func FuzzEntries(f *testing.F) {
 	s := newSample(f, 2)
 	s.raiseLevel(f)
@@ -480,7 +481,7 @@ func (c *writeCounter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestArchiveIsWrittenInLargePieces(t *testing.T) {
+func TestSmallArchiveIsBufferedIntoASingleWrite(t *testing.T) {
 	var writes writeCounter
 	if err := newSample(t, 100).writer(t).Write(&writes); err != nil || writes != 1 {
 		t.Errorf("a small archive took %d writes (error %v), want 1", writes, err)

@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// The test loses all nodes, and keeps only an archive and the key file of the node that made it.
+// The test simulates the loss of a whole cluster. Only a backup archive and the key-encryption key of the node that wrote it remain.
 func TestRestoreIntoANewClusterKeepsItsIdentityAndRefusesOldTokens(t *testing.T) {
 	ctx := testContext(t)
 	old := bootstrapMember(ctx, t, "old1", "eu")
@@ -56,7 +56,7 @@ func TestRestoreIntoANewClusterKeepsItsIdentityAndRefusesOldTokens(t *testing.T)
 		}
 	}
 
-	// The cluster keeps working, and tokens issued from now on are valid.
+	// The restore invalidated the old tokens, but a token that is issued after it must be accepted.
 	n1.issue(ctx, "t2", "A")
 	if err := n3.State().WaitApplied(ctx, n1.State().Applied()); err != nil || !n3.acceptsToken("t2") {
 		t.Errorf("a token issued after the restore is refused (err %v)", err)
@@ -110,7 +110,7 @@ func TestRestoreDoesNotUndoRevocations(t *testing.T) {
 	n1.revoke(ctx, raftfsm.RevokeCredential, raftfsm.CredentialID("mail", raftfsm.SubjectGateway))
 	n1.apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "C"}})
 
-	// The cluster still has the archive's keys, so the restore needs no keyrings.
+	// The archive is restored into the cluster that wrote it and still has its keys, so the option Keyrings is not needed.
 	got := n1.restore(ctx, archive, cluster.RestoreOptions{KeepTokens: true})
 	if len(got.CredentialsRevoked) != 1 || got.GatewayTokensRefused != 2 {
 		t.Errorf("restore result = %+v, want 1 revoked credential and 2 refused tokens", got)
@@ -229,7 +229,7 @@ func TestAnyVoterButNoEdgeCanCreateABackup(t *testing.T) {
 	if _, err := edge.Backup(ctx); !errors.Is(err, cluster.ErrEdge) {
 		t.Errorf("Backup on an edge = %v, want ErrEdge", err)
 	}
-	// A follower's backup has every acknowledged write, and opens with that follower's key.
+	// A backup from a voter that is not the leader must include the latest acknowledged write, and be decryptable with that voter's key.
 	n.apply(ctx, &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "late"}})
 	archive := voter.save(ctx)
 	a, err := backup.Verify(bytes.NewReader(archive))
@@ -255,7 +255,7 @@ func TestAnyVoterButNoEdgeCanCreateABackup(t *testing.T) {
 	}
 }
 
-// A refused restore changes nothing.
+// Restore must return the right error for each invalid archive, and leave the cluster's state unchanged.
 func TestRestoreRefusesInvalidArchives(t *testing.T) {
 	ctx := testContext(t)
 	n := bootstrapMember(ctx, t, "n1", "eu")

@@ -47,7 +47,7 @@ type member struct {
 	id    string
 	kek   *crypto.KEK
 	end   func()
-	// joiners are the nodes that have joined through this one.
+	// joiners lists the nodes that joined the cluster through this member.
 	joiners []*member
 }
 
@@ -111,13 +111,13 @@ func (m *member) lead(ctx context.Context) {
 			return
 		}
 		for _, other := range m.joiners {
-			_ = other.Transfer(m.id) // Only the current leader succeeds, and the loop retries.
+			_ = other.Transfer(m.id) // The error is ignored because Transfer fails on every node but the current leader.
 		}
 	}
 	m.t.Fatalf("timed out waiting for %s to lead", m.id)
 }
 
-// joined notes the membership in the data directory.
+// joined records the cluster's ID in the node's data directory, which marks the node as a member.
 func (m *member) joined() {
 	m.t.Helper()
 	c, _ := m.Read().Cluster()
@@ -126,7 +126,8 @@ func (m *member) joined() {
 	}
 }
 
-// open starts the node on its directory. It first calls before, unless that is nil.
+// open starts the node on its data directory. If the callback before is not nil, it is called first, to join a cluster. Otherwise
+// the node may bootstrap one.
 func (m *member) open(region string, before func(cluster.Config)) {
 	m.t.Helper()
 	dir, err := storage.OpenDataDir(m.dir, "", m.id)
@@ -184,7 +185,7 @@ func (m *member) apply(ctx context.Context, cs ...raftfsm.Command) {
 
 const clientSecret, staticValue = "client-secret-canary", "static-value-canary"
 
-// addSampleRecords puts one record of every kind into a cluster.
+// addSampleRecords stores sample agents, upstreams, a policy and an encrypted credential, so that a backup has something to restore.
 func (m *member) addSampleRecords(ctx context.Context, regions ...string) {
 	m.t.Helper()
 	sealed, err := m.Keys().Named(raftfsm.KeyringControl).Seal(crypto.SecretString(clientSecret), crypto.ClientSecretBinding("ledger", 1))
@@ -213,7 +214,7 @@ func (m *member) addSampleRecords(ctx context.Context, regions ...string) {
 	)
 }
 
-// issue makes a gateway token.
+// issue stores a new gateway token with the given ID for the agent.
 func (m *member) issue(ctx context.Context, id, agent string) {
 	m.t.Helper()
 	_, hash, err := crypto.NewToken(crypto.GatewayToken)
@@ -252,7 +253,8 @@ func (m *member) save(ctx context.Context) []byte {
 	return out.Bytes()
 }
 
-// wrapFor unwraps the keyrings of an archive and wraps them for the leader, as an operator does before a restore.
+// wrapFor decrypts an archive's keyrings with kek and encrypts them again for the leader, as an operator must before restoring the
+// archive into another cluster.
 func wrapFor(t testing.TB, archive []byte, kek *crypto.KEK, leader *member) map[string][]byte {
 	t.Helper()
 	a, err := backup.Verify(bytes.NewReader(archive))

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// sample is the archive of a small state, with its keys.
+// sample is a backup archive of a small cluster state, together with the keys that decrypt it.
 type sample struct {
 	kek     *crypto.KEK
 	state   *raftfsm.State
@@ -78,7 +78,8 @@ func newSample(t testing.TB, records int) *sample {
 	return s
 }
 
-// raiseLevel writes the archive again in backup.FormatAllVoters.
+// raiseLevel upgrades the sample's state to a later version of the Raft commands, and writes the archive again. The archive then has the
+// newer format backup.FormatAllVoters, which any voter's key can decrypt.
 func (s *sample) raiseLevel(t testing.TB) {
 	t.Helper()
 	s.apply(t, &raftfsm.RaiseLevel{Time: 1, Level: raftfsm.Level12})
@@ -180,7 +181,8 @@ func pack(t testing.TB, entries []entry) []byte {
 	return out.Bytes()
 }
 
-// fixSums corrects the checksums, as an attacker without the key could. It leaves the seal unchanged.
+// fixSums recomputes the archive's checksum file after a test has altered an entry, as an attacker could. It does not update the seal that
+// authenticates the checksums, because that takes the cluster's key.
 func fixSums(entries []entry) []entry {
 	last := len(entries) - 1
 	_, seal, _ := bytes.Cut(entries[last].content, []byte("# seal "))
@@ -194,7 +196,7 @@ func fixSums(entries []entry) []entry {
 	return entries
 }
 
-// seal corrects the checksums and seals them with the key.
+// seal recomputes the archive's checksums and authenticates them with the cluster's key, so that altered entries pass as genuine.
 func (s *sample) seal(t testing.TB, entries []entry) []entry {
 	t.Helper()
 	last := &fixSums(entries)[len(entries)-1]
@@ -208,7 +210,7 @@ func (s *sample) seal(t testing.TB, entries []entry) []entry {
 	return entries
 }
 
-// open runs every step of reading an archive.
+// open verifies, decrypts and loads the archive in content, and returns the first error.
 func (s *sample) open(content []byte) error {
 	a, err := backup.Verify(bytes.NewReader(content))
 	if err != nil {

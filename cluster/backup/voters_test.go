@@ -98,7 +98,7 @@ func TestArchivesOpenWithTheKeysOfExactlyTheCurrentVoters_Long(t *testing.T) {
 	}
 }
 
-func TestArchivesKeepTheReleasedFormatUntilTheLevelIsRaised(t *testing.T) {
+func TestArchivesKeepTheOlderFormatUntilAllNodesSupportTheNewOne(t *testing.T) {
 	s := newSample(t, 1)
 	entries := unpack(t, s.content)
 	if metaOf(s.content).Format != 1 || entries[1].Name != "keyrings/control" || bytes.Contains(entries[0].content, []byte("voters")) {
@@ -126,7 +126,7 @@ func TestArchiveMetadataReportsOmittedVotersAndExposedKeys(t *testing.T) {
 	}
 }
 
-// A voter's public key is no secret: edges and readers of any archive know it.
+// Edges and anyone who reads an archive know a voter's public key, so that key alone must not be enough to write an accepted archive.
 func TestArchiveCannotBeForgedWithOnlyAVotersPublicKey(t *testing.T) {
 	s := newSample(t, 1)
 	s.raiseLevel(t)
@@ -152,7 +152,8 @@ func TestBackupOfAStoppedVoterIncludesItsSnapshotLogAndPendingRevocations_Long(t
 	ctx := testContext(t)
 	n1 := bootstrapMember(ctx, t, "n1", "eu")
 	n1.addSampleRecords(ctx)
-	n1.restore(ctx, n1.save(ctx), cluster.RestoreOptions{}) // The restore makes Raft store a snapshot.
+	// Restore a backup only to make Raft write a snapshot, which the backup of the stopped voter must then read.
+	n1.restore(ctx, n1.save(ctx), cluster.RestoreOptions{})
 	edge := n1.join(ctx, "e1", "eu", raftfsm.RoleEdge)
 	n1.issue(ctx, "kept", "A")
 	n1.issue(ctx, "revoked", "A")

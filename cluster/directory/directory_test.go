@@ -92,7 +92,8 @@ func FuzzLearn(f *testing.F) {
 	})
 }
 
-// FuzzLastKnownFile checks that the file is either ignored or survives being saved again.
+// FuzzLastKnownFile fuzzes the file in which a node remembers its region and the voters' addresses. Any content must either be ignored, or
+// read back the same after it is saved again.
 func FuzzLastKnownFile(f *testing.F) {
 	for _, text := range []string{
 		`{"format":1,"region":"eu","voters":{"v2":"10.0.0.2:7443"}}`, `{"format":2,"region":"eu"}`, `{"format":1,"voters":{"v2":"x"}}`,

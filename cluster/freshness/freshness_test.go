@@ -9,11 +9,13 @@ import (
 	"time"
 )
 
-// The maximum staleness is 10 s.
+// A node's state counts as current for 10 s after the leader has confirmed it. If the wall clock and the time since boot advance by very
+// different amounts, the state must count as stale.
 func TestClockJumpsMakeTheStateStale(t *testing.T) {
 	const bound = 10 * time.Second
 	for name, test := range map[string]struct {
-		boot, wall time.Duration // These say how far each clock has advanced since the proof of freshness.
+		// boot and wall are how far the time since boot and the wall clock have advanced since the leader last confirmed the node's state.
+		boot, wall time.Duration
 		fresh      bool
 	}{
 		"both go on":                       {5 * time.Second, 5 * time.Second, true},
@@ -39,7 +41,8 @@ func TestClockJumpsMakeTheStateStale(t *testing.T) {
 	}
 }
 
-// With the wall clock, setting the time back would make a proof of freshness look younger.
+// BootClock measures how long ago the leader confirmed a node's state. If it followed the wall clock, setting the system time back would
+// make a stale state look recent.
 func TestBootClockIsNotTheWallClock(t *testing.T) {
 	clock := BootClock()
 	first := clock()
@@ -53,8 +56,8 @@ func TestBootClockIsNotTheWallClock(t *testing.T) {
 	}
 }
 
-// The age of a freshness proof counts from the start of its check, so a check that waited for an election yields a
-// nearly expired proof.
+// A freshness check is valid for 10 s from its start. If the check takes 9 s, for example during an election, the next one must start at
+// once, or the node would refuse calls a second later.
 func TestSlowFreshnessCheckIsRepeatedBeforeTheStateBecomesStale(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const bound = 10 * time.Second

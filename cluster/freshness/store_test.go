@@ -78,7 +78,7 @@ func TestFreshnessProofSurvivesARestartUnlessExpiredOrInvalidated(t *testing.T) 
 	}
 }
 
-func TestPreviousStalenessAllowanceIsRememberedUntilItWouldHaveExpired(t *testing.T) {
+func TestPreviousStalenessAllowanceIsRememberedAcrossRestartsUntilItExpires(t *testing.T) {
 	m := newMachine(t)
 	m.allowance = 0
 	m.save()

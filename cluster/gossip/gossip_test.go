@@ -96,7 +96,7 @@ func TestNodeThatChangesAddressBeforeItIsDeclaredDeadRejoins(t *testing.T) {
 	}
 	again := startNode(t, "c")
 	again.set(func() { again.peers = []string{a.Addr()} })
-	join(t, again, a) // Node a sees an address conflict until it declares the old address dead.
+	join(t, again, a) // Node "a" accepts the new address of the restarted node "c" only after it has declared the old address dead.
 	until(t, a, "c", "new address", func(m Member, _ bool) bool { return m.State == Alive && m.Addr == again.Addr() })
 }
 
@@ -122,7 +122,7 @@ func TestLoneNodeJoinsPeersFromAListThatIncludesItself(t *testing.T) {
 	untilState(t, b, "a", Alive)
 }
 
-func TestOnlyAllowedNodesAreMembers(t *testing.T) {
+func TestGossipListsOnlyNodesThatBelongToTheCluster(t *testing.T) {
 	a, b, c := startNode(t, "a"), startNode(t, "b"), startNode(t, "c")
 	a.set(func() { a.denied["c"] = true })
 	join(t, b, a)
@@ -141,7 +141,8 @@ func TestOnlyAllowedNodesAreMembers(t *testing.T) {
 	})
 	untilState(t, a, "c", Alive)
 
-	b.set(func() { b.denied["a"] = true }) // Node a is removed from the cluster while it is still running.
+	// Make node "b" treat node "a" as removed from the cluster, although "a" is still running.
+	b.set(func() { b.denied["a"] = true })
 	if _, ok := b.Member("a"); ok || slices.ContainsFunc(b.Members(), func(m Member) bool { return m.ID == "a" }) {
 		t.Error("node b still lists a removed node")
 	}

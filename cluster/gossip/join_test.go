@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestJoinReportsFailuresOnOneLine(t *testing.T) {
+func TestGossipJoinReturnsASingleLineErrorForABadAddress(t *testing.T) {
 	a := startNode(t, "a")
 	tests := map[string]struct{ addr, want string }{
 		"nobody":       {"127.0.0.1:1", "connection refused"},
@@ -59,12 +59,13 @@ func TestJoinStopsOnContextCancellationOrClose(t *testing.T) {
 	if _, err := g.Join(ctx, []string{silent.Addr().String()}); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("Join = %v, want DeadlineExceeded", err)
 	}
-	if err := g.Close(); err != nil { // Close waits for the connection attempt that Join abandoned.
+	// The timed-out Join has left a connection attempt running in the background. Close must not hang on it.
+	if err := g.Close(); err != nil {
 		t.Error(err)
 	}
 }
 
-func TestStartRefusesInvalidConfigs(t *testing.T) {
+func TestGossipRefusesToStartWithAnInvalidConfig(t *testing.T) {
 	taken, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

@@ -56,7 +56,8 @@ func TestGossipContinuesDuringKeyRotationAndRefusesRetiredKeys(t *testing.T) {
 	if err := a.SetKeys(nil); err == nil {
 		t.Error("SetKeys accepted an empty list")
 	}
-	late := startNode(t, "late") // This node still uses the retired key.
+	// A new node starts with the original gossip key, which the others have retired, so it must be unable to join.
+	late := startNode(t, "late")
 	if _, err := late.Join(t.Context(), []string{a.Addr()}); !errors.Is(err, ErrKeys) {
 		t.Errorf("Join with the wrong key = %v, want ErrKeys", err)
 	}

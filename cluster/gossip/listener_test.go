@@ -32,7 +32,8 @@ func TestClosingAnUnusedListenerFreesItsPort(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, network := range []string{"udp", "tcp"} { // A peer may send before gossip has started.
+		// Send data to the listener, as a peer may before gossip has started. The unread data must not keep Close from freeing the port.
+		for _, network := range []string{"udp", "tcp"} {
 			c, err := net.Dial(network, addr)
 			if err != nil {
 				t.Fatal(err)

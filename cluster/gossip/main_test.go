@@ -15,7 +15,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// patience is how long a test waits for a step that takes a second or two on an idle machine.
+// patience is the timeout for every wait in these tests. It is generous because the machine may be busy.
 const patience = time.Minute
 
 const (
@@ -31,7 +31,8 @@ func TestMain(m *testing.M) {
 	goleak.VerifyTestMain(m)
 }
 
-// pausedNodeEnv has the address to join for the child process of TestPausedProcessIsAliveAgainAfterResuming.
+// pausedNodeEnv names the environment variable that makes the test binary run as a gossip node, which a test can then pause. Its
+// value is the address to join.
 const pausedNodeEnv = "SALLYPORT_TEST_PAUSED_NODE"
 
 // pausedNode runs a gossip node in the child process until its standard input is closed.
@@ -50,7 +51,8 @@ func pausedNode(peer string) {
 	_ = g.Close()
 }
 
-// fastTimings returns a memberlist configuration that detects a dead node within a second and has an hourly full state exchange.
+// fastTimings returns a memberlist configuration that detects a dead node within a second. The periodic exchange of the full state is set
+// to an hour, so that it never runs during a test.
 func fastTimings() *memberlist.Config {
 	c := memberlist.DefaultLANConfig()
 	c.ProbeInterval, c.ProbeTimeout = 200*time.Millisecond, 100*time.Millisecond
@@ -64,7 +66,7 @@ func fastTimings() *memberlist.Config {
 
 func key(b byte) []byte { return bytes.Repeat([]byte{b}, keyLen) }
 
-// node is a Gossip and its test fixtures.
+// node is a running Gossip instance, with its captured log and the settings that a test can change while it runs.
 type node struct {
 	*Gossip
 	log *logBuffer
@@ -75,7 +77,7 @@ type node struct {
 	peers  []string
 }
 
-// logBuffer collects the log.
+// logBuffer captures a node's log output, and is safe for concurrent use.
 type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
@@ -164,7 +166,7 @@ func join(t *testing.T, n *node, to ...*node) {
 	}
 }
 
-// until waits until n's record of the member id satisfies ok. It checks after each change.
+// until waits until node n's view of the member with the given ID satisfies the predicate ok, and returns that member.
 func until(t *testing.T, n *node, id string, what string, ok func(Member, bool) bool) Member {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), patience)
@@ -195,7 +197,7 @@ func untilState(t *testing.T, n *node, id string, want ...State) Member {
 	})
 }
 
-// poll waits for a condition for which there is no notification.
+// poll calls the function ok every 20 ms until it returns true, and fails the test after a timeout.
 func poll(t *testing.T, what string, ok func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)

@@ -99,7 +99,7 @@ func TestNodeMetadataOfALaterVersionIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzMeta checks that every accepted input is exactly the output of encode.
+// FuzzMeta checks that any node metadata that decodeMeta accepts encodes back to exactly the same bytes.
 func FuzzMeta(f *testing.F) {
 	for _, m := range []Meta{{}, {Region: "eu", URL: "https://a.example", Cluster: "a:1", Version: "1", Level: 2, Load: 3, Draining: true}} {
 		b, err := m.encode(true)

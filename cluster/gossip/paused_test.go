@@ -26,7 +26,7 @@ func TestPausedProcessIsAliveAgainAfterResuming(t *testing.T) {
 
 type child struct{ *exec.Cmd }
 
-// startPaused runs this test program as a node that joins addr.
+// startPaused runs the test binary in a child process, as a gossip node named "paused" that joins addr. The caller pauses it by a signal.
 func startPaused(t *testing.T, addr string) child {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), os.Args[0])

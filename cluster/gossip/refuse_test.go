@@ -70,15 +70,16 @@ func seal(t *testing.T, version byte, plain, data []byte) []byte {
 
 func labelled() []byte { return append([]byte{labelMark, byte(len(testLabel))}, testLabel...) }
 
-// frame builds the bytes of one message on a stream.
+// frame encrypts a message and adds the cluster label and length header that memberlist expects on a TCP stream.
 func frame(t *testing.T, version byte, plain []byte) []byte {
 	head := binary.BigEndian.AppendUint32([]byte{encryptedFrame}, uint32(encryptedOverhead+len(plain)))
 	data := append(bytes.Clone(head), testLabel...)
 	return append(append(labelled(), head...), seal(t, version, plain, data)...)
 }
 
-// Some of these inputs would crash the process if they reached memberlist. Some can be sent only with the gossip key.
-func TestMalformedInputIsRefused(t *testing.T) {
+// Gossip must filter out malformed packets and streams, because some would crash the memberlist library. The cases include correctly
+// encrypted messages, which a compromised member could send.
+func TestGossipRefusesMalformedPacketsAndStreams(t *testing.T) {
 	packet := func(version byte, plain ...byte) []byte {
 		return append(labelled(), seal(t, version, plain, []byte(testLabel))...)
 	}
@@ -143,7 +144,7 @@ func TestMalformedInputIsRefused(t *testing.T) {
 	until(t, a, "b", "load", func(m Member, _ bool) bool { return m.Meta.Load == 5 })
 }
 
-func TestIncomingStreamsAreLimited(t *testing.T) {
+func TestGossipLimitsConcurrentIncomingTCPStreams(t *testing.T) {
 	a, b := startNode(t, "a"), startNode(t, "b")
 	for range maxStreams + 10 {
 		tcp, err := net.Dial("tcp", a.Addr())
@@ -154,7 +155,7 @@ func TestIncomingStreamsAreLimited(t *testing.T) {
 	}
 	poll(t, "a log line about the stream limit", func() bool { return a.log.count("100 other streams are already open") == 1 })
 	b.set(func() { b.peers = []string{a.Addr()} })
-	untilState(t, a, "b", Alive) // Node b can join once the idle streams have timed out.
+	untilState(t, a, "b", Alive) // Node "b" can join only after the idle connections that use up the stream limit have timed out.
 }
 
 // A node of another version must become a member even if its metadata cannot be decoded.

@@ -10,7 +10,8 @@ import (
 
 func TestLeaveMarksTheNodeAsLeftOnAllMembers(t *testing.T) {
 	a, b := startNode(t, "a"), startNode(t, "b")
-	c := startNode(t, "c", func(cfg *Config) { cfg.Listen = testnode.FreeAddr() }) // The node later restarts at the same address.
+	// Node "c" gets a reserved address, because the test later restarts it at the same one.
+	c := startNode(t, "c", func(cfg *Config) { cfg.Listen = testnode.FreeAddr() })
 	join(t, b, a)
 	join(t, c, a)
 	untilState(t, b, "c", Alive)

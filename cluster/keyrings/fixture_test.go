@@ -25,10 +25,10 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const clusterID = "c1"
 
-// store lets a test interfere with commands.
+// store wraps the test store so that a test can intercept each Raft command before it is applied.
 type store struct {
 	*storetest.Store
-	// intercept may change the state before a command, or make it fail.
+	// intercept, if set, is called before each command is applied. It may change the state, or return an error to fail the command.
 	intercept func(raftfsm.Command) error
 }
 
@@ -55,7 +55,7 @@ type fixture struct {
 	flows atomic.Int64
 }
 
-// newFixture returns a cluster with the voter v1 in region eu, a sealed CA key and a sealed gossip key.
+// newFixture returns a cluster that has one voter, "v1" in region "eu", and stores an encrypted CA key and gossip key.
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	f := &fixture{
@@ -102,7 +102,7 @@ func (f *fixture) node(id string, role raftfsm.NodeRole, region string) raftfsm.
 	}
 }
 
-// must applies commands without calling intercept, and fails the test on an error.
+// must applies Raft commands directly, bypassing the hook store.intercept, and fails the test on an error.
 func (f *fixture) must(cs ...raftfsm.Command) {
 	f.t.Helper()
 	for _, c := range cs {
@@ -112,7 +112,7 @@ func (f *fixture) must(cs ...raftfsm.Command) {
 	}
 }
 
-// join admits a node as the leader does.
+// join adds a node to the cluster and gives it the keyrings for its role and region, as the leader would.
 func (f *fixture) join(id string, role raftfsm.NodeRole, region string) {
 	f.t.Helper()
 	f.newKey(id, region)
@@ -134,7 +134,8 @@ func (f *fixture) admit(n raftfsm.Node, wrapped map[string][]byte, fresh []raftf
 
 func (f *fixture) remove(id string) { f.must(&raftfsm.RemoveNode{Time: f.now.UnixMilli(), ID: id}) }
 
-// upstream creates an upstream with the client secret "secret of NAME", and a hashing redaction with the same name.
+// upstream stores two records with encrypted values: an upstream whose client secret is "secret of NAME", and a redaction rule whose
+// hash key is "key of NAME".
 func (f *fixture) upstream(name string, regions ...string) {
 	f.t.Helper()
 	sealed, err := f.helds["v1"].Named(raftfsm.KeyringControl).Seal(
@@ -155,8 +156,8 @@ func (f *fixture) upstream(name string, regions ...string) {
 	f.must(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: name, Action: raftfsm.RedactionHash, HashKey: key}})
 }
 
-// credential stores the next generation of a credential for the gateway or a user. The credential's id doubles as
-// its access token.
+// credential creates or replaces the credential of the gateway or a user for an upstream, and returns its ID. The access token equals that
+// ID, so that tests can verify it after decryption.
 func (f *fixture) credential(upstream, subject string) string {
 	f.t.Helper()
 	id := raftfsm.CredentialID(upstream, subjectOf(subject))
@@ -168,7 +169,8 @@ func (f *fixture) credential(upstream, subject string) string {
 	return id
 }
 
-// refreshable stores a credential with a refresh token. The id of the token's Secret doubles as its value.
+// refreshable stores a credential with a refresh token, and returns the credential's ID. The refresh token equals the ID of the Secret
+// record that stores it, so that tests can verify it after decryption.
 func (f *fixture) refreshable(upstream, subject string) string {
 	f.t.Helper()
 	c, err := f.sealed(upstream, subject)
@@ -185,7 +187,7 @@ func (f *fixture) refreshable(upstream, subject string) string {
 	return c.ID
 }
 
-// refreshToken gives a credential a refresh token that no other credential has.
+// refreshToken creates a unique refresh token, records its hash in the credential c, and returns the token encrypted.
 func (f *fixture) refreshToken(c *raftfsm.Credential) (sealed []byte, err error) {
 	id := raftfsm.RefreshSecret(c.ID, c.Generation)
 	hash := sha256.Sum256([]byte(id))
@@ -200,7 +202,7 @@ func (f *fixture) mustGrant(c raftfsm.Credential) {
 	}
 }
 
-// grant stores a credential: directly for the gateway, or through a connect flow for a user.
+// grant stores a credential. For a user's credential, it applies the same commands as when the user connects an account.
 func (f *fixture) grant(c raftfsm.Credential, refresh []byte) error {
 	cs := []raftfsm.Command{&raftfsm.PutCredential{Time: f.now.UnixMilli(), Credential: c}}
 	if user, is := strings.CutPrefix(c.Subject, raftfsm.UserSubject("")); is {
@@ -259,7 +261,7 @@ func (f *fixture) sealed(upstream, subject string) (raftfsm.Credential, error) {
 	return c, err
 }
 
-// damage corrupts the copy of a credential for one region.
+// damage corrupts the encrypted copy of a credential for one region, by passing its bytes through the function change.
 func (f *fixture) damage(id, region string, change func([]byte) []byte) {
 	f.t.Helper()
 	c, ok := f.Read().Credential(id)
@@ -275,13 +277,13 @@ func flipLast(sealed []byte) []byte {
 	return sealed
 }
 
-// flipHead corrupts the header of a sealed value, so that its format is unknown.
+// flipHead corrupts the first byte of an encrypted value, so that its format is no longer recognized.
 func flipHead(sealed []byte) []byte {
 	sealed[0] ^= 0xff
 	return sealed
 }
 
-// keeper returns a Keeper that uses the fixture's clock and never waits for other nodes.
+// keeper returns a Keeper, the leader's key rotation task, that uses the fixture's clock and never waits for other nodes.
 func (f *fixture) keeper() *Keeper {
 	return &Keeper{
 		Held: f.helds["v1"], Store: f.store, Now: func() time.Time { return f.now },
@@ -308,7 +310,8 @@ func (f *fixture) rotate(k *Keeper, names ...string) {
 	}
 }
 
-// runUntilIdle runs the Keeper every two simulated seconds until the state has been unchanged for two scan intervals.
+// runUntilIdle lets key rotations advance as far as they can. It runs the Keeper every two simulated seconds, until the state has not
+// changed for twice the interval scanEvery.
 func (f *fixture) runUntilIdle(k *Keeper) {
 	f.t.Helper()
 	t := newTerm(k)
@@ -344,7 +347,7 @@ func (f *fixture) status(name string) KeyringStatus {
 	return KeyringStatus{}
 }
 
-// checkSealedValues checks that a voter can decrypt every copy of every sealed value with only the primary key.
+// checkSealedValues checks that every encrypted value in the state uses its keyring's primary key, and that a voter can decrypt it.
 func (f *fixture) checkSealedValues() {
 	f.t.Helper()
 	view := f.Read()
@@ -376,12 +379,13 @@ func (f *fixture) copies(id string) []string {
 	return slices.Sorted(maps.Keys(c.Sealed))
 }
 
-// everythingSealed returns all sealed values in the current state.
+// everythingSealed returns all encrypted values in the current state.
 func (f *fixture) everythingSealed() []raftfsm.SealedValue {
 	return slices.Collect(f.Read().SealedValues())
 }
 
-// decryptableWith returns the values that a private key can decrypt, using every keyring that it can unwrap from any node's copy.
+// decryptableWith returns the values and keyrings that someone with the whole state and one node's private key could decrypt. It tries the
+// key on every node's copy of every keyring.
 func decryptableWith(key *crypto.WrapKey, view raftfsm.View, values []raftfsm.SealedValue) (opened []string, keyrings []string) {
 	var rings []*crypto.Keyring
 	for record := range view.Keyrings() {

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Each step uses a new Keeper, as if the leader changed after every step of the rotation.
+// The test keeps replacing the Keeper, which drives key rotations on the leader, to simulate a change of leader after every step.
 func TestKeyRotationFinishesWhenTheLeaderChangesAtEveryStep(t *testing.T) {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "eu")
@@ -29,7 +29,7 @@ func TestKeyRotationFinishesWhenTheLeaderChangesAtEveryStep(t *testing.T) {
 	for range 40 {
 		k := f.keeper()
 		k.Held = f.helds[[]string{"v1", "v2"}[len(steps)/2%2]]
-		// A second pass is needed, because a new leader starts the waiting periods again.
+		// Run each new leader's rotation task twice: the first pass restarts the step's waiting period, and the second finds it elapsed.
 		term := newTerm(k)
 		for range 2 {
 			if _, err := term.pass(t.Context()); err != nil {
@@ -49,8 +49,8 @@ func TestKeyRotationFinishesWhenTheLeaderChangesAtEveryStep(t *testing.T) {
 	}
 }
 
-// Each round makes a different command of the rotation fail. The rotation must finish in every case.
-func TestRotationFinishesAfterAnyCommandIsLost(t *testing.T) {
+// Each iteration makes a different Raft command of a key rotation fail once. The rotation must finish in every case.
+func TestKeyRotationFinishesAfterAnyOneOfItsRaftCommandsFails(t *testing.T) {
 	for lost := range 30 {
 		f := newFixture(t)
 		f.join("e-us", raftfsm.RoleEdge, "us")
@@ -83,7 +83,7 @@ func TestRotationFinishesAfterAnyCommandIsLost(t *testing.T) {
 			}
 		}
 		if n.Load() <= int64(lost) {
-			return // The rotation has no more commands, so each has failed once.
+			return // The rotation finished before the command that was to fail, so the earlier iterations have covered all its commands.
 		}
 	}
 	t.Error("the rotation took more commands than the test allows")
@@ -102,7 +102,7 @@ func TestNewKeyBecomesPrimaryOnlyAfterEveryNodeHasIt(t *testing.T) {
 	if s.Step != StepDistribute || s.Keys[1].Primary || s.Keys[1].Values != 0 || !strings.Contains(s.Blocked, "not every live node") {
 		t.Fatalf("status while a node lacks the new key = %+v, want the step distribute, blocked on that node", s)
 	}
-	// A node that joins now also gets the new key, and the rotation must wait for that node too.
+	// A node that joins during the rotation also needs the new key, so the key must not become primary until that node has it.
 	reached = f.Applied()
 	f.join("v2", raftfsm.RoleVoter, "eu")
 	f.runUntilIdle(k)
@@ -114,7 +114,7 @@ func TestNewKeyBecomesPrimaryOnlyAfterEveryNodeHasIt(t *testing.T) {
 	if _, err := term.pass(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	// The old key is not dropped while a node may still seal with it.
+	// The old key must be kept until every node knows the new primary key, because a node may still encrypt with the old one.
 	f.runUntilIdle(k)
 	s = k.Status()[0]
 	if s.Step != StepRetire || !s.Keys[1].Primary || s.Keys[0].Values != 0 || s.Keys[1].Values != 1 ||
@@ -135,7 +135,7 @@ func TestOldSessionKeyIsRetiredOnlyAfterAGracePeriod(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringSession); err != nil {
 		t.Fatal(err)
 	}
-	// The time spent distributing the new key does not count towards the grace period.
+	// Stall the distribution of the new key for a long time. That time must not count towards the old key's grace period.
 	k.Applied = func(raftfsm.Meta) bool { return false }
 	f.now = f.now.Add(3 * sessionLife)
 	f.runUntilIdle(k)
@@ -143,7 +143,7 @@ func TestOldSessionKeyIsRetiredOnlyAfterAGracePeriod(t *testing.T) {
 	since := f.now
 	f.runUntilIdle(k)
 	for f.now.Before(since.Add(sessionLife - 10*time.Minute)) {
-		// The waiting period does not start again when nodes join.
+		// Keep adding nodes, to check that a join does not restart the old key's grace period.
 		f.join(fmt.Sprintf("e%d", f.now.UnixNano()), raftfsm.RoleEdge, "eu")
 		f.runUntilIdle(k)
 		if n := len(f.record(raftfsm.KeyringSession).Keys); n != 2 {
@@ -158,7 +158,7 @@ func TestOldSessionKeyIsRetiredOnlyAfterAGracePeriod(t *testing.T) {
 	}
 }
 
-func TestOldKeyIsNotRetiredWhileAnOutboxUsesIt(t *testing.T) {
+func TestOldKeyIsNotRetiredWhileANodeHasUncommittedValuesEncryptedWithIt(t *testing.T) {
 	f := newFixture(t)
 	k := f.keeper()
 	held := f.record(raftfsm.KeyringControl).Primary
@@ -183,8 +183,8 @@ func TestOldKeyIsNotRetiredWhileAnOutboxUsesIt(t *testing.T) {
 	}
 }
 
-// The leader returns an error, and still maintains the other keyrings.
-func TestLeaderSkipsAKeyringThatItCannotOpen(t *testing.T) {
+// A leader that cannot decrypt one keyring must report an error for it, and still rotate the other keyrings.
+func TestLeaderSkipsAKeyringThatItCannotDecrypt(t *testing.T) {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "eu")
 	r := *f.record(raftfsm.KeyringControl)
@@ -276,7 +276,7 @@ func TestLeaderFinishesRotationsAndReplacesTheKeysOfRemovedNodes(t *testing.T) {
 		}
 		f.checkSealedValues()
 
-		// The keys that a removed node knows are replaced automatically, including the session keyring.
+		// Add and remove an edge. The leader must then rotate both keyrings that the edge had, without being asked.
 		f.join("e-us", raftfsm.RoleEdge, "us")
 		time.Sleep(2 * time.Second)
 		wantStrings(t, "copies", f.copies("crm:gateway"), "eu", "us")
@@ -405,7 +405,7 @@ func TestCorruptValueBlocksKeyRetirement(t *testing.T) {
 			if s.Damaged != 1 || len(s.Keys) != 2 || !strings.Contains(s.Blocked, id) || strings.Contains(s.Blocked, other) {
 				t.Fatalf("status = %+v, want two keys, blocked on exactly the corrupt value", s)
 			}
-			// Once the credential has been obtained again, it no longer blocks the rotation.
+			// Replace the corrupt credential with a new one, after which the key rotation must finish.
 			f.credential("crm", "alice")
 			for range 20 {
 				if _, err := term.pass(t.Context()); err != nil {

@@ -11,7 +11,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// newRegionalFixture returns a cluster with three regions, edges in two of them, and sealed values of various kinds.
+// newRegionalFixture returns a cluster with nodes in three regions, and with upstreams whose credentials are restricted to "eu", restricted
+// to "us", or unrestricted.
 func newRegionalFixture(t *testing.T) *fixture {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "ap")
@@ -27,7 +28,8 @@ func newRegionalFixture(t *testing.T) *fixture {
 	return f
 }
 
-// An edge's keys decrypt neither another region's values nor the voters'.
+// An edge must be unable to decrypt another region's credentials or the secrets that only voters use, before, during
+// and after a key rotation.
 func TestEdgeDecryptsOnlyTheCredentialsOfItsOwnRegion(t *testing.T) {
 	f := newRegionalFixture(t)
 	check := func(when string) {
@@ -44,14 +46,14 @@ func TestEdgeDecryptsOnlyTheCredentialsOfItsOwnRegion(t *testing.T) {
 	check("with a rotation begun")
 	f.runUntilIdle(f.keeper())
 	check("after a rotation")
-	// The same search with a voter's key decrypts everything, which shows that it is complete.
+	// As a control, decryptableWith must decrypt every value when it gets a voter's key.
 	values := f.everythingSealed()
 	if opened, _ := decryptableWith(f.keys["v1"], f.Read(), values); len(opened) != len(values) {
 		t.Errorf("a voter opens %d of %d values", len(opened), len(values))
 	}
 }
 
-func TestRemovedEdgeCannotUnsealValuesAfterTheRotation(t *testing.T) {
+func TestRemovedEdgeCannotDecryptValuesAfterTheKeyRotation(t *testing.T) {
 	f := newRegionalFixture(t)
 	before, _ := f.helds["e-us"].Keyring(raftfsm.KeyringData("us"))
 	session, _ := f.helds["e-us"].Keyring(raftfsm.KeyringSession)
@@ -82,7 +84,7 @@ func TestRemovedEdgeCannotUnsealValuesAfterTheRotation(t *testing.T) {
 	if opened, rings := decryptableWith(f.keys["e-us"], f.Read(), values); len(opened)+len(rings) != 0 {
 		t.Errorf("the removed node's key still opens the values %q and the keyrings %q", opened, rings)
 	}
-	for _, v := range values { // The keyrings that the node kept from before its removal must decrypt nothing either.
+	for _, v := range values { // A removed node may have kept its old keyrings in memory. Those must not decrypt any current value.
 		for _, k := range []*crypto.Keyring{before, session} {
 			if _, err := k.Open(v.Sealed, v.Binding); err == nil {
 				t.Errorf("the removed node's copy of keyring %s still opens %s", k.Name(), v)
@@ -106,8 +108,8 @@ func TestRemovingAVoterRotatesAllKeyrings(t *testing.T) {
 	f.checkSealedValues()
 }
 
-// Each round removes the nodes at a different step of a running rotation.
-func TestNodesRemovedDuringARotationLoseAccess(t *testing.T) {
+// Each iteration removes two edges at a different step of a key rotation. The keys that they had by then must decrypt nothing in the end.
+func TestNodesRemovedDuringAKeyRotationCannotDecryptValuesAfterwards(t *testing.T) {
 	for passes := range 9 {
 		f := newFixture(t)
 		f.join("e1", raftfsm.RoleEdge, "eu")
@@ -198,7 +200,7 @@ func TestPromotionGrantsKeyringsAndDemotionRotatesThem(t *testing.T) {
 	f.checkSealedValues()
 }
 
-func TestSealedCopiesFollowTheUpstreamsRegions(t *testing.T) {
+func TestCredentialsAreReencryptedWhenTheAllowedRegionsChange(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	f.upstream("books", "eu")
@@ -237,7 +239,7 @@ func TestSealedCopiesFollowTheUpstreamsRegions(t *testing.T) {
 	want("without limits", "eu mars us", "eu", "eu us")
 }
 
-func TestRegionChangeAddsNewCopiesBeforeRemovingOldOnes(t *testing.T) {
+func TestRegionChangeAddsNewCredentialCopiesBeforeRemovingOldOnes(t *testing.T) {
 	f := newFixture(t)
 	f.join("e-us", raftfsm.RoleEdge, "us")
 	f.upstream("crm", "eu")
@@ -259,7 +261,8 @@ func TestRegionChangeAddsNewCopiesBeforeRemovingOldOnes(t *testing.T) {
 		return nil
 	}
 	term := newTerm(f.keeper())
-	for again := true; again; { // The clock does not advance between these passes.
+	// Run the leader's task until it has no more work. The clock stands still, so moving the credentials must not depend on a timer.
+	for again := true; again; {
 		var err error
 		if again, err = term.pass(t.Context()); err != nil {
 			t.Fatal(err)
@@ -282,7 +285,7 @@ func TestSecretsStayExposedAfterANodeRemovalUntilReplaced(t *testing.T) {
 	want := []string{"crm:gateway", "crm:user/idp#alice", "hr:gateway", "hr:user/idp#alice"}
 	wantStrings(t, "after the removal", exposedSecrets(f.Read(), raftfsm.KeyringData("us")), want...)
 	wantStrings(t, "of another region", exposedSecrets(f.Read(), raftfsm.KeyringData("eu")))
-	// Resealing a secret does not undo its exposure.
+	// The secrets must still count as exposed after they are encrypted with a new key, because the removed node may know their plaintext.
 	f.runUntilIdle(f.keeper())
 	wantStrings(t, "after the rotation", exposedSecrets(f.Read(), raftfsm.KeyringData("us")), want...)
 	if s := f.status(raftfsm.KeyringData("us")); s.Exposed != 4 || s.ExposedIndex == 0 {
@@ -296,7 +299,7 @@ func TestSecretsStayExposedAfterANodeRemovalUntilReplaced(t *testing.T) {
 	wantStrings(t, "of a voter", exposedSecrets(f.Read(), raftfsm.KeyringControl), "books", "crm", "hr")
 }
 
-func TestStatusReportsRotationStepHoldersAndValueCounts(t *testing.T) {
+func TestKeyringStatusReportsTheRotationStepTheNodesWithKeysAndValueCounts(t *testing.T) {
 	f := newRegionalFixture(t)
 	f.damage("crm:user/idp#alice", "us", flipHead)
 	k := f.keeper()
@@ -328,10 +331,9 @@ func TestStatusReportsRotationStepHoldersAndValueCounts(t *testing.T) {
 	}
 }
 
-// exposedSecrets lists the secrets in use that a removed node could have opened with a keyring. For a data keyring it returns credential
-// ids; for control, upstream names (for client secrets) and Secret ids. An entry stays until the secret itself is replaced, because the
-// node may have kept it. Secrets that were copied to the region after the removal are listed too. A removed voter has also seen the CA's
-// key, and every node the gossip keys.
+// exposedSecrets lists the secrets still in use that a removed node could have decrypted with the given keyring. For a region's keyring it
+// returns credential IDs, including those copied to the region after the removal. For the voters' keyring "control" it returns the IDs of
+// Secret records and the names of upstreams with a client secret. It leaves out the CA key and the gossip keys.
 func exposedSecrets(view raftfsm.View, keyring string) []string {
 	record, ok := view.Keyring(keyring)
 	if !ok || record.ExposedIndex == 0 {

@@ -100,7 +100,8 @@ func TestNamedKeyringSealsWithTheCurrentPrimaryKey(t *testing.T) {
 	}
 }
 
-// A node that was admitted with a keyring from before a rotation must not seal under a key that is retired.
+// A node may be admitted with a copy of a keyring that was made before a rotation finished. It must not encrypt with the key
+// that the rotation retired.
 func TestNodeDropsRetiredKeysFromAnOutdatedCopyOfAKeyring(t *testing.T) {
 	f := newFixture(t)
 	k := f.keeper()
@@ -127,7 +128,7 @@ func TestNodeDropsRetiredKeysFromAnOutdatedCopyOfAKeyring(t *testing.T) {
 		}
 	}
 
-	// A copy of the keyring from before the rotation lacks the new key, so the node cannot use it.
+	// Admit a second edge with a copy of the keyring that was made before a rotation began. That copy lacks the new key, so it is unusable.
 	f.newKey("e2", "eu")
 	n = f.node("e2", raftfsm.RoleEdge, "eu")
 	early, _, err = f.helds["v1"].WrapFor(f.Read(), &n)
@@ -202,7 +203,7 @@ func TestSealAndOpenWorkConcurrentlyWithKeyChanges(t *testing.T) {
 		})
 	}
 	for range 5 {
-		// The test retires no key, because the goroutines' sealed values are not in the state and would not be resealed.
+		// Add and promote keys, but retire none: the concurrent goroutines must still be able to decrypt what they have just encrypted.
 		r := f.record(raftfsm.KeyringData("eu"))
 		if err := k.addKey(t.Context(), f.Read(), r, "test"); err != nil {
 			t.Error(err)

@@ -103,7 +103,7 @@ func TestNodePrefersToDecryptItsOwnRegionsCopyOfACredential(t *testing.T) {
 		_, err := f.helds[node].OpenHere(sealed, b)
 		wantErr(t, err, crypto.ErrNotOpened)
 	}
-	// A value sealed for one region must not open as another region's copy.
+	// Put the ciphertext for region "eu" in the place of that for "us". The edge in "us" must be unable to decrypt it.
 	sealed["us"], sealed["eu"] = sealed["eu"], nil
 	_, err := f.helds["e-us"].OpenHere(sealed, b)
 	wantErr(t, err, crypto.ErrNotOpened)

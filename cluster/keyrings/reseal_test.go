@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRotationResealsManyCredentials_Long(t *testing.T) {
+func TestKeyRotationReencryptsTenThousandCredentials_Long(t *testing.T) {
 	const many = 10_000
 	f := newFixture(t)
 	f.upstream("crm")
@@ -43,7 +43,8 @@ func TestRotationResealsManyCredentials_Long(t *testing.T) {
 	if len(s.Keys) != 1 || s.Keys[0].Values != many || s.Step != StepNone {
 		t.Errorf("status %+v, want a finished rotation with %d values under one key", s, many)
 	}
-	if n := commands.Load(); n != many+2 { // Two more commands change the keyring itself.
+	// Expect one Raft command to re-encrypt each credential, one to make the new key primary and one to retire the old key.
+	if n := commands.Load(); n != many+2 {
 		t.Errorf("resealing took %d commands for %d credentials, want one each plus 2", n, many)
 	}
 	if n := most.Load(); n > batchSize {
@@ -51,8 +52,8 @@ func TestRotationResealsManyCredentials_Long(t *testing.T) {
 	}
 }
 
-// A scan stops at its limit of commands, and leaves the remaining values to the next scan.
-func TestCredentialResealScanStopsAtItsCommandLimit(t *testing.T) {
+// One scan for credentials to re-encrypt may send only a limited number of Raft commands. It leaves the rest to the next scan.
+func TestCredentialReencryptionScanStopsAtItsLimitOfRaftCommands(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	for n := range 300 {
@@ -83,8 +84,9 @@ func TestCredentialResealScanStopsAtItsCommandLimit(t *testing.T) {
 	f.checkSealedValues()
 }
 
-// After a scan that found no work, the next one waits in proportion to the cost of the last.
-func TestCredentialResealScansRunOnlyAfterAChangeOrAnInterval(t *testing.T) {
+// Scanning all credentials for those to re-encrypt is expensive. So the leader scans only periodically or after a change, and pauses longer
+// after a slow scan that found nothing.
+func TestCredentialReencryptionScansRunOnlyAfterAChangeOrAnInterval(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	f.credential("crm", "alice")
@@ -126,8 +128,9 @@ func TestCredentialResealScansRunOnlyAfterAChangeOrAnInterval(t *testing.T) {
 	}
 }
 
-// Writers store new tokens during repeated rotations. Neither may undo the other's writes.
-func TestConcurrentWritesSurviveResealing(t *testing.T) {
+// Goroutines store new tokens while key rotations re-encrypt the same credentials. Re-encryption must not bring back an old token, and a
+// write must not bring back a retired key.
+func TestConcurrentCredentialWritesSurviveReencryption(t *testing.T) {
 	const upstreams, users, rounds = 4, 8, 50
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
@@ -151,7 +154,7 @@ func TestConcurrentWritesSurviveResealing(t *testing.T) {
 			})
 		}
 		f.intercept = func(c raftfsm.Command) error {
-			// Delay each reseal, so that a writer can replace the value after the Keeper has read it.
+			// Delay each re-encryption command, so that a writer can replace the credential after the rotation has read it.
 			if r, ok := c.(*raftfsm.Reseal); ok && r.Place == raftfsm.SealedCredential {
 				time.Sleep(rand.N(200 * time.Millisecond))
 				if c, _ := f.Read().Credential(r.ID); c.Generation != r.Generation {
@@ -201,8 +204,8 @@ func TestConcurrentWritesSurviveResealing(t *testing.T) {
 	})
 }
 
-// write retries until a token is stored, and returns the number of refusals. It is sometimes slow, so that the key may be retired
-// meanwhile.
+// write stores a new token in a credential, retrying until it is accepted, and returns the number of refused attempts. It sometimes sleeps
+// between encrypting and storing, so that the key may be retired in between.
 func write(t *testing.T, f *fixture, upstream, subject string, generation uint64) (refused int64) {
 	for {
 		c, err := f.sealed(upstream, subject)
@@ -236,8 +239,8 @@ func write(t *testing.T, f *fixture, upstream, subject string, generation uint64
 	}
 }
 
-// A credential is replaced after the Keeper has read it. The new value must survive, and be resealed by a later scan.
-func TestResealDoesNotOverwriteAConcurrentWrite(t *testing.T) {
+// A credential is replaced after a key rotation has read it for re-encryption. The new value must survive, and be re-encrypted later.
+func TestReencryptionDoesNotOverwriteAConcurrentCredentialWrite(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	id := f.credential("crm", "alice")
@@ -245,7 +248,7 @@ func TestResealDoesNotOverwriteAConcurrentWrite(t *testing.T) {
 	if err := k.Rotate(t.Context(), raftfsm.KeyringData("eu")); err != nil {
 		t.Fatal(err)
 	}
-	// This value is sealed with the current primary key, but stored only after the new key has taken over.
+	// Encrypt a credential with the old key now. The test stores it later, when the new key has become primary.
 	late, err := f.sealed("crm", "alice")
 	if err != nil {
 		t.Fatal(err)
@@ -267,8 +270,9 @@ func TestResealDoesNotOverwriteAConcurrentWrite(t *testing.T) {
 	}
 }
 
-// A value is stored under the old key after the last scan, so the key must not be dropped.
-func TestValueWrittenAfterTheLastScanIsResealedBeforeItsKeyIsRetired(t *testing.T) {
+// A credential that is encrypted with the old key arrives just before a rotation retires that key. The retirement must be refused until the
+// credential has been re-encrypted.
+func TestValueWrittenLateInAKeyRotationIsReencryptedBeforeTheOldKeyIsRetired(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	k := f.keeper()
@@ -301,8 +305,8 @@ func TestValueWrittenAfterTheLastScanIsResealedBeforeItsKeyIsRetired(t *testing.
 	}
 }
 
-// Large values are resealed too, in batches of limited size.
-func TestLargeValuesAreResealed(t *testing.T) {
+// A key rotation must re-encrypt credentials of 100 KiB each, while limiting the bytes that it submits to Raft at once.
+func TestKeyRotationReencryptsLargeValuesInBatchesOfLimitedSize(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	for n := range 40 {

@@ -38,7 +38,7 @@ func TestRotateReplacesTheKeysOfAllKeyrings(t *testing.T) {
 			t.Errorf("status %+v, want no rotation, and nothing exposed, unreadable or missing", s)
 		}
 	}
-	// A retired key decrypts nothing, not even the values that it sealed.
+	// The old keys are gone, so no node can decrypt the ciphertexts that the test saved before the rotation.
 	for _, v := range values {
 		for _, node := range []string{"v1", "e-us"} {
 			if _, err := f.helds[node].Named(v.Keyring).Open(v.Sealed, v.Binding); err == nil {
@@ -57,7 +57,7 @@ func TestRotateRefusesUnknownKeyringsAndOverlappingRotations(t *testing.T) {
 	}
 	wantErr(t, k.Rotate(t.Context(), raftfsm.KeyringSession), ErrRotationInProgress)
 	f.runUntilIdle(k)
-	// The rotation is unfinished because tokens under the old key are still in use.
+	// A second rotation is still refused, because the old session key is kept until the tokens encrypted with it have expired.
 	wantErr(t, k.Rotate(t.Context(), raftfsm.KeyringSession), ErrRotationInProgress)
 	f.join("e1", raftfsm.RoleEdge, "eu")
 	edge := f.keeper()
@@ -68,7 +68,7 @@ func TestRotateRefusesUnknownKeyringsAndOverlappingRotations(t *testing.T) {
 }
 
 // A joining node modifies the keyring record concurrently, so Rotate gets a conflict and must retry.
-func TestRotateRetriesAfterAConflict(t *testing.T) {
+func TestKeyRotationRetriesAfterAConflictWithAJoiningNode(t *testing.T) {
 	f := newFixture(t)
 	joins := 0
 	f.intercept = func(c raftfsm.Command) error {

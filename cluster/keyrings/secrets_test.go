@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// nextCA announces the next CA of a rotation, with the private key "next ca key".
+// nextCA simulates the start of a CA rotation: it stores a successor CA, whose encrypted private key is the text "next ca key".
 func (f *fixture) nextCA() {
 	f.t.Helper()
 	c, _ := f.Read().Cluster()
@@ -27,7 +27,7 @@ func (f *fixture) nextCA() {
 	f.must(&raftfsm.PutCluster{Time: f.now.UnixMilli(), Cluster: next})
 }
 
-func TestRotationResealsManySecrets_Long(t *testing.T) {
+func TestKeyRotationReencryptsThousandsOfRefreshTokens_Long(t *testing.T) {
 	const many = 5_000
 	f := newFixture(t)
 	f.upstream("crm")
@@ -53,11 +53,12 @@ func TestRotationResealsManySecrets_Long(t *testing.T) {
 	t.Logf("%d secrets in %v", many, time.Since(begin))
 	f.checkSealedValues()
 	s := f.status(raftfsm.KeyringControl)
-	// The three extra values are two CA keys and a client secret.
+	// Besides the refresh tokens, the keyring encrypts 3 values: the keys of the current and the next CA, and a client secret.
 	if len(s.Keys) != 1 || s.Keys[0].Values != many+3 || s.Step != StepNone || s.Unreadable != 0 {
 		t.Errorf("status %+v, want a finished rotation with %d readable values under one key", s, many+3)
 	}
-	if n := commands.Load(); n != many+3+2 { // Two more commands change the keyring itself.
+	// Expect one Raft command for each of the many+3 encrypted values, and 2 to make the new key primary and retire the old one.
+	if n := commands.Load(); n != many+3+2 {
 		t.Errorf("resealing took %d commands for %d secrets, want one each plus 5", n, many)
 	}
 	if n := most.Load(); n > batchSize {
@@ -65,8 +66,9 @@ func TestRotationResealsManySecrets_Long(t *testing.T) {
 	}
 }
 
-// The next CA's key is resealed for the generation that it will have.
-func TestRotationResealsTheKeyOfTheNextCA(t *testing.T) {
+// The encryption of a CA key is bound to the CA's generation number. During a CA rotation, the successor's key must be re-encrypted with
+// the successor's number, not the current CA's.
+func TestKeyRotationReencryptsThePrivateKeyOfTheNextCA(t *testing.T) {
 	f := newFixture(t)
 	f.nextCA()
 	k := f.keeper()
@@ -87,7 +89,7 @@ func TestRotationResealsTheKeyOfTheNextCA(t *testing.T) {
 	}
 }
 
-// The old key is kept while any Secret cannot be resealed, and the Keeper reports which one.
+// If a stored secret is corrupt and cannot be re-encrypted, a key rotation must keep the old key and name that secret.
 func TestCorruptSecretBlocksKeyRetirement(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
@@ -110,7 +112,7 @@ func TestCorruptSecretBlocksKeyRetirement(t *testing.T) {
 	if found.damaged != 1 || !strings.Contains(found.blocked, id) || strings.Contains(found.blocked, "bob") {
 		t.Errorf("finding %+v, want only %s to be corrupt", found, id)
 	}
-	// After the user has connected again, the secret no longer blocks the rotation.
+	// Replace Alice's corrupt refresh token, as if she had reconnected her account. The key rotation must then finish.
 	f.refreshable("crm", "alice")
 	f.runUntilIdle(k)
 	f.checkSealedValues()
@@ -119,8 +121,8 @@ func TestCorruptSecretBlocksKeyRetirement(t *testing.T) {
 	}
 }
 
-// A scan that reaches its limit of commands does not count as complete.
-func TestSecretResealScanStopsAtItsCommandLimit(t *testing.T) {
+// One scan for secrets to re-encrypt may send only a limited number of Raft commands. At that limit, it must report that it is incomplete.
+func TestSecretReencryptionScanStopsAtItsLimitOfRaftCommands(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	for n := range 300 {
@@ -144,15 +146,16 @@ func TestSecretResealScanStopsAtItsCommandLimit(t *testing.T) {
 	if err != nil || all || s.applied != 100 {
 		t.Fatalf("bounded scan: complete = %v, %d applied, err %v; want incomplete with 100 applied", all, s.applied, err)
 	}
-	if left := f.status(r.Name).Keys[0].Values; left != 202 { // The two extra values are the CA key and the client secret.
+	// The old key still encrypts 202 values: 200 of the 300 refresh tokens, the CA key and the client secret.
+	if left := f.status(r.Name).Keys[0].Values; left != 202 {
 		t.Errorf("%d values still use the old key, want 202", left)
 	}
 	f.runUntilIdle(k)
 	f.checkSealedValues()
 }
 
-// The Keeper scans the secrets when the keyring changes, and otherwise only periodically.
-func TestSecretResealScansRunOnlyAfterAChangeOrAnInterval(t *testing.T) {
+// The leader looks for secrets to re-encrypt whenever their keyring changes, and otherwise only once a minute.
+func TestSecretReencryptionScansRunOnlyAfterAChangeOrAnInterval(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	f.refreshable("crm", "alice")
@@ -183,7 +186,7 @@ func TestSecretResealScansRunOnlyAfterAChangeOrAnInterval(t *testing.T) {
 	}
 }
 
-// A removed voter could read every stored refresh token.
+// A voter can decrypt every refresh token and client secret. After its removal, each is reported as exposed until it is replaced.
 func TestRemovingAVoterMarksSecretsAsExposed(t *testing.T) {
 	f := newFixture(t)
 	f.join("v2", raftfsm.RoleVoter, "eu")
@@ -198,7 +201,8 @@ func TestRemovingAVoterMarksSecretsAsExposed(t *testing.T) {
 	wantStrings(t, "after the removal", exposedSecrets(f.Read(), raftfsm.KeyringControl), "crm", alice, bob)
 	f.refreshable("crm", "alice")
 	wantStrings(t, "after one was replaced", exposedSecrets(f.Read(), raftfsm.KeyringControl), "crm", bob)
-	if s := f.status(raftfsm.KeyringControl); s.Exposed != 3 { // The third exposed value is the CA key.
+	// The removed voter still knows 3 values: the client secret, Bob's refresh token and the CA key.
+	if s := f.status(raftfsm.KeyringControl); s.Exposed != 3 {
 		t.Errorf("status %+v, want 3 exposed values", s)
 	}
 }

@@ -16,14 +16,15 @@ func TestNodeReceivesTheKeyringsOfItsRoleAndRegion(t *testing.T) {
 		id, region string
 		role       raftfsm.NodeRole
 		wrapped    []string
-		fresh      []string // fresh lists the nodes for which a new regional keyring must be wrapped.
+		// fresh lists the nodes that must receive a newly created keyring, if the joining node is the first in its region.
+		fresh []string
 	}{
 		{"a", "eu", raftfsm.RoleEdge, []string{"data/eu", "session"}, nil},
 		{"b", "us", raftfsm.RoleEdge, []string{"data/us", "session"}, nil},
 		{"c", "ap", raftfsm.RoleEdge, []string{"session"}, []string{"c", "v1", "v2"}},
 		{"d", "us", raftfsm.RoleVoter, []string{"control", "data/eu", "data/us", "session"}, nil},
 		{"e", "ap", raftfsm.RoleVoter, []string{"control", "data/eu", "data/us", "session"}, []string{"e", "v1", "v2"}},
-		// This is an existing edge that is promoted to voter.
+		// "e-us" is already an edge, so this case covers a promotion to voter.
 		{"e-us", "us", raftfsm.RoleVoter, []string{"control", "data/eu", "data/us", "session"}, nil},
 	} {
 		if f.keys[c.id] == nil {

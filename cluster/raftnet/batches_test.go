@@ -16,7 +16,7 @@ func TestReplicationBatchSizeAdaptsToTheSpeedOfTheLink(t *testing.T) {
 	for i, call := range []struct {
 		isAccepted bool
 		took       time.Duration
-		want       int // want is the expected limit, as a multiple of MaxBatchBytes.
+		want       int // want is the expected batch size limit after the call, as a multiple of MaxBatchBytes.
 	}{
 		{true, slow, 1},
 		{true, quick, 2},
@@ -34,7 +34,7 @@ func TestReplicationBatchSizeAdaptsToTheSpeedOfTheLink(t *testing.T) {
 	}
 }
 
-func TestPeerThatIsBehindGetsLargerBatchesInsteadOfAPipeline(t *testing.T) {
+func TestLaggingPeerGetsLargerBatchesOfRaftEntriesInsteadOfPipelinedRequests(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newScriptedPeer(t, leaderTerm, true, 0)
 		backlog := slices.Repeat([]*raft.Log{{Data: make([]byte, MaxBatchBytes/4)}}, 40)

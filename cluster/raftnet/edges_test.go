@@ -13,7 +13,8 @@ import (
 
 const leaderTerm = 5
 
-// scriptedPeer is a leader's transport to peers that respond as a test says. The peer "voter" has that role, and all others are edges.
+// scriptedPeer is a leader's Raft transport whose fake peers give a fixed response. The peer named "voter" counts as a voter, and
+// every other peer as an edge.
 type scriptedPeer struct {
 	*Transport
 	expelled []string
@@ -54,7 +55,7 @@ func (p boundedPipes) Dial(address raft.ServerAddress, timeout time.Duration) (n
 	return &boundedConn{Conn: conn}, err
 }
 
-// send makes one kind of call, and reports whether Raft gets to see the response.
+// send sends a Raft request of the given kind to a peer, and reports whether the transport passed the response on to Raft.
 func (p *scriptedPeer) send(t *testing.T, kind string, id raft.ServerID) bool {
 	entries := &raft.AppendEntriesRequest{Term: leaderTerm, PrevLogEntry: 7, Entries: []*raft.Log{{Index: 8}}}
 	switch kind {
@@ -104,7 +105,7 @@ func TestEdgeResponsesThatCouldDeposeTheLeaderAreHiddenFromRaft(t *testing.T) {
 	}
 }
 
-func TestEdgeThatKeepsRejectingEntriesIsExpelled(t *testing.T) {
+func TestEdgeThatKeepsRejectingEntriesIsRemovedFromTheRaftGroup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, resent := newScriptedPeer(t, leaderTerm, false, 0), 0
 		for resent <= maxRejections && p.send(t, "entries", "edge") {

@@ -39,9 +39,9 @@ func (p *pipes) Dial(raft.ServerAddress, time.Duration) (net.Conn, error) {
 	return here, nil
 }
 
-// Raft stops reading a pipeline's responses at the first rejection, but may still append another entry, which must
-// not block forever.
-func TestPipelineClosesWhenResponsesAreNotRead(t *testing.T) {
+// When Raft pipelines AppendEntries requests, it stops reading responses at the first rejection but may still send another request. That
+// send must fail instead of blocking forever.
+func TestAppendEntriesPipelineClosesWhenItsResponsesAreNotRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const patience = 2 * time.Second
 		network := raft.NewNetworkTransport(&pipes{incoming: make(chan net.Conn, 1), closed: make(chan struct{})}, 1, patience, nil)

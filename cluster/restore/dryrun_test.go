@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestDryRunPredictsTheRestore(t *testing.T) {
+func TestRestoreDryRunReportsTheTokensAndRulesThatARestoreWouldChange(t *testing.T) {
 	token := func(id, agent string) raftfsm.Command {
 		return &raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: id, Agent: agent, Hash: sha256.Sum256([]byte(id))}}
 	}
@@ -38,14 +38,19 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 		policy("p", "permit (principal, action, resource);"),
 		&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "same", Fields: []string{"$.ssn"}, Action: raftfsm.RedactionMask}},
 	}
-	archived = append(archived, signIn("https://corp.example")[:2]...) // The archive contains the user ann, but not her token.
+	// Take only the first two commands of a sign-in, so that the archive has the user "ann" but not her token.
+	archived = append(archived, signIn("https://corp.example")[:2]...)
 	for name, c := range map[string]struct {
-		since          []raftfsm.Command // since is applied after the backup. If it is nil, another cluster restores the archive.
-		elsewhere      []raftfsm.Command // elsewhere is applied to that other cluster before the restore.
+		// The field since lists the commands that are applied between the backup and the restore. If it is nil, the archive is restored
+		// into a different cluster.
+		since []raftfsm.Command
+		// If the archive is restored into a different cluster, the field elsewhere lists the commands that are applied there first.
+		elsewhere      []raftfsm.Command
 		ends, keepable TokenCounts
 		roles          []string
 		rules          []string
-		newer          []string // newer lists the tokens from after the backup that survive with KeepTokens.
+		// newer lists the tokens that were issued after the backup and must stay valid in a restore with KeepTokens.
+		newer []string
 	}{
 		"nothing changed": {since: []raftfsm.Command{}, ends: TokenCounts{2, 3, 0}, keepable: TokenCounts{2, 3, 0}},
 		"one ended since": {
@@ -111,7 +116,7 @@ func TestDryRunPredictsTheRestore(t *testing.T) {
 					t.Fatal(err)
 				}
 				ends, keepable := c.ends, c.keepable
-				if keep { // With KeepTokens, the tokens that can be kept are not revoked.
+				if keep { // With KeepTokens, perform a real restore to learn how many tokens the dry run should have reported as revoked.
 					after := here.restore(archive, &Resealer{keys: archive.open, held: here.held}, true)
 					ends, keepable = before.without(validTokens(after, time.Now())).count(), TokenCounts{}
 				} else if here.state.Applied() != index {

@@ -57,7 +57,7 @@ func (k *keyed) apply(cs ...raftfsm.Command) {
 	}
 }
 
-// secret returns a sealed value for a Secret, with the Secret's id as the plaintext.
+// secret returns the encrypted value for a Secret record. The plaintext is the record's ID, so that tests can verify it after decryption.
 func (k *keyed) secret(id string, generation uint64) []byte {
 	k.t.Helper()
 	sealed, err := k.open[raftfsm.KeyringControl].Seal(crypto.SecretString(id), keyrings.SecretBinding(id, generation))
@@ -73,7 +73,8 @@ func hashKeyBinding() crypto.Binding {
 	return crypto.Binding{Kind: raftfsm.HashKeyKind, ID: "r", Generation: 1}
 }
 
-// people adds a redaction, an identity provider, a registration, and a user's connected account.
+// people stores several kinds of encrypted values: a redaction's hash key, the client secrets of an identity provider and of an OAuth
+// client registration, and the tokens of a user's connected account.
 func (k *keyed) people() {
 	k.t.Helper()
 	access, err := k.open[raftfsm.KeyringData("eu")].Seal(crypto.SecretString("access"), crypto.CredentialBinding(connectedID, 1))
@@ -129,8 +130,8 @@ func (k *keyed) restore(archive *keyed, again *Resealer, keepTokens bool) raftfs
 	return k.state.Read()
 }
 
-// A restore seals the archive's secrets under this cluster's keys, and keeps the pending token revocations.
-func TestRestoreResealsSecrets(t *testing.T) {
+// Restoring another cluster's archive must re-encrypt its secrets, so that this cluster can decrypt them with its own keys.
+func TestRestoreReencryptsTheArchivesSecretsWithTheClustersKeys(t *testing.T) {
 	here, there := newKeyed(t, "here"), newKeyed(t, "there")
 	there.people()
 	here.people()
@@ -170,7 +171,7 @@ func TestRestoreResealsSecrets(t *testing.T) {
 	}
 }
 
-func TestRestoreReportsAndSkipsASecretThatCannotBeUnsealed(t *testing.T) {
+func TestRestoreReportsAndSkipsASecretThatCannotBeDecrypted(t *testing.T) {
 	here, there := newKeyed(t, "here"), newKeyed(t, "there")
 	there.people()
 	id := raftfsm.RegistrationSecret("https://as.example")

@@ -10,7 +10,7 @@ import (
 
 func TestRejectedRevocationIsDroppedOnAllNodes(t *testing.T) {
 	inBubble(t, func(w *world) {
-		// The token does not exist, so the nodes enforce the revocation only until a leader rejects it.
+		// Start without a leader, so that the nodes enforce a revocation of a nonexistent token as pending. A leader later rejects it.
 		w.lead("")
 		e := w.nodes["b"].sign(raftfsm.RevokeToken, "no-such-token")
 		if _, err := w.nodes["b"].revoke(e, false, time.Second); err != nil {
@@ -28,7 +28,7 @@ func TestRejectedRevocationIsDroppedOnAllNodes(t *testing.T) {
 		}
 		w.eventually(5*time.Second, "no node has the revocation pending", w.nonePending)
 		w.always(2*time.Minute, "the rejected revocation is not pending again", w.nonePending)
-		// An event that arrives by a push is also dropped once the leader rejects it.
+		// A revocation that was received from another node must also be dropped once the leader rejects it.
 		if err := w.nodes["b"].sender.Receive(w.nodes["a"].sign(raftfsm.RevokeAgent, "nobody"), w.nodes["b"].verify); err != nil {
 			t.Fatal(err)
 		}
@@ -60,7 +60,7 @@ func TestSupersededRevocationSparesTokensIssuedLater(t *testing.T) {
 		if p, err := w.nodes["b"].revoke(e, false, 10*time.Second); err != nil || p.State != StatePending {
 			t.Fatalf("Revoke = %+v, %v, want the state pending", p, err)
 		}
-		// Meanwhile the other nodes revoke the agent and create it again.
+		// While the isolated node "b" still has its revocation pending, the leader deletes the agent, recreates it and issues it a new token.
 		for _, c := range []raftfsm.Command{
 			&raftfsm.DeleteAgent{Time: 5, Name: theAgent, RevocationID: "rv-other"},
 			&raftfsm.PutAgent{Time: 6, Agent: raftfsm.Agent{Name: theAgent}},
@@ -87,8 +87,8 @@ func TestSupersededRevocationSparesTokensIssuedLater(t *testing.T) {
 	})
 }
 
-// If the revocation record was purged while a node was away, the node uses the commit index to find out that the
-// revocation was applied.
+// A revocation is committed, and its record purged, while a node that has it pending is partitioned. That node never sees the record, so it
+// must conclude from the Raft index of the commit that the revocation has been applied.
 func TestNodeLearnsOfAPurgedRevocationByItsCommitIndex(t *testing.T) {
 	inBubble(t, func(w *world) {
 		e := w.nodes["a"].sign(raftfsm.RevokeToken, theToken)
@@ -138,7 +138,7 @@ func TestAlreadyAppliedRevocationIsConfirmedButNotStoredAsPending(t *testing.T) 
 		if _, err := w.nodes["a"].revoke(other, true, time.Minute); !errors.Is(err, ErrConflict) {
 			t.Errorf("another revocation of the same id: %v, want ErrConflict", err)
 		}
-		// A repeated request gets the same answer.
+		// Submitting the original revocation again must still report it as committed.
 		if p, err := w.nodes["a"].revoke(e, true, time.Minute); err != nil || p.State != StateCommitted || len(p.Missing) != 0 {
 			t.Errorf("Revoke = %+v, %v, want it committed with no node missing", p, err)
 		}

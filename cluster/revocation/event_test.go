@@ -48,7 +48,7 @@ func TestSignedRevocationIsVerified(t *testing.T) {
 	}
 }
 
-func TestExpiredCertificateOfAKnownKeyIsAccepted(t *testing.T) {
+func TestRevocationSignedByAKnownVoterIsAcceptedAfterItsCertificateExpires(t *testing.T) {
 	inBubble(t, func(w *world) {
 		e := w.nodes["a"].sign(raftfsm.RevokeToken, theToken)
 		time.Sleep(25 * time.Hour)
@@ -186,8 +186,9 @@ func TestSignRefusesInvalidRevocationsAndSigners(t *testing.T) {
 	}
 }
 
-// If the signed bytes changed, nodes would refuse each other's events during an upgrade.
-func TestSignedBytesAreStableAcrossVersions(t *testing.T) {
+// The encoding over which a revocation is signed must never change, or old and new nodes would reject each other's
+// signatures during an upgrade.
+func TestSignedEncodingOfARevocationIsStableAcrossVersions(t *testing.T) {
 	data, err := Event{Revocation: someRevocation(), Time: 1000}.signedBytes("c1")
 	if err != nil {
 		t.Fatal(err)
@@ -200,7 +201,7 @@ func TestSignedBytesAreStableAcrossVersions(t *testing.T) {
 	}
 }
 
-func TestDecodeRefusesMalformedOrOversizedEvents(t *testing.T) {
+func TestDecodeRefusesMalformedOrOversizedRevocationEvents(t *testing.T) {
 	good := fakeEvent(1)
 	wire, err := good.Encode()
 	if err != nil {

@@ -20,7 +20,8 @@ func (l link) Nodes() []string {
 	return slices.DeleteFunc(slices.Clone(l.w.members), func(n string) bool { return n == l.id })
 }
 
-// travel waits for the latency to the other node. A message to an unreachable node is lost silently.
+// travel simulates sending a message between two nodes, by waiting for the network latency. If they are partitioned, it
+// blocks until ctx is done.
 func (l link) travel(ctx context.Context, from, to string) error {
 	if l.w.reach(from, to) != nil {
 		<-ctx.Done()

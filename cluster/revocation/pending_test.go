@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// fakeEvent returns a well-formed event without a valid signature.
+// fakeEvent returns a well-formed revocation of the token "token-N", with a dummy signature.
 func fakeEvent(n int) Event {
 	return Event{
 		Revocation: raftfsm.Revocation{
@@ -81,7 +81,7 @@ func TestPendingRevocationsBlockTheirSubjectsAcrossRestarts(t *testing.T) {
 				t.Errorf("%s: refused %v, want %v", test.what, test.got, test.want)
 			}
 		}
-		p = open(t, dir) // The second round repeats the checks after a restart.
+		p = open(t, dir) // Reopen the directory, so that the second iteration checks the revocations as loaded from disk.
 	}
 	if got := p.List(); len(got) != 3 || got[0].Time != 2 || got[2].Time != 4 ||
 		!reflect.DeepEqual(got[0], ofKind(fakeEvent(1), raftfsm.RevokeToken, "t1")) {
@@ -107,7 +107,7 @@ func TestDroppingTheLastPendingRevocationUnblocksItsSubject(t *testing.T) {
 	if !blocksToken(p, "token-1", "") {
 		t.Error("the subject was unblocked although another of its revocations is pending")
 	}
-	for range 2 { // Drop must be idempotent.
+	for range 2 { // Drop the same revocation twice, to check that the second call is harmless.
 		if err := p.Drop("rv-2"); err != nil {
 			t.Fatal(err)
 		}
@@ -118,7 +118,7 @@ func TestDroppingTheLastPendingRevocationUnblocksItsSubject(t *testing.T) {
 	if files, err := os.ReadDir(dir); err != nil || len(files) != 0 {
 		t.Errorf("remaining files = %v (err %v), want none", files, err)
 	}
-	add(t, p, fakeEvent(1)) // A dropped event can be added again.
+	add(t, p, fakeEvent(1)) // A revocation that was dropped must be stored on disk again when it is added again.
 	if !blocksToken(open(t, dir), "token-1", "") {
 		t.Error("a revocation that was added again did not survive a restart")
 	}
@@ -139,7 +139,8 @@ func TestAddingAPendingRevocationIsIdempotent(t *testing.T) {
 		t.Errorf("adding the same event again = %v, %v, want false, nil", added, err)
 	}
 	relayed := fakeEvent(1)
-	relayed.Chain = [][]byte{{1}, {2}} // Another relay may attach a different certificate chain to the same event.
+	// The same revocation may arrive from another node with a different certificate chain. It must still count as a duplicate.
+	relayed.Chain = [][]byte{{1}, {2}}
 	if added, err := p.Add(relayed); added || err != nil {
 		t.Errorf("adding the same event from another relay = %v, %v, want false, nil", added, err)
 	}
@@ -218,9 +219,9 @@ func TestCorruptPendingRevocationFilesAreReportedAndSetAside(t *testing.T) {
 		file(2):                                 whole[:len(whole)-1],
 		file(3):                                 whole[:10],
 		file(4):                                 flipped,
-		file(5):                                 whole, // This file has the content of another revocation.
+		file(5):                                 whole, // The content is intact, but does not match the revocation ID in the file name.
 		file(6):                                 bytes.Repeat([]byte{7}, 1<<20),
-		file(9) + ".new":                        whole[:20], // This file was left by a crash during a write.
+		file(9) + ".new":                        whole[:20], // This imitates the temporary file of a write that a crash interrupted.
 		filepath.Join(dir, "notes.txt"):         []byte("not ours"),
 		filepath.Join(dir, "rv-8.revocation.x"): []byte("not ours"),
 	} {
@@ -254,14 +255,14 @@ func TestCorruptPendingRevocationFilesAreReportedAndSetAside(t *testing.T) {
 	if _, err := os.Stat(file(9) + durable.Suffix); err == nil {
 		t.Error("the half-written file was not removed")
 	}
-	// A damaged event can be received again from another node.
+	// A revocation whose file was corrupt must be stored again when another node resends it.
 	add(t, p, fakeEvent(1))
 	if !blocksToken(open(t, dir), "token-1", "") {
 		t.Error("a revocation that was added again did not survive a restart")
 	}
 }
 
-func TestOpenRefusesAPathThatIsNotADirectory(t *testing.T) {
+func TestOpeningPendingRevocationsFailsIfThePathIsNotADirectory(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "revocations")
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -271,7 +272,7 @@ func TestOpenRefusesAPathThatIsNotADirectory(t *testing.T) {
 	}
 }
 
-// Add must not return before the event is on disk, even if another goroutine is the one that writes it.
+// Several goroutines add the same revocation, and only one writes its file. None may return before that file is on disk.
 func TestAddingARevocationConcurrentlyReturnsOnlyOnceItIsOnDisk(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
@@ -291,7 +292,7 @@ func TestAddingARevocationConcurrentlyReturnsOnlyOnceItIsOnDisk(t *testing.T) {
 	all.Wait()
 }
 
-// However Add and Drop interleave, the event's file must exist if and only if the event is pending.
+// However concurrent calls to Add and Drop interleave, a revocation must have a file on disk exactly when it is pending in memory.
 func TestConcurrentChangesToPendingRevocationsKeepMemoryAndDiskConsistent(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
@@ -316,8 +317,8 @@ func TestConcurrentChangesToPendingRevocationsKeepMemoryAndDiskConsistent(t *tes
 	}
 }
 
-// A request checks the pending revocations first and the committed state second, so it must always find the
-// revocation in one of them.
+// A committed revocation enters the replicated state and leaves the pending list. A concurrent request must always find it in one of them,
+// or the revoked token would be accepted.
 func TestTokenStaysRefusedWhileItsRevocationGoesFromPendingToCommitted(t *testing.T) {
 	w := newWorld(t)
 	m := w.nodes["b"]

@@ -10,11 +10,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Neither an event that one node refuses nor a node that hangs delays other events or nodes.
+// Node "b" always refuses one revocation, and node "e" never responds. Neither may delay the delivery of other revocations, or
+// the delivery to other nodes.
 func TestOneFailingRevocationDoesNotBlockOthers(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.lead("")
-		w.isolate("e") // Each push to node e hangs until it times out.
+		w.isolate("e") // Isolate node "e", so that each attempt to send it a revocation hangs until it times out.
 		var under, most atomic.Int32
 		w.set(func() {
 			w.refuses = func(node string, e Event) error {

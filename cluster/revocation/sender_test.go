@@ -33,7 +33,7 @@ func TestRevokeWaitsForAllNodesToConfirm(t *testing.T) {
 		if !w.allRefuse(theToken, theAgent) {
 			t.Error("a node accepts the token after the event was dropped")
 		}
-		// On a healthy network, no node relays an event that its origin has delivered.
+		// On a healthy network, only the originating node "b" sends the revocation: once to each other node, and once for the leader to commit.
 		pushes, submits := w.traffic()
 		if got, want := pushes, map[[2]string]int{{"b", "a"}: 1, {"b", "c"}: 1, {"b", "e"}: 1}; !reflect.DeepEqual(got, want) {
 			t.Errorf("pushes %v, want %v", got, want)
@@ -65,7 +65,7 @@ func TestRevokeWaitsForAnUnreachableNodeUntilItsContextExpires(t *testing.T) {
 		if err != nil || p.State != StateCommitted || !slices.Equal(p.Missing, []string{"c"}) {
 			t.Fatalf("Revoke = %+v, %v, want it committed with node c missing", p, err)
 		}
-		// A repeated request continues where the first one stopped.
+		// Heal the partition during a second Revoke call for the same revocation, which must then get the missing confirmation from node "c".
 		time.AfterFunc(3*time.Second, w.heal)
 		if p, err = w.nodes["a"].revoke(e, true, time.Minute); err != nil || len(p.Missing) != 0 {
 			t.Fatalf("repeated Revoke = %+v, %v, want no node missing", p, err)
@@ -76,7 +76,8 @@ func TestRevokeWaitsForAnUnreachableNodeUntilItsContextExpires(t *testing.T) {
 	})
 }
 
-// Revoke waits for a node that does not confirm until that node's last proof of freshness before the commit has expired.
+// An unreachable node keeps serving calls for up to maxStaleness after its last contact with the leader. Revoke must wait until then,
+// because that node may still accept the revoked token.
 func TestRevokeWaitsForNodesThatMayStillServe(t *testing.T) {
 	for name, c := range map[string]struct {
 		heard map[string]time.Duration // heard says how long ago the leader last heard from each node.
@@ -144,7 +145,7 @@ func TestRevocationAppliesOnReachableNodesWithoutQuorum(t *testing.T) {
 	})
 }
 
-// One node accepts the revocation, sends it to one other node, and is then lost permanently.
+// Node "a" accepts a revocation, sends it only to node "b", and then dies. Node "b" must pass it on to the remaining nodes.
 func TestOtherNodesRelayARevocationWhoseOriginIsLost(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.lead("")
@@ -232,7 +233,8 @@ func TestPendingRevocationIsEnforcedAndSubmittedAfterARestart(t *testing.T) {
 
 func TestRevocationIsCommittedOnceAcrossLeaderChanges(t *testing.T) {
 	inBubble(t, func(w *world) {
-		w.set(func() { w.lost = 3 }) // The first three submissions are committed, but their responses are lost.
+		// Drop the leader's first three responses after it has committed the revocation, so that the sender submits it again.
+		w.set(func() { w.lost = 3 })
 		w.isolate("b", "e")
 		leaders := []string{"", "c", "", "a", "b"}
 		for i, l := range leaders {
@@ -338,7 +340,8 @@ func TestNodeWithAFullDiskEnforcesARevocationWithoutConfirming(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.lead("")
 		for _, id := range []string{"a", "b"} {
-			if err := os.RemoveAll(w.nodes[id].dir); err != nil { // Without its directory the node cannot store events, as on a full disk.
+			// Simulate a full disk by deleting the directory in which the node stores pending revocations.
+			if err := os.RemoveAll(w.nodes[id].dir); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -370,7 +373,7 @@ func TestNodeWithAFullDiskEnforcesARevocationWithoutConfirming(t *testing.T) {
 	})
 }
 
-// A committed revocation is durable in the Raft log, so a node confirms it even if it could not store the event.
+// A committed revocation is safe in the Raft log, so a node confirms it even if it could not write its own file for it.
 func TestNodeWithAFullDiskConfirmsACommittedRevocation(t *testing.T) {
 	inBubble(t, func(w *world) {
 		if err := os.RemoveAll(w.nodes["a"].dir); err != nil {

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 const (
 	theCluster = "c1"
 	theAgent   = "FinanceAgent"
-	theToken   = "token-1" // theToken belongs to theAgent.
+	theToken   = "token-1" // theToken is the ID of the agent's gateway token, which the tests revoke.
 )
 
 var errCut = errors.New("not reachable")
@@ -41,11 +41,12 @@ type world struct {
 	leader  string // leader is empty while there is no leader.
 	members []string
 	cut     map[[2]string]bool // cut has the pairs of nodes that cannot reach each other in either direction.
-	lost    int                // lost is the number of Submit responses still to be dropped after their commit.
+	lost    int                // lost is how many more of the leader's responses to drop after it has committed a revocation.
 	pushes  map[[2]string]int
 	submits map[string]int
-	refuses func(node string, e Event) error // refuses can fail a push before the node processes it.
-	heard   map[string]time.Time             // heard is when the leader last heard from each node.
+	// refuses, if set, is called before a node receives a revocation. Returning an error makes that delivery fail.
+	refuses func(node string, e Event) error
+	heard   map[string]time.Time // heard is when the leader last heard from each node.
 }
 
 const (
@@ -197,7 +198,7 @@ func (m *member) sign(kind raftfsm.SubjectKind, subject string) Event {
 	return e
 }
 
-// verify is a Verifier that checks a certificate chain against the node's state.
+// verify returns the node ID in a revocation's certificate chain, or an error unless the signer is a current voter.
 func (m *member) verify(chain []*x509.Certificate) (string, error) {
 	id, err := m.w.trust.VerifyNode(chain, time.Now())
 	if err != nil && !errors.Is(err, crypto.ErrExpired) {
@@ -227,7 +228,7 @@ func (w *world) must(cs ...raftfsm.Command) {
 	}
 }
 
-// commit puts a command into the log and applies it at the leader.
+// commit appends a command to the fake Raft log and applies it on the leader only.
 func (w *world) commit(c raftfsm.Command, id raftfsm.RequestID) raftfsm.Result {
 	w.t.Helper()
 	return w.commitAt(w.leaderID(), c, id)
@@ -258,7 +259,7 @@ func (w *world) catchUp(m *member) {
 	w.apply(m)
 }
 
-// apply is catchUp with w.mu held. It returns the result of the last command.
+// apply applies the commands in the fake Raft log that m lacks, and returns the result of the last. The caller must hold w.mu.
 func (w *world) apply(m *member) (last raftfsm.Result) {
 	for index := m.state.Applied() + 1; index <= uint64(len(w.log)); index++ {
 		var err error
@@ -269,7 +270,7 @@ func (w *world) apply(m *member) (last raftfsm.Result) {
 	return last
 }
 
-// replicate lets the followers that the leader reaches catch up.
+// replicate applies the outstanding commands on every node that the leader can reach.
 func (w *world) replicate() {
 	for _, m := range w.nodes {
 		if w.reach(w.leaderID(), m.id) == nil {
@@ -303,7 +304,7 @@ func (w *world) lead(node string) {
 	}
 }
 
-// set runs change with w.mu held.
+// set calls the function change while holding w.mu, so that a test can modify the simulation while its nodes run.
 func (w *world) set(change func()) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -328,7 +329,7 @@ func (w *world) heal() {
 	w.replicate()
 }
 
-// pushesBy counts the pushes that a node began.
+// pushesBy returns how often the given node has tried to send a revocation to another node.
 func (w *world) pushesBy(node string) (n int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -340,7 +341,7 @@ func (w *world) pushesBy(node string) (n int) {
 	return n
 }
 
-// traffic returns the number of pushes by sender and receiver, and the number of submissions by sender.
+// traffic returns how often revocations were sent: directly between each pair of nodes, and by each node to the leader for committing.
 func (w *world) traffic() (pushes map[[2]string]int, submits map[string]int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -357,7 +358,7 @@ func (w *world) quorum(leader string) bool {
 	return n > 1
 }
 
-// inBubble runs f in virtual time.
+// inBubble calls f with a new simulated cluster, in the virtual time of testing/synctest.
 func inBubble(t *testing.T, f func(w *world)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -365,7 +366,7 @@ func inBubble(t *testing.T, f func(w *world)) {
 	})
 }
 
-// eventually waits in virtual time until ok holds.
+// eventually polls the function ok until it returns true, and fails the test if that takes longer than the given duration.
 func (w *world) eventually(within time.Duration, what string, ok func() bool) {
 	w.t.Helper()
 	for end := time.Now().Add(within); !ok(); time.Sleep(5 * time.Millisecond) {
@@ -375,7 +376,7 @@ func (w *world) eventually(within time.Duration, what string, ok func() bool) {
 	}
 }
 
-// always fails the test unless ok stays true for the given duration.
+// always fails the test unless the function ok keeps returning true for the given duration.
 func (w *world) always(during time.Duration, what string, ok func() bool) {
 	w.t.Helper()
 	for end := time.Now().Add(during); time.Now().Before(end); time.Sleep(during / 1000) {

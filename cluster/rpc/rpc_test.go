@@ -19,7 +19,7 @@ var (
 	errLater = errors.New("later")
 )
 
-// full is an error type with one exported and one unexported field.
+// full is a sample "disk full" error, for checking that only the exported fields of an error are sent over RPC.
 type full struct {
 	Disk   string
 	secret string
@@ -76,7 +76,7 @@ func TestErrorsStillMatchWithIsAndAsAfterAnRPC(t *testing.T) {
 	}
 }
 
-func TestRequestAndResponseValuesArriveUnchanged(t *testing.T) {
+func TestRPCRequestAndResponseValuesArriveUnchanged(t *testing.T) {
 	for name, p := range protocols() {
 		double := Handler(p, func(_ context.Context, n int) (int, error) { return 2 * n, nil })
 		if n, err := Ask[int](t.Context(), direct{double}, p, "a", "/x", 21); n != 42 || err != nil {
@@ -97,8 +97,8 @@ func TestRequestAndResponseValuesArriveUnchanged(t *testing.T) {
 	}
 }
 
-// Nodes of the first release report an error with only an HTTP status, or with a single error code.
-func TestResponsesOfTheFirstReleaseAreUnderstood(t *testing.T) {
+// Nodes of Sallyport's first release report an RPC error with only an HTTP status or a single error code. Both forms must still be decoded.
+func TestRPCErrorResponsesOfTheFirstReleaseAreDecoded(t *testing.T) {
 	one, err := cbor.Marshal(map[int]string{1: "gone", 2: "the record is gone"})
 	if err != nil {
 		t.Fatal(err)
@@ -124,7 +124,7 @@ func TestResponsesOfTheFirstReleaseAreUnderstood(t *testing.T) {
 	}
 }
 
-func TestOversizedMessagesAreRefused(t *testing.T) {
+func TestOversizedRPCMessagesAreRefused(t *testing.T) {
 	var text string
 	for size, good := range map[int]bool{MaxMessage - 5: true, MaxMessage: false} {
 		data, err := cbor.Marshal(strings.Repeat("x", size))

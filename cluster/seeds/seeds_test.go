@@ -70,7 +70,8 @@ func TestSlowDNSLookupsDoNotPreventOtherSeedsFromResolving(t *testing.T) {
 	})
 }
 
-// Resolve must never skip a seed without an error, or a node could bootstrap a second cluster.
+// FuzzResolve checks that every seed address yields an IP address or an error. If one were skipped silently, a node could overlook an
+// existing cluster and bootstrap a second one.
 func FuzzResolve(f *testing.F) {
 	f.Add("_s._udp")
 	f.Add("[a]:")

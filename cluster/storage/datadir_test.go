@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestOpenDataDirRefusesForeignDirectories(t *testing.T) {
+func TestOpenDataDirRefusesDirectoriesOfOtherProgramsNodesOrVersions(t *testing.T) {
 	foreign := t.TempDir()
 	if err := os.WriteFile(filepath.Join(foreign, "holiday.jpg"), nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -28,7 +28,8 @@ func TestOpenDataDirRefusesForeignDirectories(t *testing.T) {
 		t.Fatal(err)
 	}
 	closeDir(t, d)
-	refused := t.TempDir() // This node never joined a cluster, so it may retry with another id.
+	// This data directory belongs to a node that never joined a cluster, so it may be reopened with another node ID.
+	refused := t.TempDir()
 	closeDir(t, openDir(t, refused))
 	for _, c := range []struct{ path, id, want string }{
 		{foreign, "", "holiday.jpg"},
@@ -95,7 +96,8 @@ func TestUnreadableDirectoryCountsAsHavingANode(t *testing.T) {
 	if HasNode(dir) {
 		t.Error("HasNode is true for an empty directory")
 	}
-	if err := os.Symlink(markerFile, filepath.Join(dir, markerFile)); err != nil { // A symlink to itself cannot be read.
+	// Make the file that identifies the directory's node unreadable, even for root, by creating it as a symlink to itself.
+	if err := os.Symlink(markerFile, filepath.Join(dir, markerFile)); err != nil {
 		t.Fatal(err)
 	}
 	if !HasNode(dir) {
@@ -103,7 +105,7 @@ func TestUnreadableDirectoryCountsAsHavingANode(t *testing.T) {
 	}
 }
 
-// A new file system or an interrupted first start leaves files in a directory that no node owns yet.
+// A data directory must count as empty if it has only lost+found, or a temporary file from an interrupted first start.
 func TestOpenDataDirIgnoresLostAndFoundAndAHalfWrittenMarker(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.Mkdir(filepath.Join(dir, "lost+found"), 0o700); err != nil {

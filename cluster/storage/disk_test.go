@@ -31,7 +31,8 @@ func TestWritesAreRetriedOnAFullDisk(t *testing.T) {
 	if again, err := room.release(); again || err != nil {
 		t.Fatalf("second release = %v, %v, want false, nil because the reserve is already released", again, err)
 	}
-	// A file system may report free space and still refuse writes, so a released reserve counts as low space, even after a restart.
+	// The node has freed its emergency reserve file to get a write through. Until that file is refilled, the disk must count as low on space,
+	// even if the file system reports plenty.
 	disk := &Disk{dir: filepath.Dir(room.path), Stat: func(string) (uint64, uint64, error) { return 1 << 39, 1 << 40, nil }}
 	if !disk.Low() {
 		t.Error("Low is false after the reserve was released")
@@ -45,7 +46,7 @@ func TestWritesAreRetriedOnAFullDisk(t *testing.T) {
 	}
 }
 
-func TestAwaitDiskSpaceReleasesTheReserveAndRetries(t *testing.T) {
+func TestAwaitDiskSpaceFreesTheReserveFileAndRetriesTheWrite(t *testing.T) {
 	dir, calls := t.TempDir(), 0
 	if err := NewReserve(dir).fill(); err != nil {
 		t.Fatal(err)

@@ -50,7 +50,7 @@ func writeLog(t testing.TB, path string) []raft.Log {
 	return logs
 }
 
-// readLog returns an error if a log differs from the entries that were written.
+// readLog reads the Raft log at path and returns any error from that. It fails the test if the log silently returns wrong data.
 func readLog(t testing.TB, path string, want []raft.Log) error {
 	t.Helper()
 	s, err := OpenLog(path, nil)
@@ -92,8 +92,8 @@ func readLog(t testing.TB, path string, want []raft.Log) error {
 	return nil
 }
 
-// However a log is damaged, reading it returns either the written entries or an error.
-func TestCorruptLogIsDetected_Long(t *testing.T) {
+// The test corrupts a Raft log file in random ways. Reading it must return either the original entries or an error, never wrong data.
+func TestCorruptRaftLogIsDetected_Long(t *testing.T) {
 	whole := filepath.Join(t.TempDir(), "raft.db")
 	want := writeLog(t, whole)
 	if err := readLog(t, whole, want); err != nil {
@@ -148,7 +148,7 @@ func damage(content []byte, random *rand.Rand) (damaged []byte, how string) {
 	return content, fmt.Sprintf("byte %d flipped", at)
 }
 
-// FuzzPages looks for corrupt log files that pass the page check but crash the process when they are read.
+// FuzzPages looks for corrupt Raft log files that pass OpenLog's check of the bbolt pages, but crash the process when an entry is read.
 func FuzzPages(f *testing.F) {
 	path := filepath.Join(f.TempDir(), "raft.db")
 	writeLog(f, path)
@@ -171,7 +171,7 @@ func FuzzPages(f *testing.F) {
 		}
 		for i := range uint64(sampleEntries) {
 			var l raft.Log
-			_ = s.GetLog(i+1, &l) // An error is acceptable here, but a crash is not.
+			_ = s.GetLog(i+1, &l) // The error is ignored because the fuzzer only looks for crashes.
 		}
 		if err := s.Close(); err != nil {
 			t.Error(err)

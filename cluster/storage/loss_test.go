@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// raftFiles writes a data directory in the order in which Raft does, so that a test can stop at any point.
+// raftFiles writes a Raft log and snapshots step by step, as Raft would, so that a test can simulate a crash between any two steps.
 type raftFiles struct {
 	t     *testing.T
 	dir   *DataDir
@@ -74,7 +74,8 @@ func TestCrashDuringASnapshotInstallIsNotReportedAsDataLoss(t *testing.T) {
 	install := func(index uint64) []func(*raftFiles) {
 		return []func(*raftFiles){
 			func(f *raftFiles) { sink = f.beginSnapshot(index) },
-			func(f *raftFiles) { f.must(sink.SnapshotSink.Close()) }, // Version 0.2.0 stops after this step, without recording the snapshot.
+			// Stopping after this step also imitates release 0.2.0, which did not record its snapshots in the Raft log file.
+			func(f *raftFiles) { f.must(sink.SnapshotSink.Close()) },
 			func(f *raftFiles) { f.must(f.log.recordSnapshot(sink.at)) },
 			func(f *raftFiles) { f.must(f.dir.RecordFirstEntry()) },
 			func(f *raftFiles) { f.must(f.log.DeleteRange(1, index)) },
@@ -102,14 +103,14 @@ func TestCrashDuringASnapshotInstallIsNotReportedAsDataLoss(t *testing.T) {
 	}
 }
 
-func TestLostSnapshotIsRebuiltOrReported(t *testing.T) {
+func TestMissingSnapshotIsReportedAsDataLossUnlessTheRaftLogCanRebuildIt(t *testing.T) {
 	harms := map[string]func(dir string) error{
 		"deleted":        os.RemoveAll,
 		"no metadata":    func(dir string) error { return os.Remove(filepath.Join(dir, "meta.json")) },
 		"half its state": func(dir string) error { return os.Truncate(filepath.Join(dir, snapshotStateFile), 4) },
 	}
 	for name, c := range map[string]struct {
-		trimmed uint64 // trimmed is the index of the last entry that is deleted from the log.
+		trimmed uint64 // trimmed is the index up to which the test deletes entries from the Raft log.
 		lost    bool
 	}{
 		"the log reaches the older snapshot": {2, false},
@@ -141,7 +142,7 @@ func TestLostSnapshotIsRebuiltOrReported(t *testing.T) {
 	}
 }
 
-// Version 0.2.0 silently replaced a missing log with an empty one, so such data directories may exist.
+// Release 0.2.0 silently replaced a missing Raft log with an empty one. A data directory that it left in that state must be refused.
 func TestRecreatedLogBesideAnExistingSnapshotIsReportedAsDataLoss(t *testing.T) {
 	f := newRaftFiles(t)
 	f.setTerm()
@@ -152,7 +153,7 @@ func TestRecreatedLogBesideAnExistingSnapshotIsReportedAsDataLoss(t *testing.T) 
 	}
 }
 
-func TestFailedSnapshotLeavesNothingBehind(t *testing.T) {
+func TestFailedRaftSnapshotLeavesNoPartialFiles(t *testing.T) {
 	f := newRaftFiles(t)
 	f.snapshot(1)
 	f.snapshot(2)
@@ -197,7 +198,7 @@ func TestShrinkingTheRaftLogFileFreesUnusedDiskSpace(t *testing.T) {
 	}
 }
 
-func TestOldEntriesAreDeletedInBatches(t *testing.T) {
+func TestOldRaftLogEntriesAreDeletedInBatches(t *testing.T) {
 	f := newRaftFiles(t)
 	var logs []*raft.Log
 	for index := range uint64(3 * deleteBatch) {
@@ -253,7 +254,7 @@ func TestLogEntriesBeforeAGapAreKeptIfNoSnapshotCoversThem(t *testing.T) {
 	}
 }
 
-func TestAnInterruptedReplacementOfALostSnapshotKeepsTheOlderOne(t *testing.T) {
+func TestOlderSnapshotIsKeptIfReplacingADamagedNewerOneIsInterrupted(t *testing.T) {
 	f := newRaftFiles(t)
 	f.setTerm()
 	f.apply(1, 9)

@@ -12,7 +12,8 @@ func TestSearchFiltersByCallsFailuresAndApprovals(t *testing.T) {
 	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for _, r := range []Record{
 		{ID: "slow", Kind: KindUse, Decision: Allowed},
-		{ID: "slow", Kind: KindUse, Decision: Allowed}, // This is the same call, retried with a renewed credential.
+		// A call that is retried with a renewed credential has a second record with the same ID.
+		{ID: "slow", Kind: KindUse, Decision: Allowed},
 		{ID: "list", Kind: KindUse, Decision: Allowed, Method: "tools/list", Token: "health-check"},
 		{ID: "list", Kind: KindOutcome, Status: "error", Method: "tools/list", Token: "health-check"},
 		{ID: "denied", Kind: KindUse, Decision: Denied},
@@ -67,7 +68,7 @@ func TestSearchFiltersByCallsFailuresAndApprovals(t *testing.T) {
 	search("indexed file")
 }
 
-func TestIndexSkipsBlocksWithoutFailures(t *testing.T) {
+func TestSearchForFailedCallsSkipsIndexBlocksWithoutFailures(t *testing.T) {
 	for _, c := range []struct {
 		status       string
 		older, reads bool

@@ -20,12 +20,12 @@ const (
 type life struct {
 	*Log
 	t       *testing.T
-	passed  time.Duration // passed is the real time since the log was first opened.
-	off     time.Duration // off is how far the node's clock is ahead.
-	written []Record      // written lists the records, oldest first, with the times of the node's clock.
+	passed  time.Duration // passed is the simulated time since the log was first opened, as a correct clock would measure it.
+	off     time.Duration // off is how far the node's clock is ahead of the correct time, or behind it if negative.
+	written []Record      // written lists all records written so far, oldest first, timestamped by the node's clock.
 	at      []time.Duration
 	start   Start
-	early   time.Duration // early is how much too early retention may delete a record.
+	early   time.Duration // early is the tolerance for deleting a record before its retention period has passed.
 }
 
 func (l *life) clock() clock {
@@ -88,13 +88,15 @@ func (l *life) runMaintenance() {
 	}
 }
 
-// The clock jumps while records are written and deleted. No record may be deleted early or kept much too long, and the rest stay in order.
-func TestRetentionSurvivesWrongClocks_Long(t *testing.T) {
-	const steps, last = 50, 48 // Each step lasts five hours.
+// The node's clock jumps forwards and backwards while audit records are written and expire. Each record must still be kept for about the
+// retention period, and the remaining records must stay in order.
+func TestAuditRecordsAreKeptForTheRetentionPeriodDespiteClockJumps_Long(t *testing.T) {
+	// The simulation has 50 steps of five hours. A clock jump at the step named last is still in effect when the test finishes.
+	const steps, last = 50, 48
 	for name, c := range map[string]struct {
-		off   map[int]time.Duration // off maps a step to how far the clock is ahead from then on.
-		late  time.Duration         // late is how much too long a record may be kept.
-		early time.Duration         // early is how much too early a backdated record may be deleted.
+		off   map[int]time.Duration // off maps a step number to the error of the node's clock from that step on.
+		late  time.Duration         // late is how long a record may be kept beyond its retention period.
+		early time.Duration         // early is how long before the end of its retention period a record may be deleted.
 	}{
 		"right":                      {},
 		"ahead at the first start":   {off: map[int]time.Duration{0: 10 * year, 1: 0}},
@@ -102,7 +104,7 @@ func TestRetentionSurvivesWrongClocks_Long(t *testing.T) {
 		"ahead again and again":      {off: map[int]time.Duration{5: 3 * year, 6: year, 7: 0, 15: 2 * year, 16: 0, 45: year, 47: 0}},
 		"ahead by less than is kept": {off: map[int]time.Duration{30: 2 * day, 32: 0}, late: 2 * day},
 		"ahead by hours":             {off: map[int]time.Duration{30: 20 * time.Hour, 31: 9 * time.Hour, 32: 0}, late: day},
-		// The node cannot detect that this clock is wrong.
+		// A clock that stays ahead for days looks correct to the node, so this case tolerates that records are deleted early.
 		"ahead for days":            {off: map[int]time.Duration{5: 10 * year, 30: 0}, early: kept},
 		"behind at the first start": {off: map[int]time.Duration{0: -56 * year, 10: 0}, late: kept},
 		"behind for days":           {off: map[int]time.Duration{25: -56 * year, 33: 0}, late: 2 * day},
@@ -138,7 +140,8 @@ func TestRetentionSurvivesWrongClocks_Long(t *testing.T) {
 	}
 }
 
-// checkRetained checks the records that remain after retention.
+// checkRetained checks that the audit log still has its newest records, in order and with an intact hash chain. The parameter late is the
+// extra time for which an expired record may remain.
 func (l *life) checkRetained(late time.Duration) {
 	l.t.Helper()
 	found := ids(l.t, l.Log, Filter{})
@@ -172,8 +175,9 @@ func (l *life) checkRetained(late time.Duration) {
 	}
 }
 
-// A segment that does not fill up is rotated after a little more than a day, which is longer than the shortest retention.
-func TestShortestRetentionDeletesDailyFiles(t *testing.T) {
+// On a quiet node, each audit log file covers slightly more than a day. Such files must still be deleted under the shortest allowed
+// retention, although it is shorter than the time that they cover.
+func TestDailyAuditFilesAreDeletedUnderTheShortestAllowedRetention(t *testing.T) {
 	for gap, want := range map[time.Duration]bool{day + time.Second: true, 25 * time.Hour: true, 2 * day: false} {
 		l := &life{t: t}
 		l.restart()
@@ -188,8 +192,8 @@ func TestShortestRetentionDeletesDailyFiles(t *testing.T) {
 	}
 }
 
-// The log must still verify after retention has deleted all its records.
-func TestRetentionAppliesToAnIdleNode(t *testing.T) {
+// Audit records must expire even if no new ones are written, and the emptied log must still pass the check for tampering.
+func TestAuditRecordsExpireOnAnIdleNode(t *testing.T) {
 	l := &life{t: t}
 	l.restart()
 	l.write()
@@ -199,7 +203,8 @@ func TestRetentionAppliesToAnIdleNode(t *testing.T) {
 	}
 	l.passed += 2 * day
 	l.runMaintenance()
-	if err := os.Chtimes(l.active.file.Name(), l.now(), l.now()); err != nil { // The file system does not use the simulated clock.
+	// Set the log file's modification time to the simulated time, because the file system stamps it with the real time.
+	if err := os.Chtimes(l.active.file.Name(), l.now(), l.now()); err != nil {
 		t.Fatal(err)
 	}
 	l.passed += kept + day
@@ -213,7 +218,7 @@ func TestRetentionAppliesToAnIdleNode(t *testing.T) {
 	checkVerify(t, l.Dir, Known{Head: Chain{1}, Start: l.start.Chain}, 0, "reported to the cluster is missing")
 }
 
-func TestSegmentOrderSurvivesAClockSetBack(t *testing.T) {
+func TestAuditLogFilesStayInOrderAfterTheClockIsSetBack(t *testing.T) {
 	if now := systemClock().now(); now != now.Round(0) {
 		t.Errorf("the time %s has a monotonic reading, which would hide that the clock was set back", now)
 	}
@@ -226,7 +231,8 @@ func TestSegmentOrderSurvivesAClockSetBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, s := range segments { // The active segment is compressed too, as it may be in a copy of the log.
+	// Compress every log file, including the one being written, so that the restart has to create a new file while the clock is set back.
+	for _, s := range segments {
 		if err := s.compress(); err != nil {
 			t.Fatal(err)
 		}
@@ -237,7 +243,8 @@ func TestSegmentOrderSurvivesAClockSetBack(t *testing.T) {
 	l.checkRetained(0)
 }
 
-// The stored position comes from an earlier log in the same directory, written while the clock ran ahead.
+// A reader resumes from a position beyond the end of the audit log, as happens if the log was recreated after the clock had run ahead. It
+// must start again at the first record.
 func TestAuditRecordStreamRestartsOnARecreatedLog(t *testing.T) {
 	l := open(t, t.TempDir())
 	l.mustAppend(t, Record{ID: "1"})

@@ -27,13 +27,13 @@ func (m *machine) wantDamaged(f Filter, want bool) {
 	}
 }
 
-// runOlderVersion simulates version 0.4.0 running work on the stopped log and then being killed. That version does
-// not update the files that record the synced position.
+// runOlderVersion simulates a downgrade to release 0.4.0: it opens the audit log, calls the function work, and kills the process. That
+// release does not update the files "running" and "stopped", which record how much of the log was synced to disk.
 func (m *machine) runOlderVersion(work func()) {
 	aside := m.TempDir()
 	move := func(from, to string) {
 		for _, name := range []string{"running", "stopped"} {
-			// The error is ignored because only one of the two files exists.
+			// The error is ignored because only one of the files "running" and "stopped" exists at a time.
 			_ = os.Rename(filepath.Join(from, name), filepath.Join(to, name))
 		}
 	}
@@ -45,7 +45,7 @@ func (m *machine) runOlderVersion(work func()) {
 	move(aside, m.log.Dir)
 }
 
-// expireAll advances the time and lets retention delete every record.
+// expireAll advances the time and deletes every audit record, as retention would. It returns the hashes that Verify needs afterwards.
 func (m *machine) expireAll() Known {
 	m.anchor()
 	time.Sleep(25 * time.Hour)
@@ -58,7 +58,7 @@ func runMachine(t *testing.T, name string, test func(*machine)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(newMachine(t, 0)) }) })
 }
 
-func TestFilteredSearchReportsDamage(t *testing.T) {
+func TestFilteredAuditSearchReportsCorruptLogFiles(t *testing.T) {
 	for name, c := range map[string]struct {
 		garbage                 string
 		isIndexed, isCompressed bool

@@ -16,7 +16,8 @@ func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
 		return n
 	}
 	a := DeniedCaller{Kind: KindUse, Agent: "A"}
-	for range 10_000 { // The agent is denied 100 times a second.
+	// Deny one agent 100 times a second for 100 simulated seconds, which far exceeds the rate at which denials are recorded.
+	for range 10_000 {
 		now = now.Add(10 * time.Millisecond)
 		if reason, ok := d.Count(a, &Record{Time: now, Agent: "A", Reason: "no"}); ok {
 			recorded++
@@ -47,7 +48,8 @@ func TestAuditRecordsAccountForEveryDenialSoonAfterABurst(t *testing.T) {
 	d, now := NewDenials(), time.Unix(1_800_000_000, 0)
 	var counted uint64
 	for range 1000 {
-		// A caller can put text that imitates a summary into the reason.
+		// A denial's reason can include text from the caller. Here that text imitates the note about 99 suppressed denials,
+		// which must not be counted.
 		r := Record{Time: now, Agent: "A", Upstream: "crm", Item: "get", Reason: "no tool x; " + notRecorded(99)}
 		if reason, ok := d.Count(DeniedCaller{Kind: KindUse, Agent: "A"}, &r); ok {
 			counted += CountDenials([]byte(reason))
@@ -74,7 +76,8 @@ func TestOneUsersRepeatedDenialsDoNotSuppressAnotherUsersRecords(t *testing.T) {
 		}
 	}
 	const loops = 50
-	for i := range 1000 { // The loop covers ten simulated seconds.
+	// For ten simulated seconds, 50 users are each denied 100 times a second, and one quiet user once a second.
+	for i := range 1000 {
 		now = now.Add(10 * time.Millisecond)
 		for n := range loops {
 			deny("corp#loop"+strconv.Itoa(n), strconv.Itoa(i))

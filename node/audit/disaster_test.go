@@ -16,17 +16,18 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
 )
 
-// machine runs a log through stops and power cuts, and models what the log must then contain.
+// machine subjects an audit log to simulated kills and power cuts, and tracks which records the log must still contain.
 type machine struct {
 	*testing.T
 	*rand.Rand
 	log *Log
 
 	records  []modelRecord
-	stops    []time.Time // stops has the time of the last surviving record for each unclean stop.
-	anchored Chain       // anchored is the head of the hash chain that the cluster stores.
+	stops    []time.Time // stops has one entry for each kill or power cut: the time of the last record that survived it.
+	anchored Chain       // anchored is the latest hash of the audit log's hash chain that was reported to the cluster.
 	onDisk   Position    // onDisk is the end of the log at the last fsync.
-	running  [][]byte    // running lists the versions of the file "running" that may survive a power cut.
+	// running lists the possible contents, after a power cut, of the file "running", which records how much of the log has been synced.
+	running [][]byte
 }
 
 type modelRecord struct {
@@ -86,7 +87,7 @@ func (m *machine) rotate() {
 
 func (m *machine) kill() { m.must(errors.Join(m.log.file.Close(), m.log.running.Close())) }
 
-// cutPower shortens the unsynced end of the log, or replaces a part of it with zeros.
+// cutPower simulates a power cut: of the bytes written to the audit log since the last fsync, a random part is lost or zeroed.
 func (m *machine) cutPower() {
 	m.kill()
 	text, lost := m.read(m.log.file.Name()), Position{Segment: m.log.End().Segment}
@@ -141,7 +142,8 @@ func (m *machine) verify() (Verified, error) {
 	return Verify(m.log.Dir, func(node string) (Known, bool) { return Known{Head: m.anchored}, node == "n1" })
 }
 
-// wantFound checks that both kinds of search name the damaged files, and find every record outside them.
+// wantFound searches the audit log with and without a result limit. Each search must report exactly the given files as damaged, and find
+// every record in the other files.
 func (m *machine) wantFound(damaged ...string) {
 	for _, limit := range []int{0, 1000} {
 		found := map[string]bool{}
@@ -166,8 +168,8 @@ func (m *machine) wantIntact() {
 	}
 }
 
-// fakePowerCut removes a synced record, as an intruder might. If the file "running" is rolled back too, the chain
-// head in the cluster still reveals the loss.
+// fakePowerCut acts as an intruder who deletes an audit record and disguises that as a power cut. Verify must report tampering, because
+// either the file "running" or the hash stored in the cluster proves that the record was already on disk.
 func (m *machine) fakePowerCut() {
 	before := m.log.End().Offset
 	m.write(KindAdmin)
@@ -192,7 +194,7 @@ func (m *machine) fakePowerCut() {
 	}
 }
 
-// damageFiles damages a compressed file, and then the newest one.
+// damageFiles corrupts an old, compressed audit log file and then the newest file, and checks that the damage is reported.
 func (m *machine) damageFiles() {
 	m.rotate()
 	m.write(KindUse)
@@ -264,7 +266,7 @@ func playLosses(t *testing.T, firstSeed, count uint64) {
 	}
 }
 
-func TestVerifyReportsOneBreakForEachRunOfMissingChainHeads(t *testing.T) {
+func TestVerifyReportsConsecutiveMissingHashesAsOneBreakInTheAuditChain(t *testing.T) {
 	dir, head := writtenAudit(t)
 	known := Known{Head: head, Past: map[Chain]time.Time{}}
 	for i, chain := range []Chain{{1}, {2}, head, {3}} {

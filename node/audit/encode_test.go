@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// This also catches a field that is added to Record but not to the encoder.
-func TestEncoderWritesEveryField(t *testing.T) {
+// The test fills in Record by reflection, so it fails if a field is added to Record but not to the handwritten JSON encoder.
+func TestAuditRecordEncoderWritesEveryField(t *testing.T) {
 	full := Record{Time: time.Date(2026, 12, 17, 1, 2, 3, 456789, time.UTC)}
 	for v, i := reflect.ValueOf(&full).Elem(), 0; i < v.NumField(); i++ {
 		switch f := v.Field(i); f.Kind() {
@@ -36,8 +36,9 @@ func TestEncoderWritesEveryField(t *testing.T) {
 		}
 	}
 	full.Chain = ""
-	full.UserName, full.Caller = "", ""          // The log never stores these display names.
-	full.GatewayMicros, full.ServerMicros = 0, 0 // These durations are computed by a search, and never stored.
+	full.UserName, full.Caller = "", "" // Clear the display names, which the audit log deliberately does not store.
+	// Clear these two durations, which the audit log does not store because a search computes them.
+	full.GatewayMicros, full.ServerMicros = 0, 0
 	for _, want := range []Record{full, {}, {Time: full.Time, ID: "1", Kind: KindOutcome, Micros: 5}} {
 		var got Record
 		if err := json.Unmarshal(want.appendTo(nil), &got); err != nil || !reflect.DeepEqual(got, want) {

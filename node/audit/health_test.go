@@ -51,7 +51,7 @@ func TestDaysUntilFullAccountsForGrowthAndRetention(t *testing.T) {
 	const day = 24 * time.Hour
 	for name, c := range map[string]struct {
 		period, retention time.Duration
-		want              float64 // want is 0 if the disk never fills up.
+		want              float64 // want is the expected number of days until the disk is full, or 0 if there is no forecast.
 	}{
 		"no retention":             {day, 0, 10},
 		"retention comes too late": {day, 30 * day, 10},

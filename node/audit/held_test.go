@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-func TestRecordsHeldDuringAWriteFailureAreWrittenOnceAfterRecovery(t *testing.T) {
+func TestAuditRecordsQueuedDuringAWriteFailureAreWrittenOnceAfterRecovery(t *testing.T) {
 	for name, restarts := range map[string]bool{"in the same run": false, "after a restart": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -53,7 +53,8 @@ func TestRecordsHeldDuringAWriteFailureAreWrittenOnceAfterRecovery(t *testing.T)
 					l = start()
 				}
 				watch(l)
-				l = start() // Another restart must not write the held records again.
+				// Restart once more, to check that the records that were queued during the write failure are not written a second time.
+				l = start()
 				watch(l)
 				var got []string
 				err = l.Search(t.Context(), Filter{}, func(r Record) bool {

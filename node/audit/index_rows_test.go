@@ -16,8 +16,8 @@ func succeeds(t testing.TB, err error) {
 	}
 }
 
-// crossed returns a log with a compressed segment whose records contain any two of agent A, user u and item x, but
-// never all three.
+// crossed returns an audit log, and its compressed file, for testing searches with several conditions. Each pair of agent "A", user "u" and
+// item "x" occurs in some record, but no record has all three.
 func crossed(t *testing.T) (*Log, segment) {
 	l := open(t, t.TempDir())
 	for i, r := range []Record{
@@ -26,7 +26,7 @@ func crossed(t *testing.T) (*Log, segment) {
 		{Kind: KindUse, Agent: "B", User: "u", Item: "x", Token: "t2", Decision: Denied},
 		{Kind: KindAdmin, User: "w", Token: "admin", Subject: "token/t1"},
 	} {
-		// The times are fixed because they affect hash collisions in the index.
+		// Use fixed timestamps, because they affect which hashes collide in the search index, and a collision would make the tests flaky.
 		r.ID, r.Time = fmt.Sprint(i), time.Date(2026, 12, 1, 0, 0, i, 0, time.UTC)
 		l.mustAppend(t, r)
 	}
@@ -50,12 +50,13 @@ func findsCrossed(t *testing.T, l *Log) {
 	}
 }
 
-func TestSearchSkipsBlocksWhereTermsAreInDifferentRecords(t *testing.T) {
+func TestAuditSearchSkipsBlocksInWhichNoSingleRecordMatchesAllConditions(t *testing.T) {
 	l, s := crossed(t)
 	findsCrossed(t, l)
 	st, err := os.Stat(s.path)
 	succeeds(t, err)
-	succeeds(t, os.WriteFile(s.path, make([]byte, st.Size()), 0o600)) // The segment is zeroed so that any search that reads it fails.
+	// Overwrite the log file with zeros, so that a search fails unless the index lets it skip the file.
+	succeeds(t, os.WriteFile(s.path, make([]byte, st.Size()), 0o600))
 	for _, f := range []Filter{
 		{Agent: "B", Item: "y"},
 		{Agent: "A", Decision: Denied},
@@ -102,8 +103,8 @@ func TestIndexInTheOldFormatIsUsedUntilItIsReplaced(t *testing.T) {
 	}
 }
 
-// BenchmarkTermsThatNeverMeet searches for terms that never occur in the same record, in 100 links to a segment of
-// 100,000 records. Each record has its own trace id, and so its own index row.
+// BenchmarkTermsThatNeverMeet times searches for values that are each common but never occur in the same record. The audit log consists of
+// 100 links to one file of 100,000 records. Each record has a unique trace ID, which makes the index as large as possible.
 func BenchmarkTermsThatNeverMeet(b *testing.B) {
 	l, err := Open(Config{Dir: b.TempDir(), Node: "n1"})
 	succeeds(b, err)

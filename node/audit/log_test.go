@@ -65,8 +65,8 @@ func TestSearchReturnsTheRecordsThatMatchTheFilter(t *testing.T) {
 	}
 }
 
-// Records keep their write order, even if they have the same timestamp.
-func TestPagingYieldsEachRecordOnce(t *testing.T) {
+// Paging through the audit log must neither skip nor repeat a record, even if a page ends among records with the same timestamp.
+func TestPagingThroughTheAuditLogReturnsEachRecordOnce(t *testing.T) {
 	l := open(t, t.TempDir())
 	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	var all []string
@@ -146,7 +146,7 @@ func TestLogRecoversFromATruncatedLastLine(t *testing.T) {
 	}
 }
 
-func TestAppendFailsWhenUnwritable(t *testing.T) {
+func TestAppendFailsWhenTheAuditLogIsUnwritable(t *testing.T) {
 	low := true
 	l, err := Open(Config{Dir: t.TempDir(), Node: "n1", Low: func() bool { return low }})
 	if err != nil {
@@ -229,8 +229,8 @@ func TestFollowingTheAuditLogDeliversEachNewRecordOnceAcrossSegments(t *testing.
 	}
 }
 
-// The flush must finish even while other goroutines write continuously.
-func TestSearchFlushesBufferedRecords(t *testing.T) {
+// A search first flushes the buffered audit records to the file. That flush must finish even while other goroutines keep appending.
+func TestAuditSearchFindsRecordsThatWereStillBuffered(t *testing.T) {
 	l := open(t, t.TempDir())
 	ctx, stop := context.WithCancel(t.Context())
 	var writers sync.WaitGroup
@@ -261,7 +261,7 @@ func TestSearchFlushesBufferedRecords(t *testing.T) {
 	}
 }
 
-func TestLostBufferedRecordsAreReported(t *testing.T) {
+func TestFailureToWriteBufferedAuditRecordsIsReportedOnce(t *testing.T) {
 	told := make(chan error, 2)
 	l, err := Open(Config{Dir: t.TempDir(), Node: "n", Lost: func(err error) { told <- err }})
 	if err != nil {
@@ -272,7 +272,7 @@ func TestLostBufferedRecordsAreReported(t *testing.T) {
 	}
 	l.Note(Record{ID: "1"})
 	l.flush()
-	select { // The test has to wait, because the loss may be reported after flush has returned.
+	select { // Wait for the callback Lost, which may be called after flush has returned.
 	case <-told:
 	case <-time.After(time.Minute):
 		t.Fatal("the loss was not reported")

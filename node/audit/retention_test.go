@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-// markSegmentFull marks the active segment as full, so that the next record begins a new one.
+// markSegmentFull makes the current audit log file look full, so that the next record starts a new file.
 func (l *Log) markSegmentFull() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -22,7 +22,7 @@ func (l *Log) markSegmentFull() {
 	l.active.size = segmentBytes
 }
 
-func TestRetentionLeavesAVerifiableLog(t *testing.T) {
+func TestAuditLogStillVerifiesAfterRetentionDeletesOldFiles(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
 	now := time.Now().Add(time.Hour)
@@ -32,7 +32,7 @@ func TestRetentionLeavesAVerifiableLog(t *testing.T) {
 		for i := range 3 {
 			l.mustAppend(t, Record{ID: fmt.Sprint(day, ".", i)})
 		}
-		now = now.Add(25 * time.Hour) // The log begins a new segment after a day.
+		now = now.Add(25 * time.Hour) // Advance by more than a day, so that each day's records get their own log file.
 	}
 	head, err := l.Head()
 	if err != nil {
@@ -76,7 +76,8 @@ func TestRetentionLeavesAVerifiableLog(t *testing.T) {
 	}
 	told := Known{Head: head, Start: start.Chain}
 	checkVerify(t, dir, told, 6, "")
-	checkVerify(t, whole, told, 15, "") // A copy from before the deletion must verify too.
+	// A copy of the audit log from before retention deleted anything must still verify, with all 15 records.
+	checkVerify(t, whole, told, 15, "")
 	checkVerify(t, dir, Known{Head: head}, 0, "the beginning is missing")
 	segments, err := segmentsIn(dir)
 	if err != nil {
@@ -87,7 +88,7 @@ func TestRetentionLeavesAVerifiableLog(t *testing.T) {
 	}
 	checkVerify(t, dir, told, 0, "does not follow")
 
-	// The log continues its chain, even if all segments are compressed.
+	// After the audit log is reopened, a new record must extend its hash chain, even though the earlier records are all in compressed files.
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +99,8 @@ func TestRetentionLeavesAVerifiableLog(t *testing.T) {
 	}
 }
 
-// checkVerify expects the given number of proven records, or a first fault that contains says.
+// checkVerify verifies the audit log in dir. If the string says is empty, it expects success with the given number of records. Otherwise it
+// expects ErrTampered with a message that contains that string.
 func checkVerify(t *testing.T, dir string, k Known, records int, says string) {
 	t.Helper()
 	v, err := Verify(dir, func(string) (Known, bool) { return k, true })
@@ -161,7 +163,7 @@ func TestWriteFailuresKeepTheHashChainIntact(t *testing.T) {
 	l := open(t, dir)
 	appendAtOnce(t, l, 4, 10)
 	good := l.active.file
-	broken, err := os.Open(good.Name()) // The file is opened read-only, so that writes fail.
+	broken, err := os.Open(good.Name()) // Open the audit log's file read-only, to get a handle on which every write fails.
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -12,10 +12,12 @@ import (
 	"pgregory.net/rapid"
 )
 
-// The indexed search and a full scan must agree for any mix of compressed segments and clock jumps.
+// A search that uses the index must return the same audit records as a full scan, whichever files are compressed
+// and however the clock jumps.
 func TestIndexedSearchMatchesAFullScan_Long(t *testing.T) {
 	names := []string{"A", "B", `quote"d`, "<é>", "rare"}
-	pad := strings.Repeat("x", 60<<10) // The padding makes a few records fill an index block.
+	// Pad each record to 60 KiB, so that even a short log spans several blocks of the search index.
+	pad := strings.Repeat("x", 60<<10)
 	rapid.Check(t, func(t *rapid.T) {
 		dir, err := os.MkdirTemp("", "audit")
 		if err != nil {
@@ -69,7 +71,7 @@ func TestIndexedSearchMatchesAFullScan_Long(t *testing.T) {
 				at = at.Add(time.Duration(rapid.IntRange(-30, 30).Draw(t, "jump")) * time.Minute)
 			case 3:
 				search()
-			case 4: // A log that is restored from a copy may lack its index files.
+			case 4: // Delete the index files, which an audit log that was restored from a copy may lack.
 				indexes, _ := filepath.Glob(filepath.Join(dir, "*"+indexSuffix))
 				for _, path := range indexes {
 					_ = os.Remove(path)
@@ -98,7 +100,7 @@ func TestIndexedSearchMatchesAFullScan_Long(t *testing.T) {
 	})
 }
 
-func TestMissingOrStaleIndexIsRebuilt(t *testing.T) {
+func TestMissingOrStaleAuditSearchIndexIsRebuilt(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
 	for i := range 50 {
@@ -133,9 +135,10 @@ func TestMissingOrStaleIndexIsRebuilt(t *testing.T) {
 	}
 }
 
-func TestSearchSurvivesConcurrentCompression(t *testing.T) {
+func TestAuditSearchFindsAllRecordsWhileTheirFileIsBeingCompressed(t *testing.T) {
 	l := open(t, t.TempDir())
-	const records = 100 // This many records span several index blocks.
+	// 100 records of 60 KiB span several index blocks, so the search still has blocks to read after the file has been compressed.
+	const records = 100
 	for range records {
 		l.mustAppend(t, Record{Kind: KindUse, Reason: strings.Repeat("x", 60<<10)})
 	}

@@ -113,7 +113,7 @@ func TestRecordsOfCommittedCommandsAreBatchedInSyncMode(t *testing.T) {
 func TestHangingDiskFailsAdminAppendsButDoesNotDelayEmptyAppends(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := onSlowDisk(t, time.Hour)
-		l.Sync = true // In sync mode, the write itself waits for the hanging fsync.
+		l.Sync = true // With Sync set, every write to the audit log waits for an fsync, which takes an hour on this disk.
 		began := time.Now()
 		if err := l.Append(t.Context(), Record{Kind: KindAdmin}); !errors.Is(err, ErrUnwritable) || time.Since(began) != changePatience {
 			t.Errorf("Append = %v after %s, want ErrUnwritable after %s", err, time.Since(began), changePatience)
@@ -126,7 +126,7 @@ func TestHangingDiskFailsAdminAppendsButDoesNotDelayEmptyAppends(t *testing.T) {
 	})
 }
 
-func TestFailedWriteKeepsRecordsForRetryExceptGroupChanges(t *testing.T) {
+func TestAuditRecordsOtherThanGroupChangesAreKeptForRetryAfterAFailedWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
 		l.Sync = true

@@ -12,8 +12,9 @@ func TestSearchSplitsCallDurationIntoGatewayTimeAndServerTime(t *testing.T) {
 	began := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		id, method, approval string
-		uses                 []time.Duration // uses, ended and took are in seconds.
-		ended, took          time.Duration
+		// uses lists when the call was sent to the server, ended is when it finished, and took is its recorded duration, all in seconds.
+		uses        []time.Duration
+		ended, took time.Duration
 	}{
 		{"server", "tools/call", "", []time.Duration{1}, 300, 300},
 		{"gateway", "tools/call", "ap", []time.Duration{4}, 5, 5},

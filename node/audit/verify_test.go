@@ -12,7 +12,8 @@ import (
 	"time"
 )
 
-// writtenAudit returns an audit log of three segments, and the head that the cluster has recorded.
+// writtenAudit writes an audit log of three files with five records each. It returns the directory and the last
+// hash of the log's hash chain.
 func writtenAudit(t *testing.T) (dir string, head Chain) {
 	t.Helper()
 	dir = t.TempDir()
@@ -43,7 +44,7 @@ func TestVerifyDetectsTampering(t *testing.T) {
 	}
 	for name, c := range map[string]struct {
 		segment int
-		change  func([]byte) []byte // If change is nil, the segment is deleted.
+		change  func([]byte) []byte // The function change tampers with the content of one log file. If it is nil, the file is deleted.
 		says    string
 	}{
 		"as written":       {1, func(b []byte) []byte { return b }, ""},
@@ -84,7 +85,8 @@ func TestVerifyDetectsTampering(t *testing.T) {
 	}
 }
 
-// Someone with access to the node's disk can recompute the whole hash chain.
+// An intruder with access to a node's disk can replace its audit log with a forgery that has a consistent hash chain. Verify must detect
+// that from the hash that the cluster has stored.
 func TestVerifyDetectsARewrittenLog(t *testing.T) {
 	_, head := writtenAudit(t)
 	forged := t.TempDir()
@@ -108,7 +110,7 @@ func TestVerifyDistinguishesNewLogsFromEmptiedOrInvalidOnes(t *testing.T) {
 	for name, c := range map[string]struct {
 		files  files
 		told   Chain
-		says   string // says is part of the expected error, or empty if the log must verify.
+		says   string // The field says is part of the expected error message, or empty if Verify must succeed.
 		tamper bool
 	}{
 		"a fresh node":              {files{segment: "", startFile: fresh}, first, "", false},
@@ -141,7 +143,7 @@ func TestVerifyDistinguishesNewLogsFromEmptiedOrInvalidOnes(t *testing.T) {
 	}
 }
 
-func TestRecordsStayUnprovenUntilTheirChainHeadIsReportedToTheCluster(t *testing.T) {
+func TestAuditRecordsCountAsVerifiedOnlyOnceTheClusterHasTheirHash(t *testing.T) {
 	dir, _ := writtenAudit(t)
 	v, err := Verify(dir, func(string) (Known, bool) { return Known{Head: firstChain("n1")}, true })
 	if err != nil || v.Records != 15 || v.Proven != 0 {
@@ -149,8 +151,8 @@ func TestRecordsStayUnprovenUntilTheirChainHeadIsReportedToTheCluster(t *testing
 	}
 }
 
-// The last record is truncated at every byte in turn, and the log is then appended to.
-func TestTruncatedLineIsNotTampering(t *testing.T) {
+// A crash can cut off the last audit record at any byte. After a restart and another append, Verify must not report that as tampering.
+func TestVerifyDoesNotReportATruncatedLastRecordAsTampering(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
 	l.mustAppend(t, Record{ID: "1"})
@@ -182,11 +184,13 @@ func TestTruncatedLineIsNotTampering(t *testing.T) {
 	}
 }
 
-// After a rewrite, the node reports the forged head. The heads that it reported earlier expose the forgery.
-func TestVerifyDetectsARewrittenLogFromPreviouslyReportedChainHeads(t *testing.T) {
+// After an intruder has rewritten a node's audit log, the node reports the forged log's latest hash to the cluster. Verify must still
+// detect the forgery, because the hashes that the node reported earlier are missing from the log.
+func TestVerifyDetectsARewrittenAuditLogFromPreviouslyReportedHashes(t *testing.T) {
 	_, told := writtenAudit(t)
 	anew, head := writtenAudit(t)
-	empty := firstChain("n1") // A node reports this head before it has written any record.
+	// This is the hash that a node reports while its audit log is still empty. No record has it, but Verify must accept it.
+	empty := firstChain("n1")
 	known := Known{Head: head, Past: map[Chain]time.Time{empty: time.Unix(1_700_000_000, 0)}}
 	if _, err := Verify(anew, func(string) (Known, bool) { return known, true }); err != nil {
 		t.Errorf("Verify against the head of the then empty log failed: %v", err)
@@ -217,8 +221,9 @@ func TestVerifyDetectsAnEmptiedLog(t *testing.T) {
 	}
 }
 
-// Compress must also leave the active segment alone after the clock was set back.
-func TestWriteOrderSurvivesAClockSetBack(t *testing.T) {
+// After the clock is set back, a new audit log file must still sort last. Otherwise Compress would take it for an old file while
+// it is still being written.
+func TestAuditRecordsStayInWriteOrderAfterTheClockIsSetBack(t *testing.T) {
 	dir := t.TempDir()
 	l := open(t, dir)
 	l.mustAppend(t, Record{ID: "1"})
@@ -256,10 +261,12 @@ func TestVerifyDetectsTamperingDisguisedAsRetention(t *testing.T) {
 }
 
 func TestVerifyContinuesAfterAReadError(t *testing.T) {
-	const start = 3 // start is the index of the start file, after the three segments.
+	// The cases name files by number: 0 to 2 are the audit log files, and 3 is the file that records where the hash chain starts.
+	const start = 3
 	changed := func(text []byte) []byte { return bytes.Replace(text, []byte(`"2.2"`), []byte(`"2.x"`), 1) }
 	truncated := func(text []byte) []byte { return bytes.Join(slices.Collect(bytes.Lines(text))[:4], nil) }
-	// The faults do not rely on file permissions, because the test may run as root.
+	// Make a file unreadable by replacing it with a symlink loop or a directory. File permissions would have no
+	// effect if the test runs as root.
 	for fault, replace := range map[string]func(path string) error{
 		"open": func(path string) error { return os.Symlink(path, path) },
 		"read": func(path string) error { return os.Mkdir(path, 0o700) },

@@ -18,7 +18,7 @@ import (
 
 const issuer = "https://login.example"
 
-// directory applies commands, and collects the records about users that they cause.
+// directory is a fixture that applies changes to users and groups, and returns the audit records that those changes produce.
 type directory struct {
 	state  *statetest.State
 	events *Events
@@ -56,7 +56,7 @@ func group(name string) *raftfsm.PutGroup {
 	return &raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: name}}
 }
 
-func TestChangesBySCIMAreRecordedUnderEachUser(t *testing.T) {
+func TestSCIMChangesProduceAnAuditRecordForEachAffectedUser(t *testing.T) {
 	d := newDirectory(t, raftfsm.IdentityProvider{ProvisioningHash: make([]byte, 32)})
 	d.commit(account("ada", true), account("bob", true), group("staff"))
 	for _, step := range []struct {
@@ -115,7 +115,8 @@ func TestChangesOfTheGroupsClaimAreRecorded(t *testing.T) {
 	d := newDirectory(t, raftfsm.IdentityProvider{GroupsClaim: "groups"})
 	now := time.Now().AddDate(0, -1, 0)
 	signIn := func(groups ...string) []string {
-		now = now.AddDate(0, 0, 3) // The groups of the last sign-in have expired.
+		// Advance three days between sign-ins, so that the group memberships from the previous sign-in have expired.
+		now = now.AddDate(0, 0, 3)
 		commands := statetest.SignIn(issuer, "corp#ada", fmt.Sprint("corp#", now.Unix()), now.UnixMilli())
 		user := &commands[len(commands)-1].(*raftfsm.PutSession).User
 		user.Groups, user.GroupsTime = groups, now.UnixMilli()
@@ -138,5 +139,6 @@ func TestChangesOfTheGroupsClaimAreRecorded(t *testing.T) {
 	provisioning := *provider
 	provisioning.ProvisioningHash = make([]byte, 32)
 	wants(d.commit(&raftfsm.PutIdentityProvider{Provider: provisioning}, account("ada", true)))
-	wants(d.commit(group("finance")), "corp#ada leave corp#staff") // Once SCIM has created a group, the groups claim no longer counts.
+	// Once SCIM has created a group, memberships come only from SCIM. So Ada leaves "staff", which she had from her sign-in's groups claim.
+	wants(d.commit(group("finance")), "corp#ada leave corp#staff")
 }

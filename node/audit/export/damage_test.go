@@ -36,7 +36,7 @@ func TestExportSkipsAndReportsDamagedRecords(t *testing.T) {
 	}
 }
 
-func TestUncleanStopIsExportedInThePlaceOfLostRecords(t *testing.T) {
+func TestExportSendsAnUncleanStopRecordAfterACrashHasLostAuditRecords(t *testing.T) {
 	f, path := newFixture(t), filepath.Join(t.TempDir(), "copy")
 	f.write("lost")
 	f.must(f.exporter("file://" + path).deliver(t.Context()))

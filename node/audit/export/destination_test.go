@@ -12,7 +12,8 @@ import (
 )
 
 func TestSimilarDestinationsKeepSeparateExportPositions(t *testing.T) {
-	// Each pair is listed again in reverse order, with a new password where the password is not the only difference.
+	// Each case has two similar destination URLs, and the same two as they are configured later, in one case with new passwords. Each
+	// destination must keep its own export position, even when their order is reversed.
 	for _, c := range []struct{ first, second, firstLater, secondLater string }{
 		{"u:old@x?tenant=a", "u:old@x?tenant=b", "u:new@x?tenant=a", "u:new@x?tenant=b"},
 		{"x", "x?tenant=b", "x", "x?tenant=b"},

@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-// inbox collects text from several goroutines.
+// inbox is a text buffer that is safe for concurrent use. It captures log output and the records that a fake server receives.
 type inbox struct {
 	mu   sync.Mutex
 	text strings.Builder
@@ -36,7 +36,8 @@ func (in *inbox) String() string {
 	return in.text.String()
 }
 
-// fixture is an audit log with the configuration of its exports. Tests call exporter.deliver for each attempt, so they need no timers.
+// fixture is an audit log with an export configuration. Most tests trigger each export attempt by calling exporter.deliver,
+// instead of waiting for a timer.
 type fixture struct {
 	*testing.T
 	Config
@@ -100,7 +101,7 @@ func (f *fixture) wantFile(path, want string) {
 	f.wantIDs(string(text), want)
 }
 
-// wantWorst checks the worst health condition.
+// wantWorst checks that the most severe health condition has the given state, and mentions all the given texts.
 func (f *fixture) wantWorst(state health.State, texts ...string) {
 	f.Helper()
 	got := f.Health.Conditions()[0]
@@ -150,7 +151,7 @@ func TestStopGivesUpOnAFailingDestinationAndLogsUnexportedRecords(t *testing.T) 
 	})
 }
 
-func TestBacklogIsSentInOrder(t *testing.T) {
+func TestBacklogOfAuditRecordsIsExportedInOrder(t *testing.T) {
 	f, path := newFixture(t), filepath.Join(t.TempDir(), "copy.jsonl")
 	var ids []string
 	for i := range 2*maxBatchLines + 1 {
@@ -199,7 +200,8 @@ func TestDeletionOfUnexportedRecordsByRetentionRaisesAWarning(t *testing.T) {
 		f.write("a")
 		f.must(e.deliver(t.Context()))
 		f.write("b", "c", "d")
-		time.Sleep(25 * time.Hour) // After a day, the next record begins a new segment.
+		// Wait more than a day, so that the next record starts a new log file and the unexported records are in a file that can expire.
+		time.Sleep(25 * time.Hour)
 		f.write("e")
 		f.must(f.Audit.Compress())
 		kept := f.Audit.End().Segment
@@ -214,7 +216,7 @@ func TestDeletionOfUnexportedRecordsByRetentionRaisesAWarning(t *testing.T) {
 	})
 }
 
-func TestStartRefusesInvalidDestinations(t *testing.T) {
+func TestAuditExportRefusesToStartWithAnInvalidDestination(t *testing.T) {
 	for list, want := range map[string]string{
 		"otlp+http:///":                   "needs a host",
 		"syslog+udp:///":                  "needs a host",

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 )
 
-// serveOTLP returns a collector that calls respond with the bodies of a request's records.
+// serveOTLP returns a fake OTLP collector. It passes the audit records of each request, as one string, to the function respond.
 func serveOTLP(t *testing.T, respond func(w http.ResponseWriter, records string)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -50,7 +50,7 @@ func TestOTLPResponseDeterminesExportHealthAndWhetherTheBatchIsResent(t *testing
 	for name, c := range map[string]struct {
 		status       int
 		header, body string
-		state        health.State // state is Failing if the batch must be sent again.
+		state        health.State // state is the export's expected health. Failing also means that the records must be sent again.
 		report       string
 	}{
 		"200":              {200, "", "", health.OK, ""},

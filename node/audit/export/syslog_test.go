@@ -23,8 +23,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-// mutualTLS returns the configuration of a server that requires its own self-signed certificate from clients, and a file with that
-// certificate and its key.
+// mutualTLS returns a server's TLS configuration that requires a client certificate, and a PEM file for the client. One self-signed
+// certificate serves as the server's, the client's and the CA's.
 func mutualTLS(t *testing.T) (config *tls.Config, file string) {
 	public, private, _ := ed25519.GenerateKey(nil)
 	template := &x509.Certificate{NotAfter: time.Now().Add(time.Hour), IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)}}
@@ -45,7 +45,8 @@ func mutualTLS(t *testing.T) (config *tls.Config, file string) {
 	return config, file
 }
 
-// listen passes the first connection to first, unless that is nil, and reads the messages of all others into got.
+// listen starts a fake syslog server, and returns its address and the messages that it receives. If the function first is not nil, it
+// handles the first connection instead, so that a test can make that connection fail.
 func listen(t *testing.T, config *tls.Config, first func(net.Conn)) (address string, got *inbox) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -84,7 +85,7 @@ func readFrames(conn net.Conn, to io.Writer) {
 	}
 }
 
-// sendUntilEnded sends the log, waits until the server has ended the connection, and expects the delivery to fail.
+// sendUntilEnded exports the audit log to a syslog server that drops the connection, and checks that the records do not count as delivered.
 func (f *fixture) sendUntilEnded(e *exporter) {
 	f.Helper()
 	if err := e.sendNew(f.Context()); err != nil {
@@ -164,7 +165,7 @@ func TestSyslogOverUDPSkipsAndReportsRecordsTooLargeForADatagram(t *testing.T) {
 	defer conn.Close()
 	e := f.exporter("syslog+udp://" + conn.LocalAddr().String())
 	f.write("a")
-	// The longest record that the log accepts is too long for a datagram.
+	// Append the largest record that the audit log accepts, found by shrinking it until Append succeeds. It does not fit in a UDP datagram.
 	for size := 64 << 10; f.Audit.Append(t.Context(), audit.Record{ID: "huge", Reason: strings.Repeat("x", size)}) != nil; {
 		size--
 	}

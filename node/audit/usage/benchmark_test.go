@@ -15,9 +15,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-// BenchmarkTenMillionRecords feeds the totals 10 million records of 30 days once, and then times the queries of the usage page. 1,000
-// agents call 20 tools each, which fills the intervals. USAGE_DIR names an audit directory in which to leave the totals. To time the
-// page itself, copy usage.totals from there into the audit directory of a stopped node.
+// BenchmarkTenMillionRecords counts 10 million audit records, from 1,000 agents that call 20 tools each over 30 days, and then times the
+// queries of the console's usage page. To time the page itself, set USAGE_DIR to a directory in which to keep the totals, and copy
+// usage.totals from there into the audit directory of a stopped node.
 func BenchmarkTenMillionRecords(b *testing.B) {
 	const calls = 5_000_000
 	dir := os.Getenv("USAGE_DIR")
@@ -73,7 +73,8 @@ func BenchmarkTenMillionRecords(b *testing.B) {
 	b.Logf("counting took %s a record; the file has %d MB, and loads in %s", counting/(2*calls), file.Size()/1e6, time.Since(began))
 
 	counted, cancel := context.WithCancel(b.Context())
-	cancel() // The cancelled context keeps the queries from waiting for Run, which was not started.
+	// Query with a cancelled context. Otherwise Report would wait for the background task Totals.Run, which this benchmark does not start.
+	cancel()
 	for _, p := range Periods() {
 		b.Run(p.Name, func(b *testing.B) {
 			for b.Loop() {

@@ -27,7 +27,7 @@ func testGroups(user string, _ time.Time) ([]string, bool) {
 	return groups, known
 }
 
-// by sets the user of each record.
+// by attributes the audit records to the given user, and returns them.
 func by(user string, records ...audit.Record) []audit.Record {
 	for i := range records {
 		records[i].User = user
@@ -82,7 +82,7 @@ func TestCallsAreCountedByUserAndGroup(t *testing.T) {
 	})
 }
 
-func TestUsageTotalsLimitUsersSeparatelyFromAgents(t *testing.T) {
+func TestUsageTotalsHaveSeparateSizeLimitsForUsersAndAgents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		totals := run(t, openLog(t, t.TempDir()))
 		wants := func(q Query, denied uint64, incomplete bool) {
@@ -112,7 +112,8 @@ func TestUsageTotalsLimitUsersSeparatelyFromAgents(t *testing.T) {
 	})
 }
 
-// rewriteAsRelease040 saves the totals, and then reads and writes the file with the fields and the decoder's limits of release 0.4.0.
+// rewriteAsRelease040 simulates a downgrade: it saves the usage totals, and then reads and rewrites the file as release 0.4.0 would, which
+// drops the per-user totals.
 func rewriteAsRelease040(t *testing.T, totals *Totals) {
 	t.Helper()
 	const head = "sallyport usage 1\n"
@@ -146,7 +147,7 @@ func TestUserTotalsAreRebuiltAfterAnOlderReleaseRewroteTheFile(t *testing.T) {
 		l := openLog(t, t.TempDir())
 		write(t, l, by("ada", call("1", "a crm get", "ok", 0)...)...)
 		before := New(l, nil, nil)
-		// This denial is only in the totals, as if retention had deleted its record.
+		// Count a denial in the usage totals without writing an audit record, as if retention had already deleted that record.
 		countDenial(before.state, "ada", "crm", time.Now().Add(-48*time.Hour))
 		if err := before.catchUp(t.Context()); err != nil {
 			t.Fatal(err)
@@ -191,7 +192,7 @@ func TestNodeWithoutPerUserTotalsIsReportedAsMissing(t *testing.T) {
 	}
 }
 
-// BenchmarkHundredThousandUsers fills every interval to its limit, and times the queries of 30 days.
+// BenchmarkHundredThousandUsers times 30-day usage queries when every time bucket has as many per-user counters as it can store.
 func BenchmarkHundredThousandUsers(b *testing.B) {
 	groupsOf := func(user string, _ time.Time) ([]string, bool) { return []string{"staff", user[len(user)-2:]}, true }
 	totals, now, n := New(openLog(b, b.TempDir()), groupsOf, slog.New(slog.DiscardHandler)), time.Now(), 0

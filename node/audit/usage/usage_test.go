@@ -31,7 +31,7 @@ func openLog(t testing.TB, dir string) *audit.Log {
 	return l
 }
 
-// run counts the usage in a log in the background until the test finishes. The test must be in a synctest bubble.
+// run starts a goroutine that computes usage totals from the audit log until the test finishes. It must be called inside synctest.Test.
 func run(t *testing.T, l *audit.Log) *Totals {
 	totals := New(l, testGroups, slog.New(slog.DiscardHandler))
 	go totals.Run(t.Context())
@@ -49,7 +49,7 @@ func write(t testing.TB, l *audit.Log, records ...audit.Record) {
 	}
 }
 
-// call returns the records of an allowed call of 20 ms. names is AGENT UPSTREAM TOOL.
+// call returns the two audit records of an allowed tool call that took 20 ms. The parameter names has the form "AGENT UPSTREAM TOOL".
 func call(id, names, status string, ago time.Duration) []audit.Record {
 	n := strings.SplitN(names, " ", 3)
 	use := audit.Record{Time: time.Now().Add(-ago), ID: id, Agent: n[0], Upstream: n[1], Method: "tools/call", Item: n[2]}
@@ -85,7 +85,7 @@ func report(t *testing.T, totals *Totals, q Query) (r Report, sum Figures) {
 	return r, sum
 }
 
-// describe formats the totals and each group as allowed/denied/asked/failed.
+// describe formats a usage report for comparison: first the total and then each row, with counts in the form "allowed/denied/asked/failed".
 func describe(r Report, sum Figures) string {
 	counts := func(f Figures) string { return fmt.Sprintf("%d/%d/%d/%d", f.Allowed, f.Denied, f.Asked, f.Failed) }
 	parts := []string{counts(sum)}
@@ -146,18 +146,19 @@ func TestUsageTotalsMatchTheCallsInTheAuditLog(t *testing.T) {
 	})
 }
 
-func TestTotalsSurviveRestartsAndLostFiles(t *testing.T) {
+func TestUsageTotalsAreLoadedAfterARestartOrRebuiltIfTheirFileIsUnusable(t *testing.T) {
 	laterFormat := func([]byte) []byte {
 		body := []byte("sallyport usage 2\nnew")
 		sum := sha256.Sum256(body)
 		return append(body, sum[:]...)
 	}
 	for name, c := range map[string]struct {
-		change func(saved []byte) []byte // change returns the file that the restart finds, or nil for none.
+		// The function change turns the saved totals file into what the node finds at its restart. It returns nil to delete the file.
+		change func(saved []byte) []byte
 		want   uint64
 	}{
-		// The first call's record is erased after the totals are saved. A count of 2 therefore means that the saved
-		// totals were used, and 1 that the log was recounted.
+		// The test makes two calls, and erases the first one's audit record after the totals are saved. So a count of 2 means that the saved
+		// totals were used, and 1 that they were rebuilt from the audit log.
 		"kill -9":      {func(saved []byte) []byte { return saved }, 2},
 		"missing":      {func([]byte) []byte { return nil }, 1},
 		"truncated":    {func(saved []byte) []byte { return saved[:20] }, 1},
@@ -314,7 +315,8 @@ func TestCountingUsageAllocatesNothing(t *testing.T) {
 	}
 }
 
-// FuzzParse checks that any line can be counted, and that the names of a record come back as they were written.
+// FuzzParse checks that parsing and counting an arbitrary audit log line never panics, and that any tool name
+// survives encoding and parsing.
 func FuzzParse(f *testing.F) {
 	for _, line := range logLines(f, call("1", `a crm \"`, "ok", 0)) {
 		f.Add(string(line))
