@@ -11,13 +11,14 @@ import (
 	"testing"
 )
 
-// contained lists the folders that handle outside data for many callers. A panic there must stop only one task, not the process.
+// contained lists the folders whose code handles untrusted input for many callers. Their goroutines must recover from panics, so that one
+// bad request cannot crash the process.
 var contained = []string{"node", "cluster", "transport", "cmd/sallyport/host", "internal/health"}
 
-// raftsOwn lists the prefixes of the files whose goroutines are part of Raft. The node must stop when one of them panics.
+// raftsOwn lists the path prefixes of the Raft code. Its goroutines need not recover from panics, because the node must stop after one.
 var raftsOwn = []string{"cluster/raft_", "cluster/raftnet/", "cluster/storage/"}
 
-// replacements maps each way to start a goroutine without recovery to its form in internal/task.
+// replacements maps each API that runs goroutines without recovering from panics to its safe replacement in internal/task.
 var replacements = map[string]string{
 	"time.AfterFunc":       "task.AfterFunc",
 	"context.AfterFunc":    "task.AfterDone",
@@ -27,7 +28,7 @@ var replacements = map[string]string{
 	"singleflight.Group":   "task.Flights",
 }
 
-// uncontainedPanics finds the code through which a panic would end the process, or would leave a lock held.
+// uncontainedPanics reports the places in a file where a panic would crash the process, or would leave a mutex locked.
 func uncontainedPanics(positions *token.FileSet, name string, file *ast.File) (found []string) {
 	isContained := slices.ContainsFunc(contained, func(folder string) bool { return within(name, folder) }) &&
 		!slices.ContainsFunc(raftsOwn, func(prefix string) bool { return strings.HasPrefix(name, prefix) })
@@ -61,7 +62,8 @@ func uncontainedPanics(positions *token.FileSet, name string, file *ast.File) (f
 	return found
 }
 
-// callsUnderBareLocks returns the non-trivial calls between a Lock and an Unlock that is not deferred. A panic there keeps the lock.
+// callsUnderBareLocks returns the non-trivial calls between a Lock and an Unlock that is not deferred. A panic in such
+// a call would leave the mutex locked.
 func callsUnderBareLocks(statements []ast.Stmt) (calls []*ast.CallExpr) {
 	for i, statement := range statements {
 		mutex, isLock := strings.CutSuffix(calledBy(statement), "Lock")
@@ -98,7 +100,8 @@ func deferredBy(statement ast.Stmt) string {
 	return ""
 }
 
-// isTrivial reports whether a function is built in, only reads the clock or handles a collection, or is a method of an atomic or mutex.
+// isTrivial reports whether a function is assumed not to panic, and so may be called while a mutex has no deferred Unlock. That covers
+// built-ins, the packages time, maps and slices, and some methods of atomics and mutexes.
 func isTrivial(function string) bool {
 	qualifier, _, _ := strings.Cut(function, ".")
 	method := function[strings.LastIndex(function, ".")+1:]
@@ -106,7 +109,7 @@ func isTrivial(function string) bool {
 		slices.Contains([]string{"Load", "Store", "Unlock", "RUnlock"}, method)
 }
 
-func TestLayoutFindsUncontainedPanics(t *testing.T) {
+func TestLayoutCheckDetectsCodeWhereAPanicWouldCrashTheNodeOrLeakALock(t *testing.T) {
 	tests := map[string]struct{ file, body, want string }{
 		"go statement":         {"node/a.go", "go f()", "use task.Go"},
 		"timer":                {"transport/a.go", "time.AfterFunc(0, f)", "use task.AfterFunc"},

@@ -1,6 +1,6 @@
 // Package sallyport_test enforces the layout of the repository: which packages may import which, that every package has a doc comment,
-// that no package has a catch-all name such as util, that no if or switch hides an assignment to a field, and that a panic in a
-// server costs one task.
+// that no package has a catch-all name such as util, that no if or switch hides an assignment to a field, and that a panic in a server
+// stops only one task instead of the process.
 package sallyport_test
 
 import (
@@ -23,33 +23,34 @@ import (
 
 const module = "github.com/sallyport-gateway/sallyport"
 
-// base lists the lowest layer. Its packages may import only the small internal packages, such as format, pemfile and durable.
+// base lists the packages of the lowest layer. They may import only small internal packages, such as internal/format.
 var base = []string{"internal/format", "internal/pemfile", "internal/durable", "transport", "crypto", "raftfsm"}
 
-// mechanisms depend only on each other, and every package may import them.
+// mechanisms lists the general-purpose packages that every package may import. They may import only each other.
 var mechanisms = []string{
 	"internal/buffer", "internal/compression", "internal/health", "internal/loopback", "internal/lru", "internal/oauthmeta",
 	"internal/retry", "internal/task", "internal/turn",
 }
 
-// leaves may be imported by every package under node and cmd.
+// leaves lists the low-level packages that every package under node and cmd may import.
 var leaves = []string{
 	"node/config", "node/person", "internal/mcp", "internal/textfile", "internal/yamltext", "internal/timetext", "internal/masking",
 	"internal/memlimit",
 }
 
-// parts must not import each other. Higher packages, such as node/gateway, node/api and node/server, combine them.
+// parts lists a node's main components, which by default must not import each other. Higher packages, such as node/gateway, node/api and
+// node/server, combine them.
 var parts = []string{
 	"node/identity", "node/policy", "node/audit", "node/upstream", "node/authserver", "node/web/userpages", "node/telemetry",
 }
 
-// belowParts lists the folders that every part may import.
+// belowParts lists the folders that each of a node's main components, such as node/policy or node/audit, may import.
 var belowParts = slices.Concat(leaves, base, []string{"cluster"})
 
-// partsAndBelow lists the folders for the packages that combine the parts.
+// partsAndBelow lists what higher packages such as node/gateway may import: a node's main components, and all the layers below them.
 var partsAndBelow = slices.Concat(parts, belowParts)
 
-// belowCommands lists the folders with which the command line and the demo start nodes and call them.
+// belowCommands lists the folders that the command line and the demo may import, in order to start nodes and call them.
 var belowCommands = with(leaves,
 	"node/server", "node/api", "cmd/sallyport/host", "crypto", "transport", "internal/pemfile", "internal/durable")
 
@@ -111,14 +112,14 @@ var allowed = map[string][]string{
 	"node/assertion": with(belowParts, "node/identity", "node/policy/toolset", "node/keys/signing"),
 	"node/presented": with(belowParts, "node/identity", "node/assertion", "node/upstream", "node/policy/toolset"),
 	"node/dailycap":  with(belowParts, "node/identity", "node/assertion"),
-	// The user pages are the front end of these parts.
+	// The web pages for users may import these other components, because they are the user interface to them.
 	"node/web/userpages": with(belowParts,
 		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval"),
 
 	"node/gateway": with(partsAndBelow, "node/access", "node/approval", "node/assertion", "node/dailycap", "node/presented"),
 	"node/api":     with(partsAndBelow, "node/access", "node/approval", "node/dailycap", "node/keys/signing", "node/keys/vault"),
 	"node/forward": with(belowParts, "node/api", "node/authserver", "node/web/userpages", "node/identity/scim"),
-	// The operators' console reaches the state through the admin API only.
+	// The admin console may not import cluster or raftfsm, because it must read and change the state only through the admin API.
 	"node/web/adminconsole": with(leaves, "node/api", "crypto"),
 	"node/server": with(partsAndBelow,
 		"node/access", "node/acme", "node/api", "node/approval", "node/assertion", "node/dailycap", "node/forward", "node/gateway",
@@ -129,7 +130,7 @@ var allowed = map[string][]string{
 	"cmd/sallyport/cli":  with(belowCommands, "cmd/sallyport/demo", "internal/format", "node/keys/kms", "node/keys/nodekey"),
 	"cmd/sallyport":      {"cmd/sallyport/cli"},
 
-	// These serve tests and benchmarks: no rule lets the program import them.
+	// The remaining folders are for tests and benchmarks. No rule lets product code import them.
 	"bench": {
 		"transport", "crypto", "internal/mcp", "node/server", "node/api", "node/upstream", "node/audit", "node/policy", "cluster", "raftfsm",
 		"internal",
@@ -153,7 +154,7 @@ var allowed = map[string][]string{
 	"test/people":                  nil,
 }
 
-// with returns the folders of a group and some more.
+// with returns a new list that has the folders in group, followed by the additional ones.
 func with(group []string, more ...string) []string {
 	return slices.Concat(group, more)
 }
@@ -161,7 +162,7 @@ func with(group []string, more ...string) []string {
 // vagueNames are package names that do not describe their contents.
 var vagueNames = []string{"util", "utils", "common", "helper", "helpers", "misc"}
 
-func TestLayout(t *testing.T) {
+func TestRepositoryFollowsTheLayoutAndImportRules(t *testing.T) {
 	found, err := violations(os.DirFS("."))
 	if err != nil {
 		t.Fatal(err)
@@ -171,14 +172,14 @@ func TestLayout(t *testing.T) {
 	}
 }
 
-// violations reads every Go file under root, whatever its build tags.
+// violations checks every Go file under root, whatever its build tags, and returns a message for each violation of the layout rules.
 func violations(root fs.FS) ([]string, error) {
 	var found []string
 	documented := map[string]bool{}
 	err := fs.WalkDir(root, ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
-			return nil // a concurrent build removed a temporary file
+			return nil // A file that has vanished is skipped, because a concurrent build may remove its temporary files during the walk.
 		case err != nil:
 			return err
 		case entry.IsDir() && ignoredByGo(name):
@@ -240,8 +241,8 @@ func mixedOperators(positions *token.FileSet, file *ast.File) (found []string) {
 	return found
 }
 
-// hiddenAssignments finds if and switch headers that assign to a field, an element or the target of a pointer. Such a write outlasts the
-// statement, and a reader who looks for the condition overlooks it.
+// hiddenAssignments finds code such as `if x.f = g(); ok {`, where the header of an if or a switch assigns to a field, an element or the
+// target of a pointer. Readers easily overlook such a side effect.
 func hiddenAssignments(positions *token.FileSet, file *ast.File) (found []string) {
 	for node := range ast.Preorder(file) {
 		for _, target := range headerTargets(node) {
@@ -276,7 +277,7 @@ func headerTargets(node ast.Node) []ast.Expr {
 	return nil
 }
 
-// handmadeRequests finds the policy requests that bypass their constructor, and so may lack a time.
+// handmadeRequests finds policy.Request literals. Code must call policy.NewRequest instead, so that the request's time is always set.
 func handmadeRequests(positions *token.FileSet, file *ast.File) (found []string) {
 	for node := range ast.Preorder(file) {
 		if literal, ok := node.(*ast.CompositeLit); ok && len(literal.Elts) > 0 && types.ExprString(literal.Type) == "policy.Request" {
@@ -323,9 +324,8 @@ func fileViolations(name string, file *ast.File) []string {
 	return found
 }
 
-// mayImport reports whether a package of folder may import the package imported.
-// Tests may import anything, except in the base layer: a test there that needed a higher package would show that the layer is not
-// self-contained.
+// mayImport reports whether the layout rules let a package in the given folder import another package. Tests may import anything, except
+// the tests of the lowest layer, which must stay self-contained.
 func mayImport(folder, imported string, isTest bool) bool {
 	list := allowed[folder]
 	if isTest {
@@ -337,7 +337,7 @@ func mayImport(folder, imported string, isTest bool) bool {
 	return slices.ContainsFunc(slices.Concat([]string{folder}, mechanisms, list), func(f string) bool { return within(imported, f) })
 }
 
-// folderOf finds the longest folder that contains dir and has a rule.
+// folderOf returns the folder whose import rule applies to dir: dir itself, or its nearest parent with an entry in the map allowed.
 func folderOf(dir string) (string, bool) {
 	for folder := dir; ; folder = path.Dir(folder) {
 		if _, ok := allowed[folder]; ok && (folder != "." || dir == ".") {
@@ -356,12 +356,12 @@ func within(dir, folder string) bool {
 func unquote(literal string) string {
 	s, err := strconv.Unquote(literal)
 	if err != nil {
-		return literal // unreachable: the parser accepted the literal
+		return literal // This cannot happen, because the Go parser has already accepted the string literal.
 	}
 	return s
 }
 
-func TestLayoutFindsViolations(t *testing.T) {
+func TestLayoutCheckDetectsForbiddenImportsAndStyleViolations(t *testing.T) {
 	const doc = "// Package p is for this test.\n"
 	imports := func(paths ...string) string {
 		source := doc + "package p\n"
@@ -376,7 +376,7 @@ func TestLayoutFindsViolations(t *testing.T) {
 	function := func(body string) string { return doc + "package p\nfunc f() { " + body + " }\n" }
 	tests := map[string]struct {
 		file, source string
-		want         string // a part of the one violation; empty for none
+		want         string // want is a part of the only expected violation message, or empty if the file is valid.
 	}{
 		"outside modules are free":          {"crypto/a.go", imports("crypto/tls", "github.com/tink-crypto/tink-go/v2/aead"), ""},
 		"module with a longer name":         {"crypto/a.go", imports("sallyport-extras/internal/mcp"), ""},
@@ -429,7 +429,7 @@ func TestLayoutFindsViolations(t *testing.T) {
 	}
 }
 
-func TestLayoutRejectsFilesThatDoNotParse(t *testing.T) {
+func TestLayoutCheckRejectsGoFilesThatDoNotParse(t *testing.T) {
 	if _, err := violations(fstest.MapFS{"crypto/a.go": {Data: []byte("no Go")}}); err == nil {
 		t.Error("a file that does not parse was accepted")
 	}

@@ -18,7 +18,8 @@ import (
 
 const raftPackage = "github.com/hashicorp/raft"
 
-// Raft never answers the futures that are in its queues at a shutdown, so a node that waits for one directly may never stop.
+// hashicorp/raft never completes the futures that are still queued when it shuts down. Code that waited for one directly could block the
+// node's shutdown forever, so it must pass the future to raftInstance.await.
 func TestRaftFuturesAreWaitedForOnlyWithAwait(t *testing.T) {
 	cluster, err := build.ImportDir("cluster", 0)
 	if err != nil {
@@ -33,7 +34,7 @@ func TestRaftFuturesAreWaitedForOnlyWithAwait(t *testing.T) {
 		}
 		files = append(files, file)
 	}
-	// Only the types of Raft are loaded, which is quick. The errors about the other imports do not matter.
+	// For speed, the type checker loads only the Raft library. The resulting errors about other imports are ignored.
 	checker := types.Config{Importer: raftImporter(t, positions), Error: func(error) {}}
 	info := &types.Info{Selections: map[*ast.SelectorExpr]*types.Selection{}}
 	_, _ = checker.Check("cluster", positions, files, info)
@@ -52,7 +53,8 @@ func TestRaftFuturesAreWaitedForOnlyWithAwait(t *testing.T) {
 	}
 }
 
-// waitsForFuture reports whether a function uses the method Error of a Raft future. Raft answers a ConfigurationFuture before returning it.
+// waitsForFuture reports whether a function uses the blocking method Error of a Raft future. A ConfigurationFuture does not count, because
+// it is already complete when Raft returns it.
 func waitsForFuture(function *ast.FuncDecl, info *types.Info) bool {
 	for node := range ast.Preorder(function) {
 		selector, _ := node.(*ast.SelectorExpr)

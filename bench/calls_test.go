@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli"
 )
 
-func TestInvalidFlagsAreRefused(t *testing.T) {
+func TestBenchmarkCommandsRefuseInvalidFlags(t *testing.T) {
 	empty := filepath.Join(t.TempDir(), "empty")
 	if err := os.WriteFile(empty, nil, 0o600); err != nil {
 		t.Fatal(err)
@@ -34,7 +34,7 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 		{"calls -agents 17", "-agents"},
 		{"calls -arguments [] https://x/mcp", "not a JSON object"},
 		{"calls gateway.example", "not the URL"},
-		{"calls http://gateway.example/mcp", "not the URL"}, // HTTP/3 needs an https URL.
+		{"calls http://gateway.example/mcp", "not the URL"}, // The benchmark uses HTTP/3 by default, so it must refuse a URL without https.
 		{"calls -discover", "needs the URL"},
 		{"calls -ca " + empty + " https://x/mcp", "no certificate"},
 		{"calls -tokens " + empty + " https://x/mcp", "has no token"},
@@ -52,7 +52,8 @@ func TestInvalidFlagsAreRefused(t *testing.T) {
 		{"results -only 200kB", "is not one of"},
 		{"results -ways mcp,post", "is not one of"},
 		{"results -rounds 0", "-rounds"},
-		{"results -only prose -rounds 0", "-rounds"}, // -only also accepts a part of a workload's description.
+		// The error must be about -rounds, because "prose" is valid for -only: that flag also accepts a part of a workload's description.
+		{"results -only prose -rounds 0", "-rounds"},
 		{"lossy -length 5s -rounds 0", "-rounds"},
 		{"links -only upload", "is not one of"},
 		{"streams x", "is not a flag"},

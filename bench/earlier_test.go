@@ -17,7 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 )
 
-// meteredServer reports a fixed CPU time for each request, and fails all requests beyond limit.
+// meteredServer starts a fake server that reports the same CPU time, cost, for each request. After limit requests, it responds with 503.
 func meteredServer(t *testing.T, cost time.Duration, limit int64) server {
 	var requests atomic.Int64
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -35,8 +35,8 @@ func meteredServer(t *testing.T, cost time.Duration, limit int64) server {
 	}
 }
 
-func TestComparisonGivesBothProgramsTheSameCalls_Long(t *testing.T) {
-	// At this rate, each program serves one call per turn.
+func TestCPUComparisonSendsTheSameCallsToBothBuilds_Long(t *testing.T) {
+	// The comparison alternates between the two programs in short turns. At 10 calls a second, each turn has exactly one call.
 	calls := scenario{
 		name: "list", request: load.Request{Method: "tools/list"}, connections: 1, workers: 1, rate: 10, calls: 2, length: time.Minute,
 	}
@@ -66,13 +66,13 @@ func TestComparisonGivesBothProgramsTheSameCalls_Long(t *testing.T) {
 	}
 }
 
-func TestStandardErrorIsComputedAcrossRounds(t *testing.T) {
+func TestStandardErrorOfTheMeanIsComputedAcrossBenchmarkRounds(t *testing.T) {
 	if mean, standardError := meanAndError([]float64{1, 1, 1, 5}); mean != 2 || standardError != 1 {
 		t.Errorf("got a mean of %v with a standard error of %v, want 2 and 1", mean, standardError)
 	}
 }
 
-func TestComparisonRefusesAServerThatStaysBusy(t *testing.T) {
+func TestCPUComparisonFailsIfAServerNeverBecomesIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		busy := server{usage: func() (peer.Usage, error) { return peer.Usage{CPU: time.Since(began)}, nil }}

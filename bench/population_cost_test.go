@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 )
 
-func TestStartCostExcludesIdleWorkAndSampling(t *testing.T) {
-	// The node always uses a quarter of a core. Each sample lasts four seconds, and uses two seconds of CPU.
+func TestCPUCostOfStartingAnEditorExcludesIdleLoadAndMeasurementOverhead(t *testing.T) {
+	// The simulated node uses a quarter of a core even when idle. Measuring the node takes four seconds, and costs it two seconds of CPU.
+	// Neither of these may count towards the cost of starting an editor.
 	var last populationSample
 	last.nodes = make([]nodeSample, 1)
 	phase := func(length, work time.Duration, requests int) phaseResult {
@@ -30,7 +31,7 @@ func TestStartCostExcludesIdleWorkAndSampling(t *testing.T) {
 	}
 }
 
-func TestMissingProgramToCompareWithIsReportedBeforeTheRun(t *testing.T) {
+func TestBenchmarkFailsEarlyIfTheBaselineExecutableIsMissing(t *testing.T) {
 	args := []string{"-editors", "1", "-against", filepath.Join(t.TempDir(), "missing")}
 	if err := benchPopulation(t.Context(), args, io.Discard); err == nil || !strings.HasPrefix(err.Error(), "-against") {
 		t.Errorf("got %v, want an error about -against", err)

@@ -17,7 +17,7 @@ import (
 	"time"
 )
 
-// The refresh benchmark passes or fails by the token endpoint's counts, so they must be exact.
+// The token refresh benchmark passes or fails according to the counters of its fake token endpoint, so those counters must be exact.
 func TestFakeTokenEndpointCountsRefreshesReplaysAndRateLimitedRequests(t *testing.T) {
 	e := newEndpoint(storm{lifetime: time.Minute, limit: 1 << 20})
 	ask := func(token string) int {
@@ -62,7 +62,7 @@ func TestFakeTokenEndpointPrintsItsAddressAndStatistics(t *testing.T) {
 	}
 }
 
-func TestRefreshStormFlagsAreParsedAndValidated(t *testing.T) {
+func TestTokenRefreshBenchmarkParsesAndValidatesItsFlags(t *testing.T) {
 	if s, err := parseStorm([]string{"-n", "2000", "-window", "10s"}); err != nil || s.credentials != 2000 || s.window != 10*time.Second ||
 		s.loading != 20*time.Second {
 		t.Errorf("parseStorm = %+v, %v, want 2000 credentials, a window of 10s and 20s of loading", s, err)
@@ -99,7 +99,7 @@ func writeFile(t *testing.T, text string) string {
 	return path
 }
 
-// The refreshes must use the given client id and secret.
+// When the benchmark refreshes tokens at an external OAuth server, it must authenticate with the client id and secret that it was given.
 func TestRefreshBenchmarkUsesTheGivenOAuthClientAtAnExternalServer_Long(t *testing.T) {
 	issued := []string{"one", "two", "three"}
 	var mu sync.Mutex

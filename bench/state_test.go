@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestGeneratedStateIsDeterministicAndHasRealisticSizes(t *testing.T) {
+func TestGeneratedBenchmarkStateIsDeterministicAndHasRealisticSizes(t *testing.T) {
 	const people = 3
 	state := generatedState(t, people)
 	if first, second := snapshotSum(t, state), snapshotSum(t, generatedState(t, people)); first != second {
@@ -38,7 +38,8 @@ func TestGeneratedStateIsDeterministicAndHasRealisticSizes(t *testing.T) {
 	}
 }
 
-// The generator imitates the records of several packages, and this test notices when nodes no longer accept them.
+// The benchmark generates users and their credentials directly in the stored format, instead of signing them in. This test notices when
+// nodes no longer accept those generated records.
 func TestNodesAcceptTheUserRecordsThatTheBenchmarkGenerates_Long(t *testing.T) {
 	program, err := os.Executable()
 	check(t, err)
@@ -46,8 +47,9 @@ func TestNodesAcceptTheUserRecordsThatTheBenchmarkGenerates_Long(t *testing.T) {
 	check(t, benchSize(t.Context(), append(args, program), t.Output()))
 }
 
-// BenchmarkState measures the replicated state of a company. Its times are CPU times, so that other load on the machine matters less.
-// With -v it prints sums of snapshots, by which two versions can be compared. The largest size needs 12 GB of memory.
+// BenchmarkState measures the memory and speed of the replicated state for companies of three sizes. It reports CPU time, so that other
+// load on the machine matters less. With -v it prints the SHA-256 of its snapshots, which shows whether two builds produce the same state.
+// The largest size needs 12 GB of memory.
 func BenchmarkState(b *testing.B) {
 	for _, people := range []int{1000, 10_000, 100_000} {
 		b.Run(fmt.Sprint(people/1000, "k"), func(b *testing.B) {
@@ -67,10 +69,11 @@ func BenchmarkState(b *testing.B) {
 }
 
 type stateBenchmark struct {
-	people          int
-	state           *raftfsm.State
-	empty           runtime.MemStats // before the state was generated
-	groups, leavers int              // the numbers of groups added and of people deactivated so far
+	people int
+	state  *raftfsm.State
+	// empty is the memory use before the state was generated, which is subtracted from later measurements.
+	empty           runtime.MemStats
+	groups, leavers int // the numbers of groups added and of people deactivated so far
 }
 
 func (s *stateBenchmark) heap(b *testing.B) {
@@ -87,7 +90,8 @@ func (s *stateBenchmark) collect(b *testing.B) { reportCPU(b, 1, func(int) { run
 
 func (s *stateBenchmark) lookUp(b *testing.B) {
 	view := s.state.Read()
-	var users, credentials []string // in random order, because ids are hashes
+	// The ids are hashes, so looking them up in this order accesses the sorted tables at random positions.
+	var users, credentials []string
 	for i := range s.people {
 		users = append(users, staff.Number(i).UserID())
 		credentials = append(credentials, raftfsm.CredentialID(fmt.Sprint("u", i%staff.Accounts), raftfsm.UserSubject(users[i])))
@@ -111,7 +115,7 @@ func (s *stateBenchmark) lookUp(b *testing.B) {
 	}
 }
 
-// restore measures the loading of a snapshot. Its time includes the garbage collections of a growing heap, as a node's start does.
+// restore measures how long it takes to load a snapshot. Garbage collection stays on, because a starting node pays for it too.
 func (s *stateBenchmark) restore(b *testing.B) {
 	file, err := os.CreateTemp(b.TempDir(), "")
 	check(b, err)
@@ -132,7 +136,7 @@ func (s *stateBenchmark) restore(b *testing.B) {
 	b.ReportMetric(nanoseconds/float64(b.N), "ns/op")
 }
 
-// addMembers puts up to 10,000 people into a new group with one command.
+// addMembers measures the Raft commands that create a group and add up to 10,000 people to it at once.
 func (s *stateBenchmark) addMembers(b *testing.B) {
 	var accounts []string
 	for i := range min(s.people, 10_000) {
@@ -146,7 +150,8 @@ func (s *stateBenchmark) addMembers(b *testing.B) {
 	})
 }
 
-// leave applies the two commands with which SCIM deactivates an account.
+// leave measures the two Raft commands that run when SCIM reports that a person has left: one deactivates the account, and the other
+// revokes the user's access.
 func (s *stateBenchmark) leave(b *testing.B) {
 	user, _ := s.state.Read().User(staff.Number(0).UserID())
 	reportCPU(b, 50, func(int) {

@@ -19,8 +19,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
-// Editors of both eras register, sign in and connect accounts at the released version. After each node's replacement, every one must
-// have a stream and a complete list, renew its token, and call every kind of upstream. The replaced node must serve editors too.
+// Simulated editors, on both older and current MCP revisions, sign in to a cluster that runs the last release. The nodes are then upgraded
+// one by one. After each upgrade, every editor must have a notification stream and a complete tool list, and must be able to renew its
+// token and call every kind of upstream. The upgraded node itself must serve editors too.
 func TestUpgradeKeepsEditorsSignedInAndWorking(t *testing.T) {
 	options := populationOptions{editors: 30, upstreams: 8, accounts: 2, parallel: 4, preset: "many-regions"}
 	p := &population{suite: newSuite(io.Discard), options: options}
@@ -59,7 +60,8 @@ func TestUpgradeKeepsEditorsSignedInAndWorking(t *testing.T) {
 	t.Logf("%d of %d lists were incomplete while nodes were replaced", p.crowd.partialLists.Load(), p.crowd.lists.Load())
 }
 
-// The released version must accept the client ids, tokens, sessions and accounts that the current one issued with compatible-with.
+// Editors sign in while the current build runs with --compatible-with. After a rollback, the last release must accept their client ids,
+// tokens, sessions and connected accounts.
 func TestUpgradeRollbackKeepsNewEditorsSignedIn(t *testing.T) {
 	options := populationOptions{editors: 4, upstreams: 8, accounts: 2, parallel: 4, preset: "many-regions"}
 	p := &population{suite: newSuite(io.Discard), options: options}
@@ -92,7 +94,7 @@ func TestUpgradeRollbackKeepsNewEditorsSignedIn(t *testing.T) {
 	}
 }
 
-// replaceAll restarts one node after another with a program.
+// replaceAll restarts the cluster's nodes one at a time with the given executable, as in a rolling upgrade.
 func (p *population) replaceAll(ctx context.Context, program string, env ...string) error {
 	for _, node := range p.cluster.nodes {
 		if err := node.Upgrade(ctx, program, env...); err != nil {
@@ -105,15 +107,15 @@ func (p *population) replaceAll(ctx context.Context, program string, env ...stri
 	return nil
 }
 
-// checkUpgradedNode has an editor of each era work at a node. The node's own editors have moved to other nodes while it was down, and stay
-// there.
+// checkUpgradedNode checks that an upgraded node serves editors of both the older and the current MCP revision. It needs new editors,
+// because the node's previous ones failed over to other nodes during the restart.
 func (p *population) checkUpgradedNode(ctx context.Context, node int, signIns []*editor.SignIn) error {
 	for i, isModern := range []bool{false, true} {
-		// The node's caches are empty for the first editor, so that editor's list may lack a slow upstream.
+		// This first run only fills the restarted node's caches. Its tool list may omit a slow upstream, so incomplete lists are ignored.
 		if _, err := p.workAt(ctx, node, signIns[i], isModern); err != nil {
 			return err
 		}
-		// All nodes are up, and this one has just listed and called every upstream for the user.
+		// The second run must get complete tool lists, because all nodes are up and the first run has filled this node's caches.
 		shortfalls, err := p.workAt(ctx, node, signIns[i], isModern)
 		if err := errors.Join(append(shortfalls, err)...); err != nil {
 			return fmt.Errorf("with all nodes settled: %w", err)
@@ -122,7 +124,8 @@ func (p *population) checkUpgradedNode(ctx context.Context, node int, signIns []
 	return nil
 }
 
-// workAt starts editors until the balancer gives one to the node. That editor calls every upstream, and its incomplete lists are returned.
+// workAt starts new editors until the load balancer connects one to the given node, and has that editor call every upstream. The result
+// shortfalls has an error for each incomplete tool list that the editor received.
 func (p *population) workAt(ctx context.Context, node int, signIn *editor.SignIn, isModern bool) (shortfalls []error, err error) {
 	const attempts = 20
 	for range attempts {

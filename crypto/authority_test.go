@@ -27,7 +27,7 @@ func newTestAuthority(t testing.TB) *Authority {
 	return authority
 }
 
-func TestIssuedCertificateVerifies(t *testing.T) {
+func TestIssuedServerCertificateVerifiesAgainstItsCA(t *testing.T) {
 	authority := newTestAuthority(t)
 	cert, err := authority.IssueServer([]string{"node.example", "localhost", "127.0.0.1", "::1"}, testNow, 24*time.Hour)
 	if err != nil {

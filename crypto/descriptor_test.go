@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestDescriptorSignatureCoversEveryField(t *testing.T) {
+func TestSignatureOfANodeDescriptorCoversEveryField(t *testing.T) {
 	authority, namesake := newTestAuthority(t), newTestAuthority(t)
 	trust := newTestTrust(t, authority)
 	good := Descriptor{Cluster: "c1", Node: "node-a", Role: RoleVoter, Region: "eu", URL: "https://a.example:8443", Index: 17}

@@ -143,7 +143,7 @@ func TestEveryChangeToAJoinTokenIsDetected(t *testing.T) {
 	}
 }
 
-func TestJoinSignatureCoversTheStatementAndTheToken(t *testing.T) {
+func TestJoinSignatureIsInvalidIfTheSignedFieldsOrTheJoinTokenChange(t *testing.T) {
 	token, other := newTestJoinToken(t), newTestJoinToken(t)
 	good := testStatement(t, token)
 	sig, err := token.Sign(good)
@@ -159,7 +159,7 @@ func TestJoinSignatureCoversTheStatementAndTheToken(t *testing.T) {
 		change(&s)
 		return s
 	}
-	// A token with the same secret but another CA's pin must not be accepted by this cluster.
+	// A join token contains a pin, the hash of its CA's public key. A token with the right secret but another CA's pin must be refused.
 	repinned := token
 	repinned.Pin = sha256.Sum256([]byte("another authority"))
 	renamed := token

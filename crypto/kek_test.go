@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/format"
 )
 
-// newTestKEK makes a key file and opens it.
+// newTestKEK creates a key-encryption key (KEK) in a temporary file, and loads it.
 func newTestKEK(t testing.TB) *KEK {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "kek")
@@ -60,7 +60,7 @@ func TestCreateKEKFileWritesAFileThatOnlyItsOwnerCanRead(t *testing.T) {
 	}
 }
 
-// Another process sees either no file or the whole file, and no temporary file remains.
+// While several callers race to create the key file, a reader must see either no file or a complete one. No temporary file may remain.
 func TestCreateKEKFileIsAtomic(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, "kek")
@@ -95,7 +95,7 @@ func TestCreateKEKFileIsAtomic(t *testing.T) {
 		t.Errorf("directory entries = %v (err %v), want only the key file", entries, err)
 	}
 
-	// A dangling symbolic link counts as an existing file, because its target may be on a disk that is not mounted yet.
+	// CreateKEKFile must not replace a dangling symbolic link, because the link may point to a key on a disk that is not mounted yet.
 	if err := os.Symlink(filepath.Join(dir, "elsewhere"), filepath.Join(dir, "link")); err != nil {
 		t.Fatal(err)
 	}
@@ -104,7 +104,7 @@ func TestCreateKEKFileIsAtomic(t *testing.T) {
 	}
 }
 
-func TestKEKOpensTheValuesThatItSealed(t *testing.T) {
+func TestKeyEncryptionKeyDecryptsTheValuesThatItEncrypted(t *testing.T) {
 	kek := newTestKEK(t)
 	for _, value := range []string{"", "x", canary, string(make([]byte, 1<<16))} {
 		sealed, err := kek.Seal("node.key", SecretString(value))
@@ -124,7 +124,7 @@ func TestKEKOpensTheValuesThatItSealed(t *testing.T) {
 	}
 }
 
-func TestKEKOpenRefusesInvalidCiphertexts(t *testing.T) {
+func TestKeyEncryptionKeyRefusesInvalidCiphertexts(t *testing.T) {
 	kek, otherKEK := newTestKEK(t), newTestKEK(t)
 	sealed, err := kek.Seal("node.key", SecretString(canary))
 	if err != nil {
@@ -312,7 +312,7 @@ func TestOpenKEKRefusesAFileThatIsNotAKey(t *testing.T) {
 	}
 }
 
-func TestOpenKEKAcceptsACopiedAndPastedKey(t *testing.T) {
+func TestImportKEKAcceptsAKeyWithStrayWhitespaceOrInUTF16(t *testing.T) {
 	want := newTestKEK(t)
 	line := strings.TrimSpace(want.Export().ExposeString())
 	for name, content := range map[string]string{
@@ -328,7 +328,7 @@ func TestOpenKEKAcceptsACopiedAndPastedKey(t *testing.T) {
 	}
 }
 
-func TestOpenKEKRefusesIrregularFiles(t *testing.T) {
+func TestOpenKEKRefusesADirectoryOrPipeAsTheKeyFile(t *testing.T) {
 	dir := t.TempDir()
 	fifo := filepath.Join(dir, "fifo")
 	if err := syscall.Mkfifo(fifo, 0o600); err != nil {

@@ -20,7 +20,7 @@ import (
 	"github.com/tink-crypto/tink-go/v2/insecuresecretdataaccess"
 )
 
-// keyHolder is a key together with the bytes that must never be printed.
+// keyHolder pairs a value of one of the key types with its secret bytes, which must not appear when the value is printed.
 type keyHolder struct {
 	key    any
 	secret []byte
@@ -109,7 +109,8 @@ func containsSecret(out string, secret []byte) bool {
 		base64.StdEncoding.EncodeToString(half)[:len(half)],
 		base64.RawURLEncoding.EncodeToString(half)[:len(half)],
 		strings.ReplaceAll(strings.Trim(fmt.Sprint(half), "[]"), " ", ","),
-		fmt.Sprint(binary.BigEndian.Uint64(half)), // A big.Int is printed as 64-bit words.
+		// fmt prints a big.Int inside a struct as 64-bit words, so a key can leak in this form too.
+		fmt.Sprint(binary.BigEndian.Uint64(half)),
 		new(big.Int).SetBytes(secret).String(),
 	}
 	for _, form := range forms {

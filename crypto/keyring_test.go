@@ -57,7 +57,7 @@ func TestUnwrapKeyringRefusesInvalidInput(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The cleartext id names one key, but the ciphertext was made with another.
+	// The header of this forged keyring has the id of the right key-encryption key, but its body was encrypted with another key.
 	forged := append(bytes.Clone(wrapped[:1+kekIDSize]), otherWrapped[1+kekIDSize:]...)
 
 	tests := map[string]struct {
@@ -86,13 +86,13 @@ func TestUnwrapKeyringRefusesInvalidInput(t *testing.T) {
 	}
 }
 
-func TestKeyringNeedsName(t *testing.T) {
+func TestKeyringWithoutANameIsRefused(t *testing.T) {
 	if _, err := NewKeyring(""); err == nil {
 		t.Error("NewKeyring accepted an empty name")
 	}
 }
 
-func TestKeyringOpensOldValuesUntilTheirKeyIsRetired(t *testing.T) {
+func TestKeyringDecryptsOldValuesUntilTheirKeyIsRetired(t *testing.T) {
 	older := newTestKeyring(t, "data")
 	binding := Binding{Kind: "credential", ID: "x"}
 	seal := func(k *Keyring) []byte {
@@ -142,7 +142,7 @@ func TestKeyringOpensOldValuesUntilTheirKeyIsRetired(t *testing.T) {
 		t.Errorf("keys %d are left, want %d", retired.KeyIDs(), ids[1:])
 	}
 
-	// The earlier values stay as they were.
+	// Each step of a key rotation returns a new keyring, so the keyrings from the earlier steps must be unchanged.
 	if !slices.Equal(older.KeyIDs(), ids[:1]) || older.KeyID() != first || both.KeyID() != first {
 		t.Error("rotation modified an existing keyring, want only a modified copy")
 	}
@@ -217,7 +217,8 @@ func must(t *testing.T, change func(uint32) (*Keyring, error), id uint32) *Keyri
 	return keyring
 }
 
-// Tink also supports keys that call a remote server, or that put no key id into the ciphertext. A keyring must refuse those.
+// The crypto library Tink has many key types, and some of them call a remote server or put no key id into the ciphertext. A keyring must
+// accept only AES-256-GCM keys with a key id.
 func TestKeyringRefusesUnsupportedKeyTypes(t *testing.T) {
 	kek := newTestKEK(t)
 	for name, template := range map[string]*tinkpb.KeyTemplate{

@@ -187,7 +187,7 @@ func TestNodeSignatureVerifiesOnlyWithTheSignersCertificate(t *testing.T) {
 	}
 }
 
-func TestSignedMessageVerifiesAgainstTheKeyHash(t *testing.T) {
+func TestSignedMessageIsVerifiedWithTheHashOfTheSignersPublicKey(t *testing.T) {
 	key, err := NewNodeKey()
 	if err != nil {
 		t.Fatal(err)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/format"
 )
 
-func TestKeyringOpensTheValuesThatItSealed(t *testing.T) {
+func TestKeyringDecryptsTheValuesThatItEncrypted(t *testing.T) {
 	keyring := newTestKeyring(t, "data")
 	binding := Binding{Kind: "credential", ID: "accounting", Generation: 3}
 	for _, value := range []string{"", "x", canary, string(make([]byte, 1<<16))} {
@@ -43,7 +43,7 @@ func TestValueEncryptedForOneRecordCannotBeDecryptedForAnother(t *testing.T) {
 		{Kind: "credential", ID: "accounting"},
 		{Kind: "credential", ID: "crm", Generation: 1},
 		{Kind: "session", ID: "accounting", Generation: 1},
-		// These fields would be ambiguous if they were concatenated without their lengths.
+		// The following records would collide with other rows if their kind, id and generation were concatenated without length prefixes.
 		{Kind: "credentialaccounting", ID: "", Generation: 1},
 		{Kind: "", ID: "credentialaccounting", Generation: 1},
 		{Kind: "credentiala", ID: "ccounting", Generation: 1},
@@ -102,7 +102,7 @@ func TestDecryptionRefusesCorruptValues(t *testing.T) {
 	}
 }
 
-func TestOpenReportsAValueSealedByALaterVersion(t *testing.T) {
+func TestDecryptionReportsAValueInANewerFormatVersion(t *testing.T) {
 	keyring := newTestKeyring(t, "data")
 	sealed, err := keyring.Seal(SecretString(canary), Binding{Kind: "x"})
 	if err != nil {

@@ -64,7 +64,8 @@ func TestVerifyNodeAcceptsOnlyValidCertificatesOfATrustedCA(t *testing.T) {
 	node := issueTestNode(t, authority, voterA)
 	day := 24 * time.Hour
 
-	// An edge forges a voter's certificate: self-signed, signed by its own certificate, or with the real CA in the chain.
+	// An edge node tries to forge the certificate of a voter in three ways: it signs the certificate itself, acts as the certificate's CA, or
+	// adds the real CA to the chain. Each forgery must be refused.
 	edgeKey := newTestNodeKey(t)
 	selfSigned, err := edgeKey.SelfSigned(voterA, testNow)
 	if err != nil {
@@ -158,7 +159,7 @@ func TestVerifyNodeAcceptsOnlyValidCertificatesOfATrustedCA(t *testing.T) {
 	}
 }
 
-func TestExpiryErrorShowsTheValidityPeriod(t *testing.T) {
+func TestErrorForAnExpiredCertificateShowsItsValidityPeriod(t *testing.T) {
 	authority := newTestAuthority(t)
 	_, err := newTestTrust(t, authority).VerifyNode(chainOf(issueTestNode(t, authority, voterA)), testNow.Add(48*time.Hour))
 	for _, want := range []string{"sallyport://c1/voter/node-a", "2026-11-01T11:55:00Z", "2026-11-02T12:00:00Z", "2026-11-03T12:00:00Z"} {
@@ -168,7 +169,7 @@ func TestExpiryErrorShowsTheValidityPeriod(t *testing.T) {
 	}
 }
 
-func TestTrustAcceptsBothCAsOnlyDuringARotation(t *testing.T) {
+func TestOldAndNewCAAreBothTrustedOnlyDuringACARotation(t *testing.T) {
 	older, newer := newTestAuthority(t), newTestAuthority(t)
 	olderNode, newerNode := issueTestNode(t, older, voterA), issueTestNode(t, newer, voterA)
 	descriptor := Descriptor{Cluster: "c1", Node: "node-a", Role: RoleVoter, Region: "eu", URL: "https://a.example:8443", Index: 17}
@@ -211,7 +212,8 @@ func TestTrustAcceptsBothCAsOnlyDuringARotation(t *testing.T) {
 		}
 	}
 
-	// A join token may pin either CA. The pin matches only if that CA is in the chain and has signed the leaf.
+	// During a CA rotation, a join token may have the key hash (pin) of the old or the new CA. A pin must match only if its CA has signed the
+	// node's certificate. It is not enough that the CA appears in the chain.
 	chain := chainOf(newerNode, older.cert, newer.cert)
 	if ca, err := VerifyPin(chain, newer.Pin()); err != nil || !ca.Equal(newer.cert) {
 		t.Errorf("VerifyPin with the signing CA's pin did not return that CA (err %v)", err)
@@ -240,7 +242,7 @@ func TestNewTrustAcceptsOnlyValidCACertificates(t *testing.T) {
 	encode := func(kind string, der []byte) []byte {
 		return pem.EncodeToMemory(&pem.Block{Type: kind, Bytes: der})
 	}
-	// ca creates a forged CA that differs in one property.
+	// ca returns a CA certificate as PEM. The function change can edit the certificate before it is signed, to make it invalid.
 	ca := func(pub, private any, change func(*x509.Certificate)) []byte {
 		t.Helper()
 		template := &x509.Certificate{

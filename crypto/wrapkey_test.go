@@ -25,7 +25,8 @@ func newTestWrapKey(t testing.TB) *WrapKey {
 	return key
 }
 
-// wrapTest encrypts any bytes to a node, as WrapTo does with a keyring. That needs only the node's public key.
+// wrapTest encrypts arbitrary bytes with a node's public key, in the format in which WrapTo encrypts a keyring. Tests use it to make a
+// valid ciphertext with invalid content.
 func wrapTest(t testing.TB, publicKey []byte, name, node string, plain []byte) []byte {
 	t.Helper()
 	public, err := hpke.MLKEM768X25519().NewPublicKey(publicKey)

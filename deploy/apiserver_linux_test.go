@@ -21,8 +21,8 @@ import (
 
 const apiAudience = "https://kubernetes.default.svc.cluster.local"
 
-// apiServer is the part of the Kubernetes API that nodes use: TokenReview, and reading and patching ConfigMaps. It authorizes by the
-// release's RBAC objects. A request that these do not allow fails the test.
+// apiServer fakes the part of the Kubernetes API that nodes use: TokenReview, and reading and patching ConfigMaps. The test fails if a
+// node makes a request that the Helm chart's RBAC rules do not allow.
 type apiServer struct {
 	t *testing.T
 
@@ -40,7 +40,7 @@ type boundToken struct {
 
 func (b boundToken) username() string { return "system:serviceaccount:" + namespace + ":" + b.account }
 
-// apply installs or upgrades a release. Like Helm, it keeps the keys of a ConfigMap that the chart does not set.
+// apply stores the objects of a Helm release in the fake API server. Like Helm, it keeps the ConfigMap keys that the chart does not set.
 func (s *apiServer) apply(release manifest) {
 	for _, object := range all[*corev1.ConfigMap](release) {
 		s.updateConfigMap(object.Name, object.Data)
@@ -65,7 +65,8 @@ func (s *apiServer) configMap(name string) map[string]string {
 	return maps.Clone(s.configMaps[name])
 }
 
-// issue returns a JWT. Its signature is random: only this server verifies it, by looking it up.
+// issue returns a service account token for a pod. The token is a JWT with a random signature, which is enough because this fake server
+// verifies tokens by looking them up.
 func (s *apiServer) issue(account, pod string, request *corev1.ServiceAccountTokenProjection) string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -131,7 +132,7 @@ func (s *apiServer) route(verb, group, resource string, serve func(*http.Request
 		status, body := answer(r)
 		w.Header().Set("Content-Type", "application/json")
 		w.WriteHeader(status)
-		_ = json.NewEncoder(w).Encode(body) // The write fails if the pod has been stopped.
+		_ = json.NewEncoder(w).Encode(body) // The error is ignored, because the test may have stopped the pod that sent the request.
 	}
 }
 

@@ -26,7 +26,7 @@ func everything(t *testing.T) string {
 	return string(text)
 }
 
-func TestChartObjectsDecodeAndAreConsistent(t *testing.T) {
+func TestHelmChartRendersValidAndConsistentKubernetesObjects(t *testing.T) {
 	tests := map[string]struct {
 		release string
 		values  []string
@@ -66,7 +66,7 @@ func TestChartObjectsDecodeAndAreConsistent(t *testing.T) {
 	}
 }
 
-func TestBackupJobPrunesUnlessToldNotTo(t *testing.T) {
+func TestBackupCronJobPrunesOldBackupsUnlessPruningIsDisabled(t *testing.T) {
 	for values, want := range map[string]string{
 		`{}`: "14", `backup: {keep: 3}`: "3", `backup: {keep: 0}`: "", `backup: {keep: null}`: "", `backup: {fileName: latest}`: "",
 	} {
@@ -163,7 +163,7 @@ func serves(service *corev1.Service, pod labels.Set) bool {
 	return labels.SelectorFromSet(service.Spec.Selector).Matches(pod)
 }
 
-// containerPort resolves a port's name. It is 0 if the pod has no such port.
+// containerPort returns the number of the pod's port with the given name and protocol, or 0 if there is none.
 func containerPort(pod corev1.PodSpec, name intstr.IntOrString, protocol corev1.Protocol) uint16 {
 	for _, port := range pod.Containers[0].Ports {
 		if port.Name == name.StrVal && port.Protocol == protocol {
@@ -191,7 +191,7 @@ func TestVoterAndEdgeValuesOverrideSharedChartValues(t *testing.T) {
 	}
 }
 
-func TestVaultTokenFileIsMounted(t *testing.T) {
+func TestHelmChartMountsTheVaultTokenFile(t *testing.T) {
 	const variable, dir = "VAULT_KUBERNETES_TOKEN_FILE", "/var/run/secrets/sallyport/"
 	for values, want := range map[string]string{
 		`{}`:                   dir + `token for ""`,
@@ -228,7 +228,7 @@ func TestChartRefusesInvalidValues(t *testing.T) {
 		`backup: {claim: ""}`:           "backup.claim",
 		`backup: {tokenSecret: ""}`:     "backup.tokenSecret",
 		`admin: {public: true}`:         "networkPolicy.admins needs",
-		// The chart's schema accepts this value, so only the strict decoding of the rendered objects can refuse it.
+		// The chart's values schema does not catch this misspelling of runAsUser. The strict decoding of the rendered objects must catch it.
 		`securityContext: {runasuser: 1}`: "unknown field",
 	} {
 		if _, err := render("sallyport", everything(t), values); err == nil || !strings.Contains(err.Error(), want) {

@@ -71,7 +71,8 @@ func (c *compose) create(name string) *container {
 			dir = c.t.TempDir()
 			c.volumes[source] = dir
 		}
-		// A volume belongs to root, unless it is mounted, while empty, over a directory of the image.
+		// Docker gives a new volume the owner and mode of the image's directory that it is mounted over, which here applies to the data
+		// directory. Other volumes belong to root.
 		if target == dataDir {
 			check(c.t, os.Chown(dir, created.UID, created.GID))
 			check(c.t, os.Chmod(dir, 0o700))

@@ -26,7 +26,7 @@ const (
 	imageUser  = 65532
 )
 
-// container runs the program in a read-only root directory that contains only the program and its mounts.
+// container simulates a container: it runs sallyport in a read-only root directory that has only the executable and the mounts.
 type container struct {
 	Root     string
 	Hostname string
@@ -44,7 +44,7 @@ type mount struct {
 	ReadOnly       bool
 }
 
-// newContainer prepares a container with a new address. resolver is added to its resolv.conf.
+// newContainer prepares a container with a new IP address. The text in resolver is added to the container's /etc/resolv.conf.
 func (n *network) newContainer(hostname, resolver string, aliases ...string) *container {
 	program, err := filepath.Abs("../bin/sallyport")
 	check(n.t, err)
@@ -87,13 +87,14 @@ func (c *container) command(ctx context.Context, args []string) *exec.Cmd {
 	return cmd
 }
 
-// enterContainer runs in the child process that command prepares, and executes the program there. It returns only if it fails.
+// enterContainer runs in a child process of the test. It enters the container that the JSON in spec describes, and replaces the process
+// with sallyport. It returns only if it fails.
 func enterContainer(spec string) error {
 	var c container
 	if err := json.Unmarshal([]byte(spec), &c); err != nil {
 		return err
 	}
-	runtime.LockOSThread() // A network namespace applies to one thread.
+	runtime.LockOSThread() // Setns changes the network namespace of one thread only, so this goroutine must stay on its thread.
 	const netns = 3
 	if err := errors.Join(unix.Setns(netns, unix.CLONE_NEWNET), unix.Close(netns), unix.Sethostname([]byte(c.Hostname))); err != nil {
 		return fmt.Errorf("enter the namespaces: %w", err)
@@ -119,7 +120,7 @@ func enterContainer(spec string) error {
 	return unix.Exec(entrypoint, append([]string{entrypoint}, os.Args[2:]...), c.Env)
 }
 
-// exec runs the program until it exits, and returns its standard output.
+// exec runs a sallyport command in the container, waits for it to exit, and returns its standard output.
 func (c *container) exec(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(c.t.Context(), time.Minute)
 	defer cancel()
@@ -148,7 +149,8 @@ type process struct {
 	done     chan struct{}
 }
 
-// start runs the program in the background. The test fails if it exits by itself: a restart would hide the reason.
+// start runs sallyport in the container in the background. If the process exits unexpectedly, the test fails. It is not restarted as a
+// real container would be, because that would hide a crash.
 func (c *container) start(args []string) *process {
 	log, err := os.Create(filepath.Join(c.t.TempDir(), "log"))
 	check(c.t, err)
@@ -182,7 +184,7 @@ func (p *process) output() string {
 
 func (p *process) kill() {
 	p.stopping.Store(true)
-	_ = p.cmd.Process.Kill() // Kill fails if the process has already exited.
+	_ = p.cmd.Process.Kill() // The error is ignored, because the process may have exited already.
 	<-p.done
 }
 

@@ -14,7 +14,7 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// kubernetes simulates a cluster that runs a release of the chart. Its controllers act only when the test calls them.
+// kubernetes simulates a Kubernetes cluster in which the Helm chart is installed. Pods are created and deleted only when the test asks.
 type kubernetes struct {
 	*network
 	api      *apiServer
@@ -55,7 +55,8 @@ func (k *kubernetes) upgrade(values ...string) {
 	k.reconcile()
 }
 
-// reconcile creates missing pods at once, deletes surplus ones, then replaces outdated ones one by one. It returns when all are ready.
+// reconcile simulates the StatefulSet controller. It creates all missing pods, deletes surplus ones, and then replaces outdated ones one
+// by one. It returns when all pods are ready.
 func (k *kubernetes) reconcile() {
 	k.t.Helper()
 	k.createMissing()
@@ -112,7 +113,7 @@ func (k *kubernetes) waitReady() {
 	}
 }
 
-// deletePod stops a pod gracefully. The preStop hook is not run, but its duration is taken from the grace period.
+// deletePod stops a pod gracefully. The preStop hook is not run, but its duration is subtracted from the grace period.
 func (k *kubernetes) deletePod(name string) {
 	k.t.Helper()
 	p := k.pods[name]

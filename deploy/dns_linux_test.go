@@ -8,7 +8,7 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// serveDNS answers the containers' DNS queries with the addresses from lookup. A name without addresses is reported as unknown.
+// serveDNS starts a DNS server for the containers. It answers with the addresses that the function lookup returns, or else with NXDOMAIN.
 func (n *network) serveDNS(lookup func(name string) []netip.Addr) {
 	conn, err := net.ListenPacket("udp", netip.AddrPortFrom(n.host, 53).String())
 	check(n.t, err)
@@ -28,7 +28,7 @@ func (n *network) serveDNS(lookup func(name string) []netip.Addr) {
 			if err != nil {
 				n.t.Error(err)
 			}
-			_, _ = conn.WriteTo(answer, from) // The write may fail if the container has been stopped.
+			_, _ = conn.WriteTo(answer, from) // The error is ignored, because the test may have stopped the container that sent the query.
 		}
 	}()
 }

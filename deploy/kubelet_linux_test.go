@@ -101,7 +101,7 @@ func (k *kubernetes) volume(p *pod, v corev1.Volume) string {
 	}
 	dir := k.t.TempDir()
 	for name, content := range files {
-		// As with the kubelet, the files belong to root and are reached through links.
+		// The volume is laid out as the kubelet does it: each file belongs to root, is stored in ..data, and is reached through a symbolic link.
 		writeFile(k.t, filepath.Join(dir, "..data", name), content, fs.FileMode(*cmp.Or(mode, new(int32(0o644)))))
 		check(k.t, os.Symlink(filepath.Join("..data", name), filepath.Join(dir, name)))
 	}
@@ -145,7 +145,7 @@ func (k *kubernetes) project(p *pod, v corev1.Volume) map[string]string {
 	return files
 }
 
-// claim returns the directory of a persistent volume. A new one looks like a new ext4 file system.
+// claim returns the directory that backs a persistent volume claim. A new directory contains lost+found, as a new ext4 volume does.
 func (k *kubernetes) claim(name string, security *corev1.PodSecurityContext) string {
 	if k.claims[name] == "" {
 		k.claims[name] = k.t.TempDir()
@@ -175,7 +175,7 @@ func applyFSGroup(dir string, group int, bits fs.FileMode) error {
 	})
 }
 
-// ready runs the pod's probes.
+// ready returns nil if the pod passes its startup and readiness probes.
 func (p *pod) ready() error {
 	spec := p.Spec.Containers[0]
 	for _, probe := range []*corev1.Probe{spec.StartupProbe, spec.ReadinessProbe} {

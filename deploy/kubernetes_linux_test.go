@@ -54,7 +54,8 @@ func newKeySecret() map[string]string {
 	return map[string]string{"node.key": "sallyport-kek-v1:" + base64.StdEncoding.EncodeToString(key)}
 }
 
-// signIn makes a user who trusts the TLS Secret if the pods mount it, and otherwise the cluster's CA.
+// signIn sets up i.user, who runs admin commands against the cluster. The user trusts the CA of the TLS Secret if the pods mount that
+// Secret, and otherwise the cluster's own CA.
 func (i *installation) signIn() {
 	var ca string
 	eventually(i.t, "the cluster's CA", func() error {
@@ -69,7 +70,8 @@ func (i *installation) signIn() {
 	i.user = newUser(i.newContainer("user", podResolver), i.pods[voter0].container, ca, "https://"+adminHost)
 }
 
-// verify checks that every pod is a member that serves calls, and that exactly the pods in fresh have new node ids.
+// verify checks that every pod is a cluster member and serves calls. The parameter fresh names the pods that must have got new node ids
+// since the last check. All other pods must have kept theirs.
 func (i *installation) verify(fresh ...string) {
 	i.t.Helper()
 	ids := waitMembers(i.pods[voter0].container, i.podNames())
@@ -83,7 +85,7 @@ func (i *installation) verify(fresh ...string) {
 	i.user.call("https://" + serviceHost)
 }
 
-// backUp runs the CronJob and opens its archive with the voters' key.
+// backUp runs the chart's backup CronJob, and checks that the resulting archive can be decrypted with the voters' node key.
 func (i *installation) backUp() {
 	i.t.Helper()
 	i.secrets["backup-token"] = map[string]string{"token": i.user.admin("token", "issue", "--admin", "backup", "--ttl", "365d") + "\n"}
@@ -135,7 +137,8 @@ func TestPodsRejoinWithNewAddresses(t *testing.T) {
 	}
 }
 
-// Pod 0 finds an empty ConfigMap and at first reaches no peer, just as at the first installation. It must still not bootstrap.
+// After a reinstall, pod 0 has lost its volume, the CA's ConfigMap is empty, and at first no other pod is reachable. That looks like a
+// first installation, but pod 0 must join the existing cluster instead of creating a new one.
 func TestPod0DoesNotBootstrapASecondCluster(t *testing.T) {
 	i := install(t, 8)
 
@@ -169,7 +172,8 @@ func TestNumberOfVotersCanBeChanged(t *testing.T) {
 	i.verify(added...)
 	i.user.callNode("gateway.example", i.pods[voter0].addr)
 
-	// The steps follow the manual's order, because a rolling update while two of five voters are gone would lose the quorum.
+	// As the manual says, the surplus voters are removed from the cluster before the Helm upgrade. The upgrade restarts each pod, and a
+	// restart while two of five voters are missing would lose the quorum.
 	step(t, "scale down")
 	for _, name := range slices.Backward(added) {
 		i.deletePod(name)
@@ -201,7 +205,8 @@ func TestBackupRestoresALostCluster(t *testing.T) {
 		if leader < 0 {
 			return errors.Join(errors.New("there is no leader"), err)
 		}
-		i.user.write("/etc/hosts", i.pods[list[leader].name()].addr.String()+" localhost\n") // for kubectl port-forward
+		// Pointing localhost at the leader's pod simulates `kubectl port-forward`.
+		i.user.write("/etc/hosts", i.pods[list[leader].name()].addr.String()+" localhost\n")
 		_, err = i.user.exec(append(restore, "--addr", "https://localhost:8443")...)
 		return err
 	})

@@ -13,7 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The test binary starts itself again under these names.
+// The test binary runs itself as a child process with one of these names as os.Args[0], from which TestMain chooses the child's role.
 const (
 	asSandbox   = "deploy-sandbox"
 	asContainer = "deploy-container"
@@ -37,9 +37,11 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runSandbox runs the tests in new namespaces, so that no packet leaves them and no process, mount or link outlives them.
+// runSandbox runs the tests in new Linux namespaces, so that they cannot reach the real network, and leave no process,
+// mount or network interface behind.
 func runSandbox() error {
-	runtime.LockOSThread() // Pdeathsig is sent when the thread that started the child exits.
+	// The thread must stay alive, because Linux kills the child (Pdeathsig) as soon as the thread that started it exits.
+	runtime.LockOSThread()
 	cmd := exec.Command("/proc/self/exe", os.Args[1:]...)
 	cmd.Args[0] = asSandbox
 	cmd.Stdout = os.Stdout
@@ -67,7 +69,8 @@ func prepareSandbox() error {
 
 const rootlessVariable = "DEPLOY_TEST_ROOTLESS"
 
-// mapped returns the user or group id that represents id in the sandbox. Without root, the sandbox has only one id.
+// mapped translates a container's user or group id to one that exists in the tests' namespaces. If the tests do not run
+// as root, only the id 0 exists there.
 func mapped(id int64) int {
 	if os.Getenv(rootlessVariable) != "" {
 		return 0
@@ -75,7 +78,7 @@ func mapped(id int64) int {
 	return int(id)
 }
 
-// eventually waits until try succeeds.
+// eventually calls the function try until it returns nil, and fails the test after two minutes.
 func eventually(t *testing.T, what string, try func() error) {
 	t.Helper()
 	deadline := time.Now().Add(2 * time.Minute)

@@ -28,7 +28,8 @@ func members(node *container) ([]member, error) {
 	return list.Items, err
 }
 
-// waitMembers waits until a node knows exactly these members, all alive and the voters with their votes. It returns their ids by name.
+// waitMembers waits until a node lists exactly the named cluster members, all of them are alive, and all except the edges can vote. It
+// returns their node ids by name.
 func waitMembers(node *container, names []string) (ids map[string]string) {
 	node.t.Helper()
 	eventually(node.t, fmt.Sprint("the members ", names), func() error {

@@ -12,7 +12,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// network is a bridge for containers. The test's own servers listen on addresses of the bridge.
+// network is a Linux network bridge that connects the test's containers. The test's own servers listen on IP addresses of the bridge.
 type network struct {
 	t      *testing.T
 	bridge *netlink.Bridge
@@ -20,11 +20,12 @@ type network struct {
 	last   netip.Addr // the address that was assigned last; addresses are never reused
 }
 
-// newNetwork creates 10.subnet.0.0/16. Tests that run in parallel need different subnets.
+// newNetwork creates a bridge for the IP range 10.N.0.0/16, where N is subnet. Tests that run in parallel need different values of N.
 func newNetwork(t *testing.T, subnet byte) *network {
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name = fmt.Sprint("br", subnet)
-	attrs.HardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, subnet} // Without a fixed address, the bridge's changes with its ports.
+	// The MAC address is fixed, because Linux would otherwise change it when containers are attached to the bridge or detached.
+	attrs.HardwareAddr = net.HardwareAddr{2, 0, 0, 0, 0, subnet}
 	n := &network{t: t, bridge: &netlink.Bridge{LinkAttrs: attrs}, last: netip.AddrFrom4([4]byte{10, subnet, 0, 0})}
 	check(t, netlink.LinkAdd(n.bridge))
 	t.Cleanup(func() { check(t, netlink.LinkDel(n.bridge)) })
@@ -32,14 +33,14 @@ func newNetwork(t *testing.T, subnet byte) *network {
 	return n
 }
 
-// addAddress gives the bridge another address.
+// addAddress assigns the next free IP address to the network bridge, so that one of the test's servers can listen on it.
 func (n *network) addAddress() netip.Addr {
 	n.last = n.last.Next()
 	check(n.t, linkUp(n.bridge.Name, n.last))
 	return n.last
 }
 
-// endpoint is a network namespace that is attached to the bridge.
+// endpoint is a container's network namespace, with its IP address and its connection to the test's network bridge.
 type endpoint struct {
 	addr  netip.Addr
 	netns *os.File
@@ -80,7 +81,7 @@ func (n *network) attach() *endpoint {
 	return e
 }
 
-// detach takes an address off the network: packets to it get no answer.
+// detach disconnects a container from the network, so that packets to its address get no answer.
 func (n *network) detach(e *endpoint) {
 	if e.link != nil {
 		check(n.t, netlink.LinkDel(e.link))
@@ -102,7 +103,7 @@ func linkUp(name string, addrs ...netip.Addr) error {
 	return netlink.LinkSetUp(link)
 }
 
-// onOwnThread runs do on a thread that is not used again, so that do may change its namespaces.
+// onOwnThread calls a function on an OS thread that is discarded afterwards, so that the function can safely switch Linux namespaces.
 func onOwnThread(do func() error) error {
 	done := make(chan error)
 	go func() {

@@ -10,7 +10,7 @@ import (
 // access describes a request that RBAC allows or denies. The namespace is empty for cluster-scoped resources.
 type access struct{ verb, group, resource, namespace, name string }
 
-// allowed reports whether the release's bindings grant a service account that access.
+// allowed reports whether the RBAC roles and bindings in the rendered chart let a service account make the given request.
 func allowed(m manifest, account string, a access) bool {
 	subject := rbacv1.Subject{Kind: rbacv1.ServiceAccountKind, Name: account, Namespace: namespace}
 	var rules []rbacv1.PolicyRule

@@ -25,7 +25,8 @@ const namespace = "mcp"
 // manifest holds the Kubernetes objects that the chart renders for a release.
 type manifest []metav1.Object
 
-// render does what `helm template` does. Later values take precedence. Unknown and duplicate fields in an object are errors.
+// render renders the chart as `helm template` does. Each element of values is a YAML document that overrides the earlier ones. An unknown
+// or duplicate field in a rendered object is an error.
 func render(release string, values ...string) (manifest, error) {
 	chart, err := loader.Load("helm")
 	if err != nil {
@@ -84,7 +85,7 @@ func decode(text string) (objects manifest, err error) {
 	}
 }
 
-// all returns the objects of one type.
+// all returns the rendered Kubernetes objects of type T.
 func all[T metav1.Object](m manifest) (found []T) {
 	for _, object := range m {
 		if typed, ok := object.(T); ok {
@@ -94,7 +95,7 @@ func all[T metav1.Object](m manifest) (found []T) {
 	return found
 }
 
-// named returns the object of that type and name, or nil.
+// named returns the rendered Kubernetes object of type T with the given name, or nil if there is none.
 func named[T metav1.Object](m manifest, name string) (none T) {
 	for _, object := range all[T](m) {
 		if object.GetName() == name {

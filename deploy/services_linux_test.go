@@ -14,7 +14,8 @@ import (
 	corev1 "k8s.io/api/core/v1"
 )
 
-// dnsLag is how far DNS is behind the pods. As in Kubernetes, a new pod's name is first unknown or has its predecessor's address.
+// dnsLag is how long the simulated DNS takes to notice that a pod was created or deleted. Until then, as in Kubernetes, a new pod's name
+// is unknown or resolves to the pod that it replaced.
 const dnsLag = 2 * time.Second
 
 // services simulates the cluster's DNS and, for TCP, kube-proxy.

@@ -12,14 +12,14 @@ import (
 	"k8s.io/client-go/util/cert"
 )
 
-// newCertificate returns, as PEM, a certificate followed by that of its new CA, and its key.
+// newCertificate creates a new CA and a server certificate for the given hosts. It returns the chain and the server's key as PEM.
 func newCertificate(t *testing.T, host string, more ...string) (chain, key string) {
 	chainPEM, keyPEM, err := cert.GenerateSelfSignedCertKey(host, nil, more)
 	check(t, err)
 	return string(chainPEM), string(keyPEM)
 }
 
-// serveTLS serves HTTPS on a new address of the bridge. Its results include the certificate that clients must trust.
+// serveTLS starts an HTTPS server on the containers' network. It returns the server's IP address and the CA that clients must trust.
 func (n *network) serveTLS(handler http.Handler) (addr netip.Addr, ca string) {
 	addr = n.addAddress()
 	chain, key := newCertificate(n.t, addr.String())
@@ -29,7 +29,7 @@ func (n *network) serveTLS(handler http.Handler) (addr netip.Addr, ca string) {
 	check(n.t, err)
 	server := &http.Server{
 		Handler: handler, TLSConfig: &tls.Config{Certificates: []tls.Certificate{pair}},
-		ErrorLog: log.New(io.Discard, "", 0), // clients are killed during handshakes
+		ErrorLog: log.New(io.Discard, "", 0), // The error log is discarded, because the tests kill pods in the middle of TLS handshakes.
 	}
 	go func() { _ = server.ServeTLS(listener, "", "") }()
 	n.t.Cleanup(func() { server.Close() })

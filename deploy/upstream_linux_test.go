@@ -37,7 +37,7 @@ func newUpstream(n *network) upstream {
 	return upstream{addr, ca, key}
 }
 
-// resources returns the YAML that lets the agent Tester call the upstream. It includes the upstream's CA unless nodes already trust it.
+// resources returns the YAML that lets the agent "Tester" call the upstream. ca is the upstream's CA, or empty if nodes already trust it.
 func (u upstream) resources(ca string) string {
 	return fmt.Sprintf(`apiVersion: sallyport/v1
 kind: Upstream

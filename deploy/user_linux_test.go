@@ -6,13 +6,13 @@ import (
 	"strings"
 )
 
-// user runs the command line in a container of its own.
+// user simulates an operator who runs sallyport commands in a separate container.
 type user struct {
 	*container
 	adminURL string
 }
 
-// newUser gets an owner's token from a voter, as the manual says.
+// newUser sets up the container own for admin commands. As the manual describes, it issues the admin token inside a voter's container.
 func newUser(own, voter *container, ca, adminURL string) user {
 	own.Env = []string{"HOME=/home", "SALLYPORT_CACERT=/ca.pem"}
 	own.write("/ca.pem", ca)
@@ -20,7 +20,8 @@ func newUser(own, voter *container, ca, adminURL string) user {
 	return user{own, adminURL}
 }
 
-// admin repeats a command until it succeeds: the node that answers may not have the latest write yet.
+// admin runs a sallyport command with the admin token. It retries until the command succeeds, because the node that answers may not have
+// replicated the latest write yet.
 func (u user) admin(args ...string) (out string) {
 	u.t.Helper()
 	eventually(u.t, "an admin command", func() (err error) {
@@ -53,7 +54,8 @@ func (u user) call(url string) {
 	})
 }
 
-// callNode calls one node under the host name that clients use, which its certificate must have.
+// callNode calls a tool at one specific node. It uses the gateway's public host name, so the node's certificate must be
+// valid for that name.
 func (u user) callNode(host string, node netip.Addr) {
 	u.t.Helper()
 	u.write("/etc/hosts", fmt.Sprintln(node, host))

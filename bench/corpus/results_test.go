@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// Results that compress better than real ones would flatter the figures for slow links.
+// The benchmarks' sample tool results must not compress better than real ones, or the gateway would seem too fast on slow networks.
 func TestSampleToolResultsCompressAboutFourfold(t *testing.T) {
 	for _, shape := range Shapes() {
 		result := Result(shape, 200_000)

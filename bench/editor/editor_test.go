@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// startNode starts a server that lists two tools on two pages. Its tool "broken" fails. firstMeta has the members of the first
-// page's _meta.
+// startNode starts a fake gateway node whose tool list has two pages with one tool each. Calls of the tool "broken" fail. The parameter
+// firstMeta gives the JSON fields of the first page's _meta.
 func startNode(t *testing.T, firstMeta ...string) *httptest.Server {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
@@ -43,7 +43,8 @@ func startNode(t *testing.T, firstMeta ...string) *httptest.Server {
 	return s
 }
 
-// runEditor runs an editor that expects a number of tools, and returns the channel on which it reports its lists.
+// runEditor starts a simulated editor that expects the given number of tools. For each tool list that the editor fetches, the returned
+// channel receives nil, or an error that says what is wrong with the list.
 func runEditor(t *testing.T, isModern bool, tools int, nodes ...*httptest.Server) (*Editor, <-chan error) {
 	roots := x509.NewCertPool()
 	var origins []string
@@ -88,14 +89,14 @@ func TestSimulatedEditorFailsOverToAnotherNode(t *testing.T) {
 	}
 }
 
-func TestIncompleteListIsReportedWithItsReason(t *testing.T) {
+func TestSimulatedEditorReportsWhyAToolListIsIncomplete(t *testing.T) {
 	e, lists := runEditor(t, true, 3, startNode(t))
 	if err := <-lists; err == nil || !strings.Contains(err.Error(), `2 of 3 tools: ["crm"]`) || e.IsReady() {
 		t.Errorf("shortfall = %v and ready = %t, want the counts and the gateway's reason, and not ready", err, e.IsReady())
 	}
 }
 
-func TestOutdatedToolListIsReportedButLeavesTheEditorReady(t *testing.T) {
+func TestSimulatedEditorReportsAnOutdatedToolListButStaysReady(t *testing.T) {
 	e, lists := runEditor(t, true, 2, startNode(t, `"sallyport/outdated":{"wiki":"late"}`))
 	if err := <-lists; err == nil || !strings.Contains(err.Error(), `{"wiki":"late"}`) || !e.IsReady() {
 		t.Errorf("shortfall = %v and ready = %t, want the gateway's reason, and ready", err, e.IsReady())

@@ -24,13 +24,14 @@ type fake func(context.Context) error
 func (f fake) Do(ctx context.Context) error { return f(ctx) }
 func (fake) Close()                         {}
 
-func TestRunCountsFailuresByClass(t *testing.T) {
+func TestLoadGeneratorCountsFailedCallsByCause(t *testing.T) {
 	var calls atomic.Int64
 	o, err := Run(t.Context(), Plan{
 		Connections: 2, Workers: 4, Length: 300 * time.Millisecond,
 		Connect: func(context.Context, int) (Conn, error) {
 			return fake(func(context.Context) error {
-				if n := calls.Add(1); n > 2 && n%3 == 0 { // The first call on each connection only tests that connection.
+				// Every third call fails. The first two calls must succeed, because Run uses them to test its two connections.
+				if n := calls.Add(1); n > 2 && n%3 == 0 {
 					return &StatusError{Status: 503}
 				}
 				time.Sleep(time.Millisecond)
@@ -50,7 +51,7 @@ func TestRunCountsFailuresByClass(t *testing.T) {
 	}
 }
 
-func TestLatencyIncludesQueueingAtAFixedRate(t *testing.T) {
+func TestFixedRateLoadCountsQueueingTimeAsLatency(t *testing.T) {
 	var slow atomic.Bool
 	o, err := Run(t.Context(), Plan{
 		Connections: 1, Workers: 1, Rate: 100, Length: time.Second,
@@ -95,7 +96,7 @@ func TestLoadClientClassifiesFailedCalls(t *testing.T) {
 		url, token, protocol string
 		roots                *x509.CertPool
 		legacy               bool
-		want                 string // class of the failure, empty for none
+		want                 string // want is the expected category of the failure, or empty if the call must succeed.
 	}{
 		{server.URL, "good", "h1", roots, false, ""},
 		{server.URL, "good", "h2", roots, true, ""},
@@ -132,7 +133,7 @@ func closedPort(t *testing.T) string {
 	return ln.Addr().String()
 }
 
-func TestRunFailsEarlyIfAConnectionFails(t *testing.T) {
+func TestLoadGeneratorFailsEarlyIfAConnectionFails(t *testing.T) {
 	broken := errors.New("x")
 	_, err := Run(t.Context(), Plan{Connections: 1, Workers: 1, Length: time.Hour, Connect: func(context.Context, int) (Conn, error) {
 		return fake(func(context.Context) error { return broken }), nil
@@ -152,7 +153,7 @@ type countedConn struct{ open *atomic.Int64 }
 func (countedConn) Do(context.Context) error { return nil }
 func (c countedConn) Close()                 { c.open.Add(-1) }
 
-func TestConnectionsAreReusedAcrossRunsWithAFixedCallCount(t *testing.T) {
+func TestLoadGeneratorReusesConnectionsAcrossRunsOfAFixedNumberOfCalls(t *testing.T) {
 	var open atomic.Int64
 	plan := Plan{
 		Connections: 2, Workers: 4, Calls: 3, Length: time.Hour, Kept: new(Kept),
@@ -175,7 +176,7 @@ func TestConnectionsAreReusedAcrossRunsWithAFixedCallCount(t *testing.T) {
 	}
 }
 
-func TestEveryProtocolAsksForGzipAndDecompresses(t *testing.T) {
+func TestLoadClientRequestsAndDecodesGzipOverEveryHTTPVersion(t *testing.T) {
 	const size = 100_000
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Accept-Encoding") != "gzip" {

@@ -42,7 +42,8 @@ func TestReverseProxyReadsTheRequestAfterTheResponseHasBegun(t *testing.T) {
 	}
 }
 
-// The reverse proxy is the baseline. If it allocated a buffer for each response, every ratio would favour the gateway.
+// The benchmarks compare the gateway with this plain reverse proxy. If the proxy wasted time on a new buffer for each response, the
+// gateway would look better than it is.
 func TestReverseProxyReusesItsBuffers(t *testing.T) {
 	proxy := newReverseProxy(&url.URL{Scheme: "http", Host: "upstream.example"}, nil)
 	proxy.Transport = emptyResults{}

@@ -96,12 +96,13 @@ func TestMedianReturnsTheMiddleValue(t *testing.T) {
 	}
 }
 
-func TestBenchmarkRatioIgnoresSlowdownBetweenRounds(t *testing.T) {
+func TestRatioOfTwoBenchmarkTargetsIsUnaffectedWhenTheMachineSlowsDown(t *testing.T) {
 	r := &Report{}
 	for _, slow := range []float64{1, 10, 100} {
 		r.Runs = append(r.Runs, &Run{Scenario: "s", Target: "a", PerSecond: 3 * slow}, &Run{Scenario: "s", Target: "b", PerSecond: 2 * slow})
 	}
-	r.Runs = append(r.Runs, &Run{Scenario: "s", Target: "a", PerSecond: 1000}) // a round that ended early
+	// This last round measured only the target "a", as if the benchmark had been interrupted. The ratio of "a" to "b" must ignore it.
+	r.Runs = append(r.Runs, &Run{Scenario: "s", Target: "a", PerSecond: 1000})
 	if got := r.Ratio("s", "a", "b", PerSecond); got != 1.5 {
 		t.Errorf("Ratio = %v, want 1.5", got)
 	}
@@ -110,7 +111,7 @@ func TestBenchmarkRatioIgnoresSlowdownBetweenRounds(t *testing.T) {
 	}
 }
 
-func TestReportCanIncludeTheResultsOfAnotherProcess(t *testing.T) {
+func TestBenchmarkReportCanIncludeTheResultsOfAnotherProcess(t *testing.T) {
 	dir, theirs := t.TempDir(), sample(t)
 	theirs.Tables = []*Table{{Title: "latency"}}
 	theirs.Goals = []Goal{{Name: "upload"}}

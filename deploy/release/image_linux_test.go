@@ -34,7 +34,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// podmanExec stands in for the manual's podman exec, so that the test needs no container engine.
+// podmanExec simulates the `podman exec` command of the installation guide, so that the test needs no container engine.
 func podmanExec(args []string) error {
 	known := strings.Fields("exec -i -e SALLYPORT_TOKEN sallyport sallyport")
 	if len(args) < len(known) || !slices.Equal(args[:len(known)], known) {
@@ -62,7 +62,7 @@ func TestContainerImageRunsAsNonRoot(t *testing.T) {
 	if owner := files["var/lib/sallyport"].Sys.(*tar.Header).Uid; config.User != "65532:65532" || owner != 65532 {
 		t.Fatalf("the image runs as %s and its data directory belongs to %d, want 65532", config.User, owner)
 	}
-	// Container runtimes set HOME from /etc/passwd.
+	// The test sets HOME itself. A real container runtime would take it from the image's /etc/passwd.
 	c := container{newRoot(t), append(config.Env, "HOME="+dataDir)}
 	c.Root.unpack(t, files)
 	if !x509.NewCertPool().AppendCertsFromPEM(read(t, c.Root.path("/etc/ssl/certs/ca-certificates.crt"))) {

@@ -35,7 +35,7 @@ func pageScript(t *testing.T, page, heading string) string {
 	return strings.NewReplacer("\\\n", "", "amd64", runtime.GOARCH).Replace(script.String())
 }
 
-// cut splits the manual at a text that the test depends on.
+// cut is strings.Cut for text from the manual. It fails the test if the separator is missing, which means that the manual has changed.
 func cut(t *testing.T, text, at string) (before, after string) {
 	t.Helper()
 	before, after, ok := strings.Cut(text, at)
@@ -45,7 +45,7 @@ func cut(t *testing.T, text, at string) (before, after string) {
 	return before, after
 }
 
-// takeLine returns the rest of the line that has prefix, and the lines after it.
+// takeLine finds the given prefix in a script. It returns the remainder of that line, and all the following lines.
 func takeLine(t *testing.T, script, prefix string) (line, rest string) {
 	t.Helper()
 	_, rest = cut(t, script, prefix)
@@ -70,12 +70,13 @@ func run(t *testing.T, cmd *exec.Cmd) string {
 	return string(out)
 }
 
-// startNode waits until the node serves. If it exits instead, the error has its log.
+// startNode runs cmd and waits until the node is serving. If the node exits instead, the returned error includes the node's log.
 func startNode(t *testing.T, cmd *exec.Cmd) (stop func(), err error) {
 	stderr, err := cmd.StderrPipe()
 	check(t, err)
 	check(t, cmd.Start())
-	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() }) // Both calls fail if the node has already stopped.
+	// The errors of Kill and Wait are ignored, because the test may have stopped the node already.
+	t.Cleanup(func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	var log strings.Builder
 	for lines := bufio.NewScanner(io.TeeReader(stderr, &log)); lines.Scan(); {
 		if strings.Contains(lines.Text(), "serving at") {
@@ -89,7 +90,7 @@ func startNode(t *testing.T, cmd *exec.Cmd) (stop func(), err error) {
 	return nil, fmt.Errorf("the node did not start (%v):\n%s", cmd.Wait(), &log)
 }
 
-// firstCall runs the quick start's commands for a first call, against a test MCP server instead of the reader's own.
+// firstCall runs the quick start's commands that add an MCP server and call its tool. It starts that MCP server itself.
 func firstCall(t *testing.T, shell func(script string) string) {
 	type person struct {
 		Name string `json:"name"`

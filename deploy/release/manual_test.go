@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// wantWholeManual checks that the archives and the package have every page and picture, and that their links work.
+// wantWholeManual checks that the release's tar, zip and deb files contain every page and picture of the manual, with working links.
 func wantWholeManual(t *testing.T, r release) {
 	const linux = "sallyport_1.2.3-rc.1_linux_amd64"
 	windows, err := zip.OpenReader(filepath.Join(r.out, "sallyport_1.2.3-rc.1_windows_amd64.zip"))
@@ -23,7 +23,8 @@ func wantWholeManual(t *testing.T, r release) {
 	for _, c := range []struct {
 		name, docs string
 		files      fs.FS
-		alerts     string // each format has the alert rules in another place, or lacks them
+		// alerts is the expected target of the manual's link to the Prometheus alert rules, which depends on the package format.
+		alerts string
 	}{
 		{"tar", linux + "/docs", untar(t, gunzip(t, bytes.NewReader(read(t, r.out, linux+".tar.gz")))), "../../" + alertsFile},
 		{"zip", "docs", windows, homepage + "/blob/HEAD/" + alertsFile},

@@ -84,7 +84,8 @@ func TestDebianPackageInstallsAndRunsANode(t *testing.T) {
 	check(t, os.Rename(r.path(dataDir), r.path("/disk")))
 	_, err = startUnit(t, r)
 	wantText(t, fmt.Sprint(err), "--bootstrap")
-	check(t, os.Remove(r.path(dataDir))) // Remove fails unless the data directory is still empty.
+	// This also checks that the failed start wrote nothing to the data directory, because os.Remove refuses a directory that is not empty.
+	check(t, os.Remove(r.path(dataDir)))
 	check(t, os.Rename(r.path("/disk"), r.path(dataDir)))
 
 	t.Log("a purge keeps the key")
@@ -94,7 +95,7 @@ func TestDebianPackageInstallsAndRunsANode(t *testing.T) {
 	read(t, r.path(dataDir), "node.key")
 }
 
-// prepareUnit reads an installed unit, and creates its state directory.
+// prepareUnit reads an installed systemd unit and creates its StateDirectory. It returns the unit's settings and its user.
 func prepareUnit(t *testing.T, r root, name string) (map[string]string, user) {
 	unit := map[string]string{}
 	for line := range strings.Lines(string(read(t, r.path("/usr/lib/systemd/system"), name))) {
@@ -112,7 +113,7 @@ func prepareUnit(t *testing.T, r root, name string) (map[string]string, user) {
 	return unit, u
 }
 
-// startUnit starts the installed unit as systemd would, but without systemd's sandbox.
+// startUnit starts the installed sallyport.service as systemd would, but without systemd's sandbox.
 func startUnit(t *testing.T, r root) (stop func(), err error) {
 	unit, u := prepareUnit(t, r, "sallyport.service")
 	file, optional := strings.CutPrefix(unit["EnvironmentFile"], "-")

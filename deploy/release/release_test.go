@@ -17,7 +17,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/v1/validate"
 )
 
-// buildStandIn builds a release from a new source tree, whose files have the given mode.
+// buildStandIn builds a release in which a small stub program replaces sallyport. It builds from a temporary source
+// tree, whose files have the given mode.
 func buildStandIn(t *testing.T, platforms string, mode fs.FileMode) release {
 	r := release{source: t.TempDir(), out: t.TempDir(), version: "1.2.3-rc.1", date: time.Unix(1700000000, 0).UTC()}
 	copies := map[string]string{mainPackage: "testdata/standin", "deploy": "..", "docs": "../../docs"}
@@ -76,7 +77,7 @@ func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 			control, deb := openDeb(t, filepath.Join(r.out, name+".deb"))
 			wantText(t, string(control["control"].Data), "Architecture: "+p.arch, "Version: 1.2.3~rc.1-1")
 			wantText(t, string(control["conffiles"].Data), "/etc/sallyport/node.yaml")
-			// The header of an RPM is not compressed, and has the digest of each file.
+			// An RPM's header is uncompressed and lists the SHA-256 of each file, so a text search shows whether the RPM has the right binary.
 			rpmArch := map[string]string{"amd64": "x86_64", "arm64": "aarch64"}[p.arch]
 			wantText(t, string(read(t, r.out, name+".rpm")), rpmArch, fmt.Sprintf("%x", sha256.Sum256(binary)))
 			tag, config, image := openImage(t, filepath.Join(r.out, "sallyport_1.2.3-rc.1_image.oci.tar"), p.arch)
@@ -130,7 +131,7 @@ func TestImageForOnePlatformIsAlsoADockerArchive(t *testing.T) {
 	check(t, validate.Image(image))
 }
 
-func TestUnknownPlatformsAreRefused(t *testing.T) {
+func TestReleaseBuildRefusesUnknownPlatforms(t *testing.T) {
 	for _, list := range []string{"", "linux", "linux/amd64 plan9/386"} {
 		_, err := parsePlatforms(list)
 		wantText(t, fmt.Sprint(err), "choose from linux/amd64")

@@ -20,11 +20,12 @@ const (
 	systemPath       = "/usr/sbin:/usr/bin:/sbin:/bin"
 )
 
-// rootless reports that only one user id exists. A process can still run under any id, but then owns every file.
+// rootless reports whether the tests were started without root. They then run in a user namespace with a single user
+// id, so every process owns every file.
 func rootless() bool { return os.Getenv(isolatedVariable) == "rootless" }
 
-// isolated runs the test again in namespaces of its own, where the manual's ports are free, there is no network, and no process outlives
-// the test. It reports whether the caller is that second run.
+// isolated reruns the calling test in a child process with its own Linux namespaces. There the ports that the manual uses are free, only
+// loopback is reachable, and no process outlives the test. It returns true in the child, and false in the parent.
 func isolated(t *testing.T) bool {
 	if os.Getenv(isolatedVariable) != "" {
 		check(t, unix.Mount("", "/", "", unix.MS_REC|unix.MS_PRIVATE, ""))
@@ -63,7 +64,7 @@ func (u user) inNamespace(attr *syscall.SysProcAttr) {
 	attr.GidMappings = []syscall.SysProcIDMap{{ContainerID: u.gid, HostID: os.Getegid(), Size: 1}}
 }
 
-// root is a directory in which processes run by chroot.
+// root is the path of a directory that the test's processes use as their root file system, through chroot.
 type root string
 
 // newRoot creates a root directory with only the files that every system and container runtime provides.
@@ -103,7 +104,7 @@ func (r root) unpack(t *testing.T, files fstest.MapFS) {
 	}
 }
 
-// borrow copies programs of this machine to /bin, with their libraries, so that the test needs no base system from the network.
+// borrow copies programs and their libraries from this machine into the chroot, so that the test need not download a base system.
 func (r root) borrow(t *testing.T, programs ...string) {
 	for _, name := range programs {
 		file, err := exec.LookPath(name)

@@ -19,7 +19,8 @@ func TestReusedBufferDoesNotExposeItsPreviousContents(t *testing.T) {
 				if b.Grow(2 * size); !bytes.Equal(b.Bytes, own) {
 					t.Errorf("Grow changed the %d bytes", size)
 				}
-				copy(b.Bytes[size:cap(b.Bytes)], own) // a reader may use the rest as scratch space
+				// An io.Reader may also write beyond the bytes that it returns, so Release must erase the buffer's spare capacity too.
+				copy(b.Bytes[size:cap(b.Bytes)], own)
 				b.Release()
 			}
 		})

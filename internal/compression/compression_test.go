@@ -107,7 +107,7 @@ func zipped(text string) string {
 	return out.String()
 }
 
-func TestDecodeDecompressesValidGzipUpToTheLimit(t *testing.T) {
+func TestDecodeDecompressesValidGzipUpToTheSizeLimit(t *testing.T) {
 	const limit = 1000
 	full := strings.Repeat("x", limit)
 	for name, test := range map[string]struct {
@@ -130,7 +130,7 @@ func TestDecodeDecompressesValidGzipUpToTheLimit(t *testing.T) {
 	}
 }
 
-func TestGzipMemberIsDeliveredWithoutWaitingForMoreInput(t *testing.T) {
+func TestCompleteGzipMemberIsDecompressedWithoutWaitingForMoreInput(t *testing.T) {
 	got := make([]byte, 100)
 	if n, err := decoded(drained{bytes.NewBufferString(zipped("event"))}, NoLimit).Read(got); err != nil || string(got[:n]) != "event" {
 		t.Errorf("read %q (err %v), want the event", got[:n], err)
@@ -143,7 +143,9 @@ func TestGzipBackReferenceCannotReadAnEarlierBody(t *testing.T) {
 	w, _ := flate.NewWriterDict(thief, flate.BestCompression, []byte(secret))
 	_, _ = io.WriteString(w, secret)
 	_ = w.Close()
-	for range 20 { // The test repeats, because sync.Pool drops items at random under the race detector.
+	// The second read must reuse the first one's pooled decompressor. The test tries 20 times, because sync.Pool drops
+	// items at random under the race detector.
+	for range 20 {
 		_, _ = io.ReadAll(decoded(strings.NewReader(zipped(secret)), NoLimit))
 		if got, err := io.ReadAll(decoded(bytes.NewReader(thief.Bytes()), NoLimit)); err == nil || bytes.Contains(got, []byte("caller")) {
 			t.Fatalf("read %q (err %v), want an error", got, err)

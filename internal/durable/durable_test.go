@@ -11,7 +11,8 @@ import (
 
 func TestWriteReplacesAFileCompletelyOrNotAtAll(t *testing.T) {
 	errFull := errors.New("the disk is full")
-	long := strings.Repeat("new", 10_000) // This is longer than the write buffer.
+	// The content is longer than the write buffer, so some of it reaches the disk before a simulated failure.
+	long := strings.Repeat("new", 10_000)
 	for name, c := range map[string]struct {
 		before map[string]string
 		fails  error

@@ -16,8 +16,8 @@ func mustReserve(t *testing.T) *Reservation {
 	return r
 }
 
-// Without the lock, 500 random ports would have a duplicate in all but one of 80,000 runs.
-func TestUnusedPortIsNotReservedTwice(t *testing.T) {
+// Ports are chosen at random. If Reserve did not exclude those already reserved, 500 choices would almost certainly include a duplicate.
+func TestReservedPortIsNotHandedOutAgainEvenWithoutAListener(t *testing.T) {
 	isReserved := map[string]bool{}
 	for range 500 {
 		addr := mustReserve(t).Addr

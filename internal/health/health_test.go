@@ -23,7 +23,7 @@ func wantStates(t *testing.T, r *Registry, want string) {
 	}
 }
 
-func TestUnchangedConditionKeepsItsTimestampAndIsNotLoggedAgain(t *testing.T) {
+func TestUnchangedHealthConditionKeepsItsTimestampAndIsNotLoggedAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
 		r := New(slog.New(slog.NewTextHandler(&log, nil)))

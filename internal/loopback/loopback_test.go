@@ -45,7 +45,7 @@ func TestOnlyTheHostOfAURLDecidesWhetherItIsLoopback(t *testing.T) {
 	}
 }
 
-func TestNamesUnderLocalhostAreReserved(t *testing.T) {
+func TestSubdomainsOfLocalhostCountAsReservedForLoopback(t *testing.T) {
 	for host, want := range map[string]bool{
 		"localhost":             true,
 		"app.localhost":         true,

@@ -71,7 +71,7 @@ func TestEveryValueRemovedFromTheCacheIsReleasedOnce(t *testing.T) {
 	}
 }
 
-func TestALoweredLimitEvictsAtTheNextPut(t *testing.T) {
+func TestCacheEvictsAtTheNextPutAfterItsSizeLimitIsLowered(t *testing.T) {
 	limit := 100
 	c := New[int, int](Limits{BytesFunc: func() int { return limit }})
 	for i := range 20 {

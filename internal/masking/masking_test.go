@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-func TestParametersAreMaskedByNameOrByValue(t *testing.T) {
+func TestURLParametersAreMaskedIfTheirNameOrValueLooksSecret(t *testing.T) {
 	for query, want := range map[string]bool{
 		"api_key=correct-horse-battery":                  true,
 		"correct-horse-battery":                          true,
@@ -34,7 +34,7 @@ func TestParametersAreMaskedByNameOrByValue(t *testing.T) {
 	}
 }
 
-func TestGeneratedKeysLookRandom(t *testing.T) {
+func TestSecretDetectionRecognizesRandomlyGeneratedKeys(t *testing.T) {
 	const keys = 2000
 	source := rand.NewChaCha8([32]byte{})
 	for form, encode := range map[string]func([]byte) string{
@@ -44,7 +44,7 @@ func TestGeneratedKeysLookRandom(t *testing.T) {
 	} {
 		for range keys {
 			key := make([]byte, 24)
-			_, _ = source.Read(key) // cannot fail
+			_, _ = source.Read(key) // Reading from this seeded random generator cannot fail.
 			if !LooksRandom(encode(key)) {
 				t.Errorf("the key %s in %s does not look random", encode(key), form)
 			}

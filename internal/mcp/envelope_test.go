@@ -2,7 +2,7 @@ package mcp
 
 import "testing"
 
-func TestParseEnvelopeLeavesValidationToTheReceiver(t *testing.T) {
+func TestParseEnvelopeClassifiesMessagesWithoutValidatingTheirContent(t *testing.T) {
 	for body, want := range map[string]Kind{
 		`{"id":1.5,"method":"ping"}`:                                       Request,
 		`{"id":1,"method":"completion/complete"}`:                          Request,

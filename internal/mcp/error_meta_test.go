@@ -8,7 +8,8 @@ import (
 	"testing"
 )
 
-// forgedMetas maps an upstream's _meta to the expected value after the gateway's own error key is removed.
+// forgedMetas returns _meta objects in which an upstream imitates the gateway's reserved key "sallyport/error". Each maps to the JSON that
+// must remain after that key is removed.
 func forgedMetas() map[string]string {
 	return map[string]string{
 		`{"sallyport/error":{"code":1004}}`:                             `{}`,
@@ -22,7 +23,7 @@ func forgedMetas() map[string]string {
 	}
 }
 
-func TestMetaErrorIsRemovedFromAResultAndAllElseStays(t *testing.T) {
+func TestOnlyTheGatewaysReservedErrorKeyIsRemovedFromAnUpstreamsResult(t *testing.T) {
 	const payload = `"structuredContent":{"_meta":{"sallyport/error":1}}`
 	for meta, kept := range forgedMetas() {
 		for _, name := range []string{`"_meta"`, `"\u005fMeta"`} {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestOversizedFilterIsRefusedWithoutReadingItsEnd(t *testing.T) {
+func TestOversizedSubscriptionFilterIsRefusedBeforeItIsFullyParsed(t *testing.T) {
 	var members strings.Builder
 	for i := range maxFilterMembers + 1 {
 		fmt.Fprintf(&members, `"m%d":true,`, i)
@@ -16,7 +16,7 @@ func TestOversizedFilterIsRefusedWithoutReadingItsEnd(t *testing.T) {
 		"tasks":     `"taskIds":[` + strings.Repeat(`"a",`, maxFilter+1),
 		"members":   members.String(),
 	} {
-		// A parser that read on would report the syntax error instead of the limit.
+		// The oversized filter is followed by invalid JSON. A parser that did not stop at the size limit would report a syntax error instead.
 		_, err := Parse([]byte(`{"jsonrpc":"2.0","id":1,"method":"subscriptions/listen","params":{"notifications":{` + start + `not JSON`))
 		if err == nil || !strings.Contains(err.Error(), "has more than") {
 			t.Errorf("%s: got %v, want an error that names the limit", name, err)

@@ -10,7 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func TestParseReadsValidMessages(t *testing.T) {
+func TestParseReadsValidJSONRPCMessages(t *testing.T) {
 	const call = `{"jsonrpc":"2.0","id":9007199254740993,"method":"tools/call","params":{"name":"query","arguments":{"limit":1e2},` +
 		`"_meta":{"io.modelcontextprotocol/protocolVersion":"2026-07-28","progressToken":"p","x":[1,{"y":2}]}}}`
 	m, err := Parse([]byte(call))
@@ -40,7 +40,7 @@ func TestParseReadsValidMessages(t *testing.T) {
 	}
 }
 
-func TestParseRefusesInvalidMessages(t *testing.T) {
+func TestParseRefusesInvalidJSONRPCMessages(t *testing.T) {
 	deep := strings.Repeat("[", MaxDepth) + strings.Repeat("]", MaxDepth)
 	for _, c := range []struct {
 		name, body string
@@ -115,7 +115,7 @@ func TestParseLenientAcceptsNonconformingServerMessages(t *testing.T) {
 	}
 }
 
-func TestSameIDIgnoresQuotingAndEscapes(t *testing.T) {
+func TestJSONRPCIDComparisonIgnoresQuotingAndEscapes(t *testing.T) {
 	for _, c := range []struct {
 		asked, answered string
 		same            bool
@@ -297,7 +297,7 @@ func TestReplyCopierCopiesAndClassifiesRepliesAtAnyChunkSize(t *testing.T) {
 	}
 }
 
-func TestObjectsAndArraysAreParsedEditedAndEncoded(t *testing.T) {
+func TestJSONObjectsAndArraysAreParsedEditedAndEncoded(t *testing.T) {
 	o, err := ParseObject(jsontext.Value(`{ "b" : [1, 2] , "a":"x\n" }`))
 	if err != nil {
 		t.Fatal(err)

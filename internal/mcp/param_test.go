@@ -114,7 +114,7 @@ func TestCheckParamsRequiresHeadersToMatchArguments(t *testing.T) {
 	params := markedParams(t)
 	for name, c := range map[string]struct {
 		arguments string
-		headers   []string // alternating names and values
+		headers   []string // headers lists the request's Mcp-Param-* headers as alternating names and values.
 		want      string
 	}{
 		"another number's form":  {`{"limit":42}`, []string{"Limit", "42.0"}, ""},
@@ -143,8 +143,8 @@ func TestCheckParamsRequiresHeadersToMatchArguments(t *testing.T) {
 	}
 }
 
-// Most tools copy no parameter into a header, so that case must not allocate.
-func TestCallsWithoutParamsDoNotAllocate(t *testing.T) {
+// A tool can ask for its arguments to be copied into Mcp-Param-* headers. Most tools do not, so that common case must not allocate.
+func TestHeaderParameterHandlingDoesNotAllocateForToolsThatDeclareNone(t *testing.T) {
 	h, arguments := http.Header{}, jsontext.Value(`{"region":"eu"}`)
 	allocs := testing.AllocsPerRun(100, func() {
 		SetParams(h, nil, arguments)

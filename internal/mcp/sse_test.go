@@ -9,7 +9,7 @@ import (
 	"testing/iotest"
 )
 
-func TestLineEndsInDataCannotStartAnotherEvent(t *testing.T) {
+func TestNewlinesInSSEDataCannotInjectAnotherEvent(t *testing.T) {
 	for _, end := range []string{"\n", "\r", "\r\n"} {
 		encoded := AppendEvent(nil, Event{Data: []byte("a" + end + end + "data: b")})
 		if want := "data: a\ndata: \ndata: data: b\n\n"; string(encoded) != want {
@@ -27,7 +27,7 @@ func TestSSERetryFieldCarriesOnlyDigits(t *testing.T) {
 	}
 }
 
-func TestEventsOfAnySizeSurviveShortReads(t *testing.T) {
+func TestSSEEventsOfAnySizeAreReassembledFromShortReads(t *testing.T) {
 	var stream []byte
 	var want []string
 	for i, size := range []int{1, eventBuffer - 8, eventBuffer, 3, 5 * eventBuffer, 70 * eventBuffer, 2, eventBuffer + 1} {

@@ -17,7 +17,7 @@ func object(t *testing.T, text string) Object {
 	return o
 }
 
-func TestLegacyParamsDropModernMetadata(t *testing.T) {
+func TestRequestsTranslatedToAnOlderMCPRevisionDropTheNewerMetaFields(t *testing.T) {
 	const envelope = `"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{},` +
 		`"io.modelcontextprotocol/clientInfo":{},"io.modelcontextprotocol/logLevel":"info"`
 	for _, c := range []struct{ method, params, want string }{
@@ -46,7 +46,7 @@ func TestLegacyParamsDropModernMetadata(t *testing.T) {
 	}
 }
 
-func TestEnvelopeBuildsModernRequests(t *testing.T) {
+func TestRequestsBuiltForMCP2026HaveTheRequiredHeadersAndClientMetadata(t *testing.T) {
 	e := Envelope{Client: jsontext.Value(`{"name":"c"}`), Capabilities: jsontext.Value("{}"), LogLevel: "info"}
 	for _, c := range []struct{ method, params, name string }{
 		{"tools/call", `{"name":"ä","_meta":{"progressToken":1}}`, "=?base64?w6Q=?="},

@@ -20,7 +20,7 @@ func TestCachesTakeAtMostAQuarterOfTheMemoryLimit(t *testing.T) {
 	}
 }
 
-func TestTheCostliestCachesShrinkLast(t *testing.T) {
+func TestTokenAndSessionCachesAreTheLastToShrinkUnderAMemoryLimit(t *testing.T) {
 	defer debug.SetMemoryLimit(debug.SetMemoryLimit(2400 << 20))
 	for c, share := range shares {
 		isFull, want := Cache(c).Bytes() == int(share.maxMiB<<20), Cache(c) == PresentedTokens || Cache(c) == ClientSessions

@@ -101,7 +101,8 @@ func FuzzParseChallenge(f *testing.F) {
 	})
 }
 
-// FuzzQuotedValue checks that any text survives as a quoted string in the middle of a line, and that the string ends in the right place.
+// FuzzQuotedValue puts arbitrary text into a quoted parameter of a WWW-Authenticate header. Both that parameter and the
+// next one must be parsed correctly.
 func FuzzQuotedValue(f *testing.F) {
 	f.Add(`a "b" \c, Bearer scope="d"`)
 	f.Fuzz(func(t *testing.T, text string) {

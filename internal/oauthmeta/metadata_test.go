@@ -22,12 +22,12 @@ func (r response) RoundTrip(*http.Request) (*http.Response, error) {
 
 const issuer = "https://as.example"
 
-func TestServerAcceptsOnlyWellFormedMetadataOfTheIssuer(t *testing.T) {
+func TestOAuthServerMetadataMustBeWellFormedAndNameTheExpectedIssuer(t *testing.T) {
 	const valid, jsonType = `{"issuer":"` + issuer + `"}`, "application/json"
 	for name, test := range map[string]struct {
 		response    response
 		requireType bool
-		want        string // part of the error; empty for success
+		want        string // want is a part of the expected error message, or empty if the metadata must be accepted.
 	}{
 		"valid":                 {response{200, jsonType, valid}, true, ""},
 		"static file":           {response{200, "binary/octet-stream", valid}, false, ""},

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestUntrustedScopesAreFiltered(t *testing.T) {
+func TestMalformedDuplicateAndExcessOAuthScopesAreDropped(t *testing.T) {
 	many := make([]string, maxScopes+10)
 	for i := range many {
 		many[i] = fmt.Sprint(i)

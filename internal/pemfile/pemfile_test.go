@@ -104,7 +104,7 @@ func TestPEMFileMayListCertificatesAndKeyInAnyOrder(t *testing.T) {
 	}
 }
 
-func TestKeysAndCertificatesAreSeparated(t *testing.T) {
+func TestPEMInputIsSplitIntoKeysAndCertificates(t *testing.T) {
 	_, middle, leaf, key, sec1 := chain(t)
 	both := slices.Concat(leaf, key, middle)
 	if got := WithoutKeys(both); !bytes.Equal(got, slices.Concat(leaf, middle)) {

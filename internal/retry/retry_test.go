@@ -11,7 +11,7 @@ import (
 	"time"
 )
 
-func TestDelaysDoubleUpToTheMaximumAndRestartAfterReset(t *testing.T) {
+func TestBackoffDelaysDoubleUpToTheMaximumAndRestartAfterReset(t *testing.T) {
 	b := Backoff{Min: 3 * time.Second, Max: 15 * time.Second}
 	for range 2 {
 		for i, seconds := range []time.Duration{3, 6, 12, 15, 15} {

@@ -19,7 +19,7 @@ const secret = "s3cret-token"
 
 func explode() { panic("cannot parse " + secret) }
 
-// record replaces the default logger, so the tests of this package are not parallel.
+// record captures the panics and the log output of tasks. It replaces the global logger, so this package's tests cannot run in parallel.
 func record(t *testing.T) (*task.Recorder, *bytes.Buffer) {
 	output := new(bytes.Buffer)
 	logger, restore := task.RecordPanics(slog.NewTextHandler(output, nil))
@@ -86,7 +86,7 @@ func TestPanicInABackgroundTaskIsRecorded(t *testing.T) {
 	}
 }
 
-func TestPanicIsNotHiddenWithoutARecorder(t *testing.T) {
+func TestTaskPanicIsNotSwallowedIfNoPanicRecorderIsInstalled(t *testing.T) {
 	err := task.Try(func() { task.Keep(t.Context(), func(context.Context) { explode() }) })
 	if !errors.Is(err, task.ErrPanic) {
 		t.Errorf("Keep ended with %v, want it to continue the panic", err)
@@ -116,7 +116,7 @@ func TestPanickingTaskIsRestartedWithBackoffAndLoggedOncePerMinute(t *testing.T)
 	})
 }
 
-func TestRuntimeErrorKeepsItsMessage(t *testing.T) {
+func TestRecoveredPanicKeepsTheMessageOfAGoRuntimeError(t *testing.T) {
 	record(t)
 	var empty []int
 	p, _ := errors.AsType[*task.Panic](task.Try(func() { _ = empty[len(secret)] }))

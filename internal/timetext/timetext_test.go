@@ -52,10 +52,11 @@ func TestAbsoluteAndRelativeTimesAreParsed(t *testing.T) {
 		return when
 	}
 	for text, want := range map[string]time.Time{
-		"2026-12-01":              at("2026-12-01 00:00:00.000"),
-		"2026-12-01 14:30":        at("2026-12-01 14:30:00.000"),
-		"2026-12-01 14:30:05":     at("2026-12-01 14:30:05.000"),
-		"2026-12-01 14:30:05.123": at("2026-12-01 14:30:05.123"), // as audit search prints it
+		"2026-12-01":          at("2026-12-01 00:00:00.000"),
+		"2026-12-01 14:30":    at("2026-12-01 14:30:00.000"),
+		"2026-12-01 14:30:05": at("2026-12-01 14:30:05.000"),
+		// `sallyport audit search` prints times in this format, so users must be able to paste them.
+		"2026-12-01 14:30:05.123": at("2026-12-01 14:30:05.123"),
 		"2026-12-01T14:30:05":     at("2026-12-01 14:30:05.000"),
 		"2026-12-01T14:30:05Z":    time.Date(2026, 12, 1, 14, 30, 5, 0, time.UTC),
 		"":                        {},
@@ -66,7 +67,8 @@ func TestAbsoluteAndRelativeTimesAreParsed(t *testing.T) {
 	}
 	for text, want := range map[string]time.Duration{"0s": 0, "0": 0, "90m": 90 * time.Minute, "7d": 7 * 24 * time.Hour} {
 		got, err := Time(text)
-		if ago := time.Since(got); err != nil || (ago-want).Abs() > 2*time.Hour { // Daylight saving time changes a day's length.
+		// Two hours of tolerance are allowed, because the last seven days may include a change of daylight saving time.
+		if ago := time.Since(got); err != nil || (ago-want).Abs() > 2*time.Hour {
 			t.Errorf("Time(%q) is %s ago (err %v), want about %s", text, ago, err, want)
 		}
 	}

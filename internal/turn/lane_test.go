@@ -10,10 +10,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
 )
 
-// laneModel is a simple reference implementation of the order in which a lane serves its waiters.
+// laneModel is a simple reference implementation of a lane, the fair queue for one class of requests. The real lane must serve waiting
+// requests in the same order.
 type laneModel struct {
-	waiters []*waiter // in the order of their arrival
-	parties []string  // in the order in which they will be served
+	waiters []*waiter // waiters holds the queued requests in the order of their arrival.
+	parties []string  // parties holds the callers that have queued requests, in the order in which they will be served.
 	turns   int
 }
 
@@ -50,13 +51,15 @@ func TestFairQueueMatchesAReferenceModelAndDoesNotStarveAnyCaller(t *testing.T) 
 	for seed := range seedtest.Seeds(t, 30) {
 		random, r, now := rand.New(rand.NewPCG(seed, 0)), newRotation(), time.Now()
 		var models [LaneCount]laneModel
-		passedOver := map[Ticket]int{} // counts, for each lane and party, the turns that others got since that party's last turn
+		// passedOver detects starvation. For each caller in each queue, it counts how often others were served since that caller last was.
+		passedOver := map[Ticket]int{}
 		for step := range steps {
 			in := Lane(random.IntN(int(LaneCount)))
 			l, m := r.of(in), &models[in]
 			switch action := random.IntN(10); {
 			case action < 5 || len(m.waiters) == 0:
-				w := &waiter{Ticket: Ticket{Lane: in, Party: fmt.Sprint(min(random.IntN(3*parties), parties-1))}} // the last party floods
+				// The last caller (Party) sends most of the requests, to test that it cannot starve the others.
+				w := &waiter{Ticket: Ticket{Lane: in, Party: fmt.Sprint(min(random.IntN(3*parties), parties-1))}}
 				if age := random.IntN(20); age > 0 {
 					w.Since = now.Add(-time.Duration(age) * time.Second)
 				}
@@ -93,7 +96,8 @@ func TestFairQueueMatchesAReferenceModelAndDoesNotStarveAnyCaller(t *testing.T) 
 
 func TestEachClassOfRequestsGetsItsShareOfTimeSlices(t *testing.T) {
 	const rounds = 2 * (maxListSkips + 1)
-	for occupied := range 1 << LaneCount { // Each bit says whether one lane has waiters.
+	// The loop tries every combination of empty and non-empty queues. Bit i of occupied is set if request class i has a waiting request.
+	for occupied := range 1 << LaneCount {
 		r := newRotation()
 		var got, want [LaneCount]int
 		for l := range LaneCount {

@@ -61,7 +61,8 @@ func TestOneAnonymousCallerCannotFillTheQueue(t *testing.T) {
 }
 
 func TestConcurrentCancellationsDoNotLeaveQueuedRequestsBlocked(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) { // fails if a waiter or the dispatcher is left blocked
+	// synctest.Test makes the main check: it fails if any goroutine, of a request or of the queue itself, is still blocked at the end.
+	synctest.Test(t, func(t *testing.T) {
 		var s turntest.Scheduler
 		s.Busy.Store(true)
 		q := New(&s)
@@ -88,8 +89,9 @@ func compute(d time.Duration) {
 	}
 }
 
-// burst makes count goroutines runnable together on one processor. Each takes a turn, and then computes for the given time. Meanwhile
-// another goroutine calls atEachPass whenever it has come through the scheduler's queue, with the number that have finished since.
+// burst simulates count simultaneous requests on one processor. Each waits in the queue, and then uses the CPU for the
+// duration cost. Meanwhile, a goroutine outside the queue calls atEachPass each time it is scheduled, with the number
+// of requests that have finished since its previous call.
 func burst(t *testing.T, count int, cost time.Duration, atEachPass func(finished int)) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	q, start := New(new(Runtime)), make(chan struct{})
@@ -113,7 +115,7 @@ func burst(t *testing.T, count int, cost time.Duration, atEachPass func(finished
 	}
 }
 
-func TestBurstBarelyDelaysWorkOutsideTheQueue(t *testing.T) {
+func TestBurstOfQueuedRequestsBarelyDelaysOtherGoroutines(t *testing.T) {
 	most := 0
 	burst(t, 150, 2*time.Millisecond, func(finished int) { most = max(most, finished) })
 	if most > 30 {

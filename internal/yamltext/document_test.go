@@ -32,7 +32,7 @@ func decode(t *testing.T, text string) (node, error) {
 	return n, documents[0].Decode(&n, jsonv2.RejectUnknownMembers(true))
 }
 
-func TestStringFieldsKeepTheSourceText(t *testing.T) {
+func TestYAMLNumbersAndBooleansAreDecodedVerbatimIntoStringFields(t *testing.T) {
 	for _, written := range []string{
 		"010", "1.10", "0x1F", "1_000", "+5", ".5", "1e3", "12345678901234567890", "True", "false", "yes", "2026-01-31", "-0", "0", "~x", "08",
 		"1.",
@@ -79,7 +79,7 @@ func describe(n node) string {
 	return strings.TrimSpace(got + " " + n.Region)
 }
 
-func TestErrorsNameThePosition(t *testing.T) {
+func TestYAMLErrorsIncludeTheLineAndColumn(t *testing.T) {
 	bomb := "a: &a [x,x,x,x,x,x,x,x,x,x]\n"
 	for _, name := range []string{"b", "c", "d", "e", "f"} {
 		before := string(name[0] - 1)
@@ -142,7 +142,7 @@ func TestLineNumbersAreCorrectInAFileWithManyYAMLDocuments(t *testing.T) {
 	}
 }
 
-func TestLargeDocumentsRoundTrip(t *testing.T) {
+func TestLargeYAMLDocumentsCanBeWrittenAndParsedAgain(t *testing.T) {
 	small, large := `{"id":"a"}`, `{"details":["x"`+strings.Repeat(`,"x"`, maxTokens)+`]}`
 	var file bytes.Buffer
 	for _, document := range []string{large, small, large} {
@@ -172,7 +172,7 @@ func TestListItemsKeepTheirSourceTextAndPositions(t *testing.T) {
 	}
 }
 
-func TestJSONIsReadUnchangedAtAnySize(t *testing.T) {
+func TestYAMLParserLeavesJSONDocumentsOfAnySizeUnchanged(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		want := rapid.SliceOfN(rapid.MapOf(rapid.String(), rapid.Float64()), 1, 20).Draw(t, "values")
 		text, err := jsonv2.Marshal(want, jsontext.AllowInvalidUTF8(true))

@@ -17,7 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// startReplica starts a server that keeps its sessions in memory. Its tool count returns its name and the number of the session's calls.
+// startReplica starts an MCP server that keeps its sessions in memory. Its tool "count" returns the replica's name and the number of calls
+// in the session, which shows whether a session has moved to another replica.
 func startReplica(t *testing.T, name string) (address string) {
 	var mu sync.Mutex
 	counts := map[string]int{}
@@ -53,7 +54,7 @@ listen replicas
     server c %s cookie c
 `
 
-// inTurn sends each request to the next of some nodes, as a load balancer without affinity would.
+// inTurn is an HTTP transport that sends requests to the nodes round robin, as a load balancer without session affinity would.
 type inTurn struct {
 	nodes []*node
 	over  http.RoundTripper
@@ -119,7 +120,8 @@ func TestSessionsStayAtTheirReplicasBehindHAProxy(t *testing.T) {
 			}
 		}
 	}
-	if len(replicas) < 2 { // Requests outside sessions also advance the round robin, so one replica may get no session.
+	// Two of the three replicas are enough. Requests outside sessions also advance HAProxy's round robin, so one replica may get no session.
+	if len(replicas) < 2 {
 		t.Errorf("the sessions were at the replicas %v, want several, since sessions share no cookies", replicas)
 	}
 }

@@ -19,7 +19,8 @@ import (
 	"golang.org/x/oauth2"
 )
 
-// An agent can present a gateway token, a key, or an assertion by which the identity provider lets it act for a user.
+// An agent can get an access token in three ways: with its gateway token as the client secret, with a private key, or with an assertion
+// from the identity provider that lets it act for a user.
 func TestAgentsExchangeTheirCredentialsForShortLivedTokens(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
@@ -69,7 +70,7 @@ func TestAgentsExchangeTheirCredentialsForShortLivedTokens(t *testing.T) {
 	}
 }
 
-// handlers returns the go-sdk's handlers for clients without a browser.
+// handlers returns the Go SDK's OAuth handlers for the two flows that need no browser: a client secret and an identity assertion.
 func (p *platform) handlers(t *testing.T, idToken string) map[string]auth.OAuthHandler {
 	t.Helper()
 	robot := &oauthex.ClientCredentials{ClientID: "Robot", ClientSecretAuth: &oauthex.ClientSecretAuth{ClientSecret: p.tokens["Robot"]}}
@@ -93,7 +94,7 @@ func (p *platform) handlers(t *testing.T, idToken string) map[string]auth.OAuthH
 	return map[string]auth.OAuthHandler{"secret": secret, "assertion": assertion}
 }
 
-// look calls a tool with the go-sdk client.
+// look calls the tool "look" through the gateway with the Go SDK's client, which gets its access token from the given OAuth handler.
 func look(ctx context.Context, gateway *node, handler auth.OAuthHandler) error {
 	over := gateway.client()
 	defer over.CloseIdleConnections()
@@ -108,7 +109,8 @@ func look(ctx context.Context, gateway *node, handler auth.OAuthHandler) error {
 	return err
 }
 
-// An agent acts for a user who has signed in elsewhere, and delegates to another agent (RFC 8693).
+// The agent "Planner" exchanges a user's token for its own (RFC 8693), and the agent "Robot" exchanges Planner's token in turn. The final
+// token and the audit log must name the user and both agents.
 func TestDelegationChainAppearsInTheTokenAndAuditLog(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()

@@ -27,7 +27,7 @@ metadata: {name: everything}
 spec: {url: %q, credential: {grant: assertion}}
 `
 
-func TestJoseVerifiesAnAssertionOnlyForItsUpstream(t *testing.T) {
+func TestJoseLibraryAcceptsAnIdentityAssertionOnlyForItsAudience(t *testing.T) {
 	t.Parallel()
 	received, server := make(chan string, 1), mcp.NewServer(&mcp.Implementation{Name: "own", Version: "1"}, nil)
 	mcp.AddTool(server, &mcp.Tool{Name: "who"}, func(_ context.Context, r *mcp.CallToolRequest, _ struct{}) (*mcp.CallToolResult, any, error) {
@@ -57,7 +57,8 @@ func TestJoseVerifiesAnAssertionOnlyForItsUpstream(t *testing.T) {
 	}
 }
 
-// fastMCPLedger is the Python code that turns the manual's snippet into a server whose tool returns the caller's name.
+// fastMCPLedger is Python code that the test appends to the manual's FastMCP example. It adds a tool that returns the
+// caller's name, and starts the server.
 const fastMCPLedger = `
 from fastmcp.server.dependencies import get_access_token
 
@@ -68,7 +69,7 @@ def whoami() -> str:
 mcp.run(transport="http")
 `
 
-func TestFastMCPVerifiesAssertions(t *testing.T) {
+func TestFastMCPVerifiesTheGatewaysIdentityAssertions(t *testing.T) {
 	t.Parallel()
 	address := testnode.FreeAddr()
 	endpoint := "http://" + address + "/mcp"
@@ -78,7 +79,8 @@ func TestFastMCPVerifiesAssertions(t *testing.T) {
 	n.apply(t, fmt.Sprintf(assertingResources, n.url, endpoint))
 	n.wantUser(t, "everything", n.token, "ConformanceAgent")
 
-	// Under another name, the same server gets assertions for another audience.
+	// The upstream's URL is the audience of the gateway's identity assertions. With localhost in place of 127.0.0.1, calls reach the same
+	// server with the wrong audience, and FastMCP must refuse them.
 	n.apply(t, fmt.Sprintf(assertingResources, n.url, strings.Replace(endpoint, "127.0.0.1", "localhost", 1)))
 	if said, err := n.ask(t.Context(), modern, "everything", n.token, "whoami"); err == nil || !strings.Contains(err.Error(), "refuse") {
 		t.Errorf("a call with another audience got %q, %v; want FastMCP's refusal", said, err)

@@ -20,8 +20,8 @@ import (
 
 var clientFolder = regexp.MustCompile(`^(.+)-\d{4}-\d\d-\d\dT[0-9-]+Z$`)
 
-// clientSuite runs the chosen client scenarios of the conformance suite. The client is this test binary, which passes
-// each scenario to the address at.
+// clientSuite runs the chosen client scenarios of the MCP conformance suite. The suite starts this test binary as its client, and that
+// process posts each scenario back to the running test, at the URL in the parameter at.
 func clientSuite(t *testing.T, env []string, at string, choice ...string) report {
 	t.Helper()
 	self, err := os.Executable()
@@ -61,7 +61,8 @@ func clientSuite(t *testing.T, env []string, at string, choice ...string) report
 	return r
 }
 
-// aboutAuthorization lists a revision's client scenarios about authorization: the scored ones, and those that are only run.
+// aboutAuthorization lists the conformance suite's OAuth client scenarios for an MCP revision. The result scored has those that the
+// revision requires, and others has the optional ones.
 func aboutAuthorization(t *testing.T, revision era) (scored, others []string) {
 	t.Helper()
 	data, err := os.ReadFile(nodeModules(t, filepath.Join("@modelcontextprotocol/conformance/requirements", string(revision)+".yaml")))
@@ -93,7 +94,7 @@ func aboutAuthorization(t *testing.T, revision era) (scored, others []string) {
 	return scored, others
 }
 
-// unmet lists the scenarios that are allowed to fail, with the reasons.
+// unmet maps each OAuth conformance scenario that the gateway is allowed to fail to the reason.
 var unmet = map[string]string{
 	"auth/enterprise-managed-authorization": "nobody can sign in at the identity provider of the suite, " +
 		"which hands its client an ID token instead",
@@ -102,8 +103,8 @@ var unmet = map[string]string{
 	"auth/wif-jwt-bearer": "workload identities are not used as a grant",
 }
 
-// meets reports whether a scenario passed without warnings, as the suite requires of clients. The suite warns if the client metadata
-// document is not at the URL that it expects; here the document must be at the gateway's URL instead.
+// meets reports whether a conformance scenario passed without warnings. One warning is tolerated, in auth/basic-cimd: the suite expects
+// the client metadata document at a fixed URL, but the gateway serves the document at its own URL.
 func (r report) meets(name string, n *node) bool {
 	warnings := r.with(name, "WARNING")
 	if name == "auth/basic-cimd" {
@@ -142,7 +143,8 @@ func TestGatewayPassesTheOAuthClientConformanceScenarios(t *testing.T) {
 	}
 }
 
-// signedIn starts a driver whose user is signed in.
+// signedIn signs the user alice in at the node, and starts a driver that runs OAuth conformance scenarios as her. It
+// returns the driver and its URL.
 func signedIn(t *testing.T, n *node) (d *driver, at string) {
 	t.Helper()
 	idp := startProvider(t, testnode.FreeAddr(), nil, provided{Clients: []map[string]any{gatewayClient(n.url)}})
@@ -155,7 +157,8 @@ func signedIn(t *testing.T, n *node) (d *driver, at string) {
 	return startDriver(t, n, token, b)
 }
 
-// Servers of MCP 2025-03-26 have no resource metadata, and some have no metadata at all.
+// Servers of MCP 2025-03-26 publish no OAuth resource metadata, and some publish no authorization server metadata either. The gateway must
+// still obtain tokens for them.
 func TestGatewayAuthorizesAtServersWithoutMetadata(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, startWitness(t, modern).url)

@@ -13,9 +13,9 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// bank is an upstream whose tool pay counts the runs of each call. A call is known by its argument text.
+// bank is a test upstream that detects repeated calls. Its tool "pay" counts how often it has run with each value of the argument "text".
 type bank struct {
-	mu   sync.Mutex // protects runs
+	mu   sync.Mutex // mu protects the map runs.
 	runs map[string]int
 }
 
@@ -31,7 +31,8 @@ metadata: {name: bank}
 spec: {cedar: 'permit (principal, action, resource in Upstream::"bank");'}
 `
 
-// startBank puts a bank behind a node. The first run of each call sends nothing, not even a header, until work returns.
+// startBank starts the upstream "bank" and adds it to the node. The first time that a call arrives, the upstream runs the function work
+// before it sends any response, so that a test can keep the call in flight.
 func startBank(t *testing.T, n *node, work func()) *bank {
 	b := &bank{runs: map[string]int{}}
 	server := mcp.NewServer(&mcp.Implementation{Name: "bank", Version: "1"}, nil)

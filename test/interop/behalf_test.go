@@ -12,7 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// behalf is a configuration template that is filled in with a name, the URL, the credential's other fields, and the client secret.
+// behalf is the YAML template of an upstream that is called on a user's behalf. Its arguments are the upstream's name and URL, the
+// credential's fields, and the client secret.
 const behalf = `
 ---
 apiVersion: sallyport/v1
@@ -24,8 +25,8 @@ spec:
   credential: {%s, clientSecret: %q}
 `
 
-// Each grant repeatedly exchanges a sign-in at oidc-provider for upstream tokens, while the sign-in itself is refreshed. No assertion or
-// refresh token is presented twice.
+// The gateway exchanges a user's sign-in token for upstream tokens, with each grant type that can do so. All tokens expire within seconds,
+// so they are renewed repeatedly. The gateway must never send an assertion or a refresh token twice.
 func TestOnBehalfGrantsKeepWorkingAcrossRenewals(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
@@ -36,7 +37,7 @@ func TestOnBehalfGrantsKeepWorkingAcrossRenewals(t *testing.T) {
 		t, "http://"+home, "archive.read",
 	), startResourceServer(t, "http://"+home, "graph.read")
 	board := startResourceServer(t, "http://"+away, "board.read")
-	const lifetime = 4 // The lifetime is in seconds.
+	const lifetime = 4 // Tokens expire after 4 seconds, so that the test sees several renewals.
 	resource := func(s *resourceServer) map[string]any {
 		return map[string]any{"scope": s.scopes[0], "audience": s.url, "accessTokenFormat": "jwt", "accessTokenTTL": lifetime}
 	}

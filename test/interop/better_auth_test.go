@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// startBetterAuth starts better_auth.mjs.
+// startBetterAuth starts an MCP server that uses the library better-auth for OAuth, and returns the server's URL.
 func startBetterAuth(t *testing.T) (endpoint string) {
 	t.Helper()
 	nodeModules(t, "@better-auth/mcp")
@@ -33,7 +33,7 @@ type betterAuthForm struct {
 	Accept   bool   `json:"accept,omitempty"`
 }
 
-// agreeAtBetterAuth signs up and consents, and returns the page to which better-auth then leads.
+// agreeAtBetterAuth creates the person's account at the better-auth server and gives OAuth consent. It returns the page that follows.
 func (p *person) agreeAtBetterAuth(ctx context.Context, at *page) (*page, error) {
 	signUp := betterAuthForm{Name: p.login, Email: p.login + "@corp.example", Password: password}
 	at, err := p.postToBetterAuth(ctx, at, "/sign-up/email", signUp)
@@ -43,7 +43,8 @@ func (p *person) agreeAtBetterAuth(ctx context.Context, at *page) (*page, error)
 	return p.postToBetterAuth(ctx, at, "/oauth2/consent", betterAuthForm{Accept: true})
 }
 
-// postToBetterAuth acts as better-auth's script in a page: it posts a form with the page's signed query, and opens the URL in the response.
+// postToBetterAuth does what better-auth's JavaScript client does in a browser. It posts a form as JSON, together with the current page's
+// signed query string, and opens the URL that the response names.
 func (p *person) postToBetterAuth(ctx context.Context, from *page, path string, filled betterAuthForm) (*page, error) {
 	filled.Query = from.at.RawQuery
 	body, err := json.Marshal(filled)

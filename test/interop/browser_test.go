@@ -21,7 +21,7 @@ import (
 type browser struct {
 	http   *browsertest.Browser
 	public string // public is the host and port of the gateway's public URL.
-	node   *node  // This node receives the requests for the public URL.
+	node   *node  // node receives the browser's requests for the gateway's public URL. Tests change it to switch nodes.
 }
 
 // newBrowser returns a browser that sends the requests for publicURL to a chosen node, as a load balancer would.
@@ -33,8 +33,9 @@ func newBrowser(t *testing.T, n *node, publicURL string) *browser {
 	}
 	b := &browser{public: at.Host, node: n}
 	b.http = browsertest.New(&http.Transport{
-		DialContext:       b.dial,
-		DisableKeepAlives: true, // The next request may have to go to another node.
+		DialContext: b.dial,
+		// Connections are not reused, because the test may switch the browser to another node between two requests.
+		DisableKeepAlives: true,
 		TLSClientConfig:   &tls.Config{RootCAs: n.roots},
 	})
 	return b
@@ -48,7 +49,7 @@ func (b *browser) dial(ctx context.Context, network, addr string) (net.Conn, err
 	return d.DialContext(ctx, network, addr)
 }
 
-// page is what a browser shows.
+// page is a web page that the test browser has loaded.
 type page struct {
 	at     *url.URL
 	status int
@@ -62,12 +63,12 @@ func (b *browser) open(ctx context.Context, address string) (*page, error) {
 	return parsePage(b.http.Open(ctx, address))
 }
 
-// send fills a form in and sends it.
+// send submits the form f of page p with the values in filled, and returns the next page.
 func (b *browser) send(ctx context.Context, p *page, f browsertest.Form, filled url.Values) (*page, error) {
 	return parsePage(b.http.Submit(ctx, p.at, f, filled))
 }
 
-// submit sends the page's form whose address contains a text.
+// submit finds the page's form whose action URL contains the given string, and submits it with the values in filled.
 func (b *browser) submit(ctx context.Context, p *page, to string, filled url.Values) (*page, error) {
 	f, err := p.form(to)
 	if err != nil {
@@ -89,7 +90,7 @@ func parsePage(loaded *browsertest.Page, err error) (*page, error) {
 	return &page{at: loaded.Request.URL, status: loaded.StatusCode, next: loaded.ImmediateRefresh(), body: loaded.Source, forms: forms}, nil
 }
 
-// form returns the page's form whose action URL contains the text to.
+// form returns the first form on the page whose action URL contains the given string.
 func (p *page) form(to string) (browsertest.Form, error) {
 	for _, f := range p.forms {
 		if strings.Contains(f.Action, to) {
@@ -109,12 +110,14 @@ func text(markup string) string {
 	return strings.Join(strings.Fields(tags.ReplaceAllString(markup, " ")), " ")
 }
 
-// agree fills in the sign-in and consent forms of oidc-provider or LemonLDAP::NG, until the server redirects the browser.
+// agree fills in the sign-in and consent forms of an identity provider (oidc-provider or LemonLDAP::NG), until the
+// provider redirects the browser away.
 func (b *browser) agree(ctx context.Context, p *page, user string) (*page, error) {
 	const most = 5
 	for range most {
 		action := "/interaction/"
-		if p.at.Path == "/oauth2/authorize" { // This is the path of LemonLDAP::NG's form.
+		// The identity provider LemonLDAP::NG shows its forms at this path. There the first form is used, whatever its action.
+		if p.at.Path == "/oauth2/authorize" {
 			action = ""
 		} else if !strings.HasPrefix(p.at.Path, action) {
 			return p, nil
@@ -136,7 +139,7 @@ func (b *browser) agree(ctx context.Context, p *page, user string) (*page, error
 	return nil, fmt.Errorf("after %d forms it still asks: %s", most, p)
 }
 
-// login opens a page of the gateway and signs in for it.
+// login opens a page of the gateway that requires a sign-in, signs in as the user at the identity provider, and returns that page.
 func (b *browser) login(ctx context.Context, address, user string) (*page, error) {
 	p, err := b.open(ctx, address)
 	if err != nil {
@@ -151,7 +154,7 @@ func (b *browser) login(ctx context.Context, address, user string) (*page, error
 	return p, nil
 }
 
-// consent submits the form of a connect page, and follows the redirects.
+// consent submits the gateway's form for connecting an account, and follows the redirect to the upstream's authorization server.
 func (b *browser) consent(ctx context.Context, p *page) (*page, error) {
 	f, err := p.form("/connect/")
 	if err != nil {
@@ -166,7 +169,7 @@ func (b *browser) consent(ctx context.Context, p *page) (*page, error) {
 	return b.open(ctx, p.next)
 }
 
-// connected reports whether a page says that an upstream is connected.
+// connected returns nil if this is the gateway's page that confirms that the user's account at an upstream is connected.
 func (p *page) connected() error {
 	if p.status == http.StatusOK && strings.HasPrefix(p.at.Path, "/callback") && strings.Contains(p.body, "is connected</h1>") {
 		return nil

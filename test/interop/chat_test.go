@@ -21,7 +21,7 @@ func TestChatExampleServesTwoUsersInABrowser(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// The installation keeps the real home directory, which has npm's settings and cache.
+	// Unlike the tests' other commands, this one runs with the real home directory, because npm needs its settings and cache from there.
 	install := exec.CommandContext(t.Context(), "make", "-C", repository, "deploy/examples/chat/node_modules/.package-lock.json")
 	if printed, err := install.CombinedOutput(); err != nil {
 		t.Fatalf("install the example's packages: %v\n%s", err, printed)

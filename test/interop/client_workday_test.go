@@ -15,22 +15,24 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// editor is an MCP client that stays connected to /mcp all day.
+// editor is a long-running MCP client, such as VS Code, that stays connected to the gateway's /mcp endpoint.
 type editor interface {
 	// listTools returns the tools that the editor would now offer to a model. It does not make the editor fetch them.
 	listTools(ctx context.Context) ([]string, error)
-	// callTool returns the text of the result. If the call opens a link, it lasts until the editor has repeated the call.
+	// callTool calls a tool and returns the result's text. If the gateway first asks the user to open a link, callTool blocks until the user
+	// has done so and the editor has retried the call.
 	callTool(ctx context.Context, tool, arguments string) (string, error)
 	// openedLinks returns all links that the editor has opened for its user, in order.
 	openedLinks() []string
-	// finishSignIn takes the redirect that carries the authorization code.
+	// finishSignIn gives the editor the OAuth redirect URL with the authorization code, as the user's browser would.
 	finishSignIn(ctx context.Context, redirect *url.URL) error
 }
 
-// refreshMargin is how long before a token's expiry VS Code refreshes it, when it next needs the token.
+// VS Code refreshes an access token before using it if the token expires within refreshMargin.
 const refreshMargin = 5 * time.Minute
 
-// With a lifetime of refreshMargin or less, VS Code would refresh in a loop, and no token would expire.
+// Access tokens last slightly longer than refreshMargin here. VS Code would refresh shorter-lived tokens constantly, so
+// the test would never see one expire.
 func TestWorkdayInVSCode(t *testing.T) {
 	w := startWorkday(t, refreshMargin+10*time.Second)
 	w.editor = startVSCode(t, w.gateway)
@@ -43,7 +45,8 @@ func TestWorkdayThroughMCPRemote(t *testing.T) {
 	w.run(t)
 }
 
-// workdayResources takes the public URL, the lifetime of access tokens, the issuer and the client secret there.
+// workdayResources is a YAML template. Its arguments are the gateway's public URL, the lifetime of access tokens, and the identity
+// provider's issuer URL and client secret.
 const workdayResources = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -64,7 +67,7 @@ spec:
     @approval("user") forbid (principal, action, resource in Upstream::"bank");
 `
 
-// workday is a day of Alice, who signs in once and then leaves her editor open. The gateway has a single node.
+// workday is the fixture for a simulated working day: the user Alice signs in once at a single-node gateway, and leaves her editor open.
 type workday struct {
 	gateway       *node
 	tokenLifetime time.Duration
@@ -91,7 +94,8 @@ func startWorkday(t *testing.T, tokenLifetime time.Duration) *workday {
 	return w
 }
 
-// run stops at the first step that fails. With -skip /expiry, it leaves out the long wait.
+// run runs the steps of the simulated working day as subtests, and stops at the first failure. The flag -skip /expiry leaves out the step
+// that waits minutes for a token to expire.
 func (w *workday) run(t *testing.T) {
 	step := func(name string, do func(*testing.T)) {
 		if !t.Run(name, do) {
@@ -99,20 +103,24 @@ func (w *workday) run(t *testing.T) {
 		}
 	}
 	step("sign-in", w.signIn)
-	// This step also waits for the editor's stream, without which a link would arrive as the text of a result.
+	// This step also ensures that the editor's notification stream is open. The next steps need that stream: without it, the gateway puts
+	// links into the text of a tool result instead of asking the editor to open them.
 	step("new server", func(t *testing.T) { w.wantNewServer(t, "calendar") })
 	step("account", w.connectAccount)
 	step("confirmation", w.confirmCall)
 	step("restart", func(restart *testing.T) {
 		w.stopNode(restart)
-		w.gateway.process = background(t, nil, w.gateway.program, w.gateway.Args("start")...) // the node outlives this step
+		// The node is started with the parent test's t, so that it keeps running after this subtest.
+		w.gateway.process = background(t, nil, w.gateway.program, w.gateway.Args("start")...)
 		if _, err := w.gateway.AwaitReady(restart.Context(), w.gateway.Process); err != nil {
 			restart.Fatal(err)
 		}
-		w.wantNewServer(restart, "tickets") // it is added before the editor has reopened its stream
+		// The server "tickets" is added before the editor has reconnected to the restarted node. The editor must still learn of it.
+		w.wantNewServer(restart, "tickets")
 	})
 
-	// The test pauses here while the sequential tests of all later files run, which hides the wait for the expiry.
+	// The token's expiry takes minutes. To save time, the timer starts now, and t.Parallel pauses this test while the
+	// package's remaining sequential tests run.
 	expired := time.After(w.tokenLifetime + time.Second)
 	t.Parallel()
 	step("expiry", func(t *testing.T) {
@@ -166,8 +174,8 @@ func (w *workday) confirmCall(t *testing.T) {
 	w.bank.wantEachOnce(t, 1)
 }
 
-// stopNode stops the node at the worst time. VS Code reopens a closed stream after a second, unless the stream has named a delay. It first
-// refreshes a token that is within refreshMargin of its expiry, and forgets the sign-in if it cannot connect.
+// stopNode stops the node when VS Code's token is due for a refresh, which is the worst moment. Unless the gateway has asked for a longer
+// delay, VS Code reconnects after one second and first refreshes its token. If the node is still down then, VS Code signs the user out.
 func (w *workday) stopNode(t *testing.T) {
 	const downtime = 2 * time.Second
 	time.Sleep(w.tokenLifetime - refreshMargin)
@@ -175,11 +183,12 @@ func (w *workday) stopNode(t *testing.T) {
 	time.Sleep(downtime)
 }
 
-// suspend expects the editor to lose its tokens, and the new sign-in to tell Alice why.
+// suspend suspends the user Alice. Her editor must then ask her to sign in again, and the sign-in page must say that she is suspended.
 func (w *workday) suspend(t *testing.T) {
 	w.gateway.sallyport(t, "suspend", "user", w.alice.user(), "--wait")
 	answered := w.gateway.calls(t)
-	w.startCall(t, "bank__pay", `{"text": "rent"}`) // the editor keeps this call open while it waits for the sign-in
+	// The test does not wait for this call's result, because the editor blocks the call until the user signs in again.
+	w.startCall(t, "bank__pay", `{"text": "rent"}`)
 	at, err := w.alice.open(t.Context(), w.awaitLink(t, "/oauth/authorize"))
 	if err != nil || !strings.Contains(text(at.body), "suspended") {
 		t.Errorf("the sign-in ends at %v (err %v), want a page about the suspension", at, err)
@@ -204,7 +213,8 @@ func (w *workday) wantCall(t *testing.T, tool, arguments, want string) {
 	wantResult(want)
 }
 
-// startCall calls a tool in the background. The function that it returns waits for a result that contains a text.
+// startCall has the editor call a tool in the background. The returned function waits for the result, and checks that
+// it contains the given text.
 func (w *workday) startCall(t *testing.T, tool, arguments string) (wantResult func(string)) {
 	var result string
 	done := make(chan error, 1)
@@ -239,7 +249,7 @@ func (w *workday) awaitTool(t *testing.T, tool string) {
 	})
 }
 
-// awaitLink returns the next link that the editor opens, which must lead to a path of the gateway.
+// awaitLink waits for the editor to open another link, and returns it. The link must lead to the given path at the gateway.
 func (w *workday) awaitLink(t *testing.T, path string) string {
 	t.Helper()
 	w.gateway.await(t, "a link to "+path, func() error {

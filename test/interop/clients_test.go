@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// These are the name and the result of one of everything-server's tools.
+// simpleTool is a tool of the Go SDK's conformance server, and simpleText is the text that it always returns.
 const (
 	simpleTool = "test_simple_text"
 	simpleText = "This is a simple text response for testing."
@@ -34,7 +34,8 @@ func TestInspectorWorksWithEveryClientAndServerProtocolVersion(t *testing.T) {
 	}
 }
 
-// The inspector gets only a command, as in an MCP client's configuration. sallyport connect finds the CA and the token by itself.
+// The MCP Inspector starts `sallyport connect` as a stdio server, with no argument but the URL. The command must find
+// the CA and the token that were saved earlier.
 func TestInspectorCallsToolsThroughConnect(t *testing.T) {
 	t.Parallel()
 	for eras, upstream := range upstreams {
@@ -45,8 +46,8 @@ func TestInspectorCallsToolsThroughConnect(t *testing.T) {
 	}
 }
 
-// remembered stores the node's CA and the agent's token in a new home directory, and returns the environment that selects it. It uses no
-// keyring, so that the developer's stays untouched.
+// remembered runs `sallyport connect --save` to store the node's CA and the agent's token in a temporary home directory. It returns the
+// environment variables that select that directory. They also disable D-Bus, to protect the developer's real keyring.
 func (n *node) remembered(t *testing.T) []string {
 	t.Helper()
 	home := t.TempDir()
@@ -61,7 +62,7 @@ func (n *node) remembered(t *testing.T) []string {
 	return env
 }
 
-// inspect lists and calls tools with the inspector's command line.
+// inspect checks that the command line of the MCP Inspector can list and call tools at the target.
 func inspect(t *testing.T, env []string, target ...string) {
 	t.Helper()
 	inspector := func(args ...string) []byte {

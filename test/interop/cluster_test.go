@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// member is a node's report about a member of its cluster.
+// member is one entry in the output of `sallyport node list -o json`.
 type member struct {
 	URL    string
 	Voter  bool
@@ -21,8 +21,8 @@ type member struct {
 	Health string
 }
 
-// startCluster starts three nodes with a vote each, the first of which leads.
-// The agent's token was issued by the last.
+// startCluster starts three voting nodes, with the first as the leader. The last node issues the agent's token, which
+// all nodes must accept.
 func startCluster(t *testing.T, upstream string) []*node {
 	t.Helper()
 	first := launchNode(t, "start", "--bootstrap")
@@ -57,7 +57,7 @@ func startCluster(t *testing.T, upstream string) []*node {
 	return nodes
 }
 
-// members are the nodes of the cluster, as n knows them.
+// members returns the cluster's members, as `sallyport node list` shows them at this node.
 func (n *node) members(t *testing.T) []member {
 	t.Helper()
 	var list struct{ Items []member }
@@ -96,7 +96,7 @@ func (n *node) knowsToken() error {
 		return err
 	}
 	defer resp.Body.Close()
-	// The body is not a message, but the token and the upstream are checked before it is parsed.
+	// The request's body is invalid JSON on purpose. The node checks the token and the upstream first, so a 400 proves that it knows both.
 	if resp.StatusCode != http.StatusBadRequest {
 		return fmt.Errorf("half a message is answered %s", resp.Status)
 	}
@@ -105,7 +105,7 @@ func (n *node) knowsToken() error {
 
 var answeredCalls = regexp.MustCompile(`(?m)^mcp_server_operation_duration_seconds_count\{[^}]*mcp_method_name="tools/call"[^}]*\} (\d+)$`)
 
-// calls counts the calls of tools that the node has answered.
+// calls returns the number of tool calls that the node has answered, according to its metrics.
 func (n *node) calls(t *testing.T) int {
 	t.Helper()
 	resp, err := http.Get("http://" + n.Ops + "/metrics")
@@ -128,7 +128,7 @@ func (n *node) calls(t *testing.T) int {
 	return sum
 }
 
-// serving finds the node that answers a call.
+// serving runs the function call, which makes a tool call, and finds out from the nodes' metrics which node served it.
 func serving(t *testing.T, nodes []*node, call func()) *node {
 	t.Helper()
 	before := make([]int, len(nodes))

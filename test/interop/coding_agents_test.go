@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// forAgents is a configuration template that is filled in with the public URL, and issuer and client secret of an identity provider. The
-// nodes of tests cannot reach the sites where agents publish their metadata.
+// forAgents is the YAML template for tests with coding agents. Its arguments are the gateway's public URL, and the identity provider's
+// issuer URL and client secret. Client metadata documents are turned off, because the nodes would have to fetch them from the internet.
 const forAgents = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -36,24 +36,24 @@ metadata: {name: people}
 spec: {cedar: "permit (principal is User, action, resource);"}
 `
 
-// codingAgent is an agent for a terminal that people use.
+// codingAgent describes how to set up and drive a coding agent that runs in a terminal, such as Claude Code or Codex.
 type codingAgent struct {
 	client  string // This is the agent's name for `sallyport connect --print`.
 	program string
 	env     []string
 	// file is a file that the agent needs in the user's home directory, and config is its content.
 	file, config string
-	// login is the command that signs the user in, if the printed settings do not already do so.
+	// login is the command that signs the user in. It is empty if the setup commands from `sallyport connect --print` already do that.
 	login string
-	// dialogue is the user's input before the agent shows a URL, and bye is any input afterwards.
+	// dialogue is what the user types to make the agent show its sign-in URL. bye is what the user types to quit after signing in.
 	dialogue []exchange
 	bye      exchange
-	// list is a command that shows the server's status, or that answers the prompt in the field asked. Its output contains connected if the
-	// server has accepted the agent.
+	// The field list is a shell command that makes the agent report on its MCP servers, and the field asked is that command's standard input,
+	// if any. The field connected is the text that the command prints if the agent could connect.
 	list, asked, connected string
 }
 
-// exchange is the input that a user types after a program has shown a text.
+// exchange is one step of a terminal dialogue: the text that the test waits for, and the keys that it then types.
 type exchange struct{ shown, typed string }
 
 var codingAgents = map[string]codingAgent{
@@ -62,7 +62,7 @@ var codingAgents = map[string]codingAgent{
 		env:  []string{"CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC=1", "DISABLE_AUTOUPDATER=1"},
 		list: "claude mcp list", connected: "Connected",
 	},
-	// Codex's list command shows only what its configuration files contain.
+	// `codex mcp list` only prints the configuration and does not connect, so the test asks `codex app-server` for the server's status.
 	"Codex": {
 		client: "codex", program: ".bin/codex", list: "codex app-server", asked: `
 {"id": 1, "method": "initialize", "params": {"clientInfo": {"name": "interop", "version": "1"}}}
@@ -75,8 +75,8 @@ var codingAgents = map[string]codingAgent{
 		env:  []string{"OPENCODE_DISABLE_AUTOUPDATE=1", "OPENCODE_DISABLE_MODELS_FETCH=1"},
 		list: "opencode mcp list", connected: "connected",
 	},
-	// Gemini CLI signs in only at its interactive prompt, and has no API key for a model here. It drops input until it
-	// has loaded its commands.
+	// Gemini CLI can sign in to an MCP server only at its interactive prompt, so the test types there. The model's API key is a dummy. The
+	// prompt drops input until the slash commands have been loaded.
 	"Gemini CLI": {
 		client: "gemini", program: ".bin/gemini", env: []string{
 			"GEMINI_API_KEY=none", "GOOGLE_GEMINI_BASE_URL=http://127.0.0.1:1", "GEMINI_CLI_TRUST_WORKSPACE=true", "TERM=xterm-256color",
@@ -84,9 +84,11 @@ var codingAgents = map[string]codingAgent{
 		file:   ".gemini/settings.json",
 		config: `{"security": {"auth": {"selectedType": "gemini-api-key"}}, "general": {"enableAutoUpdate": false}}`,
 		login:  "gemini", dialogue: []exchange{
-			// Enter can accept a suggestion that has just left the screen. Typing the whole command at once produces only the right suggestion.
+			// The whole command is typed at once. If it were typed in parts, Enter could accept an outdated autocomplete suggestion.
 			{"Type your message", "/mcp auth everything"},
-			{"meverything", "\r"}, // The "m" closes a colour code before the suggestion, which shows that the commands are loaded.
+			// The test presses Enter once Gemini CLI suggests the server "everything", which shows that its commands are loaded. The leading "m" is
+			// the end of the suggestion's ANSI colour code.
+			{"meverything", "\r"},
 			{"Do you want to continue", "\r"},
 		},
 		bye:  exchange{"Successfully authenticated", "\x04\x04"},
@@ -94,12 +96,12 @@ var codingAgents = map[string]codingAgent{
 	},
 }
 
-// lifetime is the lifetime of access tokens that forAgents configures.
+// lifetime must equal the accessTokenLifetime in the YAML template forAgents.
 const lifetime = time.Minute
 
 var authorizeURL = regexp.MustCompile(`https://127\.0\.0\.1:\d+/oauth/authorize\?[^\s[:cntrl:]]+`)
 
-// The agents know only the gateway's URL.
+// The coding agents are given the gateway's URL but no token, so each must discover the OAuth endpoints and sign its user in.
 func TestCodingAgentsSignInByURL(t *testing.T) {
 	home := startNode(t, everythingServer(t, modern))
 	idp := startEmbedded(t, home, "alice")
@@ -119,7 +121,7 @@ func TestCodingAgentsSignInByURL(t *testing.T) {
 	comeBack()
 }
 
-// useCodingAgents has a user sign in with each coding agent, and returns a function that uses them again.
+// useCodingAgents has a user sign in with each coding agent, and returns a function that checks that they can still connect.
 func useCodingAgents(t *testing.T, gateway *node, p *person) (again func()) {
 	t.Helper()
 	installed := map[string]*installedAgent{}
@@ -138,7 +140,8 @@ func useCodingAgents(t *testing.T, gateway *node, p *person) (again func()) {
 	}
 }
 
-// useRemote tests mcp-remote, which the printed settings use for clients that do not trust the gateway's certificate.
+// useRemote signs in and calls tools through mcp-remote. `sallyport connect --print` suggests that stdio bridge for clients that do not
+// trust the gateway's certificate.
 func useRemote(t *testing.T, gateway *node, p *person) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()
@@ -163,7 +166,7 @@ func useRemote(t *testing.T, gateway *node, p *person) {
 	}
 }
 
-// installedAgent is a coding agent in a user's home directory.
+// installedAgent is a coding agent that has been installed in a temporary home directory.
 type installedAgent struct {
 	codingAgent
 	env     []string
@@ -194,7 +197,7 @@ func (a codingAgent) install(t *testing.T, gateway *node, flags ...string) *inst
 	return &installedAgent{a, append(env, a.env...), gateway.settings(t, a.client, flags...)}
 }
 
-// exported returns the printed lines that belong in a shell's profile.
+// exported returns the `export` lines from the output of `sallyport connect --print`, which a user would add to their shell profile.
 func (a *installedAgent) exported() (lines string) {
 	for line := range strings.Lines(a.printed) {
 		if strings.HasPrefix(line, "export ") {
@@ -210,8 +213,8 @@ func (a *installedAgent) signIn(t *testing.T, p *person) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer keyboard.Close() // The input stays open until the end, because the programs quit at EOF.
-	// Claude Code signs in only at a terminal, which must be wide enough not to wrap the URL.
+	defer keyboard.Close() // The coding agent's standard input stays open during the whole sign-in, because the agent would quit at EOF.
+	// Claude Code signs in only at a terminal, so script(1) provides one. It has 2000 columns, so that the sign-in URL is not wrapped.
 	login := typed(t, keys, a.env, "script", "-qec", "stty cols 2000\n"+a.printed+a.login, "/dev/null")
 	keys.Close()
 	login.wanted = true

@@ -16,15 +16,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// company has an identity provider whose name only its proxy can resolve.
+// company simulates a corporate network, in which the identity provider can be reached only through an HTTP proxy.
 type company struct {
 	issuer   string
-	addr     string // oidc-provider listens at this address.
+	addr     string // addr is the real listening address of the identity provider.
 	provider *httptest.Server
 	proxy    *url.URL
 }
 
-// startCompany starts the services around a node. Every program that the test starts from now on uses the proxy.
+// startCompany starts a corporate HTTP proxy, and a TLS front end for the identity provider. Every program that the
+// test starts from now on uses the proxy.
 func startCompany(t *testing.T) *company {
 	t.Helper()
 	const name = "login.example.com"
@@ -49,7 +50,8 @@ func startCompany(t *testing.T) *company {
 			t.Error(err)
 			return
 		}
-		_, _ = client.Write([]byte("HTTP/1.1 200 OK\r\n\r\n")) // If this write fails, join fails on the same connection.
+		// The error is ignored, because the function join notices a broken connection and closes it.
+		_, _ = client.Write([]byte("HTTP/1.1 200 OK\r\n\r\n"))
 		join(r.Context(), client, to)
 	}))
 	t.Cleanup(proxy.Close)
@@ -69,7 +71,8 @@ func startCompany(t *testing.T) *company {
 	return c
 }
 
-// employs starts an identity provider that knows the gateway, and returns a user whose browser reaches both.
+// employs starts the company's identity provider, with the gateway registered as a client. It returns a user whose browser reaches the
+// provider through the company's proxy.
 func (c *company) employs(t *testing.T, gateway *node, subject string) *person {
 	t.Helper()
 	startProvider(t, c.addr, nil, provided{Issuer: c.issuer, Clients: []map[string]any{gatewayClient(gateway.url)}})

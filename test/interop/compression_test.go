@@ -20,12 +20,12 @@ import (
 
 const asJSON, asEvents = "application/json", "text/event-stream"
 
-// reportCall is one call of the tool "report", which a client makes through a wiretap.
+// reportCall describes one call of the tool "report". The client makes the call through a proxy that records the node's response.
 type reportCall struct {
 	node *node
 	tap  *wiretap
 	era  era
-	form string // asEvents if the client asks for progress
+	form string // form is the response's expected content type: an event stream if the client asks for progress, and otherwise JSON.
 	// progressed must be called when a progress event reaches the client. The upstream sends the result only then.
 	progressed func()
 }
@@ -33,7 +33,7 @@ type reportCall struct {
 func TestClientsReadCompressedResults(t *testing.T) {
 	t.Parallel()
 	var records strings.Builder
-	for i := range 10_000 { // The result spans several of the chunks that the node compresses separately.
+	for i := range 10_000 { // The node compresses a large result in separate chunks. 10,000 records are enough for several chunks.
 		fmt.Fprintf(&records, "record %d of the report; ", i)
 	}
 	report, progressed := records.String(), make(chan struct{}, 1)
@@ -42,7 +42,7 @@ func TestClientsReadCompressedResults(t *testing.T) {
 	n.serve(t, reportServer(t, report, progressed))
 	n.issue(t)
 
-	// Each client returns text that contains the result.
+	// Each function calls the tool with a different MCP client, and returns that client's output, which must contain the whole report.
 	for name, read := range map[string]func(*testing.T, reportCall) string{
 		"TypeScript SDK": readWithTypeScript, "Go SDK": readWithGo, "curl": readWithCurl, "connect": readWithConnect,
 	} {
@@ -69,8 +69,8 @@ func TestClientsReadCompressedResults(t *testing.T) {
 	}
 }
 
-// reportServer returns the URL of a server of both eras. It responds with JSON unless a call asks for progress: then it sends one event,
-// and waits for progressed before it sends the result.
+// reportServer starts an MCP server for old and new MCP revisions, and returns its URL. Its tool "report" normally responds with JSON. If
+// a call asks for progress, the tool sends one progress event, and waits on the channel progressed before it sends the result.
 func reportServer(t *testing.T, report string, progressed <-chan struct{}) string {
 	t.Helper()
 	server := mcp.NewServer(&mcp.Implementation{Name: "reports", Version: "1"}, nil)
@@ -98,9 +98,9 @@ func reportServer(t *testing.T, report string, progressed <-chan struct{}) strin
 	})
 }
 
-// bodyContains searches a request's body, which can be read again afterwards.
+// bodyContains reports whether a request's body contains the text. It leaves the body readable for the next handler.
 func bodyContains(r *http.Request, text string) bool {
-	body, _ := io.ReadAll(r.Body) // the next reader refuses a body that was cut short
+	body, _ := io.ReadAll(r.Body) // A read error is ignored here, because the next handler will refuse the truncated body.
 	r.Body = io.NopCloser(bytes.NewReader(body))
 	return bytes.Contains(body, []byte(text))
 }
@@ -110,8 +110,9 @@ func bodyContains(r *http.Request, text string) bool {
 type wiretap struct {
 	*httptest.Server
 	endpoint string
-	env      []string // makes a program trust the wiretap, and gives it the token
-	calls    chan *tappedResponse
+	// env has the environment variables that make a client trust this proxy's certificate, and that give it the gateway token.
+	env   []string
+	calls chan *tappedResponse
 }
 
 type tappedResponse struct {
@@ -127,7 +128,7 @@ func (r *tappedResponse) Write(p []byte) (int, error) {
 	return r.ResponseWriter.Write(p)
 }
 
-// Unwrap lets the proxy flush.
+// Unwrap lets http.ResponseController reach the underlying writer, so that the reverse proxy can flush streamed events.
 func (r *tappedResponse) Unwrap() http.ResponseWriter { return r.ResponseWriter }
 
 func startWiretap(t *testing.T, n *node) *wiretap {
@@ -183,7 +184,7 @@ func readWithCurl(t *testing.T, c reportCall) string {
 		"-d", `{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"report","arguments":{},"_meta":{`+strings.Join(meta, ",")+`}}}`)
 }
 
-// readOutput runs a client that prints the word "progress" when such an event arrives, and returns all that it printed.
+// readOutput runs a client program and returns its output. It calls c.progressed as soon as the program prints the word "progress".
 func (c reportCall) readOutput(t *testing.T, program string, args ...string) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
@@ -200,7 +201,7 @@ func (c reportCall) readOutput(t *testing.T, program string, args ...string) str
 
 type progressWatcher struct {
 	text       []byte
-	progressed func() // nil once it has been called
+	progressed func() // progressed is called when the output first contains "progress", and is then set to nil.
 }
 
 func (w *progressWatcher) Write(p []byte) (int, error) {
@@ -234,7 +235,7 @@ func readWithConnect(t *testing.T, c reportCall) string {
 	return c.readSession(t, &mcp.CommandTransport{Command: cmd})
 }
 
-// readSession makes the call with the Go SDK.
+// readSession calls the tool "report" with the Go SDK's client over the given transport, and returns the result's text.
 func (c reportCall) readSession(t *testing.T, transport mcp.Transport) string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)

@@ -7,8 +7,9 @@ import (
 	"testing"
 )
 
-// The shim alone must pass every scenario that the server passes. Otherwise a failure through a node could be the shim's.
-func TestConformanceScenariosPassThroughTheShimAlone(t *testing.T) {
+// The conformance tests reach the gateway through a shim, a small proxy that adds the token. This test runs them through the shim without
+// a gateway, to show that the shim itself causes no failures.
+func TestConformanceScenariosPassThroughTheTestProxyWithoutAGateway(t *testing.T) {
 	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
 		t.Run(string(revision), func(t *testing.T) {
@@ -18,8 +19,8 @@ func TestConformanceScenariosPassThroughTheShimAlone(t *testing.T) {
 	}
 }
 
-// The client and the upstream use the same MCP revision. Every scored scenario must pass, and every check that passes
-// directly must also pass through the node.
+// The client and the upstream use the same MCP revision. Every conformance scenario that the revision requires must pass, and every check
+// that passes without the gateway must also pass through it.
 func TestConformanceScenariosPassThroughANode(t *testing.T) {
 	t.Parallel()
 	for _, revision := range []era{legacy, modern} {
@@ -44,15 +45,17 @@ func compare(t *testing.T, revision era, direct, through report) {
 	settle(t, direct, through)
 }
 
-// uncarried lists, for each era of the client, the scored scenarios that may fail when the upstream speaks the other era.
+// uncarried lists, by the client's MCP revision, the required conformance scenarios that may fail if the upstream uses the other revision.
 var uncarried = map[era][]string{
-	// In the stateless server, the tools of these scenarios send no requests to the client.
+	// These scenarios need sampling or elicitation requests from the server, which the test server does not send in its stateless mode.
 	legacy: {"tools-call-sampling", "tools-call-elicitation", "elicitation-sep1034-defaults", "elicitation-sep1330-enums"},
-	// A server with sessions sends its requests for input one by one, without names.
+	// These scenarios expect named requests for input in a tool's result. An upstream of the older MCP revision sends such
+	// requests one at a time and without names.
 	modern: {"input-required-result-basic-elicitation", "input-required-result-multiple-input-requests", "input-required-result-multi-round"},
 }
 
-// Client and upstream are of different eras. Every scored scenario passes, except for features that the gateway does not translate.
+// The gateway translates between MCP 2025-11-25 and 2026-07-28, in both directions. Every required conformance scenario must pass, except
+// those in the map uncarried.
 func TestConformanceScenariosPassWhenClientAndUpstreamRevisionsDiffer(t *testing.T) {
 	t.Parallel()
 	for revision, upstream := range map[era]string{modern: "legacy", legacy: "modern"} {

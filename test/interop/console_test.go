@@ -18,7 +18,8 @@ func TestConsolePagesWorkInABrowser(t *testing.T) { runAgainstDemo(t, "console.m
 // The test has the official SDK make calls that a user approves or denies in Chromium, at the width of a phone.
 func TestUserApprovesAndDeniesCallsInABrowser(t *testing.T) { runAgainstDemo(t, "approvals.mjs") }
 
-// An employee opens the gateway's address, calls a tool with the configuration from an install link, and follows a request link.
+// In Chromium, an employee opens the gateway's home page, and calls a tool with the client configuration from an install link there. The
+// employee also finds the links for requesting access.
 func TestEmployeeSetsUpAClientInABrowser(t *testing.T) { runAgainstDemo(t, "employee.mjs") }
 
 func findChromium(t *testing.T) string {
@@ -30,7 +31,7 @@ func findChromium(t *testing.T) string {
 	return chromium
 }
 
-// runAgainstDemo starts the demo, waits for the end of its tour, and runs a script that drives Chromium.
+// runAgainstDemo starts `sallyport demo`, waits until it has printed its tour, and runs a Node.js script that drives Chromium against it.
 func runAgainstDemo(t *testing.T, file string) {
 	t.Helper()
 	chromium := findChromium(t)

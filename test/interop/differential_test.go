@@ -15,10 +15,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// scriptsAtOnce is how many scripts share a node and run at the same time. Four seeds in a row cover each kind of server.
+// scriptsAtOnce is how many random client scripts run concurrently against one node. The seed selects the kind of MCP server, and four
+// consecutive seeds cover all kinds.
 const scriptsAtOnce = 4
 
-// scriptResources gives a script an upstream and an agent of its own, so that it can be replayed alone.
+// scriptResources is the YAML template that gives each random client script its own upstream and agent, so that a failing script can be
+// rerun without the others.
 const scriptResources = `
 {apiVersion: sallyport/v1, kind: Upstream, metadata: {name: %[1]s}, spec: {url: "http://%[2]s/%[1]s", credential: {grant: none}}}
 ---
@@ -30,15 +32,15 @@ metadata: {name: %[1]s}
 spec: {cedar: 'permit (principal == Agent::"%[1]s", action, resource in Upstream::"%[1]s");'}
 `
 
-// seededScript is one entry of the configuration of differential/main.mjs.
+// seededScript tells the test program differential/main.mjs which random script to generate, and which upstream and token to use for it.
 type seededScript struct {
 	Seed     int    `json:"seed"`
 	Upstream string `json:"upstream"`
 	Token    string `json:"token"`
 }
 
-// The TypeScript SDK's client runs seeded scripts directly, at /mcp/UPSTREAM and at /mcp. The client and the server must see the same each
-// time, apart from the entries of differential/permitted.mjs.
+// The TypeScript SDK's client runs each random script three times: directly against the server, through /mcp/UPSTREAM and through /mcp.
+// Client and server must observe the same behaviour each time, apart from the differences listed in differential/permitted.mjs.
 func TestServerBehavesAsItDoesDirectly(t *testing.T) {
 	t.Parallel()
 	for seeds := range slices.Chunk(differentialSeeds(t), scriptsAtOnce) {
@@ -95,7 +97,8 @@ func differentialSeeds(t *testing.T) (seeds []int) {
 	return seeds
 }
 
-// runSeededScripts returns a description of each seed's faults, which is empty if the seed has none.
+// runSeededScripts runs the random client script of each seed. It returns, by seed, a description of what went wrong,
+// or "" if nothing did.
 func runSeededScripts(t *testing.T, seeds []int) (faults map[int]string) {
 	t.Helper()
 	n := launchNode(t, "start", "--bootstrap")

@@ -19,11 +19,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// edgeRoundTrip is the simulated round-trip time. It far exceeds the delays of a busy machine, so dividing a duration
-// by it gives the number of round trips.
+// edgeRoundTrip is the simulated round-trip time between the edge node and the voter. It far exceeds the delays of a busy machine, so
+// dividing a duration by it gives the number of round trips.
 const edgeRoundTrip = 600 * time.Millisecond
 
-// delayed returns an address that relays UDP to target, half of edgeRoundTrip later in each direction.
+// delayed starts a UDP relay to target that delays each packet by half of edgeRoundTrip, and returns the relay's address.
 func delayed(t *testing.T, target string) string {
 	listen := func() net.PacketConn {
 		conn, err := net.ListenPacket("udp", "127.0.0.1:0")
@@ -36,7 +36,7 @@ func delayed(t *testing.T, target string) string {
 		}()
 		return conn
 	}
-	// relay forwards the packets that arrive at from, in order, to the destination that route returns.
+	// relay reads packets from a socket, and forwards them in order after the delay. The function route chooses each packet's destination.
 	relay := func(from net.PacketConn, route func(sender net.Addr) (net.PacketConn, net.Addr)) {
 		queue := make(chan func(), 1<<16)
 		defer close(queue)
@@ -55,7 +55,7 @@ func delayed(t *testing.T, target string) string {
 			due := time.Now().Add(edgeRoundTrip / 2)
 			queue <- func() {
 				time.Sleep(time.Until(due))
-				_, _ = via.WriteTo(packet[:n], to) // QUIC retransmits lost packets.
+				_, _ = via.WriteTo(packet[:n], to) // A write error is ignored, because QUIC retransmits lost packets.
 			}
 		}
 	}
@@ -74,8 +74,8 @@ func delayed(t *testing.T, target string) string {
 	return front.LocalAddr().String()
 }
 
-// distantResources is a configuration template that is filled in with the number of a sample, the URLs of the MCP server and of a token
-// endpoint, and the voter's URL.
+// distantResources is a YAML template. Its arguments are a number that makes the names unique for each measurement, and the URLs of the
+// MCP server, the OAuth token endpoint and the voter.
 const distantResources = `
 {apiVersion: sallyport/v1, kind: Cluster, metadata: {name: default}, spec: {publicURL: %[4]q}}
 ---
@@ -93,7 +93,8 @@ metadata: {name: oauth%[1]d}
 spec: {url: %[2]q, credential: {grant: client_credentials, tokenURL: %[3]q, clientID: gateway, clientSecret: made-up-secret}}
 `
 
-// The test measures the round trips that docs/reference/cluster.md lists. It depends on time, so it needs ROUND_TRIPS=1.
+// The test measures how many round trips to a voter each operation at an edge node needs, for the figures in docs/reference/cluster.md. It
+// is sensitive to timing, so it runs only with ROUND_TRIPS=1.
 func TestMeasureRoundTripsPerOperationAtADistantEdge(t *testing.T) {
 	if os.Getenv("ROUND_TRIPS") == "" {
 		t.Skip("set ROUND_TRIPS=1 to measure")
@@ -169,7 +170,7 @@ func TestMeasureRoundTripsPerOperationAtADistantEdge(t *testing.T) {
 		voter.sallyport(t, "apply", "-f", writeTemp(t, "resources.yaml", fmt.Sprintf(distantResources, i, echo, tokens.URL, voter.url)))
 		agent := fmt.Sprint("capped", i)
 		capped := issue(agent)
-		// This request waits until the edge has the configuration, and makes it open its connections.
+		// These warm-up requests are not measured. They wait until the edge node has the new configuration, and make it open its connections.
 		ask("/mcp/confined", capped, "tools/list", "", "echo")
 		ask("/mcp/everything", capped, "tools/list", "", "echo")
 		unknown, _, _ := crypto.NewToken(crypto.GatewayToken)

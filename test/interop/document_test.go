@@ -12,8 +12,8 @@ import (
 	"testing"
 )
 
-// publish serves a client's metadata and returns its URL, which is the client's id (draft-ietf-oauth-client-id-metadata-document). Nodes
-// fetch such documents only from publicly trusted servers, so nodes that start afterwards are made to trust this one.
+// publish serves an OAuth client metadata document over HTTPS (draft-ietf-oauth-client-id-metadata-document). It returns the document's
+// URL, which is also the client id. Call it before starting nodes, because only nodes that start later trust its certificate.
 func publish(t *testing.T, metadata map[string]any) (clientID string) {
 	t.Helper()
 	const path = "/client.json"

@@ -16,11 +16,12 @@ import (
 	"testing"
 )
 
-// driverEnv makes the test program a client for the conformance suite, and holds the address at which the test waits for scenarios.
+// driverEnv names an environment variable. If it is set, the test binary runs no tests, and instead posts the conformance suite's current
+// scenario to the URL in the variable.
 const driverEnv = "SALLYPORT_INTEROP_DRIVER"
 
-// The suite starts a command for each scenario. That command is the test program
-// itself, which hands the scenario to the test that started the suite.
+// The MCP conformance suite starts this test binary as its client, once for each scenario. In that case TestMain runs no tests, and only
+// passes the scenario on to the test that started the suite.
 func TestMain(m *testing.M) {
 	if at := os.Getenv(driverEnv); at != "" {
 		if err := hand(at); err != nil {
@@ -32,7 +33,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// scenario holds the suite's instructions for a client.
+// scenario is a test case that the MCP conformance suite asks a client to run.
 type scenario struct {
 	Name    string
 	Version era
@@ -63,7 +64,8 @@ func hand(at string) error {
 	return nil
 }
 
-// takeScenarios returns an address that passes each scenario to run, for as long as the suite waits for its client.
+// takeScenarios starts an HTTP server that receives conformance scenarios, and returns its URL. The server calls the function run for each
+// scenario, and responds when that function returns.
 func takeScenarios(t *testing.T, run func(context.Context, scenario) error) (at string) {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -92,15 +94,15 @@ func or(text, otherwise string) string {
 type driver struct {
 	t       *testing.T
 	node    *node
-	token   string // With this token, the agent acts for the user.
+	token   string // token is a gateway token that lets the agent act for the signed-in user.
 	browser *browser
 
 	mu   sync.Mutex // mu protects the fields below.
 	runs int
-	said map[string]string // said describes each scenario's outcome for the test's output.
+	said map[string]string // said maps each scenario's name to a description of its outcome, which the test prints.
 }
 
-// startDriver returns a driver and the address at which it accepts scenarios. The browser must be signed in.
+// startDriver returns a driver and the URL to which conformance scenarios are posted. The browser b must already be signed in.
 func startDriver(t *testing.T, n *node, token string, b *browser) (d *driver, at string) {
 	t.Helper()
 	d = &driver{t: t, node: n, token: token, browser: b, said: map[string]string{}}
@@ -119,10 +121,11 @@ func (d *driver) take(ctx context.Context, s scenario) error {
 	return err
 }
 
-// calls is the number of successful calls in a scenario. Some scenarios change the server's behaviour after the first call.
+// calls is how many tool calls must succeed in each conformance scenario. One is not enough, because some scenarios change the server's
+// behaviour after the first call.
 const calls = 2
 
-// patience is how often the user agrees to reconnect the account. It exceeds the number of times that the gateway may ask.
+// patience is the most times that the simulated user connects their account in one scenario. A correct gateway stops asking sooner.
 const patience = 5
 
 func (d *driver) run(ctx context.Context, s scenario) error {
@@ -167,7 +170,7 @@ func (d *driver) outcome(scenario string) string {
 	return d.said[scenario]
 }
 
-// configure applies the scenario's settings other than the URL, as an operator would.
+// configure adds the scenario's server as an upstream, with the OAuth client settings that the scenario supplies, as an operator would.
 func (d *driver) configure(name string, s scenario) error {
 	var known struct {
 		Client string `json:"client_id"`
@@ -180,7 +183,9 @@ func (d *driver) configure(name string, s scenario) error {
 		return err
 	}
 	credential := map[string]any{"grant": "authorization_code"}
-	if s.Name == "auth/basic-cimd" { // by default, a gateway on a private network registers instead
+	// This scenario tests client metadata documents. They must be selected explicitly, because a gateway on a private network uses dynamic
+	// client registration by default.
+	if s.Name == "auth/basic-cimd" {
 		credential["registration"] = "document"
 	}
 	switch {
@@ -202,7 +207,8 @@ func (d *driver) configure(name string, s scenario) error {
 	if err != nil {
 		return err
 	}
-	_, err = d.node.try(d.t, "apply", "-f", written(d.t, string(document))) // apply reads YAML, of which JSON is a subset.
+	// The document is JSON, which `sallyport apply` accepts because JSON is valid YAML.
+	_, err = d.node.try(d.t, "apply", "-f", written(d.t, string(document)))
 	return err
 }
 

@@ -19,8 +19,8 @@ type echoArguments struct {
 
 func digest(text string) string { return fmt.Sprintf("%x", sha256.Sum256([]byte(text))) }
 
-// startEcho starts an MCP server with three tools: echo returns the digest of its text, key returns that of the API key, and wait reports
-// progress and then runs until it is cancelled.
+// startEcho starts an MCP server with three tools. "echo" returns the SHA-256 of its argument, "key" returns the SHA-256 of the API key
+// that it received, and "wait" reports progress and then blocks until it is cancelled.
 func startEcho(t *testing.T) (endpoint string) {
 	server := mcp.NewServer(&mcp.Implementation{Name: "echo", Version: "1"}, nil)
 	type request = mcp.CallToolRequest

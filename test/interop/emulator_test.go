@@ -17,7 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/manual"
 )
 
-// usersOnly is a configuration template that is filled in with the public URL, and the Cedar principal that is permitted besides the agent.
+// usersOnly is the YAML template of a policy that permits everything to some users. Its arguments are the gateway's public URL and a Cedar
+// constraint on the principal, such as `is User`.
 const usersOnly = `
 ---
 apiVersion: sallyport/v1
@@ -33,10 +34,11 @@ spec:
     permit (principal %s, action, resource);
 `
 
-// Each recipe signs a user in at an emulator of its provider, and keeps the sign-in through several refreshes.
-func TestIdentityProviderRecipesSignUsersInAtEmulators(t *testing.T) {
+// The test applies the manual's configuration for each identity provider, and points it at an emulator of that provider. A user must be
+// able to sign in, and stay signed in through several token refreshes.
+func TestDocumentedProviderSettingsSignUsersInAtEmulators(t *testing.T) {
 	t.Parallel()
-	const tenant = "9188040d-6c67-4c5b-b112-36a304b66dad" // The emulator's users belong to this tenant.
+	const tenant = "9188040d-6c67-4c5b-b112-36a304b66dad" // This is the id of the Microsoft tenant to which the emulator's users belong.
 	for _, c := range []struct {
 		service, page, heading, host string
 		replacements                 []string
@@ -56,7 +58,8 @@ func TestIdentityProviderRecipesSignUsersInAtEmulators(t *testing.T) {
 		},
 		{
 			"google", "google-workspace.md", "Google Workspace", "https://accounts.google.com",
-			// The gateway chooses this method automatically only for Google's real host.
+			// The test adds client_secret_post to the manual's configuration. The gateway chooses that method by itself for Google's real host
+			// name, but not for the emulator's.
 			[]string{"spec:\n", "spec:\n  clientAuth: client_secret_post\n"},
 			`"users":[{"email":"ann@corp.example","name":"Ann"}]`, "is User",
 		},
@@ -83,7 +86,8 @@ func TestIdentityProviderRecipesSignUsersInAtEmulators(t *testing.T) {
 			}
 			token := strings.TrimSpace(n.sallyport(t, "token", "issue", "--agent", "ConformanceAgent", "--user", user))
 			provider.outlast(t, func() {
-				if !strings.Contains(recipe, "claims:") { // without claims to keep fresh, a sign-in is refreshed only every hour
+				// If the provider's configuration reads no claims, the gateway refreshes a sign-in only once an hour, so the test forces the refresh.
+				if !strings.Contains(recipe, "claims:") {
 					n.sallyport(t, "credential", "refresh", "@corp:user/"+user)
 				}
 				if _, err := n.ask(t.Context(), modern, "everything", token, "key"); err != nil {
@@ -99,7 +103,7 @@ func TestIdentityProviderRecipesSignUsersInAtEmulators(t *testing.T) {
 	}
 }
 
-// signInAtEmulator presses the button of a user on the emulator's page.
+// signInAtEmulator signs in to the gateway by choosing the given user on the emulated identity provider's sign-in page.
 func signInAtEmulator(t *testing.T, b *browser, email string) {
 	t.Helper()
 	p, err := b.open(t.Context(), b.node.url+"/login?idp=corp")

@@ -16,8 +16,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// The test takes a new node through an administrator's everyday tasks, all in the console's forms, first as an owner and then as a team.
-// People sign in at oidc-provider, and their apps' real calls show the effect of each task.
+// The test does an administrator's everyday tasks in the web console, first as the cluster's owner and then as a member of a team. Real
+// tool calls by signed-in users check the effect of each task.
 func TestAdminsDoEverydayTasksInTheConsole(t *testing.T) {
 	t.Parallel()
 	chromium := findChromium(t)
@@ -42,7 +42,8 @@ func TestAdminsDoEverydayTasksInTheConsole(t *testing.T) {
 		"SERVER="+startKeyedDesk(t), "TEAM_SERVER="+teamServer, "TEAM_TOKEN="+teamToken, "OAUTH_SERVER="+handbook.url)
 }
 
-// startKeyedDesk starts a server that accepts two keys. Its tools answer with an email address and the key's number, and report is slow.
+// startKeyedDesk starts an MCP server that accepts two API keys. Each tool's result contains an email address, and says which key was
+// used. The tool "report" takes 300 ms.
 func startKeyedDesk(t *testing.T) (endpoint string) {
 	keys := map[string]int{"Bearer the-first-key": 1, "Bearer the-second-key": 2}
 	server := mcp.NewServer(&mcp.Implementation{Name: "desk", Version: "1"}, nil)

@@ -26,15 +26,15 @@ const (
 	legacy era = "2025-11-25"
 )
 
-// upstreams are the servers to put behind a node, by the eras that they speak.
+// upstreams has a function to start each kind of test server: "legacy" supports MCP 2025-11-25, "modern" 2026-07-28, and "dual" both.
 var upstreams = map[string]func(*testing.T) string{
 	"legacy": func(t *testing.T) string { return everythingServer(t, legacy) },
 	"modern": func(t *testing.T) string { return modernOnly(t, everythingServer(t, modern)) },
 	"dual":   func(t *testing.T) string { return everythingServer(t, modern) },
 }
 
-// everythingServer starts go-sdk's conformance server, and returns its URL. The legacy server has sessions and supports only that era. The
-// modern server is stateless, and accepts legacy requests too.
+// everythingServer starts the Go SDK's conformance server, and returns its URL. For MCP 2025-11-25 (legacy), the server uses sessions. For
+// 2026-07-28 (modern), it is stateless, and accepts requests of the older revision too.
 func everythingServer(t *testing.T, e era) string {
 	t.Helper()
 	program := everythingProgram(t, "everything-server")
@@ -54,8 +54,7 @@ func everythingServer(t *testing.T, e era) string {
 	return "http://" + addr + "/mcp"
 }
 
-// everythingProgram builds one of the two programs that go-sdk has for the
-// conformance suite.
+// everythingProgram builds the Go SDK's conformance server or client ("everything-server" or "everything-client"), and returns its path.
 func everythingProgram(t *testing.T, name string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), name)
@@ -68,7 +67,7 @@ func everythingProgram(t *testing.T, name string) string {
 
 var supportedVersions = regexp.MustCompile(`"supportedVersions":\[[^\]]*\]`)
 
-// modernOnly puts a proxy in front of a server. The proxy refuses requests of the legacy era.
+// modernOnly returns the URL of a proxy that makes a server support only MCP 2026-07-28, by refusing requests of older revisions.
 func modernOnly(t *testing.T, endpoint string) string {
 	t.Helper()
 	target, err := url.Parse(endpoint)
@@ -111,7 +110,7 @@ func modernOnly(t *testing.T, endpoint string) string {
 	}) + target.Path
 }
 
-// legacyOnly puts a proxy in front of an endpoint that makes its clients speak the legacy era.
+// legacyOnly returns the URL of a proxy that refuses server/discover, so that clients fall back to an MCP revision before 2026-07-28.
 func legacyOnly(t *testing.T, endpoint string) string {
 	t.Helper()
 	target, err := url.Parse(endpoint)

@@ -14,8 +14,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-// Every call outlasts the token that it was sent with. accessTokenLifetime is at least a minute, but an access token also ends with the
-// gateway token that served as the client's secret, so the clients get short-lived secrets.
+// Each access token expires while its call is running, and the call must still reach the upstream only once. The setting
+// accessTokenLifetime cannot be less than a minute. So the test shortens the tokens by using 7-second gateway tokens as client secrets,
+// because an access token expires with its secret.
 func TestTypeScriptCallsRunOnceAcrossExpiries(t *testing.T) {
 	t.Parallel()
 	const clients, rounds, lifetime = 2, 3, 7 * time.Second

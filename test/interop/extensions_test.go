@@ -4,10 +4,10 @@ package interop
 
 import "testing"
 
-// extensions maps the prefixes of the suite's extension scenarios to their servers.
+// extensions maps the name prefix of each MCP extension's conformance scenarios to a function that starts a server with that extension.
 var extensions = map[string]func(*testing.T) string{"tasks-": startTasksServer, "sep-2640-skills-": skillsServer}
 
-// The suite marks all of these scenarios as pending.
+// The conformance suite keeps its scenarios for MCP extensions in the group "pending", so the test selects that group.
 func TestExtensionsThatWorkDirectlyWorkThroughANode(t *testing.T) {
 	t.Parallel()
 	for prefix, start := range extensions {

@@ -21,13 +21,14 @@ func startFastMCP(t *testing.T, address, script string, env ...string) *process 
 	return server
 }
 
-// fastMCPProxy is a running fastmcp_proxy.py.
+// fastMCPProxy is a running FastMCP server whose OAuth proxy lets users sign in at Gitea.
 type fastMCPProxy struct {
 	*process
 	url string
 }
 
-// startFastMCPProxy starts fastmcp_proxy.py, which Gitea knows as the application FastMCP.
+// startFastMCPProxy registers an OAuth application named "FastMCP" at Gitea, and starts the MCP server fastmcp_proxy.py
+// with its credentials.
 func startFastMCPProxy(t *testing.T, g *gitea) *fastMCPProxy {
 	t.Helper()
 	address := testnode.FreeAddr()
@@ -36,7 +37,7 @@ func startFastMCPProxy(t *testing.T, g *gitea) *fastMCPProxy {
 	return &fastMCPProxy{process: server, url: "http://" + address + "/mcp"}
 }
 
-// agreeAtFastMCP consents at FastMCP, unless FastMCP remembers an earlier consent, and then at Gitea.
+// agreeAtFastMCP approves FastMCP's OAuth consent page, if that is shown, and then signs in and consents at Gitea.
 func (p *person) agreeAtFastMCP(ctx context.Context, at *page) (_ *page, err error) {
 	if at.at.Path == "/consent" {
 		if at, err = p.browser.submit(ctx, at, "", url.Values{"action": {"approve"}}); err != nil {

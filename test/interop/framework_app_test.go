@@ -23,11 +23,12 @@ type framework struct {
 	name, file string
 	// isQuick is set if `make test-interop` installs the framework. The others take too long to install, and need `make test-frameworks`.
 	isQuick bool
-	// endsRunAt401 is set if an expired token raises an exception in the app. The other frameworks tell the model.
+	// endsRunAt401 is set if the framework aborts the agent's run with an exception when its token has expired. The other
+	// frameworks pass the error to the model.
 	endsRunAt401 bool
 }
 
-// frameworkApp is a process that runs the agents of all users in one framework.
+// frameworkApp is a running test application that is built with one agent framework, and that runs agents for several users.
 type frameworkApp struct {
 	framework
 	*workplace
@@ -39,7 +40,7 @@ func startFrameworkApp(t *testing.T, f framework, w *workplace) *frameworkApp {
 	if !f.isQuick && os.Getenv("ALL_FRAMEWORKS") == "" {
 		t.Skip("only make test-frameworks installs this framework")
 	}
-	// Every request for another host arrives at this proxy, which forwards nothing.
+	// This proxy catches a framework's telemetry: it receives every request that is not for loopback, refuses it, and fails the test.
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		t.Errorf("%s tried to reach %s: turn its telemetry off", f.name, r.Host)
 		w.WriteHeader(http.StatusForbidden)
@@ -63,24 +64,25 @@ func startFrameworkApp(t *testing.T, f framework, w *workplace) *frameworkApp {
 	return &frameworkApp{framework: f, workplace: w, url: "http://" + addr}
 }
 
-// agentRun is one run of an agent, in which the test plays the model.
+// agentRun is one run of an agent, from its prompt to its final answer. The test supplies the language model's replies.
 type agentRun struct {
 	t     *testing.T
 	turns chan modelTurn
 	ended chan runOutcome
-	// turn is the request that waits for the model's reply. After the end of the run, outcome is set instead.
+	// turn is the agent's current request to the model, which the test has yet to answer. Once the run has finished, outcome is set instead.
 	turn    modelTurn
 	outcome *runOutcome
 }
 
-// runOutcome is what the framework gives the app: an answer, or the text of an exception.
+// runOutcome is the result of an agent's run: the final answer, or the text of the exception that the framework raised.
 type runOutcome struct {
 	text string
-	// failed is set only for an exception, so that an app that has crashed does not pass for one that reports a failure.
+	// failed is set if the framework raised an exception. It stays false if the app crashed, so that a crash cannot
+	// satisfy a test that expects an exception.
 	failed bool
 }
 
-// start begins a run, and waits until it asks the model or ends.
+// start has the app run an agent with the given token, and waits until the agent sends its first request to the model, or finishes.
 func (a *frameworkApp) start(t *testing.T, token string) *agentRun {
 	t.Helper()
 	prompt, turns := a.model.newPrompt()
@@ -100,8 +102,8 @@ func (a *frameworkApp) start(t *testing.T, token string) *agentRun {
 	return r
 }
 
-// startWith begins a run that offers the given tools to the model. It retries, because on a stalled machine the list
-// of tools can omit a slow upstream.
+// startWith starts an agent's run, and checks that the model is offered the given tools. It retries, because on an overloaded machine the
+// gateway's tool list can omit a slow upstream.
 func (a *frameworkApp) startWith(t *testing.T, token string, tools ...string) (r *agentRun) {
 	t.Helper()
 	await(t, "a run with the tools", func() error {
@@ -146,7 +148,7 @@ func (r *agentRun) listTools() (names []string) {
 	return names
 }
 
-// attempt has the model call a tool, and waits until the run asks the model again or ends.
+// attempt makes the stub model request a tool call, and waits until the agent sends its next request to the model, or finishes.
 func (r *agentRun) attempt(tool, arguments string) {
 	r.t.Helper()
 	r.turn.reply <- fmt.Sprintf(`{"role":"assistant","tool_calls":[{"id":%q,"type":"function","function":{"name":%q,"arguments":%q}}]}`,

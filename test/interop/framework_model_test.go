@@ -15,7 +15,8 @@ import (
 	"testing"
 )
 
-// stubModel serves OpenAI's Chat Completions API. It hands each request to the test whose prompt it contains, and that test answers.
+// stubModel fakes OpenAI's Chat Completions API. Each agent run has a unique prompt, by which the stub routes a request to the test that
+// started the run. That test supplies the reply.
 type stubModel struct {
 	url string
 
@@ -33,7 +34,7 @@ type modelTurn struct {
 		Function modelTool `json:"function"`
 	} `json:"tools"`
 
-	// reply takes the assistant's message as JSON.
+	// The test sends the model's response on the channel reply, as an assistant message in JSON.
 	reply chan string
 }
 
@@ -79,7 +80,7 @@ func startStubModel(t *testing.T) *stubModel {
 	return m
 }
 
-// newPrompt returns a prompt for one run, and the channel on which that run's requests arrive.
+// newPrompt returns a unique prompt for an agent's run, and the channel that receives the model requests which contain that prompt.
 func (m *stubModel) newPrompt() (prompt string, turns chan modelTurn) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -104,7 +105,8 @@ const completion = `{"id":%q,"object":"chat.completion","created":1,"model":"stu
 
 func (m *stubModel) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	turn := modelTurn{reply: make(chan string, 1)}
-	body, err := io.ReadAll(r.Body) // the server notices a closed connection only after the end of the body
+	// The whole body is read first, because only then does net/http cancel the request's context when the client disconnects.
+	body, err := io.ReadAll(r.Body)
 	if err == nil {
 		err = json.Unmarshal(body, &turn)
 	}
@@ -131,7 +133,8 @@ func (m *stubModel) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			reason = "tool_calls"
 		}
 		w.Header().Set("Content-Type", "application/json")
-		_, _ = fmt.Fprintf(w, completion, rand.Text(), message, reason) // the test notices if the framework does not continue
+		// A write error is ignored, because the test fails anyway if the framework does not receive this reply.
+		_, _ = fmt.Fprintf(w, completion, rand.Text(), message, reason)
 	case <-r.Context().Done():
 	}
 }

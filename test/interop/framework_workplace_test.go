@@ -18,9 +18,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/demo/idp"
 )
 
-// workplaceResources is a configuration template that is filled in with the public URL, the issuer, the client secret
-// there, and the URLs of the desk and of a server that hangs. approvalWait is longer than the five seconds after
-// which OpenAI Agents for Python gives up by default.
+// workplaceResources is the YAML template for the agent framework tests. Its arguments are the gateway's public URL, the identity
+// provider's issuer URL and client secret, the URL of the upstream "desk", and the URL of a server that hangs. approvalWait deliberately
+// exceeds the five-second default timeout of OpenAI Agents for Python.
 const workplaceResources = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -92,21 +92,23 @@ spec:
 // expiringLifetime is short enough for a token to expire during a call to the tool "report".
 const expiringLifetime = 10 * time.Second
 
-// workplace is the node that all frameworks share, with its upstreams, its users and the model.
+// workplace is the fixture that the tests of all agent frameworks share: a node with its upstreams and users, and a stub language model.
 type workplace struct {
 	node  *node
 	model *stubModel
-	// desk counts the runs of each call to the upstreams desk and slow.
+	// desk counts how often each tool call has run at the upstreams "desk" and "slow".
 	desk bank
 }
 
-// startWorkplace gives each framework its own users NAME-ann, NAME-bob and NAME-new, so that frameworks share no account or approval.
+// startWorkplace starts the fixture for the agent framework tests. Each framework gets its own three users, such as vercel-ann, vercel-bob
+// and vercel-new, so that concurrent tests share no account or approval.
 func startWorkplace(t *testing.T, frameworks ...framework) *workplace {
 	t.Helper()
 	w := &workplace{model: startStubModel(t), desk: bank{runs: map[string]int{}}}
 	desk := w.startDesk(t)
 	stuck := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
-		_, _ = io.Copy(io.Discard, r.Body) // the server notices a closed connection only after the end of the body
+		// The whole body is read first, because only then does net/http cancel the request's context when the client disconnects.
+		_, _ = io.Copy(io.Discard, r.Body)
 		<-r.Context().Done()
 	}))
 	t.Cleanup(stuck.Close)
@@ -129,8 +131,8 @@ func startWorkplace(t *testing.T, frameworks ...framework) *workplace {
 	return w
 }
 
-// startDesk starts a server whose tools answer "NAME is done". The tool report outlasts expiringLifetime, and hang outlasts its caller.
-// The tool key returns the digest of the API key instead.
+// startDesk starts an MCP server whose tools return "TOOL is done". The tool "report" takes longer than expiringLifetime, and "hang"
+// blocks until the test ends. The tool "key" instead returns the SHA-256 of the API key that it received.
 func (w *workplace) startDesk(t *testing.T) (endpoint string) {
 	server := mcp.NewServer(&mcp.Implementation{Name: "desk", Version: "1"}, nil)
 	durations := map[string]time.Duration{
@@ -157,10 +159,10 @@ func (w *workplace) startDesk(t *testing.T) (endpoint string) {
 	return listener.URL
 }
 
-// ownCall returns the arguments of a call that only this test makes.
+// ownCall returns tool arguments that contain the test's name, so that the upstream can count this test's calls separately.
 func ownCall(t *testing.T) string { return fmt.Sprintf(`{"text":%q}`, t.Name()) }
 
-// countRuns returns how often the desk has run the test's ownCall.
+// countRuns returns how many calls with this test's arguments, from ownCall, have reached the upstream.
 func (w *workplace) countRuns(t *testing.T) int {
 	w.desk.mu.Lock()
 	defer w.desk.mu.Unlock()
@@ -180,7 +182,7 @@ func (w *workplace) issueToken(t *testing.T, agent string, user *person, flags .
 	return strings.TrimSpace(w.node.sallyport(t, args...))
 }
 
-// approve has the person approve the call on the page at link.
+// approve opens an approval link in the person's browser, and approves the tool call that is waiting there.
 func (p *person) approve(t *testing.T, link string) {
 	t.Helper()
 	at, err := p.open(t.Context(), link)

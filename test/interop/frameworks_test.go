@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// anyCall holds arguments that every policy permits.
+// anyCall holds tool arguments that none of the test's policies deny.
 const anyCall = `{"text":"public prices"}`
 
 func listFrameworks() []framework {
@@ -42,7 +42,7 @@ func TestFrameworksPageShowsTheCodeThatRuns(t *testing.T) {
 	}
 }
 
-// The subtests mostly wait, so they all run at once. t.Parallel would run only one for each core.
+// The subtests spend most of their time waiting, so goroutines run them all at once. t.Parallel would run only one per CPU core.
 func TestFrameworksPassResultsAndGatewayErrorsToTheModel(t *testing.T) {
 	t.Parallel()
 	situations := map[string]func(*frameworkApp, *testing.T){
@@ -77,7 +77,8 @@ func (a *frameworkApp) newUser(t *testing.T, name string) *person {
 	return newPerson(t, a.node, "corp", a.name+"-"+name)
 }
 
-// connectNotes has a user enter a key of their own, and returns what the tool notes__key then answers.
+// connectNotes has a user enter a personal API key for the upstream "notes". It returns the result that the tool
+// notes__key must then give.
 func connectNotes(t *testing.T, user *person, link string) (result string) {
 	t.Helper()
 	key := "key-of-" + user.subject
@@ -98,7 +99,7 @@ func findLink(t *testing.T, text string) string {
 	return link
 }
 
-// The runs of both users are open at once, which exposes a framework that shares a client or a tool list between users.
+// checkTwoUsers runs agents for two users at the same time, to detect a framework that shares an MCP client or a tool list between users.
 func (a *frameworkApp) checkTwoUsers(t *testing.T) {
 	ann, bob := a.newUser(t, "ann"), a.newUser(t, "bob")
 	annsResult, bobsResult := connectNotes(t, ann, a.node.url+"/connect/notes"), connectNotes(t, bob, a.node.url+"/connect/notes")
@@ -129,7 +130,8 @@ func (a *frameworkApp) checkMissingAccount(t *testing.T) {
 	after.finish()
 }
 
-// The model sees the reason for a denial with either value of toolErrors, but sees the advice only if the denial is a tool result.
+// checkDenial checks that the model sees why a call was denied, whether the agent's setting toolErrors delivers the denial as a tool
+// result or as a JSON-RPC error. With a tool result, the model must also see the advice to ask an operator.
 func (a *frameworkApp) checkDenial(t *testing.T) {
 	const reason, advice = "is not allowed to call the tool desk/lookup", "ask an operator"
 	for agent, wanted := range map[string][]string{"Chat": {reason, advice}, "ChatWithErrors": {reason}} {
@@ -144,7 +146,8 @@ func (a *frameworkApp) checkDenial(t *testing.T) {
 	a.wantRuns(t, 0)
 }
 
-// All frameworks share the limit of one call a minute, so the first call may be refused already.
+// checkRateLimit checks that the model is told about a rate limit. The tests of all frameworks share a limit of one call a minute, so even
+// the first call may be refused.
 func (a *frameworkApp) checkRateLimit(t *testing.T) {
 	r := a.startWith(t, a.issueToken(t, "Chat", a.newUser(t, "ann")), "desk__export")
 	done := 0
@@ -159,7 +162,8 @@ func (a *frameworkApp) checkRateLimit(t *testing.T) {
 	a.wantRuns(t, done)
 }
 
-// The framework gets the approval link only if its timeout is longer than approvalWait.
+// checkApproval checks that the model gets the link for a call that needs approval. The gateway sends that link only after waiting for
+// approvalWait, so the framework's call timeout must be longer.
 func (a *frameworkApp) checkApproval(t *testing.T) {
 	a.checkRepeatAfterApproval(t, "refund", newPerson(t, a.node, "corp", "lead"), "needs approval by role leads")
 }
@@ -178,7 +182,8 @@ func (a *frameworkApp) checkRepeatAfterApproval(t *testing.T, tool string, appro
 	a.wantRuns(t, 1)
 }
 
-// A call outlasts its token and runs once. The next call is refused, and the next run fails before it asks the model.
+// checkExpiry lets the agent's token expire during a tool call. That call must run exactly once. The next call must be refused, and a new
+// run with the expired token must fail before it reaches the model.
 func (a *frameworkApp) checkExpiry(t *testing.T) {
 	var token string
 	var r *agentRun
@@ -205,7 +210,8 @@ func (a *frameworkApp) checkExpiry(t *testing.T) {
 	a.wantRuns(t, 1)
 }
 
-// The upstream "stuck" never responds, and the upstream "slow" responds to everything except the tool call.
+// checkHangingUpstream checks that an agent keeps working although two upstreams hang. The upstream "stuck" never responds, and the
+// upstream "slow" responds to everything except the tool call.
 func (a *frameworkApp) checkHangingUpstream(t *testing.T) {
 	r := a.startWith(t, a.issueToken(t, "ChatInOutage", a.newUser(t, "ann")), "desk__lookup", "slow__hang")
 	r.call("slow__hang", ownCall(t), "did not respond", "the call may have run")
@@ -214,7 +220,8 @@ func (a *frameworkApp) checkHangingUpstream(t *testing.T) {
 	a.wantRuns(t, 1)
 }
 
-// With the default setting, elicitation, LangChain pauses the run and gives the link to the app.
+// By default, the gateway sends links for the user as MCP elicitations. LangChain with a checkpointer must then pause the agent's run, and
+// give the link to the application.
 func TestFrameworksWithInterruptsGiveLinksToTheApp(t *testing.T) {
 	t.Parallel()
 	f := framework{name: "langchain", file: "langchain-checkpointer.mjs"}

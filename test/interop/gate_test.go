@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// balanced puts a load balancer in front of nodes, and returns it as one node. Each connection goes to the next node.
+// balanced starts a round-robin TCP load balancer in front of the nodes. It returns a node value with the load balancer's URL.
 func balanced(t *testing.T, nodes []*node) *node {
 	t.Helper()
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
@@ -40,7 +40,7 @@ func balanced(t *testing.T, nodes []*node) *node {
 	return &all
 }
 
-// join connects a client to an address until either side closes, or the test ends.
+// join dials addr, and copies data between that connection and the client's until either side closes or ctx is cancelled.
 func join(ctx context.Context, client net.Conn, addr string) {
 	defer client.Close()
 	var d net.Dialer
@@ -64,7 +64,7 @@ func join(ctx context.Context, client net.Conn, addr string) {
 	_, _ = io.Copy(client, node)
 }
 
-// guarded waits until each node says where to sign in for an upstream.
+// guarded waits until every node serves the upstream's OAuth resource metadata, which clients need in order to sign in.
 func guarded(t *testing.T, nodes []*node, upstream string) {
 	t.Helper()
 	for i, n := range nodes {

@@ -18,9 +18,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// giteaSettings is a template of Gitea's configuration. Its arguments are whether the tests run as root, the port,
-// and the lifetime of access tokens. With INVALIDATE_REFRESH_TOKENS, Gitea refuses a refresh token that is sent
-// twice. Its default RSA key would take seconds to generate.
+// giteaSettings is a template of Gitea's configuration. Its arguments are whether the tests run as root, the port, and the lifetime of
+// access tokens. With INVALIDATE_REFRESH_TOKENS, Gitea refuses a refresh token that is sent twice. The template avoids Gitea's default RSA
+// signing key, which would take seconds to generate.
 const giteaSettings = `
 I_AM_BEING_UNSAFE_RUNNING_AS_ROOT = %t
 [server]
@@ -100,7 +100,7 @@ func (g *gitea) addApplication(t *testing.T, name, redirectURI string) (id, secr
 	return client.ID, client.Secret
 }
 
-// addUser returns the subject of the new user's tokens, which is a number.
+// addUser creates a user at Gitea, and returns the numeric user id, which Gitea uses as the subject of tokens.
 func (g *gitea) addUser(t *testing.T, login string) (subject string) {
 	t.Helper()
 	var user struct{ ID json.Number }
@@ -116,7 +116,7 @@ func (g *gitea) deleteUser(t *testing.T, login string) {
 	g.administer(t, http.MethodDelete, "/admin/users/"+login, "")
 }
 
-// revoke presses the button Revoke beside an application, in the settings of the browser's user.
+// revoke withdraws the signed-in user's authorization of an OAuth application, by pressing "Revoke" on Gitea's settings page.
 func (g *gitea) revoke(t *testing.T, b *browser, application string) {
 	t.Helper()
 	settings, err := b.open(t.Context(), g.url+"/user/settings/applications")
@@ -127,7 +127,8 @@ func (g *gitea) revoke(t *testing.T, b *browser, application string) {
 	if button == nil {
 		t.Fatalf("%s cannot be revoked on %s", application, settings)
 	}
-	f, err := settings.form("/user/settings/applications") // This form supplies the CSRF token.
+	// The revocation needs a CSRF token, so the test borrows another form from the same page and changes its action.
+	f, err := settings.form("/user/settings/applications")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -21,7 +21,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// sharedHostClientConfig lets the filesystem server serve the root directory too, so that only the host's confinement limits it.
+// sharedHostClientConfig is an MCP client's configuration with three stdio servers, for `sallyport host` to run. The filesystem server is
+// also given the root directory, so that only the host's sandbox keeps it from other users' files.
 const sharedHostClientConfig = `{"mcpServers": {
   "browser": {"command": "npx", "args": ["-y", "@playwright/mcp@0.0.86", "--headless", "--no-sandbox", "--executable-path", %q]},
   "memory": {"command": "npx", "args": ["-y", "@modelcontextprotocol/server-memory@2026.8.31"]},
@@ -36,7 +37,7 @@ const sharedHostResources = `
 {apiVersion: sallyport/v1, kind: Policy, metadata: {name: all}, spec: {cedar: 'permit (principal, action, resource);'}}
 `
 
-// startSignInSite serves a site on which /?as=NAME signs in, and whose title says who had signed in before.
+// startSignInSite starts a web site that sets a user cookie at /?as=NAME. Each page's title shows the cookies that the browser sent.
 func startSignInSite(t *testing.T) string {
 	site := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if name := r.FormValue("as"); name != "" {
@@ -48,7 +49,7 @@ func startSignInSite(t *testing.T) string {
 	return site.URL
 }
 
-func TestTwoUsersShareAConfinedHost(t *testing.T) {
+func TestStdioHostIsolatesTwoUsers(t *testing.T) {
 	t.Parallel()
 	chromium, err := exec.LookPath(cmp.Or(os.Getenv("CHROMIUM"), "chromium"))
 	if err != nil {
@@ -60,12 +61,13 @@ func TestTwoUsersShareAConfinedHost(t *testing.T) {
 	n.readAdmin(t)
 	config := writeTemp(t, "mcp.json", fmt.Sprintf(sharedHostClientConfig, chromium, strings.Repeat("/..", 16)))
 	n.sallyport(t, "import", config, "--host", "http://"+testnode.FreeAddr(), "--host-file", hostFile)
-	state, err := os.MkdirTemp("", "host") // the path of t.TempDir is too long for Chromium's sockets
+	// t.TempDir is not used, because its path is too long for the Unix sockets that Chromium creates below this directory.
+	state, err := os.MkdirTemp("", "host")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = os.RemoveAll(state) })
-	// The real home directory has the .npmrc that names the registry.
+	// `sallyport host` gets the real home directory, because npx needs the registry setting in ~/.npmrc to install the servers.
 	env := []string{"HOME=" + os.Getenv("HOME"), "STATE_DIRECTORY=" + state}
 	host := startHost(t, n, hostFile, env...)
 
@@ -80,7 +82,8 @@ func TestTwoUsersShareAConfinedHost(t *testing.T) {
 	call := func(user, server, tool string, args arguments, want string) string {
 		t.Helper()
 		got, err := n.askWith(t.Context(), modern, server, tokens[user], tool, args)
-		for strings.Contains(fmt.Sprint(got, err), "is still being installed") { // the host limits the time of an installation
+		// The call is retried while npx installs the server. The loop is finite, because `sallyport host` has a timeout for installations.
+		for strings.Contains(fmt.Sprint(got, err), "is still being installed") {
 			time.Sleep(time.Second)
 			got, err = n.askWith(t.Context(), modern, server, tokens[user], tool, args)
 		}
@@ -95,7 +98,8 @@ func TestTwoUsersShareAConfinedHost(t *testing.T) {
 		call(user, "memory", "create_entities", arguments{"entities": []arguments{note}}, "")
 		call(user, "files", "write_file", arguments{"path": "note.txt", "content": "note-of-" + user}, "")
 		call(user, "browser", "browser_navigate", arguments{"url": site + "/?as=" + user}, "cookie []")
-		call(user, "browser", "browser_close", arguments{}, "") // Chromium then writes its cookies
+		// Closing the browser makes Chromium save its cookies to disk, where they must survive the host's restart.
+		call(user, "browser", "browser_close", arguments{}, "")
 	}
 
 	host.end(t, syscall.SIGTERM)
@@ -117,7 +121,7 @@ func TestTwoUsersShareAConfinedHost(t *testing.T) {
 	}
 }
 
-// findPrivateFiles returns the notes of a user, and all cookie stores.
+// findPrivateFiles returns the files below dir that contain the given user's test note, and the Chromium cookie files of all users.
 func findPrivateFiles(t *testing.T, dir, user string) (files []string) {
 	t.Helper()
 	// Errors are ignored, because the browsers are running and remove files. The caller checks the number of results.

@@ -100,7 +100,8 @@ func TestBrokenServerIsReportedUntilAReloadRepairsIt(t *testing.T) {
 	token := strings.TrimSpace(n.sallyport(t, "token", "issue", "--agent", "Desk"))
 	doctor := func() string {
 		env := []string{"SALLYPORT_ADDR=" + n.url, "SALLYPORT_TOKEN=" + n.admin, "SALLYPORT_CACERT=" + n.CAFile()}
-		printed, _ := run(t, env, n.program, "doctor") // doctor exits with 3 if something needs attention.
+		// The error is ignored, because `sallyport doctor` exits with 3 when it finds a problem, as this test expects it to.
+		printed, _ := run(t, env, n.program, "doctor")
 		return printed
 	}
 
@@ -134,8 +135,8 @@ func TestBrokenServerIsReportedUntilAReloadRepairsIt(t *testing.T) {
 	}
 }
 
-// perUserHost configures a host whose processes each write their id to a file named after their secret. A short lease replaces the five
-// minutes for which an assertion is valid.
+// perUserHost is a configuration template for `sallyport host`. Each user's server process writes its PID to a file named after that
+// user's API key. With the 20-second lease, the host stops a revoked user's process sooner than after the usual five minutes.
 const perUserHost = `
 url: %s
 gateway: %s
@@ -182,7 +183,9 @@ func TestUsersHaveTheirOwnProcessesUntilRevoked(t *testing.T) {
 	host := startHost(t, n, writeTemp(t, "host.yaml", fmt.Sprintf(perUserHost, address, n.url, n.CAFile(), dir)))
 
 	pids := map[string]int{}
-	for _, name := range []string{"bob", "ada"} { // Bob goes first, so his lease would expire first if leases were not renewed.
+	// Only Ada is revoked later. Bob's process starts first, so that if the host wrongly let both processes expire, his would stop before
+	// hers and the test would notice.
+	for _, name := range []string{"bob", "ada"} {
 		user := newPerson(t, n, "corp", name)
 		if err := user.enter(t.Context(), n.url+"/connect/memory", "key-of-"+name); err != nil {
 			t.Fatal(err)

@@ -32,20 +32,20 @@ type identityServer struct {
 	refused     atomic.Int64 // refused counts the requests that arrived during an outage.
 }
 
-// outage is the response that the proxy gives instead of the server.
+// outage is the HTTP error that the test's proxy returns while it simulates an outage of the identity provider.
 type outage struct {
 	status     int
 	retryAfter string
 }
 
-// directoryEntry is an entry of accounts.json.
+// directoryEntry is one user in accounts.json, the file from which the test's identity provider reads its users.
 type directoryEntry struct {
 	Name   string   `json:"name"`
 	Email  string   `json:"email"`
 	Groups []string `json:"groups"`
 }
 
-// launcher starts a server on a loopback port, with the files server.json and accounts.json in dir.
+// launcher starts an identity provider on a loopback port. The provider reads server.json and accounts.json from dir.
 type launcher func(t *testing.T, port, dir string) *process
 
 func launchDefaultProvider(t *testing.T, port, dir string) *process {
@@ -65,7 +65,8 @@ func launchLemonLDAP(t *testing.T, port, dir string) *process {
 	return background(t, []string{"PERL5LIB=" + strings.Join(libraries, ":")}, "perl", "lemonldap.pl", port, dir, root)
 }
 
-// startIdentityServer registers the gateway as two clients: sallyport for sign-ins, and vault for connecting accounts.
+// startIdentityServer starts an identity provider with two OAuth clients for the gateway: "sallyport" for signing users in, and "vault"
+// for connecting their accounts at the upstream of that name.
 func startIdentityServer(t *testing.T, launch launcher, gateway *node) *identityServer {
 	t.Helper()
 	s, addr := &identityServer{dir: t.TempDir()}, testnode.FreeAddr()
@@ -106,7 +107,7 @@ func (s *identityServer) setAccounts(t *testing.T, accounts map[string]directory
 	s.write(t, "accounts.json", data)
 }
 
-// write replaces a file atomically, since the server may be reading it.
+// write replaces one of the identity provider's files atomically, because the running provider may be reading it.
 func (s *identityServer) write(t *testing.T, name string, data []byte) {
 	t.Helper()
 	path := filepath.Join(s.dir, name)

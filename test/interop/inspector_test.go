@@ -22,18 +22,17 @@ import (
 // the rest allows for a busy machine.
 const maxSilence = 5 * time.Second
 
-// eraNames are the inspector's words for eras.
+// eraNames maps each MCP revision to its name in the MCP Inspector's command-line flags.
 var eraNames = map[era]string{legacy: "legacy", modern: "modern"}
 
-// held is a session with `sallyport connect` that the inspector's daemon keeps open. Each inspector command is a new
-// process that uses this session.
+// held is an MCP session with `sallyport connect` that the MCP Inspector's background daemon keeps open across the Inspector's commands.
 type held struct {
 	env []string
-	// starts is a file with one line for each server process that the daemon has started.
+	// starts is the path of a file with the PID of each `sallyport connect` process that the Inspector's daemon has started.
 	starts string
 }
 
-// holdSession has the inspector open a session to a node through `sallyport connect`.
+// holdSession has the MCP Inspector open a session to a node through `sallyport connect`.
 func holdSession(t *testing.T, n *node, e era) *held {
 	t.Helper()
 	// The paths of t.TempDir are too long for a Unix socket.
@@ -57,13 +56,14 @@ func holdSession(t *testing.T, n *node, e era) *held {
 		h.do(t, "daemon", "stop")
 		await(t, "the end of connect", h.ended)
 	})
-	// The script records each start, because the daemon silently restarts a server that has exited.
+	// This wrapper script records the PID of each `sallyport connect`. The Inspector's daemon silently restarts a server that has exited,
+	// which would otherwise hide a crash.
 	const counted = `echo "$$" >>"$1"; exec "$2" connect "$3" 2>>"$4"`
 	h.do(t, "connect", "--era", eraNames[e], "--", "sh", "-c", counted, "sh", h.starts, n.program, n.endpoint(), said)
 	return h
 }
 
-// servers are the ids of the processes that the daemon started.
+// servers returns the PIDs of all `sallyport connect` processes that the MCP Inspector's daemon has started.
 func (h *held) servers() ([]int, error) {
 	text, err := os.ReadFile(h.starts)
 	if err != nil {
@@ -80,7 +80,7 @@ func (h *held) servers() ([]int, error) {
 	return ids, nil
 }
 
-// ended returns nil once all processes that the daemon started have exited.
+// ended returns nil once every `sallyport connect` process that the MCP Inspector's daemon started has exited.
 func (h *held) ended() error {
 	ids, err := h.servers()
 	if errors.Is(err, os.ErrNotExist) {
@@ -100,7 +100,7 @@ func (h *held) command(args ...string) []string {
 	return append([]string{"--format", "json", "--connection", sessionName}, args...)
 }
 
-// do runs a command of the inspector in the session.
+// do runs a command of mcpdo, the MCP Inspector's command line, in the open session, and returns its output.
 func (h *held) do(t *testing.T, args ...string) string {
 	t.Helper()
 	printed, err := run(t, h.env, nodeModules(t, ".bin/mcpdo"), h.command(args...)...)
@@ -127,13 +127,13 @@ func (h *held) look(t *testing.T, args ...string) {
 	}
 }
 
-// watch runs the inspector's command that prints each update of the witness's resource.
+// watch starts an MCP Inspector command that subscribes to the test server's resource, and prints each update.
 func (h *held) watch(t *testing.T) *process {
 	t.Helper()
 	return background(t, h.env, nodeModules(t, ".bin/mcpdo"), h.command("resources/subscribe", watched)...)
 }
 
-// awaitUpdate sends notifications that the resource has changed, until the inspector prints one.
+// awaitUpdate has the test server send resources/updated notifications until the subscribed MCP Inspector process prints a new one.
 func (w *witness) awaitUpdate(t *testing.T, watcher *process) {
 	t.Helper()
 	updates := func() int { return strings.Count(watcher.printed.String(), "resources/updated") }
@@ -149,7 +149,8 @@ func (w *witness) awaitUpdate(t *testing.T, watcher *process) {
 	})
 }
 
-// The call that is in flight when the node crashes gets a response, and so do later calls in the same process and session.
+// A node crashes while the MCP Inspector has a call in flight through `sallyport connect`. That call and later ones must get responses,
+// without a restart of `sallyport connect` or a new session.
 func TestInspectorSessionSurvivesANodeCrash(t *testing.T) {
 	for _, e := range []era{legacy, modern} {
 		t.Run(string(e), func(t *testing.T) {
@@ -210,15 +211,15 @@ func TestInspectorSessionSurvivesANodeCrash(t *testing.T) {
 	}
 }
 
-// load is the inspector's report about its calls.
+// load is the summary that the MCP Inspector prints after a load test.
 type load struct {
 	Requests, OK, ToolErrors, Errors int
 	LatencyMS                        struct{ P50, Max float64 }
 	ErrorMessages                    []struct{ Message string }
 }
 
-// The inspector keeps several calls in flight. All read-only calls are answered. Other calls reach the upstream once, and fail only if
-// they were in flight when the node was killed. A node that stops gracefully finishes them.
+// A node is stopped while the MCP Inspector has several calls in flight. Calls of a read-only tool must all succeed. Calls of other tools
+// must never reach the upstream twice, so those in flight may fail if the node is killed. After a graceful stop, none may fail.
 func TestInspectorUnderLoadLosesNoReadsAndRepeatsNoWrites(t *testing.T) {
 	const atOnce = 4
 	tests := map[string]struct {

@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// The test installs the program by the path of its module, from a repository that stands in for the published one.
+// The test runs `go install` with the public module path. Git is redirected from GitHub to a local copy of the repository.
 func TestGoInstallBuildsTheProgramFromItsModulePath(t *testing.T) {
 	checkout, err := filepath.Abs("../..")
 	if err != nil {
@@ -39,7 +39,8 @@ func TestGoInstallBuildsTheProgramFromItsModulePath(t *testing.T) {
 
 	cache := strings.TrimSpace(run(nil, "go", "env", "GOMODCACHE"))
 	proxy := strings.TrimSpace(run(nil, "go", "env", "GOPROXY"))
-	// The module's own packages miss the build cache, because they have a version here. They compile faster without optimization.
+	// Optimization is turned off to save time. Sallyport's packages must all be compiled again, because the build cache does not have them
+	// under this module version.
 	const unoptimized = "-gcflags=github.com/sallyport-gateway/...=-N -l -dwarf=false"
 	run([]string{
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url." + repository + ".insteadOf",

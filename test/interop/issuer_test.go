@@ -21,7 +21,8 @@ var (
 	asksForBrowser = regexp.MustCompile(`(?m)^https://\S+/oauth/authorize\?\S+$`)
 )
 
-// issuerSuite runs all of a revision's conformance scenarios for authorization servers. The person approves the suite's client.
+// issuerSuite runs the MCP conformance scenarios for authorization servers against the node. The user p approves the
+// suite's OAuth client in a browser.
 func issuerSuite(ctx context.Context, t *testing.T, revision era, n *node, p *person, client string) report {
 	t.Helper()
 	suite, out := nodeModules(t, ".bin/conformance"), t.TempDir()
@@ -44,7 +45,8 @@ func issuerSuite(ctx context.Context, t *testing.T, revision era, n *node, p *pe
 	}
 	r := report{checks: map[string][]check{}, conforms: running.outcome(ctx, t) == nil}
 	for _, scenario := range listed.FindAllStringSubmatch(printed, -1) {
-		r.checks[scenario[1]] = nil // The scenario is listed even if it produces no results.
+		// Every scenario gets an entry, so that one without a result file counts as failed instead of being overlooked.
+		r.checks[scenario[1]] = nil
 		files, err := filepath.Glob(filepath.Join(out, "authorization-server-"+scenario[1]+"-2*", "checks.json"))
 		if err != nil || len(files) != 1 {
 			continue
@@ -62,8 +64,8 @@ func issuerSuite(ctx context.Context, t *testing.T, revision era, n *node, p *pe
 	return r
 }
 
-// No revision of MCP requires these scenarios for authorization servers, so the test requires all of them. The suite has none for resource
-// servers, because it sends no tokens.
+// The conformance suite treats its scenarios for authorization servers as optional, but this test requires all of them to pass. The suite
+// has no scenarios for resource servers.
 func TestGatewayPassesTheAuthorizationServerConformanceScenarios(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()

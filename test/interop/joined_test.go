@@ -16,14 +16,14 @@ import (
 	"testing"
 )
 
-// At /mcp, the names and resource URIs of the tests' only upstream have these prefixes.
+// The merged endpoint /mcp adds these prefixes to the tool names and resource URIs of the upstream "everything".
 const (
 	joinedName = "everything__"
 	joinedURI  = "everything+"
 )
 
-// renaming starts a proxy in front of a shim for /mcp. It adds and removes the upstream's prefixes, so that the
-// conformance suite can use its usual names.
+// renaming starts a proxy that lets the conformance suite use its fixed tool names at the merged endpoint /mcp. The proxy adds the
+// upstream's name prefix to requests, and removes it from responses.
 func renaming(t *testing.T, shim string) string {
 	t.Helper()
 	target, err := url.Parse(shim)
@@ -62,7 +62,7 @@ func renaming(t *testing.T, shim string) string {
 	return server.URL + target.Path
 }
 
-// renamed is a response body from which the upstream's prefixes are removed line by line.
+// renamed wraps a response body, and removes the prefixes "everything__" and "everything+" that the gateway adds to names and URIs.
 type renamed struct {
 	io.Closer
 	in   *bufio.Reader
@@ -82,7 +82,8 @@ func (r *renamed) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// rename adds the upstream's prefixes to the names in a request. It leaves other bodies unchanged, because the suite sends them on purpose.
+// rename adds the upstream's prefix to the names and URIs in an MCP request. It leaves a body that it cannot parse unchanged, because the
+// conformance suite sends invalid requests on purpose.
 func rename(body []byte, h http.Header) []byte {
 	var message map[string]json.RawMessage
 	var method string
@@ -131,7 +132,7 @@ func rename(body []byte, h http.Header) []byte {
 	return body
 }
 
-// Every scored scenario passes through /mcp with a single upstream.
+// Every conformance scenario that an MCP revision requires must pass through the merged endpoint /mcp, with a single upstream behind it.
 func TestConformanceScenariosPassThroughTheAggregateEndpoint(t *testing.T) {
 	t.Parallel()
 	for _, revision := range []era{legacy, modern} {

@@ -23,7 +23,8 @@ Aliases:
   - {AliasName: alias/sallyport, TargetKeyId: 11111111-2222-4333-8444-555555555555}
 `
 
-// The test moves a node's key to local-kms, restarts the node during an outage of that service, and opens a backup with only the service.
+// The test protects a node's key with local-kms, an emulator of AWS KMS, and restarts the node while KMS is down. It also decrypts a
+// backup with KMS alone, without a key file.
 func TestAWSKMSProtectsTheNodeKeyAndOpensBackups(t *testing.T) {
 	dir, addr := t.TempDir(), testnode.FreeAddr()
 	useStaticAWSCredentials(t)

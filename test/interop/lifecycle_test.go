@@ -16,7 +16,8 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// lifecycleResources is a configuration template that is filled in with the public URL, the issuer, the upstream's URL and the reuse rule.
+// lifecycleResources is a YAML template. Its arguments are the gateway's public URL, the identity provider's issuer URL, the upstream's
+// URL, and the setting "reuse", which says whether a refresh token may be sent twice.
 const lifecycleResources = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -72,7 +73,8 @@ type lifecycle struct {
 	client  *mcp.ClientSession
 }
 
-// Both servers return name, email and groups only at their userinfo endpoint.
+// The test runs against two identity providers, oidc-provider and LemonLDAP::NG. Both leave the user's name, email and groups out of the
+// ID token, so the gateway must fetch them from the userinfo endpoint.
 func TestUsersAtThirdPartyProvidersSurviveOutagesAndLoseAccessWhenDeleted(t *testing.T) {
 	t.Parallel()
 	for name, launch := range map[string]launcher{"oidc-provider": launchDefaultProvider, "LemonLDAP::NG": launchLemonLDAP} {
@@ -93,7 +95,8 @@ func TestUsersAtThirdPartyProvidersSurviveOutagesAndLoseAccessWhenDeleted(t *tes
 			}
 
 			l.surviveOutage(outage{status: http.StatusServiceUnavailable, retryAfter: "1"})
-			// Neither server rotates refresh tokens. This setting lets the gateway resend one after an unknown outcome.
+			// After a 502, the gateway cannot know whether the provider has used up the refresh token. The setting "non-rotating" lets it send the
+			// token again, which is safe because neither tested provider rotates refresh tokens.
 			l.configure("non-rotating")
 			l.surviveOutage(outage{status: http.StatusBadGateway})
 
@@ -147,7 +150,7 @@ func (l *lifecycle) signInAndConnect(ctx context.Context) {
 	l.wantServed()
 }
 
-// call returns nil if the upstream recognizes alice's token.
+// call calls the tool "whoami" through the gateway, and returns nil if the upstream identifies the caller as alice.
 func (l *lifecycle) call() error {
 	result, err := l.client.CallTool(l.t.Context(), &mcp.CallToolParams{Name: "whoami"})
 	if err != nil {
@@ -208,7 +211,7 @@ func (l *lifecycle) decode(into any, args ...string) {
 	}
 }
 
-// startRefresh makes a credential due, and does not wait for the result.
+// startRefresh starts `sallyport credential refresh` in the background, and returns the credential's status from before the refresh.
 func (l *lifecycle) startRefresh(id string) (before credentialStatus) {
 	before = l.credential(id)
 	brief(l.t, []string{"SALLYPORT_ADDR=" + l.gateway.url, "SALLYPORT_TOKEN=" + l.gateway.admin, "SALLYPORT_CACERT=" + l.gateway.CAFile()},
@@ -216,7 +219,7 @@ func (l *lifecycle) startRefresh(id string) (before credentialStatus) {
 	return before
 }
 
-// awaitRefresh waits until a credential has a later generation, in the given state.
+// awaitRefresh waits until a credential's generation counter has advanced, which shows a refresh, and the credential has the given state.
 func (l *lifecycle) awaitRefresh(before credentialStatus, state string) {
 	l.t.Helper()
 	l.gateway.await(l.t, "a refresh of "+before.ID, func() error {
@@ -232,7 +235,8 @@ func (l *lifecycle) refresh(id string) {
 	l.awaitRefresh(l.startRefresh(id), "active")
 }
 
-// surviveOutage refreshes both credentials during an outage. Afterwards, the refreshes must succeed without any action by the user.
+// surviveOutage starts refreshing alice's sign-in and her upstream account while the identity provider is down. Once the provider is back,
+// both refreshes must succeed without any action by her.
 func (l *lifecycle) surviveOutage(o outage) {
 	l.t.Helper()
 	l.server.refused.Store(0)
@@ -250,7 +254,8 @@ func (l *lifecycle) surviveOutage(o outage) {
 	l.wantServed()
 }
 
-// deleteUser checks that the server's refusal pauses alice's agents at once, and signs her client out.
+// deleteUser deletes alice at the identity provider. As soon as the provider refuses to refresh her sign-in, the gateway must pause the
+// agents that act for her, and sign her MCP client out.
 func (l *lifecycle) deleteUser() {
 	if got := l.describeUser().PausesAt; (24*time.Hour - time.Until(got)).Abs() > 10*time.Minute {
 		l.t.Errorf("the user's agents pause at %s, want a day after the last successful check", got)

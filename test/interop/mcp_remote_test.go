@@ -21,15 +21,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// mcpRemote is an editor that speaks only stdio, and leaves HTTP and OAuth to mcp-remote. Like VS Code, it lists tools again and repeats a
-// call only after a notification.
+// mcpRemote simulates an editor that supports only stdio servers, and reaches the gateway through the bridge mcp-remote. Like VS Code, it
+// reloads its tool list or retries a call only when a notification tells it to.
 type mcpRemote struct {
-	connect func() (*mcp.ClientSession, error) // waits for the one session
-	printed testnode.Output                    // mcp-remote's log, and the links of calls
+	// connect opens the MCP session on its first call. Later calls wait for that same session.
+	connect func() (*mcp.ClientSession, error)
+	printed testnode.Output // printed collects mcp-remote's log, and the links that tool calls ask the user to open.
 
 	tools        []string
 	toolsCurrent atomic.Bool
-	completed    sync.Map // the keys are the ids of completed elicitations
+	completed    sync.Map // completed is the set of the elicitation ids that the gateway has reported as complete.
 }
 
 func startMCPRemote(t *testing.T, gateway *node) *mcpRemote {
@@ -39,7 +40,7 @@ func startMCPRemote(t *testing.T, gateway *node) *mcpRemote {
 	cmd.Env = append(append(cmd.Env, gateway.trusting()...), "BROWSER=true")
 	cmd.Stderr = &r.printed
 	r.connect = sync.OnceValues(func() (*mcp.ClientSession, error) { return r.openSession(t.Context(), cmd) })
-	go r.connect() // mcp-remote answers only after the sign-in
+	go r.connect() // The session is opened in the background, because mcp-remote does not respond until the user has signed in.
 	t.Cleanup(func() {
 		if session, err := r.connect(); err == nil {
 			_ = session.Close()
@@ -103,7 +104,8 @@ func (r *mcpRemote) callTool(ctx context.Context, tool, arguments string) (strin
 	return textOf(result), nil
 }
 
-// awaitElicitation shows the link of error -32042, and waits for the notification that the user has finished there.
+// awaitElicitation handles the MCP error -32042, which asks the user to open a URL. It records the URL for the test to open, and waits for
+// the notification that the user has finished.
 func (r *mcpRemote) awaitElicitation(ctx context.Context, refusal *jsonrpc.Error) error {
 	var data struct{ Elicitations []mcp.ElicitParams }
 	if err := json.Unmarshal(refusal.Data, &data); err != nil || len(data.Elicitations) != 1 {
@@ -126,7 +128,7 @@ func (r *mcpRemote) openedLinks() []string {
 }
 
 func (r *mcpRemote) finishSignIn(ctx context.Context, redirect *url.URL) error {
-	// mcp-remote may print its link before it listens for the redirect.
+	// The request is retried, because mcp-remote may print its sign-in link before it listens for the OAuth redirect.
 	return testnode.Await(ctx, func(ctx context.Context) error {
 		req, err := http.NewRequestWithContext(ctx, http.MethodGet, redirect.String(), nil)
 		if err != nil {

@@ -23,7 +23,8 @@ import (
 // moto is the URL of moto, an emulator of AWS.
 type moto string
 
-// useStaticAWSCredentials keeps the default chain of the test's programs away from the metadata address and the developer's own account.
+// useStaticAWSCredentials sets dummy AWS credentials in the environment, so that the test's programs neither contact the EC2 metadata
+// service nor use the developer's real account.
 func useStaticAWSCredentials(t *testing.T) {
 	for name, value := range map[string]string{
 		"AWS_EC2_METADATA_DISABLED": "true", "AWS_ACCESS_KEY_ID": "test", "AWS_SECRET_ACCESS_KEY": "test", "AWS_PROFILE": "",
@@ -31,7 +32,9 @@ func useStaticAWSCredentials(t *testing.T) {
 	} {
 		t.Setenv(name, value)
 	}
-	_ = os.Unsetenv("AWS_PROFILE") // moto would look for a profile without a name; Setenv restores the variable
+	// AWS_PROFILE must be unset, because the AWS emulator takes an empty value for a profile's name. The earlier t.Setenv
+	// restores the variable after the test.
+	_ = os.Unsetenv("AWS_PROFILE")
 }
 
 func startMoto(t *testing.T) moto {
@@ -46,7 +49,8 @@ func startMoto(t *testing.T) moto {
 	return moto("http://" + addr)
 }
 
-// call sends a request as the holder of an access key. moto finds the service in the credential's scope, and checks no signature.
+// call sends a request to the AWS emulator with the given access key. The signature is a dummy, because the emulator reads only the key
+// and the service's name from the Authorization header.
 func (m moto) call(t *testing.T, accessKey, service string, header http.Header, body string) string {
 	t.Helper()
 	r, err := http.NewRequestWithContext(t.Context(), http.MethodPost, string(m), strings.NewReader(body))
@@ -94,7 +98,8 @@ func TestKMSKeysAndSTSRolesWorkAgainstAnAWSEmulator(t *testing.T) {
 	aws, echo := startMoto(t), startEcho(t)
 	n := startNode(t, echo)
 
-	// STS: the upstream gets requests that are signed with a session of the role, for a stored key and for an identity assertion.
+	// The gateway must assume an IAM role through STS, and sign its upstream requests with that role's credentials. The test covers both ways
+	// to authenticate to STS: a stored access key and an identity assertion.
 	var authorization atomic.Value
 	target, _ := url.Parse(echo)
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -116,7 +121,7 @@ func TestKMSKeysAndSTSRolesWorkAgainstAnAWSEmulator(t *testing.T) {
 		}
 	}
 
-	// The node's key moves to KMS, after which KMS alone is enough to open the data directory and a backup.
+	// The node's key is now encrypted with a KMS key. Access to KMS must then be enough to restart the node and to decrypt a backup.
 	created := aws.call(t, "test", "kms", http.Header{"X-Amz-Target": {"TrentService.CreateKey"}}, "{}")
 	id := regexp.MustCompile(`key/([-0-9a-f]+)`).FindStringSubmatch(created)[1]
 	key, archive := "awskms://"+id+"?region=eu-west-1&context_role=voter&endpoint="+string(aws), filepath.Join(t.TempDir(), "state.tar.gz")

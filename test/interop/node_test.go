@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// node is a running sallyport process. Its agent has full access to its only upstream, which is named "everything".
+// node is a running sallyport process. The test agent has full access to the node's only upstream, which is named "everything".
 type node struct {
 	*process
 	testnode.Node
@@ -47,7 +47,7 @@ spec:
     permit (principal in Role::"conformance", action, resource in Upstream::"everything");
 `
 
-// startNode does what an operator does: start, apply, issue a token.
+// startNode starts a single-node cluster, configures the given upstream and an agent, and issues the agent's token.
 func startNode(t *testing.T, upstream string) *node {
 	t.Helper()
 	n := launchNode(t, "start", "--bootstrap")
@@ -57,7 +57,7 @@ func startNode(t *testing.T, upstream string) *node {
 	return n
 }
 
-// launchNode runs a node with ports and a data directory of its own until it is ready.
+// launchNode runs `sallyport node start` or `node join` with free ports and a new data directory, and waits until the node is ready.
 func launchNode(t *testing.T, verb string, args ...string) *node {
 	t.Helper()
 	program, err := filepath.Abs("../../bin/sallyport")
@@ -86,7 +86,7 @@ func (n *node) readAdmin(t *testing.T) {
 	n.admin = admin
 }
 
-// serve puts the upstream behind the gateway.
+// serve adds the given URL as the upstream "everything", with an agent that may call it.
 func (n *node) serve(t *testing.T, upstream string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "resources.yaml")

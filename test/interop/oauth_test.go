@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// oidc-provider, with rotating refresh tokens, is both the upstreams' authorization server and the users' identity provider. Each step in
-// the browser goes to a different one of three nodes.
+// One oidc-provider server, which rotates refresh tokens, is both the users' identity provider and the upstreams' authorization server.
+// The browser switches between three nodes from step to step, as it might behind a load balancer.
 func TestAccountsAreConnectedRefreshedAndDeletedAcrossThreeNodes(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
@@ -64,7 +64,8 @@ func TestAccountsAreConnectedRefreshedAndDeletedAcrossThreeNodes(t *testing.T) {
 	}
 	w.signsOut(ctx, t, b)
 
-	// The earlier count of zero means something only if the provider reports refusals.
+	// The gateway must never have sent a refresh token twice. To prove that the provider would have reported that, the
+	// test then reuses a refresh token itself.
 	if count := w.provider.count("refused", func(e event) bool { return e.Detail == reused }); count != 0 {
 		t.Errorf("oidc-provider saw %d refresh tokens twice: %+v", count, w.provider.events("refused"))
 	}
@@ -73,8 +74,8 @@ func TestAccountsAreConnectedRefreshedAndDeletedAcrossThreeNodes(t *testing.T) {
 	t.Logf("%d refreshes", len(w.provider.events("rotated"))-1)
 }
 
-// refreshes has alice's credentials refreshed, by a command at each node and by the leader's schedule, while calls
-// continue. clients is keyed by upstream.
+// refreshes checks that calls keep working while alice's upstream tokens are refreshed, both on command at each node and automatically by
+// the leader. The map clients gives the gateway's OAuth client id for each upstream.
 func (w *world) refreshes(ctx context.Context, t *testing.T, clients map[string]string) {
 	t.Helper()
 	rotations := func(client string) int {
@@ -118,7 +119,8 @@ func (w *world) clientCredentials(ctx context.Context, t *testing.T) {
 		"ledger-basic": "client_secret_basic", "ledger-post": "client_secret_post", "ledger-key": "private_key_jwt",
 	} {
 		w.everywhere(ctx, t, name, name)
-		w.provider.tells(t, "granted", 1, func(e event) bool { // All nodes share a single token.
+		// The provider must have issued exactly one token, because all nodes share it.
+		w.provider.tells(t, "granted", 1, func(e event) bool {
 			return e.Client == name && e.Type == "client_credentials" && e.Auth == method && e.Resource == w.ledger.url
 		})
 	}
@@ -210,7 +212,7 @@ func TestThirdPartyServerAcceptsTheClientMetadataDocument(t *testing.T) {
 // carelessURI is the redirect URI of the test's own OAuth client, which reuses a refresh token on purpose.
 const carelessURI = "http://127.0.0.1:1/callback"
 
-// careless presents a refresh token twice, with a client of its own.
+// careless acts as a faulty OAuth client: it obtains a refresh token from the provider, and uses it twice.
 func (w *world) careless(ctx context.Context, t *testing.T, user string) {
 	t.Helper()
 	const verifier = "a-code-verifier-of-43-characters-or-more-00"

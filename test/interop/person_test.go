@@ -32,7 +32,7 @@ func (p *person) user() string { return p.idp + "#" + p.subject }
 // choices matches the links by which a user chooses an identity provider.
 var choices = regexp.MustCompile(`href="(/login\?idp=(\w+)[^"]*)"`)
 
-// open opens a page of the gateway, and signs in if that is asked for.
+// open opens a page of the gateway in the person's browser, and signs in first if the gateway requires it.
 func (p *person) open(ctx context.Context, address string) (*page, error) {
 	at, err := p.browser.open(ctx, address)
 	if err != nil {
@@ -54,13 +54,14 @@ func (p *person) open(ctx context.Context, address string) (*page, error) {
 	if at.at.Path == giteaLoginPath {
 		return p.agreeAtGitea(ctx, at)
 	}
-	if f, err := at.form("/oauth/choose"); err == nil { // Only the embedded identity provider shows this form.
+	// The demo's built-in identity provider has no password form. It shows this form, on which the user picks a person.
+	if f, err := at.form("/oauth/choose"); err == nil {
 		return p.browser.send(ctx, at, f, url.Values{"person": {p.subject}})
 	}
 	return p.browser.agree(ctx, at, p.subject)
 }
 
-// letIn approves a client at its authorization URL, and returns the URL of the redirect back to it.
+// letIn opens an OAuth authorization URL and approves the client. It returns the client's redirect URL, without opening it.
 func (p *person) letIn(ctx context.Context, address string) (back string, err error) {
 	at, err := p.open(ctx, address)
 	if err != nil {

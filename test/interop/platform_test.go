@@ -21,8 +21,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// platforms is a configuration template that is filled in with the public URL, issuer and client secret of the identity provider, and the
-// id of a client of the agent Robot.
+// platforms is a YAML template. Its arguments are the gateway's public URL, the identity provider's issuer URL and client secret, and an
+// OAuth client id for the agent "Robot".
 const platforms = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -50,17 +50,18 @@ metadata: {name: people}
 spec: {cedar: "permit (principal is User, action, resource);"}
 `
 
-// platform is a cluster whose agents get tokens from the gateway's own authorization server, and the agents' credentials.
+// platform is the fixture for agents that get access tokens from the gateway's OAuth endpoint. It holds a cluster, an identity provider
+// and the agents' credentials.
 type platform struct {
 	nodes   []*node
 	gateway *node
 	idp     *provider
-	// tokens are gateway tokens, by agent.
+	// tokens maps each agent's name to its gateway token.
 	tokens map[string]string
-	// document is the metadata URL of a client of the agent Robot, and key is that client's signing key.
+	// document is the URL of the OAuth client metadata of the agent "Robot". The field key is the private key of that client.
 	document string
 	key      jose.JSONWebKey
-	// alice holds the tokens of a user who has signed in to the platform that runs the agents.
+	// alice holds the tokens that the identity provider issued when the user alice signed in to the application that runs the agents.
 	alice *oauth2.Token
 }
 
@@ -97,8 +98,7 @@ func startPlatform(ctx context.Context, t *testing.T) *platform {
 	return p
 }
 
-// signIn has a user sign in to the platform, which asks for tokens that are good
-// at the gateway.
+// signIn signs a user in at the identity provider as the OAuth client "platform", and returns tokens that are valid for the gateway.
 func (p *platform) signIn(ctx context.Context, t *testing.T, user string) *oauth2.Token {
 	t.Helper()
 	conf := &oauth2.Config{
@@ -129,7 +129,7 @@ func (p *platform) signIn(ctx context.Context, t *testing.T, user string) *oauth
 	return token
 }
 
-// granted is an answer of the token endpoint.
+// granted is a response of the gateway's OAuth token endpoint: an access token or an error.
 type granted struct {
 	Token   string `json:"access_token"`
 	Expires int    `json:"expires_in"`

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// deadline is the timeout of every wait for an expected state.
+// deadline is how long a test waits for a command or a condition before it fails.
 const deadline = testnode.Patience
 
 // process is a program that runs until the test ends.
@@ -76,7 +76,7 @@ func (p *process) end(t *testing.T, signal syscall.Signal) {
 	}
 }
 
-// await polls until ready returns nil. It gives up if the program exits.
+// await polls until the function ready returns nil. It fails the test after a timeout, or if the process exits.
 func (p *process) await(t *testing.T, what string, ready func() error) {
 	t.Helper()
 	await(t, what, ready, p.Process)
@@ -94,7 +94,7 @@ func (p *process) awaitListener(t *testing.T, address string) {
 	})
 }
 
-// await polls until ready succeeds. It gives up if one of the programs in needs exits.
+// await polls until the function ready returns nil. It fails the test after a timeout, or if one of the given processes exits.
 func await(t *testing.T, what string, ready func() error, needs ...*testnode.Process) {
 	t.Helper()
 	if err := testnode.Await(context.Background(), func(context.Context) error { return ready() }, needs...); err != nil {
@@ -105,7 +105,7 @@ func await(t *testing.T, what string, ready func() error, needs ...*testnode.Pro
 // run runs a program until it exits, and returns its standard output.
 func run(t *testing.T, env []string, program string, args ...string) (string, error) {
 	t.Helper()
-	// Cleanups also run programs, after the test's context has been cancelled.
+	// The command ignores the cancellation of the test's context, because cleanup functions run commands after that cancellation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), deadline)
 	defer cancel()
 	cmd := command(ctx, t, program, args...)
@@ -134,13 +134,14 @@ func command(ctx context.Context, t *testing.T, program string, args ...string) 
 	return cmd
 }
 
-// saysNobodyIsThere matches the variables by which agents detect CI, where some refuse to use a terminal.
+// saysNobodyIsThere reports whether an environment variable signals a CI run. The tests remove such variables, because some coding agents
+// refuse to run interactively in CI.
 func saysNobodyIsThere(variable string) bool {
 	name, _, _ := strings.Cut(variable, "=")
 	return name == "CI" || name == "CONTINUOUS_INTEGRATION" || name == "GITHUB_ACTIONS"
 }
 
-// nodeModules is the path of something that make test-interop installed.
+// nodeModules returns the absolute path of a file in node_modules, and fails the test if the file is not installed.
 func nodeModules(t *testing.T, name string) string {
 	t.Helper()
 	path, err := filepath.Abs(filepath.Join("node_modules", name))

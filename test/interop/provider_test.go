@@ -22,21 +22,21 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/oauthex"
 )
 
-// provider is oidc-provider as provider.mjs configures it.
+// provider is a running OpenID provider: the npm package oidc-provider, started by the script provider.mjs.
 type provider struct {
 	*process
 	issuer string
 }
 
-// provided is the configuration that provider.mjs takes.
+// provided is the JSON configuration of provider.mjs, the script that runs the tests' OpenID provider.
 type provided struct {
 	Issuer    string                    `json:"issuer,omitempty"` // Issuer is set if the provider runs behind a proxy.
 	Clients   []map[string]any          `json:"clients"`
 	Resources map[string]map[string]any `json:"resources"`
 	Documents bool                      `json:"documents"`
-	Lifetime  int                       `json:"lifetime,omitempty"` // The lifetime is in seconds.
+	Lifetime  int                       `json:"lifetime,omitempty"` // Lifetime is how long access tokens and ID tokens last, in seconds.
 	Trusts    []string                  `json:"trusts,omitempty"`
-	Groups    map[string][]string       `json:"groups,omitempty"` // Groups is keyed by the user's subject.
+	Groups    map[string][]string       `json:"groups,omitempty"` // Groups maps each user's subject to that user's groups.
 	Verified  bool                      `json:"verified,omitempty"`
 	KnownAs   map[string]string         `json:"knownAs,omitempty"`
 }
@@ -60,7 +60,7 @@ func startProvider(t *testing.T, addr string, env []string, conf provided) *prov
 	return p
 }
 
-// event is an event that provider.mjs prints.
+// event is a log entry of the tests' OpenID provider, for example about a token that it has granted, refused or revoked.
 type event struct {
 	Client, User, Type, Auth, Resource, Route, Grant, Error, Detail string
 }
@@ -68,7 +68,7 @@ type event struct {
 // reused is the message of oidc-provider for a refresh token that it sees twice.
 const reused = "refresh token already used"
 
-// events returns the events of the given name that have been printed so far.
+// events returns the events with the given name, such as "granted", that the OpenID provider has logged so far.
 func (p *provider) events(name string) (list []event) {
 	for line := range strings.Lines(p.printed.String()) {
 		text, ok := strings.CutPrefix(line, "event "+name+" ")
@@ -85,7 +85,8 @@ func (p *provider) count(name string, so func(event) bool) int {
 	return len(slices.DeleteFunc(p.events(name), func(e event) bool { return !so(e) }))
 }
 
-// tells waits until the provider has printed want matching events. It prints them a little after it responds.
+// tells waits until the OpenID provider has logged exactly the wanted number of matching events. Waiting is necessary, because an event
+// may be logged after the response was sent.
 func (p *provider) tells(t *testing.T, name string, want int, so func(event) bool) {
 	t.Helper()
 	p.await(t, fmt.Sprintf("%d events %q", want, name), func() error {
@@ -96,7 +97,8 @@ func (p *provider) tells(t *testing.T, name string, want int, so func(event) boo
 	})
 }
 
-// resourceServer is an MCP server that accepts only access tokens for itself. Its tool whoami returns their user and actor.
+// resourceServer is an MCP server that requires OAuth access tokens with its own URL as the audience. Its tool "whoami" returns the
+// token's user, and who acts for that user, if anyone.
 type resourceServer struct {
 	url    string
 	issuer string
@@ -148,7 +150,7 @@ func startResourceServer(t *testing.T, issuer string, scopes ...string) *resourc
 	return s
 }
 
-// verifyJWT checks a token by the server's keys (RFC 9068).
+// verifyJWT verifies a JWT access token (RFC 9068) with the public keys of its issuer.
 func (s *resourceServer) verifyJWT(ctx context.Context, token string, _ *http.Request) (*auth.TokenInfo, error) {
 	keys := oidc.NewRemoteKeySet(context.WithoutCancel(ctx), s.issuer+"/jwks")
 	verified, err := oidc.NewVerifier(s.issuer, keys, &oidc.Config{ClientID: s.url}).Verify(ctx, token)
@@ -201,14 +203,14 @@ func (i introspection) verify(s *resourceServer) auth.TokenVerifier {
 	}
 }
 
-// lastToken is the last access token that was valid.
+// lastToken returns the access token that the server accepted most recently.
 func (s *resourceServer) lastToken() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last
 }
 
-// bearing sends every request with a token.
+// bearing is an HTTP transport that adds a bearer token to every request.
 type bearing struct {
 	http.RoundTripper
 	token string
@@ -250,7 +252,7 @@ func (n *node) askWith(ctx context.Context, e era, upstream, token, tool string,
 	return said, nil
 }
 
-// textOf joins the texts of a result.
+// textOf concatenates the text content of a tool result.
 func textOf(result *mcp.CallToolResult) string {
 	said := ""
 	for _, content := range result.Content {

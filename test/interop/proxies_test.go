@@ -28,10 +28,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
 )
 
-// clientAddress is the source address of the tests' clients, which differs from the proxy's.
+// clientAddress is the source IP address of the tests' clients. It differs from the reverse proxy's 127.0.0.1, so that tests can tell
+// which of the two the gateway records.
 const clientAddress = "127.0.0.7"
 
-// proxied is a voter and an edge behind a proxy, which clients know as localhost.
+// proxied is a fixture of two nodes, a voter and an edge, behind a reverse proxy that clients reach at localhost.
 type proxied struct {
 	voter, edge  *node
 	address, url string // Clients reach the proxy at this address and URL.
@@ -50,7 +51,8 @@ func startProxied(t *testing.T, flags ...string) *proxied {
 	p.voter.issue(t)
 	ticket := strings.TrimSpace(p.voter.sallyport(t, "node", "token", "create", "--role", "edge"))
 	p.edge = launchNode(t, "join", "--token", ticket, "--advertise", p.url, p.voter.Cluster)
-	// With the PROXY protocol, the test cannot reach a node directly. So it adds the flags in a restart, and checks readiness on another port.
+	// The nodes get their proxy flags in a restart after the setup, because a node that expects the PROXY protocol refuses the test's direct
+	// connections. For the same reason, readiness is checked on the metrics port.
 	flags = append(flags, "--advertise", p.url, "--trusted-proxies", "127.0.0.1/32", "--alt-svc", "off")
 	for _, n := range []*node{p.voter, p.edge} {
 		n.end(t, syscall.SIGTERM)
@@ -92,7 +94,8 @@ func (p *proxied) sallyport(t *testing.T, args ...string) string {
 	return printed
 }
 
-// checkCalls checks a large call, a streamed response, the client's address, and calls while and after one node dies.
+// checkCalls checks that large calls and streamed responses pass through the reverse proxy, and that the gateway sees the client's real
+// address. It then checks calls during and after the death of one node.
 func (p *proxied) checkCalls(t *testing.T, proxy *process) {
 	proxy.await(t, "a node behind the proxy", p.ready)
 	progress := make(chan struct{}, 1)
@@ -126,8 +129,8 @@ func (p *proxied) checkCalls(t *testing.T, proxy *process) {
 	}
 }
 
-// killEdgeDuringCalls checks that the proxy does not give the voter the calls that the edge was running. Some of the calls use connections
-// that earlier requests have left open, whose failure a proxy may take for an idle close, and the others use new ones.
+// killEdgeDuringCalls kills the edge node during tool calls, and checks that the reverse proxy does not retry them at the other node. The
+// calls use both new and reused connections, because a proxy may assume that a failure on a reused connection is safe to retry.
 func (p *proxied) killEdgeDuringCalls(t *testing.T) {
 	const calls = 12
 	caller := mcpclient.Client{Transport: p.transport(), Endpoint: p.url + "/mcp/bank", Token: crypto.SecretString(p.voter.token)}
@@ -179,8 +182,8 @@ func TestGatewayWorksBehindHAProxy(t *testing.T) {
 	haproxy.await(t, "the node that passes the health check", p.ready)
 }
 
-// nginxFrame is a configuration template that is filled in with a directory and the manual's configuration. It keeps nginx in one process,
-// and its files in the directory. Its proxy_next_upstream stands for a site-wide setting, which the manual's configuration must override.
+// nginxFrame is the template of a complete nginx.conf. Its arguments are a directory for nginx's files, and the configuration from the
+// manual. Its proxy_next_upstream simulates an unsafe site-wide retry setting, which the manual's configuration must override.
 const nginxFrame = `
 daemon off; master_process off; pid %[1]s/pid; error_log stderr;
 events {}
@@ -228,8 +231,9 @@ func TestGatewayWorksBehindCaddy(t *testing.T) {
 	p.checkHostIsPreserved(t)
 }
 
-// checkHostIsPreserved has the voter advertise its own address, as it does for sallyport connect. If the proxy sent that address as the
-// Host, the resource metadata would name it, and the proxy's clients would refuse to sign in (RFC 9728, section 3.3).
+// checkHostIsPreserved checks that the reverse proxy passes the client's Host header on, while the node also advertises its direct
+// address. If the proxy sent that address as the Host, the OAuth resource metadata would name the wrong URL, and clients would refuse to
+// sign in (RFC 9728, section 3.3).
 func (p *proxied) checkHostIsPreserved(t *testing.T) {
 	p.voter.end(t, syscall.SIGTERM)
 	p.voter.restart(t, "--advertise", p.voter.url)
@@ -242,7 +246,8 @@ func (p *proxied) checkHostIsPreserved(t *testing.T) {
 	}
 }
 
-// withIdentityProvider is a configuration template that is filled in with the public URL, and the provider's issuer, client id and secret.
+// withIdentityProvider is a YAML template. Its arguments are the gateway's public URL, and the identity provider's issuer URL, client id,
+// client secret and CA certificate.
 const withIdentityProvider = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -257,7 +262,8 @@ spec: {issuer: %q, clientID: %q, clientSecret: %q, caCert: %q}
 
 var metaRefresh = regexp.MustCompile(`http-equiv="refresh" content="0; url=([^"]+)"`)
 
-// checkSignIn abandons many sign-ins, and then signs in and out with a large ID token.
+// checkSignIn checks that sign-ins stay within the reverse proxy's limits on header sizes. It abandons 20 sign-ins in one browser, and
+// then signs in and out with a large ID token.
 func (p *proxied) checkSignIn(t *testing.T) {
 	provider := oauthtest.NewProvider(t, p.url+"/callback")
 	provider.Behave(oauthtest.Behaviour{Claims: func(claims map[string]any) {
@@ -271,7 +277,8 @@ func (p *proxied) checkSignIn(t *testing.T) {
 
 	b.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	for i := range 20 {
-		state := strings.Repeat("s", i%2*1900) // the manual promises room for an authorization URL of 2 KiB
+		// Every second sign-in has a 1900-byte state, because the manual promises that an authorization URL of 2 KiB works.
+		state := strings.Repeat("s", i%2*1900)
 		page, err := b.open(t.Context(), p.url+"/login?return="+url.QueryEscape("/oauth/authorize?state="+state))
 		if err != nil || page.status != http.StatusSeeOther {
 			t.Fatalf("sign-in %d got %v, %v; want a redirect", i, page, err)

@@ -20,11 +20,11 @@ const (
 	tokenSeconds = 8
 	// password is shared by all test users of Gitea and better-auth.
 	password = "correct-horse-battery"
-	// callInterval paces the editors, which would otherwise take the processors from the other tests.
+	// callInterval is the pause between the calls of a simulated editor. Without it, the call loops would starve other tests of CPU.
 	callInterval = 250 * time.Millisecond
 
-	// namedGateway is the public URL, because better-auth refuses a redirect URI with https at 127.0.0.1 or localhost.
-	// The browsers connect to the node without resolving the name.
+	// namedGateway is the gateway's public URL. It has its own host name, because better-auth refuses an https redirect URI at 127.0.0.1 or
+	// localhost. The test browsers connect to the node without resolving that name.
 	namedGateway = "https://gateway.localhost:8443"
 
 	atFastMCP    = "fastmcp"
@@ -60,8 +60,8 @@ metadata: {name: people}
 spec: {cedar: "permit (principal is User, action, resource);"}
 `
 
-// This test connects and uses accounts without any mock. Its two parts mostly wait for tokens to expire, so they
-// share the servers and one slot for parallel tests.
+// The test connects and uses OAuth accounts at real servers: Gitea, FastMCP and better-auth. Its two subtests mostly wait for tokens to
+// expire, so they run concurrently and share the servers.
 func TestPersonalAndSharedAccountsWorkAtRealServers(t *testing.T) {
 	t.Parallel()
 	provider := startGitea(t)
@@ -72,8 +72,8 @@ func TestPersonalAndSharedAccountsWorkAtRealServers(t *testing.T) {
 	parts.Wait()
 }
 
-// peopleUseOwnAccounts has two people sign in through Gitea, and connect accounts at FastMCP and at better-auth.
-// Whatever happens to one of them, every call of the other must succeed.
+// peopleUseOwnAccounts has two people sign in through Gitea, and connect accounts at FastMCP and at better-auth. While one person loses
+// access, every call of the other must still succeed.
 func peopleUseOwnAccounts(t *testing.T, provider *gitea, server *fastMCPProxy) {
 	gateway := launchNode(t, "start", "--bootstrap", "--advertise", namedGateway)
 	gateway.readAdmin(t)
@@ -105,26 +105,27 @@ func peopleUseOwnAccounts(t *testing.T, provider *gitea, server *fastMCPProxy) {
 
 	t.Log("bob is deleted at Gitea")
 	alice.keepCallingDuring(func() {
-		// A sign-in is not due for many minutes, so the operator asks for each refresh.
+		// The gateway would not refresh Bob's sign-in for many minutes, so the test forces a refresh before and after deleting him.
 		gateway.sallyport(t, "credential", "refresh", bob.signInID())
 		provider.deleteUser(t, bob.login)
-		bob.wantServed(atBetterAuth) // better-auth has its own users, so only the gateway can stop him there
+		// Bob's calls still work, because better-auth has its own user database and the gateway has not yet noticed his deletion at Gitea.
+		bob.wantServed(atBetterAuth)
 		if _, err := gateway.try(t, "credential", "refresh", bob.signInID()); err == nil {
 			t.Fatal("the refresh of the deleted user's sign-in succeeded, want Gitea's refusal")
 		}
 		bob.wantSignedOut()
 
 		gateway.sallyport(t, "credential", "refresh", alice.signInID())
-		alice.tokens.gone.Store(true) // Alice's editor must still be able to refresh its token.
+		alice.tokens.gone.Store(true) // This forces Alice's editor to refresh its access token, which must still work after Bob's deletion.
 	})
 }
 
-// colleague is a user of Gitea whose editor is signed in at /mcp.
+// colleague is a test user with an account at Gitea, and with an MCP client (the editor) that is signed in to the gateway.
 type colleague struct {
 	*person
 	t        *testing.T
 	editor   *mcp.ClientSession
-	tokens   renewable          // These are the editor's tokens.
+	tokens   renewable          // tokens holds the OAuth tokens that the gateway issued to this user's editor.
 	expiries map[string][]int64 // expiries has the expiry times, in Unix seconds, of the tokens that each upstream has accepted.
 }
 
@@ -171,7 +172,7 @@ func (c *colleague) wantServed(upstream string) {
 	}
 }
 
-// checkExpired returns nil once each upstream has accepted n tokens that have since expired, and a later one.
+// checkExpired returns nil once this user's calls to each upstream have continued past the expiry of n access tokens.
 func (c *colleague) checkExpired(n int) error {
 	for upstream, expiries := range c.expiries {
 		if len(expiries) <= n || expiries[n-1] > time.Now().Unix() {
@@ -181,7 +182,8 @@ func (c *colleague) checkExpired(n int) error {
 	return nil
 }
 
-// awaitLink calls an upstream until the gateway asks for an account. No call may succeed meanwhile.
+// awaitLink calls an upstream until the gateway responds with a link for connecting an account, and returns the link.
+// The test fails if a call succeeds.
 func (c *colleague) awaitLink(upstream string) (link string) {
 	c.t.Helper()
 	await(c.t, "a link to connect "+upstream, func() error {
@@ -197,7 +199,8 @@ func (c *colleague) awaitLink(upstream string) (link string) {
 	return link
 }
 
-// connect follows the connect link that a call returns. agree fills in the pages of the upstream's authorization server.
+// connect connects the user's account at an upstream, through the link that the gateway returns for a call. The function agree fills in
+// the pages of the upstream's authorization server.
 func (c *colleague) connect(upstream string, agree func(context.Context, *page) (*page, error)) {
 	t := c.t
 	t.Helper()
@@ -217,7 +220,8 @@ func (c *colleague) connect(upstream string, agree func(context.Context, *page) 
 	c.wantServed(upstream)
 }
 
-// keepCallingDuring calls both upstreams during an event, and once after it. Every call must succeed.
+// keepCallingDuring calls the FastMCP and better-auth upstreams repeatedly while the function event runs, and once
+// afterwards. Every call must succeed.
 func (c *colleague) keepCallingDuring(event func()) {
 	var caller sync.WaitGroup
 	defer caller.Wait()

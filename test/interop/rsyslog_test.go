@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// The test runs the manual's configuration. Every line of the audit log must arrive unchanged, although rsyslog first refuses the node and
-// later restarts, and although the node stops right after its last record.
+// The test runs rsyslog with the configuration from the manual. Every audit record must arrive unchanged despite three disruptions:
+// rsyslog at first refuses the node, rsyslog restarts, and the node stops right after writing its last record.
 func TestRsyslogReceivesEveryAuditRecord(t *testing.T) {
 	t.Parallel()
 	ca := newCertificate(t, "ca.example", nil)

@@ -17,7 +17,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// roaming sends requests to several nodes in turn.
+// roaming is an HTTP transport that sends requests to several nodes round robin.
 type roaming struct {
 	http.RoundTripper
 
@@ -36,7 +36,7 @@ func (r *roaming) RoundTrip(req *http.Request) (*http.Response, error) {
 	return r.RoundTripper.RoundTrip(req)
 }
 
-// among sends later requests to the given nodes.
+// among sets the nodes over which the transport spreads its requests from now on.
 func (r *roaming) among(t *testing.T, nodes []*node) {
 	t.Helper()
 	var hosts []string
@@ -103,8 +103,8 @@ func (c *caller) run(ctx context.Context, session *mcp.ClientSession, stop <-cha
 	}
 }
 
-// The go-sdk client uses HTTP/3 and a token that the last node issued. Each request of a session may go to another node, and calls
-// continue while the leader dies and another is elected.
+// The Go SDK's client spreads the requests of one session over three nodes, using HTTP/3. Its calls must keep working while the leader
+// dies and another is elected.
 func TestGoSDKSessionSpansThreeNodesAndSurvivesLosingTheLeader(t *testing.T) {
 	t.Parallel()
 	for _, e := range []era{legacy, modern} {

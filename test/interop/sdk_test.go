@@ -16,16 +16,16 @@ import (
 	"github.com/quic-go/quic-go/http3"
 )
 
-// authorized sends every request over HTTP/3 with the gateway token, and records a one-line summary of each response.
+// authorized is an HTTP/3 transport that adds the gateway token to every request, and records a one-line summary of each response.
 type authorized struct {
 	http3 *http3.Transport
 	token string
 
 	mu      sync.Mutex
-	answers []string // Each entry has the form "METHOD PROTOCOL STATUS CONTENT-TYPE".
+	answers []string // answers has a summary of each response, in the form "METHOD PROTOCOL STATUS CONTENT-TYPE".
 }
 
-// overHTTP3 sends requests over HTTP/3 with the agent's token.
+// overHTTP3 returns an HTTP/3 transport that trusts the node, and adds the agent's token to every request.
 func (n *node) overHTTP3(t *testing.T) *authorized {
 	t.Helper()
 	a := &authorized{http3: &http3.Transport{TLSClientConfig: &tls.Config{RootCAs: n.roots, MinVersion: tls.VersionTLS13}}, token: n.token}
@@ -46,7 +46,7 @@ func (a *authorized) RoundTrip(req *http.Request) (*http.Response, error) {
 	return resp, nil
 }
 
-// saw reports whether the summary of any response begins with prefix.
+// saw reports whether the transport has recorded a response whose summary, "METHOD PROTOCOL STATUS CONTENT-TYPE", begins with prefix.
 func (a *authorized) saw(prefix string) bool {
 	return slices.ContainsFunc(a.seen(), func(line string) bool { return strings.HasPrefix(line, prefix) })
 }
@@ -57,14 +57,15 @@ func (a *authorized) seen() []string {
 	return slices.Clone(a.answers)
 }
 
-// The go-sdk client uses real HTTP/3, with each combination of legacy and modern clients and servers.
+// The Go SDK's client calls the gateway over HTTP/3, with every combination of old and new MCP revisions at the client and the upstream.
 func TestGoSDKWorksOverHTTP3(t *testing.T) {
 	t.Parallel()
 	for eras, upstream := range upstreams {
 		n := startNode(t, upstream(t))
 		for _, client := range []era{legacy, modern} {
 			t.Run(fmt.Sprintf("%s client, %s server", client, eras), func(t *testing.T) {
-				// The server that speaks both eras has no sessions, so it offers legacy clients no streams.
+				// A notification stream is expected in all cases but one. The "dual" server supports both MCP revisions but has no sessions, so it
+				// offers no such stream to a client of the older revision.
 				useSDK(t, client, client == modern || eras != "dual", n, "/mcp/everything", "", "")
 			})
 			t.Run(fmt.Sprintf("%s client, %s server among all", client, eras), func(t *testing.T) {
@@ -74,7 +75,8 @@ func TestGoSDKWorksOverHTTP3(t *testing.T) {
 	}
 }
 
-// useSDK exercises the endpoint at path with the go-sdk client. tools and resources are the prefixes that names have there.
+// useSDK exercises one of the gateway's MCP endpoints with the Go SDK's client. The parameters tools and resources are the prefixes that
+// this endpoint adds to tool names and resource URIs.
 func useSDK(t *testing.T, e era, streams bool, n *node, path, tools, resources string) {
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()

@@ -50,7 +50,8 @@ func condaProgram(t *testing.T, environment, program string) string {
 	return path
 }
 
-// printedConfiguration returns the manual's block in a language, with each old text replaced by the new one that follows it.
+// printedConfiguration returns the manual's first code block with the given language tag, such as "nginx". oldNew lists pairs of strings
+// to replace in the block, as for strings.NewReplacer.
 func printedConfiguration(t *testing.T, language string, oldNew ...string) string {
 	t.Helper()
 	pages, err := manual.Read(os.DirFS("../.."))
@@ -63,7 +64,8 @@ func printedConfiguration(t *testing.T, language string, oldNew ...string) strin
 				continue
 			}
 			for i := 0; i < len(oldNew); i += 2 {
-				if !strings.Contains(block.Code, oldNew[i]) { // otherwise the program would use the address or file of the example
+				// Every string to replace must still be in the manual's example. Otherwise the test would run with the example's own address or file.
+				if !strings.Contains(block.Code, oldNew[i]) {
 					t.Fatalf("%s no longer contains %q", block.At, oldNew[i])
 				}
 			}
@@ -83,7 +85,7 @@ func writeTemp(t *testing.T, name, content string) (path string) {
 	return path
 }
 
-// certificate is a certificate with its key, also as PEM files.
+// certificate holds a test certificate and its private key, and the paths of their PEM files.
 type certificate struct {
 	*x509.Certificate
 	key               *ecdsa.PrivateKey
@@ -111,13 +113,14 @@ func newCertificate(t *testing.T, name string, issuer *certificate) *certificate
 	if err != nil {
 		t.Fatal(err)
 	}
-	private, _ := x509.MarshalPKCS8PrivateKey(key) // cannot fail for a P-256 key
+	private, _ := x509.MarshalPKCS8PrivateKey(key) // Marshalling a P-256 key cannot fail.
 	c.certFile = writeTemp(t, "cert.pem", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der})))
 	c.keyFile = writeTemp(t, "key.pem", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: private})))
 	return c
 }
 
-// awaitCondition waits until the node has a condition of a kind in a state, with a text in its message or remedy.
+// awaitCondition waits until `sallyport node status` reports a health condition of the given kind and state, whose
+// message or remedy contains the given text.
 func (n *node) awaitCondition(t *testing.T, kind health.Kind, state health.State, text string) {
 	t.Helper()
 	n.await(t, fmt.Sprintf("a condition %s that is %s with %q", kind, state, text), func() error {

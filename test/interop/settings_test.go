@@ -12,7 +12,7 @@ import (
 	"testing"
 )
 
-// settings returns the configuration that sallyport prints for a client.
+// settings returns the output of `sallyport connect --print`, which is the configuration for the named MCP client.
 func (n *node) settings(t *testing.T, client string, flags ...string) string {
 	t.Helper()
 	args := append(append([]string{"connect", "--print", client}, flags...), n.endpoint())
@@ -23,7 +23,7 @@ func (n *node) settings(t *testing.T, client string, flags ...string) string {
 	return printed
 }
 
-// cursorServer prepares the program that Cursor is told to start.
+// cursorServer returns the stdio server command from the configuration that sallyport prints for the editor Cursor.
 func (n *node) cursorServer(ctx context.Context, t *testing.T) *exec.Cmd {
 	t.Helper()
 	var file struct {

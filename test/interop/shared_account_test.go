@@ -23,8 +23,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// botResources is a template. Its arguments are the public URL, the users' issuer and the gateway's client secret there, the workloads'
-// issuer, and FastMCP's URL.
+// botResources is a YAML template. Its arguments are the gateway's public URL, the issuer URL and client secret of the users' identity
+// provider, the issuer URL for workload identities, and FastMCP's URL.
 const botResources = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -64,17 +64,17 @@ spec: {cedar: 'permit (principal, action, resource in Upstream::"fastmcp");'}
 
 const (
 	sharedAccount = atFastMCP + ":account"
-	// sharedLogin is the shared account's user at Gitea.
+	// sharedLogin is the Gitea user name of the account that all callers share.
 	sharedLogin = "robot"
 )
 
 // auditedCaller is how the audit log names a caller.
 type auditedCaller struct{ Agent, User string }
 
-// sharingCluster is a cluster whose callers use one account at FastMCP.
+// sharingCluster is a test cluster in which all callers share one OAuth account at a FastMCP upstream.
 type sharingCluster struct {
 	t        *testing.T
-	nodes    []*node // Only the running nodes are listed.
+	nodes    []*node // nodes lists the cluster's nodes that the test has not killed.
 	tokens   map[auditedCaller]string
 	turn     int
 	served   map[auditedCaller]int
@@ -101,11 +101,12 @@ func botSharesAnAccount(t *testing.T, accounts *gitea, server *fastMCPProxy) {
 	c.callAcrossRefreshes(2)
 	await(t, "a moment between refreshes to kill the leader", c.killIdleLeader)
 	killed := time.Now()
-	// The next refresh needs the new leader, and the refresh token that the old leader stored.
+	// The new leader must take over refreshing the shared account, with the refresh token that the killed leader had stored.
 	await(t, "a refresh by the new leader", func() error {
 		time.Sleep(callInterval)
 		if err := c.call(); err != nil {
-			t.Logf("%v after the kill: %v", time.Since(killed), err) // the token can expire before a slow election ends
+			// A failed call is only logged here, because the access token can expire before a slow election has produced a new leader.
+			t.Logf("%v after the kill: %v", time.Since(killed), err)
 			return err
 		}
 		if issued := slices.Max(c.expiries) - tokenSeconds; issued <= killed.Unix() {
@@ -120,7 +121,8 @@ func botSharesAnAccount(t *testing.T, accounts *gitea, server *fastMCPProxy) {
 	if distinct := slices.Compact(slices.Sorted(slices.Values(presented))); len(distinct) != len(presented) || len(presented) < 4 {
 		t.Errorf("FastMCP received the refresh tokens %q, want at least four, each once", presented)
 	}
-	// A call whose token is replaced at that very moment is sent again, and gets a second audit record.
+	// There may be more audit records than calls. If the upstream token is replaced during a call, the gateway resends
+	// that call and records it again.
 	audited := usesOfSharedAccount(t, nodes)
 	if !maps.EqualFunc(audited, c.served, func(records, calls int) bool { return records >= calls }) {
 		t.Errorf("the audit logs have the calls %v, want %v", audited, c.served)
@@ -147,7 +149,8 @@ func startWorkload(t *testing.T, audience string) (issuer, token string) {
 	return platform.issuer, issued.AccessToken
 }
 
-// shareAtFastMCP signs in at the gateway as the person, and at Gitea as sharedLogin.
+// shareAtFastMCP connects the shared account for the FastMCP upstream. The person signs in to the gateway as
+// themselves, but to Gitea as the shared user.
 func (p *person) shareAtFastMCP(t *testing.T, link string) {
 	t.Helper()
 	at, err := p.open(t.Context(), link)
@@ -195,7 +198,7 @@ func (c *sharingCluster) awaitService() {
 	}
 }
 
-// callAcrossRefreshes calls until FastMCP has accepted n more tokens. Every call must succeed.
+// callAcrossRefreshes keeps calling the upstream until the shared account's token has been refreshed n times. Every call must succeed.
 func (c *sharingCluster) callAcrossRefreshes(n int) {
 	want := len(c.expiries) + n
 	await(c.t, "the shared account to be refreshed", func() error {
@@ -210,8 +213,9 @@ func (c *sharingCluster) callAcrossRefreshes(n int) {
 	})
 }
 
-// killIdleLeader kills the leader unless it may be refreshing the account, which would rightly lose the single-use token. It freezes the
-// leader before it reads the clock, so that no refresh can begin between that check and the kill, however long the machine stalls.
+// killIdleLeader kills the leader, or returns an error if a token refresh is running or about to start. A kill during a
+// refresh would lose the single-use refresh token. The leader is paused with SIGSTOP before the time is checked, so
+// that no refresh can begin between the check and the kill.
 func (c *sharingCluster) killIdleLeader() error {
 	leader := c.nodes[0].leader(c.t, c.nodes)
 	if leader == nil {
@@ -229,7 +233,7 @@ func (c *sharingCluster) killIdleLeader() error {
 	return nil
 }
 
-// nextSharedRefresh returns when the shared account is due, or the zero time while it is being refreshed.
+// nextSharedRefresh returns the time of the shared account's next token refresh, or the zero time while a refresh is running.
 func (n *node) nextSharedRefresh(t *testing.T) time.Time {
 	t.Helper()
 	var list struct {
@@ -249,7 +253,7 @@ func (n *node) nextSharedRefresh(t *testing.T) time.Time {
 	return time.Time{}
 }
 
-// refreshTokensFrom returns the digests of the refresh tokens that the gateway at a public URL has presented.
+// refreshTokensFrom returns a hash of each refresh token that FastMCP has received from the gateway with the given public URL.
 func (s *fastMCPProxy) refreshTokensFrom(gateway string) (digests []string) {
 	line := regexp.MustCompile(`refresh token (\w+) from ` + regexp.QuoteMeta(gateway+"/"))
 	for _, match := range line.FindAllStringSubmatch(s.printed.String(), -1) {
@@ -258,7 +262,8 @@ func (s *fastMCPProxy) refreshTokensFrom(gateway string) (digests []string) {
 	return digests
 }
 
-// usesOfSharedAccount counts the audited tool calls by caller. It reads the nodes' files, because a dead node answers no search.
+// usesOfSharedAccount counts, by caller, the audit records of tool calls with the shared account. It reads the audit files directly,
+// because `sallyport audit search` cannot reach a killed node.
 func usesOfSharedAccount(t *testing.T, nodes []*node) map[auditedCaller]int {
 	t.Helper()
 	count := map[auditedCaller]int{}

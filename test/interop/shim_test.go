@@ -17,11 +17,12 @@ import (
 	"testing"
 )
 
-// maxShimBody bounds the request body that a proxy buffers.
+// maxShimBody is the size in bytes of the largest request body that the tests' proxies accept.
 const maxShimBody = 8 << 20
 
-// shim listens on loopback without TLS, and forwards each request with the gateway token, because the conformance suite sends no token and
-// trusts no private CA. It leaves Host and Origin unchanged, because the suite tests foreign values.
+// shim starts a plain HTTP proxy that adds the gateway token to each request, and returns its URL. The conformance
+// suite needs this proxy, because it can neither send a token nor trust a private CA. Host and Origin pass unchanged,
+// because the suite checks that foreign values are refused.
 func shim(t *testing.T, endpoint, token string, roots *x509.CertPool) string {
 	t.Helper()
 	target, err := url.Parse(endpoint)
@@ -47,7 +48,7 @@ func shim(t *testing.T, endpoint, token string, roots *x509.CertPool) string {
 	return serve(t, proxy.ServeHTTP) + target.Path
 }
 
-// serve starts a server for a proxy's handler, and returns its URL.
+// serve starts an HTTP server that buffers each request's body before it calls the handler, and returns the server's URL.
 func serve(t *testing.T, handler http.HandlerFunc) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -68,7 +69,7 @@ func serve(t *testing.T, handler http.HandlerFunc) string {
 	return server.URL
 }
 
-func TestShimForwardsRequestsStreamsAndCancellation(t *testing.T) {
+func TestConformanceProxyForwardsRequestsStreamsAndCancellation(t *testing.T) {
 	t.Parallel()
 	received := make(chan *http.Request, 1)
 	cancelled := make(chan struct{})

@@ -17,14 +17,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// shortLifetime is the expires_in that a shortTokens proxy announces, in seconds.
+// shortLifetime is the token lifetime, in seconds, that the test's proxy writes into the expires_in of every token response.
 const shortLifetime = 3
 
 // shortTokens is a proxy in front of an authorization server whose tokens last too long for a test. It shortens their expires_in, and
 // counts the token requests.
 type shortTokens struct {
 	*httptest.Server
-	next http.Handler // must be set before the first request
+	next http.Handler // next is the real authorization server. It must be set before the first request.
 
 	mu      sync.Mutex     // mu protects the fields below.
 	granted map[string]int // granted counts the issued tokens by grant type.
@@ -38,7 +38,8 @@ func startShortTokens(t *testing.T) *shortTokens {
 	return s
 }
 
-// startScript starts a Node.js script behind the proxy, and waits until it listens. args returns the script's arguments for a port.
+// startScript starts a Node.js authorization server behind the proxy, and waits until it listens. The function args returns the
+// command-line arguments that make it listen on the given port.
 func (s *shortTokens) startScript(t *testing.T, env []string, args func(port string) []string) {
 	t.Helper()
 	addr := testnode.FreeAddr()
@@ -55,7 +56,8 @@ func (s *shortTokens) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		s.next.ServeHTTP(w, r)
 		return
 	}
-	dump, _ := httputil.DumpRequest(r, true) // unlike ParseForm, it leaves the body readable
+	// DumpRequest is used instead of ParseForm, because it leaves the body readable for the authorization server.
+	dump, _ := httputil.DumpRequest(r, true)
 	_, body, _ := strings.Cut(string(dump), "\r\n\r\n")
 	form, _ := url.ParseQuery(body)
 	recorded := httptest.NewRecorder()
@@ -67,7 +69,8 @@ func (s *shortTokens) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if json.Unmarshal(recorded.Body.Bytes(), &answer) == nil && answer["access_token"] != nil {
 		s.granted[form.Get("grant_type")]++
 		answer["expires_in"] = shortLifetime
-	} else if !form.Has("token") { // one server also revokes tokens at this endpoint
+		// A request with the parameter "token" is a revocation, which one server accepts at its token endpoint. It must not count as a refusal.
+	} else if !form.Has("token") {
 		s.refused = append(s.refused, form.Get("grant_type")+": "+recorded.Body.String())
 	}
 	maps.Copy(w.Header(), recorded.Header())
@@ -76,7 +79,8 @@ func (s *shortTokens) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// outlast keeps checking until the server has answered three more requests of each grant type, so that the first tokens have expired.
+// outlast calls the function check repeatedly until the server has issued three more tokens for each of the grant types. By then the first
+// tokens have expired, so the checks have covered their renewal.
 func (s *shortTokens) outlast(t *testing.T, check func(), grants ...string) {
 	t.Helper()
 	s.mu.Lock()
@@ -98,7 +102,7 @@ func (s *shortTokens) outlast(t *testing.T, check func(), grants ...string) {
 	})
 }
 
-// wantUser checks whose token reaches an upstream.
+// wantUser calls the tool "whoami" through the gateway, and checks that the upstream identifies the caller as the given user.
 func (n *node) wantUser(t *testing.T, upstream, token, user string) {
 	t.Helper()
 	if said, err := n.ask(t.Context(), modern, upstream, token, "whoami"); err != nil || said != user {

@@ -22,8 +22,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// useTypeScript has the client of the TypeScript SDK call twice. In between it has
-// to renew its access token.
+// useTypeScript signs a user in with the TypeScript SDK's client, and returns the results of two tool calls. The client must refresh its
+// access token between the calls.
 func useTypeScript(ctx context.Context, t *testing.T, gateway *node, p *person, document string) (answers []string) {
 	c := startTypeScript(t, gateway, map[string]any{
 		"way": "person", "url": gateway.url + "/mcp/vault", "tool": "whoami", "document": document,
@@ -46,7 +46,7 @@ func useTypeScript(ctx context.Context, t *testing.T, gateway *node, p *person, 
 	return c.answers()
 }
 
-// typeScript is a running client.mjs, which uses the TypeScript SDK.
+// typeScript is a running process of client.mjs, an MCP client that is built on the TypeScript SDK.
 type typeScript struct{ *process }
 
 func startTypeScript(t *testing.T, gateway *node, conf map[string]any) typeScript {
@@ -59,13 +59,13 @@ func startTypeScript(t *testing.T, gateway *node, conf map[string]any) typeScrip
 	return typeScript{brief(t, gateway.trusting(), "node", "client.mjs", string(configuration))}
 }
 
-// clientEvent is an event that client.mjs prints.
+// clientEvent is a progress report that the TypeScript test client prints, such as a URL to open or a tool's result.
 type clientEvent struct {
 	URL, Text, Assertion string
 	Another              bool
 }
 
-// said returns the events of the given name that have been printed so far.
+// said returns the events with the given name that the TypeScript client has printed so far.
 func (c typeScript) said(name string) (list []clientEvent) {
 	for line := range strings.Lines(c.printed.String()) {
 		text, ok := strings.CutPrefix(line, "event "+name+" ")
@@ -77,7 +77,7 @@ func (c typeScript) said(name string) (list []clientEvent) {
 	return list
 }
 
-// answers returns the tool's results.
+// answers returns the text of each tool result that the TypeScript client has printed so far.
 func (c typeScript) answers() (list []string) {
 	for _, e := range c.said("answered") {
 		list = append(list, e.Text)
@@ -85,15 +85,17 @@ func (c typeScript) answers() (list []string) {
 	return list
 }
 
-// navigate matches the line in which the inspector asks the user to open a URL.
+// navigate matches the line in which the MCP Inspector asks the user to open a URL.
 var navigate = regexp.MustCompile(`Please navigate to: (\S+)`)
 
-// useInspector has the inspector sign a user in, and a second run call with the tokens that the first has stored.
+// useInspector runs the MCP Inspector twice, and returns both tool results. The first run signs the user in, and the
+// second must reuse the stored tokens.
 func useInspector(ctx context.Context, t *testing.T, gateway *node, p *person, document string) (answers []string) {
 	home := t.TempDir()
 	env := slices.Concat(gateway.trusting(), []string{
 		"HOME=" + home, "XDG_CONFIG_HOME=" + home, "MCP_INSPECTOR_SECRET_STORE=file",
-		// Without a terminal, the inspector begins a sign-in only if it may open a browser, so it gets one that does nothing.
+		// Without a terminal, the MCP Inspector starts a sign-in only if it may open a browser. BROWSER=true makes it run
+		// true(1) as the browser.
 		"MCP_AUTO_OPEN_ENABLED=true", "XDG_CURRENT_DESKTOP=X-Generic", "BROWSER=true",
 	})
 	args := []string{
@@ -125,7 +127,7 @@ func useInspector(ctx context.Context, t *testing.T, gateway *node, p *person, d
 	return append(inspected(first.printed.String()), inspected(second)...)
 }
 
-// inspected returns the tool results in the inspector's output.
+// inspected returns the tool results in the MCP Inspector's output.
 func inspected(printed string) (answers []string) {
 	for line := range strings.Lines(printed) {
 		var call struct {
@@ -138,8 +140,8 @@ func inspected(printed string) (answers []string) {
 	return answers
 }
 
-// useGo has the go-sdk client call twice. In between it has to renew its access
-// token.
+// useGo signs a user in with the Go SDK's client, and returns the results of two tool calls. The client must refresh
+// its access token between the calls.
 func useGo(ctx context.Context, t *testing.T, gateway *node, p *person, document string) (answers []string) {
 	tokens := &renewable{}
 	session, err := signInGo(ctx, t, gateway, p, document, tokens)
@@ -160,7 +162,8 @@ func useGo(ctx context.Context, t *testing.T, gateway *node, p *person, document
 	return answers
 }
 
-// renewable returns the access token of a sign-in, and refreshes it when it has expired.
+// renewable is an OAuth token source that lets a test force a refresh. It returns the first access token until the field gone is set, and
+// refreshed tokens after that.
 type renewable struct {
 	first  *oauth2.Token
 	others oauth2.TokenSource
@@ -174,7 +177,7 @@ func (r *renewable) Token() (*oauth2.Token, error) {
 	return r.first, nil
 }
 
-// errSignInAgain fails a call for which the go-sdk client would open the browser a second time.
+// errSignInAgain is returned when the Go SDK's client asks the user for a second sign-in, which shows that the first is no longer valid.
 var errSignInAgain = errors.New("the person has to let the client in again")
 
 // signInGo opens a session at the upstream "vault" with the go-sdk client, which the person approves in a browser.
@@ -183,7 +186,8 @@ func signInGo(ctx context.Context, t *testing.T, gateway *node, p *person, docum
 	return signInGoAt(ctx, t, gateway.url+"/mcp/vault", p, document, tokens)
 }
 
-// signInGoAt is signInGo for any endpoint. The client reaches the gateway as the person's browser does, with a connection for each request.
+// signInGoAt signs the person in with the Go SDK's client, and opens an MCP session at the given endpoint. The client shares the transport
+// of the person's browser, which opens a new connection for each request.
 func signInGoAt(
 	ctx context.Context, t *testing.T, endpoint string, p *person, document string, tokens *renewable,
 ) (*mcp.ClientSession, error) {

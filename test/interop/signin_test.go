@@ -18,8 +18,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// signedInAt is a configuration template that is filled in with the public URL, then issuer and client secret of each of two identity
-// providers, the id of a client of the agent Desk, and the URL of the upstream.
+// signedInAt is a YAML template. Its arguments are the gateway's public URL, the issuer URL and client secret of each of two identity
+// providers, an OAuth client id for the agent "Desk", and the upstream's URL.
 const signedInAt = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -58,8 +58,8 @@ spec:
   credential: {grant: static, eachUser: true, header: {name: X-Api-Key}}
 `
 
-// startVault starts an MCP server whose tool whoami names the owner of an API key. A key is the user's id in hexadecimal, because the
-// gateway conceals every part of a key in results.
+// startVault starts an MCP server whose tool "whoami" returns the user id that is encoded in the API key. The key is the id in
+// hexadecimal. If it were the plain id, the gateway would mask the result as a leaked key.
 func startVault(t *testing.T) (endpoint string) {
 	t.Helper()
 	server := mcp.NewServer(&mcp.Implementation{Name: "vault", Version: "1"}, nil)
@@ -81,11 +81,12 @@ func startVault(t *testing.T) (endpoint string) {
 	return listener.URL
 }
 
-// client is an MCP client that a user approves. It returns the results of its calls of the vault's whoami. document is the URL of its
-// metadata. If that is empty, the client registers itself.
+// client is a function that signs a user in with a third-party MCP client, calls the tool "whoami", and returns the results. The parameter
+// document is the URL of the client's OAuth metadata. If it is empty, the client uses dynamic registration.
 type client func(ctx context.Context, t *testing.T, gateway *node, p *person, document string) (answers []string)
 
-// Some clients publish a metadata document, and others register themselves. Each connection may go to another of three nodes.
+// The MCP clients identify themselves either with an OAuth client metadata document or by dynamic registration. A load balancer spreads
+// their connections over three nodes.
 func TestUsersSignInAndAuthorizeThirdPartyClients(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
 	defer cancel()
@@ -98,7 +99,7 @@ func TestUsersSignInAndAuthorizeThirdPartyClients(t *testing.T) {
 		partner.ClientSecret("sallyport").ExposeString(), document, startVault(t)))
 	guarded(t, nodes, "vault")
 
-	// These are two different users, because their identity providers differ, although their subjects are equal.
+	// Both users have the subject "alice", but at different identity providers, so the gateway must keep them apart.
 	people := []*person{newPerson(t, gateway, "corp", "alice"), newPerson(t, gateway, "partner", "alice")}
 	for _, p := range people {
 		session, err := signInGo(ctx, t, gateway, p, "", &renewable{})
@@ -137,7 +138,8 @@ func TestUsersSignInAndAuthorizeThirdPartyClients(t *testing.T) {
 	}
 }
 
-// uses counts the allowed calls of a tool on all nodes, by caller: "USER by AGENT", with the chain of agents if there were several.
+// uses counts the allowed calls of a tool in the cluster's audit log. The map's keys have the form "USER by AGENT", and name all the
+// agents of a delegated call.
 func uses(t *testing.T, n *node, upstream, tool string) map[string]int {
 	t.Helper()
 	var found []struct {

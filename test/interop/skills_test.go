@@ -23,7 +23,8 @@ func TestSkillsClientPassesItsScenariosThroughTheGateway(t *testing.T) {
 
 var serverURL = regexp.MustCompile(`Server URL: (\S+)`)
 
-// skillsServer starts the server of a client scenario. The suite keeps that server running if it is given no client command.
+// skillsServer starts the conformance suite's MCP server for the skills extension, and returns its URL. The suite is given a client
+// scenario but no client to run, which makes it keep that server running.
 func skillsServer(t *testing.T) (url string) {
 	t.Helper()
 	server := background(t, nil, nodeModules(t, ".bin/conformance"), "client", "--scenario", "sep-2640-client-no-prefetch")
@@ -44,7 +45,7 @@ func awaitServerURL(t *testing.T, server *process) (url string) {
 }
 
 // The gateway does not forward resources/directory/read, so it must not announce directoryRead.
-func TestSkillsDirectoryIsNotAnnounced(t *testing.T) {
+func TestGatewayDoesNotAdvertiseTheDirectoryReadCapability(t *testing.T) {
 	t.Parallel()
 	const scenario = "sep-2640-skills-directory"
 	n := startNode(t, skillsServer(t))

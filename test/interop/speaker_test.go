@@ -12,18 +12,18 @@ import (
 	"time"
 )
 
-// speaker is a program of an official SDK that is the client in scenarios of the
-// conformance suite.
+// speaker describes an official SDK's client program, which the tests run in the client scenarios of the MCP conformance suite.
 type speaker struct {
 	command []string // The server's URL is appended to this command.
 	knows   func(scenario string) bool
-	legacy  bool // legacy is set if the client supports only the legacy era.
+	legacy  bool // legacy is set if the client must use an MCP revision before 2026-07-28.
 }
 
-// patient is the timeout of an SDK's client program. It is generous for busy machines, and is reached only if a call is never answered.
+// patient limits how long an SDK's client program may run in one conformance scenario. It is long enough for a busy machine.
 const patient = 20 * time.Second
 
-// scenarios runs those of the chosen scenarios that the client supports. path decides how the client reaches the suite's server.
+// scenarios runs the chosen conformance scenarios, except those that the client does not support. The function path routes the client to
+// each scenario's server, either directly or through a node.
 func (s speaker) scenarios(t *testing.T, path way, choice ...string) report {
 	t.Helper()
 	at := takeScenarios(t, func(ctx context.Context, one scenario) error {
@@ -57,7 +57,8 @@ func (s speaker) speak(ctx context.Context, t *testing.T, one scenario, url stri
 	return err
 }
 
-// way returns the URL at which a client reaches a server until leave is called.
+// way is a function that sets up a route to an MCP server, directly or through a node. It returns the URL for the
+// client, and a function that removes the route.
 type way func(server string) (url string, leave func(), err error)
 
 // straight connects the client directly to the server, without a node.

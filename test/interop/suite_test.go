@@ -16,7 +16,7 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// check is one assertion of the conformance suite, as its result files have it.
+// check is the result of one assertion of the MCP conformance suite, as stored in the suite's result files.
 type check struct {
 	ID      string `json:"id"`
 	Status  string `json:"status"` // SUCCESS, FAILURE, WARNING, INFO or SKIPPED
@@ -26,22 +26,22 @@ type check struct {
 	} `json:"details"`
 }
 
-// report holds the checks that the suite made, by scenario.
+// report holds the results of a run of the MCP conformance suite, by scenario.
 type report struct {
 	checks map[string][]check
-	// conforms is set if the suite's exit status says that no scored scenario failed.
+	// conforms is set if the conformance suite exited with 0, which means that no required scenario failed.
 	conforms bool
 }
 
 var resultFolder = regexp.MustCompile(`^server-(.+)-\d{4}-\d\d-\d\dT[0-9-]+Z$`)
 
-// suite runs the server scenarios that a revision requires against a URL.
+// suite tests the server at url with the conformance scenarios that the given MCP revision requires.
 func suite(t *testing.T, revision era, url string) report {
 	t.Helper()
 	return serverSuite(t, url, "--requirements", string(revision))
 }
 
-// serverSuite runs the chosen server scenarios against a URL.
+// serverSuite runs the MCP conformance suite against the server at url. choice holds the flags that select the scenarios.
 func serverSuite(t *testing.T, url string, choice ...string) report {
 	t.Helper()
 	out := t.TempDir()
@@ -70,7 +70,7 @@ func serverSuite(t *testing.T, url string, choice ...string) report {
 	return r
 }
 
-// scored lists the server scenarios that count for a revision.
+// scored lists the conformance scenarios that a server must pass for the given MCP revision.
 func scored(t *testing.T, revision era) []string {
 	t.Helper()
 	data, err := os.ReadFile(nodeModules(t, filepath.Join("@modelcontextprotocol/conformance/requirements", string(revision)+".yaml")))
@@ -89,7 +89,7 @@ func scored(t *testing.T, revision era) []string {
 	return requirements.Server
 }
 
-// with lists the checks of a scenario that ended with a status.
+// with returns those checks of a conformance scenario that have the given status, such as "FAILURE".
 func (r report) with(scenario, status string) []check {
 	return slices.DeleteFunc(slices.Clone(r.checks[scenario]), func(c check) bool { return c.Status != status })
 }
@@ -107,7 +107,7 @@ func (r report) totals() (passed, failed int) {
 	return passed, failed
 }
 
-// lost lists the checks that succeed in r and not in other.
+// lost lists the conformance checks that passed in this report but not in the other report.
 func (r report) lost(other report) []string {
 	var lost []string
 	for _, scenario := range slices.Sorted(maps.Keys(r.checks)) {
@@ -132,7 +132,7 @@ func (r report) about(prefix string) report {
 	return report{checks: part}
 }
 
-// settle reports the checks that succeed directly and fail through a node.
+// settle fails the test if a conformance check passes without the gateway, but not through it.
 func settle(t *testing.T, direct, through report) {
 	t.Helper()
 	passed, failed := direct.totals()

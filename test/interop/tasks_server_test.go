@@ -18,7 +18,8 @@ const tasksExtension = "io.modelcontextprotocol/tasks"
 // knowsTasks is the capability by which a client or server declares support for the tasks extension.
 var knowsTasks = map[string]any{tasksExtension: struct{}{}}
 
-// tasksServer implements only as much as the suite's task scenarios need. Neither go-sdk nor the suite has a server for them.
+// tasksServer is a minimal server for the MCP tasks extension. The conformance scenarios for tasks need one, and neither the Go SDK nor
+// the conformance suite provides it.
 type tasksServer struct {
 	mu   sync.Mutex // mu protects the fields below.
 	jobs map[string]*job
@@ -27,9 +28,9 @@ type tasksServer struct {
 // job is an MCP task. It finishes after a fixed number of polls, so it does not depend on time.
 type job struct {
 	looks   int            // The task is reported as working for this many more polls.
-	asks    map[string]any // The client has yet to answer these requests for input.
+	asks    map[string]any // asks holds the task's requests for input that the client has not answered yet.
 	ended   string         // ended is the task's final status.
-	outcome map[string]any // The finished task's responses contain these fields.
+	outcome map[string]any // outcome holds the fields, such as "result", that are added to responses once the task has finished.
 }
 
 type tasksRequest struct {
@@ -100,12 +101,12 @@ func (s *tasksServer) answer(m tasksRequest, header http.Header) (map[string]any
 	return nil, &refusal{Code: -32601, Message: "there is no such method"}
 }
 
-// said builds the result of a tool.
+// said builds a tool result with the given text. The parameter failed sets isError.
 func said(text string, failed bool) map[string]any {
 	return map[string]any{"resultType": "complete", "content": []any{map[string]any{"type": "text", "text": text}}, "isError": failed}
 }
 
-// asked returns a server's requests for input.
+// asked builds an elicitation request for each key, with which the test server asks the client for input.
 func asked(keys ...string) map[string]any {
 	questions := map[string]any{}
 	schema := json.RawMessage(`{"type":"object","properties":{"name":{"type":"string"}}}`)
@@ -171,7 +172,7 @@ func shown(id, resultType, status string) map[string]any {
 	}
 }
 
-// follow handles a request about an existing task.
+// follow handles the requests that refer to an existing MCP task, such as tasks/get and tasks/cancel.
 func (s *tasksServer) follow(m tasksRequest) (map[string]any, *refusal) {
 	if _, declared := m.Params.Meta.Client.Extensions[tasksExtension]; !declared {
 		return nil, undeclared

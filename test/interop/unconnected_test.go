@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// account is the configuration that makes every user connect their own account.
+// account is the YAML template of an upstream at which every user must connect their own OAuth account.
 const account = `
 ---
 apiVersion: sallyport/v1
@@ -21,7 +21,8 @@ spec:
   credential: {grant: authorization_code, issuer: %q, clientID: sallyport, clientSecret: %q}
 `
 
-// The agents start before their user has connected an account, and must find the tool for connecting one.
+// The coding agents start before their user has connected an account at the upstream. They must still reach the gateway, and be offered
+// its tool for connecting an account.
 func TestCodingAgentsFindTheConnectToolBeforeAnAccountIsConnected(t *testing.T) {
 	server := everythingServer(t, modern)
 	gateway := startNode(t, server)

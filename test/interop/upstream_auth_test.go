@@ -20,8 +20,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// nginxMutualTLS is a configuration template that is filled in with the address, the certificate and key, the clients' CA, and the MCP
-// server, which gets the client's name as its key.
+// nginxMutualTLS is the template of an nginx server that requires client certificates. Its arguments are the listening address, the
+// server's certificate and key, the clients' CA, and the MCP server's URL. nginx passes the client certificate's subject on in X-Api-Key,
+// where the test can check it.
 const nginxMutualTLS = `
 server {
     listen %s ssl;
@@ -30,8 +31,8 @@ server {
     location / { proxy_pass %s; proxy_set_header X-Api-Key $ssl_client_s_dn; proxy_buffering off; }
 }`
 
-// withClientCert is a configuration template that is filled in with a name, the address, and the files of the CA, the
-// certificate and the key.
+// withClientCert is the YAML template of an upstream that uses mutual TLS. Its arguments are the upstream's name and address, and the
+// paths of the CA, the client certificate and the client key.
 const withClientCert = `
 apiVersion: sallyport/v1
 kind: Upstream
@@ -86,7 +87,8 @@ func TestGatewayPresentsClientCertificatesToAnNginxUpstream(t *testing.T) {
 		t.Errorf("the audit log has %s, want the credential crm:tls", got)
 	}
 
-	// The key survives an export, a rotation of the sealing keys and a restore. A new certificate gets new connections, which need the key.
+	// The client certificate's private key must stay usable after the upstream is exported and applied again, the encryption keys are
+	// rotated, and a backup is restored. The test also replaces the certificate, which forces new TLS connections that need the key.
 	exported := n.sallyport(t, "get", "upstream", "crm", "-o", "yaml")
 	n.apply(t, exported)
 	if shown := exported + n.sallyport(t, "history", "-o", "json"); strings.Contains(shown, "PRIVATE KEY") {
@@ -127,7 +129,8 @@ func TestGatewayPresentsClientCertificatesToAnNginxUpstream(t *testing.T) {
 	wantClient("hr", "personnel")
 }
 
-// byHand is a configuration template that is filled in with the upstream's URL, the issuer and the key's file.
+// byHand is the YAML template of two upstreams whose OAuth clients authenticate with a private key. Its arguments are the upstreams' URL,
+// the issuer URL and the path of the key.
 const byHand = `
 ---
 apiVersion: sallyport/v1
@@ -153,7 +156,8 @@ spec:
   credential: {grant: token_exchange, issuer: %[2]q, clientID: sallyport, privateKey: {valueFrom: {file: %[3]q}}, scopes: [files.read]}
 `
 
-// oidc-provider accepts the gateway's assertions for a sign-in and a connected account, and for the refresh and revocation of their tokens.
+// The gateway authenticates to oidc-provider with a signed JWT (private_key_jwt) instead of a client secret. That must work for signing a
+// user in, for connecting an account, and for refreshing and revoking the tokens.
 func TestPrivateKeyJWTAuthenticatesSignInsAndConnectedAccounts(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
@@ -199,7 +203,7 @@ func TestPrivateKeyJWTAuthenticatesSignInsAndConnectedAccounts(t *testing.T) {
 	idp.tells(t, "revoked", 1, func(e event) bool { return e.Client == "files" })
 }
 
-// withSeveralKeys is a configuration template that is filled in with the upstream's URL.
+// withSeveralKeys is the YAML template of an upstream that needs two API keys from each user, and a fixed header. Its argument is the URL.
 const withSeveralKeys = `
 apiVersion: sallyport/v1
 kind: Upstream
@@ -222,7 +226,7 @@ metadata: {name: all}
 spec: {cedar: "permit (principal, action, resource);"}
 `
 
-func TestSeveralKeysAndAFixedHeaderAreSentAndConcealed(t *testing.T) {
+func TestSeveralSecretHeadersAreSentUpstreamAndMaskedInResults(t *testing.T) {
 	t.Parallel()
 	server := mcp.NewServer(&mcp.Implementation{Name: "mirror", Version: "1"}, nil)
 	type request = mcp.CallToolRequest

@@ -21,7 +21,7 @@ path "kv/data/crm*"              { capabilities = ["read"] }
 path "old/crm"                   { capabilities = ["read"] }
 `
 
-// referringUpstream is a configuration template that is filled in with the upstream's URL and the path of its secret.
+// referringUpstream is the YAML template of an upstream whose API key is stored in Vault. Its arguments are the URL and the Vault path.
 const referringUpstream = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -36,7 +36,7 @@ spec:
   credential: {grant: static, header: {name: X-Api-Key, value: {valueFrom: {vault: {path: %s, key: token}}}}}
 `
 
-// startRealVault starts Vault in development mode, and returns a function that runs its commands as root.
+// startRealVault starts Vault in development mode, and returns a function that runs the vault command with the root token.
 func startRealVault(t *testing.T) (vault func(args ...string) string) {
 	program := condaProgram(t, "vault", "vault")
 	address := testnode.FreeAddr()
@@ -44,7 +44,8 @@ func startRealVault(t *testing.T) (vault func(args ...string) string) {
 		t.Setenv(name, "")
 	}
 	t.Setenv("VAULT_ADDR", "http://"+address)
-	configuration := writeTemp(t, "vault.hcl", "disable_clustering = true") // clustering would take the next port too
+	// With clustering, Vault would also listen on the next higher port, which is not free for it.
+	configuration := writeTemp(t, "vault.hcl", "disable_clustering = true")
 	p := background(t, nil, program, "server", "-dev", "-dev-no-store-token", "-dev-root-token-id=root", "-dev-listen-address="+address,
 		"-config="+configuration)
 	if _, err := p.AwaitLine(p.printed, "Root Token:"); err != nil {
@@ -91,7 +92,7 @@ func TestVaultSuppliesSecretsAndProtectsTheNodeKey(t *testing.T) {
 		}
 	}
 
-	// The node reads secrets by reference, with both ways to write a path.
+	// The node must read API keys from both versions of Vault's KV engine. A version 2 path may be written with or without "data/".
 	for _, c := range [][2]string{{"kv/data/crm2", "kv/crm2"}, {"old/crm", "old/crm"}, {"kv/crm", "kv/crm"}} {
 		if err := refer(c[0]).Wait(); err != nil {
 			t.Fatalf("apply with %s: %v", c[0], err)
@@ -103,7 +104,8 @@ func TestVaultSuppliesSecretsAndProtectsTheNodeKey(t *testing.T) {
 	wantRefusal("kv/hr", "Vault answered 403")
 	wantRefusal("kv/crm3", "check path and key")
 
-	// The transit key is rotated before a backup and a restart. The new leader reads the secret at once, and finds it deleted.
+	// Backups and restarts must still work after Vault's transit key, which protects the node's key, is rotated. The upstream's secret is
+	// also deleted from Vault, and the restarted node must notice that at once.
 	vault("write", "-f", "transit/keys/sallyport/rotate")
 	if _, err := run(t, nil, n.program, "keys", "rewrap", key, "--data-dir", n.Dir); err != nil {
 		t.Fatal(err)

@@ -19,7 +19,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// vscodeSettings has http.systemCertificates because VS Code otherwise ignores NODE_EXTRA_CA_CERTS.
+// vscodeSettings is VS Code's settings.json. It turns http.systemCertificates off, because VS Code otherwise ignores
+// the test's CA in NODE_EXTRA_CA_CERTS.
 const vscodeSettings = `{
   "http.systemCertificates": false,
   "extensions.autoCheckUpdates": false,
@@ -30,18 +31,18 @@ const vscodeSettings = `{
   "workbench.secondarySideBar.defaultVisibility": "hidden"
 }`
 
-// vscodeToolPrefix is how VS Code marks the tools of the gateway.
+// vscodeToolPrefix is the prefix that VS Code adds to the names of the gateway's tools.
 const vscodeToolPrefix = "mcp_sallyport_"
 
-// vscode is VS Code as code-server builds it. Its window is a page in Chromium, and its MCP connections come from a Node.js process, as on
-// the desktop. The folder vscode has the scripts that play the user and the model.
+// vscode is a running code-server, the build of VS Code for browsers. Its window is a page in Chromium, but its MCP connections come from
+// a Node.js process, as on the desktop. The scripts in the folder "vscode" simulate the user and the model.
 type vscode struct {
 	window     *process
-	newTabs    io.Writer // takes a URL on each line
-	toolCaller string    // the URL of the extension
+	newTabs    io.Writer // Each URL that is written to newTabs, one per line, is opened in a new browser tab.
+	toolCaller string    // toolCaller is the URL of the test's VS Code extension, which lists and calls tools on request.
 }
 
-// startVSCode opens a folder whose only MCP server is the gateway, and starts that server.
+// startVSCode starts VS Code with a project whose only MCP server is the gateway, and tells VS Code to connect to that server.
 func startVSCode(t *testing.T, gateway *node) *vscode {
 	t.Helper()
 	chromium := findChromium(t)
@@ -62,7 +63,7 @@ func startVSCode(t *testing.T, gateway *node) *vscode {
 	return v
 }
 
-// startCodeServer returns the URL of the window.
+// startCodeServer starts code-server (VS Code for browsers), and returns the URL that opens the test's project in it.
 func startCodeServer(t *testing.T, gateway *node, toolCaller string) string {
 	t.Helper()
 	nodejs := condaProgram(t, "code-server", "node")
@@ -86,9 +87,10 @@ func startCodeServer(t *testing.T, gateway *node, toolCaller string) string {
 		}
 	})
 	env := append(gateway.trusting(), "TOOL_CALLER_URL="+toolCaller, "XDG_DATA_HOME="+dir, "EXTENSIONS_GALLERY={}",
-		"VSCODE_PROXY_URI=") // by default, code-server rewrites links to loopback so that they lead through its own proxy
+		"VSCODE_PROXY_URI=") // An empty VSCODE_PROXY_URI stops code-server from rewriting loopback links to go through its own proxy.
 	address := testnode.FreeAddr()
-	// The script bin/code-server would neither pass on signals nor choose its own version of Node.js.
+	// The test starts code-server with Node.js directly. The wrapper script bin/code-server would not pass signals on, and could pick the
+	// wrong version of Node.js.
 	server := background(t, append(env, startRefusingProxy(t)...), nodejs, filepath.Join(nodejs, "../../share/code-server"),
 		"--bind-addr", address, "--auth", "none", "--user-data-dir", dir+"/data", "--extensions-dir", dir+"/extensions",
 		"--builtin-extensions-dir", t.TempDir(), "--disable-telemetry", "--disable-update-check", "--disable-workspace-trust", "--disable-proxy")
@@ -96,7 +98,8 @@ func startCodeServer(t *testing.T, gateway *node, toolCaller string) string {
 	return "http://" + address + "/?folder=" + url.QueryEscape(dir+"/project")
 }
 
-// startRefusingProxy returns the environment that sends a program's requests for other machines to a proxy which refuses them.
+// startRefusingProxy keeps a program off the internet. It starts an HTTP proxy that refuses everything, and returns the environment
+// variables that send all requests there, except those for loopback.
 func startRefusingProxy(t *testing.T) []string {
 	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		t.Logf("refused a request for %s", r.Host)
@@ -126,7 +129,8 @@ func (v *vscode) askExtension(ctx context.Context, path string) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	req.Close = true // Node.js may close an idle connection just as it is reused
+	// The connection is not kept alive, because Node.js may close an idle connection just as the next request reuses it.
+	req.Close = true
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return "", err
@@ -157,14 +161,16 @@ func (v *vscode) openedLinks() (links []string) {
 	return links
 }
 
-// finishSignIn stands in for VS Code's redirect URI, https://vscode.dev/redirect, which passes the code on to the URL in the state.
+// finishSignIn simulates https://vscode.dev/redirect, VS Code's OAuth redirect URI. That page forwards the authorization code to the
+// callback URL that VS Code put into the parameter "state".
 func (v *vscode) finishSignIn(_ context.Context, redirect *url.URL) error {
 	query := redirect.Query()
-	callback, err := url.PathUnescape(query.Get("state")) // VS Code escapes the = and & of that URL's query once more
+	// The state holds VS Code's callback URL, whose = and & are escaped twice, so it is unescaped a second time.
+	callback, err := url.PathUnescape(query.Get("state"))
 	if err != nil {
 		return err
 	}
-	// VS Code does not find a code that is the first of the added parameters.
+	// The parameter "iss" goes before "code", because VS Code overlooks the authorization code if that is the first appended parameter.
 	_, err = fmt.Fprintf(v.newTabs, "%s&iss=%s&code=%s\n", callback, url.QueryEscape(query.Get("iss")), url.QueryEscape(query.Get("code")))
 	return err
 }

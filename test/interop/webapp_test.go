@@ -25,8 +25,8 @@ const webAppResources = `
   spec: {url: %q, userData: true, credential: {grant: authorization_code, scopes: [read]}}}
 `
 
-// The test runs the official SDK in a page of another site, which signs in and connects an account in popups. The browser knows only an
-// edge, so every page is forwarded to the leader.
+// A web app on another origin runs the official MCP SDK in Chromium, and signs in and connects an account in popups. The browser talks
+// only to an edge node, which must forward every page request to the leader.
 func TestWebAppSignsInAndConnectsAnAccount(t *testing.T) {
 	t.Parallel()
 	chromium := findChromium(t)

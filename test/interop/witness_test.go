@@ -12,10 +12,11 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// watched is the URI of the resource that the witness server offers for subscriptions.
+// watched is the URI of the test server's resource to which clients can subscribe.
 const watched = "witness://watched"
 
-// witness is an MCP server that records its requests. Its tool look is marked as read-only, and its tool note must not be repeated.
+// witness is an MCP server that counts its requests. Its tool "look" is marked as read-only, so calls of it may be retried. Calls of its
+// tool "note" must never be retried.
 type witness struct {
 	url    string
 	server *mcp.Server
@@ -32,7 +33,8 @@ type lookInput struct {
 	Hold bool `json:"hold,omitempty" jsonschema:"wait until the test lets the call end"`
 }
 
-// startWitness starts a witness server that supports either both eras, or only the legacy era with sessions.
+// startWitness starts an MCP server that counts its requests. If e is legacy, the server uses sessions and does not support MCP
+// 2026-07-28. Otherwise it supports both the old and the new revision.
 func startWitness(t *testing.T, e era) *witness {
 	t.Helper()
 	w := &witness{requests: map[string]int{}, begun: map[string]int{}, gate: make(chan struct{})}
@@ -87,7 +89,7 @@ func answer(text string) *mcp.CallToolResult {
 	return &mcp.CallToolResult{Content: []mcp.Content{&mcp.TextContent{Text: text}}}
 }
 
-// begin counts the start of a call of a tool.
+// begin records that a call of the named tool has started.
 func (w *witness) begin(tool string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -104,14 +106,14 @@ func (w *witness) calls(tool string) int {
 	return w.begun[tool]
 }
 
-// received counts the messages with a method.
+// received returns how many messages with the given MCP method the server has received.
 func (w *witness) received(method string) int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.requests[method]
 }
 
-// changed notifies the subscribers of the resource.
+// changed sends a resources/updated notification to the clients that have subscribed to the server's resource.
 func (w *witness) changed(ctx context.Context) error {
 	return w.server.ResourceUpdated(ctx, &mcp.ResourceUpdatedNotificationParams{URI: watched})
 }

@@ -21,8 +21,8 @@ const (
 	grantTokenExchange = "urn:ietf:params:oauth:grant-type:token-exchange"
 )
 
-// crossApp is a configuration template that is filled in with the identity provider's issuer, secret and CA file, and the URL, client id
-// and secret of the server that trusts it.
+// crossApp is the YAML template of an upstream that accepts identity assertions (ID-JAG). Its arguments are the identity provider's issuer
+// URL, client secret and CA file, and then the upstream's URL, client id and client secret.
 const crossApp = `
 ---
 apiVersion: sallyport/v1
@@ -39,8 +39,9 @@ spec:
   credential: {grant: id_jag, issuer: %[4]q, clientID: %q, clientSecret: %q, scopes: [notes], presentedToken: true}
 `
 
-// The gateway registers at Cloudflare's OAuth provider and refreshes an account there, with the recipe for a server that needs no client.
-// It also redeems identity assertions there, which it obtains with a token that a caller presents.
+// The test obtains tokens from Cloudflare's workers-oauth-provider in two ways. In the first, the gateway registers
+// itself as an OAuth client, and connects and refreshes a user's account. In the second, it exchanges a caller's token
+// for an identity assertion, and redeems that assertion.
 func TestGatewayObtainsTokensFromCloudflaresOAuthProvider(t *testing.T) {
 	t.Parallel()
 	nodeModules(t, "@cloudflare/workers-oauth-provider")
@@ -96,7 +97,7 @@ func TestGatewayObtainsTokensFromCloudflaresOAuthProvider(t *testing.T) {
 	}, "refresh_token", grantJWTBearer)
 }
 
-// registerForAssertions registers a confidential client, as the server's operator would for the gateway.
+// registerForAssertions registers an OAuth client that may use the JWT bearer grant, and returns its id and secret for the gateway to use.
 func registerForAssertions(t *testing.T, server string) (id, secret string) {
 	t.Helper()
 	metadata := `{"redirect_uris":["https://gateway.example/callback"],"grant_types":["authorization_code","` + grantJWTBearer + `"]}`

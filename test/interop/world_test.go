@@ -22,10 +22,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// oddSecret contains characters that form encoding changes (RFC 6749 section 2.3.1).
+// oddSecret is a client secret with special characters, to test that the gateway form-encodes secrets (RFC 6749, section 2.3.1).
 const oddSecret = "a secret: that / a form + has % to escape"
 
-// people is a configuration template that is filled in with the public URL, the issuer and the client secret there.
+// people is the YAML template that lets users sign in. Its arguments are the gateway's public URL, and the identity
+// provider's issuer URL and client secret.
 const people = `
 apiVersion: sallyport/v1
 kind: Cluster
@@ -87,7 +88,8 @@ spec:
   credential: {grant: authorization_code}
 `
 
-// registered is a configuration template that is filled in with the URL, the issuer and the client secret there.
+// registered is the YAML template of an upstream with a preregistered OAuth client. Its arguments are the upstream's
+// URL, the issuer URL and the client secret.
 const registered = `
 ---
 apiVersion: sallyport/v1
@@ -110,7 +112,7 @@ spec:
   credential: {grant: client_credentials, issuer: %[3]q, clientID: %[1]s, %[4]s, scopes: [ledger.read]}
 `
 
-// services returns an OAuth client for each method of client authentication, and the documents of the upstreams that use them.
+// services returns an OAuth client registration for each method of client authentication, and the YAML of one upstream for each client.
 func services(t *testing.T, ledger, issuer string) (clients []map[string]any, documents string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -151,7 +153,7 @@ type world struct {
 	nodes                 []*node
 	provider              *provider
 	notes, papers, ledger *resourceServer
-	token                 string // With this token, an agent acts for alice.
+	token                 string // token is a gateway token that lets an agent act for the user alice.
 }
 
 func startWorld(t *testing.T) *world {
@@ -191,7 +193,8 @@ func startWorld(t *testing.T) *world {
 	return w
 }
 
-// everywhere calls whoami through each node until it returns want, because a change takes a moment to reach all nodes.
+// everywhere checks that the tool "whoami" returns the wanted name through every node. It retries failed calls, because a change takes a
+// moment to reach all nodes.
 func (w *world) everywhere(ctx context.Context, t *testing.T, upstream, want string) {
 	t.Helper()
 	for i, n := range w.nodes {
@@ -208,7 +211,8 @@ func (w *world) everywhere(ctx context.Context, t *testing.T, upstream, want str
 // userLink matches the link at which a user connects an account or signs in.
 var userLink = regexp.MustCompile(`https://\S+/(?:connect/|login\?)[^\s"]+`)
 
-// wantsUser waits until a node tells the agent that the user must act first, and returns the link.
+// wantsUser calls an upstream until the node responds with a link at which the user must sign in or connect an account.
+// It returns the link.
 func (n *node) wantsUser(ctx context.Context, t *testing.T, upstream, token string) (link string) {
 	t.Helper()
 	n.await(t, "a link for the user of "+upstream, func() error {

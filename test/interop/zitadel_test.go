@@ -19,7 +19,7 @@ import (
 	"golang.org/x/oauth2"
 )
 
-// jwtStorage is the storage of zitadel/oidc's example server, but its clients get access tokens that the gateway can verify.
+// jwtStorage wraps the storage of zitadel/oidc's example server so that it issues JWT access tokens, which the gateway can verify.
 type jwtStorage struct{ *storage.Storage }
 
 type jwtClient struct{ op.Client }
@@ -63,8 +63,9 @@ metadata: {name: all}
 spec: {cedar: "permit (principal, action, resource);"}
 `
 
-// The example server of zitadel/oidc exchanges (RFC 8693) three kinds of tokens: one that the caller presents, one that the caller has
-// traded for a gateway's token, and one from a stored sign-in.
+// The gateway gets upstream tokens by token exchange (RFC 8693) at the example server of zitadel/oidc. The test covers
+// three sources of the user's token: the caller sends it with the call, the caller has earlier traded it for a gateway
+// access token, or the gateway stored it at a sign-in.
 func TestGatewayExchangesUserTokensAtZitadel(t *testing.T) {
 	t.Parallel()
 	n, server := startNode(t, startEcho(t)), startShortTokens(t)
@@ -108,7 +109,7 @@ func TestGatewayExchangesUserTokensAtZitadel(t *testing.T) {
 	server.outlast(t, func() { n.wantUser(t, "files", token, "id1") }, "refresh_token", grantTokenExchange)
 }
 
-// signInAtZitadel signs in as the example's first user, and returns the last page.
+// signInAtZitadel opens the address, signs in as the test user of zitadel/oidc's example server, and returns the page that follows.
 func signInAtZitadel(t *testing.T, n *node, address string) *page {
 	t.Helper()
 	b := newBrowser(t, n, n.url)

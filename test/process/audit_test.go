@@ -35,7 +35,7 @@ func TestKilledNodeHasAnAuditRecordOfEveryUpstreamCall_Long(t *testing.T) {
 					arguments := fmt.Sprintf(`{"n":"%d"}`, number.Add(1))
 					status, body, err := exchange(rt, n.newRequest(t, token, "tools/call", "echo", arguments))
 					if err != nil {
-						return // the node was killed
+						return // A connection error is expected once the test has killed the node.
 					}
 					if status != http.StatusOK || !strings.Contains(body, `"done"`) {
 						t.Errorf("call status = %d, want 200 with \"done\": %s", status, body)
@@ -44,7 +44,8 @@ func TestKilledNodeHasAnAuditRecordOfEveryUpstreamCall_Long(t *testing.T) {
 				}
 			})
 		}
-		<-time.After(rand.N(400 * time.Millisecond)) // This delay makes the kill come at a random moment.
+		// The test waits for a random time, so that each round kills the node at a different point of the calls.
+		<-time.After(rand.N(400 * time.Millisecond))
 		n.kill()
 		callers.Wait()
 		n.start()
@@ -74,7 +75,7 @@ func TestKilledNodeHasAnAuditRecordOfEveryUpstreamCall_Long(t *testing.T) {
 }
 
 // An edge that has served no call still has an audit log that another node can verify.
-func TestAuditOfAnIdleEdgeIsVerified_Long(t *testing.T) {
+func TestAuditLogOfAnIdleEdgeNodeCanBeVerified_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
 	a.start()

@@ -81,7 +81,7 @@ func (c *callLoop) stop() {
 	c.over.Wait()
 }
 
-// takeLeadership makes the voter the leader again, in case a stall of the machine has caused an election.
+// takeLeadership transfers the Raft leadership to this node, unless it leads already. An overloaded machine can cause unplanned elections.
 func (n *node) takeLeadership() {
 	n.t.Helper()
 	limit := timeoutContext(n.t)
@@ -89,7 +89,7 @@ func (n *node) takeLeadership() {
 		if s, err := n.admin().Status(limit); err == nil && s.Leader == n.id() {
 			return
 		}
-		n.runCommand("node", "transfer", n.id()) // The loop retries a failed transfer.
+		n.runCommand("node", "transfer", n.id()) // The exit status is ignored, because the loop retries until this node leads.
 	}
 	n.t.Fatalf("timed out waiting for %s to lead", n.id())
 }
@@ -121,7 +121,7 @@ func findLeader(t *testing.T, all []*node) (leads *node, others []*node) {
 	return leads, others
 }
 
-// waitForAgents waits until a node has all of the agents.
+// waitForAgents waits until all the named agents have been replicated to this node.
 func (n *node) waitForAgents(names []string) {
 	n.t.Helper()
 	admin := n.admin()
@@ -201,7 +201,8 @@ func TestClusterSurvivesAKilledNode_Long(t *testing.T) {
 	}
 }
 
-// An isolated node enforces a revocation, reports its progress, and commits it when it can.
+// A node that is cut off from the majority must enforce a revocation locally at once, and report its progress. It must commit the
+// revocation to the Raft log when the majority is back.
 func TestRevocationOnAnIsolatedNodeAppliesAndCommitsLater_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
@@ -268,7 +269,8 @@ func (n *node) waitForRevocation(id string) {
 	defer tick.Stop()
 	for limit := timeoutContext(n.t); ; {
 		tokens, err := admin.Tokens(limit, client.TokenQuery{Agent: "A"})
-		var refused *client.Error // The node refuses the request while its state is stale.
+		// An error response is tolerated and retried, because the node refuses admin requests until it has caught up with the leader.
+		var refused *client.Error
 		if err != nil && !errors.As(err, &refused) {
 			n.t.Fatal(err)
 		}
@@ -322,14 +324,15 @@ func TestNodeCommandsChangeClusterMembership_Long(t *testing.T) {
 		t.Errorf("the node that left exited with %d, want 0 and a notice that it has left: %s", status, byID["c"].errOut)
 	}
 	byID["b"].waitForMembers(3, 3)
-	// Remove the leader.
+	// Node b is the leader at this point, so this tests the removal of a leader.
 	says(a, 0, "removed b", "node", "remove", "b")
 	if status := byID["b"].waitForExit(); status != 1 ||
 		!strings.Contains(byID["b"].lastLine(), "the node stopped: node b was removed from the cluster: "+
 			"join it again with an empty data directory and another id") {
 		t.Errorf("the removed node exited with %d, want 1 and a notice that it was removed: %s", status, byID["b"].errOut)
 	}
-	says(a, 0, "removed b", "node", "remove", "b") // An operator who missed the response can repeat the command.
+	// Removing the same node again must succeed too, so that an operator who missed the response can repeat the command.
+	says(a, 0, "removed b", "node", "remove", "b")
 	for _, id := range []string{"b", "c"} {
 		expectRefusal(t, 1, joinArgs(byID[id].dir, append(byID[id].args, byID[id].joins...)...), "node "+id+" was removed from the cluster")
 	}

@@ -32,7 +32,7 @@ func copyDir(t testing.TB, from, to string) {
 			return err
 		}
 		if name == "reserve" {
-			return nil // This file only reserves disk space, and the node creates it again.
+			return nil // The large file "reserve" is not copied. It only sets disk space aside, and the node creates it again.
 		}
 		if entry.IsDir() {
 			return os.MkdirAll(filepath.Join(to, name), 0o700)
@@ -48,7 +48,7 @@ func copyDir(t testing.TB, from, to string) {
 	}
 }
 
-// rewriteFile rewrites a file of a data directory.
+// rewriteFile replaces a file's content with what the given function returns for the old content.
 func rewriteFile(t testing.TB, path string, how func([]byte) []byte) {
 	t.Helper()
 	content, err := os.ReadFile(path)
@@ -66,7 +66,7 @@ func emptied([]byte) []byte { return nil }
 
 func garbage(content []byte) []byte {
 	noise := rand.NewChaCha8([32]byte{1})
-	_, _ = noise.Read(content) // This read cannot fail.
+	_, _ = noise.Read(content) // Reading from a ChaCha8 generator cannot fail.
 	return content
 }
 
@@ -77,7 +77,8 @@ func remove(t testing.TB, path string) {
 	}
 }
 
-// expectRefusal runs a command that must exit with status. Apart from the log, its stderr must be one line that contains all the texts.
+// expectRefusal runs a sallyport command that must fail with the given exit status. Apart from log records, the command must print only an
+// error message, which must contain all the texts.
 func expectRefusal(t testing.TB, status int, args []string, texts ...string) {
 	t.Helper()
 	p := launch(t, sallyport(t, args...))
@@ -209,7 +210,8 @@ func TestNodeRefusesCorruptFiles_Long(t *testing.T) {
 	}
 }
 
-// storeUnknownCommand stores the result of a refresh as a command that this version does not know.
+// storeUnknownCommand simulates data from a later version. It writes a Raft command of an unknown type to the outbox, the folder in which
+// a node keeps the results of token refreshes until they are committed.
 func storeUnknownCommand(t *testing.T, dir string) {
 	t.Helper()
 	box, err := outbox.Open(filepath.Join(dir, "outbox"), slog.New(slog.DiscardHandler))
@@ -220,7 +222,7 @@ func storeUnknownCommand(t *testing.T, dir string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	command[1] = 0x7f // the high byte of the type
+	command[1] = 0x7f // Byte 1 is the high byte of the command's type, so this makes the type unknown.
 	attempt := strings.Repeat("1", 32)
 	err = errors.Join(
 		box.Mark(outbox.Mark{Attempt: attempt, Credential: "c", Generation: 1, Kind: "refresh", Time: time.Now(), Incarnation: "r"}),
@@ -232,7 +234,7 @@ func storeUnknownCommand(t *testing.T, dir string) {
 	}
 }
 
-// listTree lists a directory.
+// listTree returns the paths of all files and folders below dir, separated by spaces.
 func listTree(t testing.TB, dir string) string {
 	t.Helper()
 	var names []string
@@ -246,7 +248,7 @@ func listTree(t testing.TB, dir string) string {
 	return strings.Join(names, " ")
 }
 
-func TestNodeRecreatesDerivedFiles_Long(t *testing.T) {
+func TestNodeStartsAfterLosingAFileThatItCanRecreate_Long(t *testing.T) {
 	t.Parallel()
 	whole, _ := makeSampleDataDir(t)
 	for _, name := range []string{
@@ -265,8 +267,8 @@ func TestNodeRecreatesDerivedFiles_Long(t *testing.T) {
 	}
 }
 
-// Corruption either causes a clear error or hits unused bytes.
-func TestLogCorruptionIsDetectedOrHarmless_Long(t *testing.T) {
+// The test corrupts the Raft log's file at random. The node must either exit with a clear error, or start with its state intact.
+func TestRaftLogCorruptionIsDetectedOrHarmless_Long(t *testing.T) {
 	t.Parallel()
 	whole, agents := makeSampleDataDir(t)
 	for seed := range uint64(16) {
@@ -279,7 +281,7 @@ func TestLogCorruptionIsDetectedOrHarmless_Long(t *testing.T) {
 				if seed%8 == 7 {
 					return truncated(content)
 				}
-				// Corrupting empty space would test nothing.
+				// Four random non-zero bytes are changed. Zero bytes are skipped, because most of them are unused space in the file.
 				for range 4 {
 					at := random.IntN(len(content))
 					for content[at] == 0 {
@@ -325,7 +327,7 @@ func TestSecondProcessOnADataDirectoryIsRefused(t *testing.T) {
 	n.stop()
 }
 
-// The directory must hold the cluster of the winning process.
+// Five processes race to bootstrap the same data directory. Only one may succeed, and the directory must then contain that one's cluster.
 func TestOnlyOneConcurrentBootstrapOfADirectorySucceeds_Long(t *testing.T) {
 	t.Parallel()
 	for range 3 {
@@ -428,7 +430,7 @@ func TestNodeExplainsInvalidConfiguration_Long(t *testing.T) {
 	}
 }
 
-// The directory belongs to another user, or only root may write to it.
+// A node that may not create its data directory must exit with an error that names the directory.
 func TestUnwritableDataDirectoryIsRefused(t *testing.T) {
 	t.Parallel()
 	parent := t.TempDir()

@@ -23,7 +23,8 @@ import (
 // namespace, so that the kernel removes the mounts however the test ends.
 func enterMountNamespace(t *testing.T) (ok bool) {
 	t.Helper()
-	runtime.LockOSThread() // The thread is never unlocked, so it exits with the test.
+	// The mount namespace belongs to this OS thread. The thread is never unlocked, so Go discards it when the test ends.
+	runtime.LockOSThread()
 	if err := syscall.Unshare(syscall.CLONE_NEWNS); err != nil {
 		t.Logf("no mount namespace (%v): what disks do is left to the tests of cluster and audit", err)
 		return false
@@ -35,7 +36,7 @@ func enterMountNamespace(t *testing.T) (ok bool) {
 	return true
 }
 
-// smallDisk makes a file system of 48 MiB in memory.
+// smallDisk mounts a tmpfs of 48 MiB, which a test can fill quickly. ok is false if the test is not allowed to mount file systems.
 func smallDisk(t *testing.T) (dir string, ok bool) {
 	t.Helper()
 	dir = t.TempDir()
@@ -86,7 +87,7 @@ func unmounted(t *testing.T, dir string) {
 	})
 }
 
-// fillDisk writes a file until only leave bytes are free, or the file system is full.
+// fillDisk fills the file system with one large file, and returns its path. The parameter leave is the number of bytes to leave free.
 func fillDisk(t *testing.T, dir string, leave uint64) (path string) {
 	t.Helper()
 	path = filepath.Join(dir, "ballast")
@@ -143,8 +144,8 @@ func (n *node) waitForReadiness(rt http.RoundTripper, want int) (body string) {
 	}
 }
 
-// waitForDiskReserve waits until the node has reserved the space that it needs on a full disk. If the disk fills up
-// first, it frees space again.
+// waitForDiskReserve waits until the node has created its 20 MiB reserve file, which it frees when the disk is full. A test that filled
+// the disk sooner would leave the node without that reserve.
 func (n *node) waitForDiskReserve() {
 	n.t.Helper()
 	const whole = 20 << 20
@@ -188,7 +189,7 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 	before := len(s.counts())
 	n.waitForDiskReserve()
 
-	// Only the reserved space is left, so the node accepts only writes that revoke access.
+	// With only 1 MiB free, the node must refuse tool calls and configuration changes, but still accept revocations.
 	ballast := fillDisk(t, disk, 1<<20)
 	if body := n.waitForReadiness(rt, http.StatusServiceUnavailable); !strings.Contains(body, "disk") {
 		t.Errorf("/readyz does not mention the disk: %s", body)
@@ -213,7 +214,7 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 	n.expectCallResult(t, rt, first, `"done"`)
 	n.put(agent("B", "r"))
 
-	// Another program takes the last byte. The node stays up, and catches up on its writes when there is room.
+	// Now the disk is filled completely. The node must stay up, and finish its pending writes when space is freed.
 	ballast = fillDisk(t, disk, 0)
 	n.waitForReadiness(rt, http.StatusServiceUnavailable)
 	n.expectCallResult(t, rt, first, `"error"`)
@@ -260,7 +261,8 @@ func TestNodeSurvivesAFullDiskAndEnforcesRevocations(t *testing.T) {
 	n.stop()
 }
 
-// File systems differ in which writes need room: btrfs copies overwritten blocks, and XFS allocates space for each new file.
+// The test runs on three file systems, because different writes fail when they are full. For example, btrfs needs free space even to
+// overwrite a block, and XFS needs it for each new file.
 func TestNodeStartsOnAFullDiskAndAcceptsRevocations_Long(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{"btrfs", "xfs", "ext4"} {
@@ -301,7 +303,9 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 	t.Parallel()
 	for name, use := range map[string]func(*node){
 		"idle": func(*node) {},
-		"revoking": func(n *node) { // A failing audit log does not block a revocation.
+		// This case writes to the Raft log on the read-only disk. It uses a revocation, because the node attempts that even
+		// when it cannot write its audit log.
+		"revoking": func(n *node) {
 			answered := make(chan struct{})
 			asked, cancel := context.WithCancel(timeoutContext(n.t))
 			admin := n.admin()
@@ -323,7 +327,7 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 			n.dir = filepath.Join(disk, "data")
 			n.start()
 			n.put(agent("A", "r"))
-			// The kernel does the same when it finds an error in the file system.
+			// The option "abort" makes the file system refuse all writes, as the kernel does after a disk error.
 			if out, err := exec.Command("mount", "-o", "remount,abort", disk).CombinedOutput(); err != nil {
 				t.Fatalf("remount failed: %v: %s", err, out)
 			}
@@ -339,7 +343,8 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 	}
 }
 
-// The audit log has a disk of its own here. On a shared one, it could use the reserve that the Raft log releases.
+// The audit log is on a separate full disk in this test. On a shared disk, it could use the emergency space that the node frees for the
+// Raft log, and so would not really be out of space.
 func TestRevokeDeleteAndBackupWorkOnFullDisks_Long(t *testing.T) {
 	t.Parallel()
 	disk, ok := smallDisk(t)
@@ -381,7 +386,7 @@ func TestRevokeDeleteAndBackupWorkOnFullDisks_Long(t *testing.T) {
 	}
 }
 
-func TestRestoreThatDoesNotFitLeavesTheNodeAsItWas_Long(t *testing.T) {
+func TestRestoreWithTooLittleDiskSpaceChangesNothing_Long(t *testing.T) {
 	t.Parallel()
 	disk, ok := smallDisk(t)
 	if !ok {
@@ -391,7 +396,9 @@ func TestRestoreThatDoesNotFitLeavesTheNodeAsItWas_Long(t *testing.T) {
 	n.dir = filepath.Join(disk, "data")
 	n.start()
 	token, archive := n.addUpstream(newServer(t)), filepath.Join(t.TempDir(), "backup")
-	for i := range 30 { // Together with their history, these writes make a state of several megabytes that compresses to a small archive.
+	// These 30 large policies and their history make the state several megabytes, too much to restore on the nearly full disk. The backup
+	// archive stays small, because they compress well.
+	for i := range 30 {
 		n.put(policy(fmt.Sprint("p", i), `permit (principal == Agent::"`+strings.Repeat("x", 50_000)+`", action, resource);`))
 	}
 	n.mustRun("backup", "save", archive)

@@ -21,7 +21,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// patience is the timeout of every wait for an expected state.
+// patience is how long a test waits for a request, a process or a condition before it fails.
 const patience = testnode.Patience
 
 // sallyport returns a command that runs this test binary under the name sallyport, which makes TestMain run the real program.
@@ -46,7 +46,7 @@ type process struct {
 	ended       <-chan struct{}
 }
 
-// launch starts a command. It does not outlive the test.
+// launch starts a command in the background, and kills it when the test ends.
 func launch(t testing.TB, cmd *exec.Cmd) *process {
 	t.Helper()
 	out, errOut := new(testnode.Output), new(testnode.Output)
@@ -105,7 +105,7 @@ func (p *process) waitForLine(from *testnode.Output, text string) string {
 	return line
 }
 
-// watchStderr returns a channel that signals when the process has written a text to stderr. It stays silent if the process exits first.
+// watchStderr returns a channel that is closed when the process writes the text to stderr. If the process exits first, it is never closed.
 func (p *process) watchStderr(text string) <-chan struct{} {
 	done := make(chan struct{})
 	go func() {
@@ -128,7 +128,7 @@ func (p *process) waitForExit() int {
 	return p.cmd.ProcessState.ExitCode()
 }
 
-// lastLine returns the last line of output that is not a log line.
+// lastLine returns the process's last message on stderr that begins with "sallyport: ", which is normally its error message.
 func (p *process) lastLine() string {
 	lines := strings.Split(strings.TrimSuffix(p.errOut.String(), "\n"), "\n")
 	for _, line := range slices.Backward(lines) {
@@ -139,7 +139,7 @@ func (p *process) lastLine() string {
 	return ""
 }
 
-// node is a node that is started, stopped and started again on one data directory.
+// node is a gateway node that runs as a child process. It keeps its data directory when the test stops and restarts it.
 type node struct {
 	*process
 	t     testing.TB
@@ -155,12 +155,12 @@ func newNode(t testing.TB, args ...string) *node {
 	return &node{t: t, dir: filepath.Join(t.TempDir(), "data"), args: args}
 }
 
-// startArgs returns the arguments of a node that does not interfere with other tests.
+// startArgs returns the arguments of `sallyport node start --bootstrap`, with ports that do not collide with those of other tests.
 func startArgs(dir string, more ...string) []string {
 	return append(testnode.Node{Dir: dir}.Args("start", "--bootstrap"), more...)
 }
 
-// joinArgs returns the arguments of a joining node that does not interfere with other tests.
+// joinArgs returns the arguments of `sallyport node join`, with ports that do not collide with those of other tests.
 func joinArgs(dir string, more ...string) []string {
 	return testnode.Node{Dir: dir}.Args("join", more...)
 }
@@ -186,7 +186,7 @@ func (n *node) waitUntilServing() {
 	_, n.url, _ = strings.Cut(n.waitForStderr("serving at https://"), "serving at ")
 }
 
-// stop stops the node as a service manager does.
+// stop sends SIGTERM to the node, and checks that it exits with 0.
 func (n *node) stop() {
 	n.t.Helper()
 	n.signal(syscall.SIGTERM)
@@ -195,7 +195,7 @@ func (n *node) stop() {
 	}
 }
 
-// clusterAddr is where other nodes reach the node.
+// clusterAddr returns the address at which other nodes reach this node.
 func (n *node) clusterAddr() string {
 	n.t.Helper()
 	admin := n.admin()
@@ -230,7 +230,7 @@ func (n *node) startMember(id, role string, args ...string) *node {
 	return m
 }
 
-// copyAdminToken gives this node the owner's token of the first node, because a node that joins has none of its own.
+// copyAdminToken copies admin.token from the cluster's first node to this node's data directory. A node that joins creates no such file.
 func (n *node) copyAdminToken(first *node) {
 	n.t.Helper()
 	if err := os.WriteFile(filepath.Join(n.dir, "admin.token"), []byte(first.readFile("admin.token")), 0o600); err != nil {
@@ -247,7 +247,7 @@ func (n *node) readFile(name string) string {
 	return strings.TrimSpace(string(text))
 }
 
-// newTransport returns an HTTP/2 transport that trusts the node. Each start gets a new one, so that no connection leads to a dead process.
+// newTransport returns an HTTP/2 transport that trusts the node's CA. Tests take a new one after a restart, to avoid dead connections.
 func (n *node) newTransport() *http.Transport {
 	n.t.Helper()
 	roots, err := testnode.Node{Dir: n.dir}.Roots()
@@ -283,7 +283,7 @@ func (n *node) mustRun(args ...string) (out string) {
 	return out
 }
 
-// put applies a document, which has to succeed.
+// put creates or updates a resource through the admin API, and fails the test on an error.
 func (n *node) put(r manifest.Resource) {
 	n.t.Helper()
 	if _, err := n.admin().Put(timeoutContext(n.t), r, client.PutOptions{}); err != nil {
@@ -291,7 +291,7 @@ func (n *node) put(r manifest.Resource) {
 	}
 }
 
-// issueToken issues a gateway token.
+// issueToken issues a gateway token for the named agent through the admin API.
 func (n *node) issueToken(agentName string) wire.IssuedToken {
 	n.t.Helper()
 	issued, err := n.admin().IssueToken(timeoutContext(n.t), wire.TokenRequest{Agent: agentName})
@@ -301,7 +301,7 @@ func (n *node) issueToken(agentName string) wire.IssuedToken {
 	return issued
 }
 
-// timeoutContext returns the context for a request to a node.
+// timeoutContext returns a context with the tests' standard timeout, so that a hanging node fails the test.
 func timeoutContext(t testing.TB) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
@@ -330,5 +330,5 @@ func permitAll(role string) *manifest.Policy {
 	return policy("all-"+role, fmt.Sprintf(`permit (principal in Role::%q, action, resource);`, role))
 }
 
-// freeAddr returns an unused address with a port below the ephemeral range.
+// freeAddr returns an unused loopback address. Its port is below the ephemeral range, so no outgoing connection can take it.
 func freeAddr(testing.TB) string { return testnode.FreeAddr() }

@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// splitJoinToken splits a join token into its id, secret and pin.
+// splitJoinToken splits a join token into its id, its secret and its pin, which is the hash of the cluster CA's key.
 func splitJoinToken(token string) (id, secret, pin string) {
 	list := strings.Split(token, ".")
 	return list[0], list[1], list[2]
@@ -38,7 +38,7 @@ func TestNodesJoinWithATokenAndRejoinAfterARestart_Long(t *testing.T) {
 		strings.Contains(told, secret) {
 		t.Fatalf("exit status %d, stdout %q, stderr %q, want the token alone on stdout and its description on stderr", status, text, told)
 	}
-	// No node listens at the first address.
+	// Node b gets two addresses to join through. Nothing listens at the first, so b must go on to the second.
 	b := newNode(t, "--id", "b", "--region", "eu")
 	b.joins = []string{"--token", text, freeAddr(t), a.clusterAddr()}
 	b.start()
@@ -48,7 +48,7 @@ func TestNodesJoinWithATokenAndRejoinAfterARestart_Long(t *testing.T) {
 	if err := json.Unmarshal([]byte(edgeJSON), &edge); err != nil {
 		t.Fatal(err)
 	}
-	// Join through a follower, without showing the token on the command line.
+	// The edge node joins through a follower instead of the leader, and reads its join token from stdin instead of the command line.
 	e := newNode(t, "--id", "e", "--region", "us")
 	e.process = launch(t, withStdin(sallyport(t, joinArgs(e.dir, append(e.args, "--token", "-", b.clusterAddr())...)...), edge.Token+"\n"))
 	e.waitUntilServing()
@@ -116,7 +116,7 @@ func TestNodesJoinWithATokenAndRejoinAfterARestart_Long(t *testing.T) {
 	calls := func(n *node) {
 		t.Helper()
 		status, body, err := exchange(n.newTransport(), n.newRequest(t, token, "tools/call", "echo", "{}"))
-		// A node that has just restarted responds with 503 until it has confirmed that its state is fresh.
+		// The call is retried, because a restarted node responds with 503 until it has confirmed that its state is up to date.
 		for limit := timeoutContext(t); status == http.StatusServiceUnavailable && limit.Err() == nil; time.Sleep(100 * time.Millisecond) {
 			status, body, err = exchange(n.newTransport(), n.newRequest(t, token, "tools/call", "echo", "{}"))
 		}
@@ -134,7 +134,7 @@ func TestNodesJoinWithATokenAndRejoinAfterARestart_Long(t *testing.T) {
 		t.Errorf("a deleted join token is listed:\n%s", text)
 	}
 
-	// A member can restart with its original join command, or with a command that has no token.
+	// A node that has joined must be able to restart both with its original `node join` command and with a plain `node start`.
 	b.stop()
 	b.start()
 	calls(b)
@@ -147,13 +147,13 @@ func TestNodesJoinWithATokenAndRejoinAfterARestart_Long(t *testing.T) {
 	}
 }
 
-// withStdin gives a command its standard input.
+// withStdin makes the text the command's standard input, and returns the command.
 func withStdin(c *exec.Cmd, text string) *exec.Cmd {
 	c.Stdin = strings.NewReader(text)
 	return c
 }
 
-// waitForMembers waits until the node lists the given numbers of members and votes, and all members are alive.
+// waitForMembers waits until the node lists the given numbers of cluster members and voters, and all members are alive.
 func (n *node) waitForMembers(members, votes int) {
 	n.t.Helper()
 	admin := n.admin()
@@ -219,11 +219,11 @@ func TestInvalidJoinAttemptsAreRefused_Long(t *testing.T) {
 	a.mustRun("node", "token", "delete", takenID)
 	good := create()
 	mistyped := strings.Replace(good, string(good[0]), map[bool]string{true: "b", false: "a"}[good[0] == 'a'], 1)
-	<-time.After(time.Second) // Wait for the token to expire.
+	<-time.After(time.Second) // This wait lets the short-lived join token of the case "expired" expire.
 	for name, test := range map[string]struct {
 		token  string
 		args   []string // These arguments are added to those of a valid join.
-		at     string   // The node joins through this address, or through node a if it is empty.
+		at     string   // at is the address through which the node tries to join. If it is empty, the first node's address is used.
 		status int
 		says   []string
 	}{
@@ -280,7 +280,8 @@ func TestInvalidJoinAttemptsAreRefused_Long(t *testing.T) {
 			expectRefusal(t, test.status, joinArgs(dir, args...), test.says...)
 		})
 	}
-	// The refused joins had no effect: their token still admits a node, even in a directory whose start was refused.
+	// This cleanup runs after all subtests, and checks that the refused joins had no effect. The valid token must still admit a node, even
+	// one whose data directory was used in a refused attempt.
 	t.Cleanup(func() {
 		late := newNode(t, "--id", "late")
 		late.joins = []string{"--token", mistyped, at}
@@ -310,7 +311,9 @@ func TestNodeReportsAnUnreachableLeader_Long(t *testing.T) {
 	b := newNode(t, "--id", "b", "--cluster-listen", freeAddr(t))
 	b.joins = []string{"--token", strings.TrimSpace(a.mustRun("node", "token", "create", "--role", "edge")), listens}
 	b.start()
-	b.stop() // The join address lets b reach the leader, so b is restarted without that address.
+	// The leader advertises a wrong address, but node b still knows the right one from its join command. So b is restarted without that
+	// command, which leaves it unable to reach the leader.
+	b.stop()
 	b.process = launch(t, sallyport(t, testnode.Node{Dir: b.dir}.Args("start", b.args...)...))
 	b.waitUntilServing()
 	if line := b.waitForStderr("serves no calls until its state is proved fresh"); !strings.Contains(line, "reach a at "+advertised) {
@@ -322,7 +325,8 @@ func TestNodeReportsAnUnreachableLeader_Long(t *testing.T) {
 	}
 }
 
-// In a rolling replacement, the readiness signal means that the next node may be stopped.
+// During a rolling replacement, the next node is stopped as soon as the new one reports that it is ready. So a new voter must not report
+// that before it can vote, or the cluster could lose its quorum.
 func TestJoiningVoterSignalsReadinessOnlyAfterPromotion_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
@@ -370,7 +374,7 @@ func TestJoiningVoterSignalsReadinessOnlyAfterPromotion_Long(t *testing.T) {
 	c, toldC := join("c", "voter", "--wait")
 	mayGoOn(c)
 	e, _ := join("e", "edge", "--wait")
-	mayGoOn(e) // An edge does not wait for a vote.
+	mayGoOn(e) // An edge node never votes, so it must report that it is ready without being promoted.
 	if toldC() != "READY=1" {
 		t.Error("the node did not send READY=1 to the service manager")
 	}

@@ -22,7 +22,7 @@ import (
 )
 
 const (
-	// killTime limits how long a test keeps killing its node. The first killRounds rounds run regardless.
+	// killTime limits how long a test keeps killing and restarting its node. Even on a slow machine, it does so at least killRounds times.
 	killTime   = 15 * time.Second
 	killRounds = 3
 	kills      = 20
@@ -37,16 +37,16 @@ func rounds(yield func(int) bool) {
 	}
 }
 
-// ledger holds the acknowledged writes of one writer.
+// ledger records the writes that the node has acknowledged to one test client. All of them must survive when the node is killed.
 type ledger struct {
 	resources map[string]string   // resources maps kind/name to the content of the last acknowledged write.
 	unknown   map[string][]string // unknown maps kind/name to later, unacknowledged writes, any of which may have taken effect.
 	live      map[string]string   // live maps the id of each valid token to its text.
 	revoked   map[string]string
-	changes   map[string]int // changes counts the acknowledged changes for each audit subject.
+	changes   map[string]int // changes counts the acknowledged changes to each resource or token, for comparison with the audit log.
 }
 
-// writer writes resources with names of its own until it is stopped.
+// writer is a test client that keeps changing resources until the node is killed. Concurrent writers use different resource names.
 type writer struct {
 	id     int
 	seq    int
@@ -60,7 +60,7 @@ func newWriter(id int) *writer {
 	}}
 }
 
-// write makes changes until one is not acknowledged, which may happen only because the node was killed.
+// write keeps changing resources and tokens until a request fails, and returns that error. Only the kill of the node may cause one.
 func (w *writer) write(t testing.TB, admin *client.Client) error {
 	for {
 		w.seq++
@@ -112,7 +112,8 @@ func (w *writer) token(t testing.TB, admin *client.Client) error {
 	if w.seq%2 == 0 {
 		return nil
 	}
-	// Until the response to the revocation arrives, the token counts as neither valid nor revoked.
+	// If the node is killed during the revocation, the token may end up valid or revoked. So the test expects neither
+	// until it has the response.
 	delete(w.ledger.live, issued.ID)
 	if _, err := admin.Revoke(timeoutContext(t), wire.RevocationRequest{Kind: "token", ID: issued.ID}); err != nil {
 		return err
@@ -126,7 +127,7 @@ func subject(r manifest.Resource) string {
 	return strings.ToLower(string(r.Head().Kind)) + "/" + r.Head().Metadata.Name
 }
 
-// spec returns the text that distinguishes the versions of a resource.
+// spec returns the field of a resource that the test changes with each write, which shows which write the node has kept.
 func spec(r manifest.Resource) string {
 	switch r := r.(type) {
 	case *manifest.Agent:
@@ -187,7 +188,8 @@ func verify(t testing.TB, n *node, ledgers []ledger) {
 	}
 }
 
-// probeTokens calls a missing upstream with some of the tokens. Only a valid token learns that the upstream does not exist.
+// probeTokens uses up to three of the tokens to call an upstream that does not exist, and checks the HTTP status. The status shows whether
+// a token is valid, because the node authenticates the caller before it looks for the upstream.
 func probeTokens(t testing.TB, n *node, tokens map[string]string, want int) {
 	t.Helper()
 	rt := n.newTransport()
@@ -225,7 +227,7 @@ type record struct {
 	ArgumentsSHA256                                                          string `json:"argumentsSHA256"`
 }
 
-// readAuditRecords reads the audit segments from disk. A kill may have cut off the last line that a process wrote.
+// readAuditRecords returns the complete records in the node's audit files. A killed node may have left an incomplete last line.
 func readAuditRecords(t testing.TB, n *node) (whole []record) {
 	t.Helper()
 	segments, err := filepath.Glob(filepath.Join(n.dir, "audit", "*.jsonl"))
@@ -282,12 +284,14 @@ func TestKilledNodeKeepsAcknowledgedWrites_Long(t *testing.T) {
 				}
 			})
 		}
-		<-time.After(rand.N(600 * time.Millisecond)) // This delay makes the kill come at a random moment.
+		// The test waits for a random time, so that each round kills the node at a different point of the writes.
+		<-time.After(rand.N(600 * time.Millisecond))
 		n.kill()
 		busy.Wait()
 		if rand.N(3) == 0 {
 			n.launch()
-			<-time.After(rand.N(300 * time.Millisecond)) // This kill comes during startup or just after it.
+			// This short random wait makes the second kill hit the node during its startup, or just after it.
+			<-time.After(rand.N(300 * time.Millisecond))
 			n.kill()
 		}
 		n.start()
@@ -313,14 +317,15 @@ func TestKilledNodeKeepsAcknowledgedWrites_Long(t *testing.T) {
 	t.Logf("%d acknowledged changes", total)
 }
 
-// A bootstrap that was killed is repeated with the same command.
+// If a node is killed while it creates a new cluster, running the same command again must succeed.
 func TestKilledBootstrapCanBeRetried_Long(t *testing.T) {
 	t.Parallel()
 	for i := range rounds {
 		n := newNode(t)
 		for range 1 + i%3 {
 			n.launch()
-			<-time.After(rand.N(250 * time.Millisecond)) // This delay makes the kill come at a random moment.
+			// The test waits for a random time, so that each round kills the node at a different point of the bootstrap.
+			<-time.After(rand.N(250 * time.Millisecond))
 			n.kill()
 		}
 		n.start()
@@ -334,10 +339,11 @@ func TestKilledBootstrapCanBeRetried_Long(t *testing.T) {
 	}
 }
 
-// A kill rarely lands within a write. A limit on the size of files cuts one short every time, as a full disk does.
+// Killing a node rarely interrupts it in the middle of a file write. So this test uses `ulimit -f`, which reliably cuts
+// a write short, as a full disk does.
 func TestBootstrapCanBeRetriedAfterAPartialWrite(t *testing.T) {
 	t.Parallel()
-	for _, blocks := range []int{1, 8, 24, 32} { // A block has 512 bytes.
+	for _, blocks := range []int{1, 8, 24, 32} { // These are file size limits for `ulimit -f`, in blocks of 512 bytes.
 		n := newNode(t)
 		cmd := sallyport(t, startArgs(n.dir)...)
 		named := filepath.Join(t.TempDir(), cmd.Args[0])

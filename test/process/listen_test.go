@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// certificates is an operator's own CA, and the paths of the files that the node serves.
+// certificates simulates an operator's own CA. cert and key are the paths of the TLS certificate and key files that the node is given.
 type certificates struct {
 	t         testing.TB
 	authority *crypto.Authority
@@ -39,7 +39,7 @@ func newCertificates(t testing.TB, host string) *certificates {
 	return c
 }
 
-// issue puts a new certificate in place and returns its serial number.
+// issue writes a new certificate and key to the node's TLS files, and returns the certificate's serial number.
 func (c *certificates) issue() (serial string) {
 	c.t.Helper()
 	issued, err := c.authority.IssueServer([]string{c.host}, time.Now(), time.Hour)
@@ -143,7 +143,7 @@ func TestLocalCommandsTrustTheNodesCertificateForAnyName(t *testing.T) {
 	}
 }
 
-// get asks for a page and returns status and body.
+// get sends a GET request, and returns the response's status and body.
 func get(t testing.TB, rt http.RoundTripper, url string) (int, string) {
 	t.Helper()
 	r, err := http.NewRequestWithContext(timeoutContext(t), http.MethodGet, url, nil)

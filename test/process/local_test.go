@@ -16,7 +16,8 @@ func TestDataDirFlagSendsCommandsToTheNodeThatOwnsTheDirectory_Long(t *testing.T
 	token := a.addUpstream(newServer(t))
 	b, e := a.startMember("b", "voter", "--advertise", a.url), a.startMember("e", "edge")
 	a.waitForMembers(3, 2)
-	for _, n := range []*node{b, e} { // A node that has joined normally has no admin token in its directory.
+	// The test's helper gave these nodes a copy of admin.token. It is removed, because a node that has joined normally has none.
+	for _, n := range []*node{b, e} {
 		if err := os.Remove(filepath.Join(n.dir, "admin.token")); err != nil {
 			t.Fatal(err)
 		}
@@ -46,8 +47,8 @@ func TestDataDirFlagSendsCommandsToTheNodeThatOwnsTheDirectory_Long(t *testing.T
 	b.mustRun("call", "u/echo", "--token-file", file)
 	says(a, 0, `"kind": "use"`, "audit", "search", "--agent", "A", "--node", "b", "-o", "json")
 
-	// Nodes of earlier versions have no admin socket. A command about one node must not fall back to the advertised URL,
-	// which may lead to another node.
+	// Hiding admin.sock simulates a node of an earlier version, so commands fall back to the advertised URL. That URL leads to another node
+	// here, so a command about one specific node, such as `node leave`, must fail.
 	socket := filepath.Join(b.dir, "admin.sock")
 	rename := func(from, to string) {
 		t.Helper()

@@ -35,14 +35,15 @@ func TestCommandsUseTheDataDirectoryAgainAfterLogout_Long(t *testing.T) {
 	other.start()
 	trusting := env
 	env = append(slices.Clone(env), "SALLYPORT_CACERT="+filepath.Join(other.dir, "ca.pem"))
-	wants(1, "certificate", "logout") // The logout did not reach the node, so the token is kept for a retry.
+	// With the wrong CA, the logout cannot reach the node. It must fail, and keep the token so that the user can try again.
+	wants(1, "certificate", "logout")
 	env = trusting
 	wants(0, "leader", "node", "list", "--addr", n.url)
 	wants(0, "signed out", "logout")
 	wants(0, "leader", "node", "list")
 	wants(1, "no token is known", "node", "list", "--addr", n.url)
 
-	logIn() // The profile still has the node's address.
+	logIn() // This login needs no URL, because the logout has left the node's address in the user's profile.
 	n.mustRun("revoke", "user", "corp#alice")
 	wants(1, "sign in again", "node", "list")
 	wants(0, "signed out", "logout")

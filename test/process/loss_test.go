@@ -9,7 +9,8 @@ import (
 	"testing"
 )
 
-// withRevokedToken returns a stopped node with two snapshots, and a token that it has revoked since the second.
+// withRevokedToken returns a stopped node and a token that it has revoked. The node's two snapshots are both older than the revocation, so
+// only the Raft log records it.
 func withRevokedToken(t *testing.T) (n *node, token string) {
 	t.Helper()
 	n = newNode(t)
@@ -77,7 +78,7 @@ func TestNodeThatLostAFileNeverAcceptsARevokedToken_Long(t *testing.T) {
 	}
 }
 
-func TestNodeThatLostItsLogStartsOnceMarkedAsRolledBackAndRefusesRevokedTokens_Long(t *testing.T) {
+func TestNodeWithoutItsRaftLogStartsOnceMarkedAsRolledBackAndRefusesRevokedTokens_Long(t *testing.T) {
 	t.Parallel()
 	n, token := withRevokedToken(t)
 	remove(t, filepath.Join(n.dir, "raft", "raft.db"))

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli"
 )
 
-// TestMain runs the command instead of the tests if the binary was started under the name sallyport.
+// TestMain runs the sallyport program instead of the tests if the binary was started under the name sallyport.
 func TestMain(m *testing.M) {
 	if filepath.Base(os.Args[0]) == "sallyport" {
 		os.Exit(cli.Main(cli.Build{Version: "test"}))

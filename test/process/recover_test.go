@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Two of three voters are lost permanently, and the manual's procedure brings the cluster back.
+// Two of three voters are lost permanently. `sallyport node recover` on the survivor, as the manual describes, must restore the cluster.
 func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
@@ -29,7 +29,7 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	a.kill() // A node without a majority cannot shut down gracefully.
+	a.kill() // The surviving voter is killed instead of stopped, because a node without a majority cannot shut down gracefully.
 
 	var log struct {
 		Node                string

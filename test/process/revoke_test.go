@@ -11,8 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// A dead node does not make a revocation fail. The command returns when that node can no longer be serving.
-func TestRevokeWaitsForAKilledNode_Long(t *testing.T) {
+// `sallyport revoke` must succeed although one node is dead and cannot confirm. The command waits until that node, if it were only cut
+// off, would have stopped serving calls.
+func TestRevokeWaitsUntilAnUnreachableNodeCannotBeServing_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	all := startVotersAndEdge(t)

@@ -59,7 +59,7 @@ func newBrowser(t *testing.T, n *node) browser {
 	return b
 }
 
-// signIn opens an address, signs in as alice, approves the program and returns to it. It returns the text of the last page.
+// signIn opens a sign-in URL, signs in as alice, approves the OAuth client, and follows the redirects. It returns the last page's HTML.
 func (b browser) signIn(address string) string {
 	b.t.Helper()
 	page := b.mustLoad(b.http.Open(timeoutContext(b.t), address))
@@ -75,7 +75,7 @@ func (b browser) signIn(address string) string {
 		if len(forms) == 0 {
 			return page.Source
 		}
-		form := forms[len(forms)-1] // the first form signs out
+		form := forms[len(forms)-1] // The test submits the page's last form, because the first one may be the sign-out button.
 		filled := url.Values{"person": {"alice"}, "do": {"approve"}}
 		maps.Copy(filled, form.Inputs)
 		page = b.mustLoad(b.http.Submit(timeoutContext(b.t), page.Request.URL, form, filled))
@@ -92,10 +92,10 @@ func (b browser) mustLoad(page *browsertest.Page, err error) *browsertest.Page {
 	return page
 }
 
-// noBrowser is the environment of a machine without a screen. On others the command would open a real browser.
+// noBrowser returns environment variables that simulate a machine without a display, so that commands do not open a real browser.
 func noBrowser() []string { return []string{"DISPLAY=", "WAYLAND_DISPLAY=", "BROWSER="} }
 
-// A user without a token signs in once. Neither the next start nor the expiry of the access token needs another sign-in.
+// `sallyport connect` asks a user without a token to sign in. It must not ask again when it restarts, or when the access token expires.
 func TestConnectSignsTheUserInOnlyOnce(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
@@ -111,7 +111,8 @@ func TestConnectSignsTheUserInOnlyOnce(t *testing.T) {
 	greeted := make(chan string, 1)
 	go func() {
 		defer close(greeted)
-		greeted <- c.ask("server/discover", "") // Real clients also send a request before the user has signed in.
+		// Like a real MCP client, the test sends a request before the user has signed in. The response must arrive after the sign-in.
+		greeted <- c.ask("server/discover", "")
 	}()
 	another := newStdio(t, env, "connect", n.url+"/mcp/u")
 	another.waitForStderr("sign in at ")
@@ -132,7 +133,7 @@ func TestConnectSignsTheUserInOnlyOnce(t *testing.T) {
 	}
 }
 
-// expireSignIn marks the access token in a profile as expired, and returns the refresh token.
+// expireSignIn marks the access token that is saved in the user's configuration folder as expired, and returns the saved refresh token.
 func expireSignIn(t *testing.T, profile string) string {
 	t.Helper()
 	files, err := filepath.Glob(filepath.Join(profile, "tokens", "sign-in_*"))
@@ -157,8 +158,8 @@ func expireSignIn(t *testing.T, profile string) string {
 	return fmt.Sprint(kept["refresh"])
 }
 
-// remoteNetwork simulates a browser on another machine, which cannot reach the command's callback port. A request to
-// that port returns its own URL as the page.
+// remoteNetwork is the transport of a browser on another machine, which cannot reach the command's OAuth callback on localhost. A request
+// for the callback gets an error page that contains its URL, for the test to paste into the command.
 type remoteNetwork struct{ http.RoundTripper }
 
 func (n remoteNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
@@ -200,7 +201,7 @@ func TestConnectSaveSignsInOverSSH_Long(t *testing.T) {
 	newStdio(t, []string{"SALLYPORT_CONFIG_DIR=" + dir}, "connect", n.url+"/mcp").runSession("u__")
 }
 
-// In a terminal, the user signs in before any client is started.
+// `sallyport connect --save` lets the user sign in ahead of time, so that an MCP client that starts later needs no sign-in.
 func TestConnectSaveSignsInFromATerminal_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
@@ -269,7 +270,7 @@ func TestConnectSaveSwitchesBetweenATokenAndASignIn_Long(t *testing.T) {
 		t.Fatalf("exit status %d, want 0:\n%s", status, p.errOut)
 	}
 	wantUser(true, "after the sign-in", "whoami")
-	run(0, "connect --agent A "+url) // it would fail if the token were gone
+	run(0, "connect --agent A "+url) // The user's sign-in must not have deleted the agent's saved token, which this command needs.
 	run(0, "connect --save "+n.url, token)
 	wantUser(true, "with a token for all URLs of the node", "whoami --addr "+url)
 

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-// answer is the outcome of a request.
+// answer holds the status and body of an HTTP response, or the request's error.
 type answer struct {
 	status int
 	body   string
@@ -94,7 +94,8 @@ func TestGracefulShutdownLetsCallsFinish(t *testing.T) {
 		"HTTP/2": openStream(t, h2, n.newRequest(t, token, "subscriptions/listen", "", "")),
 		"HTTP/3": openStream(t, h3, n.newRequest(t, token, "subscriptions/listen", "", "")),
 	}
-	for range len(calls) + 1 { // The subscribers share one upstream stream, which counts as one arrival.
+	// The upstream must receive every call, and one more request: the gateway serves all subscribers from a single upstream stream.
+	for range len(calls) + 1 {
 		s.waitForCall()
 	}
 	n.signal(syscall.SIGTERM)
@@ -120,7 +121,7 @@ func TestGracefulShutdownLetsCallsFinish(t *testing.T) {
 	}
 }
 
-func TestShutdownDelayFailsReadinessWhileCallsWork(t *testing.T) {
+func TestNodeIsUnreadyButServesCallsDuringTheShutdownDelay(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	s.release()

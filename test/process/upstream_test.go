@@ -16,13 +16,13 @@ import (
 
 const upstreamSecret = "the-upstream-wants-this"
 
-// server is an MCP server (2026-07-28) that requires upstreamSecret in X-Api-Key. Its tool echo responds at once, and slow when it is
-// released. Its tool stream sends an event and then acts like slow.
+// server is a test upstream (MCP 2026-07-28) that requires upstreamSecret in X-Api-Key. Its tool "echo" responds at once. The tool "slow"
+// blocks until the test calls release, and the tool "stream" sends one event and then blocks in the same way.
 type server struct {
 	*httptest.Server
 	t       testing.TB
-	arrived chan struct{} // arrived receives a value for each call of slow or stream, and for each subscription.
-	letGo   chan struct{} // release closes this channel to let the waiting calls finish.
+	arrived chan struct{} // arrived receives a value for each call of the tools "slow" and "stream", and for each subscription.
+	letGo   chan struct{} // The method release closes letGo, which lets the blocked tool calls finish.
 
 	mu   sync.Mutex // mu protects the fields below.
 	seen map[string]int
@@ -43,7 +43,7 @@ func newServer(t testing.TB) *server {
 
 func (s *server) release() { s.once.Do(func() { close(s.letGo) }) }
 
-// waitForCall waits until a call of slow or stream has arrived.
+// waitForCall waits until the upstream receives a subscription, or a call of the tool "slow" or "stream".
 func (s *server) waitForCall() {
 	s.t.Helper()
 	select {
@@ -53,7 +53,7 @@ func (s *server) waitForCall() {
 	}
 }
 
-// counts returns the number of calls of the tool echo for each set of arguments.
+// counts returns the number of calls of the tool "echo" for each set of arguments.
 func (s *server) counts() map[string]int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -78,7 +78,8 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err := json.NewDecoder(r.Body).Decode(&m); err != nil {
-		http.Error(w, "no message", http.StatusBadRequest) // The node was killed while it was sending the request.
+		// An incomplete body does not fail the test, because some tests kill the node while it is sending a request.
+		http.Error(w, "no message", http.StatusBadRequest)
 		return
 	}
 	answer := func(result string) {
@@ -129,7 +130,7 @@ func (s *server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// addUpstream puts the server behind a node, with an agent that may do everything, and returns the agent's token.
+// addUpstream adds the server to the node as the upstream "u", creates the agent "A" with full access, and returns that agent's token.
 func (n *node) addUpstream(s *server) (token string) {
 	n.t.Helper()
 	up := upstream("u", s.URL)
@@ -165,7 +166,7 @@ func (n *node) newRequest(t testing.TB, token, method, name, arguments string) *
 	return r
 }
 
-// exchange sends a request and reads the whole answer.
+// exchange sends an HTTP request, and returns the response's status and complete body.
 func exchange(rt http.RoundTripper, r *http.Request) (status int, body string, err error) {
 	resp, err := rt.RoundTrip(r)
 	if err != nil {

@@ -58,7 +58,7 @@ func newRelay(t testing.TB, node string) *relay {
 	return r
 }
 
-// pass copies data between a connection and an address until both directions are closed.
+// pass dials the given address, and copies data between the two connections until both directions are closed.
 func pass(in net.Conn, to string) {
 	defer in.Close()
 	out, err := net.Dial("tcp", to)
@@ -106,7 +106,8 @@ func (s *stdio) ask(method, params string) string {
 	return s.waitForStdout(fmt.Sprintf(`"id":"q%d"`, s.id))
 }
 
-// runSession sends a client's usual requests for an upstream whose tools begin with prefix, and then closes stdin.
+// runSession checks that server/discover, tools/list and tools/call work, and then closes the command's stdin. prefix is the expected
+// prefix of the tool names.
 func (s *stdio) runSession(prefix string) {
 	s.t.Helper()
 	for _, step := range []struct{ method, params, want string }{
@@ -212,7 +213,8 @@ func TestConnectSurvivesANodeRestart_Long(t *testing.T) {
 	}
 	n.kill()
 	n.start()
-	// The call may have been written to the lost connection. Its outcome is then unknown, and it is not repeated.
+	// The first call after the restart may fail, because it may be sent on the dead connection. `sallyport connect` does not retry such a
+	// call, since it cannot know whether the call ran.
 	if got := call(); !strings.Contains(got, `"done"`) && !strings.Contains(got, `"error"`) {
 		t.Errorf("first call after the restart = %s, want \"done\" or an error", got)
 	}

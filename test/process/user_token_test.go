@@ -10,8 +10,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-// A retry after a lost response must not issue a second token, even though the first request has made the user known.
-func TestTokenForUserIsIssuedOnce(t *testing.T) {
+// A client retries a request for a user's token, as it would after a lost response. The node must recognize the retry and issue no second
+// token, even though the first request has created the user's record in the meantime.
+func TestRetriedRequestForAUserTokenIssuesNoSecondToken(t *testing.T) {
 	n := newNode(t)
 	n.start()
 	n.put(agent("A"))

@@ -17,15 +17,16 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
-// laptop runs the Windows build under Wine, in the root file system that make test-windows prepares. It uses HTTP/2, because Wine 10
-// lacks SIO_UDP_NETRESET, without which Go opens no UDP socket.
+// laptop simulates a user's Windows machine: it runs sallyport.exe under Wine, as prepared by `make test-windows`. The commands use HTTP/2
+// instead of HTTP/3, because Go cannot open UDP sockets under Wine 10, which lacks SIO_UDP_NETRESET.
 type laptop struct {
 	t   *testing.T
-	dir string // the working directory
+	dir string // dir is the working directory of the Windows commands.
 	env []string
 }
 
-// newLaptop returns a laptop with an empty profile. Wine hands a URL to xdg-open, which here saves it.
+// newLaptop returns a simulated Windows machine without saved sallyport settings. Wine opens URLs with xdg-open, so a fake xdg-open writes
+// them to a file for the test to read.
 func newLaptop(t *testing.T) *laptop {
 	l := &laptop{t: t, dir: t.TempDir()}
 	l.env = []string{"PATH=" + l.dir + ":/usr/bin", "LANG=C.UTF-8"}
@@ -65,7 +66,8 @@ func (l *laptop) command(args ...string) *exec.Cmd {
 	return c
 }
 
-// commandWithout runs a command without some environment variables. It goes through cmd, because Wine sets them for its first process.
+// commandWithout prepares a sallyport command that runs without the given environment variables. A batch file unsets them, because Wine
+// always sets them for the process that it starts.
 func (l *laptop) commandWithout(variables []string, command string) *exec.Cmd {
 	var script strings.Builder
 	for _, name := range variables {
@@ -77,7 +79,7 @@ func (l *laptop) commandWithout(variables []string, command string) *exec.Cmd {
 	return c
 }
 
-// expectOutput runs a command, and requires its exit status and a text in its output.
+// expectOutput runs a sallyport command under Wine, and checks that it exits with the given status and prints the given text.
 func (l *laptop) expectOutput(status int, text, command string) string {
 	l.t.Helper()
 	return l.finish(launch(l.t, l.command(strings.Fields(command)...)), status, text)
@@ -167,7 +169,7 @@ func TestWindowsBuildRunsAdminImportAndCallCommands(t *testing.T) {
 	n.kill()
 	l.expectOutput(1, "check that the node is running", "call u/echo")
 	n.start()
-	call() // This call may fail, because it may be written to the lost connection.
+	call() // The result of the first call after the restart is ignored, because that call may be sent on the dead connection.
 	c.runSession("u__")
 }
 
@@ -180,7 +182,7 @@ func TestWindowsSignsInWithTheBrowser(t *testing.T) {
 	n.enableSignIn()
 	l.trust(n)
 
-	// Some MCP clients start the command without these variables.
+	// The sign-in must work without APPDATA and PATH, because some MCP clients start `sallyport connect` without them.
 	p := launch(t, l.commandWithout([]string{"APPDATA", "PATH"}, "connect --save "+n.url+"/mcp"))
 	newBrowser(t, n).signIn(l.openedPage())
 	l.finish(p, 0, "signed in for")

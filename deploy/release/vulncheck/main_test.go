@@ -28,7 +28,7 @@ func database(t *testing.T, fixed string) string {
 	return "file://" + dir
 }
 
-func TestCheckReportsVulnerabilitiesAndAnUnreachableDatabase(t *testing.T) {
+func TestVulncheckReportsVulnerabilitiesAndAnUnreachableDatabase(t *testing.T) {
 	binary, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

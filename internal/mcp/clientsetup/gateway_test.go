@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestSettingsKeepTheQueryOfTheURL(t *testing.T) {
+func TestGeneratedClientSettingsKeepTheQueryOfTheGatewayURL(t *testing.T) {
 	gateway := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.Header().Set("Content-Type", "application/json")
 		fmt.Fprint(w, `{"resource":"https://gateway.example/mcp","registration_endpoint":"https://gateway.example/oauth/register"}`)

@@ -17,7 +17,8 @@ import (
 
 const crm = "https://gateway.example/mcp/crm"
 
-// These gateways differ in the properties that decide how a client is set up.
+// These sample gateways differ in what affects an MCP client's settings: a private CA, the ways in which OAuth clients
+// can register, and a token file.
 var (
 	public   = Gateway{URL: crm, Program: "/bin/sallyport"}
 	private  = Gateway{URL: crm, Program: "/bin/sallyport", Authority: "/home/al ice/ca.pem"}
@@ -62,7 +63,7 @@ func TestSettingsForCodingAgentsAreShellCommands(t *testing.T) {
 	}
 }
 
-func TestEditorSettingsUseTheURLOrABridgeDependingOnTheGateway(t *testing.T) {
+func TestEditorSettingsUseHTTPOrAStdioBridgeDependingOnTheGateway(t *testing.T) {
 	connect := server{Command: "/bin/sallyport", Args: []string{"connect", crm}}
 	remote := server{
 		Command: "npx", Args: []string{"-y", "mcp-remote", crm, "--transport", "http-only"},
@@ -126,7 +127,7 @@ func TestInstallLinksMatchThePrintedSettings(t *testing.T) {
 	}
 }
 
-func TestClaudeDesktopStartsTheBridgeAndOffersAConnectorOnlyWhereOneCanSignIn(t *testing.T) {
+func TestClaudeDesktopSettingsUseStdioAndSuggestARemoteConnectorOnlyIfItCanSignIn(t *testing.T) {
 	for g, hasConnector := range map[Gateway]bool{public: false, open: false, withFile: false, reserved: true} {
 		var file struct{ McpServers map[string]server }
 		decode(t, "claude-desktop", g, &file)
@@ -139,7 +140,7 @@ func TestClaudeDesktopStartsTheBridgeAndOffersAConnectorOnlyWhereOneCanSignIn(t 
 	}
 }
 
-func TestSettingsFilesSayHowToKeepOtherServersAndFindTheProgram(t *testing.T) {
+func TestClientSetupNotesExplainHowToKeepExistingServersAndLocateTheExecutable(t *testing.T) {
 	for client, key := range map[string]string{"claude-desktop": "mcpServers", "cursor": "mcpServers", "vscode": "servers"} {
 		s, err := For(client, Gateway{URL: crm, Program: "sallyport", Windows: true})
 		if err != nil || !strings.Contains(s.Where, `one "`+key+`" with "crm"`) || !strings.Contains(strings.Join(s.Notes, " "), "full path") {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRawAndNormalizedURIsAreBothEvaluated(t *testing.T) {
+func TestAccessRulesApplyToBothTheRawAndTheNormalizedResourceURI(t *testing.T) {
 	rule := func(form string) Verdict {
 		switch {
 		case strings.HasSuffix(form, "/key%20file"):

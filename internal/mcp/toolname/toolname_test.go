@@ -33,7 +33,7 @@ func TestAllSpellingsOfAToolNameSelectTheSameTools(t *testing.T) {
 	}
 }
 
-func TestLookupPrefersTheMostSpecificName(t *testing.T) {
+func TestToolNameLookupPrefersTheMostSpecificMatch(t *testing.T) {
 	byName := map[string]int{"*": 1, "crm/send_*": 2, "send_mail*": 3, "crm__send_mail": 4, "crm/find": 5, "find": 6, "mail/*x": 7}
 	for tool, want := range map[string]int{"x": 1, "send_fax": 2, "send_mails": 3, "send_mail": 4, "find": 6} {
 		if got := Lookup(byName, "crm", tool); got != want {

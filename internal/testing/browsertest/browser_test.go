@@ -12,7 +12,8 @@ const consentPage = `<input name="outside"><form method="get" action="/search"><
 <form method="post" action="decide"><input type="hidden" name="token" value="a&amp;b"><input type="hidden" name="scope" value="read">
 <input name="reason" value="none"><button name="do" value="approve">Allow</button></form>`
 
-// startSite serves a sign-in that redirects to the consent page. The response to the form repeats the request's values and headers.
+// startSite starts a web site whose /login sets a cookie and redirects to a consent form. The site answers that form by echoing the
+// submitted values and headers, so that tests can check them.
 func startSite(t *testing.T) (b *Browser, loginURL string) {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /login", func(w http.ResponseWriter, r *http.Request) {
@@ -52,7 +53,7 @@ func TestSubmitSendsHiddenFieldsCookiesAndHeaders(t *testing.T) {
 	}
 }
 
-func TestStopAtRedirectsReturnsTheRedirect(t *testing.T) {
+func TestBrowserCanReturnARedirectInsteadOfFollowingIt(t *testing.T) {
 	b, loginURL := startSite(t)
 	b.StopAtRedirects()
 	page, err := b.Open(t.Context(), loginURL)
@@ -73,7 +74,7 @@ func TestRefreshHeaderIsAnImmediateRedirectOnlyIfItsDelayIsZero(t *testing.T) {
 	}
 }
 
-func TestFormWithButtonFailsUnlessTheButtonPostsAForm(t *testing.T) {
+func TestFindingAFormByItsButtonFailsUnlessTheButtonSubmitsAPOSTForm(t *testing.T) {
 	for _, button := range []string{"search", "read", "deny"} {
 		if form, err := FormWithButton(consentPage, button); err == nil {
 			t.Errorf("the button %q was found in %+v, want an error", button, form)

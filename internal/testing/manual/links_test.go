@@ -14,13 +14,13 @@ import (
 const repository = "../../.."
 
 var (
-	link        = regexp.MustCompile(`\]\(([^):\s]+)\)`) // matches Markdown links without a scheme
+	link        = regexp.MustCompile(`\]\(([^):\s]+)\)`) // link matches relative Markdown links.
 	heading     = regexp.MustCompile(`(?m)^#+ (.*)$`)
 	punctuation = regexp.MustCompile(`[^\pL\pN _-]`)
-	// mention is a page that a message, a comment or a deployment file names: by its path in the repository, by the path at which a
-	// package installs it, or by its address on the web.
+	// mention matches a reference to a page of the manual in a message, a comment or a deployment file. The reference may be a path in the
+	// repository, the path at which a package installs the page, or a URL.
 	mention = regexp.MustCompile(`(?:(?:^|[^/\w]|\\[nt]|[.}]/|/sallyport/blob/[^/]+/)docs|/doc/sallyport)/([\w/-]+\.md(?:#[\w-]+)?)`)
-	// quotedSection is a mention such as `"Replace a machine" in docs/operate/add-nodes.md`.
+	// quotedSection matches a reference to a section of the manual, such as `"Replace a machine" in docs/operate/add-nodes.md`.
 	quotedSection = regexp.MustCompile(`"([^"]+)" (?:in|of) (docs/[\w/-]+\.md)`)
 )
 
@@ -62,7 +62,7 @@ func TestBrokenLinksAreFound(t *testing.T) {
 	}
 }
 
-// brokenLinks checks the links of every Markdown file, and the mentions of pages in all other files.
+// brokenLinks returns the broken links in Markdown files, and the references in other files to pages of the manual that do not exist.
 func brokenLinks(t *testing.T, root fs.FS) (problems []string) {
 	t.Helper()
 	targets, anchors := map[string][]string{}, map[string]bool{}
@@ -120,7 +120,8 @@ func linkTargets(page Page) (targets []string) {
 
 func mentionedPages(text string) (targets []string) {
 	for line := range strings.Lines(text) {
-		if !strings.Contains(line, ".md") { // This check is much faster than the regular expressions.
+		// Most lines name no Markdown file, and skipping them here is much faster than running the regular expressions.
+		if !strings.Contains(line, ".md") {
 			continue
 		}
 		for _, m := range mention.FindAllStringSubmatch(line, -1) {

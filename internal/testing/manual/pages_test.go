@@ -30,7 +30,7 @@ func TestNoGuideNamesAnOldRelease(t *testing.T) {
 	}
 }
 
-func TestUnlistedPagesAndOldReleasesAreFound(t *testing.T) {
+func TestDocChecksDetectUnlistedPagesAndMentionsOfOldVersions(t *testing.T) {
 	pages := readPages(t, fstest.MapFS{
 		"CHANGELOG.md":               {Data: []byte("## Compatibility\n## 0.3.0\n## 0.2.0\n## 0.1.0\n")},
 		index:                        {Data: []byte("[a](operate/a.md) [c](reference/c.md)")},
@@ -56,7 +56,7 @@ func readPages(t *testing.T, root fs.FS) []Page {
 	return pages
 }
 
-// findPage returns an empty page if there is none at that path.
+// findPage returns the page of the manual with the given path, or an empty Page if there is none.
 func findPage(pages []Page, path string) Page {
 	for _, page := range pages {
 		if page.Path == path {
@@ -76,7 +76,7 @@ func unlistedPages(pages []Page) (unlisted []string) {
 	return unlisted
 }
 
-// oldReleasesInGuides looks for every release of the changelog except the first, which is the one that the manual describes.
+// oldReleasesInGuides finds the guides that mention an old version number. All releases in the changelog except the newest count as old.
 func oldReleasesInGuides(t *testing.T, pages []Page) (found []string) {
 	t.Helper()
 	releases := changelogPart.FindAllStringSubmatch(findPage(pages, "CHANGELOG.md").Prose, -1)

@@ -10,7 +10,7 @@ import (
 
 var linkToTest = regexp.MustCompile(`\[(Test\w+)\]\(([^)]+)\)`)
 
-func TestEveryPromiseNamesTestsThatExist(t *testing.T) {
+func TestEveryDocumentedGuaranteeCitesTestsThatExist(t *testing.T) {
 	const docs = repository + "/docs/review"
 	page, err := os.ReadFile(path.Join(docs, "promises.md"))
 	if err != nil {

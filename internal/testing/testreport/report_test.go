@@ -21,7 +21,7 @@ func TestFails(t *testing.T) { t.Run("part", func(t *testing.T) { t.Error("got 1
 func TestCrashes(t *testing.T) { t.Run("part", func(*testing.T) {}); go panic("boom"); time.Sleep(time.Hour) }
 `
 
-func TestReportShowsWhatGoTestFound(t *testing.T) {
+func TestReportSummarizesPassedSkippedFailedAndCrashedTests(t *testing.T) {
 	dir := t.TempDir()
 	err := os.CopyFS(dir, fstest.MapFS{
 		"go.mod":           {Data: []byte("module sample\n")},
