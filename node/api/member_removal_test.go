@@ -27,7 +27,7 @@ func (b *bench) admitEdge(id, pod string) {
 	b.apply(&raftfsm.AdmitNode{TokenID: "shared", Node: n})
 }
 
-func TestNodeRemovalReportsOrRevokesItsJoinToken(t *testing.T) {
+func TestRemovingANodeRevokesItsJoinTokenOnlyIfTheNodeIsCompromised(t *testing.T) {
 	b := newBench(t)
 	b.admitEdge("e1", "")
 	b.admitEdge("e2", "")
@@ -89,7 +89,7 @@ func TestReusableJoinTokenWithoutARegionGetsAWarning(t *testing.T) {
 	}
 }
 
-func TestMCPURLRequiresTheOwnerRoleAndASeparateHost(t *testing.T) {
+func TestInvalidOrUnauthorizedChangesToTheClustersMCPURLAreRefused(t *testing.T) {
 	b, path := newBench(t), "/v1/clusters/default"
 	spec := func(mcpURL string) string { return `{"publicURL":"https://gateway.example","mcpURL":"` + mcpURL + `"}` }
 	b.wants(b.do(wire.RoleSecurity, "PUT", path, document(path, spec("https://mcp.example"))), http.StatusForbidden, "spec.mcpURL")

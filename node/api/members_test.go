@@ -158,7 +158,7 @@ func TestJoinTokensAreIssuedListedAndDeleted(t *testing.T) {
 	if strings.Contains(got.body+b.log.String(), secret) {
 		t.Error("a response or the log contains the join token's secret")
 	}
-	// Simulate the retry of a request that has already created a join token. The retry stores nothing, so the API must report a conflict.
+	// Simulate a retry after a lost response. The join token already exists and cannot be shown again, so the API must report a conflict.
 	b.cluster.lost = true
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/join-tokens", `{"role":"edge"}`), http.StatusConflict, "cannot be shown again")
 	b.cluster.lost = false

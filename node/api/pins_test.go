@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPinnedUpstreamStopsAcceptingNewToolsOrIsReportedAsARisk(t *testing.T) {
+func TestPinnedUpstreamThatKeepsAcceptingNewToolsIsReportedAsARisk(t *testing.T) {
 	const day = 24 * time.Hour
 	start := time.Now()
 	pin := func(grant raftfsm.Grant) raftfsm.Command {
@@ -59,7 +59,7 @@ func TestPinnedUpstreamStopsAcceptingNewToolsOrIsReportedAsARisk(t *testing.T) {
 	}
 }
 
-func TestNewToolsOfAPinnedUpstreamNeedApprovalOnceItsToolsHaveBeenApproved(t *testing.T) {
+func TestApprovingAPinnedUpstreamsToolsMakesLaterToolsNeedApproval(t *testing.T) {
 	b := newBenchAt(t, raftfsm.OldestLevel)
 	see := func(name string, digest byte) {
 		b.apply(&raftfsm.PutTools{Upstream: "wiki", Tools: []raftfsm.Tool{{Name: name, Digest: []byte{digest}}}})

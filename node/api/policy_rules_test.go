@@ -73,7 +73,7 @@ func TestPolicyRulesAreValidatedOnWrite(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, http.MethodGet, wire.PathWarnings, ""), http.StatusOK, "everyoneAt: [corp]")
 }
 
-func TestDenyRulesSurviveAWriteByAClientThatKnowsOnlyTheirCedarText(t *testing.T) {
+func TestWritingBackOnlyAPolicysCedarTextKeepsItsDenyRules(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/policies/p", `{"deny":[{"agents":["A"],"tools":["u__drop"]}]}`)
 	var read manifest.Policy

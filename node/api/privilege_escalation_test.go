@@ -146,7 +146,7 @@ func TestOperatorsMayChangeUnprotectedResources(t *testing.T) {
 	}
 }
 
-func TestSettingsCanStopOperatorsFromChangingAnyLabelOrIssuingUserTokens(t *testing.T) {
+func TestClusterSettingsCanProtectAllLabelsAndUsersFromOperators(t *testing.T) {
 	b := newProtectedBench(t, false)
 	b.wants(b.put("/v1/clusters/default", `{"protectedLabels":["*"],"protectedUsers":true}`), http.StatusOK, `"protectedLabels":["*"]`)
 	b.wants(b.send(wire.RoleOperator, newPut("/v1/agents/Free", `{"env":"test"}`, `{}`)), http.StatusForbidden,
@@ -207,7 +207,7 @@ func TestOperatorCannotChangeTheURLQueryOrToolPinningOfAProtectedUpstream(t *tes
 	}
 }
 
-func TestRequestsRefusedForTheirRoleAreAudited(t *testing.T) {
+func TestAdminRequestsRefusedForLackOfPermissionAreAudited(t *testing.T) {
 	b := newProtectedBench(t, true)
 	b.do(wire.RoleViewer, "DELETE", "/v1/agents/Free", "")
 	b.do(wire.RoleOperator, "DELETE", "/v1/upstreams/erp", "")

@@ -303,7 +303,7 @@ func TestCredentialRefreshSucceedsDespiteReplicationLagOrAConcurrentRefresh(t *t
 	b.wants(b.do(wire.RoleOperator, "POST", refreshPath(alices), ""), http.StatusNotFound, "no such record")
 }
 
-func TestCredentialsShowTheirState(t *testing.T) {
+func TestCredentialListShowsRefreshStatusWithoutSecrets(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt-canary")
 	b.complete(b.begin(), raftfsm.RefreshKept)
@@ -325,7 +325,7 @@ func TestCredentialsShowTheirState(t *testing.T) {
 	b.wants(b.do(wire.RoleViewer, "GET", "/v1/credentials?user=corp%23bob", ""), http.StatusOK, `"items":[]`)
 }
 
-func TestSharedCredentialForUserDataRequiresAllowService(t *testing.T) {
+func TestUpstreamWithUserDataMayUseASharedCredentialOnlyIfExplicitlyAllowed(t *testing.T) {
 	b := newBench(t)
 	for _, credential := range []string{
 		`{"grant":"static","header":{"name":"X","value":"v"}}`,
@@ -376,7 +376,7 @@ func TestAuthorizationCodeClientSecretIsEncryptedAndKeptAcrossEdits(t *testing.T
 
 // When asked to revoke one token, some OAuth servers revoke all of the user's tokens. The gateway therefore defers such a request until the
 // user has no other credential at that server, or until an operator orders it to be sent.
-func TestDeferredTokenRevocationsAreListedAndReleased(t *testing.T) {
+func TestDeferredRevocationsOfUpstreamTokensCanBeReleasedByAnOperator(t *testing.T) {
 	b := newBench(t)
 	b.connect("first")
 	item := func() *wire.Credential {

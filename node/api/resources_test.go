@@ -196,7 +196,7 @@ func TestEveryWriteIsAuditedBeforeItIsApplied(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/revocations", `{"kind":"token","id":"at-viewer"}`), http.StatusCreated, `"recorded":false`)
 }
 
-func TestOnlyRepairsAreAllowedWhileTheAuditLogIsUnwritable(t *testing.T) {
+func TestUnwritableAuditLogBlocksOrdinaryChangesButNotDeletingAnAgent(t *testing.T) {
 	b := newBench(t)
 	b.wants(b.put("/v1/agents/A", `{}`), http.StatusCreated, "")
 	b.wants(b.put("/v1/policies/deny", `{"cedar":"forbid (principal, action, resource);"}`), http.StatusCreated, "")

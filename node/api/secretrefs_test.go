@@ -176,7 +176,7 @@ func TestOnlyOwnersChangeWhereAVaultSecretIsSent(t *testing.T) {
 	}
 }
 
-func TestOnlyOwnersChangeOtherFieldsOfACredentialWithASecretRef(t *testing.T) {
+func TestOperatorCannotEditACredentialThatUsesAVaultSecret(t *testing.T) {
 	b := newRefBench(t)
 	b.wants(b.putUpstream(wire.RoleOwner, staticRef), 201, "")
 	for _, c := range []struct {

@@ -107,7 +107,7 @@ func TestTeamCannotEscapeAForbidPolicyByRenamingAnUpstream(t *testing.T) {
 	b.change("fin", wire.PathChanges, changeBody("", teamFiles("fin")[0]))
 }
 
-func TestRedactionOrRevocationWarnsOfAnUncoveredUpstreamForTheSameServer(t *testing.T) {
+func TestRestrictingAnUpstreamWarnsIfAnotherUpstreamReachesTheSameServer(t *testing.T) {
 	b := newCompany(t, "fin")
 	b.wants(b.send("fin", newPut("/v1/upstreams/fin-copy", "", `{"url":"https://a.fin.example"}`)), http.StatusCreated, "")
 	guard := document("/v1/redactions/central", `{"upstreams":["fin-a"],"classes":["card"]}`)
@@ -168,7 +168,7 @@ func TestTeamCannotReapplyARevokedSecret(t *testing.T) {
 	}
 }
 
-func TestTeamDoesNotRenewARevokedTokenWithTheSameClientSecret(t *testing.T) {
+func TestTeamCannotRestoreARevokedCredentialWithTheSameClientSecret(t *testing.T) {
 	b := newCompany(t, "fin")
 	with := func(secret string) request {
 		return newPut("/v1/upstreams/fin-a", "", `{"url":"https://a.fin.example","credential":{"grant":"client_credentials",`+
@@ -182,7 +182,7 @@ func TestTeamDoesNotRenewARevokedTokenWithTheSameClientSecret(t *testing.T) {
 	b.wants(b.send("fin", with(`"fresh"`)), http.StatusOK, "changed")
 }
 
-func TestReplacingARevokedSecretNeedsAnOperatorIfTheOldValueIsUnknown(t *testing.T) {
+func TestTeamCannotReplaceARevokedSecretIfTheGatewayCannotTellThatItChanged(t *testing.T) {
 	b := newCompany(t, "fin")
 	b.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "earlier", Kind: raftfsm.RevokeCredential, Subject: "fin-a:gateway"}})
 	files := changeBody("", teamFiles("fin")[0])

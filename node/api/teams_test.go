@@ -228,7 +228,7 @@ func TestTeamCanReapplyAReadOnlyResourceUnchanged(t *testing.T) {
 	}
 }
 
-func TestRandomChangesOfATeamLeaveOtherUpstreamsAlone(t *testing.T) {
+func TestRandomChangesMadeByOneTeamDoNotAffectAnotherTeamsUpstream(t *testing.T) {
 	b := newCompany(t, "fin", "hr")
 	policies, redactions := policy.New(b.store), redaction.New(b.store, nil)
 	observe := func() (seen []string) {
@@ -300,8 +300,8 @@ func TestApplyWithPruneDeletesOnlyTheTeamsOwnResources(t *testing.T) {
 		b.change(role, wire.PathChanges, changeBody(members+`"yes":true,`, agent))
 		all = slices.DeleteFunc(all, func(name string) bool { return strings.HasSuffix(name, "/"+team+"-a") && name != "agent/"+team+"-a" })
 	}
-	// With "prune", a change deletes the resources that it does not list. An owner's prune must keep the resources of teams, even of a team
-	// that the same change adds or removes.
+	// The option "prune" deletes the resources that a change does not list. When a cluster owner uses it, resources that belong to teams
+	// must survive, even if the change adds or removes their team.
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,"yes":true,`,
 		document("/v1/teams/shared", `{"owns":["shared-*"]}`), document("/v1/agents/central", `{}`)))
 	if got := slices.DeleteFunc(b.storedNames(), func(name string) bool { return name == "agent/central" }); !slices.Equal(got, all) {

@@ -91,7 +91,7 @@ func TestInvalidTokenRotationsAreRefused(t *testing.T) {
 	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens/"+live.ID+"/rotate", `{}`), http.StatusConflict, "replaced or revoked")
 }
 
-func TestAgentShowsThatItsOwnerLeft(t *testing.T) {
+func TestAgentStatusShowsThatItsOwnerHasLeftTheOrganization(t *testing.T) {
 	b := newBench(t)
 	const spec = `{"owner":"corp#ann"}`
 	b.wants(b.put("/v1/agents/A", `{"owner":"ann"}`), http.StatusUnprocessableEntity, "does not name an identity provider")

@@ -42,7 +42,7 @@ func TestPerUserUsageRequiresPermissionToReadTheAuditLog(t *testing.T) {
 	b.wants(b.do(wire.RoleAuditor, "GET", wire.PathUsage+"?by=user", ""), http.StatusOK, nameless)
 }
 
-func TestGroupNamesAreDeduplicatedAgainstTheirExternalIDs(t *testing.T) {
+func TestGroupGivenByBothNameAndExternalIDIsListedOnce(t *testing.T) {
 	b := newOffice(t)
 	b.apply(&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "eng", ExternalID: "00g1"}})
 	got, want := lookup.MainGroupNames(b.store.Read(), []string{"corp#eng", "corp#staff", "corp#00g1"}), []string{"corp#eng", "corp#staff"}

@@ -60,7 +60,7 @@ func TestProblemReportForAUserShowsARareDenialDespiteManyRepeatedOnes(t *testing
 	b.wants(b.do(wire.RoleAuditor, "GET", "/v1/users/ada.e", ""), http.StatusOK, `"names":["corp#staff"],"source":"claim"`)
 }
 
-func TestUserProblemsExplainWhatBlocksTheUser(t *testing.T) {
+func TestProblemReportForAUserExplainsWhatBlocksTheirAccess(t *testing.T) {
 	b := newOffice(t, ada())
 	wants := func(text string) {
 		t.Helper()
@@ -92,7 +92,7 @@ func TestUserProblemsExplainWhatBlocksTheUser(t *testing.T) {
 	wants("has suspended the user")
 }
 
-func TestAuditSearchDistinguishesUsersWithTheSameNameAndCanOmitProtocolTraffic(t *testing.T) {
+func TestAuditSearchForActivityDistinguishesUsersWithTheSameName(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "1", Name: "Kim"}, raftfsm.User{Subject: "2", Name: "Kim"})
 	for i, r := range []audit.Record{
 		{User: "corp#1", Method: "tools/list", Decision: audit.Allowed},

@@ -92,7 +92,7 @@ func TestIdentityProviderSecretIsEncryptedAndKeptAcrossEdits(t *testing.T) {
 	}
 }
 
-func TestProviderWriteSurvivesConcurrentChange(t *testing.T) {
+func TestUpdatingAnIdentityProviderSucceedsDespiteAConcurrentUpdate(t *testing.T) {
 	b := newBench(t)
 	const path = "/v1/identityproviders/corp"
 	b.put(path, providerSpec)

@@ -37,7 +37,7 @@ func TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion(t *testing.T) {
 	}
 }
 
-func TestApprovedCallThatAwaitsInputContinuesOnlyWithItsRecordedState(t *testing.T) {
+func TestResumingAnApprovedCallRequiresTheStateSavedWhenItAskedForInput(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		first, state := d.approved("{}"), bytes.Repeat([]byte{7}, 32)
 		round := func(n uint32, continuation []byte) error {

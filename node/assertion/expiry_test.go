@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestExpiredTokenGetsAssertionsForCheckServicesButNotForUpstreams(t *testing.T) {
+func TestCallerWithAnExpiredTokenGetsIdentityAssertionsOnlyForExternalChecks(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutCheck{Check: raftfsm.Check{Name: "scan"}})
 	f.issuer.CallGrace = time.Hour

@@ -91,7 +91,7 @@ func (l *life) runMaintenance() {
 // The node's clock jumps forwards and backwards while audit records are written and expire. Each record must still be kept for about the
 // retention period, and the remaining records must stay in order.
 func TestAuditRecordsAreKeptForTheRetentionPeriodDespiteClockJumps_Long(t *testing.T) {
-	// The simulation has 50 steps of five hours. A clock jump at the step named last is still in effect when the test finishes.
+	// The simulation has 50 steps of five hours each. Cases use step 48 to make the clock jump just before the end.
 	const steps, last = 50, 48
 	for name, c := range map[string]struct {
 		off   map[int]time.Duration // off maps a step number to the error of the node's clock from that step on.
@@ -175,8 +175,7 @@ func (l *life) checkRetained(late time.Duration) {
 	}
 }
 
-// On a quiet node, each audit log file covers slightly more than a day. Such files must still be deleted under the shortest allowed
-// retention, although it is shorter than the time that they cover.
+// The shortest allowed retention must still delete old audit log files on a quiet node, where each file covers slightly more than a day.
 func TestDailyAuditFilesAreDeletedUnderTheShortestAllowedRetention(t *testing.T) {
 	for gap, want := range map[time.Duration]bool{day + time.Second: true, 25 * time.Hour: true, 2 * day: false} {
 		l := &life{t: t}
@@ -245,7 +244,7 @@ func TestAuditLogFilesStayInOrderAfterTheClockIsSetBack(t *testing.T) {
 
 // A reader resumes from a position beyond the end of the audit log, as happens if the log was recreated after the clock had run ahead. It
 // must start again at the first record.
-func TestAuditRecordStreamRestartsOnARecreatedLog(t *testing.T) {
+func TestStreamingFromBeyondTheEndOfTheAuditLogStartsAtTheFirstRecord(t *testing.T) {
 	l := open(t, t.TempDir())
 	l.mustAppend(t, Record{ID: "1"})
 	err := l.Stream(t.Context(), Position{Segment: segmentName(time.Now().Add(10 * year)), Offset: 1000}, func(line []byte, _ Position) error {

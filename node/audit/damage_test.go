@@ -157,7 +157,7 @@ func TestLogStillVerifiesAfterAnOlderVersionHasWrittenToIt(t *testing.T) {
 	}
 }
 
-func TestCorruptStartFileIsReportedButDoesNotStopLogging(t *testing.T) {
+func TestAuditLoggingContinuesIfTheFileWithTheInitialHashIsCorrupt(t *testing.T) {
 	for name, content := range map[string]string{"empty": "", "bad hash": `{"chain":"x","node":"n1"}`} {
 		runMachine(t, name, func(m *machine) {
 			m.write(KindAdmin)

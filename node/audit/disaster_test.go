@@ -26,7 +26,7 @@ type machine struct {
 	stops    []time.Time // stops has one entry for each kill or power cut: the time of the last record that survived it.
 	anchored Chain       // anchored is the latest hash of the audit log's hash chain that was reported to the cluster.
 	onDisk   Position    // onDisk is the end of the log at the last fsync.
-	// running lists the possible contents, after a power cut, of the file "running", which records how much of the log has been synced.
+	// The file "running" records how much of the audit log is safely on disk. This field lists what it may contain after a power cut.
 	running [][]byte
 }
 

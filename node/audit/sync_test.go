@@ -82,7 +82,7 @@ func TestAdminRecordsShareFsyncsAndDoNotDelayCallRecords(t *testing.T) {
 	})
 }
 
-func TestRecordsOfCommittedCommandsAreBatchedInSyncMode(t *testing.T) {
+func TestAuditRecordsOfRaftCommandsShareFsyncs(t *testing.T) {
 	for name, c := range map[string]struct{ commands, records int }{"large group": {1, 5000}, "many sign-ins": {200, 1}} {
 		synctest.Test(t, func(t *testing.T) {
 			l, syncs := onSlowDisk(t, time.Millisecond)
@@ -110,7 +110,7 @@ func TestRecordsOfCommittedCommandsAreBatchedInSyncMode(t *testing.T) {
 	}
 }
 
-func TestHangingDiskFailsAdminAppendsButDoesNotDelayEmptyAppends(t *testing.T) {
+func TestHangingDiskDoesNotDelayCommandsThatHaveNoAuditRecords(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, _ := onSlowDisk(t, time.Hour)
 		l.Sync = true // With Sync set, every write to the audit log waits for an fsync, which takes an hour on this disk.
@@ -126,7 +126,7 @@ func TestHangingDiskFailsAdminAppendsButDoesNotDelayEmptyAppends(t *testing.T) {
 	})
 }
 
-func TestAuditRecordsOtherThanGroupChangesAreKeptForRetryAfterAFailedWrite(t *testing.T) {
+func TestFailedAuditWriteKeepsRecordsForRetryExceptThoseOfGroupChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
 		l.Sync = true
@@ -138,7 +138,7 @@ func TestAuditRecordsOtherThanGroupChangesAreKeptForRetryAfterAFailedWrite(t *te
 	})
 }
 
-func TestFailedSyncRefusesAnAdminChangeButKeepsARevocationRecordForRetry(t *testing.T) {
+func TestFailedAuditFsyncBlocksAdminChangesExceptRevocations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
 		l.syncFile = func(*os.File) error { return errors.New("no space left") }

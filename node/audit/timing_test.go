@@ -12,7 +12,8 @@ func TestSearchSplitsCallDurationIntoGatewayTimeAndServerTime(t *testing.T) {
 	began := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
 		id, method, approval string
-		// uses lists when the call was sent to the server, ended is when it finished, and took is its recorded duration, all in seconds.
+		// The field uses lists the times at which the call was sent upstream. The fields ended and took are the call's end time and duration.
+		// All are in seconds.
 		uses        []time.Duration
 		ended, took time.Duration
 	}{

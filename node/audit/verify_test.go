@@ -102,7 +102,7 @@ func TestVerifyDetectsARewrittenLog(t *testing.T) {
 	}
 }
 
-func TestVerifyDistinguishesNewLogsFromEmptiedOrInvalidOnes(t *testing.T) {
+func TestVerifyAcceptsAnEmptyAuditLogOnlyFromANewNode(t *testing.T) {
 	const segment, signed = "20260101T000000.000000000.jsonl", `{"chain":"%s","node":"%s"}`
 	first, other := firstChain("n1"), Chain{1}
 	fresh := fmt.Sprintf(signed, first, "n1")
@@ -186,7 +186,7 @@ func TestVerifyDoesNotReportATruncatedLastRecordAsTampering(t *testing.T) {
 
 // After an intruder has rewritten a node's audit log, the node reports the forged log's latest hash to the cluster. Verify must still
 // detect the forgery, because the hashes that the node reported earlier are missing from the log.
-func TestVerifyDetectsARewrittenAuditLogFromPreviouslyReportedHashes(t *testing.T) {
+func TestVerifyUsesEarlierHashesToDetectARewrittenAuditLog(t *testing.T) {
 	_, told := writtenAudit(t)
 	anew, head := writtenAudit(t)
 	// This is the hash that a node reports while its audit log is still empty. No record has it, but Verify must accept it.

@@ -109,7 +109,7 @@ func TestVerifyRefusesInvalidAccessTokens(t *testing.T) {
 	}
 }
 
-func TestReplacedSigningKeyVerifiesOnlyTokensThatDateFromItsPeriodOfUse(t *testing.T) {
+func TestReplacedSigningKeyCannotBeUsedToForgeLongLivedTokens(t *testing.T) {
 	f := newFixture(t)
 	old := f.currentKey()
 	view, now := f.state.Read(), f.time()

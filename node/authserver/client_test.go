@@ -213,7 +213,7 @@ func TestClientsOfARevokedAgentStayBlocked(t *testing.T) {
 // log, or strangers could fill it.
 func TestAnonymousRequestsWriteNoState(t *testing.T) {
 	f := newFixture(t)
-	// Store RobotAgent without its OAuth client, so that the client's request below counts as a stranger's.
+	// Detach the test's OAuth client from RobotAgent, so that the client belongs to no agent.
 	f.state.Must(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "RobotAgent"}})
 	before := f.state.Applied()
 	f.postToken(map[string]string{

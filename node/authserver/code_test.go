@@ -67,7 +67,7 @@ func TestCodeReplayRevokesTheAuthorization(t *testing.T) {
 	f.redeem(code, nil).wants(t, invalidGrant)
 }
 
-func TestRevokingTheUserOrAgentRevokesAccess(t *testing.T) {
+func TestAuthorizationCodesAndRefreshTokensStopWorkingWhenAccessIsRevoked(t *testing.T) {
 	for name, end := range map[string]raftfsm.Command{
 		"user revoked":    &raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeUser, Subject: "corp#alice"}},
 		"user disabled":   &raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: "a1", IdP: "corp", UserName: "alice", User: "corp#alice"}},
@@ -100,8 +100,8 @@ func TestRefreshRotatesTheToken(t *testing.T) {
 		next.RefreshToken == first.RefreshToken {
 		t.Errorf("token = %+v, response = %s; want /mcp/crm, mcp:tools and a new refresh token", token, next.Body)
 	}
-	// A refresh with fewer scopes narrows only one access token, so later refreshes must get all scopes again (RFC 6749 section 6). Each
-	// refresh must also restart the authorization's idle timeout.
+	// Refresh three times, each shortly before the sign-in would expire from disuse. These refreshes name no scope, so they must get all the
+	// originally granted scopes (RFC 6749 section 6).
 	for range 3 {
 		f.wait(authorizationIdleTimeout - time.Hour)
 		next = f.renew(next.RefreshToken, nil)
@@ -137,7 +137,7 @@ func TestRefreshReplayRevokesTheAuthorization(t *testing.T) {
 	f.renew(next, nil).wants(t, invalidGrant)
 }
 
-func TestReusedRefreshTokenOfAnAuthenticatedClientDoesNotSignOutItsOtherWorkers(t *testing.T) {
+func TestRefreshTokenReuseDoesNotSignOutAWebAppWithAClientSecret(t *testing.T) {
 	f := withRegistration(t)
 	client := f.registered(strings.Replace(publicClient, `"none"`, `"client_secret_post"`, 1))
 	stale := f.redeem(f.approve(map[string]string{"client_id": client["client_id"]}), client).wants(t, "").RefreshToken
@@ -158,7 +158,7 @@ func TestReusedRefreshTokenOfAnAuthenticatedClientDoesNotSignOutItsOtherWorkers(
 	}
 }
 
-func TestRefreshTokenReuseRevokesTheAuthorizationOfAnEditorWithAClientSecret(t *testing.T) {
+func TestRefreshTokenReuseSignsOutADesktopAppEvenIfItHasAClientSecret(t *testing.T) {
 	for _, address := range []string{"http://127.0.0.1/callback", "https://localhost/callback", "com.example.editor:/callback"} {
 		t.Run(address, func(t *testing.T) {
 			f := withRegistration(t)
@@ -182,8 +182,8 @@ func TestTokenRefreshCanBeRetriedAfterALostResponse(t *testing.T) {
 	f.wait(48 * time.Hour)
 	next := f.renew(held, nil).wants(t, "").RefreshToken
 	next = f.renew(next, nil).wants(t, "").RefreshToken
-	// The server assumed that the first refresh response never arrived. If its refresh token is used after all, it may have been stolen, so
-	// all tokens of the authorization must stop working.
+	// Now the refresh token from the lost response is used after all. That suggests theft, so the client's current token must stop working
+	// too.
 	f.renew(lost, nil).wants(t, invalidGrant)
 	f.renew(next, nil).wants(t, invalidGrant)
 }

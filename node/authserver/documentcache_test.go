@@ -117,7 +117,7 @@ func TestDeletingAClientDocumentBlocksItsAgentWithinAnHour(t *testing.T) {
 	f.wantCondition("")
 }
 
-func TestAnonymousRequestsRaiseNoHealthCondition(t *testing.T) {
+func TestAnonymousOAuthRequestsCannotTriggerAHealthWarning(t *testing.T) {
 	f := newFixture(t)
 	refresh := f.allowHostedApp()
 	refresh("")

@@ -114,7 +114,7 @@ func want[T comparable](t *testing.T, what string, got, want T) {
 	}
 }
 
-func TestConcurrentCallsShareQuotaRequestsAndStopAskingTheLeaderAtTheDailyCap(t *testing.T) {
+func TestDailyCapIsEnforcedAcrossNodesWithFewRequestsToTheLeader(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 1000)
 		w.before = func(Request) error { time.Sleep(time.Millisecond); return nil }
@@ -220,7 +220,7 @@ func TestCancelledCallStopsWaitingAndLeavesItsDailyQuotaToTheNextCall(t *testing
 	})
 }
 
-func TestLeaderGrantsNoDailyQuotaIfItsStateIsOlderThanTheRequestingNodes(t *testing.T) {
+func TestLeaderWithStaleStateGrantsNoDailyQuota(t *testing.T) {
 	withWorld(t, func(t *testing.T, w *world) {
 		w.agent("A", 10)
 		request := Request{Call: callOf("A"), Want: Want{Kind: raftfsm.CapAgent, Name: "A", ID: 1}, Index: w.Read().Index() + 1}

@@ -160,7 +160,7 @@ func TestPolicyChangeClosesStreamsButLetsCallsFinish(t *testing.T) {
 	})
 }
 
-func TestNodeShutdownClosesStreamsAndThenFailsCalls(t *testing.T) {
+func TestNodeShutdownClosesNotificationStreamsBeforeItAbortsRunningCalls(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		call, stream := c.call("waiting"), c.listen()
 		c.monitor.Drain()
@@ -188,7 +188,7 @@ func TestNothingIsSentWithoutAnAuditRecordOrFromStaleState(t *testing.T) {
 	}
 }
 
-func TestBackgroundRequestsHaveTheirOwnAuditRecordAndAccessCheck(t *testing.T) {
+func TestBackgroundStreamToAnUpstreamIsAuditedFromOpeningToRevocation(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		c.call("t").wants(`"result"`)
@@ -215,7 +215,7 @@ func (l listeningReporter) Seen(_ *raftfsm.Upstream, tools []raftfsm.Tool, _ *ht
 	}
 }
 
-func TestNodeReportsThatAPendingToolChangeWasReverted(t *testing.T) {
+func TestNodeReportsWhenAChangedToolReturnsToItsApprovedDefinition(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		reporter := listeningReporter{r, make(chan string, 10)}
 		r.config.Tools = reporter

@@ -58,7 +58,7 @@ func TestLookupOfAShortenedToolNameIsRefusedAtAnOverloadedUpstream(t *testing.T)
 	})
 }
 
-func TestStreamsAndCancellationsAreAdmittedAtAnOverloadedUpstream(t *testing.T) {
+func TestClientsCanOpenStreamsAndCancelCallsWhileAnUpstreamIsOverloaded(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u").initialize()
 		call := c.send(http.MethodPost, `{"jsonrpc":"2.0","id":7,"method":"tools/call","params":{"name":"slow"}}`, http.Header{})
@@ -72,7 +72,7 @@ func TestStreamsAndCancellationsAreAdmittedAtAnOverloadedUpstream(t *testing.T) 
 	})
 }
 
-func TestSuspendedCallKeepsItsMemoryReservationAndResumesAtAnOverloadedUpstream(t *testing.T) {
+func TestCallWaitingForClientInputCanResumeEvenIfItsUpstreamIsOverloaded(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		// A node admits its first few calls without reserving memory. Use up that allowance at another upstream, so that the next
@@ -124,7 +124,7 @@ func liveHeap() int64 {
 }
 
 // The test is not parallel, because it measures the heap of the process.
-func TestSentRequestBodyIsStoredAndCountedInTheMemoryBudgetOnlyOnce_Long(t *testing.T) {
+func TestRunningCallKeepsNoNeedlessCopyOfItsRequestBody_Long(t *testing.T) {
 	const size, calls = 1_000_000, 4
 	arguments := `"arguments":{"to":"ann@example.com","file":"` + strings.Repeat("x", size) + `"}`
 	measure := func(t *testing.T, c caller, wantCopies float64) {

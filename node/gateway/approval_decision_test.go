@@ -225,7 +225,7 @@ func TestNoApprovalIsRequestedForACallThatWouldBeRefused(t *testing.T) {
 
 // A client continues a call by sending back the encrypted requestState that it was given. Every node has the key for that value, so a value
 // that decrypts correctly does not prove that the call was approved.
-func TestRequestStateNotIssuedByTheServingNodeCannotContinueAnApprovedCall(t *testing.T) {
+func TestForgedRequestStateCannotReuseAnApproval(t *testing.T) {
 	for name, reply := range map[string]string{"finished": `"complete","content":[]`, "asking": `"input_required","inputRequests":{}`} {
 		t.Run(name, func(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {
@@ -278,7 +278,7 @@ func (d *approvalDesk) forUser(c caller, capabilities string) caller {
 	return c
 }
 
-func TestConfirmationLinkIsReturnedWithoutWaiting(t *testing.T) {
+func TestCallThatTheUserMustConfirmReturnsTheConfirmationLinkAtOnce(t *testing.T) {
 	const link = "https://gw.example/approvals/"
 	t.Run("as text", func(t *testing.T) {
 		eachWay(t, func(t *testing.T, _ *server, c caller) {
@@ -323,7 +323,7 @@ func TestApprovalWaitTimeIsConfigurable(t *testing.T) {
 	}
 }
 
-func TestTaskCallGetsTheApprovalLinkAndDenialReasonAsErrors(t *testing.T) {
+func TestCallRunAsAnMCPTaskReportsPendingOrDeniedApprovalAsAnError(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		if c.session == "" {
 			// Skip stateless clients, because MCP 2026-07-28 has no way for a client to ask that a call run as a task.
@@ -354,7 +354,7 @@ func TestWaitingCallIsToldWhenItsApprovalRequestIsWithdrawn(t *testing.T) {
 	})
 }
 
-func TestLeaderAcceptsOnlyApprovalRequestsThatAPolicyOrCheckCanRequire(t *testing.T) {
+func TestLeaderRefusesApprovalRequestsThatMatchNoPolicyOrExternalCheck(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c, d := r.agent("A", "u"), withApprovals(r)

@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRefusalsAffectUpstreamHealthUnlessTheyMayConcernOneUser(t *testing.T) {
+func TestHTTPErrorsCountAgainstUpstreamHealthUnlessTheyMayBeSpecificToOneUser(t *testing.T) {
 	for _, c := range []struct {
 		status   int
 		eachUser bool

@@ -165,7 +165,7 @@ func TestExternalChecksInspectToolResultsAtEveryEndpoint(t *testing.T) {
 	})
 }
 
-func TestCheckThatRequiresApprovalNeedsItsOwnApprover(t *testing.T) {
+func TestExternalCheckCanMakeACallWaitForApproval(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		d := withApprovals(r)
 		r.check(raftfsm.Check{Name: "scan", Approver: "leads"})

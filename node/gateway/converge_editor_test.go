@@ -122,8 +122,7 @@ func (e *modelEditor) listTools() {
 	tools, ok := listedToolNames(reply)
 	if e.isModern {
 		e.user.lastModernTools = tools
-		// Once a stateless client has made a call, each list request also prolongs the time for which the gateway watches the
-		// upstream, so record its time.
+		// After the first stateless tool call, a list request also counts as a use of the upstream, so record its time.
 		if len(e.world.modernUses) > 0 {
 			e.world.modernUses = append(e.world.modernUses, began)
 		}
@@ -211,9 +210,8 @@ func (e *modelEditor) readStream(ctx context.Context) {
 	e.note("has no stream")
 }
 
-// listIfOvertaken lists the tools again if another stateless editor of the same user has received a different list more recently. The
-// gateway cannot tell one user's stateless clients apart, so it assumes that a new stream belongs to the client that listed last. The
-// manual advises listing after every new stream, but that would hide missing notifications from this test.
+// listIfOvertaken lists the tools again if another stateless editor of the same user has since received a different list. The gateway
+// cannot tell those editors apart, so it would not notify this one. Listing unconditionally would hide missing notifications.
 func (e *modelEditor) listIfOvertaken() {
 	if !slices.Equal(e.user.lastModernTools, e.tools) {
 		e.requestList()

@@ -23,8 +23,7 @@ type scene struct {
 	ttl time.Duration
 	// latency is how long the server takes to return each page of its tool list.
 	latency time.Duration
-	// releasePage selects which of the tool list's three pages differs when the server changes its tools. If it is 0,
-	// the list has only one page.
+	// releasePage is the page of the tool list (1 to 3) on which the server's tools change. 0 means that the list is not paginated.
 	releasePage       int
 	isRemote          bool
 	hasSecondUpstream bool

@@ -18,7 +18,7 @@ func TestListeningClientsConvergeOnTheirPermittedTools(t *testing.T) {
 	playSequences(t, numberFromEnv(t, "CONVERGE_SEED", 1), numberFromEnv(t, "CONVERGE_SEQUENCES", 15))
 }
 
-func TestListeningClientsGetTheirPermittedToolsWithMoreSeeds_Long(t *testing.T) {
+func TestClientsEndUpWithTheirPermittedToolsInManyRandomScenarios_Long(t *testing.T) {
 	t.Parallel()
 	playSequences(t, 16, 85)
 }
@@ -54,9 +54,8 @@ const (
 	settleTime  = 4 * time.Minute
 	silenceTime = 2 * time.Minute
 
-	// modernUseTime is how long the gateway watches an upstream for changes after a stateless client's call. For clients with
-	// sessions it is two hours, which no test case reaches. defaultListTime is how long a tool list is cached by default. Both are
-	// from docs/reference/mcp.md.
+	// modernUseTime is how long the gateway watches an upstream for changes after a stateless client's call. defaultListTime is how long a
+	// tool list is cached by default. Both values are from docs/reference/mcp.md.
 	modernUseTime   = 10 * time.Minute
 	defaultListTime = time.Minute
 )
@@ -78,8 +77,8 @@ func (s sequence) play(t *testing.T) (found *violation) {
 		}
 		w.settle()
 		found = cmp.Or(w.checkCost(len(s.steps)), w.checkSilence(), w.checkTools())
-		// Check the tools a second time. The first check made tool calls, after which the gateway must watch the upstream, so outdated
-		// lists are no longer excused.
+		// Check the editors' tool lists again. The first check made tool calls, which make the gateway watch the upstream for changes. So this
+		// time the lists must be up to date.
 		if found == nil {
 			w.pass(2 * time.Minute)
 			found = w.checkTools()
@@ -120,8 +119,8 @@ func (w *world) settle() {
 		e.openStream()
 	}
 	w.pass(settleTime)
-	// The gateway stops watching an upstream when modernUseTime has passed since a stateless client used it, which can cause requests. Wait
-	// until no such moment is near, because a later check requires that there be no traffic.
+	// The gateway may send requests when it stops watching an idle upstream, modernUseTime after its last use. Wait until that moment is not
+	// near, because checkSilence expects no requests.
 	endsNearChecks := func(use time.Time) bool { return time.Until(use.Add(modernUseTime)).Abs() <= silenceTime+time.Minute }
 	for minutes := 0; minutes < 30 && slices.ContainsFunc(w.modernUses, endsNearChecks); minutes++ {
 		w.pass(time.Minute)
@@ -180,8 +179,8 @@ func (w *world) mayConfuseModernClients() bool {
 	return w.credential != sharedKey && len(w.server.formerReleases) > 0 && slices.ContainsFunc(w.runningEditors(), isModern)
 }
 
-// checkTools checks that each editor has the tools that it may use. Those depend on the editor's upstream session, which a tool call
-// reveals. The editors' lists are saved before that call, because the call could make the gateway correct a wrong list.
+// checkTools checks that each editor has exactly the tools that it may use. The expected tools depend on the editor's upstream session,
+// so each editor calls a tool to identify its session. The lists are saved first, because that call could refresh a wrong list.
 func (w *world) checkTools() *violation {
 	w.note("tools are checked")
 	tools, releases := map[*modelEditor][]string{}, map[*modelEditor][]toolRelease{}
@@ -205,9 +204,9 @@ func (w *world) checkTools() *violation {
 	return nil
 }
 
-// permittedReleases returns the versions of the server's tool list that the editor may correctly have. Normally that is only the current
-// one. But the gateway watches an upstream with per-user credentials only after a tool call. Until then, any version is acceptable that
-// could have been in the cache when the editor last listed.
+// permittedReleases returns the versions of the server's tool list that the test accepts for this editor. Normally only the current
+// version is accepted. With per-user credentials, the gateway watches for tool changes only after a tool call. An editor without a recent
+// call may therefore still have an older, cached version.
 func (w *world) permittedReleases(e *modelEditor) []toolRelease {
 	permitted := []toolRelease{w.server.release}
 	isInUse := e.lastCall.After(e.user.lastReset) && (!e.isModern || time.Since(e.lastCall) < modernUseTime)

@@ -30,7 +30,7 @@ type world struct {
 	// modernUses records each time at which a stateless client may have used the upstream. The test derives from it when the gateway
 	// stops watching that upstream.
 	modernUses []time.Time
-	// editorSteps grows at each step by the number of running editors. It scales the limit on upstream requests in checkCost.
+	// editorSteps is the number of running editors, summed over all steps. The higher it is, the more upstream requests the test allows.
 	editorSteps int
 	trace       []string
 }

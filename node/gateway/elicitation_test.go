@@ -66,7 +66,7 @@ func TestClientWithoutAStreamGetsTheApprovalLinkInTheToolResult(t *testing.T) {
 	})
 }
 
-func TestCallThatArrivesBeforeItsStreamOpensGetsAnElicitation(t *testing.T) {
+func TestClientIsAskedToConfirmACallEvenIfItOpensItsStreamJustAfterCalling(t *testing.T) {
 	forEachConfirmingClient(t, func(_ *testing.T, _ *approvalDesk, c caller) {
 		call := c.call("t", largeRefund)
 		c.listen()

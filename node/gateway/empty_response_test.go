@@ -45,7 +45,7 @@ func TestHTTPSuccessWithoutAJSONRPCResponseBecomesAnError(t *testing.T) {
 	}
 }
 
-func TestCancelledRequestGetsAStreamWithoutAResponse(t *testing.T) {
+func TestCancelledCallGetsStatus200WithoutAJSONRPCResponse(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		c := r.agent("A", "u").initialize()

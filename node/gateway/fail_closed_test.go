@@ -69,8 +69,7 @@ func TestStaleNodeServesNoCachedList(t *testing.T) {
 
 func TestCallIsRefusedIfARequiredIdentityAssertionCannotBeSigned(t *testing.T) {
 	toUpstream := func(r *rig) {
-		// This check never applies to the test's agent. It is declared because the helper also sets the public URL, which
-		// identity assertions need.
+		// Identity assertions need a public URL, which r.check sets as a side effect. The external check itself is never used.
 		r.check(raftfsm.Check{Name: "unused", Agents: []string{"B"}})
 		r.edit(func(u *raftfsm.Upstream) { u.Assertion.Enabled = true })
 	}
@@ -129,7 +128,7 @@ func TestTaskStatusIsWithheldIfTheUpstreamReturnsADifferentTask(t *testing.T) {
 	})
 }
 
-func TestCallsPauseForAUserWhomTheProviderHasNotConfirmedForADay(t *testing.T) {
+func TestUsersCallsAreBlockedIfTheirSignInHasNotBeenRefreshedForADay(t *testing.T) {
 	for age, wantPaused := range map[time.Duration]bool{23 * time.Hour: false, 25 * time.Hour: true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			const user, issuer = "corp#ann", "https://idp.example"

@@ -123,8 +123,8 @@ func (r *rig) moveToAnotherRegion() {
 	r.peer = func(request *http.Request) (*http.Response, error) { return roundTrip(mux, request), nil }
 }
 
-// inRegion is a stub for the node in the upstream's own region, which serves calls instead of forwarding them. It allows no Host header,
-// because a forwarded call must not depend on the host name that the client used.
+// inRegion is a stub for the node in the upstream's region, which serves forwarded calls. Its AllowsHost always returns false, to prove
+// that the Host header of a forwarded call is not checked.
 type inRegion struct{ *rig }
 
 func (inRegion) NodesFor(*raftfsm.Upstream) ([]string, error) { return nil, nil }

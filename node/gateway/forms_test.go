@@ -54,8 +54,8 @@ func TestChecksSeeValuesHiddenByTeamRedactionsButNotByCentralOnes(t *testing.T) 
 			Name: "mail", Upstreams: []string{"u"}, Arguments: true, Classes: []string{"email"}, Action: raftfsm.RedactionMask,
 		}})
 		call("poi4111111111111111son").wants("check scan denies the call: rule 7")
-		// Give both redactions to a team. The redaction "cards" applies to all upstreams, so it still counts as the operators' own, and the
-		// external check must not see card numbers.
+		// Give both redactions to a team. A team's redactions normally hide nothing from external checks. But "cards" covers all upstreams, so
+		// it must still hide card numbers from them.
 		r.apply(&raftfsm.PutTeam{Team: raftfsm.Team{Name: "sales", Owns: []raftfsm.NamePattern{"redaction/mail", "redaction/cards"}}})
 		r.scanner.read()
 		call(marked+" 4111111111111111").wants("check scan denies the call: judged before redaction", "!rule 7")

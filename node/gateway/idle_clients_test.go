@@ -129,7 +129,7 @@ func TestIdleClientsShareRetriesToAFailingUpstream_Long(t *testing.T) {
 	}
 }
 
-func TestListThatFailsForOnlyOneClientIsRetriedRarely(t *testing.T) {
+func TestGatewayBacksOffIfAToolListFailsForOnlyOneClient(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var refused atomic.Int32
 		r.upstream("u", newListServer(false, func(r *http.Request, _ int32) string {
@@ -225,7 +225,7 @@ func TestInternalPolicyVerdictsAreNotSentToClients(t *testing.T) {
 	})
 }
 
-func TestHiddenResourcesAreNotRevealedToAnotherNode(t *testing.T) {
+func TestResourcesForbiddenToTheCallerAreNotSentToTheForwardingNode(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		s.intercept = func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {

@@ -43,8 +43,8 @@ func fillForeign(v reflect.Value) {
 	}
 }
 
-// checkOpenFields checks which fields of a resource a team may set freely. It sets each field of *part, which is the resource *record or a
-// struct inside it, to an arbitrary value. Only the fields named in the space-separated list open may be accepted.
+// checkOpenFields checks that a team may choose arbitrary values only for the listed fields. The parameter open lists their names,
+// separated by spaces. The fields belong to *part, which is either the resource *record or a struct inside it.
 func checkOpenFields[R, P any](t *testing.T, record *R, part *P, open string) {
 	t.Helper()
 	if p := Fits(financeTeam(), record); p != nil {

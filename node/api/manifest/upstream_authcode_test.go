@@ -157,7 +157,7 @@ func TestAuthorizationCodeRecordRoundTrips(t *testing.T) {
 	}
 }
 
-func TestReuseSettingIsParsedFromAStringOrAnObject(t *testing.T) {
+func TestRefreshTokenReuseSettingAcceptsAStringOrAnObject(t *testing.T) {
 	for text, want := range map[string]string{
 		`"strict"`: "strict", `"grace:30s"`: "grace: 30s", `{"grace":"30s"}`: "grace: 30s", `"non-rotating"`: "non-rotating", `null`: "",
 	} {

@@ -47,7 +47,7 @@ func fixedAnswer(status int, contentType, body string) func(http.ResponseWriter,
 	}
 }
 
-func TestCallToolReadsResponses(t *testing.T) {
+func TestCallToolReturnsTheResultOrErrorFromEachKindOfResponse(t *testing.T) {
 	for name, test := range map[string]struct {
 		status            int
 		contentType, body string
@@ -128,7 +128,7 @@ func TestPlainHTTPCallToATLSServerSuggestsHTTPS(t *testing.T) {
 	}
 }
 
-func TestCallToolRepeatsArgumentsInHeaders(t *testing.T) {
+func TestCallToolCopiesArgumentsIntoTheHeadersThatTheToolRequires(t *testing.T) {
 	const page1 = `{"tools":[{"name":"other","inputSchema":{}}],"nextCursor":"2"}`
 	const page2 = `{"tools":[{"name":"tool","inputSchema":{"properties":{
 		"region":{"type":"string","x-mcp-header":"Region"},"plain":{"type":"string"},"absent":{"type":"string","x-mcp-header":"Absent"},

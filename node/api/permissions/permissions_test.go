@@ -99,7 +99,7 @@ func TestAgentAccessReportListsToolsWithVerdictsRedactionsAndChecks(t *testing.T
 	}
 }
 
-func TestUpstreamAccessReportIsPaginatedAndNotesUnverifiedGroups(t *testing.T) {
+func TestReportOfWhoMayUseAnUpstreamIsPaginated(t *testing.T) {
 	in := inspect(t, rules("p", raftfsm.PolicyRule{Roles: list{"desk"}, Users: list{"i#u"}, Groups: list{"i#g"}, Tools: list{"hr/*"}}))
 	hr, _ := in.View.Upstream("hr")
 	first, _ := in.At(t.Context(), hr, true, Page{Limit: 2})
@@ -112,7 +112,7 @@ func TestUpstreamAccessReportIsPaginatedAndNotesUnverifiedGroups(t *testing.T) {
 	}
 }
 
-func TestAccessMatrixIsFilteredAndPaginatedAndShowsUnusedPermissions(t *testing.T) {
+func TestAccessMatrixShowsThePermissionsThatMatchTheQuery(t *testing.T) {
 	in := inspect(t, rules("p",
 		raftfsm.PolicyRule{Roles: list{"desk"}, Tools: list{"crm/get"}}, raftfsm.PolicyRule{Agents: list{"B"}, Tools: list{"hr/*", "new/*"}}))
 	calls := map[Pair]uint64{{"A", "crm"}: 2, {"B", "crm"}: 1}

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRulesOfAnUpstreamIncludeCedarRolesAndForbids(t *testing.T) {
+func TestRuleReportListsThePolicyRulesThatCoverAnUpstream(t *testing.T) {
 	trial := rules("trial", raftfsm.PolicyRule{Agents: list{"C"}, Tools: list{"crm/*"}})
 	trial.(*raftfsm.PutPolicy).Policy.Shadow = true
 	in := inspect(t, trial,

@@ -109,7 +109,7 @@ func TestChangeGetsWarningsOnlyAboutResourcesThatItWritesOrBreaks(t *testing.T) 
 	}
 }
 
-func TestOtherResourcesAreRecheckedOnlyIfAChangeRemovesAName(t *testing.T) {
+func TestCheckForDanglingReferencesIsSkippedIfAChangeRemovesNothing(t *testing.T) {
 	const cedar = `permit (principal, action, resource in Label::"tier=1")
 		when { principal in [Agent::"a", Role::"support", Role::"empty", Group::"corp#x"] };`
 	for name, c := range map[string]struct {
@@ -192,7 +192,7 @@ func TestCheckForDanglingReferencesReportsWhenItStopsEarly(t *testing.T) {
 	}
 }
 
-func TestChangeReportsThatIdentityAssertionsLimitServingWhileStale(t *testing.T) {
+func TestAdminIsWarnedThatIdentityAssertionsLimitHowLongACutOffNodeCanServe(t *testing.T) {
 	const hour = 3_600_000
 	upstream := func(u raftfsm.Upstream) raftfsm.Command {
 		u.Name, u.Grant = "crm", raftfsm.GrantNone

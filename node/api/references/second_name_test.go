@@ -27,7 +27,7 @@ func newSharedServer(t *testing.T, seed uint64, upstreams int) raftfsm.View {
 	return apply(t, state, &raftfsm.PutRedaction{Redaction: redaction})
 }
 
-func TestComparingASampleOfDuplicateUpstreamsFindsAllBypassedRestrictions(t *testing.T) {
+func TestOptimizedCheckForDuplicateUpstreamsMatchesTheExhaustiveCheck(t *testing.T) {
 	for seed := range uint64(50) {
 		view := newSharedServer(t, seed, 12)
 		x := newIndex(view)
@@ -44,7 +44,7 @@ func TestComparingASampleOfDuplicateUpstreamsFindsAllBypassedRestrictions(t *tes
 	}
 }
 
-func TestSampleOfDuplicateUpstreamsToCompareStaysSmall(t *testing.T) {
+func TestCheckForDuplicateUpstreamsComparesOnlyAFewOfManySimilarUpstreams(t *testing.T) {
 	x := newIndex(newSharedServer(t, 1, 400))
 	x.secondName(&raftfsm.Upstream{Name: "new", URL: sharedURL})
 	if got := len(x.representatives[ServerOf(sharedURL)]); got != 8 {
@@ -52,7 +52,7 @@ func TestSampleOfDuplicateUpstreamsToCompareStaysSmall(t *testing.T) {
 	}
 }
 
-func TestBypassedEmergencyStopIsReportedBeforeOtherBypassedRestrictions(t *testing.T) {
+func TestDuplicateOfAStoppedUpstreamGetsAWarningAboutTheEmergencyStop(t *testing.T) {
 	state := newState(t)
 	for _, name := range []string{"a", "b", "stopped"} {
 		apply(t, state, &raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: name, URL: sharedURL, Pin: true}})

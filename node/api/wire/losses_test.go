@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestMessagesAboutDestroyedDataMatchThoseOfReleasedVersions(t *testing.T) {
+func TestDataLossMessagesKeepTheWordingOfReleasedVersions(t *testing.T) {
 	for _, c := range []struct {
 		text string
 		loss Loss
@@ -36,7 +36,7 @@ func TestMessagesAboutDestroyedDataMatchThoseOfReleasedVersions(t *testing.T) {
 	}
 }
 
-func TestDataLossMessagesSayPermanentOnlyIfTheLossIsIrreversible(t *testing.T) {
+func TestDataLossMessagesDistinguishRecoverableFromPermanentLosses(t *testing.T) {
 	got := Losses{
 		{Kind: LostConnectedAccount, Count: 2, SetAside: true},
 		{Kind: LostConnectedAccount, Count: 1},

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestReportingTheAuditChainHeadKeepsPastHashesAndClampsTheStartTime(t *testing.T) {
+func TestLeaderSanitizesANodesReportOfItsLatestAuditHash(t *testing.T) {
 	now := time.Now()
 	for claimed, want := range map[int64]int64{-1: 0, 7: 7, 1 << 60: now.UnixMilli()} {
 		c := headReport{AuditHead: raftfsm.AuditHead{Node: "other", StartTime: claimed}}.command("edge", now)

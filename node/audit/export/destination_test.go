@@ -12,8 +12,8 @@ import (
 )
 
 func TestSimilarDestinationsKeepSeparateExportPositions(t *testing.T) {
-	// Each case has two similar destination URLs, and the same two as they are configured later, in one case with new passwords. Each
-	// destination must keep its own export position, even when their order is reversed.
+	// Each case has the URLs of two similar destinations, before and after a reconfiguration. Each destination must keep its own position in
+	// the audit log, even if the passwords or the order of the URLs change.
 	for _, c := range []struct{ first, second, firstLater, secondLater string }{
 		{"u:old@x?tenant=a", "u:old@x?tenant=b", "u:new@x?tenant=a", "u:new@x?tenant=b"},
 		{"x", "x?tenant=b", "x", "x?tenant=b"},

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestListChangeDetectionWaitsALimitedTimeForItsOwnClientsInitialList(t *testing.T) {
+func TestListChangeDetectorWaitsALimitedTimeForTheClientsFirstList(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := &Aggregate{admission: newAdmission(nil)}
 		clients := catalog.New().Clients

@@ -31,7 +31,7 @@ func TestQueuedNotificationsAreBoundedAndExpire(t *testing.T) {
 	})
 }
 
-func TestCancellationDoesNotOvertakeItsRequest(t *testing.T) {
+func TestUpstreamsCancellationIsDeliveredAfterTheRequestThatItCancels(t *testing.T) {
 	r, call := &newOwnSession(new(Client)).router, newOutlet(true)
 	call.requests = []*upstreamRequest{{id: jsontext.Value("7")}}
 	r.routeNotice(&mcp.Message{Method: methodCancelled, CancelID: jsontext.Value("7")}, []byte("cancelled"))

@@ -94,7 +94,7 @@ func TestAnUploadProceedsIfMemoryIsFreedInTime(t *testing.T) {
 	})
 }
 
-func TestOldestResultNeverWaitsForMemory(t *testing.T) {
+func TestOldestToolResultProceedsEvenIfTheMemoryBudgetIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
 		a := b.Payer("agent", "")
@@ -120,7 +120,7 @@ func TestOldestResultNeverWaitsForMemory(t *testing.T) {
 	})
 }
 
-func TestNewCallsAreRefusedBeforeResultsWaitingForMemoryAreDropped(t *testing.T) {
+func TestMemoryBudgetRefusesNewCallsBeforeItDropsWaitingResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := New(testSize)
 		a, other := b.Payer("agent", ""), b.Payer("other", "")

@@ -32,7 +32,7 @@ func parse(t *testing.T, c *Catalog, tools ...string) *content.Page {
 	return page
 }
 
-func TestReplyCacheCountsKeysTowardsItsSizeAndStoresNoCursors(t *testing.T) {
+func TestListCacheUsesAFixedSizePerEmptyPageEvenWithLongCursors(t *testing.T) {
 	const bound = 64 << 10
 	c, req := New(), listRequest("corp#1")
 	c.Replies.cache = lru.New[listKey, cachedList](lru.Limits{Bytes: bound})

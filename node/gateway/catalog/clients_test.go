@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 )
 
-func TestLargeClientRecordsEvictIdleClientsButNotListeningOnes(t *testing.T) {
+func TestFullClientCacheEvictsOnlyClientsWithoutAnOpenStream(t *testing.T) {
 	clients, slot := newClients(), Slot{Method: "tools/list", Upstream: "u"}
 	cell := Cell{Items: Items{Slot: slot, Certainty: Certain}}
 	quiet, listening := ClientKey{Session: "quiet"}, ClientKey{Session: "listening"}

@@ -20,7 +20,7 @@ func TestToolsWithLongNamesAreNotStored(t *testing.T) {
 	}
 }
 
-func TestCachedListDoesNotReplaceANewerDefinition(t *testing.T) {
+func TestCachedToolListDoesNotOverwriteANewerToolDefinition(t *testing.T) {
 	c, req := New(), listRequest("corp#1")
 	c.Tools.Learn(req, parse(t, c, readOnlyTool), 7)
 	c.Tools.Learn(req, parse(t, c, plainTool), 0)

@@ -158,7 +158,7 @@ func FuzzKeyIsMaskedWhateverSurroundsIt(f *testing.F) {
 	})
 }
 
-func TestKeyFromAJSONValueIsMaskedWithoutItsQuotes(t *testing.T) {
+func TestAPIKeyFromAJSONHeaderIsMaskedWithoutBreakingTheResponsesJSON(t *testing.T) {
 	const key = "f871b60d0617be19393bb66e"
 	for _, value := range []string{`{"user": "ada", "key": "KEY"}`, `{"user":"ada","key":"KEY"}`, `["a", "KEY"]`} {
 		got := holding(strings.Replace(value, "KEY", key, 1)).Mask([]byte(`[{"text":"` + key + `"},["` + key + `"]]`))
@@ -231,7 +231,7 @@ func TestSecretAfterAnUnfinishedEscapeIsMasked(t *testing.T) {
 	}
 }
 
-func TestRandomSecretsAreMaskedAcrossReads(t *testing.T) {
+func TestRandomSecretsAreMaskedEvenIfSplitAcrossReads(t *testing.T) {
 	const alphanumeric = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 	alphabets := []string{"0123456789abcdef", alphanumeric, alphanumeric + "-._~+/", alphanumeric + "!\"#$%&'()*+,-./:;<=>?@[\\]^_`{|}~"}
 	surroundings := alphanumeric + " \n{}[]:,%/\"=*"
