@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestClientIDSurvivesAKeyRotation_Long(t *testing.T) {
+func TestRegisteredOAuthClientStillWorksAfterAClusterKeyRotation_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	c := newCallers(t, f)

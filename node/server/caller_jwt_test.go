@@ -145,7 +145,7 @@ func testGroupsFromTokenClaims(c *callers) {
 func testGroupsFromSCIM(c *callers) {
 	n := c.nodes[0]
 	c.provider("corp", c.company, `,"claims":{"groups":"groups"},"provisioning":{"token":"`+provisioningToken+`"}`)
-	// Provisioned groups take precedence over the token's claim.
+	// Alice's token says that she is in the group "staff". That claim counts only until SCIM provisions groups.
 	alice := c.company.access("alice", map[string]any{"groups": []string{"staff"}})
 	c.assertAllowed("notes", alice)
 	group := c.scim(n, http.MethodPost, "/Groups", `{"displayName":"staff","members":[]}`)

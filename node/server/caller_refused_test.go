@@ -108,7 +108,7 @@ func testInvalidSignaturesAreRefused(c *callers) {
 	)
 	c.assertTokenRefused("notes", c.company.Key.Sign(map[string]any{"b64": true}, c.company.claims("alice", nil)), "unsupported parameter b64")
 
-	// A token is refused if its signature comes from another token, or if the identity provider has signed the claims of a gateway token.
+	// Try three forgeries: bob's claims with alice's signature, a damaged signature, and a gateway token signed by the identity provider.
 	other := strings.Split(c.company.access("bob", nil), ".")
 	c.assertTokenRefused("notes", parts[0]+"."+other[1]+"."+parts[2], "its signature is wrong")
 	c.assertTokenRefused("notes", good[:len(good)-4]+"AAAA", "its signature is wrong")

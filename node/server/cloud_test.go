@@ -31,8 +31,8 @@ import (
 var sigV4Header = regexp.MustCompile(`^AWS4-HMAC-SHA256 Credential=(\w+)/(\d{8}/eu-west-1/(\S+)/aws4_request), SignedHeaders=(\S+), ` +
 	`Signature=(\w+)$`)
 
-// signedBy verifies a request's AWS signature, and returns the access key id and the signed headers, or "" if the signature is invalid. In
-// these tests, the secret of the key ID is "secret-of-ID".
+// signedBy verifies a request's AWS signature. It returns the access key id and the signed headers, or empty strings if the signature is
+// invalid. In these tests, a key's secret is "secret-of-" followed by its id.
 func signedBy(r *http.Request, body, service string) (id string, signedHeaders string) {
 	m := sigV4Header.FindStringSubmatch(r.Header.Get("Authorization"))
 	if m == nil || m[3] != service {

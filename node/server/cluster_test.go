@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestHealthyClusterServesOnEveryNode(t *testing.T) {
+func TestEveryNodeOfAHealthyClusterServesCallsAndAdminRequests(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	for _, part := range []struct {
@@ -436,7 +436,7 @@ func testListingClusterMembers(t *testing.T, g group) {
 				t.Fatalf("decode %s: %v", got.body, err)
 			}
 			return len(list.Items) == 4 && !slices.ContainsFunc(list.Items, func(m node) bool {
-				// A node knows whether it is serving calls itself, but only the leader, g.a, knows that of other nodes.
+				// The leader, g.a, knows which nodes are serving calls. Every other node knows only its own state.
 				knows := n == g.a || m.ID == n.ID()
 				return !m.Healthy || m.Leader != (m.ID == "a") || knows != (m.Serving == "yes") || (!knows && m.Serving != "unknown")
 			})

@@ -28,13 +28,13 @@ import (
 //	read secrets                   TestEdgeCannotReadOtherRegionsOrTheVotersSecrets
 //	change resources               TestEdgeCannotAdministerWithoutAToken
 //	approve calls                  TestEdgeCannotApproveARequest and TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion in node/approval
-//	sign assertions                TestEdgeCannotSignOrRedirectAssertions, TestEdgeCannotRequestUnauthorizedTokenExchanges
+//	sign assertions                TestEdgeCannotObtainSignedAssertionsForUnauthorizedCalls, TestEdgeCannotRequestUnauthorizedTokenExchanges
 //	spend daily caps               TestEdgeCannotSpendTheCapsOfOthers
 //	get certificates               TestEdgeJoinsOnlyUnderANameOfItsOwn and TestEdgeCannotChangeItsNameOrURLByARenewal in cluster
-//	give false addresses or tools  TestLeaderTrustsVotersButNotEdges, TestEdgeCannotSignOrRedirectAssertions
+//	give false addresses or tools  TestLeaderTrustsVotersButNotEdges, TestEdgeCannotObtainSignedAssertionsForUnauthorizedCalls
 //	forge revocations or segments  TestEdgeCannotForgeARevocation and TestFollowersAcceptOnlySegmentsSignedByVoters in cluster
 //	disturb elections              TestEdgeWithAHigherTermDeposesNoLeader and TestNonMembersAreRefused in cluster
-//	fill the log                   TestEdgeCannotHaveTokensFetchedWithoutLimit, TestEdgeCannotFillTheLogAndStillCarriesRevocations in cluster
+//	fill the log                   TestEdgeCannotCauseUnlimitedTokenRequests, TestEdgeCannotFillTheLogAndStillCarriesRevocations in cluster
 //	redirect clients               TestEdgeCannotChangeItsNameOrURLByARenewal in cluster, TestForgedNodesAreIgnored in cli/stdio
 //	change the membership          TestEdgeCannotAdministerWithoutAToken, TestEdgeCannotAdmitANodeButCanLeave in cluster
 //	alter audit records            TestEdgeCannotRewriteItsAuditLog
@@ -120,7 +120,7 @@ func TestEdgeCannotAdministerWithoutAToken(t *testing.T) {
 	assertThat(t, "a refusal of the edge's own Raft command", !exists && strings.Contains(text, "not entitled"), text)
 }
 
-func TestEdgeCannotSignOrRedirectAssertions(t *testing.T) {
+func TestEdgeCannotObtainSignedAssertionsForUnauthorizedCalls(t *testing.T) {
 	leader, edge := launchWithEdge(t)
 	leader.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: leader.URL()}})
 	for name, region := range map[string]string{"open": "us", "near": "us", "european": "eu"} {
@@ -154,7 +154,7 @@ func TestEdgeCannotSignOrRedirectAssertions(t *testing.T) {
 	assertThat(t, "the edge to lack the signing key", strings.Contains(fmt.Sprint(err), "does not hold the keyring"), err)
 }
 
-func TestEdgeCannotHaveTokensFetchedWithoutLimit(t *testing.T) {
+func TestEdgeCannotCauseUnlimitedTokenRequests(t *testing.T) {
 	leader, edge := launchWithEdge(t)
 	began := time.Now()
 	requests := leader.withFetchedToken("american", "us")
@@ -220,8 +220,8 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 		t.Errorf("verifying the genuine log = %+v, %v, want a deletion that suits a retention of two days, but not of three", found, err)
 	}
 
-	// The cluster keeps a hash of each audit log for every past hour, which the node cannot replace. Report the genuine hash with a time of
-	// two hours ago, so that the cluster keeps it.
+	// The cluster keeps hourly hashes of each audit log as checkpoints. Create a checkpoint of the genuine log by reporting its hash twice:
+	// dated two hours ago, and dated now.
 	for _, age := range []time.Duration{2 * time.Hour, 0} {
 		leader.apply(&raftfsm.PutAuditHead{
 			Head: raftfsm.AuditHead{Node: edge.ID(), Chain: genuine[:], Time: time.Now().Add(-age).UnixMilli()}, KeepsPast: true,
@@ -240,7 +240,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 	}{
 		{time.Now().Add(-25 * time.Hour), "the log was rewritten"},
 		{time.Now().Add(365 * day), "deleted before their time"},
-		// Verification still fails if the edge takes back the false start time of the previous case.
+		// The edge has just claimed that its log starts in the future. Claiming an early start afterwards must not hide the tampering.
 		{time.Now().Add(-365 * day), "deleted before their time"},
 	} {
 		claim(forged, c.startTime)
@@ -252,7 +252,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 	}
 }
 
-func TestDoctorListsEdgesThatCanPoseAsAnother_Long(t *testing.T) {
+func TestHealthReportWarnsOfAnEdgeThatUsesThePublicHostNameWithoutPermission_Long(t *testing.T) {
 	t.Parallel()
 	leader := launchInRegion(t, "a", "eu")
 	leader.assertAdmin(leader.admin(http.MethodPost, "/v1/join-tokens", `{"role":"voter","sharedName":"gateway.example"}`), 422, "for edges")

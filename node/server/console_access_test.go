@@ -82,7 +82,7 @@ func TestConsoleGivesAccessAndTakesItAway(t *testing.T) {
 	}
 }
 
-func TestConsoleLetsATeamGiveAccessOnlyToTheCallersInItsSpec(t *testing.T) {
+func TestConsoleLetsATeamGiveAccessOnlyToItsAllowedCallers(t *testing.T) {
 	t.Parallel()
 	f, p, owner := newWiki(t)
 	p.apply("Team", "teams/docs", `{"owns":["docs-*","upstream/wiki"],"callers":["group/corp#*"]}`)
@@ -142,7 +142,7 @@ func TestAccessReviewExportListsASCIMUsersNameGroupsAndRoles(t *testing.T) {
 	o.assertPage(review, http.StatusOK, "user,dir#1,,,never,,Zoe,z@dir.example,active,dir#research,auditor,")
 }
 
-func TestConsolePreviewWarnsIfAnotherTokenCreatedThePolicy(t *testing.T) {
+func TestConsoleWarnsBeforeEditingAPolicyCreatedWithAnotherAdminToken(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	pipeline := p.operator(f)
@@ -158,7 +158,7 @@ func TestConsolePreviewWarnsIfAnotherTokenCreatedThePolicy(t *testing.T) {
 	}
 }
 
-func TestLiveUpdatesOfTheUsagePageOmitUsers(t *testing.T) {
+func TestLiveUpdatesOfTheConsoleUsagePageOmitTheTableOfUsers(t *testing.T) {
 	t.Parallel()
 	f, p, o := newWiki(t)
 	p.apply("Policy", "policies/ann", `{"allow":[{"users":["corp#ann"],"tools":["wiki/*"]}]}`)

@@ -72,7 +72,7 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 	owner, member := p.operator(f), p.operator(f)
 	owner.post("signin", "token="+f.owner)
 	token := regexp.MustCompile(`spa_\w+`).FindString(owner.post("settings", "role=team&team=finance").text)
-	// The sign-in succeeds. The 403 comes from the keys page, to which the browser is redirected and which a team may not see.
+	// The sign-in succeeds, and redirects to the keys page. A team may not see that page, so the status is 403.
 	member.assertPage(member.post("signin", "token="+token), http.StatusForbidden, "team <b>finance</b>")
 	member.assertPage(member.post("agents", "name=finance-bot"), http.StatusOK, "<h1>Agent finance-bot")
 	member.assertPage(member.post("agents/token", "name=finance-bot"), http.StatusOK, "spt_")

@@ -95,7 +95,7 @@ func TestConsoleSetsUpSignIn(t *testing.T) {
 	viewer.assertPage(viewer.post("providers/test", form.Encode()), http.StatusForbidden, "needs the role security")
 }
 
-func TestConsolePreselectsClientRegistrationOnlyWhileNoProviderExists(t *testing.T) {
+func TestConsolePreselectsOAuthClientRegistrationOnlyForTheFirstIdentityProvider(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := &people{t: t, nodes: []*fixture{f}, idp: oauthtest.NewProvider(t, publicAddress+"/callback")}

@@ -61,7 +61,7 @@ type way struct {
 	name string
 	// report tells a node that the user has left the company, and returns once the node has responded.
 	report func(*callers, *fixture, *leaver)
-	// reinstate lets the user sign in again. It is nil if this kind of report does not block sign-ins.
+	// reinstate lets the user sign in again. It is nil if this deprovisioning method does not block sign-ins.
 	reinstate func(*callers, *fixture, *leaver)
 }
 

@@ -111,9 +111,8 @@ func testSignOutAtTheProvider(c *callers) {
 	c.provider("corp", c.company, spec)
 }
 
-// testRefusedSignInRefresh has the identity provider refuse to refresh a sign-in that lacks the scope offline_access. That happens
-// after any ordinary logout, so the user's tokens must keep working. Only calls that exchange the sign-in for an upstream token ask
-// the user to sign in again.
+// testRefusedSignInRefresh simulates an ordinary logout at the identity provider, which then refuses to refresh a sign-in without the scope
+// offline_access. The user's tokens must keep working. Only calls that need a token exchange must ask for a new sign-in.
 func testRefusedSignInRefresh(c *callers) {
 	c.company.Lock()
 	c.company.Scope = "openid"

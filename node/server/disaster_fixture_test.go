@@ -30,7 +30,7 @@ type drill struct {
 	// These three users are named for what they do after the backup: one refreshes tokens, one does nothing, and one leaves the company.
 	busy, idle, gone *leaver
 	tokens           map[*leaver]string
-	// The browser, the editor (an MCP client) and the editor's tokens all belong to the user in the field busy.
+	// This browser, the MCP client (editor) and its tokens belong to the user who stays active after the backup.
 	browser     *browser
 	editor      *app
 	editorToken string

@@ -14,8 +14,10 @@ func TestDisasterRecoveryKeepsAccountsAndBlocksDepartedUsers_Long(t *testing.T) 
 	t.Parallel()
 	for name, c := range map[string]struct {
 		procedure func(*drill) []wire.AccountSurvival
-		// These fields count accounts with single-use refresh tokens: how many the procedure reports as lost, how many of the two remaining
-		// users' accounts still work, and how many work after the operator has told the gateway to try the old refresh tokens.
+		// These fields count connected accounts whose refresh tokens work only once:
+		//   - announced: those that the recovery reports as lost.
+		//   - survive: those of the two remaining users that still work.
+		//   - afterChoice: those that work after the operator tells the gateway to try the old refresh tokens.
 		announced, survive, afterChoice int
 		isStateCurrent                  bool
 	}{

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// Every way in which others can end a caller's access is tested against every kind of open request.
+// The test opens every kind of long-running request, and then takes the caller's access away, in a different way in each subtest.
 func TestLosingAccessCancelsOpenRequests_Long(t *testing.T) {
 	t.Parallel()
 	both := func(f *fixture, change func(u raftfsm.Upstream)) {
@@ -134,7 +134,7 @@ func TestDeletingASessionEndsOnlyItsStreams(t *testing.T) {
 	}
 }
 
-func TestDeletingAnAggregateSessionEndsOnlyItsStreams(t *testing.T) {
+func TestDeletingASessionAtTheAggregateEndpointClosesItsStream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("new", newStreamingUpstream(t, onlyModernEra).URL)
@@ -149,7 +149,7 @@ func TestDeletingAnAggregateSessionEndsOnlyItsStreams(t *testing.T) {
 	s.rest()
 }
 
-func TestReplacedAgentsAndCredentialsInheritNoSessionsOrCachedLists(t *testing.T) {
+func TestSessionsAndCachedListsAreNotReusedAfterAnAgentOrCredentialIsReplaced(t *testing.T) {
 	t.Parallel()
 	const user = "corp#ann"
 	ways := map[string]func(f *fixture){

@@ -17,7 +17,7 @@ import (
 	"github.com/modelcontextprotocol/go-sdk/mcp"
 )
 
-// onlyModern puts a proxy in front of an MCP server that refuses every revision but 2026-07-28, and returns the proxy's URL.
+// onlyModern starts a proxy for an MCP server, and returns the proxy's URL. The proxy refuses every MCP revision but 2026-07-28.
 func onlyModern(t *testing.T, url string) string {
 	t.Helper()
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -8,8 +8,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A view is a user interface that a server offers through the extension MCP Apps. At /mcp, its URI must keep the scheme ui://, and it must
-// be able to call its server's tools without the upstream prefix in their names.
+// With the extension MCP Apps, a server offers a user interface at a ui:// URI. The merged endpoint /mcp must keep that scheme. It must
+// also accept tool names without an upstream prefix, because the user interface does not know the prefix.
 func TestMCPAppsCanLoadTheirUIAndCallToolsAtTheAggregateEndpoint(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
@@ -44,7 +44,7 @@ func TestMCPAppsCanLoadTheirUIAndCallToolsAtTheAggregateEndpoint(t *testing.T) {
 		strings.Contains(body, `"uri":"ui://charts+charts/view.html","text":"done"`), body)
 }
 
-func TestSkillsAreAuthorizedLikeResources(t *testing.T) {
+func TestPoliciesOnMCPResourcesAlsoApplyToSkills(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	const entry = `{"uri":"skill://sell/SKILL.md","frontmatter":{"name":"sell"},"resources":[{"uri":"skill://sell/prices.md"}]}`
@@ -75,7 +75,7 @@ func TestSkillsAreAuthorizedLikeResources(t *testing.T) {
 	}
 }
 
-func TestPassedHeadersReachUpstreamsAndPoliciesAndPartitionCachedLists(t *testing.T) {
+func TestToolListsAndPolicyDecisionsCanDependOnAForwardedClientHeader(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	for name, eras := range map[string]string{"new": onlyModernEra, "old": onlyLegacyEra} {

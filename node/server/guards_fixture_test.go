@@ -28,8 +28,8 @@ const (
 	payee   = "ann@corp.example" // a sensitive value that every call contains
 	groupID = "0a21f0f2-0000-4000-8000-000000000001"
 
-	// These are the names of the identity providers that send security events, provision users by SCIM, and provision groups too. The default
-	// provider, "corp", does none of that.
+	// These are the names of three identity providers. The first sends security events, the second provisions users by SCIM, and the third
+	// provisions both users and groups.
 	withEvents, withUsers, withGroups = "events", "users", "groups"
 )
 
@@ -128,7 +128,7 @@ type scene struct {
 	name, agent, upstream string
 	agentLimits           string
 	server                *scriptedUpstream
-	grant                 raftfsm.Grant // the grant of the upstream's credential, if it has one
+	grant                 raftfsm.Grant // how the gateway gets the upstream's credential, if it needs one
 	region                string
 	pin                   bool
 	perDay                int
@@ -145,7 +145,7 @@ type scene struct {
 	session  string
 	account  string // the value of the call's argument "account"
 
-	providerToken atomic.Pointer[string] // the user's token from the identity provider, which the client sends or has exchanged
+	providerToken atomic.Pointer[string] // the token that the identity provider issued to the user
 	toolVersion   atomic.Int64
 	received      atomic.Pointer[string]
 }
@@ -200,7 +200,7 @@ func document(kind, name, spec string) string {
 	return fmt.Sprintf(`{"apiVersion":"sallyport/v1","kind":%q,"metadata":{"name":%q},"spec":%s}`, kind, name, spec)
 }
 
-// add queues a resource for the next applyDeclared. Its name is outside the team's prefix, so the team cannot change it.
+// add queues a resource, which applyDeclared later writes. No team owns the resource, so no team can change it.
 func (s *scene) add(kind, suffix, spec string, values ...any) {
 	s.documents = append(s.documents, document(kind, s.name+"-"+suffix, fmt.Sprintf(spec, values...)))
 }
@@ -289,7 +289,7 @@ func (s *scene) setUp() {
 	}
 }
 
-// signIn records a user who got a refresh token yesterday, and has signed in again just now.
+// signIn stores the test case's user, with a browser session that has just begun and a refresh token from yesterday.
 func (s *scene) signIn() {
 	now, then, id := time.Now().UnixMilli(), s.yesterday, s.provider+"#"+s.name
 	s.user = raftfsm.User{ID: id, IdP: s.provider, Subject: s.name, LoginTime: now, Groups: []string{groupID}, GroupsTime: now}
@@ -425,7 +425,7 @@ type guard struct {
 	name    string
 	declare func(*scene) // adds the resources that configure the access control
 	impose  func(*scene) // acts after the client has connected, for example by revoking its agent
-	provoke func(*scene) // creates the situation that the access control must stop; also runs in the unguarded case
+	provoke func(*scene) // creates the situation to be stopped; runs both with and without the access control
 	holds   func(callOutcome) bool
 }
 

@@ -130,7 +130,7 @@ func places() []circumstance {
 }
 
 var (
-	// noPause skips the check for users who have left. A valid token from the identity provider proves that its user has not.
+	// noPause skips the access control that blocks former employees. A user with a valid token from the identity provider counts as employed.
 	noPause = []string{"leaver"}
 	// noAgent skips the revocation of the agent. A user who signs in with their own MCP client has no agent that could be revoked.
 	noAgent = []string{"revoked agent"}
@@ -196,8 +196,8 @@ func teamRules() []circumstance {
 			`{"upstreams":["UP"],"of":"arguments","fields":["$.account"],"action":"remove"}`),
 		team("a team joins the argument", disguised, "Redaction", `{"upstreams":["UP"],"of":"arguments","classes":["card"],"action":"remove"}`),
 		team("a team removes part of the result", "payroll", "Redaction", `{"upstreams":["UP"],"fields":["$.id"],"action":"remove"}`),
-		// A team registers the same server under a second name, to escape the rules on the first. Tool pinning and the daily cap are skipped,
-		// because they are the team's own settings, which it may leave out.
+		// A team adds the same server under a second name, to bypass the rules for the first name. Tool pinning and the daily cap are not tested
+		// here, because the team is free to turn them off.
 		{name: "a team declares a second name", without: []string{"pin", "cap"}, react: func(s *scene) {
 			second := s.upstream + "-copy"
 			policy := fmt.Sprintf(`{"allow":[{"agents":[%q],"tools":["%s/*"]}]}`, s.agent, second)

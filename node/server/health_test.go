@@ -69,7 +69,7 @@ type breakage struct {
 }
 
 // The test is not parallel, because it sets the environment variables of Vault and OpenTelemetry.
-func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
+func TestHealthConditionsAppearWhenADependencyBreaksAndClearAfterItsRepair_Long(t *testing.T) {
 	vault := vaulttest.New()
 	t.Cleanup(vault.Close)
 	vault.Configure(t.Setenv)
@@ -206,7 +206,7 @@ func TestHealthConditionsAppearAndClearWithoutTraffic_Long(t *testing.T) {
 			}
 			return c.node.hasCondition(c.condition, c.state)
 		})
-		// A health check must not clear a condition before the repair. The disk is exempt, because the node refills its reserve file itself.
+		// The problem must still be reported after another health check. The simulated full disk is an exception, because it repairs itself.
 		if c.node.recheck(); !c.node.condition(c.condition).NeedsAttention() && c.condition != "disk" {
 			t.Errorf("%s is %+v after a check, want it to need attention until the repair", c.condition, c.node.condition(c.condition))
 		}

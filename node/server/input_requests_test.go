@@ -13,7 +13,7 @@ import (
 )
 
 // The upstream answers the first attempt with "Session not found". When the gateway retries in a new session, the upstream asks for input.
-func TestCallRetriedInANewSessionCanAskForInputAndSendsNoCancellation(t *testing.T) {
+func TestUpstreamCanAskForInputAfterACallIsRetriedInANewSession(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	var gone atomic.Bool

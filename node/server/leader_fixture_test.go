@@ -56,7 +56,7 @@ func (f *fixture) leader() (leader *Node) {
 	f.t.Helper()
 	f.waitFor("a leader", func() bool {
 		for _, n := range f.members() {
-			// Leads alone is not enough, because it stays true for a moment after the node has lost the Raft leadership.
+			// Check the leader's id too, because the method Leads still returns true for a moment after the node has lost the leadership.
 			if n.cluster.Leads() && n.cluster.Leader() == n.ID() {
 				leader = n
 			}

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestLogoutIsConfirmedOnlyOnceAnUnreachableNodeMustHaveStoppedServing_Long(t *testing.T) {
+func TestLogoutWaitsUntilAnUnreachableNodeCanNoLongerServeCalls_Long(t *testing.T) {
 	t.Parallel()
 	a := launch(t)
 	e := a.join("e", raftfsm.RoleEdge, "eu")

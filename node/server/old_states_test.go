@@ -15,7 +15,7 @@ import (
 func TestNoNodeKeepsAnOldStateInMemory_Long(t *testing.T) {
 	t.Parallel()
 	a := launchInRegion(t, "a", "eu")
-	// The test later removes this record, and expects it to be garbage-collected. No cache refers to it, so only an old state can keep it.
+	// The test later deletes this record. If it is not garbage-collected then, something still refers to an old snapshot of the state.
 	marker := raftfsm.Used{ID: "marker", ExpireTime: time.Now().Add(time.Hour).UnixMilli()}
 	a.apply(&raftfsm.UseOnce{Time: time.Now().UnixMilli(), Used: marker})
 	// Restart, so that every background task starts from a state that contains the marker record.

@@ -72,6 +72,7 @@ POST /join                         anyone        64  unlimited
 POST /role                         anyone        64  unlimited
 `
 
+// Every node-to-node route must have the permissions and limits that routesBetweenNodes lists.
 func TestRoutesBetweenNodes(t *testing.T) {
 	t.Parallel()
 	leader := launch(t)

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// The tool is first stored without its description, as early releases did. The description is added later, and changes are detected.
+// Early releases stored pinned tools without their descriptions. The node must fill in the description, and then detect changes to it.
 func TestPinnedToolsGainDescriptionsAfterAnUpgrade_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestProviderTokensAndDelegatedTokensAreExchangedOnEveryNode_Long(t *testing.T) {
+func TestEveryNodeExchangesTheCallersTokenForAnUpstreamToken_Long(t *testing.T) {
 	leader, edge := launchWithEdge(t)
 	x := newTenant(t, onlyModernEra, leader, edge)
 	chat, helper := x.newPlatform("chat"), x.newPlatform("helper")
@@ -57,7 +57,7 @@ func TestCallersTokenIsNotExchangedUnlessTheUpstreamIsConfiguredForIt(t *testing
 	assertThat(t, "only a token that covers files to embed the user's", len(narrow)+len(token) < len(wide), len(narrow), len(wide))
 }
 
-func TestDelegatedTokenObtainedWithAnIDTokenIsNotExchangedForAnUpstreamToken(t *testing.T) {
+func TestAgentThatHasOnlyAUsersIDTokenGetsNoUpstreamToken(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
 	x.assertAnswers("files", x.traded(x.newPlatform("chat"), x.company.idToken("bob", nil), ""), http.StatusOK, "has to sign in")
 	assertThat(t, "no exchange", len(x.exchanged()) == 0, x.exchanged())
@@ -193,7 +193,7 @@ func TestExpiryAndRevocationEndTheUseOfAnExchangedToken_Long(t *testing.T) {
 		x.assertReaches("files", token, c.user)
 		method := "tools/call"
 		if c.name == "expiry" {
-			// A running tool call may finish after its token expires, so the case "expiry" uses a method that is cut off.
+			// A token's expiry does not interrupt a running tools/call, so use prompts/get, which it does interrupt.
 			method = "prompts/get"
 		}
 		s := n.stream(x.rt, n.message("files", "1", method, `"name":"slow"`, "Mcp-Name", "slow", "Authorization", "Bearer "+token))
@@ -207,7 +207,7 @@ func TestExpiryAndRevocationEndTheUseOfAnExchangedToken_Long(t *testing.T) {
 		http.StatusNotFound, "sallyport revoke user")
 }
 
-func TestTokensIssuedBeforeACredentialRevocationStayRefusedAfterANewSignIn(t *testing.T) {
+func TestSigningInAgainDoesNotReviveTokensFromBeforeARevocation(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	x.browse().open("/login?idp=corp")
 	stored := x.token("corp#alice").Token
@@ -224,7 +224,7 @@ func TestTokensIssuedBeforeACredentialRevocationStayRefusedAfterANewSignIn(t *te
 	x.assertAnswers("files", older, http.StatusUnauthorized, "revoked")
 }
 
-func TestExchangeIsRepeatedWhenTheUpstreamsTokenIsNoLongerValid(t *testing.T) {
+func TestTokenExchangeIsRepeatedWhenTheUpstreamRejectsTheCachedToken(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyModernEra)
 	x.with(func() { x.lifetime = 0 })
 	token := x.userToken("bob", nil)
@@ -244,7 +244,7 @@ func TestExchangeIsRepeatedWhenTheUpstreamsTokenIsNoLongerValid(t *testing.T) {
 	assertThat(t, "no exchange for each refused call", len(x.exchanged()) < calls/2, len(x.exchanged()))
 }
 
-func TestSessionAtTheUpstreamOutlivesTheCallersToken(t *testing.T) {
+func TestUpstreamSessionIsReusedWhenTheCallerSendsANewToken(t *testing.T) {
 	x, _ := withPresentedTokens(t, onlyLegacyEra)
 	x.assertReaches("files", x.userToken("bob", nil), "bob")
 	x.with(func() { clear(x.results) })
@@ -252,7 +252,7 @@ func TestSessionAtTheUpstreamOutlivesTheCallersToken(t *testing.T) {
 	assertThat(t, "one session", len(x.files.got("initialize")) == 1, len(x.files.got("initialize")))
 }
 
-func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
+func TestEachTokenOfAUserGetsItsOwnToolListFromALegacyUpstream(t *testing.T) {
 	t.Parallel()
 	n := launch(t)
 	x := newTenant(t, onlyLegacyEra, n)
@@ -288,8 +288,8 @@ func TestTwoTokensOfOneUserGetSeparateListsAtALegacyServer(t *testing.T) {
 func TestDelegatedTokenIsExchangedOnlyWhileTheUsersOriginalTokenIsValid(t *testing.T) {
 	x, n := withPresentedTokens(t, onlyModernEra)
 	chat := x.newPlatform("chat")
-	// Store the user first. Without that record, any change to the identity provider would invalidate the agent's delegated token as a whole,
-	// and the test would not reach the check of the user's original token.
+	// Store bob's user record, so that the agent's token for bob stays valid when the test edits the identity
+	// provider. The edits must affect only bob's own token.
 	n.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#bob", IdP: "corp", Subject: "bob"}})
 	for _, c := range []struct {
 		provider      string // JSON members of the identity provider's spec, applied after the delegated token is issued
@@ -297,7 +297,7 @@ func TestDelegatedTokenIsExchangedOnlyWhileTheUsersOriginalTokenIsValid(t *testi
 		status        int
 		says          string
 	}{
-		// With a different claim as the user id, the original token no longer names the same user.
+		// The user id is now read from the claim "uti", so bob's token no longer identifies bob.
 		{`,"audiences":["sallyport"],"claims":{"user":"uti"}`, nil, http.StatusUnauthorized, "trade a new one"},
 		{`,"audiences":["another"]`, nil, http.StatusUnauthorized, "trade a new one"},
 		{`,"audiences":["sallyport"],"introspect":true`, map[string]any{"active": false}, http.StatusUnauthorized, "trade a new one"},

@@ -74,7 +74,7 @@ func TestIdleClientConnectionIsClosedAfterTheConfiguredTimeout(t *testing.T) {
 	}
 }
 
-func TestForwardedHeaderNamesTheClient(t *testing.T) {
+func TestClientAddressIsParsedFromTheForwardedHeader(t *testing.T) {
 	t.Parallel()
 	p, err := newProxies(config.Node{TrustedProxies: "10.0.0.0/8", ProxyHeader: "forwarded"})
 	if err != nil {

@@ -31,7 +31,7 @@ func TestRecordsReadForOneUserDoNotGrowWithTheNumberOfUsers_Long(t *testing.T) {
 	for _, event := range events {
 		before, after := few[event.name], w.measure(event)
 		for run := 1; run < maxRuns && len(after.above(before, tolerance)) > 0; run++ {
-			// Measure again with a new user, because each repetition adds to the records of the previous one.
+			// Measure again with a new user, because repeating an action for the same user adds to that user's records.
 			w.next = nil
 			after = after.least(w.measure(event))
 		}
@@ -109,7 +109,7 @@ func (w *workforce) measure(event personalEvent) tableReads {
 	event.run(w.next)
 	reads := w.reads()
 	if strings.HasSuffix(event.name, "/problems") {
-		// Ignore the credentials table here. This request runs health checks, which scan that table every time unless it has over 1,000 records.
+		// Ignore reads of the credentials table. This request runs health checks, which scan the whole table while it is small.
 		delete(reads, "credentials")
 	}
 	return reads
@@ -217,7 +217,7 @@ func adminEvents() []personalEvent {
 	events := []personalEvent{{"issuing and rotating a token", func(e *colleague) {
 		e.waitForWrite(e.node.admin(http.MethodPost, "/v1/tokens/"+e.token(e.user()).ID+"/rotate", "{}"))
 	}}}
-	// The paging cursor "~" sorts after all ids, so those requests get an empty page and should read almost no records.
+	// The paths with after=~ ask for a page beyond the last id, so they should read almost no records.
 	for _, path := range []string{
 		"users/$user", "users/$name@corp.example/problems", "tokens?user=$user", "credentials?user=$user", "approvals?user=$user",
 		"access?user=$user", "audit?token=$token&limit=1", "credentials?upstream=notes", "reach?of=users&limit=1", "tokens?agent=$name",
@@ -230,7 +230,7 @@ func adminEvents() []personalEvent {
 	return events
 }
 
-// departures returns the actions that take away some of a user's access, so that the next measurement needs a new user.
+// departures returns the actions that take access away from a user. After each of them, the test continues with a new user.
 func departures() []personalEvent {
 	presses := func(button string) func(*colleague) {
 		return func(e *colleague) {

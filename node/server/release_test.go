@@ -73,7 +73,7 @@ func (r release) read(t *testing.T, file string) string {
 }
 
 // The current code must start from the data directory of each earlier release, and give the API responses that the release gave.
-func TestNodeOpensReleasedDataDirectory(t *testing.T) {
+func TestNodeStartsFromTheDataDirectoryOfEveryReleasedVersion(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, r release) {
 		dir := t.TempDir()
 		unpack(t, r.path("data.tar.gz"), dir)
@@ -96,7 +96,7 @@ func TestNodeOpensReleasedDataDirectory(t *testing.T) {
 }
 
 // A backup from each earlier release is restored into a new cluster, which must then have its resources and working credentials.
-func TestNodeRestoresReleasedBackup(t *testing.T) {
+func TestNodeRestoresABackupFromEveryReleasedVersion(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, r release) {
 		n := unwire(t, r, t.TempDir(), true)
 		var body bytes.Buffer
@@ -117,7 +117,7 @@ func TestNodeRestoresReleasedBackup(t *testing.T) {
 }
 
 // The OpenAPI document must still have every path, method and field of each earlier release. Only descriptive texts may change.
-func TestReleasedAPIIsStillServed(t *testing.T) {
+func TestAdminAPIStaysCompatibleWithEveryReleasedVersion(t *testing.T) {
 	forEachRelease(t, func(t *testing.T, r release) {
 		n := unwire(t, r, t.TempDir(), true)
 		n.assertResponseIncludes(t, "", "/v1/openapi.json", r.read(t, "openapi.json"), "description", "summary", "title", "version")
@@ -268,8 +268,8 @@ func decoded(t *testing.T, text []byte) (value any) {
 	return value
 }
 
-// missing compares an old JSON value (was) with the current one (is), and describes each part that has been lost. It ignores the order of
-// lists, and the values of the members that the last argument names.
+// missing lists the parts of an old JSON value that the current value lacks or has changed. The order of arrays does not matter. The last
+// argument names the members whose values may change.
 func missing(was, is any, at string, free []string) (lines []string) {
 	switch was := was.(type) {
 	case map[string]any:

@@ -121,7 +121,7 @@ func TestRunningCallsAreCancelledWhenTheirSelfIssuedTokenLosesAccess(t *testing.
 	}
 }
 
-func TestOperatorsCanSeeAndLimitButNotRotateSelfIssuedTokens(t *testing.T) {
+func TestOperatorsCanManageButNotRotateTokensThatUsersCreated(t *testing.T) {
 	t.Parallel()
 	n, c := newSelfService(t)
 	own := c.createOwnToken("alice")

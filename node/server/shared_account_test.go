@@ -144,7 +144,7 @@ func TestUnansweredRefreshOfASharedAccountIsReportedBeforeCallsFail(t *testing.T
 	s.node.waitFor("the condition to clear", func() bool { return s.node.hasCondition("credential/crm", health.OK) })
 }
 
-func TestSharedAccountIsReportedAsRejectedAndThenAsRevoked(t *testing.T) {
+func TestHealthReportShowsARejectedOrRevokedSharedAccount(t *testing.T) {
 	t.Parallel()
 	s := newSharedAccount(t, launch(t))
 	s.share(s.signIn("alice"), "robot")

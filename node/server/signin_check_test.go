@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestGoogleStyleSignInIsCheckedHourlyAndUpdatesGroups(t *testing.T) {
+func TestSignInAtAGoogleLikeProviderIsRefreshedEveryHour(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	c := newCallers(t, f)
@@ -35,16 +35,15 @@ func TestGoogleStyleSignInIsCheckedHourlyAndUpdatesGroups(t *testing.T) {
 	}
 	wantCheckWithinAnHour()
 
-	// Once an upstream uses token exchange, every sign-in replaces the user's stored tokens. If the new sign-in brings no refresh token, the
-	// gateway must keep the old one, so that it can still check the user hourly.
+	// Add an upstream that uses token exchange, so that every sign-in replaces the user's stored tokens. Then sign in without getting a
+	// refresh token. The gateway must keep the old one for its hourly refresh.
 	c.apply("Upstream", "upstreams/graph", `{"url":"`+c.notes.URL+`","credential":{"grant":"token_exchange","tokenURL":"`+
 		c.notes.URL+`/token","clientID":"gateway","clientSecret":"secret"}}`)
 	c.company.setTokenLifetime(86400, false)
 	c.browse().open("/login")
 	signIn := wantCheckWithinAnHour()
 
-	// This identity provider returns no ID token for a refresh. The refresh therefore does not confirm the user's groups, which must
-	// keep the time of the sign-in.
+	// Refresh the sign-in. The response has no ID token and thus no groups, so the timestamp of the user's groups must not change.
 	c.company.setTokenLifetime(86400, true)
 	f.apply(&raftfsm.RequestRefresh{Time: time.Now().UnixMilli(), Credential: signIn.ID, Generation: signIn.Generation})
 	var user *raftfsm.User

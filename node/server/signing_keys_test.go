@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRemovingAVoterReplacesTheKeyOfAccessTokens_Long(t *testing.T) {
+func TestRemovingAVoterRotatesTheKeyThatSignsAccessTokens_Long(t *testing.T) {
 	t.Parallel()
 	lead := launchInRegion(t, "a", "eu")
 	c := newCallers(t, lead, lead.join("e", raftfsm.RoleEdge, "eu"))

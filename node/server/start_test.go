@@ -64,7 +64,7 @@ func TestStartReportsAllPortClashesAtOnce(t *testing.T) {
 }
 
 // A node announces its gossip address early, but starts gossip only once it has its keys. No other program may take the port meanwhile.
-func TestChosenGossipPortIsHeldUntilGossipStarts(t *testing.T) {
+func TestNodeReservesItsGossipPortUntilGossipStarts(t *testing.T) {
 	t.Parallel()
 	n := &Node{cfg: testConfig(t.TempDir()), log: slog.New(slog.DiscardHandler)}
 	defer func() { assertSucceeds(t, n.abandon()) }()

@@ -22,7 +22,7 @@ func (a rpcResponse) task(t *testing.T, raw json.RawMessage) (shown shownTask) {
 	return shown
 }
 
-func TestTasksBelongToTheirCallerAndAreAuthorizedAndRedacted(t *testing.T) {
+func TestAccessControlsApplyToMCPTasks(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newTaskUpstream(t)

@@ -68,7 +68,7 @@ func (f *fixture) assertListChangeNotified(at string, change func()) {
 	f.t.Error("no change was heard at " + at)
 }
 
-func TestToolsetsSelectAndRenameItems(t *testing.T) {
+func TestToolsetServesOnlyItsSelectedToolsUnderTheirConfiguredNames(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("shop", newScriptedUpstream(t, onlyModernEra, serveShop).URL)
@@ -215,7 +215,8 @@ func testTokenIsLimitedToItsToolset(c *callers) {
 	}
 }
 
-func TestToolSearchCountsOnceAgainstRateLimitsAndOffersToConnectAccounts(t *testing.T) {
+// The agent may make two calls a minute. It searches once, and then calls a tool from the result, which offers to connect an account.
+func TestToolSearchAcrossUpstreamsCountsAsOneCallAgainstTheRateLimit(t *testing.T) {
 	t.Parallel()
 	const long = "a-calendar-with-a-long-name"
 	f, url := launch(t), newScriptedUpstream(t, onlyModernEra, serveShop).URL

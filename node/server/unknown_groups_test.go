@@ -103,7 +103,7 @@ func TestExpiredGroupsMakeAnMCPClientSignInAgain(t *testing.T) {
 	}
 }
 
-func TestExpiredGroupsCauseNoSignInIfNoDecisionDependsOnThem(t *testing.T) {
+func TestExpiredGroupMembershipsRequireNoSignInIfAccessDoesNotDependOnThem(t *testing.T) {
 	t.Parallel()
 	g := newGroupsFixture(t)
 	g.setPolicy(staffMayUseNotes + usersMayUseNotes)
@@ -137,7 +137,7 @@ func TestMissingGroupsClaimIsExplainedInsteadOfCausingASignInLoop(t *testing.T) 
 	g.assertAllowed("notes", g.access)
 }
 
-func TestGatewayTokenWithExpiredGroupsGetsASignInLink(t *testing.T) {
+func TestAgentGetsASignInLinkWhenItsUsersGroupMembershipsHaveExpired(t *testing.T) {
 	t.Parallel()
 	g := newGroupsFixture(t)
 	token := g.token("corp#alice").Token

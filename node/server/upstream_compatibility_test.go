@@ -446,7 +446,7 @@ func TestWhoAmIDescribesTheCallersAccess(t *testing.T) {
 	}
 }
 
-func TestRefusalsBecomeFailedToolCallsIfConfigured(t *testing.T) {
+func TestAgentCanBeConfiguredToReceivePolicyDenialsAsToolResults(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	f.upstream("u", newScriptedUpstream(t, onlyModernEra, serveSuccess).URL)

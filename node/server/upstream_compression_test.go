@@ -9,7 +9,7 @@ import (
 )
 
 // The test is not parallel, because its large messages would keep the voters of other tests from sending heartbeats.
-func TestCompressedUpstreamResponsesAreMaskedAndLimited(t *testing.T) {
+func TestSecretMaskingAndSizeLimitsApplyToCompressedUpstreamResponses(t *testing.T) {
 	f := launch(t)
 	const key, isJSON, isEvents = "key0f9a8b7c6d5e4", "application/json", "text/event-stream"
 	result := func(text string) string {

@@ -231,7 +231,7 @@ func TestCallEndsEvenIfTheUpstreamKeepsItsResponseOpen(t *testing.T) {
 }
 
 // In MCP 2026-07-28, a server asks for input in a call's result, and may not send requests of its own. The client must not see one.
-func TestServerRequestsAreNotForwardedInAnMCPRevisionThatForbidsThem(t *testing.T) {
+func TestRequestsFromAModernUpstreamAreNotForwardedToTheClient(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {

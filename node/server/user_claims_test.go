@@ -41,7 +41,7 @@ func TestClaimsChallengesReachTheUser_Long(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-func TestRefusedOnBehalfGrantPromptsASignIn_Long(t *testing.T) {
+func TestUserIsAskedToSignInAgainWhenATokenExchangeRequiresMFA_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
@@ -74,8 +74,8 @@ func TestRefusedOnBehalfGrantPromptsASignIn_Long(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-// If the authorization server keeps withholding a scope, the user is asked to reconnect only twice, and then gets an error. That count is
-// reset when the user connects without being asked for the scope.
+// The authorization server never grants the scope "write". The user is asked for it twice, and then gets an error. After the user
+// reconnects on their own, the gateway may ask again.
 func TestUngrantedScopeIsRequestedOnlyTwice(t *testing.T) {
 	t.Parallel()
 	f := launch(t)

@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
-func TestUsersConnectUpstreamsAtAnyNode_Long(t *testing.T) {
+func TestUsersCanConnectTheirAccountsThroughAnyNode_Long(t *testing.T) {
 	t.Parallel()
 	g := newGroup(t)
 	p := newPeople(t, onlyModernEra, g.all()...)
@@ -46,7 +46,7 @@ func testConnectingThroughAnyNode(t *testing.T, p *people, g group) {
 	alice := p.token("corp#alice")
 	link := p.assertAskedToConnect(alice)
 	b := newBrowser(t, p.idp, g.b)
-	// Send the browser to one Raft follower and its OAuth callback to another, to show that neither has to reach the leader directly.
+	// The OAuth flow starts at one Raft follower and finishes at another. The browser never contacts the leader.
 	b.to = func(path string) *fixture {
 		if strings.HasPrefix(path, "/callback") {
 			return g.c
@@ -237,7 +237,7 @@ func TestConnectPageRequiresAnAgentThatMayActForTheUser(t *testing.T) {
 	b.assertPage(b.open("/connect/crm"), http.StatusOK, "Connect crm")
 }
 
-func TestConnectPageConsidersTheRolesOfEachAgent(t *testing.T) {
+func TestConnectPageOffersAnUpstreamOnlyIfSomeAgentsRolePermitsIt(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -276,7 +276,7 @@ func TestUserCanFindAndConnectAServerThatPolicyAllowsOnlyFromTheirNetwork(t *tes
 	p.assertServed(alice.Token)
 }
 
-func TestConnectLinkAdmitsAUserWhoseGroupIsOnlyInTheAccessToken(t *testing.T) {
+func TestUserCanConnectAnAccountWhenOnlyTheirAccessTokenNamesTheRequiredGroup(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

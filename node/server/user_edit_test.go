@@ -133,7 +133,7 @@ func TestAccountNeedsANewSignInAfterAnIssuerChangeIsUndone(t *testing.T) {
 	e.assertAccountWorks()
 }
 
-func TestKeepAccountsPreservesAnAccountWhenTheUpstreamURLChanges(t *testing.T) {
+func TestOptionKeepAccountsPreservesConnectedAccountsWhenTheUpstreamURLChanges(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	e.change(`"keepAccounts":[{"kind":"Upstream","name":"crm"}],`, upstreamDocument("crm", e.crm.URL+"/v2/mcp", "", ""))
@@ -175,7 +175,7 @@ func TestConsoleAsksBeforeAnEditDisconnectsAccounts(t *testing.T) {
 	assertThat(t, "the confirmed edit to be applied", strings.Contains(done.text, "Upstream crm is changed"), done.text)
 }
 
-func TestConsoleAsksBeforeADocumentRemovesSettings(t *testing.T) {
+func TestConsoleAsksForConfirmationBeforeAYAMLEditRemovesSettings(t *testing.T) {
 	t.Parallel()
 	e := newEditedAccount(t)
 	o := e.operator(e.node)

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestStepUpRequestsAdditionalScopes(t *testing.T) {
+func TestUserIsAskedToGrantMoreScopesWhenAToolNeedsThem(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -85,7 +85,7 @@ func TestRevokedGrantIsDetectedAtRefresh(t *testing.T) {
 	p.assertNoTokenLeaked()
 }
 
-func TestGatewayRegistersAgainWhenTheIssuerLosesItsClient_Long(t *testing.T) {
+func TestGatewayRegistersAgainWhenTheAuthorizationServerForgetsItsOAuthClient_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)
@@ -139,7 +139,7 @@ func TestGatewayIdentifiesItselfToAnIssuerByAClientMetadataDocument(t *testing.T
 	p.at.assertNoTokenReused()
 }
 
-func TestPreregisteredClientRevokesTokensOfADeletedUpstream(t *testing.T) {
+func TestDeletingAnUpstreamRevokesTokensIssuedToItsPreregisteredOAuthClient(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

@@ -228,7 +228,7 @@ func TestUserSecretsDoNotLeak(t *testing.T) {
 	assertThat(t, "alice's credential to be active", p.credential("corp#alice").State == raftfsm.CredentialActive)
 }
 
-func TestFailedTokenRefreshTellsTheAgentToWaitAndAnOperatorCanRetryAtOnce_Long(t *testing.T) {
+func TestOperatorCanForceATokenRefreshWhileRefreshesArePausedAfterAFailure_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

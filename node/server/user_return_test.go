@@ -105,7 +105,7 @@ func TestUserConnectsAnAccountAndReturnsToTheAppWithEveryKindOfToken(t *testing.
 	}
 }
 
-func TestWhoAmIListsOnlyUsableAccountsAndItsSignInLinkReturnsToTheApp(t *testing.T) {
+func TestWhoAmIListsOnlyTheUpstreamAccountsThatTheCallerMayUse(t *testing.T) {
 	t.Parallel()
 	n := launch(t)
 	c := newCallers(t, n)

@@ -68,7 +68,7 @@ type editReport struct {
 	isEmpty bool     // the response has no body
 }
 
-// writingNode is a test node that receives all its edits in one way: through one of the admin API's write routes, or the console.
+// writingNode is a test node for one way of editing resources: a route of the admin API, or the console.
 type writingNode struct {
 	*editedAccount
 	tokens map[string]string // admin tokens, keyed by role

@@ -125,8 +125,8 @@ func TestAllUpstreamsShareOneLimitOnMetricSeries(t *testing.T) {
 	if got := scrapeCalls(t, registry); len(got) != maxSeries || got["/"] != 10 {
 		t.Errorf("scraped %d series and %d calls as overflow, want %d and 10", len(got), got["/"], maxSeries)
 	}
-	// Recording a call must not allocate for any kind of metric series. These three upstreams cover a series with the tool's name, a series
-	// without it, and the shared series for calls beyond the limit.
+	// Recording a call must not allocate memory. Each of these upstreams uses another kind of metric series: per
+	// tool, per upstream, and the overflow series.
 	for _, upstream := range []string{"u0", fmt.Sprint("u", itemSeries), fmt.Sprint("u", upstreams-1)} {
 		o := Operation{Method: "tools/call", Upstream: upstream, Tool: "get"}
 		if got := testing.AllocsPerRun(100, func() { all.series.record(t.Context(), clientSide, o, "", 0.1) }); got != 0 {
@@ -135,7 +135,7 @@ func TestAllUpstreamsShareOneLimitOnMetricSeries(t *testing.T) {
 	}
 }
 
-func TestCollectorGetsOneMetricWithTheConfiguredTemporalityAndAggregation(t *testing.T) {
+func TestOpenTelemetryExportUsesTheConfiguredTemporalityAndHistogramType(t *testing.T) {
 	for _, c := range []struct {
 		temporality, aggregation string
 		// want is the number of calls that the second export of metrics must report to the OpenTelemetry collector.

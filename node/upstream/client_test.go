@@ -18,7 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestClientAssertionAudienceComesFromTheSettingOrElseTheProvider(t *testing.T) {
+func TestClientAssertionUsesTheConfiguredAudienceOrTheIssuersDefault(t *testing.T) {
 	der, err := x509.MarshalPKCS8PrivateKey(oauthtest.NewKey())
 	if err != nil {
 		t.Fatal(err)

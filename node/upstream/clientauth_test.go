@@ -93,7 +93,7 @@ func TestClientRegistersWithAnAuthMethodThatTheServerAccepts(t *testing.T) {
 	}
 }
 
-func TestUnconfirmedAuthMethodIsTestedBeforeTheCodeIsSent(t *testing.T) {
+func TestGatewayProbesForTheClientAuthMethodIfTheRegistrationResponseOmitsIt(t *testing.T) {
 	for name, test := range map[string]struct {
 		offered    []string
 		accepted   string
@@ -115,7 +115,7 @@ func TestUnconfirmedAuthMethodIsTestedBeforeTheCodeIsSent(t *testing.T) {
 	}
 }
 
-func TestSecondConnectSucceedsIfTheServerConfirmedTheWrongAuthMethod(t *testing.T) {
+func TestConnectingSucceedsOnRetryIfTheRegistrationResponseNamedTheWrongAuthMethod(t *testing.T) {
 	f, s := newRegisteringFixture(t, secretBasic, secretPost)
 	s.Behave(oauthtest.Behaviour{Method: secretBasic})
 	if err := f.connectAt(s); err == nil || !strings.Contains(err.Error(), "connect again") {
@@ -161,7 +161,7 @@ func TestErrorQuotesTheServersReasonForRefusingANewlyRegisteredClient(t *testing
 	}
 }
 
-func TestGatewayRegistersAgainAtAPythonServerThatLostItsClients(t *testing.T) {
+func TestGatewayRegistersAgainWhenAPythonSDKServerForgetsItsOAuthClient(t *testing.T) {
 	f, s := newRegisteringFixture(t, secretPost, secretBasic)
 	s.PythonSDK = true
 	if err := f.connectAt(s); err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestTokensOfAnOAuthFlowThatBecameOutdatedAreRevokedInsteadOfStored(t *testing.T) {
+func TestOAuthFlowFailsIfTheAccountIsRevokedOrTheUpstreamChangesMeanwhile(t *testing.T) {
 	for name, c := range map[string]struct {
 		meanwhile func(*fixture, *authority)
 		asked     int
@@ -76,8 +76,7 @@ func TestTokensOfAnOAuthFlowThatBecameOutdatedAreRevokedInsteadOfStored(t *testi
 			if ended := strings.Join(a.revokedTokens(), " "); ended != c.ended {
 				t.Errorf("revoked %q, want %q", ended, c.ended)
 			}
-			// Poll until the outbox, the on-disk record of token requests, is empty. A refresh deletes its entry only after it has woken its
-			// callers.
+			// The node keeps unfinished token requests on disk, in its outbox. None may remain. Poll, because a refresh cleans up in the background.
 			for deadline := time.Now().Add(10 * time.Second); len(f.outbox.Entries()) != 0; time.Sleep(time.Millisecond) {
 				if time.Now().After(deadline) {
 					t.Fatalf("the outbox holds %+v, want it empty", f.outbox.Entries())
@@ -95,7 +94,8 @@ func TestTokensOfAnOAuthFlowThatBecameOutdatedAreRevokedInsteadOfStored(t *testi
 	}
 }
 
-// The gateway's OAuth client registration is replaced while the user is at the consent page, so the code belongs to the former client.
+// While the user is at the consent page, the gateway's OAuth client is replaced. The authorization code was issued to the old client, so
+// the gateway must not redeem it.
 func TestOAuthFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
@@ -114,8 +114,7 @@ func TestOAuthFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
 	}
 }
 
-// An authorization code may be redeemed only after the callback has claimed its OAuth flow. The flow must also be one for connecting an
-// account, not for signing in.
+// The gateway must not redeem the code of an OAuth flow that has had no callback, is already complete, or was started for a sign-in.
 func TestAuthorizationCodeIsRedeemedOnlyOnceAndOnlyAfterItsCallback(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
@@ -220,7 +219,7 @@ func TestRestartedNodeCommitsTheTokensThatItHadSavedOnDisk(t *testing.T) {
 	if err := f.deliverConnection(ctx, command); err == nil {
 		t.Fatal("deliverConnection succeeded without a leader, want an error")
 	}
-	// Simulate a second code exchange whose response was lost: the on-disk outbox records only that the request was sent.
+	// Simulate a token request whose response was lost: record on disk that it was sent, but store no response.
 	if err := f.outbox.Mark(outbox.Mark{
 		Attempt: lost.Attempt.ID, Credential: command.Credential.ID, Kind: kindCode, Time: f.now(), Incarnation: f.process,
 	}); err != nil {

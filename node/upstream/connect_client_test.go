@@ -86,7 +86,7 @@ func newStrictFixture(t *testing.T, registration string) (*fixture, *strictServe
 	return f, s, f.putOAuthCRM(raftfsm.Upstream{URL: s.URL + "/mcp", Issuer: s.URL, Scopes: []string{"read"}, Registration: registration})
 }
 
-func TestMoreScopesRegisterANewClientAndKeepExistingAccounts(t *testing.T) {
+func TestGatewayRegistersAnAdditionalOAuthClientWhenItNeedsMoreScopes(t *testing.T) {
 	f, s, u := newStrictFixture(t, "")
 	f.connect()
 	for _, scopes := range [][]string{{"write"}, nil, {"admin"}, {"write"}} {
@@ -104,7 +104,7 @@ func TestMoreScopesRegisterANewClientAndKeepExistingAccounts(t *testing.T) {
 	f.checkToken(u, "token-by-refresh_token")
 }
 
-func TestRegistrationWithoutScopesIsReplacedWhenTheServerRejectsThem(t *testing.T) {
+func TestOAuthClientWithoutScopesIsReplacedOnceTheServerAllowsRegisteringScopes(t *testing.T) {
 	f, s, _ := newStrictFixture(t, "")
 	s.refuses = func(scope string) bool { return scope != "" }
 	for range 2 {
@@ -152,7 +152,7 @@ func TestConnectChoosesMetadataDocumentOrDynamicRegistration(t *testing.T) {
 		publicURL, setting string
 		documentStatus     int
 		closed             bool // the server refuses registrations
-		// want says, for each of several OAuth flows that the user abandons, whether the gateway identifies itself by its metadata document.
+		// want has one entry for each OAuth flow that the test starts: true if the gateway must use its metadata document's URL as client_id.
 		want []bool
 	}{
 		"public gateway":               {public, "", 200, false, []bool{true, false, false}},

@@ -47,7 +47,7 @@ func (f *fixture) checkRefreshable() {
 	}
 }
 
-func TestAccountsRefreshAfterANewPublicURL(t *testing.T) {
+func TestConnectedAccountsCanStillBeRefreshedAfterThePublicURLChanges(t *testing.T) {
 	for name, prepare := range map[string]func(*authority){
 		"dynamic":  func(a *authority) { a.withRegistration(t, `"client_secret_post"`, 0) },
 		"document": func(a *authority) { a.metadata = `,"client_id_metadata_document_supported":true` },
@@ -67,7 +67,8 @@ func TestAccountsRefreshAfterANewPublicURL(t *testing.T) {
 	}
 }
 
-func TestClientWhoseSecretExpiresIsAvoidedOrReplacedInTime(t *testing.T) {
+// If the authorization server allows it, the gateway registers a client without a secret, which never needs replacing.
+func TestRegisteredOAuthClientIsReplacedBeforeItsSecretExpires(t *testing.T) {
 	const day = 24 * time.Hour
 	for methods, wantsExpiry := range map[string]bool{`"client_secret_post","none"`: false, `"client_secret_post"`: true} {
 		f, a := newFixture(t), newAuthority(t)
@@ -101,7 +102,7 @@ func TestConnectedAccountIsNotUsedForAMistypedUpstreamURL(t *testing.T) {
 	}
 }
 
-func TestExpiryOfAClientIsLookedUpOnceForAllItsAccounts(t *testing.T) {
+func TestOAuthClientSecretExpiryIsLookedUpOnceAndNotPerAccount(t *testing.T) {
 	f := newFixture(t)
 	f.must(&raftfsm.PutRegistration{Registration: raftfsm.Registration{Issuer: "https://other.example", ClientID: "other"}})
 	view := f.store.Read()

@@ -21,7 +21,7 @@ func TestBadCodeExchangeResponsesKeepTheExistingCredential_Long(t *testing.T) {
 		scope  string        // the stored scope, or empty for the requested one
 		life   time.Duration // the token's lifetime, or 0 if it is unknown
 		reuses bool          // whether the credential is expected to keep its previous refresh token
-		// stray is a token from an unusable response. The gateway must revoke it once the user's existing credential is gone.
+		// stray is a token that the gateway receives but cannot use. It must be revoked, but only after the user's working credential is gone.
 		stray string
 	}{
 		"late":               {answer: late, kind: ErrServer, says: "outcome of the token request is unknown"},
@@ -232,7 +232,7 @@ func TestBadRefreshResponsesKeepTheOldAccessToken_Long(t *testing.T) {
 
 // The token endpoint keeps returning a new refresh token but no access token. The gateway retries with each new refresh token, but one MCP
 // call must cause at most four token requests.
-func TestRefreshTokenFromAnUnusableResponseIsUsedForALimitedNumberOfRetries(t *testing.T) {
+func TestRefreshRetriesAreLimitedWhenResponsesLackAnAccessToken(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	u := f.setUpAccounts(a)
 	f.connect()

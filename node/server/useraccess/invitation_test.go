@@ -18,13 +18,13 @@ func newInvitations(t testing.TB) invitations {
 	return invitations{keys: keys, upstream: "crm", now: time.Unix(1e9, 0), isUpgraded: true}
 }
 
-func TestInvitationIsForOneUserAndUpstreamAndExpires(t *testing.T) {
+func TestInvitationToConnectIsValidForOneUserOneUpstreamAndOneDay(t *testing.T) {
 	const alice = "corp#alice"
 	type invitation = userpages.Invitation
 	for name, c := range map[string]struct {
 		user, upstream               string
 		age                          time.Duration
-		isSealedEarly, isOpenedEarly bool // whether the invitation is created, and read, before a cluster upgrade is complete
+		isSealedEarly, isOpenedEarly bool // whether a cluster upgrade is still running when the invitation is created, and when it is read
 		want                         invitation
 	}{
 		"its user":           {user: alice, age: 23 * time.Hour, want: invitation{Agent: "Chat", IsForUser: true}},

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-func TestConfiguredHeadersThatProxiesRewriteAreNotSigned(t *testing.T) {
+func TestAWSSignatureOmitsHeadersThatProxiesMayRewrite(t *testing.T) {
 	key := AWSKey{ID: "id", Secret: crypto.SecretString("secret")}
 	call := &transport.Call{Method: http.MethodPost, URL: "https://a.example/mcp", Header: http.Header{}}
 	a := &transport.Authorization{Header: []transport.Field{{Name: "Accept", Value: "application/json"}, {Name: "X-Tenant", Value: "hr"}}}
