@@ -31,7 +31,7 @@ func batchingPipe(t *testing.T) (*batchingConn, net.Conn) {
 	return conn, far
 }
 
-func TestBatchedWritesKeepTheirOrderAndBufferALimitedAmount(t *testing.T) {
+func TestBatchedWritesArriveInOrderThroughABoundedBuffer(t *testing.T) {
 	source := rand.NewChaCha8([32]byte{})
 	random := rand.New(source)
 	want := make([]byte, 4<<20)
@@ -130,7 +130,7 @@ func TestWriteTimesOutForAStalledClientButNotForASlowOne(t *testing.T) {
 	})
 }
 
-func TestHTTP1StartsBatchingOnlyWhenAFullBufferIsWritten(t *testing.T) {
+func TestWriteBatchingOnHTTP1StartsOnlyWithALargeWrite(t *testing.T) {
 	for size, wantBatch := range map[int]bool{http1Buffer - 1: false, http1Buffer: true} {
 		near, far := net.Pipe()
 		// Close the other end to reveal whether a write is batched: a direct write then fails, while a batched one is only buffered and succeeds.
@@ -210,7 +210,7 @@ func (c countedWrites) Write(p []byte) (int, error) {
 	return c.Conn.Write(p)
 }
 
-func TestHTTP2ResponseTakesFewerWritesThanTLSRecords(t *testing.T) {
+func TestHTTP2ServerCombinesSeveralTLSRecordsIntoOneSocketWrite(t *testing.T) {
 	// Run on one processor. With two, the sending goroutine could flush each write at once, and no writes would be combined.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	const records, recordSize = 256, 16 << 10

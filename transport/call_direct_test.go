@@ -130,8 +130,8 @@ func TestHTTP1FastPathReusesAConnectionOnlyAfterACleanKeepAliveResponse(t *testi
 	}
 }
 
-// awaitClosed waits until the client can tell that its idle connection is unusable, so that the next call does not race with the server's
-// close. It returns at once if the test expects a single, reused connection.
+// awaitClosed waits until the transport can see that its idle connection is unusable, for example because the server has closed it. If
+// connections is 1, the test expects the connection to be reused, so there is nothing to wait for.
 func awaitClosed(t *testing.T, rt *CallTransport, connections int32) {
 	t.Helper()
 	if connections == 1 {
@@ -173,7 +173,7 @@ func TestHTTP1FastPathFailsOnMalformedResponses(t *testing.T) {
 	}
 }
 
-func TestUpstreamCallAddsCredentialsAndRefusesHeaderInjection(t *testing.T) {
+func TestCredentialsAreAddedToUpstreamCallsUnlessTheyContainLineBreaks(t *testing.T) {
 	var calls atomic.Int32
 	upstream := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		calls.Add(1)
@@ -263,7 +263,7 @@ func TestHTTP1FastPathClosesIdleConnections(t *testing.T) {
 	}
 }
 
-func TestCallsToInternationalizedHostNamesUseNetHTTP(t *testing.T) {
+func TestHTTP1FastPathIsNotUsedForInternationalizedHostNames(t *testing.T) {
 	const url = "https://bücher.example/mcp"
 	rt := NewCallTransport(UpstreamLimits{})
 	rt.noteProtocol(url, &http.Response{ProtoMajor: 1, TLS: &tls.ConnectionState{}, Request: httptest.NewRequest(http.MethodPost, "/", nil)})
@@ -272,7 +272,7 @@ func TestCallsToInternationalizedHostNamesUseNetHTTP(t *testing.T) {
 	}
 }
 
-func TestTLSUpstreamsTakeTheFastPathOnlyWithHTTP1(t *testing.T) {
+func TestHTTP1FastPathIsUsedOverTLSUnlessTheUpstreamSupportsHTTP2(t *testing.T) {
 	for name, test := range map[string]struct {
 		http2      bool
 		surplus    string // surplus is extra data that the server sends after each response.
@@ -296,7 +296,7 @@ func TestTLSUpstreamsTakeTheFastPathOnlyWithHTTP1(t *testing.T) {
 				conn, _, _ := http.NewResponseController(w).Hijack()
 				t.Cleanup(func() { _ = conn.Close() })
 				_, _ = io.WriteString(conn, "HTTP/1.1 200 OK\r\nContent-Length: 1\r\n\r\n"+string(body))
-				// Send no unsolicited data on the first connection. The transport opens that one through net/http, which would log a complaint.
+				// Send the extra data only from the second connection on. The first is handled by net/http, which would log a warning about it.
 				if conns.Load() > 1 {
 					_, _ = io.WriteString(conn, test.surplus)
 				}

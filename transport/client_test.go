@@ -67,7 +67,7 @@ func TestClientPrefersHTTP3(t *testing.T) {
 	get(t, client, strings.Replace(server.url, "127.0.0.1", "localhost", 1), "HTTP/3.0 ")
 }
 
-func TestLargeDownloadPrefersTCP(t *testing.T) {
+func TestClientPrefersHTTP2ToHTTP3ForLargeDownloads(t *testing.T) {
 	server := startServer(t, echo, nil)
 	for want, isTCPBlocked := range map[string]bool{"HTTP/2.0 ": false, "HTTP/3.0 ": true} {
 		client := newTestClient(t, server.pair)
@@ -258,7 +258,7 @@ func TestClientClosesRequestBodies(t *testing.T) {
 	}
 }
 
-func TestCloseIdleConnectionsLeavesOpenStreams(t *testing.T) {
+func TestClosingIdleConnectionsDoesNotInterruptAStreamedResponse(t *testing.T) {
 	handler := newBlockingHandler()
 	server := startServer(t, handler.serve, nil)
 	transport := newTestClient(t, server.pair)
@@ -296,7 +296,7 @@ func TestClientCloseIsIdempotentAndLaterRequestsFail(t *testing.T) {
 	}
 }
 
-func TestRequestBodyKeptForARetryStaysOpenAndIsReusableOnlyIfUnread(t *testing.T) {
+func TestUnreadRequestBodyStaysAvailableForARetry(t *testing.T) {
 	newRequest := func(getBody bool) (*http.Request, *closeRecorder) {
 		body := &closeRecorder{Reader: strings.NewReader("body")}
 		r := httptest.NewRequest(http.MethodPost, "https://node.example/", body)

@@ -208,7 +208,7 @@ func TestUpstreamCallsDoNotReuseAConnectionNearTheServersIdleTimeout_Long(t *tes
 	})
 }
 
-func TestRefusedCallDoesNotRestartTheConnectionsIdleTimer(t *testing.T) {
+func TestUnsentCallDoesNotRestartTheConnectionsIdleTimer(t *testing.T) {
 	rig := newIdleRig(t, route{bodySize: 2}, func(http.ResponseWriter, *http.Request) {})
 	first, refused := rig.send(0), rig.call
 	rig.pass(3 * time.Second)

@@ -112,8 +112,8 @@ func TestDialFailsIfThePeerHasNoUsableAddress(t *testing.T) {
 	}
 }
 
-// A peer is removed from the cluster just after its certificate was verified, when Disconnect does not know its connection yet. The
-// connection must be refused all the same.
+// A peer is removed from the cluster in the middle of its handshake, just after its certificate was verified. Its
+// connection must still be refused.
 func TestPeerRemovedDuringTheHandshakeIsRefused(t *testing.T) {
 	for _, incoming := range []bool{true, false} {
 		t.Run(fmt.Sprintf("incoming %v", incoming), func(t *testing.T) {
@@ -170,7 +170,7 @@ func TestPeerWithoutACertificateMayUseOnlyTheJoinProtocol(t *testing.T) {
 	mustBe(t, "a certificate that was not expected", err, stranger)
 }
 
-func TestPeerIsServedTheProtocolItWasAuthenticatedFor(t *testing.T) {
+func TestPeerWithoutACertificateGetsTheJoinProtocolEvenIfItAlsoOffersOthers(t *testing.T) {
 	_, _, b := startTwo(t)
 	ctx, cancel := context.WithTimeout(context.Background(), patience)
 	defer cancel()

@@ -156,7 +156,7 @@ func TestPeerCallsEndOnCancelDisconnectOrSocketClose(t *testing.T) {
 	}
 }
 
-func TestPeerClientsHaveTheirOwnConnections(t *testing.T) {
+func TestTwoHTTPClientsUseSeparateConnectionsToTheSamePeer(t *testing.T) {
 	c := newTestCluster(t)
 	handler := newWaiting()
 	a := c.start(t, "node-a", listenLoopback(t), nil)
@@ -178,7 +178,7 @@ func TestPeerClientsHaveTheirOwnConnections(t *testing.T) {
 		t.Errorf("two clients have %d connections, want 2", got)
 	}
 
-	// Of the two clients' connections, only the unused one may be closed. The connection of a.calls still has a response in progress.
+	// This client is still receiving a response, so CloseIdleConnections must leave its connection open.
 	a.calls.CloseIdleConnections()
 	other.CloseIdleConnections()
 	b.awaitCount(t, 1, calls)

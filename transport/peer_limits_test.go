@@ -113,7 +113,7 @@ func TestPeerHandshakesInFlightAreLimited(t *testing.T) {
 	}
 }
 
-func TestPeerRefusalLogsAreThrottled(t *testing.T) {
+func TestLoggingOfRefusedPeerConnectionsIsRateLimited(t *testing.T) {
 	c := newTestCluster(t)
 	logger, log := newTestLog()
 	a := c.start(t, "node-a", listenLoopback(t), nil)

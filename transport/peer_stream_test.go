@@ -154,7 +154,7 @@ func TestClosingAPeerStreamUnblocksReadsAndWrites(t *testing.T) {
 	})
 }
 
-func TestPeerStreamTimesOutAtItsDeadlineAndItsConnectionIsNotReused(t *testing.T) {
+func TestPeerConnectionIsNotReusedAfterAStreamExceedsItsDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newTestCluster(t)
 		_, conns := newTestNetwork(t, time.Millisecond, time.Millisecond)
@@ -204,7 +204,7 @@ func TestPeerStreamTimesOutAtItsDeadlineAndItsConnectionIsNotReused(t *testing.T
 }
 
 // If opening a stream times out because a connection is at its stream limit, the peer may be dead. The next dial must use a new connection.
-func TestPeerConnectionThatGrantsNoStreamsIsNotReused(t *testing.T) {
+func TestPeerConnectionIsNotReusedAfterOpeningAStreamTimesOut(t *testing.T) {
 	_, a, b := startTwo(t)
 	b.echo(t)
 	first := a.dial(t, "node-b")

@@ -18,7 +18,7 @@ func needsKernelEstimate(t *testing.T) {
 	}
 }
 
-func TestHandlerLearnsTheRoundTripTime(t *testing.T) {
+func TestRequestContextProvidesTheConnectionsRoundTripTime(t *testing.T) {
 	needsKernelEstimate(t)
 	server := startServer(t, func(w http.ResponseWriter, r *http.Request) {
 		rtt := RoundTripTime(r.Context())

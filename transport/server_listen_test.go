@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestServerWithAReservedPortRefusesConnectionsUntilItIsOpened(t *testing.T) {
+func TestServerWithAReservedPortRefusesConnectionsUntilOpenIsCalled(t *testing.T) {
 	pair := newTestPair(t, "node")
 	config := ServerConfig{Handler: http.NotFoundHandler(), GetCertificate: pair.always(t)}
 	var s *Server

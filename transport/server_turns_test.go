@@ -29,7 +29,7 @@ func startBusyServer(t *testing.T) (*testServer, *turntest.Scheduler) {
 	}, func(c *ServerConfig) { c.Turns = turn.New(scheduler) }), scheduler
 }
 
-func TestBusyServerQueuesEachTLSHandshakeOnceByClientIPAddress(t *testing.T) {
+func TestBusyServerQueuesTLSHandshakesByClientIPAddress(t *testing.T) {
 	forEachProtocol(t, func(t *testing.T, protocol string) {
 		s, scheduler := startBusyServer(t)
 		party := "tcp 127.0.0.1/32"
@@ -50,7 +50,7 @@ func TestBusyServerQueuesEachTLSHandshakeOnceByClientIPAddress(t *testing.T) {
 	})
 }
 
-func TestHandshakeQueueTimeIsLimitedAndDoesNotCountTowardsTheHeaderTimeout(t *testing.T) {
+func TestQueuedTLSHandshakeMayWaitPastTheHeaderTimeoutButNotForever(t *testing.T) {
 	pair := newTestPair(t, "test")
 	for wait, wantsSuccess := range map[time.Duration]bool{15 * time.Second: true, time.Minute: false} {
 		synctest.Test(t, func(t *testing.T) {
@@ -72,7 +72,7 @@ func TestHandshakeQueueTimeIsLimitedAndDoesNotCountTowardsTheHeaderTimeout(t *te
 	}
 }
 
-func TestBusyServerQueuesTheReadsOfUploadsAndOfManySmallRequests(t *testing.T) {
+func TestBusyServerThrottlesClientsThatSendLargeUploadsOrManyRequests(t *testing.T) {
 	for name, test := range map[string]struct {
 		path           string
 		requests, size int

@@ -81,7 +81,8 @@ func (l *uploadLink) send(ctx context.Context, method, query string, body io.Rea
 	}
 }
 
-// park starts count uploads in the background. The server pauses each after reading the number of bytes given by the parameter first.
+// park starts count uploads in the background. The server reads the beginning of each body and then pauses. The parameter first is the
+// number of bytes that it reads.
 func (l *uploadLink) park(count int, first, size int64) {
 	for range count {
 		l.calls.Go(func() {
@@ -99,8 +100,7 @@ func (l *uploadLink) roundTrips(size int64) float64 {
 	if l.send(ctx, http.MethodPost, "", l.body(size), size); l.completed.Load() == before {
 		l.t.Errorf("an upload of %d bytes has stalled", size)
 	}
-	// Wait until the client has released the stream. If a test has used up the connection's other streams, the next call would otherwise
-	// open a second connection.
+	// Wait until the client has released this upload's stream. Otherwise the next call could hit the stream limit and open a new connection.
 	synctest.Wait()
 	return float64(time.Since(began)) / float64(uploadRoundTrip)
 }
@@ -350,7 +350,7 @@ func TestUnreadRequestBodiesDoNotStallOtherUploadsOnTheConnection_Long(t *testin
 		l.park(large, 0, uploadWindow)
 		l.park(249-large, 0, smallBody)
 		time.Sleep(settled)
-		// Upload more in total than the unread bodies have left of the connection's flow control window. None of these uploads may stall.
+		// The unread bodies now occupy part of the connection's flow control window. Another 16 MiB of uploads must still get through.
 		for range 4 {
 			l.roundTrips(4 << 20)
 		}
@@ -360,7 +360,7 @@ func TestUnreadRequestBodiesDoNotStallOtherUploadsOnTheConnection_Long(t *testin
 	})
 }
 
-func TestUploadsThatCannotStallOtherStreamsAreNotDropped(t *testing.T) {
+func TestServerKeepsPausedUploadsOpenIfTheyCannotBlockOtherRequests(t *testing.T) {
 	forEachLink(t, func(t *testing.T, _ string, l *uploadLink) {
 		const many, size = 2 * unreadBudget / uploadWindow, 2 * smallBody
 		// Run twice, to check that the first round's uploads no longer count towards the connection's limit on unread request data.

@@ -125,7 +125,7 @@ func TestHTTP2CallIsRepeatedOnlyIfItWasNotProcessed(t *testing.T) {
 	}
 }
 
-func TestHTTP2CallUsesANewConnectionIfItsOwnClosesDuringAuthorization(t *testing.T) {
+func TestHTTP2CallReconnectsIfTheConnectionClosesWhileCredentialsAreFetched(t *testing.T) {
 	var requests atomic.Int32
 	upstream := httptest.NewUnstartedServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) { requests.Add(1) }))
 	upstream.EnableHTTP2 = true

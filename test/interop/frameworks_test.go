@@ -24,7 +24,7 @@ func listFrameworks() []framework {
 	}
 }
 
-func TestFrameworksPageShowsTheCodeThatRuns(t *testing.T) {
+func TestFrameworksExamplesInTheDocsMatchTheTestedCode(t *testing.T) {
 	t.Parallel()
 	page, err := os.ReadFile("../../docs/reference/frameworks.md")
 	if err != nil {
@@ -220,9 +220,9 @@ func (a *frameworkApp) checkHangingUpstream(t *testing.T) {
 	a.wantRuns(t, 1)
 }
 
-// By default, the gateway sends links for the user as MCP elicitations. LangChain with a checkpointer must then pause the agent's run, and
-// give the link to the application.
-func TestFrameworksWithInterruptsGiveLinksToTheApp(t *testing.T) {
+// When a user must open a link, for example to approve a call, the gateway sends an MCP elicitation. LangChain, configured with a
+// checkpointer, must then pause the agent and return the link to the application.
+func TestFrameworksPauseWhenTheUserMustOpenALink(t *testing.T) {
 	t.Parallel()
 	f := framework{name: "langchain", file: "langchain-checkpointer.mjs"}
 	app := startFrameworkApp(t, f, startWorkplace(t, f))

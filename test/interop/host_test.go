@@ -33,7 +33,7 @@ const stdioClientConfig = `{"mcpServers": {
   "everything": {"command": "mcp-server-everything", "env": {"GREETING": "from-env"}}
 }}`
 
-func TestImportedStdioServersWorkUnderTheHost(t *testing.T) {
+func TestHostCommandRunsImportedStdioServers(t *testing.T) {
 	t.Parallel()
 	n := launchNode(t, "start", "--bootstrap")
 	dir := t.TempDir()
@@ -78,7 +78,7 @@ servers:
   memory: {command: %s}
 `
 
-func TestBrokenServerIsReportedUntilAReloadRepairsIt(t *testing.T) {
+func TestBrokenStdioServerIsReportedUntilItsConfigIsFixed(t *testing.T) {
 	t.Parallel()
 	n := launchNode(t, "start", "--bootstrap")
 	address := "http://" + testnode.FreeAddr()
@@ -135,8 +135,8 @@ func TestBrokenServerIsReportedUntilAReloadRepairsIt(t *testing.T) {
 	}
 }
 
-// perUserHost is a configuration template for `sallyport host`. Each user's server process writes its PID to a file named after that
-// user's API key. With the 20-second lease, the host stops a revoked user's process sooner than after the usual five minutes.
+// perUserHost is a configuration template for `sallyport host`, with one server process for each user. Each process writes its PID to a
+// file named after the user's API key. The short lease spares the test a five-minute wait for a revoked user's process to stop.
 const perUserHost = `
 url: %s
 gateway: %s
@@ -165,7 +165,7 @@ spec: {url: "%s/memory", credential: {grant: static, eachUser: true, header: {na
 {apiVersion: sallyport/v1, kind: Policy, metadata: {name: all}, spec: {cedar: 'permit (principal, action, resource);'}}
 `
 
-func TestUsersHaveTheirOwnProcessesUntilRevoked(t *testing.T) {
+func TestRevokingAUserStopsOnlyTheirStdioServer(t *testing.T) {
 	t.Parallel()
 	n := launchNode(t, "start", "--bootstrap")
 	dir := t.TempDir()
@@ -183,8 +183,7 @@ func TestUsersHaveTheirOwnProcessesUntilRevoked(t *testing.T) {
 	host := startHost(t, n, writeTemp(t, "host.yaml", fmt.Sprintf(perUserHost, address, n.url, n.CAFile(), dir)))
 
 	pids := map[string]int{}
-	// Only Ada is revoked later. Bob's process starts first, so that if the host wrongly let both processes expire, his would stop before
-	// hers and the test would notice.
+	// Revoking Ada must later stop only her process. Bob's is started first, so that a bug that expires both would stop his first.
 	for _, name := range []string{"bob", "ada"} {
 		user := newPerson(t, n, "corp", name)
 		if err := user.enter(t.Context(), n.url+"/connect/memory", "key-of-"+name); err != nil {

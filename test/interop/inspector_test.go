@@ -220,7 +220,7 @@ type load struct {
 
 // A node is stopped while the MCP Inspector has several calls in flight. Calls of a read-only tool must all succeed. Calls of other tools
 // must never reach the upstream twice, so those in flight may fail if the node is killed. After a graceful stop, none may fail.
-func TestInspectorUnderLoadLosesNoReadsAndRepeatsNoWrites(t *testing.T) {
+func TestNodeFailoverUnderLoadRepeatsOnlyReadOnlyToolCalls(t *testing.T) {
 	const atOnce = 4
 	tests := map[string]struct {
 		era     era

@@ -39,8 +39,7 @@ func TestGoInstallBuildsTheProgramFromItsModulePath(t *testing.T) {
 
 	cache := strings.TrimSpace(run(nil, "go", "env", "GOMODCACHE"))
 	proxy := strings.TrimSpace(run(nil, "go", "env", "GOPROXY"))
-	// Optimization is turned off to save time. Sallyport's packages must all be compiled again, because the build cache does not have them
-	// under this module version.
+	// `go install` has to recompile all of Sallyport's packages here, so optimization is turned off to save time.
 	const unoptimized = "-gcflags=github.com/sallyport-gateway/...=-N -l -dwarf=false"
 	run([]string{
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url." + repository + ".insteadOf",

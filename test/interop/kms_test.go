@@ -25,7 +25,7 @@ Aliases:
 
 // The test protects a node's key with local-kms, an emulator of AWS KMS, and restarts the node while KMS is down. It also decrypts a
 // backup with KMS alone, without a key file.
-func TestAWSKMSProtectsTheNodeKeyAndOpensBackups(t *testing.T) {
+func TestNodeKeyCanBeProtectedByAWSKMS(t *testing.T) {
 	dir, addr := t.TempDir(), testnode.FreeAddr()
 	useStaticAWSCredentials(t)
 	seed, archive := filepath.Join(dir, "seed.yaml"), filepath.Join(dir, "state.tar.gz")

@@ -75,7 +75,7 @@ type lifecycle struct {
 
 // The test runs against two identity providers, oidc-provider and LemonLDAP::NG. Both leave the user's name, email and groups out of the
 // ID token, so the gateway must fetch them from the userinfo endpoint.
-func TestUsersAtThirdPartyProvidersSurviveOutagesAndLoseAccessWhenDeleted(t *testing.T) {
+func TestUserKeepsAccessThroughIdentityProviderOutagesUntilDeleted(t *testing.T) {
 	t.Parallel()
 	for name, launch := range map[string]launcher{"oidc-provider": launchDefaultProvider, "LemonLDAP::NG": launchLemonLDAP} {
 		t.Run(name, func(t *testing.T) {

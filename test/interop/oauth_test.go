@@ -170,8 +170,9 @@ func (w *world) signsOut(ctx context.Context, t *testing.T, b *browser) {
 	}
 }
 
-// A server that reads client metadata documents (draft-ietf-oauth-client-id-metadata-document) needs no registration by the gateway.
-func TestThirdPartyServerAcceptsTheClientMetadataDocument(t *testing.T) {
+// The gateway does not register as an OAuth client here. Instead, the authorization server fetches the gateway's client metadata document
+// (draft-ietf-oauth-client-id-metadata-document).
+func TestOAuthServerAcceptsTheGatewaysClientMetadataDocument(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), deadline)
 	defer cancel()

@@ -22,8 +22,8 @@ metadata: {name: all}
 spec: {include: [{upstream: everything}]}
 `
 
-// A server lists about 2,000 malformed or unusual entries, and the SDKs for TypeScript and Go read them in both eras at each kind of
-// endpoint. ODD_SEED chooses other random schemas.
+// An upstream lists about 2,000 malformed or unusual entries. The TypeScript and Go SDKs must still be able to read the gateway's lists,
+// with both the old and the new MCP revision. Set ODD_SEED to generate different random schemas.
 func TestSDKClientsCanReadListsDespiteMalformedUpstreamEntries(t *testing.T) {
 	t.Parallel()
 	seed := cmp.Or(os.Getenv("ODD_SEED"), "1")

@@ -80,7 +80,7 @@ func (p *person) letIn(ctx context.Context, address string) (back string, err er
 	return at.next, nil
 }
 
-// send approves a client at its authorization URL, and follows the redirect back to the client.
+// send opens an OAuth authorization URL in the person's browser, gives consent, and follows the redirect to the OAuth client's callback.
 func (p *person) send(ctx context.Context, address string) error {
 	back, err := p.letIn(ctx, address)
 	if err != nil {

@@ -277,7 +277,7 @@ func (p *proxied) checkSignIn(t *testing.T) {
 
 	b.http.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	for i := range 20 {
-		// Every second sign-in has a 1900-byte state, because the manual promises that an authorization URL of 2 KiB works.
+		// Pad the OAuth parameter "state" to 1900 bytes in half of the sign-ins. The manual promises that an authorization URL of 2 KiB works.
 		state := strings.Repeat("s", i%2*1900)
 		page, err := b.open(t.Context(), p.url+"/login?return="+url.QueryEscape("/oauth/authorize?state="+state))
 		if err != nil || page.status != http.StatusSeeOther {

@@ -64,8 +64,7 @@ func TestGoSDKWorksOverHTTP3(t *testing.T) {
 		n := startNode(t, upstream(t))
 		for _, client := range []era{legacy, modern} {
 			t.Run(fmt.Sprintf("%s client, %s server", client, eras), func(t *testing.T) {
-				// A notification stream is expected in all cases but one. The "dual" server supports both MCP revisions but has no sessions, so it
-				// offers no such stream to a client of the older revision.
+				// Expect a notification stream, unless a legacy client calls the "dual" server. Legacy streams need sessions, which that server lacks.
 				useSDK(t, client, client == modern || eras != "dual", n, "/mcp/everything", "", "")
 			})
 			t.Run(fmt.Sprintf("%s client, %s server among all", client, eras), func(t *testing.T) {

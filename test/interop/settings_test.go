@@ -44,7 +44,7 @@ func (n *node) cursorServer(ctx context.Context, t *testing.T) *exec.Cmd {
 	return cmd
 }
 
-func TestClientsConnectWithPrintedSettingsAndAGatewayToken(t *testing.T) {
+func TestMCPClientsWorkWithTheConfigurationThatSallyportPrints(t *testing.T) {
 	gateway := startNode(t, everythingServer(t, modern))
 	t.Setenv("SALLYPORT_TOKEN", gateway.token)
 	for name, agent := range codingAgents {

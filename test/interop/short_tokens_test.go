@@ -69,7 +69,7 @@ func (s *shortTokens) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	if json.Unmarshal(recorded.Body.Bytes(), &answer) == nil && answer["access_token"] != nil {
 		s.granted[form.Get("grant_type")]++
 		answer["expires_in"] = shortLifetime
-		// A request with the parameter "token" is a revocation, which one server accepts at its token endpoint. It must not count as a refusal.
+		// Record other responses as refusals, except those to revocation requests, which have the parameter "token".
 	} else if !form.Has("token") {
 		s.refused = append(s.refused, form.Get("grant_type")+": "+recorded.Body.String())
 	}
@@ -79,8 +79,8 @@ func (s *shortTokens) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_ = json.NewEncoder(w).Encode(answer)
 }
 
-// outlast calls the function check repeatedly until the server has issued three more tokens for each of the grant types. By then the first
-// tokens have expired, so the checks have covered their renewal.
+// outlast keeps calling the function check while tokens expire and are renewed. It returns once the authorization server has issued three
+// more tokens for each of the given grant types.
 func (s *shortTokens) outlast(t *testing.T, check func(), grants ...string) {
 	t.Helper()
 	s.mu.Lock()

@@ -180,7 +180,7 @@ func (r *renewable) Token() (*oauth2.Token, error) {
 // errSignInAgain is returned when the Go SDK's client asks the user for a second sign-in, which shows that the first is no longer valid.
 var errSignInAgain = errors.New("the person has to let the client in again")
 
-// signInGo opens a session at the upstream "vault" with the go-sdk client, which the person approves in a browser.
+// signInGo signs the person in with the Go SDK's client, and opens an MCP session with the upstream "vault" through the gateway.
 func signInGo(ctx context.Context, t *testing.T, gateway *node, p *person, document string, tokens *renewable) (*mcp.ClientSession, error) {
 	t.Helper()
 	return signInGoAt(ctx, t, gateway.url+"/mcp/vault", p, document, tokens)

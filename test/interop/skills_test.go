@@ -10,7 +10,7 @@ import (
 )
 
 // The TypeScript SDK's client for the skills extension runs against the conformance suite's servers.
-func TestSkillsClientPassesItsScenariosThroughTheGateway(t *testing.T) {
+func TestSkillsExtensionConformanceScenariosPassThroughTheGateway(t *testing.T) {
 	t.Parallel()
 	sdk := speaker{
 		command: []string{"node", "skills.mjs"},

@@ -22,8 +22,8 @@ type speaker struct {
 // patient limits how long an SDK's client program may run in one conformance scenario. It is long enough for a busy machine.
 const patient = 20 * time.Second
 
-// scenarios runs the chosen conformance scenarios, except those that the client does not support. The function path routes the client to
-// each scenario's server, either directly or through a node.
+// scenarios runs the SDK's client in the chosen conformance scenarios, and skips those that it does not support. The parameter path decides
+// whether the client connects directly or through a node.
 func (s speaker) scenarios(t *testing.T, path way, choice ...string) report {
 	t.Helper()
 	at := takeScenarios(t, func(ctx context.Context, one scenario) error {
@@ -64,7 +64,7 @@ type way func(server string) (url string, leave func(), err error)
 // straight connects the client directly to the server, without a node.
 func straight(server string) (string, func(), error) { return server, func() {}, nil }
 
-// way returns a function that adds each server to the running node as a new upstream.
+// way returns a function that puts an MCP server behind this node, by adding it as a new upstream.
 func (n *node) way(t *testing.T) way {
 	t.Helper()
 	n.apply(t, anything)

@@ -168,7 +168,8 @@ func enlargeVolumes(t *testing.T) {
 	}
 }
 
-// loseVolumes deletes the volumes of pods, including pod 0, which must then join the others instead of creating a second cluster.
+// loseVolumes deletes the first voter pod and the first edge pod, along with their volumes. Their replacements must join the existing
+// cluster instead of creating a new one.
 func loseVolumes(t *testing.T) {
 	before := waitMembers(t)
 	run(t, kubectl+"delete pvc data-sallyport-voter-0 data-sallyport-edge-0 --wait=false")

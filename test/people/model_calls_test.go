@@ -23,20 +23,21 @@ func (m *model) caller(t *token) *user {
 	return u
 }
 
-// mayEscape reports whether the gateway may be unable to match a token to its user's SCIM record, so that the outcome of a call is
-// unspecified. That happens if the token has a changed login and email address, and the gateway never stored the old ones.
+// mayEscape reports whether the gateway may fail to find the SCIM record of a token's user. That can happen if the user's login and email
+// address have changed, and the gateway never stored the old ones. The model cannot predict calls with such a token.
 func (m *model) mayEscape(t *token) bool {
 	return t.claims.isRenamed && !m.user(t.under.issuer, t.user.name).isLinked()
 }
 
-// isPaused reports whether calls with a valid token are denied until the user signs in again, because the identity provider refused to
-// refresh their sign-in. Users whom SCIM manages are exempt, because such a refusal may only mean that the sign-in expired.
+// isPaused reports whether the user must sign in again before this token works. That is the case after the identity provider has refused to
+// refresh their sign-in, unless SCIM manages the user or the provider itself issued the token.
 func isPaused(t *token, u *user) bool {
 	return u.isRefused && t.kind != presentedToken && !u.isProvisioned()
 }
 
-// fact is a property of a caller that policies test, such as their groups. The token, the last sign-in and SCIM can disagree about it, so
-// it has two lists of values. A permit applies only if both lists match. A forbid applies if either matches, or if the property is unknown.
+// fact is a property of a caller that policies test, such as their groups. It has two lists of values, because its
+// sources (the token, the last sign-in and SCIM) can disagree. A permit policy must match both lists. A forbid policy
+// needs to match only one, and also applies if the property is unknown.
 type fact struct {
 	first, second []string
 	unknown       bool
@@ -61,7 +62,7 @@ func (m *model) allowedTools(t *token, u *user) map[string]bool {
 	}
 }
 
-// isOutdated reports whether a token carries claims that were read before an edit of the provider's spec.claims.
+// isOutdated reports whether the identity provider's claim mapping (spec.claims) has changed since the gateway read the token's claims.
 func (m *model) isOutdated(t *token) bool {
 	return (t.origin == tradedToken || t.origin == assertedToken) && t.under.claimsEdits != m.claimsEdits
 }
@@ -78,7 +79,7 @@ func (m *model) groupsOf(t *token, u *user) fact {
 		isCarried := t.claims.groups != nil && !m.isOutdated(t)
 		return fact{first: claimed, second: claimed, unknown: !isStored && !isCarried}
 	}
-	// If the provider's spec.claims was edited after the token was issued, both the token's groups and those of the last sign-in count.
+	// The claim mapping may have changed since the token was issued. In that case, add the groups from the user's last sign-in.
 	if m.isOutdated(t) {
 		claimed = slices.Concat(claimed, u.stored.groups)
 	}

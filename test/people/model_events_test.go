@@ -10,8 +10,8 @@ func (u *user) signIn(c claims) {
 	u.repeated = repeatedClaims{}
 }
 
-// followRefresh updates a user's stored claims after a refresh of their sign-in. Some providers leave claims out of refreshed tokens. So a
-// missing claim clears the stored value only if a refresh for some user has included that claim.
+// followRefresh updates a user's stored claims after a refresh of their sign-in. Some providers never put certain claims into refreshed
+// tokens. So a missing claim counts as removed only if this provider is known to send that claim in refreshes.
 func (at *tenant) followRefresh(u *user, c claims) {
 	u.repeated.groups = u.repeated.groups || c.groups != nil
 	u.repeated.employeeType = u.repeated.employeeType || c.employeeType != ""
@@ -62,8 +62,8 @@ func (m *model) passRecord(leaver *person) (newcomer *person) {
 	for _, g := range m.tenant(rightPath).groups {
 		delete(g.members, newcomer.record.id)
 	}
-	// The user with the former employee's name at the other issuer now matches the new employee's SCIM record by login. Revoking the new
-	// employee may or may not affect that user, so the test stops checking them.
+	// A second issuer may have a user with the same login. The model cannot predict whether revoking the new employee affects that user, so
+	// the test stops checking that user.
 	if m.tenants[wrongPath] != nil {
 		m.user(wrongPath, leaver.name).isUnspecified = true
 	}
@@ -73,8 +73,8 @@ func (m *model) passRecord(leaver *person) (newcomer *person) {
 	return newcomer
 }
 
-// holders returns a person and the people of the same name at other issuers, all of whom a revocation affects. The manual promises that
-// only if their ids are equal, which the caller states with isPromised. Otherwise the test stops checking those other people.
+// holders returns everyone whom revoking p affects: p, and the people of the same name at other issuers. isPromised says whether they all
+// have the same user id. If not, the effect on the others is undefined, and the test stops checking them.
 func (m *model) holders(p *person, isPromised bool) []*person {
 	holders := []*person{p}
 	for issuer, at := range m.tenants {
@@ -86,8 +86,8 @@ func (m *model) holders(p *person, isPromised bool) []*person {
 	return holders
 }
 
-// block denies a person access until an administrator admits them or the provider reactivates them. It also deactivates their SCIM record,
-// if that record has their id.
+// block denies a person access until an administrator or the identity provider restores it. The person's SCIM record is deactivated too,
+// unless the gateway can match that record only by login.
 func (p *person) block() {
 	p.blocked = true
 	if !p.matchesOnlyByName() {
@@ -125,8 +125,7 @@ func (a *account) setAside(keep time.Duration) {
 
 // erase removes a person's stored claims and SCIM record from the model. A blocked person stays blocked.
 func (p *person) erase() {
-	// The manual does not say whether a suspension outlasts the deletion of the suspended SCIM record, so the test stops
-	// checking such a person.
+	// If the SCIM record is suspended, stop checking this person. The manual does not say whether deleting the record lifts the suspension.
 	p.isUnspecified = p.isUnspecified || p.record.isSuspended
 	p.record = record{}
 	for _, u := range p.users {
@@ -160,8 +159,8 @@ func (at *tenant) deleteGroup(g *group) {
 	*g = group{}
 }
 
-// purge deletes the users and groups of an issuer that has been out of the configuration for a week. Only the ids of blocked users remain,
-// so a person who was blocked only by the login in a SCIM record is no longer blocked.
+// purge deletes an issuer's users and groups, a week after the issuer was removed from the configuration. Blocked people stay blocked if
+// the gateway knows their user id, but not if it knows only their SCIM login.
 func (at *tenant) purge() {
 	at.isPurged = true
 	at.groups, at.hadGroups = [2]group{}, false
@@ -172,8 +171,8 @@ func (at *tenant) purge() {
 	}
 }
 
-// setIssuer models a change of the identity provider's issuer. It revokes the users' gateway-issued tokens, and keeps the old issuer's
-// users for a week in case the change is undone. Users that were kept for the new issuer become active again.
+// setIssuer switches the model's identity provider to another issuer, which revokes all tokens that the gateway has issued to users. The
+// old issuer's users are kept for a week, and become active again if the issuer is switched back.
 func (m *model) setIssuer(issuer string) {
 	for _, t := range m.tokens {
 		t.revoked = t.kind != presentedToken
@@ -187,8 +186,7 @@ func (m *model) setIssuer(issuer string) {
 	m.issuer = issuer
 }
 
-// settle runs after each step, and applies the model's retention periods. It deletes the users of a replaced issuer and the unusable
-// connected accounts once their time is up.
+// settle runs after each step, and deletes expired data from the model: the users of former issuers, and unusable connected accounts.
 func (m *model) settle() {
 	for _, at := range m.tenants {
 		if !at.dormantSince.IsZero() && time.Since(at.dormantSince) > week {

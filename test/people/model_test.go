@@ -17,7 +17,7 @@ const (
 	contractor = "contractor"
 )
 
-// claims are the facts that a token of the identity provider states. A zero field is a missing claim.
+// claims holds the user's claims in a token from the identity provider. An empty field means that the token lacks that claim.
 type claims struct {
 	groups       []string
 	employeeType string
@@ -29,14 +29,14 @@ type claims struct {
 type model struct {
 	settings
 	tenants   map[string]*tenant // tenants is keyed by issuer.
-	newcomers map[string]int     // newcomers counts, for each first name, how often its login has been given to a new employee.
+	newcomers map[string]int     // newcomers counts how often each login, such as "ada", has been reassigned to a new employee.
 	tokens    []*token
 	destroyed []string // destroyed names the deleted accounts whose tokens the gateway must revoke at their authorization server.
 }
 
 // settings are the parts of the gateway's configuration that the test's random steps can change.
 type settings struct {
-	// issuer is the path of the identity provider's issuer URL: rightPath, wrongPath, or the constant pruned if the provider is deleted.
+	// issuer is the path of the identity provider's issuer URL, "/right" or "/wrong". It is empty if the provider has been deleted.
 	issuer      string
 	userClaim   string
 	claimsEdits int
@@ -44,7 +44,7 @@ type settings struct {
 	offline     bool // offline is set if sign-ins request the scope offline_access, and so get a refresh token.
 	grace       time.Duration
 	selfService time.Duration // This is the longest lifetime of a self-issued token for the agent "scripts".
-	// mailPath is the path in the URL of the upstream "mail": rightPath, wrongPath, or the constant pruned if the upstream is deleted.
+	// mailPath is the URL path of the upstream "mail", "/right" or "/wrong". It is empty if the upstream has been deleted.
 	mailPath string
 }
 
@@ -80,8 +80,8 @@ type person struct {
 	suspended bool
 	// isRefused is set if the identity provider has refused to refresh the person's sign-in, and they have not signed in since.
 	isRefused bool
-	// isUnspecified is set once the manual does not define the person's access. The test then skips their steps, and
-	// checks only their revoked tokens.
+	// isUnspecified is set when the person reaches a state for which the manual defines no behaviour. From then on, the test only checks that
+	// their revoked tokens are refused.
 	isUnspecified bool
 	revoked       time.Time
 	// users has the person's two gateway identities, under the keys "sub" and "oid". The setting claims.user selects which
@@ -93,7 +93,7 @@ type person struct {
 type record struct {
 	id, domain    string
 	active        bool
-	wasContractor bool // The record was a member of the contractors' group when that group was deleted.
+	wasContractor bool // wasContractor is set if this SCIM user was in the group "contractor" when that group was deleted.
 	// isSuspended is set if an administrator has suspended the record's externalId, which differs from the subject in the person's tokens.
 	isSuspended bool
 }
@@ -138,7 +138,7 @@ type token struct {
 	user            *user
 	claims          claims
 	origin          tokenKind // origin is the kind of the first token in the chain of exchanges that produced this one.
-	under           settings  // The field under has the gateway's settings from the time at which the token's claims were read.
+	under           settings  // This is a copy of the gateway's settings, taken when the gateway read the token's claims.
 	issued, expires time.Time
 	revoked         bool
 	// parent is the token or OAuth authorization from which this token derives. Revoking the parent revokes this token too.
@@ -174,8 +174,8 @@ func (m *model) holderOf(firstName string) string {
 
 func (p *person) firstName() string { return strings.ReplaceAll(p.name, newcomerSuffix, "") }
 
-// externalID returns the externalId of the person's SCIM record. It equals the claim "sub" of their tokens, except for the person "cy",
-// whose record the gateway can therefore match only by login.
+// externalID returns the externalId of the person's SCIM record, which normally equals their token subject. It differs for the person "cy",
+// to test that the gateway can also find a record by login.
 func (p *person) externalID() string {
 	if p.name == "cy" {
 		return "hr-cy"

@@ -114,7 +114,7 @@ func (w *world) applyProviders() {
 		scopes = append(scopes, "offline_access")
 	}
 	names := object{"groups": "groups", "attributes": []string{"employeeType", fmt.Sprint("unused", w.claimsEdits)}}
-	// claims.user is left out until the first edit of the claims. This also checks that spelling out its default, "sub", changes nothing.
+	// Omit the setting claims.user at first, and include it after an edit. This checks that an explicit "sub" behaves like the default.
 	if w.claimsEdits > 0 {
 		names["user"] = w.userClaim
 	}

@@ -23,8 +23,8 @@ var outlines = []outline{
 		"provision | sign-in | present | trade", "suspend | suspend | disable | revoke-user | deactivate",
 		"edit-user-claim", "pass-minute", getAccess, "admit | enable | provision", getAccess,
 	}},
-	// The person "cy" loses access through a SCIM record that matches only by login. They have tokens with both their old
-	// login and a changed one.
+	// The person "cy", whom the gateway can match to a SCIM record only by login, gets one token before and one after a change of login. Then
+	// cy loses access and regains it.
 	{[]string{"cy"}, []string{
 		"provision", getAccess, "present names=new domain=staff", "revoke-login | suspend-record | deactivate",
 		"pass-minute", signIn, "present", "admit | provision", signIn,

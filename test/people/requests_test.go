@@ -39,8 +39,8 @@ func (w *world) sendJSON(method, path, bearer string, body object) response {
 	return w.send(newRequest(method, path, bearer, "application/json", string(must(json.Marshal(body)))))
 }
 
-// expect aborts the current sequence of steps unless the request succeeded or failed as the parameter success says. A status of 500 or
-// above always aborts. It returns its argument.
+// expect checks the response's status: it must be below 400 if success is true, and 4xx otherwise. Any other status aborts the current
+// sequence of steps. The function returns its argument.
 func (r response) expect(success bool) bool {
 	if r.Code >= 500 || success != (r.Code < 400) {
 		panic(difference{fmt.Sprintf("the status is %d, want success: %t", r.Code, success), r.String()})

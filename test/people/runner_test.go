@@ -106,7 +106,7 @@ func (r runner) compare(w *world) {
 	}
 }
 
-// awaitRevocations checks that the gateway revokes destroyed accounts at their authorization server.
+// awaitRevocations waits until the gateway has revoked the OAuth tokens of every deleted account at the authorization server.
 func (w *world) awaitRevocations() {
 	for deadline := time.Now().Add(2 * time.Minute); len(w.destroyed) > 0; {
 		switch _, ok := w.outside.revoked.Load(w.destroyed[0]); {

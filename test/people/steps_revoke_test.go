@@ -13,7 +13,7 @@ func ifSubIsKnown(run func(*world, step) bool) func(*world, step) bool {
 	return func(w *world, s step) bool { return (w.userClaim == "sub" || w.who(s).hasSignedIn()) && run(w, s) }
 }
 
-// revokeHolders revokes, in the model, the people who have the user's id at the current issuer and at former ones. It returns those people.
+// revokeHolders revokes a user in the model, along with the people of the same name at former issuers. It returns all the revoked people.
 func (w *world) revokeHolders(u *user, keep time.Duration) []*person {
 	holders := w.holders(u.person, w.userClaim == "sub")
 	for _, p := range holders {
@@ -54,8 +54,8 @@ func (w *world) disable(s step) bool {
 
 func (w *world) enable(s step) bool {
 	u := w.who(s)
-	// The step is skipped for a person who was deactivated through a SCIM record that matches only by login, because the account-enabled event
-	// would name a different subject than that record.
+	// Skip this step if SCIM deactivated the person under an id other than their token subject. The account-enabled event names only the
+	// subject, so it would not apply to their SCIM record.
 	if u.hasLeft && u.matchesOnlyByName() {
 		return false
 	}
@@ -128,8 +128,8 @@ func (w *world) suspend(s step) bool {
 	return true
 }
 
-// suspendRecord suspends a person by the externalId of their SCIM record. It applies only if that id differs from the subject of their
-// tokens, so that the gateway has to match the two by login.
+// suspendRecord suspends a person by the externalId of their SCIM record. The step runs only if that id differs from the person's token
+// subject, to test that the gateway finds the person by login.
 func (w *world) suspendRecord(s step) bool {
 	p := w.who(s).person
 	if !p.record.active || !p.matchesOnlyByName() {
@@ -148,8 +148,8 @@ func (w *world) admit(s step) bool {
 	if !u.isShutOut() {
 		return false
 	}
-	// A person who was blocked only by the login in a SCIM record is revoked before being admitted again. The manual says that their earlier
-	// tokens would otherwise work again.
+	// If the gateway knows a deactivated person only by their SCIM login, admitting them would make their old tokens work again. So revoke
+	// those tokens first, as the manual advises.
 	if u.hasLeft && u.matchesOnlyByName() && !u.hasStoredNames() {
 		w.revokeUser(s)
 	}
@@ -170,8 +170,7 @@ func (w *world) erase(s step) bool {
 	}
 	w.sendJSON(http.MethodDelete, "/v1/users/"+url.PathEscape(u.id())+"?block=true", w.owner, nil).expect(true)
 	for _, p := range w.revokeHolders(u, 0) {
-		// If the person of this name at a former issuer never signed in, the gateway may have nothing to erase, so the test
-		// stops checking that person.
+		// The gateway may have no data to erase for a person who never signed in. The model cannot predict their access afterwards.
 		p.isUnspecified = p.isUnspecified || !p.users[w.userClaim].hasSignedIn()
 		p.blocked = true
 		p.erase()

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// employee returns the person to whom a SCIM step applies. That is always a person of the right issuer, because the SCIM client keeps using
-// the same records while the gateway is configured with a wrong one.
+// employee returns the person to whom a SCIM step applies. SCIM records always belong to the original issuer (rightPath), even while the
+// gateway is configured with another one.
 func (w *world) employee(s step) *person {
 	return w.user(rightPath, w.holderOf(s.arguments["who"])).person
 }
@@ -34,8 +34,8 @@ func (w *world) provision(s step) bool {
 		}
 		return true
 	}
-	// SCIM reactivates the id from the claim "sub". If the person has also signed in under the id from "oid", that id may stay blocked, so the
-	// test stops checking them.
+	// A person can have two user ids, from the claims "sub" and "oid". SCIM unblocks the first, but may leave the second blocked. So the test
+	// stops checking a blocked person who has signed in with the second.
 	p.isUnspecified = p.blocked && !p.matchesOnlyByName() && p.users["oid"].isKnown
 	p.hasLeft = false
 	p.blocked = p.blocked && p.matchesOnlyByName()
@@ -54,14 +54,14 @@ func (w *world) passLogin(s step) bool {
 	return w.provision(s)
 }
 
-// canLeave reports whether a step may deactivate a person through SCIM. It may not if an administrator has admitted them although their
-// SCIM record is inactive, because the gateway then treats the record as someone else's.
+// canLeave reports whether a step may deactivate this person through SCIM, which needs a SCIM record. An inactive record no longer counts
+// as the person's own once an administrator has restored their access.
 func (p *person) canLeave() bool {
 	return !p.isUnspecified && p.record.id != "" && (p.record.active || p.hasLeft)
 }
 
 func (w *world) leave(p *person, keep time.Duration) {
-	// Deactivating or deleting a suspended SCIM record may also lift the suspension, so the test stops checking such a person.
+	// If the SCIM record is suspended, stop checking this person. Deactivating or deleting the record may or may not lift the suspension.
 	p.isUnspecified = p.isUnspecified || p.record.isSuspended
 	for _, holder := range w.holders(p, p.record.active && !p.matchesOnlyByName()) {
 		holder.record.active, holder.hasLeft = false, true

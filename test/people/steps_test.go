@@ -23,8 +23,8 @@ var choices = map[string][]string{
 	"to":     {wrongPath, pruned},
 	"grace":  {"0h", "36h", "36h"},
 	"life":   {"0h", "36h", "720h", "720h"},
-	// These are the hours that the step "pass-days" skips. Their sums avoid the lifetimes of tokens and accounts, so that
-	// no check falls right on an expiry.
+	// The step "pass-days" advances the clock by one of these numbers of hours. They are not whole days, so that no check runs at the very
+	// moment when a token or an account expires.
 	"hours": {"25", "25", "97", "193"},
 }
 

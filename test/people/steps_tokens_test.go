@@ -100,8 +100,8 @@ func (w *world) approveEditor(s step) bool {
 
 func (w *world) refreshEditor(s step) bool {
 	old := w.latest(s, editorToken)
-	// The step is also skipped if the user's groups are unknown, because the gateway may then demand a new sign-in instead
-	// of refreshing the token.
+	// Skip this step if there is no token to refresh. Also skip it if the user's groups are unknown, because the gateway
+	// may then demand a new sign-in.
 	if old == nil || (!old.isRevoked() && w.groupsOf(old, old.user).unknown) {
 		return false
 	}
@@ -112,8 +112,8 @@ func (w *world) refreshEditor(s step) bool {
 	return true
 }
 
-// isLinked reports whether the gateway can find a user's claim "sub" and SCIM record from their user id. The manual promises that only if
-// the user has signed in, or if their id is the record's externalId.
+// isLinked reports whether the gateway can match a user to their SCIM record. It can if the user has signed in, or if
+// the user's id is the record's externalId.
 func (u *user) isLinked() bool { return u.hasSignedIn() || u.subject == u.externalID() }
 
 func (w *world) issue(s step) bool {
@@ -122,8 +122,8 @@ func (w *world) issue(s step) bool {
 		return false
 	}
 	if r := w.admin("tokens", object{"agent": "researcher", "user": u.id()}); r.expect(!u.isShutOut()) {
-		// The gateway may issue the token for the person's other id, from the claim "oid". It does so if the requested id is unknown, but is the
-		// claim "sub" of a known user.
+		// A person can have two user ids, from the claims "sub" and "oid". If the gateway knows only the second, it may issue the token for that
+		// one, so the model uses the id in the response.
 		if other := u.users["oid"]; r.field("user") == other.id() {
 			u = other
 		}

@@ -83,7 +83,7 @@ func TestBackupAndRestoreWorkAcrossACluster(t *testing.T) {
 
 // The test loses all nodes and restores from a backup, twice in a row, as "After losing all nodes" in docs/operate/recover.md describes.
 // The node key that was saved from the original cluster must be enough for both restores.
-func TestFirstClustersKeyRestoresBackupsAfterLosingAllNodesTwice_Long(t *testing.T) {
+func TestOriginalNodeKeyAlsoRestoresBackupsOfARestoredCluster_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

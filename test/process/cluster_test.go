@@ -203,7 +203,7 @@ func TestClusterSurvivesAKilledNode_Long(t *testing.T) {
 
 // A node that is cut off from the majority must enforce a revocation locally at once, and report its progress. It must commit the
 // revocation to the Raft log when the majority is back.
-func TestRevocationOnAnIsolatedNodeAppliesAndCommitsLater_Long(t *testing.T) {
+func TestIsolatedNodeEnforcesARevocationBeforeItCanBeCommitted_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	all := startVotersAndEdge(t)

@@ -343,8 +343,8 @@ func TestNodeExitsWhenItsDiskTurnsReadOnly_Long(t *testing.T) {
 	}
 }
 
-// The audit log is on a separate full disk in this test. On a shared disk, it could use the emergency space that the node frees for the
-// Raft log, and so would not really be out of space.
+// The test fills two disks: one for the Raft log and one for the audit log. With a single disk, the node would free its reserved space, and
+// audit writes could succeed again.
 func TestRevokeDeleteAndBackupWorkOnFullDisks_Long(t *testing.T) {
 	t.Parallel()
 	disk, ok := smallDisk(t)

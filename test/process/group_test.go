@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestGetAndDescribeShowAProvisionedGroup(t *testing.T) {
+func TestGetAndDescribeCommandsShowAGroupCreatedThroughSCIM(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

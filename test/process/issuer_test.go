@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-func TestApplyWarnsOfAnIssuerThatTheNodeCannotUse_Long(t *testing.T) {
+func TestApplyCommandWarnsIfTheIdentityProviderIsUnavailable_Long(t *testing.T) {
 	n := newNode(t)
 	n.start()
 	idp := oauthtest.NewProvider(t, "")

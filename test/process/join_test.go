@@ -311,8 +311,8 @@ func TestNodeReportsAnUnreachableLeader_Long(t *testing.T) {
 	b := newNode(t, "--id", "b", "--cluster-listen", freeAddr(t))
 	b.joins = []string{"--token", strings.TrimSpace(a.mustRun("node", "token", "create", "--role", "edge")), listens}
 	b.start()
-	// The leader advertises a wrong address, but node b still knows the right one from its join command. So b is restarted without that
-	// command, which leaves it unable to reach the leader.
+	// Restart node b without its join arguments, which contain the leader's real address. It then knows only the wrong
+	// address that the leader advertises.
 	b.stop()
 	b.process = launch(t, sallyport(t, testnode.Node{Dir: b.dir}.Args("start", b.args...)...))
 	b.waitUntilServing()

@@ -124,7 +124,7 @@ func TestSIGHUPSwapsTheCertificateAndKeepsConnections(t *testing.T) {
 	n.stop()
 }
 
-func TestLocalCommandsTrustTheNodesCertificateForAnyName(t *testing.T) {
+func TestLocalCommandsTrustTheirNodesCertificateRegardlessOfItsHostName(t *testing.T) {
 	t.Parallel()
 	for _, name := range []string{"gateway.example", "*.example"} {
 		files := newCertificates(t, name)

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// A command with --data-dir reaches that directory's node, even if the advertised URL is a load balancer that sends
-// everything to the first node.
+// A command with --data-dir must reach the node that owns the directory, even if that node's advertised URL leads to
+// another node, as a load balancer's might.
 func TestDataDirFlagSendsCommandsToTheNodeThatOwnsTheDirectory_Long(t *testing.T) {
 	t.Parallel()
 	a := newNode(t, "--id", "a")
@@ -47,8 +47,8 @@ func TestDataDirFlagSendsCommandsToTheNodeThatOwnsTheDirectory_Long(t *testing.T
 	b.mustRun("call", "u/echo", "--token-file", file)
 	says(a, 0, `"kind": "use"`, "audit", "search", "--agent", "A", "--node", "b", "-o", "json")
 
-	// Hiding admin.sock simulates a node of an earlier version, so commands fall back to the advertised URL. That URL leads to another node
-	// here, so a command about one specific node, such as `node leave`, must fail.
+	// Hide node b's admin socket, which earlier versions did not have. Commands then use b's advertised URL, which leads to node a. A command
+	// that is meant only for b, such as `node leave`, must fail.
 	socket := filepath.Join(b.dir, "admin.sock")
 	rename := func(from, to string) {
 		t.Helper()

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestCommandsUseTheDataDirectoryAgainAfterLogout_Long(t *testing.T) {
+func TestCommandsFallBackToLocalAdminAccessAfterLogout_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

@@ -78,7 +78,7 @@ func TestNodeThatLostAFileNeverAcceptsARevokedToken_Long(t *testing.T) {
 	}
 }
 
-func TestNodeWithoutItsRaftLogStartsOnceMarkedAsRolledBackAndRefusesRevokedTokens_Long(t *testing.T) {
+func TestTokenStaysRevokedAfterRecoveryFromALostRaftLog_Long(t *testing.T) {
 	t.Parallel()
 	n, token := withRevokedToken(t)
 	remove(t, filepath.Join(n.dir, "raft", "raft.db"))

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestImportSeparatesSettingsFromSecretsAndKeepsExistingSecrets(t *testing.T) {
+func TestImportCommandStoresNonSecretHeadersAsPlainSettingsOnlyForNewUpstreams(t *testing.T) {
 	t.Parallel()
 	s, n := newServer(t), newNode(t)
 	n.start()

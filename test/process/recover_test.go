@@ -96,7 +96,7 @@ func TestRecoverCommandRestoresAClusterThatLostQuorum_Long(t *testing.T) {
 	a.waitForMembers(4, 3)
 }
 
-func TestDoctorReportsAnEdgeThatStartedWithoutItsCluster_Long(t *testing.T) {
+func TestDoctorCommandReportsAnEdgeNodeThatStartedWhileAllVotersWereDown_Long(t *testing.T) {
 	t.Parallel()
 	voter := newNode(t)
 	voter.start()

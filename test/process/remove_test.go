@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestRemovingANodeListsExposedCredentialsOnlyIfItWasCompromised(t *testing.T) {
+func TestNodeRemovalListsExposedCredentialsOnlyForACompromisedNode(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

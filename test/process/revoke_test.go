@@ -11,9 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-// `sallyport revoke` must succeed although one node is dead and cannot confirm. The command waits until that node, if it were only cut
-// off, would have stopped serving calls.
-func TestRevokeWaitsUntilAnUnreachableNodeCannotBeServing_Long(t *testing.T) {
+// One node is dead and cannot confirm a revocation. `sallyport revoke --wait` cannot tell a dead node from a partitioned one. So it must
+// wait until a partitioned node would have stopped serving calls, and then succeed.
+func TestRevokeCommandWaitsUntilAnUnreachableNodeMustHaveStoppedServing_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	all := startVotersAndEdge(t)

@@ -96,7 +96,7 @@ func (b browser) mustLoad(page *browsertest.Page, err error) *browsertest.Page {
 func noBrowser() []string { return []string{"DISPLAY=", "WAYLAND_DISPLAY=", "BROWSER="} }
 
 // `sallyport connect` asks a user without a token to sign in. It must not ask again when it restarts, or when the access token expires.
-func TestConnectSignsTheUserInOnlyOnce(t *testing.T) {
+func TestConnectCommandAsksTheUserToSignInOnlyOnce(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
@@ -169,7 +169,7 @@ func (n remoteNetwork) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: http.StatusBadGateway, Request: r, Body: io.NopCloser(strings.NewReader(r.URL.String()))}, nil
 }
 
-func TestConnectSaveSignsInOverSSH_Long(t *testing.T) {
+func TestUserCanSignInOverSSHByPastingTheCallbackURL_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()
@@ -202,7 +202,7 @@ func TestConnectSaveSignsInOverSSH_Long(t *testing.T) {
 }
 
 // `sallyport connect --save` lets the user sign in ahead of time, so that an MCP client that starts later needs no sign-in.
-func TestConnectSaveSignsInFromATerminal_Long(t *testing.T) {
+func TestSavedSignInIsReusedByLaterCommands_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
@@ -229,7 +229,7 @@ func TestConnectSaveSignsInFromATerminal_Long(t *testing.T) {
 	}
 }
 
-func TestConnectSaveSwitchesBetweenATokenAndASignIn_Long(t *testing.T) {
+func TestConnectCommandCanSwitchBetweenASavedAgentTokenAndAUserSignIn_Long(t *testing.T) {
 	t.Parallel()
 	n := newNode(t)
 	n.start()

@@ -132,7 +132,7 @@ func (s *stdio) runSession(prefix string) {
 	}
 }
 
-func TestImportedServerWorksThroughConnect(t *testing.T) {
+func TestImportedServerIsReachableThroughTheConnectCommand(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
@@ -176,7 +176,7 @@ func TestImportedServerWorksThroughConnect(t *testing.T) {
 	n.stop()
 }
 
-func TestConnectAndCallFallBackToHTTP2WithoutUDP_Long(t *testing.T) {
+func TestConnectAndCallCommandsFallBackToHTTP2WhenUDPIsBlocked_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t)
@@ -200,7 +200,7 @@ func TestConnectAndCallFallBackToHTTP2WithoutUDP_Long(t *testing.T) {
 }
 
 // A client of `sallyport connect` keeps working after its node has restarted.
-func TestConnectSurvivesANodeRestart_Long(t *testing.T) {
+func TestConnectCommandKeepsWorkingAfterANodeRestart_Long(t *testing.T) {
 	t.Parallel()
 	s := newServer(t)
 	n := newNode(t, "--listen", freeAddr(t))

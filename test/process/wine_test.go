@@ -121,7 +121,7 @@ func (l *laptop) trust(n *node) {
 	l.env = append(l.env, "SALLYPORT_CACERT=ca.pem", "SALLYPORT_ADDR="+n.url)
 }
 
-func TestWindowsBuildRefusesToRunANodeOrAHost(t *testing.T) {
+func TestWindowsBuildRefusesToRunServerCommands(t *testing.T) {
 	l := newLaptop(t)
 	for _, command := range []string{"node start --bootstrap --data-dir data", "node join 127.0.0.1:1", "host host.yaml", "demo"} {
 		l.expectOutput(1, "needs Linux or macOS", command)
@@ -173,7 +173,7 @@ func TestWindowsBuildRunsAdminImportAndCallCommands(t *testing.T) {
 	c.runSession("u__")
 }
 
-func TestWindowsSignsInWithTheBrowser(t *testing.T) {
+func TestWindowsBuildSignsTheUserInThroughABrowser(t *testing.T) {
 	s := newServer(t)
 	n := newNode(t)
 	l := newLaptop(t)
