@@ -182,7 +182,7 @@ func TestUnknownRequestFieldsDoNotBypassExternalChecks(t *testing.T) {
 	})
 }
 
-func TestParamHeaderOfAnInspectedCallIsForwardedOnlyIfItMatchesItsArgument(t *testing.T) {
+func TestMcpParamHeaderMustMatchItsArgumentWhenAnExternalCheckApplies(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		const tools = `"tools":[{"name":"t","inputSchema":{"type":"object","properties":{"region":{"type":"string","x-mcp-header":"Region"}}}}]`
 		r.upstream("u", &server{modern: true, pages: map[string]string{"": tools}})

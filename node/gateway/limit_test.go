@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRateLimitedCallsAreAuditedUpToTheLimitOnDenialRecords(t *testing.T) {
+func TestAuditLogCountsAllRateLimitedCallsInALimitedNumberOfRecords(t *testing.T) {
 	one := raftfsm.Limits{PerMinute: 1}
 	for kind, limit := range map[string]func(*rig){
 		"agent": func(r *rig) {
@@ -46,7 +46,7 @@ func TestRateLimitedCallsAreAuditedUpToTheLimitOnDenialRecords(t *testing.T) {
 	}
 }
 
-func TestCallsOverAUsersLimitConsumeNoQuotaOfTheAgentsOtherUsers(t *testing.T) {
+func TestCallsRefusedByAUsersRateLimitDoNotCountTowardsTheAgentsLimit(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{modern: true})
 		d, alone := withApprovals(r), r.agent("A", "u")

@@ -106,7 +106,7 @@ func TestToolListThatArrivesLateIsCachedForLaterSessionsAndSearches(t *testing.T
 	})
 }
 
-func TestFailedListIsRetriedOnlyWhileAClientListens(t *testing.T) {
+func TestFailedToolListFetchIsRetriedOnlyWhileAClientListensForChanges(t *testing.T) {
 	busy := func() *server { return newListServer(true, func(*http.Request, int32) string { return "" }) }
 	eachClient(t, busy, func(t *testing.T, s *server, c caller) {
 		c.ask("tools/list", "")
@@ -256,7 +256,7 @@ func TestListFromAnotherRegionIsCachedUntilItExpires(t *testing.T) {
 	})
 }
 
-func TestMisuseOfCallToolReturnsErrorsThatTheModelCanRead(t *testing.T) {
+func TestToolNamedCallToolExplainsInvalidArgumentsInItsResult(t *testing.T) {
 	eachClient(t, func() *server { return &server{} }, func(t *testing.T, _ *server, c caller) {
 		c.searching().rig.upstream("v", &server{})
 		for arguments, want := range map[string][]string{
@@ -302,9 +302,9 @@ func TestToolThatRequiresTasksIsHiddenIfClientAndServerRevisionsDiffer(t *testin
 	})
 }
 
-// The upstream refuses every other tools/list request. The notified client must get the list from the successful retry, because a new fetch
-// would fail and start an endless cycle of retries and notifications.
-func TestNotifiedClientGetsTheToolListThatABackgroundRetryFetched(t *testing.T) {
+// The upstream refuses every second tools/list request. When a retry succeeds, the gateway notifies the client, which asks for the list
+// again. Fetching the list once more would fail, and the cycle would never stop.
+func TestToolListFetchedByABackgroundRetryIsServedWithoutAnotherFetch(t *testing.T) {
 	limited := func() *server {
 		return newListServer(false, func(_ *http.Request, n int32) string { return map[bool]string{true: tool("t")}[n%2 == 0] })
 	}
@@ -330,7 +330,7 @@ func TestUnavailableUpstreamIsAssumedToSupportEveryKindOfList(t *testing.T) {
 
 const callEnable = `"name":"call_tool","arguments":{"name":"u__enable"}`
 
-func TestSearchFindsAToolThatOnlyItsSessionHas(t *testing.T) {
+func TestToolSearchUsesTheToolsOfTheClientsOwnUpstreamSession(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", newListServer(false, func(r *http.Request, _ int32) string {
 			return tool("enable") + map[bool]string{true: "," + tool("extra")}[r.Header.Get("Mcp-Session-Id") == "3"]

@@ -136,7 +136,7 @@ func TestRepeatedListRequestGetsCurrentToolsDespiteARecentBackgroundFetch(t *tes
 	})
 }
 
-func TestCachedListIsNotServedToNewClientsAfterARefusal(t *testing.T) {
+func TestCachedToolListIsNotServedToNewClientsAfterTheUpstreamReturns403(t *testing.T) {
 	eachRegion(t, func(_ *testing.T, r *rig, arrange func()) {
 		var status atomic.Int32
 		r.upstream("u", newRefusingServer(true, false, &status))
@@ -162,7 +162,7 @@ func TestRepeatedHandshakesOfOneAgentDoNotExhaustTheUpstreamsRateLimit(t *testin
 	})
 }
 
-func TestFirstPageReportsAnOutdatedUpstreamThatIsOnALaterPage(t *testing.T) {
+func TestFirstPageOfAToolListWarnsAboutOutdatedToolsOnLaterPages(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var tools []string
 		for i := range 1000 {

@@ -65,7 +65,7 @@ func TestLastGoodListIsServedOnlyDuringAnOutage(t *testing.T) {
 	}
 }
 
-func TestSearchReportsWhenItUsesAnOutdatedList(t *testing.T) {
+func TestToolSearchWarnsWhenItUsesAnOutdatedToolList(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var status atomic.Int32
 		r.upstream("u", newRefusingServer(true, false, &status))
@@ -77,7 +77,7 @@ func TestSearchReportsWhenItUsesAnOutdatedList(t *testing.T) {
 	})
 }
 
-func TestLastGoodListIsNotServedAfterURLChangeOrRevocationOrOnAStaleNode(t *testing.T) {
+func TestCachedToolListIsNotUsedAsAFallbackOnceItCannotBeTrusted(t *testing.T) {
 	for name, change := range map[string]func(*rig){
 		"another URL": func(r *rig) { r.upstream("u", &server{}).down.Store(true) },
 		"a revoked credential": func(r *rig) {
@@ -194,7 +194,7 @@ func TestPanicWhileListingOneUpstreamsToolsDoesNotAffectOtherUpstreams(t *testin
 	})
 }
 
-func TestDelayedToolListIsNotServedAfterTheUpstreamRefusesANewerRequest(t *testing.T) {
+func TestToolListThatArrivesLateIsDiscardedIfANewerRequestGot403(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var status atomic.Int32
 		s, c := r.upstream("u", newRefusingServer(true, false, &status)), r.agent("A", "")

@@ -106,7 +106,7 @@ func TestUpstreamRecoveryAfterAShortOutageTriggersAListChangedNotification(t *te
 	}
 }
 
-func TestSharedStreamOutlivesTheCallerThatOpenedIt(t *testing.T) {
+func TestSharedUpstreamStreamContinuesAfterTheAgentThatOpenedItIsRevoked(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", &server{modern: true})
 		opener, other := r.agent("A", "u").listen(), r.agent("B", "u").listen()

@@ -197,7 +197,7 @@ func TestClientGetsItsOwnUpstreamSessionAtItsFirstCall(t *testing.T) {
 	})
 }
 
-func TestListIsSharedOnlyWithTheSameHeadersAndCapabilities(t *testing.T) {
+func TestClientsShareAToolListOnlyIfTheirHeadersAndCapabilitiesMatch(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", bySession())
 		r.edit(func(u *raftfsm.Upstream) { u.PassHeaders = []string{"X-Tenant"} })
@@ -273,7 +273,7 @@ func TestClientIsNotifiedWhenItsFirstCallChangesTheToolList(t *testing.T) {
 	})
 }
 
-func TestUpstreamThatIdentifiesCallersIsWatchedOnlyWhileInUse(t *testing.T) {
+func TestUpstreamWithIdentityAssertionsIsWatchedForChangesOnlyAfterARecentCall(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", newListServer(true, func(_ *http.Request, n int32) string { return tool(fmt.Sprint("t", min(n, 2))) }))
 		r.allowAssertions()
@@ -461,9 +461,9 @@ func TestLargeToolListIsWrittenInChunksThatFillHTTP2Frames(t *testing.T) {
 	})
 }
 
-// One stateless client listens, and another with the same token lists the changed tools. The gateway cannot tell them apart, so it must
-// still notify the listener.
-func TestNewStreamIsNotifiedOfAChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
+// Two stateless clients share a token, so the gateway cannot tell them apart. One fetches the changed tool list. The other is listening,
+// and must still be notified.
+func TestListenerIsNotifiedOfChangedToolsEvenIfAnotherClientFetchedThemFirst(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		var version atomic.Int32
 		s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version.Load())) }))
@@ -478,7 +478,7 @@ func TestNewStreamIsNotifiedOfAChangeThatAnotherClientHasAlreadyListed(t *testin
 	})
 }
 
-func TestNewStreamIsNotifiedOfAPolicyChangeThatAnotherClientHasAlreadyListed(t *testing.T) {
+func TestListenerIsNotifiedOfAHiddenToolEvenIfAnotherClientFetchedTheListFirst(t *testing.T) {
 	eachEra(t, func(t *testing.T, r *rig, modern bool) {
 		r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool("kept") + "," + tool("hidden") }))
 		c := r.lastingAgent("A")

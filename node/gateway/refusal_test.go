@@ -28,7 +28,7 @@ func refuseCalls(s *server, status int, contentType, body string) {
 	})
 }
 
-func TestFailedResultWithStatus403IsPassedOnMaskedAndRedacted(t *testing.T) {
+func TestToolErrorWithStatus403ReachesTheClientWithoutSensitiveData(t *testing.T) {
 	eachWay(t, func(_ *testing.T, s *server, c caller) {
 		c.apply(&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "mail", Classes: []string{"email"}, Action: raftfsm.RedactionMask}})
 		const text = "this API is not enabled for ada@corp.example with " + upstreamKey
@@ -85,7 +85,7 @@ func (r *rig) wantsRefusal(method string, texts ...string) {
 	}
 }
 
-func TestEveryRefusalOfACallIsRecordedUnlessItMayEchoArguments(t *testing.T) {
+func TestUpstreamErrorTextIsAuditedByDefaultUnlessItMayContainToolArguments(t *testing.T) {
 	for status, mayEcho := range map[int]bool{
 		400: true, 401: false, 402: false, 404: false, 413: false, 421: false, 422: true, 429: false, 500: true, 503: true,
 	} {
@@ -230,7 +230,7 @@ func refusingHandshakes(isRefusing *atomic.Bool) *server {
 	}}
 }
 
-func TestCallsThatWaitForAHandshakeShareItsRefusalOnlyWithTheSameCredential(t *testing.T) {
+func TestConcurrentCallsShareAHandshakeErrorOnlyIfTheyUseTheSameCredential(t *testing.T) {
 	for name, test := range map[string]struct {
 		meanwhile func(*rig)
 		want      string
@@ -271,7 +271,7 @@ func TestCallsThatWaitForAHandshakeShareItsRefusalOnlyWithTheSameCredential(t *t
 	}
 }
 
-func TestAuditRecordOfARefusedListKeepsItsReasonWhenANewSessionIsAlsoRefused(t *testing.T) {
+func TestFailedListRequestIsAuditedWithItsOwnErrorNotThatOfAConcurrentHandshake(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var isRefusing atomic.Bool
 		listRefused := make(chan struct{})
@@ -284,7 +284,7 @@ func TestAuditRecordOfARefusedListKeepsItsReasonWhenANewSessionIsAlsoRefused(t *
 			case m.Method == "prompts/list":
 				http.Error(w, "no prompts today", http.StatusMisdirectedRequest)
 				close(listRefused)
-				// Keep the error response open, so that the new session is refused before the gateway writes the audit record for prompts/list.
+				// Delay the end of this response, so that the concurrent initialize request fails before prompts/list is audited.
 				time.Sleep(500 * time.Millisecond)
 			default:
 				return false

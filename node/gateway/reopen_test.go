@@ -107,7 +107,7 @@ func TestClientOfAnEarlyRevisionGetsNoEventWithEmptyData(t *testing.T) {
 	})
 }
 
-func TestRefusedStreamsGetDistinctEventIDsAndReconnectingSendsListChanged(t *testing.T) {
+func TestClientGetsListChangedWhenItReconnectsAfterItsStreamWasRefused(t *testing.T) {
 	eachSession(t, func(t *testing.T, _ *server, c caller) {
 		c.openStream("").hangUp()
 		c.stale.Store(true)

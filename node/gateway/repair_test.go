@@ -48,7 +48,7 @@ func TestInvalidToolDefinitionsAreNotRepairedAgainForEachRequest(t *testing.T) {
 	})
 }
 
-func TestOmittedToolRaisesAHealthConditionUntilItIsCorrected(t *testing.T) {
+func TestInvalidToolDefinitionIsReportedAsAHealthProblemUntilItIsFixed(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		pages := map[string]string{"": `"tools":[{"name":"bad"}],"nextCursor":"2"`, "2": `"tools":[` + oddTool + `]`}
 		r.upstream("u", &server{modern: true, pages: pages})

@@ -37,8 +37,8 @@ func TestReconnectingClientGetsListChangedUnlessItsToolsAreKnownToBeCurrent(t *t
 				if strings.Contains(events, "list_changed") {
 					t.Errorf("the first stream has %q, want no notification", events)
 				}
-				// Reconnect to a fresh node twice. The first fresh node knows the client's tool list only from Last-Event-ID, and must preserve that
-				// knowledge in its own event ids.
+				// Restart the gateway and reconnect, twice. The header Last-Event-ID tells the gateway which tool list the client has, and that
+				// information must survive both restarts.
 				for range 2 {
 					stream.hangUp()
 					r.reconfigure()

@@ -169,7 +169,7 @@ func TestCallDeniedAfterAnInputRequestWarnsThatItMayHaveRun(t *testing.T) {
 	})
 }
 
-func TestErrorFromANodeOfThePreviousReleaseDoesNotPromptARetry(t *testing.T) {
+func TestClientIsNotAskedToRetryACallThatMayHaveRunOnAnOlderNode(t *testing.T) {
 	for status, code := range map[int]string{http.StatusUnauthorized: "1001", http.StatusServiceUnavailable: "1003"} {
 		withRig(t, func(_ *testing.T, r *rig) {
 			r.upstream("u", &server{modern: true})
@@ -184,7 +184,7 @@ func TestErrorFromANodeOfThePreviousReleaseDoesNotPromptARetry(t *testing.T) {
 	}
 }
 
-func TestFailedResultWarnsOnceThatTheCallMayHaveRun(t *testing.T) {
+func TestErrorResultOfAnInterruptedCallHasExactlyOneWarningThatItMayHaveRun(t *testing.T) {
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		c.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, RefusalsAsResults: true}})
 		call := c.call("waiting")

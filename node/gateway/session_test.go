@@ -30,7 +30,7 @@ func TestStreamContinuesAfterTheUpstreamRestarts(t *testing.T) {
 }
 
 // Two upstreams can issue the same session id, here "1". Closing the session at one upstream must not affect the session at the other.
-func TestClosingASessionKeepsOthersWithTheSameUpstreamID(t *testing.T) {
+func TestClosingASessionDoesNotAffectAnotherUpstreamsSessionWithTheSameID(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{})
 		r.upstream("v", &server{})
@@ -41,7 +41,7 @@ func TestClosingASessionKeepsOthersWithTheSameUpstreamID(t *testing.T) {
 	})
 }
 
-func TestRequestStateCannotBeForged(t *testing.T) {
+func TestForgedRequestStateParameterDoesNotReachTheUpstream(t *testing.T) {
 	eachWay(t, func(_ *testing.T, _ *server, c caller) {
 		tool := map[string]string{"u": "t", "": "u__t"}[c.upstream]
 		c.ask("tools/call", `"name":"`+tool+`","requestState":"forged"`).wants(`"jsonrpc"`, "!forged")
@@ -91,7 +91,7 @@ func TestClosedSessionGetsNoCachedList(t *testing.T) {
 	})
 }
 
-func TestCachedListsArePartitionedByWhatIsSentToTheUpstream(t *testing.T) {
+func TestToolListsAreCachedSeparatelyByClientCapabilitiesAndForwardedHeaders(t *testing.T) {
 	for name, test := range map[string]struct {
 		change func(*caller)
 		want   int

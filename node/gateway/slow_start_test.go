@@ -66,7 +66,7 @@ func TestFirstClientIsServedDespiteASlowConnectionOrSleepingServer(t *testing.T)
 	}
 }
 
-func TestErrorDuringServerInstallationDoesNotMisleadProtocolVersionDetection(t *testing.T) {
+func TestProtocolVersionIsDetectedOnceAServerHasFinishedInstalling(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{modern: true}), r.agent("A", "u")
 		installed := time.Now().Add(time.Minute)
@@ -123,7 +123,7 @@ func TestListReportsThatAServerIsStillBeingInstalled(t *testing.T) {
 	}
 }
 
-func TestRequestsThatTimeOutDuringAnInstallationReportIt(t *testing.T) {
+func TestTimeoutErrorSaysThatTheServerIsStillBeingInstalled(t *testing.T) {
 	const hostPatience = 119 * time.Second
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{}).intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {

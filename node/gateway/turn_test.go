@@ -87,7 +87,7 @@ func TestRequestFloodDoesNotDelayAnotherCaller(t *testing.T) {
 	}
 }
 
-func TestQueuedStreamsCountTowardsTheMemoryBudgetButASessionCanStillBeClosed(t *testing.T) {
+func TestFullMemoryBudgetRefusesNewStreamsButNotSessionDeletion(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{})
 		c := r.agent("A", "u").initialize()
@@ -135,7 +135,7 @@ func TestQueuedCallIsRefusedIfAccessIsLostWhileItWaits(t *testing.T) {
 	}
 }
 
-func TestLargeResultWaitsForTheScheduler(t *testing.T) {
+func TestProcessingOfALargeResultIsQueuedWhileTheCPUIsOverloaded(t *testing.T) {
 	for name, test := range map[string]struct {
 		size int
 		// isModern selects a server of MCP 2026-07-28, whose response the gateway streams in chunks. It parses an older
@@ -213,7 +213,7 @@ func TestListChangeDetectionWaitsInTheSchedulersQueue(t *testing.T) {
 	})
 }
 
-func TestListOnABusyNodeWaitsLongerForItsUpstreams(t *testing.T) {
+func TestBusyNodeWaitsLongerForTheToolListsOfUpstreams(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", newListServer(true, slowly))
 		list := r.agent("First", "").ask("tools/list", "")
@@ -224,7 +224,7 @@ func TestListOnABusyNodeWaitsLongerForItsUpstreams(t *testing.T) {
 	})
 }
 
-func TestLaterPageThatNeedsAFetchDoesNotWaitBehindOtherLists(t *testing.T) {
+func TestSecondPageOfAToolListDoesNotQueueBehindOtherListRequests(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var fullPage []string
 		for i := range 1000 {

@@ -15,7 +15,7 @@ func (r *rig) listInRecentSession(method, params string) *received {
 	return r.subrequest(method, params, http.Header{pipeline.HeaderMaxSessionAge: {"30000"}})
 }
 
-func TestOldUpstreamSessionForListsIsReplacedAndNotificationsContinue(t *testing.T) {
+func TestNotificationsContinueAfterTheGatewayReplacesAnOldUpstreamSession(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		s := r.upstream("u", newListServer(false, func(r *http.Request, _ int32) string { return tool("of" + r.Header.Get(mcp.HeaderSession)) }))
 		r.agent("A", "")

@@ -112,7 +112,7 @@ func TestUpstreamCancellationCarriesTheRequestIDThatTheClientKnows(t *testing.T)
 	}
 }
 
-func TestLogLevelReachesTheClientsUpstreamSessionsWithoutACall(t *testing.T) {
+func TestNewLogLevelIsForwardedToTheUpstreamImmediately(t *testing.T) {
 	for _, isRemote := range []bool{false, true} {
 		withRig(t, func(t *testing.T, r *rig) {
 			s, levels := r.upstream("u", &server{}), &received{t: t}
@@ -155,7 +155,7 @@ func TestRefusedLogLevelIsNotRepeatedWithEachCall(t *testing.T) {
 	})
 }
 
-func TestCallIsRepeatedInANewSessionAfterALogButNotAfterProgress(t *testing.T) {
+func TestCallIsRetriedAfterALostSessionUnlessTheUpstreamReportedProgress(t *testing.T) {
 	for notice, want := range map[string]int{
 		logged("closing before ID"): 2, `"method":"notifications/progress","params":{"progress":1,"progressToken":ID}`: 1,
 	} {

@@ -60,7 +60,7 @@ func wantDelay(t *testing.T, response *received, want time.Duration) {
 
 func TestNewSessionDelaysACallUntilTheUpstreamHasTheClientsRoots(t *testing.T) {
 	eachClient(t, func() *server { return askingForRoots(new(atomic.Bool)) }, func(t *testing.T, s *server, c caller) {
-		// Set a daily limit on calls, to check that the call keeps its reserved quota while the client answers roots/list in a separate request.
+		// Give the agent a daily limit on calls. The call must keep its reserved quota while it waits for the client's roots.
 		c.capAgent(100)
 		c.ask("tools/list", "").read()
 		call := c.callWithRoots(`"arguments":{}`)
@@ -91,7 +91,7 @@ func TestCallRevokedWhileWaitingForANewSessionIsNotSent(t *testing.T) {
 	})
 }
 
-func TestNewSessionsWaitForClientRootsUntilTheUpstreamStopsRequestingThem(t *testing.T) {
+func TestCallsStopWaitingForClientRootsOnceTheUpstreamNoLongerAsksForThem(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var hasStopped atomic.Bool
 		r.upstream("u", askingForRoots(&hasStopped))
@@ -105,7 +105,7 @@ func TestNewSessionsWaitForClientRootsUntilTheUpstreamStopsRequestingThem(t *tes
 	})
 }
 
-func TestNewSessionWaitsForListChangedIfTheUpstreamSentItInEarlierSessions(t *testing.T) {
+func TestNewSessionWaitsForAnUpstreamThatIsKnownToChangeItsToolsAfterInitialize(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		const delay = 300 * time.Millisecond
 		var hasStopped atomic.Bool
@@ -139,7 +139,7 @@ func TestCallAbandonedWhileWaitingForANewSessionIsNotCancelledAtTheUpstream(t *t
 	})
 }
 
-func TestPerCallerListsStopOpeningStreamsIfTheUpstreamSendsNothingOnThem(t *testing.T) {
+func TestListingToolsOpensNoMoreGETStreamsOnceTheUpstreamProvesSilent(t *testing.T) {
 	for isQuiet, want := range map[bool]int{true: 1, false: 3} {
 		withRig(t, func(t *testing.T, r *rig) {
 			var hasStopped atomic.Bool

@@ -69,14 +69,14 @@ func TestSubscriptionIsAcknowledgedOnlyAfterTheUpstreamStreamOpens(t *testing.T)
 	})
 }
 
-func TestReopenedUpstreamStreamIsAcknowledgedToInternalListenersButNotToClients(t *testing.T) {
+func TestOtherNodesButNotClientsAreNotifiedWhenAnUpstreamStreamReopens(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s := r.upstream("u", slowToOpen(3*time.Second))
 		client, watcher := r.agent("A", "u").listen(), r.forwardedWatcher()
 		watcher.wants("acknowledged")
 		client.wants("acknowledged")
-		// In the first round, the upstream's stream opens late. In the second, it reopens after a break. Each time, only the internal listener
-		// must get a new acknowledgement.
+		// The upstream's stream opens late in the first round, and reopens in the second. Each time, the gateway must acknowledge the
+		// subscription again to the watching node, but not to the client.
 		for range 2 {
 			time.Sleep(10 * time.Second)
 			watcher.wants("acknowledged", "!list_changed")

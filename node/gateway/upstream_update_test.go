@@ -19,8 +19,8 @@ func TestResourceIsReportedAsUpdatedAfterResubscribingAtARestartedServer(t *test
 		c.ask("resources/subscribe", `"uri":"u+x://a"`)
 		s.restart()
 		time.Sleep(2 * time.Second)
-		// Discard the notifications so far. The resource can change unnoticed until the gateway has subscribed again, so
-		// another update must follow then.
+		// Discard the notifications so far. After the gateway has subscribed again, it must report the resource as updated, because it may have
+		// missed a change.
 		stream.read()
 		time.Sleep(time.Minute)
 		stream.wants("resources/updated", "u+x://a")
@@ -29,7 +29,7 @@ func TestResourceIsReportedAsUpdatedAfterResubscribingAtARestartedServer(t *test
 	})
 }
 
-func TestSlowSubscribeDelaysNoOtherMessage(t *testing.T) {
+func TestSlowSubscribeRequestDoesNotDelayOtherNotifications(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		s := r.upstream("u", &server{intercept: func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
 			if bytes.Contains(m.Params, []byte("x://slow")) {
@@ -50,7 +50,9 @@ func TestSlowSubscribeDelaysNoOtherMessage(t *testing.T) {
 	})
 }
 
-func TestResourceUpdateAfterAFailedSubscribeIsDeliveredDespiteANewSubscription(t *testing.T) {
+// The resource may change before the retry succeeds, so the gateway reports an update. Subscribing to a second resource in the meantime
+// must not cancel that report.
+func TestResourceIsReportedAsUpdatedAfterAFailedSubscribeRequestIsRetried(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		var hasFailed atomic.Bool
 		r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {
@@ -68,7 +70,9 @@ func TestResourceUpdateAfterAFailedSubscribeIsDeliveredDespiteANewSubscription(t
 	})
 }
 
-func TestResourceUpdateAfterASlowSubscribeIsDeliveredDespiteANewSubscription(t *testing.T) {
+// The resource may change before the upstream accepts the subscription, so the gateway reports an update. Subscribing to a second
+// resource in the meantime must not cancel that report.
+func TestResourceIsReportedAsUpdatedAfterASlowSubscribeRequest(t *testing.T) {
 	withRig(t, func(_ *testing.T, r *rig) {
 		r.upstream("u", &server{intercept: func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
 			if bytes.Contains(m.Params, []byte("x://slow")) {
@@ -111,7 +115,7 @@ func TestSlowClientReceivesEveryResourceUpdateOfABurst(t *testing.T) {
 	})
 }
 
-func TestRefusalOfASubscriptionReachesTheClientWithAnyStatus(t *testing.T) {
+func TestUpstreamsSubscribeErrorReachesTheClientRegardlessOfItsHTTPStatus(t *testing.T) {
 	for _, status := range []int{http.StatusOK, http.StatusBadRequest, http.StatusForbidden, http.StatusNotFound} {
 		withRig(t, func(_ *testing.T, r *rig) {
 			r.upstream("u", &server{intercept: func(w http.ResponseWriter, _ *http.Request, m serverMessage) bool {

@@ -36,6 +36,8 @@ func (c caller) viewURI() string {
 	return "ui://board/view.html"
 }
 
+// An MCP App is an HTML resource that a client displays. For Claude, its domain has a hash of the server's URL, which must be the
+// gateway's URL and not the upstream's.
 func TestMCPAppDomainForClaudeIsDerivedFromTheGatewaysURL(t *testing.T) {
 	const upstreams, none = "0123456789abcdef0123456789abcdef.claudemcpcontent.com", `!"domain"`
 	sum := sha256.Sum256([]byte("https://gateway.example/mcp/u"))

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestReadGroupsFindsNestedClaimsAndNeverGuesses(t *testing.T) {
+func TestReadGroupsReturnsATokensGroupsOrExplainsWhyTheyAreUnknown(t *testing.T) {
 	for _, c := range []struct {
 		claim, claims  string
 		missingIsEmpty bool

@@ -112,7 +112,7 @@ func TestDroppingClaimsToShrinkAnExchangedTokenBypassesNoPolicyRule(t *testing.T
 	}
 }
 
-func TestUserRevocationAffectsOnlyTokensExchangedBeforeIt(t *testing.T) {
+func TestRevokingAUserDoesNotAffectTokensFromLaterTokenExchanges(t *testing.T) {
 	s, _, _ := newCompany(t)
 	s.do(&raftfsm.PutGatewayToken{Token: raftfsm.GatewayToken{ID: "app", Agent: "A", Hash: [32]byte{1}}})
 	issued := Issued{Agent: "A", User: ann, Origins: []string{"app"}, Expires: time.Now().Add(time.Hour)}
@@ -126,7 +126,7 @@ func TestUserRevocationAffectsOnlyTokensExchangedBeforeIt(t *testing.T) {
 	}
 }
 
-func TestDifferentEmailClaimDoesNotBypassTheRevocationOfALinkedUser(t *testing.T) {
+func TestRevokedUserCannotKeepAccessThroughASecondIdentityWithAChangedEmailClaim(t *testing.T) {
 	s, a := provisionedCompany(t, "ann@corp")
 	s.do(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#app", IdP: "corp", Subject: "app", LoginTime: 1, Email: "ann@corp"}})
 	issued := trade(t, s, a, map[string]string{"sub": "app", "email": "other@corp"})
@@ -145,7 +145,7 @@ func TestShrinkingAnExchangedTokenKeepsTheGroupIDsThatPoliciesUse(t *testing.T) 
 	}
 }
 
-func TestOnlyEmptyClaimsCountAsAbsent(t *testing.T) {
+func TestUserAttributeIsOmittedIfItsClaimIsEmptyButNotIfItIsUnreadable(t *testing.T) {
 	p := &raftfsm.IdentityProvider{Attributes: []string{"kind"}}
 	for claim, want := range map[string]map[string]string{
 		`"a"`: {"kind": "a"}, `7`: {"kind": "7"}, `["a"]`: {"kind": unreadable}, `[1]`: {"kind": unreadable}, `{"a":1}`: {"kind": unreadable},

@@ -38,7 +38,8 @@ func TestWritesForAnotherUserDoNotInvalidateCachedGroups(t *testing.T) {
 	}
 }
 
-func TestClaimedGroupNotConfirmedBySCIMCountsAsUncertainUnderAllItsNames(t *testing.T) {
+// The token claims a group in which SCIM does not list the user. The user must count as a possible member, but not as a confirmed one.
+func TestUnconfirmedGroupClaimMatchesTheGroupsIDAndItsCurrentAndFormerNames(t *testing.T) {
 	s, a := provisionedCompany(t)
 	header := token(t, map[string]string{"sub": "ann", "groups": "7"})
 	for _, name := range []string{"temps", "agency"} {

@@ -184,7 +184,7 @@ func TestRecheckingACallerDetectsExpiryAndRevocation(t *testing.T) {
 	}
 }
 
-func TestRecheckingACallerShortensTheExpiryOfAReplacedToken(t *testing.T) {
+func TestTokenRotationShortensTheExpiryOfAnAlreadyAuthenticatedCaller(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStore(t)
 		a := New(Config{State: s})

@@ -233,8 +233,8 @@ func TestOnlyAccessTokensGiveAccess(t *testing.T) {
 	}
 }
 
-// A revoked agent's clients must be refused, because they can get new tokens from their identity provider at any time.
-func TestClientsOfARevokedAgentAreRefused(t *testing.T) {
+// An agent's OAuth client can get a new token from the identity provider at any time, so revoking only the existing tokens is not enough.
+func TestRevokedAgentIsRefusedEvenWithANewTokenFromItsIdentityProvider(t *testing.T) {
 	s, a, _ := newCompany(t)
 	agent := raftfsm.Agent{Name: "A", Clients: []string{"finance"}}
 	s.do(&raftfsm.PutAgent{Agent: agent})

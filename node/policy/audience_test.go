@@ -139,7 +139,8 @@ func TestUsersWithTheSamePoliciesShareCachedResults(t *testing.T) {
 	}
 }
 
-func TestWhetherACallerMaySoonUseAnUpstreamIsCachedWithinTheHour(t *testing.T) {
+// MayUseSoon reports whether the policies could let a caller use an upstream within the next week.
+func TestResultOfMayUseSoonIsCached(t *testing.T) {
 	e := newCrowdEngine(t, `forbid (principal is User, action, resource) when { context.time > datetime("2029-01-01") };`)
 	r := crowdMember(0)
 	r.Upstream, r.Time = "u0", time.Date(2030, 1, 1, 0, 0, 0, 0, time.UTC)

@@ -32,7 +32,7 @@ func TestDenialQuotesUnmetConditions(t *testing.T) {
 	}
 }
 
-func TestForbidConditionsWithEntityLiteralsApply(t *testing.T) {
+func TestForbidPolicyAppliesIfItsConditionNamesACedarEntityDirectly(t *testing.T) {
 	forbid := func(condition string) *Engine {
 		return New(newStore(t, map[string]string{
 			"all": `permit (principal, action, resource);`, "f": `forbid (principal, action, resource) when { ` + condition + ` };`,
@@ -53,7 +53,7 @@ func TestForbidConditionsWithEntityLiteralsApply(t *testing.T) {
 }
 
 // The method of an MCP extension is a valid policy action if the cluster's settings list it.
-func TestListedExtensionMethodsArePolicyActions(t *testing.T) {
+func TestPoliciesMayNameOnlyConfiguredMCPExtensionMethodsAsActions(t *testing.T) {
 	state, err := raftfsm.New()
 	if err != nil {
 		t.Fatal(err)

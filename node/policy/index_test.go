@@ -112,7 +112,7 @@ func decideWithoutIndex(all *cedar.PolicySet, r Request, n int) (isAllowed bool,
 }
 
 // The requests share one engine, so that the test also detects wrongly cached results.
-func TestIndexedEngineDecidesAsCedarDoesWithAllPolicies(t *testing.T) {
+func TestPolicyIndexGivesTheSameDecisionsAsEvaluatingEveryPolicy(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s, all := newStore(t, nil), cedar.NewPolicySet()
 		for name, labels := range map[string]map[string]string{"crm": nil, "eng-a": {"team": "eng"}, "eng-b": nil} {
@@ -200,7 +200,7 @@ func TestPolicyAboutOtherToolsDoesNotAffectACall(t *testing.T) {
 	}
 }
 
-func TestUnknownGroupsCauseDenialOnlyAtTheUpstreamThatForbidsAGroup(t *testing.T) {
+func TestUserWithUnknownGroupsIsDeniedOnlyAtUpstreamsThatForbidAGroup(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": `permit (principal, action, resource);
 		forbid (principal, action, resource) when { principal in Group::"corp#guests" && resource in Upstream::"eng" };`}))
 	for upstream, want := range map[string]bool{"eng": false, "crm": true} {

@@ -81,8 +81,8 @@ func TestToolIsListedExactlyIfPoliciesAllowSomeCallToIt(t *testing.T) {
 				text += rapid.SampledFrom([]string{" when", " unless"}).Draw(t, "clause") + " { " + c.draw(3) + " }"
 			}
 			policies[fmt.Sprint("p", i)] = text + ";"
-			// A forbid policy with two clauses can make a listed tool uncallable, so no exact match is required then. Listing ignores the policy if
-			// its second clause is false, but a call is denied if evaluating the first clause fails.
+			// If a forbid policy has two clauses, a tool may be listed although no call is allowed. That happens when the second clause is false,
+			// so that the tool is listed, and the first fails with an error, so that calls are denied.
 			exact = exact && (effect == "permit" || clauses == 1)
 		}
 		e, r := New(newStore(t, policies)), finance("")

@@ -101,7 +101,7 @@ func TestUncertainOrUnknownUserFactsCanDenyButNotGrantAccess(t *testing.T) {
 	}
 }
 
-func TestApprovalAndShadowPoliciesApplyToBothOfAUsersConflictingEmailAddresses(t *testing.T) {
+func TestUserWithTwoConflictingEmailAddressesIsSubjectToThePoliciesForBoth(t *testing.T) {
 	s := newStore(t, map[string]string{"p": permitEverybody + `
 		@approval("leads") forbid (principal is User, action, resource) when { principal.email == "old@corp" };
 		@approval("legal") forbid (principal is User, action, resource) when { principal.email == "new@corp" };`})
@@ -126,7 +126,7 @@ func TestUnknownUserFactsAreExplainedOnlyIfTheyAffectTheDecision(t *testing.T) {
 	}
 }
 
-func TestForbidPolicyForAUsersFormerGroupAppliesToTheNormalizedURI(t *testing.T) {
+func TestRespellingAURIDoesNotBypassAForbidPolicyOnAUsersFormerGroup(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": permitAgents + `
 		permit (principal is User, action, resource == Resource::"pay/FILE:///a");
 		forbid (principal in Group::"corp#outer", action, resource == Resource::"pay/file:///a");`}))

@@ -47,7 +47,7 @@ func TestExpiringRulesBehaveLikeTheirCedarTranslation(t *testing.T) {
 	}
 }
 
-func TestCachedListsAreSharedUntilARuleExpires(t *testing.T) {
+func TestCacheKeyOfAToolListChangesWhenAPolicyRuleExpires(t *testing.T) {
 	engine := engineWithRules(t, raftfsm.PolicyRule{Roles: []string{"finance"}, Tools: []string{"accounting/*"}, Until: "2030-01-01"})
 	classAt := func(hour int) string {
 		r := finance(`{}`)

@@ -64,7 +64,7 @@ func TestCallerMayUseAnUpstreamOnlyIfSomeItemIsPermitted(t *testing.T) {
 	}
 }
 
-func TestUpstreamCountsAsUsableSoonIfPoliciesAllowAnyRequestWithinAWeek(t *testing.T) {
+func TestMayUseSoonIsTrueIfPoliciesCouldAllowARequestWithinAWeek(t *testing.T) {
 	const permit, office = `permit (principal is User, action, resource)`, `{ context.network.isInRange(ip("10.0.0.0/8")) };`
 	const forbid = permit + `; forbid (principal, action, resource)`
 	for cedar, want := range map[string]bool{
@@ -86,7 +86,8 @@ func TestUpstreamCountsAsUsableSoonIfPoliciesAllowAnyRequestWithinAWeek(t *testi
 	}
 }
 
-func TestWhetherAUserMaySoonUseAnUpstreamDoesNotDependOnTheAgentsPermissions(t *testing.T) {
+// UserMayUseSoon reports whether the policies could let a user use an upstream within the next week.
+func TestUserMayUseSoonIgnoresTheAgentsPermissions(t *testing.T) {
 	e := New(newStore(t, map[string]string{"p": `permit (principal == User::"corp#ada", action, resource);`}))
 	for user, want := range map[string]bool{"corp#ada": true, "corp#bob": false} {
 		r := Request{Agent: "Unpermitted", User: user, Upstream: "crm", Time: time.Now()}

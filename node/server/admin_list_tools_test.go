@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAdministratorsListToolsWithoutAPolicy(t *testing.T) {
+func TestAdministratorNeedsNoPolicyToListAnUpstreamsTools(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	pages := map[string]string{

@@ -59,7 +59,7 @@ func TestAdminTokenIsLimitedByItsUsersCurrentRole(t *testing.T) {
 	has(again, "")
 }
 
-func TestAdminConfirmationPageChecksRoleRedirectAndCode(t *testing.T) {
+func TestAdminLoginPageRefusesNonAdminsForeignRedirectsAndMistypedCodes(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	p := newPeople(t, onlyModernEra, f)

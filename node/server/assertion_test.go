@@ -27,7 +27,7 @@ func assertedAt(s *upstreamRequest) (raw, subject, audience string) {
 	return raw, claims.Sub, claims.Aud
 }
 
-func TestAssertionIdentifiesTheCallerThroughAnEdge_Long(t *testing.T) {
+func TestEdgeNodeSendsTheCallersIdentityAssertionToTheUpstream_Long(t *testing.T) {
 	t.Parallel()
 	leader := launchInRegion(t, "a", "eu")
 	edge := leader.join("e", raftfsm.RoleEdge, "us")

@@ -451,7 +451,7 @@ func TestSubscriptionsCloseWhenTheUpstreamLosesTheSession_Long(t *testing.T) {
 	assertThat(t, "2 initialize requests at the upstream", len(u.got("initialize")) == 2, len(u.got("initialize")))
 }
 
-func TestLegacySubscriptionsBecomeListenRequests(t *testing.T) {
+func TestLegacyClientCanSubscribeToResourcesAtAModernUpstream(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	filters := make(chan string, 16)

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 )
 
-func TestCheckReceivesUncertainGroupsSeparatelyFromConfirmedOnes(t *testing.T) {
+func TestExternalCheckReceivesAUsersConfirmedAndUnconfirmedGroupsSeparately(t *testing.T) {
 	doubts := &person.Doubts{ClaimedGroups: []string{"corp#outer"}, FormerGroups: []string{"corp#old"}}
 	query := redaction.Call{User: "corp#ann", Facts: person.Facts{Groups: []string{"corp#inner"}, Doubts: doubts}}
 	call := new(Authority).checkCall(new(pipeline.Request), query, "", check.Payload{})

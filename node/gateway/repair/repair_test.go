@@ -23,7 +23,8 @@ func withOutput(keywords string) string {
 	return tool(`,"outputSchema":{"type":"object"` + keywords + `}`)
 }
 
-// In entries, an empty modern means that the entry is unchanged, and an empty legacy that both eras get the same.
+// entries are the test cases for repairing list entries. The field modern is the expected result for clients of MCP 2026-07-28, and
+// defaults to the input. The field legacy is the result for older clients, and defaults to modern.
 var entries = []struct{ list, entry, modern, legacy, reason string }{
 	{list: "tools", entry: tool(` , "title" : "\u00e9<", "x": null, "icons": [ {"src": "a", "sizes": [ "any" ]} ]`)},
 	{list: "tools", entry: tool(`,"title":7,"_meta":[],"outputSchema":true`), modern: tool("")},
@@ -52,7 +53,7 @@ var entries = []struct{ list, entry, modern, legacy, reason string }{
 	{list: "skills", entry: `{"title":null}`},
 }
 
-func TestListEntryIsKeptRepairedOrOmitted(t *testing.T) {
+func TestMalformedListEntriesAreRepairedOrRejected(t *testing.T) {
 	for _, c := range entries {
 		got := Entry(c.list, jsontext.Value(c.entry))
 		modern := cmp.Or(c.modern, c.entry)
@@ -94,7 +95,7 @@ var schemas = map[string]bool{
 	`"id":"a"`:  false,
 }
 
-func TestOnlySchemasThatAjvAcceptsCompile(t *testing.T) {
+func TestSchemaCheckAcceptsOnlySchemasThatTheAjvValidatorCanCompile(t *testing.T) {
 	for keywords, want := range schemas {
 		if got := compiles(jsontext.Value(`{"type":"object",` + keywords + `}`)); got != want {
 			t.Errorf("compiles(%s) = %t, want %t", keywords, got, want)
@@ -102,7 +103,7 @@ func TestOnlySchemasThatAjvAcceptsCompile(t *testing.T) {
 	}
 }
 
-func TestTooManyDependenciesDoNotCompile(t *testing.T) {
+func TestJSONSchemaWithTooManyDependenciesIsRejected(t *testing.T) {
 	for width, want := range map[int]bool{maxSchemaWidth: true, maxSchemaWidth + 1: false} {
 		names := make([]string, width)
 		for i := range names {
@@ -116,7 +117,7 @@ func TestTooManyDependenciesDoNotCompile(t *testing.T) {
 	}
 }
 
-func TestMergedToolHasNoOutputSchemaID(t *testing.T) {
+func TestIDKeywordIsRemovedFromOutputSchemasInTheMergedToolList(t *testing.T) {
 	for _, c := range []struct{ entry, want string }{
 		{withInput(`,"$id":"A"`), withInput(`,"$id":"A"`)},
 		{withOutput(`,"properties":{"$id":{}}`), withOutput(`,"properties":{"$id":{}}`)},
@@ -156,7 +157,7 @@ func FuzzPattern(f *testing.F) {
 	})
 }
 
-// A list from another region is repaired by both nodes, so a second repair must change nothing.
+// FuzzEntry checks that a repaired list entry needs no second repair. A list that passes through two nodes is repaired by each.
 func FuzzEntry(f *testing.F) {
 	for _, c := range entries {
 		f.Add(c.list, c.entry)

@@ -27,7 +27,7 @@ func (h *held) Shrink()                { h.size = 1 }
 func (h *held) IsStateless() bool      { return h.stateless }
 func (h *held) Close(bool)             { h.closed = true }
 
-// opener opens fake sessions for the pool. Each is a copy of the field named like. If err is set, opening fails instead.
+// opener opens fake sessions for the pool, using opener.like as their template. If opener.err is set, opening fails.
 type opener struct {
 	like held
 	err  error
@@ -234,7 +234,7 @@ type suspended struct {
 func (s *suspended) Caller() string { return s.caller }
 func (s *suspended) End()           { s.ended = true }
 
-func TestWaitingCallsAreLimitedPerCallerAndResumedOnce(t *testing.T) {
+func TestNumberOfSuspendedCallsIsLimitedPerCaller(t *testing.T) {
 	w := NewWaiting[*suspended]()
 	for i := range maxWaitingPerCaller {
 		if !w.Add(string(rune('a'+i)), &suspended{caller: "greedy"}) {
@@ -268,7 +268,7 @@ func (o *heldOpener) Open(key pipeline.Identity) (*held, error) {
 	return o.opener.Open(key)
 }
 
-func TestCallersShareNoSessionOnceTheUpstreamKeepsState(t *testing.T) {
+func TestCallersGetSeparateSessionsWhenAStatelessUpstreamBecomesStateful(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := NewPool[*held]()
 		if _, err := p.Get(t.Context(), pipeline.Identity{Caller: "first"}, &opener{like: held{stateless: true}}); err != nil {
@@ -289,7 +289,7 @@ func TestCallersShareNoSessionOnceTheUpstreamKeepsState(t *testing.T) {
 	})
 }
 
-func TestClosedPoolKeepsNoNewSession(t *testing.T) {
+func TestClosedPoolRefusesNewSessions(t *testing.T) {
 	p := NewPool[*held]()
 	p.Close()
 	if _, err := p.Get(t.Context(), keyOf("A", 0), &opener{}); !errors.Is(err, errPoolClosed) || len(p.All()) != 0 {

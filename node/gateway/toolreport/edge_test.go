@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAnEdgeReportsOnlyPinnedToolsThatNoVoterCanList(t *testing.T) {
+func TestEdgeNodeMayReportToolChangesOnlyForPinnedUpstreamsInRegionsWithoutVoters(t *testing.T) {
 	nodes := []*raftfsm.Node{
 		{ID: "voter", Role: raftfsm.RoleVoter, Region: "eu"},
 		{ID: "eu-edge", Role: raftfsm.RoleEdge, Region: "eu"},

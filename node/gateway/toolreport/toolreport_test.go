@@ -39,7 +39,7 @@ func TestToolChangeReportsAreRateLimitedAndKeepTheEarliestAndLatestDefinition(t 
 	}
 }
 
-func TestExpeditedToolReportIsDueAfterAShortInterval(t *testing.T) {
+func TestUrgentReportOfChangedToolsWaitsOnlyBrieflyAfterThePreviousReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Reporter{waiting: map[string]*report{}, sending: map[string]*report{}}
 		r.Seen(&raftfsm.Upstream{Name: "u"}, []raftfsm.Tool{{Name: "pay"}}, nil)

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAdminRoleComesFromTheSubjectARecentGroupClaimOrSCIM(t *testing.T) {
+func TestAdminRoleCanBeGivenToAUserDirectlyOrThroughAGroup(t *testing.T) {
 	now := time.Now()
 	ago := func(d time.Duration) int64 { return now.Add(-d).UnixMilli() }
 	for _, c := range []struct {
@@ -64,7 +64,7 @@ func TestAdminRoleComesFromTheSubjectARecentGroupClaimOrSCIM(t *testing.T) {
 	}
 }
 
-func TestLoginConfirmationIsRedeemedOnceAndOnlyWithItsVerifier(t *testing.T) {
+func TestAdminLoginCodeWorksOnlyOnceAndOnlyWithItsPKCEVerifier(t *testing.T) {
 	now := time.Now()
 	verifier := crypto.SecretString("verifier")
 	other := crypto.SecretString("other")

@@ -184,7 +184,7 @@ func TestEachSubjectFormatOfASecurityEventResolvesToItsUser(t *testing.T) {
 	}
 }
 
-func TestRoutineSecurityEventsCloseSessionsButDoNotRevokeTheUserByDefault(t *testing.T) {
+func TestSignOutAndSecondFactorEventsCloseOnlyBrowserSessionsByDefault(t *testing.T) {
 	for name, c := range map[string]struct {
 		kind    string
 		payload map[string]any
@@ -221,7 +221,7 @@ func TestSessionRevokedEventRevokesTheUserIfConfigured(t *testing.T) {
 	f.want(f.push(f.Server, f.event(caep+"session-revoked", both, nil)), http.StatusAccepted, "session corp#s1", "user corp#bob")
 }
 
-func TestEventsWithUnsupportedCriticalSubjectMembersAreIgnored(t *testing.T) {
+func TestSecurityEventIsIgnoredIfItsSubjectHasAnUnsupportedCriticalField(t *testing.T) {
 	f := newFixture(t)
 	issuer := f.provider.Issuer() + "/events"
 	f.configure(func(p *raftfsm.IdentityProvider) { p.EventIssuer = issuer })
@@ -370,7 +370,7 @@ func FuzzEvent(f *testing.F) {
 	})
 }
 
-func TestOnlyRoutineSecurityEventsKeepConnectedAccounts(t *testing.T) {
+func TestUsersUpstreamAccountsGetAGracePeriodOnlyAfterHarmlessSecurityEvents(t *testing.T) {
 	f := newFixture(t)
 	for _, c := range []struct {
 		kind           string

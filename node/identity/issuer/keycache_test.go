@@ -153,7 +153,7 @@ func TestTokensAreRefusedOnceTheProviderWithdrawsTheirSigningKey(t *testing.T) {
 	f.want(f.provider.Key, ErrToken)
 }
 
-func TestCachedKeysSurviveAProviderChangeDuringAnOutage(t *testing.T) {
+func TestEditingAProviderDuringAnOutageKeepsItsCachedSigningKeys(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.provider.Key, nil)
 	f.provider.Put(oauthtest.Keys, http.HandlerFunc(down))
@@ -199,7 +199,7 @@ func TestProviderSigningKeysAreFetchedBeforeTheFirstTokenArrives(t *testing.T) {
 	f.want(f.provider.Key, nil)
 }
 
-func TestChangingTheProviderFetchesItsKeysAgain(t *testing.T) {
+func TestSigningKeysAreFetchedAgainAfterTheProvidersConfigurationChanges(t *testing.T) {
 	f := newFixture(t)
 	f.want(f.provider.Key, nil)
 	f.record.ModifyIndex++

@@ -15,7 +15,7 @@ import (
 )
 
 // The test covers the OAuth callback with which a user finishes connecting an account at an upstream.
-func TestConnectCallbackIsAcceptedOnceBeforeExpiryAndOnlyInTheSameBrowser(t *testing.T) {
+func TestUpstreamOAuthCallbackIsRefusedIfReusedExpiredOrFromAnotherBrowser(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	recorder := httptest.NewRecorder()
@@ -80,7 +80,7 @@ func (d deposed) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, 
 
 // The leader loses leadership while it marks an OAuth callback as used. If that write was committed, the same node must finish the
 // callback. Otherwise, the next leader must accept the callback.
-func TestConnectCallbackIsAcceptedExactlyOnceAcrossALeaderChange(t *testing.T) {
+func TestUpstreamOAuthCallbackIsAcceptedExactlyOnceAcrossALeaderChange(t *testing.T) {
 	for _, commits := range []bool{true, false} {
 		f := newFixture(t)
 		f.signIn(f.browser)

@@ -85,7 +85,7 @@ func entraProfile(string, string) Profile {
 	return known.For("", "https://login.example/tenant/oauth2/v2.0/token")
 }
 
-func TestUserinfoRefusalIsToleratedOnlyForAnEntraAPIToken(t *testing.T) {
+func TestUserinfoErrorMakesGroupsUnknownUnlessEntraIssuedTheTokenForAnotherAPI(t *testing.T) {
 	for name, c := range map[string]struct {
 		isEntra bool
 		scope   string
@@ -227,7 +227,7 @@ func TestClaimsAreReadAgainAfterAnOutage(t *testing.T) {
 	}
 }
 
-func TestScanForRefreshedSignInsSkipsThoseUnchangedSinceTheLastScan(t *testing.T) {
+func TestScanForNewClaimsSkipsUsersWithNoTokenRefreshSinceTheLastScan(t *testing.T) {
 	f := newFixture(t)
 	f.configureGroups(false)
 	f.signInWithRefreshToken()

@@ -119,7 +119,7 @@ func TestLongReturnPathsAreSplitAcrossCookies(t *testing.T) {
 	}
 }
 
-func TestAbandonedSignInCookiesAreBounded(t *testing.T) {
+func TestTotalSizeOfCookiesFromUnfinishedSignInsIsLimited(t *testing.T) {
 	f := newFixture(t)
 	most, callbacks := 0, []string{}
 	for range 40 {
@@ -278,7 +278,7 @@ func TestLateOrMisdirectedSignInCallbacksAreRefused(t *testing.T) {
 	}
 }
 
-func TestUnauthenticatedRequestsWriteNothing(t *testing.T) {
+func TestFailedSignInsWriteNothingToTheClusterState(t *testing.T) {
 	f := newFixture(t)
 	before := f.state.Applied()
 	f.provider.Behave(oauthtest.Behaviour{Answer: func(v url.Values) { v.Set("code", "invented") }})

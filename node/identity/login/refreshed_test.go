@@ -80,7 +80,7 @@ func TestGroupsFromTokenClaimsAreUpdatedEvenIfSCIMIsEnabled(t *testing.T) {
 	}
 }
 
-func TestEachLeaderScansARefreshedSignInOnlyOnceIfNothingChanged(t *testing.T) {
+func TestEachLeaderProcessesAUsersRecentTokenRefreshOnlyOnce(t *testing.T) {
 	f := newFixture(t)
 	f.signInWithRefreshToken()
 	f.commitRefresh()

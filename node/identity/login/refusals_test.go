@@ -20,7 +20,7 @@ func (p pushed) Read() raftfsm.View {
 	return p.State.Read().With(&raftfsm.PendingSubjects{p.subject: {}})
 }
 
-func TestRevocationInvalidatesABrowserSessionBeforeItIsCommitted(t *testing.T) {
+func TestUncommittedRevocationAlreadyInvalidatesABrowserSession(t *testing.T) {
 	f := newFixture(t)
 	f.serveClaims(claims{"sid": "one"}, nil)
 	f.signIn(f.browser)

@@ -40,7 +40,7 @@ func TestSessionsExpireWhenIdleOrOld(t *testing.T) {
 	}
 }
 
-func TestSessionExtensionsAreRateLimited(t *testing.T) {
+func TestBrowserSessionIsRenewedAtMostOncePerInterval(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	before := f.state.Applied()
@@ -79,7 +79,7 @@ func (e ending) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 	return e.State.Apply(ctx, c)
 }
 
-func TestSessionEndedDuringExtensionIsRefused(t *testing.T) {
+func TestBrowserSessionIsRefusedIfItIsDeletedWhileBeingRenewed(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	f.clock.Add(int64(extendInterval + time.Second))
@@ -89,7 +89,7 @@ func TestSessionEndedDuringExtensionIsRefused(t *testing.T) {
 	}
 }
 
-func TestInvalidCookiesHaveNoSession(t *testing.T) {
+func TestInvalidSessionCookiesAreRefused(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser)
 	good := f.cookie(f.browser, sessionCookie)

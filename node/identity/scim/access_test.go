@@ -172,7 +172,7 @@ func TestReactivationRestoresNoRevokedAccess(t *testing.T) {
 	}
 }
 
-func TestDeactivationAppliesTheSameGracePeriodToTheAccountAndTheRevocation(t *testing.T) {
+func TestSCIMDeactivationUsesTheProvidersConfiguredGracePeriod(t *testing.T) {
 	f := newFixture(t)
 	id := f.user("bob")
 	stored, _ := f.Read().IdentityProvider("corp")

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestAccountsOfAFormerIssuerCanOnlyBeDeactivatedOrDeleted(t *testing.T) {
+func TestAfterAnIssuerChangeOldSCIMAccountsCanOnlyBeDeactivatedOrDeleted(t *testing.T) {
 	f := newFixture(t)
 	ann, bob, eve, kim := f.user("ann"), f.user("bob"), f.user("eve"), f.user("kim")
 	newGroup := func() string {

@@ -250,7 +250,7 @@ func TestETagPreconditionsAreEnforced(t *testing.T) {
 	}
 }
 
-func TestIfMatchProtectsGroupMembers(t *testing.T) {
+func TestGroupPatchWithIfMatchFailsIfTheMembersChangeConcurrently(t *testing.T) {
 	f := newFixture(t)
 	bob := f.user("bob")
 	w := f.do("POST", "/Groups", `{"displayName": "g"}`)

@@ -108,7 +108,7 @@ func TestHealthCheckWarnsIfTheKeyServiceNoLongerDecryptsTheNodeKey(t *testing.T)
 	}
 }
 
-func TestLoadingTheNodeKeyWaitsOnlyBrieflyForAMissingTokenFile(t *testing.T) {
+func TestLoadingTheNodeKeyWaitsOnlyBrieflyForAMissingVaultTokenFile(t *testing.T) {
 	m := newMachine(t)
 	t.Setenv("VAULT_TOKEN", "")
 	t.Setenv("VAULT_TOKEN_FILE", "none")

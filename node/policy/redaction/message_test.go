@@ -178,7 +178,7 @@ func TestLargeMessagesAreRedactedWithinLimits_Long(t *testing.T) {
 	}
 }
 
-func TestFieldRulesWithholdErrorMessagesOfAnyJSONType(t *testing.T) {
+func TestFieldRedactionWithholdsAnErrorMessageEvenIfItIsNotAString(t *testing.T) {
 	const want = `{"code":1,"message":"redaction a withholds the text of this error"}`
 	for _, message := range []string{`{"ssn":"078-05-1120"}`, `["078-05-1120"]`, `78051120`, `null`} {
 		if got := textOf(newRules(t, fields("$..ssn")).Failure(jsontext.Value(`{"code":1,"message":` + message + `}`))); got != want {

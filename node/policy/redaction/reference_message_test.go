@@ -120,7 +120,7 @@ func (p *pass) checkFreeText(text, result *node) error {
 	case !p.rules.hasPaths || text.inner != nil || strings.TrimSpace(text.text) == "":
 		return nil
 	case structured != nil && structured.kind == '{':
-		// The text item is assumed to repeat structuredContent. It is safe, because the values redacted there are also masked in the text.
+		// Allow free text next to structuredContent, which it usually repeats. Values redacted there are masked in the text too.
 		return nil
 	case failed != nil && failed.kind == 't':
 		by := p.rules.firstFieldRule()

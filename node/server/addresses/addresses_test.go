@@ -14,8 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/config"
 )
 
-// machine returns a fake machine with the host name "a". Both parameters are space-separated lists of IP addresses: the machine's own, of
-// which it sends from the first, and those that DNS returns for "a".
+// machine returns a fake host named "a". It has the given IP addresses, and sends from the first. Its name resolves to the addresses in
+// dns. Both lists are separated by spaces.
 func machine(addresses, dns string) Machine {
 	return Machine{
 		Name:        "a",
