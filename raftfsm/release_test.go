@@ -134,8 +134,7 @@ func TestNewCommandsAndFieldsRequireTheNewCompatibilityLevel(t *testing.T) {
 		case reflect.Struct, reflect.Array:
 			accepted = accepted[1:]
 		case reflect.Slice, reflect.Map:
-			// Slices and maps need omitempty. With omitzero, an empty one would be encoded and reach older nodes, although LevelOf treats it as
-			// unset.
+			// Slices and maps need omitempty. With omitzero, an empty slice or map would still be sent to older nodes, which do not know the field.
 			accepted = accepted[:1]
 		}
 		if !slices.ContainsFunc(accepted, func(option string) bool { return slices.Contains(options, option) }) {

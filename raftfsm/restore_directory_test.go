@@ -61,7 +61,7 @@ func TestSecondRestoreKeepsWhatSCIMHasReportedSinceTheFirst(t *testing.T) {
 	}
 }
 
-func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t *testing.T) {
+func TestRestoreBringsBackSCIMUsersAndGroupsOfARecreatedIdentityProvider(t *testing.T) {
 	deleted, pruned := &DeleteIdentityProvider{Name: "corp"}, &DeleteIdentityProvider{Name: "corp", AsideUntil: asideUntil}
 	raised := &RaiseLevel{Time: 1, Level: Level12}
 	applied, leaves := provider("corp", 1), scimAccount("old", ann, false)
@@ -92,7 +92,7 @@ func TestRestoreBringsBackTheDirectoryOfAProviderThatWasDeletedAndAppliedAgain(t
 	}
 }
 
-func TestBackupNewerThanTheDiskSnapshotDisablesUsersWhoLeftInBetween(t *testing.T) {
+func TestRestoringANewerBackupOverOldStateDisablesUsersWhoHaveLeft(t *testing.T) {
 	r := connected(t)
 	old := rolledBack(r)
 	r.must(scimAccount("old", ann, false))
@@ -102,7 +102,7 @@ func TestBackupNewerThanTheDiskSnapshotDisablesUsersWhoLeftInBetween(t *testing.
 	}
 }
 
-func TestRestoredUserIsUnconfirmedUntilSCIMASignInOrAnOperatorConfirmsThem(t *testing.T) {
+func TestRestoredUserStaysUnconfirmedUntilTheIdentityProviderOrAnAdminConfirmsThem(t *testing.T) {
 	for _, c := range []struct {
 		since Command
 		want  bool
@@ -123,7 +123,7 @@ func TestRestoredUserIsUnconfirmedUntilSCIMASignInOrAnOperatorConfirmsThem(t *te
 	}
 }
 
-func TestRestoreKeepsAClientsOAuthGrantUnlessItsAgentWasRevoked(t *testing.T) {
+func TestRestoreKeepsAnOAuthGrantUnlessTheGrantsAgentWasRevoked(t *testing.T) {
 	for _, isRevoked := range []bool{false, true} {
 		r := connected(t)
 		archive := snapshotOf(t, r.State)
@@ -165,7 +165,7 @@ func TestRestoreAtAnOlderCompatibilityLevelWritesNothingThatOlderNodesCannotRead
 	}
 }
 
-func TestRestoringASecondInactiveSCIMRecordBlocksAReadmittedUser(t *testing.T) {
+func TestRestoreBlocksAnUnblockedUserIfTheBackupHasAnotherSCIMDeactivation(t *testing.T) {
 	user := annWithEmail()
 	inactive := func(id string) *PutSCIMUser {
 		return &PutSCIMUser{Time: 90, MatchByName: true, SCIMUser: SCIMUser{ID: id, IdP: "corp", UserName: id, Emails: []string{user.Email}}}

@@ -15,7 +15,7 @@ func raised(t testing.TB) *replica {
 	return r
 }
 
-func TestCompatibilityLevelIsRaisedOnlyIfEveryMemberSupportsItAndIsNeverLowered(t *testing.T) {
+func TestClusterCompatibilityLevelNeverExceedsWhatAnyNodeSupports(t *testing.T) {
 	r := clustered(t)
 	setLevel := func(level uint16) {
 		edge, _ := r.Read().Node("node-e")
@@ -81,7 +81,7 @@ func TestStoredSummaryOfTheRaftLogAgreesWithTheAppliedEntries_Long(t *testing.T)
 	})
 }
 
-func TestTrimmedLogHistoryCountsAsUnknownRatherThanDiverged(t *testing.T) {
+func TestReplicaTooOldToCompareIsNotReportedAsDiverged(t *testing.T) {
 	r := raised(t)
 	first := r.Read().Period()
 	for range maxEndedPeriods + 1 {
@@ -100,7 +100,7 @@ func TestTrimmedLogHistoryCountsAsUnknownRatherThanDiverged(t *testing.T) {
 	}
 }
 
-func TestStateFromBeforeTheUpgradeIsKnownToLackLogEntriesWrittenAfterIt(t *testing.T) {
+func TestNodeStartedFromPreUpgradeStateDetectsThatItLacksLaterWrites(t *testing.T) {
 	current, old := raised(t).Read().Period(), clustered(t)
 	for _, c := range []Command{&Barrier{Node: "node-a"}, &RaiseLevel{Time: 30, Level: Level12}} {
 		old.must(c)
@@ -130,7 +130,7 @@ func TestRaftLogsThatDivergedBeforeAnUpgradeGetDifferentHistoryHashes(t *testing
 	}
 }
 
-func TestBackupWithWritesLostInARecoveryStillCountsAsDivergedAfterASecondRecovery(t *testing.T) {
+func TestRestoreDetectsADivergedBackupEvenAfterTwoClusterRecoveries(t *testing.T) {
 	before, lost, current := raised(t), raised(t), raised(t)
 	lost.must(&PutAgent{Agent: Agent{Name: "a"}})
 	for range 2 {

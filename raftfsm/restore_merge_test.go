@@ -43,7 +43,7 @@ func TestRestoreKeepsRevocationsMadeAfterTheBackup(t *testing.T) {
 		since []Command
 		token bool // whether the token is usable after a restore with KeepTokens
 		state CredentialState
-		// fresh is the expected state of the credential of the upstream "erp", which has no credential in the backup.
+		// fresh is the expected state of the credential "erp:gateway" after the restore. The backup does not contain that credential.
 		fresh CredentialState
 	}{
 		{"nothing", nil, true, CredentialActive, ""},
@@ -180,7 +180,7 @@ func TestRevocationSubmittedAfterARestoreStillTakesEffect(t *testing.T) {
 	}
 }
 
-func TestRestoreIntoAnotherClusterKeepsItsMembers(t *testing.T) {
+func TestRestoringAnotherClustersBackupKeepsTheTargetClustersNodes(t *testing.T) {
 	archive := populated(t)
 	archive.must(
 		token("t2", "FinanceAgent", 2), &Revoke{Revocation: Revocation{ID: "r2", Kind: RevokeAgent, Subject: "FinanceAgent"}},
@@ -327,7 +327,7 @@ func TestRestoreRejectsInvalidInput(t *testing.T) {
 }
 
 // Writes are paused while a backup is restored, but nodes still accept revocations, and submit them to the leader afterwards.
-func TestRestoreDoesNotSupersedeADelayedRevocationOfAnAgent(t *testing.T) {
+func TestAgentRevokedDuringARestoreIsBlockedAfterwards(t *testing.T) {
 	for _, keep := range []bool{false, true} {
 		r := populated(t)
 		archive := snapshotOf(t, r.State)

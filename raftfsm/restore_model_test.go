@@ -18,7 +18,7 @@ var modelIssuers = [2]string{"https://corp.example", "https://typo.example"}
 
 // personFacts is what the reference model expects a cluster or a backup to know about the user ann at one issuer.
 type personFacts struct {
-	// departures is a bit set of the test steps that removed ann's access. lifted is a copy of it from when she last regained access.
+	// departures has one bit for each test step that blocked the user ann. lifted has the bits of the blocks that were later undone.
 	departures, lifted uint64
 	// mayBeOut is true if the model allows ann to be blocked. A restore may block her if either the cluster or the backup has her deactivated,
 	// even if the other has a later reactivation.
@@ -29,7 +29,7 @@ type personFacts struct {
 
 type directoryFacts struct {
 	ann [len(modelIssuers)]personFacts
-	// The field since is the time from which the cluster has had the identity provider's users without them being replaced or lost.
+	// The field since is when the cluster's set of users was last replaced, for example because the identity provider was deleted.
 	since int64
 }
 
@@ -48,7 +48,7 @@ type directoryModel struct {
 	archives map[string]modelArchive
 	// hasDeleted is set once the provider has been deleted, which revokes its users' refresh tokens for good.
 	hasDeleted bool
-	// spent has the hashes of the shared account's refresh tokens that any cluster has sent. None of them may be sent again.
+	// spent has the hash of every refresh token that was already sent. The test fails if one is sent again, even after a restore.
 	spent map[string]bool
 }
 
@@ -127,12 +127,12 @@ func (m *directoryModel) applyProvider(issuer int) {
 	m.r.must(c)
 }
 
-// swapDirectory notes that the identity provider's users were replaced as a whole, so a later restore may merge two sets of users. The
-// model's facts about ann remain, because the replaced users are stored with their blocks and groups.
+// swapDirectory records the time at which the cluster's set of users was replaced, for example by a change of the identity provider's
+// issuer URL. The model keeps its facts about ann, because the cluster still stores the old users.
 func (m *directoryModel) swapDirectory() { m.facts.since = m.now() }
 
-// runForAnn runs a test step that concerns the user ann, and updates the model's facts p. It reads from the real state whether she still
-// has access, because the model verifies only restores. Other tests cover the individual commands.
+// runForAnn runs a test step that changes the user ann, such as "block" or "sign-in", and records its effect in p. It does not check that
+// effect, because this model tests only restores.
 func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	now, wasOut, accountID := m.now(), m.isOut(), m.newID()
 	account, hasAccount := m.r.Read().SCIMUserNamed("corp", annsEmail)
@@ -146,7 +146,7 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 		c := annsSCIMUser(m.link, step == "activate")
 		c.Time, c.SCIMUser.ID = now, accountID
 		m.r.must(c)
-		// Any write of ann's SCIM record may count as joining the group, because a restore takes the groups of the record that changed last.
+		// This write makes ann's SCIM record the newest one, so a restore may keep its groups. The model treats that like joining the group.
 		p.joinedGroup = now
 		if step == "delete" {
 			m.r.must(&DeleteSCIMUser{Time: now, ID: accountID})
@@ -177,7 +177,7 @@ func (m *directoryModel) runForAnn(p *personFacts, step string) {
 	if _, ok := m.r.Read().SCIMUserNamed("corp", annsEmail); !ok {
 		p.joinedGroup, p.leftGroup = 0, 0
 	}
-	// A step that blocks ann may also block the record that is kept of her under the identity provider's other issuer.
+	// The user ann has a separate record for each of the two issuer URLs. A step that blocks her may block both records.
 	for i := range m.facts.ann {
 		m.facts.ann[i].mayBeOut = m.facts.ann[i].mayBeOut || slices.Contains([]string{"deactivate", "delete", "block", "erase", "suspend"}, step)
 	}
@@ -239,8 +239,8 @@ func (m *directoryModel) restore(archive modelArchive) error {
 	return nil
 }
 
-// refreshSharedAccount checks that the shared account can still be refreshed after a step, unless the step replaced the cluster. It then
-// refreshes the account, if a real leader would be allowed to.
+// refreshSharedAccount refreshes the OAuth token of an upstream account that users share, if the state allows a refresh. It returns an
+// error if the given step has broken that account, or if a refresh token would be sent twice.
 func (m *directoryModel) refreshSharedAccount(before View, step string) error {
 	v := m.r.Read()
 	c, ok := v.Credential(deskAccount)
@@ -290,8 +290,8 @@ func (m *directoryModel) check() error {
 	return nil
 }
 
-// directoryRound returns the steps to choose from at each position of a round: changes to the user ann, then backups, then an accident,
-// then repairs. This order yields far more conflicts between cluster and backup than a fully random one.
+// directoryRound returns nine lists of test steps, and the test picks one step from each. They change the user ann, take backups, damage
+// the cluster, and then repair it. This order causes far more conflicts between cluster and backup than a random one.
 func directoryRound() [][]string {
 	forAnn := strings.Fields("sign-in activate activate deactivate deactivate delete revoke block admit erase join-group leave-group wait")
 	forAnn = append(forAnn, "suspend")
@@ -309,7 +309,8 @@ func TestRestoresKeepDepartedUsersBlockedAndOtherUsersActive_Long(t *testing.T) 
 			steps = append(steps, rapid.SampledFrom(choices).Draw(rt, "step"))
 		}
 		link := rapid.SampledFrom([]string{ann, ""}).Draw(rt, "link")
-		// Leave out the step "admit" if SCIM matches ann only by name, because the manual does not promise what a restore does in that case.
+		// Without a link, SCIM records match ann only by email address. The manual does not say whether unblocking her then survives a restore,
+		// so the step "admit" is left out.
 		if link == "" {
 			steps = filter(steps, func(step string) bool { return step != "admit" })
 		}

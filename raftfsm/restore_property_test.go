@@ -265,8 +265,8 @@ func checkRestored(t *rapid.T, before, old, after View) {
 		}
 	}
 	for c := range before.Credentials() {
-		// A credential that the restore empties must get a higher version number (generation). The exception is an empty record that was replaced
-		// by the backup's account and then revoked: its number continues from the backup's.
+		// If a restore removes a credential's token, it must increase the credential's Generation. The check skips a credential that was taken
+		// from the backup and then revoked, because its Generation is based on the backup's.
 		archived, isArchived := old.Credential(c.ID)
 		isReplaced := isArchived && holdsToken(archived) && c.State == CredentialEmpty && after.state(c.ID) == CredentialRevoked
 		if now, ok := after.Credential(c.ID); ok && !holdsToken(now) && !isHeld(before, now) && !isReplaced && now.Generation <= c.Generation {
@@ -404,8 +404,8 @@ func TestRestoreIntoTheSameClusterNeverRevivesRevokedAccess_Long(t *testing.T) {
 	})
 }
 
-// checkWorkingTokensKept checks the tokens that were issued after the backup. Such a token must survive the restore exactly if the backup
-// has its agent and, for a user's token, the same issuer for that user.
+// checkWorkingTokensKept checks the valid tokens that were issued after the backup. They must survive the restore, unless the backup lacks
+// something that they depend on, such as their agent or their user's identity provider.
 func checkWorkingTokensKept(t *rapid.T, before, old, after View) {
 	now := timeAt(after.index)
 	for x := range before.GatewayTokens() {
@@ -432,7 +432,7 @@ func checkWorkingTokensKept(t *rapid.T, before, old, after View) {
 	}
 }
 
-func TestRestoreIntoAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
+func TestRestoreIntoAnotherClusterKeepsRevocationsFromBothClusters_Long(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		there, here := newHistory(rt, t, "c0", Level), newHistory(rt, t, "c1", Level)
 		there.grow(0, 40)
@@ -454,10 +454,10 @@ func TestRestoreIntoAnotherClusterHonoursRevocationsOfBoth_Long(t *testing.T) {
 				refused = true
 			}
 			if u, ok := after.User(x.User); ok {
-				// The restored token must also be refused if the target cluster has an inactive SCIM record that matches the token's user by name.
+				// The token must also be refused if SCIM had deactivated its user in the target cluster.
 				a, isBarred := before.SCIMUser(u.BarredBy)
-				// If both the cluster and the backup have the user, the restore repeats the backup's revocation of that user, unless the backup shows a
-				// later sign-in. The token must then be refused too.
+				// The backup may show that the user was revoked and has not signed in since. If the restore applies that revocation to the target
+				// cluster, the user's token must be refused too.
 				then, isArchived := old.User(x.User)
 				isRepeated := isArchived && then.RevokedIndex > then.GrantIndex && u.RevokedIndex == after.index
 				refused = refused || (isBarred && !a.Active) || isRepeated

@@ -6,7 +6,7 @@ func revocationAt(time int64, kind SubjectKind, subject string) *Revoke {
 	return &Revoke{Time: time, Revocation: Revocation{ID: "of " + subject, Kind: kind, Subject: subject}}
 }
 
-func TestAccessRestoredFromABackupDoesNotSupersedeADelayedRevocation(t *testing.T) {
+func TestRevocationCommittedAfterARestoreOverridesAccessGrantedInTheBackup(t *testing.T) {
 	const agent = "FinanceAgent"
 	for name, c := range map[string]struct {
 		subject       Subject

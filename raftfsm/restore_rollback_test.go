@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestRollbackInvalidatesTokensUnlessAskedToKeepThem(t *testing.T) {
+func TestRecoveryFromOldDisksInvalidatesTokensUnlessAskedToKeepThem(t *testing.T) {
 	const now = 1_000_000
 	for _, keep := range []bool{false, true} {
 		r := populated(t)

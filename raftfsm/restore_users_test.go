@@ -44,7 +44,7 @@ func TestRestoreRevertsResourcesButKeepsUsersSessionsAndAccounts(t *testing.T) {
 	}
 }
 
-func TestRestoreOfABackupWithAnotherIssuerKeepsOnlyThatIssuersUsers(t *testing.T) {
+func TestRestoreThatRevertsAnIssuerChangeRemovesTheNewIssuersUsers(t *testing.T) {
 	r := connected(t)
 	forAnn := token("t2", "FinanceAgent", 2)
 	forAnn.Token.User = ann
@@ -60,8 +60,8 @@ func TestRestoreOfABackupWithAnotherIssuerKeepsOnlyThatIssuersUsers(t *testing.T
 	}
 }
 
-// A queued revocation of a refresh token survives a restore. Its id contains the credential's version number (generation), so new refresh
-// tokens must skip that number.
+// A refresh token is waiting to be revoked at its authorization server when a backup is restored. It must stay in the queue, and no new
+// token may reuse its version number (generation).
 func TestRestoreKeepsPendingTokenRevocations(t *testing.T) {
 	r := connected(t)
 	archive := snapshotOf(t, r.State)
@@ -83,7 +83,7 @@ func TestRestoreKeepsPendingTokenRevocations(t *testing.T) {
 	}
 }
 
-func TestUserCredentialsAfterARestoreReflectEventsBeforeAndSinceTheBackup(t *testing.T) {
+func TestRestoreDoesNotReactivateRevokedOrBrokenUserCredentials(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		before, since []Command
@@ -123,7 +123,7 @@ func TestUserCredentialsAfterARestoreReflectEventsBeforeAndSinceTheBackup(t *tes
 
 // If a backup's secrets cannot be decrypted, an identity provider is restored without its client secret. A dynamic OAuth client
 // registration is dropped instead, so that the gateway registers again.
-func TestRestoreWithoutSecretsKeepsProvidersAndDropsRegistrations(t *testing.T) {
+func TestRestoreWithUnreadableSecretsKeepsIdentityProvidersButNotOAuthRegistrations(t *testing.T) {
 	r := connected(t)
 	nothing := func(SealedValue) (map[string][]byte, error) { return nil, nil }
 	s, err := Merge(newCluster(t).State, r.State, MergeOptions{Reseal: nothing})

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestRevokedSecretsAreRememberedAfterUpstreamDeletionAndARestore(t *testing.T) {
+func TestListOfRevokedSecretsSurvivesUpstreamDeletionAndARestore(t *testing.T) {
 	r := populated(t)
 	r.must(&PutRevokedValues{Credential: "crm:gateway", Generation: 1, Sealed: []byte("first")})
 	archive := restored(t, snapshotOf(t, r.State))

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTokenCommandsRequireAUniqueIDAndHash(t *testing.T) {
+func TestStoringATokenRequiresAUniqueIDAndHash(t *testing.T) {
 	admin := func(id string, h byte) *PutAdminToken {
 		return &PutAdminToken{Time: 5, Token: AdminToken{ID: id, Role: "viewer", Hash: hashOf(h)}}
 	}
@@ -69,7 +69,7 @@ func TestCredentialCommandsRefuseStaleOrInvalidWrites(t *testing.T) {
 	})
 }
 
-func TestRevokeIsIdempotentAndRefusesInvalidRevocations(t *testing.T) {
+func TestRevokeCommandAcceptsOnlyValidRevocations(t *testing.T) {
 	revoke := func(id string, kind SubjectKind, subject string) *Revoke {
 		return &Revoke{Time: 8, Revocation: Revocation{ID: id, Kind: kind, Subject: subject}}
 	}
@@ -202,9 +202,9 @@ func ended(v View, kind SubjectKind, id string) uint64 {
 	return 0
 }
 
-// PutUpstream must ignore a refresh token, refresh attempt or revocation in the credential that it stores. BindingIndex, the Raft log index
-// of the last edit that invalidated users' credentials, is set only if users connect accounts at the upstream.
-func TestPutUpstreamIgnoresRefreshFieldsAndRecordsWhenAccountsWereInvalidated(t *testing.T) {
+// The command PutUpstream must discard the fields RefreshHash, Attempt and RevokedIndex of the credential that it is given. It must set the
+// upstream's BindingIndex only for the authorization code grant, and must not change it when the same upstream is stored again.
+func TestStoringAStaticKeyUpstreamLeavesItsOAuthFieldsEmpty(t *testing.T) {
 	r := populated(t)
 	hash := hashOf(7)
 	put := func(grant Grant, generation uint64) Upstream {

@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestPurgeKeepsTheIssuersOfValidAdminTokens(t *testing.T) {
+func TestPurgeKeepsAnExpiredAdminTokenThatIssuedAStillValidToken(t *testing.T) {
 	raise, purge := &RaiseLevel{Time: 1, Level: Level12}, &Purge{ExpiredBefore: 200}
 	revoke := &Revoke{Revocation: Revocation{ID: "r", Kind: RevokeToken, Subject: "long"}}
 	for name, c := range map[string]struct {

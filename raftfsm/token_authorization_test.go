@@ -27,7 +27,7 @@ func rotate(authorization string, old, next byte, now int64) *RotateRefreshToken
 	return &RotateRefreshToken{Time: now, Authorization: authorization, Old: a[:], New: b[:], ExpireTime: now + 60_000}
 }
 
-func TestAuthorizationCommandsRefuseSpentExpiredOrUnknownGrants(t *testing.T) {
+func TestSpentExpiredOrUnknownOAuthCodesAndRefreshTokensAreRefused(t *testing.T) {
 	late := redeem("code-bob", 2)
 	late.Time, late.ExpireTime = 121, 5000
 	withSecret := client("cl-9")
@@ -116,7 +116,7 @@ func TestPurgeRemovesExpiredOAuthCodesClientsAuthorizationsAndSigningKeys(t *tes
 	}
 }
 
-func TestRestorePrefersTheBackupsKeyForOAuthClientIDsToTheCurrentOne(t *testing.T) {
+func TestRestoreTakesTheOAuthClientIDKeyFromTheBackupIfItHasOne(t *testing.T) {
 	for name, c := range map[string]struct{ current, archived, want string }{
 		"a new cluster":                {"", "archived", "archived"},
 		"a new cluster with a key":     {"current", "archived", "archived"},

@@ -62,8 +62,8 @@ func TestLastUseOfAGatewayTokenNeverMovesBackwards(t *testing.T) {
 	}
 }
 
-// The new owner of an agent needs to know of which tokens the departed owner may still have a copy.
-func TestAgentsTokensAreMarkedAsExposedWhenItsOwnerLeaves(t *testing.T) {
+// An owner who leaves may keep copies of the agent's tokens. Those tokens are marked, so that the next owner knows which to replace.
+func TestTokensOfAnAgentAreMarkedAsExposedWhenItsOwnerLeaves(t *testing.T) {
 	for name, c := range map[string]struct {
 		commands []Command
 		left     int64

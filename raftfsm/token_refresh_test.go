@@ -78,7 +78,7 @@ func TestSpentRefreshTokensAreAcceptedOnlyAsRetries(t *testing.T) {
 	}
 }
 
-func TestRetriedRefreshCanKeepEarlierReplacementTokensValid(t *testing.T) {
+func TestRetryingARefreshCanLeaveBothNewRefreshTokensValid(t *testing.T) {
 	r := newRotation(t)
 	r.keepsSuccessors = true
 	for i, step := range []struct {

@@ -103,7 +103,7 @@ func TestSelfIssuedTokenIsRefusedWhileItsSessionsRevocationIsPending(t *testing.
 	}
 }
 
-func TestRestoredSelfServiceSettingAppliesToSelfIssuedTokens(t *testing.T) {
+func TestSelfIssuedTokensObeyTheLifetimeLimitRestoredFromABackup(t *testing.T) {
 	for archived, want := range map[int64]error{0: ErrRevoked, 150: ErrExpired, 1000: nil} {
 		r := withSelfService(t)
 		r.must(scriptsAgent(archived))

@@ -39,9 +39,9 @@ func TestUpgradeReachesTheSameStateAsTheReleasedVersion(t *testing.T) {
 	})
 }
 
-// The generator of random commands omits several command types, so this test applies an example of every type, in random orders, with both
-// this version and the last release. Each command has a request id, so that its result is part of the compared snapshots.
-func TestUpgradeAgreesOnEveryTypeOfCommand(t *testing.T) {
+// This version and the last release each apply one command of every type that both know, in random order. Their snapshots must be equal.
+// Each command has a request id, so that the snapshots include its result.
+func TestUpgradeDoesNotChangeTheResultOfAnyRaftCommandType(t *testing.T) {
 	program := filepath.Join(os.Getenv("RELEASED"), "replay")
 	level, start := releasedLevel(t, program), snapshotOf(t, fuzzed(t).State)
 	rapid.Check(t, func(rt *rapid.T) {

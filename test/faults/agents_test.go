@@ -427,8 +427,7 @@ func (a *agents) note(t token, answer revoked, now time.Duration) {
 			}
 		}
 		if answer.State == "committed" && e.Stops == 0 && !answer.StopsServing.IsZero() {
-			// This converts the deadline to the time since the start of the run. a.clock is read last, so a delay between the two readings can only
-			// make the deadline later, and cannot cause a false failure.
+			// Convert the deadline to the test's clock. Reading a.clock last means that any error makes the deadline later, which is harmless.
 			e.Stops = time.Until(answer.StopsServing) + a.clock.now()
 		}
 	})

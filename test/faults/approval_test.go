@@ -134,8 +134,8 @@ func (r *approvalRun) runRound(ctx context.Context, round int) {
 			return nil
 		}))
 		if decision != "" {
-			// The decision uses the test's context instead of the 5-second context of await. If the browser gave up on a decision that the node then
-			// stored, every retry would fail, because the page of a decided request has no form.
+			// r.decide ignores the 5-second timeout of await, because it cannot be retried safely. Once the node has stored a decision, the approval
+			// page has no form left to submit.
 			r.must(c.await(ctx, "the decision", func(context.Context) error { return r.decide(ctx, i%len(c.Nodes), links[call], decision) }))
 		}
 	}

@@ -103,8 +103,8 @@ func TestClusterRecoversByDiscardingACommittedRaftEntryThatPanics(t *testing.T) 
 	_, err := c.setUp(ctx, "revoke", "agent", "leaver")
 	r.must(err)
 
-	// The leader normally tries a Raft command out first, and refuses it if it panics. Here the command panics only after its commit, as it
-	// would if the bug depended on another entry in flight.
+	// The panic is injected only after the Raft command is committed. Otherwise the leader would notice it in its dry run of the command, and
+	// refuse the command.
 	r.injectAt("committed-command")
 	const named = "command CommitChange) cannot be applied"
 	r.must(c.await(ctx, "a node to stop at the entry", func(ctx context.Context) error {

@@ -29,8 +29,8 @@ type lostCredential struct {
 	credential credential
 }
 
-// tellEvery is the least time between two requests that a user reconnect the same lost account. Without it, a lagging node that still lists
-// the account as lost would make the user reconnect twice.
+// tellEvery is how long the test waits before it asks a user again to reconnect a lost account. The delay is needed because a lagging node
+// may still list the account as lost after the user has reconnected.
 const tellEvery = 5 * time.Second
 
 // watcher polls the list of credentials, through each node in turn.

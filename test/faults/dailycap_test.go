@@ -110,8 +110,8 @@ func (r capRun) awaitCount(ctx context.Context, agent string, n int) {
 	}
 }
 
-// sendCalls creates an agent with a daily cap and sends its calls. The optional function disturb injects faults. It releases the first
-// calls in batches through its argument, so that the cap is not used up before the faults are over.
+// sendCalls creates an agent with a daily call limit, and sends more calls than the limit allows. The optional function disturb injects
+// faults. While it runs, calls start only when it invokes allow, so that the limit is not reached before the faults are over.
 func (r capRun) sendCalls(ctx context.Context, agent string, disturb func(allow func(calls int))) {
 	c := r.cluster
 	r.must(c.put(ctx, "agents", "Agent", agent, object{"limits": object{"perDay": dailyCap}}))

@@ -42,8 +42,8 @@ type Op struct {
 	Expect       string
 	Call, Return time.Duration
 	Outcome      Outcome
-	// After and Sees are set for a local read that passes the Raft index of an earlier write as min_index. After is when that write began: the
-	// read must reflect all writes acknowledged before then. Sees is that write's value, if it was to the same register.
+	// A local read can ask the node to catch up with an earlier write first (min_index). After is when that write began, so the read must see
+	// all writes acknowledged by then. Sees is the value of that write, if it was to the same key.
 	After time.Duration
 	Sees  string
 	// Denied is set if one attempt of a write had an unknown outcome, and the cluster then refused its retry.
@@ -89,8 +89,8 @@ func (h *History) ByKey() map[string][]Op {
 	return all
 }
 
-// register is the sequential model of one stored value, against which porcupine checks linearizability. It does not check refused
-// compare-and-swaps, because a deposed leader may have compared with a stale value.
+// register tells the linearizability checker porcupine how one stored value must behave. Refused compare-and-swaps are not checked, because
+// a former leader may refuse one on the basis of an outdated value.
 var register = porcupine.Model{
 	Init: func() any { return "" },
 	Step: func(state, input, output any) (bool, any) {
@@ -201,8 +201,8 @@ func StaleReads(ops []Op, bound time.Duration) []string {
 			swapped[o.Value] = o.Expect
 		}
 	}
-	// replaced is the earliest time by which a value had certainly been replaced, either by a swap or by a write that began after the value's
-	// own write had finished.
+	// replaced returns the earliest time by which a value had certainly been overwritten, and the value that overwrote it. The time is -1 if
+	// there is no proof that the value was overwritten.
 	replaced := func(value string) (at time.Duration, by string) {
 		at = -1
 		for other, call := range called {

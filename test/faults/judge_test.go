@@ -18,9 +18,12 @@ const (
 	longSilence = 50 * time.Second
 )
 
-// judge returns "" if an injected fault explains why a credential was lost, and otherwise a description of the loss. There are two valid
-// explanations. Either the node or the token response was lost during the refresh, before the response was on disk. Or a fault kept the
-// node from reporting the result for nearly a minute. A short pause or a change of leader must not lose a credential.
+// judge returns "" if an injected fault explains why a credential was lost, and otherwise a description of the loss. Only these faults
+// count as explanations:
+//
+//   - The token request or its response was dropped.
+//   - The node was killed, lost power or was unplugged before it had saved the response.
+//   - A fault kept the node from reporting the result for nearly a minute.
 func judge(l lostCredential, w attemptTrace, faults []injectedFault) string {
 	c := l.credential
 	if c.State != "uncertain" {
@@ -53,8 +56,8 @@ func judge(l lostCredential, w attemptTrace, faults []injectedFault) string {
 		c.ID, l.at.Seconds(), c.Attempt.ID, c.Attempt.Node, w.times(), c.Problem)
 }
 
-// attributeDrops finds out which refresh attempt each dropped connection really hit. The authorization server drops the user's next
-// request. If the targeted attempt was never sent, that request belongs to a later attempt.
+// attributeDrops links each fault of the kind Dropped to the next refresh that lost the same user's credential. The fault drops whichever
+// request of that user arrives next, so it can hit a later refresh than the test intended.
 func attributeDrops(faults []injectedFault, losses []lostCredential) {
 	losses = slices.SortedFunc(slices.Values(losses), func(a, b lostCredential) int { return cmp.Compare(a.at, b.at) })
 	for i, h := range faults {
@@ -76,9 +79,8 @@ func (w attemptTrace) times() string {
 	return strings.Join(out, ", ")
 }
 
-// undelivered lists the token responses that a node had saved to disk before a fault, but whose new refresh token the cluster never used.
-// Call it after every credential has been refreshed once more. It skips credentials that were lost later, because a later fault can also
-// keep the token from being sent.
+// undelivered lists the new refresh tokens that a node saved to disk just before a fault, and that the cluster then never used. It skips
+// credentials that were lost afterwards. Call it only after every credential has been refreshed once more.
 func undelivered(faults []injectedFault, losses []lostCredential, presented func(string) int) (found []string) {
 	for _, h := range faults {
 		lostLater := slices.ContainsFunc(losses, func(l lostCredential) bool { return l.credential.ID == h.credential && l.at >= h.from })

@@ -65,7 +65,7 @@ func TestCheckerAcceptsOnlyCredentialLossesThatAFaultExplains(t *testing.T) {
 	}
 }
 
-func TestDroppedTokenRequestExcusesOnlyTheNextLossOfThatUsersCredential(t *testing.T) {
+func TestCheckerBlamesADroppedTokenRequestOnlyForThatUsersNextLostCredential(t *testing.T) {
 	loss := func(at time.Duration, id, attempt string) lostCredential {
 		return lostCredential{at: at, credential: credential{ID: id, State: "uncertain", Attempt: &struct{ ID, Node string }{attempt, "voter1"}}}
 	}

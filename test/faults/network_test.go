@@ -35,7 +35,7 @@ type Address struct {
 	AdvertiseCluster string
 }
 
-// newNetwork uses network namespaces if this process runs inside its own, and UDP proxies otherwise.
+// newNetwork builds the nodes' network from Linux namespaces if the test runs in private namespaces, and from UDP proxies otherwise.
 func newNetwork(nodes int) (Network, error) {
 	if insideNamespaces() {
 		return newNamespaces(nodes)

@@ -25,10 +25,10 @@ type Revocation struct {
 	Token string
 	// Confirmed is when `revoke --wait` had exited with success: every node refuses the token from then on.
 	Confirmed time.Duration
-	// Refusing maps a node's index to the time at which the revoke command reported that this node refuses the token. It is filled while the
-	// revocation still waits for a majority or for unreachable nodes.
+	// Refusing maps each node to the time at which the revoke command first reported that the node refuses the token. That can be before the
+	// revocation is committed.
 	Refusing map[int]time.Duration
-	// Stops is the reported time by which every node that has not learned of the revocation stops serving.
+	// Stops is when the nodes that have missed the revocation must stop serving calls, according to the revoke command's output.
 	Stops time.Duration
 	// Committed is when the test learned that the revocation was committed. No node may accept the token more than --max-staleness later.
 	Committed time.Duration
@@ -40,8 +40,7 @@ type Use struct {
 	Node  int
 	Token string
 	ID    string // ID identifies the audit record.
-	// Time is when the audit record was written. Staleness is how old the node's replicated state was when the node checked it afterwards,
-	// just before forwarding the call.
+	// Time is when the audit record was written. Staleness is the age of the node's replicated state just before it forwarded the call.
 	Time      time.Time
 	Staleness time.Duration
 }
@@ -166,9 +165,9 @@ func (o *Oracle) Violations(maxStaleness time.Duration) []string {
 	return wrong
 }
 
-// AuditViolations lists the forwarded calls whose own audit records show that they should have been refused. Either the node's state was
-// older than maxStaleness, or it was recent enough to contain the token's revocation. The state was at least as recent as the record's time
-// minus the recorded staleness, which is truncated to milliseconds.
+// AuditViolations lists the calls that a node forwarded but should have refused, judging by its audit log. A node must refuse a call if its
+// state is older than maxStaleness, or is recent enough to contain the token's revocation. The second check allows one millisecond, because
+// the log truncates the state's age.
 func (o *Oracle) AuditViolations(uses []Use, maxStaleness time.Duration) []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()

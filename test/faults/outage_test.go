@@ -57,8 +57,8 @@ func TestConnectedAccountsSurviveOutagesAndDiskStalls(t *testing.T) {
 			if err := r.placer.transfer(ctx, r.placer.node(v.node)); err != nil {
 				t.Error(err)
 			}
-			// The outage continues under the new leader, which does not know of the earlier failures. 14 s is longer than that leader would hold
-			// refreshes back while it probes the token endpoint.
+			// The new leader postpones refreshes at first, because its probes of the token endpoint fail. The outage lasts another 14 s, which is
+			// longer than that delay.
 			wait(ctx, 14*time.Second)
 		}, 2},
 	} {

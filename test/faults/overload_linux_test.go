@@ -26,8 +26,9 @@ const (
 	overloadTime = 5 * time.Second
 )
 
-// One agent after another overloads the leader, over HTTP/2 and HTTP/3, and then with ten times as many calls.
-func TestAnOverloadedLeaderStaysWithinItsMemoryAndServesOthers(t *testing.T) {
+// Agents flood the leader with large uploads and with calls for large results. Each burst is sent over HTTP/2 and HTTP/3, and is then
+// repeated with ten times as many calls.
+func TestOverloadedLeaderKeepsServingOtherAgentsWithinItsMemoryLimit(t *testing.T) {
 	s := settings(t)
 	c, err := NewCluster(s.Dir, s.Program, 3, 0)
 	if err != nil {
@@ -228,8 +229,8 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (o
 	return outcomes
 }
 
-// awaitEnd waits until overloadTime has passed and all calls of the burst are due to have started. If l.lastsUntilRefused is set, it waits
-// up to a minute more for the first refused call.
+// awaitEnd waits until a burst of calls should stop: after overloadTime, but not before its last call starts. If l.lastsUntilRefused is
+// set, it then waits up to a minute for the node to refuse a call.
 func (r *overloadRun) awaitEnd(ctx context.Context, l overload) {
 	wait(ctx, max(overloadTime, l.startOf(l.calls)))
 	for end := time.Now().Add(time.Minute); l.lastsUntilRefused && r.refused.Load() == 0 && ctx.Err() == nil && time.Now().Before(end); {

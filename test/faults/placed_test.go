@@ -112,8 +112,8 @@ func planPlacedFaults(seed uint64, kinds []Kind) func() Placed {
 func allPlaced(random *rand.Rand, kinds []Kind) (round []Placed) {
 	for _, at := range []Place{AtBegin, AtBegun, AtMarked, AtPost, AtAnswered, AtKept, AtDone} {
 		for _, l := range lengths {
-			// Unplugging a node is planned only around its request to the authorization server. At the other points of a refresh, it has the same
-			// effect as partitioning the leader, which is planned anyway.
+			// A node is unplugged only just before, during or just after its token request. At any other step, unplugging would only repeat the
+			// fault that partitions the leader.
 			toNobody := l.kind == Unplug && at != AtMarked && at != AtPost && at != AtAnswered
 			if !slices.Contains(kinds, l.kind) || toNobody {
 				continue
@@ -170,7 +170,7 @@ type placer struct {
 const (
 	// arrival limits the wait for a token refresh to reach the point at which a fault is to be injected.
 	arrival = 30 * time.Second
-	// ahead is how many upcoming faults are searched for a mild one, while the harsh ones wait for a backlog of refreshes to clear.
+	// ahead is how many faults are planned in advance. While refreshes are backed up, the test picks a mild fault from among them.
 	ahead = 20
 )
 
@@ -217,7 +217,7 @@ func (p *placer) injectFault(ctx context.Context, f Placed) (made bool, err erro
 	at := p.recordFault(h)
 	p.as.fail(f.Kind, userOf(h.credential))
 	err = p.begin(ctx, node, f.Kind)
-	// With the fault Pause, the refresh can always be released now, because the stopped process cannot continue before it is resumed.
+	// Let the blocked refresh continue now, unless it must wait out the fault (f.Late). A paused process waits in any case.
 	if !f.Late || f.Kind == Pause {
 		goOn()
 	}

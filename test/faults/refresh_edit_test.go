@@ -10,9 +10,8 @@ import (
 	"slices"
 )
 
-// editAndUndo pauses a token refresh, changes the upstream's URL or name as if by mistake, and undoes the change. It
-// does so twice for each point of a refresh. The first time, the refresh continues while the mistake is in effect. The
-// second time, it continues after a change of leader and the undo.
+// editAndUndo pauses a token refresh, changes the upstream's URL or name as if by mistake, and undoes the change. Each step of a refresh is
+// tested twice: once the refresh resumes before the undo, and once after the undo and a change of leader.
 func (r *RefreshRun) editAndUndo(ctx context.Context) error {
 	for i, at := range []Place{AtBegin, AtBegun, AtMarked, AtPost, AtAnswered, AtKept, AtDone} {
 		for j, late := range []bool{false, true} {
@@ -73,8 +72,8 @@ func (r *RefreshRun) applyOnly(ctx context.Context, name string, spec object) er
 	})
 }
 
-// noteDropped records the accounts that did not come back after an edit of the upstream was undone. Only accounts with a refresh in flight
-// may be lost, so losing more than half of them fails the test.
+// noteDropped records which users lost their connected account when the upstream was edited and the edit was undone. A few losses are
+// expected, from refreshes that were in flight. Losing more than half of all accounts fails the test.
 func (r *RefreshRun) noteDropped(ctx context.Context) error {
 	list, err := r.watcher.list(ctx, 0)
 	if err != nil {

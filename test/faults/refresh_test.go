@@ -113,8 +113,7 @@ func TestCredentialWorksAgainWhenAPartitionedNodeDeliversItsRefreshResultLate(t 
 	cancel()
 	r.Verify()
 	losses, fault := r.watcher.losses(), r.placer.faults()[0]
-	// Only the refresh that the fault targeted must have been abandoned. The partition may have hit other refreshes too,
-	// which r.Verify has checked.
+	// The cluster must have abandoned the refresh that the partition was aimed at. r.Verify has already checked any other losses.
 	given := func(l lostCredential) bool {
 		return l.credential.attempt() == fault.attempt && strings.HasSuffix(l.credential.Problem, givenUp)
 	}

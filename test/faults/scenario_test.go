@@ -179,8 +179,8 @@ func (s *scenario) read(ctx context.Context, node int, key, query string) (value
 
 const linearizable = "?consistency=linearizable"
 
-// A leader that is cut off from all other voters must not act as leader, even if it reaches enough edges to satisfy raft.VerifyLeader. The
-// other voters elect a new one. Nodes on the old leader's side refuse consistent reads, and refuse all reads once they are stale.
+// leaderWithEdges cuts the leader and all edges off from the other voters, which must elect a new leader. The old leader must not count the
+// edges as a majority. The cut-off nodes must never answer a linearizable read with an old value, and must stop serving once stale.
 func (s *scenario) leaderWithEdges(ctx context.Context) {
 	const key = "Alone"
 	old := s.leader(ctx)

@@ -119,8 +119,7 @@ func (p *planner) add(at time.Duration) {
 			p.faults = append(p.faults, f)
 			return
 		}
-		// The fault was rejected at its full length. Try it shortened, so that it is over before the part of the cycle in
-		// which a majority must be healthy.
+		// The fault does not fit into the schedule. Shorten it so that it is over before the next calm period, and try again.
 		if into := at % cycle; into < cycle-calm {
 			f.For = min(f.For, cycle-calm-into)
 			if f.For >= shortestFor && p.fits(f) {

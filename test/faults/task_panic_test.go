@@ -18,7 +18,7 @@ import (
 	"testing"
 )
 
-func TestPanicsInAParserAndInAJobDoNotFailUnrelatedCalls(t *testing.T) {
+func TestPanicsInToolListParsingOrBackgroundJobsDoNotFailUnrelatedCalls(t *testing.T) {
 	t.Parallel()
 	const job, jobCondition = "share rate limits", "job/share rate limits"
 	const hidden = "text-that-no-log-may-quote"

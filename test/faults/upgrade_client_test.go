@@ -11,7 +11,7 @@ import (
 
 // The sallyport command in CI jobs and on laptops is often older than the cluster. The previous release does not know a policy's deny
 // rules, but its `get` followed by `apply` must not remove them.
-func TestDenyRulesSurviveGetAndApplyByAnOlderCLIAfterAnUpgrade(t *testing.T) {
+func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testing.T) {
 	t.Parallel()
 	ctx, u := formEarlier(t, settings(t).Program)
 	rules := []object{{"agents": []string{"intern"}, "tools": []string{"ledger/pay"}}}

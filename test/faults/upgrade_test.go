@@ -38,7 +38,7 @@ const (
 
 // The nodes are replaced one after another, as docs/operate/upgrade.md describes. Whichever version leads, no call may fail, no write
 // may be lost, no refresh token may be sent twice, and revoked tokens must stay refused.
-func TestUpgradeNodeByNodeFailsNoCall(t *testing.T) {
+func TestNoCallFailsDuringARollingUpgrade(t *testing.T) {
 	u := newUpgrade(t)
 	var busy sync.WaitGroup
 	defer busy.Wait()

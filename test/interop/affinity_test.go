@@ -72,7 +72,7 @@ func (b *inTurn) RoundTrip(r *http.Request) (*http.Response, error) {
 	return resp, err
 }
 
-func TestSessionsStayAtTheirReplicasBehindHAProxy(t *testing.T) {
+func TestEachMCPSessionSticksToOneUpstreamReplicaBehindHAProxy(t *testing.T) {
 	t.Parallel()
 	address := testnode.FreeAddr()
 	configuration := fmt.Sprintf(cookieAffinity, address, startReplica(t, "a"), startReplica(t, "b"), startReplica(t, "c"))

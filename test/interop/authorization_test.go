@@ -20,8 +20,8 @@ import (
 
 var clientFolder = regexp.MustCompile(`^(.+)-\d{4}-\d\d-\d\dT[0-9-]+Z$`)
 
-// clientSuite runs the chosen client scenarios of the MCP conformance suite. The suite starts this test binary as its client, and that
-// process posts each scenario back to the running test, at the URL in the parameter at.
+// clientSuite runs the chosen client scenarios of the MCP conformance suite, and returns their results. For each scenario, the suite starts
+// a copy of this test binary, which posts the scenario to the given URL.
 func clientSuite(t *testing.T, env []string, at string, choice ...string) report {
 	t.Helper()
 	self, err := os.Executable()
@@ -159,7 +159,7 @@ func signedIn(t *testing.T, n *node) (d *driver, at string) {
 
 // Servers of MCP 2025-03-26 publish no OAuth resource metadata, and some publish no authorization server metadata either. The gateway must
 // still obtain tokens for them.
-func TestGatewayAuthorizesAtServersWithoutMetadata(t *testing.T) {
+func TestGatewayObtainsTokensForUpstreamsThatPublishNoOAuthMetadata(t *testing.T) {
 	t.Parallel()
 	n := startNode(t, startWitness(t, modern).url)
 	d, at := signedIn(t, n)

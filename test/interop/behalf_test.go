@@ -27,7 +27,7 @@ spec:
 
 // The gateway exchanges a user's sign-in token for upstream tokens, with each grant type that can do so. All tokens expire within seconds,
 // so they are renewed repeatedly. The gateway must never send an assertion or a refresh token twice.
-func TestOnBehalfGrantsKeepWorkingAcrossRenewals(t *testing.T) {
+func TestCallsOnAUsersBehalfKeepWorkingAcrossTokenRenewals(t *testing.T) {
 	t.Parallel()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*deadline)
 	defer cancel()

@@ -174,8 +174,8 @@ func (w *workday) confirmCall(t *testing.T) {
 	w.bank.wantEachOnce(t, 1)
 }
 
-// stopNode stops the node when VS Code's token is due for a refresh, which is the worst moment. Unless the gateway has asked for a longer
-// delay, VS Code reconnects after one second and first refreshes its token. If the node is still down then, VS Code signs the user out.
+// stopNode stops the node for two seconds, just when VS Code's token is due for a refresh. By default, VS Code would reconnect after one
+// second, fail to refresh the token, and sign the user out. The gateway must prevent that by asking for a longer delay.
 func (w *workday) stopNode(t *testing.T) {
 	const downtime = 2 * time.Second
 	time.Sleep(w.tokenLifetime - refreshMargin)

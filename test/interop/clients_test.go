@@ -36,7 +36,7 @@ func TestInspectorWorksWithEveryClientAndServerProtocolVersion(t *testing.T) {
 
 // The MCP Inspector starts `sallyport connect` as a stdio server, with no argument but the URL. The command must find
 // the CA and the token that were saved earlier.
-func TestInspectorCallsToolsThroughConnect(t *testing.T) {
+func TestMCPInspectorCallsToolsThroughTheConnectCommand(t *testing.T) {
 	t.Parallel()
 	for eras, upstream := range upstreams {
 		t.Run(eras+" server", func(t *testing.T) {

@@ -48,8 +48,8 @@ type codingAgent struct {
 	// dialogue is what the user types to make the agent show its sign-in URL. bye is what the user types to quit after signing in.
 	dialogue []exchange
 	bye      exchange
-	// The field list is a shell command that makes the agent report on its MCP servers, and the field asked is that command's standard input,
-	// if any. The field connected is the text that the command prints if the agent could connect.
+	// These fields check the agent's connection. The test runs the shell command in "list", writes "asked" to its standard input, and expects
+	// the text in "connected" in its output.
 	list, asked, connected string
 }
 

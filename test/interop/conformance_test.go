@@ -49,8 +49,8 @@ func compare(t *testing.T, revision era, direct, through report) {
 var uncarried = map[era][]string{
 	// These scenarios need sampling or elicitation requests from the server, which the test server does not send in its stateless mode.
 	legacy: {"tools-call-sampling", "tools-call-elicitation", "elicitation-sep1034-defaults", "elicitation-sep1330-enums"},
-	// These scenarios expect named requests for input in a tool's result. An upstream of the older MCP revision sends such
-	// requests one at a time and without names.
+	// These scenarios expect each request for user input to have a certain name. An upstream of MCP 2025-11-25 does not name its requests, and
+	// sends them one at a time.
 	modern: {"input-required-result-basic-elicitation", "input-required-result-multiple-input-requests", "input-required-result-multi-round"},
 }
 

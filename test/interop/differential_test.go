@@ -41,7 +41,7 @@ type seededScript struct {
 
 // The TypeScript SDK's client runs each random script three times: directly against the server, through /mcp/UPSTREAM and through /mcp.
 // Client and server must observe the same behaviour each time, apart from the differences listed in differential/permitted.mjs.
-func TestServerBehavesAsItDoesDirectly(t *testing.T) {
+func TestMCPServerBehavesThroughTheGatewayAsItDoesDirectly(t *testing.T) {
 	t.Parallel()
 	for seeds := range slices.Chunk(differentialSeeds(t), scriptsAtOnce) {
 		t.Run(fmt.Sprintf("seeds %d-%d", seeds[0], seeds[len(seeds)-1]), func(t *testing.T) {
@@ -58,7 +58,7 @@ func TestServerBehavesAsItDoesDirectly(t *testing.T) {
 	}
 }
 
-func TestManualListsThePermittedDifferences(t *testing.T) {
+func TestManualListsHowTheGatewayDiffersFromADirectConnection(t *testing.T) {
 	t.Parallel()
 	printed, err := run(t, nil, "node", "--input-type=module", "--eval",
 		`import { permitted } from './differential/permitted.mjs'; for (const d of permitted) console.log(d.name, '|', d.at.join(', '));`)

@@ -36,7 +36,7 @@ spec:
 
 // The test applies the manual's configuration for each identity provider, and points it at an emulator of that provider. A user must be
 // able to sign in, and stay signed in through several token refreshes.
-func TestDocumentedProviderSettingsSignUsersInAtEmulators(t *testing.T) {
+func TestSignInAtEmulatedIdentityProvidersWorksWithTheDocumentedSettings(t *testing.T) {
 	t.Parallel()
 	const tenant = "9188040d-6c67-4c5b-b112-36a304b66dad" // This is the id of the Microsoft tenant to which the emulator's users belong.
 	for _, c := range []struct {

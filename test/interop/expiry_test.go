@@ -14,9 +14,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 )
 
-// Each access token expires while its call is running, and the call must still reach the upstream only once. The setting
-// accessTokenLifetime cannot be less than a minute. So the test shortens the tokens by using 7-second gateway tokens as client secrets,
-// because an access token expires with its secret.
+// Each access token expires during a call, and the call must still reach the upstream only once. An access token normally lasts at least a
+// minute, but never outlives its client secret. So the test uses secrets that expire after 7 seconds.
 func TestTypeScriptCallsRunOnceAcrossExpiries(t *testing.T) {
 	t.Parallel()
 	const clients, rounds, lifetime = 2, 3, 7 * time.Second

@@ -8,7 +8,7 @@ import "testing"
 var extensions = map[string]func(*testing.T) string{"tasks-": startTasksServer, "sep-2640-skills-": skillsServer}
 
 // The conformance suite keeps its scenarios for MCP extensions in the group "pending", so the test selects that group.
-func TestExtensionsThatWorkDirectlyWorkThroughANode(t *testing.T) {
+func TestMCPExtensionsThatWorkDirectlyAlsoWorkThroughTheGateway(t *testing.T) {
 	t.Parallel()
 	for prefix, start := range extensions {
 		t.Run(prefix, func(t *testing.T) {
