@@ -48,7 +48,7 @@ func TestRestoreKeepsTheLatestAuditLogHashOfEachClusterSeparately(t *testing.T) 
 	}
 }
 
-func TestPastAuditLogHashesAreKeptOncePerDayAndWhereTheHashChainBreaks(t *testing.T) {
+func TestAuditHashHistoryKeepsOneEntryPerDayAndOnePerChainBreak(t *testing.T) {
 	const hour = 60 * 60 * 1000
 	now := AuditHead{Chain: []byte{0}, Time: 1000 * hour}
 	tell := func(after int64, broken bool, start int64) int {

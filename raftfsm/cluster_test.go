@@ -31,7 +31,7 @@ func TestSetClusterAcceptsOnlyAValidFoundingVoterAndKeyrings(t *testing.T) {
 }
 
 func TestPutClusterRefusesStaleOrInvalidUpdates(t *testing.T) {
-	// The function with returns a command that stores the initial cluster record, as edited by the function change.
+	// This helper returns a command that stores an edited copy of the initial cluster record.
 	with := func(change func(*Cluster)) *PutCluster {
 		c := founding().Cluster
 		change(&c)
@@ -333,7 +333,7 @@ func TestSessionKeysOfARetiredNodeNeedRotationOnlyIfItIsDeclaredCompromised(t *t
 	wantExposure(distrusted, retired)
 }
 
-func TestRemoveNodeMarksItsKeyringsExposedAndIsIdempotent(t *testing.T) {
+func TestRemovingANodeMarksItsKeyringsAsExposed(t *testing.T) {
 	r := clustered(t)
 	r.refuses(ErrNotFound, &RemoveNode{ID: "node-x"})
 	r.must(&RemoveNode{Time: 30, ID: "node-e"})

@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestProviderRecordsTheLogIndexAtWhichItsUsersOrClaimsChanged(t *testing.T) {
+func TestIdentityProviderRecordsTheRaftIndexOfChangesToItsIssuerOrClaimSettings(t *testing.T) {
 	type steps = []Command
 	raise, user := &RaiseLevel{Time: 1, Level: Level12}, &PutUser{User: userOf("corp", "ann")}
 	corp, typo, claims := corpAt("https://corp.example"), corpAt("https://corp.example/"), corpAt("https://corp.example")

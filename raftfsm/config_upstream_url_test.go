@@ -109,7 +109,7 @@ func TestEncryptedURLQueryIsReplacedKeptOrDroppedWhenTheUpstreamIsEdited(t *test
 		return c.State
 	}
 	r.must(put(urlCredential("ledger", "one"), as))
-	// Another value for the URL's query is refused, because the command reuses the version number (generation) of the stored value.
+	// A new URL query needs a new version number (generation). This command reuses the stored number, so it is refused.
 	r.refuses(ErrConflict, put(urlCredential("ledger", "two"), as))
 	r.refuses(ErrInvalid, put(urlCredential("crm", "two"), as))
 	r.must(put(nil, func(c *PutUpstream) { c.Upstream.UserData = true }))

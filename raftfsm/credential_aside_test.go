@@ -121,7 +121,7 @@ func TestAccountDisabledByAConfigEditIsNotRefreshed(t *testing.T) {
 	r.must(undone(), begin("a1"), complete("a1", RefreshRenewed))
 }
 
-func TestAccountsReactivatedByAnUndoGetStaggeredRefreshTimes(t *testing.T) {
+func TestUndoingAnUpstreamEditStaggersTheRefreshesOfItsAccounts(t *testing.T) {
 	r := connected(t)
 	r.must(connectInNewFlow("bob", bob, 1, "of bob")...)
 	r.must(ledgerAt("https://typo.example"), edited(func(c *PutUpstream) { c.Time = 1000 }))
@@ -152,9 +152,9 @@ func TestReconnectingReplacesAnAccountThatAConfigEditDisabled(t *testing.T) {
 	}
 }
 
-// Some authorization servers give a user the same refresh token at every consent. Purging the account under the upstream's old name must
-// then not revoke the token that the account under the new name uses.
-func TestRefreshTokenIssuedAgainAfterAnUpstreamIsRenamedIsNotRevoked(t *testing.T) {
+// An upstream is renamed, and the user connects an account again. Some authorization servers then issue the same refresh token as before,
+// so the old and the new account have the same token.
+func TestPurgingAnOldAccountDoesNotRevokeARefreshTokenThatANewAccountUses(t *testing.T) {
 	r := connected(t)
 	r.must(&DeleteUpstream{Name: "ledger", Time: 30, AsideUntil: asideUntil}, edited(func(c *PutUpstream) { c.Upstream.Name = "books" }))
 	flow, again := connectFlow("again", ann), connect("again", "code", ann, 1, "first")
@@ -167,7 +167,7 @@ func TestRefreshTokenIssuedAgainAfterAnUpstreamIsRenamedIsNotRevoked(t *testing.
 	}
 }
 
-func TestConfigEditMayKeepConnectedAccountsOnlyIfJustTheAddressChanges(t *testing.T) {
+func TestKeepAccountsOptionIsRefusedForEditsOtherThanAnAddressChange(t *testing.T) {
 	keeping := func(change func(*Upstream)) *PutUpstream {
 		return edited(func(c *PutUpstream) {
 			c.KeepAccounts = true
@@ -226,7 +226,7 @@ func restoredOver(r, archive *replica) *replica {
 	return restored(r.t, written(r.t, snapshot))
 }
 
-func TestRestoreDisablesAndReenablesConnectedAccountsAsAConfigEditDoes(t *testing.T) {
+func TestRestoreKeepsAccountsDisabledWhileTheirUpstreamIsChangedOrMissing(t *testing.T) {
 	r := connected(t)
 	want := summaryOf(r.Read(), annLedger)
 	right := restored(t, snapshotOf(t, r.State))
@@ -248,7 +248,7 @@ func TestRestoreDisablesAndReenablesConnectedAccountsAsAConfigEditDoes(t *testin
 	}
 }
 
-func TestBackupFromBeforeAnIssuerMoveDoesNotUnblockADepartedUser(t *testing.T) {
+func TestRestoringABackupWithAnOlderIssuerURLDoesNotUnblockAUser(t *testing.T) {
 	r := connected(t)
 	archive, move := restored(t, snapshotOf(t, r.State)), corpAt("https://new.example")
 	move.KeepAccounts = true
@@ -262,7 +262,7 @@ func TestBackupFromBeforeAnIssuerMoveDoesNotUnblockADepartedUser(t *testing.T) {
 	}
 }
 
-func TestAccountThatARestoreDisablesMidRefreshIsKeptOnlyIfItsTokenIsReusable(t *testing.T) {
+func TestRefreshInterruptedByARestoreLosesTheAccountUnlessItsTokenIsReusable(t *testing.T) {
 	for isRepeatable, want := range map[bool]CredentialState{true: CredentialActive, false: CredentialEmpty} {
 		r, archive := connected(t), signedIn(t)
 		archive.must(ledgerAt("https://former.example"))

@@ -84,8 +84,7 @@ func TestOnlyTheCallbackThatClaimedAnOAuthFlowMayStoreItsCredential(t *testing.T
 	})
 }
 
-// The command that stores a credential is not trusted to name the issuer or the OAuth client: both are copied from the stored OAuth flow. A
-// refresh attempt or revocation that the command claims is ignored too.
+// The command in this test forges a credential's issuer, token URL, refresh attempt and revocation. All four must be ignored.
 func TestCredentialTakesItsIssuerFromTheOAuthFlowThatCreatedIt(t *testing.T) {
 	r := connected(t)
 	c := connect("f2", "c2", bob, 1, "other")

@@ -104,7 +104,7 @@ func TestSignInStoresTheIdentityProvidersTokensAsACredential(t *testing.T) {
 	}
 }
 
-func TestInvalidIdentityCredentialIsRejected(t *testing.T) {
+func TestInvalidWritesOfAUsersSignInTokensAreRefused(t *testing.T) {
 	change := func(f func(*PutSession)) Command {
 		c := identity("bs-x", 9, "x", 2, "sign-in 2")
 		f(c)
@@ -229,7 +229,7 @@ func TestSignInRejectedByTheProviderRevokesTheUser(t *testing.T) {
 	}
 }
 
-func TestASessionKeepsNoReplacedCredentialInMemory(t *testing.T) {
+func TestReplacedSignInCredentialIsGarbageCollectedWhileItsSessionExists(t *testing.T) {
 	r := identified(t)
 	credential, _ := r.Read().Credential(annIdentity)
 	replaced := weak.Make(credential)

@@ -120,7 +120,7 @@ func TestNewCredentialDoesNotReuseTheGenerationNumberOfAPendingRevocation(t *tes
 }
 
 // Several credentials may have the same refresh token only if each of them is marked as reusable.
-func TestOnlyReusableRefreshTokensMayHaveSeveralHolders(t *testing.T) {
+func TestCredentialsMayShareARefreshTokenOnlyIfItIsReusable(t *testing.T) {
 	for _, c := range []struct {
 		name          string
 		first, second bool

@@ -101,7 +101,7 @@ func revokeLedger(id string) *Revoke {
 	return &Revoke{Time: 120, Revocation: Revocation{ID: id, Kind: RevokeCredential, Subject: annLedger}}
 }
 
-func TestBeginRefreshAllowsOneAttemptAtATimeOnTheCurrentGeneration(t *testing.T) {
+func TestBeginRefreshRefusesConcurrentOrStaleAttempts(t *testing.T) {
 	change := func(f func(*BeginRefresh)) *BeginRefresh {
 		c := begin("a2")
 		f(c)
@@ -355,7 +355,7 @@ func TestRefreshCommandsDriveCredentialStateTransitions(t *testing.T) {
 	}
 }
 
-func TestAccountCountsAsTheSameAfterARefreshButNotAfterReconnecting(t *testing.T) {
+func TestSameAccountSinceAdvancesOnReconnectButNotOnRefresh(t *testing.T) {
 	r := connected(t)
 	r.must(&RaiseLevel{Time: 1, Level: Level12})
 	secondBegin, second := begin("a2"), complete("a2", RefreshRenewed)

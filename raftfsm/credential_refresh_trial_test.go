@@ -115,7 +115,7 @@ func rolledBack(r *replica) *replica {
 	return restored(r.t, written(r.t, s))
 }
 
-func TestRefreshTokenFromABackupIsTriedOnlyOnceWhenTheAccessTokenExpires(t *testing.T) {
+func TestRefreshTokenFromABackupIsTriedOnlyOnce(t *testing.T) {
 	r := restoredOver(newCluster(t), connected(t))
 	r.must(ownersChoice(r.Read()))
 	if c, _ := r.Read().Credential(annLedger); c.RefreshTime != c.ExpireTime {
@@ -127,7 +127,7 @@ func TestRefreshTokenFromABackupIsTriedOnlyOnceWhenTheAccessTokenExpires(t *test
 	}
 }
 
-func TestConsentToTryRefreshTokensDoesNotApplyAfterALaterRecovery(t *testing.T) {
+func TestConsentToSendPossiblyUsedRefreshTokensIsRefusedIfItPredatesARecovery(t *testing.T) {
 	r := connected(t)
 	choice := ownersChoice(r.Read())
 	rolledBack(r).refuses(ErrConflict, choice)

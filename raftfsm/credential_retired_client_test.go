@@ -138,7 +138,7 @@ func TestCredentialStaysRevokedAfterItsUpstreamIsPruned(t *testing.T) {
 	}
 }
 
-func TestPruneKeepsNoRetiredClientOrCredentialDuringAnUpgrade(t *testing.T) {
+func TestUpstreamPrunedDuringAnUpgradeLeavesNoClientSecretOrRevokedCredential(t *testing.T) {
 	r := connected(t)
 	r.must(ledgerWithClient("client", "old", 1), revokeLedger("r"), pruneOfLedger())
 	if clients, got := Count[RetiredClient](r.Read()), summaryOf(r.Read(), annLedger); clients != 0 || got != "none" {

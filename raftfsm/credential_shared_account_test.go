@@ -157,7 +157,7 @@ func TestRestoreKeepsTheCurrentSharedAccount(t *testing.T) {
 	}
 }
 
-func TestNewClusterRefreshesARestoredSharedAccountOnlyWithAnOwnersConsent(t *testing.T) {
+func TestSharedAccountRestoredIntoANewClusterIsRefreshedOnlyIfAClusterOwnerAgrees(t *testing.T) {
 	r := newCluster(t)
 	r.must(NewRaiseLevel(1, Level13))
 	r = restoredOver(r, signedIn(t).shareDesk())
@@ -268,8 +268,8 @@ func TestUpstreamHashIsStableAcrossReleasesWithAndWithoutASharedAccount(t *testi
 	}
 }
 
-// Some authorization servers revoke all tokens of an account together, so the gateway delays revoking a token while its owner has other
-// credentials there. A departed user's token must not wait for a shared account, though, which may stay connected for years.
+// Some authorization servers revoke all tokens of an account together. So the gateway delays a revocation while the token's owner has other
+// credentials at that server. A shared account must not delay the revocation of a user's token, because it may stay connected for years.
 func TestTokenRevocationIsDelayedOnlyByOtherAccountsOfTheSameOwner(t *testing.T) {
 	for name, c := range map[string]struct {
 		revoke             *Revoke

@@ -69,7 +69,7 @@ func TestCommandWithATruncatedAuthorFieldIsRefused(t *testing.T) {
 	}
 }
 
-func TestSignInCannotBeRedeemedAfterItsBrowserSignedOut(t *testing.T) {
+func TestAdminTokenIsNotIssuedForASignedOutBrowserSession(t *testing.T) {
 	r := newReplica(t)
 	r.must(
 		&PutIdentityProvider{Provider: IdentityProvider{Name: "corp", Issuer: "https://login.example"}},

@@ -213,7 +213,7 @@ func TestSnapshotOfALaterVersionIsDistinguishedFromCorruption(t *testing.T) {
 	}
 }
 
-func TestWatchesFireOnChangesAndWaitsHonourCancellation(t *testing.T) {
+func TestWaitsOnTheStateEndOnARelevantChangeOrOnCancellation(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
 	r := populated(t)

@@ -99,8 +99,8 @@ func TestDecodeRoundTripsCommandsAndRejectsOtherData(t *testing.T) {
 	}
 }
 
-// Once an upgrade is finished, a node of the previous release must stop. It stops only at commands and fields that it does not know, so
-// both the command that finishes the upgrade and the stored record must contain such a field.
+// Once an upgrade is finished, a node of the previous release must stop. Nodes stop when they read an unknown command or field. So the
+// command that finishes the upgrade, and the record that it stores, must each have a new field.
 func TestPreviousReleaseCannotReadAFinishedUpgrade(t *testing.T) {
 	for _, level := range []uint16{ReleasedLevel, Level} {
 		r, raise := clustered(t), NewRaiseLevel(1, level)

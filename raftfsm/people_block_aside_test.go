@@ -41,7 +41,7 @@ func keptAt(issuer string) *PutIdentityProvider {
 	return c
 }
 
-func TestUsersAreBlockedAgainWhenAnEditOfTheProviderIsUndone(t *testing.T) {
+func TestBlockedUserStaysBlockedAfterAnIdentityProviderEditIsUndone(t *testing.T) {
 	type steps = []Command
 	typo, undo := corpAt("https://corp.example/"), corpAt("https://corp.example")
 	named, block := &PutUser{User: annWithEmail()}, &PutAccess{Time: 25, User: ann, Barred: true}
@@ -84,7 +84,7 @@ func TestUsersAreBlockedAgainWhenAnEditOfTheProviderIsUndone(t *testing.T) {
 	}
 }
 
-func TestInactiveSCIMUserBlocksByNameAgainAfterAProviderEditIsUndone(t *testing.T) {
+func TestSCIMDeactivationByEmailStillAppliesAfterAnIdentityProviderEditIsUndone(t *testing.T) {
 	for _, isAdmitted := range []bool{false, true} {
 		r := connected(t)
 		// Store an inactive SCIM record with ann's email address. It does not block her yet, because the gateway learns her address only when she
@@ -116,7 +116,7 @@ func TestUserStaysRevokedAfterAnIdentityProviderEditIsUndone(t *testing.T) {
 	r.wantsAnnsSignIn(false)
 }
 
-func TestBlockedUserOfAFormerIssuerIsReducedToAnIDAfterTheDeadline(t *testing.T) {
+func TestBlockedUsersEmailIsPurgedOnceAnIssuerChangeCanNoLongerBeUndone(t *testing.T) {
 	r := connected(t)
 	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(ann, false), corpAt("https://new.example"), &Purge{Time: asideUntil})
 	if bytes.Contains(snapshotOf(t, r.State), []byte(annsEmail)) {

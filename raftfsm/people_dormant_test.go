@@ -26,7 +26,7 @@ func peopleIn(v View) []any {
 	return []any{slices.Collect(v.Users()), slices.Collect(v.SCIMUsers()), slices.Collect(v.Groups()), slices.Collect(All[DeletedName](v))}
 }
 
-func TestUndoingAProviderEditRestoresItsUsersUnchanged(t *testing.T) {
+func TestUndoingAnIdentityProviderEditRestoresItsUsersUnchanged(t *testing.T) {
 	for name, mistake := range mistakes() {
 		r := upgraded(connected(t))
 		archive := restored(t, snapshotOf(t, r.State))
@@ -176,7 +176,7 @@ func TestPersonalDataOfAFormerIssuersUsersCanBeErasedAndPurged(t *testing.T) {
 	}
 }
 
-func TestAdminTokenForAnotherIssuersUserIsRefusedAfterTheIssuerChangeIsUndone(t *testing.T) {
+func TestAdminTokenIsRefusedIfTheIssuerChangedAfterItsUserWasChecked(t *testing.T) {
 	r := upgraded(connected(t))
 	r.must(corpAt(modelIssuers[1]), &PutUser{User: annWithEmail()})
 	issue := &PutAdminToken{Token: AdminToken{ID: "a", Role: "owner", Hash: hashOf(77), User: ann}, CheckedIndex: r.next}

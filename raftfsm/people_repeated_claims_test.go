@@ -2,7 +2,7 @@ package raftfsm
 
 import "testing"
 
-func TestOnlyActiveSignInsShowThatAProviderResendsAClaimOnRefresh(t *testing.T) {
+func TestClaimsResentOnRefreshAreRememberedWhileTheSignInIsActive(t *testing.T) {
 	r := identified(t)
 	r.must(refreshedSignIn(1700)...)
 	for _, repeated := range [][]string{{"project"}, {"groups"}, nil} {

@@ -24,7 +24,7 @@ func annInGroups(t *testing.T, level uint16) *replica {
 	return r
 }
 
-func TestGroupsAndSuspensionDoNotPassToTheNextHolderOfASCIMUser(t *testing.T) {
+func TestSCIMRecordReusedForAnotherPersonLosesItsGroupsAndSuspension(t *testing.T) {
 	type steps = []Command
 	left, back, toDora := directoryWrite(ann, "1", false), directoryWrite(ann, "1", true), directoryWrite(dora, "2", true)
 	muchLater := *toDora
@@ -62,7 +62,7 @@ func TestGroupsAndSuspensionDoNotPassToTheNextHolderOfASCIMUser(t *testing.T) {
 	}
 }
 
-func TestConnectedAccountsSurviveASCIMCorrectionButDoNotPassToAnotherPerson(t *testing.T) {
+func TestConnectedAccountsSurviveSCIMEditsOnlyIfThePersonStaysTheSame(t *testing.T) {
 	type steps = []Command
 	wrong, right := directoryWrite(dora, "1", true), directoryWrite(ann, "1", true)
 	for name, c := range map[string]struct {
@@ -85,7 +85,7 @@ func TestConnectedAccountsSurviveASCIMCorrectionButDoNotPassToAnotherPerson(t *t
 	}
 }
 
-func TestNewSCIMUserOfAReturningPersonReplacesTheirInactiveOne(t *testing.T) {
+func TestRehiredPersonsNewSCIMRecordReplacesTheirInactiveRecord(t *testing.T) {
 	left, married := directoryWrite(ann, "1", false), directoryWrite(ann, "1", true)
 	married.SCIMUser.ID, married.SCIMUser.UserName = "new", "married@corp.example"
 	r := annInGroups(t, Level12)
@@ -106,8 +106,8 @@ func TestNewSCIMUserOfAReturningPersonReplacesTheirInactiveOne(t *testing.T) {
 	}
 }
 
-// Older nodes cannot read newer fields, so the leader refuses commands that have them during an upgrade. Fields such as ReactivateTime are
-// computed by the state machine instead, which must therefore check the cluster's compatibility level itself.
+// During an upgrade, older nodes cannot read new fields such as ReactivateTime. The state machine computes these fields itself, so it must
+// leave them unset until the upgrade is finished.
 func TestComputedSCIMFieldsAreStoredOnlyOnceAllNodesCanReadThem(t *testing.T) {
 	for level, want := range map[uint16]bool{Level12: false, Level13: true} {
 		r := annInGroups(t, level)

@@ -25,7 +25,7 @@ func signInDora(n byte) []Command {
 }
 
 // A SCIM record that shares only an email address or login name with a user can block that user, but can never grant access.
-func TestSCIMUsersMatchUsersByEmailOrLogin(t *testing.T) {
+func TestInactiveSCIMRecordBlocksTheUserWithTheSameEmailOrLogin(t *testing.T) {
 	own := func(active bool) Command {
 		return &PutSCIMUser{Time: 60, MatchByName: true, SCIMUser: SCIMUser{
 			ID: "own", IdP: "corp", UserName: "d@corp.example", User: dora, Active: active,

@@ -82,7 +82,7 @@ func TestSCIMUsersNameHistoryIsLimitedButKeepsNamesThatMatchAKnownUser(t *testin
 	}
 }
 
-func TestSCIMUpdateThatDeactivatesAndRenamesAffectsUsersWithTheOldName(t *testing.T) {
+func TestSCIMDeactivationFindsTheUserEvenIfItAlsoChangesTheirName(t *testing.T) {
 	r := connectedAtLevel(t)
 	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(annsNick, true))
 	if got := r.Read().AffectedUsers(&annsRenamedSCIMUser(false).SCIMUser); len(got) != 2 || got[1] != ann {
@@ -90,7 +90,7 @@ func TestSCIMUpdateThatDeactivatesAndRenamesAffectsUsersWithTheOldName(t *testin
 	}
 }
 
-func TestErasureRemovesAnInactiveSCIMUserThatHadTheUsersName(t *testing.T) {
+func TestErasingAUserDeletesTheirInactiveSCIMRecordEvenIfItWasRenamed(t *testing.T) {
 	r := connectedAtLevel(t)
 	r.must(&PutUser{User: annWithEmail()}, annsSCIMUser(annsNick, true), &PutAccess{User: ann, Barred: true})
 	r.must(annsRenamedSCIMUser(false), &EraseUser{User: ann})

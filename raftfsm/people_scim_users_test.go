@@ -273,7 +273,7 @@ func TestPutMembersChangesGroupMembership(t *testing.T) {
 	want("guests", "ac-ann")
 }
 
-func TestClientIDsBelongToOneAgent(t *testing.T) {
+func TestTwoAgentsCannotShareAnOAuthClientID(t *testing.T) {
 	r := fuzzed(t)
 	put := func(name string, ids ...string) *PutAgent { return &PutAgent{Agent: Agent{Name: name, Clients: ids}} }
 	r.must(put("One", "https://one.example/client.json", "two"))

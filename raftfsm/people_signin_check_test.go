@@ -16,7 +16,7 @@ func refreshedSignIn(refreshTime int64) []Command {
 	}
 }
 
-func TestEnablingSignInChecksReschedulesDistantRefreshesOnlyOnce(t *testing.T) {
+func TestEnablingPeriodicSignInChecksSchedulesATokenRefreshWithinAnHour(t *testing.T) {
 	r, interval := identified(t), SignInCheckInterval.Milliseconds()
 	r.must(refreshedSignIn(20 * interval)...)
 	r.must(&StartSignInChecks{Time: 200, Provider: "corp"}, &StartSignInChecks{Time: 300, Provider: "corp"})

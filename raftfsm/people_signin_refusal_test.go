@@ -43,7 +43,7 @@ func (r *replica) wantRefused(want ...string) {
 	}
 }
 
-func TestProvidersRefusalRevokesOnlyAccessThatANewSignInRestores(t *testing.T) {
+func TestUserRefusedByTheIdentityProviderIsSignedOutButKeepsConnectedAccounts(t *testing.T) {
 	r := beingChecked(t)
 	before := r.Read().Index()
 	console := AdminToken{ID: "console", Hash: hashOf(30), Role: "owner", User: ann, SignIn: "bs-first"}

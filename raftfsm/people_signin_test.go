@@ -109,7 +109,7 @@ func TestIdentityProviderCommandsRefuseInvalidOrConflictingWrites(t *testing.T) 
 	})
 }
 
-func TestUserNeedsAKnownProviderAndTokenNeedsAKnownUser(t *testing.T) {
+func TestUsersAndTokensWithInvalidReferencesAreRefused(t *testing.T) {
 	user := func(change func(*User)) *PutUser {
 		u := userOf("corp", "carol")
 		change(&u)
@@ -276,7 +276,7 @@ func TestSecretsAreCreatedReplacedAndDeletedWithTheirRecords(t *testing.T) {
 	}
 }
 
-func TestDeletingAProviderSignsOutOnlyItsOwnUsers(t *testing.T) {
+func TestDeletingAnIdentityProviderSignsOutOnlyItsOwnUsers(t *testing.T) {
 	r := signedIn(t)
 	other := session("s2", 2, "login2", "code2")
 	other.User, other.Session.User = userOf("other", "zoe"), "other#zoe"
@@ -302,7 +302,7 @@ func elsewhere(c *PutIdentityProvider) *PutIdentityProvider {
 
 // The same subject at another issuer may be another person. So users must not survive a change of their identity provider's issuer, nor its
 // deletion, after which a new provider could take the name.
-func TestChangingTheIssuerDeletesUsers(t *testing.T) {
+func TestChangingAnIdentityProvidersIssuerDeletesItsUsers(t *testing.T) {
 	for name, c := range map[string]Command{
 		"another issuer": elsewhere(provider("corp", 2)),
 		"deleted":        &DeleteIdentityProvider{Name: "corp", Time: 90},
@@ -350,8 +350,8 @@ func TestChangingTheIssuerDeletesUsers(t *testing.T) {
 	}
 }
 
-// A node that has redeemed the code of an account connection may deliver the tokens late, so that OAuth flow is kept beyond its expiry.
-// Sign-in flows and flows without a callback expect no late result.
+// When a user connects an account, a node redeems the authorization code and may be slow to store the tokens. So Purge keeps such an OAuth
+// flow longer than a sign-in flow, or a flow that never got its code.
 func TestPurgeKeepsOAuthFlowsLongerIfAnAccountsTokensMayStillArrive(t *testing.T) {
 	r := signedIn(t)
 	r.must(connectFlow("waits", ann), connectFlow("taken", ann), take("taken", "code"), loginFlow("login2", "corp"), take("login2", "code2"))

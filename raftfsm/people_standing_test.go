@@ -154,7 +154,7 @@ func TestLosingAccessDisablesOrDestroysAUsersConnectedAccounts(t *testing.T) {
 	}
 }
 
-func TestDelayedSuspensionIsOverriddenByReadmittingTheUserButNotByASignIn(t *testing.T) {
+func TestLateArrivingSuspensionAppliesUnlessTheUserWasReadmittedMeanwhile(t *testing.T) {
 	for want, between := range map[bool][]Command{true: annSignsIn(corpAt("https://corp.example")), false: {admissionOf(ann)}} {
 		r, delayed := connectedAtLevel(t), suspensionOf(ann)
 		delayed.Revocation.OriginIndex = r.Applied()

@@ -27,7 +27,7 @@ func TestIdentityProviderCannotLiftTheSuspensionOfAUserMatchedByEmail(t *testing
 	}
 }
 
-func TestSuspensionFollowsASCIMUserThatIsRelinkedToAnUnknownUser(t *testing.T) {
+func TestSuspensionStillAppliesAfterASCIMRecordIsLinkedToANewUserID(t *testing.T) {
 	r := connectedAtLevel(t)
 	r.must(annsSCIMUser(annsNick, true), suspensionOf(annsNick), annsSCIMUser(dora, true))
 	if block := r.Read().BlockOf(newUser(dora)); block.Suspended != dora {

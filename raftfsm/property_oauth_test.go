@@ -195,8 +195,8 @@ func (h *history) checkComplete(before, after View, c *CompleteRefresh) {
 		h.t.Fatalf("%+v was accepted although it is not the last of the attempts %+v", c, list)
 	}
 	p := list[i]
-	// A refresh may get a result only while its outcome is unknown. That includes a retry that failed without using the token, because the
-	// first try may still have used it.
+	// A result may be accepted only while it is unknown whether the refresh token was used up. That is still unknown after a retry that failed
+	// without using the token, because the first try may have used it.
 	isOpen := p.outcome == "" || p.outcome == RefreshUncertain || (p.Again && p.outcome == RefreshKept)
 	if !isOpen {
 		h.t.Fatalf("%+v was accepted although the attempt already had the outcome %q", c, p.outcome)
@@ -276,8 +276,8 @@ func (h *history) checkPeople(before, after View, c Command) {
 	}
 }
 
-// wasSetAside reports whether u is a user who was stored away by an earlier edit of the identity provider, and who returns now that p has
-// their issuer again. Below compatibility level 12, only blocked or revoked users return.
+// wasSetAside reports whether the user u was brought back by undoing an edit of the identity provider p. Below compatibility level 12, only
+// blocked or revoked users are brought back.
 func wasSetAside(before View, p *IdentityProvider, u *User) bool {
 	for _, d := range before.DirectoriesWokenBy(p) {
 		if _, ok := before.DormantPeople(d).User(u.ID); ok {

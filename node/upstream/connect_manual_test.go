@@ -63,7 +63,7 @@ func TestExplicitOAuthEndpointsAcceptOnlyTheConfiguredIssuer(t *testing.T) {
 	}
 }
 
-func TestClientSecretDoesNotReachAnEarlierTokenURL(t *testing.T) {
+func TestClientSecretIsNotSentToAnUpstreamsFormerTokenURL(t *testing.T) {
 	f, earlier := newFixture(t), newAuthority(t)
 	f.setUpAccounts(earlier)
 	f.bindByHand(earlier, "https://as.example")

@@ -29,7 +29,7 @@ func TestUpstreamsAuthenticationChallengeIsRequestedWithPOST(t *testing.T) {
 	}
 }
 
-func TestRegistrationPrefersAClientSecret(t *testing.T) {
+func TestDynamicClientRegistrationPrefersAClientSecret(t *testing.T) {
 	const basic, post = discovery.AuthClientSecretBasic, discovery.AuthClientSecretPost
 	const none, jwt = discovery.AuthNone, discovery.AuthPrivateKeyJWT
 	for _, test := range []struct {

@@ -109,7 +109,7 @@ func TestFailedExchangesOfStoredSignInTokensCountTowardsAHealthWarning(t *testin
 	}
 }
 
-func TestOneUsersFailureDoesNotFailAnUpstreamThatWorks(t *testing.T) {
+func TestTokenExchangeFailureForOneUserDoesNotMarkAWorkingUpstreamAsFailing(t *testing.T) {
 	const denied, crashed = `{"error":"access_denied"}`, `{"error":"server_error"}`
 	worksHere := func(x exchanging) { x.present(1, 1) }
 	workedAtAnotherLeader := func(x exchanging) {

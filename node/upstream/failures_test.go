@@ -193,7 +193,7 @@ func TestEdgeNodesMayReportRejectedCredentialsButNotTokenEndpointFailures(t *tes
 
 const unknownClient = `{"error":"invalid_client"}`
 
-func TestFailuresAffectingAllUsersAreRecordedUntilTheyStop(t *testing.T) {
+func TestTokenEndpointFailureThatAffectsAllUsersIsRecordedUntilARequestSucceeds(t *testing.T) {
 	gone := func(f *fixture) {
 		t.Helper()
 		f.waitForFailure("crm", "")

@@ -76,7 +76,7 @@ func TestOnlyTheLeaderCachesFailedTokenRequests(t *testing.T) {
 	}
 }
 
-func TestLeaderRefusesUnknownCredentialsAndFetchesEachTokenOnlyOnce(t *testing.T) {
+func TestLeaderFetchesNoTokenForInvalidOrRepeatedRequests(t *testing.T) {
 	f := newFixture(t)
 	var fetches atomic.Int64
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -106,7 +106,7 @@ func TestLeaderRefusesUnknownCredentialsAndFetchesEachTokenOnlyOnce(t *testing.T
 }
 
 // A follower whose clock is ahead regards every new token as expired. It must not make the leader fetch tokens endlessly.
-func TestFastClockDoesNotFloodTheTokenEndpoint(t *testing.T) {
+func TestFollowerWithAFastClockDoesNotFloodTheTokenEndpoint(t *testing.T) {
 	f := newFixture(t)
 	var fetches atomic.Int64
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) {

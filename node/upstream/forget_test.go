@@ -34,7 +34,7 @@ func TestCredentialRejectionsAreForgottenWhenTheUpstreamIsChangedOrDeleted(t *te
 	}
 }
 
-func TestFailuresOfUnusedCredentialsAndClientsAreForgotten(t *testing.T) {
+func TestOldTokenRequestFailuresAreRemovedFromMemory(t *testing.T) {
 	f := newFixture(t)
 	now := time.Now()
 	f.Manager.now = func() time.Time { return now }

@@ -97,7 +97,7 @@ func TestTokenIsReplacedWhenDueExpiredOrRejected(t *testing.T) {
 	}
 }
 
-func TestBadTokenResponsesAreReportedAndBackedOff(t *testing.T) {
+func TestBadTokenResponseCausesADescriptiveErrorAndABackoff(t *testing.T) {
 	const secret = "canary-secret"
 	for name, c := range map[string]struct {
 		answer http.HandlerFunc
@@ -337,7 +337,7 @@ func TestIssuerMetadataIsDiscoveredAndValidated(t *testing.T) {
 	}
 }
 
-func TestIssuerIsFoundThroughTheUpstream(t *testing.T) {
+func TestIssuerIsDiscoveredFromTheUpstreamsResourceMetadata(t *testing.T) {
 	documents := map[string]string{}
 	base := documentServer(t, documents)
 	upstream := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) {

@@ -61,7 +61,7 @@ func TestWrongSetupAtEntraIsExplainedInsteadOfAskingForASignIn(t *testing.T) {
 	}
 }
 
-func TestRefusalOfARecentSignInPromptsAgainOnlyIfInteractionIsRequired(t *testing.T) {
+func TestRefusedTokenExchangeAsksForANewSignInOnlyIfThatCouldHelp(t *testing.T) {
 	const blocked = `{"error":"invalid_grant","error_description":"AADSTS53003: Access has been blocked."}`
 	for name, test := range map[string]struct {
 		refusal    string
@@ -106,7 +106,7 @@ func (f *fixture) awaitState(what string, isReached func() bool) {
 	f.t.Fatalf("timed out waiting for %s", what)
 }
 
-func TestLogAndStatusKeepATokenEndpointsReasonWithoutTheSecretsThatItEchoes(t *testing.T) {
+func TestTokenEndpointErrorIsReportedWithEchoedSecretsMasked(t *testing.T) {
 	const subjectToken = "Wq81zL0pPx7aYt3mKd52"
 	f, s := newFixture(t), newBothServers(t)
 	var log strings.Builder

@@ -329,7 +329,7 @@ func TestExpiredSignInTokensAreRefreshedBeforeATokenExchange(t *testing.T) {
 
 // Without offline_access, a refresh token expires with the session at the provider, for example at a logout. The user must then sign in
 // again, but is not revoked.
-func TestEndedProviderSessionNeedsSignInButKeepsTheUser(t *testing.T) {
+func TestExpiredIdentityProviderSessionRequiresANewSignInWithoutRevokingTheUser(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
 	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 	f.signIn(
@@ -344,7 +344,7 @@ func TestEndedProviderSessionNeedsSignInButKeepsTheUser(t *testing.T) {
 	}
 }
 
-func TestRefusedOrRevokedOnBehalfGrantNeedsANewSignIn(t *testing.T) {
+func TestUserMustSignInAgainAfterAnOnBehalfTokenIsRefusedOrRevoked(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
 	u := f.putOnBehalfUpstream(s, raftfsm.GrantTokenExchange, nil)
 	tokens := IdentityTokens{crypto.SecretString("ann's"), idToken(time.Now().Add(time.Hour))}

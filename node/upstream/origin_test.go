@@ -195,7 +195,7 @@ func TestClientCertificateAndSecretHeadersAreNotSentToAnotherOrigin(t *testing.T
 	}
 }
 
-func TestConnectionsAreSeparateByClientCertificate(t *testing.T) {
+func TestUpstreamsWithDifferentClientCertificatesDoNotShareConnections(t *testing.T) {
 	f, g := newFixture(t), newGate(t)
 	one, plain := f.putGuarded(g.upstream("one", raftfsm.GrantNone), "one"), g.upstream("plain", raftfsm.GrantNone)
 	probe := func(u *raftfsm.Upstream) {

@@ -85,7 +85,7 @@ func (f *fixture) beginFlows(n int) (clients []string) {
 	return clients
 }
 
-func TestRegistrationLostByTheServerIsReplaced(t *testing.T) {
+func TestOAuthClientIsRegisteredAgainIfTheAuthorizationServerForgetsIt(t *testing.T) {
 	always := func(status int) func(bool) int { return func(bool) int { return status } }
 	for name, test := range map[string]struct {
 		page    func(known bool) int // the authorization page's status; if nil, the page rejects unknown clients
@@ -119,7 +119,7 @@ func TestRegistrationLostByTheServerIsReplaced(t *testing.T) {
 	}
 }
 
-func TestRegistrationFallsBackToAPublicClient(t *testing.T) {
+func TestDynamicClientRegistrationFallsBackToAPublicClient(t *testing.T) {
 	f, s := newFixture(t), newForgetful(t)
 	f.setUpAccounts(newAuthority(t))
 	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: s.URL, Scopes: []string{"read"}})

@@ -45,7 +45,7 @@ func TestHangingServerDoesNotDelayRenewalsAtOtherServers_Long(t *testing.T) {
 	}
 }
 
-func TestFailedRenewalsBackOff(t *testing.T) {
+func TestFailedTokenRenewalPutsTheCredentialInBackoff(t *testing.T) {
 	f := newFixture(t)
 	refuses := false
 	s := tokenServer(t, func(w http.ResponseWriter, _ *http.Request) {

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 )
 
-func TestInvalidGrantRefusesTheUserUnlessTheTokenHasOnlyExpired(t *testing.T) {
+func TestInvalidGrantErrorCountsAsARejectionOfTheUserUnlessItOnlyReportsExpiry(t *testing.T) {
 	for description, want := range map[string]bool{
 		"":                     true,
 		"grant does not exist": true,

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestExpiredSignInClaimsAreRefreshedForCallsButNotForLists(t *testing.T) {
+func TestExpiredUserClaimsAreRefreshedOnToolCallsButNotOnListRequests(t *testing.T) {
 	for name, c := range map[string]struct {
 		groupsClaim   string
 		life          time.Duration
@@ -66,7 +66,7 @@ func TestExpiredSignInClaimsAreRefreshedForCallsButNotForLists(t *testing.T) {
 	}
 }
 
-func TestClaimsExpireUnderSCIMOnlyIfTheSignInSuppliesGroups(t *testing.T) {
+func TestProvisionedUsersClaimsExpireOnlyIfTheirGroupsCameFromASignIn(t *testing.T) {
 	f, s := newFixture(t), newBothServers(t)
 	f.must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
 		Name: "corp", Issuer: s.URL, ClientID: "at corp", Scopes: []string{raftfsm.ScopeOffline}, GroupsClaim: "groups",

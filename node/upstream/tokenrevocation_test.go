@@ -24,7 +24,7 @@ func (f *fixture) sendRevocations() (left []*raftfsm.PendingTokenRevocation) {
 }
 
 // The test also checks that the gateway retries a revocation request which the authorization server fails, and eventually gives up.
-func TestTokensAreRevokedAtTheirServer(t *testing.T) {
+func TestTokensAreRevokedAtTheirAuthorizationServer(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	c := f.connect()
@@ -100,7 +100,7 @@ func TestTokensOfDeletedUpstreamsAreRevoked(t *testing.T) {
 
 // At some authorization servers, revoking one token invalidates all tokens of the same user and OAuth client. So the gateway delays the
 // revocation until the user has no other account connected there, unless an operator forces it.
-func TestTokenRevocationWaitsWhileTheUserHasAnotherConnection(t *testing.T) {
+func TestTokenRevocationWaitsWhileTheUserHasAnotherAccountAtTheSameServer(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	revoke := func(id string) {
@@ -143,7 +143,7 @@ func TestTokenRevocationWaitsWhileTheUserHasAnotherConnection(t *testing.T) {
 }
 
 // If a credential has no refresh token, its access token is revoked at the server that issued it.
-func TestAccessTokensAreRevokedWithoutARefreshToken(t *testing.T) {
+func TestAccessTokenIsRevokedIfTheCredentialHasNoRefreshToken(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	f.setUpAccounts(a)
 	a.setTokenHandler(respondWith(200, `{"access_token":"endless","token_type":"Bearer"}`))
@@ -156,7 +156,7 @@ func TestAccessTokensAreRevokedWithoutARefreshToken(t *testing.T) {
 
 // Amazon Cognito revokes only the token that it is given, so the gateway revokes at once. Other authorization servers may revoke the user's
 // other tokens too, so there the gateway waits until those are no longer in use.
-func TestRevocationDoesNotWaitAtServersThatRevokeSingleTokens(t *testing.T) {
+func TestTokenIsRevokedAtOnceIfThatCannotInvalidateTheUsersOtherTokens(t *testing.T) {
 	for name, c := range map[string]struct {
 		issuer, server string
 		waits          bool

@@ -343,8 +343,8 @@ func TestConcurrentWritesToDifferentOutboxEntriesDoNotInterfere(t *testing.T) {
 	}
 }
 
-// Answer and Drop race for the same entry. Either the response is stored and then deleted, or it is refused because the entry is gone.
-func TestStoringAResponseWhileItsAttemptIsDeletedLeavesTheOutboxEmpty(t *testing.T) {
+// One goroutine stores a token response (Answer) while another deletes the same entry (Drop). In either order, nothing may remain.
+func TestDeletingAnOutboxEntryDuringAWriteLeavesTheOutboxEmpty(t *testing.T) {
 	b := open(t, t.TempDir())
 	for n := range 50 {
 		ok(t, b.Mark(markOf(n)))

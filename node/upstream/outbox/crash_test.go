@@ -40,8 +40,8 @@ func newMortal(steps int) *mortal {
 	}
 }
 
-// step counts one disk operation, and returns errCrashed from the chosen operation on. The function torn, if not nil, can apply a part of
-// the interrupted operation later.
+// step counts one disk operation, and returns errCrashed once stepsLeft has run out. At the crash, it saves the function torn, so that the
+// test can later apply a part of the interrupted write.
 func (d *mortal) step(torn func(part int) int) error {
 	switch d.stepsLeft {
 	case -1:

@@ -26,7 +26,7 @@ func TestClientAuthenticationPrefersMethodsThatTheServerAdvertises(t *testing.T)
 	}
 }
 
-func TestOfflineAccessAsksForConsent(t *testing.T) {
+func TestOfflineAccessScopeAddsAConsentPromptExceptAtEntra(t *testing.T) {
 	const entra = "https://login.microsoftonline.com/t/v2.0"
 	for _, test := range []struct {
 		issuer string

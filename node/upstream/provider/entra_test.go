@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestOnlyEntraGetsScopesInARefresh(t *testing.T) {
+func TestRefreshRequestIncludesScopesOnlyForEntra(t *testing.T) {
 	const entra, proxied = "https://login.microsoftonline.com/t/oauth2/v2.0/token", "https://login.corp.example/t/oauth2/v2.0/token"
 	for _, test := range []struct{ tokenURL, granted, want string }{
 		{entra, "openid offline_access api://gateway/access", "openid offline_access api://gateway/access"},

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestProfileIsSelectedOnlyForItsProvidersURLs(t *testing.T) {
+func TestOAuthProviderProfileMatchesOnlyThatProvidersURLs(t *testing.T) {
 	for name, test := range map[string]struct{ issuer, tokenURL, want string }{
 		"nothing":                          {"", "", "default"},
 		"an unknown server":                {"https://login.example", "https://login.example/token", "default"},

@@ -172,7 +172,7 @@ func TestProviderProfileDecidesWhetherARefreshTokenIsKeptIfNoNewOneIsIssued(t *t
 	}
 }
 
-func TestRefreshTokenIsKeptAndNotSentIfCommittingTheAttemptFailsOrIsSlow(t *testing.T) {
+func TestRefreshTokenIsNotSentIfCommittingBeginRefreshFailsOrIsSlow(t *testing.T) {
 	for name, c := range map[string]struct {
 		apply    func(context.Context, *world, raftfsm.Command) error
 		failures uint32
@@ -221,7 +221,7 @@ func TestRefreshTokenIsKeptAndNotSentIfCommittingTheAttemptFailsOrIsSlow(t *test
 	}
 }
 
-func TestTokenIsNotSentIfRecordingTheAttemptFailsOrIsSlow(t *testing.T) {
+func TestRefreshTokenIsNotSentIfRecordingTheAttemptOnDiskFailsOrIsSlow(t *testing.T) {
 	for name, at := range map[string]func(*world, Step){
 		"the outbox does not take it": func(w *world, s Step) {
 			if s == StepBegun {
@@ -357,7 +357,7 @@ func TestRefreshIsDueAt70To80PercentOfTheLifetime(t *testing.T) {
 }
 
 // The error text that a failed refresh stores in Credential.Problem must not contain the refresh token.
-func TestFailedAttemptDoesNotLeakTheRefreshToken(t *testing.T) {
+func TestErrorOfAFailedRefreshOmitsTheRefreshToken(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.server.after = loses

@@ -134,7 +134,7 @@ func TestAuthorizationServerOutageLosesOnlyAFewAccounts_Long(t *testing.T) {
 	}
 }
 
-func TestLeaderChangeDuringAProviderOutageDoesNotLoseMoreAccounts(t *testing.T) {
+func TestTokenEndpointOutageDisconnectsAtMostOneAccountDespiteLeaderChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(t)
 		w.addAccounts(10)
@@ -152,7 +152,7 @@ func TestLeaderChangeDuringAProviderOutageDoesNotLoseMoreAccounts(t *testing.T) 
 	})
 }
 
-func TestFailingProbesOrAccountsOnlyBrieflyDelayRefreshesOfHealthyAccounts(t *testing.T) {
+func TestHealthyAccountsAreRefreshedSoonEvenIfProbesOrOtherAccountsFail(t *testing.T) {
 	for name, c := range map[string]struct {
 		probeFails  bool
 		probeResult *Failure

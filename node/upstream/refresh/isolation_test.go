@@ -173,7 +173,7 @@ func TestHealthProbesDoNotKeepATokenEndpointsRateLimitExhausted(t *testing.T) {
 	})
 }
 
-func TestNewLeaderWaitsForAnAnswerWhileEarlierRefreshesAreInFlight(t *testing.T) {
+func TestNewLeaderProbesATokenEndpointFirstIfARefreshThereIsUnfinished(t *testing.T) {
 	for name, c := range map[string]struct {
 		hangs  bool
 		after  time.Duration

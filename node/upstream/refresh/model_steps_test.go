@@ -225,8 +225,8 @@ func (x *explorer) finishStep(m model, n int) {
 	x.visit(fmt.Sprintf("%d: keeps what came of attempt %d", n, p.run.attempt), m)
 }
 
-// courier explores how a node reports a refresh's outcome to the leader and deletes its on-disk record, as Refresher.deliver, reconcile and
-// drop do. The parameter then is the position at which the simulated goroutine continues afterwards.
+// courier explores the last steps of a refresh: the node reports the outcome to the leader, and deletes its record from disk. It mirrors
+// Refresher.deliver, reconcile and drop. Afterwards, the simulated goroutine continues at the position "then".
 func (x *explorer) courier(m model, n int, r thread, then place, of func(*model) *thread) {
 	switch r.at {
 	case delivering:
@@ -321,7 +321,7 @@ func (x *explorer) settleEntry(m model, n int) {
 		p.settle = thread{at: delivering, attempt: e.attempt, gen: e.gen, outcome: e.outcome, got: e.got, onDisk: true}
 		if e.outcome == none {
 			p.settle.outcome = uncertain
-			// As in Refresher.credentialOfEntry, an outbox entry without a response is just deleted if the credential no longer names its attempt.
+			// If the refresh is no longer in progress, the node just deletes its record from disk, as in Refresher.credentialOfEntry.
 			if x.raft.facts[p.view].attempt != e.attempt {
 				p.settle.at = dropping
 			}

@@ -44,7 +44,7 @@ const (
 	readsTokenLater              // bug: the refresh token is read after the attempt began, when it may have been replaced
 	withdrawsUnlooked            // bug: a node that gets no reply to BeginRefresh does not check whether it was committed
 	forgetsAnswers               // bug: the token response is passed to the leader without first being saved on disk
-	settlesEntriesFirst          // bug: a restarted node empties its outbox first, so that sent refreshes then seem unsent
+	settlesEntriesFirst          // bug: a restarted node deletes its records of sent refreshes too early, and takes them for unsent
 	acceptsAnyAnswer             // bug: a node that gets no reply to CompleteRefresh assumes that it was committed
 )
 

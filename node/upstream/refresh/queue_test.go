@@ -97,7 +97,7 @@ func TestRefreshLosesItsPriorityWhenItsCallerStopsWaiting(t *testing.T) {
 	})
 }
 
-func TestSignInsAreRefreshedAtAFixedInterval(t *testing.T) {
+func TestSignInTokensAreRefreshedAtLeastHourly(t *testing.T) {
 	offline := &raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp"), Scope: raftfsm.ScopeOffline}
 	inSession := &raftfsm.Credential{Upstream: raftfsm.IdentityUpstream("corp")}
 	for _, c := range []struct {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestInvalidTokenMarksTheUserRefusedOnlyIfTheTokenWasNeverSentBefore(t *testing.T) {
+func TestRejectedRefreshTokenCountsAgainstTheUserOnlyOnItsFirstUse(t *testing.T) {
 	refusal := Failure{Verdict: provider.InvalidToken, Expired: true, RefusesUser: true}
 	secondTry := func(w *world) {
 		w.server.profile.Reuse = provider.Reuse{Rule: provider.Grace, Window: time.Minute}

@@ -46,7 +46,7 @@ func (s expiringServer) Refresh(ctx context.Context, c *raftfsm.Credential, toke
 	return got, failure
 }
 
-func TestIdleAccountIsRefreshedOnlyWhileThatExtendsItsGrant(t *testing.T) {
+func TestIdleAccountIsRefreshedOnlyWhileThatPostponesItsRefreshTokensExpiry(t *testing.T) {
 	const lifetime = 10 * time.Minute
 	for name, c := range map[string]struct {
 		isFixed, fallsSilent, isUpgrading bool

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRefreshWithAnUnknownOutcomeIsRetriedOnceTokenReuseIsAllowed(t *testing.T) {
+func TestAllowingTokenReuseRetriesARefreshWhoseOutcomeIsUnknown(t *testing.T) {
 	for name, c := range map[string]struct {
 		before, after string
 		state         raftfsm.CredentialState
@@ -45,9 +45,8 @@ func TestRefreshWithAnUnknownOutcomeIsRetriedOnceTokenReuseIsAllowed(t *testing.
 	}
 }
 
-// A node crashes during a refresh, before or after sending the token, and stays down until the leader has abandoned the refresh. It then
-// restarts twice. The first restart deletes any on-disk record of the request, and the second must not take the missing record as proof
-// that the token was never sent.
+// A node crashes during a refresh, and stays down until the leader has abandoned the refresh. The node then restarts twice. The first
+// restart deletes any on-disk record of the request. The second must not conclude from the missing record that the token was never sent.
 func TestCredentialRecoversFromAnAbandonedRefreshOnlyIfItsTokenWasNeverSent(t *testing.T) {
 	for step, want := range map[Step]raftfsm.CredentialState{StepBegun: raftfsm.CredentialActive, StepAnswered: raftfsm.CredentialUncertain} {
 		t.Run(string(step), func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 )
 
 // A token endpoint's error description may repeat secrets from the request. Those must be masked, and the rest kept for the operator.
-func TestErrorDescriptionIsMaskedAndShortened(t *testing.T) {
+func TestTokenEndpointErrorDescriptionIsSanitized(t *testing.T) {
 	const refreshToken, secret = "rt/Wq81+zL0pPx7aYt==", "cl13nt-s3cret"
 	for name, c := range map[string]struct{ body, want string }{
 		"description": {

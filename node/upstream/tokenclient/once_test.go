@@ -277,7 +277,7 @@ func (s *stopped) SetDeadline(t time.Time) error {
 }
 
 // A response that has arrived is used, even if the process reads it after the deadline.
-func TestPausedProcessStillReadsItsResponse(t *testing.T) {
+func TestTokenResponseIsStillReadAfterTheProcessWasPausedPastTheDeadline(t *testing.T) {
 	ctx, timeIsUp := context.WithCancel(t.Context())
 	e := serve(t, Config{}, nil, func(c net.Conn) {
 		writeText(http11("200 OK", isJSON, good))(c)
@@ -315,7 +315,7 @@ func TestSecondResponseToOneTokenRequestIsIgnored(t *testing.T) {
 	}
 }
 
-func TestFailureBeforeTheFirstByteIsReportedAsNotSent(t *testing.T) {
+func TestTokenRequestThatFailsBeforeWritingIsReportedAsNotSent(t *testing.T) {
 	errNotNow := errors.New("not now")
 	ctx, cancel := context.WithCancelCause(t.Context())
 	closed := serve(t, Config{}, nil, writeText(""))
@@ -386,7 +386,7 @@ func TestTokenRequestCancelledInFlightHasAnUnknownOutcome(t *testing.T) {
 	}
 }
 
-func TestRequestHookRunsAfterConnectingAndBeforeSending(t *testing.T) {
+func TestBeforeFirstByteHookRunsOnceBeforeATokenRequestIsSent(t *testing.T) {
 	e := serve(t, Config{}, []string{"http/1.1"}, writeText(http11("200 OK", isJSON, good)))
 	r := e.refresh()
 	called := 0
@@ -412,7 +412,7 @@ func TestRequestHookRunsAfterConnectingAndBeforeSending(t *testing.T) {
 }
 
 // The client uses HTTP/1.1 even if the server offers HTTP/2, and resumes the TLS session on each new connection.
-func TestClientUsesHTTP1AndResumesTLS(t *testing.T) {
+func TestTokenRequestsUseHTTP1WithTLSSessionResumption(t *testing.T) {
 	var mu sync.Mutex
 	var protocols []string
 	resumed := 0

@@ -209,7 +209,7 @@ func TestPrivateKeyJWTIsSigned(t *testing.T) {
 }
 
 // Entra identifies a key by its certificate's thumbprint, and requires its token endpoint as the audience.
-func TestAssertionCarriesCertificateThumbprints(t *testing.T) {
+func TestJWTClientAssertionCarriesCertificateThumbprints(t *testing.T) {
 	key, _ := rsa.GenerateKey(rand.Reader, 2048)
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{SerialNumber: big.NewInt(1)}, &x509.Certificate{}, &key.PublicKey, key)
 	if err != nil {

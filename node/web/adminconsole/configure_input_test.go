@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
-func TestAPreviewNamesTheItemsThatAFormRemoves(t *testing.T) {
+func TestPreviewOfAFormEditNamesTheRemovedListItems(t *testing.T) {
 	list, choices := manifest.Field{IsList: true}, manifest.Field{IsList: true, Choices: []string{"email", "phone"}}
 	for _, c := range []struct {
 		field                 manifest.Field

@@ -80,7 +80,7 @@ func TestUserCanDenyTheirAgentsPendingCallWithAReason(t *testing.T) {
 	f.wantApproval(raftfsm.ApprovalDenied)
 }
 
-func TestOnlyApproversDecideAndOnlyTheyAndTheUserSeeArguments(t *testing.T) {
+func TestNonApproversCannotApproveCallsOrSeeOtherUsersArguments(t *testing.T) {
 	for name, test := range map[string]struct {
 		approver, viewer string
 		sees             bool

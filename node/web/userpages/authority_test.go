@@ -34,7 +34,7 @@ func TestSetupPageOffersTheClusterCAOnlyWhereItIsNeeded(t *testing.T) {
 }
 
 // The test covers every client on the setup page, so it fails if a new terminal client is added that trustAuthority does not handle.
-func TestSetupTrustsTheClusterCAOnlyForTheClientProgram(t *testing.T) {
+func TestSetupInstructionsLimitTrustInTheClusterCAToTheMCPClient(t *testing.T) {
 	g := clientsetup.Gateway{URL: "https://gateway.example/mcp", Program: "sallyport", SignIn: true, Documents: true, Registration: true}
 	clients, err := clientsetup.All(g)
 	if err != nil {

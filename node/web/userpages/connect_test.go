@@ -117,7 +117,7 @@ func TestUserEntersAPersonalKey(t *testing.T) {
 	}
 }
 
-func TestInvitationSurvivesSignInAndThePersonalKeyForm(t *testing.T) {
+func TestInvitationLinkLetsASignedOutUserSignInAndEnterAnAPIKey(t *testing.T) {
 	f := newFixture(t)
 	f.state.Must(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{
 		Name: "forbidden", URL: "https://keys.example/mcp", Grant: raftfsm.GrantStatic, Header: "X-Api-Key", EachUser: true,

@@ -100,7 +100,7 @@ func TestUserWhoCancelsOrFailsCanGoBackToTheApp(t *testing.T) {
 	}
 }
 
-func TestReturnToTheAppNeedsTheUsersOwnInvitationFromAnActiveAgent(t *testing.T) {
+func TestUserIsSentToAnAgentsReturnURLOnlyWithAValidInvitationFromThatAgent(t *testing.T) {
 	f := newFixture(t)
 	back := f.withChat()
 	f.state.Must(

@@ -58,7 +58,7 @@ func TestCatalogueShowsHowToSetUpOrRequestEachServer(t *testing.T) {
 	f.browser.get(f.gateway.URL+"/servers").assertPage(t, http.StatusOK, "crm Connected Set up crm open")
 }
 
-func TestSetupPageHasInstallLinksAndMatchesTheOperatingSystem(t *testing.T) {
+func TestSetupPageShowsInstallLinksAndCommandsForTheUsersOperatingSystem(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	for query, endpoint := range map[string]string{"name=crm": "/mcp/crm", "setup=all": "/mcp"} {

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestLoginPageListsProvidersAndRefusesBadLinks(t *testing.T) {
+func TestLoginPageOffersIdentityProvidersOnlyForValidLinks(t *testing.T) {
 	f := newFixture(t)
 	f.browser.get(f.gateway.URL+"/login?return=https://evil.example/").assertPage(t, http.StatusBadRequest, "This link leads to another site")
 	f.browser.get(f.gateway.URL+"/login?idp=other").assertPage(t, http.StatusNotFound, "nowhere to sign in")
