@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/watch"
 )
 
-func TestBurstBenchmarkIsJudgedByTheWorstResultsOfTheCurrentBuild(t *testing.T) {
+func TestBurstBenchmarkPassesOrFailsByItsWorstRun(t *testing.T) {
 	result := func(seconds time.Duration, elections int, failed error) burstResult {
 		times := []time.Duration{seconds * time.Second, 0}
 		return burstResult{Result: watch.Result{Staleness: times[0], Ready: times, Revoke: times}, elections: elections, failed: failed}

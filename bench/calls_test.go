@@ -52,7 +52,7 @@ func TestBenchmarkCommandsRefuseInvalidFlags(t *testing.T) {
 		{"results -only 200kB", "is not one of"},
 		{"results -ways mcp,post", "is not one of"},
 		{"results -rounds 0", "-rounds"},
-		// The error must be about -rounds, because "prose" is valid for -only: that flag also accepts a part of a workload's description.
+		// "-only prose" is valid, because it matches a part of a workload's description. So the error must be about -rounds.
 		{"results -only prose -rounds 0", "-rounds"},
 		{"lossy -length 5s -rounds 0", "-rounds"},
 		{"links -only upload", "is not one of"},

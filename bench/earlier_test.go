@@ -17,7 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 )
 
-// meteredServer starts a fake server that reports the same CPU time, cost, for each request. After limit requests, it responds with 503.
+// meteredServer starts a fake server that reports a fixed CPU cost for each request. It responds with 503 once the
+// request limit is exceeded.
 func meteredServer(t *testing.T, cost time.Duration, limit int64) server {
 	var requests atomic.Int64
 	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {

@@ -124,8 +124,8 @@ func (p *population) checkUpgradedNode(ctx context.Context, node int, signIns []
 	return nil
 }
 
-// workAt starts new editors until the load balancer connects one to the given node, and has that editor call every upstream. The result
-// shortfalls has an error for each incomplete tool list that the editor received.
+// workAt starts new editors until the load balancer connects one to the given node. That editor then calls every upstream. The returned
+// slice has an error for each incomplete tool list that the editor received.
 func (p *population) workAt(ctx context.Context, node int, signIn *editor.SignIn, isModern bool) (shortfalls []error, err error) {
 	const attempts = 20
 	for range attempts {

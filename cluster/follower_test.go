@@ -71,7 +71,7 @@ func TestEdgesStayUpToDateWhenTheirReplicationSourceOrTheLeaderFails_Long(t *tes
 	})
 }
 
-func TestFollowersCatchUpFromASnapshotAndCanJoinTheRaftGroup_Long(t *testing.T) {
+func TestEdgeOutsideTheRaftGroupCanBePromotedAfterCatchingUpFromASnapshot_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.formWithFollowers(1)
 		v, leaf := vs[0], es[3]
@@ -104,6 +104,7 @@ func TestFollowersCatchUpFromASnapshotAndCanJoinTheRaftGroup_Long(t *testing.T) 
 	})
 }
 
+// Edges relay batches of Raft entries, called segments, to each other. Each needs a voter's signature, so that no edge can forge one.
 func TestFollowersAcceptOnlySegmentsSignedByVoters(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		vs, es := s.formWithFollowers(1)

@@ -100,7 +100,7 @@ func TestLeaderKeepsServingWhenTwoVotersDivergeInDifferentWays_Long(t *testing.T
 	})
 }
 
-func TestVoterStoppedForADivergedHistoryCanRecoverTheClusterAlone(t *testing.T) {
+func TestClusterCanBeRecoveredFromAVoterThatStoppedBecauseItsStateDiverged(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.diverge(voters[1])

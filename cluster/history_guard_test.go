@@ -23,6 +23,8 @@ func (s *sim) moveVoters(voters ...*simNode) {
 	}
 }
 
+// Two of three voters restart from old disk copies and elect a leader. The third voter has newer writes. It must stop rather than let
+// that leader overwrite them.
 func TestOldMajorityCannotEraseTheCurrentVoter(t *testing.T) {
 	for name, c := range map[string]struct {
 		level                                  uint16
@@ -107,7 +109,7 @@ func TestRolledBackMajorityCannotAppendToAnUpToDateVotersLog(t *testing.T) {
 	})
 }
 
-func TestFollowerDefersEntriesWhileTheLeaderCannotConfirmItsHistory(t *testing.T) {
+func TestFollowerRefusesRaftEntriesWhileItCannotCheckTheLeaderForLostWrites(t *testing.T) {
 	const requests = 10
 	for name, c := range map[string]struct {
 		level   uint16
@@ -124,7 +126,8 @@ func TestFollowerDefersEntriesWhileTheLeaderCannotConfirmItsHistory(t *testing.T
 				s.level = c.level
 				voters, _ := s.form(2, 0)
 				leader, n := voters[0], voters[1]
-				// Make the leader answer history checks with the case's HTTP status. A pattern with a host takes precedence over the real handler.
+				// The follower asks the leader whether it lacks any applied entries. Override the leader's handler, so that it responds with c.status.
+				// The override works because ServeMux prefers a pattern with a host name.
 				for _, method := range []string{"GET ", "POST "} {
 					leader.peerNet.members.mux.HandleFunc(method+leader.id+pathLacks, func(w http.ResponseWriter, _ *http.Request) {
 						w.WriteHeader(c.status)

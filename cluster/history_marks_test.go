@@ -35,7 +35,7 @@ func TestFormerLeaderStopsIfItsBackupRestoreWasNeverCommitted_Long(t *testing.T)
 	}
 }
 
-func TestInterruptedRestoreWithOneVoterDownBlocksElectionsUntilRecovery(t *testing.T) {
+func TestClusterNeedsRecoveryIfTheLeaderCrashesInARestoreWhileAnotherVoterIsDown(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		former := s.leader()

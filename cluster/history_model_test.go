@@ -87,7 +87,7 @@ func (d *disasters) work() {
 	d.compactSome()
 }
 
-// lostWork calls the method work for writes that the next failure will lose, so the token that it revokes need not stay revoked.
+// lostWork simulates normal use just before a failure that loses the latest writes. The token that it revokes need not stay revoked.
 func (d *disasters) lostWork() {
 	d.work()
 	d.revoked = d.revoked[:len(d.revoked)-1]
@@ -193,8 +193,8 @@ func (d *disasters) rollBackAll() {
 	startAll(voters...)
 }
 
-// rollBackTwo restarts two voters from old disk copies, skipping the step in which the operator declares the rollback. It then recovers the
-// cluster from the third voter, which still has all writes.
+// rollBackTwo restarts two voters from old disk copies, without marking the copies as rolled back. It then recovers the cluster from the
+// third voter, which still has all writes.
 func (d *disasters) rollBackTwo() {
 	voters, edge := d.voters(), d.edge()
 	current, old := voters[0], voters[1:]

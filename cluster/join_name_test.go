@@ -17,6 +17,7 @@ func (n *simNode) publish(publicURL string) {
 	checkErr(n.s.t, err, "")
 }
 
+// An edge must not join with the host name of another node or of the public URL, unless its join token allows that name.
 func TestEdgeJoinsOnlyUnderANameOfItsOwn(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.Hosts = []string{"admin.example", "192.0.2.1"} }
@@ -59,7 +60,7 @@ func TestEdgeJoinsOnlyUnderANameOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestEdgeKeepsItsCertificateNameWhenItBecomesThePublicURL(t *testing.T) {
+func TestEdgeCertificateKeepsItsHostNameAfterThePublicURLIsSetToThatHost(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		leader, edge := s.bootstrap("v1"), s.add("e1", "eu")
 		checkErr(t, edge.join(s.token(raftfsm.RoleEdge), leader), "")
@@ -71,7 +72,7 @@ func TestEdgeKeepsItsCertificateNameWhenItBecomesThePublicURL(t *testing.T) {
 	})
 }
 
-func TestPodsMayShareOnlyTheConfiguredHostName_Long(t *testing.T) {
+func TestJoiningPodsNeedUniqueHostNamesExceptForTheConfiguredSharedName_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		p := newPlatform(s)
 		s.change = func(c *Config) { c.Pods, c.PodSharedName = p, "gateway.example" }

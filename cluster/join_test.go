@@ -139,7 +139,7 @@ func TestJoinIsRetriedWhenItsResponseIsLost_Long(t *testing.T) {
 }
 
 // A compromised edge still has its join token. Repeating the join with another URL must not get it a certificate for that URL.
-func TestRepeatedJoinKeepsTheAdmittedURL(t *testing.T) {
+func TestEdgeCannotGetACertificateForAnotherURLByJoiningAgain(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
 		e1, token := s.add("e1", "eu"), s.token(raftfsm.RoleEdge)

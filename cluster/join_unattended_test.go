@@ -184,7 +184,8 @@ func TestPodJoinsCanBeBlockedOrRestrictedToRegions(t *testing.T) {
 	})
 }
 
-func TestEdgesShareATokenAndAreRemovedWhenDead_Long(t *testing.T) {
+// Edges must be able to come and go without an operator: several join with one token, and the leader removes an edge that has crashed.
+func TestReusableJoinTokenAdmitsALimitedNumberOfEdges_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = func(c *Config) { c.RemoveDeadEdge = 20 * time.Second }
 		v := s.bootstrap("v1")

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRemovingAVoterRotatesTheSessionKeyOnlyIfItIsCompromised(t *testing.T) {
+func TestRemovingAVoterRotatesTheSessionKeyOnlyIfTheVoterIsCompromised(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		leader := s.leader()
@@ -19,8 +19,8 @@ func TestRemovingAVoterRotatesTheSessionKeyOnlyIfItIsCompromised(t *testing.T) {
 		first, _ := leader.Read().Keyring(raftfsm.KeyringSession)
 		gone.stop()
 
-		// remove removes a node and waits for the resulting key rotations. It returns the IDs of two keys of the session keyring: the key that
-		// first encrypted the new gossip key, and the key that is left at the end.
+		// remove removes a node and waits for the resulting key rotations. It returns two key IDs: sealedGossip is the session key that encrypted
+		// the new gossip key, and remaining is the session key after the rotations.
 		remove := func(r Removal) (sealedGossip, remaining uint32) {
 			before, _ := leader.Read().Cluster()
 			if _, err := leader.RemoveNode(testContext(t), r); err != nil {

@@ -60,7 +60,8 @@ func TestNodeStartedFromAnOldCopyOfItsDataDirectoryStops_Long(t *testing.T) {
 				}
 				s.remains("the node is not fresh", 10*time.Second, func() bool { return !n.fresh() })
 				s.mustPut("after")
-				// The leader has resent the missing Raft entries by now, but the node must remember that it was an old copy and refuse to start again.
+				// The node was once started from outdated data, so it must refuse to start again, even though the leader has
+				// resent the missing entries.
 				n.stop()
 				if err := n.open(false); !errors.Is(err, ErrOldData) {
 					t.Errorf("the next start returned %v, want %v", err, ErrOldData)
@@ -143,7 +144,7 @@ func TestAddressChangeIsRecordedAfterTheLeadersClockWasAhead(t *testing.T) {
 	})
 }
 
-func TestKeysOfARemovedNodeAreReplaced(t *testing.T) {
+func TestRemovingANodeRotatesTheClusterKeysThatItKnew(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 2)
 		leader := s.leader()

@@ -150,7 +150,7 @@ func TestRemovedNodeIsDisconnectedAndCannotReturn(t *testing.T) {
 	}
 }
 
-func TestLeaderIsRemovedOnlyByItsSuccessor(t *testing.T) {
+func TestLeaderHandsOverLeadershipInsteadOfRemovingItself(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
 		old := s.leader()

@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+// The cluster is recovered from one surviving voter, which removes the other two. They later restart, and must stop when they contact it.
 func TestReturningVotersStopWhenTheyReachTheSurvivor(t *testing.T) {
 	for name, absence := range map[string]time.Duration{"soon": removalGrace, "with expired certificates": 400 * 24 * time.Hour} {
 		t.Run(name, func(t *testing.T) {

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRevocationWaitsForThePartitionedNodesOwnMaxStaleness_Long(t *testing.T) {
+func TestRevocationWaitsLongerForAPartitionedNodeWithALargerMaxStaleness_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		s.change = func(c *Config) { c.MaxStaleness = 40 * time.Second }

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestVersionCheckAtStartFailsForAnOutdatedVoterButNotForAnEdge(t *testing.T) {
+func TestStartupVersionCheckFailsOnlyIfTheOutdatedPeerIsAVoter(t *testing.T) {
 	claimLevel := func(n *simNode, level uint16) {
 		self := *n.Node.self.Load()
 		self.Level = level

@@ -55,7 +55,7 @@ func TestClonedNodeStopsEvenIfItCannotReachTheOriginal_Long(t *testing.T) {
 
 func TestLeaderKeepsTheOlderOfTwoProcessesWithTheSameNodeID(t *testing.T) {
 	type report struct {
-		// The field at is when the leader receives the report, and started is when the reporting process started, both in seconds.
+		// These times are in seconds: `at` is when the leader receives a node's status report, and `started` is when the node's process started.
 		at, started    time.Duration
 		process        string
 		began, applied uint64

@@ -157,7 +157,7 @@ func TestSingleNodePassesTheFreshnessCheck(t *testing.T) {
 	}
 }
 
-func TestFullDiskAcceptsOnlyRevocationsAndRenewals(t *testing.T) {
+func TestNodeWithAFullDiskAcceptsOnlyWritesThatRemoveAccessOrUpdateNodes(t *testing.T) {
 	nodes := newSingleNodeFixture(t)
 	ctx := testContext(t)
 	n := nodes.start(openDir(t, tempDir(t)))

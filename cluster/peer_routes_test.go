@@ -89,6 +89,7 @@ func TestPeerRouteRateLimitThrottlesOnlyTheEdgeThatExceedsIt(t *testing.T) {
 	})
 }
 
+// An edge that repeats its requests may cause only a limited number of Raft writes. It must still be able to submit a valid revocation.
 func TestEdgeCannotFillTheLogAndStillCarriesRevocations(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		leader := s.bootstrap("v1")

@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// heldFSM is a Raft state machine whose Apply blocks until the channel release is closed.
+// heldFSM is a Raft state machine whose Apply blocks until the test closes heldFSM.release.
 type heldFSM struct {
 	raft.MockFSM
 	release chan struct{}

@@ -55,7 +55,7 @@ func TestVotersWithDeletedRaftLogsRestartOnlyAfterARollbackIsDeclared(t *testing
 	})
 }
 
-func TestMarkRolledBackRefusesASnapshotFromBeforeAVoterJoined(t *testing.T) {
+func TestDeclaringADiskRollbackFailsIfTheSnapshotPredatesAnotherVotersJoin(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		first := s.bootstrap("v1")
 		first.compact(0)

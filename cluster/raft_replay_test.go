@@ -75,7 +75,7 @@ func TestRestartedPartitionedNodeServesUntilItsStalenessAllowanceExpires_Long(t 
 	}
 }
 
-func TestNodeWithClockSkewServesCurrentStateButNotStaleState(t *testing.T) {
+func TestClockSkewStopsANodeFromServingOnlyIfItsStateIsStale(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.change = withAllowance
 		_, edges := s.form(1, 1)

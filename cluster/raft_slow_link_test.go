@@ -38,7 +38,7 @@ func TestLargeRaftEntriesAreReplicatedOverSlowLinks_Long(t *testing.T) {
 					}
 				}
 				s.wires.restore(before)
-				// The edge must catch up within three times what the bytes take at the link's bandwidth, plus 15 s for reconnecting.
+				// Give the edge three times the ideal transfer time to catch up, plus 15 s for reconnecting.
 				enough := 3*time.Duration(c.entries*c.bytes*8/c.megabits)*time.Microsecond + 15*time.Second
 				s.until("the slow node has caught up and is fresh", enough, func() bool {
 					return far.State().Applied() >= s.leader().State().Applied() && far.Freshness().Check() == nil

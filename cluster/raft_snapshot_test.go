@@ -182,7 +182,7 @@ func TestInstallingTheSameSnapshotThreeTimesIsReportedAsALivelock(t *testing.T) 
 	})
 }
 
-func TestUncommittedEntryDirectlyAfterASnapshotIsReplaced(t *testing.T) {
+func TestFormerLeaderCatchesUpIfItsFirstEntryAfterASnapshotWasNeverCommitted(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		old := s.leader()

@@ -87,7 +87,7 @@ func TestRevokeWithWaitReturnsAfterAllNodesRefuseTheToken(t *testing.T) {
 	})
 }
 
-func TestPartitionedNodeIsReportedMissingAndRefusesTheTokenLater(t *testing.T) {
+func TestNodePartitionedDuringARevocationRefusesTheTokenWhenItReconnects(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		_, edges := s.form(3, 2)
 		away := edges[0]
@@ -232,8 +232,7 @@ func TestRevocationIsCommittedEvenIfItsOriginNodeIsLost(t *testing.T) {
 // request before it became unreachable, the request must not be sent to the next leader.
 func TestForwardOnceDoesNotResendARequestToTheNextLeader(t *testing.T) {
 	for name, c := range map[string]struct {
-		// The function lost makes the first leader unreachable while it handles the request. If it is nil, that leader declines
-		// the request and steps down.
+		// `lost`, if set, disconnects the leader while it handles the request. Otherwise the leader declines the request and steps down.
 		lost func(*sim, *simNode)
 		want error
 	}{

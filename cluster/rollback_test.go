@@ -29,7 +29,7 @@ func (n *simNode) acceptsToken(id string) bool {
 	return ok && view.CheckGatewayToken(token, time.Now().UnixMilli()) == nil
 }
 
-func TestClusterRestartedFromDiskCopiesInvalidatesOldTokensOnceBeforeServing_Long(t *testing.T) {
+func TestClusterRestartedFromDiskCopiesInvalidatesOldTokensBeforeServing_Long(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, edges := s.form(3, 1)
 		s.gatewayToken("t")

@@ -15,11 +15,12 @@ import (
 // if a refresh token is used twice, unless an administrator has allowed a retry in between.
 type rotatingProvider struct {
 	*sim
+	// choices counts how often an administrator has allowed refresh tokens to be retried.
 	choices int
-	// chosenFor is the cluster's record at the time when an administrator last allowed refresh tokens to be retried. It is kept to detect a
-	// later restore or recovery, which cancels that permission.
+	// A restore or recovery cancels an administrator's permission to retry refresh tokens. To detect those events, chosenFor keeps the
+	// cluster's record from when the permission was last given.
 	chosenFor raftfsm.Cluster
-	// sent maps the hash of each used refresh token to how many times retries had been allowed (the field choices) at its last use.
+	// sent has the hash of each used refresh token, with the value that the counter `choices` had at the token's last use.
 	sent map[string]int
 }
 

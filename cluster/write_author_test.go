@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRevokedAdminCannotActThroughACutOffVoter(t *testing.T) {
+func TestRevokedAdminCannotRevokeTokensThroughAPartitionedVoter(t *testing.T) {
 	for name, c := range map[string]struct {
 		signOut      bool
 		wantState    string

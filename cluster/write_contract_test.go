@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+// The fake store that other tests use must return the same results and errors from Apply as a real leader.
 func TestApplyContract(t *testing.T) {
 	t.Run("double", func(t *testing.T) {
 		checkApplyContract(t, statetest.NewAt(t, raftfsm.ReleasedLevel, "https://gateway.example").Store)

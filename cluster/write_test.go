@@ -108,7 +108,7 @@ func TestRetriedCAAndKeyRotationRequestsTakeEffectOnce(t *testing.T) {
 }
 
 // An operator's request must not fail with a conflict just because a background task of the leader is updating the same record.
-func TestOperatorRequestSucceedsDespiteAWriteInFlight(t *testing.T) {
+func TestOperatorRequestSucceedsDespiteAConcurrentWriteToTheSameRecord(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 1)
 		leader, ctx := s.leader(), testContext(t)
@@ -270,7 +270,7 @@ func TestNewCommandsAreRefusedUntilAllMembersSupportThem(t *testing.T) {
 	})
 }
 
-func TestMemberOfAnEarlierReleaseBlocksAllButRevocationsAndItsRemoval(t *testing.T) {
+func TestOutdatedNodeBlocksAllWritesExceptRevocationsAndItsOwnRemoval(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.formHeld()
 		s.mustPut("A")
@@ -401,7 +401,7 @@ func TestShutdownDuringARaftRestartStopsTheNewInstance(t *testing.T) {
 	})
 }
 
-// gate pauses the first goroutine that logs a chosen message, until the test closes the channel open.
+// gate pauses the first goroutine that logs a chosen message. The test resumes that goroutine by closing gate.open.
 type gate struct {
 	at            atomic.Value
 	once          sync.Once

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
-func TestObserverRecordsPeakStalenessAndCountsUnknownStalenessAsAFailure(t *testing.T) {
+func TestBenchmarkObserverRecordsTheHighestStalenessThatAnyNodeReports(t *testing.T) {
 	o := observer{plan: Plan{Interval: time.Hour}}
 	for _, status := range []string{`{"staleness":"1s"}`, `{"staleness":"7.5s"}`, `{}`, `no JSON`} {
 		dataDir := t.TempDir()

@@ -21,7 +21,7 @@ import (
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // The test simulates the loss of a whole cluster. Only a backup archive and the key-encryption key of the node that wrote it remain.
-func TestRestoreIntoANewClusterKeepsItsIdentityAndRefusesOldTokens(t *testing.T) {
+func TestBackupOfALostClusterCanBeRestoredIntoANewCluster(t *testing.T) {
 	ctx := testContext(t)
 	old := bootstrapMember(ctx, t, "old1", "eu")
 	old.addSampleRecords(ctx)

@@ -126,8 +126,8 @@ func (m *member) joined() {
 	}
 }
 
-// open starts the node on its data directory. If the callback before is not nil, it is called first, to join a cluster. Otherwise
-// the node may bootstrap one.
+// open starts the node on its data directory. To join a cluster, pass a callback that does so before the node starts. Without a callback, a
+// new node bootstraps its own cluster.
 func (m *member) open(region string, before func(cluster.Config)) {
 	m.t.Helper()
 	dir, err := storage.OpenDataDir(m.dir, "", m.id)

@@ -38,7 +38,7 @@ func await(ctx context.Context, t *testing.T, what string, holds func() bool) {
 	t.Fatalf("timed out waiting until %s", what)
 }
 
-func TestArchivesOpenWithTheKeysOfExactlyTheCurrentVoters_Long(t *testing.T) {
+func TestBackupCanBeDecryptedByEveryCurrentVoterAndNoOtherNode_Long(t *testing.T) {
 	ctx := testContext(t)
 	n1 := bootstrapMember(ctx, t, "n1", "eu")
 	n1.addSampleRecords(ctx)
@@ -110,7 +110,7 @@ func TestArchivesKeepTheOlderFormatUntilAllNodesSupportTheNewOne(t *testing.T) {
 	}
 }
 
-func TestArchiveMetadataReportsOmittedVotersAndExposedKeys(t *testing.T) {
+func TestArchiveMetadataReportsThatItsKeysAreOutdatedAfterAVoterJoinsOrLeaves(t *testing.T) {
 	s := newSample(t, 1)
 	s.raiseLevel(t)
 	s.apply(t, &raftfsm.PutJoinToken{Token: raftfsm.JoinToken{ID: "j", Role: raftfsm.RoleVoter, ExpireTime: 9, PublicKey: make([]byte, 32)}})

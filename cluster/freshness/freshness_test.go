@@ -74,7 +74,7 @@ func TestSlowFreshnessCheckIsRepeatedBeforeTheStateBecomesStale(t *testing.T) {
 	})
 }
 
-func TestNodeCountsAsCatchingUpWhileFreshnessChecksAreTooSlow(t *testing.T) {
+func TestNodeCountsAsCatchingUpUntilOneFreshnessCheckCompletesQuickly(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		start, lag := time.Now(), make(chan time.Duration)
 		f := New(10*time.Second, func() time.Duration { return time.Since(start) })

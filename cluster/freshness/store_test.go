@@ -78,7 +78,9 @@ func TestFreshnessProofSurvivesARestartUnlessExpiredOrInvalidated(t *testing.T) 
 	}
 }
 
-func TestPreviousStalenessAllowanceIsRememberedAcrossRestartsUntilItExpires(t *testing.T) {
+// The setting onStale lets nodes keep serving without a leader for some time. After that time is shortened, the old value still matters,
+// because a partitioned node has not learned of the change.
+func TestOldOnStaleDurationIsRememberedAcrossRestartsUntilItExpires(t *testing.T) {
 	m := newMachine(t)
 	m.allowance = 0
 	m.save()

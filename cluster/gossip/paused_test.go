@@ -12,7 +12,7 @@ import (
 	"time"
 )
 
-func TestPausedProcessIsAliveAgainAfterResuming(t *testing.T) {
+func TestGossipReportsAPausedNodeAsAliveAgainAfterItResumes(t *testing.T) {
 	a := startNode(t, "a")
 	child := startPaused(t, a.Addr())
 	up := untilState(t, a, "paused", Alive)

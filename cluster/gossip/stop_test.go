@@ -43,7 +43,7 @@ func TestLeaveMarksTheNodeAsLeftOnAllMembers(t *testing.T) {
 	untilState(t, b, "c", Alive)
 }
 
-func TestLeaveWithoutPeersSucceedsUnlessCancelled(t *testing.T) {
+func TestLoneNodeCanLeaveGossipUnlessItsContextIsCancelled(t *testing.T) {
 	a := startNode(t, "a")
 	if err := a.Leave(t.Context()); err != nil {
 		t.Error(err)

@@ -29,7 +29,7 @@ func TestKeyRotationFinishesWhenTheLeaderChangesAtEveryStep(t *testing.T) {
 	for range 40 {
 		k := f.keeper()
 		k.Held = f.helds[[]string{"v1", "v2"}[len(steps)/2%2]]
-		// Run each new leader's rotation task twice: the first pass restarts the step's waiting period, and the second finds it elapsed.
+		// A new leader waits for settleTime before it retires an old key, so run its task both before and after that wait.
 		term := newTerm(k)
 		for range 2 {
 			if _, err := term.pass(t.Context()); err != nil {
@@ -208,7 +208,7 @@ func TestLeaderSkipsAKeyringThatItCannotDecrypt(t *testing.T) {
 	}
 }
 
-func TestInvalidWrapKeyOfOneNodeDoesNotBlockOtherNodes(t *testing.T) {
+func TestKeyRotationContinuesIfOneNodeHasAnInvalidPublicKey(t *testing.T) {
 	f := newFixture(t)
 	f.join("e1", raftfsm.RoleEdge, "eu")
 	f.newKey("e2", "eu")
@@ -239,7 +239,7 @@ func TestInvalidWrapKeyOfOneNodeDoesNotBlockOtherNodes(t *testing.T) {
 	}
 }
 
-func TestLeaderFinishesRotationsAndReplacesTheKeysOfRemovedNodes(t *testing.T) {
+func TestLeaderCompletesKeyRotationsInTheBackground(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newFixture(t)
 		f.upstream("crm")
@@ -346,7 +346,7 @@ func TestKeyRotationLoopLogsAPersistentErrorOnce(t *testing.T) {
 	})
 }
 
-func TestNextLeaderFinishesARotationAfterRunIsCancelled(t *testing.T) {
+func TestNextLeaderFinishesAnInterruptedKeyRotation(t *testing.T) {
 	f := newFixture(t)
 	f.upstream("crm")
 	for n := range 300 {

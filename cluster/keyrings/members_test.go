@@ -261,7 +261,7 @@ func TestRegionChangeAddsNewCredentialCopiesBeforeRemovingOldOnes(t *testing.T) 
 		return nil
 	}
 	term := newTerm(f.keeper())
-	// Run the leader's task until it has no more work. The clock stands still, so moving the credentials must not depend on a timer.
+	// Let the leader move the credentials to the new region. The test does not advance the clock, because the move must happen without delay.
 	for again := true; again; {
 		var err error
 		if again, err = term.pass(t.Context()); err != nil {
@@ -299,7 +299,7 @@ func TestSecretsStayExposedAfterANodeRemovalUntilReplaced(t *testing.T) {
 	wantStrings(t, "of a voter", exposedSecrets(f.Read(), raftfsm.KeyringControl), "books", "crm", "hr")
 }
 
-func TestKeyringStatusReportsTheRotationStepTheNodesWithKeysAndValueCounts(t *testing.T) {
+func TestKeyringStatusReportsTheProgressOfAKeyRotation(t *testing.T) {
 	f := newRegionalFixture(t)
 	f.damage("crm:user/idp#alice", "us", flipHead)
 	k := f.keeper()
@@ -331,9 +331,8 @@ func TestKeyringStatusReportsTheRotationStepTheNodesWithKeysAndValueCounts(t *te
 	}
 }
 
-// exposedSecrets lists the secrets still in use that a removed node could have decrypted with the given keyring. For a region's keyring it
-// returns credential IDs, including those copied to the region after the removal. For the voters' keyring "control" it returns the IDs of
-// Secret records and the names of upstreams with a client secret. It leaves out the CA key and the gossip keys.
+// exposedSecrets returns the IDs of the stored secrets that a removed node may know because it had the given keyring. It leaves out
+// the CA key and the gossip keys.
 func exposedSecrets(view raftfsm.View, keyring string) []string {
 	record, ok := view.Keyring(keyring)
 	if !ok || record.ExposedIndex == 0 {

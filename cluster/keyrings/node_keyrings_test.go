@@ -73,7 +73,7 @@ func TestNodeHoldsTheKeyringsThatTheStateGrantsIt(t *testing.T) {
 	wantErr(t, err, ErrNotHeld)
 }
 
-func TestNamedKeyringSealsWithTheCurrentPrimaryKey(t *testing.T) {
+func TestKeyringHandleEncryptsWithTheNewKeyAfterARotation(t *testing.T) {
 	f := newFixture(t)
 	named := f.helds["v1"].Named(raftfsm.KeyringSession)
 	b := crypto.Binding{Kind: "session", ID: "x"}

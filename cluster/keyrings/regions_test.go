@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestRegionMayDecryptOnlyIfItIsListedOrTheRegionListIsEmpty(t *testing.T) {
+func TestUpstreamsRegionListLimitsWhichRegionsMayDecryptItsCredentials(t *testing.T) {
 	for _, c := range []struct {
 		regions []string
 		region  string

@@ -57,7 +57,7 @@ func TestKeyRotationReencryptsThousandsOfRefreshTokens_Long(t *testing.T) {
 	if len(s.Keys) != 1 || s.Keys[0].Values != many+3 || s.Step != StepNone || s.Unreadable != 0 {
 		t.Errorf("status %+v, want a finished rotation with %d readable values under one key", s, many+3)
 	}
-	// Expect one Raft command for each of the many+3 encrypted values, and 2 to make the new key primary and retire the old one.
+	// Expect one Raft command to re-encrypt each value, one to make the new key primary and one to retire the old key.
 	if n := commands.Load(); n != many+3+2 {
 		t.Errorf("resealing took %d commands for %d secrets, want one each plus 5", n, many)
 	}

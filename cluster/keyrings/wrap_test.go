@@ -16,7 +16,7 @@ func TestNodeReceivesTheKeyringsOfItsRoleAndRegion(t *testing.T) {
 		id, region string
 		role       raftfsm.NodeRole
 		wrapped    []string
-		// fresh lists the nodes that must receive a newly created keyring, if the joining node is the first in its region.
+		// A new keyring is created when the first node of a region joins. The field fresh lists the nodes that must receive it.
 		fresh []string
 	}{
 		{"a", "eu", raftfsm.RoleEdge, []string{"data/eu", "session"}, nil},

@@ -73,8 +73,7 @@ func hashKeyBinding() crypto.Binding {
 	return crypto.Binding{Kind: raftfsm.HashKeyKind, ID: "r", Generation: 1}
 }
 
-// people stores several kinds of encrypted values: a redaction's hash key, the client secrets of an identity provider and of an OAuth
-// client registration, and the tokens of a user's connected account.
+// people stores sample encrypted values: a user's OAuth tokens, two client secrets and the hash key of a redaction rule.
 func (k *keyed) people() {
 	k.t.Helper()
 	access, err := k.open[raftfsm.KeyringData("eu")].Seal(crypto.SecretString("access"), crypto.CredentialBinding(connectedID, 1))

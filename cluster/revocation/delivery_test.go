@@ -10,7 +10,7 @@ import (
 
 func TestRejectedRevocationIsDroppedOnAllNodes(t *testing.T) {
 	inBubble(t, func(w *world) {
-		// Start without a leader, so that the nodes enforce a revocation of a nonexistent token as pending. A leader later rejects it.
+		// A leader would reject the revocation of a nonexistent token at once. Start without a leader, so that the revocation stays pending.
 		w.lead("")
 		e := w.nodes["b"].sign(raftfsm.RevokeToken, "no-such-token")
 		if _, err := w.nodes["b"].revoke(e, false, time.Second); err != nil {
@@ -52,7 +52,7 @@ func TestRejectedRevocationIsNotAcceptedAgain(t *testing.T) {
 	})
 }
 
-func TestSupersededRevocationSparesTokensIssuedLater(t *testing.T) {
+func TestDelayedRevocationOfAnAgentSparesTokensIssuedAfterTheAgentWasRecreated(t *testing.T) {
 	inBubble(t, func(w *world) {
 		w.isolate("b")
 		w.isolate("c", "b")
@@ -87,9 +87,9 @@ func TestSupersededRevocationSparesTokensIssuedLater(t *testing.T) {
 	})
 }
 
-// A revocation is committed, and its record purged, while a node that has it pending is partitioned. That node never sees the record, so it
-// must conclude from the Raft index of the commit that the revocation has been applied.
-func TestNodeLearnsOfAPurgedRevocationByItsCommitIndex(t *testing.T) {
+// A partitioned node has a pending revocation. Meanwhile, the cluster commits the revocation and then purges its record. After
+// reconnecting, the node finds no record, and must use the Raft index to recognize that the revocation was committed.
+func TestReconnectedNodeDropsAPendingRevocationThatWasCommittedAndPurgedMeanwhile(t *testing.T) {
 	inBubble(t, func(w *world) {
 		e := w.nodes["a"].sign(raftfsm.RevokeToken, theToken)
 		w.isolate("b")

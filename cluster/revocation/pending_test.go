@@ -89,7 +89,7 @@ func TestPendingRevocationsBlockTheirSubjectsAcrossRestarts(t *testing.T) {
 	}
 }
 
-func TestDroppingTheLastPendingRevocationUnblocksItsSubject(t *testing.T) {
+func TestTokenIsUnblockedOnlyWhenAllItsPendingRevocationsAreDropped(t *testing.T) {
 	dir := t.TempDir()
 	p := open(t, dir)
 	add(t, p, fakeEvent(1))

@@ -41,7 +41,7 @@ type world struct {
 	leader  string // leader is empty while there is no leader.
 	members []string
 	cut     map[[2]string]bool // cut has the pairs of nodes that cannot reach each other in either direction.
-	lost    int                // lost is how many more of the leader's responses to drop after it has committed a revocation.
+	lost    int                // lost is the number of upcoming commit responses from the leader that the network drops.
 	pushes  map[[2]string]int
 	submits map[string]int
 	// refuses, if set, is called before a node receives a revocation. Returning an error makes that delivery fail.

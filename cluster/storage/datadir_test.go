@@ -59,7 +59,7 @@ func TestDataDirCannotBeOpenedWhileItIsInUse(t *testing.T) {
 	closeDir(t, openDir(t, d.Path))
 }
 
-func TestCheckingForARunningNodeDoesNotBlockItsStart(t *testing.T) {
+func TestDataDirCanBeOpenedDuringACheckOfWhetherItIsInUse(t *testing.T) {
 	dir := t.TempDir()
 	if id, runs := Owner(dir); id != "" || runs {
 		t.Errorf("Owner of an empty directory = %q, %v, want none", id, runs)
@@ -91,7 +91,7 @@ func TestCheckingForARunningNodeDoesNotBlockItsStart(t *testing.T) {
 	}
 }
 
-func TestUnreadableDirectoryCountsAsHavingANode(t *testing.T) {
+func TestUnreadableDataDirIsAssumedToBelongToANode(t *testing.T) {
 	dir := t.TempDir()
 	if HasNode(dir) {
 		t.Error("HasNode is true for an empty directory")

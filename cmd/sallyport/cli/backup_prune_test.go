@@ -12,8 +12,8 @@ import (
 )
 
 func TestBackupPruningDeletesOnlyTheOldestBackupsOfTheSameCluster(t *testing.T) {
-	// Each step has the form ACTION:FILE. The action "save" saves a backup with --keep 2, and "other" does the same for a second cluster. The
-	// field want lists the files that must remain.
+	// Each case lists its steps and the files that must remain. The step "save:a" saves a backup as the file "a" with --keep 2. The step
+	// "other:a" does the same for a second cluster.
 	for name, c := range map[string]struct{ steps, want string }{
 		"the oldest goes, whatever its name": {"save:c save:b save:a", "a b"},
 		"a stranger's file":                  {"write:a save:b save:c save:d", "a c d"},

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/pflag"
 )
 
-func TestShellCompletionsMatchExistingCommands(t *testing.T) {
+func TestShellCompletersAreRegisteredOnlyForExistingCommandsAndFlags(t *testing.T) {
 	arguments, flags := argumentCompleters(), flagCompleters()
 	for _, c := range commands((&app{}).root()) {
 		path := strings.Join(commandPath(c), " ")

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestTryOnceCommandCountsOnlyRefreshTokensThatItWillTry(t *testing.T) {
+func TestCredentialTryOnceCommandPrintsHowManyRefreshTokensItWillTry(t *testing.T) {
 	answerWith(t, wire.RefreshTrials{Accounts: []wire.AccountSurvival{
 		{Upstream: "@corp", Reconnect: 1, Triable: 1}, {Upstream: "crm", Continue: 1, Reconnect: 2, Triable: 2}, {Upstream: "wiki", Continue: 3},
 	}})

@@ -7,7 +7,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 )
 
-func TestAccessTableHasDescriptionsOnlyIfThereAreAny(t *testing.T) {
+func TestAccessTableOmitsTheDescriptionColumnIfNoToolHasADescription(t *testing.T) {
 	for description, want := range map[string]string{
 		"":            "WHO MAY USE ACCESS POLICIES TERMS agent A crm/get allowed - -",
 		"Reads data.": "WHO MAY USE ACCESS POLICIES TERMS DESCRIPTION agent A crm/get allowed - - Reads data.",

@@ -40,7 +40,7 @@ func TestDoctorPrintsProblemsFirstAndSummarizesTheRest(t *testing.T) {
 	}
 }
 
-func TestDoctorCommandReportsAccountsInTheirGracePeriodWithoutFailing(t *testing.T) {
+func TestDoctorCommandReportsAccountsAwaitingDeletionWithoutFailing(t *testing.T) {
 	found := wire.Health{Grace: []wire.AccountsInGrace{{Provider: "corp", Accounts: 12}}}
 	var out strings.Builder
 	lines := newTable(&out, screen{})

@@ -33,7 +33,7 @@ const (
 		"  credential: {grant: static, header: {name: X, value: {valueFrom: {file: sub/key}}}}\n"
 )
 
-func TestReadDocumentsOrdersResourcesAndResolvesRelativeFiles(t *testing.T) {
+func TestReadDocumentsReturnsResourcesFromFilesAndStdinOrderedByKind(t *testing.T) {
 	dir := writeFiles(t, map[string]string{
 		"z.yaml": "\ufeff" + agentA + "---\n" + keyed, "a.YML": allow,
 		"c.Json":    `{"apiVersion":"sallyport/v1","kind":"Agent","metadata":{"name":"C"}}`,

@@ -16,8 +16,8 @@ func commands(c *cobra.Command) []*cobra.Command {
 	return list
 }
 
-// isGroup reports whether a command only groups subcommands. A command such as `sallyport host` has subcommands but also runs by itself. It
-// is recognized by the arguments in its usage line.
+// isGroup reports whether a command only groups subcommands. A command that also runs by itself, such as `sallyport host`, has
+// arguments in its usage line.
 func isGroup(c *cobra.Command) bool { return c.HasSubCommands() && c.Use == c.Name() }
 
 func TestEveryCommandHasExamples(t *testing.T) {

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-func TestDetectOAuthFindsBearerChallenges(t *testing.T) {
+func TestImportDetectsWhichServersRequireOAuth(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
 		case r.URL.Path == "/login" && r.Header.Get("Authorization") == "" && !r.URL.Query().Has("key"):

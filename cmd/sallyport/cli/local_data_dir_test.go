@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli/profile"
 )
 
-func TestLocalNodeIsUsedOnlyIfTheProfileNamesNoOtherNode(t *testing.T) {
+func TestCLIUsesTheLocalNodeUnlessItsProfilePointsAtAnotherNode(t *testing.T) {
 	t.Setenv("SALLYPORT_CONFIG_DIR", t.TempDir())
 	dir := userDataDir()
 	p, err := profile.Load()

@@ -27,6 +27,7 @@ import (
 // generatedMark is the line that separates the introduction of a reference page from the part that is generated from the code.
 const generatedMark = "<!-- The rest of this page is generated from the code by make docs. -->\n"
 
+// The manual's reference pages are generated from the code, and must be up to date. With UPDATE_DOCS set, the test rewrites them.
 func TestManualReference(t *testing.T) {
 	auditComments := fieldComments(t, repository+"/node/audit")
 	for name, generated := range map[string]string{
@@ -86,8 +87,7 @@ func commandReference() string {
 	return "\n" + strings.Join(index, ",\n") + "\n" + sections
 }
 
-// flagTable returns a Markdown table of the flags of c. It omits the flags that c shares with the second command,
-// which is documented elsewhere.
+// flagTable returns a Markdown table of a command's flags. It omits the flags that the manual already lists for the command `described`.
 func flagTable(c, described *cobra.Command) string {
 	rows := ""
 	c.LocalFlags().VisitAll(func(f *pflag.Flag) {
@@ -174,8 +174,8 @@ func fieldRows(t *testing.T, comments map[string]string, of reflect.Type, prefix
 	return rows
 }
 
-// fieldType returns the manual's name for a Go type, such as "list". If the type contains a struct, it also returns that struct as inner.
-// The result step is what the container adds to a field's path, such as "[]" for a list.
+// fieldType describes a Go type for the manual. For example, for a slice of structs it returns the name "list", the suffix "[]" for the
+// field's path, and the struct's type.
 func fieldType(of reflect.Type) (name, step string, inner reflect.Type) {
 	if name, ok := map[string]string{
 		"Secret": "secret", "Text": "text", "Duration": "duration", "Time": "time", "Digest": "hex", "RawMessage": "JSON",

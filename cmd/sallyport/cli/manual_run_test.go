@@ -56,8 +56,7 @@ func followPages(t *testing.T, isChosen func(name string) bool) {
 		t.Skip(err)
 	}
 	t.Parallel()
-	// A port still looks free until its node starts. The map taken records the chosen ports, so that the tests of two
-	// pages never get the same one.
+	// Remember the ports that were handed out, so that no two tests get the same one. A port still looks free until its node starts.
 	var taken sync.Map
 	freeAddr := func() string {
 		for {

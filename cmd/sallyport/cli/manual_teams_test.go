@@ -75,8 +75,8 @@ func teamReference(t *testing.T) string {
 	return text
 }
 
-// eachTeamTag calls the function found for each field of a document type. It passes the field's path and the struct tag "team" of the
-// stored field, which limits the values that teams may set.
+// eachTeamTag visits each field of a YAML document type. The callback gets the field's path and its "team" struct tag, which says what
+// values a team may set. The tag is read from the matching field of the stored record.
 func eachTeamTag(t *testing.T, document, record reflect.Type, prefix string, found func(path, tag string)) {
 	for field := range document.Fields() {
 		name, _, _ := strings.Cut(field.Tag.Get("json"), ",")

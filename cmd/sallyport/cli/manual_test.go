@@ -87,13 +87,13 @@ func commandExists(line string) error {
 	}
 	path := strings.Join(commandPath(c), " ")
 	if (path == "set" || path == "create") && strings.Contains(line, "=") && !strings.Contains(line, "FIELD") {
-		// The commands "set" and "create" take FIELD=VALUE arguments. The full check verifies that those fields exist.
+		// The commands "set" and "create" take FIELD=VALUE arguments. Use checkCommandLine to verify that the fields exist.
 		return checkCommandLine(path, line)
 	}
 	return nil
 }
 
-func TestManualCheckRejectsInvalidCommands(t *testing.T) {
+func TestCheckerOfManualExamplesRejectsUnknownCommandsFlagsAndFields(t *testing.T) {
 	for _, line := range []string{
 		"sallyport node begin", "A=$(cat a) sallyport get --all", "a=$(sallyport tokens issue)", "kubectl exec a -- sallyport get -z",
 		"sallyport set agent a role=b",
@@ -132,7 +132,7 @@ func TestManualDeclaresEachResourceOnce(t *testing.T) {
 	declared := demoResources(t)
 	inDemo := len(declared)
 	for _, page := range manualPages(t) {
-		// Provider guides may reuse names, because a reader follows only one of them. So may the resource reference, whose examples
+		// Skip the provider guides, because a reader follows only one of them. Also skip the resource reference, because its examples
 		// are not meant to be applied.
 		isRecipe := strings.HasPrefix(page.Path, "docs/guides/providers/") || page.Path == "docs/reference/providers.md"
 		if !strings.HasPrefix(page.Path, "docs/") || isRecipe || page.Path == "docs/reference/resources.md" {

@@ -46,7 +46,7 @@ func TestStdioEntryIsImportedAsAHostedServer(t *testing.T) {
 	}
 }
 
-func TestSecretsInLoaderAndRegistryVariablesAreNotWrittenToTheHostConfig(t *testing.T) {
+func TestImportKeepsSecretEnvironmentValuesOutOfTheHostConfig(t *testing.T) {
 	result := parseForHost(t, `{"command": "uvx", "args": ["tool"], "env": {"LD_API_KEY": "canary",
 		"UV_INDEX_URL": "https://me:canary@index.example", "npm_config_registry": "https://index.example/npm-remote"}}`)
 	got := fmt.Sprint(result.Problems)

@@ -224,7 +224,7 @@ func TestImportWarnsAboutServersThatMayNotWork(t *testing.T) {
 }
 
 // The gateway stores an API key that is part of a URL as a hidden credential, so the importer has no reason to warn about it.
-func TestKeyInURLIsImportedWithoutAWarning(t *testing.T) {
+func TestAPIKeyInAServerURLIsImportedWithoutAWarning(t *testing.T) {
 	result, err := Parse([]byte(`{"mcpServers": {"a": {"url": "https://a.example/mcp?api_key=${KEY:-canary}"}}}`), "", Options{})
 	if err != nil || len(result.Upstreams) != 1 {
 		t.Fatalf("Parse = %+v, %v; want one upstream", result, err)
@@ -302,7 +302,7 @@ func manyServers(n int) string {
 	return strings.Join(all, ",")
 }
 
-func TestReplacementConfigPointsTheClientAtTheGateway(t *testing.T) {
+func TestImportGeneratesAnMCPClientConfigThatPointsAtTheGateway(t *testing.T) {
 	cases := map[string]struct{ content, path, want string }{
 		"mcpServers": {
 			`{"mcpServers": {"B <1>": {"url": "https://b.example/mcp"}, "a": {"url": "https://a.example/mcp"}, "x": {"command": "y"}}}`, "", `{

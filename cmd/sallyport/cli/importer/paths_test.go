@@ -106,7 +106,7 @@ func TestImportConvertsStdioCommandsAndGrantsAccessToTheirPaths(t *testing.T) {
 	}
 }
 
-func TestUnconfinedLocalHostAcceptsServersThatUseContainersOrLocalhost(t *testing.T) {
+func TestImportForALocalHostAcceptsDockerCommandsUnlessTheyMountLocalDirectories(t *testing.T) {
 	for args, want := range map[string]int{
 		`"-v", "volume:/data", "image", "/data", "http://localhost:80"`: 1,
 		`"-v", "ROOT/home:/data", "image"`:                              0,
