@@ -54,8 +54,8 @@ func newKeySecret() map[string]string {
 	return map[string]string{"node.key": "sallyport-kek-v1:" + base64.StdEncoding.EncodeToString(key)}
 }
 
-// signIn sets up i.user, who runs admin commands against the cluster. The user trusts the CA of the TLS Secret if the pods mount that
-// Secret, and otherwise the cluster's own CA.
+// signIn sets up the simulated user who runs admin commands. That user trusts the cluster's own CA, or the CA of the custom TLS
+// certificate if the pods have one.
 func (i *installation) signIn() {
 	var ca string
 	eventually(i.t, "the cluster's CA", func() error {
@@ -70,8 +70,8 @@ func (i *installation) signIn() {
 	i.user = newUser(i.newContainer("user", podResolver), i.pods[voter0].container, ca, "https://"+adminHost)
 }
 
-// verify checks that every pod is a cluster member and serves calls. The parameter fresh names the pods that must have got new node ids
-// since the last check. All other pods must have kept theirs.
+// verify checks that every pod is a cluster member and serves calls. It also checks that exactly the pods named in `fresh` have changed
+// their node ids since verify last ran.
 func (i *installation) verify(fresh ...string) {
 	i.t.Helper()
 	ids := waitMembers(i.pods[voter0].container, i.podNames())

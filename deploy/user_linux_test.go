@@ -12,7 +12,8 @@ type user struct {
 	adminURL string
 }
 
-// newUser sets up the container own for admin commands. As the manual describes, it issues the admin token inside a voter's container.
+// newUser prepares the container `own` for running admin commands. It gives it the CA certificate and an admin token, which it issues in
+// the container `voter`.
 func newUser(own, voter *container, ca, adminURL string) user {
 	own.Env = []string{"HOME=/home", "SALLYPORT_CACERT=/ca.pem"}
 	own.write("/ca.pem", ca)

@@ -143,8 +143,7 @@ func TestGzipBackReferenceCannotReadAnEarlierBody(t *testing.T) {
 	w, _ := flate.NewWriterDict(thief, flate.BestCompression, []byte(secret))
 	_, _ = io.WriteString(w, secret)
 	_ = w.Close()
-	// The second read must reuse the first one's pooled decompressor. The test tries 20 times, because sync.Pool drops
-	// items at random under the race detector.
+	// A leak is possible only if both reads get the same decompressor from a sync.Pool. That is not guaranteed, so try 20 times.
 	for range 20 {
 		_, _ = io.ReadAll(decoded(strings.NewReader(zipped(secret)), NoLimit))
 		if got, err := io.ReadAll(decoded(bytes.NewReader(thief.Bytes()), NoLimit)); err == nil || bytes.Contains(got, []byte("caller")) {

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-func TestTextSharedByResponsesIsCompressedOnceAndSeparatelyFromTheirOtherData(t *testing.T) {
+func TestTextSharedByManyResponsesIsCompressedOnlyOnce(t *testing.T) {
 	const secret, guess = "k3Jq9xZp7Lm2Vb8Nw4Rt", "tR4wN8bV2mL7pZx9qJ3k"
 	text, compressions := strings.Repeat(secret, 100), 0
 	parts := Share([]byte(text), len(text)/2, func(int) { compressions++ })

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
-func TestJobThatPanicsStartsAgainAndLeavesAWarningForADay(t *testing.T) {
+func TestPanickingJobIsRestartedWithAHealthWarningThatLastsADay(t *testing.T) {
 	log, restore := task.RecordPanics(slog.DiscardHandler)
 	defer restore()
 	synctest.Test(t, func(t *testing.T) {

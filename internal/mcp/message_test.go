@@ -248,7 +248,7 @@ func copyReply(t testing.TB, in string, id string, chunk int) (string, Reply, er
 	return out.String(), c.Reply, c.Close()
 }
 
-func TestReplyCopierCopiesAndClassifiesRepliesAtAnyChunkSize(t *testing.T) {
+func TestJSONRPCResponseIsCopiedCorrectlyInChunksOfAnySize(t *testing.T) {
 	for _, chunk := range []int{1, 3, 7, 1 << 20} {
 		for _, c := range []struct {
 			in, out string

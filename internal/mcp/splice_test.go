@@ -44,7 +44,7 @@ func FuzzRewrittenRequestsEqualTheirCopies(f *testing.F) {
 	})
 }
 
-func TestReplacedToolArgumentsAreCheckedAgainForDuplicateKeys(t *testing.T) {
+func TestReplacingToolArgumentsFailsIfTheNewOnesHaveDuplicateKeys(t *testing.T) {
 	large := strings.Repeat("x", minSpliced)
 	m, err := Parse([]byte(`{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"t","arguments":{"a":"` + large + `","b":1}}}`))
 	if err != nil {

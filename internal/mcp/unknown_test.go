@@ -6,7 +6,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 )
 
-func TestOtherParamsReturnsTheParamsThatTheRequestsMethodDoesNotDefine(t *testing.T) {
+func TestNonstandardParametersAreExtractedFromAnMCPRequest(t *testing.T) {
 	const params = `{"name":"t","uri":"u","arguments":{},"_meta":{},"x":1}`
 	for method, want := range map[string]string{
 		"tools/call": `{"uri":"u","x":1}`, "resources/read": `{"name":"t","x":1}`, "acme/do": `{"name":"t","uri":"u","x":1}`,
@@ -18,7 +18,7 @@ func TestOtherParamsReturnsTheParamsThatTheRequestsMethodDoesNotDefine(t *testin
 	}
 }
 
-func TestUnknownFieldsAreRemovedFromTheTaskAndRefParams(t *testing.T) {
+func TestUnknownFieldsAreRemovedFromNestedRequestParameters(t *testing.T) {
 	for in, want := range map[string]string{
 		`{"task":{"ttl":5}}`:         `{"task":{"ttl":5}}`,
 		`{"task":{"ttl":"x","y":1}}`: `{"task":{}}`,

@@ -26,7 +26,7 @@ func TestBackoffDelaysDoubleUpToTheMaximumAndRestartAfterReset(t *testing.T) {
 	}
 }
 
-func TestWaitReturnsTheCauseOfACancelledContext(t *testing.T) {
+func TestCancelledBackoffReturnsTheCauseOfTheCancellation(t *testing.T) {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	cause := errors.New("stopped")
 	cancel(cause)

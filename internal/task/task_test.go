@@ -125,7 +125,7 @@ func TestRecoveredPanicKeepsTheMessageOfAGoRuntimeError(t *testing.T) {
 	}
 }
 
-func TestHandlerPanicAbortsTheRequestAndIsReportedUnlessDeliberate(t *testing.T) {
+func TestHTTPHandlerPanicIsReportedUnlessItIsErrAbortHandler(t *testing.T) {
 	recorder, output := record(t)
 	for _, handle := range []func(){explode, func() { panic(http.ErrAbortHandler) }} {
 		func() {

@@ -89,9 +89,8 @@ func compute(d time.Duration) {
 	}
 }
 
-// burst simulates count simultaneous requests on one processor. Each waits in the queue, and then uses the CPU for the
-// duration cost. Meanwhile, a goroutine outside the queue calls atEachPass each time it is scheduled, with the number
-// of requests that have finished since its previous call.
+// burst queues `count` requests at once on a single processor. Each request takes `cost` of CPU time. Until all have finished, burst
+// repeatedly yields the processor, and passes atEachPass the number of requests that finished in the meantime.
 func burst(t *testing.T, count int, cost time.Duration, atEachPass func(finished int)) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	q, start := New(new(Runtime)), make(chan struct{})

@@ -21,8 +21,7 @@ func (h *countingHolder) CheckAccess(time.Duration) (time.Time, error) {
 
 func (h *countingHolder) MayBeAffectedBy(s raftfsm.Subject) bool { return s.ID == h.user }
 
-// wideHolder wraps the caller of an open request and hides its optional method MayBeAffectedBy. Without that method to filter revocations,
-// the caller's access must be checked again after every revocation.
+// wideHolder wraps a caller and hides its method MayBeAffectedBy, so that every revocation triggers a new check of its access.
 type wideHolder struct{ Holder }
 
 type freshNode struct{ push func(raftfsm.Revocation) }

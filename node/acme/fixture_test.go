@@ -106,8 +106,8 @@ func (w *world) edge() *Manager {
 	return w.join("e", raftfsm.RoleEdge, "e.test")
 }
 
-// settle runs the certificate manager m and the issuer until the cluster state stops changing. It then checks that m's error matches the
-// text in problem, and that the CA has received the given total number of orders.
+// settle runs the certificate manager and the issuer until they have nothing left to do. It then checks the manager's error against
+// `problem`, and the total number of ACME orders against `orders`.
 func (w *world) settle(m *Manager, problem string, orders int) {
 	w.Helper()
 	for range 20 {

@@ -73,7 +73,7 @@ func TestHostNameRejectedByTheCADoesNotBlockTheCertificateForAnotherName(t *test
 	}
 }
 
-func TestEveryNodesCertificateCoversTheMCPHostWhicheverNodeServesIt(t *testing.T) {
+func TestEveryNodesCertificateIncludesTheClustersSharedMCPHostName(t *testing.T) {
 	const shared = "mcp.test"
 	w := newWorld(t, false)
 	settings := raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: "https://" + public, MCPURL: "https://" + shared}

@@ -88,8 +88,7 @@ func predictedVerdict(p *permissions.AccessPreview, c possibleCall) string {
 	return ""
 }
 
-// accessStep is a randomly generated API request that gives or removes access. It also lists the callers, and the tools, prompts and
-// resources, whose access the request is allowed to change.
+// accessStep is a random API request that gives or removes access. It may affect only the listed callers and items, such as tools.
 type accessStep struct {
 	path, fields, upstream string
 	callers, items         []string
@@ -193,7 +192,7 @@ func (b *bench) removeAccess(role wire.Role, fields string) answer {
 
 const wholeServer = `"tools":["*"],"promptsAndResources":true`
 
-func TestUserExcludedFromAccessStaysDeniedUntilExactlyThatExceptionIsLifted(t *testing.T) {
+func TestUserExcludedFromAGroupsAccessStaysDeniedUntilTheExclusionIsLifted(t *testing.T) {
 	for _, level := range []uint16{raftfsm.Level12, raftfsm.Level} {
 		b, call := newHelpDesk(t, level), possibleCall{"corp#ann", "desk", "refund"}
 		b.wants(b.give(wire.RoleOwner, `"group":"sales","tools":["refund"]`), http.StatusOK, "Dr. ann")
@@ -237,7 +236,7 @@ func TestGivingAccessWithAnApproverGroupCreatesADedicatedRole(t *testing.T) {
 	}
 }
 
-func TestTeamChangesOnlyItsOwnAccessRulesAndSeesNoUserNames(t *testing.T) {
+func TestTeamCanChangeOnlyItsOwnAccessRules(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	b.put("/v1/teams/help", `{"owns":["desk*"],"urls":["https://desk.example"],"callers":["group/corp#*","user/corp#ann"]}`)
 	b.tokens["help"] = b.mustIssue(wire.RoleOwner, "/v1/admin-tokens", `{"role":"team","team":"help"}`).Text
@@ -262,7 +261,7 @@ func TestTeamChangesOnlyItsOwnAccessRulesAndSeesNoUserNames(t *testing.T) {
 	}
 }
 
-func TestAccessPreviewIsExactForUsersWithoutGroups(t *testing.T) {
+func TestAccessPreviewShowsWhichToolsAUserWithoutGroupsMayUse(t *testing.T) {
 	b := newHelpDesk(t, raftfsm.Level)
 	b.recordSignIn("dee", 1)
 	b.give(wire.RoleOwner, `"group":"sales","tools":["refund"],"approverGroup":"leads"`)

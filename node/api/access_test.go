@@ -381,7 +381,7 @@ func checkFollowStops(t *testing.T, event func(*bench)) {
 			lines <- scanner.Text()
 		}
 	}()
-	// The audit stream may miss records that are written just after its response headers, so this function appends records until one arrives.
+	// A newly opened audit stream may miss the first records, so keep appending records until the stream delivers one.
 	told := func() string {
 		for {
 			if err := b.audit.Append(ctx, audit.Record{Kind: audit.KindUse, Agent: "A"}); err != nil {

@@ -8,7 +8,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestOnlyOwnersExtendHowLongStaleNodesServe(t *testing.T) {
+func TestOnlyOwnersCanExtendHowLongAPartitionedNodeServesCalls(t *testing.T) {
 	const cluster, upstream, url = "/v1/clusters/default", "/v1/upstreams/u", `{"url":"https://u.example/mcp"`
 	b := newBench(t)
 	for _, step := range []struct {

@@ -49,7 +49,7 @@ type store struct {
 	// before is called just before the next command is applied, to simulate a concurrent writer.
 	before func()
 	fail   error
-	// ending has the tokens, users and other subjects whose revocation the node has received but Raft has not committed yet.
+	// Tests set this field to simulate revocations that the node has received but Raft has not committed yet.
 	ending atomic.Pointer[raftfsm.PendingSubjects]
 }
 
@@ -69,7 +69,7 @@ func (s *store) Apply(ctx context.Context, c raftfsm.Command) (raftfsm.Result, e
 type brittleAudit struct {
 	*audit.Log
 	broken bool
-	// If holds is set, the broken audit log reports that it has buffered a record (audit.ErrHeld) where buffering is allowed.
+	// If `holds` is true, the broken log pretends to buffer records that may be written later, and returns audit.ErrHeld for them.
 	holds bool
 }
 

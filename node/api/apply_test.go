@@ -22,7 +22,7 @@ func (b *bench) applyAll(role wire.Role, query string, documents ...string) wire
 	return answer
 }
 
-func TestApplyHandlesEachDocumentIndependently(t *testing.T) {
+func TestInvalidDocumentDoesNotPreventOtherDocumentsFromBeingApplied(t *testing.T) {
 	b := newBench(t)
 	good, keyed := document("/v1/agents/A", `{}`), document(
 		"/v1/upstreams/u", `{"url":"https://u.example","credential":{"grant":"static","header":{"name":"X","value":"canary"}}}`,

@@ -116,7 +116,7 @@ func TestStaleNodeServesOnlyDiagnosticAndRepairEndpoints(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"agent","id":"A"}`), http.StatusCreated, "committed")
 }
 
-func TestPendingRevocationRefusesAdminToken(t *testing.T) {
+func TestAdminTokenIsRefusedEvenBeforeItsRevocationIsCommitted(t *testing.T) {
 	b := newBench(t)
 	b.store.ending.Store(&raftfsm.PendingSubjects{{Kind: raftfsm.RevokeToken, ID: "at-security"}: {}})
 	b.wants(b.do(wire.RoleSecurity, "GET", "/v1/status", ""), http.StatusUnauthorized, "is revoked")
@@ -155,7 +155,7 @@ func TestLaggingNodeCatchesUpWithTheRaftLogBeforeRefusingAnUnknownToken(t *testi
 	b.wants(revoke(), http.StatusCreated, "token gt-1 of agent A")
 }
 
-func TestAnyRoleCanRevokeOnlyItsOwnToken(t *testing.T) {
+func TestViewerAndBackupTokensCanRevokeOnlyThemselves(t *testing.T) {
 	b := newBench(t)
 	b.tokens[wire.RoleBackup] = b.adminToken("at-backup", wire.RoleBackup, b.now.Add(time.Hour))
 	for role, own := range map[wire.Role]string{wire.RoleViewer: "at-viewer", wire.RoleBackup: b.tokens[wire.RoleBackup]} {

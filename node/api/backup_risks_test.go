@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestBackupIsRecordedOnDownloadUnlessTheClientWillConfirmSavingItLater(t *testing.T) {
+func TestDownloadedBackupCountsAsSavedUnlessAConfirmationWillFollow(t *testing.T) {
 	b := newBench(t)
 	path := filepath.Join(t.TempDir(), "kek")
 	if err := crypto.CreateKEKFile(path); err != nil {

@@ -64,7 +64,7 @@ func (f fixedBackups) RestoreTarget() (cluster.RestoreTarget, error) {
 
 func (f fixedBackups) RecordBackup(context.Context) error { return f.ask("record the backup") }
 
-// kekFile returns the path of the file with the key-encryption key. A test passes the path to the fake by storing "kek PATH" in f.asked[0].
+// kekFile returns the path of the key-encryption key's file. Tests supply it by setting f.asked[0] to "kek " followed by the path.
 func (f fixedBackups) kekFile() string {
 	if len(f.asked) == 0 {
 		return ""

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestPolicyCheckReportsMissingAccountsAndRevocationsOnlyIfTheyBlockTheCall(t *testing.T) {
+func TestPolicyCheckExplainsWhyAnAllowedCallWouldStillFail(t *testing.T) {
 	b := newOffice(t, ada())
 	b.put("/v1/upstreams/notes", `{"url":"https://notes.example/mcp","userData":true,"credential":{"grant":"authorization_code"}}`)
 	b.put("/v1/upstreams/wiki", `{"url":"https://wiki.example/mcp"}`)
@@ -32,7 +32,7 @@ func TestPolicyCheckReportsMissingAccountsAndRevocationsOnlyIfTheyBlockTheCall(t
 	wants("wiki", "access was revoked")
 }
 
-func TestPolicyCheckGivesNoMisleadingExplanations(t *testing.T) {
+func TestPolicyCheckGivesOnlyTheReasonsThatApplyToTheCall(t *testing.T) {
 	b := newOffice(t, ada(), raftfsm.User{Subject: "barred"})
 	b.apply(&raftfsm.PutAccess{User: "corp#barred", Barred: true})
 	b.put("/v1/upstreams/notes", `{"url":"https://notes.example/mcp","userData":true,"credential":{"grant":"authorization_code"}}`)

@@ -32,7 +32,7 @@ func (b *bench) wantsAccount(want raftfsm.CredentialState) {
 	}
 }
 
-func TestMovingOrPruningAnUpstreamDisconnectsAccountsAndRollbackRestoresThem(t *testing.T) {
+func TestRollbackRestoresAccountsThatAnUpstreamChangeDisconnected(t *testing.T) {
 	for name, body := range map[string]string{
 		"an edit": changeBody(`"strict":true,`, movedUpstream()),
 		"a prune": changeBody(`"strict":true,"prune":true,`, document("/v1/upstreams/renamed", connectSpec)),
@@ -65,7 +65,7 @@ func TestMovingOrPruningAnUpstreamDisconnectsAccountsAndRollbackRestoresThem(t *
 	}
 }
 
-func TestPruneReportsThatTheClientSecretIsKeptToRevokeTokens(t *testing.T) {
+func TestPruningAnUpstreamReportsThatItsOAuthClientSecretIsKept(t *testing.T) {
 	for _, isUpgraded := range []bool{false, true} {
 		b := newBenchAt(t, raftfsm.OldestLevel)
 		b.put("/v1/identityproviders/corp", providerSpec)
@@ -104,7 +104,7 @@ func TestRollbackReportsAccountsThatItCannotRestore(t *testing.T) {
 	b.wantsAccount(raftfsm.CredentialRevoked)
 }
 
-func TestUserStaysBlockedAfterAProviderEditOrPruneIsUndone(t *testing.T) {
+func TestBlockedUserStaysBlockedAfterTheirIdentityProviderIsRestored(t *testing.T) {
 	other := document("/v1/identityproviders/other", strings.Replace(providerSpec, "login.example", "sso.example", 1))
 	for name, body := range map[string]string{
 		"an edit": changeBody("", movedProvider()),
@@ -143,7 +143,7 @@ func TestConfigChangeDoesNotReportInactiveSCIMAccountsAsDestroyed(t *testing.T) 
 	}
 }
 
-func TestConfigChangesReportWhenTheyDeleteTheBlockOnAUser(t *testing.T) {
+func TestDeletingAnIdentityProviderWarnsThatItUnblocksBlockedUsers(t *testing.T) {
 	const deletion, lost = `{"delete":[{"kind":"IdentityProvider","name":"corp"}]}`, `"1 user block"`
 	blocked := func() *bench {
 		b := newBench(t)
@@ -159,7 +159,7 @@ func TestConfigChangesReportWhenTheyDeleteTheBlockOnAUser(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, deletion), http.StatusOK, lost)
 }
 
-func TestDeletingAPrunedUpstreamDestroysItsConnectedAccounts(t *testing.T) {
+func TestExplicitlyDeletingAnUpstreamDestroysTheAccountsKeptForRollback(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody(`"prune":true,`, document("/v1/upstreams/other", plainUpstream)))
@@ -206,7 +206,7 @@ func TestKeepAccountsOptionRequiresAnOwnerAndAChangedURLOrIssuer(t *testing.T) {
 	}
 }
 
-func TestChangingThePublicURLReportsAccountsConnectedByClientMetadataDocument(t *testing.T) {
+func TestChangingThePublicURLWarnsOfConnectedAccountsThatDependOnIt(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	body := changeBody(`"strict":true,`, document("/v1/clusters/default", `{"publicURL":"https://new.example"}`))

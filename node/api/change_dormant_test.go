@@ -49,7 +49,7 @@ func TestUserOfADeletedProviderCanBeErasedByEmailAddress(t *testing.T) {
 	b.wants(b.do(wire.RoleSecurity, http.MethodDelete, "/v1/users/alice@corp.example", ""), http.StatusNotFound, "")
 }
 
-func TestRevertingAnIssuerChangeKeepsAccountsOnlyIfAnOwnerDoesIt(t *testing.T) {
+func TestOnlyOwnersCanRevertAProvidersIssuerURLWithoutDisconnectingAccounts(t *testing.T) {
 	for role, want := range map[wire.Role]raftfsm.CredentialState{
 		wire.RoleOwner: raftfsm.CredentialActive, wire.RoleSecurity: raftfsm.CredentialAside,
 	} {

@@ -19,8 +19,8 @@ const (
 	keyedUpstream = `{"url":"https://u.example","credential":{"grant":"static","header":{"name":"X","value":"canary"}}}`
 )
 
-// changeBody returns the JSON body of a request that applies the given resource documents. The parameter members adds JSON fields to the
-// body, each with a trailing comma, such as `"strict":true,`.
+// changeBody returns the JSON body of a request that applies the given resource documents. `members` is extra JSON for the body, and must
+// be empty or end with a comma, as in `"strict":true,`.
 func changeBody(members string, documents ...string) string {
 	return `{` + members + `"documents":[` + strings.Join(documents, ",") + `]}`
 }
@@ -98,7 +98,7 @@ func TestConfigChangeIsRecomputedAfterAConflictingWrite(t *testing.T) {
 	}
 }
 
-func TestOneChangeCanMoveAClientIDOrIssuerBetweenResources(t *testing.T) {
+func TestOAuthClientIDOrIssuerCanMoveToAnotherResourceInOneConfigChange(t *testing.T) {
 	b := newBench(t)
 	const provider = `{"issuer":"https://idp.example","clientID":"c"}`
 	b.put("/v1/identityproviders/old", provider)
@@ -122,7 +122,7 @@ func TestAtomicConfigChangeIsRefusedWhileANodeRunsAnOldVersion(t *testing.T) {
 	}
 }
 
-func TestViewerDryRunValidatesTheStateAfterTheChange(t *testing.T) {
+func TestViewerCanPreviewTheWarningsAndDeletionsOfAConfigChange(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/upstreams/u", keyedUpstream)
 	b.put("/v1/agents/A", `{}`)
@@ -142,7 +142,7 @@ func TestViewerDryRunValidatesTheStateAfterTheChange(t *testing.T) {
 	}
 }
 
-func TestDryRunSaysWhichAccountsAreDisconnected(t *testing.T) {
+func TestDryRunReportsHowManyAccountsAnUpstreamChangeWouldDisconnect(t *testing.T) {
 	b := newBench(t)
 	b.connect("refresh-token")
 	names := slices.Collect(b.store.Read().Upstreams())
@@ -153,7 +153,7 @@ func TestDryRunSaysWhichAccountsAreDisconnected(t *testing.T) {
 	}
 }
 
-func TestDryRunReportsRecordedCallsThatAConfigChangeMightDeny(t *testing.T) {
+func TestDryRunReportsPastCallsThatTheNewConfigMightDeny(t *testing.T) {
 	limit := func(most int) string {
 		return fmt.Sprintf(`{"allow":[{"roles":["r"],"tools":["u/read"],"arguments":{"n":{"max":%d}}}]}`, most)
 	}
@@ -225,7 +225,7 @@ func TestPolicyCanBeReadEditedAndWritten(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPut, "/v1/policies/p", strings.Replace(read, `"max":100`, `"max":5`, 1)), 200, `"changed"`)
 }
 
-func TestChangingACheckResourceRequiresTheSecurityRole(t *testing.T) {
+func TestConfiguringAnExternalScannerRequiresTheSecurityRole(t *testing.T) {
 	const path = "/v1/checks/scan"
 	b, body := newBench(t), document(path, `{"url":"https://scanner.example"}`)
 	b.wants(b.do(wire.RoleOperator, http.MethodPut, path, body), http.StatusForbidden, "security")

@@ -126,7 +126,7 @@ func valuesBeside(r manifest.Resource, f manifest.Field) map[jsontext.Pointer]st
 	for in := jsontext.NewDecoder(bytes.NewReader(text)); ; {
 		token, err := in.ReadToken()
 		if err != nil {
-			// Required fields are marshaled even when empty. Such an entry contains only the field's name, so it is ignored.
+			// Drop empty fields, for which the loop has collected a name but no value. They occur because required fields are always marshaled.
 			maps.DeleteFunc(values, func(at jsontext.Pointer, text string) bool { return strings.EqualFold(text, at.LastToken()) })
 			return values
 		}
@@ -219,7 +219,7 @@ func TestClientRefusesToEditAResourceWithFieldsThatItDoesNotKnow(t *testing.T) {
 	}
 }
 
-func TestAdministratorsAreFoundOnlyByVerifiedNamesAtTheirProvider(t *testing.T) {
+func TestAddingAnAdministratorByEmailRequiresAnAddressVerifiedByTheProvider(t *testing.T) {
 	b := newBench(t)
 	for _, name := range []string{"corp", "other"} {
 		b.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: name, Issuer: "https://" + name, ClientID: "c"}})

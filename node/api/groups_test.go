@@ -56,7 +56,7 @@ func wantsPages[T any](b *bench, path string, text func(*T) string, want ...stri
 
 func listedUserID(u *wire.User) string { return u.ID }
 
-func TestGroupsComeFromSCIMOrElseFromClaims(t *testing.T) {
+func TestGroupsComeFromTokenClaimsOnlyIfTheProviderDoesNotUseSCIM(t *testing.T) {
 	b := newOffice(t, ada())
 	b.provision()
 	long := strings.Repeat("a", 600)
@@ -113,7 +113,7 @@ func TestGroupDetailsListEveryRuleThatRefersToTheGroupByAnyName(t *testing.T) {
 	}
 }
 
-func TestTeamsSeeOnlyTheGroupsOfTheirCallersAndOnlyAuditorsSeeMembers(t *testing.T) {
+func TestVisibilityOfGroupsAndTheirMembersDependsOnTheAdminRole(t *testing.T) {
 	b := newCompany(t, "fin")
 	b.provision()
 	b.wants(b.do("fin", "GET", "/v1/groups", ""), http.StatusOK, `"items":[]`)

@@ -23,7 +23,7 @@ func (b *bench) revokeDirectly(kind raftfsm.SubjectKind, subject string) {
 	b.apply(&raftfsm.Revoke{Revocation: raftfsm.Revocation{ID: route.NewID("rv"), Kind: kind, Subject: subject}})
 }
 
-func TestHistoryAndAuditNameTheAuthorAndKeepNoSecret(t *testing.T) {
+func TestConfigChangesAreRecordedWithTheirAuthorButWithoutSecrets(t *testing.T) {
 	b := newBench(t)
 	text, hash, err := crypto.NewToken(crypto.AdminToken)
 	if err != nil {

@@ -38,7 +38,7 @@ func TestTranslatingRulesToCedarStopsAtThePolicySizeLimit(t *testing.T) {
 	}
 }
 
-func TestAllowingAWebhookOrSubscriptionMethodWarnsThatRevocationCannotStopIt(t *testing.T) {
+func TestAllowingAWebhookMethodWarnsThatWebhooksOutliveARevocation(t *testing.T) {
 	b := newBench(t)
 	for method, want := range map[string]bool{
 		"events/subscribe": true, "acme/createWebhook": true, "acme/webhooks/create": true, "files/watch": true,

@@ -11,8 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 )
 
-// The status must not be 503, because the polling device would take that to mean that the sign-in is not confirmed yet.
-func TestLoginFailureAfterConfirmationReturnsConflict(t *testing.T) {
+// The user has confirmed the sign-in, but storing the token fails. Status 503 would be wrong, because the command line would keep waiting
+// for a confirmation.
+func TestAdminLoginReturnsStatus409IfItsTokenCannotBeStored(t *testing.T) {
 	b := newRefBench(t)
 	b.config.Confirmations = new(admins.Confirmations)
 	b.handler = New(b.config)

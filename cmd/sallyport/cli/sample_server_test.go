@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestSampleServerNeedsItsKeyAndStopsCleanly(t *testing.T) {
+func TestSampleServerRefusesACRMRequestWithoutAnAPIKey(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	defer interrupt()
 	notes, stderr := io.Pipe()

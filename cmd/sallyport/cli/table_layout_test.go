@@ -8,7 +8,7 @@ import (
 	"text/tabwriter"
 )
 
-// shown returns the text that is printed on the screen s for a table that the function human fills in.
+// shown renders a table for the screen s and returns the text. The callback adds the table's rows.
 func shown(t *testing.T, s screen, human func(*table)) string {
 	t.Helper()
 	var out bytes.Buffer

@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
-func TestVerifyTokenAcceptsOnlyWhatTheNodeConfirms(t *testing.T) {
+func TestTokenVerificationFailsUnlessTheNodeAcceptsTheToken(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Header.Get("Authorization") {
 		case "Bearer good":

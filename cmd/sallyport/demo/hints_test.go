@@ -13,7 +13,7 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-func TestHintsFitIn80ColumnsAndContainAUsableClientConfig(t *testing.T) {
+func TestDemoPrintsUsableMCPClientSettingsWithin80Columns(t *testing.T) {
 	var out bytes.Buffer
 	p := location{program: "/usr/local/bin/sallyport", dir: "/tmp/sallyport-demo-1234567890", gateway: "https://127.0.0.1:41873"}
 	if err := hints(newScreen(&out, os.Getenv), p); err != nil {

@@ -176,7 +176,7 @@ func TestLastEventReturnsTheDataOfAStreamsFinalEvent(t *testing.T) {
 	}
 }
 
-func TestHTTPErrorResponseHasNoResult(t *testing.T) {
+func TestDemoAgentDoesNotMistakeAnHTTPErrorForAToolResult(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 		_, _ = io.WriteString(w, "who are you?")

@@ -66,7 +66,7 @@ func (i *issuer) rotate(testing.TB) {
 	i.keys = append(i.keys, jose.JSONWebKey{Key: must(ecdsa.GenerateKey(elliptic.P256(), rand.Reader)), KeyID: fmt.Sprint(len(i.keys))})
 }
 
-// sign returns a JWT that identifies user to the hosted server "s". The entries of the map changes override the default claims.
+// sign returns a JWT that identifies a user to the hosted server "s". Any claims in `changes` override the defaults.
 func (i *issuer) sign(user string, changes map[string]any) string {
 	i.mu.Lock()
 	defer i.mu.Unlock()
@@ -161,7 +161,8 @@ func (f *fixture) waitForLog(text string) {
 	f.waitFor("the log has "+text, func() bool { return strings.Contains(f.log.String(), text) })
 }
 
-// sweepAfter waits until only the given number of requests are running, and then runs the host's cleanup as if d had passed.
+// sweepAfter runs the host's periodic cleanup of processes as if the duration d had passed. It first waits until the number of requests in
+// flight equals `running`.
 func (f *fixture) sweepAfter(d time.Duration, running int) {
 	f.t.Helper()
 	f.waitFor("calls have ended", func() bool {

@@ -36,7 +36,7 @@ func TestProcessCannotWidenItsFileAccessWithSymlinks(t *testing.T) {
 	wantIn(t, ada.call("sh cat "+plain), "readable")
 }
 
-func TestPathReplacedByASymlinkIsNotGranted(t *testing.T) {
+func TestSandboxGrantsNoAccessToAPathThatHasBecomeASymlink(t *testing.T) {
 	dir := resolve(t.TempDir())
 	link := filepath.Join(dir, "link")
 	if err := os.Symlink(dir, link); err != nil {

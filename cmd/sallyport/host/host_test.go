@@ -44,7 +44,7 @@ func TestHostAcceptsOnlyValidIdentityAssertionsForTheServer(t *testing.T) {
 	f.open("ada")
 }
 
-func TestEachCallerHasOneProcessWithItsOwnSecrets(t *testing.T) {
+func TestHostRunsOneProcessPerUserWithOnlyThatUsersSecrets(t *testing.T) {
 	t.Setenv("HOST_ONLY", "visible")
 	f := start(t, "legacy", Server{Env: map[string]string{"FILE": "memory-{caller}"}})
 	ada, again, bob := f.open("ada"), f.open("ada"), f.open("bob")
@@ -63,7 +63,7 @@ func TestEachCallerHasOneProcessWithItsOwnSecrets(t *testing.T) {
 	wantIn(t, bob.initialize(), "needs KEY, but the gateway sent no header X-Key")
 }
 
-func TestSharedServerHasOneProcessAndSendsNoRequestsToClients(t *testing.T) {
+func TestUsersOfASharedServerShareAProcessIfTheirCredentialsMatch(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Shared: true})
 	ada, bob := f.open("ada"), f.client("bob")
@@ -83,7 +83,7 @@ func TestSharedServerHasOneProcessAndSendsNoRequestsToClients(t *testing.T) {
 	wantIn(t, bobs.next(), "tools/list_changed")
 }
 
-func TestHostReportsAProtocolVersionMismatchAndServesModernClients(t *testing.T) {
+func TestHostedServerServesOnlyClientsOfACompatibleMCPRevision(t *testing.T) {
 	t.Parallel()
 	wantIn(t, start(t, "legacy", Server{}).client("ada").call("pid"), `"code":-32022`, `"supported":["2025-06-18"]`)
 	c := start(t, "modern", Server{}).client("ada")
@@ -252,7 +252,7 @@ func TestNewCredentialStopsTheOldProcessAfterItsCallsFinish(t *testing.T) {
 	f.waitForLog(string(stopCredential))
 }
 
-func TestProcessIsStoppedWithoutFreshIdentityAssertionsFromTheGateway(t *testing.T) {
+func TestHostStopsAProcessWhenTheGatewayStopsConfirmingItsUsersIdentity(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	ada, bob := f.client("ada"), f.client("bob")
@@ -289,7 +289,7 @@ func TestIdleProcessIsStopped(t *testing.T) {
 	wantIn(t, busy.call("env KEY"), busy.key)
 }
 
-func TestErrorOutputIsLoggedWithoutSecrets(t *testing.T) {
+func TestStderrOfAHostedServerIsLoggedWithoutSecrets(t *testing.T) {
 	t.Parallel()
 	c := start(t, "legacy", Server{}).client("ada")
 	const key = "canary-\"one\"\ncanary-two"

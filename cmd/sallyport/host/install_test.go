@@ -80,7 +80,7 @@ func TestPackagesAreInstalledOnceAndCompletely(t *testing.T) {
 	wantIn(t, f.log.String(), "its previous installation is used")
 }
 
-func TestCallersAreToldOfALongInstallation(t *testing.T) {
+func TestCallersGetAnExplanationWhileAServerIsStillBeingInstalled(t *testing.T) {
 	needLandlock(t)
 	dir := t.TempDir()
 	writeFile(t, dir+"/bin/npm", "#!/bin/sh\nsleep 600")
@@ -94,7 +94,7 @@ func TestCallersAreToldOfALongInstallation(t *testing.T) {
 	}
 }
 
-func TestProbeIsNotifiedOfAPackageInstallationAndLaterGetsItsResponse(t *testing.T) {
+func TestDiscoverRequestWaitsWhileTheServerIsBeingInstalled(t *testing.T) {
 	needLandlock(t)
 	dir := t.TempDir()
 	writeFile(t, dir+"/bin/npm", "#!/bin/sh\nuntil [ -e "+dir+"/bin/end ]; do sleep 0.05; done; exit 1")

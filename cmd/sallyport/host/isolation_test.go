@@ -59,7 +59,7 @@ func TestEachCallerKeepsPrivateDirectoriesUntilTheyAreExplicitlyDeleted(t *testi
 	}
 }
 
-func TestProcessesAreConfined(t *testing.T) {
+func TestHostSandboxesServers(t *testing.T) {
 	t.Parallel()
 	needLandlock(t)
 	// The server may read the directory parent. The host's configuration and other callers' data are inside it, and must
@@ -134,7 +134,7 @@ func TestHostWarnsOrRefusesToStartIfTheKernelCannotIsolateServers(t *testing.T) 
 	}
 }
 
-func TestTemporaryDirectoryHasRoomForASocketBelowALongDataDirectory(t *testing.T) {
+func TestUnixSocketPathFitsInTMPDIREvenIfTheDataDirectoryPathIsLong(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{}, isolated, func(c *Config) { c.DataDir = filepath.Join(c.DataDir, strings.Repeat("long", 20)) })
 	ada := f.open("ada")

@@ -15,7 +15,7 @@ import (
 
 const stateLost = "what it held in memory for this session is lost"
 
-func TestConnectedClientsDoNotKeepAProcessRunning(t *testing.T) {
+func TestClientsThatCallNoToolsDoNotKeepAHostedServerRunning(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	var editors sync.WaitGroup
@@ -55,7 +55,7 @@ func TestToolListDoesNotRevealFilesInAnotherCallersHomeDirectory(t *testing.T) {
 	wantIn(t, stream.next(), "tools/list_changed")
 }
 
-func TestModernListsAndSubscriptionsDoNotKeepAProcessRunning(t *testing.T) {
+func TestStatelessListAndSubscribeRequestsDoNotKeepAHostedServerRunning(t *testing.T) {
 	t.Parallel()
 	c := start(t, "modern", Server{}).client("ada")
 	post := func(method, capabilities string) response {
@@ -94,7 +94,7 @@ func TestProcessLimitEvictsTheLongestIdleProcess(t *testing.T) {
 	}
 }
 
-func TestPingsRenewTheLeaseButDoNotResetTheIdleTimer(t *testing.T) {
+func TestPingsKeepAHostedServerRunningOnlyUntilItsIdleTimeout(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{Idle: Duration(4 * time.Minute)})
 	c := f.open("ada")
@@ -113,7 +113,7 @@ func TestPingsRenewTheLeaseButDoNotResetTheIdleTimer(t *testing.T) {
 	}
 }
 
-func TestBusyServerSurvivesACancelledCall(t *testing.T) {
+func TestHostDoesNotKillABusyServerWhenACallIsCancelled(t *testing.T) {
 	t.Parallel()
 	f := start(t, "legacy", Server{})
 	c := f.open("ada")

@@ -21,7 +21,7 @@ func (f *fixture) metrics() string {
 	return out.Body.String()
 }
 
-func TestReloadAppliesOnlyAValidChangeOfServers(t *testing.T) {
+func TestHostReloadsItsConfigOnlyIfItIsValidAndNeedsNoRestart(t *testing.T) {
 	t.Parallel()
 	path := filepath.Join(t.TempDir(), "host.yaml")
 	f := start(t, "legacy", Server{}, func(c *Config) { c.Path = path })
@@ -57,7 +57,7 @@ func TestServerThatNeverStartsIsReportedToCallsProbesAndMetrics(t *testing.T) {
 		r.next()
 		return r.StatusCode
 	}
-	// Call as an agent without a user. The failure then cannot be blamed on one user's personal key, so it marks the whole server as failing.
+	// The call comes from an agent, so that one failed start marks the server as failing. For a user, the host would assume a bad API key.
 	before, call := probe(), f.client("Agent").begin("pid")
 	if body := call.next(); call.Header.Get(mcp.HeaderServerFailing) == "" {
 		t.Errorf("the error %s lacks the header %s", body, mcp.HeaderServerFailing)
@@ -68,7 +68,7 @@ func TestServerThatNeverStartsIsReportedToCallsProbesAndMetrics(t *testing.T) {
 	wantIn(t, f.metrics(), `sallyport_host_server_failing{server="s"} 1`, `sallyport_host_process_failures_total{server="s"} 1`)
 }
 
-func TestBadKeysOfFewUsersDoNotMarkAServerAsFailing(t *testing.T) {
+func TestServerIsMarkedAsFailingOnlyAfterItFailsToStartForThreeUsers(t *testing.T) {
 	t.Parallel()
 	f := start(t, "broken", Server{})
 	for i, user := range []string{"ada", "ada", "ada", "ada", "bob", "eve"} {

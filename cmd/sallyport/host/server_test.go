@@ -39,8 +39,8 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// runServer runs the stdio MCP server that the tests host. A tool's name is a command: "pid" returns the process id,
-// and "env KEY" a variable.
+// runServer runs the fake stdio MCP server for these tests. It treats tool names as commands. For example, "pid" returns its process id,
+// and "env KEY" returns the environment variable KEY.
 func runServer(isModern bool) {
 	send := func(body []byte) { fmt.Printf("%s\n", body) }
 	reply := func(id jsontext.Value, text string) {

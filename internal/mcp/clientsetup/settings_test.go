@@ -127,7 +127,7 @@ func TestInstallLinksMatchThePrintedSettings(t *testing.T) {
 	}
 }
 
-func TestClaudeDesktopSettingsUseStdioAndSuggestARemoteConnectorOnlyIfItCanSignIn(t *testing.T) {
+func TestSettingsForClaudeDesktopAlwaysUseTheStdioBridge(t *testing.T) {
 	for g, hasConnector := range map[Gateway]bool{public: false, open: false, withFile: false, reserved: true} {
 		var file struct{ McpServers map[string]server }
 		decode(t, "claude-desktop", g, &file)

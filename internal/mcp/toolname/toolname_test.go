@@ -7,7 +7,7 @@ import (
 	"unicode/utf8"
 )
 
-func TestAllSpellingsOfAToolNameSelectTheSameTools(t *testing.T) {
+func TestToolsCanBeSelectedWithASlashOrTwoUnderscoresAfterTheUpstreamName(t *testing.T) {
 	for _, c := range []struct {
 		name, upstream, tool string
 		selects, within      bool

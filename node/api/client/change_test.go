@@ -10,7 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
-func TestClientReadsWhatAChangeDestroysFromBothOldAndNewResponseFormats(t *testing.T) {
+func TestAdminClientParsesDataLossWarningsFromOldAndNewNodes(t *testing.T) {
 	want := wire.Losses{{Kind: wire.LostConnectedAccount, Count: 2, SetAside: true}}
 	for node, members := range map[string]string{
 		"0.4.0": `"destroys":["2 connected accounts after 7 days"]`,

@@ -37,7 +37,7 @@ func serve(t *testing.T, status int, contentType, body string) (*Client, *http.R
 
 const agentText = `{"apiVersion":"sallyport/v1","kind":"Agent","metadata":{"name":"A","later":1},"spec":{"roles":["r"]}}`
 
-func TestClientGetsListsAndDeletesResources(t *testing.T) {
+func TestAdminClientCanGetListAndDeleteResources(t *testing.T) {
 	c, last, _ := serve(t, 200, "application/json", agentText)
 	r, etag, err := c.Get(t.Context(), manifest.KindAgent, "A/../b")
 	if err != nil {

@@ -26,7 +26,7 @@ func hasField(t reflect.Type, path []string) bool {
 	})
 }
 
-func TestMessagesNameOnlySettingsThatExist(t *testing.T) {
+func TestEverySettingMentionedInAnErrorOrHintExists(t *testing.T) {
 	resources := []Resource{
 		&Cluster{}, &IdentityProvider{}, &Team{}, &Upstream{}, &Agent{}, &Role{}, &Policy{}, &Redaction{}, &Check{}, &Toolset{},
 	}

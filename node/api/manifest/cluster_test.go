@@ -120,7 +120,7 @@ func TestPublicURLIsNormalised(t *testing.T) {
 }
 
 // Newer fields such as "protected" must be left out of the JSON when unset, because older nodes refuse fields that they do not know.
-func TestUnsetProtectionFieldsAreOmitted(t *testing.T) {
+func TestFieldsUnknownToOlderNodesAreOmittedWhenUnset(t *testing.T) {
 	role := &Role{Envelope: Envelope{APIVersion: APIVersion, Kind: KindRole, Metadata: Metadata{Name: "finance"}}}
 	for _, r := range []Resource{role, settings(func(*ClusterSpec) {})} {
 		if body, err := Reveal(r); err != nil || strings.Contains(string(body), "protected") || strings.Contains(string(body), "Lifetime") {

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestGeneratedCedarIsDroppedFromAPolicyOnlyIfUnedited(t *testing.T) {
+func TestDecodingAPolicyDiscardsItsGeneratedCedarTextUnlessThatWasEdited(t *testing.T) {
 	for name, c := range map[string]struct {
 		from, to    string
 		wantDropped bool

@@ -15,7 +15,7 @@ func TestEveryGrantTypeHasARowInTheTableOfCredentialFields(t *testing.T) {
 	}
 }
 
-func TestEveryGrantTypeAcceptsTheEachUserAndSharedOptionsOnlyWhereTheyHaveAnEffect(t *testing.T) {
+func TestEveryGrantTypeAcceptsOnlyTheCredentialSharingOptionsThatAffectIt(t *testing.T) {
 	for _, grant := range raftfsm.Grants() {
 		plain := CredentialSpec{Grant: grant}
 		for field, flagged := range map[string]*CredentialSpec{

@@ -12,7 +12,7 @@ func agentReturningTo(address string) *Agent {
 	return AgentOf(&raftfsm.Agent{Name: "Chat", ReturnURL: address})
 }
 
-func TestReturnURLIsASecureAddressThatNeedsNoEscaping(t *testing.T) {
+func TestAgentsReturnURLIsRefusedIfInsecureOrMalformed(t *testing.T) {
 	for address, want := range map[string]string{
 		"https://chat.example/back?tab=accounts": "",
 		"http://127.0.0.1:3000":                  "",

@@ -135,8 +135,8 @@ func TestSavedTokensAreReadBackFromTheKeyringOrAFile(t *testing.T) {
 	}
 }
 
-// checkNoSecret fails the test if a file in dir is readable by other users, or contains one of the tokens. Files in the folder "tokens" may
-// contain them, unless the parameter anywhere is true.
+// checkNoSecret fails the test if a file in dir is readable by other users, or contains one of the tokens. The token files in the folder
+// "tokens" are searched only if `anywhere` is true.
 func checkNoSecret(t *testing.T, dir string, anywhere bool, tokens ...crypto.Secret) {
 	t.Helper()
 	err := filepath.WalkDir(dir, func(path string, entry os.DirEntry, err error) error {
@@ -184,7 +184,7 @@ func TestTokenSavedInTheKeyringReplacesTheTokenFile(t *testing.T) {
 	checkNoSecret(t, dir, true, old, renewed)
 }
 
-func TestResolveSelectsTheAddressAndTokenOrExplainsTheError(t *testing.T) {
+func TestAddressAndTokenAreResolvedFromArgumentsEnvironmentAndProfile(t *testing.T) {
 	gateway, admin := newToken(t, crypto.GatewayToken), newToken(t, crypto.AdminToken)
 	cut := crypto.SecretString(strings.TrimSuffix(gateway.ExposeString(), gateway.ExposeString()[40:]))
 	cases := map[string]struct {

@@ -171,7 +171,7 @@ func TestSignInFailsOnInvalidOrRefusingServers(t *testing.T) {
 	}
 }
 
-func TestRenewRefreshesAnExpiredSessionAndReportsFailures(t *testing.T) {
+func TestExpiredSignInIsRenewedUnlessItsRefreshTokenIsRefused(t *testing.T) {
 	g := newGateway(t)
 	old := Session{
 		TokenURL: g.URL + "/token", ClientID: "c", Expires: time.Now(),

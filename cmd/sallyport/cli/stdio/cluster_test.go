@@ -71,7 +71,7 @@ type fakeNode struct {
 	tools chan string
 	// The node forwards each value from the channel events to the client's open notification stream.
 	events chan string
-	// Sending on the channel ends makes the node close the open notification stream gracefully.
+	// A test sends on this channel to make the node close the open notification stream gracefully.
 	ends chan struct{}
 
 	mu    sync.Mutex

@@ -107,7 +107,7 @@ func newList(t *testing.T, hosts ...string) nodeList {
 	return list
 }
 
-func TestRelayTakesTheClusterCAFromTheNodeListUnlessOneIsConfigured(t *testing.T) {
+func TestRelayLearnsTheClusterCAFromItsNodeIfNoClusterCAIsConfigured(t *testing.T) {
 	list, foreign := newList(t, "near"), newList(t)
 	silent := list
 	silent.Authority = ""
@@ -129,7 +129,7 @@ func TestRelayTakesTheClusterCAFromTheNodeListUnlessOneIsConfigured(t *testing.T
 	}
 }
 
-func TestOnlyTheConfiguredNodeReplacesTheClusterCA(t *testing.T) {
+func TestRelayAcceptsANewClusterCAOnlyFromTheNodeThatTheUserConfigured(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newInternet(newList(t, "near"))
 		f.lists["near"] = newList(t, "near-forged")

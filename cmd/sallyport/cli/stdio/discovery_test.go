@@ -39,7 +39,7 @@ func oneNode(t *testing.T) *nodes {
 	return believing(n)
 }
 
-// believing makes the pool n accept node lists from its first node with a fake signature check. It starts no background search for nodes.
+// believing replaces the relay's signature check for discovered nodes with a fake, so that tests need not sign their node lists.
 func believing(n *nodes) *nodes {
 	first := n.list[0]
 	first.directory = &directory{configured: first, pinned: true, verifier: believer{}, transport: first.Transport}
@@ -203,7 +203,7 @@ func TestOversizedNodeListIsRejected(t *testing.T) {
 	}
 }
 
-func TestNodeRecordsAreVerifiedOnlyWithTheClusterCAsInABundle(t *testing.T) {
+func TestDiscoveredNodeMustBeSignedByAClusterCAFromTheCABundle(t *testing.T) {
 	authority, err := crypto.NewAuthority(testCluster, time.Now())
 	if err != nil {
 		t.Fatal(err)

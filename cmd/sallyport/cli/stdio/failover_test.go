@@ -161,7 +161,7 @@ func TestRunningCallsWaitForAPausedNodeWhileOtherRequestsFailOver(t *testing.T) 
 }
 
 // The call is not idempotent, but the relay may send it elsewhere because it cannot have reached the first node.
-func TestCallFailsOverIfTheNodeDiesWhileDialling(t *testing.T) {
+func TestCallFailsOverIfTheRelayCannotReconnectToItsNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	first, second := c.pair(false)
@@ -194,7 +194,7 @@ func TestCallsSurviveALocalNetworkOutage(t *testing.T) {
 }
 
 // The only node restarts at the same address, and so loses its connections. The relay must reconnect, and repeat only the idempotent call.
-func TestRestartedNodeIsReconnected(t *testing.T) {
+func TestRelayReconnectsToARestartedNode(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t)
 	only := c.node("only", 0)
@@ -217,7 +217,7 @@ func TestRestartedNodeIsReconnected(t *testing.T) {
 }
 
 // A node shuts down gracefully during a slow call. That call may finish, and new calls go to another node.
-func TestDrainingNodeHandsOverToAnother_Long(t *testing.T) {
+func TestRelayMovesToAnotherNodeDuringAGracefulShutdown_Long(t *testing.T) {
 	t.Parallel()
 	for way, noUDP := range map[string]bool{"HTTP3": false, "HTTP2": true} {
 		t.Run(way, func(t *testing.T) {

@@ -265,7 +265,7 @@ func TestErrorNamesAllUnreachableNodes(t *testing.T) {
 	client.end()
 }
 
-func TestDialErrorsProveRequestWasNotSent(t *testing.T) {
+func TestRequestCountsAsUnsentOnlyIfConnectingFailed(t *testing.T) {
 	dial := &net.OpError{Op: "dial", Err: errors.New("refused")}
 	read := &net.OpError{Op: "read", Err: errors.New("reset")}
 	cases := map[string]struct {
@@ -289,7 +289,7 @@ func TestDialErrorsProveRequestWasNotSent(t *testing.T) {
 	}
 }
 
-func TestBackoffStaysWithinBounds(t *testing.T) {
+func TestRelayRetryDelayStaysWithinItsBounds(t *testing.T) {
 	for _, c := range []struct {
 		failures   int
 		asked      time.Duration

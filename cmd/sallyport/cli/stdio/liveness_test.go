@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// pingedNode is a fake transport to a node. HTTP requests succeed, attempts to open a new connection fail, and Ping
-// calls the function itself.
+// pingedNode is a fake transport to a node, defined by a function that answers pings. HTTP requests always succeed, and attempts to open a
+// new connection always fail.
 type pingedNode func(ctx context.Context) error
 
 func (pingedNode) RoundTrip(*http.Request) (*http.Response, error) {

@@ -137,10 +137,10 @@ func TestCurrentNodeIsTriedFirstAndDeadNodesLast(t *testing.T) {
 	}
 }
 
-// A dead connection must not get the next call, but stays open while a call is in flight on it.
-func TestDeadConnectionIsClosed(t *testing.T) {
+// The relay closes a dead connection so that the next call does not use it. It must not cut off a call that is still running.
+func TestRelayClosesADeadConnectionUnlessACallIsInFlight(t *testing.T) {
 	n := twoNodes(t)
-	// twoNodes has cancelled the pool's context, so give the pool a live one.
+	// Probing a node needs a live context, and the helper twoNodes has cancelled the original one.
 	n.ctx = t.Context()
 	one, dead := n.list[0], &deadConnection{}
 	one.Transport = dead
@@ -163,8 +163,8 @@ func (*deadConnection) Ping(context.Context, string) error  { return errors.New(
 func (*deadConnection) Knock(context.Context, string) error { return errors.New("silent") }
 func (d *deadConnection) HangUp(string)                     { d.closed++ }
 
-// twoNodes returns a pool with the nodes https://current and https://other. The pool is closed, so that no background
-// probe changes their state.
+// twoNodes returns a relay's set of known nodes, with https://current and https://other. Background probing is stopped, so that only the
+// test changes their state.
 func twoNodes(t *testing.T) *nodes {
 	t.Helper()
 	refused := Node{Transport: refusing{}}

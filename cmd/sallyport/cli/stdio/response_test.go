@@ -155,7 +155,7 @@ func TestRelayForwardsValidResponsesAndTurnsInvalidOnesIntoErrors(t *testing.T) 
 			"modern": func(id string) string { return modern(id, "tools/list", "") },
 		} {
 			if era == "modern" && name == "stream with request" {
-				// MCP 2026-07-28 has no requests from the server. TestServerRequestsOnAModernStreamAreNotRelayed checks that the relay drops them.
+				// MCP 2026-07-28 has no requests from the server. TestRelayDropsServerRequestsToStatelessClients checks that the relay drops them.
 				continue
 			}
 			t.Run(name+", "+era, func(t *testing.T) {
@@ -183,7 +183,7 @@ func TestRelayForwardsValidResponsesAndTurnsInvalidOnesIntoErrors(t *testing.T) 
 	}
 }
 
-func TestServerRequestsOnAModernStreamAreNotRelayed(t *testing.T) {
+func TestRelayDropsServerRequestsToStatelessClients(t *testing.T) {
 	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, m message) {
 		answerStream(w, "data: {\"jsonrpc\":\"2.0\",\"id\":1,\"method\":\"roots/list\"}\n\n", "data: "+result(m, "{}")+"\n\n")
 	})
@@ -193,7 +193,7 @@ func TestServerRequestsOnAModernStreamAreNotRelayed(t *testing.T) {
 	client.end()
 }
 
-func TestMissingTokenIsExplained(t *testing.T) {
+func TestRelayReportsAMissingTokenAfterStatus401(t *testing.T) {
 	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, _ message) {
 		if r.Header.Get("Authorization") != "" {
 			t.Error("an Authorization header was sent although there is no token")
@@ -206,7 +206,7 @@ func TestMissingTokenIsExplained(t *testing.T) {
 	client.end()
 }
 
-func TestFailedNotificationIsNotAnswered(t *testing.T) {
+func TestRelayLogsARejectedNotificationWithoutSendingAResponse(t *testing.T) {
 	node := startScriptedNode(t, func(w http.ResponseWriter, _ *http.Request, _ message) {
 		answerJSON(w, http.StatusBadRequest, `{"jsonrpc":"2.0","error":{"code":1,"message":"not that one"}}`)
 	})

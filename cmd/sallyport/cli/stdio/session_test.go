@@ -35,7 +35,7 @@ func (j *journal) all() []string {
 	return slices.Clone(j.entries)
 }
 
-// waitFor blocks until the journal contains entry.
+// waitFor blocks until the fake node has recorded the request that entry describes.
 func (j *journal) waitFor(t *testing.T, entry string) {
 	t.Helper()
 	deadline := time.After(testTime)
@@ -48,7 +48,7 @@ func (j *journal) waitFor(t *testing.T, entry string) {
 	}
 }
 
-func TestLegacyRequestsCarrySessionAndVersionHeaders(t *testing.T) {
+func TestRelayAddsSessionAndVersionHeadersToRequestsInASession(t *testing.T) {
 	seen := newJournal()
 	node := startScriptedNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
 		for name, want := range map[string]string{
@@ -306,7 +306,7 @@ func TestBrokenGETStreamIsResumedFromTheLastEventID(t *testing.T) {
 	}
 }
 
-func TestGetStreamReopensAfterSessionLoss(t *testing.T) {
+func TestRelayReopensTheNotificationStreamAfterItsSessionIsLost(t *testing.T) {
 	seen := newJournal()
 	var streams atomic.Int32
 	node := legacyNode(t, func(w http.ResponseWriter, r *http.Request, m message) {
@@ -336,9 +336,9 @@ func TestGetStreamReopensAfterSessionLoss(t *testing.T) {
 	}
 }
 
-// Servers without a notification stream refuse the GET request with various statuses. If the relay took such a 404 for a lost session, it
+// A server without a notification stream may answer the GET request with 404. The relay must not mistake that for a lost session, or it
 // would open new sessions endlessly.
-func TestSessionWorksWithoutGetStream(t *testing.T) {
+func TestSessionWorksIfTheServerOffersNoNotificationStream(t *testing.T) {
 	for _, status := range []int{200, 400, 401, 404, 405} {
 		t.Run(http.StatusText(status), func(t *testing.T) {
 			seen := newJournal()

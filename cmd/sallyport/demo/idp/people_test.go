@@ -61,8 +61,8 @@ func (p people) asking(t *testing.T, edits url.Values) string {
 	return at.String()
 }
 
-// follow sends a request through the function do, and follows redirects within the identity provider. It stops at the redirect
-// to the client's callback.
+// follow gives the callback an HTTP client with which to send a request. That client follows redirects within the identity provider, but
+// not the final redirect back to the application.
 func follow(t *testing.T, do func(*http.Client) (*http.Response, error)) (resp *http.Response, body string) {
 	t.Helper()
 	browser := &http.Client{CheckRedirect: func(r *http.Request, _ []*http.Request) error {
@@ -179,7 +179,7 @@ func TestSignInIssuesAnIDTokenWithTheUsersClaims(t *testing.T) {
 	p.claims(t, answer["access_token"], p.Issuer())
 }
 
-func TestOfflineAccessRenewsTheIDToken(t *testing.T) {
+func TestRefreshingASignInReturnsANewIDToken(t *testing.T) {
 	p := startPeople(t)
 	noResource := url.Values{"resource": nil}
 	code := p.code(t, "ada", url.Values{"scope": {"openid offline_access"}, "resource": nil})

@@ -390,13 +390,13 @@ func TestUnauthorizedResponsePointsToTheResourceMetadata(t *testing.T) {
 	}
 }
 
-func TestStartFailsIfTheIssuerIsUnreachable(t *testing.T) {
+func TestCRMServerFailsToStartIfItsIdentityProviderIsUnreachable(t *testing.T) {
 	if _, err := mcpserver.StartCRM(t.Context(), "http://127.0.0.1:1"); err == nil {
 		t.Error("StartCRM succeeded with an unreachable issuer")
 	}
 }
 
-func TestCloseEndsOpenSessions(t *testing.T) {
+func TestStoppingTheCRMServerClosesItsSessions(t *testing.T) {
 	d := startDemo(t)
 	session := mustConnect(t, d.crm, legacy, d.token(t, d.crm.URL()))
 	d.crm.Close()

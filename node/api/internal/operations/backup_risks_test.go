@@ -11,8 +11,8 @@ import (
 
 func TestDoctorReportsMissingBackups(t *testing.T) {
 	const never = -1000 * day
-	// In each case, the cluster is upgraded at the time level, backed up at saved, and checked at now. All three are offsets from the moment
-	// when a user connects an upstream account.
+	// In each case, time starts when a user connects an upstream account. `level` is the time of the cluster's upgrade, `saved` is the time
+	// of the backup, and `now` is the time of the check.
 	for name, c := range map[string]struct {
 		noAccount         bool
 		level, saved, now time.Duration
@@ -47,7 +47,7 @@ func TestDoctorReportsMissingBackups(t *testing.T) {
 	}
 }
 
-func TestDoctorAdvisesFinishingTheUpgradeBeforeTryingRecoveredCredentials(t *testing.T) {
+func TestDoctorsAdviceAfterDisasterRecoveryDependsOnWhetherTheUpgradeIsFinished(t *testing.T) {
 	s := newState(t, raftfsm.OldestLevel)
 	s.connect()
 	s.Must(&raftfsm.Barrier{Recovered: s.Read().Index()})
@@ -66,7 +66,7 @@ func wantRisk(t *testing.T, risks []wire.Risk, want string) {
 	}
 }
 
-func TestDoctorReportsARemovedVotersBackupKeyForAWeek(t *testing.T) {
+func TestDoctorWarnsForAWeekThatARemovedNodesKeyCannotDecryptNewBackups(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	s.Must(&raftfsm.PutBackupKey{Key: raftfsm.BackupKey{Node: "n1", KEK: "1f", PublicKey: []byte("public"), Proof: []byte("proof")}})
 	s.Must(&raftfsm.RemoveNode{Time: s.now.UnixMilli(), ID: "n1"})

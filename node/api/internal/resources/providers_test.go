@@ -6,7 +6,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-func TestNewCustomAgentClaimRequiresClientIDsPrefixedWithTheProvider(t *testing.T) {
+func TestChoosingACustomAgentClaimMakesClientIDsSpecificToTheProvider(t *testing.T) {
 	repository := raftfsm.IdentityProvider{Issuer: "https://a.example", AgentClaim: "repository"}
 	named, elsewhere, plain := repository, repository, repository
 	named.NamedClients = true

@@ -15,8 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// upstreamVerdicts runs each of the admin API's checks for sensitive edits, such as a new destination for credentials, on an upstream that
-// changes from old to next. It reports by name which checks are triggered. The state v must contain old.
+// upstreamVerdicts reports in which ways an edit of an upstream is sensitive, for example because it sends credentials elsewhere. The edit
+// changes `old`, which must be stored in v, to `next`.
 func upstreamVerdicts(v raftfsm.View, old, next *raftfsm.Upstream) map[string]bool {
 	put, draft := &raftfsm.PutUpstream{Upstream: *next}, v.Draft()
 	err := draft.Apply(put)
@@ -57,10 +57,10 @@ func changeValue(v reflect.Value) {
 	}
 }
 
-// The test edits each field of an upstream, for each grant type that uses the field, and records which checks for sensitive edits are
-// triggered. A difference from the golden file means that permissions have changed, which belongs in the changelog. The check "binding" is
-// part of the Raft state machine, so its result must never change for a released field.
-func TestPermissionsAndEffectsOfChangingEachUpstreamFieldMatchTheGoldenFile(t *testing.T) {
+// The test edits each field of an upstream, and compares the security checks that the edit triggers with a golden file. A difference means
+// that permissions have changed, so mention it in the changelog. Never change the "binding" result of a released field, because the Raft
+// state machine computes it, and all nodes must agree.
+func TestSensitiveUpstreamFieldsMatchTheGoldenFile(t *testing.T) {
 	s, reacts := statetest.New(t, ""), map[string]map[string]bool{}
 	s.Must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, ProtectedLabels: []string{"team"}}})
 	for _, grant := range []raftfsm.Grant{
