@@ -27,11 +27,11 @@ COMMIT_OF_0.6.0     := 6a459a44
 RELEASE  := 0.6.0
 RELEASED := bin/_$(RELEASE)
 # EARLIER holds the releases from which the whole cluster must be stopped to upgrade.
-EARLIER  := bin/_0.1.0 bin/_0.2.0 bin/_0.3.0 bin/_0.5.0
+EARLIER  := bin/_0.1.0 bin/_0.2.0 bin/_0.3.0
 
-# OLDEST_HELD is the oldest release that the setting compatible-with accepts.
-OLDEST_HELD := bin/_0.4.0
-SUPERSEDED  := $(EARLIER) $(OLDEST_HELD)
+# COMPATIBLE holds the releases before RELEASE that the setting compatible-with accepts.
+COMPATIBLE := bin/_0.4.0 bin/_0.5.0
+SUPERSEDED := $(EARLIER) $(COMPATIBLE)
 
 # Build tools are separate modules, so that their dependencies stay out of the main go.mod.
 MODULES := $(dir $(wildcard deploy/go.mod deploy/*/go.mod))
@@ -148,7 +148,7 @@ $(SUPERSEDED:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
 released-programs: $(RELEASED)/sallyport $(RELEASED)/replay $(SUPERSEDED:=/sallyport)
 
 test-upgrade: build released-programs ## Test upgrades: a rolling one under load, and others with a stop
-	RELEASED=$(CURDIR)/$(RELEASED) OLDEST_HELD=$(CURDIR)/$(OLDEST_HELD) EARLIER='$(abspath $(EARLIER))' \
+	RELEASED=$(CURDIR)/$(RELEASED) COMPATIBLE='$(abspath $(COMPATIBLE))' EARLIER='$(abspath $(EARLIER))' \
 		$(GO_TEST) -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
 
 test-dist: dist build ## Install what dist built, run the chart and the Compose file, and make a first call with each

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// The sallyport command in CI jobs and on laptops is often older than the cluster. The previous release does not know a policy's deny
+// The sallyport command in CI jobs and on laptops is often older than the cluster. Version 0.5.0 does not know a policy's deny
 // rules, but its `get` followed by `apply` must not remove them.
 func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testing.T) {
 	t.Parallel()
@@ -22,7 +22,7 @@ func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testi
 		return out.stdout
 	}
 
-	u.Cluster.program = filepath.Join(os.Getenv("RELEASED"), "sallyport")
+	u.Cluster.program = filepath.Join(filepath.Dir(os.Getenv("RELEASED")), "_0.5.0", "sallyport")
 	file := filepath.Join(t.TempDir(), "except.yaml")
 	u.must(os.WriteFile(file, []byte(read()), 0o600))
 	_, err := u.CLI(ctx, 0, "apply", "-f", file)

@@ -25,12 +25,17 @@ import (
 // started with the current version.
 func TestUpgradeOfAStoppedClusterCanSkipReleases(t *testing.T) {
 	t.Parallel()
-	releases := strings.Fields(os.Getenv("EARLIER"))
+	forEachRelease(t, "EARLIER", upgradeStoppedCluster)
+}
+
+// forEachRelease runs a test with the program in each of the directories that an environment variable lists.
+func forEachRelease(t *testing.T, variable string, test func(t *testing.T, program string)) {
+	releases := strings.Fields(os.Getenv(variable))
 	if len(releases) == 0 {
-		t.Fatal("EARLIER names no directory with an earlier release: run make test-upgrade, which builds them")
+		t.Fatal(variable + " names no directory with an earlier release: run make test-upgrade, which builds them")
 	}
 	for _, dir := range releases {
-		t.Run(filepath.Base(dir), func(t *testing.T) { upgradeStoppedCluster(t, filepath.Join(dir, "sallyport")) })
+		t.Run(filepath.Base(dir), func(t *testing.T) { test(t, filepath.Join(dir, "sallyport")) })
 	}
 }
 
@@ -52,11 +57,15 @@ func formEarlier(t *testing.T, earlier string) (context.Context, *upgrade) {
 	return ctx, u
 }
 
-// A stopped cluster of version 0.4.0 is started with the current binary, with compatible-with set to the previous release. The previous
+// A stopped cluster of 0.4.0 or later is started with the current binary, with compatible-with set to the previous release. The previous
 // release must then be able to run on its data. Once the cluster has run without that setting, the previous release must refuse the data.
 func TestUpgradeOfAStoppedClusterCanStayCompatibleWithThePreviousRelease(t *testing.T) {
 	t.Parallel()
-	ctx, u := formEarlier(t, filepath.Join(os.Getenv("OLDEST_HELD"), "sallyport"))
+	forEachRelease(t, "COMPATIBLE", upgradeByWayOfThePreviousRelease)
+}
+
+func upgradeByWayOfThePreviousRelease(t *testing.T, earlier string) {
+	ctx, u := formEarlier(t, earlier)
 	released, before := filepath.Join(os.Getenv("RELEASED"), "sallyport"), u.freshToken(ctx)
 	u.Cluster.program = u.today
 	restartAll := func(program, wantWayBack string, env ...string) {
@@ -70,7 +79,7 @@ func TestUpgradeOfAStoppedClusterCanStayCompatibleWithThePreviousRelease(t *test
 		u.must(u.awaitRecovery(ctx))
 		u.awaitWayBack(ctx, wantWayBack)
 		if got := u.agents.call(0, before); got != "done" {
-			t.Errorf("a call at %s with a token of 0.4.0: %s, want done", program, got)
+			t.Errorf("a call at %s with a token of the earlier release: %s, want done", program, got)
 		}
 	}
 	restartAll(u.today, config.PreviousRelease, holdSetting)
