@@ -7,6 +7,8 @@ import (
 	"sync/atomic"
 
 	"golang.org/x/net/http/httpguts"
+
+	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
 // serveQUIC handles a request that came over HTTP/3.
@@ -130,18 +132,11 @@ func (c *callCounter) wait(ctx context.Context) error {
 	return nil
 }
 
-// grownStack is a handler that first grows the goroutine's stack in one step to the size that most calls need. The HTTP/3 and HTTP/2
-// servers start a new goroutine for each request, and its stack would otherwise be copied up to four times, which is a tenth of the cost
-// of a call. Each frame on the stack adds to the cost of a copy, so this must be the outermost handler.
+// grownStack is a handler that first calls task.GrowStack, because the HTTP/3 and HTTP/2 servers start a new goroutine for each request.
+// It must be the outermost handler.
 type grownStack struct{ next http.Handler }
 
 func (h *grownStack) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	growStack(0)
+	task.GrowStack()
 	h.next.ServeHTTP(w, r)
-}
-
-//go:noinline
-func growStack(i int) byte {
-	var room [10 << 10]byte
-	return room[i]
 }

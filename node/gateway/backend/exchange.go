@@ -165,6 +165,7 @@ func isLog(body []byte) bool {
 }
 
 func (x *Exchange) run(out Request) {
+	task.GrowStack()
 	if err := task.Try(func() { x.sendAndReceive(out) }); err != nil {
 		x.emit(Event{}, err)
 	}
