@@ -24,8 +24,13 @@ type Outline struct {
 }
 
 // NewOutline returns the outline of a response. It returns nil if the response has no payload or is malformed.
-func NewOutline(body []byte) *Outline {
-	s := outliner{Outline: Outline{body: body, placeholder: Quote(rand.Text())}}
+func NewOutline(body []byte) *Outline { return newOutline(body, "") }
+
+// NewListOutline is NewOutline for the response to a list method, whose payload is the result's member with the items, such as "tools".
+func NewListOutline(body []byte, member string) *Outline { return newOutline(body, member) }
+
+func newOutline(body []byte, listMember string) *Outline {
+	s := outliner{Outline: Outline{body: body, placeholder: Quote(rand.Text())}, listMember: listMember}
 	if !s.value(atMessage, 0) || len(s.cuts) == 0 {
 		return nil
 	}
@@ -42,6 +47,9 @@ func (o *Outline) Result() []byte { return o.result }
 // StructuredContent returns that member of Result. It returns nil if the member is absent, or if its name is written with escapes, in
 // which case Text has the value.
 func (o *Outline) StructuredContent() []byte { return o.structured }
+
+// Items returns the items that NewListOutline has cut out, which have not been validated. The caller must not keep them.
+func (o *Outline) Items() []byte { return o.cuts[0] }
 
 // Fill returns the parts of text with the payload put back, which the caller must not keep. text is o.Text(), or was derived from it
 // without reordering the placeholders.
@@ -74,11 +82,15 @@ const (
 )
 
 // member returns the position of an object's member. A name that is written with escapes is not recognized, so its value stays in place.
-func (at position) member(name []byte) position {
+func (s *outliner) member(at position, name []byte) position {
 	is := func(names ...string) bool { return slices.Contains(names, string(name)) }
 	switch {
 	case at == atMessage && is("result"):
 		return atResult
+	case at == atResult && s.listMember != "":
+		if is(s.listMember) {
+			return atPayload
+		}
 	case at == atResult && is("content", "contents"):
 		return atBlocks
 	case at == atBlock && is("resource"):
@@ -94,7 +106,8 @@ func (at position) member(name []byte) position {
 // outliner builds an Outline. It checks only as much syntax as it needs, since the outline is parsed afterwards.
 type outliner struct {
 	Outline
-	offset, copied int // how far body has been read, and how far it has been copied to text
+	listMember     string // empty unless the response is a list
+	offset, copied int    // how far body has been read, and how far it has been copied to text
 }
 
 // peek skips white space and separators, and returns the next byte, or 0 at the end.
@@ -124,7 +137,7 @@ func (s *outliner) value(at position, depth int) bool {
 		opening := s.offset
 		for s.offset++; s.peek() != '}'; {
 			start := s.offset
-			if s.peek() != '"' || !s.skip(depth) || !s.value(at.member(s.body[start+1:s.offset-1]), depth+1) {
+			if s.peek() != '"' || !s.skip(depth) || !s.value(s.member(at, s.body[start+1:s.offset-1]), depth+1) {
 				return false
 			}
 		}

@@ -72,6 +72,33 @@ func FuzzOutline(f *testing.F) {
 	})
 }
 
+// A list must be valid, and have the same items, whether it is parsed whole or as an outline and its items.
+func FuzzListOutline(f *testing.F) {
+	for _, result := range []string{
+		`{"_meta":{"tools":["LONG"]},"content":[{"text":"LONG"}], "tools" : [{"name":"LONG"}],"nextCursor":"2"}`,
+		`{"tools":["LONG"],"tool\u0073":[]}`, `{"tools":["LONG"}}`, `{"tools":[{"a":"LONG","a":1}]}`, `{"tools":"LONG"}`,
+	} {
+		f.Add(result)
+	}
+	f.Fuzz(func(t *testing.T, result string) {
+		body := ResultBody([]byte("1"), []byte(strings.Replace(result, "LONG", strings.Repeat("x", minCut), 4)))
+		o := NewListOutline(body, "tools")
+		if o == nil {
+			return
+		}
+		var got, want []byte
+		if _, err := ParseLenient(o.Text()); err == nil {
+			got = o.Items()
+		}
+		if m, err := ParseLenient(body); err == nil {
+			want = ObjectOrEmpty(m.Result).Get("tools")
+		}
+		if !bytes.Equal(Array(ArrayOrEmpty(got)), Array(ArrayOrEmpty(want))) {
+			t.Errorf("the outline of %s has the items %s, want %s", body, got, want)
+		}
+	})
+}
+
 func BenchmarkLargeResult(b *testing.B) {
 	for _, shape := range corpus.Shapes() {
 		body := ResultBody([]byte("1"), corpus.Result(shape, 200_000))
