@@ -62,6 +62,7 @@ const (
 	FeatureEventWebhook
 	FeatureSecretClass
 	FeatureRecordedCalls
+	FeatureRegionalRequests
 
 	featureCount
 )
@@ -125,6 +126,7 @@ var features = [featureCount]struct {
 	FeatureEventWebhook:          {14, "the webhook for events"},
 	FeatureSecretClass:           {14, "the redaction of secrets"},
 	FeatureRecordedCalls:         {14, "recorded calls"},
+	FeatureRegionalRequests:      {14, "tests from a server's regions"},
 }
 
 // Level returns the command level at which the feature begins.

@@ -4,8 +4,9 @@ import "github.com/sallyport-gateway/sallyport/node/api/manifest"
 
 // DiscoveryRequest names an MCP server to probe before it is added as an upstream.
 type DiscoveryRequest struct {
-	URL      string `json:"url" maxLength:"2048"`
-	Insecure bool   `json:"insecure,omitempty" doc:"Permits plain http to hosts other than loopback."`
+	URL      string   `json:"url" maxLength:"2048"`
+	Insecure bool     `json:"insecure,omitempty" doc:"Permits plain http to hosts other than loopback."`
+	Regions  []string `json:"regions,omitempty" maxItems:"256" nullable:"false" doc:"A node of these regions contacts the server."`
 	// Header or ClientID, with Secret, is a credential for listing the tools. It is not stored.
 	Header   string          `json:"header,omitempty" maxLength:"128" doc:"The header of an API key."`
 	ClientID string          `json:"clientID,omitempty" maxLength:"2048" doc:"An OAuth client for the client credentials grant."`

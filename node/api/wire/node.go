@@ -46,8 +46,10 @@ type Ended struct {
 
 // ListedTool is a tool as an upstream has just listed it.
 type ListedTool struct {
-	Name, Description     string
-	ReadOnly, Destructive bool
+	Name        string `json:"name"`
+	Description string `json:"description,omitempty"`
+	ReadOnly    bool   `json:"readOnly,omitempty"`
+	Destructive bool   `json:"destructive,omitempty"`
 }
 
 // RefusedListError is the failure of Config.ListTools if the upstream or its token endpoint has given a reason.
