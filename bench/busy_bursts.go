@@ -13,8 +13,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/corpus"
 	"github.com/sallyport-gateway/sallyport/bench/editor"
-	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 )
 
 // burst is work that many clients bring to a node at the same moment.

@@ -12,9 +12,9 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 )
 
 func TestBenchmarkCommandsRefuseInvalidFlags(t *testing.T) {

@@ -9,8 +9,8 @@ import (
 	"math/rand/v2"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 

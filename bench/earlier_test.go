@@ -13,8 +13,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 )
 
 // meteredServer starts a fake server that reports a fixed CPU cost for each request. It responds with 503 once the

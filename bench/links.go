@@ -15,9 +15,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/corpus"
 	"github.com/sallyport-gateway/sallyport/bench/link"
-	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 )
 
 const linkRoundTrip = 80 * time.Millisecond

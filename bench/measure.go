@@ -11,9 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 

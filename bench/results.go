@@ -12,9 +12,9 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/corpus"
-	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 )
 
 // The names of the baselines, as package peer gives them.

@@ -13,8 +13,8 @@ import (
 	"text/tabwriter"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/bench/load"
 	"github.com/sallyport-gateway/sallyport/internal/durable"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 )
 
 // Report holds all results of one invocation.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/bench/load"
+	"github.com/sallyport-gateway/sallyport/internal/load"
 )
 
 func sample(t *testing.T) *Report {
