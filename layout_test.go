@@ -130,7 +130,7 @@ var allowed = map[string][]string{
 
 	"cmd/sallyport/host": with(leaves, "crypto", "transport", "internal/durable"),
 	"cmd/sallyport/demo": with(belowCommands, "internal/freeport"),
-	"cmd/sallyport/cli":  with(belowCommands, "cmd/sallyport/demo", "internal/format", "node/keys/kms", "node/keys/nodekey"),
+	"cmd/sallyport/cli":  with(belowCommands, "cmd/sallyport/demo", "internal/format", "internal/load", "node/keys/kms", "node/keys/nodekey"),
 	"cmd/sallyport":      {"cmd/sallyport/cli"},
 
 	// The remaining folders are for tests and benchmarks. No rule lets product code import them.

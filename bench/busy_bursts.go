@@ -141,7 +141,7 @@ func (s *sender) prepareRequests(ctx context.Context, path string, request load.
 		if err != nil {
 			return nil, err
 		}
-		target := load.Target{URL: s.leader.Origin + path, Token: token.ExposeString(), Roots: s.leader.Roots, Protocol: "h2"}
+		target := load.Target{URL: s.leader.Origin + path, Token: token, Roots: s.leader.Roots, Protocol: "h2"}
 		conn, err := load.Open(ctx, target, request)
 		if err != nil {
 			return nil, err

@@ -19,6 +19,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/load"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
@@ -30,7 +31,7 @@ type callOptions struct {
 	every                                   time.Duration
 	connections, workers, rounds, agents    int
 	rate                                    float64
-	length                                  time.Duration
+	length, timeout                         time.Duration
 	tokens, ca, usage, upstream, program    string
 	discover, tls, http1, countsAllocations bool
 	report                                  string
@@ -66,6 +67,7 @@ func parseCalls(name string, args []string) (o callOptions, err error) {
 		"requests started per second; latency then counts from the scheduled start (0: each worker waits for its previous request)",
 	)
 	f.DurationVar(&o.length, "length", 10*time.Second, "how long each round lasts")
+	f.DurationVar(&o.timeout, "timeout", 30*time.Second, "how long a request may go unanswered before it counts as failed")
 	f.StringVar(
 		&o.tokens, "tokens", "", "file with gateway tokens, one per line: calls spreads them over connections, compare uses one per target",
 	)
@@ -90,8 +92,8 @@ func parseCalls(name string, args []string) (o callOptions, err error) {
 
 func (o *callOptions) check() error {
 	switch {
-	case !slices.Contains(load.Protocols, o.protocol):
-		return fmt.Errorf("-protocol %q is not one of %s", o.protocol, strings.Join(load.Protocols, ", "))
+	case !slices.Contains(load.Protocols(), o.protocol):
+		return fmt.Errorf("-protocol %q is not one of %s", o.protocol, strings.Join(load.Protocols(), ", "))
 	case o.era != "modern" && o.era != "legacy":
 		return fmt.Errorf("-era %q is neither modern nor legacy", o.era)
 	case o.connections < 1 || o.workers < o.connections:
@@ -102,8 +104,8 @@ func (o *callOptions) check() error {
 		return fmt.Errorf("-rate %v is not between 0 and a million", o.rate)
 	case o.length < time.Second:
 		return errors.New("-length must be at least 1s")
-	case o.bytes < 0 || o.events < 0 || o.every < 0:
-		return errors.New("-bytes, -events and -every cannot be negative")
+	case o.bytes < 0 || o.events < 0 || o.every < 0 || o.timeout < 0:
+		return errors.New("-bytes, -events, -every and -timeout cannot be negative")
 	case !json.Valid([]byte(o.arguments)) || !strings.HasPrefix(strings.TrimSpace(o.arguments), "{"):
 		return errors.New("-arguments is not a JSON object")
 	case o.discover && len(o.targets) != 1:
@@ -156,7 +158,7 @@ func (o *callOptions) transport() peer.Transport {
 func (o *callOptions) scenario() scenario {
 	return scenario{
 		name: fmt.Sprintf("%s %s over %s", o.era, o.request, o.protocol), request: o.makeRequest(),
-		connections: o.connections, workers: o.workers, rate: o.rate, length: o.length,
+		connections: o.connections, workers: o.workers, rate: o.rate, length: o.length, timeout: o.timeout,
 	}
 }
 
@@ -192,7 +194,8 @@ func (o *callOptions) givenTargets(ctx context.Context) ([]load.Target, error) {
 	}
 	var targets []load.Target
 	for i := range max(len(o.targets), len(tokens)) {
-		targets = append(targets, load.Target{URL: o.targets[i%len(o.targets)], Token: tokens[i%len(tokens)], Roots: roots, Protocol: o.protocol})
+		token := crypto.SecretString(tokens[i%len(tokens)])
+		targets = append(targets, load.Target{URL: o.targets[i%len(o.targets)], Token: token, Roots: roots, Protocol: o.protocol})
 	}
 	return targets, nil
 }
@@ -372,7 +375,7 @@ func (o *callOptions) spreadOverAgents(ctx context.Context, s *server, g *peer.G
 	at := s.targets[0]
 	s.targets = nil
 	for _, token := range tokens {
-		at.Token = token
+		at.Token = crypto.SecretString(token)
 		s.targets = append(s.targets, at)
 	}
 	return nil

@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/cmd/sallyport/cli"
 	"github.com/sallyport-gateway/sallyport/internal/load"
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
 func TestBenchmarkCommandsRefuseInvalidFlags(t *testing.T) {
@@ -86,10 +87,13 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
+func answerWithEmptyResult(w http.ResponseWriter, r *http.Request) {
+	body, _ := io.ReadAll(r.Body)
+	_, _ = w.Write(mcp.ResultBody(mcp.ObjectOrEmpty(body).Get("id"), []byte("{}")))
+}
+
 func TestBenchmarkReportsCallsToAStoppedServerAsFailures(t *testing.T) {
-	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":{}}`)
-	}))
+	target := httptest.NewServer(http.HandlerFunc(answerWithEmptyResult))
 	defer target.Close()
 	dir := t.TempDir()
 	b := newBench(io.Discard)
@@ -120,7 +124,7 @@ func TestComparisonBenchmarkRunsWithChildProcesses_Long(t *testing.T) {
 	}
 	defer proxy.Close()
 	b := newBench(io.Discard)
-	for _, protocol := range load.Protocols {
+	for _, protocol := range load.Protocols() {
 		for _, request := range []string{"call", "list", "stream", "large"} {
 			o := callOptions{
 				protocol: protocol, era: "modern", request: request, events: 3, bytes: 100_000, connections: 2, workers: 4,

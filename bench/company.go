@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/load"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
@@ -92,7 +93,7 @@ func (s *suite) company(ctx context.Context) (err error) {
 func (s *suite) callersOf(c *peer.Company) (agent, user server) {
 	agent, user = subjectOf(c.Server, s.protocol), subjectOf(c.Server, s.protocol)
 	agent.name, user.name = "plain agent", "user"
-	user.targets[0].URL, user.targets[0].Token = c.UserURL, c.UserToken
+	user.targets[0].URL, user.targets[0].Token = c.UserURL, crypto.SecretString(c.UserToken)
 	return agent, user
 }
 
@@ -111,7 +112,8 @@ func countTools(ctx context.Context, at load.Target) (count int, err error) {
 			return 0, err
 		}
 		r.Header = http.Header{
-			"Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"}, "Authorization": {"Bearer " + at.Token},
+			"Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"},
+			"Authorization":   {"Bearer " + at.Token.ExposeString()},
 			mcp.HeaderVersion: {mcp.LatestModern}, mcp.HeaderMethod: {"tools/list"},
 		}
 		resp, err := network.RoundTrip(r)

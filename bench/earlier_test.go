@@ -21,12 +21,12 @@ import (
 // request limit is exceeded.
 func meteredServer(t *testing.T, cost time.Duration, limit int64) server {
 	var requests atomic.Int64
-	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+	target := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if requests.Add(1) > limit {
 			w.WriteHeader(http.StatusServiceUnavailable)
 			return
 		}
-		_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":{}}`)
+		answerWithEmptyResult(w, r)
 	}))
 	t.Cleanup(target.Close)
 	return server{

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/load"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -152,7 +153,7 @@ func (b *bench) killLeader(ctx context.Context, o callOptions, t *trio) (time.Du
 	for i, n := range t.nodes {
 		if i != leads {
 			others = append(others, n)
-			on.targets = append(on.targets, load.Target{URL: n.URL, Token: n.Token, Roots: n.Roots, Protocol: o.protocol})
+			on.targets = append(on.targets, load.Target{URL: n.URL, Token: crypto.SecretString(n.Token), Roots: n.Roots, Protocol: o.protocol})
 		}
 	}
 	request := o.makeRequest()

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/load"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
@@ -29,9 +30,8 @@ type server struct {
 }
 
 func subjectOf(s *peer.Server, protocol string) server {
-	return server{
-		name: s.Name, targets: []load.Target{{URL: s.URL, Token: s.Token, Roots: s.Roots, Protocol: protocol}}, usage: s.Usage, ops: s.Ops,
-	}
+	at := load.Target{URL: s.URL, Token: crypto.SecretString(s.Token), Roots: s.Roots, Protocol: protocol}
+	return server{name: s.Name, targets: []load.Target{at}, usage: s.Usage, ops: s.Ops}
 }
 
 // atMergedEndpoint returns the same node, addressed at the merged endpoint /mcp instead of /mcp/UPSTREAM.
@@ -53,12 +53,14 @@ type scenario struct {
 	workers     int
 	rate        float64
 	length      time.Duration
+	timeout     time.Duration
 	calls       int64 // if not zero, each worker ends after that many requests
 }
 
 func (s scenario) plan(on server) load.Plan {
 	return load.Plan{
 		Connections: s.connections, Workers: s.workers, Rate: s.rate, Length: s.length, Calls: s.calls, Kept: on.kept,
+		Timeout: s.timeout, WarmUp: true,
 		Connect: func(ctx context.Context, i int) (load.Conn, error) {
 			return load.Open(ctx, on.targets[i%len(on.targets)], s.request)
 		},

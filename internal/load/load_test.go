@@ -17,6 +17,8 @@ import (
 	"time"
 
 	"github.com/quic-go/quic-go/http3"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
 )
 
 type fake func(context.Context) error
@@ -27,7 +29,7 @@ func (fake) Close()                         {}
 func TestLoadGeneratorCountsFailedCallsByCause(t *testing.T) {
 	var calls atomic.Int64
 	o, err := Run(t.Context(), Plan{
-		Connections: 2, Workers: 4, Length: 300 * time.Millisecond,
+		Connections: 2, Workers: 4, WarmUp: true, Length: 300 * time.Millisecond,
 		Connect: func(context.Context, int) (Conn, error) {
 			return fake(func(context.Context) error {
 				// Every third call fails. The first two calls must succeed, because Run uses them to test its two connections.
@@ -77,7 +79,6 @@ func TestLoadClientClassifiesFailedCalls(t *testing.T) {
 	handler := http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch r.Header.Get("Authorization") {
 		case "Bearer good":
-			w.Header().Set("Mcp-Session-Id", "s")
 			_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"result":{}}`)
 		case "Bearer denied":
 			_, _ = io.WriteString(w, `{"jsonrpc":"2.0","id":1,"error":{"code":1001,"message":"no"}}`)
@@ -95,20 +96,19 @@ func TestLoadClientClassifiesFailedCalls(t *testing.T) {
 	for _, c := range []struct {
 		url, token, protocol string
 		roots                *x509.CertPool
-		legacy               bool
 		want                 string // want is the expected category of the failure, or empty if the call must succeed.
 	}{
-		{server.URL, "good", "h1", roots, false, ""},
-		{server.URL, "good", "h2", roots, true, ""},
-		{server.URL, "denied", "h2", roots, false, "JSON-RPC error 1001"},
-		{server.URL, "empty", "h1", roots, false, "the connection broke off"},
-		{server.URL, "bad", "h1", roots, false, "the token is refused (401)"},
-		{server.URL, "good", "h2", nil, false, "the certificate is not trusted"},
-		{"https://" + closedPort(t), "good", "h1", roots, false, "the connection is refused"},
-		{server.URL, "good", "h4", roots, false, "something else"},
+		{server.URL, "good", "h1", roots, ""},
+		{server.URL, "good", "h2", roots, ""},
+		{server.URL, "denied", "h2", roots, "denied (1001)"},
+		{server.URL, "empty", "h1", roots, "no JSON-RPC response"},
+		{server.URL, "bad", "h1", roots, "the token is refused (401)"},
+		{server.URL, "good", "h2", nil, "the certificate is not trusted"},
+		{"https://" + closedPort(t), "good", "h1", roots, "the connection is refused"},
+		{server.URL, "good", "h4", roots, "something else"},
 	} {
-		at := Target{URL: c.url, Token: c.token, Roots: c.roots, Protocol: c.protocol}
-		conn, err := Open(t.Context(), at, Request{Method: "tools/call", Tool: "x", Arguments: "{}", Legacy: c.legacy})
+		at := Target{URL: c.url, Token: crypto.SecretString(c.token), Roots: c.roots, Protocol: c.protocol}
+		conn, err := Open(t.Context(), at, Request{Method: "tools/call", Tool: "x", Arguments: "{}"})
 		if err == nil {
 			err = conn.Do(t.Context())
 			conn.Close()
@@ -135,7 +135,7 @@ func closedPort(t *testing.T) string {
 
 func TestLoadGeneratorFailsEarlyIfAConnectionFails(t *testing.T) {
 	broken := errors.New("x")
-	_, err := Run(t.Context(), Plan{Connections: 1, Workers: 1, Length: time.Hour, Connect: func(context.Context, int) (Conn, error) {
+	_, err := Run(t.Context(), Plan{Connections: 1, Workers: 1, WarmUp: true, Connect: func(context.Context, int) (Conn, error) {
 		return fake(func(context.Context) error { return broken }), nil
 	}})
 	if !errors.Is(err, broken) {
@@ -185,7 +185,7 @@ func TestLoadClientRequestsAndDecodesGzipOverEveryHTTPVersion(t *testing.T) {
 		}
 		w.Header().Set("Content-Encoding", "gzip")
 		compressor := gzip.NewWriter(w)
-		_, _ = io.WriteString(compressor, `{"result":"`+strings.Repeat("x", size)+`"}`)
+		_, _ = io.WriteString(compressor, `{"id":1,"result":"`+strings.Repeat("x", size)+`"}`)
 		_ = compressor.Close()
 	})
 	overTCP := httptest.NewUnstartedServer(handler)
