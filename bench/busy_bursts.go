@@ -133,7 +133,7 @@ func (s *sender) prepareDistantLists(ctx context.Context) (func(), error) {
 
 // prepareRequests has each of the regulars connect and send the request once.
 func (s *sender) prepareRequests(ctx context.Context, path string, request load.Request) (func(), error) {
-	network := s.balancer().Transport(func(int) {})
+	network := s.balancer().Transport()
 	defer network.CloseIdleConnections()
 	var conns []load.Conn
 	for _, person := range s.cluster.regulars {

@@ -27,12 +27,14 @@ func main() {
 
 const usage = `usage: sallyport-bench [SCENARIO] [flags]
 
-  suite      a short run of all but population, busy, edges, tools, refresh and restore, compared with the goals (default)
+  suite      a short run of all but population, editors, churn, busy, edges, tools, refresh and restore, compared with the goals (default)
   calls      requests to a gateway: its own, or any URL
   compare    the same load on several gateways in turn
   results    CPU per call for results of 400 bytes to 200 kB, also redacted, compared with other proxies
   company    a user with 50 groups, a JWT and an OAuth account, among 500 rules and 400 upstreams
   population people who sign in and leave their editors connected to three nodes
+  editors    the cost of an editor's start, return and idle time, compared with another build
+  churn      editors that come and go, refreshes and edits for hours, watching the heaps of three nodes
   busy       bursts of handshakes, results, lists and starting editors at the leader of three small nodes
   links      results and uploads over a slow link that loses packets, compared with a reverse proxy
   streams    memory per open stream, and with results of 100 MiB
@@ -64,6 +66,8 @@ func run(ctx context.Context, args []string) error {
 		"streams":    benchStreams,
 		"company":    benchCompany,
 		"population": benchPopulation,
+		"editors":    benchEditors,
+		"churn":      benchChurn,
 		"cluster":    plain(func(ctx context.Context, out io.Writer) error { return benchCluster(ctx, out, false) }),
 		"restore":    benchRestore,
 		"refresh": func(ctx context.Context, args []string, out io.Writer) error {

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -23,14 +24,15 @@ const defaultMemoryMB = 1500
 type populationOptions struct {
 	editors, upstreams, accounts, parallel int
 	memoryMB                               int64
-	idle, length                           time.Duration
+	idle, length, tokenLifetime            time.Duration
 	kill, preset                           string
 	sizes                                  staff.Sizes
 	isCapable, isGenerated                 bool
+	countsAllocations                      bool
 }
 
 func (o populationOptions) office() peer.OfficeConfig {
-	return peer.OfficeConfig{Upstreams: o.upstreams, Accounts: o.accounts, Sizes: o.sizes, TokenLifetime: time.Hour}
+	return peer.OfficeConfig{Upstreams: o.upstreams, Accounts: o.accounts, Sizes: o.sizes, TokenLifetime: cmp.Or(o.tokenLifetime, time.Hour)}
 }
 
 const (
@@ -125,7 +127,10 @@ func (p *population) run(ctx context.Context, use func(context.Context) error) (
 		generated = callers + o.editors
 	}
 	defer func() { err = errors.Join(err, p.cluster.close()) }()
-	options := peer.Options{Flags: []string{"--preset", o.preset}, MemoryLimit: o.memoryMB * megabyte, Patience: settleTimeout}
+	options := peer.Options{
+		Flags: []string{"--preset", o.preset}, MemoryLimit: o.memoryMB * megabyte, Patience: settleTimeout,
+		CountsAllocations: o.countsAllocations,
+	}
 	p.office, err = p.cluster.startOffice(ctx, options, p.sallyport(), o.office(), generated)
 	if err != nil {
 		return err

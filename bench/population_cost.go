@@ -22,17 +22,14 @@ type editorCost struct {
 func costOf(editors float64, start, settle, idle phaseResult) editorCost {
 	started := phaseResult{before: start.before, after: settle.after}
 	held := phaseResult{before: start.before, after: idle.after}
-	// Heartbeats cost the same for any number of editors, and would outweigh the starts of a small run.
-	idleCores := idle.cpu().Seconds() / idle.elapsed().Seconds()
-	startSeconds := (start.cpu() + settle.cpu()).Seconds() - idleCores*(start.elapsed()+settle.elapsed()).Seconds()
 	return editorCost{
-		startMilliseconds: startSeconds * 1000 / editors,
+		startMilliseconds: (start.millisecondsAbove(idle) + settle.millisecondsAbove(idle)) / editors,
 		startRequests:     started.upstreamRequests() / editors,
 		startRecords:      started.auditRecords() / editors,
 		idleKilobytes:     held.growth(func(n nodeSample) int64 { return n.memory }) / 1000 / editors,
 		idleGoroutines:    held.growth(func(n nodeSample) int64 { return n.goroutines }) / editors,
 		idleStreams:       float64(held.after.upstreams.Streams-held.before.upstreams.Streams) / editors,
-		idleCores:         idleCores,
+		idleCores:         idle.cores(),
 	}
 }
 

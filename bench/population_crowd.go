@@ -50,7 +50,7 @@ func (c *crowd) signIn(ctx context.Context, count int) ([]*editor.SignIn, error)
 	// People share connections here, because a browser's would be closed again before the editors are measured.
 	networks := make(chan *http.Transport, c.options.parallel)
 	for range cap(networks) {
-		network := c.balancer.Transport(func(int) {})
+		network := c.balancer.Transport()
 		defer network.CloseIdleConnections()
 		networks <- network
 	}
@@ -121,21 +121,30 @@ func (c *crowd) startEditors(ctx context.Context, signIns []*editor.SignIn) (edi
 	var starting errgroup.Group
 	starting.SetLimit(c.options.parallel)
 	for _, signIn := range signIns {
-		e := editor.New(editor.Config{
-			Balancer: c.balancer, SignIn: signIn, IsModern: c.editors%2 == 0, Tools: c.options.office().Tools(),
-			IsCapable: c.options.isCapable, OnList: c.noteList, OnError: c.noteRetry,
-		})
+		e := c.newEditor(signIn, c.editors%2 == 0)
 		c.editors++
 		editors = append(editors, e)
 		starting.Go(func() error {
-			started := make(chan struct{})
-			c.running.Go(func() { e.Run(ctx, func() { close(started) }) })
-			<-started
+			c.start(ctx, e)
 			return nil
 		})
 	}
 	_ = starting.Wait() // failures go to noteFailure
 	return editors
+}
+
+func (c *crowd) newEditor(signIn *editor.SignIn, isModern bool) *editor.Editor {
+	return editor.New(editor.Config{
+		Balancer: c.balancer, SignIn: signIn, IsModern: isModern, Tools: c.options.office().Tools(),
+		IsCapable: c.options.isCapable, OnList: c.noteList, OnError: c.noteRetry,
+	})
+}
+
+// start runs an editor until ctx ends, and returns when it has made its first attempt.
+func (c *crowd) start(ctx context.Context, e *editor.Editor) {
+	started := make(chan struct{})
+	c.running.Go(func() { e.Run(ctx, func() { close(started) }) })
+	<-started
 }
 
 // awaitReady waits until all editors are ready. An editor for which isStale returns true has yet to notice that it is not.

@@ -68,3 +68,14 @@ func profileNode(ctx context.Context, phaseEnded <-chan struct{}, n *peer.Gatewa
 	}
 	return nil
 }
+
+// collectGarbage returns a node's heap profile and metrics at a moment when its heap has only live data.
+func collectGarbage(ctx context.Context, n *peer.Gateway) (heap *profile.Profile, metrics map[string]float64, err error) {
+	for range 2 { // the second collection empties the pools
+		if heap, err = fetchProfile(ctx, n.Ops, allocsProfile); err != nil {
+			return nil, nil, err
+		}
+	}
+	metrics, err = readMetrics(ctx, n.Server)
+	return heap, metrics, err
+}

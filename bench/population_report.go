@@ -54,12 +54,7 @@ func sampleNode(ctx context.Context, n *peer.Gateway) (s nodeSample, err error) 
 	if err != nil {
 		return s, err
 	}
-	for range 2 { // the second collection empties the pools
-		if _, err := fetchProfile(ctx, n.Ops, allocsProfile); err != nil {
-			return s, err
-		}
-	}
-	metrics, err := readMetrics(ctx, n.Server)
+	_, metrics, err := collectGarbage(ctx, n)
 	if err != nil {
 		return s, err
 	}
@@ -100,6 +95,15 @@ func (r phaseResult) cpu() (sum time.Duration) {
 
 // elapsed returns the time between the two samples. Unlike took, it includes the wait for profiles.
 func (r phaseResult) elapsed() time.Duration { return r.after.began.Sub(r.before.ended) }
+
+// cores returns the nodes' average CPU use.
+func (r phaseResult) cores() float64 { return r.cpu().Seconds() / r.elapsed().Seconds() }
+
+// millisecondsAbove returns the CPU time beyond what the idle cluster uses. Heartbeats cost the same for any number of editors, and would
+// outweigh the work of a small run.
+func (r phaseResult) millisecondsAbove(idle phaseResult) float64 {
+	return 1000 * (r.cpu().Seconds() - idle.cores()*r.elapsed().Seconds())
+}
 
 func (r phaseResult) auditRecords() float64 {
 	return r.growth(func(n nodeSample) int64 { return n.audit.Records })

@@ -32,8 +32,17 @@ func (b *Balancer) To(node string) *Balancer {
 	return &Balancer{origin: b.origin, nodes: []string{strings.TrimPrefix(node, "https://")}, tls: b.tls}
 }
 
-// Transport returns a transport with its own HTTP/2 connection to the gateway. It tells onDial the index of each node that it connects to.
-func (b *Balancer) Transport(onDial func(node int)) *http.Transport {
+// Transport returns a transport with its own HTTP/2 connection to the gateway.
+func (b *Balancer) Transport() *http.Transport { return b.transport(new(atomic.Pointer[connection])) }
+
+// connection is a connection to the node with this index.
+type connection struct {
+	net.Conn
+	node int
+}
+
+// transport keeps its latest connection in last. The next one goes to another node, if there is one.
+func (b *Balancer) transport(last *atomic.Pointer[connection]) *http.Transport {
 	dial := func(ctx context.Context, network, address string) (conn net.Conn, err error) {
 		var dialer net.Dialer
 		if "https://"+address != b.origin {
@@ -42,10 +51,10 @@ func (b *Balancer) Transport(onDial func(node int)) *http.Transport {
 		// Concurrent dials share the rotation, so one of them may meet a dead node more than once.
 		const attempts = 20
 		for range attempts {
-			node := int(b.dials.Add(1)) % len(b.nodes)
+			node := b.next(last.Load())
 			conn, err = dialer.DialContext(ctx, network, b.nodes[node])
 			if err == nil {
-				onDial(node)
+				last.Store(&connection{Conn: conn, node: node})
 				break
 			}
 		}
@@ -53,5 +62,14 @@ func (b *Balancer) Transport(onDial func(node int)) *http.Transport {
 	}
 	return &http.Transport{
 		DialContext: dial, TLSClientConfig: b.tls.Clone(), ForceAttemptHTTP2: true, MaxConnsPerHost: 1, DisableCompression: true,
+	}
+}
+
+func (b *Balancer) next(last *connection) int {
+	for {
+		node := int(b.dials.Add(1)) % len(b.nodes)
+		if last == nil || last.node != node || len(b.nodes) == 1 {
+			return node
+		}
 	}
 }

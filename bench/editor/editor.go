@@ -52,16 +52,17 @@ type Editor struct {
 	conf    Config
 	network *http.Transport
 
-	lastID  atomic.Int64
-	session atomic.Pointer[string] // nil in the modern era, and until initialize has succeeded
-	node    atomic.Int32
-	isReady atomic.Bool
+	lastID   atomic.Int64
+	session  atomic.Pointer[string] // nil in the modern era, and until initialize has succeeded
+	conn     atomic.Pointer[connection]
+	isReady  atomic.Bool
+	isMoving atomic.Bool
 }
 
 // New returns an Editor that has not connected yet.
 func New(c Config) *Editor {
 	e := &Editor{conf: c}
-	e.network = c.Balancer.Transport(func(node int) { e.node.Store(int32(node)) })
+	e.network = c.Balancer.transport(&e.conn)
 	return e
 }
 
@@ -85,12 +86,30 @@ func (e *Editor) Renew(ctx context.Context) error {
 // IsReady reports whether the editor's stream is open and its last list had every tool.
 func (e *Editor) IsReady() bool { return e.isReady.Load() }
 
-// Node returns the index of the node to which the editor last connected.
-func (e *Editor) Node() int { return int(e.node.Load()) }
+// Node returns the index of the node to which the editor last connected, or -1.
+func (e *Editor) Node() int {
+	if c := e.conn.Load(); c != nil {
+		return c.node
+	}
+	return -1
+}
+
+// Move cuts the connection of a ready editor. The editor reopens its stream at another node, and keeps its list until it hears of a change.
+func (e *Editor) Move() {
+	e.isReady.Store(false)
+	e.isMoving.Store(true)
+	e.disconnect()
+}
+
+func (e *Editor) disconnect() {
+	if c := e.conn.Load(); c != nil {
+		_ = c.Close() // fails only if the connection is closed already
+	}
+}
 
 // Run keeps the editor connected until ctx ends. It calls started once, when the first list has arrived or the first attempt has failed.
 func (e *Editor) Run(ctx context.Context, started func()) {
-	defer e.network.CloseIdleConnections()
+	defer e.disconnect()
 	for {
 		err := e.listen(ctx, func() {
 			started()
@@ -99,6 +118,9 @@ func (e *Editor) Run(ctx context.Context, started func()) {
 		e.isReady.Store(false)
 		if err != nil && ctx.Err() == nil {
 			e.conf.OnError(err)
+		}
+		if err == nil && e.isMoving.Load() {
+			continue
 		}
 		if retry.Sleep(ctx, reconnectDelay+rand.N(reconnectDelay)) != nil {
 			return
@@ -119,7 +141,9 @@ func (e *Editor) listen(ctx context.Context, started func()) error {
 		return err
 	}
 	defer stream.Close()
-	if err := e.list(ctx); err != nil {
+	if e.isMoving.Swap(false) {
+		e.isReady.Store(true)
+	} else if err := e.list(ctx); err != nil {
 		return err
 	}
 	started()

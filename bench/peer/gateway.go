@@ -26,14 +26,12 @@ type Gateway struct {
 	// Admin is a client for the cluster's admin API.
 	Admin *client.Client
 	// Origin is the node's base URL. Server.URL adds the upstream's path to it.
-	Origin      string
-	program     string
-	flags       []string
-	memoryLimit int64
-	processors  int
-	node        testnode.Node
-	network     *transport.Client
-	owner       crypto.Secret // the owner's admin token
+	Origin  string
+	program string
+	options Options
+	node    testnode.Node
+	network *transport.Client
+	owner   crypto.Secret // the owner's admin token
 }
 
 // StartGateway starts a one-node cluster with an upstream whose credential it injects, and an agent that may use its tools. program is the
@@ -96,7 +94,8 @@ func (g *Gateway) Join(ctx context.Context, name string, role raftfsm.NodeRole) 
 	if err != nil {
 		return nil, err
 	}
-	inherited := Options{Flags: g.flags, MemoryLimit: g.memoryLimit, Processors: g.processors, Patience: g.patience, LogDir: g.logDir}
+	inherited := g.options
+	inherited.OnAllAddresses = false
 	n, err := startNode(inherited, g.program, name, "join", "--token", issued.Text, g.node.Cluster)
 	if err != nil {
 		return nil, err
@@ -124,8 +123,7 @@ func startNode(o Options, program, name, verb string, args ...string) (*Gateway,
 	}
 	node := testnode.OnLoopback(filepath.Join(dir, "data"))
 	g := &Gateway{Server: &Server{Name: name, dir: dir, Ops: "http://" + node.Ops}, Origin: node.URL(), program: program, node: node}
-	g.flags, g.memoryLimit = o.Flags, o.MemoryLimit
-	g.processors = o.Processors
+	g.options = o
 	g.patience, g.logDir = o.Patience, o.LogDir
 	if o.OnAllAddresses {
 		args = append(args, "--listen", strings.Replace(node.Public, "127.0.0.1", "0.0.0.0", 1))
@@ -150,7 +148,7 @@ func (g *Gateway) launch(verb string, args ...string) error {
 	if g.logDir != "" {
 		level = "info"
 	}
-	return g.start(g.program, slices.Concat(g.node.Args(verb, args...), g.flags, []string{"--log-level", level})...)
+	return g.start(g.program, slices.Concat(g.node.Args(verb, args...), g.options.Flags, []string{"--log-level", level})...)
 }
 
 // Data returns the node's data directory.
