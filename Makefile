@@ -162,7 +162,7 @@ KUBE_ROOT := bin/_kubernetes-root.tar
 
 test-kubernetes: PLATFORMS = linux/$(shell go env GOARCH)
 test-kubernetes: $(KUBE_BIN)/kubelet $(KUBE_ROOT) dist ## Run the released chart on a real Kubernetes, in namespaces (needs root)
-	KUBE_BIN=$(abspath $(KUBE_BIN)) KUBE_ROOT=$(abspath $(KUBE_ROOT)) go test -tags kubernetes -count 1 -timeout 90m -v ./test/kubernetes
+	KUBE_BIN=$(abspath $(KUBE_BIN)) KUBE_ROOT=$(abspath $(KUBE_ROOT)) go test -tags kubernetes -count 1 -timeout 90m -v $(ARGS) ./test/kubernetes
 
 # test-windows runs the Windows build under Wine, against nodes on loopback. It needs root on Debian 12 or later for amd64, and 3 GB of disk.
 # The PID namespace ends Wine's server with the tests.

@@ -217,6 +217,21 @@ func TestHelmChartMountsTheVaultTokenFile(t *testing.T) {
 	}
 }
 
+// The admin Service has no affinity, which would hold an operator at a voter that does not respond.
+func TestOnlyTheClientsServicesHaveAffinity(t *testing.T) {
+	for value, affinity := range map[string]corev1.ServiceAffinity{
+		"": "ClientIP", "sessionAffinity: null": "ClientIP", "sessionAffinity: None": "None",
+	} {
+		m, err := render("sallyport", "service: {udp: separate, "+value+"}")
+		check(t, err)
+		for name, want := range map[string]corev1.ServiceAffinity{"sallyport": affinity, "sallyport-udp": affinity, "sallyport-admin": ""} {
+			if got := named[*corev1.Service](m, name).Spec.SessionAffinity; got != want {
+				t.Errorf("with %q, the Service %s has the affinity %q, want %q", value, name, got, want)
+			}
+		}
+	}
+}
+
 func TestChartRefusesInvalidValues(t *testing.T) {
 	for values, want := range map[string]string{
 		`voters: {replica: 5}`:          "replica",

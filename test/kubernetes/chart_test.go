@@ -83,6 +83,7 @@ func TestHelmChartInstallsAndOperatesAsTheManualSays(t *testing.T) {
 	if !step("install", func(t *testing.T) { install(t, servicesCA) }) || !step("first call", firstCall) {
 		return
 	}
+	step("affinity", keepServerState)
 	step("rolling upgrade under load", upgradeUnderLoad)
 	step("larger volumes", enlargeVolumes)
 	step("lost volumes", loseVolumes)

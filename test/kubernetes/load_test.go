@@ -30,16 +30,10 @@ type load struct {
 
 // startLoad starts four callers, each with at most ten calls a second. Two keep their connection, and two connect for every call.
 func startLoad(t *testing.T) (stop func() *load) {
-	ca, err := os.ReadFile(caFile)
-	check(t, err)
-	token, err := os.ReadFile(agentTokenFile)
-	check(t, err)
-	roots := x509.NewCertPool()
-	roots.AppendCertsFromPEM(ca)
 	l := &load{done: make(chan struct{})}
 	for i := range 4 {
-		transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true, DisableKeepAlives: i%2 == 0}
-		l.callers.Go(func() { l.run(&http.Client{Transport: transport, Timeout: time.Minute}, string(token)) })
+		caller := newAgent(t, i%2 == 1)
+		l.callers.Go(func() { l.run(caller) })
 	}
 	stop = sync.OnceValue(func() *load {
 		close(l.done)
@@ -50,15 +44,15 @@ func startLoad(t *testing.T) (stop func() *load) {
 	return stop
 }
 
-func (l *load) run(client *http.Client, token string) {
-	defer client.CloseIdleConnections()
+func (l *load) run(caller agent) {
+	defer caller.client.CloseIdleConnections()
 	for {
 		select {
 		case <-l.done:
 			return
 		case <-time.After(100 * time.Millisecond):
 		}
-		err := greet(client, token)
+		_, err := caller.greet("greeter")
 		l.mu.Lock()
 		l.calls++
 		if err != nil {
@@ -68,23 +62,40 @@ func (l *load) run(client *http.Client, token string) {
 	}
 }
 
-func greet(client *http.Client, token string) error {
-	req, err := http.NewRequest(http.MethodPost, gatewayURL+"/mcp/greeter", strings.NewReader(greetAda))
+// agent is a modern MCP client of the gateway's Kubernetes Service.
+type agent struct {
+	client *http.Client
+	token  string
+}
+
+func newAgent(t *testing.T, keepAlive bool) agent {
+	ca, err := os.ReadFile(caFile)
+	check(t, err)
+	token, err := os.ReadFile(agentTokenFile)
+	check(t, err)
+	roots := x509.NewCertPool()
+	roots.AppendCertsFromPEM(ca)
+	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true, DisableKeepAlives: !keepAlive}
+	return agent{client: &http.Client{Transport: transport, Timeout: time.Minute}, token: string(token)}
+}
+
+func (a agent) greet(upstream string) (response string, err error) {
+	req, err := http.NewRequest(http.MethodPost, gatewayURL+"/mcp/"+upstream, strings.NewReader(greetAda))
 	if err != nil {
-		return err
+		return "", err
 	}
 	req.Header = http.Header{
-		"Authorization": {"Bearer " + token}, "Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"},
+		"Authorization": {"Bearer " + a.token}, "Content-Type": {"application/json"}, "Accept": {"application/json, text/event-stream"},
 		"Mcp-Protocol-Version": {"2026-07-28"}, "Mcp-Method": {"tools/call"}, "Mcp-Name": {"greet"},
 	}
-	resp, err := client.Do(req)
+	resp, err := a.client.Do(req)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer resp.Body.Close()
 	body, err := io.ReadAll(resp.Body)
 	if err == nil && !strings.Contains(string(body), "hello Ada") {
-		return fmt.Errorf("%s: %s", resp.Status, body)
+		return "", fmt.Errorf("%s: %s", resp.Status, body)
 	}
-	return err
+	return string(body), err
 }

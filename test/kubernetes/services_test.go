@@ -22,11 +22,13 @@ import (
 // servicesURL is where the test's upstream and fake Vault listen. It has an IP address, so that they stay reachable while DNS is down.
 const servicesURL = "https://" + nodeIP + ":9443"
 
-// startServices serves an upstream that wants an API key, and a stand-in for Vault that holds the key. It returns their CA in PEM.
+// startServices serves an upstream that wants an API key, a stand-in for Vault that holds the key, and an upstream with sessions.
+// It returns their CA in PEM.
 func startServices(t *testing.T) string {
 	apiKey, vaultToken := rand.Text(), rand.Text()
 	mux := http.NewServeMux()
 	mux.Handle("/mcp", requireHeader("X-Api-Key", apiKey, greeter()))
+	mux.Handle("/stateful", statefulGreeter())
 	mux.Handle("/v1/auth/kubernetes/login", vaultLogin(vaultToken))
 	secret := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
 		fmt.Fprintf(w, `{"data": {"data": {"key": %q}, "metadata": {"version": 1}}}`, apiKey)
@@ -56,10 +58,12 @@ func requireHeader(name, value string, next http.Handler) http.Handler {
 	})
 }
 
+// user holds the arguments of the tool "greet".
+type user struct {
+	Name string `json:"name"`
+}
+
 func greeter() http.Handler {
-	type user struct {
-		Name string `json:"name"`
-	}
 	server := mcp.NewServer(&mcp.Implementation{Name: "greeter", Version: "1"}, nil)
 	mcp.AddTool(server, &mcp.Tool{Name: "greet"}, func(_ context.Context, _ *mcp.CallToolRequest, u user) (*mcp.CallToolResult, any, error) {
 		return &mcp.CallToolResult{Content: []mcp.Content{&mcp.TextContent{Text: "hello " + u.Name}}}, nil, nil

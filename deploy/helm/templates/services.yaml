@@ -3,6 +3,8 @@
 {{- end -}}
 
 {{- $service := .Values.service -}}
+{{- /* With --reuse-values, Helm supplies the defaults of the previous chart, which may lack this value. */ -}}
+{{- $affinity := $service.sessionAffinity | default "ClientIP" -}}
 apiVersion: v1
 kind: Service
 metadata:
@@ -10,6 +12,7 @@ metadata:
   annotations: {{- toYaml $service.annotations | nindent 4 }}
 spec:
   {{- include "sallyport.exposure" $service | nindent 2 }}
+  sessionAffinity: {{ $affinity }}
   selector: {{- include "sallyport.selector" . | nindent 4 }}
   ports:
     - {name: https, port: {{ $service.port }}, targetPort: https, protocol: TCP}
@@ -25,6 +28,7 @@ metadata:
   annotations: {{- toYaml $service.udpAnnotations | nindent 4 }}
 spec:
   {{- include "sallyport.exposure" $service | nindent 2 }}
+  sessionAffinity: {{ $affinity }}
   selector: {{- include "sallyport.selector" . | nindent 4 }}
   ports:
     - {name: http3, port: {{ $service.port }}, targetPort: http3, protocol: UDP}
