@@ -28,6 +28,11 @@ type manifest []metav1.Object
 // render renders the chart as `helm template` does. Each element of values is a YAML document that overrides the earlier ones. An unknown
 // or duplicate field in a rendered object is an error.
 func render(release string, values ...string) (manifest, error) {
+	return renderRelease(chartutil.ReleaseOptions{Name: release, Namespace: namespace}, nil, values...)
+}
+
+// renderRelease is like render, and answers the chart's lookups from cluster. Only an upgrade makes lookups.
+func renderRelease(options chartutil.ReleaseOptions, cluster engine.ClientProvider, values ...string) (manifest, error) {
 	chart, err := loader.Load("helm")
 	if err != nil {
 		return nil, err
@@ -40,11 +45,11 @@ func render(release string, values ...string) (manifest, error) {
 		}
 		merged = chartutil.MergeTables(next, merged)
 	}
-	context, err := chartutil.ToRenderValues(chart, merged, chartutil.ReleaseOptions{Name: release, Namespace: namespace}, nil)
+	context, err := chartutil.ToRenderValues(chart, merged, options, nil)
 	if err != nil {
 		return nil, err
 	}
-	files, err := engine.Render(chart, context)
+	files, err := engine.RenderWithClientProvider(chart, context, cluster)
 	if err != nil {
 		return nil, err
 	}

@@ -60,6 +60,15 @@ voters:
   podAnnotations: {}
   serviceAccountAnnotations: {}
 
+# `helm upgrade` refuses to stop a voter that the majority needs. `helm rollback`, `helm template` and Argo CD cannot run this check.
+majorityCheck:
+  # Set to false if the account that runs Helm may not get pods.
+  enabled: true
+  # Skips the check for this one revision of the release. The refusal names the number.
+  # To repair a voter without an outage, upgrade with voters.updateStrategy.type=OnDelete instead, delete the unready pod, and return to
+  # RollingUpdate once that pod is ready.
+  skipRevision: 0
+
 edges:
   replicas: 0
   autoscaling:

@@ -27,7 +27,9 @@ const (
 
 	kubectl = "kubectl -n mcp "
 	asAdmin = " --addr " + adminURL + " --token-file " + adminTokenFile
-	upgrade = "helm upgrade sallyport " + kit + "/chart.tgz -n mcp --wait --timeout 15m --reuse-values "
+
+	startUpgrade = "helm upgrade sallyport " + kit + "/chart.tgz -n mcp --reuse-values "
+	upgrade      = startUpgrade + "--wait --timeout 15m "
 
 	voters, edges = 5, 1
 )
@@ -84,6 +86,7 @@ func TestHelmChartInstallsAndOperatesAsTheManualSays(t *testing.T) {
 		return
 	}
 	step("affinity", keepServerState)
+	step("majority", protectMajority)
 	step("rolling upgrade under load", upgradeUnderLoad)
 	step("larger volumes", enlargeVolumes)
 	step("lost volumes", loseVolumes)

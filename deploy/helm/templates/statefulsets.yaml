@@ -2,6 +2,9 @@
 {{- if and .Values.edges.keySecret (eq .Values.edges.keySecret .Values.voters.keySecret) }}
 {{- fail "edges.keySecret must differ from voters.keySecret: the voters' key opens every backup" }}
 {{- end }}
+{{- if and .Release.IsUpgrade (include "sallyport.checksMajority" .) }}
+{{- include "sallyport.requireMajority" . }}
+{{- end }}
 {{- range $role, $own := dict "voter" .Values.voters "edge" .Values.edges }}
 ---
 apiVersion: apps/v1
@@ -27,7 +30,11 @@ spec:
         {{- include "sallyport.selector" $ | nindent 8 }}
         app.kubernetes.io/component: {{ $role }}
         {{- with $own.podLabels }}{{ toYaml . | nindent 8 }}{{ end }}
-      {{- with $own.podAnnotations }}
+      {{- $annotations := $own.podAnnotations | default dict }}
+      {{- if eq $role "voter" }}
+      {{- $annotations = merge (dict "checksum/pod" (include "sallyport.voterChecksum" $)) $annotations }}
+      {{- end }}
+      {{- with $annotations }}
       annotations: {{- toYaml . | nindent 8 }}
       {{- end }}
     spec: {{- include "sallyport.podSpec" (list $ $role) | nindent 6 }}
