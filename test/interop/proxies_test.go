@@ -32,10 +32,17 @@ import (
 // which of the two the gateway records.
 const clientAddress = "127.0.0.7"
 
-// proxied is a fixture of two nodes, a voter and an edge, behind a reverse proxy that clients reach at localhost.
+// nthClientAddress returns further source addresses, which a load balancer spreads over the nodes.
+func nthClientAddress(n int) string { return fmt.Sprint("127.0.1.", n+1) }
+
+// proxied is a fixture of three nodes, a voter and two edges, behind a reverse proxy that clients reach at localhost.
 type proxied struct {
-	voter, edge  *node
-	address, url string // Clients reach the proxy at this address and URL.
+	voter        *node
+	edge         *node // Tests kill this edge.
+	otherEdge    *node
+	flags        []string
+	certificate  *certificate // A proxy that terminates TLS presents this certificate.
+	address, url string       // Clients reach the proxy at this address and URL.
 	bank         *bank
 	release      func() // release lets the upstream's blocked calls finish.
 }
@@ -49,19 +56,36 @@ func startProxied(t *testing.T, flags ...string) *proxied {
 	held, release := context.WithCancel(t.Context())
 	p.bank, p.release = startBank(t, p.voter, func() { <-held.Done() }), release
 	p.voter.issue(t)
-	ticket := strings.TrimSpace(p.voter.sallyport(t, "node", "token", "create", "--role", "edge"))
-	p.edge = launchNode(t, "join", "--token", ticket, "--advertise", p.url, p.voter.Cluster)
+	p.edge = p.joinEdge(t)
+	p.otherEdge = p.joinEdge(t)
+	p.certificate = newCertificate(t, "localhost", nil)
+	p.voter.roots.AddCert(p.certificate.Certificate)
 	// The nodes get their proxy flags in a restart after the setup, because a node that expects the PROXY protocol refuses the test's direct
 	// connections. For the same reason, readiness is checked on the metrics port.
-	flags = append(flags, "--advertise", p.url, "--trusted-proxies", "127.0.0.1/32", "--alt-svc", "off")
-	for _, n := range []*node{p.voter, p.edge} {
+	p.flags = slices.Concat(flags, []string{"--advertise", p.url, "--trusted-proxies", "127.0.0.1/32", "--alt-svc", "off"})
+	for _, n := range []*node{p.otherEdge, p.edge, p.voter} {
 		n.end(t, syscall.SIGTERM)
-		n.process = background(t, nil, n.program, n.Args("start", flags...)...)
 	}
-	for _, n := range []*node{p.voter, p.edge} {
-		n.await(t, "readiness", func() error { return wantOK(http.DefaultClient, "http://"+n.Ops+"/readyz") })
+	for _, n := range []*node{p.voter, p.edge, p.otherEdge} {
+		p.restart(t, n)
 	}
 	return p
+}
+
+func (p *proxied) joinEdge(t *testing.T) *node {
+	ticket := strings.TrimSpace(p.voter.sallyport(t, "node", "token", "create", "--role", "edge"))
+	return launchNode(t, "join", "--token", ticket, "--advertise", p.url, p.voter.Cluster)
+}
+
+func (p *proxied) restart(t *testing.T, n *node) {
+	n.process = background(t, nil, n.program, n.Args("start", p.flags...)...)
+	n.await(t, "readiness", func() error { return wantOK(http.DefaultClient, "http://"+n.Ops+"/readyz") })
+}
+
+// recipe returns a configuration from the manual, with the fixture's addresses and files, and with the further replacements in oldNew.
+func (p *proxied) recipe(t *testing.T, language string, oldNew ...string) string {
+	return printedConfiguration(t, language, append(oldNew, "gateway.example", "localhost", "/etc/sallyport/ca.pem", p.voter.CAFile(),
+		"10.0.0.11:8443", p.voter.Public, "10.0.0.12:8443", p.edge.Public, "10.0.0.13:8443", p.otherEdge.Public)...)
 }
 
 func wantOK(client *http.Client, address string) error {
@@ -76,8 +100,10 @@ func wantOK(client *http.Client, address string) error {
 	return nil
 }
 
-func (p *proxied) transport() *http.Transport {
-	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(clientAddress)}}
+func (p *proxied) transport() *http.Transport { return p.transportFrom(clientAddress) }
+
+func (p *proxied) transportFrom(address string) *http.Transport {
+	dialer := &net.Dialer{LocalAddr: &net.TCPAddr{IP: net.ParseIP(address)}}
 	return &http.Transport{DialContext: dialer.DialContext, TLSClientConfig: &tls.Config{RootCAs: p.voter.roots}, DisableKeepAlives: true}
 }
 
@@ -129,19 +155,22 @@ func (p *proxied) checkCalls(t *testing.T, proxy *process) {
 	}
 }
 
-// killEdgeDuringCalls kills the edge node during tool calls, and checks that the reverse proxy does not retry them at the other node. The
+// killEdgeDuringCalls kills the edge node during tool calls, and checks that the reverse proxy does not retry them at another node. The
 // calls use both new and reused connections, because a proxy may assume that a failure on a reused connection is safe to retry.
 func (p *proxied) killEdgeDuringCalls(t *testing.T) {
-	const calls = 12
-	caller := mcpclient.Client{Transport: p.transport(), Endpoint: p.url + "/mcp/bank", Token: crypto.SecretString(p.voter.token)}
-	for range 4 {
-		await(t, "a node behind the proxy", p.ready)
+	const calls = 30 // Each has its own address, so that some reach the edge.
+	for i := range calls / 2 {
+		client := &http.Client{Transport: p.transportFrom(nthClientAddress(i))}
+		await(t, "a node behind the proxy", func() error { return wantOK(client, p.url+"/readyz") })
 	}
 	var callers sync.WaitGroup
 	var failed atomic.Int32
 	defer callers.Wait()
 	defer p.release()
 	for i := range calls {
+		caller := mcpclient.Client{
+			Transport: p.transportFrom(nthClientAddress(i)), Endpoint: p.url + "/mcp/bank", Token: crypto.SecretString(p.voter.token),
+		}
 		callers.Go(func() {
 			if _, err := caller.CallTool(t.Context(), "pay", fmt.Appendf(nil, `{"text":"%d"}`, i)); err != nil {
 				failed.Add(1)
@@ -169,14 +198,23 @@ func (p *proxied) killEdgeDuringCalls(t *testing.T) {
 	p.bank.wantEachOnce(t, calls)
 }
 
+// haproxyEdgeDown is what HAProxy logs when the edge has failed its health checks.
+const haproxyEdgeDown = "sallyport/b is DOWN"
+
+func (p *proxied) haproxyRecipe(t *testing.T) string {
+	return p.recipe(t, "haproxy", "bind :443", "bind "+p.address)
+}
+
+func (p *proxied) startHAProxy(t *testing.T, recipe string) *process {
+	return startService(t, "haproxy", p.address, "-db", "-n", "100", "-f", writeTemp(t, "haproxy.cfg", recipe))
+}
+
 func TestGatewayWorksBehindHAProxy(t *testing.T) {
 	t.Parallel()
 	p := startProxied(t, "--proxy-protocol")
-	configuration := printedConfiguration(t, "haproxy", "bind :443", "bind "+p.address, "gateway.example", "localhost",
-		"/etc/sallyport/ca.pem", p.voter.CAFile(), "10.0.0.11:8443", p.voter.Public, "10.0.0.12:8443", p.edge.Public)
-	haproxy := startService(t, "haproxy", p.address, "-db", "-n", "100", "-f", writeTemp(t, "haproxy.cfg", configuration))
+	haproxy := p.startHAProxy(t, p.haproxyRecipe(t))
 	p.checkCalls(t, haproxy)
-	if _, err := haproxy.AwaitLine(haproxy.printed, "sallyport/b is DOWN"); err != nil {
+	if _, err := haproxy.AwaitLine(haproxy.printed, haproxyEdgeDown); err != nil {
 		t.Fatal(err)
 	}
 	haproxy.await(t, "the node that passes the health check", p.ready)
@@ -194,16 +232,20 @@ http {
     %[2]s
 }`
 
+func (p *proxied) nginxRecipe(t *testing.T) string {
+	return p.recipe(t, "nginx", "listen 443", "listen "+p.address,
+		"/etc/nginx/gateway.pem", p.certificate.certFile, "/etc/nginx/gateway.key", p.certificate.keyFile)
+}
+
+func (p *proxied) startNginx(t *testing.T, recipe string) *process {
+	file := writeTemp(t, "nginx.conf", fmt.Sprintf(nginxFrame, t.TempDir(), recipe))
+	return startService(t, "nginx", p.address, "-e", "stderr", "-c", file)
+}
+
 func TestGatewayWorksBehindNginx(t *testing.T) {
 	t.Parallel()
 	p := startProxied(t)
-	own := newCertificate(t, "localhost", nil)
-	p.voter.roots.AddCert(own.Certificate)
-	configuration := printedConfiguration(t, "nginx", "listen 443", "listen "+p.address, "gateway.example", "localhost",
-		"/etc/nginx/gateway.pem", own.certFile, "/etc/nginx/gateway.key", own.keyFile, "/etc/sallyport/ca.pem", p.voter.CAFile(),
-		"10.0.0.11:8443", p.voter.Public, "10.0.0.12:8443", p.edge.Public)
-	file := writeTemp(t, "nginx.conf", fmt.Sprintf(nginxFrame, t.TempDir(), configuration))
-	p.checkCalls(t, startService(t, "nginx", p.address, "-e", "stderr", "-c", file))
+	p.checkCalls(t, p.startNginx(t, p.nginxRecipe(t)))
 	p.checkSignIn(t)
 }
 
@@ -216,17 +258,20 @@ const caddyOptions = `{
 }
 `
 
+func (p *proxied) caddyRecipe(t *testing.T) string {
+	site := fmt.Sprintf("%s {\n    tls %s %s", p.url, p.certificate.certFile, p.certificate.keyFile)
+	return p.recipe(t, "caddyfile", "gateway.example {", site)
+}
+
+func (p *proxied) startCaddy(t *testing.T, recipe string) *process {
+	file := writeTemp(t, "Caddyfile", caddyOptions+recipe)
+	return background(t, []string{"XDG_DATA_HOME=" + t.TempDir()}, condaProgram(t, "caddy", "caddy"), "run", "--config", file)
+}
+
 func TestGatewayWorksBehindCaddy(t *testing.T) {
 	t.Parallel()
-	program := condaProgram(t, "caddy", "caddy")
 	p := startProxied(t)
-	own := newCertificate(t, "localhost", nil)
-	p.voter.roots.AddCert(own.Certificate)
-	site := fmt.Sprintf("%s {\n    tls %s %s", p.url, own.certFile, own.keyFile)
-	configuration := printedConfiguration(t, "caddyfile", "gateway.example {", site, "gateway.example", "localhost",
-		"/etc/sallyport/ca.pem", p.voter.CAFile(), "10.0.0.11:8443", p.voter.Public, "10.0.0.12:8443", p.edge.Public)
-	file := writeTemp(t, "Caddyfile", caddyOptions+configuration)
-	p.checkCalls(t, background(t, []string{"XDG_DATA_HOME=" + t.TempDir()}, program, "run", "--config", file))
+	p.checkCalls(t, p.startCaddy(t, p.caddyRecipe(t)))
 	p.checkSignIn(t)
 	p.checkHostIsPreserved(t)
 }
@@ -235,6 +280,7 @@ func TestGatewayWorksBehindCaddy(t *testing.T) {
 // address. If the proxy sent that address as the Host, the OAuth resource metadata would name the wrong URL, and clients would refuse to
 // sign in (RFC 9728, section 3.3).
 func (p *proxied) checkHostIsPreserved(t *testing.T) {
+	p.otherEdge.end(t, syscall.SIGTERM) // The proxy must choose the voter.
 	p.voter.end(t, syscall.SIGTERM)
 	p.voter.restart(t, "--advertise", p.voter.url)
 	client := &http.Client{Transport: p.transport()}
