@@ -163,6 +163,7 @@ type remote struct {
 
 // Handle implements pipeline.Handler.
 func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
+	req.Client.Stopwatch.Discard() // only the other node knows how long the upstream takes
 	terms := req.BaseTerms(&out.Delivery)
 	terms.Forwarded, terms.Upstream = true, req.Upstream
 	out.Guard.SetTerms(terms)

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/timing"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
@@ -34,7 +35,19 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		in.stream = g.streams.New(&in.writer, &in.request, &in.response)
 		in.respondTo(in.stream)
 	}
+	if r.Header[timing.HeaderWant] != nil {
+		in.request.Client.Stopwatch = new(timing.Stopwatch)
+		w.Header().Set("Trailer", timing.Trailer)
+		defer reportTiming(w, &in.request)
+	}
 	g.serve(in, w, r, downstream.CheckHost(g.cfg.Hosts, r))
+}
+
+// reportTiming sets the trailer of a tool call. The message is parsed only after authentication, so strangers cannot time that step.
+func reportTiming(w http.ResponseWriter, req *pipeline.Request) {
+	if split, ok := req.Client.Stopwatch.Split(req.Began); ok && req.Is("tools/call") {
+		w.Header().Set(timing.Trailer, split.String())
+	}
 }
 
 // ServeForwarded serves a request that another node has forwarded. auditAddr is the client's address as that node reports it.

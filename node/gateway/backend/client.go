@@ -207,7 +207,9 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	t.call.MayCompress = c.mayCompress(req, &out)
 	// A call takes several rounds if the upstream asks for input. Only a refusal of the first round shows that the tool has not run.
 	isFirstRound := out.IsCall && !p.Delivery().MayBeRunning()
+	req.Client.Stopwatch.BeginWait()
 	resp, err := c.transport.Do(ctx, req.Upstream, &t.call)
+	req.Client.Stopwatch.EndWait()
 	if wrapped, ok := errors.AsType[*url.Error](err); ok {
 		err = wrapped.Err // drop the URL from the error, because the URL may contain a credential
 	}
@@ -237,7 +239,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	c.noteInstallation(version, resp)
 	out.Cookies.update(resp.Header)
 	concealHeader(resp.Header, secrets)
-	t.body, t.status = responseBody{Reader: secrets.Reader(resp.Body), permit: p}, resp.StatusCode
+	t.body, t.status = responseBody{Reader: secrets.Reader(resp.Body), permit: p, stopwatch: req.Client.Stopwatch}, resp.StatusCode
 	if isRefusal(&out, resp.StatusCode) {
 		sent := permit.RefusedRequest{Method: out.Method, Header: out.Header, IsUnreadable: hasUnknownEncoding(resp)}
 		t.body.refusal = t.attempt.NoteRefusal(sent, resp)

@@ -5,6 +5,7 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/timing"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
@@ -17,12 +18,15 @@ import (
 // responseBody implements budget.Source.
 type responseBody struct {
 	conceal.Reader
-	permit  *permit.Permit
-	refusal *permit.Refusal // nil unless the body gives the reason for an error status
+	permit    *permit.Permit
+	refusal   *permit.Refusal // nil unless the body gives the reason for an error status
+	stopwatch *timing.Stopwatch
 }
 
 func (b *responseBody) Read(p []byte) (int, error) {
+	b.stopwatch.BeginWait()
 	n, err := b.Reader.Read(p)
+	b.stopwatch.EndWait()
 	b.refusal.Add(p[:n])
 	return n, err
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/timing"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -103,6 +104,8 @@ type Client struct {
 	IsForwarded bool
 	// SetRequestID sends the id of an audit record to the client. It is nil unless the client has sent mcp.HeaderWantRequestID.
 	SetRequestID func(id string)
+	// Stopwatch is nil unless the client has sent timing.HeaderWant.
+	Stopwatch *timing.Stopwatch
 	// Admission holds the request's charge, and Slots the places under the caller's limits that a large body has taken. Either may be nil.
 	Admission *budget.Admission
 	Slots     *limit.Slots
@@ -357,6 +360,7 @@ func (r *Request) WithoutMessage() *Request {
 	light.Client.Body = nil
 	light.Client.Admission = nil
 	light.Client.Slots = nil
+	light.Client.Stopwatch = nil
 	light.Tasks = nil
 	light.TakePage = nil
 	light.ForgetVersions()
