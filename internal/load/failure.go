@@ -33,7 +33,7 @@ type StatusError struct {
 }
 
 func (e *StatusError) Error() string {
-	return strings.TrimSpace(fmt.Sprintf("status %d %.200s", e.Status, e.Text))
+	return strings.TrimRight(fmt.Sprintf("status %d: %.200s", e.Status, e.Text), ": \r\n")
 }
 
 // CodeError is a JSON-RPC error, or a failure that the gateway has put into a result.
@@ -42,7 +42,7 @@ type CodeError struct {
 	Text string
 }
 
-func (e *CodeError) Error() string { return fmt.Sprintf("error %d: %.300s", e.Code, e.Text) }
+func (e *CodeError) Error() string { return fmt.Sprintf("error %d: %.1000s", e.Code, e.Text) }
 
 func (e *CodeError) class() string {
 	switch e.Code {

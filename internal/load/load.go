@@ -97,7 +97,7 @@ func (p *Plan) openAll(ctx context.Context) ([]Conn, error) {
 			var err error
 			connections[i], err = p.open(ctx, i)
 			if err != nil {
-				cancel(fmt.Errorf("%s: %w", Classify(err), err)) // keeps only the first error
+				cancel(err) // keeps only the first error
 			}
 		})
 	}
@@ -118,7 +118,7 @@ func (p *Plan) open(ctx context.Context, i int) (Conn, error) {
 	}
 	if err := c.Do(ctx); err != nil {
 		c.Close()
-		return nil, err
+		return nil, fmt.Errorf("%s: %w", Classify(err), err)
 	}
 	return c, nil
 }

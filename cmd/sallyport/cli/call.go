@@ -31,14 +31,7 @@ A VALUE that is valid JSON, such as 10, true or [1,2], is sent as JSON. Any othe
 that looks like JSON, quote it: NAME='"10"'.`,
 		Args: args(1, -1, "the tool as UPSTREAM/TOOL, then its arguments as NAME=VALUE"),
 		RunE: func(c *cobra.Command, given []string) error {
-			if whole == "-" {
-				text, err := readInput(whole, maxArguments, c.InOrStdin())
-				if err != nil {
-					return fmt.Errorf("read the arguments from stdin: %w", err)
-				}
-				whole = cmp.Or(strings.TrimSpace(string(text)), whole) // empty input must not pass for an omitted flag
-			}
-			arguments, err := toolArguments(given[1:], whole)
+			arguments, err := readToolArguments(c, given[1:], whole)
 			if err != nil {
 				return err
 			}
@@ -97,6 +90,18 @@ func toolName(text string) (upstream, tool string, err error) {
 		err = usagef("%q is not a tool name: give UPSTREAM/TOOL, such as accounting/query_ledger", text)
 	}
 	return upstream, tool, err
+}
+
+// readToolArguments is like toolArguments, but reads stdin if --arg-json is "-".
+func readToolArguments(c *cobra.Command, pairs []string, whole string) (jsontext.Value, error) {
+	if whole == "-" {
+		text, err := readInput(whole, maxArguments, c.InOrStdin())
+		if err != nil {
+			return nil, fmt.Errorf("read the arguments from stdin: %w", err)
+		}
+		whole = cmp.Or(strings.TrimSpace(string(text)), whole) // empty input must not pass for an omitted flag
+	}
+	return toolArguments(pairs, whole)
 }
 
 // toolArguments builds a call's arguments object from NAME=VALUE pairs or from the value of --arg-json.

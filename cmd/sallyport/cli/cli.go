@@ -128,7 +128,7 @@ SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR; the default data directory of
 	addTask(root, "grant access", a.access(), a.token(), a.credential(), a.policy(), a.tool(), a.approval())
 	addTask(root, "stop and restore access", a.revoke(), a.suspend(), a.admit(), a.agent())
 	addTask(root, "use tools", a.connect(), a.call(), a.tools(), a.whoami())
-	addTask(root, "run and watch a cluster", a.node(), a.doctor(), a.audit(), a.usageTotals(), a.keys(), a.backup())
+	addTask(root, "run and watch a cluster", a.node(), a.doctor(), a.bench(), a.audit(), a.usageTotals(), a.keys(), a.backup())
 	own := addTask(root, "set up this command line", a.login(), a.logout(), a.profiles(), a.completion(), a.versionCommand())
 	root.SetHelpCommandGroupID(own.ID)
 	root.InitDefaultHelpCmd()

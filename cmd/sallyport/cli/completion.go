@@ -86,6 +86,7 @@ func argumentCompleters() map[string][]completer {
 		"access remove":      {nameOf("upstream")},
 		"admit":              {oneOf("agent", "user", "upstream", "everything"), nameOfGivenKind},
 		"agent admit":        {nameOf("agent")},
+		"bench":              {toolToCall, oneOf()},
 		"call":               {toolToCall, oneOf()},
 		"connect":            {endpointToServe},
 		"create":             {oneOf(kinds...), nameOrAssignment},

@@ -69,6 +69,12 @@ sallyport backup save /mnt/backups --keep 14 --key node.key
 sallyport backup save state.tar.gz --stopped --data-dir /var/lib/sallyport
 sallyport backup save - | ssh backup.example 'cat > state.tar.gz'`,
 
+		"bench": `
+sallyport bench crm/get_customer id=C-1001 --token-file agent.token
+sallyport bench crm/get_customer id=C-1001 --rate 200 --duration 1m
+# As 50 editors do: in sessions, at /mcp
+sallyport bench crm__get_customer id=C-1001 --era legacy -c 50 --clients 50
+sallyport bench crm/get_customer id=C-1001 -n 1000 --protocol h3 -o json`,
 		"call": `
 sallyport call accounting/query_ledger account=travel limit=10
 sallyport call accounting/query_ledger limit=10 --token-file agent.token

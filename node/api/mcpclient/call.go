@@ -71,7 +71,7 @@ func (m Client) CallTool(ctx context.Context, tool string, arguments jsontext.Va
 	if !errors.As(err, &refused) || refused.Code != mcp.CodeHeaderMismatch {
 		return result, err
 	}
-	repeated, listErr := m.toolParams(ctx, tool)
+	repeated, listErr := m.ToolParams(ctx, tool)
 	if listErr != nil {
 		return nil, fmt.Errorf("%w; cannot find out which arguments the tool needs in headers: %w", err, listErr)
 	}
@@ -82,8 +82,8 @@ func (m Client) CallTool(ctx context.Context, tool string, arguments jsontext.Va
 	return m.roundTrip(ctx, "tools/call", params, header)
 }
 
-// toolParams looks up the arguments that a tool requires to be mirrored in headers.
-func (m Client) toolParams(ctx context.Context, tool string) (params []mcp.Param, err error) {
+// ToolParams looks up the arguments that a tool requires to be mirrored in headers.
+func (m Client) ToolParams(ctx context.Context, tool string) (params []mcp.Param, err error) {
 	found := false
 	err = m.eachPage(ctx, func(page toolPage) (more bool, err error) {
 		for _, raw := range page.Tools {
