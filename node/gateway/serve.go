@@ -259,18 +259,18 @@ func (g *Gateway) describeClient(req *pipeline.Request) (err error) {
 	switch {
 	case req.Modern:
 		req.Client.Era = "modern"
-		req.Client.Capabilities = req.Message.Meta.ClientCapabilities
+		req.Client.Capabilities = pipeline.DeclaredCapabilities(req.Message.Meta.ClientCapabilities)
 		// A subrequest from another node names its client's session and era.
 		req.Client.SessionName = req.Header.Get(pipeline.HeaderSession)
 		if req.Header.Get(pipeline.HeaderEra) == "legacy" {
 			req.Client.Era = "legacy"
 		}
 	case req.Session != nil:
-		req.Client.Capabilities = req.Session.Capabilities
+		req.Client.Capabilities = pipeline.NormalizedCapabilities(req.Session.Capabilities)
 		req.Client.Version = req.Session.Version
 	case req.Is("initialize"):
 		params := req.Message.ParamMembers()
-		req.Client.Capabilities = params.Get("capabilities")
+		req.Client.Capabilities = pipeline.DeclaredCapabilities(params.Get("capabilities"))
 	}
 	return nil
 }

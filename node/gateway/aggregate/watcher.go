@@ -73,7 +73,8 @@ func (w *watcher) anyMember(u *raftfsm.Upstream) (*pipeline.Request, error) {
 		req, err := policies.Refresh(s.req.WithoutMessage())
 		isActive := err == nil && !req.Caller.Paused
 		if isActive && !isPersonal(u) && req.VisibleCaller(u) == w.key.visible && policies.MayUse(req, u) {
-			req.Client.SessionName, req.Client.Capabilities = "", jsontext.Value(w.key.capabilities)
+			req.Client.SessionName = ""
+			req.Client.Capabilities = pipeline.NormalizedCapabilities(jsontext.Value(w.key.capabilities))
 			return req, nil
 		}
 	}

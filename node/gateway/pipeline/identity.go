@@ -75,7 +75,7 @@ func (r *Request) Identity(u *raftfsm.Upstream) Identity {
 		Token: r.Caller.Token, ClientSession: r.Client.SessionName,
 		Upstream: UpstreamOf(u), UpstreamIndex: u.ModifyIndex,
 		Account: visible.Account, Bearer: visible.Bearer, Headers: visible.Headers,
-		Capabilities: string(r.Capabilities()), Declared: sha256.Sum256(r.Client.Capabilities),
+		Capabilities: string(r.Capabilities()), Declared: sha256.Sum256(r.Client.Capabilities.text),
 	}
 	if user := r.Caller.User; user != nil {
 		id.CallerIndex = max(id.CallerIndex, user.RevokedIndex)

@@ -3,7 +3,6 @@
 package pipeline
 
 import (
-	"bytes"
 	"context"
 	"io"
 	"net/http"
@@ -92,8 +91,8 @@ type Client struct {
 	RemoteAddr, AuditAddr string
 	// Audience is the path for which the caller's token was checked.
 	Audience string
-	// Capabilities are the MCP capabilities as the client declared them. They are nil if it declared none.
-	Capabilities jsontext.Value
+	// Capabilities come from the client's message, or from its session.
+	Capabilities Capabilities
 	// SessionName names the client's session on this node. It is empty for clients without a session.
 	SessionName string
 	// Version is the MCP revision of the client's session, or empty if it has none.
@@ -278,15 +277,6 @@ func (r *Request) IsConnectTool() bool {
 // UsesGatewaySession reports whether the client's session is kept by the gateway itself instead of by an upstream.
 func (r *Request) UsesGatewaySession() bool { return r.Prefixed || r.Session.IsLocal() }
 
-// Capabilities returns those of the client's capabilities that the gateway passes on to upstreams, normalized so that equal sets compare
-// equal.
-func (r *Request) Capabilities() jsontext.Value { return mcp.ClientCapabilities(r.Client.Capabilities) }
-
-// AcceptsURLElicitation reports whether the client can show its user a link.
-func (r *Request) AcceptsURLElicitation() bool {
-	return mcp.AcceptsRequest(r.Capabilities(), "elicitation/create", jsontext.Value(`{"mode":"url"}`))
-}
-
 // ForwardedHeaders returns the client's values for the headers in an upstream's spec.passHeaders. It is nil if the upstream lists none.
 func (r *Request) ForwardedHeaders(u *raftfsm.Upstream) map[string]string {
 	if len(u.PassHeaders) == 0 {
@@ -366,7 +356,7 @@ func (r *Request) WithoutMessage() *Request {
 	light.ForgetVersions()
 	light.Watch = nil               // only the watcher's own stream outlasts its caller
 	light.Client.SetRequestID = nil // it refers to the response writer, which is allocated together with the original request
-	light.Client.Capabilities = bytes.Clone(r.Client.Capabilities)
+	light.Client.Capabilities = r.Client.Capabilities.clone()
 	light.Operation.URI, light.Operation.Tool = "", ""
 	return &light
 }
@@ -423,7 +413,7 @@ func (r *Request) NewSubrequest(u *raftfsm.Upstream, id jsontext.Value, method s
 		ListedAfter: r.ListedAfter, ChangedAt: r.ChangedAt, SessionAfter: r.SessionAfter,
 	}
 	sub.Client.Admission = nil // the charge stays with the client's own request
-	sub.Client.Capabilities = message.Meta.ClientCapabilities
+	sub.Client.Capabilities = DeclaredCapabilities(message.Meta.ClientCapabilities)
 	return sub, nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strconv"
 	"strings"
 	"time"
 
@@ -88,26 +89,35 @@ func seal[T sealable](s Sealer, id Identity, kind, detail string, value T, bindH
 }
 
 func open[T sealable](s Sealer, id Identity, kind, detail, text string) (value T, err error) {
+	members, err := s.openMembers(id, kind, detail, text)
+	if err == nil && json.Unmarshal(members.JSON(), &value) != nil {
+		err = ErrNotOurs
+	}
+	return value, err
+}
+
+// openMembers decrypts a value, and checks that it was sealed for id.
+func (s Sealer) openMembers(id Identity, kind, detail, text string) (mcp.Object, error) {
 	id = id.Without(sealOmits)
 	if len(text) > maxSealedText {
-		return value, ErrNotOurs
+		return nil, ErrNotOurs
 	}
 	sealed, err := base64.RawURLEncoding.Strict().DecodeString(text)
 	if err != nil {
-		return value, ErrNotOurs
+		return nil, ErrNotOurs
 	}
 	plain, err := s.Keyring.Open(sealed, binding(id, kind, detail))
 	if err != nil {
-		return value, ErrNotOurs
+		return nil, ErrNotOurs
 	}
 	members, err := mcp.ParseObject(plain.Expose())
-	if err != nil || json.Unmarshal(plain.Expose(), &value) != nil {
-		return value, ErrNotOurs
+	if err != nil {
+		return nil, ErrNotOurs
 	}
 	if digest := members.Get(headersMember); digest != nil && string(digest) != string(headersDigest(id)) {
-		return value, ErrOtherHeaders
+		return nil, ErrOtherHeaders
 	}
-	return value, nil
+	return members, nil
 }
 
 // Session is the data that the gateway encrypts into the Mcp-Session-Id that it gives a client.
@@ -125,6 +135,20 @@ type Session struct {
 	Capabilities jsontext.Value `json:"c,omitempty"`
 	// Index is the Raft log index at which the session began. The session is invalid if its caller was revoked at a later index.
 	Index uint64 `json:"i"`
+}
+
+// readSession does the work of json.Unmarshal without parsing the text again, because every request in a session opens its id.
+func readSession(members mcp.Object) (*Session, error) {
+	index, err := strconv.ParseUint(string(members.Get("i")), 10, 64)
+	if err != nil {
+		return nil, err
+	}
+	s := &Session{Capabilities: members.Get("c"), Index: index}
+	s.UpstreamID, _ = members.Text("u")
+	s.Cookies, _ = members.Text("k")
+	s.LocalID, _ = members.Text("b")
+	s.Version, _ = members.Text("v")
+	return s, nil
 }
 
 // IsLocal reports whether the gateway keeps the session. s may be nil.
@@ -148,14 +172,15 @@ func (s Sealer) SealSession(req *Request, view raftfsm.View, session Session) (s
 // OpenSession decrypts a client's session id. It fails if the id was issued to another caller, or predates a revocation of the caller.
 func (s Sealer) OpenSession(req *Request, text string) (*Session, error) {
 	id := req.Identity(req.Upstream)
-	session, err := open[Session](s, id, "session", "", text)
+	members, err := s.openMembers(id, "session", "", text)
 	if err != nil {
 		return nil, err
 	}
-	if session.Index < id.CallerIndex {
+	session, err := readSession(members)
+	if err != nil || session.Index < id.CallerIndex {
 		return nil, ErrNotOurs
 	}
-	return &session, nil
+	return session, nil
 }
 
 // expiring is the content of an encrypted cursor or request state: the original value and when it expires.

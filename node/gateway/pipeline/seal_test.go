@@ -53,7 +53,7 @@ func TestSealedValuesAreBoundToTheirCallerAndUpstream(t *testing.T) {
 		"nothing":             {func(*Request) {}, true},
 		"the token":           {func(r *Request) { r.Caller.Token = "t2" }, true},
 		"the upstream's edit": {func(r *Request) { r.Upstream.ModifyIndex++ }, true},
-		"the capabilities":    {func(r *Request) { r.Client.Capabilities = []byte(`{"roots":{}}`) }, true},
+		"the capabilities":    {func(r *Request) { r.Client.Capabilities = DeclaredCapabilities([]byte(`{"roots":{}}`)) }, true},
 		"the agent":           {func(r *Request) { r.Caller.Agent.Name = "B" }, false},
 		"the user":            {func(r *Request) { r.Caller.User = &raftfsm.User{ID: "corp#1"} }, false},
 		"the upstream":        {func(r *Request) { r.Upstream.Name = "erp" }, false},
@@ -140,6 +140,49 @@ func TestEachIdentityFieldExceptUpstreamIsClearedByExactlyOneFlag(t *testing.T) 
 		}
 		if parts != want {
 			t.Errorf("%d parts clear %s, want %d", parts, field.Name, want)
+		}
+	}
+}
+
+// readSession names each field, so it would drop a new one.
+func TestEveryFieldOfASessionSurvivesSealing(t *testing.T) {
+	s, _ := newSealer(t)
+	want := Session{
+		UpstreamID: `<a\b>`, Cookies: `a="é&"`, LocalID: "local", Version: mcp.LatestLegacy,
+		Capabilities: []byte(`{"roots":{}}`), Index: 1<<63 + 1,
+	}
+	for field, value := range reflect.ValueOf(want).Fields() {
+		if value.IsZero() {
+			t.Errorf("Session.%s is not tested: give it a value here, and read it in readSession", field.Name)
+		}
+	}
+	req := newRequest()
+	id, err := seal(s, req.Identity(req.Upstream), "session", "", want, true)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got, err := s.OpenSession(req, id); err != nil || !reflect.DeepEqual(*got, want) {
+		t.Errorf("OpenSession = %+v, %v, want %+v", got, err, want)
+	}
+}
+
+func TestSessionIDCarriesNormalizedCapabilities(t *testing.T) {
+	s, view := newSealer(t)
+	for declared, want := range map[string]string{
+		``:                          `{}`,
+		`{"experimental":{"x":{}}}`: `{}`,
+		`{"roots":{"listChanged":true}, "elicitation":{"url":{"x":1}}}`: `{"elicitation":{"url":{}},"roots":{}}`,
+	} {
+		req := newRequest()
+		req.Client.Capabilities = DeclaredCapabilities([]byte(declared))
+		id, err1 := s.SealSession(req, view, Session{LocalID: "local"})
+		session, err2 := s.OpenSession(req, id)
+		if err := errors.Join(err1, err2); err != nil {
+			t.Fatal(err)
+		}
+		req.Client.Capabilities = NormalizedCapabilities(session.Capabilities)
+		if got := req.WithoutMessage().Capabilities(); string(got) != want {
+			t.Errorf("a session that declared %q has the capabilities %s, want %s", declared, got, want)
 		}
 	}
 }
