@@ -362,10 +362,13 @@ func (t *roundTrip) Close() error {
 	return err
 }
 
+// drainTimeout limits the wait for the end of a response whose content is no longer needed.
+const drainTimeout = 200 * time.Millisecond
+
 // Discard closes a response's body. It first reads a short remainder, if that arrives quickly, so that the connection can be reused. It
 // waits longer for the body of a refusal, whose text goes into the audit record.
 func Discard(resp *http.Response) {
-	rest, isAtEnd, maxWait := io.Reader(resp.Body), false, 200*time.Millisecond
+	rest, isAtEnd, maxWait := io.Reader(resp.Body), false, drainTimeout
 	if t, ok := resp.Body.(*roundTrip); ok {
 		t.charged.Release()
 		rest, isAtEnd = &t.body, t.readToEnd

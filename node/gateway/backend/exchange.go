@@ -52,6 +52,8 @@ type Exchange struct {
 	questions Questions
 	admission budget.Admission // the call's charge, once the exchange has outlived the client's request
 	finished  atomic.Bool      // the upstream has stopped working on the request
+	// drainTimer closes the permit of a finished exchange, unless the upstream ends its response first. See closePermit.
+	drainTimer atomic.Pointer[time.Timer]
 	// isClaimed is set by run before it sends the request, or by End if that comes first.
 	isClaimed atomic.Bool
 	// hasSignOfRunning is set once the session's GET stream has brought more than log messages, such as progress or a request for input.
@@ -169,6 +171,10 @@ func (x *Exchange) run(out Request) {
 	if err := task.Try(func() { x.sendAndReceive(out) }); err != nil {
 		x.emit(Event{}, err)
 	}
+	<-x.ctx.Done()
+	if timer := x.drainTimer.Load(); timer != nil && timer.Stop() {
+		x.permit.Close()
+	}
 }
 
 func (x *Exchange) sendAndReceive(out Request) {
@@ -208,7 +214,7 @@ func (x *Exchange) send(r result) {
 // fails or ends, and always returns an error.
 func (x *Exchange) receive(out Request) error {
 	s, p := x.Session, &x.permit.Permit
-	resp, err := s.client.Do(x.ctx, p, out)
+	resp, err := s.client.Do(p.Context(), p, out) // not x.ctx: see closePermit
 	if err != nil {
 		return err
 	}
@@ -252,6 +258,9 @@ func (x *Exchange) emitAll(resp *http.Response, delay *time.Duration) (lastID st
 	defer Discard(resp)
 	in, err := NewStream(resp)
 	for err == nil {
+		if x.ctx.Err() != nil {
+			return "", context.Cause(x.ctx)
+		}
 		var e Event
 		if e, err = in.Next(); err != nil {
 			break
@@ -286,8 +295,8 @@ func (x *Exchange) End() {
 	x.Session.router.removeExchange(x)
 	x.Session.Release()
 	x.unbind()
+	x.closePermit()
 	x.cancel(nil)
-	x.permit.Close()
 	x.admission.Release()
 	if !x.isClaimed.Swap(true) {
 		x.permit.Delivery().Retract() // undoes markSent
@@ -296,6 +305,17 @@ func (x *Exchange) End() {
 		params := mcp.Object{{Name: "requestId", Value: x.ID}, {Name: "reason", Value: mcp.Quote("the caller went away")}}
 		cancellation := x.Session.request(nil, methodCancelled, params.JSON())
 		task.Go(func() { x.Session.cleanUp(&x.permit.Permit, cancellation) })
+	}
+}
+
+// closePermit breaks off the request to the upstream. After the reply, it first gives run some time to read the end of the response, for
+// which the client does not wait. Servers end an event stream in a separate write, and breaking off before that would close an HTTP/1.1
+// connection, so that the next call needs a new TLS handshake.
+func (x *Exchange) closePermit() {
+	if x.finished.Load() {
+		x.drainTimer.Store(task.AfterFunc(drainTimeout, x.permit.Close))
+	} else {
+		x.permit.Close()
 	}
 }
 
