@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -23,6 +24,9 @@ const (
 
 // maxCPURatio is the goal for a call: it is no dearer than in the last release, within the precision of the comparison.
 const maxCPURatio = 1.03
+
+// maxSessionCPURatio is the goal for a small call in a session at /mcp, while the last release is 0.6.0.
+const maxSessionCPURatio = 0.90
 
 var errNoCPUTime = errors.New("the nodes' CPU time cannot be read: run the comparison on Linux")
 
@@ -49,22 +53,29 @@ func (s *suite) compareWithEarlier(ctx context.Context, calls scenario, current,
 			s.problems = append(s.problems, fmt.Errorf("compare %s, %s with %s: %w", calls.name, current[i].name, s.earlier, err))
 			continue
 		}
-		if s.comparison == nil {
-			s.comparison = &report.Table{Title: "CPU per call, relative to " + s.earlier}
-			s.comparison.Columns = []string{"CALL", "WAY", "RATIO", "STANDARD ERROR"}
-			s.Tables = append(s.Tables, s.comparison)
-		}
-		mean, standardError := meanAndError(ratios)
-		row := []string{calls.name, current[i].name, fmt.Sprintf("%.3fx", mean), fmt.Sprintf("%.3f", standardError)}
-		if len(ratios) == 1 {
-			row[len(row)-1] = "-"
-		}
-		s.comparison.Rows = append(s.comparison.Rows, row)
-		s.goal(fmt.Sprintf("%s, %s: CPU relative to %s", calls.name, current[i].name, s.earlier), "%.3fx", mean, maxCPURatio, false)
-		if mean-1 < 3*standardError {
-			s.explainMiss("the difference is below three standard errors, so repeat the run")
-		}
+		s.reportComparison(calls, current[i].name, ratios)
 	}
+}
+
+// reportComparison adds the rounds' ratios to the table of the comparison, and judges their mean.
+func (s *suite) reportComparison(calls scenario, way string, ratios []float64) {
+	if s.comparison == nil {
+		s.comparison = &report.Table{Title: "CPU per call, relative to " + s.earlier}
+		s.comparison.Columns = []string{"CALL", "ERA", "WAY", "RATIO", "STANDARD ERROR"}
+		s.Tables = append(s.Tables, s.comparison)
+	}
+	mean, standardError := meanAndError(ratios)
+	limit := cmp.Or(calls.cpuGoal, maxCPURatio)
+	s.goal(fmt.Sprintf("%s, %s: CPU relative to %s", calls.name, way, s.earlier), "%.3fx", mean, limit, false)
+	if mean-min(limit, 1) < 3*standardError {
+		s.explainMiss("the difference is below three standard errors, so repeat the run")
+	}
+	errorText := "-"
+	if len(ratios) > 1 {
+		errorText = fmt.Sprintf("%.3f", standardError)
+		s.Goals[len(s.Goals)-1].Figure += " ± " + errorText
+	}
+	s.comparison.Rows = append(s.comparison.Rows, []string{calls.name, calls.era(), way, fmt.Sprintf("%.3fx", mean), errorText})
 }
 
 // cpuRatios gives two servers the same calls, and returns the first one's CPU time relative to the second one's for each round.

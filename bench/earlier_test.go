@@ -47,8 +47,8 @@ func TestCPUComparisonSendsTheSameCallsToBothBuilds_Long(t *testing.T) {
 		isMet   bool
 		err     error
 	}{
-		"a cheaper program":        {earlier: meteredServer(t, 100, math.MaxInt64), rows: "[[list mcp 1.100x 0.000]]"},
-		"an equal program":         {earlier: meteredServer(t, 110, math.MaxInt64), rows: "[[list mcp 1.000x 0.000]]", isMet: true},
+		"a cheaper program":        {earlier: meteredServer(t, 100, math.MaxInt64), rows: "[[list modern mcp 1.100x 0.000]]"},
+		"an equal program":         {earlier: meteredServer(t, 110, math.MaxInt64), rows: "[[list modern mcp 1.000x 0.000]]", isMet: true},
 		"a program that fails":     {earlier: meteredServer(t, 100, 10), err: errFailures},
 		"a system without a meter": {earlier: meteredServer(t, 0, math.MaxInt64), err: errNoCPUTime},
 	} {

@@ -30,6 +30,7 @@ type workload struct {
 	bytes          int
 	framing        peer.Framing
 	transport      peer.Transport
+	isLegacy       bool // the client and the upstream have sessions
 	// goals lists the ways to measure, each with its goal for CPU per call relative to the reverse proxy, or with 0 if it has none.
 	goals map[string]float64
 }
@@ -40,7 +41,7 @@ const medium, large = 20_000, 200_000
 func workloads() []workload { return slices.Concat(userWorkloads(), agentWorkloads()) }
 
 // userWorkloads are the calls of an employee's editor to an upstream with TLS, which answers with an event as the official SDKs do.
-// The client and the upstream use the same version of HTTP.
+// The client and the upstream use the same version of HTTP, and the same era of MCP.
 func userWorkloads() (all []workload) {
 	plain, redacted := map[string]float64{"user": 0}, map[string]float64{"user": 0, "user-classes": 0}
 	for _, size := range []workload{
@@ -49,13 +50,19 @@ func userWorkloads() (all []workload) {
 		{name: "200kB", shape: corpus.Records, bytes: large, goals: redacted},
 	} {
 		size.framing = peer.AsEvent
-		all = append(all, size.withTLS("h2", peer.TLS), size.withTLS("h1", peer.TLSHTTP1))
+		legacy, modern := size, size
+		legacy.name += "-session"
+		legacy.isLegacy = true
+		modern.name += "-tls"
+		for _, w := range []workload{legacy, modern} {
+			all = append(all, w.withTLS("h2", peer.TLS), w.withTLS("h1", peer.TLSHTTP1))
+		}
 	}
 	return all
 }
 
 func (w workload) withTLS(protocol string, transport peer.Transport) workload {
-	w.name += "-tls-" + protocol
+	w.name += "-" + protocol
 	w.protocol, w.transport = protocol, transport
 	return w
 }
@@ -97,14 +104,30 @@ func (w workload) description() string {
 
 // scenario returns the workload's load. If length is zero, small calls get two seconds, since their goals are the closest, and others one.
 func (w workload) scenario(length time.Duration) scenario {
-	if w.shape == "" {
-		arguments := fmt.Sprintf(`{"text":%q,"framing":%q}`, strings.Repeat("y", 64), w.framing)
-		request := load.Request{Method: "tools/call", Tool: "echo", Arguments: arguments}
-		return scenario{name: w.name, request: request, connections: 16, workers: 64, length: cmp.Or(length, 2*time.Second)}
+	request := load.Request{Method: "tools/call", Legacy: w.isLegacy}
+	if w.isLegacy {
+		request.Capabilities = load.EditorCapabilities
 	}
-	arguments := fmt.Sprintf(`{"shape":%q,"bytes":%d,"framing":%q}`, w.shape, w.bytes, w.framing)
-	request := load.Request{Method: "tools/call", Tool: "result", Arguments: arguments, Bytes: w.bytes / 2}
-	return scenario{name: w.name, request: request, connections: 4, workers: 16, length: cmp.Or(length, time.Second)}
+	if w.shape != "" {
+		request.Tool = "result"
+		request.Arguments = fmt.Sprintf(`{"shape":%q,"bytes":%d,"framing":%q}`, w.shape, w.bytes, w.framing)
+		request.Bytes = w.bytes / 2
+		return scenario{name: w.name, request: request, connections: 4, workers: 16, length: cmp.Or(length, time.Second)}
+	}
+	request.Tool = "echo"
+	request.Arguments = fmt.Sprintf(`{"text":%q,"framing":%q}`, strings.Repeat("y", 64), w.framing)
+	small := scenario{name: w.name, request: request, connections: 16, workers: 64, length: cmp.Or(length, 2*time.Second)}
+	if w.isLegacy {
+		small.cpuGoal = maxSessionCPURatio
+	}
+	return small
+}
+
+func (w workload) startUpstream() (*peer.Server, error) {
+	if w.isLegacy {
+		return peer.LegacyUpstream(w.transport)
+	}
+	return peer.Upstream(w.transport)
 }
 
 // choiceFlag defines a flag that narrows a list to the elements that it names. If describe is not nil, a part of the elements' descriptions
@@ -157,7 +180,7 @@ func benchResults(ctx context.Context, args []string, out io.Writer) error {
 
 // results compares each way with the reverse proxy. If profileDir is set, it writes the node's profiles there.
 func (s *suite) results(ctx context.Context, all []workload, ways []resultWay, profileDir string) error {
-	table := &report.Table{Title: "CPU per call, relative to the reverse proxy", Columns: []string{"CALL", "PROXY"}}
+	table := &report.Table{Title: "CPU per call, relative to the reverse proxy", Columns: []string{"CALL", "ERA", "PROXY"}}
 	for _, way := range ways {
 		table.Columns = append(table.Columns, strings.ToUpper(way.name))
 	}
@@ -174,7 +197,7 @@ func (s *suite) results(ctx context.Context, all []workload, ways []resultWay, p
 		if err := s.measureWorkload(ctx, w, listed, profileDir); err != nil {
 			return err
 		}
-		row := []string{w.name, fmt.Sprintf("%.0f us", s.Median(w.name, reverseProxy, report.CPU))}
+		row := []string{w.name, w.scenario(s.length).era(), fmt.Sprintf("%.0f us", s.Median(w.name, reverseProxy, report.CPU))}
 		for _, way := range ways {
 			if ratio := s.Ratio(w.name, way.name, reverseProxy, report.CPU); ratio > 0 {
 				row = append(row, fmt.Sprintf(times, ratio))
@@ -188,7 +211,7 @@ func (s *suite) results(ctx context.Context, all []workload, ways []resultWay, p
 }
 
 func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWay, profileDir string) (err error) {
-	upstream, err := peer.Upstream(w.transport)
+	upstream, err := w.startUpstream()
 	if err != nil {
 		return err
 	}

@@ -213,12 +213,12 @@ func procNumber(path, label string) (number int, ok bool) {
 // Serve is the main function of a child process. It runs the server that args[0] names until in is closed.
 func Serve(ctx context.Context, args []string, in io.Reader, out io.Writer) error {
 	if len(args) == 0 {
-		return errors.New("serve needs a role: upstream, office, reverse or raw")
+		return errors.New("serve needs a role: upstream, legacy-upstream, office, reverse or raw")
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	role, ok := map[string]func(context.Context, []string) (hello, error){
-		"upstream": serveUpstream, "office": serveOffice, "reverse": serveReverse, "raw": serveRaw,
+		"upstream": serveUpstream, "legacy-upstream": serveLegacyUpstream, "office": serveOffice, "reverse": serveReverse, "raw": serveRaw,
 	}[args[0]]
 	if !ok {
 		return fmt.Errorf("there is no role %q", args[0])

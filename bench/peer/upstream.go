@@ -46,12 +46,17 @@ const (
 )
 
 func serveUpstream(_ context.Context, args []string) (hello, error) {
+	return listenAsUpstream(new(upstream), args)
+}
+
+// listenAsUpstream serves h over the Transport that args name.
+func listenAsUpstream(h http.Handler, args []string) (hello, error) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		return hello{}, err
 	}
 	server := &http.Server{
-		Handler: new(upstream), ReadHeaderTimeout: time.Minute, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelInfo),
+		Handler: h, ReadHeaderTimeout: time.Minute, ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelInfo),
 	}
 	if len(args) == 0 || Transport(args[0]) == Plain {
 		go func() { _ = server.Serve(ln) }() // runs until the process exits
@@ -67,6 +72,8 @@ func serveUpstream(_ context.Context, args []string) (hello, error) {
 	go func() { _ = server.ServeTLS(ln, "", "") }() // runs until the process exits
 	return hello{URL: "https://" + ln.Addr().String() + "/mcp", CA: ca.CertPEM()}, nil
 }
+
+const initializeResult = `{"protocolVersion":"2025-11-25","capabilities":{"tools":{}},"serverInfo":{"name":"bench","version":"1"}}`
 
 // listedTools is the length of the upstream's list.
 const listedTools = 51
@@ -148,8 +155,8 @@ func (u *upstream) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		result = `{"resultType":"complete","supportedVersions":["2026-07-28"],"capabilities":{"tools":{}},"ttlMs":60000,"cacheScope":"public"}`
 	case `"initialize"`:
 		h.Set("Mcp-Session-Id", "bench")
-		result = `{"protocolVersion":"2025-11-25","capabilities":{"tools":{}},"serverInfo":{"name":"bench","version":"1"}}`
-	case `"notifications/initialized"`:
+		result = initializeResult
+	case `"notifications/initialized"`, `"notifications/cancelled"`, `"notifications/roots/list_changed"`:
 		w.WriteHeader(http.StatusAccepted)
 		return
 	case `"tools/list"`:

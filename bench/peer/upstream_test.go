@@ -43,3 +43,26 @@ func TestBenchmarkUpstreamUsesTheRequestedHTTPFraming(t *testing.T) {
 		}
 	}
 }
+
+// If the server answered server/discover, a node would call it without a session, and the benchmark would measure the wrong era.
+func TestLegacyUpstreamServesOnlySessions(t *testing.T) {
+	var session string
+	for _, step := range []struct {
+		method string
+		status int
+	}{
+		{"server/discover", http.StatusBadRequest},
+		{"tools/call", http.StatusBadRequest},
+		{"initialize", http.StatusOK},
+		{"tools/call", http.StatusOK},
+	} {
+		r := httptest.NewRequest(http.MethodPost, "/mcp", strings.NewReader(`{"jsonrpc":"2.0","id":1,"method":"`+step.method+`"}`))
+		r.Header.Set("Mcp-Session-Id", session)
+		w := httptest.NewRecorder()
+		new(legacyUpstream).ServeHTTP(w, r)
+		if w.Code != step.status {
+			t.Errorf("%s in the session %q: got status %d, want %d", step.method, session, w.Code, step.status)
+		}
+		session = w.Header().Get("Mcp-Session-Id")
+	}
+}
