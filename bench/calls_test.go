@@ -57,6 +57,8 @@ func TestBenchmarkCommandsRefuseInvalidFlags(t *testing.T) {
 		{"results -only prose -rounds 0", "-rounds"},
 		{"lossy -length 5s -rounds 0", "-rounds"},
 		{"links -only upload", "is not one of"},
+		{"regions -round-trip 2s", "between 10ms and 1s"},
+		{"regions -kills 0", "at least 1"},
 		{"streams x", "is not a flag"},
 		{"population -editors 0", "at least 1"},
 		{"population -upstreams 3", "-accounts"},

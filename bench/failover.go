@@ -3,6 +3,7 @@ package main
 import (
 	"cmp"
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"io"
@@ -220,14 +221,17 @@ func (b *bench) killLeader(ctx context.Context, o callOptions, t *trio) (time.Du
 	}
 }
 
+// newAgent returns an agent with an unused name, so that storing it needs a commit.
+func newAgent() *manifest.Agent {
+	return &manifest.Agent{Envelope: envelope(manifest.KindAgent, "Agent"+rand.Text())}
+}
+
 // writeAtEach retries a write at each node until all have succeeded.
 func writeAtEach(ctx context.Context, nodes []*peer.Gateway) error {
 	var writing errgroup.Group
-	for i, n := range nodes {
+	for _, n := range nodes {
 		writing.Go(func() error {
-			a := &manifest.Agent{Envelope: manifest.Envelope{
-				APIVersion: manifest.APIVersion, Kind: manifest.KindAgent, Metadata: manifest.Metadata{Name: fmt.Sprint("After", i)},
-			}}
+			a := newAgent()
 			for {
 				_, err := n.Admin.Put(ctx, a, client.PutOptions{})
 				if err == nil || ctx.Err() != nil {

@@ -27,7 +27,7 @@ func main() {
 
 const usage = `usage: sallyport-bench [SCENARIO] [flags]
 
-  suite      a short run of all but population, editors, churn, busy, edges, tools, refresh and restore, compared with the goals (default)
+  suite      a short run of all but population, editors, churn, busy, regions, edges, tools, refresh and restore, with goals (default)
   calls      requests to a gateway: its own, or any URL
   compare    the same load on several gateways in turn
   results    CPU per call for results of 400 bytes to 200 kB, also redacted, compared with other proxies
@@ -37,6 +37,7 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   churn      editors that come and go, refreshes and edits for hours, watching the heaps of three nodes
   busy       bursts of handshakes, results, lists and starting editors at the leader of three small nodes
   links      results and uploads over a slow link that loses packets, compared with a reverse proxy
+  regions    round trips of each operation at a distant edge, and the time until writes resume with each preset
   streams    memory per open stream, and with results of 100 MiB
   cluster    commits, revocations and elections by the size of a cluster
   edges      the leader's CPU use with 50, 200 and 1,000 edges
@@ -63,6 +64,7 @@ func run(ctx context.Context, args []string) error {
 		"results":    benchResults,
 		"links":      benchLinks,
 		"lossy":      benchLinks, // an alias of "links"
+		"regions":    benchRegions,
 		"streams":    benchStreams,
 		"company":    benchCompany,
 		"population": benchPopulation,

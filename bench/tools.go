@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/corpus"
+	"github.com/sallyport-gateway/sallyport/bench/editor"
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -160,7 +161,7 @@ func (c *toolClient) ask(ctx context.Context, query, method string, params mcp.O
 	defer resp.Body.Close()
 	var answer struct{ Result, Error json.RawMessage }
 	if err := json.NewDecoder(resp.Body).Decode(&answer); err != nil || answer.Result == nil {
-		return errors.Join(err, fmt.Errorf("%s: status %s %s", method, resp.Status, answer.Error))
+		return errors.Join(err, fmt.Errorf("%s: %w %s", method, editor.StatusError(resp.StatusCode), answer.Error))
 	}
 	return json.Unmarshal(answer.Result, result)
 }

@@ -28,8 +28,12 @@ func IsIsolated() bool { return os.Getenv(isolatedVariable) != "" }
 // Link delays packets and drops some at random. It does not limit bandwidth or reorder.
 type Link struct {
 	device      *os.File
+	delay       atomic.Int64 // a time.Duration
 	lossPercent atomic.Int32
 }
+
+// SetDelay sets the delay in each direction.
+func (l *Link) SetDelay(delay time.Duration) { l.delay.Store(int64(delay)) }
 
 // SetLoss sets the share of packets that is dropped in each direction.
 func (l *Link) SetLoss(percent int) { l.lossPercent.Store(int32(percent)) }
@@ -43,7 +47,7 @@ func (*Link) SetCongestionControl(name string) error {
 func (l *Link) Close() error { return l.device.Close() }
 
 // reflect sends each packet back after the delay, or drops it, until the device is closed.
-func (l *Link) reflect(delay time.Duration) {
+func (l *Link) reflect() {
 	type packet struct {
 		data []byte
 		due  time.Time
@@ -69,6 +73,6 @@ func (l *Link) reflect(delay time.Duration) {
 		from := [4]byte(data[source:])
 		copy(data[source:destination], data[destination:])
 		copy(data[destination:], from[:])
-		inFlight <- packet{data[:n], time.Now().Add(delay)}
+		inFlight <- packet{data[:n], time.Now().Add(time.Duration(l.delay.Load()))}
 	}
 }

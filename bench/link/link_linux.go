@@ -50,7 +50,8 @@ func Open(delay time.Duration) (*Link, error) {
 		return nil, errors.Join(fmt.Errorf("configure the TUN device: %w", err), unix.Close(tun))
 	}
 	l := &Link{device: os.NewFile(uintptr(tun), "tun")}
-	go l.reflect(delay)
+	l.SetDelay(delay)
+	go l.reflect()
 	return l, nil
 }
 

@@ -1,6 +1,7 @@
 package peer
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -44,6 +45,9 @@ func StartGateway(ctx context.Context, program string, upstream *Server, more ..
 type Options struct {
 	// OnAllAddresses makes the node listen on all addresses instead of only on loopback. Use it only inside a network namespace.
 	OnAllAddresses bool
+	// PeerHost is the address at which the node and those that join it reach each other, instead of loopback. They listen for peers on all
+	// addresses, so use it only inside a network namespace.
+	PeerHost string
 	// CountsAllocations samples allocations every 32 KiB, because the default of 512 KiB misses too many. It adds 4% to a call's CPU.
 	CountsAllocations bool
 	// Flags are passed to the node at each start, and to the nodes that join it.
@@ -88,15 +92,16 @@ func StartEmptyGateway(ctx context.Context, o Options, program string) (*Gateway
 	return g, nil
 }
 
-// Join starts another node and joins it to g's cluster.
-func (g *Gateway) Join(ctx context.Context, name string, role raftfsm.NodeRole) (*Gateway, error) {
+// Join starts another node and joins it to g's cluster. It gets g's flags, and the given ones.
+func (g *Gateway) Join(ctx context.Context, name string, role raftfsm.NodeRole, flags ...string) (*Gateway, error) {
 	issued, err := g.Admin.CreateJoinToken(ctx, wire.JoinTokenRequest{Role: string(role)})
 	if err != nil {
 		return nil, err
 	}
 	inherited := g.options
 	inherited.OnAllAddresses = false
-	n, err := startNode(inherited, g.program, name, "join", "--token", issued.Text, g.node.Cluster)
+	inherited.Flags = slices.Concat(inherited.Flags, flags)
+	n, err := startNode(inherited, g.program, name, "join", "--token", issued.Text, withHost(g.node.Cluster, inherited.PeerHost))
 	if err != nil {
 		return nil, err
 	}
@@ -126,7 +131,7 @@ func startNode(o Options, program, name, verb string, args ...string) (*Gateway,
 	g.options = o
 	g.patience, g.logDir = o.Patience, o.LogDir
 	if o.OnAllAddresses {
-		args = append(args, "--listen", strings.Replace(node.Public, "127.0.0.1", "0.0.0.0", 1))
+		args = append(args, "--listen", withHost(node.Public, allAddresses))
 	}
 	if o.CountsAllocations {
 		g.env = []string{"GODEBUG=memprofilerate=32768"}
@@ -143,7 +148,20 @@ func startNode(o Options, program, name, verb string, args ...string) (*Gateway,
 	return g, nil
 }
 
+const loopback, allAddresses = "127.0.0.1", "0.0.0.0"
+
+// withHost replaces the host of a loopback address, unless host is empty.
+func withHost(address, host string) string {
+	return strings.Replace(address, loopback, cmp.Or(host, loopback), 1)
+}
+
 func (g *Gateway) launch(verb string, args ...string) error {
+	if host := g.options.PeerHost; host != "" {
+		args = append(args,
+			"--cluster-listen", withHost(g.node.Cluster, allAddresses), "--cluster-advertise", withHost(g.node.Cluster, host),
+			"--gossip-listen", withHost(g.node.Gossip, allAddresses), "--gossip-advertise", withHost(g.node.Gossip, host),
+		)
+	}
 	level := "error"
 	if g.logDir != "" {
 		level = "info"
