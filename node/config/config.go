@@ -245,7 +245,7 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	flags.StringVar(&d.Preset, "preset", d.Preset, "timing preset, the same on all nodes: one-region or many-regions")
 	timetext.DurationFlag(
 		flags, &d.MaxStaleness, "max-staleness", d.MaxStaleness,
-		"how old the node's state may be before it refuses to serve (default: 10s in one region, 30s in many)",
+		"how old the node's state may be before it refuses to serve (default: 10s, or 30s with --preset many-regions)",
 	)
 	flags.StringVar(
 		&d.OTLPEndpoint, "otlp-endpoint", d.OTLPEndpoint,
