@@ -103,13 +103,14 @@ var allowed = map[string][]string{
 	"node/acme":            belowParts,
 	"node/chat":            belowParts,
 	"node/clientassertion": base,
+	"node/regional":        belowParts,
 
 	"node/audit":      belowParts,
 	"node/authserver": with(belowParts, "node/keys/signing"),
 	"node/identity":   with(belowParts, "node/clientassertion"),
 	"node/policy":     belowParts,
 	"node/telemetry":  belowParts,
-	"node/upstream":   with(belowParts, "node/clientassertion"),
+	"node/upstream":   with(belowParts, "node/clientassertion", "node/regional"),
 
 	"node/approval":  with(belowParts, "node/identity", "node/audit", "node/policy", "node/chat"),
 	"node/assertion": with(belowParts, "node/identity", "node/policy/toolset", "node/keys/signing"),
@@ -120,13 +121,14 @@ var allowed = map[string][]string{
 		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval"),
 
 	"node/gateway": with(partsAndBelow, "node/access", "node/approval", "node/assertion", "node/dailycap", "node/presented"),
-	"node/api":     with(partsAndBelow, "node/access", "node/approval", "node/chat", "node/dailycap", "node/keys/signing", "node/keys/vault"),
+	"node/api": with(partsAndBelow,
+		"node/access", "node/approval", "node/chat", "node/dailycap", "node/keys/signing", "node/keys/vault", "node/regional"),
 	"node/forward": with(belowParts, "node/api", "node/authserver", "node/web/userpages", "node/identity/scim"),
 	// The admin console may not import cluster or raftfsm, because it must read and change the state only through the admin API.
 	"node/web/adminconsole": with(leaves, "node/api", "crypto"),
 	"node/server": with(partsAndBelow,
 		"node/access", "node/acme", "node/api", "node/approval", "node/assertion", "node/chat", "node/dailycap", "node/forward", "node/gateway",
-		"node/keys/nodekey", "node/keys/vault", "node/presented", "node/web/adminconsole"),
+		"node/keys/nodekey", "node/keys/vault", "node/presented", "node/regional", "node/web/adminconsole"),
 
 	"cmd/sallyport/host": with(leaves, "crypto", "transport", "internal/durable"),
 	"cmd/sallyport/demo": with(belowCommands, "internal/freeport"),

@@ -82,17 +82,11 @@ func NewCache(state keyrings.Source, ask func(context.Context, Request) (Respons
 // returned unchecked.
 func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, call Call) (*Token, error) {
 	view := c.state.Read()
-	key := cacheKey{
-		issuer: view.AssertionIssuer(), upstream: call.Upstream, agent: caller.Agent.Name, user: caller.UserID(), audience: to.Audience,
-		agentCreated: creationOf(caller.Agent), details: detailsOf(caller, to.Claims),
-	}
-	if key.issuer == "" {
+	if view.AssertionIssuer() == "" {
 		return nil, ErrNoIssuer
 	}
+	e := c.entryFor(view, to, caller, call)
 	now := time.Now()
-	e := c.entries.GetOrPut(key, func() *entry {
-		return &entry{audience: to.Audience, asking: make(chan struct{}, 1), call: call, callExpires: caller.Expires, used: now}
-	})
 	var token *Token
 	var wasActive bool
 	task.Locked(&e.mu, func() {
@@ -113,6 +107,16 @@ func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, c
 		return token, nil
 	}
 	return nil, err
+}
+
+func (c *Cache) entryFor(view raftfsm.View, to Recipient, caller identity.Caller, call Call) *entry {
+	key := cacheKey{
+		issuer: view.AssertionIssuer(), upstream: call.Upstream, agent: caller.Agent.Name, user: caller.UserID(), audience: to.Audience,
+		agentCreated: creationOf(caller.Agent), details: detailsOf(caller, to.Claims),
+	}
+	return c.entries.GetOrPut(key, func() *entry {
+		return &entry{audience: to.Audience, asking: make(chan struct{}, 1), call: call, callExpires: caller.Expires, used: time.Now()}
+	})
 }
 
 func hasExpired(expires, now time.Time) bool { return !expires.IsZero() && !now.Before(expires) }
@@ -166,6 +170,13 @@ func (c *Cache) renew(ctx context.Context, e *entry) (*Token, error) {
 		}
 		return old, err
 	}
+	e.setToken(resp, expires)
+	return e.token, nil
+}
+
+// setToken replaces the entry's assertion. The caller holds e.mu.
+func (e *entry) setToken(resp Response, expires time.Time) {
+	old := e.token
 	e.token = &Token{JWT: crypto.SecretString(resp.JWT), Key: fmt.Sprintf("%p", e), expires: expires}
 	if signed, err := jose.ParseSignedCompact(resp.JWT, []jose.SignatureAlgorithm{jose.ES256}); err == nil {
 		e.token.signingKey = signed.Signatures[0].Protected.KeyID
@@ -173,7 +184,6 @@ func (c *Cache) renew(ctx context.Context, e *entry) (*Token, error) {
 	if old != nil {
 		e.token.Previous = old.JWT
 	}
-	return e.token, nil
 }
 
 // Run renews the assertions of active callers ahead of their expiry, and drops expired ones, until ctx ends.

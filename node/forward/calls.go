@@ -36,13 +36,19 @@ func (p *Peers) NodesFor(u *raftfsm.Upstream) ([]string, error) {
 	if len(u.Regions) == 0 || slices.Contains(u.Regions, p.cluster.Region()) {
 		return nil, nil
 	}
+	candidates, err := p.LiveMembers(u)
+	return p.rank(candidates), err
+}
+
+// LiveMembers returns the other live nodes in the regions that an upstream names, and fails if there are none.
+func (p *Peers) LiveMembers(u *raftfsm.Upstream) ([]cluster.Member, error) {
 	candidates := slices.DeleteFunc(p.cluster.Members(), func(m cluster.Member) bool {
 		return m.Record.ID == p.node || !isAlive(m) || !slices.Contains(u.Regions, m.Record.Region)
 	})
 	if len(candidates) == 0 {
 		return nil, fmt.Errorf("upstream %s may be used in %s only, and no node there is alive", u.Name, strings.Join(u.Regions, ", "))
 	}
-	return p.rank(candidates), nil
+	return candidates, nil
 }
 
 // rank returns the ids of the nearest members of each region, the nearest first.

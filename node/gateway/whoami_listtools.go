@@ -120,7 +120,8 @@ func (g *Gateway) reachOfToken(r *http.Request, path string) pipeline.Scope {
 }
 
 // ListTools lists all tools of an upstream for an administrator, who needs them in order to write the first policy.
-// The request uses the credential that all callers share, and is audited under the admin token's id.
+// The request uses the credential that all callers share, and is audited under the admin token's id. It fails on a node outside the
+// upstream's regions.
 func (g *Gateway) ListTools(ctx context.Context, name, adminTokenID string) ([]mcp.Object, error) {
 	u, ok := g.cfg.State.Read().Upstream(name)
 	if !ok {

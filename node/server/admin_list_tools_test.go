@@ -1,7 +1,6 @@
 package server
 
 import (
-	"context"
 	"encoding/json"
 	"net/http"
 	"net/http/httptest"
@@ -35,7 +34,7 @@ func TestAdministratorNeedsNoPolicyToListAnUpstreamsTools(t *testing.T) {
 	}
 	for name, eras := range map[string]string{"modern": onlyModernEra, "legacy": onlyLegacyEra} {
 		f.putStaticUpstream(name, newScriptedUpstream(t, eras, list).URL, "X-Key", "canary")
-		tools, err := listTools(f.gateway, func(context.Context, string) {})(t.Context(), name, "ad-1")
+		tools, err := f.tools.list(t.Context(), name, "ad-1")
 		if err != nil || len(tools) != 2 || !tools[0].ReadOnly || tools[0].Description != "Reads.\nAlways." || !tools[1].Destructive {
 			t.Errorf("%s: got the tools %+v (error %v), want a read-only and a destructive one", name, tools, err)
 		}
@@ -47,7 +46,7 @@ func TestAdministratorNeedsNoPolicyToListAnUpstreamsTools(t *testing.T) {
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "away", URL: unreachableURL, Grant: raftfsm.GrantNone}})
 	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "theirs", URL: unreachableURL, Grant: raftfsm.GrantAuthorizationCode}})
 	for name, want := range map[string]string{"away": "connection refused", "theirs": "user"} {
-		if _, err := listTools(f.gateway, func(context.Context, string) {})(t.Context(), name, "ad-1"); err == nil ||
+		if _, err := f.tools.list(t.Context(), name, "ad-1"); err == nil ||
 			!strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", name, err, want)
 		}

@@ -24,6 +24,9 @@ POST /callers/latest               voters        64
 POST /join                         voters       128
 POST /probe                        voters         1
 POST /revocations/heard            voters         1
+POST /upstreams/metadata           voters       256
+POST /upstreams/preview            voters       256
+POST /upstreams/tools              voters       256
 /mcp                               members     8192  unlimited
 /mcp/sets/{set}                    members     8192  unlimited
 /mcp/sets/{set}/{$}                members     8192  unlimited

@@ -112,6 +112,7 @@ type Node struct {
 	auth           *identity.Authenticator
 	gateway        *gateway.Gateway
 	pages          pages
+	tools          *toolLister
 	adminAPI       *forward.Admin
 	jobs           map[string]func(context.Context) // run by runJobs; each must call health.ReportJob
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/rand"
 	"crypto/x509"
-	"errors"
 	"fmt"
 	"net/http"
 	"os"
@@ -12,11 +11,9 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
-	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -31,7 +28,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
-	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/toolreport"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	issuers "github.com/sallyport-gateway/sallyport/node/identity/issuer"
@@ -41,6 +37,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
+	"github.com/sallyport-gateway/sallyport/node/regional"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
 	"github.com/sallyport-gateway/sallyport/node/server/clusterapi"
 	"github.com/sallyport-gateway/sallyport/node/server/useraccess"
@@ -62,6 +59,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	keys := c.Keys()
 	sessionKeys := keys.Named(raftfsm.KeyringSession)
 	peers := forward.NewPeers(id, c, log)
+	regions := &regional.Router{Cluster: c, LiveMembers: peers.LiveMembers}
 
 	// Audit and revocation.
 	n.audit, err = audit.Open(audit.Config{
@@ -98,7 +96,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Store: c, Keys: keys, Leader: upstream.LeaderOf(c), Pool: n.pool, Node: id, Process: rand.Text(), Outbox: n.outbox,
 		MayUse: permitSecretUse(c, n.audit), AtStep: refreshHook(id, c), Version: n.version, Logger: log, Assert: n.assertionKeys.AssertUpstream,
 		OnSignInRefresh: func(p *raftfsm.IdentityProvider, err error) { signIn.ReportClient(p, err) },
-		RecordSharing:   useraccess.ConnectionRecorder(n.audit),
+		RecordSharing:   useraccess.ConnectionRecorder(n.audit), Regions: regions,
 	})
 	n.upstreamHealth = upstream.NewHealth(n.creds)
 	n.providerHealth = issuers.NewHealth(c.Read, permitSecretUse(c, n.audit))
@@ -196,6 +194,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, n.metrics, log, n.inTurn)
 	n.health.Watch(func() []health.Condition { return scim.Conditions(c.Read(), time.Now()) })
 	secrets := vault.New(os.Getenv)
+	n.tools = newToolLister(regions, n.gateway, tools, assertions)
 	admin := api.Config{
 		Store: c, Control: keys.Named(raftfsm.KeyringControl), Data: keys, Session: sessionKeys, Policies: policies,
 		Audit: records, Denials: denials, Monitor: n.monitor, Rewrap: n.key.Rewrap, Confirmations: confirmations,
@@ -203,7 +202,8 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Discover:  n.creds.Preview,
 		Usage:     usage.Share(c, totals),
 		NodeFiles: n.bundleFiles, Refresher: n.creds, ParseAccessToken: authServer.Parse,
-		Cluster: n.clusterAPI, ListTools: listTools(n.gateway, tools.Await), Log: log, Version: n.version, Vault: secrets,
+		ListTools: n.tools.list,
+		Cluster:   n.clusterAPI, Log: log, Version: n.version, Vault: secrets,
 	}
 	n.adminAPI = forward.NewAdmin(peers, api.New(admin), n.clusterAPI.ServeNodes)
 
@@ -308,26 +308,5 @@ func (n *Node) diskForecast() func() (*activity.Forecast, error) {
 			return nil, nil
 		}
 		return &activity.Forecast{Days: days, BytesPerDay: growth.PerDay()}, nil
-	}
-}
-
-// listTools adapts the gateway to api.Config.ListTools. It waits until the tools are stored, for the administrator's next command.
-func listTools(
-	g *gateway.Gateway, awaitStored func(ctx context.Context, upstream string),
-) func(ctx context.Context, name, token string) ([]wire.ListedTool, error) {
-	return func(ctx context.Context, name, token string) (listed []wire.ListedTool, err error) {
-		tools, err := g.ListTools(ctx, name, token)
-		awaitStored(ctx, name)
-		for _, tool := range tools {
-			var t wire.ListedTool
-			t.Name, _ = tool.Text("name")
-			t.Description, _ = tool.Text("description")
-			t.ReadOnly, t.Destructive = mcp.Hints(tool)
-			listed = append(listed, t)
-		}
-		if failure, ok := errors.AsType[*pipeline.Error](err); ok && failure.Refusal != "" {
-			err = &wire.RefusedListError{Err: err, Refusal: failure.Refusal}
-		}
-		return listed, err
 	}
 }

@@ -66,13 +66,17 @@ func (m *Manager) tokenEndpoint(ctx context.Context, o *authServerClient, u *raf
 		return p, nil
 	}
 	if p.issuer == "" {
-		challenge, _ := m.challenge(ctx, u)
-		found, err := m.protectedResource(ctx, o, u, challenge)
+		found, err := m.readPublished(ctx, o, u)
 		if err != nil {
 			return tokenTarget{}, err
 		}
-		p.issuer = found.AuthorizationServers[0]
-		p.resource = resourceOf(u, found.Resource)
+		p.issuer = found.Resource.AuthorizationServers[0]
+		p.resource = resourceOf(u, found.Resource.Resource)
+		if found.isFromEdge {
+			if err := m.checkIssuerFromEdge(u, p.issuer); err != nil {
+				return tokenTarget{}, err
+			}
+		}
 	}
 	server, err := o.Server(ctx, p.issuer)
 	p.url = server.TokenEndpoint

@@ -111,13 +111,29 @@ func (h *Health) Conditions() (all []health.Condition) {
 	now := h.m.now()
 	census := h.countUsers(view, now)
 	for u := range view.Upstreams() {
-		all = append(all, h.calls.Condition(u, now))
+		all = append(all, h.callConditions(u, now)...)
 		all = append(all, credentialConditions(view, u, census.byUpstream[u.Name], now)...)
 		all = append(all, h.m.exchanges.conditions(u, now)...)
 		all = append(all, h.scopes.conditions(view, u)...)
 		all = append(all, originConditions(view, u, now)...)
 	}
 	return append(all, census.refusals...)
+}
+
+// callConditions describes the calls to an upstream. A node outside the upstream's regions makes none, so it reports only that no node
+// inside is alive.
+func (h *Health) callConditions(u *raftfsm.Upstream, now time.Time) []health.Condition {
+	regions := h.m.pool.regions
+	if regions.CheckDial(u) == nil {
+		return []health.Condition{h.calls.Condition(u, now)}
+	}
+	if _, err := regions.LiveMembers(u); err != nil {
+		return []health.Condition{{
+			Kind: health.Upstream, Subject: u.Name, State: health.Unknown, Message: err.Error(),
+			Remedy: "Start a node there, or change the server's spec.regions.",
+		}}
+	}
+	return nil
 }
 
 // Evidence returns what this node has last seen of each upstream.

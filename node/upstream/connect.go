@@ -131,17 +131,9 @@ func (m *Manager) discoverTarget(ctx context.Context, o *authServerClient, u *ra
 func (t *target) publishedScopes(ctx context.Context, m *Manager) foundServer {
 	ctx, cancel := context.WithTimeout(ctx, 2*lookupTimeout)
 	defer cancel()
-	challenge, answered := m.challenge(ctx, t.upstream)
-	if len(challenge.Scopes) > 0 {
-		return foundServer{challenge: challenge}
-	}
-	// With a configured issuer, the HTTP client may reach any network. The upstream must not be able to point it at another host.
-	if raftfsm.Origin(challenge.ResourceMetadata) != raftfsm.Origin(t.upstream.URL) {
-		challenge.ResourceMetadata = ""
-	}
-	resource, err := m.protectedResource(ctx, t.authServerClient, t.upstream, challenge)
-	failed := err != nil && !errors.Is(err, discovery.ErrNoResourceMetadata)
-	return foundServer{challenge: challenge, resource: resource, isPartial: !answered || failed}
+	p, err := m.readPublished(ctx, t.authServerClient, t.upstream)
+	failed := err != nil && !p.HasNoMetadata
+	return foundServer{challenge: p.challenge(), resource: p.Resource, isPartial: !p.HasAnswered || failed}
 }
 
 // foundServer is an upstream's authorization server, with the challenge and resource metadata that led to it.
@@ -164,10 +156,9 @@ func (m *Manager) findServer(ctx context.Context, o *authServerClient, u *raftfs
 		return found, nil
 	}
 	if issuer == "" {
-		challenge, answered := m.challenge(ctx, u)
-		found = foundServer{challenge: challenge, isPartial: !answered}
-		found.resource, err = m.protectedResource(ctx, o, u, found.challenge)
-		if errors.Is(err, discovery.ErrNoResourceMetadata) {
+		p, err := m.readPublished(ctx, o, u)
+		found = foundServer{challenge: p.challenge(), resource: p.Resource, isPartial: !p.HasAnswered}
+		if err != nil && p.HasNoMetadata {
 			server, ownErr := o.OwnServer(ctx, u.URL)
 			if ownErr != nil {
 				return found, fmt.Errorf("%w (the upstream is not an authorization server itself either: %w)", err, ownErr)

@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/regional"
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/credentialparts"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
@@ -45,6 +46,8 @@ type Config struct {
 	// Leader returns the Manager's access to the Raft leader; see LeaderOf.
 	Leader func(*Manager) Leader
 	Pool   *Pool
+	// Regions keeps the requests to an upstream in its regions.
+	Regions *regional.Router
 	// Node is this node's id. Process is unique to this run of the node.
 	Node, Process string
 	Outbox        *outbox.Box
@@ -79,6 +82,8 @@ type Manager struct {
 	pool              *Pool
 	authServerClients *authServerClients
 	targets           *lru.Cache[string, cachedTarget] // by upstream
+	previewTask       *regional.Task[previewRequest, Preview]
+	publishedTask     *regional.Task[string, published]
 	sealing           sealing
 	outbox            *outbox.Box
 	process           string
@@ -127,6 +132,9 @@ func New(c Config) *Manager {
 		return nil
 	}
 	m.pool.origin, m.authServerClients.origin = originSecrets{m}, originSecrets{m}
+	m.pool.regions = c.Regions
+	m.previewTask = regional.NewTask(c.Regions, "/upstreams/preview", m.servePreview)
+	m.publishedTask = regional.NewTask(c.Regions, "/upstreams/metadata", m.servePublished)
 	m.leader = c.Leader(m)
 	m.rejections = newUserRejections(m)
 	m.renewals = newOnBehalfRenewals(m)

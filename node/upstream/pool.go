@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/pemfile"
+	"github.com/sallyport-gateway/sallyport/node/regional"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -22,7 +23,8 @@ type Pool struct {
 	Dialer transport.Dialer
 
 	transports *lru.Cache[poolKey, *transport.CallTransport]
-	origin     originSecrets // set by New
+	origin     originSecrets    // set by New
+	regions    *regional.Router // set by New
 }
 
 type poolKey struct {
@@ -40,8 +42,11 @@ func NewPool() *Pool {
 	return &Pool{transports: lru.NewWithRelease[poolKey](lru.Limits{Entries: maxTransports}, (*transport.CallTransport).CloseIdleConnections)}
 }
 
-// Do sends a call to an upstream.
+// Do sends a call to an upstream. Every MCP request passes here, so this is where a node outside the upstream's regions is stopped.
 func (p *Pool) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
+	if err := p.regions.CheckDial(u); err != nil {
+		return nil, err
+	}
 	t, err := p.transport(u)
 	if err != nil {
 		return nil, err

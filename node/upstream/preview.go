@@ -18,20 +18,21 @@ import (
 // Preview is what an upstream reveals before it is applied.
 type Preview struct {
 	// Status is the HTTP status of its response to tools/list without a credential.
-	Status int
+	Status int `json:"status"`
 	// Issuer is its authorization server. If it requires a credential and discovery failed, Problem has the error.
-	Issuer, Problem string
-	Scopes          []string
+	Issuer  string   `json:"issuer,omitempty"`
+	Problem string   `json:"problem,omitempty"`
+	Scopes  []string `json:"scopes,omitempty"`
 	// Registers is set if the authorization server offers dynamic registration.
-	Registers bool
+	Registers bool `json:"registers,omitempty"`
 	// Name is the name that the upstream reports for itself, if any.
-	Name string
+	Name string `json:"name,omitempty"`
 	// Tools is the first page of its tools, and MoreTools is set if there are others. ToolsProblem says why they could not be listed.
-	Tools        []PreviewedTool
-	MoreTools    bool
-	ToolsProblem string
+	Tools        []PreviewedTool `json:"tools,omitempty"`
+	MoreTools    bool            `json:"moreTools,omitempty"`
+	ToolsProblem string          `json:"toolsProblem,omitempty"`
 	// ToolsStatus is set if that problem is an HTTP status.
-	ToolsStatus int
+	ToolsStatus int `json:"toolsStatus,omitempty"`
 }
 
 // PreviewCredential is a credential for one preview. Secret is the value of Header, or else the client secret of ClientID.
@@ -41,9 +42,7 @@ type PreviewCredential struct {
 	Scopes           []string
 }
 
-// Preview runs discovery for an upstream that has not been applied yet, under the usual address restrictions, and lists its tools. It
-// stores nothing. c may be zero.
-func (m *Manager) Preview(ctx context.Context, u *raftfsm.Upstream, c PreviewCredential) (p Preview, err error) {
+func (m *Manager) previewHere(ctx context.Context, u *raftfsm.Upstream, c PreviewCredential) (p Preview, err error) {
 	var header http.Header
 	p.Status, header, err = m.probeWithoutToken(ctx, u)
 	if err != nil {

@@ -22,7 +22,10 @@ const (
 )
 
 // PreviewedTool is a tool of an upstream that has not been applied yet.
-type PreviewedTool struct{ Name, Description string }
+type PreviewedTool struct {
+	Name        string `json:"name"`
+	Description string `json:"description,omitempty"`
+}
 
 // previewLister lists the tools of an upstream that the gateway cannot route to yet.
 type previewLister struct {

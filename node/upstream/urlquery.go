@@ -82,6 +82,9 @@ func (w withoutToken) query() (Credential, error) {
 func (m *Manager) protectedResource(
 	ctx context.Context, o *authServerClient, u *raftfsm.Upstream, challenge oauthmeta.Challenge,
 ) (found discovery.ResourceMetadata, err error) {
+	if err := m.pool.regions.CheckDial(u); err != nil {
+		return found, err
+	}
 	if u.Query == "" {
 		return o.ProtectedResource(ctx, u.URL, challenge)
 	}

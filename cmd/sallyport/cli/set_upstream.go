@@ -21,7 +21,7 @@ func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *c
 		note(c, "note: the server was not asked what credential it needs, because %s", obstacle)
 		return nil
 	}
-	found, err := node.Discover(ctx, wire.DiscoveryRequest{URL: u.Spec.URL, Insecure: u.Spec.Insecure})
+	found, err := node.Discover(ctx, wire.DiscoveryRequest{URL: u.Spec.URL, Insecure: u.Spec.Insecure, Regions: u.Spec.Regions})
 	if err != nil {
 		return fmt.Errorf("ask the server what credential it needs (credential.grant=none skips this): %w", err)
 	}

@@ -130,7 +130,9 @@ func (c *Client) TestKey(ctx context.Context, r manifest.Resource) KeyTest {
 	case len(keys) > 1 || credential.Source() != raftfsm.SourceSharedKey || credential.Assertion != nil:
 		return untested("a probe sends only one header, and the server's credential has several parts")
 	}
-	probe := wire.DiscoveryRequest{URL: u.Spec.URL, Insecure: u.Spec.Insecure, Header: keys[0].SentAs, Secret: *keys[0].Secret}
+	probe := wire.DiscoveryRequest{
+		URL: u.Spec.URL, Insecure: u.Spec.Insecure, Regions: u.Spec.Regions, Header: keys[0].SentAs, Secret: *keys[0].Secret,
+	}
 	switch found, err := c.Discover(ctx, probe); {
 	case err != nil:
 		return untested(err.Error())

@@ -108,7 +108,7 @@ type UpstreamSpec struct {
 	ClientCert Text `json:"clientCert,omitzero"`
 	// ClientKey is the PEM key of `clientCert`.
 	ClientKey Secret `json:"clientKey,omitzero"`
-	// Regions are the regions that may decrypt the server's credentials: all by default. Nodes elsewhere forward calls to one of them.
+	// Regions are the regions that may contact the server and decrypt its credentials: all by default. Other nodes go through them.
 	Regions []string `json:"regions,omitempty" maxItems:"256" nullable:"false"`
 	// OnStale is a node's behaviour while it is cut off from the leader: `refuse`, or for example `{serve: 10m}`. The default is the
 	// Cluster's, or `refuse` with `userData`. Only owners exceed the default.

@@ -20,7 +20,7 @@ func TestEdgeNodeMayReportToolChangesOnlyForPinnedUpstreamsInRegionsWithoutVoter
 		want     bool
 	}{
 		"no voter in the regions": {"us-edge", raftfsm.Upstream{Pin: true, Regions: []string{"us"}}, true},
-		"not pinned":              {"us-edge", raftfsm.Upstream{Regions: []string{"us"}}, false},
+		"not pinned":              {"us-edge", raftfsm.Upstream{Regions: []string{"us"}}, true},
 		"all regions":             {"us-edge", raftfsm.Upstream{Pin: true}, false},
 		"a voter in the regions":  {"us-edge", raftfsm.Upstream{Pin: true, Regions: []string{"us", "eu"}}, false},
 		"an edge elsewhere":       {"eu-edge", raftfsm.Upstream{Pin: true, Regions: []string{"us"}}, false},

@@ -188,12 +188,9 @@ func reportsItself(view raftfsm.View, edge, upstream string) bool {
 	return ok && mayEdgeReport(view.Nodes(), edge, u)
 }
 
-// mayEdgeReport reports whether an upstream is pinned, and confined to regions without a voter that include the edge's. Unless that edge
-// reports, the pin has no approved definitions to compare with.
+// mayEdgeReport reports whether an upstream is confined to regions without a voter that include the edge's. Only edges contact such an
+// upstream, so the cluster would otherwise never learn its tools.
 func mayEdgeReport(nodes iter.Seq[*raftfsm.Node], edge string, u *raftfsm.Upstream) bool {
-	if !u.Pin {
-		return false
-	}
 	isInRegions := false
 	for n := range nodes {
 		if n.Removed() || !slices.Contains(u.Regions, n.Region) {

@@ -91,6 +91,19 @@ func (c *Client) resourceAt(ctx context.Context, p resourceLocation, allowHTTP b
 	return m.check(p.resources, allowHTTP)
 }
 
+// CheckFor validates metadata that another node has fetched for the upstream at resourceURL, as ProtectedResource would have.
+func (m ResourceMetadata) CheckFor(resourceURL string) (ResourceMetadata, error) {
+	u, err := checkURL(resourceURL, true)
+	if err != nil {
+		return ResourceMetadata{}, fmt.Errorf("the upstream's URL %w", err)
+	}
+	var resources []string
+	for _, p := range resourceLocations(u, "") {
+		resources = append(resources, p.resources...)
+	}
+	return m.check(resources, u.Scheme == "http")
+}
+
 // check verifies that the metadata describes one of resources, and returns a copy without invalid issuers and scopes.
 func (m ResourceMetadata) check(resources []string, allowHTTP bool) (ResourceMetadata, error) {
 	if !slices.Contains(resources, m.Resource) && !slices.Contains(resources, strings.TrimSuffix(m.Resource, "/")) {

@@ -213,3 +213,22 @@ func FuzzResourceMetadata(f *testing.F) {
 		}
 	})
 }
+
+func TestMetadataFromAnotherNodeMustDescribeTheUpstream(t *testing.T) {
+	for _, c := range []struct {
+		resource string
+		issuers  []string
+		isValid  bool
+	}{
+		{"https://crm.example/mcp", []string{"https://as.example"}, true},
+		{"https://crm.example", []string{"https://as.example"}, true},
+		{"https://bank.example/mcp", []string{"https://as.example"}, false},
+		{"https://crm.example/mcp", []string{"http://as.example"}, false},
+		{"https://crm.example/mcp", nil, false},
+	} {
+		_, err := ResourceMetadata{Resource: c.resource, AuthorizationServers: c.issuers}.CheckFor("https://crm.example/mcp")
+		if (err == nil) != c.isValid {
+			t.Errorf("metadata for %s at %q: err = %v, want valid = %t", c.resource, c.issuers, err, c.isValid)
+		}
+	}
+}

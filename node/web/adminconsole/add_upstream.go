@@ -22,7 +22,7 @@ func discover(q *request) error {
 	if isCommand(q.Value("url")) {
 		return stdioPage(q)
 	}
-	probe := wire.DiscoveryRequest{URL: q.Value("url"), Insecure: q.Value("insecure") != ""}
+	probe := wire.DiscoveryRequest{URL: q.Value("url"), Insecure: q.Value("insecure") != "", Regions: q.words("regions")}
 	switch q.Value("grant") {
 	case "static":
 		probe.Header, probe.Secret = q.Value("header"), q.secret("value")
@@ -32,7 +32,7 @@ func discover(q *request) error {
 		probe.Scopes = q.words("scopes")
 	}
 	if probe.Header+probe.ClientID == "" || !probe.Secret.Given() {
-		probe = wire.DiscoveryRequest{URL: probe.URL, Insecure: probe.Insecure}
+		probe = wire.DiscoveryRequest{URL: probe.URL, Insecure: probe.Insecure, Regions: probe.Regions}
 	}
 	found, err := q.api.Discover(q.ctx, probe)
 	if err != nil {
@@ -73,6 +73,7 @@ func (q *request) secret(name string) manifest.Secret {
 func addUpstream(q *request) error {
 	u := &manifest.Upstream{Envelope: envelope(manifest.KindUpstream, q.Value("name")), Spec: manifest.UpstreamSpec{URL: q.Value("url")}}
 	u.Spec.Insecure = q.Value("insecure") != ""
+	u.Spec.Regions = q.words("regions")
 	c := &u.Spec.Credential
 	switch q.Value("grant") {
 	case "static":

@@ -2,6 +2,7 @@ package credentials
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strings"
 
@@ -10,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/regional"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -22,7 +24,7 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 	if t := route.Caller(ctx).TeamIn(a.Store.Read()); t != nil && !manifest.CoversURL(t.URLs, address) {
 		return nil, huma.Error403Forbidden("the URL is not in spec.urls of team " + t.Name + ": ask an owner to add it")
 	}
-	d := manifest.Upstream{Spec: manifest.UpstreamSpec{URL: address, Insecure: in.Body.Insecure}}
+	d := manifest.Upstream{Spec: manifest.UpstreamSpec{URL: address, Insecure: in.Body.Insecure, Regions: in.Body.Regions}}
 	d.APIVersion = manifest.APIVersion
 	d.Kind = manifest.KindUpstream
 	d.Metadata.Name = "preview"
@@ -42,6 +44,9 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 	}
 	record := d.Record()
 	found, err := a.Discover(ctx, &record, c)
+	if errors.Is(err, regional.ErrNoNode) {
+		return nil, huma.Error502BadGateway(err.Error())
+	}
 	if err != nil {
 		return nil, huma.Error502BadGateway(fmt.Sprintf("the server does not respond (%v): check the URL", err))
 	}
