@@ -91,6 +91,9 @@ func (n *Node) args(verb string, more ...string) []string {
 	if n.Address.AdvertiseCluster != "" {
 		flags = append(flags, "--cluster-advertise", n.Address.AdvertiseCluster)
 	}
+	if n.Address.AdvertiseGossip != "" {
+		flags = append(flags, "--gossip-advertise", n.Address.AdvertiseGossip)
+	}
 	return flags
 }
 

@@ -34,6 +34,8 @@
 //
 // Another injects panics into the parser of tool lists and into a background job, and checks the conditions and a bystander's calls.
 //
+// Another puts an edge and a server behind a NAT that changes ports, which needs nft and conntrack.
+//
 // Two tests make a command panic. The leader must refuse it while a bystander's calls succeed. If it is committed nevertheless, the steps
 // in docs/operate/recover.md must bring the cluster back.
 //
@@ -56,6 +58,7 @@
 //	FAULTS_USERS     number of users who connect an account at an upstream, 500 unless set
 //	FAULTS_KINDS     only these kinds of faults, such as kill,pause
 //	FAULTS_KILLS     number of kills in the test that every request has its audit record, 200 unless set
+//	FAULTS_IDLE      seconds without a call to the server behind NAT, 20 unless set
 //	FAULTS_NETWORK   set to "proxy" to use UDP proxies even where namespaces are available
 //	FAULTS_CGROUP    a cgroup (version 2) with the memory controller, below which the overload test may make one for each node
 //	FAULTS_DIR       where data, logs and reports are kept; unless set, a temporary folder that is removed if the tests pass

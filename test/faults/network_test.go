@@ -31,8 +31,8 @@ type Network interface {
 // Address holds a node's listening and advertised addresses, each as host:port.
 type Address struct {
 	Public, Cluster, Gossip, Ops string
-	// AdvertiseCluster is the address that other nodes dial. If it is empty, they dial Cluster.
-	AdvertiseCluster string
+	// AdvertiseCluster and AdvertiseGossip are the addresses that other nodes dial. If they are empty, those nodes dial Cluster and Gossip.
+	AdvertiseCluster, AdvertiseGossip string
 }
 
 // newNetwork builds the nodes' network from Linux namespaces if the test runs in private namespaces, and from UDP proxies otherwise.
