@@ -2,6 +2,7 @@ package raftfsm
 
 import (
 	"sync"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 )
@@ -24,7 +25,7 @@ const maxRecent = 1 << 14
 
 // Find returns the result of find(v, id), from the cache if possible. find must be a method expression of View.
 func (r *LookupCache[T]) Find(v View, id string, find func(View, string) (*T, bool)) (*T, bool) {
-	r.once.Do(func() { r.found = lru.New[string, lookupResult[T]](lru.Limits{Entries: maxRecent}) })
+	r.once.Do(func() { r.found = lru.New[string, lookupResult[T]](lru.Limits{Entries: maxRecent, Idle: time.Minute}) })
 	if known, ok := r.found.Get(id); ok && known.version == v.version {
 		return known.record, true
 	}

@@ -17,10 +17,13 @@ type Limits struct {
 	// BytesFunc replaces Bytes by a limit that can change. It is called whenever a value is stored.
 	BytesFunc func() int
 	TTL       time.Duration // the lifetime of entries stored with Put or GetOrPut
+	// Idle is how long an unused entry is kept at least, if there is room. It suits keys that fall out of use without notice, such as the
+	// versions of a record. Unlike TTL, it only frees memory: an idle entry can be read until it is dropped.
+	Idle time.Duration
 }
 
-// Cache is a bounded map that is safe for concurrent use. It starts no goroutine: expired entries are dropped when they are read,
-// evicted, or visited by DeleteFunc.
+// Cache is a bounded map that is safe for concurrent use. It starts no goroutine: each new entry drops a few expired or idle ones, so
+// that the size follows the recent load instead of creeping up to the limit. Reads and DeleteFunc drop the expired entries that they meet.
 //
 // Go compiles a generic type again in every package that can reach it through fields, and the program has dozens of caches. So the list
 // behind a Cache is not generic.
@@ -32,6 +35,9 @@ type Cache[K comparable, V any] struct {
 	entries map[K]*list.Element // each holds an *entry[K, V]
 	recency list.List           // the least recently used entry is first
 	bytes   int
+	// Idleness is counted in periods that last for at least limits.Idle, so that a read does not need the clock.
+	period      int
+	periodStart time.Time
 }
 
 type entry[K comparable, V any] struct {
@@ -39,6 +45,7 @@ type entry[K comparable, V any] struct {
 	value   V
 	size    int
 	expires time.Time // zero if the entry does not expire
+	usedIn  int       // the period of the last use
 }
 
 func hasPassed(expiry time.Time) bool { return !expiry.IsZero() && !time.Now().Before(expiry) }
@@ -132,6 +139,7 @@ func (c *Cache[K, V]) get(key K) (value V, ok bool) {
 		c.remove(key)
 		return value, false
 	}
+	e.usedIn = c.period
 	c.recency.MoveToBack(element)
 	return e.value, true
 }
@@ -144,7 +152,8 @@ func (c *Cache[K, V]) put(key K, value V, size int, ttl time.Duration) {
 	if size > c.limits.Bytes {
 		return
 	}
-	e := &entry[K, V]{key: key, value: value, size: size}
+	c.dropDead()
+	e := &entry[K, V]{key: key, value: value, size: size, usedIn: c.period}
 	if ttl != 0 {
 		e.expires = time.Now().Add(ttl)
 	}
@@ -152,6 +161,23 @@ func (c *Cache[K, V]) put(key K, value V, size int, ttl time.Duration) {
 	c.bytes += size
 	for c.bytes > c.limits.Bytes || len(c.entries) > c.limits.Entries {
 		c.remove(c.recency.Front().Value.(*entry[K, V]).key)
+	}
+}
+
+// dropDead removes the least recently used entries if they have expired, or were unused for a whole period.
+func (c *Cache[K, V]) dropDead() {
+	const maxDropped = 8 // enough to shrink the cache after a peak, without holding the lock for long
+	if c.limits.Idle > 0 && time.Since(c.periodStart) >= c.limits.Idle {
+		c.period++
+		c.periodStart = time.Now()
+	}
+	for range min(maxDropped, len(c.entries)) {
+		oldest := c.recency.Front().Value.(*entry[K, V])
+		isIdle := oldest.usedIn < c.period-1
+		if !isIdle && !hasPassed(oldest.expires) {
+			return
+		}
+		c.remove(oldest.key)
 	}
 }
 

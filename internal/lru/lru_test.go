@@ -84,3 +84,43 @@ func TestCacheEvictsAtTheNextPutAfterItsSizeLimitIsLowered(t *testing.T) {
 		t.Errorf("the cache held %d and then %d entries, want 10 and 3", before, c.Len())
 	}
 }
+
+func TestCacheShrinksToItsRecentLoad(t *testing.T) {
+	for name, tc := range map[string]struct {
+		limits      Limits
+		least, most int
+	}{
+		"expired entries": {Limits{TTL: time.Minute}, 60, 60},
+		"idle entries":    {Limits{Idle: time.Minute}, 60, 120},
+		"no lifetime":     {Limits{}, 1600, 1600},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			c := New[int, int](tc.limits)
+			for key := range 1600 {
+				if isAfterPeak := key >= 1000; isAfterPeak {
+					time.Sleep(time.Second)
+				}
+				c.Put(key, 0)
+			}
+			if got := c.Len(); got < tc.least || got > tc.most {
+				t.Errorf("%s: the cache holds %d entries, want %d to %d", name, got, tc.least, tc.most)
+			}
+		})
+	}
+}
+
+func TestEntryInUseIsNeverDroppedAsIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := New[rune, int](Limits{Idle: time.Minute})
+		c.Put('a', 1)
+		c.Put('b', 2)
+		for second := range 3600 {
+			time.Sleep(time.Second)
+			c.Put('c', 3)
+			if second%59 == 0 {
+				c.Get('a')
+			}
+		}
+		wantKeys(t, c, "ac")
+	})
+}

@@ -85,7 +85,8 @@ type pace struct {
 }
 
 func newRefreshPacer() *refreshPacer {
-	return &refreshPacer{paces: lru.New[string, *pace](lru.Limits{Entries: maxPaces})}
+	const idle = (freeRounds + 1) * refreshInterval // even a full bucket is empty by then
+	return &refreshPacer{paces: lru.New[string, *pace](lru.Limits{Entries: maxPaces, Idle: idle})}
 }
 
 // reserve counts a refresh, and returns for how long it must wait.

@@ -167,7 +167,7 @@ type Authenticator struct {
 func New(c Config) *Authenticator {
 	return &Authenticator{
 		Config: c, now: time.Now,
-		gatewayTokens: lru.New[[32]byte, *verifiedToken](lru.Limits{Entries: maxCachedGatewayTokens}),
+		gatewayTokens: lru.New[[32]byte, *verifiedToken](lru.Limits{Entries: maxCachedGatewayTokens, Idle: UseEvery}),
 		jwts:          lru.New[[32]byte, *verifiedJWT](lru.Limits{Entries: maxCachedJWTs}),
 	}
 }

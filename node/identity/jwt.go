@@ -47,7 +47,9 @@ func (a *Authenticator) authenticateJWT(ctx context.Context, raw, path string, g
 		if jwt, err = a.verifyJWT(ctx, view, settings.PublicURL, raw, grace); err != nil {
 			return Caller{}, err
 		}
-		a.jwts.Put(hash, jwt)
+		if ttl := jwt.validUntil.Sub(a.now()); ttl > 0 {
+			a.jwts.PutSized(hash, jwt, 0, ttl)
+		}
 	}
 	if !jwt.wholeGateway && !slices.ContainsFunc(jwt.audience, func(aud string) bool { return coversPath(aud, settings.PublicURL, path) }) {
 		return Caller{}, fmt.Errorf("%w: it is for another resource than %s", ErrToken, settings.PublicURL+path)

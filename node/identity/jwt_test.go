@@ -7,8 +7,10 @@ import (
 	"errors"
 	"net/http"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
@@ -71,6 +73,23 @@ func newCompany(t *testing.T) (*store, *Authenticator, *signed) {
 		Own: func(string) (*Issued, error) { return nil, errors.New("no token of this gateway") },
 	})
 	return s, a, provider
+}
+
+func TestReplacedTokensLeaveTheCache(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		_, a, _ := newCompany(t)
+		const current = 5
+		for i := range 10 * current {
+			time.Sleep(reverifyInterval / current)
+			header := token(t, map[string]string{"sub": "alice", "jti": strconv.Itoa(i)})
+			if _, err := a.Authenticate(t.Context(), header, "/mcp/x"); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got := a.jwts.Len(); got != current {
+			t.Errorf("the cache holds %d verifications, want the %d that are still valid", got, current)
+		}
+	})
 }
 
 func TestIntrospectedTokensStopWithinAMinuteOfAnOutage(t *testing.T) {

@@ -62,7 +62,8 @@ const maxAuthServerClients = 256
 
 func newAuthServerClients(version string) *authServerClients {
 	return &authServerClients{
-		userAgent: "sallyport/" + version, cache: lru.New[authServerClientKey, *authServerClient](lru.Limits{Entries: maxAuthServerClients}),
+		userAgent: "sallyport/" + version,
+		cache:     lru.New[authServerClientKey, *authServerClient](lru.Limits{Entries: maxAuthServerClients, Idle: time.Hour}),
 	}
 }
 

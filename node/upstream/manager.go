@@ -123,7 +123,7 @@ func New(c Config) *Manager {
 		failed: map[string]cachedFailure{}, commitWait: defaultCommitWait, onSignInRefresh: c.OnSignInRefresh, assert: c.Assert,
 		recordSharing: c.RecordSharing,
 	}
-	m.targets = lru.New[string, cachedTarget](lru.Limits{Entries: maxCachedTargets})
+	m.targets = lru.New[string, cachedTarget](lru.Limits{Entries: maxCachedTargets, TTL: targetLifetime})
 	m.lifetime, m.stop = context.WithCancel(context.Background())
 	m.mayUse = func(ctx context.Context, upstream, credential string) error {
 		if err := c.MayUse(ctx, upstream, credential); err != nil {

@@ -34,12 +34,14 @@ type poolKey struct {
 	client [sha256.Size]byte
 }
 
-// maxTransports limits the pool. Evicting a transport closes its idle connections, and lets its calls finish.
-const maxTransports = 256
+// These limit the pool. Evicting a transport closes its idle connections, and lets its calls finish. An edit of an upstream can leave a
+// transport behind, with its own copy of the system's CAs.
+const maxTransports, transportIdleTime = 256, 5 * time.Minute
 
 // NewPool returns an empty pool.
 func NewPool() *Pool {
-	return &Pool{transports: lru.NewWithRelease[poolKey](lru.Limits{Entries: maxTransports}, (*transport.CallTransport).CloseIdleConnections)}
+	limits := lru.Limits{Entries: maxTransports, Idle: transportIdleTime}
+	return &Pool{transports: lru.NewWithRelease[poolKey](limits, (*transport.CallTransport).CloseIdleConnections)}
 }
 
 // Do sends a call to an upstream. Every MCP request passes here, so this is where a node outside the upstream's regions is stopped.

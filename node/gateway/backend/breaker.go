@@ -46,7 +46,7 @@ func (e openCircuitError) Unwrap() error { return e.error }
 func (openCircuitError) IsOutage() bool { return true }
 
 func newBreaker() *breaker {
-	return &breaker{circuits: lru.New[pipeline.UpstreamVersion, *circuit](lru.Limits{Entries: maxUpstreams})}
+	return &breaker{circuits: lru.New[pipeline.UpstreamVersion, *circuit](lru.Limits{Entries: maxUpstreams, Idle: time.Hour})}
 }
 
 // CheckReachable returns the error that a request to the upstream would get at once, because recent requests could not connect.

@@ -79,7 +79,7 @@ func New(t Transport, observer Observer, retries *pacing.Retries, version string
 		sessions: session.NewPool[*Session](), suspended: session.NewWaiting[*Exchange](),
 		shared: sharedStreams{streams: map[sharedKey]variants{}}, cleanup: newCleanup(),
 		habits: newHabitMemory(), pages: awaitedPages{byKey: map[pageKey][]*awaitedPage{}},
-		usesEventStreams: lru.New[pipeline.UpstreamVersion, bool](lru.Limits{Entries: maxUpstreams}),
+		usesEventStreams: lru.New[pipeline.UpstreamVersion, bool](lru.Limits{Entries: maxUpstreams, Idle: 24 * time.Hour}),
 		installing:       lru.New[pipeline.UpstreamVersion, struct{}](lru.Limits{Entries: maxUpstreams, TTL: installingTTL}),
 	}
 }
