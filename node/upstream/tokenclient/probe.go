@@ -14,12 +14,18 @@ import (
 // probeGrantType is the grant type of probes. No server supports it, and the name explains the requests in a server's log.
 const probeGrantType = "urn:sallyport:probe"
 
+// probeCode is an authorization code that no server has issued. An endpoint that ignores grant_type and checks only the parameters that
+// are present would otherwise find nothing to refuse, and might issue tokens that replace the gateway's. An invented refresh token would
+// not do, because a server could take it for the reuse of an old one.
+const probeCode = "sallyport-health-check"
+
 // Probe checks that a token endpoint works, with a request that a working server rejects with an OAuth error. Every error is an *Error.
 //
 // The request has no token and names no client, so it cannot spend a token, trigger reuse detection or lock a client out. It therefore
 // misses failures that lie behind request validation, such as an unreachable database.
 func (c *Client) Probe(ctx context.Context, p provider.Profile, tokenURL string) error {
-	_, err := c.Do(ctx, Request{Endpoint: cmp.Or(p.RefreshURL, tokenURL), Profile: p, Form: url.Values{"grant_type": {probeGrantType}}})
+	form := url.Values{"grant_type": {probeGrantType}, "code": {probeCode}}
+	_, err := c.Do(ctx, Request{Endpoint: cmp.Or(p.RefreshURL, tokenURL), Profile: p, Form: form})
 	var e *Error
 	if !errors.As(err, &e) || e.Temporary() {
 		return err

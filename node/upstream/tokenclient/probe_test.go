@@ -37,8 +37,8 @@ func TestHealthProbePassesOnlyAtAWorkingTokenEndpoint(t *testing.T) {
 		} else if err != nil && asError(t, err).IsInconclusive() != c.isInconclusive {
 			t.Errorf("%s %s: the probe returned %v, want it to be inconclusive: %v", c.status, c.body, err, c.isInconclusive)
 		}
-		if _, requests, _ := e.saw(); requests != 1 || e.requests[0] != "grant_type=urn%3Asallyport%3Aprobe" {
-			t.Errorf("the server received %q, want one request with only a grant type", e.requests)
+		if _, requests, _ := e.saw(); requests != 1 || e.requests[0] != "code=sallyport-health-check&grant_type=urn%3Asallyport%3Aprobe" {
+			t.Errorf("the server received %q, want one request with only an invented code and grant type", e.requests)
 		}
 	}
 }
