@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/move"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
@@ -194,7 +195,7 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 			return nodeFailure(node, "did not respond", err)
 		case isRefused && !isLast && mayTryNextNode(req, resp):
 			_ = resp.Body.Close()
-			if resp.Header.Get(pipeline.HeaderNotServed) != "" { // a 503 alone may concern only this caller's token
+			if resp.Header.Get(move.HeaderNotServed) != "" { // a 503 alone may concern only this caller's token
 				h.peers.Avoid(node)
 			}
 		default:
@@ -207,7 +208,7 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 // not show that, because an upstream can send any code. The body can still be read afterwards.
 func wasRefusedUnsent(resp *http.Response) bool {
 	if resp.StatusCode/100 != 4 && resp.StatusCode != http.StatusServiceUnavailable {
-		return resp.Header.Get(pipeline.HeaderNotServed) != ""
+		return resp.Header.Get(move.HeaderNotServed) != ""
 	}
 	start, err := backend.Peek(resp, maxProblem)
 	return err == nil && !bytes.Contains(start, []byte(mcp.MayHaveRun)) // a node of 0.4.0 also ends running calls with these statuses
@@ -215,7 +216,7 @@ func wasRefusedUnsent(resp *http.Response) bool {
 
 // mayTryNextNode reports whether a node has refused a request for a reason of its own.
 func mayTryNextNode(req *pipeline.Request, resp *http.Response) bool {
-	return resp.Header.Get(pipeline.HeaderNotServed) != "" || (resp.StatusCode == http.StatusServiceUnavailable && req.WantsResponse())
+	return resp.Header.Get(move.HeaderNotServed) != "" || (resp.StatusCode == http.StatusServiceUnavailable && req.WantsResponse())
 }
 
 // relayResponse passes another node's response on to the client.

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/move"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/timing"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
@@ -146,7 +147,8 @@ func (g *Gateway) decode(in *inbound, w http.ResponseWriter, r *http.Request) (r
 	} else if wasPreflight {
 		return req, errAnswered
 	}
-	if err := downstream.CheckHTTP(r); err != nil {
+	asksToMove := move.IsQuestion(r)
+	if err := downstream.CheckHTTP(r); err != nil && !asksToMove {
 		return req, err
 	}
 	if err := g.authenticate(in, r, g.audience(r)); err != nil {
@@ -167,6 +169,9 @@ func (g *Gateway) decode(in *inbound, w http.ResponseWriter, r *http.Request) (r
 	}
 	if err := g.describeClient(req); err != nil {
 		return req, err
+	}
+	if asksToMove {
+		return req, g.answerMovable(in, w)
 	}
 	if req.WantsResponse() && !req.Is("initialize") { // a keep-alive would send the HTTP headers before initialize has set Mcp-Session-Id
 		in.writer.KeepAlive()

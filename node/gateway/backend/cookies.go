@@ -41,6 +41,12 @@ func (c *Cookies) addTo(request http.Header) {
 	}
 }
 
+func (c *Cookies) differFrom(header string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.header != header
+}
+
 // update takes the cookies of a response. Some balancers, such as AWS's, send a new value with each.
 func (c *Cookies) update(response http.Header) {
 	if c == nil || response["Set-Cookie"] == nil {

@@ -64,6 +64,17 @@ func (c *Client) HasOwnSession(req *pipeline.Request) bool {
 	return c.sessions.HasOwn(req.Identity(req.Upstream))
 }
 
+// HoldsState reports whether the request's client may have state at its endpoint's upstreams that only this node can reach. That is so in
+// a pooled session, and in a session of the client's own whose cookies are newer than those in its session id.
+func (c *Client) HoldsState(req *pipeline.Request) bool {
+	if req.Session.IsAtUpstream() {
+		if s, ok := c.cleanup.passed.Get(relayedSessionKeyOf(req, req.Session)); ok && s.cookies.differFrom(req.Session.Cookies) {
+			return true
+		}
+	}
+	return c.sessions.HoldsState(req.Caller.Principal(), req.Client.SessionName, req.Upstream.Name)
+}
+
 // Replacement returns the pooled session to use if the upstream has lost the session that the client opened there. It returns nil if the
 // client's session has not been lost. The session is in use until the permit ends.
 func (c *Client) Replacement(ctx context.Context, p *permit.Permit) (*Session, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/mcp/move"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
@@ -39,8 +40,8 @@ func (w *Writer) Fail(req *pipeline.Request, e *pipeline.Error, requestID string
 	}
 	if w.state == unwritten {
 		maps.Copy(w.http.Header(), e.Header)
-		if e.MayTryElsewhere && req.Client.IsForwarded {
-			w.http.Header().Set(pipeline.HeaderNotServed, "1")
+		if e.MayTryElsewhere {
+			w.http.Header().Set(move.HeaderNotServed, "1")
 		}
 		if e.Challenge != nil {
 			w.http.Header().Set("WWW-Authenticate", w.metadata.challenge(&req.Client, e.Challenge))

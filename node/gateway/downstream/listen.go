@@ -33,6 +33,15 @@ func (s *Sessions) changeSubscription(ctx context.Context, client *session.Clien
 	return pipeline.Invalid(code, "the upstream refuses the subscription to this resource")
 }
 
+// HasSubscriptions reports whether this node keeps resource subscriptions for the request's session.
+func (s *Sessions) HasSubscriptions(req *pipeline.Request) bool {
+	if !req.Session.IsLocal() {
+		return false
+	}
+	client, isOpen := s.clients.Get(req.Caller.Principal(), req.Session.LocalID)
+	return isOpen && len(client.URIs()) > 0
+}
+
 // NoteRefusal records that an upstream has refused a subscription of the client on whose behalf a subrequest is made.
 func (s *Sessions) NoteRefusal(req *pipeline.Request, uri string, code int) {
 	if client, isOpen := s.clients.Get(req.Caller.Principal(), req.Client.SessionName); isOpen {

@@ -57,9 +57,6 @@ type Error struct {
 	Refusal string
 }
 
-// HeaderNotServed tells a forwarding node that the failure in a response has MayTryElsewhere set.
-const HeaderNotServed = "Sallyport-Not-Served"
-
 // Challenge holds the parameters of a WWW-Authenticate header (RFC 6750, section 3).
 type Challenge struct {
 	Error  string

@@ -441,6 +441,17 @@ func (p *Pool[S]) HasOwn(key pipeline.Identity) bool {
 	})
 }
 
+// HoldsState reports whether a client has, or is opening, a session in which an upstream may keep state. An empty upstream means any.
+func (p *Pool[S]) HoldsState(caller, clientSession, upstream string) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	client := clientOf(pipeline.Identity{Caller: caller, ClientSession: clientSession})
+	return slices.ContainsFunc(p.byClient[client], func(e *entry[S]) bool {
+		isStateless := e.isOpen() && e.session.IsStateless()
+		return !isStateless && (upstream == "" || e.key.Upstream.Name == upstream)
+	})
+}
+
 // DropClient ends the sessions that were opened for a client's session.
 func (p *Pool[S]) DropClient(clientSession string) {
 	p.mu.Lock()
