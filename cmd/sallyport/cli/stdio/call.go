@@ -79,6 +79,12 @@ func (r *relay) releaseID(c *call) bool {
 
 // forwardRequest sends the request to a node and writes the response to stdout.
 func (r *relay) forwardRequest(c *call) {
+	if c.Method != listenMethod { // a subscription never finishes, and is reopened after a move
+		if !r.takeCallSlot(c) {
+			return
+		}
+		defer r.callSlots.Release(1)
+	}
 	exchange := r.legacyCall
 	if c.version != "" {
 		exchange = r.modernCall

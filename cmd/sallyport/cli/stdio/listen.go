@@ -63,7 +63,7 @@ func (r *relay) listen(ctx context.Context, state sessionState) {
 			failures = 0
 		}
 		// A node that stops asks its clients to wait until it is back, but another node can serve the stream now.
-		if at.retry > minBackoff && r.nodes.failOverIfDraining(ctx, resp.Request.URL) {
+		if at.retry > minBackoff && r.nodes.failOverIfUnready(ctx, resp.Request.URL) {
 			at.failedOver = true
 		}
 	}

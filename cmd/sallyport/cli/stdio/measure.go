@@ -50,6 +50,7 @@ func (n *nodes) scanLoop() {
 		n.measureAll(n.ctx, n.nodesToMeasure(full))
 		n.mu.Lock()
 		n.selectNode()
+		n.offerNearerNode()
 		n.mu.Unlock()
 		n.disconnectFarNodes()
 		n.saveCaches(full)
@@ -185,6 +186,11 @@ func (n *nodes) waitForNextScan() bool {
 	if n.current.condition != ready {
 		wait = unreadyScanInterval
 	}
+	for _, one := range n.list {
+		if left := time.Until(one.settlesAt); left > 0 {
+			wait = min(wait, left)
+		}
+	}
 	n.mu.Unlock()
 	if retry.Sleep(n.ctx, minScanInterval) != nil {
 		return false
@@ -267,9 +273,8 @@ func (n *nodes) disconnectFarNodes() {
 	}
 }
 
-// failOverIfDraining reports whether the node at address ended a stream because it is shutting down. If so, it also switches to another
-// node.
-func (n *nodes) failOverIfDraining(ctx context.Context, address *url.URL) bool {
+// failOverIfUnready reports whether the node at address is shutting down or stale while another is ready. If so, it switches nodes.
+func (n *nodes) failOverIfUnready(ctx context.Context, address *url.URL) bool {
 	n.mu.Lock()
 	at := slices.IndexFunc(n.list, func(one *node) bool { return one.URL == address.String() })
 	if at < 0 || len(n.list) == 1 {

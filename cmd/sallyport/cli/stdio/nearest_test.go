@@ -93,6 +93,7 @@ func TestRelaySwitchesOnlyToAClearlyBetterNode(t *testing.T) {
 		"unready":             {unready, ready, 1 * ms, 100 * ms, true, "other"},
 		"gone":                {unreachable, ready, 1 * ms, 100 * ms, true, "other"},
 		"not measured":        {unknown, ready, 0, 100 * ms, false, "other"},
+		"just taken over":     {unknown, ready, 0, 1 * ms, true, "current"},
 		"both gone":           {unreachable, unreachable, 1 * ms, 1 * ms, false, "current"},
 		"other unready":       {unreachable, unready, 0, 0, false, "other"},
 		"other not measured":  {unready, unknown, 0, 0, true, "other"},

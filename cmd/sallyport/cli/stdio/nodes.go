@@ -58,6 +58,8 @@ type node struct {
 
 	condition condition
 	rtt       time.Duration // valid only while the node is ready
+	// settlesAt is when a client may move to this node. It is zero unless the node is clearly nearer than the current one.
+	settlesAt time.Time
 
 	directory  *directory // nil if discovery is off
 	discovered bool       // learned from the cluster's node list, not configured by the user
@@ -89,12 +91,14 @@ type nodes struct {
 
 	chosen        chan struct{} // closed once the first node has been selected, so that requests may be sent
 	scanRequested chan struct{} // triggers an early round of node measurements; capacity 1
+	nearer        chan *node    // offers the relay a node to move to
 
 	mu      sync.Mutex        // protects the following
 	list    []*node           // the configured nodes, followed by the discovered ones
 	newest  map[string]uint64 // Raft index of each node's newest signed record, by node id
 	current *node
-	pinned  bool // an MCP session is open on the current node, so switch nodes only after a failure
+	pinned  bool // a request may have left state at the current node, so only the relay may move to a nearer one
+	moves   moveBackoff
 }
 
 // newNodePool validates the configured nodes and starts selecting among them in the background.
@@ -104,6 +108,7 @@ func newNodePool(given []Node, log *slog.Logger) (*nodes, error) {
 	}
 	n := &nodes{log: log, chosen: make(chan struct{}), scanRequested: make(chan struct{}, 1), newest: map[string]uint64{}}
 	n.probeTimeout = defaultProbeTimeout
+	n.nearer = make(chan *node)
 	for _, g := range given {
 		at, err := url.Parse(g.URL)
 		if err != nil || at.Host == "" {
@@ -142,9 +147,10 @@ func (n *nodes) send(ctx context.Context, req request) (*http.Response, error) {
 	case <-ctx.Done():
 		return nil, newFailure(codeUnreachable, "no Sallyport node has answered yet (%v)", context.Cause(ctx))
 	}
+	n.pin()
 	var dialErrors []string
 	tried := map[*node]bool{}
-	for node := n.next(tried); node != nil; node = n.next(tried) {
+	for node := cmp.Or(req.first, n.next(tried)); node != nil; node = n.next(tried) {
 		tried[node] = true
 		resp, err := n.exchangeWithLogin(ctx, node, req)
 		if err == nil {
@@ -222,21 +228,27 @@ func (n *nodes) adoptResponder(answered *node) {
 	}
 }
 
-// setPinned sets whether to stay on the current node while it is healthy, even if another is nearer.
-func (n *nodes) setPinned(held bool) {
+func (n *nodes) inUse() *node {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.pinned = held
+	return n.current
+}
+
+// pin makes selectNode stay on the current node while it is healthy, even if another is nearer.
+func (n *nodes) pin() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.pinned = true
 }
 
 // selectNode switches to another node if that node is healthier or clearly nearer. The caller holds n.mu.
 func (n *nodes) selectNode() {
 	best := n.best(func(*node) bool { return true })
 	switch {
+	case n.pinned && n.current.condition == unknown: // the node has taken over after a failure, and has yet to be measured
 	case best.condition < n.current.condition:
 		n.switchTo(best)
-	case n.pinned || best.condition != ready:
-	case n.current.rtt-best.rtt > minRTTGain && best.rtt*4 < n.current.rtt*3:
+	case !n.pinned && best.isClearlyNearerThan(n.current):
 		n.switchTo(best)
 	}
 }
@@ -257,6 +269,9 @@ func (n *nodes) switchTo(to *node) {
 	from := n.current
 	n.log.Info("using another node", "url", to.URL, "rtt", to.rtt, "before", from.URL, "which is", from.condition)
 	n.current = to
+	for _, one := range n.list {
+		one.settlesAt = time.Time{}
+	}
 	if from.condition == ready || from.condition == unknown {
 		return
 	}

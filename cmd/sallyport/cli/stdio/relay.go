@@ -6,7 +6,7 @@
 // (2026-07-28). One process serves both eras, because a client may try one before it falls back to the other.
 //
 // The bridge uses the nearest healthy node among those that are configured or discovered. If that node fails, the session and any
-// idempotent requests move to another.
+// idempotent requests move to another. They move back when that loses no state.
 package stdio
 
 import (
@@ -19,6 +19,8 @@ import (
 	"net/http"
 	"sync"
 	"time"
+
+	"golang.org/x/sync/semaphore"
 
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
@@ -62,8 +64,10 @@ func Run(ctx context.Context, config Config) error {
 		idempotent:   newIdempotentTools(),
 		outbox:       make(chan queuedMessage, maxInFlight),
 		barrier:      closed(),
+		callSlots:    semaphore.NewWeighted(allCallSlots),
 	}
 	r.session.relay, r.session.ctx = r, ctx
+	nodes.background.Go(func() { r.followNearerNodes(ctx) })
 	outboxDone := make(chan struct{})
 	go func() {
 		defer close(outboxDone)
@@ -99,6 +103,8 @@ type relay struct {
 
 	outbox  chan queuedMessage
 	running sync.WaitGroup // counts the goroutines of calls in flight
+	// callSlots keeps calls and moves apart: a running call holds one slot, and a move to a nearer node holds all.
+	callSlots *semaphore.Weighted
 
 	// barrier is closed once the handshake messages read so far have completed. Later messages wait for it, because they need the session that
 	// initialize opens.

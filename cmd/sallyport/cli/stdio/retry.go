@@ -25,7 +25,7 @@ func (r *relay) post(ctx context.Context, m message, header http.Header) (*http.
 	case m.Method == "tools/call":
 		req.silenceLimit = r.silenceLimit / 5
 	}
-	return r.nodes.send(ctx, req)
+	return r.sendPastStaleNodes(ctx, req)
 }
 
 // withRetries calls send, and calls it again after a broken connection if m is idempotent.

@@ -24,11 +24,13 @@ type request struct {
 	header       http.Header
 	content      []byte
 	silenceLimit time.Duration // how long to keep waiting for a silent node although another node could take the request
+	first        *node         // if set, this node is tried before the current one
 }
 
 // flight is an HTTP request whose response body has not been closed yet.
 type flight struct {
-	longLived    bool // a GET stream or subscription, on which silence is normal
+	opensStream  bool // the request is for a GET stream or a subscription
+	longLived    bool // that stream is open, so silence is normal
 	silenceLimit time.Duration
 	trace        connTrace
 	cancel       context.CancelCauseFunc
@@ -39,7 +41,8 @@ func (n *nodes) exchange(ctx context.Context, to *node, r request) (*http.Respon
 	// Use a separate context that follows ctx, so that it can be detached later to finish reading the response body (see drain).
 	exchange, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	keep := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) })
-	f := &flight{silenceLimit: r.silenceLimit, cancel: cancel}
+	opensStream := r.method == http.MethodGet || r.header.Get(mcp.HeaderMethod) == listenMethod
+	f := &flight{opensStream: opensStream, silenceLimit: r.silenceLimit, cancel: cancel}
 	n.trackRequest(to, f)
 	end := func() {
 		keep()
@@ -71,7 +74,7 @@ func (n *nodes) exchange(ctx context.Context, to *node, r request) (*http.Respon
 		}
 		return nil, err
 	}
-	n.recordResponse(to, f, r.method == http.MethodGet || r.header.Get(mcp.HeaderMethod) == listenMethod)
+	n.recordResponse(to, f)
 	resp.Request = req
 	resp.Body = &trackedBody{ReadCloser: resp.Body, ctx: exchange, detach: keep, end: end, markSeen: func() { n.markSeen(to) }}
 	compression.Decode(resp, compression.NoLimit)
@@ -100,12 +103,12 @@ func (n *nodes) trackRequest(to *node, f *flight) {
 	}
 }
 
-// recordResponse records that the response headers of f have arrived, and whether the response is a long-lived stream.
-func (n *nodes) recordResponse(by *node, f *flight, lasting bool) {
+// recordResponse records that the response headers of f have arrived.
+func (n *nodes) recordResponse(by *node, f *flight) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	by.lastSeen = time.Now()
-	f.longLived = lasting
+	f.longLived = f.opensStream
 }
 
 func (n *nodes) untrackRequest(to *node, f *flight) {

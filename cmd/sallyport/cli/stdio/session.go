@@ -31,15 +31,22 @@ type session struct {
 
 // sessionState holds the session values that each request needs.
 type sessionState struct {
-	epoch   int // incremented for each new session; 0 before the first
-	id      string
-	version string // the negotiated protocol version
+	epoch    int // incremented for each new session; 0 before the first
+	id       string
+	version  string // the negotiated protocol version
+	logLevel string // the last level that the client has set, if any
 }
 
 func (s *session) current() sessionState {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.state
+}
+
+func (s *session) recordLogLevel(level string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.state.logLevel = level
 }
 
 // addHeaders adds the session id and protocol version to header.
@@ -64,6 +71,9 @@ func (r *relay) legacyCall(c *call) ([]byte, error) {
 	}
 	if c.Method == "tools/list" {
 		r.idempotent.record(reply)
+	}
+	if c.Method == "logging/setLevel" && reply.Error == nil {
+		r.session.recordLogLevel(c.Level)
 	}
 	return reply.withID(c.ID), nil
 }
@@ -144,7 +154,6 @@ func (s *session) open(c *call) ([]byte, error) {
 		s.state = state
 		s.initialize = c.message
 		s.initialized = message{}
-		s.relay.nodes.setPinned(state.id != "")
 		s.restartListen(nil)
 	}
 	return reply.withID(c.ID), nil
@@ -217,7 +226,6 @@ func (s *session) reopen(ctx context.Context, lost sessionState) (sessionState, 
 		return s.state, nil // the client has started another session in the meantime
 	}
 	s.state = state
-	s.relay.nodes.setPinned(state.id != "")
 	if initialized.Kind != 0 {
 		s.restartListen(s.relay.listen)
 	}

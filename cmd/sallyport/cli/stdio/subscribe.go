@@ -37,7 +37,7 @@ func (r *relay) subscribe(c *call) ([]byte, error) {
 		switch {
 		case c.ctx.Err() != nil:
 			return nil, context.Cause(c.ctx)
-		case err == nil && !(open && r.nodes.failOverIfDraining(c.ctx, from)):
+		case err == nil && !(open && r.nodes.failOverIfUnready(c.ctx, from)):
 			return reply.withID(c.ID), nil
 		case err != nil && !isBrokenConnection(err) && !(open && isUnreachable(err)):
 			return nil, err
