@@ -136,7 +136,9 @@ func (n *nodes) measureAll(ctx context.Context, list []*node) {
 func (n *nodes) measure(ctx context.Context, to *node) bool {
 	ctx, cancel := context.WithTimeout(ctx, measureTimeout)
 	defer cancel()
+	begun := time.Now()
 	resp, _, err := to.get(ctx, "/readyz", maxHealthBody)
+	took := time.Since(begun)
 	found, rtt := ready, time.Duration(0)
 	switch {
 	case n.ctx.Err() != nil:
@@ -147,6 +149,8 @@ func (n *nodes) measure(ctx context.Context, to *node) bool {
 		found = unready
 	default: // any other status shows that the node is reachable
 		rtt, err = to.measureRTT(ctx)
+		// An idle connection has few samples, so its smoothed RTT remembers the slow handshake of a starting node for many minutes.
+		rtt = min(rtt, took)
 		if err != nil {
 			found = unreachable
 		}

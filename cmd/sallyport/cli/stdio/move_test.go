@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/move"
@@ -140,4 +141,24 @@ func TestRefusedCallIsRepeatedOnlyIfItDidNotRun(t *testing.T) {
 			})
 		})
 	}
+}
+
+// slowlyOpened is a connection whose smoothed RTT still reflects a slow handshake.
+type slowlyOpened struct {
+	*memoryNode
+	connections
+}
+
+func (slowlyOpened) RTT(string) (time.Duration, bool) { return time.Second, true }
+
+func TestSlowHandshakeDoesNotHideANearNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const want = 10 * time.Millisecond
+		n := find(t, Node{URL: "https://near/mcp", Transport: slowlyOpened{memoryNode: &memoryNode{rtt: want}}})
+		defer n.close()
+		n.measure(t.Context(), n.current)
+		if got := n.current.rtt; got != want {
+			t.Errorf("the measured RTT is %v, want %v", got, want)
+		}
+	})
 }
