@@ -1,9 +1,11 @@
 package content
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/hex"
 	"fmt"
+	"hash/maphash"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -35,7 +37,15 @@ type Page struct {
 	// HasViewDomain is set if an item has the member _meta.ui.domain of MCP Apps.
 	HasViewDomain bool
 
+	text jsontext.Value // the array, of which the texts of the items are parts
 	size int
+}
+
+// textKey finds a page many times faster than its digest does. Two texts can have the same key, so the page's text must be compared.
+type textKey struct {
+	hash     uint64
+	member   string
+	isModern bool
 }
 
 // Item is a tool, prompt or resource as the upstream defines it.
@@ -87,16 +97,31 @@ type Tools struct {
 
 // Parse returns the page for a JSON array, and parses it only if it is new. member is the array's name in the result, such as "tools".
 func (s *Store) Parse(member string, array jsontext.Value, isModern bool) (*Page, error) {
+	key := textKey{maphash.Bytes(s.seed, array), member, isModern}
+	candidate, _ := s.byText.Get(key)
+	if known, ok := s.pages.Get(candidate); ok && bytes.Equal(known.text, array) {
+		return known, nil
+	}
+	page, err := s.parsePage(member, array, isModern)
+	if err != nil {
+		return nil, err
+	}
+	s.byText.Put(key, page.Digest)
+	return page, nil
+}
+
+func (s *Store) parsePage(member string, array jsontext.Value, isModern bool) (*Page, error) {
 	sum := sha256.Sum256(array)
 	digest := Digest(sha256.Sum256(fmt.Appendf(sum[:], "%s %t", member, isModern)))
 	if known, ok := s.pages.Get(digest); ok {
 		return known, nil
 	}
-	texts, err := mcp.ParseArray(array.Clone())
+	array = array.Clone()
+	texts, err := mcp.ParseArray(array)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %s: %w", mcp.ErrReply, member, err)
 	}
-	page := &Page{Digest: digest, ShortHash: hex.EncodeToString(sum[:8]), IsModern: isModern, size: overhead + len(array)}
+	page := &Page{Digest: digest, ShortHash: hex.EncodeToString(sum[:8]), IsModern: isModern, text: array, size: overhead + len(array)}
 	page.Bytes = int64(len(array))
 	page.Items = make([]Item, len(texts))
 	for i, text := range texts {

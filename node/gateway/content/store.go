@@ -4,6 +4,7 @@ package content
 
 import (
 	"crypto/sha256"
+	"hash/maphash"
 	"sync"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 
 const (
 	maxListingKeys = 100_000
+	maxTextKeys    = 10_000
 
 	// overhead estimates the bytes that a cache entry needs apart from its content.
 	overhead = 256
@@ -34,6 +36,8 @@ type Store struct {
 	lists    *lru.Cache[Digest, *List]
 	listings *lru.Cache[Digest, *Listing] // kept apart, so that they never evict the lists from which they can be made again
 	byKey    *lru.Cache[ListingKey, Digest]
+	byText   *lru.Cache[textKey, Digest]
+	seed     maphash.Seed
 }
 
 // NewStore returns an empty Store.
@@ -44,6 +48,8 @@ func NewStore() *Store {
 		lists:    lru.New[Digest, *List](lru.Limits{BytesFunc: memlimit.Lists.Bytes}),
 		listings: lru.New[Digest, *Listing](lru.Limits{BytesFunc: memlimit.Listings.Bytes}),
 		byKey:    lru.New[ListingKey, Digest](lru.Limits{Entries: maxListingKeys, TTL: unusedLifetime}),
+		byText:   lru.New[textKey, Digest](lru.Limits{Entries: maxTextKeys}),
+		seed:     maphash.MakeSeed(),
 	}
 }
 
@@ -103,6 +109,7 @@ func (s *Store) Sweep(isUsed map[Digest]bool) {
 		isUsed[listing] = isUsed[listing] || isUsed[key.List]
 		return !isUsed[key.List]
 	})
+	s.byText.DeleteFunc(func(_ textKey, page Digest) bool { return !isUsed[page] })
 	s.pages.DeleteFunc(func(digest Digest, _ *Page) bool { return !isUsed[digest] })
 	s.listings.DeleteFunc(func(digest Digest, _ *Listing) bool { return !isUsed[digest] })
 	s.tools.DeleteFunc(func(Digest, parsedTool) bool { return false })

@@ -34,6 +34,9 @@ type Filter struct {
 	permit  *permit.Permit
 	// FromModern is set if the upstream is stateless. Only then does the gateway seal or consume the requestState of a result.
 	FromModern bool
+	// listOutline is set if the last message was a list that Parse has read without its items. Most accounts at an upstream have the same
+	// items, and the content store parses only those that are new to it.
+	listOutline *mcp.Outline
 }
 
 // For returns the filter for a request. The filter records the kind of reply and the redactions applied in outcome, for the audit log. p is

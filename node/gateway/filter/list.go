@@ -75,11 +75,15 @@ func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {
 	if err != nil {
 		return nil, err
 	}
+	member, isList := mcp.IsList(f.req.Message.Method)
+	if f.listOutline != nil {
+		result = result.Set(member, f.listOutline.Items())
+	}
 	page, err := f.ParsePage(f.req.Message.Method, result)
 	if err != nil {
 		return nil, err
 	}
-	if member, isList := mcp.IsList(f.req.Message.Method); isList {
+	if isList {
 		result = result.Set(member, mcp.Array(nil))
 	}
 	view := f.State.Read()

@@ -30,11 +30,19 @@ func (m Message) Release(read *buffer.Buffer) {
 // Parse parses a message from an upstream. Of a large result it parses only the outline.
 func (f *Filter) Parse(body []byte) (m Message, err error) {
 	m.Text = body
-	if len(body) >= mcp.MinOutlined && (f.req.Is("tools/call") || f.req.Is("resources/read")) {
+	f.listOutline = nil
+	switch {
+	case len(body) < mcp.MinOutlined:
+	case f.req.Is("tools/call"), f.req.Is("resources/read"):
 		m.Outline = mcp.NewOutline(body)
-		if m.Outline != nil {
-			m.Text = m.Outline.Text()
+	case f.req.TakePage != nil:
+		if member, isList := mcp.IsList(f.req.Message.Method); isList {
+			m.Outline = mcp.NewListOutline(body, member)
+			f.listOutline = m.Outline
 		}
+	}
+	if m.Outline != nil {
+		m.Text = m.Outline.Text()
 	}
 	m.Parsed, err = mcp.ParseLenient(m.Text)
 	return m, err
