@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"bufio"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -24,6 +25,9 @@ type modelEditor struct {
 	world *world
 	name  string
 	user  *modelUser
+	// node receives all of the editor's requests.
+	node        int
+	lastEventID string
 
 	ctx  context.Context // ctx is cancelled when the editor exits.
 	stop context.CancelFunc
@@ -45,6 +49,7 @@ func (w *world) startEditor(index int, listens bool) *modelEditor {
 		editorProfile: w.profiles[index], world: w, name: fmt.Sprint("editor ", index),
 		initialized: make(chan struct{}), listIsDue: make(chan struct{}, 1),
 	}
+	e.node = e.firstNode
 	e.user = w.users[e.userName]
 	e.caller = caller{rig: w.rig, token: e.user.token, capabilities: e.declared}
 	e.ctx, e.stop = context.WithCancel(w.t.Context())
@@ -104,7 +109,8 @@ func (e *modelEditor) post(ctx context.Context, method, params string) *http.Req
 
 func (e *modelEditor) exchange(request *http.Request) *httptest.ResponseRecorder {
 	response := httptest.NewRecorder()
-	e.world.unlocked(func() { e.gateway.ServeHTTP(response, request) })
+	node := e.world.nodes[e.node]
+	e.world.unlocked(func() { node.ServeHTTP(response, request) })
 	return response
 }
 
@@ -198,11 +204,16 @@ func (e *modelEditor) readStream(ctx context.Context) {
 			time.AfterFunc(time.Nanosecond, func() { e.enqueue(e.listIfOvertaken) })
 		}
 	}
+	if e.lastEventID != "" {
+		request.Header.Set(mcp.HeaderLastEvent, e.lastEventID)
+	}
+	node := e.world.nodes[e.node]
 	e.world.unlocked(func() {
-		response := roundTrip(e.gateway, request)
+		response := roundTrip(node, request)
 		defer response.Body.Close()
 		for lines := bufio.NewScanner(response.Body); lines.Scan(); {
 			e.world.mu.Lock()
+			e.lastEventID = cmp.Or(lastEventID(lines.Text()), e.lastEventID)
 			e.receive(lines.Text())
 			e.world.mu.Unlock()
 		}
@@ -223,6 +234,17 @@ func (e *modelEditor) closeStream() {
 		e.stopStream()
 		e.stopStream = nil
 	}
+}
+
+// move continues the editor's session at the other node, which knows nothing of its calls so far.
+func (e *modelEditor) move() {
+	if e.isModern {
+		return
+	}
+	e.closeStream()
+	e.node = 1 - e.node
+	e.lastCall = time.Time{}
+	e.openStream()
 }
 
 func (e *modelEditor) leave(endsSession bool) {

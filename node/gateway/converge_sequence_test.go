@@ -27,7 +27,9 @@ type scene struct {
 	releasePage       int
 	isRemote          bool
 	hasSecondUpstream bool
-	profiles          [4]editorProfile
+	// hasEqualAccounts makes the server list the same tools for the first account of each user.
+	hasEqualAccounts bool
+	profiles         [4]editorProfile
 }
 
 type serverEra string
@@ -43,13 +45,15 @@ type credentialKind string
 const (
 	sharedKey     credentialKind = "a shared key"
 	userAssertion credentialKind = "identity assertions"
-	// With userAccounts, each user connects their own upstream account. The user "ann" starts with one, and "bob" without.
+	// With userAccounts, each user connects their own upstream account. "ann" starts with one, and "bob" only with hasEqualAccounts.
 	userAccounts credentialKind = "users' accounts"
 )
 
 type editorProfile struct {
 	userName, declared string
 	isModern           bool
+	// firstNode is the node at which a client with a session starts. Stateless clients stay at node 0.
+	firstNode int
 }
 
 type sequenceStep struct {
@@ -69,6 +73,7 @@ const (
 	editorAddsTool       stepAction = "EDITOR calls a tool that adds another to its session"
 	editorClosesStream   stepAction = "EDITOR closes its stream"
 	editorOpensStream    stepAction = "EDITOR opens a new stream without listing"
+	editorMoves          stepAction = "EDITOR, if it has a session, opens a new stream at the other node"
 	editorQuits          stepAction = "EDITOR ends its session and leaves"
 	editorVanishes       stepAction = "EDITOR leaves without ending its session"
 
@@ -103,7 +108,7 @@ func randomScene(random *rand.Rand) scene {
 		credential:  oneOf(random, sharedKey, sharedKey, sharedKey, userAssertion, userAccounts, userAccounts),
 		latency:     oneOf(random, 0, 200*time.Millisecond, 200*time.Millisecond, 7*time.Second),
 		releasePage: oneOf(random, 0, 0, 0, 1, 2, 3),
-		isRemote:    random.IntN(4) == 0, hasSecondUpstream: random.IntN(4) == 0,
+		isRemote:    random.IntN(4) == 0, hasSecondUpstream: random.IntN(4) == 0, hasEqualAccounts: random.IntN(2) == 0,
 	}
 	if s.era == modernServer {
 		s.ttl = oneOf(random, 0, time.Minute, time.Hour)
@@ -112,6 +117,9 @@ func randomScene(random *rand.Rand) scene {
 		s.profiles[i] = editorProfile{
 			userName: oneOf(random, "ann", "ann", "bob"), isModern: random.IntN(2) == 0,
 			declared: oneOf(random, `{}`, `{}`, `{"elicitation":{}}`, `{"elicitation":{},"roots":{}}`),
+		}
+		if !s.profiles[i].isModern {
+			s.profiles[i].firstNode = oneOf(random, 0, 0, 1)
 		}
 	}
 	return s
@@ -133,6 +141,9 @@ func randomSequence(seed uint64) sequence {
 	}
 	if s.credential == userAccounts {
 		actions = append(actions, userConnects, userConnects, userConnects, userRefreshes, userRefreshes, userDisconnects, editorCalls)
+	}
+	if random.IntN(2) == 0 {
+		actions = append(actions, slices.Repeat([]stepAction{editorMoves}, 8)...)
 	}
 	editors, isRunning, isDown := 1+random.IntN(len(s.profiles)), map[int]bool{}, false
 	for range 4 + random.IntN(16) {
@@ -189,8 +200,8 @@ func (s sequence) simplifications() (simpler []sequence) {
 
 func (s sequence) String() string {
 	var text strings.Builder
-	fmt.Fprintf(&text, "  %s server with %s, ttl=%v latency=%v releasePage=%d isRemote=%t hasSecondUpstream=%t\n",
-		s.era, s.credential, s.ttl, s.latency, s.releasePage, s.isRemote, s.hasSecondUpstream)
+	fmt.Fprintf(&text, "  %s server with %s, ttl=%v latency=%v releasePage=%d isRemote=%t hasSecondUpstream=%t hasEqualAccounts=%t\n",
+		s.era, s.credential, s.ttl, s.latency, s.releasePage, s.isRemote, s.hasSecondUpstream, s.hasEqualAccounts)
 	for _, step := range s.steps {
 		fmt.Fprintf(&text, "  %s; wait %v\n", s.describe(step), step.pause)
 	}
@@ -200,6 +211,6 @@ func (s sequence) String() string {
 func (s scene) describe(step sequenceStep) string {
 	p := s.profiles[step.editor]
 	era := map[bool]string{true: "modern", false: "legacy"}[p.isModern]
-	editor := fmt.Sprintf("editor %d (%s, %s, %s)", step.editor, p.userName, era, p.declared)
+	editor := fmt.Sprintf("editor %d (%s, %s, %s, from node %d)", step.editor, p.userName, era, p.declared, p.firstNode)
 	return strings.NewReplacer("EDITOR", editor, "USER", p.userName).Replace(string(step.action))
 }

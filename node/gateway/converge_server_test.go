@@ -66,7 +66,7 @@ func (s *modelServer) toolPages(r toolRelease, v toolViewer) [][]string {
 	if v.canElicit {
 		released = append(released, fmt.Sprint("elicit", r.elicitingVersion))
 	}
-	if v.account != "" {
+	if isFirst := v.account == "ann1" || v.account == "bob1"; v.account != "" && !(isFirst && s.world.hasEqualAccounts) {
 		own = append(own, v.account)
 	}
 	if n := s.addedTools[v.session]; n > 0 {

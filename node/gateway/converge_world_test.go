@@ -13,11 +13,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// world is the simulation in which a random test case runs: a gateway, an upstream server, users, and the users' editors as MCP clients.
+// world is the simulation in which a random test case runs: two nodes, an upstream server, users, and the users' editors as MCP clients.
 type world struct {
 	*rig
 	scene
 	began time.Time
+	nodes [2]*Gateway
 
 	// mu protects the fields below, including the state inside the server, the users and the editors. The simulation's goroutines release
 	// it only while they block.
@@ -62,6 +63,10 @@ func newWorld(r *rig, s scene) *world {
 	r.policy("guests", `forbid (principal in Group::"corp#guests", action, resource == Tool::"u/internal");`)
 	w.users = map[string]*modelUser{"ann": w.newUser("ann"), "bob": w.newUser("bob")}
 	w.connectAccount(w.users["ann"])
+	if s.hasEqualAccounts {
+		w.connectAccount(w.users["bob"])
+	}
+	w.nodes = [2]*Gateway{r.gateway, r.startNode()}
 	return w
 }
 
@@ -115,6 +120,8 @@ func (w *world) performAtEditor(step sequenceStep) {
 	case editorOpensStream:
 		e.closeStream()
 		e.openStream()
+	case editorMoves:
+		e.move()
 	case editorQuits, editorVanishes:
 		e.leave(step.action == editorQuits)
 		w.editors[step.editor] = nil

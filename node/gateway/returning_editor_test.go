@@ -68,13 +68,7 @@ func TestEditorBehindALoadBalancerAlwaysGetsThePermittedTools(t *testing.T) {
 			random := rand.New(rand.NewPCG(seed, 0))
 			r.upstream("a", &server{modern: true})
 			r.upstream("b", &server{})
-			startNode := func() *Gateway {
-				g := New(r.config)
-				go g.Run(t.Context())
-				t.Cleanup(g.Close)
-				return g
-			}
-			nodes := []*Gateway{startNode(), startNode(), startNode()}
+			nodes := []*Gateway{r.startNode(), r.startNode(), r.startNode()}
 			c := r.agent("A", "").initialize()
 			t.Cleanup(r.gateway.Close)
 			list := func() []string {
@@ -87,7 +81,7 @@ func TestEditorBehindALoadBalancerAlwaysGetsThePermittedTools(t *testing.T) {
 				hidden := oneOf(random, "a", "b", "none")
 				r.policy("hide", fmt.Sprintf(`forbid (principal, action, resource == Tool::"%s/t");`, hidden))
 				if random.IntN(4) == 0 {
-					nodes[random.IntN(len(nodes))] = startNode()
+					nodes[random.IntN(len(nodes))] = r.startNode()
 				}
 				r.gateway = oneOf(random, nodes...)
 				stream := c.openStream(lastID)
@@ -104,6 +98,70 @@ func TestEditorBehindALoadBalancerAlwaysGetsThePermittedTools(t *testing.T) {
 					t.Fatalf("seed %d, step %d: the editor has %v, want %v", seed, step, tools, want)
 				}
 			}
+		})
+	}
+}
+
+// startNode starts another gateway with the same state and keys.
+func (r *rig) startNode() *Gateway {
+	g := New(r.config)
+	go g.Run(r.t.Context())
+	r.t.Cleanup(g.Close)
+	return g
+}
+
+// Ann's editor moves to the node at which Bob's has listed the same tools with his own account.
+func TestReturningEditorCausesAFetchOnlyIfItsPersonalListMayHaveChanged(t *testing.T) {
+	const ann, bob = 0, 1
+	steps := func(editor int, actions ...stepAction) func(*world) {
+		return func(w *world) {
+			for _, action := range actions {
+				w.perform(sequenceStep{action: action, editor: editor, pause: 3 * time.Second})
+			}
+		}
+	}
+	for name, test := range map[string]struct {
+		before, meanwhile   func(*world)
+		fetches, isNotified bool
+	}{
+		"nothing has changed":         {},
+		"her token was refreshed":     {meanwhile: steps(ann, userRefreshes)},
+		"a policy hides a tool":       {meanwhile: steps(ann, policyTogglesTool), fetches: true, isNotified: true},
+		"a policy shows a tool":       {steps(ann, policyTogglesTool), steps(ann, policyTogglesTool), true, true},
+		"she has another group":       {meanwhile: steps(ann, userChangesGroup), fetches: true, isNotified: true},
+		"she has another account":     {meanwhile: steps(ann, userConnects), fetches: true, isNotified: true},
+		"her account was revoked":     {meanwhile: steps(ann, userDisconnects), isNotified: true},
+		"her tools differ from Bob's": {before: steps(ann, userConnects), fetches: true},
+		"a server in use has changed": {steps(ann, editorCalls), steps(ann, serverChanges), true, true},
+		"Bob has seen new tools":      {meanwhile: steps(bob, serverChanges, editorLists), fetches: true, isNotified: true},
+		"Bob's list is a minute old":  {meanwhile: func(w *world) { w.pass(time.Minute) }, fetches: true},
+		"she sends Bob's event id":    {meanwhile: func(w *world) { w.editors[ann].lastEventID = w.editors[bob].lastEventID }, fetches: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				w := newWorld(r, scene{era: modernServer, credential: userAccounts, hasEqualAccounts: true, profiles: [4]editorProfile{
+					ann: {userName: "ann", declared: "{}"}, bob: {userName: "bob", declared: "{}", firstNode: 1},
+				}})
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				story := []func(*world){steps(ann, editorStarts), steps(bob, editorStarts), test.before, steps(ann, editorClosesStream), test.meanwhile}
+				for _, part := range story {
+					if part != nil {
+						part(w)
+					}
+				}
+				e := w.editors[ann]
+				w.server.work, e.notifications = 0, 0
+				steps(ann, editorMoves)(w)
+				if (w.server.work > 0) != test.fetches || (e.notifications > 0) != test.isNotified {
+					t.Errorf("the return caused %d requests and %d notifications, want any: %t and %t",
+						w.server.work, e.notifications, test.fetches, test.isNotified)
+				}
+				steps(ann, policyTogglesTool)(w)
+				if want := w.usableTools(e, w.server.release); !slices.Equal(e.tools, want) {
+					t.Errorf("after a further edit of a policy, the editor has %v, want %v", e.tools, want)
+				}
+			})
 		})
 	}
 }

@@ -56,6 +56,7 @@ type Aggregate struct {
 	oversized  *lru.Cache[pipeline.UpstreamVersion, oversizedList]
 
 	lastResources *lastResources
+	recentLists   recentLists
 }
 
 // New returns an Aggregate.
@@ -65,7 +66,7 @@ func New(authority *permit.Authority, filters *filter.Config, sessions *downstre
 	a := &Aggregate{
 		state: filters.State, authority: authority, filters: filters, sessions: sessions, upstreams: upstreams, catalog: filters.Catalog,
 		retries: retries, admission: newAdmission(turns),
-		seed: maphash.MakeSeed(), noItems: content.NewListing(nil, nil), lastResources: newLastResources(),
+		seed: maphash.MakeSeed(), noItems: content.NewListing(nil, nil), lastResources: newLastResources(), recentLists: newRecentLists(),
 		remoteGaps: lru.New[callersKey, catalog.Moment](lru.Limits{Entries: maxUses, TTL: catalog.MaxListTTL}),
 		uses:       lru.New[useKey, use](lru.Limits{Entries: maxUses}),
 		slow:       lru.New[callersKey, struct{}](lru.Limits{Entries: maxSlowUpstreams, TTL: slowTTL}),
@@ -83,6 +84,7 @@ func (a *Aggregate) Sweep() {
 		return !exists
 	}
 	a.lastResources.sweep(isDeleted)
+	a.recentLists.sweep(isDeleted)
 	a.uses.DeleteFunc(func(key useKey, _ use) bool { return isDeleted(key.upstream) })
 	a.oversized.DeleteFunc(func(key pipeline.UpstreamVersion, _ oversizedList) bool { return isDeleted(key.Name) })
 	a.remoteGaps.DeleteFunc(func(key callersKey, _ catalog.Moment) bool { return isDeleted(key.upstream.Name) })

@@ -36,6 +36,8 @@ func (c comparison) differs(ctx context.Context, list string) (differs bool) {
 		case isAnnounced:
 			// The announcement notifies the client below. Drop the guess, or the new list would cause a second notification.
 			cell.Certainty = catalog.Unknown
+		case cell.Certainty == catalog.Unknown:
+			c.redeemReceipt(&cell)
 		}
 		isRefiltered := c.refilter(&cell)
 		isRenewed := c.renew(ctx, &cell)

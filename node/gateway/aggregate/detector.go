@@ -47,7 +47,7 @@ func (s *subscription) newDetector(guard *access.Guard, usable []*raftfsm.Upstre
 	return &detector{
 		subscription: s, guard: guard, row: s.catalog.Clients.Copy(clientKeyOf(s.req), s.wake), offered: s.hashOffered(s.req, usable),
 		checked: s.catalog.Changes.Now(), postponements: retry.Backoff{Min: time.Second, Max: maxCheckInterval / 2},
-		resumption: resumption{opened: s.catalog.Changes.Now(), isUnverified: s.req.Reopening != nil},
+		resumption: s.newResumption(),
 	}
 }
 
@@ -103,22 +103,24 @@ func (d *detector) compare(ctx context.Context) (changed []string) {
 	d.adjust(ctx, r.req, usable)
 	differs, pinned := d.compareOffered(d.hashOffered(r.req, usable)), d.pinnedTools(r.req)
 	toolSlots := make([]catalog.Slot, 0, len(usable))
+	var receipts []byte
 	for _, u := range usable {
 		t, isOpening := r.target(u), d.own[u.Name].isOpening()
 		watched := d.watchers.find(r.watcherKey(t))
 		showsTools := !usesSearch(r.req) || pinned.covers(u)
-		if showsTools {
-			toolSlots = append(toolSlots, t.slot("tools/list"))
-		}
 		for _, list := range d.lists {
 			c := comparison{reader: r, detector: d, target: t, news: d.newsOf(t, watched, list), isOpening: isOpening}
 			if isShown := list != "tools" || showsTools; isShown && c.differs(ctx, list) {
 				differs[list] = true
 			}
 		}
+		if showsTools {
+			toolSlots = append(toolSlots, t.slot("tools/list"))
+			receipts = d.appendReceipt(receipts, r, t)
+		}
 	}
 	if d.req.Client.SessionName != "" {
-		d.resume(toolSlots, differs)
+		d.resume(toolSlots, receipts, differs)
 	}
 	if d.isPostponed {
 		d.checkAgainAt(time.Now().Add(d.postponements.Next()))

@@ -28,5 +28,5 @@
 // Each stream has a detector, which schedules the comparisons. An idle client holds nothing at any upstream, because it hears of changes
 // through shared watchers (watcher.go). A client gets a stream of its own only to the upstreams that it uses (use.go). Lists from another
 // region arrive filtered, so their entries are private (filtered.go). A client that returns from another node is recognized by its last
-// event id (resumption.go).
+// event id (resumption.go), which mostly saves fetching the lists of its user's accounts (receipts.go).
 package aggregate

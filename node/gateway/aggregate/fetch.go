@@ -78,12 +78,16 @@ func (a *Aggregate) fetch(ctx context.Context, req *pipeline.Request, t target, 
 	timeout := cmp.Or(time.Duration(t.TimeoutMillis)*time.Millisecond, defaultFetchTimeout)
 	ctx, cancel := context.WithTimeoutCause(ctx, timeout, pipeline.ErrTimeout)
 	defer cancel()
+	asOf := a.catalog.Changes.Now()
 	list, ttl, err = a.readList(ctx, req, t, method)
 	if err != nil && errors.Is(context.Cause(ctx), pipeline.ErrTimeout) {
 		err = pipeline.ErrTimeout // to the subrequest, this looks as if its client had left
 	}
 	if err == nil && method == listResources {
 		a.lastResources.record(req, t, list)
+	}
+	if err == nil && method == "tools/list" && t.sharing == byCaller && list.Filtered == nil {
+		a.recentLists.record(pipeline.VersionOf(t.Upstream), recentList{list.Digest, asOf})
 	}
 	a.noteSize(req, t.Upstream, method, err)
 	a.retries.Record(req, t.Upstream, method, err)

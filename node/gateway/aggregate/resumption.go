@@ -1,8 +1,10 @@
 package aggregate
 
 import (
+	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
+	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
@@ -18,6 +20,8 @@ const (
 	eventIDPrefix = "tools1."
 	// unknownTools is the event id while this node does not know which tools the client has.
 	unknownTools = eventIDPrefix + "unknown"
+	// receiptsSeparator comes between the digest and the sealed receipts, if there are any.
+	receiptsSeparator = ":"
 )
 
 // resumption is the part of a detector that lets a client continue on another stream.
@@ -26,10 +30,42 @@ type resumption struct {
 	opened catalog.Moment
 	// isUnverified is set until the event id of a reopened stream has been compared with the present tools.
 	isUnverified bool
-	// confirmed is that id, for as long as it describes the client's tools.
+	// lastDigest and brought are the digest and the receipts in that id.
+	lastDigest string
+	brought    []byte
+	// confirmed is that digest, for as long as it describes the client's tools.
 	confirmed string
 	// eventID is the id that the client should have now. It is empty before the first comparison.
 	eventID string
+	// issued holds the receipts in eventID.
+	issued []byte
+}
+
+func (s *subscription) newResumption() resumption {
+	r := resumption{opened: s.catalog.Changes.Now(), isUnverified: s.req.Reopening != nil}
+	if r.isUnverified {
+		digest, sealed, hasReceipts := strings.Cut(s.req.Reopening.LastEventID, receiptsSeparator)
+		r.lastDigest = digest
+		if hasReceipts {
+			r.brought, _ = s.filters.Sealer.OpenReceipts(s.req, sealed) // without receipts, the lists are fetched
+		}
+	}
+	return r
+}
+
+// setEventID keeps the id unless its content changes, because the same receipts look different each time that they are sealed.
+func (d *detector) setEventID(digest string, receipts []byte) {
+	r := &d.resumption
+	if strings.HasPrefix(r.eventID, digest) && bytes.Equal(receipts, r.issued) {
+		return
+	}
+	r.eventID, r.issued = digest, receipts
+	if len(receipts) == 0 {
+		return
+	}
+	if sealed, err := d.filters.Sealer.SealReceipts(d.req, receipts); err == nil {
+		r.eventID += receiptsSeparator + sealed
+	}
 }
 
 // digestTools returns the event id for the given cells of a row, or unknownTools if one of them is unknown.
@@ -47,7 +83,7 @@ func digestTools(offered content.Digest, slots []catalog.Slot, get func(catalog.
 }
 
 // resume adds the lists that a returning client may have missed to differs, and updates the event id. slots name the client's tools.
-func (d *detector) resume(slots []catalog.Slot, differs map[string]bool) {
+func (d *detector) resume(slots []catalog.Slot, receipts []byte, differs map[string]bool) {
 	r := &d.resumption
 	present := digestTools(d.offered, slots, d.row.Get)
 	if r.isUnverified {
@@ -61,6 +97,7 @@ func (d *detector) resume(slots []catalog.Slot, differs map[string]bool) {
 			return
 		}
 		r.isUnverified = false
+		r.brought = nil
 		d.verify(present, differs)
 	}
 	if differs["tools"] {
@@ -69,15 +106,15 @@ func (d *detector) resume(slots []catalog.Slot, differs map[string]bool) {
 	// A notification alone does not make the tools known, because the client's list may fail.
 	served := digestTools(d.row.Served(catalog.Slot{Method: "tools/list"}).Listing, slots, d.row.Served)
 	if !differs["tools"] && (present == served || present == r.confirmed) {
-		r.eventID = present
+		d.setEventID(present, receipts)
 	} else {
-		r.eventID = unknownTools
+		d.setEventID(unknownTools, nil)
 	}
 }
 
 // verify compares the event id with which a client has returned with the digest of the present tools.
 func (d *detector) verify(present string, differs map[string]bool) {
-	lastID := d.req.Reopening.LastEventID
+	lastID := d.resumption.lastDigest
 	listed := d.row.Listed("tools/list")
 	switch {
 	case listed > d.resumption.opened: // the client has listed here since its return

@@ -143,16 +143,22 @@ type sourceFacts struct {
 }
 
 func (r reader) source(u *raftfsm.Upstream, s sharing) catalog.Source {
-	facts := sourceFacts{upstream: u.ModifyIndex, revoked: r.lastRevocation(u), sharing: s, isPaused: r.req.Caller.Paused}
+	facts, before := r.sourceFacts(u, s)
+	return catalog.Source{Present: maphash.Comparable(r.seed, facts), BeforeRefresh: maphash.Comparable(r.seed, before)}
+}
+
+// sourceFacts returns the present facts, and those from before the credential's last refresh.
+func (r reader) sourceFacts(u *raftfsm.Upstream, s sharing) (facts, before sourceFacts) {
+	facts = sourceFacts{upstream: u.ModifyIndex, revoked: r.lastRevocation(u), sharing: s, isPaused: r.req.Caller.Paused}
 	facts.assertedGroups = r.assertedGroups(u)
-	before := facts
+	before = facts
 	if c, ok := r.view.Credential(r.req.AccountCredentialID(u)); ok && (u.Source().IsKey() || u.Source().IsFromSignIn()) {
 		facts.state, facts.account, facts.created = c.State, c.Account, c.CreateIndex
 		facts.generation = cmp.Or(c.FirstGeneration, c.Generation)
 		before = facts
 		before.generation = c.SameAccountSince()
 	}
-	return catalog.Source{Present: maphash.Comparable(r.seed, facts), BeforeRefresh: maphash.Comparable(r.seed, before)}
+	return facts, before
 }
 
 func (r reader) assertedGroups(u *raftfsm.Upstream) string {

@@ -66,7 +66,7 @@ func headersDigest(id Identity) jsontext.Value {
 
 // sealable lists the contents of encrypted values.
 type sealable interface {
-	Session | expiring | Task | Event | Awaited
+	Session | expiring | Task | Event | Awaited | receipts
 }
 
 func seal[T sealable](s Sealer, id Identity, kind, detail string, value T, bindHeaders bool) (string, error) {
