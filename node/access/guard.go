@@ -140,6 +140,15 @@ func (g *Guard) Fork(holder Holder, terms Terms) *Guard {
 	return g.monitor.Guard(context.WithoutCancel(g.ctx), holder, terms)
 }
 
+// CheckOther is Check for other work, which ends at once and so needs no guard of its own. It does not affect g.
+func (g *Guard) CheckOther(holder Holder, terms Terms) error {
+	other := Guard{monitor: g.monitor, holder: holder, terms: terms}
+	if _, err := other.checkFreshness(); err != nil {
+		return err
+	}
+	return other.evaluate(g.monitor.state.Read())
+}
+
 // Terms returns the guard's current terms.
 func (g *Guard) Terms() Terms {
 	g.mu.Lock()

@@ -7,9 +7,11 @@ import (
 	"hash/maphash"
 	"strings"
 	"time"
+	"unique"
 
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -120,9 +122,10 @@ func (r reader) query(t target, method string) catalog.Query {
 	if !t.isLocal {
 		era = r.req.Client.Era
 	}
-	// Two tokens of one caller can have different sources, which must not displace each other in one entry.
-	sharers := sha256.Sum256(fmt.Appendf(nil, "%d %q %t %q %x",
-		t.sharing, era, r.req.Caller.Paused, r.assertedGroups(t.Upstream), r.req.Identity(t.Upstream).Without(omitted)))
+	sharers := unique.Make(catalog.Sharers{
+		Identity: r.req.Identity(t.Upstream).Without(omitted), Omitted: omitted, Era: era,
+		IsPaused: r.req.Caller.Paused, AssertedGroups: r.assertedGroups(t.Upstream),
+	})
 	return catalog.Query{
 		Key: catalog.Key{Upstream: t.Name, Method: method, Sharers: sharers}, Source: t.source,
 		Changed: r.catalog.Changes.Announced(t.Name, method),
@@ -134,7 +137,7 @@ type sourceFacts struct {
 	upstream, revoked uint64 // log indexes
 	sharing           sharing
 	isPaused          bool
-	assertedGroups    string
+	assertedGroups    content.Digest
 
 	// These describe a credential that a person provides. One that the gateway obtains by itself always belongs to the same account.
 	state               raftfsm.CredentialState
@@ -161,17 +164,20 @@ func (r reader) sourceFacts(u *raftfsm.Upstream, s sharing) (facts, before sourc
 	return facts, before
 }
 
-func (r reader) assertedGroups(u *raftfsm.Upstream) string {
+func (r reader) assertedGroups(u *raftfsm.Upstream) content.Digest {
 	if !u.Assertion.Enabled {
-		return ""
+		return content.Digest{}
 	}
-	return strings.Join(r.req.Caller.Groups, "\n")
+	return sha256.Sum256([]byte(strings.Join(r.req.Caller.Groups, "\n")))
 }
 
 // lastRevocation returns the log index at which one of the secrets that an upstream gets for the caller was last revoked.
 func (r reader) lastRevocation(u *raftfsm.Upstream) (index uint64) {
 	use := permit.CredentialsFor(r.req, u)
 	for _, id := range []string{use.Grant, use.URL, use.Headers, use.TLS} {
+		if id == "" {
+			continue
+		}
 		if c, ok := r.view.Credential(id); ok {
 			index = max(index, c.RevokedIndex)
 		}

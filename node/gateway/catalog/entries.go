@@ -4,10 +4,12 @@ import (
 	"context"
 	"sync"
 	"time"
+	"unique"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
 const (
@@ -20,8 +22,19 @@ const (
 // Key names an entry.
 type Key struct {
 	Upstream, Method string
-	// Sharers is the hash of what the callers who share the entry have in common.
-	Sharers content.Digest
+	Sharers          unique.Handle[Sharers]
+}
+
+// Sharers is what the callers who share an entry have in common.
+type Sharers struct {
+	Identity pipeline.Identity
+	// Omitted names the parts of Identity in which they may differ.
+	Omitted pipeline.Part
+	// Era is set for a list from another region, which arrives in the form for the client's era.
+	Era string
+	// Two tokens of one caller can differ in these, and so have different sources, which must not displace each other in one entry.
+	IsPaused       bool
+	AssertedGroups content.Digest
 }
 
 // Source is a hash of the upstream's version, the account and the kind of session from which a list comes. Once any of those changes, the

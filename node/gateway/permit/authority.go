@@ -171,10 +171,7 @@ func (a *Authority) CheckStored(guard *access.Guard, req *pipeline.Request, u *r
 	if missingScope(&req.Caller, &mcp.Message{Method: method}) != "" {
 		return access.ErrNotPermitted
 	}
-	own := guard.Fork(&Holder{a.cfg.Policies, req}, access.Terms{Upstream: u, Credentials: CredentialsFor(req, u)})
-	defer own.Close()
-	_, err := own.Check()
-	return err
+	return guard.CheckOther(&Holder{a.cfg.Policies, req}, access.Terms{Upstream: u, Credentials: CredentialsFor(req, u)})
 }
 
 // CredentialsFor names the secrets that an upstream would get for a request now.
