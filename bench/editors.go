@@ -22,7 +22,7 @@ func benchEditors(ctx context.Context, args []string, out io.Writer) error {
 		sizes: staff.Company, isGenerated: true,
 	}
 	f := flag.NewFlagSet("sallyport-bench editors", flag.ContinueOnError)
-	perRound := f.Int("editors", 120, "number of editors that start and return in each round")
+	perRound := f.Int("editors", 120, "number of editors that start in each round; the half with sessions also return")
 	f.IntVar(&s.rounds, "rounds", 5, "number of rounds, each of which takes about 90 seconds")
 	f.BoolVar(&o.isCapable, "capable", false, "editors declare roots and elicitation")
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report, and for each node's profiles of the last round")
@@ -30,8 +30,8 @@ func benchEditors(ctx context.Context, args []string, out io.Writer) error {
 	if err := s.parse(f, args); err != nil {
 		return err
 	}
-	if s.earlier == "" || *perRound < 1 {
-		return errors.New("editors needs a program in -against, and -editors of at least 1")
+	if s.earlier == "" || *perRound < 2 {
+		return errors.New("editors needs a program in -against, and -editors of at least 2")
 	}
 	o.editors = s.rounds * *perRound
 	current, earlier := &population{suite: s, options: o}, &population{suite: newSuite(out), options: o}
@@ -78,7 +78,7 @@ func (s *suite) reportEditorRounds(rounds [][2]roundCost) {
 		of           func(roundCost) float64
 	}{
 		{"CPU of an editor's start", "%.1f ms", 0.70, func(c roundCost) float64 { return c.startMilliseconds }},
-		{"CPU of an editor's return", "%.1f ms", 0.35, func(c roundCost) float64 { return c.returnMilliseconds }},
+		{"CPU of an editor's return in a session", "%.1f ms", 0.35, func(c roundCost) float64 { return c.returnMilliseconds }},
 		{"heap and stacks of an idle editor", "%.0f kB", 1.05, func(c roundCost) float64 { return c.idleKilobytes }},
 	} {
 		var current, earlier float64

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/bench/editor"
@@ -31,7 +32,7 @@ func (r rivals) warmUp(ctx context.Context) error {
 	return retry.Sleep(ctx, listSessionTime)
 }
 
-// round starts the editors of more people, and then moves each to another node. They stay connected afterwards.
+// round starts the editors of more people, and then moves those with a session to another node. They stay connected afterwards.
 func (r rivals) round(ctx context.Context, count int) (costs [2]roundCost, err error) {
 	const idleTime = 10 * time.Second
 	var signIns [2][]*editor.SignIn
@@ -54,8 +55,13 @@ func (r rivals) round(ctx context.Context, count int) (costs [2]roundCost, err e
 	if err != nil {
 		return costs, err
 	}
+	// Only an editor with a session can return without listing again.
+	for side := range r {
+		editors[side] = slices.DeleteFunc(editors[side], func(e *editor.Editor) bool { return !e.HasSession() })
+	}
+	returning := len(editors[0])
 	returns, err := r.measure(ctx, "return", func() error {
-		return inTurns(ctx, count, func(side, from, to int) error {
+		return inTurns(ctx, returning, func(side, from, to int) error {
 			for _, e := range editors[side][from:to] {
 				e.Move()
 			}
@@ -69,7 +75,7 @@ func (r rivals) round(ctx context.Context, count int) (costs [2]roundCost, err e
 		held := phaseResult{before: starts[side].before, after: idle[side].after}
 		costs[side] = roundCost{
 			startMilliseconds:  starts[side].millisecondsAbove(idle[side]) / float64(count),
-			returnMilliseconds: returns[side].millisecondsAbove(idle[side]) / float64(count),
+			returnMilliseconds: returns[side].millisecondsAbove(idle[side]) / float64(returning),
 			idleKilobytes:      held.growth(func(n nodeSample) int64 { return n.memory }) / 1000 / float64(count),
 		}
 	}

@@ -57,6 +57,8 @@ type Editor struct {
 	conn     atomic.Pointer[connection]
 	isReady  atomic.Bool
 	isMoving atomic.Bool
+	// lastEventID is that of the session's stream. Only Run uses it.
+	lastEventID string
 }
 
 // New returns an Editor that has not connected yet.
@@ -86,6 +88,9 @@ func (e *Editor) Renew(ctx context.Context) error {
 // IsReady reports whether the editor's stream is open and its last list had every tool.
 func (e *Editor) IsReady() bool { return e.isReady.Load() }
 
+// HasSession reports whether the editor speaks the era of MCP that has sessions.
+func (e *Editor) HasSession() bool { return !e.conf.IsModern }
+
 // Node returns the index of the node to which the editor last connected, or -1.
 func (e *Editor) Node() int {
 	if c := e.conn.Load(); c != nil {
@@ -94,7 +99,8 @@ func (e *Editor) Node() int {
 	return -1
 }
 
-// Move cuts the connection of a ready editor. The editor reopens its stream at another node, and keeps its list until it hears of a change.
+// Move cuts the connection of a ready editor. The editor reopens its stream at another node. With a session, it keeps its list until it
+// hears of a change. Without one it lists again, because it cannot tell the node which list it has.
 func (e *Editor) Move() {
 	e.isReady.Store(false)
 	e.isMoving.Store(true)
@@ -141,7 +147,7 @@ func (e *Editor) listen(ctx context.Context, started func()) error {
 		return err
 	}
 	defer stream.Close()
-	if e.isMoving.Swap(false) {
+	if wasMoving := e.isMoving.Swap(false); wasMoving && e.HasSession() {
 		e.isReady.Store(true)
 	} else if err := e.list(ctx); err != nil {
 		return err
@@ -150,6 +156,9 @@ func (e *Editor) listen(ctx context.Context, started func()) error {
 	events := bufio.NewScanner(stream)
 	events.Buffer(make([]byte, 256), bufio.MaxScanTokenSize)
 	for events.Scan() {
+		if id, ok := bytes.CutPrefix(events.Bytes(), []byte("id: ")); ok {
+			e.lastEventID = string(id)
+		}
 		if err := e.answerRoots(ctx, events.Bytes()); err != nil {
 			return err
 		}
@@ -188,6 +197,7 @@ func (e *Editor) initialize(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
+	e.lastEventID = ""
 	e.session.Store(new(header.Get(mcp.HeaderSession)))
 	_, _, err = e.exchange(ctx, message{method: "notifications/initialized"})
 	return err
@@ -364,6 +374,9 @@ func (e *Editor) newRequest(ctx context.Context, m message) (*http.Request, erro
 	if session := e.session.Load(); session != nil {
 		r.Header.Set(mcp.HeaderVersion, mcp.LatestLegacy)
 		r.Header.Set(mcp.HeaderSession, *session)
+	}
+	if method == http.MethodGet && e.lastEventID != "" {
+		r.Header.Set(mcp.HeaderLastEvent, e.lastEventID)
 	}
 	if e.conf.IsModern {
 		r.Header.Set(mcp.HeaderVersion, mcp.LatestModern)
