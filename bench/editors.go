@@ -33,7 +33,7 @@ func benchEditors(ctx context.Context, args []string, out io.Writer) error {
 	if s.earlier == "" || *perRound < 2 {
 		return errors.New("editors needs a program in -against, and -editors of at least 2")
 	}
-	o.editors = s.rounds * *perRound
+	o.editors = (1 + s.rounds) * *perRound
 	current, earlier := &population{suite: s, options: o}, &population{suite: newSuite(out), options: o}
 	earlier.program = s.earlier
 	if s.callOptions.report != "" { // profiles cost CPU, so both programs must write them
@@ -52,6 +52,10 @@ func benchEditors(ctx context.Context, args []string, out io.Writer) error {
 
 func (s *suite) compareEditors(ctx context.Context, both rivals, editors int) error {
 	if err := both.warmUp(ctx); err != nil {
+		return err
+	}
+	// The first round does not count. During it the nodes record the upstreams' tools, and free the memory of their own start.
+	if _, err := both.round(ctx, editors); err != nil {
 		return err
 	}
 	var rounds [][2]roundCost
@@ -83,9 +87,11 @@ func (s *suite) reportEditorRounds(rounds [][2]roundCost) {
 	} {
 		var current, earlier float64
 		var ratios []float64
+		isMeasurable := true
 		for _, r := range rounds {
 			current += figure.of(r[0]) / float64(len(rounds))
 			earlier += figure.of(r[1]) / float64(len(rounds))
+			isMeasurable = isMeasurable && figure.of(r[0]) > 0 && figure.of(r[1]) > 0
 			ratios = append(ratios, figure.of(r[0])/figure.of(r[1]))
 		}
 		ratio, standardError := meanAndError(ratios)
@@ -93,6 +99,10 @@ func (s *suite) reportEditorRounds(rounds [][2]roundCost) {
 			figure.name, fmt.Sprintf(figure.format, current), fmt.Sprintf(figure.format, earlier),
 			fmt.Sprintf("%.3fx", ratio), fmt.Sprintf("%.3f", standardError),
 		})
+		if !isMeasurable {
+			s.note("No verdict on the %s: background work outweighed it in a round. Use more -editors, or an idle machine.", figure.name)
+			continue
+		}
 		s.goal(figure.name+", relative to "+s.earlier, "%.3fx", ratio, figure.goal, false)
 	}
 	s.Tables = append(s.Tables, t)
