@@ -168,7 +168,11 @@ func (s *modelServer) listPage(r *http.Request, viewer toolViewer, page int) (me
 	for _, name := range s.toolPages(s.release, viewer)[page] {
 		tools = append(tools, tool(name))
 	}
-	members = `"tools":[` + strings.Join(tools, ",") + `]`
+	padding := ""
+	if page == 0 { // a large page is recognized by its text, and a small one is parsed
+		padding = strings.Repeat(" ", mcp.MinOutlined)
+	}
+	members = `"tools":[` + padding + strings.Join(tools, ",") + `]`
 	if s.modern {
 		members += fmt.Sprint(`,"ttlMs":`, s.world.ttl.Milliseconds())
 	}

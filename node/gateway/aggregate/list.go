@@ -60,7 +60,8 @@ func (a *Aggregate) loadForClient(ctx context.Context, req *pipeline.Request, gu
 // list responds with one page of the merged lists of all usable upstreams, ordered by upstream name. A cursor is the encrypted name of the
 // upstream with which the next page begins. The first page asks all upstreams, so that the client waits for slow ones only once.
 func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	upstreams := a.Usable(req)
+	before := a.newReader(req, out.Guard)
+	upstreams := a.Usable(before.req)
 	offered := a.hashOffered(req, upstreams)
 	if req.Message.Cursor != "" {
 		next, err := a.filters.Sealer.OpenState(req, pipeline.Cursor)
@@ -69,7 +70,6 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 		}
 		upstreams = slices.DeleteFunc(upstreams, func(u *raftfsm.Upstream) bool { return u.Name < next })
 	}
-	before := a.newReader(req, out.Guard)
 	lists, err := a.loadForClient(ctx, req, out.Guard, upstreams)
 	if err != nil {
 		return err
@@ -95,7 +95,7 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 }
 
 // awaitPageTurn makes a page of large lists wait for the processors. It comes before the page is filtered and recorded as served, so that
-// the page follows any change during the wait.
+// the page follows any change during the wait. r must be the reader under which the upstreams were found usable.
 func (r reader) awaitPageTurn(ctx context.Context, lists []loaded, isFirst bool) error {
 	if bytesOf(lists) < largeListBytes {
 		return nil
@@ -104,7 +104,9 @@ func (r reader) awaitPageTurn(ctx context.Context, lists []loaded, isFirst bool)
 	if err := r.admission.admitPage(ctx, r.req.Caller.Principal(), isFirst); err != nil {
 		return err
 	}
-	r.recheck(lists)
+	if !r.isCurrent() {
+		r.recheck(lists)
+	}
 	for i := range lists {
 		lists[i].ttl = max(lists[i].ttl-time.Since(began), 0)
 	}

@@ -38,6 +38,7 @@ func (a *Aggregate) newReader(req *pipeline.Request, guard *access.Guard) reader
 	edits := a.edits.Load()
 	r := reader{Aggregate: a, req: req.WithoutMessage(), guard: guard, capabilities: string(req.Capabilities())}
 	r.req.Began = time.Now()
+	r.req.Client.Capabilities = pipeline.NormalizedCapabilities([]byte(r.capabilities)) // each upstream's keys need this form
 	r.req.Policies, r.view = a.filters.Policies.Decider.Current()
 	r.req.Redactions = a.filters.Redactions.At(r.view)
 	// An error means that the caller's access has ended, for which the guard refuses the request.
@@ -48,6 +49,13 @@ func (a *Aggregate) newReader(req *pipeline.Request, guard *access.Guard) reader
 	key := fmt.Appendf(r.req.Caller.AppendCacheKey(nil), "%d %d %d", edits, r.req.Caller.Agent.ModifyIndex, nextEnd)
 	r.version = maphash.Bytes(a.seed, key)
 	return r
+}
+
+// isCurrent reports whether the reader's decisions still hold: the state is the same, no rule has ended, and no policy reads the time.
+func (r reader) isCurrent() bool {
+	policies := r.req.Policies
+	hasSameRules := !policies.ReadsTime() && policies.NextEnd(time.Now()).Equal(policies.NextEnd(r.req.Began))
+	return hasSameRules && r.state.Read().Version() == r.view.Version()
 }
 
 // stamp returns a number that changes whenever the same list of an upstream might be filtered differently.
