@@ -44,9 +44,10 @@ func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	g.serve(in, w, r, downstream.CheckHost(g.cfg.Hosts, r))
 }
 
-// reportTiming sets the trailer of a tool call. The message is parsed only after authentication, so strangers cannot time that step.
+// reportTiming sets the trailer of a tool call. A call that has not waited for an upstream gets none, because the exact duration of a
+// refusal would tell a hidden upstream from one that does not exist.
 func reportTiming(w http.ResponseWriter, req *pipeline.Request) {
-	if split, ok := req.Client.Stopwatch.Split(req.Began); ok && req.Is("tools/call") {
+	if split, ok := req.Client.Stopwatch.Split(req.Began); ok && split.Server > 0 && req.Is("tools/call") {
 		w.Header().Set(timing.Trailer, split.String())
 	}
 }

@@ -50,3 +50,31 @@ func TestTimingDividesACallBetweenGatewayAndServer(t *testing.T) {
 		}
 	})
 }
+
+func TestRefusedCallGetsNoTiming(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		c := r.agent("A", "")
+		c.prepare = wantTiming
+		if got := c.ask("tools/call", `"name":"absent__t"`).timing(); got != "" {
+			t.Errorf("got the timing %q, want none", got)
+		}
+	})
+}
+
+func TestWaitForAnotherCallsHandshakeCountsAsTheServersTime(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		s, c := r.upstream("u", &server{}), r.agent("A", "u")
+		s.intercept = func(_ http.ResponseWriter, _ *http.Request, m serverMessage) bool {
+			if m.Method == "initialize" {
+				time.Sleep(time.Second)
+			}
+			return false
+		}
+		c.prepare = wantTiming
+		for i, call := range []*received{c.call("t"), c.call("t")} {
+			if got, want := call.timing(), "gateway;dur=0.000, server;dur=1000.000"; got != want {
+				t.Errorf("call %d got the timing %q, want %q", i, got, want)
+			}
+		}
+	})
+}

@@ -178,7 +178,10 @@ func (x *Exchange) run(out Request) {
 }
 
 func (x *Exchange) sendAndReceive(out Request) {
+	stopwatch := x.permit.Request().Client.Stopwatch
+	stopwatch.BeginWait()
 	x.Session.settling.wait(x)
+	stopwatch.EndWait()
 	if x.ctx.Err() != nil || x.isClaimed.Swap(true) {
 		return
 	}

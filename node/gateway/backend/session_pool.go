@@ -29,6 +29,9 @@ func poolKey(req *pipeline.Request, id pipeline.Identity) pipeline.Identity {
 // Session returns the pooled session for the permit's request, and opens it if necessary. That is the client's own session, or the list
 // session if the request IsShared. The caller must release it.
 func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error) {
+	stopwatch := p.Request().Client.Stopwatch
+	stopwatch.BeginWait() // also covers the wait for another request's handshake
+	defer stopwatch.EndWait()
 	id, req := p.Identity(), p.Request()
 	s, err := opener{ctx, c, p}.getSession(poolKey(req, id))
 	if err == nil && s.isTooOldFor(req) {
