@@ -62,6 +62,9 @@ func generate(ctx context.Context, p Plan, connections []Conn) *Outcome {
 
 	out := &r.tally.outcome
 	out.Took = max(min(stopped, r.Length), r.tally.lastSuccess.Sub(r.began))
+	if r.Rate > 0 { // the last request's interval counts in full, or the result would exceed the rate
+		out.Took = max(out.Took, min(r.dueAfter(out.Requests), r.Length))
+	}
 	overdue := int64(r.Rate * min(stopped-catchUpTime, r.Length).Seconds())
 	out.Unsent = max(0, min(overdue, r.Total)-out.Requests)
 	return out
@@ -91,12 +94,17 @@ func (r *run) awaitTurn(ctx context.Context) (due time.Time, isLate, ok bool) {
 	}
 	offset := elapsed
 	if r.Rate > 0 {
-		offset = time.Duration(float64(index) * float64(time.Second) / r.Rate)
+		offset = r.dueAfter(index)
 	}
 	if wait := min(offset, r.Length) - elapsed; wait > 0 && retry.Sleep(ctx, wait) != nil {
 		return due, false, false
 	}
 	return r.began.Add(offset), elapsed-offset > lateAfter, offset < r.Length
+}
+
+// dueAfter returns how long after the start a request is due under a Rate.
+func (r *run) dueAfter(index int64) time.Duration {
+	return time.Duration(float64(index) * float64(time.Second) / r.Rate)
 }
 
 func (r *run) request(ctx context.Context, c Conn) error {

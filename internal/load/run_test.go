@@ -21,6 +21,7 @@ func TestEveryRequestIsAccountedFor(t *testing.T) {
 	}{
 		"a total":           {Plan{Total: 5}, s, 0, "5 in 3s, 0 unsent, map[]"},
 		"a rate":            {Plan{Rate: 10, Length: 3 * s}, 0, 0, "30 in 3s, 0 unsent, map[]"},
+		"a total at a rate": {Plan{Rate: 1, Total: 2}, 0, 0, "2 in 2s, 0 unsent, map[]"},
 		"too high a rate":   {Plan{Rate: 10, Length: 3 * s}, s, 0, "8 in 4.1s, 22 unsent, map[]"},
 		"answers come late": {Plan{Length: s}, 5 * s, 0, "2 in 5s, 0 unsent, map[]"},
 		"no answers":        {Plan{Length: s}, never, 0, "2 in 1s, 0 unsent, map[no answer in time:2]"},
