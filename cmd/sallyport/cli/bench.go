@@ -2,9 +2,11 @@ package cli
 
 import (
 	"context"
+	"crypto/tls"
 	"errors"
 	"fmt"
 	"math"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -118,19 +120,31 @@ func (a *app) runBench(c *cobra.Command, f benchFlags, target load.Target, reque
 	note(c, "Calling %s at %s %s.", request.Tool, target.URL, describeLoad(plan))
 	note(c, "The tool really runs each time. Ctrl-C stops and reports.")
 	outcome, err := load.Run(c.Context(), plan)
+	if isProtocolRefused(err) && !c.Flags().Changed("protocol") { // Run fails only before its first call
+		note(c, "This address does not offer HTTP/2, so the calls use HTTP/1.1.")
+		target.Protocol = "h1"
+		outcome, err = load.Run(c.Context(), plan)
+	}
 	progress.clear()
 	if errors.Is(err, context.DeadlineExceeded) {
-		return fmt.Errorf("%s did not answer over %s: check the address, or try another --protocol", target.URL, f.protocol)
+		return fmt.Errorf("%s did not answer over %s: check the address, or try another --protocol", target.URL, target.Protocol)
 	}
 	if err != nil {
-		return fmt.Errorf("connect to %s with --protocol %s: %w", target.URL, f.protocol, err)
+		return fmt.Errorf("connect to %s with --protocol %s: %w", target.URL, target.Protocol, err)
 	}
 	report := benchReport{
-		Tool: request.Tool, URL: target.URL, Era: f.era, Protocol: f.protocol, Clients: plan.Connections, Concurrency: plan.Workers,
+		Tool: request.Tool, URL: target.URL, Era: f.era, Protocol: target.Protocol, Clients: plan.Connections, Concurrency: plan.Workers,
 		Rate: plan.Rate, Interrupted: c.Context().Err() != nil,
 	}
 	report.summarize(outcome, request.Timings)
 	return errors.Join(a.print(c, report, report.write), report.verdict())
+}
+
+// isProtocolRefused reports whether a TLS server has refused the HTTP version, as nginx refuses HTTP/2 by default. It compares texts,
+// because crypto/tls does not export the type of a received alert.
+func isProtocolRefused(err error) bool {
+	const noApplicationProtocol = tls.AlertError(120)
+	return err != nil && strings.Contains(err.Error(), noApplicationProtocol.Error())
 }
 
 // connectBenchClient completes a client's handshakes without running the tool, so that the report counts every call.
