@@ -164,7 +164,10 @@ func (n *nodes) measure(ctx context.Context, to *node) bool {
 	default:
 		n.log.Debug("measured a node", "url", to.URL, "condition", found, "rtt", rtt, "error", err)
 	}
-	to.condition, to.rtt = found, rtt
+	to.condition = found
+	// Noise only adds delay, so a node counts as more distant only after two slow measurements in a row.
+	to.rtt = min(rtt, cmp.Or(to.lastRTT, rtt))
+	to.lastRTT = rtt
 	if found == unreachable && len(to.flights) == 0 {
 		to.hangUp() // keep the next call from being lost on a dead connection
 	}

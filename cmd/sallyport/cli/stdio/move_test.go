@@ -162,3 +162,19 @@ func TestSlowHandshakeDoesNotHideANearNode(t *testing.T) {
 		}
 	})
 }
+
+func TestOneSlowMeasurementDoesNotMakeANodeDistant(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const fast, slow = 10 * time.Millisecond, 200 * time.Millisecond
+		link := &memoryNode{}
+		n := find(t, Node{URL: "https://near/mcp", Transport: link})
+		defer n.close()
+		for i, step := range []struct{ actual, want time.Duration }{{fast, fast}, {slow, fast}, {slow, slow}, {fast, fast}} {
+			link.rtt = step.actual
+			n.measure(t.Context(), n.current)
+			if got := n.current.rtt; got != step.want {
+				t.Errorf("after measurement %d the RTT is %v, want %v", i, got, step.want)
+			}
+		}
+	})
+}

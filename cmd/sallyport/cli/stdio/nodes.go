@@ -58,6 +58,7 @@ type node struct {
 
 	condition condition
 	rtt       time.Duration // valid only while the node is ready
+	lastRTT   time.Duration // the latest measurement, or zero if that found the node not ready
 	// settlesAt is when a client may move to this node. It is zero unless the node is clearly nearer than the current one.
 	settlesAt time.Time
 
