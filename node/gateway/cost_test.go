@@ -10,12 +10,15 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"runtime"
 	"strings"
 	"testing"
 	"time"
+	"unsafe"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -140,6 +143,37 @@ func newCall(t testing.TB) func() {
 			t.Fatalf("response = %d %s, want 200 with the upstream's body", w.status, w.text)
 		}
 	}
+}
+
+// A call that outgrows the stack of task.GrowStack has it copied at its deepest, which adds 6% to its CPU time. If this test fails, look
+// for large frames on the way to the policies' decision.
+func TestToolCallFitsItsStack(t *testing.T) {
+	if runtime.GOARCH != "amd64" || testing.CoverMode() != "" {
+		t.Skip("the sizes of frames are known only for a plain build for amd64")
+	}
+	call := newCall(t)
+	// The first call fills the caches, and a garbage collection can move a stack too, so one call that fits is enough.
+	for range 20 {
+		hasMoved := make(chan bool)
+		go func() {
+			task.GrowStack()
+			hasMoved <- movesStack(call)
+		}()
+		if !<-hasMoved {
+			return
+		}
+	}
+	t.Error("the stack grew during every call")
+}
+
+// movesStack runs call below as much stack as the HTTP/3 server and the listener's handlers use.
+//
+//go:noinline
+func movesStack(call func()) bool {
+	var callers [2400]byte
+	before := uintptr(unsafe.Pointer(&callers))
+	call()
+	return uintptr(unsafe.Pointer(&callers)) != before
 }
 
 // Every allocation on the path of a tool call adds work for the garbage collector, so this test fails if their number grows.

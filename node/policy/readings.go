@@ -73,6 +73,15 @@ func (c *compiled) check(r *Request) Decision {
 	if c.broken != nil {
 		return Decision{Errors: []string{c.broken.Error()}}
 	}
+	if r.Doubts == nil {
+		return c.checkReading(r)
+	}
+	return c.checkDoubtful(r)
+}
+
+// checkDoubtful returns the strictest decision of all readings. It is a function of its own because its frame takes 2 kB, which would
+// make the stack of every call grow.
+func (c *compiled) checkDoubtful(r *Request) Decision {
 	decision := c.checkReading(r)
 	for i, d := range c.relevantDoubts(r) {
 		doubtful := c.checkReading(new(r.assuming(i, d)))
