@@ -38,7 +38,8 @@ func (r rivals) round(ctx context.Context, count int) (costs [2]roundCost, err e
 	var signIns [2][]*editor.SignIn
 	var editors [2][]*editor.Editor
 	for side, p := range r {
-		if signIns[side], err = p.crowd.signIn(ctx, count); err != nil {
+		signIns[side], err = p.crowd.signIn(ctx, count)
+		if err != nil {
 			return costs, err
 		}
 	}
@@ -98,7 +99,8 @@ func inTurns(ctx context.Context, editors int, do func(side, from, to int) error
 // measure returns the change that one phase makes to each cluster.
 func (r rivals) measure(ctx context.Context, name string, do func() error) (results [2]phaseResult, err error) {
 	for side, p := range r {
-		if results[side].before, err = p.sample(ctx); err != nil {
+		results[side].before, err = p.sample(ctx)
+		if err != nil {
 			return results, err
 		}
 	}
@@ -107,7 +109,8 @@ func (r rivals) measure(ctx context.Context, name string, do func() error) (resu
 		return results, fmt.Errorf("phase %s: %w", name, err)
 	}
 	for side, p := range r {
-		if results[side].after, err = p.sample(ctx); err != nil {
+		results[side].after, err = p.sample(ctx)
+		if err != nil {
 			return results, err
 		}
 	}
