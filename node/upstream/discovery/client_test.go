@@ -139,11 +139,10 @@ func TestOAuthMetadataFieldNamesAreCaseSensitive(t *testing.T) {
 	}
 }
 
+// On a busy machine, the request may time out before the handler runs. If it does run, closing the site waits for the client to hang up.
 func TestMetadataRequestToASlowServerTimesOut(t *testing.T) {
 	s := newSite(t)
-	gone := make(chan struct{})
 	s.answerBy(func(w http.ResponseWriter, r *http.Request) {
-		defer close(gone)
 		w.Header().Set("Content-Type", "application/json")
 		_, _ = io.WriteString(w, `{"issuer":`)
 		_ = http.NewResponseController(w).Flush()
@@ -153,7 +152,6 @@ func TestMetadataRequestToASlowServerTimesOut(t *testing.T) {
 	if _, err := client.Server(t.Context(), s.URL); !errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("got %v, want a deadline that passed", err)
 	}
-	<-gone
 }
 
 func TestTransportRefusesInvalidURLsAndBlockedAddresses(t *testing.T) {
