@@ -2,9 +2,11 @@ package client
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
+	"slices"
 
 	jsonv2 "github.com/go-json-experiment/json"
 
@@ -23,7 +25,19 @@ func (c *Client) Discover(ctx context.Context, r wire.DiscoveryRequest) (wire.Di
 	if err != nil {
 		return wire.Discovery{}, fmt.Errorf("encode the request: %w", err)
 	}
-	return fetch[wire.Discovery](ctx, c, request{method: http.MethodPost, path: "/v1/discovery", body: body})
+	found, err := fetch[wire.Discovery](ctx, c, request{method: http.MethodPost, path: "/v1/discovery", body: body})
+	if len(r.Regions) > 0 && isUnknownField(err, "regions") {
+		// A leader of 0.6.0 contacts the server itself, as any leader does until the upgrade is finished.
+		r.Regions = nil
+		return c.Discover(ctx, r)
+	}
+	return found, err
+}
+
+// isUnknownField reports whether a node has refused a request because its version does not know a field of the body.
+func isUnknownField(err error, field string) bool {
+	refused, ok := errors.AsType[*Error](err)
+	return ok && slices.Contains(refused.Details, Detail{Message: "unexpected property", Location: "body." + field})
 }
 
 // CheckRedaction tries a redaction on a sample.
