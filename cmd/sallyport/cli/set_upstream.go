@@ -28,7 +28,7 @@ func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *c
 	u.Spec.Credential.Grant = client.NeededGrant(found)
 	switch u.Spec.Credential.Grant {
 	case "static":
-		return fmt.Errorf("the server wants a credential (HTTP %d), and names no OAuth server: add --key with the header of its key, "+
+		return fmt.Errorf("the server wants a credential (HTTP %d), and no OAuth server was found: add --key with the header of its key, "+
 			"such as --key Authorization, or give credential.grant and credential.issuer", found.Status)
 	case "authorization_code":
 		if !u.Spec.Credential.Shared {
