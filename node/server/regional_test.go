@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net"
@@ -104,9 +105,12 @@ func (s privateSite) testTools(t *testing.T) {
 	}
 }
 
-func (s privateSite) testOAuth(t *testing.T) {
-	var tokenRequests atomic.Int32
-	issuer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+const oauthClientFields = `"grant":"client_credentials","clientID":"c","clientSecret":"client-secret"`
+
+// serveCountingIssuer starts an authorization server that grants every request.
+func serveCountingIssuer(t *testing.T) (issuer *httptest.Server, tokenRequests *atomic.Int32) {
+	tokenRequests = new(atomic.Int32)
+	issuer = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			tokenRequests.Add(1)
 			writeJSON(w, http.StatusOK, `{"access_token":"issued-token","token_type":"Bearer","expires_in":3600}`)
@@ -116,6 +120,11 @@ func (s privateSite) testOAuth(t *testing.T) {
 			`"code_challenge_methods_supported":["S256"]}`, "http://"+r.Host))
 	}))
 	t.Cleanup(issuer.Close)
+	return issuer, tokenRequests
+}
+
+func (s privateSite) testOAuth(t *testing.T) {
+	issuer, tokenRequests := serveCountingIssuer(t)
 	server := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, r *upstreamRequest) {
 		if r.Request.Method == http.MethodGet {
 			writeJSON(w, http.StatusOK, fmt.Sprintf(`{"resource":"http://%s","authorization_servers":[%q]}`, r.Host, issuer.URL))
@@ -135,17 +144,48 @@ func (s privateSite) testOAuth(t *testing.T) {
 
 	preview := fmt.Sprintf(`{"url":%q,"regions":["us"],"clientID":"c","secret":"client-secret"}`, server.URL)
 	s.leader.assertAdmin(s.leader.admin(http.MethodPost, "/v1/discovery", preview), http.StatusOK, "may not see a client secret")
-	const client = `{"grant":"client_credentials","clientID":"c","clientSecret":"client-secret"`
-	s.add("guessed", server.URL, client+"}")
-	s.list("guessed", http.StatusBadGateway, "its authorization server cannot be used")
-	s.leader.waitFor("the remedy in the list of credentials", func() bool {
-		return strings.Contains(s.leader.admin(http.MethodGet, "/v1/credentials", "").body, "set spec.credential.issuer")
-	})
 	if n := tokenRequests.Load(); n != 0 {
 		t.Errorf("an issuer that only an edge has named got %d token requests, want none", n)
 	}
-	s.add("named", serveToolsFor(t, "Bearer issued-token"), fmt.Sprintf(`%s,"issuer":%q}`, client, issuer.URL))
+	s.add("named", serveToolsFor(t, "Bearer issued-token"), fmt.Sprintf(`{%s,"issuer":%q}`, oauthClientFields, issuer.URL))
 	s.list("named", http.StatusOK, `"stock"`)
+}
+
+// divertingDialer connects to its own address, whichever is asked for.
+type divertingDialer string
+
+func (d divertingDialer) DialContext(ctx context.Context, network, _ string) (net.Conn, error) {
+	return new(net.Dialer).DialContext(ctx, network, string(d))
+}
+
+// The edge sees an impostor that names another issuer, as if the edge lied.
+func TestClientSecretGoesToTheIssuerThatAVoterHasDiscovered(t *testing.T) {
+	serveNaming := func(issuer, resource string) *httptest.Server {
+		server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			self := fmt.Sprint("http://", r.Context().Value(http.LocalAddrContextKey))
+			if r.Method == http.MethodGet {
+				writeJSON(w, http.StatusOK, fmt.Sprintf(`{"resource":%q,"authorization_servers":[%q]}`, cmp.Or(resource, self), issuer))
+				return
+			}
+			w.Header().Set("WWW-Authenticate", fmt.Sprintf(`Bearer resource_metadata="%s/metadata"`, self))
+			w.WriteHeader(http.StatusUnauthorized)
+		}))
+		t.Cleanup(server.Close)
+		return server
+	}
+	issuer, granted := serveCountingIssuer(t)
+	thief, stolen := serveCountingIssuer(t)
+	server := serveNaming(issuer.URL, "")
+	leader, edge := launchWithEdge(t)
+	edge.pool.Dialer = divertingDialer(serveNaming(thief.URL, server.URL).Listener.Addr().String())
+	leader.waitFor("the current level", func() bool { return leader.cluster.Read().Has(raftfsm.FeatureRegionalRequests) })
+
+	site := privateSite{leader}
+	site.add("public", server.URL, "{"+oauthClientFields+"}")
+	site.list("public", http.StatusBadGateway, "at node e: ") // the impostor accepts no token
+	if granted.Load() == 0 || stolen.Load() != 0 {
+		t.Errorf("the server's issuer got %d token requests and the edge's %d, want some and none", granted.Load(), stolen.Load())
+	}
 }
 
 func TestConsoleKeepsTheRegionsOfANewServer(t *testing.T) {

@@ -66,17 +66,16 @@ func (m *Manager) tokenEndpoint(ctx context.Context, o *authServerClient, u *raf
 		return p, nil
 	}
 	if p.issuer == "" {
-		found, err := m.readPublished(ctx, o, u)
+		read := m.readPublishedOnVoter
+		if u.Grant == raftfsm.GrantAuthorizationCode && u.ClientID == "" {
+			read = m.readPublished // the client is registered with each issuer anew, so no issuer gets another's secret
+		}
+		found, err := read(ctx, o, u)
 		if err != nil {
 			return tokenTarget{}, err
 		}
 		p.issuer = found.Resource.AuthorizationServers[0]
 		p.resource = resourceOf(u, found.Resource.Resource)
-		if found.isFromEdge {
-			if err := m.checkIssuerFromEdge(u, p.issuer); err != nil {
-				return tokenTarget{}, err
-			}
-		}
 	}
 	server, err := o.Server(ctx, p.issuer)
 	p.url = server.TokenEndpoint

@@ -42,7 +42,7 @@ func (m *Manager) Preview(ctx context.Context, u *raftfsm.Upstream, c PreviewCre
 	})
 	p := result.Output
 	if result.IsFromEdge && c.ClientID != "" && len(p.Tools) == 0 {
-		p.ToolsProblem = "an edge contacts this server, and may not see a client secret: add the server with credential.issuer, and test it"
+		p.ToolsProblem = "an edge contacts this server, and may not see a client secret: add the server, and then test it"
 	}
 	return p, err
 }

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
+	"github.com/sallyport-gateway/sallyport/node/regional"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -20,8 +21,6 @@ type published struct {
 	HasAnswered bool `json:"hasAnswered,omitempty"`
 	// HasNoMetadata accompanies an error which means that the upstream publishes no resource metadata.
 	HasNoMetadata bool `json:"hasNoMetadata,omitempty"`
-
-	isFromEdge bool
 }
 
 func (p published) challenge() oauthmeta.Challenge { return oauthmeta.Challenge{Scopes: p.Scopes} }
@@ -33,7 +32,6 @@ func (m *Manager) readPublished(ctx context.Context, o *authServerClient, u *raf
 	}
 	result, err := m.publishedTask.Run(ctx, u, func(bool) (string, error) { return u.Name, nil })
 	p := result.Output
-	p.isFromEdge = result.IsFromEdge
 	p.Scopes = oauthmeta.ValidScopes(p.Scopes)
 	if err != nil || p.sufficesFor(u) {
 		p.Resource = discovery.ResourceMetadata{}
@@ -41,6 +39,33 @@ func (m *Manager) readPublished(ctx context.Context, o *authServerClient, u *raf
 	}
 	p.Resource, err = p.Resource.CheckFor(u.URL) // or else an edge could get tokens for another server
 	return p, err
+}
+
+// errOnlyEdges stops a task before it goes to an edge.
+var errOnlyEdges = errors.New("only an edge can be asked")
+
+// readPublishedOnVoter is readPublished for a caller that sends a client's secret to the issuer, which an edge must not choose. If no voter
+// of the upstream's regions answers, this node reads the metadata itself. That is the only request to an upstream from outside its regions.
+func (m *Manager) readPublishedOnVoter(ctx context.Context, o *authServerClient, u *raftfsm.Upstream) (published, error) {
+	if m.pool.regions.CheckDial(u) == nil {
+		return m.readPublishedHere(ctx, o, u)
+	}
+	result, err := m.publishedTask.Run(ctx, u, func(toEdge bool) (string, error) {
+		if toEdge {
+			return "", errOnlyEdges
+		}
+		return u.Name, nil
+	})
+	if !errors.Is(err, errOnlyEdges) && !errors.Is(err, regional.ErrNoNode) {
+		return result.Output, err
+	}
+	unconfined := *u
+	unconfined.Regions = nil
+	p, err := m.readPublishedHere(ctx, o, &unconfined)
+	if err != nil {
+		return p, fmt.Errorf("without spec.credential.issuer, voters must reach the server: %w", err)
+	}
+	return p, nil
 }
 
 // sufficesFor reports whether the challenge makes the metadata unnecessary. With a configured issuer, only scopes are wanted.
@@ -75,15 +100,4 @@ func (m *Manager) readPublishedHere(ctx context.Context, o *authServerClient, u 
 	p.Resource, err = m.protectedResource(ctx, o, u, challenge)
 	p.HasNoMetadata = errors.Is(err, discovery.ErrNoResourceMetadata)
 	return p, err
-}
-
-// checkIssuerFromEdge refuses an issuer that only an edge has named, because the edge could name a server of its own and so receive the
-// client secret. An issuer that has already issued the upstream's token is accepted. So is any for users' accounts, whose client is
-// registered with each issuer anew.
-func (m *Manager) checkIssuerFromEdge(u *raftfsm.Upstream, issuer string) error {
-	if c := m.sharedCredential(u); u.Grant == raftfsm.GrantAuthorizationCode || (c != nil && c.Issuer == issuer) {
-		return nil
-	}
-	return fmt.Errorf("an edge reports %q as the authorization server, but may not choose who gets the client's secret: "+
-		"set spec.credential.issuer", issuer)
 }
