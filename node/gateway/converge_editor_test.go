@@ -236,7 +236,7 @@ func (e *modelEditor) closeStream() {
 	}
 }
 
-// move continues the editor's session at the other node, which knows nothing of its calls so far.
+// move continues the editor's session at the other node, which may know nothing of its calls so far.
 func (e *modelEditor) move() {
 	if e.isModern {
 		return

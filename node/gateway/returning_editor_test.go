@@ -165,3 +165,29 @@ func TestReturningEditorCausesAFetchOnlyIfItsPersonalListMayHaveChanged(t *testi
 		})
 	}
 }
+
+func TestPersonalServerIsWatchedForTwoHoursAfterACallAtAnotherNode(t *testing.T) {
+	for _, era := range []serverEra{modernServer, sessionServer} {
+		t.Run(string(era), func(t *testing.T) {
+			withRig(t, func(t *testing.T, r *rig) {
+				w := newWorld(r, scene{era: era, credential: userAssertion, profiles: [4]editorProfile{{userName: "ann", declared: "{}"}}})
+				w.mu.Lock()
+				defer w.mu.Unlock()
+				hearsOfChange := func() bool {
+					w.perform(sequenceStep{action: serverChanges, pause: 10 * time.Second})
+					return slices.Equal(w.editors[0].tools, w.usableTools(w.editors[0], w.server.release))
+				}
+				w.perform(sequenceStep{action: editorStarts, pause: time.Second})
+				w.perform(sequenceStep{action: editorCalls, pause: 30 * time.Minute})
+				w.perform(sequenceStep{action: editorMoves, pause: time.Minute})
+				if !hearsOfChange() {
+					t.Error("after its move, the editor misses a change of the server that it uses")
+				}
+				w.pass(95 * time.Minute)
+				if era == modernServer && hearsOfChange() { // at a legacy server, the editor's list has prolonged its session
+					t.Error("the server is still watched more than two hours after the call")
+				}
+			})
+		})
+	}
+}

@@ -103,7 +103,7 @@ func (d *detector) compare(ctx context.Context) (changed []string) {
 	d.adjust(ctx, r.req, usable)
 	differs, pinned := d.compareOffered(d.hashOffered(r.req, usable)), d.pinnedTools(r.req)
 	toolSlots := make([]catalog.Slot, 0, len(usable))
-	var receipts []byte
+	var useReceipts, listReceipts []byte
 	for _, u := range usable {
 		t, isOpening := r.target(u), d.own[u.Name].isOpening()
 		watched := d.watchers.find(r.watcherKey(t))
@@ -116,11 +116,12 @@ func (d *detector) compare(ctx context.Context) (changed []string) {
 		}
 		if showsTools {
 			toolSlots = append(toolSlots, t.slot("tools/list"))
-			receipts = d.appendReceipt(receipts, r, t)
+			listReceipts = d.appendReceipt(listReceipts, r, t)
 		}
+		useReceipts = d.appendUseReceipt(useReceipts, u)
 	}
 	if d.req.Client.SessionName != "" {
-		d.resume(toolSlots, receipts, differs)
+		d.resume(toolSlots, useReceipts, listReceipts, differs)
 	}
 	if d.isPostponed {
 		d.checkAgainAt(time.Now().Add(d.postponements.Next()))

@@ -71,6 +71,7 @@ func (a *Aggregate) listen(ctx context.Context, req *pipeline.Request, out *pipe
 	usable := a.Usable(req)
 	changes := s.newDetector(out.Guard, usable)
 	defer changes.row.Close()
+	changes.redeemUseReceipts(usable)
 	watchers := s.adjust(ctx, req, usable)
 
 	f := a.filters.For(req, &out.Outcome, nil)

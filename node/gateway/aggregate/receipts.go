@@ -39,14 +39,14 @@ func (r reader) sourceTag(t target) tag {
 }
 
 // isUnwatched reports whether an upstream's list is the caller's own, and no stream would hear of its changes. A client that uses the
-// upstream is promised every change, so it gets no receipt, and its return causes a fetch.
+// upstream is promised every change, so it gets no receipt for the list, and its return causes a fetch.
 func (d *detector) isUnwatched(t target) bool {
 	return t.isLocal && t.sharing == byCaller && d.own[t.Name] == nil
 }
 
 // appendReceipt appends the receipt for the tools that the client has of an upstream, if it is to have one.
 func (d *detector) appendReceipt(receipts []byte, r reader, t target) []byte {
-	if d.req.Client.SessionName == "" || !d.isUnwatched(t) || len(receipts) == maxReceipts*receiptBytes {
+	if d.req.Client.SessionName == "" || !d.isUnwatched(t) {
 		return receipts
 	}
 	cell := d.row.Get(t.slot("tools/list"))
@@ -79,9 +79,9 @@ func (c comparison) redeemReceipt(cell *catalog.Cell) {
 	}
 }
 
-func findReceipt(receipts []byte, source tag) (list tag, ok bool) {
+func findReceipt(receipts []byte, key tag) (value tag, ok bool) {
 	for receipt := range slices.Chunk(receipts, receiptBytes) {
-		if rest, ok := bytes.CutPrefix(receipt, source[:]); ok && len(rest) == tagBytes {
+		if rest, ok := bytes.CutPrefix(receipt, key[:]); ok && len(rest) == tagBytes {
 			return tag(rest), true
 		}
 	}

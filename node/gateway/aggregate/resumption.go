@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"crypto/sha256"
 	"encoding/base64"
+	"slices"
 	"strings"
 	"time"
 
@@ -56,6 +57,7 @@ func (s *subscription) newResumption() resumption {
 // setEventID keeps the id unless its content changes, because the same receipts look different each time that they are sealed.
 func (d *detector) setEventID(digest string, receipts []byte) {
 	r := &d.resumption
+	receipts = receipts[:min(len(receipts), maxReceipts*receiptBytes)]
 	if strings.HasPrefix(r.eventID, digest) && bytes.Equal(receipts, r.issued) {
 		return
 	}
@@ -83,7 +85,7 @@ func digestTools(offered content.Digest, slots []catalog.Slot, get func(catalog.
 }
 
 // resume adds the lists that a returning client may have missed to differs, and updates the event id. slots name the client's tools.
-func (d *detector) resume(slots []catalog.Slot, receipts []byte, differs map[string]bool) {
+func (d *detector) resume(slots []catalog.Slot, useReceipts, listReceipts []byte, differs map[string]bool) {
 	r := &d.resumption
 	present := digestTools(d.offered, slots, d.row.Get)
 	if r.isUnverified {
@@ -106,9 +108,9 @@ func (d *detector) resume(slots []catalog.Slot, receipts []byte, differs map[str
 	// A notification alone does not make the tools known, because the client's list may fail.
 	served := digestTools(d.row.Served(catalog.Slot{Method: "tools/list"}).Listing, slots, d.row.Served)
 	if !differs["tools"] && (present == served || present == r.confirmed) {
-		d.setEventID(present, receipts)
+		d.setEventID(present, slices.Concat(useReceipts, listReceipts))
 	} else {
-		d.setEventID(unknownTools, nil)
+		d.setEventID(unknownTools, useReceipts)
 	}
 }
 

@@ -48,21 +48,21 @@ func (a *Aggregate) NoteCall(req *pipeline.Request, mayHaveSession bool) {
 }
 
 func (a *Aggregate) noteUse(req *pipeline.Request, u *raftfsm.Upstream, needsOwnStream bool) {
-	a.storeUse(req, u, use{ended: a.catalog.Changes.Now(), needsOwnStream: needsOwnStream})
+	a.storeUse(req, u, use{ended: a.catalog.Changes.Now(), needsOwnStream: needsOwnStream}, session.IdleTimeout(req.Client.SessionName))
 }
 
 // prolongUse is called for a client's list in its own session, which restarts the session's idle timeout.
 func (a *Aggregate) prolongUse(req *pipeline.Request, u *raftfsm.Upstream) {
 	if last := a.lastUse(req, u); last.needsOwnStream && a.sessionEnd(req, u) == 0 {
-		a.storeUse(req, u, last)
+		a.storeUse(req, u, last, session.IdleTimeout(req.Client.SessionName))
 	}
 }
 
-func (a *Aggregate) storeUse(req *pipeline.Request, u *raftfsm.Upstream, last use) {
-	wasInUse, idleTimeout := a.isInUse(req, u), session.IdleTimeout(req.Client.SessionName)
-	last.until = a.catalog.Changes.Now().Add(idleTimeout)
+func (a *Aggregate) storeUse(req *pipeline.Request, u *raftfsm.Upstream, last use, remaining time.Duration) {
+	wasInUse := a.isInUse(req, u)
+	last.until = a.catalog.Changes.Now().Add(remaining)
 	// Keep the record beyond the idle timeout, so that a stream which opens later still learns that the session has ended.
-	a.uses.PutSized(useKey{clientNameOf(req), u.Name}, last, 0, idleTimeout+time.Hour)
+	a.uses.PutSized(useKey{clientNameOf(req), u.Name}, last, 0, remaining+time.Hour)
 	if last.needsOwnStream && !wasInUse {
 		a.watchers.wakeClient(clientNameOf(req))
 	}
