@@ -31,7 +31,7 @@ func (p *population) watchHeaps(ctx context.Context) error {
 		for i, n := range p.cluster.nodes {
 			heap, metrics, err := collectGarbage(ctx, n)
 			if dir := p.callOptions.report; err == nil && dir != "" {
-				err = writeProfile(filepath.Join(dir, fmt.Sprintf("minute%03.0f.node%d.heap.pprof", elapsed.Minutes(), i+1)), heap)
+				err = writeProfile(filepath.Join(dir, fmt.Sprintf("sample%02d.node%d.heap.pprof", len(heaps[i])+1, i+1)), heap)
 			}
 			if err != nil {
 				return fmt.Errorf("inspect %s: %w", n.Name, err)
