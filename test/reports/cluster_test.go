@@ -104,7 +104,7 @@ func (n *node) start() {
 	n.process = must(server.Simulate(ctx, server.Simulation{
 		Config: n.config, URL: n.url(), Peers: simnet.NewSimConn(n.address, n.network), Dialer: n.network, Logger: log,
 	}))
-	n.http = n.network.serve(n.address.String(), n.process)
+	n.http = n.network.Serve(n.address.String(), n.process)
 	n.started = time.Now()
 	n.changed = n.started
 }

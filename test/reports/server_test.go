@@ -23,7 +23,7 @@ type mcpServer struct {
 // addServer starts a server, and declares it with the given further members of its spec.
 func (c *cluster) addServer(name string, latency time.Duration, spec ...string) *mcpServer {
 	s := &mcpServer{name: name, address: fmt.Sprint("127.0.0.1:", 22100+len(c.servers)), latency: latency, network: c.network}
-	s.http = s.network.serve(s.address, s)
+	s.http = s.network.Serve(s.address, s)
 	c.t.Cleanup(s.stop)
 	c.servers = append(c.servers, s)
 	c.nodes[0].apply("Upstream", name, append(spec, "url: 'http://"+s.address+"/mcp'")...)
@@ -38,7 +38,7 @@ func (s *mcpServer) stop() { _ = s.http.Close() }
 func (s *mcpServer) restart() {
 	s.stop()
 	s.refusal.Store(0)
-	s.http = s.network.serve(s.address, s)
+	s.http = s.network.Serve(s.address, s)
 }
 
 // overload answers all further requests with status 503.

@@ -22,7 +22,7 @@ type event struct {
 func (c *cluster) addWebhook() *webhook {
 	const address = "127.0.0.1:22200"
 	w := &webhook{unread: make(chan event, 100), isFailing: map[string]bool{}}
-	server := c.network.serve(address, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+	server := c.network.Serve(address, http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
 		var message struct {
 			Text   string
 			Events []event
