@@ -13,7 +13,10 @@
 // The files access*_test.go use the same node for histories of another kind: administrators give and remove access beside a pipeline, and
 // real calls must agree with each preview. PEOPLE_HISTORY does not apply to them.
 //
-// These environment variables change a run:
+// The files memory*_test.go keep the node under constant load for hours, and check that its heap levels off. PEOPLE_HOURS makes that run
+// longer, and PEOPLE_PROFILES names a folder for a heap profile of each hour.
+//
+// These environment variables change a run of histories:
 //
 //	PEOPLE_STEPS    the number of steps in all histories of a test together, at least
 //	PEOPLE_SEED     the seed of the first history, 1 unless set; each further history takes the next number

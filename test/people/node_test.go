@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/server"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 const (
@@ -40,6 +41,7 @@ forbid (principal is User, action, resource == Tool::"wiki/forbid_address")
 type world struct {
 	model
 	outside  *outside
+	dialer   transport.Dialer // If dialer is set, it replaces the network to the upstreams.
 	dir      string
 	log      *slog.Logger
 	node     server.Simulated
@@ -92,7 +94,9 @@ func (w *world) start() {
 	cfg.Bootstrap = true
 	cfg.Console = config.ConsoleOff
 	peers := &silentConn{closed: make(chan struct{})}
-	w.node = must(server.Simulate(context.Background(), server.Simulation{Config: cfg, URL: publicURL, Peers: peers, Logger: w.log}))
+	w.node = must(server.Simulate(context.Background(), server.Simulation{
+		Config: cfg, URL: publicURL, Peers: peers, Dialer: w.dialer, Logger: w.log,
+	}))
 }
 
 func (w *world) stop() {
@@ -141,10 +145,11 @@ func (w *world) applyUpstreams() {
 		w.apply(wiki)
 		return
 	}
-	w.apply(wiki, document("Upstream", "mail", object{
-		"url":        w.outside.url + "/mcp" + w.mailPath,
-		"credential": object{"grant": "authorization_code", "issuer": w.outside.url, "clientID": "gateway", "clientSecret": mailSecret},
-	}))
+	w.apply(wiki, document("Upstream", "mail", object{"url": w.outside.url + "/mcp" + w.mailPath, "credential": w.mailCredential()}))
+}
+
+func (w *world) mailCredential() object {
+	return object{"grant": "authorization_code", "issuer": w.outside.url, "clientID": "gateway", "clientSecret": mailSecret}
 }
 
 // silentConn is a fake cluster socket for a node without peers. It discards all writes, and never receives a packet.

@@ -1,6 +1,8 @@
 package people
 
 import (
+	"cmp"
+	"crypto/rand"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -26,6 +28,8 @@ type outside struct {
 	failure atomic.Pointer[string] // If failure is set, it names the entry of answers that replaces signIn.
 	// revoked has the names of the accounts whose tokens the gateway has revoked here, with the right client secret.
 	revoked sync.Map
+	// If accountSeconds is set, it replaces a year as the lifetime of the accounts' access tokens.
+	accountSeconds atomic.Int64
 }
 
 const mailSecret = "mail-secret"
@@ -39,7 +43,7 @@ func startOutside(t *testing.T) *outside {
 		"GET /idp/{issuer}" + oauthtest.OpenID: func(r *http.Request) object { return o.metadata(o.issuer("/" + r.PathValue("issuer"))) },
 		"GET " + oauthtest.OAuth:               func(*http.Request) object { return o.metadata(o.url) },
 		"GET /keys":                            func(*http.Request) object { return object{"keys": []any{o.key.Public()}} },
-		"POST /token":                          redeemAccount,
+		"POST /token":                          o.redeemAccount,
 		"POST /revoke":                         o.revoke,
 	} {
 		mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) { oauthtest.WriteJSON(w, http.StatusOK, answer(r)) })
@@ -81,9 +85,12 @@ func (o *outside) redeemSignIn(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write([]byte(failure.body))
 }
 
-func redeemAccount(r *http.Request) object {
+func (o *outside) redeemAccount(r *http.Request) object {
 	name := r.FormValue("code") + accountIn(r.FormValue("refresh_token"))
-	return object{"token_type": "Bearer", "access_token": "access." + name, "refresh_token": "refresh." + name, "expires_in": 365 * 24 * 3600}
+	return object{
+		"token_type": "Bearer", "access_token": rand.Text() + "." + name, "refresh_token": rand.Text() + "." + name,
+		"expires_in": cmp.Or(o.accountSeconds.Load(), 365*24*3600),
+	}
 }
 
 func accountIn(token string) string {
