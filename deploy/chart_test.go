@@ -220,7 +220,8 @@ func TestHelmChartMountsTheVaultTokenFile(t *testing.T) {
 // The admin Service has no affinity, which would hold an operator at a voter that does not respond.
 func TestOnlyTheClientsServicesHaveAffinity(t *testing.T) {
 	for value, affinity := range map[string]corev1.ServiceAffinity{
-		"": "ClientIP", "sessionAffinity: null": "ClientIP", "sessionAffinity: None": "None",
+		"": "ClientIP", "sessionAffinity: null": "ClientIP", "sessionAffinity: None": "None", "type: NodePort": "ClientIP",
+		"type: LoadBalancer": "None", "type: LoadBalancer, sessionAffinity: ClientIP": "ClientIP",
 	} {
 		m, err := render("sallyport", "service: {udp: separate, "+value+"}")
 		check(t, err)

@@ -108,8 +108,8 @@ service:
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
   # ClientIP keeps a client at one node, and so in one session at a server that has state. A load balancer or Ingress in front needs
-  # affinity of its own. Set None if your cloud reports "unsupported load balancer affinity", as AWS's built-in controller does.
-  sessionAffinity: ClientIP
+  # affinity of its own. Empty means ClientIP, but None for the type LoadBalancer, where AWS's built-in controller refuses ClientIP.
+  sessionAffinity: ""
   # UDP, for HTTP/3. shared: on this Service; separate: on a Service NAME-udp; none: clients use TCP only.
   # With separate, give both Services one address through annotations and udpAnnotations.
   udp: shared

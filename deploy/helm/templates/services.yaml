@@ -3,8 +3,8 @@
 {{- end -}}
 
 {{- $service := .Values.service -}}
-{{- /* With --reuse-values, Helm supplies the defaults of the previous chart, which may lack this value. */ -}}
-{{- $affinity := $service.sessionAffinity | default "ClientIP" -}}
+{{- /* A cloud that refuses affinity stops updating the load balancer, and reports that only in the Service's events. */ -}}
+{{- $affinity := $service.sessionAffinity | default (eq $service.type "LoadBalancer" | ternary "None" "ClientIP") -}}
 apiVersion: v1
 kind: Service
 metadata:
