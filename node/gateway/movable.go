@@ -19,6 +19,9 @@ func (g *Gateway) answerMovable(in *inbound, w http.ResponseWriter) error {
 		return err
 	}
 	w.Header().Set(move.HeaderScope, string(g.movableScope(in.response.Guard.Context(), &in.request)))
+	if _, err := in.response.Guard.Check(); err != nil || in.response.Guard.HasUsedAllowance() {
+		w.Header().Set(move.HeaderCutOff, "1")
+	}
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(http.StatusNoContent)
 	return errAnswered

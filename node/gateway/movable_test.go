@@ -88,6 +88,19 @@ func TestClientStaysIfANodeInAnotherRegionCannotSayWhatItHolds(t *testing.T) {
 	})
 }
 
+func TestNodeSaysWhetherItIsCutOff(t *testing.T) {
+	eachWay(t, func(t *testing.T, _ *server, c caller) {
+		for _, isStale := range []bool{false, true} {
+			c.stale.Store(isStale)
+			reply := c.send(http.MethodHead, "", http.Header{move.HeaderWantScope: {"1"}})
+			reply.read()
+			if got := reply.header.Get(move.HeaderCutOff) != ""; got != isStale {
+				t.Errorf("the answer has the header %v, want cut off = %t", reply.header, isStale)
+			}
+		}
+	})
+}
+
 func TestStaleNodeMarksOnlyUnsentCallsAsNotServed(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
 		sent := c.call("waiting")

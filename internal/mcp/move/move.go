@@ -9,6 +9,8 @@ const (
 	HeaderNotServed = "Sallyport-Not-Served"
 	// HeaderWantScope turns a HEAD request to an MCP endpoint into the question of what the client may move. HeaderScope has the answer.
 	HeaderWantScope, HeaderScope = "Sallyport-Want-Movable", "Sallyport-Movable"
+	// HeaderCutOff accompanies that answer if the node has lost the leader. Under an onStale allowance, it is ready nonetheless.
+	HeaderCutOff = "Sallyport-Cut-Off"
 )
 
 // Scope is the part of a client's traffic that can move to another node without a loss of state.

@@ -47,8 +47,8 @@ func (r *relay) moveTo(ctx context.Context, to *node) error {
 	if !r.askMovable(ctx, from).AllowsMove() {
 		return errMayHoldState
 	}
-	if r.askMovable(ctx, to) == move.Unknown {
-		return errors.New("the nearer node refuses this client, or is too old to report missed list changes")
+	if !r.canTakeOver(ctx, to) {
+		return errors.New("the nearer node is cut off, refuses this client, or is too old to report missed list changes")
 	}
 	draining, cancel := context.WithTimeout(ctx, maxDrainWait)
 	defer cancel()
@@ -69,15 +69,26 @@ func (r *relay) moveTo(ctx context.Context, to *node) error {
 
 // askMovable asks a node what the client can take to another node without losing state.
 func (r *relay) askMovable(ctx context.Context, at *node) move.Scope {
+	scope, _ := r.askAboutMove(ctx, at)
+	return scope
+}
+
+// canTakeOver reports whether a node is fit to replace a healthy one. A node that is cut off misses revocations and refuses some upstreams.
+func (r *relay) canTakeOver(ctx context.Context, to *node) bool {
+	scope, isCutOff := r.askAboutMove(ctx, to)
+	return scope != move.Unknown && !isCutOff
+}
+
+func (r *relay) askAboutMove(ctx context.Context, at *node) (_ move.Scope, isCutOff bool) {
 	ctx, cancel := context.WithTimeout(ctx, questionTimeout)
 	defer cancel()
 	header := r.session.current().addHeaders(http.Header{move.HeaderWantScope: {"1"}})
 	resp, err := r.nodes.exchangeWithLogin(ctx, at, request{method: http.MethodHead, header: header})
 	if err != nil {
-		return move.Unknown
+		return move.Unknown, false
 	}
 	defer drain(resp)
-	return move.ScopeOf(resp)
+	return move.ScopeOf(resp), resp.Header.Get(move.HeaderCutOff) != ""
 }
 
 // copyLogLevel sets the client's log level at another node, unless the upstream keeps the session and thus the level.

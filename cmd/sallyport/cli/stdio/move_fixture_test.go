@@ -74,6 +74,9 @@ func (n *memoryNode) serve(r *http.Request, m message) *http.Response {
 	case r.URL.Path != "/mcp":
 	case move.IsQuestion(r):
 		w.Header().Set(move.HeaderScope, string(n.scope))
+		if n.refuses {
+			w.Header().Set(move.HeaderCutOff, "1")
+		}
 	case r.Method == http.MethodGet, m.Method == listenMethod:
 		return n.openStream(r.Context(), m)
 	case n.lacksToken:

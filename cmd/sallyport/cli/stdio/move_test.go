@@ -40,6 +40,21 @@ func TestSessionReturnsToTheNearestNodeIfThatLosesNoState(t *testing.T) {
 	}
 }
 
+func TestClientDoesNotReturnToAReadyNodeThatIsCutOff(t *testing.T) {
+	withNearAndFar(t, func(t *testing.T, c *client, near, _ *memoryNode) {
+		c.initialize()
+		near.set(func(s *memoryState) { s.refuses = true })
+		c.wantServedBy("far")
+		time.Sleep(5 * time.Minute)
+		if near.get().streams != 0 {
+			t.Error("the client has returned to the node that is cut off")
+		}
+		near.setStale(false)
+		time.Sleep(time.Minute)
+		c.wantServedBy("near")
+	})
+}
+
 func TestSubscriptionThatMovesBackIsToldToListAgain(t *testing.T) {
 	withNearAndFar(t, func(t *testing.T, c *client, near, _ *memoryNode) {
 		c.interrupt(near)
