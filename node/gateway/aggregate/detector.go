@@ -76,7 +76,10 @@ func (d *detector) check(ctx context.Context) (changed []string) {
 	}
 	// The comparison needs a deep stack, which the goroutine of every idle stream would otherwise keep.
 	var comparing task.WaitGroup
-	comparing.Go(func() { changed = d.compare(ctx) })
+	comparing.Go(func() {
+		task.GrowStack()
+		changed = d.compare(ctx)
+	})
 	comparing.Wait()
 	return changed
 }

@@ -17,7 +17,8 @@ const anyCapabilities = `{"prompts":{},"resources":{"subscribe":true},"logging":
 
 // discover answers server/discover by merging the capabilities and instructions of all usable upstreams.
 func (a *Aggregate) discover(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	lists, err := a.loadForClient(ctx, req, out.Guard, a.Usable(req))
+	before := a.newReader(req, out.Guard)
+	lists, err := before.loadForClient(ctx, req, a.Usable(before.req))
 	if err != nil {
 		return err
 	}

@@ -93,6 +93,7 @@ func (r reader) fanOut(ctx context.Context, upstreams []*raftfsm.Upstream, deman
 		isAdmitted := admitted > 0
 		admitted--
 		loading.Go(func() {
+			task.GrowStack()
 			if isAdmitted {
 				defer r.admission.begin()()
 			}
@@ -112,6 +113,9 @@ func (r reader) fanOut(ctx context.Context, upstreams []*raftfsm.Upstream, deman
 
 // recheck drops the lists to which the caller has lost access during a wait, and gives the others their upstream's present settings.
 func (r reader) recheck(results []loaded) {
+	if r.isCurrent() {
+		return
+	}
 	now := r.newReader(r.req, r.guard)
 	for i, got := range results {
 		u, exists := now.view.Upstream(got.Name)

@@ -45,14 +45,12 @@ func clientKeyOf(req *pipeline.Request) catalog.ClientKey {
 	}
 }
 
-// loadForClient loads the lists that a client has asked for.
-func (a *Aggregate) loadForClient(ctx context.Context, req *pipeline.Request, guard *access.Guard, upstreams []*raftfsm.Upstream) (
-	[]loaded, error,
-) {
-	r, client, method := a.newReader(req, guard), clientKeyOf(req), req.Message.Method
+// loadForClient loads the lists that a client has asked for. r must be the reader under which the upstreams were found usable.
+func (r reader) loadForClient(ctx context.Context, req *pipeline.Request, upstreams []*raftfsm.Upstream) ([]loaded, error) {
+	client, method := clientKeyOf(req), req.Message.Method
 	lists, err := r.fanOut(ctx, upstreams, func(u *raftfsm.Upstream) *demand { return r.clientDemand(client, req.Message, u) })
 	if err == nil && req.Message.Cursor == "" {
-		a.catalog.Clients.NoteListed(client, method, a.catalog.Changes.Now())
+		r.catalog.Clients.NoteListed(client, method, r.catalog.Changes.Now())
 	}
 	return lists, err
 }
@@ -70,7 +68,7 @@ func (a *Aggregate) list(ctx context.Context, req *pipeline.Request, out *pipeli
 		}
 		upstreams = slices.DeleteFunc(upstreams, func(u *raftfsm.Upstream) bool { return u.Name < next })
 	}
-	lists, err := a.loadForClient(ctx, req, out.Guard, upstreams)
+	lists, err := before.loadForClient(ctx, req, upstreams)
 	if err != nil {
 		return err
 	}
@@ -104,9 +102,7 @@ func (r reader) awaitPageTurn(ctx context.Context, lists []loaded, isFirst bool)
 	if err := r.admission.admitPage(ctx, r.req.Caller.Principal(), isFirst); err != nil {
 		return err
 	}
-	if !r.isCurrent() {
-		r.recheck(lists)
-	}
+	r.recheck(lists)
 	for i := range lists {
 		lists[i].ttl = max(lists[i].ttl-time.Since(began), 0)
 	}

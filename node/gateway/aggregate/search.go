@@ -148,14 +148,15 @@ func (a *Aggregate) explainUnknownName(ctx context.Context, req *pipeline.Reques
 // listSearchTools answers tools/list in search mode: find_tools, call_tool, and the tools that an operator has pinned to be always listed.
 // It asks only the upstreams that have such tools.
 func (a *Aggregate) listSearchTools(ctx context.Context, req *pipeline.Request, out *pipeline.Response) error {
-	usable, pinned := a.Usable(req), a.pinnedTools(req)
+	before := a.newReader(req, out.Guard)
+	usable, pinned := a.Usable(before.req), a.pinnedTools(req)
 	offered := a.hashOffered(req, usable)
 	var names []string
 	for _, u := range usable {
 		names = append(names, u.Name)
 	}
 	withPinned := slices.DeleteFunc(usable, func(u *raftfsm.Upstream) bool { return !pinned.covers(u) })
-	lists, err := a.loadForClient(ctx, req, out.Guard, withPinned)
+	lists, err := before.loadForClient(ctx, req, withPinned)
 	if err != nil {
 		return err
 	}
@@ -246,7 +247,7 @@ type searchResult struct {
 // search searches the caller's tools.
 func (a *Aggregate) search(ctx context.Context, req *pipeline.Request, guard *access.Guard, query string, limit int) (searchResult, error) {
 	r := a.newReader(req, guard)
-	lists, err := r.fanOut(ctx, a.Usable(req), func(u *raftfsm.Upstream) *demand {
+	lists, err := r.fanOut(ctx, a.Usable(r.req), func(u *raftfsm.Upstream) *demand {
 		d := r.recentTools(r.target(u), catalog.ShareTime)
 		d.query.After = a.lastUse(req, u).ended
 		return d

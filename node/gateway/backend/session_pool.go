@@ -61,10 +61,11 @@ func (s *Session) Release() { s.client.sessions.Release(s) }
 
 // HasOwnSession reports whether the pool has a session with state for the request's client alone.
 func (c *Client) HasOwnSession(req *pipeline.Request) bool {
-	if eras, _ := c.KnownEras(req); eras == (Eras{Modern: true}) {
+	if !c.sessions.HasOwn(req.Identity(req.Upstream)) {
 		return false
 	}
-	return c.sessions.HasOwn(req.Identity(req.Upstream))
+	eras, _ := c.KnownEras(req)
+	return eras != Eras{Modern: true}
 }
 
 // HoldsState reports whether the request's client may have state at its endpoint's upstreams that only this node can reach. That is so in

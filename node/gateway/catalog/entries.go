@@ -119,7 +119,10 @@ func (all *Entries) Fetch(ctx context.Context, q Query, fetcher Fetcher) (_ *Fet
 		ctx = context.WithoutCancel(ctx)
 	}
 	all.running[fetcher.Caller]++
-	task.Go(func() { all.run(ctx, e, f, q.Cause, fetcher) })
+	task.Go(func() {
+		task.GrowStack()
+		all.run(ctx, e, f, q.Cause, fetcher)
+	})
 	return f, true
 }
 
