@@ -143,6 +143,7 @@ var allowed = map[string][]string{
 	"internal/testing/acmetest":    nil,
 	"internal/testing/browsertest": nil,
 	"internal/testing/manual":      nil,
+	"internal/testing/memnet":      nil,
 	"internal/testing/oauthtest":   nil,
 	"internal/testing/seedtest":    nil,
 	"internal/testing/statetest":   {"internal/testing/oauthtest", "internal/testing/storetest", "cluster/keyrings", "crypto", "raftfsm"},
