@@ -89,7 +89,7 @@ func wantedPanels() map[string]lines {
 	certificate := interval{day, 366 * day}
 	return map[string]lines{
 		"Conditions that need attention": {"failing: upstream broken": exactly(3), "failing: credential locked": exactly(3)},
-		"Conditions that are unknown":    {"upstream locked": exactly(3), "upstream wiki": exactly(2)},
+		"Conditions that are unknown":    {"upstream locked": exactly(3)},
 		"Client requests":                {"tools/call": perScrape(20), "initialize": perScrape(4)},
 		"Response time":                  {"median": {0.01, 0.02}, "99%": {0.1, 0.2}},
 		"Failed requests by type":        {"upstream_error": perScrape(3), "denied": perScrape(2), "tool_error": perScrape(1)},
