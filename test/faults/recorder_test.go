@@ -48,6 +48,9 @@ func (r *recorder) before(next http.Handler) http.Handler {
 	})
 }
 
+// probeCode is the invented code in every probe of a token endpoint. No server has issued it, so it cannot be reused.
+const probeCode = "sallyport-health-check"
+
 func (r *recorder) note(form url.Values, at time.Duration, from string) {
 	host, _, err := net.SplitHostPort(from)
 	if err != nil {
@@ -56,7 +59,7 @@ func (r *recorder) note(form url.Values, at time.Duration, from string) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for _, name := range []string{"refresh_token", "code"} {
-		if value := form.Get(name); value != "" {
+		if value := form.Get(name); value != "" && value != probeCode {
 			r.seen[value] = append(r.seen[value], presentation{At: at, From: host, Kind: form.Get("grant_type")})
 		}
 	}
