@@ -104,6 +104,7 @@ var allowed = map[string][]string{
 	"node/chat":            belowParts,
 	"node/clientassertion": base,
 	"node/regional":        belowParts,
+	"node/web/frame":       nil,
 
 	"node/audit":      belowParts,
 	"node/authserver": with(belowParts, "node/keys/signing"),
@@ -118,14 +119,14 @@ var allowed = map[string][]string{
 	"node/dailycap":  with(belowParts, "node/identity", "node/assertion"),
 	// The web pages for users may import these other components, because they are the user interface to them.
 	"node/web/userpages": with(belowParts,
-		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval"),
+		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval", "node/web/frame"),
 
 	"node/gateway": with(partsAndBelow, "node/access", "node/approval", "node/assertion", "node/dailycap", "node/presented"),
 	"node/api": with(partsAndBelow,
 		"node/access", "node/approval", "node/chat", "node/dailycap", "node/keys/signing", "node/keys/vault", "node/regional"),
 	"node/forward": with(belowParts, "node/api", "node/authserver", "node/web/userpages", "node/identity/scim"),
 	// The admin console may not import cluster or raftfsm, because it must read and change the state only through the admin API.
-	"node/web/adminconsole": with(leaves, "node/api", "crypto"),
+	"node/web/adminconsole": with(leaves, "node/api", "node/web/frame", "crypto"),
 	"node/server": with(partsAndBelow,
 		"node/access", "node/acme", "node/api", "node/approval", "node/assertion", "node/chat", "node/dailycap", "node/forward", "node/gateway",
 		"node/keys/nodekey", "node/keys/vault", "node/presented", "node/regional", "node/web/adminconsole"),

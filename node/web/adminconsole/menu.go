@@ -4,6 +4,8 @@ import (
 	"net/http"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/web/frame"
 )
 
 // menuEntry is a group of pages, which it shows as tabs. It opens the first of them.
@@ -45,28 +47,28 @@ const (
 func menuEntries() []menuEntry {
 	return []menuEntry{
 		{"Overview", "M2.5 2.5h5v5h-5zM10.5 2.5h5v5h-5zM2.5 10.5h5v5h-5zM10.5 10.5h5v5h-5z", []tab{{tabOverview, ""}}},
-		{"Servers", "M2 2.5h14v5H2zM2 10.5h14v5H2zM5 5h.5M5 13h.5", []tab{
+		{"Servers", frame.IconServers, []tab{
 			{tabServers, "upstreams"},
 			{tabTools, "tools"},
 			{tabToolSets, "resources/toolsets"},
 			{tabCredentials, "credentials"},
 			{tabTry, "try"},
 		}},
-		{"People", "M6 5.5a3 3 0 1 0 6 0a3 3 0 1 0-6 0M3 16c0-6 12-6 12 0", []tab{
+		{"People", frame.IconPerson, []tab{
 			{tabUsers, "users"},
 			{tabGroups, "groups"},
 			{tabTeams, "resources/teams"},
 			{tabSignIn, "providers"},
 		}},
 		{"Agents", "M3 6h12v9H3zM9 6V2.5M7 10v1M11 10v1", []tab{{tabAgents, "agents"}}},
-		{"Rules", "M9 2l6 2v5c0 3-2 6-6 7-4-1-6-4-6-7V4zM6.5 9l2 2 3-4", []tab{
+		{"Rules", frame.IconShield, []tab{
 			{tabAccess, "access"},
 			{tabPolicies, "policies"},
 			{tabRoles, "resources/roles"},
 			{tabRedactions, "resources/redactions"},
 			{tabChecks, "resources/checks"},
 		}},
-		{"Activity", "M2 9h3l2-6 4 12 2-6h3", []tab{
+		{"Activity", frame.IconActivity, []tab{
 			{tabAudit, "audit"},
 			{tabApprovals, "approvals"},
 			{tabUsage, "usage"},
@@ -85,6 +87,16 @@ func (q *request) Menu() (entries []menuEntry) {
 		}
 	}
 	return entries
+}
+
+// Navigation returns the menu as the frame shows it.
+func (q *request) Navigation() frame.Menu {
+	menu := frame.Menu{Label: "Console"}
+	current := q.CurrentEntry().Label
+	for _, e := range q.Menu() {
+		menu.Links = append(menu.Links, frame.Link{Label: e.Label, Path: link(e.Tabs[0].Path), Icon: e.Icon, IsCurrent: e.Label == current})
+	}
+	return menu
 }
 
 // CurrentEntry returns the entry to which this page belongs. It is empty for a page such as the search results.

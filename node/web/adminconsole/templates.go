@@ -10,11 +10,12 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/web/frame"
 )
 
 // parseTemplates parses each page together with the shared templates in pages/shared.
 func parseTemplates() map[string]*template.Template {
-	shared := template.Must(template.New("").Funcs(template.FuncMap{
+	shared := template.Must(frame.Templates().Funcs(template.FuncMap{
 		"link": link, "join": strings.Join, "moment": moment, "number": number, "millis": millis, "latency": latency,
 		"json": indented, "sh": shellWord, "list": func(items ...string) []string { return items },
 		"recordLink": recordLink, "userOf": userOf, "connectPath": connectPath, "visible": textfile.Visible,

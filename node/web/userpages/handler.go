@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/web/frame"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -76,7 +77,7 @@ const (
 	PathCallback = "/callback"
 	PathLogin    = "/login"
 	PathLogout   = "/logout"
-	PathStyle    = "/console/style.css"
+	PathStyle    = frame.PathStyle
 )
 
 // Handler serves the pages.
@@ -119,7 +120,7 @@ func New(conf Config) *Handler {
 	c.routes.HandleFunc("GET "+PathTokens, c.showTokenForm)
 	c.routes.HandleFunc("POST "+PathTokens, c.handleTokenForm)
 	c.routes.HandleFunc("GET /{$}", c.home)
-	c.routes.HandleFunc("GET "+PathStyle, style)
+	c.routes.HandleFunc("GET "+PathStyle, frame.ServeStyle)
 	return c
 }
 
@@ -149,9 +150,4 @@ func setSecurityHeaders(h http.Header, path string) {
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("Cross-Origin-Opener-Policy", openerPolicy(path))
 	h.Set("Cross-Origin-Resource-Policy", "same-origin")
-}
-
-func style(w http.ResponseWriter, r *http.Request) {
-	w.Header().Set("Cache-Control", "public, max-age=3600")
-	http.ServeFileFS(w, r, files, "pages/style.css")
 }
