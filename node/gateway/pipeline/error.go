@@ -179,8 +179,8 @@ var (
 	// and their firewalls also send it for a feature that is switched off, or an address that is not allowed.
 	ErrRequestForbidden = errors.New("the upstream refuses the request with status 403")
 	// ErrOldTransport means that the upstream speaks only the transport of MCP 2024-11-05.
-	ErrOldTransport = errors.New("the upstream speaks only the HTTP+SSE transport of 2024, which the gateway does not support: " +
-		"an operator must set spec.url to its streamable HTTP address, which often ends in /mcp instead of /sse")
+	ErrOldTransport = errors.New("the upstream speaks only the HTTP+SSE transport of 2024: an operator must use its streamable HTTP " +
+		"address (often /mcp), or bridge it with sallyport host and mcp-remote (docs/guides/sse-servers.md)")
 	// ErrTimeout means that the upstream received a request and did not respond in time.
 	ErrTimeout = errors.New("the upstream did not respond within spec.timeout, and may still be processing the request")
 )

@@ -17,13 +17,15 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
+const oldTransportRemedy = "use its streamable HTTP address (often /mcp), " +
+	"or bridge it with sallyport host and mcp-remote (docs/guides/sse-servers.md)"
+
 // draft converts a remote server into an upstream. If that is impossible, it records the problem and returns false.
 func (p *parser) draft(label string, s spec) (Upstream, bool) {
 	switch strings.NewReplacer("-", "", "_", "").Replace(strings.ToLower(s.transport)) {
 	case "", "http", "streamablehttp", "streamable", "remote":
 	case "sse":
-		p.problem(label, "the server uses the HTTP+SSE transport of 2024, which Sallyport does not support; "+
-			"most servers have a streamable HTTP address by now, often with /mcp instead of /sse")
+		p.problem(label, "the server uses the HTTP+SSE transport of 2024: %s", oldTransportRemedy)
 		return Upstream{}, false
 	default:
 		p.problem(label, "the transport %q is not streamable HTTP, the only one that Sallyport supports", s.transport)
@@ -57,7 +59,7 @@ func (p *parser) draft(label string, s spec) (Upstream, bool) {
 		note("its address is on this machine, so nodes on other machines cannot reach it")
 	}
 	if strings.HasSuffix(u.Path, "/sse") {
-		note("its address ends in /sse: if it supports only the HTTP+SSE transport of 2024, look for its streamable HTTP address, often /mcp")
+		note("its address ends in /sse: if it supports only the HTTP+SSE transport of 2024, %s", oldTransportRemedy)
 	}
 	if withoutQuery(address) != withoutQuery(strings.TrimSpace(s.url)) {
 		note("its address contains the value of a variable; if that is a secret, anyone who may read the upstream can see it")
