@@ -152,6 +152,9 @@ func (r Record) IsDenialSummary() bool {
 	return isCounted && !strings.Contains(count, " ")
 }
 
+// DenialCount returns how many denials a denied record stands for.
+func (r Record) DenialCount() uint64 { return CountDenials([]byte(r.Reason)) }
+
 // CountDenials returns how many denials a denied record with this reason stands for.
 func CountDenials(reason []byte) uint64 {
 	text, isSummary := bytes.CutSuffix(reason, []byte(notRecordedSuffix))

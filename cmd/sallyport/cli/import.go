@@ -238,7 +238,7 @@ func putImported(ctx context.Context, node *client.Client, u importer.Upstream) 
 		Spec:     manifest.UpstreamSpec{URL: u.URL, PlainHeaders: u.PlainHeaders, Credential: credentialOf(u)},
 	}
 	if u.Program != nil {
-		draft.Metadata.Labels = map[string]string{entryLabel: entryDigest(*u.Program)}
+		draft.Metadata.Labels = map[string]string{manifest.HostEntryLabel: entryDigest(*u.Program)}
 	}
 	if problems := draft.Validate(); len(problems) > 0 {
 		return client.Applied{}, problems

@@ -97,9 +97,6 @@ func (f *hostFile) trust(access profile.Access) error {
 	return err
 }
 
-// entryLabel holds the entryDigest of an imported upstream, for colleagues who import without the host's file.
-const entryLabel = "host-entry"
-
 // entryDigest identifies what importer.Difference compares. A node stores no command line.
 func entryDigest(s host.Server) string {
 	sum := sha256.Sum256(fmt.Appendf(nil, "%q %q %q %q", s.Command, s.Dir, s.Env, s.Secrets))
@@ -139,7 +136,8 @@ func (f *hostFile) findConflict(ctx context.Context, node *client.Client, u impo
 	if err != nil && !client.IsNotFound(err) {
 		return "", fmt.Errorf("read upstream/%s: %w", u.Name, err)
 	}
-	if old, ok := found.(*manifest.Upstream); ok && old.Spec.URL == u.URL && old.Metadata.Labels[entryLabel] != entryDigest(*u.Program) {
+	old, ok := found.(*manifest.Upstream)
+	if ok && old.Spec.URL == u.URL && old.Metadata.Labels[manifest.HostEntryLabel] != entryDigest(*u.Program) {
 		return "the host has a server of this name that is not in " + f.path + " and may have other settings" + remedy, nil
 	}
 	return "", nil
@@ -153,7 +151,7 @@ func eachUserSteps(u importer.Upstream, origin string) []string {
 	}
 	var labels string
 	if u.Program != nil {
-		labels = fmt.Sprintf(", labels: {%s: %q}", entryLabel, entryDigest(*u.Program))
+		labels = fmt.Sprintf(", labels: {%s: %q}", manifest.HostEntryLabel, entryDigest(*u.Program))
 	}
 	return []string{
 		"only its secrets differ; if they are personal, give each user their own:",

@@ -10,6 +10,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+// HostEntryLabel holds a digest of the program behind an imported upstream, for colleagues who import without the host's file.
+const HostEntryLabel = "host-entry"
+
 // Upstream is an MCP server behind the gateway.
 type Upstream struct {
 	Envelope

@@ -15,3 +15,12 @@ func ToolsetsAt(u *manifest.Upstream, sets []*manifest.Toolset) (names []string)
 	}
 	return names
 }
+
+// ToolFilter returns a function that reports whether the tool set contains a tool of the upstream.
+func ToolFilter(set *manifest.Toolset, u *manifest.Upstream) func(tool string) bool {
+	record, upstream := set.Record(), u.Record()
+	return func(tool string) bool {
+		_, isIn := toolset.Find(&record, toolset.Tool, &upstream, tool)
+		return isIn
+	}
+}
