@@ -25,6 +25,11 @@ func Surveyor(cfg Config) func(context.Context) events.Survey {
 	return cfg.operations(cfg.resources().Server).Survey
 }
 
+// StatesForUsers returns the function that collects the upstreams' states for the users' pages.
+func StatesForUsers(cfg Config) func(context.Context) map[string]health.State {
+	return cfg.operations(cfg.resources().Server).StatesForUsers
+}
+
 // RenewSecrets keeps the stored copies of Vault secrets current, until ctx ends. Only the leader runs it.
 func RenewSecrets(ctx context.Context, cfg Config, conditions *health.Registry) {
 	cfg.resources().KeepSecrets(ctx, conditions)

@@ -35,6 +35,7 @@ func pagePaths() []string {
 		userpages.PathLogin, userpages.PathLogout, userpages.PathCallback, userpages.PathCallback + "/{issuer}", userpages.PathConnect,
 		userpages.PathConnect + "/{upstream}", userpages.PathAuthorize, admins.PathConfirm, userpages.PathServers, userpages.PathTokens,
 		userpages.PathConnect + "/{upstream}" + userpages.SuffixReturn, userpages.PathApprovals, userpages.PathApprovals + "/{id}",
+		userpages.PathCalls,
 		authserver.PathMetadata, authserver.PathToken, authserver.PathRegister, authserver.PathRevoke, authserver.PathKeys,
 		authserver.PathConnector,
 		"/idp/",

@@ -167,7 +167,7 @@ func (e *colleague) refreshCredential(upstream string) {
 
 func userEvents() []personalEvent {
 	var events []personalEvent
-	for _, path := range []string{"/connect", "/connect/crm", "/servers", "/approvals", "/login"} {
+	for _, path := range []string{"/connect", "/connect/crm", "/servers", "/calls", "/approvals", "/login"} {
 		events = append(events, personalEvent{"the page " + path, func(e *colleague) {
 			e.browser.assertPage(e.browser.open(path), http.StatusOK, "")
 		}})

@@ -78,7 +78,10 @@ func testConnectingThroughAnyNode(t *testing.T, p *people, g group) {
 			continue
 		}
 		assertThat(t, "the outcome on "+n.ID()+" recorded for corp#alice", n.outcome(uses[0].ID).User == "corp#alice")
+		b.assertPage(b.open("/calls"), http.StatusOK, uses[0].ID)
 	}
+	b.assertPage(b.open("/calls"), http.StatusOK, ">succeeded<")
+	b.assertPage(b.open("/servers"), http.StatusOK, ">working<")
 	for _, s := range p.crm.got("tools/call") {
 		if _, _, found := (canaries{"gateway token": alice.Token}).find([]byte(s.Header.Get("Authorization") + s.Body)); found {
 			t.Error("the agent's own token reached the upstream")

@@ -184,14 +184,6 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 
 	// Pages and the admin API.
 	confirmations := new(admins.Confirmations)
-	users := userpages.New(userpages.Config{
-		Store: c, Logger: log, Connections: n.creds, Access: userAccess, AdminHome: publicConsolePath(n.cfg), SignIn: signIn,
-		UsesClusterCA: n.cfg.ShowsClusterCA(), MayShareAccount: api.MayShareAccount,
-	})
-	users.AddConsentPage(authServer)
-	users.AddApprovalPages(approvals)
-	users.AddAdminConfirmationPage(confirmations)
-	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, n.metrics, log, n.inTurn)
 	n.health.Watch(func() []health.Condition { return scim.Conditions(c.Read(), time.Now()) })
 	secrets := vault.New(os.Getenv)
 	n.tools = newToolLister(regions, n.gateway, tools, assertions)
@@ -206,6 +198,14 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Cluster:   n.clusterAPI, Log: log, Version: n.version, Vault: secrets,
 	}
 	n.adminAPI = forward.NewAdmin(peers, api.New(admin), n.clusterAPI.ServeNodes)
+	users := userpages.New(userpages.Config{
+		Store: c, Logger: log, Connections: n.creds, Access: userAccess, AdminHome: publicConsolePath(n.cfg), SignIn: signIn,
+		UsesClusterCA: n.cfg.ShowsClusterCA(), MayShareAccount: api.MayShareAccount, Records: records, ServerStates: api.StatesForUsers(admin),
+	})
+	users.AddConsentPage(authServer)
+	users.AddApprovalPages(approvals)
+	users.AddAdminConfirmationPage(confirmations)
+	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, n.metrics, log, n.inTurn)
 
 	needsVault := func() bool { return peers.IsVoter() && api.UsesVault(c.Read()) }
 	n.jobs = map[string]func(context.Context){

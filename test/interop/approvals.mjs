@@ -109,6 +109,7 @@ for (const [era, call] of Object.entries(eras)) {
     const result = call(`second bonus, ${era}`);
     const { approval } = await announcement();
     await page.goto('/connect');
+    await page.getByRole('button', { name: 'Menu' }).tap();
     await page.getByRole('link', { name: 'Approvals' }).tap();
     await sees('Waiting for you');
     await inspect('approvals');

@@ -6,6 +6,7 @@ import { dirname } from 'node:path';
 import { createInterface } from 'node:readline';
 import { after, test } from 'node:test';
 import { chromium } from 'playwright-core';
+import { accessibilityFaults } from './page_checks.mjs';
 
 const { CHROMIUM, PROGRAM, DEMO_DIR, GATEWAY, SCREENSHOTS } = process.env;
 const browser = await chromium.launch({
@@ -23,7 +24,7 @@ async function sees(text, picture) {
   await page.waitForLoadState();
   assert.ok(await page.evaluate('document.documentElement.scrollWidth <= innerWidth'), `${page.url()} scrolls sideways`);
   if (!SCREENSHOTS) return;
-  for (const [colorScheme, width] of [['light', 900], ['dark', 900], ['dark', 375], ['light', 375]]) {
+  for (const [colorScheme, width] of [['light', 1280], ['dark', 1280], ['dark', 375], ['light', 375]]) {
     await page.emulateMedia({ colorScheme });
     await page.setViewportSize({ width, height: 740 });
     await page.screenshot({ path: `${SCREENSHOTS}/employee-${picture}.${colorScheme}.${width}.png`, fullPage: true });
@@ -78,4 +79,14 @@ test('the entry in an install link signs in and calls a tool', { timeout: 120_00
   await page.goto((await call(2, 'crm__get_customer')).match(/https:\S+\/servers\S+/)[0]);
   await sees('You do not have access to this server yet.', 'denied');
   assert.equal(await link('Request access').getAttribute('href'), 'mailto:support-leads@example.com');
+});
+
+test('her recent calls say why one was refused', async () => {
+  await page.getByRole('button', { name: 'Menu' }).click();
+  await link('Your connections').click();
+  await sees('Who acts for you', 'connections');
+  await press('See your recent calls');
+  await sees('Reason:', 'calls');
+  assert.match(await page.locator('main').innerText(), /refused\s+get_customer .*Reason: .*succeeded\s+list_appointments/s);
+  assert.deepEqual(await accessibilityFaults(page), []);
 });

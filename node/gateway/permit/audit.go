@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"log/slog"
+	"strconv"
 	"strings"
 	"time"
 
@@ -19,6 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 
 // Limits on caller-supplied content in an audit record: the bytes of a text, and the number of policy names.
@@ -103,9 +105,12 @@ func (d *Authorized) recordDenial(reason string) {
 	d.appendDenial(d.newRecord(audit.Denied), reason)
 }
 
-// recordRefusal audits a request for which a token endpoint has given no credential. failure is what the caller is told.
+// recordRefusal audits a request for which a token endpoint has given no credential.
 func (d *Authorized) recordRefusal(failure error, refusal string) {
 	r := d.newRecord(audit.Denied)
+	if _, isForCaller := errors.AsType[*pipeline.Error](failure); !isForCaller && !errors.Is(failure, upstream.ErrConnect) {
+		r.Code = strconv.Itoa(mcp.CodeUpstream) // the reason can name internal addresses, so the user's list of calls must recognize it
+	}
 	r.Refusal = pipeline.Truncate(d.authority.redactRefusal(d.req, refusal), maxRecordedText)
 	d.out.Outcome.Refusal = r.Refusal
 	d.appendDenial(r, "no credential: "+failure.Error())

@@ -28,7 +28,7 @@ func returnPath(raw string) (string, error) {
 	if len(raw) > limit || !containsOnly(path, "/-_") || !containsOnly(query, "-_=&%+.~*") || strings.Contains(path, "//") {
 		return "", failed(OutcomeReturn, "the return path of the sign-in is too long or has characters that are not allowed")
 	}
-	pages := []string{"/", "/connect", "/servers", "/tokens", "/approvals", pathAuthorize, admins.PathConfirm}
+	pages := []string{"/", "/connect", "/servers", "/calls", "/tokens", "/approvals", pathAuthorize, admins.PathConfirm}
 	if !slices.Contains(pages, path) && !strings.HasPrefix(path, "/connect/") && !strings.HasPrefix(path, "/approvals/") {
 		return "", failed(OutcomeReturn, "the return path of the sign-in is not one of the gateway's pages")
 	}

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"html/template"
-	"io/fs"
 	"slices"
 	"strings"
 
@@ -15,7 +14,7 @@ import (
 
 // parseTemplates parses each page together with the shared templates in pages/shared.
 func parseTemplates() map[string]*template.Template {
-	shared := template.Must(frame.Templates().Funcs(template.FuncMap{
+	return frame.ParsePages(files, template.FuncMap{
 		"link": link, "join": strings.Join, "moment": moment, "number": number, "millis": millis, "latency": latency,
 		"json": indented, "sh": shellWord, "list": func(items ...string) []string { return items },
 		"recordLink": recordLink, "userOf": userOf, "connectPath": connectPath, "visible": textfile.Visible,
@@ -32,14 +31,7 @@ func parseTemplates() map[string]*template.Template {
 		// confirm marks an action as destructive. ask is for other actions that need a confirmation.
 		"confirm": func(question string, a action) action { a.Question, a.Destructive = question, true; return a },
 		"ask":     func(question string, a action) action { a.Question = question; return a },
-	}).ParseFS(files, "pages/shared/*.html"))
-	names, _ := fs.Glob(files, "pages/*.html") // the pattern is well-formed
-	pages := map[string]*template.Template{}
-	for _, name := range names {
-		page := template.Must(template.Must(shared.Clone()).ParseFS(files, name))
-		pages[strings.TrimSuffix(strings.TrimPrefix(name, "pages/"), ".html")] = page
-	}
-	return pages
+	})
 }
 
 // field is a labelled input.

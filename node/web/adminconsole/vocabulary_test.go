@@ -43,7 +43,7 @@ func TestConsolePagesAvoidInternalTerminology(t *testing.T) {
 		`approved (version|definition|tool)s?`: "accepted",
 		`approve[sd]? \w+ app|apps? that you approved?`: "allow",
 	}
-	for _, pattern := range []string{"pages/*.html", "pages/shared/*.html", "../userpages/pages/*.html"} {
+	for _, pattern := range []string{"pages/*.html", "pages/shared/*.html", "../userpages/pages/*.html", "../userpages/pages/shared/*.html"} {
 		paths, err := filepath.Glob(pattern)
 		if err != nil || len(paths) == 0 {
 			t.Fatalf("no templates match %s (err %v)", pattern, err)

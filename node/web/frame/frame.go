@@ -6,7 +6,10 @@ import (
 	"fmt"
 	"hash/crc32"
 	"html/template"
+	"io/fs"
 	"net/http"
+	"path"
+	"strings"
 )
 
 // PathStyle is the URL path of the style sheet.
@@ -39,11 +42,18 @@ const (
 	IconActivity = "M2 9h3l2-6 4 12 2-6h3"
 )
 
-// Templates returns a new set with the templates of frame.html, to which the caller adds its pages.
-func Templates() *template.Template {
+// ParsePages parses each file pages/NAME.html together with frame.html and the templates in pages/shared, and returns the pages by name.
+func ParsePages(files fs.FS, functions template.FuncMap) map[string]*template.Template {
 	// The checksum keeps browsers from using a cached style sheet after an upgrade.
 	address := fmt.Sprintf("%s?v=%x", PathStyle, crc32.ChecksumIEEE(style))
-	return template.Must(template.New("frame").Funcs(template.FuncMap{"styleSheet": func() string { return address }}).Parse(parts))
+	shared := template.Must(template.New("frame").Funcs(template.FuncMap{"styleSheet": func() string { return address }}).Parse(parts))
+	template.Must(shared.Funcs(functions).ParseFS(files, "pages/shared/*.html"))
+	names, _ := fs.Glob(files, "pages/*.html") // the pattern is well-formed
+	pages := map[string]*template.Template{}
+	for _, name := range names {
+		pages[strings.TrimSuffix(path.Base(name), ".html")] = template.Must(template.Must(shared.Clone()).ParseFS(files, name))
+	}
+	return pages
 }
 
 // ServeStyle responds with the style sheet.

@@ -2,7 +2,6 @@ package userpages
 
 import (
 	"errors"
-	"html/template"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -12,7 +11,6 @@ import (
 
 // AddAdminConfirmationPage adds the page on which users confirm an administrator sign-in. Call it before serving requests.
 func (c *Handler) AddAdminConfirmationPage(confirmations *admins.Confirmations) {
-	c.pages["admin"] = template.Must(template.ParseFS(files, "pages/layout.html", "pages/admin.html"))
 	c.routes.HandleFunc("GET "+admins.PathConfirm, c.showAdminConfirmation)
 	c.routes.HandleFunc("POST "+admins.PathConfirm, func(w http.ResponseWriter, r *http.Request) { c.confirmAdmin(w, r, confirmations) })
 }

@@ -5,13 +5,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"html/template"
 	"net/http"
 	"slices"
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -38,10 +36,6 @@ type approvalPages struct {
 
 // AddApprovalPages adds the pages on which users approve or deny tool calls. Call it before serving requests.
 func (c *Handler) AddApprovalPages(approvals Approvals) {
-	functions := template.FuncMap{"visible": textfile.Visible}
-	for _, name := range []string{"approval", "approvals"} {
-		c.pages[name] = template.Must(template.New(name).Funcs(functions).ParseFS(files, "pages/layout.html", "pages/"+name+".html"))
-	}
 	p := approvalPages{c, approvals}
 	c.routes.HandleFunc("GET "+PathApprovals, p.listRequests)
 	c.routes.HandleFunc("GET "+PathApprovals+"/{id}", p.showRequest)

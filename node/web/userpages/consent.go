@@ -31,7 +31,6 @@ type Authorizations interface {
 
 // AddConsentPage adds the page on which users approve OAuth clients. Call it before serving requests.
 func (c *Handler) AddConsentPage(a Authorizations) {
-	c.pages["authorize"] = template.Must(template.ParseFS(files, "pages/layout.html", "pages/authorize.html"))
 	c.routes.HandleFunc("GET "+PathAuthorize, func(w http.ResponseWriter, r *http.Request) { c.showConsent(w, r, a) })
 	c.routes.HandleFunc("POST "+PathAuthorize, func(w http.ResponseWriter, r *http.Request) { c.handleConsentForm(w, r, a) })
 }

@@ -20,6 +20,7 @@ import (
 	"golang.org/x/net/html"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
@@ -37,6 +38,8 @@ type fixture struct {
 	provider    *oauthtest.Provider
 	connections *connections
 	access      *access
+	records     *records
+	states      map[string]health.State
 	gateway     *httptest.Server
 	console     *Handler
 	browser     *browser
@@ -45,7 +48,7 @@ type fixture struct {
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
-	f := &fixture{t: t, log: &bytes.Buffer{}}
+	f := &fixture{t: t, log: &bytes.Buffer{}, records: &records{}}
 	f.gateway = httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { f.console.ServeHTTP(w, r) }))
 	t.Cleanup(f.gateway.Close)
 	f.provider = oauthtest.NewProvider(t, f.gateway.URL+"/callback")
@@ -55,7 +58,8 @@ func newFixture(t *testing.T) *fixture {
 	f.access = &access{state: f.state}
 	log := slog.New(slog.NewTextHandler(&lockedWriter{to: f.log}, nil))
 	f.console = New(Config{
-		Store: f.state, Connections: f.connections, Access: f.access, Logger: log,
+		Store: f.state, Connections: f.connections, Access: f.access, Records: f.records, Logger: log,
+		ServerStates: func(context.Context) map[string]health.State { return f.states },
 		SignIn: login.New(login.Config{
 			Store: f.state, Control: f.state.Control, Node: "n1", Logger: log,
 			Profile: func(issuer, tokenURL string) login.Profile { return provider.For(issuer, tokenURL) },

@@ -11,9 +11,11 @@ import (
 	"log/slog"
 	"net/http"
 	"net/url"
+	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/web/frame"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -62,7 +64,10 @@ type Config struct {
 	SignIn      SignIn
 	Connections Connections
 	Access      Access
+	Records     Records
 	Logger      *slog.Logger
+	// ServerStates asks all nodes whether each upstream works.
+	ServerStates func(context.Context) map[string]health.State
 	// MayShareAccount returns nil if a user may connect the account that all callers of an upstream share.
 	MayShareAccount func(v raftfsm.View, user, upstream string, now time.Time) error
 	// AdminHome is where "/" redirects administrators. It is empty if the admin console is not served on this address.
@@ -86,9 +91,11 @@ type Handler struct {
 	signIn      SignIn
 	connections Connections
 	access      Access
+	calls       callFinder
+	states      serverStates
 	log         *slog.Logger
 	now         func() time.Time
-	pages       map[string]*template.Template
+	pages       func() map[string]*template.Template // parses on first use: most nodes never show a page
 	routes      *http.ServeMux
 	adminHome   string
 
@@ -99,12 +106,12 @@ type Handler struct {
 //go:embed pages
 var files embed.FS
 
-// New returns a Console with its templates parsed and its routes registered.
+// New returns a Handler with its routes registered.
 func New(conf Config) *Handler {
 	c := &Handler{
 		store: conf.Store, signIn: conf.SignIn, connections: conf.Connections, access: conf.Access, log: conf.Logger, now: time.Now,
-		pages: parsePages(), routes: http.NewServeMux(), adminHome: conf.AdminHome, usesClusterCA: conf.UsesClusterCA,
-		mayShareAccount: conf.MayShareAccount,
+		pages: sync.OnceValue(parsePages), routes: http.NewServeMux(), adminHome: conf.AdminHome, usesClusterCA: conf.UsesClusterCA,
+		mayShareAccount: conf.MayShareAccount, calls: callFinder{records: conf.Records}, states: serverStates{survey: conf.ServerStates},
 	}
 	c.routes.HandleFunc("GET "+PathLogin, c.login)
 	c.routes.HandleFunc("GET "+PathLogout, c.signedOut)
@@ -117,6 +124,7 @@ func New(conf Config) *Handler {
 	c.routes.HandleFunc("POST "+PathConnect+"/{upstream}", c.handleConnectForm)
 	c.routes.HandleFunc("GET "+PathConnect+"/{upstream}"+SuffixReturn, c.returnAfterSignIn)
 	c.routes.HandleFunc("GET "+PathServers, c.servers)
+	c.routes.HandleFunc("GET "+PathCalls, c.listCalls)
 	c.routes.HandleFunc("GET "+PathTokens, c.showTokenForm)
 	c.routes.HandleFunc("POST "+PathTokens, c.handleTokenForm)
 	c.routes.HandleFunc("GET /{$}", c.home)

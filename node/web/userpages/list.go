@@ -26,6 +26,14 @@ type state struct {
 	Scopes []string
 }
 
+// Badge returns the state with its colour.
+func (s state) Badge() badge {
+	if s.Works {
+		return badge{Text: s.Text}
+	}
+	return badge{s.Text, "warn"}
+}
+
 // overview is the template data of list.html.
 type overview struct {
 	Connections []connection

@@ -9,6 +9,8 @@ import (
 
 	"golang.org/x/net/idna"
 
+	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/node/web/frame"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -18,6 +20,8 @@ type page struct {
 	// Viewer is nil if the browser is not signed in.
 	Viewer *viewer
 	Body   any
+
+	menuPath string
 }
 
 // viewer is the signed-in user of a request.
@@ -57,20 +61,14 @@ func (c *Handler) viewerOf(r *http.Request) *viewer {
 }
 
 func parsePages() map[string]*template.Template {
-	pages := map[string]*template.Template{}
-	for _, name := range []string{
-		"choose", "connected", "consent", "enter", "leave", "list", "message", "servers", "setup", "share", "shared", "signout",
-		"token", "token_form",
-	} {
-		pages[name] = template.Must(template.ParseFS(files, "pages/layout.html", "pages/entry.html", "pages/"+name+".html"))
-	}
-	return pages
+	return frame.ParsePages(files, template.FuncMap{"visible": textfile.Visible, "excerpt": excerpt})
 }
 
 // show renders a page. It renders into a buffer, so that a template error does not send half a page.
 func (c *Handler) show(w http.ResponseWriter, r *http.Request, status int, name, title string, body any) {
 	var out bytes.Buffer
-	if err := c.pages[name].ExecuteTemplate(&out, "layout.html", page{Title: title, Viewer: c.viewerOf(r), Body: body}); err != nil {
+	data := page{Title: title, Viewer: c.viewerOf(r), Body: body, menuPath: menuPathOf(name)}
+	if err := c.pages()[name].ExecuteTemplate(&out, "layout.html", data); err != nil {
 		c.log.Error("cannot render a page", "page", name, "error", err)
 		http.Error(w, "the gateway could not render this page: tell your IT team", http.StatusInternalServerError)
 		return

@@ -28,7 +28,7 @@ func (f *fixture) journey(see func(*view)) {
 		return nil
 	}
 	f.signIn(f.browser, "alice")
-	for _, path := range []string{"/connect", "/connect/crm", "/connect/crm?token=gt-bob", "/connect/other", "/logout"} {
+	for _, path := range []string{"/connect", "/connect/crm", "/connect/crm?token=gt-bob", "/connect/other", "/logout", "/calls"} {
 		see(f.browser.get(f.gateway.URL + path))
 	}
 	page := f.browser.get(f.gateway.URL + "/connect/crm")

@@ -31,6 +31,8 @@ type entry struct {
 	IsUsable, IsToolset         bool
 	// Recorded selects the calls whose content the audit log keeps at present.
 	Recorded raftfsm.RecordMode
+	// State says whether the server works. It is nil for a tool set, and if the user may not use the server.
+	State *badge
 	// Account is the state of the user's own account. It is nil if the server needs none, or the user may not use the server.
 	Account *state
 	// Request is the link at which users ask for access, and RequestAt its host or mail address.
@@ -38,6 +40,9 @@ type entry struct {
 
 	agent string // through which the user may use the server
 }
+
+// NeedsAccount reports whether the user has to connect an account, or connect it again.
+func (e entry) NeedsAccount() bool { return e.Account != nil && !e.Account.Works }
 
 // RefusesSomeApps reports whether the user needs a listed app or an own token for the server.
 func (e entry) RefusesSomeApps() bool { return e.agent != "" && e.agent != raftfsm.AgentInteractive }
@@ -85,6 +90,8 @@ type setupPage struct {
 	Server *entry // nil for all of the user's servers
 	URL    string // empty if the user may not use the server
 	Tools  toolChoice
+	// ToolList is nil unless the page is about one server.
+	ToolList *toolList
 	// Authority is nil if apps trust the gateway without a file.
 	Authority *authorityOffer
 	// Apps have an install link, OtherApps have none, and Samples are programs for developers.
@@ -172,6 +179,7 @@ func (c *Handler) servers(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	entries := c.entries(v)
+	c.addStates(r.Context(), entries)
 	isAsked := func(e entry) bool {
 		return (e.IsToolset && e.Name == query.Get("set")) || (!e.IsToolset && e.Name == query.Get("name"))
 	}
@@ -230,7 +238,7 @@ func (c *Handler) showSetup(w http.ResponseWriter, r *http.Request, v *viewer, e
 	}
 	title := "Set up all your servers"
 	if server != nil {
-		title, g.Name = "Set up "+server.Title, server.Name
+		title, g.Name = server.Title, server.Name
 	}
 	tools, endpoint := c.chooseTools(v.user.ID, entries, server, r.FormValue("tools"))
 	g.URL += endpoint
@@ -240,6 +248,9 @@ func (c *Handler) showSetup(w http.ResponseWriter, r *http.Request, v *viewer, e
 		return
 	}
 	page := setupPage{Server: server, URL: g.URL, Tools: tools, Authority: c.offerAuthority(r, g.Windows)}
+	if server != nil && !server.IsToolset {
+		page.ToolList = new(c.listTools(v.user.ID, server.Name))
+	}
 	if c.usesClusterCA && page.Authority == nil {
 		page.Tools.Other += "&trust=system"
 	}

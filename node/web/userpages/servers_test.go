@@ -41,9 +41,10 @@ func TestCatalogueShowsHowToSetUpOrRequestEachServer(t *testing.T) {
 	f.newBrowser().get(f.gateway.URL+"/servers?name=forbidden-hr").assertPage(t, http.StatusOK, "Holidays", "do not have access")
 
 	page := f.browser.get(f.gateway.URL + "/")
-	page.assertPage(t, http.StatusOK, "Your servers crm Connect your account at crm Set up crm open Set up open",
-		"Holidays Run by People hr@corp.example Request access to forbidden-hr",
-		"Invoices <b> Run by the team finance access.example Request access to forbidden-ledger",
+	page.assertPage(t, http.StatusOK, "Your servers crm state unknown Connect your account at crm",
+		"Not connected open state unknown Set up open",
+		"Holidays Run by People Request access to forbidden-hr hr@corp.example",
+		"Invoices <b> Run by the team finance Request access to forbidden-ledger access.example",
 		"Handbook Pages Run by Kim To get access, ask Kim.")
 	if len(page.links("https://access.example/ledger")) != 1 || len(page.links("mailto:hr@corp.example?subject=Access")) != 1 {
 		t.Errorf("the request links are missing:\n%s", page.body)
@@ -55,7 +56,7 @@ func TestCatalogueShowsHowToSetUpOrRequestEachServer(t *testing.T) {
 		}
 	}
 	f.browser.get(f.consentUntilCallback(f.browser))
-	f.browser.get(f.gateway.URL+"/servers").assertPage(t, http.StatusOK, "crm Connected Set up crm open")
+	f.browser.get(f.gateway.URL+"/servers").assertPage(t, http.StatusOK, "Set up crm Your account is connected open")
 }
 
 func TestSetupPageShowsInstallLinksAndCommandsForTheUsersOperatingSystem(t *testing.T) {

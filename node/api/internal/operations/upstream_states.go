@@ -1,6 +1,7 @@
 package operations
 
 import (
+	"context"
 	"slices"
 	"time"
 
@@ -27,6 +28,27 @@ func upstreamStates(
 			evidence = availability.Combine(evidence, r.Evidence[u.Name])
 		}
 		states[u.Name] = upstreamState(v, u, byUpstream[u.Name], availability.Judge(u, evidence, now))
+	}
+	return states
+}
+
+// StatesForUsers returns the upstreams' states without their reasons, which are for operators. It leaves out stopped upstreams.
+func (a *API) StatesForUsers(ctx context.Context) map[string]health.State {
+	members := a.Cluster.Members(ctx)
+	reports := a.Activity(ctx, activity.Query{})
+	// A colleague's rejected account says nothing about whether the server works for this user.
+	conditions := slices.DeleteFunc(MergeConditions(members, reports), func(c wire.ClusterCondition) bool {
+		return c.Kind == health.UserCredentials && c.State == health.Warning
+	})
+	states := map[string]health.State{}
+	for name, s := range upstreamStates(a.Store.Read(), conditions, reports, a.Clock()) {
+		switch s.State {
+		case wire.UpstreamStopped:
+		case wire.UpstreamReachable:
+			states[name] = health.OK
+		default:
+			states[name] = health.State(s.State)
+		}
 	}
 	return states
 }

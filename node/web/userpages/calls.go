@@ -1,0 +1,148 @@
+package userpages
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// PathCalls lists the signed-in user's recent calls.
+const PathCalls = "/calls"
+
+const (
+	maxCalls      = 50
+	callsPeriod   = 7 * 24 * time.Hour
+	searchTimeout = 10 * time.Second
+)
+
+// Records is the audit log of all nodes.
+type Records interface {
+	// Search yields the matching records, the oldest first. It returns an audit.MissingError if they are incomplete.
+	Search(context.Context, audit.Filter, func(audit.Record) bool) error
+}
+
+// callFinder searches the audit log for users' own calls.
+type callFinder struct {
+	records Records
+	running task.Flights[[]audit.Record]
+}
+
+// find returns a user's recent calls, the oldest first. The user's concurrent requests share one search, so that reloading the page does
+// not multiply the work of every node.
+func (f *callFinder) find(ctx context.Context, user *raftfsm.User, now time.Time) ([]audit.Record, error) {
+	// Before the user's record was created, the id may have been another person's.
+	since := time.UnixMilli(max(user.CreateTime, now.Add(-callsPeriod).UnixMilli()))
+	filter := audit.Filter{User: user.ID, Since: since, Only: audit.OnlyCalls, Merge: true, Limit: maxCalls}
+	search := f.running.DoChan(fmt.Sprint(user.CreateIndex, " ", user.ID), func() (found []audit.Record, err error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), searchTimeout)
+		defer cancel()
+		err = f.records.Search(ctx, filter, func(r audit.Record) bool {
+			found = append(found, r)
+			return true
+		})
+		return audit.MergeCalls(found), err
+	})
+	select {
+	case result := <-search:
+		return result.Val.([]audit.Record), result.Err
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+}
+
+// callsPage is the template data of calls.html.
+type callsPage struct {
+	Calls        []call
+	IsIncomplete bool
+}
+
+// call is all that a user sees of an audit record. The other fields are for operators.
+type call struct {
+	Time                  time.Time
+	ID, App, Tool, Reason string
+	Status                badge
+	// Server is nil unless the catalogue shows the server to the user.
+	Server *entry
+}
+
+func (c *Handler) listCalls(w http.ResponseWriter, r *http.Request) {
+	v := c.viewerOf(r)
+	if v == nil {
+		http.Redirect(w, r, PathLogin+"?return="+escape(PathCalls), http.StatusSeeOther)
+		return
+	}
+	records, err := c.calls.find(r.Context(), v.user, c.now())
+	_, isIncomplete := errors.AsType[audit.MissingError](err)
+	if err != nil && !isIncomplete {
+		c.log.Warn("cannot search for a user's calls", "user", v.user.ID, "error", err)
+		text := "The gateway could not search its records. Try again in a minute."
+		c.show(w, r, http.StatusServiceUnavailable, "message", "Your calls cannot be shown", message{Text: text, Reload: PathCalls})
+		return
+	}
+	servers := map[string]*entry{}
+	for _, e := range c.entries(v) {
+		if !e.IsToolset {
+			servers[e.Name] = &e
+		}
+	}
+	page := callsPage{IsIncomplete: isIncomplete}
+	view := c.store.Read()
+	for _, record := range slices.Backward(records) {
+		page.Calls = append(page.Calls, newCall(view, record, servers[record.Upstream]))
+	}
+	c.show(w, r, http.StatusOK, "calls", "Your recent calls", page)
+}
+
+func newCall(view raftfsm.View, r audit.Record, server *entry) call {
+	row := call{Time: r.Time.UTC(), ID: r.ID, App: appOf(view, r), Tool: r.Item, Status: callBadge(r), Server: server}
+	// A refusal conceals a server that the catalogue does not show, but the reason in its record names the server and its policies.
+	isConcealed := r.Upstream != "" && server == nil
+	switch {
+	case r.Decision != audit.Denied, isConcealed:
+	case r.Code == strconv.Itoa(mcp.CodeUpstream): // the recorded reason has details that the caller was not told, such as addresses
+		row.Reason = "the gateway could not sign in to this server. If that happens again, tell your IT team."
+	default:
+		row.Reason = r.Reason
+	}
+	return row
+}
+
+// appOf names the app, token or agent that made a call, as the list of connections does.
+func appOf(view raftfsm.View, r audit.Record) string {
+	if a, ok := view.Authorization(r.Token); ok {
+		return identity.AppName(a)
+	}
+	if t, ok := view.GatewayToken(r.Token); ok && t.SelfIssued {
+		return t.Name
+	}
+	if r.Agent == "" || r.Agent == raftfsm.AgentInteractive {
+		return "One of your apps"
+	}
+	return r.Agent
+}
+
+func callBadge(r audit.Record) badge {
+	switch {
+	case r.Decision == audit.Denied:
+		return badge{"refused", "bad"}
+	case r.Failed():
+		return badge{"failed", "warn"}
+	case r.Status == "ok":
+		return badge{Text: "succeeded"}
+	case r.Status == "cancelled":
+		return badge{"cancelled", "unknown"}
+	case r.Status == "input_required":
+		return badge{"asked for input", "unknown"}
+	}
+	return badge{"no result yet", "unknown"}
+}
