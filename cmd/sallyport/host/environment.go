@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/masking"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
@@ -109,6 +110,10 @@ func (c credential) masker() *strings.Replacer {
 	}
 	for _, value := range values {
 		parts := append(strings.Split(value, "\n"), value, bearerToken(value))
+		// Some servers take a whole header, such as "Authorization: Bearer KEY", and may log only its key.
+		if key := value[strings.LastIndexAny(value, ": ")+1:]; len(key) >= masking.MinLength {
+			parts = append(parts, key)
+		}
 		if u, err := url.Parse(value); err == nil {
 			password, _ := u.User.Password()
 			parts = append(parts, password)
