@@ -1,0 +1,168 @@
+//go:build interop
+
+package interop
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
+)
+
+const (
+	bridgedKey = "k3y-0f-the-bridged-server"
+
+	// bridgeHost is the start of a host's file, to which a guide adds its servers.
+	bridgeHost = "url: %s\ngateway: %s\ngatewayCA: %s\nisolation: true\n"
+)
+
+// followBridgeGuide starts a node and a host with the guide's server, and runs the guide's commands with key as their input. It returns
+// the node, whose token is that of the guide's agent, and the output of the commands.
+func followBridgeGuide(t *testing.T, g guide, example, server, key string) (*node, string) {
+	t.Helper()
+	n := launchNode(t, "start", "--bootstrap")
+	n.readAdmin(t)
+	n.sallyport(t, "set", "cluster", "publicURL="+n.url)
+	n.sallyport(t, "create", "agent", "Notetaker", "toolErrors=result")
+	n.token = strings.TrimSpace(n.sallyport(t, "token", "issue", "--agent", "Notetaker"))
+
+	address := "http://" + testnode.FreeAddr()
+	state := t.TempDir()
+	file := writeTemp(t, "host.yaml", fmt.Sprintf(bridgeHost, address, n.url, n.CAFile())+g.blocks(t, "yaml", example, server)[0])
+	// The host gets the real home directory, because it needs the registry setting in ~/.npmrc to install the package.
+	host := startHost(t, n, file, "HOME="+os.Getenv("HOME"), "STATE_DIRECTORY="+state)
+	if _, err := host.AwaitLine(host.printed, "the server is installed"); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if strings.Contains(host.printed.String(), bridgedKey) {
+			t.Error("the host has logged the key")
+		}
+		assertNoFileContains(t, state, bridgedKey)
+	})
+
+	shell := command(t.Context(), t, "sh", "-ec", g.blocks(t, "sh", "http://127.0.0.1:8450", address)[0])
+	shell.Dir = filepath.Dir(writeTemp(t, "notetaker.token", n.token))
+	shell.Env = append(shell.Env, "PATH="+filepath.Dir(n.program), "SALLYPORT_DATA_DIR="+n.Dir)
+	shell.Stdin = strings.NewReader(key + "\n")
+	printed, err := shell.CombinedOutput()
+	if err != nil {
+		t.Fatalf("the commands of %s failed: %v\n%s", g.Path, err, printed)
+	}
+	t.Logf("the commands printed:\n%s", printed)
+	return n, string(printed)
+}
+
+func assertNoFileContains(t *testing.T, dir, secret string) {
+	t.Helper()
+	// Errors are ignored, because running servers remove their temporary files.
+	_ = filepath.WalkDir(dir, func(path string, _ os.DirEntry, _ error) error {
+		if text, _ := os.ReadFile(path); strings.Contains(string(text), secret) {
+			t.Errorf("%s contains the secret", path)
+		}
+		return nil
+	})
+}
+
+func requireBridgedKey(next http.HandlerFunc) http.HandlerFunc {
+	return func(w http.ResponseWriter, r *http.Request) {
+		if r.Header.Get("Authorization") != "Bearer "+bridgedKey {
+			http.Error(w, "the key is wrong", http.StatusUnauthorized)
+			return
+		}
+		next(w, r)
+	}
+}
+
+func TestGuideBridgesAnSSEServer(t *testing.T) {
+	t.Parallel()
+	wiki := mcp.NewServer(&mcp.Implementation{Name: "wiki", Version: "1"}, nil)
+	wiki.AddTool(&mcp.Tool{Name: "read_page", InputSchema: json.RawMessage(`{"type": "object"}`)},
+		func(context.Context, *mcp.CallToolRequest) (*mcp.CallToolResult, error) {
+			return &mcp.CallToolResult{Content: []mcp.Content{&mcp.TextContent{Text: "Welcome"}}}, nil
+		})
+	server := httptest.NewServer(requireBridgedKey(mcp.NewSSEHandler(func(*http.Request) *mcp.Server { return wiki }, nil).ServeHTTP))
+	t.Cleanup(server.Close)
+
+	g := readGuide(t, "sse-servers.md")
+	n, printed := followBridgeGuide(t, g, "https://wiki.example", server.URL, bridgedKey)
+	if !strings.Contains(printed, "read_page") {
+		t.Error("the commands did not list the tool read_page")
+	}
+	for _, e := range []era{modern, legacy} {
+		if got, err := n.ask(t.Context(), e, "wiki", n.token, "read_page"); err != nil || got != "Welcome" {
+			t.Errorf("a call in %s returned %q (err %v), want Welcome", e, got, err)
+		}
+	}
+
+	// An HTTP+SSE session ends with its connection, so this has the effect of a restart of the server.
+	server.CloseClientConnections()
+	await(t, "calls to succeed again", func() error {
+		_, err := n.ask(t.Context(), modern, "wiki", n.token, "read_page")
+		return err
+	})
+
+	n.apply(t, fmt.Sprintf(unbridgedWiki, server.URL, bridgedKey))
+	n.sallyport(t, "access", "give", "unbridged", "--agent", "Notetaker")
+	if _, err := n.ask(t.Context(), legacy, "unbridged", n.token, "read_page"); !strings.Contains(fmt.Sprint(err), g.Path) {
+		t.Errorf("a call without the bridge got the error %v, want one that names %s", err, g.Path)
+	}
+}
+
+const unbridgedWiki = `
+apiVersion: sallyport/v1
+kind: Upstream
+metadata: {name: unbridged}
+spec: {url: "%s/sse", credential: {grant: static, header: {name: Authorization, value: Bearer %s}}}
+`
+
+const ordersOpenAPI = `{"openapi": "3.0.3", "info": {"title": "Orders", "version": "1"}, "paths": {"/orders/{id}": {
+  "parameters": [{"name": "id", "in": "path", "required": true, "schema": {"type": "string"}}],
+  "get": {"operationId": "getOrder", "responses": {"200": {"description": "The order"}}},
+  "delete": {"operationId": "deleteOrder", "responses": {"200": {"description": "Deleted"}}}
+}}}`
+
+func TestGuideOffersARESTAPI(t *testing.T) {
+	t.Parallel()
+	var deletions atomic.Int32
+	api := http.NewServeMux()
+	api.HandleFunc("GET /openapi.json", func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, ordersOpenAPI) })
+	api.Handle("GET /v1/orders/{id}", requireBridgedKey(func(w http.ResponseWriter, r *http.Request) {
+		// Some APIs echo the key, which the gateway must then mask.
+		fmt.Fprintf(w, `{"state": "order %s has shipped", "key": %q}`, r.PathValue("id"), bridgedKey)
+	}))
+	api.Handle("DELETE /v1/orders/{id}", requireBridgedKey(func(http.ResponseWriter, *http.Request) { deletions.Add(1) }))
+
+	g := readGuide(t, "rest-apis.md")
+	n, printed := followBridgeGuide(t, g, "https://orders.example", serve(t, api.ServeHTTP), "Authorization: Bearer "+bridgedKey)
+	if !strings.Contains(printed, "orders/delete-order") {
+		t.Error("the commands did not list the tool delete-order")
+	}
+	if !strings.Contains(printed, "order 7 has shipped") || strings.Contains(printed, bridgedKey) {
+		t.Error("the commands must print the order, and not the key")
+	}
+	call := func(tool, id string) (string, error) {
+		return n.askWith(t.Context(), legacy, "orders", n.token, tool, map[string]any{"id": id})
+	}
+	if got, err := call("get-order", "2027/8"); !strings.Contains(got, "order 2027/8 has shipped") {
+		t.Errorf("an id with a slash returned %q (err %v), want it to stay one segment of the path", got, err)
+	}
+	if _, err := call("delete-order", "7"); err == nil || deletions.Load() != 0 {
+		t.Errorf("a call without access caused %d deletions (err %v), want a refusal", deletions.Load(), err)
+	}
+	n.sallyport(t, "access", "give", "orders/delete-order", "--agent", "Notetaker")
+	if _, err := call("delete-order", "7"); err != nil || deletions.Load() != 1 {
+		t.Errorf("a call with access caused %d deletions (err %v), want 1", deletions.Load(), err)
+	}
+}
