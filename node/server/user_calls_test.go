@@ -22,7 +22,7 @@ func TestUsersPagesDoNotShowWhyATokenEndpointFailed(t *testing.T) {
 	assertThat(t, "the cause in the record", strings.Contains(denial.Reason, "status 502"), denial.Reason)
 
 	b := newBrowser(t, p.idp, f)
-	for path, want := range map[string]string{"/calls": "could not sign in to this server", "/servers?name=crm": "state unknown"} {
+	for path, want := range map[string]string{"/calls": "could not sign in to this server", "/servers?name=crm": "not working"} {
 		shown := b.open(path)
 		b.assertPage(shown, http.StatusOK, want)
 		assertThat(t, "no cause at "+path, !strings.Contains(shown.text, "status 502"), shown.text)
