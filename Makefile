@@ -74,8 +74,9 @@ dist: ## Build archives, packages and the image for PLATFORMS in bin/dist (SIGN:
 		-version '$(VERSION)' -epoch '$(SOURCE_DATE_EPOCH)' -ldflags '$(LDFLAGS)'
 	$(if $(SIGN),cd bin/dist && $(SIGN) SHA256SUMS)
 
-demo: build ## Run the demo on loopback (ARGS=--exit ends after the tour)
-	bin/sallyport demo $(ARGS)
+demo: build ## Run the demo on loopback until Ctrl-C (without a terminal, or with ARGS=--exit, only its tour)
+	@if [ -t 1 ]; then exec bin/sallyport demo $(ARGS); fi; \
+		bin/sallyport demo --exit $(ARGS) && echo 'The demo has stopped. To keep it running without a terminal: bin/sallyport demo'
 
 demo-chat: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
 demo-chat: nodejs build deploy/examples/chat/node_modules/.package-lock.json ## Run the example of a chat app against the demo

@@ -104,6 +104,11 @@ func (a *app) root() *cobra.Command {
 	root := a.group("sallyport", "A gateway that gives agents access to MCP servers without giving them its credentials")
 	root.Long = root.Short + `.
 
+To start, take the tour, or run a node of your own:
+
+  sallyport demo
+  sallyport node start --bootstrap --listen 127.0.0.1:8443
+
 Commands find a node and a token in this order: flags such as --data-dir; SALLYPORT_ADDR, SALLYPORT_TOKEN and
 SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR; the default data directory of "node start".`
 	root.SilenceUsage, root.SilenceErrors = true, true

@@ -40,6 +40,21 @@ func TestHelpListsEveryCommandOnceUnderItsGroupHeading(t *testing.T) {
 	}
 }
 
+func TestHelpBeginsWithHowToStart(t *testing.T) {
+	root := (&app{}).root()
+	var out bytes.Buffer
+	root.SetOut(&out)
+	if err := root.Help(); err != nil {
+		t.Fatal(err)
+	}
+	beginning := strings.Join(strings.Split(out.String(), "\n")[:8], "\n")
+	for _, want := range []string{"sallyport demo", "sallyport node start --bootstrap"} {
+		if !strings.Contains(beginning, want) {
+			t.Errorf("the first lines of the help lack %q:\n%s", want, beginning)
+		}
+	}
+}
+
 func TestHelpTextIsWrappedAtTheGivenWidth(t *testing.T) {
 	for name, c := range map[string]struct{ text, want string }{
 		"a paragraph":    {"one two three four\nfive\n\nsix", "one two\nthree four\nfive\n\nsix"},
