@@ -8,14 +8,8 @@ apiVersion: sallyport/v1
 kind: Policy
 metadata: {name: payroll, description: Payments above 1000.00 need a finance lead.}
 spec:
-  cedar: |
-    permit (principal in Role::"finance",
-            action == Action::"tools/call",
-            resource == Tool::"accounting/write_transaction")
-      when { context.arguments has account && context.arguments.account == "payroll" };
-
-    @approval("finance-leads")
-    forbid (principal,
-            action == Action::"tools/call",
-            resource == Tool::"accounting/write_transaction")
-      when { context.arguments.amount < -100000 };
+  allow:
+  - roles: [finance]
+    tools: [accounting/write_transaction]
+    arguments: {account: {in: [payroll]}}
+    approval: {by: finance-leads, unless: {amount: {min: -100000}}} # in cents

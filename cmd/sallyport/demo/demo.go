@@ -37,7 +37,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	return s.present(ctx, cfg)
 }
 
-// present prints the introduction, runs the tour and prints the example commands.
+// present prints the introduction, runs the tour, prints the example commands, and lets the company work until ctx ends.
 func (s *environment) present(ctx context.Context, cfg Config) error {
 	screen := newScreen(cfg.Out, os.Getenv)
 	screen.brief = isTerminal(cfg.Out) && !cfg.Verbose
@@ -50,9 +50,16 @@ func (s *environment) present(ctx context.Context, cfg Config) error {
 		nextSteps(screen)
 		return errors.Join(failed, screen.writeError())
 	}
+	// The company comes after the tour, whose checks count the calls that reach each server. It comes before the examples, because
+	// scripts take those as the sign that the demo is ready.
+	if err := s.provisionCompany(ctx); err != nil {
+		return errors.Join(failed, err, screen.writeError())
+	}
 	if err := errors.Join(s.printExamples(ctx, screen, cfg.Executable), screen.writeError()); err != nil {
 		return errors.Join(failed, err)
 	}
+	stopTraffic := s.startTraffic(ctx)
+	defer stopTraffic()
 	return errors.Join(failed, s.stayUp(ctx))
 }
 
@@ -81,7 +88,7 @@ Assistant ────┘                  └─┬────┬─┘       
 		"three upstream MCP servers that accept only OAuth tokens",
 	)
 	screen.block("stdio", "notes, "+s.notes.url, "a local program, which sallyport host starts for each caller")
-	screen.block("issuer", s.provider.Issuer()+", the OpenID provider that issues those tokens and has two users: Ada and Grace")
+	screen.block("issuer", s.provider.Issuer()+", the OpenID provider that issues those tokens and signs users in")
 	screen.block(
 		"policy", "FinanceAgent may call accounting/query_ledger, up to 1000 rows", "SupportAgent may use all of crm",
 		"Assistant may use all of calendar, on behalf of a user", "FinanceAgent and SupportAgent may use notes",

@@ -194,6 +194,8 @@ func TestDemoRunsUntilInterruptedAndThenRemovesItsFiles_Long(t *testing.T) {
 		t.Errorf("mode of the token file: %v, %v, want 0600", info.Mode(), err)
 	}
 
+	awaitTraffic(ctx, t, filepath.Dir(files[0]))
+
 	interrupt()
 	if err := <-done; err != nil {
 		t.Error(err)

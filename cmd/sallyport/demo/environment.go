@@ -130,12 +130,9 @@ func (s *environment) divertLogs(context.Context) error {
 
 func (s *environment) startProvider(ctx context.Context) (err error) {
 	s.provider, err = idp.Start(context.WithoutCancel(ctx), idp.Config{
-		Clients: []idp.Client{{ID: oauthClient, Scopes: []string{mcpserver.AccountingScope, mcpserver.CRMScope, mcpserver.CalendarScope}}},
-		People: []idp.Person{
-			{Subject: ada, Name: "Ada", Email: "ada@example.com"},
-			{Subject: grace, Name: "Grace", Email: "grace@example.com"},
-			{Subject: "kim", Name: "Kim", Email: "kim@example.com"}, // a new employee, who is not in the tour
-		},
+		Clients:       []idp.Client{{ID: oauthClient, Scopes: []string{mcpserver.AccountingScope, mcpserver.CRMScope, mcpserver.CalendarScope}}},
+		People:        peopleNamed("Ada", "Grace", "Kim"), // Kim is a new employee, who is not in the tour
+		OtherPeople:   employees(),
 		FirstLifetime: firstLifetime,
 		OpenScopes:    []string{mcpserver.CalendarScope},
 	})

@@ -19,6 +19,7 @@ const (
 	permitFile    = "permit.yaml"
 	approvalFile  = "approval.yaml"
 	chatFile      = "chat.yaml"
+	companyFile   = "company.yaml"
 )
 
 // location locates the running demo and its files. The example commands refer to these files, so that they contain no secrets.
@@ -35,7 +36,7 @@ func briefHints(s *screen, p location) {
 	s.heading("The console is at " + p.gateway + "/console/")
 	s.paragraph("Accept the demo's certificate and sign in as Grace. Two things to try:")
 	s.gap()
-	s.paragraph("1. Call a tool from another terminal, and find the call on the Audit page:")
+	s.paragraph("1. Call a tool from another terminal, and filter the Audit page by FinanceAgent:")
 	s.verbatim(fmt.Sprintf(` cd %s
  %s call --data-dir %s \
    --token-file %s accounting/query_ledger account=travel limit=5
@@ -79,8 +80,8 @@ sallyport() { %s "$@"; }
 	s.verbatim(fmt.Sprintf(`sallyport call --token-file %s \
   accounting/query_ledger account=travel limit=5
 
-sallyport audit tail --data-dir %s
-`, tokenFile, nodeDir))
+sallyport audit tail --data-dir %s --agent %s
+`, tokenFile, nodeDir, financeAgent))
 	s.heading("Permit what was denied in step 2, and try it")
 	s.verbatim(fmt.Sprintf(`sallyport apply --data-dir %s -f %s
 

@@ -89,7 +89,7 @@ func TestExampleCommandsRunInAShell(t *testing.T) {
 	ca := dir + "/node/ca.pem\n"
 	for _, want := range []string{
 		ca + "call\n--token-file\nfinance.token\naccounting/query_ledger\naccount=travel\nlimit=5\n",
-		ca + "audit\ntail\n--data-dir\nnode\n",
+		ca + "audit\ntail\n--data-dir\nnode\n--agent\nFinanceAgent\n",
 		ca + "apply\n--data-dir\nnode\n-f\npermit.yaml\n",
 		"\namount=-99900\nmemo=a new sail\n",
 		ca + "call\n--token-file\nfinance.token\naccounting/write_transaction\naccount=payroll\namount=-500000\nmemo=overtime\n",

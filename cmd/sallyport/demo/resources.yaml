@@ -99,27 +99,22 @@ apiVersion: sallyport/v1
 kind: Policy
 metadata: {name: finance}
 spec:
-  cedar: |
-    permit (principal in Role::"finance",
-            action == Action::"tools/call",
-            resource == Tool::"accounting/query_ledger")
-      when { context.arguments has limit && context.arguments.limit <= 1000 };
+  allow:
+  - roles: [finance]
+    tools: [accounting/query_ledger]
+    arguments: {limit: {max: 1000}}
 ---
 apiVersion: sallyport/v1
 kind: Policy
 metadata: {name: billing}
 spec:
-  cedar: |
-    permit (principal in Role::"finance",
-            action == Action::"tools/call",
-            resource == Tool::"crm/get_customer");
+  allow: [{roles: [finance], tools: [crm/get_customer]}]
 ---
 apiVersion: sallyport/v1
 kind: Policy
 metadata: {name: support}
 spec:
-  cedar: |
-    permit (principal in Role::"support", action, resource in Upstream::"crm");
+  allow: [{roles: [support], tools: ["crm/*"], prompts: ["crm/*"], resources: ["crm/*"]}]
 ---
 apiVersion: sallyport/v1
 kind: Redaction
@@ -143,15 +138,13 @@ apiVersion: sallyport/v1
 kind: Policy
 metadata: {name: assistants}
 spec:
-  cedar: |
-    permit (principal in Role::"assistants", action, resource in Upstream::"calendar");
+  allow: [{roles: [assistants], tools: ["calendar/*"]}]
 ---
 apiVersion: sallyport/v1
 kind: Policy
 metadata: {name: people}
 spec:
-  cedar: |
-    permit (principal is User, action, resource in Upstream::"calendar");
+  allow: [{everyoneAt: [corp], tools: ["calendar/*"]}]
 ---
 apiVersion: sallyport/v1
 kind: Toolset

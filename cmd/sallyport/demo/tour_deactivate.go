@@ -41,24 +41,24 @@ func (s *environment) createSCIMToken(context.Context) error {
 
 // Leave makes a user leave the company. Like a company's directory, it provisions the user by SCIM (RFC 7644) and then deactivates them.
 func (s *environment) Leave(ctx context.Context, person string) error {
-	const users = "/idp/" + identityProvider + "/scim/v2/Users"
-	created, err := s.provisionUser(ctx, http.MethodPost, users, map[string]any{"userName": person, "externalId": person, "active": true})
+	created, err := s.sendSCIM(ctx, http.MethodPost, "/Users", map[string]any{"userName": person, "externalId": person, "active": true})
 	if err != nil {
 		return err
 	}
-	_, err = s.provisionUser(ctx, http.MethodPatch, users+"/"+created, map[string]any{
+	_, err = s.sendSCIM(ctx, http.MethodPatch, "/Users/"+created, map[string]any{
 		"schemas":    []string{"urn:ietf:params:scim:api:messages:2.0:PatchOp"},
 		"Operations": []map[string]any{{"op": "replace", "path": "active", "value": false}},
 	})
 	return err
 }
 
-// provisionUser sends a SCIM request, and returns the user id from the response.
-func (s *environment) provisionUser(ctx context.Context, method, path string, body any) (id string, err error) {
+// sendSCIM sends a SCIM request, and returns the id of the user or group in the response.
+func (s *environment) sendSCIM(ctx context.Context, method, path string, body any) (id string, err error) {
 	text, err := json.Marshal(body)
 	if err != nil {
 		return "", fmt.Errorf("encode a SCIM request: %w", err)
 	}
+	path = "/idp/" + identityProvider + "/scim/v2" + path
 	r, err := http.NewRequestWithContext(ctx, method, s.first().URL()+path, strings.NewReader(string(text)))
 	if err != nil {
 		return "", fmt.Errorf("build a SCIM request: %w", err)
@@ -70,12 +70,12 @@ func (s *environment) provisionUser(ctx context.Context, method, path string, bo
 		return "", fmt.Errorf("%s %s: %w", method, path, err)
 	}
 	defer resp.Body.Close()
-	var user struct{ ID, Detail string }
-	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponse)).Decode(&user); err != nil {
+	var answer struct{ ID, Detail string }
+	if err := json.NewDecoder(io.LimitReader(resp.Body, maxResponse)).Decode(&answer); err != nil {
 		return "", fmt.Errorf("%s %s: status %d: %w", method, path, resp.StatusCode, err)
 	}
 	if resp.StatusCode > http.StatusCreated {
-		return "", fmt.Errorf("%s %s: status %d: %s", method, path, resp.StatusCode, user.Detail)
+		return "", fmt.Errorf("%s %s: status %d: %s", method, path, resp.StatusCode, answer.Detail)
 	}
-	return user.ID, nil
+	return answer.ID, nil
 }

@@ -89,8 +89,8 @@ func (p *Provider) page(w http.ResponseWriter, r *http.Request) {
 	h.Set("Content-Security-Policy", "default-src 'none'; frame-ancestors 'none'; base-uri 'none'")
 	content := struct {
 		Client, Scopes, Resource, Request string
-		People                            []Person
-	}{Client: c.name, Request: id, People: p.config.People}
+		People, OtherPeople               []Person
+	}{Client: c.name, Request: id, People: p.config.People, OtherPeople: p.config.OtherPeople}
 	if waiting.resource != p.issuer {
 		content.Scopes, content.Resource = strings.Join(waiting.asked.Scopes, ", "), waiting.resource
 	}
@@ -129,11 +129,12 @@ func (p *Provider) choose(w http.ResponseWriter, r *http.Request) {
 }
 
 func (p *Provider) person(subject string) *Person {
-	i := slices.IndexFunc(p.config.People, func(p Person) bool { return p.Subject == subject })
+	people := slices.Concat(p.config.People, p.config.OtherPeople)
+	i := slices.IndexFunc(people, func(p Person) bool { return p.Subject == subject })
 	if i < 0 {
 		return nil
 	}
-	return &p.config.People[i]
+	return &people[i]
 }
 
 func (g grant) clientID() string {

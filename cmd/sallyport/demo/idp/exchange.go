@@ -20,6 +20,12 @@ func (p *Provider) PersonToken(subject, clientID, audience string) (crypto.Secre
 	return crypto.SecretString(token), err
 }
 
+// MachineToken returns the access token that a program would get for an audience with its client credentials.
+func (p *Provider) MachineToken(clientID, audience string) (crypto.Secret, error) {
+	token, err := p.accessToken(clientID, clientID, []string{audience}, nil, p.config.TokenLifetime)
+	return crypto.SecretString(token), err
+}
+
 // TokenExchange exchanges a user's access token for one that is valid at a resource (RFC 8693).
 func (p *Provider) TokenExchange(_ context.Context, r *op.ClientRequest[oidc.TokenExchangeRequest]) (*op.Response, error) {
 	subject, err := p.personOf(r.Data.SubjectToken)

@@ -49,6 +49,8 @@ type Config struct {
 
 	// People are the users who can sign in.
 	People []Person
+	// OtherPeople can sign in too, but the sign-in page folds them away.
+	OtherPeople []Person
 	// PersonLifetime is the lifetime of users' access tokens. The default is a minute.
 	PersonLifetime time.Duration
 	// FirstLifetime is the lifetime of a grant's first access token. A short one triggers an early refresh. The default is PersonLifetime.

@@ -33,14 +33,18 @@ type agenda struct {
 }
 
 func listAppointments(_ context.Context, r *mcp.CallToolRequest, _ struct{}) (*mcp.CallToolResult, agenda, error) {
-	owner := callerOf(r).Subject
+	caller := callerOf(r)
+	owner := caller.Subject
+	if owner == caller.ClientID {
+		return nil, agenda{}, fmt.Errorf("%q has no calendar here: call with a user's token", owner)
+	}
 	found, ok := map[string][]appointment{
 		"ada":   {{"09:30", "The engine, with Charles"}, {"16:00", "Dentist"}},
 		"grace": {{"08:00", "Moths, in the relay room"}, {"13:15", "Lunch with Howard"}},
 		"kim":   {{"09:00", "Welcome, with IT"}},
 	}[owner]
 	if !ok {
-		return nil, agenda{}, fmt.Errorf("%q has no calendar here: ada, grace and kim have one", owner)
+		found = []appointment{{"10:00", "Team meeting"}}
 	}
 	return nil, agenda{Owner: owner, Appointments: found}, nil
 }
