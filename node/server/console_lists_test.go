@@ -121,3 +121,23 @@ func TestConsoleOffersATeamOnlyWhatItMayDo_Long(t *testing.T) {
 	member.assertPage(member.open(member.base+html.UnescapeString(record[1])), http.StatusOK, "Raw records")
 	member.assertPage(member.open(member.base+"find?q=bot"), http.StatusOK, "zeta-bot")
 }
+
+func TestConsoleTablesSumUpCalls(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	stored, _ := f.cluster.Read().Upstream("wiki")
+	p.waitForWrite(f.admin(http.MethodPut, "/v1/upstreams/wiki", `{"apiVersion":"sallyport/v1","kind":"Upstream",
+		"metadata":{"name":"wiki","labels":{"host-entry":"0f","env":"prod"}},"spec":{"url":"`+stored.URL+`"}}`))
+	f.apply(&raftfsm.PutTools{Upstream: "wiki", Tools: []raftfsm.Tool{{Name: "t", Digest: []byte("d")}}})
+	f.assertServes(p.rt, "wiki")
+	for _, user := range []string{"corp#ann", "corp#bob", "corp#bob"} {
+		f.do(p.rt, f.modern("wiki", "1", "t", "{}", "Authorization", "Bearer "+p.token(user).Token))
+	}
+	f.waitFor("four calls in the list", func() bool { return strings.Contains(o.open(o.base+"upstreams").text, `upstream=wiki">4<`) })
+	servers := o.open(o.base + "upstreams")
+	for _, shows := range []string{`#tools">1<`, "in the last hour", "env=prod"} {
+		o.assertPage(servers, http.StatusOK, shows)
+	}
+	assertThat(t, "no digest among the labels", !strings.Contains(servers.text, "host-entry"), servers.text)
+	o.assertPage(o.open(o.base), http.StatusOK, "<b>3 times</b>")
+}

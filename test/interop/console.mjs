@@ -124,7 +124,10 @@ step('nothing is shown before sign-in, and a person signs in', async () => {
 
 step('the tour can be followed', async () => {
   await page.goto('/');
+  await press('All denials');
   await sees('accounting/write_transaction');
+  assert.equal(await page.locator('.scroll').evaluate((e) => e.scrollWidth - e.clientWidth), 0, 'the audit log scrolls sideways');
+  await page.goto('/');
   await sees(/p99 is [\d.]+ ms/);
   for (const node of ['node-1', 'node-2', 'node-3']) await sees(/^serving/, row(node));
   await inspect();
@@ -295,9 +298,27 @@ step('the overview counts denials, and policies read as sentences', async () => 
   await page.goto('/console/');
   await sees(/^[1-9]/, page.locator('.tile', { hasText: 'Denied' }));
   await picture('phone', phone);
+  await page.setViewportSize({ width: 390, height: 844 });
+  const height = await page.evaluate('document.documentElement.scrollHeight');
+  assert.ok(height <= 3 * 844, `the overview is ${height} pixels high, want at most three screens`);
+  await page.setViewportSize(desktop);
   await page.goto('/console/policies');
   await sees('The agent Newcomer may use the tool query_ledger of ledger.');
   await inspect();
+});
+
+step('a tool set is made by ticking tools, also those that the filter hides', async () => {
+  await page.goto('/console/resources/toolsets');
+  await press('New tool set');
+  for (const [server, tool] of [['accounting', 'query_ledger'], ['crm', 'get_customer']]) {
+    await page.getByLabel('Find a server or tool').fill(`${server}/${tool}`);
+    await page.getByRole('checkbox', { name: tool }).check();
+  }
+  await sees(/1 of \d+ ticked/);
+  await inspect();
+  await submit({ Name: 'ticked' }, 'Preview');
+  await submit({}, 'Apply');
+  await sees('with accounting/query_ledger and crm/get_customer', row('ticked'));
 });
 
 step('nodes, keys and backup', async () => {

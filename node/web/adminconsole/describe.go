@@ -28,7 +28,7 @@ func (d *directory) Describe(resource manifest.Resource) []phrase {
 	case *manifest.Team:
 		p = d.describeTeam(r.Spec)
 	case *manifest.Toolset:
-		p = say("served").then(" at ", named("/mcp/sets/"+r.Metadata.Name))
+		p = describeToolset(r)
 	default:
 		return nil
 	}
@@ -248,4 +248,45 @@ func describeLimits(l manifest.Limits) string {
 	add(l.AtOnce, "at once on each node")
 	add(l.PerDay, "a day")
 	return strings.Join(parts, ", ")
+}
+
+func describeToolset(set *manifest.Toolset) phrase {
+	const most = 4
+	entries := toolsetEntries(set.Spec)
+	if len(entries) > most {
+		entries = append(entries[:most], say(fmt.Sprint(len(entries)-most, " more")))
+	}
+	return say("served").then(" at ", named("/mcp/sets/"+set.Metadata.Name)).then(", with ", series("and", entries...))
+}
+
+// toolsetEntries returns a phrase for each entry of a tool set.
+func toolsetEntries(spec manifest.ToolsetSpec) (entries []phrase) {
+	for _, c := range spec.Include {
+		p := series("and", withNoun("tool", c.Tools, named), withNoun("prompt", c.Prompts, named), withNoun("resource", c.Resources, named))
+		if selectsEverything(c) {
+			p = say("all")
+		}
+		var labels []string
+		for key, value := range c.Labels {
+			labels = append(labels, key+"="+value)
+		}
+		slices.Sort(labels)
+		if len(labels) > 0 {
+			p = p.then(" of ", upstreamPhrase(cmp.Or(c.Upstream, "*"))).then(" with ", withNoun("label", labels, named))
+		} else if c.Upstream != "" {
+			p = p.then(" of ", upstreamPhrase(c.Upstream))
+		}
+		entries = append(entries, p)
+	}
+	for _, item := range spec.Items {
+		switch {
+		case item.Prompt != "":
+			entries = append(entries, withNoun("prompt", []string{item.Prompt}, named))
+		case item.Resource != "":
+			entries = append(entries, withNoun("resource", []string{item.Resource}, named))
+		default:
+			entries = append(entries, named(item.Tool))
+		}
+	}
+	return entries
 }

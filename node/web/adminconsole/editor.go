@@ -29,7 +29,11 @@ func (e editor) list(q *request) error {
 		return err
 	}
 	plural := e.Kind.Plural()
-	return q.render("resources", string(e.Kind[:len(e.Kind)-1])+plural[len(e.Kind)-1:], data{"Editor": e, "List": list})
+	title := string(e.Kind[:len(e.Kind)-1]) + plural[len(e.Kind)-1:]
+	if e.Kind == manifest.KindToolset {
+		title = tabToolSets
+	}
+	return q.render("resources", title, data{"Editor": e, "List": list})
 }
 
 func (e editor) open(q *request) (err error) {

@@ -58,7 +58,14 @@ type ownership struct {
 
 // Ownership returns the team and the labels of a resource.
 func (l listing[D]) Ownership(meta manifest.Metadata) ownership {
-	return ownership{len(l.teams) > 0, l.hasLabels, manifest.OwningTeam(l.teams, l.kind, meta.Name), meta.Labels}
+	return ownership{len(l.teams) > 0, l.hasLabels, manifest.OwningTeam(l.teams, l.kind, meta.Name), shownLabels(meta.Labels)}
+}
+
+// shownLabels leaves out the digest of an imported server, which means nothing to a reader.
+func shownLabels(labels map[string]string) map[string]string {
+	labels = maps.Clone(labels)
+	delete(labels, manifest.HostEntryLabel)
+	return labels
 }
 
 // IsByHand reports whether a listed resource was last edited in the console or by a command.
@@ -119,7 +126,7 @@ func listResources[D any, P headed[D]](q *request, k manifest.Kind, path string)
 	}
 	l.Items = slices.DeleteFunc(l.Items, func(d *D) bool {
 		meta := P(d).Head().Metadata
-		for key := range meta.Labels {
+		for key := range shownLabels(meta.Labels) {
 			orders[sortByLabel+key] = true
 			l.hasLabels = true
 		}

@@ -16,7 +16,7 @@ import (
 // overviewPage tolerates partial failures, because the overview is needed most on a node that is cut off from its cluster. Its queries run
 // together, so that an unreachable node delays the page only once.
 func overviewPage(q *request) error {
-	const few = 8
+	const few, fewDenials, fewFailures = 8, 4, 2 // so that the page fits three screens of a phone
 	ctx, cancel := context.WithTimeout(q.ctx, 3*time.Second)
 	var asking task.WaitGroup
 	defer asking.Wait()
@@ -29,10 +29,10 @@ func overviewPage(q *request) error {
 	asking.Go(func() { examined, risksErr = q.api.Health(ctx) })
 	if since := time.Now().Add(-time.Hour); q.WhyNotAllRecords() == "" {
 		asking.Go(func() {
-			denials, denialsErr = q.api.SearchAudit(ctx, client.AuditQuery{Only: "calls", Decision: "denied", Since: since, Limit: few})
+			denials, denialsErr = q.api.SearchAudit(ctx, client.AuditQuery{Only: "calls", Decision: "denied", Since: since, Limit: repeatWindow})
 		})
 		asking.Go(func() {
-			failures, failuresErr = q.api.SearchAudit(ctx, client.AuditQuery{Only: "failures", Since: since, Limit: few / 2})
+			failures, failuresErr = q.api.SearchAudit(ctx, client.AuditQuery{Only: "failures", Since: since, Limit: repeatWindow})
 		})
 	}
 	members, o, err := q.members()
@@ -63,12 +63,12 @@ func overviewPage(q *request) error {
 	if q.team == nil && !q.isLiveUpdate() && usageErr == nil && isIdle(usage.Usage) {
 		steps = q.readFirstSteps(ctx)
 	}
-	slices.Reverse(denials.Records)
-	slices.Reverse(failures.Records)
+	names = names[:min(len(names), few)]
 	return q.render("overview", "Overview", data{
 		"Overview": o, "Members": members, "Attention": attention, "Unknown": unknown, "Upstreams": names, "UpstreamsProblem": err,
 		"Usage": usage, "UsageProblem": usageErr, "Risks": examined.Risks, "RisksProblem": risksErr,
-		"Audit": denials, "Failures": failures, "AuditProblem": cmp.Or(denialsErr, failuresErr), "Steps": steps,
+		"Denials": groupRepeats(denials, fewDenials), "Failures": groupRepeats(failures, fewFailures),
+		"AuditProblem": cmp.Or(denialsErr, failuresErr), "Steps": steps,
 	})
 }
 

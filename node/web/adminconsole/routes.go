@@ -85,6 +85,7 @@ func routes() map[string]route {
 	maps.Copy(all, upstreamRoutes())
 	maps.Copy(all, settingsRoutes())
 	maps.Copy(all, configureRoutes())
+	maps.Copy(all, toolsetRoutes())
 	maps.Copy(all, editorRoutes())
 	return all
 }

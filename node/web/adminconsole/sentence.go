@@ -44,6 +44,15 @@ func (p phrase) sentence() phrase {
 	return p
 }
 
+// text returns the phrase without its links.
+func (p phrase) text() string {
+	var text strings.Builder
+	for _, part := range p {
+		text.WriteString(part.Text)
+	}
+	return text.String()
+}
+
 // series joins the phrases that are not empty, as in "a, b and c".
 func series(conjunction string, parts ...phrase) (p phrase) {
 	parts = slices.DeleteFunc(slices.Clone(parts), func(part phrase) bool { return len(part) == 0 })

@@ -26,7 +26,7 @@ func parseTemplates() map[string]*template.Template {
 		"suggest":  func(options []string, f field) field { f.Suggestions = options; return f },
 		"preset":   func(value string, f field) field { f.Value = cmp.Or(f.Value, value); return f },
 		"relative": relative, "breakable": breakable, "limits": describeLimits, "agentLabel": wire.AgentLabel,
-		"withoutProvider": withoutProvider, "trimPrefix": strings.TrimPrefix, "summary": summary,
+		"withoutProvider": withoutProvider, "trimPrefix": strings.TrimPrefix, "summary": summary, "shownLabels": shownLabels,
 		"granteeLink": granteeLink, "giveLink": giveLink, "resourceLink": resourceLink, "diffLines": diffLines, "toolLink": toolLink,
 		// confirm marks an action as destructive. ask is for other actions that need a confirmation.
 		"confirm": func(question string, a action) action { a.Question, a.Destructive = question, true; return a },

@@ -56,6 +56,7 @@ func upstreamsPage(q *request) (err error) {
 	if err != nil {
 		return err
 	}
+	d["Use"], d["UseProblem"] = q.readRecentUse()
 	return q.render("upstreams", "Servers", d)
 }
 
