@@ -51,9 +51,9 @@ func (r Record) Explanation() string {
 	case r.Refusal == "":
 		return own
 	case own == "": // background work, such as the end of a session, records a refusal without an error
-		return "refusal: " + r.Refusal
+		return "the server said: " + r.Refusal
 	}
-	return own + "; refusal: " + r.Refusal
+	return own + "; the server said: " + r.Refusal
 }
 
 func (r Record) ownExplanation() string {
@@ -67,7 +67,7 @@ func (r Record) ownExplanation() string {
 			"-32600": " (invalid request)", "-32601": " (method not found)", "-32602": " (unknown tool or invalid arguments)",
 			"-32603": " (internal error)", "-32002": " (resource not found)",
 		}[r.Code]
-		return "the upstream returned the JSON-RPC error " + r.Code + name
+		return cmp.Or(r.Upstream, "the server") + " returned the JSON-RPC error " + r.Code + name
 	case r.Failed():
 		return "the call ended with the status " + r.Status
 	case r.Kind == KindLogin && r.Agent != "" && r.Reason != "": // the approval of a client, with the name that it chose

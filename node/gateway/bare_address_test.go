@@ -93,7 +93,7 @@ func TestUnprefixedResourceURIGoesToTheOnlyUpstreamThatListsIt_Long(t *testing.T
 			c.edit(func(*raftfsm.Upstream) {})
 			time.Sleep(2 * time.Hour)
 			c = c.agent("B", "")
-			c.readResource(rulesURI).wants(`"code":1003`, "upstream u")
+			c.readResource(rulesURI).wants(`"code":1003`, "u cannot be reached")
 			c.resourceUpstream("rival", true, rulesURI)
 			c.readResource(rulesURI).wants(ambiguous...)
 		},

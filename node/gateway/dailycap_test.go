@@ -168,7 +168,7 @@ func TestChangingADailyCapDoesNotResetTheRateLimit(t *testing.T) {
 		r.edit(func(u *raftfsm.Upstream) { u.Limits = raftfsm.Limits{PerMinute: 1} })
 		c.call("t").wants(`"result"`)
 		r.edit(func(u *raftfsm.Upstream) { u.Limits.PerDay = 10 })
-		c.call("t").wants("calls a minute")
+		c.call("t").wants("1 call a minute")
 	})
 }
 

@@ -55,7 +55,7 @@ func TestNonMCPBodyOfAnUpstream403IsAuditedButHiddenFromTheClient(t *testing.T) 
 					t.Errorf("the audit log has %s, want the reason without the key", recorded)
 				}
 				for _, got := range c.recorded(audit.KindOutcome, "tools/call") {
-					if got.Error != "the upstream refuses the request with status 403" || got.Status != string(pipeline.UpstreamError) {
+					if got.Error != "u refuses the request with status 403" || got.Status != string(pipeline.UpstreamError) {
 						t.Errorf("the record has the status %q and the error %q, want the gateway's own words for a 403", got.Status, got.Error)
 					}
 				}
@@ -90,11 +90,15 @@ func TestUpstreamErrorTextIsAuditedByDefaultUnlessItMayContainToolArguments(t *t
 		400: true, 401: false, 402: false, 404: false, 413: false, 421: false, 422: true, 429: false, 500: true, 503: true,
 	} {
 		t.Run(fmt.Sprint(status), func(t *testing.T) {
-			eachWay(t, func(_ *testing.T, s *server, c caller) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
 				refuseCalls(s, status, "text/plain", "secret reason")
 				c.call("t").wants("!secret reason")
 				if mayEcho {
-					c.wantsRefusal("tools/call", fmt.Sprint("status ", status), "--audit-arguments", "!secret reason")
+					c.wantsRefusal("tools/call", "!secret reason")
+					want := fmt.Sprint("u answered with status ", status)
+					if got := c.recorded(audit.KindOutcome, "tools/call")[0].Explanation(); got != want {
+						t.Errorf("the record says %q, want %q", got, want)
+					}
 					c.gateway.auditor.RecordArguments = true
 					c.call("t").wants("!secret reason")
 				}
@@ -182,7 +186,7 @@ func TestRefusalOfAHandshakeIsRecordedAndShownToAnAdministrator(t *testing.T) {
 				call := c.call("t")
 				// Advance the fake clock past the time for which the gateway waits for the bodies of the upstream's error responses.
 				time.Sleep(5 * time.Second)
-				call.wants("upstream u", "!secret reason")
+				call.wants(`"u `, "!secret reason")
 				r.wantsRefusal("tools/call", "secret reason", "!"+upstreamKey)
 				c.ask("tools/list", "").wants("!secret reason")
 				_, err := r.gateway.ListTools(t.Context(), "u", "admin")

@@ -16,7 +16,7 @@ func withRemedy(reason error, view raftfsm.View, t *raftfsm.GatewayToken) error 
 	if errors.Is(reason, ErrExpired) {
 		return fmt.Errorf("%w: get a new one with `sallyport token issue`", reason)
 	}
-	return reason
+	return fmt.Errorf("%w: ask an operator of this gateway for access", reason)
 }
 
 // pausedTokenError refuses a token that can work again. Open calls treat it like the error that it wraps, whose text would be untrue.

@@ -71,7 +71,7 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 				{"tools/call", `"name":"secret__sell","arguments":{}`, `there is no upstream \"secret\"`},
 				{"tools/call", `"name":"sell","arguments":{}`, "there is no"},
 				{"tools/call", `"name":"none__sell","arguments":{}`, "there is no upstream"},
-				{"tools/call", `"name":"gone__sell","arguments":{}`, "upstream gone"},
+				{"tools/call", `"name":"gone__sell","arguments":{}`, `"gone `},
 				{"resources/read", `"uri":"shop://none"`, "resources have addresses such as"},
 			} {
 				_, body := f.do(rt, ask(c.method, c.params))

@@ -254,7 +254,7 @@ func testRevocationsOnAnyNode(t *testing.T, g group) {
 		}
 
 		revoke("credential", "revoked:gateway")
-		g.assertCalls("revoked", g.a.token, http.StatusOK, "no usable credential")
+		g.assertCalls("revoked", g.a.token, http.StatusOK, "cannot be used, because the credential was revoked")
 		n.assertAdmin(
 			n.put("upstreams/revoked", fmt.Sprintf(`{"url":%q,"credential":{"grant":"static","header":{"name":"X-Api-Key","value":"k"}}}`, url)),
 			http.StatusOK, "",

@@ -39,6 +39,6 @@ func TestCallsOverARateOrConcurrencyLimitAreRefused(t *testing.T) {
 	resp, body = f.do(rt, f.modern("u", "3", "t", "{}", "Authorization", "Bearer "+token))
 	assertResponse(t, resp, body, http.StatusOK, 0, "")
 	resp, body = f.do(rt, f.modern("u", "4", "t", "{}", "Authorization", "Bearer "+token))
-	assertResponse(t, resp, body, http.StatusOK, 1005, "agent Busy is limited to 1 calls a minute on this node: try again in ")
+	assertResponse(t, resp, body, http.StatusOK, 1005, "agent Busy is limited to 1 call a minute on this node: try again in ")
 	f.assertServes(rt, "u")
 }

@@ -90,7 +90,7 @@ func TestDetailsOfARefusedTokenExchangeAreAuditedButHiddenFromTheCaller(t *testi
 	})
 	denials := n.records(audit.Filter{Upstream: "files", Decision: audit.Denied})
 	assertThat(t, "a reason with the status and code alone", slices.ContainsFunc(denials, func(r audit.Record) bool {
-		return strings.HasPrefix(r.Reason, "no credential: ") && strings.Contains(r.Reason, "status 400, invalid_grant") &&
+		return strings.Contains(r.Reason, "files") && strings.Contains(r.Reason, "status 400, invalid_grant") &&
 			!strings.Contains(r.Reason, "AADSTS")
 	}), denials)
 	x.assertNoSecretLeaked()

@@ -76,7 +76,7 @@ func TestConcurrentCallsShareOneTokenExchangeAndStoreNoCredential(t *testing.T) 
 		t.Errorf("the calls have stored the credential %s, want none", c.ID)
 	}
 	health := n.admin(http.MethodGet, "/v1/health", "").body
-	assertThat(t, "no condition that waits for a stored credential", !strings.Contains(health, "no credential has been obtained yet"), health)
+	assertThat(t, "no condition that waits for a stored credential", !strings.Contains(health, "has not got a credential"), health)
 }
 
 func TestExchangedTokenIsReusedOnlyForCallsWithTheSameOriginalToken(t *testing.T) {

@@ -187,7 +187,7 @@ func TestPageOfAFailureOffersToRecordTheNext(t *testing.T) {
 	server := o.applyProposal(preview)
 	recorded := fail("second")
 	o.assertPage(recorded, http.StatusOK, "<h2>Arguments</h2>")
-	o.assertPage(recorded, http.StatusOK, "refusal: &lt;no such order&gt;")
+	o.assertPage(recorded, http.StatusOK, "the server said: &lt;no such order&gt;")
 	o.assertPage(newBrowser(t, p.idp, f).open("/servers"), http.StatusOK, "Failed calls are recorded")
 	o.applyProposal(o.submitForm(server, "Stop recording"))
 	o.assertPage(fail("third"), http.StatusOK, "Record failures for an hour")

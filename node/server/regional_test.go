@@ -87,7 +87,7 @@ func (s privateSite) testTools(t *testing.T) {
 
 	s.add("refusing", serveToolsFor(t, "another-key"), key)
 	s.list("refusing", http.StatusBadGateway, "at node e: ")
-	s.list("refusing", http.StatusBadGateway, "; refusal: ")
+	s.list("refusing", http.StatusBadGateway, "; the server said: ")
 
 	s.leader.assertAdmin(s.leader.put("upstreams/orphan", `{"url":"https://orphan.example","regions":["asia"]}`), http.StatusCreated, "")
 	var reported []string

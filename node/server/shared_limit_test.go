@@ -43,7 +43,7 @@ func TestRateLimitsCountPerUserAndPerTool(t *testing.T) {
 	resp, body := f.do(rt, f.modern("u", "1", "rare", "{}"))
 	assertResponse(t, resp, body, http.StatusOK, 0, "")
 	resp, body = f.do(rt, f.modern("u", "1", "rare", "{}"))
-	assertResponse(t, resp, body, http.StatusOK, 1005, "tool u/rare is limited to 1 calls a minute")
+	assertResponse(t, resp, body, http.StatusOK, 1005, "tool u/rare is limited to 1 call a minute")
 	f.assertServes(rt, "u")
 
 	f.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{

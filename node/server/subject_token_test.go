@@ -78,7 +78,7 @@ func TestTokenEndpointErrorDescriptionIsAuditedButHiddenFromTheCaller(t *testing
 		denials = n.records(audit.Filter{Upstream: "files", Decision: audit.Denied})
 		return len(denials) > 0
 	})
-	const wantReason = "no credential: the token endpoint refused: status 400, invalid_scope"
+	const wantReason = "the gateway cannot get a token for files (the token endpoint refused: status 400, invalid_scope)"
 	if got := denials[0]; got.Reason != wantReason || !strings.Contains(got.Refusal, "not licensed") {
 		t.Errorf("the denial has the reason %q and the refusal %q, want %q and the description", got.Reason, got.Refusal, wantReason)
 	}

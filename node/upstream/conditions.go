@@ -170,9 +170,10 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	case source == raftfsm.SourceSharedAccount && reason == raftfsm.FailureRejected:
 		add(failed, u.Name, health.Failing, problem, "Check the shared account at the server, or connect it again at "+ConnectPage(view, u.Name))
 	case reason != "" && u.PerUser() && now.Sub(time.UnixMilli(shared.ModifyTime)) > failureLifetime:
-		add(failed, u.Name, health.Unknown, "no token was requested in the hour since this failure: "+shared.Problem, remedyFor(reason))
+		add(failed, u.Name, health.Unknown, "no token was requested in the hour since this failure: "+shared.Problem,
+			remedyFor(u.Name, reason))
 	case reason != "":
-		add(failed, u.Name, health.Failing, problem, remedyFor(reason))
+		add(failed, u.Name, health.Failing, problem, remedyFor(u.Name, reason))
 	case stored && shared.State == raftfsm.CredentialRevoked:
 		add(failed, u.Name, health.Warning, "the credential of upstream "+u.Name+" is revoked", remedyForRevoked(u.Name))
 	case hasToken:
@@ -182,7 +183,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 		add(failed, u.Name, health.Failing, "upstream "+u.Name+" has no stored credential",
 			"Give it one with `sallyport set upstream "+u.Name+" --key HEADER`.")
 	default:
-		add(failed, u.Name, health.Unknown, "no credential has been obtained yet", "Make a call to the upstream.")
+		add(failed, u.Name, health.Unknown, "the gateway has not got a credential for "+u.Name+" yet", "Make a call to "+u.Name+".")
 	}
 	if failed != health.TokenEndpoint && !source.IsKey() && reason == "" && hasToken {
 		add(health.TokenEndpoint, u.Name, health.OK, "", "")
@@ -192,7 +193,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	case users.rejected > 0:
 		add(health.UserCredentials, u.Name, health.Warning,
 			fmt.Sprintf("upstream %s rejects the credentials of %d of %d users", u.Name, users.rejected, users.usable),
-			list+" names the users. Check their accounts at the upstream, and have them connect again.")
+			list+" names the users. Check their accounts at "+u.Name+", and have them connect again.")
 	case users.usable > 0 && source != raftfsm.SourceSharedAccount:
 		add(health.UserCredentials, u.Name, health.OK, "", "")
 	}
@@ -205,21 +206,21 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 }
 
 func remedyForRevoked(upstream string) string {
-	return "Give the upstream a new key or secret with `sallyport set upstream " + upstream + "`, apply its whole file again, or delete it."
+	return "Set a new key or secret with `sallyport set upstream " + upstream + "`, apply its whole file again, or delete it."
 }
 
-func remedyFor(reason raftfsm.FailureReason) string {
+func remedyFor(upstream string, reason raftfsm.FailureReason) string {
 	switch reason {
 	case raftfsm.FailureRejected:
-		return "Give the upstream a valid credential with `sallyport set`, or ask its operator why it is rejected."
+		return "Set a valid credential with `sallyport set upstream " + upstream + "`, or ask the server's operator why it is rejected."
 	case raftfsm.FailureClient:
-		return "Correct the upstream's credential.clientID and credential.clientSecret with `sallyport set`."
+		return "Correct credential.clientID and credential.clientSecret with `sallyport set upstream " + upstream + "`."
 	case raftfsm.FailureScope:
-		return "Change the scopes or the resource of the upstream, or the client's permissions at the authorization server."
+		return "Change the scopes or the resource of " + upstream + ", or the client's permissions at the authorization server."
 	case raftfsm.FailureUnreachable:
-		return "Check the authorization server, the upstream's issuer or tokenURL, and the network of the voters."
+		return "Check the authorization server, the issuer or tokenURL of " + upstream + ", and the network of the voters."
 	case raftfsm.FailureConfiguration:
-		return "Set the issuer or the tokenURL of the upstream's credential."
+		return "Set credential.issuer or credential.tokenURL with `sallyport set upstream " + upstream + "`."
 	}
 	return "Ask the operator of the authorization server about this response."
 }

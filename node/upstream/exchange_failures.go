@@ -164,7 +164,7 @@ func (x *exchangeFailures) conditions(u *raftfsm.Upstream, now time.Time) []heal
 	case r.probe == probePassed, now.Sub(r.lastFailure) > exchangeFailureLifetime:
 		c.State = health.Unknown
 		c.Message = "no user's token has been exchanged here since several failures, the last with " + r.answer
-		c.Remedy = "Make a call to the upstream for a user."
+		c.Remedy = "Make a call to " + u.Name + " for a user."
 	case r.isRefusal: // these users may all lack access
 		c.State = health.Warning
 	}

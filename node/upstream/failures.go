@@ -24,7 +24,7 @@ const (
 	// rejectionThreshold is how many consecutive 401 responses an upstream must send before its credential is reported as rejected. A single
 	// 401 may be due to an expiring token or to one tool.
 	rejectionThreshold = 3
-	rejectedMessage    = "the upstream answers with status 401 repeatedly"
+	rejectedMessage    = "the server answers with status 401 repeatedly"
 )
 
 // failureTracker tracks the failures that this node has seen at upstreams and their token endpoints, and reports them to the leader.

@@ -70,7 +70,7 @@ type Config struct {
 var ErrNoCredential = errors.New("no usable credential")
 
 // ErrConnect means that the caller's user must first connect the upstream, or sign in.
-var ErrConnect = errors.New("the user has to connect this upstream")
+var ErrConnect = errors.New("the user has to connect their account")
 
 // Manager finds and obtains credentials.
 type Manager struct {
@@ -177,8 +177,8 @@ func (m *Manager) RunRefresh(ctx context.Context) { m.refresh.Run(ctx) }
 // idFor returns the id of the credential for a call: the user's own if the upstream has per-user credentials, else the shared one.
 func idFor(u *raftfsm.Upstream, user string) (string, error) {
 	if u.PerUser() && user == "" {
-		return "", fmt.Errorf("%w: upstream %s has per-user credentials, but this token has no user: "+
-			"an operator can issue one with --user, or give the server a shared account or key", ErrNoCredential, u.Name)
+		return "", noCredentialError{fmt.Errorf("%s uses each person's own account, and this token has no user: "+
+			"an operator can issue one with --user, or give the server a shared account or key", u.Name)}
 	}
 	return u.CredentialFor(user), nil
 }
@@ -252,7 +252,7 @@ func (m *Manager) credentialFromGrant(ctx context.Context, u *raftfsm.Upstream, 
 		c, ok := m.recent.Find(view, id, raftfsm.View.Credential)
 		if ok && m.usable(c) {
 			if isForOtherRecipient(view, u, c) {
-				return Credential{}, fmt.Errorf("%w: upstream %s has changed during the call: call again", ErrNoCredential, u.Name)
+				return Credential{}, noCredentialError{fmt.Errorf("%s has changed during the call: call again", u.Name)}
 			}
 			m.renewals.noteUse(c, user)
 			return m.open(c)
@@ -261,10 +261,7 @@ func (m *Manager) credentialFromGrant(ctx context.Context, u *raftfsm.Upstream, 
 			return Credential{}, withRefreshProblem(err, view, u, user, c)
 		}
 		if attempt == attempts {
-			return Credential{}, fmt.Errorf(
-				"%w for upstream %s: new tokens have expired already: compare the clocks of the nodes and the authorization server",
-				ErrNoCredential, u.Name,
-			)
+			return Credential{}, errUnusable(u.Name, "new tokens have expired already: compare the clocks of the nodes and the authorization server")
 		}
 		if err := m.obtain(ctx, u, id, generation(c)); err != nil {
 			return Credential{}, m.explainFailure(u, user, id, err)
@@ -293,12 +290,12 @@ func (m *Manager) explainFailure(u *raftfsm.Upstream, user, id string, met error
 // missingCredential returns ErrConnect if a user can supply the missing credential, and ErrNoCredential if an operator must.
 func (m *Manager) missingCredential(u *raftfsm.Upstream, why string) error {
 	if u.PerUser() {
-		return fmt.Errorf("%w %s: %s", ErrConnect, u.Name, why)
+		return fmt.Errorf("%w at %s, because %s", ErrConnect, u.Name, why)
 	}
 	if u.SharedAccount {
-		why = "an administrator must connect its shared account, because " + why
+		why += ": an administrator must connect its shared account"
 	}
-	return fmt.Errorf("%w for upstream %s: %s", ErrNoCredential, u.Name, why)
+	return errUnusable(u.Name, why)
 }
 
 // checkRenewable returns nil if the gateway can replace an unusable credential by itself, and otherwise an error that says why not. c may
@@ -316,7 +313,7 @@ func (m *Manager) checkRenewable(u *raftfsm.Upstream, user string, c *raftfsm.Cr
 	case raftfsm.SourcePersonalAccount, raftfsm.SourceSharedAccount:
 		return m.checkAccountRefreshable(u, c)
 	}
-	return m.missingCredential(u, "the credential was revoked or never set: an operator must give the upstream a new one")
+	return m.missingCredential(u, "the credential was revoked or never set: an operator must set a new one")
 }
 
 // checkAccountRefreshable returns nil if an OAuth account is active and has a refresh token. c may be nil.
@@ -349,9 +346,9 @@ func (m *Manager) replaceRejected(ctx context.Context, u *raftfsm.Upstream, user
 		return m.replaceRejectedToken(ctx, u, user, refused)
 	case raftfsm.SourcePersonalKey:
 		m.rejections.note(u, user, true)
-		return Credential{}, m.missingCredential(u, "the upstream rejects the key that the user entered")
+		return Credential{}, m.missingCredential(u, "the server rejects the key that the user entered")
 	default:
-		return Credential{}, fmt.Errorf("%w: upstream %s rejects the configured credential", ErrNoCredential, u.Name)
+		return Credential{}, noCredentialError{fmt.Errorf("%s rejects the configured credential", u.Name)}
 	}
 }
 
@@ -359,7 +356,7 @@ func (m *Manager) replaceRejectedToken(ctx context.Context, u *raftfsm.Upstream,
 	c, ok := m.store.Read().Credential(refused.ID)
 	if ok && c.Generation == refused.Generation && u.Source().IsOAuthAccount() && len(c.RefreshHash) == 0 {
 		m.rejections.note(u, user, true)
-		return Credential{}, m.missingCredential(u, "the upstream no longer accepts the account's token")
+		return Credential{}, m.missingCredential(u, "the server no longer accepts the account's token")
 	}
 	if !ok || c.Generation == refused.Generation {
 		if err := m.awaitMinTokenAge(ctx, refused.ID, refused.Generation); err != nil {

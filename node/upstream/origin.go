@@ -43,11 +43,11 @@ func (o originSecrets) find(u *raftfsm.Upstream, id string) (*raftfsm.Credential
 	view := o.m.store.Read()
 	now, ok := view.Upstream(u.Name)
 	if !ok || (now != u && (raftfsm.Origin(now.URL) != raftfsm.Origin(u.URL) || !bytes.Equal(now.CACert, u.CACert))) {
-		return nil, nil, fmt.Errorf("%w for upstream %s: its URL or CA has just changed", ErrNoCredential, u.Name)
+		return nil, nil, errUnusable(u.Name, "its URL or CA has just changed")
 	}
 	c, ok := o.m.recent.Find(view, id, raftfsm.View.Credential)
 	if !ok || !o.m.usable(c) || view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) {
-		return nil, nil, fmt.Errorf("%w for upstream %s: %s was revoked: an operator must set a new value", ErrNoCredential, u.Name, id)
+		return nil, nil, errUnusable(u.Name, id+" was revoked: an operator must set a new value")
 	}
 	return c, now, checkWithdrawn(now)
 }

@@ -87,7 +87,7 @@ func (m *Manager) runFlight(u *raftfsm.Upstream, e flightKey) error {
 	if u.Source().IsOAuthAccount() {
 		err := m.refresh.Renew(ctx, e.credential, e.after) // the refresher has its own backoff
 		if errors.Is(err, refresh.ErrAbandoned) || errors.Is(err, refresh.ErrOutage) {
-			return fmt.Errorf("%w for upstream %s: %w", ErrNoCredential, u.Name, err)
+			return noCredentialError{fmt.Errorf("%s cannot be used, because %w", u.Name, err)}
 		}
 		return err
 	}
@@ -146,7 +146,7 @@ func (m *Manager) Obtain(ctx context.Context, id string, after uint64) error {
 	name, subject, _ := strings.Cut(id, ":")
 	u, ok := view.Upstream(name)
 	if !ok || subject == "" {
-		return fmt.Errorf("%w: upstream %s no longer exists", ErrNoCredential, name)
+		return errUnusable(name, "it no longer exists")
 	}
 	if exists && c.Generation > after {
 		return nil

@@ -1,8 +1,6 @@
 package upstream
 
 import (
-	"fmt"
-
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -13,5 +11,5 @@ func checkWithdrawn(u *raftfsm.Upstream) error {
 	if !u.SecretWithdrawn() {
 		return nil
 	}
-	return fmt.Errorf("%w for upstream %s: %s", ErrNoCredential, u.Name, withdrawnMessage)
+	return errUnusable(u.Name, withdrawnMessage)
 }

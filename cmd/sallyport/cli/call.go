@@ -47,9 +47,7 @@ that looks like JSON, quote it: NAME='"10"'.`,
 			if err != nil && errors.Is(ctx.Err(), context.DeadlineExceeded) {
 				note(c, "no result arrived within %s: `sallyport tools` says if the server is unavailable or still being installed", requestTimeout)
 			}
-			if err != nil {
-				err = fmt.Errorf("call %s: %w", given[0], err)
-			} else {
+			if err == nil {
 				err = a.printResult(c, given[0], result)
 			}
 			if err != nil && requestID != "" {

@@ -96,7 +96,7 @@ func (a *app) deleteFiles(ctx context.Context, c *cobra.Command, node *client.Cl
 
 func checkDeleted(item wire.ChangedResource) error {
 	if item.Outcome == wire.Unchanged {
-		return fmt.Errorf("there is no %s %q", strings.ToLower(string(item.Kind)), item.Name)
+		return fmt.Errorf("there is no %s %q: `sallyport get %s` lists them", strings.ToLower(string(item.Kind)), item.Name, item.Kind.Plural())
 	}
 	return nil
 }

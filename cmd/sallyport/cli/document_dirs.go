@@ -2,6 +2,7 @@ package cli
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -18,6 +19,9 @@ func (d *documents) files(path string) ([]string, error) {
 		return []string{path}, nil
 	}
 	info, err := os.Stat(path)
+	if errors.Is(err, os.ErrNotExist) {
+		return nil, fmt.Errorf("cannot read %s (no such file or directory): check the path", path)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("read documents: %w", err)
 	}
@@ -38,7 +42,7 @@ func (d *documents) files(path string) ([]string, error) {
 		if len(below) > 0 {
 			advice = ", only in its subdirectories: add -R"
 		}
-		return nil, fmt.Errorf("read documents: there is no .yaml, .yml or .json file in the directory %s%s", path, advice)
+		return nil, fmt.Errorf("there is no .yaml, .yml or .json file in the directory %s%s", path, advice)
 	}
 	return files, nil
 }

@@ -117,7 +117,7 @@ func (c *Client) send(ctx context.Context, q request) (*http.Response, error) {
 	c.authorize(r)
 	resp, err := c.transport.RoundTrip(r)
 	if err != nil {
-		return nil, fmt.Errorf("reach the node at %s: %w", c.origin, err)
+		return nil, &UnreachableError{Address: c.origin, Err: err}
 	}
 	if resp.StatusCode >= 200 && resp.StatusCode < 300 {
 		return resp, nil

@@ -112,7 +112,7 @@ func TestUnreachableNodeErrorNamesTheAddress(t *testing.T) {
 	// Nothing listens on port 1. The port of a closed test server would be unreliable, because another test could reuse it.
 	const nowhere = "http://127.0.0.1:1"
 	_, err := New(nowhere, crypto.Secret{}, http.DefaultTransport).Status(t.Context())
-	if err == nil || !strings.Contains(err.Error(), "reach the node at "+nowhere) {
+	if err == nil || !strings.Contains(err.Error(), "cannot reach the node at "+nowhere+" (connection refused)") {
 		t.Errorf("err = %v, want it to name the node's address", err)
 	}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/api/client"
 )
 
 // maxMessage is the maximum size of one response message, in bytes.
@@ -136,7 +137,7 @@ func (m Client) roundTrip(ctx context.Context, method string, params mcp.Object,
 		return nil, unknownOutcome(method, fmt.Errorf("no response from the node at %s: %w", m.Endpoint, err))
 	}
 	if err != nil {
-		return nil, fmt.Errorf("reach the node at %s: %w", m.Endpoint, err)
+		return nil, &client.UnreachableError{Address: m.Endpoint, Err: err}
 	}
 	defer resp.Body.Close()
 	compression.Decode(resp, compression.NoLimit)

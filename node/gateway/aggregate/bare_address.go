@@ -26,7 +26,7 @@ const (
 	addressAdvice = "resources have addresses such as crm+file:///x here, as resources/list shows them"
 )
 
-var errStopped = errors.New("the upstream is under an emergency stop")
+var errStopped = pipeline.NewFault("is under an emergency stop")
 
 // isBareRead reports whether a request reads a resource whose address names no upstream. An upstream that the caller may not use still
 // counts as named, or another one could list addresses with its prefix.

@@ -25,7 +25,7 @@ const (
 	slotTimeout = 250 * time.Millisecond
 )
 
-var errSlow = errors.New("the upstream did not respond in time")
+var errSlow = pipeline.NewFault("did not respond in time")
 
 // ErrInstalling is the reason for a late list while `sallyport host` installs the server.
 var ErrInstalling = errors.New("the server is still being installed: repeat the request in a minute")

@@ -41,6 +41,8 @@ type openCircuitError struct{ error }
 
 func (e openCircuitError) Unwrap() error { return e.error }
 
+func (e openCircuitError) About(name string) string { return pipeline.About(name, e.error) }
+
 // IsOutage implements availability.Outage. A pause can outlast the outage, and a refusal after a probe has passed must not be taken for a
 // failure that probes cannot see.
 func (openCircuitError) IsOutage() bool { return true }
@@ -70,10 +72,11 @@ func (b *breaker) check(key pipeline.UpstreamVersion, now time.Time, willSend bo
 	switch {
 	case c.failures < breakerThreshold:
 	case now.Before(c.pauseUntil) || now.Before(c.trialEnds):
-		return openCircuitError{fmt.Errorf(
-			"the upstream has been unreachable for %s (%w); the gateway tries again within %s",
+		predicate := fmt.Sprintf(
+			"has been unreachable for %s (%v); the gateway tries again within %s",
 			now.Sub(c.since).Round(time.Second), c.lastError, max(c.pauseUntil.Sub(now).Round(time.Second), time.Second),
-		)}
+		)
+		return openCircuitError{pipeline.NewFault(predicate, c.lastError)}
 	case willSend:
 		c.trialEnds = now.Add(trialTimeout)
 	}

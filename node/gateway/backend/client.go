@@ -229,7 +229,7 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 		case !connected:
 			return nil, pipeline.Outage{Err: err}
 		case ok && timeout.Timeout():
-			err = fmt.Errorf("%w (%w)", pipeline.ErrTimeout, err)
+			err = pipeline.NewFault("did not respond within spec.timeout ("+err.Error()+")", pipeline.ErrTimeout, err)
 		}
 		return nil, &noResponseError{pipeline.Outage{Err: err}}
 	}
@@ -279,6 +279,8 @@ func concealHeader(header http.Header, secrets *conceal.Secrets) {
 type noResponseError struct{ error }
 
 func (e *noResponseError) Unwrap() error { return e.error }
+
+func (e *noResponseError) About(name string) string { return pipeline.About(name, e.error) }
 
 // isConnectFailure reports whether err shows that the server never read the request, even though the transport had a connection and asked
 // for the credential. That happens when a TLS 1.3 server rejects the handshake after the client has finished its part, or when an idle

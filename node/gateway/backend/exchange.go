@@ -27,8 +27,8 @@ const (
 )
 
 var (
-	errSessionGone      = errors.New("the upstream no longer knows the session")
-	errTooManySuspended = errors.New("the upstream asks for input, but too many calls already wait for their clients on this node")
+	errSessionGone      = pipeline.NewFault("no longer knows the session")
+	errTooManySuspended = pipeline.NewFault("asks for input, but too many calls already wait for their clients on this node")
 )
 
 // Exchange is a request in flight in a pooled session at a session-based (legacy) upstream. It can outlive the client's HTTP request: if

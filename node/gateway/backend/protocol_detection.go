@@ -168,7 +168,7 @@ func (c *Client) tryInitialize(ctx context.Context, p *permit.Permit) error {
 		s.delete(ending, p)
 	}
 	if m.Error != nil {
-		return explainInitialize(pipeline.ParseReplyError(m.Error))
+		return explainInitialize(p.Request().Upstream.Name, pipeline.ParseReplyError(m.Error))
 	}
 	return nil
 }

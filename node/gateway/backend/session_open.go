@@ -94,7 +94,7 @@ func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 	if refusal != nil {
 		failure := pipeline.ParseReplyError(refusal.reply)
 		o.permit.NoteRefusedHandshake(failure)
-		return nil, throttled(explainInitialize(failure), refusal.header)
+		return nil, throttled(explainInitialize(o.permit.Request().Upstream.Name, failure), refusal.header)
 	}
 	if err != nil {
 		return nil, o.client.ExplainRefusal(o.ctx, o.permit, err)
@@ -114,9 +114,9 @@ func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 }
 
 // explainInitialize explains a refused initialize. With these two codes, `sallyport host` says why a stdio server cannot be used.
-func explainInitialize(refusal *pipeline.ReplyError) error {
+func explainInitialize(upstream string, refusal *pipeline.ReplyError) error {
 	if refusal.Code == mcp.CodeUpstream || refusal.Code == mcp.CodeLimited {
-		message := fmt.Sprintf("the upstream refuses to initialize a session: %.300s", refusal.Message)
+		message := fmt.Sprintf("%s refuses to initialize a session: %.300s", upstream, refusal.Message)
 		return pipeline.Failure(pipeline.UpstreamError, refusal.Code, message, pipeline.AdviceAskOperator)
 	}
 	return InitializeError(refusal.Code)
@@ -125,8 +125,11 @@ func explainInitialize(refusal *pipeline.ReplyError) error {
 // InitializeError is the code of the JSON-RPC error with which an upstream has answered the gateway's initialize.
 type InitializeError int
 
-func (e InitializeError) Error() string {
-	return fmt.Sprintf("the upstream refuses to initialize a session (code %d)", int(e))
+func (e InitializeError) Error() string { return e.About(pipeline.Unnamed) }
+
+// About words the refusal with the name of its upstream.
+func (e InitializeError) About(name string) string {
+	return fmt.Sprintf("%s refuses to initialize a session (code %d)", name, int(e))
 }
 
 // errorResponse is a JSON-RPC error with the header of its HTTP response.
@@ -152,7 +155,7 @@ func (o opener) initialize(s *Session, version string) (refusal *errorResponse, 
 	}
 	s.version, _ = s.init.Text("protocolVersion")
 	if s.version == "" || mcp.LooksModern(s.version) {
-		return nil, errors.New("the upstream speaks no protocol version that this gateway knows")
+		return nil, pipeline.NewFault("speaks no protocol version that this gateway knows")
 	}
 	s.id = header.Get(mcp.HeaderSession)
 	if len(s.id) > pipeline.MaxUpstreamSessionID {

@@ -10,7 +10,7 @@ import (
 
 func TestFailedInitializeQuotesTheUpstreamsMessageOnlyForSallyportErrorCodes(t *testing.T) {
 	for code, want := range map[int]bool{mcp.CodeUpstream: true, mcp.CodeLimited: true, mcp.CodeInternal: false} {
-		err := explainInitialize(&pipeline.ReplyError{Code: code, Message: "the server exited"})
+		err := explainInitialize("crm", &pipeline.ReplyError{Code: code, Message: "the server exited"})
 		if got := strings.Contains(err.Error(), "the server exited"); got != want {
 			t.Errorf("code %d gives %q, want the upstream's message quoted: %t", code, err, want)
 		}

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
 const (
@@ -24,7 +25,7 @@ const (
 
 var (
 	errCredentialReplaced = errors.New("the credential was replaced: listen again")
-	errSessionEnded       = errors.New("the upstream has ended the session of this stream: listen again")
+	errSessionEnded       = pipeline.NewFault("has ended the session of this stream: listen again")
 )
 
 // sessionStream reads the GET stream of a pooled session for as long as anything listens to it. There are two kinds of listener: the

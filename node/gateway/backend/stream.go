@@ -44,17 +44,20 @@ func messageEvent(body []byte) Event { return Event{Event: mcp.Event{Type: "mess
 // StatusError is the HTTP status of an upstream's response that contained no MCP message.
 type StatusError int
 
-func (s StatusError) Error() string {
-	return fmt.Sprintf("the upstream answered with status %d", int(s))
+func (s StatusError) Error() string { return s.About(pipeline.Unnamed) }
+
+// About words the status with the name of its upstream.
+func (s StatusError) About(name string) string {
+	return fmt.Sprintf("%s answered with status %d", name, int(s))
 }
 
 // UpstreamStatus implements availability.StatusError.
 func (s StatusError) UpstreamStatus() int { return int(s) }
 
 // ErrForbidden is the pipeline.ErrCredentialRefused with which AWS answers a signed request. Its status is 403.
-var ErrForbidden = fmt.Errorf("%w", pipeline.ErrCredentialRefused)
+var ErrForbidden = pipeline.NewFault("refuses the credential that this gateway has for it", pipeline.ErrCredentialRefused)
 
-var errStalled = errors.New("the upstream stopped in the middle of its response")
+var errStalled = pipeline.NewFault("stopped in the middle of its response")
 
 // CheckResponse returns an error for a response that cannot hold an MCP message. A status that MCP does not define is accepted only with a
 // JSON body, which may be a JSON-RPC error.
@@ -75,7 +78,7 @@ func CheckResponse(resp *http.Response) error {
 		}
 	}
 	if hasUnknownEncoding(resp) {
-		return errors.New("the upstream compressed its response in a way that the gateway cannot read: it supports only gzip, applied once")
+		return pipeline.NewFault("compressed its response in a way that the gateway cannot read: it supports only gzip, applied once")
 	}
 	return nil
 }
@@ -95,7 +98,7 @@ func Unreadable(resp *http.Response, err error) error {
 	case http.StatusForbidden:
 		return throttled(pipeline.ErrRequestForbidden, resp.Header)
 	case http.StatusNotFound:
-		return fmt.Errorf("%w: check spec.url", StatusError(status))
+		return pipeline.NewFault("answered with status 404: check spec.url", StatusError(status))
 	}
 	return throttled(StatusError(status), resp.Header)
 }
@@ -132,7 +135,7 @@ func NewStream(resp *http.Response) (Stream, error) {
 	case "text/event-stream":
 		return &responseStream{resp: resp, events: newEventReader(resp, resp.Body)}, nil
 	}
-	return nil, Unreadable(resp, fmt.Errorf("%w: it is neither JSON nor an event stream", mcp.ErrReply))
+	return nil, Unreadable(resp, pipeline.NewFault("answered with neither JSON nor an event stream: check spec.url", mcp.ErrReply))
 }
 
 func (s *responseStream) Next() (Event, error) {

@@ -159,7 +159,11 @@ type RateError struct {
 }
 
 func (e *RateError) Error() string {
-	limited := fmt.Sprintf("%s is limited to %d %s a minute", e.Key, e.Key.Limits.PerMinute, e.Key.Unit)
+	unit := e.Key.Unit
+	if unit == Calls && e.Key.Limits.PerMinute == 1 {
+		unit = "call"
+	}
+	limited := fmt.Sprintf("%s is limited to %d %s a minute", e.Key, e.Key.Limits.PerMinute, unit)
 	if e.Key.Limits.ClusterWide {
 		return limited + " on all nodes together: try again in a while"
 	}

@@ -113,7 +113,7 @@ func (d *Authorized) recordRefusal(failure error, refusal string) {
 	}
 	r.Refusal = pipeline.Truncate(d.authority.redactRefusal(d.req, refusal), maxRecordedText)
 	d.out.Outcome.Refusal = r.Refusal
-	d.appendDenial(r, "no credential: "+failure.Error())
+	d.appendDenial(r, failure.Error())
 }
 
 // recordOverLimit audits a call that a limit has refused.

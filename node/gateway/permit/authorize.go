@@ -25,7 +25,7 @@ func (d *Authorized) authorize(view raftfsm.View) error {
 		return d.Deny(reason, pipeline.AdviceStopped)
 	}
 	if reason := tokenRestriction(req, req.Upstream); reason != "" {
-		return d.Deny(reason, "use a token that is valid for this upstream")
+		return d.Deny(reason, "use a token that is valid for "+req.Upstream.Name)
 	}
 	if err := d.checkScope(); err != nil {
 		return err

@@ -79,12 +79,12 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 	case errors.Is(err, upstream.ErrConnect):
 		// Do not audit this for lists and handshakes, which editors keep sending after an account has ended.
 		if refusal != "" && !req.IsAboutUpstream() {
-			d.recordRefusal(upstream.ErrConnect, refusal)
+			d.recordRefusal(fmt.Errorf("%w at %s", upstream.ErrConnect, req.Upstream.Name), refusal)
 		}
 		err = a.connectRequired(req, withoutRefusal(err), upstream.QuestionOf(err))
 	case err != nil && ctx.Err() == nil:
 		a.cfg.Logger.Warn("a call has no credential", "upstream", req.Upstream.Name, "error", withoutRefusal(err))
-		d.recordRefusal(withoutRefusal(err), refusal)
+		d.recordRefusal(errNoToken(req, withoutRefusal(err)), refusal)
 		err = credentialFailure(req, err)
 	case err == nil && !a.isCurrent(req.Upstream):
 		err = errReconfigured(req.Upstream)
@@ -119,13 +119,23 @@ func credentialFailure(req *pipeline.Request, err error) error {
 	failed, fromEndpoint := errors.AsType[*tokenclient.Error](err)
 	switch {
 	case fromEndpoint && failed.Outcome == tokenclient.Refused:
-		err = fmt.Errorf("the gateway cannot get a token: %w", withoutDescription(failed))
+		err = errNoToken(req, withoutDescription(failed))
 	case errors.Is(err, cluster.ErrStale), errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrNotLeader):
 		return cluster.ErrStale // the token has expired, and this node cannot reach the leader, which alone refreshes tokens
 	case fromEndpoint, !errors.Is(err, upstream.ErrNoCredential) && !errors.Is(err, context.DeadlineExceeded):
-		err = errors.New("its authorization server cannot be used")
+		err = pipeline.NewFault("needs a token, but its authorization server cannot be used")
+	default:
+		err = errNoToken(req, err)
 	}
 	return pipeline.UpstreamFailure(req, err, pipeline.AdviceAskOperator)
+}
+
+// errNoToken introduces the reason why a request has no credential, unless that reason already names the upstream.
+func errNoToken(req *pipeline.Request, cause error) error {
+	if !errors.Is(cause, upstream.ErrNoCredential) {
+		cause = fmt.Errorf("the gateway cannot get a token for %s (%w)", req.Upstream.Name, cause)
+	}
+	return pipeline.AlreadyNamed(cause)
 }
 
 // ConnectRequired returns the error that asks the user to connect the account, grant more scopes or sign in.
@@ -180,13 +190,14 @@ func (t *Attempt) ClaimsChallenge(resp *http.Response) error {
 		return nil
 	}
 	if req := t.permit.req; req.Upstream.SharedAccount { // the caller cannot sign in for that account
-		cause := errors.New("the server wants further claims about the shared account, such as a second factor")
+		cause := pipeline.NewFault("wants further claims about the shared account, such as a second factor")
 		return pipeline.UpstreamFailure(req, cause, pipeline.AdviceAskOperator)
 	}
 	if req := t.permit.req; presented.Applies(req.Upstream, req.Caller) {
 		return pipeline.InsufficientClaims("upstream "+req.Upstream.Name+" wants further claims about the user", claims)
 	}
-	return t.permit.ConnectRequired(errors.New("the upstream wants further claims about the user"), upstream.Question{Claims: claims})
+	cause := errors.New(t.permit.req.Upstream.Name + " wants further claims about the user")
+	return t.permit.ConnectRequired(cause, upstream.Question{Claims: claims})
 }
 
 // ScopeChallenge returns an error if a 403 response asks for more scopes (MCP, Step-Up Authorization Flow). Otherwise it is nil.
@@ -209,16 +220,15 @@ func (t *Attempt) ScopeChallenge(resp *http.Response) error {
 	}
 	refused := slices.DeleteFunc(slices.Clone(challenge.Scopes), func(scope string) bool { return !wasRefusedTwice(stored, scope) })
 	if len(refused) > 0 {
-		cause := fmt.Errorf(
-			"the upstream wants the scopes %s, which its authorization server has not granted to the user, who was asked twice",
-			strings.Join(refused, " "),
-		)
+		cause := pipeline.NewFault("wants the scopes " + strings.Join(refused, " ") +
+			", which its authorization server has not granted to the user, who was asked twice")
 		return pipeline.UpstreamFailure(req, cause, "ask the authorization server's administrator to grant them, then connect the account again")
 	}
 	if !hasMore {
 		return nil // asking for scopes that the user already has would be an endless loop
 	}
-	return t.permit.ConnectRequired(errors.New("the upstream wants the scopes "+strings.Join(scopes, " ")), upstream.Question{Scopes: scopes})
+	cause := errors.New(req.Upstream.Name + " wants the scopes " + strings.Join(scopes, " "))
+	return t.permit.ConnectRequired(cause, upstream.Question{Scopes: scopes})
 }
 
 // IsRefused reports whether a response asks for a credential, or for another than the one that was sent.

@@ -41,6 +41,8 @@ type Refusal struct {
 	summary   string // the gateway's own words, such as the status
 	challenge string // the error in WWW-Authenticate
 	isHTML    bool
+	// plainStatus is the HTTP status, or zero if the summary also says something unusual.
+	plainStatus int
 	// ofTokenEndpoint is set instead of all other fields if the refused credential could not be replaced.
 	ofTokenEndpoint string
 	// secrets are what the request carried besides its message. callerSecrets are those among them that the response is not masked for.
@@ -79,6 +81,9 @@ func (t *Attempt) NoteRefusal(sent RefusedRequest, resp *http.Response) *Refusal
 		summary += ", whose text " + omission
 	}
 	r := t.newRefusal(summary, sent.Header)
+	if omission == "" || omission == omittedByDefault {
+		r.plainStatus = resp.StatusCode
+	}
 	r.isHTML = mcp.MediaType(resp.Header) == "text/html"
 	r.challenge = challengeError(resp.Header, t.Secrets())
 	p.progress.refusal.Store(r)
@@ -151,6 +156,8 @@ func hasSameCredential(a, b pipeline.Identity) bool {
 	return a.Without(sharedRefusalOmits) == b.Without(sharedRefusalOmits)
 }
 
+const omittedByDefault = "is recorded only with spec.record or --audit-arguments"
+
 // whyOmitBody returns why the body of an error response must not be recorded, or "".
 func (p *Permit) whyOmitBody(sent RefusedRequest, status int) string {
 	// Servers quote the caller's data in validation errors and stack traces.
@@ -164,7 +171,7 @@ func (p *Permit) whyOmitBody(sent RefusedRequest, status int) string {
 	case p.HasChecks(p.req, p.req.RedactionQuery()): // this copy of the body never passes the check
 		return "is not recorded, because a check of results might hide a part of it"
 	case mayEchoArguments && !isRecorded && !p.authority.cfg.Auditor.RecordArguments:
-		return "is recorded only with spec.record or --audit-arguments"
+		return omittedByDefault
 	}
 	return ""
 }
@@ -191,12 +198,13 @@ func challengeError(header http.Header, secrets *conceal.Secrets) string {
 // ExplainFailure adds the upstream's last refusal to the outcome of a request, if that has failed. failure is the handler's error.
 func (p *Permit) ExplainFailure(outcome *pipeline.Outcome, failure error) {
 	if failure != nil || audit.IsFailure(string(outcome.Status)) {
-		outcome.Refusal = p.describeRefusal()
+		outcome.Refusal = p.describeRefusal(failure)
 		outcome.UpstreamStatus = p.LastStatus()
 	}
 }
 
-func (p *Permit) describeRefusal() string {
+// describeRefusal returns the noted refusal, or "" if it would only repeat the status that failure gives.
+func (p *Permit) describeRefusal(failure error) string {
 	r := p.progress.refusal.Load()
 	if r == nil {
 		return ""
@@ -207,6 +215,10 @@ func (p *Permit) describeRefusal() string {
 	}
 	if text := r.excerpt(redact); text != "" {
 		return r.summary + ": " + text
+	}
+	var answer interface{ UpstreamStatus() int }
+	if errors.As(failure, &answer) && answer.UpstreamStatus() == r.plainStatus {
+		return ""
 	}
 	return r.summary
 }

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"net/http"
 	"time"
 
@@ -153,7 +152,8 @@ func NoSession(reason string) *Error {
 // NoUpstream returns the failure for an unknown upstream at /mcp. A caller who may use nothing at an upstream gets it too, so that the
 // upstream's existence stays hidden.
 func NoUpstream(name string) *Error {
-	return Invalid(mcp.CodeInvalidParams, fmt.Sprintf("there is no upstream %q", name))
+	message := fmt.Sprintf("there is no upstream %q that you may use: check the name, or ask an operator for access", name)
+	return Invalid(mcp.CodeInvalidParams, message)
 }
 
 // WithHeader sets a header of the response and returns e.
@@ -172,23 +172,23 @@ var (
 	// ErrClientGone means that a write to the client failed.
 	ErrClientGone = errors.New("the client disconnected or did not read the response")
 	// ErrCredentialRefused means that the upstream does not accept the gateway's credential.
-	ErrCredentialRefused = errors.New("the upstream refuses the credential that this gateway has for it")
+	ErrCredentialRefused = NewFault("refuses the credential that this gateway has for it: an operator must replace it")
 	// ErrCredentialWanted means that an upstream for which no credential is configured has demanded one.
-	ErrCredentialWanted = errors.New("the upstream wants a credential (status 401), but has none: an operator must set spec.credential")
+	ErrCredentialWanted = NewFault("wants a credential (status 401), but the gateway has none: an operator must set spec.credential")
 	// ErrRequestForbidden is a response with status 403 and no MCP message. That status does not say that the credential is wrong: servers
 	// and their firewalls also send it for a feature that is switched off, or an address that is not allowed.
-	ErrRequestForbidden = errors.New("the upstream refuses the request with status 403")
+	ErrRequestForbidden = NewFault("refuses the request with status 403")
 	// ErrOldTransport means that the upstream speaks only the transport of MCP 2024-11-05.
 	ErrOldTransport = errors.New("the upstream speaks only the HTTP+SSE transport of 2024: an operator must use its streamable HTTP " +
 		"address (often /mcp), or bridge it with sallyport host and mcp-remote (docs/guides/sse-servers.md)")
 	// ErrTimeout means that the upstream received a request and did not respond in time.
-	ErrTimeout = errors.New("the upstream did not respond within spec.timeout, and may still be processing the request")
+	ErrTimeout = NewFault("did not respond within spec.timeout, and may still be processing the request")
 )
 
 // Advice that several failures share.
 const (
 	AdviceAskOperator = "try again later; if the problem persists, ask an operator of this gateway"
-	adviceReconfigure = "ask an operator of this gateway to correct the upstream; repeating the request will not help"
+	adviceReconfigure = "ask an operator of this gateway to correct the server's settings; repeating the request will not help"
 )
 
 // classify turns any failure into an Error. If the request's guard has cancelled it, for example because of a revocation, that reason
@@ -269,11 +269,11 @@ func describe(req *Request, err error) (e *Error) {
 	case errors.Is(err, ErrCredentialRefused):
 		e = UpstreamFailure(req, err, AdviceAskOperator)
 	case errors.Is(err, ErrRequestForbidden):
-		e = UpstreamFailure(req, err, "ask an operator of this gateway for the upstream's reason, which is in the audit log")
+		e = UpstreamFailure(req, err, "ask an operator of this gateway for the server's reason, which is in the audit log")
 	case errors.Is(err, ErrCredentialWanted), errors.Is(err, ErrOldTransport):
 		e = UpstreamFailure(req, err, adviceReconfigure)
 	case errors.Is(err, compression.ErrTooLarge):
-		e = UpstreamFailure(req, fmt.Errorf("%w after decompression", ErrMessageTooLarge), "ask for less data")
+		e = UpstreamFailure(req, NewFault("sent a response that has more than 16 MiB after decompression"), "ask for less data")
 	case errors.Is(err, budget.ErrFull):
 		e = Overloaded(budget.ErrFull)
 	case errors.Is(err, budget.ErrDropped):
@@ -291,7 +291,10 @@ func describe(req *Request, err error) (e *Error) {
 		e = UpstreamFailure(req, fmt.Errorf("%w, probably because the user's groups make the identity assertion too large for a header", err),
 			"ask an operator of this gateway to choose the groups in spec.credential.assertion.groups")
 	default:
-		e = UpstreamFailure(req, err, "try again later; if the problem persists, ask the operator of the upstream")
+		e = UpstreamFailure(req, err, "try again later; if the problem persists, ask the operator of "+serverName(req))
+	}
+	if named, ok := e.Err.(namedError); ok { // the audit log gets the original error, not the one that was worded for the caller
+		err = namedError{named.name, err}
 	}
 	e.Err = err
 	return e
@@ -313,8 +316,9 @@ const AdviceStopped = "wait until an operator lifts the emergency stop"
 
 // UpstreamFailure returns the error for a failure of the upstream or of the connection to it.
 func UpstreamFailure(req *Request, cause error, advice string) *Error {
-	e := Failure(UpstreamError, mcp.CodeUpstream, subject(req)+": "+WithoutAddress(cause).Error(), advice)
-	e.Err = cause
+	name := serverName(req)
+	e := Failure(UpstreamError, mcp.CodeUpstream, aboutForCaller(name, cause), advice)
+	e.Err = namedError{name, cause}
 	if throttled, ok := errors.AsType[Throttled](cause); ok {
 		e.RetryAfter = throttled.Wait
 	}
@@ -326,18 +330,4 @@ func subject(req *Request) string {
 		return "the upstreams"
 	}
 	return "upstream " + req.Upstream.Name
-}
-
-// WithoutAddress returns a network error in a form that a caller may see, without the addresses of upstreams and name servers.
-func WithoutAddress(err error) error {
-	if errors.Is(err, ErrTimeout) {
-		return ErrTimeout
-	}
-	if _, ok := errors.AsType[*net.DNSError](err); ok {
-		return errors.New("the upstream's name cannot be resolved")
-	}
-	if op, ok := errors.AsType[*net.OpError](err); ok {
-		return fmt.Errorf("the connection failed: %w", op.Err)
-	}
-	return err
 }

@@ -21,6 +21,9 @@ type Outage struct{ Err error }
 
 func (o Outage) Error() string { return o.Err.Error() }
 
+// About words the marked error with the name of its upstream.
+func (o Outage) About(name string) string { return About(name, o.Err) }
+
 // Unwrap returns the marked error.
 func (o Outage) Unwrap() error { return o.Err }
 
@@ -32,12 +35,15 @@ type Throttled struct {
 
 func (t Throttled) Error() string { return t.Err.Error() + "; " + WaitNotice(t.Wait) }
 
+// About words the refusal with the name of its upstream.
+func (t Throttled) About(name string) string { return About(name, t.Err) + "; " + WaitNotice(t.Wait) }
+
 // Unwrap returns the marked error.
 func (t Throttled) Unwrap() error { return t.Err }
 
 // WaitNotice words an upstream's Retry-After. It does not advise a repeat, because the call may have run.
 func WaitNotice(wait time.Duration) string {
-	return fmt.Sprintf("the upstream asks you to wait %.0fs before the next request", math.Ceil(wait.Seconds()))
+	return fmt.Sprintf("the server asks you to wait %.0fs before the next request", math.Ceil(wait.Seconds()))
 }
 
 // IsOutageStatus reports whether an HTTP status says that the upstream is overloaded or broken.

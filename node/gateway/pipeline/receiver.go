@@ -13,7 +13,7 @@ import (
 )
 
 // ErrNoReply means that a response ended without a result or an error.
-var ErrNoReply = errors.New("the upstream ended its response without a result")
+var ErrNoReply = NewFault("ended its response without a result")
 
 // Receiver collects the response to a request that the gateway makes itself, in place of a client's connection. It implements Sink. It
 // ignores failures, because the handler also returns them.

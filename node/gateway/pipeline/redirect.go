@@ -1,7 +1,6 @@
 package pipeline
 
 import (
-	"errors"
 	"net/http"
 	"net/url"
 	"regexp"
@@ -9,9 +8,9 @@ import (
 )
 
 const (
-	redirectText     = "the upstream answers with a redirect, which is not followed with a credential"
-	loginText        = "the upstream answers with a redirect to a login page, so it wants another credential: check spec.credential"
-	plainHTTPText    = "the upstream answers with a redirect to plain http, which is not followed: ask its owner for its https address"
+	redirectText     = "answers with a redirect, which is not followed with a credential"
+	loginText        = "answers with a redirect to a login page, so it wants another credential: check spec.credential"
+	plainHTTPText    = "answers with a redirect to plain http, which is not followed: ask its owner for its https address"
 	maxRedirectBytes = 256
 )
 
@@ -33,7 +32,12 @@ func NewRedirectError(resp *http.Response) *RedirectError {
 	return e
 }
 
-func (e *RedirectError) Error() string {
+func (e *RedirectError) Error() string { return e.About(Unnamed) }
+
+// About words the redirect with the name of its upstream.
+func (e *RedirectError) About(name string) string { return name + " " + e.predicate() }
+
+func (e *RedirectError) predicate() string {
 	if e.Location == nil {
 		return redirectText
 	}
@@ -79,13 +83,13 @@ func isLoginPage(target *url.URL) bool {
 func (e *RedirectError) forCaller(req *Request) error {
 	base, err := url.Parse(req.Upstream.URL)
 	if err != nil || e.Location == nil {
-		return errors.New(redirectText)
+		return NewFault(redirectText)
 	}
 	target := base.ResolveReference(e.Location)
 	resolved := &RedirectError{From: base, Location: target}
 	if _, hasAdvice := resolved.advisedAddress(); req.Admin || isLoginPage(target) || !hasAdvice {
 		return resolved
 	}
-	return errors.New(redirectText + ": an operator can set spec.url to the new address, whose path is " +
+	return NewFault(redirectText + ": an operator can set spec.url to the new address, whose path is " +
 		Truncate(target.EscapedPath(), maxRedirectBytes) + "; `sallyport tool list " + req.Upstream.Name + "` prints the whole address")
 }

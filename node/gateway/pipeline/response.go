@@ -341,7 +341,7 @@ const (
 
 var (
 	// ErrMessageTooLarge means that a message exceeds MaxMessage.
-	ErrMessageTooLarge = errors.New("the response has more than 16 MiB")
+	ErrMessageTooLarge = NewFault("sent a response that has more than 16 MiB")
 	// ErrListTooLarge means that a list exceeds MaxList.
 	ErrListTooLarge = errors.New("the pages of the upstream's list have more than 16 MiB together")
 )

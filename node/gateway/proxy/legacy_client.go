@@ -3,7 +3,6 @@ package proxy
 import (
 	"context"
 	"crypto/rand"
-	"errors"
 	"net/http"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -20,9 +19,9 @@ import (
 // calls /mcp.
 
 var (
-	errCannotAsk    = errors.New("the upstream asks for input that this client cannot give")
-	errKeepsAsking  = errors.New("the upstream keeps asking for more input")
-	errInputTimeout = errors.New("the upstream asked for input that did not come in time")
+	errCannotAsk    = pipeline.NewFault("asks for input that this client cannot give")
+	errKeepsAsking  = pipeline.NewFault("keeps asking for more input")
+	errInputTimeout = pipeline.NewFault("asked for input that did not come in time")
 )
 
 // sessionParams returns the params to send to the upstream. It removes requestState and inputResponses, which only the gateway may send

@@ -120,7 +120,7 @@ func (h *Health) Conditions() (all []health.Condition) {
 			add(key, health.Unknown, "the node has not fetched the provider's keys yet", "Wait for ten seconds.")
 		}
 		if key := (partKey{p.Name, PartClient}); results[key].index == 0 && p.SecretGeneration != 0 {
-			add(key, health.Unknown, "no sign-in has needed the client secret yet", "Sign in at /login.")
+			add(key, health.Unknown, "no sign-in has needed the client secret yet", "Sign in at /login to test the secret.")
 		}
 	}
 	return all

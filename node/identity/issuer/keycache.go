@@ -227,7 +227,7 @@ func (s *source) startFetch(ctx context.Context, now time.Time, forToken bool) {
 			if forToken {
 				s.retryTime = now.Add(retry.Delay(minRetryDelay, maxRetryDelay, s.failures))
 			}
-			s.err = fmt.Errorf("fetch the keys of identity provider %s: %w", s.provider, err)
+			s.err = fmt.Errorf("cannot fetch the keys of identity provider %s (%w)", s.provider, err)
 			s.log.Warn("cannot fetch the keys of an identity provider", "provider", s.provider, "failures", s.failures, "error", err)
 			s.onFetched(s.err)
 			return

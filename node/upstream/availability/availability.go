@@ -172,7 +172,7 @@ func (t *Tracker) Condition(u *raftfsm.Upstream, now time.Time) health.Condition
 			c.State = health.Failing
 		}
 		c.Message = fmt.Sprintf("%d of the last %d calls failed: %s", bits.OnesCount32(r.failed), r.calls, r.reason)
-		c.Remedy = "Check the upstream, its spec.url and the network. `sallyport audit search --kind outcome --upstream " + u.Name +
+		c.Remedy = "Check " + u.Name + ", its spec.url and the network. `sallyport audit search --kind outcome --upstream " + u.Name +
 			"` shows each failure."
 	case r.idle.isFailing():
 		c.State = health.Failing
@@ -182,7 +182,7 @@ func (t *Tracker) Condition(u *raftfsm.Upstream, now time.Time) health.Condition
 		verdict := Judge(u, r.seen, now)
 		c.State, c.Message = verdict.State, verdict.Message
 		if c.State == health.Unknown {
-			c.Remedy = "Make a call, or use Test on the upstream's page in the console."
+			c.Remedy = "Make a call to " + u.Name + ", or use Test on its page in the console."
 		}
 	}
 	return c

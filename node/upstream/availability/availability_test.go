@@ -110,7 +110,7 @@ func TestUpstreamHealthReflectsTheResultsOfCallsAndProbes(t *testing.T) {
 func TestHealthMessageOfAnIdleUpstreamSaysHowLongItHasHadNoCalls(t *testing.T) {
 	var tracker Tracker
 	u, now := &raftfsm.Upstream{Name: "crm"}, time.Unix(1_800_000_000, 0)
-	if got, want := tracker.Condition(u, now).Message, "no call since the node started or the server changed"; got != want {
+	if got, want := tracker.Condition(u, now).Message, "there has been no call since the node started or the server changed"; got != want {
 		t.Errorf("before any call, the message is %q, want %q", got, want)
 	}
 	tracker.Succeeded(u, false, now)

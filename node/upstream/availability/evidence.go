@@ -42,7 +42,7 @@ func Judge(u *raftfsm.Upstream, e health.Evidence, now time.Time) Verdict {
 	}
 	message := "no call in the last hour"
 	if succeeded.IsZero() {
-		message = "no call since the node started or the server changed"
+		message = "there has been no call since the node started or the server changed"
 	}
 	if why := whyNotProbed(u); why != "" {
 		message += "; the server is not probed while idle, because " + why

@@ -59,7 +59,7 @@ func TestIdleProbesRaiseNoFalseAlarmAndGiveNoFalseComfort(t *testing.T) {
 		events, want string
 		probes       int
 	}{
-		{"15m", "unknown: no call", 0},
+		{"15m", "unknown: there has been no call", 0},
 		{"16m", reachable, 1},
 		{"call 61m", reachable, 4},
 		{"call 14m call 14m", "ok", 0},
@@ -80,7 +80,7 @@ func TestIdleProbesRaiseNoFalseAlarmAndGiveNoFalseComfort(t *testing.T) {
 		{"relieved 1h", "unknown", 0},
 		{"502 16m relieved 401 30m", reachable, 4},
 		{"stop 1h", "unknown", 0},
-		{"never 1h", "unknown: no call since the node started or the server changed; the server is not probed", 0},
+		{"never 1h", "unknown: there has been no call since the node started or the server changed; the server is not probed", 0},
 	} {
 		t.Run(test.events, func(t *testing.T) {
 			n := newIdleNode(t, raftfsm.Level)

@@ -25,7 +25,7 @@ func describeListFailure(p route.Principal, err error) string {
 	case !ok:
 		return err.Error()
 	case p.MayReadRefusals():
-		return err.Error() + "; refusal: " + refused.Refusal
+		return err.Error() + "; the server said: " + refused.Refusal
 	}
 	return err.Error() + "; the server's reason is in the audit log, for the roles auditor, security and owner"
 }

@@ -109,7 +109,8 @@ func findRisks(ctx context.Context, v raftfsm.View, members []wire.Member, repor
 	risks = append(risks, backupRisks(v, time.Now())...)
 	if voters == 2 {
 		risks = append(risks, wire.Risk{
-			Kind: "voters", Message: "the cluster has two voters, so it stops serving calls if either fails", Remedy: "Add a third voter.",
+			Kind: "voters", Message: "the cluster has two voters, so it stops serving calls if either fails",
+			Remedy: "Add a third voter: `sallyport node token create --role voter` prints the command that joins it.",
 		})
 	}
 	for m := range v.Nodes() {
@@ -133,7 +134,7 @@ func findRisks(ctx context.Context, v raftfsm.View, members []wire.Member, repor
 	for _, w := range references.CheckNames(ctx, v) {
 		subject := strings.ToLower(string(w.Kind)) + "/" + w.Name
 		risks = append(risks, wire.Risk{
-			Kind: "guard", Subject: subject, Message: w.Text(), Remedy: "Correct or remove the reference, and apply " + subject + " again.",
+			Kind: "guard", Subject: subject, Message: w.Text(), Remedy: "Correct or remove the name, and apply " + subject + " again.",
 		})
 	}
 	risks = append(risks, groupRisks(v)...)

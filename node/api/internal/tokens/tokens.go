@@ -85,7 +85,7 @@ func (a *API) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
 func (a *API) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.IssuedToken, error) {
 	v := a.Store.Read()
 	if _, ok := v.Agent(in.Agent); !ok {
-		return nil, huma.Error404NotFound(fmt.Sprintf("there is no agent %q: apply one first", in.Agent))
+		return nil, huma.Error404NotFound(fmt.Sprintf("there is no agent %q: check the name, or use `sallyport create agent`", in.Agent))
 	}
 	ttl, err := route.Lifetime(in.TTL, defaultTTL, maxTTL)
 	if err != nil {
