@@ -48,7 +48,7 @@ func (r Record) IsProtocolTraffic() bool {
 func (r Record) Explanation() string {
 	own := r.ownExplanation()
 	switch {
-	case r.Refusal == "":
+	case r.Refusal == "", RepeatsStatus(r.Refusal, own):
 		return own
 	case own == "": // background work, such as the end of a session, records a refusal without an error
 		return "the server said: " + r.Refusal

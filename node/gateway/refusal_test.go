@@ -94,7 +94,7 @@ func TestUpstreamErrorTextIsAuditedByDefaultUnlessItMayContainToolArguments(t *t
 				refuseCalls(s, status, "text/plain", "secret reason")
 				c.call("t").wants("!secret reason")
 				if mayEcho {
-					c.wantsRefusal("tools/call", "!secret reason")
+					c.wantsRefusal("tools/call", fmt.Sprint("status ", status), "--audit-arguments", "!secret reason")
 					want := fmt.Sprint("u answered with status ", status)
 					if got := c.recorded(audit.KindOutcome, "tools/call")[0].Explanation(); got != want {
 						t.Errorf("the record says %q, want %q", got, want)

@@ -41,8 +41,6 @@ type Refusal struct {
 	summary   string // the gateway's own words, such as the status
 	challenge string // the error in WWW-Authenticate
 	isHTML    bool
-	// plainStatus is the HTTP status, or zero if the summary also says something unusual.
-	plainStatus int
 	// ofTokenEndpoint is set instead of all other fields if the refused credential could not be replaced.
 	ofTokenEndpoint string
 	// secrets are what the request carried besides its message. callerSecrets are those among them that the response is not masked for.
@@ -75,15 +73,8 @@ type RefusedRequest struct {
 // which is nil if the body must not be recorded.
 func (t *Attempt) NoteRefusal(sent RefusedRequest, resp *http.Response) *Refusal {
 	p := t.permit
-	summary := "status " + strconv.Itoa(resp.StatusCode)
 	omission := p.whyOmitBody(sent, resp.StatusCode)
-	if omission != "" {
-		summary += ", whose text " + omission
-	}
-	r := t.newRefusal(summary, sent.Header)
-	if omission == "" || omission == omittedByDefault {
-		r.plainStatus = resp.StatusCode
-	}
+	r := t.newRefusal(audit.RefusalSummary(resp.StatusCode, omission), sent.Header)
 	r.isHTML = mcp.MediaType(resp.Header) == "text/html"
 	r.challenge = challengeError(resp.Header, t.Secrets())
 	p.progress.refusal.Store(r)
@@ -156,8 +147,6 @@ func hasSameCredential(a, b pipeline.Identity) bool {
 	return a.Without(sharedRefusalOmits) == b.Without(sharedRefusalOmits)
 }
 
-const omittedByDefault = "is recorded only with spec.record or --audit-arguments"
-
 // whyOmitBody returns why the body of an error response must not be recorded, or "".
 func (p *Permit) whyOmitBody(sent RefusedRequest, status int) string {
 	// Servers quote the caller's data in validation errors and stack traces.
@@ -171,7 +160,7 @@ func (p *Permit) whyOmitBody(sent RefusedRequest, status int) string {
 	case p.HasChecks(p.req, p.req.RedactionQuery()): // this copy of the body never passes the check
 		return "is not recorded, because a check of results might hide a part of it"
 	case mayEchoArguments && !isRecorded && !p.authority.cfg.Auditor.RecordArguments:
-		return omittedByDefault
+		return audit.TextOmittedByDefault
 	}
 	return ""
 }
@@ -198,13 +187,12 @@ func challengeError(header http.Header, secrets *conceal.Secrets) string {
 // ExplainFailure adds the upstream's last refusal to the outcome of a request, if that has failed. failure is the handler's error.
 func (p *Permit) ExplainFailure(outcome *pipeline.Outcome, failure error) {
 	if failure != nil || audit.IsFailure(string(outcome.Status)) {
-		outcome.Refusal = p.describeRefusal(failure)
+		outcome.Refusal = p.describeRefusal()
 		outcome.UpstreamStatus = p.LastStatus()
 	}
 }
 
-// describeRefusal returns the noted refusal, or "" if it would only repeat the status that failure gives.
-func (p *Permit) describeRefusal(failure error) string {
+func (p *Permit) describeRefusal() string {
 	r := p.progress.refusal.Load()
 	if r == nil {
 		return ""
@@ -215,10 +203,6 @@ func (p *Permit) describeRefusal(failure error) string {
 	}
 	if text := r.excerpt(redact); text != "" {
 		return r.summary + ": " + text
-	}
-	var answer interface{ UpstreamStatus() int }
-	if errors.As(failure, &answer) && answer.UpstreamStatus() == r.plainStatus {
-		return ""
 	}
 	return r.summary
 }

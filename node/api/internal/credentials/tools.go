@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -22,7 +23,7 @@ import (
 func describeListFailure(p route.Principal, err error) string {
 	refused, ok := errors.AsType[*wire.RefusedListError](err)
 	switch {
-	case !ok:
+	case !ok, audit.RepeatsStatus(refused.Refusal, err.Error()):
 		return err.Error()
 	case p.MayReadRefusals():
 		return err.Error() + "; the server said: " + refused.Refusal
