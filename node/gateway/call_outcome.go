@@ -50,8 +50,7 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 	case out.Status == pipeline.Cancelled && req.Is("tools/call") && time.Since(req.Began) >= longWait:
 		report(upstream.CallInDoubt, errors.New("a call was cancelled after a long wait for its result"))
 	case failure != nil:
-		if failure.Status == pipeline.UpstreamError && failure.Advice != pipeline.AdviceAskOperator &&
-			!errors.Is(failure, access.ErrUpstreamChanged) {
+		if failure.Status == pipeline.UpstreamError && !failure.IsGatewaysOwn() && !errors.Is(failure, access.ErrUpstreamChanged) {
 			report(answerBehind(req, out, failure).classify(u), failure)
 		}
 	case out.UpstreamStatus == http.StatusTooManyRequests:

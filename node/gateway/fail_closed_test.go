@@ -79,6 +79,7 @@ func TestCallIsRefusedIfARequiredIdentityAssertionCannotBeSigned(t *testing.T) {
 		want    string
 	}{
 		{toUpstream, cluster.ErrRefused, "no identity assertion"},
+		{toUpstream, assertion.ErrNoIssuer, "repeating the request will not help"},
 		{toUpstream, cluster.ErrNoLeader, cluster.ErrStale.Error()},
 		{func(r *rig) { r.check(raftfsm.Check{Name: "scan"}) }, cluster.ErrNoLeader, "check scan has given no decision"},
 	} {

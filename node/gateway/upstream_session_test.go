@@ -151,7 +151,8 @@ func TestMisconfiguredUpstreamsAreExplained(t *testing.T) {
 		"whose path is /v2/": func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "https://private.example/v2/?key=x", http.StatusTemporaryRedirect)
 		},
-		"HTTP+SSE": func(w http.ResponseWriter, r *http.Request) {
+		"u answered with status 404": http.NotFound,
+		"u speaks only the HTTP+SSE": func(w http.ResponseWriter, r *http.Request) {
 			if r.Method != http.MethodGet {
 				http.NotFound(w, r)
 				return

@@ -38,8 +38,16 @@ func advised(u *raftfsm.Upstream, err error) error {
 	if advice == "" {
 		return err
 	}
-	return fmt.Errorf("%w: %s", err, advice)
+	return advisedError{err, advice}
 }
+
+type advisedError struct {
+	err    error
+	advice string
+}
+
+func (e advisedError) Error() string { return fmt.Sprintf("%v: %s", e.err, e.advice) }
+func (e advisedError) Unwrap() error { return e.err }
 
 // subjectType matches error descriptions that blame the kind of a subject token.
 var subjectType = regexp.MustCompile(`(?i)token.type|\bid.?token`)

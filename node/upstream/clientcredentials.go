@@ -53,7 +53,7 @@ func (m *Manager) clientCredentials(ctx context.Context, u *raftfsm.Upstream) (g
 	}
 	req.BeforeFirstByte = func() error { return m.mayUse(ctx, u.Name, raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway)) }
 	if got, err = o.ask(ctx, p.issuer, req); err != nil {
-		return tokenclient.Response{}, "", fmt.Errorf("ask %s for a token: %w", p.url, err)
+		return tokenclient.Response{}, "", tokenRequestError{p.url, err}
 	}
 	return got, p.issuer, nil
 }

@@ -149,7 +149,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	shared, stored := view.Credential(raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway))
 	hasToken := (stored && len(shared.Sealed) > 0) || users.usable > 0
 	reason, problem := SharedFailure(view, u)
-	problem = "upstream " + u.Name + " has no working credential: " + problem
+	problem = u.Name + " has no working credential: " + problem
 
 	failed := health.Credential
 	if reason == raftfsm.FailureUnreachable || reason == raftfsm.FailureAnswer {

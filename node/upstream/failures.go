@@ -102,7 +102,7 @@ func (m *Manager) recordTokenResult(u *raftfsm.Upstream, err error) {
 	if err == nil {
 		m.reportRecovery(u, false)
 	} else if reason := reasonOf(err); reason != "" {
-		m.reportFailure(u, reason, err.Error(), 1)
+		m.reportFailure(u, reason, describeTokenFailure(err), 1)
 	}
 }
 

@@ -177,8 +177,9 @@ func (m *Manager) RunRefresh(ctx context.Context) { m.refresh.Run(ctx) }
 // idFor returns the id of the credential for a call: the user's own if the upstream has per-user credentials, else the shared one.
 func idFor(u *raftfsm.Upstream, user string) (string, error) {
 	if u.PerUser() && user == "" {
-		return "", noCredentialError{fmt.Errorf("%s uses each person's own account, and this token has no user: "+
-			"an operator can issue one with --user, or give the server a shared account or key", u.Name)}
+		err := fmt.Errorf("%s uses each person's own account, and this token has no user: "+
+			"an operator can issue one with --user, or give the server a shared account or key", u.Name)
+		return "", needsOperatorError{noCredentialError{err}}
 	}
 	return u.CredentialFor(user), nil
 }
@@ -295,7 +296,7 @@ func (m *Manager) missingCredential(u *raftfsm.Upstream, why string) error {
 	if u.SharedAccount {
 		why += ": an administrator must connect its shared account"
 	}
-	return errUnusable(u.Name, why)
+	return needsOperatorError{errUnusable(u.Name, why)}
 }
 
 // checkRenewable returns nil if the gateway can replace an unusable credential by itself, and otherwise an error that says why not. c may

@@ -69,9 +69,7 @@ func (m *Manager) exchangeSubject(ctx context.Context, u *raftfsm.Upstream, subj
 	if u.Issuer == "" && u.TokenURL == "" && u.Grant != raftfsm.GrantIDJAG {
 		// The upstream must not choose which server receives a user's tokens. An identity assertion (ID-JAG) is exempt, because only the server
 		// that it is addressed to accepts it.
-		return tokenclient.Response{}, fmt.Errorf(
-			"%w: upstream %s acts on behalf of users, which needs spec.credential.issuer or tokenURL", ErrNoCredential, u.Name,
-		)
+		return tokenclient.Response{}, errUnusable(u.Name, "it acts on behalf of users, which needs spec.credential.issuer or tokenURL")
 	}
 	at, err := m.tokenEndpoint(ctx, o, u)
 	if err != nil {
@@ -122,7 +120,7 @@ func (b *onBehalfRequest) send(
 	if failed, ok := errors.AsType[*tokenclient.Error](err); ok && needsSignIn(failed, form.Has("subject_token")) {
 		return tokenclient.Response{}, fmt.Errorf("%w: %w", errSubjectRefused, err)
 	}
-	return tokenclient.Response{}, fmt.Errorf("ask %s for a token: %w", at, err)
+	return tokenclient.Response{}, tokenRequestError{at, err}
 }
 
 // otherParameter matches error descriptions that blame a part of a token exchange other than the subject token.

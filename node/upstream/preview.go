@@ -3,7 +3,6 @@ package upstream
 import (
 	"context"
 	"errors"
-	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -103,7 +102,7 @@ func (c PreviewCredential) header(ctx context.Context, m *Manager, o *authServer
 	}
 	got, err := o.ask(ctx, at.issuer, req)
 	if err != nil {
-		return transport.Field{}, fmt.Errorf("ask %s for a token: %w", at.url, err)
+		return transport.Field{}, tokenRequestError{at.url, err}
 	}
 	return transport.Field{Name: "Authorization", Value: "Bearer " + got.AccessToken.ExposeString()}, nil
 }

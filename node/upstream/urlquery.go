@@ -36,7 +36,7 @@ func (m *Manager) queryOf(u *raftfsm.Upstream) (Credential, error) {
 	id := raftfsm.CredentialID(u.Name, raftfsm.SubjectURL)
 	c, ok := m.recent.Find(view, id, raftfsm.View.Credential)
 	if !ok || !m.usable(c) || view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) {
-		return Credential{}, errUnusable(u.Name, "the values in its URL were revoked: set a new spec.url")
+		return Credential{}, needsOperatorError{errUnusable(u.Name, "the values in its URL were revoked: set a new spec.url")}
 	}
 	own, err := m.open(c)
 	own.URL, own.Query = own.Query, crypto.Secret{}

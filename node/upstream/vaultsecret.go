@@ -11,5 +11,5 @@ func checkWithdrawn(u *raftfsm.Upstream) error {
 	if !u.SecretWithdrawn() {
 		return nil
 	}
-	return errUnusable(u.Name, withdrawnMessage)
+	return needsOperatorError{errUnusable(u.Name, withdrawnMessage)}
 }

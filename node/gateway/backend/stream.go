@@ -98,7 +98,7 @@ func Unreadable(resp *http.Response, err error) error {
 	case http.StatusForbidden:
 		return throttled(pipeline.ErrRequestForbidden, resp.Header)
 	case http.StatusNotFound:
-		return pipeline.NewFault("answered with status 404: check spec.url", StatusError(status))
+		return pipeline.NewFault("answered with status 404: check spec.url", StatusError(status), pipeline.ErrNoEndpoint)
 	}
 	return throttled(StatusError(status), resp.Header)
 }
@@ -135,7 +135,8 @@ func NewStream(resp *http.Response) (Stream, error) {
 	case "text/event-stream":
 		return &responseStream{resp: resp, events: newEventReader(resp, resp.Body)}, nil
 	}
-	return nil, Unreadable(resp, pipeline.NewFault("answered with neither JSON nor an event stream: check spec.url", mcp.ErrReply))
+	fault := pipeline.NewFault("answered with neither JSON nor an event stream: check spec.url", mcp.ErrReply, pipeline.ErrNoEndpoint)
+	return nil, Unreadable(resp, fault)
 }
 
 func (s *responseStream) Next() (Event, error) {

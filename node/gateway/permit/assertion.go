@@ -34,7 +34,11 @@ func (a *Authority) assert(ctx context.Context, req *pipeline.Request, to assert
 		return token, err
 	}
 	a.cfg.Logger.Warn("a request has no identity assertion", "upstream", req.Upstream.Name, "error", err)
-	if errors.Is(err, cluster.ErrRefused) || errors.Is(err, assertion.ErrNoIssuer) {
+	if errors.Is(err, assertion.ErrNoIssuer) {
+		cause := pipeline.NewFault("cannot be used, because "+assertion.ErrNoIssuer.Error(), err)
+		return nil, pipeline.UpstreamFailure(req, cause, pipeline.AdviceNeedsOperator)
+	}
+	if errors.Is(err, cluster.ErrRefused) {
 		return nil, pipeline.UpstreamFailure(req, fmt.Errorf("no identity assertion: %w", err), pipeline.AdviceAskOperator)
 	}
 	return nil, fmt.Errorf("%w, and no voter has signed an identity assertion", cluster.ErrStale)

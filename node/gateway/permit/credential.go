@@ -122,6 +122,8 @@ func credentialFailure(req *pipeline.Request, err error) error {
 		err = errNoToken(req, withoutDescription(failed))
 	case errors.Is(err, cluster.ErrStale), errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrNotLeader):
 		return cluster.ErrStale // the token has expired, and this node cannot reach the leader, which alone refreshes tokens
+	case errors.Is(err, upstream.ErrNeedsOperator):
+		return pipeline.UpstreamFailure(req, errNoToken(req, err), pipeline.AdviceNeedsOperator)
 	case fromEndpoint, !errors.Is(err, upstream.ErrNoCredential) && !errors.Is(err, context.DeadlineExceeded):
 		err = pipeline.NewFault("needs a token, but its authorization server cannot be used")
 	default:
@@ -191,7 +193,7 @@ func (t *Attempt) ClaimsChallenge(resp *http.Response) error {
 	}
 	if req := t.permit.req; req.Upstream.SharedAccount { // the caller cannot sign in for that account
 		cause := pipeline.NewFault("wants further claims about the shared account, such as a second factor")
-		return pipeline.UpstreamFailure(req, cause, pipeline.AdviceAskOperator)
+		return pipeline.UpstreamFailure(req, cause, pipeline.AdviceNeedsOperator)
 	}
 	if req := t.permit.req; presented.Applies(req.Upstream, req.Caller) {
 		return pipeline.InsufficientClaims("upstream "+req.Upstream.Name+" wants further claims about the user", claims)
@@ -216,7 +218,7 @@ func (t *Attempt) ScopeChallenge(resp *http.Response) error {
 	}
 	scopes, hasMore := discovery.StepUp(strings.Fields(stored.Scope), challenge)
 	if hasMore && req.Upstream.SharedAccount {
-		return pipeline.UpstreamFailure(req, &upstream.ScopeError{Scopes: scopes}, pipeline.AdviceAskOperator)
+		return pipeline.UpstreamFailure(req, &upstream.ScopeError{Scopes: scopes}, pipeline.AdviceNeedsOperator)
 	}
 	refused := slices.DeleteFunc(slices.Clone(challenge.Scopes), func(scope string) bool { return !wasRefusedTwice(stored, scope) })
 	if len(refused) > 0 {

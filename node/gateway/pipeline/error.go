@@ -172,14 +172,16 @@ var (
 	// ErrClientGone means that a write to the client failed.
 	ErrClientGone = errors.New("the client disconnected or did not read the response")
 	// ErrCredentialRefused means that the upstream does not accept the gateway's credential.
-	ErrCredentialRefused = NewFault("refuses the credential that this gateway has for it: an operator must replace it")
+	ErrCredentialRefused = NewFault("refuses the credential that this gateway has for it")
 	// ErrCredentialWanted means that an upstream for which no credential is configured has demanded one.
 	ErrCredentialWanted = NewFault("wants a credential (status 401), but the gateway has none: an operator must set spec.credential")
 	// ErrRequestForbidden is a response with status 403 and no MCP message. That status does not say that the credential is wrong: servers
 	// and their firewalls also send it for a feature that is switched off, or an address that is not allowed.
 	ErrRequestForbidden = NewFault("refuses the request with status 403")
+	// ErrNoEndpoint means that something other than an MCP server has answered at the upstream's address.
+	ErrNoEndpoint = NewFault("has no MCP endpoint at its address")
 	// ErrOldTransport means that the upstream speaks only the transport of MCP 2024-11-05.
-	ErrOldTransport = errors.New("the upstream speaks only the HTTP+SSE transport of 2024: an operator must use its streamable HTTP " +
+	ErrOldTransport = NewFault("speaks only the HTTP+SSE transport of 2024: an operator must use its streamable HTTP " +
 		"address (often /mcp), or bridge it with sallyport host and mcp-remote (docs/guides/sse-servers.md)")
 	// ErrTimeout means that the upstream received a request and did not respond in time.
 	ErrTimeout = NewFault("did not respond within spec.timeout, and may still be processing the request")
@@ -187,9 +189,15 @@ var (
 
 // Advice that several failures share.
 const (
-	AdviceAskOperator = "try again later; if the problem persists, ask an operator of this gateway"
-	adviceReconfigure = "ask an operator of this gateway to correct the server's settings; repeating the request will not help"
+	AdviceAskOperator   = "try again later; if the problem persists, ask an operator of this gateway"
+	AdviceNeedsOperator = "ask an operator of this gateway, because repeating the request will not help"
+	adviceReconfigure   = "ask an operator of this gateway to correct the server's settings; repeating the request will not help"
 )
+
+// IsGatewaysOwn reports whether the failure lies with the gateway or its credentials, and so says nothing about the upstream's health.
+func (e *Error) IsGatewaysOwn() bool {
+	return e.Advice == AdviceAskOperator || e.Advice == AdviceNeedsOperator
+}
 
 // classify turns any failure into an Error. If the request's guard has cancelled it, for example because of a revocation, that reason
 // replaces err, which is then only a consequence of the cancellation.
@@ -267,7 +275,9 @@ func describe(req *Request, err error) (e *Error) {
 	case errors.Is(err, ErrClientGone), errors.Is(err, ErrCancelled):
 		e = &Error{Status: Cancelled, Message: err.Error()}
 	case errors.Is(err, ErrCredentialRefused):
-		e = UpstreamFailure(req, err, AdviceAskOperator)
+		e = UpstreamFailure(req, err, "ask an operator of this gateway to check the credential")
+	case errors.Is(err, ErrNoEndpoint):
+		e = UpstreamFailure(req, err, "ask an operator of this gateway whether the server has moved or is down")
 	case errors.Is(err, ErrRequestForbidden):
 		e = UpstreamFailure(req, err, "ask an operator of this gateway for the server's reason, which is in the audit log")
 	case errors.Is(err, ErrCredentialWanted), errors.Is(err, ErrOldTransport):
