@@ -41,9 +41,17 @@ test('the address leads to the catalogue, and a search to a request link', async
   await press('Agree as Kim');
   await sees('Your own appointments.', 'servers');
   assert.doesNotMatch(await page.content(), /notes/);
-  await page.getByRole('searchbox').fill('payments');
+  await page.getByRole('searchbox').fill('contact');
   await press('Search');
   await sees('One server matches', 'search');
+  assert.equal(await link('Request access').getAttribute('href'), 'mailto:support-leads@example.com');
+});
+
+test("a server's page lists only the tools that she may call", async () => {
+  await page.goto(GATEWAY);
+  await press('accounting');
+  await sees('query_ledger', 'tools');
+  assert.doesNotMatch(await page.content(), /write_transaction/);
   assert.equal(await link('Request access').getAttribute('href'), 'https://access.example/accounting');
 });
 

@@ -47,6 +47,15 @@ spec:
 ---
 apiVersion: sallyport/v1
 kind: Policy
+metadata: {name: travel-desk, description: Kim books the company's trips.}
+spec:
+  allow:
+  - users: ["corp#kim"]
+    tools: [accounting/query_ledger]
+    arguments: {account: {in: [travel]}}
+---
+apiVersion: sallyport/v1
+kind: Policy
 metadata: {name: contractors}
 spec:
   allow: [{groups: ["corp#Contractors"], tools: [crm/get_customer]}]

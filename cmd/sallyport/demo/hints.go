@@ -74,7 +74,7 @@ sallyport() { %s "$@"; }
 		"Or paste the token from " + nodeDir + "/admin.token. The Audit page has every call of the tour, and explains the denied ones.")
 
 	s.heading("See what an employee sees")
-	s.paragraph("Open " + p.gateway + "/servers in a private window and sign in as Kim, who may use calendar and can ask for two more.")
+	s.paragraph("Open " + p.gateway + "/servers in a private window and sign in as Kim, who may use two servers and can ask for a third.")
 
 	s.heading("Call a tool as FinanceAgent, and follow the audit log as an owner")
 	s.verbatim(fmt.Sprintf(`sallyport call --token-file %s \
