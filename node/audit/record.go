@@ -113,7 +113,7 @@ type Record struct {
 
 	// Status is the outcome, such as ok, tool_error, error, cancelled, refused or redacted.
 	Status string `json:"status,omitempty"`
-	// Code is the JSON-RPC error code of the outcome.
+	// Code is the JSON-RPC error code of the outcome, and of most denials.
 	Code string `json:"code,omitempty"`
 	// Error is the error message.
 	Error string `json:"error,omitempty"`

@@ -73,7 +73,7 @@ func (d *Authorized) refuseIfDenied(ctx context.Context, credential string) erro
 	switch denial, err := s.match(ctx, denials...); {
 	case err != nil:
 		const reason = "a call of this tool was recently denied, and no voter can say whether this is the same call"
-		d.recordDenial(reason + ": " + err.Error())
+		d.recordDenial(mcp.CodeStale, reason+": "+err.Error())
 		return pipeline.Failure(pipeline.Stale, mcp.CodeStale, reason, "the call was not made: try again, or call another node")
 	case denial != nil:
 		return s.denied(denial)
@@ -256,11 +256,11 @@ func (a *Authority) approvalFailure(req *pipeline.Request, err error) (reason st
 // fail audits and returns the failure for an error of package approval.
 func (s approvalStep) fail(id string, err error) error {
 	if errors.Is(err, approval.ErrTooMany) {
-		s.recordOverLimit(err)
+		s.recordOverLimit(mcp.CodeLimited, err)
 		return forModel(pipeline.Limited, mcp.CodeLimited, "The call was not made: "+err.Error()+". Wait until those are decided or expire.")
 	}
 	reason, failure := s.authority.approvalFailure(s.req, err)
-	s.recordRefusal(id, reason)
+	s.recordRefusal(pipeline.CodeIfDisclosed(s.req, failure), id, reason)
 	return failure
 }
 
@@ -271,12 +271,12 @@ func (s approvalStep) denied(a *raftfsm.Approval) error {
 
 // refuse audits that an approval does not let the call through, and returns the error for the model.
 func (s approvalStep) refuse(id, reason, advice string) error {
-	s.recordRefusal(id, reason)
+	s.recordRefusal(mcp.CodeDenied, id, reason)
 	return notMade(reason, advice)
 }
 
-func (s approvalStep) recordRefusal(id, reason string) {
-	record := s.newRecord(audit.Denied)
+func (s approvalStep) recordRefusal(code int, id, reason string) {
+	record := s.newDenial(code)
 	record.Approval = id
 	s.appendDenial(record, reason)
 }

@@ -20,7 +20,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
-	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 
 // Limits on caller-supplied content in an audit record: the bytes of a text, and the number of policy names.
@@ -100,25 +99,37 @@ func (d *Authorized) RecordStream() {
 	d.out.Outcome.IsUse = true
 }
 
+// newDenial returns the record of a refusal. Its JSON-RPC error code decides whether the user's list of calls shows the reason.
+func (d *Authorized) newDenial(code int) audit.Record {
+	r := d.newRecord(audit.Denied)
+	if code != 0 {
+		r.Code = strconv.Itoa(code)
+	}
+	return r
+}
+
 // recordDenial audits a refusal. The refusal stands even if the record cannot be written.
-func (d *Authorized) recordDenial(reason string) {
-	d.appendDenial(d.newRecord(audit.Denied), reason)
+func (d *Authorized) recordDenial(code int, reason string) {
+	d.appendDenial(d.newDenial(code), reason)
+}
+
+// recordError is recordDenial for an error. The record gets no code if the error has details that the caller is not told, such as the
+// address of a check.
+func (d *Authorized) recordError(err error) {
+	d.recordDenial(pipeline.CodeIfDisclosed(d.req, err), err.Error())
 }
 
 // recordRefusal audits a request for which a token endpoint has given no credential.
-func (d *Authorized) recordRefusal(failure error, refusal string) {
-	r := d.newRecord(audit.Denied)
-	if _, isForCaller := errors.AsType[*pipeline.Error](failure); !isForCaller && !errors.Is(failure, upstream.ErrConnect) {
-		r.Code = strconv.Itoa(mcp.CodeUpstream) // the reason can name internal addresses, so the user's list of calls must recognize it
-	}
+func (d *Authorized) recordRefusal(code int, failure error, refusal string) {
+	r := d.newDenial(code)
 	r.Refusal = pipeline.Truncate(d.authority.redactRefusal(d.req, refusal), maxRecordedText)
 	d.out.Outcome.Refusal = r.Refusal
 	d.appendDenial(r, failure.Error())
 }
 
 // recordOverLimit audits a call that a limit has refused.
-func (d *Authorized) recordOverLimit(cause error) {
-	r := d.newRecord(audit.Denied)
+func (d *Authorized) recordOverLimit(code int, cause error) {
+	r := d.newDenial(code)
 	d.appendDenialOf(audit.DeniedCaller{Kind: audit.KindUse, Agent: r.Agent, IsOverLimit: true}, r, cause.Error())
 }
 
@@ -141,7 +152,7 @@ func (d *Authorized) appendDenialOf(who audit.DeniedCaller, r audit.Record, reas
 // is the name in the request's path.
 func (a *Auditor) RecordInvalidToken(req *pipeline.Request, upstream string, cause error) {
 	r := audit.Record{
-		Time: time.Now(), ID: rand.Text(), Kind: audit.KindUse, Decision: audit.Denied,
+		Time: time.Now(), ID: rand.Text(), Kind: audit.KindUse, Decision: audit.Denied, Code: strconv.Itoa(mcp.CodeDenied),
 		Address: audit.AddressOf(req.Client.AuditAddr), Upstream: pipeline.Truncate(upstream, 64), Method: req.HTTPMethod,
 	}
 	if known, ok := errors.AsType[*identity.RefusedError](cause); ok {

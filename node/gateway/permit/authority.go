@@ -240,7 +240,7 @@ func (d *Authorized) take(key limit.Key) error {
 	}
 	release, err := d.authority.cfg.Limiter.TakeReserved(key, d.req.Client.Slots, time.Now())
 	if err != nil {
-		d.recordOverLimit(err)
+		d.recordOverLimit(mcp.CodeLimited, err)
 		e := pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "call less often, or ask an operator for a higher limit")
 		if exceeded, ok := errors.AsType[*limit.RateError](err); ok {
 			e.RetryAfter = exceeded.Wait

@@ -136,7 +136,7 @@ func NotAllowed(req *pipeline.Request, action, item string) string {
 func (d *Authorized) Deny(reason, advice string) error {
 	req := d.req
 	policies := d.authority.cfg.Policies
-	d.recordDenial(reason)
+	d.recordDenial(mcp.CodeDenied, reason)
 	isRoutedByPrefix := req.Prefixed && !req.IsAggregate()
 	if isRoutedByPrefix && !policies.MayUse(req, req.Upstream) && policies.UnknownFacts(req, req.Upstream) == "" && !d.isInCatalogue() {
 		hidden := pipeline.NoUpstream(req.Upstream.Name) // /mcp does not reveal upstreams that the caller may not use
@@ -176,7 +176,7 @@ func (d *Authorized) checkScope() error {
 	if needed == "" {
 		return nil
 	}
-	d.recordDenial("the token lacks the scope " + needed)
+	d.recordDenial(mcp.CodeDenied, "the token lacks the scope "+needed)
 	e := pipeline.Problem(http.StatusForbidden, "insufficient_scope", "the token lacks the scope "+needed+": sign in again and agree to it")
 	e.Challenge = &pipeline.Challenge{Error: "insufficient_scope", Scopes: append(slices.Clone(caller.Scopes), needed)}
 	return e

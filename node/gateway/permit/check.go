@@ -41,14 +41,14 @@ func (d *Authorized) checkArguments(ctx context.Context) error {
 	outcome, err := d.checkForms(ctx, selected, *call)
 	d.checked = outcome
 	if err != nil {
-		d.recordDenial(err.Error())
+		d.recordError(err)
 		return err
 	}
 	if _, err := d.out.Guard.Check(); err != nil { // the services may have taken seconds
 		return err
 	}
 	if outcome.Refusal != nil {
-		d.recordDenial(outcome.Refusal.Error())
+		d.recordError(outcome.Refusal)
 		return outcome.Refusal
 	}
 	d.approvers = append(slices.Clip(d.approvers), outcome.Approvers...)

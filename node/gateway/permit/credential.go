@@ -59,7 +59,7 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 	a := d.authority
 	req := d.req
 	if req.Caller.Paused {
-		d.recordDenial(errPaused.Error())
+		d.recordDenial(mcp.CodeConnectNeeded, errPaused.Error())
 		return upstream.Credential{}, a.connectRequired(req, errPaused, upstream.Question{Prompt: "login"})
 	}
 	if presented.Applies(req.Upstream, req.Caller) {
@@ -79,12 +79,12 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 	case errors.Is(err, upstream.ErrConnect):
 		// Do not audit this for lists and handshakes, which editors keep sending after an account has ended.
 		if refusal != "" && !req.IsAboutUpstream() {
-			d.recordRefusal(fmt.Errorf("%w at %s", upstream.ErrConnect, req.Upstream.Name), refusal)
+			d.recordRefusal(mcp.CodeConnectNeeded, fmt.Errorf("%w at %s", upstream.ErrConnect, req.Upstream.Name), refusal)
 		}
 		err = a.connectRequired(req, withoutRefusal(err), upstream.QuestionOf(err))
 	case err != nil && ctx.Err() == nil:
 		a.cfg.Logger.Warn("a call has no credential", "upstream", req.Upstream.Name, "error", withoutRefusal(err))
-		d.recordRefusal(errNoToken(req, withoutRefusal(err)), refusal)
+		d.recordRefusal(mcp.CodeUpstream, errNoToken(req, withoutRefusal(err)), refusal)
 		err = credentialFailure(req, err)
 	case err == nil && !a.isCurrent(req.Upstream):
 		err = errReconfigured(req.Upstream)

@@ -57,12 +57,13 @@ func (d *Authorized) capFailure(ctx context.Context, err error) error {
 	if err == nil || ctx.Err() != nil {
 		return err
 	}
-	d.recordOverLimit(err)
 	if spent, ok := errors.AsType[*dailycap.SpentError](err); ok {
+		d.recordOverLimit(mcp.CodeLimited, err)
 		e := pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "wait until then, or ask an operator for a higher cap")
 		e.RetryAfter = time.Until(spent.Resets)
 		return e
 	}
+	d.recordOverLimit(mcp.CodeStale, err)
 	const reason = "the call has a daily cap, and this node cannot reserve more calls at the cluster's leader"
 	return pipeline.Failure(pipeline.Stale, mcp.CodeStale, reason, "the call was not made: try again, or call another node")
 }

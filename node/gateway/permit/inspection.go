@@ -31,7 +31,7 @@ func (d *Authorized) prepareInspection() error {
 	if rules != nil {
 		redacted, names, err := redactParams(rules, req, params)
 		if err != nil {
-			d.recordDenial(err.Error())
+			d.recordError(err)
 			return err
 		}
 		params = redacted

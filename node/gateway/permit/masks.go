@@ -22,7 +22,7 @@ func (d *Authorized) applyMasks(ctx context.Context, credential string) error {
 	masked, names, err := maskRequest(masks, d.req)
 	if err != nil {
 		refusal := cannotMask(err)
-		d.recordDenial(refusal.Error())
+		d.recordError(refusal)
 		return refusal
 	}
 	if len(names) == 0 {

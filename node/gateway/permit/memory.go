@@ -62,5 +62,5 @@ func (a *Authority) reserveSlots(req *pipeline.Request, unit limit.Unit) (*limit
 // RecordShed audits a request that was refused before Authorize, for its caller's limits or for lack of memory.
 func (a *Authority) RecordShed(req *pipeline.Request, out *pipeline.Response, cause error) {
 	d := Authorized{authority: a, req: req, out: out}
-	d.recordOverLimit(cause)
+	d.recordOverLimit(mcp.CodeLimited, cause)
 }

@@ -86,7 +86,7 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 		return nil, err
 	}
 	if err := foreseeRefusal(d.needsApproval() || d.hasArgumentChecks()); err != nil {
-		d.recordDenial(err.Error())
+		d.recordError(err)
 		return nil, err
 	}
 	if err := d.checkArguments(ctx); err != nil {

@@ -38,7 +38,7 @@ func (d *Authorized) findPresentedCredential(ctx context.Context) (upstream.Cred
 	case !d.authority.isCurrent(u):
 		err = errReconfigured(u)
 	case err != nil && ctx.Err() == nil:
-		d.recordRefusal(err, tokenRefusalOf(err))
+		d.recordRefusal(pipeline.CodeIfDisclosed(d.req, err), err, tokenRefusalOf(err))
 	}
 	return credential, err
 }

@@ -48,6 +48,6 @@ func (d *Authorized) checkGroupsExpired() error {
 	if !req.Caller.SignInRenewsGroups || !req.WantsResponse() || d.authority.cfg.Policies.UnknownFacts(req, req.Upstream) == "" {
 		return nil
 	}
-	d.recordDenial(identity.ErrGroupsExpired.Error())
+	d.recordDenial(mcp.CodeDenied, identity.ErrGroupsExpired.Error())
 	return pipeline.Unauthorized(identity.ErrGroupsExpired)
 }

@@ -229,6 +229,14 @@ func BackgroundStatus(req *Request, reason error) Status {
 	return Cancelled
 }
 
+// CodeIfDisclosed returns the JSON-RPC error code of err, provided that the client gets the whole text of err. Otherwise it returns zero.
+func CodeIfDisclosed(req *Request, err error) int {
+	if e := describe(req, err); e.Message == err.Error() {
+		return e.Code
+	}
+	return 0
+}
+
 // IsExpiry reports whether err says that the caller's token has expired.
 func IsExpiry(err error) bool {
 	return errors.Is(err, identity.ErrExpired) || errors.Is(err, access.ErrExpired)

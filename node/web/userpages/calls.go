@@ -107,14 +107,25 @@ func newCall(view raftfsm.View, r audit.Record, server *entry) call {
 	row := call{Time: r.Time.UTC(), ID: r.ID, App: appOf(view, r), Tool: r.Item, Status: callBadge(r), Server: server}
 	// A refusal conceals a server that the catalogue does not show, but the reason in its record names the server and its policies.
 	isConcealed := r.Upstream != "" && server == nil
-	switch {
-	case r.Decision != audit.Denied, isConcealed:
-	case r.Code == strconv.Itoa(mcp.CodeUpstream): // the recorded reason has details that the caller was not told, such as addresses
-		row.Reason = "the gateway could not sign in to this server. If that happens again, tell your IT team."
-	default:
-		row.Reason = r.Reason
+	if r.Decision == audit.Denied && !isConcealed {
+		row.Reason = reasonForUser(r)
 	}
 	return row
+}
+
+// reasonForUser returns a denial's reason only if its code is one with which the caller is told the same. Other reasons are for operators,
+// and can name internal addresses. So can those that versions before 0.7.0 have recorded, which have no code.
+func reasonForUser(r audit.Record) string {
+	if r.IsDenialSummary() {
+		return r.Reason
+	}
+	switch code, _ := strconv.Atoi(r.Code); code {
+	case mcp.CodeDenied, mcp.CodeConnectNeeded, mcp.CodeLimited, mcp.CodeRedaction:
+		return r.Reason
+	case mcp.CodeUpstream:
+		return "the gateway could not sign in to this server. If that happens again, tell your IT team."
+	}
+	return "your IT team can look it up by this call's id."
 }
 
 // appOf names the app, token or agent that made a call, as the list of connections does.

@@ -106,7 +106,7 @@ func TestCallShowsItsStatusAndNothingThatIsForOperators(t *testing.T) {
 	} {
 		f.records.all = []audit.Record{{
 			Time: time.Now(), Kind: audit.KindUse, User: "corp#alice", Method: "tools/call", Item: "<t>", Token: "oa-private",
-			Upstream: c.upstream, Decision: c.decision, Status: c.status, Reason: c.reason,
+			Upstream: c.upstream, Decision: c.decision, Status: c.status, Reason: c.reason, Code: "1001",
 			Node: "private", Address: "private", Error: "private", Refusal: "private", Credential: "private",
 			Policies: []string{"private"}, Checks: []string{"private"}, Arguments: []byte(`"private"`), Result: []byte(`"private"`),
 		}}
@@ -116,13 +116,36 @@ func TestCallShowsItsStatusAndNothingThatIsForOperators(t *testing.T) {
 	}
 }
 
+func TestReasonIsShownOnlyIfItsCodeSaysThatTheCallerWasToldIt(t *testing.T) {
+	f := newFixture(t)
+	f.signIn(f.browser, "alice")
+	denial := f.records.add("alice", "get_customer", 0)
+	denial.Decision = audit.Denied
+	for _, c := range []struct{ code, reason, want string }{
+		{"", "no credential: dial tcp private:443", "your IT team can look it up"}, // as version 0.6.0 records it
+		{"1099", "private", "your IT team can look it up"},
+		{"1002", "no voter can say: dial udp private:443", "your IT team can look it up"},
+		{"1003", "dial tcp private:443", "the gateway could not sign in"},
+		{"1004", "sign in again", "sign in again"},
+		{"1005", "too many calls", "too many calls"},
+		{"1006", "a redaction refuses it", "a redaction refuses it"},
+		{"", "7 more refused calls are not recorded one by one", "7 more refused calls"},
+	} {
+		denial.Code = c.code
+		denial.Reason = c.reason
+		page := f.browser.get(f.gateway.URL + "/calls")
+		page.assertPage(t, http.StatusOK, "Reason: "+c.want)
+		page.assertLacks(t, "private")
+	}
+}
+
 func TestCallsPageAdmitsItsGaps(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	f.records.add("alice", "get_customer", 0)
 	f.records.err = audit.MissingError{"private-node": errors.New("private")}
 	page := f.browser.get(f.gateway.URL + "/calls")
-	page.assertPage(t, http.StatusOK, "get_customer", "did not answer", "refusals in a row are summarized")
+	page.assertPage(t, http.StatusOK, "get_customer", "did not answer", "refusals in a row are summarized", "waits for approval")
 	page.assertLacks(t, "private")
 
 	f.records.err = errors.New("private")
