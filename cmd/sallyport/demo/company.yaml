@@ -18,7 +18,7 @@ spec:
 ---
 apiVersion: sallyport/v1
 kind: Policy
-metadata: {name: reports}
+metadata: {name: reporting}
 spec:
   allow: [{agents: [ReportBot], tools: [accounting/query_ledger, "notes/*"]}]
 ---
