@@ -110,7 +110,7 @@ func TestRevocationEndsACallBeforeItsFirstResponseByte(t *testing.T) {
 			}})
 		}()
 		resp, body := f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "Bearer "+token))
-		assertResponse(t, resp, body, http.StatusOK, 1001, "revoked; the call may have run")
+		assertResponse(t, resp, body, http.StatusOK, 1001, "revoked: ask an operator of this gateway for access; the call may have run")
 		select {
 		case <-gone:
 		case <-time.After(waitTimeout):

@@ -25,7 +25,7 @@ func TestNoPageShowsAServerAsWorkingUnderAFailedTest(t *testing.T) {
 		_ = json.NewDecoder(r.Body).Decode(&request)
 		writeJSON(w, http.StatusOK, fmt.Sprintf(`{"jsonrpc":"2.0","id":%s,%s}`, request.ID, reply.Load()))
 	})
-	shown := regexp.MustCompile(`(?:id="state" data-live>|>desk</a>\s*<td>)<span class="state \w+">(\w+)`)
+	shown := regexp.MustCompile(`(?:id="state" data-live>|>desk</a>.*\s*<td>)<span class="state \w+">(\w+)`)
 	assertState := func(want string) {
 		t.Helper()
 		for _, path := range []string{"", "upstreams", "upstreams/show?name=desk"} {
