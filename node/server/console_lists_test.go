@@ -135,7 +135,7 @@ func TestConsoleTablesSumUpCalls(t *testing.T) {
 	}
 	f.waitFor("four calls in the list", func() bool { return strings.Contains(o.open(o.base+"upstreams").text, `upstream=wiki">4<`) })
 	servers := o.open(o.base + "upstreams")
-	for _, shows := range []string{`#tools">1<`, "in the last hour", "env=prod"} {
+	for _, shows := range []string{`#tools">1<`, ">3 denied<", "in the last hour", "env=prod"} {
 		o.assertPage(servers, http.StatusOK, shows)
 	}
 	assertThat(t, "no digest among the labels", !strings.Contains(servers.text, "host-entry"), servers.text)

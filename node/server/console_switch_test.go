@@ -25,6 +25,7 @@ func TestConsoleTakesOneToolAway(t *testing.T) {
 	assertThat(t, "access until the preview is confirmed", mayCall())
 	o.assertPage(o.confirmAccess(preview), http.StatusOK, "Switched off: the tool t")
 	assertThat(t, "no access to a tool that is off", !mayCall())
+	o.assertPage(o.open(o.base+"upstreams"), http.StatusOK, ">1 off<")
 	for _, path := range []string{"tools", "try", "upstreams/show?name=wiki"} {
 		shown := o.open(o.base + path)
 		assertThat(t, "the mark, and no link to try the tool", strings.Contains(shown.text, ">off<") && !strings.Contains(shown.text, try), path)

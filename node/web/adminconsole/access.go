@@ -22,7 +22,7 @@ func addAccess(q *request, d data, query client.AccessQuery) {
 
 func matrixPage(q *request) error {
 	q.r.Form.Set("period", cmp.Or(q.Value("period"), "30d"))
-	query := url.Values{}
+	query := url.Values{"columns": {"7"}} // as many as fit a window of 1,280 pixels
 	for _, name := range []string{"of", "search", "upstream", "period", "after", "afterUpstream"} {
 		if value := q.Value(name); value != "" {
 			query.Set(name, value)

@@ -2,10 +2,12 @@ package adminconsole
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // chart is a bar chart. Its coordinates are percentages, so that the bars stretch with the page and the text does not.
@@ -58,6 +60,21 @@ func latency(d manifest.Duration) string {
 		return fmt.Sprintf("%.3g\u00a0s", time.Duration(d).Round(100*time.Millisecond).Seconds())
 	}
 	return millis(d) + "\u00a0ms"
+}
+
+// SinceFirstCall drops the intervals before the first call, so that the charts of a new cluster are not nearly empty. It drops them in
+// pairs, because the label in the middle of the axis names the start of an interval.
+func (v usageView) SinceFirstCall() usageView {
+	const fewestBars = 4
+	if len(v.Missing) > 0 { // the missing calls may be earlier
+		return v
+	}
+	first := slices.IndexFunc(v.Series, func(f wire.UsageFigures) bool { return f != wire.UsageFigures{} })
+	dropped := max(0, min(first, len(v.Series)-fewestBars))
+	dropped -= dropped % 2
+	v.Series = v.Series[dropped:]
+	v.Since = v.Since.Add(time.Duration(dropped) * time.Duration(v.Step))
+	return v
 }
 
 // Chart returns the chart of a figure: calls, denied, failed or latency.

@@ -148,11 +148,7 @@ func listResources[D any, P headed[D]](q *request, k manifest.Kind, path string)
 			}
 			return 0
 		})
-		last := slices.IndexFunc(l.Items, func(d *D) bool { return P(d).Head().Metadata.Name == q.Value("after") })
-		l.Items = l.Items[last+1:]
-		if len(l.Items) > pageSize {
-			l.Items, l.Next = l.Items[:pageSize], P(l.Items[pageSize-1]).Head().Metadata.Name
-		}
+		l.Items, l.Next = pageAfter(l.Items, q.Value("after"), func(d *D) string { return P(d).Head().Metadata.Name })
 	}
 	query := url.Values{}
 	for _, name := range []string{"search", "team", "labels", "sort", "after"} {
@@ -162,6 +158,16 @@ func listResources[D any, P headed[D]](q *request, k manifest.Kind, path string)
 	}
 	q.Here = strings.TrimSuffix(link(path)+"?"+query.Encode(), "?")
 	return l, nil
+}
+
+// pageAfter returns the page that follows the item with the name after. If there are more items, next is the name of the page's last one.
+func pageAfter[T any](items []T, after string, nameOf func(T) string) (page []T, next string) {
+	last := slices.IndexFunc(items, func(item T) bool { return nameOf(item) == after })
+	page = items[last+1:]
+	if len(page) <= pageSize {
+		return page, ""
+	}
+	return page[:pageSize], nameOf(page[pageSize-1])
 }
 
 func compareEmptyLast(x, y string) int {

@@ -25,9 +25,9 @@ func (r repeat) OtherCallers() int { return len(r.callers) - 1 }
 
 // repeatList holds the most frequent repeats in a search of the audit log.
 type repeatList struct {
-	Rows    []*repeat
-	Omitted int
-	Missing map[string]string
+	Rows        []*repeat
+	HasMoreRows bool
+	Missing     map[string]string
 	// IsPartial is set if the search did not return every record, so that the counts may be too low.
 	IsPartial bool
 }
@@ -57,6 +57,6 @@ func groupRepeats(found wire.AuditList, limit int) repeatList {
 	slices.SortStableFunc(rows, func(a, b *repeat) int { return cmp.Compare(b.Count, a.Count) })
 	shown := min(len(rows), limit)
 	return repeatList{
-		Rows: rows[:shown], Omitted: len(rows) - shown, Missing: found.Missing, IsPartial: found.Older != "" || len(found.Missing) > 0,
+		Rows: rows[:shown], HasMoreRows: len(rows) > shown, Missing: found.Missing, IsPartial: found.Older != "" || len(found.Missing) > 0,
 	}
 }

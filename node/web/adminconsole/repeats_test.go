@@ -24,8 +24,8 @@ func TestRepeatedDenialsShareARow(t *testing.T) {
 		got = append(got, fmt.Sprintf("%d %s, %s+%d, %s", r.Count, r.Latest.Item, r.Latest.User, r.OtherCallers(), r.Latest.Reason))
 	}
 	want := []string{"42 delete, bob+1, second", "1 merge, ann+0, fourth"}
-	if !slices.Equal(got, want) || list.Omitted != 1 || !list.IsPartial {
-		t.Errorf("got %q with %d omitted (partial: %t), want %q with 1 omitted, and partial", got, list.Omitted, list.IsPartial, want)
+	if !slices.Equal(got, want) || !list.HasMoreRows || !list.IsPartial {
+		t.Errorf("got %q (more rows: %t, partial: %t), want %q with more rows, and partial", got, list.HasMoreRows, list.IsPartial, want)
 	}
 }
 

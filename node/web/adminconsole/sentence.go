@@ -150,6 +150,25 @@ func (d *directory) group(id string) phrase {
 	return groupPhrase(id, d.groups[id])
 }
 
+// Memberships names each of a user's groups once. The API lists a SCIM group under both its display name and its external id.
+func (d *directory) Memberships(of *wire.UserGroups) (groups []word) {
+	if of.Source == wire.GroupsFromSCIM {
+		d.loadGroups()
+	}
+	for _, id := range of.Names {
+		name := withoutProvider(id)
+		if g := d.groups[id]; g != nil {
+			if id != g.ID && slices.Contains(of.Names, g.ID) {
+				continue
+			}
+			name = cmp.Or(g.Name, name)
+		}
+		groups = append(groups, word{Text: name, IsName: true, ID: id, Link: link("groups/show", "id", id)})
+	}
+	slices.SortStableFunc(groups, func(a, b word) int { return cmp.Compare(a.Text, b.Text) })
+	return groups
+}
+
 func groupPhrase(id string, g *wire.Group) phrase {
 	if g == nil {
 		return named(id)

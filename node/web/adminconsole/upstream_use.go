@@ -48,7 +48,7 @@ func (u recentUse) LastUse(upstream string, added time.Time) string {
 }
 
 // toolCount counts the tools that an upstream has listed.
-type toolCount struct{ All, Changed int }
+type toolCount struct{ All, Changed, Off int }
 
 // CountTools counts the known tools of an upstream.
 func (q *request) CountTools(upstream string) (toolCount, error) {
@@ -57,6 +57,9 @@ func (q *request) CountTools(upstream string) (toolCount, error) {
 	for _, t := range tools.Items {
 		if !t.Approved {
 			count.Changed++
+		}
+		if t.Off {
+			count.Off++
 		}
 	}
 	return count, err

@@ -168,21 +168,6 @@ func describeUnknownNames(problems []string) string {
 	return "Check the filter: " + strings.Join(problems, ", and ") + "."
 }
 
-func unusedPage(q *request) error {
-	query, err := q.usageQuery("30d")
-	if err != nil {
-		return err
-	}
-	query.Unused = true
-	query.Limit = manyUsageRows
-	u, err := q.api.Usage(q.ctx, query)
-	if err != nil {
-		q.report(err)
-	}
-	q.reportUnknownNames(u.UnknownNames)
-	return q.render("unused", "Unused servers and tools", data{"Usage": usageView{Usage: u, Query: query}})
-}
-
 func usagePage(q *request) error {
 	query, err := q.usageQuery("24h")
 	if err != nil {

@@ -36,3 +36,19 @@ func TestUsagePageLinksToAuditRecordsForGroupMembersButNotForTheGroup(t *testing
 		t.Errorf("a member's calls lead to %q, want their records", got)
 	}
 }
+
+func TestOverviewChartsBeginAtTheFirstCall(t *testing.T) {
+	for minute, want := range map[int]string{0: "09:00", 30: "09:30", 31: "09:30", 59: "09:56"} {
+		v := usageView{Usage: wire.Usage{
+			Since: time.Date(2026, 12, 1, 9, 0, 0, 0, time.UTC), Step: manifest.Duration(time.Minute), Series: make([]wire.UsageFigures, 60),
+		}}
+		v.Series[minute].Calls = 1
+		c := v.SinceFirstCall().Chart("calls")
+		if got := c.Times[0].Label; got != want {
+			t.Errorf("with a call in minute %d, the chart begins at %s, want %s", minute, got, want)
+		}
+		if got, want := c.Bars[len(c.Bars)-60+minute].Title, v.Chart("calls").Bars[minute].Title; got != want {
+			t.Errorf("the bar of minute %d says %q, want %q", minute, got, want)
+		}
+	}
+}
