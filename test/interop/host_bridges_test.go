@@ -42,9 +42,7 @@ func followBridgeGuide(t *testing.T, g guide, example, server, key string) (*nod
 	file := writeTemp(t, "host.yaml", fmt.Sprintf(bridgeHost, address, n.url, n.CAFile())+g.blocks(t, "yaml", example, server)[0])
 	// The host gets the real home directory, because it needs the registry setting in ~/.npmrc to install the package.
 	host := startHost(t, n, file, "HOME="+os.Getenv("HOME"), "STATE_DIRECTORY="+state)
-	if _, err := host.AwaitLine(host.printed, "the server is installed"); err != nil {
-		t.Fatal(err)
-	}
+	awaitInstallation(t, host)
 	t.Cleanup(func() {
 		if strings.Contains(host.printed.String(), bridgedKey) {
 			t.Error("the host has logged the key")
@@ -62,6 +60,18 @@ func followBridgeGuide(t *testing.T, g guide, example, server, key string) (*nod
 	}
 	t.Logf("the commands printed:\n%s", printed)
 	return n, string(printed)
+}
+
+// awaitInstallation waits several times, because npm can take longer than testnode.Patience on a busy machine.
+func awaitInstallation(t *testing.T, host *process) {
+	t.Helper()
+	var err error
+	for range 3 {
+		if _, err = host.AwaitLine(host.printed, "the server is installed"); err == nil {
+			return
+		}
+	}
+	t.Fatal(err)
 }
 
 func assertNoFileContains(t *testing.T, dir, secret string) {
