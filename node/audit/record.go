@@ -67,13 +67,13 @@ type Record struct {
 
 	// Agent is the calling agent.
 	Agent string `json:"agent,omitempty"`
-	// User is the user for whom the agent acts, or whom a change concerns, or else who made it.
+	// User is the user for whom the agent acts. For a change, it is the affected user, if any, or else the author.
 	User string `json:"user,omitempty"`
 	// Act are the agents in a chain of delegation, starting with the caller (RFC 8693 section 4.1).
 	Act []string `json:"act,omitempty"`
 	// Token is the id of the gateway or admin token.
 	Token string `json:"token,omitempty"`
-	// Address is the client's address. For a forwarded request it is what the other node reported, which only the audit log relies on.
+	// Address is the client's address. If another node forwarded the request, that node reported the address.
 	Address string `json:"address,omitempty"`
 	// Upstream is the upstream that was addressed.
 	Upstream string `json:"upstream,omitempty"`
@@ -84,7 +84,7 @@ type Record struct {
 	// Era is the client's protocol generation: "modern" for MCP 2026-07-28, or "legacy" for earlier revisions.
 	Era string `json:"era,omitempty"`
 
-	// Decision is allowed, denied, or asked if the call needs approval.
+	// Decision is `allowed`, `denied` or `asked` (the call needs approval).
 	Decision string `json:"decision,omitempty"`
 	// Reason is the reason for a denial or a change.
 	Reason string `json:"reason,omitempty"`
@@ -101,9 +101,9 @@ type Record struct {
 	Generation uint64 `json:"generation,omitempty"`
 	// ArgumentsSHA256 is the digest of the arguments as sent, if there were any.
 	ArgumentsSHA256 Digest `json:"argumentsSHA256,omitzero"`
-	// StalenessMillis is how far at most the node's copy of the state was behind the leader's when the call was forwarded.
+	// StalenessMillis is an upper bound on the node's lag behind the leader when the call was forwarded.
 	StalenessMillis int64 `json:"stalenessMillis,omitempty"`
-	// Stale is true if the call was served under an `onStale` allowance, while the node was cut off from the leader.
+	// Stale is true if `onStale` let the node serve the call while cut off from the leader.
 	Stale bool `json:"stale,omitempty"`
 
 	// Checks are the decisions of external checks: about the arguments in a use record, and about the result in an outcome record.
@@ -117,7 +117,7 @@ type Record struct {
 	Code string `json:"code,omitempty"`
 	// Error is the error message.
 	Error string `json:"error,omitempty"`
-	// Refusal is a masked and redacted excerpt of the answer with which an upstream or a token endpoint refused. Teams do not see it.
+	// Refusal is a masked and redacted excerpt of a server's or token endpoint's refusal. Teams do not see it.
 	Refusal string `json:"refusal,omitempty"`
 	// Micros is the call's duration in microseconds.
 	Micros int64 `json:"micros,omitempty"`
@@ -147,13 +147,13 @@ type Record struct {
 	// Result is the result or JSON-RPC error as the caller got it. It is recorded only with an upstream's `record`.
 	Result json.RawMessage `json:"result,omitempty"`
 
-	// UserName is the user's present name. A search adds it: it is not in the log's files or exports.
+	// UserName is the user's current name. It appears only in search results, not in log files or exports.
 	UserName string `json:"userName,omitempty"`
-	// Caller names the user and the app or agent of a call in words. A search adds it, like UserName.
+	// Caller is a readable label for the calling user and app or agent. It appears only in search results.
 	Caller string `json:"caller,omitempty"`
-	// GatewayMicros is the part of Micros before the call was sent. A search for slow calls, for an id or with merge adds it.
+	// GatewayMicros is the part of `micros` before the call was forwarded. Only searches by duration, by id or with `merge` return it.
 	GatewayMicros int64 `json:"gatewayMicros,omitempty"`
-	// ServerMicros is the rest of Micros: the server's time, with the audit write, the checks of the result and its delivery.
+	// ServerMicros is the rest of `micros`: the server's time, plus writing the audit record and checking and delivering the result.
 	ServerMicros int64 `json:"serverMicros,omitempty"`
 
 	// Chain is the hash of this record and its predecessor. It is set on writing and is always the last field.

@@ -30,8 +30,8 @@ func (a *ACME) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&a.Directory, "acme-directory", a.Directory, "ACME directory URL, the same on all nodes (default: Let's Encrypt)")
 	flags.Lookup("acme-directory").DefValue = "" // hide the default in the help text, because the URL is too wide
 	flags.StringVar(&a.CACert, "acme-ca-cert", a.CACert, "PEM file with the roots to trust for --acme-directory (default: the system's)")
-	flags.StringVar(&a.EABKeyID, "acme-eab-key-id", a.EABKeyID, "key id of an external account binding")
-	flags.StringVar(&a.EABKeyFile, "acme-eab-key-file", a.EABKeyFile, "file with the HMAC key of that binding, in base64url")
+	flags.StringVar(&a.EABKeyID, "acme-eab-key-id", a.EABKeyID, "key id for ACME external account binding")
+	flags.StringVar(&a.EABKeyFile, "acme-eab-key-file", a.EABKeyFile, "file with the HMAC key for --acme-eab-key-id, in base64url")
 	flags.StringVar(
 		&a.HTTPListen, "acme-http-listen", a.HTTPListen, "address for HTTP-01 challenges, such as :80 (default: TLS-ALPN-01 on --listen)",
 	)

@@ -199,16 +199,19 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	to.StringVar(&s.file, fileFlag, "", "YAML file with any of these settings, named as the flags")
 	flags, d := s.flags, &s.node
 	flags.StringVar(&d.ID, "id", d.ID, "id of this node, never reused (default: generated)")
-	flags.StringVar(&d.Name, "name", d.Name, "prefix of the generated id; a node that joins replaces the dead member of that name")
+	flags.StringVar(&d.Name, "name", d.Name, "prefix of the generated node id; a joining node replaces a dead member with the same name")
 	flags.StringVar(&d.Join, "join", d.Join, "comma-separated HOST[:PORT] or SRV names at which to find the cluster at every start")
 	flags.StringVar(&d.JoinTokenFile, "join-token-file", d.JoinTokenFile, "file with the join token, read until the node is a member")
 	flags.StringVar(
-		&d.Kubernetes, "kubernetes", d.Kubernetes, "let pods of the service accounts `NAME`-voter and NAME-edge join by their tokens",
+		&d.Kubernetes, "kubernetes", d.Kubernetes,
+		"let pods of the service accounts `NAME`-voter and NAME-edge join with their Kubernetes tokens",
 	)
 	flags.StringVar(&d.KubernetesDir, "kubernetes-dir", d.KubernetesDir, "projected volume with token, ca.crt, namespace and join-token")
-	flags.IntVar(&d.PodVoters, "pod-voters", d.PodVoters, "number of voters up to which pods may join, unless Cluster.spec.podVoters is set")
-	flags.StringVar(&d.PodSharedName, "pod-shared-name", d.PodSharedName, "`HOST` of publicURL or of other nodes that edge pods may advertise")
-	flags.StringVar(&d.MetricsListen, "metrics-listen", d.MetricsListen, "address for metrics and health without profiles, not authenticated")
+	flags.IntVar(&d.PodVoters, "pod-voters", d.PodVoters,
+		"let pods join as voters until the cluster has this many; Cluster.spec.podVoters overrides it")
+	flags.StringVar(&d.PodSharedName, "pod-shared-name", d.PodSharedName,
+		"let edge pods advertise `HOST` even though publicURL or another node uses that name")
+	flags.StringVar(&d.MetricsListen, "metrics-listen", d.MetricsListen, "unauthenticated address for metrics and health checks only")
 	flags.StringVar(&d.TLSNames, "tls-names", d.TLSNames, "additional host names for a voter's certificate, comma-separated")
 	timetext.DurationFlag(flags, &d.RemoveDeadEdge, "remove-dead-edge", d.RemoveDeadEdge,
 		"remove an edge that is unreachable for this long (default: never)")
@@ -223,20 +226,20 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	flags.StringVar(
 		&d.GossipAdvertise, "gossip-advertise", d.GossipAdvertise, "host:port at which other nodes reach --gossip-listen (default: detected)",
 	)
-	flags.StringVar(&d.OpsListen, "ops-listen", d.OpsListen, "address for metrics and profiles, not authenticated; empty: none")
+	flags.StringVar(&d.OpsListen, "ops-listen", d.OpsListen, "unauthenticated address for metrics and Go profiling; empty disables it")
 	flags.StringVar(&d.AdminListen, "admin-listen", d.AdminListen, "separate address for the admin API (default: on --listen)")
 	flags.StringVar(
 		&d.Advertise, "advertise", d.Advertise,
 		"URL by which clients reach this node (default: derived from --listen, or the machine's host name)",
 	)
 	flags.StringVar(&d.Console, "console", d.Console, "web console at /console/, beside the admin API: on, read-only or off")
-	flags.StringVar(&d.Region, "region", d.Region, "region of this node; a member keeps the one it joined with")
+	flags.StringVar(&d.Region, "region", d.Region, "region of this node; cannot change after joining")
 	flags.StringVar(&d.TLSCert, "tls-cert", d.TLSCert, "PEM file with the certificate chain (default: signed by the cluster's CA)")
 	flags.StringVar(&d.TLSKey, "tls-key", d.TLSKey, "PEM file with the private key of --tls-cert")
 	d.ACME.addFlags(flags)
 	flags.StringVar(&d.Key, "key", d.Key, "key-encryption key: a file, or the URL of a KMS key that wraps it (default: DATA_DIR/node.key)")
 	flags.BoolVar(&d.Bootstrap, "bootstrap", d.Bootstrap,
-		"create a cluster in an empty data directory; with --join, only if listed first and no other node has one")
+		"create a cluster in an empty data directory; with --join, only if this node is listed first and finds no cluster")
 	flags.Func("log-level", "minimum log `level`: debug, info, warn or error (default: info; in a terminal, warn)", func(text string) error {
 		d.HasLogLevel = true
 		return d.LogLevel.UnmarshalText([]byte(text))
@@ -270,7 +273,7 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	timetext.DurationFlag(flags, &d.IdleTimeout, "idle-timeout", d.IdleTimeout,
 		"close a client's connection after this long without a request; must exceed a load balancer's keep-alive timeout")
 	flags.StringVar(&d.Compression, "compression", d.Compression,
-		"compress large results for clients that are distant (10 ms or more), always (for a node behind a proxy) or off")
+		"when to compress large results: distant (for clients 10 ms or more away), always (use behind a proxy) or off")
 	flags.Var(&d.MemoryBudget, "memory-budget",
 		"memory for all MCP calls together, such as 512MiB (default: a quarter of the memory limit, or 256MiB without one)")
 	flags.StringVar(&d.AltSvc, "alt-svc", d.AltSvc, "advertise HTTP/3 to TCP clients, at the port of --advertise: on or off")
@@ -282,14 +285,14 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	)
 	timetext.DurationFlag(
 		flags, &d.ReplaceDeadVoter, "replace-dead-voter", d.ReplaceDeadVoter,
-		"take the vote from a voter that is unreachable for this long (default: never)",
+		"demote a voter that is unreachable for this long (default: never)",
 	)
 	timetext.DurationFlag(
 		flags, &d.ShutdownDelay, "shutdown-delay", d.ShutdownDelay,
 		"after SIGTERM, keep serving for this long while /readyz fails, so that load balancers notice (default: none)",
 	)
 	flags.StringVar(&d.CompatibleWith, "compatible-with", d.CompatibleWith,
-		"keep the cluster's data readable by the previous release, so that an upgrade can be taken back; `VERSION` is "+PreviousRelease)
+		"keep the cluster's data readable by the previous release, so that an upgrade can be rolled back; `VERSION` is "+PreviousRelease)
 	to.AddFlagSet(flags)
 	return s
 }

@@ -81,7 +81,7 @@ func (a *app) accessGive() *cobra.Command {
 		Long: `Give access to all tools, prompts and resources of a server, or to some of its tools. A * in a tool matches anything.
 The command shows who can use what afterwards, and at a terminal it asks before it changes anything.
 
-The access gets a policy of its own. Giving the same access again replaces its end date and domain, and keeps its approval.`,
+The access gets a policy of its own. Giving the same access again replaces its end date and domain, and keeps any approval requirement.`,
 		Args: args(1, -1, "a server, or some of its tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		for _, name := range []string{"until", "approver-group", "hosted-domain"} {
@@ -113,7 +113,7 @@ The access gets a policy of its own. Giving the same access again replaces its e
 	c.Flags().BoolVar(&g.ReadOnly, "read-only", false, "give only the tools that the server now marks read-only, and no prompts or resources")
 	c.Flags().Var(onceValue{&g.ApproverGroup}, "approver-group", "make each tool call wait until a member of this group approves it")
 	c.Flags().StringVar(&g.HostedDomain, "hosted-domain", "", "with --everyone-at at Google: your Workspace domain")
-	c.Flags().BoolVar(&g.LiftException, "lift-exception", false, "only undo the exception for exactly this, and add no permit")
+	c.Flags().BoolVar(&g.LiftException, "lift-exception", false, "only remove the matching deny rule; add no allow rule")
 	return c
 }
 
@@ -124,8 +124,8 @@ func (a *app) accessRemove() *cobra.Command {
 		Use:   "remove UPSTREAM[/TOOL]",
 		Short: "Remove access to a server or a tool from a group, a person, an agent or everyone",
 		Long: `Remove the caller from the rules that name it. A person or an agent who would keep the access through a group, a role or
-a wider rule gets an exception, so that nobody else loses anything. So does a group, a role or everyone at a provider, for a
-tool that they have through a wider rule. The command names the access that remains, and at a terminal it asks before it changes anything.`,
+a wider rule gets an exception (a deny rule), so that nobody else loses anything. Removing one tool from the wider access of a group, role
+or provider also adds an exception. The command names the access that remains, and at a terminal it asks before it changes anything.`,
 		Args: args(1, 1, "a server or a tool"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		upstream, tool, err := splitTarget(targets[0])
@@ -139,7 +139,7 @@ tool that they have through a wider rule. The command names the access that rema
 	})
 	f.add(c, ", or take a tool from all people and agents with `sallyport tool off`")
 	c.Flags().BoolVar(&allowUnknown, "allow-unknown", false, "add the exception even if the caller or the tool is not known yet")
-	c.Flags().BoolVar(&exception, "exception", false, "edit no permit, and only add an exception, which a pipeline does not undo")
+	c.Flags().BoolVar(&exception, "exception", false, "add a deny rule instead of editing allow rules, which a pipeline would restore")
 	return c
 }
 

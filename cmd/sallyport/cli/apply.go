@@ -34,12 +34,13 @@ An edit or prune that invalidates users' accounts leaves them recoverable for 7 
 
 Each document replaces its whole resource. To change single fields, use "sallyport set".
 
-Edits by hand, in the console or by commands, are reported when they are overwritten. For policies, redactions and
-checks, --strict then fails. --prune spares restrictions written by hand, and agents with people's own tokens.
+The command warns when it overwrites edits made in the console or by other commands. For policies, redactions and
+checks, --strict then fails. --prune does not delete restrictions that were added in those ways, or agents for which people have created
+their own tokens.
 
-At a terminal, the command asks before it costs secrets, tokens, accounts or anything else, before a document removes
-settings by omitting them, and before an untested or failing secret replaces one, unless the variable CI is set. Once a
-Team exists, a prune that destroys anything needs --yes wherever it cannot ask. A team's token implies --team.
+At a terminal, the command asks before any loss, such as of secrets, tokens or accounts, before a document removes
+settings by omitting them, and before an untested or failing secret replaces a stored one. It never asks if the variable CI is set. Once a
+Team exists, a prune that destroys anything needs confirmation or --yes. A team's token implies --team.
 
 One command takes up to 100,000 documents and 32 MiB. -R leaves out directories whose names begin with a dot. --prune is
 refused if a subdirectory has documents that were not read.`,
@@ -73,8 +74,8 @@ refused if a subdirectory has documents that were not read.`,
 }
 
 func pruneFlags(c *cobra.Command, change *client.Change, does string) {
-	c.Flags().BoolVar(&change.Prune, "prune", false, does+" resources of the kinds in the files that the files do not name")
-	c.Flags().StringVar(&change.Team, "team", "", "accept only this team's resources, and prune its names in all kinds")
+	c.Flags().BoolVar(&change.Prune, "prune", false, does+" resources missing from the files, but only of kinds that the files contain")
+	c.Flags().StringVar(&change.Team, "team", "", "accept only this team's resources, and let --prune cover all of them, whatever their kind")
 }
 
 func messageFlag(c *cobra.Command, message *string) {

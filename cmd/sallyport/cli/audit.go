@@ -40,7 +40,7 @@ func auditFlags(c *cobra.Command, q *client.AuditQuery) {
 	choiceFlag(c, &q.Decision, "decision", "only records with this decision", "allowed", "denied", "asked")
 	c.Flags().StringVar(&q.ID, "id", "", "only the records of this request or change, with any recorded content")
 	c.Flags().StringVar(&q.Approval, "approval", "", "only the records of this approval: the request, the decisions and the call")
-	choiceFlag(c, &q.Only, "only", "only what usage totals count as calls or failures, or all activity without protocol traffic",
+	choiceFlag(c, &q.Only, "only", "only records in this category (activity omits protocol traffic, such as pings)",
 		"calls", "failures", "activity")
 }
 
@@ -69,11 +69,11 @@ func (a *app) auditSearch() *cobra.Command {
 		Short: "Find audit records",
 		Long: `Find audit records on all nodes.
 
-A date means the start of that day. A token's name resolves until a day after the token expires. A node that does not
+A date means the start of that day. You can search by a token's name until a day after the token expires. A node that does not
 answer is named on stderr, and delays the search by about 2 seconds. Damaged files are skipped and named too, and the
 exit status is then 1.
 
--o csv writes a spreadsheet of all matching records, or of --limit, with one row for a call and its outcome. If a node's
+-o csv writes a spreadsheet of all matching records, up to any --limit, with one row for a call and its outcome. If a node's
 records are missing or a name is unknown, stderr says so, and the exit status is 1.
 
 --slower-than shows how long each call took: in the GATEWAY before it was sent, and then at the SERVER, which includes
@@ -123,7 +123,7 @@ checking and delivering the result. A wait for approval is not counted.`,
 	)
 	timetext.TimeFlag(c.Flags(), &q.Until, "until", "only records until this time, in the same formats as --since")
 	timetext.DurationFlag(c.Flags(), &q.SlowerThan, "slower-than", 0, "only calls that took longer than this, such as 2s")
-	c.Flags().StringVar(&q.Before, "before", "", "continue a search at the position that it printed")
+	c.Flags().StringVar(&q.Before, "before", "", "continue from the position that an earlier search printed")
 	c.Flags().IntVar(&q.Limit, "limit", 100, "maximum number of records; the newest are shown")
 	c.PreRunE = func(*cobra.Command, []string) (err error) {
 		q.Token, err = tokenReference(q.Token)
@@ -158,12 +158,12 @@ func (a *app) auditVerify() *cobra.Command {
 		Short: "Verify that a node's audit log has not been altered",
 		Long: `Verify the directory "audit" of a node's data directory, or a copy of it. This finds records that were changed,
 removed, inserted or moved, up to the last hash that the node reported to the cluster. Run it against another node, so
-that the audited node need not be trusted. Every break is listed. So is every unclean stop, which is no failure.
+that the audited node need not be trusted. Every break in the hash chain is listed. Crashes are listed too, but do not fail verification.
 
-A copy lacks later records. While a node is recording, verify the directory itself.
+A copy lacks the records written after it was made. While a node is recording, verify the directory itself.
 
-The cluster keeps the last hash of each hour for a week, and of each day (UTC) after that. --retention is compared with
-those, so a node can delete up to a day more than it claims without being noticed.`,
+The cluster keeps the last hash of each hour for a week, and of each day (UTC) after that. --retention relies on these hashes, so it can
+miss records that were deleted up to a day early.`,
 		Args: args(1, 1, "a directory with audit segments"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, given []string) error {
 		heads, err := node.AuditHeads(ctx)
@@ -183,8 +183,8 @@ those, so a node can delete up to a day more than it claims without being notice
 		}
 		return errors.Join(failed, a.print(c, found, func(t *table) { verifiedRows(t, found) }))
 	})
-	c.Flags().StringVar(&formerCluster, "former-cluster", "", "the id of the lost cluster that the log is from, after its backup was restored")
-	timetext.DurationFlag(c.Flags(), &retention, "retention", 0, "fail if the node has deleted younger records than this (default: 24h)")
+	c.Flags().StringVar(&formerCluster, "former-cluster", "", "after a restore into a new cluster: id of the cluster that wrote the log")
+	timetext.DurationFlag(c.Flags(), &retention, "retention", 0, "fail if the node has deleted records younger than this (default: 24h)")
 	return c
 }
 

@@ -32,7 +32,7 @@ The command shows what the restore invalidates and asks for confirmation. Withou
 preview unless you pass --yes.
 
 All gateway tokens and the archive's admin tokens become invalid, as they should after a break-in. To undo a mistake,
-pass --keep-tokens. In the cluster that made the backup, it also keeps the tokens issued to the archive's agents since.
+pass --keep-tokens. In the cluster that made the backup, that flag also keeps newer tokens of the archive's agents.
 
 --key is the key-encryption key of one of the archive's voters. It is required unless the archive is from this
 cluster and the keys have not been rotated since. The key does not leave this machine.`,

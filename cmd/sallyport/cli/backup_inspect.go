@@ -33,7 +33,7 @@ func (f *archive) flags(c *cobra.Command) {
 	c.Flags().StringVar(&f.identity, "age-identity", "", "file with the age identity that decrypts the archive")
 	c.Flags().StringVar(&f.key, "key", "", "key-encryption key of one of the archive's voters: a file or a KMS URL, as for node start")
 	c.Flags().StringVar(&f.keyFrom, "key-from", "",
-		"take the wrapped key from this later archive of the same cluster, if FILE predates keys rewrap")
+		"if FILE was saved before keys rewrap ran: a later archive of the same cluster, from which to read the wrapped key")
 }
 
 // open returns a function that opens the archive, and the key-encryption key if --key is set.

@@ -32,7 +32,7 @@ func (a *app) bench() *cobra.Command {
 		Short: "Load-test the gateway by calling one tool many times",
 		Long: `Call one tool many times, and report the rate, the latency, the gateway's share of it, and failures by cause.
 The tool really runs each time, and every call is audited and counts against limits. The token and the arguments are
-those of "call". UPSTREAM/TOOL is called at /mcp/UPSTREAM, and a name that "tools" prints at /mcp.
+those of "call". UPSTREAM/TOOL is called at /mcp/UPSTREAM. A name printed by "tools" is called at /mcp.
 
 With --rate, latency counts from when a call was due, so it includes the backlog after a stall.
 Ctrl-C stops the load and prints the report. The exit status is 0 only if all calls were sent and succeeded.`,
@@ -62,13 +62,13 @@ Ctrl-C stops the load and prints the report. The exit status is 0 only if all ca
 	}
 	found.flags(c)
 	c.Flags().StringVar(&whole, "arg-json", "", "all arguments as one JSON object, - for stdin")
-	c.Flags().DurationVarP(&f.plan.Length, "duration", "d", 10*time.Second, "how long to start calls")
+	c.Flags().DurationVarP(&f.plan.Length, "duration", "d", 10*time.Second, "how long to keep sending calls")
 	c.Flags().Int64VarP(&f.plan.Total, "calls", "n", 0, "stop after this many calls, instead of after the default duration")
 	c.Flags().Float64Var(&f.plan.Rate, "rate", 0, "calls to start per second (default: a new one whenever one ends)")
-	c.Flags().IntVarP(&f.plan.Workers, "concurrency", "c", 0, "most calls at once (default: 10, or more to suit --rate and --clients)")
+	c.Flags().IntVarP(&f.plan.Workers, "concurrency", "c", 0, "maximum concurrent calls (default: 10, or more to suit --rate and --clients)")
 	c.Flags().IntVar(&f.plan.Connections, "clients", 0, "clients that share the calls, with separate connections (default: up to 10)")
 	c.Flags().DurationVar(&f.plan.Timeout, "timeout", 30*time.Second, "how long a call may go unanswered before it counts as failed")
-	choiceFlag(c, &f.era, "era", "MCP of 2026, or of 2025 with a session for each client", "modern", "legacy")
+	choiceFlag(c, &f.era, "era", "MCP version (modern is 2026; legacy is 2025, with sessions)", "modern", "legacy")
 	choiceFlag(c, &f.protocol, "protocol", "HTTP version", load.Protocols()...)
 	return c
 }

@@ -31,17 +31,17 @@ enough, such as https://127.0.0.1:8443/mcp/accounting.
 
 It discovers the other nodes from records signed by the cluster's CA, and remembers them in the profile in case the URL
 is down at the next start. It uses the nearest healthy node, over HTTP/3, or HTTP/2 if UDP is blocked. If that node
-fails, another takes over the session within a second. Running tool calls wait for a node that is only silent: for 3
-seconds if the tool is marked readOnlyHint or idempotentHint, and otherwise for 15. Those tools and read-only requests
+fails, another takes over the session within a second. If a node stops responding, running tool calls wait for 3
+seconds if the tool is marked readOnlyHint or idempotentHint, and otherwise for 15. Calls to marked tools and read-only requests
 are then retried. Any other interrupted call returns an error, because it may have run.
 
 Without a token, you sign in with your browser if the gateway has an identity provider. The profile stores the sign-in.
 
 --save stores the CA and the token in the profile and exits, so that the client's configuration needs neither. Tokens
-are stored per URL and agent; --agent selects one. Without a token, --save signs you in. With --sign-in it
-does so even if a token is stored, and clients then use that token only with --agent.
+are stored per URL and agent; --agent selects one. Without a token, --save signs you in. Add --sign-in to sign in even if a token is
+stored. Clients then use the stored token only if they pass --agent.
 
-Over SSH, run --save, open its link on your own machine, and paste the address of the last page, which does not load.
+Over SSH, run --save, open its link on your own machine, and sign in. The last page will not load: paste its address into the terminal.
 The variable BROWSER names the program that opens links.
 
 --print prints the setup for an MCP client, or a starter program, and exits.`,

@@ -93,7 +93,7 @@ func (a *app) credentialRefresh() *cobra.Command {
 		Long: `Refresh a credential now and wait up to 30 seconds for the result.
 
 If a refresh is already running, the command waits for that one, so that no refresh token is sent twice.
-If refreshes are paused after an outage, this one is sent as a trial.`,
+If refreshes are paused after an outage, this refresh is still attempted.`,
 		Args: args(1, 1, credentialArg),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		answer, err := node.RefreshCredential(ctx, args[0])

@@ -19,9 +19,9 @@ func (a *app) credentialTryOnce() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "try-once",
 		Short: "After a restore or recovery, try each single-use refresh token once",
-		Long: `After the loss of nodes, the gateway sends no single-use refresh token that those nodes may have spent, and its user must
-reconnect. With this command, an owner has each such token tried once, when its access token expires. An account
-continues if its token was not spent.
+		Long: `After the loss of nodes, users must reconnect accounts whose single-use refresh tokens those nodes may have spent. With this
+command, an owner makes the gateway try each such token once, when its access token expires. An account stays connected if its token was
+not spent.
 
 The price: ` + trialPrice + `.
 

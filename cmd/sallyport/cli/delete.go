@@ -24,7 +24,7 @@ func (a *app) delete() *cobra.Command {
 		Use:   "delete KIND NAME | -f FILE|DIR",
 		Short: "Delete a resource or those in files, or erase a user",
 		Long: `Delete a resource, or those in files. Deleting an agent revokes its tokens. Deleting an identity provider ends its
-users' sessions. Deleting that or a server destroys users' accounts at once, also those that are still recoverable after
+users' sessions. Deleting a provider or a server destroys users' accounts at once, including those that are still recoverable after
 an edit or a prune. At a terminal, the command asks before that, unless the variable CI is set.
 
 "delete user USER" erases the name, email address, login and claims of a leaver, who stays suspended. It needs the

@@ -35,8 +35,8 @@ func (a *app) describe() *cobra.Command {
 "describe user" takes an id, email address or login, and begins with what may keep that user's tools from working. Their
 groups, their latest denials and failures and what they may use need the role auditor.
 
-"describe tool" takes UPSTREAM/TOOL, and shows its switch, definition, use and latest failures, and who may use it. Users and
-failures need the role auditor.
+"describe tool" takes UPSTREAM/TOOL, and shows whether the tool is on, its definition, usage and latest failures, and who may use it.
+Users and failures need the role auditor.
 
 "describe group" takes IDP#NAME or just the name, and shows the rules that name the group. Its members need the role auditor.`,
 		Args: shownArgs(2, 2, "a kind ("+strings.Join(kindNames(), ", ")+") and a name"),

@@ -48,7 +48,7 @@ The role viewer is enough, and secrets are not needed: a missing valueFrom sourc
 	pruneFlags(c, &change, "show as deleted")
 	keepAccountsFlag(c, &change.ChangeTerms)
 	c.Flags().BoolVar(&change.Strict, "strict", false, "fail if there is any warning")
-	exitCodeFlag(c, &exitCode, "something would change, or --prune spares something")
+	exitCodeFlag(c, &exitCode, "something would change, or --prune skips a protected resource")
 	return c
 }
 

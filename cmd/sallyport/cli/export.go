@@ -31,10 +31,10 @@ The column "access" is one of:
   allowed      the policies allow every call
   conditional  it depends on the call, as the column "conditions" says
   approval     each call waits for an approval
-  unverified   it needs groups that the person's next sign-in must confirm
+  unverified   the person must sign in again to confirm their groups
   unknown      the tools, or the facts about the person, are not known
 
-A row with a date under "from" holds only after another rule has ended. An agent that acts for a person needs the access of both.`,
+A row with a date under "from" applies from that date, when another rule expires. When an agent acts for a person, both need access.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) (err error) {
 		if a.format != "json" && a.format != "yaml" {

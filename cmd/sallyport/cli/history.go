@@ -70,7 +70,7 @@ and with --diff, show the diffs too. They never contain secrets.`,
 		return err
 	})
 	c.Flags().BoolVar(&withDiffs, "diff", false, "show the diff of each revision")
-	c.Flags().IntVar(&limit, "limit", 50, "most revisions to show, 0 for all")
+	c.Flags().IntVar(&limit, "limit", 50, "maximum revisions to show, 0 for all")
 	return c
 }
 
@@ -144,8 +144,8 @@ func (a *app) rollback() *cobra.Command {
 refused if any of them has changed since. It brings back the accounts that the revision left recoverable, but restores no
 secret and lifts no revocation.
 
-A resource whose secret was removed or sent elsewhere is left out: apply it with its secret. A revision above 16 MiB, or
-with a change above 512 KiB in one resource, has no diff and cannot be undone.
+The rollback skips a resource if the revision removed its secret or changed where the secret is sent. Apply that resource again, with its
+secret. A revision above 16 MiB, or with a change above 512 KiB in one resource, has no diff and cannot be undone.
 
 The command shows a preview that names what cannot come back, and asks for confirmation. Without a terminal it needs
 --yes.`,

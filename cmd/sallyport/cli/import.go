@@ -45,8 +45,8 @@ func (a *app) importCommand() *cobra.Command {
 		Use:   "import [FILE]",
 		Short: "Add the servers from an MCP client's configuration",
 		Long: `Create upstreams from the remote MCP servers in a client's configuration, with their credentials, and print the entry
-that replaces them. The file is not changed. Existing upstreams keep their credentials. An mcp-remote entry counts as
-the server behind it. A header is stored in clear only if neither its name nor its value could be a secret.
+that replaces them. The file is not changed. Existing upstreams keep their credentials. For an entry that runs mcp-remote, the remote
+server is imported. A header is stored in clear only if neither its name nor its value could be a secret.
 
 It reads the formats of Claude, VS Code, Visual Studio, Copilot, Cursor, Windsurf, Cline, Gemini CLI, Codex, Goose,
 Continue, Zed, opencode, LM Studio, Antigravity and others. Without FILE it reads the first configuration found, looking
@@ -57,9 +57,9 @@ entry then works unchanged.
 
 --host also imports the stdio servers, for "sallyport host" at that URL. Their commands go into the host's file and their
 secrets into the gateway. Servers that need the user's machine stay in the client, each with its reason. No program is
-started. A cluster without a publicURL gets the address that this command uses. Paths in an entry are granted to its
-server. Adding to an existing host's file removes its comments. An entry that differs from the host's server of the same
-name is refused until you rename it.`,
+started. A cluster without a publicURL gets the address that this command uses. Each server may access the paths in its entry. Adding to
+an existing host's file removes its comments. An entry that differs from the host's server of the same name is refused until you rename
+it.`,
 		Args: args(0, 1, "one configuration file"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if hosted.url == "local" {
@@ -134,7 +134,8 @@ name is refused until you rename it.`,
 	c.Flags().StringVar(&agent, "agent", "", "create this agent and let it use the imported servers")
 	c.Flags().StringVar(&hosted.url, "host", "", "also import stdio servers, for the host at this URL; local means "+localHostURL)
 	c.Flags().StringVar(&hosted.path, "host-file", "sallyport-host.yaml", "the host's file, which --host creates or adds to")
-	c.Flags().BoolVar(&hosted.isolation, "host-isolation", true, "turn on isolation in a new host's file; container engines need false")
+	c.Flags().BoolVar(&hosted.isolation, "host-isolation", true,
+		"turn on isolation in a new host's file; set to false for servers that run in containers")
 	return c
 }
 

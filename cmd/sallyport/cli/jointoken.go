@@ -60,10 +60,10 @@ func (a *app) nodeTokenCreate() *cobra.Command {
 	}
 	c.Flags().StringVar(&role, "role", "", "voter: takes part in elections and holds all keys; edge: serves its region and forwards writes")
 	timetext.DurationFlag(c.Flags(), &ttl, "ttl", 10*time.Minute, "lifetime: at most 24h, or 365d with --uses")
-	c.Flags().IntVar(&uses, "uses", 0, "number of edges that may use it (default: one node)")
+	c.Flags().IntVar(&uses, "uses", 0, "number of edges that may use the token (default: one node)")
 	c.Flags().StringVar(&file, "file", "", "write the token to this file, for --join-token-file, instead of printing it")
 	c.Flags().StringVar(&sharedName, "shared-name", "",
-		"`HOST` of publicURL or of other nodes that the edge may advertise; it gets a certificate for that name, and can pose as them")
+		"let the edge advertise `HOST` even though publicURL or another node uses that name; its certificate can then impersonate them")
 	c.Flags().StringArrayVar(&regions, "region", nil, "the node must be in this region; may be repeated (default: any)")
 	return c
 }

@@ -65,7 +65,7 @@ func (a *app) nodeList() *cobra.Command {
 		Long: `List the cluster's nodes and their health. The leader reports every node's lag, staleness and readiness. Other nodes
 report their own, and whether their peers seem alive. -o json shows why a node is not serving.
 
-The leader lists a voter without a vote as "joining" while it hears from it. Otherwise the state is "non-voter", as
+The leader lists a voter without a vote as "joining" while that voter responds. Otherwise the state is "non-voter", as
 for the lost voters after a recovery.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {

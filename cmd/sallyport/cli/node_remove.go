@@ -18,7 +18,7 @@ func (a *app) nodeLeave() *cobra.Command {
 		Long: `Make the addressed node leave its cluster permanently and stop. It transfers leadership, finishes running calls and is
 removed. Its id cannot be reused. To stop a node temporarily, stop its process instead.
 
-Clients' sessions continue. Wipe the node's disk afterwards, because it still holds their key: see "node remove".
+Clients' sessions continue. Wipe the node's disk afterwards, because it still holds the session key: see "node remove".
 
 --data-dir always addresses the node of that directory, even behind a load balancer.`,
 		Args: noArgs,
@@ -51,8 +51,8 @@ func (a *app) nodeRemove() *cobra.Command {
 rotated. Its id cannot be reused, but its machine can join again with a reusable join token or as a pod. The command
 names that token or pod.
 
-Clients' sessions continue, so wipe the node's disk. With its key, the disk opens captured cookies, and lets the holder
-of a valid token forge session ids, task ids and invitations.
+Clients' sessions continue, so wipe the node's disk. Anyone with the disk and its key can decrypt captured cookies and, given a valid
+token, forge session ids, task ids and invitations.
 
 --compromised ends all sessions, revokes the join token or bars the pod, and lists the credentials and tokens that the
 node could read. For a voter, it also withdraws the signing keys, which ends all access tokens and identity assertions.

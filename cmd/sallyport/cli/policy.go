@@ -39,8 +39,7 @@ func (a *app) policyCheck() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "check -f REQUEST | [--agent NAME] [--user USER] --tool UPSTREAM/TOOL [NAME=VALUE...]",
 		Short: "Show which policies decide a request, and why",
-		Long: `Show which policies decide a request, and why. The file holds one or more
-(with --- between them), in YAML or JSON:
+		Long: `Show which policies decide a request, and why. The file holds one or more requests (with --- between them), in YAML or JSON:
 
   agent: FinanceAgent      # with its own roles, or with roles: [...]
   user: corp#248289761001  # optional: the user for whom it acts;

@@ -50,7 +50,7 @@ its log then counts as committed. Writes that only the lost nodes had are lost. 
 return: there would be two clusters. Edges need no recovery, and continue by themselves.
 
 The command also names a log entry that stops the node because of a bug. If no voter gets past that entry,
---discard-from gives it up, together with all later entries.`,
+--discard-from discards it, together with all later entries.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			path := cmp.Or(dataDir, os.Getenv("SALLYPORT_DATA_DIR"))

@@ -22,11 +22,11 @@ func (a *app) revoke() *cobra.Command {
 all tokens, sessions and clients that act for them, and their connected accounts. A revocation cannot be undone, but you
 can issue a new token, and a user can sign in again.
 
-Name a user by id (IDP#SUB), email address or login. An id that matches nobody is revoked with a warning: that refuses
-the tokens which the identity provider has issued for it so far, but does not prevent a later sign-in.
+Name a user by id (IDP#SUB), email address or login. If the id matches no known user, the command warns and still revokes it. The gateway
+then refuses the tokens that the identity provider has issued for that id so far, but allows a later sign-in.
 
-Name a token by its id or its value. An editor's access or refresh token ends that editor's authorization. Revoking an
-admin token names the admin tokens that were issued with it, which stay valid unless you add --with-issued.
+Name a token by its id or its value. An editor's access or refresh token ends that editor's authorization. Revoking an admin token lists
+the admin tokens that it issued, which stay valid unless you add --with-issued.
 
 "revoke upstream" and "revoke everything" are for emergencies. They stop all calls to one or all servers until
 "sallyport admit".
@@ -54,7 +54,7 @@ func exactUserFlag(c *cobra.Command, exact *bool) {
 }
 
 func withIssuedFlag(c *cobra.Command, withIssued *bool) {
-	c.Flags().BoolVar(withIssued, "with-issued", false, "also revoke the admin tokens that derive from this admin token, except yours")
+	c.Flags().BoolVar(withIssued, "with-issued", false, "also revoke the admin tokens issued directly or indirectly by this one, except yours")
 }
 
 // submitRevocation submits a revocation and reports how far it has propagated.

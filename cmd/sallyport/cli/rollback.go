@@ -32,7 +32,7 @@ and users are signed out. Gateway, admin and join tokens become invalid unless y
 A voter that has lost its Raft log continues from its last Raft snapshot, with the same protections.
 
 This affects the whole cluster. If a majority of voters still has the current state, do not mark anything: remove the
-restored node and join it again. On an edge, the command only ends the onStale allowance.`,
+restored node and join it again. On an edge, the command only stops the node from serving under onStale until it reaches the leader.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			path := cmp.Or(dataDir, os.Getenv("SALLYPORT_DATA_DIR"))

@@ -27,8 +27,8 @@ func (a *app) tokenIssue() *cobra.Command {
 		Short: "Issue a token; it is shown only once",
 		Long: `Issue a token. It is shown only once.
 
-With --user, the agent acts for that user and uses their connected accounts. Give their id (IDP#SUB), with which
-they need not have signed in yet, or an email address that their identity provider has verified.
+With --user, the agent acts for that user and uses their connected accounts. Give their id (IDP#SUB), which works even before their first
+sign-in, or an email address that their identity provider has verified.
 
 On a voter's machine no admin token is needed, even if all have expired:
   sallyport token issue --admin owner --data-dir DIR`,
@@ -70,10 +70,11 @@ On a voter's machine no admin token is needed, even if all have expired:
 	c.Flags().StringVar(&user, "user", "", "user for whom the agent acts with the token: IDP#SUB, or a verified email address")
 	c.Flags().StringArrayVar(&upstreams, "upstream", nil, "limit the gateway token to this server; may be repeated")
 	choiceFlag(c, &role, "admin", "role of an admin token", "viewer", "auditor", "operator", "security", "owner", "backup", "team")
-	c.Flags().StringVar(&team, "team", "", "team that a token of the role team is for")
+	c.Flags().StringVar(&team, "team", "", "with --admin team: the team that the token is for")
 	c.Flags().StringVar(&name, "name", "", "name that identifies the token, such as its holder or machine")
 	timetext.DurationFlag(
-		c.Flags(), &ttl, "ttl", 0, "lifetime (default: 90d for gateway tokens, 24h for admin tokens, 1h for admin tokens issued without one)",
+		c.Flags(), &ttl, "ttl", 0,
+		"lifetime (default: 90d for gateway tokens, 24h for admin tokens, 1h for those issued on the local socket without a token)",
 	)
 	return c
 }

@@ -102,7 +102,7 @@ func (a *app) toolApprove() *cobra.Command {
 		Short: "Accept the current definitions of the named tools, or of all changed and new tools",
 		Long: `Accept the current definitions of the named tools, or of all changed and new tools.
 
-This also closes the server's pin, even if there is nothing to accept: tools that appear later must then be accepted.`,
+On a server with "pin", tools that appear afterwards need approval too, even if there was nothing to accept now.`,
 		Args: args(1, -1, "a server, and the tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		approval := wire.ApproveTools{Upstream: args[0], Names: args[1:], Digests: digests}

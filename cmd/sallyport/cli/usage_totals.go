@@ -64,7 +64,7 @@ they are newer than the period, or if calls are missing from the count.`,
 		noteUnknownNames(c, whole.UnknownNames)
 		return err
 	})
-	choiceFlag(c, &q.Period, "period", "the period that ends now", wire.UsagePeriods()...)
+	choiceFlag(c, &q.Period, "period", "how far back to count", wire.UsagePeriods()...)
 	c.Flags().StringVar(&q.By, "by", "", "one row for each user, group, agent, upstream or tool; combine them with commas")
 	c.Flags().StringVar(&q.User, "user", "", "only the calls of this user"+callerForms)
 	c.Flags().StringVar(&q.Group, "group", "", "only the calls of this group's members, as IDP#NAME")

@@ -152,8 +152,8 @@ func (a *app) validate() *cobra.Command {
 		Short: "Validate files without a cluster",
 		Long: `Validate the fields, Cedar text and references of documents. It needs neither a node nor the secrets.
 
-The files count as the whole configuration, so a name that they do not declare gets a warning. Those of --context
-count too, but get no warnings, and their tests are not run. The file of "sallyport host" is validated too.`,
+The files count as the whole configuration, so a name that they do not declare gets a warning. Files given with --context count too, but
+get no warnings, and their tests are not run. The file of "sallyport host" is validated too.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			configuration, resources, err := from.load(c)
@@ -185,7 +185,7 @@ func (a *app) policyTest() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "test -f FILE|DIR",
 		Short: "Run the tests in files against the policies and redactions in them",
-		Long: `Run the documents of the kind PolicyTest against the other documents, with the engines of a node. It needs neither a
+		Long: `Run the documents of the kind PolicyTest against the other documents, as a node would evaluate them. It needs neither a
 node nor the secrets, and fails if a case fails.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

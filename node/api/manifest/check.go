@@ -34,10 +34,10 @@ type CheckSpec struct {
 	CACert Text `json:"caCert,omitzero"`
 	// Timeout is how long to wait for the decision: 5s by default, at most 30s.
 	Timeout Duration `json:"timeout,omitzero"`
-	// OnError is the treatment of a call while the service is unreachable, times out or responds with 5xx. Other failures always deny.
+	// OnError is what happens to a call while the service is unreachable, times out or responds with 5xx. Other failures always deny.
 	OnError string `json:"onError,omitempty" enum:"deny,allow" default:"deny"`
-	// Approver is the role, or `user`, that must approve a tool call if the service answers `ask`. Without it such a call is denied.
-	// The approver sees the service's reason, and the service is asked again about the approved call.
+	// Approver is who must approve a tool call if the service answers `ask`: a role, or `user` for the agent's user. If unset, such a call
+	// is denied. The approver sees the service's reason, and the service is asked again about the approved call.
 	Approver string `json:"approver,omitempty"`
 	// Shadow reports the service's decision in the audit log without enforcing it.
 	Shadow bool `json:"shadow,omitempty"`

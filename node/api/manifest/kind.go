@@ -115,20 +115,20 @@ type AgentSpec struct {
 	Roles []string `json:"roles,omitempty" maxItems:"64" nullable:"false"`
 	// Clients are the clients that act as this agent: OAuth client ids, or IDP#VALUE for one identity provider only.
 	Clients []string `json:"clients,omitempty" maxItems:"64" nullable:"false"`
-	// Limits bounds the agent's calls.
+	// Limits caps the agent's calls.
 	Limits Limits `json:"limits,omitzero"`
 	// Owner is the user responsible for the agent, as IDP#SUB. It gives them no access.
 	Owner string `json:"owner,omitempty" maxLength:"320"`
 	// ToolErrors is how refused tool calls are reported: as a JSON-RPC error (the default), or as a failed result, which models read.
 	ToolErrors string `json:"toolErrors,omitempty" enum:"error,result"`
-	// Tools is the way that /mcp and tool sets offer tools to the agent: as a full list (the default), or through find_tools and call_tool.
+	// Tools is how /mcp and tool sets offer tools to the agent: as a full list (the default), or through find_tools and call_tool.
 	Tools string `json:"tools,omitempty" enum:"list,search"`
 	// PinnedTools are the tools that are listed in search mode too, as UPSTREAM/TOOL.
 	PinnedTools []string `json:"pinnedTools,omitempty" maxItems:"1024" nullable:"false"`
-	// ReturnURL is the app's page to which users return from the agent's connect links, with `?upstream=NAME`: https, or http to loopback.
+	// ReturnURL is where users return after connecting an account: https, or http to loopback. The gateway adds `?upstream=NAME`.
 	ReturnURL string `json:"returnURL,omitempty" maxLength:"1024"`
-	// SelfService is the longest lifetime of the tokens that people create for themselves, from 1m to 365d. Without it they cannot create
-	// any, and those that they have created are paused. Changing it needs the role security.
+	// SelfService is the longest lifetime of the tokens that people create for themselves, from 1m to 365d. If unset, people cannot create
+	// tokens, and their existing ones are paused. Changing it needs the role security.
 	SelfService Duration `json:"selfService,omitzero"`
 }
 

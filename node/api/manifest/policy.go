@@ -19,9 +19,10 @@ type Policy struct {
 type PolicySpec struct {
 	// Allow are permit rules, which the node translates to Cedar.
 	Allow []Rule `json:"allow,omitempty" maxItems:"64" nullable:"false" advice:"split it into several policies"`
-	// Deny are exceptions, which override every permit. They take callers, items and `until`. A policy has `allow` or `deny`, never both.
+	// Deny are rules that override every permit. They cannot have `arguments`, `approval` or `hostedDomain`. A policy has `allow` or `deny`,
+	// never both.
 	Deny []Rule `json:"deny,omitempty" maxItems:"64" nullable:"false" advice:"split it into several policies"`
-	// Cedar is one or more Cedar policies. With `allow` or `deny`, it holds the translation.
+	// Cedar is one or more Cedar policies. With `allow` or `deny`, this field holds those rules translated to Cedar.
 	Cedar string `json:"cedar,omitempty" maxLength:"65536" advice:"split it into several policies"`
 	// Shadow reports the policy's effect in the audit log without enforcing it.
 	Shadow bool `json:"shadow,omitempty"`
@@ -47,7 +48,7 @@ func (s PolicySpec) RulesPointer() string {
 type Rule struct {
 	// Agents are the agents to which the rule applies.
 	Agents []string `json:"agents,omitempty" maxItems:"64" nullable:"false" advice:"use a role, or several rules"`
-	// Roles are the roles.
+	// Roles are the roles to which the rule applies.
 	Roles []string `json:"roles,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
 	// Groups are the groups, as IDP#NAME.
 	Groups []string `json:"groups,omitempty" maxItems:"64" nullable:"false" advice:"use a role, or several rules"`
@@ -61,24 +62,24 @@ type Rule struct {
 	HostedDomain string `json:"hostedDomain,omitempty" maxLength:"253"`
 	// Tools are the tools, as UPSTREAM/NAME, where `*` matches anything.
 	Tools []string `json:"tools,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// Prompts are the prompts, in the same form.
+	// Prompts are the prompts, as UPSTREAM/NAME.
 	Prompts []string `json:"prompts,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// Resources are the resources, in the same form.
+	// Resources are the resources, as UPSTREAM/URI.
 	Resources []string `json:"resources,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// Arguments constrains tool arguments by name. Each named argument must be present. A call is refused if it spells such a name in
-	// another case, or if the argument has a list of more than 1,000 items.
+	// Arguments constrains tool arguments by name. Each named argument must be present. A call is refused if it capitalizes such a name
+	// differently, or if the argument has a list of more than 1,000 items.
 	Arguments map[string]Argument `json:"arguments,omitempty" maxProperties:"32"`
 	// Approval makes the tool calls that the rule permits wait for a person.
 	Approval *Approval `json:"approval,omitempty" nullable:"false"`
-	// Until ends the rule: after a day in UTC, such as 2027-03-31, or at a time with its zone, such as 2027-03-31T18:00:00+02:00.
+	// Until is when the rule expires: its last day in UTC, such as 2027-03-31, or a time with its zone, such as 2027-03-31T18:00:00+02:00.
 	Until string `json:"until,omitempty"`
 }
 
 // Approval says who must approve the calls of a rule, and which calls are exempt.
 type Approval struct {
-	// By is the role of which another member must approve, or `user` for a confirmation by the user for whom the agent acts.
+	// By is the role whose members may approve, though never their own calls. The value `user` asks the agent's user to confirm instead.
 	By string `json:"by"`
-	// Unless exempts the calls whose arguments are all present and within these limits. Fractions are compared too.
+	// Unless skips approval if every argument named here is present and within its limits. These limits also accept numbers with decimals.
 	Unless map[string]Argument `json:"unless,omitempty" maxProperties:"32"`
 }
 

@@ -64,9 +64,9 @@ type TestCase struct {
 	Reason string `json:"reason,omitempty"`
 	// Result is a sample of the server's result: structured content, or a string for text.
 	Result jsontext.Value `json:"result,omitzero"`
-	// RedactedResult is what the agent must get in place of `result`: the same by default. Hashes appear as masks.
+	// RedactedResult is the expected `result` after redaction: unchanged by default. Hashes appear as masks.
 	RedactedResult jsontext.Value `json:"redactedResult,omitzero"`
-	// RedactedArguments are what the server must get in place of `arguments`. They are not compared by default.
+	// RedactedArguments are the expected `arguments` after redaction. If omitted, they are not checked.
 	RedactedArguments jsontext.Value `json:"redactedArguments,omitzero"`
 }
 

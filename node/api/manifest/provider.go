@@ -50,7 +50,8 @@ type IdentityProviderSpec struct {
 	AssertionAudience string `json:"assertionAudience,omitempty" enum:"endpoint,issuer"`
 	// Audiences are the audiences accepted in the provider's access tokens, besides the gateway's URLs.
 	Audiences []string `json:"audiences,omitempty" maxItems:"64" nullable:"false"`
-	// MachineTokensWithoutAudience accepts client credentials tokens without `aud`, such as Amazon Cognito's, from clients that agents list.
+	// MachineTokensWithoutAudience accepts client credentials tokens without `aud`, such as Amazon Cognito's, from clients in an agent's
+	// `clients`.
 	MachineTokensWithoutAudience bool `json:"machineTokensWithoutAudience,omitzero"`
 	// Scopes are the scopes requested at sign-in, besides openid.
 	Scopes []string `json:"scopes,omitempty" maxItems:"64" nullable:"false"`
@@ -66,7 +67,7 @@ type IdentityProviderSpec struct {
 	// Events describes the provider's security events, if they differ from its tokens.
 	Events Events `json:"events,omitzero"`
 	// Logout is the access that a logout at the provider revokes: that session (the default), or all of the user's access.
-	// A `session-revoked` event that names the user or no initiator counts as a logout, as does a change of one's own second factor.
+	// A `session-revoked` event counts as a logout if its initiator is the user or is missing. So does changing one's own second factor.
 	Logout string `json:"logout,omitempty" enum:"session,user"`
 	// Introspect verifies each access token with the provider every minute (RFC 7662).
 	Introspect bool `json:"introspect,omitempty"`
@@ -74,9 +75,9 @@ type IdentityProviderSpec struct {
 	CACert Text `json:"caCert,omitzero"`
 	// JWKS is the public keys of a provider that nodes cannot reach, as a JWK set. Users cannot sign in at such a provider.
 	JWKS Text `json:"jwks,omitzero"`
-	// UserLimits bounds each user's calls, across all agents.
+	// UserLimits caps each user's calls, across all agents.
 	UserLimits Limits `json:"userLimits,omitzero"`
-	// Admins gives admin roles to users (user:SUBJECT) and groups (group:ID). Only owners change a provider that has it.
+	// Admins gives admin roles to users (user:SUBJECT) and groups (group:ID). Once it is set, only owners can change the provider.
 	Admins Admins `json:"admins,omitzero"`
 }
 
@@ -87,7 +88,7 @@ type Provisioning struct {
 	// Subject is the SCIM attribute that equals the user's subject in tokens: externalId by default.
 	Subject string `json:"subject,omitempty" enum:"externalId,userName"`
 	// Grace is how long a deactivated user's connected accounts are kept, in case the deactivation is a mistake: at most 7d. Access ends at
-	// once. By default, the accounts are destroyed at once too. The same holds for a user whose SCIM account gets another subject.
+	// once. By default, the accounts are destroyed at once too. The period also applies when SCIM changes a user's subject.
 	Grace Duration `json:"grace,omitzero"`
 }
 

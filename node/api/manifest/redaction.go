@@ -34,7 +34,7 @@ type RedactionSpec struct {
 	Classes []string `json:"classes,omitempty" maxItems:"64" enum:"secret,card,email,iban,national-id,phone" nullable:"false"`
 	// Patterns are additional patterns.
 	Patterns []RedactionPattern `json:"patterns,omitempty" maxItems:"256" nullable:"false"`
-	// Action is the treatment of matching data.
+	// Action is what happens to matching data.
 	Action raftfsm.RedactionAction `json:"action,omitempty" enum:"hash,mask,remove,refuse" default:"mask"`
 }
 

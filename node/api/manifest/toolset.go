@@ -19,7 +19,7 @@ type Toolset struct {
 
 // ToolsetSpec defines a tool set as the union of Include and Items.
 type ToolsetSpec struct {
-	// Include selects by patterns and labels.
+	// Include selects tools, prompts and resources by patterns and labels.
 	Include []ToolsetChoice `json:"include,omitempty" maxItems:"1024" nullable:"false"`
 	// Items are single tools, prompts and resources, which may be shown under other names and descriptions.
 	Items []ToolsetItem `json:"items,omitempty" maxItems:"4096" nullable:"false"`
@@ -27,13 +27,13 @@ type ToolsetSpec struct {
 
 // ToolsetChoice selects items from matching upstreams. If Tools, Prompts and Resources are all empty, it selects everything.
 type ToolsetChoice struct {
-	// Upstream is a name, or a pattern in which `*` matches anything.
+	// Upstream is a server's name, or a pattern in which `*` matches anything.
 	Upstream string `json:"upstream,omitempty"`
 	// Labels are the labels that the server must have.
 	Labels map[string]string `json:"labels,omitempty" maxProperties:"64"`
-	// Tools are names or patterns. If they have the form UPSTREAM/TOOL, `upstream` may be omitted.
+	// Tools are tool names or patterns. If they have the form UPSTREAM/TOOL, `upstream` may be omitted.
 	Tools []string `json:"tools,omitempty" maxItems:"2048" nullable:"false"`
-	// Prompts are names or patterns.
+	// Prompts are prompt names or patterns.
 	Prompts []string `json:"prompts,omitempty" maxItems:"2048" nullable:"false"`
 	// Resources are URIs or patterns.
 	Resources []string `json:"resources,omitempty" maxItems:"2048" nullable:"false"`

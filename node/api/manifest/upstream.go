@@ -84,24 +84,25 @@ type UpstreamSpec struct {
 	AllowService bool `json:"allowService,omitempty"`
 	// ActAsUser refuses agents that do not act for a user.
 	ActAsUser bool `json:"actAsUser,omitempty"`
-	// Limits bounds the calls to the server.
+	// Limits caps the calls to the server.
 	Limits Limits `json:"limits,omitzero"`
-	// ToolLimits bounds the calls to single tools, by name or pattern. Each tool is counted separately.
+	// ToolLimits caps the calls to individual tools, by name or pattern. Each tool is counted separately.
 	ToolLimits map[string]Limits `json:"toolLimits,omitempty" maxProperties:"256"`
 	// Pin refuses changed and new tools until they are accepted.
 	Pin bool `json:"pin,omitempty"`
-	// Record keeps arguments and results in the audit log: those of all tool `calls`, or only of `failures`. It needs the role security.
+	// Record keeps arguments and results in the audit log: for all tool `calls`, or only `failures`. Setting it needs the role security.
 	Record raftfsm.RecordMode `json:"record,omitempty" enum:"failures,calls"`
 	// RecordUntil is when recording stops, such as 2027-02-01T15:00:00Z: never by default. `sallyport set` also takes a duration.
 	RecordUntil string `json:"recordUntil,omitempty" maxLength:"64"`
-	// PlainHeaders are headers with settings, such as X-MCP-Tools, for any grant. They are stored in clear and not masked in responses.
+	// PlainHeaders are non-secret headers to send to the server, such as X-MCP-Tools. They are stored in clear and not masked in responses.
 	PlainHeaders map[string]string `json:"plainHeaders,omitempty" maxProperties:"16"`
 	// PassHeaders are the caller's headers to forward, such as X-Tenant. The caller chooses their values.
 	PassHeaders []string `json:"passHeaders,omitempty" maxItems:"16" nullable:"false"`
 	// Compression is `auto` (the default) or `off`, which keeps results uncompressed between the server, the nodes and clients.
 	Compression string `json:"compression,omitempty" enum:"auto,off"`
-	// Probe is `idle` (the default), which sends a request without a credential after 15 minutes without calls, or `never`, for servers
-	// that charge for waking. A server whose calls keep failing is probed either way. One with `clientCert` is probed only then.
+	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. `never` suits
+	// servers that charge for waking. A server whose calls keep failing is probed either way. A server with `clientCert` is probed only
+	// while failing.
 	Probe string `json:"probe,omitempty" enum:"idle,never"`
 	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h.
 	Timeout Duration `json:"timeout,omitzero"`
@@ -111,10 +112,11 @@ type UpstreamSpec struct {
 	ClientCert Text `json:"clientCert,omitzero"`
 	// ClientKey is the PEM key of `clientCert`.
 	ClientKey Secret `json:"clientKey,omitzero"`
-	// Regions are the regions that may contact the server and decrypt its credentials: all by default. Other nodes go through them.
+	// Regions are the regions that may contact the server and decrypt its credentials: all by default. Nodes elsewhere forward calls to
+	// these regions.
 	Regions []string `json:"regions,omitempty" maxItems:"256" nullable:"false"`
-	// OnStale is a node's behaviour while it is cut off from the leader: `refuse`, or for example `{serve: 10m}`. The default is the
-	// Cluster's, or `refuse` with `userData`. Only owners exceed the default.
+	// OnStale is a node's behaviour while it is cut off from the leader: `refuse`, or for example `{serve: 10m}`. Servers with `userData`
+	// default to `refuse`, and others to the Cluster's `onStale`. Only owners may set a longer time.
 	OnStale OnStale `json:"onStale,omitzero"`
 	// Credential is how the gateway authenticates to the server.
 	Credential CredentialSpec `json:"credential,omitzero"`
@@ -131,7 +133,7 @@ type CredentialSpec struct {
 	AWS AWSSpec `json:"aws,omitzero"`
 	// Google configures google_id_token. Only owners set it. A stored key goes in privateKey.
 	Google GoogleSpec `json:"google,omitzero"`
-	// Issuer is the authorization server. Without it and `tokenURL`, it is discovered from the MCP server (RFC 9728).
+	// Issuer is the authorization server. If neither this nor `tokenURL` is set, it is discovered from the MCP server (RFC 9728).
 	Issuer string `json:"issuer,omitempty" maxLength:"2048"`
 	// TokenURL is the token endpoint, as an alternative to `issuer`, or in place of a cloud's public STS.
 	TokenURL string `json:"tokenURL,omitempty" maxLength:"2048"`
@@ -179,7 +181,7 @@ type CredentialSpec struct {
 	PresentedToken bool `json:"presentedToken,omitzero"`
 	// SubjectToken is the user's token that a token exchange starts from: the access token by default.
 	SubjectToken string `json:"subjectToken,omitempty" enum:"access_token,id_token"`
-	// SubjectTokenType is the type to declare for that token: a URI, or a name from RFC 8693 such as `jwt`.
+	// SubjectTokenType is the type to declare for `subjectToken`: a URI, or a name from RFC 8693 such as `jwt`.
 	SubjectTokenType string `json:"subjectTokenType,omitempty" maxLength:"256"`
 	// TokenParams are extra parameters of a token exchange. An empty `requested_token_type` omits that parameter.
 	TokenParams map[string]string `json:"tokenParams,omitempty" maxProperties:"16"`
@@ -194,8 +196,8 @@ type CredentialSpec struct {
 	// Header is another way to write one entry of `headers`, for the static grant. If you move a stored header from one field to the
 	// other, supply its value again. With `eachUser`, that move also removes users' keys, which are recoverable for 7 days.
 	Header StaticHeader `json:"header,omitzero"`
-	// Headers are the keys of the static grant, or secret headers beside any other grant except none. With `eachUser`, users enter
-	// those that have no value.
+	// Headers are secret headers, such as API keys. They work with every grant except `none`. With `eachUser`, each user enters the values
+	// that you omit.
 	Headers []StaticHeader `json:"headers,omitempty" maxItems:"16" nullable:"false"`
 	// Query are URL parameters of the static grant.
 	Query []StaticHeader `json:"query,omitempty" maxItems:"16" nullable:"false"`
@@ -205,7 +207,7 @@ type CredentialSpec struct {
 type TokenHeader struct {
 	// Name is the name of the header.
 	Name string `json:"name"`
-	// Scheme precedes the token, such as Bearer. By default the token is sent alone.
+	// Scheme is the word before the token, such as Bearer. By default the token is sent alone.
 	Scheme string `json:"scheme,omitempty" maxLength:"64"`
 }
 

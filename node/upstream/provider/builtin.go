@@ -49,7 +49,7 @@ func identityProviders() []entry {
 				"https://github.com/facile-it/php-openid-client/pull/25",
 			},
 			Reuse:                Reuse{Rule: Strict},
-			ReuseSetting:         "the app's refresh token rotation: non-rotating if it is STATIC, else grace with its leeway (30s unless changed)",
+			ReuseSetting:         "Use `non-rotating` if the app's token rotation is STATIC. Otherwise set `grace` to its leeway (30s by default).",
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic, post, jwt, none},
 			EndpointAudience:     true,
@@ -63,8 +63,8 @@ func identityProviders() []entry {
 				"https://github.com/auth0/laravel-auth0/issues/42",
 			},
 			Reuse: Reuse{Rule: Strict},
-			ReuseSetting: "the application's refresh token rotation: non-rotating if it is off, " +
-				"else grace with its overlap period (0 unless changed)",
+			ReuseSetting: "Use `non-rotating` if the application's refresh token rotation is off. " +
+				"Otherwise set `grace` to its overlap period (0 by default).",
 			KeepsOldRefreshToken: true,
 			InvalidClient:        []ErrorPattern{unauthorized()},
 			Limits:               Limits{TokensPerUser: 200},
@@ -109,8 +109,8 @@ func identityProviders() []entry {
 			Name:    "pingone",
 			Sources: []string{"https://registry.terraform.io/providers/pingidentity/pingone/latest/docs/resources/application"},
 			Reuse:   Reuse{Rule: Strict},
-			ReuseSetting: "the application's refresh token rolling: non-rotating without it, " +
-				"else grace with its rolling grace period (0 unless changed)",
+			ReuseSetting: "Use `non-rotating` if the application's refresh token rolling is off. " +
+				"Otherwise set `grace` to its rolling grace period (0 by default).",
 			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{"cognito-idp.*.amazonaws.com", "cognito-idp.*.amazonaws.com.cn", ".auth.*.amazoncognito.com"}}, Profile{
@@ -121,8 +121,8 @@ func identityProviders() []entry {
 			},
 			RevokesSingly: true,
 			Reuse:         Reuse{Rule: Strict},
-			ReuseSetting: "the app client's RefreshTokenRotation: non-rotating if it is DISABLED, " +
-				"else grace with its RetryGracePeriodSeconds",
+			ReuseSetting: "Use `non-rotating` if the app client's `RefreshTokenRotation` is DISABLED. " +
+				"Otherwise set `grace` to its `RetryGracePeriodSeconds`.",
 			KeepsOldRefreshToken: true,
 			UnadvertisedPKCE:     true,
 		}},
@@ -133,7 +133,7 @@ func identityProviders() []entry {
 				"https://github.com/keycloak/keycloak/blob/main/services/src/main/java/org/keycloak/authentication/AuthenticationProcessor.java",
 			},
 			Reuse:                Reuse{Rule: Strict},
-			ReuseSetting:         "the realm's Revoke Refresh Token: overlapping if it is off (the default)",
+			ReuseSetting:         "Use `overlapping` if the realm setting **Revoke Refresh Token** is off (the default).",
 			KeepsOldRefreshToken: true,
 			// Keycloak sends this code when the user has withdrawn consent.
 			InvalidToken: []ErrorPattern{{Status: http.StatusBadRequest, Value: "invalid_scope"}},
@@ -144,8 +144,8 @@ func identityProviders() []entry {
 				"https://registry.terraform.io/providers/pingidentity/pingfederate/latest/docs/resources/oauth_server_settings",
 			},
 			Reuse: Reuse{Rule: Strict},
-			ReuseSetting: "Roll refresh token values: non-rotating if it is off, " +
-				"else grace with the rolling grace period (0 unless changed)",
+			ReuseSetting: "Use `non-rotating` if **Roll refresh token values** is off. " +
+				"Otherwise set `grace` to the rolling grace period (0 by default).",
 			KeepsOldRefreshToken: true,
 		}},
 	}
@@ -213,7 +213,7 @@ func services() []entry {
 				"https://help.salesforce.com/s/articleView?id=sf.remoteaccess_oauth_flow_errors.htm",
 			},
 			Reuse:                Reuse{Rule: Strict},
-			ReuseSetting:         "the app's refresh token rotation: non-rotating if it is off (the default)",
+			ReuseSetting:         "Use `non-rotating` if the app's refresh token rotation is off (the default).",
 			KeepsOldRefreshToken: true,
 			InvalidClient:        []ErrorPattern{{Value: "invalid_client_id"}},
 			Limits:               Limits{TokensPerUser: 5},
@@ -327,7 +327,7 @@ func services() []entry {
 			},
 			PlainBasic:           true,
 			Reuse:                Reuse{Rule: Strict},
-			ReuseSetting:         "OAUTH_SINGLE_USE_REFRESH_TOKENS_REQUIRED of the integration: non-rotating if it is off (the default)",
+			ReuseSetting:         "Use `non-rotating` if the integration's `OAUTH_SINGLE_USE_REFRESH_TOKENS_REQUIRED` is off (the default).",
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic},
 		}},
@@ -335,7 +335,7 @@ func services() []entry {
 			Name:                 "databricks",
 			Sources:              []string{"https://docs.databricks.com/aws/en/integrations/single-use-tokens"},
 			Reuse:                Reuse{Rule: Strict},
-			ReuseSetting:         "enable_single_use_refresh_tokens of the integration: non-rotating if it is off",
+			ReuseSetting:         "Use `non-rotating` if the integration's `enable_single_use_refresh_tokens` is off.",
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic, none},
 		}},
