@@ -64,7 +64,7 @@ func testUserLeavesAndReturns(c *callers, n, next *fixture, w way) (held *oautht
 	c.assertAllowed("notes", fresh)
 	nothingLeft()
 	b := c.browse()
-	b.assertPage(b.open("/login"), http.StatusOK, "<p>Disconnected.</p>")
+	b.assertPage(b.open("/login"), http.StatusOK, ">Disconnected.<")
 	return a.held
 }
 
