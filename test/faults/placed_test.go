@@ -258,6 +258,10 @@ func (p *placer) awaitAttempt(ctx context.Context, f Placed) (injectedFault, fun
 			p.as.cancelDelay(user)
 			return h, nil, ctx.Err()
 		}
+		// The released attempt may have given up before it sent anything. The request then belongs to a later attempt.
+		sender := p.steps.lastMarked(v.credential)
+		h.node = sender.node
+		h.attempt = sender.attempt
 		goOn = sync.OnceFunc(func() { held.release <- f.Kind != Lost })
 	case AtAnswered, AtKept:
 		h.next = p.as.lastRefreshToken(user)

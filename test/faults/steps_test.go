@@ -186,3 +186,15 @@ func (s *steps) traceOf(attempt string) (attemptTrace, bool) {
 	}
 	return w.copy(), true
 }
+
+// lastMarked returns the attempt at a credential that most recently reached StepMarked, the last step before the token request.
+func (s *steps) lastMarked(credential string) (last attemptTrace) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range s.ways {
+		if w.credential == credential && w.at[StepMarked] > last.at[StepMarked] {
+			last = w.copy()
+		}
+	}
+	return last
+}
