@@ -14,7 +14,7 @@ func TestManualListsTheFeaturesThatWaitForTheUpgrade(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, feature := range raftfsm.DescribeFeaturesAbove(raftfsm.OldestLevel) {
-		if !strings.Contains(strings.ToLower(string(page)), "| "+feature+" |") {
+		if !strings.Contains(strings.ToLower(string(page)), "| "+strings.ToLower(feature)+" |") {
 			t.Errorf("docs/reference/upgrades.md has no row for %q", feature)
 		}
 	}
