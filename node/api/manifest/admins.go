@@ -10,13 +10,14 @@ import (
 type Admins struct {
 	// Owner lists the users and groups that may do everything.
 	Owner []string `json:"owner,omitempty" maxItems:"1024" nullable:"false"`
-	// Security lists who has the operator's rights and may also manage policies, roles, redactions and checks, and read the audit log.
+	// Security lists the users and groups that manage policies, roles, redactions and checks. They also have `operator` rights and may read
+	// the audit log.
 	Security []string `json:"security,omitempty" maxItems:"1024" nullable:"false"`
 	// Operator lists the users and groups that manage agents, servers and gateway tokens.
 	Operator []string `json:"operator,omitempty" maxItems:"1024" nullable:"false"`
 	// Viewer lists the users and groups that may read resources and status.
 	Viewer []string `json:"viewer,omitempty" maxItems:"1024" nullable:"false"`
-	// Auditor lists who has the viewer's rights and may also read the audit log and users' groups. They change nothing.
+	// Auditor lists the users and groups that may read resources, status, the audit log and group memberships.
 	Auditor []string `json:"auditor,omitempty" maxItems:"1024" nullable:"false"`
 }
 

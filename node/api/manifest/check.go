@@ -16,17 +16,17 @@ type Check struct {
 
 // CheckSpec selects the calls to check, and names the service.
 type CheckSpec struct {
-	// Agents are the agents that it applies to. Without `agents` and `groups` it applies to everyone.
+	// Agents are the agents that the check covers. Without `agents` and `groups`, it covers everyone.
 	Agents []string `json:"agents,omitempty" maxItems:"1024" nullable:"false"`
-	// Groups are the groups of users that it applies to, as IDP#NAME.
+	// Groups are the groups of users that the check covers, as IDP#NAME.
 	Groups []string `json:"groups,omitempty" maxItems:"1024" nullable:"false"`
-	// Upstreams are the servers that it applies to: all by default.
+	// Upstreams are the servers that the check covers: all by default.
 	Upstreams []string `json:"upstreams,omitempty" maxItems:"1024" nullable:"false"`
-	// Tools are the tools that it applies to, by name or pattern: by default all tools, prompts and resources.
+	// Tools are the tools that the check covers, by name or pattern. The default is all tools, prompts and resources.
 	Tools []string `json:"tools,omitempty" maxItems:"1024" nullable:"false"`
-	// Of is the part of a call that the service gets.
+	// Of is the part of a call to check.
 	Of RedactionTarget `json:"of,omitempty" enum:"arguments,results" default:"arguments"`
-	// URL is the service's endpoint.
+	// URL is the endpoint of your checking service.
 	URL string `json:"url" maxLength:"2048"`
 	// Insecure permits plain http to hosts other than loopback.
 	Insecure bool `json:"insecure,omitempty"`
@@ -37,7 +37,7 @@ type CheckSpec struct {
 	// OnError is what happens to a call while the service is unreachable, times out or responds with 5xx. Other failures always deny.
 	OnError string `json:"onError,omitempty" enum:"deny,allow" default:"deny"`
 	// Approver is who must approve a tool call if the service answers `ask`: a role, or `user` for the agent's user. If unset, such a call
-	// is denied. The approver sees the service's reason, and the service is asked again about the approved call.
+	// is denied. The approver sees the service's reason. After approval, the service checks the call again.
 	Approver string `json:"approver,omitempty"`
 	// Shadow reports the service's decision in the audit log without enforcing it.
 	Shadow bool `json:"shadow,omitempty"`

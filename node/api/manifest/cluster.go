@@ -23,8 +23,8 @@ type Cluster struct {
 type ClusterSpec struct {
 	// PublicURL is the gateway's base URL for browsers, identity providers and authorization servers: https, or http to loopback.
 	PublicURL string `json:"publicURL,omitempty" maxLength:"2048"`
-	// MCPURL is a second base URL for MCP clients, which DNS may resolve to the nearest edge. Every node gets a certificate for it, and sends
-	// sign-ins and the console to publicURL. Only owners change it.
+	// MCPURL is a second base URL for MCP clients, which your DNS can route to the nearest edge node. Sign-in and the console still use
+	// `publicURL`. Only owners change it.
 	MCPURL string `json:"mcpURL,omitempty" maxLength:"2048"`
 	// AllowedOrigins are the origins of the web apps that may call the MCP endpoints, such as `https://claude.ai`. The gateway's own origins
 	// and loopback are always allowed. Only owners change them.
@@ -33,35 +33,33 @@ type ClusterSpec struct {
 	Networks []string `json:"networks,omitempty" maxItems:"64" nullable:"false"`
 	// Registration lets MCP clients register themselves (RFC 7591).
 	Registration bool `json:"registration,omitempty"`
-	// ClientDocuments enables Client ID Metadata Documents, which is the default. Set it to false if nodes cannot fetch them.
+	// ClientDocuments enables Client ID Metadata Documents, which is the default. Set it to false if nodes cannot fetch clients' documents.
 	ClientDocuments *bool `json:"clientDocuments,omitempty"`
 	// ProtectedLabels are the labels of agents and servers that only the admin roles security and owner may change; `*` means all.
 	ProtectedLabels []string `json:"protectedLabels,omitempty" maxItems:"64" nullable:"false" advice:"* stands for all"`
 	// ProtectedUsers lets only the admin roles security and owner issue tokens that act for users.
 	ProtectedUsers bool `json:"protectedUsers,omitzero"`
-	// AccessTokenLifetime is the lifetime of the gateway's access tokens: 10m by default, at most 24h. More than 1h applies only to users
-	// provisioned by SCIM, because the gateway learns when they leave. At 5m or less, VS Code refreshes its token constantly.
+	// AccessTokenLifetime is the lifetime of the gateway's access tokens: 10m by default, at most 24h. Only users provisioned by SCIM get
+	// tokens that last over 1h.
 	AccessTokenLifetime Duration `json:"accessTokenLifetime,omitzero"`
-	// OnStale is a node's behaviour while it is cut off from the leader, for servers that have neither `userData` nor their own `onStale`:
-	// `refuse` (the default), or for example `{serve: 1h}`. Only owners may set a longer time.
+	// OnStale is a node's behaviour while it cannot reach the cluster's leader. `refuse` (the default) rejects calls, and `{serve: 1h}`
+	// keeps serving for an hour. Only owners may increase that time. Servers with `userData` or their own `onStale` ignore this setting.
 	OnStale OnStale `json:"onStale,omitzero"`
-	// Methods are the extension methods to forward, by server. A policy must permit each by name.
+	// Methods are the non-standard MCP methods to forward to each server. A policy must permit each method by name.
 	Methods map[string][]string `json:"methods,omitempty" maxProperties:"256" maxItemsEach:"256"`
-	// PodVoters is the voter count at which Kubernetes pods can no longer join as voters with their service account token. The default is the
-	// leader's --pod-voters. Only owners change it.
+	// PodVoters is the limit on voters in Kubernetes. Once the cluster has this many, pods cannot use a service account token to join as
+	// voters. The default is the leader's --pod-voters. Only owners change it.
 	PodVoters *int `json:"podVoters,omitempty"`
 	// PodRegions are the regions in which pods may join as edges with their service account token: all by default. Only owners change them.
 	PodRegions []string `json:"podRegions,omitempty" maxItems:"64" nullable:"false"`
 	// SecretPaths are the Vault paths under which each server's secrets may be read, by server name. Only owners change them.
 	SecretPaths map[string][]string `json:"secretPaths,omitempty" maxProperties:"4096" maxItemsEach:"16"`
-	// ApprovalWebhook is the URL to which new requests for approval are posted, such as an incoming webhook of Slack. It is a secret.
-	// A role can have its own.
+	// ApprovalWebhook is the URL to which the gateway posts approval requests, such as a Slack webhook.
 	ApprovalWebhook Secret `json:"approvalWebhook,omitzero"`
 	// ApprovalWait is how long a call waits for its approval before the agent gets the approval link instead: 20s by default, from 1s to
 	// 10m. Keep it well below the timeout of your clients, which is often 60s.
 	ApprovalWait Duration `json:"approvalWait,omitzero"`
-	// EventWebhook is the URL to which failures, recoveries, and new or changed tools are posted, such as an incoming webhook of Slack.
-	// It is a secret.
+	// EventWebhook is the URL that is notified of failures, recoveries, and new or changed tools, such as a Slack webhook.
 	EventWebhook Secret `json:"eventWebhook,omitzero"`
 }
 

@@ -113,22 +113,24 @@ type Agent struct {
 type AgentSpec struct {
 	// Roles are the agent's roles in policies.
 	Roles []string `json:"roles,omitempty" maxItems:"64" nullable:"false"`
-	// Clients are the clients that act as this agent: OAuth client ids, or IDP#VALUE for one identity provider only.
+	// Clients are the OAuth client ids or workloads that act as this agent. Write `corp#my-app` to accept `my-app` only from the identity
+	// provider `corp`.
 	Clients []string `json:"clients,omitempty" maxItems:"64" nullable:"false"`
 	// Limits caps the agent's calls.
 	Limits Limits `json:"limits,omitzero"`
-	// Owner is the user responsible for the agent, as IDP#SUB. It gives them no access.
+	// Owner is the user responsible for the agent, as IDP#SUB. This user gains no access.
 	Owner string `json:"owner,omitempty" maxLength:"320"`
-	// ToolErrors is how refused tool calls are reported: as a JSON-RPC error (the default), or as a failed result, which models read.
+	// ToolErrors is how refused tool calls are reported: as a JSON-RPC error (the default), or as a result with `isError`, which the model
+	// sees.
 	ToolErrors string `json:"toolErrors,omitempty" enum:"error,result"`
 	// Tools is how /mcp and tool sets offer tools to the agent: as a full list (the default), or through find_tools and call_tool.
 	Tools string `json:"tools,omitempty" enum:"list,search"`
-	// PinnedTools are the tools that are listed in search mode too, as UPSTREAM/TOOL.
+	// PinnedTools are the tools that stay listed with `tools: search`, as UPSTREAM/TOOL.
 	PinnedTools []string `json:"pinnedTools,omitempty" maxItems:"1024" nullable:"false"`
 	// ReturnURL is where users return after connecting an account: https, or http to loopback. The gateway adds `?upstream=NAME`.
 	ReturnURL string `json:"returnURL,omitempty" maxLength:"1024"`
 	// SelfService is the longest lifetime of the tokens that people create for themselves, from 1m to 365d. If unset, people cannot create
-	// tokens, and their existing ones are paused. Changing it needs the role security.
+	// tokens, and their existing tokens are paused. Changing this field needs the admin role `security`.
 	SelfService Duration `json:"selfService,omitzero"`
 }
 

@@ -17,7 +17,7 @@ type Policy struct {
 
 // PolicySpec holds a policy's allow rules, its deny rules or its Cedar text.
 type PolicySpec struct {
-	// Allow are permit rules, which the node translates to Cedar.
+	// Allow are permit rules, which give access.
 	Allow []Rule `json:"allow,omitempty" maxItems:"64" nullable:"false" advice:"split it into several policies"`
 	// Deny are rules that override every permit. They cannot have `arguments`, `approval` or `hostedDomain`. A policy has `allow` or `deny`,
 	// never both.
@@ -58,7 +58,7 @@ type Rule struct {
 	Everyone bool `json:"everyone,omitzero"`
 	// EveryoneAt are identity providers. The rule applies to all their users, including guests and anybody who can register there.
 	EveryoneAt []string `json:"everyoneAt,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// HostedDomain limits `everyoneAt` to the users of one Google Workspace domain. Google's issuer requires it.
+	// HostedDomain limits `everyoneAt` to the users of one Google Workspace domain. It is required if the provider is Google.
 	HostedDomain string `json:"hostedDomain,omitempty" maxLength:"253"`
 	// Tools are the tools, as UPSTREAM/NAME, where `*` matches anything.
 	Tools []string `json:"tools,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
@@ -66,10 +66,10 @@ type Rule struct {
 	Prompts []string `json:"prompts,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
 	// Resources are the resources, as UPSTREAM/URI.
 	Resources []string `json:"resources,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// Arguments constrains tool arguments by name. Each named argument must be present. A call is refused if it capitalizes such a name
-	// differently, or if the argument has a list of more than 1,000 items.
+	// Arguments constrains tool arguments by name. Each named argument must be present. A call is refused if it capitalizes the argument's
+	// name differently, or passes a list of over 1,000 items in that argument.
 	Arguments map[string]Argument `json:"arguments,omitempty" maxProperties:"32"`
-	// Approval makes the tool calls that the rule permits wait for a person.
+	// Approval makes this rule's tool calls wait for a person's approval.
 	Approval *Approval `json:"approval,omitempty" nullable:"false"`
 	// Until is when the rule expires: its last day in UTC, such as 2027-03-31, or a time with its zone, such as 2027-03-31T18:00:00+02:00.
 	Until string `json:"until,omitempty"`
@@ -79,7 +79,8 @@ type Rule struct {
 type Approval struct {
 	// By is the role whose members may approve, though never their own calls. The value `user` asks the agent's user to confirm instead.
 	By string `json:"by"`
-	// Unless skips approval if every argument named here is present and within its limits. These limits also accept numbers with decimals.
+	// Unless skips approval if every argument named here is present and within its limits. Here, even whole-number limits accept fractional
+	// arguments.
 	Unless map[string]Argument `json:"unless,omitempty" maxProperties:"32"`
 }
 

@@ -31,7 +31,7 @@ type PolicyTestSpec struct {
 type TestCase struct {
 	// Name is the case's name in the report.
 	Name string `json:"name,omitempty" maxLength:"256"`
-	// Agent is the agent that calls: one in the files, or `interactive`.
+	// Agent is the calling agent. Name one from the tested files, or `interactive` for people's own apps.
 	Agent string `json:"agent"`
 	// User is the user for whom the agent acts, as IDP#SUB.
 	User string `json:"user,omitempty"`
@@ -51,20 +51,20 @@ type TestCase struct {
 	Arguments jsontext.Value `json:"arguments,omitzero"`
 	// Network is the client's IP address: unknown by default.
 	Network string `json:"network,omitempty"`
-	// Headers are the client's headers. Policies see those that the server lists in `passHeaders`.
+	// Headers are the client's headers. Policies see only the headers in the server's `passHeaders`.
 	Headers map[string]string `json:"headers,omitempty" maxProperties:"16"`
 	// Time is the time of the call (RFC 3339): now by default.
 	Time time.Time `json:"time,omitzero"`
-	// Era is the client's generation of MCP.
+	// Era is the client's MCP revision, where `legacy` means before 2026-07-28.
 	Era string `json:"era,omitempty" enum:"modern,legacy" default:"modern"`
-	// Expect is the expected outcome. `asked` means that the call needs an approval. `withheld` means that it
-	// is allowed, but a redaction refuses its arguments or its result.
+	// Expect is the expected outcome. `asked` means that the call needs an approval. `withheld` means that policies allow the call, but a
+	// redaction refuses its arguments or its result.
 	Expect string `json:"expect" enum:"allowed,asked,denied,withheld"`
 	// Reason is text that the explanation of the outcome must contain, such as the name of a policy.
 	Reason string `json:"reason,omitempty"`
 	// Result is a sample of the server's result: structured content, or a string for text.
 	Result jsontext.Value `json:"result,omitzero"`
-	// RedactedResult is the expected `result` after redaction: unchanged by default. Hashes appear as masks.
+	// RedactedResult is the expected `result` after redaction: unchanged by default. Write hashed values as if masked, such as `[email]`.
 	RedactedResult jsontext.Value `json:"redactedResult,omitzero"`
 	// RedactedArguments are the expected `arguments` after redaction. If omitted, they are not checked.
 	RedactedArguments jsontext.Value `json:"redactedArguments,omitzero"`

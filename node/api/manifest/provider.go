@@ -32,7 +32,7 @@ type IdentityProviderStatus struct {
 type IdentityProviderSpec struct {
 	// Issuer is the issuer URL, exactly as in the provider's metadata: https, or http to loopback.
 	Issuer string `json:"issuer" maxLength:"2048"`
-	// ClientID is the gateway's client id at the provider. An issuer of workload tokens needs none.
+	// ClientID is the gateway's client id at the provider. Omit it if the provider only issues workload tokens.
 	ClientID string `json:"clientID" maxLength:"1024"`
 	// ClientSecret is the client's secret. Omit it for a public client.
 	ClientSecret Secret `json:"clientSecret,omitzero"`
@@ -44,19 +44,19 @@ type IdentityProviderSpec struct {
 	Certificate Text `json:"certificate,omitzero"`
 	// KeyID is the key id in client assertions.
 	KeyID string `json:"keyID,omitempty" maxLength:"256"`
-	// Algorithm is the signature algorithm of client assertions. By default it follows from the key.
+	// Algorithm is the signature algorithm of client assertions. The default depends on the key.
 	Algorithm string `json:"algorithm,omitempty" enum:"RS256,RS384,RS512,PS256,PS384,PS512,ES256,ES384,ES512,EdDSA"`
 	// AssertionAudience is the audience of client assertions: the endpoint that receives them (the default), or the issuer.
 	AssertionAudience string `json:"assertionAudience,omitempty" enum:"endpoint,issuer"`
 	// Audiences are the audiences accepted in the provider's access tokens, besides the gateway's URLs.
 	Audiences []string `json:"audiences,omitempty" maxItems:"64" nullable:"false"`
-	// MachineTokensWithoutAudience accepts client credentials tokens without `aud`, such as Amazon Cognito's, from clients in an agent's
-	// `clients`.
+	// MachineTokensWithoutAudience accepts client credentials tokens without `aud`, such as Amazon Cognito's, if an agent's `clients` lists
+	// the client.
 	MachineTokensWithoutAudience bool `json:"machineTokensWithoutAudience,omitzero"`
 	// Scopes are the scopes requested at sign-in, besides openid.
 	Scopes []string `json:"scopes,omitempty" maxItems:"64" nullable:"false"`
 	// Reuse is how the provider treats a reused refresh token: `strict`, `{grace: 30s}`, `overlapping` or `non-rotating`. The default is
-	// the provider's known rule, or else strict.
+	// `strict`, except for some well-known providers.
 	Reuse Reuse `json:"reuse,omitempty"`
 	// AuthorizeParams are extra parameters of the authorization request.
 	AuthorizeParams map[string]string `json:"authorizeParams,omitempty" maxProperties:"16"`
@@ -64,10 +64,10 @@ type IdentityProviderSpec struct {
 	Claims ClaimNames `json:"claims,omitzero"`
 	// Provisioning lets the provider manage users and groups by SCIM.
 	Provisioning Provisioning `json:"provisioning,omitzero"`
-	// Events describes the provider's security events, if they differ from its tokens.
+	// Events describes the provider's security events (Shared Signals), if their issuer or audience differs from that of its tokens.
 	Events Events `json:"events,omitzero"`
-	// Logout is the access that a logout at the provider revokes: that session (the default), or all of the user's access.
-	// A `session-revoked` event counts as a logout if its initiator is the user or is missing. So does changing one's own second factor.
+	// Logout is the access that a logout at the provider revokes: that session (the default), or all of the user's access. Logouts include
+	// users changing their own second factor, and `session-revoked` events that the user initiated or that name no initiator.
 	Logout string `json:"logout,omitempty" enum:"session,user"`
 	// Introspect verifies each access token with the provider every minute (RFC 7662).
 	Introspect bool `json:"introspect,omitempty"`
@@ -83,12 +83,12 @@ type IdentityProviderSpec struct {
 
 // Provisioning configures how the provider's SCIM client authenticates and identifies users.
 type Provisioning struct {
-	// Token is the bearer token that the provider sends, at least 32 characters long. Only its SHA-256 is stored.
+	// Token is the bearer token that the provider sends, at least 32 characters long.
 	Token Secret `json:"token,omitzero"`
 	// Subject is the SCIM attribute that equals the user's subject in tokens: externalId by default.
 	Subject string `json:"subject,omitempty" enum:"externalId,userName"`
-	// Grace is how long a deactivated user's connected accounts are kept, in case the deactivation is a mistake: at most 7d. Access ends at
-	// once. By default, the accounts are destroyed at once too. The period also applies when SCIM changes a user's subject.
+	// Grace is how long a deactivated user's connected accounts are kept for their return, up to 7d. By default, the accounts are destroyed
+	// at once. The user always loses access at once. The period also applies when SCIM changes a user's subject.
 	Grace Duration `json:"grace,omitzero"`
 }
 
@@ -106,11 +106,11 @@ type ClaimNames struct {
 	User string `json:"user,omitempty" maxLength:"256"`
 	// Groups is the claim that lists a user's groups. Dots select a nested claim, as in realm_access.roles.
 	Groups string `json:"groups,omitempty" maxLength:"256"`
-	// MissingGroups is what a missing groups claim means: unknown (the default), or empty if the provider omits it for users without groups.
+	// MissingGroups is what a missing groups claim means: the user's groups are `unknown` (the default), or the user has none (`empty`).
 	MissingGroups string `json:"missingGroups,omitempty" enum:"unknown,empty"`
-	// Agent is the claim that identifies the calling client: by default azp, client_id, cid or appid, and sub for workloads.
+	// Agent is the claim that identifies the calling client. The default is `azp`, `client_id`, `cid` or `appid`. Workloads use `sub`.
 	Agent string `json:"agent,omitempty" maxLength:"256"`
-	// Attributes are claims that policies can read as tags of the user.
+	// Attributes are claims that Cedar policies can read as tags on the user.
 	Attributes []string `json:"attributes,omitempty" maxItems:"32" nullable:"false"`
 }
 

@@ -16,21 +16,21 @@ type Redaction struct {
 // RedactionSpec selects the calls to redact, the data to hide and the action to take. Empty Upstreams or Tools match all of them. If both
 // Agents and Groups are empty, the redaction applies to every caller.
 type RedactionSpec struct {
-	// Agents are the agents that it applies to. Without `agents` and `groups` it applies to everyone.
+	// Agents are the agents that the redaction covers. Without `agents` and `groups`, it covers everyone.
 	Agents []string `json:"agents,omitempty" maxItems:"1024" nullable:"false"`
-	// Groups are the groups of users that it applies to, as IDP#NAME.
+	// Groups are the groups of users that the redaction covers, as IDP#NAME.
 	Groups []string `json:"groups,omitempty" maxItems:"1024" nullable:"false"`
-	// Upstreams are the servers that it applies to: all by default.
+	// Upstreams are the servers that the redaction covers: all by default.
 	Upstreams []string `json:"upstreams,omitempty" maxItems:"1024" nullable:"false"`
-	// Tools are the tools that it applies to, by name or pattern: by default all tools, prompts and resources.
+	// Tools are the tools that the redaction covers, by name or pattern. The default is all tools, prompts and resources.
 	Tools []string `json:"tools,omitempty" maxItems:"1024" nullable:"false"`
-	// Of is the direction to redact.
+	// Of is the part of a call to redact.
 	Of RedactionTarget `json:"of,omitempty" enum:"results,arguments" default:"results"`
-	// Fields are JSONPath queries (RFC 9535), such as `$.customer.ssn` or `$..ssn`. They also apply to the value that the Python SDK
-	// wraps in `{"result": ...}`. Where a text mixes JSON and prose, only the last name of a query counts: `$.customer.ssn` hides every
-	// `ssn`. A text without JSON is refused, unless the result also has `structuredContent` and the text mentions no field's name.
+	// Fields are JSONPath queries (RFC 9535), such as `$.customer.ssn` or `$..ssn`. If the Python SDK wraps a value in `{"result": ...}`,
+	// the queries also apply to the unwrapped value. In text that mixes JSON and prose, `$.customer.ssn` hides every `ssn` field, whatever
+	// its parent. A plain-text result is refused, unless it also has `structuredContent` and the text names none of the selected fields.
 	Fields []string `json:"fields,omitempty" maxItems:"1024" nullable:"false"`
-	// Classes are built-in patterns. They are found in strings, member names, numbers, and JSON nested in strings up to three levels deep.
+	// Classes are built-in patterns. The gateway searches strings, JSON keys, numbers, and JSON nested in strings up to three levels deep.
 	Classes []string `json:"classes,omitempty" maxItems:"64" enum:"secret,card,email,iban,national-id,phone" nullable:"false"`
 	// Patterns are additional patterns.
 	Patterns []RedactionPattern `json:"patterns,omitempty" maxItems:"256" nullable:"false"`

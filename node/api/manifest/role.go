@@ -23,7 +23,7 @@ type RoleSpec struct {
 	Users []string `json:"users,omitempty" maxItems:"1024" nullable:"false"`
 	// Protected lets only the admin roles security and owner grant the role or issue tokens for its members.
 	Protected bool `json:"protected,omitzero"`
-	// ApprovalWebhook is the URL to which requests for approval by this role are posted, instead of the Cluster's. It is a secret.
+	// ApprovalWebhook is the URL that is notified when a call needs this role's approval. It overrides the Cluster's `approvalWebhook`.
 	ApprovalWebhook Secret `json:"approvalWebhook,omitzero"`
 }
 

@@ -51,7 +51,7 @@ type ToolsetItem struct {
 	Name string `json:"name,omitempty"`
 	// Description replaces the server's description.
 	Description string `json:"description,omitempty"`
-	// Pinned lists the tool even for agents in search mode.
+	// Pinned lists the tool even for agents with `tools: search`.
 	Pinned bool `json:"pinned,omitzero"`
 }
 

@@ -76,7 +76,7 @@ type UpstreamSpec struct {
 	URL string `json:"url" maxLength:"2048"`
 	// Insecure permits plain http to hosts other than loopback.
 	Insecure bool `json:"insecure,omitempty"`
-	// Listing shows the server at /servers to every signed-in user. Without it, only those who may use the server see it there.
+	// Listing shows the server on the page /servers for every signed-in user. By default, only users with access see it.
 	Listing *Listing `json:"listing,omitzero"`
 	// UserData declares that the server holds personal data. Shared credentials are then refused.
 	UserData bool `json:"userData,omitempty"`
@@ -88,35 +88,36 @@ type UpstreamSpec struct {
 	Limits Limits `json:"limits,omitzero"`
 	// ToolLimits caps the calls to individual tools, by name or pattern. Each tool is counted separately.
 	ToolLimits map[string]Limits `json:"toolLimits,omitempty" maxProperties:"256"`
-	// Pin refuses changed and new tools until they are accepted.
+	// Pin refuses changed tools until you accept them with `sallyport tool approve`. New tools are refused too once you have run that
+	// command. For some servers, that starts automatically after about an hour.
 	Pin bool `json:"pin,omitempty"`
-	// Record keeps arguments and results in the audit log: for all tool `calls`, or only `failures`. Setting it needs the role security.
+	// Record keeps the arguments and results of all tool calls, or only failed ones, in the audit log. Setting it needs the admin role
+	// `security`.
 	Record raftfsm.RecordMode `json:"record,omitempty" enum:"failures,calls"`
-	// RecordUntil is when recording stops, such as 2027-02-01T15:00:00Z: never by default. `sallyport set` also takes a duration.
+	// RecordUntil is when `record` expires, such as 2027-02-01T15:00:00Z. By default, recording never stops.
 	RecordUntil string `json:"recordUntil,omitempty" maxLength:"64"`
 	// PlainHeaders are non-secret headers to send to the server, such as X-MCP-Tools. They are stored in clear and not masked in responses.
 	PlainHeaders map[string]string `json:"plainHeaders,omitempty" maxProperties:"16"`
 	// PassHeaders are the caller's headers to forward, such as X-Tenant. The caller chooses their values.
 	PassHeaders []string `json:"passHeaders,omitempty" maxItems:"16" nullable:"false"`
-	// Compression is `auto` (the default) or `off`, which keeps results uncompressed between the server, the nodes and clients.
+	// Compression is `auto` by default. `off` keeps results uncompressed between the server, the nodes and clients.
 	Compression string `json:"compression,omitempty" enum:"auto,off"`
-	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. `never` suits
-	// servers that charge for waking. A server whose calls keep failing is probed either way. A server with `clientCert` is probed only
-	// while failing.
+	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. With
+	// `never`, or with a `clientCert`, the server is checked only while its calls keep failing.
 	Probe string `json:"probe,omitempty" enum:"idle,never"`
 	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h.
 	Timeout Duration `json:"timeout,omitzero"`
 	// CACert is a PEM certificate to trust besides the system's roots.
 	CACert Text `json:"caCert,omitzero"`
-	// ClientCert is the gateway's PEM certificate for mutual TLS, with its intermediates. Only the URL's origin receives it.
+	// ClientCert is the gateway's PEM certificate for mutual TLS, with its intermediates. It is presented only to the origin of `url`.
 	ClientCert Text `json:"clientCert,omitzero"`
 	// ClientKey is the PEM key of `clientCert`.
 	ClientKey Secret `json:"clientKey,omitzero"`
 	// Regions are the regions that may contact the server and decrypt its credentials: all by default. Nodes elsewhere forward calls to
 	// these regions.
 	Regions []string `json:"regions,omitempty" maxItems:"256" nullable:"false"`
-	// OnStale is a node's behaviour while it is cut off from the leader: `refuse`, or for example `{serve: 10m}`. Servers with `userData`
-	// default to `refuse`, and others to the Cluster's `onStale`. Only owners may set a longer time.
+	// OnStale is a node's behaviour while it cannot reach the cluster's leader. `refuse` rejects calls, and `{serve: 10m}` keeps serving
+	// for ten minutes. Only owners may increase that time. The default is the Cluster's `onStale`, or `refuse` if `userData` is set.
 	OnStale OnStale `json:"onStale,omitzero"`
 	// Credential is how the gateway authenticates to the server.
 	Credential CredentialSpec `json:"credential,omitzero"`
@@ -124,18 +125,18 @@ type UpstreamSpec struct {
 
 // CredentialSpec configures how the gateway obtains the credential for an upstream.
 type CredentialSpec struct {
-	// Grant is how the credential is obtained: none by default.
+	// Grant is how the gateway obtains the credential. The default is `none`.
 	Grant raftfsm.Grant `json:"grant,omitempty"`
-	// Assertion sends an identity assertion beside another grant, in the header Sallyport-Assertion. Write `{}` for one without optional
-	// claims. Setting it, or `grant: assertion`, needs the role security.
+	// Assertion sends a signed JWT that identifies the caller, in addition to the credential. The header is `Sallyport-Assertion`. Write
+	// `{}` to omit the optional claims. This field and `grant: assertion` need the admin role `security`.
 	Assertion *AssertionSpec `json:"assertion,omitzero"`
-	// AWS configures aws_sigv4. Only owners set it. A stored key goes in clientID and clientSecret.
+	// AWS configures aws_sigv4. Only owners set it. To use an access key, put it in `clientID` and `clientSecret`.
 	AWS AWSSpec `json:"aws,omitzero"`
-	// Google configures google_id_token. Only owners set it. A stored key goes in privateKey.
+	// Google configures google_id_token. Only owners set it. To use a service account key, set `privateKey`.
 	Google GoogleSpec `json:"google,omitzero"`
 	// Issuer is the authorization server. If neither this nor `tokenURL` is set, it is discovered from the MCP server (RFC 9728).
 	Issuer string `json:"issuer,omitempty" maxLength:"2048"`
-	// TokenURL is the token endpoint, as an alternative to `issuer`, or in place of a cloud's public STS.
+	// TokenURL is the token endpoint, as an alternative to `issuer`. For AWS and Google, it overrides the Security Token Service's URL.
 	TokenURL string `json:"tokenURL,omitempty" maxLength:"2048"`
 	// AuthorizeURL is the authorization endpoint of a server that publishes no metadata. It needs `tokenURL` and `clientID`.
 	AuthorizeURL string `json:"authorizeURL,omitempty" maxLength:"2048"`
@@ -145,7 +146,7 @@ type CredentialSpec struct {
 	ClientID string `json:"clientID,omitempty" maxLength:"1024"`
 	// ClientSecret is the client's secret. Omit it for a public client.
 	ClientSecret Secret `json:"clientSecret,omitzero"`
-	// ClientAuth is how the client authenticates. By default it follows from the given key or secret and the issuer's metadata.
+	// ClientAuth is how the client authenticates. The default depends on `privateKey`, `clientSecret` and the issuer's metadata.
 	ClientAuth raftfsm.ClientAuth `json:"clientAuth,omitempty" enum:"none,client_secret_basic,client_secret_post,private_key_jwt"`
 	// PrivateKey is the key for private_key_jwt, in PEM: PKCS #8, PKCS #1 or SEC 1.
 	PrivateKey Secret `json:"privateKey,omitzero"`
@@ -153,7 +154,7 @@ type CredentialSpec struct {
 	Certificate Text `json:"certificate,omitzero"`
 	// KeyID is the key id in client assertions.
 	KeyID string `json:"keyID,omitempty" maxLength:"256"`
-	// Algorithm is the signature algorithm of client assertions. By default it follows from the key.
+	// Algorithm is the signature algorithm of client assertions. The default depends on the key.
 	Algorithm string `json:"algorithm,omitempty" enum:"RS256,RS384,RS512,PS256,PS384,PS512,ES256,ES384,ES512,EdDSA"`
 	// AssertionAudience is the audience of client assertions: the issuer (the default, except at Okta and Entra ID), or the endpoint that
 	// receives them.
@@ -165,23 +166,24 @@ type CredentialSpec struct {
 	// OmitResource omits the resource parameter, for authorization servers that reject it.
 	OmitResource bool `json:"omitResource,omitempty"`
 	// Reuse is how the authorization server treats a reused refresh token: `strict`, `{grace: 30s}`, `overlapping` or `non-rotating`. The
-	// default is the provider's known rule, or else strict.
+	// default is `strict`, except for some well-known providers.
 	Reuse Reuse `json:"reuse,omitempty"`
-	// Registration is how the gateway obtains a client id if clientID is not set: by its metadata document, or by dynamic registration.
-	// By default it registers if the authorization server seems unable to fetch the document.
+	// Registration is how the gateway obtains a client id if clientID is not set: by a Client ID Metadata Document, or by dynamic
+	// registration. By default it prefers the document, unless the authorization server seems unable to fetch it.
 	Registration string `json:"registration,omitempty" enum:"document,dynamic"`
 	// AllowSilentPKCE accepts an authorization server that supports PKCE without announcing it.
 	AllowSilentPKCE bool `json:"allowSilentPKCE,omitempty"`
-	// AuthorizeParams are extra parameters of the authorization request. Those that OAuth sets, such as scope and state, are refused.
+	// AuthorizeParams are extra parameters of the authorization request. Parameters that the gateway controls, such as `scope` and `state`,
+	// are refused.
 	AuthorizeParams map[string]string `json:"authorizeParams,omitempty" maxProperties:"16"`
-	// Audience is the audience to request besides the resource. For id_jag, it is the issuer that redeems the assertion.
+	// Audience is the `audience` parameter of token requests. For `id_jag`, give the issuer of the MCP server's authorization server.
 	Audience string `json:"audience,omitempty" maxLength:"2048"`
-	// PresentedToken exchanges the user's access token that comes with a call, instead of the stored sign-in. The authorization server
-	// then receives tokens that are valid at the gateway, so only owners may set it.
+	// PresentedToken exchanges the user's access token that comes with a call, instead of the token stored at sign-in. The authorization
+	// server then receives tokens that are valid at the gateway, so only owners may set it.
 	PresentedToken bool `json:"presentedToken,omitzero"`
 	// SubjectToken is the user's token that a token exchange starts from: the access token by default.
 	SubjectToken string `json:"subjectToken,omitempty" enum:"access_token,id_token"`
-	// SubjectTokenType is the type to declare for `subjectToken`: a URI, or a name from RFC 8693 such as `jwt`.
+	// SubjectTokenType is the type to declare for `subjectToken`: a URI, `access_token`, `id_token` or `jwt`.
 	SubjectTokenType string `json:"subjectTokenType,omitempty" maxLength:"256"`
 	// TokenParams are extra parameters of a token exchange. An empty `requested_token_type` omits that parameter.
 	TokenParams map[string]string `json:"tokenParams,omitempty" maxProperties:"16"`
@@ -191,15 +193,15 @@ type CredentialSpec struct {
 	Actor bool `json:"actor,omitempty"`
 	// Shared makes all permitted callers use one OAuth account, which an administrator connects at `/connect/NAME`.
 	Shared bool `json:"shared,omitzero"`
-	// EachUser makes each user enter their own value for the static grant, on the connect page.
+	// EachUser makes each user enter their own API key when connecting an account. It needs `grant: static`.
 	EachUser bool `json:"eachUser,omitempty"`
-	// Header is another way to write one entry of `headers`, for the static grant. If you move a stored header from one field to the
-	// other, supply its value again. With `eachUser`, that move also removes users' keys, which are recoverable for 7 days.
+	// Header is another way to write one entry of `headers`, for `grant: static`. If you switch between `header` and `headers`, supply the
+	// secret value again. With `eachUser`, switching also disables users' keys, and destroys them unless you switch back within 7 days.
 	Header StaticHeader `json:"header,omitzero"`
-	// Headers are secret headers, such as API keys. They work with every grant except `none`. With `eachUser`, each user enters the values
+	// Headers are secret headers, such as API keys. They need a `grant` other than `none`. With `eachUser`, each user enters the values
 	// that you omit.
 	Headers []StaticHeader `json:"headers,omitempty" maxItems:"16" nullable:"false"`
-	// Query are URL parameters of the static grant.
+	// Query are URL parameters that hold secrets, for `grant: static`.
 	Query []StaticHeader `json:"query,omitempty" maxItems:"16" nullable:"false"`
 }
 

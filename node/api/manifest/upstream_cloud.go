@@ -13,9 +13,9 @@ import (
 type AWSSpec struct {
 	// Region is the server's region, such as eu-west-1.
 	Region string `json:"region"`
-	// Service is the signing name of its service, such as bedrock-agentcore, lambda or execute-api.
+	// Service is the AWS service name for signing, such as bedrock-agentcore, lambda or execute-api.
 	Service string `json:"service"`
-	// Role is the ARN of the role to assume. It is optional with a stored key.
+	// Role is the ARN of the role to assume. It is optional with an access key.
 	Role string `json:"role,omitempty" maxLength:"2048"`
 }
 
@@ -23,8 +23,8 @@ type AWSSpec struct {
 type GoogleSpec struct {
 	// ServiceAccount is the email address of the service account that the ID token names.
 	ServiceAccount string `json:"serviceAccount" maxLength:"256"`
-	// Provider is the workload identity provider, as projects/NUMBER/locations/global/workloadIdentityPools/POOL/providers/NAME. Omit it
-	// with a stored key.
+	// Provider is the workload identity provider, as projects/NUMBER/locations/global/workloadIdentityPools/POOL/providers/NAME. Omit it if
+	// you set `privateKey`.
 	Provider string `json:"provider,omitempty" maxLength:"256"`
 	// IAMURL replaces https://iamcredentials.googleapis.com, for a private endpoint.
 	IAMURL string `json:"iamURL,omitempty" maxLength:"2048"`

@@ -13,7 +13,7 @@ import (
 type Listing struct {
 	// Summary says what the server is for, in one line of plain text.
 	Summary string `json:"summary" maxLength:"300"`
-	// Owner says who runs the server. The default is the Team that owns its name.
+	// Owner says who runs the server. The default is the Team that owns the server.
 	Owner string `json:"owner,omitempty" maxLength:"100"`
 	// Request is where users ask for access: an https URL, or mailto with one address.
 	Request string `json:"request,omitempty" maxLength:"2048"`
