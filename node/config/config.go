@@ -248,7 +248,7 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	flags.StringVar(&d.Preset, "preset", d.Preset, "timing preset, the same on all nodes: one-region or many-regions")
 	timetext.DurationFlag(
 		flags, &d.MaxStaleness, "max-staleness", d.MaxStaleness,
-		"how old the node's state may be before it refuses to serve (default: 10s, or 30s with --preset many-regions)",
+		"stop serving when this node's copy of the cluster's state is this old (default: 10s, or 30s with --preset many-regions)",
 	)
 	flags.StringVar(
 		&d.OTLPEndpoint, "otlp-endpoint", d.OTLPEndpoint,
@@ -285,7 +285,7 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	)
 	timetext.DurationFlag(
 		flags, &d.ReplaceDeadVoter, "replace-dead-voter", d.ReplaceDeadVoter,
-		"demote a voter that is unreachable for this long (default: never)",
+		"demote a voter that is unreachable for this long, if three voters remain (default: never)",
 	)
 	timetext.DurationFlag(
 		flags, &d.ShutdownDelay, "shutdown-delay", d.ShutdownDelay,

@@ -78,10 +78,11 @@ func (a *app) accessGive() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "give UPSTREAM[/TOOL]...",
 		Short: "Let a group, a person, an agent or everyone use a server",
-		Long: `Give access to all tools, prompts and resources of a server, or to some of its tools. A * in a tool matches anything.
-The command shows who can use what afterwards, and at a terminal it asks before it changes anything.
+		Long: `Give access to all tools, prompts and resources of a server, or to some of its tools. In TOOL, * is a wildcard. The command
+previews the resulting access, and at a terminal asks for confirmation.
 
-The access gets a policy of its own. Giving the same access again replaces its end date and domain, and keeps any approval requirement.`,
+The access is stored as a separate policy. Giving the same access again replaces its --until and --hosted-domain, and keeps any
+approval requirement.`,
 		Args: args(1, -1, "a server, or some of its tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		for _, name := range []string{"until", "approver-group", "hosted-domain"} {
@@ -112,7 +113,7 @@ The access gets a policy of its own. Giving the same access again replaces its e
 	c.Flags().StringVar(&g.Until, "until", "", "last day of the access in UTC, such as 2027-03-31, or a duration, such as 14d")
 	c.Flags().BoolVar(&g.ReadOnly, "read-only", false, "give only the tools that the server now marks read-only, and no prompts or resources")
 	c.Flags().Var(onceValue{&g.ApproverGroup}, "approver-group", "make each tool call wait until a member of this group approves it")
-	c.Flags().StringVar(&g.HostedDomain, "hosted-domain", "", "with --everyone-at at Google: your Workspace domain")
+	c.Flags().StringVar(&g.HostedDomain, "hosted-domain", "", "your Workspace domain, if --everyone-at names Google")
 	c.Flags().BoolVar(&g.LiftException, "lift-exception", false, "only remove the matching deny rule; add no allow rule")
 	return c
 }
@@ -123,9 +124,10 @@ func (a *app) accessRemove() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "remove UPSTREAM[/TOOL]",
 		Short: "Remove access to a server or a tool from a group, a person, an agent or everyone",
-		Long: `Remove the caller from the rules that name it. A person or an agent who would keep the access through a group, a role or
-a wider rule gets an exception (a deny rule), so that nobody else loses anything. Removing one tool from the wider access of a group, role
-or provider also adds an exception. The command names the access that remains, and at a terminal it asks before it changes anything.`,
+		Long: `Remove the caller from the rules that give it this access. If a person or agent would keep the access through a group, a
+role or a wider rule, the command adds a deny rule (an exception) for them alone. It also adds one when you take a single tool
+from a group, role or provider that has wider access. The command previews the remaining access, and at a terminal asks for
+confirmation.`,
 		Args: args(1, 1, "a server or a tool"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		upstream, tool, err := splitTarget(targets[0])
@@ -139,7 +141,7 @@ or provider also adds an exception. The command names the access that remains, a
 	})
 	f.add(c, ", or take a tool from all people and agents with `sallyport tool off`")
 	c.Flags().BoolVar(&allowUnknown, "allow-unknown", false, "add the exception even if the caller or the tool is not known yet")
-	c.Flags().BoolVar(&exception, "exception", false, "add a deny rule instead of editing allow rules, which a pipeline would restore")
+	c.Flags().BoolVar(&exception, "exception", false, "only add a deny rule; use this if the allow rules are kept in git")
 	return c
 }
 

@@ -17,9 +17,9 @@ func (a *app) admit() *cobra.Command {
 		Short: "Admit an agent's clients, a user, a server, a pod or everything again",
 		Long: `End a suspension or an emergency stop.
 
-For an agent, accept its OAuth clients (spec.clients) again, which were suspended when the agent was revoked. For a user, lift a
-suspension, even one caused by sharing a name with a user who left. For a server or everything, resume the calls that "sallyport revoke"
-stopped. For a pod, let it join again after "sallyport node remove --compromised".`,
+For an agent, accept its OAuth clients (spec.clients) again, which were suspended when the agent was revoked. For a user, lift the
+suspension. For a server or everything, resume the calls that "sallyport revoke" stopped. For a pod, let it join again after
+"sallyport node remove --compromised".`,
 		Args: subjectArgs("agent", "user", "upstream", "pod"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		answer, err := node.Admit(ctx, wire.AdmissionRequest{Kind: args[0], ID: args[len(args)-1]})

@@ -15,7 +15,7 @@ func (a *app) agent() *cobra.Command {
 func (a *app) agentAdmit() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:   "admit AGENT",
-		Short: `Admit the clients (spec.clients) of a revoked agent again, like "admit agent NAME"`,
+		Short: `Accept a revoked agent's OAuth clients (spec.clients) again, like "admit agent NAME"`,
 		Args:  args(1, 1, "an agent"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		agent, err := node.AdmitAgent(ctx, args[0])

@@ -24,23 +24,24 @@ func (a *app) apply() *cobra.Command {
 		Short: "Create or update the resources declared in files",
 		Long: `Create or update the resources declared in files.
 
-All documents and prunes take effect together, as one revision, or none does. valueFrom is read on this machine:
-{env: NAME}, or {file: PATH} relative to the document. The leader reads {vault: {path: PATH, key: KEY}}.
+All changes take effect together, as one revision, or none does. A secret's valueFrom can be {env: NAME}, or {file: PATH} relative
+to the document. Both are read on this machine. With {vault: {path: PATH, key: KEY}}, the cluster's leader reads the secret from
+Vault.
 
---dry-run also reports what would be destroyed or stay recoverable, which recorded calls of the last day would be decided
-differently, and what it could not examine. It examines calls for up to ten seconds.
+--dry-run also reports what would be lost. It spends up to ten seconds finding calls of the last day that would be decided
+differently.
 
-An edit or prune that invalidates users' accounts leaves them recoverable for 7 days: undoing it brings them back.
+If a change disconnects users' accounts, undoing the change within 7 days reconnects them.
 
 Each document replaces its whole resource. To change single fields, use "sallyport set".
 
-The command warns when it overwrites edits made in the console or by other commands. For policies, redactions and
-checks, --strict then fails. --prune does not delete restrictions that were added in those ways, or agents for which people have created
-their own tokens.
+The command tells you when it overwrites edits made in the console or by other commands. With --strict, overwriting such an edit
+to a policy, redaction or check is an error. --prune keeps redactions, checks and restricting policies that have such edits. It
+also keeps agents for which people have created their own tokens.
 
-At a terminal, the command asks before any loss, such as of secrets, tokens or accounts, before a document removes
-settings by omitting them, and before an untested or failing secret replaces a stored one. It never asks if the variable CI is set. Once a
-Team exists, a prune that destroys anything needs confirmation or --yes. A team's token implies --team.
+At a terminal, the command asks before it removes secrets, tokens, accounts or settings. It also asks before an untested or
+failing secret replaces a stored one. It never asks if the variable CI is set. If the cluster has teams, a prune that destroys
+tokens, accounts or secrets needs confirmation or --yes. A team's admin token implies --team.
 
 One command takes up to 100,000 documents and 32 MiB. -R leaves out directories whose names begin with a dot. --prune is
 refused if a subdirectory has documents that were not read.`,
@@ -75,7 +76,7 @@ refused if a subdirectory has documents that were not read.`,
 
 func pruneFlags(c *cobra.Command, change *client.Change, does string) {
 	c.Flags().BoolVar(&change.Prune, "prune", false, does+" resources missing from the files, but only of kinds that the files contain")
-	c.Flags().StringVar(&change.Team, "team", "", "accept only this team's resources, and let --prune cover all of them, whatever their kind")
+	c.Flags().StringVar(&change.Team, "team", "", "accept only this team's resources; --prune then covers every kind that the team can own")
 }
 
 func messageFlag(c *cobra.Command, message *string) {

@@ -20,8 +20,8 @@ func (a *app) approval() *cobra.Command {
 
 No token can approve a call or read its arguments. Approvers do both in a browser, at the link of the request.
 
-The outcome of a used approval is ok, error, input_required, not_sent, or unknown if the call is running or may have
-run. Requests are deleted an hour after they expire, or when a backup is restored.`,
+A used approval shows its call's outcome: ok, error, input_required, not_sent or unknown. "unknown" means that the call is still
+running, or may have run. Requests are deleted an hour after they expire, or when a backup is restored.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		approvals, err := node.Approvals(ctx, which)

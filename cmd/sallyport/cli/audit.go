@@ -32,7 +32,7 @@ func auditFlags(c *cobra.Command, q *client.AuditQuery) {
 	c.Flags().StringVar(&q.Item, "item", "", "only records about this tool, prompt or URI; * matches anything")
 	c.Flags().StringVar(&q.Item, "tool", "", "only records about this tool, as UPSTREAM/TOOL; * matches anything")
 	c.Flags().StringVar(&q.User, "user", "", "only records about this user"+callerForms)
-	c.Flags().StringVar(&q.Token, "token", "", "only records about this token: its id, its name, or the token itself, which is not sent")
+	c.Flags().StringVar(&q.Token, "token", "", "only records about this token: its id, name or secret; the secret stays on this machine")
 	c.Flags().StringVar(&q.Node, "node", "", "only records written by this node")
 	c.Flags().StringVar(&q.Trace, "trace", "", "only the records of this trace")
 	choiceFlag(c, &q.Kind, "kind", "only records of this kind",
@@ -69,15 +69,14 @@ func (a *app) auditSearch() *cobra.Command {
 		Short: "Find audit records",
 		Long: `Find audit records on all nodes.
 
-A date means the start of that day. You can search by a token's name until a day after the token expires. A node that does not
-answer is named on stderr, and delays the search by about 2 seconds. Damaged files are skipped and named too, and the
-exit status is then 1.
+A date without a time means the start of that day. You can search by a token's name until a day after the token expires. The
+search skips unreachable nodes and damaged files, and names them on stderr. Damaged files cause exit status 1.
 
--o csv writes a spreadsheet of all matching records, up to any --limit, with one row for a call and its outcome. If a node's
-records are missing or a name is unknown, stderr says so, and the exit status is 1.
+-o csv writes a spreadsheet of all matching records, up to any --limit, with one row for a call and its outcome. The export exits
+with status 1 if a node's records are missing, or a filter names something unknown.
 
---slower-than shows how long each call took: in the GATEWAY before it was sent, and then at the SERVER, which includes
-checking and delivering the result. A wait for approval is not counted.`,
+--slower-than shows two durations. GATEWAY is the time before the call was forwarded. SERVER is the rest, including checking and
+delivering the result. A wait for approval is not counted.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if err := resolveToolFlag(ctx, c, node, &q); err != nil {
@@ -156,14 +155,13 @@ func (a *app) auditVerify() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "verify DIR",
 		Short: "Verify that a node's audit log has not been altered",
-		Long: `Verify the directory "audit" of a node's data directory, or a copy of it. This finds records that were changed,
-removed, inserted or moved, up to the last hash that the node reported to the cluster. Run it against another node, so
-that the audited node need not be trusted. Every break in the hash chain is listed. Crashes are listed too, but do not fail verification.
+		Long: `Verify the directory "audit" of a node's data directory, or a copy of it. This finds records that were changed, removed,
+inserted or moved, up to the last hash that the node reported to the cluster. Point --addr at another node, so that the audited
+node does not supply that hash. Crashes are listed, but do not fail verification.
 
 A copy lacks the records written after it was made. While a node is recording, verify the directory itself.
 
-The cluster keeps the last hash of each hour for a week, and of each day (UTC) after that. --retention relies on these hashes, so it can
-miss records that were deleted up to a day early.`,
+--retention can miss records that were deleted up to a day early.`,
 		Args: args(1, 1, "a directory with audit segments"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, given []string) error {
 		heads, err := node.AuditHeads(ctx)
@@ -206,8 +204,8 @@ func (a *app) auditTail() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "tail",
 		Short: "Follow the audit log until interrupted",
-		Long: `Follow the audit logs of all nodes until interrupted. What a node records while it is out of reach is not shown: find
-that with "audit search".`,
+		Long: `Follow the audit logs of all nodes until interrupted. Records that a node writes while unreachable are not shown. Find them
+with "audit search".`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if err := resolveToolFlag(ctx, c, node, &q); err != nil {

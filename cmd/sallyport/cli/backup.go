@@ -25,17 +25,17 @@ func (a *app) backupRestore() *cobra.Command {
 		Use:   "restore FILE",
 		Short: "Replace the cluster's state with that of an archive",
 		Long: `Replace the cluster's agents, upstreams, policies, shared credentials and tokens with those of an archive. The cluster
-keeps its nodes, certificate authority, keys and admin tokens, and its users' accounts and sign-ins. Revocations that it
-knows stay in force, and nobody regains a role.
+keeps its nodes, certificate authority, keys and admin tokens, and its users' accounts and sign-ins. The cluster's revocations
+stay in force, and nobody regains a role that was taken away.
 
 The command shows what the restore invalidates and asks for confirmation. Without a terminal it stops after that
 preview unless you pass --yes.
 
-All gateway tokens and the archive's admin tokens become invalid, as they should after a break-in. To undo a mistake,
-pass --keep-tokens. In the cluster that made the backup, that flag also keeps newer tokens of the archive's agents.
+All gateway tokens and the archive's admin tokens become invalid, unless you pass --keep-tokens. Do not pass it after a break-in.
+In the original cluster, that flag also keeps tokens issued after the backup, if their agent is in the archive.
 
---key is the key-encryption key of one of the archive's voters. It is required unless the archive is from this
-cluster and the keys have not been rotated since. The key does not leave this machine.`,
+--key is required unless the archive is from this cluster and the keys have not been rotated since the backup. The key does not
+leave this machine.`,
 		Args: args(1, 1, "the file with the archive"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		source, kek, err := from.open(ctx, args[0])

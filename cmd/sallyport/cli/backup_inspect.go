@@ -31,9 +31,9 @@ type archive struct {
 
 func (f *archive) flags(c *cobra.Command) {
 	c.Flags().StringVar(&f.identity, "age-identity", "", "file with the age identity that decrypts the archive")
-	c.Flags().StringVar(&f.key, "key", "", "key-encryption key of one of the archive's voters: a file or a KMS URL, as for node start")
+	c.Flags().StringVar(&f.key, "key", "", "key-encryption key (a file or KMS URL) of a voter in the archived cluster")
 	c.Flags().StringVar(&f.keyFrom, "key-from", "",
-		"if FILE was saved before keys rewrap ran: a later archive of the same cluster, from which to read the wrapped key")
+		"read the KMS-wrapped key from this newer archive, if you ran keys rewrap after saving FILE")
 }
 
 // open returns a function that opens the archive, and the key-encryption key if --key is set.

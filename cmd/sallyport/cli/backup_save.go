@@ -41,16 +41,16 @@ func (a *app) backupSave() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "save FILE|DIRECTORY|-",
 		Short: "Save an archive of the cluster's state",
-		Long: `Save an archive of the cluster's state from a voter. In a directory, the file is named after the time; - writes to
-standard output.
+		Long: `Save an archive of the cluster's state from a voter. With DIRECTORY, the file's name has a timestamp. With -, the archive
+goes to stdout.
 
-Secrets in the archive are encrypted. Restoring it requires one of the key-encryption keys that the command names: keep
-a copy, apart from the archive. --age-recipient encrypts the whole archive before it is written.
+Secrets in the archive are encrypted. A restore requires one of the key-encryption keys that the command names. Store that key
+separately from the archive. --age-recipient encrypts the whole archive before it is written.
 
 --keep deletes older archives once the new one is stored and verified. It deletes only unchanged archives of the same
 cluster that were saved to the same directory with --keep.
 
---stopped reads the data directory of a voter that is not running, and needs no majority.`,
+--stopped reads the data directory of a voter that is not running, so the cluster can be down.`,
 		Args: args(1, 1, "the file to write, - for standard output"),
 		RunE: func(c *cobra.Command, args []string) (err error) {
 			s.recipients, err = parseRecipients(recipients)

@@ -30,9 +30,9 @@ func (a *app) bench() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "bench UPSTREAM/TOOL [NAME=VALUE...]",
 		Short: "Load-test the gateway by calling one tool many times",
-		Long: `Call one tool many times, and report the rate, the latency, the gateway's share of it, and failures by cause.
-The tool really runs each time, and every call is audited and counts against limits. The token and the arguments are
-those of "call". UPSTREAM/TOOL is called at /mcp/UPSTREAM. A name printed by "tools" is called at /mcp.
+		Long: `Call one tool many times, and report the rate, the latency, the gateway's overhead, and failures by cause. The tool really
+runs each time, and every call is audited and counts against limits. Give the token and arguments as for "sallyport call".
+UPSTREAM/TOOL is called at /mcp/UPSTREAM. A name printed by "tools" is called at /mcp.
 
 With --rate, latency counts from when a call was due, so it includes the backlog after a stall.
 Ctrl-C stops the load and prints the report. The exit status is 0 only if all calls were sent and succeeded.`,
@@ -66,7 +66,7 @@ Ctrl-C stops the load and prints the report. The exit status is 0 only if all ca
 	c.Flags().Int64VarP(&f.plan.Total, "calls", "n", 0, "stop after this many calls, instead of after the default duration")
 	c.Flags().Float64Var(&f.plan.Rate, "rate", 0, "calls to start per second (default: a new one whenever one ends)")
 	c.Flags().IntVarP(&f.plan.Workers, "concurrency", "c", 0, "maximum concurrent calls (default: 10, or more to suit --rate and --clients)")
-	c.Flags().IntVar(&f.plan.Connections, "clients", 0, "clients that share the calls, with separate connections (default: up to 10)")
+	c.Flags().IntVar(&f.plan.Connections, "clients", 0, "number of clients, each with its own connections (default: up to 10)")
 	c.Flags().DurationVar(&f.plan.Timeout, "timeout", 30*time.Second, "how long a call may go unanswered before it counts as failed")
 	choiceFlag(c, &f.era, "era", "MCP version (modern is 2026; legacy is 2025, with sessions)", "modern", "legacy")
 	choiceFlag(c, &f.protocol, "protocol", "HTTP version", load.Protocols()...)

@@ -24,8 +24,8 @@ func (a *app) call() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "call UPSTREAM/TOOL [NAME=VALUE...]",
 		Short: "Call one tool, as an agent would",
-		Long: `Call one tool with an agent's gateway token. The names that "tools" prints work too. A failure prints the request id,
-by which "audit search --id" finds the call.
+		Long: `Call one tool with an agent's gateway token. You can also name the tool as "sallyport tools" prints it. A failure prints a
+request id for "audit search --id".
 
 A VALUE that is valid JSON, such as 10, true or [1,2], is sent as JSON. Any other is sent as a string. To send a string
 that looks like JSON, quote it: NAME='"10"'.`,

@@ -29,22 +29,21 @@ func (a *app) connect() *cobra.Command {
 		Long: `Serve MCP on stdin and stdout, through a node. Put this command in the configuration of an MCP client. One URL is
 enough, such as https://127.0.0.1:8443/mcp/accounting.
 
-It discovers the other nodes from records signed by the cluster's CA, and remembers them in the profile in case the URL
-is down at the next start. It uses the nearest healthy node, over HTTP/3, or HTTP/2 if UDP is blocked. If that node
-fails, another takes over the session within a second. If a node stops responding, running tool calls wait for 3
-seconds if the tool is marked readOnlyHint or idempotentHint, and otherwise for 15. Calls to marked tools and read-only requests
-are then retried. Any other interrupted call returns an error, because it may have run.
+The command discovers the other nodes, and remembers them in case the URL is down at the next start. It uses the nearest healthy
+node, over HTTP/3, or HTTP/2 if UDP is blocked. If that node fails, another takes over the session within a second. If the node
+just stops responding, calls to tools marked readOnlyHint or idempotentHint are retried after 3 seconds. Read-only requests are
+retried too. Other tool calls fail after 15 seconds. However a node fails, these calls are not retried, because they may have run.
 
 Without a token, you sign in with your browser if the gateway has an identity provider. The profile stores the sign-in.
 
---save stores the CA and the token in the profile and exits, so that the client's configuration needs neither. Tokens
-are stored per URL and agent; --agent selects one. Without a token, --save signs you in. Add --sign-in to sign in even if a token is
-stored. Clients then use the stored token only if they pass --agent.
+--save stores the CA and the token in the profile and exits, so that the client's configuration needs neither. The profile holds
+one token for each URL and agent. Without a token, --save signs you in. Add --sign-in to sign in even if a token is stored.
+Clients then use the stored token only if they pass --agent.
 
 Over SSH, run --save, open its link on your own machine, and sign in. The last page will not load: paste its address into the terminal.
 The variable BROWSER names the program that opens links.
 
---print prints the setup for an MCP client, or a starter program, and exits.`,
+--print go, python or ts prints a starter program.`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(c *cobra.Command, urls []string) error {
 			if len(urls) == 0 {

@@ -137,16 +137,16 @@ func (a *app) credentialDelete() *cobra.Command {
 		Use:   "delete ID",
 		Short: "Revoke a credential, here and at its authorization server",
 		Long: `Revoke a credential, like "revoke credential ID". All nodes stop using it, and it is revoked at its authorization
-server. An account can be connected again. For any other credential, apply its Upstream again.
+server. A user can reconnect a revoked account. To replace any other credential, apply its Upstream again.
 
-Many authorization servers revoke all of a user's tokens together. Revocation there waits until the user's last
-connection ends, unless you pass --now.`,
+Many authorization servers revoke all of a user's tokens together. The gateway therefore postpones revoking there while the user
+has other accounts at that authorization server, unless you pass --now.`,
 		Args: args(1, 1, credentialArg),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		r.ID = args[0]
 		return a.submitRevocation(ctx, c, node, r)
 	})
 	revocationFlags(c, &r.Reason, &r.Wait)
-	c.Flags().BoolVar(&r.Now, "now", false, "revoke at the authorization server now, even if that ends the user's other connections")
+	c.Flags().BoolVar(&r.Now, "now", false, "revoke at the authorization server now, even if that disconnects the user's other accounts")
 	return c
 }

@@ -19,14 +19,13 @@ func (a *app) credentialTryOnce() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "try-once",
 		Short: "After a restore or recovery, try each single-use refresh token once",
-		Long: `After the loss of nodes, users must reconnect accounts whose single-use refresh tokens those nodes may have spent. With this
-command, an owner makes the gateway try each such token once, when its access token expires. An account stays connected if its token was
-not spent.
+		Long: `After a restore or recovery, the gateway stops sending single-use refresh tokens that lost nodes may have spent. The
+affected users must reconnect their accounts. With this command, an owner makes the gateway try each such token once, when its
+access token expires. An account stays connected if its token was not spent.
 
-The price: ` + trialPrice + `.
+Warning: ` + trialPrice + `.
 
-The choice is audited, cannot be taken back, and lasts until the next restore or recovery. The command counts the
-accounts and asks for confirmation. Without a terminal it needs --yes.`,
+The choice is audited, cannot be taken back, and lasts until the next restore or recovery. Without a terminal, the command needs --yes.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		trials, err := node.TryRefreshTokens(ctx, true)

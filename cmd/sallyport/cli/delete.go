@@ -23,12 +23,12 @@ func (a *app) delete() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "delete KIND NAME | -f FILE|DIR",
 		Short: "Delete a resource or those in files, or erase a user",
-		Long: `Delete a resource, or those in files. Deleting an agent revokes its tokens. Deleting an identity provider ends its
-users' sessions. Deleting a provider or a server destroys users' accounts at once, including those that are still recoverable after
-an edit or a prune. At a terminal, the command asks before that, unless the variable CI is set.
+		Long: `Delete a resource, or those in files. Deleting an agent revokes its tokens. Deleting an identity provider ends its users'
+sessions. Deleting a provider or a server destroys users' accounts at once, including disconnected accounts that a rollback could
+have restored. At a terminal, the command asks before that, unless the variable CI is set.
 
-"delete user USER" erases the name, email address, login and claims of a leaver, who stays suspended. It needs the
-role security.`,
+"delete user USER" erases the name, email address, login and claims of a user who has left. The user stays suspended. Erasing
+needs the role security.`,
 		Args: func(c *cobra.Command, given []string) error {
 			switch {
 			case len(from.paths) == 0 && namesUser(given):
@@ -66,7 +66,7 @@ role security.`,
 	})
 	from.flags(c)
 	c.Flags().BoolVar(&change.Yes, "yes", false, "do not ask for confirmation")
-	c.Flags().BoolVar(&block, "block", false, "disable the user before erasing them, if the identity provider does not report leavers")
+	c.Flags().BoolVar(&block, "block", false, "suspend the user before erasing them, if their departure has not been reported")
 	messageFlag(c, &change.Message)
 	strictFlag(c, &change.Strict)
 	return c

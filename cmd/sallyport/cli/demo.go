@@ -18,7 +18,6 @@ func (a *app) demo() *cobra.Command {
 		Long: `Run three nodes, an identity provider and four MCP servers on loopback, with a scripted tour. They keep running until
 interrupted and leave no files behind.
 
-A terminal shows each step's title and outcome, and the details of steps that fail. Other output has all details.
 The exit status is 0 if every step of the tour passed.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {

@@ -32,13 +32,14 @@ func (a *app) describe() *cobra.Command {
 		Short: "Show a resource with its warnings, access, tokens and credentials",
 		Long: `Show a resource with its warnings, access, tokens and credentials.
 
-"describe user" takes an id, email address or login, and begins with what may keep that user's tools from working. Their
-groups, their latest denials and failures and what they may use need the role auditor.
+"describe user" takes an id, email address or login, and first shows problems that may block the user's calls. You need the role
+auditor to see their groups, access, denials and failures.
 
-"describe tool" takes UPSTREAM/TOOL, and shows whether the tool is on, its definition, usage and latest failures, and who may use it.
-Users and failures need the role auditor.
+"describe tool" takes UPSTREAM/TOOL, and shows whether the tool is on, its definition, usage and latest failures, and who may use
+it. Seeing users and failures needs the role auditor.
 
-"describe group" takes IDP#NAME or just the name, and shows the rules that name the group. Its members need the role auditor.`,
+"describe group" takes IDP#NAME or just the name, and shows the rules that name the group. Seeing its members needs the role
+auditor.`,
 		Args: shownArgs(2, 2, "a kind ("+strings.Join(kindNames(), ", ")+") and a name"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		if found, ok := findRecordKind(args[0]); ok {

@@ -17,8 +17,8 @@ func (a *app) diff() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "diff -f FILE|DIR",
 		Short: "Show what apply would change",
-		Long: `Show what apply would change, what that would destroy or leave recoverable, and the warnings that apply would give.
-The role viewer is enough, and secrets are not needed: a missing valueFrom source counts as unchanged.`,
+		Long: `Show the changes, losses and warnings that "sallyport apply" would cause. The role viewer is enough. A secret whose
+valueFrom source is missing counts as unchanged.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		from.missing = func(field, problem string) { note(c, "%s is assumed to be unchanged: %s", field, problem) }
@@ -45,7 +45,7 @@ The role viewer is enough, and secrets are not needed: a missing valueFrom sourc
 	})
 	from.flags(c)
 	c.PreRunE = func(*cobra.Command, []string) error { return from.checkGiven() }
-	pruneFlags(c, &change, "show as deleted")
+	pruneFlags(c, &change, "preview deleting")
 	keepAccountsFlag(c, &change.ChangeTerms)
 	c.Flags().BoolVar(&change.Strict, "strict", false, "fail if there is any warning")
 	exitCodeFlag(c, &exitCode, "something would change, or --prune skips a protected resource")

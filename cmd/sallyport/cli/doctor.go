@@ -23,15 +23,15 @@ func (a *app) doctor() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "doctor",
 		Short: "Show the cluster's health conditions and risky setups, with remedies",
-		Long: `Examine every background job and outside dependency on every node, and look for setups that are risky. What needs
-attention is shown with its remedy. Conditions that are OK or unknown are only counted, unless you give --all.
+		Long: `Examine every background job and outside dependency on every node, and look for setups that are risky. Each problem is
+shown with its remedy.
 
 The exit status is 0 if nothing needs attention, 3 if something does, and 1 if the cluster could not be examined.
-A risk counts as a warning.
+A risky setup counts as a warning.
 
---bundle also writes a tar.gz file for a bug report: this result, the nodes, the servers and identity providers, and the
-addressed node's settings, metrics, goroutines and latest warnings. It has no secret, and URLs are cut to their hosts.
-The warnings can name users. It needs the role security or owner.`,
+--bundle also writes a tar.gz file for a bug report: this result, the nodes, the servers and identity providers, and the addressed
+node's settings, metrics, goroutines and latest warnings. The file has no secrets, and URLs are cut to their hosts. The warnings
+can name users. --bundle needs the role security or owner.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		found, err := node.Health(ctx)

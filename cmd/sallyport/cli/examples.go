@@ -72,7 +72,7 @@ sallyport backup save - | ssh backup.example 'cat > state.tar.gz'`,
 		"bench": `
 sallyport bench crm/get_customer id=C-1001 --token-file agent.token
 sallyport bench crm/get_customer id=C-1001 --rate 200 --duration 1m
-# As 50 editors do: in sessions, at /mcp
+# simulate 50 editors with sessions at /mcp
 sallyport bench crm__get_customer id=C-1001 --era legacy -c 50 --clients 50
 sallyport bench crm/get_customer id=C-1001 -n 1000 --protocol h3 -o json`,
 		"call": `
@@ -193,7 +193,7 @@ sallyport host forget sallyport-host.yaml 'corp#ada'`,
 		"import": `
 # from the first configuration that is found
 sallyport import
-# for an agent that may use all of it from now on
+# also create an agent that may use the servers
 sallyport import "$HOME/.cursor/mcp.json" --agent Desktop
 # also its stdio servers
 sallyport import mcp.json --agent Desktop --host http://127.0.0.1:8450`,

@@ -34,7 +34,8 @@ The column "access" is one of:
   unverified   the person must sign in again to confirm their groups
   unknown      the tools, or the facts about the person, are not known
 
-A row with a date under "from" applies from that date, when another rule expires. When an agent acts for a person, both need access.`,
+A date in the column "from" means that the row applies only from then on, because another rule expires. When an agent acts for a
+person, both need access.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) (err error) {
 		if a.format != "json" && a.format != "yaml" {

@@ -26,8 +26,7 @@ func (a *app) get() *cobra.Command {
 		Long: `Show resources. The output of -o yaml can be edited and applied again, which keeps stored secrets. -o name prints one
 KIND/NAME per line. "all" stands for every kind that can be applied.
 
-These kinds can be shown but not applied: users, groups, tokens, admintokens, credentials, tools and nodes. The last five
-are the lists that "token list", "credential list", "tool list" and "node list" print.`,
+These kinds can be shown but not applied: users, groups, tokens, admintokens, credentials, tools and nodes.`,
 		Args: func(c *cobra.Command, given []string) error {
 			if len(given) > 0 && given[0] == allKinds {
 				return args(1, 1, "no name after "+allKinds)(c, given)

@@ -26,8 +26,8 @@ func (a *app) history() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "history [KIND NAME | REVISION]",
 		Short: "Show who changed the configuration, when and how",
-		Long: `Show the revisions of the configuration, newest first, with author, time and message. For one resource or one revision,
-and with --diff, show the diffs too. They never contain secrets.`,
+		Long: `Show the revisions of the configuration, newest first, with author, time and message. Diffs appear if you name a resource
+or revision, or pass --diff. Diffs never contain secrets.`,
 		Args: func(c *cobra.Command, given []string) error {
 			const what = "a kind and a name, a revision, or nothing"
 			if _, err := manifest.ParseKind(strings.Join(given, "")); len(given) > 1 || err == nil {
@@ -140,14 +140,14 @@ func (a *app) rollback() *cobra.Command {
 	c := streamingCommand(&cobra.Command{
 		Use:   "rollback REVISION",
 		Short: "Undo one revision of the configuration",
-		Long: `Undo one revision of the configuration, as a new revision. It needs the same roles as applying its resources, and is
-refused if any of them has changed since. It brings back the accounts that the revision left recoverable, but restores no
-secret and lifts no revocation.
+		Long: `Undo one revision of the configuration, as a new revision. You need permission to apply the revision's resources, and none
+of them may have changed since. The rollback reconnects accounts that the revision disconnected within the last 7 days. It
+restores no secret and lifts no revocation.
 
 The rollback skips a resource if the revision removed its secret or changed where the secret is sent. Apply that resource again, with its
 secret. A revision above 16 MiB, or with a change above 512 KiB in one resource, has no diff and cannot be undone.
 
-The command shows a preview that names what cannot come back, and asks for confirmation. Without a terminal it needs
+The command previews what it cannot restore, and asks for confirmation. Without a terminal it needs
 --yes.`,
 		Args: args(1, 1, "a revision, as `sallyport history` shows it"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) (err error) {

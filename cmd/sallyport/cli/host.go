@@ -20,9 +20,9 @@ func hostCommand(version string) *cobra.Command {
 	command := &cobra.Command{
 		Use:   "host FILE",
 		Short: "Serve stdio MCP servers to the gateway",
-		Long: `Serve the stdio MCP servers that FILE names to the gateway, each at a URL of its own. Every caller gets a separate
-process, with the gateway's secrets as environment variables. Only requests with the gateway's identity assertion are
-accepted. "sallyport import --host" writes the file.
+		Long: `Run the stdio MCP servers listed in FILE, and give each a URL for the gateway to call. Every caller gets a separate
+process, with the gateway's secrets as environment variables. Only requests with the gateway's identity assertion (a signed JWT)
+are accepted. "sallyport import --host" writes the file.
 
 Run the host on another machine than the nodes, or as another user. SIGTERM or SIGINT stops it and its processes after
 running calls finish, or after 30 seconds. SIGHUP reloads the file's servers.
@@ -89,24 +89,24 @@ const hostSettingsHelp = `Settings of the file, with their defaults in parenthes
   metricsListen          # an address for /metrics, without TLS or authentication
   tlsCert, tlsKey        # PEM files, relative to FILE, which are read again when they change
   insecure               # permits plain http in url for addresses other than loopback
-  gateway                # the cluster's publicURL, whose keys the host keeps while it is unreachable
+  gateway                # the cluster's publicURL, from which the host fetches verification keys
   gatewayCA              # a further CA for gateway, as PEM or the path of a file
-  maxProcesses           # the limit for all processes (256), besides four for each server's lists
+  maxProcesses           # the process limit (256), plus four per server for list requests
   maxProcessesPerCaller  # the limit for one caller (32)
   isolation              # gives each caller its own directories, and confines every process
-  requireIsolation       # refuses to start where the kernel cannot protect files
+  requireIsolation       # refuses to start if the kernel cannot restrict file access
   dataDir                # holds callers' files and packages ($STATE_DIRECTORY or ~/.local/state/sallyport-host); one for each host
-  npmrc                  # the registry and its token (~/.npmrc); installers also get NPM_TOKEN and npm_config_*
-  lease                  # a shorter limit for how long a process runs without a fresh assertion (5m)
+  npmrc                  # npm's configuration file (~/.npmrc); installers also get NPM_TOKEN and npm_config_*
+  lease                  # stops a process after this long without a fresh identity assertion (5m, the maximum)
   servers                # the servers, by name
 
 Settings of a server:
 
   command, args  # the program and its arguments; no shell is involved
-  dir            # the working directory (the caller's own, or the host's without isolation); read-only unless it is in write
-  read, write    # further absolute paths that confined processes can read and execute, or also change
-  env            # fixed variables; of the host's own, only PATH, LANG, TZ and those for proxies and CAs pass
-  proxyPassword  # passes on a proxy URL that has a user or a password
+  dir            # the working directory (the caller's own, or the host's without isolation); read-only unless listed under "write"
+  read, write    # further absolute paths that isolated processes may read and execute; "write" also allows changes
+  env            # environment variables; only PATH, LANG, TZ, and proxy and CA variables are inherited
+  proxyPassword  # lets the server inherit proxy URLs that contain credentials
   secrets        # maps variables to the headers of the upstream's credential
   shared         # lets callers with the same credential share a process, which cannot send requests or logs to clients
   roots          # lets the server ask for the client's roots, so that clients can name directories of the host
@@ -115,9 +115,10 @@ Settings of a server:
   timeout        # cancels a call after this long without a response or progress (10m)
   startTimeout   # the limit for the server's first response (2m)
 
-In command and env, {home}, {tmp} and {work} become the caller's directories. {caller} becomes a stable hash of the
-caller, also in read and write; such a path in write is created. A granted path is left out if it leads through a
-symbolic link that a server can change. Without isolation, processes also get HOME, TMPDIR and XDG_RUNTIME_DIR.
+In "command" and "env", {home}, {tmp} and {work} expand to the caller's directories, and {caller} to a stable hash of the caller.
+{caller} also works in "read" and "write". The host creates "write" paths that contain {caller}. A "read" or "write" path is
+ignored if it leads through a symbolic link that a server can change. Without isolation, processes also get HOME, TMPDIR and
+XDG_RUNTIME_DIR.
 
-For an OAuth token, name the header Authorization in secrets: "Bearer" is removed. Write a secret of several lines as
-=?base64?VALUE?=. A process ends if it writes a line of over 16 MiB, or over 1,000 lines a second for long.`
+To pass an OAuth token, map a variable to Authorization in "secrets". The host removes "Bearer". Write a multi-line secret as
+=?base64?VALUE?=. The host stops a process that writes a line of over 16 MiB, or keeps writing over 1,000 lines a second.`

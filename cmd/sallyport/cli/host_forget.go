@@ -10,8 +10,9 @@ func hostForgetCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "forget FILE NAME",
 		Short: "Remove the files that a host keeps for a user or an agent",
-		Long: `Remove the home, temporary and working directories that the host of FILE keeps for a user, written as IDP#SUB, or for
-an agent and all its users. Run it as the host's user, once a revocation has ended their processes. The host may keep running.`,
+		Long: `Remove the directories that "sallyport host FILE" keeps for a caller. NAME is a user (IDP#SUB), or an agent, in which case
+the directories of all its users are removed too. First revoke the caller, so that its processes stop. Run this command as the
+host's system user. The host may keep running.`,
 		Args: args(2, 2, "the host's file, and a user or an agent"),
 		RunE: func(c *cobra.Command, args []string) error {
 			cfg, err := host.Load(args[0])

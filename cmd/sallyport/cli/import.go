@@ -44,9 +44,10 @@ func (a *app) importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import [FILE]",
 		Short: "Add the servers from an MCP client's configuration",
-		Long: `Create upstreams from the remote MCP servers in a client's configuration, with their credentials, and print the entry
-that replaces them. The file is not changed. Existing upstreams keep their credentials. For an entry that runs mcp-remote, the remote
-server is imported. A header is stored in clear only if neither its name nor its value could be a secret.
+		Long: `Create upstreams from the remote MCP servers in a client's configuration, with their credentials. The command prints one
+gateway entry to replace them in the client. The file is not changed. Existing upstreams keep their credentials. For an entry that
+runs mcp-remote, the remote server is imported. A header is stored in clear only if neither its name nor its value could be a
+secret.
 
 It reads the formats of Claude, VS Code, Visual Studio, Copilot, Cursor, Windsurf, Cline, Gemini CLI, Codex, Goose,
 Continue, Zed, opencode, LM Studio, Antigravity and others. Without FILE it reads the first configuration found, looking
@@ -55,11 +56,10 @@ in the current directory first.
 --agent creates the agent, permits it to use the imported servers, and stores its token in the profile. The printed
 entry then works unchanged.
 
---host also imports the stdio servers, for "sallyport host" at that URL. Their commands go into the host's file and their
-secrets into the gateway. Servers that need the user's machine stay in the client, each with its reason. No program is
-started. A cluster without a publicURL gets the address that this command uses. Each server may access the paths in its entry. Adding to
-an existing host's file removes its comments. An entry that differs from the host's server of the same name is refused until you rename
-it.`,
+--host also imports the stdio servers, for "sallyport host" at that URL. Their commands go into the host's file and their secrets
+into the gateway. Servers that need the user's machine are skipped. No program is started. If the cluster has no publicURL, the
+command sets it to the address that it connected to. Each server may access the file paths named in its configuration. If the
+host's file exists, it loses its comments.`,
 		Args: args(0, 1, "one configuration file"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if hosted.url == "local" {

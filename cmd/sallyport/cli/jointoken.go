@@ -63,7 +63,7 @@ func (a *app) nodeTokenCreate() *cobra.Command {
 	c.Flags().IntVar(&uses, "uses", 0, "number of edges that may use the token (default: one node)")
 	c.Flags().StringVar(&file, "file", "", "write the token to this file, for --join-token-file, instead of printing it")
 	c.Flags().StringVar(&sharedName, "shared-name", "",
-		"let the edge advertise `HOST` even though publicURL or another node uses that name; its certificate can then impersonate them")
+		"let the edge advertise `HOST` even though publicURL or another node uses that name; the edge can then impersonate that host")
 	c.Flags().StringArrayVar(&regions, "region", nil, "the node must be in this region; may be repeated (default: any)")
 	return c
 }

@@ -60,9 +60,9 @@ func (a *app) keysRotate() *cobra.Command {
 		Long: `Start rotating the named keyrings, or all of them. In the background, the leader distributes a new key, re-encrypts
 everything, and drops the old key once it is unused. "keys status" shows the progress.
 
-"keys rotate ca" replaces the cluster's certificate authority in three runs. The first announces the new CA, which you
-then give to clients. The second starts signing with it. The third stops trusting the old CA. The second run is refused
-for 24 hours after the first, unless you confirm with --force that all clients have the new CA.`,
+"keys rotate ca" replaces the cluster's certificate authority in three steps, one each time you run it. The first announces the
+new CA, which you then give to clients. The second starts signing with it. The third stops trusting the old CA. The second step is
+refused for 24 hours after the first, unless you confirm with --force that all clients have the new CA.`,
 		Args: args(0, maxKeyrings, "the names of keyrings"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, names []string) error {
 		authority := slices.Equal(names, []string{"ca"})

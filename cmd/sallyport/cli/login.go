@@ -24,8 +24,7 @@ func (a *app) login() *cobra.Command {
 		Short: "Sign in as an administrator with a browser, and store the token in the profile",
 		Long: `Sign in as an administrator with a browser, and store the token in the profile. The token lasts 8 hours.
 
-To confirm in the browser, you must have signed in at the identity provider in the last 10 minutes. If the leader changes before the command
-has its token, confirm again.`,
+To confirm in the browser, you must have signed in at the identity provider in the last 10 minutes.`,
 		Args: args(0, 1, "the URL of the gateway's admin API"),
 		RunE: func(c *cobra.Command, given []string) error {
 			token, err := logIn(c, cmp.Or(given...), team, device)

@@ -62,11 +62,11 @@ func (a *app) nodeList() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:   "list",
 		Short: "List the cluster's nodes and their health",
-		Long: `List the cluster's nodes and their health. The leader reports every node's lag, staleness and readiness. Other nodes
-report their own, and whether their peers seem alive. -o json shows why a node is not serving.
+		Long: `List the cluster's nodes and their health. Only the leader reports every node's lag, staleness and readiness. Any other
+node reports these for itself, and whether its peers seem alive. -o json shows why a node is not serving.
 
-The leader lists a voter without a vote as "joining" while that voter responds. Otherwise the state is "non-voter", as
-for the lost voters after a recovery.`,
+A node waiting for its vote is listed as "joining", or as "non-voter" if the leader cannot reach it. After a recovery, the lost
+voters are listed as "non-voter".`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		members, err := node.Members(ctx)
@@ -137,7 +137,7 @@ func (a *app) nodePromote() *cobra.Command {
 	return adminCommand(&cobra.Command{
 		Use:   "promote ID",
 		Short: "Promote an edge to a voter",
-		Long:  "Promote an edge to a voter. It receives a voter's keys and certificate, and its vote once it has been stable for a few seconds.",
+		Long:  "Promote an edge to a voter. It receives all encryption keys, and can vote once it has been stable for a few seconds.",
 		Args:  args(1, 1, "the id of a node"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		if err := node.PromoteMember(ctx, args[0]); err != nil {

@@ -47,15 +47,15 @@ func (a *app) nodeRemove() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "remove ID",
 		Short: "Remove a node permanently, dead or alive",
-		Long: `Remove a node permanently, dead or alive. Its connections are closed and the keys of credentials that it held are
-rotated. Its id cannot be reused, but its machine can join again with a reusable join token or as a pod. The command
-names that token or pod.
+		Long: `Remove a node permanently, dead or alive. Its connections are closed, and the keys with which it could decrypt credentials
+are rotated. Its id cannot be reused, but its machine can join again with a reusable join token or as a pod.
 
-Clients' sessions continue, so wipe the node's disk. Anyone with the disk and its key can decrypt captured cookies and, given a valid
-token, forge session ids, task ids and invitations.
+Wipe the node's disk, because the key that protects clients' sessions stays in use. Anyone with the disk and its key-encryption
+key can decrypt captured cookies. With a valid token too, they can forge session ids, task ids and invitations to connect
+accounts.
 
 --compromised ends all sessions, revokes the join token or bars the pod, and lists the credentials and tokens that the
-node could read. For a voter, it also withdraws the signing keys, which ends all access tokens and identity assertions.
+node could read. For a voter, it also withdraws the signing keys, which invalidates all access tokens and identity assertions.
 It works for a node that has already left, too.`,
 		Args: args(1, 1, "the id of a node"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {

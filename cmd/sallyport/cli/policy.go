@@ -49,11 +49,11 @@ func (a *app) policyCheck() *cobra.Command {
   arguments: {limit: 100}
   era: modern              # or legacy; and network: 10.0.0.7
 
-A user is named by id, email address or login, and has their actual groups unless others are given. Without an agent, the
-call comes from the least restricted of the user's own apps and tokens. The answer also names what else would stop it, such
-as a suspension or an account that is not connected. No call is made, and --exit-code considers only the policies.
+A user is named by id, email address or login, and has their actual groups unless others are given. Without an agent, the command
+checks the user's own apps and personal tokens, and reports the most permissive result. It also names obstacles outside the
+policies, such as a suspension or an account that is not connected. No call is made, and --exit-code considers only the policies.
 
-A pattern, such as accounting/query_*, tests each listed tool that it matches.`,
+A pattern, such as accounting/query_*, tests each known tool that it matches.`,
 		Args: args(0, -1, "arguments of the tool as NAME=VALUE"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, given []string) error {
 		var questions []wire.PolicyRequest

@@ -42,15 +42,14 @@ func (a *app) nodeRecover() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "recover --data-dir DIR [--voters ID,... [--edges ID,...] [--discard-from INDEX]]",
 		Short: "Recover from the permanent loss of a majority of voters",
-		Long: `Show the last term and index in a stopped node's log. Compare the remaining voters: the highest term is the most recent,
-then the highest index. The command also counts the accounts whose users must reconnect after a recovery.
+		Long: `Show the last term and index in a stopped node's Raft log. Run this on each remaining voter. The voter with the highest
+term has the newest data; the index breaks ties.
 
 With --voters, the node's next start continues with only these voters. Every entry in
 its log then counts as committed. Writes that only the lost nodes had are lost. Never do this while a lost voter may
-return: there would be two clusters. Edges need no recovery, and continue by themselves.
+return: there would be two clusters. Edges need no recovery.
 
-The command also names a log entry that stops the node because of a bug. If no voter gets past that entry,
---discard-from discards it, together with all later entries.`,
+If a bug keeps the node from applying a log entry, the command names that entry. Use --discard-from only if no voter can apply it.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			path := cmp.Or(dataDir, os.Getenv("SALLYPORT_DATA_DIR"))

@@ -25,8 +25,8 @@ can issue a new token, and a user can sign in again.
 Name a user by id (IDP#SUB), email address or login. If the id matches no known user, the command warns and still revokes it. The gateway
 then refuses the tokens that the identity provider has issued for that id so far, but allows a later sign-in.
 
-Name a token by its id or its value. An editor's access or refresh token ends that editor's authorization. Revoking an admin token lists
-the admin tokens that it issued, which stay valid unless you add --with-issued.
+Name a token by its id or its value. Revoking an editor's access or refresh token signs that editor out. When you revoke an admin
+token, the admin tokens issued with it stay valid unless you add --with-issued.
 
 "revoke upstream" and "revoke everything" are for emergencies. They stop all calls to one or all servers until
 "sallyport admit".

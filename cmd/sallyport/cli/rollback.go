@@ -26,13 +26,12 @@ func (a *app) nodeMarkRolledBack() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "mark-rolled-back --data-dir DIR",
 		Short: "Mark a stopped node whose cluster was restored from disk snapshots",
-		Long: `Run this on every node that was restored from a disk or VM snapshot, before any of them starts. The cluster then applies
-the protections of "backup restore" before it serves: single-use refresh tokens are not sent, because they may be spent,
-and users are signed out. Gateway, admin and join tokens become invalid unless you pass --keep-tokens.
-A voter that has lost its Raft log continues from its last Raft snapshot, with the same protections.
+		Long: `Run this on every node that was restored from a disk or VM snapshot, before any of them starts. The cluster then signs
+users out, and does not send the restored single-use refresh tokens, because they may be spent. Gateway, admin and join tokens
+become invalid unless you pass --keep-tokens. If a marked voter has lost its Raft log, it continues from its last Raft snapshot.
 
 This affects the whole cluster. If a majority of voters still has the current state, do not mark anything: remove the
-restored node and join it again. On an edge, the command only stops the node from serving under onStale until it reaches the leader.`,
+restored node and join it again. Marking an edge affects only that edge, which serves nothing until it reaches the leader.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			path := cmp.Or(dataDir, os.Getenv("SALLYPORT_DATA_DIR"))

@@ -30,11 +30,11 @@ The cluster's settings need no name: "sallyport set cluster FIELD=VALUE".
   allow.0.tools+=crm/search        # selects an item by number or name
   clientSecret.valueFrom.env=NAME  # reads a secret; there is also .file
 
-An identity provider's admins can be given by verified address. --key reads a key from a prompt or from stdin, and tests it
-at the server first. A key that fails is stored only if you confirm that, or with --yes.
+In an identity provider's "admins", you can name people by verified email address. --key reads a key from a prompt or from stdin,
+and tests it at the server first. A key that fails is stored only if you confirm that, or with --yes.
 
-At a terminal, the command asks before any loss, before = drops items of a list, and before an untested secret replaces
-a stored one. It fails if somebody else changes the resource meanwhile.`,
+At a terminal, the command asks before it removes secrets, tokens or accounts, or FIELD=VALUE drops items from a list. It also
+asks before an untested secret replaces a stored one. It fails if somebody else changes the resource meanwhile.`,
 	})
 	c.Flags().StringArrayVar(&e.unset, "unset", nil, "remove `FIELD`; may be repeated")
 	return c
@@ -47,8 +47,9 @@ func (a *app) create() *cobra.Command {
 		Long: `Create a resource from the given fields, which are written as for "sallyport set". "sallyport set KIND" lists them.
 The command fails if the name exists.
 
-For an upstream without --key or credential.grant, the node asks the server what it needs. If that is OAuth, each user
-connects their own account. --key reads a key from a prompt or from stdin, and tests it at the server first.`,
+For an upstream without --key or credential.grant, the node detects how the server authenticates. With OAuth, each user connects
+their own account, unless you set credential.shared. --key reads a key from a prompt or from stdin, and tests it at the server
+first.`,
 	})
 }
 

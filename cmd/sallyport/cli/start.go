@@ -38,7 +38,7 @@ stops it immediately. SIGHUP reloads the TLS certificate.
 Every setting is also an environment variable (SALLYPORT_DATA_DIR for --data-dir) and a key in the --config file.
 
 At a terminal, the data directory defaults to ~/.local/state/sallyport, where other commands find the node. It is
-$SALLYPORT_CONFIG_DIR/data or $XDG_STATE_HOME/sallyport if that variable is set. Services and scripts must name one.`,
+$SALLYPORT_CONFIG_DIR/data or $XDG_STATE_HOME/sallyport if that variable is set. Services and scripts must set --data-dir.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if isAttended(c) { // a service that has lost its setting must not bootstrap a second cluster
@@ -72,8 +72,8 @@ func (a *app) nodeJoin() *cobra.Command {
 host:port of any voter's --cluster-listen. Every node needs its own data directory and key-encryption key. A node that
 is already a member just starts.
 
-While no voter responds or the cluster has no leader, the command keeps trying for --join-timeout. A refusal, such as
-that of a wrong token, ends it at once.`,
+While no voter responds or the cluster has no leader, the command keeps trying for --join-timeout. If the cluster refuses the
+node, the command fails at once.`,
 		Args: cobra.MatchAll(args(1, maxJoinAddresses, "the cluster address of a voter, host:port"), refuseURLs),
 		RunE: func(c *cobra.Command, addresses []string) error {
 			cfg, err := settings.Load(os.Environ())

@@ -17,7 +17,7 @@ func (a *app) suspend() *cobra.Command {
 		Long: `End a user's tokens, sessions and open streams, and refuse their sign-ins until "sallyport admit user". The identity
 provider cannot lift a suspension. Name the user by id (IDP#SUB), email address or login.
 
-The user's connected accounts are recoverable for seven days. They return if the user is admitted and signs in by then,
+The user's connected accounts are kept for seven days. They work again if the user is admitted and signs in by then,
 and are destroyed otherwise. To destroy them now, also run "sallyport revoke user".`,
 		Args: cobra.MatchAll(args(2, 2, "the word user and a user"+userForms), func(_ *cobra.Command, given []string) error {
 			if given[0] != request.Kind {

@@ -25,8 +25,8 @@ func (a *app) toolList() *cobra.Command {
 		Short: "List tools, and whether their definitions have changed",
 		Long: `List tools, and whether their definitions have changed.
 
-With UPSTREAM, fetch its tools using the shared credential, so that policies can be tested before the first call.
---all does that for every server. Without either, show the tools that agents have listed.`,
+With UPSTREAM or --all, fetch the tools now, using each server's shared credential. Otherwise, show the tools that the gateway has
+already seen.`,
 		Args: args(0, 1, "a server"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		upstream := strings.Join(args, "")
@@ -102,7 +102,8 @@ func (a *app) toolApprove() *cobra.Command {
 		Short: "Accept the current definitions of the named tools, or of all changed and new tools",
 		Long: `Accept the current definitions of the named tools, or of all changed and new tools.
 
-On a server with "pin", tools that appear afterwards need approval too, even if there was nothing to accept now.`,
+If the server has "pin" set, running this command also blocks any tool that appears later, until you accept that tool. This
+applies even if there is nothing to accept now.`,
 		Args: args(1, -1, "a server, and the tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		approval := wire.ApproveTools{Upstream: args[0], Names: args[1:], Digests: digests}

@@ -15,10 +15,10 @@ func (a *app) toolOff() *cobra.Command {
 	c := a.switchCommand(s, &cobra.Command{
 		Use:   "off UPSTREAM/TOOL",
 		Short: "Switch a tool off for all people and agents",
-		Long: `Deny a tool to all present and future callers, whatever other rules permit, in a policy of its own. A * in the tool matches
-anything. The command shows who loses the tool, and at a terminal it asks before it changes anything.
+		Long: `Deny a tool to all present and future callers, whatever other rules permit. The rule is stored as a separate policy. In
+TOOL, * is a wildcard. The command shows who loses the tool, and at a terminal asks for confirmation.
 
-Calls that are running will finish. "revoke upstream" ends them, with all other calls to the server.`,
+Calls that are running will finish. To cancel all running calls to the server, use "revoke upstream".`,
 	})
 	c.Flags().BoolVar(&s.AllowUnknown, "allow-unknown", false, "switch the tool off even if the server has not listed it yet")
 	return c

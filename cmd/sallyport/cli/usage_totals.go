@@ -24,12 +24,12 @@ func (a *app) usageTotals() *cobra.Command {
 		Short: "Count calls by user, group, agent, server or tool",
 		Long: `Count the calls of all nodes by user, group, agent, server or tool.
 
-Without --by, it prints every table that you may see, and -o json has only the totals. Users and groups need the role
-auditor. A group counts the calls of its present members, and cannot be combined with tools. Users together with tools
-are counted by a search of the audit log, which stops after ten seconds and then says how far back it got.
+Without --by, the command prints a table for each of these, but -o json has only totals. Counting by user or group needs the role
+auditor. A group's count covers its present members, and cannot be split by tool. Counting by both user and tool searches the
+audit log for at most ten seconds, so it may miss older calls.
 
---unused lists all servers and listed tools without an allowed call, by default in 30 days. Their use is "unknown" if
-they are newer than the period, or if calls are missing from the count.`,
+--unused lists the servers and known tools that had no allowed call in --period (here 30d by default). It shows "unknown" for any
+added during the period, or if the counts are incomplete.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if err := resolveToolFlag(ctx, c, node, &tool); err != nil {

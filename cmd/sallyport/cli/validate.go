@@ -28,7 +28,7 @@ func (f *offlineFiles) flags(c *cobra.Command) {
 	f.documents.flags(c)
 	c.Flags().StringVar(&f.toolsPath, "tools", "", `file with the servers' tools, from "tool list --all --schemas -o json"`)
 	c.Flags().StringArrayVar(&f.others, "context", nil, "file or directory with the rest of the configuration; may be repeated")
-	c.Flags().StringVar(&f.team, "team", "", "refuse what this team may not apply; its Team must be in --context")
+	c.Flags().StringVar(&f.team, "team", "", "fail on documents that this team may not apply; --context must include the Team")
 	c.Flags().BoolVar(&f.strict, "strict", false, "fail if there is a warning")
 	c.PreRunE = func(*cobra.Command, []string) error { return f.checkGiven() }
 }
@@ -152,8 +152,8 @@ func (a *app) validate() *cobra.Command {
 		Short: "Validate files without a cluster",
 		Long: `Validate the fields, Cedar text and references of documents. It needs neither a node nor the secrets.
 
-The files count as the whole configuration, so a name that they do not declare gets a warning. Files given with --context count too, but
-get no warnings, and their tests are not run. The file of "sallyport host" is validated too.`,
+A reference to a resource that no file declares gets a warning. Files given with --context can declare such resources, but get no
+warnings, and their tests are not run. The command also validates configuration files for "sallyport host".`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			configuration, resources, err := from.load(c)
