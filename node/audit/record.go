@@ -67,13 +67,14 @@ type Record struct {
 
 	// Agent is the calling agent.
 	Agent string `json:"agent,omitempty"`
-	// User is the user for whom the agent acts. For a change, it is the affected user, if any, or else the author.
+	// User is the user for whom the agent acts. A record of a change names the affected user. If there is none, it names the
+	// user who made the change.
 	User string `json:"user,omitempty"`
 	// Act are the agents in a chain of delegation, starting with the caller (RFC 8693 section 4.1).
 	Act []string `json:"act,omitempty"`
 	// Token is the id of the gateway or admin token.
 	Token string `json:"token,omitempty"`
-	// Address is the client's address. If another node forwarded the request, that node reported the address.
+	// Address is the client's network address, as reported by the node that first received the request.
 	Address string `json:"address,omitempty"`
 	// Upstream is the upstream that was addressed.
 	Upstream string `json:"upstream,omitempty"`
@@ -90,7 +91,7 @@ type Record struct {
 	Reason string `json:"reason,omitempty"`
 	// Policies are the policies that decided.
 	Policies []string `json:"policies,omitempty"`
-	// Shadow is what the decision would be if the policies in trial mode (shadow policies) were enforced. It is set only if that differs.
+	// Shadow is what the decision would be if policies with `shadow: true` were enforced. The field is absent if they would change nothing.
 	Shadow string `json:"shadow,omitempty"`
 	// Approval is the id that links a request for approval, the decisions on it, and the call that used it.
 	Approval string `json:"approval,omitempty"`
@@ -132,8 +133,8 @@ type Record struct {
 	Change string `json:"change,omitempty"`
 	// Groups are the groups that the user has joined or left.
 	Groups []string `json:"groups,omitempty"`
-	// By is who made a change: the holder named in the admin token, or the user of a node's local socket. For an approval and for the
-	// call that used it, it names the approvers.
+	// By is who made a change: the admin token's holder, or the operating system user at a node's local socket. In records of approvals
+	// and approved calls, the field names the approvers.
 	By string `json:"by,omitempty"`
 	// Revision is the revision of the configuration that a change belongs to.
 	Revision string `json:"revision,omitempty"`
@@ -151,7 +152,8 @@ type Record struct {
 	UserName string `json:"userName,omitempty"`
 	// Caller is a readable label for the calling user and app or agent. It appears only in search results.
 	Caller string `json:"caller,omitempty"`
-	// GatewayMicros is the part of `micros` before the call was forwarded. Only searches by duration, by id or with `merge` return it.
+	// GatewayMicros is the time in microseconds before the gateway forwarded the call. It appears only when you search by duration or id,
+	// or with the API parameter `merge`.
 	GatewayMicros int64 `json:"gatewayMicros,omitempty"`
 	// ServerMicros is the rest of `micros`: the server's time, plus writing the audit record and checking and delivering the result.
 	ServerMicros int64 `json:"serverMicros,omitempty"`

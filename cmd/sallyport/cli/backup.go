@@ -26,7 +26,7 @@ func (a *app) backupRestore() *cobra.Command {
 		Short: "Replace the cluster's state with that of an archive",
 		Long: `Replace the cluster's agents, upstreams, policies, shared credentials and tokens with those of an archive. The cluster
 keeps its nodes, certificate authority, keys and admin tokens, and its users' accounts and sign-ins. The cluster's revocations
-stay in force, and nobody regains a role that was taken away.
+stay in force. In the original cluster, nobody regains a role that was taken away.
 
 The command shows what the restore invalidates and asks for confirmation. Without a terminal it stops after that
 preview unless you pass --yes.

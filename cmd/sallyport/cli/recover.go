@@ -49,7 +49,8 @@ With --voters, the node's next start continues with only these voters. Every ent
 its log then counts as committed. Writes that only the lost nodes had are lost. Never do this while a lost voter may
 return: there would be two clusters. Edges need no recovery.
 
-If a bug keeps the node from applying a log entry, the command names that entry. Use --discard-from only if no voter can apply it.`,
+If a bug keeps the node from applying a log entry, the command names that entry. Use --discard-from only if no voter can apply it.
+That flag also discards all later entries.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) (err error) {
 			path := cmp.Or(dataDir, os.Getenv("SALLYPORT_DATA_DIR"))
