@@ -58,7 +58,7 @@ func (a *access) Usable(_, _ string) func(string) bool {
 // OwnAgent implements Access.
 func (a *access) OwnAgent(user string) func(string) string {
 	return func(upstream string) string {
-		if a.Usable(user, "")(upstream) {
+		if a.Usable(user, "")(upstream) && upstream != "only-for-agents" {
 			return raftfsm.AgentInteractive
 		}
 		return ""

@@ -71,9 +71,12 @@ type call struct {
 	Time                  time.Time
 	ID, App, Tool, Reason string
 	Status                badge
-	// Server is nil unless the catalogue shows the server to the user.
-	Server *entry
+	// Server is nil if the server is concealed from the user.
+	Server *calledServer
 }
+
+// calledServer names the server of a call. Page is empty if the catalogue does not show the server.
+type calledServer struct{ Title, Page string }
 
 func (c *Handler) listCalls(w http.ResponseWriter, r *http.Request) {
 	v := c.viewerOf(r)
@@ -89,12 +92,7 @@ func (c *Handler) listCalls(w http.ResponseWriter, r *http.Request) {
 		c.show(w, r, http.StatusServiceUnavailable, "message", "Your calls cannot be shown", message{Text: text, Reload: PathCalls})
 		return
 	}
-	servers := map[string]*entry{}
-	for _, e := range c.entries(v) {
-		if !e.IsToolset {
-			servers[e.Name] = &e
-		}
-	}
+	servers := c.serversOfCalls(v, records)
 	page := callsPage{IsIncomplete: isIncomplete}
 	view := c.store.Read()
 	for _, record := range slices.Backward(records) {
@@ -103,9 +101,29 @@ func (c *Handler) listCalls(w http.ResponseWriter, r *http.Request) {
 	c.show(w, r, http.StatusOK, "calls", "Your recent calls", page)
 }
 
-func newCall(view raftfsm.View, r audit.Record, server *entry) call {
+// serversOfCalls returns, by name, the servers in the user's catalogue, and those in the records that an agent may use for them.
+func (c *Handler) serversOfCalls(v *viewer, records []audit.Record) map[string]*calledServer {
+	servers := map[string]*calledServer{}
+	for _, e := range c.entries(v) {
+		if !e.IsToolset {
+			servers[e.Name] = &calledServer{Title: e.Title, Page: e.Page()}
+		}
+	}
+	for _, r := range records {
+		if _, isDecided := servers[r.Upstream]; isDecided {
+			continue
+		}
+		servers[r.Upstream] = nil
+		if _, exists := c.store.Read().Upstream(r.Upstream); exists && c.access.IsUsableByAnyAgent(v.user.ID, r.Upstream) {
+			servers[r.Upstream] = &calledServer{Title: r.Upstream}
+		}
+	}
+	return servers
+}
+
+func newCall(view raftfsm.View, r audit.Record, server *calledServer) call {
 	row := call{Time: r.Time.UTC(), ID: r.ID, App: appOf(view, r), Tool: r.Item, Status: callBadge(r), Server: server}
-	// A refusal conceals a server that the catalogue does not show, but the reason in its record names the server and its policies.
+	// A refusal conceals a server that the user may not use, but the reason in its record names the server and its policies.
 	isConcealed := r.Upstream != "" && server == nil
 	if r.Decision == audit.Denied && !isConcealed {
 		row.Reason = reasonForUser(r)

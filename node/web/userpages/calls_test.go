@@ -90,6 +90,7 @@ func TestCallShowsItsStatusAndNothingThatIsForOperators(t *testing.T) {
 	f.authorizeApp("oa-private", "corp#alice")
 	f.putServer("forbidden-listed", raftfsm.Listing{Title: "Payroll", Summary: "Salaries"})
 	f.putServer("forbidden-private", raftfsm.Listing{})
+	f.putServer("only-for-agents", raftfsm.Listing{})
 	namesake := raftfsm.Toolset{Name: "forbidden-private", Include: []raftfsm.ToolsetChoice{{Tools: []string{"crm/*"}}}}
 	f.state.Must(&raftfsm.PutToolset{Toolset: namesake})
 	for _, c := range []struct{ upstream, decision, status, reason, want string }{
@@ -100,6 +101,7 @@ func TestCallShowsItsStatusAndNothingThatIsForOperators(t *testing.T) {
 		{"crm", audit.Allowed, "", "", "no result yet <t> at crm"},
 		{"crm", audit.Denied, "", "<b> forbids it", "refused <t> at crm Reason: <b> forbids it"},
 		{"forbidden-listed", audit.Denied, "", "no permit", "refused <t> at Payroll Reason: no permit"},
+		{"only-for-agents", audit.Denied, "", "no permit", "refused <t> at only-for-agents Reason: no permit"},
 		{"", audit.Denied, "", "the token has expired", "refused <t> Reason: the token has expired"},
 		{"forbidden-private", audit.Denied, "", "private", "refused <t>"},
 		{"private-and-deleted", audit.Denied, "", "private", "refused <t>"},
