@@ -36,7 +36,9 @@ func TestConsoleWorksOnAnEdge_Long(t *testing.T) {
 	o := p.operator(edge)
 	o.assertPage(o.post("signin", "token="+f.token), http.StatusUnauthorized, "this is a gateway token")
 	o.assertPage(o.post("signin", "token="+f.owner), http.StatusOK, "<h1>Keys and backup")
-	o.assertPage(o.open(o.base), http.StatusOK, "Changed tools to review: 1")
+	overview := o.open(o.base)
+	o.assertPage(overview, http.StatusOK, "Changed tools to review: 1")
+	assertThat(t, "no all-clear beside a warning", !strings.Contains(overview.text, "No problems found"), overview.text)
 	o.assertPage(o.open(edge.URL()+"/v1/agents"), http.StatusUnauthorized, "send an admin token")
 	for path, says := range map[string]string{
 		"audit": "policy/trial", "credentials": "No credentials", "agents/show?name=A": "for corp#alice", "tools": "crm/&lt;i&gt;",
