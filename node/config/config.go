@@ -237,9 +237,9 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	flags.StringVar(&d.TLSCert, "tls-cert", d.TLSCert, "PEM file with the certificate chain (default: signed by the cluster's CA)")
 	flags.StringVar(&d.TLSKey, "tls-key", d.TLSKey, "PEM file with the private key of --tls-cert")
 	d.ACME.addFlags(flags)
-	flags.StringVar(&d.Key, "key", d.Key, "key-encryption key: a file, or the URL of a KMS key that wraps it (default: DATA_DIR/node.key)")
+	flags.StringVar(&d.Key, "key", d.Key, "file with the key-encryption key, or KMS URL for wrapping that key (default: DATA_DIR/node.key)")
 	flags.BoolVar(&d.Bootstrap, "bootstrap", d.Bootstrap,
-		"create a cluster in an empty data directory; with --join, only if this node is listed first and finds no cluster")
+		"create a cluster in an empty data directory; if --join is set, it must list this node first and lead to no existing cluster")
 	flags.Func("log-level", "minimum log `level`: debug, info, warn or error (default: info; in a terminal, warn)", func(text string) error {
 		d.HasLogLevel = true
 		return d.LogLevel.UnmarshalText([]byte(text))
@@ -265,7 +265,8 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 		&d.TrustedProxies, "trusted-proxies", d.TrustedProxies,
 		"comma-separated address ranges of proxies trusted to report the client's address, such as 10.0.0.0/8",
 	)
-	flags.StringVar(&d.ProxyHeader, "proxy-header", d.ProxyHeader, "header with the client's address: a list of addresses, or Forwarded")
+	flags.StringVar(&d.ProxyHeader, "proxy-header", d.ProxyHeader,
+		"name of the header in which proxies send the client's address, such as Forwarded")
 	flags.BoolVar(
 		&d.ProxyProtocol, "proxy-protocol", d.ProxyProtocol,
 		"require the PROXY protocol on TCP connections to --listen, --admin-listen and --acme-http-listen",
@@ -285,14 +286,14 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	)
 	timetext.DurationFlag(
 		flags, &d.ReplaceDeadVoter, "replace-dead-voter", d.ReplaceDeadVoter,
-		"demote a voter that is unreachable for this long, if three voters remain (default: never)",
+		"demote a voter that is unreachable for this long, if that leaves at least three voters (default: never)",
 	)
 	timetext.DurationFlag(
 		flags, &d.ShutdownDelay, "shutdown-delay", d.ShutdownDelay,
 		"after SIGTERM, keep serving for this long while /readyz fails, so that load balancers notice (default: none)",
 	)
 	flags.StringVar(&d.CompatibleWith, "compatible-with", d.CompatibleWith,
-		"keep the cluster's data readable by the previous release, so that an upgrade can be rolled back; `VERSION` is "+PreviousRelease)
+		"allow a downgrade by keeping the cluster's data readable by release `VERSION`, such as "+PreviousRelease)
 	to.AddFlagSet(flags)
 	return s
 }

@@ -114,7 +114,7 @@ approval requirement.`,
 	c.Flags().BoolVar(&g.ReadOnly, "read-only", false, "give only the tools that the server now marks read-only, and no prompts or resources")
 	c.Flags().Var(onceValue{&g.ApproverGroup}, "approver-group", "make each tool call wait until a member of this group approves it")
 	c.Flags().StringVar(&g.HostedDomain, "hosted-domain", "", "your Workspace domain, if --everyone-at names Google")
-	c.Flags().BoolVar(&g.LiftException, "lift-exception", false, "only remove the matching deny rule; add no allow rule")
+	c.Flags().BoolVar(&g.LiftException, "lift-exception", false, "only remove the rule that denies this access; add no allow rule")
 	return c
 }
 
@@ -140,8 +140,8 @@ confirmation.`,
 		})
 	})
 	f.add(c, ", or take a tool from all people and agents with `sallyport tool off`")
-	c.Flags().BoolVar(&allowUnknown, "allow-unknown", false, "add the exception even if the caller or the tool is not known yet")
-	c.Flags().BoolVar(&exception, "exception", false, "only add a deny rule; use this if the allow rules are kept in git")
+	c.Flags().BoolVar(&allowUnknown, "allow-unknown", false, "add a deny rule even for an unknown caller or tool")
+	c.Flags().BoolVar(&exception, "exception", false, "only add a deny rule; use this if a git pipeline would restore removed allow rules")
 	return c
 }
 

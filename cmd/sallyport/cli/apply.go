@@ -76,7 +76,8 @@ refused if a subdirectory has documents that were not read.`,
 
 func pruneFlags(c *cobra.Command, change *client.Change, does string) {
 	c.Flags().BoolVar(&change.Prune, "prune", false, does+" resources missing from the files, but only of kinds that the files contain")
-	c.Flags().StringVar(&change.Team, "team", "", "accept only this team's resources; --prune then covers every kind that the team can own")
+	c.Flags().StringVar(&change.Team, "team", "",
+		"accept only this team's resources; --prune then deletes those missing from the files, of any kind")
 }
 
 func messageFlag(c *cobra.Command, message *string) {

@@ -34,13 +34,13 @@ func auditFlags(c *cobra.Command, q *client.AuditQuery) {
 	c.Flags().StringVar(&q.User, "user", "", "only records about this user"+callerForms)
 	c.Flags().StringVar(&q.Token, "token", "", "only records about this token: its id, name or secret; the secret stays on this machine")
 	c.Flags().StringVar(&q.Node, "node", "", "only records written by this node")
-	c.Flags().StringVar(&q.Trace, "trace", "", "only the records of this trace")
+	c.Flags().StringVar(&q.Trace, "trace", "", "only records with this OpenTelemetry trace id")
 	choiceFlag(c, &q.Kind, "kind", "only records of this kind",
 		"use", "outcome", "admin", "login", "node", "key", "revocation", "approval", "user")
 	choiceFlag(c, &q.Decision, "decision", "only records with this decision", "allowed", "denied", "asked")
 	c.Flags().StringVar(&q.ID, "id", "", "only the records of this request or change, with any recorded content")
 	c.Flags().StringVar(&q.Approval, "approval", "", "only the records of this approval: the request, the decisions and the call")
-	choiceFlag(c, &q.Only, "only", "only records in this category (activity omits protocol traffic, such as pings)",
+	choiceFlag(c, &q.Only, "only", "only records in this category, where \"activity\" is everything except protocol traffic",
 		"calls", "failures", "activity")
 }
 

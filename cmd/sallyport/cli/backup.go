@@ -91,7 +91,7 @@ leave this machine.`,
 		return err
 	}
 	from.flags(c)
-	c.Flags().BoolVar(&keepTokens, "keep-tokens", false, "keep tokens valid, except those known to be revoked")
+	c.Flags().BoolVar(&keepTokens, "keep-tokens", false, "keep the archive's tokens valid, unless the cluster knows they were revoked")
 	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
 	return c
 }

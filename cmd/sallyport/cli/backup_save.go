@@ -83,7 +83,8 @@ cluster that were saved to the same directory with --keep.
 	}
 	s.flags(c)
 	c.Flags().StringArrayVar(&recipients, "age-recipient", nil, "encrypt the archive to this age recipient (age1...); may be repeated")
-	c.Flags().StringVar(&s.key, "key", "", "verify the stored archive with this key file or KMS URL; with --stopped, the node's own --key")
+	c.Flags().StringVar(&s.key, "key", "",
+		"key file or KMS URL for verifying the saved archive; with --stopped, pass the key that the node uses")
 	c.Flags().IntVar(&s.keep, "keep", 0, "keep this many archives in the directory, and delete older ones (default: delete none)")
 	c.Flags().BoolVar(&s.stopped, "stopped", false, "read the --data-dir of a stopped voter")
 	return c

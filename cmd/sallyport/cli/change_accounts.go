@@ -15,7 +15,7 @@ type keptNames []wire.ResourceName
 
 func keepAccountsFlag(c *cobra.Command, terms *wire.ChangeTerms) {
 	c.Flags().Var((*keptNames)(&terms.KeepAccounts), "keep-accounts",
-		"keep users' accounts when the url, caCert or issuer of `KIND/NAME` changes (owners only); may be repeated")
+		"keep users' accounts connected when the url, caCert or issuer of `KIND/NAME` changes (owner role only); may be repeated")
 }
 
 // Set implements pflag.Value.

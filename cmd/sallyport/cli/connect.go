@@ -68,7 +68,7 @@ The variable BROWSER names the program that opens links.
 	c.Flags().StringVar(&as.tokenFile, "token-file", "", "file that holds the gateway token (default: SALLYPORT_TOKEN, or the profile's)")
 	c.Flags().StringVar(&as.agent, "agent", "", "act as this agent, if the profile has several tokens for the URL")
 	c.Flags().BoolVar(&save, "save", false, "store the address, CA and token in the profile, and exit")
-	c.Flags().BoolVar(&signIn, "sign-in", false, "with --save: sign in, and use that instead of a stored token")
+	c.Flags().BoolVar(&signIn, "sign-in", false, "with --save, sign in instead of using a stored token")
 	choiceFlag(c, &client, "print", "print the setup for an MCP client, and exit", clientsetup.Clients()...)
 	return c
 }

@@ -50,7 +50,7 @@ type connection struct {
 func (n *connection) flags(c *cobra.Command) *connection {
 	c.Flags().StringVar(&n.addr, "addr", "", "address of the node (default: SALLYPORT_ADDR, or the profile's)")
 	c.Flags().StringVar(
-		&n.dataDir, "data-dir", "", "data directory of a node on this machine: use its local socket, which needs no admin token on a voter",
+		&n.dataDir, "data-dir", "", "connect through the socket in this local data directory; voting nodes then require no admin token",
 	)
 	c.Flags().StringVar(&n.tokenFile, "token-file", "", "file that holds the token (default: SALLYPORT_TOKEN, or the profile's)")
 	return n

@@ -66,7 +66,7 @@ needs the role security.`,
 	})
 	from.flags(c)
 	c.Flags().BoolVar(&change.Yes, "yes", false, "do not ask for confirmation")
-	c.Flags().BoolVar(&block, "block", false, "suspend the user before erasing them, if their departure has not been reported")
+	c.Flags().BoolVar(&block, "block", false, "suspend the user first; needed if the identity provider has not reported that they left")
 	messageFlag(c, &change.Message)
 	strictFlag(c, &change.Strict)
 	return c

@@ -32,7 +32,7 @@ The exit status is 0 if every step of the tour passed.`,
 		},
 	}
 	c.Flags().BoolVar(&exit, "exit", false, "exit after the tour")
-	c.Flags().BoolVar(&verbose, "verbose", false, "show every request, check and example at a terminal too")
+	c.Flags().BoolVar(&verbose, "verbose", false, "show every request, check and example (the default when output is redirected)")
 	c.Flags().BoolVar(&serveNotes, demo.NotesFlag, false, "act as the demo's stdio server")
 	c.Flags().Lookup(demo.NotesFlag).Hidden = true
 	return c

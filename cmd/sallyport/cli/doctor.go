@@ -23,8 +23,7 @@ func (a *app) doctor() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "doctor",
 		Short: "Show the cluster's health conditions and risky setups, with remedies",
-		Long: `Examine every background job and outside dependency on every node, and look for setups that are risky. Each problem is
-shown with its remedy.
+		Long: `Examine every background job and outside dependency on every node, and look for setups that are risky.
 
 The exit status is 0 if nothing needs attention, 3 if something does, and 1 if the cluster could not be examined.
 A risky setup counts as a warning.
@@ -52,7 +51,7 @@ can name users. --bundle needs the role security or owner.`,
 		}
 		return nil
 	})
-	c.Flags().BoolVar(&all, "all", false, "also show each condition that is unknown or OK")
+	c.Flags().BoolVar(&all, "all", false, "also show checks whose result is OK or unknown")
 	c.Flags().StringVar(&bundle, "bundle", "", "also write what a bug report needs to this `FILE`")
 	choiceFlag(c, &failOn, "fail-on", "the mildest state that gives exit status 3",
 		string(health.Failing), string(health.Warning), string(health.Unknown))

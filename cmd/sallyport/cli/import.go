@@ -53,8 +53,7 @@ It reads the formats of Claude, VS Code, Visual Studio, Copilot, Cursor, Windsur
 Continue, Zed, opencode, LM Studio, Antigravity and others. Without FILE it reads the first configuration found, looking
 in the current directory first.
 
---agent creates the agent, permits it to use the imported servers, and stores its token in the profile. The printed
-entry then works unchanged.
+--agent creates the agent, permits it to use the imported servers, and stores its token in the profile.
 
 --host also imports the stdio servers, for "sallyport host" at that URL. Their commands go into the host's file and their secrets
 into the gateway. Servers that need the user's machine are skipped. No program is started. If the cluster has no publicURL, the
@@ -132,10 +131,12 @@ host's file exists, it loses its comments.`,
 	}
 	found.flags(c)
 	c.Flags().StringVar(&agent, "agent", "", "create this agent and let it use the imported servers")
-	c.Flags().StringVar(&hosted.url, "host", "", "also import stdio servers, for the host at this URL; local means "+localHostURL)
-	c.Flags().StringVar(&hosted.path, "host-file", "sallyport-host.yaml", "the host's file, which --host creates or adds to")
+	c.Flags().StringVar(&hosted.url, "host", "",
+		"also import stdio servers, to be run by \"sallyport host\" at this URL; \"local\" means "+localHostURL)
+	c.Flags().StringVar(&hosted.path, "host-file", "sallyport-host.yaml",
+		"configuration file for \"sallyport host\", which --host creates or extends")
 	c.Flags().BoolVar(&hosted.isolation, "host-isolation", true,
-		"turn on isolation in a new host's file; set to false for servers that run in containers")
+		"sandbox the stdio servers if --host-file is new; set to false for servers that run in containers")
 	return c
 }
 

@@ -60,7 +60,7 @@ func (a *app) nodeTokenCreate() *cobra.Command {
 	}
 	c.Flags().StringVar(&role, "role", "", "voter: takes part in elections and holds all keys; edge: serves its region and forwards writes")
 	timetext.DurationFlag(c.Flags(), &ttl, "ttl", 10*time.Minute, "lifetime: at most 24h, or 365d with --uses")
-	c.Flags().IntVar(&uses, "uses", 0, "number of edges that may use the token (default: one node)")
+	c.Flags().IntVar(&uses, "uses", 0, "how many nodes may use the token; only edges can share one (default: 1)")
 	c.Flags().StringVar(&file, "file", "", "write the token to this file, for --join-token-file, instead of printing it")
 	c.Flags().StringVar(&sharedName, "shared-name", "",
 		"let the edge advertise `HOST` even though publicURL or another node uses that name; the edge can then impersonate that host")

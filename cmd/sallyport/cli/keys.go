@@ -86,6 +86,6 @@ refused for 24 hours after the first, unless you confirm with --force that all c
 		note(c, "the rotation has begun; `sallyport keys status` shows its progress")
 		return nil
 	})
-	rotate.Flags().BoolVar(&force, "force", false, "with ca: switch now, although clients may still hold only the old CA")
+	rotate.Flags().BoolVar(&force, "force", false, "sign with the new CA now, although clients may not trust it yet")
 	return rotate
 }

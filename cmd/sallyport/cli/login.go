@@ -37,7 +37,7 @@ To confirm in the browser, you must have signed in at the identity provider in t
 		},
 	}
 	c.Flags().BoolVar(&device, "device", false, "show a code to enter in a browser on any machine")
-	c.Flags().StringVar(&team, "team", "", "sign in for this team (default: with your admin role, or else for your first team)")
+	c.Flags().StringVar(&team, "team", "", "sign in for this team (default: your first team, unless you have an admin role)")
 	return c
 }
 

@@ -91,7 +91,8 @@ It works for a node that has already left, too.`,
 		return err
 	})
 	c.Flags().BoolVar(&force, "force", false, "remove the node even if no majority of live voters would remain")
-	c.Flags().BoolVar(&compromised, "compromised", false, "also end all sessions, keep the machine out, and list what it could read")
+	c.Flags().BoolVar(&compromised, "compromised", false,
+		"also end all sessions, stop the machine from rejoining, and list the secrets it could read")
 	return c
 }
 

@@ -50,11 +50,12 @@ func revocationFlags(c *cobra.Command, reason *string, wait *bool) {
 }
 
 func exactUserFlag(c *cobra.Command, exact *bool) {
-	c.Flags().BoolVar(exact, "exact", false, "take a user's ID literally, even if it is another user's email address or login")
+	c.Flags().BoolVar(exact, "exact", false, "match a user by id only, never by email address or login")
 }
 
 func withIssuedFlag(c *cobra.Command, withIssued *bool) {
-	c.Flags().BoolVar(withIssued, "with-issued", false, "also revoke the admin tokens issued directly or indirectly by this one, except yours")
+	c.Flags().BoolVar(withIssued, "with-issued", false,
+		"also revoke admin tokens issued directly or indirectly with the revoked token, except yours")
 }
 
 // submitRevocation submits a revocation and reports how far it has propagated.

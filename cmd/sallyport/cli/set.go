@@ -89,9 +89,10 @@ func (a *app) editCommand(e *fieldEdit, c *cobra.Command) *cobra.Command {
 		}
 		return write(c, args)
 	}
-	c.Flags().StringArrayVar(&e.keys, "key", nil, "read the server's key for `HEADER` from a prompt or a line of stdin; may be repeated")
+	c.Flags().StringArrayVar(&e.keys, "key", nil,
+		"send the server an API key in `HEADER`; enter the key at a prompt or on stdin; may be repeated")
 	c.Flags().BoolVar(&e.dryRun, "dry-run", false, "show the change without making it")
-	c.Flags().BoolVar(&e.yes, "yes", false, "do not ask, and store a key that fails its test")
+	c.Flags().BoolVar(&e.yes, "yes", false, "skip confirmation, and store an API key even if testing it fails")
 	return c
 }
 

@@ -74,7 +74,7 @@ On a voter's machine no admin token is needed, even if all have expired:
 	c.Flags().StringVar(&name, "name", "", "name that identifies the token, such as its holder or machine")
 	timetext.DurationFlag(
 		c.Flags(), &ttl, "ttl", 0,
-		"lifetime (default: 90d for gateway tokens, 24h for admin tokens, 1h for admin tokens issued via --data-dir without a token)",
+		"lifetime (default: 90d); admin tokens default to 24h, or to 1h if you authenticate only through --data-dir",
 	)
 	return c
 }

@@ -56,7 +56,7 @@ already seen.`,
 		return a.print(c, map[string]any{"items": tools}, func(t *table) { toolTable(t, tools) })
 	})
 	command.Flags().BoolVar(&schemas, "schemas", false, "include the input schemas in -o json and -o yaml")
-	command.Flags().BoolVar(&all, "all", false, "fetch the tools of every server first")
+	command.Flags().BoolVar(&all, "all", false, "fetch the current tools from every server")
 	command.PreRunE = func(_ *cobra.Command, given []string) error {
 		if all && len(given) > 0 {
 			return usagef("--all cannot be combined with a server")

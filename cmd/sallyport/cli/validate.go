@@ -27,7 +27,7 @@ type offlineFiles struct {
 func (f *offlineFiles) flags(c *cobra.Command) {
 	f.documents.flags(c)
 	c.Flags().StringVar(&f.toolsPath, "tools", "", `file with the servers' tools, from "tool list --all --schemas -o json"`)
-	c.Flags().StringArrayVar(&f.others, "context", nil, "file or directory with the rest of the configuration; may be repeated")
+	c.Flags().StringArrayVar(&f.others, "context", nil, "file or directory with resources that the -f files refer to; may be repeated")
 	c.Flags().StringVar(&f.team, "team", "", "fail on documents that this team may not apply; --context must include the Team")
 	c.Flags().BoolVar(&f.strict, "strict", false, "fail if there is a warning")
 	c.PreRunE = func(*cobra.Command, []string) error { return f.checkGiven() }
