@@ -29,30 +29,32 @@ type ClusterSpec struct {
 	// AllowedOrigins are the origins of the web apps that may call the MCP endpoints, such as `https://claude.ai`. The gateway's own origins
 	// and loopback are always allowed. Only owners change them.
 	AllowedOrigins []string `json:"allowedOrigins,omitempty" maxItems:"64" nullable:"false"`
-	// Networks are private address ranges (CIDR) from which the gateway may fetch URLs supplied by servers or clients.
+	// Networks are private address ranges (CIDR) from which the gateway may fetch URLs that servers or clients supply, as in OAuth
+	// discovery.
 	Networks []string `json:"networks,omitempty" maxItems:"64" nullable:"false"`
 	// Registration lets MCP clients register themselves (RFC 7591).
 	Registration bool `json:"registration,omitempty"`
-	// ClientDocuments enables Client ID Metadata Documents, which is the default. Set it to false if nodes cannot fetch clients' documents.
+	// ClientDocuments enables Client ID Metadata Documents: true by default. Set it to false if nodes cannot fetch clients' documents.
 	ClientDocuments *bool `json:"clientDocuments,omitempty"`
-	// ProtectedLabels are the labels of agents and servers that only the admin roles security and owner may change; `*` means all.
+	// ProtectedLabels are the agent and server labels that only `security` and `owner` admins may change. `*` protects every label.
 	ProtectedLabels []string `json:"protectedLabels,omitempty" maxItems:"64" nullable:"false" advice:"* stands for all"`
-	// ProtectedUsers lets only the admin roles security and owner issue tokens that act for users.
+	// ProtectedUsers lets only `security` and `owner` admins issue tokens that act for users.
 	ProtectedUsers bool `json:"protectedUsers,omitzero"`
-	// AccessTokenLifetime is the lifetime of the gateway's access tokens: 10m by default, at most 24h. Only users provisioned by SCIM get
-	// tokens that last over 1h.
+	// AccessTokenLifetime is the lifetime of the gateway's access tokens: 10m by default, at most 24h. Tokens last at most 1h unless SCIM
+	// provisions their user.
 	AccessTokenLifetime Duration `json:"accessTokenLifetime,omitzero"`
 	// OnStale is a node's behaviour while it cannot reach the cluster's leader. `refuse` (the default) rejects calls, and `{serve: 1h}`
-	// keeps serving for an hour. Only owners may increase that time. Servers with `userData` or their own `onStale` ignore this setting.
+	// keeps serving for an hour. Only `owner` admins may increase `serve`. Servers with `userData` or their own `onStale` ignore this
+	// setting.
 	OnStale OnStale `json:"onStale,omitzero"`
-	// Methods are the non-standard MCP methods to forward to each server. A policy must permit each method by name.
+	// Methods are the non-standard MCP methods to forward, as one list per server name. A policy must permit each method by name.
 	Methods map[string][]string `json:"methods,omitempty" maxProperties:"256" maxItemsEach:"256"`
-	// PodVoters is the limit on voters in Kubernetes. Once the cluster has this many, pods cannot use a service account token to join as
-	// voters. The default is the leader's --pod-voters. Only owners change it.
+	// PodVoters is the limit on voting nodes in Kubernetes. At this limit, pods cannot use a service account token to join as voters. The
+	// default is the leader's --pod-voters. Only owners change it.
 	PodVoters *int `json:"podVoters,omitempty"`
 	// PodRegions are the regions in which pods may join as edges with their service account token: all by default. Only owners change them.
 	PodRegions []string `json:"podRegions,omitempty" maxItems:"64" nullable:"false"`
-	// SecretPaths are the Vault paths under which each server's secrets may be read, by server name. Only owners change them.
+	// SecretPaths are the Vault paths under which each server's secrets may be read, as one list per server name. Only owners change them.
 	SecretPaths map[string][]string `json:"secretPaths,omitempty" maxProperties:"4096" maxItemsEach:"16"`
 	// ApprovalWebhook is the URL to which the gateway posts approval requests, such as a Slack webhook.
 	ApprovalWebhook Secret `json:"approvalWebhook,omitzero"`

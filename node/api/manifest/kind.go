@@ -113,8 +113,8 @@ type Agent struct {
 type AgentSpec struct {
 	// Roles are the agent's roles in policies.
 	Roles []string `json:"roles,omitempty" maxItems:"64" nullable:"false"`
-	// Clients are the OAuth client ids or workloads that act as this agent. Write `corp#my-app` to accept `my-app` only from the identity
-	// provider `corp`.
+	// Clients are the OAuth client ids or workloads that act as this agent. Write `corp#my-app` to accept the client `my-app` only from the
+	// identity provider `corp`.
 	Clients []string `json:"clients,omitempty" maxItems:"64" nullable:"false"`
 	// Limits caps the agent's calls.
 	Limits Limits `json:"limits,omitzero"`
@@ -125,12 +125,12 @@ type AgentSpec struct {
 	ToolErrors string `json:"toolErrors,omitempty" enum:"error,result"`
 	// Tools is how /mcp and tool sets offer tools to the agent: as a full list (the default), or through find_tools and call_tool.
 	Tools string `json:"tools,omitempty" enum:"list,search"`
-	// PinnedTools are the tools that stay listed with `tools: search`, as UPSTREAM/TOOL.
+	// PinnedTools are the tools that are listed even if `tools` is `search`, as UPSTREAM/TOOL.
 	PinnedTools []string `json:"pinnedTools,omitempty" maxItems:"1024" nullable:"false"`
 	// ReturnURL is where users return after connecting an account: https, or http to loopback. The gateway adds `?upstream=NAME`.
 	ReturnURL string `json:"returnURL,omitempty" maxLength:"1024"`
-	// SelfService is the longest lifetime of the tokens that people create for themselves, from 1m to 365d. If unset, people cannot create
-	// tokens, and their existing tokens are paused. Changing this field needs the admin role `security`.
+	// SelfService is the longest lifetime of the gateway tokens that people create for this agent, from 1m to 365d. If unset, people cannot
+	// create tokens, and their existing tokens are paused. Changing this field needs the admin role `security`.
 	SelfService Duration `json:"selfService,omitzero"`
 }
 
@@ -172,7 +172,7 @@ type Limits struct {
 	PerMinute uint32 `json:"perMinute,omitempty" maximum:"1000000" advice:"omit it for no limit"`
 	// AtOnce is the number of concurrent calls on each node. Unlimited by default.
 	AtOnce uint32 `json:"atOnce,omitempty" maximum:"1000000" advice:"omit it for no limit"`
-	// ClusterWide applies `perMinute` to all nodes together.
+	// ClusterWide applies `perMinute` to the whole cluster, not each node.
 	ClusterWide bool `json:"clusterWide,omitempty"`
 	// PerDay is the number of calls per day (UTC) in the whole cluster. Unlimited by default.
 	PerDay uint32 `json:"perDay,omitzero" minimum:"1" maximum:"1000000000" advice:"omit it for no limit"`

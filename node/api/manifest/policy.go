@@ -22,7 +22,7 @@ type PolicySpec struct {
 	// Deny are rules that override every permit. They cannot have `arguments`, `approval` or `hostedDomain`. A policy has `allow` or `deny`,
 	// never both.
 	Deny []Rule `json:"deny,omitempty" maxItems:"64" nullable:"false" advice:"split it into several policies"`
-	// Cedar is one or more Cedar policies. With `allow` or `deny`, this field holds those rules translated to Cedar.
+	// Cedar is one or more Cedar policies. If you write `allow` or `deny` rules, this field shows their Cedar translation.
 	Cedar string `json:"cedar,omitempty" maxLength:"65536" advice:"split it into several policies"`
 	// Shadow reports the policy's effect in the audit log without enforcing it.
 	Shadow bool `json:"shadow,omitempty"`
@@ -66,8 +66,8 @@ type Rule struct {
 	Prompts []string `json:"prompts,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
 	// Resources are the resources, as UPSTREAM/URI.
 	Resources []string `json:"resources,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// Arguments constrains tool arguments by name. Each named argument must be present. A call is refused if it capitalizes the argument's
-	// name differently, or passes a list of over 1,000 items in that argument.
+	// Arguments constrains tool arguments by name. Each named argument must be present. A call is refused if a constrained argument's name
+	// differs in case, or its value has over 1,000 list items.
 	Arguments map[string]Argument `json:"arguments,omitempty" maxProperties:"32"`
 	// Approval makes this rule's tool calls wait for a person's approval.
 	Approval *Approval `json:"approval,omitempty" nullable:"false"`
@@ -79,8 +79,8 @@ type Rule struct {
 type Approval struct {
 	// By is the role whose members may approve, though never their own calls. The value `user` asks the agent's user to confirm instead.
 	By string `json:"by"`
-	// Unless skips approval if every argument named here is present and within its limits. Here, even whole-number limits accept fractional
-	// arguments.
+	// Unless skips approval if every argument named here is present and within its limits. Under `unless`, `max: 100` also accepts
+	// fractions such as 99.5.
 	Unless map[string]Argument `json:"unless,omitempty" maxProperties:"32"`
 }
 
@@ -88,8 +88,8 @@ type Approval struct {
 type Argument struct {
 	// Min is the lowest permitted value.
 	Min Bound `json:"min,omitzero"`
-	// Max is the highest permitted value. Fractions are permitted only if `min` or `max` has a decimal point, as in 99.50.
-	// A limit can have four decimal places.
+	// Max is the highest permitted value. The argument must be a whole number unless `min` or `max` has a decimal point, as in 99.50. `min`
+	// and `max` allow four decimal places.
 	Max Bound `json:"max,omitzero"`
 	// In are the permitted strings.
 	In []string `json:"in,omitempty" maxItems:"4096" nullable:"false"`

@@ -31,7 +31,7 @@ type PolicyTestSpec struct {
 type TestCase struct {
 	// Name is the case's name in the report.
 	Name string `json:"name,omitempty" maxLength:"256"`
-	// Agent is the calling agent. Name one from the tested files, or `interactive` for people's own apps.
+	// Agent is the calling agent: an Agent in the files under test, or `interactive` for people's MCP clients.
 	Agent string `json:"agent"`
 	// User is the user for whom the agent acts, as IDP#SUB.
 	User string `json:"user,omitempty"`
@@ -64,9 +64,10 @@ type TestCase struct {
 	Reason string `json:"reason,omitempty"`
 	// Result is a sample of the server's result: structured content, or a string for text.
 	Result jsontext.Value `json:"result,omitzero"`
-	// RedactedResult is the expected `result` after redaction: unchanged by default. Write hashed values as if masked, such as `[email]`.
+	// RedactedResult is the expected `result` after redaction: unchanged by default. Where a redaction hashes a value, write only its
+	// label, such as `[email]`.
 	RedactedResult jsontext.Value `json:"redactedResult,omitzero"`
-	// RedactedArguments are the expected `arguments` after redaction. If omitted, they are not checked.
+	// RedactedArguments are the expected `arguments` after redaction. By default, any arguments pass.
 	RedactedArguments jsontext.Value `json:"redactedArguments,omitzero"`
 }
 

@@ -36,11 +36,11 @@ type IdentityProviderSpec struct {
 	ClientID string `json:"clientID" maxLength:"1024"`
 	// ClientSecret is the client's secret. Omit it for a public client.
 	ClientSecret Secret `json:"clientSecret,omitzero"`
-	// ClientAuth is how the client authenticates. By default it follows the provider's metadata.
+	// ClientAuth is how the client authenticates. The default depends on the provider's metadata.
 	ClientAuth raftfsm.ClientAuth `json:"clientAuth,omitempty" enum:"none,client_secret_basic,client_secret_post,private_key_jwt"`
 	// PrivateKey is the key for private_key_jwt, in PEM. It replaces `clientSecret`.
 	PrivateKey Secret `json:"privateKey,omitzero"`
-	// Certificate is the key's PEM certificate, for providers that identify keys by certificate.
+	// Certificate is the PEM certificate of `privateKey`, for providers that identify keys by certificate.
 	Certificate Text `json:"certificate,omitzero"`
 	// KeyID is the key id in client assertions.
 	KeyID string `json:"keyID,omitempty" maxLength:"256"`
@@ -64,10 +64,11 @@ type IdentityProviderSpec struct {
 	Claims ClaimNames `json:"claims,omitzero"`
 	// Provisioning lets the provider manage users and groups by SCIM.
 	Provisioning Provisioning `json:"provisioning,omitzero"`
-	// Events describes the provider's security events (Shared Signals), if their issuer or audience differs from that of its tokens.
+	// Events describes the provider's security events (Shared Signals). Set it if events and tokens have different issuers or audiences.
 	Events Events `json:"events,omitzero"`
-	// Logout is the access that a logout at the provider revokes: that session (the default), or all of the user's access. Logouts include
-	// users changing their own second factor, and `session-revoked` events that the user initiated or that name no initiator.
+	// Logout is the access that a logout at the provider revokes: the logged-out session (the default), or all of the user's access.
+	// Changing one's own second factor counts as a logout. So does the provider's `session-revoked` event, unless it names an initiator
+	// other than the user.
 	Logout string `json:"logout,omitempty" enum:"session,user"`
 	// Introspect verifies each access token with the provider every minute (RFC 7662).
 	Introspect bool `json:"introspect,omitempty"`
@@ -77,7 +78,7 @@ type IdentityProviderSpec struct {
 	JWKS Text `json:"jwks,omitzero"`
 	// UserLimits caps each user's calls, across all agents.
 	UserLimits Limits `json:"userLimits,omitzero"`
-	// Admins gives admin roles to users (user:SUBJECT) and groups (group:ID). Once it is set, only owners can change the provider.
+	// Admins gives admin roles to users (user:SUBJECT) and groups (group:ID). Only owners can change a provider that has `admins`.
 	Admins Admins `json:"admins,omitzero"`
 }
 
@@ -87,8 +88,8 @@ type Provisioning struct {
 	Token Secret `json:"token,omitzero"`
 	// Subject is the SCIM attribute that equals the user's subject in tokens: externalId by default.
 	Subject string `json:"subject,omitempty" enum:"externalId,userName"`
-	// Grace is how long a deactivated user's connected accounts are kept for their return, up to 7d. By default, the accounts are destroyed
-	// at once. The user always loses access at once. The period also applies when SCIM changes a user's subject.
+	// Grace is how long a deactivated user's connected accounts are kept in case of reactivation, up to 7d. By default, the accounts are
+	// destroyed at once. The user always loses access at once. Accounts are also kept this long when SCIM changes a user's subject.
 	Grace Duration `json:"grace,omitzero"`
 }
 
@@ -108,7 +109,8 @@ type ClaimNames struct {
 	Groups string `json:"groups,omitempty" maxLength:"256"`
 	// MissingGroups is what a missing groups claim means: the user's groups are `unknown` (the default), or the user has none (`empty`).
 	MissingGroups string `json:"missingGroups,omitempty" enum:"unknown,empty"`
-	// Agent is the claim that identifies the calling client. The default is `azp`, `client_id`, `cid` or `appid`. Workloads use `sub`.
+	// Agent is the claim that identifies the calling client. By default, the gateway tries `azp`, `client_id`, `cid`, then `appid`.
+	// Workloads use `sub`.
 	Agent string `json:"agent,omitempty" maxLength:"256"`
 	// Attributes are claims that Cedar policies can read as tags on the user.
 	Attributes []string `json:"attributes,omitempty" maxItems:"32" nullable:"false"`

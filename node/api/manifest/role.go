@@ -21,7 +21,7 @@ type RoleSpec struct {
 	Groups []string `json:"groups,omitempty" maxItems:"1024" nullable:"false"`
 	// Users are the users that have the role, as IDP#SUB.
 	Users []string `json:"users,omitempty" maxItems:"1024" nullable:"false"`
-	// Protected lets only the admin roles security and owner grant the role or issue tokens for its members.
+	// Protected lets only `security` and `owner` admins grant this role or issue tokens for its members.
 	Protected bool `json:"protected,omitzero"`
 	// ApprovalWebhook is the URL that is notified when a call needs this role's approval. It overrides the Cluster's `approvalWebhook`.
 	ApprovalWebhook Secret `json:"approvalWebhook,omitzero"`

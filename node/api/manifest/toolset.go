@@ -31,7 +31,7 @@ type ToolsetChoice struct {
 	Upstream string `json:"upstream,omitempty"`
 	// Labels are the labels that the server must have.
 	Labels map[string]string `json:"labels,omitempty" maxProperties:"64"`
-	// Tools are tool names or patterns. If they have the form UPSTREAM/TOOL, `upstream` may be omitted.
+	// Tools are tool names or patterns. If you write UPSTREAM/TOOL, you may omit `upstream`.
 	Tools []string `json:"tools,omitempty" maxItems:"2048" nullable:"false"`
 	// Prompts are prompt names or patterns.
 	Prompts []string `json:"prompts,omitempty" maxItems:"2048" nullable:"false"`
@@ -51,7 +51,7 @@ type ToolsetItem struct {
 	Name string `json:"name,omitempty"`
 	// Description replaces the server's description.
 	Description string `json:"description,omitempty"`
-	// Pinned lists the tool even for agents with `tools: search`.
+	// Pinned lists the tool even for agents that discover tools by searching (`tools: search`).
 	Pinned bool `json:"pinned,omitzero"`
 }
 

@@ -88,8 +88,9 @@ type UpstreamSpec struct {
 	Limits Limits `json:"limits,omitzero"`
 	// ToolLimits caps the calls to individual tools, by name or pattern. Each tool is counted separately.
 	ToolLimits map[string]Limits `json:"toolLimits,omitempty" maxProperties:"256"`
-	// Pin refuses changed tools until you accept them with `sallyport tool approve`. New tools are refused too once you have run that
-	// command. For some servers, that starts automatically after about an hour.
+	// Pin refuses changed tools until you accept them with `sallyport tool approve`. New tools need no review until you first run that
+	// command. Review of new tools also starts automatically after about an hour, except with per-user credentials, `passHeaders` or
+	// identity assertions.
 	Pin bool `json:"pin,omitempty"`
 	// Record keeps the arguments and results of all tool calls, or only failed ones, in the audit log. Setting it needs the admin role
 	// `security`.
@@ -100,10 +101,10 @@ type UpstreamSpec struct {
 	PlainHeaders map[string]string `json:"plainHeaders,omitempty" maxProperties:"16"`
 	// PassHeaders are the caller's headers to forward, such as X-Tenant. The caller chooses their values.
 	PassHeaders []string `json:"passHeaders,omitempty" maxItems:"16" nullable:"false"`
-	// Compression is `auto` by default. `off` keeps results uncompressed between the server, the nodes and clients.
+	// Compression is whether results are compressed between the server, the nodes and clients: `auto` by default.
 	Compression string `json:"compression,omitempty" enum:"auto,off"`
-	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. With
-	// `never`, or with a `clientCert`, the server is checked only while its calls keep failing.
+	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. If you set
+	// `never` or `clientCert`, the server is checked only while its calls keep failing.
 	Probe string `json:"probe,omitempty" enum:"idle,never"`
 	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h.
 	Timeout Duration `json:"timeout,omitzero"`
@@ -117,7 +118,7 @@ type UpstreamSpec struct {
 	// these regions.
 	Regions []string `json:"regions,omitempty" maxItems:"256" nullable:"false"`
 	// OnStale is a node's behaviour while it cannot reach the cluster's leader. `refuse` rejects calls, and `{serve: 10m}` keeps serving
-	// for ten minutes. Only owners may increase that time. The default is the Cluster's `onStale`, or `refuse` if `userData` is set.
+	// for ten minutes. Only `owner` admins may increase `serve`. The default is the Cluster's `onStale`, or `refuse` if `userData` is set.
 	OnStale OnStale `json:"onStale,omitzero"`
 	// Credential is how the gateway authenticates to the server.
 	Credential CredentialSpec `json:"credential,omitzero"`
@@ -128,17 +129,20 @@ type CredentialSpec struct {
 	// Grant is how the gateway obtains the credential. The default is `none`.
 	Grant raftfsm.Grant `json:"grant,omitempty"`
 	// Assertion sends a signed JWT that identifies the caller, in addition to the credential. The header is `Sallyport-Assertion`. Write
-	// `{}` to omit the optional claims. This field and `grant: assertion` need the admin role `security`.
+	// `assertion: {}` to send the JWT without the claims `email` and `groups`. This field and `grant: assertion` need the admin role
+	// `security`.
 	Assertion *AssertionSpec `json:"assertion,omitzero"`
-	// AWS configures aws_sigv4. Only owners set it. To use an access key, put it in `clientID` and `clientSecret`.
+	// AWS configures aws_sigv4. Only owners set it. To use an access key, put its id in `credential.clientID` and its secret in
+	// `credential.clientSecret`.
 	AWS AWSSpec `json:"aws,omitzero"`
-	// Google configures google_id_token. Only owners set it. To use a service account key, set `privateKey`.
+	// Google configures google_id_token. Only owners set it. To use a service account key, put its `private_key` in
+	// `credential.privateKey`.
 	Google GoogleSpec `json:"google,omitzero"`
-	// Issuer is the authorization server. If neither this nor `tokenURL` is set, it is discovered from the MCP server (RFC 9728).
+	// Issuer is the authorization server. Without `issuer` or `tokenURL`, the issuer is discovered from the MCP server (RFC 9728).
 	Issuer string `json:"issuer,omitempty" maxLength:"2048"`
 	// TokenURL is the token endpoint, as an alternative to `issuer`. For AWS and Google, it overrides the Security Token Service's URL.
 	TokenURL string `json:"tokenURL,omitempty" maxLength:"2048"`
-	// AuthorizeURL is the authorization endpoint of a server that publishes no metadata. It needs `tokenURL` and `clientID`.
+	// AuthorizeURL is the authorization endpoint, if the authorization server publishes no metadata. It needs `tokenURL` and `clientID`.
 	AuthorizeURL string `json:"authorizeURL,omitempty" maxLength:"2048"`
 	// RevocationURL is the revocation endpoint (RFC 7009) that goes with `authorizeURL`.
 	RevocationURL string `json:"revocationURL,omitempty" maxLength:"2048"`
@@ -150,7 +154,7 @@ type CredentialSpec struct {
 	ClientAuth raftfsm.ClientAuth `json:"clientAuth,omitempty" enum:"none,client_secret_basic,client_secret_post,private_key_jwt"`
 	// PrivateKey is the key for private_key_jwt, in PEM: PKCS #8, PKCS #1 or SEC 1.
 	PrivateKey Secret `json:"privateKey,omitzero"`
-	// Certificate is the key's PEM certificate, for authorization servers that identify keys by certificate.
+	// Certificate is the PEM certificate of `privateKey`, for authorization servers that identify keys by certificate.
 	Certificate Text `json:"certificate,omitzero"`
 	// KeyID is the key id in client assertions.
 	KeyID string `json:"keyID,omitempty" maxLength:"256"`
@@ -169,7 +173,7 @@ type CredentialSpec struct {
 	// default is `strict`, except for some well-known providers.
 	Reuse Reuse `json:"reuse,omitempty"`
 	// Registration is how the gateway obtains a client id if clientID is not set: by a Client ID Metadata Document, or by dynamic
-	// registration. By default it prefers the document, unless the authorization server seems unable to fetch it.
+	// registration. The metadata document is preferred by default, unless the authorization server seems unable to fetch it.
 	Registration string `json:"registration,omitempty" enum:"document,dynamic"`
 	// AllowSilentPKCE accepts an authorization server that supports PKCE without announcing it.
 	AllowSilentPKCE bool `json:"allowSilentPKCE,omitempty"`
@@ -179,9 +183,9 @@ type CredentialSpec struct {
 	// Audience is the `audience` parameter of token requests. For `id_jag`, give the issuer of the MCP server's authorization server.
 	Audience string `json:"audience,omitempty" maxLength:"2048"`
 	// PresentedToken exchanges the user's access token that comes with a call, instead of the token stored at sign-in. The authorization
-	// server then receives tokens that are valid at the gateway, so only owners may set it.
+	// server then receives tokens that are valid at the gateway, so only owners may set `presentedToken`.
 	PresentedToken bool `json:"presentedToken,omitzero"`
-	// SubjectToken is the user's token that a token exchange starts from: the access token by default.
+	// SubjectToken is the user's token to exchange: the access token by default.
 	SubjectToken string `json:"subjectToken,omitempty" enum:"access_token,id_token"`
 	// SubjectTokenType is the type to declare for `subjectToken`: a URI, `access_token`, `id_token` or `jwt`.
 	SubjectTokenType string `json:"subjectTokenType,omitempty" maxLength:"256"`
@@ -195,11 +199,12 @@ type CredentialSpec struct {
 	Shared bool `json:"shared,omitzero"`
 	// EachUser makes each user enter their own API key when connecting an account. It needs `grant: static`.
 	EachUser bool `json:"eachUser,omitempty"`
-	// Header is another way to write one entry of `headers`, for `grant: static`. If you switch between `header` and `headers`, supply the
-	// secret value again. With `eachUser`, switching also disables users' keys, and destroys them unless you switch back within 7 days.
+	// Header is an alternative to `headers` for a single secret header, with `grant: static`. If you switch between `header` and `headers`,
+	// supply the secret value again. With `eachUser`, switching also disables users' API keys. The keys are destroyed unless you switch
+	// back within 7 days.
 	Header StaticHeader `json:"header,omitzero"`
-	// Headers are secret headers, such as API keys. They need a `grant` other than `none`. With `eachUser`, each user enters the values
-	// that you omit.
+	// Headers are secret headers, such as API keys. `grant: none` cannot have `headers`. With `eachUser`, each user enters the values that
+	// you omit.
 	Headers []StaticHeader `json:"headers,omitempty" maxItems:"16" nullable:"false"`
 	// Query are URL parameters that hold secrets, for `grant: static`.
 	Query []StaticHeader `json:"query,omitempty" maxItems:"16" nullable:"false"`
@@ -217,7 +222,7 @@ type TokenHeader struct {
 type StaticHeader struct {
 	// Name is the name of the header or parameter.
 	Name string `json:"name"`
-	// Value is its complete value, including a scheme such as Bearer.
+	// Value is the complete value to send, including a scheme such as Bearer.
 	Value Secret `json:"value,omitzero"`
 }
 

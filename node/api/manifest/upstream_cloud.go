@@ -15,7 +15,7 @@ type AWSSpec struct {
 	Region string `json:"region"`
 	// Service is the AWS service name for signing, such as bedrock-agentcore, lambda or execute-api.
 	Service string `json:"service"`
-	// Role is the ARN of the role to assume. It is optional with an access key.
+	// Role is the ARN of the role to assume. It is required unless you use an access key.
 	Role string `json:"role,omitempty" maxLength:"2048"`
 }
 

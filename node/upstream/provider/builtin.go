@@ -49,7 +49,7 @@ func identityProviders() []entry {
 				"https://github.com/facile-it/php-openid-client/pull/25",
 			},
 			Reuse:                Reuse{Rule: Strict},
-			ReuseSetting:         "Use `non-rotating` if the app's token rotation is STATIC. Otherwise set `grace` to its leeway (30s by default).",
+			ReuseSetting:         "Use `non-rotating` if the app's token rotation is STATIC. Otherwise set `grace` to the leeway (30s by default).",
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic, post, jwt, none},
 			EndpointAudience:     true,
@@ -64,7 +64,7 @@ func identityProviders() []entry {
 			},
 			Reuse: Reuse{Rule: Strict},
 			ReuseSetting: "Use `non-rotating` if the application's refresh token rotation is off. " +
-				"Otherwise set `grace` to its overlap period (0 by default).",
+				"Otherwise set `grace` to Auth0's overlap period (0 by default).",
 			KeepsOldRefreshToken: true,
 			InvalidClient:        []ErrorPattern{unauthorized()},
 			Limits:               Limits{TokensPerUser: 200},
@@ -110,7 +110,7 @@ func identityProviders() []entry {
 			Sources: []string{"https://registry.terraform.io/providers/pingidentity/pingone/latest/docs/resources/application"},
 			Reuse:   Reuse{Rule: Strict},
 			ReuseSetting: "Use `non-rotating` if the application's refresh token rolling is off. " +
-				"Otherwise set `grace` to its rolling grace period (0 by default).",
+				"Otherwise set `grace` to the rolling grace period (0 by default).",
 			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{"cognito-idp.*.amazonaws.com", "cognito-idp.*.amazonaws.com.cn", ".auth.*.amazoncognito.com"}}, Profile{
@@ -122,7 +122,7 @@ func identityProviders() []entry {
 			RevokesSingly: true,
 			Reuse:         Reuse{Rule: Strict},
 			ReuseSetting: "Use `non-rotating` if the app client's `RefreshTokenRotation` is DISABLED. " +
-				"Otherwise set `grace` to its `RetryGracePeriodSeconds`.",
+				"Otherwise set `grace` to `RetryGracePeriodSeconds`.",
 			KeepsOldRefreshToken: true,
 			UnadvertisedPKCE:     true,
 		}},
