@@ -21,22 +21,27 @@ type causeFinder struct {
 }
 
 // causes returns the distinct causes for the policies with the ids in blamed, except for those with confidential conditions.
-func (f causeFinder) causes(concerned sources, blamed []string) (causes []string) {
-	examined := 0
+// They suffice if each of those policies has a cause that tells how to correct the argument.
+func (f causeFinder) causes(concerned sources, blamed []string) (causes []string, suffice bool) {
+	examined, explained := 0, 0
 	for _, p := range concerned {
 		if examined == maxDemands || !p.reads[attrArguments] || !slices.Contains(blamed, p.id) || p.isConfidential() {
 			continue
 		}
 		examined++
-		if cause := f.causeOf(p.tree); cause != "" && !slices.Contains(causes, cause) {
+		cause, suffices := f.causeOf(p.tree)
+		if suffices {
+			explained++
+		}
+		if cause != "" && !slices.Contains(causes, cause) {
 			causes = append(causes, cause)
 		}
 	}
-	return causes
+	return causes, explained == len(blamed)
 }
 
 // causeOf explains the first condition of a policy that is false or fails. It returns "" if that is not a simple test of an argument.
-func (f causeFinder) causeOf(p *ast.Policy) string {
+func (f causeFinder) causeOf(p *ast.Policy) (cause string, suffices bool) {
 	for _, c := range p.Conditions {
 		body := c.Body
 		if c.Condition == ast.ConditionUnless {
@@ -46,7 +51,7 @@ func (f causeFinder) causeOf(p *ast.Policy) string {
 			return f.explain(decisive)
 		}
 	}
-	return ""
+	return "", false
 }
 
 // trace evaluates a condition, and returns the part that decided its result. The result is nil if the evaluation fails.
@@ -86,6 +91,12 @@ const (
 	aBoolean     = "true or false"
 )
 
+// The failures that do not tell which values are permitted.
+const (
+	notPermitted = "is not a permitted value"
+	noMatch      = "does not match the permitted pattern"
+)
+
 // argumentTest is a comparison of one argument with a constant.
 type argumentTest struct {
 	argument ast.IsNode
@@ -93,11 +104,11 @@ type argumentTest struct {
 	failure  string // what is wrong with a value of the right type
 }
 
-func (f causeFinder) explain(n ast.IsNode) string {
+func (f causeFinder) explain(n ast.IsNode) (cause string, suffices bool) {
 	test := argumentTestOf(n)
 	path := argumentPath(test.argument)
 	if len(path) == 0 {
-		return ""
+		return "", false
 	}
 	value := f.arguments
 	problem := test.failure
@@ -111,11 +122,10 @@ func (f causeFinder) explain(n ast.IsNode) string {
 	case test.wantType != "" && test.wantType != got && (test.wantType != aNumber || value.Kind() != '0'):
 		problem = fmt.Sprintf("must be %s, not %s", test.wantType, got)
 	}
-	return "the argument " + strings.Join(path, ".") + " " + problem
+	return "the argument " + strings.Join(path, ".") + " " + problem, problem != notPermitted && problem != noMatch
 }
 
 func argumentTestOf(n ast.IsNode) argumentTest {
-	const notPermitted = "is not a permitted value"
 	switch v := n.(type) {
 	case ast.NodeTypeHas:
 		return argumentTest{argument: ast.NodeTypeAccess(v), failure: "is missing"}
@@ -130,7 +140,7 @@ func argumentTestOf(n ast.IsNode) argumentTest {
 	case ast.NodeTypeExtensionCall:
 		return decimalTest(v)
 	case ast.NodeTypeLike:
-		return argumentTest{v.Arg, aString, "does not match the permitted pattern"}
+		return argumentTest{v.Arg, aString, noMatch}
 	case ast.NodeTypeEquals:
 		return argumentTest{v.Left, literalType(v.Right), notPermitted}
 	case ast.NodeTypeContains:

@@ -80,6 +80,28 @@ func TestDenialsNameTheirCause(t *testing.T) {
 	}
 }
 
+func TestCallerIsToldNoUserIDAndNoNeedlessCedar(t *testing.T) {
+	e := New(newStore(t, map[string]string{
+		"a": `permit (principal == Agent::"A", action, resource);`,
+		"n": `permit (principal, action, resource == Tool::"u/number") when { context.arguments.n <= 5 };`,
+		"w": `permit (principal, action, resource == Tool::"u/word") when { context.arguments.w == "a" };`,
+	}))
+	for _, c := range []struct{ agent, user, tool, want string }{
+		{"B", "", "other", ""},
+		{"B", "corp#ann", "other", " to agent B"},
+		{"A", "corp#ann", "other", " to the user"},
+		{raftfsm.AgentInteractive, "corp#ann", "other", ""},
+		{"A", "corp#ann", "number", " to the user, because the argument n is over the limit of 5 (policy n)"},
+		{"B", "", "word", `: the conditions of w do not hold (when { w == "a" }): the argument w is not a permitted value`},
+	} {
+		r := callOf("u", c.tool, `{"n":6,"w":"b"}`)
+		r.Agent, r.User = c.agent, c.user
+		if got, want := e.Check(r).ReasonForCaller(r), "no policy permits it"+c.want; got != want {
+			t.Errorf("%s calls %s for %q: the reason is %q, want %q", c.agent, c.tool, c.user, got, want)
+		}
+	}
+}
+
 func TestRulesAcceptPatternsForUpstreams(t *testing.T) {
 	for _, tools := range [][]string{{"crm-*/get"}, {"crm-*/get", "docs/*"}} {
 		text := RulesToCedar([]raftfsm.PolicyRule{{Agents: []string{"A"}, Tools: tools}})

@@ -3,6 +3,8 @@ package policy
 import (
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Decision is the result of a Request, with its explanation.
@@ -35,14 +37,44 @@ type Decision struct {
 	Doubt string
 
 	trial *Decision // the result that Shadow describes
+	// causesSuffice is set if Causes tells how to correct the call for each policy in Unmet, so that its conditions need not be quoted.
+	causesSuffice bool
 }
 
-// Reason explains a denial, or the need for an approval, in a form that may be shown to the caller.
+// Reason explains a denial, or the need for an approval. Operators' policy tests match its text.
 func (d Decision) Reason() string {
 	if d.Doubt != "" {
 		return d.policyReason() + " (" + d.Doubt + ")"
 	}
 	return d.policyReason()
+}
+
+// ReasonForCaller is Reason for the person or model that made the request. It calls the user "the user", because most ids mean nothing to
+// their owners, and quotes Cedar only if the causes do not suffice.
+func (d Decision) ReasonForCaller(r Request) string {
+	if d.DeniedPrincipal != "" {
+		d.DeniedPrincipal = d.WhoLacksPermit(r)
+	}
+	if d.GroupsUnknown != "" || d.UnknownFact != "" || d.Doubt != "" {
+		return d.Reason()
+	}
+	if r.Agent == raftfsm.AgentInteractive { // only the user needs a permit
+		d.DeniedPrincipal = ""
+	}
+	if len(d.Unmet) == 0 || !d.causesSuffice {
+		return d.Reason()
+	}
+	why := ", because " + strings.Join(d.Causes, " and ") + " (policy " + strings.Join(d.Unmet, ", ") + ")"
+	d.Unmet, d.Causes = nil, nil
+	return d.Reason() + why
+}
+
+// WhoLacksPermit returns "the user" or "agent NAME", for a request that no policy permits.
+func (d Decision) WhoLacksPermit(r Request) string {
+	if agent := principals(r)[0].name; d.DeniedPrincipal == "" || d.DeniedPrincipal == agent {
+		return agent
+	}
+	return "the user"
 }
 
 func (d Decision) policyReason() string {

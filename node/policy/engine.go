@@ -286,7 +286,9 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 		}
 	}
 	if blamed := append(failedForbids, d.Unmet...); len(blamed) > 0 {
-		d.Causes = append(d.Causes, causeFinder{q.env(who.uid, request.Context), r.Arguments}.causes(concerned, blamed)...)
+		causes, suffice := causeFinder{q.env(who.uid, request.Context), r.Arguments}.causes(concerned, blamed)
+		d.Causes = append(d.Causes, causes...)
+		d.causesSuffice = suffice
 	}
 	return d
 }

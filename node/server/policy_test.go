@@ -153,7 +153,7 @@ func TestAgentsWithoutRightsDoNotReachTheUpstream(t *testing.T) {
 		f.request(http.MethodDelete, "u", ""),
 	} {
 		resp, body := f.do(rt, r)
-		assertResponse(t, resp, body, http.StatusForbidden, 0, "no policy permits agent B anything on upstream u")
+		assertResponse(t, resp, body, http.StatusForbidden, 0, "no policy permits agent B to use u")
 	}
 	assertThat(t, "no request of an agent without rights to reach the upstream", len(u.got("")) == 0, len(u.got("")))
 	f.openSession(rt, "v")

@@ -79,7 +79,8 @@ func TestTokenEndpointErrorDescriptionIsAuditedButHiddenFromTheCaller(t *testing
 		return len(denials) > 0
 	})
 	const wantReason = "the gateway cannot get a token for files (the token endpoint refused: status 400, invalid_scope)"
-	if got := denials[0]; got.Reason != wantReason || !strings.Contains(got.Refusal, "not licensed") {
-		t.Errorf("the denial has the reason %q and the refusal %q, want %q and the description", got.Reason, got.Refusal, wantReason)
+	wantRefusal := "the token endpoint " + endpoint.URL + ` refused the request (status 400, invalid_scope, "not licensed"); set spec.`
+	if got := denials[0]; got.Reason != wantReason || !strings.HasPrefix(got.Refusal, wantRefusal) {
+		t.Errorf("the denial has the reason %q and the refusal %q, want %q and %q", got.Reason, got.Refusal, wantReason, wantRefusal)
 	}
 }

@@ -46,7 +46,7 @@ type advisedError struct {
 	advice string
 }
 
-func (e advisedError) Error() string { return fmt.Sprintf("%v: %s", e.err, e.advice) }
+func (e advisedError) Error() string { return fmt.Sprintf("%v; %s", e.err, e.advice) }
 func (e advisedError) Unwrap() error { return e.err }
 
 // subjectType matches error descriptions that blame the kind of a subject token.

@@ -182,7 +182,7 @@ func TestConnectChoosesMetadataDocumentOrDynamicRegistration(t *testing.T) {
 func TestAuthorizationErrorIsRecordedWithAdvice(t *testing.T) {
 	f, _, u := newStrictFixture(t, "")
 	err := f.Finish(t.Context(), f.begin(), url.Values{"error": {"invalid_scope"}, "error_description": {"read is\nnot assigned"}})
-	const want = `invalid_scope: "read is not assigned": set spec.credential.scopes`
+	const want = `invalid_scope: "read is not assigned"; set spec.credential.scopes`
 	if !errors.Is(err, ErrServer) || !strings.Contains(err.Error(), want) {
 		t.Fatalf("got %v, want %s", err, want)
 	}

@@ -116,7 +116,7 @@ func TestBadTokenResponseCausesADescriptiveErrorAndABackoff(t *testing.T) {
 			w.Header().Set("Content-Type", "application/json")
 			w.WriteHeader(http.StatusBadRequest)
 			fmt.Fprintf(w, `{"error":%q}`, secret)
-		}, "the token endpoint refused"},
+		}, "refused the request (status 400"},
 		"redirects": {func(w http.ResponseWriter, r *http.Request) {
 			http.Redirect(w, r, "/elsewhere", http.StatusTemporaryRedirect)
 		}, "redirect"},

@@ -8,13 +8,19 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 )
 
-// tokenRequestError is the failure of a request to a token endpoint. Its text goes into the audit field refusal, which programs read.
+// tokenRequestError is the failure of a request to a token endpoint. Its text goes into the audit field refusal.
 type tokenRequestError struct {
 	url string
 	err error
 }
 
-func (e tokenRequestError) Error() string { return fmt.Sprintf("ask %s for a token: %v", e.url, e.err) }
+func (e tokenRequestError) Error() string {
+	if failed, ok := e.err.(*tokenclient.Error); ok {
+		return describeTokenAnswer("the token endpoint "+e.url, failed)
+	}
+	return fmt.Sprintf("the request to the token endpoint %s failed (%v)", e.url, e.err)
+}
+
 func (e tokenRequestError) Unwrap() error { return e.err }
 
 // describeTokenFailure words a failure to get a token for a health condition. It does not look inside other wrappers, whose words would
@@ -23,10 +29,6 @@ func describeTokenFailure(err error) string {
 	switch e := err.(type) {
 	case advisedError:
 		return describeTokenFailure(e.err) + "; " + e.advice
-	case tokenRequestError:
-		if failed, ok := e.err.(*tokenclient.Error); ok {
-			return describeTokenAnswer("the token endpoint "+e.url, failed)
-		}
 	case *tokenclient.Error:
 		return describeTokenAnswer("the token endpoint", e)
 	}

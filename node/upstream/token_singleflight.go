@@ -190,7 +190,7 @@ func (m *Manager) fetch(ctx context.Context, u *raftfsm.Upstream, id string, aft
 		m.recordTokenResult(u, err)
 	}
 	if err != nil {
-		return fmt.Errorf("upstream %s: %w", u.Name, err)
+		return err
 	}
 	next := raftfsm.Credential{
 		ID: id, Upstream: u.Name, Subject: subject, Grant: u.Grant, State: raftfsm.CredentialActive, Generation: after + 1,

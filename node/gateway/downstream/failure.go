@@ -155,7 +155,7 @@ func failureMessage(req *pipeline.Request, e *pipeline.Error, requestID string) 
 	case e.Advice == "":
 		return mcp.ErrorBody(id, e.Code, e.WithWarning(e.Message), e.Data)
 	case req.Is("tools/call") && req.Caller.Agent.RefusalsAsResults && e.Code != mcp.CodeStale:
-		return failedTool(req, e, e.Message+". "+e.Advice, requestID)
+		return failedTool(req, e, e.Message+"; "+e.Advice, requestID)
 	}
 	data := mcp.Object{{Name: "advice", Value: mcp.Quote(e.Advice)}}
 	if req.IsForAggregate() && pipeline.IsOutage(e) {

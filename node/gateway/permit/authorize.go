@@ -2,7 +2,6 @@ package permit
 
 import (
 	"bytes"
-	"cmp"
 	"fmt"
 	"net/http"
 	"slices"
@@ -74,15 +73,15 @@ func (d *Authorized) authorizeUpstream() error {
 	}
 	who := "agent " + req.Caller.Agent.Name
 	if req.Caller.IsUsersApp() {
-		who = "user " + req.Caller.User.ID
+		who = "the user"
 	} else if req.Caller.User != nil {
-		who += ", acting for " + req.Caller.User.ID + ","
+		who += ", acting for the user,"
 	}
-	return d.denyAccess("no policy permits "+who+" anything on upstream "+req.Upstream.Name, "ask an operator for a policy that does")
+	return d.denyAccess("no policy permits "+who+" to use "+req.Upstream.Name, "ask an operator for access")
 }
 
 func (d *Authorized) denyByPolicy(view raftfsm.View, query policy.Request) error {
-	reason := NotAllowed(d.req, query.Action, query.Upstream+"/"+query.Item) + ": " + d.decision.Reason()
+	reason := NotAllowed(d.req, query.Action, query.Upstream+"/"+query.Item) + ": " + d.decision.ReasonForCaller(query)
 	if d.decision.IsToolOff(view, query) { // no permit would help, so the caller is not sent to ask for one
 		return d.Deny(reason+": the tool is switched off for everyone", "do without this tool until an operator switches it on again")
 	}
@@ -111,7 +110,7 @@ func adviseOnMissingPermit(query policy.Request, decision policy.Decision) strin
 	default:
 		return "ask an operator for a policy such as: " + decision.SuggestedPolicy
 	}
-	return "ask an operator to give " + cmp.Or(decision.DeniedPrincipal, "agent "+query.Agent) + " access to " + item
+	return "ask an operator to give " + decision.WhoLacksPermit(query) + " access to " + item
 }
 
 // NotAllowed returns the first sentence of a denial, such as "MyAgent is not allowed to call the tool crm/delete".
@@ -161,9 +160,9 @@ func stopReason(view raftfsm.View, u *raftfsm.Upstream) string {
 func tokenRestriction(req *pipeline.Request, u *raftfsm.Upstream) string {
 	switch caller := &req.Caller; {
 	case u.Name != "" && len(caller.Upstreams) > 0 && !slices.Contains(caller.Upstreams, u.Name):
-		return "this gateway token is not for upstream " + u.Name
+		return "this gateway token is not valid for " + u.Name
 	case u.ActAsUser && caller.User == nil:
-		return "upstream " + u.Name + " is for agents that act for a user, but this token has no user"
+		return u.Name + " is for agents that act for a user, but this token has no user"
 	}
 	return ""
 }
@@ -253,7 +252,7 @@ func (d *Authorized) checkPin(view raftfsm.View) error {
 		reason := fmt.Sprintf("upstream %s has more than %d tools, so changes to this one cannot be detected", u.Name, raftfsm.MaxTools)
 		return d.Deny(reason, "ask an operator of this gateway")
 	case !known, stored.IsNew():
-		return d.Deny("tool "+name+" is not among the approved tools of upstream "+u.Name, "ask an operator of this gateway to review it")
+		return d.Deny("tool "+name+" is not among the approved tools of "+u.Name, "ask an operator of this gateway to review it")
 	}
 	// This node may have seen a changed definition that the replicated state does not show yet. That sighting counts until it has been
 	// reported and the state has a newer record. A sighting can only block a tool, and never unblock it: the report of a return to the

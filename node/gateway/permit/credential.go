@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
+	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -118,6 +119,9 @@ func (d *Authorized) awaitCredential(ctx context.Context) (upstream.Credential, 
 func credentialFailure(req *pipeline.Request, err error) error {
 	failed, fromEndpoint := errors.AsType[*tokenclient.Error](err)
 	switch {
+	case fromEndpoint && failed.Verdict == provider.InvalidClient && req.Upstream.ClientID != "":
+		// The gateway replaces only a client that it has registered itself.
+		return pipeline.UpstreamFailure(req, errNoToken(req, withoutDescription(failed)), pipeline.AdviceNeedsOperator)
 	case fromEndpoint && failed.Outcome == tokenclient.Refused:
 		err = errNoToken(req, withoutDescription(failed))
 	case errors.Is(err, cluster.ErrStale), errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrNotLeader):

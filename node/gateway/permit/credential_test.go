@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -31,6 +32,24 @@ func TestCredentialErrorsDoNotRevealTheTokenEndpointToCallers(t *testing.T) {
 	} {
 		if got := credentialFailure(req, test.err).Error(); strings.Contains(got, "login.example") || !strings.Contains(got, test.want) {
 			t.Errorf("the caller is told %q, want %q without the server's name", got, test.want)
+		}
+	}
+}
+
+func TestCallerIsNotAdvisedToRetryIfTheConfiguredClientIsRefused(t *testing.T) {
+	for _, test := range []struct {
+		clientID string
+		verdict  provider.Verdict
+		want     string
+	}{
+		{"gateway", provider.InvalidClient, pipeline.AdviceNeedsOperator},
+		{"gateway", provider.RefusedEarly, pipeline.AdviceAskOperator},
+		{"", provider.InvalidClient, pipeline.AdviceAskOperator},
+	} {
+		req := &pipeline.Request{Upstream: &raftfsm.Upstream{Name: "u", ClientID: test.clientID}}
+		err := credentialFailure(req, &tokenclient.Error{Outcome: tokenclient.Refused, Verdict: test.verdict})
+		if got, ok := errors.AsType[*pipeline.Error](err); !ok || got.Advice != test.want || !got.IsGatewaysOwn() {
+			t.Errorf("client %q, %v: got %#v, want the gateway's own failure with the advice %q", test.clientID, test.verdict, err, test.want)
 		}
 	}
 }

@@ -36,7 +36,8 @@ func (d *Authorized) authorizeChangedForm() error {
 			d.decision = decision
 		case !decision.Allowed:
 			d.decision = decision
-			reason := NotAllowed(d.req, query.Action, query.Upstream+"/"+query.Item) + " with its arguments as redacted: " + decision.Reason()
+			reason := NotAllowed(d.req, query.Action, query.Upstream+"/"+query.Item) + " with its arguments as redacted: " +
+				decision.ReasonForCaller(query)
 			return d.Deny(reason, "call with arguments that need no redaction, or ask an operator to change the policy")
 		}
 	}
