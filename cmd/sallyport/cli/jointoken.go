@@ -83,7 +83,8 @@ func noteJoinCommands(ctx context.Context, c *cobra.Command, node *client.Client
 	var host string
 	if loopback.IsURL("https://" + leader.ClusterAddr) {
 		host = "127.0.0.1"
-		note(c, "other machines cannot join while node %s has the cluster address %s", leader.ID, leader.ClusterAddr)
+		note(c, "other machines cannot join while node %s has the cluster address %s: they need a --cluster-listen that they can reach",
+			leader.ID, leader.ClusterAddr)
 	} else {
 		note(c, "on the new node's machine, run:")
 		note(c, "  %s --data-dir /var/lib/sallyport", join)

@@ -194,7 +194,7 @@ func (c *checker) item(id string) string {
 	case !toolname.IsPattern(pattern):
 		return c.upstream(pattern)
 	case len(c.upstreamsMatching(pattern)) == 0:
-		return "no upstream matches " + pattern
+		return "no upstream matches " + pattern + ": check the pattern, or add the server"
 	}
 	return ""
 }
