@@ -88,9 +88,9 @@ type UpstreamSpec struct {
 	Limits Limits `json:"limits,omitzero"`
 	// ToolLimits caps the calls to individual tools, by name or pattern. Each tool is counted separately.
 	ToolLimits map[string]Limits `json:"toolLimits,omitempty" maxProperties:"256"`
-	// Pin refuses changed tools until you accept them with `sallyport tool approve`. New tools need no review until you first run that
-	// command. Review of new tools also starts automatically after about an hour, except with per-user credentials, `passHeaders` or
-	// identity assertions.
+	// Pin refuses changed tools until you accept them with `sallyport tool approve`. New tools are accepted without review for about the
+	// first hour, or until you run that command. With per-user credentials, `passHeaders` or identity assertions, only the command ends
+	// this period.
 	Pin bool `json:"pin,omitempty"`
 	// Record keeps the arguments and results of all tool calls, or only failed ones, in the audit log. Setting it needs the admin role
 	// `security`.
@@ -182,8 +182,8 @@ type CredentialSpec struct {
 	AuthorizeParams map[string]string `json:"authorizeParams,omitempty" maxProperties:"16"`
 	// Audience is the `audience` parameter of token requests. For `id_jag`, give the issuer of the MCP server's authorization server.
 	Audience string `json:"audience,omitempty" maxLength:"2048"`
-	// PresentedToken exchanges the user's access token that comes with a call, instead of the token stored at sign-in. The authorization
-	// server then receives tokens that are valid at the gateway, so only owners may set `presentedToken`.
+	// PresentedToken makes token exchange use the access token that the caller sent, instead of the one stored at sign-in. The
+	// authorization server then receives tokens that are valid at the gateway, so only owners may set `presentedToken`.
 	PresentedToken bool `json:"presentedToken,omitzero"`
 	// SubjectToken is the user's token to exchange: the access token by default.
 	SubjectToken string `json:"subjectToken,omitempty" enum:"access_token,id_token"`
