@@ -140,7 +140,7 @@ func (p *typed) findTool(v raftfsm.View) (notes []string) {
 	const uncheckedArguments = "the policy's arguments are not checked"
 	scope, one := p.policy.Resource.(ast.ScopeTypeEq)
 	if !one || scope.Entity.Type != typeTool {
-		return []string{uncheckedArguments + ", since it is not about a single tool"}
+		return []string{uncheckedArguments + ", since it is not about a single tool: try it with `sallyport policy check`"}
 	}
 	upstream, name, _ := strings.Cut(string(scope.Entity.ID), "/")
 	t, ok := v.Tool(upstream, name)

@@ -36,7 +36,7 @@ func TestApplyCommandWarnsIfTheIdentityProviderIsUnavailable_Long(t *testing.T) 
 			t.Fatal(err)
 		}
 		status, _, errOut := n.runCommand("apply", "-f", file, c.flag)
-		_, note, hasNote := strings.Cut(errOut, "note: identityprovider/corp: the node")
+		_, note, hasNote := strings.Cut(errOut, "note: identityprovider/corp: ")
 		if status != 0 || hasNote != (c.want != "") || !strings.Contains(note, c.want) {
 			t.Errorf("apply %s of %s exits with %d and prints %q, want 0 and the note %q", c.flag, c.issuer, status, errOut, c.want)
 		}

@@ -20,7 +20,7 @@ func TestNodeRemovalListsExposedCredentialsOnlyForACompromisedNode(t *testing.T)
 	n.mustRun("apply", "-f", file)
 	n.startMember("e", "edge").kill()
 	text := runExpectingStatus(t, 0, "node", "remove", "e", "--data-dir", n.dir)
-	if !strings.Contains(text, "could decrypt: 1 ") || !strings.Contains(text, "opens captured cookies") || strings.Contains(text, "crm:") {
+	if !strings.Contains(text, "could decrypt: 1 ") || !strings.Contains(text, "can decrypt cookies") || strings.Contains(text, "crm:") {
 		t.Errorf("an ordinary removal printed %s, want a count of credentials and the price of keeping the sessions", text)
 	}
 	text = runExpectingStatus(t, 0, "node", "remove", "e", "--compromised", "--data-dir", n.dir)

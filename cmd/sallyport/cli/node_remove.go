@@ -118,8 +118,7 @@ func describeSessions(id string, before wire.Status, isCompromised bool) []strin
 		return []string{"the upgrade was not finished, so " + ended}
 	}
 	return []string{
-		"sessions continue, so wipe the node's disk: with its key, it opens captured cookies, " +
-			"and lets the holder of a valid token forge session ids, task ids and invitations",
+		"wipe the node's disk, because its session key is still in use, and can decrypt cookies and forge session ids",
 		"if the disk may be in other hands, run `sallyport node remove " + id + " --compromised`, which ends all sessions",
 	}
 }

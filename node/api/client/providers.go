@@ -41,7 +41,7 @@ func (c *Client) IssuerProblems(ctx context.Context, providers []string, patienc
 		pending = slices.DeleteFunc(pending, func(name string) bool {
 			keys := IssuerCondition(status, name)
 			if keys.NeedsAttention() {
-				problems[name] = fmt.Sprintf("the node cannot reach or use the issuer (%s). %s", keys.Message, keys.Remedy)
+				problems[name] = fmt.Sprintf("%s. %s", keys.Message, keys.Remedy)
 			}
 			return keys.State != health.Unknown
 		})
