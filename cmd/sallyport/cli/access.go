@@ -81,7 +81,7 @@ func (a *app) accessGive() *cobra.Command {
 		Long: `Give access to all tools, prompts and resources of a server, or to some of its tools. In TOOL, * is a wildcard. The command
 previews the resulting access, and at a terminal asks for confirmation.
 
-The access is stored as a separate policy. Giving the same access again replaces its --until and --hosted-domain, and keeps any
+The access is stored as a separate policy. Repeating the command replaces that policy's --until and --hosted-domain, and keeps any
 approval requirement.`,
 		Args: args(1, -1, "a server, or some of its tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
@@ -110,7 +110,7 @@ approval requirement.`,
 		})
 	})
 	f.add(c, "")
-	c.Flags().StringVar(&g.Until, "until", "", "last day of the access in UTC, such as 2027-03-31, or a duration, such as 14d")
+	c.Flags().StringVar(&g.Until, "until", "", "last day of access, such as 2027-03-31 (UTC), or a duration, such as 14d")
 	c.Flags().BoolVar(&g.ReadOnly, "read-only", false, "give only the tools that the server now marks read-only, and no prompts or resources")
 	c.Flags().Var(onceValue{&g.ApproverGroup}, "approver-group", "make each tool call wait until a member of this group approves it")
 	c.Flags().StringVar(&g.HostedDomain, "hosted-domain", "", "your Workspace domain, if --everyone-at names Google")
@@ -125,8 +125,8 @@ func (a *app) accessRemove() *cobra.Command {
 		Use:   "remove UPSTREAM[/TOOL]",
 		Short: "Remove access to a server or a tool from a group, a person, an agent or everyone",
 		Long: `Remove the caller from the rules that give it this access. If a person or agent would keep the access through a group, a
-role or a wider rule, the command adds a deny rule (an exception) for them alone. It also adds one when you take a single tool
-from a group, role or provider that has wider access. The command previews the remaining access, and at a terminal asks for
+role or a wider rule, the command adds a deny rule (an exception) for them alone. Taking one tool from a group, role or identity
+provider with wider access also adds a deny rule. The command previews the remaining access, and at a terminal asks for
 confirmation.`,
 		Args: args(1, 1, "a server or a tool"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
@@ -141,7 +141,7 @@ confirmation.`,
 	})
 	f.add(c, ", or take a tool from all people and agents with `sallyport tool off`")
 	c.Flags().BoolVar(&allowUnknown, "allow-unknown", false, "add a deny rule even for an unknown caller or tool")
-	c.Flags().BoolVar(&exception, "exception", false, "only add a deny rule; use this if a git pipeline would restore removed allow rules")
+	c.Flags().BoolVar(&exception, "exception", false, "add a deny rule and keep the allow rules; use this if a pipeline manages them")
 	return c
 }
 

@@ -17,7 +17,7 @@ func (a *app) admit() *cobra.Command {
 		Short: "Admit an agent's clients, a user, a server, a pod or everything again",
 		Long: `End a suspension or an emergency stop.
 
-For an agent, accept its OAuth clients (spec.clients) again, which were suspended when the agent was revoked. For a user, lift the
+For a revoked agent, accept its OAuth clients (spec.clients) again. For a user, lift the
 suspension. For a server or everything, resume the calls that "sallyport revoke" stopped. For a pod, let it join again after
 "sallyport node remove --compromised".`,
 		Args: subjectArgs("agent", "user", "upstream", "pod"),

@@ -28,23 +28,23 @@ All changes take effect together, as one revision, or none does. A secret's valu
 to the document. Both are read on this machine. With {vault: {path: PATH, key: KEY}}, the cluster's leader reads the secret from
 Vault.
 
---dry-run also reports what would be lost. It spends up to ten seconds finding calls of the last day that would be decided
-differently.
+--dry-run also reports what would be lost. For up to ten seconds, it checks which of the last day's calls would get a different
+policy decision.
 
 If a change disconnects users' accounts, undoing the change within 7 days reconnects them.
 
 Each document replaces its whole resource. To change single fields, use "sallyport set".
 
-The command tells you when it overwrites edits made in the console or by other commands. With --strict, overwriting such an edit
-to a policy, redaction or check is an error. --prune keeps redactions, checks and restricting policies that have such edits. It
-also keeps agents for which people have created their own tokens.
+The command reports when it overwrites edits made by hand (in the console or with other commands). --strict refuses to overwrite a
+hand-edited policy, redaction or check. --prune skips hand-edited redactions and checks, and hand-edited policies that forbid
+calls or require approval. It also skips agents for which people have created their own tokens.
 
 At a terminal, the command asks before it removes secrets, tokens, accounts or settings. It also asks before an untested or
 failing secret replaces a stored one. It never asks if the variable CI is set. If the cluster has teams, a prune that destroys
 tokens, accounts or secrets needs confirmation or --yes. A team's admin token implies --team.
 
-One command takes up to 100,000 documents and 32 MiB. -R leaves out directories whose names begin with a dot. --prune is
-refused if a subdirectory has documents that were not read.`,
+One command takes up to 100,000 documents and 32 MiB. -R leaves out directories whose names begin with a dot. --prune is refused
+if a subdirectory has documents that were not read.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		change.Preview = change.DryRun
@@ -77,7 +77,7 @@ refused if a subdirectory has documents that were not read.`,
 func pruneFlags(c *cobra.Command, change *client.Change, does string) {
 	c.Flags().BoolVar(&change.Prune, "prune", false, does+" resources missing from the files, but only of kinds that the files contain")
 	c.Flags().StringVar(&change.Team, "team", "",
-		"accept only this team's resources; --prune then deletes those missing from the files, of any kind")
+		"accept only this team's resources; --prune then considers the team's resources of every kind")
 }
 
 func messageFlag(c *cobra.Command, message *string) {

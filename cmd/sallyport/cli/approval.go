@@ -18,7 +18,7 @@ func (a *app) approval() *cobra.Command {
 		Short: "List requests for approval, without their arguments",
 		Long: `List the open and recent requests for approval, newest first.
 
-No token can approve a call or read its arguments. Approvers do both in a browser, at the link of the request.
+No token can approve a call or read its arguments. Approvers open the request's link in a browser instead.
 
 A used approval shows its call's outcome: ok, error, input_required, not_sent or unknown. "unknown" means that the call is still
 running, or may have run. Requests are deleted an hour after they expire, or when a backup is restored.`,

@@ -40,7 +40,7 @@ func auditFlags(c *cobra.Command, q *client.AuditQuery) {
 	choiceFlag(c, &q.Decision, "decision", "only records with this decision", "allowed", "denied", "asked")
 	c.Flags().StringVar(&q.ID, "id", "", "only the records of this request or change, with any recorded content")
 	c.Flags().StringVar(&q.Approval, "approval", "", "only the records of this approval: the request, the decisions and the call")
-	choiceFlag(c, &q.Only, "only", "only records in this category, where \"activity\" is everything except protocol traffic",
+	choiceFlag(c, &q.Only, "only", "only records in this category (\"activity\" omits only protocol traffic)",
 		"calls", "failures", "activity")
 }
 
@@ -159,7 +159,7 @@ func (a *app) auditVerify() *cobra.Command {
 inserted or moved, up to the last hash that the node reported to the cluster. Point --addr at another node, so that the audited
 node does not supply that hash. Crashes are listed, but do not fail verification.
 
-A copy lacks the records written after it was made. While a node is recording, verify the directory itself.
+For a running node, verify the original directory, because a copy lacks the newest records.
 
 --retention can miss records that were deleted up to a day early.`,
 		Args: args(1, 1, "a directory with audit segments"),

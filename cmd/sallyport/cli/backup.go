@@ -26,13 +26,14 @@ func (a *app) backupRestore() *cobra.Command {
 		Short: "Replace the cluster's state with that of an archive",
 		Long: `Replace the cluster's agents, upstreams, policies, shared credentials and tokens with those of an archive. The cluster
 keeps its nodes, certificate authority, keys and admin tokens, and its users' accounts and sign-ins. The cluster's revocations
-stay in force. In the original cluster, nobody regains a role that was taken away.
+stay in force. If the archive is from this cluster, users, groups and existing agents do not regain roles that they lost after the
+backup. Agents deleted since then return with their roles, but need new tokens.
 
 The command shows what the restore invalidates and asks for confirmation. Without a terminal it stops after that
 preview unless you pass --yes.
 
 All gateway tokens and the archive's admin tokens become invalid, unless you pass --keep-tokens. Do not pass it after a break-in.
-In the original cluster, that flag also keeps tokens issued after the backup, if their agent is in the archive.
+If the archive is from this cluster, --keep-tokens also keeps newer tokens of the archived agents.
 
 --key is required unless the archive is from this cluster and the keys have not been rotated since the backup. The key does not
 leave this machine.`,

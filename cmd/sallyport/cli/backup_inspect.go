@@ -33,7 +33,7 @@ func (f *archive) flags(c *cobra.Command) {
 	c.Flags().StringVar(&f.identity, "age-identity", "", "file with the age identity that decrypts the archive")
 	c.Flags().StringVar(&f.key, "key", "", "key-encryption key (a file or KMS URL) of a voter in the archived cluster")
 	c.Flags().StringVar(&f.keyFrom, "key-from", "",
-		"if you ran \"keys rewrap\" after saving FILE, read the KMS-wrapped key from this newer archive")
+		"newer archive that supplies the KMS-wrapped key, if FILE predates \"keys rewrap\"")
 }
 
 // open returns a function that opens the archive, and the key-encryption key if --key is set.

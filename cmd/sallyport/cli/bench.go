@@ -68,7 +68,7 @@ Ctrl-C stops the load and prints the report. The exit status is 0 only if all ca
 	c.Flags().IntVarP(&f.plan.Workers, "concurrency", "c", 0, "maximum concurrent calls (default: 10, or more to suit --rate and --clients)")
 	c.Flags().IntVar(&f.plan.Connections, "clients", 0, "number of clients, each with its own connections (default: up to 10)")
 	c.Flags().DurationVar(&f.plan.Timeout, "timeout", 30*time.Second, "how long a call may go unanswered before it counts as failed")
-	choiceFlag(c, &f.era, "era", "whether to use the 2026 or the 2025 MCP protocol", "modern", "legacy")
+	choiceFlag(c, &f.era, "era", "MCP version (modern is 2026, legacy is 2025)", "modern", "legacy")
 	choiceFlag(c, &f.protocol, "protocol", "HTTP version", load.Protocols()...)
 	return c
 }

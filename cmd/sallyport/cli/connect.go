@@ -37,8 +37,8 @@ retried too. Other tool calls fail after 15 seconds. They are not retried after 
 Without a token, you sign in with your browser if the gateway has an identity provider. The profile stores the sign-in.
 
 --save stores the CA and the token in the profile and exits, so that the client's configuration needs neither. The profile holds
-one token for each URL and agent. Without a token, --save signs you in. Add --sign-in to sign in even if a token is stored.
-Clients then use the stored token only if they pass --agent.
+one token for each URL and agent. Without a token, --save signs you in. Add --sign-in to sign in even if an agent's token is
+stored. Clients must then pass --agent to use that token.
 
 Over SSH, run --save, open its link on your own machine, and sign in. The last page will not load: paste its address into the terminal.
 The variable BROWSER names the program that opens links.

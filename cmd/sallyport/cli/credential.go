@@ -93,7 +93,7 @@ func (a *app) credentialRefresh() *cobra.Command {
 		Long: `Refresh a credential now and wait up to 30 seconds for the result.
 
 If a refresh is already running, the command waits for that one, so that no refresh token is sent twice.
-If refreshes are paused after an outage, this refresh is still attempted.`,
+The command works even while an outage has paused automatic refreshes.`,
 		Args: args(1, 1, credentialArg),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		answer, err := node.RefreshCredential(ctx, args[0])
@@ -139,8 +139,8 @@ func (a *app) credentialDelete() *cobra.Command {
 		Long: `Revoke a credential, like "revoke credential ID". All nodes stop using it, and it is revoked at its authorization
 server. A user can reconnect a revoked account. To replace any other credential, apply its Upstream again.
 
-Many authorization servers revoke all of a user's tokens together. The gateway therefore postpones revoking there while the user
-has other accounts at that authorization server, unless you pass --now.`,
+Many authorization servers revoke all of a user's tokens together. If the user has other accounts at that authorization server,
+the gateway therefore postpones its revocation request, unless you pass --now.`,
 		Args: args(1, 1, credentialArg),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		r.ID = args[0]

@@ -20,7 +20,7 @@ func (a *app) credentialSet() *cobra.Command {
 	c := adminCommand(&cobra.Command{
 		Use:   "set ID",
 		Short: "Store a user's keys for a server with eachUser",
-		Long: `Store a user's API keys for a server at which each user has their own (eachUser).
+		Long: `Store a user's personal API keys for a server that sets eachUser.
 
 The input has one line of the form "Header: value" for each header that users enter.`,
 		Args: args(1, 1, credentialArg),

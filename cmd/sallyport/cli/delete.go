@@ -25,7 +25,7 @@ func (a *app) delete() *cobra.Command {
 		Short: "Delete a resource or those in files, or erase a user",
 		Long: `Delete a resource, or those in files. Deleting an agent revokes its tokens. Deleting an identity provider ends its users'
 sessions. Deleting a provider or a server destroys users' accounts at once, including disconnected accounts that a rollback could
-have restored. At a terminal, the command asks before that, unless the variable CI is set.
+have restored. At a terminal, the command asks before destroying data, unless the variable CI is set.
 
 "delete user USER" erases the name, email address, login and claims of a user who has left. The user stays suspended. Erasing
 needs the role security.`,
@@ -66,7 +66,7 @@ needs the role security.`,
 	})
 	from.flags(c)
 	c.Flags().BoolVar(&change.Yes, "yes", false, "do not ask for confirmation")
-	c.Flags().BoolVar(&block, "block", false, "suspend the user first; needed if the identity provider has not reported that they left")
+	c.Flags().BoolVar(&block, "block", false, "suspend and erase a user whose departure the identity provider has not reported")
 	messageFlag(c, &change.Message)
 	strictFlag(c, &change.Strict)
 	return c

@@ -48,7 +48,7 @@ valueFrom source is missing counts as unchanged.`,
 	pruneFlags(c, &change, "preview deleting")
 	keepAccountsFlag(c, &change.ChangeTerms)
 	c.Flags().BoolVar(&change.Strict, "strict", false, "fail if there is any warning")
-	exitCodeFlag(c, &exitCode, "something would change, or if --prune would keep a resource that the files lack")
+	exitCodeFlag(c, &exitCode, "something would change, or if --prune would skip a protected resource")
 	return c
 }
 

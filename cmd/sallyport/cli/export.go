@@ -34,7 +34,7 @@ The column "access" is one of:
   unverified   the person must sign in again to confirm their groups
   unknown      the tools, or the facts about the person, are not known
 
-A date in the column "from" means that the row applies only from then on, because another rule expires. When an agent acts for a
+If access will change when a rule expires, the column "from" gives the date. When an agent acts for a
 person, both need access.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) (err error) {

@@ -24,7 +24,7 @@ func hostCommand(version string) *cobra.Command {
 process, with the gateway's secrets as environment variables. Only requests with the gateway's identity assertion (a signed JWT)
 are accepted. "sallyport import --host" writes the file.
 
-Run the host on another machine than the nodes, or as another user. SIGTERM or SIGINT stops it and its processes after
+Run the host and the nodes on different machines, or as different users. SIGTERM or SIGINT stops the host and its processes after
 running calls finish, or after 30 seconds. SIGHUP reloads the file's servers.
 
 ` + hostSettingsHelp,
@@ -90,7 +90,7 @@ const hostSettingsHelp = `Settings of the file, with their defaults in parenthes
   tlsCert, tlsKey        # PEM files, relative to FILE, which are read again when they change
   insecure               # permits plain http in url for addresses other than loopback
   gateway                # the cluster's publicURL, from which the host fetches verification keys
-  gatewayCA              # a further CA for gateway, as PEM or the path of a file
+  gatewayCA              # an extra CA to trust for "gateway", as PEM or a file path
   maxProcesses           # the process limit (256), plus four per server for list requests
   maxProcessesPerCaller  # the limit for one caller (32)
   isolation              # gives each caller its own directories, and confines every process
@@ -108,7 +108,7 @@ Settings of a server:
   env            # environment variables; only PATH, LANG, TZ, and proxy and CA variables are inherited
   proxyPassword  # lets the server inherit proxy URLs that contain credentials
   secrets        # maps variables to the headers of the upstream's credential
-  shared         # lets callers with the same credential share a process, which cannot send requests or logs to clients
+  shared         # lets callers with the same credential share a process, which then cannot send requests or logs to clients
   roots          # lets the server ask for the client's roots, so that clients can name directories of the host
   ignoreNonJSON  # logs lines on stdout that are not JSON-RPC (true); with false, they end the process
   idle           # ends a process after this long without a call (30m)

@@ -10,8 +10,8 @@ func hostForgetCommand() *cobra.Command {
 	return &cobra.Command{
 		Use:   "forget FILE NAME",
 		Short: "Remove the files that a host keeps for a user or an agent",
-		Long: `Remove the directories that "sallyport host FILE" keeps for a caller. NAME is a user (IDP#SUB), or an agent, in which case
-the directories of all its users are removed too. First revoke the caller, so that its processes stop. Run this command as the
+		Long: `Remove the directories that "sallyport host FILE" keeps for a caller. NAME is a user (IDP#SUB) or an agent. An agent's
+directories include those that it has for each user. First revoke the caller, so that its processes stop. Run this command as the
 host's system user. The host may keep running.`,
 		Args: args(2, 2, "the host's file, and a user or an agent"),
 		RunE: func(c *cobra.Command, args []string) error {

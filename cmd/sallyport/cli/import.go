@@ -44,12 +44,12 @@ func (a *app) importCommand() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "import [FILE]",
 		Short: "Add the servers from an MCP client's configuration",
-		Long: `Create upstreams from the remote MCP servers in a client's configuration, with their credentials. The command prints one
-gateway entry to replace them in the client. The file is not changed. Existing upstreams keep their credentials. For an entry that
-runs mcp-remote, the remote server is imported. A header is stored in clear only if neither its name nor its value could be a
-secret.
+		Long: `Create upstreams from the remote MCP servers in a client's configuration, with their credentials. The file is not
+changed: replace its servers with the gateway entry that the command prints. Existing upstreams keep their credentials. For an
+entry that runs mcp-remote, the remote server is imported. A header is stored in clear only if neither its name nor its value
+could be a secret.
 
-It reads the formats of Claude, VS Code, Visual Studio, Copilot, Cursor, Windsurf, Cline, Gemini CLI, Codex, Goose,
+The command reads the formats of Claude, VS Code, Visual Studio, Copilot, Cursor, Windsurf, Cline, Gemini CLI, Codex, Goose,
 Continue, Zed, opencode, LM Studio, Antigravity and others. Without FILE it reads the first configuration found, looking
 in the current directory first.
 
@@ -57,8 +57,8 @@ in the current directory first.
 
 --host also imports the stdio servers, for "sallyport host" at that URL. Their commands go into the host's file and their secrets
 into the gateway. Servers that need the user's machine are skipped. No program is started. If the cluster has no publicURL, the
-command sets it to the address that it connected to. Each server may access the file paths named in its configuration. If the
-host's file exists, it loses its comments.`,
+command sets it to the address that it connected to. Each server may access the file paths named in its configuration. Comments in
+an existing host file are lost.`,
 		Args: args(0, 1, "one configuration file"),
 		RunE: func(c *cobra.Command, args []string) error {
 			if hosted.url == "local" {

@@ -65,7 +65,7 @@ func (a *app) nodeList() *cobra.Command {
 		Long: `List the cluster's nodes and their health. Only the leader reports every node's lag, staleness and readiness. Any other
 node reports these for itself, and whether its peers seem alive. -o json shows why a node is not serving.
 
-A node waiting for its vote is listed as "joining", or as "non-voter" if the leader cannot reach it. After a recovery, the lost
+A node waiting to become a voter is listed as "joining", or as "non-voter" if the leader cannot reach it. After a recovery, the lost
 voters are listed as "non-voter".`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {

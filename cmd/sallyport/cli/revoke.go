@@ -22,8 +22,8 @@ func (a *app) revoke() *cobra.Command {
 all tokens, sessions and clients that act for them, and their connected accounts. A revocation cannot be undone, but you
 can issue a new token, and a user can sign in again.
 
-Name a user by id (IDP#SUB), email address or login. If the id matches no known user, the command warns and still revokes it. The gateway
-then refuses the tokens that the identity provider has issued for that id so far, but allows a later sign-in.
+Name a user by id (IDP#SUB), email address or login. Even if the id is unknown, the gateway refuses all tokens that the identity
+provider has issued for it so far.
 
 Name a token by its id or its value. Revoking an editor's access or refresh token signs that editor out. When you revoke an admin
 token, the admin tokens issued with it stay valid unless you add --with-issued.
@@ -31,8 +31,8 @@ token, the admin tokens issued with it stay valid unless you add --with-issued.
 "revoke upstream" and "revoke everything" are for emergencies. They stop all calls to one or all servers until
 "sallyport admit".
 
-After a user is revoked, the access tokens that their identity provider issues in the next minute are refused too,
-because its clock may be ahead.`,
+After a user is revoked, the gateway also refuses access tokens that their identity provider issues in the next minute, to allow
+for clock skew.`,
 		Args: subjectArgs("agent", "token", "credential", "user", "upstream"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		request := wire.RevocationRequest{Kind: args[0], ID: args[len(args)-1], Reason: reason, Wait: wait, Exact: exact, WithIssued: withIssued}

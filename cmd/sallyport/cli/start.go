@@ -132,7 +132,7 @@ func readJoinToken(in io.Reader, text string) (crypto.JoinToken, error) {
 
 func waitFlag(c *cobra.Command, wait *bool) {
 	c.Flags().BoolVar(
-		wait, "wait", false, "wait until the node can vote before telling you and systemd that it is ready",
+		wait, "wait", false, "report readiness, also to systemd, only once the node can vote",
 	)
 }
 

@@ -27,8 +27,8 @@ func (a *app) tokenIssue() *cobra.Command {
 		Short: "Issue a token; it is shown only once",
 		Long: `Issue a token. It is shown only once.
 
-With --user, the agent acts for that user and uses their connected accounts. Give their id (IDP#SUB), which works even before their first
-sign-in, or an email address that their identity provider has verified.
+With --user, the agent acts for that user and uses their connected accounts. Name the user by verified email address or id
+(IDP#SUB). An id works even before their first sign-in.
 
 On a voter's machine no admin token is needed, even if all have expired:
   sallyport token issue --admin owner --data-dir DIR`,

@@ -102,8 +102,8 @@ func (a *app) toolApprove() *cobra.Command {
 		Short: "Accept the current definitions of the named tools, or of all changed and new tools",
 		Long: `Accept the current definitions of the named tools, or of all changed and new tools.
 
-If the server has "pin" set, running this command also blocks any tool that appears later, until you accept that tool. This
-applies even if there is nothing to accept now.`,
+Just after you set a server's "pin", new tools are accepted automatically. Once you run this command, new tools need approval,
+even if this run accepts nothing.`,
 		Args: args(1, -1, "a server, and the tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		approval := wire.ApproveTools{Upstream: args[0], Names: args[1:], Digests: digests}

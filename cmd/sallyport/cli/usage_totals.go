@@ -28,8 +28,8 @@ Without --by, the command prints a table for each of these, but -o json has only
 auditor. A group's count covers its present members, and cannot be split by tool. Counting by both user and tool searches the
 audit log for at most ten seconds, so it may miss older calls.
 
---unused lists the servers and known tools that had no allowed call in --period (here 30d by default). It shows "unknown" for any
-added during the period, or if the counts are incomplete.`,
+--unused lists the servers and known tools that had no allowed call in --period (here 30d by default). A server or tool shows
+"unknown" if it was added during the period, or if the counts are incomplete.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		if err := resolveToolFlag(ctx, c, node, &tool); err != nil {

@@ -152,8 +152,8 @@ func (a *app) validate() *cobra.Command {
 		Short: "Validate files without a cluster",
 		Long: `Validate the fields, Cedar text and references of documents. It needs neither a node nor the secrets.
 
-A reference to a resource that no file declares gets a warning. Files given with --context can declare such resources, but get no
-warnings, and their tests are not run. The command also validates configuration files for "sallyport host".`,
+A reference to a resource that no file declares gets a warning. To supply such resources, use --context. Warnings and tests in the
+context files are ignored. The command also validates configuration files for "sallyport host".`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			configuration, resources, err := from.load(c)
@@ -185,7 +185,7 @@ func (a *app) policyTest() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "test -f FILE|DIR",
 		Short: "Run the tests in files against the policies and redactions in them",
-		Long: `Run the documents of the kind PolicyTest against the other documents, as a node would evaluate them. It needs neither a
+		Long: `Run the PolicyTest documents against the other documents. The command needs neither a
 node nor the secrets, and fails if a case fails.`,
 		Args: noArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
