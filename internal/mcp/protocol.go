@@ -59,12 +59,12 @@ const (
 	CodeHeaderMismatch     = -32020 // An MCP header is missing or does not match the body.
 	CodeMissingCapability  = -32021 // The client has not declared a required capability, such as tasks.
 	CodeUnsupportedVersion = -32022 // The protocol version is not supported.
-	CodeLegacyNotFound     = -32002 // The resource was not found (before MCP 2026-07-28).
-	CodeElicitationNeeded  = -32042 // The user must open a URL first (MCP 2025-11-25).
+	CodeLegacyNotFound     = -32002 // The resource was not found. MCP 2026-07-28 uses -32602 instead.
+	CodeElicitationNeeded  = -32042 // The user must open the link in this error. MCP 2025-11-25 calls this URL elicitation.
 
 	CodeDenied        = 1001 // No policy permits the call, a policy forbids it, or access was revoked.
 	CodeStale         = 1002 // The node cannot confirm that its configuration is current. Retry, or call another node.
-	CodeUpstream      = 1003 // The upstream or its authorization server failed. The message says if the call may have run.
+	CodeUpstream      = 1003 // The MCP server or its OAuth server failed. Retrying is unsafe if the error says "may have run".
 	CodeConnectNeeded = 1004 // The user must open `data.url` to connect an account, grant more scopes or sign in.
 	CodeLimited       = 1005 // A rate limit, concurrency limit or daily cap was reached. `data.advice` says when to retry.
 	CodeRedaction     = 1006 // A redaction rule refused the call's arguments or result.

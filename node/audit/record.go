@@ -58,7 +58,7 @@ const (
 type Record struct {
 	// Time is when the record was made, by the node's clock.
 	Time time.Time `json:"time"`
-	// ID is the record's id. The use and outcome records of a call share it.
+	// ID is the record's id, shared by a call's `use` and `outcome` records.
 	ID string `json:"id"`
 	// Kind is the kind of record.
 	Kind Kind `json:"kind"`
@@ -67,8 +67,7 @@ type Record struct {
 
 	// Agent is the calling agent.
 	Agent string `json:"agent,omitempty"`
-	// User is the user for whom the agent acts. A record of a change names the affected user. If there is none, it names the
-	// user who made the change.
+	// User is the user for whom a call was made. For a change, this is the affected user if any, and otherwise the change's author.
 	User string `json:"user,omitempty"`
 	// Act are the agents in a chain of delegation, starting with the caller (RFC 8693 section 4.1).
 	Act []string `json:"act,omitempty"`
@@ -76,13 +75,13 @@ type Record struct {
 	Token string `json:"token,omitempty"`
 	// Address is the client's network address, as reported by the node that first received the request.
 	Address string `json:"address,omitempty"`
-	// Upstream is the upstream that was addressed.
+	// Upstream is the MCP server's name.
 	Upstream string `json:"upstream,omitempty"`
 	// Method is the MCP method.
 	Method string `json:"method,omitempty"`
 	// Item is the tool, prompt or URI.
 	Item string `json:"item,omitempty"`
-	// Era is the client's protocol generation: "modern" for MCP 2026-07-28, or "legacy" for earlier revisions.
+	// Era is `modern` if the client speaks MCP 2026-07-28, or `legacy` for earlier revisions.
 	Era string `json:"era,omitempty"`
 
 	// Decision is `allowed`, `denied` or `asked` (the call needs approval).
@@ -91,34 +90,36 @@ type Record struct {
 	Reason string `json:"reason,omitempty"`
 	// Policies are the policies that decided.
 	Policies []string `json:"policies,omitempty"`
-	// Shadow is what the decision would be if policies with `shadow: true` were enforced. The field is absent if they would change nothing.
+	// Shadow is how policies on trial (`shadow: true`) would change the decision if enforced, such as "would be allowed by finance".
 	Shadow string `json:"shadow,omitempty"`
 	// Approval is the id that links a request for approval, the decisions on it, and the call that used it.
 	Approval string `json:"approval,omitempty"`
 
 	// Credential is the id of the credential used.
 	Credential string `json:"credential,omitempty"`
-	// Generation is the credential's generation, which increases with every new token.
+	// Generation is a counter that increases whenever the credential gets a new token.
 	Generation uint64 `json:"generation,omitempty"`
-	// ArgumentsSHA256 is the digest of the arguments as sent, if there were any.
+	// ArgumentsSHA256 is the hash of the arguments as sent.
 	ArgumentsSHA256 Digest `json:"argumentsSHA256,omitzero"`
-	// StalenessMillis is an upper bound on the node's lag behind the leader when the call was forwarded.
+	// StalenessMillis is an upper bound, in milliseconds, on how outdated the node's configuration was when the call was forwarded.
 	StalenessMillis int64 `json:"stalenessMillis,omitempty"`
-	// Stale is true if `onStale` let the node serve the call while cut off from the leader.
+	// Stale is true if the setting `onStale` let the node serve the call while cut off from the cluster's leader.
 	Stale bool `json:"stale,omitempty"`
 
-	// Checks are the decisions of external checks: about the arguments in a use record, and about the result in an outcome record.
+	// Checks are the decisions of external checks on the arguments (in `use` records) or the result (in `outcome` records).
 	Checks []string `json:"checks,omitempty"`
-	// Redactions names the redactions and checks (as check/NAME) that hid something in the call. Only outcome records have it.
+	// Redactions are the redaction rules that hid data, listed in the call's `outcome` record. An external check that hid data appears as
+	// `check/NAME`.
 	Redactions []string `json:"redactions,omitempty"`
 
-	// Status is the outcome, such as ok, tool_error, error, cancelled, refused or redacted.
+	// Status is how the call ended. Examples are `ok`, `cancelled`, `tool_error` (the tool reported a failure), `error` (the server
+	// returned a JSON-RPC error) and `redacted` (a redaction rule blocked the arguments or result).
 	Status string `json:"status,omitempty"`
-	// Code is the JSON-RPC error code of the outcome, and of most denials.
+	// Code is the call's JSON-RPC error code. Some denials have none.
 	Code string `json:"code,omitempty"`
 	// Error is the error message.
 	Error string `json:"error,omitempty"`
-	// Refusal is a masked and redacted excerpt of a server's or token endpoint's refusal. Teams do not see it.
+	// Refusal is a masked and redacted excerpt of why a server or token endpoint refused. Team administrators cannot see it.
 	Refusal string `json:"refusal,omitempty"`
 	// Micros is the call's duration in microseconds.
 	Micros int64 `json:"micros,omitempty"`
@@ -127,38 +128,39 @@ type Record struct {
 	// Trace is the W3C trace id.
 	Trace string `json:"trace,omitempty"`
 
-	// Subject is what was changed, in records that are not about a call.
+	// Subject is what was changed.
 	Subject string `json:"subject,omitempty"`
-	// Change is the action that was taken on the subject, such as put, delete or revoke.
+	// Change is the kind of change, such as `put`, `delete` or `revoke`.
 	Change string `json:"change,omitempty"`
 	// Groups are the groups that the user has joined or left.
 	Groups []string `json:"groups,omitempty"`
 	// By is who made a change: the admin token's holder, or the operating system user at a node's local socket. In records of approvals
 	// and approved calls, the field names the approvers.
 	By string `json:"by,omitempty"`
-	// Revision is the revision of the configuration that a change belongs to.
+	// Revision is the id of the configuration change, as listed by `sallyport history`.
 	Revision string `json:"revision,omitempty"`
-	// MissingSince is the time of the last record that survived an unclean stop. Only the record of that stop has it.
+	// MissingSince is the time from which a crash may have lost records. Only `unclean stop` records have this field.
 	MissingSince time.Time `json:"missingSince,omitzero"`
 
 	// ContentOmitted is true if arguments or a result were left out to save disk space.
 	ContentOmitted bool `json:"contentOmitted,omitempty"`
-	// Arguments are the arguments as the server got them. They are recorded only with an upstream's `record`, or --audit-arguments.
+	// Arguments are the arguments sent to the server. To log them, set `record` on the server or `--audit-arguments` on the node.
 	Arguments json.RawMessage `json:"arguments,omitempty"`
-	// Result is the result or JSON-RPC error as the caller got it. It is recorded only with an upstream's `record`.
+	// Result is the result or JSON-RPC error sent to the caller. To log it, set `record` on the server.
 	Result json.RawMessage `json:"result,omitempty"`
 
-	// UserName is the user's current name. It appears only in search results, not in log files or exports.
+	// UserName is the user's current name. Only search results have this field.
 	UserName string `json:"userName,omitempty"`
-	// Caller is a readable label for the calling user and app or agent. It appears only in search results.
+	// Caller is a readable name for the caller. Only search results have this field.
 	Caller string `json:"caller,omitempty"`
-	// GatewayMicros is the time in microseconds before the gateway forwarded the call. It appears only when you search by duration or id,
-	// or with the API parameter `merge`.
+	// GatewayMicros is the microseconds from receiving the call to forwarding it. To get this field and `serverMicros`, search by id or
+	// duration, or request `GET /v1/audit?merge=true`.
 	GatewayMicros int64 `json:"gatewayMicros,omitempty"`
-	// ServerMicros is the rest of `micros`: the server's time, plus writing the audit record and checking and delivering the result.
+	// ServerMicros is `micros` minus `gatewayMicros`. It covers waiting for the server, writing the audit record, and checking and
+	// delivering the result.
 	ServerMicros int64 `json:"serverMicros,omitempty"`
 
-	// Chain is the hash of this record and its predecessor. It is set on writing and is always the last field.
+	// Chain is a hash that covers this record and the previous one. It is always the last field.
 	Chain string `json:"chain,omitempty"`
 }
 

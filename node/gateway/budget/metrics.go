@@ -8,10 +8,10 @@ func (b *Budget) Collectors() []prometheus.Collector {
 		return prometheus.NewGaugeFunc(prometheus.GaugeOpts{Name: name, Help: help}, func() float64 { return float64(read(b.Stats())) })
 	}
 	all := []prometheus.Collector{
-		gauge("sallyport_memory_budget_bytes", "Memory that calls and large messages may take together.", func(s Stats) int64 { return s.Size }),
+		gauge("sallyport_memory_budget_bytes", "Total memory allowed for calls and large messages.", func(s Stats) int64 { return s.Size }),
 		gauge("sallyport_memory_budget_used_bytes", "Memory that is reserved for calls and large messages.",
 			func(s Stats) int64 { return s.Used }),
-		gauge("sallyport_memory_budget_calls_bytes", "The part of the reserved memory that calls in flight hold.",
+		gauge("sallyport_memory_budget_calls_bytes", "Memory reserved by running calls.",
 			func(s Stats) int64 { return s.Calls }),
 		gauge("sallyport_memory_budget_backlog_bytes", "Connection buffers of large messages that wait or are streamed.",
 			func(s Stats) int64 { return s.Backlog }),

@@ -36,7 +36,7 @@ func NewRegistry(c *cluster.Node) *prometheus.Registry {
 			}
 			return age.Seconds()
 		}),
-		gauge("sallyport_disk_low", "1 if the disk has reached its reserve.", func() float64 { return oneIf(c.Disk().Low()) }),
+		gauge("sallyport_disk_low", "1 while the disk is nearly full.", func() float64 { return oneIf(c.Disk().Low()) }),
 		gauge("sallyport_backup_last_timestamp_seconds", "Time of the cluster's latest completed backup; 0 if none is recorded.",
 			func() float64 { return float64(c.Read().LastBackupTime() / 1000) }),
 		gauge("sallyport_backup_overdue", "1 if users' accounts have gone without a backup for two days.",

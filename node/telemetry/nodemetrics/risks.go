@@ -27,7 +27,7 @@ func NewRisks(registry *prometheus.Registry) *Risks {
 	r := &Risks{
 		risks: prometheus.NewDesc("sallyport_risks", "Risks that doctor reports. Only the leader exports this.", []string{"kind"}, nil),
 		unexamined: prometheus.NewDesc("sallyport_unexamined_nodes",
-			"Members that did not report their conditions and disk forecast to the leader, which alone exports this.", nil, nil),
+			"Nodes that did not report their health. Only the leader exports this metric.", nil, nil),
 	}
 	registry.MustRegister(r)
 	return r
