@@ -155,8 +155,11 @@ func fieldRows(t *testing.T, comments map[string]string, of reflect.Type, prefix
 		if value := field.Tag.Get("default"); value != "" {
 			meaning += " Default: `" + value + "`."
 		}
-		if most := cmp.Or(field.Tag.Get("maxItems"), field.Tag.Get("maxProperties"), field.Tag.Get("maximum")); most != "" {
-			meaning += " At most " + most + "."
+		if most := cmp.Or(field.Tag.Get("maxItems"), field.Tag.Get("maxProperties")); most != "" {
+			meaning += " At most " + most + " entries."
+		}
+		if most := field.Tag.Get("maximum"); most != "" {
+			meaning += " Maximum value: " + most + "."
 		}
 		if most := field.Tag.Get("maxItemsEach"); most != "" {
 			meaning += " Each list has at most " + most + " items."

@@ -37,7 +37,7 @@ type CheckSpec struct {
 	// OnError is what happens to a call while the service is unreachable, times out or responds with 5xx. Other failures always deny.
 	OnError string `json:"onError,omitempty" enum:"deny,allow" default:"deny"`
 	// Approver is who must approve a tool call if the service answers `ask`: a role, or `user` for the agent's user. If unset, such a call
-	// is denied. The approver sees the service's reason. After approval, the service checks the call again.
+	// is denied. After approval, the service checks the call again.
 	Approver string `json:"approver,omitempty"`
 	// Shadow reports the service's decision in the audit log without enforcing it.
 	Shadow bool `json:"shadow,omitempty"`

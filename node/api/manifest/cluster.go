@@ -23,45 +23,46 @@ type Cluster struct {
 type ClusterSpec struct {
 	// PublicURL is the gateway's base URL for browsers, identity providers and authorization servers: https, or http to loopback.
 	PublicURL string `json:"publicURL,omitempty" maxLength:"2048"`
-	// MCPURL is a second base URL for MCP clients, which your DNS can route to the nearest edge node. Sign-in and the console still use
-	// `publicURL`. Only owners change it.
+	// MCPURL is a second base URL for MCP clients, which your DNS can route to the nearest node. Every node gets a certificate for this
+	// URL's host name. Sign-in and the console still use `publicURL`. Only `owner` admins may change `mcpURL`.
 	MCPURL string `json:"mcpURL,omitempty" maxLength:"2048"`
-	// AllowedOrigins are the origins of the web apps that may call the MCP endpoints, such as `https://claude.ai`. The gateway's own origins
-	// and loopback are always allowed. Only owners change them.
+	// AllowedOrigins are the origins of the web apps that may call the MCP endpoints, such as `https://claude.ai`. The gateway's own
+	// origins and loopback are always allowed. Only `owner` admins may change this list.
 	AllowedOrigins []string `json:"allowedOrigins,omitempty" maxItems:"64" nullable:"false"`
-	// Networks are private address ranges (CIDR) from which the gateway may fetch URLs that servers or clients supply, as in OAuth
+	// Networks are private address ranges (CIDR) that the gateway may contact when a server or client supplies a URL, as in OAuth
 	// discovery.
 	Networks []string `json:"networks,omitempty" maxItems:"64" nullable:"false"`
 	// Registration lets MCP clients register themselves (RFC 7591).
 	Registration bool `json:"registration,omitempty"`
 	// ClientDocuments enables Client ID Metadata Documents: true by default. Set it to false if nodes cannot fetch clients' documents.
 	ClientDocuments *bool `json:"clientDocuments,omitempty"`
-	// ProtectedLabels are the agent and server labels that only `security` and `owner` admins may change. `*` protects every label.
+	// ProtectedLabels are the labels on agents and servers that only `security` and `owner` admins may change. `*` protects every label.
 	ProtectedLabels []string `json:"protectedLabels,omitempty" maxItems:"64" nullable:"false" advice:"* stands for all"`
 	// ProtectedUsers lets only `security` and `owner` admins issue tokens that act for users.
 	ProtectedUsers bool `json:"protectedUsers,omitzero"`
-	// AccessTokenLifetime is the lifetime of the gateway's access tokens: 10m by default, at most 24h. Tokens last at most 1h unless SCIM
-	// provisions their user.
+	// AccessTokenLifetime is the lifetime of the gateway's access tokens: 10m by default, at most 24h. Only users provisioned by SCIM get
+	// more than 1h.
 	AccessTokenLifetime Duration `json:"accessTokenLifetime,omitzero"`
 	// OnStale is a node's behaviour while it cannot reach the cluster's leader. `refuse` (the default) rejects calls, and `{serve: 1h}`
-	// keeps serving for an hour. Only `owner` admins may increase `serve`. Servers with `userData` or their own `onStale` ignore this
-	// setting.
+	// keeps serving for an hour. Only `owner` admins may increase `serve`. This setting does not cover Upstreams that set `userData` or
+	// their own `onStale`.
 	OnStale OnStale `json:"onStale,omitzero"`
-	// Methods are the non-standard MCP methods to forward, as one list per server name. A policy must permit each method by name.
+	// Methods maps each server's name to a list of non-standard MCP methods to forward. A policy must permit each method by name.
 	Methods map[string][]string `json:"methods,omitempty" maxProperties:"256" maxItemsEach:"256"`
-	// PodVoters is the limit on voting nodes in Kubernetes. At this limit, pods cannot use a service account token to join as voters. The
-	// default is the leader's --pod-voters. Only owners change it.
+	// PodVoters lets Kubernetes pods join as voting nodes, using service account tokens, until the cluster has this many. The default is
+	// the leader's flag `--pod-voters`. Only `owner` admins may change `podVoters`.
 	PodVoters *int `json:"podVoters,omitempty"`
-	// PodRegions are the regions in which pods may join as edges with their service account token: all by default. Only owners change them.
+	// PodRegions are the regions in which Kubernetes pods may join as non-voting nodes, using service account tokens: all by default. Only
+	// `owner` admins may change this list.
 	PodRegions []string `json:"podRegions,omitempty" maxItems:"64" nullable:"false"`
-	// SecretPaths are the Vault paths under which each server's secrets may be read, as one list per server name. Only owners change them.
+	// SecretPaths maps each server's name to a list of Vault paths that may hold its secrets. Only `owner` admins may change this map.
 	SecretPaths map[string][]string `json:"secretPaths,omitempty" maxProperties:"4096" maxItemsEach:"16"`
-	// ApprovalWebhook is the URL to which the gateway posts approval requests, such as a Slack webhook.
+	// ApprovalWebhook is a URL, such as a Slack webhook, that receives approval requests.
 	ApprovalWebhook Secret `json:"approvalWebhook,omitzero"`
 	// ApprovalWait is how long a call waits for its approval before the agent gets the approval link instead: 20s by default, from 1s to
 	// 10m. Keep it well below the timeout of your clients, which is often 60s.
 	ApprovalWait Duration `json:"approvalWait,omitzero"`
-	// EventWebhook is the URL that is notified of failures, recoveries, and new or changed tools, such as a Slack webhook.
+	// EventWebhook is a URL, such as a Slack webhook, that is notified of failures, recoveries, and new or changed tools.
 	EventWebhook Secret `json:"eventWebhook,omitzero"`
 }
 

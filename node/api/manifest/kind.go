@@ -123,14 +123,15 @@ type AgentSpec struct {
 	// ToolErrors is how refused tool calls are reported: as a JSON-RPC error (the default), or as a result with `isError`, which the model
 	// sees.
 	ToolErrors string `json:"toolErrors,omitempty" enum:"error,result"`
-	// Tools is how /mcp and tool sets offer tools to the agent: as a full list (the default), or through find_tools and call_tool.
+	// Tools is how the agent discovers tools at `/mcp` and in tool sets. `list` (the default) shows every permitted tool. `search` offers
+	// `find_tools` and `call_tool` instead.
 	Tools string `json:"tools,omitempty" enum:"list,search"`
 	// PinnedTools are the tools that are listed even if `tools` is `search`, as UPSTREAM/TOOL.
 	PinnedTools []string `json:"pinnedTools,omitempty" maxItems:"1024" nullable:"false"`
 	// ReturnURL is where users return after connecting an account: https, or http to loopback. The gateway adds `?upstream=NAME`.
 	ReturnURL string `json:"returnURL,omitempty" maxLength:"1024"`
-	// SelfService is the longest lifetime of the gateway tokens that people create for this agent, from 1m to 365d. If unset, people cannot
-	// create tokens, and their existing tokens are paused. Changing this field needs the admin role `security`.
+	// SelfService lets users create their own gateway tokens for this agent. The value is a token's maximum lifetime, from 1m to 365d.
+	// Removing the field pauses those tokens. Changing this field needs the admin role `security`.
 	SelfService Duration `json:"selfService,omitzero"`
 }
 

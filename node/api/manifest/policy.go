@@ -56,7 +56,7 @@ type Rule struct {
 	Users []string `json:"users,omitempty" maxItems:"64" nullable:"false" advice:"use a role, or several rules"`
 	// Everyone makes a `deny` rule apply to all present and future agents and users. It is refused in `allow`.
 	Everyone bool `json:"everyone,omitzero"`
-	// EveryoneAt are identity providers. The rule applies to all their users, including guests and anybody who can register there.
+	// EveryoneAt applies the rule to all users of these identity providers, including guests and self-registered users.
 	EveryoneAt []string `json:"everyoneAt,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
 	// HostedDomain limits `everyoneAt` to the users of one Google Workspace domain. It is required if the provider is Google.
 	HostedDomain string `json:"hostedDomain,omitempty" maxLength:"253"`
@@ -66,8 +66,8 @@ type Rule struct {
 	Prompts []string `json:"prompts,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
 	// Resources are the resources, as UPSTREAM/URI.
 	Resources []string `json:"resources,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
-	// Arguments constrains tool arguments by name. Each named argument must be present. A call is refused if a constrained argument's name
-	// differs in case, or its value has over 1,000 list items.
+	// Arguments constrains tool arguments by name. Each named argument must be present. If you constrain `ids`, a call that spells it `IDs`
+	// is refused. A constrained argument may hold at most 1,000 list items.
 	Arguments map[string]Argument `json:"arguments,omitempty" maxProperties:"32"`
 	// Approval makes this rule's tool calls wait for a person's approval.
 	Approval *Approval `json:"approval,omitempty" nullable:"false"`
@@ -79,8 +79,8 @@ type Rule struct {
 type Approval struct {
 	// By is the role whose members may approve, though never their own calls. The value `user` asks the agent's user to confirm instead.
 	By string `json:"by"`
-	// Unless skips approval if every argument named here is present and within its limits. Under `unless`, `max: 100` also accepts
-	// fractions such as 99.5.
+	// Unless skips approval if every argument named here is present and within its limits. For example, `max: 100` skips approval for 99 or
+	// 99.5.
 	Unless map[string]Argument `json:"unless,omitempty" maxProperties:"32"`
 }
 

@@ -66,9 +66,8 @@ type IdentityProviderSpec struct {
 	Provisioning Provisioning `json:"provisioning,omitzero"`
 	// Events describes the provider's security events (Shared Signals). Set it if events and tokens have different issuers or audiences.
 	Events Events `json:"events,omitzero"`
-	// Logout is the access that a logout at the provider revokes: the logged-out session (the default), or all of the user's access.
-	// Changing one's own second factor counts as a logout. So does the provider's `session-revoked` event, unless it names an initiator
-	// other than the user.
+	// Logout is the access that a logout at the provider revokes: the logged-out session (the default), or all of the user's access. Some
+	// security events also count as logouts, such as a user changing their second factor.
 	Logout string `json:"logout,omitempty" enum:"session,user"`
 	// Introspect verifies each access token with the provider every minute (RFC 7662).
 	Introspect bool `json:"introspect,omitempty"`
@@ -78,7 +77,7 @@ type IdentityProviderSpec struct {
 	JWKS Text `json:"jwks,omitzero"`
 	// UserLimits caps each user's calls, across all agents.
 	UserLimits Limits `json:"userLimits,omitzero"`
-	// Admins gives admin roles to users (user:SUBJECT) and groups (group:ID). Only owners can change a provider that has `admins`.
+	// Admins gives admin roles to users (user:SUBJECT) and groups (group:ID). Only `owner` admins may change a provider that has `admins`.
 	Admins Admins `json:"admins,omitzero"`
 }
 
@@ -89,7 +88,7 @@ type Provisioning struct {
 	// Subject is the SCIM attribute that equals the user's subject in tokens: externalId by default.
 	Subject string `json:"subject,omitempty" enum:"externalId,userName"`
 	// Grace is how long a deactivated user's connected accounts are kept in case of reactivation, up to 7d. By default, the accounts are
-	// destroyed at once. The user always loses access at once. Accounts are also kept this long when SCIM changes a user's subject.
+	// destroyed at once. The user always loses access at once.
 	Grace Duration `json:"grace,omitzero"`
 }
 

@@ -26,9 +26,8 @@ type RedactionSpec struct {
 	Tools []string `json:"tools,omitempty" maxItems:"1024" nullable:"false"`
 	// Of is the part of a call to redact.
 	Of RedactionTarget `json:"of,omitempty" enum:"results,arguments" default:"results"`
-	// Fields are JSONPath queries (RFC 9535), such as `$.customer.ssn` or `$..ssn`. Queries also match inside the MCP Python SDK's
-	// `{"result": ...}` wrapper. In text that mixes JSON and prose, `$.customer.ssn` hides every `ssn` field, whatever its parent. A
-	// plain-text result is refused if it lacks `structuredContent`, or if its text names a field to redact.
+	// Fields are JSONPath queries (RFC 9535), such as `$.customer.ssn` or `$..ssn`. With `fields`, a result that is only plain text is
+	// refused. Plain text that accompanies `structuredContent` is refused if it mentions a selected field, such as `ssn`.
 	Fields []string `json:"fields,omitempty" maxItems:"1024" nullable:"false"`
 	// Classes are built-in patterns. The gateway searches strings, JSON keys, numbers, and JSON nested in strings up to three levels deep.
 	Classes []string `json:"classes,omitempty" maxItems:"64" enum:"secret,card,email,iban,national-id,phone" nullable:"false"`

@@ -25,12 +25,12 @@ type TeamSpec struct {
 	// Owns are the resource names that the team owns, such as `ledger` or `finance-*`. `upstream/ledger` covers only the server of that
 	// name. If two teams match a resource, an exact name beats a `*` pattern.
 	Owns []string `json:"owns" maxItems:"256" nullable:"false"`
-	// URLs are the addresses that the team's servers may have: origins such as `https://*.finance.example`, or whole URLs.
+	// URLs are the permitted URLs of the team's MCP servers: origins such as `https://*.finance.example`, or whole URLs.
 	URLs []string `json:"urls,omitempty" maxItems:"256" nullable:"false"`
 	// Issuers are the authorization servers and OAuth endpoints that the team's servers may use, written like `urls`.
 	Issuers []string `json:"issuers,omitempty" maxItems:"256" nullable:"false"`
-	// Callers are the outside callers that the team's policies may permit or name as approvers: agent/NAME, role/NAME, group/IDP#NAME or
-	// user/IDP#SUB. A final `*` matches anything.
+	// Callers are the callers outside the team that the team's policies may permit or name as approvers: agent/NAME, role/NAME,
+	// group/IDP#NAME or user/IDP#SUB. A final `*` matches anything.
 	Callers []string `json:"callers,omitempty" maxItems:"256" nullable:"false"`
 	// Labels are the labels that the team's resources may have, as KEY=VALUE, or `KEY=*` for any value.
 	Labels []string `json:"labels,omitempty" maxItems:"256" nullable:"false"`

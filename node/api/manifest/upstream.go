@@ -88,9 +88,9 @@ type UpstreamSpec struct {
 	Limits Limits `json:"limits,omitzero"`
 	// ToolLimits caps the calls to individual tools, by name or pattern. Each tool is counted separately.
 	ToolLimits map[string]Limits `json:"toolLimits,omitempty" maxProperties:"256"`
-	// Pin refuses changed tools until you accept them with `sallyport tool approve`. New tools are accepted without review for about the
-	// first hour, or until you run that command. With per-user credentials, `passHeaders` or identity assertions, only the command ends
-	// this period.
+	// Pin refuses changed tools until you accept them with `sallyport tool approve`. New tools need no review until you first run that
+	// command, or about an hour passes. Servers that receive per-user credentials, `passHeaders` or signed identity tokens have no such
+	// time limit.
 	Pin bool `json:"pin,omitempty"`
 	// Record keeps the arguments and results of all tool calls, or only failed ones, in the audit log. Setting it needs the admin role
 	// `security`.
@@ -103,8 +103,8 @@ type UpstreamSpec struct {
 	PassHeaders []string `json:"passHeaders,omitempty" maxItems:"16" nullable:"false"`
 	// Compression is whether results are compressed between the server, the nodes and clients: `auto` by default.
 	Compression string `json:"compression,omitempty" enum:"auto,off"`
-	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. If you set
-	// `never` or `clientCert`, the server is checked only while its calls keep failing.
+	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. `never`
+	// checks only while calls keep failing. Setting `clientCert` implies `never`.
 	Probe string `json:"probe,omitempty" enum:"idle,never"`
 	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h.
 	Timeout Duration `json:"timeout,omitzero"`
@@ -128,14 +128,13 @@ type UpstreamSpec struct {
 type CredentialSpec struct {
 	// Grant is how the gateway obtains the credential. The default is `none`.
 	Grant raftfsm.Grant `json:"grant,omitempty"`
-	// Assertion sends a signed JWT that identifies the caller, in addition to the credential. The header is `Sallyport-Assertion`. Write
-	// `assertion: {}` to send the JWT without the claims `email` and `groups`. This field and `grant: assertion` need the admin role
-	// `security`.
+	// Assertion sends a signed JWT that identifies the caller, in addition to the credential. The header is `Sallyport-Assertion`. Enable
+	// it with `assertion: {}`. Setting this field or `grant: assertion` needs the admin role `security`.
 	Assertion *AssertionSpec `json:"assertion,omitzero"`
-	// AWS configures aws_sigv4. Only owners set it. To use an access key, put its id in `credential.clientID` and its secret in
-	// `credential.clientSecret`.
+	// AWS configures `grant: aws_sigv4`. Only `owner` admins may set it. To use an access key, put its id in `credential.clientID` and its
+	// secret in `credential.clientSecret`.
 	AWS AWSSpec `json:"aws,omitzero"`
-	// Google configures google_id_token. Only owners set it. To use a service account key, put its `private_key` in
+	// Google configures `grant: google_id_token`. Only `owner` admins may set it. To use a service account key, put its `private_key` in
 	// `credential.privateKey`.
 	Google GoogleSpec `json:"google,omitzero"`
 	// Issuer is the authorization server. Without `issuer` or `tokenURL`, the issuer is discovered from the MCP server (RFC 9728).
@@ -144,7 +143,7 @@ type CredentialSpec struct {
 	TokenURL string `json:"tokenURL,omitempty" maxLength:"2048"`
 	// AuthorizeURL is the authorization endpoint, if the authorization server publishes no metadata. It needs `tokenURL` and `clientID`.
 	AuthorizeURL string `json:"authorizeURL,omitempty" maxLength:"2048"`
-	// RevocationURL is the revocation endpoint (RFC 7009) that goes with `authorizeURL`.
+	// RevocationURL is the revocation endpoint (RFC 7009). It needs `authorizeURL`.
 	RevocationURL string `json:"revocationURL,omitempty" maxLength:"2048"`
 	// ClientID is the id of a client that you registered. With authorization_code, omit it to have the gateway register itself.
 	ClientID string `json:"clientID,omitempty" maxLength:"1024"`
@@ -173,7 +172,7 @@ type CredentialSpec struct {
 	// default is `strict`, except for some well-known providers.
 	Reuse Reuse `json:"reuse,omitempty"`
 	// Registration is how the gateway obtains a client id if clientID is not set: by a Client ID Metadata Document, or by dynamic
-	// registration. The metadata document is preferred by default, unless the authorization server seems unable to fetch it.
+	// registration. By default, the gateway chooses, and prefers the document.
 	Registration string `json:"registration,omitempty" enum:"document,dynamic"`
 	// AllowSilentPKCE accepts an authorization server that supports PKCE without announcing it.
 	AllowSilentPKCE bool `json:"allowSilentPKCE,omitempty"`
@@ -183,13 +182,13 @@ type CredentialSpec struct {
 	// Audience is the `audience` parameter of token requests. For `id_jag`, give the issuer of the MCP server's authorization server.
 	Audience string `json:"audience,omitempty" maxLength:"2048"`
 	// PresentedToken makes token exchange use the access token that the caller sent, instead of the one stored at sign-in. The
-	// authorization server then receives tokens that are valid at the gateway, so only owners may set `presentedToken`.
+	// authorization server then receives tokens that are valid at the gateway. Only `owner` admins may set `presentedToken`.
 	PresentedToken bool `json:"presentedToken,omitzero"`
 	// SubjectToken is the user's token to exchange: the access token by default.
 	SubjectToken string `json:"subjectToken,omitempty" enum:"access_token,id_token"`
 	// SubjectTokenType is the type to declare for `subjectToken`: a URI, `access_token`, `id_token` or `jwt`.
 	SubjectTokenType string `json:"subjectTokenType,omitempty" maxLength:"256"`
-	// TokenParams are extra parameters of a token exchange. An empty `requested_token_type` omits that parameter.
+	// TokenParams are extra parameters of a token exchange. To omit `requested_token_type`, set it to `""`.
 	TokenParams map[string]string `json:"tokenParams,omitempty" maxProperties:"16"`
 	// TokenHeader is the header for access tokens, instead of `Authorization: Bearer`.
 	TokenHeader TokenHeader `json:"tokenHeader,omitzero"`
@@ -200,11 +199,11 @@ type CredentialSpec struct {
 	// EachUser makes each user enter their own API key when connecting an account. It needs `grant: static`.
 	EachUser bool `json:"eachUser,omitempty"`
 	// Header is an alternative to `headers` for a single secret header, with `grant: static`. If you switch between `header` and `headers`,
-	// supply the secret value again. With `eachUser`, switching also disables users' API keys. The keys are destroyed unless you switch
-	// back within 7 days.
+	// supply the secret value again. With `eachUser`, switching between these fields disables users' API keys. The keys are destroyed
+	// unless you switch back within 7 days.
 	Header StaticHeader `json:"header,omitzero"`
-	// Headers are secret headers, such as API keys. `grant: none` cannot have `headers`. With `eachUser`, each user enters the values that
-	// you omit.
+	// Headers are secret headers, such as API keys. `grant: none` cannot have `headers`. With `eachUser`, omit a header's `value` to have
+	// each user enter their own.
 	Headers []StaticHeader `json:"headers,omitempty" maxItems:"16" nullable:"false"`
 	// Query are URL parameters that hold secrets, for `grant: static`.
 	Query []StaticHeader `json:"query,omitempty" maxItems:"16" nullable:"false"`
