@@ -5,7 +5,9 @@ import (
 	"net/http"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
@@ -112,6 +114,29 @@ func TestLosingAccessStopsACallBeforeItIsSignedForAWS(t *testing.T) {
 				call.wants(e.reason, `!"result"`, "!may have run")
 				wantCalls(t, s, 1)
 			})
+		})
+	}
+}
+
+// failingCredentials fails every lookup of a credential with err.
+type failingCredentials struct {
+	*rig
+	err error
+}
+
+func (c failingCredentials) Credential(context.Context, *raftfsm.Upstream, string) (upstream.Credential, error) {
+	return upstream.Credential{}, c.err
+}
+
+func TestCallWithoutACredentialIsAuditedWithTheCodeThatTheCallerGot(t *testing.T) {
+	for code, failure := range map[string]error{"1002": cluster.ErrNoLeader, "1003": upstream.ErrNoCredential} {
+		withRig(t, func(t *testing.T, r *rig) {
+			r.upstream("u", &server{modern: true})
+			r.useCredentials(failingCredentials{r, failure})
+			r.agent("A", "u").call("t").wants(`"code":` + code)
+			if got := r.recorded(audit.KindUse, "tools/call"); len(got) != 1 || got[0].Code != code {
+				t.Errorf("%v: got the records %+v, want one with the code %s", failure, got, code)
+			}
 		})
 	}
 }

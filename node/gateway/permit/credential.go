@@ -85,8 +85,13 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 		err = a.connectRequired(req, withoutRefusal(err), upstream.QuestionOf(err))
 	case err != nil && ctx.Err() == nil:
 		a.cfg.Logger.Warn("a call has no credential", "upstream", req.Upstream.Name, "error", withoutRefusal(err))
-		d.recordRefusal(mcp.CodeUpstream, errNoToken(req, withoutRefusal(err)), refusal)
+		reason := errNoToken(req, withoutRefusal(err))
 		err = credentialFailure(req, err)
+		code := mcp.CodeUpstream
+		if errors.Is(err, cluster.ErrStale) {
+			code = mcp.CodeStale
+		}
+		d.recordRefusal(code, reason, refusal)
 	case err == nil && !a.isCurrent(req.Upstream):
 		err = errReconfigured(req.Upstream)
 	}
