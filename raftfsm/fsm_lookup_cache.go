@@ -11,7 +11,7 @@ import (
 // takes microseconds. The zero value is ready for concurrent use.
 type LookupCache[T any] struct {
 	once  sync.Once
-	found *lru.Cache[string, lookupResult[T]]
+	found lru.Cache[string, lookupResult[T]]
 }
 
 // lookupResult is valid only for the version of the state in which the record was found.

@@ -36,7 +36,7 @@ type CallTransport struct {
 	withoutHTTP2 atomic.Pointer[UpstreamTransport]
 	limits       UpstreamLimits
 	// http1 holds the https URLs that net/http has found to speak only HTTP/1.1, and that need no proxy.
-	http1 *lru.Cache[string, struct{}]
+	http1 lru.Cache[string, struct{}]
 
 	mu       sync.Mutex         // protects the following
 	targets  map[string]*target // targets with idle connections, by URL

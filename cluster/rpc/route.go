@@ -79,7 +79,7 @@ const (
 // Limiter applies a Rate to each node separately.
 type Limiter struct {
 	rate    Rate
-	buckets *lru.Cache[string, *rate.Limiter]
+	buckets lru.Cache[string, *rate.Limiter]
 }
 
 // NewLimiter returns a Limiter at which every node starts with a full burst.

@@ -25,9 +25,30 @@ type Limits struct {
 // Cache is a bounded map that is safe for concurrent use. It starts no goroutine: each new entry drops a few expired or idle ones, so
 // that the size follows the recent load instead of creeping up to the limit. Reads and DeleteFunc drop the expired entries that they meet.
 //
-// Go compiles a generic type again in every package that can reach it through fields, and the program has dozens of caches. So the list
-// behind a Cache is not generic.
-type Cache[K comparable, V any] struct {
+// Cache is an interface to keep builds fast. Go compiles the methods of a generic struct again in every package that can reach it through
+// fields, and the program has dozens of caches.
+type Cache[K comparable, V any] interface {
+	// Get returns the value of key and marks it as recently used.
+	Get(key K) (V, bool)
+	// Put stores a value for the cache's TTL.
+	Put(key K, value V)
+	// PutSized stores a value for ttl, or without expiry if ttl is zero. The size must include the key.
+	// A value that is larger than the whole cache is not stored, and removes the previous value of its key.
+	PutSized(key K, value V, size int, ttl time.Duration)
+	// GetOrPut returns the value of key, and stores the result of create if there is none. The cache is locked while create runs.
+	GetOrPut(key K, create func() V) V
+	// Take removes key and returns its value.
+	Take(key K) (V, bool)
+	// Delete removes key.
+	Delete(key K)
+	// DeleteFunc removes the expired entries, and the entries for which drop returns true. The cache is locked while drop runs.
+	DeleteFunc(drop func(K, V) bool)
+	// Len returns the number of entries, including expired entries that have not been dropped yet.
+	Len() int
+}
+
+// cache implements Cache.
+type cache[K comparable, V any] struct {
 	limits  Limits
 	release func(V)
 
@@ -51,42 +72,37 @@ type entry[K comparable, V any] struct {
 func hasPassed(expiry time.Time) bool { return !expiry.IsZero() && !time.Now().Before(expiry) }
 
 // New returns an empty cache.
-func New[K comparable, V any](limits Limits) *Cache[K, V] {
+func New[K comparable, V any](limits Limits) Cache[K, V] {
 	return NewWithRelease[K](limits, func(V) {})
 }
 
 // NewWithRelease returns an empty cache that calls release for every value that leaves it: evicted, expired, replaced, taken or deleted.
 // The cache is locked while release runs.
-func NewWithRelease[K comparable, V any](limits Limits, release func(V)) *Cache[K, V] {
+func NewWithRelease[K comparable, V any](limits Limits, release func(V)) Cache[K, V] {
 	if limits.Entries <= 0 {
 		limits.Entries = math.MaxInt
 	}
 	if limits.Bytes <= 0 {
 		limits.Bytes = math.MaxInt
 	}
-	return &Cache[K, V]{limits: limits, release: release, entries: map[K]*list.Element{}}
+	return &cache[K, V]{limits: limits, release: release, entries: map[K]*list.Element{}}
 }
 
-// Get returns the value of key and marks it as recently used.
-func (c *Cache[K, V]) Get(key K) (V, bool) {
+func (c *cache[K, V]) Get(key K) (V, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.get(key)
 }
 
-// Put stores a value for the cache's TTL.
-func (c *Cache[K, V]) Put(key K, value V) { c.PutSized(key, value, 0, c.limits.TTL) }
+func (c *cache[K, V]) Put(key K, value V) { c.PutSized(key, value, 0, c.limits.TTL) }
 
-// PutSized stores a value for ttl, or without expiry if ttl is zero. The size must include the key.
-// A value that is larger than the whole cache is not stored, and removes the previous value of its key.
-func (c *Cache[K, V]) PutSized(key K, value V, size int, ttl time.Duration) {
+func (c *cache[K, V]) PutSized(key K, value V, size int, ttl time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.put(key, value, size, ttl)
 }
 
-// GetOrPut returns the value of key, and stores the result of create if there is none. The cache is locked while create runs.
-func (c *Cache[K, V]) GetOrPut(key K, create func() V) V {
+func (c *cache[K, V]) GetOrPut(key K, create func() V) V {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	value, ok := c.get(key)
@@ -97,8 +113,7 @@ func (c *Cache[K, V]) GetOrPut(key K, create func() V) V {
 	return value
 }
 
-// Take removes key and returns its value.
-func (c *Cache[K, V]) Take(key K) (V, bool) {
+func (c *cache[K, V]) Take(key K) (V, bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	value, ok := c.get(key)
@@ -106,11 +121,9 @@ func (c *Cache[K, V]) Take(key K) (V, bool) {
 	return value, ok
 }
 
-// Delete removes key.
-func (c *Cache[K, V]) Delete(key K) { c.Take(key) }
+func (c *cache[K, V]) Delete(key K) { c.Take(key) }
 
-// DeleteFunc removes the expired entries, and the entries for which drop returns true. The cache is locked while drop runs.
-func (c *Cache[K, V]) DeleteFunc(drop func(K, V) bool) {
+func (c *cache[K, V]) DeleteFunc(drop func(K, V) bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for next := c.recency.Front(); next != nil; {
@@ -122,14 +135,13 @@ func (c *Cache[K, V]) DeleteFunc(drop func(K, V) bool) {
 	}
 }
 
-// Len returns the number of entries, including expired entries that have not been dropped yet.
-func (c *Cache[K, V]) Len() int {
+func (c *cache[K, V]) Len() int {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return len(c.entries)
 }
 
-func (c *Cache[K, V]) get(key K) (value V, ok bool) {
+func (c *cache[K, V]) get(key K) (value V, ok bool) {
 	element, ok := c.entries[key]
 	if !ok {
 		return value, false
@@ -144,7 +156,7 @@ func (c *Cache[K, V]) get(key K) (value V, ok bool) {
 	return e.value, true
 }
 
-func (c *Cache[K, V]) put(key K, value V, size int, ttl time.Duration) {
+func (c *cache[K, V]) put(key K, value V, size int, ttl time.Duration) {
 	c.remove(key)
 	if c.limits.BytesFunc != nil {
 		c.limits.Bytes = c.limits.BytesFunc()
@@ -165,7 +177,7 @@ func (c *Cache[K, V]) put(key K, value V, size int, ttl time.Duration) {
 }
 
 // dropDead removes the least recently used entries if they have expired, or were unused for a whole period.
-func (c *Cache[K, V]) dropDead() {
+func (c *cache[K, V]) dropDead() {
 	const maxDropped = 8 // enough to shrink the cache after a peak, without holding the lock for long
 	if c.limits.Idle > 0 && time.Since(c.periodStart) >= c.limits.Idle {
 		c.period++
@@ -181,7 +193,7 @@ func (c *Cache[K, V]) dropDead() {
 	}
 }
 
-func (c *Cache[K, V]) remove(key K) {
+func (c *cache[K, V]) remove(key K) {
 	if element, ok := c.entries[key]; ok {
 		e := c.recency.Remove(element).(*entry[K, V])
 		delete(c.entries, key)

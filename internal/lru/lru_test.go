@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func wantKeys(t *testing.T, c *Cache[rune, int], want string) {
+func wantKeys(t *testing.T, c Cache[rune, int], want string) {
 	t.Helper()
 	got := ""
 	for _, key := range "abcd" {

@@ -50,7 +50,7 @@ type Token struct {
 type Cache struct {
 	state   keyrings.Source
 	ask     func(context.Context, Request) (Response, error)
-	entries *lru.Cache[cacheKey, *entry]
+	entries lru.Cache[cacheKey, *entry]
 }
 
 // cacheKey holds whatever determines the claims, and not the caller's token: a client that refreshes its token keeps its assertion.
@@ -114,9 +114,11 @@ func (c *Cache) entryFor(view raftfsm.View, to Recipient, caller identity.Caller
 		issuer: view.AssertionIssuer(), upstream: call.Upstream, agent: caller.Agent.Name, user: caller.UserID(), audience: to.Audience,
 		agentCreated: creationOf(caller.Agent), details: detailsOf(caller, to.Claims),
 	}
-	return c.entries.GetOrPut(key, func() *entry {
-		return &entry{audience: to.Audience, asking: make(chan struct{}, 1), call: call, callExpires: caller.Expires, used: time.Now()}
-	})
+	if e, ok := c.entries.Get(key); ok {
+		return e
+	}
+	e := &entry{audience: to.Audience, asking: make(chan struct{}, 1), call: call, callExpires: caller.Expires, used: time.Now()}
+	return c.entries.GetOrPut(key, func() *entry { return e })
 }
 
 func hasExpired(expires, now time.Time) bool { return !expires.IsZero() && !now.Before(expires) }

@@ -42,7 +42,7 @@ type documentCache struct {
 
 type documentPool struct {
 	slots chan struct{} // a semaphore that limits the fetches in flight
-	cache *lru.Cache[documentKey, document]
+	cache lru.Cache[documentKey, document]
 }
 
 // documentKey names a client's metadata document or, if keysURI is set, its key set. Clients share no entries, because a stranger's client

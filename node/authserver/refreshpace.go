@@ -71,7 +71,7 @@ type refreshPacer struct {
 	waiting atomic.Int32
 
 	mu    sync.Mutex // protects the values of paces
-	paces *lru.Cache[string, *pace]
+	paces lru.Cache[string, *pace]
 }
 
 type pace struct {

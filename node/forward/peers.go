@@ -19,7 +19,7 @@ type Peers struct {
 	node    string
 	cluster *cluster.Node
 	log     *slog.Logger
-	avoided *lru.Cache[string, struct{}] // see Avoid
+	avoided lru.Cache[string, struct{}] // see Avoid
 
 	askToCancel      askFunc[callKey, []string]      // set by ReceiveCancellations
 	reportDeparture  askFunc[string, struct{}]       // set by ReceiveDepartures

@@ -159,8 +159,8 @@ type Authenticator struct {
 	Config
 	now func() time.Time
 	// Both caches are keyed by the SHA-256 of the token. They hold only facts that never change, so revocations need not evict anything.
-	gatewayTokens *lru.Cache[[32]byte, *verifiedToken]
-	jwts          *lru.Cache[[32]byte, *verifiedJWT]
+	gatewayTokens lru.Cache[[32]byte, *verifiedToken]
+	jwts          lru.Cache[[32]byte, *verifiedJWT]
 }
 
 // New returns an Authenticator with empty caches.

@@ -49,7 +49,7 @@ type compiled struct {
 	plans  decisionCache[*plan]
 	listed decisionCache[bool]
 	// recentUsers is the cache of mentionsOfUser.
-	recentUsers *lru.Cache[userIDs, userMentions]
+	recentUsers lru.Cache[userIDs, userMentions]
 	// broken is set if a stored policy cannot be parsed. All requests are then denied, because that policy might be a forbid.
 	broken error
 	// namedGroups is built when NamesGroup first needs it.

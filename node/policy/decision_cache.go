@@ -11,7 +11,7 @@ import (
 // decisionCache holds results that depend on neither arguments, headers nor time. It belongs to one compiled snapshot, so a policy change
 // discards it. All callers of a node share its capacity.
 type decisionCache[T bool | *plan] struct {
-	cache *lru.Cache[cacheKey, *cacheEntry[T]]
+	cache lru.Cache[cacheKey, *cacheEntry[T]]
 }
 
 func newDecisionCache[T bool | *plan](entries int) decisionCache[T] {

@@ -42,7 +42,7 @@ type Cache struct {
 	manager *upstream.Manager
 	ask     func(context.Context, Request) (Response, error)
 	now     func() time.Time
-	entries *lru.Cache[cacheKey, *entry]
+	entries lru.Cache[cacheKey, *entry]
 	flights task.Flights[any]
 }
 

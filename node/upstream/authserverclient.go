@@ -48,7 +48,7 @@ func (o *authServerClient) ask(ctx context.Context, issuer string, r tokenclient
 type authServerClients struct {
 	userAgent string
 	origin    originSecrets // set by New
-	cache     *lru.Cache[authServerClientKey, *authServerClient]
+	cache     lru.Cache[authServerClientKey, *authServerClient]
 }
 
 type authServerClientKey struct {

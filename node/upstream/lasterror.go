@@ -28,7 +28,7 @@ type LastErrors struct {
 	leader Leader
 	log    *slog.Logger
 	// Last error written for each resource; the key is the command without its Error field.
-	recent *lru.Cache[raftfsm.PutLastError, *raftfsm.LastError]
+	recent lru.Cache[raftfsm.PutLastError, *raftfsm.LastError]
 }
 
 func newLastErrors(store Store, leader Leader, log *slog.Logger) *LastErrors {

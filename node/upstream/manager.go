@@ -81,7 +81,7 @@ type Manager struct {
 	leader            Leader
 	pool              *Pool
 	authServerClients *authServerClients
-	targets           *lru.Cache[string, cachedTarget] // by upstream
+	targets           lru.Cache[string, cachedTarget] // by upstream
 	previewTask       *regional.Task[previewRequest, Preview]
 	publishedTask     *regional.Task[string, published]
 	sealing           sealing

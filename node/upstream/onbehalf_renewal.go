@@ -25,7 +25,7 @@ const (
 // the leader and the authorization server. A replacement that no call uses is left to expire.
 type onBehalfRenewals struct {
 	manager *Manager
-	planned *lru.Cache[renewalKey, *time.Timer]
+	planned lru.Cache[renewalKey, *time.Timer]
 	slots   chan struct{}
 }
 

@@ -22,7 +22,7 @@ type Pool struct {
 	// Dialer, if it is set before the first call, replaces the system's network.
 	Dialer transport.Dialer
 
-	transports *lru.Cache[poolKey, *transport.CallTransport]
+	transports lru.Cache[poolKey, *transport.CallTransport]
 	origin     originSecrets    // set by New
 	regions    *regional.Router // set by New
 }

@@ -25,7 +25,7 @@ func (e *ScopeError) Error() string {
 
 // wantedScopes remembers the scopes that shared accounts lacked in this node's calls. Callers cannot grant them, and a bot tells nobody.
 type wantedScopes struct {
-	byUpstream *lru.Cache[upstreamAddress, []string]
+	byUpstream lru.Cache[upstreamAddress, []string]
 }
 
 type upstreamAddress struct{ name, url string }

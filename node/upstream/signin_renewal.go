@@ -21,7 +21,7 @@ const (
 type signInRenewals struct {
 	manager *Manager
 	signIns raftfsm.LookupCache[raftfsm.Credential] // by user
-	asked   *lru.Cache[renewalKey, struct{}]
+	asked   lru.Cache[renewalKey, struct{}]
 }
 
 func newSignInRenewals(m *Manager) *signInRenewals {

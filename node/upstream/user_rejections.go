@@ -16,7 +16,7 @@ const rejectionRepeat = time.Hour
 type userRejections struct {
 	m *Manager
 	// sent holds the commands of the last few seconds, which concurrent calls must not send again.
-	sent *lru.Cache[raftfsm.NoteFailures, *raftfsm.NoteFailures]
+	sent lru.Cache[raftfsm.NoteFailures, *raftfsm.NoteFailures]
 }
 
 func newUserRejections(m *Manager) userRejections {

@@ -63,7 +63,7 @@ type assertion struct {
 type verifier struct {
 	issuer   string
 	client   *http.Client
-	verified *lru.Cache[[sha256.Size]byte, assertion] // saves the signature check on warm calls
+	verified lru.Cache[[sha256.Size]byte, assertion] // saves the signature check on warm calls
 	keys     atomic.Pointer[jose.JSONWebKeySet]
 
 	mu         sync.Mutex // serializes fetches, and protects the following

@@ -53,7 +53,7 @@ type catalogKey struct {
 // catalogs keeps the catalogs, and reads each only once, however many callers wait for it.
 type catalogs struct {
 	pool  *pool
-	known *lru.Cache[catalogKey, *catalog]
+	known lru.Cache[catalogKey, *catalog]
 
 	mu      sync.Mutex // protects reading, which has one read at a time for the callers who share a command and a credential
 	reading map[processKey]*catalogRead

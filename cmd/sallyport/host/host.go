@@ -51,7 +51,7 @@ type Host struct {
 	verifier  *verifier
 	namesakes *namesakes
 	pool      *pool
-	sessions  *lru.Cache[string, *session]
+	sessions  lru.Cache[string, *session]
 	tls       *tls.Config
 	refusals  *rate.Limiter // limits the log lines that unauthenticated requests can cause
 

@@ -80,7 +80,7 @@ type pool struct {
 	maxTotal, maxPerCaller int
 	launcher               *launcher
 	installer              *installer
-	crashes                *lru.Cache[crashKey, crash]
+	crashes                lru.Cache[crashKey, crash]
 	exits                  task.Background
 
 	mu      sync.Mutex // protects the following

@@ -54,7 +54,7 @@ type router struct {
 	allowsRoots   bool
 	rootsAnswered chan struct{} // has a value once a client has answered a request, of which the one for roots is the first
 	input         *queue
-	asked         *lru.Cache[string, *session] // the session that has received each of the server's requests
+	asked         lru.Cache[string, *session] // the session that has received each of the server's requests
 
 	mu          sync.Mutex // protects the following
 	lastID      int64

@@ -50,10 +50,10 @@ type Aggregate struct {
 	noItems *content.Listing
 
 	recent     raftfsm.LookupCache[raftfsm.Upstream]
-	slow       *lru.Cache[callersKey, struct{}]
-	remoteGaps *lru.Cache[callersKey, catalog.Moment] // when a stream to another region last opened
-	uses       *lru.Cache[useKey, use]
-	oversized  *lru.Cache[pipeline.UpstreamVersion, oversizedList]
+	slow       lru.Cache[callersKey, struct{}]
+	remoteGaps lru.Cache[callersKey, catalog.Moment] // when a stream to another region last opened
+	uses       lru.Cache[useKey, use]
+	oversized  lru.Cache[pipeline.UpstreamVersion, oversizedList]
 
 	lastResources *lastResources
 	recentLists   recentLists

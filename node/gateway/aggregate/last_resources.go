@@ -20,7 +20,7 @@ const (
 // and nothing is served from them.
 type lastResources struct {
 	seed   maphash.Seed
-	hashes *lru.Cache[lastResourcesKey, []uint64]
+	hashes lru.Cache[lastResourcesKey, []uint64]
 }
 
 // lastResourcesKey names who shares a remembered list: the callers who send the same headers, or only one of them.

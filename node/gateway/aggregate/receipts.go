@@ -90,9 +90,9 @@ func findReceipt(receipts []byte, key tag) (value tag, ok bool) {
 
 // recentLists remembers the lists of tools that upstreams have sent for personal accounts within catalog.ShareTime. All callers share it.
 type recentLists struct {
-	byTag *lru.Cache[recentListKey, recentList]
+	byTag lru.Cache[recentListKey, recentList]
 	// lastNew is when an upstream last sent a list that was not among those. It may have been redeployed, which outdates its other lists.
-	lastNew *lru.Cache[pipeline.UpstreamVersion, catalog.Moment]
+	lastNew lru.Cache[pipeline.UpstreamVersion, catalog.Moment]
 }
 
 type recentListKey struct {

@@ -26,7 +26,7 @@ const (
 // due to a single tool.
 type breaker struct {
 	mu       sync.Mutex // protects the circuits' fields
-	circuits *lru.Cache[pipeline.UpstreamVersion, *circuit]
+	circuits lru.Cache[pipeline.UpstreamVersion, *circuit]
 }
 
 type circuit struct {

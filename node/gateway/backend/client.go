@@ -56,7 +56,7 @@ type Client struct {
 
 	breaker   *breaker
 	retries   *pacing.Retries
-	eras      *lru.Cache[erasKey, Eras]
+	eras      lru.Cache[erasKey, Eras]
 	sessions  *session.Pool[*Session]
 	suspended *session.Waiting[*Exchange]
 	shared    sharedStreams
@@ -66,9 +66,9 @@ type Client struct {
 	// noticeBytes is the size of the notices that wait in all sessions.
 	noticeBytes atomic.Int64
 	// usesEventStreams records whether a session-based upstream has ever answered a call with an event stream.
-	usesEventStreams *lru.Cache[pipeline.UpstreamVersion, bool]
+	usesEventStreams lru.Cache[pipeline.UpstreamVersion, bool]
 	// installing holds the upstreams whose host has announced an installation.
-	installing *lru.Cache[pipeline.UpstreamVersion, struct{}]
+	installing lru.Cache[pipeline.UpstreamVersion, struct{}]
 }
 
 // New returns a Client. version is the program's version.

@@ -37,7 +37,7 @@ type habitsKey struct {
 // habitMemory remembers the habits that list sessions have revealed.
 type habitMemory struct {
 	mu    sync.Mutex // makes update atomic
-	known *lru.Cache[habitsKey, habits]
+	known lru.Cache[habitsKey, habits]
 }
 
 func newHabitMemory() *habitMemory {

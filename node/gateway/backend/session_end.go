@@ -26,7 +26,7 @@ const (
 type cleanup struct {
 	// passed holds the sessions that clients have opened at upstreams through this node. The gateway ends those only after a revocation,
 	// because it cannot tell whether they are in use at another node.
-	passed *lru.Cache[relayedSessionKey, *Session]
+	passed lru.Cache[relayedSessionKey, *Session]
 	slots  chan struct{}
 	ctx    context.Context
 	cancel context.CancelFunc

@@ -29,7 +29,7 @@ type ClientKey struct {
 type Clients struct {
 	mu        sync.Mutex // protects the following, and the fields of all clients and copies
 	listening map[ClientKey]*client
-	quiet     *lru.Cache[ClientKey, *client]
+	quiet     lru.Cache[ClientKey, *client]
 }
 
 type client struct {

@@ -73,7 +73,7 @@ type Entries struct {
 	changes *Changes
 
 	mu      sync.Mutex // protects the following, and all entries
-	byKey   *lru.Cache[Key, *entry]
+	byKey   lru.Cache[Key, *entry]
 	running map[string]int // the number of fetches, by caller
 }
 

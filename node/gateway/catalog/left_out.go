@@ -24,7 +24,7 @@ const (
 
 // LeftOut remembers the lists that have entries beyond repair, so that operators learn why those are missing.
 type LeftOut struct {
-	reports *lru.Cache[leftOutKey, leftOutReport]
+	reports lru.Cache[leftOutKey, leftOutReport]
 }
 
 type leftOutKey struct {

@@ -36,7 +36,7 @@ type Credential struct {
 // (MCP 2026-07-28, server/utilities/caching). It serves requests for one page at a time, which come from clients of
 // /mcp/UPSTREAM and from the nodes of other regions.
 type Replies struct {
-	cache   *lru.Cache[listKey, cachedList]
+	cache   lru.Cache[listKey, cachedList]
 	store   *content.Store
 	changes *Changes
 

@@ -48,15 +48,15 @@ type toolKey struct {
 // the digests of the pages that were listed with it. The tools survive an edit of the upstream that keeps its URL, so that an edit cannot
 // make the node forget a changed definition.
 type Tools struct {
-	learning sync.Mutex                               // keeps one call of Learn from undoing another
-	sources  *lru.Cache[toolSource, []content.Digest] // the newest page comes first
-	pages    *lru.Cache[content.Digest, *content.Tools]
+	learning sync.Mutex                              // keeps one call of Learn from undoing another
+	sources  lru.Cache[toolSource, []content.Digest] // the newest page comes first
+	pages    lru.Cache[content.Digest, *content.Tools]
 
-	latest    *lru.Cache[toolKey, Sighting] // the last definition that any caller got
-	fullNames *lru.Cache[toolKey, string]   // maps a name that /mcp has shortened to the upstream's own name
-	recalled  *lru.Cache[toolKey, Tool]
+	latest    lru.Cache[toolKey, Sighting] // the last definition that any caller got
+	fullNames lru.Cache[toolKey, string]   // maps a name that /mcp has shortened to the upstream's own name
+	recalled  lru.Cache[toolKey, Tool]
 
-	withMaskedNames *lru.Cache[pipeline.UpstreamVersion, struct{}]
+	withMaskedNames lru.Cache[pipeline.UpstreamVersion, struct{}]
 }
 
 func newTools() *Tools {

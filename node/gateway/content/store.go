@@ -31,12 +31,12 @@ type ListingKey struct{ List, Class Digest }
 
 // Store holds pages, lists and listings. It may evict any of them.
 type Store struct {
-	pages    *lru.Cache[Digest, *Page]
-	tools    *lru.Cache[Digest, parsedTool]
-	lists    *lru.Cache[Digest, *List]
-	listings *lru.Cache[Digest, *Listing] // kept apart, so that they never evict the lists from which they can be made again
-	byKey    *lru.Cache[ListingKey, Digest]
-	byText   *lru.Cache[textKey, Digest]
+	pages    lru.Cache[Digest, *Page]
+	tools    lru.Cache[Digest, parsedTool]
+	lists    lru.Cache[Digest, *List]
+	listings lru.Cache[Digest, *Listing] // kept apart, so that they never evict the lists from which they can be made again
+	byKey    lru.Cache[ListingKey, Digest]
+	byText   lru.Cache[textKey, Digest]
 	seed     maphash.Seed
 }
 

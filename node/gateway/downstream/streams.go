@@ -29,7 +29,7 @@ type Streams struct {
 	sealer  pipeline.Sealer
 	catchUp func(context.Context) error
 	// unfinished holds the ids of the elicitations that a closed stream has left, for a client that returns without its last event id.
-	unfinished *lru.Cache[StreamKey, []string]
+	unfinished lru.Cache[StreamKey, []string]
 
 	mu   sync.Mutex
 	open map[StreamKey][]*Stream // the newest is last

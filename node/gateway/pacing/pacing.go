@@ -25,7 +25,7 @@ const (
 // A failure that concerns one caller, such as a denial, goes into a backoff of that caller's own.
 type Retries struct {
 	mu       sync.Mutex // protects the backoffs
-	backoffs *lru.Cache[key, backoff]
+	backoffs lru.Cache[key, backoff]
 }
 
 type key struct {

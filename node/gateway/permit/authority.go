@@ -78,7 +78,7 @@ type Config struct {
 type Authority struct {
 	cfg        Config
 	upstreams  raftfsm.LookupCache[raftfsm.Upstream]
-	concealers *lru.Cache[string, concealer]
+	concealers lru.Cache[string, concealer]
 	denials    approval.Denials
 	renewals   *renewalBackoff
 }

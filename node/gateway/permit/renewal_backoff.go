@@ -31,7 +31,7 @@ const (
 // and still replaces it at once.
 type renewalBackoff struct {
 	mu       sync.Mutex // makes the update of an entry atomic
-	byCaller *lru.Cache[refusedCaller, refusals]
+	byCaller lru.Cache[refusedCaller, refusals]
 }
 
 // refusedCaller identifies one caller's use of a credential. An edit of the upstream or a new sign-in ends the backoff, because the next

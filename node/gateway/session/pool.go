@@ -58,9 +58,9 @@ func IdleTimeout(clientSession string) time.Duration {
 // Pool keeps sessions at upstreams open, so that a call needs no initialize handshake. Calls with the same key share a session, and wait
 // while it is being opened. Pool is not an lru.Cache because it evicts by caller and never evicts a session that is in use.
 type Pool[S Held] struct {
-	stateless *lru.Cache[pipeline.UpstreamID, struct{}] // upstreams that issue no session ids
+	stateless lru.Cache[pipeline.UpstreamID, struct{}] // upstreams that issue no session ids
 	// The names of client sessions that their upstream has lost, and that now use a pooled session.
-	replaced *lru.Cache[string, struct{}]
+	replaced lru.Cache[string, struct{}]
 
 	mu       sync.Mutex // protects the following, and the entries
 	entries  map[pipeline.Identity]*entry[S]

@@ -49,7 +49,7 @@ type Issuers struct {
 	health  *Health
 
 	mu      sync.Mutex // held while an issuer's key cache is looked up and replaced
-	sources *lru.Cache[sourceID, *source]
+	sources lru.Cache[sourceID, *source]
 }
 
 // sourceID identifies a cached issuer. A provider's issuer of events may have other keys than its issuer of tokens.

@@ -66,8 +66,8 @@ type source struct {
 	retryTime   time.Time // after a failed fetch, the next one waits until this time
 	failures    int       // consecutive failed fetches
 	err         error
-	fetchDone   chan struct{}                 // closed when the running fetch ends, nil if none is running
-	missing     *lru.Cache[string, time.Time] // until when each key or endpoint counts as absent
+	fetchDone   chan struct{}                // closed when the running fetch ends, nil if none is running
+	missing     lru.Cache[string, time.Time] // until when each key or endpoint counts as absent
 }
 
 func newSource(p *raftfsm.IdentityProvider, issuer string, now func() time.Time, log *slog.Logger) (*source, error) {

@@ -93,8 +93,8 @@ type Login struct {
 	log        *slog.Logger
 	now        func() time.Time
 
-	discovered    *lru.Cache[string, discoveryResult] // discovery results, by the provider's name
-	exchangeSlots chan struct{}                       // a semaphore that limits concurrent code exchanges
+	discovered    lru.Cache[string, discoveryResult] // discovery results, by the provider's name
+	exchangeSlots chan struct{}                      // a semaphore that limits concurrent code exchanges
 
 	mu       sync.Mutex          // protects the following
 	inFlight map[string]struct{} // the callbacks being processed, by the hash of their state parameter

@@ -61,7 +61,7 @@ type Client struct {
 	now       func() time.Time
 	reader    oauthmeta.Reader
 
-	servers     *lru.Cache[string, ServerMetadata] // cached authorization server metadata, by issuer
+	servers     lru.Cache[string, ServerMetadata] // cached authorization server metadata, by issuer
 	lookups     task.Flights[ServerMetadata]
 	lookupSlots *semaphore.Weighted // limits the lookups in flight
 }

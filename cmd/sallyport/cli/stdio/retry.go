@@ -58,7 +58,7 @@ func (r *relay) isIdempotent(m message) bool {
 }
 
 // idempotentTools holds the tools that relayed tools/list responses marked read-only or idempotent. An evicted tool is not retried.
-type idempotentTools struct{ names *lru.Cache[string, struct{}] }
+type idempotentTools struct{ names lru.Cache[string, struct{}] }
 
 func newIdempotentTools() idempotentTools {
 	return idempotentTools{lru.New[string, struct{}](lru.Limits{Entries: maxTools})}

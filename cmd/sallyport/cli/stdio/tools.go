@@ -12,7 +12,7 @@ const maxTools = 10_000
 
 // toolHeaders maps a tool's name to the parameters that a call must also send as headers (x-mcp-header). It is filled from relayed
 // tools/list responses. A missing entry costs one refused call, after which the list is fetched again.
-type toolHeaders = *lru.Cache[string, []mcp.Param]
+type toolHeaders = lru.Cache[string, []mcp.Param]
 
 func newToolHeaders() toolHeaders { return lru.New[string, []mcp.Param](lru.Limits{Entries: maxTools}) }
 

@@ -32,7 +32,7 @@ type API struct {
 	ParseAccessToken func(string) (*authserver.AccessToken, error)
 	RememberRevoked  func(ctx context.Context, before raftfsm.View, credential string) error
 
-	followed *lru.Cache[string, followed] // recent revocations accepted by this node, by id
+	followed lru.Cache[string, followed] // recent revocations accepted by this node, by id
 }
 
 // Register adds the operations.
