@@ -41,9 +41,10 @@ SOURCE_DATE_EPOCH ?= $(shell git log -1 --format=%ct 2>/dev/null || echo 3155328
 SIGN              ?=
 VULNDB            ?= https://vuln.go.dev
 
-# All targets use the same build flags, so that they share Go's build cache.
+# All targets use the same build flags, so that they share Go's build cache. The compiler generates no debug information, which the
+# linker would drop anyway.
 export CGO_ENABLED := 0
-export GOFLAGS     += -trimpath
+export GOFLAGS     += -trimpath -gcflags=all=-dwarf=false
 
 # With Go's default of 100, the compiler and the tests spend much of their time on collecting garbage.
 LESS_GC := GOGC=300
@@ -98,7 +99,10 @@ CORES   := $(shell nproc 2>/dev/null || getconf _NPROCESSORS_ONLN)
 AT_ONCE ?= $(shell expr $(CORES) + 1)
 PARALLEL = $(if $(filter 1 2,$(CORES)),4,8)
 
-RUN_TESTS = $(IN_MEMORY) $(LESS_GC) $(GO_TEST) -toolexec 'sh "$(CURDIR)/test/toolexec.sh"' -p $(AT_ONCE) -parallel $(PARALLEL) -timeout 30m
+# Most runs of the compiler and the linker end before they need a garbage collection.
+WITHOUT_GC := env GOGC=off GOMEMLIMIT=1200MiB
+
+RUN_TESTS = $(IN_MEMORY) $(LESS_GC) $(GO_TEST) -toolexec '$(WITHOUT_GC)' -p $(AT_ONCE) -parallel $(PARALLEL) -timeout 30m
 
 # test-long runs the tests with such names, and test runs all others. If ARGS chooses tests by name, test leaves none of them out.
 LONG    := Test.*_Long

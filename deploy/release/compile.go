@@ -39,7 +39,8 @@ func (r release) runGo(target platform, args ...string) ([]byte, error) {
 	cmd := exec.Command("go", args...)
 	cmd.Dir = r.source
 	cmd.Env = append(cmd.Environ(),
-		"GOOS="+target.os, "GOARCH="+target.arch, "CGO_ENABLED=0", "GOFLAGS=-trimpath", "GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off")
+		"GOOS="+target.os, "GOARCH="+target.arch, "CGO_ENABLED=0", "GOAMD64=v1", "GOARM64=v8.0", "GOWORK=off",
+		"GOFLAGS=-trimpath -gcflags=all=-dwarf=false") // as in the Makefile, to share its build cache
 	return output(cmd)
 }
 

@@ -45,7 +45,8 @@ func TestGoInstallBuildsTheProgramFromItsModulePath(t *testing.T) {
 		"GIT_CONFIG_COUNT=1", "GIT_CONFIG_KEY_0=url." + repository + ".insteadOf",
 		"GIT_CONFIG_VALUE_0=https://github.com/sallyport-gateway/sallyport",
 		"GOPRIVATE=github.com/sallyport-gateway", "GOPROXY=file://" + cache + "/cache/download," + proxy, "GOSUMDB=off",
-		"GOMODCACHE=" + filepath.Join(dir, "cache"), "GOFLAGS=-modcacherw -trimpath", "GOBIN=" + dir, "CGO_ENABLED=0", "GOGC=300",
+		"GOMODCACHE=" + filepath.Join(dir, "cache"), "GOBIN=" + dir, "CGO_ENABLED=0", "GOGC=300",
+		"GOFLAGS=-modcacherw -trimpath -gcflags=all=-dwarf=false",
 	}, "go", "install", unoptimized, "-ldflags=-w", "github.com/sallyport-gateway/sallyport/cmd/sallyport@v0.0.1")
 	if got := run(nil, filepath.Join(dir, "sallyport"), "version"); got != "sallyport v0.0.1\n" {
 		t.Errorf("sallyport version printed %q, want \"sallyport v0.0.1\"", got)
