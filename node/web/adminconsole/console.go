@@ -4,11 +4,9 @@ package adminconsole
 
 import (
 	"embed"
-	"html/template"
 	"log/slog"
 	"net/http"
 	"strings"
-	"sync"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -35,10 +33,8 @@ type Config struct {
 
 type console struct {
 	Config
-	routes map[string]route
-	// templates are parsed on first use: most nodes never show a page.
-	templates func() map[string]*template.Template
-	origins   *http.CrossOriginProtection
+	routes  map[string]route
+	origins *http.CrossOriginProtection
 }
 
 //go:embed pages static
@@ -46,7 +42,7 @@ var files embed.FS
 
 // New returns the handler for all paths under Path.
 func New(cfg Config) http.Handler {
-	return &console{Config: cfg, routes: routes(), templates: sync.OnceValue(parseTemplates), origins: http.NewCrossOriginProtection()}
+	return &console{Config: cfg, routes: routes(), origins: http.NewCrossOriginProtection()}
 }
 
 const contentPolicy = "default-src 'none'; style-src 'self'; script-src 'self'; connect-src 'self'; img-src 'self'; " +

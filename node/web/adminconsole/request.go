@@ -129,7 +129,7 @@ func (q *request) Back() string { return within(q.Value("back")) }
 func (q *request) render(name, title string, d data) error {
 	q.Title, q.Data = title, d
 	var out bytes.Buffer
-	if err := q.console.templates()[name].ExecuteTemplate(&out, "layout.html", q); err != nil {
+	if err := templates()[name].ExecuteTemplate(&out, "layout.html", q); err != nil {
 		return fmt.Errorf("render the page %s: %w", name, err)
 	}
 	q.w.Header().Set("Content-Type", "text/html; charset=utf-8")

@@ -6,11 +6,15 @@ import (
 	"html/template"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/web/frame"
 )
+
+// templates are parsed on first use: most nodes never show a page.
+var templates = sync.OnceValue(parseTemplates)
 
 // parseTemplates parses each page together with the shared templates in pages/shared.
 func parseTemplates() map[string]*template.Template {
