@@ -237,9 +237,9 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	flags.StringVar(&d.TLSCert, "tls-cert", d.TLSCert, "PEM file with the certificate chain (default: signed by the cluster's CA)")
 	flags.StringVar(&d.TLSKey, "tls-key", d.TLSKey, "PEM file with the private key of --tls-cert")
 	d.ACME.addFlags(flags)
-	flags.StringVar(&d.Key, "key", d.Key, "file with the key-encryption key, or KMS URL for wrapping that key (default: DATA_DIR/node.key)")
+	flags.StringVar(&d.Key, "key", d.Key, "file with the key-encryption key, or URL of a KMS key that wraps it (default: DATA_DIR/node.key)")
 	flags.BoolVar(&d.Bootstrap, "bootstrap", d.Bootstrap,
-		"create a cluster in an empty data directory; if --join is set, it must list this node first and lead to no existing cluster")
+		"create a cluster if the data directory is empty; with --join, only if this node is listed first and finds no existing cluster")
 	flags.Func("log-level", "minimum log `level`: debug, info, warn or error (default: info; in a terminal, warn)", func(text string) error {
 		d.HasLogLevel = true
 		return d.LogLevel.UnmarshalText([]byte(text))
