@@ -48,8 +48,9 @@ func identityProviders() []entry {
 				"https://developer.okta.com/docs/guides/refresh-tokens/main/", "https://developer.okta.com/docs/reference/rl2-limits/",
 				"https://github.com/facile-it/php-openid-client/pull/25",
 			},
-			Reuse:                Reuse{Rule: Strict},
-			ReuseSetting:         "Use `non-rotating` if the app's token rotation is STATIC. Otherwise set `grace` to the leeway (30s by default).",
+			Reuse: Reuse{Rule: Strict},
+			ReuseSetting: "Use `non-rotating` if the app's token rotation is STATIC. " +
+				"Otherwise set `reuse.grace` to Okta's rotation leeway (30s by default).",
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic, post, jwt, none},
 			EndpointAudience:     true,
@@ -64,7 +65,7 @@ func identityProviders() []entry {
 			},
 			Reuse: Reuse{Rule: Strict},
 			ReuseSetting: "Use `non-rotating` if the application's refresh token rotation is off. " +
-				"Otherwise set `grace` to Auth0's overlap period (0 by default).",
+				"Otherwise set `reuse.grace` to Auth0's overlap period (0 by default).",
 			KeepsOldRefreshToken: true,
 			InvalidClient:        []ErrorPattern{unauthorized()},
 			Limits:               Limits{TokensPerUser: 200},
@@ -110,7 +111,7 @@ func identityProviders() []entry {
 			Sources: []string{"https://registry.terraform.io/providers/pingidentity/pingone/latest/docs/resources/application"},
 			Reuse:   Reuse{Rule: Strict},
 			ReuseSetting: "Use `non-rotating` if the application's refresh token rolling is off. " +
-				"Otherwise set `grace` to the rolling grace period (0 by default).",
+				"Otherwise set `reuse.grace` to the rolling grace period (0 by default).",
 			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{"cognito-idp.*.amazonaws.com", "cognito-idp.*.amazonaws.com.cn", ".auth.*.amazoncognito.com"}}, Profile{
@@ -122,7 +123,7 @@ func identityProviders() []entry {
 			RevokesSingly: true,
 			Reuse:         Reuse{Rule: Strict},
 			ReuseSetting: "Use `non-rotating` if the app client's `RefreshTokenRotation` is DISABLED. " +
-				"Otherwise set `grace` to `RetryGracePeriodSeconds`.",
+				"Otherwise set `reuse.grace` to `RetryGracePeriodSeconds`.",
 			KeepsOldRefreshToken: true,
 			UnadvertisedPKCE:     true,
 		}},
@@ -145,7 +146,7 @@ func identityProviders() []entry {
 			},
 			Reuse: Reuse{Rule: Strict},
 			ReuseSetting: "Use `non-rotating` if **Roll refresh token values** is off. " +
-				"Otherwise set `grace` to the rolling grace period (0 by default).",
+				"Otherwise set `reuse.grace` to the rolling grace period (0 by default).",
 			KeepsOldRefreshToken: true,
 		}},
 	}
