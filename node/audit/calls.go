@@ -53,7 +53,7 @@ func (r Record) Explanation() string {
 	case own == "": // background work, such as the end of a session, records a refusal without an error
 		return "the server said: " + r.Refusal
 	}
-	return own + "; the server said: " + r.Refusal
+	return WithRefusal(own, r.Refusal)
 }
 
 func (r Record) ownExplanation() string {

@@ -28,3 +28,11 @@ func RepeatsStatus(refusal, message string) bool {
 	status := strings.TrimSuffix(refusal, omissionPrefix+TextOmittedByDefault)
 	return strings.HasPrefix(status, statusPrefix) && strings.Contains(message, status)
 }
+
+// WithRefusal appends a refusal to the message of the same failure, without a status that the message already gives.
+func WithRefusal(message, refusal string) string {
+	if status, text, ok := strings.Cut(refusal, ": "); ok && RepeatsStatus(status, message) {
+		refusal = text
+	}
+	return message + "; the server said: " + refusal
+}

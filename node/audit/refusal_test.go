@@ -2,20 +2,21 @@ package audit
 
 import "testing"
 
-func TestExplanationOmitsARefusalThatOnlyRepeatsTheStatus(t *testing.T) {
+func TestExplanationDoesNotRepeatTheStatus(t *testing.T) {
 	const message = "billing answered with status 502"
-	for refusal, isShown := range map[string]bool{
-		"status 502": false,
-		"status 502, whose text is recorded only with spec.record or --audit-arguments": false,
-		"status 502, whose text has an unknown encoding":                                true,
-		"status 502: no healthy backend":                                                true,
-		"status 401":                                                                    true,
+	for _, test := range []struct{ refusal, shown string }{
+		{"status 502", ""},
+		{"status 502, whose text is recorded only with spec.record or --audit-arguments", ""},
+		{"status 502, whose text has an unknown encoding", "status 502, whose text has an unknown encoding"},
+		{"status 502: no healthy backend", "no healthy backend"},
+		{"status 401", "status 401"},
+		{"status 401: bad key", "status 401: bad key"},
 	} {
 		want := message
-		if isShown {
-			want += "; the server said: " + refusal
+		if test.shown != "" {
+			want += "; the server said: " + test.shown
 		}
-		if got := (Record{Error: message, Refusal: refusal}).Explanation(); got != want {
+		if got := (Record{Error: message, Refusal: test.refusal}).Explanation(); got != want {
 			t.Errorf("the explanation is %q, want %q", got, want)
 		}
 	}

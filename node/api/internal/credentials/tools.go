@@ -26,7 +26,7 @@ func describeListFailure(p route.Principal, err error) string {
 	case !ok, audit.RepeatsStatus(refused.Refusal, err.Error()):
 		return err.Error()
 	case p.MayReadRefusals():
-		return err.Error() + "; the server said: " + refused.Refusal
+		return audit.WithRefusal(err.Error(), refused.Refusal)
 	}
 	return err.Error() + "; the server's reason is in the audit log, for the roles auditor, security and owner"
 }
