@@ -22,7 +22,7 @@ var (
 	ErrNoToken     = errors.New("the request has no token: send a gateway token as `Authorization: Bearer spt_...`")
 	ErrToken       = issuer.ErrToken
 	ErrTooLarge    = issuer.ErrTooLarge
-	ErrUnknown     = fmt.Errorf("%w: this cluster did not issue it, or deleted it after it expired", ErrToken)
+	ErrUnknown     = fmt.Errorf("%w: this cluster did not issue it, or deleted it after it expired, so get a new token", ErrToken)
 	ErrExpired     = errors.New("the token has expired")
 	ErrRevoked     = errors.New("the access of this token, its agent or its user has been revoked")
 	ErrRequest     = errors.New("the request has more than one Authorization header: send only one")
@@ -214,7 +214,7 @@ func (a *Authenticator) AuthenticateAgent(raw string) (Caller, error) {
 func (a *Authenticator) authenticateGatewayToken(raw string, grace time.Duration) (Caller, error) {
 	kind, hash, err := crypto.ParseToken(raw)
 	if err != nil {
-		return Caller{}, fmt.Errorf("%w: it was mistyped or cut off, or belongs to another service", ErrToken)
+		return Caller{}, fmt.Errorf("%w: it was mistyped or cut off, or is for another service, so copy it again or get a new one", ErrToken)
 	}
 	if kind != crypto.GatewayToken {
 		return Caller{}, fmt.Errorf("%w: admin tokens work on /v1 only; use a gateway token", ErrToken)

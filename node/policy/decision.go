@@ -61,13 +61,16 @@ func (d Decision) ReasonForCaller(r Request) string {
 	if r.Agent == raftfsm.AgentInteractive { // only the user needs a permit
 		d.DeniedPrincipal = ""
 	}
-	if len(d.Unmet) == 0 || !d.causesSuffice {
+	if !d.IsCorrectable() {
 		return d.Reason()
 	}
 	why := ", because " + strings.Join(d.Causes, " and ") + " (policy " + strings.Join(d.Unmet, ", ") + ")"
 	d.Unmet, d.Causes = nil, nil
 	return d.Reason() + why
 }
+
+// IsCorrectable reports whether Causes tells the caller how to make the arguments meet a permit's conditions.
+func (d Decision) IsCorrectable() bool { return len(d.Unmet) > 0 && d.causesSuffice }
 
 // WhoLacksPermit returns "the user" or "agent NAME", for a request that no policy permits.
 func (d Decision) WhoLacksPermit(r Request) string {

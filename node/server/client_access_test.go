@@ -63,11 +63,11 @@ func TestMCPEndpointRequiresAValidToken(t *testing.T) {
 		"in another case":    {"Bearer " + strings.ToUpper(f.token), "mistyped or cut off"},
 		"another kind":       {"Bearer spa_" + strings.TrimPrefix(f.token, "spt_"), "not valid"},
 		"two in one":         {"Bearer " + f.token + ", Bearer " + f.token, "mistyped or cut off"},
-		"of a service":       {"Bearer ghp_" + strings.Repeat("a", 36), "mistyped or cut off"},
+		"of a service":       {"Bearer ghp_" + strings.Repeat("a", 36), "copy it again or get a new one"},
 		"of another cluster": {"Bearer " + foreign.ExposeString(), "this cluster did not issue it"},
 		"expired":            {"Bearer " + expired, "sallyport token issue"},
 		"revoked":            {"Bearer " + revoked, "revoked"},
-		"deleted":            {"Bearer " + deleted, "did not issue it"},
+		"deleted":            {"Bearer " + deleted, "get a new token"},
 		"an admin's":         {"Bearer " + admin, "admin tokens work on /v1 only"},
 	} {
 		for proto, rt := range f.protocols() {

@@ -465,7 +465,7 @@ func TestAgentCanBeConfiguredToReceivePolicyDenialsAsToolResults(t *testing.T) {
 		assertThat(
 			t, "the denial as a failed tool call for a "+era+" client",
 			a.Error.Code == 0 && strings.Contains(string(a.Result), `"isError":true`) &&
-				strings.Contains(string(a.Result), "over the limit of 5 (policy few); ask an operator"), body,
+				strings.Contains(string(a.Result), "over the limit of 5 (policy few); correct the arguments, or ask an operator"), body,
 		)
 	}
 	_, body := f.do(f.protocols()["HTTP/2.0"], f.message("u", "1", "prompts/get", `"name":"p"`, "Authorization", "Bearer "+token))

@@ -95,6 +95,9 @@ func (d *Authorized) denyByPolicy(view raftfsm.View, query policy.Request) error
 	if d.decision.SuggestedPolicy != "" {
 		advice = adviseOnMissingPermit(query, d.decision)
 	}
+	if d.decision.IsCorrectable() {
+		advice = "correct the arguments, or " + advice
+	}
 	return d.denyAccess(reason, advice)
 }
 
