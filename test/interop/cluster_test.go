@@ -108,6 +108,12 @@ var answeredCalls = regexp.MustCompile(`(?m)^mcp_server_operation_duration_secon
 // calls returns the number of tool calls that the node has answered, according to its metrics.
 func (n *node) calls(t *testing.T) int {
 	t.Helper()
+	return n.sumMetric(t, answeredCalls)
+}
+
+// sumMetric adds up the node's metrics that match a pattern, whose first group is the value.
+func (n *node) sumMetric(t *testing.T, pattern *regexp.Regexp) int {
+	t.Helper()
 	resp, err := http.Get("http://" + n.Ops + "/metrics")
 	if err != nil {
 		t.Fatal(err)
@@ -118,7 +124,7 @@ func (n *node) calls(t *testing.T) int {
 		t.Fatal(err)
 	}
 	sum := 0
-	for _, line := range answeredCalls.FindAllSubmatch(text, -1) {
+	for _, line := range pattern.FindAllSubmatch(text, -1) {
 		count, err := strconv.Atoi(string(line[1]))
 		if err != nil {
 			t.Fatal(err)

@@ -51,6 +51,8 @@ type codingAgent struct {
 	// These fields check the agent's connection. The test runs the shell command in "list", writes "asked" to its standard input, and expects
 	// the text in "connected" in its output.
 	list, asked, connected string
+	// refreshMargin is how long before a token's expiry the agent treats it as expired. The test lengthens the agent's tokens by that much.
+	refreshMargin time.Duration
 }
 
 // exchange is one step of a terminal dialogue: the text that the test waits for, and the keys that it then types.
@@ -93,6 +95,9 @@ var codingAgents = map[string]codingAgent{
 		},
 		bye:  exchange{"Successfully authenticated", "\x04\x04"},
 		list: "gemini mcp list", connected: "Connected",
+		// With shorter tokens, Gemini CLI refreshes before every request. It rewrites its token file in place each time, so the file stays
+		// empty if it exits in the middle of a refresh.
+		refreshMargin: 5 * time.Minute,
 	},
 }
 
@@ -100,6 +105,8 @@ var codingAgents = map[string]codingAgent{
 const lifetime = time.Minute
 
 var authorizeURL = regexp.MustCompile(`https://127\.0\.0\.1:\d+/oauth/authorize\?[^\s[:cntrl:]]+`)
+
+var grantedRefreshes = regexp.MustCompile(`(?m)^sallyport_token_requests_total\{grant_type="refresh_token",[^}]*result="ok"[^}]*\} (\d+)$`)
 
 // The coding agents are given the gateway's URL but no token, so each must discover the OAuth endpoints and sign its user in.
 func TestCodingAgentsSignInByURL(t *testing.T) {
@@ -121,13 +128,14 @@ func TestCodingAgentsSignInByURL(t *testing.T) {
 	comeBack()
 }
 
-// useCodingAgents has a user sign in with each coding agent, and returns a function that checks that they can still connect.
+// useCodingAgents has a user sign in with each coding agent, and returns a function that checks that they refresh their tokens.
 func useCodingAgents(t *testing.T, gateway *node, p *person) (again func()) {
 	t.Helper()
 	installed := map[string]*installedAgent{}
 	for name, agent := range codingAgents {
 		installed[name] = agent.install(t, gateway)
 		t.Run(name, func(t *testing.T) {
+			agent.lengthenTokens(t, gateway)
 			installed[name].signIn(t, p)
 			installed[name].finds(t)
 		})
@@ -135,9 +143,27 @@ func useCodingAgents(t *testing.T, gateway *node, p *person) (again func()) {
 	t.Run("mcp-remote", func(t *testing.T) { useRemote(t, gateway, p) })
 	return func() {
 		for name, agent := range installed {
-			t.Run(name+" later", func(t *testing.T) { agent.finds(t) })
+			t.Run(name+" later", func(t *testing.T) {
+				agent.lengthenTokens(t, gateway)
+				before := gateway.sumMetric(t, grantedRefreshes)
+				agent.finds(t)
+				if gateway.sumMetric(t, grantedRefreshes) == before {
+					t.Error("the agent did not refresh its token")
+				}
+			})
 		}
 	}
+}
+
+// lengthenTokens adds the agent's refresh margin to the lifetime of the tokens that the gateway issues until the test ends.
+func (a codingAgent) lengthenTokens(t *testing.T, gateway *node) {
+	t.Helper()
+	if a.refreshMargin == 0 {
+		return
+	}
+	setLifetime := func(d time.Duration) { gateway.sallyport(t, "set", "cluster", "accessTokenLifetime="+d.String()) }
+	setLifetime(lifetime + a.refreshMargin)
+	t.Cleanup(func() { setLifetime(lifetime) })
 }
 
 // useRemote signs in and calls tools through mcp-remote. `sallyport connect --print` suggests that stdio bridge for clients that do not
