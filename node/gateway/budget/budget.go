@@ -52,6 +52,7 @@ type Budget struct {
 	shed      map[Reason]uint64
 	shortage  shortage // of memory for large messages
 	crowding  shortage // of room for calls
+	queueing  shortage // of room for the calls that wait for a processor
 }
 
 // usage is one caller's part of the budget. It exists while the caller has a hold.

@@ -34,3 +34,19 @@ func TestCallsQueuedForTheCPUUseABoundedShareOfMemory(t *testing.T) {
 		t.Errorf("%d bytes are charged after all waits have ended, want 0", got)
 	}
 }
+
+func TestBusyProcessorsDoNotHideAHangingUpstream(t *testing.T) {
+	b := New(minSize)
+	busy := b.Payer("busy", "")
+	for range 1000 {
+		if busy.BeginWait(48<<10) != nil {
+			break
+		}
+	}
+	defer releaseAll(hang(b, "stuck"))
+	for _, cause := range []string{"waited for a processor", "waited for upstream stuck"} {
+		if got := b.Conditions(); len(got) != 1 || !strings.Contains(got[0].Message, cause) {
+			t.Errorf("the conditions are %+v, want one that says %q", got, cause)
+		}
+	}
+}

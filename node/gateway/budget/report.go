@@ -90,8 +90,8 @@ func (b *Budget) noteFullQueue() {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.shed[Refused]++
-	if now := time.Now(); now.Sub(b.crowding.at) >= time.Second {
-		b.crowding = shortage{at: now, heaviest: "most calls waited for a processor; they came from " + b.bursts.describeCallers()}
+	if now := time.Now(); now.Sub(b.queueing.at) >= time.Second {
+		b.queueing = shortage{at: now, heaviest: "most calls waited for a processor; they came from " + b.bursts.describeCallers()}
 	}
 }
 
@@ -139,7 +139,11 @@ func (b *Budget) Conditions() []health.Condition {
 	}
 	if now.Sub(b.crowding.at) < warnFor {
 		problems = append(problems, describe("calls were refused", b.crowding))
-		remedies = append(remedies, "Check whether an upstream hangs, or the node's processors are busy.")
+		remedies = append(remedies, "Check whether an upstream hangs.")
+	}
+	if now.Sub(b.queueing.at) < warnFor {
+		problems = append(problems, describe("calls were refused", b.queueing))
+		remedies = append(remedies, "Check whether the node's processors are busy.")
 	}
 	if now.Sub(b.shortage.at) < warnFor {
 		problems = append(problems, describe("large messages were delayed or refused", b.shortage))
