@@ -66,10 +66,8 @@ func TestOverloadedLeaderKeepsServingOtherAgentsWithinItsMemoryLimit(t *testing.
 	if after, err := c.status(ctx, r.target); err != nil || after.State != "leader" || after.Term != before.Term {
 		failUnlessStalled(t, began, "the leader of term %d is now %s in term %d (error %v)", before.Term, after.State, after.Term, err)
 	}
-	answer, err := c.Ask(ctx, r.target, http.MethodGet, "/v1/status", nil, nil)
-	r.must(err)
-	if !strings.Contains(string(answer.Body), "the heaviest callers were agent") {
-		t.Errorf("the leader's status does not report the overload: %s", answer.Body)
+	if err := r.findInStatus(ctx, "the heaviest callers were agent"); err != nil {
+		t.Error(err)
 	}
 	if lines := c.Findings.Lines(); len(lines) > 0 {
 		t.Errorf("the logs are in %s:\n%s", s.Dir, strings.Join(lines, "\n"))
@@ -81,7 +79,6 @@ type overloadRun struct {
 	target  int // target is the index of the leader, which receives the load.
 	tokens  map[string]string
 	running atomic.Int64 // running counts the calls that the upstream is serving right now.
-	refused atomic.Int64 // refused counts the calls of the current burst that got status 503.
 }
 
 func (n *Node) pid() string {
@@ -170,16 +167,11 @@ func (r *overloadRun) applyOrdinaryWork(ctx context.Context) {
 func (r *overloadRun) applyAtHangingUpstream(ctx context.Context) {
 	l := overload{
 		name: "stalled calls", agent: "plain", calls: 8000, perSecond: 1000, path: "/mcp/stuck", uploadBytes: 60e3, toolTime: time.Hour,
-		lastsUntilRefused: true,
+		awaitedStatus: "upstream stuck with",
 	}
 	began := time.Now()
 	if outcomes := r.apply(ctx, l, "HTTP/2"); outcomes["503"] == 0 || outcomes["unfinished"] == 0 {
 		failUnlessStalled(r.t, began, "%s got %v, want some to wait and the rest to be refused", l.name, outcomes)
-	}
-	answer, err := r.cluster.Ask(ctx, r.target, http.MethodGet, "/v1/status", nil, nil)
-	r.must(err)
-	if !strings.Contains(string(answer.Body), "upstream stuck with") {
-		failUnlessStalled(r.t, began, "the leader's status does not name the hanging upstream: %s", answer.Body)
 	}
 }
 
@@ -189,7 +181,6 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (o
 	name := fmt.Sprintf("%d %s over %s", l.calls, l.name, protocol)
 	loaded, stop := context.WithCancel(ctx)
 	defer stop()
-	r.refused.Store(0)
 	var beside sync.WaitGroup
 	beside.Go(func() {
 		defer stop()
@@ -229,13 +220,29 @@ func (r *overloadRun) apply(ctx context.Context, l overload, protocol string) (o
 	return outcomes
 }
 
-// awaitEnd waits until a burst of calls should stop: after overloadTime, but not before its last call starts. If l.lastsUntilRefused is
-// set, it then waits up to a minute for the node to refuse a call.
+// awaitEnd waits until a burst of calls should stop: after overloadTime, but not before its last call starts, nor before the leader's
+// status contains l.awaitedStatus.
 func (r *overloadRun) awaitEnd(ctx context.Context, l overload) {
+	began := time.Now()
 	wait(ctx, max(overloadTime, l.startOf(l.calls)))
-	for end := time.Now().Add(time.Minute); l.lastsUntilRefused && r.refused.Load() == 0 && ctx.Err() == nil && time.Now().Before(end); {
-		wait(ctx, 100*time.Millisecond)
+	if l.awaitedStatus == "" {
+		return
 	}
+	if err := testnode.Await(ctx, func(ctx context.Context) error { return r.findInStatus(ctx, l.awaitedStatus) }); err != nil {
+		failUnlessStalled(r.t, began, "%s: %v", l.name, err)
+	}
+}
+
+// findInStatus returns nil if the leader's status contains the text.
+func (r *overloadRun) findInStatus(ctx context.Context, text string) error {
+	answer, err := r.cluster.Ask(ctx, r.target, http.MethodGet, "/v1/status", nil, nil)
+	if err != nil {
+		return err
+	}
+	if !strings.Contains(string(answer.Body), text) {
+		return fmt.Errorf("the leader's status does not say %q: %s", text, answer.Body)
+	}
+	return nil
 }
 
 // isIdle returns nil once the upstream has no calls left in progress, and the leader's admin API responds.

@@ -36,8 +36,8 @@ type overload struct {
 	isUnread                 bool
 	toolTime                 time.Duration
 	perSecond                int // If perSecond is zero, all calls start at once.
-	// lastsUntilRefused extends the load until the node refuses a call, so that a slow machine also reaches the node's limit.
-	lastsUntilRefused bool
+	// awaitedStatus extends the load until the node's status contains this text, so that a slow machine also reaches the node's limit.
+	awaitedStatus string
 }
 
 // startOf returns how long after the first call the call with the given number begins.
@@ -179,9 +179,6 @@ func (r *overloadRun) send(ctx context.Context, l overload, protocol string) (ou
 			calls.Go(func() {
 				wait(ctx, l.startOf(l.calls-left+i))
 				outcome := call(ctx, client)
-				if outcome == "503" {
-					r.refused.Add(1)
-				}
 				mu.Lock()
 				defer mu.Unlock()
 				outcomes[outcome]++
