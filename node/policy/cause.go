@@ -20,28 +20,42 @@ type causeFinder struct {
 	arguments jsontext.Value
 }
 
+// cause says what is wrong with one argument.
+type cause struct {
+	text string // operators' policy tests match this wording
+	hint string // the same fact, worded so that the caller can correct the argument; empty if only the conditions can tell how
+}
+
 // causes returns the distinct causes for the policies with the ids in blamed, except for those with confidential conditions.
-// They suffice if each of those policies has a cause that tells how to correct the argument.
-func (f causeFinder) causes(concerned sources, blamed []string) (causes []string, suffice bool) {
+// It returns hints only if each of those policies has one.
+func (f causeFinder) causes(concerned sources, blamed []string) (texts, hints []string) {
 	examined, explained := 0, 0
 	for _, p := range concerned {
 		if examined == maxDemands || !p.reads[attrArguments] || !slices.Contains(blamed, p.id) || p.isConfidential() {
 			continue
 		}
 		examined++
-		cause, suffices := f.causeOf(p.tree)
-		if suffices {
+		c := f.causeOf(p.tree)
+		if c.hint != "" {
 			explained++
 		}
-		if cause != "" && !slices.Contains(causes, cause) {
-			causes = append(causes, cause)
-		}
+		texts, hints = appendDistinct(texts, c.text), appendDistinct(hints, c.hint)
 	}
-	return causes, explained == len(blamed)
+	if explained != len(blamed) {
+		return texts, nil
+	}
+	return texts, hints
 }
 
-// causeOf explains the first condition of a policy that is false or fails. It returns "" if that is not a simple test of an argument.
-func (f causeFinder) causeOf(p *ast.Policy) (cause string, suffices bool) {
+func appendDistinct(texts []string, text string) []string {
+	if text == "" || slices.Contains(texts, text) {
+		return texts
+	}
+	return append(texts, text)
+}
+
+// causeOf explains the first condition of a policy that is false or fails. The cause is empty unless that is a simple test of an argument.
+func (f causeFinder) causeOf(p *ast.Policy) cause {
 	for _, c := range p.Conditions {
 		body := c.Body
 		if c.Condition == ast.ConditionUnless {
@@ -51,7 +65,7 @@ func (f causeFinder) causeOf(p *ast.Policy) (cause string, suffices bool) {
 			return f.explain(decisive)
 		}
 	}
-	return "", false
+	return cause{}
 }
 
 // trace evaluates a condition, and returns the part that decided its result. The result is nil if the evaluation fails.
@@ -104,11 +118,11 @@ type argumentTest struct {
 	failure  string // what is wrong with a value of the right type
 }
 
-func (f causeFinder) explain(n ast.IsNode) (cause string, suffices bool) {
+func (f causeFinder) explain(n ast.IsNode) cause {
 	test := argumentTestOf(n)
 	path := argumentPath(test.argument)
 	if len(path) == 0 {
-		return "", false
+		return cause{}
 	}
 	value := f.arguments
 	problem := test.failure
@@ -122,7 +136,37 @@ func (f causeFinder) explain(n ast.IsNode) (cause string, suffices bool) {
 	case test.wantType != "" && test.wantType != got && (test.wantType != aNumber || value.Kind() != '0'):
 		problem = fmt.Sprintf("must be %s, not %s", test.wantType, got)
 	}
-	return "the argument " + strings.Join(path, ".") + " " + problem, problem != notPermitted && problem != noMatch
+	subject := "the argument " + strings.Join(path, ".") + " "
+	c := cause{text: subject + problem}
+	if problem != notPermitted && problem != noMatch {
+		c.hint = c.text
+	} else if mismatch := describeMismatch(n); mismatch != "" && len(mismatch) <= maxQuoteLength {
+		c.hint = subject + mismatch
+	}
+	return c
+}
+
+// describeMismatch words a failed comparison with the values or the pattern that it permits. It returns "" unless those are constants.
+func describeMismatch(n ast.IsNode) string {
+	var permitted []ast.IsNode
+	switch v := n.(type) {
+	case ast.NodeTypeLike:
+		return "does not match " + string(v.Value.MarshalCedar())
+	case ast.NodeTypeEquals:
+		permitted = []ast.IsNode{v.Right}
+	case ast.NodeTypeContains:
+		set, _ := v.Left.(ast.NodeTypeSet)
+		permitted = set.Elements
+	}
+	var values []string
+	for _, element := range permitted {
+		literal, isConstant := element.(ast.NodeValue)
+		if !isConstant {
+			return ""
+		}
+		values = append(values, string(literal.Value.MarshalCedar()))
+	}
+	return "is not " + strings.Join(values, " or ")
 }
 
 func argumentTestOf(n ast.IsNode) argumentTest {

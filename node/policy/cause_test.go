@@ -85,6 +85,9 @@ func TestCallerIsToldNoUserIDAndNoNeedlessCedar(t *testing.T) {
 		"a": `permit (principal == Agent::"A", action, resource);`,
 		"n": `permit (principal, action, resource == Tool::"u/number") when { context.arguments.n <= 5 };`,
 		"w": `permit (principal, action, resource == Tool::"u/word") when { context.arguments.w == "a" };`,
+		"l": `permit (principal, action, resource == Tool::"u/list") when { ["x", "y"].contains(context.arguments.w) };`,
+		"p": `permit (principal, action, resource == Tool::"u/path") when { context.arguments.w like "docs/*" };`,
+		"s": `permit (principal, action, resource == Tool::"u/same") when { context.arguments.w == context.arguments.n };`,
 	}))
 	for _, c := range []struct{ agent, user, tool, want string }{
 		{"B", "", "other", ""},
@@ -92,7 +95,10 @@ func TestCallerIsToldNoUserIDAndNoNeedlessCedar(t *testing.T) {
 		{"A", "corp#ann", "other", " to the user"},
 		{raftfsm.AgentInteractive, "corp#ann", "other", ""},
 		{"A", "corp#ann", "number", " to the user, because the argument n is over the limit of 5 (policy n)"},
-		{"B", "", "word", `: the conditions of w do not hold (when { w == "a" }): the argument w is not a permitted value`},
+		{"B", "", "word", `, because the argument w is not "a" (policy w)`},
+		{"B", "", "list", `, because the argument w is not "x" or "y" (policy l)`},
+		{"B", "", "path", `, because the argument w does not match "docs/*" (policy p)`},
+		{"B", "", "same", `: the conditions of s do not hold (when { w == n }): the argument w is not a permitted value`},
 	} {
 		r := callOf("u", c.tool, `{"n":6,"w":"b"}`)
 		r.Agent, r.User = c.agent, c.user

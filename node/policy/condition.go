@@ -20,6 +20,9 @@ var (
 	atLeast   = regexp.MustCompile(`context\.decimals\.?(\S+)\.floor\.greaterThanOrEqual\(decimal\("(.*?)"\)\)`)
 )
 
+// maxQuoteLength is how many bytes of a policy a denial may quote.
+const maxQuoteLength = 300
+
 // condition returns a short form of the policy's conditions for a denial message, without the "context.arguments." prefix and the `has`
 // checks. It returns "" if the conditions are confidential.
 func (s *source) condition() string {
@@ -27,9 +30,8 @@ func (s *source) condition() string {
 		return ""
 	}
 	text := shortConditions(s.policy)
-	const maxLength = 300
-	if len(text) > maxLength {
-		text = strings.ToValidUTF8(text[:maxLength], "") + "…"
+	if len(text) > maxQuoteLength {
+		text = strings.ToValidUTF8(text[:maxQuoteLength], "") + "…"
 	}
 	return text
 }

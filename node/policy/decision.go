@@ -37,8 +37,8 @@ type Decision struct {
 	Doubt string
 
 	trial *Decision // the result that Shadow describes
-	// causesSuffice is set if Causes tells how to correct the call for each policy in Unmet, so that its conditions need not be quoted.
-	causesSuffice bool
+	// hints is Causes as worded for the caller. It is empty unless it tells how to correct the call for each policy in Unmet.
+	hints []string
 }
 
 // Reason explains a denial, or the need for an approval. Operators' policy tests match its text.
@@ -64,13 +64,13 @@ func (d Decision) ReasonForCaller(r Request) string {
 	if !d.IsCorrectable() {
 		return d.Reason()
 	}
-	why := ", because " + strings.Join(d.Causes, " and ") + " (policy " + strings.Join(d.Unmet, ", ") + ")"
+	why := ", because " + strings.Join(d.hints, " and ") + " (policy " + strings.Join(d.Unmet, ", ") + ")"
 	d.Unmet, d.Causes = nil, nil
 	return d.Reason() + why
 }
 
-// IsCorrectable reports whether Causes tells the caller how to make the arguments meet a permit's conditions.
-func (d Decision) IsCorrectable() bool { return len(d.Unmet) > 0 && d.causesSuffice }
+// IsCorrectable reports whether ReasonForCaller tells how to make the arguments meet a permit's conditions.
+func (d Decision) IsCorrectable() bool { return len(d.Unmet) > 0 && len(d.hints) > 0 }
 
 // WhoLacksPermit returns "the user" or "agent NAME", for a request that no policy permits.
 func (d Decision) WhoLacksPermit(r Request) string {

@@ -286,9 +286,11 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 		}
 	}
 	if blamed := append(failedForbids, d.Unmet...); len(blamed) > 0 {
-		causes, suffice := causeFinder{q.env(who.uid, request.Context), r.Arguments}.causes(concerned, blamed)
+		causes, hints := causeFinder{q.env(who.uid, request.Context), r.Arguments}.causes(concerned, blamed)
+		if len(hints) > 0 {
+			d.hints = slices.Concat(d.Causes, hints)
+		}
 		d.Causes = append(d.Causes, causes...)
-		d.causesSuffice = suffice
 	}
 	return d
 }
