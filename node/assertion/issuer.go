@@ -46,7 +46,7 @@ const (
 )
 
 // ErrNoIssuer means that assertions cannot be issued because their issuer has no URL.
-var ErrNoIssuer = errors.New("identity assertions need spec.publicURL of the Cluster resource: an operator must set it")
+var ErrNoIssuer = errors.New("identity assertions need spec.publicURL of the Cluster resource, which is not set")
 
 // Recipient is the server for which an assertion is made.
 type Recipient struct {

@@ -178,7 +178,7 @@ func (m *Manager) RunRefresh(ctx context.Context) { m.refresh.Run(ctx) }
 func idFor(u *raftfsm.Upstream, user string) (string, error) {
 	if u.PerUser() && user == "" {
 		err := fmt.Errorf("%s uses each person's own account, and this token has no user: "+
-			"an operator can issue one with --user, or give the server a shared account or key", u.Name)
+			"the call needs a token issued with --user, or a shared account or key", u.Name)
 		return "", needsOperatorError{noCredentialError{err}}
 	}
 	return u.CredentialFor(user), nil
@@ -314,7 +314,7 @@ func (m *Manager) checkRenewable(u *raftfsm.Upstream, user string, c *raftfsm.Cr
 	case raftfsm.SourcePersonalAccount, raftfsm.SourceSharedAccount:
 		return m.checkAccountRefreshable(u, c)
 	}
-	return m.missingCredential(u, "the credential was revoked or never set: an operator must set a new one")
+	return m.missingCredential(u, "the credential was revoked or never set, and needs a new value")
 }
 
 // checkAccountRefreshable returns nil if an OAuth account is active and has a refresh token. c may be nil.

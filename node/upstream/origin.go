@@ -47,7 +47,7 @@ func (o originSecrets) find(u *raftfsm.Upstream, id string) (*raftfsm.Credential
 	}
 	c, ok := o.m.recent.Find(view, id, raftfsm.View.Credential)
 	if !ok || !o.m.usable(c) || view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) {
-		return nil, nil, needsOperatorError{errUnusable(u.Name, id+" was revoked: an operator must set a new value")}
+		return nil, nil, needsOperatorError{errUnusable(u.Name, id+" was revoked, and needs a new value")}
 	}
 	return c, now, checkWithdrawn(now)
 }

@@ -174,15 +174,15 @@ var (
 	// ErrCredentialRefused means that the upstream does not accept the gateway's credential.
 	ErrCredentialRefused = NewFault("refuses the credential that this gateway has for it")
 	// ErrCredentialWanted means that an upstream for which no credential is configured has demanded one.
-	ErrCredentialWanted = NewFault("wants a credential (status 401), but the gateway has none: an operator must set spec.credential")
+	ErrCredentialWanted = NewFault("wants a credential (status 401), but the gateway has none in spec.credential")
 	// ErrRequestForbidden is a response with status 403 and no MCP message. That status does not say that the credential is wrong: servers
 	// and their firewalls also send it for a feature that is switched off, or an address that is not allowed.
 	ErrRequestForbidden = NewFault("refuses the request with status 403")
 	// ErrNoEndpoint means that something other than an MCP server has answered at the upstream's address.
 	ErrNoEndpoint = NewFault("has no MCP endpoint at its address")
 	// ErrOldTransport means that the upstream speaks only the transport of MCP 2024-11-05.
-	ErrOldTransport = NewFault("speaks only the HTTP+SSE transport of 2024: an operator must use its streamable HTTP " +
-		"address (often /mcp), or bridge it with sallyport host and mcp-remote (docs/guides/sse-servers.md)")
+	ErrOldTransport = NewFault("speaks only the HTTP+SSE transport of 2024: the gateway needs its streamable HTTP " +
+		"address (often /mcp), or a bridge with sallyport host and mcp-remote (docs/guides/sse-servers.md)")
 	// ErrTimeout means that the upstream received a request and did not respond in time.
 	ErrTimeout = NewFault("did not respond within spec.timeout, and may still be processing the request")
 )

@@ -90,6 +90,6 @@ func (e *RedirectError) forCaller(req *Request) error {
 	if _, hasAdvice := resolved.advisedAddress(); req.Admin || isLoginPage(target) || !hasAdvice {
 		return resolved
 	}
-	return NewFault(redirectText + ": an operator can set spec.url to the new address, whose path is " +
+	return NewFault(redirectText + ": spec.url can be set to the new address, whose path is " +
 		Truncate(target.EscapedPath(), maxRedirectBytes) + "; `sallyport tool list " + req.Upstream.Name + "` prints the whole address")
 }
