@@ -19,7 +19,7 @@ func TestDenialRefersUsersToTheServerCatalogueWithoutRevealingUnlistedUpstreams(
 		merged.call("t").wants("is not allowed", page+" ")
 
 		r.policy("large", `forbid (principal, action, resource in Upstream::"u");`)
-		direct.call("t").wants(page+" ", "!name=")
+		direct.call("t").wants("; the user can open "+page+" ", "!name=")
 		merged.call("t").wants("there is no upstream", "!"+page)
 
 		r.edit(func(u *raftfsm.Upstream) { u.Listing.Summary = "Invoices" })

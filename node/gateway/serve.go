@@ -3,6 +3,7 @@ package gateway
 import (
 	"context"
 	"errors"
+	"fmt"
 	"net/http"
 	"strings"
 	"time"
@@ -247,7 +248,8 @@ func (g *Gateway) findEndpoint(req *pipeline.Request, r *http.Request) (err erro
 	var exists bool
 	req.Upstream, exists = g.upstreams.Find(view, name, raftfsm.View.Upstream)
 	if !exists {
-		return pipeline.Problem(http.StatusNotFound, "no_such_upstream", "there is no upstream of that name: /mcp lists everything you may use")
+		detail := fmt.Sprintf("there is no upstream %.64q: check the name, or use /mcp for all your servers", name)
+		return pipeline.Problem(http.StatusNotFound, "no_such_upstream", detail)
 	}
 	return nil
 }

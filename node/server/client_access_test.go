@@ -109,7 +109,7 @@ func TestMCPEndpointRequiresAValidToken(t *testing.T) {
 	resp, body = f.do(rt, admins)
 	assertResponse(t, resp, body, http.StatusUnauthorized, 0, "this is a gateway token, which is valid only at /mcp")
 	resp, body = f.do(rt, f.modern("none", "1", "t", "{}"))
-	assertResponse(t, resp, body, http.StatusNotFound, 0, "there is no upstream of that name")
+	assertResponse(t, resp, body, http.StatusNotFound, 0, "check the name, or use /mcp")
 	resp, _ = f.do(rt, f.modern("u", "1", "t", "{}", "Authorization", "bEaReR "+f.token))
 	assertThat(t, "200 for a Bearer scheme in another case", resp.StatusCode == http.StatusOK, resp.StatusCode)
 	f.assertServes(rt, "u")

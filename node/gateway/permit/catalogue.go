@@ -14,7 +14,7 @@ func (d *Authorized) denyAccess(reason, advice string) error {
 	if page == "" {
 		return d.Deny(reason, advice)
 	}
-	err := d.Deny(reason, "the user can see their servers and ask for access at "+page+" or "+advice)
+	err := d.Deny(reason, advice+"; the user can open "+page+" to ask for access")
 	// Most apps show their user only the message. A refusal that is sent as a result already includes the advice.
 	hasAdviceInText := d.req.Is("tools/call") && d.req.Caller.Agent.RefusalsAsResults
 	if refusal, ok := errors.AsType[*pipeline.Error](err); ok && refusal.Code == mcp.CodeDenied && !hasAdviceInText {
