@@ -110,7 +110,10 @@ To start, take the tour, or run a node of your own:
   sallyport node start --bootstrap --listen 127.0.0.1:8443
 
 Commands find a node and a token in this order: flags such as --data-dir; SALLYPORT_ADDR, SALLYPORT_TOKEN and
-SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR; the default data directory of "node start".`
+SALLYPORT_CACERT; the profile; SALLYPORT_DATA_DIR; the default data directory of "node start".
+
+An admin command that finds a voter by its data directory acts as an owner, even if SALLYPORT_TOKEN is set. To use an
+admin token there, give --token-file.`
 	root.SilenceUsage, root.SilenceErrors = true, true
 	root.Version = a.version
 	root.SetVersionTemplate("sallyport {{.Version}}\n")
