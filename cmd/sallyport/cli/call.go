@@ -187,7 +187,7 @@ func (a *app) printResult(c *cobra.Command, tool string, raw jsontext.Value) err
 		}
 	})
 	if result.IsError {
-		err = errors.Join(err, fmt.Errorf("%s reports an error", tool))
+		err = errors.Join(err, fmt.Errorf("the call of %s failed", tool))
 	}
 	return err
 }

@@ -108,11 +108,11 @@ func (n *connection) readToken() (crypto.Secret, error) {
 	}
 	text, err := readSmallFile(n.tokenFile)
 	if err != nil {
-		return crypto.Secret{}, fmt.Errorf("read the token: %w", err)
+		return crypto.Secret{}, fmt.Errorf("cannot read the token (%w): check --token-file", err)
 	}
 	token := profile.ReadToken(string(text))
 	if token.Empty() {
-		return token, fmt.Errorf("read the token: %s is empty", n.tokenFile)
+		return token, fmt.Errorf("the token file %s is empty: write the token to it", n.tokenFile)
 	}
 	return token, nil
 }

@@ -101,7 +101,7 @@ func healthReport(t *table, found wire.Health, listUnknown, listOK bool) {
 		conditions(health.Unknown)
 	} else if unknown := byState[health.Unknown]; len(unknown) > 0 {
 		t.line("UNKNOWN  " + sumUp(unknown))
-		t.line("         There is no evidence either way, usually for lack of recent use. --all shows each.")
+		t.line("         These checks have no result yet, usually because there were too few recent calls. --all shows each.")
 		t.line("")
 	}
 	if listOK {

@@ -22,8 +22,11 @@ func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *c
 		return nil
 	}
 	found, err := node.Discover(ctx, wire.DiscoveryRequest{URL: u.Spec.URL, Insecure: u.Spec.Insecure, Regions: u.Spec.Regions})
+	if refusal, ok := errors.AsType[*client.Error](err); ok && len(refusal.Details) > 0 {
+		return err // the details name the fields to correct, and the server was not asked
+	}
 	if err != nil {
-		return fmt.Errorf("ask the server what credential it needs (credential.grant=none skips this): %w", err)
+		return fmt.Errorf("cannot ask the server what credential it needs (credential.grant=none skips this): %w", err)
 	}
 	u.Spec.Credential.Grant = client.NeededGrant(found)
 	switch u.Spec.Credential.Grant {

@@ -14,6 +14,23 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+func TestCreateUpstreamDoesNotBlameTheServerForAnInvalidURL(t *testing.T) {
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		w.Header().Set("Content-Type", "application/problem+json")
+		w.WriteHeader(http.StatusUnprocessableEntity)
+		_, _ = io.WriteString(w, `{"detail":"the document is not valid","errors":[{"location":"body.url","message":"has no scheme"}]}`)
+	}))
+	t.Cleanup(node.Close)
+	e := fieldEdit{isNew: true}
+	if err := e.parse([]string{"upstream", "a", "url=127.0.0.1:3000"}); err != nil {
+		t.Fatal(err)
+	}
+	_, err := e.prepare(t.Context(), &cobra.Command{}, client.New(node.URL, crypto.Secret{}, node.Client().Transport))
+	if want := "the document is not valid\n  url: has no scheme"; err == nil || err.Error() != want {
+		t.Errorf("got the error %v, want %q", err, want)
+	}
+}
+
 func TestCreateUpstreamDetectsTheGrantTypeUnlessOneIsGiven(t *testing.T) {
 	const oauth = `{"status":401,"issuer":"https://as.example"}`
 	for _, c := range []struct {

@@ -100,7 +100,7 @@ func ReadToken(text string) crypto.Secret {
 func givenToken(token crypto.Secret, kind crypto.TokenKind) (crypto.Secret, error) {
 	got, err := kindOf(token)
 	if err != nil {
-		return crypto.Secret{}, fmt.Errorf("use SALLYPORT_TOKEN: %w", err)
+		return crypto.Secret{}, fmt.Errorf("SALLYPORT_TOKEN cannot be used, because %w", err)
 	}
 	if got != kind {
 		return crypto.Secret{}, fmt.Errorf("SALLYPORT_TOKEN holds %s but this command needs %s: change it, or unset it to use the stored token",
@@ -127,7 +127,7 @@ func kindOf(token crypto.Secret) (crypto.TokenKind, error) {
 	for _, kind := range []crypto.TokenKind{crypto.GatewayToken, crypto.AdminToken} {
 		if strings.HasPrefix(text, string(kind)) {
 			if _, _, err := crypto.ParseToken(text); err != nil {
-				return "", fmt.Errorf("the value looks like %s, but is truncated or mistyped: %w", describe(kind), err)
+				return "", fmt.Errorf("the value looks like %s, but is truncated or mistyped: copy it again", describe(kind))
 			}
 			return kind, nil
 		}
