@@ -19,6 +19,7 @@ type levelInUse struct {
 	// The marks are as in RaiseLevel, for snapshots and backups.
 	Mark13 bool `cbor:"3,keyasint,omitempty" since:"13"`
 	Mark14 bool `cbor:"4,keyasint,omitempty" since:"14"`
+	Mark15 bool `cbor:"5,keyasint,omitempty" since:"15"`
 }
 
 // soleRecord is the key in a table that has at most one record.
@@ -33,11 +34,12 @@ type RaiseLevel struct {
 	// rules. A field that it does not know makes it stop here instead.
 	Mark13 bool `cbor:"3,keyasint,omitempty" since:"13"`
 	Mark14 bool `cbor:"4,keyasint,omitempty" since:"14"`
+	Mark15 bool `cbor:"5,keyasint,omitempty" since:"15"`
 }
 
 // NewRaiseLevel returns the command that raises the cluster to a level, and at which versions below that level stop.
 func NewRaiseLevel(now int64, level uint16) *RaiseLevel {
-	return &RaiseLevel{Time: now, Level: level, Mark13: level >= 13, Mark14: level >= 14}
+	return &RaiseLevel{Time: now, Level: level, Mark13: level >= 13, Mark14: level >= 14, Mark15: level >= 15}
 }
 
 func (c *RaiseLevel) apply(tx *txn) (any, error) {
@@ -51,7 +53,7 @@ func (c *RaiseLevel) apply(tx *txn) (any, error) {
 	if view.RequireLevel(c.Level) != nil {
 		return nil, ErrConflict
 	}
-	used := &levelInUse{Level: c.Level, Mark13: c.Mark13, Mark14: c.Mark14}
+	used := &levelInUse{Level: c.Level, Mark13: c.Mark13, Mark14: c.Mark14, Mark15: c.Mark15}
 	return nil, replace(tx, tableLevel, soleRecord, used, (*levelInUse).RecordMeta, c.Time, nil)
 }
 
