@@ -57,7 +57,7 @@ var belowCommands = with(leaves,
 // apiParts orders the packages of the admin API. Each may import only those before it.
 var apiParts = []string{
 	"node/api/wire", "node/api/client", "node/api/internal/route", "node/api/internal/lookup", "node/api/internal/resources",
-	"node/api/internal/credentials", "node/api/internal/operations", "node/api/internal/tokens", "node/api/internal/people", "node/api",
+	"node/api/internal/credentials", "node/api/internal/operations", "node/api/internal/tokens", "node/api/internal/oversight", "node/api",
 }
 
 // allowed maps each folder to the other folders that its packages may import. The longest matching folder applies. A package without

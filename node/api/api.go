@@ -10,7 +10,7 @@
 //	internal/credentials  credentials, tools and discovery
 //	internal/operations   nodes, keys, backups and health
 //	internal/tokens       tokens, sign-in and revocations
-//	internal/people       users, groups, access, approvals, audit and usage
+//	internal/oversight    users, groups, access, approvals, audit, usage and tool reports
 //
 // The tests that go through HTTP are here, because most of them need several parts.
 package api
@@ -24,7 +24,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
-	"github.com/sallyport-gateway/sallyport/node/api/internal/people"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/oversight"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/tokens"
@@ -112,7 +112,9 @@ func New(cfg Config) http.Handler {
 			Server: server, Cluster: cfg.Cluster, Confirmations: cfg.Confirmations, ParseAccessToken: cfg.ParseAccessToken,
 			RememberRevoked: configuration.RememberRevoked,
 		},
-		&people.API{Server: server, Policies: cfg.Policies, Monitor: cfg.Monitor, Usage: cfg.Usage, Cluster: cfg.Cluster, Activity: cfg.Activity},
+		&oversight.API{
+			Server: server, Policies: cfg.Policies, Monitor: cfg.Monitor, Usage: cfg.Usage, Cluster: cfg.Cluster, Activity: cfg.Activity,
+		},
 	} {
 		part.Register(routes)
 	}

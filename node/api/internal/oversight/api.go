@@ -1,6 +1,6 @@
-// Package people serves the questions of who exists, who may do what, and who has done what: users and groups, access and checks of
-// rules, approvals, the audit log and usage.
-package people
+// Package oversight serves the questions of who exists, who may do what, and who has done what: users and groups, access and checks of
+// rules, approvals, the audit log, usage and the reports on tools.
+package oversight
 
 import (
 	"context"
