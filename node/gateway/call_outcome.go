@@ -39,8 +39,10 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 		})
 	}
 	isForbidden := failure != nil && errors.Is(failure, pipeline.ErrRequestForbidden)
+	if isForbidden && u.PerUser() {
+		return // the refusal may concern only this user, and connecting again would not help
+	}
 	switch {
-	case isForbidden && u.PerUser(): // the refusal may concern only this user, and connecting again would not help
 	case isForbidden, failure != nil && errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
 		report(upstream.CallFailed, fmt.Errorf("upstream %s refuses the gateway with status 403", u.Name))
 	case failure != nil && errors.Is(failure, pipeline.ErrCredentialRefused):
@@ -50,7 +52,8 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 	case out.Status == pipeline.Cancelled && req.Is("tools/call") && time.Since(req.Began) >= longWait:
 		report(upstream.CallInDoubt, errors.New("a call was cancelled after a long wait for its result"))
 	case failure != nil:
-		if failure.Status == pipeline.UpstreamError && !failure.IsGatewaysOwn() && !errors.Is(failure, access.ErrUpstreamChanged) {
+		isUpstreamsFault := failure.Status == pipeline.UpstreamError && failure.Blame == pipeline.BlameUpstream
+		if isUpstreamsFault && !errors.Is(failure, access.ErrUpstreamChanged) {
 			report(answerBehind(req, out, failure).classify(u), failure)
 		}
 	case out.UpstreamStatus == http.StatusTooManyRequests:
@@ -59,6 +62,7 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 		answer := failedAnswer{method: req.Method(), status: out.UpstreamStatus, code: mcp.CodeInternal}
 		report(answer.classify(u), fmt.Errorf("upstream %s responds with an internal error (%s)", u.Name, out.Code))
 	case out.Status != "" && out.Status != pipeline.OK && out.Status != pipeline.ToolError:
+		return
 	case req.Is("tools/call"), req.Is("prompts/get"), req.Is("resources/read"), req.Admin:
 		report(upstream.CallAnswered, nil)
 	default:

@@ -120,7 +120,7 @@ func (g *Gateway) servingNodes(req *pipeline.Request) ([]string, error) {
 	case !req.WantsResponse():
 		return nil, pipeline.Problem(http.StatusServiceUnavailable, "unavailable", err.Error())
 	}
-	failure := pipeline.Failure(pipeline.UpstreamError, mcp.CodeUpstream, err.Error(), pipeline.AdviceAskOperator)
+	failure := pipeline.GatewayFailure(pipeline.UpstreamError, mcp.CodeUpstream, err.Error())
 	failure.Err = pipeline.Outage{Err: err}
 	return nil, failure
 }
@@ -264,8 +264,7 @@ func (b relayedBody) Interrupt() { _ = b.Close() }
 func (relayedBody) Weigh() (int64, error) { return 2, nil }
 
 func nodeFailure(node, what string, cause error) error {
-	e := pipeline.Failure(pipeline.UpstreamError, mcp.CodeUpstream, "node "+node+", which serves this request, "+what,
-		pipeline.AdviceAskOperator)
+	e := pipeline.GatewayFailure(pipeline.UpstreamError, mcp.CodeUpstream, "node "+node+", which serves this request, "+what)
 	e.Err = pipeline.Outage{Err: cause}
 	return e
 }
@@ -286,7 +285,7 @@ func readProblem(resp *http.Response, req *pipeline.Request) error {
 	case req.WantsResponse() && status == http.StatusServiceUnavailable:
 		return pipeline.Failure(pipeline.Stale, mcp.CodeStale, detail, "try again, or call another node")
 	case req.WantsResponse() && status > http.StatusRequestEntityTooLarge:
-		return pipeline.Failure(pipeline.UpstreamError, mcp.CodeUpstream, detail, pipeline.AdviceAskOperator)
+		return pipeline.GatewayFailure(pipeline.UpstreamError, mcp.CodeUpstream, detail)
 	}
 	e := pipeline.Problem(resp.StatusCode, kind, detail)
 	for _, name := range []string{"WWW-Authenticate", "Retry-After", "Allow"} {

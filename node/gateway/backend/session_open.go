@@ -117,7 +117,7 @@ func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 func explainInitialize(upstream string, refusal *pipeline.ReplyError) error {
 	if refusal.Code == mcp.CodeUpstream || refusal.Code == mcp.CodeLimited {
 		message := fmt.Sprintf("%s refuses to initialize a session: %.300s", upstream, refusal.Message)
-		return pipeline.Failure(pipeline.UpstreamError, refusal.Code, message, pipeline.AdviceAskOperator)
+		return pipeline.GatewayFailure(pipeline.UpstreamError, refusal.Code, message)
 	}
 	return InitializeError(refusal.Code)
 }

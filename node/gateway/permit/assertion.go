@@ -36,10 +36,10 @@ func (a *Authority) assert(ctx context.Context, req *pipeline.Request, to assert
 	a.cfg.Logger.Warn("a request has no identity assertion", "upstream", req.Upstream.Name, "error", err)
 	if errors.Is(err, assertion.ErrNoIssuer) {
 		cause := pipeline.NewFault("cannot be used, because "+assertion.ErrNoIssuer.Error(), err)
-		return nil, pipeline.UpstreamFailure(req, cause, pipeline.AdviceNeedsOperator)
+		return nil, pipeline.CredentialFailure(req, cause, pipeline.BlameConfiguration)
 	}
 	if errors.Is(err, cluster.ErrRefused) {
-		return nil, pipeline.UpstreamFailure(req, fmt.Errorf("no identity assertion: %w", err), pipeline.AdviceAskOperator)
+		return nil, pipeline.CredentialFailure(req, fmt.Errorf("no identity assertion: %w", err), pipeline.BlameGateway)
 	}
 	return nil, fmt.Errorf("%w, and no voter has signed an identity assertion", cluster.ErrStale)
 }

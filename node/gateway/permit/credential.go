@@ -126,19 +126,19 @@ func credentialFailure(req *pipeline.Request, err error) error {
 	switch {
 	case fromEndpoint && failed.Verdict == provider.InvalidClient && req.Upstream.ClientID != "":
 		// The gateway replaces only a client that it has registered itself.
-		return pipeline.UpstreamFailure(req, errNoToken(req, withoutDescription(failed)), pipeline.AdviceNeedsOperator)
+		return pipeline.CredentialFailure(req, errNoToken(req, withoutDescription(failed)), pipeline.BlameConfiguration)
 	case fromEndpoint && failed.Outcome == tokenclient.Refused:
 		err = errNoToken(req, withoutDescription(failed))
 	case errors.Is(err, cluster.ErrStale), errors.Is(err, cluster.ErrNoLeader), errors.Is(err, cluster.ErrNotLeader):
 		return cluster.ErrStale // the token has expired, and this node cannot reach the leader, which alone refreshes tokens
 	case errors.Is(err, upstream.ErrNeedsOperator):
-		return pipeline.UpstreamFailure(req, errNoToken(req, err), pipeline.AdviceNeedsOperator)
+		return pipeline.CredentialFailure(req, errNoToken(req, err), pipeline.BlameConfiguration)
 	case fromEndpoint, !errors.Is(err, upstream.ErrNoCredential) && !errors.Is(err, context.DeadlineExceeded):
 		err = pipeline.NewFault("needs a token, but its authorization server cannot be used")
 	default:
 		err = errNoToken(req, err)
 	}
-	return pipeline.UpstreamFailure(req, err, pipeline.AdviceAskOperator)
+	return pipeline.CredentialFailure(req, err, pipeline.BlameGateway)
 }
 
 // errNoToken introduces the reason why a request has no credential, unless that reason already names the upstream.
@@ -202,7 +202,7 @@ func (t *Attempt) ClaimsChallenge(resp *http.Response) error {
 	}
 	if req := t.permit.req; req.Upstream.SharedAccount { // the caller cannot sign in for that account
 		cause := pipeline.NewFault("wants further claims about the shared account, such as a second factor")
-		return pipeline.UpstreamFailure(req, cause, pipeline.AdviceNeedsOperator)
+		return pipeline.CredentialFailure(req, cause, pipeline.BlameConfiguration)
 	}
 	if req := t.permit.req; presented.Applies(req.Upstream, req.Caller) {
 		return pipeline.InsufficientClaims("upstream "+req.Upstream.Name+" wants further claims about the user", claims)
@@ -227,7 +227,7 @@ func (t *Attempt) ScopeChallenge(resp *http.Response) error {
 	}
 	scopes, hasMore := discovery.StepUp(strings.Fields(stored.Scope), challenge)
 	if hasMore && req.Upstream.SharedAccount {
-		return pipeline.UpstreamFailure(req, &upstream.ScopeError{Scopes: scopes}, pipeline.AdviceNeedsOperator)
+		return pipeline.CredentialFailure(req, &upstream.ScopeError{Scopes: scopes}, pipeline.BlameConfiguration)
 	}
 	refused := slices.DeleteFunc(slices.Clone(challenge.Scopes), func(scope string) bool { return !wasRefusedTwice(stored, scope) })
 	if len(refused) > 0 {

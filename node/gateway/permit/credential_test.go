@@ -40,16 +40,18 @@ func TestCallerIsNotAdvisedToRetryIfTheConfiguredClientIsRefused(t *testing.T) {
 	for _, test := range []struct {
 		clientID string
 		verdict  provider.Verdict
-		want     string
+		want     pipeline.Blame
 	}{
-		{"gateway", provider.InvalidClient, pipeline.AdviceNeedsOperator},
-		{"gateway", provider.RefusedEarly, pipeline.AdviceAskOperator},
-		{"", provider.InvalidClient, pipeline.AdviceAskOperator},
+		{"gateway", provider.InvalidClient, pipeline.BlameConfiguration},
+		{"gateway", provider.RefusedEarly, pipeline.BlameGateway},
+		{"", provider.InvalidClient, pipeline.BlameGateway},
 	} {
 		req := &pipeline.Request{Upstream: &raftfsm.Upstream{Name: "u", ClientID: test.clientID}}
 		err := credentialFailure(req, &tokenclient.Error{Outcome: tokenclient.Refused, Verdict: test.verdict})
-		if got, ok := errors.AsType[*pipeline.Error](err); !ok || got.Advice != test.want || !got.IsGatewaysOwn() {
-			t.Errorf("client %q, %v: got %#v, want the gateway's own failure with the advice %q", test.clientID, test.verdict, err, test.want)
+		got, ok := errors.AsType[*pipeline.Error](err)
+		wantRetry := test.want == pipeline.BlameGateway
+		if !ok || got.Blame != test.want || strings.Contains(got.Advice, "try again") != wantRetry {
+			t.Errorf("client %q, %v: got %#v, want blame %d and advice to retry: %t", test.clientID, test.verdict, err, test.want, wantRetry)
 		}
 	}
 }

@@ -62,7 +62,7 @@ func presentedFailure(req *pipeline.Request, err error) error {
 	case errors.Is(err, identity.ErrExpired):
 		return err
 	case errors.Is(err, cluster.ErrRefused):
-		return pipeline.UpstreamFailure(req, err, pipeline.AdviceAskOperator)
+		return pipeline.CredentialFailure(req, err, pipeline.BlameGateway)
 	case errors.Is(err, presented.ErrNoAnswer):
 		e := pipeline.Failure(pipeline.Stale, mcp.CodeStale, presented.ErrNoAnswer.Error(), "try again, or call another node")
 		e.Err = err
@@ -84,5 +84,5 @@ func presentedFailure(req *pipeline.Request, err error) error {
 		e.Err = named
 		return e
 	}
-	return pipeline.UpstreamFailure(req, failure, pipeline.AdviceAskOperator)
+	return pipeline.CredentialFailure(req, failure, pipeline.BlameGateway)
 }

@@ -64,7 +64,7 @@ func (e *Error) markMayHaveRun() {
 		code = mcp.CodeUpstream
 	}
 	*e = Error{
-		Status: e.Status, Code: code, Message: e.Message, Advice: mcp.AdviceMayHaveRun, MayHaveRun: true, Err: e.Err, URL: e.URL,
+		Status: e.Status, Blame: e.Blame, Code: code, Message: e.Message, Advice: mcp.AdviceMayHaveRun, MayHaveRun: true, Err: e.Err, URL: e.URL,
 		IsForModel: e.IsForModel || e.Connect != nil, // the message has the link
 	}
 }

@@ -24,6 +24,7 @@ import (
 // Error is a request's failure, with everything needed to write the client's response and the audit record.
 type Error struct {
 	Status Status
+	Blame  Blame
 	// HTTPStatus is zero for most JSON-RPC errors. Those are sent with status 200, because clients ignore the body of other statuses.
 	HTTPStatus int
 	// Problem is the type of an RFC 9457 problem document. If it is empty, the failure is a JSON-RPC error with Code.
@@ -187,17 +188,7 @@ var (
 	ErrTimeout = NewFault("did not respond within spec.timeout, and may still be processing the request")
 )
 
-// Advice that several failures share.
-const (
-	AdviceAskOperator   = "try again later; if the problem persists, ask an operator of this gateway"
-	AdviceNeedsOperator = "ask an operator of this gateway, because repeating the request will not help"
-	adviceReconfigure   = "ask an operator of this gateway to correct the server's settings; repeating the request will not help"
-)
-
-// IsGatewaysOwn reports whether the failure lies with the gateway or its credentials, and so says nothing about the upstream's health.
-func (e *Error) IsGatewaysOwn() bool {
-	return e.Advice == AdviceAskOperator || e.Advice == AdviceNeedsOperator
-}
+const adviceReconfigure = "ask an operator of this gateway to correct the server's settings; repeating the request will not help"
 
 // classify turns any failure into an Error. If the request's guard has cancelled it, for example because of a revocation, that reason
 // replaces err, which is then only a consequence of the cancellation.
@@ -265,7 +256,7 @@ func describe(req *Request, err error) (e *Error) {
 	case isWithheld:
 		e = Failure(Redacted, mcp.CodeRedaction, err.Error(), "ask an operator of this gateway whether you may see it")
 	case isChecked && refusal.Failure != nil:
-		e = Failure(Refused, mcp.CodeDenied, refusal.Message, AdviceAskOperator)
+		e = GatewayFailure(Refused, mcp.CodeDenied, refusal.Message)
 	case isChecked:
 		e = Failure(Denied, mcp.CodeDenied, refusal.Message, "change the call, or ask an operator of this gateway")
 	case errors.Is(err, cluster.ErrStale):
@@ -299,7 +290,7 @@ func describe(req *Request, err error) (e *Error) {
 	case errors.Is(err, budget.ErrTooSlow):
 		e = Failure(Limited, mcp.CodeUpstream, subject(req)+": "+budget.ErrTooSlow.Error(), "ask for less data, or try again later")
 	case errors.Is(err, task.ErrPanic):
-		e = Failure(UpstreamError, mcp.CodeInternal, task.ErrPanic.Error(), AdviceAskOperator)
+		e = GatewayFailure(UpstreamError, mcp.CodeInternal, task.ErrPanic.Error())
 		if req.Message == nil { // a JSON-RPC error without an id would reach no caller
 			e.HTTPStatus = http.StatusInternalServerError
 		}
