@@ -144,8 +144,11 @@ test-frameworks: bin/_openai-agents/bin/python test/interop/frameworks/node_modu
 test-frameworks: nodejs build test/interop/node_modules/.package-lock.json ## Test five agent frameworks with a node and a stub model
 	ALL_FRAMEWORKS=1 $(GO_TEST) -tags interop -count 1 -run ^TestFrameworks $(ARGS) ./test/interop
 
+# Only a program that is linked with this flag lets tests inject panics.
+WITH_PANICS := -X github.com/sallyport-gateway/sallyport/internal/task.panicsVariable=SALLYPORT_FAULT_PANICS
+
 test-faults: build ## Run clusters of processes under faults for DURATION (5m) and check their responses
-	go build -tags faults -ldflags '$(LDFLAGS)' -o bin/sallyport-faults ./cmd/sallyport
+	go build -tags faults -ldflags '$(LDFLAGS) $(WITH_PANICS)' -o bin/sallyport-faults ./cmd/sallyport
 	DURATION=$(DURATION) $(GO_TEST) -tags faults -count 1 -parallel 3 -timeout 60m -v ./test/faults
 
 # The earlier releases carry no load, and compile a third faster without optimization. Their dependencies still come from the build cache.

@@ -27,7 +27,7 @@ const poison = "poisoned"
 
 func TestPanickingRaftCommandIsRefusedWithoutFailingAnyToolCall(t *testing.T) {
 	t.Parallel()
-	r := startPoisonRun(t, 0)
+	r := startPoisonRun(t, steppedProgram(t), 0)
 	c, ctx := r.cluster, r.ctx
 	scimToken := rand.Text() + rand.Text()
 	r.must(c.put(ctx, "identityproviders", "IdentityProvider", idpName, object{
@@ -97,7 +97,7 @@ func TestPanickingRaftCommandIsRefusedWithoutFailingAnyToolCall(t *testing.T) {
 // the recovery must work without a fixed binary.
 func TestClusterRecoversByDiscardingACommittedRaftEntryThatPanics(t *testing.T) {
 	t.Parallel()
-	r := startPoisonRun(t, 1)
+	r := startPoisonRun(t, steppedProgram(t), 1)
 	c, ctx, voters := r.cluster, r.ctx, r.cluster.Nodes[:3]
 	valid, revoked := r.issueToken("bystander"), r.issueToken("leaver")
 	_, err := c.setUp(ctx, "revoke", "agent", "leaver")
@@ -153,6 +153,20 @@ func TestClusterRecoversByDiscardingACommittedRaftEntryThatPanics(t *testing.T) 
 	}
 }
 
+func TestOrdinaryProgramIgnoresOrdersToPanic(t *testing.T) {
+	t.Parallel()
+	r := startPoisonRun(t, settings(t).Program, 0)
+	r.injectAt("command")
+	r.injectAt("committed-command")
+	token := r.issueToken(poison)
+	for node, n := range r.cluster.Nodes {
+		r.must(r.cluster.await(r.ctx, "a call at "+n.ID, func(ctx context.Context) error { return r.callTool(ctx, node, token) }))
+	}
+	if stacks := r.countInLogs("task.InjectPanic"); stacks > 0 {
+		t.Errorf("the logs have %d stacks of injected panics, want none", stacks)
+	}
+}
+
 // poisonRun is a cluster with three voters into which the test can inject panics.
 type poisonRun struct {
 	*applyRun
@@ -160,8 +174,8 @@ type poisonRun struct {
 	triggers string // Files in this directory tell the nodes where to panic.
 }
 
-func startPoisonRun(t *testing.T, edges int) *poisonRun {
-	c, err := NewCluster(settings(t).Dir, steppedProgram(t), 3, edges)
+func startPoisonRun(t *testing.T, program string, edges int) *poisonRun {
+	c, err := NewCluster(settings(t).Dir, program, 3, edges)
 	if err != nil {
 		t.Fatal(err)
 	}

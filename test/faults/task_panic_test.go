@@ -22,7 +22,7 @@ func TestPanicsInToolListParsingOrBackgroundJobsDoNotFailUnrelatedCalls(t *testi
 	t.Parallel()
 	const job, jobCondition = "share rate limits", "job/share rate limits"
 	const hidden = "text-that-no-log-may-quote"
-	r := startPoisonRun(t, 0)
+	r := startPoisonRun(t, steppedProgram(t), 0)
 	c, ctx := r.cluster, r.ctx
 	r.injectAt("list")
 	r.must(c.put(ctx, "upstreams", "Upstream", "odd", object{"url": r.serveTool(poison, hidden), "insecure": true}))
