@@ -48,6 +48,18 @@ const (
 const StaleRefuse = 1
 
 // Upstream is an MCP server behind the gateway and how its credential is obtained. The tag "affects" holds an Effect.
+//
+// An upstream has four versions, each a log index. An edit that moves one version also moves those above it in this table. Bind new state
+// to the lowest one that covers the edits which invalidate that state, instead of adding a fifth.
+//
+//	Version             Moved by                                Bound to it
+//	EditIndex           every edit                              the detection of concurrent edits
+//	ModifyIndex         every edit except one of the recording  shared tokens, cached lists, and the evidence about
+//	                                                            the server's health
+//	ConfigurationIndex  the same, except an edit of only the    approvals, exchanges of callers' tokens, and the count of
+//	                    description, labels or listing          failed exchanges
+//	BindingIndex        an edit that invalidates accounts,      flows that connect an account; it is 0 unless the grant is
+//	                    such as a new URL, issuer or client     authorization_code
 type Upstream struct {
 	Meta         `cbor:"1,keyasint" affects:"nothing" team:"free"`
 	Name         string            `cbor:"2,keyasint" affects:"address" team:"own:upstream"`
