@@ -40,7 +40,9 @@ func splitToolFilter(v raftfsm.View, within, name string) (upstream, tool string
 	case hasSlash && isTool && within == "": // a server must not hide another's tool by giving this name to one of its own
 		return upstream, tool
 	case !toolname.IsPattern(name) && hasTool(v, within, name):
+		return within, name
 	case !hasSlash && !isUpstream: // with a slash, the upstream may be a deleted one, whose calls are still shown
+		return within, name
 	case within == "" || toolname.Match(within, upstream):
 		return upstream, tool
 	case toolname.Match(upstream, within):
