@@ -140,7 +140,7 @@ func (a *API) replayCalls(ctx context.Context, before, after raftfsm.View) (p ca
 	})
 	if uncertain > 0 {
 		p.skip("the new decision on %s could not be examined: it depends on the time, address, headers or arguments. "+
-			"Nodes with --audit-arguments record the arguments of allowed calls", wire.Count(uncertain, "call"))
+			"To keep the arguments of allowed calls, set a server's record, or the nodes' --audit-arguments", wire.Count(uncertain, "call"))
 	}
 	if more := len(p.changed) - maxPreviewChanges; more > 0 {
 		p.changed = p.changed[:maxPreviewChanges]
