@@ -64,6 +64,11 @@ const (
 	FeatureRecordedCalls
 	FeatureRegionalRequests
 
+	FeatureSessionsFollowKeys
+	FeatureRestrictionsByHand
+	FeatureDoubtfulGroups
+	FeatureRemovedNodeAllowance
+
 	featureCount
 )
 
@@ -127,6 +132,11 @@ var features = [featureCount]struct {
 	FeatureSecretClass:           {14, "redacting secrets"},
 	FeatureRecordedCalls:         {14, "recording calls"},
 	FeatureRegionalRequests:      {14, "testing a server from its own region"},
+
+	FeatureSessionsFollowKeys:   {level: 15},
+	FeatureRestrictionsByHand:   {level: 15},
+	FeatureDoubtfulGroups:       {level: 15},
+	FeatureRemovedNodeAllowance: {level: 15},
 }
 
 // Level returns the command level at which the feature begins.
