@@ -1,5 +1,6 @@
 # All targets need Go and make. In addition, test-race needs a C compiler, test-interop needs apt and micromamba,
-# test-faults and test-dist need Linux, and test-upgrade and bench need the git history. The others name their needs below.
+# test-faults, test-dist and test-deploy need Linux, and test-upgrade, test-old-releases and bench need the git history.
+# The others name their needs below.
 
 # In a clone without tags, the version is the release that the source names, with the commit.
 NUMBER   := $(shell sed -n 's/^const release = "\(.*\)"$$/\1/p' cmd/sallyport/cli/version.go)
@@ -59,9 +60,10 @@ export RAPID_SEED ?= 1
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
 .PHONY: test-long demo-chat check-format check-workflows nodejs test-frameworks test-kubernetes build-windows test-windows released-programs
+.PHONY: test-old-releases test-install test-deploy check-vet check-static check-platforms check-modules
 
 help: ## Show this list
-	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-15s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
 build: ## Build the static binary bin/sallyport
 	@test -e bin/sallyport || echo 'The first build takes a few minutes.'
@@ -154,14 +156,23 @@ test-faults: build ## Run clusters of processes under faults for DURATION (5m) a
 # The earlier releases carry no load, and compile a third faster without optimization. Their dependencies still come from the build cache.
 $(SUPERSEDED:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
 
-released-programs: $(RELEASED)/sallyport $(RELEASED)/replay $(SUPERSEDED:=/sallyport)
+released-programs: $(RELEASED)/sallyport $(RELEASED)/replay
 
-test-upgrade: build released-programs ## Test upgrades: a rolling one under load, and others with a stop
-	RELEASED=$(CURDIR)/$(RELEASED) COMPATIBLE='$(abspath $(COMPATIBLE))' EARLIER='$(abspath $(EARLIER))' \
-		$(GO_TEST) -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v ./test/faults ./raftfsm ./bench
+TEST_UPGRADES = RELEASED=$(CURDIR)/$(RELEASED) $(GO_TEST) -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v
 
-test-dist: dist build ## Install what dist built, run the chart and the Compose file, and make a first call with each
+test-upgrade: build released-programs ## Test the rolling upgrade from the last release and back, under load
+	$(TEST_UPGRADES) ./test/faults ./raftfsm ./bench
+
+test-old-releases: build released-programs $(SUPERSEDED:=/sallyport) ## Build every earlier release, and upgrade a stopped cluster of each
+	COMPATIBLE='$(abspath $(COMPATIBLE))' EARLIER='$(abspath $(EARLIER))' $(TEST_UPGRADES) ./test/faults
+
+test-install: ## Build the program with go install from its module path
+	$(GO_TEST) -tags install -run GoInstall -count 1 -timeout 20m .
+
+test-dist: dist build ## Install what dist built, and make a first call with the package and the image
 	$(GO_TEST) -C deploy/release -count 1 ./...
+
+test-deploy: build ## Run the chart and the Compose file, and make a first call with each
 	$(GO_TEST) -C deploy -count 1 -parallel 8 ./...
 
 # test-kubernetes needs root on Debian 12 or later, 2 GB of memory and 4 GB of disk. It downloads a Debian root file system with containerd
@@ -205,10 +216,21 @@ check-format: ## Check only format and layout, which is quick
 	@files=$$(go tool gofumpt -l .); test -z "$$files" || { echo "not formatted (go tool gofumpt -w .):"; echo "$$files"; exit 1; }
 	go test -vet=off -run Layout -count 1 .
 
-check: check-format ## Check format, vet, staticcheck, import rules and go.mod, in every module
-	go vet -tags interop,faults,upgrade,kubernetes,wine ./...
-	go tool staticcheck -tags interop,faults,upgrade,kubernetes,wine ./...
+check: check-format check-vet check-static check-platforms check-modules ## Check format, vet, staticcheck, import rules and go.mod
+
+TEST_TAGS := interop,faults,upgrade,kubernetes,wine,install,platforms
+
+check-vet:
+	go vet -tags $(TEST_TAGS) ./...
 	go mod tidy -diff
+
+check-static:
+	go tool staticcheck -tags $(TEST_TAGS) ./...
+
+check-platforms: ## Check the program's types for each of PLATFORMS, without compiling it
+	PLATFORMS='$(PLATFORMS)' $(LESS_GC) go test -vet=off -tags platforms -run TypeCheck -count 1 .
+
+check-modules:
 	staticcheck=$$(go tool -n staticcheck) && for module in $(MODULES); do \
 		(echo "== $$module" && cd $$module && go vet ./... && "$$staticcheck" ./... && go mod tidy -diff) || exit 1; done
 

@@ -13,6 +13,7 @@ import (
 // rules, but its `get` followed by `apply` must not remove them.
 func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testing.T) {
 	t.Parallel()
+	releases := filepath.Dir(requireOldReleases(t, "COMPATIBLE")[0])
 	ctx, u := formEarlier(t, settings(t).Program)
 	rules := []object{{"agents": []string{"intern"}, "tools": []string{"ledger/pay"}}}
 	u.must(u.Cluster.put(ctx, "policies", "Policy", "except", object{"deny": rules}))
@@ -22,7 +23,7 @@ func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testi
 		return out.stdout
 	}
 
-	u.Cluster.program = filepath.Join(filepath.Dir(os.Getenv("RELEASED")), "_0.5.0", "sallyport")
+	u.Cluster.program = filepath.Join(releases, "_0.5.0", "sallyport")
 	file := filepath.Join(t.TempDir(), "except.yaml")
 	u.must(os.WriteFile(file, []byte(read()), 0o600))
 	_, err := u.CLI(ctx, 0, "apply", "-f", file)
@@ -30,6 +31,6 @@ func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testi
 
 	u.Cluster.program = u.today
 	if got := read(); !strings.Contains(got, "deny:") {
-		t.Errorf("after get and apply by the previous release, the policy is\n%s\nwant it to keep its deny rule", got)
+		t.Errorf("after get and apply by 0.5.0, the policy is\n%s\nwant it to keep its deny rule", got)
 	}
 }

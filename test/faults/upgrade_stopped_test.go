@@ -28,13 +28,18 @@ func TestUpgradeOfAStoppedClusterCanSkipReleases(t *testing.T) {
 	forEachRelease(t, "EARLIER", upgradeStoppedCluster)
 }
 
+// requireOldReleases returns the directories of old releases that an environment variable lists. It skips the test if there are none.
+func requireOldReleases(t *testing.T, variable string) []string {
+	dirs := strings.Fields(os.Getenv(variable))
+	if len(dirs) == 0 {
+		t.Skip("only make test-old-releases builds the releases before the last")
+	}
+	return dirs
+}
+
 // forEachRelease runs a test with the program in each of the directories that an environment variable lists.
 func forEachRelease(t *testing.T, variable string, test func(t *testing.T, program string)) {
-	releases := strings.Fields(os.Getenv(variable))
-	if len(releases) == 0 {
-		t.Fatal(variable + " names no directory with an earlier release: run make test-upgrade, which builds them")
-	}
-	for _, dir := range releases {
+	for _, dir := range requireOldReleases(t, variable) {
 		t.Run(filepath.Base(dir), func(t *testing.T) { test(t, filepath.Join(dir, "sallyport")) })
 	}
 }

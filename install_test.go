@@ -1,6 +1,6 @@
-//go:build interop
+//go:build install
 
-package interop
+package sallyport_test
 
 import (
 	"os"
@@ -12,7 +12,7 @@ import (
 
 // The test runs `go install` with the public module path. Git is redirected from GitHub to a local copy of the repository.
 func TestGoInstallBuildsTheProgramFromItsModulePath(t *testing.T) {
-	checkout, err := filepath.Abs("../..")
+	checkout, err := filepath.Abs(".")
 	if err != nil {
 		t.Fatal(err)
 	}
