@@ -33,7 +33,7 @@ func benchCompany(ctx context.Context, args []string, out io.Writer) error {
 	if err := s.company(ctx); err != nil {
 		return err
 	}
-	return s.finish(s.callOptions.report)
+	return s.finishAndJudge(s.callOptions.report)
 }
 
 // company compares the calls of a user in a large configuration with those of an agent that has one rule and a static credential.
@@ -62,11 +62,7 @@ func (s *suite) company(ctx context.Context) (err error) {
 	o.length = 2 * time.Second
 	calls := o.scenario()
 	calls.name = "calls at a company's size"
-	spent, err := s.profile(ctx, calls, user)
-	if err == nil && o.report != "" {
-		err = spent.save(o.report, "company")
-	}
-	if err != nil {
+	if err := s.saveProfiles(ctx, calls, user, o.report, "company"); err != nil {
 		return err
 	}
 	subjects := []server{agent, user}

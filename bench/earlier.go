@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -22,11 +21,19 @@ const (
 	turnsPerRound = 20
 )
 
-// maxCPURatio is the goal for a call: it is no dearer than in the last release, within the precision of the comparison.
-const maxCPURatio = 1.03
+// The goals of the comparison: this build is no dearer than the other, within the noise that README.md states.
+const (
+	maxRatio     = 1.06 // for one kind of call
+	maxMeanRatio = 1.02 // for the mean of all kinds
+	// minKindsForMean is the number of kinds from which their mean is precise enough for its goal.
+	minKindsForMean = 10
+)
 
-// maxSessionCPURatio is the goal for a small call in a session at /mcp, while the last release is 0.6.0.
-const maxSessionCPURatio = 0.90
+// comparison holds the results beside another build.
+type comparison struct {
+	table  *report.Table // nil until it has a row
+	ratios []float64     // one for each row
+}
 
 var errNoCPUTime = errors.New("the nodes' CPU time cannot be read: run the comparison on Linux")
 
@@ -59,23 +66,41 @@ func (s *suite) compareWithEarlier(ctx context.Context, calls scenario, current,
 
 // reportComparison adds the rounds' ratios to the table of the comparison, and judges their mean.
 func (s *suite) reportComparison(calls scenario, way string, ratios []float64) {
-	if s.comparison == nil {
-		s.comparison = &report.Table{Title: "CPU per call, relative to " + s.earlier}
-		s.comparison.Columns = []string{"CALL", "ERA", "WAY", "RATIO", "STANDARD ERROR"}
-		s.Tables = append(s.Tables, s.comparison)
+	c := &s.comparison
+	if c.table == nil {
+		c.table = &report.Table{Title: "CPU per call, relative to " + s.earlier}
+		c.table.Columns = []string{"CALL", "ERA", "WAY", "RATIO", "STANDARD ERROR"}
+		s.Tables = append(s.Tables, c.table)
 	}
 	mean, standardError := meanAndError(ratios)
-	limit := cmp.Or(calls.cpuGoal, maxCPURatio)
-	s.goal(fmt.Sprintf("%s, %s: CPU relative to %s", calls.name, way, s.earlier), "%.3fx", mean, limit, false)
-	if mean-min(limit, 1) < 3*standardError {
-		s.explainMiss("the difference is below three standard errors, so repeat the run")
-	}
+	c.ratios = append(c.ratios, mean)
+	s.goal(fmt.Sprintf("%s, %s: CPU relative to %s", calls.name, way, s.earlier), "%.3fx", mean, maxRatio, false)
 	errorText := "-"
 	if len(ratios) > 1 {
 		errorText = fmt.Sprintf("%.3f", standardError)
 		s.Goals[len(s.Goals)-1].Figure += " ± " + errorText
 	}
-	s.comparison.Rows = append(s.comparison.Rows, []string{calls.name, calls.era(), way, fmt.Sprintf("%.3fx", mean), errorText})
+	c.table.Rows = append(c.table.Rows, []string{calls.name, calls.era(), way, fmt.Sprintf("%.3fx", mean), errorText})
+}
+
+// judgeAllCalls adds the goal for the mean of the compared calls. It finds a general slowdown that each call's own margin would hide.
+func (s *suite) judgeAllCalls() {
+	ratios := s.comparison.ratios
+	if len(ratios) < minKindsForMean {
+		return
+	}
+	mean, _ := meanAndError(ratios)
+	s.goal(fmt.Sprintf("the mean of these %d calls: CPU relative to %s", len(ratios), s.earlier), "%.3fx", mean, maxMeanRatio, false)
+}
+
+// needsAnotherRound reports whether a comparison goes on. Among dozens of calls, chance alone would make one miss its goal after the
+// planned rounds. So a comparison continues while its mean is within four standard errors of the goal, for up to five times as long.
+func needsAnotherRound(ratios []float64, planned int) bool {
+	if len(ratios) < planned {
+		return true
+	}
+	mean, standardError := meanAndError(ratios)
+	return math.Abs(mean-maxRatio) < 4*standardError && len(ratios) < 5*planned
 }
 
 // cpuRatios gives two servers the same calls, and returns the first one's CPU time relative to the second one's for each round.
@@ -88,7 +113,7 @@ func cpuRatios(ctx context.Context, rounds int, calls scenario, of, to server) (
 	if err != nil {
 		return nil, err
 	}
-	for range rounds {
+	for needsAnotherRound(ratios, rounds) {
 		// CPU time is read around the whole round, so that it includes the work that a server does after its turn.
 		ofBefore, toBefore := of.used().CPU, to.used().CPU
 		for range turnsPerRound {

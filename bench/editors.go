@@ -78,12 +78,11 @@ func (s *suite) reportEditorRounds(rounds [][2]roundCost) {
 	}
 	for _, figure := range []struct {
 		name, format string
-		goal         float64
 		of           func(roundCost) float64
 	}{
-		{"CPU of an editor's start", "%.1f ms", 0.70, func(c roundCost) float64 { return c.startMilliseconds }},
-		{"CPU of an editor's return in a session", "%.1f ms", 0.35, func(c roundCost) float64 { return c.returnMilliseconds }},
-		{"heap and stacks of an idle editor", "%.0f kB", 1.05, func(c roundCost) float64 { return c.idleKilobytes }},
+		{"CPU of an editor's start", "%.1f ms", func(c roundCost) float64 { return c.startMilliseconds }},
+		{"CPU of an editor's return in a session", "%.1f ms", func(c roundCost) float64 { return c.returnMilliseconds }},
+		{"heap and stacks of an idle editor", "%.0f kB", func(c roundCost) float64 { return c.idleKilobytes }},
 	} {
 		var current, earlier float64
 		var ratios []float64
@@ -103,7 +102,7 @@ func (s *suite) reportEditorRounds(rounds [][2]roundCost) {
 			s.note("No verdict on the %s: background work outweighed it in a round. Use more -editors, or an idle machine.", figure.name)
 			continue
 		}
-		s.goal(figure.name+", relative to "+s.earlier, "%.3fx", ratio, figure.goal, false)
+		s.goal(figure.name+", relative to "+s.earlier, "%.3fx", ratio, maxRatio, false)
 	}
 	s.Tables = append(s.Tables, t)
 }

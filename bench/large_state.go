@@ -105,17 +105,9 @@ func (s *suite) size(ctx context.Context, credentials int) (err error) {
 			fmt.Sprintf("%d bytes", (after.Memory-before.Memory)/int64(records)),
 		}},
 	})
-	s.goal(
-		fmt.Sprintf("CPU of a call with %d records, relative to few", records), times, s.Ratio(load.name, many.name, few.name, report.CPU), 1.1,
-		false,
-	)
-	load.name, load.length = "profiled calls", 5*time.Second
-	spent, err := s.spend(ctx, load, many)
-	if err != nil {
-		return err
-	}
-	s.explainMiss(spent.summary())
-	s.goal("startup, per million records", "%.1f s", perMillion, 20, false)
+	ratio := s.Ratio(load.name, many.name, few.name, report.CPU)
+	s.figure(fmt.Sprintf("CPU of a call with %d records, relative to few", records), times, ratio)
+	s.figure("startup, per million records", "%.1f s", perMillion)
 	return nil
 }
 

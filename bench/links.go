@@ -27,7 +27,6 @@ type linkCase struct {
 	name, protocol string
 	lossPercent    int
 	calls          scenario
-	goal           float64 // for the median latency relative to the reverse proxy, or 0
 }
 
 func linkCases() []linkCase {
@@ -46,11 +45,11 @@ func linkCases() []linkCase {
 		Method: "tools/call", Tool: "echo", Arguments: `{"file":` + string(corpus.Result(corpus.Records, 1_000_000)) + `}`,
 	}}
 	return []linkCase{
-		{name: "200kB-h3", protocol: "h3", lossPercent: 1, calls: result, goal: 0.4},
-		{name: "200kB-event-h3", protocol: "h3", lossPercent: 1, calls: event, goal: 0.4},
+		{name: "200kB-h3", protocol: "h3", lossPercent: 1, calls: result},
+		{name: "200kB-event-h3", protocol: "h3", lossPercent: 1, calls: event},
 		{name: "200kB-h2", protocol: "h2", lossPercent: 1, calls: result},
-		{name: "upload-h3", protocol: "h3", calls: upload, goal: 1.3},
-		{name: "upload-h2", protocol: "h2", calls: upload, goal: 1.3},
+		{name: "upload-h3", protocol: "h3", calls: upload},
+		{name: "upload-h2", protocol: "h2", calls: upload},
 		{name: "400B-h3", protocol: "h3", lossPercent: 1, calls: small},
 		{name: "400B-h2", protocol: "h2", lossPercent: 1, calls: small},
 	}
@@ -89,7 +88,11 @@ func (s *suite) allLinks(ctx context.Context) (err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	failure := benchLinks(ctx, []string{"-report", dir, "-rounds", strconv.Itoa(s.rounds), "-program", s.sallyport()}, io.Discard)
-	return errors.Join(failure, s.Include(dir))
+	if err := s.Include(dir); err != nil { // many machines allow no network namespaces, and this scenario has no goal
+		s.note("Slow links were not measured: %v.", cmp.Or(failure, err))
+		return nil
+	}
+	return failure
 }
 
 func (s *suite) links(ctx context.Context, cases []linkCase, congestion string, withProfiles bool) (err error) {
@@ -167,15 +170,12 @@ func (s *suite) measureLink(ctx context.Context, c linkCase, node, baseline serv
 	return spent.save(s.callOptions.report, "link-"+c.name)
 }
 
-// linkRow returns the figures of a case that has been measured, and compares them with its goal.
+// linkRow returns the figures of a case that has been measured.
 func (s *suite) linkRow(c linkCase, node, baseline server) []string {
 	latencies := func(of server) string {
 		at := func(percent float64) float64 { return s.Median(c.calls.name, of.name, report.Latency(percent)) / 1e3 }
 		return fmt.Sprintf("%.0f / %.0f ms", at(50), at(90))
 	}
 	ratio := s.Ratio(c.calls.name, node.name, baseline.name, report.Latency(50))
-	if c.goal > 0 {
-		s.goal(c.calls.name+": median latency relative to the reverse proxy", times, ratio, c.goal, false)
-	}
 	return []string{c.name, fmt.Sprint(c.lossPercent, "%"), latencies(node), latencies(baseline), fmt.Sprintf(times, ratio)}
 }

@@ -49,7 +49,7 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   restore    loading the snapshot of a company's people
 
 sallyport-bench SCENARIO -h lists the flags. Load stays on this machine unless you give a URL.
-A failed call or a missed -rate gives exit status 1.`
+A failed call or a missed -rate gives exit status 1. So does a missed goal of suite, results, company or streams.`
 
 func run(ctx context.Context, args []string) error {
 	scenario := "suite"

@@ -55,8 +55,6 @@ type scenario struct {
 	length      time.Duration
 	timeout     time.Duration
 	calls       int64 // if not zero, each worker ends after that many requests
-	// cpuGoal, if not zero, replaces maxCPURatio in a comparison with another build.
-	cpuGoal float64
 }
 
 func (s scenario) era() string {

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"bytes"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -10,7 +8,6 @@ import (
 	"net/http"
 	"os"
 	"path/filepath"
-	"runtime/pprof"
 	"slices"
 	"strings"
 	"time"
@@ -74,37 +71,6 @@ func byPart(p *profile.Profile, value string) (map[string]int64, error) {
 		sums[partOf(s)] += s.Value[at]
 	}
 	return sums, nil
-}
-
-// profiled runs f under the CPU profiler, and returns a summary of the most expensive functions.
-func profiled(f func() error) (string, error) {
-	var text bytes.Buffer
-	if err := pprof.StartCPUProfile(&text); err != nil {
-		return "", err
-	}
-	err := f()
-	pprof.StopCPUProfile()
-	if err != nil {
-		return "", err
-	}
-	p, err := profile.Parse(&text)
-	if err != nil {
-		return "", err
-	}
-	taken, total := map[string]int64{}, int64(0)
-	for _, s := range p.Sample {
-		if len(s.Location) > 0 && len(s.Location[0].Line) > 0 {
-			name := s.Location[0].Line[0].Function.Name
-			taken[name[strings.LastIndexByte(name, '/')+1:]] += s.Value[1]
-			total += s.Value[1]
-		}
-	}
-	names := slices.SortedFunc(maps.Keys(taken), func(a, b string) int { return cmp.Compare(taken[b], taken[a]) })
-	var list []string
-	for _, name := range names[:min(4, len(names))] {
-		list = append(list, fmt.Sprintf("%s %d%%", name, 100*taken[name]/total))
-	}
-	return "most time is spent in " + strings.Join(list, ", "), nil
 }
 
 // live returns a node's heap in use after a garbage collection, in bytes.
@@ -251,13 +217,4 @@ func (s *callCost) table(title string) *report.Table {
 	row("the whole call", all, allAllocs)
 	row("the same without policy, audit and redaction", plain, plainAllocs)
 	return t
-}
-
-// summary summarizes the most expensive components.
-func (s *callCost) summary() string {
-	var list []string
-	for _, row := range s.table("").Rows[:min(4, len(s.CPU))] {
-		list = append(list, row[0]+" "+row[1])
-	}
-	return "most of a call's CPU goes to " + strings.Join(list, ", ")
 }

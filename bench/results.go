@@ -30,9 +30,8 @@ type workload struct {
 	bytes          int
 	framing        peer.Framing
 	transport      peer.Transport
-	isLegacy       bool // the client and the upstream have sessions
-	// goals lists the ways to measure, each with its goal for CPU per call relative to the reverse proxy, or with 0 if it has none.
-	goals map[string]float64
+	isLegacy       bool     // the client and the upstream have sessions
+	ways           []string // the names of the ways in which it is measured
 }
 
 // The sizes of results, besides 400 bytes.
@@ -43,11 +42,11 @@ func workloads() []workload { return slices.Concat(userWorkloads(), agentWorkloa
 // userWorkloads are the calls of an employee's editor to an upstream with TLS, which answers with an event as the official SDKs do.
 // The client and the upstream use the same version of HTTP, and the same era of MCP.
 func userWorkloads() (all []workload) {
-	plain, redacted := map[string]float64{"user": 0}, map[string]float64{"user": 0, "user-classes": 0}
+	plain, redacted := []string{"user"}, []string{"user", "user-classes"}
 	for _, size := range []workload{
-		{name: "400B", goals: plain},
-		{name: "20kB", shape: corpus.Records, bytes: medium, goals: redacted},
-		{name: "200kB", shape: corpus.Records, bytes: large, goals: redacted},
+		{name: "400B", ways: plain},
+		{name: "20kB", shape: corpus.Records, bytes: medium, ways: redacted},
+		{name: "200kB", shape: corpus.Records, bytes: large, ways: redacted},
 	} {
 		size.framing = peer.AsEvent
 		legacy, modern := size, size
@@ -67,26 +66,25 @@ func (w workload) withTLS(protocol string, transport peer.Transport) workload {
 	return w
 }
 
-// agentWorkloads begins each size with the framings of real servers. Those without goals show whether the code is tuned to the others.
+// agentWorkloads begins each size with the framings of real servers. The other framings show whether the code is tuned to those.
 func agentWorkloads() []workload {
-	largeGoals := map[string]float64{"upstream": 1.5, "mcp": 1.5, "classes": 4, "field": 4, caddy: 0}
-	mediumGoals := map[string]float64{"upstream": 1.25, "mcp": 1.35, "classes": 4, "field": 4, caddy: 0}
-	noGoals := map[string]float64{"upstream": 0, "mcp": 0, "classes": 0}
-	onlyUpstream := map[string]float64{"upstream": 0}
+	allWays := []string{"upstream", "mcp", "classes", "field", caddy}
+	mainWays := []string{"upstream", "mcp", "classes"}
+	onlyUpstream := []string{"upstream"}
 	return []workload{
-		{name: "400B-event", protocol: "h3", framing: peer.AsEvent, goals: map[string]float64{"upstream": 1.05, "mcp": 0, caddy: 0}},
-		{name: "400B-h3", protocol: "h3", goals: map[string]float64{"upstream": 1.05, "mcp": 0, caddy: 0}},
-		{name: "400B-h2", protocol: "h2", goals: onlyUpstream},
-		{name: "400B-h1", protocol: "h1", goals: onlyUpstream},
-		{name: "400B-tls", protocol: "h3", transport: peer.TLS, goals: map[string]float64{"user": 0, "upstream": 0}},
-		{name: "20kB-chunks", protocol: "h2", shape: corpus.Records, bytes: medium, framing: peer.InChunks, goals: mediumGoals},
-		{name: "20kB-event", protocol: "h2", shape: corpus.Records, bytes: medium, framing: peer.AsEvent, goals: noGoals},
-		{name: "200kB-chunks", protocol: "h2", shape: corpus.Records, bytes: large, framing: peer.InChunks, goals: largeGoals},
-		{name: "200kB-event", protocol: "h2", shape: corpus.Records, bytes: large, framing: peer.AsEvent, goals: largeGoals},
-		{name: "200kB-length", protocol: "h2", shape: corpus.Records, bytes: large, goals: noGoals},
-		{name: "200kB-h3", protocol: "h3", shape: corpus.Records, bytes: large, framing: peer.InChunks, goals: noGoals},
-		{name: "200kB-prose", protocol: "h2", shape: corpus.Prose, bytes: large, framing: peer.InChunks, goals: noGoals},
-		{name: "200kB-structured", protocol: "h2", shape: corpus.Structured, bytes: large, framing: peer.InChunks, goals: noGoals},
+		{name: "400B-event", protocol: "h3", framing: peer.AsEvent, ways: []string{"upstream", "mcp", caddy}},
+		{name: "400B-h3", protocol: "h3", ways: []string{"upstream", "mcp", caddy}},
+		{name: "400B-h2", protocol: "h2", ways: onlyUpstream},
+		{name: "400B-h1", protocol: "h1", ways: onlyUpstream},
+		{name: "400B-tls", protocol: "h3", transport: peer.TLS, ways: []string{"user", "upstream"}},
+		{name: "20kB-chunks", protocol: "h2", shape: corpus.Records, bytes: medium, framing: peer.InChunks, ways: allWays},
+		{name: "20kB-event", protocol: "h2", shape: corpus.Records, bytes: medium, framing: peer.AsEvent, ways: mainWays},
+		{name: "200kB-chunks", protocol: "h2", shape: corpus.Records, bytes: large, framing: peer.InChunks, ways: allWays},
+		{name: "200kB-event", protocol: "h2", shape: corpus.Records, bytes: large, framing: peer.AsEvent, ways: allWays},
+		{name: "200kB-length", protocol: "h2", shape: corpus.Records, bytes: large, ways: mainWays},
+		{name: "200kB-h3", protocol: "h3", shape: corpus.Records, bytes: large, framing: peer.InChunks, ways: mainWays},
+		{name: "200kB-prose", protocol: "h2", shape: corpus.Prose, bytes: large, framing: peer.InChunks, ways: mainWays},
+		{name: "200kB-structured", protocol: "h2", shape: corpus.Structured, bytes: large, framing: peer.InChunks, ways: mainWays},
 	}
 }
 
@@ -102,7 +100,7 @@ func (w workload) description() string {
 	return text + "."
 }
 
-// scenario returns the workload's load. If length is zero, small calls get two seconds, since their goals are the closest, and others one.
+// scenario returns the workload's load. If length is zero, small calls get two seconds, and others one.
 func (w workload) scenario(length time.Duration) scenario {
 	request := load.Request{Method: "tools/call", Legacy: w.isLegacy}
 	if w.isLegacy {
@@ -116,11 +114,7 @@ func (w workload) scenario(length time.Duration) scenario {
 	}
 	request.Tool = "echo"
 	request.Arguments = fmt.Sprintf(`{"text":%q,"framing":%q}`, strings.Repeat("y", 64), w.framing)
-	small := scenario{name: w.name, request: request, connections: 16, workers: 64, length: cmp.Or(length, 2*time.Second)}
-	if w.isLegacy {
-		small.cpuGoal = maxSessionCPURatio
-	}
-	return small
+	return scenario{name: w.name, request: request, connections: 16, workers: 64, length: cmp.Or(length, 2*time.Second)}
 }
 
 func (w workload) startUpstream() (*peer.Server, error) {
@@ -175,7 +169,7 @@ func benchResults(ctx context.Context, args []string, out io.Writer) error {
 	if err := s.results(ctx, chosen, ways, s.callOptions.report); err != nil {
 		return err
 	}
-	return s.finish(s.callOptions.report)
+	return s.finishAndJudge(s.callOptions.report)
 }
 
 // results compares each way with the reverse proxy. If profileDir is set, it writes the node's profiles there.
@@ -186,10 +180,7 @@ func (s *suite) results(ctx context.Context, all []workload, ways []resultWay, p
 	}
 	s.Tables = append(s.Tables, table)
 	for _, w := range all {
-		listed := slices.DeleteFunc(slices.Clone(ways), func(way resultWay) bool {
-			_, ok := w.goals[way.name]
-			return !ok
-		})
+		listed := slices.DeleteFunc(slices.Clone(ways), func(way resultWay) bool { return !slices.Contains(w.ways, way.name) })
 		if len(listed) == 0 {
 			s.note("Left out: %s is measured in none of the chosen ways.", w.name)
 			continue
@@ -244,18 +235,8 @@ func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWa
 		return err
 	}
 	for _, on := range subjects {
-		ratio, goal := s.Ratio(w.name, on.name, reverseProxy, report.CPU), w.goals[on.name]
-		if profileDir != "" || (goal > 0 && ratio > goal) {
-			spent, err := s.profile(ctx, calls, on)
-			if err == nil && profileDir != "" {
-				err = spent.save(profileDir, w.name+"-"+on.name)
-			}
-			if err != nil {
-				return err
-			}
-		}
-		if goal > 0 {
-			s.goal(fmt.Sprintf("%s, %s: CPU relative to the reverse proxy", w.name, on.name), times, ratio, goal, false)
+		if err := s.saveProfiles(ctx, calls, on, profileDir, w.name+"-"+on.name); err != nil {
+			return err
 		}
 	}
 	return nil

@@ -23,7 +23,6 @@ import (
 type steps struct {
 	cached, uncached time.Duration // a cached and an uncached policy decision
 	audit            time.Duration // writing the two audit records of a call, while other calls do the same
-	auditProfile     string        // the most expensive functions in auditing
 	redaction        time.Duration // redacting a small result with one rule for a field and one for a class of data
 }
 
@@ -54,10 +53,7 @@ func measureSteps() (s steps, err error) {
 		return s, fmt.Errorf("the redactions of the benchmark hide nothing: %w", err)
 	}
 	s.redaction = each(func() { _, _, _ = rules.Result(result) })
-	s.auditProfile, err = profiled(func() (err error) {
-		s.audit, err = measureAudit()
-		return err
-	})
+	s.audit, err = measureAudit()
 	return s, err
 }
 
