@@ -1,6 +1,11 @@
 package raftfsm
 
-import "reflect"
+import (
+	"cmp"
+	"iter"
+	"reflect"
+	"slices"
+)
 
 // setByHand sets Meta.ByHand of a resource, if that exists. ModifyIndex stays, because the resource's content does.
 func setByHand(tx *txn, target Precondition, byHand bool) {
@@ -27,13 +32,32 @@ func (p *Part) adopt(tx *txn) {
 	}
 }
 
-// LastEditOf returns the newest edit of a resource, and its revision. Both are nil if the history has none.
-func (v View) LastEditOf(kind, name string) (last *Edit, revision *Revision) {
-	for e := range v.EditsOf(kind, name) {
-		if r, ok := v.Revision(e.Revision); ok && (revision == nil || r.Start > revision.Start) {
-			last = e
-			revision = r
+// HistoryOf lists the edits of a resource with their revisions, newest first.
+func (v View) HistoryOf(kind, name string) iter.Seq2[*Edit, *Revision] {
+	type entry struct {
+		edit     *Edit
+		revision *Revision
+	}
+	return func(yield func(*Edit, *Revision) bool) {
+		var entries []entry
+		for e := range v.EditsOf(kind, name) {
+			if r, ok := v.Revision(e.Revision); ok {
+				entries = append(entries, entry{e, r})
+			}
+		}
+		slices.SortFunc(entries, func(a, b entry) int { return cmp.Compare(b.revision.Start, a.revision.Start) })
+		for _, e := range entries {
+			if !yield(e.edit, e.revision) {
+				return
+			}
 		}
 	}
-	return last, revision
+}
+
+// LastEditOf returns the newest edit of a resource, and its revision. Both are nil if the history has none.
+func (v View) LastEditOf(kind, name string) (*Edit, *Revision) {
+	for e, r := range v.HistoryOf(kind, name) {
+		return e, r
+	}
+	return nil, nil
 }

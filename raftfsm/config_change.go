@@ -31,6 +31,8 @@ type Step struct {
 	Command []byte `cbor:"1,keyasint"`
 	// Version is the EditIndex that the resource must have, or 0 if the resource must not exist.
 	Version uint64 `cbor:"2,keyasint,omitempty"`
+	// KeepsMark leaves Meta.ByHand as it is, whoever makes the revision. See Edit.Implied.
+	KeepsMark bool `cbor:"3,keyasint,omitempty" since:"15"`
 }
 
 // Commands returns the decoded commands of the part's steps.
@@ -170,7 +172,9 @@ func (p *Part) applySteps(tx *txn, r *Revision) error {
 		if _, err := c.apply(tx); err != nil {
 			return err
 		}
-		setByHand(tx, target, r.ByHand)
+		if !p.Steps[i].KeepsMark {
+			setByHand(tx, target, r.ByHand)
+		}
 	}
 	return nil
 }

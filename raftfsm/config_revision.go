@@ -54,6 +54,11 @@ type Edit struct {
 	Destroyed []string `cbor:"9,keyasint,omitempty"`
 	// Revoked is true if the edit erased a revocation together with its subject. A rollback must not bring that subject back with access.
 	Revoked bool `cbor:"10,keyasint,omitempty"`
+	// LeavesFiles is true for an edit by hand of a resource that did not have Meta.ByHand. Earlier edits do not always show that, because
+	// files adopt a resource without a revision.
+	LeavesFiles bool `cbor:"11,keyasint,omitempty" since:"15"`
+	// Implied is true if the edit only follows from the deletion of another resource, and so says nothing about what the files have.
+	Implied bool `cbor:"12,keyasint,omitempty" since:"15"`
 }
 
 // Size returns the number of bytes that the edit counts towards MaxHistoryBytes and MaxPartBytes.
