@@ -120,7 +120,9 @@ func TestPipelineReportsTheEditsByHandThatItUndoes(t *testing.T) {
 		"tighter redaction": {"/v1/redactions/git", `{"classes":["email"],"action":"refuse"}`, refused, "overwrites the edit"},
 		"changed check":     {"/v1/checks/git", `{"url":"https://other.example"}`, refused, "overwrites the edit"},
 		"limited agent":     {"/v1/agents/A", `{"limits":{"perMinute":1}}`, http.StatusOK, "overwrites the edit"},
-		"deleted role":      {"/v1/roles/git", "", http.StatusOK, "brings it back"},
+		"deleted role":      {"/v1/roles/git", "", refused, "brings it back"},
+		"deleted server":    {"/v1/upstreams/u", "", refused, "brings it back"},
+		"deleted agent":     {"/v1/agents/A", "", http.StatusOK, "brings it back"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			b := newBench(t)

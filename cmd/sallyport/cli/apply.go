@@ -36,8 +36,9 @@ If a change disconnects users' accounts, undoing the change within 7 days reconn
 Each document replaces its whole resource. To change single fields, use "sallyport set".
 
 The command reports when it overwrites edits made by hand (in the console or with other commands). --strict refuses to overwrite a
-hand-edited policy, redaction or check. --prune skips hand-edited redactions and checks, and hand-edited policies that forbid
-calls or require approval. It also skips agents for which people have created their own tokens.
+hand-edited policy, redaction or check, and to lift a restriction that was made by hand in a server or in a role's members.
+--prune skips hand-edited redactions and checks, and hand-edited policies that forbid calls or require approval.
+It also skips agents for which people have created their own tokens.
 
 At a terminal, the command asks before it removes secrets, tokens, accounts or settings. It also asks before an untested or
 failing secret replaces a stored one. It never asks if the variable CI is set. If the cluster has teams, a prune that destroys

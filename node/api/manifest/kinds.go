@@ -14,7 +14,7 @@ type KindInfo struct {
 	Kind Kind
 	// Example is the YAML of a small spec.
 	Example string
-	// IsGuard says that the kind restricts calls, so that a wrong tool name in it goes unnoticed.
+	// IsGuard says that every resource of the kind exists only to restrict calls.
 	IsGuard bool
 	// Columns are the kind's own headings in a listing, and Cells returns their values.
 	Columns []string
@@ -52,7 +52,7 @@ var kinds = []KindInfo{
 	describe(KindInfo{Kind: KindTeam, Example: "owns: [example-*]\nurls: [https://server.example]", Columns: []string{"OWNS", "ADMINS"}},
 		TeamOf, func(r raftfsm.Team, now int64) raftfsm.Command { return &raftfsm.PutTeam{Time: now, Team: r} },
 		func(d *Team) []string { return []string{list(d.Spec.Owns), list(d.Spec.Admins)} }),
-	describe(KindInfo{Kind: KindUpstream, IsGuard: true, Example: "url: https://server.example/mcp", Columns: []string{"URL", "GRANT"}},
+	describe(KindInfo{Kind: KindUpstream, Example: "url: https://server.example/mcp", Columns: []string{"URL", "GRANT"}},
 		func(r *raftfsm.Upstream) *Upstream { return UpstreamOf(r, false) },
 		func(r raftfsm.Upstream, now int64) raftfsm.Command {
 			return &raftfsm.PutUpstream{Time: now, Upstream: r}

@@ -138,7 +138,8 @@ func isGuard(r manifest.Resource) bool {
 	if p, ok := r.(*manifest.Policy); ok {
 		return strings.Contains(p.Spec.Cedar, "forbid") && (len(p.Spec.Allow) == 0 || strings.Contains(p.Spec.Cedar, "@approval"))
 	}
-	return r.Head().Kind.Info().IsGuard
+	kind := r.Head().Kind
+	return kind.Info().IsGuard || kind == manifest.KindUpstream // an upstream names tools in its limits
 }
 
 // resources yields the documents of all resources in v.

@@ -20,8 +20,10 @@ func isByHand(v raftfsm.View, name wire.ResourceName) bool {
 
 // reviewEditsByHand decides whether a planned change is made by hand, and otherwise what it means for earlier edits by hand.
 func (p *changePlan) reviewEditsByHand(ctx context.Context, isDerived bool) {
+	if !p.before.Has(raftfsm.FeatureEditsByHand) {
+		return
+	}
 	switch {
-	case !p.before.Has(raftfsm.FeatureEditsByHand):
 	case route.Caller(ctx).ByHand && len(p.steps) == 1 && onlySwitchesTemporaryRecording(p.before, p.steps[0].command):
 		// Such a recording is not meant for the files, and a new mark would fail strict pipelines even after it has expired.
 		p.isByHand = isByHand(p.before, p.steps[0].ResourceName)
@@ -31,27 +33,41 @@ func (p *changePlan) reviewEditsByHand(ctx context.Context, isDerived bool) {
 		// A rollback or a change of access starts from the stored resources. It brings none of them into a file, so their marks must stay.
 		p.isByHand = slices.ContainsFunc(p.steps, func(e *edit) bool { return e.document != nil && isByHand(p.before, e.ResourceName) })
 	default:
+		restrictions := newRestrictionReview(p.before, p.draft.Read(), p.api.Clock())
 		for _, e := range p.edits {
 			if e.err == nil {
-				p.reviewEditFromFiles(e)
+				p.reviewEditFromFiles(e, restrictions)
 			}
 		}
 	}
 }
 
-func (p *changePlan) reviewEditFromFiles(e *edit) {
+func (p *changePlan) reviewEditFromFiles(e *edit, restrictions *restrictionReview) {
 	v := p.before
-	switch {
-	case e.Outcome == wire.Created:
+	decidesCalls := e.Kind == manifest.KindPolicy || e.Kind.Info().IsGuard
+	if e.Outcome == wire.Created {
 		last, revision := v.LastEditOf(string(e.Kind), e.Name)
 		if last != nil && last.Outcome == string(wire.Deleted) && revision.ByHand {
-			p.reportUndoing(e, "was deleted "+describeEditByHand(v, e)+", and this brings it back: to keep it deleted, remove it from the files")
+			text := "was deleted " + describeEditByHand(v, e) + ", and this brings it back: to keep it deleted, remove it from the files"
+			p.reportUndoing(e, text, decidesCalls || e.Kind == manifest.KindUpstream || e.Kind == manifest.KindRole)
 		}
-	case !isByHand(v, e.ResourceName):
+		return
+	}
+	if !isByHand(v, e.ResourceName) {
+		return
+	}
+	switch {
 	case e.Outcome == wire.Changed:
-		p.reportUndoing(e, "was edited "+describeEditByHand(v, e)+", and this overwrites the edit: to keep it, copy it into the files")
-	case e.Outcome == wire.Deleted && e.pointer == prunePointer: // guards are spared, so this lifts no restriction
-		e.addNotes("was written " + describeEditByHand(v, e) + ", and the prune deletes it: to keep it, add it to the files")
+		lifted := restrictions.findLifted(e.ResourceName)
+		text := "was edited " + describeEditByHand(v, e) + ", and this overwrites the edit" + describeLifted(lifted)
+		p.reportUndoing(e, text+": to keep it, copy it into the files", decidesCalls || len(lifted) > 0)
+	case e.Outcome == wire.Deleted && e.pointer == prunePointer:
+		var lifted []string
+		if e.Kind == manifest.KindRole { // its members go on calling, whereas a deleted server or agent has no calls left to restrict
+			lifted = restrictions.findLifted(e.ResourceName)
+		}
+		text := "was written " + describeEditByHand(v, e) + ", and the prune deletes it" + describeLifted(lifted)
+		p.reportUndoing(e, text+": to keep it, add it to the files", len(lifted) > 0)
 	case e.Outcome == wire.Unchanged && e.document != nil:
 		p.adopted = append(p.adopted, e)
 		if isGuard(v, e.ResourceName) {
@@ -60,9 +76,16 @@ func (p *changePlan) reviewEditFromFiles(e *edit) {
 	}
 }
 
-// reportUndoing adds a warning for the kinds that decide calls, and a note for the others.
-func (p *changePlan) reportUndoing(e *edit, text string) {
-	if e.Kind != manifest.KindPolicy && !e.Kind.Info().IsGuard {
+func describeLifted(lifted []string) string {
+	if len(lifted) == 0 {
+		return ""
+	}
+	return " and lifts a restriction (" + wire.ShortList(lifted) + ")"
+}
+
+// reportUndoing adds a warning if the undone edit may be a restriction, and otherwise a note.
+func (p *changePlan) reportUndoing(e *edit, text string, mayRestrict bool) {
+	if !mayRestrict {
 		e.addNotes(text)
 		return
 	}

@@ -51,7 +51,7 @@ func (e *edit) action(r raftfsm.Revision) route.Action {
 func (a *API) commitRevision(ctx context.Context, r raftfsm.Revision, p *changePlan) (result raftfsm.Result, err error) {
 	steps := p.steps
 	audited := slices.Concat(steps, p.adopted)
-	parts, err := splitIntoParts(steps, p.preconditions(), p.adoptions())
+	parts, err := p.splitIntoParts()
 	if err != nil {
 		return result, err
 	}
@@ -125,7 +125,7 @@ func (a *API) stage(ctx context.Context, revision string, parts []raftfsm.Part) 
 }
 
 // splitIntoParts encodes the steps, their history, the preconditions and the adoptions in at least one part.
-func splitIntoParts(steps []*edit, preconditions, adoptions []raftfsm.Precondition) ([]raftfsm.Part, error) {
+func (p *changePlan) splitIntoParts() ([]raftfsm.Part, error) {
 	parts := make([]raftfsm.Part, 1)
 	filled := 0
 	partFor := func(size int) *raftfsm.Part {
@@ -136,15 +136,15 @@ func splitIntoParts(steps []*edit, preconditions, adoptions []raftfsm.Preconditi
 		filled += size
 		return &parts[len(parts)-1]
 	}
-	for _, p := range preconditions {
-		part := partFor(len(p.Name) + stepOverhead)
-		part.Preconditions = append(part.Preconditions, p)
+	for _, precondition := range p.preconditions() {
+		part := partFor(len(precondition.Name) + stepOverhead)
+		part.Preconditions = append(part.Preconditions, precondition)
 	}
-	for _, p := range adoptions {
-		part := partFor(len(p.Name) + stepOverhead)
-		part.Adopted = append(part.Adopted, p)
+	for _, adoption := range p.adoptions() {
+		part := partFor(len(adoption.Name) + stepOverhead)
+		part.Adopted = append(part.Adopted, adoption)
 	}
-	for _, e := range steps {
+	for _, e := range p.steps {
 		command, err := raftfsm.Encode(e.command, raftfsm.RequestID{})
 		if err != nil {
 			return nil, err
@@ -154,6 +154,9 @@ func splitIntoParts(steps []*edit, preconditions, adoptions []raftfsm.Preconditi
 		record := raftfsm.Edit{
 			Kind: string(e.Kind), Name: e.Name, Outcome: string(e.Outcome), Before: e.Before, After: e.After, SecretChanged: e.SecretChanged,
 			Destroyed: e.Losses.Texts(), Revoked: e.revoked,
+		}
+		if p.before.Has(raftfsm.FeatureRestrictionsByHand) {
+			record.LeavesFiles = p.isByHand && e.version != 0 && !isByHand(p.before, e.ResourceName)
 		}
 		if record.Size() > raftfsm.MaxPartBytes {
 			record.Before, record.After = nil, nil

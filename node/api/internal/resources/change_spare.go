@@ -18,8 +18,10 @@ import (
 func markSpared(v raftfsm.View, edits []*edit, now time.Time) {
 	var guardOfRole map[string]wire.ResourceName
 	for _, e := range edits {
+		if e.pointer != prunePointer {
+			continue
+		}
 		switch {
-		case e.pointer != prunePointer:
 		case e.Kind == manifest.KindRole:
 			if guardOfRole == nil {
 				guardOfRole = findRolesOfGuards(v, edits)

@@ -1,0 +1,177 @@
+package resources
+
+import (
+	"encoding/json"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// restrictionReview finds what a change from files lifts of the restrictions that were made by hand in servers, roles and agents.
+//
+// Most fields of these kinds restrict nothing, and the mark of an edit by hand covers the whole resource. So a setting counts only if its
+// stored value is stricter than the one in the files, and also stricter than in a version that an edit by hand has replaced. If the
+// history lacks such a version, the first condition is enough.
+type restrictionReview struct {
+	before, after raftfsm.View
+	now           time.Time
+	// inForbids has the entities that denials and approvals name after the change.
+	inForbids func() map[entity]bool
+}
+
+// entity is a Cedar type, such as Role, and an id.
+type entity struct{ kind, id string }
+
+func newRestrictionReview(before, after raftfsm.View, now time.Time) *restrictionReview {
+	inForbids := sync.OnceValue(func() map[entity]bool { return findEntitiesInForbids(after) })
+	return &restrictionReview{before: before, after: after, now: now, inForbids: inForbids}
+}
+
+func findEntitiesInForbids(v raftfsm.View) map[entity]bool {
+	named := map[entity]bool{}
+	for p := range v.Policies() {
+		if p.Shadow || !strings.Contains(p.Cedar, policy.EffectForbid) {
+			continue
+		}
+		found, _ := policy.References(p.Name, p.Cedar) // the text was parsed before it was stored
+		for _, r := range found {
+			if r.InForbid {
+				named[entity{r.Type, r.ID}] = true
+			}
+		}
+	}
+	return named
+}
+
+// findLifted names the settings of a marked resource that were restricted by hand, and that the change loosens.
+func (r *restrictionReview) findLifted(name wire.ResourceName) []string {
+	info := name.Kind.Info()
+	stored, _ := info.Find(r.before, name.Name)
+	next, _ := info.Find(r.after, name.Name)
+	if next == nil {
+		next = info.New()
+	}
+	lifted := r.findLooser(stored, next)
+	if len(lifted) == 0 {
+		return nil
+	}
+	replaced, isComplete := findVersionsReplacedByHand(r.before, name)
+	if !isComplete {
+		return lifted
+	}
+	isRestrictedByHand := map[string]bool{}
+	for _, version := range replaced {
+		for _, setting := range r.findLooser(stored, version) {
+			isRestrictedByHand[setting] = true
+		}
+	}
+	return slices.DeleteFunc(lifted, func(setting string) bool { return !isRestrictedByHand[setting] })
+}
+
+// findVersionsReplacedByHand returns a resource as it was before each edit by hand since it last agreed with the files. The version before
+// its creation is an empty document.
+func findVersionsReplacedByHand(v raftfsm.View, name wire.ResourceName) (versions []manifest.Resource, isComplete bool) {
+	for done, revision := range v.HistoryOf(string(name.Kind), name.Name) {
+		if !revision.ByHand {
+			return versions, len(versions) > 0 // without any, the mark comes from a restored backup
+		}
+		version := name.Kind.Info().New()
+		isCreation := done.Outcome == string(wire.Created)
+		if !isCreation && json.Unmarshal(done.Before, version) != nil { // it was too large to keep
+			return nil, false
+		}
+		versions = append(versions, version)
+		if done.LeavesFiles {
+			return versions, true
+		}
+		isComplete = isCreation
+	}
+	return versions, isComplete
+}
+
+// findLooser names the settings in which another version of a resource restricts calls less than the stored one.
+func (r *restrictionReview) findLooser(stored, other manifest.Resource) (settings []string) {
+	switch stored := stored.(type) {
+	case *manifest.Upstream:
+		return r.findLooserInUpstream(stored, other.(*manifest.Upstream))
+	case *manifest.Role:
+		members := func(s manifest.RoleSpec) []string { return slices.Concat(s.Agents, s.Groups, s.Users) }
+		isForbidden := func(string) bool { return r.inForbids()[entity{"Role", stored.Metadata.Name}] }
+		return findLooserMemberships("member", members(stored.Spec), members(other.(*manifest.Role).Spec), isForbidden)
+	case *manifest.Agent:
+		isForbidden := func(role string) bool { return r.inForbids()[entity{"Role", role}] }
+		return findLooserMemberships("role", stored.Spec.Roles, other.(*manifest.Agent).Spec.Roles, isForbidden)
+	}
+	return nil
+}
+
+// findLooserMemberships counts every added membership, and a removed one if a forbid depends on it.
+func findLooserMemberships(noun string, stored, other []string, isForbidden func(name string) bool) (settings []string) {
+	for _, name := range other {
+		if !slices.Contains(stored, name) {
+			settings = append(settings, "adds the "+noun+" "+name)
+		}
+	}
+	for _, name := range stored {
+		if !slices.Contains(other, name) && isForbidden(name) {
+			settings = append(settings, "removes the "+noun+" "+name)
+		}
+	}
+	return settings
+}
+
+func (r *restrictionReview) findLooserInUpstream(storedDocument, otherDocument *manifest.Upstream) []string {
+	stored, other := storedDocument.Record(), otherDocument.Record()
+	isLooser := map[string]bool{
+		"spec.pin":          stored.Pin && !other.Pin,
+		"spec.record":       recordsLess(stored.Recording, other.Recording, r.now),
+		"spec.userData":     stored.UserData && !other.UserData,
+		"spec.allowService": stored.UserData && !stored.AllowService && other.AllowService,
+		"spec.actAsUser":    stored.ActAsUser && !other.ActAsUser,
+		"spec.onStale":      stored.StaleMillis == raftfsm.StaleRefuse && other.StaleMillis != raftfsm.StaleRefuse,
+		"spec.regions":      addsRegions(stored.Regions, other.Regions),
+	}
+	compareLimits := func(field string, stored, other raftfsm.Limits) {
+		isLooser[field+".perMinute"] = raisesBound(stored.PerMinute, other.PerMinute)
+		isLooser[field+".perDay"] = raisesBound(stored.PerDay, other.PerDay)
+		isLooser[field+".atOnce"] = raisesBound(stored.AtOnce, other.AtOnce)
+		isLooser[field+".clusterWide"] = stored.ClusterWide && !other.ClusterWide
+	}
+	compareLimits("spec.limits", stored.Limits, other.Limits)
+	for tool, limits := range stored.ToolLimits {
+		compareLimits("spec.toolLimits."+tool, limits, other.ToolLimits[tool])
+	}
+	for key, value := range stored.Labels {
+		if otherValue, has := other.Labels[key]; !has || otherValue != value {
+			isLooser["metadata.labels."+key] = r.inForbids()[entity{"Label", key + "=" + value}]
+		}
+	}
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(isLooser)), func(field string) bool { return !isLooser[field] })
+}
+
+// raisesBound compares two upper bounds, of which 0 means none.
+func raisesBound[N uint32 | int64](stored, other N) bool {
+	return stored != 0 && (other == 0 || other > stored)
+}
+
+// addsRegions compares two lists of regions, of which an empty one means all.
+func addsRegions(stored, other []string) bool {
+	isNew := func(region string) bool { return !slices.Contains(stored, region) }
+	return len(stored) > 0 && (len(other) == 0 || slices.ContainsFunc(other, isNew))
+}
+
+func recordsLess(stored, other raftfsm.Recording, now time.Time) bool {
+	if stored.ModeAt(now) == "" {
+		return false
+	}
+	keepsFewerCalls := other.Mode != stored.Mode && other.Mode != raftfsm.RecordCalls
+	stopsSooner := raisesBound(other.EndTime, stored.EndTime)
+	return keepsFewerCalls || stopsSooner
+}
