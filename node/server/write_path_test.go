@@ -152,7 +152,7 @@ func (n *writingNode) byConsole(e resourceEdit) editReport {
 		return editReport{status: got.StatusCode, refusal: text}
 	}
 	var report editReport
-	for _, found := range regexp.MustCompile(` The change ((?:[^.]|\.\w)+)\.|\nWarning: ([^\n<]+)`).FindAllStringSubmatch(text, -1) {
+	for _, found := range regexp.MustCompile(` The change ((?:[^.]|\.\w)+)\.|\n(?:Warning|Note): ([^\n<]+)`).FindAllStringSubmatch(text, -1) {
 		report.remarks = append(report.remarks, found[1]+found[2])
 	}
 	return report

@@ -34,12 +34,14 @@ type applyResult struct {
 	// Calls and Unexamined are about the whole change. They are attached to its last changed policy, or else its last changed resource.
 	Calls      []wire.CallChange `json:"calls,omitempty"`
 	Unexamined []string          `json:"unexamined,omitempty"`
+
+	notes []string // the Warnings that only inform
 }
 
 func newApplyResult(item wire.ChangedResource) applyResult {
 	r := applyResult{
 		Kind: item.Kind, Name: item.Name, Outcome: string(item.Outcome), Destroys: item.Destroys, NotRestored: item.NotRestored,
-		Warnings: item.Warnings, Accounts: item.Accounts, Losses: item.Losses, Spared: item.Spared,
+		Warnings: item.Warnings, Accounts: item.Accounts, Losses: item.Losses, Spared: item.Spared, notes: item.Notes,
 	}
 	if item.Outcome == wire.Changed {
 		r.Outcome = "configured"
@@ -50,15 +52,22 @@ func newApplyResult(item wire.ChangedResource) applyResult {
 func putResult(answer client.Applied) applyResult {
 	head := answer.Resource.Head()
 	name := wire.ResourceName{Kind: head.Kind, Name: head.Metadata.Name}
-	return newApplyResult(wire.ChangedResource{ResourceName: name, Outcome: answer.Outcome, Warnings: answer.Warnings})
+	return newApplyResult(wire.ChangedResource{ResourceName: name, Outcome: answer.Outcome, Warnings: answer.Warnings, Notes: answer.Notes})
 }
 
 // notePut prints the outcome and the warnings of a single write to stderr.
 func notePut(c *cobra.Command, r applyResult) {
 	note(c, "%s %s", r.reference(), r.Outcome)
 	for _, warning := range r.Warnings {
-		note(c, "  warning: %s", warning)
+		note(c, "  %s: %s", severityOf(warning, r.notes), warning)
 	}
+}
+
+func severityOf(warning string, notes []string) string {
+	if slices.Contains(notes, warning) {
+		return "note"
+	}
+	return "warning"
 }
 
 func resultsOf(change wire.ChangeAnswer) []applyResult {
@@ -138,11 +147,7 @@ func joinFailures(results []applyResult, notDone string) error {
 func noteChange(c *cobra.Command, change wire.ChangeAnswer, strict bool) error {
 	warn(c, change.Items)
 	for _, warning := range change.Warnings {
-		level := "warning"
-		if slices.Contains(change.Notes, warning) {
-			level = "note"
-		}
-		note(c, "%s: %s", level, warning)
+		note(c, "%s: %s", severityOf(warning, change.Notes), warning)
 	}
 	for _, gap := range change.Unexamined {
 		note(c, "warning: %s", gap)
@@ -189,11 +194,7 @@ func warn(c *cobra.Command, results []wire.ChangedResource) {
 			if about[text] == nil {
 				texts = append(texts, text)
 			}
-			level := "warning: "
-			if slices.Contains(r.Notes, warning) {
-				level = "note: "
-			}
-			about[text] = append(about[text], level+r.String()+": "+warning)
+			about[text] = append(about[text], severityOf(warning, r.Notes)+": "+r.String()+": "+warning)
 		}
 	}
 	for _, text := range texts {

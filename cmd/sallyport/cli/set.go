@@ -251,7 +251,8 @@ func (e *fieldEdit) put(
 		return text
 	}
 	return wire.ChangedResource{
-		ResourceName: e.ResourceName, Outcome: applied.Outcome, SecretChanged: applied.SecretChanged, Warnings: applied.Warnings,
+		ResourceName: e.ResourceName, Outcome: applied.Outcome, SecretChanged: applied.SecretChanged,
+		Warnings: applied.Warnings, Notes: applied.Notes,
 		Losses: applied.Losses, Destroys: applied.Losses.Texts(), Before: declared(draft.Stored), After: declared(applied.Resource),
 	}, applied.Calls, err
 }

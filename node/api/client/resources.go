@@ -28,10 +28,14 @@ type Applied struct {
 	Outcome       wire.Outcome
 	SecretChanged bool
 	Warnings      []string
+	Notes         []string // the Warnings that only inform
 	Calls         []wire.CallChange
 	Losses        wire.Losses
 	Resource      manifest.Resource // the resulting resource, or the predicted one in a dry run
 }
+
+// IsNote reports whether one of the Warnings only informs.
+func (a Applied) IsNote(warning string) bool { return slices.Contains(a.Notes, warning) }
 
 // Put creates or replaces a resource. The request contains its secrets, protected only by TLS.
 func (c *Client) Put(ctx context.Context, r manifest.Resource, how PutOptions) (Applied, error) {
@@ -58,7 +62,7 @@ func (c *Client) Put(ctx context.Context, r manifest.Resource, how PutOptions) (
 	resource, err := decodeResource(r.Head().Kind, answer.Resource)
 	return Applied{
 		Outcome: answer.Outcome, SecretChanged: answer.SecretChanged, Warnings: answer.Warnings, Calls: answer.Calls, Resource: resource,
-		Losses: lossesOf(answer.Losses, answer.Destroys),
+		Losses: lossesOf(answer.Losses, answer.Destroys), Notes: answer.Notes,
 	}, err
 }
 
@@ -108,7 +112,8 @@ func (c *Client) Delete(ctx context.Context, name wire.ResourceName, dryRun bool
 		return Applied{}, &Error{Status: http.StatusNotFound, Detail: "there is no " + name.String()}
 	}
 	warnings := slices.Concat(answer.Items[0].Warnings, answer.Warnings, answer.Unexamined)
-	return Applied{Outcome: wire.Deleted, Warnings: warnings, Calls: answer.Calls, Losses: answer.Items[0].Losses}, nil
+	notes := slices.Concat(answer.Items[0].Notes, answer.Notes)
+	return Applied{Outcome: wire.Deleted, Warnings: warnings, Notes: notes, Calls: answer.Calls, Losses: answer.Items[0].Losses}, nil
 }
 
 // EraseUser erases the personal data of a disabled user. block disables the user first.

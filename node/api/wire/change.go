@@ -150,6 +150,7 @@ type AppliedDocument struct {
 	Outcome       Outcome  `json:"outcome,omitempty" enum:"created,changed,unchanged"`
 	SecretChanged bool     `json:"secretChanged,omitempty"`
 	Warnings      []string `json:"warnings,omitempty" nullable:"false"`
+	Notes         []string `json:"notes,omitempty" nullable:"false" doc:"Repeats the warnings that only inform."`
 	Losses        Losses   `json:"losses,omitempty" nullable:"false" doc:"What the write destroys or sets aside."`
 	// Before and After hold the old and new resource if a dry run would change it.
 	Before json.RawMessage `json:"before,omitempty"`

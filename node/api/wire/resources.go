@@ -21,6 +21,8 @@ type Applied[D any] struct {
 	// Warnings describe settings that could not be checked, or that are probably mistakes. Those that the write causes in other
 	// resources come last, and begin with the name of their resource.
 	Warnings []string `json:"warnings,omitempty"`
+	// Notes repeats the Warnings that only inform.
+	Notes []string `json:"notes,omitempty" nullable:"false"`
 	// Calls, in a dry run of a policy, lists the last day's audited calls that it would decide differently.
 	Calls []CallChange `json:"calls,omitempty"`
 	// Destroys and Losses are as in ChangedResource.

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
+	"slices"
 	"strings"
 	"time"
 
@@ -83,7 +84,11 @@ func openValues(sealer Sealer, encoded string, b crypto.Binding) url.Values {
 
 // done redirects to a page that shows notice. It passes on the last write's Raft index, so that the page shows the change on any node.
 func (q *request) done(to, notice string, warnings ...string) error {
-	notice = fitNotice(notice, warnings)
+	return q.redirectWithNotice(to, fitNotice(notice, warnings))
+}
+
+// redirectWithNotice takes a result of fitNotice.
+func (q *request) redirectWithNotice(to, notice string) error {
 	if err := q.setCookie(noticeCookie, url.Values{"text": {notice}, "index": {q.transport.index}}, time.Minute); err != nil {
 		return err
 	}
@@ -91,15 +96,19 @@ func (q *request) done(to, notice string, warnings ...string) error {
 	return nil
 }
 
-// fitNotice appends as many warnings to a notice as a cookie can hold, and counts the others.
-func fitNotice(notice string, warnings []string) string {
+// fitNotice appends as many warnings to a notice as a cookie can hold, and counts the others. notes are the warnings that only inform.
+func fitNotice(notice string, warnings []string, notes ...string) string {
 	const maxEncoded = 2700 // bytes; leaves room for the count, the seal and base64 within 4096
 	if len(notice) > maxEncoded/3 {
 		notice = strings.ToValidUTF8(notice[:maxEncoded/3], "") + "…"
 	}
 	omitted := 0
 	for _, warning := range warnings {
-		if longer := notice + "\nWarning: " + warning; len(url.QueryEscape(longer)) <= maxEncoded {
+		label := "\nWarning: "
+		if slices.Contains(notes, warning) {
+			label = "\nNote: "
+		}
+		if longer := notice + label + warning; len(url.QueryEscape(longer)) <= maxEncoded {
 			notice = longer
 		} else {
 			omitted++

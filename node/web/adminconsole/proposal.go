@@ -95,7 +95,7 @@ func (q *request) written(next, notice string, applied client.Applied) error {
 	for _, effect := range applied.Losses.Effects() {
 		notice += " The change " + effect + "."
 	}
-	return q.done(next, notice, applied.Warnings...)
+	return q.redirectWithNotice(next, fitNotice(notice, applied.Warnings, applied.Notes...))
 }
 
 func (q *request) showPreview(p proposal, planned client.Applied, button string) error {

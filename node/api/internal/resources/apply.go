@@ -72,6 +72,7 @@ func (a *API) answerApply(ctx context.Context, documents []json.RawMessage, mode
 	out.Warnings = answer.Warnings
 	for i, item := range applied {
 		item.Warnings = answer.Items[i].Warnings
+		item.Notes = answer.Items[i].Notes
 	}
 	if mode.DryRun && mode.Preview {
 		var preview callPreview

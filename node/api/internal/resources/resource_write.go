@@ -28,7 +28,7 @@ func (r resource[D]) put(ctx context.Context, a *API, in *putInput) (*putOutput[
 	item := answer.Items[0]
 	out := &putOutput[D]{Status: http.StatusOK, Body: wire.Applied[D]{
 		Outcome: item.Outcome, SecretChanged: item.SecretChanged, Destroys: item.Destroys, Losses: item.Losses,
-		Warnings: slices.Concat(item.Warnings, answer.Warnings), Resource: any(e.result).(*D),
+		Warnings: slices.Concat(item.Warnings, answer.Warnings), Notes: slices.Concat(item.Notes, answer.Notes), Resource: any(e.result).(*D),
 	}}
 	switch {
 	case p.index != 0:
