@@ -27,6 +27,9 @@ func (a *app) delete() *cobra.Command {
 sessions. Deleting a provider or a server destroys users' accounts at once, including disconnected accounts that a rollback could
 have restored. At a terminal, the command asks before destroying data, unless the variable CI is set.
 
+Deleting a server, agent, role or provider also removes its name from the allow rules that "sallyport access give" or the console
+wrote, in the same revision. Deny rules, rules with an approval, Cedar text and policies from files stay.
+
 "delete user USER" erases the name, email address, login and claims of a user who has left. The user stays suspended. Erasing
 needs the role security.`,
 		Args: func(c *cobra.Command, given []string) error {

@@ -25,13 +25,22 @@ func (in Inspector) mayComeFromFiles(name string) bool {
 	if !in.View.Has(raftfsm.FeatureEditsByHand) {
 		return !generatedName.MatchString(name)
 	}
-	if stored, exists := in.View.Policy(name); exists && !stored.ByHand {
+	stored, exists := in.View.Policy(name)
+	if !exists {
+		return false
+	}
+	if !stored.ByHand {
 		return true
 	}
-	for edit := range in.View.EditsOf(string(manifest.KindPolicy), name) {
-		if r, exists := in.View.Revision(edit.Revision); exists && !r.ByHand {
+	isOriginKnown := stored.CreateIndex == stored.ModifyIndex // otherwise the history must reach back to a creation
+	for edit, revision := range in.View.HistoryOf(string(manifest.KindPolicy), name) {
+		isCreation := len(edit.Before) == 0 && len(edit.After) > 0
+		isDeletion := len(edit.Before) > 0 && len(edit.After) == 0
+		isWriteFromFiles := !revision.ByHand && !edit.Implied && !isDeletion
+		if isWriteFromFiles || edit.LeavesFiles {
 			return true
 		}
+		isOriginKnown = isOriginKnown || isCreation
 	}
-	return false
+	return !isOriginKnown
 }

@@ -102,18 +102,22 @@ func cut(r manifest.Rule, holders []string, isRemoved itemTest) (left []manifest
 	if !held.HasCallers() || len(removed) == 0 {
 		return []manifest.Rule{r}, nil
 	}
-	for _, part := range []manifest.Rule{others, held} {
-		if len(part.Tools) == 0 {
-			part.Arguments = nil
-		}
-		if len(part.EveryoneAt) == 0 {
-			part.HostedDomain = ""
-		}
-		if part.HasCallers() && len(part.Items()) > 0 {
-			left = append(left, part)
-		}
+	left = appendRemainder(left, others)
+	return appendRemainder(left, held), removed
+}
+
+// appendRemainder appends a rule from which names were removed, unless it has no callers or no items left.
+func appendRemainder(rules []manifest.Rule, r manifest.Rule) []manifest.Rule {
+	if !r.HasCallers() || len(r.Items()) == 0 {
+		return rules
 	}
-	return left, removed
+	if len(r.Tools) == 0 {
+		r.Arguments = nil
+	}
+	if len(r.EveryoneAt) == 0 {
+		r.HostedDomain = ""
+	}
+	return append(rules, r)
 }
 
 func partition(names []string, matches func(string) bool) (matching, others []string) {

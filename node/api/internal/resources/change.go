@@ -29,7 +29,7 @@ func (a *API) serveChange(ctx context.Context, in *changeInput) (*wire.ChangeAns
 		return nil, huma.Error403Forbidden(fmt.Sprintf("this token belongs to team %s: use a token of team %s", own, in.Body.Team))
 	}
 	list := func(v raftfsm.View) ([]*edit, error) { return a.editsOf(v, &in.Body) }
-	return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body.ChangeTerms, list: list})
+	return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body.ChangeTerms, list: list, removesPermits: !in.Body.Prune})
 }
 
 // editsOf lists the unplanned edits that a request asks for in the state v.
@@ -90,6 +90,8 @@ type change struct {
 	undoes string // the id of the revision that the change rolls back, if any
 	// isDerived says that the edits follow from the state, and so cannot be listed again after they are committed.
 	isDerived bool
+	// removesPermits says that the change's deletions take their permits along. Those of a prune or a rollback do not.
+	removesPermits bool
 	// list returns new, unplanned edits for each attempt.
 	list func(raftfsm.View) ([]*edit, error)
 }
@@ -167,7 +169,7 @@ func (c change) recall(v raftfsm.View, index uint64) (p *changePlan, err error) 
 			item := changedResourceOf(done, false)
 			if e, ok := requested[item.ResourceName]; ok {
 				e.ChangedResource = item
-			} else {
+			} else if !c.removesPermits { // otherwise the edit is implied, and has no result of its own
 				p.edits = append(p.edits, &edit{ChangedResource: item})
 			}
 		}

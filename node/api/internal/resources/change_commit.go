@@ -64,7 +64,8 @@ func (a *API) commitRevision(ctx context.Context, r raftfsm.Revision, p *changeP
 		}
 	}
 	// Planning and staging take time, in which a role or label may have become protected.
-	if err := eachStep(steps, func(e *edit) error { return a.protect(ctx, e.command) }); err != nil {
+	requested := slices.DeleteFunc(slices.Clone(steps), func(e *edit) bool { return e.isImplied })
+	if err := eachStep(requested, func(e *edit) error { return a.protect(ctx, e.command) }); err != nil {
 		return result, err
 	}
 	if err := eachStep(audited, func(e *edit) error { return a.AuditIntent(ctx, e.action(r)) }); err != nil {
@@ -144,18 +145,20 @@ func (p *changePlan) splitIntoParts() ([]raftfsm.Part, error) {
 		part := partFor(len(adoption.Name) + stepOverhead)
 		part.Adopted = append(part.Adopted, adoption)
 	}
+	recordsOrigins := p.before.Has(raftfsm.FeatureRestrictionsByHand)
 	for _, e := range p.steps {
 		command, err := raftfsm.Encode(e.command, raftfsm.RequestID{})
 		if err != nil {
 			return nil, err
 		}
 		part := partFor(len(command) + stepOverhead)
-		part.Steps = append(part.Steps, raftfsm.Step{Command: command, Version: e.version})
+		part.Steps = append(part.Steps, raftfsm.Step{Command: command, Version: e.version, KeepsMark: e.isImplied && recordsOrigins})
 		record := raftfsm.Edit{
 			Kind: string(e.Kind), Name: e.Name, Outcome: string(e.Outcome), Before: e.Before, After: e.After, SecretChanged: e.SecretChanged,
 			Destroyed: e.Losses.Texts(), Revoked: e.revoked,
 		}
-		if p.before.Has(raftfsm.FeatureRestrictionsByHand) {
+		if recordsOrigins {
+			record.Implied = e.isImplied
 			record.LeavesFiles = p.isByHand && e.version != 0 && !isByHand(p.before, e.ResourceName)
 		}
 		if record.Size() > raftfsm.MaxPartBytes {

@@ -27,6 +27,8 @@ type edit struct {
 	isPostponed bool
 	// whySpared is the reason for which a prune keeps the resource, if there is one.
 	whySpared string
+	// isImplied says that the edit was not requested, but follows from a deletion. See removePermitsOfDeleted.
+	isImplied bool
 	// isFinal says that the deletion was asked for by name, and so destroys users' accounts instead of setting them aside.
 	isFinal       bool
 	keepsAccounts bool          // the resource is in ChangeTerms.KeepAccounts

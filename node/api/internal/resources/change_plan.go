@@ -97,7 +97,10 @@ func (a *API) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 		}
 	}
 	p.reviewEditsByHand(ctx, c.isDerived)
-	return p, cmp.Or(ctx.Err(), p.refusal(ctx), p.checkTeamTotals(route.Caller(ctx).TeamIn(v)))
+	if c.removesPermits {
+		err = p.removePermitsOfDeleted(ctx)
+	}
+	return p, cmp.Or(ctx.Err(), p.refusal(ctx), err, p.checkTeamTotals(route.Caller(ctx).TeamIn(v)))
 }
 
 // planTogether plans edits concurrently against the draft, and then applies them to it.

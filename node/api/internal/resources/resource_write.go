@@ -59,7 +59,7 @@ func (a *API) deleteResource(ctx context.Context, name wire.ResourceName, c cond
 // changeOne runs a change that has a single edit. After a commit, the edit's result is the resource as it is stored.
 func (a *API) changeOne(ctx context.Context, dryRun bool, wanted edit) (*changePlan, error) {
 	list := func(raftfsm.View) ([]*edit, error) { return []*edit{new(wanted)}, nil }
-	p, err := a.runChange(ctx, change{ChangeMode: wire.ChangeMode{DryRun: dryRun}, list: list})
+	p, err := a.runChange(ctx, change{ChangeMode: wire.ChangeMode{DryRun: dryRun}, list: list, removesPermits: true})
 	if err != nil || p.index == 0 || wanted.document == nil {
 		return p, err
 	}
