@@ -45,7 +45,7 @@ const applyConcurrency = 16
 func (a *API) answerApply(ctx context.Context, documents []json.RawMessage, mode wire.ChangeMode) (out wire.ApplyAnswer, err error) {
 	before := a.Store.Read()
 	edits := a.applyEach(ctx, documents, mode.DryRun)
-	whole := &changePlan{before: before, draft: a.Store.Read().Draft()}
+	whole := &changePlan{api: a, before: before, draft: a.Store.Read().Draft()}
 	var applied []*wire.AppliedDocument
 	out.Items = make([]wire.AppliedDocument, len(edits))
 	for i, e := range edits {

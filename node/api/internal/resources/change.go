@@ -106,7 +106,7 @@ func (a *API) runChange(ctx context.Context, c change) (*changePlan, error) {
 		view := a.Store.Read()
 		// A retried request must not be planned again, because its conditions no longer hold if its first attempt has succeeded.
 		if first, ok := view.Repeated(cluster.RequestOf(ctx, (*raftfsm.CommitChange)(nil))); ok && first.Err == nil && !c.DryRun {
-			return c.recall(view, first.Index)
+			return a.recall(c, view, first.Index)
 		}
 		p, err := a.planChange(ctx, view, c)
 		if err != nil || c.DryRun {
@@ -128,7 +128,7 @@ func (a *API) runChange(ctx context.Context, c change) (*changePlan, error) {
 		case len(p.steps) == 0: // adoptions alone make no revision
 			return p, err
 		case err == nil && result.Repeated:
-			return c.recall(a.Store.Read(), result.Index)
+			return a.recall(c, a.Store.Read(), result.Index)
 		}
 		p.revision = revision.ID
 		p.index = result.Index
@@ -150,8 +150,8 @@ func (a *API) answerChange(ctx context.Context, c change) (*wire.ChangeAnswer, e
 }
 
 // recall rebuilds the plan of a retried request from the history. Its first attempt was committed at index, but the response was lost.
-func (c change) recall(v raftfsm.View, index uint64) (p *changePlan, err error) {
-	p = &changePlan{before: v, draft: v.Draft(), index: index, isRepeat: true}
+func (a *API) recall(c change, v raftfsm.View, index uint64) (p *changePlan, err error) {
+	p = &changePlan{api: a, before: v, draft: v.Draft(), index: index, isRepeat: true}
 	if !c.isDerived {
 		p.edits, err = c.list(v)
 	}

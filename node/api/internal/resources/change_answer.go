@@ -38,6 +38,7 @@ func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
 			item.Notes = append(item.Notes, w.Text())
 		}
 	}
+	p.noteExistingAccess(answer.Items)
 	return answer
 }
 

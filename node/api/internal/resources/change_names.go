@@ -90,3 +90,33 @@ func (p *changePlan) describeImpliedSteps(who route.Principal, steps []*edit) st
 	}
 	return text
 }
+
+// noteExistingAccess says what access each created item has. It leaves out the policies that the same change creates, which their author
+// knows. It adds notes and not warnings, because pipelines create resources under existing roles and patterns on purpose.
+func (p *changePlan) noteExistingAccess(items []wire.ChangedResource) {
+	var created []permissions.Name
+	draft := p.draft.Read().Draft()
+	for _, item := range items {
+		if item.Outcome != wire.Created {
+			continue
+		}
+		if isNamedInRules(item.Kind) {
+			created = append(created, permissions.Name(item.ResourceName))
+		} else if item.Kind == manifest.KindPolicy {
+			_ = draft.Apply(&raftfsm.DeletePolicy{Name: item.Name}) // it fails only if the policy is gone already
+		}
+	}
+	if len(created) == 0 {
+		return
+	}
+	v := draft.Read()
+	current, _ := p.api.Policies.Current()
+	texts := permissions.Inspector{View: v, Policies: current.At(v), Now: p.api.Clock()}.DescribeExistingAccess(created)
+	for i := range items {
+		item := &items[i]
+		if text, hasAccess := texts[permissions.Name(item.ResourceName)]; hasAccess {
+			item.Warnings = append(item.Warnings, text)
+			item.Notes = append(item.Notes, text)
+		}
+	}
+}

@@ -1,0 +1,120 @@
+package permissions
+
+import (
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+)
+
+// maxDescribedServers bounds the work for each agent, of which one change can create thousands.
+const maxDescribedServers = 5
+
+// DescribeExistingAccess says what the policies permit for each of some new names. A name without access has no entry.
+func (in Inspector) DescribeExistingAccess(names []Name) map[Name]string {
+	texts := map[Name]string{}
+	allPermits := sync.OnceValue(func() (permits []policy.Clause) {
+		for p := range in.View.Policies() {
+			permits = append(permits, policy.PermitsOf(p, in.Now)...)
+		}
+		return permits
+	})
+	for _, n := range names {
+		var phrases []string
+		lead := "existing rules already give it access to "
+		switch n.Kind {
+		case manifest.KindUpstream:
+			lead = "existing rules already give access to it, for "
+			for _, c := range in.Policies.PermitsOn(n.Name, in.Now) {
+				phrases = append(phrases, fmt.Sprintf("%s (policy %s)", describeHolder(c), c.Policy))
+			}
+			phrases = sortedSet(phrases)
+		case manifest.KindAgent:
+			phrases = in.describeServersOf(Grantee{Agent: n.Name})
+		default:
+			lead = "existing rules already give its members access to "
+			for _, c := range allPermits() {
+				if in.reachesMembers(c, n) {
+					phrases = append(phrases, fmt.Sprintf("%s (policy %s, for %s)", describeServers(c), c.Policy, describeHolder(c)))
+				}
+			}
+			phrases = sortedSet(phrases)
+		}
+		if len(phrases) > 0 {
+			texts[n] = lead + someOf(phrases, len(phrases))
+		}
+	}
+	return texts
+}
+
+// describeHolder does not claim that a permit is for all callers if its condition may select some.
+func describeHolder(c policy.Clause) string {
+	if strings.HasPrefix(c.Holder, "every") && c.Condition != "" {
+		return c.Holder + " who meets a condition"
+	}
+	return c.Holder
+}
+
+func describeServers(c policy.Clause) string {
+	if upstream, _, _ := strings.Cut(c.Scope, "/"); upstream != "*" {
+		return upstream
+	}
+	return "any matching server"
+}
+
+// describeServersOf returns phrases such as "desk (policy support, for role bots)".
+func (in Inspector) describeServersOf(g Grantee) (phrases []string) {
+	s := in.subject(g)
+	for u := range in.View.Upstreams() {
+		if !s.survey.MayConcern(u.Name) {
+			continue
+		}
+		reasons := s.describePermitsAt(u.Name)
+		if len(reasons) == 0 {
+			continue
+		}
+		if len(phrases) == maxDescribedServers {
+			return append(phrases, "more, which `sallyport describe "+g.String()+"` lists")
+		}
+		phrases = append(phrases, u.Name+" ("+someOf(reasons, len(reasons))+")")
+	}
+	return phrases
+}
+
+func (s *subject) describePermitsAt(upstream string) (reasons []string) {
+	for _, action := range []string{callTool, "prompts/get", "resources/read"} {
+		outlook := s.survey.Outlook(action, upstream, "")
+		for _, c := range outlook.Clauses {
+			if c.Effect != policy.EffectPermit || outlook.Verdict == policy.Denied {
+				continue
+			}
+			reason := "policy " + c.Policy
+			if c.Holder != s.String() {
+				reason += ", for " + describeHolder(c)
+			}
+			reasons = append(reasons, reason)
+		}
+	}
+	return sortedSet(reasons)
+}
+
+// reachesMembers reports whether a permit is for a role, or may apply to users of an identity provider.
+func (in Inspector) reachesMembers(c policy.Clause, n Name) bool {
+	kind, id, _ := strings.Cut(c.Holder, " ")
+	if n.Kind == manifest.KindRole {
+		return nameOfCaller(kind, id) == n || strings.Contains(c.Condition, "Role::"+strconv.Quote(n.Name))
+	}
+	switch kind {
+	case "user", "group", "provider":
+		return nameOfCaller(kind, id) == n
+	case "role":
+		isAtProvider := func(member string) bool { return strings.HasPrefix(member, n.Name+"#") }
+		role, exists := in.View.Role(id)
+		return exists && slices.ContainsFunc(slices.Concat(role.Groups, role.Users), isAtProvider)
+	}
+	return c.Holder == "everyone" || c.Holder == "every user"
+}
