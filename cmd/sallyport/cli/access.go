@@ -127,7 +127,9 @@ func (a *app) accessRemove() *cobra.Command {
 		Long: `Remove the caller from the rules that give it this access. If a person or agent would keep the access through a group, a
 role or a wider rule, the command adds a deny rule (an exception) for them alone. Taking one tool from a group, role or identity
 provider with wider access also adds a deny rule. The command previews the remaining access, and at a terminal asks for
-confirmation.`,
+confirmation.
+
+The server or the caller may have been deleted. Write a group or person of a deleted identity provider as IDP#NAME.`,
 		Args: args(1, 1, "a server or a tool"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		upstream, tool, err := splitTarget(targets[0])

@@ -68,15 +68,15 @@ func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) 
 	if err != nil {
 		return nil, err
 	}
+	p.preview.Summary = strings.TrimSpace(p.preview.Summary)
 	u, exists := in.View.Upstream(p.target.upstream)
 	if !exists {
-		return &p.preview, nil // it was deleted a moment ago
+		return &p.preview, nil // nobody can call a deleted upstream, so there is nothing to compare
 	}
 	c := &comparison{
 		Plan: p, before: in, after: after, upstream: u, items: in.itemsAt(p.target),
 		outcomes: map[string]*AccessOutcome{}, results: map[situation]result{},
 	}
-	c.preview.Summary = strings.TrimSpace(c.preview.Summary)
 	c.preview.caveat(p.party.Doubt)
 	for _, g := range c.grantees() {
 		if ctx.Err() != nil {

@@ -1,6 +1,7 @@
 package permissions
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -10,6 +11,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+// ErrNoUpstream means that the upstream of a withdrawal does not exist, and has left no permit to remove.
+var ErrNoUpstream = errors.New("the upstream does not exist")
 
 // Remove plans a withdrawal by MethodOnly. It edits the rules that name the party. Where that is not enough, it adds an exception.
 func (in Inspector) Remove(w Withdrawal, who Party) (Plan, error) {
@@ -23,12 +27,17 @@ func (in Inspector) Remove(w Withdrawal, who Party) (Plan, error) {
 		return p, err
 	}
 	isOfOnePolicy := w.Policy+w.Rule != ""
+	// An exception for a name that does not exist would surprise whoever creates it, and would hide a mistyped server.
+	_, hasUpstream := in.View.Upstream(w.Upstream)
+	mayAddException := in.Team == nil && !isOfOnePolicy && hasUpstream && !in.HasDeletedHolder(w)
 	switch {
+	case !hasUpstream && len(p.policies()) == 0:
+		return p, ErrNoUpstream
 	case w.Exception && in.Team != nil:
 		return p, refusef("teams cannot add exceptions: ask an administrator")
 	case w.Exception && isOfOnePolicy:
 		return p, refusef("an exception overrides all policies: omit either it, or the policy and the rule")
-	case w.Exception, in.Team == nil && !isOfOnePolicy && after.needsException(w, p):
+	case w.Exception, mayAddException && after.needsException(w, p):
 		return in.withException(w, who)
 	case len(p.policies()) == 0:
 		return p, in.explainEmptyRemoval(w, p)

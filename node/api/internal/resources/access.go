@@ -90,7 +90,7 @@ func (a *API) serveWithdrawAccess(ctx context.Context, in *withdrawalInput) (*wi
 		return a.takeBack(ctx, c, w)
 	}
 	find := lookup.FindRestrictedParty
-	if w.Rule != "" {
+	if w.Rule != "" || a.hasDeletedHolder(w) {
 		find = lookup.PartyOf
 	}
 	who, err := find(ctx, a.Store.Read(), w.Holder)
@@ -99,10 +99,10 @@ func (a *API) serveWithdrawAccess(ctx context.Context, in *withdrawalInput) (*wi
 	}
 	c.Message = cmp.Or(c.Message, fmt.Sprintf("Remove the access of %s to %.200s", who.Holder, w.Target()))
 	c.makePlan = func(inspector permissions.Inspector) (permissions.Plan, error) {
-		if _, exists := inspector.View.Upstream(w.Upstream); !exists {
-			return permissions.Plan{}, route.ErrNoResource(manifest.KindUpstream, w.Upstream)
-		}
 		plan, err := inspector.Remove(w, who)
+		if errors.Is(err, permissions.ErrNoUpstream) {
+			return plan, route.ErrNoResource(manifest.KindUpstream, w.Upstream)
+		}
 		return plan, withStatus(http.StatusConflict, err)
 	}
 	answer, err := a.answerAccessChange(ctx, c)
@@ -110,6 +110,11 @@ func (a *API) serveWithdrawAccess(ctx context.Context, in *withdrawalInput) (*wi
 		return nil, err
 	}
 	return &wire.WithdrawalAnswer{AccessAnswer: *answer, Method: w.Method, Notes: answer.Notes}, nil
+}
+
+func (a *API) hasDeletedHolder(w permissions.Withdrawal) bool {
+	policies, v := a.Policies.Current()
+	return permissions.Inspector{View: v, Policies: policies}.HasDeletedHolder(w)
 }
 
 func (a *API) serveSwitchTool(ctx context.Context, in *switchInput) (*wire.AccessAnswer, error) {
@@ -135,8 +140,10 @@ func (a *API) takeBack(ctx context.Context, c *accessChange, w permissions.Withd
 	if w.Group+w.Role+w.EveryoneAt+w.Policy+w.Rule != "" || w.Exception {
 		return nil, huma.Error400BadRequest("group, role, everyoneAt, policy, rule and exception need the method only")
 	}
-	if err := lookup.ResolveGrantee(a.Store.Read(), &w.Grantee); err != nil {
-		return nil, err
+	if !a.hasDeletedHolder(w) {
+		if err := lookup.ResolveGrantee(a.Store.Read(), &w.Grantee); err != nil {
+			return nil, err
+		}
 	}
 	c.Message = cmp.Or(c.Message, fmt.Sprintf("Remove access to %.200s from %s", w.Target(), w.Grantee))
 	c.makePlan = func(inspector permissions.Inspector) (permissions.Plan, error) {
