@@ -36,6 +36,9 @@ func resourceEdits() []resourceEdit {
 		{"a check of nothing", "owner", "Check", "scan", `{"url":"https://scan.example","upstreams":["none"]}`, 0, "none"},
 		{"an edit that destroys a secret", "owner", "Upstream", "wiki", `{"url":"https://wiki.example"}`, 0, "1 stored secret"},
 		{"a deletion that disarms a redaction", "owner", "Upstream", "wiki", "", 0, "redaction/mail"},
+		{"a permit in advance", "owner", "Policy", "early", `{"allow":[{"agents":["late"],"tools":["crm/*"]}]}`, 0, "late"},
+		{"a new agent with access", "operator", "Agent", "late", `{}`, 0, "policy early"},
+		{"a deletion that removes a permit", "operator", "Agent", "late", "", 0, "policy/early is deleted"},
 		{"an edit that sets accounts aside", "owner", "Upstream", "crm", moved, 0, "removes 1 connected account, recoverable"},
 		{"a deletion that destroys accounts", "owner", "Upstream", "crm", "", 0, "permanently: 1 connected account"},
 		{"a deletion that destroys users", "owner", "IdentityProvider", "corp", "", 0, "1 user"},
@@ -90,7 +93,7 @@ func (n *writingNode) tokenOf(role string) string {
 
 // send makes a write request to the admin API, and converts the response to an editReport, whichever route it came from.
 func (n *writingNode) send(e resourceEdit, method, path, body string) editReport {
-	got := n.node.admin(method, path, body, "Authorization", "Bearer "+n.tokenOf(e.role))
+	got := n.node.admin(method, path, body, "Authorization", "Bearer "+n.tokenOf(e.role), wire.HeaderByHand, "true")
 	if got.StatusCode >= http.StatusBadRequest {
 		return editReport{status: got.StatusCode, refusal: got.body}
 	}
@@ -214,5 +217,22 @@ func TestAllAdminWriteRoutesGiveTheSameResults(t *testing.T) {
 				t.Errorf("%s, by %s: the effects are %q, want %q", e.why, route.name, got, want)
 			}
 		}
+	}
+}
+
+func TestRetriedDeletionHasOneResultDespiteItsPermits(t *testing.T) {
+	t.Parallel()
+	n := &writingNode{newEditedAccount(t), map[string]string{}}
+	n.byChange(resourceEdit{role: "owner", kind: "Policy", name: "x", spec: `{"allow":[{"roles":["r"],"tools":["crm/*"]}]}`}, "")
+	for attempt := range 2 {
+		got := n.node.admin(http.MethodPost, "/v1/changes", `{"delete":[{"kind":"Upstream","name":"crm"}]}`, "Sallyport-Request-Id", "same")
+		var answer wire.ChangeAnswer
+		assertSucceeds(t, json.Unmarshal([]byte(got.body), &answer))
+		if len(answer.Items) != 1 || answer.Items[0].Outcome != wire.Deleted {
+			t.Errorf("attempt %d: got %s, want only the upstream's deletion", attempt, got.body)
+		}
+	}
+	if _, exists := n.node.cluster.Read().Policy("x"); exists {
+		t.Error("the permit exists, want it deleted with its upstream")
 	}
 }
