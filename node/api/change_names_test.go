@@ -170,7 +170,7 @@ func TestCreationNotesExistingAccessOnEveryRoute(t *testing.T) {
 		"pattern":         {server, allowing(`{"groups":["corp#sales"],"tools":["n*/get"]}`), "for group corp#sales (policy x)"},
 		"other pattern":   {server, allowing(`{"agents":["A"],"tools":["d*/*"]}`), ""},
 		"expired permit":  {server, allowing(`{"agents":["A"],"tools":["new/*"],"until":"2001-01-01"}`), ""},
-		"agent":           {agent, atDesk(`"agents":["new"]`), "to desk (policy x)"},
+		"agent":           {agent, atDesk(`"agents":["new"]`), "to desk (policy x, for agent new)"},
 		"agent's role":    {agent, atDesk(`"roles":["r"]`), "to desk (policy x, for role r)"},
 		"other agent":     {agent, allowing(deskRule), ""},
 		"denial":          {agent, `{"deny":[{"agents":["new"],"tools":["desk/*"]}]}`, ""},

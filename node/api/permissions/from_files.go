@@ -14,7 +14,7 @@ func (in Inspector) warnOfRestoredPermits(p *Plan) {
 		return
 	}
 	remedy := "make the same change in its files"
-	if in.Team == nil {
+	if _, hasUpstream := in.View.Upstream(p.target.upstream); hasUpstream && in.Team == nil {
 		remedy += ", or add only an exception instead (--exception)"
 	}
 	p.preview.caveat("If a pipeline applies " + describePolicies(p.preview.FromFiles) + ", its next run restores the permit: " + remedy + ".")

@@ -73,33 +73,30 @@ func (in Inspector) describeServersOf(g Grantee) (phrases []string) {
 		if !s.survey.MayConcern(u.Name) {
 			continue
 		}
-		reasons := s.describePermitsAt(u.Name)
-		if len(reasons) == 0 {
+		policies, holders := s.findPermitsAt(u.Name)
+		if len(policies) == 0 {
 			continue
 		}
 		if len(phrases) == maxDescribedServers {
 			return append(phrases, "more, which `sallyport describe "+g.String()+"` lists")
 		}
-		phrases = append(phrases, u.Name+" ("+someOf(reasons, len(reasons))+")")
+		phrases = append(phrases, fmt.Sprintf("%s (%s, for %s)", u.Name, describePolicies(policies), someOf(holders, len(holders))))
 	}
 	return phrases
 }
 
-func (s *subject) describePermitsAt(upstream string) (reasons []string) {
+func (s *subject) findPermitsAt(upstream string) (policies, holders []string) {
 	for _, action := range []string{callTool, "prompts/get", "resources/read"} {
 		outlook := s.survey.Outlook(action, upstream, "")
 		for _, c := range outlook.Clauses {
 			if c.Effect != policy.EffectPermit || outlook.Verdict == policy.Denied {
 				continue
 			}
-			reason := "policy " + c.Policy
-			if c.Holder != s.String() {
-				reason += ", for " + describeHolder(c)
-			}
-			reasons = append(reasons, reason)
+			policies = append(policies, c.Policy)
+			holders = append(holders, describeHolder(c))
 		}
 	}
-	return sortedSet(reasons)
+	return policies, sortedSet(holders)
 }
 
 // reachesMembers reports whether a permit is for a role, or may apply to users of an identity provider.
