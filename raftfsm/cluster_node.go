@@ -56,6 +56,8 @@ type Node struct {
 	SharesName bool `cbor:"21,keyasint,omitempty" since:"10"`
 	// IsRetired is set if the node was removed without a rotation of the session keyring, and has not been declared compromised since.
 	IsRetired bool `cbor:"22,keyasint,omitempty" since:"13"`
+	// ServingLimit is set only for a removed node. It is zero if the limit is unknown.
+	ServingLimit ServingLimit `cbor:"23,keyasint,omitzero" since:"15"`
 }
 
 // Removed reports whether the node has been removed from the cluster.
@@ -274,6 +276,9 @@ func (m *merge) nodes() error {
 		}
 		next := *n
 		next.Meta = m.restored(n.Meta)
+		if n.Removed() { // a node that was removed long ago must not seem to have served until the restore
+			next.ModifyTime = n.ModifyTime
+		}
 		next.RemovedIndex = m.tx.index
 		put(m.tx, tableNodes, &next)
 	}

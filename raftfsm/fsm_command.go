@@ -108,6 +108,7 @@ var commands = []struct {
 	91: {"DeactivateDormantAccount", empty[DeactivateDormantSCIMUser], 12},
 	92: {"NoteProvisioningRefusal", empty[NoteProvisioningRefusal], 13},
 	93: {"PutAnnounced", empty[PutAnnounced], 14},
+	94: {"PutServingLimit", empty[PutServingLimit], 15},
 }
 
 type commandType uint16

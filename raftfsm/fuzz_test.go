@@ -59,6 +59,7 @@ func everyCommand() []Command {
 		admit("join", member("node-b", RoleEdge, "eu"), KeyringSession, KeyringData("eu")),
 		&PutNode{Node: member("node-a", RoleEdge, "eu")},
 		&RemoveNode{ID: "node-a"},
+		&PutServingLimit{Node: "node-a", Limit: ServingLimit{StaleTime: 1, StopTime: 2}},
 		&PutKeyring{Keyring: removed},
 		&Reseal{Place: SealedCredential, ID: "crm:gateway", Slot: "eu", Old: sum([]byte("s")), New: []byte("t"), Generation: 1},
 		&Reseal{Place: SealedCAKey, Old: sum(cluster.Cluster.CAKey), New: sealed(controlKey, "again")},
