@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/sallyport-gateway/sallyport/cluster/freshness"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -55,6 +56,7 @@ func (ri *readIndexer) prove(ctx context.Context) error {
 	if err := ri.refuseSkew(); err != nil {
 		return err
 	}
+	ri.proofs.LearnEarlier(got.EarlierAllowance)
 	if ri.rollback.isDue(ri.dataDir.Rollback()) {
 		return errRolledBack // the history of an old disk need not be the leader's
 	}
@@ -314,6 +316,8 @@ type indexResponse struct {
 	Term   uint64 `cbor:"4,keyasint,omitempty"`
 
 	History historyVerdict `cbor:"5,keyasint,omitzero"`
+
+	EarlierAllowance freshness.EarlierAllowance `cbor:"6,keyasint,omitzero"`
 }
 
 // maxSkew is how far a node's clock may differ from the leader's before the node refuses calls, because it cannot judge token expiry.
@@ -381,5 +385,7 @@ func (ri *readIndexer) handleIndex(ctx context.Context, who Peer, in Report) (in
 		return indexResponse{}, err
 	}
 	verdict := ri.history.judge(who, in.Point, index)
-	return indexResponse{Index: index, Time: time.Now().UnixMilli(), Follow: follows, Term: term, History: verdict}, nil
+	return indexResponse{
+		Index: index, Time: time.Now().UnixMilli(), Follow: follows, Term: term, History: verdict, EarlierAllowance: ri.proofs.Earlier(),
+	}, nil
 }

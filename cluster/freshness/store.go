@@ -87,6 +87,7 @@ type Store struct {
 	failing bool
 
 	current atomic.Pointer[contents] // the latest contents for the file, even if writing them has failed
+	learned atomic.Pointer[EarlierAllowance]
 }
 
 // OpenStore reads the file that the node wrote before it restarted. A corrupt file is ignored, and the node then serves nothing until it
@@ -177,7 +178,35 @@ func (s *Store) Invalidate() {
 // still counts with its old value, because a node that is cut off has not learned of the change.
 func (s *Store) LongestAllowance() time.Duration {
 	c := s.current.Load()
-	return max(s.cfg.Allowance(), c.Allowance, c.Earlier)
+	return max(s.cfg.Allowance(), c.Allowance, c.Earlier, s.learnedEarlier().Length)
+}
+
+// EarlierAllowance is an allowance that has been shortened. A node that missed the change may use it until Until (Unix milliseconds).
+type EarlierAllowance struct {
+	Length time.Duration `cbor:"1,keyasint"`
+	Until  int64         `cbor:"2,keyasint"`
+}
+
+// Earlier returns the shortened allowance that still counts, or zero.
+func (s *Store) Earlier() EarlierAllowance {
+	c := s.current.Load()
+	return EarlierAllowance{Length: c.Earlier, Until: c.EarlierUntil}
+}
+
+// LearnEarlier adopts the leader's result of Earlier. The state does not show such an allowance to a node that has joined since, or was
+// down while it was in force. LearnEarlier never waits for the disk.
+func (s *Store) LearnEarlier(earlier EarlierAllowance) {
+	if earlier.Length > 0 {
+		s.learned.Store(&earlier)
+	}
+}
+
+// learnedEarlier returns the last value given to LearnEarlier, or zero once that has run out.
+func (s *Store) learnedEarlier() EarlierAllowance {
+	if earlier := s.learned.Load(); earlier != nil && s.cfg.Tracker.wall().UnixMilli() <= earlier.Until {
+		return *earlier
+	}
+	return EarlierAllowance{}
 }
 
 func (s *Store) save() {
@@ -213,6 +242,9 @@ func (s *Store) describe() contents {
 		f.last.CompareAndSwap(proof, nil) // forget the check, so that correcting the clock does not make it valid again
 		return next                       // the state may be incomplete, so do not read its onStale settings
 	}
+	learned := s.learnedEarlier()
+	next.Earlier = max(next.Earlier, learned.Length)
+	next.EarlierUntil = max(next.EarlierUntil, learned.Until)
 	allowance := s.cfg.Allowance()
 	if allowance < next.Allowance {
 		next.Earlier = max(next.Earlier, next.Allowance)

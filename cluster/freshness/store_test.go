@@ -92,6 +92,23 @@ func TestOldOnStaleDurationIsRememberedAcrossRestartsUntilItExpires(t *testing.T
 	}
 }
 
+func TestShortenedAllowanceOfTheLeaderIsRememberedUntilItExpires(t *testing.T) {
+	m := newMachine(t)
+	earlier := EarlierAllowance{Length: 24 * time.Hour, Until: m.wall.Add(time.Minute).UnixMilli()}
+	m.LearnEarlier(earlier)
+	m.save()
+	m.restart()
+	if got := m.LongestAllowance(); got != earlier.Length {
+		t.Errorf("LongestAllowance after a restart = %s, want %s", got, earlier.Length)
+	}
+	m.pass(2 * time.Minute)
+	m.LearnEarlier(earlier)
+	m.save()
+	if got := m.LongestAllowance(); got != m.allowance {
+		t.Errorf("LongestAllowance after the expiry = %s, want %s", got, m.allowance)
+	}
+}
+
 func FuzzStoredContents(f *testing.F) {
 	f.Add([]byte(`{"format":1,"proof":{"ageNanos":5,"wallMillis":7,"bootNanos":9,"index":3},"allowanceNanos":100}`))
 	f.Add([]byte(`{"format":2,"proof":"later"}`))
