@@ -75,7 +75,7 @@ type Config struct {
 	RolledBack func(keptTokens bool)
 	// ReplaceDead is how long a voter may be unreachable before it loses its vote. 0 means never.
 	ReplaceDead time.Duration
-	// RemoveDeadEdge is how long an edge may be unreachable before it is removed. 0 means never.
+	// RemoveDeadEdge is how long an edge may be unreachable before it is removed, unless an allowance is longer. 0 means never.
 	RemoveDeadEdge time.Duration
 	// RaftEdges is how many edges receive the log as non-voting members of the Raft group. Further edges fetch the log from other nodes. The
 	// value must be equal on all nodes. 0 means the default.

@@ -34,10 +34,12 @@ type departure struct {
 	membership *membership
 	seeds      []string
 
-	leaving atomic.Bool // this node asked for its own removal, which is therefore not a failure
+	leaving  atomic.Bool // this node asked for its own removal, which is therefore not a failure
+	stopping atomic.Bool // stopAsRemoved has begun
 }
 
-// Leave ends this node's membership, after transferring leadership if necessary. The caller must then shut the node down.
+// Leave ends this node's membership, after transferring leadership if necessary. The caller must then stop accepting calls, call
+// SendStopNotice and shut the node down.
 func (dp *departure) Leave(ctx context.Context) error {
 	const every = 200 * time.Millisecond
 	if dp.leadership.Leads() {
@@ -49,6 +51,7 @@ func (dp *departure) Leave(ctx context.Context) error {
 	for {
 		err := dp.leaveOnce(ctx)
 		if err == nil {
+			dp.preventRestart()
 			return nil
 		}
 		if errors.Is(err, ErrQuorum) {
@@ -132,10 +135,22 @@ func (dp *departure) pollVoters(ctx context.Context) (removed bool) {
 	return removed
 }
 
+// stopAsRemoved makes this node refuse calls at once. It reports the failure last, because the process then exits.
 func (dp *departure) stopAsRemoved() {
-	if !dp.leaving.Load() {
-		dp.dir.SetSelfRemoved(true)
-		dp.fail(errors.Join(&directory.RemovedError{Node: dp.id}, dp.dir.Save()))
+	if dp.leaving.Load() || dp.stopping.Swap(true) {
+		return
+	}
+	defer dp.fail(&directory.RemovedError{Node: dp.id})
+	dp.proofs.Invalidate()
+	dp.preventRestart()
+	dp.SendStopNotice()
+}
+
+// preventRestart saves that this node is no longer a member. If it started again while cut off, it would resume its allowance.
+func (dp *departure) preventRestart() {
+	dp.dir.SetSelfRemoved(true)
+	if err := dp.dir.Save(); err != nil {
+		dp.log.Error("cannot save that this node is no longer a member: delete its data directory", "error", err)
 	}
 }
 

@@ -20,6 +20,8 @@ type Removal struct {
 	Force bool
 	// IsCompromised also rotates the session keyring, which ends every client's session. It works for a node that has already left, too.
 	IsCompromised bool
+	// IsSwitchedOff declares that the node will never serve calls again, so that it does not linger. It works after the removal, too.
+	IsSwitchedOff bool
 }
 
 // RemoveNode ends a node's membership. A leader could not learn the outcome of its own removal, so it transfers leadership and returns
@@ -45,7 +47,27 @@ func (mb *membership) RemoveNode(ctx context.Context, r Removal) (raftfsm.Result
 		return res, err
 	}
 	mb.reconcileSoon()
-	return res, mb.awaitLeftRaft(ctx, r.ID)
+	// Wait before writing again: while a removed voter is in the configuration, the others may be no quorum.
+	if err := mb.awaitLeftRaft(ctx, r.ID); err != nil {
+		return res, err
+	}
+	if err := mb.limitServing(ctx, r, res.Index); err != nil {
+		mb.log.Warn("cannot record when a removed node stops serving: revocations may count it for longer", "node", r.ID, "error", err)
+	}
+	return res, nil
+}
+
+// limitServing records for how long a node lingers. It follows the RemoveNode command, whose log index is given, because the node could
+// renew its allowance until then.
+func (mb *membership) limitServing(ctx context.Context, r Removal, index uint64) error {
+	if r.IsSwitchedOff {
+		return mb.recordServingLimit(ctx, r.ID, raftfsm.ServingLimit{HasStopped: true})
+	}
+	if m, ok := mb.Read().Node(r.ID); !ok || m.RemovedIndex != index {
+		return nil // the node was removed earlier, maybe under another leader and another allowance
+	}
+	silence := mb.liveness.silence(r.ID)
+	return mb.recordServingLimit(ctx, r.ID, mb.servingLimit(r.ID, time.Now().Add(-silence), mb.proofs.LongestAllowance()))
 }
 
 // awaitRemovable calls checkRemovable. A newly elected leader retries for a few seconds, because it counts nodes as dead until their first
@@ -118,15 +140,18 @@ func (mb *membership) handleLeave(ctx context.Context, who Peer, in leaveRequest
 
 // removeDeadEdges is the leader task that removes edges that have been unreachable for too long, for deployments in which edges disappear
 // without leaving. A dead member never reports a newer version, and so would block the commands that newer versions add.
+//
+// An edge is spared for as long as an allowance lasts, because it may be serving its site through a partition.
 func (mb *membership) removeDeadEdges(ctx context.Context) {
 	health.ReportJob(ctx, nil)
 	for mb.deadEdgeAfter > 0 && pause(ctx, mb.fresh.Bound()) {
 		var failed error
+		limit := max(mb.deadEdgeAfter, mb.proofs.LongestAllowance())
 		for m := range mb.Read().Nodes() {
-			if m.Removed() || m.Role != raftfsm.RoleEdge || mb.liveness.silence(m.ID) < mb.deadEdgeAfter {
+			if m.Removed() || m.Role != raftfsm.RoleEdge || mb.liveness.silence(m.ID) < limit {
 				continue
 			}
-			if _, err := mb.RemoveNode(ctx, Removal{ID: m.ID, By: "silent for " + mb.deadEdgeAfter.String()}); err != nil {
+			if _, err := mb.RemoveNode(ctx, Removal{ID: m.ID, By: "silent for " + limit.String()}); err != nil {
 				failed = fmt.Errorf("remove node %s: %w", m.ID, err)
 			}
 		}

@@ -296,6 +296,8 @@ func (n *Node) routePeers() {
 	unlimited := rpc.Unlimited()
 	serve(joiners, rpc.ForAnyone(pathRole, maxJoinMessage), n.joinService.handleRole)
 	serve(joiners, rpc.ForAnyone(pathJoin, maxJoinMessage), n.joinService.handleJoin)
+	serve(joiners, rpc.ForAnyone(pathStopped, small), n.departure.handleStopNotice)
+	serve(members, rpc.ForVoters(pathStopped, small), n.departure.handleStopNotice)
 	serve(members, rpc.ForVoters(pathJoin, 2*maxJoinMessage), n.joinService.handleJoin)
 	serve(members, rpc.ForVoters(pathBackupKey, large), n.backupSaver.handleKey)
 	serve(members, rpc.ForVoters(pathBackupDone, small), n.backupSaver.handleDone)

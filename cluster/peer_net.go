@@ -35,6 +35,7 @@ const (
 	pathProbe       = "/probe"
 	pathJoin        = "/join"
 	pathLeave       = "/leave"
+	pathStopped     = "/stopped"
 	pathPush        = "/revocations/push"
 	pathSubmit      = "/revocations/submit"
 	pathHeard       = "/revocations/heard"
@@ -50,7 +51,7 @@ type peerNet struct {
 	calls *transport.PeerClient // sends requests on behalf of clients, on separate connections so that they cannot delay the cluster's own
 
 	members *router // serves nodes that have a certificate
-	joiners *router // serves nodes that have none yet
+	joiners *router // serves nodes that have none yet, or were removed
 
 	hidden atomic.Bool // true while checkNotClone runs; the node then presents no certificate
 }

@@ -90,13 +90,25 @@ func (rv *revocationPeers) Nodes() []string {
 			ids = append(ids, id)
 		}
 	}
-	for m := range rv.state.Read().Nodes() { // also the edges that are outside the Raft group, or entering or leaving it
+	view := rv.state.Read()
+	for m := range view.Nodes() { // also the edges that are outside the Raft group, or entering or leaving it
 		if m.ID != rv.id && !m.Removed() {
 			ids = append(ids, m.ID)
 		}
 	}
+	ids = slices.DeleteFunc(ids, func(id string) bool { // Raft's configuration drops a node only after its removal
+		m, ok := view.Node(id)
+		return ok && m.Removed()
+	})
 	slices.Sort(ids)
 	return slices.Compact(ids)
+}
+
+// Lingering implements revocation.Peers.
+func (rv *revocationPeers) Lingering() map[string]revocation.Lingering {
+	nodes := rv.lingeringNodes()
+	delete(nodes, rv.id)
+	return nodes
 }
 
 // LastHeard implements revocation.Peers.

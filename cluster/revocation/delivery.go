@@ -22,15 +22,23 @@ type Progress struct {
 	State  string
 	Index  uint64 // the log index of the commit, or 0 before it
 	// Confirmed lists the nodes, possibly including this one, that now refuse the subject and will after a restart. Missing lists the other
-	// members. Both are sorted.
+	// members, and the removed nodes that may still serve calls. Both are sorted.
 	Confirmed, Missing []string
+	// Removed holds the nodes in Missing that are no longer members.
+	Removed map[string]Lingering
 	// StopServing is the time by which every node in Missing either has received the revocation through Raft, or refuses all calls because its
-	// state is too old. It is zero before the commit, and if no node is missing.
+	// state is too old. It is zero before the commit, and if no node is missing. It leaves allowances out.
 	StopServing time.Time
 	// Reason explains State to a user.
 	Reason string
 	// Again returns up-to-date progress for the same revocation, without waiting for confirmations. Only Sender.Revoke sets it.
 	Again func(context.Context) Progress
+}
+
+// Lingering describes a removed node that may not know of its removal. Revocations cannot be sent to it.
+type Lingering struct {
+	// Stale is when the node's state becomes too old. Stops is later if an allowance lets the node serve beyond that.
+	Stale, Stops time.Time
 }
 
 // delivery tracks the sending of one revocation to the leader and the other nodes. Sender.mu protects all fields except event, which is

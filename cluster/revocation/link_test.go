@@ -41,6 +41,8 @@ func (l link) LastHeard(context.Context) map[string]time.Time {
 	return maps.Clone(l.w.heard)
 }
 
+func (l link) Lingering() map[string]Lingering { return nil }
+
 func (l link) MaxStaleness(string) time.Duration { return maxStaleness }
 
 func (l link) Push(ctx context.Context, node string, e Event) error {

@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
@@ -36,6 +38,8 @@ const (
 type Peers interface {
 	// Nodes returns all members except this node.
 	Nodes() []string
+	// Lingering returns, by id, the removed nodes that may still serve calls. The caller may modify the map.
+	Lingering() map[string]Lingering
 	// LastHeard returns, by node id, the latest time at which the leader may have told that node that its state is up to date. A node stops
 	// serving calls MaxStaleness after that time, unless it reaches the leader again. Nodes for which the time is unknown are omitted.
 	LastHeard(ctx context.Context) map[string]time.Time
@@ -102,7 +106,7 @@ func NewSender(
 // Revoke enforces a verified event on this node, has the leader commit it and, on a voter, sends it to all other nodes. It needs Run to be
 // running, and may be called again with the same event.
 //
-// Revoke returns once the local state shows the outcome. With wait, it also waits until every member has confirmed the revocation or has
+// Revoke returns once the local state shows the outcome. With wait, it also waits until every node has confirmed the revocation or has
 // stopped serving calls. If ctx ends first, it returns the progress so far, and delivery continues in the background.
 //
 // An error wraps ErrRejected if the leader rejected the event. Any other error means that this node did not accept it.
@@ -114,14 +118,12 @@ func (s *Sender) Revoke(ctx context.Context, e Event, wait bool) (Progress, erro
 	defer s.release(d)
 	var heard map[string]time.Time
 	for ended := false; ; {
-		others := s.peers.Nodes()
-		s.confirmApplied(d, others)
-		p, settled, changed := s.snapshot(d, others)
+		p, settled, changed := s.snapshot(d)
 		if wait && !settled.IsZero() && len(p.Missing) > 0 && heard == nil {
 			heard = s.peers.LastHeard(ctx) // ask only once: a node that reaches the leader from now on must apply the revocation before it serves
 		}
 		if p.State == StateCommitted {
-			p.StopServing = s.stopServing(p.Missing, cmp.Or(settled, time.Now()), heard)
+			p.StopServing = s.stopServing(p, cmp.Or(settled, time.Now()), heard)
 		}
 		switch {
 		case p.State == StateRejected:
@@ -145,11 +147,9 @@ func (s *Sender) Revoke(ctx context.Context, e Event, wait bool) (Progress, erro
 // progress returns the current Progress of a delivery, even of a finished one. Nodes that have since received the revocation through Raft
 // count as confirmed.
 func (s *Sender) progress(ctx context.Context, d *delivery) Progress {
-	others := s.peers.Nodes()
-	s.confirmApplied(d, others)
-	p, settled, _ := s.snapshot(d, others)
+	p, settled, _ := s.snapshot(d)
 	if p.State == StateCommitted && len(p.Missing) > 0 {
-		p.StopServing = s.stopServing(p.Missing, cmp.Or(settled, time.Now()), s.peers.LastHeard(ctx))
+		p.StopServing = s.stopServing(p, cmp.Or(settled, time.Now()), s.peers.LastHeard(ctx))
 	}
 	return p
 }
@@ -230,16 +230,20 @@ func (s *Sender) isDecided(e Event) (bool, error) {
 	return ok && !d.settled.IsZero(), nil
 }
 
-// stopServing returns the time by which none of the nodes can still serve calls without knowing of the revocation. A node serves for at
+// stopServing returns the time by which no missing node can still serve calls without knowing of the revocation. A node serves for at
 // most MaxStaleness after its last contact with the leader. heard holds the times of those contacts, and a contact after the commit brings
 // the revocation with it.
-func (s *Sender) stopServing(nodes []string, committed time.Time, heard map[string]time.Time) (last time.Time) {
-	for _, n := range nodes {
+func (s *Sender) stopServing(p Progress, committed time.Time, heard map[string]time.Time) (last time.Time) {
+	for _, n := range p.Missing {
 		proved := committed
 		if at, ok := heard[n]; ok && at.Before(committed) {
 			proved = at
 		}
-		if stops := proved.Add(s.peers.MaxStaleness(n)); stops.After(last) {
+		stops := proved.Add(s.peers.MaxStaleness(n))
+		if removed, ok := p.Removed[n]; ok {
+			stops = removed.Stale
+		}
+		if stops.After(last) {
 			last = stops
 		}
 	}
@@ -248,11 +252,20 @@ func (s *Sender) stopServing(nodes []string, committed time.Time, heard map[stri
 
 // snapshot returns a delivery's progress, the time at which this node learned its outcome (or zero), and a channel that signals its next
 // change.
-func (s *Sender) snapshot(d *delivery, others []string) (p Progress, settled time.Time, changed <-chan struct{}) {
+func (s *Sender) snapshot(d *delivery) (p Progress, settled time.Time, changed <-chan struct{}) {
+	members := s.peers.Nodes()
+	removed := s.peers.Lingering() // read second, so that a node that is being removed is in at least one of the two
+	others := slices.AppendSeq(slices.Clone(members), maps.Keys(removed))
+	slices.Sort(others)
+	others = slices.Compact(others)
+	s.confirmApplied(d, others)
 	kept := s.pending.isDurable(d.id())
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return d.progress(s.node, kept || !d.settled.IsZero(), others), d.settled, d.changed
+	p = d.progress(s.node, kept || !d.settled.IsZero(), others)
+	maps.DeleteFunc(removed, func(node string, _ Lingering) bool { return d.confirmed[node] })
+	p.Removed = removed
+	return p, d.settled, d.changed
 }
 
 func (s *Sender) reason(d *delivery) error {

@@ -214,7 +214,7 @@ func AddFlags(to *pflag.FlagSet) *Settings {
 	flags.StringVar(&d.MetricsListen, "metrics-listen", d.MetricsListen, "unauthenticated address for metrics and health checks only")
 	flags.StringVar(&d.TLSNames, "tls-names", d.TLSNames, "additional host names for a voter's certificate, comma-separated")
 	timetext.DurationFlag(flags, &d.RemoveDeadEdge, "remove-dead-edge", d.RemoveDeadEdge,
-		"remove an edge that is unreachable for this long (default: never)")
+		"remove an edge that is unreachable for this long, and for the longest onStale allowance (default: never)")
 	flags.StringVar(&d.DataDir, "data-dir", d.DataDir, "directory for the node's data")
 	flags.StringVar(&d.Listen, "listen", d.Listen, "public address, host:port, for HTTP/3 (UDP), HTTP/2 and HTTP/1.1 (TCP)")
 	flags.StringVar(&d.ClusterListen, "cluster-listen", d.ClusterListen, "address for other nodes, host:port (UDP)")

@@ -24,6 +24,7 @@ POST /callers/latest               voters        64
 POST /join                         voters       128
 POST /probe                        voters         1
 POST /revocations/heard            voters         1
+POST /stopped                      voters         1
 POST /upstreams/metadata           voters       256
 POST /upstreams/preview            voters       256
 POST /upstreams/tools              voters       256
@@ -73,6 +74,7 @@ POST /tools/seen                   members     4096  2/s, burst 500
 POST /v1/restore                   members 16777216  unlimited
 POST /join                         anyone        64  unlimited
 POST /role                         anyone        64  unlimited
+POST /stopped                      anyone         1  unlimited
 `
 
 // Every node-to-node route must have the permissions and limits that routesBetweenNodes lists.
