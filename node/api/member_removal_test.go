@@ -6,10 +6,38 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+func (c *fixedCluster) RemovedUnderAllowance() map[string]time.Time {
+	stops := map[string]time.Time{}
+	for id, node := range c.progress.Removed {
+		stops[id] = node.Stops
+	}
+	return stops
+}
+
+// The cluster has no allowance any more, so only the removed node's own limit can give the time.
+func TestEveryAnswerNamesWhenARemovedNodeStopsServing(t *testing.T) {
+	b := newBench(t)
+	b.admitEdge("e1", "")
+	b.put("/v1/agents/A", `{}`)
+	stops := b.now.Add(time.Hour).Truncate(time.Second).UTC()
+	b.cluster.progress = revocation.Progress{
+		Missing: []string{"e1"}, StopServing: b.now, Removed: map[string]revocation.Lingering{"e1": {Stale: b.now, Stops: stops}},
+	}
+	want := `"stopsServing":"` + stops.Format(time.RFC3339)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/e1", ""), http.StatusOK, want)
+	b.wants(b.do(wire.RoleOwner, "DELETE", "/v1/members/e1?switchedOff=true", ""), http.StatusOK, "could not record")
+	for _, subject := range []string{
+		`"kind":"agent","id":"A"`, `"kind":"everything","id":"everything"`, `"kind":"token","id":"at-viewer","withIssued":true`,
+	} {
+		b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"wait":true,`+subject+`}`), http.StatusCreated, `"removed":["e1"],`+want)
+	}
+}
 
 // admitEdge adds an edge (a non-voting node) that runs in the given Kubernetes pod and has joined with the reusable join token "shared".
 func (b *bench) admitEdge(id, pod string) {

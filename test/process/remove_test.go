@@ -28,3 +28,28 @@ func TestNodeRemovalListsExposedCredentialsOnlyForACompromisedNode(t *testing.T)
 		t.Errorf("the removal as compromised printed %s, want each credential and the end of the sessions", text)
 	}
 }
+
+// The cluster cannot tell a killed node from one that is cut off and serves under its allowance.
+func TestRevokeCommandFailsUntilEveryRemovedNodeIsKnownToHaveStopped_Long(t *testing.T) {
+	t.Parallel()
+	n := newNode(t)
+	n.start()
+	n.addUpstream(newServer(t))
+	n.mustRun("set", "upstream", "u", "onStale.serve=1h", "--yes")
+	n.startMember("leaves", "edge").mustRun("node", "leave")
+	n.startMember("hears", "edge")
+	n.mustRun("node", "remove", "hears")
+	n.startMember("silent", "edge").kill()
+	const remedy = "sallyport node remove silent --switched-off"
+	for _, command := range []string{"node remove silent", "doctor", "revoke agent A --wait"} {
+		status, out, errOut := n.runCommand(strings.Fields(command)...)
+		if !strings.Contains(out+errOut, remedy) {
+			t.Errorf("%s printed %s%s, want %q", command, out, errOut, remedy)
+		}
+		if strings.HasSuffix(command, "--wait") && status != 1 {
+			t.Errorf("%s exited with %d, want 1", command, status)
+		}
+	}
+	n.mustRun("node", "remove", "silent", "--switched-off")
+	n.mustRun("revoke", "agent", "A", "--wait")
+}

@@ -43,12 +43,15 @@ Clients' sessions continue. Wipe the node's disk afterwards, because it still ho
 }
 
 func (a *app) nodeRemove() *cobra.Command {
-	var force, compromised bool
+	var options client.RemovalOptions
 	c := adminCommand(&cobra.Command{
 		Use:   "remove ID",
 		Short: "Remove a node permanently, dead or alive",
 		Long: `Remove a node permanently, dead or alive. Its connections are closed, and the keys with which it could decrypt credentials
 are rotated. Its id cannot be reused, but its machine can join again with a reusable join token or as a pod.
+
+A node that is cut off does not learn of its removal, and serves calls for as long as onStale allows. Until then, "revoke --wait"
+fails. If you know that the node will never run again, add --switched-off. That works after the removal, too.
 
 Wipe the node's disk, because the key that protects clients' sessions stays in use. Anyone with the disk and its key-encryption
 key can decrypt captured cookies. With a valid token too, they can forge session ids, task ids and invitations to connect
@@ -70,17 +73,17 @@ It works for a node that has already left, too.`,
 		var sessions []string
 		if i := slices.IndexFunc(members, func(m *wire.Member) bool { return m.ID == args[0] }); i >= 0 {
 			note(c, "removing node %s at %s from %s", args[0], members[i].URL, describeTarget(before))
-			sessions = describeSessions(args[0], before, compromised)
-		} else if compromised {
+			sessions = describeSessions(args[0], before, options.Compromised)
+		} else if options.Compromised {
 			sessions = []string{"all MCP sessions end within seconds, unless the node's earlier removal has ended them"}
 		}
-		removal, err := node.RemoveMember(ctx, args[0], force, compromised)
+		removal, err := node.RemoveMember(ctx, args[0], options)
 		if err != nil {
 			return err
 		}
 		err = a.print(c, removal, func(t *table) {
 			t.line("removed " + args[0])
-			printExposed(t, removal.Exposed, compromised)
+			printExposed(t, removal.Exposed, options.Compromised)
 			for _, line := range removal.Lines() {
 				t.line(line)
 			}
@@ -90,9 +93,11 @@ It works for a node that has already left, too.`,
 		}
 		return err
 	})
-	c.Flags().BoolVar(&force, "force", false, "remove the node even if no majority of live voters would remain")
-	c.Flags().BoolVar(&compromised, "compromised", false,
+	c.Flags().BoolVar(&options.Force, "force", false, "remove the node even if no majority of live voters would remain")
+	c.Flags().BoolVar(&options.Compromised, "compromised", false,
 		"also end all sessions, stop the machine from rejoining, and list the secrets it could read")
+	c.Flags().BoolVar(&options.SwitchedOff, "switched-off", false,
+		"declare that the node will never run again, so that revocations do not count it")
 	return c
 }
 

@@ -79,7 +79,7 @@ func stepsAfterRecovery(s logPosition) (steps remainingSteps) {
 	steps.addIf(len(others) > 0, "run the same command on "+strings.Join(others, ", ")+", unless you have done so")
 	steps = append(steps, "start "+strings.Join(voters, ", "))
 	for _, id := range lost {
-		steps = append(steps, "once there is a leader, run `sallyport node remove "+id+"`, and never start that node again")
+		steps = append(steps, "switch "+id+" off for good and, once there is a leader, run `sallyport node remove "+id+" --switched-off`")
 	}
 	steps.addIf(len(s.Others) > 0, "check `sallyport node list`: edges continue by themselves, so replace only one that is lost or stops")
 	steps.addIf(len(lost) > 0, "repeat the last revocations and changes, which only the lost voters may have had")

@@ -96,6 +96,11 @@ func (a *app) submitRevocation(ctx context.Context, c *cobra.Command, node *clie
 		note(c, "warning: the nodes that did not confirm may keep serving %s, whose onStale permits it",
 			strings.Join(answer.OnStale, ", "))
 	}
+	if r.Wait && !answer.Stopped {
+		for _, id := range answer.Removed {
+			note(c, "node %s was removed, but may not know it: once it is switched off, run `sallyport node remove %[1]s --switched-off`", id)
+		}
+	}
 	return incomplete(answer, r.Wait)
 }
 

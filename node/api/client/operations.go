@@ -143,15 +143,20 @@ func (c *Client) Members(ctx context.Context) ([]*wire.Member, error) {
 	return list[wire.Member](ctx, c, "/v1/members", nil)
 }
 
-// RemoveMember removes a node permanently. If compromised is set, it also revokes the node's join token or blocks its Kubernetes pod from
-// joining.
-func (c *Client) RemoveMember(ctx context.Context, id string, force, compromised bool) (wire.Removal, error) {
+// RemovalOptions are the flags of `sallyport node remove`.
+type RemovalOptions struct{ Force, Compromised, SwitchedOff bool }
+
+// RemoveMember removes a node permanently.
+func (c *Client) RemoveMember(ctx context.Context, id string, options RemovalOptions) (wire.Removal, error) {
 	query := url.Values{}
-	if force {
+	if options.Force {
 		query.Set("force", "true")
 	}
-	if compromised {
+	if options.Compromised {
 		query.Set("compromised", "true")
+	}
+	if options.SwitchedOff {
+		query.Set("switchedOff", "true")
 	}
 	return fetch[wire.Removal](ctx, c, request{method: http.MethodDelete, path: "/v1/members/" + url.PathEscape(id), query: query})
 }

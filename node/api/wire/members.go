@@ -108,6 +108,7 @@ type Removal struct {
 	BarredPod        string            `json:"barredPod,omitempty"`
 	JoinedAlso       []string          `json:"joinedAlso,omitempty" nullable:"false" doc:"Other members that joined with the same token."`
 	BackupKey        *RetiredBackupKey `json:"backupKey,omitempty" doc:"Only for a voter: its key, and those that open new backups."`
+	StopsServing     time.Time         `json:"stopsServing,omitzero" doc:"Until when the node may serve calls under an allowance."`
 	// The remaining lists are filled only for a compromised node.
 	Tokens        []string `json:"exposedTokens,omitempty" nullable:"false" doc:"Valid tokens and authorizations in the node's audit log."`
 	AdminTokens   []string `json:"adminTokens,omitempty" nullable:"false" doc:"All valid admin tokens: any may have passed through the node."`

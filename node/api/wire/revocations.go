@@ -43,6 +43,7 @@ type RevocationAnswer struct {
 	// Confirmed lists the nodes that enforce the revocation. Missing lists those that have not confirmed it yet.
 	Confirmed []string `json:"confirmed" nullable:"false"`
 	Missing   []string `json:"missing,omitempty" nullable:"false"`
+	Removed   []string `json:"removed,omitempty" nullable:"false" doc:"The missing nodes that were removed, but may still serve calls."`
 	// StopsServing is the time by which any node that has not confirmed will have stopped serving calls, because its state is too old.
 	// It includes the longest onStale allowance that such a node may know.
 	StopsServing time.Time `json:"stopsServing,omitzero"`

@@ -129,8 +129,14 @@ func (c *Cluster) NewJoinToken(ctx context.Context, terms cluster.JoinTerms) (cr
 // RemoveNode implements api.Cluster.
 func (c *Cluster) RemoveNode(ctx context.Context, r cluster.Removal) error {
 	_, err := c.Node.RemoveNode(ctx, r)
+	if err == nil && !r.IsCompromised { // the withdrawal of a compromised node's signing keys must not wait
+		c.Node.AwaitStopNotice(ctx, r.ID)
+	}
 	return err
 }
+
+// RemovedUnderAllowance implements api.Cluster.
+func (c *Cluster) RemovedUnderAllowance() map[string]time.Time { return c.Node.RemovedUnderAllowance() }
 
 // PromoteNode implements api.Cluster.
 func (c *Cluster) PromoteNode(ctx context.Context, id string) error {
@@ -147,6 +153,7 @@ func (c *Cluster) Leave(ctx context.Context) error {
 		return err
 	}
 	c.OnLeft()
+	c.Node.SendStopNotice() // the shutdown waits for this request
 	return nil
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -89,9 +90,14 @@ func transferLeadership(q *request) error {
 }
 
 func removeNode(q *request) error {
-	removal, err := q.api.RemoveMember(q.ctx, q.Value("id"), false, q.Value("compromised") == "true")
+	removal, err := q.api.RemoveMember(q.ctx, q.Value("id"), client.RemovalOptions{
+		Compromised: q.Value("compromised") == "true", SwitchedOff: q.Value("switchedOff") == "true",
+	})
 	if err != nil {
 		return err
 	}
-	return q.render("removed", "Node "+q.Value("id")+" is removed", data{"Exposed": removal.Exposed, "Lines": removal.Lines()})
+	q.Here = q.Back()
+	return q.render("removed", "Node "+q.Value("id")+" is removed", data{
+		"Exposed": removal.Exposed, "Lines": removal.Lines(), "MayServe": !removal.StopsServing.IsZero(),
+	})
 }

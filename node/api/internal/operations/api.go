@@ -4,6 +4,7 @@ package operations
 import (
 	"context"
 	"net/http"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
@@ -20,6 +21,8 @@ type Membership interface {
 	Members(ctx context.Context) []wire.Member
 	NewJoinToken(ctx context.Context, terms cluster.JoinTerms) (crypto.Secret, *raftfsm.JoinToken, error)
 	RemoveNode(ctx context.Context, r cluster.Removal) error
+	// RemovedUnderAllowance returns the removed nodes that may still serve calls, and when each must have stopped.
+	RemovedUnderAllowance() map[string]time.Time
 	PromoteNode(ctx context.Context, id string) error
 	Transfer(ctx context.Context, to string) error
 	// Leave removes this node from the cluster and stops it.

@@ -34,8 +34,8 @@ func (a *API) examine(ctx context.Context) wire.Health {
 	}
 	view := a.Store.Read()
 	return wire.Health{
-		Conditions: MergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports), PendingUpgrade: wire.PendingUpgradeOf(view),
-		Grace: countAccountsInGrace(view),
+		Conditions: MergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports, a.Cluster.RemovedUnderAllowance()),
+		PendingUpgrade: wire.PendingUpgradeOf(view), Grace: countAccountsInGrace(view),
 	}
 }
 
@@ -79,7 +79,8 @@ func conditionsOf(m wire.Member, report *activity.Report) []health.Condition {
 	case m.Health == "dead" || m.Health == "left":
 		c.State = health.Failing
 		c.Message = fmt.Sprintf("node %s is down, so its conditions are unknown", m.ID)
-		c.Remedy = "Start the node, or remove it with `sallyport node remove " + m.ID + "`."
+		c.Remedy = "Start the node, or restore its connection: removing a node that is only cut off does not stop it. " +
+			"If it is switched off for good, run `sallyport node remove " + m.ID + " --switched-off`."
 	default:
 		c.Message = fmt.Sprintf("node %s did not respond, so its conditions are unknown", m.ID)
 		c.Remedy = "Check that the node is running and that other nodes can reach it."
@@ -88,7 +89,10 @@ func conditionsOf(m wire.Member, report *activity.Report) []health.Condition {
 }
 
 // findRisks is the only source of risks, for both doctor and the metric sallyport_risks. The result is incomplete if ctx has ended.
-func findRisks(ctx context.Context, v raftfsm.View, members []wire.Member, reports map[string]*activity.Report) []wire.Risk {
+// removed is the result of Membership.RemovedUnderAllowance.
+func findRisks(
+	ctx context.Context, v raftfsm.View, members []wire.Member, reports map[string]*activity.Report, removed map[string]time.Time,
+) []wire.Risk {
 	risks := []wire.Risk{}
 	voters := 0
 	for _, m := range members {
@@ -105,6 +109,9 @@ func findRisks(ctx context.Context, v raftfsm.View, members []wire.Member, repor
 		}
 	}
 	risks = append(risks, stalenessRisks(v, members)...)
+	for _, id := range slices.Sorted(maps.Keys(removed)) {
+		risks = append(risks, removedNodeRisk(v, id, removed[id]))
+	}
 	risks = append(risks, lifetimeRisks(v)...)
 	risks = append(risks, backupRisks(v, time.Now())...)
 	if voters == 2 {

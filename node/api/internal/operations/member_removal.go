@@ -28,12 +28,13 @@ type removeMemberInput struct {
 	ID          string `path:"id" maxLength:"63"`
 	Force       bool   `query:"force" doc:"Remove the node even if no majority of live voters remains."`
 	Compromised bool   `query:"compromised" doc:"Also end sessions, block its join token or pod, withdraw signing keys and list tokens."`
+	SwitchedOff bool   `query:"switchedOff" doc:"Declare that the node will never run again, so that revocations do not count it."`
 }
 
 type removed struct{ Body struct{ wire.Removal } } // these type names keep the OpenAPI schema's published name, RemovedBody
 
 func (a *API) serveRemoveMember(ctx context.Context, in *removeMemberInput) (*removed, error) {
-	removal, err := a.removeMember(ctx, in.ID, in.Force, in.Compromised)
+	removal, err := a.removeMember(ctx, in)
 	if errors.Is(err, cluster.ErrNotLeader) { // respond with 421, which makes a forwarding node retry at the new leader
 		return nil, huma.NewError(
 			http.StatusMisdirectedRequest,
@@ -45,7 +46,8 @@ func (a *API) serveRemoveMember(ctx context.Context, in *removeMemberInput) (*re
 
 // removeMember removes a node. If it is compromised, its join token or pod is blocked first, or it could rejoin in time to get the rotated
 // keys.
-func (a *API) removeMember(ctx context.Context, id string, force, compromised bool) (wire.Removal, error) {
+func (a *API) removeMember(ctx context.Context, in *removeMemberInput) (wire.Removal, error) {
+	id := in.ID
 	view := a.Store.Read()
 	r := wire.Removal{Exposed: a.exposedCredentials(id), BackupKey: wire.RetireBackupKey(backupKeys(view), id)}
 	if r.BackupKey != nil && !r.BackupKey.IsShared() {
@@ -55,7 +57,8 @@ func (a *API) removeMember(ctx context.Context, id string, force, compromised bo
 	if known {
 		findWaysBack(&r, view, m, a.Now())
 	}
-	if compromised = compromised && known; compromised {
+	compromised := in.Compromised && known
+	if compromised {
 		if m.JoinToken == "" && r.JoinToken == "" { // without a record of how the node joined, assume that it ran in a pod
 			r.Pod = nodeid.Name(id)
 		}
@@ -65,11 +68,17 @@ func (a *API) removeMember(ctx context.Context, id string, force, compromised bo
 		a.findExposedTokens(ctx, id, &r)
 		findConfinedUpstreams(&r, view, m)
 	}
-	c := route.Action{Method: "remove", Kind: "node", Name: id}
+	var reasons []string
 	if compromised {
-		c.Reason = "compromised"
+		reasons = append(reasons, "compromised")
 	}
-	removal := cluster.Removal{ID: id, By: route.Caller(ctx).String(), Force: force, IsCompromised: compromised}
+	if in.SwitchedOff {
+		reasons = append(reasons, "switched off")
+	}
+	c := route.Action{Method: "remove", Kind: "node", Name: id, Reason: strings.Join(reasons, ", ")}
+	removal := cluster.Removal{
+		ID: id, By: route.Caller(ctx).String(), Force: in.Force, IsCompromised: compromised, IsSwitchedOff: in.SwitchedOff,
+	}
 	err := a.AuditAndRun(ctx, c, func() error { return a.Cluster.RemoveNode(ctx, removal) })
 	if err == nil && compromised { // try again, because the node may have prevented those writes by running an old version
 		if err := a.closeWaysBack(ctx, id, &r); err != nil {
@@ -79,7 +88,22 @@ func (a *API) removeMember(ctx context.Context, id string, force, compromised bo
 			r.Warnings = append(r.Warnings, fmt.Sprintf("the node is removed, but its signing keys still verify (%v): run the command again", err))
 		}
 	}
+	a.warnIfServing(&r, in)
 	return r, err
+}
+
+// warnIfServing adds until when a removed node may serve calls under an allowance.
+func (a *API) warnIfServing(r *wire.Removal, in *removeMemberInput) {
+	stops, mayServe := a.Cluster.RemovedUnderAllowance()[in.ID]
+	if !mayServe {
+		return
+	}
+	if in.SwitchedOff {
+		r.Warnings = append(r.Warnings, "the cluster could not record that the node is switched off")
+	}
+	r.StopsServing = stops.UTC()
+	risk := removedNodeRisk(a.Store.Read(), in.ID, stops)
+	r.Warnings = append(r.Warnings, risk.Message+". "+risk.Remedy)
 }
 
 // withdrawSigningKeys replaces the signing keys that a removed voter held. It follows the removal, or the node would receive the new keys.

@@ -3,6 +3,7 @@ package operations
 import (
 	"context"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
@@ -26,6 +27,8 @@ type listedMembers struct {
 }
 
 func (l listedMembers) Members(context.Context) []wire.Member { return l.members }
+
+func (listedMembers) RemovedUnderAllowance() map[string]time.Time { return nil }
 
 func TestRisksThatCouldNotBeCheckedAreNotReportedAsZeroRisks(t *testing.T) {
 	s := newState(t, raftfsm.Level)

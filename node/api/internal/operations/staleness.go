@@ -32,3 +32,17 @@ func stalenessRisks(v raftfsm.View, members []wire.Member) []wire.Risk {
 		Remedy:  "Start every node with the same --preset and --max-staleness.",
 	}}
 }
+
+// removedNodeRisk describes a removed node that may serve calls under an allowance until stops.
+func removedNodeRisk(v raftfsm.View, id string, stops time.Time) wire.Risk {
+	precondition := "Switch the node off for good"
+	if !v.Has(raftfsm.FeatureRemovedNodeAllowance) {
+		precondition += ", finish the upgrade"
+	}
+	return wire.Risk{
+		Kind: "staleness", Subject: "node/" + id,
+		Message: fmt.Sprintf("the removed node %s has not confirmed that it stopped: onStale lets it serve even revoked callers until %s, "+
+			"so `revoke --wait` fails until then", id, stops.UTC().Format(time.RFC3339)),
+		Remedy: precondition + ", and then run `sallyport node remove " + id + " --switched-off`.",
+	}
+}

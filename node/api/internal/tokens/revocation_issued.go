@@ -3,6 +3,7 @@ package tokens
 import (
 	"context"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -121,9 +122,11 @@ func (a *API) catchUpAfter(ctx context.Context, p wire.Ended) {
 	}
 }
 
-// combineProgress returns first, with only as much progress as all of the revocations have made.
+// combineProgress returns first, with only as much progress as all of the revocations have made. all includes first.
 func combineProgress(first wire.Ended, all map[string]wire.Ended) wire.Ended {
+	first.Removed = map[string]revocation.Lingering{}
 	for _, p := range all {
+		maps.Copy(first.Removed, p.Removed)
 		if p.State == revocation.StatePending {
 			first.State = p.State
 		}

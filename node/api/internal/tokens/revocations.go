@@ -200,21 +200,33 @@ func (a *API) revocationAnswer(p wire.Ended, ended string) *wire.RevocationAnswe
 		out.Confirmed = []string{}
 	}
 	if len(p.Missing) > 0 {
-		v := a.Store.Read()
-		var bounds []time.Duration
-		for _, node := range p.Missing {
-			bounds = append(bounds, v.MaxStalenessOf(node, a.Cluster.MaxStaleness()))
-		}
-		bound := slices.Min(bounds) // an allowance adds the most to the shortest bound
-		stale := a.Clock().Add(slices.Max(bounds))
-		if p.State == revocation.StateCommitted {
-			stale = p.StopServing
-		}
-		out.StopsServing = stale.Add(max(a.Cluster.LongestAllowance()-bound, 0)).UTC()
-		out.Stopped = !out.StopsServing.After(a.Clock())
-		out.OnStale = servedStale(v, bound)
+		a.describeMissing(out, p.Progress)
 	}
 	return out
+}
+
+// describeMissing adds what the nodes that have not confirmed may still serve, and until when.
+func (a *API) describeMissing(out *wire.RevocationAnswer, p revocation.Progress) {
+	v := a.Store.Read()
+	allowance := a.Cluster.LongestAllowance()
+	var bounds []time.Duration
+	var stops []time.Time
+	for _, node := range p.Missing {
+		bound := v.MaxStalenessOf(node, a.Cluster.MaxStaleness())
+		bounds = append(bounds, bound)
+		switch removed, isRemoved := p.Removed[node]; {
+		case isRemoved:
+			out.Removed = append(out.Removed, node)
+			stops = append(stops, removed.Stops)
+		case p.State == revocation.StateCommitted:
+			stops = append(stops, p.StopServing.Add(max(allowance-bound, 0)))
+		default:
+			stops = append(stops, a.Clock().Add(max(allowance, bound)))
+		}
+	}
+	out.StopsServing = slices.MaxFunc(stops, time.Time.Compare).UTC()
+	out.Stopped = !out.StopsServing.After(a.Clock())
+	out.OnStale = servedStale(v, slices.Min(bounds))
 }
 
 // resolveSubject resolves the request to the subject's id, the affected agent and a readable description. This replica may lag, so an
