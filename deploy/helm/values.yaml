@@ -76,7 +76,8 @@ edges:
     minReplicas: 2
     maxReplicas: 10
     targetCPUUtilization: 70
-  # An edge that has been dead for this long (at least 1m) is removed, and cannot start from its volume again. Empty: never.
+  # An edge that has been silent for this long (at least 1m) is removed, and cannot start from its volume again. Empty: never.
+  # If an onStale allowance is longer, the removal waits for that, because the edge may be cut off and still serving.
   removeAfter: 1h
   # Like voters.keySecret, but it must hold a different key.
   keySecret: ""
