@@ -42,3 +42,36 @@ func TestGroupMemberListTooLargeForOneRaftCommandCanBeReplaced(t *testing.T) {
 		t.Errorf("the group has %d members, want 3", got)
 	}
 }
+
+// authentik names each member in an operation of its own, and sends the additions and removals of a sync in one request.
+func TestGroupPatchIsLimitedByItsMembersAndNotByItsOperations(t *testing.T) {
+	f := newFixture(t)
+	const half = maxChanges + 1
+	var people []raftfsm.Command
+	for i := range 2 * half {
+		id := fmt.Sprintf("ac-%06d", i)
+		people = append(people, &raftfsm.PutSCIMUser{SCIMUser: raftfsm.SCIMUser{ID: id, IdP: "corp", UserName: id, Active: true}})
+	}
+	f.must(people...)
+	operations := func(op string, from, to int) (all []string) {
+		for i := from; i < to; i++ {
+			all = append(all, fmt.Sprintf(`{"op":%q,"path":"members","value":[{"value":"ac-%06d"}]}`, op, i))
+		}
+		return all
+	}
+	id, _ := f.want(http.StatusCreated, "POST", "/Groups", `{"displayName":"staff"}`)["id"].(string)
+	for _, step := range []struct {
+		name          string
+		operations    []string
+		status, first int
+	}{
+		{"add", operations("add", 0, half), http.StatusNoContent, 0},
+		{"exchange", append(operations("add", half, 2*half), operations("remove", 0, half)...), http.StatusNoContent, half},
+		{"too many members", operations("remove", 0, maxMemberChanges+1), http.StatusBadRequest, half},
+	} {
+		f.want(step.status, "PATCH", "/Groups/"+id, `{"Operations":[`+strings.Join(step.operations, ",")+`]}`)
+		if got := f.Read().Members(id); len(got) != half || got[0].ID != fmt.Sprintf("ac-%06d", step.first) {
+			t.Fatalf("%s: the group has %d members, want the %d from number %d", step.name, len(got), half, step.first)
+		}
+	}
+}

@@ -10,8 +10,9 @@ import (
 )
 
 const (
+	// maxOperations limits the PATCH of a user, in which each operation can cost as much as the whole user.
 	maxOperations = 100
-	// maxChanges limits the total number of attributes in the object values of a PATCH.
+	// maxChanges limits the total number of attributes in the object values of that PATCH.
 	maxChanges = 1000
 	// maxUserBytes limits the size of a user's attributes as JSON.
 	maxUserBytes = 32 << 10
@@ -31,11 +32,21 @@ type operation struct {
 	value any
 }
 
-// operationsOf returns the operations in a PATCH body, and enforces their limits.
+// operationsOf returns the operations in a PATCH body. For a group, their number has no limit, because authentik sends one for each
+// member. maxMemberChanges applies instead.
 func operationsOf(body object) ([]any, error) {
 	operations, ok := get(body, "Operations").([]any)
 	if !ok {
 		return nil, badRequest(invalidSyntax, "Operations is missing, or not an array.")
+	}
+	return operations, nil
+}
+
+// userOperationsOf is operationsOf with the limits for a user.
+func userOperationsOf(body object) ([]any, error) {
+	operations, err := operationsOf(body)
+	if err != nil {
+		return nil, err
 	}
 	changes := 0
 	for _, v := range operations {

@@ -21,7 +21,7 @@ func patched(t testing.TB, user, operations string) (object, error) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	list, err := operationsOf(body)
+	list, err := userOperationsOf(body)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -207,7 +207,7 @@ func FuzzPatch(f *testing.F) {
 		if err != nil {
 			return
 		}
-		operations, err := operationsOf(body)
+		operations, err := userOperationsOf(body)
 		if err != nil {
 			return
 		}

@@ -80,7 +80,7 @@ func (u users) modify(r *request) (*response, error) {
 	if err != nil {
 		return nil, err
 	}
-	operations, err := operationsOf(body)
+	operations, err := userOperationsOf(body)
 	if err != nil {
 		return nil, err
 	}
