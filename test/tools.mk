@@ -37,11 +37,11 @@ bin/local-kms: # an emulator of AWS KMS
 	GOBIN=$(CURDIR)/bin go install github.com/nsmithuk/local-kms@v0.0.0-20260228092603-2a5e92d09ab6
 
 bin/_lemonldap: DEBS := liblemonldap-ng-portal-perl liblemonldap-ng-common-perl libio-string-perl libstring-random-perl
-bin/_services: DEBS := rsyslog rsyslog-gnutls haproxy nginx
+bin/_services: DEBS := rsyslog rsyslog-gnutls haproxy nginx logrotate
 bin/_prometheus: DEBS := prometheus
 
 # The packages are unpacked, not installed, so they need no root and start no service. Without apt, the tests that need them are skipped.
-bin/_lemonldap bin/_services bin/_prometheus: # LemonLDAP::NG, an identity server; rsyslog, HAProxy and nginx; Prometheus
+bin/_lemonldap bin/_services bin/_prometheus: # LemonLDAP::NG, an identity server; rsyslog, HAProxy, nginx and logrotate; Prometheus
 	@if ! command -v apt-get >/dev/null; then echo 'NOT TESTED: $(DEBS), because there is no apt-get' >&2; exit; fi; set -e; \
 		rm -rf $@.part; mkdir -p $@.part; cd $@.part; \
 		plan=$$(apt-get install -s --reinstall --no-install-recommends $(DEBS)); \

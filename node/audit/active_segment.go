@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"hash"
+	"io"
 	"os"
 	"path/filepath"
 	"time"
@@ -16,12 +17,22 @@ import (
 type activeSegment struct {
 	file  *os.File
 	size  int64
+	limit int64     // the size at which the next file begins
 	named time.Time // the time in the file name, which orders the segments
 	began time.Time // the wall time of the first write
 	torn  bool      // the segment may end in a partial line
 	lost  bool      // synced records are missing at the end, and lostMark is not written yet
 	chain Chain     // the hash of the last line written
 	sum   hash.Hash
+	tail  writtenTail
+}
+
+// append writes at the offset e.size. The file is not opened with O_APPEND, so that holds even after another program has truncated it.
+func (e *activeSegment) append(text []byte) (written int, err error) {
+	written, err = e.file.Write(text)
+	e.size += int64(written)
+	e.tail.add(text[:written])
+	return written, err
 }
 
 // isOld reports whether the segment's first record is more than a day from now. A future time counts too, or a clock that once ran ahead
@@ -32,6 +43,11 @@ func (e *activeSegment) isOld(now time.Time) bool {
 
 // startSegment starts a new log file, whose name sorts after all existing ones.
 func (l *Log) startSegment() error {
+	if l.active.file != nil {
+		if err := l.restoreIfDisturbed(); err != nil {
+			return err
+		}
+	}
 	named, last := l.now(), l.active.file
 	if last != nil { // sync the previous file first: no file may follow one that is not fully on disk
 		if err := l.syncFile(last); err != nil {
@@ -41,7 +57,7 @@ func (l *Log) startSegment() error {
 	if !named.After(l.active.named) {
 		named = l.active.named.Add(time.Nanosecond) // the clock was set back, and segments are read in the order of their names
 	}
-	f, err := os.OpenFile(filepath.Join(l.Dir, segmentName(named)), os.O_RDWR|os.O_CREATE|os.O_EXCL|os.O_APPEND, 0o600)
+	f, err := os.OpenFile(filepath.Join(l.Dir, segmentName(named)), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("create an audit segment: %w", err)
 	}
@@ -50,8 +66,10 @@ func (l *Log) startSegment() error {
 	}
 	l.active.file = f
 	l.active.size = 0
+	l.active.limit = segmentBytes
 	l.active.named = named
 	l.active.torn = false
+	l.active.tail = writtenTail{}
 	if last != nil {
 		_ = last.Close() // already synced
 	}
@@ -79,15 +97,19 @@ func (l *Log) rotateIfOld() error {
 }
 
 func (l *Log) resume(s segment) error {
-	f, err := os.OpenFile(s.path, os.O_RDWR|os.O_APPEND, 0o600)
+	f, err := os.OpenFile(s.path, os.O_RDWR, 0)
 	if err != nil {
 		return fmt.Errorf("open the audit segment: %w", err)
 	}
-	st, err := f.Stat()
+	size, err := f.Seek(0, io.SeekEnd)
 	if err != nil {
 		return errors.Join(fmt.Errorf("open the audit segment: %w", err), f.Close())
 	}
-	l.active.file, l.active.size = f, st.Size()
+	l.active.file, l.active.size = f, size
+	l.active.limit = segmentBytes
+	if startsWithHole(f) {
+		l.restorer.resumedWithHole = f
+	}
 	if l.active.size > 0 {
 		l.active.began, err = s.startTime()
 		if err != nil {
@@ -104,13 +126,18 @@ func (l *Log) resume(s segment) error {
 
 // write appends lines to the current segment, rotating it first if it is full or old. It returns the number of bytes written.
 func (l *Log) write(lines []byte) (written int, err error) {
+	if l.restorer.isNeeded.Load() {
+		if err := l.restoreIfDisturbed(); err != nil {
+			return 0, fmt.Errorf("%w: %w", ErrUnwritable, err)
+		}
+	}
 	now := l.now()
 	if l.active.lost { // before the rotation, so that readers name the file that has lost the records
 		if err := l.terminateLine(lostMark); err != nil {
 			return 0, err
 		}
 	}
-	if l.active.size >= segmentBytes || l.active.isOld(now) {
+	if l.active.size >= l.active.limit || l.active.isOld(now) {
 		if err := l.startSegment(); err != nil {
 			return 0, fmt.Errorf("%w: %w", ErrUnwritable, err)
 		}
@@ -123,7 +150,7 @@ func (l *Log) write(lines []byte) (written int, err error) {
 			return 0, err
 		}
 	}
-	if written, err = l.active.file.Write(lines); err != nil {
+	if written, err = l.active.append(lines); err != nil {
 		return written, fmt.Errorf("%w: %w", ErrUnwritable, err)
 	}
 	return written, nil
@@ -131,9 +158,7 @@ func (l *Log) write(lines []byte) (written int, err error) {
 
 // terminateLine ends the last line with a mark, so that a partial line does not corrupt the next record.
 func (l *Log) terminateLine(mark string) error {
-	n, err := l.active.file.Write([]byte(mark + "\n"))
-	l.active.size += int64(n)
-	if err != nil {
+	if _, err := l.active.append([]byte(mark + "\n")); err != nil {
 		return fmt.Errorf("%w: %w", ErrUnwritable, err)
 	}
 	l.active.torn, l.active.lost = false, false

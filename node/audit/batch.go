@@ -10,6 +10,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
+var errClosed = fmt.Errorf("%w: the log is closed", ErrUnwritable)
+
 // batch holds records that are written in one system call.
 type batch struct {
 	lines []byte        // encoded records, with hash placeholders until they are written
@@ -115,6 +117,25 @@ func (l *Log) flush() {
 	l.wait(last)
 }
 
+// awaitNextBatch has a batch written, even an empty one, and returns its result.
+func (l *Log) awaitNextBatch() error {
+	l.mu.Lock()
+	if l.closed {
+		l.mu.Unlock()
+		return errClosed
+	}
+	if l.next == nil {
+		l.next = new(batch)
+	}
+	b := l.next
+	if !l.writing {
+		l.writing = true
+		task.Go(l.writeRest)
+	}
+	l.wait(b)
+	return b.err
+}
+
 // wait blocks until a batch is written or has failed. The caller holds l.mu. wait releases it and does not lock again, because all waiters
 // wake together and would contend for it.
 func (l *Log) wait(b *batch) {
@@ -144,7 +165,7 @@ func (l *Log) add(r *Record) (*batch, error) {
 	l.mu.Lock()
 	if l.closed {
 		l.mu.Unlock()
-		return nil, fmt.Errorf("%w: the log is closed", ErrUnwritable)
+		return nil, errClosed
 	}
 	if l.next == nil {
 		if last := len(l.spare) - 1; last >= 0 {
@@ -192,7 +213,6 @@ func (l *Log) writeNext() error {
 	l.active.chain = l.chain
 	l.mu.Unlock()
 	written, err := l.store(b.lines)
-	l.active.size += int64(written)
 	l.mu.Lock()
 	l.file, l.size = l.active.file, l.active.size
 	if written == len(b.lines) {

@@ -230,14 +230,20 @@ func TestAuditLogFilesStayInOrderAfterTheClockIsSetBack(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Compress every log file, including the one being written, so that the restart has to create a new file while the clock is set back.
+	if err := l.Close(); err != nil {
+		t.Fatal(err)
+	}
+	// Compress every log file, including the newest, so that the restart has to create a new file while the clock is set back.
 	for _, s := range segments {
 		if err := s.compress(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	l.off = -year
-	l.restart()
+	l.Log, err = openBy(l.clock(), l.Config)
+	if err != nil {
+		t.Fatal(err)
+	}
 	l.write()
 	l.checkRetained(0)
 }

@@ -33,10 +33,19 @@ func (l *Log) WatchWrites(ctx context.Context, check health.Check) {
 	}
 }
 
-// ReportLoss warns for a day if records that had been on disk were gone when the log was opened.
+// ReportLoss warns for a day if records that had been on disk were gone when the log was opened. Later losses, and restores of the open
+// file, are reported to the same registry.
 func (l *Log) ReportLoss(conditions *health.Registry) {
+	l.conditions.Store(conditions)
 	if l.loss != "" {
-		conditions.Check(health.AuditLog, "lost").Notice(l.loss, "Check the disk, and run `sallyport audit verify`.", 24*time.Hour)
+		l.warn("lost", l.loss, "Check the disk, and run `sallyport audit verify`.")
+	}
+}
+
+func (l *Log) warn(subject, message, remedy string) {
+	if conditions := l.conditions.Load(); conditions != nil {
+		conditions.Check(health.AuditLog, "restored").Remove() // it says that no record is missing, which a loss outdates
+		conditions.Check(health.AuditLog, subject).Notice(message, remedy, 24*time.Hour)
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
@@ -44,15 +45,20 @@ type Log struct {
 	Config
 	clock
 
-	recent indexCache
-	held   held
-	active activeSegment // the open log file; only the goroutine that set l.writing may use it
+	recent   indexCache
+	held     held
+	restorer restorer
+	active   activeSegment // the open log file; only the goroutine that set l.writing may use it
 
 	syncFile    func(*os.File) error // fsync, unless a test replaces it
-	running     *os.File             // see runningFile; nil if it could not be created
 	uncleanEnd  Position             // where the log ended after an unclean stop or a loss, or zero
 	resumedFrom Chain                // the hash from which this process continued the log
 	loss        string               // describes the synced records that were gone at the start, or is empty
+
+	conditions atomic.Pointer[health.Registry] // nil before ReportLoss
+
+	runningMu sync.Mutex // protects running
+	running   *os.File   // see runningFile; nil if it could not be created
 
 	committed     atomic.Int32                  // the calls of AppendCommitted whose records are not written yet
 	lastCommitted atomic.Pointer[chan struct{}] // closed once the records of the latest such call are queued
@@ -125,6 +131,7 @@ func (l *Log) Close() error {
 	if queued := l.lastCommitted.Load(); queued != nil {
 		<-*queued
 	}
+	checkErr := l.checkFiles()
 	task.Locked(&l.mu, func() {
 		l.closed = true
 		for l.writing {
@@ -133,5 +140,5 @@ func (l *Log) Close() error {
 		l.writing = true
 		l.drain()
 	})
-	return errors.Join(l.markStopped(), l.active.file.Close())
+	return errors.Join(checkErr, l.markStopped(), l.active.file.Close())
 }

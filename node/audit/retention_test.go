@@ -19,7 +19,7 @@ func (l *Log) markSegmentFull() {
 	for l.writing {
 		l.idle.Wait()
 	}
-	l.active.size = segmentBytes
+	l.active.limit = 0
 }
 
 func TestAuditLogStillVerifiesAfterRetentionDeletesOldFiles(t *testing.T) {

@@ -134,6 +134,9 @@ func (l *Log) search(ctx context.Context, f Filter, damaged *DamagedError, yield
 	if f.Node != "" && f.Node != l.Node { // the index does not cover the node field
 		return nil
 	}
+	if l.checkSegment() != nil {
+		damaged.add(segment{path: l.End().Segment + segmentSuffix})
+	}
 	l.flush()
 	segments, err := segmentsIn(l.Dir)
 	if err != nil {

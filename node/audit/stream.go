@@ -3,11 +3,13 @@ package audit
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -77,33 +79,62 @@ func (l *Log) Stream(ctx context.Context, from Position, yield func(line []byte,
 // yields lines that crashes truncated. It works on a closed log too. A line is valid only until yield returns.
 func (l *Log) ReadLines(ctx context.Context, from Position, yield func(line []byte, next Position) error) (Position, error) {
 	for {
+		restores := l.restorer.count.Load()
+		// checkRead is called at a sign that another program has disturbed the open file. The reader must not skip what a restore brings back.
+		checkRead := func() error {
+			if err := l.checkSegment(); err != nil || l.restorer.count.Load() == restores {
+				return err
+			}
+			return errRestored
+		}
+		var yieldErr error
 		current := l.End().Segment
-		s, ok, err := l.segmentAt(from.Segment)
-		if err != nil {
-			return from, err
+		s, err := l.segmentAt(from.Segment, current)
+		if err == nil {
+			if s.name() != from.Segment {
+				from = Position{Segment: s.name()} // the previous segment is finished or was deleted
+			}
+			_, err = s.lines(ctx, from, func(line []byte, next Position) error {
+				if bytes.IndexByte(line, 0) >= 0 {
+					if err := checkRead(); err != nil {
+						return err
+					}
+				}
+				from = next
+				yieldErr = yield(line, next)
+				return yieldErr
+			})
 		}
-		if !ok {
-			return from, errors.New("read the audit log: its directory has no segment files")
+		if yieldErr != nil {
+			return from, yieldErr
 		}
-		if s.name() != from.Segment {
-			from = Position{Segment: s.name()} // the previous segment is finished or was deleted
+		if errors.Is(err, fs.ErrNotExist) || IsCorrupt(err) {
+			err = cmp.Or(checkRead(), err)
 		}
-		if from, err = s.lines(ctx, from, yield); err != nil || s.name() >= current {
+		if errors.Is(err, errRestored) {
+			continue
+		}
+		if err != nil || s.name() >= current {
 			return from, err
 		}
 		from = from.NextSegment()
 	}
 }
 
+var errRestored = errors.New("the audit file was restored while it was read")
+
 // segmentAt returns the first segment whose name is not before name. If there is none, the log was recreated, and segmentAt returns the
-// oldest segment so that no record is skipped.
-func (l *Log) segmentAt(name string) (segment, bool, error) {
+// oldest segment so that no record is skipped. current names the open file, whose absence must not pass for that.
+func (l *Log) segmentAt(name, current string) (segment, error) {
 	segments, err := segmentsIn(l.Dir)
-	if err != nil || len(segments) == 0 {
-		return segment{}, false, err
+	if err != nil {
+		return segment{}, err
+	}
+	if !slices.ContainsFunc(segments, func(s segment) bool { return s.name() == current }) {
+		return segment{}, fmt.Errorf("read audit segment %s: %w", current+segmentSuffix, fs.ErrNotExist)
 	}
 	at := slices.IndexFunc(segments, func(s segment) bool { return s.name() >= name })
-	return segments[max(0, at)], true, nil
+	return segments[max(0, at)], nil
 }
 
 // lines yields the complete lines after from, and returns the position after the last one.

@@ -145,11 +145,12 @@ func (l *Log) Head() (Chain, error) {
 	return head, l.await(changePatience, l.sync)
 }
 
-// KeepSynced syncs the records of calls every syncInterval, until ctx ends.
+// KeepSynced checks the log's open files and syncs the records of calls every syncInterval, until ctx ends.
 func (l *Log) KeepSynced(ctx context.Context) {
 	for range retry.Poll(ctx, syncInterval) {
+		checkErr := l.await(changePatience, l.checkFiles)
 		_, err := l.Head()
-		health.ReportJob(ctx, err)
+		health.ReportJob(ctx, cmp.Or(checkErr, err))
 	}
 }
 

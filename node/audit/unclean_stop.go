@@ -57,6 +57,8 @@ func (l *Log) stoppedPath() string { return filepath.Join(l.Dir, stoppedFile) }
 
 // noteSynced updates the running file.
 func (l *Log) noteSynced(p syncPoint) {
+	l.runningMu.Lock()
+	defer l.runningMu.Unlock()
 	if l.running != nil {
 		_, _ = l.running.WriteAt(p.encode(), 0) // the earlier point stays true
 	}
@@ -72,9 +74,35 @@ func (l *Log) markRunning() (err error) {
 	return errors.Join(l.sync(), l.running.Sync(), durable.SyncDir(l.Dir))
 }
 
+// restoreRunningFile creates the running file again if another program has deleted it, and the start file if that is gone too.
+func (l *Log) restoreRunningFile() error {
+	if _, err := os.Stat(l.runningPath()); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	l.runningMu.Lock()
+	defer l.runningMu.Unlock()
+	l.mu.Lock()
+	synced, isClosed := l.synced, l.closed
+	l.mu.Unlock()
+	if isClosed || l.running == nil {
+		return nil
+	}
+	_ = l.recordNodeID() // the next start retries
+	file, err := os.OpenFile(l.runningPath(), os.O_WRONLY|os.O_CREATE, 0o600)
+	if err != nil {
+		return err
+	}
+	_ = l.running.Close() // the file is deleted
+	l.running = file
+	_, err = file.Write(synced.encode())
+	return errors.Join(err, file.Sync(), durable.SyncDir(l.Dir))
+}
+
 // markStopped syncs the log, and renames the running file if that has worked.
 func (l *Log) markStopped() error {
 	_, err := l.Head()
+	l.runningMu.Lock()
+	defer l.runningMu.Unlock()
 	if l.running == nil {
 		return err
 	}

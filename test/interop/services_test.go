@@ -25,19 +25,26 @@ import (
 // startService starts a program of the Debian packages in bin/_services, and waits until it accepts connections at address.
 func startService(t *testing.T, program, address string, args ...string) *process {
 	t.Helper()
+	path, env := debianProgram(t, program)
+	p := background(t, env, path, args...)
+	p.awaitListener(t, address)
+	return p
+}
+
+// debianProgram returns the path of a program in bin/_services and the environment that it needs, or skips the test.
+func debianProgram(t *testing.T, program string) (path string, env []string) {
+	t.Helper()
 	root, err := filepath.Abs("../../bin/_services")
-	if _, missing := os.Stat(root); err != nil || missing != nil {
+	path = filepath.Join(root, "usr/sbin", program)
+	if _, missing := os.Stat(path); err != nil || missing != nil {
 		t.Skip(program + " is not in bin/_services: make test-interop downloads it on Debian and Ubuntu")
 	}
 	libraries, _ := filepath.Glob(root + "/usr/lib/*-linux-*")
 	modules, _ := filepath.Glob(root + "/usr/lib/*/rsyslog")
 	more, _ := filepath.Glob(root + "/lib/*-linux-*")
-	env := []string{
+	return path, []string{
 		"LD_LIBRARY_PATH=" + strings.Join(append(append(libraries, more...), root+"/usr/lib"), ":"), "RSYSLOG_MODDIR=" + modules[0] + "/",
 	}
-	p := background(t, env, filepath.Join(root, "usr/sbin", program), args...)
-	p.awaitListener(t, address)
-	return p
 }
 
 // condaProgram returns the path of a program that make has installed from conda-forge, or skips the test.
