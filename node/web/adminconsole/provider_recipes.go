@@ -23,14 +23,15 @@ type recipe struct {
 // recipes returns all recipes. The last one fits any provider.
 func recipes() []recipe {
 	scopes := []string{"profile", "email", "offline_access"}
-	groups := manifest.ClaimNames{Groups: "groups"}
+	// Okta and Keycloak leave the claim out for a user without groups.
+	omittedIfEmpty := manifest.ClaimNames{Groups: "groups", MissingGroups: "empty"}
 	return []recipe{{
 		ID: "okta", Title: "Okta", IssuerExample: "https://ORG.okta.com",
-		Spec: manifest.IdentityProviderSpec{Scopes: []string{"profile", "email", "groups", "offline_access"}, Claims: groups},
+		Spec: manifest.IdentityProviderSpec{Scopes: []string{"profile", "email", "groups", "offline_access"}, Claims: omittedIfEmpty},
 		Steps: []string{
 			"In the Admin Console, create an OIDC web application with the addresses below and the grant type Refresh Token.",
 			"Assign users to the application.",
-			"On its Sign On tab, set a filter for the claim `groups` that matches the groups to which you will give access.",
+			"On its Sign On tab, set a filter for the claim `groups` that matches every group that your rules will permit or restrict.",
 			"The issuer is the address of your organization, without `/oauth2/default`.",
 		},
 	}, {
@@ -56,7 +57,7 @@ func recipes() []recipe {
 		},
 	}, {
 		ID: "keycloak", Title: "Keycloak", IssuerExample: "https://HOST/realms/REALM",
-		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: manifest.ClaimNames{Groups: "groups", MissingGroups: "empty"}},
+		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: omittedIfEmpty},
 		Steps: []string{
 			"Create an OpenID Connect client with client authentication and the addresses below.",
 			"Add a group membership mapper for the claim `groups` to ID and access tokens. It sends full paths, such as `/support`.",
@@ -68,12 +69,12 @@ func recipes() []recipe {
 		Steps: []string{
 			"Create a regular web application with the addresses below.",
 			"Under Connections, keep only your company's, and disable sign-ups for databases. A new application may let anybody register.",
-			"Put users' groups into a custom claim of the ID token, and enter its name as the groups claim.",
+			"Put users' groups into a custom claim of the ID token, as an empty list if they have none. Enter its name as the groups claim.",
 			"The issuer ends with a slash.",
 		},
 	}, {
 		ID: "other", Title: "Another provider", IssuerExample: "https://login.example",
-		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: groups},
+		Spec: manifest.IdentityProviderSpec{Scopes: scopes, Claims: manifest.ClaimNames{Groups: "groups"}},
 		Steps: []string{
 			"Register an OpenID Connect web application with the addresses below, and the grants `authorization_code` and `refresh_token`.",
 			"Have the provider put users' groups into a claim of the ID token or of userinfo. Dex needs the scope `groups` for that.",
