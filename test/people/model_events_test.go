@@ -10,6 +10,14 @@ func (u *user) signIn(c claims) {
 	u.repeated = repeatedClaims{}
 }
 
+// inRefresh returns those of a user's claims that the identity provider puts into a refreshed ID token.
+func (m *model) inRefresh(c claims) claims {
+	if m.groupsOnlyAtSignIn {
+		c.groups = nil
+	}
+	return c
+}
+
 // followRefresh updates a user's stored claims after a refresh of their sign-in. Some providers never put certain claims into refreshed
 // tokens. So a missing claim counts as removed only if this provider is known to send that claim in refreshes.
 func (at *tenant) followRefresh(u *user, c claims) {

@@ -32,6 +32,8 @@ type model struct {
 	newcomers map[string]int     // newcomers counts how often each login, such as "ada", has been reassigned to a new employee.
 	tokens    []*token
 	destroyed []string // destroyed names the deleted accounts whose tokens the gateway must revoke at their authorization server.
+	// groupsOnlyAtSignIn is set while the identity provider leaves the groups claim out of every refresh.
+	groupsOnlyAtSignIn bool
 }
 
 // settings are the parts of the gateway's configuration that the test's random steps can change.

@@ -34,6 +34,11 @@ var outlines = []outline{
 		"provision", getAccess, "edit-issuer to=" + wrongPath, "deactivate | deprovision | disable | disable | suspend | revoke-user",
 		"undo-issuer", "pass-minute", getAccess,
 	}},
+	// A person's groups change between refreshes of their sign-in, at a provider that may send no groups in a refresh.
+	{choices["who"], []string{
+		"edit-scopes", "toggle-groups-in-refreshes | pass-minute | pass-minute", "approve-editor | create-token",
+		"refresh-sign-in", getAccess, "refresh-sign-in",
+	}},
 }
 
 // drawFromOutline generates a sequence of steps from a random template in outlines. It inserts an arbitrary extra step before a quarter of

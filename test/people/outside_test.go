@@ -25,6 +25,7 @@ type outside struct {
 	url     string
 	key     oauthtest.Key
 	signIn  atomic.Pointer[object] // signIn is the response that the identity provider gives to the next token request.
+	refresh atomic.Pointer[object] // If refresh is set, it replaces signIn as the response to a refresh.
 	failure atomic.Pointer[string] // If failure is set, it names the entry of answers that replaces signIn.
 	// revoked has the names of the accounts whose tokens the gateway has revoked here, with the right client secret.
 	revoked sync.Map
@@ -74,7 +75,11 @@ func (o *outside) metadata(issuer string) object {
 func (o *outside) redeemSignIn(w http.ResponseWriter, r *http.Request) {
 	name := o.failure.Load()
 	if name == nil {
-		oauthtest.WriteJSON(w, http.StatusOK, *o.signIn.Load())
+		answer := o.signIn.Load()
+		if r.FormValue("grant_type") == "refresh_token" {
+			answer = cmp.Or(o.refresh.Load(), answer)
+		}
+		oauthtest.WriteJSON(w, http.StatusOK, *answer)
 		return
 	}
 	failure := answers[*name].reply

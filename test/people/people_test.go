@@ -84,6 +84,11 @@ func TestUserAccessMatchesAReferenceModelInRareSequencesOfChanges(t *testing.T) 
 		"edit-scopes; approve-editor who=ada; issue who=ada; fail-refresh who=ada answer=entra/sign-in-frequency",
 		"edit-scopes; approve-editor who=ada type=staff; refresh-sign-in who=ada; refresh-sign-in who=ada type=staff; refresh-sign-in who=ada",
 		"provision who=ada; name-group name=staff; join-or-leave who=ada; deactivate who=ada; pass-login who=ada; approve-editor who=ada",
+		"edit-scopes; approve-editor who=ada groups=staff; refresh-sign-in who=ada; restart; refresh-sign-in who=ada groups=staff",
+		"edit-scopes; approve-editor who=ada groups=contractor; approve-editor who=bob groups=staff; refresh-sign-in who=ada",
+		"edit-scopes; sign-in who=bob groups=staff; approve-editor who=ada groups=staff; revoke-user who=bob; refresh-sign-in who=ada",
+		"edit-scopes; toggle-groups-in-refreshes; approve-editor who=ada groups=staff; approve-editor who=bob groups=contractor; " +
+			"refresh-sign-in who=ada groups=staff; refresh-sign-in who=bob groups=contractor",
 		"sign-in who=cy; suspend who=cy; edit-user-claim; pass-minute; present who=cy",
 		"provision who=cy; sign-in who=cy; suspend-record who=cy; pass-minute; present who=cy names=new domain=staff",
 		"provision who=bob; edit-issuer to=/wrong; disable who=bob; undo-issuer; pass-minute; trade who=bob",

@@ -17,8 +17,13 @@ func (w *world) refreshSignIn(s step) bool {
 	if !u.canRefresh {
 		return false
 	}
-	w.tenant(w.issuer).followRefresh(u, w.prepareIDToken(s, object{"aud": "sallyport"}))
+	w.tenant(w.issuer).followRefresh(u, w.inRefresh(w.prepareIDToken(s, object{"aud": "sallyport"})))
 	w.refreshNow(u).expect(true)
+	return true
+}
+
+func (w *world) toggleGroupsInRefreshes(step) bool {
+	w.groupsOnlyAtSignIn = !w.groupsOnlyAtSignIn
 	return true
 }
 

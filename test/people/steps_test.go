@@ -35,6 +35,7 @@ const withClaims = "who groups type domain"
 var actions = []action{
 	{"sign-in", 6, withClaims, (*world).signInOnly},
 	{"refresh-sign-in", 10, withClaims, (*world).refreshSignIn},
+	{"toggle-groups-in-refreshes", 2, "", (*world).toggleGroupsInRefreshes},
 	{"fail-refresh", 6, "who answer", (*world).failRefresh},
 	{"connect", 8, withClaims, (*world).connect},
 	{"approve-editor", 4, withClaims, (*world).approveEditor},

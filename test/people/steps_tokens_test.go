@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"maps"
 	"net/url"
 	"slices"
 	"time"
@@ -22,6 +23,12 @@ func (w *world) prepareIDToken(s step, payload object) claims {
 	}
 	w.outside.signIn.Store(&answer)
 	w.outside.failure.Store(nil)
+	w.outside.refresh.Store(nil)
+	if w.groupsOnlyAtSignIn {
+		refreshed := maps.Clone(answer)
+		refreshed["id_token"] = w.signClaims("JWT", w.who(s), w.inRefresh(c), 2*time.Hour, object{"aud": "sallyport"})
+		w.outside.refresh.Store(&refreshed)
+	}
 	return c
 }
 
@@ -37,6 +44,10 @@ func (w *world) openSignedIn(s step, path string) *browser {
 	}
 	u.signIn(c)
 	u.canRefresh = w.offline
+	if at := w.tenant(w.issuer); u.canRefresh && c.groups != nil && !at.hadGroups {
+		time.Sleep(2 * time.Second) // The gateway refreshes such a sign-in at once, mostly in the background.
+		at.followRefresh(u, w.inRefresh(c))
+	}
 	return b
 }
 

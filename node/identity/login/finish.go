@@ -9,6 +9,7 @@ import (
 	"net/http"
 	"net/url"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/coreos/go-oidc/v3/oidc"
@@ -73,6 +74,7 @@ func (l *Login) redeemCode(ctx context.Context, t *ticket, callback url.Values) 
 	if err != nil {
 		return nil, err
 	}
+	leave = sync.OnceFunc(leave)
 	defer leave()
 	view := l.store.Read()
 	if _, used := view.Flow(id); used {
@@ -101,6 +103,8 @@ func (l *Login) redeemCode(ctx context.Context, t *ticket, callback url.Values) 
 		return nil, err
 	}
 	l.log.Info("signed in", "user", user.ID)
+	leave() // the wait must not hold up other sign-ins
+	l.awaitEarlyRefresh(ctx, granted)
 	return cookie, nil
 }
 
@@ -222,6 +226,9 @@ func (l *Login) storeSession(
 		command.Identity = kept.Credential
 		command.IdentityTokens = kept.Tokens
 		command.RefreshToken = kept.RefreshToken
+		if needsEarlyRefresh(l.store.Read(), granted, &user) {
+			command.Identity.RefreshTime = user.LoginTime + 1 // only tokens that are newer than the sign-in are read
+		}
 	}
 	if err := l.markCallbackUsed(ctx, t, command.Flow, command.Attempt); err != nil {
 		return nil, err

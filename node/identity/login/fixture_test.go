@@ -52,6 +52,7 @@ func newFixtureAt(t *testing.T, level uint16) *fixture {
 		Profile: func(issuer, tokenURL string) Profile { return known.For(issuer, tokenURL) },
 	})
 	f.now = func() time.Time { return time.Now().Add(time.Duration(f.clock.Load())) }
+	f.firstRefreshWait = 0 // no leader refreshes sign-ins here
 	f.browser = f.newBrowser()
 	mux.HandleFunc("/login", func(w http.ResponseWriter, r *http.Request) {
 		address, err := f.Begin(w, r, r.FormValue("idp"), r.FormValue("return"), r.FormValue("prompt"), r.FormValue("claims"))

@@ -93,6 +93,8 @@ type Login struct {
 	log        *slog.Logger
 	now        func() time.Time
 
+	firstRefreshWait time.Duration
+
 	discovered    lru.Cache[string, discoveryResult] // discovery results, by the provider's name
 	exchangeSlots chan struct{}                      // a semaphore that limits concurrent code exchanges
 
@@ -115,6 +117,7 @@ func New(c Config) *Login {
 		store: c.Store, control: c.Control, sealTokens: c.Keep, profile: c.Profile, onError: c.OnError, health: c.Health, node: c.Node,
 		log: c.Logger, now: time.Now, exchangeSlots: make(chan struct{}, maxConcurrentExchanges), inFlight: map[string]struct{}{},
 		discovered: lru.New[string, discoveryResult](lru.Limits{Entries: maxProviders}), onRefusal: c.OnRefusal,
+		firstRefreshWait: maxFirstRefreshWait,
 	}
 }
 
