@@ -284,6 +284,7 @@ func (c *PutUpstream) apply(tx *txn) (any, error) {
 	}
 	put(tx, tableUpstreams, &c.Upstream)
 	reinstateClients(tx)
+	c.noteServiceChange(tx, old)
 	if err := c.putOriginCredential(tx, SubjectHeaders, c.Headers, len(c.Upstream.FixedHeaders) > 0); err != nil {
 		return nil, err
 	}
@@ -361,6 +362,9 @@ func replaceShared(tx *txn, u *Upstream, subject string, c *Credential, now int6
 			return nil
 		}
 		next := *old
+		if old.Grant == GrantStatic && old.State == CredentialActive {
+			next.noteAccountChange(tx)
+		}
 		next.Failures = 0
 		next.FailureReason = ""
 		next.Problem = ""
@@ -397,6 +401,7 @@ func replaceShared(tx *txn, u *Upstream, subject string, c *Credential, now int6
 		return err
 	}
 	c.UpstreamIndex = tx.index
+	c.setAccountIndex(tx, old)
 	put(tx, tableCredentials, c)
 	return nil
 }

@@ -85,26 +85,15 @@ type Credential struct {
 	RejectTime int64 `cbor:"37,keyasint,omitempty"`
 	// Aside is set exactly in the state CredentialAside.
 	Aside *Aside `cbor:"91,keyasint,omitempty" since:"11"`
-	// FirstGeneration is the earliest generation known to be of the present account. All later ones came from refreshes. It
-	// is 0 if that was not recorded.
+	// FirstGeneration is the earliest generation known to be of the present account. All later ones came from refreshes, or
+	// from writing the same key again. It is 0 if that was not recorded.
 	FirstGeneration uint64 `cbor:"125,keyasint,omitempty" since:"12"`
 	// RenewalWindow is how soon a refresh must follow the previous one to keep the grant, in milliseconds, or 0 if no such time is known.
 	RenewalWindow int64 `cbor:"130,keyasint,omitempty" since:"12"`
 	// ConnectedBy is the id of the administrator who connected a shared account. The account outlives that user.
 	ConnectedBy string `cbor:"200,keyasint,omitempty" since:"13"`
-}
-
-// SameAccountSince returns the earliest generation that belongs to the same account as the present one. A refresh keeps the account, but a
-// user who connects again may choose another. Records from before FeatureFirstGeneration do not tell the two apart, and count as refreshed
-// once.
-func (r *Credential) SameAccountSince() uint64 {
-	switch {
-	case r.FirstGeneration > 0:
-		return r.FirstGeneration
-	case r.LastAttempt != "":
-		return max(r.Generation, 1) - 1
-	}
-	return r.Generation
+	// AccountIndex is the log index at which the credential last got another account or key, or lost it. See View.AccountAfter.
+	AccountIndex uint64 `cbor:"240,keyasint,omitempty" since:"15"`
 }
 
 // The subjects of the credentials that come from an upstream's configuration, and that all its callers share.

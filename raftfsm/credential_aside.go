@@ -112,6 +112,7 @@ func setAside(tx *txn, before View, list []*Credential, now, until int64) {
 		next.Aside = &Aside{Until: until, Recipient: digests[u.Name], UserIssuer: userIssuer, RefreshTime: old.RefreshTime}
 		next.State = CredentialAside
 		next.RefreshTime = 0
+		next.noteAccountChange(tx)
 		next.save(tx, now)
 	}
 }
@@ -185,6 +186,7 @@ func (r *Credential) reactivate(tx *txn, u *Upstream, now, refreshTime int64) {
 		next.RefreshTime = refreshTime
 	}
 	next.UpstreamIndex = u.ModifyIndex
+	next.noteAccountChange(tx)          // sessions may have begun with another kind of credential meanwhile
 	next.Failures, next.Problem = 0, "" // or a call would wait for refreshTime, as for a backoff
 	next.save(tx, now)
 }

@@ -26,6 +26,7 @@ func (r *Credential) dropTokens(tx *txn, state CredentialState) error {
 	r.Aside = nil
 	r.Generation++
 	r.FirstGeneration = 0
+	r.noteAccountChange(tx)
 	return nil
 }
 

@@ -51,7 +51,8 @@ func (c *PutCredential) apply(tx *txn) (any, error) {
 	if own := u.Grant.OnBehalf() || u.EachUser; own != (n.Subject != SubjectGateway) {
 		return nil, ErrInvalid // a user's credential needs a per-user grant; authorization codes use ConnectCredential
 	}
-	if old, ok := store.Get(tx.db, tableCredentials, n.ID); ok {
+	old, exists := store.Get(tx.db, tableCredentials, n.ID)
+	if exists {
 		if old.State == CredentialRevoked && !u.EachUser && !signedInAfter(tx, n.Subject, old.RevokedIndex) {
 			return nil, ErrConflict
 		}
@@ -76,6 +77,7 @@ func (c *PutCredential) apply(tx *txn) (any, error) {
 	if err := stamp(tx, c.Time, &n.Meta, before, nil); err != nil {
 		return nil, err
 	}
+	n.setAccountIndex(tx, old)
 	put(tx, tableCredentials, n)
 	return nil, nil
 }
@@ -142,6 +144,7 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	if tx.view().Has(FeatureFirstGeneration) {
 		n.FirstGeneration = n.Generation
 	}
+	n.noteAccountChange(tx)
 	n.Failures = 0
 	n.Problem = ""
 	if err := stamp(tx, c.Time, &n.Meta, before, nil); err != nil {

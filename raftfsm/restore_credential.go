@@ -15,6 +15,7 @@ func (m *merge) credentials() error {
 		next := *c
 		next.Meta = m.restored(c.Meta)
 		next.RevokedIndex = m.mapIndex(c.RevokedIndex)
+		next.AccountIndex = m.restoredAccountIndex(c)
 		next.UpstreamIndex = m.mapIndex(c.UpstreamIndex)
 		u, hasUpstream := m.archive.Upstream(c.Upstream)
 		if !c.Shared() {
