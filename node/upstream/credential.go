@@ -12,10 +12,11 @@ import (
 
 // Credential holds the secrets to add to a request to an upstream. The zero value adds nothing.
 type Credential struct {
-	ID         string
-	Generation uint64
-	Header     []Field
-	Query      crypto.Secret
+	ID           string
+	Generation   uint64
+	AccountIndex uint64 // see raftfsm.Credential
+	Header       []Field
+	Query        crypto.Secret
 	// URL is the query of the upstream's own URL, which is stored sealed.
 	URL crypto.Secret
 	// AWS signs each request, if it is not nil.

@@ -413,7 +413,7 @@ func (m *Manager) open(c *raftfsm.Credential) (Credential, error) {
 	if err != nil {
 		return Credential{}, fmt.Errorf("open credential %s: %w", c.ID, err)
 	}
-	out := Credential{ID: c.ID, Generation: c.Generation}
+	out := Credential{ID: c.ID, Generation: c.Generation, AccountIndex: c.AccountIndex}
 	if c.Grant == raftfsm.GrantAWSSigV4 && c.Subject == raftfsm.SubjectGateway {
 		out.AWS, err = cloud.ParseAWSKey(value)
 		return out, err

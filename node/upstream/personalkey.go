@@ -72,7 +72,7 @@ func SealPersonalKeys(
 	c.ID = raftfsm.CredentialID(c.Upstream, c.Subject)
 	old, _ := view.Credential(c.ID)
 	c.Generation = generation(old) + 1
-	if err := credentialparts.SealInto(&c, keys, u.Regions, parts); err != nil {
+	if err := credentialparts.SealInto(&c, keys, view, u.Regions, parts); err != nil {
 		return nil, fmt.Errorf("seal the value for upstream %s: %w", u.Name, err)
 	}
 	return &raftfsm.PutCredential{Time: now, Credential: c}, nil

@@ -20,9 +20,10 @@ type Values struct {
 	Query   string            `json:"query,omitempty"`
 }
 
-// Sealer seals a value for regions.
+// Sealer seals a value for regions, and opens the copy of one.
 type Sealer interface {
 	SealFor(regions []string, secret crypto.Secret, b crypto.Binding) (map[string][]byte, error)
+	OpenHere(sealed map[string][]byte, b crypto.Binding) (crypto.Secret, error)
 }
 
 // Seal encrypts v and builds the next generation (version) of an upstream's shared credential.
@@ -35,12 +36,12 @@ func Seal(keys Sealer, view raftfsm.View, u *raftfsm.Upstream, subject string, v
 	if subject == raftfsm.SubjectGateway {
 		c.Header = u.Header
 	}
-	return c, SealInto(c, keys, u.Regions, v)
+	return c, SealInto(c, keys, view, u.Regions, v)
 }
 
 // SealInto encrypts v for the id and generation of c. A single header is stored without the JSON wrapper, so that older nodes (before Raft
 // command level 5) can read it.
-func SealInto(c *raftfsm.Credential, keys Sealer, regions []string, v Values) (err error) {
+func SealInto(c *raftfsm.Credential, keys Sealer, view raftfsm.View, regions []string, v Values) (err error) {
 	text := []byte(v.Main)
 	c.Parts = len(v.Headers) > 0 || v.Query != ""
 	if c.Parts {
@@ -48,8 +49,24 @@ func SealInto(c *raftfsm.Credential, keys Sealer, regions []string, v Values) (e
 			return err
 		}
 	}
-	c.Sealed, err = keys.SealFor(regions, crypto.NewSecret(text), crypto.CredentialBinding(c.ID, c.Generation))
+	value := crypto.NewSecret(text)
+	c.FirstGeneration = unchangedSince(keys, view, c, value)
+	c.Sealed, err = keys.SealFor(regions, value, crypto.CredentialBinding(c.ID, c.Generation))
 	return err
+}
+
+// unchangedSince returns the generation since which the stored credential has had the value that is being written, so that its sessions
+// continue. It returns 0 if the value is new, or cannot be compared.
+func unchangedSince(keys Sealer, view raftfsm.View, next *raftfsm.Credential, value crypto.Secret) uint64 {
+	old, ok := view.Credential(next.ID)
+	if !ok || old.State != raftfsm.CredentialActive || old.Header != next.Header || !view.Has(raftfsm.FeatureFirstGeneration) {
+		return 0
+	}
+	stored, err := keys.OpenHere(old.Sealed, crypto.CredentialBinding(old.ID, old.Generation))
+	if err != nil || !stored.Equal(value) {
+		return 0
+	}
+	return old.SameAccountSince()
 }
 
 // Read decodes the unsealed value of a credential.
