@@ -57,9 +57,15 @@ func markVoid(_ raftfsm.View, a *raftfsm.Approval, _ time.Time) (bool, error) {
 	return true, nil
 }
 
-// isVoid reports whether the upstream has changed, or the caller, the credential or an approver has lost access since the request.
+// isVoid reports whether the upstream or the account has changed, or the caller, the credential or an approver has lost access
+// since the request.
 func isVoid(view raftfsm.View, a *raftfsm.Approval, now time.Time) bool {
-	if u, ok := view.Upstream(a.Upstream); !ok || u.ConfigurationIndex() != a.UpstreamIndex {
+	u, ok := view.Upstream(a.Upstream)
+	if !ok || u.ConfigurationIndex() != a.UpstreamIndex {
+		return true
+	}
+	isRunning := a.State == raftfsm.ApprovalUsed
+	if !isRunning && view.AccountAfter(raftfsm.AccountMark{Index: a.CreateIndex}, u, a.User) != raftfsm.AccountKept {
 		return true
 	}
 	subjects := []raftfsm.Subject{
