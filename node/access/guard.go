@@ -21,6 +21,7 @@ import (
 var (
 	ErrStopped           = errors.New("access was revoked by an emergency stop")
 	ErrCredentialRevoked = errors.New("the credential for the upstream was revoked")
+	ErrAccountReplaced   = errors.New("the account or key for the upstream was replaced")
 	ErrNotPermitted      = errors.New("access was revoked: no policy permits this stream any more")
 	ErrUpstreamChanged   = errors.New("the upstream was deleted or its configuration has changed")
 	ErrSessionDeleted    = errors.New("the client has ended the session")
@@ -62,7 +63,8 @@ type Kind int
 const (
 	// Call finishes despite changes of policies and upstreams. On a stale node its response is held back.
 	Call Kind = iota
-	// Background is open-ended work that the gateway started. It also ends when it is no longer permitted or its upstream changes.
+	// Background is open-ended work that the gateway started. It also ends when it is no longer permitted, or its upstream or
+	// account changes.
 	Background
 	// Stream lasts as long as its client likes. It also ends on a stale or draining node, because the client can reopen it elsewhere.
 	Stream
@@ -78,15 +80,17 @@ type Terms struct {
 	Forwarded bool
 	// Session is the key by which Monitor.EndSession finds the work. It may be empty.
 	Session string
-	// Serves gives the work ExpiryGrace while a tool call may be running. It may be nil.
+	// Serves gives the work ExpiryGrace, and lets it outlast a replaced account, while a tool call may be running. It may be nil.
 	Serves ToolCalls
 	// Permitted evaluates the policies again. It is not called for a Call, and may be nil.
 	// It is called again at recheckAt, unless that is zero.
 	Permitted func() (recheckAt time.Time, err error)
 }
 
+func (t *Terms) servesRunningCall() bool { return t.Serves != nil && t.Serves.MayBeRunning() }
+
 func (t *Terms) expiryGrace() time.Duration {
-	if t.Serves != nil && t.Serves.MayBeRunning() {
+	if t.servesRunningCall() {
 		return ExpiryGrace
 	}
 	return 0
@@ -100,6 +104,18 @@ type CredentialUse struct {
 	Headers, TLS string
 	// Since is the first log index at which a revocation affects this use. Earlier ones revoked a predecessor with the same id.
 	Since uint64
+	// Mark says when the credentials were read for User, who may be empty. It is zero for work that may outlast their replacement.
+	Mark raftfsm.AccountMark
+	User string
+}
+
+// IsReplaced reports whether the upstream would now get another account or key.
+func (u CredentialUse) IsReplaced(view raftfsm.View, upstream *raftfsm.Upstream) bool {
+	if u.Mark.Index == 0 {
+		return false
+	}
+	current, exists := view.Upstream(upstream.Name)
+	return !exists || view.AccountAfter(u.Mark, current, u.User) != raftfsm.AccountKept
 }
 
 // IsRevoked reports whether one of the credentials has been revoked since it was read.
@@ -313,6 +329,8 @@ func (g *Guard) evaluate(view raftfsm.View) (err error) {
 		return ErrDraining
 	case HasMoved(view, terms.Upstream):
 		return ErrUpstreamChanged
+	case terms.Credentials.IsReplaced(view, terms.Upstream) && !terms.servesRunningCall():
+		return ErrAccountReplaced
 	case terms.Permitted != nil:
 		g.recheckAt, err = terms.Permitted()
 	}

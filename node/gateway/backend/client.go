@@ -131,7 +131,7 @@ func ModernRequest(envelope mcp.Envelope, id jsontext.Value, method string, para
 
 // Do sends a request and returns the response, whatever its status. If the credential is refused, it renews that and tries once more,
 // since the upstream has not processed the request. If the upstream demands more scopes or claims, which only the user can grant, Do
-// returns an error.
+// returns an error. If only the session is refused, it returns that response: see RefusesSession.
 func (c *Client) Do(ctx context.Context, p *permit.Permit, out Request) (*http.Response, error) {
 	var claims error
 	for renewed := false; ; renewed = true {
@@ -147,6 +147,10 @@ func (c *Client) Do(ctx context.Context, p *permit.Permit, out Request) (*http.R
 				return nil, fmt.Errorf("%w (AWS reports %s)", ErrForbidden, errorType)
 			}
 			continue
+		}
+		if (inquiry{ctx, c, p, attempt}).isSessionAtFault(out, resp.StatusCode) {
+			resp.Body.(*roundTrip).refusesSession = true
+			return resp, nil
 		}
 		if !attempt.IsRefused(resp) {
 			if err := attempt.ScopeChallenge(resp); err != nil {
@@ -316,11 +320,12 @@ type roundTrip struct {
 	span    *telemetry.Span
 	timer   *replyTimer
 
-	connected bool
-	refusal   error // why Authorize refused to send the request, for example a revocation
-	status    int
-	readToEnd bool
-	endSpan   sync.Once
+	connected      bool
+	refusal        error // why Authorize refused to send the request, for example a revocation
+	status         int
+	readToEnd      bool
+	endSpan        sync.Once
+	refusesSession bool // see RefusesSession
 }
 
 // Authorize implements transport.Authorizer.

@@ -228,8 +228,13 @@ func (x *Exchange) receive(out Request) error {
 		return errSessionGone
 	}
 	ping := func(id jsontext.Value) Request { return s.request(id, "ping", nil) }
+	isRefused := RefusesSession(resp)
 	if gone, mayHaveRun := s.client.IsSessionGone(x.ctx, p, resp, x.ID, ping); gone {
-		s.client.sessions.Drop(s)
+		if isRefused { // calls with the earlier token may still be running
+			s.client.sessions.Withdraw(s)
+		} else {
+			s.client.sessions.Drop(s)
+		}
 		if !mayHaveRun {
 			p.Delivery().Retract()
 			Discard(resp)

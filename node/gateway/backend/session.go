@@ -13,9 +13,11 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Session is a session that the gateway has opened at a session-based (legacy) upstream and keeps in a pool. It serves clients that have no
@@ -28,13 +30,14 @@ type Session struct {
 	init    mcp.Object // the fields of the upstream's initialize result that the gateway needs
 	cookies Cookies
 	lastID  atomic.Int64
-	// generation is the version (raftfsm.Credential.Generation) of the credential with which the session was last used.
-	generation atomic.Uint64
-	lease      atomic.Pointer[permit.Lease] // nil if the upstream is stateless
-	isPinging  atomic.Bool
-	openedAt   time.Time
-	ctx        context.Context // ends with the session
-	cancel     context.CancelFunc
+	// The session's mark has the log index at which it was opened, and the newest generation with which it has been used.
+	markIndex      uint64
+	markGeneration atomic.Uint64
+	lease          atomic.Pointer[permit.Lease] // nil if the upstream is stateless
+	isPinging      atomic.Bool
+	openedAt       time.Time
+	ctx            context.Context // ends with the session
+	cancel         context.CancelFunc
 
 	stream    sessionStream // reads the GET stream
 	router    router        // takes that stream's messages to the client
@@ -56,6 +59,10 @@ func (c *Client) newSession(key pipeline.Identity) *Session {
 	s.resources.byURI = map[string]*resource{}
 	s.logLevel.turn = newTurn()
 	return s
+}
+
+func (s *Session) mark() raftfsm.AccountMark {
+	return raftfsm.AccountMark{Index: s.markIndex, Generation: s.markGeneration.Load()}
 }
 
 // isShared reports whether several callers may use the session, so that a message on its stream could concern any of them.
@@ -85,6 +92,9 @@ func (s *Session) Close(isAlive bool) {
 		s.client.cleanup.end(s)
 	}
 }
+
+// Withdraw implements session.Held. Subscribers then listen again, in a new session.
+func (s *Session) Withdraw() { s.stream.endSubscriptions(access.ErrAccountReplaced) }
 
 // Shrink implements session.Held. It keeps only the capabilities from the initialize result, since calls need nothing else.
 func (s *Session) Shrink() {

@@ -158,7 +158,7 @@ func (a *awaitedPages) take(p *permit.Permit, cursor string) *Session {
 	if s == nil {
 		s = a.remove(key, func(*awaitedPage) bool { return true })
 	}
-	if s != nil && !p.HasSameAccount(s.generation.Load()) {
+	if s != nil && !p.HasSameAccount(s.mark()) {
 		s.Release()
 		return nil
 	}

@@ -81,7 +81,11 @@ func (c *cleanup) finish() {
 
 func (s *Session) delete(ctx context.Context, p *permit.Permit) {
 	// Ignore the result: an upstream may refuse with 405, or may have ended the session already.
-	_ = s.post(ctx, p, s.Bind(Request{HTTPMethod: http.MethodDelete, Method: "DELETE", Header: http.Header{}}))
+	_ = s.post(ctx, p, s.deleteRequest())
+}
+
+func (s *Session) deleteRequest() Request {
+	return s.Bind(Request{HTTPMethod: http.MethodDelete, Method: "DELETE", Header: http.Header{}})
 }
 
 func (s *Session) renewLease(p *permit.Permit) { s.lease.Store(p.Lease(s.lease.Load())) }
@@ -113,12 +117,31 @@ func (c *Client) UntrackSession(req *pipeline.Request) {
 	c.cleanup.passed.Delete(relayedSessionKeyOf(req, req.Session))
 }
 
+// EndOutdatedSession ends the upstream's session that the gateway has taken over from the request's client, if there is one. That waits
+// for the client's DELETE, because calls may still be running in it through other nodes.
+func (c *Client) EndOutdatedSession(req *pipeline.Request) {
+	if req.Session.Outdated == nil {
+		return
+	}
+	key := relayedSessionKeyOf(req, req.Session.Outdated)
+	if s, ok := c.cleanup.passed.Get(key); ok {
+		c.cleanup.passed.Delete(key)
+		c.cleanup.end(s)
+	}
+}
+
 // EndRevokedSessions ends the sessions whose last user has lost access, among those that changes may concern. A session in which another
-// token's call is running is spared.
+// token's call is running is spared. It also withdraws the pooled sessions of replaced accounts and keys.
 func (c *Client) EndRevokedSessions(changes access.Changes) {
 	for _, s := range c.sessions.All() {
-		if lease := s.lease.Load(); lease != nil && lease.HasEndedBy(changes) {
+		lease := s.lease.Load()
+		if lease == nil {
+			continue
+		}
+		if lease.HasEndedBy(changes) {
 			c.sessions.EndIfIdle(s)
+		} else if lease.IsReplacedBy(changes) {
+			c.sessions.Withdraw(s)
 		}
 	}
 	passed := map[relayedSessionKey]*Session{}

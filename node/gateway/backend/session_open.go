@@ -26,7 +26,7 @@ type opener struct {
 }
 
 // Fits implements session.Opener.
-func (o opener) Fits(s *Session) bool { return o.permit.HasSameAccount(s.generation.Load()) }
+func (o opener) Fits(s *Session) bool { return o.permit.HasSameAccount(s.mark()) }
 
 // Failed implements session.Opener. If opening failed only because this request was cancelled, revoked or timed out, other requests that
 // wait for the same session may try themselves.
@@ -80,7 +80,9 @@ func (o opener) Open(key pipeline.Identity) (*Session, error) {
 
 func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 	s := o.client.newSession(key)
-	s.generation.Store(o.permit.Source().Generation)
+	mark := o.permit.Mark()
+	s.markIndex = mark.Index
+	s.markGeneration.Store(mark.Generation)
 	version := mcp.LatestLegacy
 	if own := o.permit.Request().Session; own != nil && mcp.IsLegacy(own.Version) {
 		version = own.Version

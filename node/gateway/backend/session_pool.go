@@ -13,8 +13,8 @@ import (
 )
 
 // poolOmits lists the parts of a request's identity that the key of a pooled session ignores. A session thus survives a caller's new token,
-// a credential refresh, and an edit of the upstream that keeps its URL. The client's full capability declaration is ignored too, because
-// the session is opened with only the normalized capabilities.
+// a credential refresh, and an edit of the upstream that keeps its URL. opener.Fits detects another account or key. The client's full
+// capability declaration is ignored too, because the session is opened with only the normalized capabilities.
 const poolOmits = pipeline.PartToken | pipeline.PartBearer | pipeline.PartUpstreamIndex | pipeline.PartGeneration | pipeline.PartDeclared
 
 func poolKey(req *pipeline.Request, id pipeline.Identity) pipeline.Identity {
@@ -45,7 +45,7 @@ func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error
 	if err != nil {
 		return nil, err
 	}
-	s.generation.Store(id.Generation)
+	s.markGeneration.Store(max(s.markGeneration.Load(), p.Mark().Generation))
 	if s.IsStateless() {
 		return s, nil
 	}

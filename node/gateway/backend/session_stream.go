@@ -203,7 +203,8 @@ func (s *sessionStream) readerLocked() *listener {
 // readOnce reads the stream until it breaks. It returns false if the upstream has no such stream, and an error if it is failing.
 func (s *sessionStream) readOnce(l *listener) (hasStream bool, _ error) {
 	out := s.session.Bind(Request{HTTPMethod: http.MethodGet, Method: "GET", Header: http.Header{"Accept": {"text/event-stream"}}})
-	resp, err := s.session.client.send(l.ctx, l.permit, new(l.permit.Attempt()), out)
+	attempt := l.permit.Attempt()
+	resp, err := s.session.client.send(l.ctx, l.permit, &attempt, out)
 	if err == nil {
 		defer resp.Body.Close()
 		if status := resp.StatusCode; status >= http.StatusInternalServerError || status == http.StatusTooManyRequests {
@@ -216,6 +217,10 @@ func (s *sessionStream) readOnce(l *listener) (hasStream bool, _ error) {
 	}
 	if err != nil {
 		return true, err
+	}
+	if (inquiry{l.ctx, s.session.client, l.permit, attempt}).isSessionAtFault(out, resp.StatusCode) {
+		s.session.client.sessions.Withdraw(s.session)
+		return false, nil
 	}
 	switch resp.StatusCode {
 	case http.StatusMethodNotAllowed:

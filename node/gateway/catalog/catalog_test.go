@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -39,7 +40,7 @@ func TestListCacheUsesAFixedSizePerEmptyPageEvenWithLongCursors(t *testing.T) {
 	req.Message.Cursor = "sealed"
 	for i := range 1000 {
 		cursor := fmt.Sprint(i, strings.Repeat("x", 3000))
-		c.Replies.Put(req, cursor, mcp.Object{{Name: "ttlMs", Value: []byte("60000")}}, parse(t, c), Credential{})
+		c.Replies.Put(req, cursor, mcp.Object{{Name: "ttlMs", Value: []byte("60000")}}, parse(t, c), access.CredentialUse{})
 	}
 	most := bound / (entryOverhead + req.Identity(req.Upstream).Without(sharedOmits).Size())
 	if got := c.Replies.cache.Len(); got > most || got < most/2 {
@@ -56,7 +57,7 @@ func TestCatalogDropsAllEntriesOfADeletedUpstream(t *testing.T) {
 	page := parse(t, c, `{"name":"t"}`)
 	list, _ := c.Content.NewList([]*content.Page{page}, nil)
 	c.Tools.Learn(req, page, 1)
-	c.Replies.Put(req, "", mcp.Object{{Name: "ttlMs", Value: []byte("3600000")}}, page, Credential{})
+	c.Replies.Put(req, "", mcp.Object{{Name: "ttlMs", Value: []byte("3600000")}}, page, access.CredentialUse{})
 	c.Clients.NoteServed(ClientKey{}, Cell{Items: Items{Slot: Slot{Upstream: "u"}, List: list.Digest}})
 	fetch, _ := c.Entries.Fetch(t.Context(), Query{Key: Key{Upstream: "u"}}, Fetcher{
 		Get:     func(context.Context) (*content.List, time.Duration, error) { return list, time.Hour, nil },

@@ -26,12 +26,6 @@ const (
 	sharedOmits = pipeline.PartCaller | pipeline.PartToken | pipeline.PartClientSession | pipeline.PartGeneration
 )
 
-// Credential identifies the credential with which a list was fetched. The list is served only while that credential is valid.
-type Credential struct {
-	Use        access.CredentialUse
-	Generation uint64
-}
-
 // Replies caches single results of list methods and server/discover, before filtering, for as long as their ttlMs allows
 // (MCP 2026-07-28, server/utilities/caching). It serves requests for one page at a time, which come from clients of
 // /mcp/UPSTREAM and from the nodes of other regions.
@@ -60,8 +54,8 @@ type cachedList struct {
 	rest           []byte // the result without its items
 	page           content.Digest
 	began, expires time.Time
-	isBackground   bool // see Query.RenewedAfter
-	credential     Credential
+	isBackground   bool                 // see Query.RenewedAfter
+	credential     access.CredentialUse // the list is served only while that credential is valid
 }
 
 func newReplies(store *content.Store, changes *Changes) *Replies {
@@ -95,7 +89,7 @@ func keyOf(req *pipeline.Request, cursor string) listKey {
 }
 
 // Put caches a result, whose items have been moved to page. cursor is the request's cursor as the upstream issued it.
-func (r *Replies) Put(req *pipeline.Request, cursor string, rest mcp.Object, page *content.Page, credential Credential) {
+func (r *Replies) Put(req *pipeline.Request, cursor string, rest mcp.Object, page *content.Page, credential access.CredentialUse) {
 	ttl := TTLOf(rest)
 	keepFor := ttl
 	if req.IsShared {
@@ -119,7 +113,7 @@ func UsesReplies(req *pipeline.Request) bool {
 // Get returns a cached result, with ttlMs set to the time that remains until it expires.
 func (r *Replies) Get(view raftfsm.View, req *pipeline.Request, cursor string) (rest mcp.Object, _ *content.Page, ok bool) {
 	list, ok := r.cache.Get(keyOf(req, cursor))
-	if !ok || list.credential.Use.IsRevoked(view) || !req.HasSameAccount(view, list.credential.Generation) {
+	if !ok || list.credential.IsRevoked(view) || list.credential.IsReplaced(view, req.Upstream) {
 		return nil, nil, false
 	}
 	ttl := time.Until(list.expires)

@@ -41,6 +41,7 @@ type Sessions struct {
 // Pooled holds the upstream sessions that were opened for clients' sessions.
 type Pooled interface {
 	EndSessions(clientSession string)
+	EndOutdatedSession(*pipeline.Request)
 	NotifyRootsChanged(clientSession string)
 	SetLogLevel(ctx context.Context, clientSession, level string)
 	StopListening(clientSession string)
@@ -87,6 +88,9 @@ func (s *Sessions) Open(req *pipeline.Request) (_ *pipeline.Session, name string
 	}
 	if s.clients.HasEnded(name) {
 		return nil, "", errEnded()
+	}
+	if opened.IsAtUpstream() {
+		opened = s.takeOverIfOutdated(req, opened, name)
 	}
 	return opened, name, nil
 }
@@ -158,6 +162,7 @@ func (s *Sessions) Serve(ctx context.Context, req *pipeline.Request, out *pipeli
 	switch m := req.Message; {
 	case req.HTTPMethod == http.MethodDelete:
 		s.End(req)
+		s.pooled.EndOutdatedSession(req)
 		return out.Reply(http.StatusNoContent, nil)
 	case req.HTTPMethod == http.MethodGet:
 		s.OnDeparture(req, req.Node.ID, s.pooled.StopListening)

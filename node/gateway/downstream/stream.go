@@ -53,14 +53,7 @@ func acceptsEmptyEvents(req *pipeline.Request) bool {
 	return req.Header.Get(mcp.HeaderVersion) >= mcp.Version20251125
 }
 
-// resumesCall reports whether the GET continues the response to an earlier POST, and so is not the session's own stream.
-func (s *Stream) resumesCall() bool {
-	if s.req.Upstream == nil {
-		return false
-	}
-	event, err := s.all.sealer.OpenEvent(s.req, s.req.Header.Get(mcp.HeaderLastEvent))
-	return err == nil && event.Method != ""
-}
+func (s *Stream) resumesCall() bool { return s.all.sealer.ResumesCall(s.req) }
 
 // Open implements pipeline.Sink.
 func (s *Stream) Open() error {

@@ -136,7 +136,7 @@ func (f *Filter) Seals(member string) bool {
 // Seal implements mcp.Sealer.
 func (f *Filter) Seal(member, value string) (string, error) {
 	if member == mcp.MemberTask {
-		return f.Sealer.SealTask(f.req, value)
+		return f.Sealer.SealTask(f.req, f.State.Read(), value)
 	}
 	return f.Sealer.SealState(f.req, pipeline.RequestState, value)
 }

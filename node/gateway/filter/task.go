@@ -59,7 +59,7 @@ func (f *Filter) taskResult(result mcp.Object) (mcp.Object, error) {
 			return result, nil // the upstream returned the tool's result instead of creating a task
 		}
 		id, _ := created.Text("taskId")
-		handle, err := f.Sealer.SealTask(f.req, id)
+		handle, err := f.Sealer.SealTask(f.req, f.State.Read(), id)
 		return result.SetObject("task", created.Set("taskId", mcp.Quote(handle))), err
 	}
 	task := f.req.Tasks[0]

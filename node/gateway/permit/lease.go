@@ -17,21 +17,20 @@ var errOtherAccount = errors.New("the session was opened with another credential
 // Lease records for whom, and with which credential, a session at an upstream was last used. It holds no secret. It yields the permits for
 // what the gateway sends in that session between the caller's requests.
 type Lease struct {
-	authority  *Authority
-	req        *pipeline.Request
-	use        access.CredentialUse
-	generation uint64
+	authority *Authority
+	req       *pipeline.Request
+	use       access.CredentialUse
 }
 
 // Lease returns a lease for the permit's caller. It returns previous, which may be nil, if that describes the same token and credential.
 func (p *Permit) Lease(previous *Lease) *Lease {
-	generation := p.Attempt().credential.Generation
+	use := p.Source()
 	hasSameToken := previous != nil && previous.req.Caller.Token == p.req.Caller.Token &&
 		previous.req.Caller.Expires.Equal(p.req.Caller.Expires) && previous.req.Caller.Presented == p.req.Caller.Presented
-	if hasSameToken && previous.generation == generation {
+	if hasSameToken && previous.use.Mark.Generation == use.Mark.Generation {
 		return previous
 	}
-	return &Lease{p.authority, p.req.WithoutMessage(), p.use, generation}
+	return &Lease{p.authority, p.req.WithoutMessage(), use}
 }
 
 // HasEnded reports whether the session is of no more use, because its caller, credential or upstream is gone. The expiry of the caller's
@@ -49,9 +48,18 @@ func (l *Lease) HasEnded() bool {
 		view.Revoked(raftfsm.RevokeAgent, l.req.Caller.Agent.Name, l.use.Since)
 }
 
+// IsReplacedBy reports whether the changes may concern the lease, and its account or key has been replaced.
+func (l *Lease) IsReplacedBy(changes access.Changes) bool {
+	return l.mayBeConcernedBy(changes) && l.use.IsReplaced(l.authority.cfg.State.Read(), l.req.Upstream)
+}
+
+func (l *Lease) mayBeConcernedBy(changes access.Changes) bool {
+	return changes.MayConcern(&Holder{l.authority.cfg.Policies, l.req}, l.use)
+}
+
 // HasEndedBy is HasEnded for a lease that the changes may concern, and false for all others.
 func (l *Lease) HasEndedBy(changes access.Changes) bool {
-	return changes.MayConcern(&Holder{l.authority.cfg.Policies, l.req}, l.use) && l.HasEnded()
+	return l.mayBeConcernedBy(changes) && l.HasEnded()
 }
 
 func (l *Lease) isUserRevoked(view raftfsm.View) bool {
@@ -80,6 +88,10 @@ func (l *Lease) PermitDelete(ctx context.Context) (*Owned, error) {
 	req.Began = time.Now()
 	terms := l.authority.backgroundTerms(&req, l.use, nil)
 	terms.Permitted = nil
+	// A new shared key may end the old key's sessions. A person's new account is not shown in a session of their old one.
+	if !req.Upstream.Source().IsFromPerson() {
+		terms.Credentials.Mark = raftfsm.AccountMark{}
+	}
 	o, err := l.issue(ctx, &req, closer{l}, terms)
 	if err != nil {
 		return nil, err
@@ -113,7 +125,7 @@ func (l *Lease) issue(ctx context.Context, req *pipeline.Request, holder access.
 	if u, exists := cfg.State.Read().Upstream(req.Upstream.Name); err == nil && exists {
 		o.credential, err = l.authority.localCredential(o.Context(), req, u)
 	}
-	if err == nil && (o.credential.ID != l.use.Grant || !o.HasSameAccount(l.generation)) {
+	if err == nil && (o.credential.ID != l.use.Grant || terms.Credentials.IsReplaced(cfg.State.Read(), req.Upstream)) {
 		err = errOtherAccount
 	}
 	if err != nil {

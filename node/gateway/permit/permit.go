@@ -73,13 +73,20 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	if err != nil {
 		return nil, err
 	}
+	if err := d.checkTasks(); err != nil {
+		d.recordError(err)
+		return nil, err
+	}
 	use.Grant = credential.ID
+	use.Mark = markOf(req.Upstream, credential, use.Since-1)
+	use.User = req.Caller.UserID()
 	if req.Upstream.Query != "" {
 		use.URL = raftfsm.CredentialID(req.Upstream.Name, raftfsm.SubjectURL)
 	}
 	use.Headers, use.TLS = upstream.OriginCredentialIDs(req.Upstream)
 	terms := d.out.Guard.Terms()
 	terms.Credentials = use
+	terms.Credentials.Mark = d.streamMark(use.Mark)
 	d.out.Guard.SetTerms(terms)
 
 	if err := d.refuseIfDenied(ctx, credential.ID); err != nil {
@@ -137,37 +144,25 @@ func (p *Permit) Request() *pipeline.Request { return p.req }
 // Context returns a context that is cancelled when the permit is no longer valid. Its cause gives the reason.
 func (p *Permit) Context() context.Context { return p.guard.Context() }
 
-// Source identifies the credential for the list cache.
-func (p *Permit) Source() catalog.Credential {
-	return catalog.Credential{Use: p.use, Generation: p.Attempt().credential.Generation}
+// Source identifies the credential for the list cache and for leases.
+func (p *Permit) Source() access.CredentialUse {
+	use := p.use
+	use.Mark = p.Mark()
+	return use
 }
 
-// Identity returns the request's identity, including the parts that describe the credential.
+// Identity returns the request's identity, including the generation of the credential.
 func (p *Permit) Identity() pipeline.Identity {
 	id := p.req.Identity(p.req.Upstream)
-	view := p.authority.cfg.State.Read()
 	id.Generation = p.Attempt().credential.Generation
-	if c, ok := view.Credential(p.use.Grant); ok {
-		id.CredentialIndex = c.RevokedIndex
+	if p.use.URL == "" {
+		return id
 	}
-	if c, ok := view.Credential(p.use.URL); ok { // the URL has a secret query; when that is replaced, treat the upstream as a different server
-		id.CredentialIndex = max(id.CredentialIndex, c.RevokedIndex)
+	// The URL has a secret query. When that is replaced, treat the upstream as a different server.
+	if c, ok := p.authority.cfg.State.Read().Credential(p.use.URL); ok {
 		id.Upstream.URL += "?" + strconv.FormatUint(c.Generation, 10)
 	}
-	if p.req.Upstream.HasOriginSecrets() {
-		for _, used := range []string{p.use.Headers, p.use.TLS} {
-			if c, ok := view.Credential(used); ok {
-				id.CredentialIndex = max(id.CredentialIndex, c.RevokedIndex)
-			}
-		}
-	}
 	return id
-}
-
-// HasSameAccount reports whether the user's credential still belongs to the upstream account that it belonged to at an earlier version
-// (generation).
-func (p *Permit) HasSameAccount(generation uint64) bool {
-	return p.req.HasSameAccount(p.authority.cfg.State.Read(), generation)
 }
 
 // Delivery returns the record of whether the client's own request has been sent. It is nil in a permit for background work.
@@ -223,7 +218,7 @@ func (p *Permit) TakeRefreshed(ctx context.Context) bool {
 	a := p.authority
 	previous := p.Attempt().credential
 	next, err := a.localCredential(ctx, p.req, p.req.Upstream)
-	if err != nil || next.Equal(previous) || !p.HasSameAccount(previous.Generation) {
+	if err != nil || next.Equal(previous) || !p.HasSameAccount(p.Mark()) {
 		return false
 	}
 	p.mu.Lock()

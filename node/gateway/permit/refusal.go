@@ -20,6 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/presented"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // This file turns the refusal of an upstream or a token endpoint into audit.Record.Refusal. That text is for operators only, so it never
@@ -123,12 +124,13 @@ const sharedRefusalOmits = pipeline.PartCaller | pipeline.PartToken | pipeline.P
 type SharedRefusal struct {
 	refusal *Refusal
 	sender  pipeline.Identity
+	mark    raftfsm.AccountMark
 }
 
 // ShareRefusal returns the noted refusal, if there is one. The refused request must have carried none of the caller's data.
 func (p *Permit) ShareRefusal() (_ SharedRefusal, ok bool) {
 	r := p.progress.refusal.Load()
-	return SharedRefusal{r, p.Identity()}, r != nil
+	return SharedRefusal{r, p.Identity(), p.Mark()}, r != nil
 }
 
 // AdoptRefusal notes a shared refusal as the permit's own. It returns false, and notes nothing, if another credential was refused.
@@ -136,7 +138,7 @@ func (p *Permit) AdoptRefusal(shared SharedRefusal) bool {
 	if p.progress.refusal.Load() == shared.refusal { // this permit has made the handshake
 		return true
 	}
-	if !hasSameCredential(p.Identity(), shared.sender) || !p.HasSameAccount(shared.sender.Generation) {
+	if !hasSameCredential(p.Identity(), shared.sender) || !p.HasSameAccount(shared.mark) {
 		return false
 	}
 	p.progress.refusal.Store(shared.refusal)

@@ -33,11 +33,10 @@ func TestUpstreamsRefusalIsSharedOnlyAmongCallersWithTheSameCredential(t *testin
 		other pipeline.Identity
 		want  bool
 	}{
-		"caller":             {pipeline.Identity{Caller: "B", CallerIndex: 2, Token: "t2", ClientSession: "s2"}, true},
-		"account":            {pipeline.Identity{Account: "corp#bob"}, false},
-		"presented token":    {pipeline.Identity{Bearer: [32]byte{1}}, false},
-		"forwarded headers":  {pipeline.Identity{Headers: [32]byte{1}}, false},
-		"revoked credential": {pipeline.Identity{CredentialIndex: 2}, false},
+		"caller":            {pipeline.Identity{Caller: "B", CallerIndex: 2, Token: "t2", ClientSession: "s2"}, true},
+		"account":           {pipeline.Identity{Account: "corp#bob"}, false},
+		"presented token":   {pipeline.Identity{Bearer: [32]byte{1}}, false},
+		"forwarded headers": {pipeline.Identity{Headers: [32]byte{1}}, false},
 	} {
 		if got := hasSameCredential(pipeline.Identity{}, test.other); got != test.want {
 			t.Errorf("with another %s, hasSameCredential = %t, want %t", name, got, test.want)

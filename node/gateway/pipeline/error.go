@@ -150,6 +150,11 @@ func NoSession(reason string) *Error {
 	return Problem(http.StatusNotFound, "no_such_session", reason+": initialize a new session")
 }
 
+// NoTask returns the failure for a task id that is not valid.
+func NoTask(reason string) *Error {
+	return Invalid(mcp.CodeInvalidParams, "there is no such task: "+reason)
+}
+
 // NoUpstream returns the failure for an unknown upstream at /mcp. A caller who may use nothing at an upstream gets it too, so that the
 // upstream's existence stays hidden.
 func NoUpstream(name string) *Error {
@@ -267,6 +272,8 @@ func describe(req *Request, err error) (e *Error) {
 		e = Failure(OK, mcp.CodeStale, err.Error(), "open the stream again")
 	case errors.Is(err, access.ErrNodeStopped):
 		e = Failure(Cancelled, mcp.CodeStale, err.Error(), "call another node")
+	case errors.Is(err, access.ErrAccountReplaced):
+		e = Failure(OK, mcp.CodeUpstream, err.Error(), "open the stream again")
 	case errors.Is(err, access.ErrUpstreamChanged):
 		e = Failure(UpstreamError, mcp.CodeUpstream, err.Error(), "open the stream again")
 	case errors.Is(err, access.ErrSessionDeleted):

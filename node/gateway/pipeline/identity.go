@@ -33,9 +33,9 @@ type Identity struct {
 	// Bearer is the digest of the caller's token if the upstream's credential is obtained by exchanging that token. Another token of the
 	// same account may be refused, or be worth less.
 	Bearer [sha256.Size]byte
-	// CredentialIndex is the Raft log index of the credential's last revocation, and Generation counts its refreshes. Only
-	// permit.Permit.Identity sets them, because the credential is not known earlier.
-	CredentialIndex, Generation uint64
+	// Generation counts the credential's refreshes and replacements. Only permit.Permit.Identity sets it, because the credential is not known
+	// earlier. A key that ignores it needs a raftfsm.AccountMark beside its value.
+	Generation uint64
 
 	Headers [sha256.Size]byte // digest of the forwarded headers
 	// Capabilities holds the client's capabilities, normalized to those that the gateway tells upstreams about. Declared is a hash of the
@@ -59,7 +59,7 @@ const (
 	PartToken
 	PartClientSession
 	PartUpstreamIndex
-	PartCredential // Account and CredentialIndex
+	PartCredential // Account
 	PartBearer
 	PartGeneration
 	PartHeaders
@@ -135,7 +135,7 @@ func (id Identity) Without(parts Part) Identity {
 		id.UpstreamIndex = 0
 	}
 	if parts&PartCredential != 0 {
-		id.Account, id.CredentialIndex = "", 0
+		id.Account = ""
 	}
 	if parts&PartBearer != 0 {
 		id.Bearer = [sha256.Size]byte{}
@@ -181,15 +181,4 @@ func (r *Request) AccountCredentialID(u *raftfsm.Upstream) string {
 		return raftfsm.CredentialID(raftfsm.IdentityUpstream(r.Caller.User.IdP), raftfsm.UserSubject(r.Caller.UserID()))
 	}
 	return u.CredentialFor(r.Caller.UserID())
-}
-
-// HasSameAccount reports whether the user's credential still belongs to the upstream account that it belonged to at an earlier version
-// (generation). A refresh keeps the account, but a user who connects again may choose another. If that cannot be ruled out, the result is
-// false.
-func (r *Request) HasSameAccount(view raftfsm.View, generation uint64) bool {
-	if source := r.Upstream.Source(); !source.IsOAuthAccount() && source != raftfsm.SourcePersonalKey {
-		return true
-	}
-	c, ok := view.Credential(r.Upstream.CredentialFor(r.Caller.UserID()))
-	return ok && generation >= c.SameAccountSince()
 }

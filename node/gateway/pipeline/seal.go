@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"cmp"
 	"encoding/base64"
 	"encoding/json"
 	"errors"
@@ -135,6 +136,15 @@ type Session struct {
 	Capabilities jsontext.Value `json:"c,omitempty"`
 	// Index is the Raft log index at which the session began. The session is invalid if its caller was revoked at a later index.
 	Index uint64 `json:"i"`
+	// Generation completes the Mark of a session at the upstream. The ids of 0.7.0 and earlier lack it.
+	Generation uint64 `json:"g,omitempty"`
+	// Outdated is the session at the upstream that the client's id names, if the gateway keeps this session in its place.
+	Outdated *Session `json:"-"`
+}
+
+// Mark says with which account or key a session at the upstream began.
+func (s *Session) Mark() raftfsm.AccountMark {
+	return raftfsm.AccountMark{Index: s.Index, Generation: s.Generation}
 }
 
 // readSession does the work of json.Unmarshal without parsing the text again, because every request in a session opens its id.
@@ -148,7 +158,10 @@ func readSession(members mcp.Object) (*Session, error) {
 	s.Cookies, _ = members.Text("k")
 	s.LocalID, _ = members.Text("b")
 	s.Version, _ = members.Text("v")
-	return s, nil
+	if generation := members.Get("g"); generation != nil {
+		s.Generation, err = strconv.ParseUint(string(generation), 10, 64)
+	}
+	return s, err
 }
 
 // IsLocal reports whether the gateway keeps the session. s may be nil.
@@ -163,7 +176,7 @@ func (s Sealer) SealSession(req *Request, view raftfsm.View, session Session) (s
 		return "", ErrLongSessionID
 	}
 	session.Capabilities = req.Capabilities()
-	session.Index = view.Index()
+	session.Index = cmp.Or(session.Index, view.Index())
 	// Bind the id to the forwarded headers only if it contains an upstream's session. For a session that the gateway keeps, the pool of
 	// upstream sessions already separates requests by those headers.
 	return seal(s, req.Identity(req.Upstream), "session", "", session, session.IsAtUpstream())
@@ -189,7 +202,16 @@ type expiring struct {
 	Expires int64  `json:"e"` // Unix seconds
 	// Page is a hash of the page that a cursor came with, by which a repetition of that page is recognized.
 	Page string `json:"p,omitempty"`
+	// Parties is the partiesIndex at which the value was issued.
+	Parties uint64 `json:"x,omitempty"`
 }
+
+// partiesIndex is the log index since which the names of the caller and the upstream have meant the same parties, with unbroken access.
+func partiesIndex(id Identity) uint64 { return max(id.CallerIndex, id.Upstream.CreateIndex) }
+
+// predatesParties reports whether a value was issued at an earlier log index than partiesIndex. Values of 0.7.0 and earlier have index 0,
+// and stay valid.
+func predatesParties(index uint64, id Identity) bool { return index != 0 && index < partiesIndex(id) }
 
 // StateKind says what an encrypted value is for, so that a client cannot use one kind in place of another.
 type StateKind string
@@ -228,7 +250,9 @@ func (s Sealer) PreviousPage(req *Request) string {
 
 func (s Sealer) sealExpiring(req *Request, kind StateKind, value expiring) (string, error) {
 	value.Expires = time.Now().Add(stateLifetime).Unix()
-	return seal(s, req.Identity(req.Upstream), string(kind), stateDetail(req, kind), value, true)
+	id := req.Identity(req.Upstream)
+	value.Parties = partiesIndex(id)
+	return seal(s, id, string(kind), stateDetail(req, kind), value, true)
 }
 
 // OpenState decrypts the request's cursor or request state. Its error can be sent to the client as it is.
@@ -244,8 +268,9 @@ func (s Sealer) openState(req *Request, kind StateKind, text string) (string, er
 	if kind == Cursor {
 		name, remedy = "the cursor", "list from the start"
 	}
-	value, err := open[expiring](s, req.Identity(req.Upstream), string(kind), stateDetail(req, kind), text)
-	if err == nil && time.Now().Unix() >= value.Expires {
+	id := req.Identity(req.Upstream)
+	value, err := open[expiring](s, id, string(kind), stateDetail(req, kind), text)
+	if err == nil && (time.Now().Unix() >= value.Expires || predatesParties(value.Parties, id)) {
 		err = ErrNotOurs
 	}
 	if err != nil {
@@ -280,9 +305,15 @@ func (s Sealer) Continues(req *Request) (at Location, ok bool) {
 		ok = err == nil && json.Unmarshal([]byte(text), &sealed) == nil
 		return sealed, ok
 	case req.Method() == "response" && req.Session.IsLocal():
-		id, _ := mcp.Object{{Name: "id", Value: req.Message.ID}}.Text("id")
-		at.Key, at.Node, ok = strings.Cut(id, ".")
+		return LocationIn(req.Message.ID)
 	}
+	return at, false
+}
+
+// LocationIn undoes Location.RequestID.
+func LocationIn(id jsontext.Value) (at Location, ok bool) {
+	text, _ := mcp.Object{{Name: "id", Value: id}}.Text("id")
+	at.Key, at.Node, ok = strings.Cut(text, ".")
 	return at, ok
 }
 
@@ -295,14 +326,16 @@ func (at Location) RequestID() jsontext.Value { return mcp.Quote(at.Key + "." + 
 type Task struct {
 	ID   string `json:"i"` // the upstream's id
 	Tool string `json:"t"`
+	// Index is the log index at which the task began, or 0 if that is not known.
+	Index uint64 `json:"x,omitempty"`
 	// Handle is the encrypted task id that the client knows.
 	Handle string `json:"-"`
 }
 
 // SealTask encrypts an upstream's task id for the client. At /mcp the result is encrypted a second time together with the upstream's name,
 // so that later requests about the task can be routed.
-func (s Sealer) SealTask(req *Request, id string) (string, error) {
-	handle, err := seal(s, req.Identity(req.Upstream), "task", "", Task{ID: id, Tool: req.Message.Name}, true)
+func (s Sealer) SealTask(req *Request, view raftfsm.View, id string) (string, error) {
+	handle, err := seal(s, req.Identity(req.Upstream), "task", "", Task{ID: id, Tool: req.Message.Name, Index: view.Index()}, true)
 	if err != nil || !req.Prefixed {
 		return handle, err
 	}
@@ -312,9 +345,13 @@ func (s Sealer) SealTask(req *Request, id string) (string, error) {
 
 // OpenTask decrypts the task id that a client sent. Its error can be sent to the client as it is.
 func (s Sealer) OpenTask(req *Request, handle string) (Task, error) {
-	task, err := open[Task](s, req.Identity(req.Upstream), "task", "", handle)
+	id := req.Identity(req.Upstream)
+	task, err := open[Task](s, id, "task", "", handle)
+	if err == nil && predatesParties(task.Index, id) {
+		err = ErrNotOurs
+	}
 	if err != nil {
-		return Task{}, Invalid(mcp.CodeInvalidParams, "there is no such task: "+err.Error())
+		return Task{}, NoTask(err.Error())
 	}
 	task.Handle = handle
 	return task, nil
@@ -387,4 +424,13 @@ func (e *Event) Request(get *Request) *Request {
 // OpenEvent decrypts the value of a Last-Event-Id header.
 func (s Sealer) OpenEvent(req *Request, text string) (Event, error) {
 	return open[Event](s, req.Identity(req.Upstream), "event", "", text)
+}
+
+// ResumesCall reports whether a request is a GET that continues the response to an earlier POST, and so is not the session's own stream.
+func (s Sealer) ResumesCall(req *Request) bool {
+	if req.HTTPMethod != http.MethodGet || req.Upstream == nil {
+		return false
+	}
+	event, err := s.OpenEvent(req, req.Header.Get(mcp.HeaderLastEvent))
+	return err == nil && event.Method != ""
 }

@@ -42,7 +42,7 @@ func TestSealedValuesAreBoundToTheirCallerAndUpstream(t *testing.T) {
 	s, view := newSealer(t)
 	session, err1 := s.SealSession(newRequest(), view, Session{UpstreamID: "theirs", Version: mcp.LatestLegacy})
 	cursor, err2 := s.SealState(newRequest(), Cursor, "theirs")
-	task, err3 := s.SealTask(newRequest(), "theirs")
+	task, err3 := s.SealTask(newRequest(), view, "theirs")
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}
@@ -127,7 +127,7 @@ func TestSealedValuesAreCompatibleWithTheEarlierReleaseInBothDirections(t *testi
 // Identity.Without clears the fields that a Part flag selects. A field without a flag could never be left out of a cache key, and a field
 // with two flags could be left out by accident.
 func TestEachIdentityFieldExceptUpstreamIsClearedByExactlyOneFlag(t *testing.T) {
-	full := Identity{"c", 1, "t", "s", UpstreamID{"u", "url", 1}, 1, "a", [32]byte{1}, 1, 1, [32]byte{1}, "{}", [32]byte{1}}
+	full := Identity{"c", 1, "t", "s", UpstreamID{"u", "url", 1}, 1, "a", [32]byte{1}, 1, [32]byte{1}, "{}", [32]byte{1}}
 	for field := range reflect.TypeFor[Identity]().Fields() {
 		parts, want := 0, 1
 		for part := PartCaller; part <= PartDeclared; part <<= 1 {
@@ -149,10 +149,10 @@ func TestEveryFieldOfASessionSurvivesSealing(t *testing.T) {
 	s, _ := newSealer(t)
 	want := Session{
 		UpstreamID: `<a\b>`, Cookies: `a="é&"`, LocalID: "local", Version: mcp.LatestLegacy,
-		Capabilities: []byte(`{"roots":{}}`), Index: 1<<63 + 1,
+		Capabilities: []byte(`{"roots":{}}`), Index: 1<<63 + 1, Generation: 7,
 	}
 	for field, value := range reflect.ValueOf(want).Fields() {
-		if value.IsZero() {
+		if value.IsZero() && field.Tag.Get("json") != "-" {
 			t.Errorf("Session.%s is not tested: give it a value here, and read it in readSession", field.Name)
 		}
 	}

@@ -64,7 +64,10 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 		return err
 	}
 	if id := resp.Header.Get(mcp.HeaderSession); id != "" && req.Is("initialize") {
-		session := pipeline.Session{UpstreamID: id, Cookies: backend.CookiesOf(resp.Header), Version: req.Message.Version}
+		mark := p.permit.Mark()
+		session := pipeline.Session{
+			UpstreamID: id, Cookies: backend.CookiesOf(resp.Header), Version: req.Message.Version, Index: mark.Index, Generation: mark.Generation,
+		}
 		sealed, err := p.filters.Sealer.SealSession(req, p.filters.State.Read(), session)
 		if err != nil {
 			return err
@@ -133,6 +136,7 @@ func (p permitted) sendInClientSession(
 		ping := func(id jsontext.Value) backend.Request {
 			return p.ownRequest(req, replacement, "ping", mcp.RequestBody(id, "ping", nil))
 		}
+		isRefused := backend.RefusesSession(resp)
 		gone, mayHaveRun := p.backend.IsSessionGone(ctx, p.permit, resp, id, ping)
 		if !gone {
 			return resp, nil
@@ -149,7 +153,7 @@ func (p permitted) sendInClientSession(
 			return resp, nil
 		}
 		// The session exists, so the 404 only means that the upstream has no GET stream.
-		if req.HTTPMethod == http.MethodGet && p.backend.IsSessionAlive(ctx, p.permit, ping) {
+		if req.HTTPMethod == http.MethodGet && !isRefused && p.backend.IsSessionAlive(ctx, p.permit, ping) {
 			resp.StatusCode = http.StatusMethodNotAllowed
 			return resp, nil
 		}

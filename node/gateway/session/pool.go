@@ -98,6 +98,8 @@ type Held interface {
 	// Shrink frees the data that is not needed for making calls, when the pool is short of memory.
 	Shrink()
 	IsStateless() bool
+	// Withdraw stops the open-ended work in the session, so that it ends with its running calls.
+	Withdraw()
 	// Close stops all work in the session. If isAlive is true, the upstream still has the session, and must be told to end it.
 	Close(isAlive bool)
 }
@@ -182,7 +184,8 @@ func (p *Pool[S]) Get(ctx context.Context, own pipeline.Identity, opener Opener[
 		case e.err == nil && opener.Fits(e.session):
 			return e.session, nil
 		case e.err == nil:
-			p.Drop(e.session)
+			p.Withdraw(e.session)
+			p.release(e)
 		case !e.othersMayTry:
 			return none, e.err
 		}
@@ -260,25 +263,6 @@ func (p *Pool[S]) Retain(s S) bool {
 		p.leaveIdle(e)
 	}
 	return e != nil
-}
-
-// Retire puts a successor in the place of a session that the caller is using. The old one ends at its upstream when its last user has
-// released it. Retire returns false if the session has already been retired or has ended.
-func (p *Pool[S]) Retire(s, successor S) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	e := p.entryOf(s)
-	if e == nil || e.isRetired {
-		return false
-	}
-	p.unlink(e)
-	e.isRetired = true
-	p.retired[s] = e
-	next := &entry[S]{key: e.key, ready: e.ready, session: successor, users: 1, lastUsed: time.Now()}
-	p.add(next)
-	p.charge(next)
-	p.releaseLocked(next)
-	return true
 }
 
 // Release ends one use that began with Get or Retain.
@@ -487,14 +471,4 @@ func (p *Pool[S]) Close() {
 	for _, e := range p.retired {
 		p.remove(e, true)
 	}
-}
-
-// Replace records that an upstream has lost the session that a client opened there, so that the client's requests use a pooled session
-// instead.
-func (p *Pool[S]) Replace(clientSession string) { p.replaced.Put(clientSession, struct{}{}) }
-
-// IsReplaced reports whether Replace was called for a client's session.
-func (p *Pool[S]) IsReplaced(clientSession string) bool {
-	_, ok := p.replaced.Get(clientSession)
-	return ok
 }

@@ -23,6 +23,7 @@ type held struct {
 
 func (h *held) Key() pipeline.Identity { return h.key }
 func (h *held) Size() int              { return h.size }
+func (*held) Withdraw()                {}
 func (h *held) Shrink()                { h.size = 1 }
 func (h *held) IsStateless() bool      { return h.stateless }
 func (h *held) Close(bool)             { h.closed = true }

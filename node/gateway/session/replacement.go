@@ -1,0 +1,55 @@
+package session
+
+import "time"
+
+// Retire puts a successor in the place of a session that the caller is using. The old one ends at its upstream when its last user has
+// released it. Retire returns false if the session has already been retired or has ended.
+func (p *Pool[S]) Retire(s, successor S) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	e := p.retireLocked(s)
+	if e == nil {
+		return false
+	}
+	next := &entry[S]{key: e.key, ready: e.ready, session: successor, users: 1, lastUsed: time.Now()}
+	p.add(next)
+	p.charge(next)
+	p.releaseLocked(next)
+	return true
+}
+
+// Withdraw retires a session without a successor. Its running calls finish, and the next request opens a new session.
+func (p *Pool[S]) Withdraw(s S) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	e := p.retireLocked(s)
+	if e == nil {
+		return
+	}
+	s.Withdraw()
+	if e.users == 0 {
+		p.remove(e, true)
+	}
+}
+
+// retireLocked frees a session's key. It returns nil if the session has already been retired or has ended.
+func (p *Pool[S]) retireLocked(s S) *entry[S] {
+	e := p.entryOf(s)
+	if e == nil || e.isRetired {
+		return nil
+	}
+	p.unlink(e)
+	e.isRetired = true
+	p.retired[s] = e
+	return e
+}
+
+// Replace records that an upstream has lost the session that a client opened there, so that the client's requests use a pooled session
+// instead.
+func (p *Pool[S]) Replace(clientSession string) { p.replaced.Put(clientSession, struct{}{}) }
+
+// IsReplaced reports whether Replace was called for a client's session.
+func (p *Pool[S]) IsReplaced(clientSession string) bool {
+	_, ok := p.replaced.Get(clientSession)
+	return ok
+}
