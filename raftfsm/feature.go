@@ -65,9 +65,8 @@ const (
 	FeatureRegionalRequests
 
 	FeatureSessionsFollowKeys
-	FeatureRestrictionsByHand
-	FeatureDoubtfulGroups
 	FeatureRemovedNodeAllowance
+	FeatureRestrictionsByHand // the history records Edit.LeavesFiles and Edit.Implied
 
 	featureCount
 )
@@ -133,10 +132,9 @@ var features = [featureCount]struct {
 	FeatureRecordedCalls:         {14, "recording calls"},
 	FeatureRegionalRequests:      {14, "testing a server from its own region"},
 
-	FeatureSessionsFollowKeys:   {level: 15},
+	FeatureSessionsFollowKeys:   {15, "moving all open sessions to a new key"},
+	FeatureRemovedNodeAllowance: {15, "knowing that a removed node has stopped"},
 	FeatureRestrictionsByHand:   {level: 15},
-	FeatureDoubtfulGroups:       {level: 15},
-	FeatureRemovedNodeAllowance: {level: 15},
 }
 
 // Level returns the command level at which the feature begins.
