@@ -40,6 +40,15 @@ func TestStrictPruneDeletesAServerThatWasEditedByHand(t *testing.T) {
 	}
 }
 
+func TestStrictStopsForARenameThatDropsARestrictionByHand(t *testing.T) {
+	b := newBench(t)
+	renamed := func(fields string) string { return document("/v1/upstreams/renamed", specAt(vendorPath, fields)) }
+	b.runPipeline(vendorFile(""))
+	b.editByHand(vendorPath, specAt(vendorPath, `"pin":true`))
+	b.wantsPipelineToStop("spec.pin", renamed(""))
+	b.runPipeline(renamed(`"pin":true`))
+}
+
 func TestStrictStopsOnlyForWhatWasRestrictedByHand(t *testing.T) {
 	const (
 		role, barred, agent = "/v1/roles/r", "/v1/roles/barred", "/v1/agents/B"

@@ -60,13 +60,10 @@ func (p *changePlan) reviewEditFromFiles(e *edit, restrictions *restrictionRevie
 	case e.Outcome == wire.Changed:
 		lifted := restrictions.findLifted(e.ResourceName)
 		text := "was edited " + describeEditByHand(v, e) + ", and this overwrites the edit" + describeLifted(lifted)
-		p.reportUndoing(e, text+": to keep it, copy it into the files", decidesCalls || len(lifted) > 0)
+		p.reportUndoing(e, text+": to keep the edit, copy it into the files", decidesCalls || len(lifted) > 0)
 	case e.Outcome == wire.Deleted && e.pointer == prunePointer:
-		var lifted []string
-		if e.Kind == manifest.KindRole { // its members go on calling, whereas a deleted server or agent has no calls left to restrict
-			lifted = restrictions.findLifted(e.ResourceName)
-		}
-		text := "was written " + describeEditByHand(v, e) + ", and the prune deletes it" + describeLifted(lifted)
+		lifted := restrictions.findLifted(e.ResourceName)
+		text := "was last written " + describeEditByHand(v, e) + ", and the prune deletes it" + describeLifted(lifted)
 		p.reportUndoing(e, text+": to keep it, add it to the files", len(lifted) > 0)
 	case e.Outcome == wire.Unchanged && e.document != nil:
 		p.adopted = append(p.adopted, e)

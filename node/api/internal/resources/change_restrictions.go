@@ -52,11 +52,10 @@ func findEntitiesInForbids(v raftfsm.View) map[entity]bool {
 
 // findLifted names the settings of a marked resource that were restricted by hand, and that the change loosens.
 func (r *restrictionReview) findLifted(name wire.ResourceName) []string {
-	info := name.Kind.Info()
-	stored, _ := info.Find(r.before, name.Name)
-	next, _ := info.Find(r.after, name.Name)
+	stored, _ := name.Kind.Info().Find(r.before, name.Name)
+	next := r.findSuccessor(name)
 	if next == nil {
-		next = info.New()
+		return nil
 	}
 	lifted := r.findLooser(stored, next)
 	if len(lifted) == 0 {
@@ -73,6 +72,26 @@ func (r *restrictionReview) findLifted(name wire.ResourceName) []string {
 		}
 	}
 	return slices.DeleteFunc(lifted, func(setting string) bool { return !isRestrictedByHand[setting] })
+}
+
+// findSuccessor returns what takes a resource's place after the change, or nil if no calls are left to restrict.
+func (r *restrictionReview) findSuccessor(name wire.ResourceName) manifest.Resource {
+	info := name.Kind.Info()
+	if next, _ := info.Find(r.after, name.Name); next != nil {
+		return next
+	}
+	switch name.Kind {
+	case manifest.KindRole: // its members go on calling
+		return info.New()
+	case manifest.KindUpstream: // the files rename a server by creating another one with its URL
+		old, _ := r.before.Upstream(name.Name)
+		for u := range r.after.Upstreams() {
+			if _, existed := r.before.Upstream(u.Name); !existed && u.HasSameURL(old) {
+				return manifest.UpstreamOf(u, false)
+			}
+		}
+	}
+	return nil
 }
 
 // findVersionsReplacedByHand returns a resource as it was before each edit by hand since it last agreed with the files. The version before
