@@ -111,7 +111,8 @@ func (c *checker) reportEach(pointer string, names []string, problem func(name s
 }
 
 func missing(kind, name string) string {
-	return fmt.Sprintf("there is no %s %s: check the spelling, or apply it too", kind, name)
+	return fmt.Sprintf("there is no %s %s: check the spelling, or apply it too; "+
+		"if it was deleted, remove the name here, or a new %[1]s of that name will take its place", kind, name)
 }
 
 func (c *checker) agent(name string) string {
