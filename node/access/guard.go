@@ -22,6 +22,7 @@ var (
 	ErrStopped           = errors.New("access was revoked by an emergency stop")
 	ErrCredentialRevoked = errors.New("the credential for the upstream was revoked")
 	ErrAccountReplaced   = errors.New("the account or key for the upstream was replaced")
+	ErrSessionReplaced   = errors.New("the upstream no longer accepts the session of this stream")
 	ErrNotPermitted      = errors.New("access was revoked: no policy permits this stream any more")
 	ErrUpstreamChanged   = errors.New("the upstream was deleted or its configuration has changed")
 	ErrSessionDeleted    = errors.New("the client has ended the session")
@@ -82,6 +83,9 @@ type Terms struct {
 	Session string
 	// Serves gives the work ExpiryGrace, and lets it outlast a replaced account, while a tool call may be running. It may be nil.
 	Serves ToolCalls
+	// OnReplaced, if set, is called in place of ending the work when its account has been replaced. The work must then end itself.
+	// It may be called repeatedly, and must not block.
+	OnReplaced func()
 	// Permitted evaluates the policies again. It is not called for a Call, and may be nil.
 	// It is called again at recheckAt, unless that is zero.
 	Permitted func() (recheckAt time.Time, err error)
@@ -223,7 +227,8 @@ func (g *Guard) Close() {
 	g.cancel(nil)
 }
 
-func (g *Guard) end(reason error) {
+// End ends the work for a reason that the guard cannot see by itself.
+func (g *Guard) End(reason error) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.endLocked(reason)
@@ -257,7 +262,7 @@ func (g *Guard) holdWhileStale() error {
 			return nil
 		}
 		if time.Since(since) >= maxHold || g.monitor.draining.Load() {
-			g.end(ErrStayedStale)
+			g.End(ErrStayedStale)
 		}
 		if err := retry.Sleep(g.ctx, holdPoll); err != nil {
 			return err
@@ -329,9 +334,14 @@ func (g *Guard) evaluate(view raftfsm.View) (err error) {
 		return ErrDraining
 	case HasMoved(view, terms.Upstream):
 		return ErrUpstreamChanged
-	case terms.Credentials.IsReplaced(view, terms.Upstream) && !terms.servesRunningCall():
-		return ErrAccountReplaced
-	case terms.Permitted != nil:
+	}
+	if terms.Credentials.IsReplaced(view, terms.Upstream) && !terms.servesRunningCall() {
+		if terms.OnReplaced == nil {
+			return ErrAccountReplaced
+		}
+		terms.OnReplaced()
+	}
+	if terms.Permitted != nil {
 		g.recheckAt, err = terms.Permitted()
 	}
 	return err

@@ -101,7 +101,7 @@ func (m *Monitor) sweep(changes Changes) {
 		}
 		if stale != nil && terms.Kind == Stream {
 			if _, err := g.checkFreshness(); err != nil {
-				g.end(err)
+				g.End(err)
 			}
 		}
 	}
@@ -111,7 +111,7 @@ func (m *Monitor) sweep(changes Changes) {
 func (m *Monitor) EndSession(session string) {
 	for _, g := range m.open() {
 		if session != "" && g.Terms().Session == session {
-			g.end(ErrSessionDeleted)
+			g.End(ErrSessionDeleted)
 		}
 	}
 }
@@ -128,6 +128,6 @@ func (m *Monitor) Drain() {
 // Stop ends all open work, so that clients get an error instead of a broken connection.
 func (m *Monitor) Stop() {
 	for _, g := range m.open() {
-		g.end(ErrNodeStopped)
+		g.End(ErrNodeStopped)
 	}
 }

@@ -21,8 +21,9 @@ type Peers struct {
 	log     *slog.Logger
 	avoided lru.Cache[string, struct{}] // see Avoid
 
-	askToCancel      askFunc[callKey, []string]      // set by ReceiveCancellations
-	reportDeparture  askFunc[string, struct{}]       // set by ReceiveDepartures
+	askToCancel      askFunc[callKey, []string] // set by ReceiveCancellations
+	reportDeparture  askFunc[string, struct{}]  // set by ReceiveDepartures
+	askIfPassing     askFunc[string, bool]
 	offerElicitation askFunc[elicitationOffer, bool] // set by ReceiveElicitations
 }
 

@@ -159,7 +159,7 @@ func New(cfg Config) *Gateway {
 		State: cfg.State, Policies: g.policies, Redactions: cfg.Redactions, Sealer: g.sealer, Catalog: g.catalog, Reporter: cfg.Tools,
 	}
 	g.aggregate = aggregate.New(g.authority, filters, g.sessions, retries, subrequests{g}, cfg.Turns)
-	g.proxy = proxy.New(g.authority, g.backend, filters, g.sessions, g.aggregate)
+	g.proxy = proxy.New(g.authority, g.backend, filters, g.sessions, g.aggregate, g.findCall)
 	return g
 }
 

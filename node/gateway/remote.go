@@ -45,6 +45,8 @@ type Peers interface {
 	RoundTrip(node string, r *http.Request) (*http.Response, error)
 	// Cancel has every other live node call Gateway.Cancel, and yields the ids as they arrive.
 	Cancel(ctx context.Context, key [sha256.Size]byte) iter.Seq[string]
+	// IsPassingCall reports whether Gateway.IsPassingCall is true at another live node.
+	IsPassingCall(ctx context.Context, clientSession string) bool
 	// OfferElicitation has every other live node call Gateway.TakeElicitation, even if ctx ends, and reports whether one has taken it.
 	OfferElicitation(ctx context.Context, stream [sha256.Size]byte, id string) bool
 	// ReportDeparture has a node call Gateway.StopListening. It does not wait for that node.
@@ -83,6 +85,22 @@ func (g *Gateway) cancelElsewhere(ctx context.Context, req *pipeline.Request, ke
 			}
 		}
 	}
+}
+
+// IsPassingCall reports whether this node serves a request in the session that a client has opened at an upstream.
+func (g *Gateway) IsPassingCall(clientSession string) bool {
+	return g.sessions.IsPassingCall(clientSession)
+}
+
+// findCall implements proxy.FindCall.
+func (g *Gateway) findCall(ctx context.Context, req *pipeline.Request) (isRunning, isKnown bool) {
+	if g.IsPassingCall(req.Client.SessionName) {
+		return true, true
+	}
+	if !g.admitBroadcast(req, "running") {
+		return false, false
+	}
+	return g.cfg.Peers.IsPassingCall(ctx, req.Client.SessionName), true
 }
 
 // StopListening closes the upstream streams that this node has open for a client that has left another node.

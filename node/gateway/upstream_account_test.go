@@ -87,20 +87,6 @@ func TestIdlePooledSessionOfAReplacedKeyIsClosed(t *testing.T) {
 
 const askName = `"id":0,"method":"elicitation/create","params":{"message":"name?","requestedSchema":{"type":"object"}}`
 
-func TestRunningCallKeepsThePooledSessionsStreamAfterItsKeyIsReplaced(t *testing.T) {
-	withRig(t, func(t *testing.T, r *rig) {
-		s, c := r.upstream("u", &server{}), r.agent("A", "")
-		r.replaceKey()
-		c = c.initialize()
-		old, running := c.upstreamSession(), c.call("waiting")
-		r.replaceKey()
-		c.upstreamSession()
-		time.Sleep(30 * time.Second)
-		s.send(old, askName)
-		running.wants("name?")
-	})
-}
-
 func TestMessagesAboutARunningCallReachItsOwnSessionAfterATakeover(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var sessionOf sync.Map // by method, for the last message

@@ -176,6 +176,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.metrics.MustRegister(n.gateway.Memory().Collectors()...)
 	n.health.Watch(func() []health.Condition { return dailycap.Conditions(c.Read(), time.Now()) })
 	peers.ReceiveCancellations(n.gateway.Cancel)
+	peers.ReceiveCallSearches(n.gateway.IsPassingCall)
 	peers.ReceiveElicitations(n.gateway.TakeElicitation)
 	peers.ReceiveDepartures(n.gateway.StopListening)
 	nodemetrics.WatchHealth(n.metrics, n.health, c.Read, upstream.SharedFailure)

@@ -34,6 +34,7 @@ type Session struct {
 	markIndex      uint64
 	markGeneration atomic.Uint64
 	lease          atomic.Pointer[permit.Lease] // nil if the upstream is stateless
+	isReplacement  atomic.Bool                  // see Client.Replacement
 	isPinging      atomic.Bool
 	openedAt       time.Time
 	ctx            context.Context // ends with the session

@@ -82,14 +82,33 @@ func (c *Client) HoldsState(req *pipeline.Request) bool {
 // Replacement returns the pooled session to use if the upstream has lost the session that the client opened there. It returns nil if the
 // client's session has not been lost. The session is in use until the permit ends.
 func (c *Client) Replacement(ctx context.Context, p *permit.Permit) (*Session, error) {
-	if req := p.Request(); !req.Session.IsAtUpstream() || !c.sessions.IsReplaced(req.Client.SessionName) {
+	req := p.Request()
+	if !req.Session.IsAtUpstream() || !c.sessions.IsReplaced(req.Client.SessionName) {
 		return nil, nil
+	}
+	if req.Method() == "response" || req.Is("notifications/cancelled") {
+		if s := c.outdatedSession(p, func(s *Session) bool { return s.isReplacement.Load() }); s != nil {
+			task.AfterDone(p.Context(), s.Release)
+			return s, nil
+		}
 	}
 	s, err := c.Session(ctx, p)
 	if err == nil {
+		s.isReplacement.Store(true)
 		task.AfterDone(p.Context(), s.Release)
 	}
 	return s, err
+}
+
+// outdatedSession returns a session of the permit's client that matches and is older than its account or key, or nil. Only messages about
+// the calls that began there may be sent in it. The caller must release it.
+func (c *Client) outdatedSession(p *permit.Permit, matches func(*Session) bool) *Session {
+	for _, s := range c.sessions.OfClient(p.Request().Client.SessionName) {
+		if matches(s) && !p.HasSameAccount(s.mark()) && c.sessions.Continue(s) {
+			return s
+		}
+	}
+	return nil
 }
 
 // Replace records that the upstream has lost the session that a client opened there, so that the client's requests use a pooled session

@@ -64,3 +64,6 @@ func (s *Sessions) CancelHere(key session.CallKey) (upstreamIDs []string) {
 	upstreamIDs, _ = s.calls.Cancel(key)
 	return upstreamIDs
 }
+
+// IsPassingCall reports whether this node serves a request in the session that a client has opened at an upstream.
+func (s *Sessions) IsPassingCall(clientSession string) bool { return s.calls.IsPassing(clientSession) }

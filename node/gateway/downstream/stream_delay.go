@@ -37,7 +37,7 @@ func delayAfter(e *pipeline.Error) time.Duration {
 	switch {
 	case errors.Is(e, access.ErrDraining), errors.Is(e, access.ErrNodeStopped):
 		return withJitter(restartDelay)
-	case isTemporary(e) && !errors.Is(e, access.ErrAccountReplaced):
+	case isTemporary(e) && !errors.Is(e, access.ErrAccountReplaced) && !errors.Is(e, access.ErrSessionReplaced):
 		return withJitter(min(max(e.RetryAfter, troubleDelay), maxTroubleDelay))
 	}
 	return routineDelay

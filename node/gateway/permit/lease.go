@@ -125,8 +125,11 @@ func (l *Lease) issue(ctx context.Context, req *pipeline.Request, holder access.
 	if u, exists := cfg.State.Read().Upstream(req.Upstream.Name); err == nil && exists {
 		o.credential, err = l.authority.localCredential(o.Context(), req, u)
 	}
-	if err == nil && (o.credential.ID != l.use.Grant || terms.Credentials.IsReplaced(cfg.State.Read(), req.Upstream)) {
+	if err == nil && o.credential.ID != l.use.Grant {
 		err = errOtherAccount
+	}
+	if err == nil { // the account may have been replaced just before the credential was read
+		_, err = o.guard.Check()
 	}
 	if err != nil {
 		o.guard.Close()

@@ -272,7 +272,7 @@ func describe(req *Request, err error) (e *Error) {
 		e = Failure(OK, mcp.CodeStale, err.Error(), "open the stream again")
 	case errors.Is(err, access.ErrNodeStopped):
 		e = Failure(Cancelled, mcp.CodeStale, err.Error(), "call another node")
-	case errors.Is(err, access.ErrAccountReplaced):
+	case errors.Is(err, access.ErrAccountReplaced), errors.Is(err, access.ErrSessionReplaced):
 		e = Failure(OK, mcp.CodeUpstream, err.Error(), "open the stream again")
 	case errors.Is(err, access.ErrUpstreamChanged):
 		e = Failure(UpstreamError, mcp.CodeUpstream, err.Error(), "open the stream again")

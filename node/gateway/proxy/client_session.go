@@ -49,9 +49,11 @@ func (p permitted) post(ctx context.Context, req *pipeline.Request, body []byte)
 }
 
 // replaceSession makes the client's further requests use a session that the gateway opens. previous is an earlier replacement, or nil.
-func (p permitted) replaceSession(req *pipeline.Request, previous *backend.Session) {
+// It closes the client's streams of the lost session, which the upstream may keep open, and reports whether there were any.
+func (p permitted) replaceSession(req *pipeline.Request, previous *backend.Session) (hadStream bool) {
 	p.backend.UntrackSession(req)
 	p.backend.Replace(req.Client.SessionName, previous)
+	return p.streams.close(req.Client.SessionName, previous)
 }
 
 func (p permitted) ownRequest(req *pipeline.Request, replacement *backend.Session, method string, body []byte) backend.Request {

@@ -52,10 +52,11 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 	if req.Session.IsAtUpstream() && req.Message != nil && req.Message.Kind == mcp.Response {
 		defer p.accepting.Begin(req.Client.SessionName)()
 	}
-	resp, err := p.sendInClientSession(ctx, req, body, resumed.UpstreamID)
+	resp, replacement, err := p.sendInClientSession(ctx, req, body, resumed.UpstreamID)
 	if err != nil {
 		return err
 	}
+	p.replacement = replacement
 	defer backend.Discard(resp)
 	if req.Is("initialize") && resp.StatusCode != http.StatusOK {
 		p.backend.ForgetEras(req)
@@ -106,13 +107,14 @@ func (p permitted) upstreamBody(req *pipeline.Request) (buffer.Spliced, error) {
 
 // sendInClientSession sends the request, in the client's own upstream session if it has one. If the upstream has lost that session, it
 // retries once in a session that the gateway opens, because clients built on the official SDKs never start a new session by themselves.
+// It also returns that replacement, or nil.
 func (p permitted) sendInClientSession(
 	ctx context.Context, req *pipeline.Request, body buffer.Spliced, lastEvent string,
-) (*http.Response, error) {
+) (*http.Response, *backend.Session, error) {
 	for isRetry := false; ; isRetry = true {
 		replacement, err := p.backend.Replacement(ctx, p.permit)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		header := p.headers.Get().(http.Header)
 		p.fillHeader(header, req)
@@ -127,7 +129,7 @@ func (p permitted) sendInClientSession(
 			p.backend.PingIfAsked(req, replacement, resp.Header)
 		}
 		if err != nil || !req.Session.IsAtUpstream() || req.HTTPMethod == http.MethodDelete {
-			return resp, err
+			return resp, replacement, err
 		}
 		var id jsontext.Value
 		if req.Message != nil {
@@ -139,26 +141,29 @@ func (p permitted) sendInClientSession(
 		isRefused := backend.RefusesSession(resp)
 		gone, mayHaveRun := p.backend.IsSessionGone(ctx, p.permit, resp, id, ping)
 		if !gone {
-			return resp, nil
+			return resp, replacement, nil
 		}
 		if mayHaveRun {
 			// The client will not see the 404, at which it would repeat the call. So the gateway must replace the session for it.
 			if req.Is("tools/call") {
 				p.replaceSession(req, replacement)
 			}
-			return resp, nil
+			return resp, replacement, nil
 		}
 		p.permit.Delivery().Retract()
 		if isRetry {
-			return resp, nil
+			return resp, replacement, nil
 		}
 		// The session exists, so the 404 only means that the upstream has no GET stream.
 		if req.HTTPMethod == http.MethodGet && !isRefused && p.backend.IsSessionAlive(ctx, p.permit, ping) {
 			resp.StatusCode = http.StatusMethodNotAllowed
-			return resp, nil
+			return resp, replacement, nil
 		}
 		backend.Discard(resp)
-		p.replaceSession(req, replacement)
+		hadStream := p.replaceSession(req, replacement)
+		if hadStream && req.Is("tools/call") && mcp.AcceptsAnyRequest(req.Capabilities()) {
+			p.streams.awaitReturn(ctx, req.Client.SessionName)
+		}
 	}
 }
 
@@ -286,6 +291,11 @@ func (p permitted) passSessionStream(ctx context.Context, resp *http.Response, r
 		permit.RecordResumed(answers, &out.Outcome)
 	}
 	in, err := backend.NewStream(resp)
+	if err == nil && resumed.Method == "" && req.Session.IsAtUpstream() {
+		stream := p.newClientStream(ctx, in, out.Guard)
+		defer p.streams.add(req.Client.SessionName, stream)()
+		in = stream
+	}
 	if err == nil {
 		err = out.Open()
 	}

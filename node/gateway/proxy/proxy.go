@@ -41,15 +41,19 @@ type Proxy struct {
 	filters   *filter.Config
 	sessions  *downstream.Sessions
 	catalog   Catalog
+	findCall  FindCall
 	accepting downstream.Acceptances
+	streams   clientStreams
 
 	copiers sync.Pool // reusable *copier values
 	headers sync.Pool // reusable empty http.Header maps
 }
 
 // New returns a Proxy.
-func New(authority *permit.Authority, client *backend.Client, filters *filter.Config, sessions *downstream.Sessions, tools Catalog) *Proxy {
-	p := &Proxy{authority: authority, backend: client, filters: filters, sessions: sessions, catalog: tools}
+func New(
+	authority *permit.Authority, client *backend.Client, filters *filter.Config, sessions *downstream.Sessions, tools Catalog, find FindCall,
+) *Proxy {
+	p := &Proxy{authority: authority, backend: client, filters: filters, sessions: sessions, catalog: tools, findCall: find}
 	p.copiers.New = func() any { return new(copier) }
 	p.headers.New = func() any { return http.Header{} }
 	return p
@@ -102,9 +106,9 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	req = granted.Request()
 	req.SettleCharge()
 	if req.IsForAggregate() && catalog.IsCacheable(req) {
-		err = permitted{p, granted}.listForAggregate(ctx, req, out)
+		err = permitted{Proxy: p, permit: granted}.listForAggregate(ctx, req, out)
 	} else {
-		err = permitted{p, granted}.Handle(ctx, req, out)
+		err = permitted{Proxy: p, permit: granted}.Handle(ctx, req, out)
 	}
 	p.noteServed(req, out, granted)
 	granted.ExplainFailure(&out.Outcome, err)
@@ -205,6 +209,8 @@ func sendCachedList(ctx context.Context, req *pipeline.Request, out *pipeline.Re
 type permitted struct {
 	*Proxy
 	permit *permit.Permit
+	// replacement is the pooled session in which a passed-through request was sent, if the upstream has lost the client's own.
+	replacement *backend.Session
 }
 
 // Handle implements pipeline.Handler. It chooses a translation according to the kinds of MCP that the client and the upstream speak.

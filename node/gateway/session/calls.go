@@ -32,6 +32,7 @@ type Calls struct {
 	mu         sync.Mutex // protects the following
 	byKey      map[CallKey][]*call
 	unanswered map[string][]*call // by caller, oldest first
+	passing    map[string]int     // by client session, the number of requests that are being passed through to the upstream's session
 }
 
 type call struct {
@@ -49,11 +50,14 @@ func (c *Calls) Begin(req *pipeline.Request, cancel context.CancelCauseFunc) (en
 	defer c.mu.Unlock()
 	if c.byKey == nil {
 		c.byKey, c.unanswered = map[CallKey][]*call{}, map[string][]*call{}
+		c.passing = map[string]int{}
 	}
 	c.byKey[added.key] = append(c.byKey[added.key], added)
+	c.countLocked(req, 1)
 	return func(mayBeRunning bool) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
+		c.countLocked(req, -1)
 		if !mayBeRunning {
 			c.removeLocked(added)
 			return
@@ -65,6 +69,25 @@ func (c *Calls) Begin(req *pipeline.Request, cancel context.CancelCauseFunc) (en
 			c.forgetOldestLocked(caller)
 		}
 	}
+}
+
+func (c *Calls) countLocked(req *pipeline.Request, delta int) {
+	if !req.Session.IsAtUpstream() {
+		return
+	}
+	name := req.Client.SessionName
+	if count := c.passing[name] + delta; count > 0 {
+		c.passing[name] = count
+	} else {
+		delete(c.passing, name)
+	}
+}
+
+// IsPassing reports whether a request is being served in the session that a client has opened at an upstream.
+func (c *Calls) IsPassing(clientSession string) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.passing[clientSession] > 0
 }
 
 // Cancel ends the requests with a key. It returns the ids by which their upstream must be told, and whether any was still served.

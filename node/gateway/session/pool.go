@@ -204,7 +204,7 @@ func (p *Pool[S]) reserve(key pipeline.Identity, isPassive bool) (_ *entry[S], m
 		p.leaveIdle(e)
 		return e, false
 	}
-	isFull := len(p.entries) >= maxSessions || (key.Caller != "" && p.countOf(key.Caller) >= maxSessionsEach)
+	isFull := len(p.entries)+len(p.retired) >= maxSessions || (key.Caller != "" && p.countOf(key.Caller) >= maxSessionsEach)
 	if isFull && !p.evictOne(key.Caller) {
 		p.limit.noteRefusal()
 		return nil, false
@@ -333,7 +333,11 @@ func (p *Pool[S]) add(e *entry[S]) {
 // unlink undoes add.
 func (p *Pool[S]) unlink(e *entry[S]) {
 	p.leaveIdle(e)
-	delete(p.entries, e.key)
+	if e.isRetired {
+		delete(p.retired, e.session)
+	} else {
+		delete(p.entries, e.key)
+	}
 	own := p.callers[e.key.Caller]
 	own.count--
 	if own.count == 0 {
@@ -347,11 +351,7 @@ func (p *Pool[S]) unlink(e *entry[S]) {
 }
 
 func (p *Pool[S]) remove(e *entry[S], isAlive bool) {
-	if e.isRetired {
-		delete(p.retired, e.session)
-	} else {
-		p.unlink(e)
-	}
+	p.unlink(e)
 	p.bytes -= e.session.Size()
 	e.session.Close(isAlive)
 }
@@ -401,7 +401,7 @@ func (p *Pool[S]) All() (sessions []S) {
 	return sessions
 }
 
-// OfClient returns the open sessions that were opened for a client's session.
+// OfClient returns the open sessions that were opened for a client's session, including the retired ones.
 func (p *Pool[S]) OfClient(clientSession string) (sessions []S) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -421,7 +421,7 @@ func (p *Pool[S]) HasOwn(key pipeline.Identity) bool {
 	return slices.ContainsFunc(p.byClient[clientOf(key)], func(e *entry[S]) bool {
 		hasSameParties := e.key.Upstream.Name == key.Upstream.Name && e.key.Caller == key.Caller && e.key.CallerIndex == key.CallerIndex
 		matchesKey := hasSameParties && e.key.Headers == key.Headers && e.key.Capabilities == key.Capabilities
-		return matchesKey && e.isOpen() && !e.session.IsStateless()
+		return matchesKey && !e.isRetired && e.isOpen() && !e.session.IsStateless()
 	})
 }
 

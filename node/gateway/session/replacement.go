@@ -32,13 +32,27 @@ func (p *Pool[S]) Withdraw(s S) {
 	}
 }
 
-// retireLocked frees a session's key. It returns nil if the session has already been retired or has ended.
+// Continue is Retain for a client's request, so it also restarts the session's idle timeout.
+func (p *Pool[S]) Continue(s S) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	e := p.entryOf(s)
+	if e != nil {
+		e.lastUsed = time.Now()
+		e.users++
+		p.leaveIdle(e)
+	}
+	return e != nil
+}
+
+// retireLocked frees a session's key. The session still belongs to its client, and counts against the limits.
+// It returns nil if the session has already been retired or has ended.
 func (p *Pool[S]) retireLocked(s S) *entry[S] {
 	e := p.entryOf(s)
 	if e == nil || e.isRetired {
 		return nil
 	}
-	p.unlink(e)
+	delete(p.entries, e.key)
 	e.isRetired = true
 	p.retired[s] = e
 	return e
