@@ -127,6 +127,9 @@ func (g *Gateway) servingNodes(req *pipeline.Request) ([]string, error) {
 	if at, ok := g.sealer.Continues(req); ok && g.isOtherLiveNode(at.Node) {
 		return []string{at.Node}, nil
 	}
+	if node := g.taskNode(req); node != "" && g.isOtherLiveNode(node) {
+		return []string{node}, nil
+	}
 	if len(req.Upstream.Regions) == 0 || req.Admin {
 		return nil, nil
 	}
@@ -141,6 +144,17 @@ func (g *Gateway) servingNodes(req *pipeline.Request) ([]string, error) {
 	failure := pipeline.GatewayFailure(pipeline.UpstreamError, mcp.CodeUpstream, err.Error())
 	failure.Err = pipeline.Outage{Err: err}
 	return nil, failure
+}
+
+// taskNode returns the node that has the session of the request's task, if the gateway has taken over the client's session, or else "".
+// Such a client could ask any node about its tasks before the takeover.
+func (g *Gateway) taskNode(req *pipeline.Request) string {
+	isTakenOver := req.Session != nil && req.Session.Outdated != nil
+	if !isTakenOver || !req.IsTaskRequest() || req.Client.IsForwarded {
+		return ""
+	}
+	opened, _ := g.sealer.OpenTask(req, req.Message.TaskID) // an invalid id is refused later
+	return opened.Session.Node
 }
 
 func (g *Gateway) isOtherLiveNode(node string) bool {

@@ -79,6 +79,9 @@ type Relay func(*Exchange) error
 func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string, cursor string, params Params, relay Relay) (err error) {
 	for isRetry := false; ; isRetry = true {
 		s := c.pages.take(p, cursor)
+		if s == nil && !isRetry {
+			s = c.outdatedSessionOfTask(p)
+		}
 		if s == nil {
 			s, err = c.Session(ctx, p)
 		}

@@ -146,5 +146,5 @@ func (r *router) isInUse() bool {
 func (r *router) MayBeRunning() bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return slices.ContainsFunc(r.exchanges, (*Exchange).mayRunTool)
+	return slices.ContainsFunc(r.exchanges, (*Exchange).mayRunTool) || r.session.HasTasks()
 }

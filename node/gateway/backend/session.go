@@ -44,6 +44,7 @@ type Session struct {
 	router    router        // takes that stream's messages to the client
 	questions Questions     // the upstream's requests that the client has been sent
 	resources resourceSubscriptions
+	tasks     openTasks
 	settling  settling
 	logLevel  logLevel
 	replacing replacing

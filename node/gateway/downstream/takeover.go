@@ -18,12 +18,16 @@ func (s *Sessions) takeOverIfOutdated(req *pipeline.Request, passed *pipeline.Se
 	return &pipeline.Session{LocalID: name, Version: passed.Version, Capabilities: passed.Capabilities, Index: passed.Index, Outdated: passed}
 }
 
-// mayBelongToRunningCall reports whether a message must still reach an outdated session, so that a call which began there can finish. A
-// cancellation also finds the calls in pooled sessions that way.
+// mayBelongToRunningCall reports whether a message must still reach an outdated session, so that a call or task which began there can
+// finish. A cancellation also finds the calls in pooled sessions that way.
 func (s *Sessions) mayBelongToRunningCall(req *pipeline.Request) bool {
 	if req.Method() == "response" {
 		_, answersPooledSession := pipeline.LocationIn(req.Message.ID)
 		return !answersPooledSession
+	}
+	if req.IsTaskRequest() {
+		task, err := s.sealer.OpenTask(req, req.Message.TaskID)
+		return err == nil && task.Session == pipeline.Location{}
 	}
 	return req.Is("notifications/cancelled") || s.sealer.ResumesCall(req)
 }

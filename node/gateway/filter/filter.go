@@ -34,6 +34,8 @@ type Filter struct {
 	permit  *permit.Permit
 	// FromModern is set if the upstream is stateless. Only then does the gateway seal or consume the requestState of a result.
 	FromModern bool
+	// Session is the pooled session that the messages come from. It may be nil.
+	Session TaskSession
 	// listOutline is set if the last message was a list that Parse has read without its items. Most accounts at an upstream have the same
 	// items, and the content store parses only those that are new to it.
 	listOutline *mcp.Outline
@@ -136,7 +138,7 @@ func (f *Filter) Seals(member string) bool {
 // Seal implements mcp.Sealer.
 func (f *Filter) Seal(member, value string) (string, error) {
 	if member == mcp.MemberTask {
-		return f.Sealer.SealTask(f.req, f.State.Read(), value)
+		return f.Sealer.SealTask(f.req, f.State.Read(), value, pipeline.Location{})
 	}
 	return f.Sealer.SealState(f.req, pipeline.RequestState, value)
 }

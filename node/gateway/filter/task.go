@@ -18,6 +18,13 @@ import (
 
 const metaRelatedTask = "io.modelcontextprotocol/related-task"
 
+// TaskSession is a session at an upstream that must last as long as the tasks that begin in it.
+type TaskSession interface {
+	// BeginTask returns the key by which this node finds the session again.
+	BeginTask(id string) (key string)
+	FinishTask(id string)
+}
+
 // beginsTask reports whether a session-based (legacy) client asks for its call to run as a task. In stateless MCP the upstream
 // decides instead, and Filter.Seal encrypts the task id.
 func (f *Filter) beginsTask() bool {
@@ -59,10 +66,19 @@ func (f *Filter) taskResult(result mcp.Object) (mcp.Object, error) {
 			return result, nil // the upstream returned the tool's result instead of creating a task
 		}
 		id, _ := created.Text("taskId")
-		handle, err := f.Sealer.SealTask(f.req, f.State.Read(), id)
+		var at pipeline.Location
+		if f.Session != nil {
+			at = pipeline.Location{Node: f.req.Node.ID, Key: f.Session.BeginTask(id)}
+		}
+		handle, err := f.Sealer.SealTask(f.req, f.State.Read(), id, at)
 		return result.SetObject("task", created.Set("taskId", mcp.Quote(handle))), err
 	}
 	task := f.req.Tasks[0]
+	status, _ := result.Text("status")
+	isFinished := f.req.Is("tasks/result") || status == "cancelled" || status == "failed" // a completed task has yet to be fetched
+	if isFinished && f.Session != nil {
+		f.Session.FinishTask(task.ID)
+	}
 	if f.req.Is("tasks/result") {
 		return f.toolResultOfTask(task, result)
 	}

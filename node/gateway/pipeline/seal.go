@@ -279,7 +279,7 @@ func (s Sealer) openState(req *Request, kind StateKind, text string) (string, er
 	return value.Text, nil
 }
 
-// Location says on which node, and under which key, a call is waiting for input from its client.
+// Location says on which node, and under which key, a call is waiting for input from its client, or a task's session is kept.
 type Location struct {
 	Node string `json:"n"`
 	Key  string `json:"k"`
@@ -328,14 +328,17 @@ type Task struct {
 	Tool string `json:"t"`
 	// Index is the log index at which the task began, or 0 if that is not known.
 	Index uint64 `json:"x,omitempty"`
+	// Session locates the pooled session in which the task began. It is zero if the task began in none, or that is not known.
+	Session Location `json:"s,omitzero"`
 	// Handle is the encrypted task id that the client knows.
 	Handle string `json:"-"`
 }
 
 // SealTask encrypts an upstream's task id for the client. At /mcp the result is encrypted a second time together with the upstream's name,
 // so that later requests about the task can be routed.
-func (s Sealer) SealTask(req *Request, view raftfsm.View, id string) (string, error) {
-	handle, err := seal(s, req.Identity(req.Upstream), "task", "", Task{ID: id, Tool: req.Message.Name, Index: view.Index()}, true)
+func (s Sealer) SealTask(req *Request, view raftfsm.View, id string, session Location) (string, error) {
+	task := Task{ID: id, Tool: req.Message.Name, Index: view.Index(), Session: session}
+	handle, err := seal(s, req.Identity(req.Upstream), "task", "", task, true)
 	if err != nil || !req.Prefixed {
 		return handle, err
 	}

@@ -42,7 +42,7 @@ func TestSealedValuesAreBoundToTheirCallerAndUpstream(t *testing.T) {
 	s, view := newSealer(t)
 	session, err1 := s.SealSession(newRequest(), view, Session{UpstreamID: "theirs", Version: mcp.LatestLegacy})
 	cursor, err2 := s.SealState(newRequest(), Cursor, "theirs")
-	task, err3 := s.SealTask(newRequest(), view, "theirs")
+	task, err3 := s.SealTask(newRequest(), view, "theirs", Location{})
 	if err := errors.Join(err1, err2, err3); err != nil {
 		t.Fatal(err)
 	}

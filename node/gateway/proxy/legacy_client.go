@@ -179,6 +179,7 @@ func (p permitted) legacyToLegacy(ctx context.Context, req *pipeline.Request, ou
 // deliverToLegacy passes the upstream's messages for a call to a session-based client, and ends x.
 func (p permitted) deliverToLegacy(x *backend.Exchange, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
 	defer x.End()
+	f.Session = x.Session
 	clientToken := req.Message.Meta.ProgressToken
 	return deliver(sourceOf(x), f, out, func(e backend.Event, m *mcp.Message) (done bool, err error) {
 		switch {

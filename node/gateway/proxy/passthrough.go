@@ -231,6 +231,9 @@ func (p permitted) passResponse(ctx context.Context, resp *http.Response, req *p
 func (p permitted) passEvents(ctx context.Context, in backend.Stream, req *pipeline.Request, out *pipeline.Response) error {
 	f := p.filters.For(req, &out.Outcome, p.permit)
 	f.FromModern = req.Modern
+	if p.replacement != nil {
+		f.Session = p.replacement
+	}
 	from, canResume := source{Stream: in, isLongLived: req.Message == nil}, false
 	if req.Message != nil {
 		from.awaited = req.IDs().Upstream

@@ -64,7 +64,7 @@ type Pool[S Held] struct {
 
 	mu       sync.Mutex // protects the following, and the entries
 	entries  map[pipeline.Identity]*entry[S]
-	retired  map[S]*entry[S]           // sessions that have given up their key, and end with their last use
+	retired  map[S]*entry[S]           // sessions that have given up their key, and end with their last use or task
 	byClient map[clientKey][]*entry[S] // only the sessions that belong to one caller
 	callers  map[string]*share
 	idle     list.List // the open sessions that are not in use, the most recently used first
@@ -100,6 +100,8 @@ type Held interface {
 	IsStateless() bool
 	// Withdraw stops the open-ended work in the session, so that it ends with its running calls.
 	Withdraw()
+	// HasTasks reports whether the client may still ask about a task that began in the session.
+	HasTasks() bool
 	// Close stops all work in the session. If isAlive is true, the upstream still has the session, and must be told to end it.
 	Close(isAlive bool)
 }
@@ -284,11 +286,9 @@ func (p *Pool[S]) release(e *entry[S]) {
 
 func (p *Pool[S]) releaseLocked(e *entry[S]) {
 	e.users--
-	switch {
-	case e.users > 0:
-	case e.isRetired:
+	if e.isSpent() {
 		p.remove(e, true)
-	default:
+	} else if e.users == 0 {
 		e.inIdle = p.idle.PushFront(e)
 		e.inOwn = p.callers[e.key.Caller].idle.PushFront(e)
 	}
@@ -393,7 +393,7 @@ func (p *Pool[S]) EndIfIdle(s S) {
 func (p *Pool[S]) All() (sessions []S) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, e := range p.entries {
+	for e := range p.allLocked {
 		if e.isOpen() {
 			sessions = append(sessions, e.session)
 		}
@@ -447,12 +447,12 @@ func (p *Pool[S]) DropClient(clientSession string) {
 	}
 }
 
-// Sweep ends the sessions that have been idle for too long.
+// Sweep ends the sessions that have been idle for too long, and the retired ones whose tasks have finished.
 func (p *Pool[S]) Sweep(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	for _, e := range p.entries {
-		if e.users == 0 && now.Sub(e.lastUsed) > e.idleTimeout() {
+	for e := range p.allLocked {
+		if e.isSpent() || (e.users == 0 && now.Sub(e.lastUsed) > e.idleTimeout()) {
 			p.remove(e, true)
 		}
 	}
@@ -463,12 +463,9 @@ func (p *Pool[S]) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.isClosed = true
-	for _, e := range p.entries {
+	for e := range p.allLocked {
 		if e.isOpen() {
 			p.remove(e, true)
 		}
-	}
-	for _, e := range p.retired {
-		p.remove(e, true)
 	}
 }

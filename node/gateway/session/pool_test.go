@@ -18,12 +18,14 @@ type held struct {
 	key       pipeline.Identity
 	size      int
 	stateless bool
+	hasTasks  bool
 	closed    bool
 }
 
 func (h *held) Key() pipeline.Identity { return h.key }
 func (h *held) Size() int              { return h.size }
 func (*held) Withdraw()                {}
+func (h *held) HasTasks() bool         { return h.hasTasks }
 func (h *held) Shrink()                { h.size = 1 }
 func (h *held) IsStateless() bool      { return h.stateless }
 func (h *held) Close(bool)             { h.closed = true }
@@ -295,5 +297,15 @@ func TestClosedPoolRefusesNewSessions(t *testing.T) {
 	p.Close()
 	if _, err := p.Get(t.Context(), keyOf("A", 0), &opener{}); !errors.Is(err, errPoolClosed) || len(p.All()) != 0 {
 		t.Errorf("got %d sessions and the error %v, want none and %v", len(p.All()), err, errPoolClosed)
+	}
+}
+
+func TestSessionsThatAreKeptForTheirTasksCountAgainstTheLimits(t *testing.T) {
+	p, by := NewPool[*held](), &opener{like: held{hasTasks: true}}
+	for i := range maxSessionsEach + 10 {
+		p.Withdraw(use(t, p, keyOf("A", i), by))
+	}
+	if got := len(p.All()); got != maxSessionsEach {
+		t.Errorf("the pool has %d sessions, want %d", got, maxSessionsEach)
 	}
 }

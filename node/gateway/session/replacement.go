@@ -18,7 +18,7 @@ func (p *Pool[S]) Retire(s, successor S) bool {
 	return true
 }
 
-// Withdraw retires a session without a successor. Its running calls finish, and the next request opens a new session.
+// Withdraw retires a session without a successor. Its running calls and tasks finish, and the next request opens a new session.
 func (p *Pool[S]) Withdraw(s S) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
@@ -27,8 +27,25 @@ func (p *Pool[S]) Withdraw(s S) {
 		return
 	}
 	s.Withdraw()
-	if e.users == 0 {
+	if e.isSpent() {
 		p.remove(e, true)
+	}
+}
+
+// isSpent reports whether a session is retired, and has nothing left to finish.
+func (e *entry[S]) isSpent() bool { return e.isRetired && e.users == 0 && !e.session.HasTasks() }
+
+// allLocked yields all entries, including the retired ones.
+func (p *Pool[S]) allLocked(yield func(*entry[S]) bool) {
+	for _, e := range p.entries {
+		if !yield(e) {
+			return
+		}
+	}
+	for _, e := range p.retired {
+		if !yield(e) {
+			return
+		}
 	}
 }
 
