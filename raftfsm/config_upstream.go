@@ -54,7 +54,7 @@ const StaleRefuse = 1
 //
 //	Version             Moved by                                Bound to it
 //	EditIndex           every edit                              the detection of concurrent edits
-//	ModifyIndex         every edit except one of the recording  shared tokens, cached lists, and the evidence about
+//	ModifyIndex         all but an edit of only the recording   shared tokens and streams, cached lists, and the evidence about
 //	                                                            the server's health
 //	ConfigurationIndex  the same, except an edit of only the    approvals, exchanges of callers' tokens, and the count of
 //	                    description, labels or listing          failed exchanges
@@ -178,7 +178,7 @@ type Listing struct {
 // IsListed reports whether every signed-in user may know of the upstream.
 func (u *Upstream) IsListed() bool { return u.Listing != Listing{} }
 
-// ConfigurationIndex is the log index of the last change to anything but the description, the labels and the listing.
+// ConfigurationIndex is the log index of the last change to anything but the recording, the description, the labels and the listing.
 func (u *Upstream) ConfigurationIndex() uint64 { return cmp.Or(u.RelabelledFrom, u.ModifyIndex) }
 
 // PerUser reports whether the credentials of the upstream belong to users, as with SourcePersonalKey, SourcePersonalAccount and

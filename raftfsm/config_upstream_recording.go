@@ -29,7 +29,7 @@ func (r Recording) ModeAt(now time.Time) RecordMode {
 // EditIndex is like Meta.EditIndex, but also counts the edits that changed only the recording.
 func (u *Upstream) EditIndex() uint64 { return max(u.ModifyIndex, u.RecordingIndex) }
 
-// putRecording changes only the recording of a stored upstream. ModifyIndex stays, because tokens, approvals, cached lists and the evidence
+// putRecording changes only the recording of a stored upstream. ModifyIndex stays, because tokens, cached lists and the evidence
 // about the server's health are bound to it. Somebody who starts to record a fault must not reset the state that causes it.
 func (c *PutUpstream) putRecording(tx *txn, old *Upstream) error {
 	if old == nil {
