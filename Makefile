@@ -60,7 +60,7 @@ export RAPID_SEED ?= 1
 .DEFAULT_GOAL := help
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
 .PHONY: test-long demo-chat check-format check-workflows nodejs test-frameworks test-kubernetes build-windows test-windows released-programs
-.PHONY: test-old-releases test-install test-deploy check-vet check-static check-platforms check-modules
+.PHONY: test-old-releases test-install test-deploy check-gofumpt check-layout check-vet check-tidy check-static check-platforms check-modules
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -212,16 +212,23 @@ $(RELEASED)/replay: raftfsm/testdata/replay.go.txt $(RELEASED)/go.mod
 	sed "s|\"sallyport/|\"$$(sed -n 's/^module //p' $(RELEASED)/go.mod)/|" $< >$(RELEASED)/cmd/replay/main.go
 	cd $(RELEASED) && go build -o replay ./cmd/replay
 
-check-format: ## Check only format and layout, which is quick
+# Each check is a target of its own, so that make --keep-going shows the failures of all.
+check-format: check-gofumpt check-layout ## Check only format and layout, which is quick
+
+check-gofumpt:
 	@files=$$(go tool gofumpt -l .); test -z "$$files" || { echo "not formatted (go tool gofumpt -w .):"; echo "$$files"; exit 1; }
+
+check-layout:
 	go test -vet=off -run Layout -count 1 .
 
-check: check-format check-vet check-static check-platforms check-modules ## Check format, vet, staticcheck, import rules and go.mod
+check: check-format check-vet check-tidy check-static check-platforms check-modules ## Check format, vet, staticcheck, import rules and go.mod
 
 TEST_TAGS := interop,faults,upgrade,kubernetes,wine,install,platforms
 
 check-vet:
 	go vet -tags $(TEST_TAGS) ./...
+
+check-tidy:
 	go mod tidy -diff
 
 check-static:

@@ -17,6 +17,7 @@ func TestCIScriptRunsTheChosenSectionsAndReportsTheirFailures(t *testing.T) {
 	}{
 		{"quick", "", 0, "format passed, test passed, long passed, check passed", "release: not chosen"},
 		{"quick", "test check", 1, "format passed, test FAILED", "long: not reached"},
+		{"quick", "test", 1, "format passed, test FAILED", ".ci/run --keep-going test long check\n"},
 		{"--keep-going quick", "test check", 1, "format passed, test FAILED, long passed, check FAILED", ".ci/run --keep-going test check\n"},
 		{"race format --keep-going", "", 0, "format passed, race passed", "race: a gap in test-race"},
 		{"release", "check-modules", 1, "release FAILED", ".ci/run --keep-going release\n"},

@@ -27,11 +27,11 @@ func TestProgramTypeChecksOnEveryPlatform(t *testing.T) {
 	for _, platform := range platforms {
 		t.Run(platform, func(t *testing.T) {
 			t.Parallel()
-			pattern := "./..."
-			if strings.HasPrefix(platform, "windows/") { // the benchmarks and the tests' helpers need Unix
-				pattern = "./cmd/sallyport"
+			packages := []string{"./..."}
+			if strings.HasPrefix(platform, "windows/") { // only what make test-windows runs, because the benchmarks and other tests need Unix
+				packages = []string{"-test", "./cmd/sallyport", "./internal/durable"}
 			}
-			for _, err := range findTypeErrors(t, platform, ".", pattern) {
+			for _, err := range findTypeErrors(t, platform, ".", packages...) {
 				t.Error(err)
 			}
 		})
@@ -65,10 +65,11 @@ type listedPackage struct {
 	Module          struct{ Main bool }
 }
 
-// findTypeErrors checks the packages that match a pattern in dir. Of other modules, it checks only the declarations.
-func findTypeErrors(t *testing.T, platform, dir, pattern string) (found []error) {
+// findTypeErrors checks the packages that go list finds in dir with some arguments. Of other modules, it checks only the declarations.
+func findTypeErrors(t *testing.T, platform, dir string, args ...string) (found []error) {
 	system, arch, _ := strings.Cut(platform, "/")
-	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module", pattern)
+	list := exec.CommandContext(t.Context(), "go", "list", "-deps", "-json=ImportPath,Dir,GoFiles,ImportMap,Module")
+	list.Args = append(list.Args, args...)
 	list.Dir = dir
 	list.Env = append(list.Environ(), "GOOS="+system, "GOARCH="+arch, "CGO_ENABLED=0")
 	list.Stderr = t.Output()
@@ -83,7 +84,8 @@ func findTypeErrors(t *testing.T, platform, dir, pattern string) (found []error)
 		if err := packages.Decode(&p); err != nil {
 			t.Fatal(err)
 		}
-		if checked[p.ImportPath] != nil {
+		isGeneratedMain := strings.HasSuffix(p.ImportPath, ".test")
+		if isGeneratedMain || p.ImportPath == "unsafe" {
 			continue
 		}
 		config := types.Config{
