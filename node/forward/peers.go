@@ -21,9 +21,9 @@ type Peers struct {
 	log     *slog.Logger
 	avoided lru.Cache[string, struct{}] // see Avoid
 
-	askToCancel      askFunc[callKey, []string] // set by ReceiveCancellations
-	reportDeparture  askFunc[string, struct{}]  // set by ReceiveDepartures
-	askIfPassing     askFunc[string, bool]
+	askToCancel      askFunc[callKey, []string]      // set by ReceiveCancellations
+	reportDeparture  askFunc[string, struct{}]       // set by ReceiveDepartures
+	askIfPassing     askFunc[string, bool]           // set by ReceiveCallSearches
 	offerElicitation askFunc[elicitationOffer, bool] // set by ReceiveElicitations
 }
 
