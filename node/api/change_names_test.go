@@ -237,3 +237,11 @@ func TestAccessOfADeletedNameCanBeRemoved(t *testing.T) {
 		})
 	}
 }
+
+func TestRemovingADeletedAgentsAccessNamesTheRolesThatStillListIt(t *testing.T) {
+	b := newHelpDesk(t, raftfsm.Level)
+	b.put("/v1/roles/bots", `{"agents":["A"]}`)
+	b.editByHand("/v1/agents/A", "")
+	b.wants(b.removeAccess(wire.RoleOwner, `"agent":"A"`), http.StatusNotFound, "sallyport set role bots agents-=A")
+	b.wants(b.removeAccess(wire.RoleOwner, `"agent":"typo"`), http.StatusNotFound, "sallyport get agents")
+}

@@ -95,7 +95,7 @@ func (a *API) serveWithdrawAccess(ctx context.Context, in *withdrawalInput) (*wi
 	}
 	who, err := find(ctx, a.Store.Read(), w.Holder)
 	if err != nil {
-		return nil, err
+		return nil, cmp.Or(explainLeftoverMember(ctx, a.Store.Read(), w.Agent), err)
 	}
 	c.Message = cmp.Or(c.Message, fmt.Sprintf("Remove the access of %s to %.200s", who.Holder, w.Target()))
 	c.makePlan = func(inspector permissions.Inspector) (permissions.Plan, error) {

@@ -5,6 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -119,4 +121,23 @@ func (p *changePlan) noteExistingAccess(items []wire.ChangedResource) {
 			item.Notes = append(item.Notes, text)
 		}
 	}
+}
+
+// explainLeftoverMember returns the error for removing the access of a deleted agent that roles still list. It returns nil for any other
+// agent, and for a team, which must not learn of other teams' roles.
+func explainLeftoverMember(ctx context.Context, v raftfsm.View, agent string) error {
+	if _, exists := v.Agent(agent); exists || agent == raftfsm.AgentInteractive || route.Caller(ctx).Role == wire.RoleTeam {
+		return nil
+	}
+	var commands []string
+	for r := range v.Roles() {
+		if slices.Contains(r.Agents, agent) {
+			commands = append(commands, fmt.Sprintf("`sallyport set role %s agents-=%s`", r.Name, agent))
+		}
+	}
+	if len(commands) == 0 {
+		return nil
+	}
+	return huma.Error404NotFound(fmt.Sprintf("there is no agent %q, but a new agent of that name would get the roles that still list it: "+
+		"to remove the name, run %s", agent, wire.ShortList(commands)))
 }
