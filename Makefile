@@ -61,6 +61,7 @@ export RAPID_SEED ?= 1
 .PHONY: help build dist demo docs test test-short test-race test-interop test-faults test-upgrade test-dist check vulncheck fuzz bench clean
 .PHONY: test-long demo-chat check-format check-workflows nodejs test-frameworks test-kubernetes build-windows test-windows released-programs
 .PHONY: test-old-releases test-install test-deploy check-gofumpt check-layout check-vet check-tidy check-static check-platforms check-modules
+.PHONY: interop-programs
 
 help: ## Show this list
 	@awk -F ':.*## ' '/^[a-z-]+:.*## / { printf "  %-17s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
@@ -133,12 +134,14 @@ test-short: ## Run make test for only the core packages, which start no node
 	@$(MAKE) --no-print-directory test AT_ONCE=8 PACKAGES='$(shell go list ./... | grep -vE '/($(NOT_SHORT))(/|$$)')'
 
 test-race: ## Run the quick and the long tests of PACKAGES (all) under the race detector
-	CGO_ENABLED=1 $(GO_TEST) -race -parallel 4 -timeout 40m $(PACKAGES) $(ARGS)
+	CGO_ENABLED=1 $(LESS_GC) $(GO_TEST) -race -parallel 4 -timeout 40m $(PACKAGES) $(ARGS)
 
-test-interop test-frameworks: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
-test-interop: bin/local-kms bin/_lemonldap bin/_services bin/_vault/bin/vault bin/_moto/bin/moto_server
-test-interop: bin/_fastmcp/bin/python bin/_gitea/bin/gitea bin/_caddy/bin/caddy bin/_code-server/bin/code-server
-test-interop: nodejs build test/interop/node_modules/.package-lock.json ## Test third-party clients, servers and services with a node
+interop-programs test-interop test-frameworks: export PATH := $(CURDIR)/bin/_nodejs/bin:$(PATH)
+interop-programs: bin/local-kms bin/_lemonldap bin/_services bin/_vault/bin/vault bin/_moto/bin/moto_server
+interop-programs: bin/_fastmcp/bin/python bin/_gitea/bin/gitea bin/_caddy/bin/caddy bin/_code-server/bin/code-server
+interop-programs: nodejs test/interop/node_modules/.package-lock.json
+
+test-interop: interop-programs build ## Test third-party clients, servers and services with a node
 	$(GO_TEST) -tags interop -count 1 -timeout 40m $(ARGS) ./test/interop
 
 # test-interop runs only the two frameworks that are quick to install.
@@ -226,13 +229,13 @@ check: check-format check-vet check-tidy check-static check-platforms check-modu
 TEST_TAGS := interop,faults,upgrade,kubernetes,wine,install,platforms
 
 check-vet:
-	go vet -tags $(TEST_TAGS) ./...
+	$(LESS_GC) go vet -tags $(TEST_TAGS) ./...
 
 check-tidy:
 	go mod tidy -diff
 
 check-static:
-	go tool staticcheck -tags $(TEST_TAGS) ./...
+	$(LESS_GC) go tool staticcheck -tags $(TEST_TAGS) ./...
 
 check-platforms: ## Check the program's types for each of PLATFORMS, without compiling it
 	PLATFORMS='$(PLATFORMS)' $(LESS_GC) go test -vet=off -tags platforms -run TypeCheck -count 1 .

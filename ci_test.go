@@ -21,7 +21,7 @@ func TestCIScriptRunsTheChosenSectionsAndReportsTheirFailures(t *testing.T) {
 		{"--keep-going quick", "test check", 1, "format passed, test FAILED, long passed, check FAILED", ".ci/run --keep-going test check\n"},
 		{"race format --keep-going", "", 0, "format passed, race passed", "race: a gap in test-race"},
 		{"release", "check-modules", 1, "release FAILED", ".ci/run --keep-going release\n"},
-		{"--list", "", 0, "", "format test long vulncheck interop check race dist faults upgrade\n"},
+		{"--list", "", 0, "", "format test long vulncheck faults interop check race dist upgrade\n"},
 		{"format quik", "", 2, "", `there is no section "quik"`},
 	} {
 		out, status := runCIScript(t, test.args, test.failingTargets)
