@@ -277,7 +277,8 @@ func (s *suite) streams(ctx context.Context) (err error) {
 	if run, err = s.measure(ctx, load, subjects[0]); err != nil {
 		return err
 	}
-	// By docs/reference/limits.md, a node holds at most 16 MiB of a result, which take twice their size.
+	// By docs/reference/limits.md, a node holds at most 16 MiB of a result, which take twice their size. These results pass through
+	// unread, so even two of them must fit into that.
 	s.goal("memory that results of 100 MiB add", "%.0f MiB", max(float64(run.Memory-run.MemoryBefore)/(1<<20), 0.1), 32, false)
 	return nil
 }

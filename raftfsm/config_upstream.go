@@ -50,7 +50,7 @@ const StaleRefuse = 1
 // Upstream is an MCP server behind the gateway and how its credential is obtained. The tag "affects" holds an Effect.
 //
 // An upstream has four versions, each a log index. An edit that moves one version also moves those above it in this table. Bind new state
-// to the lowest one that covers the edits which invalidate that state, instead of adding a fifth.
+// to the last one in the table that covers the edits which invalidate that state, instead of adding a fifth.
 //
 //	Version             Moved by                                Bound to it
 //	EditIndex           every edit                              the detection of concurrent edits
