@@ -247,22 +247,26 @@ func (p *people) reconnectAlice(b *browser) {
 	p.waitForReplication()
 }
 
-// familyOf finds the fake authorization server's record of the access and refresh tokens that belong to a stored credential.
-func (p *people) familyOf(t *testing.T, c *raftfsm.Credential) *oauthtest.Family {
+// familyOf finds the fake authorization server's record of the access and refresh tokens that belong to a stored credential. During a
+// background refresh that server already has a newer token, so familyOf waits until the two agree.
+func (p *people) familyOf(t *testing.T, c *raftfsm.Credential) (family *oauthtest.Family) {
 	t.Helper()
-	got, err := p.nodes[0].creds.Credential(t.Context(), mustUpstream(t, p.nodes[0]), strings.TrimPrefix(c.Subject, "user/"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	p.at.Lock()
-	defer p.at.Unlock()
-	for _, f := range p.at.Families {
-		if got.Header[0].Value.ExposeString() == "Bearer "+f.Access {
-			return f
+	n := p.nodes[0].forSubtest(t)
+	n.waitFor("credential "+c.ID+" to hold a token of the issuer", func() bool {
+		got, err := n.creds.Credential(t.Context(), mustUpstream(t, n), strings.TrimPrefix(c.Subject, "user/"))
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	t.Fatalf("credential %s holds no token of the issuer", c.ID)
-	return nil
+		p.at.Lock()
+		defer p.at.Unlock()
+		for _, f := range p.at.Families {
+			if got.Header[0].Value.ExposeString() == "Bearer "+f.Access {
+				family = f
+			}
+		}
+		return family != nil
+	})
+	return family
 }
 
 func mustUpstream(t *testing.T, n *fixture) *raftfsm.Upstream {
