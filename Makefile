@@ -161,7 +161,7 @@ $(SUPERSEDED:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
 
 released-programs: $(RELEASED)/sallyport $(RELEASED)/replay
 
-TEST_UPGRADES = RELEASED=$(CURDIR)/$(RELEASED) $(GO_TEST) -tags faults,upgrade -run Upgrade -count 1 -p 1 -timeout 15m -v
+TEST_UPGRADES = RELEASED=$(CURDIR)/$(RELEASED) $(GO_TEST) -tags faults,upgrade -run Upgrade -count 1 -p 2 -timeout 15m -v
 
 test-upgrade: build released-programs ## Test the rolling upgrade from the last release and back, under load
 	$(TEST_UPGRADES) ./test/faults ./raftfsm ./bench

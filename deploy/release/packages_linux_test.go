@@ -13,6 +13,7 @@ import (
 )
 
 func TestLintianFindsNoErrors(t *testing.T) {
+	t.Parallel()
 	if _, err := exec.LookPath("lintian"); err != nil {
 		t.Skip("NOT TESTED: lintian is not installed")
 	}

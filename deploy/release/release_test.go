@@ -60,6 +60,7 @@ func archivedProgram(t *testing.T, dir, name string, p platform) []byte {
 }
 
 func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
+	t.Parallel()
 	r := buildStandIn(t, allPlatforms, 0o644)
 	sums := string(read(t, r.out, "SHA256SUMS"))
 
@@ -110,7 +111,6 @@ func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 		}
 	})
 	t.Run("reproducible", func(t *testing.T) {
-		t.Setenv("GOAMD64", "v3")
 		again := buildStandIn(t, "windows/amd64,linux/arm64,darwin/arm64,linux/amd64,darwin/amd64,linux/arm64", 0o600)
 		if other := string(read(t, again.out, "SHA256SUMS")); other != sums {
 			t.Errorf("two builds differ:\n%s\n%s", sums, other)
@@ -124,7 +124,16 @@ func TestReleaseBuildsAllArtifactsReproducibly(t *testing.T) {
 	})
 }
 
+func TestReleaseDoesNotDependOnTheBuildersEnvironment(t *testing.T) {
+	want := read(t, buildStandIn(t, "linux/amd64", 0o644).out, "SHA256SUMS")
+	t.Setenv("GOAMD64", "v3")
+	if got := read(t, buildStandIn(t, "linux/amd64", 0o644).out, "SHA256SUMS"); !bytes.Equal(got, want) {
+		t.Errorf("GOAMD64 changes the build:\n%s\n%s", want, got)
+	}
+}
+
 func TestImageForOnePlatformIsAlsoADockerArchive(t *testing.T) {
+	t.Parallel()
 	r := buildStandIn(t, "linux/amd64", 0o644)
 	image, err := tarball.ImageFromPath(filepath.Join(r.out, "sallyport_1.2.3-rc.1_image.oci.tar"), nil)
 	check(t, err)

@@ -40,6 +40,7 @@ func isolated(t *testing.T) bool {
 		unix.Umask(0o022)
 		return true
 	}
+	t.Parallel()
 	cmd := exec.Command(os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=4m", "-test.v")
 	cmd.Env = append(os.Environ(), isolatedVariable+"=root", "PATH="+systemPath+":"+os.Getenv("PATH"))
 	cmd.SysProcAttr = &syscall.SysProcAttr{Cloneflags: unix.CLONE_NEWNET | unix.CLONE_NEWNS | unix.CLONE_NEWPID, Pdeathsig: unix.SIGKILL}
