@@ -1,5 +1,7 @@
 package redaction
 
+import "unicode/utf8"
+
 // alphabet is a set of bytes.
 type alphabet [256]bool
 
@@ -13,17 +15,27 @@ var (
 	wordChars      = newAlphabet(lettersAndDigits + "_")
 	base64Chars    = newAlphabet(lettersAndDigits + "+/=")
 	base64URLChars = newAlphabet(lettersAndDigits + "_-")
+	anyBase64Chars = newAlphabet(lettersAndDigits + "+/_-")
 	dottedChars    = newAlphabet(lettersAndDigits + "_-.")
 	tokenChars     = newAlphabet(lettersAndDigits + "_-.~+/=") // those of a bearer token (RFC 6750 section 2.1)
 	keyChars       = newAlphabet(lettersAndDigits + "_-.~+/=:")
 	marginChars    = newAlphabet(" \t+-#0123456789:|→")
 	blanks         = newAlphabet(" \t")
+	whiteSpace     = newAlphabet(" \t\r\n")
 )
 
 func newAlphabet(chars string) *alphabet {
 	var a alphabet
 	for i := range len(chars) {
 		a[chars[i]] = true
+	}
+	return &a
+}
+
+// withNonASCII returns a copy that also has the bytes of all other characters in UTF-8.
+func (a alphabet) withNonASCII() *alphabet {
+	for c := utf8.RuneSelf; c < len(a); c++ {
+		a[c] = true
 	}
 	return &a
 }
@@ -47,9 +59,13 @@ func (a *alphabet) skipBack(text string, at int) int {
 }
 
 // nextRun returns the next run of at least shortest bytes of the alphabet, or an empty range. It reads backwards from where such a run
-// would end, and so skips most bytes of ordinary text.
+// would end, and so skips most bytes of ordinary text. The alphabet must have no white space, and shortest must be at least wordSize.
 func (a *alphabet) nextRun(text string, at, shortest int) (from, to int) {
 	for at+shortest <= len(text) {
+		if spaces := flagSpaces(wordAt(text, at+shortest-wordSize)); spaces != 0 {
+			at += shortest - wordSize + lastFlagged(spaces) + 1
+			continue
+		}
 		gap := a.skipBack(text[at:], shortest)
 		if gap == 0 {
 			return at, a.skip(text, at+shortest)

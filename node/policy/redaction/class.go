@@ -8,6 +8,8 @@ import (
 	"strings"
 )
 
+const classEmail = "email"
+
 // Classes returns the sorted names of the built-in data classes.
 func Classes() []string { return slices.Sorted(maps.Keys(classes())) }
 
@@ -16,12 +18,12 @@ func Classes() []string { return slices.Sorted(maps.Keys(classes())) }
 func classes() map[string]search {
 	return map[string]search{
 		ClassSecret: searchSecrets(),
-		"email":     findEmails,
+		classEmail:  findEmails,
 		"phone": searchForms(len("+"),
-			newForm(`\+[1-9](?:[ ().-]{0,2}[0-9]){6,14}`, 8, hasDigits(7, 15)),
-			newForm(`(?:\([2-9][0-9]{2}\) ?|[2-9][0-9]{2}[ .-])[2-9][0-9]{2}[ .-][0-9]{4}`, 12, hasDigits(10, 10)),
+			newForm(`\+[1-9](?:[ ().-]{0,2}[0-9]){6,14}`, 8, isInternationalPhone),
+			newForm(`(?:\([2-9][0-9]{2}\) ?|[2-9][0-9]{2}[ .-])[2-9][0-9]{2}[ .-][0-9]{4}`, 12, hasLength(10)),
 		),
-		"card": searchForms(0, newForm(`[2-6][0-9]{3,18}(?:[ -][0-9]{2,6}){0,4}`, 13, isCard)),
+		"card": searchForms(0, newForm(`[2-6][0-9]{3,18}(?:[ -][0-9]{2,6}){0,4}`, 13, isOneCard)),
 		"iban": searchForms(len("GB"), newForm(`[A-Za-z]{2}[0-9]{2}(?: ?[A-Za-z0-9]){11,30}`, 15, isIBAN)),
 		"national-id": searchForms(len("RSSMRA"),
 			newForm(`[0-8][0-9]{2}[ -][0-9]{2}[ -][0-9]{4}`, 11, isSSN),
@@ -48,10 +50,6 @@ func hasLength(n int) func(string) bool {
 	return func(s string) bool { return len(stripSeparators(s)) == n }
 }
 
-func hasDigits(least, most int) func(string) bool {
-	return func(s string) bool { return least <= len(stripSeparators(s)) && len(stripSeparators(s)) <= most }
-}
-
 // hasIssuer reports whether a card network issues numbers of this length that begin like number, which has 13 to 19 digits. The ranges
 // include those of Braintree's library credit-card-type 10.3 that begin with 2 to 6.
 func hasIssuer(number string) bool {
@@ -73,6 +71,21 @@ func hasIssuer(number string) bool {
 		return length >= 16
 	}
 	return false
+}
+
+// isOneCard reports whether s is a card number that does not go on with another number. One in ten numbers after a card, such as its expiry
+// month, passes the check as the end of a longer card.
+func isOneCard(s string) bool {
+	const shortest = 13
+	digits := 0
+	for i := range len(s) {
+		if isDigit(s[i]) {
+			digits++
+		} else if digits >= shortest && isCard(s[:i]) {
+			return false
+		}
+	}
+	return digits >= shortest && isCard(s)
 }
 
 // isCard validates a payment card number by its issuer, its length and its Luhn check digit (ISO/IEC 7812-1 annex B).

@@ -12,7 +12,7 @@ import (
 const contextBytes = 64
 
 // plainIBAN matches an IBAN in capitals that ends in a long account number. Random text almost never has this shape, so such an IBAN counts
-// wherever it stands, as in a bank's fixed-width records.
+// anywhere but in a long hexadecimal number, and so also in a bank's fixed-width records.
 var plainIBAN = regexp.MustCompile(`^[A-Z]{2}[0-9]{2}[A-Z]{0,4}[0-9]{10,}$`)
 
 // lowerIBAN is plainIBAN in lower case. A digest has that shape too often, so it counts only amid digits, or beside a few hexadecimal
@@ -21,20 +21,44 @@ var lowerIBAN = regexp.MustCompile(`^[a-z]{2}[0-9]{2}[a-z]{0,4}[0-9]{10,}$`)
 
 // isPartOfSomethingElse reports whether the match text[from:to] is only a piece of a number or of a generated identifier.
 func isPartOfSomethingElse(text string, from, to int) bool {
-	if plainIBAN.MatchString(text[from:to]) {
-		return false
-	}
 	start := max(0, from-contextBytes)
 	text = text[start:min(len(text), to+contextBytes)]
-	from -= start
-	to -= start
-	m := match{from, to}
-	if lowerIBAN.MatchString(text[from:to]) {
-		if _, around := runAround(text, m, from, isHexDigit); countLetters(around) <= len("cad") {
+	m := match{from - start, to - start}
+	if value := text[m.from:m.to]; kindAt(value, 0) == letter {
+		const currency, shortestDump = len("cad"), 24
+		_, around := runAround(text, m, m.from, isHexDigit)
+		if plainIBAN.MatchString(value) {
+			return hexChars.skip(value, 0) == len(value) && len(around) >= shortestDump && countLetters(around) > currency
+		}
+		if lowerIBAN.MatchString(value) && countLetters(around) <= currency {
 			return false
 		}
 	}
-	return isInFraction(text, m) || isInUUID(text, m) || isInIdentifier(text, m, from) || isInIdentifier(text, m, to-1)
+	return isInFraction(text, m) || isInUUID(text, m) || isInIdentifier(text, m, m.from) || isInIdentifier(text, m, m.to-1) ||
+		isInBase64(text, m)
+}
+
+// isInBase64 reports whether a match is a piece of a file in base64, where slashes and plus signs make any short form seem to stand alone.
+// A path has the same characters, so either the match or its surroundings must look random.
+func isInBase64(text string, m match) bool {
+	const shortestOutside, tooManyForChance = 24, 11
+	value := text[m.from:m.to]
+	run, outside := runAround(text, m, m.from, anyBase64Chars.has)
+	if len(outside) < shortestOutside || len(run) < len(outside)+len(value) {
+		return false
+	}
+	return hasBothCases(value) || (countDigits(value) < tooManyForChance && hasDigit(outside) && changesCaseOften(outside))
+}
+
+// changesCaseOften reports whether text changes between capitals and other characters far more often than words do.
+func changesCaseOften(text string) bool {
+	changes := 0
+	for i := 1; i < len(text); i++ {
+		if isCapital(text[i]) != isCapital(text[i-1]) {
+			changes++
+		}
+	}
+	return changes > len(text)/3 && hasBothCases(text)
 }
 
 // isInFraction reports whether a match begins with the decimal places of a number. A grouped one is more likely in a numbered list.
@@ -93,12 +117,18 @@ func isHexDigit(c byte) bool { return isDigit(c) || ('a' <= c|0x20 && c|0x20 <= 
 
 func hasDigit(s string) bool { return nextDigit(s, 0) < len(s) }
 
-// countLetters counts the letters of a run of ASCII letters and digits.
-func countLetters(run string) (letters int) {
-	for i := range len(run) {
-		if !isDigit(run[i]) {
-			letters++
+func isCapital(c byte) bool { return 'A' <= c && c <= 'Z' }
+
+func hasBothCases(s string) bool { return s != strings.ToUpper(s) && s != strings.ToLower(s) }
+
+func countDigits(s string) (digits int) {
+	for i := range len(s) {
+		if isDigit(s[i]) {
+			digits++
 		}
 	}
-	return letters
+	return digits
 }
+
+// countLetters counts the letters of a run of ASCII letters and digits.
+func countLetters(run string) int { return len(run) - countDigits(run) }

@@ -7,37 +7,30 @@ import (
 	"unicode/utf8"
 )
 
-const (
-	maxLocalPart = 64 // the longest part of an email address before the @ (RFC 5321 section 4.5.3.1.1)
-	maxLabel     = 63 // the longest part of a domain name (RFC 1035 section 2.3.4)
-)
+// maxLabel is the length of the longest part of a domain name (RFC 1035 section 2.3.4).
+const maxLabel = 63
 
 func findEmails(found []match, text string) []match {
-	found = findAddresses(found, text, "@", ".!#$%&'*+/=?^_{|}~-")
-	return findAddresses(found, text, "%40", ".%+_~-") // whatever encodes the @ also encodes the other punctuation
+	return findAddresses(findAddresses(found, text, "@"), text, "%40")
 }
 
-// findAddresses finds the email addresses in which the @ is written as sign, and whose local part may have the given punctuation.
-func findAddresses(found []match, text, sign, punctuation string) []match {
+// findAddresses finds the email addresses in which the @ is written as sign.
+func findAddresses(found []match, text, sign string) []match {
 	for end := 0; ; {
 		at := strings.Index(text[end:], sign)
 		if at < 0 {
 			return found
 		}
+		limit := end
 		at += end
-		from := at
-		for range maxLocalPart {
-			c, size := utf8.DecodeLastRuneInString(text[end:from])
-			if size == 0 || (!isAlphanumeric(c) && !strings.ContainsRune(punctuation, c)) {
-				break
-			}
-			from -= size
-		}
-		if end = at + len(sign); from == at {
+		end = at + len(sign)
+		domain := text[end : end+domainLength(text[end:])]
+		after := text[end+len(domain):]
+		if domain == "" || isVersion(domain) || isGitRemote(text[:at], after) {
 			continue
 		}
-		if length := domainLength(text[end:]); length > 0 && !isVersion(text[end:end+length]) && !isGitRemote(text[:at], text[end+length:]) {
-			end += length
+		if from := localPartStart(text, limit, at, after); from < at {
+			end += len(domain)
 			found = append(found, match{from, end})
 		}
 	}
@@ -64,7 +57,12 @@ func isGitRemote(before, after string) bool {
 		gitPath.MatchString(after[:min(len(after), window)])
 }
 
-func isAlphanumeric(c rune) bool { return unicode.IsLetter(c) || unicode.IsNumber(c) }
+func isAlphanumeric(c rune) bool {
+	if c < utf8.RuneSelf {
+		return alphanumerics.has(byte(c))
+	}
+	return unicode.IsLetter(c) || unicode.IsNumber(c)
+}
 
 // domainLength returns the length of the domain name of two or more labels with which text starts, or 0. The last label begins with a
 // letter, as every top-level domain does (RFC 1123 section 2.1).
@@ -87,7 +85,7 @@ func labelLength(text string) (length int) {
 	count := 0
 	for at, c := range text {
 		switch count++; {
-		case count > maxLabel:
+		case count > maxLabel, at > 0 && text[0] < utf8.RuneSelf && isWrittenWithoutSpaces(c):
 			return length
 		case isAlphanumeric(c):
 			length = at + utf8.RuneLen(c)

@@ -45,6 +45,7 @@ func TestSensitiveDataIsDetectedInUnusualSurroundingText(t *testing.T) {
 		"ab123456c":                                                         "[national-id]",
 		"+33\u00a01\u00a023\u00a045\u00a067\u00a089":                        "[phone]",
 		"415-555-2671x12":                                                   "[phone]x12",
+		"?q=iban%3ADE89370400440532013000&b=1":                              "?q=iban%3A[iban]&b=1",
 		"+1.4155552671":                                                     "[phone]",
 		"ada@corp.example:password":                                         "[email]:password",
 		"ada@corp.example:pass/word":                                        "[email]:pass/word",

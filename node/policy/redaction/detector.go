@@ -17,6 +17,8 @@ type detector struct {
 	search search
 	// readsSyntax is set if the search interprets quotes and colons. It would misread those of a JSON document, so it skips inDocument.
 	readsSyntax bool
+	// decodesURLs is set if the search also finds values that are percent-encoded.
+	decodesURLs bool
 }
 
 // search appends the matches in text to found.
@@ -158,7 +160,7 @@ func (f *form) end(text string, from int) int {
 	}
 	for to := from + place[1]; to > from; to-- {
 		last := rune(text[to-1])
-		isBoundary := last < utf8.RuneSelf && kindOf(last) != other && !insideRun(text, to)
+		isBoundary := last < utf8.RuneSelf && kindOf(last) != other && !insideWord(text, to)
 		if isBoundary && f.valid(text[from:to]) && !isPartOfSomethingElse(text, from, to) {
 			return to
 		}
@@ -206,6 +208,16 @@ func insideRun(text string, at int) bool {
 	return k != other && k == kindOf(before)
 }
 
+// insideWord is like insideRun, but a Latin word also ends where it meets a script that is written without spaces.
+func insideWord(text string, at int) bool {
+	if !insideRun(text, at) {
+		return false
+	}
+	before, _ := utf8.DecodeLastRuneInString(text[:at])
+	after, _ := utf8.DecodeRuneInString(text[at:])
+	return isWrittenWithoutSpaces(before) == isWrittenWithoutSpaces(after)
+}
+
 // mayBegin reports whether a number, a short word followed by a digit, a '+' or a '(' starts at the offset at.
 func mayBegin(text string, at int) bool {
 	switch kindAt(text, at) {
@@ -213,7 +225,7 @@ func mayBegin(text string, at int) bool {
 		return !insideRun(text, at)
 	case letter:
 		const longest, label = 6, "IBAN"
-		if insideRun(text, at) && !strings.EqualFold(text[max(0, at-len(label)):at], label) {
+		if insideWord(text, at) && !endsInEscape(text[:at]) && !strings.EqualFold(text[max(0, at-len(label)):at], label) {
 			return false
 		}
 		for i := at + 1; i < len(text) && i <= at+longest; i++ {

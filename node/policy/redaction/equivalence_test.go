@@ -84,6 +84,9 @@ func (p pair) difference(in string) string {
 	for kind, both := range kinds {
 		got, gotNames, gotErr := both[0](jsontext.Value(in))
 		want, wantNames, wantErr := both[1](jsontext.Value(in))
+		if gotErr == nil && wantErr == nil && !p.reference.hasPaths && !bytes.Equal(got, want) {
+			got, want = withoutNestedLayout(got), withoutNestedLayout(want)
+		}
 		slices.Sort(gotNames)
 		slices.Sort(wantNames)
 		if _, isWithheld := errors.AsType[*Error](gotErr); !bytes.Equal(got, want) || !slices.Equal(gotNames, wantNames) ||
@@ -92,6 +95,26 @@ func (p pair) difference(in string) string {
 		}
 	}
 	return ""
+}
+
+// withoutNestedLayout rewrites the JSON inside the strings of a document in its shortest form. The reference implementation does not keep
+// the layout of such JSON, which context_test.go checks.
+func withoutNestedLayout(document []byte) []byte {
+	var out bytes.Buffer
+	in := jsontext.NewDecoder(bytes.NewReader(document), jsontext.AllowInvalidUTF8(true))
+	encoder := jsontext.NewEncoder(&out, jsontext.AllowInvalidUTF8(true), jsontext.AllowDuplicateNames(true))
+	for {
+		token, err := in.ReadToken()
+		if err != nil {
+			return bytes.TrimSpace(out.Bytes())
+		}
+		if inner := jsontext.Value(token.String()); token.Kind() == '"' && (inner.Kind() == '{' || inner.Kind() == '[') && inner.IsValid() {
+			token = jsontext.String(string(withoutNestedLayout(inner)))
+		}
+		if encoder.WriteToken(token) != nil {
+			return document
+		}
+	}
 }
 
 // isWithinReference reports whether the reference implementation supports a message. It handles neither members that MCP does not define

@@ -84,7 +84,7 @@ func (e *Engine) compile(r *raftfsm.Redaction, known map[string]search) *rule {
 			c.broken = fmt.Errorf("this version does not know the class %s", name)
 			return c
 		}
-		c.detectors = append(c.detectors, detector{name: name, search: search, readsSyntax: name == ClassSecret})
+		c.detectors = append(c.detectors, detector{name: name, search: search, readsSyntax: name == ClassSecret, decodesURLs: name == classEmail})
 	}
 	for _, p := range r.Patterns {
 		search, err := parsePattern(p.Expression)
@@ -210,8 +210,8 @@ func (r *Rules) fields() iter.Seq[*field] {
 
 // mayDetect rules out most texts in which no class or pattern matches.
 func (r *Rules) mayDetect(text string, in place) bool {
-	mayHaveSecret := r.hasSecrets && in != inDocument && len(text) >= shortestSecretText
-	return r.hasPatterns || mayHaveSecret || (r.hasClasses && mayHaveClass(text))
+	isSearched := r.hasSecrets && in != inDocument && mayHaveSecret(text)
+	return r.hasPatterns || isSearched || (r.hasClasses && mayHaveClass(text))
 }
 
 // For returns the rules that apply to q, or nil if there are none.

@@ -1,6 +1,7 @@
 package redaction_test
 
 import (
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -138,7 +139,8 @@ func (p *pass) hide(text string, in place) (string, error) {
 		s := found[i]
 		// Merge overlapping matches into one range, which is redacted by the strictest of their rules.
 		for i++; i < len(found) && found[i].from < s.to; i++ {
-			if stricter(found[i].by, s.by) {
+			isSameValue := found[i].by == s.by && found[i].label == s.label && s.label != hidden && found[i].from == s.from && found[i].to >= s.to
+			if stricter(found[i].by, s.by) || isSameValue {
 				s.by = found[i].by
 				s.label = found[i].label
 				s.text = found[i].text
@@ -162,7 +164,11 @@ func (p *pass) find(found []span, r reading, in place) []span {
 		for i := range rule.detectors {
 			l := &rule.detectors[i]
 			l.search(r.text, func(from, to int) {
-				found = append(found, span{r.origin(from), r.origin(to), rule, l.name, r.text[from:to]})
+				value := r.text[from:to]
+				if decoded, err := url.PathUnescape(value); err == nil && l.name == "email" {
+					value = decoded
+				}
+				found = append(found, span{r.origin(from), r.origin(to), rule, l.name, value})
 			})
 		}
 	}

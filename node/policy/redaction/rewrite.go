@@ -10,7 +10,7 @@ import (
 )
 
 // rewriter redacts one JSON document while it scans it. The output is the document's text with replacements spliced in, without white
-// space, and with strings in their shortest form.
+// space, and with strings in their shortest form, unless the scanner keeps the layout.
 type rewriter struct {
 	*pass
 	scanner
@@ -33,7 +33,9 @@ func (w *rewriter) document(as role) bool {
 	w.value(as)
 	end := w.at
 	isValid := w.finish()
-	w.text = w.text[:end]
+	if !w.keepsLayout {
+		w.text = w.text[:end]
+	}
 	return isValid
 }
 
@@ -104,7 +106,7 @@ func (w *rewriter) replace(from, to int, text string) {
 
 // separate reduces the gap between two tokens to the separator that it contains. That drops white space and removed items.
 func (w *rewriter) separate(from, to int, separator string) {
-	if to-from > len(separator) {
+	if to-from > len(separator) && !w.keepsLayout {
 		w.cut(from, to)
 		w.out = append(w.out, separator...)
 	}
@@ -142,7 +144,7 @@ func (w *rewriter) value(as role) {
 			w.stringValue(markedString{token: t}, as)
 		}
 	case first == '{', first == '[':
-		w.container(as)
+		w.container(as, "")
 	default:
 		if number := w.literal(); number != "" && as != asFixed && as != asKeyword {
 			read := integral(number)
@@ -163,12 +165,12 @@ func (w *rewriter) plain(value string) string {
 	return string(fixed.output())
 }
 
-func (w *rewriter) container(as role) {
+// container rewrites an object or array. secretName is its name, if that is a secret's.
+func (w *rewriter) container(as role, secretName string) {
 	var (
 		renamed     []insertion // the redacted names, each with the offset of its closing quote
 		contentType string
-		label       string // see secretMember
-		key         keyInLines
+		secrets     = secretScope{name: secretName}
 		isBinary    bool
 	)
 	end := w.at + 1 // the end of the last token that stays
@@ -200,17 +202,9 @@ func (w *rewriter) container(as role) {
 		case !w.rules.hasSecrets, role != asData && role != asContent:
 			w.value(role)
 		case index == member:
-			if !w.secretMember(name.text, label) {
-				w.value(role)
-			}
-			if isLabelOfPair(name.text) {
-				label = w.text[from:w.at]
-			}
+			secrets.member(w, name.text, role)
 		default:
-			if !key.redact(w) {
-				w.value(role)
-			}
-			key.observe(w, from)
+			secrets.element(w, role)
 		}
 		end, separator = w.at, ","
 		isBinary = isBinary || role == asBinary
@@ -256,6 +250,8 @@ func (w *rewriter) stringValue(s markedString, as role) {
 	text := t.text
 	content, isJSON := w.nested(text)
 	if isJSON = isJSON && s.objects == nil && !w.rules.maySpanTokens(text); isJSON {
+		// JSON inside a string may be a file that the caller edits. Fields can remove items, so with them it is written anew.
+		content.keepsLayout = !w.rules.hasPaths
 		before := w.outcome
 		inner := rewriter{pass: w.pass, scanner: content, marks: s.marks, out: w.rewritten[w.nesting][:0]}
 		isJSON = (s.marks != nil && !s.irregular && inner.replaceMarks()) || inner.document(asData)

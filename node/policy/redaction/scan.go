@@ -21,8 +21,10 @@ type scanner struct {
 	depth   int
 	// isLenient also allows half a surrogate pair, and the NaN and Infinity that Python writes.
 	isLenient bool
-	failed    bool
-	failedAt  int
+	// keepsLayout leaves white space and the spelling of unchanged strings as they are, when the document is rewritten.
+	keepsLayout bool
+	failed      bool
+	failedAt    int
 	// irregular is set by white space. A selector also sets it for a number that is searched in another spelling.
 	irregular bool
 }
@@ -38,7 +40,7 @@ type scratch struct {
 type token struct {
 	from, to int    // the offsets of the literal, with its quotes
 	text     string // the decoded content
-	// requote is set if appendQuoted might spell the string differently.
+	// requote is set if appendQuoted might spell the string differently, and the scanner does not keep the layout.
 	requote bool
 }
 
@@ -223,7 +225,7 @@ func (s *scanner) quoted() token {
 		s.fail()
 		return token{from: s.at, to: s.at}
 	}
-	return token{from - 1, s.at, string(decoded), requote}
+	return token{from - 1, s.at, string(decoded), requote && !s.keepsLayout}
 }
 
 // unicodeEscape decodes the \u escape or the pair of them at the start of text. size is 0 if the escape is invalid.

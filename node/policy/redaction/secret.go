@@ -15,12 +15,21 @@ const ClassSecret = "secret"
 // shortestSecretText is the length of the shortest text in which the class can find something.
 const shortestSecretText = len("a://:b@c")
 
+// mayHaveSecret rules out the short words that most names and values in a JSON document are.
+func mayHaveSecret(text string) bool {
+	return len(text) >= shortestKey || (len(text) >= shortestSecretText && dottedChars.skip(text, 0) < len(text))
+}
+
 func searchSecrets() search {
 	formats := indexKeyFormats()
 	return func(found []match, text string) []match {
 		if from, to := keyChars.nextRun(text, 0, shortestKey); from < to {
 			found = formats.findKeys(found, text, from, to)
 			found = findPrivateKeys(found, text)
+		}
+		if strings.IndexByte(text, ' ') >= 0 {
+			found = findSecretsInCommands(found, text, '-')
+			found = findSecretsInCommands(found, text, '_')
 		}
 		return findNamedSecrets(found, text)
 	}
@@ -61,7 +70,9 @@ func lengthBefore(text, stops string) int {
 }
 
 var placeholder = regexp.MustCompile(`^(?:` + strings.Join([]string{
-	`(?:\$[{(]|\{\{|#\{|%\().*`, `\$(?:[A-Z][A-Z0-9_]*|[A-Za-z_]+|[0-9])`, `%[a-z]|%\w+%`, // variables and templates
+	`(?:\$\{|\{\{|#\{).*`, `\$(?:[A-Z][A-Z0-9_]*|[A-Za-z_]+|[0-9])`, `%[a-z]|%\w+%`, // variables and templates
+	`\?,\w+=.*`,                                                          // the parameters of an SQL statement
+	`[$%]\([\w./<-]*(?:\s.*|\)[a-z]?\W*)?`,                               // commands, and the variables of make and Python
 	`<[\w -]*>|<[A-Za-z_-]+|\[[\w -]*\]|\{[\w.!]*\}`, `(?i:your[_ -].*)`, // gaps for the reader to fill
 	`(?:\w+[_-])*(?:[xX*•]{3,}|\.\.\.|…)`, `\W*(?i:redacted)\W*`, // values that are already masked
 }, "|") + `)$`)

@@ -27,10 +27,10 @@ func secretAfter(text string, at int) match {
 	}
 	from, to := nameBefore(text, at)
 	name := text[from:to]
+	isNested := false
 	switch name {
-	case "value", "Value": // see isValueOfPair
-		labelFrom, labelTo := nameBefore(text, endOfPreviousWord(text, from))
-		name = text[labelFrom:labelTo]
+	case "value", "Value":
+		name, isNested = labelBefore(text, from)
 	case "str", "string", "String": // a declaration has a type between the name and the value
 		if strings.HasSuffix(text[:from], ": ") {
 			from, to = nameBefore(text, from-len(": "))
@@ -42,6 +42,9 @@ func secretAfter(text string, at int) match {
 	kind := secretKindOf(name)
 	if kind == notSecret {
 		return match{}
+	}
+	if isNested {
+		kind = kind.weakened()
 	}
 	return assignment{text: text, name: name, kind: kind, start: from, sign: at}.secret()
 }
@@ -59,14 +62,6 @@ func nameBefore(text string, at int) (from, to int) {
 	return to - len(name), to
 }
 
-// endOfPreviousWord skips back from the offset at over quotes, commas, white space and the line's margin.
-func endOfPreviousWord(text string, at int) int {
-	if margin, ok := marginBefore(text, at); ok {
-		at -= len(margin)
-	}
-	return len(strings.TrimRight(text[:at], "\"', \t\r\n"))
-}
-
 func isQuote(c byte) bool { return c == '"' || c == '\'' || c == '`' }
 
 // assignment is a place in a text where a sign follows a secret's name.
@@ -81,6 +76,8 @@ func (a assignment) secret() match {
 	switch rest := a.text[a.sign:]; {
 	case rest[0] == '>':
 		return a.elementText()
+	case (strings.HasPrefix(rest, "==") || strings.HasPrefix(rest, "=>")) && a.isOperatorPartOfValue():
+		return a.settingValue(at)
 	case strings.HasPrefix(rest, "=="), strings.HasPrefix(rest, "::"):
 		return match{}
 	case strings.HasPrefix(rest, ":="), strings.HasPrefix(rest, "=>"):
@@ -89,6 +86,11 @@ func (a assignment) secret() match {
 		at += len("**")
 	}
 	at = blanks.skip(a.text, at)
+	if strings.HasPrefix(a.text[at:], "[") {
+		if m := a.firstElement(at); m.from < m.to {
+			return m
+		}
+	}
 	switch {
 	case at == len(a.text):
 		return match{}
@@ -125,6 +127,22 @@ func (a assignment) isUnindented() bool {
 	return ok && !isIndented(margin)
 }
 
+// isVariable reports whether the name begins a line of an environment file or a shell script.
+func (a assignment) isVariable() bool {
+	_, beginsLine := marginBefore(a.text, len(strings.TrimSuffix(a.text[:a.start], "export ")))
+	return beginsLine && isInCapitals(a.name)
+}
+
+// isOperatorPartOfValue reports whether NAME==... or NAME=>... sets a variable to a value that begins with the second sign.
+func (a assignment) isOperatorPartOfValue() bool {
+	if a.sign != a.start+len(a.name) || !isInCapitals(a.name) {
+		return false
+	}
+	const longestOperand = 32
+	rest := a.text[a.sign:min(len(a.text), a.sign+longestOperand)]
+	return a.isVariable() || (lengthBefore(rest, `"'`) == longestOperand && hasDigit(rest))
+}
+
 func (a assignment) follows(chars string) bool {
 	return a.start > 0 && strings.IndexByte(chars, a.text[a.start-1]) >= 0
 }
@@ -156,7 +174,7 @@ func (a assignment) quotedValue(at int) match {
 		}
 	}
 	to = min(to, len(a.text)) // a truncated text may end within the value
-	if strings.HasPrefix(a.text[to:], "\n") || betweenStrings.MatchString(a.text[from:to]) {
+	if strings.HasPrefix(a.text[to:], "\n") || (betweenStrings.MatchString(a.text[from:to]) && !a.isVariable()) {
 		return match{}
 	}
 	return a.literal(from, to)
@@ -177,7 +195,7 @@ func (a assignment) yamlValue(at int) match {
 		return a.blockValue(at + len(line))
 	case isExpression(value), strings.HasPrefix(value, "# "):
 		return match{}
-	case endsLikeCode(value):
+	case endsLikeCode(value) && !(a.isVariable() && strings.HasSuffix(value, ")")):
 		return a.looseValue(at)
 	}
 	if m := a.literal(at, at+len(value)); m.from < m.to {
@@ -208,6 +226,8 @@ func (a assignment) blockValue(at int) (m match) {
 	return m
 }
 
+var nextFormFields = regexp.MustCompile(`&[a-z_]{2,}=.*`)
+
 // settingValue reads name=value, as in an environment, an INI file, a query or a connection string.
 func (a assignment) settingValue(at int) match {
 	stops := "\"'`"
@@ -216,12 +236,22 @@ func (a assignment) settingValue(at int) match {
 		stops += "&#<)"
 	case a.follows(";"), a.name == "Password":
 		stops += ";<"
-	case a.kind == keyKind:
-		stops += "&;"
-	case a.beginsLine():
+	case a.follows("[{"), a.follows("|") && !isInCapitals(a.name): // a bar also follows the number of a line
+		stops += "|]}"
+	case a.isVariable(), a.beginsLine() && (a.kind != keyKind || at > a.sign+1):
 		stops = ""
+	case a.kind == keyKind && isInCapitals(a.name):
+		stops += ";"
+	case a.kind == keyKind: // the body of a form, or a cookie
+		stops += "&;"
 	}
 	value := a.word(at, stops)
+	if isFormField := at == a.sign+1 && !isInCapitals(a.name); isFormField && strings.Contains(value, "&") {
+		value = nextFormFields.ReplaceAllString(value, "")
+	}
+	if strings.HasPrefix(a.text[at+len(value):], " ") && a.isVariable() {
+		value = strings.TrimSuffix(value, ";") // another command follows
+	}
 	isArgument := !isInCapitals(a.name) && endsLikeCode(value)
 	if isArgument && len(value) <= longestHarmlessValue {
 		return a.looseValue(at)
@@ -243,6 +273,13 @@ func endsLikeCode(value string) bool {
 // variable matches a word of prose or the name of a variable.
 var variable = regexp.MustCompile(`^(?:[\pL_./:-]{0,31}|[A-Za-z_]\w*(?:\.[A-Za-z_]\w{0,30})+|\w*(?:Key|Token)\d*)$`)
 
+// isPlainWord reports whether a value is a word or a name, and not a random key that happens to have no digit.
+func isPlainWord(value string) bool {
+	const shortestRandom = 20
+	isRandom := len(value) >= shortestRandom && alphanumerics.skip(value, 0) == len(value) && changesCaseOften(value)
+	return variable.MatchString(value) && !isRandom
+}
+
 // looseValue reads a value in prose or in source code. There, a plain word is no evidence of a secret.
 func (a assignment) looseValue(at int) match {
 	word := a.word(at, "\"'`,;")
@@ -250,21 +287,32 @@ func (a assignment) looseValue(at int) match {
 		return match{at, at + len(word)}
 	}
 	value := strings.TrimRight(word, ".:)}]")
-	if a.follows("/") || isPlaceholder(word) || isExpression(word) || variable.MatchString(value) {
+	if a.follows("/") || isPlaceholder(word) || isExpression(word) || isPlainWord(value) {
 		return match{}
 	}
 	return a.literal(at, at+len(value))
 }
 
-// word returns the text from the offset at up to white space, one of stops, or the escape of a line break or a quote.
+// word returns the text from the offset at up to white space, one of stops, a closing tag, or the escape of a line break or a quote.
 func (a assignment) word(at int, stops string) string {
-	for end := at; ; end++ {
-		end += lengthBefore(a.text[end:], stops+`\`)
-		if rest := a.text[end:]; len(rest) < 2 || rest[0] != '\\' || strings.IndexByte(`nr"`, rest[1]) >= 0 {
+	for end := at; ; {
+		end += lengthBefore(a.text[end:], stops+`\<`)
+		rest := a.text[end:]
+		escaped := strings.TrimLeft(rest, `\`) // each level of escaping doubles the backslashes
+		switch {
+		case len(escaped) < len(rest) && escaped != "" && strings.IndexByte(`nr"`, escaped[0]) < 0:
+			end += len(rest) - len(escaped)
+		case strings.HasPrefix(rest, "<") && !strings.Contains(stops, "<") && !closingTag.MatchString(rest[:min(len(rest), longestTag)]):
+			end++
+		default:
 			return a.text[at:end]
 		}
 	}
 }
+
+const longestTag = 32
+
+var closingTag = regexp.MustCompile(`^</\w+>`)
 
 // callee matches the name of a function or a type, or nothing. Unlike the start of a random password, such a name consists of words.
 const callee = `(?:[a-z]+\d*\.[\w.]+|(?:[A-Z]*[a-z]{2,}\d*|To|Of|By|Or|Is|b64|[_.:])*[A-Z]*)`

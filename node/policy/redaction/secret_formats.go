@@ -33,6 +33,7 @@ func keyFormats() []keyFormat {
 		{"AWS", "AKIA ASIA", capitalChars, 16},
 		{"AWS", "ABSK bedrock-api-key-", base64Chars, 100},
 		{"Brevo", "xkeysib-", base64URLChars, 81},
+		{"Cloudflare", "cfk_ cfut_ cfat_", alphanumerics, 40},
 		{"Databricks", "dapi", hexChars, 32},
 		{"DigitalOcean", "dop_v1_ doo_v1_ dor_v1_", hexChars, 64},
 		{"Docker", "dckr_pat_ dckr_oat_", base64URLChars, 27},
@@ -42,6 +43,7 @@ func keyFormats() []keyFormat {
 		{"GitHub", "github_pat_", wordChars, 82},
 		{"GitLab", "glpat- gldt- glrt- glptt- gloas- glcbt- glagent- glsoat- glft- glimt-", dottedChars, 20},
 		{"Google", "AIza", base64URLChars, 35},
+		{"Google", "AQ.", base64URLChars, 50},
 		{"Google", "GOCSPX-", base64URLChars, 28},
 		{"Google", "ya29.", dottedChars, 40},
 		{"Grafana", "glsa_", wordChars, 41},
@@ -73,7 +75,9 @@ func keyFormats() []keyFormat {
 		{"Stripe", "sk_live_ sk_test_ rk_live_ rk_test_", alphanumerics, 24},
 		{"Stripe", "whsec_", base64Chars, 32},
 		{"Supabase", "sb_secret_", base64URLChars, 31},
+		{"Supabase", "sbp_ sbp_oauth_ sbp_v0_", hexChars, 40},
 		{"Tailscale", "tskey-", base64URLChars, 32},
+		{"Vercel", "vcp_ vci_ vca_ vcr_ vck_", base64URLChars, 50},
 	}
 }
 
@@ -115,17 +119,10 @@ func skipEscapeTail(text string, at int) int {
 	if at == 0 {
 		return at
 	}
-	switch text[at-1] {
-	case '%':
-		if isDigit(text[at]) {
-			return at + len("3D")
-		}
-	case '[', ';':
-		if end := skipDigits(text, at); end > at && strings.HasPrefix(text[end:], "m") {
-			return end + 1
-		}
+	if text[at-1] == '%' && isDigit(text[at]) {
+		return at + len("3D")
 	}
-	return at
+	return at + colourCodeTailLength(text[at-1], text[at:])
 }
 
 // readKey examines the start of text. It returns a length also for a long value that is no secret, so that no byte is read many times.
@@ -158,22 +155,12 @@ func (index *keyIndex) readKey(before, text string) (length int, isSecret bool) 
 	return length, length > 0
 }
 
-// isInEncodedData reports whether a word continues a long value in base64, in which any short prefix turns up by chance. Unlike a path or a
-// name, such a value mixes both cases and has few separators.
+// isInEncodedData reports whether a word continues a long value in base64, in which any short prefix turns up by chance.
 func isInEncodedData(before string) bool {
-	const window, mostSeparators = 32, 4
-	if len(before) < window || strings.HasSuffix(before, "=") {
-		return false
-	}
-	before = before[len(before)-window:]
-	separators := 0
-	for i := range window {
-		if !alphanumerics.has(before[i]) {
-			separators++
-		}
-	}
-	isBase64 := base64Chars.skip(before, 0) == window || base64URLChars.skip(before, 0) == window
-	return isBase64 && separators <= mostSeparators && before != strings.ToLower(before) && before != strings.ToUpper(before)
+	const shortest, longest = 32, 128
+	before = before[max(0, len(before)-longest):]
+	run := before[anyBase64Chars.skipBack(before, len(before)):]
+	return len(run) >= shortest && changesCaseOften(run)
 }
 
 // isSampleBody reports whether a manual has put x's or words such as your-token-here after a key's prefix.

@@ -10,40 +10,105 @@ import (
 type secretKind int
 
 const (
-	notSecret    secretKind = iota
-	passwordKind            // a person may have chosen the value, so it can be any text
-	keyKind                 // a program has generated the value
-	headerKind              // a scheme such as Basic precedes a key
+	notSecret          secretKind = iota
+	passwordKind                  // a person may have chosen the value, so it can be any text
+	likelyPasswordKind            // as passwordKind, but the name may also be that of a test, or of a form's field with its label
+	keyKind                       // a program has generated the value
+	headerKind                    // a scheme such as Basic precedes a key
 )
 
-// secretKindOf classifies a name by its last words. Alone, "key", "token" and "secret" are ambiguous: they also name the keys of maps,
-// cursors and Kubernetes resources.
+// secretKindOf classifies a name by its last words, which a stage or a number may follow. Alone, "key", "token" and "secret" are
+// ambiguous: they also name the keys of maps, cursors and Kubernetes resources.
 func secretKindOf(name string) secretKind {
 	if len(name) < len("Pwd") {
 		return notSecret
 	}
+	if kind := secretKindOfEnding(name); kind != notSecret || len(name) <= len("passwd") {
+		return kind
+	}
+	bare := withoutNumber(withoutStage(withoutNumber(name)))
+	if len(bare) == len(name) || len(bare) < len("passwd") {
+		return notSecret
+	}
+	if kind := secretKindOfEnding(bare); kind != passwordKind || isInCapitals(name) {
+		return kind
+	}
+	return likelyPasswordKind
+}
+
+// weakened returns the kind of a value that is one level below its name.
+func (kind secretKind) weakened() secretKind {
+	if kind == passwordKind {
+		return likelyPasswordKind
+	}
+	return kind
+}
+
+// withoutNumber removes the number from a name such as API_KEY_2 or API_KEY_V2.
+func withoutNumber(name string) string {
+	const mostDigits = 2
+	end := len(name)
+	for end > max(0, len(name)-mostDigits) && isDigit(name[end-1]) {
+		end--
+	}
+	if end == len(name) {
+		return name
+	}
+	return strings.TrimRight(strings.TrimSuffix(name[:end], "V"), "_-")
+}
+
+// withoutStage removes the stage from a name such as DB_PASSWORD_PROD or apiKeyStaging.
+func withoutStage(name string) string {
+	const shortestName, shortestStage, longestStage = len("passwd"), len("qa"), len("development")
+	for at := len(name) - shortestStage; at >= max(shortestName, len(name)-longestStage); at-- {
+		isAfterSeparator := name[at-1] == '_' || name[at-1] == '-'
+		if !isAfterSeparator && (!isCapital(name[at]) || isCapital(name[at-1])) {
+			continue
+		}
+		if !isStage(name[at:]) {
+			return name
+		}
+		return strings.TrimRight(name[:at], "_-")
+	}
+	return name
+}
+
+func isStage(word string) bool {
+	for _, stage := range [...]string{
+		"prod", "production", "prd", "live", "preprod", "stage", "staging", "stg", "uat", "qa", "test", "sandbox", "dev", "development", "local",
+	} {
+		if len(word) == len(stage) && strings.EqualFold(word, stage) {
+			return true
+		}
+	}
+	return false
+}
+
+func secretKindOfEnding(name string) secretKind {
 	var isPassword, isKey bool
-	switch name[len(name)-1] | lowerCaseBit { // every member's name comes here, so most comparisons are avoided
-	case 'd':
+	lastLetters := [2]byte{name[len(name)-2] | lowerCaseBit, name[len(name)-1] | lowerCaseBit}
+	switch string(lastLetters[:]) { // every member's name comes here, so most comparisons are avoided
+	case "rd", "wd":
 		isPassword = name == "Pwd" || endsInWords(name, "password", "passwd", "dbpwd", "mysqlpwd") // PWD is a directory
-	case 's':
+	case "ss":
 		isPassword = endsInWords(name, "dbpass", "databasepass", "mysqlpass", "postgrespass", "mongopass", "redispass", "defaultpass",
 			"smtppass", "mailpass", "adminpass", "authpass")
-	case 'g':
+	case "ng":
 		isPassword = endsInWords(name, "secretstring")
-	case 'e':
+	case "se":
 		isPassword = endsInWords(name, "passphrase")
 		isKey = endsInWords(name, "secretkeybase")
-	case 'y':
+	case "ey":
 		isKey = name == "APP_KEY" || endsInWords(name, "apikey", "secretkey", "secretaccesskey", "sharedaccesskey", "accountkey",
 			"privatekey", "encryptionkey", "masterkey", "jwtsigningkey", "openaikey")
-	case 't':
+	case "et":
 		isKey = strings.HasSuffix(name, "_SECRET") || endsInWords(name, "clientsecret", "apisecret", "appsecret", "consumersecret",
 			"keysecret", "jwtsecret", "sessionsecret", "signingsecret", "webhooksecret")
-	case 'n':
+	case "on":
 		if endsInWords(name, "authorization") {
 			return headerKind
 		}
+	case "en":
 		isKey = strings.HasSuffix(name, "_TOKEN") || endsInWords(name, "accesstoken", "refreshtoken", "apitoken", "authtoken",
 			"bearertoken", "bottoken", "privatetoken", "securitytoken", "sessiontoken", "githubtoken", "gitlabtoken")
 	}
@@ -88,7 +153,7 @@ func (kind secretKind) admits(name, value string) bool {
 	if len(value) > longestHarmlessValue {
 		return true
 	}
-	if len(value) < shortestPassword || (kind != passwordKind && len(value) < shortestNamedKey) {
+	if len(value) < shortestPassword || (kind != passwordKind && kind != likelyPasswordKind && len(value) < shortestNamedKey) {
 		return false
 	}
 	lower := strings.ToLower(value)
@@ -99,6 +164,11 @@ func (kind secretKind) admits(name, value string) bool {
 	if kind == passwordKind {
 		isSentence := hasSpace && (strings.Contains(lower, "password") || strings.Contains(lower, "passphrase") || strings.HasSuffix(value, "."))
 		return !isSentence
+	}
+	if kind == likelyPasswordKind {
+		const shortestPassphrase = 12
+		isWord := (isPlainWord(value) && len(value) < shortestPassphrase) || (value == lower && secretKindOf(value) != notSecret)
+		return !hasSpace && !isWord && !versionNumber.MatchString(value)
 	}
 	return !hasSpace && !harmlessKey.MatchString(value)
 }
@@ -117,6 +187,8 @@ var harmlessKey = regexp.MustCompile(`^(?:pk[_.]|phc_|sb_publishable_|arn:|[a-z]
 
 // versionRange matches the version of a dependency, whose name may end in "password".
 var versionRange = regexp.MustCompile(`^[~^]\d+\.\d+\.\d+$`)
+
+var versionNumber = regexp.MustCompile(`^\d+\.\d+\.\d`)
 
 func isTypeOrState(word string) bool {
 	return slices.Contains([]string{
@@ -141,55 +213,4 @@ func (kind secretKind) secretIn(name, value string) (from int, ok bool) {
 		return 0, false
 	}
 	return from, kind.admits(name, value[from:])
-}
-
-// isValueOfPair reports whether a name is that of the second member in {"name": "DB_PASSWORD", "value": ...}, the form in which many APIs
-// list variables and headers.
-func isValueOfPair(name string) bool { return name == "value" || name == "Value" }
-
-// secretMember redacts the string or number at which the scanner is, if the name of its member declares it a secret. Otherwise it reads
-// nothing and returns false. label is the JSON of an earlier member "name" or "key" of the same object.
-func (w *rewriter) secretMember(name, label string) bool {
-	if isValueOfPair(name) {
-		name = strings.Trim(label, `"`)
-	}
-	kind := secretKindOf(name)
-	if kind == notSecret || w.isSelected() {
-		return false
-	}
-	ahead, value := w.scanner, ""
-	if first := ahead.peek(); first == '"' {
-		value = ahead.quoted().text
-	} else if isDigit(first) {
-		value = ahead.literal()
-	}
-	from, ok := kind.secretIn(name, value)
-	if !ok {
-		return false
-	}
-	w.replaceSecret(ahead.at, value, match{from, len(value)})
-	return true
-}
-
-// replaceSecret reads the token that ends at the offset end, and redacts the secret in its value.
-func (w *rewriter) replaceSecret(end int, value string, secret match) {
-	w.spans = w.spans[:0]
-	for _, rule := range w.rules.rules {
-		if slices.Contains(rule.Classes, ClassSecret) && w.spend(len(value)) {
-			w.spans = append(w.spans, span{secret.from, secret.to, rule, ClassSecret, value[secret.from:secret.to]})
-		}
-	}
-	w.find(value, inText, maxEscapes) // a stricter rule may match too
-	w.replace(w.at, end, w.replaceSpans(value))
-	w.at = end
-}
-
-// isSelected reports whether a field selects the value at which the scanner is, or a part of it.
-func (w *rewriter) isSelected() bool {
-	m := w.mark()
-	return m != nil && (m.by != nil || m.inner.marks != nil)
-}
-
-func isLabelOfPair(name string) bool {
-	return name == "name" || name == "Name" || name == "key" || name == "Key"
 }

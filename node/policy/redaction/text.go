@@ -20,6 +20,24 @@ type span struct {
 	text     string // the matched text, with escapes decoded
 }
 
+// isBetterReadingOf reports whether s is the value of an earlier span again, found with more of its escapes decoded. Hashing that reading
+// gives a value one hash, however it is escaped.
+func (s span) isBetterReadingOf(earlier span) bool {
+	return s.by == earlier.by && s.label == earlier.label && s.label != hidden && s.from == earlier.from && s.to >= earlier.to
+}
+
+// stopAtEndOfString shortens a span that was found with the escapes of text decoded. There, a value seems to run to the end of its line,
+// although a quote without an escape has closed the string that contains it.
+func (s *span) stopAtEndOfString(text string) {
+	for at := s.from + 1; at < s.to; at++ {
+		if text[at] == '"' && text[at-1] != '\\' {
+			s.to = at
+			s.text, _, _ = strings.Cut(s.text, `"`)
+			return
+		}
+	}
+}
+
 // place is the position of a text in a JSON document: a string value, a member name or a number.
 type place int
 
@@ -64,7 +82,7 @@ func (p *pass) replaceSpans(text string) string {
 	for i := 0; i < len(found); {
 		s := found[i]
 		for i++; i < len(found) && found[i].from < s.to; i++ { // merge overlapping spans, using the stricter rule
-			if found[i].by.strictness > s.by.strictness {
+			if found[i].by.strictness > s.by.strictness || found[i].isBetterReadingOf(s) {
 				s.by = found[i].by
 				s.label = found[i].label
 				s.text = found[i].text
@@ -81,9 +99,9 @@ func (p *pass) replaceSpans(text string) string {
 
 // find adds to p.spans the matches in text, and those that appear when up to levels of escapes in it are decoded.
 func (p *pass) find(text string, in place, levels int) {
-	add := func(from, to int, by *rule, label string) {
+	add := func(from, to int, by *rule, label, value string) {
 		if p.spend(to - from) {
-			p.spans = append(p.spans, span{from, to, by, label, text[from:to]})
+			p.spans = append(p.spans, span{from, to, by, label, value})
 		}
 	}
 	for _, rule := range p.rules.rules {
@@ -94,14 +112,18 @@ func (p *pass) find(text string, in place, levels int) {
 			}
 			p.matches = d.search(p.matches[:0], text)
 			for _, m := range p.matches {
-				add(m.from, m.to, rule, d.name)
+				value := text[m.from:m.to]
+				if d.decodesURLs {
+					value = decodeAddress(value)
+				}
+				add(m.from, m.to, rule, d.name, value)
 			}
 		}
 	}
 	if p.values != nil && len(text) >= p.values.window {
 		p.values.find(text, func(from, to int, by *rule) {
 			if in.shouldHide(text[from:to]) {
-				add(from, to, by, hidden)
+				add(from, to, by, hidden, text[from:to])
 			}
 		})
 	}
@@ -114,6 +136,9 @@ func (p *pass) find(text string, in place, levels int) {
 		for i := first; i < len(p.spans); i++ {
 			s := &p.spans[i]
 			s.from, s.to = escapes.origin(s.from), escapes.origin(s.to)
+			if s.label == ClassSecret {
+				s.stopAtEndOfString(text)
+			}
 		}
 	}
 }

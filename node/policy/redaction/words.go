@@ -23,6 +23,14 @@ func within(word, first, count uint64) uint64 { return below(word^first*eachByte
 
 func firstFlagged(flags uint64) int { return bits.TrailingZeros64(flags) / 8 }
 
+// flagSpaces flags exactly the spaces and control characters in word.
+func flagSpaces(word uint64) uint64 {
+	const lowBits = 0x7f * eachByte
+	return ^((word&lowBits + (0x7f-' ')*eachByte) | word | lowBits)
+}
+
+func lastFlagged(flags uint64) int { return (bits.Len64(flags) - 1) / 8 }
+
 // isPlain reports whether a JSON string can contain c without an escape.
 func isPlain(c byte) bool { return c >= ' ' && c != '"' && c != '\\' }
 
