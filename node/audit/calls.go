@@ -164,6 +164,7 @@ func (r *Record) setOutcome(o Record) {
 	r.Refusal = o.Refusal
 	r.Item = cmp.Or(r.Item, o.Item) // only the outcome names the tool of a recorded task
 	r.Result = o.Result
+	r.Masked = r.Masked || o.Masked
 	r.ContentOmitted = r.ContentOmitted || o.ContentOmitted
 	if r.Arguments == nil {
 		r.Arguments = o.Arguments

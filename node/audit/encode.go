@@ -100,6 +100,9 @@ func (r *Record) appendTo(to []byte) []byte {
 	if !r.MissingSince.IsZero() {
 		e.text(`,"missingSince":`, r.MissingSince.Format(time.RFC3339Nano))
 	}
+	if r.Masked {
+		e.to = append(e.to, `,"masked":true`...)
+	}
 	if r.ContentOmitted {
 		e.to = append(e.to, `,"contentOmitted":true`...)
 	}

@@ -99,7 +99,7 @@ type Record struct {
 	Credential string `json:"credential,omitempty"`
 	// Generation is a counter that increases whenever the credential gets a new token.
 	Generation uint64 `json:"generation,omitempty"`
-	// ArgumentsSHA256 is the hash of the arguments as sent.
+	// ArgumentsSHA256 is the hash of the arguments as sent, or as masked if a secret in them is masked.
 	ArgumentsSHA256 Digest `json:"argumentsSHA256,omitzero"`
 	// StalenessMillis is an upper bound, in milliseconds, on how outdated the node's configuration was when the call was forwarded.
 	StalenessMillis int64 `json:"stalenessMillis,omitempty"`
@@ -142,6 +142,8 @@ type Record struct {
 	// MissingSince is the time from which a crash may have lost records. Only `unclean stop` records have this field.
 	MissingSince time.Time `json:"missingSince,omitzero"`
 
+	// Masked is true if a secret was masked in the recorded arguments or result. The server and the caller got the original.
+	Masked bool `json:"masked,omitempty"`
 	// ContentOmitted is true if arguments or a result were left out to save disk space.
 	ContentOmitted bool `json:"contentOmitted,omitempty"`
 	// Arguments are the arguments sent to the server. To log them, set `record` on the server or `--audit-arguments` on the node.

@@ -1,6 +1,8 @@
 package gateway
 
 import (
+	"crypto/sha256"
+	"encoding/hex"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -257,5 +259,54 @@ func TestStartingToRecordKeepsSessionsAndCachedLists(t *testing.T) {
 		if got := costOfUse(); got != want {
 			t.Errorf("the server got %d handshakes and lists, want %d as before the recording", got, want)
 		}
+	})
+}
+
+func TestRecordingKeepsNoSecretThatCanBeRecognized(t *testing.T) {
+	t.Parallel()
+	const password, arguments = "Zk7-correct-horse", `{"role":"reader","password":"Zk7-correct-horse"}`
+	const recorded = `"arguments":{"role":"reader","password":"[secret]"}`
+	key := "ghp_" + strings.Repeat("k9Z", 12)
+	hash := sha256.Sum256([]byte(arguments))
+	eachRoute(t, func(t *testing.T, s *server, c caller, params func(tool, arguments string) string) {
+		for _, mode := range []raftfsm.RecordMode{raftfsm.RecordCalls, raftfsm.RecordFailures} {
+			c.record(mode)
+			s.answerWith("tools/call", resultMember(password+" is too weak, unlike "+key, true), false)
+			c.ask("tools/call", params("t", arguments)).wants(password + " is too weak, unlike " + key)
+			c.wantContent("tools/call", recorded, `"masked":true`, `"refusal":"[secret] is too weak, unlike [secret]"`,
+				"!"+password, "!"+key, "!"+hex.EncodeToString(hash[:]))
+
+			c.ask("tools/call", params("t", `{"text":"`+strings.Repeat("a ", audit.MaxContent)+`",`+arguments[1:])).wants(password)
+			c.wantContent("tools/call", "is too weak", "!"+password)
+
+			// The limit of a record cuts the key at each of these offsets in turn.
+			for padding := audit.MaxContent - 130; padding < audit.MaxContent; padding += 10 {
+				s.answerWith("tools/call", resultMember(strings.Repeat(" ", padding)+key+strings.Repeat(" .", 2000), true), false)
+				c.ask("tools/call", params("t", `{}`)).wants(key)
+				c.wantContent("tools/call", "!"+key[:6])
+			}
+			s.answerWith("tools/call", resultMember("no", true), false)
+			c.ask("tools/call", params("t", `{"role":"reader"}`)).wants("no")
+			c.wantContent("tools/call", `"arguments":{"role":"reader"}`, "!masked")
+		}
+	})
+}
+
+func TestAuditedArgumentsAndResultsLoseSecretsAndPassedHeaders(t *testing.T) {
+	t.Parallel()
+	const personal = "0f7c19ab02de44aa"
+	withRig(t, func(_ *testing.T, r *rig) {
+		s := r.upstream("u", &server{modern: true})
+		r.edit(func(u *raftfsm.Upstream) { u.PassHeaders = []string{"X-Token"} })
+		r.gateway.auditor.RecordArguments = true
+		c := r.agent("A", "u")
+		c.prepare = func(request *http.Request) { request.Header.Set("X-Token", "Token "+personal) }
+		const params = `"name":"t","arguments":{"password":"hunter2","note":"I use ` + personal + `"}`
+		s.answerWith("tools/call", resultMember(personal+" lacks a scope", true), false)
+		c.ask("tools/call", params).wants(personal)
+		r.wantContent("tools/call", `"password":"[secret]"`, `"masked":true`, "!"+personal, `!"result"`)
+		r.record(raftfsm.RecordFailures)
+		c.ask("tools/call", params).wants(personal)
+		r.wantContent("tools/call", "lacks a scope", "!hunter2", "!"+personal)
 	})
 }

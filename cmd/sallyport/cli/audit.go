@@ -317,6 +317,9 @@ func printContent(t *table, found wire.AuditList) {
 		for _, part := range call.ContentParts() {
 			t.text("\n" + part.Title + ":\n" + part.Text)
 		}
+		if call.Masked && call.ContentBytes() > 0 {
+			t.text("\nSecrets are masked in this record. The server and the caller got the original.")
+		}
 		if call.ContentOmitted {
 			t.text("\nContent was left out, because the node was short of disk space.")
 		}

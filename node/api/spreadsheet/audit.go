@@ -83,6 +83,8 @@ func auditRow(r wire.AuditRecord) (header, cells []string) {
 	notes := ""
 	if r.ContentOmitted {
 		notes = "The arguments or the result were left out to save disk space."
+	} else if r.Masked {
+		notes = "Secrets are masked in the arguments or the result."
 	}
 	for _, column := range [][2]string{
 		{"time (UTC)", formatTime(r.Time)},

@@ -6,14 +6,11 @@ import (
 	"crypto/rand"
 	"crypto/sha256"
 	"encoding/hex"
-	"encoding/json"
 	"errors"
 	"log/slog"
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -63,11 +60,21 @@ func (a *Auditor) newRecord(req *pipeline.Request, trace, verdict string, decisi
 	if trace == "" {
 		r.Trace = traceID(m.Meta.TraceParent)
 	}
-	if m.Arguments != nil {
+	if m.Arguments == nil {
+		return r
+	}
+	// Every record of the call gets the hash of the masked arguments. A reader who has those from one record could otherwise test guesses
+	// at the secret against the hash in another.
+	arguments := a.maskArguments(req)
+	r.Masked = arguments.isMasked
+	if r.Masked {
+		r.ArgumentsSHA256 = sha256.Sum256(arguments.text)
+	} else {
 		r.ArgumentsSHA256 = sha256.Sum256(m.Arguments)
-		if a.RecordArguments && verdict == audit.Allowed { // omit the arguments of a refused call, because they have not been redacted
-			r.Arguments = compactArguments(m.Arguments)
-		}
+	}
+	// The arguments of a refused call are omitted, because they have not been redacted.
+	if a.RecordArguments && verdict == audit.Allowed && len(m.Arguments) <= audit.MaxContent {
+		r.Arguments = audit.Content(arguments.text)
 	}
 	return r
 }
@@ -122,7 +129,7 @@ func (d *Authorized) recordError(err error) {
 // recordRefusal audits a request for which a token endpoint has given no credential.
 func (d *Authorized) recordRefusal(code int, failure error, refusal string) {
 	r := d.newDenial(code)
-	r.Refusal = pipeline.Truncate(d.authority.redactRefusal(d.req, refusal), maxRecordedText)
+	r.Refusal = pipeline.Truncate(d.authority.redactRefusal(d.req, refusal, nil), maxRecordedText)
 	d.out.Outcome.Refusal = r.Refusal
 	d.appendDenial(r, failure.Error())
 }
@@ -193,21 +200,9 @@ func (a *Auditor) RecordOutcome(req *pipeline.Request, outcome *pipeline.Outcome
 		r.Item = pipeline.Truncate(req.Message.Item(), maxRecordedText)
 	}
 	if outcome.Transcript != nil {
-		a.addTranscript(&r, outcome.Transcript)
+		a.addTranscript(&r, req, outcome)
 	}
 	a.Log.Note(r)
-}
-
-// compactArguments returns arguments on one line, or nil if they are too long for a record.
-func compactArguments(arguments jsontext.Value) json.RawMessage {
-	if len(arguments) > audit.MaxContent {
-		return nil
-	}
-	line := arguments.Clone()
-	if line.Compact() != nil {
-		return nil
-	}
-	return json.RawMessage(line)
 }
 
 // traceID returns the trace id of a W3C traceparent, or "".

@@ -304,7 +304,7 @@ func (o *Owned) Close() {
 	if o.hasOwnRecord {
 		outcome := pipeline.Outcome{RecordID: o.record.ID, IsUse: true, StalenessMillis: o.own.stalenessMillis.Load()}
 		outcome.Stale = o.guard.HasUsedAllowance()
-		outcome.Refusal = o.describeRefusal()
+		outcome.Refusal = o.describeRefusal(nil)
 		if ended := o.guard.Err(); ended != nil {
 			outcome.Status = pipeline.BackgroundStatus(o.req, ended)
 			outcome.Problem = ended.Error()

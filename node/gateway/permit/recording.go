@@ -26,7 +26,7 @@ func newTranscript(req *pipeline.Request) *pipeline.Transcript {
 	if mode == "" {
 		return nil
 	}
-	t := &pipeline.Transcript{OnlyFailure: mode != raftfsm.RecordCalls, Answers: req, Limit: audit.MaxContent}
+	t := &pipeline.Transcript{OnlyFailure: mode != raftfsm.RecordCalls, Answers: req, Limit: searchedContent}
 	switch {
 	case req.Is("tools/call"):
 		t.Tool = req.Message.Name
@@ -40,15 +40,20 @@ func newTranscript(req *pipeline.Request) *pipeline.Transcript {
 
 // beginRecording starts the transcript of an allowed request. It must follow every step that changes the arguments.
 func (d *Authorized) beginRecording(use *audit.Record) {
+	auditor := d.authority.cfg.Auditor
+	arguments := auditor.maskArguments(d.req)
 	t := newTranscript(d.req)
 	d.out.Outcome.Transcript = t
-	switch {
-	case t == nil, use.Arguments != nil: // with --audit-arguments, the record has them already
-	case t.OnlyFailure:
-		t.Arguments = d.req.Message.Arguments
-	default:
-		d.authority.cfg.Auditor.addContent(use, audit.Content(d.req.Message.Arguments), nil)
+	d.out.Outcome.ArgumentSecrets = arguments.secrets
+	if t == nil || use.Arguments != nil { // with --audit-arguments, the record has them already
+		return
 	}
+	if t.OnlyFailure {
+		t.Arguments = arguments.text
+		t.AreArgumentsMasked = arguments.isMasked
+		return
+	}
+	auditor.addContent(use, audit.Content(arguments.text), nil)
 }
 
 // RecordResumed makes the outcome of a resumed stream record the reply to an earlier request, if the upstream records calls.
@@ -65,7 +70,7 @@ func (p *Permit) RecordTaskNotification(body []byte) {
 		return
 	}
 	status := mcp.ObjectOrEmpty(body).Get("params")
-	t := &pipeline.Transcript{OnlyFailure: u.Recording.Mode != raftfsm.RecordCalls, Limit: audit.MaxContent}
+	t := &pipeline.Transcript{OnlyFailure: u.Recording.Mode != raftfsm.RecordCalls, Limit: searchedContent}
 	t.SetTaskStatus(status)
 	if t.Result() == nil || (t.OnlyFailure && !t.HasTaskFailed()) {
 		return
@@ -89,17 +94,19 @@ func (p *Permit) RecordTaskNotification(body []byte) {
 }
 
 // addTranscript adds a call's content to the record of its outcome.
-func (a *Auditor) addTranscript(r *audit.Record, t *pipeline.Transcript) {
+func (a *Auditor) addTranscript(r *audit.Record, req *pipeline.Request, outcome *pipeline.Outcome) {
+	t := outcome.Transcript
 	hasFailed := r.Failed() || t.HasTaskFailed()
 	if t.OnlyFailure && !hasFailed {
 		return
 	}
-	result := t.Result()
+	result := maskContent(req, t.Result(), outcome.ArgumentSecrets)
+	r.Masked = t.AreArgumentsMasked || result.isMasked
 	r.Item = pipeline.Truncate(t.Tool, maxRecordedText)
-	a.addContent(r, audit.Content(t.Arguments), audit.Content(result))
+	a.addContent(r, audit.Content(t.Arguments), audit.Content(result.text))
 	// If the record has an error of the gateway, such as a broken connection, the result does not say why the call failed.
 	if hasFailed && r.Result != nil && r.Error == "" {
-		r.Refusal = pipeline.Truncate(textfile.Visible(pipeline.ErrorText(result)), maxExcerpt)
+		r.Refusal = pipeline.Truncate(textfile.Visible(pipeline.ErrorText(result.text)), maxExcerpt)
 	}
 }
 

@@ -189,17 +189,17 @@ func challengeError(header http.Header, secrets *conceal.Secrets) string {
 // ExplainFailure adds the upstream's last refusal to the outcome of a request, if that has failed. failure is the handler's error.
 func (p *Permit) ExplainFailure(outcome *pipeline.Outcome, failure error) {
 	if failure != nil || audit.IsFailure(string(outcome.Status)) {
-		outcome.Refusal = p.describeRefusal()
+		outcome.Refusal = p.describeRefusal(outcome.ArgumentSecrets)
 		outcome.UpstreamStatus = p.LastStatus()
 	}
 }
 
-func (p *Permit) describeRefusal() string {
+func (p *Permit) describeRefusal(argumentSecrets []crypto.Secret) string {
 	r := p.progress.refusal.Load()
 	if r == nil {
 		return ""
 	}
-	redact := func(text string) string { return p.authority.redactRefusal(p.req, text) }
+	redact := func(text string) string { return p.authority.redactRefusal(p.req, text, argumentSecrets) }
 	if r.ofTokenEndpoint != "" {
 		return redact(r.ofTokenEndpoint)
 	}
@@ -277,11 +277,13 @@ func (r *Refusal) excerpt(redact func(string) string) string {
 	return pipeline.Truncate(textfile.Visible(strings.ToValidUTF8(text, "?")), maxExcerpt)
 }
 
-// redactRefusal applies a request's redactions to an outside server's text, as to the message of a JSON-RPC error.
-func (a *Authority) redactRefusal(req *pipeline.Request, text string) string {
+// redactRefusal applies a request's redactions to an outside server's text, as to the message of a JSON-RPC error. It also masks secrets
+// as in recorded content.
+func (a *Authority) redactRefusal(req *pipeline.Request, text string, known []crypto.Secret) string {
 	if text == "" {
 		return ""
 	}
+	text = string(maskContent(req, []byte(text), known).text)
 	rules := a.cfg.Redactions.For(req.RedactionQuery())
 	if rules == nil {
 		return text

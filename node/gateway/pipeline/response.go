@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
@@ -54,6 +55,8 @@ type Outcome struct {
 	UpstreamStatus int
 	// Transcript is nil unless the upstream records the call's content.
 	Transcript *Transcript
+	// ArgumentSecrets are the secrets that were masked in the recorded arguments. The server's answer may repeat them.
+	ArgumentSecrets []crypto.Secret
 }
 
 // AddRedactions records the names of redactions that removed data, without duplicates.

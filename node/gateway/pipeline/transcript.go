@@ -17,6 +17,8 @@ type Transcript struct {
 	OnlyFailure bool
 	// Arguments are those that the record of the outcome must carry, or nil.
 	Arguments jsontext.Value
+	// AreArgumentsMasked is set if a secret in Arguments has been masked.
+	AreArgumentsMasked bool
 	// Answers is the request whose reply is copied. On a resumed stream, that is not the request which is being served.
 	Answers *Request
 	// Limit is how many bytes of the result are needed.

@@ -43,6 +43,8 @@ type pass struct {
 	spans   []span     // a buffer for hide
 	matches []match    // a buffer for find
 	hashes  map[*rule]hash.Hash
+	// onHidden, if it is set, gets each text that is replaced.
+	onHidden func(text string)
 
 	method string // of a request or notification
 	// structured and isError describe these members of a result. They are only known if a rule has fields.
@@ -151,6 +153,9 @@ func (p *pass) note(by *rule) {
 // replacement returns what takes the place of text, such as a mask or a hash. by is the rule that hides it.
 func (p *pass) replacement(by *rule, label, text string) string {
 	p.note(by)
+	if p.onHidden != nil {
+		p.onHidden(text)
+	}
 	switch {
 	case by.Action == raftfsm.RedactionRefuse:
 		p.withhold(by, "the message contains "+label+" data")

@@ -139,7 +139,7 @@ func (a *API) replayCalls(ctx context.Context, before, after raftfsm.View) (p ca
 			cmp.Compare(a.Upstream+a.Item, b.Upstream+b.Item), cmp.Compare(a.Now+a.Then, b.Now+b.Then))
 	})
 	if uncertain > 0 {
-		p.skip("the new decision on %s could not be examined: it depends on the time, address, headers or arguments. "+
+		p.skip("the new decision on %s could not be examined: it depends on the time, address, headers, or unrecorded or masked arguments. "+
 			"To keep the arguments of allowed calls, set a server's record, or the nodes' --audit-arguments", wire.Count(uncertain, "call"))
 	}
 	if more := len(p.changed) - maxPreviewChanges; more > 0 {
@@ -219,7 +219,7 @@ func callKeyOf(r *audit.Record, useArguments bool) callKey {
 		key.method = "resources/read" // policies decide subscriptions as reads
 	}
 	key.argumentsKnown = r.ArgumentsSHA256 == audit.Digest{} // the call had none
-	if useArguments && len(r.Arguments) > 0 && !audit.IsCut(r.Arguments) {
+	if useArguments && len(r.Arguments) > 0 && !audit.IsCut(r.Arguments) && !r.Masked {
 		key.arguments = string(r.Arguments)
 		key.argumentsKnown = true
 	}

@@ -24,3 +24,12 @@ func TestPolicyDryRunNamesNodesWhoseRecordedCallsItCouldNotRead(t *testing.T) {
 		t.Errorf("got the gaps %q and the error %v, want one gap that names n2", p.unexamined, err)
 	}
 }
+
+func TestPreviewTreatsMaskedArgumentsAsUnknown(t *testing.T) {
+	for _, isMasked := range []bool{false, true} {
+		r := audit.Record{ArgumentsSHA256: audit.Digest{1}, Arguments: []byte(`{"password":"[secret]"}`), Masked: isMasked}
+		if got := callKeyOf(&r, true).argumentsKnown; got == isMasked {
+			t.Errorf("the arguments of a record with masked: %t are known: %t", isMasked, got)
+		}
+	}
+}

@@ -39,6 +39,7 @@ func (p Principal) VisibleRecord(r audit.Record) (_ audit.Record, isVisible bool
 		r.Refusal = ""
 		r.Arguments = nil
 		r.Result = nil
+		r.Masked = false
 	}
 	if p.Role != wire.RoleTeam {
 		return r, true
