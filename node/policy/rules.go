@@ -175,16 +175,22 @@ func writeArguments(arguments []raftfsm.PolicyArgument, forApproval bool) (condi
 			conditions = append(conditions, "context.decimals has "+name)
 		}
 		conditions = append(conditions, writeBounds(a, name, asDecimal)...)
-		if len(a.OneOf) > 0 {
-			texts := make([]string, len(a.OneOf))
-			for i, text := range a.OneOf {
-				texts[i] = string(types.String(text).MarshalCedar())
-			}
-			conditions = append(conditions, "["+strings.Join(texts, ", ")+"].contains("+value+")")
+		conditions = append(conditions, writeTextLimits(a, value)...)
+	}
+	return conditions
+}
+
+// writeTextLimits translates in and like, for the Cedar expression value.
+func writeTextLimits(a raftfsm.PolicyArgument, value string) (conditions []string) {
+	if len(a.OneOf) > 0 {
+		texts := make([]string, len(a.OneOf))
+		for i, text := range a.OneOf {
+			texts[i] = string(types.String(text).MarshalCedar())
 		}
-		if a.Like != "" {
-			conditions = append(conditions, value+" like "+pattern(a.Like))
-		}
+		conditions = append(conditions, "["+strings.Join(texts, ", ")+"].contains("+value+")")
+	}
+	if a.Like != "" {
+		conditions = append(conditions, value+" like "+pattern(a.Like))
 	}
 	return conditions
 }

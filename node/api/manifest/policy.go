@@ -240,13 +240,17 @@ func (c *Policy) Record() raftfsm.Policy {
 
 func argumentRecords(arguments map[string]Argument) (records []raftfsm.PolicyArgument) {
 	for _, name := range slices.Sorted(maps.Keys(arguments)) {
-		a := arguments[name]
-		stored := raftfsm.PolicyArgument{Name: name, OneOf: a.In, Like: a.Like, MinEmpty: a.Min.empty, MaxEmpty: a.Max.empty}
-		stored.Min, stored.MinDecimal = a.Min.record()
-		stored.Max, stored.MaxDecimal = a.Max.record()
-		records = append(records, stored)
+		records = append(records, arguments[name].Record(name))
 	}
 	return records
+}
+
+// Record converts the limits on the argument of that name to their stored form.
+func (a Argument) Record(name string) raftfsm.PolicyArgument {
+	stored := raftfsm.PolicyArgument{Name: name, OneOf: a.In, Like: a.Like, MinEmpty: a.Min.empty, MaxEmpty: a.Max.empty}
+	stored.Min, stored.MinDecimal = a.Min.record()
+	stored.Max, stored.MaxDecimal = a.Max.record()
+	return stored
 }
 
 func argumentsOf(records []raftfsm.PolicyArgument) (arguments map[string]Argument) {
