@@ -121,6 +121,8 @@ type Upstream struct {
 	// Headers and Parameters name the further headers and query parameters, besides Header, that carry values of the static grant.
 	Headers    []string `cbor:"38,keyasint,omitempty" affects:"routing" team:"free"`
 	Parameters []string `cbor:"39,keyasint,omitempty" affects:"routing" team:"free"`
+	// PathKeys name the values of the static grant that take the places of {NAME} in the URL's path.
+	PathKeys []string `cbor:"240,keyasint,omitempty" since:"15" affects:"routing" team:"free"`
 	// Certificate is the PEM certificate for the private key, to which private_key_jwt assertions refer.
 	Certificate []byte `cbor:"40,keyasint,omitempty" affects:"nothing" team:"free"`
 	// AssertionAudience is "endpoint" or "issuer": the audience of private_key_jwt assertions. If it is empty, the provider's profile decides.

@@ -67,6 +67,7 @@ const (
 	FeatureSessionsFollowKeys
 	FeatureRemovedNodeAllowance
 	FeatureRestrictionsByHand // the history records Edit.LeavesFiles and Edit.Implied
+	FeaturePathKeys
 
 	featureCount
 )
@@ -135,6 +136,7 @@ var features = [featureCount]struct {
 	FeatureSessionsFollowKeys:   {15, "moving all open sessions to a new key"},
 	FeatureRemovedNodeAllowance: {15, "knowing that a removed node has stopped"},
 	FeatureRestrictionsByHand:   {level: 15},
+	FeaturePathKeys:             {15, "sealing a key in a URL's path"},
 }
 
 // Level returns the command level at which the feature begins.

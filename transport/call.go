@@ -6,6 +6,7 @@ import (
 	"errors"
 	"io"
 	"net/http"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -31,13 +32,26 @@ type Authorizer interface {
 	Authorize() (Authorization, error)
 }
 
-// Authorization holds the headers and query parameters that carry a credential.
+// Authorization holds the headers and the parts of the URL that carry a credential.
 type Authorization struct {
 	Header []Field // these replace headers of the same name in the call
+	Path   []Field // each value takes the place of {NAME} in the URL's path
 	Query  string  // appended to the URL's query
 }
 
-// Field is one HTTP header field.
+// fillPath returns a call's URL with the values of a.Path. Each stays within its segment.
+func (a Authorization) fillPath(address string) (*url.URL, error) {
+	for _, f := range a.Path {
+		address = strings.ReplaceAll(address, "{"+f.Name+"}", url.PathEscape(f.Value))
+	}
+	filled, err := url.Parse(address)
+	if err != nil {
+		return nil, errors.New("the URL is malformed") // err would quote the secret
+	}
+	return filled, nil
+}
+
+// Field is one HTTP header field, or a placeholder with its value.
 type Field struct{ Name, Value string }
 
 // authorize returns the headers and parameters that are added once the call has a connection.
@@ -92,6 +106,14 @@ func (t *CallTransport) doByNetHTTP(ctx context.Context, call *Call) (*http.Resp
 			attempt.Header[f.Name] = []string{f.Value}
 		}
 		attempt.URL.RawQuery = joinQuery(r.URL.RawQuery, a.Query)
+		if a.Path != nil {
+			filled, err := a.fillPath(call.URL)
+			if err != nil {
+				return err
+			}
+			attempt.URL.Path = filled.Path
+			attempt.URL.RawPath = filled.RawPath
+		}
 		return nil
 	})
 	if pool == t.netHTTP && t.fallBackToHTTP1(err) {
@@ -101,6 +123,7 @@ func (t *CallTransport) doByNetHTTP(ctx context.Context, call *Call) (*http.Resp
 		return nil, err
 	}
 	t.noteProtocol(call.URL, resp)
+	resp.Request = r // without the credential, which a relative Location would otherwise inherit
 	return resp, nil
 }
 

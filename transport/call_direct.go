@@ -386,7 +386,15 @@ func writeRequest(out *bytes.Buffer, to *target, call *Call, a Authorization) er
 	if query != "" {
 		mark = "?"
 	}
-	for _, part := range [...]string{call.Method, " ", to.path, mark, query, " HTTP/1.1\r\nHost: ", to.host, "\r\nContent-Length: "} {
+	path := to.path
+	if a.Path != nil {
+		filled, err := a.fillPath(call.URL)
+		if err != nil {
+			return err
+		}
+		path = filled.EscapedPath()
+	}
+	for _, part := range [...]string{call.Method, " ", path, mark, query, " HTTP/1.1\r\nHost: ", to.host, "\r\nContent-Length: "} {
 		out.WriteString(part)
 	}
 	out.Write(strconv.AppendInt(out.AvailableBuffer(), int64(call.Body.Len()), 10))

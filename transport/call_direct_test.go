@@ -328,3 +328,28 @@ func TestHTTP1FastPathIsUsedOverTLSUnlessTheUpstreamSupportsHTTP2(t *testing.T) 
 		})
 	}
 }
+
+func TestKeyInThePathIsSentButAppearsInNoResponse(t *testing.T) {
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		w.Header().Set("Location", "other")
+		w.Header().Set("X-Requested", r.RequestURI)
+	}))
+	t.Cleanup(server.Close)
+	withKey := authorizer(func() (Authorization, error) {
+		return Authorization{Path: []Field{{"key", "canary?1="}}, Query: "c=d"}, nil
+	})
+	for _, method := range []string{http.MethodPost, http.MethodGet} { // only the first takes the fast path
+		call := &Call{Method: method, URL: server.URL + "/a%2Fb/bot{key}/mcp", Header: http.Header{}, Authorizer: withKey}
+		resp, err := direct(t, UpstreamLimits{}).Do(t.Context(), call)
+		if err != nil {
+			t.Fatal(err)
+		}
+		resp.Body.Close()
+		if got, want := resp.Header.Get("X-Requested"), "/a%2Fb/botcanary%3F1=/mcp?c=d"; got != want {
+			t.Errorf("%s requested %s, want %s", method, got, want)
+		}
+		if location, err := resp.Location(); err != nil || strings.Contains(location.String(), "canary") {
+			t.Errorf("%s is redirected to %s (err %v), want an address without the key", method, location, err)
+		}
+	}
+}

@@ -137,6 +137,23 @@ func TestSecretHeadersAndQueryParametersAreEncryptedAndKeptAcrossEdits(t *testin
 	b.wantsHidden("canary")
 }
 
+func TestKeyInThePathIsEncryptedAndKeptAcrossEdits(t *testing.T) {
+	b := newBench(t)
+	spec := func(address, key string) string {
+		return `{"url":"` + address + `","credential":{"grant":"static","path":[{"name":"key","value":` + key + `}]}}`
+	}
+	const address, kept = "https://u.example/{key}/mcp", `{"set":true}`
+	b.wants(b.put("/v1/upstreams/u", spec(address, `"canary-000001"`)), http.StatusCreated, `"path":[{"name":"key","value":{"set":true}}]`)
+	b.wants(b.put("/v1/upstreams/u", spec(address, kept)), http.StatusOK, "unchanged")
+	b.wants(b.put("/v1/upstreams/u", spec(address, `"canary-000002"`)), http.StatusOK, `"secretChanged":true`)
+	b.wants(b.put("/v1/upstreams/u", spec("https://evil.example/{key}", kept)), http.StatusUnprocessableEntity, "is for the old URL")
+	b.wants(b.put("/v1/upstreams/u", `{"url":"`+address+`"}`), http.StatusUnprocessableEntity, "no longer has its value")
+	if values, _ := b.storedStatic(); values != `{"path":{"key":"canary-000002"}}` {
+		t.Errorf("stored values = %s, want the second key", values)
+	}
+	b.wantsHidden("canary")
+}
+
 // With a different CA certificate, a different server could answer at the upstream's URL. That server must not receive the credentials that
 // users have already connected.
 func TestChangingCACertInvalidatesUserCredentials(t *testing.T) {

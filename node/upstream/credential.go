@@ -16,6 +16,7 @@ type Credential struct {
 	Generation   uint64
 	AccountIndex uint64 // see raftfsm.Credential
 	Header       []Field
+	Path         []Field // the values for the placeholders in the URL's path
 	Query        crypto.Secret
 	// URL is the query of the upstream's own URL, which is stored sealed.
 	URL crypto.Secret
@@ -25,7 +26,7 @@ type Credential struct {
 	plainHeaders map[string]string
 }
 
-// Field is an HTTP header with a secret value.
+// Field is an HTTP header or a placeholder, with its secret value.
 type Field struct {
 	Name  string
 	Value crypto.Secret
@@ -41,6 +42,9 @@ func (c Credential) Authorization() transport.Authorization {
 	for name, value := range c.plainHeaders {
 		a.Header = append(a.Header, transport.Field{Name: name, Value: value})
 	}
+	for _, f := range c.Path {
+		a.Path = append(a.Path, transport.Field{Name: f.Name, Value: f.Value.ExposeString()})
+	}
 	if a.Query != "" && !c.Query.Empty() {
 		a.Query += "&"
 	}
@@ -51,7 +55,10 @@ func (c Credential) Authorization() transport.Authorization {
 // Equal reports whether two credentials add the same secrets to a request.
 func (c Credential) Equal(o Credential) bool {
 	same := func(x, y Field) bool { return x.Name == y.Name && x.Value.Equal(y.Value) }
-	if !slices.EqualFunc(c.Header, o.Header, same) || !c.Query.Equal(o.Query) || !c.URL.Equal(o.URL) {
+	if !slices.EqualFunc(c.Header, o.Header, same) || !slices.EqualFunc(c.Path, o.Path, same) {
+		return false
+	}
+	if !c.Query.Equal(o.Query) || !c.URL.Equal(o.URL) {
 		return false
 	}
 	return (c.AWS == nil) == (o.AWS == nil) && (c.AWS == nil || c.AWS.Session.Equal(o.AWS.Session))
@@ -60,6 +67,9 @@ func (c Credential) Equal(o Credential) bool {
 // Secrets returns the values that must not appear in the upstream's responses.
 func (c Credential) Secrets() (secrets []crypto.Secret) {
 	for _, f := range c.Header {
+		secrets = append(secrets, f.Value)
+	}
+	for _, f := range c.Path {
 		secrets = append(secrets, f.Value)
 	}
 	if c.AWS != nil {

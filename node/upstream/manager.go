@@ -435,6 +435,9 @@ func (m *Manager) open(c *raftfsm.Credential) (Credential, error) {
 	for _, name := range slices.Sorted(maps.Keys(values.Headers)) {
 		out.Header = append(out.Header, Field{name, crypto.SecretString(values.Headers[name])})
 	}
+	for _, name := range slices.Sorted(maps.Keys(values.Path)) {
+		out.Path = append(out.Path, Field{name, crypto.SecretString(values.Path[name])})
+	}
 	out.Query = crypto.SecretString(values.Query)
 	return out, nil
 }

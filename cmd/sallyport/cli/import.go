@@ -47,7 +47,7 @@ func (a *app) importCommand() *cobra.Command {
 		Long: `Create upstreams from the remote MCP servers in a client's configuration, with their credentials. The file is not
 changed: replace its servers with the gateway entry that the command prints. Existing upstreams keep their credentials. For an
 entry that runs mcp-remote, the remote server is imported. A header is stored in clear only if neither its name nor its value
-could be a secret.
+could be a secret. A part of a URL's path that looks like a key is stored as a secret.
 
 The command reads the formats of Claude, VS Code, Visual Studio, Copilot, Cursor, Windsurf, Cline, Gemini CLI, Codex, Goose,
 Continue, Zed, opencode, LM Studio, Antigravity and others. Without FILE it reads the first configuration found, looking
@@ -215,6 +215,11 @@ func createUpstreams(ctx context.Context, node *client.Client, result importer.R
 		} else {
 			done = putResult(answer)
 		}
+		if stored, ok := answer.Resource.(*manifest.Upstream); ok && u.HasVariableInAddress && len(stored.Spec.Credential.Path) == 0 {
+			taken.Skipped = append(taken.Skipped, remark{
+				u.Name, "its address contains the value of a variable; if that is a secret, anyone who may read the upstream can see it",
+			})
+		}
 		if stored, ok := answer.Resource.(*manifest.Upstream); ok && answer.Outcome != wire.Unchanged && u.Program == nil {
 			stored.Spec.URL = u.URL // the node hides the values of the query
 			for _, text := range describeMasking(stored) {
@@ -251,12 +256,16 @@ func putImported(ctx context.Context, node *client.Client, u importer.Upstream) 
 	}
 	old, ok := existing.(*manifest.Upstream)
 	if !ok {
+		draft.Spec.SealPathKeys()
 		return node.Put(ctx, draft, client.PutOptions{})
 	}
 	u = withSecretHeaders(u, secretHeaderNames(old.Spec.Credential)) // a header that is stored as a secret stays one
 	draft.Spec.Credential = credentialOf(u)
+	if len(old.Spec.Credential.Path) > 0 { // a URL that is stored whole is compared as it is
+		draft.Spec.SealPathKeys()
+	}
 	shown := old.Spec.URL
-	old.Spec.URL = u.URL
+	old.Spec.URL = draft.Spec.URL
 	if same, err := isAsStored(ctx, node, old); err != nil {
 		return client.Applied{}, err
 	} else if !same {

@@ -44,6 +44,10 @@ func describeMasking(u *manifest.Upstream) (notes []string) {
 			notes = append(notes, "the header "+name+" is a secret, and masked in responses; if it is a setting, move it to spec.plainHeaders")
 		}
 	}
+	for _, key := range u.Spec.Credential.Path {
+		notes = append(notes, "a part of its URL's path looks like a key, so it is a secret, shown as "+manifest.PathPlaceholder(key.Name)+
+			" and masked in responses; if it is only an id, write it in spec.url and remove spec.credential.path")
+	}
 	if text := u.MaskingNote(); text != "" {
 		notes = append(notes, text)
 	}

@@ -90,7 +90,7 @@ func (a *app) editCommand(e *fieldEdit, c *cobra.Command) *cobra.Command {
 		return write(c, args)
 	}
 	c.Flags().StringArrayVar(&e.keys, "key", nil,
-		"send the server an API key in `HEADER`; enter the key at a prompt or on stdin; may be repeated")
+		"send the server an API key in the header `NAME`, or as {NAME} in the URL's path; enter the key at a prompt or on stdin; may be repeated")
 	c.Flags().BoolVar(&e.dryRun, "dry-run", false, "show the change without making it")
 	c.Flags().BoolVar(&e.yes, "yes", false, "skip confirmation, and store an API key even if testing it fails")
 	return c

@@ -48,7 +48,7 @@ func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *c
 	return nil
 }
 
-// readKeys fills the named headers or URL parameters with values from the terminal or from stdin.
+// readKeys fills the named headers or parts of the URL with values from the terminal or from stdin.
 func readKeys(c *cobra.Command, u *manifest.Upstream, names []string) error {
 	keys, err := findKeys(u, names)
 	if err != nil {
@@ -68,16 +68,26 @@ func readKeys(c *cobra.Command, u *manifest.Upstream, names []string) error {
 	return nil
 }
 
-// findKeys adds the headers only to an upstream that has no keys. Otherwise a mistyped name would leave the old key in use.
-func findKeys(u *manifest.Upstream, names []string) (keys []client.SharedKey, err error) {
-	if credential := &u.Spec.Credential; len(client.SharedKeys(u)) == 0 {
-		if credential.Grant == "" || credential.Grant == "none" {
-			credential.Grant = "static"
-		}
-		for _, name := range names {
-			credential.Headers = append(credential.Headers, manifest.StaticHeader{Name: name, Value: manifest.StoredSecret()})
+// addKeys adds the keys whose placeholders the URL has. It adds headers only to an upstream that has no keys, because otherwise a mistyped
+// name would leave the old key in use.
+func addKeys(u *manifest.Upstream, names []string) {
+	credential := &u.Spec.Credential
+	hasKeys := len(client.SharedKeys(u)) > 0
+	if !hasKeys && (credential.Grant == "" || credential.Grant == "none") {
+		credential.Grant = "static"
+	}
+	for _, name := range names {
+		key := manifest.StaticHeader{Name: name, Value: manifest.StoredSecret()}
+		if slices.Contains(u.Spec.UnfilledPlaceholders(), name) {
+			credential.Path = append(credential.Path, key)
+		} else if !hasKeys {
+			credential.Headers = append(credential.Headers, key)
 		}
 	}
+}
+
+func findKeys(u *manifest.Upstream, names []string) (keys []client.SharedKey, err error) {
+	addKeys(u, names)
 	all := client.SharedKeys(u)
 	var known []string
 	for _, key := range all {
@@ -107,7 +117,11 @@ func readKeyValues(c *cobra.Command, keys []client.SharedKey) (values []string, 
 		return values, err
 	}
 	for _, key := range keys {
-		value, err := askSecret(c, "Value of the "+key.Label()+", with any scheme such as Bearer")
+		question := "Value of the " + key.Label()
+		if !key.IsInURL {
+			question += ", with any scheme such as Bearer"
+		}
+		value, err := askSecret(c, question)
 		if err != nil {
 			return nil, err
 		}

@@ -11,7 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// SharedKey is a secret header or URL parameter that the gateway sends to an upstream for all callers.
+// SharedKey is a secret header or part of the URL that the gateway sends to an upstream for all callers.
 type SharedKey struct {
 	manifest.SecretField
 	// SentAs is the name of the header or parameter.
@@ -21,6 +21,9 @@ type SharedKey struct {
 
 // Label names the key in a sentence.
 func (k SharedKey) Label() string {
+	if strings.HasPrefix(k.Name, "path/") {
+		return "URL's " + manifest.PathPlaceholder(k.SentAs)
+	}
 	if k.IsInURL {
 		return "URL parameter " + k.SentAs
 	}
@@ -34,8 +37,8 @@ func SharedKeys(u *manifest.Upstream) (keys []SharedKey) {
 		case u.Spec.Credential.EachUser && !f.Secret.Given():
 		case field == "header" && u.Spec.Credential.Header.Name != "":
 			keys = append(keys, SharedKey{SecretField: f, SentAs: u.Spec.Credential.Header.Name})
-		case field == "headers", field == "query":
-			keys = append(keys, SharedKey{SecretField: f, SentAs: name, IsInURL: field == "query"})
+		case field == "headers", field == "query", field == "path":
+			keys = append(keys, SharedKey{SecretField: f, SentAs: name, IsInURL: field != "headers"})
 		}
 	}
 	return keys
@@ -57,6 +60,8 @@ func DiscoveryObstacle(u *manifest.Upstream) string {
 	switch s := &u.Spec; {
 	case strings.Contains(s.URL, "?") || len(s.Credential.Query) > 0:
 		return "a probe cannot send URL parameters"
+	case len(s.Credential.Path) > 0:
+		return "a probe cannot send a key in the URL's path"
 	case !s.CACert.IsZero() || !s.ClientCert.IsZero():
 		return "a probe cannot use the server's certificates"
 	}

@@ -23,7 +23,7 @@ const oauthFields = "headers issuer tokenURL clientID clientSecret clientAuth pr
 // grants describes every grant, in the order in which messages and the reference list them.
 var grants = []grantInfo{
 	{raftfsm.GrantNone, "", nil},
-	{raftfsm.GrantStatic, "headers header query eachUser", (*CredentialSpec).validateStatic},
+	{raftfsm.GrantStatic, "headers header query path eachUser", (*CredentialSpec).validateStatic},
 	{raftfsm.GrantClientCredentials, oauthFields + "audience", (*CredentialSpec).validateClient},
 	{
 		raftfsm.GrantAuthorizationCode, oauthFields + "authorizeURL revocationURL reuse registration allowSilentPKCE authorizeParams shared",

@@ -81,6 +81,7 @@ func (u *Upstream) Record() raftfsm.Upstream {
 	r.EachUser = c.EachUser
 	r.SharedAccount = c.Shared
 	r.Parameters = namesOf(c.Query)
+	r.PathKeys = namesOf(c.Path)
 	r.Cloud = c.recordCloud()
 	r.Issuer = c.Issuer
 	r.TokenURL = c.TokenURL
@@ -146,6 +147,7 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 				Headers:      append(storedHeaders(r.Headers, hasValue && !r.EachUser), storedHeaders(r.FixedHeaders, true)...),
 				TokenHeader:  TokenHeader{r.TokenHeader, r.TokenScheme},
 				Query:        storedHeaders(r.Parameters, hasValue),
+				Path:         storedHeaders(r.PathKeys, hasValue),
 
 				Reuse:           Reuse(r.Reuse),
 				Registration:    r.Registration,

@@ -20,6 +20,9 @@ func StoredSecrets(r Resource) (paths []string) {
 		for i, q := range c.Query {
 			named[&c.Query[i].Value] = "spec.credential.query." + q.Name
 		}
+		for i, key := range c.Path {
+			named[&c.Path[i].Value] = "spec.credential.path." + key.Name
+		}
 		_, query, _ := strings.Cut(u.Spec.URL, "?")
 		for parameter := range strings.SplitSeq(query, "&") {
 			if strings.HasSuffix(parameter, raftfsm.Hidden) {

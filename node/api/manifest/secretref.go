@@ -58,6 +58,9 @@ func (u *Upstream) SecretFields() []SecretField {
 	for i, q := range c.Query {
 		fields = append(fields, SecretField{"query/" + q.Name, fmt.Sprintf(at+"query/%d/value", i), &c.Query[i].Value})
 	}
+	for i, key := range c.Path {
+		fields = append(fields, SecretField{"path/" + key.Name, fmt.Sprintf(at+"path/%d/value", i), &c.Path[i].Value})
+	}
 	return fields
 }
 

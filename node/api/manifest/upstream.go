@@ -207,6 +207,8 @@ type CredentialSpec struct {
 	Headers []StaticHeader `json:"headers,omitempty" maxItems:"16" nullable:"false"`
 	// Query are URL parameters that hold secrets, for `grant: static`.
 	Query []StaticHeader `json:"query,omitempty" maxItems:"16" nullable:"false"`
+	// Path are keys that the server takes in its URL's path, for `grant: static`. Write `{NAME}` in `url` where each belongs.
+	Path []StaticHeader `json:"path,omitempty" maxItems:"4" nullable:"false"`
 }
 
 // TokenHeader is the header that carries access tokens.
@@ -217,9 +219,9 @@ type TokenHeader struct {
 	Scheme string `json:"scheme,omitempty" maxLength:"64"`
 }
 
-// StaticHeader is a header or query parameter that the gateway adds to each request.
+// StaticHeader is a header, a query parameter or a key in the path that the gateway adds to each request.
 type StaticHeader struct {
-	// Name is the name of the header or parameter.
+	// Name is the name of the header, parameter or placeholder.
 	Name string `json:"name"`
 	// Value is the complete value to send, including a scheme such as Bearer.
 	Value Secret `json:"value,omitzero"`

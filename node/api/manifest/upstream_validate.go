@@ -70,13 +70,13 @@ func (u *Upstream) validateCredential(p *Problems) {
 	}
 }
 
-func (c *CredentialSpec) validateStatic(_ *UpstreamSpec, p *Problems) {
+func (c *CredentialSpec) validateStatic(s *UpstreamSpec, p *Problems) {
 	const at = "/spec/credential"
-	if c.Header.Name != "" || c.Header.Value.Given() || len(c.Headers)+len(c.Query) == 0 {
+	if c.Header.Name != "" || c.Header.Value.Given() || len(c.Headers)+len(c.Query)+len(c.Path) == 0 {
 		c.Header.validate(at+"/header", c.EachUser, p)
 	}
-	if c.EachUser && len(c.Query) > 0 {
-		p.add(at+"/eachUser", "works only with headers: remove query")
+	if c.EachUser && len(c.Query)+len(c.Path) > 0 {
+		p.add(at+"/eachUser", "works only with headers: remove query and path")
 		return
 	}
 	if c.EachUser && c.Header.Name == "" && len(c.Headers) > 0 && !slices.ContainsFunc(c.Headers, c.isEnteredByUser) {
@@ -91,6 +91,7 @@ func (c *CredentialSpec) validateStatic(_ *UpstreamSpec, p *Problems) {
 		}
 		seen[q.Name] = true
 	}
+	s.validatePathKeys(p)
 }
 
 // Warnings returns messages about settings that are valid but probably mistakes.

@@ -29,6 +29,7 @@ func (x *index) check(ctx context.Context, r manifest.Resource) *checker {
 		c.checkProviderAdmins(&r.Spec)
 	case *manifest.Upstream:
 		c.checkToolLimits(r.Spec.ToolLimits)
+		c.checkPathKeys(r)
 		if w, found := x.secondName(new(r.Record())); found && w.IsNote {
 			c.notes = append(c.notes, w)
 		} else if found {
@@ -79,6 +80,14 @@ func (c *checker) checkCluster(s *manifest.ClusterSpec) {
 	}
 }
 
+// checkPathKeys gives only notes, because such URLs worked before credential.path existed.
+func (c *checker) checkPathKeys(u *manifest.Upstream) {
+	c.addWarning(Warning{Pointer: "/spec/url", Message: u.PathKeyAdvice(), IsNote: true, Remedy: manifest.PathKeyRemedy})
+	for _, name := range u.Spec.UnfilledPlaceholders() {
+		c.noteForAuthor("/spec/url", "has "+manifest.PathPlaceholder(name)+", which is sent as it is: give its value in spec.credential.path")
+	}
+}
+
 func (c *checker) checkToolLimits(limits map[string]manifest.Limits) {
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		at := pointerTo("/spec/toolLimits", name)
@@ -107,7 +116,7 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 		c.reportEach(at+"/prompts", rule.Prompts, c.item)
 		c.reportEach(at+"/resources", rule.Resources, c.item)
 		for _, name := range slices.Sorted(maps.Keys(rule.Arguments)) {
-			c.checkBounds(pointerTo(at+"/arguments", name), rule.Arguments[name])
+			c.checkArgument(pointerTo(at+"/arguments", name), rule.Tools, name, rule.Arguments[name])
 		}
 		if end := rule.End(); !end.IsZero() && end.Before(time.Now()) {
 			c.noteForAuthor(at+"/until", "has passed, so the rule has no effect: remove the rule, or give a later date")
@@ -116,21 +125,9 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 			c.addWarning(Warning{Pointer: at + "/approval/by", Message: c.approver(a.By), IsNote: c.needsAdministrator(a.By), about: a.By})
 			c.checkApproverMembers(at+"/approval/by", "", a.By)
 			for _, name := range slices.Sorted(maps.Keys(a.Unless)) {
-				c.checkBounds(pointerTo(at+"/approval/unless", name), a.Unless[name])
+				c.checkArgument(pointerTo(at+"/approval/unless", name), rule.Tools, name, a.Unless[name])
 			}
 		}
-	}
-}
-
-func (c *checker) checkBounds(at string, a manifest.Argument) {
-	if a.Min.IsEmpty() {
-		c.report(at+"/min", manifest.EmptyBound)
-	}
-	if a.Max.IsEmpty() {
-		c.report(at+"/max", manifest.EmptyBound)
-	}
-	if a.Min.Exceeds(a.Max) {
-		c.report(at, "permits no value, because min is greater than max")
 	}
 }
 

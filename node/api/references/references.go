@@ -22,6 +22,8 @@ type Warning struct {
 	Message string        `json:"message"`
 	// IsNote means that the warning does not fail a strict change, because it is uncertain, only informs, or leaves nothing unguarded.
 	IsNote bool `json:"-"`
+	// Remedy is the advice for doctor, if correcting a name is not what helps.
+	Remedy string `json:"-"`
 
 	about string // the name in the field, if the warning is about one
 }

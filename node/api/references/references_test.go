@@ -31,6 +31,7 @@ func newState(t *testing.T) *raftfsm.State {
 	for _, name := range []string{"erase", "files/read", "git__push", "lookup"} {
 		tools = append(tools, raftfsm.Tool{Name: name, Digest: []byte("d")})
 	}
+	tools[len(tools)-1].InputSchema = []byte(`{"properties":{"opts.env":{"type":"string"}}}`)
 	apply(t, state,
 		&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "crm", URL: "https://crm.example", Labels: map[string]string{"tier": "1"}}},
 		&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "mail", Grant: raftfsm.GrantNone}},
@@ -69,6 +70,12 @@ func TestReferencesToUnknownResourcesOrToolsGetAWarning(t *testing.T) {
 		{"Policy", `{allow: [{agents: [a], tools: ["crm/x*"]}]}`, "spec.allow.0.tools.0: no tool"},
 		{"Policy", `{allow: [{agents: [a], tools: [crm/lookup], arguments: {n: {min: 1, max: null}}}]}`, "n.max: is empty"},
 		{"Policy", `{allow: [{agents: [a], tools: [crm/lookup], arguments: {n: {min: 1, max: 0.5}}}]}`, "permits no value"},
+		{"Policy", `{allow: [{agents: [a], tools: [crm/erase], arguments: {opts.env: {in: [dev]}}}]}`, `context.arguments["opts"]["env"]`},
+		{"Policy", `{allow: [{agents: [a], tools: ["crm/look*"], arguments: {opts.env: {in: [dev]}}}]}`, ""},
+		{"Upstream", `{url: "https://c.example/fc-0a1b2c3d4e5f60718293a4b5c6d7e8f9/mcp"}`, "write https://c.example/{key}/mcp"},
+		{"Upstream", `{url: "https://c.example/{key}/mcp"}`, "has {key}, which is sent as it is"},
+		{"Policy", `{allow: [{agents: [a], tools: [crm/erase], arguments: {opts.rate: {max: 0.75}}}]}`, "use an external check"},
+		{"Policy", `{allow: [{agents: [a], tools: [crm/erase], arguments: {items.0.id: {in: [a]}}}]}`, "use an external check"},
 		{"Policy", forbid(`(principal in Group::"corp#x", action, resource in Label::"tier=1")`), ""},
 		{"Policy", forbid(`(principal, action, resource == Tool::"crm/erace")`), "crm:1:46: no tool that has been listed"},
 		{"Policy", forbid(`(principal, action, resource == Tool::"crm__erase")`), `write Tool::"crm/erase"`},

@@ -26,6 +26,14 @@ func ServerOf(address string) string {
 	return origin + strings.ToLower(path.Clean("/"+u.Path))
 }
 
+// MayReach reports whether u may be the server at an address. A sealed part of its path could spell any other path at its host.
+func MayReach(u *raftfsm.Upstream, address string) bool {
+	if len(u.PathKeys) > 0 {
+		return ServerOf(raftfsm.Origin(u.URL)) == ServerOf(raftfsm.Origin(address))
+	}
+	return ServerOf(u.URL) == ServerOf(address)
+}
+
 // Loss lists the central guards that one upstream has, and another at the same URL lacks.
 type Loss struct {
 	Upstream string
@@ -41,7 +49,8 @@ func (l Loss) String() string {
 // is none. u need not be in v.
 func LostGuards(v raftfsm.View, u *raftfsm.Upstream, former []*raftfsm.Upstream) *Loss {
 	x := newIndex(v)
-	return x.lostGuards(u, slices.Concat(x.servers()[ServerOf(u.URL)], former))
+	twins := slices.DeleteFunc(slices.Clone(x.upstreams()), func(other *raftfsm.Upstream) bool { return !MayReach(u, other.URL) })
+	return x.lostGuards(u, slices.Concat(twins, former))
 }
 
 func (x *index) lostGuards(u *raftfsm.Upstream, twins []*raftfsm.Upstream) *Loss {

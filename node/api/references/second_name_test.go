@@ -64,3 +64,13 @@ func TestDuplicateOfAStoppedUpstreamGetsAWarningAboutTheEmergencyStop(t *testing
 		t.Errorf("got %q (only a note: %t), want a warning about the emergency stop", got.Message, got.IsNote)
 	}
 }
+
+func TestSealedPathCannotHideASecondNameOfAServer(t *testing.T) {
+	view := apply(t, newState(t), &raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: "pinned", URL: sharedURL, Pin: true}})
+	for address, loses := range map[string]bool{"https://shared.example/{key}": true, "https://other.example/{key}": false} {
+		u := &raftfsm.Upstream{Name: "new", URL: address, PathKeys: []string{"key"}}
+		if got := LostGuards(view, u, nil); (got != nil) != loses {
+			t.Errorf("%s loses %v, want a loss: %t", address, got, loses)
+		}
+	}
+}

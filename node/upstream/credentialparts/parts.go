@@ -1,4 +1,4 @@
-// Package credentialparts handles static credentials that consist of several headers or query parameters. It seals their values as one
+// Package credentialparts handles static credentials that consist of several headers or parts of the URL. It seals their values as one
 // secret, and restores the hidden values of a displayed URL.
 package credentialparts
 
@@ -18,6 +18,8 @@ type Values struct {
 	Main    string            `json:"main,omitempty"`
 	Headers map[string]string `json:"headers,omitempty"`
 	Query   string            `json:"query,omitempty"`
+	// Path has the values for the placeholders in the URL's path, by name.
+	Path map[string]string `json:"path,omitempty"`
 }
 
 // Sealer seals a value for regions, and opens the copy of one.
@@ -43,7 +45,7 @@ func Seal(keys Sealer, view raftfsm.View, u *raftfsm.Upstream, subject string, v
 // command level 5) can read it.
 func SealInto(c *raftfsm.Credential, keys Sealer, view raftfsm.View, regions []string, v Values) (err error) {
 	text := []byte(v.Main)
-	c.Parts = len(v.Headers) > 0 || v.Query != ""
+	c.Parts = len(v.Headers) > 0 || v.Query != "" || len(v.Path) > 0
 	if c.Parts {
 		if text, err = json.Marshal(v); err != nil {
 			return err

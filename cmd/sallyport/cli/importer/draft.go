@@ -61,9 +61,7 @@ func (p *parser) draft(label string, s spec) (Upstream, bool) {
 	if strings.HasSuffix(u.Path, "/sse") {
 		note("its address ends in /sse: if it supports only the HTTP+SSE transport of 2024, %s", oldTransportRemedy)
 	}
-	if withoutQuery(address) != withoutQuery(strings.TrimSpace(s.url)) {
-		note("its address contains the value of a variable; if that is a secret, anyone who may read the upstream can see it")
-	}
+	draft.HasVariableInAddress = withoutQuery(address) != withoutQuery(strings.TrimSpace(s.url))
 	return draft, true
 }
 

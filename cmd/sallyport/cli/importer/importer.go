@@ -51,6 +51,8 @@ type Upstream struct {
 	Headers map[string]crypto.Secret // by canonical header name
 	// PlainHeaders are the headers that are certainly settings, by canonical name.
 	PlainHeaders map[string]string
+	// HasVariableInAddress is set if a part of the URL before its query is the value of a variable, which may be a secret.
+	HasVariableInAddress bool
 	// OAuth is set if each user signs in to the server, requesting Scopes.
 	OAuth  bool
 	Scopes []string

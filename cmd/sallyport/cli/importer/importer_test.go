@@ -195,7 +195,6 @@ func TestImportWarnsAboutServersThatMayNotWork(t *testing.T) {
 	cases := map[string]struct{ server, note string }{
 		"loopback":     {`{"url": "http://[::1]:80/mcp"}`, "on this machine"},
 		"old address":  {`{"url": "https://a.example/v1/sse"}`, "ends in /sse"},
-		"reference":    {`{"url": "https://a.example/${WHERE:-eu}/mcp"}`, "the value of a variable"},
 		"off":          {`{"url": "https://a.example/mcp", "disabled": true}`, "disabled in the client"},
 		"OAuth client": {`{"url": "https://a.example/mcp", "auth": {"CLIENT_ID": "x"}}`, "OAuth client of its own"},
 		"mcp-remote OIDC": {
@@ -229,7 +228,7 @@ func TestAPIKeyInAServerURLIsImportedWithoutAWarning(t *testing.T) {
 	if err != nil || len(result.Upstreams) != 1 {
 		t.Fatalf("Parse = %+v, %v; want one upstream", result, err)
 	}
-	if u := result.Upstreams[0]; u.URL != "https://a.example/mcp?api_key=canary" || len(u.Notes) > 0 {
+	if u := result.Upstreams[0]; u.URL != "https://a.example/mcp?api_key=canary" || len(u.Notes) > 0 || u.HasVariableInAddress {
 		t.Errorf("upstream = %+v, want its URL unchanged and no notes", u)
 	}
 }

@@ -140,9 +140,8 @@ func findRisks(
 	risks = append(risks, disasterRisks(v, time.Now())...)
 	for _, w := range references.CheckNames(ctx, v) {
 		subject := strings.ToLower(string(w.Kind)) + "/" + w.Name
-		risks = append(risks, wire.Risk{
-			Kind: "guard", Subject: subject, Message: w.Text(), Remedy: "Correct or remove the name, and apply " + subject + " again.",
-		})
+		remedy := cmp.Or(w.Remedy, "Correct or remove the name, and apply "+subject+" again.")
+		risks = append(risks, wire.Risk{Kind: "guard", Subject: subject, Message: w.Text(), Remedy: remedy})
 	}
 	risks = append(risks, groupRisks(v)...)
 	risks = append(risks, ownTokenRisks(v)...)

@@ -61,6 +61,7 @@ func (a *API) fingerprintOf(v raftfsm.View, id string) (f fingerprint, err error
 			return nil, err
 		}
 		values = append(slices.Collect(maps.Values(parts.Headers)), parts.Main)
+		values = slices.AppendSeq(values, maps.Values(parts.Path))
 		for parameter := range strings.SplitSeq(parts.Query, "&") {
 			if _, value, _ := strings.Cut(parameter, "="); value != "" {
 				parameter = value

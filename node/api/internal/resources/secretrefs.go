@@ -125,13 +125,13 @@ func reroutesRefs(old, next *raftfsm.Upstream, valuesChanged bool) bool {
 	}
 	inline := len(next.FixedHeaders) // the number of header and parameter values that are not from Vault
 	if !next.EachUser {
-		inline += len(next.Headers) + len(next.Parameters)
+		inline += len(next.Headers) + len(next.Parameters) + len(next.PathKeys)
 		if next.Header != "" {
 			inline++
 		}
 	}
 	for _, ref := range next.SecretRefs {
-		if strings.HasPrefix(ref.Field, "header") || strings.HasPrefix(ref.Field, "query/") {
+		if strings.HasPrefix(ref.Field, "header") || strings.HasPrefix(ref.Field, "query/") || strings.HasPrefix(ref.Field, "path/") {
 			inline--
 		}
 	}

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/url"
 	"reflect"
+	"slices"
 	"strings"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -47,7 +48,7 @@ func upstreamProblems(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) mani
 	}
 	old, _ := v.Upstream(u.Name)
 	old = cmp.Or(old, &raftfsm.Upstream{})
-	if references.ServerOf(old.URL) != references.ServerOf(u.URL) {
+	if references.ServerOf(old.URL) != references.ServerOf(u.URL) || !slices.Equal(old.PathKeys, u.PathKeys) {
 		if loss := references.LostGuards(v, u, formerNames(v, t, u)); loss != nil {
 			return manifest.Problems{{
 				Pointer: "/spec/url", Message: "is " + loss.String() + ": use that name, or ask an administrator to extend those to " + u.Name,
@@ -71,7 +72,6 @@ func formerNames(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) (former [
 		return nil
 	}
 	host := []byte(strings.ToLower(strings.TrimSuffix(address.Hostname(), ".")))
-	server := references.ServerOf(u.URL)
 	found := map[string]bool{}
 	for r := range v.Revisions() {
 		for e := range v.Edits(r.ID) {
@@ -80,7 +80,7 @@ func formerNames(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) (former [
 				continue
 			}
 			var before struct{ Spec struct{ URL string } }
-			if json.Unmarshal(e.Before, &before) == nil && references.ServerOf(before.Spec.URL) == server {
+			if json.Unmarshal(e.Before, &before) == nil && references.MayReach(u, before.Spec.URL) {
 				renamed := *u
 				renamed.Name = e.Name
 				found[e.Name] = true

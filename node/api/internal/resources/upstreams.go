@@ -51,12 +51,37 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 				return plan[manifest.Upstream]{}, huma.Error409Conflict("probe needs the upgrade from 0.6.0 to be finished, and no idle " +
 					"server is probed until then: `sallyport doctor` names the nodes that hold it back")
 			}
+			if err := checkPathKeys(v, d); err != nil {
+				return plan[manifest.Upstream]{}, err
+			}
 			p, err := a.planUpstream(ctx, v, d)
 			p.warnings = append(p.warnings, d.Warnings()...)
 			return p, err
 		},
 		delete: func(name, _ string) raftfsm.Command { return &raftfsm.DeleteUpstream{Name: name} },
 	}
+}
+
+// checkPathKeys refuses keys in the path that the cluster cannot store yet. It also refuses to drop a key whose placeholder stays, as the
+// get and apply of a client that does not know credential.path would.
+func checkPathKeys(v raftfsm.View, d *manifest.Upstream) error {
+	next := d.Record()
+	if len(next.PathKeys) > 0 && !v.Has(raftfsm.FeaturePathKeys) {
+		return huma.Error409Conflict("credential.path needs the upgrade from 0.7.0 to be finished: " +
+			"`sallyport doctor` names the nodes that hold it back")
+	}
+	old, exists := v.Upstream(next.Name)
+	if !exists {
+		return nil
+	}
+	for _, name := range old.PathKeys {
+		if placeholder := manifest.PathPlaceholder(name); strings.Contains(next.URL, placeholder) && !slices.Contains(next.PathKeys, name) {
+			return manifest.Problems{{
+				Pointer: "/spec/url", Message: "has " + placeholder + ", but credential.path no longer has its value: keep both, or remove both",
+			}}
+		}
+	}
+	return nil
 }
 
 // UpstreamDocument returns an upstream as a GET shows it, without secrets.
@@ -258,6 +283,12 @@ func staticValues(c *manifest.CredentialSpec, stored credentialparts.Values) (va
 		parameters = append(parameters, url.QueryEscape(q.Name)+"="+url.QueryEscape(text))
 	}
 	values.Query = strings.Join(parameters, "&")
+	for i, key := range c.Path {
+		if values.Path == nil {
+			values.Path = map[string]string{}
+		}
+		values.Path[key.Name] = m.merge(fmt.Sprintf("/spec/credential/path/%d/value", i), key.Value, stored.Path[key.Name])
+	}
 	if len(m.missing) > 0 {
 		return credentialparts.Values{}, "", m.missing
 	}

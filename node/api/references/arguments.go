@@ -1,0 +1,56 @@
+package references
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// checkArgument checks a rule's limit on one argument of its tools.
+func (c *checker) checkArgument(at string, tools []string, name string, a manifest.Argument) {
+	if a.Min.IsEmpty() {
+		c.report(at+"/min", manifest.EmptyBound)
+	}
+	if a.Max.IsEmpty() {
+		c.report(at+"/max", manifest.EmptyBound)
+	}
+	if a.Min.Exceeds(a.Max) {
+		c.report(at, "permits no value, because min is greater than max")
+	}
+	if strings.ContainsAny(name, ".[") && !c.hasArgument(tools, name) {
+		c.addWarning(c.nestedArgumentWarning(at, a.Record(name)))
+	}
+}
+
+func (c *checker) nestedArgumentWarning(at string, a raftfsm.PolicyArgument) Warning {
+	w := Warning{Pointer: at, Message: fmt.Sprintf("matches only an argument whose own name is %q, and never a nested one: ", a.Name)}
+	if condition, ok := policy.NestedArgumentCondition(a); ok {
+		w.Message += "write the rule in spec.cedar, where the condition is " + condition
+		w.Remedy = "`sallyport describe policy " + c.head.Metadata.Name + "` prints the rules in Cedar. Replace the condition there."
+	} else {
+		w.Message += "use an external check, because Cedar too reads neither a nested fraction nor a position in a list"
+		w.Remedy = "Create a Check that enforces this limit, and then remove it from the rule."
+	}
+	return w
+}
+
+// hasArgument reports whether the input schema of one of the tools lists an argument.
+func (c *checker) hasArgument(tools []string, name string) bool {
+	return slices.ContainsFunc(tools, func(id string) bool {
+		pattern, _, _ := strings.Cut(id, "/")
+		for _, upstream := range c.upstreamsMatching(pattern) {
+			for t := range c.view.Tools(upstream) {
+				c.steps++
+				if c.steps > maxSteps || (toolname.Match(id, raftfsm.ToolID(upstream, t.Name)) && policy.HasArgument(t, name)) {
+					return true
+				}
+			}
+		}
+		return false
+	})
+}
