@@ -63,7 +63,7 @@ var (
 	// switchName matches the flags that take no value, such as --no-password.
 	switchName = regexp.MustCompile(`^(?:no|ask|skip|disabled?|without)-`)
 	// metavariable matches what stands for a value in a usage line, such as [--api-key API_KEY].
-	metavariable = regexp.MustCompile(`^[A-Z_|.-]+$|^[A-Za-z_|.-]+\]+$`)
+	metavariable = regexp.MustCompile(`^[A-Z_|.-]+$|^(?:[a-z_-]+|[A-Z0-9_|.-]+)\]+$`)
 )
 
 // isArgumentSecret reports whether the word after a space is evidence of a secret. Prose follows a flag too, a file's name may follow one

@@ -75,7 +75,7 @@ func TestTextsThatResembleTheseFormsArriveUnchanged(t *testing.T) {
 		"  --password string   Password of the account", "Use --password to sign in.", "login --password $PW", "login --password <pw> -v",
 		"psql --no-password db1", "login --password --user a1", "#define ER_BAD_PASSWORD 1045", "db_password VARCHAR(255),", "api_key varchar2",
 		"usage: x [--password PASSWORD] [--api-key API_KEY] --password TEXT|FILE", "adduser --disabled-password user1",
-		"--private-key id_ed25519",
+		"--private-key id_ed25519", "[--password2 PW2] [--password password]",
 		"test_change_password_2: FAILED", `{"check_password_test":"passed","password2":"Must match"}`, "password2 = password1",
 		"libpasswd-dev: 1.2.3-1", `{"forgotPassword":{"value":"Mot de passe oublié ?"}}`, "UPDATE u SET PASSWORD=?,NAME=? WHERE ID=?",
 		"Set DB_PASSWORD in the environment.", "password = hashedPasswordFromDatabase;", "See the FAQ.Absolutely_everything_is_explained_there",
