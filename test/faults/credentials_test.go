@@ -71,10 +71,21 @@ func (w *watcher) run(ctx context.Context) {
 	}
 }
 
+// list returns the users' credentials from a node's own replica, which can lag.
 func (w *watcher) list(ctx context.Context, node int) ([]credential, error) {
+	return w.fetch(ctx, node, "/v1/credentials?upstream="+ledger)
+}
+
+// listCurrent returns the users' credentials with every completed write. Use it after a write: the node that forwarded one to the leader
+// may not have applied it yet.
+func (w *watcher) listCurrent(ctx context.Context) ([]credential, error) {
+	return w.fetch(ctx, 0, "/v1/credentials"+linearizable+"&upstream="+ledger)
+}
+
+func (w *watcher) fetch(ctx context.Context, node int, path string) ([]credential, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTime)
 	defer cancel()
-	answer, err := w.cluster.Ask(ctx, node, http.MethodGet, "/v1/credentials?upstream="+ledger, nil, nil)
+	answer, err := w.cluster.Ask(ctx, node, http.MethodGet, path, nil, nil)
 	if err != nil {
 		return nil, err
 	}

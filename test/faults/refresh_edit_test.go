@@ -75,7 +75,7 @@ func (r *RefreshRun) applyOnly(ctx context.Context, name string, spec object) er
 // noteDropped records which users lost their connected account when the upstream was edited and the edit was undone. A few losses are
 // expected, from refreshes that were in flight. Losing more than half of all accounts fails the test.
 func (r *RefreshRun) noteDropped(ctx context.Context) error {
-	list, err := r.watcher.list(ctx, 0)
+	list, err := r.watcher.listCurrent(ctx)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (r *RefreshRun) noteDropped(ctx context.Context) error {
 // so that callers can poll it.
 func (r *RefreshRun) reconnectAll(ctx context.Context) error {
 	r.people.work.Wait()
-	list, err := r.watcher.list(ctx, 0)
+	list, err := r.watcher.listCurrent(ctx)
 	if err != nil {
 		return err
 	}
