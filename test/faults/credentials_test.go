@@ -5,7 +5,6 @@ package faults
 import (
 	"context"
 	"fmt"
-	"net/http"
 	"slices"
 	"sync"
 	"time"
@@ -76,8 +75,8 @@ func (w *watcher) list(ctx context.Context, node int) ([]credential, error) {
 	return w.fetch(ctx, node, "/v1/credentials?upstream="+ledger)
 }
 
-// listCurrent returns the users' credentials with every completed write. Use it after a write: the node that forwarded one to the leader
-// may not have applied it yet.
+// listCurrent returns the users' credentials from a linearizable read. Use it after a write, because a follower can confirm a forwarded
+// write before its own replica has applied it.
 func (w *watcher) listCurrent(ctx context.Context) ([]credential, error) {
 	return w.fetch(ctx, 0, "/v1/credentials"+linearizable+"&upstream="+ledger)
 }
@@ -85,12 +84,8 @@ func (w *watcher) listCurrent(ctx context.Context) ([]credential, error) {
 func (w *watcher) fetch(ctx context.Context, node int, path string) ([]credential, error) {
 	ctx, cancel := context.WithTimeout(ctx, lookTime)
 	defer cancel()
-	answer, err := w.cluster.Ask(ctx, node, http.MethodGet, path, nil, nil)
-	if err != nil {
-		return nil, err
-	}
 	var list struct{ Items []credential }
-	err = answer.decode(&list)
+	err := w.cluster.get(ctx, node, path, &list)
 	// Only the users' credentials are counted. The gateway's own entry for this upstream has no token, and exists only to
 	// report problems that affect all users.
 	return slices.DeleteFunc(list.Items, func(c credential) bool { return c.ID == ledger+":gateway" }), err
