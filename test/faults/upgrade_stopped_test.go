@@ -144,7 +144,7 @@ func upgradeStoppedCluster(t *testing.T, earlier string) {
 	u.must(u.await(ctx, "a write to be accepted", write))
 	u.must(u.awaitRecovery(ctx))
 	for node, n := range u.Nodes {
-		if _, err := u.Ask(ctx, node, http.MethodGet, "/v1/agents/after", nil, nil); err != nil {
+		if err := u.get(ctx, node, "/v1/agents/after"+linearizable, &struct{}{}); err != nil {
 			t.Errorf("read the new agent at %s: %v", n.ID, err)
 		}
 		if got := u.agents.call(node, before); got != "done" {
