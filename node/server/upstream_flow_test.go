@@ -8,8 +8,6 @@ import (
 	"io"
 	"net/http"
 	"runtime"
-	"runtime/debug"
-	"strconv"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -20,19 +18,18 @@ import (
 
 // Every byte of a result of many MiB arrives, and the node never buffers all of it.
 func TestLargeResultsAreStreamedToTheClientInBoundedMemory_Long(t *testing.T) {
-	const piece, bound = 1 << 20, 20 << 20
-	defer debug.SetGCPercent(debug.SetGCPercent(20)) // collect often, so that garbage does not distort the measurement
+	const piece, pieces, bound = 1 << 20, 40, 20 << 20
 	f := launch(t)
 	var base, most atomic.Uint64
-	inUse := func() uint64 {
+	liveHeap := func() uint64 {
+		runtime.GC() // The amount of garbage depends on the collector's timing, so it must not be counted.
 		var now runtime.MemStats
 		runtime.ReadMemStats(&now)
-		return now.HeapInuse
+		return now.HeapAlloc
 	}
 	sums := make(chan string, 1)
 	u := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
-		pieces, err := strconv.Atoi(s.Header.Get("Mcp-Name"))
-		if err != nil {
+		if s.Header.Get("Mcp-Name") != "large" {
 			serveSuccess(w, s)
 			return
 		}
@@ -42,7 +39,7 @@ func TestLargeResultsAreStreamedToTheClientInBoundedMemory_Long(t *testing.T) {
 		fmt.Fprintf(out, `{"jsonrpc":"2.0","id":%s,"result":{"resultType":"complete","content":[{"type":"text","text":"`, s.ID)
 		for i := range pieces {
 			fmt.Fprint(out, strings.Repeat(string(rune('a'+i%26)), piece))
-			if now := inUse(); now > base.Load() {
+			if now := liveHeap(); now > base.Load() {
 				most.Store(max(most.Load(), now-base.Load()))
 			}
 		}
@@ -50,20 +47,17 @@ func TestLargeResultsAreStreamedToTheClientInBoundedMemory_Long(t *testing.T) {
 		sums <- string(sum.Sum(nil))
 	})
 	f.upstream("u", u.URL)
-	protocols := f.protocols()
-	for proto, pieces := range map[string]int{"HTTP/1.1": 64, "HTTP/2.0": 24, "HTTP/3.0": 24} {
-		rt := protocols[proto]
+	for proto, rt := range f.protocols() {
 		f.assertServes(rt, "u")
-		runtime.GC()
-		base.Store(inUse())
+		base.Store(liveHeap())
 		most.Store(0)
-		resp, err := rt.RoundTrip(f.modern("u", "1", strconv.Itoa(pieces), "{}"))
+		resp, err := rt.RoundTrip(f.modern("u", "1", "large", "{}"))
 		if err != nil {
 			t.Fatal(err)
 		}
 		got := sha256.New()
 		n, err := io.Copy(got, resp.Body)
-		if err != nil || resp.Body.Close() != nil || n < int64(pieces)*piece || string(got.Sum(nil)) != <-sums {
+		if err != nil || resp.Body.Close() != nil || n < pieces*piece || string(got.Sum(nil)) != <-sums {
 			t.Errorf("%s: received %d bytes (err %v), want the whole result with its checksum", proto, n, err)
 		}
 		// The measured heap includes the test's own client and upstream, which run in the same process, so the bound leaves room for them.
