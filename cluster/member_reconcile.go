@@ -23,7 +23,8 @@ type membership struct {
 	deadVoterAfter time.Duration
 	deadEdgeAfter  time.Duration
 
-	kick chan struct{} // wakes reconcileLoop
+	leavers leaverSet
+	kick    chan struct{} // wakes reconcileLoop
 }
 
 const (
@@ -84,7 +85,7 @@ func (mb *membership) reconcile(healthy map[string]time.Duration, began time.Dur
 	for id, suffrage := range present {
 		m, ok := view.Node(id)
 		belongsInRaft := ok && !m.Removed() && !mb.tree.isFollower(id)
-		if belongsInRaft && (m.Role == raftfsm.RoleVoter || suffrage != raft.Voter) {
+		if belongsInRaft && (mb.mayVote(m) || suffrage != raft.Voter) {
 			continue
 		}
 		return mb.dismiss(r, view, id)
@@ -99,12 +100,16 @@ func (mb *membership) reconcile(healthy map[string]time.Duration, began time.Dur
 			mb.log.Info("a node enters the Raft group as a non-voter", "node", m.ID)
 			return awaitChange(r, "add the non-voter "+m.ID, r.AddNonvoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, configTimeout))
 		}
-		if suffrage != raft.Voter && m.Role == raftfsm.RoleVoter && m.CertRole == raftfsm.RoleVoter && mb.isStable(healthy, m.ID) {
+		if suffrage != raft.Voter && mb.mayVote(m) && m.CertRole == raftfsm.RoleVoter && mb.isStable(healthy, m.ID) {
 			mb.log.Info("a node becomes a voter", "node", m.ID)
 			return awaitChange(r, "add the voter "+m.ID, r.AddVoter(raft.ServerID(m.ID), raft.ServerAddress(m.ID), 0, configTimeout))
 		}
 	}
 	return mb.demoteDead(r, present, began)
+}
+
+func (mb *membership) mayVote(m *raftfsm.Node) bool {
+	return m.Role == raftfsm.RoleVoter && !mb.leavers.has(m.ID)
 }
 
 // isReadyToLead reports whether a status report shows a node that serves calls, has a healthy disk and is caught up. One slow write

@@ -127,17 +127,6 @@ func (mb *membership) awaitLeftRaft(ctx context.Context, id string) error {
 	}
 }
 
-// leaveRequest is the request body of pathLeave.
-type leaveRequest struct {
-	Author string `cbor:"1,keyasint,omitempty" json:"author,omitempty"` // the id of the admin token that asked the node to leave
-}
-
-// handleLeave removes the calling node at its own request.
-func (mb *membership) handleLeave(ctx context.Context, who Peer, in leaveRequest) (uint64, error) {
-	res, err := mb.RemoveNode(WithAuthor(ctx, in.Author), Removal{ID: who.ID, By: "node " + who.ID + " itself"})
-	return res.Index, err
-}
-
 // removeDeadEdges is the leader task that removes edges that have been unreachable for too long, for deployments in which edges disappear
 // without leaving. A dead member never reports a newer version, and so would block the commands that newer versions add.
 //
