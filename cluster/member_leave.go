@@ -17,8 +17,9 @@ type leaveRequest struct {
 
 // handleLeave removes the calling node at its own request.
 //
-// A voter gives up its vote first. Once the removal is committed, every peer refuses the node, which takes that for success and stops.
-// It cannot wait for a later change of the Raft configuration, and the operator may stop another voter right away.
+// A voter is demoted before it is removed. Once the removal is committed, every peer refuses the node, so the node cannot wait for a
+// later change of the Raft configuration: it reports success at the first refusal. If its vote still counted then, an operator who
+// stopped another voter right away could leave the cluster without a quorum.
 func (mb *membership) handleLeave(ctx context.Context, who Peer, in leaveRequest) (uint64, error) {
 	if !mb.leadership.Leads() {
 		return 0, ErrNotLeader
@@ -26,8 +27,8 @@ func (mb *membership) handleLeave(ctx context.Context, who Peer, in leaveRequest
 	if err := mb.awaitRemovable(ctx, who.ID); err != nil {
 		return 0, err
 	}
-	mb.leavers.add(who.ID)
-	defer mb.leavers.remove(who.ID)
+	mb.leaving.add(who.ID)
+	defer mb.leaving.remove(who.ID)
 	mb.reconcileSoon()
 	if err := mb.awaitDemoted(ctx, who.ID); err != nil {
 		return 0, err
@@ -36,8 +37,8 @@ func (mb *membership) handleLeave(ctx context.Context, who Peer, in leaveRequest
 	return res.Index, err
 }
 
-// awaitDemoted blocks until a node has no vote in the latest Raft configuration. That may not be committed yet, but it will be before any
-// later entry.
+// awaitDemoted blocks until a node has no vote in the latest Raft configuration. That configuration may not be committed yet, but Raft
+// commits it before any later entry.
 func (mb *membership) awaitDemoted(ctx context.Context, id string) error {
 	const every = 50 * time.Millisecond
 	for mb.leadership.Leads() {
@@ -52,26 +53,26 @@ func (mb *membership) awaitDemoted(ctx context.Context, id string) error {
 	return ErrNotLeader
 }
 
-// leaverSet holds the nodes whose requests to leave this leader is handling. A node whose request fails regains its vote.
-type leaverSet struct {
+// leavingNodes holds the nodes whose requests to leave this leader is handling. A node whose request fails regains its vote.
+type leavingNodes struct {
 	mu  sync.Mutex
 	ids []string // one for each request, because a node may ask again while its last request is still running
 }
 
-func (s *leaverSet) add(id string) {
+func (s *leavingNodes) add(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.ids = append(s.ids, id)
 }
 
-func (s *leaverSet) remove(id string) {
+func (s *leavingNodes) remove(id string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	i := slices.Index(s.ids, id)
 	s.ids = slices.Delete(s.ids, i, i+1)
 }
 
-func (s *leaverSet) has(id string) bool {
+func (s *leavingNodes) has(id string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return slices.Contains(s.ids, id)

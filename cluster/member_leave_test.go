@@ -44,14 +44,14 @@ func TestVoterRegainsItsVoteIfItsLeaveIsRefused(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		voters, _ := s.form(3, 0)
 		leader := s.leader()
-		leaver := voters[slices.IndexFunc(voters, func(n *simNode) bool { return n != leader })]
+		voter := voters[slices.IndexFunc(voters, func(n *simNode) bool { return n != leader })]
 		_, err := leader.Apply(t.Context(), &raftfsm.PutAdminToken{Token: raftfsm.AdminToken{ID: "at-1", Hash: [32]byte{1}, Role: "owner"}})
 		checkErr(t, err, "")
 		ofAdmin := raftfsm.Revocation{ID: "r1", Kind: raftfsm.RevokeToken, Subject: "at-1"}
 		_, err = leader.Revoke(t.Context(), ofAdmin, time.Now().UnixMilli(), false)
 		checkErr(t, err, "")
 
-		_, err = leader.membership.handleLeave(testContext(t), Peer{ID: leaver.id}, leaveRequest{Author: "at-1"})
+		_, err = leader.membership.handleLeave(testContext(t), Peer{ID: voter.id}, leaveRequest{Author: "at-1"})
 		if !errors.Is(err, raftfsm.ErrAuthorRevoked) {
 			t.Fatalf("a leave at the request of a revoked administrator returned %v, want ErrAuthorRevoked", err)
 		}

@@ -23,7 +23,7 @@ type membership struct {
 	deadVoterAfter time.Duration
 	deadEdgeAfter  time.Duration
 
-	leavers leaverSet
+	leaving leavingNodes
 	kick    chan struct{} // wakes reconcileLoop
 }
 
@@ -109,7 +109,7 @@ func (mb *membership) reconcile(healthy map[string]time.Duration, began time.Dur
 }
 
 func (mb *membership) mayVote(m *raftfsm.Node) bool {
-	return m.Role == raftfsm.RoleVoter && !mb.leavers.has(m.ID)
+	return m.Role == raftfsm.RoleVoter && !mb.leaving.has(m.ID)
 }
 
 // isReadyToLead reports whether a status report shows a node that serves calls, has a healthy disk and is caught up. One slow write
