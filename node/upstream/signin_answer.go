@@ -17,7 +17,7 @@ type signInAnswer int
 const (
 	answerUnrelated   signInAnswer = iota // an outage, a proxy's page, or an error about the gateway's client or request
 	answerExpired                         // the sign-in has merely grown old
-	answerDemand                          // the user must give something at a sign-in, such as consent or a second factor
+	answerDemand                          // the user must meet a condition at a sign-in, such as consent, a second factor or a policy
 	answerRefused                         // the user may have left
 	answerUnexplained                     // a refusal that does not say whether it concerns the user or everybody
 )
@@ -48,9 +48,10 @@ var definiteRefusal = matchOneOf(
 var demandWords = matchOneOf(
 	`\bAADSTS65001\b`, // Entra ID: consent
 	`\bAADSTS(50072|50074|50076|50079|50158)\b`, // Entra ID: a second factor
+	`\bAADSTS(5300[0-4]|530032)\b`,              // Entra ID: a Conditional Access policy, which may be a mistake that blocks everybody
 	`\bAADSTS70000\b.*interaction is required`,  // Entra ID: this code has other meanings too
-	`^mfa_required\b`,                         // Auth0
-	`^Client no longer has requested consent`, // Keycloak
+	`^mfa_required\b`,                           // Auth0
+	`^Client no longer has requested consent`,   // Keycloak
 )
 
 // unrelatedWords matches complaints about the form or the rate of requests, and the provider's own faults.

@@ -1,6 +1,7 @@
 package upstream
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/url"
@@ -76,7 +77,23 @@ func (r signInRefresh) providerAcceptsClient(ctx context.Context, refusal error)
 	_, err := r.client.ask(ctx, r.signIn.Issuer, check)
 	r.reportProviderClient(r.provider, err)
 	got, ok := errors.AsType[*tokenclient.Error](err)
-	return ok && reasonOf(err) == raftfsm.FailureRefused && !got.Temporary() && got.Error() != refusal.Error()
+	return ok && reasonOf(err) == raftfsm.FailureRefused && !got.Temporary() && kindOfAnswer(err) != kindOfAnswer(refusal)
+}
+
+// answerKind is what two answers with the same cause have in common. Their descriptions may differ by a correlation id or the time.
+type answerKind struct {
+	status  int
+	code    string
+	isEmpty bool
+}
+
+func kindOfAnswer(err error) answerKind {
+	e, ok := errors.AsType[*tokenclient.Error](err)
+	if !ok {
+		return answerKind{}
+	}
+	ownCode := strings.TrimSuffix(ownErrorCode.FindString(e.Description), ":")
+	return answerKind{status: e.Status, code: cmp.Or(e.Code, ownCode), isEmpty: e.IsEmpty}
 }
 
 // reportProviderClient updates the health of the gateway's client at an identity provider. It ignores the failures that may concern only

@@ -71,6 +71,10 @@ var answers = map[string]struct {
 	"entra/external-factor":   {entraError("invalid_grant", 50158, ""), demand},
 	"entra/interaction":       {invalidGrant("AADSTS70000: The user could not be authenticated or user interaction is required."), demand},
 	"entra/old-password":      {entraError("invalid_grant", 50055, "user_password_expired"), demand},
+	"entra/policy-block":      {entraError("invalid_grant", 53003, "message_only"), demand},
+	"entra/device-policy":     {entraError("invalid_grant", 53000, ""), demand},
+	"entra/other-block":       {entraError("invalid_grant", 50131, "message_only"), demand},
+	"entra/unassigned":        {entraError("invalid_grant", 50105, "message_only"), departure},
 	"entra/sign-in-frequency": {entraError("invalid_grant", 70043, "bad_token"), noEffect},
 	"entra/inactivity":        {entraError("invalid_grant", 700082, ""), noEffect},
 	"entra/token-for-itself":  {entraError("invalid_request", 90009, ""), noEffect},
@@ -99,11 +103,13 @@ var answers = map[string]struct {
 	"glewlwyd/revoked":      {reply{400, ""}, demand}, // also its answer to a client that may not refresh
 	"glewlwyd/wrong-secret": {reply{400, ""}, noEffect},
 
-	"other/denied":      {oauthError(403, "access_denied", ""), demand},
-	"other/own-code":    {oauthError(400, "account_closed", ""), demand},
-	"other/revoked":     {invalidRequest("Refresh token has been revoked. The user must sign in again."), departure},
-	"other/own-fault":   {oauthError(400, "internal_error", "database is locked"), noEffect},
-	"other/refuses-all": {invalidRequest(""), noEffect},
+	"other/denied":       {oauthError(403, "access_denied", ""), demand},
+	"other/own-code":     {oauthError(400, "account_closed", ""), demand},
+	"other/revoked":      {invalidRequest("Refresh token has been revoked. The user must sign in again."), departure},
+	"other/own-fault":    {oauthError(400, "internal_error", "database is locked"), noEffect},
+	"other/traced-fault": {invalidRequest("The service has failed. Correlation ID: 1"), noEffect},
+	"other/traced-code":  {oauthError(400, "service_fault", "Correlation ID: 1"), noEffect},
+	"other/refuses-all":  {invalidRequest(""), noEffect},
 
 	"proxy/page":     {reply{400, "<html><h1>400 Bad Request</h1></html>"}, noEffect},
 	"proxy/json":     {reply{400, `{"error":"Bad Request"}`}, noEffect},
@@ -119,6 +125,12 @@ func replyToInventedCode(answer string) reply {
 		return oauthError(403, "invalid_code", "")
 	case "glewlwyd/wrong-secret":
 		return oauthError(403, "unauthorized_client", "")
+	case "other/traced-fault":
+		return invalidRequest("The service has failed. Correlation ID: 2")
+	case "other/traced-code":
+		return oauthError(400, "service_fault", "Correlation ID: 2")
+	case "other/own-code":
+		return oauthError(400, "unknown_code", "")
 	case "auth0/wrong-secret", "other/refuses-all", "proxy/empty":
 		return answers[answer].reply
 	}

@@ -43,7 +43,7 @@ type Error struct {
 	Claims string `json:"Claims"`
 	// Consent is set if the user must give consent first.
 	Consent bool `json:"Consent"`
-	// NeedsAction is set if Entra ID says that the user can remove the cause during a sign-in.
+	// NeedsAction is set if Entra ID says that the user can remove the cause during a sign-in, or is told there who can.
 	NeedsAction bool `json:"-"`
 	// IsEmpty is set if the response was complete and had no body.
 	IsEmpty bool `json:"-"`

@@ -18,6 +18,9 @@ const (
 	maxScopeBytes = 32 << 10
 )
 
+// actionSuberrors are the suberrors of Entra ID that set Error.NeedsAction. MSAL's UiRequiredExceptionClassification describes them.
+var actionSuberrors = []string{"basic_action", "additional_action", "user_password_expired", "message_only"}
+
 // Response is a successful token response.
 type Response struct {
 	// AccessToken is the requested token. In a token exchange it may be of another requested_token_type (RFC 8693 section 2.2.1).
@@ -62,7 +65,7 @@ func (r Request) refusal(got reply, m members, unparsed error, now time.Time) *E
 	e.Description = m.description(got.sent, code)
 	e.Claims = m.claims(got.sent)
 	e.Consent = m.scalars()["suberror"] == consentRequired || code == consentRequired
-	e.NeedsAction = slices.Contains([]string{"basic_action", "additional_action", "user_password_expired"}, m.scalars()["suberror"])
+	e.NeedsAction = slices.Contains(actionSuberrors, m.scalars()["suberror"])
 	e.IsEmpty = got.delimited && len(got.body) == 0
 	if got.status/100 == 2 {
 		e.RefreshToken = m.refreshToken()
