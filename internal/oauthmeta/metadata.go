@@ -30,6 +30,8 @@ const MaxBytes = 512 << 10
 // MaxURLBytes limits the length of a URL that a server names.
 const MaxURLBytes = 2048
 
+const maxRedirects = 3
+
 // Server is the metadata of an authorization server or OpenID provider. A list is nil if the server omits it.
 type Server struct {
 	Issuer                string `json:"issuer"`
@@ -105,13 +107,29 @@ type Reader struct {
 // otherwise one server could impersonate another.
 func (r Reader) Server(ctx context.Context, address, issuer string) (Server, error) {
 	var server Server
-	if err := r.Get(ctx, address, &server); err != nil {
+	if err := r.WithinOrigin().Get(ctx, address, &server); err != nil {
 		return Server{}, err
 	}
 	if server.Issuer != issuer {
 		return Server{}, &IssuerError{server.Issuer}
 	}
 	return server, nil
+}
+
+// WithinOrigin returns a Reader that follows redirects as long as they stay in the origin of the request. Use it only for the metadata of a
+// server, whose request carries no secret. Django OAuth Toolkit, for example, redirects to the same path with a final slash.
+func (r Reader) WithinOrigin() Reader {
+	client := *r.Client
+	client.CheckRedirect = func(next *http.Request, via []*http.Request) error {
+		first := via[0].URL
+		isSameOrigin := next.URL.Scheme == first.Scheme && strings.EqualFold(next.URL.Host, first.Host)
+		if !isSameOrigin || next.URL.User != nil || len(via) > maxRedirects {
+			return http.ErrUseLastResponse
+		}
+		return nil
+	}
+	r.Client = &client
+	return r
 }
 
 // Get fetches a JSON document.

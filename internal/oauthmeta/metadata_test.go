@@ -52,6 +52,43 @@ func TestOAuthServerMetadataMustBeWellFormedAndNameTheExpectedIssuer(t *testing.
 	}
 }
 
+// redirects is a transport that redirects the URLs in its keys, and serves metadata at all others.
+type redirects map[string]string
+
+func (to redirects) RoundTrip(r *http.Request) (*http.Response, error) {
+	if location, ok := to[r.URL.String()]; ok {
+		return &http.Response{StatusCode: http.StatusMovedPermanently, Header: http.Header{"Location": {location}}, Body: http.NoBody}, nil
+	}
+	return response{http.StatusOK, "application/json", `{"issuer":"` + issuer + `"}`}.RoundTrip(r)
+}
+
+func TestServerMetadataFollowsRedirectsOnlyWithinItsOrigin(t *testing.T) {
+	const address = issuer + OpenIDPath
+	for name, test := range map[string]struct {
+		redirects  redirects
+		isFollowed bool
+	}{
+		"final slash":        {redirects{address: OpenIDPath + "/"}, true},
+		"two steps":          {redirects{address: "/a", issuer + "/a": "https://AS.example/b"}, true},
+		"other host":         {redirects{address: "https://login.as.example/"}, false},
+		"other port":         {redirects{address: "https://as.example:8443/"}, false},
+		"plain http":         {redirects{address: "http://as.example/"}, false},
+		"user name":          {redirects{address: "https://ann@as.example/"}, false},
+		"second step leaves": {redirects{address: "/a", issuer + "/a": "//other.example/"}, false},
+		"loop":               {redirects{address: address}, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			_, err := Reader{Client: &http.Client{Transport: test.redirects}}.Server(t.Context(), address, issuer)
+			if test.isFollowed && err != nil {
+				t.Errorf("got error %v, want the metadata", err)
+			}
+			if !test.isFollowed && StatusOf(err) != http.StatusMovedPermanently {
+				t.Errorf("got error %v, want the status of the redirect", err)
+			}
+		})
+	}
+}
+
 func TestOAuthErrorsMaskSecretsThatTheServerEchoes(t *testing.T) {
 	const secret = "rt/Wq81+zL0pPx7aYt=="
 	body := `{"error":"` + secret + `","error_description":"bad RT/WQ81+ZL or rt%2FWq81%2BzL0p"}`

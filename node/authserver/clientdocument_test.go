@@ -20,6 +20,7 @@ func TestInvalidClientDocumentsAreRefused(t *testing.T) {
 			_, _ = w.Write([]byte(body))
 		}
 	}
+	f.serve("/moved.json", json(`{"client_id": "`+id+`", "redirect_uris": ["`+callback+`"]}`))
 	for name, page := range map[string]http.HandlerFunc{
 		"another client_id": json(`{"client_id": "https://example.com/app.json", "redirect_uris": ["` + callback + `"]}`),
 		"no client_id":      json(`{"redirect_uris": ["` + callback + `"]}`),
@@ -33,7 +34,7 @@ func TestInvalidClientDocumentsAreRefused(t *testing.T) {
 			`{"client_id": "` + id + `", "redirect_uris": ["` + callback + `"], "token_endpoint_auth_method": "private_key_jwt"}`,
 		),
 		"no object": json(`[]`),
-		"redirect":  func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/app.json", http.StatusFound) },
+		"redirect":  func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/moved.json", http.StatusFound) },
 		"not JSON": func(w http.ResponseWriter, _ *http.Request) {
 			_, _ = w.Write([]byte(`{"client_id": "` + id + `", "redirect_uris": ["` + callback + `"]}`))
 		},

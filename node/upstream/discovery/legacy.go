@@ -28,7 +28,7 @@ func (c *Client) OwnServer(ctx context.Context, resourceURL string) (ServerMetad
 	}
 	origin := u.Scheme + "://" + strings.ToLower(u.Host)
 	var m ServerMetadata
-	err = c.reader.Get(ctx, serverMetadataURLs(origin)[0], &m)
+	err = c.reader.WithinOrigin().Get(ctx, serverMetadataURLs(origin)[0], &m)
 	if err == nil {
 		issuer := origin
 		if m.Issuer == origin+"/" {

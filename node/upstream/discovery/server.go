@@ -83,7 +83,7 @@ func (c *Client) discover(ctx context.Context, issuer string) (ServerMetadata, e
 	var tried []error
 	for _, place := range serverMetadataURLs(issuer) {
 		var m ServerMetadata
-		err := c.reader.Get(ctx, place, &m)
+		err := c.reader.WithinOrigin().Get(ctx, place, &m)
 		if err == nil {
 			err = m.check(issuer)
 		}

@@ -71,6 +71,25 @@ func TestServerMetadataURLsAreTriedInOrder(t *testing.T) {
 	}
 }
 
+func TestServerMetadataIsFoundAfterARedirectToAFinalSlash(t *testing.T) {
+	s := newSite(t)
+	s.answerBy(func(w http.ResponseWriter, r *http.Request) {
+		if !strings.HasSuffix(r.URL.Path, "/") {
+			http.Redirect(w, r, r.URL.Path+"/", http.StatusMovedPermanently)
+			return
+		}
+		w.Header().Set("Content-Type", "application/json")
+		fmt.Fprintf(w, `{"issuer":%q,"token_endpoint":%q}`, s.URL, s.URL+"/o/token/")
+	})
+	for name, find := range map[string]func(context.Context, string) (ServerMetadata, error){
+		"by its issuer": s.client.Server, "at the MCP server": s.client.OwnServer,
+	} {
+		if m, err := find(t.Context(), s.URL); err != nil || m.TokenEndpoint != s.URL+"/o/token/" {
+			t.Errorf("%s: got the token endpoint %q and error %v, want the one in the metadata", name, m.TokenEndpoint, err)
+		}
+	}
+}
+
 func TestServerMetadataFieldsAreParsed(t *testing.T) {
 	s := newSite(t)
 	s.put("/.well-known/oauth-authorization-server", fmt.Sprintf(`{
