@@ -51,6 +51,16 @@ func FormatDuration(d time.Duration) string {
 	return text
 }
 
+// WithT replaces a space between the date and the time of day with a T. RFC 3339 permits the space, and PyYAML
+// writes it, but time.Parse refuses it.
+func WithT(text string) string {
+	date, clock, found := strings.Cut(text, " ")
+	if !found || len(date) != len(time.DateOnly) {
+		return text
+	}
+	return date + "T" + clock
+}
+
 // localLayouts are the accepted layouts besides RFC 3339. They are in local time, like the times that commands print.
 var localLayouts = []string{time.DateTime, "2006-01-02 15:04", time.DateOnly, "2006-01-02T15:04:05", "2006-01-02T15:04"}
 
@@ -62,7 +72,7 @@ func Time(text string) (time.Time, error) {
 	if d, err := Duration(text); err == nil && d >= 0 {
 		return time.Now().Add(-d), nil
 	}
-	if t, err := time.Parse(time.RFC3339, text); err == nil {
+	if t, err := time.Parse(time.RFC3339, WithT(text)); err == nil {
 		return t, nil
 	}
 	for _, form := range localLayouts {

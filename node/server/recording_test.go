@@ -164,6 +164,7 @@ func TestOnlyTheRoleSecurityChangesARecording(t *testing.T) {
 			t.Errorf("an owner's file after %s got %s, want the warning that fails a strict change: %t", fields, got, want)
 		}
 	}
+	f.assertAdmin(put(calls+`,"recordUntil":"2999-01-01 02:00:00+02:00"`), http.StatusOK, "2999-01-01T00:00:00Z")
 	for fields, says := range map[string]string{
 		`,"record":"all"`: "failures", calls + `,"recordUntil":"1h"`: "is not a time", `,"recordUntil":"2030-01-01T00:00:00Z"`: "no effect",
 	} {

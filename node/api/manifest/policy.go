@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -241,7 +242,7 @@ func (c *Policy) Record() raftfsm.Policy {
 	for _, r := range c.Spec.Rules() {
 		rule := raftfsm.PolicyRule{
 			Agents: r.Agents, Roles: r.Roles, Groups: r.Groups, Users: r.Users, Tools: r.Tools, Prompts: r.Prompts, Resources: r.Resources,
-			Arguments: argumentRecords(r.Arguments), Until: r.Until, After: r.After.Record(),
+			Arguments: argumentRecords(r.Arguments), Until: timetext.WithT(r.Until), After: r.After.Record(),
 			Everyone: r.Everyone, EveryoneAt: r.EveryoneAt, HostedDomain: r.HostedDomain, Deny: len(c.Spec.Deny) > 0,
 		}
 		if a := r.Approval; a != nil {

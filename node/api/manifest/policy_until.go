@@ -6,13 +6,14 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/internal/yamltext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // End returns the time from which the rule no longer applies. It is zero if Until is empty or invalid.
 func (r Rule) End() time.Time {
-	end, _ := raftfsm.PolicyRule{Until: r.Until}.End()
+	end, _ := raftfsm.PolicyRule{Until: timetext.WithT(r.Until)}.End()
 	return end
 }
 

@@ -23,6 +23,8 @@ func TestRuleExpiryMustBeADateOrATimeWithAZone(t *testing.T) {
 		"2027-03-31":                "2027-04-01T00:00:00Z",
 		`"2028-02-28"`:              "2028-02-29T00:00:00Z",
 		"2027-03-31T18:00:00+02:00": "2027-03-31T16:00:00Z",
+		"2027-03-31 18:00:00+02:00": "2027-03-31T16:00:00Z",
+		"2027-03-31 18:00:00":       "is neither a date",
 		"2027-03-31T18:00:00":       "is neither a date",
 		"2027-02-29":                "is neither a date",
 		"0001-01-01T00:00:00Z":      "is neither a date",

@@ -10,7 +10,7 @@ import (
 // Recording returns the stored form of Record and RecordUntil, which must be valid.
 func (s *UpstreamSpec) Recording() raftfsm.Recording {
 	r := raftfsm.Recording{Mode: s.Record}
-	if end, err := time.Parse(time.RFC3339, s.RecordUntil); err == nil {
+	if end, err := time.Parse(time.RFC3339, timetext.WithT(s.RecordUntil)); err == nil {
 		r.EndTime = end.UnixMilli()
 	}
 	return r
