@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"regexp"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
@@ -131,7 +132,26 @@ func (p Payload) isReplacedBy(name string, value jsontext.Value) bool {
 	case "result":
 		original = p.Result
 	}
-	return original != nil && !bytes.Equal(canonical(original), canonical(value))
+	return original != nil && !isStatus(value) && !bytes.Equal(canonical(original), canonical(value))
+}
+
+var (
+	statusWord = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9_-]{0,31}$`)
+	// placeholder matches the words that services put in the place of a whole text.
+	placeholder = regexp.MustCompile(`(?i)^(redacted|masked|hidden|removed|withheld)$`)
+)
+
+// isStatus reports whether a value is a service's own finding, as in "result": "clean". Arguments and results are objects, so a word, a
+// number or a boolean cannot replace them. Any other string may be a cleaned text, and any array or object a cleaned part of the payload.
+func isStatus(value jsontext.Value) bool {
+	switch value.Kind() {
+	case 't', 'f', '0':
+		return true
+	case '"':
+		text := unquote(value)
+		return statusWord.MatchString(text) && !placeholder.MatchString(text)
+	}
+	return false
 }
 
 func canonical(value jsontext.Value) jsontext.Value {
