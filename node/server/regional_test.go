@@ -89,7 +89,8 @@ func (s privateSite) testTools(t *testing.T) {
 	s.list("refusing", http.StatusBadGateway, "at node e: ")
 	s.list("refusing", http.StatusBadGateway, "; the server said: ")
 
-	s.leader.assertAdmin(s.leader.put("upstreams/orphan", `{"url":"https://orphan.example","regions":["asia"]}`), http.StatusCreated, "")
+	orphan := s.leader.put("upstreams/orphan", `{"url":"https://orphan.example","regions":["asia"]}`)
+	s.leader.assertAdmin(orphan, http.StatusCreated, "the cluster has no node in asia")
 	var reported []string
 	for _, c := range s.leader.upstreamHealth.Conditions() {
 		if c.Kind == health.Upstream {
@@ -195,7 +196,8 @@ func TestConsoleKeepsTheRegionsOfANewServer(t *testing.T) {
 	o := newSharedAccount(t, f).operator(f)
 	o.post("signin", "token="+f.owner)
 	address := "url=" + serveToolsFor(t, "")
-	o.assertPage(o.post("upstreams/discover", address+"&regions=asia"), http.StatusBadGateway, "a healthy node in asia")
+	o.assertPage(o.post("upstreams/discover", address+"&regions=asia"), http.StatusOK, "a healthy node in asia")
+	o.assertPage(o.post("upstreams", address+"&regions=asia&name=early&grant=none"), http.StatusOK, "the cluster has no node in asia")
 	o.assertPage(o.post("upstreams/discover", address+"&regions=eu"), http.StatusOK, `name="regions" value="eu"`)
 	o.assertPage(o.post("upstreams", address+"&regions=eu&name=stock&grant=none"), http.StatusOK, "Only nodes in eu")
 }

@@ -17,11 +17,16 @@ import (
 
 // discoverGrant asks a new upstream what credential it needs.
 func (e *fieldEdit) discoverGrant(ctx context.Context, c *cobra.Command, node *client.Client, u *manifest.Upstream) error {
+	const notAsked = "note: the server was not asked what credential it needs, because %s"
 	if obstacle := client.DiscoveryObstacle(u); obstacle != "" {
-		note(c, "note: the server was not asked what credential it needs, because %s", obstacle)
+		note(c, notAsked, obstacle)
 		return nil
 	}
 	found, err := node.Discover(ctx, wire.DiscoveryRequest{URL: u.Spec.URL, Insecure: u.Spec.Insecure, Regions: u.Spec.Regions})
+	if obstacle := client.RegionObstacle(err); obstacle != "" {
+		note(c, notAsked, obstacle)
+		return nil
+	}
 	if refusal, ok := errors.AsType[*client.Error](err); ok && len(refusal.Details) > 0 {
 		return err // the details name the fields to correct, and the server was not asked
 	}

@@ -4,6 +4,7 @@ import (
 	"io"
 	"net/http"
 	"net/http/httptest"
+	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
@@ -58,6 +59,32 @@ func TestCreateUpstreamDetectsTheGrantTypeUnlessOneIsGiven(t *testing.T) {
 		}
 		if s := draft.Resource.(*manifest.Upstream).Spec; s.Credential.Grant != c.grant || s.UserData != c.userData {
 			t.Errorf("%s: got the grant %s and userData %t, want %s and %t", c.assignment, s.Credential.Grant, s.UserData, c.grant, c.userData)
+		}
+	}
+}
+
+func TestCreateUpstreamNeedsNoNodeInItsRegionsYet(t *testing.T) {
+	for problem, isCreated := range map[string]bool{
+		`{"errors":[{"location":"body.regions","message":"no node can be asked"}]}`: true,
+		`{"detail":"the server does not respond"}`:                                  false,
+	} {
+		routes := http.NewServeMux()
+		routes.HandleFunc("POST /v1/discovery", func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "application/problem+json")
+			w.WriteHeader(http.StatusBadGateway)
+			_, _ = io.WriteString(w, problem)
+		})
+		node := httptest.NewServer(routes)
+		t.Cleanup(node.Close)
+		var notes strings.Builder
+		e, command := fieldEdit{isNew: true}, &cobra.Command{}
+		command.SetErr(&notes)
+		if err := e.parse([]string{"upstream", "a", "url=https://a.example", "regions=plant"}); err != nil {
+			t.Fatal(err)
+		}
+		_, err := e.prepare(t.Context(), command, client.New(node.URL, crypto.Secret{}, node.Client().Transport))
+		if (err == nil) != isCreated || strings.Contains(notes.String(), "because no node can be asked") != isCreated {
+			t.Errorf("after %s, got the error %v and the notes %q, want a note instead of an error: %t", problem, err, &notes, isCreated)
 		}
 	}
 }

@@ -87,7 +87,7 @@ func OfChange(ctx context.Context, before, after raftfsm.View, written func(mani
 		c := next.check(ctx, r)
 		switch {
 		case isWritten:
-			c.warnings = slices.Concat(c.warnings, c.notes, allowanceNotes(after, c.head))
+			c.warnings = slices.Concat(c.warnings, c.notes, allowanceNotes(after, c.head), regionNotes(after, r))
 			if c.unlisted != "" && isGuard(r) {
 				c.warnings = append(c.warnings, Warning{
 					Kind: c.head.Kind, Name: c.head.Metadata.Name, IsNote: true,

@@ -36,7 +36,8 @@ func discover(q *request) error {
 	}
 	q.kind = manifest.KindUpstream
 	found, err := q.api.Discover(q.ctx, probe)
-	if err != nil {
+	obstacle := client.RegionObstacle(err)
+	if err != nil && obstacle == "" {
 		return err
 	}
 	options, err := q.serverOptions(client.NewDraft(manifest.KindUpstream, ""))
@@ -46,7 +47,7 @@ func discover(q *request) error {
 	q.placeProblems(options)
 	return q.render("discovered", "Add a server", data{
 		"Found": found, "Grant": cmp.Or(q.Value("grant"), string(client.NeededGrant(found))), "Name": suggestName(found.Name, probe.URL),
-		"HasSecret": probe.Secret.Given(), "Options": options,
+		"HasSecret": probe.Secret.Given(), "Options": options, "Obstacle": obstacle,
 		"HasOptions": slices.ContainsFunc(options, func(c *control) bool { return c.isChanged() || c.hasProblems() }),
 	})
 }

@@ -45,7 +45,8 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 	record := d.Record()
 	found, err := a.Discover(ctx, &record, c)
 	if errors.Is(err, regional.ErrNoNode) {
-		return nil, huma.Error502BadGateway(err.Error())
+		// The location lets clients tell this from a server that does not respond.
+		return nil, huma.Error502BadGateway("the server was not asked", &huma.ErrorDetail{Location: "body.regions", Message: err.Error()})
 	}
 	if err != nil {
 		return nil, huma.Error502BadGateway(fmt.Sprintf("the server does not respond (%v): check the URL", err))
