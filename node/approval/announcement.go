@@ -2,38 +2,47 @@ package approval
 
 import (
 	"cmp"
-	"fmt"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/chat"
 	"github.com/sallyport-gateway/sallyport/node/identity"
+	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// announcement is the body of a post. Slack's incoming webhooks show Text, and ignore the members that they do not know.
+// announcement holds the members of a post that are meant for programs.
 type announcement struct {
-	chat.Text
-	Type     string  `json:"type,omitzero"`
-	Approval Summary `json:"approval,omitzero"`
+	Approval Summary `json:"approval"`
 }
 
-func newAnnouncement(view raftfsm.View, a *raftfsm.Approval, now time.Time) announcement {
-	caller := a.Agent
-	user := a.User
-	if u, ok := view.User(a.User); ok {
-		user = cmp.Or(chat.WithoutLinks(u.Name), u.Email, user)
+func newAnnouncement(view raftfsm.View, a *raftfsm.Approval, now time.Time) chat.Message {
+	caller := chat.Identifier(a.Agent)
+	user := chat.Identifier(a.User)
+	if u, ok := view.User(a.User); ok && u.Name != "" {
+		user = chat.Name(u.Name)
+	} else if ok {
+		user = chat.Identifier(cmp.Or(u.Email, a.User))
 	}
 	switch granted, isApp := view.Authorization(a.Token); {
-	case user == "":
+	case a.User == "":
 	case a.Agent != raftfsm.AgentInteractive:
-		caller += ", acting for " + user + ","
+		caller = chat.Format("%s, acting for %s,", caller, user)
 	case isApp:
-		caller = user + ", in " + chat.WithoutLinks(identity.AppName(granted)) + ","
+		caller = chat.Format("%s, in %s,", user, chat.Name(identity.AppName(granted)))
 	default:
 		caller = user
 	}
-	tool := chat.Code(a.Upstream + "/" + chat.WithoutLinks(chat.Shorten(a.Tool))) // the agent chooses the name
-	text := chat.Escape(fmt.Sprintf("%s asks to call %s and waits for %s.", caller, tool, DescribeAwaited(a, user)))
+	var awaited []chat.Text
+	for _, approver := range Awaited(a) {
+		if approver == policy.ApproverUser {
+			awaited = append(awaited, user)
+		} else {
+			awaited = append(awaited, chat.Format("a member of %s", chat.Identifier(approversName(approver))))
+		}
+	}
+	tool := chat.Code(a.Upstream + "/" + chat.Shorten(a.Tool)) // the agent chooses the name
 	summary := Summarize(view, a, now)
-	return announcement{Text: chat.Text{Text: text + " Approve or deny: " + summary.URL}, Type: "approval.requested", Approval: summary}
+	text := chat.Format("%s asks to call %s and waits for %s. Approve or deny: %s",
+		caller, tool, chat.Join(awaited, " and "), chat.Link(summary.URL))
+	return chat.Message{Text: text, Type: "approval.requested", Details: announcement{summary}}
 }

@@ -76,9 +76,14 @@ func DescribeAwaited(a *raftfsm.Approval, user string) (text string) {
 		if approver == policy.ApproverUser {
 			text += user
 		} else {
-			group, _ := policy.GroupOfApprovers(approver)
-			text += "a member of " + cmp.Or(group, approver)
+			text += "a member of " + approversName(approver)
 		}
 	}
 	return text
+}
+
+// approversName returns the name by which people know a role of approvers. That is the group's, if the role only stands for a group.
+func approversName(role string) string {
+	group, _ := policy.GroupOfApprovers(role)
+	return cmp.Or(group, role)
 }

@@ -133,13 +133,16 @@ func TestApprovalRequestIsPostedToTheWebhookOnceInSlackFormat(t *testing.T) {
 		b.after(time.Minute, health.Unknown)
 		b.ask("a1", "pay`\n<!channel> & \u202e", "leads")
 		bodies := b.after(time.Minute, health.OK)
-		var got announcement
+		var got struct {
+			Text, Type string
+			Approval   Summary
+		}
 		if len(bodies) != 1 || json.Unmarshal([]byte(bodies[0]), &got) != nil {
 			t.Fatalf("posted %q, want one JSON message", bodies)
 		}
 		const link = "https://gateway.example/approvals/a1"
 		want := "Payer asks to call `bank/pay' &lt;!channel&gt; &amp; [U+202E]` and waits for a member of leads. Approve or deny: " + link
-		if got.Text.Text != want || got.Approval.URL != link || got.Approval.Agent != "Payer" {
+		if got.Text != want || got.Type != "approval.requested" || got.Approval.URL != link || got.Approval.Agent != "Payer" {
 			t.Errorf("posted %+v, want the text %q with the link and the agent", got, want)
 		}
 		if strings.Contains(bodies[0], "canary") {
@@ -275,11 +278,11 @@ func TestWebhookMessageNamesTheUserAndPointsOnlyToTheApprovalPage(t *testing.T) 
 	}
 	want := "Payer, acting for Ann B. Lee, asks to call `bank/see https[:]//evil[.]example or evil[\u3002]example` " +
 		"and waits for Ann B. Lee. Approve or deny: https://gateway.example/approvals/a1"
-	if got := newAnnouncement(b.state.Read(), a, time.Now()).Text.Text; got != want {
+	if got := newAnnouncement(b.state.Read(), a, time.Now()).Text.String(); got != want {
 		t.Errorf("the text is %q, want %q", got, want)
 	}
 	a.Tool = strings.Repeat("&", MaxName)
-	if got := newAnnouncement(b.state.Read(), a, time.Now()).Text.Text; len(got) > 4000 {
+	if got := newAnnouncement(b.state.Read(), a, time.Now()).Text.String(); len(got) > 4000 {
 		t.Errorf("with the longest tool name, the text has %d bytes, want at most 4000", len(got))
 	}
 }

@@ -1,11 +1,10 @@
-// Package chat posts messages to the incoming webhooks of chat services, such as Slack and Google Chat, and keeps outsiders' names from
-// becoming links or mentions there.
+// Package chat posts messages to the incoming webhooks of chat services and to programs. It chooses the body that the receiver can read,
+// and keeps outsiders' names from becoming links or mentions there.
 package chat
 
 import (
 	"bytes"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -30,15 +29,8 @@ var ErrRejected = errors.New("the webhook has rejected the message")
 // errUnknownMembers means that the webhook accepts only the members that it knows, as Google Chat does.
 var errUnknownMembers = fmt.Errorf("%w, which has members that it does not know", ErrRejected)
 
-// Message is the JSON body of a post: a struct that embeds Text, and adds members for programs.
-type Message interface{ onlyText() Text }
-
-// Text is the part of a message that chat services show.
-type Text struct {
-	Text string `json:"text"`
-}
-
-func (t Text) onlyText() Text { return t }
+// errInvalidURL replaces the error of the parser, which quotes the URL.
+var errInvalidURL = errors.New("the URL of the webhook is not valid")
 
 // Endpoint is the URL of one webhook. It takes one post at a time.
 type Endpoint struct {
@@ -61,16 +53,19 @@ func (e *Endpoint) Post(ctx context.Context, message Message) (retryAfter time.D
 			return 0, err
 		}
 	}
-	return e.send(ctx, message.onlyText())
+	return e.send(ctx, Message{Text: message.Text})
 }
 
 func (e *Endpoint) send(ctx context.Context, message Message) (retryAfter time.Duration, _ error) {
 	ctx, cancel := context.WithTimeout(ctx, postTimeout)
 	defer cancel()
-	body, _ := json.Marshal(message) // cannot fail
-	r, err := http.NewRequestWithContext(ctx, http.MethodPost, e.Address.ExposeString(), bytes.NewReader(body))
+	address, err := url.Parse(e.Address.ExposeString())
 	if err != nil {
-		return 0, errors.New("the URL of the webhook is not valid")
+		return 0, errInvalidURL
+	}
+	r, err := http.NewRequestWithContext(ctx, http.MethodPost, e.Address.ExposeString(), bytes.NewReader(message.bodyFor(address)))
+	if err != nil {
+		return 0, errInvalidURL
 	}
 	r.Header.Set("Content-Type", "application/json")
 	resp, err := e.Network.RoundTrip(r)

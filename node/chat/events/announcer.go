@@ -156,7 +156,7 @@ func (a *announcer) runRound(ctx context.Context) error {
 }
 
 func (a *announcer) post(ctx context.Context, m message) (isAccepted bool) {
-	retryAfter, err := a.endpoint.Post(ctx, m)
+	retryAfter, err := a.endpoint.Post(ctx, chat.Message{Text: m.text, Details: m})
 	a.notBefore = time.Now().Add(min(retryAfter, maxPause))
 	if err != nil {
 		if a.greeting == "" {

@@ -106,7 +106,7 @@ func TestFailingWebhookIsAConditionUntilItAcceptsAPost(t *testing.T) {
 		b.survey = Survey{"a": {States: map[string]health.State{"event_webhook": health.Failing}}}
 		b.respond = nil
 		b.wantAfter(3, "")
-		b.wantAfter(1, event{Type: webhookResumed}.line())
+		b.wantAfter(1, event{Type: webhookResumed}.line().String())
 		b.wantCondition(health.OK, "")
 		b.Must(&raftfsm.DeleteSettings{Name: raftfsm.SettingsName})
 		b.report("F")

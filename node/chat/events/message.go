@@ -2,7 +2,6 @@ package events
 
 import (
 	"fmt"
-	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/chat"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -10,7 +9,7 @@ import (
 
 const (
 	// maxLines limits the bytes of a message's lines about events. With the count of further conditions and the footer, the text stays
-	// within 2,000 bytes, which is half of Slack's limit.
+	// within 2,000 bytes, which is Discord's limit.
 	maxLines = 1600
 	// maxSample limits the bytes of one list of names, so that any line fits into a message.
 	maxSample = 300
@@ -41,26 +40,29 @@ type event struct {
 	nodes []string // on which the condition fails
 }
 
-// message is the body of a post.
+// message is one post. Its exported fields are the members for programs.
 type message struct {
-	chat.Text
 	Events  []event `json:"events"`
 	Omitted int     `json:"omitted,omitzero"` // the length of counted
 
+	text    chat.Text
 	counted []event // the conditions for which there was no room
 }
 
 // compose builds one message. Conditions that do not fit are only counted, so that a wide outage takes one message and not dozens. Tools
 // that do not fit are left to the next round, because no list of current problems would show them later.
-func compose(greeting eventType, conditions, tools []event, footer string) (m message) {
-	var text strings.Builder
+func compose(greeting eventType, conditions, tools []event, footer chat.Text) (m message) {
+	var lines []chat.Text
+	room := maxLines
 	add := func(events ...event) (rest []event) {
 		for i, e := range events {
-			line := e.line() + "\n"
-			if text.Len()+len(line) > maxLines {
+			line := e.line()
+			size := len(line.String() + "\n")
+			if size > room {
 				return events[i:]
 			}
-			text.WriteString(line)
+			room -= size
+			lines = append(lines, line)
 			m.Events = append(m.Events, e)
 		}
 		return nil
@@ -71,10 +73,12 @@ func compose(greeting eventType, conditions, tools []event, footer string) (m me
 	m.counted = add(conditions...)
 	m.Omitted = len(m.counted)
 	if m.Omitted > 0 {
-		text.WriteString(countConditions(m.counted) + "\n")
+		count := countConditions(m.counted)
+		room -= len(count + "\n")
+		lines = append(lines, chat.Words(count))
 	}
 	add(tools...)
-	m.Text = chat.Text{Text: text.String() + footer}
+	m.text = chat.Join(append(lines, footer), "\n")
 	return m
 }
 
@@ -89,50 +93,50 @@ func countConditions(events []event) string {
 }
 
 // footer says where the details are. Its address also tells apart the clusters that share a channel.
-func footer(view raftfsm.View, consolePath string) string {
+func footer(view raftfsm.View, consolePath string) chat.Text {
 	const commands = "Details: `sallyport doctor` and `sallyport tool list`"
 	switch s, ok := view.Settings(); {
 	case !ok || s.PublicURL == "":
-		return commands
+		return chat.Words(commands)
 	case consolePath == "":
-		return commands + " for " + s.PublicURL
+		return chat.Words(commands + " for " + s.PublicURL)
 	default:
-		return "Details: " + s.PublicURL + consolePath
+		return chat.Format("Details: %s", chat.Link(s.PublicURL+consolePath))
 	}
 }
 
-func (e event) line() string {
+func (e event) line() chat.Text {
 	switch e.Type {
 	case webhookConnected:
-		return "Sallyport now posts its events here."
+		return chat.Words("Sallyport now posts its events here.")
 	case webhookResumed:
-		return "Sallyport can post here again. Problems that began and ended meanwhile are not announced."
+		return chat.Words("Sallyport can post here again. Problems that began and ended meanwhile are not announced.")
 	case conditionFailing:
-		line := "Failing: " + quote(e.Condition) + " on " + sampleOf(e.nodes).describe("node")
+		line := chat.Format("Failing: %s on %s", quote(e.Condition), sampleOf(e.nodes).describe("node"))
 		if e.Regions.Count > 0 {
-			line += ", in only " + e.Regions.describe("region")
+			return chat.Format("%s, in only %s", line, e.Regions.describe("region"))
 		}
 		return line
 	case conditionRecovered:
-		return "Recovered: " + quote(e.Condition)
+		return chat.Format("Recovered: %s", quote(e.Condition))
 	case conditionWarning:
-		return "Now only a warning: " + quote(e.Condition)
+		return chat.Format("Now only a warning: %s", quote(e.Condition))
 	case conditionUnknown:
-		return "Now unknown: " + quote(e.Condition)
+		return chat.Format("Now unknown: %s", quote(e.Condition))
 	case conditionCleared:
-		return "No longer reported: " + quote(e.Condition)
+		return chat.Format("No longer reported: %s", quote(e.Condition))
 	}
-	var parts []string
+	var parts []chat.Text
 	if e.New.Count > 0 {
 		parts = append(parts, e.New.describe("new tool"))
 	}
 	if e.Changed.Count > 0 {
 		parts = append(parts, e.Changed.describe("changed tool"))
 	}
-	return "The server " + quote(e.Upstream) + " has " + strings.Join(parts, " and ")
+	return chat.Format("The server %s has %s", quote(e.Upstream), chat.Join(parts, " and "))
 }
 
-func quote(name string) string { return chat.Escape(chat.Code(chat.WithoutLinks(chat.Shorten(name)))) }
+func quote(name string) chat.Text { return chat.Code(chat.Shorten(name)) }
 
 // sample is the length of a list of names, with as many of them as fit into maxSample.
 type sample struct {
@@ -144,7 +148,7 @@ func sampleOf(names []string) sample {
 	s := sample{Count: len(names)}
 	room := maxSample
 	for _, name := range names {
-		if size := len(quote(name) + ", "); size <= room {
+		if size := len(quote(name).String() + ", "); size <= room {
 			s.Names = append(s.Names, chat.Shorten(name))
 			room -= size
 		}
@@ -153,16 +157,16 @@ func sampleOf(names []string) sample {
 }
 
 // describe returns a phrase such as "3 new tools (`a`, `b`, …)".
-func (s sample) describe(noun string) string {
-	var names []string
+func (s sample) describe(noun string) chat.Text {
+	var names []chat.Text
 	for _, name := range s.Names {
 		names = append(names, quote(name))
 	}
 	if len(names) < s.Count {
-		names = append(names, "…")
+		names = append(names, chat.Words("…"))
 	}
 	if s.Count != 1 {
 		noun += "s"
 	}
-	return fmt.Sprintf("%d %s (%s)", s.Count, noun, strings.Join(names, ", "))
+	return chat.Format("%s (%s)", chat.Words(fmt.Sprintf("%d %s", s.Count, noun)), chat.Join(names, ", "))
 }

@@ -76,7 +76,7 @@ func FuzzToolNamesStayText(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, name string) {
 		names := sampleOf([]string{name})
-		line := event{Type: toolsChanged, Upstream: "crm", New: names}.line()
+		line := event{Type: toolsChanged, Upstream: "crm", New: names}.line().String()
 		hasMarkup := strings.ContainsAny(line, "<>\n\r\u202e") || strings.Contains(line, "://") || strings.Contains(line, ".example")
 		if hasMarkup || strings.Count(line, "`") != 2+2*len(names.Names) || len(line) > maxLines/2 {
 			t.Errorf("the line is %q, want it short, with the name as code, and without links or mentions", line)
