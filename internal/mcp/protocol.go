@@ -32,6 +32,13 @@ const (
 	HeaderLastEvent   = "Last-Event-Id"
 )
 
+// Header names of W3C Trace Context and W3C Baggage.
+const (
+	HeaderTraceparent = "Traceparent"
+	HeaderTracestate  = "Tracestate"
+	HeaderBaggage     = "Baggage"
+)
+
 // A client that sends HeaderWantRequestID with a tool call gets the id of the call's audit record in HeaderRequestID. Other calls do not
 // pay for the header.
 const (

@@ -55,6 +55,8 @@ type rig struct {
 	markLeader markLeader
 	// approvals is the gateway's approval service. It is empty until a test calls withApprovals.
 	approvals struct{ permit.Approvals }
+	// observer does not trace, unless a test replaces it.
+	observer struct{ Observer }
 
 	stale, auditFails   atomic.Bool
 	lacksRoomForContent atomic.Bool
@@ -132,6 +134,7 @@ func testConfig(t testing.TB, r *rig) Config {
 	if err != nil {
 		t.Fatal(err)
 	}
+	r.observer.Observer = observer
 	keyring, err := crypto.NewKeyring("session")
 	if err != nil {
 		t.Fatal(err)
@@ -146,7 +149,7 @@ func testConfig(t testing.TB, r *rig) Config {
 		Marks:     callmark.New(callmark.Config{Read: r.Read, Ask: r.mark, CatchUp: r.readMarks, Skew: func() time.Duration { return 0 }}),
 		DailyCaps: dailycap.New(r.Read, r.reserveCalls), Turns: turn.New(&r.scheduler),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
-		Audit: r, ContentBudget: r, Denials: audit.NewDenials(), Observer: observer, Logger: slog.New(slog.DiscardHandler),
+		Audit: r, ContentBudget: r, Denials: audit.NewDenials(), Observer: &r.observer, Logger: slog.New(slog.DiscardHandler),
 	}
 }
 

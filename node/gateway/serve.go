@@ -295,7 +295,8 @@ func (g *Gateway) run(req *pipeline.Request, out *pipeline.Response, err error) 
 		traceparent = req.Message.Meta.TraceParent
 	}
 	req.Operation = g.operation(req)
-	ctx, span := g.cfg.Observer.StartServerSpan(ctx, req.Operation, traceparent, req.Header.Get("Traceparent"))
+	ctx, span := g.cfg.Observer.StartServerSpan(ctx, req.Operation, traceparent, req.Header.Get(mcp.HeaderTraceparent))
+	req.Span = span
 	out.Outcome.Trace = span.Trace()
 	defer func() { g.auditor.RecordOutcome(req, &out.Outcome, out.Written()) }() // also if writing the failure panics
 	if err == nil {

@@ -38,7 +38,7 @@ func TestMetricSeriesOfDeletedUpstreamsAreRemoved(t *testing.T) {
 	}
 	defer func() { _ = all.Shutdown(t.Context()) }()
 	for _, upstream := range []string{"leaving", "staying"} {
-		_, span := all.StartClientSpan(t.Context(), Operation{Method: "tools/call", Upstream: upstream, Began: time.Now()})
+		_, span := all.StartClientSpan(t.Context(), Operation{Method: "tools/call", Upstream: upstream, Began: time.Now()}, nil)
 		span.End("", "")
 	}
 	for _, deleted := range []bool{false, true} {
@@ -66,7 +66,8 @@ func startTelemetry(t *testing.T, c Config) *Telemetry {
 }
 
 func recordCall(all *Telemetry, upstream, tool string) {
-	_, span := all.StartClientSpan(context.Background(), Operation{Method: "tools/call", Upstream: upstream, Tool: tool, Began: time.Now()})
+	op := Operation{Method: "tools/call", Upstream: upstream, Tool: tool, Began: time.Now()}
+	_, span := all.StartClientSpan(context.Background(), op, nil)
 	span.End("", "")
 }
 

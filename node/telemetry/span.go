@@ -44,14 +44,19 @@ func (t *Telemetry) StartServerSpan(ctx context.Context, o Operation, parent, am
 	return s.start(ctx, options)
 }
 
-// StartClientSpan starts the client span for a request to an upstream.
-func (t *Telemetry) StartClientSpan(ctx context.Context, o Operation) (context.Context, *Span) {
+// StartClientSpan starts the client span for a request to an upstream. If parent is nil, the span begins a new trace. A span in ctx is
+// ignored: ctx only bounds the request's lifetime, and may come from a session or a stream that another request has opened.
+func (t *Telemetry) StartClientSpan(ctx context.Context, o Operation, parent *Span) (context.Context, *Span) {
 	t.Activity.Forwarded(ctx, o.Began)
 	s := &Span{of: t, op: o, ctx: ctx, client: true}
 	if t.tracer == nil {
 		return ctx, s
 	}
-	return s.start(ctx, []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient)})
+	var within trace.SpanContext
+	if parent != nil && parent.span != nil {
+		within = parent.span.SpanContext()
+	}
+	return s.start(trace.ContextWithSpanContext(ctx, within), []trace.SpanStartOption{trace.WithSpanKind(trace.SpanKindClient)})
 }
 
 func (s *Span) start(ctx context.Context, options []trace.SpanStartOption) (context.Context, *Span) {

@@ -45,7 +45,7 @@ type Transport interface {
 
 // Observer measures requests to upstreams.
 type Observer interface {
-	StartClientSpan(context.Context, telemetry.Operation) (context.Context, *telemetry.Span)
+	StartClientSpan(context.Context, telemetry.Operation, *telemetry.Span) (context.Context, *telemetry.Span)
 }
 
 // Client talks to all upstreams.
@@ -110,7 +110,8 @@ type Request struct {
 	// isInquiry marks a request that only investigates an earlier refusal. If it fails too, the audit record keeps the earlier reason.
 	isInquiry bool
 
-	replyTimer *replyTimer // see withReplyTimeout
+	replyTimer *replyTimer     // see withReplyTimeout
+	parent     *telemetry.Span // if set, it replaces the span of the permit's request
 }
 
 // Header values that many requests share. They are never modified.
@@ -389,32 +390,4 @@ func Discard(resp *http.Response) {
 		_, _ = io.CopyN(io.Discard, rest, maxRest)
 	}
 	_ = resp.Body.Close()
-}
-
-// startSpan starts a trace span for a request to an upstream, and puts its traceparent in the request's header and _meta, as MCP specifies.
-func (c *Client) startSpan(ctx context.Context, req *pipeline.Request, out *Request) (context.Context, *telemetry.Span) {
-	op := req.Operation
-	op.Method, op.Began = out.Method, time.Now()
-	if out.Method != "tools/call" {
-		op.Tool = ""
-	}
-	ctx, span := c.observer.StartClientSpan(ctx, op)
-	if parent := span.Parent(); parent != "" {
-		out.Header = out.Header.Clone()
-		out.Header.Set("Traceparent", parent)
-		out.Body = withTraceparent(out.Body, parent)
-	}
-	return ctx, span
-}
-
-func withTraceparent(body buffer.Spliced, parent string) buffer.Spliced {
-	envelope, params, err := mcp.SplitRequest(body)
-	if err != nil || envelope.Get("method") == nil || envelope.Get("id") == nil {
-		return body
-	}
-	meta, err := mcp.ParseObject(params.Get("_meta"))
-	if err != nil && params.Get("_meta") != nil {
-		return body
-	}
-	return mcp.JoinRequest(envelope, params.SetObject("_meta", meta.Set("traceparent", mcp.Quote(parent))))
 }

@@ -338,6 +338,7 @@ func (s *Session) cleanUp(p *permit.Permit, out Request) {
 		return
 	}
 	defer own.Close()
+	out.parent = p.Request().Span
 	ctx, cancel := context.WithTimeout(own.Context(), cleanupTimeout)
 	defer cancel()
 	_ = s.post(ctx, &own.Permit, out) // no client is left to be told of a failure

@@ -214,6 +214,9 @@ type Request struct {
 	Admin            bool // an administrator lists tools, and may see all of them but use none
 
 	Operation telemetry.Operation
+	// Span is the parent of the spans for what is sent to the upstream. It is nil in work that outlives a client's request, which other
+	// requests and callers may share.
+	Span *telemetry.Span
 }
 
 // AllUpstreams returns the placeholder upstream for a request that /mcp answers itself. Its name is empty, which no real upstream's is. Its
@@ -360,6 +363,7 @@ func (r *Request) WithoutMessage() *Request {
 	light.Client.SetRequestID = nil // it refers to the response writer, which is allocated together with the original request
 	light.Client.Capabilities = r.Client.Capabilities.clone()
 	light.Operation.URI, light.Operation.Tool = "", ""
+	light.Span = nil
 	return &light
 }
 
@@ -412,7 +416,7 @@ func (r *Request) NewSubrequest(u *raftfsm.Upstream, id jsontext.Value, method s
 		Node: r.Node, Caller: r.Caller, Client: r.Client, Began: time.Now(), Upstream: u, Scope: r.Scope,
 		HTTPMethod: http.MethodPost, Header: header, Modern: true, Message: message, Body: body,
 		Subrequest: true, CallerCharged: r.CallerCharged, UpstreamCharged: r.UpstreamCharged, Admin: r.Admin,
-		ListedAfter: r.ListedAfter, ChangedAt: r.ChangedAt, SessionAfter: r.SessionAfter,
+		ListedAfter: r.ListedAfter, ChangedAt: r.ChangedAt, SessionAfter: r.SessionAfter, Span: r.Span,
 	}
 	sub.Client.Admission = nil // the charge stays with the client's own request
 	sub.Client.Capabilities = DeclaredCapabilities(message.Meta.ClientCapabilities)
@@ -432,7 +436,9 @@ func (r *Request) HTTPRequest(ctx context.Context) *http.Request {
 		for name, value := range r.ForwardedHeaders(r.Upstream) {
 			header.Set(name, value)
 		}
-		for name, value := range map[string]string{HeaderToolset: r.Scope.Toolset, HeaderSession: r.Client.SessionName} {
+		for name, value := range map[string]string{
+			HeaderToolset: r.Scope.Toolset, HeaderSession: r.Client.SessionName, mcp.HeaderTraceparent: r.Span.Parent(),
+		} {
 			if value != "" {
 				header.Set(name, value)
 			}

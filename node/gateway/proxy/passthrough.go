@@ -174,7 +174,7 @@ func (p permitted) fillHeader(header http.Header, req *pipeline.Request) {
 		switch name {
 		case "Content-Type":
 			header[name] = contentJSON
-		case "Accept", mcp.HeaderVersion, "Traceparent", "Tracestate", "Baggage":
+		case "Accept", mcp.HeaderVersion:
 			header[name] = values
 		case mcp.HeaderMethod, mcp.HeaderName:
 			if req.Modern && (name == mcp.HeaderMethod || !req.IsInspected) {
