@@ -1,6 +1,11 @@
 package mcp
 
-import "github.com/go-json-experiment/json/jsontext"
+import (
+	"slices"
+	"strings"
+
+	"github.com/go-json-experiment/json/jsontext"
+)
 
 // The MCP extensions that the gateway supports.
 const (
@@ -10,9 +15,26 @@ const (
 	ExtensionSkills = "io.modelcontextprotocol/skills"
 )
 
-// Extensions filters the "extensions" object of capabilities down to those that the gateway supports. It returns nil if none remains.
-func Extensions(raw jsontext.Value) jsontext.Value {
-	return extensions(raw, ExtensionTasks, ExtensionApps, ExtensionSkills)
+// Extensions filters the "extensions" object of capabilities down to those that the gateway supports, and those to which one of the
+// forwarded methods belongs.
+func Extensions(raw jsontext.Value, forwarded []string) Object {
+	return slices.DeleteFunc(ObjectOrEmpty(raw), func(m Member) bool {
+		isSupported := m.Name == ExtensionTasks || m.Name == ExtensionApps || m.Name == ExtensionSkills
+		return !isSupported && !slices.ContainsFunc(forwarded, func(method string) bool { return isMethodOf(m.Name, method) })
+	})
+}
+
+// isMethodOf reports whether a method belongs to an extension. Capabilities do not list an extension's methods, so this goes by the names:
+// the methods of com.acme/search are those below search, acme/search or com.acme/search. For example, io.modelcontextprotocol/events
+// has events/list (SEP-3415).
+func isMethodOf(extension, method string) bool {
+	vendor, name, ok := strings.Cut(extension, "/")
+	if !ok {
+		return false
+	}
+	organization := vendor[strings.LastIndexByte(vendor, '.')+1:]
+	isBelow := func(namespace string) bool { return strings.HasPrefix(method+"/", namespace+"/") }
+	return isBelow(name) || isBelow(organization+"/"+name) || isBelow(extension)
 }
 
 // Declares reports whether capabilities include an extension.
@@ -25,22 +47,12 @@ func Declares(capabilities jsontext.Value, extension string) bool {
 	return err == nil && all.Get(extension) != nil
 }
 
-// eraNeutralExtensions keeps only the extensions that work the same before and after MCP 2026-07-28, and so need no translation.
-func eraNeutralExtensions(raw jsontext.Value) jsontext.Value { return extensions(raw, ExtensionApps) }
-
-func extensions(raw jsontext.Value, known ...string) jsontext.Value {
-	declared, err := ParseObject(raw)
-	if err != nil {
-		return nil
-	}
-	kept := Object{}
-	for _, name := range known {
-		kept = kept.Set(name, declared.Get(name))
-	}
-	if len(kept) == 0 {
-		return nil
-	}
-	return kept.JSON()
+// capabilitiesForOtherEra removes from a server's capabilities those that the gateway serves only to clients of the server's own era.
+// Other extensions stay, because forwarded methods work in both eras. Extensions decides which of them a client sees.
+func capabilitiesForOtherEra(raw jsontext.Value) jsontext.Value {
+	capabilities := ObjectOrEmpty(raw)
+	extensions := ObjectOrEmpty(capabilities.Get("extensions")).Set(ExtensionTasks, nil).Set(ExtensionSkills, nil)
+	return capabilities.Set("tasks", nil).SetObject("extensions", extensions).JSON()
 }
 
 // ClientCapabilities returns a canonical form of a client's capabilities, with only those that upstreams use: elicitation, sampling, roots
@@ -72,8 +84,10 @@ func ClientCapabilities(raw jsontext.Value) jsontext.Value {
 		out = append(out, Member{Name: capability.name, Value: kept.JSON()})
 	}
 	const long = 1 << 10
-	if apps := eraNeutralExtensions(declared.Get("extensions")); apps != nil && len(apps) <= long {
-		out = append(out, Member{Name: "extensions", Value: apps})
+	if settings := ObjectOrEmpty(declared.Get("extensions")).Get(ExtensionApps); settings != nil {
+		if apps := (Object{{Name: ExtensionApps, Value: settings}}).JSON(); len(apps) <= long {
+			out = append(out, Member{Name: "extensions", Value: apps})
+		}
 	}
 	return out.JSON()
 }

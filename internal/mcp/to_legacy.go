@@ -53,17 +53,13 @@ func LegacyNotification(n *Message) []byte {
 
 // InitializeResult builds an initialize result from a server/discover result. name is used if the upstream reports no serverInfo.
 func InitializeResult(version, name string, found Object) Object {
-	capabilities := Object{}
-	if o, err := ParseObject(found.Get("capabilities")); err == nil {
-		capabilities = o.Set("tasks", nil).Set("extensions", eraNeutralExtensions(o.Get("extensions")))
-	}
 	info := Object{{Name: "name", Value: Quote(name)}, {Name: "version", Value: Quote("")}}.JSON()
 	if meta, err := ParseObject(found.Get("_meta")); err == nil && meta.Get(MetaServerInfo) != nil {
 		info = meta.Get(MetaServerInfo)
 	}
 	return Object{
 		{Name: "protocolVersion", Value: Quote(version)},
-		{Name: "capabilities", Value: capabilities.JSON()},
+		{Name: "capabilities", Value: capabilitiesForOtherEra(found.Get("capabilities"))},
 		{Name: "serverInfo", Value: info},
 	}.Set("instructions", found.Get("instructions"))
 }

@@ -81,14 +81,10 @@ func WithProgressToken(n *Message, token jsontext.Value) []byte {
 
 // DiscoverResult builds a server/discover result from an initialize result.
 func DiscoverResult(init Object) Object {
-	capabilities := Object{}
-	if o, err := ParseObject(init.Get("capabilities")); err == nil {
-		capabilities = o.Set("tasks", nil).Set("extensions", eraNeutralExtensions(o.Get("extensions")))
-	}
 	out := Object{
 		{Name: "resultType", Value: jsontext.Value(`"complete"`)},
 		{Name: "supportedVersions", Value: Texts(Versions())},
-		{Name: "capabilities", Value: capabilities.JSON()},
+		{Name: "capabilities", Value: capabilitiesForOtherEra(init.Get("capabilities"))},
 	}
 	out = out.Set("instructions", init.Get("instructions")).Set("ttlMs", jsontext.Value("0")).Set("cacheScope", jsontext.Value(`"private"`))
 	if info := init.Get("serverInfo"); info != nil {

@@ -102,9 +102,10 @@ func TestErrorsAreTranslatedBetweenMCPVersions(t *testing.T) {
 
 func TestInitializeAndDiscoverResultsAreTranslatedBetweenMCPVersions(t *testing.T) {
 	init := object(t, `{"protocolVersion":"2025-06-18","capabilities":{"tools":{},"tasks":{},`+
-		`"extensions":{"io.modelcontextprotocol/ui":{},"x/y":{}}},"serverInfo":{"name":"s","version":"1"},"instructions":"use it"}`)
+		`"extensions":{"io.modelcontextprotocol/ui":{},"io.modelcontextprotocol/tasks":{},"io.modelcontextprotocol/skills":{},"x/y":{}}},`+
+		`"serverInfo":{"name":"s","version":"1"},"instructions":"use it"}`)
 	found := DiscoverResult(init)
-	const capabilities = `{"tools":{},"extensions":{"io.modelcontextprotocol/ui":{}}}`
+	const capabilities = `{"tools":{},"extensions":{"io.modelcontextprotocol/ui":{},"x/y":{}}}`
 	if string(found.Get("capabilities")) != capabilities || !strings.Contains(string(found.Get("supportedVersions")), Version20260728) {
 		t.Errorf("server/discover result = %s, want the capabilities and version 2026-07-28", found.JSON())
 	}

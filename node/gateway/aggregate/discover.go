@@ -81,8 +81,7 @@ func mergeCapabilities(merged mcp.Object, raw jsontext.Value) mcp.Object {
 		}
 	}
 	extensions := mcp.ObjectOrEmpty(merged.Get("extensions"))
-	theirs := mcp.ObjectOrEmpty(mcp.Extensions(announced.Get("extensions")))
-	for _, extension := range theirs {
+	for _, extension := range mcp.Extensions(announced.Get("extensions"), nil) { // /mcp forwards no methods of other extensions
 		extensions = extensions.Set(extension.Name, jsontext.Value("{}"))
 	}
 	return merged.SetObject("extensions", extensions)

@@ -173,7 +173,7 @@ func (f *Filter) ServedCapabilities(result mcp.Object) mcp.Object {
 		case "tasks":
 			m.Value = without(m.Value, "list")
 		case "extensions":
-			extensions := mcp.ObjectOrEmpty(mcp.Extensions(m.Value))
+			extensions := mcp.Extensions(m.Value, extra)
 			if skills := extensions.Get(mcp.ExtensionSkills); skills != nil && !isForwarded("resources/directory/") {
 				extensions = extensions.Set(mcp.ExtensionSkills, without(skills, "directoryRead"))
 			}
