@@ -317,6 +317,9 @@ func (p *parser) params(name string) error {
 		m.HasTask = true
 		return p.skip(name)
 	case "cursor":
+		if p.dec.PeekKind() == 'n' { // MCP Events starts a subscription with a null cursor (SEP-3415)
+			return p.skip(name)
+		}
 		return p.text(name, &m.Cursor)
 	case "level":
 		return p.text(name, &m.Level)

@@ -53,3 +53,15 @@ func TestExtensionIsAdvertisedOnlyWhereItsMethodsAreForwarded(t *testing.T) {
 		}
 	}
 }
+
+func TestForwardedMethodMayHaveANullCursor(t *testing.T) {
+	eachWay(t, func(t *testing.T, _ *server, c caller) {
+		if c.upstream == "" {
+			return
+		}
+		c.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, Methods: map[string][]string{"u": {"events/poll"}}}})
+		c.policy("events", `permit (principal, action == Action::"events/poll", resource);`)
+		c.ask("events/poll", `"cursor":null`).wants(`\"cursor\":null`)
+		c.ask("events/poll", `"cursor":"not sealed"`).wants("the cursor is not valid")
+	})
+}
