@@ -24,6 +24,8 @@ type Call struct {
 	Authorizer Authorizer
 	// MayCompress asks for a compressed response if the upstream is distant.
 	MayCompress bool
+	// Pauses may be nil.
+	Pauses Pauses
 }
 
 // Authorizer supplies the credential of a call. It is invoked once the connection is established, just before the first byte is written. If
@@ -84,6 +86,14 @@ func joinQuery(one, other string) string {
 	return one + "&" + other
 }
 
+// newPoolForCalls returns a pool that leaves ResponseHeaderTimeout to each call's responseTimer.
+func newPoolForCalls(limits UpstreamLimits) *UpstreamTransport {
+	t := NewUpstreamTransport(limits)
+	t.callTimeout = t.pool.ResponseHeaderTimeout
+	t.pool.ResponseHeaderTimeout = 0
+	return t
+}
+
 // doByNetHTTP sends a call with http.Transport. It is used for calls that CallTransport cannot write itself: HTTP/2, large bodies, and
 // methods other than POST.
 func (t *CallTransport) doByNetHTTP(ctx context.Context, call *Call) (*http.Response, error) {
@@ -97,7 +107,7 @@ func (t *CallTransport) doByNetHTTP(ctx context.Context, call *Call) (*http.Resp
 	}
 	r.Header = call.Header // each attempt has its own copy
 	pool := cmp.Or(t.withoutHTTP2.Load(), t.netHTTP)
-	resp, err := pool.send(r, func(attempt *http.Request, conn *pooledConn) error {
+	resp, err := pool.send(r, call, func(attempt *http.Request, conn *pooledConn) error {
 		a, err := call.authorize(conn.roundTripTime >= t.limits.DistantRoundTrip)
 		if err != nil {
 			return err
@@ -133,7 +143,7 @@ func (t *CallTransport) fallBackToHTTP1(err error) bool {
 	if err == nil || t.limits.ClientCertificate == nil || !strings.Contains(err.Error(), "HTTP_1_1_REQUIRED") { // net/http exports no type
 		return false
 	}
-	http1 := NewUpstreamTransport(t.limits)
+	http1 := newPoolForCalls(t.limits)
 	http1.pool.Protocols = new(http.Protocols)
 	http1.pool.Protocols.SetHTTP1(true)
 	t.withoutHTTP2.CompareAndSwap(nil, http1)

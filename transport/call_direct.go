@@ -58,7 +58,7 @@ func NewCallTransport(limits UpstreamLimits) *CallTransport {
 	limits.setDefaults()
 	const maxHTTP1URLs, http1TTL = 4096, 10 * time.Minute // after that, net/http checks whether the upstream has learned HTTP/2
 	return &CallTransport{
-		netHTTP: NewUpstreamTransport(limits), limits: limits, targets: map[string]*target{},
+		netHTTP: newPoolForCalls(limits), limits: limits, targets: map[string]*target{},
 		http1: lru.New[string, struct{}](lru.Limits{Entries: maxHTTP1URLs, TTL: http1TTL}),
 	}
 }
@@ -361,7 +361,7 @@ func (c *directConn) roundTrip(call *Call, a Authorization) (*http.Response, err
 	_ = c.SetReadDeadline(time.Now().Add(c.transport.limits.ResponseHeaderTimeout)) // if this fails, so does the read below
 	c.headerLimit.N = int64(c.transport.limits.ResponseHeaderBytes)                 // 1xx responses count towards the limit
 	for {
-		resp, err := http.ReadResponse(c.in, nil)
+		resp, err := c.readResponse(call)
 		if c.headerLimit.N <= 0 {
 			return nil, fmt.Errorf("the response header has more than %d bytes", c.transport.limits.ResponseHeaderBytes)
 		}
@@ -375,6 +375,27 @@ func (c *directConn) roundTrip(call *Call, a Authorization) (*http.Response, err
 			c.headerLimit.N = math.MaxInt64
 			return resp, c.SetReadDeadline(time.Time{})
 		}
+	}
+}
+
+// readResponse waits for the first byte before it parses, because only that wait can go on after the deadline has passed.
+func (c *directConn) readResponse(call *Call) (*http.Response, error) {
+	for {
+		_, err := c.in.Peek(1)
+		if err == nil {
+			return http.ReadResponse(c.in, nil)
+		}
+		if errors.Is(err, io.EOF) {
+			return nil, io.ErrUnexpectedEOF
+		}
+		if !errors.Is(err, os.ErrDeadlineExceeded) {
+			return nil, err
+		}
+		left := call.timeLeft(c.transport.limits.ResponseHeaderTimeout)
+		if left <= 0 {
+			return nil, err
+		}
+		_ = c.SetReadDeadline(time.Now().Add(left)) // if this fails, so does the next read
 	}
 }
 

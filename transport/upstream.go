@@ -80,6 +80,7 @@ type UpstreamTransport struct {
 	now     func() time.Time
 	// connectTimeout limits the whole wait for a connection. net/http would wait a minute for a proxy that does not answer CONNECT.
 	connectTimeout time.Duration
+	callTimeout    time.Duration // see newPoolForCalls
 }
 
 // NewUpstreamTransport returns an empty pool.

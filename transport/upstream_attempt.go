@@ -20,7 +20,7 @@ func (t *UpstreamTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 	if hasBody(r) && r.GetBody == nil {
 		return t.pool.RoundTrip(r) // the request can neither move to another connection nor be repeated
 	}
-	return t.send(r, nil)
+	return t.send(r, nil, nil)
 }
 
 func hasBody(r *http.Request) bool { return r.Body != nil && r.Body != http.NoBody }
@@ -28,12 +28,13 @@ func hasBody(r *http.Request) bool { return r.Body != nil && r.Body != http.NoBo
 // prepareFunc completes a request once it has a connection. If it returns an error, nothing is sent.
 type prepareFunc func(*http.Request, *pooledConn) error
 
-// send makes attempts until the server may have processed one. prepare may be nil.
-func (t *UpstreamTransport) send(r *http.Request, prepare prepareFunc) (*http.Response, error) {
+// send makes attempts until the server may have processed one. call and prepare are nil unless r stands for a Call.
+func (t *UpstreamTransport) send(r *http.Request, call *Call, prepare prepareFunc) (*http.Response, error) {
 	const maxRefusals = 7 // as in net/http
 	body, refusals := r.Body, 0
 	for {
 		a := &upstreamAttempt{transport: t, prepare: prepare, body: withdrawableBody{ReadCloser: body}}
+		a.responseTimer.call = call
 		resp, err := a.send(r)
 		switch {
 		case err == nil, r.Context().Err() != nil:
@@ -66,8 +67,9 @@ type upstreamAttempt struct {
 	body      withdrawableBody
 	cancel    context.CancelCauseFunc
 
-	connectTimer *time.Timer
-	hasConnected bool
+	connectTimer  *time.Timer
+	hasConnected  bool
+	responseTimer responseTimer // runs only for a Call
 
 	conn     *pooledConn // nil unless the attempt has an HTTP/1.1 connection
 	isReused bool        // conn was idle
@@ -77,7 +79,13 @@ type upstreamAttempt struct {
 func (a *upstreamAttempt) send(r *http.Request) (*http.Response, error) {
 	ctx, cancel := context.WithCancelCause(r.Context())
 	a.cancel = cancel
-	a.request = r.Clone(httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: a.gotConn}))
+	hooks := &httptrace.ClientTrace{GotConn: a.gotConn}
+	if a.responseTimer.call != nil {
+		a.responseTimer.timeout = a.transport.callTimeout
+		a.responseTimer.cancel = cancel
+		hooks.WroteRequest = func(httptrace.WroteRequestInfo) { a.responseTimer.start() }
+	}
+	a.request = r.Clone(httptrace.WithClientTrace(ctx, hooks))
 	if hasBody(r) {
 		a.request.Body = &a.body
 	}
@@ -89,6 +97,7 @@ func (a *upstreamAttempt) send(r *http.Request) (*http.Response, error) {
 	a.connectTimer = task.AfterFunc(a.transport.connectTimeout, func() { cancel(os.ErrDeadlineExceeded) })
 	defer a.connectTimer.Stop()
 	resp, err := a.transport.pool.RoundTrip(a.request)
+	a.responseTimer.stop()
 	if err != nil {
 		if ctx.Err() != nil {
 			err = context.Cause(ctx)

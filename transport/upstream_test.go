@@ -52,7 +52,7 @@ func TestWritesToAnHTTP2UpstreamAreBatched(t *testing.T) {
 	defer pool.CloseIdleConnections()
 	request, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, upstream.URL, nil)
 	var isBatched bool
-	resp, err := pool.send(request, func(_ *http.Request, conn *pooledConn) error {
+	resp, err := pool.send(request, nil, func(_ *http.Request, conn *pooledConn) error {
 		isBatched = conn.isEnabled.Load()
 		return nil
 	})
