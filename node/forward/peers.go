@@ -21,11 +21,12 @@ type Peers struct {
 	log     *slog.Logger
 	avoided lru.Cache[string, struct{}] // see Avoid
 
-	askToCancel      askFunc[callKey, []string]      // set by ReceiveCancellations
-	reportDeparture  askFunc[string, struct{}]       // set by ReceiveDepartures
-	askIfPassing     askFunc[string, bool]           // set by ReceiveCallSearches
-	offerElicitation askFunc[elicitationOffer, bool] // set by ReceiveElicitations
-	reportDecline    askFunc[string, struct{}]       // set by ReceiveDeclines
+	askToCancel      askFunc[callKey, []string]               // set by ReceiveCancellations
+	reportDeparture  askFunc[string, struct{}]                // set by ReceiveDepartures
+	askIfPassing     askFunc[string, bool]                    // set by ReceiveCallSearches
+	askForInputWait  askFunc[inputWaitQuery, inputWaitAnswer] // set by ReceiveInputWaitSearches
+	offerElicitation askFunc[elicitationOffer, bool]          // set by ReceiveElicitations
+	reportDecline    askFunc[string, struct{}]                // set by ReceiveDeclines
 }
 
 // NewPeers returns the Peers of the node with the given id.

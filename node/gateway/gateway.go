@@ -148,8 +148,8 @@ func New(cfg Config) *Gateway {
 		},
 		limiter: limit.New(cfg.Budget),
 		catalog: catalog.New(),
-		backend: backend.New(cfg.Transport, cfg.Observer, retries, cfg.Version),
 	}
+	g.backend = backend.New(cfg.Transport, cfg.Observer, retries, g.findInputWait, cfg.Version)
 	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, g.cancelElsewhere)
 	g.streams = downstream.NewStreams(cfg.State, g.sealer, cfg.CatchUp)
 	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.catalog.Tools}

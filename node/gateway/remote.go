@@ -47,6 +47,8 @@ type Peers interface {
 	Cancel(ctx context.Context, key [sha256.Size]byte) iter.Seq[string]
 	// IsPassingCall reports whether Gateway.IsPassingCall is true at another live node.
 	IsPassingCall(ctx context.Context, clientSession string) bool
+	// InputWait returns the latest result of Gateway.InputWait at the other live nodes.
+	InputWait(ctx context.Context, clientSession string, callBegan time.Time) (until time.Time)
 	// OfferElicitation has every other live node call Gateway.TakeElicitation, even if ctx ends, and reports whether one has taken it.
 	OfferElicitation(ctx context.Context, stream [sha256.Size]byte, id string) bool
 	// ReportDecline has every other live node call Gateway.NoteDecline. It does not wait for them.
@@ -108,6 +110,19 @@ func (g *Gateway) findCall(ctx context.Context, req *pipeline.Request) (isRunnin
 		return false, false
 	}
 	return g.cfg.Peers.IsPassingCall(ctx, req.Client.SessionName), true
+}
+
+// InputWait returns the last moment at which this node has seen a call wait for the client of a session, or the zero time.
+func (g *Gateway) InputWait(clientSession string, callBegan time.Time) (until time.Time) {
+	return g.backend.InputWait(clientSession, callBegan)
+}
+
+// findInputWait implements backend.FindInputWait.
+func (g *Gateway) findInputWait(ctx context.Context, req *pipeline.Request, callBegan time.Time) (until time.Time) {
+	if !g.admitBroadcast(req, "waiting") {
+		return time.Time{}
+	}
+	return g.cfg.Peers.InputWait(ctx, req.Client.SessionName, callBegan)
 }
 
 // StopListening closes the upstream streams that this node has open for a client that has left another node.

@@ -57,6 +57,8 @@ type rig struct {
 	approvals struct{ permit.Approvals }
 	// observer does not trace, unless a test replaces it.
 	observer struct{ Observer }
+	// toolTransport, if set, carries tool calls in place of the rig, and so applies a real timeout.
+	toolTransport *transport.CallTransport
 
 	stale, auditFails   atomic.Bool
 	lacksRoomForContent atomic.Bool
@@ -259,6 +261,9 @@ func (r *rig) Within(allowance time.Duration) (time.Duration, error) {
 }
 
 func (r *rig) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.Call) (*http.Response, error) {
+	if r.toolTransport != nil && bytes.Contains(call.Body.Bytes(), []byte("tools/call")) {
+		return r.toolTransport.Do(ctx, call)
+	}
 	found, _ := r.servers.Load(u.Name)
 	s := found.(*server)
 	r.connectionGate.pass()

@@ -57,8 +57,10 @@ func recordTraces(s *server) (take func() []tracedRequest) {
 		_ = json.Unmarshal(m.Params, &params) // a GET has no params
 		mu.Lock()
 		defer mu.Unlock()
-		h := r.Header
-		received = append(received, tracedRequest{m.Method, h.Get("Traceparent"), params.Meta.Traceparent, h.Get("Tracestate"), h.Get("Baggage")})
+		received = append(received, tracedRequest{
+			method: m.Method, meta: params.Meta.Traceparent,
+			header: r.Header.Get("Traceparent"), state: r.Header.Get("Tracestate"), baggage: r.Header.Get("Baggage"),
+		})
 		return false
 	}
 	return func() (taken []tracedRequest) {

@@ -180,6 +180,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	n.health.Watch(func() []health.Condition { return dailycap.Conditions(c.Read(), time.Now()) })
 	peers.ReceiveCancellations(n.gateway.Cancel)
 	peers.ReceiveCallSearches(n.gateway.IsPassingCall)
+	peers.ReceiveInputWaitSearches(n.gateway.InputWait)
 	peers.ReceiveElicitations(n.gateway.TakeElicitation)
 	peers.ReceiveDeclines(n.gateway.NoteDecline)
 	peers.ReceiveDepartures(n.gateway.StopListening)

@@ -106,7 +106,8 @@ type UpstreamSpec struct {
 	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. `never`
 	// checks only while calls keep failing. Setting `clientCert` implies `never`.
 	Probe string `json:"probe,omitempty" enum:"idle,never"`
-	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h.
+	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h. Time that the client takes to answer the
+	// server's questions does not count.
 	Timeout Duration `json:"timeout,omitzero"`
 	// CACert is a PEM certificate to trust besides the system's roots.
 	CACert Text `json:"caCert,omitzero"`

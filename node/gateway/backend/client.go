@@ -69,10 +69,13 @@ type Client struct {
 	usesEventStreams lru.Cache[pipeline.UpstreamVersion, bool]
 	// installing holds the upstreams whose host has announced an installation.
 	installing lru.Cache[pipeline.UpstreamVersion, struct{}]
+	// relayedInputs holds the questions in the sessions that clients have opened at upstreams, by the name of the client's session.
+	relayedInputs lru.Cache[string, *inputWaits]
+	findInputWait FindInputWait
 }
 
 // New returns a Client. version is the program's version.
-func New(t Transport, observer Observer, retries *pacing.Retries, version string) *Client {
+func New(t Transport, observer Observer, retries *pacing.Retries, findInputWait FindInputWait, version string) *Client {
 	return &Client{
 		transport: t, observer: observer, userAgent: []string{"sallyport/" + version}, retries: retries,
 		breaker: newBreaker(), eras: lru.New[erasKey, Eras](lru.Limits{Entries: maxCachedEras}),
@@ -81,6 +84,8 @@ func New(t Transport, observer Observer, retries *pacing.Retries, version string
 		habits: newHabitMemory(), pages: awaitedPages{byKey: map[pageKey][]*awaitedPage{}},
 		usesEventStreams: lru.New[pipeline.UpstreamVersion, bool](lru.Limits{Entries: maxUpstreams, Idle: 24 * time.Hour}),
 		installing:       lru.New[pipeline.UpstreamVersion, struct{}](lru.Limits{Entries: maxUpstreams, TTL: installingTTL}),
+		relayedInputs:    lru.New[string, *inputWaits](lru.Limits{Entries: maxAskingSessions, Idle: pipeline.SessionMemory}),
+		findInputWait:    findInputWait,
 	}
 }
 
@@ -111,6 +116,7 @@ type Request struct {
 	isInquiry bool
 
 	replyTimer *replyTimer     // see withReplyTimeout
+	session    *Session        // the pooled session that the request belongs to, or nil
 	parent     *telemetry.Span // if set, it replaces the span of the permit's request
 }
 
@@ -200,15 +206,17 @@ func (c *Client) send(ctx context.Context, p *permit.Permit, attempt *permit.Att
 	if err := attempt.AddAssertion(ctx); err != nil {
 		return nil, err
 	}
-	t := &roundTrip{permit: p, attempt: *attempt, isCall: out.IsCall, timer: out.replyTimer}
-	ctx, t.span = c.startSpan(ctx, req, &out)
+	t := &roundTrip{
+		client: c, session: out.session, began: time.Now(), permit: p, attempt: *attempt, isCall: out.IsCall, timer: out.replyTimer,
+	}
+	ctx, t.span = c.startSpan(ctx, req, &out, t.began)
 	t.ctx = ctx
 	out.Header["User-Agent"], out.Header["Accept-Encoding"] = c.userAgent, noEncoding
 	for name, value := range req.ForwardedHeaders(req.Upstream) {
 		out.Header[name] = []string{value}
 	}
 	out.Cookies.addTo(out.Header)
-	t.call = transport.Call{Method: out.HTTPMethod, URL: req.Upstream.URL, Header: out.Header, Body: out.Body, Authorizer: t}
+	t.call = transport.Call{Method: out.HTTPMethod, URL: req.Upstream.URL, Header: out.Header, Body: out.Body, Authorizer: t, Pauses: t}
 	t.call.MayCompress = c.mayCompress(req, &out)
 	// A call takes several rounds if the upstream asks for input. Only a refusal of the first round shows that the tool has not run.
 	isFirstRound := out.IsCall && !p.Delivery().MayBeRunning()
@@ -314,6 +322,9 @@ type roundTrip struct {
 	body    responseBody
 	charged budget.Reader   // reads body
 	ctx     context.Context // of the request
+	client  *Client
+	session *Session // nil unless the request belongs to a pooled session
+	began   time.Time
 	permit  *permit.Permit
 	attempt permit.Attempt
 	isCall  bool

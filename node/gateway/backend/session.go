@@ -43,6 +43,7 @@ type Session struct {
 	stream    sessionStream // reads the GET stream
 	router    router        // takes that stream's messages to the client
 	questions Questions     // the upstream's requests that the client has been sent
+	inputs    inputWaits    // those on the GET stream, which put off the timeouts of calls
 	resources resourceSubscriptions
 	tasks     openTasks
 	settling  settling
@@ -117,6 +118,7 @@ func (s *Session) Bind(out Request) Request {
 	if s.id != "" { // otherwise other callers may share s
 		out.Header.Set(mcp.HeaderSession, s.id)
 		out.Cookies = &s.cookies
+		out.session = s
 	}
 	out.Header.Set(mcp.HeaderVersion, s.version)
 	return out
@@ -161,6 +163,7 @@ func (s *Session) sendUnderLease(method string, send func(context.Context, *perm
 
 // Respond sends the response to one of the upstream's requests.
 func (s *Session) Respond(ctx context.Context, p *permit.Permit, body []byte) error {
+	s.inputs.end(mcp.ObjectOrEmpty(body).Get("id"))
 	resp, err := s.client.Do(ctx, p, s.requestWithBody("response", buffer.Whole(body)))
 	if err != nil {
 		return err

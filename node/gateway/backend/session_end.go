@@ -115,6 +115,7 @@ func (c *Client) TrackSession(p *permit.Permit, session *pipeline.Session) *Cook
 // UntrackSession forgets the request's session, which has ended at the upstream.
 func (c *Client) UntrackSession(req *pipeline.Request) {
 	c.cleanup.passed.Delete(relayedSessionKeyOf(req, req.Session))
+	c.relayedInputs.Delete(req.Client.SessionName)
 }
 
 // EndOutdatedSession ends the upstream's session that the gateway has taken over from the request's client, if there is one. That waits

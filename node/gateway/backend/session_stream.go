@@ -292,6 +292,7 @@ func (s *sessionStream) endIfGone(l *listener) (hasStream bool) {
 
 func (s *sessionStream) dispatch(reader *listener, m *mcp.Message, body []byte) {
 	s.session.settling.observe(m)
+	s.session.noteStreamMessage(m)
 	switch {
 	case m.Kind == mcp.Request:
 		s.session.router.routeRequest(reader, m, body)

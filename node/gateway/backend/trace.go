@@ -15,7 +15,7 @@ import (
 //
 // The trace is that of req, the request under whose permit out is sent. So it does not depend on the goroutine or the session that sends
 // out, and is always the trace of the caller whom the audit log names. With tracing off, the client's own context passes unchanged.
-func (c *Client) startSpan(ctx context.Context, req *pipeline.Request, out *Request) (context.Context, *telemetry.Span) {
+func (c *Client) startSpan(ctx context.Context, req *pipeline.Request, out *Request, began time.Time) (context.Context, *telemetry.Span) {
 	if isClientsMessage := out.IsCall || req.Is(out.Method); isClientsMessage {
 		for _, name := range [...]string{mcp.HeaderTraceparent, mcp.HeaderTracestate, mcp.HeaderBaggage} {
 			if values := req.Header[name]; values != nil {
@@ -24,7 +24,7 @@ func (c *Client) startSpan(ctx context.Context, req *pipeline.Request, out *Requ
 		}
 	}
 	op := req.Operation
-	op.Method, op.Began = out.Method, time.Now()
+	op.Method, op.Began = out.Method, began
 	if out.Method != "tools/call" {
 		op.Tool = ""
 	}

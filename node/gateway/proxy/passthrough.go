@@ -50,6 +50,7 @@ func (p permitted) passThrough(ctx context.Context, req *pipeline.Request, out *
 		}
 	}
 	if req.Session.IsAtUpstream() && req.Message != nil && req.Message.Kind == mcp.Response {
+		p.backend.EndInputWait(req, req.Message.ID)
 		defer p.accepting.Begin(req.Client.SessionName)()
 	}
 	resp, replacement, err := p.sendInClientSession(ctx, req, body, resumed.UpstreamID)
@@ -242,6 +243,9 @@ func (p permitted) passEvents(ctx context.Context, in backend.Stream, req *pipel
 		from.respond = func(body []byte) error { return p.post(ctx, req, body) }
 	}
 	err := deliver(from, &f, out, func(e backend.Event, m *mcp.Message) (done bool, err error) {
+		if m != nil && from.isLongLived && req.Session.IsAtUpstream() {
+			p.backend.NoteStreamMessage(req, m)
+		}
 		switch {
 		case m == nil:
 		case m.Kind == mcp.Response:
