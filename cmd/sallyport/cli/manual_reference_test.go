@@ -15,6 +15,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
@@ -249,15 +250,17 @@ func errorReference(t *testing.T) string {
 }
 
 func providerReference() string {
+	days := func(limit time.Duration) string {
+		if limit == 0 {
+			return ""
+		}
+		return fmt.Sprint(limit.Hours() / 24)
+	}
 	var rows []string
 	for _, p := range provider.Shipped() {
-		idleDays := ""
-		if p.IdleLimit > 0 {
-			idleDays = fmt.Sprint(p.IdleLimit.Hours() / 24)
-		}
-		rows = append(rows, tableRow(p.Name, idleDays, fmt.Sprintf("`%s`", p.Reuse), p.ReuseSetting))
+		rows = append(rows, tableRow(p.Name, days(p.IdleLimit), days(p.AgeLimit), fmt.Sprintf("`%s`", p.Reuse), p.ReuseSetting))
 	}
 	slices.Sort(rows)
-	return "\n| Provider | Idle days that a grant survives | Default `reuse` | Setting at the provider that allows another value |\n" +
-		"|---|---|---|---|\n" + strings.Join(rows, "")
+	return "\n| Provider | Idle days that a grant survives | Days from consent to expiry | Default `reuse` | " +
+		"Setting at the provider that allows another value |\n|---|---|---|---|---|\n" + strings.Join(rows, "")
 }

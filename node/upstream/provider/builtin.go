@@ -11,6 +11,11 @@ import (
 
 const day = 24 * time.Hour
 
+// workersOAuthProvider is the library behind the MCP servers of Sentry and Cloudflare. It accepts a refresh token any number of times
+// until a newer one has been used, and refuses an older one without revoking the grant. So a refresh whose response was lost can always
+// be repeated.
+const workersOAuthProvider = "https://github.com/cloudflare/workers-oauth-provider/blob/main/src/oauth-provider.ts"
+
 // entry is a profile and the URLs to which it applies.
 type entry struct {
 	where   urlPattern
@@ -119,10 +124,13 @@ func identityProviders() []entry {
 				"Otherwise set `reuse.grace` to the rolling grace period (0 by default).",
 			KeepsOldRefreshToken: true,
 		}},
-		{urlPattern{hosts: []string{"cognito-idp.*.amazonaws.com", "cognito-idp.*.amazonaws.com.cn", ".auth.*.amazoncognito.com"}}, Profile{
+		{urlPattern{hosts: []string{
+			"cognito-idp.*.amazonaws.com", "issuer-cognito-idp.*.amazonaws.com", "cognito-idp.*.amazonaws.com.cn", ".auth.*.amazoncognito.com",
+		}}, Profile{
 			Name: "cognito",
 			Sources: []string{
 				"https://docs.aws.amazon.com/cognito-user-identity-pools/latest/APIReference/API_RefreshTokenRotationType.html",
+				"https://docs.aws.amazon.com/cognito-user-identity-pools/latest/APIReference/API_IssuerConfigurationType.html",
 				"https://docs.aws.amazon.com/cognito/latest/developerguide/token-revocation.html",
 			},
 			RevokesSingly: true,
@@ -203,8 +211,10 @@ func services() []entry {
 			Sources: []string{
 				"https://developer.atlassian.com/cloud/oauth/getting-started/refresh-tokens/", "https://github.com/ParabolInc/parabol/issues/11849",
 				"https://mrrefactoring.github.io/jira.js/api/functions/index.isReauthorizationRequired.html",
+				"https://community.developer.atlassian.com/t/updated-31-january-2022-action-required-deprecating-persistent-refresh-tokens/54172",
 			},
-			Reuse: Reuse{Rule: Grace, Window: 10 * time.Minute},
+			AgeLimit: 365 * day,
+			Reuse:    Reuse{Rule: Grace, Window: 10 * time.Minute},
 			// The second pattern is undocumented. Atlassian sends it for spent tokens, with "refresh_token is invalid".
 			InvalidToken: []ErrorPattern{
 				{Status: http.StatusForbidden, Member: "error_description", Value: "Unknown or invalid refresh token."},
@@ -233,8 +243,12 @@ func services() []entry {
 			JSONRequest: true,
 		}},
 		{urlPattern{hosts: []string{"mcp.notion.com"}}, Profile{
-			Name:    "notion-mcp",
-			Sources: []string{"https://github.com/makenotion/notion-cookbook/blob/main/docs/mcp-client-integration.md"},
+			Name: "notion-mcp",
+			Sources: []string{
+				"https://github.com/makenotion/notion-cookbook/blob/main/docs/mcp-client-integration.md",
+				"https://developers.notion.com/guides/mcp/build-mcp-client",
+			},
+			AgeLimit: 180 * day,
 			// Notion documents two valid refresh tokens, but third parties report that reuse revokes the grant.
 			Reuse:      Reuse{Rule: Strict},
 			ClientAuth: []raftfsm.ClientAuth{none},
@@ -310,6 +324,15 @@ func services() []entry {
 			Reuse:      Reuse{Rule: Strict},
 			ClientAuth: []raftfsm.ClientAuth{post},
 		}},
+		{urlPattern{hosts: []string{"mcp.sentry.dev"}}, Profile{
+			Name: "sentry-mcp",
+			Sources: []string{
+				"https://github.com/getsentry/sentry-mcp/blob/main/packages/mcp-cloudflare/src/server/index.ts", workersOAuthProvider,
+			},
+			AgeLimit:             30 * day,
+			Reuse:                Reuse{Rule: Overlapping},
+			KeepsOldRefreshToken: true,
+		}},
 		{urlPattern{hosts: []string{"discord.com"}}, Profile{
 			Name:       "discord",
 			Sources:    []string{"https://docs.discord.com/developers/topics/oauth2"},
@@ -327,6 +350,16 @@ func services() []entry {
 			Reuse:                Reuse{Rule: Strict}, // assume single-use refresh tokens: the provider does not document reuse
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic, post},
+		}},
+		{urlPattern{hosts: []string{"mcp.cloudflare.com", "*.mcp.cloudflare.com"}}, Profile{
+			Name: "cloudflare-mcp",
+			Sources: []string{
+				"https://github.com/cloudflare/mcp-server-cloudflare/blob/main/packages/mcp-common/src/oauth-router.ts",
+				"https://github.com/cloudflare/mcp/blob/main/src/index.ts", workersOAuthProvider,
+			},
+			AgeLimit:             30 * day, // the servers at subdomains set this age, and it is the library's default
+			Reuse:                Reuse{Rule: Overlapping},
+			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{".snowflakecomputing.com"}}, Profile{
 			Name: "snowflake",

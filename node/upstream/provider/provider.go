@@ -26,6 +26,9 @@ type Profile struct {
 	// IdleLimit is the shortest time after which the provider can end a grant that is not refreshed, whatever its customers configure. It is
 	// 0 unless one of the Sources states it.
 	IdleLimit time.Duration
+	// AgeLimit is how long after the consent the provider ends a grant, however often it is refreshed. It is 0 unless one of the Sources
+	// states it.
+	AgeLimit time.Duration
 	// RevokesSingly is set if revoking a token (RFC 7009) does not affect the same user's other tokens for this client.
 	RevokesSingly bool
 	// RevokesProject is set if revoking a token revokes the user's tokens for all clients of the same Google Cloud project.

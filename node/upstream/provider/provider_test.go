@@ -34,6 +34,9 @@ func TestOAuthProviderProfileMatchesOnlyThatProvidersURLs(t *testing.T) {
 		"a label in the middle": {
 			"https://cognito-idp.eu-west-1.amazonaws.com/pool", "https://acme.auth.eu-west-1.amazoncognito.com/oauth2/token", "cognito",
 		},
+		"the updated issuer of Cognito": {
+			"https://issuer-cognito-idp.eu-west-1.amazonaws.com/pool", "https://acme.auth.eu-west-1.amazoncognito.com/oauth2/token", "cognito",
+		},
 		"two labels in the middle": {"https://cognito-idp.evil.s3.amazonaws.com", "", "default"},
 		"an empty label":           {"https://cognito-idp..amazonaws.com", "", "default"},
 		"a path of software": {
@@ -43,6 +46,12 @@ func TestOAuthProviderProfileMatchesOnlyThatProvidersURLs(t *testing.T) {
 		"no URL":                   {"", "https://[::1", "default"},
 		"the API of Notion":        {"", "https://api.notion.com/v1/oauth/token", "notion"},
 		"the MCP server of Notion": {"https://mcp.notion.com", "https://mcp.notion.com/token", "notion-mcp"},
+		"the API of Sentry":        {"https://sentry.io", "https://sentry.io/oauth/token/", "sentry"},
+		"the MCP server of Sentry": {"https://mcp.sentry.dev", "https://mcp.sentry.dev/oauth/token", "sentry-mcp"},
+		"the API of Cloudflare":    {"", "https://dash.cloudflare.com/oauth2/token", "cloudflare"},
+		"Cloudflare's MCP server":  {"https://mcp.cloudflare.com", "https://mcp.cloudflare.com/token", "cloudflare-mcp"},
+		"one for a single product": {"https://radar.mcp.cloudflare.com", "https://radar.mcp.cloudflare.com/token", "cloudflare-mcp"},
+		"a customer's Worker":      {"https://mcp.acme.workers.dev", "https://mcp.acme.workers.dev/token", "default"},
 		"another server of Linear": {"https://mcp.linear.app", "https://mcp.linear.app/token", "default"},
 		"Entra": {
 			"https://login.microsoftonline.com/t/v2.0", "https://login.microsoftonline.com/t/oauth2/v2.0/token", "entra",
@@ -59,7 +68,7 @@ func TestProvidersHaveTheirDocumentedRefreshTokenReuseRule(t *testing.T) {
 	// reuse for every customer.
 	lax := map[string]string{
 		"entra": "overlapping", "google": "non-rotating", "dropbox": "non-rotating", "hubspot": "non-rotating", "figma": "non-rotating",
-		"atlassian": "grace: 10m", "linear": "grace: 30m",
+		"atlassian": "grace: 10m", "linear": "grace: 30m", "sentry-mcp": "overlapping", "cloudflare-mcp": "overlapping",
 	}
 	for _, p := range append(Shipped(), Default()) {
 		want, ok := lax[p.Name]
@@ -68,6 +77,15 @@ func TestProvidersHaveTheirDocumentedRefreshTokenReuseRule(t *testing.T) {
 		}
 		if p.Reuse.String() != want {
 			t.Errorf("%s: reuse is %s, want %s", p.Name, p.Reuse, want)
+		}
+	}
+}
+
+func TestProvidersHaveTheirDocumentedAgeLimit(t *testing.T) {
+	limits := map[string]time.Duration{"sentry-mcp": 30 * day, "cloudflare-mcp": 30 * day, "notion-mcp": 180 * day, "atlassian": 365 * day}
+	for _, p := range append(Shipped(), Default()) {
+		if want := limits[p.Name]; p.AgeLimit != want {
+			t.Errorf("%s: the age limit is %s, want %s", p.Name, p.AgeLimit, want)
 		}
 	}
 }

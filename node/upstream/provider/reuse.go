@@ -15,7 +15,7 @@ const (
 	Strict Rule = iota
 	// Grace servers rotate refresh tokens, but accept the previous one for a limited time.
 	Grace
-	// Overlapping servers issue a new refresh token on each use and leave the old one valid.
+	// Overlapping servers issue a new refresh token on each use and leave the old one valid, at least until the new one is used.
 	Overlapping
 	// NonRotating servers keep a refresh token until it is revoked or expires.
 	NonRotating
