@@ -14,6 +14,8 @@ type Announced struct {
 	Failing map[string][]string `cbor:"2,keyasint,omitempty"`
 	// Tools holds the last announcement of each upstream's tools.
 	Tools map[string]ToolsAnnounced `cbor:"3,keyasint,omitempty"`
+	// Expiring holds, for each upstream whose shared account was announced as expiring, the Credential.ConsentTime of that account.
+	Expiring map[string]int64 `cbor:"4,keyasint,omitempty" since:"15"`
 }
 
 // ToolsAnnounced says up to which log index an upstream's tools were announced, and when, in Unix milliseconds.

@@ -94,6 +94,9 @@ type Credential struct {
 	ConnectedBy string `cbor:"200,keyasint,omitempty" since:"13"`
 	// AccountIndex is the log index at which the credential last got another account or key, or lost it. See View.AccountAfter.
 	AccountIndex uint64 `cbor:"240,keyasint,omitempty" since:"15"`
+	// ConsentTime is when the grant of a shared account began, in Unix milliseconds. Refreshes do not change it. It is 0 if the account was
+	// connected before FeatureAccountExpiry.
+	ConsentTime int64 `cbor:"250,keyasint,omitempty" since:"15"`
 }
 
 // The subjects of the credentials that come from an upstream's configuration, and that all its callers share.

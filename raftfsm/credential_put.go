@@ -111,12 +111,18 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	var before *Meta
 	generation := nextGeneration(tx.db, n.ID)
 	n.RevokedIndex = 0
+	if f.Shared && tx.view().Has(FeatureAccountExpiry) {
+		n.ConsentTime = c.Time
+	}
 	if old, ok := store.Get(tx.db, tableCredentials, n.ID); ok {
 		if old.RevokedIndex > f.CreateIndex {
 			return nil, ErrNotFound // revoked after the user started to connect
 		}
 		if c.ReusesRefreshToken && !old.canKeepRefreshToken(n, f) {
 			return nil, ErrConflict
+		}
+		if c.ReusesRefreshToken {
+			n.ConsentTime = old.ConsentTime // the token still belongs to the earlier grant
 		}
 		before = &old.Meta
 		n.RevokedIndex = old.RevokedIndex

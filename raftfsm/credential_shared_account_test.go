@@ -253,6 +253,58 @@ func TestSharedAccountRecordsWhoConnectedItLast(t *testing.T) {
 	}
 }
 
+func TestSharedAccountKeepsItsConsentTimeUntilItGetsANewGrant(t *testing.T) {
+	const first, second = 60, 90
+	refresh := func(r *replica) *replica {
+		r.must(refreshOfDesk(1, "next"))
+		return r
+	}
+	reconnect := func(r *replica) *replica {
+		c := r.consent(bob, "desk", SubjectAccount, "of bob")
+		c.Time = second
+		r.must(c)
+		return r
+	}
+	for name, c := range map[string]struct {
+		level uint16
+		do    func(*replica) *replica
+		want  int64
+	}{
+		"a refresh": {Level, refresh, first},
+		"a restart": {Level, func(r *replica) *replica { return restored(t, snapshotOf(t, refresh(r).State)) }, first},
+		"an edit that is undone": {Level, func(r *replica) *replica {
+			r.must(desk(mistyped), desk())
+			return r
+		}, first},
+		"a restore into a new cluster": {Level, func(r *replica) *replica {
+			fresh := newCluster(t)
+			fresh.must(NewRaiseLevel(1, Level))
+			return restoredOver(fresh, refresh(r))
+		}, first},
+		"a new consent": {Level, reconnect, second},
+		"a restore from before a new consent": {Level, func(r *replica) *replica {
+			archive := restored(t, snapshotOf(t, r.State))
+			return restoredOver(reconnect(r), archive)
+		}, second},
+		"a consent that keeps the refresh token": {Level, func(r *replica) *replica {
+			again := r.consent(bob, "desk", SubjectAccount, "of bob")
+			again.Time = second
+			again.ReusesRefreshToken = true
+			again.Credential.RefreshHash = refreshHash("shared")
+			r.must(again)
+			return r
+		}, first},
+		"a consent that older nodes apply too": {FeatureAccountExpiry.Level() - 1, reconnect, 0},
+	} {
+		r := signedIn(t)
+		r.must(NewRaiseLevel(1, c.level), desk())
+		r.must(r.consent(ann, "desk", SubjectAccount, "shared"))
+		if got, _ := c.do(r).Read().SharedAccount("desk"); got.ConsentTime != c.want {
+			t.Errorf("after %s, ConsentTime = %d, want %d", name, got.ConsentTime, c.want)
+		}
+	}
+}
+
 func TestSharedAccountNeedsTheAuthorizationCodeGrant(t *testing.T) {
 	signedIn(t).shareDesk().refuses(ErrInvalid, desk(func(c *PutUpstream) { c.Upstream.Grant = GrantStatic }))
 }

@@ -73,6 +73,7 @@ const (
 	FeatureHourLongTokens
 	FeaturePublicClients // an authorization records IsPublicClient
 	FeatureEarlierCalls
+	FeatureAccountExpiry
 
 	featureCount
 )
@@ -147,6 +148,7 @@ var features = [featureCount]struct {
 	FeatureHourLongTokens:       {15, "access tokens that last an hour"},
 	FeaturePublicClients:        {level: 15},
 	FeatureEarlierCalls:         {15, "rules that remember earlier calls"},
+	FeatureAccountExpiry:        {15, "warnings before a shared account expires"},
 }
 
 // Level returns the command level at which the feature begins.
