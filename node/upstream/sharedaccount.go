@@ -1,6 +1,8 @@
 package upstream
 
 import (
+	"cmp"
+	"fmt"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
@@ -45,8 +47,45 @@ func SharedAccountCondition(view raftfsm.View, u *raftfsm.Upstream, now time.Tim
 			Remedy:  "Check the authorization server. The account stays connected, and calls resume when the server is back.",
 		}
 	default:
+		if warning, isDue := SharedAccountExpiry(view, u, now); isDue {
+			return warning
+		}
 		return health.Condition{Kind: health.Credential, Subject: u.Name, State: health.OK}
 	}
+	return connectCondition(view, u, state, problem)
+}
+
+// accountNotice is how long before a shared account reaches its provider's age limit that operators are told.
+const accountNotice = 7 * 24 * time.Hour
+
+// SharedAccountExpiry returns the warning about a shared account that is near its provider's age limit. The warning quotes no outside
+// service, so it may be posted to chat.
+//
+// The limit is only what the profile believes, so it never makes the account fail: the provider's refusal of a refresh does that.
+func SharedAccountExpiry(view raftfsm.View, u *raftfsm.Upstream, now time.Time) (warning health.Condition, isDue bool) {
+	c, ok := view.SharedAccount(u.Name)
+	isRefreshable := ok && c.State == raftfsm.CredentialActive && len(c.RefreshHash) > 0
+	// Without the feature, connecting again would record no time, and so could not end the warning.
+	if !isRefreshable || !view.Has(raftfsm.FeatureAccountExpiry) {
+		return health.Condition{}, false
+	}
+	limit := credentialProfile(view, c).AgeLimit
+	// If the time of the consent is unknown, it cannot be before the record was created.
+	expires := cmp.Or(c.ConsentTime, c.CreateTime) + limit.Milliseconds()
+	hasOutlivedLimit := c.ConsentTime != 0 && c.ObtainTime > expires // the provider has refreshed it since
+	if limit == 0 || hasOutlivedLimit || time.UnixMilli(expires).Sub(now) > accountNotice {
+		return health.Condition{}, false
+	}
+	rule := fmt.Sprintf("its provider ends a grant %.0f days after the consent", limit.Hours()/24)
+	problem := "expires at " + formatMillis(expires) + ", because " + rule
+	if c.ConsentTime == 0 {
+		problem = "may expire at any time after " + formatMillis(expires) + ", because " + rule + ", whose date an earlier release did not record"
+	}
+	return connectCondition(view, u, health.Warning, problem), true
+}
+
+// connectCondition describes a problem that connecting the shared account solves.
+func connectCondition(view raftfsm.View, u *raftfsm.Upstream, state health.State, problem string) health.Condition {
 	return health.Condition{
 		Kind: health.Credential, Subject: u.Name, State: state, Message: "the shared account of " + u.Name + " " + problem,
 		Remedy: "An administrator connects it at " + ConnectPage(view, u.Name),

@@ -46,7 +46,7 @@ type UpstreamStatus struct {
 type SharedAccountStatus struct {
 	// ConnectURL is the page on which an administrator connects or replaces the account.
 	ConnectURL string `json:"connectURL,omitempty"`
-	// Problem says why the account must be connected. It is omitted while the account works.
+	// Problem says why the account must be connected. It is omitted while the account needs no attention.
 	Problem string `json:"problem,omitempty"`
 	// Account is the account's subject at the authorization server, if that server has sent an ID token.
 	Account string `json:"account,omitempty"`
