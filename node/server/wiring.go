@@ -259,6 +259,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 			events.Announce(ctx, events.Config{
 				Store: c, Control: keys.Named(raftfsm.KeyringControl), Survey: api.Surveyor(admin), Network: network,
 				Health: n.health, ConsolePath: publicConsolePath(n.cfg),
+				AccountExpiry: upstream.SharedAccountExpiry, ConnectPage: upstream.ConnectPage,
 			})
 		}},
 		cluster.LeaderTask{Name: "order certificates", Run: certs.Issuer.Run},

@@ -62,7 +62,7 @@ type ClusterSpec struct {
 	// ApprovalWait is how long a call waits for its approval before the agent gets the approval link instead: 20s by default, from 1s to
 	// 10m. Keep it well below the timeout of your clients, which is often 60s.
 	ApprovalWait Duration `json:"approvalWait,omitzero"`
-	// EventWebhook is a URL, such as a Slack webhook, that is notified of failures, recoveries, and new or changed tools.
+	// EventWebhook is a URL, such as a Slack webhook, that is notified of failures, recoveries, expiring accounts, and new or changed tools.
 	EventWebhook Secret `json:"eventWebhook,omitzero"`
 }
 

@@ -1,4 +1,5 @@
-// Package events tells the cluster's eventWebhook of conditions that fail or recover, and of tools that are new or changed.
+// Package events tells the cluster's eventWebhook of conditions that fail or recover, of tools that are new or changed, and of shared
+// accounts that expire soon.
 //
 // There is no queue. In each round the leader compares the cluster with what the webhook has been told, which is raftfsm.Announced, and
 // posts the difference. A failed post therefore needs no retry of its own, and a new leader continues where the last one stopped. Only if
@@ -42,6 +43,10 @@ type Config struct {
 	Survey  func(context.Context) Survey
 	Network http.RoundTripper
 	Health  *health.Registry
+	// AccountExpiry returns the warning about an upstream's shared account that expires soon. Its message is posted as it is.
+	AccountExpiry func(raftfsm.View, *raftfsm.Upstream, time.Time) (warning health.Condition, isDue bool)
+	// ConnectPage returns the address at which an upstream's account is connected.
+	ConnectPage func(view raftfsm.View, upstream string) string
 	// ConsolePath is the path of the console at the public URL, or "" if it is not served there.
 	ConsolePath string
 }
@@ -120,11 +125,13 @@ func newAnnouncer(cfg Config, view raftfsm.View) *announcer {
 		Config: cfg, endpoint: chat.Endpoint{Address: address, Network: cfg.Network},
 		told: raftfsm.Announced{
 			WebhookIndex: stored.ModifyIndex, Failing: map[string][]string{}, Tools: map[string]raftfsm.ToolsAnnounced{},
+			Expiring: map[string]int64{},
 		},
 	}
 	if earlier, ok := view.Announced(); ok {
 		maps.Copy(a.told.Failing, earlier.Failing)
 		maps.Copy(a.told.Tools, earlier.Tools)
+		maps.Copy(a.told.Expiring, earlier.Expiring)
 	} else {
 		a.greeting = webhookConnected
 	}
@@ -146,11 +153,15 @@ func (a *announcer) runRound(ctx context.Context) error {
 	now := time.Now()
 	survey.addFailingNodes(a.told.Failing)
 	forgetDeletedUpstreams(view, a.told.Tools)
+	forgetEndedAccounts(view, a.told.Expiring)
 	conditions := a.streaks.confirm(survey.changesSince(a.told.Failing))
 	m := compose(a.greeting, conditions, toolEvents(view, a.told, now), footer(view, a.ConsolePath))
+	if len(m.Events) == 0 { // news of accounts is not urgent, so it waits for a quiet round
+		m = a.composeAccountNews(view, now)
+	}
 	told := raftfsm.ToolsAnnounced{Index: view.Index(), Time: now.UnixMilli()}
 	if len(m.Events) > 0 && !now.Before(a.notBefore) && a.post(ctx, m) {
-		a.noteTold(slices.Concat(m.Events, m.counted), told)
+		a.noteTold(view, slices.Concat(m.Events, m.counted), told)
 	}
 	return a.save(ctx)
 }
@@ -170,7 +181,7 @@ func (a *announcer) post(ctx context.Context, m message) (isAccepted bool) {
 	return true
 }
 
-func (a *announcer) noteTold(events []event, at raftfsm.ToolsAnnounced) {
+func (a *announcer) noteTold(view raftfsm.View, events []event, at raftfsm.ToolsAnnounced) {
 	for _, e := range events {
 		delete(a.streaks, e.Condition)
 		switch e.Type {
@@ -180,6 +191,11 @@ func (a *announcer) noteTold(events []event, at raftfsm.ToolsAnnounced) {
 			delete(a.told.Failing, e.Condition)
 		case toolsChanged:
 			noteToolsTold(a.told.Tools, e.Upstream, at)
+		case accountExpiring:
+			account, _ := view.SharedAccount(e.Upstream)
+			a.told.Expiring[e.Upstream] = account.ConsentTime
+		case accountReconnected:
+			delete(a.told.Expiring, e.Upstream)
 		}
 	}
 }
@@ -187,7 +203,8 @@ func (a *announcer) noteTold(events []event, at raftfsm.ToolsAnnounced) {
 // save stores what the webhook has been told, if that has changed.
 func (a *announcer) save(ctx context.Context) error {
 	stored, ok := a.Store.Read().Announced()
-	isStored := ok && maps.EqualFunc(stored.Failing, a.told.Failing, slices.Equal) && maps.Equal(stored.Tools, a.told.Tools)
+	isStored := ok && maps.EqualFunc(stored.Failing, a.told.Failing, slices.Equal) && maps.Equal(stored.Tools, a.told.Tools) &&
+		maps.Equal(stored.Expiring, a.told.Expiring)
 	if isStored || a.greeting == webhookConnected {
 		return nil
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -68,7 +69,11 @@ func (b *bench) elect() {
 	b.run(0)
 	ctx, cancel := context.WithCancel(b.t.Context())
 	b.stop = cancel
-	go Announce(ctx, Config{Store: b, Control: b.Control, Survey: b.takeSurvey, Network: b, Health: b.health, ConsolePath: "/console/"})
+	go Announce(ctx, Config{
+		Store: b, Control: b.Control, Survey: b.takeSurvey, Network: b, Health: b.health,
+		AccountExpiry: upstream.SharedAccountExpiry, ConnectPage: upstream.ConnectPage,
+		ConsolePath: "/console/",
+	})
 	b.run(0)
 }
 
