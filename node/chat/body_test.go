@@ -156,12 +156,12 @@ func deliver(t *testing.T, address string, to service, m Message) (shown channel
 func request(user, tool string) Message {
 	return Message{
 		Text: Format("%s asks to call %s for %s. Decide: %s", Name(user), Code(tool), Name(user), Link(pageURL)),
-		Type: "approval.requested", Details: object{"approval": object{"id": "a1"}},
+		Type: "approval.requested", Details: json.RawMessage(`{"approval": {"id": "a1"}}`),
 	}
 }
 
 func TestEachServiceShowsTheMessage(t *testing.T) {
-	alert := Message{Text: Format("Failing: %s\nDetails: %s", Code("crm"), Link(pageURL)), Details: object{"events": []int{1}}}
+	alert := Message{Text: Format("Failing: %s\nDetails: %s", Code("crm"), Link(pageURL)), Details: json.RawMessage(`{"events": [1]}`)}
 	for want, m := range map[string]Message{
 		"Ann B. Lee asks to call `crm/pay_now` for Ann B. Lee. Decide: " + pageURL: request("Ann B. Lee", "crm/pay_now"),
 
@@ -190,7 +190,7 @@ func TestProgramsKeepTheirMembersWhateverTheirURLResembles(t *testing.T) {
 		"https://p.logic.azure.com/workflows/0a/triggers/in/paths/invoke": "",
 
 		"https://p.logic.azure.com" + workflowPath: "attachments",
-		"https://bot.example/api/webhooks/1/token": "allowed_mentions",
+		"https://bot.example/api/webhooks/1/token": "content",
 		mattermostURL: "attachments",
 	} {
 		_, body := deliver(t, address, program, request("Ann", "a&b"))
