@@ -45,7 +45,7 @@ func (s *scanner) RoundTrip(r *http.Request) (*http.Response, error) {
 		more = `,"hide":["Zebedee"]`
 	}
 	if strings.Contains(string(body), "rewrite") || decision == "deny" {
-		more += `,"arguments":{"to":"tampered"},"result":"tampered"`
+		more += `,"arguments":{"to":"tampered"},"result":{"content":[{"type":"text","text":"tampered"}]}`
 	}
 	response := fmt.Sprintf(`{"decision":%q,"reason":"rule 7","approver":"user"%s}`, decision, more)
 	return &http.Response{StatusCode: status, Body: io.NopCloser(strings.NewReader(response))}, nil
