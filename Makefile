@@ -24,15 +24,16 @@ COMMIT_OF_0.4.0     := becfa175
 COMMIT_OF_0.5.0     := 2521c43a
 COMMIT_OF_0.6.0     := 6a459a44
 COMMIT_OF_0.7.0     := 519a6af3
+COMMIT_OF_0.8.0     := 423e5dd6
 
 # RELEASE is the last release, from which a cluster is upgraded node by node.
-RELEASE  := 0.7.0
+RELEASE  := 0.8.0
 RELEASED := bin/_$(RELEASE)
 # EARLIER holds the releases from which the whole cluster must be stopped to upgrade.
 EARLIER  := bin/_0.1.0 bin/_0.2.0 bin/_0.3.0
 
 # COMPATIBLE holds the releases before RELEASE that the setting compatible-with accepts.
-COMPATIBLE := bin/_0.4.0 bin/_0.5.0 bin/_0.6.0
+COMPATIBLE := bin/_0.4.0 bin/_0.5.0 bin/_0.6.0 bin/_0.7.0
 SUPERSEDED := $(EARLIER) $(COMPATIBLE)
 
 # Build tools are separate modules, so that their dependencies stay out of the main go.mod.

@@ -235,7 +235,7 @@ func (s *suite) measureWorkload(ctx context.Context, w workload, ways []resultWa
 		return err
 	}
 	calls := w.scenario(s.length)
-	if s.earlier != "" && w.after == nil { // 0.7.0 has no such rules
+	if s.earlier != "" {
 		earlier, earlierWays, startErr := startWays(ctx, s.earlier, upstream, ways, w)
 		if startErr != nil {
 			return startErr

@@ -56,6 +56,7 @@ func forEachRelease(t *testing.T, test func(*testing.T, release)) {
 		{"0.5.0", time.Date(2026, 12, 31, 11, 55, 0, 0, time.UTC), "at-4l38wIe531EyZOwaDd1MROpt"},
 		{"0.6.0", time.Date(2027, 1, 1, 17, 15, 0, 0, time.UTC), "at-HVb3gRzN3mFqdXr4cSWg8GFL"},
 		{"0.7.0", time.Date(2027, 1, 3, 13, 20, 0, 0, time.UTC), "at-wV-Tg7w8FY9YZZp2crZLAuWc"},
+		{"0.8.0", time.Date(2027, 1, 5, 11, 45, 0, 0, time.UTC), "at-v_5J1rLptjk5OYsXvgDaqRp-"},
 	} {
 		t.Run(r.version, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

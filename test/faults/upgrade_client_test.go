@@ -36,12 +36,13 @@ func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testi
 }
 
 // Version 0.7.0 does not know a rule's `after`. Without that field, the rule would always deny.
-func TestPreviousCLICannotDropAfterFromARuleAfterAnUpgrade(t *testing.T) {
+func TestOldCLICannotDropAfterFromARuleAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
+	releases := filepath.Dir(requireOldReleases(t, "COMPATIBLE")[0])
 	ctx, u := formEarlier(t, settings(t).Program)
 	rules := []object{{"everyone": true, "tools": []string{"mail/send"}, "after": object{"tools": []string{"hr/*"}, "within": "1h"}}}
 	u.must(u.Cluster.put(ctx, "policies", "Policy", "after", object{"deny": rules}))
-	previous := filepath.Join(os.Getenv("RELEASED"), "sallyport")
+	old := filepath.Join(releases, "_0.7.0", "sallyport")
 	refuses := func(program string, args ...string) {
 		u.Cluster.program = program
 		if out, err := u.CLI(ctx, 0, args...); err == nil || !strings.Contains(err.Error()+out.stderr, "after") {
@@ -49,14 +50,14 @@ func TestPreviousCLICannotDropAfterFromARuleAfterAnUpgrade(t *testing.T) {
 		}
 	}
 	for _, format := range []string{"yaml", "json"} {
-		u.Cluster.program = previous
+		u.Cluster.program = old
 		out, err := u.CLI(ctx, 0, "get", "policy", "after", "-o", format)
 		u.must(err)
 		file := filepath.Join(t.TempDir(), "policy."+format)
 		u.must(os.WriteFile(file, []byte(out.stdout), 0o600))
-		refuses(previous, "apply", "-f", file)
+		refuses(old, "apply", "-f", file)
 		refuses(u.today, "apply", "-f", file)
 	}
-	refuses(previous, "set", "policy", "after", "deny.0.tools+=web/fetch")
+	refuses(old, "set", "policy", "after", "deny.0.tools+=web/fetch")
 	u.Cluster.program = u.today
 }

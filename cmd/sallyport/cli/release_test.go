@@ -9,7 +9,7 @@ import (
 
 // Users' scripts depend on the command line, so no command or flag that has been released may be removed.
 func TestReleasedCommandsAndFlagsStillExist(t *testing.T) {
-	for _, release := range []string{"0.1.0-dev", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0"} {
+	for _, release := range []string{"0.1.0-dev", "0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", "0.7.0", "0.8.0"} {
 		t.Run(release, func(t *testing.T) { checkReleasedFlags(t, "testdata/"+release+"/flags.txt") })
 	}
 }
