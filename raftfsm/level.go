@@ -10,7 +10,7 @@ import (
 // A node stops at a command or field that it does not know, so the leader commits a command only when every member has its level.
 //
 //   - A new command gets Level in the list of commands.
-//   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"15".
+//   - A new field of an existing command or record is omitted when it is not set, and has the tag since:"16".
 //   - A type that gains a value, such as a new grant, implements leveled.
 //   - Any other new behaviour or format that older nodes must not meet gets a Feature, and waits for View.Has.
 //
@@ -18,9 +18,9 @@ import (
 // RaiseLevel a mark for the new level. Then add the release to config.Releases.
 const (
 	// Level is the highest command level that this version supports.
-	Level uint16 = 15
+	Level uint16 = 16
 	// ReleasedLevel is the level of the previous release, the only one from which a rolling upgrade is promised.
-	ReleasedLevel uint16 = 14
+	ReleasedLevel uint16 = 15
 	// OldestLevel is the lowest level at which a cluster can be held. It is that of 0.4.0.
 	OldestLevel uint16 = 11
 	// AnyLevel is the level of the first release. Only the commands that a cluster needs to elect a leader, record an upgrade, remove an

@@ -20,6 +20,7 @@ type levelInUse struct {
 	Mark13 bool `cbor:"3,keyasint,omitempty" since:"13"`
 	Mark14 bool `cbor:"4,keyasint,omitempty" since:"14"`
 	Mark15 bool `cbor:"5,keyasint,omitempty" since:"15"`
+	Mark16 bool `cbor:"6,keyasint,omitempty" since:"16"`
 }
 
 // soleRecord is the key in a table that has at most one record.
@@ -35,11 +36,12 @@ type RaiseLevel struct {
 	Mark13 bool `cbor:"3,keyasint,omitempty" since:"13"`
 	Mark14 bool `cbor:"4,keyasint,omitempty" since:"14"`
 	Mark15 bool `cbor:"5,keyasint,omitempty" since:"15"`
+	Mark16 bool `cbor:"6,keyasint,omitempty" since:"16"`
 }
 
 // NewRaiseLevel returns the command that raises the cluster to a level, and at which versions below that level stop.
 func NewRaiseLevel(now int64, level uint16) *RaiseLevel {
-	return &RaiseLevel{Time: now, Level: level, Mark13: level >= 13, Mark14: level >= 14, Mark15: level >= 15}
+	return &RaiseLevel{Time: now, Level: level, Mark13: level >= 13, Mark14: level >= 14, Mark15: level >= 15, Mark16: level >= 16}
 }
 
 func (c *RaiseLevel) apply(tx *txn) (any, error) {
@@ -53,7 +55,7 @@ func (c *RaiseLevel) apply(tx *txn) (any, error) {
 	if view.RequireLevel(c.Level) != nil {
 		return nil, ErrConflict
 	}
-	used := &levelInUse{Level: c.Level, Mark13: c.Mark13, Mark14: c.Mark14, Mark15: c.Mark15}
+	used := &levelInUse{Level: c.Level, Mark13: c.Mark13, Mark14: c.Mark14, Mark15: c.Mark15, Mark16: c.Mark16}
 	return nil, replace(tx, tableLevel, soleRecord, used, (*levelInUse).RecordMeta, c.Time, nil)
 }
 

@@ -14,7 +14,7 @@ import (
 
 // releasedFormat is the file that lists the commands, records and fields of the previous release. It is rewritten only after a release, by
 // running the tests with the flag -record-format.
-const releasedFormat = "testdata/format-0.7.0.txt"
+const releasedFormat = "testdata/format-0.8.0.txt"
 
 var recordFormat = flag.Bool("record-format", false, "write the current format to "+releasedFormat)
 

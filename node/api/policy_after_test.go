@@ -29,7 +29,7 @@ func TestInvalidRuleWithAfterIsRefusedWithARemedy(t *testing.T) {
 }
 
 func TestRuleWithAfterWaitsForTheUpgrade(t *testing.T) {
-	b := newHelpDesk(t, raftfsm.ReleasedLevel)
+	b := newHelpDesk(t, raftfsm.Level14)
 	const document = `{"apiVersion":"sallyport/v1","kind":"Policy","metadata":{"name":"p"},` +
 		`"spec":{"deny":[{"everyone":true,"tools":["desk/refund"],` + afterGet + `}]}}`
 	b.wants(b.do(wire.RoleOwner, http.MethodPut, "/v1/policies/p", document), http.StatusConflict, "upgrade from 0.7.0")

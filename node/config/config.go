@@ -112,11 +112,11 @@ type Node struct {
 }
 
 // PreviousRelease is the release from which a rolling upgrade starts. Its command level is raftfsm.ReleasedLevel.
-const PreviousRelease = "0.7.0"
+const PreviousRelease = "0.8.0"
 
 // Releases returns the command level of each release at which a cluster can be held.
 func Releases() map[string]uint16 {
-	return map[string]uint16{"0.4.0": 11, "0.5.0": 12, "0.6.0": 13, PreviousRelease: 14}
+	return map[string]uint16{"0.4.0": 11, "0.5.0": 12, "0.6.0": 13, "0.7.0": 14, PreviousRelease: 15}
 }
 
 // The values of AuditFsync.

@@ -125,7 +125,7 @@ func TestInvalidSettingsAreRefused(t *testing.T) {
 		want    string
 	}{
 		"small memory budget":    {args: []string{"--data-dir=d", "--memory-budget=10MiB"}, want: "must be at least 64MiB"},
-		"too old a release":      {args: []string{"--data-dir=d", "--compatible-with=0.3.0"}, want: "is not the previous release, 0.7.0"},
+		"too old a release":      {args: []string{"--data-dir=d", "--compatible-with=0.3.0"}, want: "is not the previous release, 0.8.0"},
 		"unknown setting":        {file: "data-dir: d\nlisten: :1\nlistn: :2\n", want: `:3:1: unknown setting "listn"`},
 		"duplicate setting":      {file: "data-dir: d\ndata-dir: e\n", want: ":2:1: "},
 		"wrong type":             {file: "data-dir: d\nbootstrap: [1]\n", want: `:2:1: bootstrap: takes one value`},
