@@ -122,7 +122,7 @@ func (c *DeleteAgent) apply(tx *txn) (any, error) {
 	}
 	removeEach(tx, tableGatewayTokens, store.Lookup(tx.db, gatewayTokensByAgent, c.Name))
 	remove(tx, tableAgents, a)
-	r := Revocation{ID: c.RevocationID, Kind: RevokeAgent, Subject: c.Name, Reason: "agent deleted", By: c.By}
+	r := Revocation{ID: c.RevocationID, Kind: RevokeAgent, Subject: c.Name, Reason: reasonAgentDeleted, By: c.By}
 	return nil, putRevocation(tx, c.Time, r)
 }
 

@@ -75,6 +75,8 @@ const (
 	FeatureEarlierCalls
 	FeatureAccountExpiry
 
+	FeatureRevokedClients
+
 	featureCount
 )
 
@@ -149,6 +151,8 @@ var features = [featureCount]struct {
 	FeaturePublicClients:        {level: 15},
 	FeatureEarlierCalls:         {15, "rules that remember earlier calls"},
 	FeatureAccountExpiry:        {15, "warnings before a shared account expires"},
+
+	FeatureRevokedClients: {16, "remembering a revoked agent's clients"},
 }
 
 // Level returns the command level at which the feature begins.

@@ -41,6 +41,7 @@ var (
 
 	revocationsByIndex   = store.NewIndex(tableRevocations, func(r *Revocation) string { return numberKey(r.CreateIndex) })
 	revocationsBySubject = store.NewIndex(tableRevocations, func(r *Revocation) string { return r.Subject })
+	revocationsByClient  = store.NewMultiIndex(tableRevocations, func(r *Revocation) []string { return r.Clients })
 
 	requestsBySeq = store.NewIndex(tableRequests, func(r *request) string { return numberKey(r.Seq) })
 

@@ -54,6 +54,8 @@ type Revocation struct {
 	AsideUntil int64 `cbor:"116,keyasint,omitempty" since:"12"`
 	// Suspends also sets User.Suspended.
 	Suspends bool `cbor:"118,keyasint,omitempty" since:"12"`
+	// Clients holds the Clients of a revoked agent. A command cannot choose them.
+	Clients []string `cbor:"160,keyasint,omitempty" since:"16"`
 }
 
 // Revoke applies and records a revocation.
@@ -75,6 +77,7 @@ func (c *Revoke) apply(tx *txn) (any, error) {
 	}
 	var err error
 	r.Superseded = superseded(tx, r)
+	r.Clients = r.revokedClients(tx.view())
 	switch {
 	case r.SignOut && r.Kind == RevokeToken:
 		err = signOut(tx, c.Time, r.Subject)
@@ -286,9 +289,7 @@ func (v View) revokedIndex(kind SubjectKind, id string, since uint64) uint64 {
 	case RevokeToken:
 		return v.tokenRevoked(id)
 	case RevokeAgent:
-		if a, ok := v.Agent(id); ok {
-			return a.RevokedIndex
-		}
+		return v.agentRevokedIndex(id)
 	case RevokeUser:
 		if u, ok := v.User(id); ok {
 			return u.RevokedIndex

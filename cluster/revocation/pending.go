@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"reflect"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -100,7 +101,7 @@ func (p *Pending) insert(e Event) (n *entry, added bool, watchers []func(raftfsm
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if n, ok := p.entries[e.Revocation.ID]; ok {
-		if n.event.Revocation != e.Revocation {
+		if !reflect.DeepEqual(n.event.Revocation, e.Revocation) {
 			return nil, false, nil, ErrConflict
 		}
 		return n, false, nil, nil

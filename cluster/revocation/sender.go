@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"reflect"
 	"slices"
 	"sync"
 	"time"
@@ -224,7 +225,7 @@ func (s *Sender) isDecided(e Event) (bool, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	d, ok := s.open[id]
-	if ok && d.event.Revocation != e.Revocation {
+	if ok && !reflect.DeepEqual(d.event.Revocation, e.Revocation) {
 		return false, fmt.Errorf("accept revocation %s: %w", id, ErrConflict)
 	}
 	return ok && !d.settled.IsZero(), nil

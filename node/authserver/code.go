@@ -104,10 +104,8 @@ func (s *Server) issueWithRefreshToken(ctx context.Context, token AccessToken, s
 		(token.Session != "" && view.Revoked(raftfsm.RevokeSession, token.Session, raftfsm.Now)) {
 		return nil, refuse(invalidGrant, "The user's access was revoked: have the user sign in again")
 	}
-	if view.Revoked(raftfsm.RevokeAgent, token.Agent, since) || agentOf(view, token.Client) != token.Agent {
-		return nil, refuse(
-			invalidGrant, "The client's agent was revoked or changed after the user gave consent: have the user sign in again",
-		)
+	if err := checkAgentSince(view, token, since); err != nil {
+		return nil, err
 	}
 	given, err := s.issue(ctx, view, token)
 	if err != nil {
@@ -115,6 +113,14 @@ func (s *Server) issueWithRefreshToken(ctx context.Context, token AccessToken, s
 	}
 	given.RefreshToken = refresh
 	return given, nil
+}
+
+// checkAgentSince refuses a token whose agent was revoked after the Raft index since, or whose client now acts as another agent.
+func checkAgentSince(view raftfsm.View, token AccessToken, since uint64) error {
+	if view.Revoked(raftfsm.RevokeAgent, token.Agent, since) || agentOf(view, token.Client) != token.Agent {
+		return refuse(invalidGrant, "The client's agent was revoked or changed after the user gave consent: have the user sign in again")
+	}
+	return nil
 }
 
 // revokeAfterReplay revokes an authorization whose code or refresh token was replayed, and may be stolen (RFC 9700 section 4.14.2).

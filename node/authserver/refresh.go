@@ -66,6 +66,10 @@ func (s *Server) prepareRefresh(ctx context.Context, r *tokenRequest) (*raftfsm.
 	if err != nil {
 		return nil, AccessToken{}, err
 	}
+	// A rotation extends the authorization, which must not outlast the record of its revocation.
+	if err := checkAgentSince(r.view, token, a.CreateIndex); err != nil {
+		return nil, AccessToken{}, err
+	}
 	return a, token, s.paceRefresh(ctx, a, hashOf(presented))
 }
 

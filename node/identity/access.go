@@ -29,10 +29,10 @@ type verifiedToken struct {
 	presented *PresentedToken
 
 	// These fields are set for tokens of an identity provider.
-	provider      string
-	client        string // the token's client, which is matched against Agent.Clients to find the agent
-	qualifiedOnly bool   // the client matches only if the agent lists it with its provider's name, as IDP#CLIENT
-	claims        userClaims
+	provider string
+	client   string
+	entries  []string // the entries of Agent.Clients that stand for client, the best match first
+	claims   userClaims
 
 	// These fields are set for access tokens of the gateway.
 	scoped       bool
@@ -107,14 +107,15 @@ func (a *Authenticator) resolveCallerAt(view raftfsm.View, t *verifiedToken, gra
 	return c, nil
 }
 
-// outlivesExpiry reports whether an expired token is still accepted. Only the gateway's own access tokens can be, and only while nothing
-// that they derive from has expired. checkOrigins covers the gateway tokens among those.
+// outlivesExpiry reports whether an expired token is still accepted. Only the gateway's own access tokens can be, and only if the leader
+// would renew them: nothing that they derive from has expired, and their client still belongs to their agent. checkOrigins covers the
+// gateway tokens that they derive from.
 func (a *Authenticator) outlivesExpiry(view raftfsm.View, t *verifiedToken, now time.Time) bool {
 	if !t.scoped || a.IsCutOffSince == nil || (!t.grantExpires.IsZero() && !now.Before(t.grantExpires)) {
 		return false
 	}
 	for _, id := range t.origins {
-		if granted, ok := view.Authorization(id); ok && granted.ExpireTime <= now.UnixMilli() {
+		if granted, ok := view.Authorization(id); ok && (granted.ExpireTime <= now.UnixMilli() || !isAgentOfClient(view, granted)) {
 			return false
 		}
 	}
@@ -237,7 +238,7 @@ func resolveAgent(view raftfsm.View, t *verifiedToken) (*raftfsm.Agent, error) {
 	name := t.agent
 	if t.provider != "" {
 		name = raftfsm.AgentInteractive
-		if agent, ok := agentOfClient(view, t.provider, t.client, t.qualifiedOnly); ok {
+		if agent, ok := agentListing(view, t.entries); ok {
 			name = agent.Name
 		} else if t.user == "" {
 			return nil, fmt.Errorf(
@@ -250,12 +251,25 @@ func resolveAgent(view raftfsm.View, t *verifiedToken) (*raftfsm.Agent, error) {
 	switch {
 	case view.Revoked(raftfsm.RevokeAgent, name, t.issueIndex()):
 		return nil, ErrRevoked
-	case !ok && name == raftfsm.AgentInteractive:
-		return &raftfsm.Agent{Name: name}, nil
-	case !ok, t.provider != "" && (t.mayPredate(agent.RevokedTime) || (len(agent.Clients) > 0 && agent.IsBlocked())):
+	case !ok && name != raftfsm.AgentInteractive:
+		return nil, ErrRevoked
+	case !ok:
+		agent = &raftfsm.Agent{Name: name}
+	}
+	if t.provider != "" && t.isRevokedWith(view, agent) {
 		return nil, ErrRevoked
 	}
 	return agent, nil
+}
+
+// isRevokedWith reports whether the token of an identity provider falls under a revocation of its agent, of an earlier agent of that name,
+// or of an agent that listed the token's client at the time.
+func (t *verifiedToken) isRevokedWith(view raftfsm.View, agent *raftfsm.Agent) bool {
+	revoked := max(agent.RevokedTime, view.RecordedRevocationTime(raftfsm.RevokeAgent, agent.Name))
+	for _, entry := range t.entries {
+		revoked = max(revoked, view.ClientRevocationTime(entry))
+	}
+	return t.mayPredate(revoked) || (len(agent.Clients) > 0 && agent.IsBlocked())
 }
 
 // mayPredate reports whether the token of an identity provider may have been issued before a revocation, given in Unix milliseconds.
@@ -278,6 +292,9 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 	isRenamed = isRenamed && isStored // a new name must not shed the old one's revocations
 	if t.isEndedBy(view.StandingOf(&named), since) || (isRenamed && t.isEndedBy(view.StandingOf(user), since)) {
 		return ErrRevoked
+	}
+	if t.provider != "" && t.mayPredate(view.RecordedRevocationTime(raftfsm.RevokeUser, t.user)) {
+		return ErrRevoked // the user's record has been deleted with their identity provider
 	}
 	c.User = user
 	c.UserLimits = provider.UserLimits

@@ -250,7 +250,7 @@ func readProviderToken(p *raftfsm.IdentityProvider, t *issuer.Token) (*verifiedT
 				"%w: it has no claim %q, which identifies agents of identity provider %s (spec.claims.agent)", ErrToken, p.AgentClaim, p.Name,
 			)
 		}
-		out.qualifiedOnly = p.NamedClients || (t.WorkloadsOnly && p.AgentClaim == "")
+		out.entries = entriesOf(p.Name, out.client, p.NamedClients || (t.WorkloadsOnly && p.AgentClaim == ""))
 		return out, nil
 	}
 	subject := SubjectOf(p, t)
@@ -258,6 +258,7 @@ func readProviderToken(p *raftfsm.IdentityProvider, t *issuer.Token) (*verifiedT
 		return nil, fmt.Errorf("%w: its claim %q does not identify a user", ErrToken, cmp.Or(p.UserClaim, "sub"))
 	}
 	out.user = raftfsm.UserID(p.Name, subject)
+	out.entries = entriesOf(p.Name, out.client, false)
 	if sid := t.String("sid"); sid != "" {
 		out.session = raftfsm.UserID(p.Name, sid)
 	}

@@ -92,14 +92,22 @@ func isIDToken(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
 	return isForOwnClient && !scope && !scp && !isMachineToken(p, t)
 }
 
-// agentOfClient returns the agent whose spec.clients lists an OAuth client with its identity provider, as IDP#CLIENT. Unless qualifiedOnly
-// is set, an entry without the provider matches too.
-func agentOfClient(view raftfsm.View, idp, client string, qualifiedOnly bool) (*raftfsm.Agent, bool) {
-	if agent, ok := view.AgentOfClient(raftfsm.NamedClient(idp, client)); ok || qualifiedOnly {
-		return agent, ok
+// entriesOf returns the entries of Agent.Clients that stand for an OAuth client of an identity provider: IDP#CLIENT and, unless
+// qualifiedOnly is set, the client id alone.
+func entriesOf(idp, client string, qualifiedOnly bool) []string {
+	entries := []string{raftfsm.NamedClient(idp, client)}
+	if qualifiedOnly || strings.Contains(client, "#") { // a client id that contains "#" could pose as the client of another provider
+		return entries
 	}
-	if strings.Contains(client, "#") {
-		return nil, false // a client id that contains "#" could pose as the client of another provider
+	return append(entries, client)
+}
+
+// agentListing returns the agent that has the first listed one of some entries in its Clients.
+func agentListing(view raftfsm.View, entries []string) (*raftfsm.Agent, bool) {
+	for _, entry := range entries {
+		if agent, ok := view.AgentOfClient(entry); ok {
+			return agent, true
+		}
 	}
-	return view.AgentOfClient(client)
+	return nil, false
 }

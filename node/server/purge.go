@@ -13,6 +13,7 @@ import (
 // purgeExpired is a leader task. It deletes tokens a day after they expire, and revocation events after a month. Abandoned sign-in flows,
 // which anyone can start, are deleted within minutes, as are authorization codes and the records of single-use values.
 func purgeExpired(ctx context.Context, c *cluster.Node) {
+	// A revocation's record must outlast the authorizations that it has revoked, which expire after 30 days.
 	const interval, flowInterval, keepExpired, keepEvents = 10 * time.Minute, time.Minute, 24 * time.Hour, 31 * 24 * time.Hour
 	tick, flows := time.NewTicker(interval), time.NewTicker(flowInterval)
 	defer tick.Stop()

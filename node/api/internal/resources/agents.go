@@ -2,6 +2,7 @@ package resources
 
 import (
 	"fmt"
+	"slices"
 
 	"github.com/danielgtaylor/huma/v2"
 
@@ -33,6 +34,7 @@ func (a *API) agents() resource[manifest.Agent] {
 			if exists && old.IsBlocked() && len(next.Clients) > 0 {
 				warnings = append(warnings, "the agent has been revoked: its clients stay suspended until `sallyport admit agent "+next.Name+"`")
 			}
+			warnings = append(warnings, releasedClientWarnings(v, &next)...)
 			warnings = append(warnings, ownerWarnings(v, &next)...)
 			warnings = append(warnings, a.selfServiceWarnings(v, &next)...)
 			if !exists {
@@ -115,6 +117,22 @@ func (e *edit) noteOwnTokens(before, after raftfsm.View, now int64) {
 	if resumed > 0 {
 		e.addNotes("the change brings back " + tokens(resumed))
 	}
+}
+
+// releasedClientWarnings warns if an edit takes clients from a revoked agent, because only its spec.clients keeps them out.
+func releasedClientWarnings(v raftfsm.View, next *raftfsm.Agent) []string {
+	old := v.AgentOrEmpty(next.Name)
+	released := missingFrom(next.Clients, old.Clients)
+	if !old.IsBlocked() || len(released) == 0 {
+		return nil
+	}
+	return []string{"the agent has been revoked, and this unblocks " + wire.ShortList(released) +
+		", through which people can then call with their full rights: keep the entries, or first run `sallyport admit agent " + next.Name + "`"}
+}
+
+// missingFrom returns the entries that a list lacks.
+func missingFrom(list, entries []string) []string {
+	return slices.DeleteFunc(slices.Clone(entries), func(entry string) bool { return slices.Contains(list, entry) })
 }
 
 // ownerWarnings warns if the agent's owner has left.
