@@ -251,6 +251,10 @@ func readProviderToken(p *raftfsm.IdentityProvider, t *issuer.Token) (*verifiedT
 			)
 		}
 		out.entries = entriesOf(p.Name, out.client, p.NamedClients || (t.WorkloadsOnly && p.AgentClaim == ""))
+		if p.AgentClaim == "" && isGoogleServiceAccount(p, t) { // agents list the numeric id, whichever way the token was obtained
+			out.client = t.Subject
+			out.entries = append(entriesOf(p.Name, t.Subject, false), out.entries...)
+		}
 		return out, nil
 	}
 	subject := SubjectOf(p, t)

@@ -28,7 +28,39 @@ func oauthClientOf(t *issuer.Token) string {
 
 // isMachineToken reports whether a token belongs to an OAuth client or a workload, and not to a user.
 func isMachineToken(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
-	return isClientCredentialsToken(t, oauthClientOf(t)) || (t.Subject != "" && t.Subject == clientOf(p, t)) || isWorkload(p, t)
+	isOwnClient := t.Subject != "" && t.Subject == clientOf(p, t)
+	return isClientCredentialsToken(t, oauthClientOf(t)) || isOwnClient || isWorkload(p, t) || isGoogleServiceAccount(p, t)
+}
+
+const googleServiceAccountDomain = ".gserviceaccount.com"
+
+func isGoogle(p *raftfsm.IdentityProvider) bool {
+	return strings.TrimPrefix(p.Issuer, "https://") == "accounts.google.com"
+}
+
+// isGoogleServiceAccount recognizes the ID token of a service account, which any customer of Google Cloud can have issued for any audience.
+// Its azp claim is the account's numeric id if it comes from the metadata server, and the account's address if it comes from a key file.
+// The email claim counts only at Google, because other providers may let users choose their address.
+func isGoogleServiceAccount(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
+	isAccount := func(claim string) bool { return strings.HasSuffix(t.String(claim), googleServiceAccountDomain) }
+	return isAccount("azp") || (isGoogle(p) && isAccount("email"))
+}
+
+// isKeycloakServiceAccount recognizes the token of a Keycloak client's own user. Each of its signs depends on a client scope or a setting,
+// so any of them is enough.
+func isKeycloakServiceAccount(t *issuer.Token, client string) bool {
+	if t.String("typ") != "Bearer" {
+		return false
+	}
+	if t.String("clientHost") != "" || t.String("clientAddress") != "" {
+		return true
+	}
+	if t.String("sid") != "" || t.String("session_state") != "" { // a person could choose the name below too
+		return false
+	}
+	name := t.String("preferred_username")
+	namesNobody := name == "" && t.String("email") == "" && strings.Contains(t.Issuer, "/realms/")
+	return namesNobody || name == "service-account-"+strings.ToLower(client)
 }
 
 // isClientCredentialsToken recognizes the tokens that an OAuth client obtained for itself: those of Auth0, Microsoft Entra and Keycloak,
@@ -46,11 +78,7 @@ func isClientCredentialsToken(t *issuer.Token, client string) bool {
 		return true // Entra sends idtyp only if it is configured to, but sends scp whenever there is a user
 	}
 	auth0 := t.Subject == client+"@clients" // Auth0's tokens in the RFC 9068 format lack the gty (grant type) claim
-	// Keycloak names a client's user service-account-CLIENT. A real user could choose such a name too, but their tokens have a session id.
-	// Keycloak's tokens are recognized by the typ claim Bearer.
-	keycloak := t.String("preferred_username") == "service-account-"+strings.ToLower(client) &&
-		t.String("typ") == "Bearer" && t.String("sid") == ""
-	return t.Subject == client || t.String("idtyp") == "app" || auth0 || keycloak
+	return t.Subject == client || t.String("idtyp") == "app" || auth0 || isKeycloakServiceAccount(t, client)
 }
 
 // isWorkload recognizes the tokens that a platform issues to its workloads. It knows four platforms by their claims. Other tokens count if
