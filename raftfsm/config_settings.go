@@ -21,8 +21,9 @@ type Settings struct {
 	Registration bool `cbor:"6,keyasint,omitempty"`
 	// ProtectedLabels lists the agent and upstream labels that only the admin roles security and owner may change. AnyLabel matches all.
 	ProtectedLabels []string `cbor:"7,keyasint,omitempty"`
-	// ProtectedUsers allows only the admin roles security and owner to issue tokens with which an agent acts for a user.
-	ProtectedUsers bool `cbor:"8,keyasint,omitempty"`
+	// ProtectedUsers and UnprotectedUsers say that the document has protectedUsers as true and as false. Use View.ProtectsUsers.
+	ProtectedUsers   bool `cbor:"8,keyasint,omitempty"`
+	UnprotectedUsers bool `cbor:"34,keyasint,omitempty" since:"16"`
 	// AccessTokenMillis is the lifetime of the access tokens that the gateway issues. 0 means the node's default.
 	AccessTokenMillis int64 `cbor:"9,keyasint,omitempty"`
 	// NoClientDocuments disables client ID metadata documents, so that MCP clients have to register.
@@ -104,6 +105,14 @@ func (c *DeleteSettings) apply(tx *txn) (any, error) {
 // Settings returns the cluster-wide settings, if any have been stored.
 func (v View) Settings() (*Settings, bool) {
 	return store.Get(v.db, tableSettings, SettingsName)
+}
+
+// ProtectsUsers reports whether only the admin roles security and owner may open a way to a token with which an agent acts for a user.
+func (v View) ProtectsUsers() bool {
+	if s, ok := v.Settings(); ok && (s.ProtectedUsers || s.UnprotectedUsers) {
+		return s.ProtectedUsers
+	}
+	return v.Has(FeatureProtectedUsers)
 }
 
 // WatchSettings fires when the settings change.

@@ -76,6 +76,7 @@ const (
 	FeatureAccountExpiry
 
 	FeatureRevokedClients
+	FeatureProtectedUsers
 
 	featureCount
 )
@@ -153,6 +154,7 @@ var features = [featureCount]struct {
 	FeatureAccountExpiry:        {15, "warnings before a shared account expires"},
 
 	FeatureRevokedClients: {16, "remembering a revoked agent's clients"},
+	FeatureProtectedUsers: {16, "protectedUsers by default, which stops operators from getting tokens for users"},
 }
 
 // Level returns the command level at which the feature begins.

@@ -50,7 +50,6 @@ kind: Cluster
 metadata: {name: default}
 spec:
   publicURL: {{.PublicURL}}
-  protectedUsers: true # operators cannot issue tokens that act for users
 ---
 apiVersion: sallyport/v1
 kind: IdentityProvider

@@ -38,8 +38,9 @@ type ClusterSpec struct {
 	ClientDocuments *bool `json:"clientDocuments,omitempty"`
 	// ProtectedLabels are the labels on agents and servers that only `security` and `owner` admins may change. `*` protects every label.
 	ProtectedLabels []string `json:"protectedLabels,omitempty" maxItems:"64" nullable:"false" advice:"* stands for all"`
-	// ProtectedUsers lets only `security` and `owner` admins issue tokens that act for users.
-	ProtectedUsers bool `json:"protectedUsers,omitzero"`
+	// ProtectedUsers lets only `security` and `owner` admins issue or rotate tokens that act for users, set users' keys, and change the
+	// entries of an agent's clients that can admit people: true by default.
+	ProtectedUsers *bool `json:"protectedUsers,omitempty"`
 	// AccessTokenLifetime is the lifetime of the gateway's access tokens, at most 24h. The default is 1h for signed-in clients, and 10m
 	// for other tokens. Only users provisioned by SCIM get more than 1h.
 	AccessTokenLifetime Duration `json:"accessTokenLifetime,omitzero"`
@@ -263,7 +264,9 @@ func (c *Cluster) Record() raftfsm.Settings {
 	return raftfsm.Settings{
 		Name: c.Metadata.Name, Labels: c.Metadata.Labels, Description: c.Metadata.Description,
 		PublicURL: originOf(c.Spec.PublicURL), Networks: c.Spec.Networks, AllowedOrigins: originsOf(c.Spec.AllowedOrigins),
-		Registration: c.Spec.Registration, ProtectedLabels: c.Spec.ProtectedLabels, ProtectedUsers: c.Spec.ProtectedUsers,
+		Registration: c.Spec.Registration, ProtectedLabels: c.Spec.ProtectedLabels,
+		ProtectedUsers:    c.Spec.ProtectedUsers != nil && *c.Spec.ProtectedUsers,
+		UnprotectedUsers:  c.Spec.ProtectedUsers != nil && !*c.Spec.ProtectedUsers,
 		NoClientDocuments: c.Spec.ClientDocuments != nil && !*c.Spec.ClientDocuments,
 		AccessTokenMillis: time.Duration(c.Spec.AccessTokenLifetime).Milliseconds(), Methods: c.Spec.Methods, PodVoters: c.Spec.PodVoters,
 		SecretPaths: c.Spec.SecretPaths, PodRegions: c.Spec.PodRegions, MCPURL: originOf(c.Spec.MCPURL),
@@ -285,8 +288,8 @@ func ClusterOf(r *raftfsm.Settings) *Cluster {
 		Envelope: envelope(KindCluster, r.Name, r.Description, r.Labels, r.Meta),
 		Spec: ClusterSpec{
 			PublicURL: r.PublicURL, Networks: r.Networks, Registration: r.Registration, ProtectedLabels: r.ProtectedLabels,
-			ProtectedUsers: r.ProtectedUsers, AccessTokenLifetime: Duration(time.Duration(r.AccessTokenMillis) * time.Millisecond),
-			Methods: r.Methods, PodVoters: r.PodVoters, SecretPaths: r.SecretPaths, PodRegions: r.PodRegions, MCPURL: r.MCPURL,
+			AccessTokenLifetime: Duration(time.Duration(r.AccessTokenMillis) * time.Millisecond),
+			Methods:             r.Methods, PodVoters: r.PodVoters, SecretPaths: r.SecretPaths, PodRegions: r.PodRegions, MCPURL: r.MCPURL,
 			OnStale:      OnStale{Serve: Duration(time.Duration(r.StaleMillis) * time.Millisecond)},
 			ApprovalWait: Duration(time.Duration(r.ApprovalWaitMillis) * time.Millisecond), AllowedOrigins: r.AllowedOrigins,
 		},
@@ -296,6 +299,9 @@ func ClusterOf(r *raftfsm.Settings) *Cluster {
 	}
 	if r.EventWebhookGeneration != 0 {
 		c.Spec.EventWebhook = StoredSecret()
+	}
+	if r.ProtectedUsers || r.UnprotectedUsers {
+		c.Spec.ProtectedUsers = new(r.ProtectedUsers)
 	}
 	if r.NoClientDocuments {
 		c.Spec.ClientDocuments = new(bool)

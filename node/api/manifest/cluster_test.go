@@ -92,7 +92,7 @@ func TestClusterRecordRoundTrips(t *testing.T) {
 		s.Networks = []string{"10.0.0.0/8"}
 		s.Registration = true
 		s.ProtectedLabels = []string{"team"}
-		s.ProtectedUsers = true
+		s.ProtectedUsers = new(true)
 		s.AccessTokenLifetime, s.ClientDocuments = Duration(time.Hour), new(bool)
 	})
 	c.Metadata.Labels = map[string]string{"a": "b"}

@@ -31,7 +31,8 @@ func clusterSections() []formSection {
 		id: "protection", title: "Limits on operators", isRare: true,
 		captions: []caption{
 			input("protectedLabels", "Protected labels", ""),
-			input("protectedUsers", "Operators cannot issue tokens that act for people", ""),
+			input("protectedUsers", "Operators cannot get tokens that act for people",
+				"This default begins when the upgrade from 0.8.0 is finished.").byDefault("true"),
 		},
 	}, {
 		id: "outages", title: "Outages", isRare: true,

@@ -107,7 +107,7 @@ func protectedBy(v raftfsm.View, c raftfsm.Command) string {
 		if c.Agent.SelfServiceMillis != v.AgentOrEmpty(c.Agent.Name).SelfServiceMillis {
 			return "spec.selfService of agent " + c.Agent.Name
 		}
-		return cmp.Or(protectedAgent(v, &c.Agent), protectedAgent(v, v.AgentOrEmpty(c.Agent.Name)))
+		return cmp.Or(protectedAgent(v, &c.Agent), protectedAgent(v, v.AgentOrEmpty(c.Agent.Name)), protectedClient(v, &c.Agent))
 	case *raftfsm.DeleteAgent:
 		return protectedAgent(v, v.AgentOrEmpty(c.Name))
 	case *raftfsm.PutGatewayToken:
@@ -170,7 +170,7 @@ func protectedUser(v raftfsm.View, id string) string {
 	if id == "" {
 		return ""
 	}
-	if s, ok := v.Settings(); ok && s.ProtectedUsers {
+	if v.ProtectsUsers() {
 		return "acting for users"
 	}
 	idp, _, _ := strings.Cut(id, "#")

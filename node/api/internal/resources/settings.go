@@ -34,6 +34,12 @@ func planSettings(
 		return plan[manifest.Cluster]{}, settingNeedsUpgrade("eventWebhook")
 	}
 	command := &raftfsm.PutSettings{Time: now, Settings: d.Record()}
+	var notes []string
+	if command.Settings.UnprotectedUsers && !v.Has(raftfsm.FeatureProtectedUsers) { // files for 0.8.0 may have it, and must still apply
+		command.Settings.UnprotectedUsers = false
+		notes = append(notes, "protectedUsers: false cannot be stored until the upgrade from 0.8.0 is finished, and the default is then true: "+
+			"apply it again afterwards")
+	}
 	approvals := webhook{field: "/spec/approvalWebhook", secretID: raftfsm.ApprovalWebhookSecret}
 	events := webhook{field: "/spec/eventWebhook", secretID: raftfsm.EventWebhookSecret}
 	if old, exists := v.Settings(); exists {
@@ -54,7 +60,7 @@ func planSettings(
 		p.command = command
 		p.secretChanged = true
 	}
-	p.notes = append(publicURLNotes(v, &command.Settings), d.Notes()...)
+	p.notes = slices.Concat(notes, publicURLNotes(v, &command.Settings), d.Notes())
 	p.warnings = slices.Concat(d.Warnings(), longerAllowanceWarnings(v, &command.Settings), p.notes)
 	return p, err
 }
