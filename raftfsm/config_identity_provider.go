@@ -33,7 +33,7 @@ type IdentityProvider struct {
 	ProvisioningRefusedTime int64 `cbor:"142,keyasint,omitempty" since:"13"`
 	// ProvisionedSubject is the SCIM attribute that holds the user's subject: externalId (the default) or userName.
 	ProvisionedSubject string `cbor:"15,keyasint,omitempty"`
-	// ProvisioningGrace is how long a deactivated user's connected accounts stay aside, in milliseconds.
+	// ProvisioningGrace is how long a deactivated user's connected accounts stay aside, in milliseconds. 0 means the default.
 	ProvisioningGrace int64 `cbor:"120,keyasint,omitempty" since:"12"`
 	// EventIssuer and EventAudiences are the iss and aud of security events (RFC 8417). They default to Issuer, and ClientID or Audiences.
 	EventIssuer    string   `cbor:"16,keyasint,omitempty"`

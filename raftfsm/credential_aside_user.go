@@ -1,6 +1,10 @@
 package raftfsm
 
-import "slices"
+import (
+	"cmp"
+	"slices"
+	"time"
+)
 
 // setUserAccountsAside makes a user's accounts wait for their next sign-in. It never extends a deadline.
 func setUserAccountsAside(tx *txn, now int64, user string, until int64) {
@@ -56,12 +60,15 @@ func credentialsOfUser(tx *txn, user string) []*Credential {
 // AwaitsUser reports whether an account is set aside because its user's access has ended, rather than by an edit.
 func (r *Credential) AwaitsUser() bool { return r.Aside != nil && r.Aside.AccessEnded }
 
-// GraceDeadline returns the AsideUntil for a deactivation at the given time, or 0 if the provider has no grace period.
-func (p *IdentityProvider) GraceDeadline(now int64) int64 {
-	if p.ProvisioningGrace == 0 {
+// defaultProvisioningGrace lets a Friday's mistake in the directory be corrected on Monday.
+const defaultProvisioningGrace = 72 * time.Hour
+
+// GraceDeadline returns the AsideUntil for a deactivation by a provider at the given time, or 0 while accounts cannot be set aside.
+func (v View) GraceDeadline(p *IdentityProvider, now int64) int64 {
+	if !v.Has(FeatureAccountGrace) {
 		return 0
 	}
-	return now + p.ProvisioningGrace
+	return now + cmp.Or(p.ProvisioningGrace, defaultProvisioningGrace.Milliseconds())
 }
 
 // archivedDeadline returns until when the archive keeps the accounts of a user whose access has ended, or 0 if it has destroyed them.

@@ -87,8 +87,8 @@ type Provisioning struct {
 	Token Secret `json:"token,omitzero"`
 	// Subject is the SCIM attribute that equals the user's subject in tokens: externalId by default.
 	Subject string `json:"subject,omitempty" enum:"externalId,userName"`
-	// Grace is how long a deactivated user's connected accounts are kept in case of reactivation, up to 7d. By default, the accounts are
-	// destroyed at once. The user always loses access at once.
+	// Grace is how long a deactivated user's connected accounts are kept in case of reactivation, from 1s to 7d: 72h by default. The user
+	// always loses access at once.
 	Grace Duration `json:"grace,omitzero"`
 }
 
@@ -210,7 +210,7 @@ func (s *IdentityProviderSpec) validateDeprovisioning(p *Problems) {
 	if grace := time.Duration(s.Provisioning.Grace); grace != 0 && (grace < time.Second || grace > raftfsm.AsidePeriod) {
 		p.add("/spec/provisioning/grace", "%s is not between 1s and 7d", grace)
 	}
-	if (s.Provisioning.Subject != "" || s.Provisioning.Grace != 0) && !s.Provisioning.Token.Given() {
+	if s.Provisioning.Subject != "" && !s.Provisioning.Token.Given() { // the grace applies to security events too
 		p.add("/spec/provisioning/token", "is missing: the provider needs this token to provision users")
 	}
 	if s.Events.Issuer != "" {
@@ -326,8 +326,8 @@ func IdentityProviderOf(r *raftfsm.IdentityProvider) *IdentityProvider {
 	}
 	if r.Provisions() {
 		i.Spec.Provisioning = Provisioning{Token: StoredSecret(), Subject: r.ProvisionedSubject}
-		i.Spec.Provisioning.Grace = Duration(time.Duration(r.ProvisioningGrace) * time.Millisecond)
 	}
+	i.Spec.Provisioning.Grace = Duration(time.Duration(r.ProvisioningGrace) * time.Millisecond)
 	if r.Admins != nil {
 		i.Spec.Admins = Admins(*r.Admins)
 	}

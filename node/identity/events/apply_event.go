@@ -91,7 +91,7 @@ func (s *Server) asideDeadline(p *raftfsm.IdentityProvider, e event) int64 {
 	case e.isOwnPasswordChange() && !p.LogoutEndsUser:
 		return now.Add(raftfsm.AsidePeriod).UnixMilli()
 	case e.name() == "risc account-disabled" && e.Reason != "hijacking": // a provider may report one deactivation by SCIM and by an event
-		return p.GraceDeadline(now.UnixMilli())
+		return s.config.Store.Read().GraceDeadline(p, now.UnixMilli())
 	}
 	return 0
 }

@@ -79,13 +79,14 @@ func (s *Server) endAccess(ctx context.Context, old, next *raftfsm.SCIMUser, mat
 	return nil
 }
 
-// graceDeadline returns until when the users who lose access through a SCIM user keep their connected accounts, or 0 without a grace.
+// graceDeadline returns until when the users who lose access through a SCIM user keep their connected accounts, or 0 if they do not.
 func (s *Server) graceDeadline(a *raftfsm.SCIMUser) int64 {
-	p, ok := s.store.Read().IdentityProvider(a.IdP)
+	view := s.store.Read()
+	p, ok := view.IdentityProvider(a.IdP)
 	if !ok {
 		return 0
 	}
-	return p.GraceDeadline(s.now().UnixMilli())
+	return view.GraceDeadline(p, s.now().UnixMilli())
 }
 
 // conflictError returns the conflict error for the attribute that another SCIM user already uses.

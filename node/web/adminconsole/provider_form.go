@@ -86,9 +86,6 @@ func saveProvider(q *request) error {
 		s.CACert = manifest.NewText(entered.CACert)
 	}
 	if q.Value("scim") != "" {
-		if !s.Provisioning.Token.Given() {
-			s.Provisioning.Grace = recipeGrace
-		}
 		s.Provisioning.Token = q.secret("scim")
 	}
 	// An empty field keeps the stored secret, so that alone must not make a public client.

@@ -1,13 +1,8 @@
 package adminconsole
 
 import (
-	"time"
-
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
-
-// recipeGrace is the provisioning.grace with which SCIM starts. It lets a Friday's mistake in the directory be corrected on Monday.
-const recipeGrace = manifest.Duration(72 * time.Hour)
 
 // recipe is how to set up sign-in with one product. docs/guides/providers has the longer versions, with SCIM.
 type recipe struct {

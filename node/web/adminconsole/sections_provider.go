@@ -21,8 +21,8 @@ func providerSections() []formSection {
 		introduction: "With SCIM, the provider reports people, their groups and their departures, without waiting for a sign-in.",
 		captions: []caption{
 			scimToken,
-			input("provisioning.grace", "Keep a leaver's connected accounts for", "Such as `72h`, up to `7d`, in case the person returns. "+
-				"By default they are destroyed at once. The person always loses access at once."),
+			input("provisioning.grace", "Keep a leaver's connected accounts for", "`72h` by default and up to `7d`, in case the person "+
+				"returns. The person always loses access at once."),
 			input("provisioning.subject", "SCIM attribute that identifies a person", "It must equal the person's id in tokens.").
 				byDefault("externalId"),
 		},

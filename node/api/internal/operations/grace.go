@@ -28,5 +28,5 @@ func countAccountsInGrace(v raftfsm.View) (counts []wire.AccountsInGrace) {
 // password change or a suspension has set aside.
 func isInGrace(v raftfsm.View, u *raftfsm.User, c *raftfsm.Credential) bool {
 	p, ok := v.IdentityProvider(u.IdP)
-	return ok && c.AwaitsUser() && (u.Disabled || c.Aside.Until <= p.GraceDeadline(u.RevokedTime))
+	return ok && c.AwaitsUser() && (u.Disabled || c.Aside.Until <= v.GraceDeadline(p, u.RevokedTime))
 }
