@@ -74,6 +74,9 @@ func (s *Server) resolveRequester(ctx context.Context, view raftfsm.View, query 
 	if len(query["client_id"]) != 1 || len(query["redirect_uri"]) > 1 {
 		return nil, refuse(invalidRequest, "The authorization request must have one client_id and one redirect_uri")
 	}
+	if err := checkDocumentsAllowed(view, query.Get("client_id")); err != nil {
+		return nil, err
+	}
 	c, err := s.client(ctx, view, query.Get("client_id"))
 	if err != nil {
 		return nil, err
@@ -90,6 +93,17 @@ func (s *Server) resolveRequester(ctx context.Context, view raftfsm.View, query 
 	return &Request{
 		ClientID: c.id, ClientName: c.name, ClientURI: webAddress(c.uri), RedirectURI: uri, Agent: c.agent, unstored: c.unstored,
 	}, nil
+}
+
+// checkDocumentsAllowed refuses a sign-in with a metadata document if the settings say so, before the document is fetched. Clients that
+// users have already authorized keep refreshing their tokens.
+func checkDocumentsAllowed(view raftfsm.View, clientID string) error {
+	settings, ok := view.Settings()
+	if !ok || !settings.NoClientDocuments || !isDocumentID(clientID) || clientID == settings.PublicURL+PathConnector {
+		return nil
+	}
+	return refuse(invalidClient, "This gateway does not accept apps that identify themselves by a metadata document: "+
+		"connect through `sallyport connect`, or ask an administrator to set clientDocuments in the Cluster resource")
 }
 
 // readParameters validates the remaining parameters and stores them in r.

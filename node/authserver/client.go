@@ -41,8 +41,10 @@ type client struct {
 	gatewayToken, user string
 }
 
-// hasDocument reports whether the client id is the URL of a metadata document.
-func (c *client) hasDocument() bool { return strings.HasPrefix(c.id, "https://") }
+// isDocumentID reports whether a client id is the URL of a metadata document.
+func isDocumentID(id string) bool { return strings.HasPrefix(id, "https://") }
+
+func (c *client) hasDocument() bool { return isDocumentID(c.id) }
 
 // client resolves a client id to a registration or a metadata document.
 func (s *Server) client(ctx context.Context, view raftfsm.View, id string) (*client, error) {
@@ -83,7 +85,7 @@ func (s *Server) lookUp(ctx context.Context, view raftfsm.View, id string) (*cli
 	if base, ok := issuer(view); ok && id == base+PathConnector {
 		return connector(base), nil
 	}
-	if strings.HasPrefix(id, "https://") {
+	if isDocumentID(id) {
 		if err := checkDocumentURL(id); err != nil {
 			return nil, err
 		}

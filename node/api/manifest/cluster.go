@@ -34,7 +34,7 @@ type ClusterSpec struct {
 	Networks []string `json:"networks,omitempty" maxItems:"64" nullable:"false"`
 	// Registration lets MCP clients register themselves (RFC 7591).
 	Registration bool `json:"registration,omitempty"`
-	// ClientDocuments enables Client ID Metadata Documents: true by default. Set it to false if nodes cannot fetch clients' documents.
+	// ClientDocuments lets apps sign users in with Client ID Metadata Documents: true by default. `sallyport connect` works without it.
 	ClientDocuments *bool `json:"clientDocuments,omitempty"`
 	// ProtectedLabels are the labels on agents and servers that only `security` and `owner` admins may change. `*` protects every label.
 	ProtectedLabels []string `json:"protectedLabels,omitempty" maxItems:"64" nullable:"false" advice:"* stands for all"`
