@@ -19,6 +19,8 @@ type JoinTerms struct {
 	Uses    int      // how many nodes may join with the token; a token for a voter has only one use
 	TTL     time.Duration
 	By      string // the token's creator
+	// IssuingUser is as in raftfsm.JoinToken.
+	IssuingUser string
 	// SharedName is a host that edges may advertise although it is not their own; see pki.EdgeName.
 	SharedName string
 }
@@ -53,7 +55,7 @@ func (js *joinService) makeJoinToken(terms JoinTerms) (crypto.Secret, *raftfsm.J
 	}
 	record := &raftfsm.JoinToken{
 		ID: token.ID, PublicKey: token.PublicKey(), Role: terms.Role, Regions: terms.Regions, By: terms.By,
-		ExpireTime: time.Now().Add(terms.TTL).UnixMilli(), SharedName: pki.CanonicalHost(terms.SharedName),
+		ExpireTime: time.Now().Add(terms.TTL).UnixMilli(), SharedName: pki.CanonicalHost(terms.SharedName), IssuingUser: terms.IssuingUser,
 	}
 	if terms.Uses > 1 {
 		record.Uses = terms.Uses
@@ -72,6 +74,9 @@ func (js *joinService) authenticateJoin(ctx context.Context, in JoinRequest) (*r
 	}
 	if err := crypto.VerifyJoin(t.PublicKey, in.statement(), in.Signature); err != nil {
 		return nil, fmt.Errorf("the join token is wrong: %w", err)
+	}
+	if err := js.Read().CheckJoinTokenIssuer(t); err != nil && t.Usable(time.Now().UnixMilli()) && !t.Admitted(in.Node) {
+		return nil, fmt.Errorf("the join token is refused, because %w: create a new one with `sallyport node token create`", err)
 	}
 	return t, nil
 }

@@ -25,6 +25,8 @@ type JoinToken struct {
 	Joined []string `cbor:"11,keyasint,omitempty"`
 	// SharedName is a host that the joining edges may advertise although it is that of publicURL or of another node.
 	SharedName string `cbor:"12,keyasint,omitempty" since:"10"`
+	// IssuingUser is the id of the administrator who created the token, if their admin token had a user. See token_issuer.go.
+	IssuingUser string `cbor:"13,keyasint,omitempty" since:"16"`
 }
 
 // Admitted reports whether the node joined with this token.
@@ -81,18 +83,21 @@ func (c *DeleteJoinToken) apply(tx *txn) (any, error) {
 	if t.UsedBy != "" {
 		return nil, ErrUsed
 	}
-	if isCancelled(t) {
-		return nil, nil
+	if !isCancelled(t) {
+		t.cancel(tx)
 	}
+	return nil, nil
+}
+
+func (t *JoinToken) cancel(tx *txn) {
 	next := *t
 	next.UsedIndex = tx.index
 	next.ExpireTime = 0
 	next.ModifyIndex = tx.index
 	put(tx, tableJoinTokens, &next)
-	return nil, nil
 }
 
-// isCancelled reports whether DeleteJoinToken cancelled the token. The record stays until it is purged, so that its id cannot be reused.
+// isCancelled reports whether the token was cancelled. The record stays until it is purged, so that its id cannot be reused.
 func isCancelled(t *JoinToken) bool { return t.UsedIndex != 0 && t.UsedBy == "" }
 
 // JoinToken finds a join token by id.

@@ -77,6 +77,7 @@ const (
 
 	FeatureRevokedClients
 	FeatureProtectedUsers
+	FeatureTokenIssuers
 
 	featureCount
 )
@@ -155,6 +156,7 @@ var features = [featureCount]struct {
 
 	FeatureRevokedClients: {16, "remembering a revoked agent's clients"},
 	FeatureProtectedUsers: {16, "protectedUsers by default, which stops operators from getting tokens for users"},
+	FeatureTokenIssuers:   {16, "revoking the tokens that a leaver has issued for users"},
 }
 
 // Level returns the command level at which the feature begins.

@@ -19,6 +19,7 @@ var (
 	gatewayTokensByUser   = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.User })
 	gatewayTokensByName   = store.NewIndex(tableGatewayTokens, (*GatewayToken).nameForOperators)
 	gatewayTokensBySignIn = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.Session })
+	gatewayTokensByIssuer = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return t.IssuingUser })
 	replacedGatewayTokens = store.NewIndex(tableGatewayTokens, func(t *GatewayToken) string { return flagKey(t.ReplacedBy != "") })
 
 	adminTokensByHash   = store.NewIndex(tableAdminTokens, func(t *AdminToken) string { return string(t.Hash[:]) })
@@ -42,6 +43,8 @@ var (
 	revocationsByIndex   = store.NewIndex(tableRevocations, func(r *Revocation) string { return numberKey(r.CreateIndex) })
 	revocationsBySubject = store.NewIndex(tableRevocations, func(r *Revocation) string { return r.Subject })
 	revocationsByClient  = store.NewMultiIndex(tableRevocations, func(r *Revocation) []string { return r.Clients })
+
+	joinTokensByIssuer = store.NewIndex(tableJoinTokens, (*JoinToken).issuer)
 
 	requestsBySeq = store.NewIndex(tableRequests, func(r *request) string { return numberKey(r.Seq) })
 

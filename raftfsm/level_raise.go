@@ -12,6 +12,9 @@ const (
 // firstRaisedLevel is the level that introduced RaiseLevel.
 const firstRaisedLevel uint16 = 12
 
+// level16 is the level whose features count from the time at which the cluster reached it.
+const level16 uint16 = 16
+
 // levelInUse is the command level that the cluster has begun to write. The record does not exist below firstRaisedLevel.
 type levelInUse struct {
 	Meta  `cbor:"1,keyasint"`
@@ -21,6 +24,8 @@ type levelInUse struct {
 	Mark14 bool `cbor:"4,keyasint,omitempty" since:"14"`
 	Mark15 bool `cbor:"5,keyasint,omitempty" since:"15"`
 	Mark16 bool `cbor:"6,keyasint,omitempty" since:"16"`
+	// Time16 is when the cluster reached level 16, in Unix milliseconds.
+	Time16 int64 `cbor:"16,keyasint,omitempty" since:"16"`
 }
 
 // soleRecord is the key in a table that has at most one record.
@@ -56,6 +61,11 @@ func (c *RaiseLevel) apply(tx *txn) (any, error) {
 		return nil, ErrConflict
 	}
 	used := &levelInUse{Level: c.Level, Mark13: c.Mark13, Mark14: c.Mark14, Mark15: c.Mark15, Mark16: c.Mark16}
+	used.Time16 = view.Level16Time()
+	if c.Level >= level16 && !view.UsesLevel(level16) {
+		used.Time16 = c.Time
+		cancelJoinTokensOfLeavers(tx, c.Time)
+	}
 	return nil, replace(tx, tableLevel, soleRecord, used, (*levelInUse).RecordMeta, c.Time, nil)
 }
 
@@ -88,6 +98,14 @@ func (v View) WatchLevel() Watch { return watchTable(v, tableLevel) }
 func (v View) LevelTime() int64 {
 	if used, ok := store.Get(v.db, tableLevel, soleRecord); ok {
 		return used.CreateTime
+	}
+	return 0
+}
+
+// Level16Time returns when the upgrade from 0.8.0 was finished or the cluster was formed, in Unix milliseconds, or 0 below level 16.
+func (v View) Level16Time() int64 {
+	if used, ok := store.Get(v.db, tableLevel, soleRecord); ok {
+		return used.Time16
 	}
 	return 0
 }

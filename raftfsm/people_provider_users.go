@@ -25,6 +25,9 @@ func deleteUsersOf(tx *txn, idp string, now, asideUntil int64) error {
 			return fmt.Errorf("revoke token %s: %w", t.ID, err)
 		}
 	}
+	for _, u := range matching(tx, tableUsers, func(u *User) bool { return u.IdP == idp }) {
+		revokeIssuedBy(tx, now, u.ID) // nothing would report that these people have left
+	}
 	removeAll(tx, tableCodes, func(c *Code) bool { return strings.HasPrefix(c.Authorization.User, own) })
 	removeAll(tx, tableAuthorized, func(a *Authorization) bool { return strings.HasPrefix(a.User, own) })
 	if err := dropCredentialsOfUsersAt(tx, idp, now, asideUntil); err != nil {

@@ -55,15 +55,17 @@ func refuseUser(tx *txn, now int64, id string, attempt *Attempt, isDemand bool) 
 }
 
 // signOutEverywhere ends a refused person's browser sessions, their clients' authorizations, and the admin tokens of their sign-ins. It
-// also revokes their self-issued tokens, unless the refusal is a demand.
+// also revokes the tokens that they have issued, for themselves or as an administrator, unless the refusal is a demand.
 func signOutEverywhere(tx *txn, now int64, u *User) error {
+	endsAllAdminTokens := !u.RefusalIsDemand && tx.view().Has(FeatureTokenIssuers)
 	for _, id := range tx.view().withAliases(u.ID) {
 		if !u.RefusalIsDemand {
 			revokeSelfIssued(tx, now, tx.view().GatewayTokensFor(id))
+			revokeIssuedBy(tx, now, id)
 		}
 		deleteSessionsAndGrants(tx, id)
 		for t := range store.Lookup(tx.db, adminTokensByUser, id) {
-			if !t.EndsAtLogout() {
+			if !t.EndsAtLogout() && !endsAllAdminTokens {
 				continue
 			}
 			if err := signOut(tx, now, t.ID); err != nil {

@@ -183,9 +183,15 @@ func deleteSessionsAndGrants(tx *txn, id string) {
 	removeEach(tx, tableAuthorized, store.Lookup(tx.db, authorizationsByUser, id))
 }
 
+// revokeLeaver is revokeUser for a person who may not come back, so that the tokens which they have issued are revoked too.
+func revokeLeaver(tx *txn, now int64, id string, asideUntil int64) error {
+	revokeIssuedBy(tx, now, id)
+	return revokeUser(tx, now, id, asideUntil)
+}
+
 func revokeUsers(tx *txn, now int64, ids []string, asideUntil int64) error {
 	for _, id := range ids {
-		if err := revokeUser(tx, now, id, asideUntil); err != nil {
+		if err := revokeLeaver(tx, now, id, asideUntil); err != nil {
 			return err
 		}
 	}

@@ -54,6 +54,8 @@ type Revocation struct {
 	AsideUntil int64 `cbor:"116,keyasint,omitempty" since:"12"`
 	// Suspends also sets User.Suspended.
 	Suspends bool `cbor:"118,keyasint,omitempty" since:"12"`
+	// IsRoutine marks a user's own password change or logout, which only pauses the tokens that they have issued.
+	IsRoutine bool `cbor:"161,keyasint,omitempty" since:"16"`
 	// Clients holds the Clients of a revoked agent. A command cannot choose them.
 	Clients []string `cbor:"160,keyasint,omitempty" since:"16"`
 }
@@ -94,8 +96,14 @@ func (c *Revoke) apply(tx *txn) (any, error) {
 }
 
 func (r *Revocation) applyToUser(tx *txn, now int64) error {
-	if err := revokeUsers(tx, now, tx.view().RevokedWith(r.Subject), r.AsideUntil); err != nil {
-		return err
+	revoke := revokeLeaver
+	if r.IsRoutine {
+		revoke = revokeUser
+	}
+	for _, id := range tx.view().RevokedWith(r.Subject) {
+		if err := revoke(tx, now, id, r.AsideUntil); err != nil {
+			return err
+		}
 	}
 	if r.Suspends {
 		suspend(tx, now, r.Subject)
@@ -138,19 +146,19 @@ func superseded(tx *txn, r Revocation) bool {
 	return false
 }
 
-// destroysMoreThanLaterOnes reports whether r destroys a user's accounts, which the revocations since OriginIndex have only set aside.
+// destroysMoreThanLaterOnes reports whether r destroys what the revocations since OriginIndex have only set aside or paused: a user's
+// accounts, or the tokens that they have issued.
 func (r *Revocation) destroysMoreThanLaterOnes(tx *txn) bool {
-	wereSetAside := false
+	var hasLater, lostAccounts, lostIssued bool
 	for later := range store.Lookup(tx.db, revocationsBySubject, r.Subject) {
 		if later.Kind != RevokeUser || later.Superseded || later.CreateIndex <= r.OriginIndex {
 			continue
 		}
-		if later.AsideUntil == 0 {
-			return false
-		}
-		wereSetAside = true
+		hasLater = true
+		lostAccounts = lostAccounts || later.AsideUntil == 0
+		lostIssued = lostIssued || !later.IsRoutine
 	}
-	return wereSetAside && r.AsideUntil == 0
+	return hasLater && ((r.AsideUntil == 0 && !lostAccounts) || (!r.IsRoutine && !lostIssued))
 }
 
 func hasTokenAfter(tx *txn, agent string, index uint64) bool {
@@ -182,11 +190,7 @@ func revokeSubject(tx *txn, now int64, kind SubjectKind, subject string) error {
 	switch kind {
 	case RevokeToken:
 		if t, ok := store.Get(tx.db, tableGatewayTokens, subject); ok {
-			next := *t
-			next.RevokedIndex = tx.index
-			next.ModifyIndex = tx.index
-			next.ModifyTime = now
-			put(tx, tableGatewayTokens, &next)
+			t.revoke(tx, now)
 			return nil
 		}
 		if t, ok := store.Get(tx.db, tableAdminTokens, subject); ok {

@@ -31,6 +31,8 @@ type GatewayToken struct {
 	// Session.Provider.
 	SelfIssued bool   `cbor:"13,keyasint,omitempty" since:"13"`
 	Session    string `cbor:"14,keyasint,omitempty" since:"13"`
+	// IssuingUser is the id of the administrator who issued or rotated the token, if their admin token had a user. See token_issuer.go.
+	IssuingUser string `cbor:"15,keyasint,omitempty" since:"16"`
 }
 
 // PutGatewayToken records a new gateway token.
@@ -78,7 +80,7 @@ func (c *PutGatewayToken) apply(tx *txn) (any, error) {
 
 // CheckGatewayToken decides whether a gateway token is valid at a time in Unix milliseconds. It returns ErrRevoked if the token was
 // revoked, or if its agent or user was revoked, deleted or disabled since it was issued. Otherwise it returns ErrExpired,
-// ErrBeyondSelfService or nil.
+// ErrBeyondSelfService, ErrIssuerAway or nil.
 func (v View) CheckGatewayToken(t *GatewayToken, now int64) error {
 	if _, ok := v.Agent(t.Agent); !ok || v.Revoked(RevokeToken, t.ID, 0) || v.Revoked(RevokeAgent, t.Agent, t.CreateIndex) {
 		return ErrRevoked
@@ -97,7 +99,17 @@ func (v View) CheckGatewayToken(t *GatewayToken, now int64) error {
 	if v.isBeyondSelfService(t, now) {
 		return ErrBeyondSelfService
 	}
+	if t.DependsOnIssuer() && v.IsAway(t.IssuingUser) {
+		return ErrIssuerAway
+	}
 	return nil
+}
+
+func (t *GatewayToken) revoke(tx *txn, now int64) {
+	next := *t
+	next.RevokedIndex = tx.index
+	next.ModifyIndex, next.ModifyTime = tx.index, now
+	put(tx, tableGatewayTokens, &next)
 }
 
 // IsGatewayTokenLive reports whether a token is neither revoked nor expired, so that it works now or can work again.
@@ -120,10 +132,11 @@ type RotateGatewayToken struct {
 	// Old is the id of the token to replace. Its expiry is brought forward to EndTime, in Unix milliseconds.
 	Old     string `cbor:"2,keyasint"`
 	EndTime int64  `cbor:"3,keyasint"`
-	// ID, Hash and ExpireTime describe the new token.
-	ID         string   `cbor:"4,keyasint"`
-	Hash       [32]byte `cbor:"5,keyasint"`
-	ExpireTime int64    `cbor:"6,keyasint,omitempty"`
+	// ID, Hash, ExpireTime and IssuingUser describe the new token.
+	ID          string   `cbor:"4,keyasint"`
+	Hash        [32]byte `cbor:"5,keyasint"`
+	ExpireTime  int64    `cbor:"6,keyasint,omitempty"`
+	IssuingUser string   `cbor:"7,keyasint,omitempty" since:"16"`
 }
 
 // UseGatewayTokens records when tokens were last used. It skips tokens that no longer exist.
@@ -156,6 +169,7 @@ func (c *RotateGatewayToken) apply(tx *txn) (any, error) {
 	}
 	issue := PutGatewayToken{Time: c.Time, Token: GatewayToken{
 		ID: c.ID, Hash: c.Hash, Agent: old.Agent, User: old.User, Upstreams: old.Upstreams, Name: old.Name, ExpireTime: c.ExpireTime,
+		IssuingUser: c.IssuingUser,
 	}}
 	if _, err := issue.apply(tx); err != nil {
 		return nil, err
@@ -314,7 +328,7 @@ func (m *merge) keepsArchivedToken(t *GatewayToken) bool {
 	}
 	now, known := m.current.GatewayTokenByHash(t.Hash)
 	if !known {
-		return !m.sameCluster
+		return !m.sameCluster && !(t.DependsOnIssuer() && m.userRevoked(t.IssuingUser))
 	}
 	if now.ID != t.ID || now.Agent != t.Agent || (m.sameLog && now.CreateIndex != t.CreateIndex) {
 		return false // the token was issued again after the backup

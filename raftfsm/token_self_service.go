@@ -77,13 +77,9 @@ func (v View) selfIssuedTokensOf(user string, now int64) (valid, ended []*Gatewa
 // revokeSelfIssued revokes the self-issued ones among some tokens.
 func revokeSelfIssued(tx *txn, now int64, tokens iter.Seq[*GatewayToken]) {
 	for t := range tokens {
-		if !t.SelfIssued || t.RevokedIndex != 0 {
-			continue
+		if t.SelfIssued && t.RevokedIndex == 0 {
+			t.revoke(tx, now)
 		}
-		next := *t
-		next.RevokedIndex = tx.index
-		next.ModifyIndex, next.ModifyTime = tx.index, now
-		put(tx, tableGatewayTokens, &next)
 	}
 }
 

@@ -215,9 +215,12 @@ func (c *Caller) applyGatewayToken(view raftfsm.View, record *raftfsm.GatewayTok
 		return withRemedy(ErrExpired, view, record)
 	case errors.Is(err, raftfsm.ErrBeyondSelfService):
 		return explainSelfService(view, record)
+	case errors.Is(err, raftfsm.ErrIssuerAway):
+		return pausedTokenError{err.Error() + ": ask them, or have another administrator rotate it", ErrRevoked}
 	case err != nil:
 		return withRemedy(ErrRevoked, view, record)
 	}
+	c.dependsOnIssuer = c.dependsOnIssuer || record.DependsOnIssuer()
 	if record.ExpireTime != 0 {
 		c.limitExpiry(time.UnixMilli(view.GatewayTokenExpiry(record, validAt.UnixMilli())))
 	}

@@ -18,7 +18,7 @@ func (c Caller) MayBeAffectedBy(s raftfsm.Subject) bool {
 	}
 	switch s.Kind {
 	case raftfsm.RevokeUser: // through its names, a traded token can inherit the revocation of any user
-		return s.ID == t.user || t.traded.Names != person.Names{}
+		return s.ID == t.user || t.traded.Names != person.Names{} || c.dependsOnIssuer
 	case raftfsm.RevokeToken:
 		return s.ID == t.id || slices.Contains(t.origins, s.ID)
 	case raftfsm.RevokeAgent:

@@ -116,6 +116,8 @@ type Caller struct {
 
 	verified *verifiedToken
 	index    uint64 // the log index of the view that the fields come from
+	// dependsOnIssuer is set if the access also ends with that of another user, who has issued the token.
+	dependsOnIssuer bool
 }
 
 // UserID returns the id of the user for whom the agent acts, or "" if there is none.

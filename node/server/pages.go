@@ -54,8 +54,8 @@ func newPages(
 	})
 	receiver := idpevents.New(idpevents.Config{
 		Store: c, Verifier: providers, End: revoke.User, EndSession: revoke.Session, PublicURL: publicURL, Logger: log,
-		EndAdminToken: revoke.SignOut,
-		Called:        func(ctx context.Context, user string) bool { return len(records.Latest(ctx, user)) > 0 },
+		EndRoutinely: revoke.UserRoutinely, EndAdminToken: revoke.SignOut,
+		Called: func(ctx context.Context, user string) bool { return len(records.Latest(ctx, user)) > 0 },
 	})
 	mux := http.NewServeMux()
 	mux.Handle("/", users)

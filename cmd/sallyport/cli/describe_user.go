@@ -42,6 +42,7 @@ func userReport(t *table, user *wire.User, d description) {
 		t.section("Needs attention:")
 		findingLines(t, d.Problems)
 	}
+	leftoverLines(t, user.Leftovers)
 	if len(d.Credentials) > 0 {
 		t.section("Accounts:")
 		accountTable(t, d.Credentials)
@@ -118,6 +119,16 @@ func findingLines(t *table, problems *wire.UserProblems) {
 	}
 	for _, text := range problems.Notes {
 		t.line("  note: " + text)
+	}
+}
+
+func leftoverLines(t *table, leftovers []wire.Leftover) {
+	if len(leftovers) > 0 {
+		t.section("Replace what the user may still know:")
+	}
+	for _, l := range leftovers {
+		t.line("  " + l.Message)
+		t.line("    " + l.Remedy)
 	}
 }
 

@@ -114,10 +114,10 @@ func (a *app) nodeTokenList() *cobra.Command {
 			return err
 		}
 		return a.print(c, map[string]any{"items": tokens}, func(t *table) {
-			t.row("ID", "ROLE", "REGIONS", "EXPIRES", "USED BY", "CREATED BY", "USES")
+			t.row("ID", "ROLE", "REGIONS", "EXPIRES", "USED BY", "CREATED BY", "USES", "PROBLEM")
 			for _, k := range tokens {
 				t.row(k.ID, k.Role, strings.Join(k.Regions, ","), formatTime(k.Expires), cmp.Or(k.UsedBy, strings.Join(k.Joined, ",")), k.By,
-					fmt.Sprint(max(k.Uses, 1)))
+					fmt.Sprint(max(k.Uses, 1)), k.Problem)
 			}
 		})
 	})

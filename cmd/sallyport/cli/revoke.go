@@ -90,6 +90,7 @@ func (a *app) submitRevocation(ctx context.Context, c *cobra.Command, node *clie
 			missing := strings.Join(answer.Missing, ", ")
 			t.line(fmt.Sprintf("not confirmed by %s: stopped serving by %s", missing, formatTime(answer.StopsServing)))
 		}
+		leftoverLines(t, answer.Leftovers)
 	})
 	if err != nil {
 		return err

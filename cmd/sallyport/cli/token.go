@@ -220,8 +220,10 @@ func tokenTable(t *table, tokens []*wire.Token) {
 // remarkOn returns the REMARK cell of a token: its origin, its replacement, or the reason to rotate it.
 func remarkOn(t *wire.Token) string {
 	switch {
-	case t.PauseCause != "":
+	case t.PauseCause != "" && t.SelfIssued:
 		return "created by the user; " + t.PauseCause
+	case t.PauseCause != "":
+		return t.PauseCause
 	case t.SelfIssued:
 		return "created by the user"
 	case t.ReplacedBy != "":

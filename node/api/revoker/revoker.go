@@ -40,6 +40,7 @@ type Revoker struct {
 func (n *Revoker) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended, error) {
 	r := raftfsm.Revocation{ID: "rv-" + strings.ToLower(rand.Text()[:16]), Kind: e.Kind, Subject: e.Subject, Reason: e.Reason, By: e.By}
 	r.SignOut, r.AsideUntil, r.Suspends = e.SignOut, e.AsideUntil, e.Suspends
+	r.IsRoutine = e.IsRoutine
 	out := wire.Ended{ID: r.ID, Recorded: true}
 	e.Record.ID = "ad-" + strings.ToLower(rand.Text()[:16])
 	e.Record.Kind = audit.KindAdmin
@@ -94,6 +95,13 @@ func (n *Revoker) RevokeAndWait(ctx context.Context, e wire.RevokeRequest) error
 func (n *Revoker) User(ctx context.Context, user, reason string, asideUntil int64) error {
 	return n.RevokeAndWait(ctx, wire.RevokeRequest{
 		Kind: raftfsm.RevokeUser, Subject: user, Reason: reason, By: "identity provider", AsideUntil: asideUntil,
+	})
+}
+
+// UserRoutinely is User for the user's own password change or logout. See raftfsm.Revocation.IsRoutine.
+func (n *Revoker) UserRoutinely(ctx context.Context, user, reason string, asideUntil int64) error {
+	return n.RevokeAndWait(ctx, wire.RevokeRequest{
+		Kind: raftfsm.RevokeUser, Subject: user, Reason: reason, By: "identity provider", AsideUntil: asideUntil, IsRoutine: true,
 	})
 }
 

@@ -76,6 +76,7 @@ type JoinToken struct {
 	Uses    int       `json:"uses,omitempty" doc:"The number of edges that may join with a reusable token."`
 	Joined  []string  `json:"joined,omitempty" nullable:"false" doc:"The edges that have joined with this token."`
 	By      string    `json:"by,omitempty"`
+	Problem string    `json:"problem,omitempty" doc:"Why the token admits no node, although it has neither expired nor been used up."`
 
 	SharedName string `json:"sharedName,omitempty"`
 }

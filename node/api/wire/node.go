@@ -29,9 +29,10 @@ type RevokeRequest struct {
 	Record audit.Record
 	// SignOut marks the logout of an admin token. Unlike a revocation, it lets the token's uncommitted changes take effect.
 	SignOut bool
-	// AsideUntil and Suspends are as in raftfsm.Revocation.
+	// AsideUntil, Suspends and IsRoutine are as in raftfsm.Revocation.
 	AsideUntil int64
 	Suspends   bool
+	IsRoutine  bool
 	// Wait makes the call block until every node has either confirmed the revocation or been cut off for so long that it refuses calls.
 	Wait bool
 }

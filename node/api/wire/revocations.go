@@ -60,6 +60,16 @@ type RevocationAnswer struct {
 	AdminToken    string   `json:"adminToken,omitempty" doc:"The id of the subject, if it is an admin token."`
 	IssuedValid   []string `json:"issuedValid,omitempty" nullable:"false" doc:"The admin tokens that derive from the subject and stay valid."`
 	IssuedRevoked []string `json:"issuedRevoked,omitempty" nullable:"false" doc:"The admin tokens that were revoked because of withIssued."`
+
+	Leftovers []Leftover `json:"leftovers,omitempty" nullable:"false" doc:"What keeps working although the revoked user may know it."`
+}
+
+// Leftover is a token or an account that outlives the access of a user who may know it.
+type Leftover struct {
+	Kind    string `json:"kind" enum:"token,account"`
+	ID      string `json:"id" doc:"The id of the gateway token or of the credential."`
+	Message string `json:"message"`
+	Remedy  string `json:"remedy" doc:"How to replace it."`
 }
 
 // AdmissionRequest asks to lift a block that a revocation or an identity provider has placed.

@@ -34,6 +34,7 @@ type Token struct {
 	SeenBy     string `json:"seenBy,omitempty" doc:"An owner of the agent who has left since the token was issued: rotate it."`
 	ReplacedBy string `json:"replacedBy,omitempty" doc:"The id of the token that replaced this one."`
 	SelfIssued bool   `json:"selfIssued,omitempty" doc:"The user has created the token, through the agent's selfService."`
+	IssuedBy   string `json:"issuedBy,omitempty" doc:"The user who issued or rotated the token. A token for another user ends with their access."`
 	PauseCause string `json:"pauseCause,omitempty" doc:"Why a paused token is refused."`
 }
 
@@ -58,7 +59,7 @@ type AdminToken struct {
 	Role     Role       `json:"role" enum:"viewer,auditor,operator,security,owner,backup,team"`
 	Team     string     `json:"team,omitempty" doc:"The team of a token with the role team."`
 	Name     string     `json:"name,omitempty"`
-	State    TokenState `json:"state" enum:"active,expired,revoked"`
+	State    TokenState `json:"state" enum:"active,paused,expired,revoked"`
 	Created  time.Time  `json:"created"`
 	Expires  time.Time  `json:"expires,omitzero"`
 	User     string     `json:"user,omitempty" doc:"The user that the token belongs to, as IDP#SUB. It is revoked when their access is."`

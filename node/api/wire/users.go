@@ -35,6 +35,8 @@ type User struct {
 	Today    manifest.DailyUse `json:"today,omitzero" doc:"The use of the identity provider's userLimits.perDay."`
 	// Clients are the OAuth clients that the user has authorized.
 	Clients []*Authorization `json:"clients,omitempty" nullable:"false"`
+	// Leftovers are set only for a single user who has lost their access.
+	Leftovers []Leftover `json:"leftovers,omitempty" nullable:"false" doc:"What keeps working although the user may know it."`
 }
 
 // UserStatus says whether a user's calls can succeed.

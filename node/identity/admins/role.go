@@ -89,6 +89,25 @@ func SignInRole(v raftfsm.View, user string, now time.Time) (string, error) {
 	return role, err
 }
 
+// MayHaveHadRole reports whether a user, who may have lost their access, has had an admin token or is named among the administrators.
+func MayHaveHadRole(v raftfsm.View, user string, now time.Time) bool {
+	for range v.AdminTokensOf(user) {
+		return true
+	}
+	u, ok := v.User(user)
+	if !ok {
+		return false
+	}
+	p, ok := v.IdentityProvider(u.IdP)
+	if !ok || p.Admins == nil {
+		return false
+	}
+	groups, _ := identity.AdminGroupsOf(v, p, u, now)
+	groups = slices.Concat(groups, u.Groups) // groups that are too old to give a role may have given one
+	issuers := slices.Concat(p.Admins.Owner, p.Admins.Security, p.Admins.Operator)
+	return slices.ContainsFunc(issuers, func(entry string) bool { return isMember(entry, u, groups) })
+}
+
 func activeUser(v raftfsm.View, id string) (*raftfsm.User, bool) {
 	u, ok := v.User(id)
 	return u, ok && !v.StandingOf(u).IsBlocked

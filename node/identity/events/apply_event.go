@@ -124,7 +124,7 @@ func (s *Server) applyEvent(ctx context.Context, p *raftfsm.IdentityProvider, t 
 		if what == enable {
 			err = s.activate(ctx, who, true, e.time(t), 0)
 		} else {
-			err = s.revokeUser(ctx, who, what == disable, reason, s.asideDeadline(p, e))
+			err = s.revokeUser(ctx, who, what == disable, terms{reason: reason, asideUntil: s.asideDeadline(p, e), isRoutine: e.isOwnPasswordChange()})
 		}
 		if err != nil {
 			return err
@@ -136,20 +136,22 @@ func (s *Server) applyEvent(ctx context.Context, p *raftfsm.IdentityProvider, t 
 
 // revokeSession handles an event that ends sessions, such as session-revoked (CAEP 1.0 section 3.1).
 func (s *Server) revokeSession(ctx context.Context, p *raftfsm.IdentityProvider, about target, isSignOut bool, reason string) error {
-	end := s.endSession
-	if isSignOut {
-		end = s.signOut
+	end := func(about target) error {
+		if isSignOut {
+			return s.signOut(ctx, p, about, reason)
+		}
+		return s.endSession(ctx, p, about, terms{reason: reason})
 	}
 	if about.session == "" && len(about.matches) == 0 {
 		return errUnknownUser()
 	}
 	known := about.session == "" || userOf(s.config.Store.Read(), raftfsm.UserID(p.Name, about.session)) != ""
-	if err := end(ctx, p, about, reason); err != nil || known || p.LogoutEndsUser || len(about.matches) == 0 {
+	if err := end(about); err != nil || known || p.LogoutEndsUser || len(about.matches) == 0 {
 		return err
 	}
 	// The event's session id matches none from the provider's tokens, so end all of the user's sessions instead.
 	about.session = ""
-	return end(ctx, p, about, reason)
+	return end(about)
 }
 
 func errUnknownUser() error {
@@ -161,11 +163,11 @@ func errUnknownUser() error {
 
 // revokeUser revokes all of a user's access. If permanent is set, it first deactivates the account, so that the user cannot sign in again
 // between the two steps.
-func (s *Server) revokeUser(ctx context.Context, who match, permanent bool, reason string, asideUntil int64) error {
+func (s *Server) revokeUser(ctx context.Context, who match, permanent bool, t terms) error {
 	if permanent {
-		err := s.activate(ctx, who, false, time.Time{}, asideUntil)
+		err := s.activate(ctx, who, false, time.Time{}, t.asideUntil)
 		if errors.Is(err, cluster.ErrOldNode) && who.user != "" { // an old member blocks the deactivation, but must not block the revocation
-			return errors.Join(err, s.end(ctx, who.user, reason, asideUntil))
+			return errors.Join(err, s.end(ctx, who.user, t))
 		} else if err != nil {
 			return err
 		}
@@ -176,7 +178,7 @@ func (s *Server) revokeUser(ctx context.Context, who match, permanent bool, reas
 	if who.user == "" {
 		return nil
 	}
-	return s.end(ctx, who.user, reason, asideUntil)
+	return s.end(ctx, who.user, t)
 }
 
 // activate sets whether a user's account is active, or blocks or unblocks a user who has no account. It restores access only if the record

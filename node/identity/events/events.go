@@ -44,6 +44,8 @@ type Config struct {
 	// asideUntil is as in raftfsm.Revocation.
 	End        func(ctx context.Context, user, reason string, asideUntil int64) error
 	EndSession func(ctx context.Context, subject, reason string) error
+	// EndRoutinely is End with raftfsm.Revocation.IsRoutine.
+	EndRoutinely func(ctx context.Context, user, reason string, asideUntil int64) error
 	// EndAdminToken revokes one admin token on every node, because its user has logged out at the identity provider.
 	EndAdminToken func(ctx context.Context, id, reason string) error
 	// Called reports whether any call was made on behalf of a user.
@@ -127,9 +129,20 @@ func (s *Server) fail(w http.ResponseWriter, r *http.Request, p protocol, err er
 	_, _ = w.Write(body)
 }
 
+// terms describe the revocation of a user. The fields are as in raftfsm.Revocation.
+type terms struct {
+	reason     string
+	asideUntil int64
+	isRoutine  bool
+}
+
 // end revokes all access of a user. A user with nothing to revoke is not an error.
-func (s *Server) end(ctx context.Context, user, reason string, asideUntil int64) error {
-	if err := s.config.End(ctx, user, reason, asideUntil); err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
+func (s *Server) end(ctx context.Context, user string, t terms) error {
+	end := s.config.End
+	if t.isRoutine && s.config.Store.Read().Has(raftfsm.FeatureTokenIssuers) {
+		end = s.config.EndRoutinely
+	}
+	if err := end(ctx, user, t.reason, t.asideUntil); err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
 		return fmt.Errorf("end all access of a user: %w", err)
 	}
 	return nil
@@ -139,7 +152,7 @@ func (s *Server) end(ctx context.Context, user, reason string, asideUntil int64)
 // Agents, clients and connected accounts keep working, unless the provider is configured with LogoutEndsUser.
 func (s *Server) signOut(ctx context.Context, p *raftfsm.IdentityProvider, about target, reason string) error {
 	if p.LogoutEndsUser {
-		return s.endSession(ctx, p, about, reason)
+		return s.endSession(ctx, p, about, terms{reason: reason, isRoutine: true})
 	}
 	if about.session == "" && slices.ContainsFunc(about.matches, func(who match) bool { return !who.known() }) {
 		return errUnknownUser()
@@ -165,13 +178,13 @@ func (s *Server) signOut(ctx context.Context, p *raftfsm.IdentityProvider, about
 
 // endSession revokes everything that derives from the named provider session. It revokes the user too if no session is named, or if the
 // provider is configured with LogoutEndsUser.
-func (s *Server) endSession(ctx context.Context, p *raftfsm.IdentityProvider, about target, reason string) error {
+func (s *Server) endSession(ctx context.Context, p *raftfsm.IdentityProvider, about target, t terms) error {
 	if about.session != "" {
 		session := raftfsm.UserID(p.Name, about.session)
 		if user := userOf(s.config.Store.Read(), session); user != "" && !slices.ContainsFunc(about.matches, match.known) {
 			about.matches = []match{{user: user}}
 		}
-		if err := s.config.EndSession(ctx, session, reason); err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
+		if err := s.config.EndSession(ctx, session, t.reason); err != nil && !errors.Is(err, raftfsm.ErrNotFound) {
 			return fmt.Errorf("end a sign-in: %w", err)
 		}
 		if !p.LogoutEndsUser {
@@ -179,7 +192,7 @@ func (s *Server) endSession(ctx context.Context, p *raftfsm.IdentityProvider, ab
 		}
 	}
 	for _, who := range about.matches {
-		if err := s.revokeUser(ctx, who, false, reason, 0); err != nil {
+		if err := s.revokeUser(ctx, who, false, t); err != nil {
 			return err
 		}
 	}

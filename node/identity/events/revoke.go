@@ -70,7 +70,7 @@ func (s *Server) revoke(w http.ResponseWriter, r *http.Request, p *raftfsm.Ident
 		}
 		seen := s.seen(ctx, who)
 		// Revoke even a user who was never seen here: they may hold a token from the provider.
-		if err := s.end(ctx, who.user, "identity provider "+p.Name+": universal logout", 0); err != nil {
+		if err := s.end(ctx, who.user, terms{reason: "identity provider " + p.Name + ": universal logout"}); err != nil {
 			return err
 		}
 		if seen {

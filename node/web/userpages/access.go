@@ -107,8 +107,11 @@ func actorOfToken(view raftfsm.View, t *raftfsm.GatewayToken, now int64) actor {
 	if t.ExpireTime != 0 {
 		a.Expires = formatTime(view.GatewayTokenExpiry(t, now))
 	}
-	if errors.Is(view.CheckGatewayToken(t, now), raftfsm.ErrBeyondSelfService) {
+	switch err := view.CheckGatewayToken(t, now); {
+	case errors.Is(err, raftfsm.ErrBeyondSelfService):
 		a.Pause = "An administrator has turned off such tokens or shortened their lifetime. It works again if that is undone."
+	case errors.Is(err, raftfsm.ErrIssuerAway):
+		a.Pause = "It works again when the administrator who issued it has signed in again."
 	}
 	return a
 }

@@ -29,14 +29,14 @@ func GatewayTokenState(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) w
 
 // PauseCause tells an operator why a token is paused. It is empty for other tokens.
 func PauseCause(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) string {
-	if !t.SelfIssued {
-		return ""
-	}
 	err := v.CheckGatewayToken(t, now.UnixMilli())
 	if errors.Is(err, raftfsm.ErrBeyondSelfService) {
 		return err.Error()
 	}
-	if user, ok := v.User(t.User); ok && err == nil && v.RefusedTime(user) != 0 {
+	if errors.Is(err, raftfsm.ErrIssuerAway) {
+		return t.IssuingUser + ", who issued the token, must sign in again"
+	}
+	if user, ok := v.User(t.User); ok && t.SelfIssued && err == nil && v.RefusedTime(user) != 0 {
 		return "the user must sign in again"
 	}
 	return ""

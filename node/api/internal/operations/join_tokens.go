@@ -22,11 +22,16 @@ const (
 
 func (a *API) serveListJoinTokens(context.Context, *struct{}) (*wire.List[wire.JoinToken], error) {
 	out := &wire.List[wire.JoinToken]{Items: []*wire.JoinToken{}}
-	for t := range a.Store.Read().JoinTokens() {
+	v := a.Store.Read()
+	for t := range v.JoinTokens() {
 		if t.UsedIndex != 0 && t.UsedBy == "" {
 			continue // the token was deleted
 		}
-		out.Items = append(out.Items, joinToken(t))
+		token := joinToken(t)
+		if err := v.CheckJoinTokenIssuer(t); err != nil && t.Usable(a.Now()) {
+			token.Problem = err.Error()
+		}
+		out.Items = append(out.Items, token)
 	}
 	return out, nil
 }
@@ -57,6 +62,7 @@ func (a *API) serveCreateJoinToken(ctx context.Context, in *createJoinTokenInput
 	err = a.AuditAndRun(ctx, route.Action{Method: "issue", Kind: "join-token", Name: in.Body.Role}, func() error {
 		text, t, err := a.Cluster.NewJoinToken(ctx, cluster.JoinTerms{
 			Role: role, Regions: regions, Uses: in.Body.Uses, TTL: ttl, By: route.Caller(ctx).String(), SharedName: in.Body.SharedName,
+			IssuingUser: route.Caller(ctx).IssuingUser(a.Store.Read()),
 		})
 		if err != nil {
 			return err

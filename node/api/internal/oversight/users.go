@@ -107,6 +107,9 @@ func (a *API) serveGetUser(ctx context.Context, in *userInput) (*wire.User, erro
 	}
 	user := newUser(v, r, a.Clock())
 	user.Clients = authorizationsOf(v, r.ID)
+	if v.IsAway(r.ID) {
+		user.Leftovers = lookup.Leftovers(v, r.ID, a.Clock())
+	}
 	if route.MaySeeUsers(ctx) {
 		user.Groups = groupsOfUser(v, r.ID, a.Clock())
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // MaySeeUsers reports whether the caller may see users' groups and what users may use.
@@ -48,6 +49,14 @@ func (p Principal) String() string {
 		return fmt.Sprintf("user %s with admin token %s (%s)", p.User, p.TokenID, wire.RoleText(p.Role, p.Team))
 	}
 	return fmt.Sprintf("admin token %s (%s)", p.TokenID, wire.RoleText(p.Role, p.Team))
+}
+
+// IssuingUser returns the user whom a token that the caller issues is to name, or "".
+func (p Principal) IssuingUser(v raftfsm.View) string {
+	if !v.Has(raftfsm.FeatureTokenIssuers) {
+		return ""
+	}
+	return p.User
 }
 
 // By returns the caller's name for the audit log. It omits the token id, which has its own field there.

@@ -17,10 +17,13 @@ func (a *API) serveListAdminTokens(_ context.Context, in *route.Page) (*wire.Lis
 	view := a.Store.Read()
 	idOf := func(t *raftfsm.AdminToken) string { return t.ID }
 	return route.PageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *wire.AdminToken {
+		state := tokenState(view.AdminTokenRevoked(t), t.ExpireTime, a.Clock())
+		if state == wire.TokenActive && view.IsAdminTokenPaused(t) {
+			state = wire.TokenPaused
+		}
 		return &wire.AdminToken{
 			ID: t.ID, Role: wire.Role(t.Role), Team: t.Team, Name: t.Name, User: t.User, SignIn: t.SignIn, IssuedBy: t.IssuedBy,
-			State:   tokenState(view.AdminTokenRevoked(t), t.ExpireTime, a.Clock()),
-			Created: wire.Time(t.CreateTime), Expires: wire.Time(t.ExpireTime),
+			State: state, Created: wire.Time(t.CreateTime), Expires: wire.Time(t.ExpireTime),
 		}
 	}), nil
 }

@@ -19,6 +19,7 @@ type followed struct {
 	wire.Ended
 	kind        raftfsm.SubjectKind
 	description string
+	leftovers   []wire.Leftover
 }
 
 type progressInput struct {
@@ -37,5 +38,5 @@ func (a *API) serveGetRevocationProgress(ctx context.Context, in *progressInput)
 	if r.State == revocation.StateRejected {
 		return nil, huma.Error404NotFound("nothing was revoked: " + r.Reason)
 	}
-	return a.revocationAnswer(r.Ended, r.description), nil
+	return a.revocationAnswer(r), nil
 }

@@ -187,14 +187,19 @@ func (a *API) revoke(ctx context.Context, in wire.RevocationRequest, isSignOut b
 func (a *API) followRevocation(ctx context.Context, r wire.RevokeRequest, p wire.Ended, ended string) *wire.RevocationAnswer {
 	a.Log.InfoContext(ctx, "admin change",
 		"method", "revoke", "kind", string(r.Kind), "name", r.Subject, "by", route.Caller(ctx).Short(), "state", p.State, "index", p.Index)
-	a.followed.Put(p.ID, followed{p, r.Kind, ended})
-	return a.revocationAnswer(p, ended)
+	f := followed{Ended: p, kind: r.Kind, description: ended}
+	if r.Kind == raftfsm.RevokeUser {
+		f.leftovers = lookup.Leftovers(a.Store.Read(), r.Subject, a.Clock())
+	}
+	a.followed.Put(p.ID, f)
+	return a.revocationAnswer(f)
 }
 
-func (a *API) revocationAnswer(p wire.Ended, ended string) *wire.RevocationAnswer {
+func (a *API) revocationAnswer(f followed) *wire.RevocationAnswer {
+	p := f.Ended
 	out := &wire.RevocationAnswer{
 		ID: p.ID, Origin: p.Origin, State: p.State, Index: p.Index, Confirmed: p.Confirmed, Missing: p.Missing,
-		Ended: ended, Recorded: p.Recorded,
+		Ended: f.description, Recorded: p.Recorded, Leftovers: f.leftovers,
 	}
 	if out.Confirmed == nil {
 		out.Confirmed = []string{}

@@ -48,6 +48,7 @@ func (a *API) rotateToken(ctx context.Context, reference string, in wire.Rotatio
 	now := a.Clock()
 	command := &raftfsm.RotateGatewayToken{
 		Time: now.UnixMilli(), Old: old.ID, EndTime: now.Add(overlap).UnixMilli(), ID: route.NewID("gt"), Hash: hash,
+		IssuingUser: route.Caller(ctx).IssuingUser(a.Store.Read()),
 	}
 	if old.ExpireTime != 0 { // give the new token the same lifetime as the old one
 		command.ExpireTime = command.Time + old.ExpireTime - old.CreateTime
@@ -71,7 +72,7 @@ func (a *API) rotateToken(ctx context.Context, reference string, in wire.Rotatio
 	return &wire.RotatedToken{IssuedToken: wire.IssuedToken{Token: *a.token(v, next), Text: text.ExposeString()}, Old: *a.token(v, ends)}, nil
 }
 
-// rotatableToken resolves reference to exactly one active gateway token that has not been rotated yet.
+// rotatableToken resolves reference to exactly one active or paused gateway token that has not been rotated yet.
 func (a *API) rotatableToken(ctx context.Context, reference string) (*raftfsm.GatewayToken, error) {
 	v := a.Store.Read()
 	ids, err := lookup.ResolveTokens(v, reference)
@@ -101,7 +102,7 @@ func (a *API) rotatableToken(ctx context.Context, reference string) (*raftfsm.Ga
 	case old.ReplacedBy != "":
 		return nil, huma.Error409Conflict(fmt.Sprintf("token %s has been replaced by %s: rotate that one", old.ID, old.ReplacedBy))
 	}
-	if state := a.token(v, old).State; state != wire.TokenActive {
+	if state := a.token(v, old).State; state != wire.TokenActive && state != wire.TokenPaused {
 		return nil, huma.Error409Conflict(fmt.Sprintf("token %s is %s: issue a new one", old.ID, state))
 	}
 	return old, nil

@@ -77,7 +77,7 @@ func (a *API) token(v raftfsm.View, t *raftfsm.GatewayToken) *wire.Token {
 	return &wire.Token{
 		ID: t.ID, Agent: t.Agent, User: t.User, Upstreams: t.Upstreams, State: lookup.GatewayTokenState(v, t, a.Clock()),
 		Created: wire.Time(t.CreateTime), Expires: wire.Time(v.GatewayTokenExpiry(t, a.Now())),
-		Name: t.Name, LastUsed: wire.Time(t.UseTime), SeenBy: t.SeenBy,
+		Name: t.Name, LastUsed: wire.Time(t.UseTime), SeenBy: t.SeenBy, IssuedBy: t.IssuingUser,
 		ReplacedBy: t.ReplacedBy, SelfIssued: t.SelfIssued, PauseCause: lookup.PauseCause(v, t, a.Clock()),
 	}
 }
@@ -107,7 +107,7 @@ func (a *API) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 	}
 	record := raftfsm.GatewayToken{
 		ID: route.NewID("gt"), Hash: hash, Agent: in.Agent, User: in.User, Upstreams: upstreams, ExpireTime: a.Clock().Add(ttl).UnixMilli(),
-		Name: in.Name,
+		Name: in.Name, IssuingUser: route.Caller(ctx).IssuingUser(v),
 	}
 	command := &raftfsm.PutGatewayToken{Time: a.Now(), Token: record}
 	if err := a.Protect(ctx, command); err != nil {
@@ -130,7 +130,7 @@ func (a *API) issueToken(ctx context.Context, in wire.TokenRequest) (*wire.Issue
 	return &wire.IssuedToken{
 		Token: wire.Token{
 			ID: record.ID, Agent: in.Agent, User: in.User, Upstreams: upstreams, State: wire.TokenActive,
-			Created: wire.Time(record.CreateTime), Expires: wire.Time(record.ExpireTime), Name: record.Name,
+			Created: wire.Time(record.CreateTime), Expires: wire.Time(record.ExpireTime), Name: record.Name, IssuedBy: record.IssuingUser,
 		},
 		Text: text.ExposeString(),
 	}, nil
