@@ -99,6 +99,9 @@ func NamedClient(idp, client string) string { return idp + "#" + client }
 // Provisions reports whether the provider manages users' access and groups by SCIM.
 func (p *IdentityProvider) Provisions() bool { return len(p.ProvisioningHash) > 0 }
 
+// IsGoogle reports whether the provider is Google, which departs from the standards in ways that its metadata does not show.
+func (p *IdentityProvider) IsGoogle() bool { return p.Issuer == "https://accounts.google.com" }
+
 // HasUsersOf reports whether a subject names the same person at this provider as it did at an issuer.
 func (p *IdentityProvider) HasUsersOf(issuer string) bool {
 	return p.Issuer == issuer || slices.Contains(p.FormerIssuers, issuer)

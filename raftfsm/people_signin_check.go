@@ -107,10 +107,22 @@ func (c *UpdateUserClaims) apply(tx *txn) (any, error) {
 	return nil, nil
 }
 
-// RequestsOfflineAccess reports whether sign-ins ask for a refresh token that outlives the user's session at the provider. Google rejects
-// the standard scope and has a parameter instead.
+// RequestsOfflineAccess reports whether the settings ask for a refresh token that outlives the user's session at the provider. Google
+// rejects the standard scope and has a parameter instead. A sign-in may also ask by default: see MayDefaultToOfflineAccess.
 func (p *IdentityProvider) RequestsOfflineAccess() bool {
 	return slices.Contains(p.Scopes, ScopeOffline) || p.AuthorizeParams["access_type"] == "offline"
+}
+
+// MayDefaultToOfflineAccess reports whether the settings leave it to each sign-in to ask for such a refresh token. That sign-in records
+// the request in its Scope.
+func (p *IdentityProvider) MayDefaultToOfflineAccess() bool {
+	if p.RequestsOfflineAccess() {
+		return false
+	}
+	if p.IsGoogle() {
+		return p.AuthorizeParams["access_type"] == ""
+	}
+	return len(p.Scopes) == 0
 }
 
 // IsOffline reports whether a sign-in outlives the user's session at the provider. Any other sign-in also ends at a logout, so its end

@@ -208,6 +208,11 @@ func (v View) SessionsOf(user string) iter.Seq[*Session] {
 	return store.Lookup(v.db, sessionsByUser, user)
 }
 
+// WatchSessionsOf fires when a user signs in or out.
+func (v View) WatchSessionsOf(user string) Watch {
+	return Watch{store.WatchKey(v.db, sessionsByUser, user)}
+}
+
 // SessionsFrom lists the browser sessions that derive from a sign-in, which has the form of Session.Provider.
 func (v View) SessionsFrom(signIn string) iter.Seq[*Session] {
 	return func(yield func(*Session) bool) {

@@ -303,7 +303,7 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 	c.UserLimits = provider.UserLimits
 	c.Facts = s.resolve(now)
 	if t.provider == "" {
-		c.Paused = IsPaused(view, &named, now) || t.isPausedByDemand(view, &named)
+		c.Paused = IsPaused(view, &named, now) || t.isPausedWithSignIn(view, &named, now)
 		c.SignInRenewsGroups = GroupsExpired(view, provider, user, now) && isOfMCPClient(view, t)
 	}
 	return nil

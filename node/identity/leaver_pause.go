@@ -30,22 +30,52 @@ func isPausedByRefusal(view raftfsm.View, u *raftfsm.User) bool {
 	return view.RefusedTime(u) != 0 && !view.IsProvisioned(u)
 }
 
-// isPausedByDemand reports whether the token is, or derives from, a self-issued token of a refused user. Only a demand to sign in leaves
-// such a token valid. It rests on the user's sign-in, so it pauses under SCIM too.
-func (t *verifiedToken) isPausedByDemand(view raftfsm.View, u *raftfsm.User) bool {
-	return view.RefusedTime(u) != 0 && slices.ContainsFunc(t.origins, func(id string) bool {
-		record, ok := view.GatewayToken(id)
-		return ok && record.SelfIssued
+// isPausedWithSignIn reports whether the token rests on its user's sign-in, and must wait for a new one. That holds for the tokens of the
+// user's apps, for their self-issued tokens, and for those that derive from either. Only a demand to sign in leaves a refused user such a
+// token, and it pauses under SCIM too.
+func (t *verifiedToken) isPausedWithSignIn(view raftfsm.View, u *raftfsm.User, now time.Time) bool {
+	restsOnSignIn := slices.ContainsFunc(t.origins, func(id string) bool {
+		record, isGatewayToken := view.GatewayToken(id)
+		return !isGatewayToken || record.SelfIssued // the other origins are authorizations
 	})
+	return restsOnSignIn && MustSignIn(view, u, now)
+}
+
+// MustSignIn reports whether a user's apps and self-issued tokens wait for a sign-in, even if other agents do not.
+func MustSignIn(view raftfsm.View, u *raftfsm.User, now time.Time) bool {
+	deadline := DailySignInDeadline(view, u)
+	return view.RefusedTime(u) != 0 || (!deadline.IsZero() && !now.Before(deadline))
+}
+
+// DailySignInDeadline returns when a user's sign-in lapses because nothing would report their departure, or zero if something would.
+func DailySignInDeadline(view raftfsm.View, u *raftfsm.User) time.Time {
+	p, ok := view.IdentityProvider(u.IdP)
+	if !ok || !view.Has(raftfsm.FeatureDailySignIn) || isReportedBySCIM(view, u) {
+		return time.Time{}
+	}
+	if _, isChecked := checkedSignIn(view, p, u); isChecked {
+		return time.Time{}
+	}
+	confirmed := max(view.Level16Time(), u.RestoreTime, u.LoginTime)
+	for _, alias := range view.AliasesOf(u) { // after a change of spec.claims.user, the person signs in under another id
+		confirmed = max(confirmed, alias.LoginTime)
+	}
+	if signIn, ok := view.SignInOf(u); ok { // a refresh within the provider's session confirms the user too
+		confirmed = max(confirmed, signIn.ObtainTime)
+	}
+	return time.UnixMilli(confirmed).Add(pauseAfter).UTC()
+}
+
+// isReportedBySCIM is false after a restore, because SCIM does not repeat the deactivations that the backup lacks.
+func isReportedBySCIM(view raftfsm.View, u *raftfsm.User) bool {
+	return view.IsProvisioned(u) && !view.IsUnconfirmed(u)
 }
 
 // confirmationDeadline returns by when a sign-in or a successful refresh must confirm a user, or zero if none has to. The kind of failure
 // does not matter: for a deleted user, some providers respond with HTTP 500.
-//
-// Users whom SCIM manages pause only after a restore, because SCIM does not repeat the deactivations that the backup lacks.
 func confirmationDeadline(view raftfsm.View, u *raftfsm.User) time.Time {
 	p, ok := view.IdentityProvider(u.IdP)
-	if !ok || (view.IsProvisioned(u) && !view.IsUnconfirmed(u)) {
+	if !ok || isReportedBySCIM(view, u) {
 		return time.Time{}
 	}
 	signIn, ok := checkedSignIn(view, p, u)
@@ -67,7 +97,7 @@ func confirmationDeadline(view raftfsm.View, u *raftfsm.User) time.Time {
 }
 
 // checkedSignIn returns the credential of a user's sign-in if the gateway had an offline refresh token at or after the last sign-in.
-// Without one, the provider cannot confirm the user, and a pause would only force a daily sign-in.
+// Without one, the provider cannot confirm the user: see DailySignInDeadline.
 func checkedSignIn(view raftfsm.View, p *raftfsm.IdentityProvider, u *raftfsm.User) (*raftfsm.Credential, bool) {
 	c, ok := view.SignInOf(u)
 	switch {
@@ -104,9 +134,10 @@ func needsSignInChecks(view raftfsm.View, u *raftfsm.User) bool {
 	return !u.HasOwnBlock() && u.RevokedIndex <= u.GrantIndex && !view.IsProvisioned(u)
 }
 
-// LeaverWarnings returns a warning for operators if the gateway cannot learn that users of an identity provider have left.
+// LeaverWarnings returns a warning for operators if the gateway cannot learn that users of an identity provider have left, so that they
+// must sign in daily.
 func LeaverWarnings(view raftfsm.View, p *raftfsm.IdentityProvider) []string {
-	if p.LogoutEndsUser || p.ClientID == "" || len(p.Keys) > 0 {
+	if p.ClientID == "" || len(p.Keys) > 0 {
 		return nil
 	}
 	var users, unchecked int
@@ -119,21 +150,25 @@ func LeaverWarnings(view raftfsm.View, p *raftfsm.IdentityProvider) []string {
 			unchecked++
 		}
 	}
+	effect := "they must sign in daily"
+	if !view.Has(raftfsm.FeatureDailySignIn) {
+		effect = "they keep their access until they are revoked, and must sign in daily once the upgrade is finished"
+	}
 	switch {
 	case p.AgentClaim != "" && users == 0: // probably an issuer of workload tokens
 		return nil
 	case p.Provisions() && unchecked > 0:
 		return []string{fmt.Sprintf("the gateway cannot learn that users have left if they have neither a SCIM account nor a refresh token, "+
-			"as %d now do: provision them, or add offline_access to spec.scopes and have them sign in", unchecked)}
+			"as %d now do, so %s: provision them, or add offline_access to spec.scopes and have them sign in", unchecked, effect)}
 	case p.Provisions():
 		return nil
-	case !p.RequestsOfflineAccess():
-		return []string{"the gateway cannot learn that users have left, so they keep their access until they are revoked: " +
-			"add offline_access to spec.scopes (for Google, access_type: offline to spec.authorizeParams), " +
-			"or set spec.provisioning"}
+	case !p.RequestsOfflineAccess() && !p.MayDefaultToOfflineAccess():
+		return []string{"the gateway cannot learn that users have left, so " + effect + ": " +
+			"add offline_access to spec.scopes (for Google, access_type: offline to spec.authorizeParams), or set spec.provisioning"}
 	case unchecked > 0:
-		return []string{fmt.Sprintf("the gateway has no refresh token for %d of %d users and cannot learn that they have left: "+
-			"allow refresh tokens for the client at the identity provider, and have these users sign in", unchecked, users)}
+		return []string{fmt.Sprintf("the gateway has no refresh token for %d of %d users and cannot learn that they have left, so %s: "+
+			"allow the client refresh tokens and the scope offline_access at the identity provider, and have these users sign in, "+
+			"or set spec.provisioning", unchecked, users, effect)}
 	}
 	return nil
 }

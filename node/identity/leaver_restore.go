@@ -21,14 +21,29 @@ func CountUnconfirmed(view raftfsm.View, now time.Time, isUnconfirmed func(*raft
 		if u.HasOwnBlock() || u.RevokedIndex > u.GrantIndex || !isUnconfirmed(u) || IsPaused(view, u, now) {
 			continue
 		}
+		pausesFully := !PauseTime(view, u).IsZero()
+		lapses := !DailySignInDeadline(view, u).IsZero() && !hasIssuedToken(view, u, now)
+		if lapses && MustSignIn(view, u, now) {
+			continue
+		}
 		if len(list) == 0 || list[len(list)-1].Provider != u.IdP {
 			list = append(list, UnconfirmedUsers{Provider: u.IdP})
 		}
-		if count := &list[len(list)-1]; PauseTime(view, u).IsZero() {
-			count.Staying++
-		} else {
+		if count := &list[len(list)-1]; pausesFully || lapses {
 			count.Pausing++
+		} else {
+			count.Staying++
 		}
 	}
 	return list
+}
+
+// hasIssuedToken reports whether an administrator has issued a token for a user. Such a token outlasts the user's daily sign-in.
+func hasIssuedToken(view raftfsm.View, u *raftfsm.User, now time.Time) bool {
+	for t := range view.GatewayTokensFor(u.ID) {
+		if !t.SelfIssued && view.IsGatewayTokenLive(t, now.UnixMilli()) {
+			return true
+		}
+	}
+	return false
 }

@@ -34,16 +34,12 @@ func isMachineToken(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
 
 const googleServiceAccountDomain = ".gserviceaccount.com"
 
-func isGoogle(p *raftfsm.IdentityProvider) bool {
-	return strings.TrimPrefix(p.Issuer, "https://") == "accounts.google.com"
-}
-
 // isGoogleServiceAccount recognizes the ID token of a service account, which any customer of Google Cloud can have issued for any audience.
 // Its azp claim is the account's numeric id if it comes from the metadata server, and the account's address if it comes from a key file.
 // The email claim counts only at Google, because other providers may let users choose their address.
 func isGoogleServiceAccount(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
 	isAccount := func(claim string) bool { return strings.HasSuffix(t.String(claim), googleServiceAccountDomain) }
-	return isAccount("azp") || (isGoogle(p) && isAccount("email"))
+	return isAccount("azp") || (p.IsGoogle() && isAccount("email"))
 }
 
 // isKeycloakServiceAccount recognizes the token of a Keycloak client's own user. Each of its signs depends on a client scope or a setting,

@@ -39,5 +39,5 @@ func isPlatformSubject(value string) bool {
 // isGoogleAccountID recognizes the numeric id and the address of a service account. The ids of Google's OAuth clients have neither form.
 func isGoogleAccountID(p *raftfsm.IdentityProvider, value string) bool {
 	isNumber := strings.Trim(value, "0123456789") == ""
-	return isGoogle(p) && (isNumber || strings.HasSuffix(value, googleServiceAccountDomain))
+	return p.IsGoogle() && (isNumber || strings.HasSuffix(value, googleServiceAccountDomain))
 }

@@ -137,7 +137,7 @@ func sealSignIn(creds *upstream.Manager, g login.Granted) (*login.SealedTokens, 
 	c, err := creds.Identity(upstream.SignIn{
 		User: g.User, Provider: g.Provider, TokenURL: g.TokenURL, RevocationURL: g.RevocationURL,
 		Tokens:  upstream.IdentityTokens{Access: g.Access, ID: g.ID},
-		Refresh: g.Refresh, Expires: g.Expires, RefreshExpires: g.RefreshExpires, Scope: g.Scope,
+		Refresh: g.Refresh, Expires: g.Expires, RefreshExpires: g.RefreshExpires, Scope: g.Scope, AddedOffline: g.AddedOffline,
 	})
 	if c == nil || err != nil {
 		return nil, err

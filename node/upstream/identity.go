@@ -84,6 +84,7 @@ type SignIn struct {
 	Expires                 time.Time     // when the access token expires; zero if unknown
 	RefreshExpires          time.Time     // when the refresh token expires; zero if unknown
 	Scope                   string        // the granted scope, empty if unknown
+	AddedOffline            bool          // the sign-in asked for offline access, although Provider's settings do not
 }
 
 // SealedIdentity is the stored form of a sign-in, for the fields of raftfsm.PutSession.
@@ -96,7 +97,7 @@ type SealedIdentity struct {
 // offline refresh token with which to check that the user still has an account.
 func (m *Manager) Identity(s SignIn) (*SealedIdentity, error) {
 	view := m.store.Read()
-	offline := s.Provider.RequestsOfflineAccess()
+	offline := s.AddedOffline || s.Provider.RequestsOfflineAccess()
 	needed := (offline && !s.Refresh.Empty()) || exchangesSignIns(view)
 	if !needed || s.Tokens.Access.Empty() {
 		return nil, nil

@@ -53,7 +53,7 @@ type IdentityProviderSpec struct {
 	// MachineTokensWithoutAudience accepts client credentials tokens without `aud`, such as Amazon Cognito's, if an agent's `clients` lists
 	// the client.
 	MachineTokensWithoutAudience bool `json:"machineTokensWithoutAudience,omitzero"`
-	// Scopes are the scopes requested at sign-in, besides openid.
+	// Scopes are the scopes requested at sign-in, besides openid. Without any, offline_access is requested if the provider lists it.
 	Scopes []string `json:"scopes,omitempty" maxItems:"64" nullable:"false"`
 	// Reuse is how the provider treats a reused refresh token: `strict`, `{grace: 30s}`, `overlapping` or `non-rotating`. The default is
 	// `strict`, except for some well-known providers.

@@ -100,7 +100,10 @@ func (s *Stream) await(ctx context.Context, awaited pipeline.Awaited) error {
 	for undeclined.Err() == nil {
 		view := s.all.state.Read()
 		changed := view.WatchApprovals()
-		if awaited.Credential != "" {
+		switch {
+		case awaited.User != "":
+			changed = view.WatchSessionsOf(awaited.User)
+		case awaited.Credential != "":
 			changed = view.WatchCredential(awaited.Credential)
 		}
 		if hasHappened(view, awaited) {
@@ -117,6 +120,9 @@ func (s *Stream) await(ctx context.Context, awaited pipeline.Awaited) error {
 func hasHappened(view raftfsm.View, awaited pipeline.Awaited) bool {
 	now := time.Now()
 	if now.UnixMilli() >= awaited.Deadline {
+		return true
+	}
+	if u, ok := view.User(awaited.User); ok && u.GrantIndex > awaited.Index {
 		return true
 	}
 	if awaited.Credential != "" {

@@ -124,9 +124,12 @@ func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upst
 // awaitedAccount describes the next connection of the account that a request lacks, or the user's next sign-in.
 func (a *Authority) awaitedAccount(req *pipeline.Request) pipeline.Awaited {
 	id := awaitedCredentialID(req)
-	return pipeline.Awaited{
-		Credential: id, Generation: a.cfg.State.Read().NextGeneration(id), Deadline: time.Now().Add(pipeline.LinkTimeout).UnixMilli(),
+	view := a.cfg.State.Read()
+	awaited := pipeline.Awaited{Credential: id, Generation: view.NextGeneration(id), Deadline: time.Now().Add(pipeline.LinkTimeout).UnixMilli()}
+	if req.Caller.Paused {
+		awaited.User, awaited.Index = req.Caller.UserID(), view.Index()
 	}
+	return awaited
 }
 
 func awaitedCredentialID(req *pipeline.Request) string {

@@ -13,6 +13,9 @@ type Awaited struct {
 	// Credential is the id of an account or a sign-in. The wait is over when the user has connected it with at least Generation.
 	Credential string `json:"c,omitempty"`
 	Generation uint64 `json:"g,omitempty"`
+	// User is set if the link leads to a sign-in, which may store no credential. The wait is also over when their GrantIndex exceeds Index.
+	User  string `json:"u,omitempty"`
+	Index uint64 `json:"i,omitempty"`
 	// Deadline is when the wait is over in any case, in Unix milliseconds.
 	Deadline int64 `json:"d"`
 }

@@ -31,8 +31,8 @@ const (
 )
 
 // Finish handles the identity provider's redirect back to the gateway, for a sign-in that this browser started (see Expects). It signs the
-// browser in, and ends the browser's previous session. returnTo is the path to redirect to, or "" if it is unknown. A failure that can be
-// explained to the user is an *Error.
+// browser in, and ends the browser's previous session. returnTo is the path to redirect to, or "" if it is unknown. If the sign-in must
+// start again, it is the provider's URL instead. A failure that can be explained to the user is an *Error.
 func (l *Login) Finish(w http.ResponseWriter, r *http.Request) (returnTo string, err error) {
 	callback, err := parseCallback(r.URL.RawQuery)
 	if err != nil {
@@ -49,12 +49,18 @@ func (l *Login) Finish(w http.ResponseWriter, r *http.Request) (returnTo string,
 		return returnTo, err
 	}
 	if err := authorizationError(callback); err != nil {
+		if t.mayRefuseOffline(oauthmeta.RedirectReason(callback)) {
+			return l.restartWithoutOffline(w, r, t)
+		}
 		if record, ok := l.store.Read().IdentityProvider(t.IdP); ok {
 			l.onError(record, err)
 		}
 		return returnTo, fmt.Errorf("sign in at %s: %w", t.IdP, err)
 	}
 	cookie, err := l.redeemCode(r.Context(), t, callback)
+	if errors.Is(err, errOfflineRefused) {
+		return l.restartWithoutOffline(w, r, t)
+	}
 	if err != nil {
 		return returnTo, fmt.Errorf("sign in at %s: %w", t.IdP, err)
 	}
@@ -89,6 +95,9 @@ func (l *Login) redeemCode(ctx context.Context, t *ticket, callback url.Values) 
 		return nil, err
 	}
 	granted, err := l.exchange(ctx, record, p, t, callback.Get("code"))
+	if refusal, ok := errors.AsType[*oauthmeta.StatusError](err); ok && t.mayRefuseOffline(refusal.Reason) {
+		return nil, errOfflineRefused
+	}
 	if err != nil {
 		l.onError(record, err)
 		return nil, err
@@ -170,7 +179,7 @@ func (l *Login) exchange(ctx context.Context, record *raftfsm.IdentityProvider, 
 	}
 	g := Granted{
 		Provider: record, TokenURL: p.Endpoint().TokenURL, RevocationURL: p.revocation, ID: crypto.SecretString(token), Expires: got.Expiry,
-		Access: crypto.SecretString(got.AccessToken), Refresh: crypto.SecretString(got.RefreshToken),
+		Access: crypto.SecretString(got.AccessToken), Refresh: crypto.SecretString(got.RefreshToken), AddedOffline: t.AddsOffline,
 	}
 	g.RefreshExpires = oauthmeta.RefreshExpiry(time.Now(), func(name string) string { return fmt.Sprint(got.Extra(name)) })
 	g.Scope, _ = got.Extra("scope").(string)

@@ -34,12 +34,22 @@ func (l *Login) Begin(w http.ResponseWriter, r *http.Request, idp, returnTo, pro
 	if err != nil {
 		return "", err
 	}
+	return l.begin(w, r, request{idp: idp, returnTo: returnTo, prompt: prompt, claims: claims})
+}
+
+// request holds the arguments of Begin.
+type request struct {
+	idp, returnTo, prompt, claims string
+	isOfflineRefused              bool
+}
+
+func (l *Login) begin(w http.ResponseWriter, r *http.Request, asked request) (authorizeURL string, err error) {
 	view := l.store.Read()
 	base, err := publicURL(view)
 	if err != nil {
 		return "", err
 	}
-	record, ok := view.IdentityProvider(idp)
+	record, ok := view.IdentityProvider(asked.idp)
 	if !ok {
 		return "", failed(OutcomeNoProvider, "sign in: there is no such identity provider")
 	}
@@ -49,35 +59,42 @@ func (l *Login) Begin(w http.ResponseWriter, r *http.Request, idp, returnTo, pro
 	}
 	state := randomText()
 	t := &ticket{
-		IdP: idp, Issuer: record.Issuer, IssuerSent: p.issuerSent, ClientID: record.ClientID, RedirectURI: base + "/callback", Return: returnTo,
-		Verifier: oauth2.GenerateVerifier(), Nonce: randomText(), ExpireTime: l.now().Add(flowLifetime).UnixMilli(),
+		IdP: asked.idp, Issuer: record.Issuer, IssuerSent: p.issuerSent, ClientID: record.ClientID, RedirectURI: base + "/callback",
+		Return: asked.returnTo, Verifier: oauth2.GenerateVerifier(), Nonce: randomText(), ExpireTime: l.now().Add(flowLifetime).UnixMilli(),
+	}
+	if !asked.isOfflineRefused && defaultsToOffline(record, p) {
+		t.AddsOffline = true
+		t.Prompt, t.Claims = asked.prompt, asked.claims
 	}
 	if err := l.setTicket(w, r, state, t); err != nil {
-		return "", fmt.Errorf("sign in at %s: %w", idp, err)
+		return "", fmt.Errorf("sign in at %s: %w", asked.idp, err)
 	}
 	conf := oauth2.Config{ClientID: record.ClientID, Endpoint: p.Endpoint(), RedirectURL: t.RedirectURI, Scopes: scopesOf(record)}
 	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(t.Verifier), oidc.Nonce(t.Nonce)}
+	switch {
+	case t.AddsOffline && record.IsGoogle():
+		options = append(options, oauth2.AccessTypeOffline)
+	case t.AddsOffline:
+		conf.Scopes = append(conf.Scopes, raftfsm.ScopeOffline)
+	}
 	for name, value := range record.AuthorizeParams {
 		options = append(options, oauth2.SetAuthURLParam(name, value))
 	}
-	if prompt = l.prompt(record, p, conf.Scopes, prompt); prompt != "" {
+	if prompt := l.prompt(record, p, t.AddsOffline || record.RequestsOfflineAccess(), asked.prompt); prompt != "" {
 		options = append(options, oauth2.SetAuthURLParam("prompt", prompt))
 	}
-	if claims != "" {
-		options = append(options, oauth2.SetAuthURLParam("claims", claims))
+	if asked.claims != "" {
+		options = append(options, oauth2.SetAuthURLParam("claims", asked.claims))
 	}
 	return conf.AuthCodeURL(state, options...), nil
 }
 
 // prompt returns the prompt parameter. It combines the requested prompt with the one in spec.authorizeParams or, if that is not set, the
-// one that the scopes need.
-func (l *Login) prompt(record *raftfsm.IdentityProvider, p *provider, scopes []string, asked string) string {
+// one that offline access needs.
+func (l *Login) prompt(record *raftfsm.IdentityProvider, p *provider, isOffline bool, asked string) string {
 	prompt, configured := record.AuthorizeParams["prompt"]
-	if !configured {
-		if record.RequestsOfflineAccess() { // Google too issues a refresh token only when it asks for consent
-			scopes = append(slices.Clone(scopes), raftfsm.ScopeOffline)
-		}
-		prompt = l.profile(record.Issuer, p.Endpoint().TokenURL).Prompt(scopes)
+	if !configured && isOffline { // Google too issues a refresh token only when it asks for consent
+		prompt = l.profile(record.Issuer, p.Endpoint().TokenURL).Prompt([]string{raftfsm.ScopeOffline})
 	}
 	if asked != "" {
 		asked = p.supportedPrompt(asked)

@@ -72,6 +72,7 @@ type Granted struct {
 	Access, ID, Refresh     crypto.Secret
 	Expires, RefreshExpires time.Time
 	Scope                   string // empty if the token response has none
+	AddedOffline            bool   // the sign-in asked for offline access, although Provider's settings do not
 }
 
 // SealedTokens holds the tokens of a sign-in in encrypted form. Its fields are copied to those of the same names in raftfsm.PutSession.

@@ -47,6 +47,8 @@ type provider struct {
 	prompts    []string // the supported prompt values, nil if the metadata has no list
 	// clientAuths are the supported client authentication methods, or nil if the metadata has no list.
 	clientAuths []string
+	// offersOffline is set if the metadata lists the scope offline_access.
+	offersOffline bool
 }
 
 // discoveryResult is a cached result of discover.
@@ -134,6 +136,7 @@ func discover(ctx context.Context, record *raftfsm.IdentityProvider) (*provider,
 	p := &provider{
 		Provider: config.NewProvider(oidc.ClientContext(ctx, client)), client: client, issuerSent: m.AuthorizationResponseIssParamSupported,
 		prompts: m.PromptValuesSupported, clientAuths: m.TokenEndpointAuthMethodsSupported,
+		offersOffline: slices.Contains(m.ScopesSupported, raftfsm.ScopeOffline),
 	}
 	// An invalid userinfo endpoint is ignored, so that it does not prevent sign-ins.
 	if _, err := parseEndpoint(m.UserinfoEndpoint, record.Issuer); err == nil {

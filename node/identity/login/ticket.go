@@ -24,6 +24,10 @@ type ticket struct {
 	Verifier    string `json:"verifier"` // the PKCE code verifier (RFC 7636)
 	Nonce       string `json:"nonce"`
 	ExpireTime  int64  `json:"expireTime"` // Unix milliseconds
+	// AddsOffline is set if the request asks for offline access by default. Prompt and Claims are then as given to Begin, for a second try.
+	AddsOffline bool   `json:"addsOffline,omitempty"`
+	Prompt      string `json:"prompt,omitempty"`
+	Claims      string `json:"claims,omitempty"`
 }
 
 const (

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -36,7 +37,7 @@ func PauseCause(v raftfsm.View, t *raftfsm.GatewayToken, now time.Time) string {
 	if errors.Is(err, raftfsm.ErrIssuerAway) {
 		return t.IssuingUser + ", who issued the token, must sign in again"
 	}
-	if user, ok := v.User(t.User); ok && t.SelfIssued && err == nil && v.RefusedTime(user) != 0 {
+	if user, ok := v.User(t.User); ok && t.SelfIssued && err == nil && identity.MustSignIn(v, user, now) {
 		return "the user must sign in again"
 	}
 	return ""

@@ -136,7 +136,8 @@ func findRisks(
 		for _, warning := range identity.LeaverWarnings(v, p) {
 			risks = append(risks, wire.Risk{
 				Kind: "leavers", Subject: "identityprovider/" + p.Name, Message: warning,
-				Remedy: "Change the identity provider as described. Until then, run `sallyport revoke user` for each user who leaves.",
+				Remedy: "Change the identity provider as described. Until then, run `sallyport revoke user` for each user who leaves, " +
+					"because the tokens that administrators have issued for them do not lapse.",
 			})
 		}
 	}

@@ -19,7 +19,7 @@ func addExpiredSignIn(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, ser
 		return
 	}
 	remedy := "The user signs in again at " + signInURL(v, u)
-	if provider, ok := v.IdentityProvider(u.IdP); ok && !provider.RequestsOfflineAccess() {
+	if provider, ok := v.IdentityProvider(u.IdP); ok && !provider.RequestsOfflineAccess() && !provider.MayDefaultToOfflineAccess() {
 		remedy = "To make sign-ins last, add offline_access to the scopes of identity provider " + u.IdP + ". " + remedy
 	}
 	add(p, "account", server.Name, "The user must sign in again to use "+server.Name+", because "+cause+".", remedy)

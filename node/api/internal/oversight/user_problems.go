@@ -87,7 +87,10 @@ func addAccess(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.T
 			"The user signs in again from their app, and connects their accounts again.")
 		return
 	case v.RefusedTime(u) != 0:
-		addRefusal(p, v, u, status)
+		addRefusal(p, v, u, now)
+	case hasLapsedSignIn(v, u, now):
+		add(p, "access", "", "The user must sign in daily, because the gateway has no refresh token with which to check them. "+
+			"Their apps and their own tokens are paused.", "The user signs in again at "+signInURL(v, u)+" to resume their calls.")
 	case status == wire.UserPaused:
 		add(p, "access", "", "The user must sign in again, because the identity provider has not confirmed them for a day.",
 			"The user signs in again at "+signInURL(v, u)+" to resume their calls.")
@@ -99,14 +102,14 @@ func addAccess(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.T
 	}
 }
 
-func addRefusal(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, status wire.UserStatus) {
+func addRefusal(p *wire.UserProblems, v raftfsm.View, u *raftfsm.User, now time.Time) {
 	refusal := "The identity provider refused the user's sign-in on " + wire.Time(v.RefusedTime(u)).Format(time.DateTime) +
 		" UTC, so their apps and browsers were signed out."
 	if u.RefusalIsDemand {
 		refusal += " It may only want consent or a second factor, so their own tokens are paused until they sign in again."
 	}
 	remedy := "The user signs in again from their app, or at " + signInURL(v, u) + " in a browser."
-	if status == wire.UserPaused {
+	if identity.IsPaused(v, u, now) {
 		add(p, "access", "", refusal+" Agents that act for them are refused until they sign in again.", remedy)
 		return
 	}

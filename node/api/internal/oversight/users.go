@@ -20,10 +20,35 @@ func statusOf(v raftfsm.View, u *raftfsm.User, now time.Time) wire.UserStatus {
 		return wire.UserDisabled
 	case u.RevokedIndex > u.GrantIndex:
 		return wire.UserRevoked
-	case identity.IsPaused(v, u, now):
+	case identity.IsPaused(v, u, now), hasLapsedSignIn(v, u, now):
 		return wire.UserPaused
 	}
 	return wire.UserActive
+}
+
+// pauseTime returns when any of the agents that act for a user pause, or zero if none do.
+func pauseTime(v raftfsm.View, u *raftfsm.User, now time.Time) time.Time {
+	if all := identity.PauseTime(v, u); !all.IsZero() {
+		return all
+	}
+	return dailySignInDeadline(v, u, now)
+}
+
+func hasLapsedSignIn(v raftfsm.View, u *raftfsm.User, now time.Time) bool {
+	deadline := dailySignInDeadline(v, u, now)
+	return !deadline.IsZero() && !now.Before(deadline)
+}
+
+// dailySignInDeadline is zero for a user who has neither an app nor a token of their own, because nothing would pause.
+func dailySignInDeadline(v raftfsm.View, u *raftfsm.User, now time.Time) time.Time {
+	apps := lookup.CountIf(v.AuthorizationsOf(u.ID), func(a *raftfsm.Authorization) bool { return a.ExpireTime > now.UnixMilli() })
+	own := lookup.CountIf(v.GatewayTokensFor(u.ID), func(t *raftfsm.GatewayToken) bool {
+		return t.SelfIssued && v.IsGatewayTokenLive(t, now.UnixMilli())
+	})
+	if apps+own == 0 {
+		return time.Time{}
+	}
+	return identity.DailySignInDeadline(v, u)
 }
 
 func groupsOfUser(v raftfsm.View, id string, now time.Time) *wire.UserGroups {
@@ -73,7 +98,7 @@ func newUser(v raftfsm.View, r *raftfsm.User, now time.Time) *wire.User {
 	return &wire.User{
 		ID: r.ID, IdP: r.IdP, Subject: r.Subject, Name: l.Name, Email: l.Email, Created: wire.Time(r.CreateTime),
 		LastLogin: wire.Time(r.LoginTime),
-		Disabled:  r.Disabled, Account: accountOf(v, r), BarredBy: r.BarredBy, PausesAt: identity.PauseTime(v, r),
+		Disabled:  r.Disabled, Account: accountOf(v, r), BarredBy: r.BarredBy, PausesAt: pauseTime(v, r, now),
 		Today: lookup.DailyUse(v, raftfsm.CapUser, r.ID), Login: l.Login, EmailVerified: r.EmailVerified, Status: status,
 		Suspended: r.Suspended || status == wire.UserSuspended, RefusedAt: wire.Time(v.RefusedTime(r)),
 	}

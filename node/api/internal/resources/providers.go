@@ -88,7 +88,7 @@ func (a *API) planProvider(ctx context.Context, v raftfsm.View, d *manifest.Iden
 	p.result = manifest.IdentityProviderOf(&next)
 	p.warnings = slices.Concat(leavers, d.Warnings())
 	// If the document is right, one user whom SCIM has not sent yet, or who has not signed in yet, must not fail its pipeline.
-	if next.Provisions() || next.RequestsOfflineAccess() {
+	if next.Provisions() || next.LogoutEndsUser || next.RequestsOfflineAccess() || next.MayDefaultToOfflineAccess() {
 		p.notes = leavers
 	}
 	if exists {
