@@ -11,8 +11,11 @@ import (
 )
 
 // ReplyCopier streams the JSON-RPC response to one request, byte for byte and in constant memory. It checks the id, records the outcome,
-// seals the result members that must not reach the client in clear, and removes MetaError.
+// seals the result members that must not reach the client in clear, makes the cacheScope private, and removes MetaError.
 type ReplyCopier struct {
+	// IsCacheable may be set after Start. A result with a ttlMs then gets a cacheScope if it has none.
+	IsCacheable bool
+
 	dst  io.Writer
 	ids  RequestIDs
 	seal Sealer
@@ -31,6 +34,8 @@ type ReplyCopier struct {
 	ended     bool
 	sawID     bool
 	sawTask   bool
+	sawTTL    bool // only if IsCacheable
+	sawScope  bool
 	sawRPC    bool // the member jsonrpc, or an id of null
 	// errorIsObject and resultIsNull describe the values of these members.
 	errorIsObject, resultIsNull bool
@@ -69,6 +74,7 @@ const (
 	scalarToolError
 	scalarResultType
 	scalarSealed
+	scalarCacheScope
 )
 
 // Reply summarizes the outcome of a response.
@@ -120,6 +126,12 @@ func (c *ReplyCopier) Write(p []byte) (int, error) {
 			}
 			captured = false
 		}
+		if c.sawTTL && !c.sawScope && b == '}' && c.depth == 2 && !c.inString {
+			if err := c.addScope(p[from:i]); err != nil {
+				return 0, err
+			}
+			from = i
+		}
 		if err := c.step(b); err != nil {
 			return 0, err
 		}
@@ -144,6 +156,16 @@ func (c *ReplyCopier) Write(p []byte) (int, error) {
 		}
 	}
 	return len(p), nil
+}
+
+// addScope forwards the last bytes of the result's members, and appends the cacheScope that they lack.
+func (c *ReplyCopier) addScope(before []byte) error {
+	c.sawScope = true
+	if _, err := c.dst.Write(before); err != nil {
+		return err
+	}
+	_, err := io.WriteString(c.dst, `,"`+memberCacheScope+`":`+privateScope)
+	return err
 }
 
 // copyMeta forwards the bytes that precede rest, and then the members of _meta in rest. It returns how much of rest it has consumed.
@@ -273,6 +295,9 @@ func (c *ReplyCopier) open(object bool) error {
 	if c.ended || (c.depth == 0 && !object) {
 		return fmt.Errorf("%w: the body is not one JSON object", ErrReply)
 	}
+	if c.capture == scalarCacheScope { // an extension's own data
+		c.capture, c.value = none, c.value[:0]
+	}
 	if c.capture != none {
 		return fmt.Errorf("%w: member %q has the wrong type", ErrReply, c.name[c.depth])
 	}
@@ -309,6 +334,11 @@ func (c *ReplyCopier) begin() {
 		c.capture = scalarToolError
 	case c.depth == 2 && c.name[1] == "result" && c.name[2] == "resultType":
 		c.capture = scalarResultType
+	case c.depth == 2 && c.name[1] == "result" && c.name[2] == memberCacheScope:
+		c.sawScope = true
+		c.capture = scalarCacheScope
+	case c.IsCacheable && c.depth == 2 && c.name[1] == "result" && c.name[2] == "ttlMs":
+		c.sawTTL = true
 	case c.depth == 2 && c.name[1] == "result" && isSealable(c.name[2]) && c.seal.Seals(c.name[2]):
 		c.sawTask = c.sawTask || c.name[2] == MemberTask
 		c.capture = scalarSealed
@@ -332,6 +362,8 @@ func (c *ReplyCopier) take(v []byte) ([]byte, error) {
 		return c.takeResultType(v)
 	case scalarSealed:
 		return c.sealed(v)
+	case scalarCacheScope:
+		return []byte(privateScope), nil
 	}
 	return v, nil
 }

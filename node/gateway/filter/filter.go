@@ -4,6 +4,7 @@ package filter
 
 import (
 	"fmt"
+	"io"
 	"slices"
 	"strconv"
 	"strings"
@@ -93,6 +94,7 @@ func (f *Filter) Error(m *mcp.Message) []byte {
 func (f *Filter) Result(m *mcp.Message) (mcp.Object, error) {
 	result, err := mcp.ParseObject(m.Result)
 	result, _ = mcp.WithoutMetaError(result)
+	result = mcp.PrivateResult(result, false)
 	switch {
 	case err != nil:
 		return nil, fmt.Errorf("%w: %w", mcp.ErrReply, err)
@@ -107,12 +109,18 @@ func (f *Filter) Result(m *mcp.Message) (mcp.Object, error) {
 	return result, nil
 }
 
-// sealReply copies a response byte for byte, except that it encrypts the requestState or task id in it, so that only this caller can use
-// the value.
+// StartCopy prepares c to copy the response byte for byte, except for the parts that belong to this caller alone: it encrypts the
+// requestState or task id, and makes the cacheScope private.
+func (f *Filter) StartCopy(c *mcp.ReplyCopier, dst io.Writer) {
+	c.Start(dst, f.req.IDs(), f)
+	c.IsCacheable = f.req.Modern && f.req.Is("resources/read") // the other cacheable results are parsed
+}
+
+// sealReply copies a response that has been read completely.
 func (f *Filter) sealReply(body []byte) ([]byte, error) {
 	out := sliceWriter(make([]byte, 0, len(body)))
 	var copier mcp.ReplyCopier
-	copier.Start(&out, f.req.IDs(), f)
+	f.StartCopy(&copier, &out)
 	if _, err := copier.Write(body); err != nil {
 		return nil, err
 	}

@@ -117,6 +117,7 @@ func (f *Filter) list(result mcp.Object, page *content.Page, cursor string) (Lis
 	if isRepeated {
 		page = &content.Page{ShortHash: page.ShortHash}
 	}
+	result = mcp.PrivateResult(result, f.req.Modern)
 	var listing *content.Listing
 	member, isList := mcp.IsList(f.req.Message.Method)
 	switch {
@@ -135,10 +136,7 @@ func (f *Filter) list(result mcp.Object, page *content.Page, cursor string) (Lis
 		}
 		sealed = mcp.Quote(text)
 	}
-	if result = result.Set("nextCursor", sealed); f.req.Modern || result.Get("cacheScope") != nil {
-		result = result.Set("cacheScope", mcp.Quote("private"))
-	}
-	return ListResult{Rest: result, Listing: listing, Member: member}, nil
+	return ListResult{Rest: result.Set("nextCursor", sealed), Listing: listing, Member: member}, nil
 }
 
 // nextCursor returns the upstream's cursor for the next page, if there is one. isRepeated means that the client has this page already.

@@ -358,7 +358,7 @@ func (p *Proxy) copyReply(resp *http.Response, f filter.Filter, req *pipeline.Re
 	c.from.Reset(resp.Body)
 	c.to.Reset(out, http.StatusOK)
 	backend.StreamTo(resp, &c.to)
-	c.reply.Start(&c.to, req.IDs(), &c.filter)
+	c.filter.StartCopy(&c.reply, &c.to)
 	_, err := io.CopyBuffer(&c.reply, &c.from, c.chunk[:])
 	if err == nil {
 		err = c.reply.Close()
