@@ -5,6 +5,9 @@ import (
 	"net/url"
 	"regexp"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/masking"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const (
@@ -48,7 +51,19 @@ func (e *RedirectError) predicate() string {
 	if !ok {
 		return plainHTTPText
 	}
-	return redirectText + ": set spec.url to " + Truncate(address.String(), maxRedirectBytes)
+	return redirectText + ": set spec.url to " + e.quote(address.String())
+}
+
+// quote returns the new address or path without the random segments of the old one. An earlier release may have stored a key there.
+func (e *RedirectError) quote(target string) string {
+	if e.From != nil {
+		for segment := range strings.SplitSeq(e.From.EscapedPath(), "/") {
+			if masking.LooksRandom(segment) {
+				target = strings.ReplaceAll(target, segment, raftfsm.Hidden)
+			}
+		}
+	}
+	return Truncate(target, maxRedirectBytes)
 }
 
 // advisedAddress returns the address to configure, which is plain HTTP only if the requested one was. A server behind a proxy that
@@ -91,5 +106,5 @@ func (e *RedirectError) forCaller(req *Request) error {
 		return resolved
 	}
 	return NewFault(redirectText + ": spec.url can be set to the new address, whose path is " +
-		Truncate(target.EscapedPath(), maxRedirectBytes) + "; `sallyport tool list " + req.Upstream.Name + "` prints the whole address")
+		resolved.quote(target.EscapedPath()) + "; `sallyport tool list " + req.Upstream.Name + "` prints the whole address")
 }

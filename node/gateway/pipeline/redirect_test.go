@@ -51,3 +51,15 @@ func TestRedirectAdviceNeverMovesFromHTTPSToHTTP(t *testing.T) {
 		}
 	}
 }
+
+func TestRedirectAdviceOmitsAKeyInThePath(t *testing.T) {
+	const address = "https://crm.example/7Hq2mZ9xW4pL8vB3nR6t/mcp"
+	request := httptest.NewRequest(http.MethodPost, address, nil)
+	redirect := NewRedirectError(&http.Response{Request: request, Header: http.Header{"Location": {address + "/"}}})
+	u := &raftfsm.Upstream{Name: "crm", URL: address}
+	for _, err := range []error{redirect, redirect.forCaller(&Request{Upstream: u, Admin: true}), redirect.forCaller(&Request{Upstream: u})} {
+		if !strings.Contains(err.Error(), "/[hidden]/mcp/") {
+			t.Errorf("got %q, want the new path without the key", err)
+		}
+	}
+}
