@@ -269,8 +269,9 @@ func TestSupportBundleContainsNoSecret(t *testing.T) {
 	newBrowser(t, p.idp, f).connect("/connect/crm")
 	alice, leaky := p.token("corp#alice"), leakyUpstream(t)
 	p.apply("Upstream", "upstreams/static", fmt.Sprintf(
-		`{"url":"%s/%s/mcp?key=%s","credential":{"grant":"static","header":{"name":"X-Api-Key","value":%q}}}`,
-		leaky.URL, canary("path of a URL"), canary("query of a URL"), canary("static value")))
+		`{"url":"%s/tenants/%s/mcp?key=%s","plainHeaders":{"X-Site":%q},`+
+			`"credential":{"grant":"static","header":{"name":"X-Api-Key","value":%q}}}`,
+		leaky.URL, canary("path of a URL"), canary("query of a URL"), canary("plain header"), canary("static value")))
 	p.apply("Upstream", "upstreams/oauth", fmt.Sprintf(
 		`{"url":%q,"credential":{"grant":"client_credentials","tokenURL":"%s/%s","clientID":"c","clientSecret":%q}}`,
 		leaky.URL, echo.URL, canary("path of a token endpoint"), canary("client secret")))

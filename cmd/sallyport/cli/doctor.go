@@ -29,8 +29,8 @@ The exit status is 0 if nothing needs attention, 3 if something does, and 1 if t
 A risky setup counts as a warning.
 
 --bundle also writes a tar.gz file for a bug report: this result, the nodes, the servers and identity providers, and the addressed
-node's settings, metrics, goroutines and latest warnings. The file has no secrets, and URLs are cut to their hosts. The warnings
-can name users. --bundle needs the role security or owner.`,
+node's settings, metrics, goroutines and latest warnings. The file has no secrets and no values of headers, and URLs are cut to their
+hosts. The warnings can name users. --bundle needs the role security or owner.`,
 		Args: noArgs,
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, _ []string) error {
 		found, err := node.Health(ctx)

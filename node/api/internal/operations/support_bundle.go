@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/bundle"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 type bundleOutput struct {
@@ -35,7 +36,12 @@ func (a *API) bundleFiles(ctx context.Context) (map[string][]byte, error) {
 	v := a.Store.Read()
 	var upstreams []*manifest.Upstream
 	for u := range v.Upstreams() {
-		upstreams = append(upstreams, resources.UpstreamDocument(v, u))
+		d := resources.UpstreamDocument(v, u)
+		d.Spec.PlainHeaders = map[string]string{} // a value may be a key, also one that is not recognized
+		for name := range u.PlainHeaders {
+			d.Spec.PlainHeaders[name] = raftfsm.Hidden
+		}
+		upstreams = append(upstreams, d)
 	}
 	for name, content := range map[string]any{
 		"status.json": a.Cluster.Status(ctx), "nodes.json": a.Cluster.Members(ctx), "health.json": a.examine(ctx),
