@@ -264,7 +264,7 @@ func putImported(ctx context.Context, node *client.Client, u importer.Upstream) 
 	if len(old.Spec.Credential.Path) > 0 { // a URL that is stored whole is compared as it is
 		draft.Spec.SealPathKeys()
 	}
-	shown := old.Spec.URL
+	shown := old.Spec.HideKeysIn(old.Spec.URL)
 	old.Spec.URL = draft.Spec.URL
 	if same, err := isAsStored(ctx, node, old); err != nil {
 		return client.Applied{}, err

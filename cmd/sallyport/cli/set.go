@@ -49,7 +49,7 @@ The command fails if the name exists.
 
 For a server without --key or credential.grant, the node detects how it authenticates. With OAuth, each user connects
 their own account, unless you set credential.shared. --key reads a key from a prompt or from stdin, and tests it at the server
-first.`,
+first. A key that is recognized in the URL's path or in plainHeaders is moved to the credential, where it is sealed.`,
 	})
 }
 
@@ -164,10 +164,13 @@ func (e *fieldEdit) prepare(ctx context.Context, c *cobra.Command, node *client.
 	}
 	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
-	if isUpstream && e.isNew && u.Spec.Credential.Grant == "" && u.Spec.URL != "" {
+	if isUpstream && e.isNew && u.Spec.Credential.Grant == "" && u.Spec.URL != "" && !u.Spec.HasKeyInHeader() {
 		if err := e.discoverGrant(ctx, c, node, u); err != nil {
 			return nil, err
 		}
+	}
+	for _, text := range draft.SealNewKeys() { // after the discovery: if the server wants OAuth, its path has an id and no key
+		note(c, "note: %s: %s", e.ResourceName, text)
 	}
 	return draft, node.CheckDraft(ctx, draft)
 }
@@ -250,6 +253,11 @@ func (e *fieldEdit) put(
 	defer cancel()
 	applied, err := node.PutDraft(ctx, draft, dryRun)
 	declared := func(r manifest.Resource) (text []byte) {
+		if u, ok := r.(*manifest.Upstream); ok {
+			shown := *u
+			shown.Spec.HideKeys() // as the node does in the diffs of apply
+			r = &shown
+		}
 		if r != nil {
 			text, _ = json.Marshal(manifest.Declared(r)) // a resource that was decoded can be encoded
 		}

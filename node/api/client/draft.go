@@ -97,6 +97,17 @@ func (c *Client) AdminEntry(ctx context.Context, provider, name string) (string,
 	return raftfsm.AdminUser + subject, nil
 }
 
+// SealNewKeys moves a key that was entered in an upstream's URL or plain headers to its credential, because a node refuses to store it in
+// clear. It returns a note about each.
+func (d *Draft) SealNewKeys() (notes []string) {
+	u, isUpstream := d.Resource.(*manifest.Upstream)
+	if !isUpstream {
+		return nil
+	}
+	stored, _ := d.Stored.(*manifest.Upstream)
+	return u.Spec.SealNewKeys(stored)
+}
+
 // CheckDraft validates a finished draft.
 func (c *Client) CheckDraft(ctx context.Context, d *Draft) error {
 	if stored, ok := d.Stored.(*manifest.Upstream); ok {

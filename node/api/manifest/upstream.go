@@ -73,6 +73,7 @@ type PinStatus struct {
 // UpstreamSpec holds the upstream's URL, its limits and the way that the gateway authenticates to it.
 type UpstreamSpec struct {
 	// URL is the MCP endpoint: https, or http to loopback. Values in its query are secrets, shown as `[hidden]`.
+	// A key that is recognized in its path is refused: use credential.path.
 	URL string `json:"url" maxLength:"2048"`
 	// Insecure permits plain http to hosts other than loopback.
 	Insecure bool `json:"insecure,omitempty"`
@@ -98,6 +99,7 @@ type UpstreamSpec struct {
 	// RecordUntil is when `record` expires, such as 2027-02-01T15:00:00Z. By default, recording never stops.
 	RecordUntil string `json:"recordUntil,omitempty" maxLength:"64"`
 	// PlainHeaders are non-secret headers to send to the server, such as X-MCP-Tools. They are stored in clear and not masked in responses.
+	// A value that is recognized as a key is refused.
 	PlainHeaders map[string]string `json:"plainHeaders,omitempty" maxProperties:"16"`
 	// PassHeaders are the caller's headers to forward, such as X-Tenant. The caller chooses their values.
 	PassHeaders []string `json:"passHeaders,omitempty" maxItems:"16" nullable:"false"`

@@ -2,28 +2,20 @@ package manifest
 
 import (
 	"fmt"
-	"net/url"
 	"regexp"
 	"slices"
-	"strconv"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/masking"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // This file handles servers that take a key in their URL's path, such as https://mcp.firecrawl.dev/{key}/v2/mcp.
 
-// PathKeyRemedy says what to do about PathKeyAdvice, if the URL is already stored.
-const PathKeyRemedy = "Move the key to spec.credential.path. Have it replaced too, because the history and backups keep the old URL."
-
 var (
 	placeholderName = regexp.MustCompile(`^[A-Za-z][\w-]{0,62}$`)
 	anyPlaceholder  = regexp.MustCompile(`\{([A-Za-z][\w-]*)\}`)
-	// keySegment matches the characters of generated keys. A resource's name, such as an ARN, has others.
-	keySegment  = regexp.MustCompile(`^[\w.~+=:-]+$`)
-	uuidSegment = regexp.MustCompile(`^[[:xdigit:]]{8}(-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}$`)
+	// foreignPlaceholder matches the placeholders of shells and templates.
+	foreignPlaceholder = regexp.MustCompile(`\$\{[^}]*\}|\{\{[^}]*\}\}`)
 )
 
 // PathPlaceholder returns what stands for a key of credential.path in the URL.
@@ -39,6 +31,28 @@ func splitPath(address string) (origin, path, query string) {
 		path = afterScheme[at:]
 	}
 	return strings.TrimSuffix(address, path), path, query
+}
+
+// segments splits the URL's path. The first segment is empty.
+func (s *UpstreamSpec) segments() []string {
+	_, path, _ := splitPath(s.URL)
+	return strings.Split(path, "/")
+}
+
+func (s *UpstreamSpec) setSegment(position int, text string) {
+	origin, _, query := splitPath(s.URL)
+	segments := s.segments()
+	segments[position] = text
+	s.URL = origin + strings.Join(segments, "/") + query
+}
+
+// PlaceholderProblem is not empty if the URL's path has a placeholder in another program's syntax.
+func (s *UpstreamSpec) PlaceholderProblem() string {
+	if _, path, _ := splitPath(s.URL); !foreignPlaceholder.MatchString(path) {
+		return ""
+	}
+	return "has ${NAME} or {{NAME}} in its path, which is refused unless it is stored already, because the server would get the $ or " +
+		"braces too: write {NAME}, and give its value in spec.credential.path"
 }
 
 // UnfilledPlaceholders returns the names in braces in the URL's path for which credential.path has no entry.
@@ -72,60 +86,4 @@ func (s *UpstreamSpec) validatePathKeys(p *Problems) {
 			p.add(at+"/value", "has fewer than %d characters, so it cannot be masked: if it is no secret, write it in spec.url", masking.MinLength)
 		}
 	}
-}
-
-// keyInSegment returns the decoded value of a segment of the path, if that looks like a key. A server that asks for OAuth or for each
-// user's key has no shared key in its URL. A UUID counts only if the server gets no other secret, because most are the ids of tenants.
-func (s *UpstreamSpec) keyInSegment(segment string) (key string, ok bool) {
-	c := &s.Credential
-	hasNoCredential := c.Source() == raftfsm.SourceNone
-	key, err := url.PathUnescape(segment)
-	switch {
-	case !hasNoCredential && (c.Source() != raftfsm.SourceSharedKey || c.Assertion != nil):
-		return "", false
-	case err != nil || !keySegment.MatchString(key) || !masking.LooksRandom(key):
-		return "", false
-	}
-	return key, !uuidSegment.MatchString(key) || (hasNoCredential && !strings.Contains(s.URL, "?"))
-}
-
-// SealPathKeys moves the segments of the URL's path that look like keys to credential.path. It returns the new URL without its query, or
-// "" if there is no such segment.
-func (s *UpstreamSpec) SealPathKeys() (address string) {
-	origin, path, query := splitPath(s.URL)
-	segments := strings.Split(path, "/")
-	var keys []StaticHeader
-	for i, segment := range segments {
-		key, ok := s.keyInSegment(segment)
-		if !ok {
-			continue
-		}
-		name := "key"
-		if count := len(s.Credential.Path) + len(keys); count > 0 {
-			name += strconv.Itoa(count + 1)
-		}
-		segments[i] = PathPlaceholder(name)
-		keys = append(keys, StaticHeader{Name: name, Value: NewSecret(crypto.SecretString(key))})
-	}
-	if keys == nil {
-		return ""
-	}
-	address = origin + strings.Join(segments, "/")
-	s.URL = address + query
-	s.Credential.Grant = raftfsm.GrantStatic
-	s.Credential.Path = slices.Concat(s.Credential.Path, keys)
-	return address
-}
-
-// PathKeyAdvice tells how to seal a key that the URL's path has in clear, or is empty. It does not quote the key.
-func (u *Upstream) PathKeyAdvice() string {
-	sealed := u.Spec
-	address := sealed.SealPathKeys()
-	if address == "" {
-		return ""
-	}
-	name := sealed.Credential.Path[len(u.Spec.Credential.Path)].Name
-	return fmt.Sprintf("seems to have a key in its path, which every viewer and backup can read: "+
-		"write %s, and give the key in spec.credential.path, or with `sallyport set server %s url=URL --key %s`",
-		address, u.Metadata.Name, name)
 }

@@ -28,13 +28,13 @@ func TestOnlySegmentsThatLookLikeKeysAreSealed(t *testing.T) {
 		const origin = "https://0a1b2c3d4e5f60718293a4b5c6d7e8f9.example"
 		u := Upstream{Envelope: Envelope{APIVersion: APIVersion, Kind: KindUpstream, Metadata: Metadata{Name: "crawler"}}}
 		u.Spec = UpstreamSpec{URL: origin + test.path, Credential: test.credential}
-		if advice := u.PathKeyAdvice(); (advice != "") != (test.want != "") || strings.Contains(advice, key) {
+		if advice := u.Spec.KeyAdvice().Error(); (advice != "") != (test.want != "") || strings.Contains(advice, key) {
 			t.Errorf("%s: the advice is %q, want one only for a key, and without it", test.path, advice)
 		}
-		if u.Spec.SealPathKeys() == "" {
+		if u.Spec.SealPathKeys(); u.Spec.URL == origin+test.path && test.want == "" {
 			continue
 		}
-		if problems := u.Validate(); u.Spec.URL != origin+test.want || len(problems) > 0 || u.PathKeyAdvice() != "" {
+		if problems := u.Validate(); u.Spec.URL != origin+test.want || len(problems) > 0 || u.Spec.KeyAdvice() != nil {
 			t.Errorf("%s becomes %s with the problems %v, want %s", test.path, u.Spec.URL, problems, test.want)
 		}
 	}

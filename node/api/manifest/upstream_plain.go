@@ -73,7 +73,7 @@ func (s *UpstreamSpec) plainHeaderWarnings() (warnings []string) {
 		switch value := s.PlainHeaders[name]; {
 		case HasVariable([]byte(value)):
 			message = "contains ${NAME}, which is sent as it is: write the value itself"
-		case masking.IsSecretName(name) && masking.LooksRandom(value):
+		case masking.IsSecretName(name) && masking.LooksRandom(value) && !isKeyHeader(name, value): // KeyAdvice reports the others
 			message = "seems to be a secret, but is stored in clear and not masked: move it to spec.credential.headers"
 		default:
 			continue

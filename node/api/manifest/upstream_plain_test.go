@@ -39,11 +39,11 @@ func TestNonSecretHeadersOfAnUpstreamAreValidated(t *testing.T) {
 	}
 }
 
-func TestAPIKeyInANonSecretHeaderGetsAWarning(t *testing.T) {
+func TestPossibleKeyInANonSecretHeaderGetsAWarning(t *testing.T) {
 	const key = "7Hq2mZ9xW4pL8vB3nR6t"
-	u := Upstream{Spec: UpstreamSpec{PlainHeaders: map[string]string{"X-Api-Key": key, "X-Project": key, "X-Auth-Mode": "basic"}}}
-	if got := u.Warnings(); len(got) != 1 || !strings.Contains(got[0], "X-Api-Key") || strings.Contains(got[0], key) {
-		t.Errorf("the warnings are %q, want one about X-Api-Key without its value", got)
+	u := Upstream{Spec: UpstreamSpec{PlainHeaders: map[string]string{"X-Secret-Id": key, "X-Project": key, "X-Auth-Mode": "basic"}}}
+	if got := u.Warnings(); len(got) != 1 || !strings.Contains(got[0], "X-Secret-Id") || strings.Contains(got[0], key) {
+		t.Errorf("the warnings are %q, want one about X-Secret-Id without its value", got)
 	}
 }
 

@@ -29,7 +29,7 @@ func (x *index) check(ctx context.Context, r manifest.Resource) *checker {
 		c.checkProviderAdmins(&r.Spec)
 	case *manifest.Upstream:
 		c.checkToolLimits(r.Spec.ToolLimits)
-		c.checkPathKeys(r)
+		c.checkKeys(&r.Spec)
 		if w, found := x.secondName(new(r.Record())); found && w.IsNote {
 			c.notes = append(c.notes, w)
 		} else if found {
@@ -80,11 +80,18 @@ func (c *checker) checkCluster(s *manifest.ClusterSpec) {
 	}
 }
 
-// checkPathKeys gives only notes, because such URLs worked before credential.path existed.
-func (c *checker) checkPathKeys(u *manifest.Upstream) {
-	c.addWarning(Warning{Pointer: "/spec/url", Message: u.PathKeyAdvice(), IsNote: true, Remedy: manifest.PathKeyRemedy})
-	for _, name := range u.Spec.UnfilledPlaceholders() {
-		c.noteForAuthor("/spec/url", "has "+manifest.PathPlaceholder(name)+", which is sent as it is: give its value in spec.credential.path")
+// checkKeys gives only notes about the URL, so that a strict pipeline can still apply one that is stored.
+func (c *checker) checkKeys(s *manifest.UpstreamSpec) {
+	for _, p := range s.KeyAdvice() {
+		c.addWarning(Warning{Pointer: p.Pointer, Message: p.Message, IsNote: p.Pointer == "/spec/url", Remedy: manifest.ClearKeyRemedy})
+	}
+	if problem := s.PlaceholderProblem(); problem != "" {
+		c.addWarning(Warning{Pointer: "/spec/url", Message: problem, IsNote: true})
+		return
+	}
+	for _, name := range s.UnfilledPlaceholders() {
+		placeholder := s.HideKeysIn(manifest.PathPlaceholder(name))
+		c.noteForAuthor("/spec/url", "has "+placeholder+", which is sent as it is: give its value in spec.credential.path")
 	}
 }
 

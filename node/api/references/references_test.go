@@ -72,7 +72,7 @@ func TestReferencesToUnknownResourcesOrToolsGetAWarning(t *testing.T) {
 		{"Policy", `{allow: [{agents: [a], tools: [crm/lookup], arguments: {n: {min: 1, max: 0.5}}}]}`, "permits no value"},
 		{"Policy", `{allow: [{agents: [a], tools: [crm/erase], arguments: {opts.env: {in: [dev]}}}]}`, `context.arguments["opts"]["env"]`},
 		{"Policy", `{allow: [{agents: [a], tools: ["crm/look*"], arguments: {opts.env: {in: [dev]}}}]}`, ""},
-		{"Upstream", `{url: "https://c.example/fc-0a1b2c3d4e5f60718293a4b5c6d7e8f9/mcp"}`, "write https://c.example/{key}/mcp"},
+		{"Upstream", `{url: "https://c.example/fc-0a1b2c3d4e5f60718293a4b5c6d7e8f9/mcp"}`, "write the path as /{key}/mcp"},
 		{"Upstream", `{url: "https://c.example/{key}/mcp"}`, "has {key}, which is sent as it is"},
 		{"Policy", `{allow: [{agents: [a], tools: [crm/erase], arguments: {opts.rate: {max: 0.75}}}]}`, "use an external check"},
 		{"Policy", `{allow: [{agents: [a], tools: [crm/erase], arguments: {items.0.id: {in: [a]}}}]}`, "use an external check"},

@@ -21,7 +21,7 @@ func mayHaveSecret(text string) bool {
 }
 
 func searchSecrets() search {
-	formats := indexKeyFormats()
+	formats := sharedKeyIndex()
 	return func(found []match, text string) []match {
 		if from, to := keyChars.nextRun(text, 0, shortestKey); from < to {
 			found = formats.findKeys(found, text, from, to)

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"encoding/base64"
 	"strings"
+	"sync"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 )
@@ -97,6 +98,15 @@ func indexKeyFormats() *keyIndex {
 		}
 	}
 	return &index
+}
+
+// sharedKeyIndex is never modified.
+var sharedKeyIndex = sync.OnceValue(indexKeyFormats)
+
+// HasKnownKey reports whether text contains a key in the format of a known issuer, a JWT or a bearer token.
+func HasKnownKey(text string) bool {
+	from, to := keyChars.nextRun(text, 0, shortestKey)
+	return from < to && len(sharedKeyIndex().findKeys(nil, text, from, to)) > 0
 }
 
 // findKeys finds the secrets that have a format of their own. It tries the start of each word within the long runs of keyChars, the first

@@ -119,7 +119,8 @@ func (q *request) enteredUpstream() (*manifest.Upstream, error) {
 func suggestName(reported, address string) string {
 	const maxName = 31
 	candidates := []string{reported}
-	if u, err := url.Parse(address); err == nil {
+	entered := manifest.UpstreamSpec{URL: address}
+	if u, err := url.Parse(entered.HideKeysIn(address)); err == nil {
 		labels := strings.Split(u.Hostname(), ".")
 		if _, err := netip.ParseAddr(u.Hostname()); err != nil {
 			candidates = append(candidates, labels[:max(1, len(labels)-1)]...)
@@ -128,7 +129,7 @@ func suggestName(reported, address string) string {
 	}
 	for _, candidate := range candidates {
 		words := slices.DeleteFunc(notInName.Split(strings.ToLower(candidate), -1), func(word string) bool {
-			return slices.Contains([]string{"", "mcp", "server", "servers", "api", "www", "sse", "v1", "localhost"}, word)
+			return slices.Contains([]string{"", "mcp", "server", "servers", "api", "www", "sse", "v1", "localhost", "hidden"}, word)
 		})
 		if name := strings.TrimLeft(strings.Join(words, "-"), "0123456789-"); name != "" {
 			return strings.TrimRight(name[:min(len(name), maxName)], "-")
@@ -147,13 +148,14 @@ func addUpstream(q *request) error {
 	if err != nil {
 		return err
 	}
+	sealed := describeSealing(u.Spec.SealNewKeys(nil))
 	c := &u.Spec.Credential
 	name := u.Metadata.Name
 	return q.propose(proposal{
 		Resource: u, IsDirect: true, Title: "Add a server", Next: link("upstreams/show", "name", name),
-		Summary: "This adds the server " + name + ".",
+		Summary: "This adds the server " + name + "." + sealed,
 		After: func(applied *client.Applied) string {
-			notice := "The server was added." + q.tryListing(u, applied)
+			notice := "The server was added." + sealed + q.tryListing(u, applied)
 			if u.Spec.UserData && !c.Grant.OnBehalf() {
 				notice += " Users connect their accounts at " + q.PublicURL() + "/connect/" + name + "."
 			}
@@ -163,6 +165,14 @@ func addUpstream(q *request) error {
 			return notice + " Next, choose who may use it."
 		},
 	})
+}
+
+// describeSealing turns the notes of SealNewKeys into sentences, each after a space.
+func describeSealing(notes []string) (text string) {
+	for _, note := range notes {
+		text += " " + strings.ToUpper(note[:1]) + note[1:] + "."
+	}
+	return text
 }
 
 // tryListing tests an upstream that was just written, unless that needs an account. It returns a sentence to append to the notice, or

@@ -217,6 +217,14 @@ func (f *sectionForm) submit(q *request) error {
 	if err := q.api.Assign(q.ctx, f.draft, assignments...); err != nil {
 		return err
 	}
+	summary, command := strings.Join(sentences, "\n"), f.command(assignments)
+	if u, ok := f.draft.Resource.(*manifest.Upstream); ok {
+		summary = u.Spec.HideKeysIn(summary)
+		if u.Spec.HideKeysIn(command) != command {
+			command = ""
+		}
+	}
+	summary += describeSealing(f.draft.SealNewKeys())
 	if err := q.api.CheckDraft(q.ctx, f.draft); err != nil {
 		return err
 	}
@@ -227,8 +235,7 @@ func (f *sectionForm) submit(q *request) error {
 		f.next = resourcePage(f.kind, q.Value("new"))
 	}
 	return q.propose(proposal{
-		Resource: f.draft.Resource, ETag: f.draft.ETag, Title: f.heading, Summary: strings.Join(sentences, "\n"), Next: f.next,
-		Command: f.command(assignments),
+		Resource: f.draft.Resource, ETag: f.draft.ETag, Title: f.heading, Summary: summary, Next: f.next, Command: command,
 	})
 }
 

@@ -49,11 +49,11 @@ func (a *API) serveDiscover(ctx context.Context, in *discoverInput) (*wire.Disco
 		return nil, huma.Error502BadGateway("the server was not asked", &huma.ErrorDetail{Location: "body.regions", Message: err.Error()})
 	}
 	if err != nil {
-		return nil, huma.Error502BadGateway(fmt.Sprintf("the server does not respond (%v): check the URL", err))
+		return nil, huma.Error502BadGateway(fmt.Sprintf("the server does not respond (%s): check the URL", d.Spec.HideKeysIn(err.Error())))
 	}
 	out := wire.Discovery{
-		Status: found.Status, Issuer: found.Issuer, Problem: found.Problem, Scopes: found.Scopes, Registers: found.Registers,
-		Name: found.Name, MoreTools: found.MoreTools, ToolsProblem: found.ToolsProblem, ToolsStatus: found.ToolsStatus,
+		Status: found.Status, Issuer: found.Issuer, Problem: d.Spec.HideKeysIn(found.Problem), Scopes: found.Scopes, Registers: found.Registers,
+		Name: found.Name, MoreTools: found.MoreTools, ToolsProblem: d.Spec.HideKeysIn(found.ToolsProblem), ToolsStatus: found.ToolsStatus,
 	}
 	for _, t := range found.Tools {
 		out.Tools = append(out.Tools, wire.DiscoveredTool(t))

@@ -66,6 +66,7 @@ func (a *API) answerApply(ctx context.Context, documents []json.RawMessage, mode
 			if err := showVersions(item, a.kinds[e.Kind].stored(before, e.Name), e.result); err != nil {
 				return out, err
 			}
+			item.Before, item.After = withoutKeys(e.Kind, item.Before), withoutKeys(e.Kind, item.After)
 		}
 	}
 	answer := whole.answer(ctx)

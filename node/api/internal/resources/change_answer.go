@@ -18,8 +18,9 @@ func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
 		answer.Items[i] = e.ChangedResource
 		answer.Items[i].Destroys = e.Losses.Texts()
 		answer.Items[i].NotRestored = append(e.describeUnrestoredLosses(), e.NotRestored...)
-		if !p.isDryRun {
-			answer.Items[i].Before, answer.Items[i].After = nil, nil
+		answer.Items[i].Before, answer.Items[i].After = nil, nil
+		if p.isDryRun {
+			answer.Items[i].Before, answer.Items[i].After = withoutKeys(e.Kind, e.Before), withoutKeys(e.Kind, e.After)
 		}
 	}
 	isWritten := func(k manifest.Kind, name string) bool { return written[wire.ResourceName{Kind: k, Name: name}] != nil }

@@ -105,7 +105,7 @@ func changedResourceOf(e *raftfsm.Edit, withDocuments bool) wire.ChangedResource
 		SecretChanged: e.SecretChanged, Destroys: e.Destroyed, Losses: wire.ParseLosses(e.Destroyed),
 	}
 	if withDocuments {
-		out.Before, out.After = e.Before, e.After
+		out.Before, out.After = withoutKeys(out.Kind, e.Before), withoutKeys(out.Kind, e.After)
 	}
 	return out
 }

@@ -102,16 +102,21 @@ func register[D any, P documentPointer[D]](a *API, routes route.Table, r resourc
 	readers, writers := route.Everyone.AndTeams(), r.writeAccess()
 
 	route.Handle(routes, route.Operation(readers, http.MethodGet, path, "list"+name, "List the "+r.kind.Plural()),
-		func(_ context.Context, in *route.SearchPage) (*wire.List[D], error) {
-			return listWithMarks[D, P](r, a.Store.Read(), *in), nil
+		func(ctx context.Context, in *route.SearchPage) (*wire.List[D], error) {
+			list := listWithMarks[D, P](r, a.Store.Read(), *in)
+			for _, d := range list.Items {
+				a.hideKeysFromReader(ctx, d)
+			}
+			return list, nil
 		})
 
 	route.HandleRaw(routes, route.Operation(readers, http.MethodGet, path+"/{name}", "get"+name, "Get one "+name),
-		func(_ context.Context, in *route.NameInput) (*route.GetOutput[D], error) {
+		func(ctx context.Context, in *route.NameInput) (*route.GetOutput[D], error) {
 			d, index, ok := r.find(a.Store.Read(), in.Name)
 			if !ok {
 				return nil, route.ErrNoResource(r.kind, in.Name)
 			}
+			a.hideKeysFromReader(ctx, d)
 			return &route.GetOutput[D]{ETag: route.ETag(index), Body: d}, nil
 		})
 

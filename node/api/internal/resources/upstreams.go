@@ -1,6 +1,7 @@
 package resources
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"net/url"
@@ -55,7 +56,7 @@ func (a *API) upstreams() resource[manifest.Upstream] {
 				return plan[manifest.Upstream]{}, huma.Error409Conflict("credential.keepAlive needs the upgrade from 0.7.0 to be finished: " +
 					"`sallyport doctor` names the nodes that hold it back")
 			}
-			if err := checkPathKeys(v, d); err != nil {
+			if err := cmp.Or(checkClearKeys(v, d), checkPathKeys(v, d)); err != nil {
 				return plan[manifest.Upstream]{}, err
 			}
 			p, err := a.planUpstream(ctx, v, d)
