@@ -34,7 +34,7 @@ type Token struct {
 	SeenBy     string `json:"seenBy,omitempty" doc:"An owner of the agent who has left since the token was issued: rotate it."`
 	ReplacedBy string `json:"replacedBy,omitempty" doc:"The id of the token that replaced this one."`
 	SelfIssued bool   `json:"selfIssued,omitempty" doc:"The user has created the token, through the agent's selfService."`
-	IssuedBy   string `json:"issuedBy,omitempty" doc:"The user who issued or rotated the token. A token for another user ends with their access."`
+	IssuedBy   string `json:"issuedBy,omitempty" doc:"The administrator who issued or rotated the token, as IDP#SUB."`
 	PauseCause string `json:"pauseCause,omitempty" doc:"Why a paused token is refused."`
 }
 

@@ -125,7 +125,9 @@ func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upst
 func (a *Authority) awaitedAccount(req *pipeline.Request) pipeline.Awaited {
 	id := awaitedCredentialID(req)
 	view := a.cfg.State.Read()
-	awaited := pipeline.Awaited{Credential: id, Generation: view.NextGeneration(id), Deadline: time.Now().Add(pipeline.LinkTimeout).UnixMilli()}
+	awaited := pipeline.Awaited{
+		Credential: id, Generation: view.NextGeneration(id), Deadline: time.Now().Add(pipeline.LinkTimeout).UnixMilli(),
+	}
 	if req.Caller.Paused {
 		awaited.User, awaited.Index = req.Caller.UserID(), view.Index()
 	}

@@ -124,7 +124,8 @@ func (s *Server) applyEvent(ctx context.Context, p *raftfsm.IdentityProvider, t 
 		if what == enable {
 			err = s.activate(ctx, who, true, e.time(t), 0)
 		} else {
-			err = s.revokeUser(ctx, who, what == disable, terms{reason: reason, asideUntil: s.asideDeadline(p, e), isRoutine: e.isOwnPasswordChange()})
+			ending := terms{reason: reason, asideUntil: s.asideDeadline(p, e), isRoutine: e.isOwnPasswordChange()}
+			err = s.revokeUser(ctx, who, what == disable, ending)
 		}
 		if err != nil {
 			return err
