@@ -142,3 +142,52 @@ func TestRestrictionOfUnknownOriginCountsAsMadeByHand(t *testing.T) {
 	b.wantsPipelineToStop("spec.pin", vendorFile(""))
 	b.runPipeline(vendorFile(`"pin":true`))
 }
+
+func TestStrictStopsForWhatWasRestrictedByHandInAnAgent(t *testing.T) {
+	const path = "/v1/agents/Chat"
+	for _, test := range []struct{ inFiles, byHand, lifted string }{
+		{`{"clients":["spiffe://corp/bot"]}`, `{}`, "adds the client spiffe://corp/bot"},
+		{`{}`, `{"clients":["app"]}`, "removes the client app"},
+		{`{"selfService":"30d"}`, `{}`, "spec.selfService"},
+	} {
+		b := newBench(t)
+		b.runPipeline(document(path, test.inFiles))
+		b.editByHand(path, test.byHand)
+		b.wantsPipelineToStop(test.lifted, document(path, test.inFiles))
+	}
+}
+
+func (b *bench) wantsStrictRefusal(text string, files ...string) {
+	b.t.Helper()
+	got := b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(strictPrune, pipelineFiles(files...)...))
+	b.wants(got, http.StatusUnprocessableEntity, text)
+}
+
+func TestStrictStopsForTheReturnOfAnAgentThatNeedsNoToken(t *testing.T) {
+	b := newBench(t)
+	scripts := document("/v1/agents/Scripts", `{"selfService":"30d"}`)
+	b.runPipeline(scripts)
+	b.editByHand("/v1/agents/Scripts", "")
+	b.wantsStrictRefusal("this brings it back", scripts)
+}
+
+func TestStrictStopsForTheReleaseOfARevokedAgentsClient(t *testing.T) {
+	b := newBench(t)
+	b.runPipeline(document("/v1/agents/Chat", `{"clients":["app"]}`))
+	b.revokeDirectly(raftfsm.RevokeAgent, "Chat")
+	b.wantsStrictRefusal("this unblocks app", document("/v1/agents/Chat", `{}`))
+}
+
+func TestStrictStopsForARenameThatEscapesASparedRestriction(t *testing.T) {
+	bot := document("/v1/agents/Bot", `{}`)
+	for oldName, renamed := range map[string][]string{
+		"vendor": {bot, document("/v1/upstreams/renamed", specAt(vendorPath, ""))},
+		"Bot":    {document("/v1/agents/Renamed", `{}`), vendorFile("")},
+	} {
+		b := newBench(t)
+		b.runPipeline(bot, vendorFile(""))
+		b.editByHand("/v1/policies/off", `{"deny":[{"agents":["Bot"],"tools":["vendor/delete"]}]}`)
+		b.wantsStrictRefusal(oldName, renamed...)
+		b.runPipeline() // a plain deletion leaves no calls to restrict
+	}
+}

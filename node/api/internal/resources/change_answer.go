@@ -34,7 +34,7 @@ func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
 			continue
 		}
 		item.Warnings = append(item.Warnings, w.Text())
-		isExcused := item.Spared && p.concernsOwnFields(ctx, w)
+		isExcused := item.Spared && p.concernsOwnFields(ctx, w) && !p.mayEscapeByRename(ctx, w)
 		if w.IsNote || isExcused || (item.Outcome == wire.Unchanged && p.mayBeCausedByOthers(ctx, w)) {
 			item.Notes = append(item.Notes, w.Text())
 		}
@@ -49,6 +49,23 @@ func (p *changePlan) concernsOwnFields(ctx context.Context, w references.Warning
 	after := p.draft.Read()
 	stored, _ := w.Kind.Info().Find(after, w.Name)
 	return stored != nil && slices.Contains(references.Of(ctx, after, stored), w)
+}
+
+// mayEscapeByRename reports whether a warning about a spared restriction is new, and the change may rename what the restriction names.
+// Files rename a server or an agent by dropping it and adding another. A server is then recognized by its URL, but an agent is not.
+func (p *changePlan) mayEscapeByRename(ctx context.Context, w references.Warning) bool {
+	stored, _ := w.Kind.Info().Find(p.before, w.Name)
+	if stored == nil || slices.Contains(references.Of(ctx, p.before, stored), w) {
+		return false
+	}
+	addsAgent := slices.ContainsFunc(p.steps, func(e *edit) bool { return e.Kind == manifest.KindAgent && e.Outcome == wire.Created })
+	return slices.ContainsFunc(p.steps, func(e *edit) bool {
+		if e.Outcome != wire.Deleted {
+			return false
+		}
+		return (e.Kind == manifest.KindAgent && addsAgent) ||
+			(e.Kind == manifest.KindUpstream && findRenamedUpstream(p.before, p.draft.Read(), e.Name) != nil)
+	})
 }
 
 // concernsOtherTeam reports whether a team's change gets a warning about a resource that only another team can correct.

@@ -49,7 +49,7 @@ func (p *changePlan) reviewEditFromFiles(e *edit, restrictions *restrictionRevie
 		last, revision := v.LastEditOf(string(e.Kind), e.Name)
 		if last != nil && last.Outcome == string(wire.Deleted) && revision.ByHand {
 			text := "was deleted " + describeEditByHand(v, e) + ", and this brings it back: to keep it deleted, remove it from the files"
-			p.reportUndoing(e, text, decidesCalls || e.Kind == manifest.KindUpstream || e.Kind == manifest.KindRole)
+			p.reportUndoing(e, text, decidesCalls || e.Kind == manifest.KindUpstream || e.Kind == manifest.KindRole || admitsCallers(e.command))
 		}
 		return
 	}
@@ -71,6 +71,12 @@ func (p *changePlan) reviewEditFromFiles(e *edit, restrictions *restrictionRevie
 			e.addNotes("was written by hand, and these files take it over: a prune no longer spares it")
 		}
 	}
+}
+
+// admitsCallers reports whether a command writes an agent that can be used although no operator has issued a token for it.
+func admitsCallers(c raftfsm.Command) bool {
+	put, ok := c.(*raftfsm.PutAgent)
+	return ok && (len(put.Agent.Clients) > 0 || put.Agent.SelfServiceMillis > 0)
 }
 
 func describeLifted(lifted []string) string {

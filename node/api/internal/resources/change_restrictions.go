@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -83,12 +84,23 @@ func (r *restrictionReview) findSuccessor(name wire.ResourceName) manifest.Resou
 	switch name.Kind {
 	case manifest.KindRole: // its members go on calling
 		return info.New()
-	case manifest.KindUpstream: // the files rename a server by creating another one with its URL
-		old, _ := r.before.Upstream(name.Name)
-		for u := range r.after.Upstreams() {
-			if _, existed := r.before.Upstream(u.Name); !existed && u.HasSameURL(old) {
-				return manifest.UpstreamOf(u, false)
-			}
+	case manifest.KindUpstream:
+		if u := findRenamedUpstream(r.before, r.after, name.Name); u != nil {
+			return manifest.UpstreamOf(u, false)
+		}
+	}
+	return nil
+}
+
+// findRenamedUpstream returns the new server with the URL of one that a change deletes, which is how files rename a server, or nil.
+func findRenamedUpstream(before, after raftfsm.View, name string) *raftfsm.Upstream {
+	old, ok := before.Upstream(name)
+	if !ok {
+		return nil
+	}
+	for u := range after.Upstreams() {
+		if _, existed := before.Upstream(u.Name); !existed && u.HasSameURL(old) {
+			return u
 		}
 	}
 	return nil
@@ -125,13 +137,29 @@ func (r *restrictionReview) findLooser(stored, other manifest.Resource) (setting
 		isForbidden := func(string) bool { return r.inForbids()[entity{"Role", stored.Metadata.Name}] }
 		return findLooserMemberships("member", members(stored.Spec), members(other.(*manifest.Role).Spec), isForbidden)
 	case *manifest.Agent:
-		isForbidden := func(role string) bool { return r.inForbids()[entity{"Role", role}] }
-		return findLooserMemberships("role", stored.Spec.Roles, other.(*manifest.Agent).Spec.Roles, isForbidden)
+		return r.findLooserInAgent(stored.Record(), other.(*manifest.Agent).Record())
 	}
 	return nil
 }
 
-// findLooserMemberships counts every added membership, and a removed one if a forbid depends on it.
+func (r *restrictionReview) findLooserInAgent(stored, other raftfsm.Agent) []string {
+	isForbidden := func(role string) bool { return r.inForbids()[entity{"Role", role}] }
+	// An app that no agent lists has the full rights of its users.
+	isConfined := func(client string) bool {
+		_, isMoved := r.after.AgentOfClient(client)
+		return !isMoved && !identity.NamesWorkload(r.before, client)
+	}
+	settings := slices.Concat(
+		findLooserMemberships("role", stored.Roles, other.Roles, isForbidden),
+		findLooserMemberships("client", stored.Clients, other.Clients, isConfined),
+	)
+	if other.SelfServiceMillis > stored.SelfServiceMillis {
+		settings = append(settings, "spec.selfService")
+	}
+	return settings
+}
+
+// findLooserMemberships counts every added membership, and a removed one if a restriction depends on it.
 func findLooserMemberships(noun string, stored, other []string, isForbidden func(name string) bool) (settings []string) {
 	for _, name := range other {
 		if !slices.Contains(stored, name) {
