@@ -20,7 +20,7 @@ func (m *model) caller(t *token) *user {
 	if t.under.issuer != m.issuer || t.isRevoked() || u.isShutOut() || time.Now().After(t.expires) {
 		return nil
 	}
-	if m.isBeyondSelfService(t) {
+	if m.isBeyondSelfService(t) || (t.issuer != nil && (t.issuer.isAway || t.issuer.isRefused)) {
 		return nil
 	}
 	return u
@@ -43,8 +43,17 @@ func (m *model) mayEscape(t *token) bool {
 
 // isPaused reports whether the user must sign in again before this token works. That is the case after the identity provider has refused to
 // refresh their sign-in, unless SCIM manages the user or the provider itself issued the token. Self-issued tokens pause under SCIM too.
+// Without SCIM and a refresh token, the tokens that rest on the user's sign-in also pause a day after it.
 func isPaused(t *token, u *user) bool {
+	if (t.origin == ownToken || t.origin == editorToken) && !u.isProvisioned() && !u.canRefresh && u.hasSignedInBefore(day) {
+		return true
+	}
 	return u.isRefused && t.kind != presentedToken && (t.origin == ownToken || !u.isProvisioned())
+}
+
+// hasSignedInBefore reports whether the person's last sign-in, under either of their ids, is at least that long ago.
+func (p *person) hasSignedInBefore(age time.Duration) bool {
+	return time.Since(p.users["sub"].signedIn) >= age && time.Since(p.users["oid"].signedIn) >= age
 }
 
 // fact is a property of a caller that policies test, such as their groups. It has two lists of values, because its

@@ -1,12 +1,16 @@
 package people
 
-import "time"
+import (
+	"cmp"
+	"time"
+)
 
 func (u *user) signIn(c claims) {
 	u.signedIn, u.stored = time.Now(), c
 	u.isKnown = true
 	u.account.needsSignIn = false
 	u.isRefused = false
+	u.isAway = false
 	u.repeated = repeatedClaims{}
 }
 
@@ -46,7 +50,22 @@ func (m *model) followFailedRefresh(p *person, e effect) {
 			t.revoked = true
 		}
 	}
+	if e.ownTokens == revoked {
+		m.revokeIssuedBy(p)
+	}
 }
+
+// revokeIssuedBy revokes the tokens that a person has issued for others.
+func (m *model) revokeIssuedBy(p *person) {
+	for _, t := range m.tokens {
+		if t.issuer == p {
+			t.revoked = true
+		}
+	}
+}
+
+// gracePeriod returns how long a deactivated person's connected accounts are kept.
+func (m *model) gracePeriod() time.Duration { return cmp.Or(m.grace, 72*time.Hour) }
 
 // passRecord gives the login and SCIM record of a person who has left to a new employee, who inherits none of the groups. The person who
 // left still has no access.
@@ -95,7 +114,14 @@ func (p *person) block() {
 // revoke revokes a person's tokens in the model. The parameter keep is how long their connected accounts are kept in case they sign in
 // again. Zero destroys the accounts at once.
 func (m *model) revoke(p *person, keep time.Duration) {
+	m.revokeIssuedBy(p)
+	m.revokeRoutinely(p, keep)
+}
+
+// revokeRoutinely is revoke for a password change, which only pauses the tokens that the person has issued for others.
+func (m *model) revokeRoutinely(p *person, keep time.Duration) {
 	p.revoked = time.Now()
+	p.isAway = true
 	for _, t := range m.tokens {
 		if t.user.person == p && t.kind != presentedToken {
 			t.revoked = true

@@ -43,8 +43,8 @@ type settings struct {
 	userClaim   string
 	claimsEdits int
 	secret      int
-	offline     bool // offline is set if sign-ins request the scope offline_access, and so get a refresh token.
-	grace       time.Duration
+	offline     bool          // offline is set if sign-ins request the scope offline_access, and so get a refresh token.
+	grace       time.Duration // grace is zero if the provider does not set it.
 	selfService time.Duration // This is the longest lifetime of a self-issued token for the agent "scripts".
 	// mailPath is the URL path of the upstream "mail", "/right" or "/wrong". It is empty if the upstream has been deleted.
 	mailPath string
@@ -86,6 +86,8 @@ type person struct {
 	// their revoked tokens are refused.
 	isUnspecified bool
 	revoked       time.Time
+	// isAway is set from a revocation until the next sign-in.
+	isAway bool
 	// users has the person's two gateway identities, under the keys "sub" and "oid". The setting claims.user selects which
 	// of these claims is the user id.
 	users map[string]*user
@@ -145,6 +147,8 @@ type token struct {
 	revoked         bool
 	// parent is the token or OAuth authorization from which this token derives. Revoking the parent revokes this token too.
 	parent *token
+	// issuer is the administrator who issued the token with their sign-in, or nil.
+	issuer *person
 }
 
 func (m *model) tenant(issuer string) *tenant {
@@ -194,3 +198,7 @@ func (u *user) id() string          { return "corp#" + u.subject }
 func (u *user) hasSignedIn() bool   { return !u.signedIn.IsZero() }
 func (u *user) isProvisioned() bool { return u.record.id != "" && u.subject == u.externalID() }
 func (t *token) isRevoked() bool    { return t.revoked || (t.parent != nil && t.parent.isRevoked()) }
+
+func (t *token) isUnspecified() bool {
+	return t.user.isUnspecified || (t.issuer != nil && t.issuer.isUnspecified)
+}

@@ -61,19 +61,21 @@ func (w *world) setUp() {
 	w.owner = w.admin("admin-tokens", object{"role": "owner", "ttl": "8760h"}).field("token")
 	w.apply(
 		document("Cluster", "default", object{"publicURL": publicURL, "registration": true}),
-		document("Agent", "chat", object{"clients": []string{"chat-app"}}),
-		document("Agent", "researcher", object{}),
 		document("Policy", "rules", object{"cedar": policies}),
 		document("Policy", "everyone", object{"allow": []object{{"everyoneAt": []string{"corp"}, "tools": []string{"wiki/permit_everyone*"}}}}),
 		document("Policy", "except", object{"deny": []object{
 			{"groups": []string{"corp#contractor"}, "tools": []string{"wiki/permit_everyone_but_group"}},
 		}}),
 	)
-	w.applySelfService()
+	w.pruneAgents(step{})
 	w.applyProviders()
 	w.applyUpstreams()
 	w.agents = map[string]*token{"chat": w.issueAgentToken("chat"), "researcher": w.issueAgentToken("researcher")}
 	w.registerEditor()
+}
+
+func fixedAgents() []object {
+	return []object{document("Agent", "chat", object{"clients": []string{"chat-app"}}), document("Agent", "researcher", object{})}
 }
 
 // registerEditor registers a new client, which the later steps use as the editor.
@@ -136,6 +138,7 @@ func (w *world) applyProviders() {
 	w.apply(document("IdentityProvider", "corp", object{
 		"issuer": w.outside.issuer(w.issuer), "clientID": "sallyport", "clientSecret": fmt.Sprint("secret-", w.secret),
 		"scopes": scopes, "provisioning": provisioning, "claims": names,
+		"admins": object{"security": []string{"user:" + administrator, "user:oid-" + administrator}},
 	}))
 }
 

@@ -34,6 +34,17 @@ var outlines = []outline{
 		"provision", getAccess, "edit-issuer to=" + wrongPath, "deactivate | deprovision | disable | disable | suspend | revoke-user",
 		"undo-issuer", "pass-minute", getAccess,
 	}},
+	// The administrator issues a token for a colleague, loses their own access in some way, and comes back.
+	{[]string{"bob"}, []string{
+		"edit-scopes | provision who=ada", signIn, "issue-for-colleague",
+		"change-password who=ada | suspend who=ada | disable who=ada | revoke-user who=ada | deactivate who=ada | fail-refresh who=ada",
+		"admit who=ada | enable who=ada | provision who=ada | edit-user-claim", "sign-in who=ada",
+	}},
+	// Access is revoked, and a pipeline then prunes the record that the revocation has marked.
+	{choices["who"], []string{
+		"approve-editor", "delegate | refresh-editor | present", "revoke-editors | revoke-user", "prune-agents | edit-issuer to=" + pruned,
+		"undo-issuer", "refresh-editor", "approve-editor", "prune-agents",
+	}},
 	// A person's groups change between refreshes of their sign-in, at a provider that may send no groups in a refresh.
 	{choices["who"], []string{
 		"edit-scopes", "toggle-groups-in-refreshes | pass-minute | pass-minute", "approve-editor | create-token",

@@ -65,6 +65,13 @@ func TestUserAccessMatchesAReferenceModelInRareSequencesOfChanges(t *testing.T) 
 		"provision who=cy; deactivate who=cy; admit who=cy; edit-user-claim; pass-minute; present who=cy; sign-in who=cy",
 		"sign-in who=ada; disable who=ada; pass-minute; present who=ada; erase who=ada; enable who=ada",
 		"edit-claims; present who=ada; compromise who=ada",
+		"approve-editor who=ada; delegate who=ada; revoke-editors; prune-agents; refresh-editor who=ada; approve-editor who=ada; prune-agents",
+		"approve-editor who=bob; issue-for-colleague who=bob; change-password who=ada; sign-in who=ada; suspend who=ada; admit who=ada; " +
+			"sign-in who=ada",
+		"provision who=ada; sign-in who=bob; issue-for-colleague who=bob; deactivate who=ada; provision who=ada; sign-in who=ada",
+		"edit-scopes; sign-in who=bob; issue-for-colleague who=bob; fail-refresh who=ada answer=entra/second-factor; sign-in who=ada; " +
+			"fail-refresh who=ada answer=okta/revoked; sign-in who=ada",
+		"create-token who=ada; issue who=ada; present who=ada; pass-days hours=25; trade who=ada; trade-own-token who=ada; sign-in who=ada",
 		"edit-scopes; provision who=ada; create-token who=ada; trade-own-token who=ada; " +
 			"fail-refresh who=ada answer=okta/revoked; create-token who=ada",
 		"edit-scopes; provision who=ada; create-token who=ada; trade-own-token who=ada; issue who=ada; " +

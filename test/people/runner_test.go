@@ -87,7 +87,7 @@ func (r runner) compare(w *world) {
 			r.outcomes[upstream+" "+outcome]++
 		}
 		u := w.caller(t)
-		if t.isExpiring() || w.mayEscape(t) || (t.user.isUnspecified && !t.isRevoked()) {
+		if t.isExpiring() || w.mayEscape(t) || (t.isUnspecified() && !t.isRevoked()) {
 			r.outcomes["not compared"]++
 			continue
 		}

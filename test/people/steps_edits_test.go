@@ -53,3 +53,9 @@ func (w *world) editGrace(s step) bool {
 	w.applyProviders()
 	return true
 }
+
+// pruneAgents applies the unchanged files of a pipeline, which lack the built-in agent.
+func (w *world) pruneAgents(step) bool {
+	w.apply(append(fixedAgents(), w.scriptsAgent())...)
+	return true
+}

@@ -25,7 +25,9 @@ func (w *world) revokeHolders(u *user, keep time.Duration) []*person {
 func (w *world) changePassword(s step) bool {
 	u := w.who(s)
 	w.sendEvent(u, "caep", "credential-change", object{"credential_type": "password", "change_type": "revoke", "initiating_entity": "user"})
-	w.revokeHolders(u, week)
+	for _, p := range w.holders(u.person, w.userClaim == "sub") {
+		w.revokeRoutinely(p, week)
+	}
 	return true
 }
 
@@ -46,7 +48,7 @@ func (w *world) disable(s step) bool {
 		return false
 	}
 	w.sendEvent(u, "risc", "account-disabled", object{})
-	for _, p := range w.revokeHolders(u, w.grace) {
+	for _, p := range w.revokeHolders(u, w.gracePeriod()) {
 		p.block()
 	}
 	return true
@@ -105,6 +107,17 @@ func (w *world) revokeAppToken(step) bool {
 	w.postRevocation("token", w.agents["chat"].value)
 	w.agents["chat"].revoked = true
 	w.agents["chat"] = w.issueAgentToken("chat")
+	return true
+}
+
+// revokeEditors revokes the built-in agent, as which all editors act. That stores a record of the agent, which no file declares.
+func (w *world) revokeEditors(step) bool {
+	w.postRevocation("agent", "interactive")
+	for _, t := range w.tokens {
+		if t.kind == editorToken {
+			t.parent.revoked = true
+		}
+	}
 	return true
 }
 

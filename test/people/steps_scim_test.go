@@ -75,7 +75,7 @@ func (w *world) deactivate(s step) bool {
 		return false
 	}
 	w.patch("Users/"+p.record.id, "replace", "active", false).expect(true)
-	w.leave(p, w.grace)
+	w.leave(p, w.gracePeriod())
 	return true
 }
 

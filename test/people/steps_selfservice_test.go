@@ -9,14 +9,13 @@ import (
 
 var gatewayTokenPattern = regexp.MustCompile(`spt_[\w-]+`)
 
-func (w *world) applySelfService() {
-	scripts := document("Agent", "scripts", object{"selfService": w.selfService.String()})
-	w.admin("changes", object{"documents": []object{scripts}}).expect(true)
+func (w *world) scriptsAgent() object {
+	return document("Agent", "scripts", object{"selfService": w.selfService.String()})
 }
 
 func (w *world) editSelfService(s step) bool {
 	w.selfService = must(time.ParseDuration(s.arguments["life"]))
-	w.applySelfService()
+	w.admin("changes", object{"documents": []object{w.scriptsAgent()}}).expect(true)
 	return true
 }
 
