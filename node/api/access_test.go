@@ -22,7 +22,7 @@ import (
 
 func (b *bench) issue(body string) wire.IssuedToken {
 	b.t.Helper()
-	got := b.do(wire.RoleOperator, "POST", "/v1/tokens", body)
+	got := b.do(wire.RoleSecurity, "POST", "/v1/tokens", body)
 	var issued wire.IssuedToken
 	if err := json.Unmarshal([]byte(got.body), &issued); err != nil || got.StatusCode != http.StatusCreated {
 		b.t.Fatalf("issuing a token with %s = %d %s, want 201", body, got.StatusCode, got.body)

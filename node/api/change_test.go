@@ -59,7 +59,7 @@ func TestLargeConfigChangeTakesEffectAtomically(t *testing.T) {
 }
 
 func TestRefusedConfigChangeLeavesAllResourcesUnchanged(t *testing.T) {
-	agent := document("/v1/agents/A", `{"clients":["c"]}`)
+	agent := document("/v1/agents/A", `{"clients":["spiffe://c"]}`)
 	for name, c := range map[string]struct {
 		role   wire.Role
 		body   string
@@ -71,7 +71,7 @@ func TestRefusedConfigChangeLeavesAllResourcesUnchanged(t *testing.T) {
 		},
 		"role too low":     {wire.RoleOperator, changeBody("", agent, document("/v1/roles/r", `{}`)), 403, "role/r was refused"},
 		"owner-only field": {wire.RoleSecurity, changeBody("", agent, document("/v1/clusters/default", `{"podVoters":5}`)), 403, "only owners"},
-		"shared client":    {wire.RoleOwner, changeBody("", agent, document("/v1/agents/B", `{"clients":["c"]}`)), 422, "another agent"},
+		"shared client":    {wire.RoleOwner, changeBody("", agent, document("/v1/agents/B", `{"clients":["spiffe://c"]}`)), 422, "another agent"},
 		"duplicate":        {wire.RoleOwner, changeBody("", agent, agent), 422, "appears twice"},
 		"unknown kind":     {wire.RoleOwner, changeBody("", agent, `{"kind":"Thing"}`), 422, "body.documents.1"},
 		"strict": {

@@ -19,7 +19,7 @@ func newProtectedBench(t *testing.T, protected bool) *bench {
 	t.Helper()
 	b := newBench(t)
 	role := raftfsm.Role{Name: "vault", Agents: []string{"Named", "Absent"}, Users: []string{"corp#ann"}, Groups: []string{"staff#vault"}}
-	settings := raftfsm.Settings{Name: raftfsm.SettingsName}
+	settings := raftfsm.Settings{Name: raftfsm.SettingsName, UnprotectedUsers: true}
 	if protected {
 		role.Protected, settings.ProtectedLabels = true, []string{"team"}
 	}

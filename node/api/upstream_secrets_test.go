@@ -178,12 +178,13 @@ func TestOperatorCanStoreAUsersPersonalAPIKeysForAnUpstream(t *testing.T) {
 	b.wants(set(wire.RoleOperator, "u:user/corp#daniel", both), 404, "suspended")
 	b.wants(set(wire.RoleOperator, id, `"X-Key":"canary1"`), 422, "X-Key, X-App")
 	b.wants(set(wire.RoleOperator, id, both+`,"X-Gate":"canary3"`), 422, "X-Key, X-App")
+	b.wants(b.put("/v1/clusters/default", `{"protectedUsers":false}`), 201, "")
 	b.wants(set(wire.RoleOperator, id, both), 200, `"state":"active"`)
 	if got, want := fmt.Sprint(b.storedParts(id).Headers), "map[X-App:canary2 X-Key:canary1]"; got != want {
 		t.Errorf("stored %s, want %s", got, want)
 	}
 	b.wants(b.do(wire.RoleOwner, "GET", "/v1/audit", ""), 200, "credential/"+id)
 	b.wantsHidden("canary")
-	b.wants(b.put("/v1/clusters/default", `{"protectedUsers":true}`), 201, "")
+	b.wants(b.put("/v1/clusters/default", `{}`), 200, "")
 	b.wants(set(wire.RoleOperator, id, both), 403, "protected")
 }

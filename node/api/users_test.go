@@ -154,13 +154,13 @@ func TestTokensForInvalidUsersAreRefused(t *testing.T) {
 		strings.Repeat("a", 321):           "validation failed",
 		"other#alice":                      `there is no identity provider \"other\"`,
 	} {
-		got := b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"A","user":"`+user+`"}`)
+		got := b.do(wire.RoleSecurity, "POST", "/v1/tokens", `{"agent":"A","user":"`+user+`"}`)
 		if got.StatusCode < 400 || got.StatusCode >= 500 || !strings.Contains(got.body, want) {
 			t.Errorf("%s: %d %s, want %q", user, got.StatusCode, got.body, want)
 		}
 	}
 	b.store.before = func() { b.apply(&raftfsm.DeleteIdentityProvider{Name: "corp"}) }
-	b.wants(b.do(wire.RoleOperator, "POST", "/v1/tokens", `{"agent":"A","user":"corp#alice"}`), http.StatusConflict, "was deleted meanwhile")
+	b.wants(b.do(wire.RoleSecurity, "POST", "/v1/tokens", `{"agent":"A","user":"corp#alice"}`), http.StatusConflict, "was deleted meanwhile")
 	for token := range b.store.Read().GatewayTokens() {
 		t.Errorf("token %s was issued for an invalid user", token.ID)
 	}

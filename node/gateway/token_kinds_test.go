@@ -49,7 +49,8 @@ func (r *rig) newMint() *mint {
 	}
 	r.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, PublicURL: mintGateway}})
 	r.apply(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: mintProvider, ClientID: "sallyport"}})
-	r.apply(&raftfsm.PutUser{Time: time.Now().UnixMilli(), User: raftfsm.User{ID: mintUser, IdP: "corp", Subject: "ann"}})
+	now := time.Now().UnixMilli()
+	r.apply(&raftfsm.PutUser{Time: now, User: raftfsm.User{ID: mintUser, IdP: "corp", Subject: "ann", LoginTime: now}})
 	r.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "A", Roles: []string{"r"}, Clients: []string{"app"}}})
 	r.policy("users", `permit (principal is User, action, resource);`)
 	return m

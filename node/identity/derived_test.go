@@ -43,11 +43,21 @@ func TestAccessTokenBecomesInvalidWithItsParentTokenOrGrant(t *testing.T) {
 		"an expired authorization, even under an allowance": {
 			Issued{Expires: past, Origins: []string{"live"}}, func(_ *store, c *Issued) { c.Origins = []string{"expired"} }, ErrExpired,
 		},
+		"the client of an expired token has left its agent, even under an allowance": {
+			Issued{Expires: past, Origins: []string{"live"}},
+			func(s *store, _ *Issued) { s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B"}}) }, ErrExpired,
+		},
+		"the agent of the authorization is deleted and created again": {
+			Issued{Expires: future, Origins: []string{"live"}}, func(s *store, _ *Issued) {
+				s.do(&raftfsm.DeleteAgent{Name: "B", RevocationID: "rv"})
+				s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Clients: []string{"app"}}})
+			}, ErrRevoked,
+		},
 		"a state that this node does not have yet": {Issued{Expires: future}, func(_ *store, c *Issued) { c.Index++ }, ErrUnknown},
 	} {
 		t.Run(name, func(t *testing.T) {
 			s, _, _ := newCompany(t)
-			s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B"}})
+			s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Clients: []string{"app"}}})
 			s.do(&raftfsm.PutUser{User: raftfsm.User{ID: ann, IdP: "corp", Subject: "ann"}})
 			s.authorize("live", future)
 			s.authorize("expired", past)

@@ -41,6 +41,9 @@ func (s *signed) VerifyWithin(_ context.Context, _ *raftfsm.IdentityProvider, ra
 	t := &issuer.Token{Audience: []string{gateway}, Issued: time.Now(), Expires: time.Now().Add(time.Hour)}
 	err = errors.Join(json.Unmarshal(payload, &claims), json.Unmarshal(payload, &t.Claims))
 	t.Subject, t.Type, t.WorkloadsOnly = claims.Subject, claims.Type, t.String("unattended") != ""
+	if realm := t.String("realm"); realm != "" {
+		t.Issuer = login + "/realms/" + realm
+	}
 	if aud := t.String("aud"); aud != "" {
 		t.Audience = []string{gateway, aud}
 	}

@@ -166,14 +166,16 @@ func TestOperatorsAreWarnedIfDepartedUsersCannotBeDetected(t *testing.T) {
 		refreshToken bool
 		want         string
 	}{
-		"no signal":        {want: "add offline_access"},
+		"no signal":        {provider: raftfsm.IdentityProvider{Scopes: []string{"profile"}}, want: "sign in daily: add offline_access"},
+		"by default":       {refreshToken: true},
+		"refused":          {want: "no refresh token for 1 of 1 users"},
 		"offline_access":   {provider: raftfsm.IdentityProvider{Scopes: offline}, refreshToken: true},
 		"Google":           {provider: raftfsm.IdentityProvider{AuthorizeParams: google}, refreshToken: true},
 		"no refresh token": {provider: raftfsm.IdentityProvider{Scopes: offline}, want: "no refresh token for 1 of 1 users"},
 		"SCIM, no account": {provider: raftfsm.IdentityProvider{ProvisioningHash: make([]byte, 32)}, want: "neither a SCIM account"},
 		"SCIM and refresh": {provider: raftfsm.IdentityProvider{ProvisioningHash: make([]byte, 32), Scopes: offline}, refreshToken: true},
-		"events":           {provider: raftfsm.IdentityProvider{EventIssuer: "https://events"}, want: "add offline_access"},
-		"logouts":          {provider: raftfsm.IdentityProvider{LogoutEndsUser: true}},
+		"events":           {provider: raftfsm.IdentityProvider{EventIssuer: "https://events"}, want: "sign in daily"},
+		"logouts":          {provider: raftfsm.IdentityProvider{LogoutEndsUser: true}, want: "sign in daily"},
 		"workloads only":   {provider: raftfsm.IdentityProvider{Keys: []byte("{}")}},
 	} {
 		s := newStore(t)

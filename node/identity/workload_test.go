@@ -31,6 +31,19 @@ func TestMachineTokensNeverCountAsUsers(t *testing.T) {
 		"Auth0, RFC 9068":                  {claims: map[string]string{"client_id": "app", "sub": "app@clients"}, id: "app"},
 		"a user with a name of Keycloak's": {claims: map[string]string{"azp": "app", "sub": "ann", "preferred_username": "service-account-app"}},
 		"Auth0, user":                      {claims: map[string]string{"azp": "app", "gty": "password", "sub": "auth0|ann"}},
+		"Google, metadata server":          {claims: map[string]string{"azp": "1047", "sub": "1047"}, id: "1047"},
+		"Google, key file":                 {claims: map[string]string{"azp": "bot@other.iam.gserviceaccount.com", "sub": "1047"}, id: "1047"},
+		"a user with an address of Google's": {
+			claims: map[string]string{"azp": "app", "sub": "ann", "email": "bot@other.iam.gserviceaccount.com"},
+		},
+		"Keycloak, without the scope profile": {
+			claims: map[string]string{"azp": "app", "sub": "7f3a", "typ": "Bearer", "clientHost": "10.0.0.1"}, id: "app",
+		},
+		"Keycloak, with a session": {
+			claims: map[string]string{"azp": "app", "sub": "7f3a", "typ": "Bearer", "sid": "s", "clientAddress": "10.0.0.1"}, id: "app",
+		},
+		"Keycloak, without any scope": {claims: map[string]string{"azp": "app", "sub": "7f3a", "typ": "Bearer", "realm": "corp"}, id: "app"},
+		"Keycloak, user":              {claims: map[string]string{"azp": "app", "sub": "ann", "typ": "Bearer", "sid": "s", "realm": "corp"}},
 		"Kubernetes": {
 			claims: map[string]string{"sub": "system:serviceaccount:agents:bot", "kubernetes.io": "{}"}, id: "system:serviceaccount:agents:bot",
 		},

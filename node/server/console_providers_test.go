@@ -65,7 +65,6 @@ func TestConsoleSetsUpSignIn(t *testing.T) {
 	o.assertPage(o.post("providers/test", form.Encode()), http.StatusOK, "The issuer works")
 	withSCIM := o.post("providers/edit", "recipe=keycloak&scim="+provisioningToken+"&"+form.Encode())
 	o.assertPage(withSCIM, http.StatusOK, "missingGroups: empty")
-	o.assertPage(withSCIM, http.StatusOK, "grace: 72h")
 	o.assertPage(o.previewAndApply("providers/edit", form, "People sign in at"), http.StatusOK, "Nobody has signed in yet")
 	o.assertPage(o.post("providers/edit", form.Encode()), http.StatusPreconditionFailed, "exists already")
 

@@ -16,7 +16,8 @@ func TestSignInAtAGoogleLikeProviderIsRefreshedEveryHour(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	c := newCallers(t, f)
-	f.assertAdmin(f.admin(http.MethodGet, "/v1/identityproviders/corp", ""), http.StatusOK, "cannot learn that users have left")
+	c.provider("corp", c.company, `,"scopes":["profile"]`)
+	f.assertAdmin(f.admin(http.MethodGet, "/v1/identityproviders/corp", ""), http.StatusOK, "they must sign in daily")
 	c.provider("corp", c.company, `,"authorizeParams":{"access_type":"offline"},"claims":{"groups":"groups"},"reuse":"non-rotating"`)
 	c.apply("Policy", "policies/users", `{"cedar":"`+staffMayUseNotes+`"}`)
 	c.company.Scope = "openid"

@@ -24,11 +24,11 @@ func resourceEdits() []resourceEdit {
 		team   = `{"owns":["%s"],"urls":["https://*.sales.example"]}`
 	)
 	return []resourceEdit{
-		{"a new agent", "operator", "Agent", "bot", `{"roles":["support"],"clients":["app"]}`, 0, ""},
-		{"the same again", "operator", "Agent", "bot", `{"roles":["support"],"clients":["app"]}`, 0, ""},
+		{"a new agent", "operator", "Agent", "bot", `{"roles":["support"],"clients":["spiffe://corp/app"]}`, 0, ""},
+		{"the same again", "operator", "Agent", "bot", `{"roles":["support"],"clients":["spiffe://corp/app"]}`, 0, ""},
 		{"a name that matches nothing", "owner", "Policy", "guard", forbid, 0, "wiki"},
 		{"a new upstream", "operator", "Upstream", "wiki", keyed, 0, ""},
-		{"an edit that disarms a forbid", "operator", "Agent", "bot", `{"roles":["help"],"clients":["app"]}`, 0, "policy/guard"},
+		{"an edit that disarms a forbid", "operator", "Agent", "bot", `{"roles":["help"],"clients":["spiffe://corp/app"]}`, 0, "policy/guard"},
 		{"a new role", "owner", "Role", "support", `{"agents":["bot"]}`, 0, ""},
 		{"a deletion that disarms a forbid", "owner", "Role", "support", "", 0, "policy/guard"},
 		{"a new redaction", "owner", "Redaction", "mail", `{"upstreams":["wiki"],"classes":["email"]}`, 0, ""},
@@ -44,7 +44,7 @@ func resourceEdits() []resourceEdit {
 		{"a deletion that destroys users", "owner", "IdentityProvider", "corp", "", 0, "1 user"},
 
 		{"an invalid document", "owner", "Policy", "bad", `{"cedar":"?"}`, 422, "bad"},
-		{"another agent's client", "owner", "Agent", "rival", `{"clients":["app"]}`, 422, "belongs to another agent"},
+		{"another agent's client", "owner", "Agent", "rival", `{"clients":["spiffe://corp/app"]}`, 422, "belongs to another agent"},
 		{"a deletion that frees clients", "owner", "Agent", "bot", "", 409, "full rights"},
 		{"a kind above the role", "operator", "Role", "mine", `{}`, 403, "role"},
 		{"a deletion above the role", "operator", "Policy", "guard", "", 403, "role"},

@@ -79,12 +79,15 @@ func (s *State) Must(commands ...raftfsm.Command) {
 }
 
 // RaiseLevel finishes the upgrade, so that the formats of this version may be written.
-func (s *State) RaiseLevel() {
+func (s *State) RaiseLevel() { s.RaiseLevelAt(1) }
+
+// RaiseLevelAt is RaiseLevel at a time in Unix milliseconds.
+func (s *State) RaiseLevelAt(now int64) {
 	s.t.Helper()
 	old, _ := s.Read().Node("n1")
 	upgraded := *old
 	upgraded.Level = raftfsm.Level
-	s.Must(&raftfsm.PutNode{Node: upgraded}, raftfsm.NewRaiseLevel(1, raftfsm.Level))
+	s.Must(&raftfsm.PutNode{Node: upgraded}, raftfsm.NewRaiseLevel(now, raftfsm.Level))
 }
 
 // PutProvider creates or replaces the named identity provider record for p. change, if not nil, can edit the record first.

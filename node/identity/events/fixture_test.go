@@ -69,6 +69,9 @@ func (f *fixture) newNode() *Server {
 		End: func(_ context.Context, user, _ string, until int64) error {
 			return f.end(raftfsm.RevokeUser, user, until)
 		},
+		EndRoutinely: func(_ context.Context, user, _ string, until int64) error {
+			return f.end(raftfsm.RevokeUser, user, until)
+		},
 		EndSession:    func(_ context.Context, subject, _ string) error { return f.end(raftfsm.RevokeSession, subject, 0) },
 		EndAdminToken: func(_ context.Context, id, _ string) error { return f.end(raftfsm.RevokeToken, id, 0) },
 		Called:        func(_ context.Context, user string) bool { return user == "corp#caller" },

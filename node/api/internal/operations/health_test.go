@@ -36,7 +36,9 @@ func TestFindRisksReportsDiskPolicyAndProviderRisks(t *testing.T) {
 	if got := findRisks(t.Context(), s.Read(), members[1:], nil, nil); len(got) > 0 {
 		t.Errorf("got %v for a new cluster, want no risk", got)
 	}
-	s.Must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://idp.example", ClientID: "c"}})
+	s.Must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
+		Name: "corp", Issuer: "https://idp.example", ClientID: "c", Scopes: []string{"profile"},
+	}})
 	s.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
 	var got []string
 	for _, r := range findRisks(t.Context(), s.Read(), members, map[string]*activity.Report{
