@@ -76,7 +76,7 @@ func (t *JoinToken) issuer() string {
 	return user
 }
 
-// CheckJoinTokenIssuer returns ErrIssuerRevoked or ErrIssuerAway if a join token must not admit a node because of the person who created it.
+// CheckJoinTokenIssuer returns ErrIssuerRevoked or ErrIssuerAway if a join token must admit no node because of the person who created it.
 func (v View) CheckJoinTokenIssuer(t *JoinToken) error {
 	switch user := t.issuer(); {
 	case user == "":

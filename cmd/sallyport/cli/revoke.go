@@ -19,8 +19,9 @@ func (a *app) revoke() *cobra.Command {
 		Use:   "revoke agent|token|credential|user|server ID | everything",
 		Short: "Revoke an agent, token, credential or user, or stop calls to one or all servers",
 		Long: `Revoke the access of an agent, token, credential or user, and close its open streams. Revoking a user covers
-all tokens, sessions and clients that act for them, and their connected accounts. A revocation cannot be undone, but you
-can issue a new token, and a user can sign in again.
+all tokens, sessions and clients that act for them, their connected accounts, and their join tokens and tokens for other
+users. The command lists what they may know and still works. A revocation cannot be undone, but you can issue a new token,
+and a user can sign in again.
 
 Name a user by id (IDP#SUB), email address or login. Even if the id is unknown, the gateway refuses all tokens that the identity
 provider has issued for it so far.
