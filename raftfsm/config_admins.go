@@ -58,13 +58,6 @@ func (v View) AdminTokenRevoked(t *AdminToken) bool {
 	return t.Session != "" && v.Revoked(RevokeSession, t.Session, t.CreateIndex)
 }
 
-// IsAdminTokenPaused reports whether a token that is not revoked waits for its user's next sign-in, after their identity provider has
-// refused the last one.
-func (v View) IsAdminTokenPaused(t *AdminToken) bool {
-	u, ok := v.User(t.User)
-	return ok && v.RefusedTime(u) != 0
-}
-
 // checkUser rejects the token if its user or sign-in was revoked after CheckedIndex, or if the browser has signed out since it
 // confirmed the sign-in.
 func (c *PutAdminToken) checkUser(tx *txn) error {

@@ -63,7 +63,7 @@ func TestAuditorsAndOperatorsDoNotGainEachOthersRights(t *testing.T) {
 			b := newBench(t)
 			b.wants(b.put("/v1/identityproviders/corp", `{"issuer":"https://login.example","clientID":"c","admins":{`+test.admins+`}}`),
 				http.StatusCreated, "")
-			created := b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ada", IdP: "corp", Subject: "ada"}})
+			created := b.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ada", IdP: "corp", Subject: "ada", LoginTime: b.now.UnixMilli()}})
 			text, hash, err := crypto.NewToken(crypto.AdminToken)
 			if err != nil {
 				t.Fatal(err)

@@ -133,7 +133,7 @@ func SignIn(issuer, user, session string, now int64) []raftfsm.Command {
 		},
 		&raftfsm.TakeFlow{Time: now, ID: id, Attempt: attempt},
 		&raftfsm.PutSession{
-			Time: now, Flow: id, Attempt: attempt.ID, User: raftfsm.User{ID: user, IdP: idp, Subject: subject},
+			Time: now, Flow: id, Attempt: attempt.ID, User: raftfsm.User{ID: user, IdP: idp, Subject: subject, LoginTime: now},
 			Session: raftfsm.Session{ID: id, Hash: sum, User: user, IdleTime: now + 1e9, ExpireTime: now + 1e9, Provider: session},
 		},
 	}

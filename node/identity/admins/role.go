@@ -89,6 +89,13 @@ func SignInRole(v raftfsm.View, user string, now time.Time) (string, error) {
 	return role, err
 }
 
+// IsTokenPaused reports whether an admin token waits for its user's next sign-in, because their identity provider has refused them or has
+// not confirmed them for a day. A leaver could otherwise use it to issue other tokens.
+func IsTokenPaused(v raftfsm.View, t *raftfsm.AdminToken, now time.Time) bool {
+	u, ok := v.User(t.User)
+	return ok && (identity.IsPaused(v, u, now) || identity.MustSignIn(v, u, now))
+}
+
 // MayHaveHadRole reports whether a user, who may have lost their access, has had an admin token or is named among the administrators.
 func MayHaveHadRole(v raftfsm.View, user string, now time.Time) bool {
 	for range v.AdminTokensOf(user) {

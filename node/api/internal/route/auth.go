@@ -146,8 +146,8 @@ func (s *Server) ValidToken(id string) (*raftfsm.AdminToken, bool) {
 
 // EffectiveRole returns the highest role that both the token's role and its user's current admin role include.
 func (s *Server) EffectiveRole(t *raftfsm.AdminToken) (wire.Role, error) {
-	if s.Store.Read().IsAdminTokenPaused(t) {
-		return "", fmt.Errorf("this admin token is paused until %s signs in again, because the identity provider refused their sign-in", t.User)
+	if admins.IsTokenPaused(s.Store.Read(), t, s.Clock()) {
+		return "", fmt.Errorf("this admin token is paused until %s signs in again, because the identity provider no longer confirms them", t.User)
 	}
 	own := wire.Role(t.Role)
 	if own == wire.RoleTeam {

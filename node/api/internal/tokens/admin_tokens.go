@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/identity/admins"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -18,7 +19,7 @@ func (a *API) serveListAdminTokens(_ context.Context, in *route.Page) (*wire.Lis
 	idOf := func(t *raftfsm.AdminToken) string { return t.ID }
 	return route.PageOf(*in, raftfsm.From[raftfsm.AdminToken](view, in.After), idOf, func(t *raftfsm.AdminToken) *wire.AdminToken {
 		state := tokenState(view.AdminTokenRevoked(t), t.ExpireTime, a.Clock())
-		if state == wire.TokenActive && view.IsAdminTokenPaused(t) {
+		if state == wire.TokenActive && admins.IsTokenPaused(view, t, a.Clock()) {
 			state = wire.TokenPaused
 		}
 		return &wire.AdminToken{
