@@ -4,6 +4,7 @@ import (
 	"net/http"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
@@ -95,4 +96,21 @@ func TestRefusedSignInStopsAnIssuedAdminToken(t *testing.T) {
 		signIn("corp#second", 3)
 		b.wants(b.do(asEve, http.MethodGet, "/v1/agents", ""), want, "")
 	}
+}
+
+func TestAdminTokenPausesWithASignInThatNobodyCanCheck(t *testing.T) {
+	b := newBenchWithEve(t)
+	b.now = b.now.Add(23 * time.Hour)
+	b.wants(b.do(asEve, http.MethodGet, "/v1/agents", ""), http.StatusOK, "")
+	b.now = b.now.Add(time.Hour)
+	b.wants(b.do(asEve, http.MethodGet, "/v1/agents", ""), http.StatusUnauthorized, "paused until corp#eve signs in again")
+}
+
+func TestProviderCannotShedItsSuspensionsByANewName(t *testing.T) {
+	b := newBenchWithEve(t)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathRevocations, `{"kind":"user","id":"corp#eve","suspend":true}`), 201, "")
+	renamed := changeBody(`"prune":true,`, document("/v1/identityproviders/sso", `{"issuer":"https://corp.example","clientID":"gateway"}`))
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, renamed), http.StatusConflict, "delete identityprovider corp")
+	b.editByHand("/v1/identityproviders/corp", "")
+	b.change(wire.RoleOwner, wire.PathChanges, renamed)
 }

@@ -269,6 +269,10 @@ func resolveAgent(view raftfsm.View, t *verifiedToken) (*raftfsm.Agent, error) {
 // or of an agent that listed the token's client at the time.
 func (t *verifiedToken) isRevokedWith(view raftfsm.View, agent *raftfsm.Agent) bool {
 	revoked := max(agent.RevokedTime, view.RecordedRevocationTime(raftfsm.RevokeAgent, agent.Name))
+	// The client may have been listed only after a revocation of the built-in agent, as which it acted until then.
+	if unlisted := view.RecordedRevocationTime(raftfsm.RevokeAgent, raftfsm.AgentInteractive); t.user != "" && unlisted <= agent.ModifyTime {
+		revoked = max(revoked, unlisted)
+	}
 	for _, entry := range t.entries {
 		revoked = max(revoked, view.ClientRevocationTime(entry))
 	}

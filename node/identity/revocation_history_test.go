@@ -11,7 +11,7 @@ import (
 
 func TestNoEditRevivesARevokedTokenOfAnIdentityProvider(t *testing.T) {
 	put := func(name string, clients ...string) raftfsm.Command {
-		return &raftfsm.PutAgent{Agent: raftfsm.Agent{Name: name, Clients: clients}}
+		return &raftfsm.PutAgent{Time: time.Now().UnixMilli(), Agent: raftfsm.Agent{Name: name, Clients: clients}}
 	}
 	remove := func(name string) raftfsm.Command {
 		return &raftfsm.DeleteAgent{Time: time.Now().UnixMilli(), Name: name, RevocationID: "rv-deletion"}
@@ -28,6 +28,10 @@ func TestNoEditRevivesARevokedTokenOfAnIdentityProvider(t *testing.T) {
 		"the agent is created again": {
 			[]raftfsm.Command{put("Chat"), revoke(raftfsm.RevokeAgent, "Chat"), remove("Chat"), put("Chat", "app")}, ErrRevoked,
 		},
+		"the client gets an agent": {[]raftfsm.Command{revoke(raftfsm.RevokeAgent, interactive), put("Chat", "app")}, ErrRevoked},
+		"the client had an agent": {[]raftfsm.Command{
+			&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Chat", Clients: []string{"app"}}}, revoke(raftfsm.RevokeAgent, interactive),
+		}, nil},
 		"the client is released": {[]raftfsm.Command{put("Chat", "app"), revoke(raftfsm.RevokeAgent, "Chat"), put("Chat")}, ErrRevoked},
 		"the client moves": {
 			[]raftfsm.Command{put("Chat", "corp#app"), revoke(raftfsm.RevokeAgent, "Chat"), put("Chat"), put("Other", "app")}, ErrRevoked,

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -41,6 +43,25 @@ func (e *edit) countDormant(before, after raftfsm.View) {
 		e.addNotes("run a full synchronization at the identity provider: " +
 			"the gateway may have missed departures and other changes, and what SCIM has created meanwhile is removed, but recoverable for 7 days")
 	}
+}
+
+// checkFormerName refuses a new provider for an issuer whose suspended people are kept under another name. Suspensions belong to user ids,
+// which include the provider's name, so those people could sign in again.
+func (e *edit) checkFormerName(after raftfsm.View) error {
+	p, ok := after.IdentityProvider(e.Name)
+	if !ok || e.Outcome != wire.Created {
+		return nil
+	}
+	for _, d := range after.DormantDirectories() {
+		if d.Provider.Name == p.Name || !d.Provider.HasUsersOf(p.Issuer) {
+			continue
+		}
+		if n := after.CountDormant([]*raftfsm.DormantDirectory{d}).BlockedUsers; n > 0 {
+			return huma.Error409Conflict(fmt.Sprintf("the new name would admit %s of this issuer: keep the name %s, "+
+				"or first run `sallyport delete identityprovider %[2]s`, which forgets them", wire.Count(n, "suspended user"), d.Provider.Name))
+		}
+	}
+	return nil
 }
 
 // dormantOnlyIn lists a provider's directories that are dormant in v and not in other.

@@ -86,7 +86,7 @@ func (a *API) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 		}
 		e.addNotes(noteCapsUnderAllowance(after, e.command)...)
 		if e.Kind == manifest.KindIdentityProvider && e.err == nil {
-			e.err = checkEveryoneAt(after, e.Name)
+			e.err = cmp.Or(checkEveryoneAt(after, e.Name), e.checkFormerName(after))
 			e.warnOfLostRestrictions(v, after, a.Clock())
 		}
 		if e.Kind == manifest.KindTeam && e.err == nil {
