@@ -257,6 +257,9 @@ func readProviderToken(p *raftfsm.IdentityProvider, t *issuer.Token) (*verifiedT
 		}
 		return out, nil
 	}
+	if err := CheckHostedDomain(p, t); err != nil {
+		return nil, fmt.Errorf("%w: %w", ErrToken, err)
+	}
 	subject := SubjectOf(p, t)
 	if subject == "" || strings.Contains(subject, "\x00") {
 		return nil, fmt.Errorf("%w: its claim %q does not identify a user", ErrToken, cmp.Or(p.UserClaim, "sub"))

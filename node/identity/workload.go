@@ -45,7 +45,7 @@ func isGoogleServiceAccount(p *raftfsm.IdentityProvider, t *issuer.Token) bool {
 // isKeycloakServiceAccount recognizes the token of a Keycloak client's own user. Each of its signs depends on a client scope or a setting,
 // so any of them is enough.
 func isKeycloakServiceAccount(t *issuer.Token, client string) bool {
-	if t.String("typ") != "Bearer" {
+	if typ := t.String("typ"); typ != "Bearer" && typ != "DPoP" {
 		return false
 	}
 	if t.String("clientHost") != "" || t.String("clientAddress") != "" {

@@ -39,8 +39,8 @@ func (l *Login) identifyUser(ctx context.Context, p *provider, g Granted, nonce 
 	if subtle.ConstantTimeCompare([]byte(token.String("nonce")), []byte(nonce)) != 1 {
 		return raftfsm.User{}, "", failed(OutcomeIdentity, "the ID token belongs to another sign-in: its nonce is wrong")
 	}
-	if err := checkHostedDomain(record, token); err != nil {
-		return raftfsm.User{}, "", err
+	if err := identity.CheckHostedDomain(record, token); err != nil {
+		return raftfsm.User{}, "", failed(OutcomeIdentity, "%w", err)
 	}
 	var userinfoErr error
 	wanted := append(requiredClaims(l.store.Read(), record), cmp.Or(record.UserClaim, "sub"), "name", "email")
@@ -77,16 +77,6 @@ func (l *Login) identifyUser(ctx context.Context, p *provider, g Granted, nonce 
 		session = raftfsm.UserID(record.Name, sid)
 	}
 	return user, session, nil
-}
-
-// checkHostedDomain enforces Google's parameter hd, which is only a hint to Google: the user can remove it from the URL. The value * stands
-// for any organization.
-func checkHostedDomain(record *raftfsm.IdentityProvider, token *issuer.Token) error {
-	wanted, got := record.AuthorizeParams["hd"], token.String("hd")
-	if !record.IsGoogle() || wanted == "" || strings.EqualFold(got, wanted) || (wanted == "*" && got != "") {
-		return nil
-	}
-	return failed(OutcomeIdentity, "the Google account does not belong to the domain %s of spec.authorizeParams.hd", wanted)
 }
 
 // requiredClaims returns the claims that are a policy's only source of a fact, and so are worth a request to the userinfo endpoint. Other

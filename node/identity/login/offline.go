@@ -37,7 +37,7 @@ func defaultsToOffline(record *raftfsm.IdentityProvider, p *provider) bool {
 func (t *ticket) mayRefuseOffline(reason oauthmeta.Reason) bool {
 	description := strings.ToLower(reason.Description)
 	mentions := func(text string) bool { return strings.Contains(description, text) }
-	isOfRequest := slices.Contains([]string{"invalid_scope", "invalid_request", "unauthorized_client", "not_allowed"}, reason.Code)
+	codes := []string{"invalid_scope", "invalid_request", "unauthorized_client", "consent_required", "not_allowed"}
 	namesCause := slices.ContainsFunc([]string{"offline", "scope", "policy evaluation failed"}, mentions)
-	return t.AddsOffline && (isOfRequest || namesCause)
+	return t.AddsOffline && (slices.Contains(codes, reason.Code) || namesCause)
 }

@@ -11,10 +11,8 @@ import (
 	"testing"
 
 	"github.com/coreos/go-oidc/v3/oidc"
-	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
-	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -108,26 +106,6 @@ func TestGoogleIsAskedForOfflineAccessByItsParameter(t *testing.T) {
 		address, err := f.Begin(httptest.NewRecorder(), f.request(f.browser), "corp", "", "", "")
 		if err != nil || !strings.Contains(address, "access_type="+want) || strings.Contains(address, raftfsm.ScopeOffline) {
 			t.Errorf("with access_type %q, got %s (err %v), want access_type=%s and no scope for it", configured, address, err, want)
-		}
-	}
-}
-
-func TestGoogleAccountMustBelongToTheHostedDomain(t *testing.T) {
-	for _, test := range []struct {
-		wanted, claim string
-		isAdmitted    bool
-	}{
-		{"", "", true},
-		{"corp.example", "Corp.example", true},
-		{"*", "other.example", true},
-		{"corp.example", "", false},
-		{"corp.example", "other.example", false},
-		{"*", "", false},
-	} {
-		record := &raftfsm.IdentityProvider{Issuer: google, AuthorizeParams: map[string]string{"hd": test.wanted}}
-		token := &issuer.Token{Claims: map[string]jsontext.Value{"hd": jsontext.Value(`"` + test.claim + `"`)}}
-		if err := checkHostedDomain(record, token); (err == nil) != test.isAdmitted {
-			t.Errorf("%+v: got %v", test, err)
 		}
 	}
 }
