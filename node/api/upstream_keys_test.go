@@ -99,3 +99,10 @@ func TestStoredURLWithAForeignPlaceholderStillApplies(t *testing.T) {
 	withKey := `{"url":"` + address + `","credential":{"grant":"static","path":[{"name":"key","value":"` + clearKey + `"}]}}`
 	b.wants(b.put("/v1/upstreams/u", withKey), http.StatusUnprocessableEntity, "write {NAME}")
 }
+
+func TestPlaceholderInTheQueryIsRefused(t *testing.T) {
+	b := newBench(t)
+	for _, value := range []string{"{key}", "${key}", "{{key}}"} {
+		b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?apiKey=`+value+`&v=2"}`), 422, "placeholder in its query")
+	}
+}

@@ -232,6 +232,10 @@ func (s *UpstreamSpec) CheckNewKeys(stored *Upstream) Problems {
 	if problem := s.PlaceholderProblem(); problem != "" && !isPathStored {
 		problems.add("/spec/url", "%s", problem)
 	}
+	if _, _, query := splitPath(s.URL); queryPlaceholder.MatchString(query) {
+		problems.add("/spec/url", "has a placeholder in its query, which the server would get as it is: "+
+			"write the key itself, which is then sealed, or give the parameter in spec.credential.query")
+	}
 	return problems
 }
 

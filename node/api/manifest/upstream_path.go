@@ -16,6 +16,8 @@ var (
 	anyPlaceholder  = regexp.MustCompile(`\{([A-Za-z][\w-]*)\}`)
 	// foreignPlaceholder matches the placeholders of shells and templates.
 	foreignPlaceholder = regexp.MustCompile(`\$\{[^}]*\}|\{\{[^}]*\}\}`)
+	// queryPlaceholder matches a parameter whose whole value is a placeholder. One such as ${API_KEY} has the warning about variables.
+	queryPlaceholder = regexp.MustCompile(`=(\$?\{[a-z][\w-]*\}|\{\{[^}]*\}\})(&|$)`)
 )
 
 // PathPlaceholder returns what stands for a key of credential.path in the URL.
