@@ -164,6 +164,9 @@ var features = [featureCount]struct {
 // Level returns the command level at which the feature begins.
 func (f Feature) Level() uint16 { return features[f].level }
 
+// Text names the feature for operators. It is empty if the feature is not listed.
+func (f Feature) Text() string { return features[f].text }
+
 // Has reports whether the cluster has reached the feature's level. The answer never changes back to false. It is false while a node has not
 // loaded its state.
 func (v View) Has(f Feature) bool { return v.UsesLevel(f.Level()) }

@@ -1,6 +1,8 @@
 package wire
 
 import (
+	"slices"
+
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -11,6 +13,11 @@ type PendingUpgrade struct {
 	CompatibleWith string   `json:"compatibleWith" doc:"The release that can read everything the cluster writes."`
 	HeldBy         []string `json:"heldBy" nullable:"false" doc:"The nodes that have the setting compatible-with or run an older release."`
 	Unavailable    []string `json:"unavailable" nullable:"false" doc:"The features that begin when the upgrade is finished, as texts."`
+}
+
+// LacksProtectedUsers reports whether protectedUsers is still false by default. p may be nil.
+func (p *PendingUpgrade) LacksProtectedUsers() bool {
+	return p != nil && slices.Contains(p.Unavailable, raftfsm.FeatureProtectedUsers.Text())
 }
 
 // PendingUpgradeOf returns nil unless a member holds the cluster at an earlier release's formats.

@@ -10,6 +10,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // submitSection applies a submitted form to a resource with the given spec. It returns the new spec and the preview's sentences.
@@ -122,4 +124,20 @@ func specOf(t *testing.T, r manifest.Resource) string {
 	// Reveal writes every false, although only that of clientDocuments differs from an absent field.
 	return regexp.MustCompile(`,"\w+":false|"registration":false,`).ReplaceAllString(
 		strings.Replace(string(document.Spec), `"clientDocuments":false`, `"clientDocuments":"no"`, 1), "")
+}
+
+func TestFormShowsUsersAsProtectedOnlyOnceThatIsTheDefault(t *testing.T) {
+	held := &wire.PendingUpgrade{Unavailable: raftfsm.DescribeFeaturesAbove(raftfsm.ReleasedLevel)}
+	for pending, want := range map[*wire.PendingUpgrade]bool{nil: true, held: false} {
+		section, _ := findSection("protection")
+		q := &request{r: &http.Request{}}
+		q.Node.PendingUpgrade = pending
+		f := sectionForm{formSection: section, draft: &client.Draft{Resource: manifest.ClusterOf(&raftfsm.Settings{})}}
+		if err := f.buildControls(q, false); err != nil {
+			t.Fatal(err)
+		}
+		if got := f.controls[len(f.controls)-1].Has("true"); got != want {
+			t.Errorf("with the pending upgrade %v, the box is ticked = %t, want %t", pending, got, want)
+		}
+	}
 }

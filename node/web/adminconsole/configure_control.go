@@ -130,6 +130,9 @@ func (b *controlBuilder) build(named caption, place fieldPlace, stored jsontext.
 	}
 	c := &control{Field: field, caption: named, Name: place.name, at: place.at, storedJSON: stored}
 	c.Default = cmp.Or(c.preset, c.Default)
+	if c.isPresetPending != nil && c.isPresetPending(b.q.Node.PendingUpgrade) {
+		c.Default = "false"
+	}
 	c.Options = c.listOptions()
 	c.Widget = c.chooseWidget()
 	hint := c.hint

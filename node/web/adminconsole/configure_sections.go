@@ -6,6 +6,7 @@ import (
 	"sync"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // formSection is a group of fields of one kind that the console changes together. It only names the fields for people: their types,
@@ -34,7 +35,9 @@ type caption struct {
 	// options has the words for the field's values. preset is the value that an absent field has, if the schema does not say so.
 	options []option
 	preset  string
-	picks   pickSource
+	// isPresetPending, if it is set, reports whether an absent field is false instead of preset until an upgrade is finished.
+	isPresetPending func(*wire.PendingUpgrade) bool
+	picks           pickSource
 	// durationIn is the member that holds a duration, for a field that is either a word or such an object, as onStale is.
 	durationIn  string
 	isMultiline bool
@@ -69,6 +72,11 @@ func (c caption) choosing(pairs ...string) caption {
 func (c caption) byDefault(value string) caption {
 	c.preset = value
 	return c
+}
+
+func (c caption) trueByDefaultUnless(isPending func(*wire.PendingUpgrade) bool) caption {
+	c.isPresetPending = isPending
+	return c.byDefault("true")
 }
 
 func (c caption) picking(source pickSource) caption {

@@ -1,5 +1,7 @@
 package adminconsole
 
+import "github.com/sallyport-gateway/sallyport/node/api/wire"
+
 func clusterSections() []formSection {
 	return []formSection{{
 		id: "approvals", title: "Approvals",
@@ -31,8 +33,8 @@ func clusterSections() []formSection {
 		id: "protection", title: "Limits on operators", isRare: true,
 		captions: []caption{
 			input("protectedLabels", "Protected labels", ""),
-			input("protectedUsers", "Operators cannot get tokens that act for people",
-				"This default begins when the upgrade from 0.8.0 is finished.").byDefault("true"),
+			input("protectedUsers", "Operators cannot get tokens that act for people", "").
+				trueByDefaultUnless((*wire.PendingUpgrade).LacksProtectedUsers),
 		},
 	}, {
 		id: "outages", title: "Outages", isRare: true,
