@@ -284,7 +284,7 @@ func explainJoinError(err error, in JoinRequest) error {
 		return fmt.Errorf("%w by another node: a token admits one node, or the number given with --uses: "+
 			"create another with `sallyport node token create`", err)
 	case errors.Is(err, raftfsm.ErrExpired):
-		return fmt.Errorf("%w: create another with `sallyport node token create`", err)
+		return fmt.Errorf("%w, was deleted, or was revoked with its creator: create another with `sallyport node token create`", err)
 	case errors.Is(err, raftfsm.ErrExists):
 		return fmt.Errorf("%w: the id %s is taken, and ids are never reused: give another --id, or use --name to replace the node", err, in.Node)
 	}

@@ -60,7 +60,11 @@ func isIssuedAfterDeparture(v raftfsm.View, t *raftfsm.GatewayToken, user string
 }
 
 func leftoverToken(t *raftfsm.GatewayToken, why string) wire.Leftover {
-	what := "Token " + t.ID + " of agent " + t.Agent
+	what := "Token " + t.ID
+	if t.Name != "" {
+		what += " (" + t.Name + ")"
+	}
+	what += " of agent " + t.Agent
 	if t.User != "" {
 		what += " for " + t.User
 	}

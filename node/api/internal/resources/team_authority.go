@@ -62,7 +62,7 @@ func TeamMay(v raftfsm.View, t *raftfsm.Team, c raftfsm.Command) error {
 
 func teamMayIssue(v raftfsm.View, t *raftfsm.Team, token *raftfsm.GatewayToken) error {
 	if token.User != "" {
-		return huma.Error403Forbidden("a team cannot get a token that acts for a user: let the user sign in, or ask an operator")
+		return huma.Error403Forbidden("a team cannot get a token that acts for a user: let the user sign in, or ask an owner")
 	}
 	name := wire.ResourceName{Kind: manifest.KindAgent, Name: token.Agent}
 	if err := teamMayChange(v, t, name, nil); err != nil {
