@@ -96,10 +96,12 @@ func IsTokenPaused(v raftfsm.View, t *raftfsm.AdminToken, now time.Time) bool {
 	return ok && (identity.IsPaused(v, u, now) || identity.MustSignIn(v, u, now))
 }
 
-// MayHaveHadRole reports whether a user, who may have lost their access, has had an admin token or is named among the administrators.
-func MayHaveHadRole(v raftfsm.View, user string, now time.Time) bool {
-	for range v.AdminTokensOf(user) {
-		return true
+// MayHaveIssuedTokens reports whether a user, who may have lost their access, has had an admin role that issues gateway tokens.
+func MayHaveIssuedTokens(v raftfsm.View, user string, now time.Time) bool {
+	for t := range v.AdminTokensOf(user) {
+		if slices.Contains([]string{"owner", "security", "operator", RoleTeam}, t.Role) {
+			return true
+		}
 	}
 	u, ok := v.User(user)
 	if !ok {

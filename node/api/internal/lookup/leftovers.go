@@ -38,7 +38,7 @@ func leftoverTokens(v raftfsm.View, ids []string, now time.Time) (list []wire.Le
 				}
 			}
 		}
-		if !admins.MayHaveHadRole(v, id, now) {
+		if !admins.MayHaveIssuedTokens(v, id, now) {
 			continue
 		}
 		for t := range v.GatewayTokens() {
