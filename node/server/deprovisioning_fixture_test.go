@@ -63,6 +63,8 @@ type way struct {
 	report func(*callers, *fixture, *leaver)
 	// reinstate lets the user sign in again. It is nil if this deprovisioning method does not block sign-ins.
 	reinstate func(*callers, *fixture, *leaver)
+	// hasGrace is set if a reinstated user gets their connected accounts back.
+	hasGrace bool
 }
 
 func ways() []way {
@@ -75,27 +77,27 @@ func ways() []way {
 	}
 	reactivate := patch(`{"op":"replace","value":{"active":true}}`)
 	return []way{
-		{"SCIM PATCH as Okta sends it", patch(`{"op":"replace","value":{"active":false}}`), reactivate},
-		{"SCIM PATCH as Entra sends it", patch(`{"op":"Replace","path":"active","value":"False"}`), reactivate},
+		{"SCIM PATCH as Okta sends it", patch(`{"op":"replace","value":{"active":false}}`), reactivate, true},
+		{"SCIM PATCH as Entra sends it", patch(`{"op":"Replace","path":"active","value":"False"}`), reactivate, true},
 		{"SCIM PUT", func(c *callers, n *fixture, l *leaver) {
 			c.scim(n, http.MethodPut, "/Users/"+l.account, l.resource(false))
-		}, reactivate},
+		}, reactivate, true},
 		{"SCIM DELETE", func(c *callers, n *fixture, l *leaver) {
 			c.scim(n, http.MethodDelete, "/Users/"+l.account,
 				"")
 		}, func(c *callers, n *fixture, l *leaver) {
 			l.account = c.scim(n, http.MethodPost, "/Users", l.resource(true))
-		}},
-		{"session-revoked", func(c *callers, n *fixture, l *leaver) { c.event(n, l, sessionRevoked) }, nil},
-		{"account-disabled", func(c *callers, n *fixture, l *leaver) { c.event(n, l, accountDisabled) }, reactivate},
-		{"Universal Logout", (*callers).logsOutEverywhere, nil},
+		}, false},
+		{"session-revoked", func(c *callers, n *fixture, l *leaver) { c.event(n, l, sessionRevoked) }, nil, false},
+		{"account-disabled", func(c *callers, n *fixture, l *leaver) { c.event(n, l, accountDisabled) }, reactivate, true},
+		{"Universal Logout", (*callers).logsOutEverywhere, nil, false},
 		{"revoke user", func(c *callers, n *fixture, l *leaver) {
 			n.forSubtest(c.t).assertAdmin(
 				n.forSubtest(c.t).admin(http.MethodPost, "/v1/revocations", fmt.Sprintf(`{"kind":"user","id":%q,"wait":true}`, l.user())),
 				http.StatusCreated,
 				"committed",
 			)
-		}, nil},
+		}, nil, false},
 	}
 }
 

@@ -64,7 +64,12 @@ func testUserLeavesAndReturns(c *callers, n, next *fixture, w way) (held *oautht
 	c.assertAllowed("notes", fresh)
 	nothingLeft()
 	b := c.browse()
-	b.assertPage(b.open("/login"), http.StatusOK, ">Disconnected.<")
+	if w.hasGrace {
+		b.assertPage(b.open("/login"), http.StatusOK, "Connected.")
+		c.revokeAccess("user", l.user()) // destroys the accounts, as the other ways have done
+	} else {
+		b.assertPage(b.open("/login"), http.StatusOK, ">Disconnected.<")
+	}
 	return a.held
 }
 

@@ -95,7 +95,7 @@ func TestNodesJoinWithATokenAndRejoinAfterARestart_Long(t *testing.T) {
 	}
 	tokens := b.mustRun("node", "token", "list")
 	for _, line := range []string{
-		`^ID +ROLE +REGIONS +EXPIRES +USED BY +CREATED BY +USES$`,
+		`^ID +ROLE +REGIONS +EXPIRES +USED BY +CREATED BY +USES +PROBLEM$`,
 		`^` + id + ` +voter +- +20.* +b +local administration at node a.*$`,
 		`^` + edge.ID + ` +edge +us +20.* +e +local administration at node b.*$`,
 	} {

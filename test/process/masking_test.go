@@ -53,7 +53,7 @@ func TestImportCommandStoresNonSecretHeadersAsPlainSettingsOnlyForNewUpstreams(t
 	}
 }
 
-func TestKeyInTheURLsPathIsSealedByImportAndReportedIfItIsStoredInClear(t *testing.T) {
+func TestKeyInTheURLsPathIsSealedByImportAndCreate(t *testing.T) {
 	t.Parallel()
 	const key = "fc-0a1b2c3d4e5f60718293a4b5c6d7e8f9"
 	vendor := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -97,13 +97,6 @@ func TestKeyInTheURLsPathIsSealedByImportAndReportedIfItIsStoredInClear(t *testi
 	}
 	run("the value of a variable", "import", config("regional", "${WHERE:-eu}"))
 
-	run("seems to have a key in its path", "create", "upstream", "old", "url="+vendor.URL+"/"+key+"/mcp", "credential.grant=none")
-	run("upstream/old unchanged", "import", config("old", key))
-	run("Move the key to spec.credential.path", "doctor")
-	move := sallyport(t, "set", "upstream", "old", "url="+vendor.URL+"/{key}/mcp", "--key", "key", "--yes", "--data-dir", n.dir)
-	move.Stdin = strings.NewReader(key + "\n")
-	if out, err := move.CombinedOutput(); err != nil {
-		t.Fatalf("moving the key failed with %v:\n%s", err, out)
-	}
-	run("served at /***", "call", "old/echo", "--token-file", token)
+	run("sealed in spec.credential.path", "create", "upstream", "typed", "url="+vendor.URL+"/"+key+"/mcp", "credential.grant=none")
+	run("served at /***", "call", "typed/echo", "--token-file", token)
 }
