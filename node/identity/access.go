@@ -300,8 +300,8 @@ func resolveUser(view raftfsm.View, t *verifiedToken, since uint64, now time.Tim
 	if t.isEndedBy(view.StandingOf(&named), since) || (isRenamed && t.isEndedBy(view.StandingOf(user), since)) {
 		return ErrRevoked
 	}
-	if t.provider != "" && t.mayPredate(view.RecordedRevocationTime(raftfsm.RevokeUser, t.user)) {
-		return ErrRevoked // the user's record has been deleted with their identity provider
+	if t.provider != "" && t.mayPredate(view.RecordedRevocationTime(raftfsm.RevokeUser, t.user)) && !view.HasDormantUser(t.user) {
+		return ErrRevoked // the user's record has been deleted with their identity provider, and is not kept for another issuer
 	}
 	c.User = user
 	c.UserLimits = provider.UserLimits

@@ -65,6 +65,7 @@ func TestUserAccessMatchesAReferenceModelInRareSequencesOfChanges(t *testing.T) 
 		"provision who=cy; deactivate who=cy; admit who=cy; edit-user-claim; pass-minute; present who=cy; sign-in who=cy",
 		"sign-in who=ada; disable who=ada; pass-minute; present who=ada; erase who=ada; enable who=ada",
 		"edit-claims; present who=ada; compromise who=ada",
+		"revoke-user who=ada; edit-issuer to=/wrong; trade who=ada",
 		"approve-editor who=ada; delegate who=ada; revoke-editors; prune-agents; refresh-editor who=ada; approve-editor who=ada; prune-agents",
 		"approve-editor who=bob; issue-for-colleague who=bob; change-password who=ada; sign-in who=ada; suspend who=ada; admit who=ada; " +
 			"sign-in who=ada",
