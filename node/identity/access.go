@@ -270,8 +270,8 @@ func resolveAgent(view raftfsm.View, t *verifiedToken) (*raftfsm.Agent, error) {
 func (t *verifiedToken) isRevokedWith(view raftfsm.View, agent *raftfsm.Agent) bool {
 	revoked := max(agent.RevokedTime, view.RecordedRevocationTime(raftfsm.RevokeAgent, agent.Name))
 	// The client may have been listed only after a revocation of the built-in agent, as which it acted until then.
-	if unlisted := view.RecordedRevocationTime(raftfsm.RevokeAgent, raftfsm.AgentInteractive); t.user != "" && unlisted <= agent.ModifyTime {
-		revoked = max(revoked, unlisted)
+	if t.user != "" && !view.Revoked(raftfsm.RevokeAgent, raftfsm.AgentInteractive, agent.ModifyIndex) {
+		revoked = max(revoked, view.RecordedRevocationTime(raftfsm.RevokeAgent, raftfsm.AgentInteractive))
 	}
 	for _, entry := range t.entries {
 		revoked = max(revoked, view.ClientRevocationTime(entry))

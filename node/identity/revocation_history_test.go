@@ -29,10 +29,8 @@ func TestNoEditRevivesARevokedTokenOfAnIdentityProvider(t *testing.T) {
 			[]raftfsm.Command{put("Chat"), revoke(raftfsm.RevokeAgent, "Chat"), remove("Chat"), put("Chat", "app")}, ErrRevoked,
 		},
 		"the client gets an agent": {[]raftfsm.Command{revoke(raftfsm.RevokeAgent, interactive), put("Chat", "app")}, ErrRevoked},
-		"the client had an agent": {[]raftfsm.Command{
-			&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Chat", Clients: []string{"app"}}}, revoke(raftfsm.RevokeAgent, interactive),
-		}, nil},
-		"the client is released": {[]raftfsm.Command{put("Chat", "app"), revoke(raftfsm.RevokeAgent, "Chat"), put("Chat")}, ErrRevoked},
+		"the client had an agent":  {[]raftfsm.Command{put("Chat", "app"), revoke(raftfsm.RevokeAgent, interactive)}, nil},
+		"the client is released":   {[]raftfsm.Command{put("Chat", "app"), revoke(raftfsm.RevokeAgent, "Chat"), put("Chat")}, ErrRevoked},
 		"the client moves": {
 			[]raftfsm.Command{put("Chat", "corp#app"), revoke(raftfsm.RevokeAgent, "Chat"), put("Chat"), put("Other", "app")}, ErrRevoked,
 		},
