@@ -191,3 +191,20 @@ func TestStrictStopsForARenameThatEscapesASparedRestriction(t *testing.T) {
 		b.runPipeline() // a plain deletion leaves no calls to restrict
 	}
 }
+
+func TestPipelineCannotBringBackARevokedKey(t *testing.T) {
+	b := newBench(t)
+	keyed := func(key string) string {
+		return `"credential":{"grant":"static","header":{"name":"X-Key","value":"` + key + `"}}`
+	}
+	revoke := func() {
+		b.wants(b.do(wire.RoleOperator, http.MethodPost, wire.PathRevocations, `{"kind":"credential","id":"vendor:gateway"}`), 201, "")
+	}
+	b.runPipeline(vendorFile(keyed("leaked")))
+	revoke()
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody("", vendorFile(keyed("leaked")))), 403, "was revoked")
+	b.runPipeline(vendorFile(keyed("new")))
+	revoke()
+	b.editByHand(vendorPath, specAt(vendorPath, keyed("new")))
+	b.runPipeline(vendorFile(keyed("new")))
+}

@@ -268,7 +268,7 @@ func TestStaticCredentialIsEncryptedAndKeptAcrossEdits(t *testing.T) {
 	// Revoking a credential deletes its stored value, so the next write must supply the value again.
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:gateway"}`), http.StatusCreated, "committed")
 	b.wants(b.put("/v1/upstreams/u", staticUpstream(`{"set":true}`)), http.StatusUnprocessableEntity, "no value is stored")
-	b.wants(b.put("/v1/upstreams/u", staticUpstream(`"canary2"`)), http.StatusOK, `"secretChanged":true`)
+	b.wants(b.put("/v1/upstreams/u", staticUpstream(`"canary2"`), wire.HeaderByHand, "true"), http.StatusOK, `"secretChanged":true`)
 
 	for _, path := range []string{"/v1/upstreams", "/v1/upstreams/u", "/v1/credentials", "/v1/audit"} {
 		if got := b.do(wire.RoleOwner, "GET", path, ""); strings.Contains(got.body, "canary") {

@@ -160,7 +160,8 @@ func TestTeamCannotReapplyARevokedSecret(t *testing.T) {
 			b.wants(b.do("fin", http.MethodDelete, "/v1/upstreams/fin-x", ""), http.StatusNoContent, "")
 			b.wants(b.send("fin", with("fin-x", "leaked")), http.StatusForbidden, refusal)
 
-			b.wants(b.send(wire.RoleOwner, with("fin-x", "leaked")), http.StatusCreated, "")
+			again := with("fin-x", "leaked")
+			b.wants(b.do(wire.RoleOwner, again.method, again.path, again.body, wire.HeaderByHand, "true"), http.StatusCreated, "")
 			edit := with("fin-x", "leaked")
 			edit.body = strings.Replace(edit.body, `{"url"`, `{"pin":true,"url"`, 1)
 			b.wants(b.send("fin", edit), http.StatusOK, "changed")

@@ -102,7 +102,7 @@ func TestSecretHeadersAreEncryptedAndBoundToTheUpstreamsOrigin(t *testing.T) {
 	}
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:headers"}`), 201, "committed")
 	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", keepStored)), 422, "no value is stored")
-	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", `"canary2"`)), 200, `"secretChanged":true`)
+	b.wants(b.put("/v1/upstreams/u", withFixedHeader("u.example", `"canary2"`), wire.HeaderByHand, "true"), 200, `"secretChanged":true`)
 	b.wantsHidden("canary")
 }
 

@@ -106,7 +106,8 @@ func TestRevokedURLQueryMustBeSuppliedAgain(t *testing.T) {
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=canary"}`), http.StatusCreated, "")
 	b.wants(b.do(wire.RoleOwner, "POST", "/v1/revocations", `{"kind":"credential","id":"u:url"}`), http.StatusCreated, "committed")
 	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=[hidden]"}`), http.StatusUnprocessableEntity, "none is stored")
-	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=canary"}`), http.StatusOK, `"secretChanged":true`)
+	b.wants(b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=canary"}`, wire.HeaderByHand, "true"), http.StatusOK,
+		`"secretChanged":true`)
 }
 
 func TestSecretHeadersAndQueryParametersAreEncryptedAndKeptAcrossEdits(t *testing.T) {

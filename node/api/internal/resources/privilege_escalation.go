@@ -37,6 +37,11 @@ func (a *API) protect(ctx context.Context, c raftfsm.Command) error {
 		}
 		return err
 	}
+	if put, ok := c.(*raftfsm.PutUpstream); ok && !who.ByHand {
+		if err := a.refuseRevokedKeys(a.Store.Read(), put); err != nil {
+			return err
+		}
+	}
 	if may.Permits(who.Role) {
 		return nil
 	}

@@ -18,8 +18,9 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A revocation destroys the stored value of a shared credential, but a team's pipeline still has it, and applies it routinely. So the
-// gateway remembers what was revoked, and refuses that value to the team. An operator may still apply it.
+// A revocation destroys the stored value of a shared credential, but a pipeline still has it, and applies it routinely. So the gateway
+// remembers what was revoked. It refuses that value to a team, and a revoked key also to any other pipeline. An operator may still set it
+// by hand.
 
 // fingerprint holds the SHA-256 digests of the values of one credential, such as its headers. It is stored sealed, because a value may be
 // guessable.
@@ -117,11 +118,14 @@ func revokedWithoutValues(v raftfsm.View, upstream string) []string {
 	})
 }
 
-// RememberRevoked stores the fingerprint that a team's shared credential had in the state before its revocation.
+// RememberRevoked stores the fingerprint that a key, or any shared credential of a team, had in the state before its revocation.
 func (a *API) RememberRevoked(ctx context.Context, before raftfsm.View, id string) error {
 	was, ok := before.Credential(id)
-	if !ok || !was.Shared() || manifest.Owner(before, manifest.KindUpstream, was.Upstream) == nil {
+	if !ok || !was.Shared() {
 		return nil
+	}
+	if was.Grant != raftfsm.GrantStatic && manifest.Owner(before, manifest.KindUpstream, was.Upstream) == nil {
+		return nil // a token was revoked, and applying the server again is how an operator requests a new one
 	}
 	v := a.Store.Read()
 	if now, ok := v.Credential(id); !ok || now.UpstreamIndex != was.UpstreamIndex {
@@ -176,16 +180,45 @@ func (a *API) refuseRevokedValues(before raftfsm.View, t *raftfsm.Team, c *raftf
 		if upstream, _, _ := strings.Cut(id, ":"); !manifest.Owns(t, manifest.KindUpstream, upstream) {
 			continue
 		}
-		revoked, err := a.openFingerprints(s)
-		used, usedErr := a.fingerprintInUse(before, name)
-		next, nextErr := a.fingerprintInUse(after, name)
-		if err := errors.Join(err, usedErr, nextErr); err != nil {
+		if err := a.refuseReturnOf(id, s, name, before, after); err != nil {
 			return err
 		}
-		if slices.ContainsFunc(revoked, func(f fingerprint) bool { return f.isWithin(next) && !f.isWithin(used) }) {
-			return huma.Error403Forbidden("server " + name + " has the secret that was revoked as credential " + id +
-				": replace the secret at its source, and apply the new one")
+	}
+	return nil
+}
+
+// refuseRevokedKeys refuses a write that is not made by hand if it would put a revoked key of the upstream back into use.
+func (a *API) refuseRevokedKeys(before raftfsm.View, c *raftfsm.PutUpstream) error {
+	for _, id := range sharedCredentialIDs(c.Upstream.Name) {
+		s, ok := before.Secret(raftfsm.RevokedValuesSecret(id))
+		if !ok {
+			continue
 		}
+		draft := before.Draft()
+		if err := draft.Apply(c); err != nil {
+			return err
+		}
+		if now, ok := draft.Read().Credential(id); !ok || now.Grant != raftfsm.GrantStatic {
+			continue
+		}
+		if err := a.refuseReturnOf(id, s, c.Upstream.Name, before, draft.Read()); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// refuseReturnOf refuses a change after which an upstream newly uses one of the values in s, which were revoked as the credential id.
+func (a *API) refuseReturnOf(id string, s *raftfsm.Secret, upstream string, before, after raftfsm.View) error {
+	revoked, err := a.openFingerprints(s)
+	used, usedErr := a.fingerprintInUse(before, upstream)
+	next, nextErr := a.fingerprintInUse(after, upstream)
+	if err := errors.Join(err, usedErr, nextErr); err != nil {
+		return err
+	}
+	if slices.ContainsFunc(revoked, func(f fingerprint) bool { return f.isWithin(next) && !f.isWithin(used) }) {
+		return huma.Error403Forbidden("server " + upstream + " has the secret that was revoked as credential " + id +
+			": replace the secret at its source, and apply the new one")
 	}
 	return nil
 }
