@@ -255,10 +255,8 @@ func testRevocationsOnAnyNode(t *testing.T, g group) {
 
 		revoke("credential", "revoked:gateway")
 		g.assertCalls("revoked", g.a.token, http.StatusOK, "cannot be used, because the credential was revoked")
-		n.assertAdmin(
-			n.put("upstreams/revoked", fmt.Sprintf(`{"url":%q,"credential":{"grant":"static","header":{"name":"X-Api-Key","value":"k"}}}`, url)),
-			http.StatusOK, "",
-		)
+		withNewKey := fmt.Sprintf(`{"url":%q,"credential":{"grant":"static","header":{"name":"X-Api-Key","value":"key-%s"}}}`, url, n.ID())
+		n.assertAdmin(n.put("upstreams/revoked", withNewKey), http.StatusOK, "")
 		for _, r := range g.all() {
 			r.catchUpWith(g.a)
 		}
