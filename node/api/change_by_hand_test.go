@@ -119,7 +119,7 @@ func TestPipelineReportsTheEditsByHandThatItUndoes(t *testing.T) {
 		"deleted permit":    {"/v1/policies/git", "", refused, "brings it back"},
 		"tighter redaction": {"/v1/redactions/git", `{"classes":["email"],"action":"refuse"}`, refused, "overwrites the edit"},
 		"changed check":     {"/v1/checks/git", `{"url":"https://other.example"}`, refused, "overwrites the edit"},
-		"limited agent":     {"/v1/agents/A", `{"limits":{"perMinute":1}}`, http.StatusOK, "overwrites the edit"},
+		"edited agent":      {"/v1/agents/A", `{"toolErrors":"result"}`, http.StatusOK, "overwrites the edit"},
 		"deleted role":      {"/v1/roles/git", "", refused, "brings it back"},
 		"deleted server":    {"/v1/upstreams/u", "", refused, "brings it back"},
 		"deleted agent":     {"/v1/agents/A", "", http.StatusOK, "brings it back"},
@@ -274,4 +274,36 @@ func TestStrictPruneStopsIfItLetsOwnTokensEscapeASparedGuard(t *testing.T) {
 	files := pipelineFiles(document("/v1/agents/Scripts", `{"selfService":"30d"}`))
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(strictPrune, files...)),
 		http.StatusUnprocessableEntity, "not the tokens that they create for agent Scripts")
+}
+
+func TestPruneSparesAccessGivenByHandUntilItsDate(t *testing.T) {
+	b := newBench(t)
+	rule := func(callers, tool string, lasts time.Duration) string {
+		return `{` + callers + `,"tools":["u/` + tool + `"],"until":"` + b.now.Add(lasts).UTC().Format(time.RFC3339) + `"}`
+	}
+	const agent, lasting = `"agents":["A"]`, `{"agents":["A"],"tools":["u/lasting"]}`
+	fromFiles := lasting + "," + rule(agent, "dated", 2*time.Minute)
+	b.runPipeline(document("/v1/policies/mixed", `{"allow":[`+fromFiles+`]}`))
+	b.editByHand("/v1/policies/mixed", `{"allow":[`+fromFiles+","+rule(agent, "timed", time.Minute)+`]}`)
+	b.editByHand("/v1/roles/responders", `{"agents":["A"]}`)
+	b.editByHand("/v1/policies/incident", `{"allow":[`+rule(`"roles":["responders"]`, "deploy", time.Minute)+`]}`)
+	b.editByHand("/v1/policies/lasting", `{"allow":[`+lasting+`]}`)
+
+	for range 2 {
+		got := b.runPipeline()
+		if !got["policy/incident"].Spared || !got["role/responders"].Spared || !got["policy/mixed"].Spared || got["policy/lasting"].Spared {
+			t.Fatalf("got %+v, want only the timed access and its role spared", got)
+		}
+		var mixed manifest.Policy
+		b.read("/v1/policies/mixed", &mixed)
+		if rules := mixed.Spec.Allow; len(rules) != 1 || rules[0].Tools[0] != "u/timed" {
+			t.Fatalf("policy mixed has the rules %+v, want only the one that was given by hand", rules)
+		}
+	}
+	b.now = b.now.Add(time.Minute)
+	for name, got := range b.runPipeline() {
+		if got.Spared {
+			t.Errorf("%s is spared after its date", name)
+		}
+	}
 }

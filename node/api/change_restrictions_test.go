@@ -70,6 +70,9 @@ func TestStrictStopsOnlyForWhatWasRestrictedByHand(t *testing.T) {
 		"lower limit":       {vendorPath, `"limits":{"atOnce":9}`, `"limits":{"atOnce":1}`, `"limits":{"atOnce":9}`, "spec.limits.atOnce"},
 		"higher limit":      {vendorPath, `"limits":{"atOnce":1}`, `"limits":{"atOnce":9}`, `"limits":{"atOnce":1}`, ""},
 		"tool's limit":      {vendorPath, ``, `"toolLimits":{"pay":{"perDay":1}}`, ``, "spec.toolLimits.pay.perDay"},
+		"agent's limit":     {agent, ``, `"limits":{"perDay":5}`, ``, "spec.limits.perDay"},
+		"protected role":    {role, ``, `"protected":true`, ``, "spec.protected"},
+		"unprotected role":  {role, `"protected":true`, ``, `"protected":true`, ""},
 		"removed member":    {role, member, ``, member, "adds the member A"},
 		"added member":      {role, ``, member, ``, ""},
 		"the files' member": {role, ``, `"agents":["interactive"]`, member, ""},
@@ -207,4 +210,43 @@ func TestPipelineCannotBringBackARevokedKey(t *testing.T) {
 	revoke()
 	b.editByHand(vendorPath, specAt(vendorPath, keyed("new")))
 	b.runPipeline(vendorFile(keyed("new")))
+}
+
+func TestStrictStopsForProtectionsOfTheCluster(t *testing.T) {
+	const path = "/v1/clusters/default"
+	settings := func(fields string) string { return `{"publicURL":"https://gateway.example"` + fields + `}` }
+	for _, c := range []struct{ file, byHand, says string }{
+		{``, `,"protectedLabels":["risk"]`, "lifts a restriction (spec.protectedLabels: risk)"},
+		{`,"protectedLabels":["risk"]`, `,"protectedLabels":["*"]`, "lifts a restriction (spec.protectedLabels: *)"},
+		{`,"protectedLabels":["*"]`, `,"protectedLabels":["risk"]`, ""},
+		{`,"protectedUsers":false`, `,"protectedUsers":true`, "lifts a restriction (spec.protectedUsers)"},
+		{`,"protectedUsers":false`, ``, "lifts a restriction (spec.protectedUsers)"},
+		{``, `,"protectedUsers":true`, ""}, // the default protects them too
+	} {
+		b := newBench(t)
+		pipeline := changeBody(strictPrune, document(path, settings(c.file)))
+		b.change(wire.RoleOwner, wire.PathChanges, pipeline)
+		b.editByHand(path, settings(c.byHand))
+		want := http.StatusUnprocessableEntity
+		if c.says == "" {
+			want = http.StatusOK
+		}
+		b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, pipeline), want, c.says)
+	}
+}
+
+func TestStrictStopsForAMembershipThatReturnsThroughTheOtherResource(t *testing.T) {
+	const role, agent = "/v1/roles/r", "/v1/agents/B"
+	inRole := []string{document(role, `{"agents":["B"]}`), document(agent, `{}`)}
+	inAgent := []string{document(role, `{}`), document(agent, `{"roles":["r"]}`)}
+	for path, files := range map[string][2][]string{role: {inRole, inAgent}, agent: {inAgent, inRole}} {
+		b := newBench(t)
+		b.runPipeline(files[0]...)
+		b.runPipeline(files[1]...) // the files may move a membership of their own
+		b.runPipeline(files[0]...)
+		b.editByHand(path, `{}`)
+		got := b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(strictPrune, pipelineFiles(files[1]...)...))
+		b.wants(got, http.StatusUnprocessableEntity, "gives agent B the role r again")
+		b.runPipeline(document(role, `{"agents":["A"]}`), document(agent, `{"roles":["git"]}`))
+	}
 }

@@ -37,7 +37,8 @@ Each document replaces its whole resource. To change single fields, use "sallypo
 
 The command reports when it overwrites edits made by hand (in the console or with other commands). --strict refuses to overwrite a
 hand-edited policy, redaction or check, and to lift a restriction that was made by hand in a server or in a role's members.
---prune skips hand-edited redactions and checks, and hand-edited policies that forbid calls or require approval.
+--prune skips hand-edited redactions and checks, hand-edited policies that forbid calls or require approval, and access that was
+given by hand until a date.
 It also skips agents for which people have created their own tokens.
 
 At a terminal, the command asks before it removes secrets, tokens, accounts or settings. It also asks before an untested or

@@ -44,6 +44,10 @@ func (p *changePlan) reviewEditsByHand(ctx context.Context, isDerived bool) {
 
 func (p *changePlan) reviewEditFromFiles(e *edit, restrictions *restrictionReview) {
 	v := p.before
+	for _, m := range restrictions.findReturningMemberships(e.command) {
+		text := fmt.Sprintf("gives agent %s the role %s again, which was removed from %s by hand", m.agent, m.role, m.removedFrom)
+		p.reportUndoing(e, text+": to keep it removed, remove it from the files", true)
+	}
 	decidesCalls := e.Kind == manifest.KindPolicy || e.Kind.Info().IsGuard
 	if e.Outcome == wire.Created {
 		last, revision := v.LastEditOf(string(e.Kind), e.Name)
@@ -67,7 +71,7 @@ func (p *changePlan) reviewEditFromFiles(e *edit, restrictions *restrictionRevie
 		p.reportUndoing(e, text+": to keep it, add it to the files", len(lifted) > 0)
 	case e.Outcome == wire.Unchanged && e.document != nil:
 		p.adopted = append(p.adopted, e)
-		if isGuard(v, e.ResourceName) {
+		if isGuard(v, e.ResourceName) || (e.Kind == manifest.KindPolicy && len(timedRulesByHand(v, e.Name, p.api.Clock())) > 0) {
 			e.addNotes("was written by hand, and these files take it over: a prune no longer spares it")
 		}
 	}

@@ -27,7 +27,9 @@ type edit struct {
 	isPostponed bool
 	// whySpared is the reason for which a prune keeps the resource, if there is one.
 	whySpared string
-	// isImplied says that the edit was not requested, but follows from a deletion. See removePermitsOfDeleted.
+	// sparedRules is set if a prune keeps only these rules of a policy.
+	sparedRules []manifest.Rule
+	// isImplied says that the edit was not requested, but follows from a deletion. See removePermitsOfDeleted and pruneOtherRules.
 	isImplied bool
 	// isFinal says that the deletion was asked for by name, and so destroys users' accounts instead of setting them aside.
 	isFinal       bool

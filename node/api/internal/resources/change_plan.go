@@ -100,6 +100,7 @@ func (a *API) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 	if c.removesPermits {
 		err = p.removePermitsOfDeleted(ctx)
 	}
+	err = cmp.Or(err, p.pruneOtherRules())
 	return p, cmp.Or(ctx.Err(), p.refusal(ctx), err, p.checkTeamTotals(route.Caller(ctx).TeamIn(v)))
 }
 

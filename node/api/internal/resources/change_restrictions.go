@@ -15,7 +15,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// restrictionReview finds what a change from files lifts of the restrictions that were made by hand in servers, roles and agents.
+// restrictionReview finds what a change from files lifts of the restrictions that were made by hand in servers, roles, agents and the
+// cluster's settings.
 //
 // Most fields of these kinds restrict nothing, and the mark of an edit by hand covers the whole resource. So a setting counts only if its
 // stored value is stricter than the one in the files, and also stricter than in a version that an edit by hand has replaced. If the
@@ -82,7 +83,7 @@ func (r *restrictionReview) findSuccessor(name wire.ResourceName) manifest.Resou
 		return next
 	}
 	switch name.Kind {
-	case manifest.KindRole: // its members go on calling
+	case manifest.KindRole, manifest.KindCluster: // a role's members go on calling, and the settings return to their defaults
 		return info.New()
 	case manifest.KindUpstream:
 		if u := findRenamedUpstream(r.before, r.after, name.Name); u != nil {
@@ -133,13 +134,41 @@ func (r *restrictionReview) findLooser(stored, other manifest.Resource) (setting
 	case *manifest.Upstream:
 		return r.findLooserInUpstream(stored, other.(*manifest.Upstream))
 	case *manifest.Role:
-		members := func(s manifest.RoleSpec) []string { return slices.Concat(s.Agents, s.Groups, s.Users) }
-		isForbidden := func(string) bool { return r.inForbids()[entity{"Role", stored.Metadata.Name}] }
-		return findLooserMemberships("member", members(stored.Spec), members(other.(*manifest.Role).Spec), isForbidden)
+		return r.findLooserInRole(stored, other.(*manifest.Role))
+	case *manifest.Cluster:
+		return r.findLooserInCluster(stored.Spec, other.(*manifest.Cluster).Spec)
 	case *manifest.Agent:
 		return r.findLooserInAgent(stored.Record(), other.(*manifest.Agent).Record())
 	}
 	return nil
+}
+
+func (r *restrictionReview) findLooserInRole(stored, other *manifest.Role) []string {
+	members := func(s manifest.RoleSpec) []string { return slices.Concat(s.Agents, s.Groups, s.Users) }
+	isForbidden := func(string) bool { return r.inForbids()[entity{"Role", stored.Metadata.Name}] }
+	settings := findLooserMemberships("member", members(stored.Spec), members(other.Spec), isForbidden)
+	if stored.Spec.Protected && !other.Spec.Protected {
+		settings = append(settings, "spec.protected")
+	}
+	return settings
+}
+
+func (r *restrictionReview) findLooserInCluster(stored, other manifest.ClusterSpec) (settings []string) {
+	protectsUsers := func(s manifest.ClusterSpec) bool {
+		if s.ProtectedUsers != nil {
+			return *s.ProtectedUsers
+		}
+		return r.after.Has(raftfsm.FeatureProtectedUsers)
+	}
+	if protectsUsers(stored) && !protectsUsers(other) {
+		settings = append(settings, "spec.protectedUsers")
+	}
+	for _, label := range stored.ProtectedLabels {
+		if !slices.Contains(other.ProtectedLabels, label) && !slices.Contains(other.ProtectedLabels, raftfsm.AnyLabel) {
+			settings = append(settings, "spec.protectedLabels: "+label)
+		}
+	}
+	return settings
 }
 
 func (r *restrictionReview) findLooserInAgent(stored, other raftfsm.Agent) []string {
@@ -156,7 +185,7 @@ func (r *restrictionReview) findLooserInAgent(stored, other raftfsm.Agent) []str
 	if other.SelfServiceMillis > stored.SelfServiceMillis {
 		settings = append(settings, "spec.selfService")
 	}
-	return settings
+	return append(settings, findLooserLimits("spec.limits", stored.Limits, other.Limits)...)
 }
 
 // findLooserMemberships counts every added membership, and a removed one if a restriction depends on it.
@@ -185,22 +214,29 @@ func (r *restrictionReview) findLooserInUpstream(storedDocument, otherDocument *
 		"spec.onStale":      stored.StaleMillis == raftfsm.StaleRefuse && other.StaleMillis != raftfsm.StaleRefuse,
 		"spec.regions":      addsRegions(stored.Regions, other.Regions),
 	}
-	compareLimits := func(field string, stored, other raftfsm.Limits) {
-		isLooser[field+".perMinute"] = raisesBound(stored.PerMinute, other.PerMinute)
-		isLooser[field+".perDay"] = raisesBound(stored.PerDay, other.PerDay)
-		isLooser[field+".atOnce"] = raisesBound(stored.AtOnce, other.AtOnce)
-		isLooser[field+".clusterWide"] = stored.ClusterWide && !other.ClusterWide
-	}
-	compareLimits("spec.limits", stored.Limits, other.Limits)
-	for tool, limits := range stored.ToolLimits {
-		compareLimits("spec.toolLimits."+tool, limits, other.ToolLimits[tool])
-	}
 	for key, value := range stored.Labels {
 		if otherValue, has := other.Labels[key]; !has || otherValue != value {
 			isLooser["metadata.labels."+key] = r.inForbids()[entity{"Label", key + "=" + value}]
 		}
 	}
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(isLooser)), func(field string) bool { return !isLooser[field] })
+	settings := append(keysOfTrue(isLooser), findLooserLimits("spec.limits", stored.Limits, other.Limits)...)
+	for _, tool := range slices.Sorted(maps.Keys(stored.ToolLimits)) {
+		settings = append(settings, findLooserLimits("spec.toolLimits."+tool, stored.ToolLimits[tool], other.ToolLimits[tool])...)
+	}
+	return settings
+}
+
+func findLooserLimits(field string, stored, other raftfsm.Limits) []string {
+	return keysOfTrue(map[string]bool{
+		field + ".perMinute":   raisesBound(stored.PerMinute, other.PerMinute),
+		field + ".perDay":      raisesBound(stored.PerDay, other.PerDay),
+		field + ".atOnce":      raisesBound(stored.AtOnce, other.AtOnce),
+		field + ".clusterWide": stored.ClusterWide && !other.ClusterWide,
+	})
+}
+
+func keysOfTrue(m map[string]bool) []string {
+	return slices.DeleteFunc(slices.Sorted(maps.Keys(m)), func(key string) bool { return !m[key] })
 }
 
 // raisesBound compares two upper bounds, of which 0 means none.

@@ -14,20 +14,20 @@ import (
 )
 
 // markSpared finds the deletions of a prune that the author of the files cannot have meant, because the files never showed what would be
-// lost: a guard that was written by hand, a role that such a guard names, and an agent of which people have created their own tokens.
+// lost: a guard or timed access that was written by hand, a role that it needs, and an agent of which people have created their own tokens.
 func markSpared(v raftfsm.View, edits []*edit, now time.Time) {
-	var guardOfRole map[string]wire.ResourceName
+	var neededBy map[string]wire.ResourceName
 	for _, e := range edits {
 		if e.pointer != prunePointer {
 			continue
 		}
 		switch {
 		case e.Kind == manifest.KindRole:
-			if guardOfRole == nil {
-				guardOfRole = findRolesOfGuards(v, edits)
+			if neededBy == nil {
+				neededBy = findNeededRoles(v, edits, now)
 			}
-			if guard, isNeeded := guardOfRole[e.Name]; isNeeded {
-				e.whySpared = guard.String() + " names it, and was written by hand"
+			if other, isNeeded := neededBy[e.Name]; isNeeded {
+				e.whySpared = other.String() + " names it, and was written by hand"
 			}
 		case e.Kind == manifest.KindAgent:
 			if n := countOwnTokens(v, e.Name, now); n > 0 {
@@ -35,6 +35,8 @@ func markSpared(v raftfsm.View, edits []*edit, now time.Time) {
 			}
 		case isByHand(v, e.ResourceName) && isGuard(v, e.ResourceName):
 			e.whySpared = "it is a restriction that was written by hand"
+		case e.Kind == manifest.KindPolicy:
+			e.spareTimedRules(v, now)
 		}
 	}
 }
@@ -48,7 +50,7 @@ func keepSpared(v raftfsm.View, e *edit, now time.Time) bool {
 	e.Spared = true
 	e.addNotes(fmt.Sprintf("is not pruned, because %s: add it to the files, or run `sallyport delete %s %s`",
 		e.whySpared, e.Kind.Noun(), e.Name))
-	if stored, ok := v.Policy(e.Name); ok && e.Kind == manifest.KindPolicy {
+	if stored, ok := v.Policy(e.Name); ok && e.Kind == manifest.KindPolicy && len(e.sparedRules) == 0 {
 		if access := describePermits(stored, now); len(access) > 0 {
 			e.addNotes("the access that it gives stays too: " + wire.ShortList(access))
 		}
@@ -73,33 +75,44 @@ func isGuard(v raftfsm.View, name wire.ResourceName) bool {
 	return ok && policy.Restricts(stored)
 }
 
-// findRolesOfGuards maps roles to a guard that names them, was written by hand, and is not among the change's documents and deletions.
-// Without its role, a forbid would apply to nobody, and an approval would have no approver.
-func findRolesOfGuards(v raftfsm.View, edits []*edit) map[string]wire.ResourceName {
+// findNeededRoles maps roles to a guard that names them, was written by hand, and is not among the change's documents and deletions.
+// Without its role, a forbid would apply to nobody, and an approval would have no approver. Timed access needs its role too, but
+// only one that was written by hand, because the files may withdraw a role of their own.
+func findNeededRoles(v raftfsm.View, edits []*edit, now time.Time) map[string]wire.ResourceName {
 	requested := map[wire.ResourceName]bool{}
 	for _, e := range edits {
 		requested[e.ResourceName] = e.pointer != prunePointer
 	}
-	guardOfRole := map[string]wire.ResourceName{}
+	neededBy := map[string]wire.ResourceName{}
 	for p := range v.Policies() {
 		name := wire.ResourceName{Kind: manifest.KindPolicy, Name: p.Name}
-		if !p.ByHand || requested[name] || !policy.Restricts(p) {
+		if !p.ByHand || requested[name] {
+			continue
+		}
+		for _, rule := range timedRulesByHand(v, p.Name, now) {
+			for _, role := range rule.Roles {
+				if isByHand(v, wire.ResourceName{Kind: manifest.KindRole, Name: role}) {
+					neededBy[role] = name
+				}
+			}
+		}
+		if !policy.Restricts(p) {
 			continue
 		}
 		found, _ := policy.References(p.Name, p.Cedar) // the text was parsed before it was stored
 		for _, r := range found {
 			if r.Type == "Role" || r.Type == policy.TypeApprover {
-				guardOfRole[r.ID] = name
+				neededBy[r.ID] = name
 			}
 		}
 	}
 	for c := range v.Checks() {
 		name := wire.ResourceName{Kind: manifest.KindCheck, Name: c.Name}
 		if c.ByHand && !requested[name] && c.Approver != policy.ApproverUser {
-			guardOfRole[c.Approver] = name
+			neededBy[c.Approver] = name
 		}
 	}
-	return guardOfRole
+	return neededBy
 }
 
 // countOwnTokens counts the tokens of an agent that people have created, and that work or would work again with selfService.

@@ -1,0 +1,65 @@
+package resources
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// Access that is given by hand until a date is not meant for the files, and ends by itself. So a prune spares such rules until that date.
+
+// timedRulesByHand returns the allow rules of a policy that were written by hand, and whose end has not come yet.
+func timedRulesByHand(v raftfsm.View, name string, now time.Time) []manifest.Rule {
+	stored, exists := v.Policy(name)
+	if !exists || !stored.ByHand || stored.Shadow {
+		return nil
+	}
+	rules := slices.DeleteFunc(manifest.PolicyOf(stored).Spec.Allow, func(r manifest.Rule) bool { return !r.End().After(now) })
+	if len(rules) == 0 {
+		return nil
+	}
+	replaced, isComplete := findVersionsReplacedByHand(v, wire.ResourceName{Kind: manifest.KindPolicy, Name: name})
+	if !isComplete {
+		return rules
+	}
+	// An edit by hand can split a rule of the files, so such a rule is recognized by its end.
+	inFiles := replaced[len(replaced)-1].(*manifest.Policy).Spec.Allow
+	return slices.DeleteFunc(rules, func(r manifest.Rule) bool {
+		return slices.ContainsFunc(inFiles, func(other manifest.Rule) bool { return other.Until == r.Until })
+	})
+}
+
+// spareTimedRules spares a policy if it has timedRulesByHand.
+func (e *edit) spareTimedRules(v raftfsm.View, now time.Time) {
+	e.sparedRules = timedRulesByHand(v, e.Name, now)
+	if len(e.sparedRules) > 0 {
+		last := slices.MaxFunc(e.sparedRules, func(a, b manifest.Rule) int { return a.End().Compare(b.End()) })
+		e.whySpared = "it has access that was given by hand until " + last.Until
+	}
+}
+
+// pruneOtherRules adds the steps that remove from each policy with sparedRules the other rules that still give access.
+func (p *changePlan) pruneOtherRules() error {
+	for _, e := range p.edits {
+		if !e.Spared || len(e.sparedRules) == 0 {
+			continue
+		}
+		stored, _ := p.before.Policy(e.Name)
+		left := manifest.Declared(manifest.PolicyOf(stored)).(*manifest.Policy)
+		inForce := slices.DeleteFunc(left.Spec.Allow, func(r manifest.Rule) bool { return r.Until != "" && !r.End().After(p.api.Clock()) })
+		others := len(inForce) - len(e.sparedRules)
+		if others <= 0 {
+			continue
+		}
+		left.Spec.Allow = e.sparedRules
+		if err := p.try(p.newImpliedStep(left)); err != nil {
+			return fmt.Errorf("prune the other rules of %s: %w", e.ResourceName, err)
+		}
+		e.addNotes("loses its " + wire.Count(others, "other rule"))
+	}
+	return nil
+}
