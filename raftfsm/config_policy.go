@@ -43,7 +43,12 @@ type PolicyRule struct {
 	Everyone bool `cbor:"14,keyasint,omitempty" since:"14"`
 	// After makes a rule with Deny apply only for a time after an earlier call.
 	After *PolicyAfter `cbor:"15,keyasint,omitempty" since:"15"`
+	// Unless makes a rule with Deny spare the calls whose arguments are within all of these limits.
+	Unless []PolicyArgument `cbor:"16,keyasint,omitempty" since:"16"`
 }
+
+// IsConditional reports whether a rule with Deny spares some calls of its callers and items.
+func (r PolicyRule) IsConditional() bool { return r.After != nil || len(r.Unless) > 0 }
 
 // PolicyAfter names the items whose use sets off a rule. See manifest.After.
 type PolicyAfter struct {

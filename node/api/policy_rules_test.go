@@ -62,7 +62,7 @@ func TestPolicyRulesAreValidatedOnWrite(t *testing.T) {
 		says   string
 	}{
 		{`{"allow":` + rule + `,"deny":` + rule + `}`, http.StatusUnprocessableEntity, "a policy of its own"},
-		{`{"deny":[{"agents":["A"],"tools":["u/*"],"arguments":{"n":{"max":1}}}]}`, http.StatusUnprocessableEntity, "takes only callers"},
+		{`{"deny":[{"agents":["A"],"tools":["u/*"],"arguments":{"n":{"max":1}}}]}`, http.StatusUnprocessableEntity, "write unless instead"},
 		{`{"deny":[{"users":["corp#ann@corp.example"],"tools":["u/*"]}]}`, http.StatusUnprocessableEntity, "write corp#1"},
 		{`{"deny":[{"everyoneAt":["typo"],"tools":["u/*"]}]}`, http.StatusUnprocessableEntity, "no identity provider typo"},
 		{`{"deny":[{"agents":["A"],"tools":["u__drop"]}]}`, http.StatusOK, "has not listed its tools"},

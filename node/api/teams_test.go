@@ -84,7 +84,7 @@ func TestNoOperationLetsATeamChangeAnotherTeam(t *testing.T) {
 	revision := b.change("hr", wire.PathChanges, changeBody("", document("/v1/agents/hr-b", `{}`))).Revision
 	reads := strings.Fields(`access access/matrix agents approvals checks clusters credentials health identityproviders overview policies
 		policy/schema redactions revisions revocations roles self teams tokens tools toolsets upstreams usage warnings login groups
-		access/rules access/user tools/report usage/export`)
+		access/rules access/overrides access/user tools/report usage/export`)
 	bodies := map[string]string{
 		"apply": changeBody("", teamFiles("hr")[1]), "change": `{"delete":[{"kind":"Agent","name":"hr-a"}]}`, "rollback": `{}`,
 		"issueToken": `{"agent":"hr-a"}`, "rotateToken": `{}`, "discover": `{"url":"https://a.hr.example"}`,

@@ -35,7 +35,7 @@ func (f causeFinder) causes(concerned sources, blamed []string) (texts, hints []
 			continue
 		}
 		examined++
-		c := f.causeOf(p.tree)
+		c := f.causeOf(p.statement)
 		if c.hint != "" {
 			explained++
 		}
@@ -55,8 +55,12 @@ func appendDistinct(texts []string, text string) []string {
 }
 
 // causeOf explains the first condition of a policy that is false or fails. The cause is empty unless that is a simple test of an argument.
-func (f causeFinder) causeOf(p *ast.Policy) cause {
-	for _, c := range p.Conditions {
+func (f causeFinder) causeOf(s *statement) cause {
+	if s.limit != nil {
+		_, decisive := f.trace(s.limit)
+		return f.explain(decisive)
+	}
+	for _, c := range s.tree.Conditions {
 		body := c.Body
 		if c.Condition == ast.ConditionUnless {
 			body = ast.NodeTypeNot{UnaryNode: ast.UnaryNode{Arg: body}}

@@ -78,6 +78,8 @@ type statement struct {
 	wants  argumentUse
 	end    time.Time // the end of the statement's rule, if it has one; policy and tree then lack that condition
 	after  *trigger  // nil unless the statement applies only after an earlier call
+	// limit is the `unless` of a deny rule, or nil. The forbid spares the calls for which it is true.
+	limit ast.IsNode
 	// approver is set for a forbid that an approval lifts: a role, or ApproverUser.
 	approver string
 	// principal and resource come from the scope: an entity, a type (empty ID), or the zero value if unconstrained.
@@ -177,6 +179,9 @@ func statements(p *raftfsm.Policy) (all []*statement, err error) {
 			id: p.Name, policy: one, tree: tree, forbid: one.Effect() == cedar.Forbid, reads: readsOf(tree), wants: argumentUseOf(tree),
 			principal: scopeOf(tree.Principal), resource: scopeOf(tree.Resource), approver: approverOf(one), end: end, after: after,
 			allEntities: entitiesIn(tree), conditionEntities: entitiesIn(&conditions), testsItem: testsItem(tree), isPersonal: isPersonal(tree),
+		}
+		if p.HasDenyRules() && s.approver == "" {
+			s.limit = limitOf(tree)
 		}
 		s.places, s.patterns = placesOfPolicy(tree)
 		s.readsSubject = s.isPersonal && readsSubject(tree)

@@ -23,8 +23,8 @@ type Decision struct {
 	Unmet []string
 	// UnmetConditions holds the conditions of the permits in Unmet, as far as they may be shown to the caller.
 	UnmetConditions []string
-	// Causes says which arguments are missing, have the wrong type or are over a limit, for the policies in Unmet and Errors.
-	// It also names a permit that has ended.
+	// Causes says which arguments are missing, have the wrong type or are over a limit, for the policies in Unmet and Errors, and
+	// for the limits in Policies. It also names a permit that has ended.
 	Causes []string
 	// DeniedPrincipal names the principal, agent or user, that has no permit. GroupsUnknown is copied from the request if a permit needs
 	// groups.
@@ -39,7 +39,8 @@ type Decision struct {
 	Guarding *Guarding
 
 	trial *Decision // the result that Shadow describes
-	// hints is Causes as worded for the caller. It is empty unless it tells how to correct the call for each policy in Unmet.
+	// hints is Causes as worded for the caller. It is empty unless it tells how to correct the call for each policy in Unmet, or for
+	// each limit in Policies.
 	hints []string
 }
 
@@ -71,13 +72,18 @@ func (d Decision) ReasonForCaller(r Request) string {
 	if !d.IsCorrectable() {
 		return d.Reason()
 	}
-	why := ", because " + strings.Join(d.hints, " and ") + " (policy " + strings.Join(d.Unmet, ", ") + ")"
+	why := ", because " + strings.Join(d.hints, " and ")
+	if len(d.Unmet) > 0 {
+		why += " (policy " + strings.Join(d.Unmet, ", ") + ")"
+	}
 	d.Unmet, d.Causes = nil, nil
 	return d.Reason() + why
 }
 
-// IsCorrectable reports whether ReasonForCaller tells how to make the arguments meet a permit's conditions.
-func (d Decision) IsCorrectable() bool { return len(d.Unmet) > 0 && len(d.hints) > 0 }
+// IsCorrectable reports whether ReasonForCaller tells how to make the arguments meet a permit's conditions or a limit.
+func (d Decision) IsCorrectable() bool {
+	return len(d.hints) > 0 && (len(d.Unmet) > 0 || len(d.Errors) == 0)
+}
 
 // WhoLacksPermit returns "the user" or "agent NAME", for a request that no policy permits.
 func (d Decision) WhoLacksPermit(r Request) string {
@@ -104,7 +110,7 @@ func (d Decision) policyReason() string {
 	case d.NeedsApproval():
 		return "policy " + strings.Join(d.Policies, ", ") + " requires " + DescribeApprovers(d.Approvers)
 	case len(d.Policies) > 0:
-		return "forbidden by policy " + strings.Join(d.Policies, ", ")
+		return "forbidden by policy " + strings.Join(d.Policies, ", ") + causes
 	case d.GroupsUnknown != "":
 		return "no policy permits it to " + d.DeniedPrincipal + ", whose groups are not known: " + d.GroupsUnknown
 	case d.UnknownFact != "":

@@ -246,6 +246,14 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 	for _, reason := range diagnostic.Reasons {
 		d.Policies = append(d.Policies, string(reason.PolicyID))
 	}
+	decisive := slices.Clip(d.Policies)
+	for _, failed := range diagnostic.Errors {
+		decisive = append(decisive, string(failed.PolicyID))
+	}
+	if exceeded, rest := concerned.splitLimits(decisive); exceeded != nil {
+		finder := causeFinder{q.env(who.uid, request.Context), r.Arguments}
+		return denyByLimits(who, exceeded, q.evaluate(who, rest, arguments, shadow), concerned, finder)
+	}
 	var failedForbids []string
 	// Cedar ignores a policy whose evaluation fails. Deny instead if that policy is a forbid, or an error would bypass it.
 	for _, failed := range diagnostic.Errors {

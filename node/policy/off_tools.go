@@ -45,7 +45,7 @@ func (o *OffTools) add(stored *raftfsm.Policy, now time.Time) {
 		o.cedar = append(o.cedar, stored.Cedar)
 	}
 	for _, r := range stored.Rules {
-		if !r.Everyone || r.After != nil {
+		if !r.Everyone || r.IsConditional() {
 			continue
 		}
 		if end, _ := r.End(); r.Until == "" || now.Before(end) {

@@ -47,7 +47,8 @@ func writeStatements(r raftfsm.PolicyRule, who, what ruleScope) string {
 		return writeAfter(r.After) + writeApproval(r.Approval, head, conditions)
 	}
 	if r.Deny {
-		return fmt.Sprintf("%sforbid %s%s;\n", writeAfter(r.After), head, writeClause("when", conditions))
+		limit := writeClause("unless", writeArguments(r.Unless, false)) // limitOf expects it as the last clause
+		return fmt.Sprintf("%sforbid %s%s%s;\n", writeAfter(r.After), head, writeClause("when", conditions), limit)
 	}
 	permitted := conditions
 	if what.isTools {

@@ -27,7 +27,7 @@ func ExplainRules(v raftfsm.View, rules []raftfsm.PolicyRule) (pointer, problem 
 		if err == nil {
 			continue
 		}
-		limits := map[string][]raftfsm.PolicyArgument{"arguments": rule.Arguments}
+		limits := map[string][]raftfsm.PolicyArgument{"arguments": rule.Arguments, "unless": rule.Unless}
 		if rule.Approval != nil {
 			limits["approval/unless"] = rule.Approval.Unless
 		}

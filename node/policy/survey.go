@@ -228,6 +228,7 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 	var isDenied, isUncertain, needsApproval bool
 	for i, who := range principals(r) {
 		may, always := who.needsNoPermit, who.needsNoPermit
+		var listed []applying
 		for _, p := range slices.Concat(s.held[i][upstream], s.held[i][""]) {
 			rest, can, sure := q.evaluateAllCalls(who, p)
 			if sure.canBeFalse || (!p.forbid && !can.canBeTrue) {
@@ -236,7 +237,7 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 			if p.forbid || who.uid.Type == typeUser || !mode.omitsAgentPermits {
 				// A forbid for everyone applies to both the agent and the user, and is listed once.
 				if clause := p.clause(action, rest); !p.forbid || !slices.Contains(clauses, clause) {
-					clauses = append(clauses, clause)
+					listed = append(listed, applying{clause, conjunctionOf(rest.Conditions), p.end, item != "" || sure.canBeTrue})
 				}
 			}
 			switch {
@@ -253,6 +254,7 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 		if !may || s.c.broken != nil {
 			return Outlook{Verdict: Denied}
 		}
+		clauses = append(clauses, weighPermits(listed)...)
 		isUncertain = isUncertain || !always
 		if s.DependsOnUnknownGroups() && item == "" {
 			isUncertain = isUncertain || slices.ContainsFunc(q.dependentOnGroups(), func(p *source) bool { return p.mayForbid(action) })

@@ -1,7 +1,9 @@
 package server
 
 import (
+	"html"
 	"net/http"
+	"regexp"
 	"strings"
 	"testing"
 )
@@ -46,4 +48,39 @@ func TestConsoleRestrictsCallsAfterAnEarlierOne(t *testing.T) {
 	_, id, _ := strings.Cut(refusal, `"requestId":"`)
 	id, _, _ = strings.Cut(id, `"`)
 	o.assertPage(o.open(o.base+"audit/record?id="+id), http.StatusOK, "<dt>Earlier call")
+}
+
+func TestConsoleOffersAnExceptionForALimitThatAWiderPermitDefeats(t *testing.T) {
+	t.Parallel()
+	f, p, o := newWiki(t)
+	o.confirmAccess(o.post("upstreams/give", "name=wiki&kind=group&group=<eng>&tools=all"))
+	token := p.token("corp#ann").Token
+	call := func(arguments string) string {
+		_, body := f.do(p.rt, f.modern("wiki", "1", "read", arguments, "Authorization", "Bearer "+token))
+		return body
+	}
+	const note, offer = "does not hold for", "Write the limit as an exception"
+	const rule = "allow.0.groups=corp%23<eng>&allow.0.tools=wiki/read&allow.0.arguments.0:key=n&allow.0.arguments.0.max=100"
+	preview := o.openSection("section=allow", "Rules")("new=cap&" + rule)
+	o.assertPage(preview, http.StatusOK, note)
+	o.assertPage(preview, http.StatusOK, offer)
+	policy := o.applyProposal(preview)
+	for _, path := range []string{"policies", "upstreams/show?name=wiki", "groups/show?id=corp%23%3Ceng%3E"} {
+		o.assertPage(o.open(o.base+path), http.StatusOK, note)
+	}
+
+	link := regexp.MustCompile(`href="[^"]*configure\?([^"]*)">` + offer).FindStringSubmatch(policy.text)
+	assertThat(t, "the policy's page to offer an exception", link != nil, policy.text)
+	query := html.UnescapeString(link[1])
+	for _, value := range []string{`value="cap-limit"`, `value="100"`, "wiki/read"} {
+		o.assertPage(o.open(o.base+"configure?"+query), http.StatusOK, value)
+	}
+	assertThat(t, "a call beyond the limit of a permit to pass", strings.Contains(call(`{"n":5000}`), `"done"`))
+	exception := strings.NewReplacer("allow.", "deny.", "arguments", "unless").Replace(rule)
+	o.applyProposal(o.openSection(query, "Exceptions")("new=cap-limit&" + exception))
+	assertThat(t, "a call within the limit to pass", strings.Contains(call(`{"n":100}`), `"done"`))
+	assertThat(t, "a call beyond the limit to be refused", strings.Contains(call(`{"n":5000}`), "is over the limit of 100"))
+	server := o.open(o.base + "upstreams/show?name=wiki")
+	o.assertPage(server, http.StatusOK, "Only outside the limits on n")
+	assertLacks(t, server, note, ">Lift<")
 }

@@ -59,6 +59,12 @@ auditor.`,
 		case manifest.KindAgent:
 			d.Access = readAccess(ctx, c, node, client.AccessQuery{Agent: args[1]})
 			d.Tokens, err = node.Tokens(ctx, client.TokenQuery{Agent: args[1]})
+		case manifest.KindPolicy:
+			var overrides []permissions.Override
+			overrides, err = node.Overrides(ctx, args[1])
+			for _, o := range overrides {
+				d.Warnings = append(d.Warnings, o.Note())
+			}
 		case manifest.KindUpstream:
 			d.State = new(readStates(ctx, c, node).StateOf(args[1]))
 			d.Access = readAccess(ctx, c, node, client.AccessQuery{Upstream: args[1]})

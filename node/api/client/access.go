@@ -123,3 +123,12 @@ func (c *Client) Entitlements(ctx context.Context, after string) (wire.Entitleme
 	}
 	return list, err
 }
+
+// Overrides reads the limits and end dates of some policies that wider permits defeat. A node of 0.8.0 reports none.
+func (c *Client) Overrides(ctx context.Context, policies ...string) ([]permissions.Override, error) {
+	list, err := get[wire.Overrides](ctx, c, wire.PathOverrides, url.Values{"policy": policies})
+	if IsNotFound(err) {
+		return nil, nil
+	}
+	return list.Items, err
+}

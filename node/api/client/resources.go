@@ -11,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
@@ -30,6 +31,7 @@ type Applied struct {
 	Warnings      []string
 	Notes         []string // the Warnings that only inform
 	Calls         []wire.CallChange
+	Overrides     []permissions.Override
 	Losses        wire.Losses
 	Resource      manifest.Resource // the resulting resource, or the predicted one in a dry run
 }
@@ -62,7 +64,7 @@ func (c *Client) Put(ctx context.Context, r manifest.Resource, how PutOptions) (
 	resource, err := decodeResource(r.Head().Kind, answer.Resource)
 	return Applied{
 		Outcome: answer.Outcome, SecretChanged: answer.SecretChanged, Warnings: answer.Warnings, Calls: answer.Calls, Resource: resource,
-		Losses: lossesOf(answer.Losses, answer.Destroys), Notes: answer.Notes,
+		Losses: lossesOf(answer.Losses, answer.Destroys), Notes: answer.Notes, Overrides: answer.Overrides,
 	}, err
 }
 

@@ -69,6 +69,9 @@ type Rule struct {
 	// Arguments constrains tool arguments by name. Each named argument must be present. If you constrain `ids`, a call that spells it `IDs`
 	// is refused. A constrained argument may hold at most 1,000 list items.
 	Arguments map[string]Argument `json:"arguments,omitempty" maxProperties:"32"`
+	// Unless makes a `deny` rule a limit: a tool call is denied unless every argument named here is present and within its limits,
+	// whatever other rules permit.
+	Unless map[string]Argument `json:"unless,omitempty" maxProperties:"32"`
 	// After makes a `deny` rule apply only for a time after the same agent, for the same user, has used one of these items.
 	After *After `json:"after,omitempty" nullable:"false"`
 	// Approval makes this rule's tool calls wait for a person's approval. In a `deny` rule it needs `after`, and asks instead of refusing.
@@ -121,8 +124,14 @@ func (c *Policy) Validate() Problems {
 		if r.After != nil && len(c.Spec.Deny) == 0 {
 			p.add(at+"/after", "applies only to deny rules: keep this rule without it, and add a policy that denies")
 		}
-		if len(c.Spec.Deny) > 0 && (len(r.Arguments) > 0 || r.HostedDomain != "") {
-			p.add(at, "takes only callers, items, after, approval and until: put arguments and hostedDomain in an allow rule")
+		if len(r.Unless) > 0 && len(c.Spec.Deny) == 0 {
+			p.add(at+"/unless", "applies only to deny rules: write arguments instead, or move the limit to a policy that denies")
+		}
+		if len(c.Spec.Deny) > 0 && len(r.Arguments) > 0 {
+			p.add(at+"/arguments", "apply only to allow rules: to deny the calls outside these limits, write unless instead")
+		}
+		if len(c.Spec.Deny) > 0 && r.HostedDomain != "" {
+			p.add(at+"/hostedDomain", "applies only to allow rules: remove it")
 		}
 		if len(c.Spec.Deny) > 0 && r.Approval != nil && r.After == nil {
 			p.add(at+"/approval", "needs after in a deny rule: to ask about every call, put approval in an allow rule")
@@ -137,6 +146,9 @@ func (r Rule) HasCallers() bool { return r.Everyone || r.hasNamedCallers() }
 func (r Rule) hasNamedCallers() bool {
 	return len(r.Agents)+len(r.Roles)+len(r.Groups)+len(r.Users)+len(r.EveryoneAt) > 0
 }
+
+// IsConditional reports whether a deny rule spares some calls of its callers and items.
+func (r Rule) IsConditional() bool { return r.After != nil || len(r.Unless) > 0 }
 
 // Items returns the rule's tools, prompts and resources.
 func (r Rule) Items() []string { return slices.Concat(r.Tools, r.Prompts, r.Resources) }
@@ -166,6 +178,7 @@ func (r Rule) validate(at string, p *Problems) {
 		p.add(at+"/arguments", "apply only to tools: give tools, or remove arguments")
 	}
 	validateArguments(at+"/arguments", r.Arguments, p)
+	r.validateUnless(at+"/unless", p)
 	r.validateEnd(at+"/until", p)
 	if r.Approval == nil {
 		return
@@ -174,10 +187,28 @@ func (r Rule) validate(at string, p *Problems) {
 		p.add(at+"/approval", "applies only to tools: move prompts and resources to another rule")
 	}
 	validateApprover(at+"/approval/by", r.Approval.By, p)
-	validateArguments(at+"/approval/unless", r.Approval.Unless, p)
-	for _, name := range slices.Sorted(maps.Keys(r.Approval.Unless)) {
-		if a := r.Approval.Unless[name]; a.Min.empty || a.Max.empty {
-			p.add(at+"/approval/unless/"+name, "has an empty bound, which would exempt too many calls: give a value, or remove the field")
+	validateExemption(at+"/approval/unless", r.Approval.Unless, p)
+}
+
+func (r Rule) validateUnless(at string, p *Problems) {
+	if len(r.Unless) == 0 {
+		return
+	}
+	if len(r.Prompts)+len(r.Resources) > 0 {
+		p.add(at, "applies only to tools: move prompts and resources to another rule")
+	}
+	if r.Approval != nil {
+		p.add(at, "cannot be in one rule with approval: to ask only about the calls outside these limits, write approval.unless")
+	}
+	validateExemption(at, r.Unless, p)
+}
+
+// validateExemption checks the limits within which a call escapes a denial or an approval.
+func validateExemption(at string, arguments map[string]Argument, p *Problems) {
+	validateArguments(at, arguments, p)
+	for _, name := range slices.Sorted(maps.Keys(arguments)) {
+		if a := arguments[name]; a.Min.empty || a.Max.empty {
+			p.add(at+"/"+name, "has an empty bound, which would exempt too many calls: give a value, or remove the field")
 		}
 	}
 }
@@ -242,7 +273,7 @@ func (c *Policy) Record() raftfsm.Policy {
 	for _, r := range c.Spec.Rules() {
 		rule := raftfsm.PolicyRule{
 			Agents: r.Agents, Roles: r.Roles, Groups: r.Groups, Users: r.Users, Tools: r.Tools, Prompts: r.Prompts, Resources: r.Resources,
-			Arguments: argumentRecords(r.Arguments), Until: timetext.WithT(r.Until), After: r.After.Record(),
+			Arguments: argumentRecords(r.Arguments), Unless: argumentRecords(r.Unless), Until: timetext.WithT(r.Until), After: r.After.Record(),
 			Everyone: r.Everyone, EveryoneAt: r.EveryoneAt, HostedDomain: r.HostedDomain, Deny: len(c.Spec.Deny) > 0,
 		}
 		if a := r.Approval; a != nil {
@@ -287,7 +318,7 @@ func PolicyOf(r *raftfsm.Policy) *Policy {
 		written := Rule{
 			Agents: rule.Agents, Roles: rule.Roles, Groups: rule.Groups, Users: rule.Users, Tools: rule.Tools, Prompts: rule.Prompts,
 			Resources: rule.Resources, Arguments: argumentsOf(rule.Arguments), Until: rule.Until, After: afterOf(rule.After),
-			Everyone: rule.Everyone, EveryoneAt: rule.EveryoneAt, HostedDomain: rule.HostedDomain,
+			Everyone: rule.Everyone, EveryoneAt: rule.EveryoneAt, HostedDomain: rule.HostedDomain, Unless: argumentsOf(rule.Unless),
 		}
 		if a := rule.Approval; a != nil {
 			written.Approval = &Approval{By: a.By, Unless: argumentsOf(a.Unless)}

@@ -119,7 +119,7 @@ func (p *Plan) withoutException(stored *raftfsm.Policy, now time.Time) (left *ma
 	rules := left.Spec.Deny
 	left.Spec.Deny = nil
 	for _, r := range rules {
-		if hasEnded(r.End(), now) || r.After != nil {
+		if hasEnded(r.End(), now) || r.IsConditional() {
 			left.Spec.Deny = append(left.Spec.Deny, r)
 			continue
 		}

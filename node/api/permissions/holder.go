@@ -84,7 +84,12 @@ func (p Party) holders() []string {
 // standIn returns a subject that has only the party's own permits and those of everybody like it. It lets a preview say something about a
 // group without known members, and to a team, which must not learn the facts about a user.
 func (in Inspector) standIn(p Party, hostedDomain string) *subject {
-	if p.Agent != "" || (p.User != "" && in.Team == nil) {
+	return in.standInWith(p, hostedDomain, in.Team == nil)
+}
+
+// standInWith is standIn for a reader who may learn the facts about users only if withUsers is set.
+func (in Inspector) standInWith(p Party, hostedDomain string, withUsers bool) *subject {
+	if p.Agent != "" || (p.User != "" && withUsers) {
 		return in.subject(p.Grantee)
 	}
 	s := &subject{request: policy.NewRequest(&raftfsm.Agent{Roles: []string{p.Role}}, in.Now)}

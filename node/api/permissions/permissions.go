@@ -113,6 +113,12 @@ type subject struct {
 }
 
 func (in Inspector) subject(g Grantee) *subject {
+	s := in.unsurveyedSubject(g)
+	s.survey = in.survey(s.request)
+	return s
+}
+
+func (in Inspector) unsurveyedSubject(g Grantee) *subject {
 	agent := in.View.AgentOrEmpty(cmp.Or(g.Agent, raftfsm.AgentInteractive))
 	s := &subject{Grantee: g, request: policy.NewRequest(agent, in.Now)}
 	s.request.User = g.User
@@ -120,7 +126,6 @@ func (in Inspector) subject(g Grantee) *subject {
 		s.isBarred = in.View.StandingOf(user).IsBlocked
 	}
 	s.request.Facts = identity.FactsOf(in.View, g.User, in.Now)
-	s.survey = in.survey(s.request)
 	return s
 }
 

@@ -53,12 +53,15 @@ type AccessRule struct {
 
 	After *manifest.After `json:"after,omitempty" nullable:"false" doc:"The rule applies only for a time after one of these calls."`
 
+	Override *Override `json:"override,omitempty" nullable:"false" doc:"A wider permit defeats the rule's limits or its end."`
+
 	Digest     string                       `json:"digest,omitempty" doc:"Identifies an allow rule within its policy."`
 	Tools      []string                     `json:"tools,omitempty" nullable:"false" doc:"Names and patterns, without the upstream."`
 	Prompts    []string                     `json:"prompts,omitempty" nullable:"false"`
 	Resources  []string                     `json:"resources,omitempty" nullable:"false"`
 	Arguments  map[string]manifest.Argument `json:"arguments,omitempty"`
 	Exempt     map[string]manifest.Argument `json:"exempt,omitempty" doc:"Calls within these limits need no approval."`
+	Unless     map[string]manifest.Argument `json:"unless,omitempty" doc:"The forbid spares the calls within these limits."`
 	ByWildcard bool                         `json:"byWildcard,omitempty" doc:"A pattern covers this upstream together with others."`
 	End        time.Time                    `json:"end,omitzero"`
 	HasEnded   bool                         `json:"hasEnded,omitempty"`
@@ -102,6 +105,8 @@ func (r *AccessRule) rank() int {
 
 // RulesAt returns the rules that permit or forbid something on an upstream.
 func (in Inspector) RulesAt(u *raftfsm.Upstream) AccessRules {
+	overrides := in.NewOverrideFinder(false)
+	overrides.onlyAt = u.Name
 	list := AccessRules{Items: []*AccessRule{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
 	for _, c := range in.Policies.StatementsOn(u.Name) {
 		if stored, ok := in.View.Policy(c.Policy); !ok || len(stored.Rules) == 0 {
@@ -114,8 +119,10 @@ func (in Inspector) RulesAt(u *raftfsm.Upstream) AccessRules {
 		if stored.Shadow {
 			continue
 		}
-		for _, r := range manifest.PolicyOf(stored).Spec.Rules() {
-			list.Items = append(list.Items, describeRule(stored, r, u.Name)...)
+		for n, r := range manifest.PolicyOf(stored).Spec.Rules() {
+			items := describeRule(stored, r, u.Name)
+			overrides.mark(items, stored, n)
+			list.Items = append(list.Items, items...)
 		}
 	}
 	for _, item := range list.Items {
@@ -124,6 +131,18 @@ func (in Inspector) RulesAt(u *raftfsm.Upstream) AccessRules {
 	slices.SortStableFunc(list.Items, func(a, b *AccessRule) int { return cmp.Or(a.rank()-b.rank(), cmp.Compare(a.Holder, b.Holder)) })
 	list.Roles = in.membersOfRoles(list.Items)
 	return list
+}
+
+// mark sets Override in the items of the rule at position n of a policy.
+func (f *OverrideFinder) mark(items []*AccessRule, p *raftfsm.Policy, n int) {
+	if len(items) == 0 {
+		return
+	}
+	for _, holder := range holdersOf(p.Rules[n]) {
+		if o, ok := f.InRule(p, n, holder); ok {
+			items[slices.IndexFunc(items, func(item *AccessRule) bool { return item.Holder == o.Holder })].Override = &o
+		}
+	}
 }
 
 // describeRule returns one item for each principal of a rule, or none if the rule does not concern the upstream.
@@ -139,7 +158,7 @@ func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (ite
 		return names
 	}
 	item := AccessRule{
-		Policy: stored.Name, Effect: policy.EffectPermit, End: r.End(), After: r.After,
+		Policy: stored.Name, Effect: policy.EffectPermit, End: r.End(), After: r.After, Unless: r.Unless,
 		Tools: namesThere(r.Tools), Prompts: namesThere(r.Prompts), Resources: namesThere(r.Resources),
 	}
 	if len(item.Tools)+len(item.Prompts)+len(item.Resources) == 0 {

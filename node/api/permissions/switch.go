@@ -106,7 +106,7 @@ func (in Inspector) forbidsOf(s ToolSwitch) (names []string) {
 		}
 		// A rule with several tools has them in a condition, so its scope says too little.
 		hasTool := slices.ContainsFunc(stored.Rules, func(r raftfsm.PolicyRule) bool {
-			return r.After == nil && slices.ContainsFunc(r.Tools, overlaps)
+			return !r.IsConditional() && slices.ContainsFunc(r.Tools, overlaps)
 		})
 		if hasTool || len(stored.Rules) == 0 {
 			names = append(names, c.Policy)

@@ -2,6 +2,7 @@ package references
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -10,6 +11,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+func (c *checker) checkArguments(at string, tools []string, limits map[string]manifest.Argument) {
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
+		c.checkArgument(pointerTo(at, name), tools, name, limits[name])
+	}
+}
 
 // checkArgument checks a rule's limit on one argument of its tools.
 func (c *checker) checkArgument(at string, tools []string, name string, a manifest.Argument) {

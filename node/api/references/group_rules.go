@@ -100,6 +100,9 @@ func (x *GroupRules) addPolicy(p *manifest.Policy) {
 		if len(rule.Arguments) > 0 {
 			summary += ", for some arguments"
 		}
+		if len(rule.Unless) > 0 {
+			summary += ", except for some arguments"
+		}
 		if rule.Until != "" {
 			summary += ", until " + rule.Until
 		}

@@ -123,18 +123,15 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 		if after := rule.After; after != nil {
 			c.checkItems(at+"/after", after.Tools, after.Prompts, after.Resources)
 		}
-		for _, name := range slices.Sorted(maps.Keys(rule.Arguments)) {
-			c.checkArgument(pointerTo(at+"/arguments", name), rule.Tools, name, rule.Arguments[name])
-		}
+		c.checkArguments(at+"/arguments", rule.Tools, rule.Arguments)
+		c.checkArguments(at+"/unless", rule.Tools, rule.Unless)
 		if end := rule.End(); !end.IsZero() && end.Before(time.Now()) {
 			c.noteForAuthor(at+"/until", "has passed, so the rule has no effect: remove the rule, or give a later date")
 		}
 		if a := rule.Approval; a != nil {
 			c.addWarning(Warning{Pointer: at + "/approval/by", Message: c.approver(a.By), IsNote: c.needsAdministrator(a.By), about: a.By})
 			c.checkApproverMembers(at+"/approval/by", "", a.By)
-			for _, name := range slices.Sorted(maps.Keys(a.Unless)) {
-				c.checkArgument(pointerTo(at+"/approval/unless", name), rule.Tools, name, a.Unless[name])
-			}
+			c.checkArguments(at+"/approval/unless", rule.Tools, a.Unless)
 		}
 	}
 }

@@ -79,7 +79,13 @@ type Reach struct {
 const (
 	PathAccessRules = PathAccess + "/rules"
 	PathAccessUser  = PathAccess + "/user"
+	PathOverrides   = PathAccess + "/overrides"
 )
+
+// Overrides lists the limits and end dates of allow rules that wider permits defeat.
+type Overrides struct {
+	Items []permissions.Override `json:"items" nullable:"false"`
+}
 
 // RuleUser is a user as a rule must name them.
 type RuleUser struct {

@@ -1,6 +1,9 @@
 package wire
 
-import "github.com/sallyport-gateway/sallyport/node/api/references"
+import (
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/references"
+)
 
 // Outcome is the effect of a write, or its predicted effect in a dry run.
 type Outcome string
@@ -25,10 +28,11 @@ type Applied[D any] struct {
 	Notes []string `json:"notes,omitempty" nullable:"false"`
 	// Calls, in a dry run of a policy, lists the last day's audited calls that it would decide differently.
 	Calls []CallChange `json:"calls,omitempty"`
-	// Destroys and Losses are as in ChangedResource.
-	Destroys []string `json:"destroys,omitempty"`
-	Losses   Losses   `json:"losses,omitempty" nullable:"false"`
-	Resource *D       `json:"resource"`
+	// Overrides, Destroys and Losses are as in ChangedResource.
+	Overrides []permissions.Override `json:"overrides,omitempty" nullable:"false"`
+	Destroys  []string               `json:"destroys,omitempty"`
+	Losses    Losses                 `json:"losses,omitempty" nullable:"false"`
+	Resource  *D                     `json:"resource"`
 }
 
 // ManyTools is the number of tools above which a model works better with search than with a full list.

@@ -132,6 +132,11 @@ func configurePage(q *request) error {
 			return err
 		}
 	}
+	if p, isPolicy := f.draft.Resource.(*manifest.Policy); isPolicy && isNew && !isSubmitted {
+		if err := q.suggestExceptions(p); err != nil {
+			return err
+		}
+	}
 	// Values that were entered for an earlier version are dropped, because submitting them again would undo somebody else's change.
 	if err := f.buildControls(q, isSubmitted && q.Value("etag") == f.draft.ETag); err != nil {
 		return err

@@ -19,6 +19,7 @@ var fieldsWithoutForm = map[string]string{
 	"Policy cedar":               "Cedar is a language, and the YAML editor shows its errors at their lines",
 	"Policy allow.*.everyone":    "validation refuses it: only deny rules have it",
 	"Policy allow.*.after":       "validation refuses it: only deny rules have it",
+	"Policy allow.*.unless":      "validation refuses it: only deny rules have it",
 	"Policy deny.*.arguments":    "validation refuses it: only allow rules have it",
 	"Policy deny.*.hostedDomain": "validation refuses it: only allow rules have it",
 }

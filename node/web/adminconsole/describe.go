@@ -151,6 +151,9 @@ func termsPhrase(r manifest.Rule) (p phrase) {
 	if len(r.Arguments) > 0 {
 		p = p.then(", if ", argumentsPhrase(r.Arguments))
 	}
+	if len(r.Unless) > 0 {
+		p = p.then(", unless ", argumentsPhrase(r.Unless))
+	}
 	if a := r.Approval; a != nil {
 		if r.After != nil { // such a rule permits nothing by itself
 			p = p.then(" only with ", approvalPhrase(a.By))

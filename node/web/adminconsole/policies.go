@@ -19,7 +19,11 @@ func policiesPage(q *request) error {
 	if err != nil {
 		return err
 	}
-	d := data{"List": list}
+	overrides, err := q.overridesOf(list.Items...)
+	if err != nil {
+		return err
+	}
+	d := data{"List": list, "Overrides": overrides}
 	if q.WhyNotAllRecords() == "" && slices.ContainsFunc(list.Items, func(p *manifest.Policy) bool { return p.Spec.Shadow }) {
 		found, err := q.api.SearchAudit(q.ctx, client.AuditQuery{Kind: "use", Limit: shadowWindow})
 		d["Window"] = shadowWindow

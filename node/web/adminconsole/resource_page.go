@@ -88,8 +88,15 @@ func (e editor) showResource(q *request) error {
 		return err
 	}
 	d := data{"Resource": r, "Editor": e}
-	if policy, ok := r.(*manifest.Policy); ok && len(policy.Spec.Rules()) == 0 {
-		d["Cedar"] = policy.Spec.Cedar
+	if policy, ok := r.(*manifest.Policy); ok {
+		if len(policy.Spec.Rules()) == 0 {
+			d["Cedar"] = policy.Spec.Cedar
+		}
+		overrides, err := q.overridesOf(policy)
+		if err != nil {
+			return err
+		}
+		d["Overrides"] = overrides[name]
 	}
 	q.kind = e.Kind
 	return q.render("resource", kindTitle(e.Kind)+" "+name, d)

@@ -14,7 +14,8 @@ func policySections() []formSection {
 		captions: []caption{listOf("allow", "Rules", "A rule needs at least one caller, and one tool, prompt or resource.", "rule",
 			slices.Concat(ruleCaptions(), []caption{
 				input("hostedDomain", "Google Workspace domain", "Needed with everyone at Google, who would otherwise be every Google account."),
-				argumentsCaption("arguments", "Limits on arguments", "A call must have each of these arguments, within its limits."),
+				argumentsCaption("arguments", "Only with these arguments",
+					"This rule permits only calls with each of these arguments, within its limits. Other rules may permit more."),
 				input("approval.by", "Needs approval by", "A role, or `user` to have the agent's user confirm each call.").picking(pickRoles),
 				argumentsCaption("approval.unless", "No approval within these limits", "A call skips approval if all of these arguments fit."),
 			})...)},
@@ -24,6 +25,8 @@ func policySections() []formSection {
 		appliesTo:    func(r manifest.Resource) bool { return len(r.(*manifest.Policy).Spec.Deny) > 0 },
 		captions: []caption{listOf("deny", "Exceptions", "An exception needs at least one caller, and one tool, prompt or resource.", "exception",
 			slices.Concat([]caption{input("everyone", "All people and agents", "Also those who come later.")}, ruleCaptions(),
+				[]caption{argumentsCaption("unless", "Unless the arguments are within these limits",
+					"The exception then denies only calls that lack one of these arguments, or exceed its limits.")},
 				afterCaptions())...)},
 	}, {
 		id: "trial", title: "Trial",

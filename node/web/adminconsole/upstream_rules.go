@@ -99,7 +99,7 @@ func (q *request) rulesAt(upstream string) (t ruleTable, err error) {
 
 func (q *request) linksToEnd(r *permissions.AccessRule, upstream string) (remove, lift string) {
 	switch kind, name := r.Principal(); {
-	case r.Cedar != "" || r.ByWildcard || r.After != nil:
+	case r.Cedar != "" || r.ByWildcard || r.After != nil || len(r.Unless) > 0:
 	case r.IsPermit():
 		remove = q.OfferedForm("access/withdraw", "upstream", upstream, kind, name, "policy", r.Policy, "rule", r.Digest)
 	case r.IsSwitch:
@@ -185,6 +185,9 @@ func (r ruleRow) Terms() (terms []string) {
 	}
 	if len(r.Arguments) > 0 {
 		terms = append(terms, "Restricted arguments: "+names(r.Arguments))
+	}
+	if len(r.Unless) > 0 {
+		terms = append(terms, "Only outside the limits on "+names(r.Unless))
 	}
 	if len(r.Exempt) > 0 {
 		terms = append(terms, "Needs "+cmp.Or(r.Approvers, r.Needs)+", depending on "+names(r.Exempt))

@@ -46,6 +46,22 @@ func (a *API) serveListAccessRules(ctx context.Context, in *rulesInput) (*permis
 	return &rules, nil
 }
 
+type overridesInput struct {
+	Policies []string `query:"policy,explode" required:"true" maxItems:"1000" doc:"The policies to examine. It may be repeated."`
+}
+
+func (a *API) serveListOverrides(ctx context.Context, in *overridesInput) (*wire.Overrides, error) {
+	inspector := a.inspector()
+	finder := inspector.NewOverrideFinder(route.MaySeeUsers(ctx))
+	list := &wire.Overrides{Items: []permissions.Override{}}
+	for _, name := range in.Policies {
+		if stored, ok := inspector.View.Policy(name); ok {
+			list.Items = append(list.Items, finder.InPolicy(ctx, stored)...)
+		}
+	}
+	return list, ctx.Err()
+}
+
 type ruleUserInput struct {
 	Name string `query:"name" required:"true" maxLength:"320" doc:"An id, or an address or login that the provider vouches for."`
 }

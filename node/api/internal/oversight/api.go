@@ -55,6 +55,8 @@ func (a *API) Register(routes route.Table) {
 
 	route.Handle(routes, route.Operation(anyRole, http.MethodGet, wire.PathAccessRules, "listAccessRules",
 		"List the permits and forbids that concern an upstream"), a.serveListAccessRules)
+	route.Handle(routes, route.Operation(anyRole, http.MethodGet, wire.PathOverrides, "listOverrides",
+		"List the limits and end dates of policies that wider permits defeat"), a.serveListOverrides)
 	route.Handle(routes, route.Operation(anyRole, http.MethodGet, wire.PathAccessUser, "findRuleUser",
 		"Find the id by which a rule gives a user access"), a.serveFindRuleUser)
 

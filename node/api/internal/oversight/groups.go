@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/references"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -45,11 +46,35 @@ func findGroup(ctx context.Context, v raftfsm.View, text string) (lookup.Group, 
 // ruleAdder returns a function that completes a group with the rules that name it.
 func (a *API) ruleAdder(v raftfsm.View) func(lookup.Group) *wire.Group {
 	rules := references.FindGroupRules(v)
+	overrides := a.inspector().NewOverrideFinder(false)
 	return func(g lookup.Group) *wire.Group {
 		g.Rules = rules.Of(g.Record)
 		rules.MarkEnded(g.Rules, a.Clock())
+		for i, rule := range g.Rules {
+			if stored, ok := v.Policy(rule.Name); ok && rule.Kind == manifest.KindPolicy && rule.Problem == "" {
+				g.Rules[i].Problem = describeOverride(overrides, stored, rule.Pointer, g.Names)
+			}
+		}
 		return g.Group
 	}
+}
+
+// describeOverride says which wider permit defeats the terms of the rule that names a group in the field at pointer, or returns "".
+func describeOverride(f *permissions.OverrideFinder, p *raftfsm.Policy, pointer string, names []string) string {
+	for n, rule := range p.Rules {
+		if pointer != fmt.Sprint("/spec/allow/", n, "/groups") {
+			continue
+		}
+		for _, id := range names {
+			if !slices.Contains(rule.Groups, id) {
+				continue
+			}
+			if o, ok := f.InRule(p, n, permissions.Holder{Group: id}); ok {
+				return o.Describe()
+			}
+		}
+	}
+	return ""
 }
 
 func membersOf(v raftfsm.View, g lookup.Group) (users []*raftfsm.User) {

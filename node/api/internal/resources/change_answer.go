@@ -40,6 +40,7 @@ func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
 		}
 	}
 	p.noteExistingAccess(answer.Items)
+	p.noteOverrides(ctx, answer, written)
 	return answer
 }
 

@@ -57,6 +57,10 @@ func checkPolicyLevel(v raftfsm.View, p *raftfsm.Policy) error {
 		return huma.Error409Conflict("rules with after need the upgrade from 0.7.0 to be finished: " +
 			"`sallyport doctor` names the nodes that hold it back")
 	}
+	if !v.Has(raftfsm.FeatureDenyUnless) && slices.ContainsFunc(p.Rules, func(r raftfsm.PolicyRule) bool { return len(r.Unless) > 0 }) {
+		return huma.Error409Conflict("deny rules with unless need the upgrade from 0.8.0 to be finished: " +
+			"`sallyport doctor` names the nodes that hold it back")
+	}
 	awaitsDenyRules := !v.Has(raftfsm.FeatureDenyRules) && p.HasDenyRules()
 	awaitsProviderType := !v.Has(raftfsm.FeatureRulesForEveryone) && policy.NamesProvider(p.Cedar)
 	if !awaitsDenyRules && !awaitsProviderType {

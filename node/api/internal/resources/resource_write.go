@@ -28,7 +28,7 @@ func (r resource[D]) put(ctx context.Context, a *API, in *putInput) (*putOutput[
 	item := answer.Items[0]
 	a.hideKeysFromReader(ctx, e.result)
 	out := &putOutput[D]{Status: http.StatusOK, Body: wire.Applied[D]{
-		Outcome: item.Outcome, SecretChanged: item.SecretChanged, Destroys: item.Destroys, Losses: item.Losses,
+		Outcome: item.Outcome, SecretChanged: item.SecretChanged, Destroys: item.Destroys, Losses: item.Losses, Overrides: item.Overrides,
 		Warnings: slices.Concat(item.Warnings, answer.Warnings), Notes: slices.Concat(item.Notes, answer.Notes), Resource: any(e.result).(*D),
 	}}
 	switch {

@@ -1,0 +1,131 @@
+package policy
+
+import (
+	"slices"
+	"time"
+
+	"github.com/cedar-policy/cedar-go/x/exp/ast"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// One permit is enough for a call, so a permit's conditions and end bind a caller only if no other permit lets the same calls pass. This
+// file finds those other permits.
+
+// applying is a statement that can apply to one caller and item.
+type applying struct {
+	Clause
+	tests conjunction // the conditions that depend on the call
+	end   time.Time
+	// coversAll says that the statement concerns every item in question. It can be false only if that is a class of items.
+	coversAll bool
+}
+
+// lastsAsLong compares two ends, of which the zero time is the latest.
+func lastsAsLong(end, other time.Time) bool {
+	return end.IsZero() || (!other.IsZero() && !end.Before(other))
+}
+
+// weighPermits returns the clauses of one principal's statements, and records in them which permits add nothing to the others.
+func weighPermits(all []applying) []Clause {
+	clauses := make([]Clause, len(all))
+	hasTerms := false
+	for i, a := range all {
+		clauses[i] = a.Clause
+		if a.Effect != EffectPermit || a.Condition == "" {
+			continue
+		}
+		c := &clauses[i]
+		for j, other := range all {
+			if j == i || other.Effect != EffectPermit || !other.coversAll || !a.tests.implies(other.tests) {
+				continue
+			}
+			hasSameTests := a.coversAll && other.tests.implies(a.tests)
+			if hasSameTests && other.end.Equal(a.end) && j > i { // of equal permits, the first one counts
+				continue
+			}
+			if lastsAsLong(other.end, a.end) {
+				c.OverriddenBy = other.Policy
+				c.From = time.Time{}
+				break
+			}
+			if !hasSameTests && other.end.After(c.From) {
+				c.From = other.end
+			}
+		}
+		if c.OverriddenBy == "" {
+			c.IsAlternative = hasTerms
+			hasTerms = true
+		}
+	}
+	return clauses
+}
+
+// Terms are the limits on arguments and the end of an allow rule.
+type Terms struct {
+	limits map[string]conjunction // by argument
+	end    time.Time
+}
+
+// NewTerms reads the terms of a stored rule.
+func NewTerms(rule raftfsm.PolicyRule) Terms {
+	t := Terms{limits: map[string]conjunction{}}
+	t.end, _ = rule.End()
+	for _, a := range rule.Arguments {
+		text := "permit (principal, action, resource)" + writeClause("when", writeArguments([]raftfsm.PolicyArgument{a}, false)) + ";"
+		if list, err := parse("", text); err == nil { // the rule's own translation was parsed before it was stored
+			t.limits[a.Name] = conjunctionOf((*ast.Policy)(list[0].AST()).Conditions)
+		}
+	}
+	return t
+}
+
+// areExceededBy reports whether a permit is wider than one of the limits, unless deny rules enforce that. Terms without limits are
+// exceeded by a permit that ends later.
+func (t Terms) areExceededBy(permit conjunction, end time.Time, enforced conjunction) bool {
+	for argument, limit := range t.limits {
+		permitted := permit.about(argument)
+		if limit.implies(permitted) && !slices.Concat(permitted, enforced).implies(limit) {
+			return true
+		}
+	}
+	return len(t.limits) == 0 && !lastsAsLong(t.end, end)
+}
+
+// WiderPermit returns a permit by which the caller can use a tool beyond the terms of a rule.
+func (s *Survey) WiderPermit(upstream, tool string, terms Terms) (_ Clause, ok bool) {
+	r := s.caller
+	r.Action = actionCallTool
+	r.Upstream = upstream
+	r.Item = tool
+	q := s.c.query(r)
+	all := principals(r)
+	last := len(all) - 1 // the user, if there is one
+	var permits sources
+	var rests []*ast.Policy
+	var enforced conjunction
+	for _, p := range slices.Concat(s.held[last][upstream], s.held[last][""]) {
+		rest, can, sure := q.evaluateAllCalls(all[last], p)
+		switch {
+		case sure.canBeFalse:
+			continue
+		case p.alwaysDenies(actionCallTool, can):
+			return Clause{}, false
+		case p.limit != nil && p.after == nil && lastsAsLong(p.end, terms.end):
+			enforced = enforced.and(p.limit)
+		case !p.forbid && can.canBeTrue:
+			permits = append(permits, p)
+			rests = append(rests, rest)
+		}
+	}
+	for i, p := range permits {
+		if terms.areExceededBy(conjunctionOf(rests[i].Conditions), p.end, enforced) {
+			return p.clause(actionCallTool, rests[i]), true
+		}
+	}
+	return Clause{}, false
+}
+
+// Audience identifies the callers whom the policies of r.Upstream cannot tell apart. ok is false if a result may hold for this caller
+// alone.
+func (v Version) Audience(r Request) (audience string, ok bool) { return v.compiled.audienceOf(&r) }

@@ -1,0 +1,60 @@
+package adminconsole
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+)
+
+// overridesOf reads which limits and end dates of the policies wider permits defeat, by policy.
+func (q *request) overridesOf(policies ...*manifest.Policy) (map[string][]permissions.Override, error) {
+	var names []string
+	for _, p := range policies {
+		if slices.ContainsFunc(p.Spec.Allow, func(r manifest.Rule) bool { return len(r.Arguments) > 0 || r.Until != "" }) {
+			names = append(names, p.Metadata.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil, nil
+	}
+	list, err := q.api.Overrides(q.ctx, names...)
+	byPolicy := map[string][]permissions.Override{}
+	for _, o := range list {
+		byPolicy[o.Policy] = append(byPolicy[o.Policy], o)
+	}
+	return byPolicy, err
+}
+
+// ExceptionForLimits returns the link to a form that has a policy's defeated limits as deny rules. It is "" if there are none, or if the
+// reader could not send the form.
+func (q *request) ExceptionForLimits(r manifest.Resource, overrides []permissions.Override) string {
+	p, isPolicy := r.(*manifest.Policy)
+	if !isPolicy || q.team != nil {
+		return ""
+	}
+	var rules []manifest.Rule
+	for n, rule := range p.Spec.Allow {
+		if slices.ContainsFunc(overrides, func(o permissions.Override) bool { return o.Rule == n && o.IsOfArguments() }) {
+			rules = append(rules, manifest.Rule{
+				Agents: rule.Agents, Roles: rule.Roles, Groups: rule.Groups, Users: rule.Users, EveryoneAt: rule.EveryoneAt,
+				Tools: rule.Tools, Unless: rule.Arguments, Until: rule.Until,
+			})
+		}
+	}
+	if len(rules) == 0 {
+		return ""
+	}
+	text, _ := json.Marshal(rules) // cannot fail: the rules were decoded from JSON
+	return q.OfferedSection("deny", manifest.KindPolicy, "", "new", fmt.Sprintf("%.57s-limit", p.Metadata.Name), "rules", string(text))
+}
+
+// suggestExceptions fills in the form that ExceptionForLimits leads to.
+func (q *request) suggestExceptions(p *manifest.Policy) error {
+	if text := q.Value("rules"); text != "" && json.Unmarshal([]byte(text), &p.Spec.Deny) != nil {
+		return invalid("This link is incomplete. Open the policy, and follow the link there.")
+	}
+	return nil
+}
