@@ -82,7 +82,7 @@ func (c *company) checkExport(file string) {
 		}
 	}
 	for u, got := range c.verdicts.best() {
-		if want := map[verdict]string{isAllowed: "allowed", needsApproval: "approval"}[got]; exported[u] != want {
+		if want := map[verdict]string{isAllowed: "allowed", isLimited: "conditional", needsApproval: "approval"}[got]; exported[u] != want {
 			panic(difference{fmt.Sprintf("%v is %s at %s, but the export says %q", u, got, now, exported[u]), file})
 		}
 	}

@@ -65,7 +65,7 @@ var holders = []holder{
 
 func (c *company) setUp(w *world) {
 	c.world = w
-	c.restrictions = restrictions{switchedOff: map[string]bool{}, excepted: map[use]bool{}}
+	c.restrictions = restrictions{switchedOff: map[string]bool{}, excepted: map[use]bool{}, limited: map[string][]use{}}
 	c.callers = []callerToken{{w.agents[botAgent], botAgent, botAgent}}
 	w.apply(
 		document("Cluster", "default", object{"publicURL": publicURL, "registration": true, "accessTokenLifetime": "1h", "approvalWait": "1s"}),
@@ -106,7 +106,7 @@ func (c *company) files() []object {
 func (c *company) takeRandomStep() {
 	pick(c.random, []func(){
 		c.giveAccess, c.giveAccess, c.giveAccess, c.removeAccess, c.removeAccess, c.liftException, c.switchTool,
-		c.toggleChosenClients, c.toggleSelfService, c.toggleGuard, c.runPipeline, c.runPipeline,
+		c.toggleChosenClients, c.toggleSelfService, c.toggleGuard, c.runPipeline, c.runPipeline, c.toggleLimit, c.toggleLimit,
 	})()
 	time.Sleep(time.Second)
 }

@@ -56,10 +56,11 @@ type verdict int
 const (
 	isDenied verdict = iota
 	needsApproval
+	isLimited
 	isAllowed
 )
 
-func (v verdict) String() string { return [...]string{denied, mustBeApproved, allowed}[v] }
+func (v verdict) String() string { return [...]string{denied, mustBeApproved, "limited", allowed}[v] }
 
 // use is the use of a tool of the upstream "desk" by a user or an agent, with any of their tokens.
 type use struct{ caller, tool string }
@@ -93,8 +94,8 @@ func (c *company) callEverything() (before verdicts) {
 	return before
 }
 
-func (c *company) callDesk(t callerToken, tool string) verdict {
-	outcome, r := c.call(t.token, "desk", tool)
+func (c *company) callDeskWith(t callerToken, tool, arguments string) verdict {
+	outcome, r := c.callWith(t.token, "desk", tool, arguments)
 	if isPaused := t.agent == scriptsAgent && !c.hasSelfService; isPaused != (outcome == refused) {
 		panic(difference{fmt.Sprintf("the %s token of %s is %s, want it refused: %t", t.agent, t.caller, outcome, isPaused), r.String()})
 	}
@@ -133,6 +134,8 @@ func predictedVerdict(o *permissions.AccessOutcome, tool string) verdict {
 	switch {
 	case slices.Contains(o.Allowed, tool):
 		return isAllowed
+	case slices.Contains(o.Conditional, tool):
+		return isLimited
 	case slices.Contains(o.AfterApproval, tool):
 		return needsApproval
 	}
@@ -143,6 +146,7 @@ func predictedVerdict(o *permissions.AccessOutcome, tool string) verdict {
 type restrictions struct {
 	switchedOff map[string]bool
 	excepted    map[use]bool
+	limited     map[string][]use // by the policy that denies them beyond the limit
 	// guardsEditors is set while a policy denies guardedTool to people's apps. It misses their own tokens, so an edit must have warned.
 	guardsEditors, isWarnedOfGap bool
 	admitsOnlyChosenClients      bool

@@ -157,8 +157,12 @@ func allowedAs(account string) string {
 }
 
 func (w *world) call(t *token, upstream, tool string) (outcome string, _ response) {
+	return w.callWith(t, upstream, tool, "{}")
+}
+
+func (w *world) callWith(t *token, upstream, tool, arguments string) (outcome string, _ response) {
 	request := newRequest(http.MethodPost, "/mcp/"+upstream, t.value, "application/json",
-		`{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"`+tool+`","arguments":{},"_meta":{`+
+		`{"jsonrpc":"2.0","id":1,"method":"tools/call","params":{"name":"`+tool+`","arguments":`+arguments+`,"_meta":{`+
 			`"io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`)
 	maps.Copy(request.Header, http.Header{
 		"Accept": {"application/json"}, "Mcp-Protocol-Version": {"2026-07-28"}, "Mcp-Method": {"tools/call"}, "Mcp-Name": {tool},
