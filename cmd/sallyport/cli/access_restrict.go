@@ -2,9 +2,13 @@ package cli
 
 import (
 	"context"
+	"errors"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -14,28 +18,36 @@ import (
 func (a *app) accessRestrict() *cobra.Command {
 	var r client.Restriction
 	var e fieldEdit
+	var limits []string
 	c := streamingCommand(&cobra.Command{
-		Use:   "restrict SERVER[/TOOL]... --after SERVER[/TOOL] --within DURATION",
-		Short: "Refuse calls, or have them approved, for a time after certain other calls",
-		Long: `Refuse calls to some servers or tools for a time after the same agent, for the same person, has used certain others. With --ask,
-a tool call waits for an approval instead. In TOOL, * is a wildcard. The rule applies to everyone, unless a flag names the callers.
+		Use:   "restrict SERVER[/TOOL]... (--unless LIMIT | --after SERVER[/TOOL] --within DURATION)",
+		Short: "Limit the arguments of tools, or restrict calls for a time after certain other calls",
+		Long: `Refuse some calls, whatever other rules permit. In TOOL, * is a wildcard. The rule applies to everyone, unless a flag names the
+callers.
 
-The rule is stored as a separate policy, which "sallyport delete policy" removes. Repeating the command replaces that policy's
---within, --ask and --shadow.`,
+With --unless, a tool call is refused unless it has each named argument, within its limits. LIMIT is ARGUMENT.max=NUMBER,
+ARGUMENT.min=NUMBER, ARGUMENT.in=VALUE,VALUE or ARGUMENT.like=PATTERN, such as limit.max=100.
+
+With --after, calls are refused only for a time after the same caller has used certain other servers or tools. With --ask, a tool
+call then waits for an approval instead.
+
+The rule is stored as a separate policy, which "sallyport delete policy" removes. Repeating the command for the same arguments
+replaces that policy's limits, --within, --ask and --shadow. Callers and tools that were added to the policy stay.`,
 		Args: args(1, -1, "a server, or some of its tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		r.Guarded = targets
 		drafting, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		draft, err := node.DraftRestriction(drafting, r)
+		draft, summary, err := node.DraftRestriction(drafting, r)
 		if err != nil {
 			return err
 		}
-		note(c, "%s", r.Describe())
+		note(c, "%s", summary)
 		e.ResourceName = wire.ResourceName{Kind: manifest.KindPolicy, Name: draft.Resource.Head().Metadata.Name}
 		return a.writeDraft(ctx, c, node, &e, draft)
 	})
 	flags := c.Flags()
+	flags.StringArrayVar(&limits, "unless", nil, "limit on an argument within which calls pass, such as limit.max=100; may be repeated")
 	flags.StringArrayVar(&r.After, "after", nil, "server or tool whose use sets off the rule; may be repeated")
 	timetext.DurationFlag(flags, &r.Within, "within", 0, "how long the rule applies after such a use, from 10s to 7d")
 	flags.Var(onceValue{&r.Approver}, "ask", `ask instead of refusing: "user" for the person's own confirmation, or the role that approves`)
@@ -43,16 +55,60 @@ The rule is stored as a separate policy, which "sallyport delete policy" removes
 	flags.StringVar(&r.Name, "name", "", "name of the new policy")
 	flags.BoolVar(&r.Shadow, "shadow", false, "only report in the audit log what the rule would do")
 	flags.BoolVar(&e.dryRun, "dry-run", false, "show the change without making it")
-	c.PreRunE = func(c *cobra.Command, _ []string) error {
+	c.PreRunE = func(c *cobra.Command, targets []string) (err error) {
 		for _, name := range []string{"ask", "group", "user", "agent", "role", "everyone-at"} {
 			if flag := c.Flag(name); flag.Changed && flag.Value.String() == "" { // an unset variable must not restrict everyone
 				return usagef("--%s is empty: give a value, or omit the flag", name)
 			}
 		}
-		if len(r.After) == 0 || r.Within == 0 {
+		hasAfter := len(r.After) > 0
+		isServer := func(target string) bool { return !strings.Contains(toolname.Canonical(target), "/") }
+		switch {
+		case !hasAfter && len(limits) == 0:
+			return usagef("give --unless, such as --unless limit.max=100, or both --after and --within, such as --after hr --within 1h")
+		case hasAfter != (r.Within != 0):
 			return usagef("give both --after and --within, such as --after hr --within 1h")
+		case !hasAfter && r.Approver != "":
+			return usagef("--ask needs --after: to ask about calls outside a limit at any time, write approval.unless in an allow rule")
+		case len(limits) > 0 && slices.ContainsFunc(targets, isServer):
+			return usagef("--unless applies only to tools: name them as SERVER/TOOL, such as crm/search_*")
 		}
-		return nil
+		r.Unless, err = parseLimits(limits)
+		return err
 	}
 	return c
+}
+
+// parseLimits reads the values of --unless, which are written like the assignments of "sallyport set".
+func parseLimits(texts []string) (map[string]manifest.Argument, error) {
+	limits := map[string]manifest.Argument{}
+	for _, text := range texts {
+		path, value, _ := strings.Cut(text, "=")
+		dot := strings.LastIndexByte(path, '.')
+		if dot <= 0 || value == "" {
+			return nil, usagef("--unless %s is not a limit: write ARGUMENT.max=NUMBER, or min, in or like, such as limit.max=100", text)
+		}
+		name, field := path[:dot], path[dot+1:]
+		limit := limits[name]
+		var err error
+		switch field {
+		case "min":
+			err = limit.Min.UnmarshalText([]byte(value))
+		case "max":
+			err = limit.Max.UnmarshalText([]byte(value))
+		case "in":
+			for item := range strings.SplitSeq(value, ",") {
+				limit.In = append(limit.In, strings.TrimSpace(item))
+			}
+		case "like":
+			limit.Like = value
+		default:
+			err = errors.New("must end in .min, .max, .in or .like")
+		}
+		if err != nil {
+			return nil, usagef("--unless %s %s", path, err)
+		}
+		limits[name] = limit
+	}
+	return limits, nil
 }

@@ -1,12 +1,15 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"fmt"
+	"maps"
 	"net/http"
 	"reflect"
 	"regexp"
+	"slices"
 	"strings"
 	"time"
 
@@ -14,48 +17,57 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 )
 
-// Restriction is a rule that remembers earlier calls, as the command line and the console take it.
+// Restriction is a rule that remembers earlier calls or limits arguments, as the command line and the console take it.
 type Restriction struct {
-	// Name is the name of the policy. By default it is derived from the holder and the targets.
+	// Name is the name of the policy. By default it is derived from the holder, the targets and the names of the limited arguments.
 	Name string
 	// Holder is zero for everyone.
 	Holder permissions.Holder
-	// After and Guarded each list whole servers, and tools as SERVER/TOOL.
+	// After and Guarded each list whole servers, and tools as SERVER/TOOL. Without After, the rule always applies.
 	After, Guarded []string
 	Within         time.Duration
+	// Unless spares the calls whose arguments are within these limits.
+	Unless map[string]manifest.Argument
 	// Approver is a role or "user". Without one, the calls are refused.
 	Approver string
 	Shadow   bool
 }
 
-// DraftRestriction returns the policy for a restriction. A policy with the derived name is replaced, so that repeating a restriction
-// changes its terms. A policy with a chosen name must be new.
-func (c *Client) DraftRestriction(ctx context.Context, r Restriction) (*Draft, error) {
+// DraftRestriction returns the policy for a restriction, and sentences that say what it does. Repeating a restriction changes the terms of
+// the policy with the derived name. A policy with a chosen name must be new.
+func (c *Client) DraftRestriction(ctx context.Context, r Restriction) (_ *Draft, summary string, _ error) {
 	rule, err := c.ruleFor(ctx, r.Holder)
 	if err != nil {
-		return nil, err
+		return nil, "", err
 	}
-	rule.After = &manifest.After{Within: manifest.Duration(r.Within)}
-	rule.After.Tools, rule.After.Prompts, rule.After.Resources = itemsOfTargets(r.After)
+	if len(r.After) > 0 {
+		rule.After = &manifest.After{Within: manifest.Duration(r.Within)}
+		rule.After.Tools, rule.After.Prompts, rule.After.Resources = itemsOfTargets(r.After)
+	}
 	rule.Tools, rule.Prompts, rule.Resources = itemsOfTargets(r.Guarded)
-	name := r.Name
-	if name == "" {
-		name = nameOfRestriction(rule)
-	}
+	rule.Unless = r.Unless
+	name := cmp.Or(r.Name, nameOfRestriction(rule))
+	summary = r.describe()
 	draft, err := c.OpenDraft(ctx, manifest.KindPolicy, name)
 	switch {
 	case IsNotFound(err):
 		draft = NewDraft(manifest.KindPolicy, name)
 	case err != nil:
-		return nil, err
-	case r.Name != "" || !isRestriction(draft.Resource.(*manifest.Policy).Spec):
-		return nil, &Error{Status: http.StatusConflict, Detail: "policy " + name + " exists already: edit it, or choose another name"}
+		return nil, "", err
+	case r.Name != "" || !differsOnlyInScopeAndTerms(draft.Resource.(*manifest.Policy).Spec, rule):
+		return nil, "", &Error{Status: http.StatusConflict, Detail: "policy " + name + " exists already: edit it, or choose another name"}
+	default:
+		summary += " These terms replace those of policy " + name + "."
+		if kept := widen(&rule, draft.Resource.(*manifest.Policy).Spec.Deny); len(kept) > 0 {
+			summary += " They also apply to what was added to that policy: " + wire.ShortList(kept) + "."
+		}
 	}
 	draft.Resource.(*manifest.Policy).Spec = manifest.PolicySpec{Deny: withApprover(rule, r.Approver), Shadow: r.Shadow}
-	return draft, c.CheckDraft(ctx, draft)
+	return draft, summary, c.CheckDraft(ctx, draft)
 }
 
 // withApprover makes a rule ask, unless approver is empty. Only tool calls can wait for an approval, so a second rule keeps refusing the
@@ -64,8 +76,10 @@ func withApprover(rule manifest.Rule, approver string) []manifest.Rule {
 	if approver == "" {
 		return []manifest.Rule{rule}
 	}
+	approval := &manifest.Approval{By: approver, Unless: rule.Unless}
+	rule.Unless = nil
 	asks, refuses := rule, rule
-	asks.Approval, asks.Prompts, asks.Resources = &manifest.Approval{By: approver}, nil, nil
+	asks.Approval, asks.Prompts, asks.Resources = approval, nil, nil
 	refuses.Tools = nil
 	if len(refuses.Items()) == 0 {
 		return []manifest.Rule{asks}
@@ -73,20 +87,69 @@ func withApprover(rule manifest.Rule, approver string) []manifest.Rule {
 	return []manifest.Rule{asks, refuses}
 }
 
-// isRestriction reports whether a policy still has the shape that withApprover gave it, so that replacing it loses no other rule.
-func isRestriction(spec manifest.PolicySpec) bool {
-	rules := spec.Deny
-	return len(rules) == 1 || (len(rules) == 2 && len(rules[1].Tools) == 0 && reflect.DeepEqual(rules[0].After, rules[1].After))
+// differsOnlyInScopeAndTerms reports whether a stored policy has the shape that withApprover gives to a rule, apart from the lists that
+// widen keeps. Replacing any other policy could lose a rule, an end date or a limit.
+func differsOnlyInScopeAndTerms(stored manifest.PolicySpec, rule manifest.Rule) bool {
+	rules := stored.Deny
+	hasShape := len(rules) == 1 || (len(rules) == 2 && len(rules[1].Tools) == 0 && reflect.DeepEqual(rules[0].After, rules[1].After))
+	if !hasShape || slices.ContainsFunc(rules, func(r manifest.Rule) bool { return r.Until != "" }) {
+		return false
+	}
+	limits := rules[0].Unless
+	if rules[0].Approval != nil {
+		limits = rules[0].Approval.Unless
+	}
+	limitsSameArguments := slices.Equal(slices.Sorted(maps.Keys(limits)), slices.Sorted(maps.Keys(rule.Unless)))
+	return limitsSameArguments && (rules[0].After == nil) == (rule.After == nil)
 }
 
-// Describe says in a sentence what the restriction does.
-func (r Restriction) Describe() string {
-	effect := "are refused"
+// widen adds the callers and items of stored rules to a rule, and returns those that the rule lacked.
+func widen(rule *manifest.Rule, stored []manifest.Rule) (added []string) {
+	add := func(list *[]string, names []string) {
+		for _, name := range names {
+			if !slices.Contains(*list, name) {
+				*list = append(*list, name)
+				added = append(added, name)
+			}
+		}
+	}
+	if !rule.Everyone && slices.ContainsFunc(stored, func(r manifest.Rule) bool { return r.Everyone }) {
+		rule.Agents, rule.Roles, rule.Groups, rule.Users, rule.EveryoneAt = nil, nil, nil, nil, nil
+		rule.Everyone = true
+		added = append(added, "all people and agents")
+	}
+	for _, r := range stored {
+		if !rule.Everyone {
+			add(&rule.Agents, r.Agents)
+			add(&rule.Roles, r.Roles)
+			add(&rule.Groups, r.Groups)
+			add(&rule.Users, r.Users)
+			add(&rule.EveryoneAt, r.EveryoneAt)
+		}
+		add(&rule.Tools, r.Tools)
+		add(&rule.Prompts, r.Prompts)
+		add(&rule.Resources, r.Resources)
+		if r.After != nil {
+			add(&rule.After.Tools, r.After.Tools)
+			add(&rule.After.Prompts, r.After.Prompts)
+			add(&rule.After.Resources, r.After.Resources)
+		}
+	}
+	return slices.Compact(slices.Sorted(slices.Values(added)))
+}
+
+func (r Restriction) describe() string {
+	opening, effect := "Calls", "are refused"
+	if len(r.After) > 0 {
+		opening = fmt.Sprintf("For %s after using %s, calls", timetext.FormatDuration(r.Within), strings.Join(r.After, " or "))
+	}
 	if r.Approver != "" {
 		effect = "need " + policy.DescribeApprovers([]string{r.Approver})
 	}
-	sentence := fmt.Sprintf("For %s after using %s, calls to %s %s.",
-		timetext.FormatDuration(r.Within), strings.Join(r.After, " or "), strings.Join(r.Guarded, " and "), effect)
+	if len(r.Unless) > 0 {
+		effect += " unless they have " + strings.Join(slices.Sorted(maps.Keys(r.Unless)), " and ") + " within the limits"
+	}
+	sentence := fmt.Sprintf("%s to %s %s.", opening, strings.Join(r.Guarded, " and "), effect)
 	if _, prompts, _ := itemsOfTargets(r.Guarded); r.Approver != "" && len(prompts) > 0 {
 		sentence += " Prompts and resources cannot wait for a person, and are refused."
 	}
@@ -138,7 +201,15 @@ func nameOfRestriction(r manifest.Rule) string {
 		server, _, _ := strings.Cut(strings.Join(ids, "/"), "/")
 		return server
 	}
-	words := notInName.ReplaceAllString("restrict-"+firstServer(r.Tools)+"-after-"+firstServer(r.After.Tools), "-")
-	lists := [][]string{r.Agents, r.Roles, r.Groups, r.Users, r.EveryoneAt, r.Tools, r.Prompts, r.After.Tools, r.After.Prompts}
+	words := "limit-" + firstServer(r.Tools)
+	lists := [][]string{r.Agents, r.Roles, r.Groups, r.Users, r.EveryoneAt, r.Tools, r.Prompts}
+	if r.After != nil {
+		words = "restrict-" + firstServer(r.Tools) + "-after-" + firstServer(r.After.Tools)
+		lists = append(lists, r.After.Tools, r.After.Prompts)
+	}
+	if len(r.Unless) > 0 { // a limit on another argument must not replace this one
+		lists = append(lists, slices.Sorted(maps.Keys(r.Unless)))
+	}
+	words = notInName.ReplaceAllString(words, "-")
 	return fmt.Sprintf("%s-%.3x", strings.TrimRight(fmt.Sprintf("%.56s", words), "-"), sha256.Sum256(fmt.Appendf(nil, "%q", lists)))
 }

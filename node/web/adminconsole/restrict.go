@@ -48,12 +48,12 @@ func restrict(q *request) error {
 	if err != nil {
 		return err
 	}
-	draft, err := q.api.DraftRestriction(q.ctx, r)
+	draft, summary, err := q.api.DraftRestriction(q.ctx, r)
 	if err != nil {
 		return err
 	}
 	return q.propose(proposal{
-		Resource: draft.Resource, ETag: draft.ETag, Title: "Restrict after a call", Summary: r.Describe(),
+		Resource: draft.Resource, ETag: draft.ETag, Title: "Restrict after a call", Summary: summary,
 		Next: resourcePage(manifest.KindPolicy, draft.Resource.Head().Metadata.Name),
 	})
 }
