@@ -78,3 +78,12 @@ func TestUnlessIsRefusedWhereItWouldNotLimit(t *testing.T) {
 	held := newBenchAt(t, raftfsm.ReleasedLevel)
 	held.wants(held.put("/v1/policies/cap", `{"deny":[{`+limit+`}]}`), http.StatusConflict, "the upgrade from 0.8.0")
 }
+
+func TestNewMembershipNamesTheLimitThatItDefeats(t *testing.T) {
+	for path, spec := range map[string]string{"/v1/agents/B": `{"roles":["r"]}`, "/v1/roles/r": `{"agents":["B"]}`} {
+		b := newBench(t)
+		b.runPipeline(document("/v1/agents/B", `{}`), document("/v1/roles/r", `{}`), limitedPermit(`"agents":["B"]`),
+			document("/v1/policies/wide", `{"allow":[{"roles":["r"],"tools":["u/*"]}]}`))
+		b.wants(b.put(path, spec), http.StatusOK, "policy/cap: spec.allow.0.arguments: the limit on arguments does not hold for agent B")
+	}
+}

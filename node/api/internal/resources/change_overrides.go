@@ -3,7 +3,10 @@ package resources
 import (
 	"context"
 	"slices"
+	"strings"
+	"sync"
 
+	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
@@ -14,13 +17,13 @@ import (
 // noteOverrides names the wider permits that defeat a limit on arguments: all those of the written policies, and those that the change
 // causes in other policies. They are notes and not warnings, because a wider permit for some callers is often intended.
 func (p *changePlan) noteOverrides(ctx context.Context, answer *wire.ChangeAnswer, written map[wire.ResourceName]*wire.ChangedResource) {
-	mayAffectOthers := p.changes(manifest.KindPolicy) || p.changes(manifest.KindRole) || p.changes(manifest.KindAgent)
 	after := p.draft.Read()
+	affected := sync.OnceValue(p.findAffectedUpstreams)
 	findBefore, findAfter := p.overridesIn(ctx, p.before), p.overridesIn(ctx, after)
 	for stored := range after.Policies() {
 		name := wire.ResourceName{Kind: manifest.KindPolicy, Name: stored.Name}
 		item := written[name]
-		if !permissions.HasLimits(stored) || (item == nil && !mayAffectOthers) {
+		if !permissions.HasLimits(stored) || (item == nil && !mayOverlap(affected(), upstreamsOfPolicy(stored))) {
 			continue
 		}
 		found := findAfter(stored)
@@ -44,6 +47,62 @@ func (p *changePlan) noteOverrides(ctx context.Context, answer *wire.ChangeAnswe
 			}
 		}
 	}
+}
+
+// findAffectedUpstreams returns the names and patterns of the upstreams at which the change may give a caller another permit, or lift a
+// limit. It spares the examination of all other limits, which would make each small change cost as much as applying every file.
+func (p *changePlan) findAffectedUpstreams() (patterns []string) {
+	after := p.draft.Read()
+	roles := map[string]bool{}
+	for _, e := range p.steps {
+		switch e.Kind {
+		case manifest.KindRole:
+			roles[e.Name] = true
+		case manifest.KindAgent:
+			for _, role := range after.AgentOrEmpty(e.Name).Roles {
+				roles[role] = roles[role] || !p.before.HasRole(e.Name, role)
+			}
+		case manifest.KindPolicy:
+			for _, v := range []raftfsm.View{p.before, after} {
+				if stored, ok := v.Policy(e.Name); ok {
+					patterns = append(patterns, upstreamsOfPolicy(stored)...)
+				}
+			}
+		}
+	}
+	namesRole := func(r raftfsm.PolicyRule) bool {
+		return slices.ContainsFunc(r.Roles, func(role string) bool { return roles[role] })
+	}
+	for stored := range after.Policies() {
+		if slices.ContainsFunc(stored.Rules, namesRole) || (len(stored.Rules) == 0 && len(roles) > 0) {
+			patterns = append(patterns, upstreamsOfPolicy(stored)...)
+		}
+	}
+	slices.Sort(patterns)
+	return slices.Compact(patterns)
+}
+
+// upstreamsOfPolicy returns the names and patterns of the upstreams whose tools a policy may concern.
+func upstreamsOfPolicy(p *raftfsm.Policy) (patterns []string) {
+	if len(p.Rules) == 0 {
+		return []string{"*"}
+	}
+	for _, rule := range p.Rules {
+		for _, id := range rule.Tools {
+			upstream, _, _ := strings.Cut(id, "/")
+			patterns = append(patterns, upstream)
+		}
+	}
+	return patterns
+}
+
+// mayOverlap reports whether two lists of names and patterns may have a name in common.
+func mayOverlap(patterns, others []string) bool {
+	return slices.ContainsFunc(patterns, func(a string) bool {
+		return slices.ContainsFunc(others, func(b string) bool {
+			return toolname.Match(a, b) || toolname.Match(b, a) || (toolname.IsPattern(a) && toolname.IsPattern(b))
+		})
+	})
 }
 
 // overridesIn returns a function that finds the defeated limits of a policy in v. It compiles the policies of v when it is first called.
