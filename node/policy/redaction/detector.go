@@ -69,12 +69,11 @@ type form struct {
 	// shortest is the length of the shortest valid match, at most 16. Up to there, bit i of allowed[c] is set if the pattern allows the ASCII
 	// character c at the offset i.
 	shortest int
-	allowed  [utf8.RuneSelf]uint16
+	allowed  [256]uint16
 }
 
-// newForm compiles a form. A space in pattern stands for any kind of space, such as the no-break spaces with which banks group digits.
+// newForm compiles a form, whose matches are ASCII.
 func newForm(pattern string, shortest int, valid func(string) bool) *form {
-	pattern = strings.ReplaceAll(pattern, " ", `\p{Zs}`)
 	f := &form{pattern: regexp.MustCompile(`\A(?:` + pattern + `)`), valid: valid, shortest: shortest}
 	parsed, _ := syntax.Parse(pattern, syntax.Perl) // MustCompile has checked the pattern
 	program, _ := syntax.Compile(parsed.Simplify())
@@ -96,7 +95,7 @@ func (f *form) allow(program *syntax.Prog, pc uint32, offset int, visited []uint
 	case syntax.InstCapture, syntax.InstEmptyWidth, syntax.InstNop:
 		f.allow(program, inst.Out, offset, visited)
 	default:
-		for c := range f.allowed {
+		for c := range utf8.RuneSelf {
 			if inst.MatchRune(rune(c)) {
 				f.allowed[c] |= 1 << offset
 			}
@@ -111,9 +110,6 @@ func (f *form) mayMatch(text string) bool {
 		return false
 	}
 	for i := range f.shortest {
-		if text[i] >= utf8.RuneSelf {
-			return true
-		}
 		if f.allowed[text[i]]&(1<<i) == 0 {
 			return false
 		}
@@ -233,8 +229,7 @@ func mayBegin(text string, at int) bool {
 			case digit:
 				return true
 			case other:
-				c, size := utf8.DecodeRuneInString(text[i:])
-				return unicode.Is(unicode.Zs, c) && i+size < len(text) && isDigit(text[i+size])
+				return text[i] == ' ' && i+1 < len(text) && isDigit(text[i+1])
 			}
 		}
 		return false

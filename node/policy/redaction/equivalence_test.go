@@ -212,9 +212,19 @@ func (g generator) damage(text string, odds int) string {
 	return text[:at] + g.oneOf("", "", `"`, `\`, ",", ":", "]", "}", "0", "-", ".", "e", " ", "\x00", "\xe2", "\u212a") + text[at+g.IntN(2):]
 }
 
+// format writes a text as a converter or a word processor might.
+func (g generator) format(text string) string {
+	return strings.NewReplacer(
+		"-", g.oneOf(`\-`, "\u2011", "\u2013", "\u2014", "\u00ad"), " ", g.oneOf("\u00a0", "\u3000"), "@", `\@`, ".", g.oneOf(`\.`, "."),
+		"c", g.oneOf("c", "c\u200b"),
+	).Replace(text)
+}
+
 func (g generator) text() (text string) {
 	for range g.IntN(5) {
-		switch g.IntN(8) {
+		switch g.IntN(9) {
+		case 8:
+			text += g.format(g.oneOf(g.oneOf(g.samples...), "E-17", "secret"))
 		case 0, 1:
 			text += g.damage(g.oneOf(g.samples...), 3)
 		case 2:
@@ -342,7 +352,7 @@ func TestCompactJSONIsRedactedAsInTheReferenceImplementation(t *testing.T) {
 	for _, value := range []string{`"secret"`, `"ab"`, `"two\nlines"`, `1500`, `{"b":"secret"}`, `null`} {
 		for _, other := range []string{
 			`"x\n\"y"`, `"a secret"`, `"s\u0065cret"`, `"s\\u0065cret"`, `"\/"`, `"\nab"`, `"two\nlines"`, `1.5e3`, `"[1.5e3]"`, `[ ]`,
-			`"a@b.example"`, `"{\"email\":true}"`, `"E-17"`,
+			"\"se\u00adcret\"", `"se\u00adcret"`, `"a@b.example"`, `"{\"email\":true}"`, `"E-17"`,
 		} {
 			for _, format := range []string{`{"email":%s,"x":%s}`, `{"x":%[2]s,"email":%[1]s}`, `{"x":%[2]s,"a":%[1]s}`} {
 				in := "[" + string(quote(nil, fmt.Sprintf(format, value, other))) + "]"

@@ -69,6 +69,14 @@ func (e escapes) origin(at int) int {
 	return at + int(e[before-1].original-e[before-1].decoded)
 }
 
+// moveToOrigin converts spans of the decoded text to spans of the original.
+func (e escapes) moveToOrigin(spans []span) {
+	for i := range spans {
+		s := &spans[i]
+		s.from, s.to = e.origin(s.from), e.origin(s.to)
+	}
+}
+
 // unescape decodes one level of JSON escapes in free text. Other backslashes stay. If there is no escape, it returns nothing.
 func unescape(text string) (decoded string, found escapes) {
 	var out strings.Builder

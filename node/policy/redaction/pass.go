@@ -9,7 +9,6 @@ import (
 	"math"
 	"slices"
 	"strings"
-	"unicode/utf8"
 
 	"github.com/go-json-experiment/json/jsontext"
 
@@ -43,6 +42,7 @@ type pass struct {
 	spans   []span     // a buffer for hide
 	matches []match    // a buffer for find
 	hashes  map[*rule]hash.Hash
+	buffers *scratch // nil for a text that is not part of a message
 	// onHidden, if it is set, gets each text that is replaced.
 	onHidden func(text string)
 
@@ -70,13 +70,16 @@ func (p *pass) redact(v jsontext.Value, as role) (jsontext.Value, []string, erro
 		p.budget = maxCostlyBytes
 	}
 	text := string(v)
-	if !utf8.ValidString(text) { // as in a truncated string
+	isUTF8, hasFormatting := inspectUTF8(text)
+	if !isUTF8 { // as in a truncated string
 		text = strings.Map(func(c rune) rune { return c }, text) // replaces each invalid byte by U+FFFD
 	}
 	buffers, ok := p.rules.scratches.Get().(*scratch)
 	if !ok {
 		buffers = new(scratch)
 	}
+	buffers.isUnformatted = !hasFormatting
+	p.buffers = buffers
 	defer func() {
 		buffers.names = nil // the names would keep the message in memory
 		if len(v) <= maxPooledBytes {

@@ -274,7 +274,7 @@ func (p *pass) text(n *node) (string, error) {
 		return string(inner), nil
 	}
 	p.changed = before
-	return p.hide(n.text, inText)
+	return p.hide(n.text, inDocument)
 }
 
 // number appends a JSON number to dst. If the number is sensitive, it appends the redacted form as a JSON string instead.

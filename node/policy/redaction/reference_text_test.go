@@ -2,11 +2,13 @@ package redaction_test
 
 import (
 	"net/url"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
 	"unicode"
 	"unicode/utf16"
+	"unicode/utf8"
 )
 
 // maxEscapes is the maximum number of levels of JSON escaping that are undone when searching a text.
@@ -81,6 +83,51 @@ func codeUnit(s string) (rune, bool) {
 	return rune(n), err == nil
 }
 
+var codeBefore, codeAfter = regexp.MustCompile(`[\w.@()[:^ascii:]-]*$`), regexp.MustCompile(`^[\w.@()[:^ascii:]-]*`)
+
+// plain removes Markdown's escapes, and replaces the dashes and spaces of Unicode. It returns false if there are none.
+func (r reading) plain() (reading, bool) {
+	var next reading
+	var out strings.Builder
+	for at := 0; at < len(r.text); {
+		plain, size := plainOne(r.text[:at], r.text[at:])
+		for i := range len(plain) {
+			next.from = append(next.from, r.origin(at+i))
+		}
+		out.WriteString(plain)
+		at += size
+	}
+	next.from = append(next.from, r.origin(len(r.text)))
+	next.text = out.String()
+	return next, next.text != r.text
+}
+
+// plainOne returns the plain form of the character or escape at the start of s.
+func plainOne(before, s string) (plain string, size int) {
+	c, size := utf8.DecodeRuneInString(s)
+	after := s[size:]
+	switch {
+	case strings.HasPrefix(s, `\\`):
+		return s[:2], 2
+	case c == '\\' && after != "" && strings.Contains("!#$%&'()*+,-.:;<=>?@[]^_`{|}~", after[:1]):
+		return after[:1], 2
+	case strings.HasSuffix(before, " ") && strings.HasPrefix(after, " "):
+		return s[:size], size
+	case c == '\u2014', c == '\u2015':
+		left, right := codeBefore.FindString(before[max(0, len(before)-64):]), codeAfter.FindString(after[:min(len(after), 64)])
+		if left != "" && right != "" && strings.ContainsAny(left+right, "0123456789") && !strings.Contains(left+right, "@") {
+			return "-", size
+		}
+	case c == '\u00ad' && strings.TrimRight(before, "0123456789") != before, c <= 0xffff && unicode.Is(unicode.Dash, c):
+		return "-", size
+	case strings.ContainsRune("\u00ad\u200b\u2060\ufeff", c):
+		return "", size
+	case unicode.Is(unicode.Zs, c):
+		return " ", size
+	}
+	return s[:size], size
+}
+
 // span is a byte range of a text that must be hidden.
 type span struct {
 	from, to int
@@ -102,6 +149,7 @@ const (
 	inText place = iota
 	inName
 	inNumber
+	inDocument // a string that holds JSON
 )
 
 // shouldHide reports whether a copy of a redacted value must be masked at this kind of position. A JSON key that is a plain word, or a
@@ -123,6 +171,9 @@ func (p *pass) hide(text string, in place) (string, error) {
 	r := reading{text: text}
 	for range maxEscapes + 1 {
 		found = p.find(found, r, in)
+		if plain, isFormatted := r.plain(); isFormatted && in != inDocument {
+			found = p.find(found, plain, in)
+		}
 		next, more := r.unescape()
 		if !more {
 			break

@@ -69,7 +69,12 @@ func (w *rewriter) mayChange(part string) (found bool) {
 			return true
 		}
 	}
-	w.values.find(part, func(int, int, *rule) { found = true })
+	report := func(int, int, *rule) { found = true }
+	w.values.find(part, report)
+	if !w.isUnformatted && hasUnicodeFormatting(part) {
+		plain, _ := removeFormatting(part)
+		w.values.find(plain, report)
+	}
 	return found
 }
 

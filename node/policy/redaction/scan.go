@@ -34,6 +34,8 @@ type scratch struct {
 	decoded   []byte
 	names     []string           // a stack of the member names of the objects that are open
 	rewritten [maxNesting][]byte // the rewritten JSON inside a string, by the nesting of that string
+	// isUnformatted is set while none of the strings that have been read can have a dash or a space of Unicode.
+	isUnformatted bool
 }
 
 // token is a JSON string.
@@ -235,6 +237,7 @@ func (s *scanner) unicodeEscape(text string) (c rune, size int) {
 		return 0, 0
 	}
 	if !utf16.IsSurrogate(c) {
+		s.noteEscaped(c)
 		return c, codeUnitSize
 	}
 	low, _ := codeUnit(text[codeUnitSize:])

@@ -97,8 +97,36 @@ func (p *pass) replaceSpans(text string) string {
 	return out.String()
 }
 
-// find adds to p.spans the matches in text, and those that appear when up to levels of escapes in it are decoded.
+// find adds to p.spans the matches in text, and those that appear when its formatting is removed, or up to levels of escapes are decoded.
 func (p *pass) find(text string, in place, levels int) {
+	p.search(text, in)
+	hasBackslash := strings.IndexByte(text, '\\') >= 0
+	wasInspected := levels == maxEscapes && p.buffers != nil && p.buffers.isUnformatted
+	isFormatted := in != inDocument && // a document's formatting is inside its strings, and those have been searched
+		((hasBackslash && hasMarkdownEscape(text)) || (!wasInspected && hasUnicodeFormatting(text)))
+	if isFormatted {
+		plain, formatting := removeFormatting(text)
+		first := len(p.spans)
+		p.search(plain, in)
+		formatting.moveToOrigin(p.spans[first:])
+	}
+	if levels == 0 || !hasBackslash {
+		return
+	}
+	if decoded, escapes := unescape(text); escapes != nil {
+		first := len(p.spans)
+		p.find(decoded, in, levels-1)
+		escapes.moveToOrigin(p.spans[first:])
+		for i := first; i < len(p.spans); i++ {
+			if s := &p.spans[i]; s.label == ClassSecret {
+				s.stopAtEndOfString(text)
+			}
+		}
+	}
+}
+
+// search adds to p.spans the matches in text as it is written.
+func (p *pass) search(text string, in place) {
 	add := func(from, to int, by *rule, label, value string) {
 		if p.spend(to - from) {
 			p.spans = append(p.spans, span{from, to, by, label, value})
@@ -126,19 +154,5 @@ func (p *pass) find(text string, in place, levels int) {
 				add(from, to, by, hidden, text[from:to])
 			}
 		})
-	}
-	if levels == 0 || strings.IndexByte(text, '\\') < 0 {
-		return
-	}
-	if decoded, escapes := unescape(text); escapes != nil {
-		first := len(p.spans)
-		p.find(decoded, in, levels-1)
-		for i := first; i < len(p.spans); i++ {
-			s := &p.spans[i]
-			s.from, s.to = escapes.origin(s.from), escapes.origin(s.to)
-			if s.label == ClassSecret {
-				s.stopAtEndOfString(text)
-			}
-		}
 	}
 }

@@ -1,0 +1,110 @@
+package redaction
+
+import (
+	"strings"
+	"unicode"
+	"unicode/utf8"
+)
+
+// Formatting is what a converter or a word processor does to a value without changing how it reads: Markdown's backslash before a
+// punctuation mark, and the dashes and spaces of Unicode. The searches know nothing of it. A text that has formatting is searched a second
+// time in its plain form, and the matches are hidden in the original, so the rest of the text keeps its formatting.
+
+// markdownEscapes are the characters that a backslash escapes in CommonMark, without the three that unescape decodes.
+var markdownEscapes = newAlphabet("!#$%&'()*+,-.:;<=>?@[]^_`{|}~")
+
+const (
+	softHyphen, zeroWidthSpace, wordJoiner, zeroWidthNoBreakSpace = '\u00ad', '\u200b', '\u2060', '\ufeff'
+	emDash, horizontalBar                                         = '\u2014', '\u2015'
+)
+
+// plainForms maps the spaces, dashes and invisible characters of Unicode to ASCII. It is never modified.
+var plainForms = func() map[rune]string {
+	forms := map[rune]string{softHyphen: "", zeroWidthSpace: "", wordJoiner: "", zeroWidthNoBreakSpace: ""}
+	for plain, table := range map[string]*unicode.RangeTable{" ": unicode.Zs, "-": unicode.Dash} {
+		for _, r := range table.R16 {
+			for c := rune(r.Lo); c <= rune(r.Hi); c += rune(r.Stride) {
+				if c >= utf8.RuneSelf {
+					forms[c] = plain
+				}
+			}
+		}
+	}
+	return forms
+}()
+
+// plainCharacter returns the plain form of the character c between two texts. It returns false if c is not formatting.
+func plainCharacter(c rune, before, after string) (plain string, ok bool) {
+	switch {
+	case strings.HasSuffix(before, " ") && strings.HasPrefix(after, " "): // the character is part of no value
+		return "", false
+	case c == emDash, c == horizontalBar:
+		return "-", isInCode(before, after)
+	case c == softHyphen && before != "" && isDigit(before[len(before)-1]): // text from a PDF often has it for a visible hyphen
+		return "-", true
+	}
+	plain, ok = plainForms[c]
+	return plain, ok
+}
+
+// codeBytes are the bytes of the word around a long dash.
+var codeBytes = newAlphabet(lettersAndDigits + "_-.@()").withNonASCII()
+
+// isInCode reports whether a long dash between two texts joins the parts of a number or a key. Otherwise it sets off a clause, and English
+// does that without spaces: the word after "ada@corp.example—" is no part of the address.
+func isInCode(before, after string) bool {
+	const window = 64
+	before, after = before[max(0, len(before)-window):], after[:min(len(after), window)]
+	before, after = before[codeBytes.skipBack(before, len(before)):], after[:codeBytes.skip(after, 0)]
+	if before == "" || after == "" || strings.Contains(before, "@") || strings.Contains(after, "@") {
+		return false
+	}
+	return hasDigit(before) || hasDigit(after)
+}
+
+func hasMarkdownEscape(text string) bool {
+	for at := 0; at < len(text); at += len(`\_`) {
+		ahead := strings.IndexByte(text[at:], '\\')
+		if ahead < 0 {
+			break
+		}
+		at += ahead
+		if at+1 < len(text) && markdownEscapes.has(text[at+1]) {
+			return true
+		}
+	}
+	return false
+}
+
+// removeFormatting returns the plain form of a text, and where that differs.
+func removeFormatting(text string) (plain string, found escapes) {
+	var out strings.Builder
+	out.Grow(len(text))
+	copied := 0
+	replace := func(from, to int, with string) {
+		out.WriteString(text[copied:from])
+		out.WriteString(with)
+		copied = to
+		found = append(found, struct{ original, decoded int32 }{int32(to), int32(out.Len())})
+	}
+	for at := 0; at < len(text); {
+		rare := skipCommon(text, at)
+		for ; at < rare; at += len(`\_`) {
+			ahead := strings.IndexByte(text[at:rare], '\\')
+			if ahead < 0 {
+				break
+			}
+			at += ahead
+			if at+1 < rare && markdownEscapes.has(text[at+1]) {
+				replace(at, at+len(`\_`), text[at+1:at+2])
+			}
+		}
+		c, size := utf8.DecodeRuneInString(text[rare:])
+		at = rare + size
+		if with, ok := plainCharacter(c, text[:rare], text[at:]); ok {
+			replace(rare, at, with)
+		}
+	}
+	out.WriteString(text[copied:])
+	return out.String(), found
+}
