@@ -2,6 +2,7 @@ package policy
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
@@ -113,7 +114,12 @@ func (s *Survey) Audience(upstream string) (audience string, ok bool) {
 		mentioned += other.agent.Name + " " + more
 		ok = ok && isShared
 	}
-	return audience + "#" + mentioned, ok && len(s.doubtful) == 0
+	for _, reading := range s.doubtful {
+		more, isShared := reading.Audience(upstream)
+		mentioned += fmt.Sprintf("%d %s", len(more), more)
+		ok = ok && isShared
+	}
+	return audience + "#" + mentioned, ok
 }
 
 // Problem returns the reason that these policies deny every call, or nil.
