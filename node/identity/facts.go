@@ -52,7 +52,9 @@ func (s *sources) resolve(now time.Time) person.Facts {
 	}
 	groups, groupsUnknown := s.groups(record, now)
 	facts := person.Facts{Email: s.user.Email, Groups: groups.names, GroupsUnknown: groupsUnknown}
-	doubts := person.Doubts{ClaimedGroups: groups.onlyClaimed, FormerGroups: groups.former, LinkedIDs: s.linkedIDs()}
+	doubts := person.Doubts{
+		ClaimedGroups: groups.onlyClaimed, FormerGroups: groups.former, ParentGroups: groups.parents, LinkedIDs: s.linkedIDs(),
+	}
 	var unknown person.Unknown
 
 	facts.Claims, doubts.Claims, unknown.Claims = s.attributes()

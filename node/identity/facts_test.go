@@ -145,6 +145,21 @@ func TestShrinkingAnExchangedTokenKeepsTheGroupIDsThatPoliciesUse(t *testing.T) 
 	}
 }
 
+func TestParentOfAClaimedGroupRestrictsUnderSCIMAndInAShrunkToken(t *testing.T) {
+	s, a := provisionedCompany(t)
+	a.NamesGroup = func(group string) bool { return group == "corp#/temps" }
+	claims := map[string]string{"sub": "ann", "groups": "/temps/acme"}
+	if got := trade(t, s, a, claims).Traded.GroupsInRules; !slices.Equal(got, []string{"/temps/acme"}) {
+		t.Errorf("the token keeps the groups %q, want /temps/acme", got)
+	}
+	p, _ := s.Read().IdentityProvider("corp")
+	claim := userClaims{groups: GroupsClaim{Names: []string{"/temps/acme"}, Known: true}}
+	known := sources{s.Read(), p, &raftfsm.User{ID: ann}, claim, new(groupsCache)}
+	if facts := known.resolve(time.Now()); !facts.MayBeIn("corp#/temps") || slices.Contains(facts.Groups, "corp#/temps") {
+		t.Errorf("got the groups %q and the doubts %+v, want /temps only among the doubts", facts.Groups, facts.Doubts)
+	}
+}
+
 func TestUserAttributeIsOmittedIfItsClaimIsEmptyButNotIfItIsUnreadable(t *testing.T) {
 	p := &raftfsm.IdentityProvider{Attributes: []string{"kind"}}
 	for claim, want := range map[string]map[string]string{

@@ -4,11 +4,20 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// groupNames holds the qualified names of one user's groups. See person.Doubts for the last two lists.
-type groupNames struct{ names, onlyClaimed, former []string }
+// groupNames holds the qualified names of one user's groups. See person.Doubts for the last three lists.
+type groupNames struct{ names, onlyClaimed, former, parents []string }
+
+// withParents adds the groups that contain the user's. The parent of a doubtful group shares that group's doubt.
+func (g groupNames) withParents() groupNames {
+	g.parents = person.ParentGroups(g.names)
+	g.onlyClaimed = append(g.onlyClaimed, difference(person.ParentGroups(g.onlyClaimed), slices.Concat(g.names, g.parents))...)
+	g.former = append(g.former, difference(person.ParentGroups(g.former), slices.Concat(g.names, g.parents))...)
+	return g
+}
 
 // groupsCache remembers one user's groupNames. A caller is resolved again after every write to the state, which in a large company means
 // for every call, and naming the groups would be most of that work.
@@ -77,7 +86,7 @@ func (c *groupsCache) get(directory directoryVersion, claimed []string, name fun
 	if last := c.last.Load(); last != nil && last.directory == directory && slices.Equal(last.claimed, claimed) {
 		return last.groupNames
 	}
-	names := name()
+	names := name().withParents()
 	c.last.Store(&cachedGroups{directory, claimed, names})
 	return names
 }

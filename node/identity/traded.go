@@ -29,7 +29,8 @@ func (a *Authenticator) withGroupsInRules(view raftfsm.View, p *raftfsm.Identity
 	if traded.Groups != nil && a.NamesGroup != nil && takesGroupsFromSCIM(view, p) {
 		isUnnamed := func(claimed string) bool {
 			present, former := namesOfClaimedGroup(view, p.Name, claimed)
-			return !slices.ContainsFunc(qualifyGroups(p.Name, slices.Concat(present, former)), a.NamesGroup)
+			names := qualifyGroups(p.Name, slices.Concat(present, former))
+			return !slices.ContainsFunc(append(names, person.ParentGroups(names)...), a.NamesGroup)
 		}
 		traded.GroupsInRules = slices.DeleteFunc(slices.Clone(traded.Groups), isUnnamed)
 	}

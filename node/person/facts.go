@@ -41,7 +41,10 @@ type Unknown struct {
 // reading, so a doubt can take access away but never give it.
 type Doubts struct {
 	// ClaimedGroups are in a groups claim, but not among the user's groups in SCIM. FormerGroups are the earlier names of the user's groups.
+	// Both lists include the parents of their groups.
 	ClaimedGroups, FormerGroups []string
+	// ParentGroups contain groups of the user. See the function of that name.
+	ParentGroups []string
 	// Claims are attributes of the last sign-in that the caller's token lacks.
 	Claims map[string]string
 	// Email is another address of the user. EmailSource names where it comes from.
@@ -51,9 +54,12 @@ type Doubts struct {
 }
 
 // IsEmpty reports whether nothing is in doubt.
-func (d *Doubts) IsEmpty() bool { return !d.MayBeConfirmed() && len(d.LinkedIDs) == 0 }
+func (d *Doubts) IsEmpty() bool {
+	return !d.MayBeConfirmed() && len(d.LinkedIDs)+len(d.ParentGroups) == 0
+}
 
-// MayBeConfirmed reports whether a doubt could become a fact that gives access, which a linked id never does. d may be nil.
+// MayBeConfirmed reports whether a doubt could become a fact that gives access, which a linked id or a parent group never does.
+// d may be nil.
 func (d *Doubts) MayBeConfirmed() bool {
 	return d != nil && (len(d.ClaimedGroups)+len(d.FormerGroups)+len(d.Claims) > 0 || d.Email != "")
 }
@@ -76,6 +82,9 @@ func (d *Doubts) Describe() (sources []string) {
 	}
 	if len(d.FormerGroups) > 0 {
 		sources = append(sources, "a renamed or deleted group of the user was called "+strings.Join(d.FormerGroups, ", "))
+	}
+	if len(d.ParentGroups) > 0 {
+		sources = append(sources, "the user is in a subgroup of "+strings.Join(d.ParentGroups, ", "))
 	}
 	if len(d.Claims) > 0 {
 		sources = append(sources, "the last sign-in supplied "+strings.Join(slices.Sorted(maps.Keys(d.Claims)), ", ")+", which the token lacks")
@@ -106,6 +115,7 @@ func (d *Doubts) Combinations() (combinations []Doubts) {
 	}
 	combine(len(d.ClaimedGroups) > 0, func(c Doubts) Doubts { c.ClaimedGroups = d.ClaimedGroups; return c })
 	combine(len(d.FormerGroups) > 0, func(c Doubts) Doubts { c.FormerGroups = d.FormerGroups; return c })
+	combine(len(d.ParentGroups) > 0, func(c Doubts) Doubts { c.ParentGroups = d.ParentGroups; return c })
 	combine(len(d.Claims) > 0, func(c Doubts) Doubts { c.Claims = d.Claims; return c })
 	combine(d.Email != "", func(c Doubts) Doubts { c.Email, c.EmailSource = d.Email, d.EmailSource; return c })
 	withoutID := combinations
@@ -125,13 +135,13 @@ func (d *Doubts) Groups() []string {
 	if d == nil {
 		return nil
 	}
-	return slices.Concat(d.ClaimedGroups, d.FormerGroups)
+	return slices.Concat(d.ClaimedGroups, d.FormerGroups, d.ParentGroups)
 }
 
 // Assuming returns the facts as they are if d, which is one of the Combinations, is true.
 func (f Facts) Assuming(d *Doubts) Facts {
 	f.Doubts = nil
-	f.Groups = slices.Concat(f.Groups, d.ClaimedGroups, d.FormerGroups)
+	f.Groups = slices.Concat(f.Groups, d.ClaimedGroups, d.FormerGroups, d.ParentGroups)
 	if d.Email != "" {
 		f.Email = d.Email
 	}
@@ -149,10 +159,15 @@ func (f Facts) Assuming(d *Doubts) Facts {
 // WithGroups returns the facts of the user as a member of exactly these groups.
 func (f Facts) WithGroups(groups []string) Facts {
 	f.Groups, f.GroupsUnknown = groups, ""
+	var doubts Doubts
 	if f.Doubts != nil {
-		rest := *f.Doubts
-		rest.ClaimedGroups, rest.FormerGroups = nil, nil
-		f.Doubts = &rest
+		doubts = *f.Doubts
+	}
+	doubts.ClaimedGroups, doubts.FormerGroups = nil, nil
+	doubts.ParentGroups = ParentGroups(groups)
+	f.Doubts = nil
+	if !doubts.IsEmpty() {
+		f.Doubts = &doubts
 	}
 	return f
 }
@@ -162,7 +177,9 @@ func (f *Facts) MayBeIn(group string) bool {
 	if f.GroupsUnknown != "" || slices.Contains(f.Groups, group) {
 		return true
 	}
-	return f.Doubts != nil && (slices.Contains(f.Doubts.ClaimedGroups, group) || slices.Contains(f.Doubts.FormerGroups, group))
+	d := f.Doubts
+	return d != nil &&
+		(slices.Contains(d.ClaimedGroups, group) || slices.Contains(d.FormerGroups, group) || slices.Contains(d.ParentGroups, group))
 }
 
 // HasSameReading reports whether two sets of facts are equal apart from their doubts.

@@ -1,11 +1,14 @@
 package policy
 
 import (
+	"cmp"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/cedar-policy/cedar-go/types"
+
+	"github.com/sallyport-gateway/sallyport/node/person"
 )
 
 // maxMissingGroups is how many groups MissingGroups returns at most.
@@ -32,8 +35,11 @@ func (e *Engine) MissingGroups(r Request) (missing []string) {
 	if passes(r) { // only the unknown groups stand in the way, so no particular group is missing
 		return nil
 	}
+	doubts := *cmp.Or(r.Doubts, &person.Doubts{})
 	for _, group := range c.groupsInRules(r) {
 		r.Groups = append(held, group)
+		doubts.ParentGroups = person.ParentGroups(r.Groups)
+		r.Doubts = new(doubts)
 		if passes(r) {
 			missing = append(missing, group)
 		}

@@ -21,6 +21,7 @@ func (c *compiled) relevantDoubts(r *Request) []person.Doubts {
 	d := *r.Doubts
 	d.ClaimedGroups = c.mentioned(typeGroup, d.ClaimedGroups)
 	d.FormerGroups = c.mentioned(typeGroup, d.FormerGroups)
+	d.ParentGroups = c.mentioned(typeGroup, d.ParentGroups)
 	d.LinkedIDs = c.noticeableIDs(d.LinkedIDs)
 	if !c.hasPersonal {
 		d.Email, d.Claims = "", nil

@@ -93,7 +93,7 @@ func (c *Configuration) try(test *manifest.TestCase, now time.Time) (failure str
 func (c *Configuration) request(test *manifest.TestCase, now time.Time) (r policy.Request, u *raftfsm.Upstream, err error) {
 	view := c.state.Read()
 	r = policy.NewRequest(view.AgentOrEmpty(test.Agent), cmp.Or(test.Time, now))
-	r.User, r.Facts = test.User, person.Facts{Groups: test.Groups, Email: test.Email, Claims: test.Claims}
+	r.User, r.Facts = test.User, person.Facts{Email: test.Email, Claims: test.Claims}.WithGroups(test.Groups)
 	r.Arguments, r.Headers = test.Arguments, map[string]string{}
 	r.Era = cmp.Or(test.Era, "modern")
 	r.Network, _ = netip.ParseAddr(test.Network) // an empty address is unknown

@@ -40,6 +40,16 @@ func (in Inspector) includesLinkedID(p Party, s *subject) bool {
 	})
 }
 
+// includesParentGroup reports whether a party is, or is a role of, a group that contains one of the subject's.
+func (in Inspector) includesParentGroup(p Party, s *subject) bool {
+	groups := p.GroupNames
+	if role, ok := in.View.Role(p.Role); ok {
+		groups = role.Groups
+	}
+	return s.request.Doubts != nil &&
+		slices.ContainsFunc(s.request.Doubts.ParentGroups, func(parent string) bool { return slices.Contains(groups, parent) })
+}
+
 // mayUseUnderOtherID reports whether the person of a plan has a permit for its target under another id.
 func (in Inspector) mayUseUnderOtherID(p Plan) bool {
 	if p.party.User == "" {

@@ -95,3 +95,20 @@ func TestMatrixOfGroupsIsPaginated(t *testing.T) {
 		}
 	}
 }
+
+func TestMatrixShowsASubgroupUnderItsParentsRestrictionsOnly(t *testing.T) {
+	in := inspect(t,
+		&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "i", Issuer: "https://i.example", GroupsClaim: "groups"}},
+		rules("own", raftfsm.PolicyRule{Groups: list{"i#/a/b"}, Tools: list{"crm/get", "crm/put"}}),
+		rules("parent", raftfsm.PolicyRule{Groups: list{"i#/a"}, Tools: list{"hr/pay"}}),
+		cedar("no", `forbid (principal in Group::"i#/a", action, resource == Tool::"crm/put");`),
+	)
+	group := MatrixGroup{Key: "b", ID: "i#/a/b", Name: "/a/b", Names: list{"i#/a/b"}}
+	m, err := in.GroupMatrix(t.Context(), MatrixQuery{Rows: Page{Limit: 9}, Columns: Page{Limit: 9}}, []MatrixGroup{group})
+	if err != nil || len(m.Rows) != 1 {
+		t.Fatalf("got %d rows (err %v), want 1", len(m.Rows), err)
+	}
+	if cells := m.Rows[0].Cells; len(cells) != 1 || cells[0].ToolCount() != "1 of 2" {
+		t.Errorf("got %+v at %q, want only one tool of crm", cells, m.Upstreams)
+	}
+}

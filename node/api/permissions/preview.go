@@ -117,8 +117,9 @@ func (c *comparison) requiresApproval() bool { return c.grant != nil && c.grant.
 
 func (c *comparison) compare(who NamedGrantee) {
 	now, then := c.before.subject(who.Grantee), c.after.subject(who.Grantee)
-	followsLinks := c.grant == nil || c.grant.LiftException
-	isMember := c.after.includes(c.party, then) || (followsLinks && c.after.includesLinkedID(c.party, then))
+	isOfRestriction := c.grant == nil || c.grant.LiftException
+	isMember := c.after.includes(c.party, then) ||
+		(isOfRestriction && (c.after.includesLinkedID(c.party, then) || c.after.includesParentGroup(c.party, then)))
 	if who.Agent != "" && !isMember { // its calls for a person are judged with that person
 		now.survey = now.survey.Alone()
 		then.survey = then.survey.Alone()

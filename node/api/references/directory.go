@@ -1,8 +1,12 @@
 package references
 
 import (
+	"maps"
+	"slices"
+	"strings"
 	"sync"
 
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -56,6 +60,23 @@ func (x *index) knowsGroup(p *raftfsm.IdentityProvider, name string) bool {
 	}
 	_, ok := x.directoryOf(p).claimed[name]
 	return ok
+}
+
+// knowsSubgroup reports whether such a group is inside another, which is given as IDP#NAME.
+func (x *index) knowsSubgroup(p *raftfsm.IdentityProvider, parent string) bool {
+	if !strings.HasPrefix(parent, raftfsm.UserID(p.Name, "/")) { // spares the pass over all groups
+		return false
+	}
+	isInside := func(name string) bool { return person.IsSubgroup(raftfsm.UserID(p.Name, name), parent) }
+	if !x.view.ProvisionsGroups(p) {
+		return slices.ContainsFunc(slices.Collect(maps.Keys(x.directoryOf(p).claimed)), isInside)
+	}
+	for g := range x.view.Groups() {
+		if g.IdP == p.Name && slices.ContainsFunc(x.view.GroupNames(g), isInside) {
+			return true
+		}
+	}
+	return false
 }
 
 // ProvidersWithoutGroups returns the identity providers whose groups rules name, although users have signed in and none has a group. It

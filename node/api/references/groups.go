@@ -66,6 +66,10 @@ func (x *index) unknownGroup(id string, isGuard bool) (problem string, isCertain
 	idp, name, _ := strings.Cut(id, "#")
 	switch p, ok := x.view.IdentityProvider(idp); {
 	case !ok, x.knowsGroup(p, name):
+	case x.knowsSubgroup(p, id):
+		if !isGuard {
+			return "only subgroups of " + id + " are known, and their members get nothing through it: name the subgroups", false
+		}
 	case x.view.ProvisionsGroups(p):
 		reach := "to nobody"
 		if isGuard && p.GroupsClaim != "" {

@@ -54,3 +54,17 @@ func TestRestrictionOnAnUnknownGroupIsReported(t *testing.T) {
 		}
 	}
 }
+
+func TestRestrictionOnTheParentOfAKnownGroupIsNotReported(t *testing.T) {
+	provider := raftfsm.IdentityProvider{Name: "corp", Issuer: "https://corp.example", GroupsClaim: "groups", ProvisioningHash: []byte("hash")}
+	for _, source := range []raftfsm.Command{
+		&raftfsm.PutUser{User: raftfsm.User{ID: "corp#ann", IdP: "corp", Subject: "ann", Groups: []string{"/temps/acme"}}},
+		&raftfsm.PutGroup{Group: raftfsm.Group{ID: "g", IdP: "corp", Name: "/temps/acme"}},
+	} {
+		view := apply(t, newState(t), &raftfsm.PutIdentityProvider{Provider: provider}, source,
+			&raftfsm.PutRedaction{Redaction: raftfsm.Redaction{Name: "r", Groups: []string{"corp#/temps"}}})
+		if found := Check(t.Context(), view); len(found) > 0 {
+			t.Errorf("after %T: got %v, want no warning", source, found)
+		}
+	}
+}

@@ -54,7 +54,7 @@ const (
 // UserGroups are a user's groups as policies see them.
 type UserGroups struct {
 	Names    []string  `json:"names" nullable:"false" doc:"As IDP#NAME."`
-	Doubtful []string  `json:"doubtful,omitempty" nullable:"false" doc:"Former names, and claimed groups that SCIM omits. They only restrict."`
+	Doubtful []string  `json:"doubtful,omitempty" nullable:"false" doc:"Parents, former names, and claims beyond SCIM. They only restrict."`
 	Unknown  string    `json:"unknown,omitempty" doc:"Why the groups are not known, which differs from having none."`
 	Source   string    `json:"source,omitempty" enum:"scim,claim,request" doc:"claim is that of the last sign-in or its refresh."`
 	Time     time.Time `json:"time,omitzero" doc:"When the claim was last read."`

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -143,6 +144,11 @@ func describeGroup(p *permissions.Party, groups []Group) {
 	p.Slug = name
 	p.GroupNames = []string{p.Group}
 	p.Description = "the group " + name
+	isInside := func(id string) bool { return person.IsSubgroup(id, p.Group) }
+	if slices.ContainsFunc(groups, func(g Group) bool { return slices.ContainsFunc(g.Names, isInside) }) {
+		p.Description += " (whose known members are all in subgroups)"
+		return
+	}
 	p.Doubt = "No member of the group " + name + " is known yet, so check its spelling."
 	for _, g := range groups {
 		if g.IdP == idp && strings.EqualFold(strings.TrimSpace(g.Name), name) {

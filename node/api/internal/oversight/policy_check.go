@@ -136,7 +136,7 @@ func (a *API) explainUser(d *wire.PolicyDecision, question policy.Request, assum
 	if !d.IsUserRefused() { // such a user may be a member already, whose groups are only forgotten
 		d.MissingGroups = a.Policies.MissingGroups(question)
 	}
-	d.Groups = &wire.UserGroups{Names: question.Groups, Source: "request"}
+	d.Groups = &wire.UserGroups{Names: question.Groups, Doubtful: question.Doubts.Groups(), Source: "request"}
 	if !assumesGroups {
 		d.Groups = groupsOfUser(view, question.User, question.Time)
 	}

@@ -54,9 +54,7 @@ func dailySignInDeadline(v raftfsm.View, u *raftfsm.User, now time.Time) time.Ti
 func groupsOfUser(v raftfsm.View, id string, now time.Time) *wire.UserGroups {
 	facts := identity.FactsOf(v, id, now)
 	groups := &wire.UserGroups{Names: append([]string{}, facts.Groups...), Unknown: facts.GroupsUnknown}
-	if d := facts.Doubts; d != nil {
-		groups.Doubtful = slices.Compact(slices.Sorted(slices.Values(slices.Concat(d.ClaimedGroups, d.FormerGroups))))
-	}
+	groups.Doubtful = slices.Compact(slices.Sorted(slices.Values(facts.Doubts.Groups())))
 	slices.Sort(groups.Names)
 	switch u, _ := v.User(id); {
 	case groups.Unknown != "":
