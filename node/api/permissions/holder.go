@@ -96,7 +96,7 @@ func (in Inspector) standInWith(p Party, hostedDomain string, withUsers bool) *s
 	if p.Role == "" {
 		idp, _, _ := strings.Cut(cmp.Or(p.Group, p.EveryoneAt), "#")
 		s.request = policy.NewRequest(in.View.AgentOrEmpty(raftfsm.AgentInteractive), in.Now)
-		s.request.User, s.request.Groups = cmp.Or(p.User, raftfsm.UserID(idp, "")), p.GroupNames
+		s.request.User, s.request.Facts = cmp.Or(p.User, raftfsm.UserID(idp, "")), s.request.WithGroups(p.GroupNames)
 	}
 	if hostedDomain := cmp.Or(hostedDomain, in.hostedDomainOf(s.request.User)); hostedDomain != "" {
 		s.request.Claims = map[string]string{manifest.HostedDomainClaim: hostedDomain}
