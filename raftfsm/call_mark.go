@@ -128,6 +128,42 @@ func (v View) CallMarks(agent, user string) []CallMark {
 	return nil
 }
 
+// SharedCallMarks returns the marks that count for an agent with one user, or with none. A person's sign-ins and own tokens work in the
+// same editor, so their agents share their marks. Every other agent has only its own.
+//
+// Marks are stored by agent and joined here. So the marks of every release count, and no node needs to know of the sharing to write one.
+func (v View) SharedCallMarks(agent, user string) (marks []CallMark) {
+	if user == "" || !v.sharesCallMarks(agent, user) {
+		return slices.Clone(v.CallMarks(agent, user))
+	}
+	for r := range store.Lookup(v.db, callMarksByUser, user) {
+		if r.Agent == agent || v.sharesCallMarks(r.Agent, user) {
+			marks = append(marks, r.Marks...)
+		}
+	}
+	return marks
+}
+
+// sharesCallMarks reports whether a person calls through an agent by signing in, or with their own tokens. Revoking, editing or deleting
+// the agent must not make their other agents forget what it has read, so one that may have been such an agent counts too.
+func (v View) sharesCallMarks(agent, user string) bool {
+	a, exists := v.Agent(agent)
+	if !exists || agent == AgentInteractive || a.SelfServiceMillis > 0 || slices.ContainsFunc(a.Clients, v.IsSignInClient) {
+		return true
+	}
+	for t := range v.GatewayTokensFor(user) {
+		if t.SelfIssued && t.Agent == agent {
+			return true
+		}
+	}
+	for granted := range v.AuthorizationsOf(user) {
+		if granted.Agent == agent {
+			return true
+		}
+	}
+	return false
+}
+
 func purgeCallMarks(tx *txn, now int64) int {
 	hasExpired := func(m CallMark) bool { return m.hasExpired(now) }
 	outdated := matching(tx, tableCallMarks, func(r *CallMarks) bool { return slices.ContainsFunc(r.Marks, hasExpired) })

@@ -23,6 +23,15 @@ func (v View) OwnAgentsOf(user string) []*Agent {
 	return agents
 }
 
+// IsSignInClient reports whether an entry of Agent.Clients is an app in which people sign in at the gateway. A client of an identity
+// provider is not: it presents or trades that provider's tokens.
+func (v View) IsSignInClient(client string) bool {
+	if registered, ok := v.Client(client); ok {
+		return len(registered.RedirectURIs) > 0
+	}
+	return strings.HasPrefix(client, "https://") || v.Authorized(client)
+}
+
 // maySignIn reports whether an entry of Agent.Clients can be an app in which a provider's users sign in. The gateway cannot tell what a
 // provider's own client is for, so it counts.
 func (v View) maySignIn(idp, client string) bool {

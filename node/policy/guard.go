@@ -69,11 +69,11 @@ func (d Decision) AwaitsMarks() bool {
 
 func (d Decision) mayPass() bool { return d.Allowed || d.NeedsApproval() }
 
-// MarksOf returns the marks of a request's agent under every id of its user.
+// MarksOf returns the marks that count for a request's agent, under every id of its user.
 func MarksOf(v raftfsm.View, r *Request) []raftfsm.CallMark {
-	marks := slices.Clone(v.CallMarks(r.Agent, r.User))
+	marks := v.SharedCallMarks(r.Agent, r.User)
 	for _, id := range r.Doubts.IDs() {
-		marks = append(marks, v.CallMarks(r.Agent, id)...)
+		marks = append(marks, v.SharedCallMarks(r.Agent, id)...)
 	}
 	return marks
 }

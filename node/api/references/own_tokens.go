@@ -119,12 +119,9 @@ func appAgents(v raftfsm.View, coverage *policy.Coverage) []*raftfsm.Agent {
 	interactive := v.AgentOrEmpty(raftfsm.AgentInteractive)
 	admitsOnlyChosen := coverage.IsShutOut(interactive)
 	maySignPeopleIn := func(client string) bool {
-		if registered, ok := v.Client(client); ok {
-			return len(registered.RedirectURIs) > 0
-		}
-		isKnownApp := strings.HasPrefix(client, "https://") || v.Authorized(client)
+		_, isRegistered := v.Client(client)
 		// A registration is stored only at its first use. Workloads are always listed as IDP#NAME.
-		return isKnownApp || (admitsOnlyChosen && !strings.Contains(client, "#"))
+		return v.IsSignInClient(client) || (admitsOnlyChosen && !isRegistered && !strings.Contains(client, "#"))
 	}
 	apps := []*raftfsm.Agent{interactive}
 	for a := range v.Agents() {
