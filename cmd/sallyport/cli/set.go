@@ -25,8 +25,8 @@ func (a *app) set() *cobra.Command {
 The cluster's settings need no name: "sallyport set cluster FIELD=VALUE".
 
   limits.perMinute=60              # sets a field
-  roles=a,b  roles+=c  roles-=a    # sets, extends or shortens a list
-  groups+='["corp#a, b"]'          # takes YAML, for commas and objects
+  roles=a,b  roles+=c  roles-=a    # sets, extends or shortens a list; commas or lines separate items
+  groups+='["corp#a, b"]'          # takes YAML, for objects and for items that contain a comma
   allow.0.tools+=crm/search        # selects an item by number or name
   clientSecret.valueFrom.env=NAME  # reads a secret; there is also .file
 

@@ -37,6 +37,9 @@ func (a *app) printFields(c *cobra.Command, k manifest.Kind) error {
 			if f.Description != "" {
 				t.text(wrapLine(indent+f.Description, defaultHelpWidth, len(indent)))
 			}
+			if f.ItemsMayHaveCommas() {
+				t.text(indent + `If an item contains a comma, write '["a, b", "c"]'.`)
+			}
 		}
 	})
 }

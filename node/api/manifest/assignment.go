@@ -63,9 +63,7 @@ func ParseAssignment(k Kind, text string) (a Assignment, err error) {
 			a.Values = append(a.Values, textOf(item))
 		}
 	case a.Field.IsList && a.Field.Type != TypeObject:
-		for item := range strings.SplitSeq(value, ",") {
-			a.Values = append(a.Values, strings.TrimSpace(item))
-		}
+		a.Values = SplitList(value)
 	default:
 		a.Values = []string{value}
 	}
@@ -75,7 +73,7 @@ func ParseAssignment(k Kind, text string) (a Assignment, err error) {
 // String returns the assignment as an argument of `sallyport set`.
 func (a Assignment) String() string {
 	needsQuotes := func(item string) bool {
-		return strings.ContainsAny(item, ",[{") || item != strings.TrimSpace(item) || item == ""
+		return strings.ContainsAny(item, ",[{\r\n") || item != strings.TrimSpace(item) || item == ""
 	}
 	value := strings.Join(a.Values, ",")
 	switch {

@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -234,7 +235,13 @@ func (c *checker) toolWithin(scope []string, name string) string {
 	return noTool(name)
 }
 
+// isList reports whether the name of a tool is probably several names. MCP advises against commas in a name, but a server may list one.
+func isList(name string) bool { return strings.Contains(name, ",") }
+
 func noTool(name string) string {
+	if isList(name) {
+		return strconv.Quote(name) + " has a comma, and is read as the name of one tool: make each tool an item of its own"
+	}
 	return "no tool that has been listed so far matches " + name + ": check the spelling with sallyport tool list SERVER"
 }
 
@@ -260,7 +267,7 @@ func (c *checker) matchesOwnName(upstreams []string, name string) bool {
 	})
 }
 
-// maySelect reports whether name selects a tool of one of the upstreams, or one of them has not listed any tool yet.
+// maySelect reports whether name selects a tool of one of the upstreams, or could once one of them has listed its tools.
 func (c *checker) maySelect(selects func(name, upstream, tool string) bool, name string, upstreams []string) bool {
 	return c.hasTool(upstreams, name) || slices.ContainsFunc(upstreams, func(upstream string) bool {
 		isListed := false
@@ -270,10 +277,13 @@ func (c *checker) maySelect(selects func(name, upstream, tool string) bool, name
 				return true
 			}
 		}
-		if !isListed && name != "*" && !strings.HasSuffix(name, "/*") {
+		if isListed || isList(name) {
+			return false
+		}
+		if name != "*" && !strings.HasSuffix(name, "/*") {
 			c.unlisted = upstream
 		}
-		return !isListed
+		return true
 	})
 }
 

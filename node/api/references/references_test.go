@@ -28,7 +28,7 @@ func newState(t *testing.T) *raftfsm.State {
 		t.Fatal(err)
 	}
 	var tools []raftfsm.Tool
-	for _, name := range []string{"erase", "files/read", "git__push", "lookup"} {
+	for _, name := range []string{"erase", "files/read", "get,put", "git__push", "lookup"} {
 		tools = append(tools, raftfsm.Tool{Name: name, Digest: []byte("d")})
 	}
 	tools[len(tools)-1].InputSchema = []byte(`{"properties":{"opts.env":{"type":"string"}}}`)
@@ -49,6 +49,10 @@ func TestReferencesToUnknownResourcesOrToolsGetAWarning(t *testing.T) {
 		{"Redaction", `{upstreams: [crm], tools: [lookup, crm/lookup, crm__lookup, "look*", "*", files/read], classes: [email]}`, ""},
 		{"Redaction", `{tools: [mail/any, any], agents: [a, interactive], groups: ["corp#x"], classes: [email]}`, ""},
 		{"Redaction", `{upstreams: [cmr], tools: [lookup], classes: [email]}`, "spec.upstreams.0: there is no server cmr"},
+		{"Redaction", `{tools: ["get, list"], classes: [email]}`, `spec.tools.0: "get, list" has a comma`},
+		{"Redaction", `{tools: ["get,put"], groups: ["corp#CN=a,OU=b"], classes: [email]}`, ""},
+		{"Policy", `{deny: [{everyone: true, tools: ["mail/send,mail/post"]}]}`, "has a comma"},
+		{"Policy", `{allow: [{agents: [a], resources: ["mail/x:a,b"]}, {agents: [a], tools: [mail/x], arguments: {to: {in: ["a,b"]}}}]}`, ""},
 		{"Redaction", `{agents: [b], classes: [email]}`, "there is no agent b"},
 		{"Redaction", `{groups: ["crop#x"], classes: [email]}`, "there is no identity provider crop"},
 		{"Redaction", `{tools: [crm/lokup], classes: [email]}`, "matches crm/lokup"},

@@ -96,6 +96,15 @@ func TestFormChangesOnlyWhatWasEdited(t *testing.T) {
 			"credential.assertion.claims=groups", `{"url":"u"}`, "who is calling: no.",
 		},
 		{
+			"names are split at commas and lines", "redaction", `{"classes":["email"]}`, "classes=email&tools=get,+list,%0D%0Afind&upstreams=a,b",
+			`"upstreams":["a","b"],"tools":["get","list","find"]`, "get, list",
+		},
+		{
+			"items that can have a comma are not", "redaction", `{"classes":["email"]}`, "classes=email&fields=$['a','b']%0D%0A$.c",
+			`"fields":["$['a','b']","$.c"]`, "$.c",
+		},
+		{"nor is a stored name", "redaction", `{"tools":["a,b"],"classes":["email"]}`, "classes=email&tools=a,b", `"tools":["a,b"]`, ""},
+		{
 			"a list names what it loses", "redaction", `{"classes":["email","phone"]}`, "classes=email", `"classes":["email"]`,
 			"Data to hide: Email addresses. This removes Phone numbers.",
 		},

@@ -240,7 +240,7 @@ func (c *control) withDefault(values []string) []string {
 }
 
 // readEntered returns the submitted values without surrounding space. A stored value that has such space keeps it, because the name of a
-// group would otherwise match nobody.
+// group would otherwise match nobody. Nor is a stored item split at its commas, so an edit of another field leaves it alone.
 func (c *control) readEntered(submitted []string) (values []string) {
 	if c.Widget == widgetCheckbox {
 		return []string{strconv.FormatBool(slices.Contains(submitted, "true"))}
@@ -251,15 +251,14 @@ func (c *control) readEntered(submitted []string) (values []string) {
 	}
 	for _, text := range texts {
 		if i := slices.IndexFunc(c.storedValues, func(stored string) bool { return withUnixLines(stored) == text }); i >= 0 {
-			text = c.storedValues[i]
+			values = append(values, c.storedValues[i])
+		} else if c.IsList && !c.ItemsMayHaveCommas() {
+			values = append(values, manifest.SplitList(text)...)
 		} else {
-			text = strings.TrimSpace(text)
-		}
-		if text != "" {
-			values = append(values, text)
+			values = append(values, strings.TrimSpace(text))
 		}
 	}
-	return c.withDefault(values)
+	return c.withDefault(slices.DeleteFunc(values, func(text string) bool { return text == "" }))
 }
 
 // withUnixLines undoes what browsers do to the line breaks of a text area.
