@@ -72,7 +72,7 @@ type Rule struct {
 	// Unless makes a `deny` rule a limit: a tool call is denied unless every argument named here is present and within its limits,
 	// whatever other rules permit.
 	Unless map[string]Argument `json:"unless,omitempty" maxProperties:"32"`
-	// After makes a `deny` rule apply only for a time after the same agent, for the same user, has used one of these items.
+	// After makes a `deny` rule apply only for a time after the caller has used one of these items.
 	After *After `json:"after,omitempty" nullable:"false"`
 	// Approval makes this rule's tool calls wait for a person's approval. In a `deny` rule it needs `after`, and asks instead of refusing.
 	Approval *Approval `json:"approval,omitempty" nullable:"false"`

@@ -9,7 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// After makes a deny rule apply only if the same agent, for the same user, has recently used one of the listed items.
+// After makes a deny rule apply only if the caller has recently used one of the listed items.
 type After struct {
 	// Tools are the tools whose use sets off the rule, as SERVER/NAME, where `*` matches anything.
 	Tools []string `json:"tools,omitempty" maxItems:"64" nullable:"false" advice:"use several rules"`
