@@ -18,7 +18,7 @@ func updatePin(tx *txn, old, next *Upstream, now int64) error {
 	isPinned := next.Pin && tx.view().Has(FeatureClosedPins)
 	// Approvals outlast a new URL, or else whoever may edit the URL could have any definition approved.
 	if old != nil && !next.HasSameURL(old) && !(wasPinned && isPinned) {
-		dropTools(tx, next.Name)
+		forgetDefinitions(tx, next.Name, now)
 	}
 	switch {
 	case !isPinned:

@@ -27,6 +27,14 @@ type Tool struct {
 	ApprovedCopy *ToolVersion `cbor:"9,keyasint,omitempty" json:"Kept"`
 	// Description is the tool's description, truncated by TruncateDescription. It is empty if the tool has none or it was not stored.
 	Description string `cbor:"10,keyasint,omitempty" json:"Description"`
+
+	// IsProvisional is set until a complete list has the tool. See config_tool_presence.go.
+	IsProvisional bool `cbor:"11,keyasint,omitempty" json:"Provisional,omitempty" since:"16"`
+	// ListedWithout names the restricted tools that were missing from the list that settled this tool. ApproveTools clears it.
+	ListedWithout []string `cbor:"12,keyasint,omitempty" json:"ListedWithout,omitempty" since:"16"`
+	// GoneTime is set while the upstream does not list the tool. ReturnTime is when it last came back. Both are in Unix milliseconds.
+	GoneTime   int64 `cbor:"13,keyasint,omitempty" json:"GoneTime,omitempty" since:"16"`
+	ReturnTime int64 `cbor:"14,keyasint,omitempty" json:"ReturnTime,omitempty" since:"16"`
 }
 
 // ToolID returns the key of a tool. Upstream names cannot contain a slash.
@@ -43,6 +51,8 @@ type PutTools struct {
 	Time     int64  `cbor:"1,keyasint"`
 	Upstream string `cbor:"2,keyasint"`
 	Tools    []Tool `cbor:"3,keyasint"`
+	// Gone names the tools that a complete list has lacked.
+	Gone []string `cbor:"4,keyasint,omitempty" since:"16"`
 }
 
 // ApproveTools approves the current definitions of the named tools, which may be none, and closes the upstream's Pin.
@@ -59,10 +69,8 @@ func (c *PutTools) apply(tx *txn) (any, error) {
 		return nil, ErrNotFound
 	}
 	isClosed := tx.view().IsPinClosed(c.Upstream)
-	known := 0
-	for range toolsOf(tx.db, c.Upstream) {
-		known++
-	}
+	known := tx.view().CountDefinitions(c.Upstream)
+	markToolsGone(tx, c.Upstream, c.Gone, c.Time)
 	for i := range c.Tools {
 		t := &c.Tools[i]
 		if !isValidName(t.Name) || len(t.Digest) == 0 {
@@ -74,9 +82,15 @@ func (c *PutTools) apply(tx *txn) (any, error) {
 			t.Approved = nil
 		}
 		t.ApprovedCopy = nil
+		t.GoneTime = 0
+		t.ReturnTime = 0
 		var before *Meta
-		if old, ok := store.Get(tx.db, tableTools, ToolID(c.Upstream, t.Name)); ok {
+		old, isRecorded := tx.view().ToolRecord(c.Upstream, t.Name)
+		if isRecorded {
 			before = &old.Meta
+			t.inheritPresence(old, c.Time)
+		}
+		if isRecorded && old.HasDefinition() {
 			t.Approved = old.Approved
 			t.ApprovedCopy = old.ApprovedCopy
 		} else if known++; known > MaxTools {
@@ -95,7 +109,7 @@ func (c *ApproveTools) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	for i, name := range c.Names {
-		t, ok := store.Get(tx.db, tableTools, ToolID(c.Upstream, name))
+		t, ok := tx.view().Tool(c.Upstream, name)
 		if !ok {
 			return nil, ErrNotFound
 		}
@@ -104,6 +118,8 @@ func (c *ApproveTools) apply(tx *txn) (any, error) {
 		}
 		next := *t
 		next.Approved = t.Digest
+		next.IsProvisional = false
+		next.ListedWithout = nil
 		next.ModifyIndex = tx.index
 		next.ModifyTime = c.Time
 		put(tx, tableTools, &next)
@@ -113,7 +129,7 @@ func (c *ApproveTools) apply(tx *txn) (any, error) {
 
 func (t *Tool) id() string { return ToolID(t.Upstream, t.Name) }
 
-// dropTools deletes an upstream's tools, after the upstream was deleted or its URL changed.
+// dropTools deletes an upstream's tools.
 func dropTools(tx *txn, upstream string) {
 	removeEach(tx, tableTools, toolsOf(tx.db, upstream))
 }
@@ -122,17 +138,27 @@ func toolsOf(db *store.DB, upstream string) iter.Seq[*Tool] {
 	return store.Lookup(db, toolsByUpstream, upstream)
 }
 
-// Tool finds the recorded definition of a tool.
+// Tool finds the recorded definition of a tool, unless the tool has gone.
 func (v View) Tool(upstream, name string) (*Tool, bool) {
-	return store.Get(v.db, tableTools, ToolID(upstream, name))
+	if t, ok := v.ToolRecord(upstream, name); ok && !t.IsGone() {
+		return t, true
+	}
+	return nil, false
 }
 
-// Tools lists an upstream's recorded tools by name, or those of all upstreams if upstream is empty.
+// Tools lists an upstream's recorded tools by name, or those of all upstreams if upstream is empty. It leaves out those that have gone.
 func (v View) Tools(upstream string) iter.Seq[*Tool] {
+	records := toolsOf(v.db, upstream)
 	if upstream == "" {
-		return store.All(v.db, tableTools)
+		records = store.All(v.db, tableTools)
 	}
-	return toolsOf(v.db, upstream)
+	return func(yield func(*Tool) bool) {
+		for t := range records {
+			if !t.IsGone() && !yield(t) {
+				return
+			}
+		}
+	}
 }
 
 // WatchTools fires when any recorded tool changes.

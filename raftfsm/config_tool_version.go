@@ -38,7 +38,7 @@ func (t *Tool) ApprovedVersion() *ToolVersion {
 // NeedsCopy reports whether KeepApprovedTools would copy the tool's definition. A description can arrive after the first copy.
 func (t *Tool) NeedsCopy() bool {
 	kept := t.ApprovedVersion()
-	return !t.Changed() && (kept == nil || (kept.Description == "" && t.Description != ""))
+	return t.HasDefinition() && !t.Changed() && (kept == nil || (kept.Description == "" && t.Description != ""))
 }
 
 // KeepApprovedTools copies the approved definitions of an upstream's tools, so that a later change can be compared with them. It is a

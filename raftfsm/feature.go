@@ -80,6 +80,7 @@ const (
 	FeatureTokenIssuers
 	FeatureDenyUnless
 	FeatureDailySignIn
+	FeatureRenamedTools
 
 	featureCount
 )
@@ -161,6 +162,7 @@ var features = [featureCount]struct {
 	FeatureTokenIssuers:   {16, "revoking the tokens that a leaver has issued for users"},
 	FeatureDenyUnless:     {16, "limits on arguments in deny rules"},
 	FeatureDailySignIn:    {16, "daily sign-ins for people whom the identity provider cannot confirm"},
+	FeatureRenamedTools:   {16, "noticing renamed and dropped tools"},
 }
 
 // Level returns the command level at which the feature begins.

@@ -95,7 +95,8 @@ func (cfg Config) resources() *resources.API {
 
 func (cfg Config) operations(server *route.Server) *operations.API {
 	return &operations.API{
-		Server: server, Cluster: cfg.Cluster, Control: cfg.Control, Activity: cfg.Activity, Rewrap: cfg.Rewrap, NodeFiles: cfg.NodeFiles,
+		Server: server, Policies: cfg.Policies, Cluster: cfg.Cluster, Control: cfg.Control, Activity: cfg.Activity,
+		Rewrap: cfg.Rewrap, NodeFiles: cfg.NodeFiles,
 	}
 }
 
@@ -106,7 +107,10 @@ func New(cfg Config) http.Handler {
 	routes := server.NewTable(mux, humaConfig(cfg.Version))
 	for _, part := range []interface{ Register(route.Table) }{
 		configuration,
-		&credentials.API{Server: server, Data: cfg.Data, Refresher: cfg.Refresher, Discover: cfg.Discover, ListTools: cfg.ListTools},
+		&credentials.API{
+			Server: server, Data: cfg.Data, Refresher: cfg.Refresher, Discover: cfg.Discover, ListTools: cfg.ListTools,
+			Policies: cfg.Policies,
+		},
 		cfg.operations(server),
 		&tokens.API{
 			Server: server, Cluster: cfg.Cluster, Confirmations: cfg.Confirmations, ParseAccessToken: cfg.ParseAccessToken,

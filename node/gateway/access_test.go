@@ -209,7 +209,7 @@ type listeningReporter struct {
 	descriptions chan string
 }
 
-func (l listeningReporter) Seen(_ *raftfsm.Upstream, tools []raftfsm.Tool, _ *http.Request) {
+func (l listeningReporter) Seen(_ *raftfsm.Upstream, tools []raftfsm.Tool, _ []string, _ *http.Request) {
 	for _, tool := range tools {
 		l.descriptions <- tool.Description
 	}

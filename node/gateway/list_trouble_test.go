@@ -176,7 +176,7 @@ func TestRevokingTheCallerOfASharedFetchDoesNotFailOtherCallers(t *testing.T) {
 // panickingReporter panics when it is given the tools of the upstream "u", to simulate a bug in the code that processes tool lists.
 type panickingReporter struct{ *rig }
 
-func (panickingReporter) Seen(u *raftfsm.Upstream, _ []raftfsm.Tool, _ *http.Request) {
+func (panickingReporter) Seen(u *raftfsm.Upstream, _ []raftfsm.Tool, _ []string, _ *http.Request) {
 	if u.Name == "u" {
 		panic("injected")
 	}

@@ -229,8 +229,8 @@ func (r *rig) storeCredential() {
 	}})
 }
 
-func (*rig) Others(uint64) uint32                                  { return 0 }
-func (*rig) Seen(*raftfsm.Upstream, []raftfsm.Tool, *http.Request) {}
+func (*rig) Others(uint64) uint32                                            { return 0 }
+func (*rig) Seen(*raftfsm.Upstream, []raftfsm.Tool, []string, *http.Request) {}
 
 // IsPending implements filter.ToolReporter. Reports of changed tools are always pending, because the tests never send them to a leader.
 func (*rig) IsPending(_, _ string) bool { return true }

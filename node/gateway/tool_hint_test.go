@@ -31,7 +31,8 @@ func withCustomerTools(r *rig, s *server) {
 		}
 		return true
 	}
-	r.policy("ssn", `forbid (principal, action, resource == Tool::"u/get_customer_ssn");`)
+	// Under an exact name, each mistyped one would fetch the list.
+	r.policy("ssn", `forbid (principal, action, resource in Upstream::"u") when { resource.name like "*_ssn" };`)
 }
 
 func (c caller) shownName(tool string) string {

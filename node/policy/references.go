@@ -105,6 +105,7 @@ func comparedNames(p *ast.Policy) (names []string) {
 			add(v.Arg, v.Value.MarshalCedar())
 		case ast.NodeTypeEquals:
 			addLiteral(v.Left, v.Right)
+			addLiteral(v.Right, v.Left)
 		case ast.NodeTypeContains:
 			set, _ := v.Left.(ast.NodeTypeSet)
 			for _, element := range set.Elements {

@@ -185,6 +185,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	peers.ReceiveDeclines(n.gateway.NoteDecline)
 	peers.ReceiveDepartures(n.gateway.StopListening)
 	nodemetrics.WatchHealth(n.metrics, n.health, c.Read, upstream.SharedFailure)
+	nodemetrics.WatchTools(n.metrics, c.Read, func(t *raftfsm.Tool) bool { return len(policies.HoldsOf(t, time.Now())) > 0 })
 	risks := nodemetrics.NewRisks(n.metrics)
 	nodemetrics.WatchCertificates(n.metrics, certs.Leaf, c.Identity().Expires)
 
@@ -259,7 +260,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 			events.Announce(ctx, events.Config{
 				Store: c, Control: keys.Named(raftfsm.KeyringControl), Survey: api.Surveyor(admin), Network: network,
 				Health: n.health, ConsolePath: publicConsolePath(n.cfg),
-				AccountExpiry: upstream.SharedAccountExpiry, ConnectPage: upstream.ConnectPage,
+				AccountExpiry: upstream.SharedAccountExpiry, ConnectPage: upstream.ConnectPage, FormerNames: admin.Policies.FormerNames,
 			})
 		}},
 		cluster.LeaderTask{Name: "order certificates", Run: certs.Issuer.Run},

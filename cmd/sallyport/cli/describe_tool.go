@@ -67,7 +67,7 @@ func toolSummary(t *table, r wire.ToolReport) {
 	t.row("seen", formatTime(tool.Seen))
 	t.section("Definition: " + tool.DefinitionLabel())
 	t.line(r.DescribeDefinition())
-	approvalHints(t, []*wire.Tool{tool})
+	approvalHint(t, tool)
 	definitionLines(t, tool.Description, tool.InputSchema)
 	if earlier := tool.ApprovedVersion; earlier != nil {
 		t.section("Earlier definition:")

@@ -147,9 +147,16 @@ func notePin(ctx context.Context, c *cobra.Command, node *client.Client, name st
 // approvalHints writes the commands that approve exactly the changed definitions that were listed.
 func approvalHints(t *table, tools []*wire.Tool) {
 	for _, tool := range tools {
-		if !tool.Approved && tool.Digest != "" {
-			t.line("to accept this definition of " + tool.Name + ": sallyport tool approve " + tool.Upstream + " --digest " + tool.Digest)
+		if tool.Waits != "" {
+			t.line(tool.Name + " waits for review, because " + tool.Waits + ": if so, give the restriction the new name")
 		}
+		approvalHint(t, tool)
+	}
+}
+
+func approvalHint(t *table, tool *wire.Tool) {
+	if !tool.Approved && tool.Digest != "" {
+		t.line("to accept this definition of " + tool.Name + ": sallyport tool approve " + tool.Upstream + " --digest " + tool.Digest)
 	}
 }
 

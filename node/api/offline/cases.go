@@ -165,6 +165,11 @@ func (c *Configuration) call(r policy.Request, u *raftfsm.Upstream, sample jsont
 	if !decision.Allowed && !decision.NeedsApproval() {
 		return outcome{verdict: manifest.ExpectDenied, reason: decision.Reason()}
 	}
+	if tool, ok := c.state.Read().Tool(r.Upstream, r.Item); ok && r.Action == "tools/call" {
+		if holds := c.policies.HoldsOf(tool, r.Time); len(holds) > 0 {
+			return outcome{verdict: manifest.ExpectDenied, reason: "the tool waits for review, because " + holds.Reason()}
+		}
+	}
 	got := outcome{manifest.ExpectAllowed, "permitted by policy " + strings.Join(decision.Policies, ", "), r.Arguments, sample}
 	if decision.NeedsApproval() {
 		got.verdict, got.reason = manifest.ExpectAsked, decision.Reason()

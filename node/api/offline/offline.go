@@ -127,7 +127,7 @@ func (c *Configuration) addUpstream(u raftfsm.Upstream, tools []wire.Tool, isChe
 		if err == nil && t.Upstream == u.Name {
 			record := raftfsm.Tool{
 				Name: t.Name, Digest: []byte(t.Name), InputSchema: t.InputSchema, ReadOnly: t.ReadOnly,
-				Destructive: t.Destructive,
+				Destructive: t.Destructive, ListedWithout: t.ListedWithout,
 			}
 			isListed, err = true, c.state.Apply(&raftfsm.PutTools{Upstream: u.Name, Tools: []raftfsm.Tool{record}})
 		}

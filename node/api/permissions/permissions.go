@@ -244,7 +244,7 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, detail bool) *Upstre
 			continue
 		}
 		unmatched = slices.DeleteFunc(unmatched, func(c policy.Clause) bool { return slices.ContainsFunc(o.Clauses, c.IsSameStatement) })
-		item := toolAccess(u, t, o)
+		item := in.toolAccess(s, u, t, o)
 		if item.Verdict != policy.Denied {
 			a.Permitted++
 			if detail {

@@ -49,6 +49,8 @@ type comparison struct {
 	findings      []*finding
 	outcomes      map[string]*AccessOutcome // by their access before and after
 	results       map[situation]result
+
+	waitingBefore, waitingAfter waitingItems
 }
 
 // situation is shared by the callers whom a comparison cannot tell apart, so that thousands of people cost a few evaluations.
@@ -77,6 +79,8 @@ func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) 
 		Plan: p, before: in, after: after, upstream: u, items: in.itemsAt(p.target),
 		outcomes: map[string]*AccessOutcome{}, results: map[situation]result{},
 	}
+	c.waitingBefore = in.findWaiting(u, c.items)
+	c.waitingAfter = after.findWaiting(u, c.items)
 	c.preview.caveat(p.party.Doubt)
 	for _, g := range c.grantees() {
 		if ctx.Err() != nil {
@@ -88,6 +92,7 @@ func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) 
 	}
 	c.describeFindings()
 	c.describeLimits()
+	c.describeWaiting()
 	c.describeLinks()
 	return &c.preview, nil
 }
@@ -97,12 +102,13 @@ func (c *comparison) assumeApprovalEnds() {
 	c.preview.EndsApproval = c.preview.EndsApproval || len(c.approvals) > 0
 }
 
-// grantees lists those who must be examined. A rule for one caller affects few others, but anybody may bypass its approval.
+// grantees lists those who must be examined. A rule for one caller affects few others, but anybody may bypass its approval, and a
+// tool waits for review for everybody.
 func (c *comparison) grantees() (all []Grantee) {
 	if c.party.Agent != "" || (c.party.User != "" && c.before.Team == nil) {
 		all = []Grantee{c.party.Grantee}
 	}
-	if c.party.IsSingle() && !c.requiresApproval() {
+	if c.party.IsSingle() && !c.requiresApproval() && slices.Equal(c.waitingBefore, c.waitingAfter) {
 		return append(all, c.before.affectedWith(c.party)...)
 	}
 	for g := range c.before.grantees(true, c.before.Team == nil) {
@@ -145,8 +151,8 @@ func (c *comparison) compare(who NamedGrantee) {
 }
 
 func (c *comparison) evaluate(isMember bool, before, after []policy.Outlook) result {
-	outcome, sentences := newOutcome(c.items, before, after), c.judge(isMember, before, after)
-	if !isMember && len(outcome.Lost) > 0 {
+	outcome, sentences := newOutcome(c.items, c.waitingBefore.deny(before), c.waitingAfter.deny(after)), c.judge(isMember, before, after)
+	if !isMember && len(outcome.Lost) > 0 && len(newOutcome(c.items, before, after).Lost) > 0 { // the policies take it, and not a review
 		sentences = append(sentences, c.describeSideEffect())
 	}
 	if isMember && c.overridesOtherPermits(before) {

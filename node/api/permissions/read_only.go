@@ -11,6 +11,10 @@ import (
 func (in Inspector) narrowToReadOnly(p *Plan) error {
 	upstream := p.target.upstream
 	var chosen, unaccepted, patterns []string
+	var review policy.Review
+	if u, exists := in.View.Upstream(upstream); exists {
+		review = in.Policies.Review(in.View, u, in.Now)
+	}
 	hasListed := false
 	for t := range in.View.Tools(upstream) {
 		hasListed = true
@@ -18,7 +22,7 @@ func (in Inspector) narrowToReadOnly(p *Plan) error {
 		case !t.ReadOnly || !p.target.covers(raftfsm.ToolID(upstream, t.Name), true):
 		case toolname.IsPattern(t.Name):
 			patterns = append(patterns, t.Name)
-		case t.Changed():
+		case t.Changed() || len(review.HoldsOf(t)) > 0:
 			unaccepted = append(unaccepted, t.Name)
 		default:
 			chosen = append(chosen, t.Name)

@@ -1,6 +1,9 @@
 package wire
 
-import "github.com/sallyport-gateway/sallyport/node/api/permissions"
+import (
+	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/policy"
+)
 
 // PathToolReport is the path of the report about one tool.
 const PathToolReport = "/v1/tools/report"
@@ -38,6 +41,8 @@ func (r ToolReport) DescribeDefinition() string {
 		return r.Gaps.Definition
 	case r.Definition.Approved:
 		return "It is the same as when it was first listed or last accepted. That does not show that anybody has reviewed it."
+	case r.Definition.Waits != "":
+		return "Calls are refused until it is reviewed, because " + r.Definition.Waits + ". " + policy.ReviewRemedy
 	case r.Pinned:
 		return "Calls are refused until it is accepted, because the server's tools need review."
 	}

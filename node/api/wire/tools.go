@@ -9,10 +9,12 @@ import (
 type Tool struct {
 	Upstream string `json:"upstream"`
 	Name     string `json:"name"`
-	// Approved is false if the definition has changed since it was last approved, or if the tool is new. If the upstream has spec.pin, calls
-	// to the tool are then refused.
+	// Approved is false if the definition has changed since it was last approved, or if the tool is new. If the upstream has spec.pin, or if
+	// Waits is set, calls to the tool are then refused.
 	Approved        bool            `json:"approved"`
-	New             bool            `json:"new,omitempty" doc:"The tool appeared after the pin closed, and was never approved."`
+	New             bool            `json:"new,omitempty" doc:"The tool is new, and waits for approval."`
+	Waits           string          `json:"waits,omitempty" doc:"Why the tool is refused until it is approved or a restriction is corrected."`
+	ListedWithout   []string        `json:"listedWithout,omitempty" nullable:"false" doc:"Restricted tools that its first list lacked."`
 	Off             bool            `json:"off,omitempty" doc:"The tool is switched off, or a deny rule takes it from everyone."`
 	Digest          string          `json:"digest,omitempty" doc:"Identifies this definition in an approval."`
 	ReadOnly        bool            `json:"readOnly,omitempty" doc:"The tool's own readOnlyHint."`

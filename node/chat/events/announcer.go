@@ -45,6 +45,8 @@ type Config struct {
 	Health  *health.Registry
 	// AccountExpiry returns the warning about an upstream's shared account that expires soon. Its message is posted as it is.
 	AccountExpiry func(raftfsm.View, *raftfsm.Upstream, time.Time) (warning health.Condition, isDue bool)
+	// FormerNames returns the restricted tools of which a tool may be the new name. If there are any, it waits for review.
+	FormerNames func(*raftfsm.Tool, time.Time) []string
 	// ConnectPage returns the address at which an upstream's account is connected.
 	ConnectPage func(view raftfsm.View, upstream string) string
 	// ConsolePath is the path of the console at the public URL, or "" if it is not served there.
@@ -155,7 +157,7 @@ func (a *announcer) runRound(ctx context.Context) error {
 	forgetDeletedUpstreams(view, a.told.Tools)
 	forgetEndedAccounts(view, a.told.Expiring)
 	conditions := a.streaks.confirm(survey.changesSince(a.told.Failing))
-	m := compose(a.greeting, conditions, toolEvents(view, a.told, now), footer(view, a.ConsolePath))
+	m := compose(a.greeting, conditions, a.toolEvents(view, now), footer(view, a.ConsolePath))
 	if len(m.Events) == 0 { // news of accounts is not urgent, so it waits for a quiet round
 		m = a.composeAccountNews(view, now)
 	}

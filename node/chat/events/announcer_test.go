@@ -94,6 +94,15 @@ func TestToolsGetOneLinePerServerAndHourAfterTheFirst(t *testing.T) {
 	})
 }
 
+func TestLineAboutToolsSaysWhichWaitForReviewAndWhy(t *testing.T) {
+	onBench(t, func(b *bench) {
+		b.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "off", Cedar: `forbid (principal, action, resource == Tool::"crm/old");`}})
+		b.Must(&raftfsm.PutTools{Upstream: "crm", Tools: []raftfsm.Tool{{Name: "new", Digest: []byte{1}, ListedWithout: []string{"old"}}}})
+		b.wantAfter(1, "The server `crm` has 1 new tool (`new`). "+
+			"Waiting for review: 1 tool (`new`), because `crm` may have renamed 1 restricted tool (`old`)")
+	})
+}
+
 func TestFailingWebhookIsAConditionUntilItAcceptsAPost(t *testing.T) {
 	onBench(t, func(b *bench) {
 		b.respond = func(w http.ResponseWriter, _ string) {

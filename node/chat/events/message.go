@@ -36,6 +36,8 @@ type event struct {
 	Upstream  string    `json:"upstream,omitzero"`
 	New       sample    `json:"new,omitzero"`
 	Changed   sample    `json:"changed,omitzero"`
+	Waiting   sample    `json:"waiting,omitzero"` // the tools that wait for review
+	Missing   sample    `json:"missing,omitzero"` // the restricted tools whose new names they may be
 
 	nodes []string // on which the condition fails
 }
@@ -133,7 +135,15 @@ func (e event) line() chat.Text {
 	if e.Changed.Count > 0 {
 		parts = append(parts, e.Changed.describe("changed tool"))
 	}
-	return chat.Format("The server %s has %s", quote(e.Upstream), chat.Join(parts, " and "))
+	var sentences []chat.Text
+	if len(parts) > 0 {
+		sentences = append(sentences, chat.Format("The server %s has %s", quote(e.Upstream), chat.Join(parts, " and ")))
+	}
+	if e.Waiting.Count > 0 {
+		sentences = append(sentences, chat.Format("Waiting for review: %s, because %s may have renamed %s",
+			e.Waiting.describe("tool"), quote(e.Upstream), e.Missing.describe("restricted tool")))
+	}
+	return chat.Join(sentences, ". ")
 }
 
 func quote(name string) chat.Text { return chat.Code(chat.Shorten(name)) }

@@ -2,6 +2,7 @@ package events
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -11,15 +12,20 @@ import (
 const toolsInterval = time.Hour
 
 // toolEvents returns an event for each upstream with new or changed tools. Changes within toolsInterval wait for the next line.
-func toolEvents(view raftfsm.View, told raftfsm.Announced, now time.Time) (events []event) {
+func (a *announcer) toolEvents(view raftfsm.View, now time.Time) (events []event) {
+	told := a.told
 	for u := range view.Upstreams() {
 		last := told.Tools[u.Name]
 		if now.Sub(time.UnixMilli(last.Time)).Abs() < toolsInterval { // an earlier leader's clock may have been far ahead
 			continue
 		}
 		since := max(last.Index, told.WebhookIndex)
-		var added, changed []string
+		var added, changed, waiting, missing []string
 		for t := range view.Tools(u.Name) {
+			if former := a.FormerNames(t, now); len(former) > 0 && t.ModifyIndex > since {
+				waiting = append(waiting, t.Name)
+				missing = append(missing, former...)
+			}
 			switch {
 			case t.CreateIndex > since:
 				added = append(added, t.Name)
@@ -27,8 +33,12 @@ func toolEvents(view raftfsm.View, told raftfsm.Announced, now time.Time) (event
 				changed = append(changed, t.Name)
 			}
 		}
-		if len(added)+len(changed) > 0 {
-			events = append(events, event{Type: toolsChanged, Upstream: u.Name, New: sampleOf(added), Changed: sampleOf(changed)})
+		slices.Sort(missing)
+		if len(added)+len(changed)+len(waiting) > 0 {
+			events = append(events, event{
+				Type: toolsChanged, Upstream: u.Name, New: sampleOf(added), Changed: sampleOf(changed),
+				Waiting: sampleOf(waiting), Missing: sampleOf(slices.Compact(missing)),
+			})
 		}
 	}
 	return events

@@ -187,8 +187,9 @@ func (d *detector) checkAgainAt(t time.Time) {
 func (a *Aggregate) Run(ctx context.Context) {
 	var rules []raftfsm.Watch
 	for ctx.Err() == nil {
-		view, earlier := a.state.Read(), rules
-		rules = ruleWatches(view)
+		policies, view := a.filters.Policies.Decider.Current()
+		earlier := rules
+		rules = ruleWatches(view, policies.NamesTools(view))
 		if earlier == nil || slices.ContainsFunc(earlier, raftfsm.Watch.Fired) {
 			a.edits.Add(1)
 		}
@@ -205,13 +206,13 @@ func (a *Aggregate) Run(ctx context.Context) {
 	}
 }
 
-// ruleWatches returns the watches on the records by which lists are filtered.
-func ruleWatches(view raftfsm.View) []raftfsm.Watch {
+// ruleWatches returns the watches on the records by which lists are filtered. hasReviews says whether a tool could wait for review.
+func ruleWatches(view raftfsm.View, hasReviews bool) []raftfsm.Watch {
 	watches := []raftfsm.Watch{
 		view.WatchUpstreams(), view.WatchPolicies(), view.WatchRoles(), view.WatchToolsets(), view.WatchRedactions(), view.WatchChecks(),
 	}
 	for u := range view.Upstreams() {
-		if u.Pin {
+		if u.Pin || hasReviews {
 			return append(watches, view.WatchTools(), view.WatchPins())
 		}
 	}

@@ -55,7 +55,7 @@ func (r reader) basis(u *raftfsm.Upstream, method string) basis {
 	if !ok {
 		class = strconv.FormatUint(r.stamp(u), 10)
 	}
-	return basis{r.listQuery(u, method).HashRules(), class}
+	return basis{r.filters.HashRules(r.listQuery(u, method)), class}
 }
 
 // hash returns the value for content.Filtered.Rules.

@@ -56,7 +56,7 @@ func (r reader) sortItems(u *raftfsm.Upstream, method string, list *content.List
 		sub.HTTPMethod, sub.Modern, sub.Subrequest = http.MethodPost, true, true
 		f := r.filters.For(&sub, nil, nil)
 		for _, page := range list.Pages {
-			sorted := f.SortItems(r.view, page)
+			sorted := f.SortItems(r.view, page, list)
 			all.Shown = append(all.Shown, sorted.Shown...)
 			all.LeftOut = append(all.LeftOut, sorted.LeftOut...)
 		}

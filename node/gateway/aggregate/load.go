@@ -153,3 +153,25 @@ func (a *Aggregate) LearnTools(ctx context.Context, req *pipeline.Request, guard
 	}
 	return got.err
 }
+
+// ListToolsForCall implements proxy.Catalog.
+func (a *Aggregate) ListToolsForCall(ctx context.Context, req *pipeline.Request, guard *access.Guard, mayFetch func() bool) (
+	*content.List, error,
+) {
+	r := a.newReader(req, guard)
+	r.req.CallerCharged, r.req.UpstreamCharged = true, true
+	loadSince := func(since catalog.Moment) loaded {
+		d := r.toolsForCall(req.Upstream, minRefetch)
+		d.query.Changed = max(d.query.Changed, since) // whatever the list's ttlMs says
+		return r.load(ctx, d)
+	}
+	began := a.catalog.Changes.Now()
+	got := loadSince(began.Add(-minRefetch))
+	if got.err == nil && got.asOf <= began && !got.list.HasTool(req.Message.Name) && mayFetch() {
+		got = loadSince(began)
+	}
+	if got.err == nil && got.list.Filtered != nil {
+		return nil, errors.New("the list of server " + got.Name + " may lack tools")
+	}
+	return got.list, got.err
+}

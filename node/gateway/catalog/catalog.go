@@ -27,6 +27,7 @@ type Catalog struct {
 	Clients *Clients
 	Replies *Replies
 	Tools   *Tools
+	Paging  *Paging
 	LeftOut *LeftOut
 }
 
@@ -35,7 +36,7 @@ func New() *Catalog {
 	store, changes := content.NewStore(), NewChanges()
 	return &Catalog{
 		Content: store, Changes: changes, Entries: newEntries(store, changes), Clients: newClients(), Replies: newReplies(store, changes),
-		Tools: newTools(), LeftOut: newLeftOut(),
+		Tools: newTools(), Paging: newPaging(store), LeftOut: newLeftOut(),
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"fmt"
 	"iter"
+	"slices"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/memlimit"
@@ -76,6 +77,11 @@ func (l *List) Has(name string) bool {
 		}
 	}
 	return false
+}
+
+// HasTool is a faster Has for a list of tools.
+func (l *List) HasTool(name string) bool {
+	return slices.ContainsFunc(l.Pages, func(page *Page) bool { return page.Tools != nil && page.Tools.ByName[name] != nil })
 }
 
 // OnlyItem returns the item of a list that has exactly one.

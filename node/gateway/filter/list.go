@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -88,7 +89,11 @@ func (f *Filter) freshList(result mcp.Object) (mcp.Object, error) {
 	}
 	view := f.State.Read()
 	f.Catalog.Replies.Put(f.req, cursor, result, page, f.permit.Source())
-	f.reportTools(view, page)
+	if page.Tools != nil {
+		next, hasNext, _ := f.nextCursor(result, page, cursor)
+		at := catalog.Position{IsFirst: f.req.Message.Cursor == "", IsLast: !hasNext, Cursor: cursor, Next: next}
+		f.reportTools(view, page, f.Catalog.Paging.Add(f.req, page, at))
+	}
 	f.Catalog.LeftOut.Note(f.req, cursor, page)
 	f.Catalog.Tools.Learn(f.req, page, view.Index())
 	filtered, err := f.list(result, page, cursor)
@@ -124,7 +129,11 @@ func (f *Filter) list(result mcp.Object, page *content.Page, cursor string) (Lis
 	case f.req.TakePage != nil:
 		f.req.TakePage(page)
 	case isList:
-		result, listing = f.filterItems(result, member, page)
+		var whole *content.List
+		if f.req.Message.Cursor == "" && !hasNext {
+			whole = &content.List{Pages: []*content.Page{page}}
+		}
+		result, listing = f.filterItems(result, member, page, whole)
 	default:
 		return ListResult{Rest: f.Discovery(result)}, nil
 	}
@@ -156,14 +165,15 @@ func (f *Filter) nextCursor(result mcp.Object, page *content.Page, cursor string
 	return next, next != "", false
 }
 
-// filterItems returns the items of a page that the caller may use, and adds notes on the others to the result.
-func (f *Filter) filterItems(result mcp.Object, member string, page *content.Page) (_ mcp.Object, listing *content.Listing) {
+// filterItems returns the items of a page that the caller may use, and adds notes on the others to the result. whole is as for SortItems.
+func (f *Filter) filterItems(result mcp.Object, member string, page *content.Page, whole *content.List) (mcp.Object, *content.Listing) {
+	var listing *content.Listing
 	if f.req.IsForAggregate() {
-		sorted := f.SortItems(f.State.Read(), page)
+		sorted := f.SortItems(f.State.Read(), page, whole)
 		result = withVerdicts(result, member, page, sorted)
 		listing = sorted.listing()
 	} else {
-		listing = f.pageListing(page)
+		listing = f.pageListing(page, whole)
 	}
 	leftOut := slices.Clone(listing.LeftOut) // other callers share the listing
 	if !f.req.Subrequest {                   // for a subrequest, the merged list at /mcp adds this note once for all upstreams
@@ -176,7 +186,7 @@ func (f *Filter) filterItems(result mcp.Object, member string, page *content.Pag
 	return result, listing
 }
 
-// SortedItems holds the items of a page that no pin withholds.
+// SortedItems holds the items of a page that no pin or review withholds.
 type SortedItems struct {
 	// Shown has the items in the form in which the client gets them, and Hidden those that the policies hide.
 	Shown, Hidden []content.Item
@@ -189,10 +199,10 @@ func (s *SortedItems) LeaveOut(item content.Item, reason error) {
 	s.LeftOut = append(s.LeftOut, mcp.Member{Name: item.Name, Value: mcp.Quote(reason.Error())})
 }
 
-// SortItems applies pins, policies and redactions to a page of the request's list.
-func (f *Filter) SortItems(view raftfsm.View, page *content.Page) (sorted SortedItems) {
+// SortItems applies pins, policies and redactions to a page of the request's list. whole has all pages, or is nil if they are not known.
+func (f *Filter) SortItems(view raftfsm.View, page *content.Page, whole *content.List) (sorted SortedItems) {
 	member, _ := mcp.IsList(f.req.Message.Method)
-	for _, item := range approvedItems(view, f.req.Upstream, page) {
+	for _, item := range f.approvedItems(view, page, whole) {
 		if !f.Policies.MayListItem(f.req, f.req.Upstream, member, item) {
 			sorted.Hidden = append(sorted.Hidden, item)
 			continue

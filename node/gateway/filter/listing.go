@@ -26,7 +26,8 @@ type ListQuery struct {
 // Listing returns what a caller sees of a list. It calls build once for all callers who have the same redactions, and whose policies show
 // the same items. form must name everything else that build reads of the request, apart from its era.
 func (c *Config) Listing(q ListQuery, list *content.List, form string, build func() *content.Listing) *content.Listing {
-	common := fmt.Sprintf("%q %d %s %s %q %x", q.Upstream.Name, q.Upstream.ModifyIndex, q.Method, q.Request.Client.Era, form, q.HashRules())
+	common := fmt.Sprintf("%q %d %s %s %q %x", q.Upstream.Name, q.Upstream.ModifyIndex, q.Method, q.Request.Client.Era, form, c.HashRules(q))
+	common += c.waitingItems(q, list)
 	key := func(policies string) content.ListingKey {
 		return content.ListingKey{List: list.Digest, Class: sha256.Sum256([]byte(common + policies))}
 	}
@@ -54,8 +55,27 @@ func (c *Config) decisions(q ListQuery, list *content.List) string {
 	return decisions.String()
 }
 
-// HashRules returns the hash of the redactions, checks and pins that shape the list.
-func (q ListQuery) HashRules() content.Digest {
+// waitingItems names the tools that wait for review because of what the list lacks. The state may not have them yet.
+func (c *Config) waitingItems(q ListQuery, list *content.List) string {
+	if q.Method != "tools/list" {
+		return ""
+	}
+	review := c.Policies.Review(q.Request, q.View, q.Upstream)
+	missing := review.Missing(list.HasTool)
+	if len(missing) == 0 {
+		return ""
+	}
+	var names []string
+	for item := range list.Items() {
+		if len(review.HoldsIn(missing, item.Name)) > 0 {
+			names = append(names, item.Name)
+		}
+	}
+	return fmt.Sprintf(" %q", names)
+}
+
+// HashRules returns the hash of the redactions, checks, pins and reviews that shape the list.
+func (c *Config) HashRules(q ListQuery) content.Digest {
 	if q.Method != "tools/list" {
 		return content.Digest{}
 	}
@@ -66,31 +86,38 @@ func (q ListQuery) HashRules() content.Digest {
 	for rule := range q.Request.Redactions.Selected(call) {
 		fmt.Fprintf(sum, "%q %d\n", rule.Name, rule.ModifyIndex)
 	}
-	for _, c := range check.FindMasking(q.View, call) {
-		fmt.Fprintf(sum, "check %q %d\n", c.Name, c.ModifyIndex)
+	for _, masking := range check.FindMasking(q.View, call) {
+		fmt.Fprintf(sum, "check %q %d\n", masking.Name, masking.ModifyIndex)
 	}
 	var pins []byte
 	if q.Upstream.Pin {
 		pins = fmt.Appendln(pins, q.View.IsPinClosed(q.Upstream.Name))
-		for tool := range q.View.Tools(q.Upstream.Name) {
+		for tool := range q.View.ToolRecords(q.Upstream.Name) {
 			pins = binary.AppendUvarint(pins, tool.ModifyIndex) // every change of a tool gives it a higher one
 		}
 	}
 	sum.Write(pins)
+	if review := c.Policies.Review(q.Request, q.View, q.Upstream); review.IsActive() {
+		for tool := range q.View.ToolRecords(q.Upstream.Name) {
+			if len(review.HoldsOf(tool)) > 0 {
+				fmt.Fprintf(sum, "waits %q\n", tool.Name)
+			}
+		}
+	}
 	return content.Digest(sum.Sum(nil))
 }
 
 // pageListing returns what a client of /mcp/UPSTREAM sees of a page.
-func (f *Filter) pageListing(page *content.Page) *content.Listing {
+func (f *Filter) pageListing(page *content.Page, whole *content.List) *content.Listing {
 	q := ListQuery{Request: f.req, View: f.State.Read(), Upstream: f.req.Upstream, Method: f.req.Message.Method}
-	build := func() *content.Listing { return f.SortItems(q.View, page).listing() }
+	build := func() *content.Listing { return f.SortItems(q.View, page, whole).listing() }
 	// Two listings cannot be cached. The domain of an MCP Apps view depends on the client's URL and User-Agent. And if the request is not
 	// bound to one version of the redactions, they could change during the build.
 	if isBound := f.req.RedactionQuery().Version != (redaction.Version{}); page.HasViewDomain || !isBound {
 		return build()
 	}
 	list := &content.List{Digest: page.Digest, Pages: []*content.Page{page}}
-	return f.Listing(q, list, fmt.Sprintf("page %t %t", f.req.Modern, f.req.Admin), build)
+	return f.Listing(q, list, fmt.Sprintf("page %t %t %t", f.req.Modern, f.req.Admin, whole != nil), build)
 }
 
 func (s SortedItems) listing() *content.Listing {

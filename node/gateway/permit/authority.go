@@ -106,9 +106,11 @@ type Authorized struct {
 	approvers []string // who must approve the call, according to policies and checks
 	// awaitsMarks is set if a mark that this node lacks could change the decision.
 	awaitsMarks bool
-	checked     check.Outcome
-	releases    []func()
-	permit      Permit
+	// isToolUnknown is set if ReviewUnknownTool has to decide the call.
+	isToolUnknown bool
+	checked       check.Outcome
+	releases      []func()
+	permit        Permit
 }
 
 // Authorize checks a request against limits and policies, and redacts its arguments. It also tells the request's guard which later changes,

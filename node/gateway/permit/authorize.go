@@ -58,6 +58,9 @@ func (d *Authorized) authorize(view raftfsm.View) error {
 	if !hasItems {
 		return d.authorizeUpstream()
 	}
+	if err := d.checkReview(view); err != nil {
+		return err
+	}
 	return d.checkPin(view)
 }
 
@@ -250,7 +253,8 @@ func (d *Authorized) checkPin(view raftfsm.View) error {
 		return nil
 	}
 	name := d.req.Message.Name
-	stored, known := view.Tool(u.Name, name)
+	stored, known := view.ToolRecord(u.Name, name)
+	known = known && stored.HasDefinition()
 	switch {
 	case !known && AdmitsUnrecordedTools(view, u):
 		return nil
@@ -258,7 +262,7 @@ func (d *Authorized) checkPin(view raftfsm.View) error {
 		reason := fmt.Sprintf("server %s has more than %d tools, so changes to this one cannot be detected", u.Name, raftfsm.MaxTools)
 		return d.Deny(reason, "ask an operator of this gateway")
 	case !known, stored.IsNew():
-		return d.Deny("tool "+name+" is not among the approved tools of "+u.Name, "ask an operator of this gateway to review it")
+		return d.Deny("tool "+name+" is not among the approved tools of "+u.Name, reviewAdvice)
 	}
 	// This node may have seen a changed definition that the replicated state does not show yet. That sighting counts until it has been
 	// reported and the state has a newer record. A sighting can only block a tool, and never unblock it: the report of a return to the
@@ -267,7 +271,7 @@ func (d *Authorized) checkPin(view raftfsm.View) error {
 	hasSeenChange := ok && !bytes.Equal(seen.Digest[:], stored.Approved) &&
 		(seen.ListedAt >= stored.ModifyIndex || d.authority.cfg.IsToolPending(u.Name, name))
 	if stored.Changed() || hasSeenChange {
-		return d.Deny("the definition of tool "+name+" has changed since it was approved", "ask an operator of this gateway to review it")
+		return d.Deny("the definition of tool "+name+" has changed since it was approved", reviewAdvice)
 	}
 	return nil
 }
@@ -281,9 +285,5 @@ func AdmitsUnrecordedTools(view raftfsm.View, u *raftfsm.Upstream) bool {
 // hasTooManyTools reports whether the replicated state holds the maximum number of tools for an upstream. Changes to further tools cannot
 // be detected.
 func hasTooManyTools(view raftfsm.View, u *raftfsm.Upstream) bool {
-	count := 0
-	for range view.Tools(u.Name) {
-		count++
-	}
-	return count >= raftfsm.MaxTools
+	return view.CountDefinitions(u.Name) >= raftfsm.MaxTools
 }

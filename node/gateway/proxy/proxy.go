@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
+	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
@@ -28,6 +29,8 @@ import (
 type Catalog interface {
 	// LearnTools lists the tools of the request's upstream, unless that was done recently. isKnown says whether the called tool is known.
 	LearnTools(ctx context.Context, req *pipeline.Request, guard *access.Guard, isKnown bool) error
+	// ListToolsForCall is permit.ListTools for a request.
+	ListToolsForCall(ctx context.Context, req *pipeline.Request, guard *access.Guard, mayFetch func() bool) (*content.List, error)
 	// CheckModelMayCall returns an error unless a model may call the tool through call_tool.
 	CheckModelMayCall(context.Context, *pipeline.Request, *access.Guard) error
 	// NoteCall is called when a permitted request at /mcp has ended.
@@ -91,7 +94,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 			return out.Result(req, mcp.Object{{Name: "content", Value: pipeline.TextContent("The account is connected: list the tools again.")}})
 		}
 	} else {
-		granted, err = authorized.Permit(ctx, func(isReviewed bool) error { return p.foreseeRefusal(ctx, req, out, isReviewed) })
+		granted, err = authorized.Permit(ctx, func(isReviewed bool) error { return p.foreseeRefusal(ctx, authorized, req, out, isReviewed) })
 	}
 	if approved, ok := errors.AsType[*permit.ApprovedError](err); ok {
 		return p.Handle(ctx, approved.Request, out)
@@ -154,7 +157,15 @@ func isAbsentFeature(req *pipeline.Request, outcome *pipeline.Outcome) bool {
 
 // foreseeRefusal returns the refusal that already awaits a request. If isReviewed is set, a check or a person is about to be asked about
 // it, so the refusals that sending it would bring are looked for too.
-func (p *Proxy) foreseeRefusal(ctx context.Context, req *pipeline.Request, out *pipeline.Response, isReviewed bool) error {
+func (p *Proxy) foreseeRefusal(
+	ctx context.Context, authorized *permit.Authorized, req *pipeline.Request, out *pipeline.Response, isReviewed bool,
+) error {
+	listTools := func(mayFetch func() bool) (*content.List, error) {
+		return p.catalog.ListToolsForCall(ctx, req, out.Guard, mayFetch)
+	}
+	if err := authorized.ReviewUnknownTool(listTools); err != nil {
+		return err
+	}
 	if req.ViaSearch {
 		if err := p.catalog.CheckModelMayCall(ctx, req, out.Guard); err != nil {
 			return err

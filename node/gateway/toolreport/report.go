@@ -11,6 +11,7 @@ import (
 type report struct {
 	Upstream     string         `json:"upstream"`
 	Tools        []raftfsm.Tool `json:"tools"`
+	Gone         []string       `json:"gone,omitempty"`
 	schemas      int            // bytes
 	descriptions int            // bytes
 	request      *http.Request  // the client's list request that started this report
@@ -41,6 +42,10 @@ func (r *report) latest(tool string) raftfsm.Tool {
 
 // add keeps the first definition of a tool in r, and the latest one in r.next.
 func (r *report) add(tool raftfsm.Tool) {
+	if i, ok := r.positions[tool.Name]; ok && r.Tools[i].IsProvisional && !tool.IsProvisional {
+		r.Tools[i].IsProvisional = false
+		r.Tools[i].ListedWithout = tool.ListedWithout
+	}
 	switch {
 	case !r.has(tool.Name):
 		r.put(tool)
@@ -68,4 +73,12 @@ func (r *report) put(tool raftfsm.Tool) {
 		r.positions[tool.Name] = len(r.Tools)
 		r.Tools = append(r.Tools, tool)
 	}
+}
+
+// takeCommand removes and returns as much of the report as one Raft command may hold.
+func (r *report) takeCommand() report {
+	some := report{Upstream: r.Upstream, Tools: r.Tools[:min(len(r.Tools), toolsPerCommand)], Gone: r.Gone[:min(len(r.Gone), gonePerCommand)]}
+	r.Tools = r.Tools[len(some.Tools):]
+	r.Gone = r.Gone[len(some.Gone):]
+	return some
 }

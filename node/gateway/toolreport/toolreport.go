@@ -33,8 +33,8 @@ const (
 	timeout         = 10 * time.Second
 	maxSchemas      = 512 << 10 // bytes in one report
 	maxDescriptions = 512 << 10 // bytes in one report
-	// toolsPerCommand keeps Raft commands small.
-	toolsPerCommand = 16
+	// toolsPerCommand and gonePerCommand keep Raft commands small.
+	toolsPerCommand, gonePerCommand = 16, 256
 )
 
 // Reporter sends new and changed tool definitions to the leader.
@@ -67,7 +67,7 @@ func New(c Config) *Reporter {
 
 // Seen queues tool definitions for the next report. It implements filter.ToolReporter. The first definition of a tool is always reported,
 // because it may become the approved one. If the tool changes while that is queued, its latest definition follows in the next report.
-func (t *Reporter) Seen(u *raftfsm.Upstream, tools []raftfsm.Tool, request *http.Request) {
+func (t *Reporter) Seen(u *raftfsm.Upstream, tools []raftfsm.Tool, gone []string, request *http.Request) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	r := t.waiting[u.Name]
@@ -77,6 +77,9 @@ func (t *Reporter) Seen(u *raftfsm.Upstream, tools []raftfsm.Tool, request *http
 	}
 	for _, tool := range tools {
 		r.add(tool)
+	}
+	if len(gone) > 0 {
+		r.Gone = gone // the latest list counts
 	}
 	t.wake()
 }
@@ -173,10 +176,8 @@ func (t *Reporter) send(ctx context.Context, r report) {
 		t.repeatOnVoter(ctx, r)
 		return
 	}
-	for len(r.Tools) > 0 && ctx.Err() == nil {
-		some := report{Upstream: r.Upstream, Tools: r.Tools[:min(len(r.Tools), toolsPerCommand)]}
-		r.Tools = r.Tools[len(some.Tools):]
-		if _, err := t.sendToLeader(ctx, some); err != nil {
+	for len(r.Tools)+len(r.Gone) > 0 && ctx.Err() == nil {
+		if _, err := t.sendToLeader(ctx, r.takeCommand()); err != nil {
 			t.Logger.Debug("cannot report a server's tool definitions to the leader", "upstream", r.Upstream, "error", err)
 		}
 	}
@@ -235,7 +236,7 @@ func (discardWriter) WriteHeader(int) {}
 // commit runs on the leader. It commits a report, and logs the tools whose definitions have changed.
 func (t *Reporter) commit(ctx context.Context, from cluster.Peer, r report) (struct{}, error) {
 	view := t.Cluster.Read()
-	if !from.IsVoter() && (!reportsItself(view, from.ID, r.Upstream) || len(r.Tools) > toolsPerCommand) {
+	if !from.IsVoter() && (!reportsItself(view, from.ID, r.Upstream) || len(r.Tools) > toolsPerCommand || len(r.Gone) > gonePerCommand) {
 		return struct{}{}, fmt.Errorf("%w: edge %s may not report the tools of server %s", cluster.ErrRefused, from.ID, r.Upstream)
 	}
 	var changed []string
@@ -251,7 +252,8 @@ func (t *Reporter) commit(ctx context.Context, from cluster.Peer, r report) (str
 			"tools", changed,
 		)
 	}
-	_, err := t.Cluster.Apply(ctx, &raftfsm.PutTools{Time: time.Now().UnixMilli(), Upstream: r.Upstream, Tools: storable(view, r)})
+	command := &raftfsm.PutTools{Time: time.Now().UnixMilli(), Upstream: r.Upstream, Tools: storable(view, r), Gone: r.Gone}
+	_, err := t.Cluster.Apply(ctx, command)
 	return struct{}{}, err
 }
 
@@ -261,7 +263,7 @@ func storable(view raftfsm.View, r report) []raftfsm.Tool {
 	tools := slices.Clone(r.Tools)
 	for i := range tools {
 		tool := &tools[i]
-		if known, ok := view.Tool(r.Upstream, tool.Name); ok && string(known.Digest) == string(tool.Digest) {
+		if known, ok := view.ToolRecord(r.Upstream, tool.Name); ok && string(known.Digest) == string(tool.Digest) {
 			tool.Description = cmp.Or(tool.Description, known.Description)
 			if len(tool.InputSchema) == 0 {
 				tool.InputSchema = known.InputSchema

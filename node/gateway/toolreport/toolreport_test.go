@@ -12,7 +12,7 @@ import (
 func TestToolChangeReportsAreRateLimitedAndKeepTheEarliestAndLatestDefinition(t *testing.T) {
 	r := &Reporter{added: make(chan struct{}, 1), waiting: map[string]*report{}, sending: map[string]*report{}}
 	u := &raftfsm.Upstream{Name: "u"}
-	see := func(name, digest string) { r.Seen(u, []raftfsm.Tool{{Name: name, Digest: []byte(digest)}}, nil) }
+	see := func(name, digest string) { r.Seen(u, []raftfsm.Tool{{Name: name, Digest: []byte(digest)}}, nil, nil) }
 	last := map[string]time.Time{}
 	see("dummy", "1")
 	if due, left := r.takeDue(last); len(due) != 1 || left {
@@ -42,7 +42,7 @@ func TestToolChangeReportsAreRateLimitedAndKeepTheEarliestAndLatestDefinition(t 
 func TestUrgentReportOfChangedToolsWaitsOnlyBrieflyAfterThePreviousReport(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &Reporter{waiting: map[string]*report{}, sending: map[string]*report{}}
-		r.Seen(&raftfsm.Upstream{Name: "u"}, []raftfsm.Tool{{Name: "pay"}}, nil)
+		r.Seen(&raftfsm.Upstream{Name: "u"}, []raftfsm.Tool{{Name: "pay"}}, nil, nil)
 		r.expedite("u")
 		last := map[string]time.Time{"u": time.Now()}
 		if due, _ := r.takeDue(last); len(due) != 0 {

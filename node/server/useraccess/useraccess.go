@@ -130,6 +130,9 @@ func (a Access) UsableTools(user string) func(upstream, tool string) bool {
 	r.Action = "tools/call"
 	return func(upstream, tool string) bool {
 		r.Upstream, r.Item = upstream, tool
+		if stored, ok := a.Cluster.Read().Tool(upstream, tool); ok && len(a.Policies.HoldsOf(stored, r.Time)) > 0 {
+			return false
+		}
 		return slices.ContainsFunc(agents, func(agent *raftfsm.Agent) bool { return a.Policies.MayList(r.Through(agent)) })
 	}
 }

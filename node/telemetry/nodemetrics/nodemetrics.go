@@ -79,11 +79,16 @@ func WatchHealth(registry *prometheus.Registry, conditions *health.Registry, sta
 			prometheus.NewDesc("sallyport_upstream_up", "0 while the condition of the server is failing.", []string{"upstream"}, nil),
 			prometheus.NewDesc("sallyport_credential_failing",
 				"1 if the gateway cannot obtain a credential for the server, or the server rejects it.", []string{"upstream", "reason"}, nil),
-		},
+		})
+}
+
+// WatchTools exports the number of tools that an administrator has yet to accept. waits reports whether a tool waits for review.
+func WatchTools(registry *prometheus.Registry, state func() raftfsm.View, waits func(*raftfsm.Tool) bool) {
+	registry.MustRegister(
 		gauge("sallyport_tools_changed", "Tools whose definition is not the approved one.", func() float64 {
 			changed := 0
 			for t := range state().Tools("") {
-				if t.Changed() {
+				if t.Changed() || waits(t) {
 					changed++
 				}
 			}

@@ -6,6 +6,7 @@ import (
 	"context"
 	"net/http"
 
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -15,6 +16,7 @@ import (
 // API serves the operations on credentials and tools.
 type API struct {
 	*route.Server
+	Policies  resources.Policies
 	Data      route.DataSealer
 	Refresher Refresher
 	Discover  func(context.Context, *raftfsm.Upstream, upstream.PreviewCredential) (upstream.Preview, error)

@@ -31,16 +31,23 @@ func describeListFailure(p route.Principal, err error) string {
 	return err.Error() + "; the server's reason is in the audit log, for the roles auditor, security and owner"
 }
 
-func newTool(t *raftfsm.Tool) *wire.Tool {
+func (a *API) holdsOf(t *raftfsm.Tool) policy.Holds { return a.Policies.HoldsOf(t, a.Clock()) }
+
+// needsApproval reports whether a tool has changed, is new under a pin, or waits for review.
+func (a *API) needsApproval(t *raftfsm.Tool) bool { return t.Changed() || len(a.holdsOf(t)) > 0 }
+
+func newTool(t *raftfsm.Tool, holds policy.Holds) *wire.Tool {
+	waits := len(holds) > 0
 	return &wire.Tool{
-		Upstream: t.Upstream, Name: t.Name, Approved: !t.Changed(), ReadOnly: t.ReadOnly, Destructive: t.Destructive,
-		Seen: wire.Time(t.ModifyTime), Digest: hex.EncodeToString(t.Digest), New: t.IsNew(),
+		Upstream: t.Upstream, Name: t.Name, Approved: !t.Changed() && !waits, ReadOnly: t.ReadOnly, Destructive: t.Destructive,
+		Seen: wire.Time(t.ModifyTime), Digest: hex.EncodeToString(t.Digest), New: t.IsNew() || waits,
+		Waits: holds.Reason(), ListedWithout: t.ListedWithout,
 	}
 }
 
 // ToolWithSchema describes a tool with its description, its input schema and, if it has changed, its approved version.
-func ToolWithSchema(t *raftfsm.Tool) *wire.Tool {
-	tool := newTool(t)
+func ToolWithSchema(t *raftfsm.Tool, holds policy.Holds) *wire.Tool {
+	tool := newTool(t, holds)
 	tool.Description = t.Description
 	tool.InputSchema = t.InputSchema
 	tool.ApprovedVersion = approvedVersion(t)
@@ -63,12 +70,12 @@ func (a *API) serveListTools(_ context.Context, in *listToolsInput) (*wire.List[
 	}
 	off := policy.FindOffTools(view, a.Clock())
 	return route.PageOf(in.Page, tools, idOf, func(t *raftfsm.Tool) *wire.Tool {
-		if (in.Changed && !t.Changed()) || !in.MatchesWords(idOf(t)) {
+		if t.IsGone() || (in.Changed && !a.needsApproval(t)) || !in.MatchesWords(idOf(t)) {
 			return nil
 		}
-		tool := newTool(t)
+		tool := newTool(t, a.holdsOf(t))
 		if in.Schemas {
-			tool = ToolWithSchema(t)
+			tool = ToolWithSchema(t, a.holdsOf(t))
 		}
 		tool.Off = off.Has(t.Upstream, t.Name)
 		return tool
@@ -98,14 +105,14 @@ func (a *API) serveAskTools(ctx context.Context, in *askInput) (*wire.List[wire.
 			Upstream: in.Name, Name: t.Name, Approved: true, Seen: a.Clock().UTC(), ReadOnly: t.ReadOnly, Destructive: t.Destructive,
 		}
 		if known, ok := view.Tool(in.Name, t.Name); ok {
-			tool = newTool(known)
+			tool = newTool(known, a.holdsOf(known))
 		}
 		tool.Description = t.Description
 		out.Items = append(out.Items, tool)
 	}
-	for t := range view.Tools(in.Name) { // add the unapproved tools, which the gateway hides from the list of an upstream with spec.pin
-		if t.Changed() && !slices.ContainsFunc(listed, func(l wire.ListedTool) bool { return l.Name == t.Name }) {
-			tool := newTool(t)
+	for t := range view.Tools(in.Name) { // add the unapproved tools, which a pin or a review hides from the list
+		if a.needsApproval(t) && !slices.ContainsFunc(listed, func(l wire.ListedTool) bool { return l.Name == t.Name }) {
+			tool := newTool(t, a.holdsOf(t))
 			tool.Description = t.Description
 			out.Items = append(out.Items, tool)
 		}
@@ -126,7 +133,7 @@ type approveInput struct{ Body wire.ApproveTools }
 func (a *API) serveApproveTools(ctx context.Context, in *approveInput) (*wire.List[wire.Tool], error) {
 	out := &wire.List[wire.Tool]{Items: []*wire.Tool{}}
 	view := a.Store.Read()
-	command, err := approvalCommand(in.Body, view, a.Now())
+	command, err := a.approvalCommand(in.Body, view)
 	if err != nil || (len(command.Names) == 0 && !view.CanClosePin(command.Upstream)) {
 		return out, err
 	}
@@ -139,7 +146,7 @@ func (a *API) serveApproveTools(ctx context.Context, in *approveInput) (*wire.Li
 	}
 	for _, name := range command.Names {
 		if t, ok := a.Store.Read().Tool(in.Body.Upstream, name); ok {
-			out.Items = append(out.Items, newTool(t))
+			out.Items = append(out.Items, newTool(t, a.holdsOf(t)))
 		}
 	}
 	a.markOffTools(out.Items)
@@ -147,11 +154,11 @@ func (a *API) serveApproveTools(ctx context.Context, in *approveInput) (*wire.Li
 }
 
 // approvalCommand selects the tools to approve. If the request has digests, they must be exactly those of the selected tools.
-func approvalCommand(in wire.ApproveTools, v raftfsm.View, now int64) (*raftfsm.ApproveTools, error) {
+func (a *API) approvalCommand(in wire.ApproveTools, v raftfsm.View) (*raftfsm.ApproveTools, error) {
 	if _, ok := v.Upstream(in.Upstream); !ok {
 		return nil, huma.Error404NotFound(fmt.Sprintf("there is no server %q: `sallyport get servers` lists them", in.Upstream))
 	}
-	c := &raftfsm.ApproveTools{Time: now, Upstream: in.Upstream}
+	c := &raftfsm.ApproveTools{Time: a.Now(), Upstream: in.Upstream}
 	if in.CloseOnly {
 		if len(in.Names)+len(in.Digests) > 0 {
 			return nil, huma.Error422UnprocessableEntity("closeOnly approves no tool: omit either it, or names and digests")
@@ -164,7 +171,7 @@ func approvalCommand(in wire.ApproveTools, v raftfsm.View, now int64) (*raftfsm.
 	reviewed := slices.Compact(slices.Sorted(slices.Values(in.Digests)))
 	for t := range v.Tools(in.Upstream) {
 		_, isReviewed := slices.BinarySearch(reviewed, hex.EncodeToString(t.Digest))
-		if len(in.Names) == 0 && (isReviewed || (len(reviewed) == 0 && t.Changed())) {
+		if len(in.Names) == 0 && (isReviewed || (len(reviewed) == 0 && a.needsApproval(t))) {
 			c.Names = append(c.Names, t.Name)
 		}
 	}

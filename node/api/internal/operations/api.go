@@ -9,6 +9,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/telemetry/activity"
@@ -36,6 +37,7 @@ type Membership interface {
 // API serves the operations on the cluster.
 type API struct {
 	*route.Server
+	Policies  resources.Policies
 	Cluster   Membership
 	Control   route.Sealer
 	Activity  func(context.Context, activity.Query) map[string]*activity.Report

@@ -35,7 +35,7 @@ func TestDoctorWarnsIfRulesNameGroupsAndNoUserHasAny(t *testing.T) {
 		for _, command := range c.do {
 			s.Must(command)
 		}
-		risks := findRisks(t.Context(), s.Read(), nil, nil, nil)
+		risks := findRisks(t.Context(), s.Read(), nil, nil, nil, nil)
 		if slices.ContainsFunc(risks, func(r wire.Risk) bool { return strings.Contains(r.Message, "none of its users has any") }) != c.want {
 			t.Errorf("%s: got the risks %+v, want the warning: %t", name, risks, c.want)
 		}

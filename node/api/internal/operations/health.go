@@ -34,7 +34,8 @@ func (a *API) examine(ctx context.Context) wire.Health {
 	}
 	view := a.Store.Read()
 	return wire.Health{
-		Conditions: MergeConditions(members, reports), Risks: findRisks(ctx, view, members, reports, a.Cluster.RemovedUnderAllowance()),
+		Conditions:     MergeConditions(members, reports),
+		Risks:          findRisks(ctx, view, a.Policies, members, reports, a.Cluster.RemovedUnderAllowance()),
 		PendingUpgrade: wire.PendingUpgradeOf(view), Grace: countAccountsInGrace(view),
 	}
 }
@@ -95,7 +96,8 @@ func conditionsOf(m wire.Member, report *activity.Report) []health.Condition {
 // findRisks is the only source of risks, for both doctor and the metric sallyport_risks. The result is incomplete if ctx has ended.
 // removed is the result of Membership.RemovedUnderAllowance.
 func findRisks(
-	ctx context.Context, v raftfsm.View, members []wire.Member, reports map[string]*activity.Report, removed map[string]time.Time,
+	ctx context.Context, v raftfsm.View, policies resources.Policies,
+	members []wire.Member, reports map[string]*activity.Report, removed map[string]time.Time,
 ) []wire.Risk {
 	risks := []wire.Risk{}
 	voters := 0
@@ -151,6 +153,7 @@ func findRisks(
 	risks = append(risks, groupRisks(v)...)
 	risks = append(risks, ownTokenRisks(v)...)
 	risks = append(risks, resources.PinRisks(v, time.Now())...)
+	risks = append(risks, waitingToolRisks(v, policies, time.Now())...)
 	risks = append(risks, expiryRisks(v, time.Now())...)
 	slices.SortStableFunc(risks, func(a, b wire.Risk) int { return cmp.Compare(a.Kind, b.Kind) })
 	return risks

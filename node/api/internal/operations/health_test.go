@@ -33,7 +33,7 @@ func TestUnresponsiveNodesAreNotReportedAsHealthy(t *testing.T) {
 func TestFindRisksReportsDiskPolicyAndProviderRisks(t *testing.T) {
 	s := newState(t, raftfsm.Level)
 	members := []wire.Member{{ID: "a", Voter: true}, {ID: "b", Voter: true}, {ID: "e"}}
-	if got := findRisks(t.Context(), s.Read(), members[1:], nil, nil); len(got) > 0 {
+	if got := findRisks(t.Context(), s.Read(), nil, members[1:], nil, nil); len(got) > 0 {
 		t.Errorf("got %v for a new cluster, want no risk", got)
 	}
 	s.Must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
@@ -41,7 +41,7 @@ func TestFindRisksReportsDiskPolicyAndProviderRisks(t *testing.T) {
 	}})
 	s.Must(&raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: "p", Cedar: `forbid (principal, action, resource in Upstream::"typo");`}})
 	var got []string
-	for _, r := range findRisks(t.Context(), s.Read(), members, map[string]*activity.Report{
+	for _, r := range findRisks(t.Context(), s.Read(), nil, members, map[string]*activity.Report{
 		"a": {Forecast: &activity.Forecast{Days: 12}}, "b": {Forecast: &activity.Forecast{Days: diskHorizon + 1}},
 	}, nil) {
 		got = append(got, r.Kind+" "+r.Subject)

@@ -21,7 +21,7 @@ func (a *API) serveGetOverview(ctx context.Context, _ *struct{}) (*wire.Overview
 	o.Conditions = MergeConditions(members, reports)
 	o.States = upstreamStates(v, members, o.Conditions, reports, a.Clock())
 	addActivity(o, v, reports)
-	addState(o, v, a.Now())
+	a.addState(o, v, a.Now())
 	return o, nil
 }
 
@@ -45,7 +45,7 @@ func addActivity(o *wire.Overview, v raftfsm.View, reports map[string]*activity.
 	o.AddedP99 = manifest.Duration(all.Added.Quantile(.99))
 }
 
-func addState(o *wire.Overview, v raftfsm.View, now int64) {
+func (a *API) addState(o *wire.Overview, v raftfsm.View, now int64) {
 	for c := range credentials.WithWithdrawn(v, v.Credentials()) {
 		switch lookup.RepairedBy(c, now) {
 		case wire.NeedsUser:
@@ -55,7 +55,7 @@ func addState(o *wire.Overview, v raftfsm.View, now int64) {
 		}
 	}
 	for t := range v.Tools("") {
-		if t.Changed() {
+		if t.Changed() || len(a.Policies.HoldsOf(t, a.Clock())) > 0 {
 			o.ChangedTools++
 		}
 	}

@@ -58,7 +58,7 @@ func (a *API) countRisksOnce(ctx context.Context, metrics RiskMetrics) (time.Dur
 	members := a.Cluster.Members(ctx)
 	reports := a.Activity(ctx, activity.Query{Forecast: true})
 	began := time.Now()
-	risks := findRisks(ctx, a.Store.Read(), members, reports, a.Cluster.RemovedUnderAllowance())
+	risks := findRisks(ctx, a.Store.Read(), a.Policies, members, reports, a.Cluster.RemovedUnderAllowance())
 	if err := ctx.Err(); err != nil { // findRisks has stopped early
 		metrics.Clear()
 		return time.Since(began), fmt.Errorf("examine the cluster for risks: %w", err)

@@ -10,7 +10,7 @@ import (
 
 // findObstacles returns what would stop a call apart from the policies. It only reads the state: a real call would use the user's
 // account, and would look like one from their own app.
-func findObstacles(v raftfsm.View, call policy.Request) []wire.UserFinding {
+func findObstacles(v raftfsm.View, policies policy.Version, call policy.Request) []wire.UserFinding {
 	var p wire.UserProblems
 	u, hasUser := v.User(call.User)
 	if hasUser {
@@ -32,6 +32,7 @@ func findObstacles(v raftfsm.View, call policy.Request) []wire.UserFinding {
 			"Check again with that user, and issue the agent's token with `--user`. A bot needs a server with a shared account or key.")
 	}
 	addUpstreamLimits(&p, v, upstream, call)
+	addReview(&p, policies.Review(v, upstream, call.Time), call)
 	return p.Findings
 }
 
@@ -77,12 +78,19 @@ func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.U
 		return
 	}
 	addSpentCap(p, v, raftfsm.CapTool, raftfsm.ToolID(name, call.Item), "The tool's", "its perDay in the toolLimits of server "+name)
-	tool, isKnown := v.Tool(name, call.Item)
+	tool, isKnown := v.ToolRecord(name, call.Item)
+	isKnown = isKnown && tool.HasDefinition()
 	isChangedSincePin := upstream.Pin && isKnown && tool.Changed()
 	isNewSincePin := upstream.Pin && !isKnown && v.IsPinClosed(name)
 	if isChangedSincePin || isNewSincePin {
 		add(p, "upstream", name, "Server "+name+" serves only reviewed tools, and this tool's definition is not accepted.",
 			"Review it with `sallyport tool approve`.")
+	}
+}
+
+func addReview(p *wire.UserProblems, review policy.Review, call policy.Request) {
+	if holds := review.Foresee(call.Item); len(holds) > 0 && call.Action == "tools/call" {
+		add(p, "upstream", call.Upstream, "The tool waits for review, because "+holds.Reason()+".", policy.ReviewRemedy)
 	}
 }
 

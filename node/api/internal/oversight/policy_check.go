@@ -29,10 +29,10 @@ func (a *API) serveCheckPolicy(ctx context.Context, in *checkPolicyInput) (*wire
 		return nil, err
 	}
 	decided, d := policy.CheckAllForms(a.Policies.Check, question)
-	view := a.Store.Read()
+	version, view := a.Policies.Current()
 	decision := wire.PolicyDecision{
 		Allowed: d.Allowed, Policies: decidingPolicies(view, d), Errors: d.Errors, Missing: d.SuggestedPolicy, Unmet: d.Unmet,
-		Shadow: d.Shadow, Causes: d.Causes, Approvers: d.Approvers, Obstacles: findObstacles(view, question),
+		Shadow: d.Shadow, Causes: d.Causes, Approvers: d.Approvers, Obstacles: findObstacles(view, version, question),
 	}
 	explainEarlierCalls(&decision, d)
 	if question.User != "" {

@@ -59,10 +59,13 @@ func addDefinitionAndAccess(ctx context.Context, in permissions.Inspector, r *wi
 	tool, ok := in.View.Tool(r.Upstream, r.Name)
 	if !ok {
 		r.Gaps.Definition = "The gateway has not seen this tool in a list from its server. Check the spelling, or test the server."
+		if former, hasGone := in.View.ToolRecord(r.Upstream, r.Name); hasGone && former.HasDefinition() {
+			r.Gaps.Definition = "Its server has not listed this tool since " + wire.Time(former.GoneTime).Format(time.DateOnly) + "."
+		}
 		r.Gaps.Access = "This is not known until the server has listed the tool."
 		return nil
 	}
-	r.Definition = credentials.ToolWithSchema(tool)
+	r.Definition = credentials.ToolWithSchema(tool, in.Policies.Review(in.View, u, in.Now).HoldsOf(tool))
 	r.Definition.Off = r.Off
 	access, err := in.AtTool(ctx, u, tool, route.MaySeeUsers(ctx), page)
 	if len(access.Items) == 0 && page.After == "" {
@@ -77,6 +80,8 @@ func explainNoCallers(r *wire.ToolReport, withUsers bool) string {
 	switch {
 	case r.Off:
 		return "Nobody may use the tool while it is switched off."
+	case r.Definition.Waits != "":
+		return "Nobody may use the tool while it waits for review."
 	case r.Pinned && !r.Definition.Approved:
 		return "Nobody may use the tool until its definition is accepted."
 	case withUsers:

@@ -85,6 +85,8 @@ type Policies interface {
 	Check(r policy.Request) policy.Decision
 	MissingGroups(policy.Request) []string
 	BestOwnAgent(raftfsm.View, policy.Request) string
+	HoldsOf(*raftfsm.Tool, time.Time) policy.Holds
+	FormerNames(*raftfsm.Tool, time.Time) []string
 	// Preview prepares a comparison of the decisions in two states.
 	Preview(before, after raftfsm.View) *policy.Preview
 }
