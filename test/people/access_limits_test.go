@@ -38,7 +38,7 @@ func (c *company) toggleLimit() {
 		return
 	}
 	rule["unless"] = limit
-	c.limited[name] = h.usesOf(tools)
+	c.limited[name] = h.usesOf(tools, c.tools)
 	c.putOrDeletePolicy(true, name, object{"deny": []object{rule}})
 }
 

@@ -35,6 +35,7 @@ type company struct {
 	restrictions
 	random         *rand.Rand
 	callers        []callerToken
+	tools          []string // tools has the present names of deskTools.
 	hasSelfService bool
 	verdicts       verdicts // verdicts has the results of the calls after the last step.
 	steps          []string // steps has the requests so far, for the report of a failure.
@@ -66,6 +67,7 @@ var holders = []holder{
 func (c *company) setUp(w *world) {
 	c.world = w
 	c.restrictions = restrictions{switchedOff: map[string]bool{}, excepted: map[use]bool{}, limited: map[string][]use{}}
+	c.listTools(deskTools)
 	c.callers = []callerToken{{w.agents[botAgent], botAgent, botAgent}}
 	w.apply(
 		document("Cluster", "default", object{"publicURL": publicURL, "registration": true, "accessTokenLifetime": "1h", "approvalWait": "1s"}),
@@ -107,6 +109,7 @@ func (c *company) takeRandomStep() {
 	pick(c.random, []func(){
 		c.giveAccess, c.giveAccess, c.giveAccess, c.removeAccess, c.removeAccess, c.liftException, c.switchTool,
 		c.toggleChosenClients, c.toggleSelfService, c.toggleGuard, c.runPipeline, c.runPipeline, c.toggleLimit, c.toggleLimit,
+		c.renameTool, c.renameTool, c.acceptNewTools, c.switchFormerName,
 	})()
 	time.Sleep(time.Second)
 }
@@ -147,12 +150,12 @@ func (c *company) changeAccess(path string, body object) (isDone bool) {
 }
 
 func (c *company) drawTools() string {
-	return pick(c.random, []string{"*", "get_*", "get_a", "refund"})
+	return pick(c.random, []string{"*", "get_*", c.presentName("get_a"), c.presentName("refund")})
 }
 
-func (h holder) usesOf(pattern string) (uses []use) {
+func (h holder) usesOf(pattern string, tools []string) (uses []use) {
 	for _, caller := range h.callers {
-		for _, tool := range deskTools {
+		for _, tool := range tools {
 			if toolname.Match(pattern, tool) {
 				uses = append(uses, use{caller, tool})
 			}
@@ -173,7 +176,7 @@ func (c *company) removeAccess() {
 	tools := c.drawTools()
 	isException := c.random.IntN(3) == 0
 	if c.changeAccess(wire.PathWithdrawal, object{h.field: h.name, "method": "only", "tool": tools, "exception": isException}) && isException {
-		for _, u := range h.usesOf(tools) {
+		for _, u := range h.usesOf(tools, c.tools) {
 			c.excepted[u] = true
 		}
 	}
@@ -184,7 +187,7 @@ func (c *company) liftException() {
 	tools := c.drawTools()
 	for _, h := range holders {
 		if c.changeAccess(wire.PathGrant, object{h.field: h.name, "tools": []string{tools}, "liftException": true}) {
-			for _, u := range h.usesOf(tools) {
+			for _, u := range h.usesOf(tools, c.tools) {
 				delete(c.excepted, u)
 			}
 			return
@@ -193,7 +196,7 @@ func (c *company) liftException() {
 }
 
 func (c *company) switchTool() {
-	tool := pick(c.random, []string{"get_a", "refund"})
+	tool := c.presentName(pick(c.random, []string{"get_a", "refund"}))
 	c.switchedOff[tool] = !c.switchedOff[tool]
 	state := permissions.SwitchOn
 	if c.switchedOff[tool] {

@@ -87,7 +87,7 @@ func (c *company) callEverything() (before verdicts) {
 	before = c.verdicts
 	c.verdicts = verdicts{}
 	for _, t := range c.callers {
-		for _, tool := range deskTools {
+		for _, tool := range c.tools {
 			c.verdicts[deskCall{use{t.caller, tool}, t.agent}] = c.callDesk(t, tool)
 		}
 	}

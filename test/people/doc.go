@@ -10,8 +10,8 @@
 //
 // Steps whose effect the manual leaves open are skipped, or exclude that person from the rest of the history: see person.isUnspecified.
 //
-// The files access*_test.go use the same node for histories of another kind: administrators give and remove access beside a pipeline, and
-// real calls must agree with each preview. PEOPLE_HISTORY does not apply to them.
+// The files access*_test.go use the same node for histories of another kind: administrators give and remove access beside a pipeline, the
+// upstream renames tools, and real calls must agree with each preview. PEOPLE_HISTORY does not apply to them.
 //
 // The files memory*_test.go keep the node under constant load for hours, and check that its heap levels off. PEOPLE_HOURS makes that run
 // longer, and PEOPLE_PROFILES names a folder for a heap profile of each hour.

@@ -31,6 +31,8 @@ type outside struct {
 	revoked sync.Map
 	// If accountSeconds is set, it replaces a year as the lifetime of the accounts' access tokens.
 	accountSeconds atomic.Int64
+	// If deskTools is set, it replaces the first names of the tools at deskPath.
+	deskTools atomic.Pointer[[]string]
 }
 
 const mailSecret = "mail-secret"
@@ -115,10 +117,10 @@ const deskPath = "/mcp/desk"
 
 var deskTools = []string{"get_a", "get_b", "refund"}
 
-func toolsAt(path string) string {
+func (o *outside) toolsAt(path string) string {
 	tools := []object{}
 	if path == deskPath {
-		for _, name := range deskTools {
+		for _, name := range *cmp.Or(o.deskTools.Load(), &deskTools) {
 			tools = append(tools, object{"name": name, "inputSchema": object{"type": "object"}})
 		}
 	}
@@ -136,7 +138,7 @@ func (o *outside) serveMCP(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	result := `"supportedVersions":["2026-07-28"],"capabilities":{"tools":{}},"ttlMs":300000,"cacheScope":"public","tools":` +
-		toolsAt(r.URL.Path)
+		o.toolsAt(r.URL.Path)
 	if request.Method == "tools/call" {
 		name := accountIn(r.Header.Get("Authorization"))
 		if _, ok := o.revoked.Load(name); ok {

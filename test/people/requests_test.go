@@ -178,7 +178,7 @@ func (w *world) callWith(t *token, upstream, tool, arguments string) (outcome st
 		return allowed + account, r
 	case strings.Contains(body, publicURL+"/connect/mail"):
 		return mustConnect, r
-	case strings.Contains(body, publicURL+"/approvals/"):
+	case strings.Contains(body, publicURL+"/approvals/"), strings.Contains(body, "too many requests for approval"):
 		return mustBeApproved, r
 	case strings.Contains(body, `"code":1001`), strings.Contains(body, publicURL+"/login"):
 		return denied, r
