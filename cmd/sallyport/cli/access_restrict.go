@@ -31,8 +31,8 @@ ARGUMENT.min=NUMBER, ARGUMENT.in=VALUE,VALUE or ARGUMENT.like=PATTERN, such as l
 With --after, calls are refused only for a time after the same caller has used certain other servers or tools. With --ask, a tool
 call then waits for an approval instead.
 
-The rule is stored as a separate policy, which "sallyport delete policy" removes. Repeating the command for the same arguments
-replaces that policy's limits, --within, --ask and --shadow. Callers and tools that were added to the policy stay.`,
+The rule is stored as a separate policy, which "sallyport delete policy" removes. Repeating the command replaces that policy's
+--within, --ask and --shadow, and the bounds that you give. Other bounds stay, and so do callers and tools that were added to it.`,
 		Args: args(1, -1, "a server, or some of its tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		r.Guarded = targets

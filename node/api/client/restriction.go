@@ -51,23 +51,31 @@ func (c *Client) DraftRestriction(ctx context.Context, r Restriction) (_ *Draft,
 	rule.Tools, rule.Prompts, rule.Resources = itemsOfTargets(r.Guarded)
 	rule.Unless = r.Unless
 	name := cmp.Or(r.Name, nameOfRestriction(rule))
-	summary = r.describe()
 	draft, err := c.OpenDraft(ctx, manifest.KindPolicy, name)
-	switch {
-	case IsNotFound(err):
-		draft = NewDraft(manifest.KindPolicy, name)
-	case err != nil:
+	if IsNotFound(err) {
+		draft, err = NewDraft(manifest.KindPolicy, name), nil
+	}
+	if err != nil {
 		return nil, "", err
-	case r.Name != "" || !differsOnlyInScopeAndTerms(draft.Resource.(*manifest.Policy).Spec, rule):
+	}
+	spec := &draft.Resource.(*manifest.Policy).Spec
+	var replaced string
+	switch {
+	case draft.Stored == nil:
+	case r.Name != "":
 		return nil, "", &Error{Status: http.StatusConflict, Detail: "policy " + name + " exists already: edit it, or choose another name"}
+	case !differsOnlyInScopeAndTerms(*spec, rule):
+		return nil, "", &Error{Status: http.StatusConflict, Detail: "policy " + name + " has this restriction, with an end date, limits " +
+			"or rules that were added since and would be lost: edit that policy instead"}
 	default:
-		summary += " These terms replace those of policy " + name + "."
-		if kept := widen(&rule, draft.Resource.(*manifest.Policy).Spec.Deny); len(kept) > 0 {
-			summary += " They also apply to what was added to that policy: " + wire.ShortList(kept) + "."
+		replaced = fmt.Sprintf(" This replaces the terms of policy %s (%s).", name, describeTerms(*spec))
+		rule.Unless = withOtherBounds(rule.Unless, limitsOf(spec.Deny[0]))
+		if kept := widen(&rule, spec.Deny); len(kept) > 0 {
+			replaced += " The new terms also apply to what was added to that policy: " + wire.ShortList(kept) + "."
 		}
 	}
-	draft.Resource.(*manifest.Policy).Spec = manifest.PolicySpec{Deny: withApprover(rule, r.Approver), Shadow: r.Shadow}
-	return draft, summary, c.CheckDraft(ctx, draft)
+	*spec = manifest.PolicySpec{Deny: withApprover(rule, r.Approver), Shadow: r.Shadow}
+	return draft, r.describe(*spec) + replaced, c.CheckDraft(ctx, draft)
 }
 
 // withApprover makes a rule ask, unless approver is empty. Only tool calls can wait for an approval, so a second rule keeps refusing the
@@ -95,12 +103,32 @@ func differsOnlyInScopeAndTerms(stored manifest.PolicySpec, rule manifest.Rule) 
 	if !hasShape || slices.ContainsFunc(rules, func(r manifest.Rule) bool { return r.Until != "" }) {
 		return false
 	}
-	limits := rules[0].Unless
-	if rules[0].Approval != nil {
-		limits = rules[0].Approval.Unless
-	}
-	limitsSameArguments := slices.Equal(slices.Sorted(maps.Keys(limits)), slices.Sorted(maps.Keys(rule.Unless)))
+	limitsSameArguments := slices.Equal(slices.Sorted(maps.Keys(limitsOf(rules[0]))), slices.Sorted(maps.Keys(rule.Unless)))
 	return limitsSameArguments && (rules[0].After == nil) == (rule.After == nil)
+}
+
+// limitsOf returns the limits within which a deny rule spares a call.
+func limitsOf(r manifest.Rule) map[string]manifest.Argument {
+	if r.Approval != nil {
+		return r.Approval.Unless
+	}
+	return r.Unless
+}
+
+// withOtherBounds completes limits with the stored bounds that they do not set, so that adding a minimum does not lift the maximum.
+func withOtherBounds(limits, stored map[string]manifest.Argument) map[string]manifest.Argument {
+	limits = maps.Clone(limits)
+	for name, a := range limits {
+		old := stored[name]
+		a.Min = cmp.Or(a.Min, old.Min)
+		a.Max = cmp.Or(a.Max, old.Max)
+		a.Like = cmp.Or(a.Like, old.Like)
+		if len(a.In) == 0 {
+			a.In = old.In
+		}
+		limits[name] = a
+	}
+	return limits
 }
 
 // widen adds the callers and items of stored rules to a rule, and returns those that the rule lacked.
@@ -138,22 +166,51 @@ func widen(rule *manifest.Rule, stored []manifest.Rule) (added []string) {
 	return slices.Compact(slices.Sorted(slices.Values(added)))
 }
 
-func (r Restriction) describe() string {
-	opening, effect := "Calls", "are refused"
+// describe says what the restriction does with the terms of its policy.
+func (r Restriction) describe(spec manifest.PolicySpec) string {
+	opening := "Calls"
 	if len(r.After) > 0 {
 		opening = fmt.Sprintf("For %s after using %s, calls", timetext.FormatDuration(r.Within), strings.Join(r.After, " or "))
 	}
-	if r.Approver != "" {
-		effect = "need " + policy.DescribeApprovers([]string{r.Approver})
-	}
-	if len(r.Unless) > 0 {
-		effect += " unless they have " + strings.Join(slices.Sorted(maps.Keys(r.Unless)), " and ") + " within the limits"
-	}
-	sentence := fmt.Sprintf("%s to %s %s.", opening, strings.Join(r.Guarded, " and "), effect)
-	if _, prompts, _ := itemsOfTargets(r.Guarded); r.Approver != "" && len(prompts) > 0 {
+	sentence := fmt.Sprintf("%s to %s %s.", opening, strings.Join(r.Guarded, " and "), describeEffect(spec))
+	if _, prompts, _ := itemsOfTargets(r.Guarded); r.Approver != "" && len(prompts) > 0 && !spec.Shadow {
 		sentence += " Prompts and resources cannot wait for a person, and are refused."
 	}
 	return sentence
+}
+
+// describeTerms returns a phrase such as "for 1h, calls are refused".
+func describeTerms(spec manifest.PolicySpec) string {
+	if after := spec.Deny[0].After; after != nil {
+		return "for " + timetext.FormatDuration(time.Duration(after.Within)) + ", calls " + describeEffect(spec)
+	}
+	return "calls " + describeEffect(spec)
+}
+
+// describeEffect returns a phrase such as "are refused unless limit.max=100".
+func describeEffect(spec manifest.PolicySpec) string {
+	rule := spec.Deny[0]
+	effect := "are refused"
+	switch {
+	case spec.Shadow:
+		effect = "are not restricted, but only reported in the audit log"
+	case rule.Approval != nil:
+		effect = "need " + policy.DescribeApprovers([]string{rule.Approval.By})
+	}
+	var bounds []string
+	limits := limitsOf(rule)
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
+		a := limits[name]
+		for _, bound := range [][2]string{{"min", a.Min.String()}, {"max", a.Max.String()}, {"in", strings.Join(a.In, ",")}, {"like", a.Like}} {
+			if bound[1] != "" {
+				bounds = append(bounds, name+"."+bound[0]+"="+bound[1])
+			}
+		}
+	}
+	if len(bounds) == 0 {
+		return effect
+	}
+	return effect + " unless they meet " + strings.Join(bounds, " and ")
 }
 
 // ruleFor returns a rule with only its callers. A person or a group must be known, because a rule for a mistyped name restricts nobody.

@@ -80,6 +80,9 @@ func (b Bound) MarshalJSON() ([]byte, error) {
 	return []byte(b.text), nil
 }
 
+// String returns the number with its decimal places, or "" if there is none.
+func (b Bound) String() string { return b.text }
+
 // IsEmpty reports whether the field is present without a value.
 func (b Bound) IsEmpty() bool { return b.empty }
 

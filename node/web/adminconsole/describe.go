@@ -182,11 +182,10 @@ func approvalPhrase(by string) phrase {
 
 func argumentsPhrase(arguments map[string]manifest.Argument) phrase {
 	bound := func(comparison string, b manifest.Bound) phrase {
-		if b == (manifest.Bound{}) || b.IsEmpty() {
+		if b.String() == "" {
 			return nil
 		}
-		digits, _ := b.MarshalJSON() // cannot fail
-		return say(comparison + string(digits))
+		return say(comparison + b.String())
 	}
 	return allOf(slices.Sorted(maps.Keys(arguments)), func(name string) phrase {
 		a := arguments[name]
