@@ -1,6 +1,7 @@
 package api
 
 import (
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -283,16 +284,20 @@ func TestPruneSparesAccessGivenByHandUntilItsDate(t *testing.T) {
 	}
 	const agent, lasting = `"agents":["A"]`, `{"agents":["A"],"tools":["u/lasting"]}`
 	fromFiles := lasting + "," + rule(agent, "dated", 2*time.Minute)
-	b.runPipeline(document("/v1/policies/mixed", `{"allow":[`+fromFiles+`]}`))
+	b.runPipeline(document("/v1/policies/mixed", `{"allow":[`+fromFiles+`]}`), document("/v1/agents/Filed", `{}`))
+	b.editByHand("/v1/agents/Filed", `{"toolErrors":"result"}`)
+	b.editByHand("/v1/agents/Medic", `{}`)
 	b.editByHand("/v1/policies/mixed", `{"allow":[`+fromFiles+","+rule(agent, "timed", time.Minute)+`]}`)
 	b.editByHand("/v1/roles/responders", `{"agents":["A"]}`)
-	b.editByHand("/v1/policies/incident", `{"allow":[`+rule(`"roles":["responders"]`, "deploy", time.Minute)+`]}`)
+	b.editByHand("/v1/policies/incident", `{"allow":[`+rule(`"roles":["responders"],"agents":["Medic","Filed"]`, "deploy", time.Minute)+`]}`)
 	b.editByHand("/v1/policies/lasting", `{"allow":[`+lasting+`]}`)
 
 	for range 2 {
 		got := b.runPipeline()
-		if !got["policy/incident"].Spared || !got["role/responders"].Spared || !got["policy/mixed"].Spared || got["policy/lasting"].Spared {
-			t.Fatalf("got %+v, want only the timed access and its role spared", got)
+		maps.DeleteFunc(got, func(_ string, item wire.ChangedResource) bool { return !item.Spared })
+		want := []string{"agent/Medic", "policy/incident", "policy/mixed", "role/responders"}
+		if spared := slices.Sorted(maps.Keys(got)); !slices.Equal(spared, want) {
+			t.Fatalf("the prune spares %v, want %v", spared, want)
 		}
 		var mixed manifest.Policy
 		b.read("/v1/policies/mixed", &mixed)

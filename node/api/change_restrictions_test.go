@@ -250,3 +250,21 @@ func TestStrictStopsForAMembershipThatReturnsThroughTheOtherResource(t *testing.
 		b.runPipeline(document(role, `{"agents":["A"]}`), document(agent, `{"roles":["git"]}`))
 	}
 }
+
+func TestStrictStopsForAMembershipOfARoleThatWasDeletedByHand(t *testing.T) {
+	b := newBench(t)
+	b.runPipeline(document("/v1/roles/r", `{"agents":["B"]}`), document("/v1/agents/B", `{}`))
+	b.editByHand("/v1/roles/r", "")
+	body := changeBody(strictPrune, pipelineFiles(document("/v1/agents/B", `{"roles":["r"]}`))...)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, body), http.StatusUnprocessableEntity, "gives agent B the role r again")
+}
+
+func TestStrictStopsForAnAgentsLabelThatAForbidReads(t *testing.T) {
+	b := newBench(t)
+	plain := document("/v1/agents/B", `{}`)
+	forbid := document("/v1/policies/x", `{"cedar":"forbid (principal is Agent, action, resource) when { principal.hasTag(\"tier\") };"}`)
+	b.runPipeline(plain, forbid)
+	labelled := strings.Replace(plain, `"B"`, `"B","labels":{"tier":"low","owner":"ann"}`, 1)
+	b.wants(b.do(wire.RoleOwner, http.MethodPut, "/v1/agents/B", labelled, wire.HeaderByHand, "true"), http.StatusOK, "")
+	b.wantsPipelineToStop("metadata.labels.tier", plain, forbid)
+}

@@ -32,7 +32,9 @@ func (r *restrictionReview) findReturningMemberships(c raftfsm.Command) (found [
 
 // wasRemovedByHand assumes so for an existing agent if the history lacks the edits by hand.
 func (r *restrictionReview) wasRemovedByHand(m membership) bool {
-	if !isByHand(r.before, m.removedFrom) {
+	last, revision := r.before.LastEditOf(string(m.removedFrom.Kind), m.removedFrom.Name)
+	isDeletedByHand := last != nil && last.Outcome == string(wire.Deleted) && revision.ByHand
+	if !isDeletedByHand && !isByHand(r.before, m.removedFrom) {
 		return false
 	}
 	replaced, isComplete := findVersionsReplacedByHand(r.before, m.removedFrom)

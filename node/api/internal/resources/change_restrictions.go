@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -185,7 +186,26 @@ func (r *restrictionReview) findLooserInAgent(stored, other raftfsm.Agent) []str
 	if other.SelfServiceMillis > stored.SelfServiceMillis {
 		settings = append(settings, "spec.selfService")
 	}
-	return append(settings, findLooserLimits("spec.limits", stored.Limits, other.Limits)...)
+	return slices.Concat(settings, findLooserLimits("spec.limits", stored.Limits, other.Limits), r.findLooserTags(stored.Labels, other.Labels))
+}
+
+// findLooserTags compares the labels of an agent, which Cedar reads as tags. Any other value can escape a forbid that reads the tag, and
+// a new one can meet a permit.
+func (r *restrictionReview) findLooserTags(stored, other map[string]string) []string {
+	isLooser := map[string]bool{}
+	for _, key := range slices.Concat(slices.Collect(maps.Keys(stored)), slices.Collect(maps.Keys(other))) {
+		storedValue, isStored := stored[key]
+		otherValue, isInOther := other[key]
+		if storedValue == otherValue && isStored == isInOther {
+			continue
+		}
+		for p := range r.after.Policies() {
+			if !p.Shadow && strings.Contains(p.Cedar, "Tag("+strconv.Quote(key)) && (isInOther || policy.Restricts(p)) {
+				isLooser["metadata.labels."+key] = true
+			}
+		}
+	}
+	return keysOfTrue(isLooser)
 }
 
 // findLooserMemberships counts every added membership, and a removed one if a restriction depends on it.

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
@@ -14,21 +15,16 @@ import (
 )
 
 // markSpared finds the deletions of a prune that the author of the files cannot have meant, because the files never showed what would be
-// lost: a guard or timed access that was written by hand, a role that it needs, and an agent of which people have created their own tokens.
+// lost: a guard or timed access that was written by hand, what that needs, and an agent of which people have created their own tokens.
 func markSpared(v raftfsm.View, edits []*edit, now time.Time) {
-	var neededBy map[string]wire.ResourceName
+	neededBy := sync.OnceValue(func() map[wire.ResourceName]wire.ResourceName { return findNeeded(v, edits, now) })
 	for _, e := range edits {
 		if e.pointer != prunePointer {
 			continue
 		}
-		switch {
-		case e.Kind == manifest.KindRole:
-			if neededBy == nil {
-				neededBy = findNeededRoles(v, edits, now)
-			}
-			if other, isNeeded := neededBy[e.Name]; isNeeded {
-				e.whySpared = other.String() + " names it, and was written by hand"
-			}
+		switch other, isNeeded := neededBy()[e.ResourceName]; {
+		case isNeeded:
+			e.whySpared = other.String() + " names it, and was written by hand"
 		case e.Kind == manifest.KindAgent:
 			if n := countOwnTokens(v, e.Name, now); n > 0 {
 				e.whySpared = "that would destroy " + wire.Count(n, "token") + " that people have created for themselves"
@@ -75,26 +71,21 @@ func isGuard(v raftfsm.View, name wire.ResourceName) bool {
 	return ok && policy.Restricts(stored)
 }
 
-// findNeededRoles maps roles to a guard that names them, was written by hand, and is not among the change's documents and deletions.
-// Without its role, a forbid would apply to nobody, and an approval would have no approver. Timed access needs its role too, but
-// only one that was written by hand, because the files may withdraw a role of their own.
-func findNeededRoles(v raftfsm.View, edits []*edit, now time.Time) map[string]wire.ResourceName {
+// findNeeded maps resources to a guard or timed access that needs them, was written by hand, and is not among the change's documents and
+// deletions. Without its role, a forbid would apply to nobody, and an approval would have no approver.
+func findNeeded(v raftfsm.View, edits []*edit, now time.Time) map[wire.ResourceName]wire.ResourceName {
 	requested := map[wire.ResourceName]bool{}
 	for _, e := range edits {
 		requested[e.ResourceName] = e.pointer != prunePointer
 	}
-	neededBy := map[string]wire.ResourceName{}
+	neededBy := map[wire.ResourceName]wire.ResourceName{}
 	for p := range v.Policies() {
 		name := wire.ResourceName{Kind: manifest.KindPolicy, Name: p.Name}
 		if !p.ByHand || requested[name] {
 			continue
 		}
-		for _, rule := range timedRulesByHand(v, p.Name, now) {
-			for _, role := range rule.Roles {
-				if isByHand(v, wire.ResourceName{Kind: manifest.KindRole, Name: role}) {
-					neededBy[role] = name
-				}
-			}
+		for _, needed := range neededByTimedRules(v, p.Name, now) {
+			neededBy[needed] = name
 		}
 		if !policy.Restricts(p) {
 			continue
@@ -102,14 +93,14 @@ func findNeededRoles(v raftfsm.View, edits []*edit, now time.Time) map[string]wi
 		found, _ := policy.References(p.Name, p.Cedar) // the text was parsed before it was stored
 		for _, r := range found {
 			if r.Type == "Role" || r.Type == policy.TypeApprover {
-				neededBy[r.ID] = name
+				neededBy[wire.ResourceName{Kind: manifest.KindRole, Name: r.ID}] = name
 			}
 		}
 	}
 	for c := range v.Checks() {
 		name := wire.ResourceName{Kind: manifest.KindCheck, Name: c.Name}
 		if c.ByHand && !requested[name] && c.Approver != policy.ApproverUser {
-			neededBy[c.Approver] = name
+			neededBy[wire.ResourceName{Kind: manifest.KindRole, Name: c.Approver}] = name
 		}
 	}
 	return neededBy

@@ -3,6 +3,7 @@ package resources
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
@@ -31,6 +32,33 @@ func timedRulesByHand(v raftfsm.View, name string, now time.Time) []manifest.Rul
 	return slices.DeleteFunc(rules, func(r manifest.Rule) bool {
 		return slices.ContainsFunc(inFiles, func(other manifest.Rule) bool { return other.Until == r.Until })
 	})
+}
+
+// neededByTimedRules returns the roles, agents and servers that a policy's timedRulesByHand name, and that no files ever had. The files
+// may withdraw a resource of their own, and the access then ends with it.
+func neededByTimedRules(v raftfsm.View, policy string, now time.Time) (needed []wire.ResourceName) {
+	add := func(kind manifest.Kind, ids []string) {
+		for _, id := range ids {
+			name, _, _ := strings.Cut(id, "/")
+			if resource := (wire.ResourceName{Kind: kind, Name: name}); isCreatedByHand(v, resource) {
+				needed = append(needed, resource)
+			}
+		}
+	}
+	for _, rule := range timedRulesByHand(v, policy, now) {
+		add(manifest.KindRole, rule.Roles)
+		add(manifest.KindAgent, rule.Agents)
+		add(manifest.KindUpstream, rule.Items())
+	}
+	return needed
+}
+
+func isCreatedByHand(v raftfsm.View, name wire.ResourceName) bool {
+	if !isByHand(v, name) {
+		return false
+	}
+	replaced, isComplete := findVersionsReplacedByHand(v, name)
+	return isComplete && replaced[len(replaced)-1].Head().Metadata.Name == ""
 }
 
 // spareTimedRules spares a policy if it has timedRulesByHand.

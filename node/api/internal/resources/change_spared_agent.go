@@ -21,7 +21,7 @@ func (e *edit) reviewSparedAgent(before, after raftfsm.View, now time.Time) {
 	_, tokens := lookup.LiveTokens(after, e.Name, now)
 	e.addNotes("keeps " + tokens + ", including any that operators have issued")
 	if lost := findLostGuards(before, after, e.Name); len(lost) > 0 {
-		e.Warnings = append(e.Warnings, "is spared for people's own tokens, but is no longer restricted by "+wire.ShortList(lost)+
+		e.Warnings = append(e.Warnings, "is spared, but is no longer restricted by "+wire.ShortList(lost)+
 			": keep the agent and its restrictions in the files, or first run `sallyport delete agent "+e.Name+"`")
 	}
 }
