@@ -73,6 +73,29 @@ func testImplies(test, other ast.IsNode) bool {
 	return len(examples) > 0 && (!isPattern || isOtherPattern) && !slices.ContainsFunc(examples, rejects)
 }
 
+// isApartFrom reports whether two conjunctions about one argument permit different values: ranges that do not meet, or lists and patterns
+// of which neither covers a value of the other.
+func (c conjunction) isApartFrom(other conjunction) bool {
+	return slices.ContainsFunc(c, func(a ast.IsNode) bool {
+		return slices.ContainsFunc(other, func(b ast.IsNode) bool { return areApart(a, b) })
+	})
+}
+
+func areApart(a, b ast.IsNode) bool {
+	if lower, ok := boundOf(a); ok {
+		upper, ok := boundOf(b)
+		if lower.isUpper {
+			lower, upper = upper, lower
+		}
+		return ok && upper.isUpper && !lower.isUpper && lower.value.Cmp(upper.value) > 0
+	}
+	missesAll := func(test, other ast.IsNode) bool {
+		subject, examples := examplesOf(other)
+		return len(examples) > 0 && !slices.ContainsFunc(examples, func(v types.Value) bool { return accepts(test, subject, v) })
+	}
+	return missesAll(a, b) && missesAll(b, a)
+}
+
 // examplesOf returns the values that a test of `in` permits for its subject. For `like` it returns the pattern, which, taken as a value,
 // matches itself and the wider patterns.
 func examplesOf(test ast.IsNode) (subject ast.IsNode, examples []types.Value) {

@@ -52,6 +52,9 @@ func (c *compiled) describe(r Request, argumentsKnown bool) string {
 	case !c.mayList(r):
 		return Denied
 	case read[attrArguments] && !argumentsKnown:
+		if (Version{c}).Survey(r).ForNow().Alone().Outlook(r.Action, r.Upstream, r.Item).Verdict == Allowed {
+			return Allowed // a wider permit needs no arguments
+		}
 		return Depends + "the arguments"
 	}
 	d := c.check(&r)

@@ -15,6 +15,9 @@ func HasArgument(t *raftfsm.Tool, name string) bool {
 	return ok
 }
 
+// ListsArguments reports whether a tool's input schema lists any argument.
+func ListsArguments(t *raftfsm.Tool) bool { return len(readSchema(t.InputSchema).properties) > 0 }
+
 // NestedArgumentCondition returns the Cedar for the limits of a rule, if the dots in the argument's name lead into nested objects. Rules
 // themselves take the name literally: reading it as a path would bring permits into effect that have never matched. ok is false if Cedar
 // cannot express the limits, because its sets have no order and context.decimals has no nested numbers.

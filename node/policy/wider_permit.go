@@ -80,16 +80,18 @@ func NewTerms(rule raftfsm.PolicyRule) Terms {
 	return t
 }
 
-// areExceededBy reports whether a permit is wider than one of the limits, unless deny rules enforce that. Terms without limits are
-// exceeded by a permit that ends later.
+// areExceededBy reports whether a permit is wider than one of the limits, unless deny rules enforce that. A permit for other values of an
+// argument is an alternative, and not wider. Terms without limits are exceeded by a permit that ends later.
 func (t Terms) areExceededBy(permit conjunction, end time.Time, enforced conjunction) bool {
+	isExceeded := len(t.limits) == 0 && !lastsAsLong(t.end, end)
 	for argument, limit := range t.limits {
 		permitted := permit.about(argument)
-		if limit.implies(permitted) && !slices.Concat(permitted, enforced).implies(limit) {
-			return true
+		if limit.isApartFrom(permitted) {
+			return false
 		}
+		isExceeded = isExceeded || !slices.Concat(permitted, enforced).implies(limit)
 	}
-	return len(t.limits) == 0 && !lastsAsLong(t.end, end)
+	return isExceeded
 }
 
 // WiderPermit returns a permit by which the caller can use a tool beyond the terms of a rule.

@@ -25,6 +25,9 @@ func TestOutlookShowsOnlyTheTermsThatBindTheCaller(t *testing.T) {
 	like := func(pattern string) []raftfsm.PolicyArgument {
 		return []raftfsm.PolicyArgument{{Name: "n", Like: pattern}}
 	}
+	between := func(low, high int64) []raftfsm.PolicyArgument {
+		return []raftfsm.PolicyArgument{{Name: "n", Min: &low, Max: &high}}
+	}
 	fractions := []raftfsm.PolicyArgument{{Name: "n", MaxDecimal: "500.5"}}
 	for _, c := range []struct {
 		first, second raftfsm.PolicyRule
@@ -38,6 +41,8 @@ func TestOutlookShowsOnlyTheTermsThatBindTheCaller(t *testing.T) {
 		{permitOfGet(atMostOf(100), ""), permitOfGet(atMostOf(100), ""), "when { n <= 100 }", false},
 		{permitOfGet(atMostOf(100), ""), permitOfGet(atMostOf(100), early), "when { n <= 100 }", false},
 		{permitOfGet(atMostOf(100), ""), permitOfGet(nil, early), "from " + earlyEnd + " when { n <= 100 }; or until " + earlyEnd, true},
+		{permitOfGet(atMostOf(100), ""), permitOfGet(between(1, 500), ""), "when { n <= 100 }; or when { n >= 1 && n <= 500 }", true},
+		{permitOfGet(atMostOf(100), ""), permitOfGet(between(101, 500), ""), "when { n <= 100 }; or when { n >= 101 && n <= 500 }", false},
 		{permitOfGet(nil, early), permitOfGet(nil, ""), "", true},
 		{permitOfGet(nil, late), permitOfGet(nil, early), "until 2031-01-02T00:00:00Z", false},
 		{permitOfGet(oneOf("a"), ""), permitOfGet(oneOf("b"), ""), `when { ["a"].contains(n) }; or when { ["b"].contains(n) }`, false},
@@ -102,4 +107,19 @@ func TestPermitsWithVoidTermsChangeNoDecision(t *testing.T) {
 			}
 		}
 	})
+}
+
+func TestPreviewKnowsThatALimitBesideAWiderPermitChangesNothing(t *testing.T) {
+	s := newStore(t, nil)
+	s.putRules("wide", permitOfGet(nil, ""))
+	before := s.Read()
+	r := Request{Agent: "A", Action: actionCallTool, Upstream: "crm", Item: "get"}
+	s.putRules("cap", permitOfGet(atMostOf(100), ""))
+	if _, then := New(s).Preview(before, s.Read()).Compare(r, r, false); then != Allowed {
+		t.Errorf("with a limit in a permit, the call %s, want it allowed", then)
+	}
+	s.putRules("cap", raftfsm.PolicyRule{Deny: true, Everyone: true, Tools: []string{"crm/get"}, Unless: atMostOf(100)})
+	if _, then := New(s).Preview(before, s.Read()).Compare(r, r, false); then != Depends+"the arguments" {
+		t.Errorf("with a limit in a deny rule, the call is %s, want it to depend on the arguments", then)
+	}
 }

@@ -46,14 +46,30 @@ func (c *checker) nestedArgumentWarning(at string, a raftfsm.PolicyArgument) War
 	return w
 }
 
+// checkLimitedNames reports the arguments of a deny rule's limit that none of its tools has. Ordinary calls would then be denied, and
+// a call that adds the misspelt argument would escape the limit.
+func (c *checker) checkLimitedNames(at string, tools []string, limits map[string]manifest.Argument) {
+	for _, name := range slices.Sorted(maps.Keys(limits)) {
+		isNested := strings.ContainsAny(name, ".[") // checkArgument reports those
+		if !isNested && !c.hasArgument(tools, name) && c.anyTool(tools, policy.ListsArguments) {
+			c.report(pointerTo(at, name), "is not an argument of the rule's tools, so their ordinary calls are denied: check its spelling")
+		}
+	}
+}
+
 // hasArgument reports whether the input schema of one of the tools lists an argument.
 func (c *checker) hasArgument(tools []string, name string) bool {
-	return slices.ContainsFunc(tools, func(id string) bool {
+	return c.anyTool(tools, func(t *raftfsm.Tool) bool { return policy.HasArgument(t, name) })
+}
+
+// anyTool reports whether one of the listed tools that match the ids passes a test.
+func (c *checker) anyTool(ids []string, test func(*raftfsm.Tool) bool) bool {
+	return slices.ContainsFunc(ids, func(id string) bool {
 		pattern, _, _ := strings.Cut(id, "/")
 		for _, upstream := range c.upstreamsMatching(pattern) {
 			for t := range c.view.Tools(upstream) {
 				c.steps++
-				if c.steps > maxSteps || (toolname.Match(id, raftfsm.ToolID(upstream, t.Name)) && policy.HasArgument(t, name)) {
+				if c.steps > maxSteps || (toolname.Match(id, raftfsm.ToolID(upstream, t.Name)) && test(t)) {
 					return true
 				}
 			}

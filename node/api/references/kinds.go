@@ -125,6 +125,7 @@ func (c *checker) checkPolicy(s *manifest.PolicySpec) {
 		}
 		c.checkArguments(at+"/arguments", rule.Tools, rule.Arguments)
 		c.checkArguments(at+"/unless", rule.Tools, rule.Unless)
+		c.checkLimitedNames(at+"/unless", rule.Tools, rule.Unless)
 		if end := rule.End(); !end.IsZero() && end.Before(time.Now()) {
 			c.noteForAuthor(at+"/until", "has passed, so the rule has no effect: remove the rule, or give a later date")
 		}

@@ -74,6 +74,8 @@ func TestReferencesToUnknownResourcesOrToolsGetAWarning(t *testing.T) {
 		{"Policy", `{allow: [{agents: [a], tools: ["crm/x*"]}]}`, "spec.allow.0.tools.0: no tool"},
 		{"Policy", `{allow: [{agents: [a], tools: [crm/lookup], arguments: {n: {min: 1, max: null}}}]}`, "n.max: is empty"},
 		{"Policy", `{allow: [{agents: [a], tools: [crm/lookup], arguments: {n: {min: 1, max: 0.5}}}]}`, "permits no value"},
+		{"Policy", `{deny: [{everyone: true, tools: [crm/lookup], unless: {limt: {max: 5}}}]}`, "unless.limt: is not an argument"},
+		{"Policy", `{deny: [{everyone: true, tools: [crm/erase, mail/x], unless: {limit: {max: 5}}}]}`, ""},
 		{"Policy", `{allow: [{agents: [a], tools: [crm/erase], arguments: {opts.env: {in: [dev]}}}]}`, `context.arguments["opts"]["env"]`},
 		{"Policy", `{allow: [{agents: [a], tools: ["crm/look*"], arguments: {opts.env: {in: [dev]}}}]}`, ""},
 		{"Upstream", `{url: "https://c.example/fc-0a1b2c3d4e5f60718293a4b5c6d7e8f9/mcp"}`, "write the path as /{key}/mcp"},

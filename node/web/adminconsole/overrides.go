@@ -37,7 +37,8 @@ func (q *request) ExceptionForLimits(r manifest.Resource, overrides []permission
 	}
 	var rules []manifest.Rule
 	for n, rule := range p.Spec.Allow {
-		if slices.ContainsFunc(overrides, func(o permissions.Override) bool { return o.Rule == n && o.IsOfArguments() }) {
+		isDefeated := slices.ContainsFunc(overrides, func(o permissions.Override) bool { return o.Rule == n && o.IsOfArguments() })
+		if isDefeated && !hasAlternative(p.Spec.Allow, n) {
 			rules = append(rules, manifest.Rule{
 				Agents: rule.Agents, Roles: rule.Roles, Groups: rule.Groups, Users: rule.Users, EveryoneAt: rule.EveryoneAt,
 				Tools: rule.Tools, Unless: rule.Arguments, Until: rule.Until,
@@ -49,6 +50,30 @@ func (q *request) ExceptionForLimits(r manifest.Resource, overrides []permission
 	}
 	text, _ := json.Marshal(rules) // cannot fail: the rules were decoded from JSON
 	return q.OfferedSection("deny", manifest.KindPolicy, "", "new", fmt.Sprintf("%.57s-limit", p.Metadata.Name), "rules", string(text))
+}
+
+// hasAlternative reports whether another rule permits other arguments to a caller and tool of rule n. A call must meet every deny rule,
+// so alternatives cannot be written as exceptions.
+func hasAlternative(rules []manifest.Rule, n int) bool {
+	callers := func(r manifest.Rule) []string {
+		return slices.Concat(r.Agents, r.Roles, r.Groups, r.Users, r.EveryoneAt)
+	}
+	share := func(a, b []string) bool { return len(difference(a, b)) < len(a) }
+	for i, other := range rules {
+		if i != n && len(other.Arguments) > 0 && share(other.Tools, rules[n].Tools) && share(callers(other), callers(rules[n])) {
+			return true
+		}
+	}
+	return false
+}
+
+// ExceptionInsteadOf is ExceptionForLimits for a policy that is not applied yet, and that following the link discards. A policy with an
+// approval must be applied first, because the exception would ask for none.
+func (q *request) ExceptionInsteadOf(r manifest.Resource, overrides []permissions.Override) string {
+	if p, ok := r.(*manifest.Policy); ok && slices.ContainsFunc(p.Spec.Allow, func(r manifest.Rule) bool { return r.Approval != nil }) {
+		return ""
+	}
+	return q.ExceptionForLimits(r, overrides)
 }
 
 // suggestExceptions fills in the form that ExceptionForLimits leads to.

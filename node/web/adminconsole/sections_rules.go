@@ -62,7 +62,7 @@ func afterCaptions() []caption {
 }
 
 func argumentsCaption(path, label, hint string) caption {
-	return mapOf(path, label, hint, "argument", "Name",
+	return mapOf(path, label, hint, "argument", "Argument",
 		input("min", "At least", ""),
 		input("max", "At most", "Only whole numbers pass, unless a limit has a decimal point, as in `99.50`."),
 		input("in", "One of", ""),
