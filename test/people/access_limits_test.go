@@ -45,12 +45,13 @@ func (c *company) toggleLimit() {
 // callDesk calls a tool within the limit, and then beyond it.
 func (c *company) callDesk(t callerToken, tool string) verdict {
 	within := c.callDeskWith(t, tool, withinLimit)
-	if within == isDenied {
-		return isDenied
+	u := use{t.caller, tool}
+	hasDenyRule := slices.Contains(slices.Concat(slices.Collect(maps.Values(c.limited))...), u)
+	if within == isDenied || (within == needsApproval && !hasDenyRule) { // a caller can have only a few requests for approval
+		return within
 	}
 	beyond := c.callDeskWith(t, tool, beyondLimit)
-	u := use{t.caller, tool}
-	if beyond != isDenied && slices.Contains(slices.Concat(slices.Collect(maps.Values(c.limited))...), u) {
+	if beyond != isDenied && hasDenyRule {
 		panic(difference{fmt.Sprintf("%v is %s beyond the limit of a deny rule", u, beyond), fmt.Sprint(c.limited)})
 	}
 	if within == isAllowed && beyond != isAllowed {
