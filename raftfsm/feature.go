@@ -160,7 +160,7 @@ var features = [featureCount]struct {
 	FeatureRevokedClients: {16, "remembering a revoked agent's clients"},
 	FeatureProtectedUsers: {16, "protectedUsers by default, which stops operators from getting tokens for users"},
 	FeatureTokenIssuers:   {16, "revoking the tokens that a leaver has issued for users"},
-	FeatureDenyUnless:     {16, "limits on arguments in deny rules"},
+	FeatureDenyUnless:     {16, "deny rules that limit arguments"},
 	FeatureDailySignIn:    {16, "daily sign-ins for people whom the identity provider cannot confirm"},
 	FeatureRenamedTools:   {16, "noticing renamed and dropped tools"},
 }
