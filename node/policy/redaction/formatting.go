@@ -15,13 +15,14 @@ var markdownEscapes = newAlphabet("!#$%&'()*+,-.:;<=>?@[]^_`{|}~")
 
 const (
 	softHyphen, zeroWidthSpace, wordJoiner, zeroWidthNoBreakSpace = '\u00ad', '\u200b', '\u2060', '\ufeff'
-	emDash, horizontalBar                                         = '\u2014', '\u2015'
+	emDash, horizontalBar, hyphenBullet                           = '\u2014', '\u2015', '\u2043'
 )
 
 // plainForms maps the spaces, dashes and invisible characters of Unicode to ASCII. It is never modified.
 var plainForms = func() map[rune]string {
-	forms := map[rune]string{softHyphen: "", zeroWidthSpace: "", wordJoiner: "", zeroWidthNoBreakSpace: ""}
-	for plain, table := range map[string]*unicode.RangeTable{" ": unicode.Zs, "-": unicode.Dash} {
+	forms := map[rune]string{softHyphen: "", zeroWidthSpace: "", wordJoiner: "", zeroWidthNoBreakSpace: "", hyphenBullet: "-"}
+	// Address books put the marks of direction into the phone numbers that are copied from them.
+	for plain, table := range map[string]*unicode.RangeTable{" ": unicode.Zs, "-": unicode.Dash, "": unicode.Bidi_Control} {
 		for _, r := range table.R16 {
 			for c := rune(r.Lo); c <= rune(r.Hi); c += rune(r.Stride) {
 				if c >= utf8.RuneSelf {

@@ -61,6 +61,8 @@ func TestMaskKeepsTheFormattingAroundIt(t *testing.T) {
 		"e\u2011mail:\u00a0ann\u2011lee@my\u2011co.example": "e\u2011mail:\u00a0[email]",
 		"Ask—ada@corp.example—2 days ahead":                 "Ask—[email]—2 days ahead",
 		"ada.love\u00adlace@corp.\u200bexample":             "[email]",
+		"+1 415\u200e-555\u200e-0142":                       "[phone]",
+		"415\u2043555\u20430142":                            "[phone]",
 		"415\u00ad555\u00ad0142":                            "[phone]",
 	} {
 		if got := mask(text); got != want {

@@ -118,9 +118,9 @@ func plainOne(before, s string) (plain string, size int) {
 		if left != "" && right != "" && strings.ContainsAny(left+right, "0123456789") && !strings.Contains(left+right, "@") {
 			return "-", size
 		}
-	case c == '\u00ad' && strings.TrimRight(before, "0123456789") != before, c <= 0xffff && unicode.Is(unicode.Dash, c):
+	case c == '\u00ad' && strings.TrimRight(before, "0123456789") != before, c <= 0xffff && unicode.Is(unicode.Dash, c), c == '\u2043':
 		return "-", size
-	case strings.ContainsRune("\u00ad\u200b\u2060\ufeff", c):
+	case strings.ContainsRune("\u00ad\u200b\u2060\ufeff", c), unicode.Is(unicode.Bidi_Control, c):
 		return "", size
 	case unicode.Is(unicode.Zs, c):
 		return " ", size
