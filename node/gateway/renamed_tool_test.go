@@ -215,3 +215,14 @@ func TestToolThatOnlySomeListsHaveCostsFewWritesAndKeepsItsPin(t *testing.T) {
 		}
 	})
 }
+
+func TestWaitingToolCanBeAcceptedAfterAListThatLacksIt(t *testing.T) {
+	withRestrictedTool(t, func(t *testing.T, s *server, c caller) {
+		c.listAs(s, "search enabled")
+		c.listAs(s, "search")
+		c.wantsStoredTools("enabled", "search")
+		c.apply(&raftfsm.ApproveTools{Upstream: "u", Names: []string{"enabled"}})
+		c.listAs(s, "search enabled")
+		c.call("enabled").wants(`"content"`)
+	})
+}

@@ -86,8 +86,10 @@ func (f *Filter) goneTools(view raftfsm.View, whole *content.List) (gone []strin
 	if f.req.Upstream.DistinguishesCallers() {
 		return nil
 	}
+	review := f.Policies.Review(f.req, view, f.req.Upstream)
 	for t := range view.Tools(f.req.Upstream.Name) {
-		if whole.HasTool(t.Name) {
+		// A waiting tool stays, so that it can be accepted even if the server lists it only in the session of one caller.
+		if whole.HasTool(t.Name) || len(review.HoldsOf(t)) > 0 {
 			continue
 		}
 		if f.req.Admin || time.Since(time.UnixMilli(t.ReturnTime)) > returnGrace {
