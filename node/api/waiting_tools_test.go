@@ -42,3 +42,20 @@ func TestReportsSayWhichToolWaitsAndWhyUntilItIsAccepted(t *testing.T) {
 		}
 	}
 }
+
+func TestChangeWarnsIfItReleasesAWaitingToolWithoutItsRestriction(t *testing.T) {
+	const warning = "everybody with access can then call export, repay without review"
+	redaction := func(tool string) string {
+		return document("/v1/redactions/r", `{"classes":["email"],"upstreams":["desk"],"tools":["`+tool+`"]}`)
+	}
+	b := newReportBench(t)
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", redaction("refund")))
+	b.apply(&raftfsm.PutTools{Time: 1, Upstream: "desk", Gone: []string{"refund"}, Tools: []raftfsm.Tool{
+		{Name: "export", Digest: []byte{1}, ListedWithout: []string{"refund"}},
+		{Name: "repay", Digest: []byte{1}, ListedWithout: []string{"refund"}},
+	}})
+	b.wants(b.do(wire.RoleOwner, http.MethodGet, wire.PathHealth, ""), http.StatusOK, "refund is no longer listed")
+	const deletion = `{"strict":true,"delete":[{"kind":"Redaction","name":"r"}]}`
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, deletion), http.StatusUnprocessableEntity, warning)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(`"strict":true,`, redaction("repay"))), http.StatusOK, "")
+}

@@ -56,9 +56,9 @@ type compiled struct {
 	broken error
 	// namedGroups is built when NamesGroup first needs it.
 	namedGroups atomic.Pointer[namedGroups]
-	// namedTools is built from enforcedForbids when a Review first needs it.
-	namedTools      atomic.Pointer[namedTools]
-	enforcedForbids sources
+	// namedTools is built from restricting when a Review first needs it.
+	namedTools  atomic.Pointer[namedTools]
+	restricting sources
 }
 
 // source is one permit or forbid statement, with the data that depends on the current set of policies and roles.
@@ -94,7 +94,7 @@ type statement struct {
 	readsSubject        bool                     // the conditions read the subject in the user's id
 	// allEntities lists every entity that the statement mentions. conditionEntities lists only those outside the principal and resource scope.
 	allEntities, conditionEntities []types.EntityUID
-	forbiddenTools                 []string // see forbiddenToolsOf
+	restrictedTools                []string // see restrictedToolsOf
 }
 
 // parsed caches the statements of stored policies. It goes by their text, so that a changed label or a restore needs no parsing.
@@ -188,7 +188,7 @@ func statements(p *raftfsm.Policy) (all []*statement, err error) {
 			s.limit = limitOf(tree)
 		}
 		s.places, s.patterns = placesOfPolicy(tree)
-		s.forbiddenTools = forbiddenToolsOf(tree)
+		s.restrictedTools = restrictedToolsOf(tree)
 		s.readsSubject = s.isPersonal && readsSubject(tree)
 		// A policy that names the headers entity reads the request's headers, as with context.headers.
 		if slices.Contains(s.conditionEntities, uidHeaders) {
@@ -218,8 +218,8 @@ func (c *compiled) add(v raftfsm.View, one *statement, of *raftfsm.Policy) *sour
 	if !s.end.IsZero() {
 		c.ends = append(c.ends, s.end)
 	}
-	if s.forbid && !s.shadow {
-		c.enforcedForbids = append(c.enforcedForbids, s)
+	if (s.forbid || len(s.restrictedTools) > 0) && !s.shadow {
+		c.restricting = append(c.restricting, s)
 	}
 	c.addMentions(one)
 	c.hasPersonal = c.hasPersonal || s.isPersonal

@@ -16,7 +16,8 @@ import (
 // This file finds the restrictions that name tools exactly. Such a restriction stops applying when its tool is renamed, which review.go
 // guards against.
 
-// toolRestriction is a forbid, either side of a rule with `after`, a redaction, a check or an upstream's toolLimits.
+// toolRestriction is a forbid, an exception in a permit, either side of a rule with `after`, a redaction, a check or an upstream's
+// toolLimits.
 type toolRestriction struct {
 	source string    // such as "policy no-deletes"
 	tools  []string  // names as for toolname.SelectsWithin, none of which has a pattern for the tool
@@ -62,9 +63,9 @@ func (c *compiled) findNamedTools(v raftfsm.View) *namedTools {
 		}
 		return upstreams
 	}
-	for _, s := range c.enforcedForbids {
+	for _, s := range c.restricting {
 		name, _, _ := strings.Cut(s.id, "#")
-		n.add(toolRestriction{"policy " + name, s.forbiddenTools, s.end}, c.upstreamsOf(s, all))
+		n.add(toolRestriction{"policy " + name, s.restrictedTools, s.end}, c.upstreamsOf(s, all))
 		if s.after != nil {
 			n.add(toolRestriction{"policy " + name, s.after.Tools, s.end}, all)
 		}
@@ -116,13 +117,13 @@ func (c *compiled) upstreamsOf(s *source, all []string) (upstreams []string) {
 	return upstreams
 }
 
-// forbiddenToolsOf returns the names and patterns by which a forbid selects tools, as UPSTREAM/TOOL. It leaves out the tools that the
-// forbid spares, because a new name takes no restriction from them.
-func forbiddenToolsOf(p *ast.Policy) []string {
-	if action := scopeOf(p.Action); p.Effect != ast.EffectForbid || (action.ID != "" && action.ID != actionCallTool) {
+// restrictedToolsOf returns the names and patterns of the tools that a forbid selects, or that a permit makes an exception of, as
+// UPSTREAM/TOOL. It leaves out the tools that a forbid spares or a permit selects, because a new name takes no restriction from them.
+func restrictedToolsOf(p *ast.Policy) []string {
+	if action := scopeOf(p.Action); action.ID != "" && action.ID != actionCallTool {
 		return nil
 	}
-	return unique(selectedTools(eval.PolicyToNode(p).AsIsNode(), true))
+	return unique(selectedTools(eval.PolicyToNode(p).AsIsNode(), p.Effect == ast.EffectForbid))
 }
 
 // selectedTools returns the tools for whose names a condition tends to have the wanted value.

@@ -138,6 +138,13 @@ func (r Review) ListedWithout(tool string, missing []*raftfsm.Tool) (names []str
 // HoldsOf returns why a stored tool waits.
 func (r Review) HoldsOf(t *raftfsm.Tool) Holds { return r.holds(t.Name, t.ListedWithout) }
 
+// IsNamedBy reports whether the restriction of a hold names a tool exactly.
+func (r Review) IsNamedBy(restriction, tool string) bool {
+	return slices.ContainsFunc(r.restrictions, func(one toolRestriction) bool {
+		return one.source == restriction && one.isInForce(r.now) && one.names(r.upstream.Name, tool)
+	})
+}
+
 // HoldsIn returns why any name waits, given the result of Missing for a complete list.
 func (r Review) HoldsIn(missing []*raftfsm.Tool, tool string) Holds {
 	if !r.IsActive() {

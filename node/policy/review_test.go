@@ -46,6 +46,7 @@ func TestEachRestrictionThatNamesAToolExactlyHoldsItsSuccessor(t *testing.T) {
 		"after a trigger":      {after("wiki/*", "desk/old"), "policy p"},
 		"name in Cedar":        {cedar(`forbid (principal, action, resource) when { ["old"].contains(resource.name) };`), "policy p"},
 		"double negation":      {cedar(`forbid (principal, action, resource) unless { "old" != resource.name };`), "policy p"},
+		"spared by a permit":   {cedar(`permit (principal, action, resource) unless { resource == Tool::"desk/old" };`), "policy p"},
 		"redaction":            {redact(nil, "old"), "redaction r"},
 		"redaction as at /mcp": {redact(nil, "desk__old"), "redaction r"},
 		"check":                {&raftfsm.PutCheck{Check: raftfsm.Check{Name: "c", Tools: old}}, "check c"},

@@ -36,26 +36,19 @@ func (w waitingItems) deny(outlooks []policy.Outlook) []policy.Outlook {
 	return outlooks
 }
 
-// describeWaiting says which of the listed tools wait after the change, and which no longer do.
+// describeWaiting says which of the listed tools wait after the change. The change itself warns of those that no longer do.
 func (c *comparison) describeWaiting() {
-	var waiting, released []string
+	var waiting []string
 	var reason string
 	for i, it := range c.items {
 		before, after := c.waitingBefore[i], c.waitingAfter[i]
 		_, isListed := c.after.View.Tool(c.upstream.Name, it.name)
-		switch {
-		case after != "" && (it.isTarget || (before == "" && isListed)):
+		if after != "" && (it.isTarget || (before == "" && isListed)) {
 			waiting = append(waiting, it.name)
 			reason = after
-		case after == "" && before != "" && isListed:
-			released = append(released, it.name)
 		}
 	}
 	if len(waiting) > 0 {
 		c.preview.caveat(fmt.Sprintf("For all callers, %s for review: %s.", policy.DescribeWaiting(waiting), reason))
-	}
-	if len(released) > 0 {
-		c.preview.caveat("These tools will no longer wait for review, so everybody with access can call them: " +
-			someOf(released, len(released)) + ".")
 	}
 }

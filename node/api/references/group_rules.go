@@ -103,6 +103,9 @@ func (x *GroupRules) addPolicy(p *manifest.Policy) {
 		if len(rule.Unless) > 0 {
 			summary += ", except for some arguments"
 		}
+		if rule.After != nil {
+			summary += ", only " + policy.DescribeAfter(rule.After.Record())
+		}
 		if rule.Until != "" {
 			summary += ", until " + rule.Until
 		}

@@ -217,7 +217,7 @@ func (c *checker) toolBy(selects func(name, upstream, tool string) bool, id stri
 	if problem := c.item(id); problem != "" || c.maySelect(selects, id, c.upstreamsMatching(upstream)) {
 		return problem
 	}
-	return noTool(id)
+	return c.noTool(selects, id, c.upstreamsMatching(upstream))
 }
 
 // toolWithin checks a name whose upstream is optional, because another field has selected the upstreams in scope.
@@ -232,13 +232,21 @@ func (c *checker) toolWithin(scope []string, name string) string {
 	if len(scope) == 0 || c.maySelect(toolname.SelectsWithin, name, scope) {
 		return "" // the field that selects no upstream has its own warning
 	}
-	return noTool(name)
+	return c.noTool(toolname.SelectsWithin, name, scope)
 }
 
 // isList reports whether the name of a tool is probably several names. MCP advises against commas in a name, but a server may list one.
 func isList(name string) bool { return strings.Contains(name, ",") }
 
-func noTool(name string) string {
+func (c *checker) noTool(selects func(name, upstream, tool string) bool, name string, upstreams []string) string {
+	for _, upstream := range upstreams {
+		for t := range c.view.ToolRecords(upstream) {
+			c.steps++
+			if t.IsGone() && selects(name, upstream, t.Name) {
+				return name + " is no longer listed: if the server has renamed it, use the new name, which sallyport tool list " + upstream + " shows"
+			}
+		}
+	}
 	if isList(name) {
 		return strconv.Quote(name) + " has a comma, and is read as the name of one tool: make each tool an item of its own"
 	}

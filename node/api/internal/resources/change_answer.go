@@ -39,6 +39,7 @@ func (p *changePlan) answer(ctx context.Context) *wire.ChangeAnswer {
 			item.Notes = append(item.Notes, w.Text())
 		}
 	}
+	answer.Warnings = append(answer.Warnings, p.warnOfReleasedTools()...)
 	p.noteExistingAccess(answer.Items)
 	p.noteOverrides(ctx, answer, written)
 	return answer
