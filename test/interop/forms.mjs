@@ -33,7 +33,7 @@ step('a rule with a limit and an approval is written, and its mistake is shown a
   await fill({ 'Add to Agents': 'FinanceAgent', 'Tools': 'accounting/query_ledger', 'Needs approval by': 'leads' });
   const limits = page.getByRole('group', { name: 'Limits on arguments' });
   await limits.getByText('Add an argument').press('Enter');
-  await fill({ 'Name': 'limit', 'At most': 'many' }, limits);
+  await fill({ 'Name of the argument': 'limit', 'At most': 'many' }, limits);
   await press('Preview');
   assert.equal(await input('At most').getAttribute('aria-invalid'), 'true');
   await inspect('rule-mistake');

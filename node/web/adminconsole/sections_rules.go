@@ -14,7 +14,7 @@ func policySections() []formSection {
 		captions: []caption{listOf("allow", "Rules", "A rule needs at least one caller, and one tool, prompt or resource.", "rule",
 			slices.Concat(ruleCaptions(), []caption{
 				input("hostedDomain", "Google Workspace domain", "Needed with everyone at Google, who would otherwise be every Google account."),
-				argumentsCaption("arguments", "Only with these arguments",
+				argumentsCaption("arguments", "Limits on arguments",
 					"This rule permits only calls with each of these arguments, within its limits. Other rules may permit more."),
 				input("approval.by", "Needs approval by", "A role, or `user` to have the agent's user confirm each call.").picking(pickRoles),
 				argumentsCaption("approval.unless", "No approval within these limits", "A call skips approval if all of these arguments fit."),
@@ -62,7 +62,7 @@ func afterCaptions() []caption {
 }
 
 func argumentsCaption(path, label, hint string) caption {
-	return mapOf(path, label, hint, "argument", "Argument",
+	return mapOf(path, label, hint, "argument", "Name of the argument",
 		input("min", "At least", ""),
 		input("max", "At most", "Only whole numbers pass, unless a limit has a decimal point, as in `99.50`."),
 		input("in", "One of", ""),
