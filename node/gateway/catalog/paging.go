@@ -1,6 +1,7 @@
 package catalog
 
 import (
+	"crypto/sha256"
 	"slices"
 	"time"
 
@@ -24,7 +25,7 @@ type Paging struct {
 // pagingKey identifies the request that continues a list.
 type pagingKey struct {
 	source toolSource
-	cursor string
+	cursor [sha256.Size]byte // a digest, because the upstream chooses the length
 }
 
 func newPaging(store *content.Store) *Paging {
@@ -43,13 +44,13 @@ func (p *Paging) Add(req *pipeline.Request, page *content.Page, at Position) *co
 	source := toolSource{pipeline.UpstreamOf(req.Upstream), req.VisibleCaller(req.Upstream)}
 	var earlier []content.Digest
 	if !at.IsFirst {
-		earlier, _ = p.earlier.Get(pagingKey{source, at.Cursor})
+		earlier, _ = p.earlier.Get(pagingKey{source, sha256.Sum256([]byte(at.Cursor))})
 		if len(earlier) == 0 || len(earlier) >= maxSourcePages {
 			return nil
 		}
 	}
 	if !at.IsLast {
-		p.earlier.Put(pagingKey{source, at.Next}, append(slices.Clip(earlier), page.Digest))
+		p.earlier.Put(pagingKey{source, sha256.Sum256([]byte(at.Next))}, append(slices.Clip(earlier), page.Digest))
 		return nil
 	}
 	list := &content.List{}
