@@ -89,7 +89,8 @@ func (f *Filter) goneTools(view raftfsm.View, whole *content.List) (gone []strin
 	review := f.Policies.Review(f.req, view, f.req.Upstream)
 	for t := range view.Tools(f.req.Upstream.Name) {
 		// A waiting tool stays, so that it can be accepted even if the server lists it only in the session of one caller.
-		if whole.HasTool(t.Name) || len(review.HoldsOf(t)) > 0 {
+		isWaiting := len(review.HoldsOf(t)) > 0 || (f.req.Upstream.Pin && t.Changed())
+		if whole.HasTool(t.Name) || isWaiting {
 			continue
 		}
 		if f.req.Admin || time.Since(time.UnixMilli(t.ReturnTime)) > returnGrace {

@@ -59,7 +59,7 @@ func waitsForReview(req *pipeline.Request) string {
 type ListTools func(mayFetch func() bool) (*content.List, error)
 
 // ReviewUnknownTool decides a call to a name that no stored complete list has, if a restriction names a tool of the upstream exactly. It
-// judges the list itself, because the list's report reaches the state only later. The caller of the method audits its error.
+// judges the list itself, because the list's report reaches the state only later. It does not audit the returned error.
 func (d *Authorized) ReviewUnknownTool(listTools ListTools) error {
 	if !d.isToolUnknown {
 		return nil
