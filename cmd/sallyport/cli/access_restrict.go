@@ -32,7 +32,8 @@ With --after, calls are refused only for a time after the same caller has used c
 call then waits for an approval instead.
 
 The rule is stored as a separate policy, which "sallyport delete policy" removes. Repeating the command replaces that policy's
---within, --ask and --shadow, and the bounds that you give. Other bounds stay, and so do callers and tools that were added to it.`,
+--within, --ask and --shadow, and the bounds that you give. Other bounds stay, and so do callers and tools that were added to it.
+Limits on a different set of arguments go into another policy, and both apply.`,
 		Args: args(1, -1, "a server, or some of its tools"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, targets []string) error {
 		r.Guarded = targets
@@ -97,9 +98,7 @@ func parseLimits(texts []string) (map[string]manifest.Argument, error) {
 		case "max":
 			err = limit.Max.UnmarshalText([]byte(value))
 		case "in":
-			for item := range strings.SplitSeq(value, ",") {
-				limit.In = append(limit.In, strings.TrimSpace(item))
-			}
+			limit.In = append(limit.In, manifest.SplitList(value)...)
 		case "like":
 			limit.Like = value
 		default:

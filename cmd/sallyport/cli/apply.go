@@ -36,7 +36,7 @@ If a change disconnects users' accounts, undoing the change within 7 days reconn
 Each document replaces its whole resource. To change single fields, use "sallyport set".
 
 The command reports when it overwrites edits made by hand (in the console or with other commands). --strict refuses to overwrite a
-hand-edited policy, redaction or check, and to lift a restriction that was made by hand in a server or in a role's members.
+hand-edited policy, redaction or check, and to lift a restriction that was made by hand in a server, role, agent or the cluster.
 --prune skips hand-edited redactions and checks, hand-edited policies that forbid calls or require approval, and access that was
 given by hand until a date.
 It also skips agents for which people have created their own tokens.

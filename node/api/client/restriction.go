@@ -67,6 +67,9 @@ func (c *Client) DraftRestriction(ctx context.Context, r Restriction) (_ *Draft,
 	case !differsOnlyInScopeAndTerms(*spec, rule):
 		return nil, "", &Error{Status: http.StatusConflict, Detail: "policy " + name + " has this restriction, with an end date, limits " +
 			"or rules that were added since and would be lost: edit that policy instead"}
+	case r.Shadow && !spec.Shadow && len(r.Unless) > 0:
+		return nil, "", &Error{Status: http.StatusConflict, Detail: "policy " + name + " enforces a limit on these arguments, which " +
+			"--shadow would lift: give --name to try another limit beside it"}
 	default:
 		replaced = fmt.Sprintf(" This replaces the terms of policy %s (%s).", name, describeTerms(*spec))
 		rule.Unless = withOtherBounds(rule.Unless, limitsOf(spec.Deny[0]))

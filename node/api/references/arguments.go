@@ -46,13 +46,19 @@ func (c *checker) nestedArgumentWarning(at string, a raftfsm.PolicyArgument) War
 	return w
 }
 
-// checkLimitedNames reports the arguments of a deny rule's limit that none of its tools has. Ordinary calls would then be denied, and
+// checkLimitedNames reports the arguments of a deny rule's limit that one of its tools lacks. Ordinary calls would then be denied, and
 // a call that adds the misspelt argument would escape the limit.
 func (c *checker) checkLimitedNames(at string, tools []string, limits map[string]manifest.Argument) {
 	for _, name := range slices.Sorted(maps.Keys(limits)) {
 		isNested := strings.ContainsAny(name, ".[") // checkArgument reports those
-		if !isNested && !c.hasArgument(tools, name) && c.anyTool(tools, policy.ListsArguments) {
-			c.report(pointerTo(at, name), "is not an argument of the rule's tools, so their ordinary calls are denied: check its spelling")
+		var lacking string
+		lacksArgument := func(t *raftfsm.Tool) bool {
+			lacking = raftfsm.ToolID(t.Upstream, t.Name)
+			return policy.ListsArguments(t) && !policy.HasArgument(t, name)
+		}
+		if !isNested && c.anyTool(tools, lacksArgument) {
+			c.report(pointerTo(at, name), "is not an argument of "+lacking+", so its ordinary calls are denied: check the spelling, or "+
+				"name only the tools that have the argument")
 		}
 	}
 }

@@ -68,9 +68,9 @@ func hasAlternative(rules []manifest.Rule, n int) bool {
 }
 
 // ExceptionInsteadOf is ExceptionForLimits for a policy that is not applied yet, and that following the link discards. A policy with an
-// approval must be applied first, because the exception would ask for none.
+// approval or other rules must be applied first, because the exception would lack those.
 func (q *request) ExceptionInsteadOf(r manifest.Resource, overrides []permissions.Override) string {
-	if p, ok := r.(*manifest.Policy); ok && slices.ContainsFunc(p.Spec.Allow, func(r manifest.Rule) bool { return r.Approval != nil }) {
+	if p, ok := r.(*manifest.Policy); !ok || len(p.Spec.Allow) != 1 || p.Spec.Allow[0].Approval != nil {
 		return ""
 	}
 	return q.ExceptionForLimits(r, overrides)
