@@ -283,7 +283,7 @@ func TestPruneSparesAccessGivenByHandUntilItsDate(t *testing.T) {
 		return `{` + callers + `,"tools":["u/` + tool + `"],"until":"` + b.now.Add(lasts).UTC().Format(time.RFC3339) + `"}`
 	}
 	const agent, lasting = `"agents":["A"]`, `{"agents":["A"],"tools":["u/lasting"]}`
-	fromFiles := lasting + "," + rule(agent, "dated", 2*time.Minute)
+	fromFiles := lasting + "," + rule(agent, "dated", time.Minute)
 	b.runPipeline(document("/v1/policies/mixed", `{"allow":[`+fromFiles+`]}`), document("/v1/agents/Filed", `{}`))
 	b.editByHand("/v1/agents/Filed", `{"toolErrors":"result"}`)
 	b.editByHand("/v1/agents/Medic", `{}`)

@@ -57,5 +57,7 @@ func TestChangeWarnsIfItReleasesAWaitingToolWithoutItsRestriction(t *testing.T) 
 	b.wants(b.do(wire.RoleOwner, http.MethodGet, wire.PathHealth, ""), http.StatusOK, "refund is no longer listed")
 	const deletion = `{"strict":true,"delete":[{"kind":"Redaction","name":"r"}]}`
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, deletion), http.StatusUnprocessableEntity, warning)
+	b.wants(b.switchDeskTool("off", "export"), http.StatusOK, "")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, deletion), http.StatusUnprocessableEntity, "call repay without review")
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, wire.PathChanges, changeBody(`"strict":true,`, redaction("repay"))), http.StatusOK, "")
 }

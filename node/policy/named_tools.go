@@ -19,9 +19,10 @@ import (
 // toolRestriction is a forbid, an exception in a permit, either side of a rule with `after`, a redaction, a check or an upstream's
 // toolLimits.
 type toolRestriction struct {
-	source string    // such as "policy no-deletes"
-	tools  []string  // names as for toolname.SelectsWithin, none of which has a pattern for the tool
-	end    time.Time // zero if the restriction has no end date
+	source   string    // such as "policy no-deletes"
+	tools    []string  // names as for toolname.SelectsWithin, none of which has a pattern for the tool
+	end      time.Time // zero if the restriction has no end date
+	isSwitch bool
 }
 
 func (r toolRestriction) isInForce(now time.Time) bool { return r.end.IsZero() || now.Before(r.end) }
@@ -65,9 +66,9 @@ func (c *compiled) findNamedTools(v raftfsm.View) *namedTools {
 	}
 	for _, s := range c.restricting {
 		name, _, _ := strings.Cut(s.id, "#")
-		n.add(toolRestriction{"policy " + name, s.restrictedTools, s.end}, c.upstreamsOf(s, all))
+		n.add(toolRestriction{"policy " + name, s.restrictedTools, s.end, IsNameOfSwitch(name)}, c.upstreamsOf(s, all))
 		if s.after != nil {
-			n.add(toolRestriction{"policy " + name, s.after.Tools, s.end}, all)
+			n.add(toolRestriction{"policy " + name, s.after.Tools, s.end, false}, all)
 		}
 	}
 	for r := range v.Redactions() {
@@ -84,7 +85,7 @@ func (c *compiled) findNamedTools(v raftfsm.View) *namedTools {
 // add lists a restriction under those of the upstreams at which it names a tool exactly.
 func (n *namedTools) add(r toolRestriction, upstreams []string) {
 	for _, upstream := range upstreams {
-		here := toolRestriction{source: r.source, end: r.end}
+		here := toolRestriction{source: r.source, end: r.end, isSwitch: r.isSwitch}
 		for _, name := range r.tools {
 			if isExactAt(name, upstream) {
 				here.tools = append(here.tools, name)

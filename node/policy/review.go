@@ -28,6 +28,7 @@ type Review struct {
 type Hold struct {
 	Missing     string // the tool that the list lacked
 	Restriction string // such as "policy no-deletes"
+	IsSwitch    bool   // the restriction was written by switching the tool off
 }
 
 // Holds is all reasons for which a tool waits.
@@ -177,7 +178,7 @@ func (r Review) holds(tool string, listedWithout []string) (holds Holds) {
 		for _, one := range r.restrictions {
 			isLost := one.isInForce(r.now) && one.names(r.upstream.Name, missing) && !one.names(r.upstream.Name, tool)
 			if isLost {
-				holds = append(holds, Hold{missing, one.source})
+				holds = append(holds, Hold{missing, one.source, one.isSwitch})
 			}
 		}
 	}

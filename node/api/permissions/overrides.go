@@ -249,7 +249,8 @@ func (f *OverrideFinder) knownCallers() []*subject {
 		return f.known
 	}
 	f.known = []*subject{}
-	for g := range f.in.grantees(true, f.withUsers) {
+	listsUsers := f.withUsers && f.onlyAt == "" // the cost of an upstream's rules must not grow with the number of users
+	for g := range f.in.grantees(true, listsUsers) {
 		if s := f.in.unsurveyedSubject(g); !s.isBarred && s.request.GroupsUnknown == "" {
 			f.known = append(f.known, s)
 		}

@@ -103,9 +103,9 @@ func (r *AccessRule) rank() int {
 	return slices.Index(kinds, kind)
 }
 
-// RulesAt returns the rules that permit or forbid something on an upstream.
-func (in Inspector) RulesAt(u *raftfsm.Upstream) AccessRules {
-	overrides := in.NewOverrideFinder(false)
+// RulesAt returns the rules that permit or forbid something on an upstream. withUsers is as for NewOverrideFinder.
+func (in Inspector) RulesAt(u *raftfsm.Upstream, withUsers bool) AccessRules {
+	overrides := in.NewOverrideFinder(withUsers)
 	overrides.onlyAt = u.Name
 	list := AccessRules{Items: []*AccessRule{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
 	for _, c := range in.Policies.StatementsOn(u.Name) {

@@ -23,7 +23,7 @@ func TestRuleReportListsThePolicyRulesThatCoverAnUpstream(t *testing.T) {
 		cedar("text", `permit (principal is User, action, resource); forbid (principal, action, resource in Upstream::"hr");
 			forbid (principal == Agent::"B", action, resource) when { resource.upstream == "crm" };`))
 	u, _ := in.View.Upstream("crm")
-	found := in.RulesAt(u)
+	found := in.RulesAt(u, false)
 	var got list
 	for _, r := range found.Items {
 		got = append(got, fmt.Sprintf("%s %s %v cedar=%t wild=%t ended=%t", r.Effect, r.Holder, r.Tools, r.Cedar != "", r.ByWildcard, r.HasEnded))

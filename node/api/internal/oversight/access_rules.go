@@ -2,6 +2,7 @@ package oversight
 
 import (
 	"context"
+	"slices"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
@@ -36,7 +37,7 @@ func (a *API) serveListAccessRules(ctx context.Context, in *rulesInput) (*permis
 	if !ok {
 		return nil, route.ErrNoResource(manifest.KindUpstream, in.Upstream)
 	}
-	rules := inspector.RulesAt(u)
+	rules := inspector.RulesAt(u, route.MaySeeUsers(ctx))
 	for _, r := range rules.Items {
 		if kind, id := r.Principal(); kind == "user" {
 			r.UserName = lookup.UserName(ctx, inspector.View, id)
@@ -54,7 +55,7 @@ func (a *API) serveListOverrides(ctx context.Context, in *overridesInput) (*wire
 	inspector := a.inspector()
 	finder := inspector.NewOverrideFinder(route.MaySeeUsers(ctx))
 	list := &wire.Overrides{Items: []permissions.Override{}}
-	for _, name := range in.Policies {
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(in.Policies))) {
 		if stored, ok := inspector.View.Policy(name); ok {
 			list.Items = append(list.Items, finder.InPolicy(ctx, stored)...)
 		}

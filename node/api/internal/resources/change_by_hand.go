@@ -45,7 +45,7 @@ func (p *changePlan) reviewEditsByHand(ctx context.Context, isDerived bool) {
 func (p *changePlan) reviewEditFromFiles(e *edit, restrictions *restrictionReview) {
 	v := p.before
 	for _, m := range restrictions.findReturningMemberships(e.command) {
-		text := fmt.Sprintf("gives agent %s the role %s again, which was removed from %s by hand", m.agent, m.role, m.removedFrom)
+		text := fmt.Sprintf("gives agent %s the role %s again, which an edit by hand of %s may have removed", m.agent, m.role, m.removedFrom)
 		p.reportUndoing(e, text+": to keep it removed, remove it from the files", true)
 	}
 	decidesCalls := e.Kind == manifest.KindPolicy || e.Kind.Info().IsGuard

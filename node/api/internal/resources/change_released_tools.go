@@ -31,13 +31,15 @@ func (p *changePlan) warnOfReleasedTools() (warnings []string) {
 		off := policy.FindOffTools(after, now)
 		isMoved := func(h policy.Hold) bool {
 			return slices.ContainsFunc(tools, func(t *raftfsm.Tool) bool {
-				return slices.Contains(t.ListedWithout, h.Missing) && (review.IsNamedBy(h.Restriction, t.Name) || off.Has(u.Name, t.Name))
+				hasOwnSwitch := h.IsSwitch && off.Has(u.Name, t.Name) // a switch is moved by writing another policy
+				return slices.Contains(t.ListedWithout, h.Missing) && (review.IsNamedBy(h.Restriction, t.Name) || hasOwnSwitch)
 			})
 		}
 		var released []string
 		var dropped policy.Holds
 		for _, t := range tools {
-			if holds := slices.DeleteFunc(old.HoldsOf(t), isMoved); len(holds) > 0 && len(review.HoldsOf(t)) == 0 {
+			holds := slices.DeleteFunc(old.HoldsOf(t), isMoved)
+			if len(holds) > 0 && len(review.HoldsOf(t)) == 0 && !off.Has(u.Name, t.Name) {
 				released = append(released, t.Name)
 				dropped = holds
 			}

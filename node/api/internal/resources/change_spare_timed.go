@@ -27,11 +27,20 @@ func timedRulesByHand(v raftfsm.View, name string, now time.Time) []manifest.Rul
 	if !isComplete {
 		return rules
 	}
-	// An edit by hand can split a rule of the files, so such a rule is recognized by its end.
+	// An edit by hand can split a rule of the files, so a part of one counts as the files' too.
 	inFiles := replaced[len(replaced)-1].(*manifest.Policy).Spec.Allow
 	return slices.DeleteFunc(rules, func(r manifest.Rule) bool {
-		return slices.ContainsFunc(inFiles, func(other manifest.Rule) bool { return other.Until == r.Until })
+		return slices.ContainsFunc(inFiles, func(other manifest.Rule) bool { return isPartOf(r, other) })
 	})
+}
+
+// isPartOf reports whether a rule has the end of another, and only its callers and items.
+func isPartOf(part, whole manifest.Rule) bool {
+	names := func(r manifest.Rule) []string {
+		return slices.Concat(r.Agents, r.Roles, r.Groups, r.Users, r.EveryoneAt, r.Items())
+	}
+	all := names(whole)
+	return part.Until == whole.Until && !slices.ContainsFunc(names(part), func(name string) bool { return !slices.Contains(all, name) })
 }
 
 // neededByTimedRules returns the roles, agents and servers that a policy's timedRulesByHand name, and that no files ever had. The files
