@@ -34,6 +34,7 @@ func (c *company) toggleLimit() {
 	limit := object{"n": object{"max": 100}}
 	if strings.HasSuffix(name, "permit") {
 		rule["arguments"] = limit
+		c.limited[name] = nil // a permit denies nothing
 		c.putOrDeletePolicy(true, name, object{"allow": []object{rule}})
 		return
 	}
