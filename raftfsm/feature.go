@@ -81,6 +81,9 @@ const (
 	FeatureDenyUnless
 	FeatureDailySignIn
 	FeatureRenamedTools
+	FeatureSessionsFollowClients
+	FeatureAuditCopies
+	FeatureClientPerServer
 
 	featureCount
 )
@@ -157,12 +160,15 @@ var features = [featureCount]struct {
 	FeatureEarlierCalls:         {15, "rules that remember earlier calls"},
 	FeatureAccountExpiry:        {15, "warnings before a shared account expires"},
 
-	FeatureRevokedClients: {16, "remembering a revoked agent's clients"},
-	FeatureProtectedUsers: {16, "protectedUsers by default, which stops operators from getting tokens for users"},
-	FeatureTokenIssuers:   {16, "revoking the tokens that a leaver has issued for users"},
-	FeatureDenyUnless:     {16, "deny rules that limit arguments"},
-	FeatureDailySignIn:    {16, "daily sign-ins for people whom the identity provider cannot confirm"},
-	FeatureRenamedTools:   {16, "noticing renamed and dropped tools"},
+	FeatureRevokedClients:        {16, "remembering a revoked agent's clients"},
+	FeatureProtectedUsers:        {16, "protectedUsers by default, which stops operators from getting tokens for users"},
+	FeatureTokenIssuers:          {16, "revoking the tokens that a leaver has issued for users"},
+	FeatureDenyUnless:            {16, "deny rules that limit arguments"},
+	FeatureDailySignIn:           {16, "daily sign-ins for people whom the identity provider cannot confirm"},
+	FeatureRenamedTools:          {16, "noticing renamed and dropped tools"},
+	FeatureSessionsFollowClients: {16, "sessions that follow their client to any node"},
+	FeatureAuditCopies:           {16, "copies of the audit log on voters"},
+	FeatureClientPerServer:       {16, "a separate OAuth client for each server"},
 }
 
 // Level returns the command level at which the feature begins.
