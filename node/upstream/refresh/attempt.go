@@ -85,6 +85,9 @@ func (a *attempt) run(ctx context.Context, begun func()) {
 	defer a.track(a.id)()
 	defer a.ticket.release()
 	defer a.releaseSlot()
+	if a.pauses.Load() > 0 { // checked after track, so that Drain cannot miss a refresh that has passed
+		return
+	}
 	// A new leader must first confirm that its state is current, because it may have been cut off until just now. Without this wait it would
 	// refuse to send the token and count a failure.
 	if a.Cluster.WaitFresh(ctx) != nil {

@@ -7,13 +7,14 @@
 // schedule.go decides which credentials to refresh, queue.go paces each client's attempts, and throttle.go those of all clients together.
 // breaker.go holds them back while a token endpoint fails, judging by probe.go and census.go. attempt.go makes one attempt, delivery.go
 // commits its outcome, and uncertain.go retries where the provider's reuse rule allows. times.go and keepalive.go decide when new tokens
-// are due. shared.go keeps shared accounts out of outages.
+// are due. shared.go keeps shared accounts out of outages. drain.go lets a node finish its attempts before it goes.
 package refresh
 
 import (
 	"context"
 	"log/slog"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
@@ -149,6 +150,7 @@ type Refresher struct {
 	work     task.Background
 	census   census
 	throttle throttle
+	pauses   atomic.Int32 // no refresh begins while this is not zero
 
 	mu       sync.Mutex          // protects the following, and the lists of the queues
 	running  map[string]struct{} // ids of the refreshes that this process has in flight
