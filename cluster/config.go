@@ -55,6 +55,9 @@ type Config struct {
 	GossipListener *gossip.Listener
 	// Load returns the number of calls in flight and whether the node is about to stop. It may be nil.
 	Load func() (calls int, draining bool)
+	// DrainOutbox waits until the cluster has stored the results of this node's token requests. It is called before another node removes
+	// this one. It may be nil.
+	DrainOutbox func(context.Context) error
 	// OnBroadcast is called with each message that another node sends with Node.Broadcast. It may be nil.
 	OnBroadcast func(message []byte)
 	// Committed is called with every command that this node commits, and with the context of its Apply call, which may have ended. That

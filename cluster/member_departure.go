@@ -38,14 +38,20 @@ type departure struct {
 	stopping atomic.Bool // stopAsRemoved has begun
 }
 
-// Leave ends this node's membership, after transferring leadership if necessary. The caller must then stop accepting calls, call
-// SendStopNotice and shut the node down.
+// CheckMayLeave returns ErrQuorum if this node knows that the cluster cannot do without it. Only the leader knows that.
+func (dp *departure) CheckMayLeave() error {
+	if !dp.leadership.Leads() {
+		return nil
+	}
+	return dp.membership.checkRemovable(dp.id)
+}
+
+// Leave ends this node's membership, after transferring leadership if necessary. The caller must have stopped accepting calls and drained
+// its outbox. Afterwards it must call SendStopNotice and shut the node down.
 func (dp *departure) Leave(ctx context.Context) error {
 	const every = 200 * time.Millisecond
-	if dp.leadership.Leads() {
-		if err := dp.membership.checkRemovable(dp.id); err != nil {
-			return err
-		}
+	if err := dp.CheckMayLeave(); err != nil {
+		return err
 	}
 	dp.leaving.Store(true)
 	for {
@@ -69,10 +75,8 @@ func (dp *departure) leaveOnce(ctx context.Context) error {
 	if m, ok := dp.Read().Node(dp.id); ok && m.Removed() {
 		return nil
 	}
-	if dp.leadership.Leads() {
-		if err := dp.writer.Transfer(""); err != nil {
-			return err
-		}
+	if err := dp.writer.StepDown(); err != nil {
+		return err
 	}
 	leader, err := dp.leadership.otherLeader()
 	if err != nil {

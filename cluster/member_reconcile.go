@@ -20,6 +20,8 @@ type membership struct {
 	writer         *writer
 	liveness       *liveness
 	tree           *followerTree
+	peerNet        *peerNet
+	drainOutbox    func(context.Context) error // may be nil
 	deadVoterAfter time.Duration
 	deadEdgeAfter  time.Duration
 

@@ -16,9 +16,10 @@ var ErrQuorum = errors.New("more than half of the remaining voters must be alive
 // Removal is a request to end a node's membership.
 type Removal struct {
 	ID, By string
-	// Force skips the check that a majority of the remaining voters is alive.
+	// Force skips the check that a majority of the remaining voters is alive, and does not wait for the node's outbox.
 	Force bool
-	// IsCompromised also rotates the session keyring, which ends every client's session. It works for a node that has already left, too.
+	// IsCompromised also rotates the session keyring, which ends every client's session, and does not wait for the node's outbox. It works
+	// for a node that has already left, too.
 	IsCompromised bool
 	// IsSwitchedOff declares that the node will never serve calls again, so that it does not linger. It works after the removal, too.
 	IsSwitchedOff bool
@@ -40,6 +41,11 @@ func (mb *membership) RemoveNode(ctx context.Context, r Removal) (raftfsm.Result
 			return raftfsm.Result{}, err
 		}
 		return raftfsm.Result{}, ErrNotLeader
+	}
+	if !r.Force && !r.IsCompromised {
+		if err := mb.drainVoter(ctx, r.ID); err != nil {
+			return raftfsm.Result{}, err
+		}
 	}
 	retires := !r.IsCompromised && mb.Read().Has(raftfsm.FeatureRetiredNodes)
 	res, err := mb.writer.Apply(ctx, &raftfsm.RemoveNode{Time: time.Now().UnixMilli(), ID: r.ID, By: r.By, Retires: retires})

@@ -186,6 +186,7 @@ func (n *Node) assemble() {
 	}
 	n.membership = &membership{
 		replica: n.replica, leadership: n.leadership, runner: n.runner, writer: n.writer, liveness: n.liveness, tree: n.tree,
+		peerNet: n.peerNet, drainOutbox: cfg.DrainOutbox,
 		deadVoterAfter: cfg.ReplaceDead, deadEdgeAfter: cfg.RemoveDeadEdge, kick: make(chan struct{}, 1),
 	}
 	n.departure = &departure{
@@ -301,6 +302,7 @@ func (n *Node) routePeers() {
 	serve(members, rpc.ForVoters(pathJoin, 2*maxJoinMessage), n.joinService.handleJoin)
 	serve(members, rpc.ForVoters(pathBackupKey, large), n.backupSaver.handleKey)
 	serve(members, rpc.ForVoters(pathBackupDone, small), n.backupSaver.handleDone)
+	serve(members, rpc.ForVoters(pathDrain, small), n.membership.handleDrain)
 	serve(members, rpc.ForVoters(pathProbe, small), n.peerNet.handleProbe)
 	serve(members, rpc.ForVoters(pathHeard, small), n.revocationPeers.handleLastHeard)
 	serve(members, rpc.ForMembers(pathLacks, small, rpc.PerSecond(20, 50)), n.runner.handleLacks)

@@ -35,6 +35,7 @@ const (
 	pathProbe       = "/probe"
 	pathJoin        = "/join"
 	pathLeave       = "/leave"
+	pathDrain       = "/drain"
 	pathStopped     = "/stopped"
 	pathPush        = "/revocations/push"
 	pathSubmit      = "/revocations/submit"

@@ -183,6 +183,14 @@ func (w *writer) Transfer(id string) error {
 	return nil
 }
 
+// StepDown transfers leadership to the most up-to-date voter. It does nothing unless this node leads.
+func (w *writer) StepDown() error {
+	if err := w.Transfer(""); !errors.Is(err, ErrNotLeader) {
+		return err
+	}
+	return nil
+}
+
 // answersHeartbeats waits briefly for a voter to acknowledge this leader. A transfer to a silent voter would block writes in vain, and can
 // leave Raft stuck: see errTransferStuck.
 func (w *writer) answersHeartbeats(r *raftInstance, voter raft.ServerID) bool {

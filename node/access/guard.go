@@ -258,10 +258,10 @@ func (g *Guard) checkFreshness() (time.Duration, error) {
 
 func (g *Guard) holdWhileStale() error {
 	for since := time.Now(); ; {
-		if _, err := g.checkFreshness(); err == nil || g.monitor.retired.Load() {
+		if _, err := g.checkFreshness(); err == nil {
 			return nil
 		}
-		if time.Since(since) >= maxHold || g.monitor.draining.Load() {
+		if time.Since(since) >= maxHold || g.monitor.isDraining() {
 			g.End(ErrStayedStale)
 		}
 		if err := retry.Sleep(g.ctx, holdPoll); err != nil {
@@ -330,7 +330,7 @@ func (g *Guard) evaluate(view raftfsm.View) (err error) {
 		return ErrCredentialRevoked
 	case terms.Kind == Call:
 		return nil
-	case terms.Kind == Stream && g.monitor.draining.Load():
+	case terms.Kind == Stream && g.monitor.isDraining():
 		return ErrDraining
 	case HasMoved(view, terms.Upstream):
 		return ErrUpstreamChanged

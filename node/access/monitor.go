@@ -40,7 +40,7 @@ type Monitor struct {
 	state     State
 	freshness Freshness
 
-	draining, retired atomic.Bool
+	drains atomic.Int32 // the node is draining while this is not zero
 
 	mu     sync.Mutex // protects guards
 	guards map[*Guard]struct{}
@@ -116,14 +116,15 @@ func (m *Monitor) EndSession(session string) {
 	}
 }
 
-// Retire records that the node has left its cluster. It will never be fresh again, so its calls may finish without a proof.
-func (m *Monitor) Retire() { m.retired.Store(true) }
-
 // Drain prepares the node to stop. Streams end, responses that are held back for staleness fail, and other calls continue.
-func (m *Monitor) Drain() {
-	m.draining.Store(true)
+// A node that does not stop after all calls undo.
+func (m *Monitor) Drain() (undo func()) {
+	m.drains.Add(1)
 	m.sweep(Changes{isAnything: true})
+	return sync.OnceFunc(func() { m.drains.Add(-1) })
 }
+
+func (m *Monitor) isDraining() bool { return m.drains.Load() > 0 }
 
 // Stop ends all open work, so that clients get an error instead of a broken connection.
 func (m *Monitor) Stop() {

@@ -63,6 +63,7 @@ func (n *Node) enterCluster(ctx context.Context) (err error) {
 		GossipListen: n.cfg.GossipListen, GossipListener: n.gossipPort, Load: n.load, AuthorRevoked: n.events.AuthorRevoked,
 		LongestAllowance: access.LongestAllowance, ReadyAllowance: access.ReadyAllowance, RolledBack: n.events.RolledBack,
 		FindAddresses: n.finder.Find, OnBroadcast: n.budget.Receive, Logger: n.log, Health: n.health, BootTime: n.bootTime,
+		DrainOutbox: func(ctx context.Context) error { return n.creds.DrainOutbox(ctx) }, // openParts sets creds later
 		Committed: func(ctx context.Context, commit cluster.Commit) {
 			n.events.Committed(commit, forward.ClientAddress(ctx))
 		},

@@ -22,6 +22,7 @@ POST /backup/done                  voters         1
 POST /backup/key                   voters        64
 POST /callers/latest               voters        64
 POST /clients/declined             voters         4
+POST /drain                        voters         1
 POST /join                         voters       128
 POST /probe                        voters         1
 POST /revocations/heard            voters         1

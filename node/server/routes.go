@@ -23,7 +23,7 @@ func mcpPaths() []string {
 func (n *Node) routePublic() {
 	mux := n.publicMux
 	for _, path := range mcpPaths() {
-		mux.Handle(path, n.gateway)
+		mux.Handle(path, n.calls.guard(n.gateway.ServeHTTP))
 	}
 	mux.HandleFunc("GET "+gateway.PathWhoAmI, n.gateway.ServeWhoAmI)
 	mux.Handle(userpages.PathStyle, n.pages.local)

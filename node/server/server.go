@@ -66,6 +66,7 @@ type Node struct {
 	health   *health.Registry
 	warnings recentWarnings
 	turns    *turn.Queue // tests may set it before the start
+	calls    callGate
 	// Set only by Join.
 	joinToken     crypto.JoinToken
 	joinAddresses []string

@@ -47,7 +47,7 @@ func (n *Node) load() (calls int, draining bool) {
 	if n.public != nil { // a Simulated node has no listener
 		calls = int(n.public.CallsInFlight())
 	}
-	return calls, n.draining
+	return calls, n.draining || n.calls.isClosed()
 }
 
 // stopNotice is how long before the deadline of a shutdown the remaining calls are failed, so that their clients still get the error.
@@ -56,8 +56,8 @@ const stopNotice = time.Second
 // exportFlushTimeout bounds the delivery of the last audit records. An edge may have no disk to come back to.
 const exportFlushTimeout = 10 * time.Second
 
-// Shutdown makes /readyz fail and goes on serving for --shutdown-delay. Then it stops accepting calls, lets those in flight finish until
-// ctx ends, and closes everything. It fails if calls were cut off.
+// Shutdown makes /readyz fail and goes on serving for --shutdown-delay. Then it stops accepting calls, lets those in flight and its
+// token refreshes finish until ctx ends, and closes everything. It fails if calls were cut off.
 func (n *Node) Shutdown(ctx context.Context) error {
 	if !n.beginDrain() {
 		return nil
@@ -78,8 +78,8 @@ func (n *Node) Shutdown(ctx context.Context) error {
 			n.monitor.Stop()
 		}).Stop()
 	}
-	if n.cluster.Leads() && len(n.cluster.Members()) > 1 { // transfer leadership, so that writes need not wait for an election
-		if err := n.cluster.Transfer(""); err != nil {
+	if len(n.cluster.Members()) > 1 { // transfer leadership, so that writes need not wait for an election
+		if err := n.cluster.StepDown(); err != nil {
 			n.log.Info("leadership could not be transferred; the other voters will elect a leader", "error", err)
 		}
 	}
@@ -93,7 +93,20 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	if n.local != nil && n.local.Shutdown(ctx) != nil {
 		err = errors.Join(err, fmt.Errorf("calls over %s were cut off: %w", n.dir.File(LocalSocket), ctx.Err()))
 	}
+	n.finishRefreshes(ctx)
 	return errors.Join(err, n.release(exportFlushTimeout))
+}
+
+// finishRefreshes waits until the cluster has the tokens that were issued to this node, which may never start again. It follows the calls,
+// because the only voter must go on refreshing for them. Any other voter has stepped down, so its refreshes have run alongside the calls.
+func (n *Node) finishRefreshes(ctx context.Context) {
+	n.creds.PauseRefreshes()
+	if n.Err() != nil { // a node that has failed or was removed cannot commit anything
+		return
+	}
+	if err := n.creds.DrainOutbox(ctx); err != nil {
+		n.log.Warn("the outbox keeps tokens that the cluster lacks: start this node again, or their users must reconnect", "error", err)
+	}
 }
 
 // Kill closes everything immediately, like a crash: other nodes are not notified, and calls in flight are cut off.

@@ -120,12 +120,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		return err
 	}
 	n.clusterAPI = clusterapi.New(clusterapi.Config{
-		Node: c, Self: n.self, Started: n.started, Revoker: n.revoker, Health: n.health,
-		OnLeft: func() {
-			n.monitor.Retire()
-			log.Info("this node has left the cluster and stops")
-			n.closeDone(nil)
-		},
+		Node: c, Self: n.self, Started: n.started, Revoker: n.revoker, Health: n.health, LeaveCluster: n.leave,
 	})
 
 	// Callers and their permissions.
@@ -173,7 +168,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		MemoryBudget: int64(n.cfg.MemoryBudget), ContentBudget: contentBudget,
 	})
 	for _, path := range mcpPaths() {
-		peers.Receive(path, n.gateway.ServeForwarded)
+		peers.Receive(path, n.calls.guardForwarded(n.gateway.ServeForwarded))
 	}
 	n.health.Watch(n.gateway.Conditions)
 	n.metrics.MustRegister(n.gateway.Memory().Collectors()...)

@@ -15,8 +15,11 @@ func (a *app) nodeLeave() *cobra.Command {
 	return nodeCommand(&cobra.Command{
 		Use:   "leave",
 		Short: "Make a node leave its cluster permanently and stop",
-		Long: `Make the addressed node leave its cluster permanently and stop. It transfers leadership, finishes running calls and is
-removed. Its id cannot be reused. To stop a node temporarily, stop its process instead.
+		Long: `Make the addressed node leave its cluster permanently and stop. It refuses new calls, transfers leadership,
+finishes running calls and token refreshes, and is removed. If the cluster cannot store the refreshed tokens, the command fails
+and the node serves again.
+
+The node's id cannot be reused. To stop a node temporarily, stop its process instead.
 
 Clients' sessions continue. Wipe the node's disk afterwards, because it still holds the session key: see "node remove".
 
@@ -49,6 +52,9 @@ func (a *app) nodeRemove() *cobra.Command {
 		Short: "Remove a node permanently, dead or alive",
 		Long: `Remove a node permanently, dead or alive. Its connections are closed, and the keys with which it could decrypt credentials
 are rotated. Its id cannot be reused, but its machine can join again with a reusable join token or as a pod.
+
+A running voter first gets up to 40 seconds to finish its token refreshes. --force and --compromised do not wait, so the users
+of those accounts may have to connect again.
 
 A node that is cut off does not learn of its removal, and serves calls for as long as onStale allows. Until then, "revoke --wait"
 fails. If you know that the node will never run again, add --switched-off. That works after the removal, too.
@@ -93,7 +99,8 @@ It works for a node that has already left, too.`,
 		}
 		return err
 	})
-	c.Flags().BoolVar(&options.Force, "force", false, "remove the node even if no majority of live voters would remain")
+	c.Flags().BoolVar(&options.Force, "force", false,
+		"do not wait for the node, and remove it even if no majority of live voters would remain")
 	c.Flags().BoolVar(&options.Compromised, "compromised", false,
 		"also end all sessions, stop the machine from rejoining, and list the secrets it could read")
 	c.Flags().BoolVar(&options.SwitchedOff, "switched-off", false,

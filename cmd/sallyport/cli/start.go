@@ -23,17 +23,14 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/server"
 )
 
-// drainTimeout limits how long a stopping node waits for calls in flight.
-const drainTimeout = 30 * time.Second
-
 func (a *app) nodeStart() *cobra.Command {
 	var wait bool
 	var settings *config.Settings
 	c := &cobra.Command{
 		Use:   "start",
 		Short: "Run a node",
-		Long: `Run a node. SIGTERM or SIGINT stops it: after --shutdown-delay, running calls get 30 seconds to finish. A second signal
-stops it immediately. SIGHUP reloads the TLS certificate.
+		Long: `Run a node. SIGTERM or SIGINT stops it: after --shutdown-delay, running calls and token refreshes get 30 seconds to finish.
+A second signal stops it immediately. SIGHUP reloads the TLS certificate.
 
 Every setting is also an environment variable (SALLYPORT_DATA_DIR for --data-dir) and a key in the --config file.
 
@@ -226,13 +223,13 @@ func notifyManager(message string) error {
 func drain(node *server.Node, delay time.Duration, log *slog.Logger) error {
 	if delay > 0 {
 		log.Info("stopping: /readyz fails, and calls are still served", "for", delay.String())
-		if err := notifyManager(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (delay + 2*drainTimeout).Microseconds())); err != nil {
+		if err := notifyManager(fmt.Sprintf("EXTEND_TIMEOUT_USEC=%d", (delay + 2*server.CallsTimeout).Microseconds())); err != nil {
 			log.Warn("cannot ask the service manager to wait for --shutdown-delay", "error", err)
 		}
 	}
-	log.Info("stopping: letting the calls in flight finish", "limit", drainTimeout.String())
-	ctx, cancel := context.WithTimeoutCause(context.Background(), delay+drainTimeout,
-		errors.New("calls were still running after "+drainTimeout.String()))
+	log.Info("stopping: letting the calls in flight finish", "limit", server.CallsTimeout.String())
+	ctx, cancel := context.WithTimeoutCause(context.Background(), delay+server.CallsTimeout,
+		errors.New("calls were still running after "+server.CallsTimeout.String()))
 	defer cancel()
 	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
 	defer stop()

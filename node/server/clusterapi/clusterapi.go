@@ -24,8 +24,8 @@ type Config struct {
 	Started time.Time
 	Revoker *revoker.Revoker
 	Health  *health.Registry
-	// OnLeft is called after the node has left the cluster.
-	OnLeft func()
+	// LeaveCluster makes the node hand over its work, leave the cluster and stop.
+	LeaveCluster func(context.Context) error
 }
 
 // Cluster implements api.Cluster.
@@ -147,15 +147,8 @@ func (c *Cluster) PromoteNode(ctx context.Context, id string) error {
 // Transfer implements api.Cluster.
 func (c *Cluster) Transfer(_ context.Context, to string) error { return c.Node.Transfer(to) }
 
-// Leave implements api.Cluster: the node leaves the cluster and then stops.
-func (c *Cluster) Leave(ctx context.Context) error {
-	if err := c.Node.Leave(ctx); err != nil {
-		return err
-	}
-	c.OnLeft()
-	c.Node.SendStopNotice() // the shutdown waits for this request
-	return nil
-}
+// Leave implements api.Cluster.
+func (c *Cluster) Leave(ctx context.Context) error { return c.LeaveCluster(ctx) }
 
 // MaxStaleness implements api.Cluster.
 func (c *Cluster) MaxStaleness() time.Duration { return c.Node.Freshness().Bound() }

@@ -26,7 +26,7 @@ const exposureTimeout = 5 * time.Second
 
 type removeMemberInput struct {
 	ID          string `path:"id" maxLength:"63"`
-	Force       bool   `query:"force" doc:"Remove the node even if no majority of live voters remains."`
+	Force       bool   `query:"force" doc:"Do not wait for the node, and remove it even if no majority of live voters remains."`
 	Compromised bool   `query:"compromised" doc:"Also end sessions, block its join token or pod, withdraw signing keys and list tokens."`
 	SwitchedOff bool   `query:"switchedOff" doc:"Declare that the node will never run again, so that revocations do not count it."`
 }
