@@ -2,13 +2,15 @@ package raftfsm
 
 import (
 	"iter"
+	"strings"
 
 	"github.com/sallyport-gateway/sallyport/raftfsm/internal/store"
 )
 
 // Registration is this gateway's dynamic client registration at an authorization server (RFC 7591).
-// A registration that was replaced but still has accounts is stored with the Issuer "ISSUER#CLIENTID". That of a team's
-// upstreams has "ISSUER#team/NAME" in the place of ISSUER.
+//
+// The field Issuer is the record's key. It is the issuer, followed by a fragment that names the upstreams which connect accounts with the
+// client, unless all do. A registration that was replaced but still has accounts is stored under RetiredRegistration.
 type Registration struct {
 	Meta        `cbor:"1,keyasint"`
 	Issuer      string     `cbor:"2,keyasint"`
@@ -70,9 +72,21 @@ func (c *DeleteRegistration) apply(tx *txn) (any, error) {
 	return nil, nil
 }
 
-// Registration finds the gateway's client registration at an issuer.
-func (v View) Registration(issuer string) (*Registration, bool) {
-	return store.Get(v.db, tableRegistrations, issuer)
+// Registration finds a client registration by its key.
+func (v View) Registration(key string) (*Registration, bool) {
+	return store.Get(v.db, tableRegistrations, key)
+}
+
+// RegistrationOf finds the current or retired registration of a client. Some servers return the same client id for every registration
+// request. The latest registration then counts, because its secret may have replaced the earlier ones.
+func (v View) RegistrationOf(issuer, clientID string) (latest *Registration, ok bool) {
+	for r := range store.Lookup(v.db, registrationsByClient, clientID) {
+		isAtIssuer := r.Issuer == issuer || strings.HasPrefix(r.Issuer, issuer+"#")
+		if isAtIssuer && (latest == nil || r.ModifyIndex > latest.ModifyIndex) {
+			latest = r
+		}
+	}
+	return latest, latest != nil
 }
 
 // Registrations lists all registrations by issuer.

@@ -239,6 +239,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	c.Start(
 		cluster.LeaderTask{Name: "renew credentials", Run: n.creds.RunRefresh},
 		cluster.LeaderTask{Name: "revoke tokens at their authorization servers", Run: n.creds.RunTokenRevocations},
+		cluster.LeaderTask{Name: "delete unused OAuth clients", Run: n.creds.RunClientCleanup},
 		cluster.LeaderTask{Name: "purge", Run: func(ctx context.Context) { purgeExpired(ctx, c) }},
 		cluster.LeaderTask{Name: "keep signing keys", Run: authServer.Run}, cluster.LeaderTask{Name: "seal queries", Run: n.creds.SealQueries},
 		cluster.LeaderTask{Name: "update groups", Run: login.NewRefreshFollower(signIn, upstream.SignIns{Manager: n.creds}).Run},

@@ -17,9 +17,8 @@ import (
 
 // Paths of the gateway's OAuth client, below the public URL.
 //
-// Each authorization server at which the gateway registers itself gets its own subpath (see issuerPath), so that a response from one server
-// cannot pass as the response of another (mix-up attack, RFC 9700 section 4.4.2). Clients that an operator registers use PathCallback
-// itself.
+// Each of the gateway's own clients gets its own subpath (see issuerPath), so that a response from one authorization server cannot pass as
+// the response of another (mix-up attack, RFC 9700 section 4.4.2). Clients that an operator registers use PathCallback itself.
 const (
 	PathCallback       = "/callback"
 	PathClientMetadata = "/oauth/client"
@@ -57,7 +56,7 @@ func redirectURI(view raftfsm.View, base string, u *raftfsm.Upstream, issuer, cl
 	if m := documentURL.FindStringSubmatch(clientID); m != nil {
 		return m[1] + PathCallback + m[2]
 	}
-	if r, ok := findRegistration(view, issuer, clientID); ok {
+	if r, ok := view.RegistrationOf(issuer, clientID); ok {
 		return r.RedirectURI
 	}
 	return base + PathCallback + issuerPath(issuer)
@@ -92,7 +91,7 @@ func (m *Manager) clientAuth(view raftfsm.View, u *raftfsm.Upstream, issuer, cli
 	if DocumentBase(clientID) != "" {
 		return tokenclient.ClientAuth{Method: raftfsm.ClientAuthNone, ClientID: clientID}, nil
 	}
-	r, ok := findRegistration(view, issuer, clientID)
+	r, ok := view.RegistrationOf(issuer, clientID)
 	if !ok {
 		return tokenclient.ClientAuth{}, ErrClientUnknown
 	}

@@ -102,7 +102,7 @@ func TestOAuthFlowFailsIfItsClientRegistrationWasReplaced(t *testing.T) {
 	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
 	register := func(id string) {
 		f.apply(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
-			Issuer: a.URL, ClientID: id, ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback + issuerPath(a.URL),
+			Issuer: f.clientKeyAt(a.URL), ClientID: id, ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback,
 		}})
 	}
 	a.metadata = `,"registration_endpoint":"` + a.URL + `/register"`
@@ -257,7 +257,7 @@ func TestOAuthClientsRegisteredByEarlierReleasesKeepWorking(t *testing.T) {
 	f.setUpAccounts(a)
 	f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
 	f.apply(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
-		Issuer: a.URL, ClientID: "registered", ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback,
+		Issuer: f.clientKeyAt(a.URL), ClientID: "registered", ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback,
 	}})
 	a.metadata = `,"registration_endpoint":"` + a.URL + `/register"`
 	to, err := f.Connect(t.Context(), ConnectRequest{User: ann, Upstream: "crm"})

@@ -101,16 +101,3 @@ func TestConnectedAccountIsNotUsedForAMistypedUpstreamURL(t *testing.T) {
 		t.Errorf("Credential for the mistaken URL: err = %v, want ErrNoCredential", err)
 	}
 }
-
-func TestOAuthClientSecretExpiryIsLookedUpOnceAndNotPerAccount(t *testing.T) {
-	f := newFixture(t)
-	f.must(&raftfsm.PutRegistration{Registration: raftfsm.Registration{Issuer: "https://other.example", ClientID: "other"}})
-	view := f.store.Read()
-	expiry, reads := ClientSecretExpiries(view), view.CountReads()
-	for account := range 3 {
-		expires := expiry(&raftfsm.Credential{Issuer: "https://as.example", ClientID: "configured", RefreshHash: []byte{1}})
-		if n := reads()["registrations"]; !expires.IsZero() || (n > 0) != (account == 0) {
-			t.Errorf("account %d expires at %v after %d reads, want no expiry, and reads only for the first account", account, expires, n)
-		}
-	}
-}

@@ -125,6 +125,13 @@ func (f *fixture) putOAuthCRM(u raftfsm.Upstream) *raftfsm.Upstream {
 	return got
 }
 
+// clientKeyAt returns the key under which the client of the upstream "crm" is registered at an issuer.
+func (f *fixture) clientKeyAt(issuer string) string {
+	view := f.store.Read()
+	u, _ := view.Upstream("crm")
+	return issuer + clientFragment(view, u)
+}
+
 func (f *fixture) apply(c raftfsm.Command) {
 	f.t.Helper()
 	if _, err := f.store.Apply(f.t.Context(), c); err != nil {

@@ -72,7 +72,7 @@ func TestOAuthEndpointsAtBlockedAddressesAreRefused(t *testing.T) {
 				t.Errorf("registration = %v, want ErrServer for a blocked address", err)
 			}
 			f.apply(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
-				Issuer: there.URL, ClientID: "c", ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback + issuerPath(there.URL),
+				Issuer: f.clientKeyAt(there.URL), ClientID: "c", ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback,
 			}})
 			if err := f.finish(f.begin()); !errors.Is(err, ErrServer) || !strings.Contains(err.Error(), "not sent") ||
 				!strings.Contains(err.Error(), discovery.ErrAddress.Error()) {

@@ -23,7 +23,7 @@ func ClientSecretExpiries(view raftfsm.View) func(*raftfsm.Credential) time.Time
 		key := client{c.Issuer, c.ClientID}
 		expires, isKnown := known[key]
 		if !isKnown {
-			if r, ok := findRegistration(view, c.Issuer, c.ClientID); ok && r.ExpireTime != 0 {
+			if r, ok := view.RegistrationOf(c.Issuer, c.ClientID); ok && r.ExpireTime != 0 {
 				expires = time.UnixMilli(r.ExpireTime)
 			}
 			known[key] = expires

@@ -77,6 +77,12 @@ func (relation) IsReachable(context.Context, string) bool { return true }
 
 func newFixture(t *testing.T) *fixture {
 	t.Helper()
+	return newFixtureAt(t, raftfsm.Level)
+}
+
+// newFixtureAt returns a fixture whose cluster is held at a level.
+func newFixtureAt(t *testing.T, level uint16) *fixture {
+	t.Helper()
 	f := &fixture{t: t, store: &store{Store: storetest.New(t)}}
 	key, err := crypto.NewWrapKey()
 	if err != nil {
@@ -92,7 +98,7 @@ func newFixture(t *testing.T) *fixture {
 	if _, err := f.store.Apply(t.Context(), &raftfsm.SetCluster{Cluster: raftfsm.Cluster{ID: "c1"}, Node: n1, Keyrings: records}); err != nil {
 		t.Fatal(err)
 	}
-	f.apply(raftfsm.NewRaiseLevel(1, raftfsm.Level))
+	f.apply(raftfsm.NewRaiseLevel(1, level))
 	f.Manager = f.manager(relation{f})
 	return f
 }

@@ -70,7 +70,7 @@ func (s *refusedClients) hasAnyAt(issuer string) bool {
 // which ends the connections made with it. This applies only to dynamically registered clients: an operator must fix any other.
 func (m *Manager) isForgotten(ctx context.Context, u *raftfsm.Upstream, issuer, clientID string) bool {
 	view := m.store.Read()
-	if _, ok := findRegistration(view, issuer, clientID); !ok || clientID == u.ClientID {
+	if _, ok := view.RegistrationOf(issuer, clientID); !ok || clientID == u.ClientID {
 		return false
 	}
 	r := m.refusedClients.refused(clientKey{issuer, clientID}, m.now())

@@ -76,7 +76,7 @@ func TestOAuthClientRegistrationIsGivenUpOnlyAfterRepeatedRefusals(t *testing.T)
 					t.Fatalf("refusal %d: %+v, want it %s", i+1, failed, want)
 				}
 			}
-			if r, ok := f.store.Read().Registration(a.URL); ok == test.forgets {
+			if r, ok := f.store.Read().RegistrationOf(a.URL, c.ClientID); ok == test.forgets {
 				t.Errorf("registration = %+v, want removed = %v", r, test.forgets)
 			}
 			if !test.forgets && test.works == 0 {

@@ -27,20 +27,15 @@ type registrar struct {
 	user      string
 }
 
-// teamKeySeparator joins an issuer, which has no fragment, and the name of a team.
-const teamKeySeparator = "#team/"
-
-// key identifies the gateway's own client for the upstream: by the issuer, and by the team that owns the upstream. Authorization servers
-// remember consent by client, so with a shared one a team's server would get tokens that users have agreed to only for other servers.
+// key identifies the gateway's own client for the upstream. It is the key of a registration, and determines the URL of a metadata document
+// and the redirect URI.
 func (r registrar) key() string {
-	view := r.store.Read()
-	issuer := r.target.server.Issuer
-	for t := range view.Teams() {
-		if t.OwnsName("upstream", r.target.upstream.Name) {
-			return issuer + teamKeySeparator + t.Name
-		}
-	}
-	return issuer
+	return r.target.server.Issuer + clientFragment(r.store.Read(), r.target.upstream)
+}
+
+// sharedKey is what key returns while upstreams share their clients.
+func (r registrar) sharedKey() string {
+	return r.target.server.Issuer + teamFragment(r.store.Read(), r.target.upstream)
 }
 
 // clientID returns the configured client id, the URL of the gateway's metadata document, or a dynamically registered client id.
@@ -86,14 +81,17 @@ func (r registrar) documentSeemsUnreachable(ctx context.Context, document string
 	if countConnections(view, issuer, document) > 0 {
 		return false
 	}
+	if hasRegistrationUnder(view, r.sharedKey()) {
+		return true // a user of another upstream may have met the server's error page already
+	}
 	lookup, cancel := context.WithTimeout(ctx, lookupTimeout)
 	defer cancel()
 	return hasAbandonedFlow(view, document, r.user) || discovery.IsPrivate(lookup, document) ||
 		r.probe(ctx, document, r.metadata().RedirectURIs[0]) == discovery.ClientRejected
 }
 
-// registeredClient returns the client that is registered at the issuer. It registers a new one if there is none, if the server has
-// forgotten it, if its secret is about to expire, or if it was registered with another public URL or without the scopes that are needed.
+// registeredClient returns the client that is registered for the upstream. It registers a new one if there is none, if the server has
+// forgotten it, if it is about to expire, or if it was registered with another public URL or without the scopes that are needed.
 func (r registrar) registeredClient(ctx context.Context) (string, error) {
 	view := r.store.Read()
 	old, ok := view.Registration(r.key())
@@ -295,11 +293,12 @@ func authMethods(server discovery.ServerMetadata) []string {
 	return append(methods, discovery.AuthNone)
 }
 
-// storeRegistration commits a new client as the issuer's registration. It replaces old, which may be nil.
+// storeRegistration commits a new client as the upstream's registration. It replaces old, which may be nil.
 func (r registrar) storeRegistration(ctx context.Context, client newClient, old *raftfsm.Registration) (clientID string, err error) {
-	issuer := r.key()
+	key := r.key()
+	issuer := r.target.server.Issuer
 	command := &raftfsm.PutRegistration{Time: r.now().UnixMilli(), Expect: new(uint64), Registration: raftfsm.Registration{
-		Issuer: issuer, ClientID: client.ClientID, ClientAuth: raftfsm.ClientAuth(client.AuthMethod), RedirectURI: r.metadata().RedirectURIs[0],
+		Issuer: key, ClientID: client.ClientID, ClientAuth: raftfsm.ClientAuth(client.AuthMethod), RedirectURI: r.metadata().RedirectURIs[0],
 	}}
 	next := &command.Registration
 	next.Scopes = client.scopes
@@ -313,56 +312,31 @@ func (r registrar) storeRegistration(ctx context.Context, client newClient, old 
 	}
 	if !client.ClientSecret.Empty() {
 		next.SecretGeneration = generation + 1
-		command.Secret, err = r.sealing.seal(raftfsm.RegistrationSecret(issuer), next.SecretGeneration, client.ClientSecret)
+		command.Secret, err = r.sealing.seal(raftfsm.RegistrationSecret(key), next.SecretGeneration, client.ClientSecret)
 		if err != nil {
 			return "", fmt.Errorf("seal the client secret: %w", err)
 		}
 	}
 	_, err = r.store.Apply(ctx, command)
 	if errors.Is(err, raftfsm.ErrConflict) { // a concurrent request registered first
-		if winner, ok := r.store.Read().Registration(issuer); ok {
+		if winner, ok := r.store.Read().Registration(key); ok {
 			return winner.ClientID, nil
 		}
 	}
 	if err != nil {
 		return "", fmt.Errorf("store the registration at %s: %w", issuer, err)
 	}
-	r.log.Info("registered as a client", "issuer", issuer, "client", client.ClientID)
+	r.log.Info("registered as a client", "upstream", r.target.upstream.Name, "issuer", issuer, "client", client.ClientID)
 	return client.ClientID, nil
 }
 
-// findRegistration returns the current or retired registration of a client, which may be a team's.
-func findRegistration(view raftfsm.View, issuer, clientID string) (*raftfsm.Registration, bool) {
-	if r, ok := view.Registration(issuer); ok && r.ClientID == clientID {
-		return r, true
-	}
-	if r, ok := view.Registration(raftfsm.RetiredRegistration(issuer, clientID)); ok {
-		return r, true
-	}
-	for t := range view.Registrations() {
-		if t.ClientID == clientID && strings.HasPrefix(t.Issuer, issuer+teamKeySeparator) {
-			return t, true
-		}
-	}
-	return nil, false
-}
-
-// retire copies a registration that is about to be replaced, so that the accounts connected through it can still be refreshed. It also
-// deletes the issuer's earlier retired registrations that are no longer in use.
+// retire copies a registration that is about to be replaced, so that the accounts connected through it can still be refreshed.
 func (r registrar) retire(ctx context.Context, old *raftfsm.Registration) error {
-	view := r.store.Read()
-	for other := range view.Registrations() {
-		isRetired := other.Issuer == raftfsm.RetiredRegistration(old.Issuer, other.ClientID)
-		if isRetired && other.ClientID != old.ClientID && !isClientInUse(view, other.ClientID) {
-			// A failed deletion is repeated when the next registration is replaced.
-			_, _ = r.store.Apply(ctx, &raftfsm.DeleteRegistration{Issuer: other.Issuer, ClientID: other.ClientID})
-		}
-	}
 	command := &raftfsm.PutRegistration{Time: r.now().UnixMilli(), Registration: *old, Expect: new(uint64)}
 	retired := &command.Registration
 	retired.Issuer = raftfsm.RetiredRegistration(old.Issuer, old.ClientID)
 	if old.SecretGeneration != 0 {
-		auth, err := r.clientAuth(view, r.target.upstream, r.target.server.Issuer, old.ClientID)
+		auth, err := r.clientAuth(r.store.Read(), r.target.upstream, r.target.server.Issuer, old.ClientID)
 		if err != nil {
 			return err
 		}
@@ -378,23 +352,9 @@ func (r registrar) retire(ctx context.Context, old *raftfsm.Registration) error 
 	return nil
 }
 
-// isClientInUse reports whether a credential, a connect flow or a pending token revocation refers to a client id.
-func isClientInUse(view raftfsm.View, clientID string) (used bool) {
-	for c := range view.Credentials() {
-		used = used || c.ClientID == clientID
-	}
-	for f := range view.Flows() {
-		used = used || f.ClientID == clientID
-	}
-	for d := range view.PendingTokenRevocations() {
-		used = used || d.ClientID == clientID
-	}
-	return used
-}
-
 // forgetClient deletes a registration that its server no longer knows, so that the next connection registers again.
 func (m *Manager) forgetClient(ctx context.Context, u *raftfsm.Upstream, issuer, clientID string) bool {
-	r, ok := findRegistration(m.store.Read(), issuer, clientID)
+	r, ok := m.store.Read().RegistrationOf(issuer, clientID)
 	if !ok || clientID == u.ClientID {
 		return false
 	}

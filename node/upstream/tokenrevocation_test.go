@@ -81,10 +81,7 @@ func TestTokensOfDeletedUpstreamsAreRevoked(t *testing.T) {
 			f.setUpAccounts(a)
 			switch name {
 			case "registered by itself":
-				a.metadata = `,"registration_endpoint":"` + a.URL + `/register"`
-				f.apply(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
-					Issuer: a.URL, ClientID: "c", ClientAuth: raftfsm.ClientAuthNone, RedirectURI: publicBase + PathCallback + issuerPath(a.URL),
-				}})
+				registeringAuthority(a)
 			case "by its own description":
 				a.metadata = `,"client_id_metadata_document_supported":true`
 			}
