@@ -16,6 +16,8 @@ type Announced struct {
 	Tools map[string]ToolsAnnounced `cbor:"3,keyasint,omitempty"`
 	// Expiring holds, for each upstream whose shared account was announced as expiring, the Credential.ConsentTime of that account.
 	Expiring map[string]int64 `cbor:"4,keyasint,omitempty" since:"15"`
+	// ExpiringClients holds, for each upstream, the announced ends of the registered clients of its accounts, in Unix milliseconds.
+	ExpiringClients map[string][]int64 `cbor:"5,keyasint,omitempty" since:"16"`
 }
 
 // ToolsAnnounced says up to which log index an upstream's tools were announced, and when, in Unix milliseconds.

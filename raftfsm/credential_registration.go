@@ -22,6 +22,9 @@ type Registration struct {
 	ExpireTime       int64  `cbor:"7,keyasint,omitempty"` // expiry of the secret in Unix milliseconds, 0: never
 	// Scopes were named in the registration request.
 	Scopes []string `cbor:"8,keyasint,omitempty"`
+	// PossibleEndTime is when the server may forget a public client, in Unix milliseconds, or 0 if nothing suggests that. Unlike ExpireTime,
+	// it is only inferred, so the client stays in use for its accounts until the server refuses it.
+	PossibleEndTime int64 `cbor:"9,keyasint,omitempty" since:"16"`
 }
 
 // PutRegistration records a registration at an issuer. Secret is its sealed client secret, if it came with one.

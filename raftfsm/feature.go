@@ -84,6 +84,7 @@ const (
 	FeatureSessionsFollowClients
 	FeatureAuditCopies
 	FeatureClientPerServer
+	FeatureClientEnds
 
 	featureCount
 )
@@ -169,6 +170,7 @@ var features = [featureCount]struct {
 	FeatureSessionsFollowClients: {16, "sessions that follow their client to any node"},
 	FeatureAuditCopies:           {16, "copies of the audit log on voters"},
 	FeatureClientPerServer:       {16, "a separate OAuth client for each server"},
+	FeatureClientEnds:            {16, "warnings before a public OAuth client may expire"},
 }
 
 // Level returns the command level at which the feature begins.

@@ -228,6 +228,9 @@ func (g *generator) endSession() Command { return &EndSession{ID: g.someSession(
 
 func (g *generator) putRegistration() Command {
 	r := Registration{Issuer: g.pick("issuer", 2), ClientID: g.pick("client", 2)}
+	if g.sets(FeatureClientEnds.Level(), "possible end") {
+		r.PossibleEndTime = g.after(1, 300)
+	}
 	var found uint64
 	if old, ok := g.view.Registration(r.Issuer); ok {
 		found, r.SecretGeneration = old.ModifyIndex, old.SecretGeneration

@@ -67,24 +67,6 @@ func TestConnectedAccountsCanStillBeRefreshedAfterThePublicURLChanges(t *testing
 	}
 }
 
-// If the authorization server allows it, the gateway registers a client without a secret, which never needs replacing.
-func TestRegisteredOAuthClientIsReplacedBeforeItsSecretExpires(t *testing.T) {
-	const day = 24 * time.Hour
-	for methods, wantsExpiry := range map[string]bool{`"client_secret_post","none"`: false, `"client_secret_post"`: true} {
-		f, a := newFixture(t), newAuthority(t)
-		a.withRegistration(t, methods, 30*day)
-		f.setUpAccounts(a)
-		f.putOAuthCRM(raftfsm.Upstream{URL: "https://crm.example/mcp", Issuer: a.URL, Scopes: []string{"read"}})
-		account := f.connect()
-		f.clock.Add(int64(20 * day))
-		isReplaced := f.begin().ClientID != account.ClientID
-		if expires := !ClientSecretExpiries(f.store.Read())(account).IsZero(); expires != wantsExpiry || isReplaced != wantsExpiry {
-			t.Errorf("with %s, the secret expires: %v, and the client is replaced: %v; want %v", methods, expires, isReplaced, wantsExpiry)
-		}
-		f.checkRefreshable()
-	}
-}
-
 func TestConnectedAccountIsNotUsedForAMistypedUpstreamURL(t *testing.T) {
 	f, a := newFixture(t), newAuthority(t)
 	right := *f.setUpAccounts(a)

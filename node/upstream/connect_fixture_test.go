@@ -164,7 +164,7 @@ func (f *fixture) takeFlow(address string) *raftfsm.Flow {
 	var attempt [16]byte
 	_, _ = rand.Read(attempt[:])
 	id := FlowID(at.Query().Get("state"))
-	f.apply(&raftfsm.TakeFlow{Time: time.Now().UnixMilli(), ID: id, Attempt: raftfsm.Attempt{ID: fmt.Sprintf("%x", attempt), Node: "n1"}})
+	f.apply(&raftfsm.TakeFlow{Time: f.now().UnixMilli(), ID: id, Attempt: raftfsm.Attempt{ID: fmt.Sprintf("%x", attempt), Node: "n1"}})
 	flow, ok := f.store.Read().Flow(id)
 	if !ok {
 		f.t.Fatal("the connect flow is not in the state")

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/upstream/discovery"
 	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
@@ -105,7 +106,10 @@ func (r registrar) registeredClient(ctx context.Context) (string, error) {
 	if old.RedirectURI != r.metadata().RedirectURIs[0] && old.RedirectURI != r.publicURL+PathCallback {
 		return r.replaceWorking(ctx, old)
 	}
-	if isDueForRenewal(old, r.now()) {
+	if old.MayEndSoon(r.now()) {
+		return r.replaceWorking(ctx, old)
+	}
+	if old.SecretExpiresSoon(r.now()) {
 		clientID, err := r.replaceWorking(ctx, old)
 		if err == nil {
 			return clientID, nil
@@ -209,6 +213,8 @@ func (r registrar) tokenEndpointRejects(ctx context.Context, auth tokenclient.Cl
 type newClient struct {
 	discovery.Registration
 	scopes []string
+	// possibleEnd is when the server may forget a public client, or the zero time: see avoidExpiry.
+	possibleEnd time.Time
 }
 
 // register registers a client (RFC 7591). If the server refuses, it tries the other authMethods and, if scopesOptional is set, without
@@ -226,11 +232,11 @@ func (r registrar) register(ctx context.Context, scopes []string, scopesOptional
 			metadata.TokenEndpointAuthMethod = method
 			got, err := r.target.Register(ctx, r.target.server.RegistrationEndpoint, metadata)
 			if err == nil {
-				got = r.avoidExpiry(ctx, got, metadata)
-				if r.worksOnlyWithBasic(ctx, got) {
-					got.AuthMethod = discovery.AuthClientSecretBasic
+				client := r.avoidExpiry(ctx, newClient{Registration: got, scopes: scopes}, metadata)
+				if r.worksOnlyWithBasic(ctx, client.Registration) {
+					client.AuthMethod = discovery.AuthClientSecretBasic
 				}
-				return newClient{got, scopes}, nil
+				return client, nil
 			}
 			failures = append(failures, err)
 			var refused *discovery.RegistrationError
@@ -240,20 +246,6 @@ func (r registrar) register(ctx context.Context, scopes []string, scopesOptional
 		}
 	}
 	return newClient{}, failures[0]
-}
-
-// avoidExpiry replaces a client whose secret expires with a public one, if the server has those. All accounts would end with the secret.
-func (r registrar) avoidExpiry(ctx context.Context, got discovery.Registration, asked discovery.ClientMetadata) discovery.Registration {
-	server := r.target.server
-	if got.SecretExpires.IsZero() || !slices.Contains(server.TokenEndpointAuthMethodsSupported, discovery.AuthNone) {
-		return got
-	}
-	asked.TokenEndpointAuthMethod = discovery.AuthNone
-	public, err := r.target.Register(ctx, server.RegistrationEndpoint, asked)
-	if err != nil || !public.SecretExpires.IsZero() {
-		return got
-	}
-	return public
 }
 
 // worksOnlyWithBasic reports whether a server has ignored the request for client_secret_post, and expects HTTP Basic from a new client.
@@ -309,6 +301,10 @@ func (r registrar) storeRegistration(ctx context.Context, client newClient, old 
 	}
 	if !client.SecretExpires.IsZero() {
 		next.ExpireTime = client.SecretExpires.UnixMilli()
+	}
+	if !client.possibleEnd.IsZero() && r.store.Read().Has(raftfsm.FeatureClientEnds) {
+		next.PossibleEndTime = client.possibleEnd.UnixMilli()
+		r.inferEndOfSharedClient(ctx, client.possibleEnd.Sub(r.now()))
 	}
 	if !client.ClientSecret.Empty() {
 		next.SecretGeneration = generation + 1

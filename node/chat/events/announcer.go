@@ -1,4 +1,4 @@
-// Package events tells the cluster's eventWebhook of conditions that fail or recover, of tools that are new or changed, and of shared
+// Package events tells the cluster's eventWebhook of conditions that fail or recover, of tools that are new or changed, and of
 // accounts that expire soon.
 //
 // There is no queue. In each round the leader compares the cluster with what the webhook has been told, which is raftfsm.Announced, and
@@ -127,13 +127,14 @@ func newAnnouncer(cfg Config, view raftfsm.View) *announcer {
 		Config: cfg, endpoint: chat.Endpoint{Address: address, Network: cfg.Network},
 		told: raftfsm.Announced{
 			WebhookIndex: stored.ModifyIndex, Failing: map[string][]string{}, Tools: map[string]raftfsm.ToolsAnnounced{},
-			Expiring: map[string]int64{},
+			Expiring: map[string]int64{}, ExpiringClients: map[string][]int64{},
 		},
 	}
 	if earlier, ok := view.Announced(); ok {
 		maps.Copy(a.told.Failing, earlier.Failing)
 		maps.Copy(a.told.Tools, earlier.Tools)
 		maps.Copy(a.told.Expiring, earlier.Expiring)
+		maps.Copy(a.told.ExpiringClients, earlier.ExpiringClients)
 	} else {
 		a.greeting = webhookConnected
 	}
@@ -156,10 +157,15 @@ func (a *announcer) runRound(ctx context.Context) error {
 	survey.addFailingNodes(a.told.Failing)
 	forgetDeletedUpstreams(view, a.told.Tools)
 	forgetEndedAccounts(view, a.told.Expiring)
+	expiries := view.ClientExpiries(now)
+	a.told.ExpiringClients = stillExpiring(a.told.ExpiringClients, expiries)
 	conditions := a.streaks.confirm(survey.changesSince(a.told.Failing))
 	m := compose(a.greeting, conditions, a.toolEvents(view, now), footer(view, a.ConsolePath))
 	if len(m.Events) == 0 { // news of accounts is not urgent, so it waits for a quiet round
 		m = a.composeAccountNews(view, now)
+	}
+	if len(m.Events) == 0 {
+		m = a.composeClientNews(view, expiries)
 	}
 	told := raftfsm.ToolsAnnounced{Index: view.Index(), Time: now.UnixMilli()}
 	if len(m.Events) > 0 && !now.Before(a.notBefore) && a.post(ctx, m) {
@@ -198,6 +204,8 @@ func (a *announcer) noteTold(view raftfsm.View, events []event, at raftfsm.Tools
 			a.told.Expiring[e.Upstream] = account.ConsentTime
 		case accountReconnected:
 			delete(a.told.Expiring, e.Upstream)
+		case clientExpiring:
+			a.told.ExpiringClients[e.Upstream] = append(a.told.ExpiringClients[e.Upstream], e.clientEnd)
 		}
 	}
 }
@@ -206,7 +214,7 @@ func (a *announcer) noteTold(view raftfsm.View, events []event, at raftfsm.Tools
 func (a *announcer) save(ctx context.Context) error {
 	stored, ok := a.Store.Read().Announced()
 	isStored := ok && maps.EqualFunc(stored.Failing, a.told.Failing, slices.Equal) && maps.Equal(stored.Tools, a.told.Tools) &&
-		maps.Equal(stored.Expiring, a.told.Expiring)
+		maps.Equal(stored.Expiring, a.told.Expiring) && maps.EqualFunc(stored.ExpiringClients, a.told.ExpiringClients, slices.Equal)
 	if isStored || a.greeting == webhookConnected {
 		return nil
 	}

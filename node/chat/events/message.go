@@ -39,7 +39,8 @@ type event struct {
 	Waiting   sample    `json:"waiting,omitzero"` // the tools that wait for review
 	Missing   sample    `json:"missing,omitzero"` // the restricted tools whose new names they may be
 
-	nodes []string // on which the condition fails
+	nodes     []string // on which the condition fails
+	clientEnd int64    // of an expiring client, in Unix milliseconds
 }
 
 // message is one post. Its exported fields are the members for programs.

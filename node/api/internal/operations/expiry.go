@@ -31,7 +31,7 @@ func expiryRisks(v raftfsm.View, now time.Time) []wire.Risk {
 	if !ok {
 		return nil
 	}
-	return slices.Concat(caRisks(cluster, now), tokenRisks(v, now), accountRisks(v, now), connectorRisks(v), asideRisks(v))
+	return slices.Concat(caRisks(cluster, now), tokenRisks(v, now), clientRisks(v, now), scopeRisks(v), connectorRisks(v), asideRisks(v))
 }
 
 func caRisks(c *raftfsm.Cluster, now time.Time) []wire.Risk {
@@ -79,46 +79,56 @@ func tokenRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
 	return risks
 }
 
-// accountRisks reports the accounts whose registered client has a secret that expires, and those that lack a scope of their upstream.
-func accountRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
-	secretExpiry := upstream.ClientSecretExpiries(v)
+// clientRisks reports the accounts whose registered client is near its end.
+func clientRisks(v raftfsm.View, now time.Time) (risks []wire.Risk) {
+	for _, e := range v.ClientExpiries(now) {
+		u, ok := v.Upstream(e.Upstream)
+		if !ok {
+			continue
+		}
+		accounts, end := wire.Count(e.Accounts, "connected account"), wire.FormatTime(e.Time)
+		message := fmt.Sprintf("%s may expire at %s, when the authorization server may forget the gateway's registered client", accounts, end)
+		if e.IsCertain {
+			message = fmt.Sprintf("the secret of the gateway's registered client expires at %s, which ends %s", end, accounts)
+		}
+		risks = append(risks, wire.Risk{
+			Kind: "expiry", Subject: "upstream/" + u.Name, Message: message,
+			Remedy: adviseReconnecting(u) + ", which registers a new client. A client in spec.credential.clientID avoids this in future.",
+		})
+	}
+	return risks
+}
+
+// scopeRisks reports the accounts that lack a scope of their upstream.
+func scopeRisks(v raftfsm.View) (risks []wire.Risk) {
 	for u := range v.Upstreams() {
 		if u.Grant != raftfsm.GrantAuthorizationCode {
 			continue
 		}
-		expiring := map[int64]int{}
 		lacking := map[string]int{}
 		for c := range v.CredentialsAt(u.Name) {
 			if !c.IsAccount() || c.State != raftfsm.CredentialActive {
 				continue
 			}
-			if expires := secretExpiry(c); !expires.IsZero() && expires.Sub(now) <= upstream.SecretNotice {
-				expiring[expires.UnixMilli()]++
-			}
 			for _, scope := range upstream.ScopesAddedSince(u, c) {
 				lacking[scope]++
 			}
 		}
-		reconnect := "Ask the users to connect again at /connect/" + u.Name
-		if u.SharedAccount {
-			reconnect = "Connect the shared account again at /connect/" + u.Name
-		}
-		for _, expires := range slices.Sorted(maps.Keys(expiring)) {
-			risks = append(risks, wire.Risk{
-				Kind: "expiry", Subject: "upstream/" + u.Name,
-				Message: fmt.Sprintf("the secret of the gateway's registered client expires at %s, which ends %s",
-					wire.FormatTime(expires), wire.Count(expiring[expires], "connected account")),
-				Remedy: reconnect + ", which registers a new client. A client in spec.credential.clientID avoids this in future.",
-			})
-		}
 		for _, scope := range slices.Sorted(maps.Keys(lacking)) {
 			risks = append(risks, wire.Risk{
-				Kind: "scope", Subject: "upstream/" + u.Name, Remedy: reconnect + ".",
+				Kind: "scope", Subject: "upstream/" + u.Name, Remedy: adviseReconnecting(u) + ".",
 				Message: fmt.Sprintf("the scope %s is missing from %s", scope, wire.Count(lacking[scope], "connected account")),
 			})
 		}
 	}
 	return risks
+}
+
+func adviseReconnecting(u *raftfsm.Upstream) string {
+	if u.SharedAccount {
+		return "Connect the shared account again at /connect/" + u.Name
+	}
+	return "Ask the users to connect again at /connect/" + u.Name
 }
 
 // asideRisks reports the accounts that edits have set aside, once for each upstream.

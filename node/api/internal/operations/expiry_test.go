@@ -34,6 +34,12 @@ func TestDoctorWarnsOfUpcomingExpiries(t *testing.T) {
 			Issuer: "https://login.example", ClientID: "c", ExpireTime: s.now.Add(30 * day).UnixMilli(),
 		}})
 	}
+	public := func(s testState) {
+		s.connect()
+		s.Must(&raftfsm.PutRegistration{Registration: raftfsm.Registration{
+			Issuer: "https://login.example", ClientID: "c", PossibleEndTime: s.now.Add(90 * day).UnixMilli(),
+		}})
+	}
 	scopes := func(list ...string) func(testState) {
 		return func(s testState) {
 			s.connect()
@@ -57,6 +63,8 @@ func TestDoctorWarnsOfUpcomingExpiries(t *testing.T) {
 		"a pipeline's admin token": {adminToken, 80 * day, "this admin token (operator)"},
 		"a client secret":          {registered, 17 * day, "which ends 1 connected account"},
 		"a young client secret":    {registered, 15 * day, ""},
+		"a public client":          {public, 77 * day, "1 connected account may expire"},
+		"a young public client":    {public, 75 * day, ""},
 		"an added scope":           {scopes("read", "write"), 0, "the scope write is missing from 1 connected account"},
 		"granted scopes":           {scopes("read", "offline_access"), 0, ""},
 		"accounts that are aside":  {aside, 0, "removed 1 connected account, recoverable until 2027-01-22"},
