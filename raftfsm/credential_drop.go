@@ -43,6 +43,7 @@ func (r *Credential) outlivesUpstream(tx *txn) bool {
 // dropUserCredentials empties users' credentials for an upstream, when the configuration that they were obtained under goes away. It sets
 // accounts aside instead, unless asideUntil is 0.
 func dropUserCredentials(tx *txn, upstream string, now, asideUntil int64) error {
+	dropRefreshFailure(tx, upstream)
 	setAside(tx, tx.view(), credentialsOf(tx, upstream), now, asideUntil)
 	return emptyCredentials(tx, slices.DeleteFunc(credentialsOf(tx, upstream), (*Credential).Shared), now)
 }

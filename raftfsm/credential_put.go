@@ -161,6 +161,7 @@ func (c *ConnectCredential) apply(tx *txn) (any, error) {
 	}
 	doubtLateToken(tx, n, f.Attempt)
 	reinstateClientOf(tx, n)
+	clearRefreshFailures(tx, n)
 	f.finish(tx, c.Time)
 	put(tx, tableCredentials, n)
 	return nil, nil

@@ -96,6 +96,9 @@ type CompleteRefresh struct {
 	Refused bool `cbor:"140,keyasint,omitempty" since:"13"`
 	// IsDemand is set with Refused, and becomes User.RefusalIsDemand.
 	IsDemand bool `cbor:"151,keyasint,omitempty" since:"14"`
+	// Reason is set if the failure concerns the upstream's other accounts too. It and IsOutage become a RefreshFailure.
+	Reason   FailureReason `cbor:"160,keyasint,omitempty" since:"16"`
+	IsOutage bool          `cbor:"161,keyasint,omitempty" since:"16"`
 }
 
 // RequestRefresh makes a credential due immediately, because the upstream rejected that generation's token or an operator asked for it.
@@ -160,6 +163,7 @@ func (c *CompleteRefresh) apply(tx *txn) (any, error) {
 			return nil, err
 		}
 		doubtLateToken(tx, &next, old.Attempt)
+		clearRefreshFailures(tx, &next)
 	case c.Outcome == RefreshEnded, c.Outcome == RefreshExpired:
 		if err := next.dropTokens(tx, CredentialEnded); err != nil {
 			return nil, err
@@ -190,6 +194,7 @@ func (c *CompleteRefresh) apply(tx *txn) (any, error) {
 		return nil, ErrInvalid
 	}
 	next.save(tx, c.Time)
+	c.noteFailure(tx, &next)
 	switch {
 	case next.IsIdentity() && c.Outcome == RefreshEnded:
 		return nil, revokeRejectedUser(tx, c.Time, &next)

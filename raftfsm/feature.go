@@ -85,6 +85,7 @@ const (
 	FeatureAuditCopies
 	FeatureClientPerServer
 	FeatureClientEnds
+	FeatureRefreshFailures
 
 	featureCount
 )
@@ -171,6 +172,7 @@ var features = [featureCount]struct {
 	FeatureAuditCopies:           {16, "copies of the audit log on voters"},
 	FeatureClientPerServer:       {16, "a separate OAuth client for each server"},
 	FeatureClientEnds:            {16, "warnings before a public OAuth client may expire"},
+	FeatureRefreshFailures:       {16, "reporting a failed refresh until the next token"},
 }
 
 // Level returns the command level at which the feature begins.

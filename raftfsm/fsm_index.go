@@ -57,6 +57,8 @@ var (
 
 	flowsByUser = store.NewIndex(tableFlows, func(f *Flow) string { return f.User })
 
+	refreshFailuresByOutage = store.NewIndex(tableRefreshFailures, (*RefreshFailure).outageURL)
+
 	registrationsByClient = store.NewIndex(tableRegistrations, func(r *Registration) string { return r.ClientID })
 
 	codesByUser   = store.NewIndex(tableCodes, func(c *Code) string { return c.Authorization.User })

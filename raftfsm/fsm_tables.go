@@ -63,6 +63,7 @@ var (
 	tablePins                    = store.NewTable(102, "pins", func(p *Pin) string { return p.Upstream })
 	tableAnnounced               = store.NewTable(103, "announced", func(*Announced) string { return soleRecord })
 	tableCallMarks               = store.NewTable(104, "call_marks", (*CallMarks).id)
+	tableRefreshFailures         = store.NewTable(120, "refresh_failures", func(r *RefreshFailure) string { return r.Upstream })
 )
 
 // tables lists every table, in the order of a snapshot.
@@ -131,6 +132,7 @@ var tables = []table{
 	{Schema: tablePins.Schema},
 	{Schema: tableAnnounced.Schema},
 	{Schema: tableCallMarks.Schema},
+	{Schema: tableRefreshFailures.Schema},
 }
 
 // table describes one kind of record.

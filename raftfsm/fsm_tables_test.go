@@ -35,7 +35,7 @@ func stateWithEveryTable(t *testing.T, change func(record any)) *State {
 }
 
 func TestEveryTableIsRestoredOrDeliberatelyDropped(t *testing.T) {
-	dropped := []string{"staged_parts", "approvals", "announced"}
+	dropped := []string{"staged_parts", "approvals", "announced", "refresh_failures"}
 	state := stateWithEveryTable(t, func(record any) {
 		switch r := record.(type) {
 		case *Node:

@@ -332,6 +332,10 @@ func (g *generator) completeRefresh() Command {
 	}).Draw(g.T, "outcome")
 	c.Refused = g.sets(Level13, "refused")
 	c.IsDemand = c.Refused && g.sets(Level14, "demand")
+	if g.sets(FeatureRefreshFailures.Level(), "failure") {
+		c.Reason = FailureAnswer
+		c.IsOutage = rapid.Bool().Draw(g.T, "outage")
+	}
 	if c.Outcome == RefreshRenewed || g.rarely() {
 		c.Renewed = &Renewed{Generation: g.near(cr.Generation + 1), Sealed: g.copies(), RefreshTime: g.dueTime()}
 		c.Renewed.RefreshToken, c.Renewed.RefreshHash = g.refreshToken()

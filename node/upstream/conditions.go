@@ -113,6 +113,7 @@ func (h *Health) Conditions() (all []health.Condition) {
 	for u := range view.Upstreams() {
 		all = append(all, h.callConditions(u, now)...)
 		all = append(all, credentialConditions(view, u, census.byUpstream[u.Name], now)...)
+		all = append(all, refreshConditions(view, u, census.byUpstream[u.Name].isPaused, now)...)
 		all = append(all, h.m.exchanges.conditions(u, now)...)
 		all = append(all, h.scopes.conditions(view, u)...)
 		all = append(all, originConditions(view, u, now)...)
@@ -151,10 +152,7 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	reason, problem := SharedFailure(view, u)
 	problem = u.Name + " has no working credential: " + problem
 
-	failed := health.Credential
-	if reason == raftfsm.FailureUnreachable || reason == raftfsm.FailureAnswer {
-		failed = health.TokenEndpoint
-	}
+	failed := conditionKind(reason)
 	source := u.Source()
 	var account health.Condition
 	if source == raftfsm.SourceSharedAccount {
@@ -205,6 +203,14 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	return all
 }
 
+// conditionKind returns the kind of condition that reports a failure to get a token.
+func conditionKind(reason raftfsm.FailureReason) health.Kind {
+	if reason == raftfsm.FailureUnreachable || reason == raftfsm.FailureAnswer {
+		return health.TokenEndpoint
+	}
+	return health.Credential
+}
+
 func remedyForRevoked(upstream string) string {
 	return "Set a new key or secret with `sallyport set server " + upstream + "`, apply its whole file again, or delete it."
 }
@@ -228,7 +234,8 @@ func remedyFor(upstream string, reason raftfsm.FailureReason) string {
 // userCounts counts the users' credentials of one upstream.
 type userCounts struct {
 	usable, rejected int
-	unrevoked        int // tokens whose revocation at the authorization server has failed
+	unrevoked        int  // tokens whose revocation at the authorization server has failed
+	isPaused         bool // an account is at a token endpoint that has an outage
 }
 
 // userCensus caches the counts of all upstreams, because they take a scan of all credentials.
@@ -246,6 +253,7 @@ func (h *Health) countUsers(view raftfsm.View, now time.Time) userCensus {
 		return h.census
 	}
 	counts := map[string]userCounts{}
+	outages := outageURLs(view)
 	scanned := 0
 	began := time.Now()
 	for c := range view.Credentials() {
@@ -254,6 +262,7 @@ func (h *Health) countUsers(view raftfsm.View, now time.Time) userCensus {
 		}
 		n := counts[c.Upstream]
 		n.usable++
+		n.isPaused = n.isPaused || (outages[c.TokenURL] && len(c.RefreshHash) > 0)
 		if c.IsRejected() && now.Sub(time.UnixMilli(c.RejectTime)) < rejectionLifetime {
 			n.rejected++
 		}

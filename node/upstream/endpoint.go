@@ -105,7 +105,7 @@ func (e endpoint) Refresh(ctx context.Context, c *raftfsm.Credential, refreshTok
 	}
 	if err != nil {
 		e.recordTokenResult(u, err)
-		return refresh.Tokens{}, &refresh.Failure{NotSent: true, Reason: err.Error()}
+		return refresh.Tokens{}, &refresh.Failure{NotSent: true, Reason: err.Error(), SharedReason: reasonOf(err)}
 	}
 	req.BeforeFirstByte = func() error { return e.mayUse(ctx, u.Name, c.ID) }
 	got, err := o.ask(ctx, c.Issuer, req)
@@ -194,6 +194,7 @@ func (e endpoint) failure(ctx context.Context, u *raftfsm.Upstream, c *raftfsm.C
 		e.LastErrors.upstreamFailed(u, err)
 	}
 	if f.Verdict != provider.InvalidToken {
+		f.SharedReason = reasonOf(err)
 		e.recordTokenResult(u, err)
 	} else { // only this user's grant is invalid, so the server still knows the client
 		e.refusedClients.accepted(clientKey{c.Issuer, c.ClientID})

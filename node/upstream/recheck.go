@@ -77,6 +77,9 @@ func (h *Health) tokenEndpointHasRecovered(ctx context.Context, u *raftfsm.Upstr
 	ctx, cancel := context.WithTimeout(ctx, fetchTimeout)
 	defer cancel()
 	m, view := h.m, h.m.store.Read()
+	if refreshesContradictProbes(view, u, m.now()) {
+		return false
+	}
 	o, err := m.authServerClients.of(view, u)
 	if err != nil {
 		return false
@@ -84,11 +87,7 @@ func (h *Health) tokenEndpointHasRecovered(ctx context.Context, u *raftfsm.Upstr
 	target := tokenTarget{}
 	clientID := u.ClientID
 	for c := range view.CredentialsAt(u.Name) {
-		switch {
-		case c.TokenURL == "":
-		case c.State == raftfsm.CredentialActive && c.Failures > 0:
-			return false // the next refresh of this credential is a better test
-		default:
+		if c.TokenURL != "" {
 			target = tokenTarget{issuer: c.Issuer, url: c.TokenURL}
 			clientID = c.ClientID
 		}

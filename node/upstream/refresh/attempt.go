@@ -46,7 +46,7 @@ type attempt struct {
 	sent       time.Time // zero until the token is sent
 	hasOutcome bool      // finish has been called, so no other outcome may follow
 	keyID      uint32    // the key that seals the new tokens
-	claims     string    // the claims challenge from the server's refusal, for the user's next authorization
+	failure    *Failure  // set if the exchange has returned no tokens
 	isTrial    bool      // the single-use token may be spent, and an owner has chosen to try it
 	isWithheld bool      // the single-use token may be spent, and must not be sent
 }
@@ -121,7 +121,7 @@ func (a *attempt) exchange(ctx context.Context, c *raftfsm.Credential, sealed *r
 	a.At(StepAnswered, a.id)
 	if failure != nil {
 		a.queue.limiter.slowDown(failure)
-		a.claims = failure.Claims
+		a.failure = failure
 		a.fail(ctx, c, failure)
 		return
 	}
@@ -286,9 +286,17 @@ func (a *attempt) fail(ctx context.Context, c *raftfsm.Credential, f *Failure) {
 }
 
 func (a *attempt) outcome(o raftfsm.RefreshOutcome, problem string) *raftfsm.CompleteRefresh {
-	return &raftfsm.CompleteRefresh{
-		Time: time.Now().UnixMilli(), Credential: a.credential, Attempt: a.id, Outcome: o, Problem: problem, Claims: a.claims,
+	done := &raftfsm.CompleteRefresh{Time: time.Now().UnixMilli(), Credential: a.credential, Attempt: a.id, Outcome: o, Problem: problem}
+	f := a.failure
+	if f == nil {
+		return done
 	}
+	done.Claims = f.Claims
+	if f.SharedReason != "" && a.Store.Read().Has(raftfsm.FeatureRefreshFailures) {
+		done.Reason = f.SharedReason
+		done.IsOutage = f.isUnknown() && !f.Answered
+	}
+	return done
 }
 
 // kept builds the command that reports a failed refresh after which the refresh token is still valid.

@@ -106,6 +106,8 @@ type Failure struct {
 	RetryAfter time.Duration
 	// Reason is shown to operators and contains no secrets.
 	Reason string
+	// SharedReason classifies a failure that concerns the upstream's other accounts too. It is empty if this account or node is the cause.
+	SharedReason raftfsm.FailureReason
 	// Claims is the claims challenge that the server wants in the user's next authorization request, if any.
 	Claims string
 }
