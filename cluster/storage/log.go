@@ -31,6 +31,8 @@ type Log struct {
 	path      string
 	full      *Retrier
 	snapshots *Snapshots // set by OpenRaft
+	// heldVoteTerm is the encoded term of a vote whose candidate is still to come. Only Raft's main goroutine votes.
+	heldVoteTerm []byte
 	// OnFailure stops the node after a failed write. Set it before Raft starts; while it is nil, writes return their errors.
 	OnFailure func(error)
 	// BeforeWrite is called before entries are written. It may be nil.

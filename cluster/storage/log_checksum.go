@@ -80,8 +80,8 @@ func (s *Log) GetLog(index uint64, l *raft.Log) error {
 	return nil
 }
 
-// Set implements raft.StableStore.
-func (s *Log) Set(k, v []byte) error {
+// setValue stores a value of the stable store with its checksum.
+func (s *Log) setValue(k, v []byte) error {
 	summed := append(checksum(k, v), v...)
 	if there, err := s.BoltStore.Get(k); err == nil && bytes.Equal(there, summed) {
 		return nil // Raft rewrites its term at startup, which must work on a full disk
@@ -99,11 +99,6 @@ func (s *Log) Get(k []byte) ([]byte, error) {
 		return nil, s.Corrupt(string(k), errChecksum)
 	}
 	return summed[sumBytes:], nil
-}
-
-// SetUint64 implements raft.StableStore.
-func (s *Log) SetUint64(k []byte, v uint64) error {
-	return s.Set(k, binary.BigEndian.AppendUint64(nil, v))
 }
 
 // GetUint64 implements raft.StableStore.

@@ -41,6 +41,9 @@ func writeLog(t testing.TB, path string) []raft.Log {
 	if err := s.SetUint64([]byte("CurrentTerm"), 12); err != nil {
 		t.Fatal(err)
 	}
+	if err := s.SetUint64([]byte("LastVoteTerm"), 12); err != nil {
+		t.Fatal(err)
+	}
 	if err := s.Set([]byte("LastVoteCand"), []byte("n1")); err != nil {
 		t.Fatal(err)
 	}
