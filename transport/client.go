@@ -87,8 +87,7 @@ func NewClient(config ClientConfig) *Client {
 		DisableCompression:     true,
 		// quic-go logs request URIs at debug level, and nothing useful to a client above it.
 		Logger: slog.New(slog.DiscardHandler),
-		QUICConfig: &quic.Config{
-			InitialPacketSize:              initialPacketSize,
+		QUICConfig: withSmallPackets(&quic.Config{
 			HandshakeIdleTimeout:           quicDialTimeout,
 			MaxIdleTimeout:                 quicIdleTimeout,
 			KeepAlivePeriod:                keepAlive,
@@ -96,7 +95,7 @@ func NewClient(config ClientConfig) *Client {
 			MaxStreamReceiveWindow:         maxResponseWindow,
 			InitialConnectionReceiveWindow: connectionWindow,
 			MaxConnectionReceiveWindow:     connectionWindow,
-		},
+		}),
 	}
 	return c
 }

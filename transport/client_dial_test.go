@@ -14,20 +14,28 @@ import (
 	"github.com/quic-go/quic-go"
 )
 
-// udpPath is a UDP relay in front of a server. A test sets the field cut to make it drop all datagrams.
+// udpPath is a UDP relay in front of a server. A test sets the field cut to make it drop all datagrams, or narrow to make it drop those
+// that exceed an MTU of 1280.
 type udpPath struct {
-	url  string
-	host string
-	cut  atomic.Bool
+	url    string
+	host   string
+	cut    atomic.Bool
+	narrow atomic.Bool
 }
 
-func startPath(t *testing.T, server *testServer) *udpPath {
+func (p *udpPath) passes(payloadBytes int) bool {
+	const ipv6AndUDPHeaders = 48
+	isTooLarge := p.narrow.Load() && payloadBytes+ipv6AndUDPHeaders > 1280
+	return !p.cut.Load() && !isTooLarge
+}
+
+func startPath(t *testing.T, server net.Addr) *udpPath {
 	t.Helper()
 	front, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	back, err := net.DialUDP("udp", nil, net.UDPAddrFromAddrPort(server.udp.LocalAddr().(*net.UDPAddr).AddrPort()))
+	back, err := net.DialUDP("udp", nil, server.(*net.UDPAddr))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +51,7 @@ func startPath(t *testing.T, server *testServer) *udpPath {
 				return
 			}
 			client.Store(from)
-			if err == nil && !p.cut.Load() {
+			if err == nil && p.passes(n) {
 				_, _ = back.Write(buffer[:n])
 			}
 		}
@@ -56,7 +64,7 @@ func startPath(t *testing.T, server *testServer) *udpPath {
 			if errors.Is(err, net.ErrClosed) {
 				return
 			}
-			if to := client.Load(); err == nil && to != nil && !p.cut.Load() {
+			if to := client.Load(); err == nil && to != nil && p.passes(n) {
 				_, _ = front.WriteToUDP(buffer[:n], to)
 			}
 		}
@@ -79,7 +87,7 @@ func within(t *testing.T, limit time.Duration) context.Context {
 
 func TestPingSucceedsOnlyWhileTheConnectedServerResponds(t *testing.T) {
 	server := startServer(t, echo, nil)
-	path := startPath(t, server)
+	path := startPath(t, server.udp.LocalAddr())
 	client := newTestClient(t, server.pair)
 	mustBe(t, "Ping before the first call", client.Ping(within(t, patience), path.host), ErrNoConnection)
 	if _, known := client.RTT(path.host); known {

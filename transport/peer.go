@@ -154,14 +154,13 @@ func ListenPeers(config PeerConfig) (*PeerSocket, error) {
 	}
 	var err error
 	// Do not use ListenEarly: no request may be processed before the peer's certificate is verified.
-	s.listener, err = s.quic.Listen(s.listenTLS(), withUploadWindows(peerWindow, &quic.Config{
-		InitialPacketSize:     initialPacketSize,
+	s.listener, err = s.quic.Listen(s.listenTLS(), withUploadWindows(peerWindow, withSmallPackets(&quic.Config{
 		HandshakeIdleTimeout:  peerHandshakeTimeout,
 		MaxIdleTimeout:        peerIdleTimeout,
 		KeepAlivePeriod:       peerKeepAlive,
 		MaxIncomingStreams:    peerStreams,
 		MaxIncomingUniStreams: uniStreams,
-	}))
+	})))
 	if err != nil {
 		s.cancel(nil)
 		return nil, fmt.Errorf("listen on %s for peers: %w", config.Conn.LocalAddr(), err)

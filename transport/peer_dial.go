@@ -194,8 +194,7 @@ func (t peerTarget) quicConfig() *quic.Config {
 	if t.eager { // no response stays unread, so the connection's window need not have room for all
 		streamWindow = uploadWindow
 	}
-	return &quic.Config{
-		InitialPacketSize:     initialPacketSize,
+	return withSmallPackets(&quic.Config{
 		HandshakeIdleTimeout:  peerHandshakeTimeout,
 		MaxIdleTimeout:        peerIdleTimeout,
 		KeepAlivePeriod:       peerKeepAlive,
@@ -207,7 +206,7 @@ func (t peerTarget) quicConfig() *quic.Config {
 		MaxStreamReceiveWindow:         streamWindow,
 		InitialConnectionReceiveWindow: window,
 		MaxConnectionReceiveWindow:     window,
-	}
+	})
 }
 
 // explainDialError converts a QUIC dial error into one that an operator can act on.

@@ -21,10 +21,6 @@ import (
 )
 
 const (
-	// initialPacketSize is the smallest UDP payload that QUIC allows (RFC 9000 section 14). quic-go's default of 1280 plus the IP and UDP
-	// headers does not fit a path with an MTU of 1280, as many VPNs have. Path MTU discovery raises the size after the handshake.
-	initialPacketSize = 1200
-
 	// A dead client is detected after quicIdleTimeout or, on HTTP/2, after keepAlive+pingTimeout. A live client responds to keep-alives, so a
 	// quiet stream stays open.
 	quicIdleTimeout = 30 * time.Second
@@ -209,14 +205,13 @@ func quicTLSConfig(config ServerConfig, limits Limits) *tls.Config {
 }
 
 func quicConfig(limits Limits) *quic.Config {
-	return withUploadWindows(clientWindow, &quic.Config{
-		InitialPacketSize:     initialPacketSize,
+	return withUploadWindows(clientWindow, withSmallPackets(&quic.Config{
 		HandshakeIdleTimeout:  limits.HandshakeTimeout,
 		MaxIdleTimeout:        quicIdleTimeout,
 		KeepAlivePeriod:       keepAlive,
 		MaxIncomingStreams:    int64(limits.ConcurrentStreams),
 		MaxIncomingUniStreams: uniStreams,
-	})
+	}))
 }
 
 func newQUICServer(handle http.HandlerFunc, config ServerConfig, limits Limits) *http3.Server {
