@@ -110,7 +110,7 @@ func WithLargeDownload(ctx context.Context) context.Context {
 
 // RoundTrip implements http.RoundTripper.
 func (c *Client) RoundTrip(r *http.Request) (*http.Response, error) {
-	if r.URL == nil || r.URL.Scheme != "https" || c.usesTCP(r.URL.Host) {
+	if r.URL == nil || r.URL.Scheme != "https" || c.usesTCP(r.URL.Host) || r.Context().Value(overTCPKey{}) != nil {
 		return c.tcp.RoundTrip(r)
 	}
 	if r.Method == http.MethodGet && r.Context().Value(largeDownloadKey{}) != nil {

@@ -175,6 +175,10 @@ func (c *Client) Ping(ctx context.Context, host string) error {
 	if conn == nil {
 		return ErrNoConnection
 	}
+	return ping(ctx, conn)
+}
+
+func ping(ctx context.Context, conn *quic.Conn) error {
 	received := conn.ConnectionStats().PacketsReceived
 	stream, err := conn.OpenUniStream()
 	if err != nil {
@@ -189,7 +193,11 @@ func (c *Client) Ping(ctx context.Context, host string) error {
 	defer asked.Wait()
 	defer stream.CancelWrite(quic.StreamErrorCode(http3.ErrCodeNoError)) // also unblocks a pending Write
 	defer stop()
+	return awaitPacket(ctx, conn, received)
+}
 
+// awaitPacket waits until conn has received more than the given number of packets.
+func awaitPacket(ctx context.Context, conn *quic.Conn, received uint64) error {
 	look := time.NewTicker(pingPollInterval)
 	defer look.Stop()
 	for {
@@ -240,7 +248,7 @@ func (c *Client) Knock(ctx context.Context, host string) error {
 // HangUp closes the HTTP/3 connection to host. Calls on it fail, and the next call reconnects.
 func (c *Client) HangUp(host string) {
 	if conn := c.connection(host); conn != nil {
-		_ = conn.CloseWithError(quic.ApplicationErrorCode(http3.ErrCodeRequestCanceled), "")
+		hangUp(conn)
 	}
 }
 

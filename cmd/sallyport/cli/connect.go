@@ -30,9 +30,9 @@ func (a *app) connect() *cobra.Command {
 enough, such as https://127.0.0.1:8443/mcp/accounting.
 
 The command discovers the other nodes, and remembers them in case the URL is down at the next start. It uses the nearest healthy
-node, over HTTP/3, or HTTP/2 if UDP is blocked. If that node fails, another takes over the session within a second. If the node
-just stops responding, calls to tools marked readOnlyHint or idempotentHint are retried after 3 seconds. Read-only requests are
-retried too. Other tool calls fail after 15 seconds. They are not retried after any node failure, because they may have run.
+node, over HTTP/3, or HTTP/2 whenever UDP is blocked. If that node fails, another takes over the session within a second. If the
+node or UDP just falls silent, calls to tools marked readOnlyHint or idempotentHint are retried after 3 seconds. Read-only requests
+are retried too. Other tool calls fail after 15 seconds. They are not retried after any failure, because they may have run.
 
 Without a token, you sign in with your browser if the gateway has an identity provider. The profile stores the sign-in.
 

@@ -100,6 +100,7 @@ func (n *nodes) probe(silent *node) {
 	default:
 		n.log.Debug("no node answers", "url", silent.URL)
 		n.markSeen(silent) // restart the silence timer, to probe again later
+		n.startTCPTest(silent, lastSeen, limit)
 	}
 }
 

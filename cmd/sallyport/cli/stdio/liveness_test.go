@@ -6,6 +6,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 // pingedNode is a fake transport to a node, defined by a function that answers pings. HTTP requests always succeed, and attempts to open a
@@ -20,6 +22,7 @@ func (p pingedNode) Ping(ctx context.Context, _ string) error { return p(ctx) }
 func (pingedNode) RTT(string) (time.Duration, bool)           { return time.Millisecond, true }
 func (pingedNode) Knock(context.Context, string) error        { return errSilent }
 func (pingedNode) HangUp(string)                              {}
+func (pingedNode) SwitchToTCP(string) *transport.StrandedConn { return nil }
 
 func TestRelayAbandonsANodeOnlyIfTheNodeStaysSilentAfterAPing(t *testing.T) {
 	for name, test := range map[string]struct{ answersPing, sendsData, wantLeft bool }{

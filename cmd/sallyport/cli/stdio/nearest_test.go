@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 func TestNearestNodeIsUsed(t *testing.T) {
@@ -159,10 +160,11 @@ type deadConnection struct {
 	closed int
 }
 
-func (*deadConnection) RTT(string) (time.Duration, bool)    { return 0, false }
-func (*deadConnection) Ping(context.Context, string) error  { return errors.New("silent") }
-func (*deadConnection) Knock(context.Context, string) error { return errors.New("silent") }
-func (d *deadConnection) HangUp(string)                     { d.closed++ }
+func (*deadConnection) RTT(string) (time.Duration, bool)           { return 0, false }
+func (*deadConnection) Ping(context.Context, string) error         { return errors.New("silent") }
+func (*deadConnection) Knock(context.Context, string) error        { return errors.New("silent") }
+func (d *deadConnection) HangUp(string)                            { d.closed++ }
+func (*deadConnection) SwitchToTCP(string) *transport.StrandedConn { return nil }
 
 // twoNodes returns a relay's set of known nodes, with https://current and https://other. Background probing is stopped, so that only the
 // test changes their state.

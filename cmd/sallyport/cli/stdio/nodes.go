@@ -11,9 +11,11 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 // Node is one address of the MCP endpoint. The token is sent to URL without further checks, so the caller must ensure that the connection
@@ -35,6 +37,7 @@ type connections interface {
 	Ping(ctx context.Context, host string) error
 	Knock(ctx context.Context, host string) error
 	HangUp(host string)
+	SwitchToTCP(host string) *transport.StrandedConn
 }
 
 // condition is the last known health of a node. Lower values are preferred.
@@ -73,6 +76,8 @@ type node struct {
 	lastSeen    time.Time     // when data last arrived, or when the first pending call began
 	watched     bool          // a goroutine is running watch for this node
 	callStarted chan struct{} // wakes the liveness watcher when a call starts; capacity 1
+
+	isTestingTCP atomic.Bool // see startTCPTest
 }
 
 func newNode(n Node, at *url.URL) *node {

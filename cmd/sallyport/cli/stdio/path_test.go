@@ -5,6 +5,7 @@ import (
 	"errors"
 	"net"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 )
@@ -16,7 +17,7 @@ type netPath struct {
 	address string
 	// delay is the one-way latency that is added to every packet.
 	delay   time.Duration
-	noUDP   bool
+	noUDP   atomic.Bool
 	udp     *net.UDPConn
 	tcp     *net.TCPListener
 	running sync.WaitGroup
@@ -32,7 +33,8 @@ type netPath struct {
 
 func startPath(t *testing.T, target string, delay time.Duration, noUDP bool) *netPath {
 	t.Helper()
-	p := &netPath{t: t, target: target, delay: delay, noUDP: noUDP, backs: map[string]*net.UDPConn{}, conns: map[*net.TCPConn]struct{}{}}
+	p := &netPath{t: t, target: target, delay: delay, backs: map[string]*net.UDPConn{}, conns: map[*net.TCPConn]struct{}{}}
+	p.noUDP.Store(noUDP)
 	for p.tcp == nil { // Retry until a port is free for both UDP and TCP.
 		udp, err := net.ListenUDP("udp", &net.UDPAddr{IP: net.IPv4(127, 0, 0, 1)})
 		if err != nil {
@@ -108,7 +110,7 @@ func (p *netPath) serveUDP() {
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil || p.noUDP || p.blocked() {
+		if err != nil || p.noUDP.Load() || p.blocked() {
 			continue
 		}
 		queue := queues[client.String()]
@@ -144,7 +146,7 @@ func (p *netPath) back(client *net.UDPAddr) *net.UDPConn {
 	p.backs[client.String()] = back
 	p.running.Go(func() {
 		queue := startDelayed(p.delay, func(packet []byte) {
-			if !p.blocked() {
+			if !p.noUDP.Load() && !p.blocked() {
 				_, _ = p.udp.WriteToUDP(packet, client)
 			}
 		})

@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 const slowCallTime = 5 * time.Minute
@@ -56,9 +57,10 @@ func (n *slowNode) Ping(ctx context.Context, _ string) error {
 	return retry.Sleep(ctx, n.pingTime)
 }
 
-func (n *slowNode) RTT(string) (time.Duration, bool)    { return n.rtt, true }
-func (n *slowNode) Knock(context.Context, string) error { return nil }
-func (n *slowNode) HangUp(string)                       {}
+func (n *slowNode) RTT(string) (time.Duration, bool)           { return n.rtt, true }
+func (n *slowNode) Knock(context.Context, string) error        { return nil }
+func (n *slowNode) HangUp(string)                              {}
+func (n *slowNode) SwitchToTCP(string) *transport.StrandedConn { return nil }
 
 // The relay must keep waiting for a slow call as long as the node answers pings. That applies even if the pings are slow
 // and another node is ready.
