@@ -144,7 +144,7 @@ func (f *Filter) skips(line []byte) bool {
 
 // addOutcomes copies its outcome into each record of an allowed request. records must be sorted by time. It drops the oldest records
 // as the outcomes' content fills the page.
-func (l *Log) addOutcomes(ctx context.Context, page Filter, records []Record, damaged *DamagedError) ([]Record, error) {
+func (d *folder) addOutcomes(ctx context.Context, page Filter, records []Record, damaged *DamagedError) ([]Record, error) {
 	f := Filter{Kind: string(KindOutcome), ids: map[string]bool{}}
 	for _, r := range slices.Backward(records) {
 		if r.Kind == KindUse && r.Decision == Allowed && r.Method != MethodToken {
@@ -154,7 +154,7 @@ func (l *Log) addOutcomes(ctx context.Context, page Filter, records []Record, da
 	if len(f.ids) == 0 {
 		return records, nil
 	}
-	err := l.search(ctx, f, damaged, func(outcome Record) bool {
+	err := d.search(ctx, f, damaged, func(outcome Record) bool {
 		for i := range records {
 			if records[i].ID == outcome.ID && records[i].Kind == KindUse {
 				records[i].setOutcome(outcome)

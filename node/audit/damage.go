@@ -63,6 +63,13 @@ func (d DamagedError) Error() string {
 	return "damaged or unreadable parts of these audit files were skipped: " + strings.Join(d, ", ")
 }
 
+func (d DamagedError) orNil() error {
+	if len(d) == 0 {
+		return nil
+	}
+	return d
+}
+
 func (d *DamagedError) add(s segment) {
 	name := filepath.Base(s.path)
 	if at, found := slices.BinarySearch(*d, name); !found {

@@ -45,7 +45,7 @@ type Log struct {
 	Config
 	clock
 
-	recent   indexCache
+	folder   folder
 	held     held
 	restorer restorer
 	active   activeSegment // the open log file; only the goroutine that set l.writing may use it
@@ -92,6 +92,7 @@ func openBy(by clock, c Config) (*Log, error) {
 	}
 	l := &Log{Config: c, clock: by, active: activeSegment{sum: sha256.New()}, syncFile: (*os.File).Sync}
 	l.idle.L = &l.mu
+	l.folder.dir = c.Dir
 	segments, err := segmentsIn(c.Dir)
 	if err != nil {
 		return nil, err

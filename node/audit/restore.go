@@ -148,7 +148,7 @@ func (l *Log) restore(found disturbance) error {
 	}
 	l.active.file = restored
 	l.hideMovedFile(old)
-	l.recent.evict(s)
+	l.folder.recent.evict(s)
 	l.restorer.count.Add(1)
 	_ = old.Close() // its records are synced in the new file
 	l.reportRestore(s, found, lostBytes)

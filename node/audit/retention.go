@@ -151,17 +151,24 @@ func (l *Log) Compress() error {
 		if s.path == written {
 			continue
 		}
-		if !s.compressed() {
-			if err := s.compress(); err != nil {
-				return fmt.Errorf("compress audit segment %s: %w", filepath.Base(s.path), err)
-			}
-			l.recent.evict(s)
-			s.path += strings.TrimPrefix(compressedSuffix, segmentSuffix)
+		if err := l.folder.compressAndIndex(s); err != nil {
+			return err
 		}
-		if !s.hasCurrentIndex() {
-			if _, err := s.makeIndex(); err != nil && !IsCorrupt(err) { // damage must not stop retention
-				return fmt.Errorf("index audit segment %s: %w", filepath.Base(s.path), err)
-			}
+	}
+	return nil
+}
+
+func (d *folder) compressAndIndex(s segment) error {
+	if !s.compressed() {
+		if err := s.compress(); err != nil {
+			return fmt.Errorf("compress audit segment %s: %w", filepath.Base(s.path), err)
+		}
+		d.recent.evict(s)
+		s.path += strings.TrimPrefix(compressedSuffix, segmentSuffix)
+	}
+	if !s.hasCurrentIndex() {
+		if _, err := s.makeIndex(); err != nil && !IsCorrupt(err) { // damage must not stop retention
+			return fmt.Errorf("index audit segment %s: %w", filepath.Base(s.path), err)
 		}
 	}
 	return nil

@@ -13,6 +13,12 @@ import (
 	"time"
 )
 
+// folder searches the files of one node's log, which may be the original or a Copy.
+type folder struct {
+	dir    string
+	recent indexCache
+}
+
 // indexCache caches the search indexes of uncompressed log files. Each search extends them to the end of the file.
 type indexCache struct {
 	mu sync.Mutex // protects the following
@@ -53,9 +59,9 @@ func (r *indexCache) evict(s segment) {
 
 // blocks returns a segment's blocks and its open file, which stays readable if the segment is then compressed or deleted. It updates s.path
 // if the segment was compressed after it was listed.
-func (l *Log) blocks(s *segment, damaged *DamagedError) (blocks []block, file *os.File, err error) {
+func (d *folder) blocks(s *segment, damaged *DamagedError) (blocks []block, file *os.File, err error) {
 	if !s.compressed() {
-		if blocks, err = l.recent.blocksOf(*s); err == nil {
+		if blocks, err = d.recent.blocksOf(*s); err == nil {
 			file, err = os.Open(s.path)
 		}
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -123,32 +129,32 @@ func (f *Filter) mayHave(b block) bool {
 // Search yields the matching records, oldest first. With a Limit they are sorted by time. Without one they come in write order, which is
 // nearly the same. It skips what it cannot read, and then returns a DamagedError.
 func (l *Log) Search(ctx context.Context, f Filter, yield func(Record) bool) error {
-	var damaged DamagedError
-	if err := l.search(ctx, f, &damaged, yield); err != nil || len(damaged) == 0 {
-		return err
-	}
-	return damaged
-}
-
-func (l *Log) search(ctx context.Context, f Filter, damaged *DamagedError, yield func(Record) bool) error {
 	if f.Node != "" && f.Node != l.Node { // the index does not cover the node field
 		return nil
 	}
+	var damaged DamagedError
 	if l.checkSegment() != nil {
 		damaged.add(segment{path: l.End().Segment + segmentSuffix})
 	}
 	l.flush()
-	segments, err := segmentsIn(l.Dir)
+	if err := l.folder.search(ctx, f, &damaged, yield); err != nil {
+		return err
+	}
+	return damaged.orNil()
+}
+
+func (d *folder) search(ctx context.Context, f Filter, damaged *DamagedError, yield func(Record) bool) error {
+	segments, err := segmentsIn(d.dir)
 	if err != nil {
 		return err
 	}
 	if f.Limit > 0 {
-		found, err := l.newest(ctx, f, segments, damaged)
+		found, err := d.newest(ctx, f, segments, damaged)
 		if err == nil && f.Merge {
-			found, err = l.addOutcomes(ctx, f, found, damaged)
+			found, err = d.addOutcomes(ctx, f, found, damaged)
 		}
 		if err == nil && (f.Merge || f.SlowerThan > 0 || f.ID != "") {
-			err = l.addUses(ctx, found, damaged)
+			err = d.addUses(ctx, found, damaged)
 		}
 		for _, r := range found {
 			if err != nil || !yield(r) {
@@ -162,7 +168,7 @@ func (l *Log) search(ctx context.Context, f Filter, damaged *DamagedError, yield
 			continue
 		}
 		more := true
-		err := l.read(ctx, s, f, damaged, func(blocks []block, read func(block, func(Record) bool) error) error {
+		err := d.read(ctx, s, f, damaged, func(blocks []block, read func(block, func(Record) bool) error) error {
 			for _, b := range blocks {
 				if err := read(b, func(r Record) bool { more = yield(r); return more }); err != nil || !more {
 					return err
@@ -179,7 +185,7 @@ func (l *Log) search(ctx context.Context, f Filter, damaged *DamagedError, yield
 
 // newest returns the last f.Limit matching records, reading the newest segment first. Records with the same time and node as the cursor
 // f.Before match only if they were written before the cursor's record.
-func (l *Log) newest(ctx context.Context, f Filter, segments []segment, damaged *DamagedError) (found []Record, err error) {
+func (d *folder) newest(ctx context.Context, f Filter, segments []segment, damaged *DamagedError) (found []Record, err error) {
 	var beside []Record // records with the cursor's time and node, in write order
 	isFull := false
 	enough := func(until int64) bool { return isFull && until < found[0].Time.UnixNano() }
@@ -191,7 +197,7 @@ func (l *Log) newest(ctx context.Context, f Filter, segments []segment, damaged 
 		if !since.IsZero() && s.endsBefore(segments[i+1:], since) {
 			continue
 		}
-		err := l.read(ctx, s, f, damaged, func(blocks []block, read func(block, func(Record) bool) error) error {
+		err := d.read(ctx, s, f, damaged, func(blocks []block, read func(block, func(Record) bool) error) error {
 			for _, b := range slices.Backward(blocks) {
 				if enough(b.Until) {
 					continue
@@ -236,11 +242,11 @@ func (s segment) endsBefore(following []segment, at time.Time) bool {
 
 // read opens a log file for a search. It calls use with the blocks that may match f, and with a function that yields the matching records
 // of one block. If a part of the file cannot be read, it adds the file to damaged and goes on.
-func (l *Log) read(
+func (d *folder) read(
 	ctx context.Context, s segment, f Filter, damaged *DamagedError,
 	use func(blocks []block, read func(block, func(Record) bool) error) error,
 ) error {
-	blocks, file, err := l.blocks(&s, damaged)
+	blocks, file, err := d.blocks(&s, damaged)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil // retention deleted the file after it was listed
 	}

@@ -42,7 +42,7 @@ func isQuick(line []byte, limit time.Duration) bool {
 
 // addUses completes the outcomes among records with what only their use records know: the parts of the duration, and the approval.
 // A refused call was never sent, so all of its time is the gateway's.
-func (l *Log) addUses(ctx context.Context, records []Record, damaged *DamagedError) error {
+func (d *folder) addUses(ctx context.Context, records []Record, damaged *DamagedError) error {
 	f := Filter{Kind: string(KindUse), ids: map[string]bool{}}
 	outcomes := map[string]*Record{}
 	for i, r := range records {
@@ -61,7 +61,7 @@ func (l *Log) addUses(ctx context.Context, records []Record, damaged *DamagedErr
 	if len(outcomes) == 0 {
 		return nil
 	}
-	return l.search(ctx, f, damaged, func(use Record) bool {
+	return d.search(ctx, f, damaged, func(use Record) bool {
 		if outcome := outcomes[use.ID]; f.ids[use.ID] {
 			outcome.splitDuration(use.Time, outcome.Time)
 			outcome.Approval = use.Approval
