@@ -30,6 +30,9 @@ type clockJumps struct {
 	lastJump time.Duration // the uptime at which the last jump was detected
 }
 
+// IsClockStable reports whether the wall clock has been stable for long enough to delete records by age.
+func (l *Log) IsClockStable() bool { return l.checkClockStable(l.now()) }
+
 // checkClockStable checks for a jump of the wall clock, and reports whether the clock has been stable for long enough to delete records by
 // age.
 func (l *Log) checkClockStable(now time.Time) bool {

@@ -8,11 +8,18 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
+	"slices"
 )
 
-// latestSegments limits how many log files are read to find a user's latest calls, because the user is waiting for a page.
-const latestSegments = 2
+// These limit how many log files are read to find a user's latest calls, because the user is waiting for a page. A log that is copied
+// begins a file at each start of its node, so small files have a limit of their own.
+const (
+	latestLargeSegments = 2
+	latestSegments      = 20
+	smallSegmentBytes   = 256 << 10
+)
 
 // Latest returns the last call that each token made on behalf of a user, by token id. It reads only the newest log files, as far as
 // they are undamaged.
@@ -24,7 +31,7 @@ func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error
 	var named encoder // escapes the name as the log does, which differs from encoding/json
 	named.quote(user)
 	found := map[string]Record{}
-	for _, s := range segments[max(0, len(segments)-latestSegments):] {
+	for _, s := range newestSegments(segments) {
 		file, err := s.open()
 		if IsCorrupt(err) {
 			continue
@@ -38,6 +45,20 @@ func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error
 		}
 	}
 	return found, nil
+}
+
+func newestSegments(segments []segment) []segment {
+	segments = segments[max(0, len(segments)-latestSegments):]
+	large := 0
+	for i, s := range slices.Backward(segments) {
+		if info, err := os.Stat(s.path); err != nil || info.Size() > smallSegmentBytes {
+			large++
+		}
+		if large == latestLargeSegments {
+			return segments[i:]
+		}
+	}
+	return segments
 }
 
 // latestIn adds the user's calls in r to found. It decodes only lines that contain the quoted name, which is much faster than decoding all.

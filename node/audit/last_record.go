@@ -14,15 +14,22 @@ import (
 // recordEnd describes a record by the position that follows it, its hash and its time.
 type recordEnd struct {
 	syncPoint
-	time time.Time
+	time   time.Time
+	isStop bool // the record is of ChangeStop
 }
 
 // take replaces e if the line, which ends at next, is a complete record.
 func (e *recordEnd) take(line []byte, next Position) {
 	if _, chain, ok := unlink(line); ok {
-		at, _ := time.Parse(time.RFC3339Nano, firstText(line, `{"time":"`)) // zero if the line is damaged
-		*e = recordEnd{syncPoint{next, chain}, at}
+		isStop := firstText(line, `"kind":"`) == string(KindNode) && firstText(line, `"change":"`) == ChangeStop
+		*e = recordEnd{syncPoint{next, chain}, timeOf(line), isStop}
 	}
+}
+
+// timeOf returns the time of a record, or zero if its line is damaged.
+func timeOf(line []byte) time.Time {
+	at, _ := time.Parse(time.RFC3339Nano, firstText(line, `{"time":"`))
+	return at
 }
 
 // lastRecord returns the last record in the given log files, or only the log's starting hash if they have no records. With an error for

@@ -4,6 +4,8 @@
 // The record of a change counts as written once it is on disk. That of a call or a refusal counts when write(2) has returned, so it
 // survives a crash of the process, but a power failure only with Config.Sync. Log.Note writes less important records asynchronously. A
 // crash can truncate only the last line, which the next write terminates. Records are linked by hashes: see Chain.
+//
+// Each voter also keeps a Copy of every other node's log, which package copier fills.
 package audit
 
 import (
@@ -122,6 +124,10 @@ func openBy(by clock, c Config) (*Log, error) {
 	if gap != nil {
 		l.uncleanEnd = l.End()
 		_ = l.holdIfFailed(*gap, l.appendUnsynced(*gap))
+	}
+	// The disk may have been restored to an earlier state. The copies would then lack all records at the positions that they have already.
+	if l.isCopied() && !l.active.lost && l.startSegment() == nil {
+		l.file, l.size = l.active.file, l.active.size
 	}
 	_ = l.markRunning()
 	return l, nil

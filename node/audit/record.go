@@ -28,7 +28,7 @@ const (
 	KindAdmin Kind = "admin"
 	// KindLogin records a sign-in, a sign-out, a user's consent to a client, or an access token that a cut-off node has issued.
 	KindLogin Kind = "login"
-	// KindNode records that a node joined, was removed, or had stopped uncleanly.
+	// KindNode records that a node joined, stopped, was removed, or had stopped uncleanly.
 	KindNode Kind = "node"
 	// KindKey records a change to a keyring, a signing key or the cluster CA.
 	KindKey Kind = "key"
@@ -149,7 +149,7 @@ type Record struct {
 
 	// Masked is true if a secret was masked in the recorded arguments or result. The server and the caller got the original.
 	Masked bool `json:"masked,omitempty"`
-	// ContentOmitted is true if arguments or a result were left out to save disk space.
+	// ContentOmitted is true if arguments or a result were left out to save disk space, or from a copy outside the server's regions.
 	ContentOmitted bool `json:"contentOmitted,omitempty"`
 	// Arguments are the arguments sent to the server. To log them, set `record` on the server or `--audit-arguments` on the node.
 	Arguments json.RawMessage `json:"arguments,omitempty"`

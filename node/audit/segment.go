@@ -175,6 +175,7 @@ func scanLines(ctx context.Context, r io.Reader, f Filter, yield func(Record) bo
 			isDamaged = isDamaged || mustBeRecord(line)
 			continue
 		}
+		rec.ContentOmitted = rec.ContentOmitted || lacksContent(line)
 		if f.Match(rec) && !yield(rec) {
 			return false, isDamaged, nil
 		}

@@ -139,20 +139,11 @@ func (l *Log) segmentAt(name, current string) (segment, error) {
 
 // lines yields the complete lines after from, and returns the position after the last one.
 func (s segment) lines(ctx context.Context, from Position, yield func([]byte, Position) error) (Position, error) {
-	text, err := s.open()
+	text, err := s.openAt(from.Offset)
 	if err != nil {
 		return from, err
 	}
 	defer text.Close()
-	if seeker, ok := text.(io.Seeker); ok {
-		_, err = seeker.Seek(from.Offset, io.SeekStart)
-	} else {
-		_, err = io.CopyN(io.Discard, text, from.Offset)
-		err = markCorrupt(err)
-	}
-	if err != nil {
-		return from, fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), err)
-	}
 	in := bufio.NewReaderSize(text, maxLine)
 	for ctx.Err() == nil {
 		line, err := in.ReadSlice('\n')

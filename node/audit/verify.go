@@ -24,6 +24,10 @@ type Verified struct {
 	// later records cannot be detected.
 	Proven int       `json:"proven"`
 	Until  time.Time `json:"until,omitzero"`
+	// CopiedSince is set for a voter's copy that begins later than the node's log. It is the time of the copy's first record.
+	CopiedSince time.Time `json:"copiedSince,omitzero"`
+	// IsBehind is set for a voter's copy that ends before the last record that the node has reported.
+	IsBehind bool `json:"behind,omitempty"`
 	// Cut is the number of lines that crashes truncated. They never counted as records.
 	Cut int `json:"cut,omitempty"`
 	// YoungestDeletion is the deletion that took the youngest records, which shows the shortest retention that the node has applied.
@@ -32,7 +36,8 @@ type Verified struct {
 	UncleanStops []UncleanStop `json:"uncleanStops,omitempty"`
 	// Breaks says where the log is not as it was written. Proven then leaves out the records before a break in the chain.
 	Breaks []string `json:"breaks,omitempty"`
-	// Unchecked says what read errors have kept from being checked. Proven leaves out the records up to the first one after such an error.
+	// Unchecked says what could not be checked, because of a read error or because a voter's copy lacks it. Proven leaves out the records up
+	// to the first one after such a gap.
 	Unchecked []string `json:"unchecked,omitempty"`
 }
 
@@ -74,6 +79,10 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 		return v, err
 	}
 	c := checker{verified: &v, dir: dir, known: known}
+	c.copied, err = readCopyCheck(dir)
+	if err != nil {
+		return v, err
+	}
 	for _, s := range segments {
 		if err := c.segment(s); err != nil {
 			return v, errors.Join(v.err(), err)
@@ -93,6 +102,9 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 	}
 	switch {
 	case c.reachesHead:
+	case c.copied != nil:
+		v.IsBehind = true
+		c.addGap(fmt.Errorf("the copy ends before the last record that node %s reported to the cluster", v.Node))
 	case c.hasGapBefore(len(c.pastFound)):
 		c.addUnchecked("the last record that node %s reported to the cluster is not in the part that could be read", v.Node)
 	default:
@@ -103,6 +115,7 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 		c.addBreak("the beginning is missing")
 	}
 	c.checkPast()
+	c.checkCopy()
 	return v, v.err()
 }
 
@@ -139,8 +152,8 @@ func auditIn(dir string) ([]segment, error) {
 	case len(files) == 0:
 		return nil, fmt.Errorf("%s is empty: even a node that has recorded nothing has an audit segment (*%s)", dir, segmentSuffix)
 	}
-	return nil, fmt.Errorf(`%s is not an audit log: it has no segments (*%s); pass the folder "audit" of a node's data directory, or a copy`,
-		dir, segmentSuffix)
+	return nil, fmt.Errorf(`%s is not an audit log: it has no segments (*%s); pass the folder "audit" of a node's data directory, `+
+		`or "audit-copies/NODE" of a voter's`, dir, segmentSuffix)
 }
 
 type checker struct {
@@ -155,6 +168,7 @@ type checker struct {
 	pastFound    []time.Time         // when the node reported the earlier hashes that have been found
 	unbroken     int                 // the records since the last break in the chain
 	breaksInFile int
+	copied       *copyCheck // nil unless the folder is a voter's Copy
 
 	// A gap is a part of the log that could not be read. A reported hash that may lie in a gap is not missing.
 	gaps        []int // the length of pastFound at each gap before the head
@@ -265,6 +279,9 @@ func (c *checker) line(line []byte, file string, number int) error {
 			}
 		}
 	}
+	if c.copied != nil && c.at.next(record) != chain {
+		c.findGapInCopy(line, r, file, number)
+	}
 	v.Records++
 	c.unbroken++
 	if c.followsGap {
@@ -293,6 +310,10 @@ func (c *checker) line(line []byte, file string, number int) error {
 		delete(c.past, chain)
 		_, isKept := c.reported.Past[chain]
 		c.reachesPast = c.reachesPast || isKept
+		if c.copied != nil && !c.reachesHead { // a lost node's last hash may be in no copy
+			v.Proven = c.unbroken
+			v.Until = r.Time
+		}
 	}
 	c.reachesStart = c.reachesStart || chain == c.reported.Start // a copy made before the last deletion of old files starts earlier
 	return nil
@@ -300,6 +321,9 @@ func (c *checker) line(line []byte, file string, number int) error {
 
 // nodeOf returns the node of the log that begins with this record. The start file helps if damage has hit the name in the record.
 func (c *checker) nodeOf(first Record) string {
+	if c.copied != nil {
+		return c.copied.node
+	}
 	if _, ok := c.known(first.Node); ok {
 		return first.Node
 	}
@@ -313,6 +337,8 @@ func (c *checker) withoutRecords() error {
 	switch {
 	case err != nil:
 		return err
+	case c.copied != nil:
+		return c.begin(c.copied.node)
 	case start.Node != "":
 		return c.begin(start.Node)
 	case c.verified.Cut > 0:

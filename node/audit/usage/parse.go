@@ -28,7 +28,11 @@ func (e *entry) parse(line []byte) bool {
 		if string(name) == "arguments" || string(name) == "result" { // no field that matters follows them
 			break
 		}
-		if value, rest = cutValue(rest[1:]); len(rest) == 0 {
+		value, rest = cutValue(rest[1:])
+		for len(rest) > 0 && rest[0] == '\t' { // a copy has tabs in the place of withheld fields
+			rest = rest[1:]
+		}
+		if len(rest) == 0 {
 			return false
 		}
 		e.set(name, value)
@@ -79,7 +83,7 @@ func cutValue(text []byte) (value, rest []byte) {
 		}
 		return nil, text[min(1, len(text)):]
 	}
-	end := max(0, bytes.IndexAny(text, ",}"))
+	end := max(0, bytes.IndexAny(text, ",}\t"))
 	return text[:end], text[end:]
 }
 
