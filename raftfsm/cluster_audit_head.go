@@ -148,6 +148,9 @@ func (v View) AuditHead(node string) (*AuditHead, bool) {
 // AuditHeads lists the reported audit heads, including those of former clusters, ordered by node.
 func (v View) AuditHeads() iter.Seq[*AuditHead] { return store.All(v.db, tableAuditHeads) }
 
+// WatchAuditHeads fires when a node reports a head.
+func (v View) WatchAuditHeads() Watch { return watchTable(v, tableAuditHeads) }
+
 // auditHeads merges the audit heads of both states, by cluster and node. The current state wins for this cluster's nodes, and the later
 // report for others. Without FeatureAuditHeadsByCluster a head cannot name its cluster, so the archive's nodes count as this cluster's.
 func (m *merge) auditHeads() error {

@@ -49,6 +49,8 @@ type Settings struct {
 	AllowedOrigins []string `cbor:"32,keyasint,omitempty" since:"14"`
 	// EventWebhookGeneration is the generation of the Secret EventWebhookSecret, or 0 if there is no webhook for events.
 	EventWebhookGeneration uint64 `cbor:"33,keyasint,omitempty" since:"14"`
+	// NoAuditCopies stops the voters from copying the other nodes' audit logs. Use View.CopiesAuditLogs.
+	NoAuditCopies bool `cbor:"35,keyasint,omitempty" since:"16"`
 	// Description is free text for administrators.
 	Description string `cbor:"60,keyasint,omitempty"`
 }
@@ -113,6 +115,12 @@ func (v View) ProtectsUsers() bool {
 		return s.ProtectedUsers
 	}
 	return v.Has(FeatureProtectedUsers)
+}
+
+// CopiesAuditLogs reports whether every voter keeps a copy of every other node's audit log.
+func (v View) CopiesAuditLogs() bool {
+	s, ok := v.Settings()
+	return v.Has(FeatureAuditCopies) && (!ok || !s.NoAuditCopies)
 }
 
 // WatchSettings fires when the settings change.

@@ -65,6 +65,9 @@ type ClusterSpec struct {
 	ApprovalWait Duration `json:"approvalWait,omitzero"`
 	// EventWebhook is a URL, such as a Slack webhook, that is notified of failures, recoveries, expiring accounts, and new or changed tools.
 	EventWebhook Secret `json:"eventWebhook,omitzero"`
+	// AuditCopies has every voter keep a copy of every other node's audit log: true by default. Set it to false only if you export the
+	// log, because a node's records then go with its disk. Only `owner` admins may change `auditCopies`.
+	AuditCopies *bool `json:"auditCopies,omitempty"`
 }
 
 const (
@@ -267,6 +270,7 @@ func (c *Cluster) Record() raftfsm.Settings {
 		Registration: c.Spec.Registration, ProtectedLabels: c.Spec.ProtectedLabels,
 		ProtectedUsers:    c.Spec.ProtectedUsers != nil && *c.Spec.ProtectedUsers,
 		UnprotectedUsers:  c.Spec.ProtectedUsers != nil && !*c.Spec.ProtectedUsers,
+		NoAuditCopies:     c.Spec.AuditCopies != nil && !*c.Spec.AuditCopies,
 		NoClientDocuments: c.Spec.ClientDocuments != nil && !*c.Spec.ClientDocuments,
 		AccessTokenMillis: time.Duration(c.Spec.AccessTokenLifetime).Milliseconds(), Methods: c.Spec.Methods, PodVoters: c.Spec.PodVoters,
 		SecretPaths: c.Spec.SecretPaths, PodRegions: c.Spec.PodRegions, MCPURL: originOf(c.Spec.MCPURL),
@@ -302,6 +306,9 @@ func ClusterOf(r *raftfsm.Settings) *Cluster {
 	}
 	if r.ProtectedUsers || r.UnprotectedUsers {
 		c.Spec.ProtectedUsers = new(r.ProtectedUsers)
+	}
+	if r.NoAuditCopies {
+		c.Spec.AuditCopies = new(bool)
 	}
 	if r.NoClientDocuments {
 		c.Spec.ClientDocuments = new(bool)

@@ -40,6 +40,10 @@ func clusterSections() []formSection {
 		id: "outages", title: "Outages", isRare: true,
 		captions: []caption{onStaleCaption("This does not cover servers that hold personal data, or have a setting of their own.")},
 	}, {
+		id: "audit", title: "Audit log", isRare: true,
+		captions: []caption{input("auditCopies", "Keep a copy of every node's audit log on each voter",
+			"Untick this only if you export the log. A node's records then go with its disk.").byDefault("true")},
+	}, {
 		id: "vault", title: "Secrets in Vault", isRare: true,
 		captions: []caption{mapOf("secretPaths", "Permitted paths",
 			"A server may read its secrets only from its paths. Only owners may change them.",

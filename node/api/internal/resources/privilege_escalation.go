@@ -92,6 +92,9 @@ func ownerOnlyField(v raftfsm.View, c raftfsm.Command) string {
 	if !slices.Equal(old.AllowedOrigins, next.AllowedOrigins) { // their pages reach the gateway from inside the users' network
 		return "spec.allowedOrigins"
 	}
+	if old.NoAuditCopies != next.NoAuditCopies { // without copies, whoever can delete a node's disk can erase its records
+		return "spec.auditCopies"
+	}
 	if !reflect.DeepEqual(old.PodVoters, next.PodVoters) {
 		return "spec.podVoters"
 	}

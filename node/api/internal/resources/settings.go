@@ -28,12 +28,15 @@ func planSettings(
 	ctx context.Context, control route.Sealer, now int64, v raftfsm.View, d *manifest.Cluster,
 ) (plan[manifest.Cluster], error) {
 	if len(d.Spec.AllowedOrigins) > 0 && !v.Has(raftfsm.FeatureAllowedOrigins) {
-		return plan[manifest.Cluster]{}, settingNeedsUpgrade("allowedOrigins")
+		return plan[manifest.Cluster]{}, settingNeedsUpgrade("allowedOrigins", "0.6.0")
 	}
 	if d.Spec.EventWebhook.Given() && !v.Has(raftfsm.FeatureEventWebhook) {
-		return plan[manifest.Cluster]{}, settingNeedsUpgrade("eventWebhook")
+		return plan[manifest.Cluster]{}, settingNeedsUpgrade("eventWebhook", "0.6.0")
 	}
 	command := &raftfsm.PutSettings{Time: now, Settings: d.Record()}
+	if command.Settings.NoAuditCopies && !v.Has(raftfsm.FeatureAuditCopies) {
+		return plan[manifest.Cluster]{}, settingNeedsUpgrade("auditCopies", "0.8.0")
+	}
 	var notes []string
 	if command.Settings.UnprotectedUsers && !v.Has(raftfsm.FeatureProtectedUsers) { // files for 0.8.0 may have it, and must still apply
 		command.Settings.UnprotectedUsers = false
@@ -65,8 +68,10 @@ func planSettings(
 	return p, err
 }
 
-func settingNeedsUpgrade(field string) error {
-	return huma.Error409Conflict(field + " needs the upgrade from 0.6.0 to be finished: `sallyport doctor` names the nodes that hold it back")
+func settingNeedsUpgrade(field, release string) error {
+	return huma.Error409Conflict(
+		field + " needs the upgrade from " + release + " to be finished: `sallyport doctor` names the nodes that hold it back",
+	)
 }
 
 // webhook is the stored URL of a webhook. Generation 0 means that there is none.
