@@ -152,6 +152,9 @@ func (n *Node) health(id string) string {
 // Healthy reports whether a member seems to be alive.
 func (m Member) Healthy() bool { return m.Health == "alive" }
 
+// IsDown reports whether a member is known to be dead or stopped.
+func (m Member) IsDown() bool { return m.Health == "dead" || m.Health == "left" }
+
 // IsSendingBacklog reports whether this node is sending a snapshot or a backlog of entries to a node that is behind. Work that can wait
 // should slow down meanwhile, because it competes for the processors and adds to the backlog.
 func (n *Node) IsSendingBacklog() bool { return n.runner.transfers.IsSending() }

@@ -96,6 +96,9 @@ func (pn *peerNet) servePeers() {
 // PeerTransport returns the transport for requests to other nodes. The host of a request's URL is the node's id.
 func (pn *peerNet) PeerTransport() http.RoundTripper { return pn.calls }
 
+// NewBulkTransport is like PeerTransport, but has connections of its own, so that large responses delay no other request.
+func (pn *peerNet) NewBulkTransport() *transport.PeerClient { return pn.sock.EagerClient(protocolPeer) }
+
 // ClusterAddr returns the address on which the node listens for other nodes.
 func (pn *peerNet) ClusterAddr() string { return pn.sock.Addr().String() }
 

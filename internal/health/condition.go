@@ -47,6 +47,7 @@ type Kind string
 const (
 	ACME             Kind = "acme"
 	ApprovalWebhook  Kind = "approval_webhook"
+	AuditCopies      Kind = "audit_copies"
 	AuditExport      Kind = "audit_export"
 	AuditLog         Kind = "audit_log"
 	AuditRetention   Kind = "audit_retention"

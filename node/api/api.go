@@ -45,7 +45,7 @@ type Cluster interface {
 	operations.Membership
 }
 
-// Config holds the API's dependencies. All fields except Clock and Denials are required.
+// Config holds the API's dependencies. All fields except Clock, Denials and AuditLoss are required.
 type Config struct {
 	Store    route.Store
 	Control  route.Sealer // encrypts client secrets and private keys
@@ -68,6 +68,8 @@ type Config struct {
 	Activity func(context.Context, activity.Query) map[string]*activity.Report
 	// Usage collects the totals of calls from every node.
 	Usage usage.Collect
+	// AuditLoss says which audit records of a removed node exist only on its own disk, or returns nil if there are none.
+	AuditLoss func(node string) error
 	// NodeFiles returns the files that describe this process in a bug report.
 	NodeFiles func() (map[string][]byte, error)
 	// Discover probes an MCP server that has not been applied as an upstream yet.
@@ -96,7 +98,7 @@ func (cfg Config) resources() *resources.API {
 func (cfg Config) operations(server *route.Server) *operations.API {
 	return &operations.API{
 		Server: server, Policies: cfg.Policies, Cluster: cfg.Cluster, Control: cfg.Control, Activity: cfg.Activity,
-		Rewrap: cfg.Rewrap, NodeFiles: cfg.NodeFiles,
+		Rewrap: cfg.Rewrap, NodeFiles: cfg.NodeFiles, AuditLoss: cfg.AuditLoss,
 	}
 }
 

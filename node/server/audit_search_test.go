@@ -20,6 +20,7 @@ import (
 func TestAuditSearchNamesNodesWithMissingRecords_Long(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
+	f.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, NoAuditCopies: true}})
 	stopped := f.join("stopped", raftfsm.RoleEdge, "eu")
 	f.join("removed", raftfsm.RoleEdge, "eu")
 	// The node "stopped" must be known by gossip first. Otherwise the leader would not notice when it stops.

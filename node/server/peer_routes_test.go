@@ -16,7 +16,9 @@ import (
 const routesBetweenNodes = `
 POST /approvals/decide             voters        64
 POST /approvals/withdraw           voters        64
+POST /audit/excerpt                voters         1
 POST /audit/read                   voters        64
+POST /audit/segments               voters         1
 POST /audit/usage                  voters        64
 POST /backup/done                  voters         1
 POST /backup/key                   voters        64
@@ -52,6 +54,7 @@ POST /approvals/report             members        4  200/s, burst 1000
 POST /approvals/request            members     4096  50/s, burst 500
 POST /approvals/use                members     4096  200/s, burst 1000
 POST /assertions/issue             members      512  2000/s, burst 10000
+POST /audit/handover               members        1  2/s, burst 20
 POST /audit/head                   members        1  2/s, burst 20
 POST /callers/active               members      256  1000/s, burst 5000
 POST /calls/cancel                 members        1  unlimited

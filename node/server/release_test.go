@@ -146,7 +146,7 @@ func unwire(t *testing.T, r release, dir string, bootstrap bool) unwired {
 	}}
 	n.adminMux = n.publicMux
 	cleanUp(t, func() {
-		if err := n.release(0); err != nil {
+		if err := n.abandon(); err != nil {
 			t.Error(err)
 		}
 	})

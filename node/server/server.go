@@ -98,6 +98,7 @@ type Node struct {
 
 	// openParts
 	audit          *audit.Log
+	records        *clusterlog.Log
 	exports        *export.Exports
 	revoker        *revoker.Revoker
 	pool           *upstream.Pool

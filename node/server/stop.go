@@ -56,6 +56,9 @@ const stopNotice = time.Second
 // exportFlushTimeout bounds the delivery of the last audit records. An edge may have no disk to come back to.
 const exportFlushTimeout = 10 * time.Second
 
+// auditHandOverTimeout bounds the wait for a voter to copy those records.
+const auditHandOverTimeout = 10 * time.Second
+
 // Shutdown makes /readyz fail and goes on serving for --shutdown-delay. Then it stops accepting calls, lets those in flight and its
 // token refreshes finish until ctx ends, and closes everything. It fails if calls were cut off.
 func (n *Node) Shutdown(ctx context.Context) error {
@@ -94,7 +97,23 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		err = errors.Join(err, fmt.Errorf("calls over %s were cut off: %w", n.dir.File(LocalSocket), ctx.Err()))
 	}
 	n.finishRefreshes(ctx)
+	err = errors.Join(err, n.stopWork())
+	n.handOverAuditLog()
 	return errors.Join(err, n.release(exportFlushTimeout))
+}
+
+// handOverAuditLog waits until a voter has the node's last records.
+func (n *Node) handOverAuditLog() {
+	select {
+	case <-n.done: // a node that has left has handed them over, and one that has failed or was removed cannot
+		return
+	default:
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), auditHandOverTimeout)
+	defer cancel()
+	if err := n.records.HandOver(ctx, false); err != nil {
+		n.log.Warn("the last audit records may exist only on this node's disk: keep it, or start the node again", "error", err)
+	}
 }
 
 // finishRefreshes waits until the cluster has the tokens that were issued to this node, which may never start again. It follows the calls,
@@ -126,7 +145,7 @@ func (n *Node) abandon() error {
 			_ = s.Shutdown(now) // the error only counts the calls that were cut off
 		}
 	}
-	return n.release(0)
+	return errors.Join(n.stopWork(), n.release(0))
 }
 
 // flushTelemetry exports the remaining traces and metrics. The timeout keeps an unresponsive collector from delaying the shutdown.
@@ -138,8 +157,8 @@ func (n *Node) flushTelemetry() {
 	}
 }
 
-// release closes the parts that were opened, in reverse order. flush is how long the audit export may take to deliver the last records.
-func (n *Node) release(flush time.Duration) error {
+// stopWork stops the jobs, and closes the opened parts that serve calls.
+func (n *Node) stopWork() error {
 	var errs []error
 	if n.cancel != nil {
 		n.cancel()
@@ -164,6 +183,13 @@ func (n *Node) release(flush time.Duration) error {
 		n.pool.Close()
 	}
 	n.work.Wait()
+	return errors.Join(errs...)
+}
+
+// release closes the remaining parts that were opened, in reverse order. flush is how long the audit export may take to deliver the last
+// records.
+func (n *Node) release(flush time.Duration) error {
+	var errs []error
 	if n.providerKeys != nil {
 		n.providerKeys.Close()
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/clusterlog"
+	"github.com/sallyport-gateway/sallyport/node/audit/copier"
 	"github.com/sallyport-gateway/sallyport/node/audit/export"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
@@ -79,9 +80,18 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		return err
 	}
 	n.events.Append = n.audit.AppendCommitted
-	records := clusterlog.New(n.audit, c, id, log)
+	copies, err := audit.OpenCopies(n.dir.File("audit-copies"), c.Disk().Usable)
+	if err != nil {
+		return err
+	}
+	auditCopier := copier.New(copier.Config{Node: id, Own: n.audit, Copies: copies, Cluster: c, Transport: c.NewBulkTransport()})
+	auditCopier.Register(c.Handle, cluster.PeerOf)
+	n.health.Watch(auditCopier.Conditions)
+	records := clusterlog.New(n.audit, auditCopier, c, id, log)
+	n.records = records
 	denials := audit.NewDenials()
 	totals := usage.New(n.audit, api.UsageGroupsOf(c.Read), log)
+	absentTotals := usage.NewAbsent(copies, usage.RemovedSince(c.Read), api.UsageGroupsOf(c.Read), log)
 	longestStaleness := func() time.Duration { return c.Read().LongestStaleness(c.Freshness().Bound()) }
 	n.revoker = &revoker.Revoker{Cluster: c, Audit: n.audit, MaxStaleness: longestStaleness, Logger: log}
 	n.monitor = access.NewMonitor(c, c.Freshness())
@@ -194,7 +204,8 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Audit: records, Denials: denials, Monitor: n.monitor, Rewrap: n.key.Rewrap, Confirmations: confirmations,
 		Activity:  activity.Share(c, &n.telemetry.Activity, countCalls(totals), n.health, n.upstreamHealth.Evidence, n.diskForecast()),
 		Discover:  n.creds.Preview,
-		Usage:     usage.Share(c, totals),
+		Usage:     usage.Share(c, totals, absentTotals, auditCopier),
+		AuditLoss: records.FindLoss,
 		NodeFiles: n.bundleFiles, Refresher: n.creds, ParseAccessToken: authServer.Parse,
 		ListTools: n.tools.list,
 		Cluster:   n.clusterAPI, Log: log, Version: n.version, Vault: secrets,
@@ -230,6 +241,9 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		"end revoked calls":    func(ctx context.Context) { n.monitor.Run(ctx, c.Pending()) },
 		"audit retention":      func(ctx context.Context) { records.RunRetention(ctx, n.cfg.AuditRetention, n.exports.ReportDeletion) },
 		"count usage":          totals.Run,
+		"count copied usage":   absentTotals.Run,
+		"copy audit logs":      auditCopier.Run,
+		"trim audit copies":    func(ctx context.Context) { auditCopier.RunRetention(ctx, n.cfg.AuditRetention, c.Freshness().Check) },
 		"summarize denials":    func(ctx context.Context) { denials.Run(ctx, n.audit) },
 		"sync the audit log":   n.audit.KeepSynced,
 		"probe the KMS key":    func(ctx context.Context) { n.key.Watch(ctx, n.health) },

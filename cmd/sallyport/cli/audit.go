@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
@@ -70,7 +71,8 @@ func (a *app) auditSearch() *cobra.Command {
 		Long: `Find audit records on all nodes.
 
 A date without a time means the start of that day. You can search by a token's name until a day after the token expires. The
-search skips unreachable nodes and damaged files, and names them on stderr. Damaged files cause exit status 1.
+records of a node that is down or removed come from a voter's copy. The search says on stderr which records may be missing.
+Damaged files are skipped, and cause exit status 1.
 
 -o csv writes a spreadsheet of all matching records, up to any --limit, with one row for a call and its outcome. The export exits
 with status 1 if a node's records are missing, or a filter names something unknown.
@@ -159,7 +161,8 @@ func (a *app) auditVerify() *cobra.Command {
 inserted or moved, up to the last hash that the node reported to the cluster. Point --addr at another node, so that the audited
 node does not supply that hash. Crashes are listed, but do not fail verification.
 
-For a running node, verify the original directory, because a copy lacks the newest records.
+For a node that is gone, verify "audit-copies/NODE" in a voter's data directory. For a running node, verify the directory in
+place, because a copy that you make lacks the newest records.
 
 --retention can miss records that were deleted up to a day early.`,
 		Args: args(1, 1, "a directory with audit segments"),
@@ -168,10 +171,14 @@ For a running node, verify the original directory, because a copy lacks the newe
 		if err != nil {
 			return err
 		}
-		found, failed := api.VerifyAudit(given[0], heads, formerCluster)
+		found, failed := verifyWhenCopied(ctx, given[0], heads, formerCluster)
 		isPartlyRead := found.Records > 0 && len(found.Unchecked) > 0
 		if failed != nil && len(found.Breaks) == 0 && !isPartlyRead {
 			return failed
+		}
+		if !found.CopiedSince.IsZero() {
+			note(c, "this copy begins at %s, later than the node's log", formatTime(found.CopiedSince))
+			failed = errors.Join(failed, found.CheckCopiedSince(time.Now(), retention))
 		}
 		if deletion := found.YoungestDeletion; retention > 0 {
 			failed = errors.Join(failed, deletion.Check(found.Node, retention))
@@ -184,6 +191,19 @@ For a running node, verify the original directory, because a copy lacks the newe
 	c.Flags().StringVar(&formerCluster, "former-cluster", "", "after a restore into a new cluster: id of the cluster that wrote the log")
 	timetext.DurationFlag(c.Flags(), &retention, "retention", 0, "fail if the node has deleted records younger than this (default: 24h)")
 	return c
+}
+
+// verifyWhenCopied verifies a voter's copy again if the last reported record may still be on its way.
+func verifyWhenCopied(ctx context.Context, dir string, heads []*wire.AuditHead, formerCluster string) (api.AuditVerified, error) {
+	const copyDelay = 2 * time.Second
+	found, err := api.VerifyAudit(dir, heads, formerCluster)
+	if !found.IsBehind {
+		return found, err
+	}
+	if err := retry.Sleep(ctx, copyDelay); err != nil {
+		return api.AuditVerified{}, err
+	}
+	return api.VerifyAudit(dir, heads, formerCluster)
 }
 
 func verifiedRows(t *table, found api.AuditVerified) {
@@ -329,7 +349,7 @@ func printContent(t *table, found wire.AuditList) {
 			t.text("\nSecrets are masked in this record. The server and the caller got the original.")
 		}
 		if call.ContentOmitted {
-			t.text("\nContent was left out, because the node was short of disk space.")
+			t.text("\nContent was left out, because the node was short of disk space, or this is a copy outside the server's regions.")
 		}
 	}
 }

@@ -16,8 +16,8 @@ func (a *app) nodeLeave() *cobra.Command {
 		Use:   "leave",
 		Short: "Make a node leave its cluster permanently and stop",
 		Long: `Make the addressed node leave its cluster permanently and stop. It refuses new calls, transfers leadership,
-finishes running calls and token refreshes, and is removed. If the cluster cannot store the refreshed tokens, the command fails
-and the node serves again.
+finishes running calls and token refreshes, and is removed. If the cluster cannot store the refreshed tokens or the node's audit
+records, the command fails and the node serves again.
 
 The node's id cannot be reused. To stop a node temporarily, stop its process instead.
 
@@ -55,6 +55,8 @@ are rotated. Its id cannot be reused, but its machine can join again with a reus
 
 A running voter first gets up to 40 seconds to finish its token refreshes. --force and --compromised do not wait, so the users
 of those accounts may have to connect again.
+
+The voters keep their copies of the node's audit log. The command says which records those may lack.
 
 A node that is cut off does not learn of its removal, and serves calls for as long as onStale allows. Until then, "revoke --wait"
 fails. If you know that the node will never run again, add --switched-off. That works after the removal, too.

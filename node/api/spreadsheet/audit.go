@@ -81,7 +81,7 @@ func (s *AuditSummary) writePage(w *writer, page wire.AuditList) {
 func auditRow(r wire.AuditRecord) (header, cells []string) {
 	notes := ""
 	if r.ContentOmitted {
-		notes = "The arguments or the result were left out to save disk space."
+		notes = "The arguments or the result were left out, to save disk space or to keep them in the server's regions."
 	} else if r.Masked {
 		notes = "Secrets are masked in the arguments or the result."
 	}

@@ -36,27 +36,49 @@ func (l *Log) ReportHeads(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
+	l.loadReportedHead(ctx)
 	var next time.Time
-	told := l.committedHead()
-	broken := !l.containsHead(ctx, told)
 	for range retry.Ticks(ctx, headEvery) {
 		if time.Now().Before(next) {
 			continue
 		}
-		head, err := l.own.Head()
-		if err == nil && head == told {
-			health.ReportJob(ctx, nil)
-			continue
+		isSent, err := l.reportNewHead(ctx)
+		health.ReportJob(ctx, err)
+		if isSent {
+			next = time.Now().Add(headEvery * time.Duration(len(l.cluster.Members())/headsPerInterval))
 		}
-		if err == nil {
-			err = l.sendHead(ctx, headReport{AuditHead: raftfsm.AuditHead{Chain: head[:]}, Broken: broken})
-		}
-		if health.ReportJob(ctx, err); err != nil {
-			continue
-		}
-		told, broken = head, false
-		next = time.Now().Add(headEvery * time.Duration(len(l.cluster.Members())/headsPerInterval))
 	}
+}
+
+// reportedHead is the hash that this node has last reported.
+type reportedHead struct {
+	chain    audit.Chain
+	isKnown  bool
+	isBroken bool // the log lacks the record with this hash, and the cluster has not been told yet
+}
+
+// loadReportedHead must be called only while the state is fresh.
+func (l *Log) loadReportedHead(ctx context.Context) {
+	told := l.committedHead()
+	isBroken := !l.containsHead(ctx, told)
+	l.headMu.Lock()
+	defer l.headMu.Unlock()
+	l.reported = reportedHead{chain: told, isKnown: ctx.Err() == nil, isBroken: isBroken}
+}
+
+// reportNewHead commits the hash of the last record, unless the cluster has it, or loadReportedHead has not run yet.
+func (l *Log) reportNewHead(ctx context.Context) (isSent bool, err error) {
+	l.headMu.Lock()
+	defer l.headMu.Unlock()
+	head, err := l.own.Head()
+	if err != nil || !l.reported.isKnown || head == l.reported.chain {
+		return false, err
+	}
+	if err := l.sendHead(ctx, headReport{AuditHead: raftfsm.AuditHead{Chain: head[:]}, Broken: l.reported.isBroken}); err != nil {
+		return false, err
+	}
+	l.reported = reportedHead{chain: head, isKnown: true}
+	return true, nil
 }
 
 // headReport tells the leader the hash of a node's last audit record. Broken means that the log no longer contains the hash that the node

@@ -3,11 +3,15 @@ package usage
 import (
 	"context"
 	"encoding/json"
+	"fmt"
+	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/audit/copier"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const (
@@ -37,21 +41,43 @@ type Collect func(context.Context, Query) (Merged, error)
 
 // Share serves this node's totals to the voters, and returns the function that collects those of all nodes. Call it before the cluster
 // starts.
-func Share(c *cluster.Node, own *Totals) Collect {
+func Share(c *cluster.Node, own *Totals, absent *Absent, copies *copier.Copier) Collect {
 	ask := cluster.AskNode(c, rpc.ForVoters(pathUsage, 64<<10), func(ctx context.Context, _ cluster.Peer, q Query) (Report, error) {
 		r, err := own.Report(ctx, q)
 		r.limitGroups(rpc.MaxMessage * 3 / 4)
 		return r, err
 	})
 	return func(ctx context.Context, q Query) (Merged, error) {
-		m, err := collect(ctx, c.Members(), ask, q)
-		for node := range c.Read().Nodes() {
-			if err == nil && node.Removed() && time.UnixMilli(node.ModifyTime).After(m.Period.Start(q.Now)) {
-				m.Missing[node.ID] = "the node was removed from the cluster"
+		p, err := PeriodNamed(q.Period)
+		if err != nil {
+			return Merged{}, err
+		}
+		all, down := collect(ctx, c.Members(), ask, q, p)
+		// A node that was removed during the query is in the totals of removed nodes, so it must not count as down too.
+		removed := copier.RemovedBetween(c.Read(), p.Start(q.Now), time.Time{})
+		down = slices.DeleteFunc(down, func(a copier.Absence) bool { return slices.Contains(nodesOf(removed), a.Node) })
+		for _, r := range absent.report(ctx, q, p, nodesOf(removed), nodesOf(down)) {
+			all.add(r.Report, r.nodes...)
+		}
+		for _, a := range slices.Concat(removed, down) {
+			if gap := copies.Gap(a, p.Start(q.Now), time.Time{}); gap != nil {
+				all.Missing[a.Node] = gap.Error()
 			}
 		}
-		return m, err
+		return all.merged(), nil
 	}
+}
+
+// RemovedSince returns the function that NewAbsent needs.
+func RemovedSince(read func() raftfsm.View) func(time.Time) []string {
+	return func(since time.Time) []string { return nodesOf(copier.RemovedBetween(read(), since, time.Time{})) }
+}
+
+func nodesOf(absences []copier.Absence) (nodes []string) {
+	for _, a := range absences {
+		nodes = append(nodes, a.Node)
+	}
+	return nodes
 }
 
 // limitGroups drops the smallest groups until the rest takes at most maxBytes in JSON.
@@ -65,13 +91,10 @@ func (r *Report) limitGroups(maxBytes int) {
 	}
 }
 
+// collect adds up the figures of the members, and returns those that are down or do not answer.
 func collect(
-	ctx context.Context, members []cluster.Member, ask func(context.Context, string, Query) (Report, error), q Query,
-) (Merged, error) {
-	p, err := PeriodNamed(q.Period)
-	if err != nil {
-		return Merged{}, err
-	}
+	ctx context.Context, members []cluster.Member, ask func(context.Context, string, Query) (Report, error), q Query, p Period,
+) (all *sum, down []copier.Absence) {
 	timeout := collectTimeout
 	if q.isBy("user") || q.UsesGroups() {
 		timeout = peopleTimeout
@@ -79,44 +102,63 @@ func collect(
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	reports := make([]Report, len(members))
+	absences := make([]copier.Absence, len(members))
 	var asking task.WaitGroup
 	for i, m := range members {
-		if m.Health == "dead" || m.Health == "left" {
-			reports[i].Problem = "the node is down"
+		if m.IsDown() {
+			absences[i] = copier.AbsenceOfDown(m)
 			continue
 		}
 		asking.Go(func() {
 			r, err := ask(ctx, m.Record.ID, q)
 			switch {
 			case err != nil:
-				r = Report{Problem: "the node did not answer: " + err.Error()}
+				absences[i] = copier.Absence{Node: m.Record.ID, Why: fmt.Errorf("the node did not answer: %w", err)}
 			case q.UsesPeople() && !r.HasPeople:
-				r = Report{Problem: "the node does not count calls by user until it is upgraded"}
+				reports[i].Problem = "the node does not count calls by user until it is upgraded"
 			case q.Filter.hasPattern() && !r.HasPatterns:
-				r = Report{Problem: "the node does not count calls by pattern until it is upgraded"}
+				reports[i].Problem = "the node does not count calls by pattern until it is upgraded"
+			default:
+				reports[i] = r
 			}
-			reports[i] = r
 		})
 	}
 	asking.Wait()
-	all, groups := newMerged(p), groupSet{}
+	all = &sum{Merged: newMerged(p), groups: groupSet{}}
 	all.LastCalls = map[string]int64{}
 	for i, r := range reports {
-		all.GroupsUnknown += r.GroupsUnknown
-		for id, last := range r.LastCalls {
-			all.LastCalls[id] = max(all.LastCalls[id], last)
-		}
-		all.Incomplete = all.Incomplete || r.Incomplete
-		if r.Problem != "" {
-			all.Missing[members[i].Record.ID] = r.Problem
-		}
-		for at := range min(len(r.Series), p.Intervals) {
-			all.Series[at].Add(&r.Series[at])
-		}
-		for _, g := range r.Groups {
-			groups.add(g.Names, &g.Figures)
+		all.add(r, members[i].Record.ID)
+	}
+	return all, slices.DeleteFunc(absences, func(a copier.Absence) bool { return a.Why == nil })
+}
+
+// sum is the unfinished result of a Collect.
+type sum struct {
+	Merged
+	groups groupSet
+}
+
+// add adds a report, whose Problem applies to the given nodes.
+func (s *sum) add(r Report, nodes ...string) {
+	s.GroupsUnknown += r.GroupsUnknown
+	for id, last := range r.LastCalls {
+		s.LastCalls[id] = max(s.LastCalls[id], last)
+	}
+	s.Incomplete = s.Incomplete || r.Incomplete
+	if r.Problem != "" {
+		for _, node := range nodes {
+			s.Missing[node] = r.Problem
 		}
 	}
-	all.Groups = groups.sorted()
-	return all, nil
+	for at := range min(len(r.Series), len(s.Series)) {
+		s.Series[at].Add(&r.Series[at])
+	}
+	for _, g := range r.Groups {
+		s.groups.add(g.Names, &g.Figures)
+	}
+}
+
+func (s *sum) merged() Merged {
+	s.Groups = s.groups.sorted()
+	return s.Merged
 }

@@ -64,6 +64,8 @@ type state struct {
 	Open  openCalls     `cbor:"open"`
 	// People is absent from a file that a release up to 0.4.0 has written.
 	People *people `cbor:"people"`
+	// Copied takes the place of Position in the totals of absent nodes. It says how far each node's copy is counted.
+	Copied map[string]audit.Progress `cbor:"copied,omitempty"`
 	// Gap says which part of the log could not be read, and GapTime when that was noticed.
 	Gap     string `cbor:"gap"`
 	GapTime int64  `cbor:"gapTime"`

@@ -185,9 +185,9 @@ func TestNodeWithoutPerUserTotalsIsReportedAsMissing(t *testing.T) {
 	queries := []Query{{By: "user"}, {By: "group"}, {Filter: Names{User: "u"}}, {Filter: Names{Group: "g"}}, {LastCallsOf: &Callers{}}}
 	for _, q := range queries {
 		q.Period = "1h"
-		m, err := collect(t.Context(), members, ask, q)
-		if err != nil || m.Series[0].Allowed != 2 || m.LastCalls["ada"] != 2 || !strings.Contains(m.Missing["old"], "upgraded") {
-			t.Errorf("%+v: got %+v (error %v), want the figures of two nodes, and the old one missing", q, m, err)
+		m, _ := collect(t.Context(), members, ask, q, Periods()[0])
+		if m.Series[0].Allowed != 2 || m.LastCalls["ada"] != 2 || !strings.Contains(m.Missing["old"], "upgraded") {
+			t.Errorf("%+v: got %+v, want the figures of two nodes, and the old one missing", q, m)
 		}
 	}
 }

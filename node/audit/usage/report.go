@@ -85,21 +85,27 @@ func (t *Totals) Report(ctx context.Context, q Query) (Report, error) {
 		return Report{}, err
 	}
 	end := t.log.End()
-	t.awaitCount(ctx)
+	awaitCount(ctx, t.wake)
 	t.mu.RLock()
 	defer t.mu.RUnlock()
-	r, groups := Report{Series: make([]Figures, p.Intervals), HasPatterns: true}, groupSet{}
+	r := t.state.report(q, p, t.groupsOf)
 	if t.state.Position.Before(end) {
 		r.Problem = "the node is still counting its audit records"
-	} else if t.state.GapTime >= p.Start(q.Now).Unix() {
-		r.Problem = "the node could not count a part of its audit log: " + t.state.Gap
+	}
+	return r, nil
+}
+
+func (s *state) report(q Query, p Period, groupsOf GroupsOf) Report {
+	r, groups := Report{Series: make([]Figures, p.Intervals), HasPatterns: true}, groupSet{}
+	if s.GapTime >= p.Start(q.Now).Unix() {
+		r.Problem = "the node could not count a part of its audit log: " + s.Gap
 	}
 	if q.UsesPeople() {
-		t.state.reportPeople(&r, &q, p, t.groupsOf)
-		return r, nil
+		s.reportPeople(&r, &q, p, groupsOf)
+		return r
 	}
 	by := [3]bool{q.isBy("agent"), q.isBy("upstream"), q.isBy("tool")}
-	for i, in := range t.state.intervalsOf(p, q.Now) {
+	for i, in := range s.intervalsOf(p, q.Now) {
 		for key, cell := range in.Cells {
 			names := splitKey(key)
 			isSelected := [3]bool{
@@ -125,7 +131,7 @@ func (t *Totals) Report(ctx context.Context, q Query) (Report, error) {
 		}
 	}
 	r.Groups = groups.sorted()
-	return r, nil
+	return r
 }
 
 // splitKey returns the agent, the upstream and the tool of a key, without their JSON escapes.

@@ -63,17 +63,27 @@ func New(log *audit.Log, groupsOf GroupsOf, logger *slog.Logger) *Totals {
 func (t *Totals) Run(ctx context.Context) {
 	t.load()
 	health.ReportJob(ctx, nil)
+	keepCounting(ctx, t.wake, t.catchUp, t.pruneAndSave, t.countBacklog)
+}
+
+// keepCounting calls count periodically and at each request on wake, until ctx ends. It calls save less often, and at the end. A request
+// waits for count, but not for background.
+func keepCounting(
+	ctx context.Context, wake <-chan chan struct{}, count func(context.Context) error, save func() error,
+	background ...func(context.Context) error,
+) {
 	tick := time.NewTicker(countInterval)
 	defer tick.Stop()
 	var saveErr error
 	var nextSave time.Time
 	for counted := make(chan struct{}); ; {
-		err := task.Run(func() error { return t.catchUp(ctx) }) // a query may be waiting
+		err := task.Run(func() error { return count(ctx) }) // a query may be waiting
 		close(counted)
-		err = errors.Join(err, t.countBacklog(ctx))
+		for _, work := range background {
+			err = errors.Join(err, work(ctx))
+		}
 		if time.Now().After(nextSave) || ctx.Err() != nil {
-			t.prunePeople()
-			saveErr, nextSave = t.save(), time.Now().Add(saveInterval)
+			saveErr, nextSave = save(), time.Now().Add(saveInterval)
 		}
 		if ctx.Err() != nil {
 			return
@@ -81,7 +91,7 @@ func (t *Totals) Run(ctx context.Context) {
 		health.ReportJob(ctx, errors.Join(err, saveErr))
 		counted = make(chan struct{})
 		select {
-		case counted = <-t.wake:
+		case counted = <-wake:
 		case <-tick.C:
 		case <-ctx.Done():
 		}
@@ -119,6 +129,11 @@ func (t *Totals) catchUp(ctx context.Context) error {
 	return err
 }
 
+func (t *Totals) pruneAndSave() error {
+	t.prunePeople()
+	return t.save()
+}
+
 func (t *Totals) prunePeople() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -128,11 +143,7 @@ func (t *Totals) prunePeople() {
 }
 
 func (t *Totals) load() {
-	data, err := os.ReadFile(filepath.Join(t.log.Dir, fileName))
-	var s *state
-	if err == nil {
-		s, err = decode(data)
-	}
+	s, err := readFile(filepath.Join(t.log.Dir, fileName))
 	if err == nil && t.log.End().Before(s.Position) {
 		err = errors.New("the totals count records that the audit log does not have")
 	}
@@ -150,6 +161,14 @@ func (t *Totals) load() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.state, t.saved = s, s.Position
+}
+
+func readFile(path string) (*state, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	return decode(data)
 }
 
 func decode(data []byte) (*state, error) {
@@ -184,27 +203,34 @@ func (t *Totals) save() error {
 	if _, err := t.log.Head(); err != nil { // a power failure must not take records from the log that the file counts
 		return err
 	}
-	data := bytes.NewBufferString(fileHead)
-	err := cbor.MarshalToBuffer(t.state, data)
-	if err == nil {
-		sum := sha256.Sum256(data.Bytes())
-		err = durable.WriteFile(filepath.Join(t.log.Dir, fileName), append(data.Bytes(), sum[:]...))
-	}
-	if err != nil {
-		return fmt.Errorf("save the usage totals: %w", err)
+	if err := writeFile(filepath.Join(t.log.Dir, fileName), t.state); err != nil {
+		return err
 	}
 	t.saved = t.state.Position
 	t.peopleChanged = false
 	return nil
 }
 
-// awaitCount waits briefly until Run has counted all records that are written now.
-func (t *Totals) awaitCount(ctx context.Context) {
+func writeFile(path string, s *state) error {
+	data := bytes.NewBufferString(fileHead)
+	err := cbor.MarshalToBuffer(s, data)
+	if err == nil {
+		sum := sha256.Sum256(data.Bytes())
+		err = durable.WriteFile(path, append(data.Bytes(), sum[:]...))
+	}
+	if err != nil {
+		return fmt.Errorf("save the usage totals: %w", err)
+	}
+	return nil
+}
+
+// awaitCount waits briefly until keepCounting has counted all records that are written now.
+func awaitCount(ctx context.Context, wake chan<- chan struct{}) {
 	ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 	defer cancel()
 	counted := make(chan struct{})
 	select {
-	case t.wake <- counted:
+	case wake <- counted:
 	case <-ctx.Done():
 	}
 	select {

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -265,7 +264,7 @@ func TestCollectMergesNodeReportsAndListsUnreachableNodes(t *testing.T) {
 		return cluster.Member{Record: &raftfsm.Node{ID: id}, Health: health}
 	}
 	members := []cluster.Member{member("a", "alive"), member("b", "alive"), member("down", "dead"), member("silent", "suspect")}
-	m, err := collect(t.Context(), members, func(_ context.Context, node string, _ Query) (Report, error) {
+	all, down := collect(t.Context(), members, func(_ context.Context, node string, _ Query) (Report, error) {
 		if node == "silent" {
 			return Report{}, context.DeadlineExceeded
 		}
@@ -275,11 +274,12 @@ func TestCollectMergesNodeReportsAndListsUnreachableNodes(t *testing.T) {
 			r.limitGroups(30)
 		}
 		return r, nil
-	}, Query{Period: "24h"})
-	if got, want := describe(m.Report, m.Series[0]), "2/0/0/0, both 2/0/0/0, a 1/0/0/0"; err != nil || got != want || !m.Incomplete {
-		t.Errorf("got %s, incomplete %t, error %v; want %s, incomplete", got, m.Incomplete, err, want)
+	}, Query{}, Periods()[1])
+	m := all.merged()
+	if got, want := describe(m.Report, m.Series[0]), "2/0/0/0, both 2/0/0/0, a 1/0/0/0"; got != want || !m.Incomplete {
+		t.Errorf("got %s, incomplete %t; want %s, incomplete", got, m.Incomplete, want)
 	}
-	if got := slices.Sorted(maps.Keys(m.Missing)); fmt.Sprint(got) != "[down silent]" {
+	if got := nodesOf(down); fmt.Sprint(got) != "[down silent]" {
 		t.Errorf("missing: %v, want down and silent", m.Missing)
 	}
 }

@@ -42,6 +42,7 @@ type API struct {
 	Control   route.Sealer
 	Activity  func(context.Context, activity.Query) map[string]*activity.Report
 	Rewrap    func(ctx context.Context, to string) error
+	AuditLoss func(node string) error // may be nil
 	NodeFiles func() (map[string][]byte, error)
 }
 

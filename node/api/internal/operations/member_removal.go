@@ -89,7 +89,20 @@ func (a *API) removeMember(ctx context.Context, in *removeMemberInput) (wire.Rem
 		}
 	}
 	a.warnIfServing(&r, in)
+	if err == nil {
+		a.warnOfAuditLoss(&r, id)
+	}
 	return r, err
+}
+
+// warnOfAuditLoss adds which audit records may go with the removed node's disk.
+func (a *API) warnOfAuditLoss(r *wire.Removal, node string) {
+	if a.AuditLoss == nil {
+		return
+	}
+	if loss := a.AuditLoss(node); loss != nil {
+		r.Warnings = append(r.Warnings, loss.Error()+`: if you still have the node's disk, keep the folder "audit" of its data directory`)
+	}
 }
 
 // warnIfServing adds until when a removed node may serve calls under an allowance.

@@ -1,0 +1,142 @@
+package copier
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/cluster/rpc"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+)
+
+const (
+	// handOverWait is how long a voter holds a request to pathHandOver while it copies.
+	handOverWait = time.Second
+	handOverPoll = 10 * time.Millisecond
+)
+
+// handOverRequest asks a voter to copy the sender's log up to End. The response says what the voter still lacks, or is empty. An error
+// means that waiting is of no use.
+type handOverRequest struct {
+	End audit.Position `cbor:"end"`
+	// WithCopies is set by a voter that leaves. The other voter must also take the copies that it cannot get from their nodes.
+	WithCopies bool `cbor:"withCopies,omitempty"`
+}
+
+// HasKeeper reports whether another node copies this node's log.
+func (c *Copier) HasKeeper() bool { return len(c.otherKeepers(c.Cluster.Read())) > 0 }
+
+// HandOver returns once another voter has every record that this node has written so far. If isLeaving, that voter must also have what
+// this node's own copies hold. HandOver fails when ctx ends, or as soon as no voter is working on it.
+func (c *Copier) HandOver(ctx context.Context, isLeaving bool) error {
+	view := c.Cluster.Read()
+	q := handOverRequest{End: c.Own.End(), WithCopies: isLeaving && c.keepsCopies(view, c.Node)}
+	if _, err := c.Own.Head(); err != nil {
+		return fmt.Errorf("sync the audit log: %w", err)
+	}
+	for {
+		down := c.downMembers()
+		voters := slices.DeleteFunc(c.otherKeepers(view), func(voter string) bool { return down[voter] })
+		if len(voters) == 0 {
+			return errors.New("no voter is up to copy the audit log")
+		}
+		lacks, failures := c.askToCopy(ctx, voters, q)
+		var problems []string
+		isAnyWorking := false
+		for i, voter := range voters {
+			if failures[i] != nil {
+				problems = append(problems, fmt.Sprintf("%s: %v", voter, failures[i]))
+				continue
+			}
+			if lacks[i] == "" {
+				return nil
+			}
+			problems = append(problems, voter+": "+lacks[i])
+			isAnyWorking = true
+		}
+		if deadline, ok := ctx.Deadline(); !isAnyWorking || (ok && time.Until(deadline) < 2*handOverWait) {
+			return fmt.Errorf("no voter has a complete copy of the audit log (%s)", strings.Join(problems, "; "))
+		}
+	}
+}
+
+// askToCopy waits for all voters, although one would do, so that a search finds the records at each of them.
+func (c *Copier) askToCopy(ctx context.Context, voters []string, q handOverRequest) (lacks []string, failures []error) {
+	ctx, cancel := context.WithTimeout(ctx, silenceTimeout)
+	defer cancel()
+	lacks, failures = make([]string, len(voters)), make([]error, len(voters))
+	var asking task.WaitGroup
+	for i, voter := range voters {
+		asking.Go(func() { lacks[i], failures[i] = rpc.Ask[string](ctx, c.Transport, protocol(), voter, pathHandOver, q) })
+	}
+	asking.Wait()
+	return lacks, failures
+}
+
+func (c *Copier) serveHandOver(ctx context.Context, from cluster.Peer, q handOverRequest) (lack string, _ error) {
+	if !c.keepsCopies(c.Cluster.Read(), c.Node) {
+		return "", errors.New("the node keeps no copies")
+	}
+	c.hurry(from, q)
+	ctx, cancel := context.WithTimeout(ctx, handOverWait)
+	defer cancel()
+	for range retry.Poll(ctx, handOverPoll) {
+		var err error
+		if lack, err = c.findLack(from, q); lack == "" || err != nil {
+			return lack, err
+		}
+	}
+	return lack, nil
+}
+
+// hurry starts the pulls that a node waits for. It needs no new head, so it also works without a leader.
+func (c *Copier) hurry(from cluster.Peer, q handOverRequest) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.pullLocked(from.ID).requests++
+	if q.WithCopies && from.IsVoter() {
+		for _, p := range c.pulls {
+			p.retryAt = time.Time{}
+		}
+	}
+	c.scanSoon()
+}
+
+// findLack says what a node that goes must still wait for, or returns "".
+func (c *Copier) findLack(from cluster.Peer, q handOverRequest) (string, error) {
+	own := c.Copies.Of(from.ID)
+	ends := own.Unfinished()
+	isComplete := len(ends) == 1 && !ends[0].Before(q.End)
+	if !isComplete && !own.HasRoom() {
+		return "", audit.ErrNoRoom
+	}
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	switch p := c.pullLocked(from.ID); {
+	case !isComplete && !c.isRunning:
+		return "", errors.New("the node is starting or stopping")
+	case !isComplete && p.problem != nil:
+		return "copying fails: " + p.problem.Error(), nil
+	case !isComplete:
+		return "still copying", nil
+	case !q.WithCopies || !from.IsVoter():
+		return "", nil
+	}
+	for m := range c.Cluster.Read().Nodes() {
+		if m.ID == c.Node || m.ID == from.ID {
+			continue
+		}
+		p := c.pullLocked(m.ID)
+		isAtSource := !m.Removed() && p.problem == nil // the node itself still has its records
+		if !p.isDone && !isAtSource && !slices.Contains(p.drained, from.ID) {
+			return "still copying the log of node " + m.ID, nil
+		}
+	}
+	return "", nil
+}
