@@ -31,6 +31,8 @@
 //
 // A seventh test goes through the table in docs/operate/production.md, including disks without free bytes or inodes.
 //
+// Another destroys nodes with their disks while agents call, and checks that a search finds all but their last three seconds of calls.
+//
 // Another overloads the leader with large results and uploads, and checks its memory, its leadership and a bystander's calls.
 //
 // Another injects panics into the parser of tool lists and into a background job, and checks the conditions and a bystander's calls.

@@ -90,6 +90,7 @@ func TestHelmChartInstallsAndOperatesAsTheManualSays(t *testing.T) {
 	step("rolling upgrade under load", upgradeUnderLoad)
 	step("larger volumes", enlargeVolumes)
 	step("lost volumes", loseVolumes)
+	step("edges scaled to zero", scaleEdgesToZero)
 	// Before DNS is stopped, the nodes must learn the new addresses of the replaced pods. DNS may return the old ones for its TTL of 30 s, and
 	// nodes look each other up every 15 s.
 	time.Sleep(50 * time.Second)

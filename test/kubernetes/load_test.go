@@ -64,6 +64,7 @@ func (l *load) run(caller agent) {
 
 // agent is a modern MCP client of the gateway's Kubernetes Service.
 type agent struct {
+	url    string
 	client *http.Client
 	token  string
 }
@@ -76,11 +77,11 @@ func newAgent(t *testing.T, keepAlive bool) agent {
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM(ca)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true, DisableKeepAlives: !keepAlive}
-	return agent{client: &http.Client{Transport: transport, Timeout: time.Minute}, token: string(token)}
+	return agent{url: gatewayURL, client: &http.Client{Transport: transport, Timeout: time.Minute}, token: string(token)}
 }
 
 func (a agent) greet(upstream string) (response string, err error) {
-	req, err := http.NewRequest(http.MethodPost, gatewayURL+"/mcp/"+upstream, strings.NewReader(greetAda))
+	req, err := http.NewRequest(http.MethodPost, a.url+"/mcp/"+upstream, strings.NewReader(greetAda))
 	if err != nil {
 		return "", err
 	}
