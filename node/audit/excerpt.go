@@ -67,8 +67,9 @@ func (l *Log) Excerpt(from Position) (Excerpt, error) {
 	if err := l.checkSegment(); err != nil {
 		return Excerpt{}, err
 	}
+	current := l.End().Segment
 	l.mu.Lock()
-	current, synced := l.endLocked().Segment, l.synced
+	synced := l.synced
 	l.mu.Unlock()
 	switch {
 	case from.Segment < current: // a segment is synced before the next begins

@@ -62,7 +62,8 @@ func (c *checker) beginCopyAt(line []byte, first Record) {
 func (c *checker) checkCopy() {
 	if c.copied != nil && c.copied.withheld > 0 {
 		c.addUnchecked("this copy lacks the content of %d records, which stays in its server's regions, so it proves nothing up to %s: "+
-			"verify the copy of a voter in the region of node %s", c.copied.withheld, c.copied.lastWithheld.UTC().Format(time.DateTime), c.copied.node)
+			"verify the copy of a voter in the region of node %s",
+			c.copied.withheld, c.copied.lastWithheld.UTC().Format(time.DateTime), c.copied.node)
 	}
 }
 
