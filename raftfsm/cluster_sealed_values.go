@@ -23,6 +23,7 @@ const (
 	SealedHashKey       SealedPlace = "hashKey"
 	SealedBackupProof   SealedPlace = "backupProof"
 	SealedRetiredSecret SealedPlace = "retiredSecret"
+	SealedServerSession SealedPlace = "serverSession"
 )
 
 func (p SealedPlace) level() uint16 {
@@ -31,6 +32,8 @@ func (p SealedPlace) level() uint16 {
 		return FeatureBackupsForAllVoters.Level()
 	case SealedRetiredSecret:
 		return FeatureRetiredClients.Level()
+	case SealedServerSession:
+		return FeatureSessionsFollowClients.Level()
 	}
 	return 0
 }
@@ -62,6 +65,7 @@ var sealedFields = []sealedField{
 		return &s.Sealed, Binding{SecretKind, s.ID, s.Generation}, s.ModifyIndex
 	}),
 	{place: SealedCredential, name: "credential ID for region SLOT", values: credentialCopies, reseal: (*Reseal).credential},
+	{place: SealedServerSession, name: "server session ID", values: serverSessionValues, reseal: (*Reseal).serverSession},
 }
 
 // Binding is the associated data of a sealed value. It is assignable to crypto.Binding, which this package must not import.
@@ -222,5 +226,7 @@ func (v View) SealedSecrets() iter.Seq[SealedValue] {
 
 // FixedSealedValues yields the few values whose number does not grow with that of the users.
 func (v View) FixedSealedValues() iter.Seq[SealedValue] {
-	return v.sealedValues(func(f sealedField) bool { return f.place != SealedSecret && f.place != SealedCredential })
+	return v.sealedValues(func(f sealedField) bool {
+		return f.place != SealedSecret && f.place != SealedCredential && f.place != SealedServerSession
+	})
 }

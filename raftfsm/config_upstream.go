@@ -133,6 +133,8 @@ type Upstream struct {
 	NoCompression bool `cbor:"190,keyasint,omitempty" since:"10" affects:"nothing" team:"free"`
 	// NoIdleProbes keeps nodes from probing the upstream while it has no calls.
 	NoIdleProbes bool `cbor:"191,keyasint,omitempty" since:"14" affects:"nothing" team:"free"`
+	// NoSessionState declares that the upstream's sessions hold nothing that a client relies on, so that no ServerSession records them.
+	NoSessionState bool `cbor:"250,keyasint,omitempty" since:"16" affects:"nothing" team:"free"`
 	// PassHeaders names the request headers that are forwarded from callers to the upstream.
 	PassHeaders []string `cbor:"41,keyasint,omitempty" affects:"own"`
 	// SecretRefs name the secrets that are copies of values in Vault.

@@ -17,7 +17,7 @@
 //	people          users, groups and sign-ins, and whether a person has access
 //	credential      the accounts, keys and clients that the gateway holds for upstreams
 //	token           the tokens, sessions and client registrations that the gateway has issued
-//	call            the approvals and daily caps that calls spend
+//	call            the approvals and daily caps that calls spend, and the marks and sessions that they leave
 //	revocation      withdrawing access
 //	cluster         members, their keys, and the values that those keys seal
 //	restore         restoring a backup, and telling diverged logs apart

@@ -111,6 +111,7 @@ var commands = []struct {
 	94: {"PutServingLimit", empty[PutServingLimit], 15},
 	95: {"ConfirmUserClaims", empty[ConfirmUserClaims], 15},
 	96: {"PutCallMarks", empty[PutCallMarks], 15},
+	97: {"PutServerSessions", empty[PutServerSessions], 16},
 }
 
 type commandType uint16

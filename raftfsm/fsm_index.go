@@ -100,6 +100,9 @@ var (
 
 	callMarksByUser = store.NewIndex(tableCallMarks, func(r *CallMarks) string { return r.User })
 
+	openServerSessions   = store.NewIndex(tableServerSessions, (*ServerSession).openOrder)
+	serverSessionsByUser = store.NewIndex(tableServerSessions, func(s *ServerSession) string { return s.User })
+
 	dormantDirectories = store.NewIndex(tableDormant, func(r *dormantRecord) string { return flagKey(r.Directory != nil) })
 	dormantByPerson    = store.NewMultiIndex(tableDormant, (*dormantRecord).personKeys)
 

@@ -25,6 +25,7 @@ func (c *Purge) apply(tx *txn) (any, error) {
 	gone += purgeBlocksAside(tx, max(c.Time, c.ExpiredBefore)) // the regular purge has no Time
 	gone += purgeDormant(tx, max(c.Time, c.ExpiredBefore))
 	gone += purgeCallMarks(tx, max(c.Time, c.ExpiredBefore))
+	gone += purgeServerSessions(tx, c.ExpiredBefore)
 	gone += c.purgeOAuthRecords(tx)
 	gone += purgeRetiredClients(tx)
 	return gone, nil

@@ -94,3 +94,13 @@ func (c *PutSCIMUser) shareStrings(p *stringPool)       { c.SCIMUser.shareString
 func (c *PutCredential) shareStrings(p *stringPool)     { c.Credential.shareStrings(p) }
 func (c *ConnectCredential) shareStrings(p *stringPool) { c.Credential.shareStrings(p) }
 func (c *PutCode) shareStrings(p *stringPool)           { c.Code.Authorization.shareStrings(p) }
+
+func (s *ServerSession) shareStrings(p *stringPool) {
+	p.share(&s.Agent, &s.User, &s.Upstream, &s.Holder, &s.Region)
+}
+
+func (c *PutServerSessions) shareStrings(p *stringPool) {
+	for i := range c.Sessions {
+		c.Sessions[i].shareStrings(p)
+	}
+}

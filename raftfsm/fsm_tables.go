@@ -63,6 +63,7 @@ var (
 	tablePins                    = store.NewTable(102, "pins", func(p *Pin) string { return p.Upstream })
 	tableAnnounced               = store.NewTable(103, "announced", func(*Announced) string { return soleRecord })
 	tableCallMarks               = store.NewTable(104, "call_marks", (*CallMarks).id)
+	tableServerSessions          = store.NewTable(105, "server_sessions", func(s *ServerSession) string { return s.ID })
 	tableRefreshFailures         = store.NewTable(120, "refresh_failures", func(r *RefreshFailure) string { return r.Upstream })
 )
 
@@ -132,6 +133,7 @@ var tables = []table{
 	{Schema: tablePins.Schema},
 	{Schema: tableAnnounced.Schema},
 	{Schema: tableCallMarks.Schema},
+	{Schema: tableServerSessions.Schema},
 	{Schema: tableRefreshFailures.Schema},
 }
 

@@ -99,6 +99,7 @@ func everyPeopleCommand() []Command {
 		&UpdateUserClaims{Time: 100, User: ann, Generation: 1, Groups: []string{"staff"}, GroupsKnown: true},
 		&ConfirmUserClaims{Time: 100, Users: []ConfirmedClaims{{User: ann, ObtainTime: 90, HasGroups: true}}},
 		putMark("hr", "read", 100, 10),
+		putServerSessions(openServerSession("s", "n1", 0)),
 		&TryRefreshTokens{Time: 100},
 		&EndSession{ID: "s1"},
 		&PutBackupKey{Key: BackupKey{Node: "node-a", KEK: "1f", PublicKey: []byte("public"), Proof: sealed(controlKey, "proof")}},

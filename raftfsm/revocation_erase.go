@@ -43,6 +43,7 @@ func (u *User) erase(tx *txn, now int64) error {
 	removeInactiveSCIMUsers(tx, now, u)
 	eraseFromCredentials(tx, u.ID)
 	eraseCallMarks(tx, u.ID)
+	eraseServerSessions(tx, u.ID)
 	next := u.withoutPersonalData()
 	if tx.view().Has(FeatureLastingRevocationTimes) {
 		next.RevokedTime = max(next.RevokedTime, now) // the identity provider may have issued tokens since the block

@@ -33,6 +33,8 @@ type GatewayToken struct {
 	Session    string `cbor:"14,keyasint,omitempty" since:"13"`
 	// IssuingUser is the id of the administrator who issued or rotated the token, if their admin token had a user. See token_issuer.go.
 	IssuingUser string `cbor:"15,keyasint,omitempty" since:"16"`
+	// FirstID is the id of the token with which a series of rotations began. It is empty in that token itself.
+	FirstID string `cbor:"16,keyasint,omitempty" since:"16"`
 }
 
 // PutGatewayToken records a new gateway token.
@@ -171,6 +173,9 @@ func (c *RotateGatewayToken) apply(tx *txn) (any, error) {
 		ID: c.ID, Hash: c.Hash, Agent: old.Agent, User: old.User, Upstreams: old.Upstreams, Name: old.Name, ExpireTime: c.ExpireTime,
 		IssuingUser: c.IssuingUser,
 	}}
+	if view.Has(FeatureSessionsFollowClients) {
+		issue.Token.FirstID = cmp.Or(old.FirstID, old.ID)
+	}
 	if _, err := issue.apply(tx); err != nil {
 		return nil, err
 	}

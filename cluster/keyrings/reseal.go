@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"iter"
 	"slices"
 	"time"
 
@@ -125,8 +126,13 @@ func (t *term) reseal(ctx context.Context) (again bool, err error) {
 	for name, r := range s.rings {
 		settled[name] = t.settled(r)
 	}
-	if err := s.scanFixed(ctx); err != nil {
+	if err := s.scanValues(ctx, s.view.FixedSealedValues()); err != nil {
 		return false, err
+	}
+	if s.isResealingData() {
+		if err := s.scanValues(ctx, s.view.SealedServerSessions()); err != nil {
+			return false, err
+		}
 	}
 	secrets, err := s.scanSecrets(ctx)
 	if err != nil {
@@ -162,9 +168,9 @@ func (t *term) newScan() (*scan, error) {
 	return s, errors.Join(failed...)
 }
 
-// scanFixed re-encrypts the few FixedSealedValues, if they use an old key.
-func (s *scan) scanFixed(ctx context.Context) error {
-	for v := range s.view.FixedSealedValues() {
+// scanValues re-encrypts those of the values that use an old key.
+func (s *scan) scanValues(ctx context.Context, values iter.Seq[raftfsm.SealedValue]) error {
+	for v := range values {
 		r := s.rings[v.Keyring]
 		if r == nil || r.keyring == nil || !s.checkStale(r, v) {
 			continue
@@ -177,16 +183,21 @@ func (s *scan) scanFixed(ctx context.Context) error {
 	return s.flush(ctx)
 }
 
+// isResealingData reports whether the keyring of any region is in the phase of a rotation that re-encrypts values.
+func (s *scan) isResealingData() bool {
+	for name, r := range s.rings {
+		if _, isData := regionOf(name); isData && r.resealing {
+			return true
+		}
+	}
+	return false
+}
+
 // scanCredentials re-encrypts the credentials that need it, if a scan is due. all is true if it examined every credential.
 func (s *scan) scanCredentials(ctx context.Context) (all bool, err error) {
 	now := s.Now()
-	resealing := false
-	for name, r := range s.rings {
-		_, data := regionOf(name)
-		resealing = resealing || (data && r.resealing)
-	}
 	l := layoutOf(s.view)
-	if !s.credentialScan.isDue(now, l, resealing) {
+	if !s.credentialScan.isDue(now, l, s.isResealingData()) {
 		return false, nil
 	}
 	clock, before := time.Now(), s.applied

@@ -143,8 +143,8 @@ func newestKey(k *raftfsm.Keyring) raftfsm.KeyringKey {
 
 // isExposed reports whether a removed node could have read a value: either the value predates the removal, or the node knew its key.
 func isExposed(k *raftfsm.Keyring, v raftfsm.SealedValue) bool {
-	// A backup proof is not a secret: it gives access to nothing, and an operator could not replace it.
-	if k.ExposedIndex == 0 || v.Place == raftfsm.SealedBackupProof {
+	// An operator could replace neither a backup proof, which gives access to nothing, nor a client's session at an upstream.
+	if k.ExposedIndex == 0 || v.Place == raftfsm.SealedBackupProof || v.Place == raftfsm.SealedServerSession {
 		return false
 	}
 	if v.ModifyIndex < k.ExposedIndex {
