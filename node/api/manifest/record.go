@@ -41,31 +41,32 @@ func AgentOf(r *raftfsm.Agent) *Agent {
 func (u *Upstream) Record() raftfsm.Upstream {
 	s, c := &u.Spec, &u.Spec.Credential
 	r := raftfsm.Upstream{
-		Name:          u.Metadata.Name,
-		Labels:        u.Metadata.Labels,
-		Description:   u.Metadata.Description,
-		URL:           s.URL,
-		Insecure:      s.Insecure,
-		Listing:       s.Listing.record(),
-		UserData:      s.UserData,
-		AllowService:  s.AllowService,
-		ActAsUser:     s.ActAsUser,
-		Limits:        raftfsm.Limits(s.Limits),
-		Pin:           s.Pin,
-		Recording:     s.Recording(),
-		NoCompression: s.Compression == compressionOff,
-		NoIdleProbes:  s.Probe == probeNever,
-		PlainHeaders:  s.canonicalPlainHeaders(),
-		PassHeaders:   canonicalHeaders(s.PassHeaders),
-		TimeoutMillis: time.Duration(s.Timeout).Milliseconds(),
-		CACert:        []byte(s.CACert.String()),
-		ClientCert:    []byte(s.ClientCert.String()),
-		TokenHeader:   c.TokenHeader.Name,
-		TokenScheme:   c.TokenHeader.Scheme,
-		StaleMillis:   s.OnStale.millis(),
-		Grant:         cmp.Or(c.Grant, raftfsm.GrantNone),
-		Regions:       s.Regions,
-		SecretRefs:    u.secretRefs(),
+		Name:           u.Metadata.Name,
+		Labels:         u.Metadata.Labels,
+		Description:    u.Metadata.Description,
+		URL:            s.URL,
+		Insecure:       s.Insecure,
+		Listing:        s.Listing.record(),
+		UserData:       s.UserData,
+		AllowService:   s.AllowService,
+		ActAsUser:      s.ActAsUser,
+		Limits:         raftfsm.Limits(s.Limits),
+		Pin:            s.Pin,
+		Recording:      s.Recording(),
+		NoCompression:  s.Compression == compressionOff,
+		NoIdleProbes:   s.Probe == probeNever,
+		NoSessionState: s.SessionState == sessionStateNone,
+		PlainHeaders:   s.canonicalPlainHeaders(),
+		PassHeaders:    canonicalHeaders(s.PassHeaders),
+		TimeoutMillis:  time.Duration(s.Timeout).Milliseconds(),
+		CACert:         []byte(s.CACert.String()),
+		ClientCert:     []byte(s.ClientCert.String()),
+		TokenHeader:    c.TokenHeader.Name,
+		TokenScheme:    c.TokenHeader.Scheme,
+		StaleMillis:    s.OnStale.millis(),
+		Grant:          cmp.Or(c.Grant, raftfsm.GrantNone),
+		Regions:        s.Regions,
+		SecretRefs:     u.secretRefs(),
 	}
 	for tool, limits := range s.ToolLimits {
 		if r.ToolLimits == nil {
@@ -173,6 +174,9 @@ func UpstreamOf(r *raftfsm.Upstream, hasValue bool) *Upstream {
 	}
 	if r.NoIdleProbes {
 		u.Spec.Probe = probeNever
+	}
+	if r.NoSessionState {
+		u.Spec.SessionState = sessionStateNone
 	}
 	if r.NoCompression {
 		u.Spec.Compression = compressionOff

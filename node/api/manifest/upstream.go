@@ -22,8 +22,9 @@ type Upstream struct {
 }
 
 const (
-	compressionOff = "off"
-	probeNever     = "never"
+	compressionOff   = "off"
+	probeNever       = "never"
+	sessionStateNone = "none"
 )
 
 // UpstreamStatus is what the gateway has observed about an upstream.
@@ -108,6 +109,9 @@ type UpstreamSpec struct {
 	// Probe is when to check the server's health. `idle` (the default) sends an unauthenticated request after 15 idle minutes. `never`
 	// checks only while calls keep failing. Setting `clientCert` implies `never`.
 	Probe string `json:"probe,omitempty" enum:"idle,never"`
+	// SessionState is whether clients rely on what the server keeps in its sessions. With `kept` (the default), a session follows its
+	// client to any node, and its loss fails the next call. With `none`, each node opens its own sessions and replaces them silently.
+	SessionState string `json:"sessionState,omitempty" enum:"kept,none"`
 	// Timeout is how long to wait for a response to begin: 2m by default, at most 24h. Time that the client takes to answer the
 	// server's questions does not count.
 	Timeout Duration `json:"timeout,omitzero"`

@@ -164,6 +164,8 @@ func serverSections() []formSection {
 		captions: []caption{
 			input("probe", "Check the server's health", "With a client certificate, the gateway checks only while calls fail.").
 				choosing("idle", "After 15 minutes without a call", "never", "Only while calls keep failing"),
+			input("sessionState", "State in the server's sessions", "An example is a browser's open page, or a selected project.").
+				byDefault("kept").choosing("kept", "Keep it, and tell the app if it is lost", "none", "The server has none"),
 			input("compression", "Compress results", "Compression saves traffic between the server, the nodes and apps.").
 				byDefault("auto").choosing("auto", "Where possible", "off", "Never"),
 			onStaleCaption("The default is the cluster's setting, or `refuse` if the server holds personal data."),
