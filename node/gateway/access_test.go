@@ -48,6 +48,9 @@ func eachEnding(t *testing.T, test func(*testing.T, *server, caller, ending)) {
 		t.Run(e.name, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, s *server, c caller) {
 				c.storeCredential()
+				if c.session != "" { // the new key has ended the first session
+					c = c.initialize()
+				}
 				test(t, s, c, e)
 			})
 		})

@@ -143,6 +143,7 @@ func TestReplacementForALostSessionGetsNewCookies(t *testing.T) {
 			for i := range b.replicas {
 				b.replicas[i].restart()
 			}
+			c.call("t").wants(lossReport)
 			for range 4 {
 				c.call("t").wants("session ")
 			}

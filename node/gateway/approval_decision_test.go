@@ -119,6 +119,7 @@ func TestRefusedUpstreamConnectionDoesNotConsumeTheApproval(t *testing.T) {
 
 func TestResentCallConsumesItsApprovalOnce(t *testing.T) {
 	eachWay(t, func(t *testing.T, s *server, c caller) {
+		c.declareNoSessionState()
 		d := withApprovals(c.rig)
 		c.call("t", `"arguments":{"amount":5}`).wants(`"result"`)
 		d.approveAfterWait(c, "t")

@@ -198,6 +198,7 @@ type refund struct {
 func newRefundDesk(s *server, c caller, kind tokenKind, params string, isForwarded bool) *refundDesk {
 	d := &refundDesk{caller: c, server: s, mint: c.newMint(), kind: kind, params: params}
 	c.gateway.node.Memory = budget.New(budget.Small)
+	c.declareNoSessionState() // so that the gateway repeats the calls that it may
 	s.intercept = func(w http.ResponseWriter, request *http.Request, m serverMessage) bool {
 		r := d.current.Load()
 		isRun := r != nil && m.Method == "tools/call" && s.knows(request.Header.Get(mcp.HeaderSession))

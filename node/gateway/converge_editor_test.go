@@ -160,6 +160,12 @@ func (e *modelEditor) callTool(name string) {
 	}
 	reply := e.exchange(e.post(e.ctx, "tools/call", `"name":"u__`+name+`"`)).Body.String()
 	e.receive(reply)
+	if strings.Contains(reply, lossReport) {
+		e.note("is told that its session is lost")
+		time.Sleep(time.Millisecond)
+		e.callTool(name)
+		return
+	}
 	_, rest, ok := strings.Cut(reply, `"text":"session `)
 	if !ok {
 		e.note("fails to call: " + strings.TrimSpace(reply))

@@ -5,6 +5,7 @@
 //	proxy       serves one upstream, with the three packages below
 //	permit      applies limits and policies, writes the audit record, and yields the credential
 //	backend     sends the request
+//	ledger      records the sessions that backend opens, so that they follow their clients to any node
 //	filter      decides what the client sees of the response
 //	repair      puts list entries and tool results into a form that the client can read
 //	catalog     records who has been sent which list, and content holds those lists
@@ -45,6 +46,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
+	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/limit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pacing"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
@@ -94,6 +96,7 @@ type Config struct {
 	Budget        limit.Peers
 	DailyCaps     *dailycap.Blocks
 	Marks         *callmark.Memory
+	Ledger        *ledger.Ledger
 	Credentials   permit.Credentials
 	Assertions    *assertion.Cache
 	Presented     *presented.Cache
@@ -149,8 +152,8 @@ func New(cfg Config) *Gateway {
 		limiter: limit.New(cfg.Budget),
 		catalog: catalog.New(),
 	}
-	g.backend = backend.New(cfg.Transport, cfg.Observer, retries, g.findInputWait, cfg.Version)
-	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, g.cancelElsewhere)
+	g.backend = backend.New(cfg.Transport, cfg.Observer, retries, cfg.Ledger, g.findInputWait, cfg.Version)
+	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, cfg.Ledger, g.cancelElsewhere)
 	g.streams = downstream.NewStreams(cfg.State, g.sealer, cfg.CatchUp)
 	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.catalog.Tools}
 	g.authority = permit.New(permit.Config{
@@ -189,6 +192,8 @@ func (g *Gateway) Usage(now time.Time) map[uint64]uint32 { return g.limiter.Usag
 func (g *Gateway) Run(ctx context.Context) {
 	health.ReportJob(ctx, nil)
 	task.Go(func() { task.Keep(ctx, g.endSessions) })
+	task.Go(func() { task.Keep(ctx, g.followSessions) })
+	task.Go(func() { task.Keep(ctx, g.cfg.Ledger.Run) })
 	task.Go(func() { task.Keep(ctx, g.aggregate.Run) })
 	tick := time.NewTicker(time.Minute)
 	defer tick.Stop()
@@ -229,7 +234,7 @@ func (g *Gateway) endSessions(ctx context.Context) {
 	}
 }
 
-// Close ends the calls that are waiting for input from their clients, and the pooled sessions at upstreams.
+// Close ends the calls that are waiting for input from their clients, and the sessions at upstreams that no other node could continue.
 func (g *Gateway) Close() {
 	g.backend.Close()
 	g.cfg.Checks.Close()

@@ -274,7 +274,7 @@ func TestEveryStatelessClientIsNotifiedOfAListChange(t *testing.T) {
 		stream := first.listen()
 		first.ask("tools/list", "").wants("u__t")
 		hasGrown.Store(true)
-		r.agentToken("A", "").ask("tools/list", "").wants("u__new")
+		first.ask("tools/list", "").wants("u__new") // as another client with the same token would
 		s.send("", toolsChanged)
 		stream.wants("tools/list_changed")
 	})

@@ -9,6 +9,7 @@ import (
 	"io"
 	"iter"
 	"net/http"
+	"slices"
 	"strings"
 	"time"
 
@@ -140,25 +141,52 @@ func (g *Gateway) reportDepartureLater(req *pipeline.Request, nodes []string) {
 	}
 }
 
-// servingNodes returns the ids of the nodes of which one must serve a request, or nil for this node. If the request carries input for which
-// an earlier call is waiting, it goes to the node that runs that call. Otherwise it must be served in one of the upstream's regions.
-func (g *Gateway) servingNodes(req *pipeline.Request) ([]string, error) {
+// findRoute returns the nodes of which one must serve a request. It has none if this node must. If the request carries input for which an
+// earlier call is waiting, it goes to the node that runs that call. Otherwise it goes to the holder of its session, unless that is among the
+// nodes that are away, and it must be served in one of the upstream's regions.
+func (g *Gateway) findRoute(ctx context.Context, req *pipeline.Request, away []string) (remote, error) {
+	route := remote{peers: g.cfg.Peers}
 	if _, isStopped := g.cfg.State.Read().Stopped(req.Upstream.Name); isStopped {
-		return nil, nil // this node refuses it: the other one may not know of the stop yet
+		return route, nil // this node refuses it: the other one may not know of the stop yet
 	}
-	if at, ok := g.sealer.Continues(req); ok && g.isOtherLiveNode(at.Node) {
-		return []string{at.Node}, nil
+	switch node := g.waitingNode(req); {
+	case node == g.node.ID:
+		return route, nil
+	case node != "" && g.isOtherLiveNode(node):
+		route.nodes = []string{node}
+		return route, nil
 	}
-	if node := g.taskNode(req); node != "" && g.isOtherLiveNode(node) {
-		return []string{node}, nil
+	holder, recordID := g.holderOf(ctx, req)
+	var err error
+	if holder != "" && !slices.Contains(away, holder) && g.mayForwardTo(holder, req, req.Upstream) {
+		route.nodes = []string{holder}
+		route.isToHolder = true
+	} else if route.nodes, err = g.regionalNodes(req); err != nil {
+		return route, err
 	}
+	if holder != "" && route.nodes == nil {
+		g.cfg.Ledger.TakeOver(req, recordID)
+	}
+	g.reportDepartureLater(req, route.nodes)
+	return route, nil
+}
+
+// waitingNode returns the node at which a call or a task waits for the request, or "".
+func (g *Gateway) waitingNode(req *pipeline.Request) string {
+	if at, ok := g.sealer.Continues(req); ok {
+		return at.Node
+	}
+	return g.taskNode(req)
+}
+
+// regionalNodes returns the nodes of the upstream's regions, or nil if this node may serve the request.
+func (g *Gateway) regionalNodes(req *pipeline.Request) ([]string, error) {
 	if len(req.Upstream.Regions) == 0 || req.Admin {
 		return nil, nil
 	}
 	nodes, err := g.cfg.Peers.NodesFor(req.Upstream)
 	switch {
 	case err == nil:
-		g.reportDepartureLater(req, nodes)
 		return nodes, nil
 	case !req.WantsResponse():
 		return nil, pipeline.Problem(http.StatusServiceUnavailable, "unavailable", err.Error())
@@ -183,29 +211,42 @@ func (g *Gateway) isOtherLiveNode(node string) bool {
 	return node != g.node.ID && g.cfg.Peers.IsAlive(node)
 }
 
-// tellOtherRegions repeats a message that concerns all of a client's upstream sessions at the nodes that hold those sessions.
-func (g *Gateway) tellOtherRegions(ctx context.Context, req *pipeline.Request) {
+// tellOtherNodes repeats a message that concerns all of a client's upstream sessions, in the background, at the nodes that may have such
+// sessions and have not been told yet.
+func (g *Gateway) tellOtherNodes(ctx context.Context, req *pipeline.Request, told []string) {
 	concernsAll := req.HTTPMethod == http.MethodDelete || req.Is("notifications/roots/list_changed") || req.Is("logging/setLevel")
 	if req.Client.IsForwarded || !concernsAll {
 		return
 	}
-	told := map[string]bool{}
+	nodes := g.otherHolders(req)
 	for _, u := range g.aggregate.Usable(req) {
 		if len(u.Regions) == 0 {
 			continue
 		}
-		if nodes, _ := g.cfg.Peers.NodesFor(u); len(nodes) > 0 && !told[nodes[0]] {
-			node := nodes[0]
-			told[node] = true
-			ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tellTimeout)
-			repeated := req.HTTPRequest(ctx)
-			task.Go(func() {
-				defer cancel()
-				if resp, err := g.cfg.Peers.RoundTrip(node, repeated); err == nil { // otherwise that node ends the sessions when they are idle
-					_ = resp.Body.Close()
-				}
-			})
+		if regional, _ := g.cfg.Peers.NodesFor(u); len(regional) > 0 && !slices.Contains(nodes, regional[0]) {
+			nodes = append(nodes, regional[0])
 		}
+	}
+	for _, node := range nodes {
+		if !slices.Contains(told, node) {
+			tell := g.prepareToTell(ctx, req, node)
+			task.Go(func() { tell() }) // a node that misses a DELETE ends the sessions when they are idle
+		}
+	}
+}
+
+// prepareToTell returns a function that repeats a client's message at a node, even after the client's request has ended.
+func (g *Gateway) prepareToTell(ctx context.Context, req *pipeline.Request, node string) func() (isAccepted bool) {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), tellTimeout)
+	repeated := req.HTTPRequest(ctx)
+	return func() bool {
+		defer cancel()
+		resp, err := g.cfg.Peers.RoundTrip(node, repeated)
+		if err != nil {
+			return false
+		}
+		_ = resp.Body.Close()
+		return resp.StatusCode < http.StatusMultipleChoices
 	}
 }
 
@@ -214,6 +255,8 @@ func (g *Gateway) tellOtherRegions(ctx context.Context, req *pipeline.Request) {
 type remote struct {
 	peers Peers
 	nodes []string // in the order in which they are tried
+	// isToHolder is set if the only node holds the request's session. If it cannot serve the request, Handle returns errHolderAway.
+	isToHolder bool
 }
 
 // Handle implements pipeline.Handler.
@@ -244,6 +287,9 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 		switch {
 		case isUnreachable && ctx.Err() == nil:
 			h.peers.Avoid(node)
+			if h.isToHolder {
+				return errHolderAway
+			}
 			if isLast {
 				return nodeFailure(node, "cannot be reached", err)
 			}
@@ -251,10 +297,13 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 			return nodeFailure(node, "cannot be reached", err)
 		case err != nil:
 			return nodeFailure(node, "did not respond", err)
-		case isRefused && !isLast && mayTryNextNode(req, resp):
+		case isRefused && (!isLast || h.isToHolder) && mayTryNextNode(req, resp):
 			_ = resp.Body.Close()
 			if resp.Header.Get(move.HeaderNotServed) != "" { // a 503 alone may concern only this caller's token
 				h.peers.Avoid(node)
+			}
+			if h.isToHolder {
+				return errHolderAway
 			}
 		default:
 			return relayResponse(ctx, node, resp, req, out)

@@ -31,6 +31,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/callmark"
 	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
+	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -53,6 +54,9 @@ type rig struct {
 	scanner    scanner
 	scheduler  turntest.Scheduler
 	markLeader markLeader
+	dataKeys   *crypto.Keyring // stands for the keyring of every region
+	// ledgerWrites counts the commands that have written records of sessions.
+	ledgerWrites atomic.Int64
 	// approvals is the gateway's approval service. It is empty until a test calls withApprovals.
 	approvals struct{ permit.Approvals }
 	// observer does not trace, unless a test replaces it.
@@ -73,6 +77,9 @@ type rig struct {
 
 	// pushed holds the revocations that have been sent directly to this node, and have not yet arrived through the Raft log.
 	pushed atomic.Pointer[raftfsm.PendingSubjects]
+
+	applying sync.Mutex // protects log, and keeps two commands from taking the same index
+	log      []raftfsm.Command
 
 	mu       sync.Mutex // mu protects the fields below.
 	records  []audit.Record
@@ -137,6 +144,9 @@ func testConfig(t testing.TB, r *rig) Config {
 		t.Fatal(err)
 	}
 	r.observer.Observer = observer
+	if r.dataKeys, err = crypto.NewKeyring("data"); err != nil {
+		t.Fatal(err)
+	}
 	keyring, err := crypto.NewKeyring("session")
 	if err != nil {
 		t.Fatal(err)
@@ -148,11 +158,31 @@ func testConfig(t testing.TB, r *rig) Config {
 		Assertions: assertion.NewCache(r, func(_ context.Context, request assertion.Request) (assertion.Response, error) {
 			return assertion.Response{JWT: "assertion for " + request.Audience}, nil
 		}),
-		Marks:     callmark.New(callmark.Config{Read: r.Read, Ask: r.mark, CatchUp: r.readMarks, Skew: func() time.Duration { return 0 }}),
+		Marks: callmark.New(callmark.Config{Read: r.Read, Ask: r.mark, CatchUp: r.readMarks, Skew: func() time.Duration { return 0 }}),
+		Ledger: ledger.New(ledger.Config{Node: "n", Read: r.Read, Keys: r, Ask: func(ctx context.Context, w ledger.Request) (ledger.Reply, error) {
+			return r.writeLedger(ctx, "n", w)
+		}}),
 		DailyCaps: dailycap.New(r.Read, r.reserveCalls), Turns: turn.New(&r.scheduler),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
 		Audit: r, ContentBudget: r, Denials: audit.NewDenials(), Observer: &r.observer, Logger: slog.New(slog.DiscardHandler),
 	}
+}
+
+// writeLedger answers a node's request as the leader does.
+func (r *rig) writeLedger(ctx context.Context, from string, request ledger.Request) (ledger.Reply, error) {
+	node, _ := r.Read().Node(from)
+	leader := &ledger.Leader{Store: ledgerStore{r}, Keys: r, Authenticate: identity.New(identity.Config{State: r}).AuthenticateWithin}
+	return leader.Write(ctx, cluster.Peer{ID: from, Role: string(node.Role)}, request)
+}
+
+func (r *rig) Keyring(string) (*crypto.Keyring, error) { return r.dataKeys, nil }
+
+type ledgerStore struct{ *rig }
+
+func (s ledgerStore) Apply(_ context.Context, c raftfsm.Command) (raftfsm.Result, error) {
+	s.ledgerWrites.Add(1)
+	s.apply(c)
+	return raftfsm.Result{}, nil
 }
 
 const upstreamKey = "key0f9a8b7c6d5e4"
@@ -350,7 +380,10 @@ func (b pipeBody) Close() error {
 
 func (r *rig) apply(c raftfsm.Command) {
 	r.t.Helper()
+	r.applying.Lock()
+	defer r.applying.Unlock()
 	apply(r.t, r.state, c)
+	r.log = append(r.log, c)
 }
 
 func apply(t testing.TB, state *raftfsm.State, c raftfsm.Command) {
@@ -389,4 +422,10 @@ func (r *rig) edit(change func(*raftfsm.Upstream)) {
 	u.Meta = raftfsm.Meta{}
 	change(&u)
 	r.apply(&raftfsm.PutUpstream{Upstream: u})
+}
+
+// declareNoSessionState makes the gateway replace the lost sessions of the upstream "u" silently, and repeat their calls.
+func (r *rig) declareNoSessionState() {
+	r.t.Helper()
+	r.edit(func(u *raftfsm.Upstream) { u.NoSessionState = true })
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
+	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -24,8 +25,12 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// maxForwardedHeader limits the bytes in the value of each client header that spec.passHeaders forwards to an upstream.
-const maxForwardedHeader = 1 << 10
+const (
+	// maxForwardedHeader limits the bytes in the value of each client header that spec.passHeaders forwards to an upstream.
+	maxForwardedHeader = 1 << 10
+	// maxRoutings limits how often one request is routed.
+	maxRoutings = 5
+)
 
 // ServeHTTP serves a request that comes directly from a client. It first removes the headers that only other nodes may set.
 func (g *Gateway) ServeHTTP(w http.ResponseWriter, r *http.Request) {
@@ -280,6 +285,7 @@ func (g *Gateway) describeClient(req *pipeline.Request) (err error) {
 		params := req.Message.ParamMembers()
 		req.Client.Capabilities = pipeline.DeclaredCapabilities(params.Get("capabilities"))
 	}
+	req.IdentifyClient(g.cfg.State.Read())
 	return nil
 }
 
@@ -317,7 +323,8 @@ func (g *Gateway) run(req *pipeline.Request, out *pipeline.Response, err error) 
 	return failure
 }
 
-// dispatch passes the request to its handler: another node, the merged endpoint /mcp, or the proxy for a single upstream.
+// dispatch serves a request at the node that must serve it. It routes the request again if the holder of its session turns out to be away,
+// or if another node has just begun to hold it.
 func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipeline.Response) (err error) {
 	defer task.Recover(&err) // the client gets an error that says whether the call may have run, and not a broken connection
 	for name, value := range req.ForwardedHeaders(req.Upstream) {
@@ -329,30 +336,53 @@ func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipe
 	if req, err = g.sealer.WithApproval(req); err != nil {
 		return err
 	}
-	nodes, err := g.servingNodes(req)
-	if err != nil {
-		return err
+	var away []string
+	for range maxRoutings {
+		route, err := g.findRoute(ctx, req, away)
+		if err != nil {
+			return err
+		}
+		switch err = g.handle(ctx, req, received, out, route); {
+		case errors.Is(err, errHolderAway):
+			away = append(away, route.nodes...)
+		case errors.Is(err, ledger.ErrMoved):
+			out.Outcome.Status = pipeline.Cancelled
+			out.Outcome.Problem = ledger.ErrMoved.Error()
+			g.auditor.RecordOutcome(req, &out.Outcome, 0)
+		default:
+			return err
+		}
+		out.Rewind()
 	}
+	return pipeline.GatewayFailure(pipeline.UpstreamError, mcp.CodeUpstream, "the session at the server keeps moving between nodes")
+}
+
+// handle passes the request to its handler: another node, the merged endpoint /mcp, or the proxy for a single upstream.
+func (g *Gateway) handle(ctx context.Context, req, received *pipeline.Request, out *pipeline.Response, route remote) (err error) {
 	// The cancellation of a request in the upstream's session is forwarded like the request. Any other arrives at this node.
-	if req.Session != nil && req.WantsResponse() && (nodes == nil || req.Session.IsLocal()) {
+	if req.Session != nil && req.WantsResponse() && (route.nodes == nil || req.Session.IsLocal()) {
 		var end func(error) error
 		ctx, req, end = g.sessions.Track(ctx, req, out)
 		defer func() { err = end(err) }()
 	}
-	if nodes != nil {
+	if route.nodes != nil {
 		req.SettleCharge()
 		defer g.aggregate.NoteCall(req, true) // searches and streams run on this node, wherever the call does
 		if req.WantsResponse() && req.Session.IsLocal() {
-			return g.sessions.Call(ctx, req, out, remote{g.cfg.Peers, nodes})
+			return g.sessions.Call(ctx, req, out, route)
 		}
-		return remote{g.cfg.Peers, nodes}.Handle(ctx, received, out)
+		return route.Handle(ctx, received, out)
 	}
 	if req, err = g.sealer.WithTasks(req); err != nil {
 		return err
 	}
+	var told []string
+	if req.HTTPMethod == http.MethodDelete && req.Session.IsLocal() {
+		told = g.gatherSessionsToEnd(ctx, req)
+	}
 	if req.IsAggregate() {
 		if err = g.aggregate.Handle(ctx, req, out); err == nil {
-			g.tellOtherRegions(ctx, req)
+			g.tellOtherNodes(ctx, req, told)
 		}
 		return err
 	}
@@ -392,4 +422,12 @@ func (s subrequests) HasOwnSession(req *pipeline.Request, u *raftfsm.Upstream) b
 	routed := *req
 	routed.Upstream = u
 	return s.backend.HasOwnSession(&routed)
+}
+
+// HolderOf implements aggregate.Upstreams.
+func (s subrequests) HolderOf(req *pipeline.Request, u *raftfsm.Upstream) string {
+	if record := s.cfg.Ledger.Find(s.cfg.Ledger.IDOf(req, u)); record.State == raftfsm.SessionOpen {
+		return record.Holder
+	}
+	return ""
 }

@@ -25,6 +25,7 @@ func TestStreamContinuesAfterTheUpstreamRestarts(t *testing.T) {
 		stream := c.listen()
 		s.send("2", toolsChanged)
 		stream.wants("list_changed")
+		c.call("t").wants(lossReport)
 		c.call("t").wants("session 2:")
 	})
 }

@@ -26,10 +26,14 @@ func (r *rig) replaceKey() {
 	}})
 }
 
-// upstreamSession makes a call, and returns the server's session in which it ran.
+// upstreamSession makes a call, and returns the server's session in which it ran. It repeats the call after the report of a loss.
 func (c caller) upstreamSession() string {
 	c.t.Helper()
-	session, _, _ := strings.Cut(strings.TrimPrefix(c.call("t").member("text"), "session "), ":")
+	text := c.call("t").member("text")
+	if strings.HasPrefix(text, lossReport) {
+		text = c.call("t").member("text")
+	}
+	session, _, _ := strings.Cut(strings.TrimPrefix(text, "session "), ":")
 	return session
 }
 

@@ -160,6 +160,7 @@ func TestCallIsRetriedAfterALostSessionUnlessTheUpstreamReportedProgress(t *test
 		logged("closing before ID"): 2, `"method":"notifications/progress","params":{"progress":1,"progressToken":ID}`: 1,
 	} {
 		eachClient(t, func() *server { return &server{} }, func(t *testing.T, s *server, c caller) {
+			c.declareNoSessionState()
 			own := c.ownSession()
 			s.intercept = func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
 				if m.Method == "tools/call" && r.Header.Get(mcp.HeaderSession) == own {

@@ -38,6 +38,10 @@ func inEachLegacySession(t *testing.T, intercept func(http.ResponseWriter, *http
 				case "lost":
 					s.restart()
 				}
+				if kind == "taken over" || kind == "lost" {
+					c.call("t").wants(lossReport)
+					time.Sleep(time.Second)
+				}
 				test(t, s, c)
 			})
 		})

@@ -195,3 +195,6 @@ func (q *query) holdsVolatileStatement() bool {
 
 // ReadsTime reports whether a decision under this version can change with the time alone, other than at NextEnd.
 func (v Version) ReadsTime() bool { return v.compiled.reads[attrTime] }
+
+// ReadsNetwork reports whether a decision under this version can depend on the caller's address.
+func (v Version) ReadsNetwork() bool { return v.compiled.reads[attrNetwork] }

@@ -175,7 +175,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 		Calls: n.upstreamHealth.ObserveCall, Approvals: approvals,
 		Assertions: assertions, Presented: newPresentedTokens(c, assertionIssuer, n.auth, n.creds, log),
 		DailyCaps: newDailyCaps(c, n.auth, policies), Marks: newCallMarks(c, n.auth), Compression: n.cfg.Compression,
-		MemoryBudget: int64(n.cfg.MemoryBudget), ContentBudget: contentBudget,
+		MemoryBudget: int64(n.cfg.MemoryBudget), ContentBudget: contentBudget, Ledger: newLedger(id, c, n.auth),
 	})
 	for _, path := range mcpPaths() {
 		peers.Receive(path, n.calls.guardForwarded(n.gateway.ServeForwarded))

@@ -30,6 +30,8 @@ type Upstreams interface {
 	IsInstalling(*raftfsm.Upstream) bool
 	// HasOwnSession reports whether this node keeps a session at an upstream for the request's client alone.
 	HasOwnSession(*pipeline.Request, *raftfsm.Upstream) bool
+	// HolderOf returns the node that holds the client's recorded, open session at an upstream, or "" if there is none.
+	HolderOf(*pipeline.Request, *raftfsm.Upstream) string
 }
 
 // Aggregate is the pipeline.Handler of /mcp.

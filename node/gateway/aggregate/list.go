@@ -37,10 +37,10 @@ func unavailable(upstream string, reason error) mcp.Member {
 
 func clientKeyOf(req *pipeline.Request) catalog.ClientKey {
 	host, _, _ := net.SplitHostPort(req.Client.RemoteAddr) // policies may read it
-	variant := fmt.Appendf(nil, "%q %t %q %q %q %q",
-		req.Client.Era, mayBeginTasks(req), req.Capabilities(), host, req.Scope, req.Caller.Upstreams)
+	variant := fmt.Appendf(nil, "%q %q %t %q %q %q %q",
+		req.Client.ID, req.Client.Era, mayBeginTasks(req), req.Capabilities(), host, req.Scope, req.Caller.Upstreams)
 	return catalog.ClientKey{
-		Caller: req.Caller.Principal(), CallerIndex: req.Identity(req.Upstream).CallerIndex, Session: req.Client.SessionName,
+		Caller: req.Caller.Principal(), CallerIndex: req.CallerIndex(), Session: req.Client.SessionName,
 		Variant: sha256.Sum256(variant),
 	}
 }

@@ -176,13 +176,11 @@ func (s *subscription) adjust(ctx context.Context, current *pipeline.Request, us
 	keys, capabilities := make([]watcherKey, 0, len(usable)), string(current.Capabilities())
 	isWanted := map[string]bool{}
 	for _, u := range usable {
-		isSubscribed := len(s.uris[u.Name])+len(s.tasks[u.Name]) > 0 && len(s.filterFor(u, nil)) > 0
 		// A subscription counts as use, because it may open an upstream session that remains after the subscription has ended.
-		if isSubscribed && !s.isInUse(current, u) {
+		if s.isSubscribed(u) && !s.isInUse(current, u) {
 			s.noteUse(current, u, true)
 		}
-		isUsed := len(s.lists) > 0 && s.isInUse(current, u)
-		if isSubscribed || isUsed {
+		if s.needsOwnStream(current, u) {
 			isWanted[u.Name] = true
 			s.startOwn(ctx, u)
 		}
@@ -199,6 +197,15 @@ func (s *subscription) adjust(ctx context.Context, current *pipeline.Request, us
 		}
 	}
 	return s.watchers.join(s, keys)
+}
+
+func (s *subscription) isSubscribed(u *raftfsm.Upstream) bool {
+	return len(s.uris[u.Name])+len(s.tasks[u.Name]) > 0 && len(s.filterFor(u, nil)) > 0
+}
+
+// needsOwnStream reports whether the client subscribes at an upstream, or has lately called it through any node.
+func (s *subscription) needsOwnStream(current *pipeline.Request, u *raftfsm.Upstream) bool {
+	return s.isSubscribed(u) || (len(s.lists) > 0 && (s.isInUse(current, u) || s.upstreams.HolderOf(current, u) != ""))
 }
 
 // filterFor returns the subscription to request from one upstream. It omits resources that the caller may not read, because any of them

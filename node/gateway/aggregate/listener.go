@@ -54,7 +54,7 @@ func (a *Aggregate) listenRepeatedly(ctx context.Context, u *raftfsm.Upstream, l
 			fruitless.Reset()
 		}
 		sub, err := l.request(u)
-		if err != nil { // the caller's access has ended, and its guard is about to close its stream
+		if err != nil { // the stream is about to be closed, for example because the caller's access has ended
 			l.ended()
 			_ = retry.Sleep(ctx, minRelisten)
 			continue

@@ -2,6 +2,7 @@ package aggregate
 
 import (
 	"context"
+	"errors"
 	"sync/atomic"
 	"time"
 
@@ -11,6 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+var errNotNeeded = errors.New("the client no longer uses the upstream")
 
 // ownStream is the listener for one client at one upstream.
 type ownStream struct {
@@ -33,6 +36,10 @@ func (o *ownStream) request(u *raftfsm.Upstream) (*pipeline.Request, error) {
 	current, err := o.filters.Policies.Refresh(o.req)
 	if err != nil {
 		return nil, err
+	}
+	if !o.needsOwnStream(current, u) { // the session has expired, and listening would open another
+		o.wakeDetector()
+		return nil, errNotNeeded
 	}
 	params := mcp.Object{{Name: "notifications", Value: o.filterFor(u, o.lists).JSON()}}
 	return current.NewSubrequest(u, o.req.Message.ID, "subscriptions/listen", params)

@@ -83,7 +83,7 @@ const (
 // target is an upstream as one client lists it.
 type target struct {
 	*raftfsm.Upstream
-	isLocal bool // false if another region serves it
+	isLocal bool // false if another node serves it
 	sharing sharing
 	visible pipeline.VisibleCaller
 	source  catalog.Source
@@ -93,6 +93,9 @@ type target struct {
 func isPersonal(u *raftfsm.Upstream) bool { return u.PerUser() || u.Assertion.Enabled }
 
 func (r reader) target(u *raftfsm.Upstream) target {
+	if holder := r.upstreams.HolderOf(r.req, u); holder != "" && holder != r.req.Node.ID {
+		return r.targetWith(u, false, bySession)
+	}
 	isLocal := r.upstreams.IsLocal(u)
 	hasLocalSession := isLocal && r.upstreams.HasOwnSession(r.req, u)
 	hasRemoteSession := !isLocal && r.req.Client.SessionName != "" && r.isInUse(r.req, u)

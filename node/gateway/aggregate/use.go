@@ -5,7 +5,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -16,12 +15,11 @@ const (
 	sessionEndDelay = maxCheckInterval + 20*time.Second
 )
 
-// clientName names a client by its session. All clients without a session of one caller have the same name, as they share their sessions
-// at upstreams.
-type clientName struct{ agent, user, session string }
+// clientName names the clients that share their sessions at upstreams.
+type clientName struct{ agent, user, id string }
 
 func clientNameOf(req *pipeline.Request) clientName {
-	return clientName{req.Caller.Agent.Name, req.Caller.UserID(), req.Client.SessionName}
+	return clientName{req.Caller.Agent.Name, req.Caller.UserID(), req.Client.ID}
 }
 
 type useKey struct {
@@ -47,14 +45,19 @@ func (a *Aggregate) NoteCall(req *pipeline.Request, mayHaveSession bool) {
 	}
 }
 
+// NoteSession is called when any node has recorded a client's session, so that the client's stream follows it there.
+func (a *Aggregate) NoteSession(record *raftfsm.ServerSession) {
+	a.watchers.wakeClient(clientName{record.Agent, record.User, pipeline.ClientIDOf(record.ID)})
+}
+
 func (a *Aggregate) noteUse(req *pipeline.Request, u *raftfsm.Upstream, needsOwnStream bool) {
-	a.storeUse(req, u, use{ended: a.catalog.Changes.Now(), needsOwnStream: needsOwnStream}, session.IdleTimeout(req.Client.SessionName))
+	a.storeUse(req, u, use{ended: a.catalog.Changes.Now(), needsOwnStream: needsOwnStream}, req.Client.SessionIdleTimeout())
 }
 
 // prolongUse is called for a client's list in its own session, which restarts the session's idle timeout.
 func (a *Aggregate) prolongUse(req *pipeline.Request, u *raftfsm.Upstream) {
 	if last := a.lastUse(req, u); last.needsOwnStream && a.sessionEnd(req, u) == 0 {
-		a.storeUse(req, u, last, session.IdleTimeout(req.Client.SessionName))
+		a.storeUse(req, u, last, req.Client.SessionIdleTimeout())
 	}
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
+	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pacing"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -58,6 +59,8 @@ type Client struct {
 	retries   *pacing.Retries
 	eras      lru.Cache[erasKey, Eras]
 	sessions  *session.Pool[*Session]
+	ledger    *ledger.Ledger
+	recorded  recordedSessions
 	suspended *session.Waiting[*Exchange]
 	shared    sharedStreams
 	cleanup   *cleanup
@@ -75,9 +78,9 @@ type Client struct {
 }
 
 // New returns a Client. version is the program's version.
-func New(t Transport, observer Observer, retries *pacing.Retries, findInputWait FindInputWait, version string) *Client {
+func New(t Transport, observer Observer, retries *pacing.Retries, records *ledger.Ledger, findInputWait FindInputWait, version string) *Client {
 	return &Client{
-		transport: t, observer: observer, userAgent: []string{"sallyport/" + version}, retries: retries,
+		transport: t, observer: observer, userAgent: []string{"sallyport/" + version}, retries: retries, ledger: records,
 		breaker: newBreaker(), eras: lru.New[erasKey, Eras](lru.Limits{Entries: maxCachedEras}),
 		sessions: session.NewPool[*Session](), suspended: session.NewWaiting[*Exchange](),
 		shared: sharedStreams{streams: map[sharedKey]variants{}}, cleanup: newCleanup(),
@@ -89,12 +92,20 @@ func New(t Transport, observer Observer, retries *pacing.Retries, findInputWait 
 	}
 }
 
-// Sweep ends idle sessions.
-func (c *Client) Sweep(now time.Time) { c.sessions.Sweep(now) }
+// Sweep ends idle sessions, and lets go of those whose record has changed at another node.
+func (c *Client) Sweep(now time.Time) {
+	for _, s := range c.sessions.All() {
+		c.LetGo(s.recording.id)
+	}
+	c.sessions.Sweep(now)
+}
 
-// Close ends the calls that are waiting for input from their clients, and all pooled sessions.
+// Close ends the calls that are waiting for input from their clients, and the pooled sessions that no other node could continue.
 func (c *Client) Close() {
 	c.suspended.Close()
+	ctx, cancel := context.WithTimeout(context.Background(), stopTimeout)
+	defer cancel()
+	c.ledger.Flush(ctx)
 	c.sessions.Close()
 	c.cleanup.finish()
 }

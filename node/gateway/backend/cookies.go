@@ -41,10 +41,10 @@ func (c *Cookies) addTo(request http.Header) {
 	}
 }
 
-func (c *Cookies) differFrom(header string) bool {
+func (c *Cookies) current() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.header != header
+	return c.header
 }
 
 // update takes the cookies of a response. Some balancers, such as AWS's, send a new value with each.

@@ -74,8 +74,8 @@ type Params func(id jsontext.Value) (mcp.Object, error)
 type Relay func(*Exchange) error
 
 // Call sends the permit's request in a pooled session, and has relay read the response. If the upstream has lost the session, Call opens a
-// new one and tries once more. The exchange is cancelled when ctx ends. cursor is the upstream's cursor if the request asks a list session
-// for a later page.
+// new one and tries once more, unless Admit refuses that. The exchange is cancelled when ctx ends. cursor is the upstream's cursor if
+// the request asks a list session for a later page.
 func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string, cursor string, params Params, relay Relay) (err error) {
 	for isRetry := false; ; isRetry = true {
 		s := c.pages.take(p, cursor)
@@ -92,6 +92,9 @@ func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string
 		members, err := params(id)
 		if err == nil {
 			err = s.SetLogLevel(ctx, p, level)
+		}
+		if err == nil {
+			err = c.Admit(ctx, p, s)
 		}
 		if err != nil {
 			s.Release()
@@ -224,8 +227,10 @@ func (x *Exchange) receive(out Request) error {
 	if err != nil {
 		return err
 	}
-	// The state that a host's process has lost belongs to sessions. A client without one only needs its call repeated.
-	if resp.Header.Get(mcp.HeaderStateLost) != "" && p.Request().Client.SessionName == "" {
+	// A host keeps the session when its process ends. The loss is reported like any other, and only once.
+	if resp.Header.Get(mcp.HeaderStateLost) != "" && (s.recording.id != "" || p.Request().Client.SessionName == "") {
+		s.noteRefusedCall(p.Request())
+		s.recordForgotten()
 		p.Delivery().Retract()
 		Discard(resp)
 		return errSessionGone
@@ -233,6 +238,9 @@ func (x *Exchange) receive(out Request) error {
 	ping := func(id jsontext.Value) Request { return s.request(id, "ping", nil) }
 	isRefused := RefusesSession(resp)
 	if gone, mayHaveRun := s.client.IsSessionGone(x.ctx, p, resp, x.ID, ping); gone {
+		if !mayHaveRun {
+			s.noteRefusedCall(p.Request())
+		}
 		if isRefused { // calls with the earlier token may still be running
 			s.client.sessions.Withdraw(s)
 		} else {

@@ -134,6 +134,12 @@ func (r *router) newestStreamLocked() *outlet {
 	return r.streams[len(r.streams)-1]
 }
 
+func (r *router) hasExchanges() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return len(r.exchanges) > 0
+}
+
 // isInUse reports whether the client has a call or a stream in the session.
 func (r *router) isInUse() bool {
 	r.mu.Lock()

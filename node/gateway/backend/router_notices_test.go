@@ -9,10 +9,11 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func newOwnSession(c *Client) *Session {
-	s := c.newSession(pipeline.Identity{Caller: "A", ClientSession: "a"})
+	s := c.newSession(pipeline.Identity{Caller: "A", ClientSession: "a"}, new(pipeline.Client), raftfsm.AccountMark{})
 	s.id = "1"
 	return s
 }

@@ -23,13 +23,17 @@ import (
 // Session is a session that the gateway has opened at a session-based (legacy) upstream and keeps in a pool. It serves clients that have no
 // session of their own there, such as stateless clients and clients of /mcp.
 type Session struct {
-	client  *Client
-	key     pipeline.Identity
-	id      string // the Mcp-Session-Id, or "" if the upstream is stateless
-	version string
-	init    mcp.Object // the fields of the upstream's initialize result that the gateway needs
-	cookies Cookies
-	lastID  atomic.Int64
+	client   *Client
+	key      pipeline.Identity
+	id       string // the Mcp-Session-Id, or "" if the upstream is stateless
+	version  string
+	init     mcp.Object // the fields of the upstream's initialize result that the gateway needs
+	cookies  Cookies
+	lastID   atomic.Int64
+	idPrefix string // makes the ids of requests unique, if other nodes have used the session
+	// idleTimeout and isOfScript describe the client for which the session was opened.
+	idleTimeout time.Duration
+	isOfScript  bool
 	// The session's mark has the log index at which it was opened, and the newest generation with which it has been used.
 	markIndex      uint64
 	markGeneration atomic.Uint64
@@ -49,11 +53,14 @@ type Session struct {
 	settling  settling
 	logLevel  logLevel
 	replacing replacing
+	recording recording
 }
 
-func (c *Client) newSession(key pipeline.Identity) *Session {
-	s := &Session{client: c, key: key}
+func (c *Client) newSession(key pipeline.Identity, owner *pipeline.Client, mark raftfsm.AccountMark) *Session {
+	s := &Session{client: c, key: key, markIndex: mark.Index, idleTimeout: owner.SessionIdleTimeout(), isOfScript: owner.IsScript}
+	s.markGeneration.Store(mark.Generation)
 	s.ctx, s.cancel = context.WithCancel(context.Background())
+	s.recording.superseded, s.recording.supersede = context.WithCancel(context.Background())
 	s.stream.init(s)
 	s.router.session = s
 	s.router.notices.total = &c.noticeBytes
@@ -71,15 +78,12 @@ func (s *Session) mark() raftfsm.AccountMark {
 // isShared reports whether several callers may use the session, so that a message on its stream could concern any of them.
 func (s *Session) isShared() bool { return s.IsStateless() || s.key.Caller == "" }
 
-// hasOneClient reports whether exactly one client uses the session. That needs a client with a session at the gateway, because all of a
-// caller's sessionless clients share one upstream session.
+// hasOneClient reports whether exactly one client uses the session. That needs a client with a session at the gateway, because the
+// sessionless clients that have one token share one upstream session.
 func (s *Session) hasOneClient() bool { return !s.isShared() && s.key.ClientSession != "" }
 
 // isForLists reports whether s is a list session at an upstream that keeps state.
 func (s *Session) isForLists() bool { return !s.IsStateless() && s.key == session.ListKey(s.key) }
-
-// InitializeResult returns the stored fields of the upstream's initialize result. The caller must not modify them.
-func (s *Session) InitializeResult() mcp.Object { return s.init }
 
 // Key implements session.Held.
 func (s *Session) Key() pipeline.Identity { return s.key }
@@ -88,16 +92,20 @@ func (s *Session) Key() pipeline.Identity { return s.key }
 func (s *Session) IsStateless() bool { return s.id == "" }
 
 // Close implements session.Held.
-func (s *Session) Close(isAlive bool) {
+func (s *Session) Close(ending session.Ending) {
+	staysOpen := s.recordEnding(ending)
 	s.stream.close()
 	s.cancel()
-	if isAlive {
+	if ending != session.Gone && !staysOpen {
 		s.client.cleanup.end(s)
 	}
 }
 
 // Withdraw implements session.Held. Subscribers then listen again, in a new session.
-func (s *Session) Withdraw() { s.stream.endSubscriptions(access.ErrAccountReplaced) }
+func (s *Session) Withdraw() {
+	s.recordEnd(raftfsm.SessionLost)
+	s.stream.endSubscriptions(access.ErrAccountReplaced)
+}
 
 // Shrink implements session.Held. It keeps only the capabilities from the initialize result, since calls need nothing else.
 func (s *Session) Shrink() {
@@ -124,7 +132,13 @@ func (s *Session) Bind(out Request) Request {
 	return out
 }
 
-func (s *Session) newID() jsontext.Value { return strconv.AppendInt(nil, s.lastID.Add(1), 10) }
+func (s *Session) newID() jsontext.Value {
+	number := strconv.AppendInt(nil, s.lastID.Add(1), 10)
+	if s.idPrefix == "" {
+		return number
+	}
+	return mcp.Quote(s.idPrefix + string(number))
+}
 
 // request builds an HTTP request with a JSON-RPC request in this session, or with a notification if id is nil.
 func (s *Session) request(id jsontext.Value, method string, params jsontext.Value) Request {

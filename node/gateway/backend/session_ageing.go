@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 )
 
 // Some servers choose their tools when a session begins, so a list may demand a recent session (pipeline.Request.SessionAfter). The old
@@ -77,7 +78,7 @@ func (s *Session) openSuccessor(p *permit.Permit) {
 	ctx, cancel := context.WithTimeout(p.Context(), successorTimeout)
 	defer cancel()
 	defer task.AfterDone(s.ctx, cancel)()
-	successor, err := task.Get(func() (*Session, error) { return opener{ctx, s.client, p}.handshake(s.key) })
+	successor, err := task.Get(func() (*Session, error) { return opener{ctx: ctx, client: s.client, permit: p}.handshake(s.key) })
 	if err != nil {
 		s.replacing.mu.Lock()
 		defer s.replacing.mu.Unlock()
@@ -87,7 +88,7 @@ func (s *Session) openSuccessor(p *permit.Permit) {
 	if s.client.sessions.Retire(s, successor) {
 		s.stream.endSubscriptions(&retiredError{successor})
 	} else {
-		successor.Close(true)
+		successor.Close(session.Ended)
 	}
 }
 

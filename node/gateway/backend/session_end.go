@@ -90,8 +90,16 @@ func (s *Session) deleteRequest() Request {
 
 func (s *Session) renewLease(p *permit.Permit) { s.lease.Store(p.Lease(s.lease.Load())) }
 
-// EndSessions ends the sessions that were opened for a client's session.
-func (c *Client) EndSessions(clientSession string) { c.sessions.DropClient(clientSession) }
+// EndSessions ends the sessions that were opened for the request's session, and deletes their records.
+func (c *Client) EndSessions(req *pipeline.Request) {
+	for _, s := range c.sessions.OfClient(req.Client.SessionName) {
+		c.ledger.Delete(s.recording.id)
+	}
+	for _, record := range c.ledger.RecordsOf(req) {
+		c.ledger.Delete(record.ID)
+	}
+	c.sessions.DropClient(req.Client.SessionName)
+}
 
 func relayedSessionKeyOf(req *pipeline.Request, session *pipeline.Session) relayedSessionKey {
 	return relayedSessionKey{pipeline.UpstreamOf(req.Upstream), req.Caller.Principal(), session.UpstreamID, session.Cookies}

@@ -95,6 +95,7 @@ func (s *sessionStream) dismissKeeperLocked() {
 func (c *Client) StopListening(clientSession string) {
 	for _, s := range c.sessions.OfClient(clientSession) {
 		if !s.router.isInUse() { // the client may have returned through another node
+			s.recording.hasDeparted.Store(true)
 			task.Locked(&s.stream.mu, s.stream.dismissKeeperLocked)
 		}
 	}

@@ -11,8 +11,10 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 )
 
 // maxInitializeMember limits the bytes in each field of the initialize result that a session stores.
@@ -23,15 +25,22 @@ type opener struct {
 	ctx    context.Context
 	client *Client
 	permit *permit.Permit
+	// recordID is empty if the session is never recorded.
+	recordID string
 }
 
 // Fits implements session.Opener.
-func (o opener) Fits(s *Session) bool { return o.permit.HasSameAccount(s.mark()) }
+func (o opener) Fits(s *Session) bool {
+	if !o.permit.HasSameAccount(s.mark()) {
+		return false
+	}
+	return s.IsStateless() || s.matchesRecord(o.client.ledger.Find(o.recordID))
+}
 
 // Failed implements session.Opener. If opening failed only because this request was cancelled, revoked or timed out, other requests that
 // wait for the same session may try themselves.
-func (o opener) Failed(error) (othersMayTry bool) {
-	if o.ctx.Err() != nil {
+func (o opener) Failed(err error) (othersMayTry bool) {
+	if o.ctx.Err() != nil || errors.Is(err, ledger.ErrMoved) {
 		return true
 	}
 	o.client.ForgetEras(o.permit.Request())
@@ -68,6 +77,9 @@ func (o opener) getSession(key pipeline.Identity) (*Session, error) {
 
 // Open implements session.Opener.
 func (o opener) Open(key pipeline.Identity) (*Session, error) {
+	if s, err := o.continueRecorded(key); s != nil || err != nil {
+		return s, err
+	}
 	s, err := o.handshake(key)
 	if err == nil {
 		return s, nil
@@ -79,10 +91,7 @@ func (o opener) Open(key pipeline.Identity) (*Session, error) {
 }
 
 func (o opener) handshake(key pipeline.Identity) (*Session, error) {
-	s := o.client.newSession(key)
-	mark := o.permit.Mark()
-	s.markIndex = mark.Index
-	s.markGeneration.Store(mark.Generation)
+	s := o.client.newSession(key, &o.permit.Request().Client, o.permit.Mark())
 	version := mcp.LatestLegacy
 	if own := o.permit.Request().Session; own != nil && mcp.IsLegacy(own.Version) {
 		version = own.Version
@@ -106,11 +115,14 @@ func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 	}
 	resp, err := o.client.Do(o.ctx, o.permit, s.request(nil, "notifications/initialized", nil))
 	if err != nil {
-		s.Close(true)
+		s.Close(session.Ended)
 		return nil, err
 	}
 	Discard(resp) // ignore the status: if the upstream rejected the session, the next request will fail
 	s.openedAt = time.Now()
+	if o.recordID != "" && !s.IsStateless() {
+		s.beginRecording(o.recordID, newInstance())
+	}
 	s.settling.begin(s)
 	return s, nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // poolOmits lists the parts of a request's identity that the key of a pooled session ignores. A session thus survives a caller's new token,
@@ -18,11 +19,15 @@ import (
 const poolOmits = pipeline.PartToken | pipeline.PartBearer | pipeline.PartUpstreamIndex | pipeline.PartGeneration | pipeline.PartDeclared
 
 func poolKey(req *pipeline.Request, id pipeline.Identity) pipeline.Identity {
-	key := id.Without(poolOmits)
 	if req.IsShared {
-		key = session.ListKey(key)
-		key.Bearer = id.Bearer // it holds no state that must survive a new token, and may list what its first token was allowed
+		return listKey(id)
 	}
+	return id.Without(poolOmits)
+}
+
+func listKey(id pipeline.Identity) pipeline.Identity {
+	key := session.ListKey(id.Without(poolOmits))
+	key.Bearer = id.Bearer // it holds no state that must survive a new token, and may list what its first token was allowed
 	return key
 }
 
@@ -32,12 +37,13 @@ func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error
 	stopwatch := p.Request().Client.Stopwatch
 	stopwatch.BeginWait() // also covers the wait for another request's handshake
 	defer stopwatch.EndWait()
-	id, req := p.Identity(), p.Request()
-	s, err := opener{ctx, c, p}.getSession(poolKey(req, id))
+	req := p.Request()
+	o := opener{ctx, c, p, c.recordID(req)}
+	s, err := o.getSession(poolKey(req, p.Identity()))
 	if err == nil && s.isTooOldFor(req) {
 		s.replace(ctx, p)
 		s.Release()
-		s, err = opener{ctx, c, p}.getSession(s.key)
+		s, err = o.getSession(s.key)
 	}
 	if errors.Is(err, session.ErrPoolFull) { // the upstream is not at fault
 		return nil, pipeline.Failure(pipeline.Limited, mcp.CodeLimited, err.Error(), "try again later, or call another node")
@@ -50,29 +56,50 @@ func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error
 		return s, nil
 	}
 	s.renewLease(p)
+	s.recording.hasDeparted.Store(false)
 	if s.needsKeeper(req) {
 		s.stream.keepOpen(ctx, p)
 	}
 	return s, nil
 }
 
+// InitializeResult returns the stored fields of the upstream's initialize result for the permit's request. The caller must not modify them.
+func (c *Client) InitializeResult(ctx context.Context, p *permit.Permit) (mcp.Object, error) {
+	s, err := c.Session(ctx, p)
+	if err == nil && s.recording.isContinued { // a record has no room for the upstream's instructions
+		s.Release()
+		s, err = opener{ctx: ctx, client: c, permit: p}.getSession(listKey(p.Identity()))
+	}
+	if err != nil {
+		return nil, err
+	}
+	defer s.Release()
+	return s.init, nil
+}
+
 // Release ends the use that began with Client.Session, so that the pool may end the session.
 func (s *Session) Release() { s.client.sessions.Release(s) }
 
-// HasOwnSession reports whether the pool has a session with state for the request's client alone.
+// HasOwnSession reports whether the request's client has a session with state of its own, in the pool or in a record.
 func (c *Client) HasOwnSession(req *pipeline.Request) bool {
-	if !c.sessions.HasOwn(req.Identity(req.Upstream)) {
+	if !c.sessions.HasOwn(req.Identity(req.Upstream)) && c.ledger.Find(c.ledger.IDOf(req, req.Upstream)).State != raftfsm.SessionOpen {
 		return false
 	}
 	eras, _ := c.KnownEras(req)
 	return eras != Eras{Modern: true}
 }
 
+// MayKeepSessions is false if this node knows that the request would run in no session at its upstream.
+func (c *Client) MayKeepSessions(req *pipeline.Request) bool {
+	eras, _ := c.KnownEras(req)
+	return !eras.Modern && !c.sessions.IsStateless(pipeline.UpstreamOf(req.Upstream))
+}
+
 // HoldsState reports whether the request's client may have state at its endpoint's upstreams that only this node can reach. That is so in
 // a pooled session, and in a session of the client's own whose cookies are newer than those in its session id.
 func (c *Client) HoldsState(req *pipeline.Request) bool {
 	if req.Session.IsAtUpstream() {
-		if s, ok := c.cleanup.passed.Get(relayedSessionKeyOf(req, req.Session)); ok && s.cookies.differFrom(req.Session.Cookies) {
+		if s, ok := c.cleanup.passed.Get(relayedSessionKeyOf(req, req.Session)); ok && s.cookies.current() != req.Session.Cookies {
 			return true
 		}
 	}
@@ -83,7 +110,12 @@ func (c *Client) HoldsState(req *pipeline.Request) bool {
 // client's session has not been lost. The session is in use until the permit ends.
 func (c *Client) Replacement(ctx context.Context, p *permit.Permit) (*Session, error) {
 	req := p.Request()
-	if !req.Session.IsAtUpstream() || !c.sessions.IsReplaced(req.Client.SessionName) {
+	if !req.Session.IsAtUpstream() {
+		return nil, nil
+	}
+	// A record may also come from the replacement of the session's account or key, after which the running calls finish in that session.
+	isReplacedElsewhere := c.ledger.Find(c.recordID(req)).State != 0 && p.HasSameAccount(req.Session.Mark())
+	if !isReplacedElsewhere && !c.sessions.IsReplaced(req.Client.SessionName) {
 		return nil, nil
 	}
 	if req.Method() == "response" || req.Is("notifications/cancelled") {

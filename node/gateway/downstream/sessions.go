@@ -16,6 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/session"
 )
@@ -33,6 +34,7 @@ type Sessions struct {
 	monitor *access.Monitor
 	clients *session.Clients
 	pooled  Pooled
+	ledger  *ledger.Ledger
 
 	calls           session.Calls
 	cancelElsewhere CancelElsewhere
@@ -40,7 +42,7 @@ type Sessions struct {
 
 // Pooled holds the upstream sessions that were opened for clients' sessions.
 type Pooled interface {
-	EndSessions(clientSession string)
+	EndSessions(*pipeline.Request)
 	EndOutdatedSession(*pipeline.Request)
 	NotifyRootsChanged(clientSession string)
 	SetLogLevel(ctx context.Context, clientSession, level string)
@@ -56,8 +58,12 @@ type Server interface {
 }
 
 // NewSessions returns a Sessions.
-func NewSessions(state pipeline.State, sealer pipeline.Sealer, monitor *access.Monitor, pooled Pooled, others CancelElsewhere) *Sessions {
-	return &Sessions{state: state, sealer: sealer, monitor: monitor, clients: session.NewClients(), pooled: pooled, cancelElsewhere: others}
+func NewSessions(
+	state pipeline.State, sealer pipeline.Sealer, monitor *access.Monitor, pooled Pooled, records *ledger.Ledger, others CancelElsewhere,
+) *Sessions {
+	return &Sessions{
+		state: state, sealer: sealer, monitor: monitor, clients: session.NewClients(), pooled: pooled, ledger: records, cancelElsewhere: others,
+	}
 }
 
 // Sweep drops expired sessions.
@@ -103,7 +109,7 @@ func (s *Sessions) End(req *pipeline.Request) {
 	if client, isOpen := s.clients.Get(req.Caller.Principal(), name); isOpen {
 		s.clients.End(client)
 		s.monitor.EndSession(name)
-		s.pooled.EndSessions(name)
+		s.pooled.EndSessions(req)
 	}
 }
 
@@ -225,7 +231,11 @@ func (s *Sessions) initialize(ctx context.Context, req *pipeline.Request, out *p
 		version = mcp.LatestLegacy
 	}
 	name := rand.Text()
-	id, err := s.sealer.SealSession(req, s.state.Read(), pipeline.Session{LocalID: name, Version: version})
+	begun := pipeline.Session{LocalID: name, Version: version}
+	if req.IsAggregate() && s.ledger.PinIfFlooding(req, req.ClientIDFor(name)) {
+		begun.Home = req.Node.ID
+	}
+	id, err := s.sealer.SealSession(req, s.state.Read(), begun)
 	if err != nil {
 		return err
 	}

@@ -22,6 +22,7 @@ type Identity struct {
 	CallerIndex   uint64
 	Token         string
 	ClientSession string
+	ClientID      string
 
 	Upstream UpstreamID
 	// UpstreamIndex is the log index of the upstream's last edit.
@@ -57,7 +58,7 @@ type Part uint
 const (
 	PartCaller Part = 1 << iota
 	PartToken
-	PartClientSession
+	PartClientSession // ClientSession and ClientID
 	PartUpstreamIndex
 	PartCredential // Account
 	PartBearer
@@ -70,17 +71,22 @@ const (
 // Identity returns the identity of the request at an upstream.
 func (r *Request) Identity(u *raftfsm.Upstream) Identity {
 	visible := r.VisibleCaller(u)
-	id := Identity{
-		Caller: r.Caller.Principal(), CallerIndex: max(r.Caller.Agent.CreateIndex, r.Caller.Agent.RevokedIndex),
-		Token: r.Caller.Token, ClientSession: r.Client.SessionName,
+	return Identity{
+		Caller: r.Caller.Principal(), CallerIndex: r.CallerIndex(),
+		Token: r.Caller.Token, ClientSession: r.Client.SessionName, ClientID: r.Client.ID,
 		Upstream: UpstreamOf(u), UpstreamIndex: u.ModifyIndex,
 		Account: visible.Account, Bearer: visible.Bearer, Headers: visible.Headers,
 		Capabilities: string(r.Capabilities()), Declared: sha256.Sum256(r.Client.Capabilities.text),
 	}
+}
+
+// CallerIndex returns Identity.CallerIndex.
+func (r *Request) CallerIndex() uint64 {
+	index := max(r.Caller.Agent.CreateIndex, r.Caller.Agent.RevokedIndex)
 	if user := r.Caller.User; user != nil {
-		id.CallerIndex = max(id.CallerIndex, user.RevokedIndex)
+		return max(index, user.RevokedIndex)
 	}
-	return id
+	return index
 }
 
 // VisibleCaller is what an upstream can tell about the caller, and so may list other tools for.
@@ -129,7 +135,7 @@ func (id Identity) Without(parts Part) Identity {
 		id.Token = ""
 	}
 	if parts&PartClientSession != 0 {
-		id.ClientSession = ""
+		id.ClientSession, id.ClientID = "", ""
 	}
 	if parts&PartUpstreamIndex != 0 {
 		id.UpstreamIndex = 0
@@ -159,7 +165,7 @@ func (id Identity) Without(parts Part) Identity {
 func (id Identity) Size() int {
 	const fixed = 256
 	return fixed + len(id.Caller) + len(id.Token) + len(id.ClientSession) + len(id.Upstream.Name) + len(id.Upstream.URL) + len(id.Account) +
-		len(id.Capabilities)
+		len(id.Capabilities) + len(id.ClientID)
 }
 
 // UpstreamOf returns the UpstreamID of an upstream.

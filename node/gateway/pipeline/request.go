@@ -96,6 +96,13 @@ type Client struct {
 	Capabilities Capabilities
 	// SessionName names the client's session on this node. It is empty for clients without a session.
 	SessionName string
+	// ID names the client on every node: by its session or, if it is modern, by its gateway token or sign-in. Each ID has its own sessions at
+	// upstreams. It is empty for other clients, and for modern ones until raftfsm.FeatureSessionsFollowClients.
+	ID string
+	// Home is Session.Home.
+	Home string
+	// IsScript is set for a modern client that has neither a sign-in nor `toolErrors: result`, and so is probably not driven by a model.
+	IsScript bool
 	// Version is the MCP revision of the client's session, or empty if it has none.
 	Version string
 	// AcceptsOnlyJSON is true if the client can receive nothing but the reply to its request, so it cannot be asked for input.

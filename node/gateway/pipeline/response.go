@@ -139,6 +139,13 @@ func NewResponse(guard *access.Guard, sink Sink) Response { return Response{Guar
 // the client gets it.
 func (r *Response) Nested(sink Sink) *Response { return &Response{Guard: r.Guard, sink: sink} }
 
+// Rewind makes r ready for another attempt at a request of which nothing has been sent or written.
+func (r *Response) Rewind() {
+	r.Outcome = Outcome{Trace: r.Outcome.Trace}
+	r.Delivery = Delivery{}
+	r.RewriteReply = nil
+}
+
 // write runs a write to the sink, unless the caller's access has ended. Everything but failures is written through it, so this is where a
 // revocation stops a running call.
 func (r *Response) write(to func(Sink) error) error {

@@ -138,6 +138,8 @@ type Session struct {
 	Index uint64 `json:"i"`
 	// Generation completes the Mark of a session at the upstream. The ids of 0.7.0 and earlier lack it.
 	Generation uint64 `json:"g,omitempty"`
+	// Home is the node to which the client is pinned, if its caller has begun too many sessions to record them all.
+	Home string `json:"n,omitempty"`
 	// Outdated is the session at the upstream that the client's id names, if the gateway keeps this session in its place.
 	Outdated *Session `json:"-"`
 }
@@ -157,6 +159,7 @@ func readSession(members mcp.Object) (*Session, error) {
 	s.UpstreamID, _ = members.Text("u")
 	s.Cookies, _ = members.Text("k")
 	s.LocalID, _ = members.Text("b")
+	s.Home, _ = members.Text("n")
 	s.Version, _ = members.Text("v")
 	if generation := members.Get("g"); generation != nil {
 		s.Generation, err = strconv.ParseUint(string(generation), 10, 64)

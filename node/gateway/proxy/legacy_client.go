@@ -39,6 +39,9 @@ func (p permitted) legacyToModern(ctx context.Context, req *pipeline.Request, ou
 	if err != nil {
 		return err
 	}
+	if err := p.backend.Admit(ctx, p.permit, nil); err != nil {
+		return err
+	}
 	if req.Is("tools/call") {
 		p.learnTool(ctx, req)
 	}

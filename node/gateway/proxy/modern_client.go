@@ -63,15 +63,14 @@ func (p permitted) modernToLegacy(ctx context.Context, req *pipeline.Request, ou
 
 // discoverFromSession serves server/discover, which a session-based upstream does not have, from a pooled session.
 func (p permitted) discoverFromSession(ctx context.Context, req *pipeline.Request, f *filter.Filter, out *pipeline.Response) error {
-	s, err := p.backend.Session(ctx, p.permit)
+	initialized, err := p.backend.InitializeResult(ctx, p.permit)
 	if err != nil {
 		return err
 	}
-	defer s.Release()
 	if _, err := out.Guard.Check(); err != nil { // check revocation and freshness here, because no request is sent that would check them
 		return err
 	}
-	result, err := f.FreshDiscovery(mcp.DiscoverResult(slices.Clone(s.InitializeResult())))
+	result, err := f.FreshDiscovery(mcp.DiscoverResult(slices.Clone(initialized)))
 	if err != nil {
 		return err
 	}

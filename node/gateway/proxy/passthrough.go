@@ -11,6 +11,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/buffer"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/backend"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/downstream"
@@ -114,6 +116,9 @@ func (p permitted) sendInClientSession(
 ) (*http.Response, *backend.Session, error) {
 	for isRetry := false; ; isRetry = true {
 		replacement, err := p.backend.Replacement(ctx, p.permit)
+		if err == nil && (replacement != nil || req.Modern) {
+			err = p.backend.Admit(ctx, p.permit, replacement)
+		}
 		if err != nil {
 			return nil, nil, err
 		}
@@ -301,6 +306,9 @@ func (p permitted) passSessionStream(ctx context.Context, resp *http.Response, r
 	if err == nil && resumed.Method == "" && req.Session.IsAtUpstream() {
 		stream := p.newClientStream(ctx, in, out.Guard)
 		defer p.streams.add(req.Client.SessionName, stream)()
+		if p.replacement != nil {
+			defer task.AfterDone(p.replacement.Superseded(), func() { out.Guard.End(access.ErrSessionReplaced) })()
+		}
 		in = stream
 	}
 	if err == nil {

@@ -14,10 +14,8 @@ import (
 )
 
 const (
-	idleTimeout = 10 * time.Minute
-	// clientIdleTimeout is how long an unused upstream session is kept if it was opened for one client's session. It is long because the
-	// client may rely on state in that session.
-	clientIdleTimeout = 2 * time.Hour
+	// sharedTimeout is how long an unused session is kept if callers share it.
+	sharedTimeout = 10 * time.Minute
 	// accountListTimeout is how long an unused list session is kept if it serves one user. It only has to last while an editor starts.
 	accountListTimeout = 15 * time.Second
 
@@ -47,13 +45,16 @@ func ListKey(key pipeline.Identity) pipeline.Identity {
 	return key
 }
 
-// IdleTimeout returns how long the upstream session of a client outlasts its last use. clientSession is empty for a stateless client.
-func IdleTimeout(clientSession string) time.Duration {
-	if clientSession == "" {
-		return idleTimeout
-	}
-	return clientIdleTimeout
-}
+// Ending is the reason why a session leaves the pool.
+type Ending int
+
+// The endings. After all but Gone, the upstream still has the session.
+const (
+	Gone Ending = iota
+	Ended
+	Expired
+	NodeStopping
+)
 
 // Pool keeps sessions at upstreams open, so that a call needs no initialize handshake. Calls with the same key share a session, and wait
 // while it is being opened. Pool is not an lru.Cache because it evicts by caller and never evicts a session that is in use.
@@ -102,8 +103,12 @@ type Held interface {
 	Withdraw()
 	// HasTasks reports whether the client may still ask about a task that began in the session.
 	HasTasks() bool
-	// Close stops all work in the session. If isAlive is true, the upstream still has the session, and must be told to end it.
-	Close(isAlive bool)
+	// IdleTimeout returns how long a session that belongs to one caller outlasts its last use.
+	IdleTimeout() time.Duration
+	// IsOnlyWatched reports whether the session is in use, but only by streams that must not keep it from expiring.
+	IsOnlyWatched() bool
+	// Close stops all work in the session, and ends it at its upstream unless another node may continue it.
+	Close(Ending)
 }
 
 // Opener opens sessions on behalf of one request.
@@ -144,11 +149,11 @@ func (e *entry[S]) isOpen() bool {
 func (e *entry[S]) idleTimeout() time.Duration {
 	switch {
 	case e.key.Caller != "":
-		return IdleTimeout(e.key.ClientSession)
+		return e.session.IdleTimeout()
 	case e.key.ClientSession == listSessionName && e.key.Account != "":
 		return accountListTimeout
 	}
-	return idleTimeout
+	return sharedTimeout
 }
 
 // NewPool returns an empty pool.
@@ -165,7 +170,7 @@ func NewPool[S Held]() *Pool[S] {
 func (p *Pool[S]) Get(ctx context.Context, own pipeline.Identity, opener Opener[S]) (none S, err error) {
 	for {
 		key := own
-		if _, ok := p.stateless.Get(own.Upstream); ok {
+		if p.IsStateless(own.Upstream) {
 			key = own.Without(sharedOmits)
 		}
 		e, mustOpen := p.reserve(key, opener.IsPassive())
@@ -192,6 +197,12 @@ func (p *Pool[S]) Get(ctx context.Context, own pipeline.Identity, opener Opener[
 			return none, e.err
 		}
 	}
+}
+
+// IsStateless reports whether an upstream issued no session id when it was last asked.
+func (p *Pool[S]) IsStateless(u pipeline.UpstreamID) bool {
+	_, isStateless := p.stateless.Get(u)
+	return isStateless
 }
 
 // reserve returns the entry for a key, or adds one that the caller must open, and counts a user of it. It returns nil if the pool is full.
@@ -222,7 +233,7 @@ func (p *Pool[S]) open(e *entry[S], opener Opener[S], isShared bool) (S, error) 
 	defer p.mu.Unlock()
 	defer close(e.ready)
 	if err == nil && p.isClosed {
-		s.Close(true)
+		s.Close(NodeStopping)
 		err = errPoolClosed
 	}
 	e.session, e.err = s, err
@@ -287,7 +298,7 @@ func (p *Pool[S]) release(e *entry[S]) {
 func (p *Pool[S]) releaseLocked(e *entry[S]) {
 	e.users--
 	if e.isSpent() {
-		p.remove(e, true)
+		p.remove(e, Ended)
 	} else if e.users == 0 {
 		e.inIdle = p.idle.PushFront(e)
 		e.inOwn = p.callers[e.key.Caller].idle.PushFront(e)
@@ -350,10 +361,10 @@ func (p *Pool[S]) unlink(e *entry[S]) {
 	}
 }
 
-func (p *Pool[S]) remove(e *entry[S], isAlive bool) {
+func (p *Pool[S]) remove(e *entry[S], ending Ending) {
 	p.unlink(e)
 	p.bytes -= e.session.Size()
-	e.session.Close(isAlive)
+	e.session.Close(ending)
 }
 
 // evictOne makes room for a session of caller by ending the session that has been idle for longest. If caller already has fairShare
@@ -366,7 +377,7 @@ func (p *Pool[S]) evictOne(caller string) bool {
 	if oldest == nil {
 		return false
 	}
-	p.remove(oldest.Value.(*entry[S]), true)
+	p.remove(oldest.Value.(*entry[S]), Ended)
 	p.limit.noteEviction()
 	return true
 }
@@ -376,7 +387,7 @@ func (p *Pool[S]) Drop(s S) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.entryOf(s); e != nil {
-		p.remove(e, false)
+		p.remove(e, Gone)
 	}
 }
 
@@ -385,7 +396,7 @@ func (p *Pool[S]) EndIfIdle(s S) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if e := p.entryOf(s); e != nil && e.users == 0 {
-		p.remove(e, true)
+		p.remove(e, Ended)
 	}
 }
 
@@ -420,7 +431,7 @@ func (p *Pool[S]) HasOwn(key pipeline.Identity) bool {
 	defer p.mu.Unlock()
 	return slices.ContainsFunc(p.byClient[clientOf(key)], func(e *entry[S]) bool {
 		hasSameParties := e.key.Upstream.Name == key.Upstream.Name && e.key.Caller == key.Caller && e.key.CallerIndex == key.CallerIndex
-		matchesKey := hasSameParties && e.key.Headers == key.Headers && e.key.Capabilities == key.Capabilities
+		matchesKey := hasSameParties && e.key.ClientID == key.ClientID && e.key.Headers == key.Headers && e.key.Capabilities == key.Capabilities
 		return matchesKey && !e.isRetired && e.isOpen() && !e.session.IsStateless()
 	})
 }
@@ -442,7 +453,7 @@ func (p *Pool[S]) DropClient(clientSession string) {
 	defer p.mu.Unlock()
 	for _, e := range slices.Clone(p.byClient[clientKey{session: clientSession}]) {
 		if e.isOpen() {
-			p.remove(e, true)
+			p.remove(e, Ended)
 		}
 	}
 }
@@ -452,20 +463,23 @@ func (p *Pool[S]) Sweep(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for e := range p.allLocked {
-		if e.isSpent() || (e.users == 0 && now.Sub(e.lastUsed) > e.idleTimeout()) {
-			p.remove(e, true)
+		switch {
+		case e.isSpent():
+			p.remove(e, Ended)
+		case e.isOpen() && now.Sub(e.lastUsed) > e.idleTimeout() && (e.users == 0 || e.session.IsOnlyWatched()):
+			p.remove(e, Expired)
 		}
 	}
 }
 
-// Close ends all sessions, including those that are still being opened.
+// Close closes all sessions, including those that are still being opened.
 func (p *Pool[S]) Close() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.isClosed = true
 	for e := range p.allLocked {
 		if e.isOpen() {
-			p.remove(e, true)
+			p.remove(e, NodeStopping)
 		}
 	}
 }

@@ -28,7 +28,17 @@ func (*held) Withdraw()                {}
 func (h *held) HasTasks() bool         { return h.hasTasks }
 func (h *held) Shrink()                { h.size = 1 }
 func (h *held) IsStateless() bool      { return h.stateless }
-func (h *held) Close(bool)             { h.closed = true }
+func (h *held) Close(Ending)           { h.closed = true }
+func (*held) IsOnlyWatched() bool      { return false }
+
+const clientIdleTimeout = 2 * time.Hour
+
+func (h *held) IdleTimeout() time.Duration {
+	if h.key.ClientSession == "" {
+		return sharedTimeout
+	}
+	return clientIdleTimeout
+}
 
 // opener opens fake sessions for the pool, using opener.like as their template. If opener.err is set, opening fails.
 type opener struct {

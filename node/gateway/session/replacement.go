@@ -28,7 +28,7 @@ func (p *Pool[S]) Withdraw(s S) {
 	}
 	s.Withdraw()
 	if e.isSpent() {
-		p.remove(e, true)
+		p.remove(e, Ended)
 	}
 }
 

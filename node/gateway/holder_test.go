@@ -1,0 +1,347 @@
+package gateway
+
+import (
+	"fmt"
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+func threeVoters() []string { return []string{"voter eu", "voter eu", "voter eu"} }
+
+// eachStatefulClient runs a test for a client of each era at /mcp and at /mcp/u, which has selected the project "staging" through the first node.
+func eachStatefulClient(t *testing.T, descriptions []string, test func(*testing.T, *nodes, caller)) {
+	for _, era := range []string{"modern", "legacy"} {
+		for _, upstream := range []string{"", "u"} {
+			t.Run(era+" at mcp "+upstream, func(t *testing.T) {
+				withNodes(t, descriptions, func(t *testing.T, n *nodes) {
+					c := n.agent(upstream)
+					if era == "legacy" {
+						c = c.initialize()
+					}
+					c.use("staging").is("project staging.")
+					test(t, n, c)
+				})
+			})
+		}
+	}
+}
+
+// withEditor runs a test for a legacy client of /mcp, which has selected the project "staging" through the first node.
+func withEditor(t *testing.T, descriptions []string, test func(*testing.T, *nodes, caller)) {
+	withNodes(t, descriptions, func(t *testing.T, n *nodes) {
+		c := n.agent("").initialize()
+		c.use("staging").is("project staging.")
+		test(t, n, c)
+	})
+}
+
+func (n *node) toolCalls() int { return len(n.recorded(audit.KindUse, "tools/call")) }
+
+func (c *nodes) wantSelected(want ...string) {
+	c.t.Helper()
+	var got []string
+	for i := range c.db.count("initialize") {
+		if session := fmt.Sprint(i + 1); c.db.knows(session) && c.db.projects[session] != "" {
+			got = append(got, c.db.projects[session])
+		}
+	}
+	if strings.Join(got, " ") != strings.Join(want, " ") {
+		c.t.Errorf("the server has sessions with the projects %q, want %q", got, want)
+	}
+}
+
+func TestSessionFollowsItsClientToNodesThatHaveNotSeenItsRecord(t *testing.T) {
+	eachStatefulClient(t, threeVoters(), func(t *testing.T, n *nodes, c caller) {
+		c.through(n.all[1]).call("which").is("project staging.")
+		uri := "x://project"
+		if c.upstream == "" {
+			uri = prefix.URI("u", uri)
+		}
+		c.through(n.all[2]).ask("resources/read", `"uri":"`+uri+`"`).is("project staging.")
+		settle()
+		writes := n.ledgerWrites.Load()
+		for _, node := range n.all {
+			c.through(node).call("which").is("project staging.")
+		}
+		settle()
+		if more := n.ledgerWrites.Load() - writes; writes > 1 || more > 0 {
+			t.Errorf("the first call caused %d writes and the others %d, want at most 1 and none", writes, more)
+		}
+		if open := n.db.openSessions(); open > 2 {
+			t.Errorf("the server has %d sessions, want the client's and at most one for lists", open)
+		}
+	})
+}
+
+func TestSessionOutlastsARollingRestartAndAKilledHolder(t *testing.T) {
+	eachStatefulClient(t, threeVoters(), func(_ *testing.T, n *nodes, c caller) {
+		for i, node := range n.all {
+			node.shutDown()
+			c.through(n.all[(i+1)%3]).call("which").is("project staging.")
+			node.start()
+		}
+		settle()
+		n.all[0].kill()
+		n.all[0].start()
+		c.through(n.all[0]).call("which").is("project staging.")
+		n.all[0].kill()
+		c.through(n.all[2]).call("which").is("project staging.")
+	})
+}
+
+func TestLossIsReportedOnceAndTheClientGoesOn(t *testing.T) {
+	causes := map[string]func(*nodes){
+		"the server restarts": func(n *nodes) { n.db.restart() },
+		"the server restarts while the holder is down": func(n *nodes) {
+			n.all[0].kill()
+			n.db.restart()
+		},
+		"the key is replaced": func(n *nodes) {
+			n.storeCredential()
+			settle()
+		},
+	}
+	for name, cause := range causes {
+		t.Run(name, func(t *testing.T) {
+			eachStatefulClient(t, threeVoters(), func(t *testing.T, n *nodes, c caller) {
+				settle()
+				cause(n)
+				c.through(n.all[1]).ask("tools/list", "").is(`"tools"`) // does not use the report up
+				c.through(n.all[1]).call("which").is(lossReport)
+				c.through(n.all[2]).call("which").is("project production.")
+				settle()
+				c.through(n.all[1]).use("testing").is("project testing.")
+				c.through(n.all[2]).call("which").is("project testing.")
+			})
+		})
+	}
+}
+
+func TestCallsThatWereSentBesideAReportedOneAreRefusedToo(t *testing.T) {
+	eachStatefulClient(t, threeVoters(), func(t *testing.T, n *nodes, c caller) {
+		n.db.restart()
+		report := c.call("which").whole()
+		if !strings.Contains(report, lossReport) || !strings.Contains(report, `"isError":true`) || !strings.Contains(report, `"code":1003`) {
+			t.Errorf("received %q, want a failed tool result with the code 1003", report)
+		}
+		c.through(n.all[1]).use("a").is(lossReport)
+		c.use("a").is("project a.")
+		c.use("b").is(lossReport)
+		time.Sleep(time.Second)
+		c.use("c").is("project c.")
+	})
+}
+
+func TestSessionInWhichNoToolHasRunIsReplacedSilently(t *testing.T) {
+	withNodes(t, threeVoters(), func(_ *testing.T, n *nodes) {
+		c := n.agent("u")
+		c.ask("resources/read", `"uri":"x://project"`).is("project production.")
+		n.db.restart()
+		c.use("staging").is("project staging.")
+	})
+}
+
+func TestServerWithoutSessionStateGetsNoRecordsAndNoReports(t *testing.T) {
+	withNodes(t, threeVoters(), func(t *testing.T, n *nodes) {
+		n.declareNoSessionState()
+		c := n.agent("").initialize()
+		c.use("staging").is("project staging.")
+		n.db.restart()
+		c.call("which").is("project production.")
+		c.through(n.all[1]).call("which").is("project production.")
+		if settle(); n.ledgerWrites.Load() > 0 {
+			t.Errorf("the calls caused %d writes, want none", n.ledgerWrites.Load())
+		}
+	})
+}
+
+func TestServerThatHasDroppedSessionsReportsTheLoss(t *testing.T) {
+	withEditor(t, threeVoters(), func(_ *testing.T, n *nodes, c caller) {
+		n.db.restart()
+		settle()
+		n.db.mu.Lock()
+		n.db.modern = true
+		n.db.mu.Unlock()
+		time.Sleep(time.Hour)
+		c.call("which").is(lossReport)
+		c.call("which").is("project production.")
+	})
+}
+
+func TestExpiryIsReportedExceptToScripts(t *testing.T) {
+	withEditor(t, threeVoters(), func(t *testing.T, n *nodes, editor caller) {
+		modern := n.token("A", "")
+		n.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Job", Roles: []string{"r"}}})
+		script := n.token("Job", "")
+		modern.use("modern").is("project modern.")
+		script.use("script").is("project script.")
+		stream := editor.through(n.all[1]).listen().wantsStatus(http.StatusOK)
+
+		time.Sleep(time.Hour)
+		n.wantSelected("staging", "modern")
+		script.through(n.all[1]).call("which").is("project production.")
+		time.Sleep(time.Hour + time.Minute)
+		n.wantSelected()
+		editor.through(n.all[2]).call("which").is(lossReport)
+		modern.through(n.all[2]).call("which").is(lossReport)
+		if stream.ended.Load() {
+			t.Error("the client's stream has ended with the session at the server")
+		}
+	})
+}
+
+func TestEachTokenHasItsOwnSessionWhichOutlastsARotation(t *testing.T) {
+	withNodes(t, threeVoters(), func(t *testing.T, n *nodes) {
+		first := n.agent("")
+		second := n.token("A", "")
+		first.use("a").is("project a.")
+		second.use("b").is("project b.")
+		for _, id := range []string{"rotated", "rotated-again"} {
+			token, hash, err := crypto.NewToken(crypto.GatewayToken)
+			if err != nil {
+				t.Fatal(err)
+			}
+			n.apply(&raftfsm.RotateGatewayToken{Old: first.tokenID, ID: id, Hash: hash})
+			first.token, first.tokenID = token.ExposeString(), id
+			first.through(n.all[1]).call("which").is("project a.")
+		}
+		second.through(n.all[1]).call("which").is("project b.")
+	})
+}
+
+func TestEndOfTheClientsSessionEndsTheServersAtAnyNode(t *testing.T) {
+	for name, before := range map[string]func(holder *node){
+		"the holder is alive":   func(*node) {},
+		"the holder is dead":    func(holder *node) { holder.kill() },
+		"the holder has forgot": func(holder *node) { holder.kill(); holder.start() },
+	} {
+		t.Run(name, func(t *testing.T) {
+			withEditor(t, threeVoters(), func(t *testing.T, n *nodes, c caller) {
+				before(n.all[0])
+				end := c.through(n.all[1]).send(http.MethodDelete, "", http.Header{})
+				end.whole()
+				end.wantsStatus(http.StatusNoContent)
+				settle()
+				n.wantSelected()
+				if left := raftfsm.Count[raftfsm.ServerSession](n.Read()); left > 0 {
+					t.Errorf("%d records are left, want none", left)
+				}
+			})
+		})
+	}
+}
+
+func TestClientsStreamHearsTheSessionThatAnotherNodeHolds(t *testing.T) {
+	withNodes(t, threeVoters(), func(_ *testing.T, n *nodes) {
+		c := n.agent("").initialize()
+		stream := c.through(n.all[1]).listen()
+		c.use("staging").is("project staging.")
+		const log = `"method":"notifications/message","params":{"level":"error","data":"%s"}`
+		settle()
+		n.db.send("", fmt.Sprintf(log, "before"))
+		stream.wants("before")
+
+		n.all[0].shutDown()
+		time.Sleep(10 * time.Second)
+		n.db.send("", fmt.Sprintf(log, "after"))
+		stream.wants("after")
+		c.through(n.all[2]).call("which").is("project staging.")
+	})
+}
+
+func TestSessionIsTakenOverWhereForwardingWouldDoHarm(t *testing.T) {
+	t.Run("the holder is an edge of another region", func(t *testing.T) {
+		withEditor(t, []string{"edge eu", "edge us"}, func(t *testing.T, n *nodes, c caller) {
+			settle()
+			c.through(n.all[1]).call("which").is("project staging.")
+			settle()
+			if got := n.all[0].toolCalls(); got != 1 {
+				t.Errorf("the first edge has served %d calls, want only the one that its own client made", got)
+			}
+			n.wantSelected("staging")
+			if streams := n.db.openStreams(); streams != 2 {
+				t.Errorf("the server has %d streams, want one for lists and the new holder's", streams)
+			}
+		})
+	})
+	t.Run("a policy reads the address that an edge has seen", func(t *testing.T) {
+		withEditor(t, []string{"voter eu", "edge eu"}, func(_ *testing.T, n *nodes, c caller) {
+			n.policy("office", `forbid (principal, action == Action::"tools/call", resource) unless { context has network };`)
+			settle()
+			c.through(n.all[1]).call("which").is("project staging.")
+		})
+	})
+}
+
+func TestSessionsThatBeganOnBothSidesOfAPartitionCountAsLost(t *testing.T) {
+	withNodes(t, threeVoters(), func(_ *testing.T, n *nodes) {
+		c := n.agent("").initialize()
+		n.all[0].isCutOff.Store(true)
+		c.use("staging").is("project staging.")
+		c.call("which").is("project staging.")
+		c.through(n.all[1]).use("testing").is("project testing.")
+		n.all[0].isCutOff.Store(false)
+		settle()
+		c.through(n.all[1]).call("which").is(lossReport)
+		settle()
+		c.through(n.all[2]).call("which").is("project production.")
+		time.Sleep(15 * time.Second)
+		n.wantSelected()
+	})
+}
+
+func TestSessionThatBeganWithoutALeaderIsRecordedLater(t *testing.T) {
+	withNodes(t, []string{"edge eu", "edge eu"}, func(_ *testing.T, n *nodes) {
+		c := n.agent("").initialize()
+		n.all[0].isCutOff.Store(true)
+		c.use("staging").is("project staging.")
+		time.Sleep(time.Minute)
+		n.all[0].isCutOff.Store(false)
+		settle()
+		n.all[0].kill()
+		c.through(n.all[1]).call("which").is("project staging.")
+	})
+}
+
+func TestFloodOfSessionsIsPinnedInsteadOfWritten(t *testing.T) {
+	withNodes(t, threeVoters(), func(t *testing.T, n *nodes) {
+		agent := n.agent("")
+		var c caller
+		for i := range 100 {
+			c = agent.initialize()
+			c.use(fmt.Sprint(i)).is(fmt.Sprintf("project %d.", i))
+		}
+		c.through(n.all[1]).call("which").is("project 99.")
+		if settle(); n.ledgerWrites.Load() > 62 {
+			t.Errorf("100 sessions caused %d writes, want about 60", n.ledgerWrites.Load())
+		}
+		n.all[0].kill()
+		c.through(n.all[1]).call("which").is(lossReport)
+		settle()
+		c.through(n.all[1]).use("again").is("project again.")
+		n.all[0].start()
+		c.through(n.all[0]).call("which").is("project again.")
+	})
+}
+
+func TestPinnedClientOfARestartedNodeIsToldOfTheLoss(t *testing.T) {
+	withNodes(t, threeVoters(), func(_ *testing.T, n *nodes) {
+		agent := n.agent("")
+		var c caller
+		for range 70 {
+			c = agent.initialize()
+		}
+		c.use("staging").is("project staging.")
+		n.all[0].shutDown()
+		n.all[0].start()
+		n.wantSelected()
+		c.through(n.all[1]).call("which").is(lossReport)
+	})
+}
