@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
+	"github.com/sallyport-gateway/sallyport/cluster/gossip"
 )
 
 // Headers that a node adds to the requests which it forwards.
@@ -72,12 +73,22 @@ func (p *Peers) rank(members []cluster.Member) (ids []string) {
 	return ids
 }
 
-// Avoid makes NodesFor put a node last for a while. Gossip does not show that a node is alive but cut off from the leader.
+// Avoid makes NodesFor put a node last for a while, and IsServing deny it. Gossip does not show that a node is alive but cut off from
+// the leader.
 func (p *Peers) Avoid(node string) { p.avoided.PutSized(node, struct{}{}, 0, avoidFor) }
 
 // IsAlive reports whether a node is a member that has neither failed nor left.
 func (p *Peers) IsAlive(node string) bool {
 	return slices.ContainsFunc(p.cluster.Members(), func(m cluster.Member) bool { return m.Record.ID == node && isAlive(m) })
+}
+
+// IsServing is false if a node has failed, is about to stop, or has just failed to serve a call.
+func (p *Peers) IsServing(node string) bool {
+	if _, isAvoided := p.avoided.Get(node); isAvoided {
+		return false
+	}
+	m, isKnown := p.cluster.Liveness(node)
+	return !isKnown || (m.State != gossip.Dead && m.State != gossip.Left && !m.Meta.Draining)
 }
 
 // RoundTrip sends a client's request to a node. It modifies r.

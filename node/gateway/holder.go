@@ -66,7 +66,7 @@ func (g *Gateway) mayForwardTo(holder string, req *pipeline.Request, u *raftfsm.
 	view := g.cfg.State.Read()
 	self, isSelfKnown := view.Node(g.node.ID)
 	other, isOtherKnown := view.Node(holder)
-	if !isSelfKnown || !isOtherKnown || !keyrings.MayOpen(u.Regions, other.Region) || !g.cfg.Peers.IsAlive(holder) {
+	if !isSelfKnown || !isOtherKnown || other.Removed() || !keyrings.MayOpen(u.Regions, other.Region) || !g.cfg.Peers.IsServing(holder) {
 		return false
 	}
 	if !keyrings.MayOpen(u.Regions, self.Region) { // the request must be forwarded anyway

@@ -192,7 +192,6 @@ func (p *process) Do(ctx context.Context, u *raftfsm.Upstream, call *transport.C
 	return p.rig.Do(ctx, u, call)
 }
 
-// IsAlive is always true, as gossip takes a while to notice a failure.
 func (*process) IsAlive(string) bool { return true }
 
 func (p *process) RoundTrip(id string, request *http.Request) (*http.Response, error) {

@@ -39,9 +39,11 @@ const tellTimeout = 10 * time.Second
 type Peers interface {
 	// NodesFor returns the live nodes that may decrypt the upstream's credentials, in the order in which to try them, or nil if this node may.
 	NodesFor(u *raftfsm.Upstream) (nodes []string, err error)
-	// Avoid makes NodesFor put a node last for a while.
+	// Avoid makes NodesFor put a node last for a while, and IsServing deny it.
 	Avoid(node string)
 	IsAlive(node string) bool
+	// IsServing is false if a node has failed, is about to stop, or has just failed to serve a call.
+	IsServing(node string) bool
 	// RoundTrip sends a client's request to a node. A *transport.PeerDialError means that the request was not sent.
 	RoundTrip(node string, r *http.Request) (*http.Response, error)
 	// Cancel has every other live node call Gateway.Cancel, and yields the ids as they arrive.

@@ -268,6 +268,8 @@ func (*rig) AllowsHost(string) bool     { return true }
 func (*rig) AllowsOrigin(string) bool   { return true }
 func (*rig) IsAlive(string) bool        { return false }
 
+func (*rig) IsServing(string) bool { return true } // gossip takes a while to notice a failure
+
 func (*rig) Avoid(string) {}
 
 func (r *rig) NodesFor(*raftfsm.Upstream) ([]string, error) {

@@ -48,7 +48,7 @@ func (g *callGate) enter(w http.ResponseWriter) (isAdmitted bool) {
 	}
 	w.Header().Set(move.HeaderNotServed, "1")
 	w.Header().Set("Retry-After", "1")
-	forward.WriteProblem(w, http.StatusServiceUnavailable, "this node is leaving its cluster: call another node")
+	forward.WriteProblem(w, http.StatusServiceUnavailable, "this node is stopping or leaving its cluster: call another node")
 	return false
 }
 

@@ -90,6 +90,8 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	if n.admin != nil {
 		err = errors.Join(err, n.admin.Shutdown(ctx))
 	}
+	n.calls.close() // other nodes forward calls to this one for the sessions that it holds
+	n.calls.awaitIdle(ctx, CallsTimeout)
 	if err == nil && cutOff.Load() {
 		err = errors.New("calls were cut off, because they had not finished within the time limit")
 	}
