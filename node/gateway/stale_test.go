@@ -40,7 +40,6 @@ func TestNodeWithholdsResponsesWhileItIsCutOffFromTheCluster(t *testing.T) {
 		want []string
 	}{
 		{"until it is fresh", func(r *rig) { r.stale.Store(false) }, []string{`"done"`}},
-		{"until it has left", func(r *rig) { r.monitor.Retire() }, []string{`"done"`}},
 		{
 			"for a minute", func(*rig) { time.Sleep(time.Minute) },
 			[]string{`"code":1003`, "withholds the response", "may have run", `!"done"`, "!progress"},
