@@ -108,8 +108,8 @@ service:
   externalTrafficPolicy: ""
   loadBalancerClass: ""
   loadBalancerSourceRanges: []
-  # ClientIP keeps a client at one node, and so in one session at a server that has state. A load balancer or Ingress in front needs
-  # affinity of its own. Empty means ClientIP, but None for the type LoadBalancer, where AWS's built-in controller refuses ClientIP.
+  # ClientIP keeps a client at one node, which saves a hop to the node that holds its session at a server. Empty means ClientIP, but
+  # None for the type LoadBalancer, where AWS's built-in controller refuses ClientIP.
   sessionAffinity: ""
   # UDP, for HTTP/3. shared: on this Service; separate: on a Service NAME-udp; none: clients use TCP only.
   # With separate, give both Services one address through annotations and udpAnnotations.

@@ -85,7 +85,7 @@ func TestHelmChartInstallsAndOperatesAsTheManualSays(t *testing.T) {
 	if !step("install", func(t *testing.T) { install(t, servicesCA) }) || !step("first call", firstCall) {
 		return
 	}
-	step("affinity", keepServerState)
+	step("sessions", keepServerState)
 	step("majority", protectMajority)
 	step("rolling upgrade under load", upgradeUnderLoad)
 	step("larger volumes", enlargeVolumes)

@@ -4,7 +4,6 @@ package kubernetes
 
 import (
 	"context"
-	"errors"
 	"net/http"
 	"regexp"
 	"testing"
@@ -34,9 +33,10 @@ func statefulGreeter() http.Handler {
 	return mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return server }, nil)
 }
 
-// keepServerState checks that a client stays in one session at the server, and that the Service's affinity is the reason.
+// keepServerState checks that a client stays in one session at the server, although the Service spreads its calls over the nodes.
 func keepServerState(t *testing.T) {
 	retry(t, statefulResources, "sallyport apply -f -"+asAdmin)
+	run(t, upgrade+"--set service.sessionAffinity=None")
 	var sessions int
 	eventually(t, "calls to the new upstream", func() (err error) {
 		sessions, err = countSessions(t)
@@ -45,15 +45,6 @@ func keepServerState(t *testing.T) {
 	if sessions != 1 {
 		t.Errorf("the client's calls ran in %d sessions at the server, want 1", sessions)
 	}
-
-	run(t, upgrade+"--set service.sessionAffinity=None")
-	eventually(t, "calls to spread without affinity", func() (err error) {
-		if sessions, err = countSessions(t); err == nil && sessions == 1 {
-			return errors.New("they still run in one session")
-		}
-		return err
-	})
-	t.Logf("without affinity, the calls ran in %d sessions", sessions)
 	run(t, upgrade+"--set service.sessionAffinity=ClientIP")
 }
 
