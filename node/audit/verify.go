@@ -143,6 +143,9 @@ func auditIn(dir string) ([]segment, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the audit directory: %w", err)
 	}
+	if copied, err := readCopyFile(dir); err == nil {
+		return nil, fmt.Errorf("%s has no records: node %s has written none, or they have expired or are not copied yet", dir, copied.Node)
+	}
 	start, err := readStart(dir)
 	switch {
 	case err != nil && !IsCorrupt(err):

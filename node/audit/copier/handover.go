@@ -133,8 +133,9 @@ func (c *Copier) findLack(from cluster.Peer, q handOverRequest) (string, error) 
 			continue
 		}
 		p := c.pullLocked(m.ID)
-		isAtSource := !m.Removed() && p.problem == nil // the node itself still has its records
-		if !p.isDone && !isAtSource && !slices.Contains(p.drained, from.ID) {
+		isAtSource := !m.Removed() && p.hasContact // the node itself still has its records
+		isSettled := p.isDone && p.goal.isRemoved
+		if !isSettled && !isAtSource && !slices.Contains(p.drained, from.ID) {
 			return "still copying the log of node " + m.ID, nil
 		}
 	}

@@ -45,15 +45,16 @@ type pull struct {
 	copy *audit.Copy
 
 	// Copier.mu protects these fields.
-	goal      goal
-	requests  int // counts the times that the node has asked for its log to be copied
-	isRunning bool
-	isDone    bool     // the goal is reached
-	drained   []string // the voters from which the pull has taken everything since the goal was set
-	failures  int
-	retryAt   time.Time
-	lagsSince time.Time // since when the copy is known to lack records, or zero
-	problem   error     // why the last attempt failed, or nil
+	goal       goal
+	requests   int // counts the times that the node has asked for its log to be copied
+	isRunning  bool
+	isDone     bool     // the goal is reached
+	drained    []string // the voters from which the pull has taken everything since the goal was set
+	failures   int
+	retryAt    time.Time
+	lagsSince  time.Time // since when the copy is known to lack records, or zero
+	hasContact bool      // the node itself has answered the last attempt
+	problem    error     // why the last attempt failed, or nil
 
 	// Only the running pull uses these fields.
 	listedBy string // the source whose newest segment the copy expects, or ""
@@ -91,6 +92,7 @@ func (c *Copier) runPull(ctx context.Context, p *pull) {
 	if !lags {
 		p.lagsSince = time.Time{}
 	}
+	p.hasContact = !g.isRemoved && (err == nil || errors.Is(err, errNewGoal))
 	isOutdated := !p.goal.equal(g)
 	if isOutdated {
 		c.scanSoon()

@@ -60,7 +60,7 @@ func Share(c *cluster.Node, own *Totals, absent *Absent, copies *copier.Copier) 
 			all.add(r.Report, r.nodes...)
 		}
 		for _, a := range slices.Concat(removed, down) {
-			if gap := copies.Gap(a, p.Start(q.Now), time.Time{}); gap != nil {
+			if gap := copies.Gap(a, p.Start(q.Now), time.Time{}); gap != nil && all.Missing[a.Node] == "" {
 				all.Missing[a.Node] = gap.Error()
 			}
 		}

@@ -1,0 +1,157 @@
+package copier
+
+import (
+	"context"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
+	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// An edge writes records while its links to three voters fail and heal, and is then destroyed. Every record that it has reported while one
+// link was up must end up on every voter, including one that joins after the edge's removal.
+func TestRecordThatReachedOneVoterReachesAll(t *testing.T) {
+	for seed := range seedtest.Seeds(t, 5) {
+		synctest.Test(t, func(t *testing.T) {
+			w, random := newWorld(t), rand.New(rand.NewPCG(seed, 0))
+			voters := []*testNode{w.join("a", raftfsm.RoleVoter), w.join("b", raftfsm.RoleVoter), w.join("c", raftfsm.RoleVoter)}
+			edge := w.join("e", raftfsm.RoleEdge)
+			var written, promised []string
+			for i := range 12 {
+				var linked []*testNode
+				for _, voter := range voters {
+					isCut := random.IntN(3) > 0
+					w.cut(edge, voter, isCut)
+					if !isCut {
+						linked = append(linked, voter)
+					}
+				}
+				written = append(written, fmt.Sprint(i))
+				edge.record(fmt.Sprint(i))
+				w.pass(silenceTimeout + time.Second) // a request that was sent during a cut has to time out
+				for _, voter := range linked {
+					promised = written
+					if got := voter.copied(edge); !slices.Equal(got, promised) {
+						t.Fatalf("seed %d: voter %s has %v, want %v", seed, voter.Node, got, promised)
+					}
+				}
+			}
+			edge.destroy()
+			w.must(&raftfsm.RemoveNode{ID: edge.Node})
+			voters = append(voters, w.join("d", raftfsm.RoleVoter))
+			w.pass(10 * time.Second)
+			for _, voter := range voters {
+				if got := voter.copied(edge); !slices.Equal(got, promised) {
+					t.Errorf("seed %d: after the removal, voter %s has %v, want %v", seed, voter.Node, got, promised)
+				}
+			}
+		})
+	}
+}
+
+func TestNothingIsAskedAboutIdleOrRemovedNodes(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a, b := w.join("a", raftfsm.RoleVoter), w.join("b", raftfsm.RoleVoter)
+		idle, lost := w.join("idle", raftfsm.RoleEdge), w.join("lost", raftfsm.RoleEdge)
+		idle.record("1")
+		lost.destroy()
+		lost.record("in no copy")
+		w.must(&raftfsm.RemoveNode{ID: lost.Node})
+		w.pass(time.Minute)
+		requests := func() int64 { return a.requests.Load() + b.requests.Load() + idle.requests.Load() }
+		before := requests()
+		w.pass(10 * time.Minute)
+		if got := requests() - before; got != 0 || len(a.copied(idle)) != 1 {
+			t.Errorf("got %d more requests and the copy %v, want none and one record", got, a.copied(idle))
+		}
+	})
+}
+
+func TestBacklogIsPacedAndNewRecordsOvertakeIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a := w.join("a", raftfsm.RoleVoter)
+		w.must(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, NoAuditCopies: true}})
+		edge := w.join("e", raftfsm.RoleEdge)
+		const old = 20 * backlogRate // of 50 KiB each, which takes about a second
+		edge.write(slices.Repeat([]audit.Record{{ID: "old", Reason: strings.Repeat("x", 50<<10)}}, old)...)
+		w.pass(25 * time.Hour) // the next record begins a segment
+		edge.record("first")
+		w.pass(time.Minute)
+		if len(a.copied(edge)) > 0 {
+			t.Fatal("records were copied although copies are turned off")
+		}
+
+		w.must(&raftfsm.DeleteSettings{Name: raftfsm.SettingsName})
+		for len(a.copied(edge)) < 2 {
+			w.pass(100 * time.Millisecond)
+		}
+		edge.record("second")
+		w.pass(2 * backlogPause)
+		got := a.copied(edge)
+		gap := a.Gap(AbsenceOfRemoved(edge.Node), time.Time{}, time.Time{})
+		if !slices.Contains(got, "second") || len(got) >= old || !strings.Contains(fmt.Sprint(gap), "lacks those before") {
+			t.Errorf("the copy has %d records, the last is %q, and the gap is %q, want the newest before all old ones",
+				len(got), got[len(got)-1], gap)
+		}
+		w.pass(5 * time.Second)
+		if len(a.copied(edge)) != old+2 {
+			t.Errorf("the copy has %d records, want %d", len(a.copied(edge)), old+2)
+		}
+	})
+}
+
+func TestLagAndLackOfRoomAreReportedUntilTheyEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a, edge := w.join("a", raftfsm.RoleVoter), w.join("e", raftfsm.RoleEdge)
+		want := func(state health.State, text string) {
+			t.Helper()
+			edge.record("1")
+			w.pass(time.Minute)
+			if got := a.Conditions(); len(got) != 1 || got[0].State != state || !strings.Contains(got[0].Message, text) {
+				t.Errorf("got the conditions %+v, want one in the state %s with %q", got, state, text)
+			}
+		}
+		want(health.OK, "")
+		w.cut(a, edge, true)
+		want(health.Warning, "does not respond")
+		w.cut(a, edge, false)
+		a.free.Store(0)
+		want(health.Failing, "no room")
+		if err := edge.HandOver(t.Context(), true); !strings.Contains(fmt.Sprint(err), "no room") {
+			t.Errorf("HandOver = %v, want an error about the room", err)
+		}
+		a.free.Store(1 << 30)
+		want(health.OK, "")
+	})
+}
+
+func TestHandOverNeedsNoHeadAndALeavingVoterPassesOnItsCopies(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a, edge := w.join("a", raftfsm.RoleVoter), w.join("e", raftfsm.RoleEdge)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		w.pass(time.Second)
+		edge.write(audit.Record{ID: "last"})
+		if err := edge.HandOver(ctx, false); err != nil || len(a.copied(edge)) != 1 {
+			t.Fatalf("after HandOver (err %v), the copy has %v, want the last record", err, a.copied(edge))
+		}
+		edge.destroy() // the next voter waits for the edge before it turns to the first
+		b := w.join("b", raftfsm.RoleVoter)
+		synctest.Wait()
+		if err := a.HandOver(ctx, true); err != nil || len(b.copied(edge)) != 1 {
+			t.Errorf("after the voter's HandOver (err %v), the other voter has %v, want the edge's record", err, b.copied(edge))
+		}
+	})
+}
