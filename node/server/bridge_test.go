@@ -36,7 +36,7 @@ func TestSessionlessClientsShareOneSessionAtALegacyUpstream(t *testing.T) {
 		}
 		serveSuccess(w, s)
 	})
-	f.upstream("u", u.URL)
+	f.upstreamWithoutSessionState("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	parallel := func() {
 		var calls sync.WaitGroup
@@ -126,7 +126,7 @@ func TestGatewayOpensANewSessionAfterTheUpstreamRestarts(t *testing.T) {
 			serveSuccess(w, s)
 		}
 	})
-	f.upstream("u", u.URL)
+	f.upstreamWithoutSessionState("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	f.assertServes(rt, "u")
 	for _, text := range []string{

@@ -29,7 +29,7 @@ func TestUpstreamCanAskForInputAfterACallIsRetriedInANewSession(t *testing.T) {
 			serveSuccess(w, s)
 		}
 	})
-	f.upstream("u", u.URL)
+	f.upstreamWithoutSessionState("u", u.URL)
 	rt := f.protocols()["HTTP/2.0"]
 	for range 10 {
 		gone.Store(true)

@@ -78,6 +78,7 @@ POST /peers                        members        1  10/s, burst 50
 POST /present                      members        1  unlimited
 POST /revocations/push             members       32  unlimited
 POST /revocations/submit           members       32  unlimited
+POST /sessions/write               members     1024  2000/s, burst 10000
 POST /tokens/used                  members      256  1/s, burst 20
 POST /tools/seen                   members     4096  2/s, burst 500
 POST /v1/restore                   members 16777216  unlimited

@@ -200,9 +200,13 @@ func TestClientSessionSurvivesARestartOfTheUpstream(t *testing.T) {
 		return toAggregateEndpoint(f.legacy("", all, "1", "tools/call", `{"name":"u__t","arguments":{}}`))
 	}
 	for _, life = range []string{"one", "two", "three"} {
-		for range 2 {
+		for round := range 2 {
 			for at, call := range calls {
 				_, body := f.do(rt, call())
+				if life != "one" && round == 0 {
+					assertThat(t, "a report of the loss at "+at, strings.Contains(body, lossReport), body)
+					continue
+				}
 				assertThat(t, "the call at "+at+" to succeed in the upstream's run "+life, strings.Contains(body, `"done"`), body)
 			}
 		}

@@ -63,3 +63,12 @@ func (f *fixture) putOAuthUpstream(name, url string) (issued *atomic.Int32) {
 	}})
 	return issued
 }
+
+// lossReport is a part of the message that reports a lost session.
+const lossReport = "has lost this session"
+
+// upstreamWithoutSessionState is upstream for a server whose lost sessions the gateway replaces silently.
+func (f *fixture) upstreamWithoutSessionState(name, url string) {
+	f.t.Helper()
+	f.apply(&raftfsm.PutUpstream{Upstream: raftfsm.Upstream{Name: name, URL: url, Grant: raftfsm.GrantNone, NoSessionState: true}})
+}

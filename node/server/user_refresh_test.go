@@ -186,6 +186,8 @@ func TestEachUserHasOwnSessionAndTokenAtLegacyUpstreams(t *testing.T) {
 	assertThat(t, "the scopes \"read write\" in the link", query(t, link, "scope") == "read write", link)
 	b.connect(link)
 	body := p.call(f, alice.Token, "write")
+	assertThat(t, "a report that the session of the earlier connection is lost", strings.Contains(body, lossReport), body)
+	body = p.call(f, alice.Token, "write")
 	assertThat(t, "the call to succeed after the consent", strings.Contains(body, `"done"`), body)
 	p.assertNoTokenLeaked()
 }

@@ -75,6 +75,9 @@ func (d *desk) callAsAccount(c mcpClient, tool string) (session string) {
 	d.t.Helper()
 	before := d.server.countCalls(tool)
 	got := c.call(tool)
+	if strings.Contains(got, "has lost this session") && d.way.loss != nothingLost {
+		got = c.call(tool)
+	}
 	d.assertContains(got, fmt.Sprintf("as %s, sent by %[1]s,", d.account), true)
 	if runs := d.server.countCalls(tool) - before; runs > 1 {
 		d.t.Errorf("the call ran %d times, want once", runs)

@@ -18,7 +18,7 @@ var storedAs = map[string]string{
 	"Upstream.Algorithm": "PrivateKeyAlg", "Agent.ToolErrors": "RefusalsAsResults", "Agent.Tools": "SearchTools",
 	"Role.ApprovalWebhook": "WebhookGeneration", "Policy.Allow": "Rules", "Redaction.Of": "Arguments",
 	"Upstream.Shared": "SharedAccount", "Agent.SelfService": "SelfServiceMillis", "Upstream.Probe": "NoIdleProbes",
-	"Upstream.Path": "PathKeys", "Upstream.KeepAlive": "KeepAliveMillis",
+	"Upstream.Path": "PathKeys", "Upstream.KeepAlive": "KeepAliveMillis", "Upstream.SessionState": "NoSessionState",
 }
 
 // teamLimit translates a field's struct tag "team" into the manual's description of the values that a team may give the field.

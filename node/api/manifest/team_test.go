@@ -68,7 +68,7 @@ func TestTeamsMaySetOnlyAllowlistedResourceFields(t *testing.T) {
 		CACert ClientCert Header Headers FixedHeaders PlainHeaders Query Parameters PathKeys EachUser SharedAccount TokenHeader TokenScheme
 		NoCompression ClientID ClientAuth ClientSecret KeyID PrivateKeyAlg Certificate AssertionAudience Scopes Audience Reuse AllowSilentPKCE
 		Registration SecretGeneration BindingIndex LastError RelabelledFrom Listing OmitResource Regions StaleMillis NoIdleProbes
-		Recording RecordingIndex KeepAliveMillis`)
+		Recording RecordingIndex KeepAliveMillis NoSessionState`)
 	agent := &raftfsm.Agent{Name: name}
 	checkOpenFields(t, agent, agent, common+"Limits Owner RefusalsAsResults SearchTools PinnedTools RevokedIndex RevokedTime AdmitIndex")
 	role := &raftfsm.Role{Name: name}
