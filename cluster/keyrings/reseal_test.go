@@ -363,3 +363,27 @@ func BenchmarkScan(b *testing.B) {
 	}
 	b.ReportMetric(float64(b.Elapsed().Nanoseconds())/float64(b.N)/many, "ns/credential")
 }
+
+func TestKeyRotationReencryptsRecordedSessions(t *testing.T) {
+	f := newFixture(t)
+	record := raftfsm.ServerSession{ID: "s", Agent: "A", Upstream: "db", Holder: "v1", State: raftfsm.SessionOpen, Instance: 1, Region: "eu"}
+	keyring := f.helds["v1"].Named(raftfsm.KeyringData("eu"))
+	sealed, err := keyring.Seal(crypto.SecretString("session id"), record.SealedValue().Binding)
+	if err != nil {
+		t.Fatal(err)
+	}
+	record.Sealed = sealed
+	if _, err := f.Apply(t.Context(), &raftfsm.PutServerSessions{Sessions: []raftfsm.ServerSession{record}}); err != nil {
+		t.Fatal(err)
+	}
+	k := f.keeper()
+	if err := k.Rotate(t.Context(), raftfsm.KeyringData("eu")); err != nil {
+		t.Fatal(err)
+	}
+	f.runUntilIdle(k)
+	record, _ = f.Read().ServerSession("s")
+	opened, err := keyring.Open(record.Sealed, record.SealedValue().Binding)
+	if keys := f.record(raftfsm.KeyringData("eu")).Keys; len(keys) != 1 || opened.ExposeString() != "session id" {
+		t.Errorf("the keyring has %d keys and the session opens with the error %v, want one key that opens it", len(keys), err)
+	}
+}

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/cluster/gossip"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
-	"github.com/sallyport-gateway/sallyport/cluster/gossip"
 )
 
 // Headers that a node adds to the requests which it forwards.

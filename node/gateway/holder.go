@@ -27,7 +27,7 @@ func (g *Gateway) holderOf(ctx context.Context, req *pipeline.Request) (holder, 
 	if req.IsShared || req.Watch != nil {
 		return "", ""
 	}
-	recordID = g.cfg.Ledger.IDOf(req, req.Upstream)
+	recordID = g.cfg.Ledger.TrackedID(req, req.Upstream)
 	if recordID == "" {
 		return "", ""
 	}
@@ -125,7 +125,7 @@ func (g *Gateway) gatherSessionsToEnd(ctx context.Context, req *pipeline.Request
 // ends the session.
 func (g *Gateway) listInSession(ctx context.Context, req *pipeline.Request, record raftfsm.ServerSession) {
 	u, exists := g.cfg.State.Read().Upstream(record.Upstream)
-	if !exists || g.cfg.Ledger.IDOf(req, u) != record.ID {
+	if !exists || g.cfg.Ledger.TrackedID(req, u) != record.ID {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, tellTimeout)

@@ -9,13 +9,16 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func threeVoters() []string { return []string{"voter eu", "voter eu", "voter eu"} }
 
-// eachStatefulClient runs a test for a client of each era at /mcp and at /mcp/u, which has selected the project "staging" through the first node.
+// eachStatefulClient runs a test for a client of each era at /mcp and at /mcp/u, which has selected the project "staging" through the
+// first node.
 func eachStatefulClient(t *testing.T, descriptions []string, test func(*testing.T, *nodes, caller)) {
 	for _, era := range []string{"modern", "legacy"} {
 		for _, upstream := range []string{"", "u"} {
@@ -189,6 +192,9 @@ func TestExpiryIsReportedExceptToScripts(t *testing.T) {
 		script.through(n.all[1]).call("which").is("project production.")
 		time.Sleep(time.Hour + time.Minute)
 		n.wantSelected()
+		if open := n.db.openSessions(); open > 1 {
+			t.Errorf("the server has %d sessions, want only the one for lists", open)
+		}
 		editor.through(n.all[2]).call("which").is(lossReport)
 		modern.through(n.all[2]).call("which").is(lossReport)
 		if stream.ended.Load() {
@@ -343,5 +349,98 @@ func TestPinnedClientOfARestartedNodeIsToldOfTheLoss(t *testing.T) {
 		n.all[0].start()
 		n.wantSelected()
 		c.through(n.all[1]).call("which").is(lossReport)
+	})
+}
+
+func TestStreamDoesNotTakeTheSessionFromAHolderThatItMayNotReach(t *testing.T) {
+	withEditor(t, []string{"edge eu", "edge us"}, func(t *testing.T, n *nodes, c caller) {
+		settle()
+		c.through(n.all[1]).listen().wantsStatus(http.StatusOK)
+		for range 3 {
+			time.Sleep(10 * time.Second)
+			c.call("which").is("project staging.")
+		}
+		if writes := n.ledgerWrites.Load(); writes != 1 {
+			t.Errorf("the session caused %d writes, want only the first", writes)
+		}
+	})
+}
+
+func TestCallThatEndsAfterItsSessionHasLeftAndReturnedLeavesItOpen(t *testing.T) {
+	withEditor(t, []string{"edge eu", "edge us"}, func(_ *testing.T, n *nodes, c caller) {
+		running := c.call("waiting")
+		for _, node := range []*node{n.all[1], n.all[0]} {
+			settle()
+			c.through(node).call("which").is("project staging.")
+		}
+		n.db.send("running", "done")
+		running.is("done")
+		settle()
+		c.call("which").is("project staging.")
+	})
+}
+
+func TestSessionThatIsOpenWhenRecordingBeginsIsRecordedAtItsNextCall(t *testing.T) {
+	withNodes(t, threeVoters(), func(_ *testing.T, n *nodes) {
+		n.declareNoSessionState()
+		c := n.agent("").initialize()
+		c.use("staging").is("project staging.")
+		n.edit(func(u *raftfsm.Upstream) { u.NoSessionState = false })
+		settle()
+		c.call("which").is("project staging.")
+		c.through(n.all[1]).call("which").is("project staging.")
+	})
+}
+
+func TestScriptKeepsItsSessionAfterALongCall(t *testing.T) {
+	withNodes(t, threeVoters(), func(_ *testing.T, n *nodes) {
+		n.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "Job", Roles: []string{"r"}}})
+		script := n.token("Job", "")
+		script.use("staging").is("project staging.")
+		running := script.call("waiting")
+		time.Sleep(15 * time.Minute)
+		n.db.send("running", "done")
+		running.is("done")
+		time.Sleep(time.Minute)
+		script.call("which").is("project staging.")
+	})
+}
+
+func TestEdgeWritesOnlyTheRecordsOfCallersWhoseTokensItHas(t *testing.T) {
+	withEditor(t, []string{"edge eu", "edge us"}, func(t *testing.T, n *nodes, victim caller) {
+		n.upstream("other", &server{})
+		n.apply(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "B", Roles: []string{"r"}}})
+		stranger := n.token("B", "")
+		var record raftfsm.ServerSession
+		for stored := range raftfsm.All[raftfsm.ServerSession](n.Read()) {
+			record = *stored
+		}
+		tokenOf := func(c caller, path string) *identity.ForwardedToken {
+			return new(identity.NewForwardedToken(http.Header{"Authorization": {"Bearer " + c.token}}, path))
+		}
+		asStranger, atOther := record, record
+		asStranger.Agent = "B"
+		atOther.Upstream = "other"
+		write := func(w ledger.Write) ledger.Result {
+			reply, err := n.writeLedger(t.Context(), "n1", ledger.Request{Writes: []ledger.Write{w}})
+			if err != nil {
+				t.Fatal(err)
+			}
+			return reply.Results[0]
+		}
+		for name, w := range map[string]ledger.Write{
+			"without a token":                  {Record: record},
+			"with another caller's token":      {Record: record, Token: tokenOf(stranger, "/mcp")},
+			"in another caller's name":         {Record: asStranger, Token: tokenOf(stranger, "/mcp")},
+			"with a token for another server":  {Record: record, Token: tokenOf(victim, "/mcp/other")},
+			"under the name of another server": {Record: atOther, Token: tokenOf(victim, "/mcp")},
+		} {
+			if got := write(w); !got.IsRefused || got.Present.Holder != "n0" {
+				t.Errorf("a write %s is refused: %t, and leaves the holder %s; want it refused", name, got.IsRefused, got.Present.Holder)
+			}
+		}
+		if got := write(ledger.Write{Record: record, Token: tokenOf(victim, "/mcp")}).Present; got.Holder != "n1" || got.Region != "us" {
+			t.Errorf("with the caller's token, the holder is %s and the session sealed for %s, want n1 and us", got.Holder, got.Region)
+		}
 	})
 }

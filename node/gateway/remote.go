@@ -144,8 +144,8 @@ func (g *Gateway) reportDepartureLater(req *pipeline.Request, nodes []string) {
 }
 
 // findRoute returns the nodes of which one must serve a request. It has none if this node must. If the request carries input for which an
-// earlier call is waiting, it goes to the node that runs that call. Otherwise it goes to the holder of its session, unless that is among the
-// nodes that are away, and it must be served in one of the upstream's regions.
+// earlier call is waiting, it goes to the node that runs that call. Otherwise it goes to the holder of its session, unless that is among
+// the nodes that are away, and it must be served in one of the upstream's regions.
 func (g *Gateway) findRoute(ctx context.Context, req *pipeline.Request, away []string) (remote, error) {
 	route := remote{peers: g.cfg.Peers}
 	if _, isStopped := g.cfg.State.Read().Stopped(req.Upstream.Name); isStopped {
@@ -159,11 +159,14 @@ func (g *Gateway) findRoute(ctx context.Context, req *pipeline.Request, away []s
 		return route, nil
 	}
 	holder, recordID := g.holderOf(ctx, req)
+	route.isToHolder = holder != "" && !slices.Contains(away, holder) && g.mayForwardTo(holder, req, req.Upstream)
 	var err error
-	if holder != "" && !slices.Contains(away, holder) && g.mayForwardTo(holder, req, req.Upstream) {
+	if route.isToHolder {
 		route.nodes = []string{holder}
-		route.isToHolder = true
-	} else if route.nodes, err = g.regionalNodes(req); err != nil {
+	} else {
+		route.nodes, err = g.regionalNodes(req)
+	}
+	if err != nil {
 		return route, err
 	}
 	if holder != "" && route.nodes == nil {

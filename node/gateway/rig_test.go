@@ -144,13 +144,15 @@ func testConfig(t testing.TB, r *rig) Config {
 		t.Fatal(err)
 	}
 	r.observer.Observer = observer
-	if r.dataKeys, err = crypto.NewKeyring("data"); err != nil {
+	r.dataKeys, err = crypto.NewKeyring("data")
+	if err != nil {
 		t.Fatal(err)
 	}
 	keyring, err := crypto.NewKeyring("session")
 	if err != nil {
 		t.Fatal(err)
 	}
+	writeLedger := func(ctx context.Context, w ledger.Request) (ledger.Reply, error) { return r.writeLedger(ctx, "n", w) }
 	return Config{
 		Node: "n", State: r, Monitor: r.monitor, Hosts: r, Peers: r, CatchUp: func(context.Context) error { return nil },
 		Authenticator: identity.New(identity.Config{State: r}), Policies: policy.New(r), Redactions: redaction.New(r, nil),
@@ -158,10 +160,8 @@ func testConfig(t testing.TB, r *rig) Config {
 		Assertions: assertion.NewCache(r, func(_ context.Context, request assertion.Request) (assertion.Response, error) {
 			return assertion.Response{JWT: "assertion for " + request.Audience}, nil
 		}),
-		Marks: callmark.New(callmark.Config{Read: r.Read, Ask: r.mark, CatchUp: r.readMarks, Skew: func() time.Duration { return 0 }}),
-		Ledger: ledger.New(ledger.Config{Node: "n", Read: r.Read, Keys: r, Ask: func(ctx context.Context, w ledger.Request) (ledger.Reply, error) {
-			return r.writeLedger(ctx, "n", w)
-		}}),
+		Marks:     callmark.New(callmark.Config{Read: r.Read, Ask: r.mark, CatchUp: r.readMarks, Skew: func() time.Duration { return 0 }}),
+		Ledger:    ledger.New(ledger.Config{Node: "n", Read: r.Read, Keys: r, Ask: writeLedger}),
 		DailyCaps: dailycap.New(r.Read, r.reserveCalls), Turns: turn.New(&r.scheduler),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
 		Audit: r, ContentBudget: r, Denials: audit.NewDenials(), Observer: &r.observer, Logger: slog.New(slog.DiscardHandler),
@@ -171,7 +171,7 @@ func testConfig(t testing.TB, r *rig) Config {
 // writeLedger answers a node's request as the leader does.
 func (r *rig) writeLedger(ctx context.Context, from string, request ledger.Request) (ledger.Reply, error) {
 	node, _ := r.Read().Node(from)
-	leader := &ledger.Leader{Store: ledgerStore{r}, Keys: r, Authenticate: identity.New(identity.Config{State: r}).AuthenticateWithin}
+	leader := ledger.NewLeader(ledgerStore{r}, r, identity.New(identity.Config{State: r}).AuthenticateWithin)
 	return leader.Write(ctx, cluster.Peer{ID: from, Role: string(node.Role)}, request)
 }
 

@@ -426,8 +426,13 @@ func (s subrequests) HasOwnSession(req *pipeline.Request, u *raftfsm.Upstream) b
 
 // HolderOf implements aggregate.Upstreams.
 func (s subrequests) HolderOf(req *pipeline.Request, u *raftfsm.Upstream) string {
-	if record := s.cfg.Ledger.Find(s.cfg.Ledger.IDOf(req, u)); record.State == raftfsm.SessionOpen {
+	if record := s.cfg.Ledger.Find(s.cfg.Ledger.TrackedID(req, u)); record.State == raftfsm.SessionOpen {
 		return record.Holder
 	}
 	return ""
+}
+
+// WouldDisplace implements aggregate.Upstreams.
+func (s subrequests) WouldDisplace(holder string, req *pipeline.Request, u *raftfsm.Upstream) bool {
+	return holder != s.node.ID && s.cfg.Peers.IsServing(holder) && !s.mayForwardTo(holder, req, u)
 }

@@ -28,10 +28,12 @@ type Upstreams interface {
 	IsLocal(*raftfsm.Upstream) bool
 	// IsInstalling reports whether this node's requests to an upstream wait for the installation of its server.
 	IsInstalling(*raftfsm.Upstream) bool
-	// HasOwnSession reports whether this node keeps a session at an upstream for the request's client alone.
+	// HasOwnSession reports whether the request's client has a session of its own at an upstream.
 	HasOwnSession(*pipeline.Request, *raftfsm.Upstream) bool
 	// HolderOf returns the node that holds the client's recorded, open session at an upstream, or "" if there is none.
 	HolderOf(*pipeline.Request, *raftfsm.Upstream) string
+	// WouldDisplace reports whether a subrequest would take that session away from a holder that is serving it.
+	WouldDisplace(holder string, req *pipeline.Request, u *raftfsm.Upstream) bool
 }
 
 // Aggregate is the pipeline.Handler of /mcp.

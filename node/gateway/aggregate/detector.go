@@ -108,7 +108,7 @@ func (d *detector) compare(ctx context.Context) (changed []string) {
 	toolSlots := make([]catalog.Slot, 0, len(usable))
 	var useReceipts, listReceipts []byte
 	for _, u := range usable {
-		t, isOpening := r.target(u), d.own[u.Name].isOpening()
+		t, isOpening := r.backgroundTarget(u), d.own[u.Name].isOpening()
 		watched := d.watchers.find(r.watcherKey(t))
 		showsTools := !usesSearch(r.req) || pinned.covers(u)
 		for _, list := range d.lists {

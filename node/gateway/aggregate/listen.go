@@ -203,9 +203,19 @@ func (s *subscription) isSubscribed(u *raftfsm.Upstream) bool {
 	return len(s.uris[u.Name])+len(s.tasks[u.Name]) > 0 && len(s.filterFor(u, nil)) > 0
 }
 
-// needsOwnStream reports whether the client subscribes at an upstream, or has lately called it through any node.
+// needsOwnStream reports whether the client subscribes at an upstream, or has lately called it through any node. Following the lists is
+// no reason to displace the session's holder, whose next call would take the session back.
 func (s *subscription) needsOwnStream(current *pipeline.Request, u *raftfsm.Upstream) bool {
-	return s.isSubscribed(u) || (len(s.lists) > 0 && (s.isInUse(current, u) || s.upstreams.HolderOf(current, u) != ""))
+	if s.isSubscribed(u) {
+		return true
+	}
+	if len(s.lists) == 0 {
+		return false
+	}
+	if holder := s.upstreams.HolderOf(current, u); holder != "" {
+		return !s.upstreams.WouldDisplace(holder, current, u)
+	}
+	return s.isInUse(current, u)
 }
 
 // filterFor returns the subscription to request from one upstream. It omits resources that the caller may not read, because any of them

@@ -13,7 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-var errNotNeeded = errors.New("the client no longer uses the upstream")
+var errNotNeeded = errors.New("the client no longer uses the server")
 
 // ownStream is the listener for one client at one upstream.
 type ownStream struct {

@@ -105,6 +105,14 @@ func (r reader) target(u *raftfsm.Upstream) target {
 	return r.sharedTarget(u, isLocal)
 }
 
+// backgroundTarget is target for a list that no client waits for, and that therefore must not displace the holder of the client's session.
+func (r reader) backgroundTarget(u *raftfsm.Upstream) target {
+	if holder := r.upstreams.HolderOf(r.req, u); holder != "" && r.upstreams.WouldDisplace(holder, r.req, u) {
+		return r.sharedTarget(u, r.upstreams.IsLocal(u))
+	}
+	return r.target(u)
+}
+
 // sharedTarget returns the target of a client that has no session of its own at the upstream.
 func (r reader) sharedTarget(u *raftfsm.Upstream, isLocal bool) target {
 	if !isLocal || isPersonal(u) || r.req.Caller.Paused {

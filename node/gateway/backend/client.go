@@ -78,7 +78,9 @@ type Client struct {
 }
 
 // New returns a Client. version is the program's version.
-func New(t Transport, observer Observer, retries *pacing.Retries, records *ledger.Ledger, findInputWait FindInputWait, version string) *Client {
+func New(
+	t Transport, observer Observer, retries *pacing.Retries, records *ledger.Ledger, findInputWait FindInputWait, version string,
+) *Client {
 	return &Client{
 		transport: t, observer: observer, userAgent: []string{"sallyport/" + version}, retries: retries, ledger: records,
 		breaker: newBreaker(), eras: lru.New[erasKey, Eras](lru.Limits{Entries: maxCachedEras}),

@@ -228,7 +228,7 @@ func (x *Exchange) receive(out Request) error {
 		return err
 	}
 	// A host keeps the session when its process ends. The loss is reported like any other, and only once.
-	if resp.Header.Get(mcp.HeaderStateLost) != "" && (s.recording.id != "" || p.Request().Client.SessionName == "") {
+	if resp.Header.Get(mcp.HeaderStateLost) != "" && (s.client.recordID(p.Request()) != "" || p.Request().Client.SessionName == "") {
 		s.noteRefusedCall(p.Request())
 		s.recordForgotten()
 		p.Delivery().Retract()
@@ -312,6 +312,9 @@ func (x *Exchange) Caller() string { return x.permit.Request().Caller.Principal(
 // connection does not cancel a request.
 func (x *Exchange) End() {
 	x.Session.router.removeExchange(x)
+	if time.Since(x.began) > time.Minute && x.Session.client.sessions.Continue(x.Session) { // the time of a long call is not idle time
+		x.Session.Release()
+	}
 	x.Session.Release()
 	x.unbind()
 	x.closePermit()

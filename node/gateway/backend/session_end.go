@@ -92,12 +92,11 @@ func (s *Session) renewLease(p *permit.Permit) { s.lease.Store(p.Lease(s.lease.L
 
 // EndSessions ends the sessions that were opened for the request's session, and deletes their records.
 func (c *Client) EndSessions(req *pipeline.Request) {
+	var recordIDs []string
 	for _, s := range c.sessions.OfClient(req.Client.SessionName) {
-		c.ledger.Delete(s.recording.id)
+		recordIDs = append(recordIDs, s.recording.id)
 	}
-	for _, record := range c.ledger.RecordsOf(req) {
-		c.ledger.Delete(record.ID)
-	}
+	c.ledger.EndClient(req, recordIDs)
 	c.sessions.DropClient(req.Client.SessionName)
 }
 

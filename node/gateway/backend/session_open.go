@@ -25,7 +25,7 @@ type opener struct {
 	ctx    context.Context
 	client *Client
 	permit *permit.Permit
-	// recordID is empty if the session is never recorded.
+	// recordID is empty if the session is not recorded.
 	recordID string
 }
 
@@ -120,8 +120,8 @@ func (o opener) handshake(key pipeline.Identity) (*Session, error) {
 	}
 	Discard(resp) // ignore the status: if the upstream rejected the session, the next request will fail
 	s.openedAt = time.Now()
-	if o.recordID != "" && !s.IsStateless() {
-		s.beginRecording(o.recordID, newInstance())
+	if req := o.permit.Request(); key.ClientID != "" && !s.IsStateless() {
+		s.beginRecording(ledger.IDOf(req, req.Upstream), newInstance())
 	}
 	s.settling.begin(s)
 	return s, nil

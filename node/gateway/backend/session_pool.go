@@ -82,7 +82,7 @@ func (s *Session) Release() { s.client.sessions.Release(s) }
 
 // HasOwnSession reports whether the request's client has a session with state of its own, in the pool or in a record.
 func (c *Client) HasOwnSession(req *pipeline.Request) bool {
-	if !c.sessions.HasOwn(req.Identity(req.Upstream)) && c.ledger.Find(c.ledger.IDOf(req, req.Upstream)).State != raftfsm.SessionOpen {
+	if !c.sessions.HasOwn(req.Identity(req.Upstream)) && c.ledger.Find(c.ledger.TrackedID(req, req.Upstream)).State != raftfsm.SessionOpen {
 		return false
 	}
 	eras, _ := c.KnownEras(req)

@@ -27,13 +27,16 @@ import (
 // maxDescribedCapabilities limits the bytes of an upstream's capabilities in a record, which every node keeps in memory.
 const maxDescribedCapabilities = 2 << 10
 
-// recording is the part of a session that concerns its record. It is zero if the session is never recorded.
+// recording is the part of a session that concerns its record. It is zero if the session is shared. Any other session has
+// an id even while none is recorded, because the upgrade may be finished or sessionState changed while the session is in use.
 type recording struct {
 	id       string
 	instance uint64
 	// toolRuns counts the calls that may have run in the session. A session that another node has begun starts with one.
 	toolRuns    atomic.Int64
 	isContinued bool
+	// isHandedOver is set once another node has continued the session. This copy then only finishes its calls, even if the session returns.
+	isHandedOver atomic.Bool
 	// hasDeparted is set from StopListening until the client's next request.
 	hasDeparted atomic.Bool
 	// superseded ends when the client's requests go to another node or session from now on.
@@ -76,12 +79,12 @@ func (s *Session) describe() crypto.Secret {
 	return crypto.NewSecret(text)
 }
 
-// recordID returns the id of the record of the session that a request runs in, or "" if that session is never recorded.
+// recordID returns the id of the record of the session that a request runs in, or "" if that session is not recorded.
 func (c *Client) recordID(req *pipeline.Request) string {
 	if req.IsShared {
 		return ""
 	}
-	return c.ledger.IDOf(req, req.Upstream)
+	return c.ledger.TrackedID(req, req.Upstream)
 }
 
 // continueRecorded returns the session that the client's record describes. It returns nil if a new one must be opened.
@@ -148,7 +151,7 @@ func (c *Client) Admit(ctx context.Context, p *permit.Permit, s *Session) error 
 		return c.ledger.Admit(ctx, req, c.recordID(req), ledger.Session{})
 	}
 	r := &s.recording
-	if err := c.ledger.Admit(ctx, req, r.id, ledger.Session{Instance: r.instance, Describe: s.describe}); err != nil {
+	if err := c.ledger.Admit(ctx, req, c.recordID(req), ledger.Session{Instance: r.instance, Describe: s.describe}); err != nil {
 		return err
 	}
 	r.toolRuns.Add(1)
@@ -164,7 +167,7 @@ func (s *Session) noteRefusedCall(req *pipeline.Request) {
 
 // recordEnd gives the session's record another state, if this node holds it.
 func (s *Session) recordEnd(state raftfsm.ServerSessionState) {
-	if s.recording.id != "" {
+	if s.recording.id != "" && !s.recording.isHandedOver.Load() {
 		s.client.ledger.End(s.recording.id, s.recording.instance, state)
 	}
 }
@@ -178,6 +181,15 @@ func (s *Session) recordForgotten() {
 	}
 }
 
+// recordExpiry notes that the session has been idle for too long. A script is not told of that, so its record is deleted.
+func (s *Session) recordExpiry() {
+	if s.isOfScript {
+		s.recordEnd(0)
+	} else {
+		s.recordEnd(raftfsm.SessionLost)
+	}
+}
+
 // recordEnding updates the record of a session that leaves the pool. It reports whether the session must stay open at the upstream,
 // because another node uses it or may continue it.
 func (s *Session) recordEnding(ending session.Ending) (staysOpen bool) {
@@ -188,12 +200,12 @@ func (s *Session) recordEnding(ending session.Ending) (staysOpen bool) {
 	s.client.recorded.remove(s)
 	record := l.Find(r.id)
 	switch {
-	case record.Instance == r.instance && l.IsHeldElsewhere(record):
+	case r.isHandedOver.Load(), record.Instance == r.instance && l.IsHeldElsewhere(record):
 		return true
 	case ending == session.NodeStopping && !r.hasDeparted.Load() && l.IsCommitted(r.id, r.instance):
 		return true
-	case ending == session.Expired && s.isOfScript:
-		s.recordEnd(0)
+	case ending == session.Expired:
+		s.recordExpiry()
 	case ending == session.Gone:
 		s.recordForgotten()
 	default:
@@ -208,7 +220,12 @@ func (c *Client) LetGo(recordID string) {
 	if s == nil {
 		return
 	}
-	if record := c.ledger.Find(recordID); c.ledger.IsHeldElsewhere(record) || !s.matchesRecord(record) {
+	record := c.ledger.Find(recordID)
+	isHeldElsewhere := c.ledger.IsHeldElsewhere(record)
+	if isHeldElsewhere && record.Instance == s.recording.instance {
+		s.recording.isHandedOver.Store(true)
+	}
+	if isHeldElsewhere || !s.matchesRecord(record) {
 		c.sessions.Withdraw(s)
 		s.recording.supersede()
 	}
@@ -220,22 +237,25 @@ func (s *Session) Superseded() context.Context { return s.recording.superseded }
 // HasSessionOf reports whether the pool has a session for a record.
 func (c *Client) HasSessionOf(recordID string) bool { return c.recorded.find(recordID) != nil }
 
-// IsOnlyWatched implements session.Held. A client's stream at another node does not know when the session was last called, so it listens
-// for as long as the record is open, and must not keep the session from expiring.
-func (s *Session) IsOnlyWatched() bool {
-	if s.recording.id == "" || s.router.hasExchanges() {
-		return false
+// NoteOverdue implements session.Held. A client's stream at another node does not know when the session was last called, so it listens
+// for as long as the record is open. If only such streams use the session, its record expires first, and they then release it.
+func (s *Session) NoteOverdue() {
+	if s.recording.id != "" && !s.router.hasExchanges() && s.stream.isOnlyWatched() {
+		s.recordExpiry()
 	}
-	s.stream.mu.Lock()
-	defer s.stream.mu.Unlock()
-	isWatched := false
-	for sub := range s.stream.subscriptionsLocked {
+}
+
+// isOnlyWatched reports whether the stream's only subscriptions are those with which /mcp follows the session's lists.
+func (s *sessionStream) isOnlyWatched() (isWatched bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for sub := range s.subscriptionsLocked {
 		if len(sub.uris) > 0 || !sub.listener.permit.Request().IsForAggregate() {
 			return false
 		}
 		isWatched = true
 	}
-	return isWatched && s.client.ledger.Find(s.recording.id).Instance == s.recording.instance
+	return isWatched
 }
 
 // IdleTimeout implements session.Held.

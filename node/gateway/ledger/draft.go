@@ -205,13 +205,13 @@ func (l *Ledger) takeLocked(drafts ...*draft) (batch []sending) {
 		if len(batch) == raftfsm.MaxServerSessionWrites || size > maxBatchBytes {
 			break
 		}
+		write := Write{Record: d.record, Description: d.description.Expose(), Token: d.token}
+		write.Record.Sealed = nil
 		isDue := d.stage == unwritten && d.flight == nil
-		if !isDue || (d.token != nil && !l.takeAllowance(d.record.Agent, d.record.User, writesPerMinute)) {
+		if !isDue || (d.token != nil && !l.allowances.takeWrite("", write, writesPerMinute)) {
 			continue
 		}
 		d.flight = make(chan struct{})
-		write := Write{Record: d.record, Description: d.description.Expose(), Token: d.token}
-		write.Record.Sealed = nil
 		batch = append(batch, sending{d, write})
 		size += write.size()
 	}

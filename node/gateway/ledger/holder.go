@@ -150,14 +150,25 @@ func (l *Ledger) End(id string, instance uint64, state raftfsm.ServerSessionStat
 	}
 }
 
-// Delete deletes a record that this node holds, because its client has ended its session.
-func (l *Ledger) Delete(id string) {
+// EndClient deletes the records that this node holds for a client that has ended its session. pooled names the records of the client's
+// sessions in this node's pool, which may not be committed.
+func (l *Ledger) EndClient(req *pipeline.Request, pooled []string) {
+	ids := pooled
+	for _, record := range l.RecordsOf(req) {
+		ids = append(ids, record.ID)
+	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if record := l.findLocked(id); record.Holder == l.cfg.Node && record.State != 0 {
-		l.changeLocked(ended(record, 0))
+	for _, id := range ids {
+		record := l.findLocked(id)
+		if d, isDrafted := l.drafts.Get(id); isDrafted && d.stage == private {
+			l.drafts.Delete(id)
+		} else if record.Holder == l.cfg.Node && record.State != 0 {
+			l.changeLocked(ended(record, 0))
+		}
 		l.reports.Delete(id)
 	}
+	l.pinned.Delete(req.Client.ID)
 }
 
 // IsCommitted reports whether other nodes can continue the session of a record.

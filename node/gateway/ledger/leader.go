@@ -11,7 +11,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/access"
-	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -66,17 +65,25 @@ type Result struct {
 	IsRefused bool `json:"refused,omitempty"`
 }
 
+// AuthenticateFunc accepts a token for grace after its expiry.
+type AuthenticateFunc func(ctx context.Context, h http.Header, path string, grace time.Duration) (identity.Caller, error)
+
 // Leader commits records for the nodes.
 type Leader struct {
-	Store keyrings.Store
-	Keys  Keyrings
-	// Authenticate accepts a token for grace after its expiry.
-	Authenticate func(ctx context.Context, h http.Header, path string, grace time.Duration) (identity.Caller, error)
+	store        keyrings.Store
+	keys         Keyrings
+	authenticate AuthenticateFunc
+	allowances   allowances
+}
+
+// NewLeader returns a Leader.
+func NewLeader(store keyrings.Store, keys Keyrings, authenticate AuthenticateFunc) *Leader {
+	return &Leader{store: store, keys: keys, authenticate: authenticate, allowances: newAllowances()}
 }
 
 // Write answers a Request of the node from.
 func (l *Leader) Write(ctx context.Context, from cluster.Peer, r Request) (Reply, error) {
-	view := l.Store.Read()
+	view := l.store.Read()
 	if view.Index() < r.Index { // a new leader may not have applied the token or the upstream yet
 		return Reply{}, cluster.ErrStale
 	}
@@ -97,6 +104,11 @@ func (l *Leader) Write(ctx context.Context, from cluster.Peer, r Request) (Reply
 			reply.Results[i].IsRefused = true
 			continue
 		}
+		endsSession := stored.State == raftfsm.SessionOpen && w.Record.State != raftfsm.SessionOpen
+		if !from.IsVoter() && !endsSession && !l.allowances.takeWrite(from.ID, w, edgeWritesPerMinute) {
+			reply.Results[i].IsRefused = true
+			continue
+		}
 		record, err := l.seal(holder, stored, w)
 		if err != nil {
 			return Reply{}, err
@@ -104,11 +116,11 @@ func (l *Leader) Write(ctx context.Context, from cluster.Peer, r Request) (Reply
 		command.Sessions = append(command.Sessions, record)
 	}
 	if command.Sessions != nil {
-		if _, err := l.Store.Apply(ctx, &command); err != nil {
+		if _, err := l.store.Apply(ctx, &command); err != nil {
 			return Reply{}, err
 		}
 	}
-	view = l.Store.Read()
+	view = l.store.Read()
 	reply.Index = view.Index()
 	for i, w := range r.Writes {
 		reply.Results[i].Present, _ = view.ServerSession(w.Record.ID)
@@ -119,8 +131,7 @@ func (l *Leader) Write(ctx context.Context, from cluster.Peer, r Request) (Reply
 // mayWrite keeps an edge from taking, reading or planting the session of a caller whose token it has not seen.
 func (l *Leader) mayWrite(ctx context.Context, view raftfsm.View, edge *raftfsm.Node, stored raftfsm.ServerSession, w Write) bool {
 	record := w.Record
-	isOfCaller := strings.HasPrefix(record.ID, pipeline.CallerTag(record.Agent, record.User))
-	if !isOfCaller || (stored.State != 0 && stored.Upstream != record.Upstream) {
+	if !hasOwnID(record) {
 		return false
 	}
 	if stored.Holder == edge.ID {
@@ -130,8 +141,12 @@ func (l *Leader) mayWrite(ctx context.Context, view raftfsm.View, edge *raftfsm.
 		return false
 	}
 	header, path := w.Token.Request()
-	caller, err := l.Authenticate(ctx, header, path, access.ExpiryGrace)
-	return err == nil && caller.Agent.Name == record.Agent && caller.UserID() == record.User
+	caller, err := l.authenticate(ctx, header, path, access.ExpiryGrace)
+	if err != nil || caller.Agent.Name != record.Agent || caller.UserID() != record.User {
+		return false
+	}
+	isForUpstream := len(caller.Upstreams) == 0 || slices.Contains(caller.Upstreams, record.Upstream)
+	return isForUpstream && (path == "/mcp" || path == "/mcp/"+record.Upstream || strings.HasPrefix(path, "/mcp/sets/"))
 }
 
 // seal returns the record to commit for a write. An open session is sealed for the holder's region.
@@ -144,13 +159,13 @@ func (l *Leader) seal(holder *raftfsm.Node, stored raftfsm.ServerSession, w Writ
 	}
 	description := crypto.NewSecret(w.Description)
 	if description.Empty() {
-		if description, err = open(l.Keys, stored); err != nil || stored.Instance != record.Instance {
+		if description, err = open(l.keys, stored); err != nil || stored.Instance != record.Instance {
 			return ended(record, raftfsm.SessionLost), nil
 		}
 	}
 	record.Region = holder.Region
 	value := record.SealedValue()
-	keyring, err := l.Keys.Keyring(value.Keyring)
+	keyring, err := l.keys.Keyring(value.Keyring)
 	if err == nil {
 		record.Sealed, err = keyring.Seal(description, value.Binding)
 	}

@@ -5,24 +5,21 @@
 // the client's requests. One holder is needed because servers allow one stream for each session, and send their questions there. A node
 // that cannot forward to the holder takes the record over, and continues the same session at the upstream.
 //
-// The holder alone decides what becomes of a record:
+// The holder decides what becomes of a record:
 //
 //	(none) ──first tool call──▶ open ──session gone──▶ lost ──tool call refused──▶ reported ──next tool call──▶ open
 //
-// It decides in memory, as a draft, and writes that draft with a compare-and-set. Only two writes make a call wait: that of a new session,
-// and that of a report. Both could conflict with a record that this node's replica does not have yet. All others can be late or get lost,
-// because a later holder would try the recorded session and find it gone. Without a leader, calls go on from the drafts.
+// It decides in memory, as a draft, and writes that draft with a compare-and-set. A call waits for the write of a new session and of a
+// report, because those could conflict with a record that this node's replica does not have yet. It also waits for a takeover if the
+// session is sealed for another region. Other writes may be late, because a later holder would try the recorded session and find it gone.
+// Without a leader, calls go on from the drafts.
 package ledger
 
 import (
 	"context"
-	"crypto/sha256"
-	"encoding/base64"
 	"encoding/binary"
+	"strings"
 	"sync"
-	"time"
-
-	"golang.org/x/time/rate"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/lru"
@@ -57,9 +54,8 @@ type Ledger struct {
 	unwritten map[string]*draft
 	reports   lru.Cache[string, *report]
 	// pinned holds the ids of the clients whose sessions this node keeps without records: see PinIfFlooding.
-	pinned lru.Cache[string, struct{}]
-	// allowances limit, by agent or user, how many clients are recorded and how many records are written.
-	allowances lru.Cache[allowanceKey, *rate.Limiter]
+	pinned     lru.Cache[string, struct{}]
+	allowances allowances
 }
 
 // New returns a Ledger.
@@ -69,27 +65,41 @@ func New(cfg Config) *Ledger {
 		cfg: cfg, wake: make(chan struct{}, 1), unwritten: map[string]*draft{},
 		reports:    lru.New[string, *report](remembered),
 		pinned:     lru.New[string, struct{}](remembered),
-		allowances: lru.New[allowanceKey, *rate.Limiter](lru.Limits{Entries: maxRemembered, Idle: time.Minute}),
+		allowances: newAllowances(),
 	}
 	l.drafts = lru.NewWithRelease[string](remembered, l.releaseLocked)
 	return l
 }
 
-// IDOf returns the id of the record for the session of a request's client at an upstream, or "" if that session is never recorded.
+// TrackedID returns IDOf, or "" if the sessions at the upstream are not recorded at present.
+func (l *Ledger) TrackedID(req *pipeline.Request, u *raftfsm.Upstream) string {
+	if u.NoSessionState || !l.IsInUse() {
+		return ""
+	}
+	return IDOf(req, u)
+}
+
+// IDOf returns the id of the record for the session of a request's client at an upstream, or "" if the client has no session of its own.
+// It consists of the client's id, a tag of the upstream's name, and a digest of what else keeps a client's sessions apart.
 //
 // The id depends on neither the upstream's URL nor the account. A change of those ends the session, and the record must outlast that.
-func (l *Ledger) IDOf(req *pipeline.Request, u *raftfsm.Upstream) string {
-	if req.Client.ID == "" || u.Name == "" || u.NoSessionState || !l.IsInUse() {
+func IDOf(req *pipeline.Request, u *raftfsm.Upstream) string {
+	if req.Client.ID == "" || u.Name == "" {
 		return ""
 	}
 	headers := req.VisibleCaller(u).Headers
 	text := binary.BigEndian.AppendUint64(make([]byte, 0, 256), req.CallerIndex())
 	text = append(text, headers[:]...)
-	text = append(text, u.Name...)
-	text = append(text, ' ')
 	text = append(text, req.Capabilities()...)
-	digest := sha256.Sum256(text)
-	return req.Client.ID + base64.RawURLEncoding.EncodeToString(digest[:12])
+	id := append(make([]byte, 0, 64), req.Client.ID...)
+	return string(pipeline.AppendTag(pipeline.AppendTag(id, []byte(u.Name)), text))
+}
+
+// hasOwnID reports whether a record's id is one that IDOf could return for its caller and upstream.
+func hasOwnID(record raftfsm.ServerSession) bool {
+	client := pipeline.ClientIDOf(record.ID)
+	start := pipeline.AppendTag([]byte(client), []byte(record.Upstream))
+	return strings.HasPrefix(client, pipeline.CallerTag(record.Agent, record.User)) && strings.HasPrefix(record.ID, string(start))
 }
 
 // IsInUse reports whether the cluster records sessions. It does once every node understands the records.
@@ -142,12 +152,13 @@ func (l *Ledger) IsHeldElsewhere(record raftfsm.ServerSession) bool {
 
 // Follow calls opened for each session that any node records or takes over, until ctx ends.
 func (l *Ledger) Follow(ctx context.Context, opened func(*raftfsm.ServerSession)) {
-	view := l.cfg.Read()
-	for view.WatchServerSessions().Wait(ctx) == nil {
-		seen := view.Index()
-		view = l.cfg.Read()
+	seen := l.cfg.Read().Index()
+	for ctx.Err() == nil {
+		view := l.cfg.Read()
 		for record := range view.ServerSessionsOpenedAfter(seen) {
 			opened(record)
 		}
+		seen = view.Index()
+		_ = view.WatchServerSessions().Wait(ctx) // the loop checks ctx
 	}
 }

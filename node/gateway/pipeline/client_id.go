@@ -21,22 +21,27 @@ const (
 	clientIdleTimeout = 2 * time.Hour
 )
 
-func appendTag(id []byte, first, second string) []byte {
-	text := append(make([]byte, 0, 128), first...)
-	text = append(text, 0)
-	digest := sha256.Sum256(append(text, second...))
+// AppendTag appends a short digest of a text to an id.
+func AppendTag(id, text []byte) []byte {
+	digest := sha256.Sum256(text)
 	return base64.RawURLEncoding.AppendEncode(id, digest[:tagBytes])
 }
 
+func appendTagOfPair(id []byte, first, second string) []byte {
+	text := append(make([]byte, 0, 128), first...)
+	text = append(text, 0)
+	return AppendTag(id, append(text, second...))
+}
+
 // CallerTag returns the start of the ids of a caller's clients. By it the leader knows whose record a node writes.
-func CallerTag(agent, user string) string { return string(appendTag(nil, agent, user)) }
+func CallerTag(agent, user string) string { return string(appendTagOfPair(nil, agent, user)) }
 
 // ClientIDFor returns the Client.ID that the request's caller has in the session with the given name.
 func (r *Request) ClientIDFor(sessionName string) string { return r.clientID("session", sessionName) }
 
 func (r *Request) clientID(kind, name string) string {
-	id := appendTag(make([]byte, 0, clientIDSize), r.Caller.Agent.Name, r.Caller.UserID())
-	return string(appendTag(id, kind, name))
+	id := appendTagOfPair(make([]byte, 0, clientIDSize), r.Caller.Agent.Name, r.Caller.UserID())
+	return string(appendTagOfPair(id, kind, name))
 }
 
 // ClientIDOf returns the id of the client that a raftfsm.ServerSession belongs to.

@@ -105,8 +105,8 @@ type Held interface {
 	HasTasks() bool
 	// IdleTimeout returns how long a session that belongs to one caller outlasts its last use.
 	IdleTimeout() time.Duration
-	// IsOnlyWatched reports whether the session is in use, but only by streams that must not keep it from expiring.
-	IsOnlyWatched() bool
+	// NoteOverdue is called at each sweep for a session that would expire if it were not in use.
+	NoteOverdue()
 	// Close stops all work in the session, and ends it at its upstream unless another node may continue it.
 	Close(Ending)
 }
@@ -463,11 +463,14 @@ func (p *Pool[S]) Sweep(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	for e := range p.allLocked {
+		isOverdue := e.isOpen() && now.Sub(e.lastUsed) > e.idleTimeout()
 		switch {
 		case e.isSpent():
 			p.remove(e, Ended)
-		case e.isOpen() && now.Sub(e.lastUsed) > e.idleTimeout() && (e.users == 0 || e.session.IsOnlyWatched()):
+		case isOverdue && e.users == 0:
 			p.remove(e, Expired)
+		case isOverdue:
+			e.session.NoteOverdue()
 		}
 	}
 }

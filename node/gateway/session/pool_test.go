@@ -29,7 +29,7 @@ func (h *held) HasTasks() bool         { return h.hasTasks }
 func (h *held) Shrink()                { h.size = 1 }
 func (h *held) IsStateless() bool      { return h.stateless }
 func (h *held) Close(Ending)           { h.closed = true }
-func (*held) IsOnlyWatched() bool      { return false }
+func (*held) NoteOverdue()             {}
 
 const clientIdleTimeout = 2 * time.Hour
 
