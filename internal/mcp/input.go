@@ -14,6 +14,9 @@ import (
 
 // InputRequest encodes a server's request for input, such as an elicitation, as one entry of the inputRequests of MCP 2026-07-28.
 func InputRequest(method string, params jsontext.Value) jsontext.Value {
+	if params == nil { // the Go SDK cannot read an entry without params, although those of roots/list are optional
+		params = jsontext.Value("{}")
+	}
 	return Object{{Name: "method", Value: Quote(method)}}.Set("params", params).JSON()
 }
 
