@@ -3,6 +3,7 @@
 package interop
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -17,6 +18,8 @@ import (
 	"testing"
 
 	"github.com/modelcontextprotocol/go-sdk/mcp"
+
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 )
 
 // countingClients is large enough that a hash of random keys all but certainly gives each of three nodes a client.
@@ -28,28 +31,29 @@ type balancer struct {
 	nodeFlags []string
 	recipe    func(*proxied, *testing.T) string
 	start     func(*proxied, *testing.T, string) *process
-	// affinity matches the lines of the recipe that the control leaves out.
+	// affinity matches the lines of the recipe that keep a client on one node.
 	affinity       string
 	readsSessionID bool
-	// edgeDown is set if the clients of a dead edge have their final node only once the balancer has logged this text.
-	edgeDown string
 }
 
+// No client may lose its state, whichever node it reaches. The recipes' affinity only saves the hop to the node that holds the session.
 func TestLoadBalancerRecipesKeepAServersState(t *testing.T) {
 	t.Parallel()
 	for _, b := range []balancer{
 		{name: "nginx", recipe: (*proxied).nginxRecipe, start: (*proxied).startNginx, affinity: `hash .*`, readsSessionID: true},
-		{name: "Caddy", recipe: (*proxied).caddyRecipe, start: (*proxied).startCaddy, affinity: `lb_policy [^}]*}`, readsSessionID: true},
+		{name: "Caddy", recipe: (*proxied).caddyRecipe, start: (*proxied).startCaddy, affinity: caddyAffinity, readsSessionID: true},
 		{
 			name: "HAProxy", recipe: (*proxied).haproxyRecipe, start: (*proxied).startHAProxy, affinity: `(balance|hash-type) .*`,
-			nodeFlags: []string{"--proxy-protocol"}, edgeDown: haproxyEdgeDown,
+			nodeFlags: []string{"--proxy-protocol"},
 		},
 	} {
-		t.Run(b.name, b.checkAffinity)
+		t.Run(b.name, b.checkStateIsKept)
 	}
 }
 
-func (b balancer) checkAffinity(t *testing.T) {
+const caddyAffinity = `lb_policy [^}]*}`
+
+func (b balancer) checkStateIsKept(t *testing.T) {
 	t.Parallel()
 	p := startProxied(t, b.nodeFlags...)
 	p.sallyport(t, "set", "upstream", "everything", "url="+startCounters(t))
@@ -66,55 +70,60 @@ func (b balancer) checkAffinity(t *testing.T) {
 	for i := range countingClients {
 		clients = append(clients, b.connect(t, p, i))
 	}
-	wantLosses := func(when string, want []string) {
-		t.Helper()
-		if got := countOnce(t, clients); !slices.Equal(got, want) {
-			t.Fatalf("%s, the clients %v lost their state, want %v", when, got, want)
-		}
-	}
 	for range 3 {
-		wantLosses("while nothing changed", nil)
+		countOnce(t, clients, "while nothing changed")
 	}
-	onEdge := p.checkPlacement(t, clients)
+	p.checkPlacement(t, clients)
+	if forwarded := p.forwardedCalls(t); forwarded != 0 {
+		t.Errorf("the nodes forwarded %d calls in spite of affinity, want none", forwarded)
+	}
 
-	renewed := strings.TrimSpace(p.sallyport(t, "token", "issue", "--agent", "ConformanceAgent"))
-	for _, c := range clients {
-		c.network.token = renewed
+	reconfigure(deleteMatches(recipe, b.affinity))
+	for range 2 {
+		countOnce(t, clients, "without affinity")
 	}
-	wantLosses("with a new token", nil)
+	if p.forwardedCalls(t) == 0 {
+		t.Error("no node forwarded a call, so this test cannot tell whether affinity saves a hop")
+	}
+	reconfigure(recipe)
+
+	for _, c := range clients {
+		c.useToken(t, p, "rotate", c.tokenID)
+	}
+	countOnce(t, clients, "with a rotated token")
 
 	for i, c := range clients {
 		if c.isInOffice {
 			c.network.RoundTripper = p.transportFrom(nthClientAddress(i))
 		}
 	}
-	wantLosses("after the office's clients changed their addresses", nil)
+	countOnce(t, clients, "after the office's clients changed their addresses")
 
-	p.edge.end(t, syscall.SIGKILL)
-	wantLosses("after the edge died", onEdge)
-	if b.edgeDown != "" {
-		if _, err := proxy.AwaitLine(proxy.printed, b.edgeDown); err != nil {
-			t.Fatal(err)
-		}
-		countOnce(t, slices.DeleteFunc(slices.Clone(clients), func(c *countingClient) bool { return !slices.Contains(onEdge, c.counter) }))
-	}
-	wantLosses("while the edge was down", nil)
-
-	reconfigure(deleteMatches(recipe, `.*`+regexp.QuoteMeta(p.edge.Public)+`\b.*`))
-	wantLosses("after the edge was removed from the configuration", nil)
-
+	p.edge.end(t, syscall.SIGTERM)
+	countOnce(t, clients, "while the edge was stopped")
 	p.restart(t, p.edge)
-	reconfigure(recipe)
-	wantLosses("after the edge returned", onEdge)
+	reconfigure(recipe) // A new balancer does not remember the edge's failures, and sends it its clients at once.
+	countOnce(t, clients, "after the edge returned")
 
-	// The first calls of the control prove nothing, since even another kind of affinity would move the clients once.
-	reconfigure(deleteMatches(recipe, b.affinity))
-	countOnce(t, clients)
-	lost := countOnce(t, clients)
-	if len(lost) == 0 {
-		t.Error("no client lost its state without affinity, so this test cannot tell whether the recipe works")
+	// The other edge now holds sessions of its own clients, and sessions that it has taken over.
+	p.otherEdge.end(t, syscall.SIGKILL)
+	p.restart(t, p.otherEdge)
+	reconfigure(recipe)
+	for _, c := range clients {
+		c.awaitHolder(t)
 	}
-	t.Logf("of %d clients, %d lost their state with the edge, and %d in one call without affinity", len(clients), len(onEdge), len(lost))
+	countOnce(t, clients, "after the other edge was killed and restarted")
+}
+
+var forwardedToolCalls = regexp.MustCompile(
+	`(?m)^mcp_server_operation_duration_seconds_count\{error_type="forwarded"[^}]*mcp_method_name="tools/call"[^}]*\} (\d+)$`)
+
+// forwardedCalls returns how many tool calls the nodes have forwarded to each other since they last started.
+func (p *proxied) forwardedCalls(t *testing.T) (sum int) {
+	for _, n := range []*node{p.voter, p.edge, p.otherEdge} {
+		sum += n.sumMetric(t, forwardedToolCalls)
+	}
+	return sum
 }
 
 func deleteMatches(text, pattern string) string {
@@ -123,8 +132,11 @@ func deleteMatches(text, pattern string) string {
 
 func counterName(n int) string { return fmt.Sprint("count", n) }
 
+// probeTool is the tool of startCounters that counts nothing.
+const probeTool = "probe"
+
 // startCounters starts an MCP server whose tools return how often they have been called in the session. Each client has a tool of its own,
-// because modern clients of one agent share a session, and so that the audit log tells the clients apart.
+// so that the audit log tells the clients apart.
 func startCounters(t *testing.T) (endpoint string) {
 	server := mcp.NewServer(&mcp.Implementation{Name: "counters", Version: "1"}, nil)
 	for i := range countingClients {
@@ -138,6 +150,8 @@ func startCounters(t *testing.T) (endpoint string) {
 			return answer(fmt.Sprint(r.Session.ID(), " ", counts[r.Session.ID()])), nil
 		})
 	}
+	server.AddTool(&mcp.Tool{Name: probeTool, InputSchema: json.RawMessage(`{"type":"object"}`)},
+		func(context.Context, *mcp.CallToolRequest) (*mcp.CallToolResult, error) { return answer("ok"), nil })
 	listener := httptest.NewServer(mcp.NewStreamableHTTPHandler(func(*http.Request) *mcp.Server { return server }, nil))
 	t.Cleanup(func() {
 		_ = listener.Config.Close() // The nodes are still running, and would reopen their streams while listener.Close waits.
@@ -150,8 +164,8 @@ type countingClient struct {
 	session         *mcp.ClientSession
 	network         *bearing
 	prefix, counter string
-	isInOffice      bool   // The office's clients begin at one shared address.
-	ownsSession     bool   // The client's session id contains the server's, so its state survives a change of nodes.
+	isInOffice      bool // The office's clients begin at one shared address.
+	tokenID         string
 	next            string // The next call returns this text if the state is kept. It is empty before the first call.
 }
 
@@ -163,13 +177,13 @@ func (b balancer) connect(t *testing.T, p *proxied, n int) *countingClient {
 	if n%5 == 0 {
 		endpoint += "/everything"
 		c.prefix = ""
-		c.ownsSession = version == legacy
 	}
 	address := nthClientAddress(n)
 	if c.isInOffice {
 		address = clientAddress
 	}
-	c.network = &bearing{p.transportFrom(address), p.voter.token}
+	c.network = &bearing{RoundTripper: p.transportFrom(address)}
+	c.useToken(t, p, "issue", "--agent", "ConformanceAgent") // Modern clients with the same token would share a session.
 	var err error
 	c.session, err = mcp.NewClient(&mcp.Implementation{Name: "test", Version: "1"}, nil).Connect(t.Context(),
 		&mcp.StreamableClientTransport{Endpoint: endpoint, HTTPClient: &http.Client{Transport: c.network}, DisableStandaloneSSE: true},
@@ -181,31 +195,45 @@ func (b balancer) connect(t *testing.T, p *proxied, n int) *countingClient {
 	return c
 }
 
-// countOnce makes one call with each client, which must succeed. It returns the counters that did not continue from their previous call.
-func countOnce(t *testing.T, clients []*countingClient) (lost []string) {
+// useToken runs a subcommand of `sallyport token`, and gives the client the token that it returns.
+func (c *countingClient) useToken(t *testing.T, p *proxied, args ...string) {
+	var issued wire.IssuedToken
+	if err := json.Unmarshal([]byte(p.sallyport(t, slices.Concat([]string{"token"}, args, []string{"-o", "json"})...)), &issued); err != nil {
+		t.Fatal(err)
+	}
+	c.tokenID = issued.ID
+	c.network.token = issued.Text
+}
+
+// awaitHolder waits until the client's node has noticed that the holder of its session was killed. Until then, the node forwards requests
+// over a dead connection, and they fail.
+func (c *countingClient) awaitHolder(t *testing.T) {
+	await(t, "a call of "+c.counter, func() error {
+		_, err := c.session.CallTool(t.Context(), &mcp.CallToolParams{Name: c.prefix + probeTool, Arguments: struct{}{}})
+		return err
+	})
+}
+
+// countOnce makes one call with each client, which must continue from the client's previous call.
+func countOnce(t *testing.T, clients []*countingClient, when string) {
 	t.Helper()
 	for _, c := range clients {
 		result, err := c.session.CallTool(t.Context(), &mcp.CallToolParams{Name: c.prefix + c.counter, Arguments: struct{}{}})
 		if err != nil {
-			t.Fatalf("the call of %s failed: %v", c.counter, err)
+			t.Fatalf("%s, the call of %s failed: %v", when, c.counter, err)
 		}
 		got := result.Content[0].(*mcp.TextContent).Text
 		session, digits, _ := strings.Cut(got, " ")
 		count, err := strconv.Atoi(digits)
-		if err != nil {
-			t.Fatalf("%s returned %q, want a session id and a count", c.counter, got)
-		}
-		if c.next != "" && got != c.next {
-			lost = append(lost, c.counter)
+		if err != nil || (c.next != "" && got != c.next) {
+			t.Fatalf("%s, %s returned %q, want %q", when, c.counter, got, cmp.Or(c.next, "a session id and a count"))
 		}
 		c.next = fmt.Sprint(session, " ", count+1)
 	}
-	return lost
 }
 
-// checkPlacement checks in the audit log that each client has used one node, and that the clients are spread over the nodes. It returns
-// the counters whose state depends on the edge.
-func (p *proxied) checkPlacement(t *testing.T, clients []*countingClient) (onEdge []string) {
+// checkPlacement checks in the audit log that each client has used one node, and that the clients are spread over the nodes.
+func (p *proxied) checkPlacement(t *testing.T, clients []*countingClient) {
 	printed := p.sallyport(t, "audit", "search", "--item", "count*", "--kind", "use", "--limit", "1000", "-o", "json")
 	var records []struct{ Item, Node string }
 	if err := json.Unmarshal([]byte(printed), &records); err != nil {
@@ -218,7 +246,6 @@ func (p *proxied) checkPlacement(t *testing.T, clients []*countingClient) (onEdg
 		}
 		nodeOf[record.Item] = record.Node
 	}
-	edge := p.edgeID(t)
 	all, office := map[string]bool{}, map[string]bool{}
 	for _, c := range clients {
 		node := nodeOf[c.counter]
@@ -226,24 +253,8 @@ func (p *proxied) checkPlacement(t *testing.T, clients []*countingClient) (onEdg
 		if c.isInOffice {
 			office[node] = true
 		}
-		if node == edge && !c.ownsSession {
-			onEdge = append(onEdge, c.counter)
-		}
 	}
 	if len(all) != 3 || len(office) == 1 {
 		t.Fatalf("the clients use the nodes %v, and those in the office %v; want all three, and more than one", all, office)
 	}
-	return onEdge
-}
-
-func (p *proxied) edgeID(t *testing.T) string {
-	printed, err := run(t, nil, p.edge.program, "node", "status", "--data-dir", p.edge.Dir, "-o", "json")
-	if err != nil {
-		t.Fatal(err)
-	}
-	var status struct{ ID string }
-	if err := json.Unmarshal([]byte(printed), &status); err != nil {
-		t.Fatal(err)
-	}
-	return status.ID
 }
