@@ -4,6 +4,7 @@
 //   - the client of the official Go SDK, over HTTP/3,
 //   - the client and the server of the official TypeScript SDK, compared with a direct connection,
 //   - the MCP Inspector, VS Code and mcp-remote,
+//   - Playwright's MCP server, during a rolling restart behind a load balancer,
 //   - agent frameworks, with a stub model, and
 //   - coding agents through which a user signs in.
 //
