@@ -25,7 +25,8 @@ func (h *history) checkStates(n *node) {
 	}
 }
 
-// checkUsage requires exact figures. While a node is down, they lack its calls, so a view must say that and may show no zero.
+// checkUsage requires exact figures. While a node is down, its calls are counted from a copy, which may lack the last ones. A view must
+// then say that, and may show no zero.
 func (h *history) checkUsage(n *node) {
 	warning := regexp.MustCompile(`lack calls of|warning: records of`)
 	command := n.readCommand("usage --period " + pick(h, "1h", "24h", "7d", "30d"))

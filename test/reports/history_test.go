@@ -181,6 +181,7 @@ func (h *history) repairServer(s *truth) {
 }
 
 func (h *history) killNode(n *node) {
+	time.Sleep(copyDelay)
 	n.kill()
 	time.Sleep(15 * time.Second) // for an election
 	h.changed = time.Now()

@@ -12,6 +12,7 @@ const (
 	noticeIdle       = idleAfter + time.Minute
 	noticeRepair     = 50 * time.Second
 	noticeIdleRepair = 5*time.Minute + 10*time.Second
+	copyDelay        = 2 * time.Second // until a record is on another voter
 	announceFailure  = 3 * 30 * time.Second
 	announceRecovery = 5 * 30 * time.Second
 )
@@ -106,13 +107,10 @@ func (s *truth) allowedStates(c *cluster) []string {
 // figures are the columns Calls, Denied and Failed of a table of usage.
 type figures [3]int
 
-// usage counts the calls that the audit logs of the running nodes hold, under the name SERVER and under each SERVER/TOOL.
+// usage counts all calls, under the name SERVER and under each SERVER/TOOL.
 func (s *truth) usage() map[string]figures {
 	rows := map[string]figures{}
 	for _, c := range s.calls {
-		if !c.node.isUp() {
-			continue
-		}
 		for _, name := range []string{s.name, s.name + "/" + c.tool} {
 			f := rows[name]
 			f[0]++
