@@ -109,7 +109,9 @@ func TestCallsListsAndStreamsAreForwardedToTheUpstreamsRegion(t *testing.T) {
 func (r *rig) moveToAnotherRegion() {
 	r.edit(func(u *raftfsm.Upstream) { u.Regions = []string{"far"} })
 	cfg := r.config
+	r.admit("far", raftfsm.RoleVoter, "far")
 	cfg.Node = "far"
+	cfg.Ledger = r.newLedger("far")
 	cfg.Peers = inRegion{r}
 	cfg.Hosts = inRegion{r}
 	far, mux := New(cfg), http.NewServeMux()

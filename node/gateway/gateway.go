@@ -153,7 +153,8 @@ func New(cfg Config) *Gateway {
 		catalog: catalog.New(),
 	}
 	g.backend = backend.New(cfg.Transport, cfg.Observer, retries, cfg.Ledger, g.findInputWait, cfg.Version)
-	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, cfg.Ledger, g.cancelElsewhere)
+	others := downstream.OtherNodes{Cancel: g.cancelElsewhere, ShareSubscription: g.shareSubscription}
+	g.sessions = downstream.NewSessions(cfg.State, g.sealer, cfg.Monitor, g.backend, cfg.Ledger, others)
 	g.streams = downstream.NewStreams(cfg.State, g.sealer, cfg.CatchUp)
 	g.policies = &permit.Policies{State: cfg.State, Decider: cfg.Policies, Callers: cfg.Authenticator, Tools: g.catalog.Tools}
 	g.authority = permit.New(permit.Config{

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -80,6 +81,40 @@ func (g *Gateway) mayForwardTo(holder string, req *pipeline.Request, u *raftfsm.
 	return isTrusted && !losesAddress && !req.Client.IsForwarded && !req.Caller.HasLocalToken()
 }
 
+// wouldDisplace reports whether serving a request would take a session away from a holder that is serving it.
+func (g *Gateway) wouldDisplace(holder string, req *pipeline.Request, u *raftfsm.Upstream) bool {
+	return holder != g.node.ID && g.cfg.Peers.IsServing(holder) && !g.mayForwardTo(holder, req, u)
+}
+
+// withoutHeldSession returns a forwarded list as the request of a client without a record, if another node holds the client's session.
+// An edge repeats lists at a voter, so that the voter sees changed tools for itself, and the session must stay at the edge.
+func (g *Gateway) withoutHeldSession(req *pipeline.Request) *pipeline.Request {
+	if !req.Client.IsForwarded || !catalog.IsCacheable(req) {
+		return req
+	}
+	record := g.cfg.Ledger.Find(g.cfg.Ledger.TrackedID(req, req.Upstream))
+	if !g.cfg.Ledger.IsHeldElsewhere(record) || !g.wouldDisplace(record.Holder, req, req.Upstream) {
+		return req
+	}
+	unrecorded := *req
+	unrecorded.Client.ID = ""
+	return &unrecorded
+}
+
+// shareSubscription implements downstream.OtherNodes. The client's stream may be at any node, now or after it has been reopened.
+func (g *Gateway) shareSubscription(ctx context.Context, req *pipeline.Request) {
+	if req.Client.IsForwarded || !g.cfg.Ledger.IsInUse() || !g.admitBroadcast(req, "subscription") {
+		return
+	}
+	var nodes []string
+	for node := range g.cfg.State.Read().Nodes() {
+		if node.ID != g.node.ID && g.mayForwardTo(node.ID, req, req.Upstream) {
+			nodes = append(nodes, node.ID)
+		}
+	}
+	g.tell(ctx, req, nodes)
+}
+
 // otherHolders returns the nodes to which a message about all of a client's sessions is forwarded.
 func (g *Gateway) otherHolders(req *pipeline.Request) (nodes []string) {
 	add := func(holder string, u *raftfsm.Upstream) {
@@ -106,7 +141,7 @@ func (g *Gateway) gatherSessionsToEnd(ctx context.Context, req *pipeline.Request
 		if req.Client.Home == "" {
 			g.catchUpBriefly(ctx)
 		}
-		told = g.tellHolders(ctx, req)
+		told = g.tell(ctx, req, g.otherHolders(req))
 	}
 	var continuing task.WaitGroup
 	for _, record := range g.cfg.Ledger.RecordsOf(req) {
@@ -135,20 +170,19 @@ func (g *Gateway) listInSession(ctx context.Context, req *pipeline.Request, reco
 	}
 }
 
-// tellHolders repeats a client's message at the other holders of its sessions, and returns those that have accepted it.
-func (g *Gateway) tellHolders(ctx context.Context, req *pipeline.Request) []string {
-	holders := g.otherHolders(req)
+// tell repeats a client's message at other nodes, and returns those that have accepted it. It modifies nodes.
+func (g *Gateway) tell(ctx context.Context, req *pipeline.Request, nodes []string) []string {
 	var telling task.WaitGroup
-	for i, node := range holders {
-		tell := g.prepareToTell(ctx, req, node)
+	for i, node := range nodes {
+		send := g.prepareToTell(ctx, req, node)
 		telling.Go(func() {
-			if !tell() {
-				holders[i] = ""
+			if !send() {
+				nodes[i] = ""
 			}
 		})
 	}
 	telling.Wait()
-	return slices.DeleteFunc(holders, func(node string) bool { return node == "" })
+	return slices.DeleteFunc(nodes, func(node string) bool { return node == "" })
 }
 
 // followSessions reacts when any node records or takes over a session: a former holder lets go, and the client's stream begins to listen.

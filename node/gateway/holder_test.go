@@ -444,3 +444,50 @@ func TestEdgeWritesOnlyTheRecordsOfCallersWhoseTokensItHas(t *testing.T) {
 		}
 	})
 }
+
+func TestFormerHolderFreesTheStreamOfASessionThatHasATask(t *testing.T) {
+	withEditor(t, []string{"edge eu", "edge us"}, func(t *testing.T, n *nodes, c caller) {
+		serveDatabase := n.db.intercept
+		n.db.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			return beginTasks(w, r, m) || serveDatabase(w, r, m)
+		}
+		task := c.beginTask()
+		settle()
+		c.through(n.all[1]).ask("tasks/get", task).is("session 2:")
+		c.through(n.all[1]).call("which").is("project staging.")
+		settle()
+		if streams := n.db.openStreams(); streams != 2 {
+			t.Errorf("the server has %d streams, want one for lists and the new holder's", streams)
+		}
+	})
+}
+
+func TestListThatAnEdgeRepeatsAtAVoterLeavesTheSessionAtTheEdge(t *testing.T) {
+	withNodes(t, []string{"edge eu", "voter eu"}, func(t *testing.T, n *nodes) {
+		c := n.agent("u")
+		c.use("staging").is("project staging.")
+		settle()
+		body, header := c.request("1", "tools/list", "")
+		resp, err := n.all[0].process.Load().RoundTrip("n1", c.httpRequest(t.Context(), http.MethodPost, body, header))
+		if err != nil || resp.StatusCode != http.StatusOK {
+			t.Fatalf("the list has failed: %v, %v", resp, err)
+		}
+		defer resp.Body.Close()
+		if settle(); n.ledgerWrites.Load() != 1 {
+			t.Errorf("the session caused %d writes, want only the first", n.ledgerWrites.Load())
+		}
+	})
+}
+
+func TestSubscriptionReachesTheClientsStreamWhereverTheSessionIsHeld(t *testing.T) {
+	withNodes(t, threeVoters(), func(_ *testing.T, n *nodes) {
+		c := n.agent("").initialize()
+		stream := c.listen()
+		c.through(n.all[1]).ask("resources/subscribe", `"uri":"`+prefix.URI("u", "x://a")+`"`).is(`"result"`)
+		c.through(n.all[2]).use("staging").is("project staging.")
+		time.Sleep(time.Second)
+		stream.read()
+		n.db.send("", `"method":"notifications/resources/updated","params":{"uri":"x://a"}`)
+		stream.wants("resources/updated")
+	})
+}

@@ -2,7 +2,6 @@ package gateway
 
 import (
 	"context"
-	"crypto/sha256"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -71,10 +70,7 @@ func withNodes(t *testing.T, descriptions []string, test func(*testing.T, *nodes
 }
 
 func (c *nodes) add(id string, role raftfsm.NodeRole, region string) {
-	c.apply(&raftfsm.PutJoinToken{Token: raftfsm.JoinToken{ID: id, PublicKey: make([]byte, 32), Role: role, ExpireTime: 1}})
-	c.apply(&raftfsm.AdmitNode{TokenID: id, Node: raftfsm.Node{
-		ID: id, Role: role, Region: region, ClusterAddr: id, WrapKey: []byte(id), KeyHash: sha256.Sum256([]byte(id)), Level: raftfsm.Level,
-	}})
+	c.admit(id, role, region)
 	state, err := raftfsm.New()
 	if err != nil {
 		c.t.Fatal(err)

@@ -208,6 +208,9 @@ func (g *Gateway) taskNode(req *pipeline.Request) string {
 	if !isTakenOver || !req.IsTaskRequest() || req.Client.IsForwarded {
 		return ""
 	}
+	if g.cfg.Ledger.TrackedID(req, req.Upstream) != "" { // the record's holder has the tasks
+		return ""
+	}
 	opened, _ := g.sealer.OpenTask(req, req.Message.TaskID) // an invalid id is refused later
 	return opened.Session.Node
 }

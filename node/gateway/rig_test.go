@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
 	"crypto/x509"
 	"errors"
 	"io"
@@ -152,7 +153,6 @@ func testConfig(t testing.TB, r *rig) Config {
 	if err != nil {
 		t.Fatal(err)
 	}
-	writeLedger := func(ctx context.Context, w ledger.Request) (ledger.Reply, error) { return r.writeLedger(ctx, "n", w) }
 	return Config{
 		Node: "n", State: r, Monitor: r.monitor, Hosts: r, Peers: r, CatchUp: func(context.Context) error { return nil },
 		Authenticator: identity.New(identity.Config{State: r}), Policies: policy.New(r), Redactions: redaction.New(r, nil),
@@ -161,11 +161,30 @@ func testConfig(t testing.TB, r *rig) Config {
 			return assertion.Response{JWT: "assertion for " + request.Audience}, nil
 		}),
 		Marks:     callmark.New(callmark.Config{Read: r.Read, Ask: r.mark, CatchUp: r.readMarks, Skew: func() time.Duration { return 0 }}),
-		Ledger:    ledger.New(ledger.Config{Node: "n", Read: r.Read, Keys: r, Ask: writeLedger}),
+		Ledger:    r.newLedger("n"),
 		DailyCaps: dailycap.New(r.Read, r.reserveCalls), Turns: turn.New(&r.scheduler),
 		Approvals: &r.approvals, Budget: r, Credentials: r, Transport: r, Keyring: keyring, Tools: r,
 		Audit: r, ContentBudget: r, Denials: audit.NewDenials(), Observer: &r.observer, Logger: slog.New(slog.DiscardHandler),
 	}
+}
+
+// admit makes a node a member of the cluster, unless it is one.
+func (r *rig) admit(id string, role raftfsm.NodeRole, region string) {
+	if _, isMember := r.Read().Node(id); isMember {
+		return
+	}
+	r.apply(&raftfsm.PutJoinToken{Token: raftfsm.JoinToken{ID: id, PublicKey: make([]byte, 32), Role: role, ExpireTime: 1}})
+	r.apply(&raftfsm.AdmitNode{TokenID: id, Node: raftfsm.Node{
+		ID: id, Role: role, Region: region, ClusterAddr: id, WrapKey: []byte(id), KeyHash: sha256.Sum256([]byte(id)), Level: raftfsm.Level,
+	}})
+}
+
+// newLedger returns the ledger of a node whose replica is the rig's state.
+func (r *rig) newLedger(node string) *ledger.Ledger {
+	ask := func(ctx context.Context, request ledger.Request) (ledger.Reply, error) {
+		return r.writeLedger(ctx, node, request)
+	}
+	return ledger.New(ledger.Config{Node: node, Read: r.Read, Keys: r, Ask: ask})
 }
 
 // writeLedger answers a node's request as the leader does.

@@ -336,6 +336,7 @@ func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipe
 	if req, err = g.sealer.WithApproval(req); err != nil {
 		return err
 	}
+	req = g.withoutHeldSession(req)
 	var away []string
 	for range maxRoutings {
 		route, err := g.findRoute(ctx, req, away)
@@ -434,5 +435,5 @@ func (s subrequests) HolderOf(req *pipeline.Request, u *raftfsm.Upstream) string
 
 // WouldDisplace implements aggregate.Upstreams.
 func (s subrequests) WouldDisplace(holder string, req *pipeline.Request, u *raftfsm.Upstream) bool {
-	return holder != s.node.ID && s.cfg.Peers.IsServing(holder) && !s.mayForwardTo(holder, req, u)
+	return s.wouldDisplace(holder, req, u)
 }

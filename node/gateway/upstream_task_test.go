@@ -97,6 +97,7 @@ func (livePeers) IsAlive(string) bool { return true }
 func TestTaskOfATakenOverSessionIsFoundThroughAnotherNode(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		r.upstream("u", &server{intercept: beginTasks})
+		r.declareNoSessionState()
 		r.replaceKey()
 		c := r.agent("A", "u").initialize()
 		r.replaceKey()

@@ -40,6 +40,7 @@ func (a *Aggregate) keepListening(ctx context.Context, u *raftfsm.Upstream, l li
 // listenRepeatedly makes one attempt after the other. The pause between two depends on how soon the upstream's answer can change:
 //
 //   - A stream that has lasted or has been of use is reopened at once, so that even a short outage is noticed.
+//   - So is one that has ended because the client's session is at another node now.
 //   - After a failure, the listener takes turns with the upstream's other listeners.
 //   - While the upstream closes each stream at once, or refuses the request as invalid, the pause grows to maxGapPause.
 //   - An upstream that has no notifications is asked again only when even the longest-lived list would have expired.
@@ -60,7 +61,11 @@ func (a *Aggregate) listenRepeatedly(ctx context.Context, u *raftfsm.Upstream, l
 			continue
 		}
 		attempt := listenAttempt{Aggregate: a, sub: sub, listener: l, followsOutage: wasDown}
+		holder := a.upstreams.HolderOf(sub, u)
 		err = attempt.run(ctx)
+		if now := a.upstreams.HolderOf(sub, u); sub.Watch == nil && now != "" && now != holder {
+			continue
+		}
 		var pause time.Duration
 		wasDown = false
 		switch {

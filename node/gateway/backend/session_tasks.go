@@ -59,8 +59,11 @@ func (s *Session) FinishTask(id string) {
 	}
 }
 
-// HasTasks implements session.Held.
+// HasTasks implements session.Held. The tasks of a session that another node has continued are that node's.
 func (s *Session) HasTasks() bool {
+	if s.recording.isHandedOver.Load() {
+		return false
+	}
 	t := &s.tasks
 	t.mu.Lock()
 	defer t.mu.Unlock()

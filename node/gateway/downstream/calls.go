@@ -55,7 +55,7 @@ func (s *Sessions) Cancel(ctx context.Context, notification *pipeline.Request) i
 				return
 			}
 		}
-		s.cancelElsewhere(ctx, notification, key)(yield)
+		s.others.Cancel(ctx, notification, key)(yield)
 	}
 }
 

@@ -35,9 +35,15 @@ type Sessions struct {
 	clients *session.Clients
 	pooled  Pooled
 	ledger  *ledger.Ledger
+	others  OtherNodes
+	calls   session.Calls
+}
 
-	calls           session.Calls
-	cancelElsewhere CancelElsewhere
+// OtherNodes reaches the nodes that may serve other requests of the same session.
+type OtherNodes struct {
+	Cancel CancelElsewhere
+	// ShareSubscription repeats a resources/subscribe or resources/unsubscribe that this node has accepted.
+	ShareSubscription func(context.Context, *pipeline.Request)
 }
 
 // Pooled holds the upstream sessions that were opened for clients' sessions.
@@ -59,10 +65,10 @@ type Server interface {
 
 // NewSessions returns a Sessions.
 func NewSessions(
-	state pipeline.State, sealer pipeline.Sealer, monitor *access.Monitor, pooled Pooled, records *ledger.Ledger, others CancelElsewhere,
+	state pipeline.State, sealer pipeline.Sealer, monitor *access.Monitor, pooled Pooled, records *ledger.Ledger, others OtherNodes,
 ) *Sessions {
 	return &Sessions{
-		state: state, sealer: sealer, monitor: monitor, clients: session.NewClients(), pooled: pooled, ledger: records, cancelElsewhere: others,
+		state: state, sealer: sealer, monitor: monitor, clients: session.NewClients(), pooled: pooled, ledger: records, others: others,
 	}
 }
 
@@ -194,6 +200,7 @@ func (s *Sessions) Serve(ctx context.Context, req *pipeline.Request, out *pipeli
 		if err := s.changeSubscription(ctx, client, m); err != nil {
 			return err
 		}
+		s.others.ShareSubscription(ctx, req)
 	case m.Method != "ping":
 		return s.Call(ctx, req, out, server)
 	}
