@@ -65,6 +65,7 @@ func TestBenchmarkCommandsRefuseInvalidFlags(t *testing.T) {
 		{"streams x", "is not a flag"},
 		{"population -editors 0", "at least 1"},
 		{"population -upstreams 3", "-accounts"},
+		{"population -sessions 21", "half of -upstreams"},
 		{"population -kill all", "is not one of"},
 		{"population -sizes huge", "neither company nor small"},
 		{"population -generate -sizes small", "needs -sizes company"},

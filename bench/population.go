@@ -23,6 +23,7 @@ const defaultMemoryMB = 1500
 // populationOptions are the flags of the scenario "population".
 type populationOptions struct {
 	editors, upstreams, accounts, parallel int
+	sessions                               int
 	memoryMB                               int64
 	idle, length, tokenLifetime            time.Duration
 	kill, preset                           string
@@ -52,7 +53,8 @@ func benchPopulation(ctx context.Context, args []string, out io.Writer) error {
 	f.IntVar(&o.editors, "editors", 1000, "number of people who sign in and leave an editor connected")
 	f.IntVar(&o.upstreams, "upstreams", 40, "number of upstreams; half of them keep sessions")
 	f.IntVar(&o.accounts, "accounts", 4, "number of those upstreams at which each person connects an account")
-	f.IntVar(&o.parallel, "parallel", 16, "number of people who sign in, or start their editor, at the same time")
+	f.IntVar(&o.sessions, "sessions", 1, "number of upstreams with sessions that each editor calls after the idle phase")
+	f.IntVar(&o.parallel, "parallel", 16, "number of people who sign in, start their editor or call at the same time")
 	f.Int64Var(&o.memoryMB, "memory", defaultMemoryMB, "the memory limit of which each node is told, in MB, as in a container; 0 for none")
 	f.DurationVar(&o.idle, "idle", 30*time.Second, "how long all editors stay idle")
 	f.DurationVar(&o.length, "length", 10*time.Second, "how long the latency of calls is measured, before and after the editors start")
@@ -90,6 +92,8 @@ func (o populationOptions) check() error {
 		return errors.New("-editors, -upstreams and -parallel must be at least 1")
 	case o.accounts < 0 || o.accounts > o.upstreams:
 		return errors.New("-accounts must be between 0 and -upstreams")
+	case o.sessions < 0 || o.sessions > len(o.office().UpstreamsWithSessions()):
+		return errors.New("-sessions must be between 0 and half of -upstreams")
 	case o.idle < time.Second || o.length < time.Second:
 		return errors.New("-idle and -length must be at least 1s")
 	case !slices.Contains([]string{"leader", "follower", "none"}, o.kill):
@@ -113,8 +117,9 @@ type population struct {
 	last         populationSample // at the end of the previous phase
 	peakMemory   int64            // the most resident memory that any node has had
 	cost         editorCost       // set after the idle phase
-	staleness    time.Duration    // the highest that any node has reported
-	maxStaleness time.Duration    // the nodes' bound
+	sessionCost  sessionCost
+	staleness    time.Duration // the highest that any node has reported
+	maxStaleness time.Duration // the nodes' bound
 	// recovery is how long the editors of the killed node took to come back. The wait ends after maxRecovery, unless that is zero.
 	recovery, maxRecovery time.Duration
 	hasGivenUp            bool // the wait ended before all editors were back
@@ -199,8 +204,17 @@ func (p *population) measurePhases(ctx context.Context) error {
 		return err
 	}
 	p.reportLatency(alone, inCrowd)
+	hasSessions := p.options.sessions > 0
+	if hasSessions {
+		if err := p.measureSessions(ctx, editors, idle); err != nil {
+			return err
+		}
+	}
 	if p.options.kill != "none" {
 		err = p.killNode(ctx, editors, working)
+		if err == nil && hasSessions {
+			err = p.resumeSessions(ctx, editors)
+		}
 	}
 	p.reportTotals()
 	return err

@@ -88,7 +88,7 @@ func (p *population) costTable(other *population) *report.Table {
 	if other.hasGivenUp {
 		recovery[2], recovery[3] = "not back after "+recovery[2], "-"
 	}
-	return &report.Table{
+	table := &report.Table{
 		Title:   "An editor's cost, compared with " + p.earlier,
 		Columns: []string{"FIGURE", "THIS PROGRAM", "THE OTHER", "RATIO"},
 		Rows: [][]string{
@@ -103,4 +103,12 @@ func (p *population) costTable(other *population) *report.Table {
 			row("highest staleness", "%.1f s", p.staleness.Seconds(), other.staleness.Seconds()),
 		},
 	}
+	if of, to := p.sessionCost, other.sessionCost; p.options.sessions > 0 {
+		table.Rows = append(table.Rows,
+			row("session: median latency of its first call", "%.2f ms", 1000*of.firstLatency.Seconds(), 1000*to.firstLatency.Seconds()),
+			row("session: median latency of a later call", "%.2f ms", 1000*of.laterLatency.Seconds(), 1000*to.laterLatency.Seconds()),
+			row("session: heap and stacks", "%.0f kB", of.kilobytes, to.kilobytes),
+		)
+	}
+	return table
 }

@@ -29,7 +29,7 @@ type crowd struct {
 	// people and editors count those so far.
 	people, editors int
 
-	lists, partialLists atomic.Int64
+	lists, partialLists, lostSessions atomic.Int64
 	// expectsRetries is set once a node has been killed. Editors then retry until they are served.
 	expectsRetries atomic.Bool
 }
@@ -136,7 +136,7 @@ func (c *crowd) startEditors(ctx context.Context, signIns []*editor.SignIn) (edi
 func (c *crowd) newEditor(signIn *editor.SignIn, isModern bool) *editor.Editor {
 	return editor.New(editor.Config{
 		Balancer: c.balancer, SignIn: signIn, IsModern: isModern, Tools: c.options.office().Tools(),
-		IsCapable: c.options.isCapable, OnList: c.noteList, OnError: c.noteRetry,
+		IsCapable: c.options.isCapable, OnList: c.noteList, OnError: c.noteRetry, OnLoss: func() { c.lostSessions.Add(1) },
 	})
 }
 

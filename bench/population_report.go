@@ -21,6 +21,7 @@ type nodeSample struct {
 	cpuAfterSampling time.Duration
 	// memory is the live heap and the stacks, in bytes.
 	memory, goroutines int64
+	appliedIndex       int64
 	audit              peer.AuditSize
 }
 
@@ -29,6 +30,13 @@ type populationSample struct {
 	began, ended time.Time
 	nodes        []nodeSample
 	upstreams    peer.UpstreamCounts
+}
+
+func (s populationSample) appliedIndex() (highest int64) {
+	for _, n := range s.nodes {
+		highest = max(highest, n.appliedIndex)
+	}
+	return highest
 }
 
 func (p *population) sample(ctx context.Context) (s populationSample, err error) {
@@ -60,6 +68,7 @@ func sampleNode(ctx context.Context, n *peer.Gateway) (s nodeSample, err error) 
 	}
 	s.memory = int64(metrics["go_memstats_heap_alloc_bytes"] + metrics["go_memstats_stack_inuse_bytes"])
 	s.goroutines = int64(metrics["go_goroutines"])
+	s.appliedIndex = int64(metrics["sallyport_raft_applied_index"])
 	after, err := n.Usage()
 	if err != nil {
 		return s, err
@@ -105,6 +114,16 @@ func (r phaseResult) cores() float64 { return r.cpu().Seconds() / r.elapsed().Se
 // outweigh the work of a small run.
 func (r phaseResult) millisecondsAbove(idle phaseResult) float64 {
 	return 1000 * (r.cpu().Seconds() - idle.cores()*r.elapsed().Seconds())
+}
+
+// writes returns the number of entries that the Raft log has gained.
+func (r phaseResult) writes() float64 {
+	return float64(r.after.appliedIndex() - r.before.appliedIndex())
+}
+
+// writesAbove returns the writes beyond those of the idle cluster, which refreshes accounts.
+func (r phaseResult) writesAbove(idle phaseResult) float64 {
+	return r.writes() - idle.writes()*r.after.ended.Sub(r.before.ended).Seconds()/idle.after.ended.Sub(idle.before.ended).Seconds()
 }
 
 func (r phaseResult) auditRecords() float64 {
@@ -160,7 +179,7 @@ func (p *population) addPhaseRow(name string, r phaseResult) {
 			Title: fmt.Sprintf(title, p.options.editors, p.options.upstreams, p.options.accounts, p.options.sizes),
 			Columns: []string{
 				"PHASE", "TOOK", "CPU s", "RSS MB", "HEAP+STACKS MB", "GOROUTINES", "FILES",
-				"UPSTREAM REQUESTS", "STREAMS", "SESSIONS", "AUDIT RECORDS",
+				"UPSTREAM REQUESTS", "STREAMS", "SESSIONS", "AUDIT RECORDS", "LOG ENTRIES",
 			},
 		})
 	}
@@ -183,7 +202,7 @@ func (p *population) addPhaseRow(name string, r phaseResult) {
 		eachNode(func(_, n nodeSample) int64 { return n.goroutines }),
 		eachNode(func(_, n nodeSample) int64 { return int64(n.use.Files) }),
 		fmt.Sprintf("%.0f", r.upstreamRequests()), fmt.Sprint(r.after.upstreams.Streams), fmt.Sprint(r.after.upstreams.Sessions),
-		fmt.Sprintf("%.0f", r.auditRecords()),
+		fmt.Sprintf("%.0f", r.auditRecords()), fmt.Sprintf("%.0f", r.writes()),
 	})
 }
 
@@ -196,5 +215,6 @@ func (p *population) reportLatency(alone, inCrowd time.Duration) {
 func (p *population) reportTotals() {
 	p.goal("no node goes stale: highest staleness", "%.1f s", p.staleness.Seconds(), p.maxStaleness.Seconds(), false)
 	p.ceiling(fmt.Sprintf("incomplete lists, of %d", p.crowd.lists.Load()), float64(p.crowd.partialLists.Load()), 0, 0, "")
+	p.ceiling("sessions reported as lost", float64(p.crowd.lostSessions.Load()), 0, 0, "")
 	p.ceiling("peak RSS of any node", float64(p.peakMemory)/megabyte, float64(cmp.Or(p.options.memoryMB, defaultMemoryMB)), 0, " MB")
 }

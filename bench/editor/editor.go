@@ -7,6 +7,7 @@ import (
 	"cmp"
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -47,6 +48,8 @@ type Config struct {
 	OnList func(shortfall error)
 	// OnError is told about every failure after which the editor tries again.
 	OnError func(error)
+	// OnLoss, unless it is nil, is told about every call that was refused because an upstream has lost the editor's session.
+	OnLoss func()
 }
 
 // Editor is one MCP client with its own connection.
@@ -282,8 +285,23 @@ func (e *Editor) list(ctx context.Context) error {
 	return nil
 }
 
-// Call calls a tool without arguments, and fails unless the tool has succeeded.
+// errSessionLost means that the gateway has refused a call, to report that the upstream has lost the editor's session.
+var errSessionLost = errors.New("the upstream has lost the session")
+
+// Call calls a tool without arguments, and fails unless the tool has succeeded. After the report of a lost session it repeats the call
+// once, as the report tells a model to.
 func (e *Editor) Call(ctx context.Context, tool string) error {
+	err := e.callOnce(ctx, tool)
+	if !errors.Is(err, errSessionLost) {
+		return err
+	}
+	if e.conf.OnLoss != nil {
+		e.conf.OnLoss()
+	}
+	return e.callOnce(ctx, tool)
+}
+
+func (e *Editor) callOnce(ctx context.Context, tool string) error {
 	const maxRounds = 3
 	params := fmt.Sprintf(`"name":%q,"arguments":{}`, tool)
 	m := message{method: "tools/call", name: tool, params: params}
@@ -303,6 +321,9 @@ func (e *Editor) Call(ctx context.Context, tool string) error {
 			}
 		}
 		if json.Unmarshal(body, &response) != nil || response.Result == nil || response.Result.IsError {
+			if bytes.Contains(body, []byte("has lost this session")) { // a model has only the text to go by
+				return fmt.Errorf("tools/call: %w", errSessionLost)
+			}
 			return fmt.Errorf("tools/call: %.200s", body)
 		}
 		if response.Result.ResultType != "input_required" {

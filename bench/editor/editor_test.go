@@ -3,21 +3,25 @@ package editor
 import (
 	"context"
 	"crypto/x509"
+	"errors"
 	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 )
 
-// startNode starts a fake gateway node whose tool list has two pages with one tool each. Calls of the tool "broken" fail. The parameter
-// firstMeta gives the JSON fields of the first page's _meta.
+// startNode starts a fake gateway node whose tool list has two pages with one tool each. Calls of the tool "broken" fail. A lost session
+// is reported for the first call of "restarted", and for every call of "forgetful". The parameter firstMeta gives the JSON fields of the
+// first page's _meta.
 func startNode(t *testing.T, firstMeta ...string) *httptest.Server {
+	var hasReported atomic.Bool
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		body, _ := io.ReadAll(r.Body)
 		has := func(text string) bool { return strings.Contains(string(body), text) }
@@ -34,6 +38,8 @@ func startNode(t *testing.T, firstMeta ...string) *httptest.Server {
 			fmt.Fprint(w, `{"result":{"tools":[{"inputSchema":{}}],"_meta":{"sallyport/unavailable":["crm"]}}}`)
 		case has("tools/list"):
 			fmt.Fprintf(w, `{"result":{"tools":[{"inputSchema":{}}],"nextCursor":"2","_meta":{%s}}}`, strings.Join(firstMeta, ","))
+		case has(`"forgetful"`) || (has(`"restarted"`) && !hasReported.Swap(true)):
+			fmt.Fprint(w, `{"result":{"isError":true,"content":[{"type":"text","text":"db has lost this session"}]}}`)
 		case has("tools/call"):
 			fmt.Fprintf(w, "data: {\"method\":\"notifications/progress\"}\n\ndata: {\"result\":{\"isError\":%t}}\n\n", has("broken"))
 		}
@@ -90,6 +96,18 @@ func TestSimulatedEditorFailsOverToAnotherNode(t *testing.T) {
 				t.Errorf("the calls returned %v and %v, want an error only for the second", good, broken)
 			}
 		})
+	}
+}
+
+func TestSimulatedEditorRepeatsACallOnceAfterALostSession(t *testing.T) {
+	e, _ := runEditor(t, true, 2, startNode(t))
+	losses := 0
+	e.conf.OnLoss = func() { losses++ }
+	if err := e.Call(t.Context(), "restarted"); err != nil || losses != 1 {
+		t.Errorf("got %v and %d losses, want a success and one loss", err, losses)
+	}
+	if err := e.Call(t.Context(), "forgetful"); !errors.Is(err, errSessionLost) {
+		t.Errorf("got %v when the repeat was refused too, want %v", err, errSessionLost)
 	}
 }
 

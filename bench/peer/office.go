@@ -45,6 +45,21 @@ func (c OfficeConfig) Tools() (count int) {
 // OfficeUpstream returns the name of the i-th upstream of an Office.
 func OfficeUpstream(i int) string { return fmt.Sprint("u", i) }
 
+func kindOf(upstream int) upstreamKind {
+	kinds := []upstreamKind{withSessions, modern, withSessions, stateless}
+	return kinds[upstream%len(kinds)]
+}
+
+// UpstreamsWithSessions returns the names of the upstreams that keep sessions.
+func (c OfficeConfig) UpstreamsWithSessions() (names []string) {
+	for i := range c.Upstreams {
+		if kindOf(i) == withSessions {
+			names = append(names, OfficeUpstream(i))
+		}
+	}
+	return names
+}
+
 // Office is an identity provider and a number of upstreams, all of which its users may use. Half of the upstreams keep sessions, and a
 // quarter each are modern and stateless. The first few need the user's own account.
 type Office struct {
@@ -74,10 +89,9 @@ func (o *Office) configure(ctx context.Context, g *Gateway, c OfficeConfig) erro
 	}
 	var text documents
 	text.addSignIn(g.Origin, o.startProvider(g, c, oauthtest.OpenID), c.Sizes)
-	kinds := []upstreamKind{withSessions, modern, withSessions, stateless}
 	for i := range c.Upstreams {
 		name := OfficeUpstream(i)
-		address := strings.Join([]string{o.upstreams.URL, string(kinds[i%len(kinds)]), name}, "/")
+		address := strings.Join([]string{o.upstreams.URL, string(kindOf(i)), name}, "/")
 		credential := fmt.Sprintf("grant: static, header: {name: Authorization, value: %q}", "Bearer "+upstreamKey)
 		if i < c.Accounts {
 			p := o.startProvider(g, c, oauthtest.OAuth)
