@@ -99,6 +99,19 @@ func TestSessionOutlastsARollingRestartAndAKilledHolder(t *testing.T) {
 	})
 }
 
+func TestListTakesTheSessionOverFromAHolderThatDiesUnderAnOpenConnection(t *testing.T) {
+	eachStatefulClient(t, threeVoters(), func(t *testing.T, n *nodes, c caller) {
+		settle()
+		n.all[0].kill()
+		n.all[0].isSilent.Store(true)
+		c = c.through(n.all[1])
+		if got := c.ask("tools/list", "").whole(); strings.Contains(got, "did not respond") {
+			t.Errorf("got %s, want a complete list", got)
+		}
+		c.call("which").is("project staging.")
+	})
+}
+
 func TestLossIsReportedOnceAndTheClientGoesOn(t *testing.T) {
 	causes := map[string]func(*nodes){
 		"the server restarts": func(n *nodes) { n.db.restart() },

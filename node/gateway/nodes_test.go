@@ -43,7 +43,9 @@ type node struct {
 	isEdge     bool
 	// isDown is set while the node has no process, and isCutOff while it reaches only clients and upstreams.
 	isDown, isCutOff atomic.Bool
-	process          atomic.Pointer[process]
+	// isSilent makes requests to the node fail after they may have been sent.
+	isSilent atomic.Bool
+	process  atomic.Pointer[process]
 }
 
 // process is one run of a node.
@@ -192,6 +194,9 @@ func (*process) IsAlive(string) bool { return true }
 
 func (p *process) RoundTrip(id string, request *http.Request) (*http.Response, error) {
 	for _, n := range p.cluster.all {
+		if n.id == id && n.isSilent.Load() {
+			return nil, errors.New("timeout: no recent network activity")
+		}
 		if n.id != id || n.isDown.Load() || n.isCutOff.Load() || p.isCutOff.Load() {
 			continue
 		}

@@ -277,6 +277,7 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	terms := req.BaseTerms(&out.Delivery)
 	terms.Forwarded, terms.Upstream = true, req.Upstream
 	out.Guard.SetTerms(terms)
+	_, isList := mcp.IsList(req.Method())
 	for nodes := h.nodes; ; nodes = nodes[1:] {
 		if _, err := out.Guard.Check(); err != nil {
 			return err
@@ -303,6 +304,10 @@ func (h remote) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 			}
 		case isUnreachable:
 			return nodeFailure(node, "cannot be reached", err)
+		case err != nil && h.isToHolder && isList && ctx.Err() == nil: // a list can be repeated, even if the holder has sent it
+			h.peers.Avoid(node)
+			out.Delivery.Retract()
+			return errHolderAway
 		case err != nil:
 			return nodeFailure(node, "did not respond", err)
 		case isRefused && (!isLast || h.isToHolder) && mayTryNextNode(req, resp):
