@@ -3,13 +3,9 @@ package gateway
 import (
 	"context"
 	"errors"
-	"slices"
 	"time"
 
-	"github.com/go-json-experiment/json/jsontext"
-
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
-	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/gateway/catalog"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -99,90 +95,6 @@ func (g *Gateway) withoutHeldSession(req *pipeline.Request) *pipeline.Request {
 	unrecorded := *req
 	unrecorded.Client.ID = ""
 	return &unrecorded
-}
-
-// shareSubscription implements downstream.OtherNodes. The client's stream may be at any node, now or after it has been reopened.
-func (g *Gateway) shareSubscription(ctx context.Context, req *pipeline.Request) {
-	if req.Client.IsForwarded || !g.cfg.Ledger.IsInUse() || !g.admitBroadcast(req, "subscription") {
-		return
-	}
-	var nodes []string
-	for node := range g.cfg.State.Read().Nodes() {
-		if node.ID != g.node.ID && g.mayForwardTo(node.ID, req, req.Upstream) {
-			nodes = append(nodes, node.ID)
-		}
-	}
-	g.tell(ctx, req, nodes)
-}
-
-// otherHolders returns the nodes to which a message about all of a client's sessions is forwarded.
-func (g *Gateway) otherHolders(req *pipeline.Request) (nodes []string) {
-	add := func(holder string, u *raftfsm.Upstream) {
-		if holder != "" && holder != g.node.ID && !slices.Contains(nodes, holder) && g.mayForwardTo(holder, req, u) {
-			nodes = append(nodes, holder)
-		}
-	}
-	add(req.Client.Home, pipeline.AllUpstreams())
-	for _, record := range g.cfg.Ledger.RecordsOf(req) {
-		if u, exists := g.cfg.State.Read().Upstream(record.Upstream); exists {
-			add(record.Holder, u)
-		}
-	}
-	return nodes
-}
-
-// gatherSessionsToEnd precedes the DELETE of a session that the gateway keeps. It repeats the DELETE at the holders of the client's
-// sessions, and returns the nodes that have accepted it. A session that no live node has in its pool is continued, so that it can be ended.
-func (g *Gateway) gatherSessionsToEnd(ctx context.Context, req *pipeline.Request) (told []string) {
-	if !g.cfg.Ledger.IsInUse() {
-		return nil
-	}
-	if !req.Client.IsForwarded {
-		if req.Client.Home == "" {
-			g.catchUpBriefly(ctx)
-		}
-		told = g.tell(ctx, req, g.otherHolders(req))
-	}
-	var continuing task.WaitGroup
-	for _, record := range g.cfg.Ledger.RecordsOf(req) {
-		isOwn := record.Holder == g.node.ID
-		isForgotten := isOwn && !g.backend.HasSessionOf(record.ID)
-		isAbandoned := !isOwn && !req.Client.IsForwarded && !slices.Contains(told, record.Holder)
-		if record.State == raftfsm.SessionOpen && (isForgotten || isAbandoned) {
-			continuing.Go(func() { g.listInSession(ctx, req, record) })
-		}
-	}
-	continuing.Wait()
-	return told
-}
-
-// listInSession has a node continue a recorded session, by a request that changes nothing. After a failure, the upstream's own idle limit
-// ends the session.
-func (g *Gateway) listInSession(ctx context.Context, req *pipeline.Request, record raftfsm.ServerSession) {
-	u, exists := g.cfg.State.Read().Upstream(record.Upstream)
-	if !exists || g.cfg.Ledger.TrackedID(req, u) != record.ID {
-		return
-	}
-	ctx, cancel := context.WithTimeout(ctx, tellTimeout)
-	defer cancel()
-	if list, err := req.NewSubrequest(u, jsontext.Value("1"), "tools/list", nil); err == nil {
-		_ = subrequests{g}.Subrequest(ctx, list, new(pipeline.Receiver))
-	}
-}
-
-// tell repeats a client's message at other nodes, and returns those that have accepted it. It modifies nodes.
-func (g *Gateway) tell(ctx context.Context, req *pipeline.Request, nodes []string) []string {
-	var telling task.WaitGroup
-	for i, node := range nodes {
-		send := g.prepareToTell(ctx, req, node)
-		telling.Go(func() {
-			if !send() {
-				nodes[i] = ""
-			}
-		})
-	}
-	telling.Wait()
-	return slices.DeleteFunc(nodes, func(node string) bool { return node == "" })
 }
 
 // followSessions reacts when any node records or takes over a session: a former holder lets go, and the client's stream begins to listen.

@@ -12,7 +12,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/move"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/timing"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/gateway/aggregate"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
@@ -388,52 +387,4 @@ func (g *Gateway) handle(ctx context.Context, req, received *pipeline.Request, o
 		return err
 	}
 	return g.proxy.Handle(ctx, req, out)
-}
-
-// subrequests serves the requests that /mcp makes to single upstreams. Each is authorized, audited and watched for revocation like a
-// client's own request.
-type subrequests struct{ *Gateway }
-
-// Subrequest implements aggregate.Upstreams.
-func (s subrequests) Subrequest(ctx context.Context, req *pipeline.Request, to pipeline.Sink) error {
-	holder := &permit.Holder{Policies: s.policies, Request: req}
-	out := pipeline.NewResponse(s.cfg.Monitor.Guard(ctx, holder, access.Terms{}), to)
-	defer out.Guard.Close()
-	err := req.AwaitTurn(out.Guard.Context(), turn.Steps)
-	if failure := s.run(req, &out, err); failure != nil {
-		return failure
-	}
-	return nil
-}
-
-// IsLocal implements aggregate.Upstreams.
-func (s subrequests) IsLocal(u *raftfsm.Upstream) bool {
-	if len(u.Regions) == 0 {
-		return true
-	}
-	nodes, err := s.cfg.Peers.NodesFor(u)
-	return nodes == nil && err == nil
-}
-
-// IsInstalling implements aggregate.Upstreams.
-func (s subrequests) IsInstalling(u *raftfsm.Upstream) bool { return s.backend.IsInstalling(u) }
-
-// HasOwnSession implements aggregate.Upstreams.
-func (s subrequests) HasOwnSession(req *pipeline.Request, u *raftfsm.Upstream) bool {
-	routed := *req
-	routed.Upstream = u
-	return s.backend.HasOwnSession(&routed)
-}
-
-// HolderOf implements aggregate.Upstreams.
-func (s subrequests) HolderOf(req *pipeline.Request, u *raftfsm.Upstream) string {
-	if record := s.cfg.Ledger.Find(s.cfg.Ledger.TrackedID(req, u)); record.State == raftfsm.SessionOpen {
-		return record.Holder
-	}
-	return ""
-}
-
-// WouldDisplace implements aggregate.Upstreams.
-func (s subrequests) WouldDisplace(holder string, req *pipeline.Request, u *raftfsm.Upstream) bool {
-	return s.wouldDisplace(holder, req, u)
 }
