@@ -192,6 +192,11 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 		add(health.UserCredentials, u.Name, health.Warning,
 			fmt.Sprintf("server %s rejects the credentials of %d of %d users", u.Name, users.rejected, users.usable),
 			list+" names the users. Check their accounts at "+u.Name+", and have them connect again.")
+	case users.withRefusedClient > 0:
+		add(health.UserCredentials, u.Name, health.Warning,
+			fmt.Sprintf("%d of %d users must connect %s again: its authorization server refuses the gateway's earlier client",
+				users.withRefusedClient, users.usable, u.Name),
+			list+" names the users. Ask them to connect again at "+ConnectPage(view, u.Name))
 	case users.usable > 0 && source != raftfsm.SourceSharedAccount:
 		add(health.UserCredentials, u.Name, health.OK, "", "")
 	}
@@ -236,6 +241,8 @@ type userCounts struct {
 	usable, rejected int
 	unrevoked        int  // tokens whose revocation at the authorization server has failed
 	isPaused         bool // an account is at a token endpoint that has an outage
+	// withRefusedClient counts the accounts whose replaced client is refused. Only the leader, which refreshes them, knows that.
+	withRefusedClient int
 }
 
 // userCensus caches the counts of all upstreams, because they take a scan of all credentials.
@@ -265,6 +272,9 @@ func (h *Health) countUsers(view raftfsm.View, now time.Time) userCensus {
 		n.isPaused = n.isPaused || (outages[c.TokenURL] && len(c.RefreshHash) > 0)
 		if c.IsRejected() && now.Sub(time.UnixMilli(c.RejectTime)) < rejectionLifetime {
 			n.rejected++
+		}
+		if c.Failures > 0 && h.m.refusedClients.has(clientKey{c.Issuer, c.ClientID}) && usesReplacedClient(view, c) {
+			n.withRefusedClient++
 		}
 		counts[c.Upstream] = n
 	}

@@ -193,11 +193,15 @@ func (e endpoint) failure(ctx context.Context, u *raftfsm.Upstream, c *raftfsm.C
 		f.Reason = err.Error()
 		e.LastErrors.upstreamFailed(u, err)
 	}
-	if f.Verdict != provider.InvalidToken {
+	switch {
+	case f.Verdict == provider.InvalidToken: // only this user's grant is invalid, so the server still knows the client
+		e.refusedClients.accepted(clientKey{c.Issuer, c.ClientID})
+	case f.Verdict == provider.InvalidClient && usesReplacedClient(e.store.Read(), c):
+		// The refusal says nothing about the upstream's current client. The account is kept until isForgotten rules out a brief fault.
+		f.Reason += "; the account was connected with an earlier client of this gateway, so its user should connect again"
+	default:
 		f.SharedReason = reasonOf(err)
 		e.recordTokenResult(u, err)
-	} else { // only this user's grant is invalid, so the server still knows the client
-		e.refusedClients.accepted(clientKey{c.Issuer, c.ClientID})
 	}
 	return f
 }

@@ -54,6 +54,14 @@ func (s *refusedClients) refused(c clientKey, now time.Time) refusals {
 	return r
 }
 
+// has reports whether a server has refused a client, and has not accepted it since.
+func (s *refusedClients) has(c clientKey) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	_, ok := s.refusals[c]
+	return ok
+}
+
 // hasAnyAt reports whether an issuer has refused a client, and has not accepted that client since.
 func (s *refusedClients) hasAnyAt(issuer string) bool {
 	s.mu.Lock()
@@ -80,6 +88,17 @@ func (m *Manager) isForgotten(ctx context.Context, u *raftfsm.Upstream, issuer, 
 	default:
 		return false
 	}
+}
+
+// usesReplacedClient reports whether a user's account was connected with a dynamically registered client that has a successor. It does not
+// look for the old registration, which the refusal of a concurrent refresh may have deleted.
+func usesReplacedClient(view raftfsm.View, c *raftfsm.Credential) bool {
+	u, ok := view.Upstream(c.Upstream)
+	if !ok || c.IsSharedAccount() || u.HasClient(c.Issuer, c.ClientID) || DocumentBase(c.ClientID) != "" {
+		return false
+	}
+	current, isRegistered := view.Registration(c.Issuer + clientFragment(view, u))
+	return u.ClientID != "" || (isRegistered && current.ClientID != c.ClientID)
 }
 
 // forgottenClientError explains the refusal for which isForgotten has deleted a registration. It keeps the server's own reason, because a

@@ -2,9 +2,12 @@ package upstream
 
 import (
 	"errors"
+	"net/http"
+	"strings"
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -102,4 +105,36 @@ func TestClientFromBeforeTheUpgradeGetsItsPossibleEndAtTheNextRegistration(t *te
 	if len(got) != 1 || time.Until(time.UnixMilli(got[0].Time)).Round(time.Hour) != 10*day {
 		t.Errorf("got the expiries %+v, want one in 10 days", got)
 	}
+}
+
+func TestRefusalOfAReplacedClientAsksItsUsersToReconnectAndDoesNotFailTheUpstream(t *testing.T) {
+	f, a := newExpiringClients(t, raftfsm.Level, secretOrPublic)
+	connectAs := func(name string) {
+		f.apply(&raftfsm.PutUser{User: raftfsm.User{ID: "corp#" + name, IdP: "corp", Subject: name}})
+		if err := f.finish(f.beginAs("corp#" + name)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	old := f.connect()
+	connectAs("cay") // a client with only one account is given up sooner
+	f.clock.Store(int64(clientLife - day))
+	connectAs("bob")
+	a.setTokenHandler(respondWith(http.StatusUnauthorized, unknownClient))
+	f.failRefresh(old)
+	if got := f.annsAccount(); got.State != raftfsm.CredentialActive || !strings.Contains(got.Problem, "connect again") {
+		t.Errorf("the refused account is %s with the problem %q, want it active with advice to connect again", got.State, got.Problem)
+	}
+	var problems []health.Condition
+	for _, c := range NewHealth(f.Manager).Conditions() {
+		if c.NeedsAttention() {
+			problems = append(problems, c)
+		}
+	}
+	if len(problems) != 1 || problems[0].Kind != health.UserCredentials || problems[0].State != health.Warning {
+		t.Errorf("the problems are %+v, want only a warning about users' credentials", problems)
+	}
+
+	bobs, _ := f.store.Read().Credential("crm:user/corp#bob")
+	f.failRefresh(bobs)
+	f.waitForFailure("crm", raftfsm.FailureClient) // a refusal of the current client still concerns the upstream
 }
