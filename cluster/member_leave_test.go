@@ -58,3 +58,12 @@ func TestVoterRegainsItsVoteIfItsLeaveIsRefused(t *testing.T) {
 		s.waitForMembers(ids(voters...), nil)
 	})
 }
+
+func TestLeaderThatCannotLeaveNamesTheDeadVoter(t *testing.T) {
+	simulate(t, func(t *testing.T, s *sim) {
+		s.form(3, 0)
+		leader := s.leader()
+		s.nodes["v2"].crash()
+		checkErr(t, leader.Leave(testContext(t)), "first start or remove the voters that do not answer (v2)")
+	})
+}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
@@ -96,6 +97,7 @@ func (mb *membership) checkRemovable(id string) error {
 		return err
 	}
 	left, alive := 0, 0
+	var silent []string
 	for _, v := range voters {
 		if string(v) == id {
 			continue
@@ -103,6 +105,8 @@ func (mb *membership) checkRemovable(id string) error {
 		left++
 		if age, ok := mb.reports.age(string(v)); string(v) == mb.id || (ok && age < mb.liveness.liveFor()) {
 			alive++
+		} else {
+			silent = append(silent, string(v))
 		}
 	}
 	switch {
@@ -111,7 +115,8 @@ func (mb *membership) checkRemovable(id string) error {
 	case left == 0:
 		return fmt.Errorf("%w: node %s is the last voter", ErrQuorum, id)
 	case alive <= left/2:
-		return fmt.Errorf("%w: without node %s there are %d voters, %d of them alive", ErrQuorum, id, left, alive)
+		return fmt.Errorf("%w: without node %s there are %d voters, %d of them alive: first start or remove the voters that do not answer (%s)",
+			ErrQuorum, id, left, alive, strings.Join(silent, ", "))
 	}
 	return nil
 }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -156,34 +157,65 @@ func (w *writer) putCluster(ctx context.Context, next raftfsm.Cluster) error {
 	return err
 }
 
-// Transfer makes the node id the leader, or the most up-to-date voter if id is empty.
+// Transfer makes the node id the leader, or a voter that answers if id is empty.
 func (w *writer) Transfer(id string) error {
 	r := w.currentRaft()
 	if !w.leadership.Leads() || r.State() != raft.Leader { // check both, because Leads stays true for a moment after Raft has stepped down
 		return ErrNotLeader
 	}
-	if id != "" {
-		voters, err := votersOf(r)
-		switch {
-		case err != nil:
+	voters, err := votersOf(r)
+	switch {
+	case err != nil:
+		return err
+	case id == "":
+		if id, err = w.chooseSuccessor(r, voters); err != nil {
 			return err
-		case id == w.id:
-			return fmt.Errorf("%w: node %s is already the leader", ErrRefused, id)
-		case !slices.Contains(voters, raft.ServerID(id)):
-			return fmt.Errorf("%w: node %s has no vote: `sallyport node list` shows the voters", ErrRefused, id)
-		case !w.answersHeartbeats(r, raft.ServerID(id)):
-			return fmt.Errorf("%w: node %s does not answer the leader: start it, or choose another voter", ErrRefused, id)
 		}
+	case id == w.id:
+		return fmt.Errorf("%w: node %s is already the leader", ErrRefused, id)
+	case !slices.Contains(voters, raft.ServerID(id)):
+		return fmt.Errorf("%w: node %s has no vote: `sallyport node list` shows the voters", ErrRefused, id)
+	case !w.answersHeartbeats(r, raft.ServerID(id)):
+		return fmt.Errorf("%w: node %s does not answer the leader: start it, or choose another voter", ErrRefused, id)
 	}
 	if err := w.handOver(r, id); errors.Is(err, raft.ErrNotLeader) {
 		return ErrNotLeader
 	} else if err != nil {
-		return fmt.Errorf("%w: the leadership transfer failed: %w", ErrRefused, err)
+		return fmt.Errorf("%w: the leadership transfer failed: %w: check the voters with `sallyport node list`, and try again", ErrRefused, err)
 	}
 	return nil
 }
 
-// StepDown transfers leadership to the most up-to-date voter. It does nothing unless this node leads.
+// chooseSuccessor returns a voter that answers this leader, or "" if all do. Raft then chooses the voter with the longest log, which in an
+// idle cluster could as well be a dead one.
+func (w *writer) chooseSuccessor(r *raftInstance, voters []raft.ServerID) (string, error) {
+	ctx, cancel := context.WithTimeout(w.ctx, w.timing.lease)
+	defer cancel()
+	acks := w.runner.acks
+	term, since := r.CurrentTerm(), acks.Tick()
+	var live, silent []string
+	for _, v := range voters {
+		if string(v) == w.id {
+			continue
+		}
+		if acks.WaitQuorum(ctx, []raft.ServerID{v}, raft.ServerID(w.id), term, since) == nil {
+			live = append(live, string(v))
+		} else {
+			silent = append(silent, string(v))
+		}
+	}
+	switch {
+	case len(silent) == 0:
+		return "", nil
+	case len(live) > 0:
+		return live[0], nil
+	case r.CurrentTerm() != term: // another voter has taken over meanwhile
+		return "", ErrNotLeader
+	}
+	return "", fmt.Errorf("%w: no voter can take over leadership, because none answers: start %s", ErrRefused, strings.Join(silent, ", "))
+}
+
+// StepDown transfers leadership to another voter. It does nothing unless this node leads.
 func (w *writer) StepDown() error {
 	if err := w.Transfer(""); !errors.Is(err, ErrNotLeader) {
 		return err

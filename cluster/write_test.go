@@ -178,6 +178,21 @@ func TestLeadershipTransferToASilentVoterIsRefusedWithoutBlockingWrites(t *testi
 	})
 }
 
+func TestLeaderStepsDownToALiveVoter(t *testing.T) {
+	for dead, live := range map[string]string{"v2": "v3", "v3": "v2"} {
+		simulate(t, func(t *testing.T, s *sim) {
+			s.form(3, 0)
+			old := s.leader()
+			time.Sleep(time.Second) // both logs are complete by then, so Raft has no reason to prefer the live voter
+			s.nodes[dead].crash()
+			checkErr(t, old.StepDown(), "")
+			if got := s.newLeader(old).id; got != live {
+				t.Errorf("the leader is %s, want %s", got, live)
+			}
+		})
+	}
+}
+
 func TestLeaderWithATransferThatNeverEndsStopsSoThatAnotherLeads(t *testing.T) {
 	simulate(t, func(t *testing.T, s *sim) {
 		s.form(3, 0)
