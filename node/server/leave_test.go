@@ -138,6 +138,20 @@ func TestLeaderThatGoesCommitsItsRunningRefreshFirst_Long(t *testing.T) {
 	}
 }
 
+func TestRefreshIsCommittedAlthoughCallsHaveUsedUpTheShutdownsTime_Long(t *testing.T) {
+	t.Parallel()
+	h := newHeldRefresh(t)
+	expired, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	gone := make(chan error, 1)
+	go func() { gone <- h.a.Shutdown(expired) }()
+	h.b.waitFor("another leader", func() bool { return h.b.cluster.Leads() || h.c.cluster.Leads() })
+	time.Sleep(time.Second) // a node that does not wait has stopped committing by then
+	h.release()
+	<-gone // the error only counts the calls that were cut off
+	h.assertRefreshed()
+}
+
 func TestNodeThatCannotFinishItsRefreshStaysAndServesAgain_Long(t *testing.T) {
 	t.Parallel()
 	h := newHeldRefresh(t)

@@ -53,18 +53,30 @@ func (n *Node) load() (calls int, draining bool) {
 // stopNotice is how long before the deadline of a shutdown the remaining calls are failed, so that their clients still get the error.
 const stopNotice = time.Second
 
+// ShutdownTimeout is how long after --shutdown-delay a shutdown should be over. The manual, the systemd unit and the chart allow 60
+// seconds.
+//
+// Calls, forwarded ones included, get CallsTimeout (30 seconds), the outbox drainGrace (5), the gateway's sessions 4, the audit hand-over
+// 10 and telemetry 2. That makes 51, so the audit export gets only the rest. A handler, a token request or a restore that hangs takes
+// its time from the hand-over and the export, and can exceed the limit. The caller must then exit without waiting for Shutdown.
+const ShutdownTimeout = 55 * time.Second
+
+// drainGrace is how long token refreshes may outlast the calls. A node that still leads begins refreshes until its last call has ended.
+const drainGrace = 5 * time.Second
+
 // exportFlushTimeout bounds the delivery of the last audit records. An edge may have no disk to come back to.
 const exportFlushTimeout = 10 * time.Second
 
 // auditHandOverTimeout bounds the wait for a voter to copy those records.
 const auditHandOverTimeout = 10 * time.Second
 
-// Shutdown makes /readyz fail and goes on serving for --shutdown-delay. Then it stops accepting calls, lets those in flight and its
-// token refreshes finish until ctx ends, and closes everything. It fails if calls were cut off.
+// Shutdown makes /readyz fail and goes on serving for --shutdown-delay. Then it stops accepting calls, lets those in flight
+// finish until ctx ends and its token refreshes for drainGrace longer, and closes everything. It fails if calls were cut off.
 func (n *Node) Shutdown(ctx context.Context) error {
 	if !n.beginDrain() {
 		return nil
 	}
+	end := time.Now().Add(n.cfg.ShutdownDelay + ShutdownTimeout)
 	if n.cfg.ShutdownDelay > 0 {
 		select {
 		case <-time.After(n.cfg.ShutdownDelay):
@@ -100,18 +112,18 @@ func (n *Node) Shutdown(ctx context.Context) error {
 	}
 	n.finishRefreshes(ctx)
 	err = errors.Join(err, n.stopWork())
-	n.handOverAuditLog()
-	return errors.Join(err, n.release(exportFlushTimeout))
+	n.handOverAuditLog(end)
+	return errors.Join(err, n.release(end))
 }
 
-// handOverAuditLog waits until a voter has the node's last records.
-func (n *Node) handOverAuditLog() {
+// handOverAuditLog waits until a voter has the node's last records, but not beyond end.
+func (n *Node) handOverAuditLog(end time.Time) {
 	select {
 	case <-n.done: // a node that has left has handed them over, and one that has failed or was removed cannot
 		return
 	default:
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), auditHandOverTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), min(auditHandOverTimeout, time.Until(end)))
 	defer cancel()
 	if err := n.records.HandOver(ctx, false); err != nil {
 		n.log.Warn("the last audit records may exist only on this node's disk: keep it, or start the node again", "error", err)
@@ -125,7 +137,12 @@ func (n *Node) finishRefreshes(ctx context.Context) {
 	if n.Err() != nil { // a node that has failed or was removed cannot commit anything
 		return
 	}
-	if err := n.creds.DrainOutbox(ctx); err != nil {
+	if n.creds.DrainOutbox(ctx) == nil {
+		return
+	}
+	grace, cancel := context.WithTimeout(context.WithoutCancel(ctx), drainGrace)
+	defer cancel()
+	if err := n.creds.DrainOutbox(grace); err != nil {
 		n.log.Warn("the outbox keeps tokens that the cluster lacks: start this node again, or their users must reconnect", "error", err)
 	}
 }
@@ -147,7 +164,7 @@ func (n *Node) abandon() error {
 			_ = s.Shutdown(now) // the error only counts the calls that were cut off
 		}
 	}
-	return errors.Join(n.stopWork(), n.release(0))
+	return errors.Join(n.stopWork(), n.release(time.Now()))
 }
 
 // flushTelemetry exports the remaining traces and metrics. The timeout keeps an unresponsive collector from delaying the shutdown.
@@ -188,9 +205,9 @@ func (n *Node) stopWork() error {
 	return errors.Join(errs...)
 }
 
-// release closes the remaining parts that were opened, in reverse order. flush is how long the audit export may take to deliver the last
-// records.
-func (n *Node) release(flush time.Duration) error {
+// release closes the remaining parts that were opened, in reverse order. The audit export may deliver the last records until end, for
+// at most exportFlushTimeout.
+func (n *Node) release(end time.Time) error {
 	var errs []error
 	if n.providerKeys != nil {
 		n.providerKeys.Close()
@@ -214,7 +231,7 @@ func (n *Node) release(flush time.Duration) error {
 		errs = append(errs, n.audit.Close())
 	}
 	if n.exports != nil {
-		n.exports.Stop(flush)
+		n.exports.Stop(min(exportFlushTimeout, time.Until(end)))
 	}
 	if n.dir != nil {
 		errs = append(errs, n.dir.Close())
