@@ -29,8 +29,8 @@ func (a *app) nodeStart() *cobra.Command {
 	c := &cobra.Command{
 		Use:   "start",
 		Short: "Run a node",
-		Long: `Run a node. SIGTERM or SIGINT stops it: after --shutdown-delay, running calls and token refreshes get 30 seconds to finish.
-A second signal stops it immediately. SIGHUP reloads the TLS certificate.
+		Long: `Run a node. SIGTERM or SIGINT stops it: after --shutdown-delay, running calls get 30 seconds to finish, and the node exits
+within 60. A second signal stops it within a second, even if tokens or audit records are then lost. SIGHUP reloads the TLS certificate.
 
 Every setting is also an environment variable (SALLYPORT_DATA_DIR for --data-dir) and a key in the --config file.
 
@@ -228,13 +228,41 @@ func drain(node *server.Node, delay time.Duration, log *slog.Logger) error {
 		}
 	}
 	log.Info("stopping: letting the calls in flight finish", "limit", server.CallsTimeout.String())
-	ctx, cancel := context.WithTimeoutCause(context.Background(), delay+server.CallsTimeout,
-		errors.New("calls were still running after "+server.CallsTimeout.String()))
-	defer cancel()
-	ctx, stop := signal.NotifyContext(ctx, os.Interrupt, syscall.SIGTERM)
+	interrupted, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := node.Shutdown(ctx); err != nil {
+	if err := awaitShutdown(interrupted, delay, node.Shutdown); err != nil {
 		return fmt.Errorf("stop the node: %v", err) // %v, because a wrapped cancellation would be printed as just "interrupted"
 	}
 	return nil
+}
+
+const (
+	// exitTimeout is how long after --shutdown-delay the process exits at the latest. Service managers kill it after 60 seconds.
+	exitTimeout = server.ShutdownTimeout + 3*time.Second
+	// interruptGrace lets a node close its connections after a second signal, so that its clients need not wait for a timeout.
+	interruptGrace = 500 * time.Millisecond
+)
+
+// awaitShutdown runs shutdown, and stops waiting for it after exitTimeout, or once interrupted is done. The process must then exit, which
+// the data directory survives like a crash.
+func awaitShutdown(interrupted context.Context, delay time.Duration, shutdown func(context.Context) error) error {
+	calls, cancel := context.WithTimeoutCause(interrupted, delay+server.CallsTimeout,
+		errors.New("calls were still running after "+server.CallsTimeout.String()))
+	defer cancel()
+	stopped := make(chan error, 1)
+	task.Go(func() { stopped <- task.Run(func() error { return shutdown(calls) }) })
+	const remedy = "start the node again, because tokens and audit records may exist only on its disk"
+	select {
+	case err := <-stopped:
+		return err
+	case <-time.After(delay + exitTimeout):
+		return fmt.Errorf("the shutdown did not finish within %s: %s", exitTimeout, remedy)
+	case <-interrupted.Done():
+	}
+	select {
+	case err := <-stopped:
+		return err
+	case <-time.After(interruptGrace):
+		return errors.New("a second signal interrupted the shutdown, and any running calls were cut off: " + remedy)
+	}
 }
