@@ -155,3 +155,18 @@ func TestHandOverNeedsNoHeadAndALeavingVoterPassesOnItsCopies(t *testing.T) {
 		}
 	})
 }
+
+func TestCopyingGoesOnAfterTheWholeCopyOfAnIdleNodeHasExpired(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a, edge := w.join("a", raftfsm.RoleVoter), w.join("e", raftfsm.RoleEdge)
+		edge.record("old")
+		w.pass(27 * time.Hour)
+		w.check(a.Copies.Expire(time.Now()))
+		edge.record("new")
+		w.pass(5 * time.Second)
+		if got := fmt.Sprint(a.copied(edge)); got != "[new]" {
+			t.Errorf("the copy has %s, want [new]", got)
+		}
+	})
+}

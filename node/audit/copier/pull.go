@@ -39,8 +39,8 @@ func (g goal) equal(other goal) bool {
 // pull fills the copy of one node's log.
 //
 // A pull runs until it has all that the node had when the goal was set, or else all that the other voters have. It always takes the newest
-// segment that may have more lines, and a new goal interrupts it, so a backlog never delays new records for more than one excerpt. After
-// a failure it starts again with backoff, or as soon as the goal changes.
+// segment that may have more lines, and a new goal interrupts it, so new records overtake the backlog of older segments. They do wait for
+// the earlier lines of their own segment. After a failure it starts again with backoff, or as soon as the goal changes.
 type pull struct {
 	copy *audit.Copy
 
@@ -179,6 +179,9 @@ func (c *Copier) regionFirst(voters []string, node string) []string {
 func (c *Copier) drain(ctx context.Context, p *pull, g goal, source string) error {
 	exhausted := map[string]bool{} // the unfinished segments of which the source has nothing more
 	isFirst := true
+	if len(p.copy.Unfinished()) == 0 { // retention has deleted the last segment of an idle node, which has begun another since
+		p.listedBy = ""
+	}
 	for {
 		if p.listedBy != source {
 			if err := c.list(ctx, p, source); err != nil {
