@@ -64,8 +64,8 @@ func (c *Copy) findExtentLocked() (e Extent, err error) {
 		if err != nil {
 			return e, err
 		}
-		if record, chain, ok := unlink(line); ok {
-			if firstChain(c.node).next(record) != chain {
+		if line != nil {
+			if !isFirstRecord(line, c.node) {
 				e.Since = timeOf(line)
 			}
 			return e, nil

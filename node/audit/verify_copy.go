@@ -30,7 +30,7 @@ func readCopyCheck(dir string) (*copyCheck, error) {
 
 // findGapInCopy starts a gap if a record that does not follow from the previous one has a reason that a copy can have.
 func (c *checker) findGapInCopy(line []byte, r Record, file string, number int) {
-	if c.verified.Records == 0 {
+	if c.verified.Records == 0 && !isFirstRecord(line, c.verified.Node) {
 		c.beginCopyAt(line, r)
 	} else if number == 1 && !lacksContent(line) && !c.followsGap {
 		c.addGap(fmt.Errorf("the copy lacks records before %s", file))

@@ -10,6 +10,9 @@ import (
 // filler overwrites what a Copy may not hold, so that every line keeps its Position. JSON ignores a tab, and no record has one.
 const filler = '\t'
 
+// firstRecordMark begins the overwritten part of a log's first record. The hash of that record can no longer show that none precedes it.
+const firstRecordMark = string(filler) + " "
+
 // Withhold overwrites the arguments, results and refusals of the upstreams that mayLeave rejects. It overwrites a line that is no record
 // wholly, because its upstream is unknown.
 func (e Excerpt) Withhold(mayLeave func(upstream string) bool) {
@@ -36,7 +39,7 @@ func withholdContent(line []byte, mayLeave func(upstream string) bool) bool {
 	if _, err := in.ReadToken(); err != nil {
 		return false
 	}
-	var upstream string
+	var node, upstream string
 	var content [][]byte // each member with the comma before it
 	for in.PeekKind() != '}' {
 		start := in.InputOffset()
@@ -49,6 +52,9 @@ func withholdContent(line []byte, mayLeave func(upstream string) bool) bool {
 		if err != nil {
 			return false
 		}
+		if name == "node" {
+			node = textAt(value[1:])
+		}
 		if name == "upstream" {
 			upstream = textAt(value[1:])
 		}
@@ -59,12 +65,23 @@ func withholdContent(line []byte, mayLeave func(upstream string) bool) bool {
 	if _, err := in.ReadToken(); err != nil || in.InputOffset() != int64(len(line)-len("\n")) {
 		return false
 	}
-	if !mayLeave(upstream) {
-		for _, member := range content {
-			fill(member)
-		}
+	if len(content) == 0 || mayLeave(upstream) {
+		return true
+	}
+	isFirst := isFirstRecord(line[:len(line)-len("\n")], node)
+	for _, member := range content {
+		fill(member)
+	}
+	if isFirst {
+		copy(content[0], firstRecordMark)
 	}
 	return true
+}
+
+// isFirstRecord reports whether a line is the first record that a node has ever written, with or without its content.
+func isFirstRecord(line []byte, node string) bool {
+	record, chain, ok := unlink(line)
+	return ok && (firstChain(node).next(record) == chain || bytes.Contains(line, []byte(firstRecordMark)))
 }
 
 // blankLine overwrites a line, which is given with its newline, and ends it with a mark.

@@ -52,3 +52,24 @@ func FuzzWithhold(f *testing.F) {
 		}
 	})
 }
+
+func TestCopyKnowsWhetherARecordWithoutContentBeginsTheLog(t *testing.T) {
+	l, c := open(t, t.TempDir()), openCopies(t, t.TempDir()).Of("n1")
+	for range 2 {
+		l.mustAppend(t, Record{Kind: KindUse, Upstream: "confined", Arguments: json.RawMessage(`{}`)})
+		l.endSegment()
+	}
+	head := l.writeSynced(t, "last")
+	copyAll(t, c, l, func(string) bool { return false })
+	for _, wantWhole := range []bool{true, false} {
+		extent, err := c.Extent()
+		v, _ := verifyCopy(c, Known{Head: head}) // it always reports the withheld content
+		if err != nil || extent.Since.IsZero() != wantWhole || v.CopiedSince.IsZero() != wantWhole || len(v.Breaks) > 0 {
+			t.Errorf("got %+v (err %v) and %+v, want the copy to have the log's beginning: %t", extent, err, v, wantWhole)
+		}
+		segments, _ := c.files()
+		if err := c.delete(segments[0]); err != nil {
+			t.Fatal(err)
+		}
+	}
+}

@@ -29,7 +29,7 @@ func (e *entry) parse(line []byte) bool {
 			break
 		}
 		value, rest = cutValue(rest[1:])
-		for len(rest) > 0 && rest[0] == '\t' { // a copy has tabs in the place of withheld fields
+		for len(rest) > 0 && (rest[0] == '\t' || rest[0] == ' ') { // a copy has white space in the place of withheld fields
 			rest = rest[1:]
 		}
 		if len(rest) == 0 {
