@@ -32,7 +32,7 @@ func copyExcerpt(t *testing.T, to *Copy, from Source, at Position, mayLeave func
 	t.Helper()
 	e, err := from.Excerpt(at)
 	if mayLeave != nil {
-		e.Withhold(mayLeave)
+		e.Withhold(func(upstream string, _ time.Time) bool { return mayLeave(upstream) })
 	}
 	if err := errors.Join(err, to.Append(at, e)); err != nil {
 		t.Fatalf("copying from %+v: %v", at, err)

@@ -3,6 +3,7 @@ package audit
 import (
 	"bytes"
 	"slices"
+	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
 )
@@ -13,9 +14,9 @@ const filler = '\t'
 // firstRecordMark begins the overwritten part of a log's first record. The hash of that record can no longer show that none precedes it.
 const firstRecordMark = string(filler) + " "
 
-// Withhold overwrites the arguments, results and refusals of the upstreams that mayLeave rejects. It overwrites a line that is no record
+// Withhold overwrites the arguments, results and refusals of the records that mayLeave rejects. It overwrites a line that is no record
 // wholly, because its upstream is unknown.
-func (e Excerpt) Withhold(mayLeave func(upstream string) bool) {
+func (e Excerpt) Withhold(mayLeave func(upstream string, written time.Time) bool) {
 	for line := range bytes.Lines(e.Lines) {
 		isWhole := bytes.HasPrefix(line, []byte(`{"time":"`)) && looksWhole(line)
 		switch {
@@ -34,7 +35,7 @@ func mayHaveContent(line []byte) bool {
 }
 
 // withholdContent applies Withhold to one record. It returns false if the line cannot be parsed.
-func withholdContent(line []byte, mayLeave func(upstream string) bool) bool {
+func withholdContent(line []byte, mayLeave func(upstream string, written time.Time) bool) bool {
 	in := jsontext.NewDecoder(bytes.NewBuffer(line), jsontext.AllowDuplicateNames(true), jsontext.AllowInvalidUTF8(true))
 	if _, err := in.ReadToken(); err != nil {
 		return false
@@ -65,7 +66,7 @@ func withholdContent(line []byte, mayLeave func(upstream string) bool) bool {
 	if _, err := in.ReadToken(); err != nil || in.InputOffset() != int64(len(line)-len("\n")) {
 		return false
 	}
-	if len(content) == 0 || mayLeave(upstream) {
+	if len(content) == 0 || mayLeave(upstream, timeOf(line)) {
 		return true
 	}
 	isFirst := isFirstRecord(line[:len(line)-len("\n")], node)

@@ -6,6 +6,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"time"
 )
 
 func TestContentOfConfinedUpstreamsIsWithheldAndTheRestOfTheRecordStays(t *testing.T) {
@@ -38,7 +39,7 @@ func FuzzWithhold(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		e := Excerpt{Lines: []byte(text + "\n")}
-		e.Withhold(func(string) bool { return false })
+		e.Withhold(func(string, time.Time) bool { return false })
 		if len(e.Lines) != len(text)+1 || bytes.Count(e.Lines, []byte("\n")) != strings.Count(text, "\n")+1 {
 			t.Fatalf("Withhold moved the lines of %q: %q", text, e.Lines)
 		}

@@ -170,3 +170,20 @@ func TestCopyingGoesOnAfterTheWholeCopyOfAnIdleNodeHasExpired(t *testing.T) {
 		}
 	})
 }
+
+func TestContentOfADeletedUpstreamStaysInItsRegionWhenTheNameIsUsedAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a := w.join("a", raftfsm.RoleVoter)
+		a.write(audit.Record{ID: "before", Upstream: "hr", Arguments: []byte(`{}`)})
+		w.pass(time.Second)
+		w.must(&raftfsm.PutUpstream{Time: time.Now().UnixMilli(), Upstream: raftfsm.Upstream{Name: "hr", URL: "https://hr.example"}})
+		a.write(audit.Record{ID: "after", Upstream: "hr", Arguments: []byte(`{}`)})
+		a.record("last")
+		far := w.joinIn("us", "far", raftfsm.RoleVoter)
+		w.pass(5 * time.Second)
+		if got := fmt.Sprint(far.omitted(a)); got != "[before]" {
+			t.Errorf("the records without content are %s, want [before]", got)
+		}
+	})
+}

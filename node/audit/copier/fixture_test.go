@@ -66,8 +66,10 @@ func (w *world) Members() (members []cluster.Member) {
 	return members
 }
 
-// join starts a node. The first one must be a voter.
-func (w *world) join(id string, role raftfsm.NodeRole) *testNode {
+// join starts a node in the region eu. The first one must be a voter.
+func (w *world) join(id string, role raftfsm.NodeRole) *testNode { return w.joinIn("eu", id, role) }
+
+func (w *world) joinIn(region, id string, role raftfsm.NodeRole) *testNode {
 	n := &testNode{w: w, role: role}
 	n.free.Store(1 << 40)
 	own, err := audit.Open(audit.Config{Dir: w.TempDir(), Node: id})
@@ -82,7 +84,7 @@ func (w *world) join(id string, role raftfsm.NodeRole) *testNode {
 	w.nodes.Store(id, n)
 
 	hash := sha256.Sum256([]byte(id))
-	record := raftfsm.Node{ID: id, Role: role, Region: "eu", ClusterAddr: id + ":1", KeyHash: hash, WrapKey: hash[:], Level: raftfsm.Level}
+	record := raftfsm.Node{ID: id, Role: role, Region: region, ClusterAddr: id + ":1", KeyHash: hash, WrapKey: hash[:], Level: raftfsm.Level}
 	if _, isFormed := w.Read().Cluster(); isFormed {
 		token := raftfsm.JoinToken{ID: id, PublicKey: hash[:], Role: role, ExpireTime: 1}
 		w.must(&raftfsm.PutJoinToken{Token: token}, &raftfsm.AdmitNode{TokenID: id, Node: record})
@@ -153,6 +155,17 @@ func (n *testNode) record(id string) {
 func (n *testNode) copied(of *testNode) (ids []string) {
 	n.w.check(n.Copies.Of(of.Node).Search(n.w.Context(), audit.Filter{}, func(r audit.Record) bool {
 		ids = append(ids, r.ID)
+		return true
+	}))
+	return ids
+}
+
+// omitted returns the ids of the records that lack their content in this node's copy of another's log.
+func (n *testNode) omitted(of *testNode) (ids []string) {
+	n.w.check(n.Copies.Of(of.Node).Search(n.w.Context(), audit.Filter{}, func(r audit.Record) bool {
+		if r.ContentOmitted {
+			ids = append(ids, r.ID)
+		}
 		return true
 	}))
 	return ids

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/http"
+	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
@@ -58,7 +59,7 @@ func (c *Copier) serveSegments(_ context.Context, q copyRequest) ([]string, erro
 }
 
 // serveExcerpt sends recorded content only to a voter in the region of the log's node, or in the regions of the call's upstream. A deleted
-// upstream may have had regions, so its content stays too.
+// upstream may have had regions, so its content stays too, even if a later upstream has taken its name.
 func (c *Copier) serveExcerpt(to cluster.Peer, q copyRequest) (audit.Excerpt, error) {
 	source, err := c.sourceOf(q.Node)
 	if err != nil {
@@ -71,9 +72,9 @@ func (c *Copier) serveExcerpt(to cluster.Peer, q copyRequest) (audit.Excerpt, er
 	}
 	e, err := source.Excerpt(q.From)
 	if err == nil && voter.Region != regionOf(view, q.Node) {
-		e.Withhold(func(upstream string) bool {
+		e.Withhold(func(upstream string, written time.Time) bool {
 			u, exists := view.Upstream(upstream)
-			return exists && keyrings.MayOpen(u.Regions, voter.Region)
+			return exists && written.UnixMilli() >= u.CreateTime && keyrings.MayOpen(u.Regions, voter.Region)
 		})
 	}
 	return e, err

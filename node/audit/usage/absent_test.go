@@ -19,7 +19,7 @@ func copyLog(t *testing.T, l *audit.Log, to *audit.Copy) {
 	err = errors.Join(syncErr, err, to.Expect(names))
 	for _, end := range to.Unfinished() {
 		e, readErr := l.Excerpt(end)
-		e.Withhold(func(string) bool { return false })
+		e.Withhold(func(string, time.Time) bool { return false })
 		err = errors.Join(err, readErr, to.Append(end, e))
 	}
 	if err != nil {
