@@ -187,3 +187,33 @@ func TestContentOfADeletedUpstreamStaysInItsRegionWhenTheNameIsUsedAgain(t *test
 		}
 	})
 }
+
+func TestVoterInTheNodesRegionWaitsForTheContent(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		near, far := w.join("near", raftfsm.RoleVoter), w.joinIn("us", "far", raftfsm.RoleVoter)
+		edge := w.join("e", raftfsm.RoleEdge)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
+		defer cancel()
+		recordDuringCut := func(id string) {
+			w.cut(near, edge, true)
+			edge.write(audit.Record{ID: id, Upstream: "confined", Arguments: []byte(`{}`)})
+			edge.record("head")
+			w.pass(10 * time.Second)
+		}
+		recordDuringCut("1")
+		if err := edge.HandOver(ctx, true); err == nil {
+			t.Error("HandOver succeeded although only the distant voter has the log")
+		}
+		w.cut(near, edge, false)
+		w.pass(time.Minute)
+		if len(near.copied(edge)) != 2 || len(near.omitted(edge)) > 0 {
+			t.Errorf("the copy has %v, and %v without content, want two whole records", near.copied(edge), near.omitted(edge))
+		}
+
+		recordDuringCut("2")
+		if err := far.HandOver(ctx, true); err != nil || len(near.copied(edge)) != 4 {
+			t.Errorf("after the distant voter's HandOver (err %v), the copy has %v, want four records", err, near.copied(edge))
+		}
+	})
+}

@@ -33,7 +33,8 @@ type handOverRequest struct {
 func (c *Copier) HasKeeper() bool { return len(c.otherKeepers(c.Cluster.Read())) > 0 }
 
 // HandOver returns once another voter has every record that this node has written so far. If isLeaving, that voter must also have what
-// this node's own copies hold. HandOver fails when ctx ends, or as soon as no voter is working on it.
+// this node's own copies hold. While a voter in this node's region is up, only such a voter counts, because the others may lack recorded
+// content. HandOver fails when ctx ends, or as soon as no voter that counts is working on it.
 func (c *Copier) HandOver(ctx context.Context, isLeaving bool) error {
 	view := c.Cluster.Read()
 	q := handOverRequest{End: c.Own.End(), WithCopies: isLeaving && c.keepsCopies(view, c.Node)}
@@ -47,9 +48,13 @@ func (c *Copier) HandOver(ctx context.Context, isLeaving bool) error {
 			return errors.New("no voter is up to copy the audit log")
 		}
 		lacks, failures := c.askToCopy(ctx, voters, q)
+		near, _ := splitByRegion(view, voters, c.Node)
 		var problems []string
 		isAnyWorking := false
 		for i, voter := range voters {
+			if len(near) > 0 && !slices.Contains(near, voter) {
+				continue
+			}
 			if failures[i] != nil {
 				problems = append(problems, fmt.Sprintf("%s: %v", voter, failures[i]))
 				continue
@@ -103,6 +108,7 @@ func (c *Copier) hurry(from cluster.Peer, q handOverRequest) {
 	if q.WithCopies && from.IsVoter() {
 		for _, p := range c.pulls {
 			p.retryAt = time.Time{}
+			p.leavingVoter = from.ID
 		}
 	}
 	c.scanSoon()

@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const (
@@ -55,6 +56,8 @@ type pull struct {
 	lagsSince  time.Time // since when the copy is known to lack records, or zero
 	hasContact bool      // the node itself has answered the last attempt
 	problem    error     // why the last attempt failed, or nil
+	// leavingVoter is the voter that has asked, since the goal was set, for its copies to be taken.
+	leavingVoter string
 
 	// Only the running pull uses these fields.
 	listedBy string // the source whose newest segment the copy expects, or ""
@@ -67,6 +70,7 @@ func (p *pull) setGoal(g goal, now time.Time) bool {
 		p.goal = g
 		p.isDone = false
 		p.drained = nil
+		p.leavingVoter = ""
 		p.retryAt = time.Time{}
 	}
 	if p.isRunning || p.isDone || now.Before(p.retryAt) {
@@ -140,9 +144,19 @@ func (c *Copier) drainVoters(ctx context.Context, p *pull, g goal) (failure erro
 		return context.Cause(ctx)
 	}
 	var drained []string
-	task.Locked(&c.mu, func() { drained = p.drained })
+	var leavingVoter string
+	task.Locked(&c.mu, func() {
+		drained = p.drained
+		leavingVoter = p.leavingVoter
+	})
+	near, far := splitByRegion(c.Cluster.Read(), g.voters, p.copy.Node())
+	// A distant voter's copy may lack content, and a line is never replaced. So a voter in the node's region waits for the node instead,
+	// unless the node will not return, or the distant copy is about to go.
+	if !g.isRemoved && c.sharesRegionWith(p.copy.Node()) {
+		far = slices.DeleteFunc(far, func(voter string) bool { return voter != leavingVoter })
+	}
 	down := c.downMembers()
-	for _, voter := range c.regionFirst(g.voters, p.copy.Node()) {
+	for _, voter := range slices.Concat(near, far) {
 		if voter == p.copy.Node() || slices.Contains(drained, voter) {
 			continue
 		}
@@ -161,10 +175,13 @@ func (c *Copier) drainVoters(ctx context.Context, p *pull, g goal) (failure erro
 	return failure
 }
 
-// regionFirst puts the voters in a node's region first, because nothing is withheld from their copies.
-func (c *Copier) regionFirst(voters []string, node string) []string {
+func (c *Copier) sharesRegionWith(node string) bool {
 	view := c.Cluster.Read()
-	var near, far []string
+	return regionOf(view, c.Node) == regionOf(view, node)
+}
+
+// splitByRegion separates the voters in a node's region, from whose copies nothing is withheld, from the others.
+func splitByRegion(view raftfsm.View, voters []string, node string) (near, far []string) {
 	for _, voter := range voters {
 		if regionOf(view, voter) == regionOf(view, node) {
 			near = append(near, voter)
@@ -172,7 +189,7 @@ func (c *Copier) regionFirst(voters []string, node string) []string {
 			far = append(far, voter)
 		}
 	}
-	return append(near, far...)
+	return near, far
 }
 
 // drain copies lines from one source until it has no more.
