@@ -66,6 +66,7 @@ func (cs *Copies) Of(node string) *Copy {
 	if c == nil {
 		c = &Copy{node: node, set: cs}
 		c.folder.dir = filepath.Join(cs.dir, node)
+		c.folder.isCopy = true
 		cs.byNode[node] = c
 	}
 	return c

@@ -104,3 +104,29 @@ func TestInventedOldSegmentsDoNotExpireYoungRecords(t *testing.T) {
 		t.Errorf("the copy has %s, want [3 3]", got)
 	}
 }
+
+func TestInventedSegmentDoesNotHideARealOneFromSearches(t *testing.T) {
+	c, now := openCopies(t, t.TempDir()).Of("n1"), time.Now().UTC()
+	add := func(named time.Time, times ...time.Time) {
+		var lines []byte
+		for _, at := range times {
+			lines = fmt.Appendf(lines, `{"time":%q,"id":"1","kind":"use","node":"n1"}`+"\n", at.Format(time.RFC3339Nano))
+		}
+		name := named.Format(segmentTime)
+		if err := errors.Join(c.Expect([]string{name}), c.Append(Position{Segment: name}, Excerpt{Lines: lines, IsFinal: true})); err != nil {
+			t.Fatal(err)
+		}
+	}
+	add(now, now.AddDate(0, 0, -2), now) // a record that was held back begins the segment
+	add(now.Add(1), now.AddDate(-20, 0, 0))
+	for _, limit := range []int{0, 10} {
+		found := 0
+		err := c.Search(t.Context(), Filter{Since: now.Add(-time.Minute), Limit: limit}, func(Record) bool {
+			found++
+			return true
+		})
+		if err != nil || found != 1 {
+			t.Errorf("with the limit %d, the search found %d records (err %v), want 1", limit, found, err)
+		}
+	}
+}

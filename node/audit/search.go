@@ -16,6 +16,7 @@ import (
 // folder searches the files of one node's log, which may be the original or a Copy.
 type folder struct {
 	dir    string
+	isCopy bool
 	recent indexCache
 }
 
@@ -164,7 +165,7 @@ func (d *folder) search(ctx context.Context, f Filter, damaged *DamagedError, yi
 		return err
 	}
 	for i, s := range segments {
-		if !f.Since.IsZero() && s.endsBefore(segments[i+1:], f.Since) {
+		if !f.Since.IsZero() && d.endsBefore(s, segments[i+1:], f.Since) {
 			continue
 		}
 		more := true
@@ -194,7 +195,7 @@ func (d *folder) newest(ctx context.Context, f Filter, segments []segment, damag
 		if isFull {
 			since = found[0].Time
 		}
-		if !since.IsZero() && s.endsBefore(segments[i+1:], since) {
+		if !since.IsZero() && d.endsBefore(s, segments[i+1:], since) {
 			continue
 		}
 		err := d.read(ctx, s, f, damaged, func(blocks []block, read func(block, func(Record) bool) error) error {
@@ -231,8 +232,12 @@ func (d *folder) newest(ctx context.Context, f Filter, segments []segment, damag
 }
 
 // endsBefore reports whether all records of a segment are older than at. It needs no index, because the start of the following segment
-// bounds the end of this one.
-func (s segment) endsBefore(following []segment, at time.Time) bool {
+// bounds the end of this one. In a Copy, an intruder on the node could have invented the following segment.
+func (d *folder) endsBefore(s segment, following []segment, at time.Time) bool {
+	if d.isCopy {
+		ended, err := s.lastWriteTime()
+		return err == nil && ended.Add(time.Hour).Before(at) // the voter's clock may be behind the node's
+	}
 	if len(following) == 0 {
 		return false
 	}

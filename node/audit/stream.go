@@ -36,7 +36,7 @@ func (p Position) NextSegment() Position {
 func (l *Log) PositionBefore(since time.Time) Position {
 	segments, _ := segmentsIn(l.Dir)
 	for i, s := range segments {
-		if !s.endsBefore(segments[i+1:], since) {
+		if !l.folder.endsBefore(s, segments[i+1:], since) {
 			return Position{Segment: s.name()}
 		}
 	}
