@@ -39,6 +39,7 @@ type Copy struct {
 	deleted    string           // the newest segment that was deleted; neither it nor an older one is copied again
 	unfinished map[string]int64 // the synced size of each unfinished segment
 	loadErr    error            // why the two fields above are unknown
+	isLoaded   bool             // the two fields were read from the disk, and no write has failed since
 	version    uint64           // counts the changes
 	extent     *Extent          // nil if it is not known
 }
@@ -50,8 +51,10 @@ func (c *Copy) Node() string { return c.node }
 func (c *Copy) Expect(names []string) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if err := c.loadLocked(); err != nil { // somebody may have deleted files
-		return err
+	if !c.isLoaded { // loading syncs every unfinished segment, so a node must not be able to cause it
+		if err := c.loadLocked(); err != nil {
+			return err
+		}
 	}
 	known, err := c.namesLocked()
 	if err != nil {
@@ -106,6 +109,7 @@ func (c *Copy) Append(at Position, e Excerpt) error {
 		return fmt.Errorf("the copy of audit segment %s does not end at byte %d", at.Segment, at.Offset)
 	}
 	if err := c.writeLocked(at, e.Lines); err != nil {
+		c.isLoaded = false // somebody may have changed or deleted files
 		return fmt.Errorf("write the copy of audit segment %s: %w", at.Segment, err)
 	}
 	if !e.IsFinal {

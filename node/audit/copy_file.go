@@ -85,6 +85,7 @@ func makeDurableDir(dir string) error {
 func (c *Copy) loadLocked() error {
 	deleted, unfinished, err := c.readState()
 	c.loadErr = err
+	c.isLoaded = err == nil
 	c.deleted = deleted
 	c.unfinished = unfinished
 	c.noteChangeLocked()

@@ -262,6 +262,27 @@ func TestNodeCannotChangeItsCopyOrWriteForAnother(t *testing.T) {
 	}
 }
 
+func TestCopyIsLoadedAgainOnlyAfterAFailedWrite(t *testing.T) {
+	l, c := open(t, t.TempDir()), openCopies(t, t.TempDir()).Of("n1")
+	l.writeSynced(t, "1")
+	copyAll(t, c, l, nil)
+	version := c.Version()
+	expectSegmentsOf(t, c, l)
+	if c.Version() != version {
+		t.Error("a list without new segments made the copy load its files again")
+	}
+	if err := os.RemoveAll(c.folder.dir); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Append(c.Unfinished()[0], Excerpt{Lines: []byte("{}\n")}); err == nil {
+		t.Error("Append to a deleted file succeeded")
+	}
+	copyAll(t, c, l, nil)
+	if got := fmt.Sprint(copiedIDs(t, c)); got != "[1]" {
+		t.Errorf("the repaired copy has %s, want [1]", got)
+	}
+}
+
 func TestCopyOfALaterFormatIsRefused(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, fstest.MapFS{"n1/" + copyFile: {Data: []byte(`{"format":2}`)}}); err != nil {
