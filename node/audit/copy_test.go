@@ -313,7 +313,12 @@ func TestVerifyOfACopySaysWhatTheCopyLacks(t *testing.T) {
 		t.Fatal(err)
 	}
 	v, err = verifyCopy(c, Known{Head: head})
-	if err != nil || v.Proven != 1 || v.CheckCopiedSince(time.Now(), 0) == nil || v.CheckCopiedSince(time.Now().AddDate(0, 0, 2), 0) != nil {
+	inTwoDays := time.Now().AddDate(0, 0, 2)
+	if v.CheckCopiedSince(inTwoDays, 0) == nil {
+		t.Error("a copy that begins later was accepted without a retention")
+	}
+	isAcceptedNow := v.CheckCopiedSince(time.Now(), MinRetention) == nil
+	if err != nil || v.Proven != 1 || isAcceptedNow || v.CheckCopiedSince(inTwoDays, MinRetention) != nil {
 		t.Errorf("Verify of a copy that begins later = %+v, %v, want that accepted only once its first record is a day old", v, err)
 	}
 

@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// copyCheck is the state of Verify for a voter's Copy, which may lack parts of the log without anybody having tampered with it. Every such
-// part is reported, so an intruder gains nothing by making a log pass for a copy.
+// copyCheck is the state of Verify for a voter's Copy, which may lack parts of the log without anybody having tampered with it. An intruder
+// can make any log pass for a copy by adding copyFile. So every such part fails the verification, except for a beginning that is older than
+// the retention that the auditor names: see Verified.CheckCopiedSince.
 type copyCheck struct {
 	node         string
 	withheld     int // the number of records without their content
@@ -67,10 +68,18 @@ func (c *checker) checkCopy() {
 	}
 }
 
-// CheckCopiedSince returns an error if the log is a copy that lacks records younger than retention, or than MinRetention.
+// CheckCopiedSince returns an error if the log is a copy that lacks records younger than retention, or than MinRetention. If
+// retention is 0, no later beginning is accepted.
 func (v *Verified) CheckCopiedSince(now time.Time, retention time.Duration) error {
+	if v.CopiedSince.IsZero() {
+		return nil
+	}
+	if retention == 0 {
+		return fmt.Errorf("%w: the copy lacks the records before %s: if they have expired, pass the voter's retention as --retention",
+			errUnchecked, v.CopiedSince.UTC().Format(time.DateTime))
+	}
 	retention = max(retention, MinRetention)
-	if v.CopiedSince.IsZero() || now.Sub(v.CopiedSince) >= retention {
+	if now.Sub(v.CopiedSince) >= retention {
 		return nil
 	}
 	return fmt.Errorf("%w: the copy lacks the records before %s, which are not %g hours old",
