@@ -22,8 +22,6 @@ const (
 	headerTimeout = 2 * time.Second
 )
 
-var errNoHeader = fmt.Errorf("no response within %s", headerTimeout)
-
 // peersFor returns the other members that match f, apart from those that have stopped, which are in down. Nodes that cannot serve
 // the query are returned in missing, with the reason.
 func (l *Log) peersFor(f audit.Filter) (ids []string, down []copier.Absence, missing audit.MissingError) {
@@ -122,9 +120,10 @@ func (s *search) searchPeer(ctx context.Context, node string) {
 	defer cancel()
 	asking, giveUp := context.WithCancelCause(asking)
 	defer giveUp(nil)
-	patience := task.AfterFunc(headerTimeout, func() {
+	timeout := s.copier.Patience(node, headerTimeout)
+	patience := task.AfterFunc(timeout, func() {
 		if extent, _ := s.copier.Copies.Of(node).Extent(); !extent.Until.IsZero() { // without a copy, waiting is the best that is left
-			giveUp(errNoHeader)
+			giveUp(fmt.Errorf("no response within %s", timeout))
 		}
 	})
 	defer patience.Stop()

@@ -217,3 +217,21 @@ func TestVoterInTheNodesRegionWaitsForTheContent(t *testing.T) {
 		}
 	})
 }
+
+func TestRecentStopShowsThatASilentNodesCopyIsComplete(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a, edge := w.join("a", raftfsm.RoleVoter), w.join("e", raftfsm.RoleEdge)
+		w.pass(time.Second)
+		w.check(edge.Own.Append(t.Context(), audit.Record{Kind: audit.KindNode, Change: audit.ChangeStop}))
+		w.check(edge.HandOver(t.Context(), false))
+		for _, isRecent := range []bool{true, false} {
+			gap := a.Gap(Absence{Node: edge.Node, Why: errSilent}, time.Time{}, time.Time{})
+			patience := a.Patience(edge.Node, time.Minute)
+			if (gap == nil) != isRecent || (patience == stoppedPatience) != isRecent {
+				t.Errorf("got the gap %v and the patience %s, want the stop to count: %t", gap, patience, isRecent)
+			}
+			w.pass(stopNoticeDelay)
+		}
+	})
+}

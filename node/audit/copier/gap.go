@@ -11,6 +11,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+const (
+	// stopNoticeDelay is how long a node that has stopped may still pass for alive.
+	stopNoticeDelay = 15 * time.Second
+	// stoppedPatience is how long a request waits for such a node, which may have started again.
+	stoppedPatience = 300 * time.Millisecond
+)
+
 // Absence says why a node's records have to come from the copy.
 type Absence struct {
 	Node string
@@ -66,8 +73,18 @@ func (c *Copier) Gap(a Absence, since, until time.Time) error {
 }
 
 // isLastWord reports whether a copy ends where its node has stopped for the last time. A later head shows that the node has run again.
+// A node that does not answer may also have run again while cut off, so its stop counts only while it is recent.
 func (c *Copier) isLastWord(a Absence, extent audit.Extent) bool {
 	head, ok := c.Cluster.Read().AuditHead(a.Node)
 	hasRunAgain := ok && audit.Chain(head.Chain) != extent.Last && time.UnixMilli(head.Time).After(extent.Until)
-	return a.HasEnded && extent.IsStopped && !hasRunAgain
+	isRecent := time.Since(extent.Until).Abs() < stopNoticeDelay
+	return (a.HasEnded || isRecent) && extent.IsStopped && !hasRunAgain
+}
+
+// Patience returns how long to wait for a member's answer before its copy is used. That is usual, unless the member has just stopped.
+func (c *Copier) Patience(node string, usual time.Duration) time.Duration {
+	if extent, err := c.Copies.Of(node).Extent(); err == nil && c.isLastWord(Absence{Node: node}, extent) {
+		return stoppedPatience
+	}
+	return usual
 }

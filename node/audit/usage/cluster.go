@@ -47,12 +47,17 @@ func Share(c *cluster.Node, own *Totals, absent *Absent, copies *copier.Copier) 
 		r.limitGroups(rpc.MaxMessage * 3 / 4)
 		return r, err
 	})
+	askUnlessStopped := func(ctx context.Context, node string, q Query) (Report, error) {
+		ctx, cancel := context.WithTimeout(ctx, copies.Patience(node, peopleTimeout))
+		defer cancel()
+		return ask(ctx, node, q)
+	}
 	return func(ctx context.Context, q Query) (Merged, error) {
 		p, err := PeriodNamed(q.Period)
 		if err != nil {
 			return Merged{}, err
 		}
-		all, down := collect(ctx, c.Members(), ask, q, p)
+		all, down := collect(ctx, c.Members(), askUnlessStopped, q, p)
 		// A node that was removed during the query is in the totals of removed nodes, so it must not count as down too.
 		removed := copier.RemovedBetween(c.Read(), p.Start(q.Now), time.Time{})
 		down = slices.DeleteFunc(down, func(a copier.Absence) bool { return slices.Contains(nodesOf(removed), a.Node) })
