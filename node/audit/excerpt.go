@@ -80,6 +80,17 @@ func (l *Log) Excerpt(from Position) (Excerpt, error) {
 	return Excerpt{}, nil
 }
 
+// OldestTime returns the time of the first record that the log still has, or zero.
+func (l *Log) OldestTime() (time.Time, error) {
+	segments, err := segmentsIn(l.Dir)
+	for _, s := range segments {
+		if line, err := s.firstRecord(); line != nil || err != nil {
+			return timeOf(line), err
+		}
+	}
+	return time.Time{}, err
+}
+
 // markCopied creates copiedFile.
 func (l *Log) markCopied() error {
 	if l.isCopied() {

@@ -132,9 +132,8 @@ func TestNodeCannotLeaveWhileItsLogCannotBeCopiedUnlessCopiesAreOff_Long(t *test
 
 	a.apply(&raftfsm.PutSettings{Settings: raftfsm.Settings{Name: raftfsm.SettingsName, NoAuditCopies: true}})
 	e.catchUpWith(a)
-	if err := e.clusterAPI.Leave(t.Context()); err != nil {
-		t.Errorf("leaving without copies: %v", err)
-	}
+	loss, err := e.apiClient(a.owner).Leave(t.Context())
+	assertThat(t, "the node to leave, and to say where its records are", err == nil && strings.Contains(loss, "only on its disk"), loss, err)
 }
 
 func TestRecordedContentIsCopiedOnlyWithinItsRegions_Long(t *testing.T) {

@@ -22,6 +22,7 @@ records, the command fails and the node serves again.
 The node's id cannot be reused. To stop a node temporarily, stop its process instead.
 
 Clients' sessions continue. Wipe the node's disk afterwards, because it still holds the session key: see "node remove".
+If the command names audit records that exist only on that disk, save them first.
 
 --data-dir always addresses the node of that directory, even behind a load balancer.`,
 		Args: noArgs,
@@ -31,14 +32,18 @@ Clients' sessions continue. Wipe the node's disk afterwards, because it still ho
 			return err
 		}
 		note(c, "node %s at %s is leaving cluster %s", s.ID, s.URL, s.ClusterID)
-		if err := node.Leave(ctx); err != nil {
+		auditLoss, err := node.Leave(ctx)
+		if err != nil {
 			return err
 		}
 		note(c, "the node has left the cluster and is stopping")
 		if retired := wire.RetireBackupKey(s.BackupKeys, s.ID); retired != nil {
 			note(c, "%s", retired.Notice())
 		}
-		for _, line := range describeSessions(s.ID, s, false) {
+		if auditLoss != "" {
+			note(c, `warning: %s: keep the folder "audit" of its data directory`, auditLoss)
+		}
+		for _, line := range describeSessions(s.ID, s, false, auditLoss != "") {
 			note(c, "%s", line)
 		}
 		return nil
@@ -81,7 +86,7 @@ It works for a node that has already left, too.`,
 		var sessions []string
 		if i := slices.IndexFunc(members, func(m *wire.Member) bool { return m.ID == args[0] }); i >= 0 {
 			note(c, "removing node %s at %s from %s", args[0], members[i].URL, describeTarget(before))
-			sessions = describeSessions(args[0], before, options.Compromised)
+			sessions = describeSessions(args[0], before, options.Compromised, false)
 		} else if options.Compromised {
 			sessions = []string{"all MCP sessions end within seconds, unless the node's earlier removal has ended them"}
 		}
@@ -123,7 +128,8 @@ func printExposed(t *table, credentials []string, isCompromised bool) {
 }
 
 // describeSessions tells what the removal of a member does to clients' sessions. before is the status from before the removal.
-func describeSessions(id string, before wire.Status, isCompromised bool) []string {
+// hasOnlyRecords is set if some audit records are known to exist only on the member's disk.
+func describeSessions(id string, before wire.Status, isCompromised, hasOnlyRecords bool) []string {
 	const ended = "all MCP sessions end within seconds, and many clients must then be restarted"
 	switch {
 	case isCompromised:
@@ -131,8 +137,12 @@ func describeSessions(id string, before wire.Status, isCompromised bool) []strin
 	case before.PendingUpgrade != nil:
 		return []string{"the upgrade was not finished, so " + ended}
 	}
+	advice := "wipe the node's disk"
+	if hasOnlyRecords {
+		advice = "guard the node's disk"
+	}
 	return []string{
-		"wipe the node's disk, because its session key is still in use, and can decrypt cookies and forge session ids",
+		advice + ", because its session key is still in use, and can decrypt cookies and forge session ids",
 		"if the disk may be in other hands, run `sallyport node remove " + id + " --compromised`, which ends all sessions",
 	}
 }

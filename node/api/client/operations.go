@@ -171,9 +171,13 @@ func (c *Client) Transfer(ctx context.Context, to string) error {
 	return c.postNoContent(ctx, "/v1/transfer", map[string]string{"to": to})
 }
 
-// Leave makes the client's node leave its cluster and stop.
-func (c *Client) Leave(ctx context.Context) error {
-	return c.sendNoContent(ctx, request{method: http.MethodPost, path: wire.PathLeave})
+// Leave makes the client's node leave its cluster and stop. auditLoss says which audit records exist only on the node's disk, if any.
+func (c *Client) Leave(ctx context.Context) (auditLoss string, _ error) {
+	resp, err := c.send(ctx, request{method: http.MethodPost, path: wire.PathLeave})
+	if err != nil {
+		return "", err
+	}
+	return resp.Header.Get("Sallyport-Audit-Loss"), resp.Body.Close()
 }
 
 // CreateJoinToken creates a token with which nodes can join.

@@ -49,7 +49,11 @@ func (l *Log) reportLastHead(ctx context.Context) {
 	}
 }
 
-// FindLoss says which records of a removed node this voter's copy may lack, or returns nil if it has them all.
+// FindLoss says which records of a removed node this voter's copy may lack, or returns nil if it has them all. For this node, after
+// it has left, FindLoss says which records it could not hand over.
 func (l *Log) FindLoss(node string) error {
+	if node == l.node {
+		return l.copier.FindUncopied()
+	}
 	return l.copier.Gap(copier.AbsenceOfRemoved(node), time.Time{}, time.Time{})
 }

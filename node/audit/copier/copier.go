@@ -10,6 +10,7 @@ import (
 	"context"
 	"net/http"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"golang.org/x/time/rate"
@@ -62,6 +63,8 @@ type Copier struct {
 	backlog   *rate.Limiter
 	fallbacks chan struct{} // a semaphore
 	wake      chan struct{} // asks Run for a scan
+
+	handedOverSince atomic.Int64 // the earliest handOverResponse.Since of the last HandOver
 
 	mu        sync.Mutex // protects the following, and the status of each pull
 	pulls     map[string]*pull

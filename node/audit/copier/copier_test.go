@@ -235,3 +235,20 @@ func TestRecentStopShowsThatASilentNodesCopyIsComplete(t *testing.T) {
 		}
 	})
 }
+
+func TestLeavingNodeLearnsWhichRecordsTheVotersHaveDeleted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(t)
+		a, edge := w.join("a", raftfsm.RoleVoter), w.join("e", raftfsm.RoleEdge)
+		edge.record("old")
+		w.pass(27 * time.Hour)
+		edge.record("new")
+		w.check(edge.HandOver(t.Context(), true))
+		w.check(edge.FindUncopied())
+		w.check(a.Copies.Expire(time.Now()))
+		w.check(edge.HandOver(t.Context(), true))
+		if got := fmt.Sprint(edge.FindUncopied()); !strings.Contains(got, "from before 2000-01-02T03:00:00Z") {
+			t.Errorf("FindUncopied = %s, want the time of the copy's first record", got)
+		}
+	})
+}

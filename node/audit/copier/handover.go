@@ -21,12 +21,18 @@ const (
 	handOverPoll = 10 * time.Millisecond
 )
 
-// handOverRequest asks a voter to copy the sender's log up to End. The response says what the voter still lacks, or is empty. An error
-// means that waiting is of no use.
+// handOverRequest asks a voter to copy the sender's log up to End. An error means that waiting is of no use.
 type handOverRequest struct {
 	End audit.Position `cbor:"end"`
 	// WithCopies is set by a voter that leaves. The other voter must also take the copies that it cannot get from their nodes.
 	WithCopies bool `cbor:"withCopies,omitempty"`
+}
+
+type handOverResponse struct {
+	// Lack says what the voter is still copying, or is empty.
+	Lack string `cbor:"lack,omitempty"`
+	// Since is audit.Extent.Since of the finished copy in Unix nanoseconds, or 0. The voter may have deleted older records.
+	Since int64 `cbor:"since,omitempty"`
 }
 
 // HasKeeper reports whether another node copies this node's log.
@@ -47,9 +53,10 @@ func (c *Copier) HandOver(ctx context.Context, isLeaving bool) error {
 		if len(voters) == 0 {
 			return errors.New("no voter is up to copy the audit log")
 		}
-		lacks, failures := c.askToCopy(ctx, voters, q)
+		responses, failures := c.askToCopy(ctx, voters, q)
 		near, _ := splitByRegion(view, voters, c.Node)
 		var problems []string
+		var beginnings []int64
 		isAnyWorking := false
 		for i, voter := range voters {
 			if len(near) > 0 && !slices.Contains(near, voter) {
@@ -59,11 +66,16 @@ func (c *Copier) HandOver(ctx context.Context, isLeaving bool) error {
 				problems = append(problems, fmt.Sprintf("%s: %v", voter, failures[i]))
 				continue
 			}
-			if lacks[i] == "" {
-				return nil
+			if responses[i].Lack == "" {
+				beginnings = append(beginnings, responses[i].Since)
+				continue
 			}
-			problems = append(problems, voter+": "+lacks[i])
+			problems = append(problems, voter+": "+responses[i].Lack)
 			isAnyWorking = true
+		}
+		if len(beginnings) > 0 {
+			c.handedOverSince.Store(slices.Min(beginnings))
+			return nil
 		}
 		if deadline, ok := ctx.Deadline(); !isAnyWorking || (ok && time.Until(deadline) < 2*handOverWait) {
 			return fmt.Errorf("no voter has a complete copy of the audit log (%s)", strings.Join(problems, "; "))
@@ -71,33 +83,60 @@ func (c *Copier) HandOver(ctx context.Context, isLeaving bool) error {
 	}
 }
 
-// askToCopy waits for all voters, although one would do, so that a search finds the records at each of them.
-func (c *Copier) askToCopy(ctx context.Context, voters []string, q handOverRequest) (lacks []string, failures []error) {
-	ctx, cancel := context.WithTimeout(ctx, silenceTimeout)
-	defer cancel()
-	lacks, failures = make([]string, len(voters)), make([]error, len(voters))
-	var asking task.WaitGroup
-	for i, voter := range voters {
-		asking.Go(func() { lacks[i], failures[i] = rpc.Ask[string](ctx, c.Transport, protocol(), voter, pathHandOver, q) })
+// FindUncopied says which of this node's records no voter had at the last HandOver, or returns nil if there are none.
+func (c *Copier) FindUncopied() error {
+	if !c.HasKeeper() {
+		return errors.New("the node's audit records are only on its disk and in any exports, " +
+			"because auditCopies is false or the upgrade is not finished")
 	}
-	asking.Wait()
-	return lacks, failures
+	since := c.handedOverSince.Load()
+	if since == 0 {
+		return nil
+	}
+	copiedSince := time.Unix(0, since).UTC()
+	if oldest, err := c.Own.OldestTime(); err == nil && !oldest.Before(copiedSince) {
+		return nil
+	}
+	return fmt.Errorf("the node's audit records from before %s are only on its disk and in any exports, "+
+		"because the voters have deleted their copies", copiedSince.Format(time.RFC3339))
 }
 
-func (c *Copier) serveHandOver(ctx context.Context, from cluster.Peer, q handOverRequest) (lack string, _ error) {
+// askToCopy waits for all voters, although one would do, so that a search finds the records at each of them.
+func (c *Copier) askToCopy(ctx context.Context, voters []string, q handOverRequest) (responses []handOverResponse, failures []error) {
+	ctx, cancel := context.WithTimeout(ctx, silenceTimeout)
+	defer cancel()
+	responses, failures = make([]handOverResponse, len(voters)), make([]error, len(voters))
+	var asking task.WaitGroup
+	for i, voter := range voters {
+		asking.Go(func() {
+			responses[i], failures[i] = rpc.Ask[handOverResponse](ctx, c.Transport, protocol(), voter, pathHandOver, q)
+		})
+	}
+	asking.Wait()
+	return responses, failures
+}
+
+func (c *Copier) serveHandOver(ctx context.Context, from cluster.Peer, q handOverRequest) (r handOverResponse, err error) {
 	if !c.keepsCopies(c.Cluster.Read(), c.Node) {
-		return "", errors.New("the node keeps no copies")
+		return r, errors.New("the node keeps no copies")
 	}
 	c.hurry(from, q)
 	ctx, cancel := context.WithTimeout(ctx, handOverWait)
 	defer cancel()
 	for range retry.Poll(ctx, handOverPoll) {
-		var err error
-		if lack, err = c.findLack(from, q); lack == "" || err != nil {
-			return lack, err
+		r.Lack, err = c.findLack(from, q)
+		if r.Lack == "" || err != nil {
+			break
 		}
 	}
-	return lack, nil
+	if r.Lack != "" || err != nil {
+		return r, err
+	}
+	extent, err := c.Copies.Of(from.ID).Extent()
+	if !extent.Since.IsZero() {
+		r.Since = extent.Since.UnixNano()
+	}
+	return r, err
 }
 
 // hurry starts the pulls that a node waits for. It needs no new head, so it also works without a leader.

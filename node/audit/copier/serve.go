@@ -35,7 +35,7 @@ func (c *Copier) Register(handle func(rpc.Route, http.Handler), peerOf func(cont
 	handle(rpc.ForVoters("POST "+pathExcerpt, 1<<10),
 		rpc.Handler(protocol(), func(ctx context.Context, q copyRequest) (audit.Excerpt, error) { return c.serveExcerpt(peerOf(ctx), q) }))
 	handle(rpc.ForMembers("POST "+pathHandOver, 1<<10, rpc.PerSecond(2, 20)),
-		rpc.Handler(protocol(), func(ctx context.Context, q handOverRequest) (string, error) {
+		rpc.Handler(protocol(), func(ctx context.Context, q handOverRequest) (handOverResponse, error) {
 			return c.serveHandOver(ctx, peerOf(ctx), q)
 		}))
 }

@@ -41,9 +41,20 @@ func (a *API) serveTransferLeadership(ctx context.Context, in *transferInput) (*
 	)
 }
 
-func (a *API) serveLeave(ctx context.Context, _ *struct{}) (*struct{}, error) {
+// left uses a header, so that the status stays 204 for existing clients.
+type left struct {
+	AuditLoss string `header:"Sallyport-Audit-Loss" doc:"Says which audit records exist only on the node's disk, if any."`
+}
+
+func (a *API) serveLeave(ctx context.Context, _ *struct{}) (*left, error) {
 	c := route.Action{Method: "leave", Kind: "node", Name: a.Cluster.Status(ctx).ID}
-	return nil, a.AuditAndRun(ctx, c, func() error { return a.Cluster.Leave(ctx) })
+	if err := a.AuditAndRun(ctx, c, func() error { return a.Cluster.Leave(ctx) }); err != nil || a.AuditLoss == nil {
+		return nil, err
+	}
+	if loss := a.AuditLoss(c.Name); loss != nil {
+		return &left{AuditLoss: loss.Error()}, nil
+	}
+	return nil, nil
 }
 
 // checkTransferTarget returns an error if leadership cannot be transferred to the node "to", or to any node if "to" is empty.
