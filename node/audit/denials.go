@@ -121,16 +121,20 @@ func (d *Denials) limitOf(key denialKey, now time.Time) *denialLimit {
 
 // Run writes the summaries of skipped denials to a log, and the remaining ones when ctx ends.
 func (d *Denials) Run(ctx context.Context, l *Log) {
-	summarize := func(now time.Time) {
-		for _, r := range d.Sweep(now) {
-			l.Note(r)
-		}
-	}
 	health.ReportJob(ctx, nil)
 	for range retry.Ticks(ctx, summaryDelay/2) {
-		summarize(time.Now())
+		d.summarize(l, time.Now())
 	}
-	summarize(time.Now().Add(summaryDelay))
+	d.Flush(l)
+}
+
+// Flush writes the summaries of all skipped denials, without waiting for their callers to pause.
+func (d *Denials) Flush(l *Log) { d.summarize(l, time.Now().Add(summaryDelay)) }
+
+func (d *Denials) summarize(l *Log, now time.Time) {
+	for _, r := range d.Sweep(now) {
+		l.Note(r)
+	}
 }
 
 // Sweep returns records that summarize the skipped denials of callers who have paused, and evicts idle callers.

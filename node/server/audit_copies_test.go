@@ -101,10 +101,14 @@ func TestNodeThatStopsOrLeavesHandsOverItsWholeLog_Long(t *testing.T) {
 	stopped.recordCalls("late", 1)
 	stopped.stop()
 	left.recordCalls("late", 1)
+	for range 300 { // more than are recorded one by one
+		left.denials.Count(audit.DeniedCaller{Kind: audit.KindLogin}, &audit.Record{Time: time.Now()})
+	}
 	if err := left.clusterAPI.Leave(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	left.stop()
+	assertThat(t, "the copy to have the summary of denials", strings.Contains(a.copiedText("left"), "more refused calls"))
 	heads, err := a.apiClient(a.owner).AuditHeads(t.Context())
 	if err != nil {
 		t.Fatal(err)

@@ -99,6 +99,7 @@ type Node struct {
 	// openParts
 	audit          *audit.Log
 	records        *clusterlog.Log
+	denials        *audit.Denials
 	exports        *export.Exports
 	revoker        *revoker.Revoker
 	pool           *upstream.Pool

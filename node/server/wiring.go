@@ -90,6 +90,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	records := clusterlog.New(n.audit, auditCopier, c, id, log)
 	n.records = records
 	denials := audit.NewDenials()
+	n.denials = denials
 	totals := usage.New(n.audit, api.UsageGroupsOf(c.Read), log)
 	absentTotals := usage.NewAbsent(copies, usage.RemovedSince(c.Read), api.UsageGroupsOf(c.Read), log)
 	longestStaleness := func() time.Duration { return c.Read().LongestStaleness(c.Freshness().Bound()) }
