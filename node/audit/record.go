@@ -245,6 +245,17 @@ func (m MissingError) Error() string {
 	return "the records of some nodes are missing: " + strings.Join(list, "; ")
 }
 
+// LostEndError is a reason in a MissingError: a removed node's copy lacks at most its last records. Asking again cannot bring them.
+type LostEndError struct{ Err error }
+
+func (e LostEndError) Error() string { return e.Err.Error() }
+
+// IsLostEnd reports whether err is a LostEndError.
+func IsLostEnd(err error) bool {
+	_, ok := errors.AsType[LostEndError](err)
+	return ok
+}
+
 // Match reports whether the filter selects r.
 func (f Filter) Match(r Record) bool {
 	for _, c := range [][2]string{

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"fmt"
+	"io"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -79,7 +81,12 @@ func TestRecordsOfAKilledEdgeAreFoundOnceAndReachANewVoter_Long(t *testing.T) {
 	assertThat(t, "a warning that later records may be missing", strings.Contains(found.Missing["e"], "lacks any after"), found.Missing)
 
 	a.assertAdmin(a.admin(http.MethodDelete, "/v1/members/e?switchedOff=true", ""), http.StatusOK, "lacks any after")
+	assertThat(t, "no lost end before the removal", len(found.LostEnds) == 0, found.LostEnds)
 	a.waitForCalls("u", 3)
+	exported, err := spreadsheet.Audit(t.Context(), io.Discard, spreadsheet.OnlyRecords, a.apiClient(a.owner), client.AuditQuery{})
+	assertThat(t, "a complete export with a warning", err == nil && !exported.IsIncomplete && exported.Missing["e"] != "", exported, err)
+	report, err := client.ReadUsageReport(t.Context(), a.apiClient(a.owner), client.UsageQuery{})
+	assertThat(t, "a complete report with a warning", err == nil && !report.LacksNodes() && report.Missing()["e"] != "", report.Gaps(), err)
 	b := a.join("b", raftfsm.RoleVoter, "eu")
 	a.waitForVoters(2)
 	if err := a.clusterAPI.Leave(t.Context()); err != nil {

@@ -75,7 +75,8 @@ records of a node that is down or removed come from a voter's copy. The search s
 Damaged files are skipped, and cause exit status 1.
 
 -o csv writes a spreadsheet of all matching records, up to any --limit, with one row for a call and its outcome. The export exits
-with status 1 if a node's records are missing, or a filter names something unknown.
+with status 1 if a node's records are missing, or a filter names something unknown. The last records of a removed node cause
+only a warning.
 
 --slower-than shows two durations. GATEWAY is the time before the call was forwarded. SERVER is the rest, including checking and
 delivering the result. A wait for approval is not counted.`,

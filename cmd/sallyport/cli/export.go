@@ -72,7 +72,7 @@ func exportAudit(c *cobra.Command, node *client.Client, q client.AuditQuery) err
 	if summary.Older != "" {
 		note(c, "exported the newest %d records; for older ones, omit --limit or add --before %s", summary.Rows, summary.Older)
 	}
-	if len(summary.Missing) > 0 {
+	if summary.IsIncomplete {
 		return errIncompleteExport
 	}
 	return nil
@@ -90,7 +90,7 @@ func exportUsage(c *cobra.Command, node *client.Client, q client.UsageQuery) err
 	if slices.ContainsFunc(report.Tables, func(t client.UsageTable) bool { return t.Omitted > 0 }) {
 		note(c, "exported only the first %d rows of each table; omit --limit for all", q.Limit)
 	}
-	if len(report.Missing()) > 0 {
+	if report.LacksNodes() {
 		return errIncompleteExport
 	}
 	return nil

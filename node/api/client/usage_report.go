@@ -70,6 +70,18 @@ func (r UsageReport) Missing() map[string]string {
 	return missing
 }
 
+// LacksNodes reports whether some table lacks more of a node's figures than the last calls of a removed node.
+func (r UsageReport) LacksNodes() bool {
+	for _, t := range r.Tables {
+		for node := range t.Missing {
+			if !slices.Contains(t.LostEnds, node) {
+				return true
+			}
+		}
+	}
+	return false
+}
+
 // Gaps names once each reason why calls may be missing from the figures.
 func (r UsageReport) Gaps() (gaps []string) {
 	nodes, missing := map[string][]string{}, r.Missing()

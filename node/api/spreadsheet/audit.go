@@ -20,12 +20,14 @@ type AuditSource interface {
 	SearchAudit(context.Context, client.AuditQuery) (wire.AuditList, error)
 }
 
-// AuditSummary says what an export holds and lacks. All fields but Rows are as in wire.AuditList.
+// AuditSummary says what an export holds and lacks. All fields but Rows and IsIncomplete are as in wire.AuditList.
 type AuditSummary struct {
 	Rows         int
 	Missing      map[string]string
 	Older        string
 	UnknownNames []string
+	// IsIncomplete is set if more is missing than the last records of removed nodes.
+	IsIncomplete bool
 }
 
 // Audit writes the records that match a query, newest first, with each call and its outcome in one row. A Limit of 0 means all.
@@ -65,6 +67,7 @@ func Audit(ctx context.Context, out io.Writer, layout Layout, source AuditSource
 // writePage names a missing node before the page's records, and so usually in the first row, where a reader sees it.
 func (s *AuditSummary) writePage(w *writer, page wire.AuditList) {
 	for _, node := range slices.Sorted(maps.Keys(page.Missing)) {
+		s.IsIncomplete = s.IsIncomplete || !slices.Contains(page.LostEnds, node)
 		if _, isNamed := s.Missing[node]; !isNamed {
 			s.Missing[node] = page.Missing[node]
 			w.addNote("INCOMPLETE", "records of node "+node+" are missing: "+page.Missing[node])

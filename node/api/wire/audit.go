@@ -19,6 +19,8 @@ type AuditList struct {
 	Missing map[string]string `json:"missing,omitempty"`
 	// Damaged maps some of those nodes to the log files of which the search has skipped damaged or unreadable parts.
 	Damaged map[string][]string `json:"damaged,omitempty"`
+	// LostEnds lists the nodes in Missing that were removed, and lack at most their last records.
+	LostEnds []string `json:"lostEnds,omitempty"`
 	// Older is set if more records match. Pass it as the parameter "before" to get them.
 	Older string `json:"older,omitempty"`
 	// UnknownNames explains an empty result. It has a sentence for each filter that names nothing known.

@@ -23,6 +23,7 @@ type Usage struct {
 	Groups     []UsageGroup      `json:"groups" nullable:"false" doc:"The groups that the parameter by asks for, with the most calls first."`
 	Omitted    int               `json:"omitted,omitempty" doc:"The number of groups, or of unused upstreams and tools, beyond the limit."`
 	Missing    map[string]string `json:"missing,omitempty" doc:"The nodes whose figures are absent or too low, each with the reason."`
+	LostEnds   []string          `json:"lostEnds,omitempty" doc:"The nodes in missing that were removed, and lack at most their last calls."`
 	Incomplete bool              `json:"incomplete,omitempty" doc:"There were too many names, so groups and filtered figures may lack calls."`
 
 	GroupsUnknown uint64 `json:"groupsUnknown,omitempty" doc:"The calls that count for no group, because their users' groups are unknown."`

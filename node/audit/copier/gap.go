@@ -16,6 +16,8 @@ const (
 	stopNoticeDelay = 15 * time.Second
 	// stoppedPatience is how long a request waits for such a node, which may have started again.
 	stoppedPatience = 300 * time.Millisecond
+	// lostEndLength is how far a destroyed node's copy may end before its last head.
+	lostEndLength = 10 * time.Second
 )
 
 // Absence says why a node's records have to come from the copy.
@@ -57,10 +59,11 @@ func (c *Copier) Gap(a Absence, since, until time.Time) error {
 		return fmt.Errorf("%w, and the copy of its audit log cannot be read: %w", a.Why, err)
 	}
 	if extent.Until.IsZero() {
-		return fmt.Errorf("%w, and node %s has no copy of its audit log", a.Why, c.Node)
+		return c.markLostEnd(a.Node, extent, fmt.Errorf("%w, and node %s has no copy of its audit log", a.Why, c.Node))
 	}
 	var lacks []string
-	if since.Before(extent.Since) {
+	lacksBeginning := since.Before(extent.Since)
+	if lacksBeginning {
 		lacks = append(lacks, "those before "+extent.Since.UTC().Format(time.RFC3339))
 	}
 	if !c.isLastWord(a, extent) && (until.IsZero() || until.After(extent.Until)) {
@@ -69,7 +72,27 @@ func (c *Copier) Gap(a Absence, since, until time.Time) error {
 	if len(lacks) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w, and the copy of its audit records on node %s lacks %s", a.Why, c.Node, strings.Join(lacks, " and "))
+	gap := fmt.Errorf("%w, and the copy of its audit records on node %s lacks %s", a.Why, c.Node, strings.Join(lacks, " and "))
+	if lacksBeginning {
+		return gap
+	}
+	return c.markLostEnd(a.Node, extent, gap)
+}
+
+// markLostEnd makes gap an audit.LostEndError if the node is removed, and the copy ends about where the node's reports do.
+func (c *Copier) markLostEnd(node string, extent audit.Extent, gap error) error {
+	view := c.Cluster.Read()
+	m, isKnown := view.Node(node)
+	head, hasHead := view.AuditHead(node)
+	reachesHead := !hasHead || audit.Chain(head.Chain) == extent.Last || time.UnixMilli(head.Time).Sub(extent.Until) < lostEndLength
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	p := c.pulls[node]
+	hasAllOfVoters := p != nil && p.isDone && p.goal.isRemoved && !extent.Until.IsZero()
+	if isKnown && m.Removed() && (reachesHead || hasAllOfVoters) {
+		return audit.LostEndError{Err: gap}
+	}
+	return gap
 }
 
 // isLastWord reports whether a copy ends where its node has stopped for the last time. A later head shows that the node has run again.

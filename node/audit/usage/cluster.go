@@ -10,6 +10,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/copier"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -28,12 +29,22 @@ type Merged struct {
 	Period Period
 	// Missing maps each node whose figures are absent or too low to the reason.
 	Missing map[string]string
+	// LostEnds lists the nodes in Missing whose reason is an audit.LostEndError.
+	LostEnds []string
 	// CountedSince is set if a search ran out of time. The figures lack the calls before it.
 	CountedSince time.Time
 }
 
 func newMerged(p Period) Merged {
 	return Merged{Report: Report{Series: make([]Figures, p.Intervals)}, Period: p, Missing: map[string]string{}}
+}
+
+func (m *Merged) addMissing(node string, why error) {
+	m.Missing[node] = why.Error()
+	m.LostEnds = slices.DeleteFunc(m.LostEnds, func(other string) bool { return other == node })
+	if audit.IsLostEnd(why) {
+		m.LostEnds = append(m.LostEnds, node)
+	}
 }
 
 // Collect answers a query for the whole cluster.
@@ -66,7 +77,7 @@ func Share(c *cluster.Node, own *Totals, absent *Absent, copies *copier.Copier) 
 		}
 		for _, a := range slices.Concat(removed, down) {
 			if gap := copies.Gap(a, p.Start(q.Now), time.Time{}); gap != nil && all.Missing[a.Node] == "" {
-				all.Missing[a.Node] = gap.Error()
+				all.addMissing(a.Node, gap)
 			}
 		}
 		return all.merged(), nil

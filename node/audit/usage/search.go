@@ -103,7 +103,7 @@ func (c *recordCount) readPage(ctx context.Context, search Search, f audit.Filte
 		return page, cmp.Or(ctx.Err(), err)
 	}
 	for node, why := range missing {
-		c.Missing[node] = why.Error()
+		c.addMissing(node, why)
 	}
 	return page, nil
 }

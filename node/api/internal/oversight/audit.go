@@ -195,6 +195,9 @@ func (a *API) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 			if files, ok := errors.AsType[audit.DamagedError](why); ok {
 				list.Damaged[node] = files
 			}
+			if audit.IsLostEnd(why) {
+				list.LostEnds = append(list.LostEnds, node)
+			}
 		}
 	}
 	if f.IsFull(list.Records) {

@@ -68,7 +68,7 @@ func (a *API) readUsage(ctx context.Context, q usage.Query) (wire.Usage, error) 
 	}
 	u := wire.Usage{
 		Since: m.Period.Start(q.Now), Step: manifest.Duration(m.Period.Step), Groups: []wire.UsageGroup{},
-		Missing: m.Missing, Incomplete: m.Incomplete, GroupsUnknown: m.GroupsUnknown, CountedSince: m.CountedSince,
+		Missing: m.Missing, LostEnds: m.LostEnds, Incomplete: m.Incomplete, GroupsUnknown: m.GroupsUnknown, CountedSince: m.CountedSince,
 	}
 	var total usage.Figures
 	for _, f := range m.Series {
