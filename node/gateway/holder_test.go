@@ -504,3 +504,25 @@ func TestSubscriptionReachesTheClientsStreamWhereverTheSessionIsHeld(t *testing.
 		stream.wants("resources/updated")
 	})
 }
+
+func TestNodeThatStopsHandsOverTheSessionsWhoseServerPings(t *testing.T) {
+	withEditor(t, []string{"voter eu", "voter eu"}, func(t *testing.T, n *nodes, c caller) {
+		serveDatabase := n.db.intercept
+		n.db.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			if r.Method == http.MethodGet && n.db.openStreams() > 1 { // the first stream is that for lists
+				w.WriteHeader(http.StatusConflict)
+				return true
+			}
+			return serveDatabase(w, r, m)
+		}
+		n.db.send("2", `"id":"first","method":"ping"`)
+		settle()
+		n.all[0].shutDown()
+		n.db.send("2", `"id":"second","method":"ping"`)
+		time.Sleep(100 * time.Millisecond)
+		if answers := n.db.responses(); !strings.Contains(answers, `"second"`) {
+			t.Errorf("the server has got %s, want an answer to the ping that followed the stop", answers)
+		}
+		c.through(n.all[1]).call("which").is("project staging.")
+	})
+}

@@ -155,6 +155,9 @@ func (n *node) shutDown() {
 		return
 	}
 	p := n.process.Load()
+	if !p.isDead.Load() {
+		p.gateway.HandOverSessions(n.t.Context())
+	}
 	p.monitor.Drain()
 	p.stop()
 	p.gateway.Close()

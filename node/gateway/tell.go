@@ -61,13 +61,17 @@ func (g *Gateway) shareSubscription(ctx context.Context, req *pipeline.Request) 
 	if req.Client.IsForwarded || !g.cfg.Ledger.IsInUse() || !g.admitBroadcast(req, "subscription") {
 		return
 	}
-	var nodes []string
+	g.tell(ctx, req, g.reachableNodes(req))
+}
+
+// reachableNodes returns the other nodes to which a request in a session may be forwarded.
+func (g *Gateway) reachableNodes(req *pipeline.Request) (nodes []string) {
 	for node := range g.cfg.State.Read().Nodes() {
 		if node.ID != g.node.ID && g.mayForwardTo(node.ID, req, req.Upstream) {
 			nodes = append(nodes, node.ID)
 		}
 	}
-	g.tell(ctx, req, nodes)
+	return nodes
 }
 
 // otherHolders returns the nodes to which a message about all of a client's sessions is forwarded.

@@ -61,6 +61,7 @@ func (n *Node) handOver(ctx context.Context) error {
 	if err := n.cluster.StepDown(); err != nil {
 		return err
 	}
+	n.gateway.HandOverSessions(ctx)
 	haveCallsFinished := n.calls.awaitIdle(ctx, CallsTimeout)
 	if err := n.creds.DrainOutbox(draining); err != nil {
 		return fmt.Errorf("%w: repeat the command when the cluster accepts writes", err)

@@ -84,6 +84,7 @@ func (n *Node) Shutdown(ctx context.Context) error {
 		case <-ctx.Done():
 		}
 	}
+	n.gateway.HandOverSessions(ctx)
 	n.monitor.Drain()
 	n.adminAPI.EndStreams()
 	var cutOff atomic.Bool

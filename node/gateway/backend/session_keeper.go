@@ -18,7 +18,7 @@ func (s *Session) needsKeeper(req *pipeline.Request) bool {
 	switch {
 	case !req.Modern && !req.UsesGatewaySession(): // a client that has its own session at the upstream opens that stream itself
 		return false
-	case req.Is("tools/call"): // some upstreams discard the state that a call creates unless their pings are answered
+	case req.Is("tools/call"), s.isContinued(): // some upstreams discard the state that a call creates unless their pings are answered
 		return true
 	case req.IsStream() && s.isShared(): // the subscription reads the stream
 		return false
@@ -82,6 +82,12 @@ func (s *sessionStream) isKeptLocked(p *permit.Permit) bool {
 	}
 	kept, caller := s.keeper.permit.Request().Caller.Expires, p.Request().Caller.Expires
 	return kept.IsZero() || (!caller.IsZero() && !caller.After(kept))
+}
+
+func (s *sessionStream) isKept() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.keeper != nil && s.keeper.ctx.Err() == nil
 }
 
 func (s *sessionStream) dismissKeeperLocked() {

@@ -66,7 +66,7 @@ func (c *Client) Session(ctx context.Context, p *permit.Permit) (*Session, error
 // InitializeResult returns the stored fields of the upstream's initialize result for the permit's request. The caller must not modify them.
 func (c *Client) InitializeResult(ctx context.Context, p *permit.Permit) (mcp.Object, error) {
 	s, err := c.Session(ctx, p)
-	if err == nil && s.recording.isContinued { // a record has no room for the upstream's instructions
+	if err == nil && s.isContinued() { // a record has no room for the upstream's instructions
 		s.Release()
 		s, err = opener{ctx: ctx, client: c, permit: p}.getSession(listKey(p.Identity()))
 	}

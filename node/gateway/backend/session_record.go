@@ -33,8 +33,11 @@ type recording struct {
 	id       string
 	instance uint64
 	// toolRuns counts the calls that may have run in the session. A session that another node has begun starts with one.
-	toolRuns    atomic.Int64
-	isContinued bool
+	toolRuns atomic.Int64
+	// continuedAt is zero unless another node or process has begun the session.
+	continuedAt time.Time
+	// isPinged is set if the upstream pings on the session's stream. Such a server ends the session if a ping finds no stream.
+	isPinged atomic.Bool
 	// isHandedOver is set once another node has continued the session. This copy then only finishes its calls, even if the session returns.
 	isHandedOver atomic.Bool
 	// hasDeparted is set from StopListening until the client's next request.
@@ -113,7 +116,7 @@ func (o opener) continueRecorded(key pipeline.Identity) (*Session, error) {
 	s.init = mcp.Object{{Name: "capabilities", Value: d.Capabilities}}
 	s.idPrefix = rand.Text() // the upstream may still be working on the requests of the earlier holder
 	s.settling.session = s
-	s.recording.isContinued = true
+	s.recording.continuedAt = time.Now()
 	s.recording.toolRuns.Store(1)
 	s.beginRecording(record.ID, record.Instance)
 	s.renewLease(o.permit)
@@ -131,6 +134,8 @@ func (s *Session) beginRecording(id string, instance uint64) {
 	s.recording.instance = instance
 	s.client.recorded.add(s)
 }
+
+func (s *Session) isContinued() bool { return !s.recording.continuedAt.IsZero() }
 
 // matchesRecord reports whether a session is the one that its client's record names, or may become that.
 func (s *Session) matchesRecord(record raftfsm.ServerSession) bool {
@@ -233,6 +238,16 @@ func (c *Client) LetGo(recordID string) {
 
 // Superseded returns a context that ends when the client's requests go to another node or session from then on.
 func (s *Session) Superseded() context.Context { return s.recording.superseded }
+
+// PingedSessions returns the last request of each recorded session that would not outlast a gap in its stream.
+func (c *Client) PingedSessions() (requests []*pipeline.Request) {
+	for _, s := range c.sessions.All() {
+		if r := &s.recording; r.isPinged.Load() && !r.isHandedOver.Load() && c.ledger.IsCommitted(r.id, r.instance) && s.stream.isKept() {
+			requests = append(requests, s.lease.Load().Request())
+		}
+	}
+	return requests
+}
 
 // HasSessionOf reports whether the pool has a session for a record.
 func (c *Client) HasSessionOf(recordID string) bool { return c.recorded.find(recordID) != nil }

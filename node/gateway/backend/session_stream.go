@@ -23,6 +23,9 @@ const (
 	minReopenDelay, maxReopenDelay = time.Second, 10 * time.Second
 	// maxIdleReopenDelay replaces maxReopenDelay while the session is idle, if the upstream refuses each stream or closes it at once.
 	maxIdleReopenDelay = 5 * time.Minute
+	// An upstream refuses a continued session's stream until the earlier holder has closed its own. The new holder asks this often, for up
+	// to streamOpenTimeout.
+	conflictDelay = 20 * time.Millisecond
 )
 
 var (
@@ -227,6 +230,11 @@ func (s *sessionStream) readOnce(l *listener) (hasStream bool, _ error) {
 	out := s.session.Bind(Request{HTTPMethod: http.MethodGet, Method: "GET", Header: http.Header{"Accept": {"text/event-stream"}}})
 	attempt := l.permit.Attempt()
 	resp, err := s.session.client.send(l.ctx, l.permit, &attempt, out)
+	for err == nil && resp.StatusCode == http.StatusConflict && time.Since(s.session.recording.continuedAt) < streamOpenTimeout {
+		Discard(resp)
+		_ = retry.Sleep(l.ctx, conflictDelay) // send fails if the listener has ended
+		resp, err = s.session.client.send(l.ctx, l.permit, &attempt, out)
+	}
 	if err == nil {
 		defer resp.Body.Close()
 		if status := resp.StatusCode; status >= http.StatusInternalServerError || status == http.StatusTooManyRequests {
@@ -295,6 +303,9 @@ func (s *sessionStream) dispatch(reader *listener, m *mcp.Message, body []byte) 
 	s.session.noteStreamMessage(m)
 	switch {
 	case m.Kind == mcp.Request:
+		if m.Method == "ping" {
+			s.session.recording.isPinged.Store(true)
+		}
 		s.session.router.routeRequest(reader, m, body)
 	case m.Kind != mcp.Notification:
 	case isListChange(m), m.Method == methodResourceUpdated:

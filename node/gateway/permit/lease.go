@@ -33,6 +33,9 @@ func (p *Permit) Lease(previous *Lease) *Lease {
 	return &Lease{p.authority, p.req.WithoutMessage(), use}
 }
 
+// Request returns a request of the lease's caller, without its message. The caller must not modify it.
+func (l *Lease) Request() *pipeline.Request { return l.req }
+
 // HasEnded reports whether the session is of no more use, because its caller, credential or upstream is gone. The expiry of the caller's
 // token does not count, since the client continues its session with the next token.
 func (l *Lease) HasEnded() bool {
