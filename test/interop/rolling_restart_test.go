@@ -26,6 +26,7 @@ func TestPlaywrightKeepsItsPagesThroughARollingRestartWithoutAffinity(t *testing
 	site := startSignInSite(t)
 	p := startProxied(t)
 	p.sallyport(t, "set", "upstream", "everything", "url="+playwright)
+	p.sallyport(t, "set", "cluster", "onStale.serve=1h") // the only voter is stopped for as long as the browser needs
 	recipe := regexp.MustCompile(caddyAffinity).ReplaceAllString(p.caddyRecipe(t), "lb_policy round_robin")
 	p.startCaddy(t, recipe).await(t, "a node behind the proxy", p.ready)
 
@@ -61,7 +62,8 @@ func startPlaywright(t *testing.T) (endpoint string) {
 	}
 	address := testnode.FreeAddr()
 	host, port, _ := net.SplitHostPort(address)
-	// By default, the server closes a session if one of its pings is sent while the session has no stream, as can happen in a restart.
+	// By default, the server closes a session if one of its pings finds no stream. A legacy client of /mcp/SERVER reads that stream itself,
+	// and takes a second to reopen it.
 	env := []string{"PLAYWRIGHT_MCP_PING_TIMEOUT_MS=0"}
 	server := background(t, env, nodeModules(t, ".bin/playwright-core"), "mcp", "--host", host, "--port", port, "--allowed-hosts", address,
 		"--isolated", "--headless", "--no-sandbox", "--executable-path", chromium, "--output-dir", t.TempDir())
