@@ -2,7 +2,9 @@ package gateway
 
 import (
 	"context"
+	"fmt"
 	"math/rand/v2"
+	"net/http"
 	"strings"
 	"time"
 
@@ -40,18 +42,30 @@ func (g *Gateway) handOver(ctx context.Context, last pipeline.Request) error {
 	if set, isSet := strings.CutPrefix(last.Client.Audience, "/mcp/sets/"); isSet { // a forwarded subrequest has no Scope
 		last.Scope.Toolset = set
 	}
-	nodes := g.reachableNodes(&last)
-	if len(nodes) == 0 {
-		return nil
-	}
 	params := mcp.Object{{Name: "notifications", Value: mcp.ListenFilter(mcp.ChangingLists(), nil, nil).JSON()}}
 	listen, err := last.NewSubrequest(last.Upstream, jsontext.Value("1"), "subscriptions/listen", params)
 	if err != nil {
 		return err
 	}
-	resp, err := g.cfg.Peers.RoundTrip(nodes[rand.N(len(nodes))], listen.HTTPRequest(ctx))
+	nodes := g.reachableNodes(&last)
+	for _, i := range rand.Perm(len(nodes)) { // the others may be stopping too
+		err = g.listenBriefly(ctx, nodes[i], listen)
+		if err == nil || ctx.Err() != nil {
+			break
+		}
+	}
+	return err
+}
+
+// listenBriefly fails only if another node might do better. All nodes would refuse a token that one has refused.
+func (g *Gateway) listenBriefly(ctx context.Context, node string, listen *pipeline.Request) error {
+	resp, err := g.cfg.Peers.RoundTrip(node, listen.HTTPRequest(ctx))
 	if err != nil {
 		return err
 	}
-	return resp.Body.Close()
+	defer resp.Body.Close()
+	if resp.StatusCode == http.StatusServiceUnavailable {
+		return fmt.Errorf("node %s is unavailable", node)
+	}
+	return nil
 }

@@ -506,7 +506,9 @@ func TestSubscriptionReachesTheClientsStreamWhereverTheSessionIsHeld(t *testing.
 }
 
 func TestNodeThatStopsHandsOverTheSessionsWhoseServerPings(t *testing.T) {
-	withEditor(t, []string{"voter eu", "voter eu"}, func(t *testing.T, n *nodes, c caller) {
+	withEditor(t, []string{"voter eu", "voter eu", "edge eu", "edge eu"}, func(t *testing.T, n *nodes, c caller) {
+		n.all[2].isSilent.Store(true)
+		n.all[3].isSilent.Store(true)
 		serveDatabase := n.db.intercept
 		n.db.intercept = func(w http.ResponseWriter, r *http.Request, m serverMessage) bool {
 			if r.Method == http.MethodGet && n.db.openStreams() > 1 { // the first stream is that for lists
