@@ -162,7 +162,7 @@ func (e *modelEditor) callTool(name string) {
 	e.receive(reply)
 	if strings.Contains(reply, lossReport) {
 		e.note("is told that its session is lost")
-		time.Sleep(time.Millisecond)
+		e.world.unlocked(func() { time.Sleep(time.Millisecond) })
 		e.callTool(name)
 		return
 	}

@@ -192,7 +192,7 @@ func (w *world) checkTools() *violation {
 		e.enqueue(func() { e.callTool("kept") })
 		w.pass(time.Second)
 	}
-	w.pass(30 * time.Second)
+	w.pass(45 * time.Second) // a call may wait for three slow pages, and so may its repeat after a lost session
 	for _, e := range w.runningEditors() {
 		if !e.user.isBarred && !w.mustConnect(e.user) && time.Since(e.lastCall) > time.Minute {
 			return &violation{kind: "failed call", detail: e.name + " cannot call a permitted tool"}

@@ -226,6 +226,9 @@ func TestClientsAreNotifiedOfNewToolsWhenTheSharedAccountIsReplaced_Long(t *test
 		for _, tools := range []string{list(), direct} {
 			assertThat(t, "only the tools of "+account, strings.Contains(tools, "of_"+account) && strings.Count(tools, "of_") == 1, tools)
 		}
+		if account != "first" {
+			s.assertFailsWithoutLink(f.token, "t", lossReport)
+		}
 		s.assertCallsAs(f.token, account)
 	}
 	s.revoke("credential", "crm:account")
