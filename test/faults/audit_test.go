@@ -5,53 +5,41 @@ package faults
 import (
 	"bytes"
 	"encoding/json"
-	"fmt"
-	"os"
-	"path/filepath"
-	"slices"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // readAudit returns the calls that a node's audit log shows as forwarded to the upstream, and the total number of records. It skips calls
 // that the node refused just before forwarding, and calls whose outcome was not recorded.
 func readAudit(node int, dir string) (uses []Use, records int, err error) {
-	segments, err := filepath.Glob(filepath.Join(dir, "audit", "*.jsonl"))
+	text, err := testnode.ReadAuditLog(dir)
 	if err != nil {
 		return nil, 0, err
 	}
-	if len(segments) == 0 {
-		return nil, 0, fmt.Errorf("%s holds no audit log", dir)
-	}
-	slices.Sort(segments)
 	begun := map[string]Use{}
-	for _, segment := range segments {
-		content, err := os.ReadFile(segment)
-		if err != nil {
-			return nil, 0, err
+	for line := range bytes.Lines(text) {
+		var r struct {
+			Time            time.Time
+			ID, Kind, Token string
+			Decision        string
+			Status          string
+			StalenessMillis int64
 		}
-		for line := range bytes.Lines(content) {
-			var r struct {
-				Time            time.Time
-				ID, Kind, Token string
-				Decision        string
-				Status          string
-				StalenessMillis int64
-			}
-			if json.Unmarshal(line, &r) != nil {
-				continue // A line can be incomplete if the node was killed while writing it.
-			}
-			records++
-			switch {
-			case r.Kind == "use" && r.Decision == "allowed":
-				begun[r.ID] = Use{Node: node, Token: r.Token, ID: r.ID, Time: r.Time}
-			case r.Kind == "outcome":
-				u, ok := begun[r.ID]
-				delete(begun, r.ID)
-				sent := r.Status == "ok" || (r.StalenessMillis > 0 && r.Status != "refused" && r.Status != "stale")
-				if ok && sent {
-					u.Staleness = time.Duration(r.StalenessMillis) * time.Millisecond
-					uses = append(uses, u)
-				}
+		if json.Unmarshal(line, &r) != nil {
+			continue // A line can be incomplete if the node was killed while writing it.
+		}
+		records++
+		switch {
+		case r.Kind == "use" && r.Decision == "allowed":
+			begun[r.ID] = Use{Node: node, Token: r.Token, ID: r.ID, Time: r.Time}
+		case r.Kind == "outcome":
+			u, ok := begun[r.ID]
+			delete(begun, r.ID)
+			sent := r.Status == "ok" || (r.StalenessMillis > 0 && r.Status != "refused" && r.Status != "stale")
+			if ok && sent {
+				u.Staleness = time.Duration(r.StalenessMillis) * time.Millisecond
+				uses = append(uses, u)
 			}
 		}
 	}

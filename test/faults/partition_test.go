@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/browsertest"
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 )
 
 // Editors and agents work at an edge that is cut off under an allowance, for many renewals of their tokens and through a restart. After
@@ -213,12 +214,9 @@ func (s *branch) wantCall(node int, bearer, want string) {
 
 // wantRecordsOfLocalTokens checks that the edge's audit log has a record of each token since the cut.
 func (s *branch) wantRecordsOfLocalTokens() {
-	paths, _ := filepath.Glob(filepath.Join(s.Cluster.Nodes[branchEdge].Dir, "audit/*.jsonl"))
-	recorded := 0
-	for _, path := range paths {
-		content, _ := os.ReadFile(path)
-		recorded += bytes.Count(content, []byte(`"change":"issue local token"`))
-	}
+	text, err := testnode.ReadAuditLog(s.Cluster.Nodes[branchEdge].Dir)
+	s.must("read the audit log", err)
+	recorded := bytes.Count(text, []byte(`"change":"issue local token"`))
 	if recorded != s.issued {
 		s.t.Errorf("the audit log has %d records of local tokens, want %d", recorded, s.issued)
 	}

@@ -279,21 +279,15 @@ func (n *singleNode) countAuditRecords() (map[string]int, error) {
 	if err := n.process.kill(); err != nil {
 		return nil, err
 	}
-	segments, err := filepath.Glob(filepath.Join(n.dir, "d", "audit", "*.jsonl"))
-	if err != nil || len(segments) == 0 {
-		return nil, fmt.Errorf("there is no audit: %w", err)
+	text, err := testnode.ReadAuditLog(filepath.Join(n.dir, "d"))
+	if err != nil {
+		return nil, err
 	}
 	used := map[string]int{}
-	for _, segment := range segments {
-		text, err := os.ReadFile(segment)
-		if err != nil {
-			return nil, err
-		}
-		for line := range bytes.Lines(text) {
-			var r struct{ Kind, Method, Decision, ArgumentsSHA256 string }
-			if json.Unmarshal(line, &r) == nil && r.Kind == "use" && r.Method == "tools/call" && r.Decision == "allowed" {
-				used[r.ArgumentsSHA256]++
-			}
+	for line := range bytes.Lines(text) {
+		var r struct{ Kind, Method, Decision, ArgumentsSHA256 string }
+		if json.Unmarshal(line, &r) == nil && r.Kind == "use" && r.Method == "tools/call" && r.Decision == "allowed" {
+			used[r.ArgumentsSHA256]++
 		}
 	}
 	return used, nil

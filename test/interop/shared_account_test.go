@@ -9,8 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"net/url"
-	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -268,17 +266,14 @@ func usesOfSharedAccount(t *testing.T, nodes []*node) map[auditedCaller]int {
 	t.Helper()
 	count := map[auditedCaller]int{}
 	for _, n := range nodes {
-		segments, _ := filepath.Glob(filepath.Join(n.Dir, "audit", "*.jsonl"))
-		for _, segment := range segments {
-			records, err := os.ReadFile(segment)
-			if err != nil {
-				t.Fatal(err)
-			}
-			for line := range strings.Lines(string(records)) {
-				var r struct{ Kind, Method, Credential, Agent, User string }
-				if json.Unmarshal([]byte(line), &r) == nil && r.Kind == "use" && r.Method == "tools/call" && r.Credential == sharedAccount {
-					count[auditedCaller{r.Agent, r.User}]++
-				}
+		records, err := testnode.ReadAuditLog(n.Dir)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.Lines(string(records)) {
+			var r struct{ Kind, Method, Credential, Agent, User string }
+			if json.Unmarshal([]byte(line), &r) == nil && r.Kind == "use" && r.Method == "tools/call" && r.Credential == sharedAccount {
+				count[auditedCaller{r.Agent, r.User}]++
 			}
 		}
 	}

@@ -1,7 +1,7 @@
 package process
 
 import (
-	"bufio"
+	"bytes"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -16,6 +16,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/testing/testnode"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -230,23 +231,14 @@ type record struct {
 // readAuditRecords returns the complete records in the node's audit files. A killed node may have left an incomplete last line.
 func readAuditRecords(t testing.TB, n *node) (whole []record) {
 	t.Helper()
-	segments, err := filepath.Glob(filepath.Join(n.dir, "audit", "*.jsonl"))
+	text, err := testnode.ReadAuditLog(n.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, segment := range slices.Sorted(slices.Values(segments)) {
-		f, err := os.Open(segment)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for lines := bufio.NewScanner(f); lines.Scan(); {
-			var r record
-			if json.Unmarshal(lines.Bytes(), &r) == nil && r.ID != "" {
-				whole = append(whole, r)
-			}
-		}
-		if err := f.Close(); err != nil {
-			t.Error(err)
+	for line := range bytes.Lines(text) {
+		var r record
+		if json.Unmarshal(line, &r) == nil && r.ID != "" {
+			whole = append(whole, r)
 		}
 	}
 	return whole
