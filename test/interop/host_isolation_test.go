@@ -106,10 +106,9 @@ func TestStdioHostIsolatesTwoUsers(t *testing.T) {
 	startHost(t, n, hostFile, env...)
 	for user, other := range map[string]string{"ada": "bob", "bob": "ada"} {
 		// Each server's process has ended with the host, and its first call says so.
-		const lost = "has lost this session"
-		call(user, "browser", "browser_navigate", arguments{"url": site}, lost)
-		call(user, "memory", "read_graph", arguments{}, lost)
-		call(user, "files", "read_text_file", arguments{"path": "note.txt"}, lost)
+		call(user, "browser", "browser_navigate", arguments{"url": site}, lossReport)
+		call(user, "memory", "read_graph", arguments{}, lossReport)
+		call(user, "files", "read_text_file", arguments{"path": "note.txt"}, lossReport)
 
 		call(user, "browser", "browser_navigate", arguments{"url": site}, "cookie [user="+user+"]")
 		if got := call(user, "memory", "read_graph", arguments{}, "note-of-"+user); strings.Contains(got, other) {

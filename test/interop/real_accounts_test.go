@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"time"
@@ -18,6 +19,8 @@ import (
 const (
 	// tokenSeconds is the lifetime of the access tokens of Gitea, FastMCP and better-auth.
 	tokenSeconds = 8
+	// lossReport is a part of the message that reports a lost session.
+	lossReport = "has lost this session"
 	// password is shared by all test users of Gitea and better-auth.
 	password = "correct-horse-battery"
 	// callInterval is the pause between the calls of a simulated editor. Without it, the call loops would starve other tests of CPU.
@@ -216,6 +219,11 @@ func (c *colleague) connect(upstream string, agree func(context.Context, *page) 
 	}
 	if err := at.connected(); err != nil {
 		t.Fatal(err)
+	}
+	if hadAccount := len(c.expiries[upstream]) > 0; hadAccount {
+		if err := c.call(upstream); !strings.Contains(fmt.Sprint(err), lossReport) {
+			t.Fatalf("the first call with the new account got the error %v, want the report that the old account's session is lost", err)
+		}
 	}
 	c.wantServed(upstream)
 }
