@@ -55,6 +55,8 @@ func (r *edgeRound) operations() []edgeOperation {
 		{name: "list", run: r.list("plain")},
 		{name: "call to another region", prepare: r.call("confined"), run: r.call("confined")},
 		{name: "list from another region", run: r.list("confined")},
+		{name: "first call in a server's session", run: r.call("stateful")},
+		{name: "later call in a server's session", run: r.call("stateful")},
 		{name: "first call with pin", run: r.call("pinned" + r.suffix)},
 		{name: "later call with pin", run: r.call("pinned" + r.suffix)},
 		{name: "first call with an assertion", run: r.call("asserted" + r.suffix)},

@@ -16,7 +16,7 @@ import (
 // run in this process.
 //
 // People may use only "account", which needs their own OAuth account. The agents of AddRound may use all the others: "plain",
-// "confined", which only the voters' region serves, and those that AddRound adds.
+// "confined", which only the voters' region serves, "stateful", which keeps sessions, and those that AddRound adds.
 type Catalog struct {
 	gateway       *Gateway
 	server        *httptest.Server
@@ -35,20 +35,24 @@ func StartCatalog(ctx context.Context, g *Gateway, votersRegion string) (*Catalo
 		accounts: startProvider(g, oauthtest.OAuth, staff.Small, time.Hour),
 	}
 	tools := new(upstream)
-	c.server = httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	routes := http.NewServeMux()
+	routes.Handle("/stateful", new(legacyUpstream))
+	routes.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/account" && c.mustRefuse.Swap(false) {
 			w.Header().Set("WWW-Authenticate", `Bearer error="invalid_token"`)
 			w.WriteHeader(http.StatusUnauthorized)
 			return
 		}
 		tools.ServeHTTP(w, r)
-	}))
+	})
+	c.server = httptest.NewServer(routes)
 	var text documents
 	text.addSignIn(g.Origin, c.idp, staff.Small)
 	text.add("Upstream", "plain", "url: %q, credential: {grant: static, header: {name: X-Api-Key, value: %q}}", c.server.URL, upstreamKey)
 	text.add("Upstream", "confined", "url: %q, regions: [%s]", c.server.URL, votersRegion)
 	text.add("Upstream", "account", "url: %q, userData: true, credential: {grant: authorization_code, issuer: %q, %s}",
 		c.server.URL+"/account", c.accounts.Issuer(), oauthClient())
+	text.add("Upstream", "stateful", "url: %q", c.server.URL+"/stateful")
 	text.add("Upstream", "marked", "url: %q", c.server.URL)
 	text.add("Upstream", "guarded", "url: %q", c.server.URL)
 	text.add("Policy", "after", "deny: [{everyone: true, tools: [guarded/*], after: {tools: [marked/*], within: 1h}}]")
