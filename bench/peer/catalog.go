@@ -92,5 +92,6 @@ func (c *Catalog) Refreshes() int {
 func (c *Catalog) Close() {
 	c.idp.Close()
 	c.accounts.Close()
+	_ = c.server.Config.Close() // ends the sessions' streams, for which Close would wait
 	c.server.Close()
 }
