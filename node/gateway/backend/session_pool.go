@@ -82,11 +82,10 @@ func (s *Session) Release() { s.client.sessions.Release(s) }
 
 // HasOwnSession reports whether the request's client has a session with state of its own, in the pool or in a record.
 func (c *Client) HasOwnSession(req *pipeline.Request) bool {
-	if !c.sessions.HasOwn(req.Identity(req.Upstream)) && c.ledger.Find(c.ledger.TrackedID(req, req.Upstream)).State != raftfsm.SessionOpen {
+	if eras, _ := c.KnownEras(req); eras == (Eras{Modern: true}) {
 		return false
 	}
-	eras, _ := c.KnownEras(req)
-	return eras != Eras{Modern: true}
+	return c.sessions.HasOwn(req.Identity(req.Upstream)) || c.ledger.Find(c.ledger.TrackedID(req, req.Upstream)).State == raftfsm.SessionOpen
 }
 
 // MayKeepSessions is false if this node knows that the request would run in no session at its upstream.

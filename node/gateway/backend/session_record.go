@@ -156,8 +156,10 @@ func (c *Client) Admit(ctx context.Context, p *permit.Permit, s *Session) error 
 		return c.ledger.Admit(ctx, req, c.recordID(req), ledger.Session{})
 	}
 	r := &s.recording
-	if err := c.ledger.Admit(ctx, req, c.recordID(req), ledger.Session{Instance: r.instance, Describe: s.describe}); err != nil {
-		return err
+	if c.ledger.Tracks(req.Upstream) { // that may have changed since the session began
+		if err := c.ledger.Admit(ctx, req, r.id, ledger.Session{Instance: r.instance, Describe: s.describe}); err != nil {
+			return err
+		}
 	}
 	r.toolRuns.Add(1)
 	return nil

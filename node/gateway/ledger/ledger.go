@@ -71,9 +71,12 @@ func New(cfg Config) *Ledger {
 	return l
 }
 
-// TrackedID returns IDOf, or "" if the sessions at the upstream are not recorded at present.
+// Tracks reports whether the sessions at an upstream are recorded at present.
+func (l *Ledger) Tracks(u *raftfsm.Upstream) bool { return !u.NoSessionState && l.IsInUse() }
+
+// TrackedID returns IDOf, or "" unless the ledger Tracks the upstream.
 func (l *Ledger) TrackedID(req *pipeline.Request, u *raftfsm.Upstream) string {
-	if u.NoSessionState || !l.IsInUse() {
+	if !l.Tracks(u) {
 		return ""
 	}
 	return IDOf(req, u)
