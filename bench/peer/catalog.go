@@ -92,6 +92,6 @@ func (c *Catalog) Refreshes() int {
 func (c *Catalog) Close() {
 	c.idp.Close()
 	c.accounts.Close()
-	_ = c.server.Config.Close() // ends the sessions' streams, for which Close would wait
+	_ = c.server.Config.Close() // httptest's Close would wait for the streams that the nodes keep open
 	c.server.Close()
 }
