@@ -109,6 +109,7 @@ var allowed = map[string][]string{
 	"node/regional":        belowParts,
 	"node/restapi":         belowParts,
 	"node/web/frame":       nil,
+	"node/web/once":        {"raftfsm"},
 
 	"node/audit":      belowParts,
 	"node/authserver": with(belowParts, "node/keys/signing"),
@@ -124,7 +125,7 @@ var allowed = map[string][]string{
 	"node/dailycap":  with(belowParts, "node/identity", "node/assertion"),
 	// The web pages for users may import these other components, because they are the user interface to them.
 	"node/web/userpages": with(belowParts,
-		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval", "node/web/frame"),
+		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval", "node/web/frame", "node/web/once"),
 
 	"node/gateway": with(partsAndBelow,
 		"node/access", "node/approval", "node/assertion", "node/callmark", "node/dailycap", "node/presented", "node/restapi"),
@@ -132,11 +133,11 @@ var allowed = map[string][]string{
 		"node/access", "node/approval", "node/chat", "node/dailycap", "node/keys/signing", "node/keys/vault", "node/regional", "node/restapi"),
 	"node/forward": with(belowParts, "node/api", "node/authserver", "node/web/userpages", "node/identity/scim"),
 	// The admin console may not import cluster or raftfsm, because it must read and change the state only through the admin API.
-	"node/web/adminconsole": with(leaves, "node/api", "node/web/frame", "crypto"),
+	"node/web/adminconsole": with(leaves, "node/api", "node/web/frame", "node/web/once", "crypto"),
 	"node/server": with(partsAndBelow,
 		"node/access", "node/acme", "node/api", "node/approval", "node/assertion", "node/callmark", "node/chat", "node/dailycap",
 		"node/forward", "node/gateway",
-		"node/keys/nodekey", "node/keys/vault", "node/presented", "node/regional", "node/web/adminconsole"),
+		"node/keys/nodekey", "node/keys/vault", "node/presented", "node/regional", "node/web/adminconsole", "node/web/once"),
 
 	"cmd/sallyport/host": with(leaves, "crypto", "transport", "internal/durable"),
 	"cmd/sallyport/demo": with(belowCommands, "internal/freeport"),

@@ -16,7 +16,7 @@
 //	config          the resources that operators declare, their atomic changes, and their revisions
 //	people          users, groups and sign-ins, and whether a person has access
 //	credential      the accounts, keys and clients that the gateway holds for upstreams
-//	token           the tokens, sessions and client registrations that the gateway has issued
+//	token           the tokens, sessions, client registrations and one-time values that the gateway has issued
 //	call            the approvals and daily caps that calls spend, and the marks and sessions that they leave
 //	revocation      withdrawing access
 //	cluster         members, their keys, and the values that those keys seal

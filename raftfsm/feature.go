@@ -89,6 +89,7 @@ const (
 	FeatureWorkloads
 	FeatureWorkloadAdmins
 	FeatureRESTAPIs
+	FeatureOneTimeForms
 
 	featureCount
 )
@@ -179,6 +180,7 @@ var features = [featureCount]struct {
 	FeatureWorkloads:             {16, "telling an agent's workloads apart"},
 	FeatureWorkloadAdmins:        {16, "admin roles for CI jobs"},
 	FeatureRESTAPIs:              {16, "REST APIs as servers"},
+	FeatureOneTimeForms:          {16, "forms that act once"},
 }
 
 // Level returns the command level at which the feature begins.

@@ -112,6 +112,8 @@ var commands = []struct {
 	95: {"ConfirmUserClaims", empty[ConfirmUserClaims], 15},
 	96: {"PutCallMarks", empty[PutCallMarks], 15},
 	97: {"PutServerSessions", empty[PutServerSessions], 16},
+	98: {"BeginSubmission", empty[BeginSubmission], 16},
+	99: {"FinishSubmission", empty[FinishSubmission], 16},
 }
 
 type commandType uint16

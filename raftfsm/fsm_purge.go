@@ -26,6 +26,7 @@ func (c *Purge) apply(tx *txn) (any, error) {
 	gone += purgeDormant(tx, max(c.Time, c.ExpiredBefore))
 	gone += purgeCallMarks(tx, max(c.Time, c.ExpiredBefore))
 	gone += purgeServerSessions(tx, c.ExpiredBefore)
+	gone += purgeSubmissions(tx, c.ExpiredBefore)
 	gone += c.purgeOAuthRecords(tx)
 	gone += purgeRetiredClients(tx)
 	return gone, nil

@@ -64,6 +64,7 @@ var (
 	tableAnnounced               = store.NewTable(103, "announced", func(*Announced) string { return soleRecord })
 	tableCallMarks               = store.NewTable(104, "call_marks", (*CallMarks).id)
 	tableServerSessions          = store.NewTable(105, "server_sessions", func(s *ServerSession) string { return s.ID })
+	tableSubmissions             = store.NewTable(106, "submissions", (*Submission).id)
 	tableRefreshFailures         = store.NewTable(120, "refresh_failures", func(r *RefreshFailure) string { return r.Upstream })
 )
 
@@ -134,6 +135,7 @@ var tables = []table{
 	{Schema: tableAnnounced.Schema},
 	{Schema: tableCallMarks.Schema},
 	{Schema: tableServerSessions.Schema},
+	{Schema: tableSubmissions.Schema},
 	{Schema: tableRefreshFailures.Schema},
 }
 

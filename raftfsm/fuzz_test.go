@@ -100,6 +100,8 @@ func everyPeopleCommand() []Command {
 		&ConfirmUserClaims{Time: 100, Users: []ConfirmedClaims{{User: ann, ObtainTime: 90, HasGroups: true}}},
 		putMark("hr", "read", 100, 10),
 		putServerSessions(openServerSession("s", "n1", 0)),
+		&BeginSubmission{Submission: Submission{Sender: "at-1", Value: "v", Request: "r", Time: 1}},
+		&FinishSubmission{Sender: "at-1", Value: "v", Request: "r", Outcome: &SubmissionOutcome{Text: "done"}},
 		&TryRefreshTokens{Time: 100},
 		&EndSession{ID: "s1"},
 		&PutBackupKey{Key: BackupKey{Node: "node-a", KEK: "1f", PublicKey: []byte("public"), Proof: sealed(controlKey, "proof")}},

@@ -61,7 +61,7 @@ func Merge(current, archive *State, opts MergeOptions) (*Snapshot, error) {
 		m.settings, m.identityProviders, m.roles, m.redactions, m.checks, m.tools, m.pins, m.toolsets, m.teams,
 		m.heldCredentials, m.credentials, m.revokedCredentials, m.registrations, m.sessions, m.authorizations, // mostly what people hold
 		m.directory, m.dormant,
-		m.retiredClients, m.serverSessions,
+		m.retiredClients, m.serverSessions, m.submissions,
 		m.clients, m.used, m.signingKeys, m.stops, m.acmeAccounts, m.revisions, m.dailyCounts, m.callMarks, m.blocksAside, // from both states
 	} {
 		if err := step(); err != nil {
