@@ -25,7 +25,7 @@ func (n *Node) routeConsole() {
 	}
 	console := adminconsole.New(adminconsole.Config{
 		API: n.inTurn(n.adminMux), Gateway: n.publicMux, Sealer: n.cluster.Keys().Named(raftfsm.KeyringSession),
-		ReadOnly: n.cfg.Console == config.ConsoleReadOnly, Version: n.version, Logger: n.log,
+		ReadOnly: n.cfg.Console == config.ConsoleReadOnly, Version: n.version, Logger: n.log, RecordSubmission: n.pages.recordConsoleForm,
 	})
 	n.adminMux.Handle(adminconsole.Path, addresses.RedirectFromMCPURL(n.cluster.Read, console))
 	if n.admin != nil {

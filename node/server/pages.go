@@ -18,6 +18,7 @@ import (
 	issuers "github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/node/identity/scim"
 	"github.com/sallyport-gateway/sallyport/node/server/addresses"
+	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
 	"github.com/sallyport-gateway/sallyport/node/web/userpages"
 )
 
@@ -27,6 +28,8 @@ type pages struct {
 	provisioning *scim.Server
 	local        http.Handler // serves a request on this node
 	onLeader     http.Handler // serves a request on the leader
+
+	recordConsoleForm adminconsole.RecordSubmission
 }
 
 // pagePaths returns the paths that the leader serves: pages for users, OAuth endpoints for MCP clients, and endpoints for identity

@@ -65,6 +65,7 @@ POST /caps/reserve                 members      256  500/s, burst 2000
 POST /certificate                  members       64  0.1/s, burst 20
 POST /clients/departed             members        1  unlimited
 POST /clients/elicitation          members        4  unlimited
+POST /console/submission           members       16  200/s, burst 1000
 POST /credentials/deliver          members     1024  5/s, burst 200
 POST /credentials/exchange         members      512  200/s, burst 2000
 POST /credentials/obtain           members        8  500/s, burst 20000

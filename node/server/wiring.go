@@ -221,6 +221,7 @@ func (n *Node) openParts(ctx context.Context) (err error) {
 	users.AddApprovalPages(approvals)
 	users.AddAdminConfirmationPage(confirmations)
 	n.pages = newPages(c, peers, users, authServer, providers, n.revoker, records, policies.NamesGroup, n.metrics, log, n.inTurn)
+	n.pages.recordConsoleForm = newConsoleSubmissions(c)
 
 	needsVault := func() bool { return peers.IsVoter() && api.UsesVault(c.Read()) }
 	n.jobs = map[string]func(context.Context){

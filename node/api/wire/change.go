@@ -3,6 +3,7 @@ package wire
 import (
 	"encoding/json"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -194,4 +195,11 @@ type Revision struct {
 	Undoes string `json:"undoes,omitempty"`
 	// Changes is empty if the revision marks the restore of a backup.
 	Changes []ChangedResource `json:"changes" nullable:"false"`
+	Index   uint64            `json:"index,omitempty" doc:"The Raft index of the change. It became the ETag of each changed resource."`
+}
+
+// IsAfter reports whether the revision is later than the version of a resource that has the ETag. Every revision is later than "".
+func (r *Revision) IsAfter(etag string) bool {
+	index, _ := strconv.ParseUint(strings.Trim(etag, `"`), 10, 64)
+	return r.Index > index
 }

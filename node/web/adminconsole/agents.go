@@ -1,7 +1,6 @@
 package adminconsole
 
 import (
-	"cmp"
 	"strings"
 	"time"
 
@@ -62,14 +61,14 @@ func agentPage(q *request) error {
 }
 
 func setRoles(q *request) error {
-	agent, etag, err := q.api.Get(q.ctx, manifest.KindAgent, q.Value("name"))
+	draft, err := q.openDraft(manifest.KindAgent, q.Value("name"))
 	if err != nil {
 		return err
 	}
-	agent.(*manifest.Agent).Spec.Roles = q.words("roles")
+	draft.Resource.(*manifest.Agent).Spec.Roles = q.words("roles")
 	return q.propose(proposal{
-		Resource: agent, ETag: cmp.Or(q.Value("etag"), etag), IsDirect: true,
-		Title: "Change the roles", Summary: "This replaces the roles of the agent " + q.Value("name") + ".",
+		Resource: draft.Resource, ETag: draft.ETag, IsDirect: true,
+		Title: "Change the roles", Summary: "This changes the roles of the agent " + q.Value("name") + ".",
 		Next: q.agentLink(), Notice: "The roles are saved.",
 	})
 }
@@ -93,7 +92,7 @@ func issueToken(q *request) error {
 	if err != nil {
 		return q.blameCaller(err, "user")
 	}
-	return q.render("issued", "Token for "+issued.Agent, data{
+	return q.showIssued("Token for "+issued.Agent, issued.ID, issued.Name, data{
 		"Token": issued, "Endpoint": endpoint, "Clients": clients, "Command": "sallyport token issue --agent " + issued.Agent,
 	})
 }
@@ -110,7 +109,7 @@ func rotateToken(q *request) error {
 	if err != nil {
 		return err
 	}
-	return q.render("issued", "New token for "+rotated.Agent, data{
+	return q.showIssued("New token for "+rotated.Agent, rotated.ID, rotated.Name, data{
 		"Token": rotated.IssuedToken, "Old": rotated.Old,
 		"Command": "sallyport token rotate " + rotated.Old.ID + " --overlap " + time.Duration(overlap).String(),
 	})

@@ -48,7 +48,7 @@ func (q *request) openSection() (f sectionForm, err error) {
 	f = sectionForm{formSection: section, heading: section.title + " of " + name, next: resourcePage(section.kind, name)}
 	switch {
 	case ok && name != "":
-		f.draft, err = q.api.OpenDraft(q.ctx, section.kind, name)
+		f.draft, err = q.openDraft(section.kind, name)
 	case section.canCreate:
 		f.draft, f.heading, f.next = client.NewDraft(section.kind, q.Value("new")), "New "+pages.noun, link(pages.list)
 	default:
@@ -56,9 +56,6 @@ func (q *request) openSection() (f sectionForm, err error) {
 	}
 	if section.kind == manifest.KindCluster {
 		f.heading = section.title
-		if client.IsNotFound(err) { // a new cluster has no settings
-			f.draft, err = client.NewDraft(section.kind, name), nil
-		}
 	}
 	if upstream := q.Value("upstream"); upstream != "" {
 		f.next = link("upstreams/show", "name", upstream)
@@ -137,8 +134,7 @@ func configurePage(q *request) error {
 			return err
 		}
 	}
-	// Values that were entered for an earlier version are dropped, because submitting them again would undo somebody else's change.
-	if err := f.buildControls(q, isSubmitted && q.Value("etag") == f.draft.ETag); err != nil {
+	if err := f.buildControls(q, isSubmitted); err != nil {
 		return err
 	}
 	q.placeProblems(f.controls)
@@ -148,7 +144,7 @@ func configurePage(q *request) error {
 	}
 	target := []string{"section", f.id, "name", q.Value("name"), "upstream", q.Value("upstream")}
 	q.Here = link("configure", target...)
-	submit, err := q.Action("configure", "Preview", append(target, "etag", f.draft.ETag)...)
+	submit, err := q.Action("configure", "Preview", append(target, versionField, f.draft.ETag)...)
 	if err != nil {
 		return err
 	}
@@ -196,9 +192,8 @@ func configure(q *request) error {
 		return err
 	case f.why != "":
 		return refuse(http.StatusForbidden, "This action is not available: "+f.why+".")
-	case q.Value("etag") != f.draft.ETag:
-		return refuse(http.StatusPreconditionFailed, q.Value("name")+" was changed meanwhile, so nothing was written. "+
-			"The form now shows the present values. Repeat your change.")
+	case q.Value(versionField) != f.draft.ETag: // without a version, the positions of entries mean nothing
+		return refuse(http.StatusPreconditionFailed, "Nothing was written, because the form does not name the version that it edits.")
 	case q.Value("grow") != "": // the form is shown again with an empty entry after each list
 		return configurePage(q)
 	}

@@ -295,7 +295,7 @@ func (b *controlBuilder) readSecret(c *control) {
 }
 
 // addEntries adds the stored entries, those that the form has added, and an empty one at the end. The form identifies an entry by its
-// position, which is safe because it is refused if the resource has changed meanwhile.
+// position, which is safe because it stays an edit of the version that it was opened with.
 func (b *controlBuilder) addEntries(c *control) error {
 	stored := mcp.ObjectOrEmpty(c.storedJSON)
 	if c.IsList {

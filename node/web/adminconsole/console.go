@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/web/once"
 )
 
 // Path is the URL path of the console.
@@ -24,11 +25,12 @@ type Sealer interface {
 // Config holds the console's dependencies and settings.
 type Config struct {
 	// API and Gateway are the same handlers that serve /v1 and /mcp to all other clients.
-	API, Gateway http.Handler
-	Sealer       Sealer
-	ReadOnly     bool
-	Version      string
-	Logger       *slog.Logger
+	API, Gateway     http.Handler
+	Sealer           Sealer
+	RecordSubmission RecordSubmission
+	ReadOnly         bool
+	Version          string
+	Logger           *slog.Logger
 }
 
 type console struct {
@@ -92,6 +94,11 @@ func (q *request) serve(key string) error {
 	if why := q.Why(key); why != "" {
 		return refuse(http.StatusForbidden, "This action is not available: "+why+".")
 	}
+	value := q.r.PostForm.Get(once.Field)
+	q.r.Form.Del(once.Field) // a form that is shown again, or repeats its fields, must not repeat this one
+	if !route.actsOnce() {
+		value = ""
+	}
 	wantsForm, err := q.resumePreview()
 	if err != nil {
 		return err
@@ -99,7 +106,7 @@ func (q *request) serve(key string) error {
 	if wantsForm && route.again != nil {
 		return route.again(q)
 	}
-	err = route.handle(q)
+	err = q.handleOnce(route, value)
 	if err != nil && route.again != nil {
 		q.report(err)
 		return route.again(q)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/web/once"
 )
 
 const (
@@ -98,6 +99,7 @@ func (q *request) done(to, notice string, warnings ...string) error {
 
 // redirectWithNotice takes a result of fitNotice.
 func (q *request) redirectWithNotice(to, notice string) error {
+	q.outcome = &once.Outcome{Text: notice, Page: to}
 	if err := q.setCookie(noticeCookie, url.Values{"text": {notice}, "index": {q.transport.index}}, time.Minute); err != nil {
 		return err
 	}

@@ -23,6 +23,10 @@ func (e editor) confirmDeletion(q *request) error {
 	if err != nil {
 		return err
 	}
+	// The question is always about the present version, so it does not keep that of a submitted form.
+	if _, submit.Fields[versionField], err = q.api.Get(q.ctx, e.Kind, name); err != nil {
+		return err
+	}
 	d := data{"Submit": submit, "Consequence": pages.whenDeleted}
 	switch planned, err := q.api.Delete(q.ctx, wire.ResourceName{Kind: e.Kind, Name: name}, true); {
 	case err == nil:
@@ -45,6 +49,12 @@ func (e editor) confirmDeletion(q *request) error {
 func (e editor) delete(q *request) error {
 	name := wire.ResourceName{Kind: e.Kind, Name: q.Value("id")}
 	q.kind = e.Kind
+	if _, err := q.openDraft(e.Kind, name.Name); err != nil {
+		return err
+	}
+	if q.Meanwhile != nil {
+		return e.confirmDeletion(q)
+	}
 	if q.r.Form.Has("accepted") {
 		planned, err := q.api.Delete(q.ctx, name, true)
 		if err != nil {

@@ -97,6 +97,12 @@ func (e editor) apply(q *request) error {
 	if err != nil {
 		return e.refused(q, err)
 	}
+	if err := e.noteOtherChanges(q, document); err != nil {
+		return e.refused(q, err)
+	}
+	if q.Meanwhile != nil {
+		return e.proposeMerge(q, document)
+	}
 	planned := client.Applied{Resource: document.Resource}
 	if client.MayHaveLosses(e.Kind) {
 		if planned, err = e.put(q, document, true); err != nil {
@@ -123,6 +129,27 @@ func (e editor) apply(q *request) error {
 	return q.written(link(e.Path()+"/edit", "name", applied.Resource.Head().Metadata.Name), "", applied)
 }
 
+// noteOtherChanges sets q.Meanwhile if the document is an edit of an earlier version.
+func (e editor) noteOtherChanges(q *request, d *manifest.Document) error {
+	if d.Head().Metadata.Name != q.Value("name") {
+		return nil
+	}
+	_, err := q.openDraft(e.Kind, q.Value("name"))
+	return err
+}
+
+func (e editor) proposeMerge(q *request, d *manifest.Document) error {
+	name := q.Value("name")
+	err := q.propose(proposal{Resource: d.Resource, Title: kindTitle(e.Kind) + " " + name, Next: link(e.Path()+"/edit", "name", name)})
+	if err != nil {
+		return e.refused(q, err)
+	}
+	return nil
+}
+
+// reopen shows the form with the entered document.
+func (e editor) reopen(q *request) error { return e.show(q, data{}) }
+
 func (editor) readReplacement(q *request, d *manifest.Document, planned client.Applied) (manifest.Replacement, error) {
 	if d.Head().Metadata.Name != q.Value("name") { // a changed name creates a new resource
 		return manifest.Replacement{}, nil
@@ -135,6 +162,13 @@ func (e editor) check(q *request) error {
 	document, err := e.parse(q)
 	if err != nil {
 		return e.refused(q, err)
+	}
+	if err := e.noteOtherChanges(q, document); err != nil {
+		return e.refused(q, err)
+	}
+	if q.Meanwhile != nil {
+		q.Notice = "Apply first shows your edit together with the change below."
+		return e.reopen(q)
 	}
 	applied, err := e.put(q, document, true)
 	if err != nil {

@@ -42,7 +42,7 @@ func removeEventWebhook(q *request) error {
 }
 
 func (q *request) proposeEventWebhook(address manifest.Secret, p proposal) error {
-	settings, etag, err := q.clusterSettings()
+	settings, etag, err := q.openClusterSettings()
 	if err != nil {
 		return err
 	}

@@ -60,11 +60,16 @@ func createJoinToken(q *request) error {
 			addresses = append(addresses, m.ClusterAddr)
 		}
 	}
+	if old := q.Value("replaces"); old != "" {
+		if err := q.api.DeleteJoinToken(q.ctx, old); err != nil && !client.IsNotFound(err) {
+			return err
+		}
+	}
 	issued, err := q.api.CreateJoinToken(q.ctx, wire.JoinTokenRequest{Role: q.Value("role"), TTL: ttl, Regions: q.words("regions")})
 	if err != nil {
 		return err
 	}
-	return q.render("issued", "Join token", data{
+	return q.showIssued("Join token", issued.ID, "", data{
 		"Token": issued, "Join": strings.Join(addresses, ","), "Command": "sallyport node token create --role " + issued.Role,
 	})
 }

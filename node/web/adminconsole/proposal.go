@@ -4,12 +4,12 @@ import (
 	"fmt"
 	"net/http"
 	"net/url"
-	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/web/once"
 )
 
 // proposal is a resource that a form wants to write. The form's POST handler builds it and ends with
@@ -51,6 +51,9 @@ type previewed struct {
 // propose shows the preview of a write, or makes the write if the request confirms that preview.
 func (q *request) propose(p proposal) error {
 	q.kind = p.Resource.Head().Kind
+	if err := q.followOtherChanges(&p); err != nil {
+		return err
+	}
 	var accepted string
 	if q.previewed != nil {
 		p.Resource, p.ETag, accepted = q.previewed.resource, q.previewed.etag, q.previewed.losses
@@ -59,7 +62,7 @@ func (q *request) propose(p proposal) error {
 	if err != nil {
 		return err
 	}
-	isAgreed := q.previewed != nil || (p.IsDirect && q.Value("preview") == "")
+	isAgreed := q.previewed != nil || (p.IsDirect && q.Value("preview") == "" && q.Meanwhile == nil)
 	if q.previewed == nil && q.testKey(p.Resource).HasFailed() {
 		p.HasFailedTest = true
 	}
@@ -76,6 +79,34 @@ func (q *request) propose(p proposal) error {
 	return q.written(p.Next, p.Notice, applied)
 }
 
+// followOtherChanges makes p an edit of the resource's present version. It withdraws the confirmation of a preview of an earlier one.
+func (q *request) followOtherChanges(p *proposal) (err error) {
+	if q.Meanwhile != nil {
+		p.Command = "" // it would replace whole lists
+		if p.Resource, p.ETag, err = q.Meanwhile.rebase(p.Resource); err != nil {
+			return err
+		}
+	}
+	switch previewed := q.previewed; {
+	case previewed == nil:
+		return nil
+	case previewed.etag == p.ETag:
+		q.Meanwhile, q.status = nil, http.StatusOK // the preview has shown those changes
+		return nil
+	case q.Meanwhile != nil:
+		q.previewed = nil
+		return nil
+	default: // the form has no version, so the handler has edited the present one
+		q.previewed = nil
+		name := wire.ResourceName{Kind: q.kind, Name: p.Resource.Head().Metadata.Name}
+		present, err := q.api.OpenDraft(q.ctx, name.Kind, name.Name)
+		if err != nil && !client.IsNotFound(err) {
+			return err
+		}
+		return q.noteChangesSince(previewed.etag, name, present)
+	}
+}
+
 func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
 	applied, err := q.api.Put(q.ctx, p.Resource, client.PutOptions{DryRun: dryRun, IfMatch: p.ETag, Create: p.ETag == ""})
 	if statusOf(err) != http.StatusPreconditionFailed {
@@ -87,7 +118,7 @@ func (q *request) put(p proposal, dryRun bool) (client.Applied, error) {
 		return applied, &client.Error{Status: http.StatusPreconditionFailed, Details: []client.Detail{taken}}
 	}
 	return applied, refuse(http.StatusPreconditionFailed,
-		subject+" was changed meanwhile, so nothing was written. Look at it again, and repeat your change.")
+		subject+" was changed meanwhile, so nothing was written. Send the form again to see that change.")
 }
 
 // written leads to the page that follows a write.
@@ -106,6 +137,8 @@ func (q *request) showPreview(p proposal, planned client.Applied) error {
 	button := "Apply"
 	if p.HasFailedTest {
 		button = "Store anyway"
+	} else if q.Meanwhile != nil && q.Meanwhile.Conflicts != "" {
+		button = "Apply anyway"
 	}
 	text, err := yamlOf(manifest.Declared(p.Resource))
 	if err != nil {
@@ -117,13 +150,20 @@ func (q *request) showPreview(p proposal, planned client.Applied) error {
 	if err != nil {
 		return err
 	}
-	path := strings.TrimPrefix(q.r.URL.Path, Path)
-	apply := action{Path: link(path), Label: button, CSRF: q.CSRF(), Back: q.Back(), Fields: map[string]string{"previewed": sealed}}
+	apply := action{
+		Path: link(q.path()), Label: button, CSRF: q.CSRF(), Once: once.NewValue(), Back: q.Back(), Fields: map[string]string{"previewed": sealed},
+	}
+	var diff []diffLine
+	if q.Meanwhile != nil && !q.Meanwhile.IsDeleted() {
+		if diff, err = q.Meanwhile.compare(planned); err != nil {
+			return err
+		}
+	}
 	q.Here = q.Back()
 	return q.render("proposal", p.Title, data{
 		"Command": p.Command, "HasFailedTest": p.HasFailedTest, "Noun": pagesOf(q.kind).noun,
 		"Summary": p.Summary, "Checked": planned, "YAML": text, "Apply": apply, "IsUnchanged": planned.Outcome == wire.Unchanged,
-		"HasForm": q.console.routes["POST "+path].again != nil, "Head": p.Resource.Head(), "IsNew": p.ETag == "",
+		"HasForm": q.console.routes["POST "+q.path()].again != nil, "Head": p.Resource.Head(), "IsNew": p.ETag == "", "Diff": diff,
 	})
 }
 

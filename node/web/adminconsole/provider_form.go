@@ -15,11 +15,11 @@ func (q *request) editedProvider() (_ *manifest.IdentityProvider, etag string, _
 		spec := findRecipe(q.Value("recipe")).Spec
 		return &manifest.IdentityProvider{Envelope: envelope(manifest.KindIdentityProvider, q.Value("name")), Spec: spec}, "", nil
 	}
-	r, etag, err := q.api.Get(q.ctx, manifest.KindIdentityProvider, q.Value("edit"))
+	draft, err := q.openDraft(manifest.KindIdentityProvider, q.Value("edit"))
 	if err != nil {
 		return nil, "", err
 	}
-	return r.(*manifest.IdentityProvider), etag, nil
+	return draft.Resource.(*manifest.IdentityProvider), draft.ETag, nil
 }
 
 func providerFormPage(q *request) error { return q.showProviderForm(nil) }

@@ -9,12 +9,13 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 )
 
+const clusterName = "default"
+
 // clusterSettings returns the Cluster resource, or an empty one without an ETag if there is none.
 func (q *request) clusterSettings() (_ *manifest.Cluster, etag string, _ error) {
-	const name = "default"
-	r, etag, err := q.api.Get(q.ctx, manifest.KindCluster, name)
+	r, etag, err := q.api.Get(q.ctx, manifest.KindCluster, clusterName)
 	if client.IsNotFound(err) {
-		return &manifest.Cluster{Envelope: envelope(manifest.KindCluster, name)}, "", nil
+		return &manifest.Cluster{Envelope: envelope(manifest.KindCluster, clusterName)}, "", nil
 	}
 	if err != nil {
 		return nil, "", err
@@ -22,9 +23,18 @@ func (q *request) clusterSettings() (_ *manifest.Cluster, etag string, _ error) 
 	return r.(*manifest.Cluster), etag, nil
 }
 
+// openClusterSettings is openDraft for the Cluster resource.
+func (q *request) openClusterSettings() (_ *manifest.Cluster, etag string, _ error) {
+	draft, err := q.openDraft(manifest.KindCluster, clusterName)
+	if err != nil {
+		return nil, "", err
+	}
+	return draft.Resource.(*manifest.Cluster), draft.ETag, nil
+}
+
 // providersPage shows the gateway's address, the identity providers, and the recipes for a new one.
 func providersPage(q *request) error {
-	settings, _, err := q.clusterSettings()
+	settings, etag, err := q.clusterSettings()
 	if err != nil {
 		return err
 	}
@@ -46,7 +56,7 @@ func providersPage(q *request) error {
 	q.Here = link("providers")
 	return q.render("providers", "Sign-in", data{
 		"Settings": settings.Spec, "IsEditing": isEditing || offersRegistration, "List": list, "Recipes": recipes(),
-		"IsEditingOrigins": isEditingOrigins,
+		"IsEditingOrigins": isEditingOrigins, "ETag": etag,
 	})
 }
 
@@ -64,7 +74,7 @@ func setAddress(q *request) error {
 	if address == "" {
 		return invalidField("publicURL", "enter the address at which people reach the gateway, such as https://gateway.example.")
 	}
-	settings, etag, err := q.clusterSettings()
+	settings, etag, err := q.openClusterSettings()
 	if err != nil {
 		return err
 	}
@@ -82,18 +92,21 @@ func setAddress(q *request) error {
 }
 
 func setAllowedOrigins(q *request) error {
-	settings, etag, err := q.clusterSettings()
+	settings, etag, err := q.openClusterSettings()
 	if err != nil {
 		return err
 	}
 	origins := q.words("allowedOrigins")
-	summary := "No web app on another site may call the gateway."
-	if len(origins) > 0 {
-		summary = "The web apps at " + strings.Join(origins, ", ") + " may call the gateway. Each call still needs a token."
+	var summary string
+	if added := difference(origins, settings.Spec.AllowedOrigins); len(added) > 0 {
+		summary = "The web apps at " + strings.Join(added, ", ") + " may call the gateway. Each call still needs a token.\n"
+	}
+	if removed := difference(settings.Spec.AllowedOrigins, origins); len(removed) > 0 {
+		summary += "The web apps at " + strings.Join(removed, ", ") + " may no longer call the gateway."
 	}
 	settings.Spec.AllowedOrigins = origins
 	return q.propose(proposal{
-		Resource: settings, ETag: etag, Title: "Set the origins of web apps", Summary: summary,
+		Resource: settings, ETag: etag, Title: "Set the origins of web apps", Summary: strings.TrimSpace(summary),
 		Next: link("providers"), Notice: "The origins are saved.",
 	})
 }

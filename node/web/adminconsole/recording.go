@@ -17,7 +17,7 @@ type recording struct {
 
 // RecordingOf returns what a server records, or nil if the server cannot be read.
 func (q *request) RecordingOf(name string) (_ *recording, err error) {
-	found, _, _ := q.api.Get(q.ctx, manifest.KindUpstream, name) // records outlive their server
+	found, etag, _ := q.api.Get(q.ctx, manifest.KindUpstream, name) // records outlive their server
 	u, ok := found.(*manifest.Upstream)
 	if !ok {
 		return nil, nil
@@ -28,9 +28,9 @@ func (q *request) RecordingOf(name string) (_ *recording, err error) {
 		r.End = time.UnixMilli(stored.EndTime)
 	}
 	if r.Mode == "" {
-		r.Switch, err = q.Action("upstreams/record", "Record failures for an hour", "name", name)
+		r.Switch, err = q.Action("upstreams/record", "Record failures for an hour", "name", name, versionField, etag)
 	} else {
-		r.Switch, err = q.Action("upstreams/record", "Stop recording", "name", name, "stop", "yes")
+		r.Switch, err = q.Action("upstreams/record", "Stop recording", "name", name, "stop", "yes", versionField, etag)
 	}
 	return r, err
 }
@@ -38,7 +38,7 @@ func (q *request) RecordingOf(name string) (_ *recording, err error) {
 // switchRecording records a server's failures for an hour, or stops its recording.
 func switchRecording(q *request) error {
 	name := q.Value("name")
-	draft, err := q.api.OpenDraft(q.ctx, manifest.KindUpstream, name)
+	draft, err := q.openDraft(manifest.KindUpstream, name)
 	if err != nil {
 		return err
 	}

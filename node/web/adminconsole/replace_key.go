@@ -21,12 +21,12 @@ func (q *request) testKey(r manifest.Resource) client.KeyTest {
 
 func replaceKeyPage(q *request) error {
 	name := q.Value("name")
-	u, _, err := q.api.Get(q.ctx, manifest.KindUpstream, name)
+	u, etag, err := q.api.Get(q.ctx, manifest.KindUpstream, name)
 	if err != nil {
 		return err
 	}
 	q.Here = link("upstreams/key", "name", name)
-	return q.render("replace_key", "Replace the key of "+name, data{"Keys": client.SharedKeys(u.(*manifest.Upstream))})
+	return q.render("replace_key", "Replace the key of "+name, data{"Keys": client.SharedKeys(u.(*manifest.Upstream)), "ETag": etag})
 }
 
 // pathOfKey returns the path in spec at which the API reports problems with a key.
@@ -36,11 +36,11 @@ func pathOfKey(key client.SharedKey) string {
 
 func replaceKey(q *request) error {
 	name := q.Value("name")
-	stored, etag, err := q.api.Get(q.ctx, manifest.KindUpstream, name)
+	draft, err := q.openDraft(manifest.KindUpstream, name)
 	if err != nil {
 		return err
 	}
-	u := manifest.Declared(stored).(*manifest.Upstream)
+	u := draft.Resource.(*manifest.Upstream)
 	var replaced []string
 	command := "sallyport set server " + name
 	for _, key := range client.SharedKeys(u) {
@@ -57,7 +57,7 @@ func replaceKey(q *request) error {
 		return invalid("The server has no key that all callers share.")
 	}
 	return q.propose(proposal{
-		Resource: u, ETag: etag, Title: "Replace the key of " + name, Next: link("upstreams/show", "name", name), Command: command,
+		Resource: u, ETag: draft.ETag, Title: "Replace the key of " + name, Next: link("upstreams/show", "name", name), Command: command,
 		Summary: fmt.Sprintf("Calls to %s will carry a new value in the %s. A rollback cannot bring the old value back.",
 			name, strings.Join(replaced, " and the ")),
 		After: func(applied *client.Applied) string { return "The key is saved." + q.tryListing(u, applied) },

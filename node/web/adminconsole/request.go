@@ -18,23 +18,27 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/web/once"
 )
 
 // request is the state of one browser request. It is also the root value of the templates, which use its exported fields and methods.
 type request struct {
-	console   *console
-	w         http.ResponseWriter
-	r         *http.Request
-	ctx       context.Context
-	transport *inProcess
-	api       *client.Client
-	csrf      crypto.Secret
-	status    int
+	console    *console
+	w          http.ResponseWriter
+	r          *http.Request
+	ctx        context.Context
+	transport  *inProcess
+	api        *client.Client
+	adminToken crypto.Secret
+	csrf       crypto.Secret
+	status     int
 	// pasted is true if the user pasted an existing admin token. Signing out must not revoke that token.
 	pasted bool
 	team   *manifest.Team // set if the token is a team's
 	// previewed is set if the request confirms a preview. See propose.
 	previewed *previewed
+	// outcome is set once the request has acted. See handleOnce.
+	outcome *once.Outcome
 	// kind is that of the resource which the request shows or changes, if that is known. It helps to name fields.
 	kind          manifest.Kind
 	isEditingYAML bool
@@ -50,7 +54,9 @@ type request struct {
 	Title, Notice, Problem string
 	// Problems are the details of Problem that name a field.
 	Problems []*formProblem
-	Data     data
+	// Meanwhile is set if others have changed the resource of the submitted form.
+	Meanwhile *meanwhile
+	Data      data
 	// Body is the rendered content, which the layout frames.
 	Body template.HTML
 }
@@ -66,6 +72,9 @@ const (
 
 // Value returns a form or query parameter, without surrounding whitespace.
 func (q *request) Value(name string) string { return strings.TrimSpace(q.r.Form.Get(name)) }
+
+// path returns the path of the request, relative to the console.
+func (q *request) path() string { return strings.TrimPrefix(q.r.URL.Path, Path) }
 
 // words splits a parameter at commas and whitespace.
 func (q *request) words(name string) []string {

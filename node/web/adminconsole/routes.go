@@ -19,7 +19,11 @@ type route struct {
 	again handler
 	// harmless marks a POST that a read-only console also accepts.
 	harmless bool
-	public   bool
+	// repeatable marks another POST that needs no one-time value, because it has the same effect when it is sent again.
+	repeatable bool
+	// replaceToken is set if the route issues a token. It returns the button that a second submission offers.
+	replaceToken func(q *request, tokenID string) (action, error)
+	public       bool
 	// takesFile marks a POST whose form may have a file.
 	takesFile bool
 	// tab is the label of the tab that the menu marks as current. It is empty for a page such as the search results.
@@ -48,16 +52,20 @@ func routes() map[string]route {
 		"POST approvals/withdraw":  {handle: withdrawApproval, operation: "withdrawApproval", tab: tabApprovals},
 		"GET credentials":          {handle: credentialsPage, tab: tabCredentials, teams: anyTeam},
 		"POST credentials/refresh": {handle: refreshCredential, operation: "refreshCredential", tab: tabCredentials, teams: namesOwnCredential},
-		"POST tokens/rotate":       {handle: rotateToken, operation: "rotateToken", teams: changesAgent},
-		"POST revoke":              {handle: revoke, operation: "revoke", teams: (*request).canRevoke},
-		"GET revocation":           {handle: revocationPage, teams: anyTeam},
-		"POST admit":               {handle: admit, operation: "admit"},
+		"POST tokens/rotate":       {handle: rotateToken, operation: "rotateToken", replaceToken: replaceByRotating, teams: changesAgent},
+
+		// Recording a one-time value needs a leader, and a revocation must not.
+		"POST revoke":    {handle: revoke, operation: "revoke", repeatable: true, teams: (*request).canRevoke},
+		"GET revocation": {handle: revocationPage, teams: anyTeam},
+		"POST admit":     {handle: admit, operation: "admit"},
 
 		"GET agents":        {handle: agentsPage, tab: tabAgents, teams: anyTeam},
 		"POST agents":       {handle: createAgent, again: agentsPage, operation: "putAgent", tab: tabAgents, teams: anyTeam},
 		"GET agents/show":   {handle: orAbsent("Agent", "name", agentPage), tab: tabAgents, teams: anyTeam},
 		"POST agents/roles": {handle: setRoles, again: agentPage, operation: "putAgent", tab: tabAgents, teams: changesAgent},
-		"POST agents/token": {handle: issueToken, again: agentPage, operation: "issueToken", tab: tabAgents, teams: changesAgent},
+		"POST agents/token": {
+			handle: issueToken, again: agentPage, operation: "issueToken", replaceToken: replaceByRotating, tab: tabAgents, teams: changesAgent,
+		},
 		"GET agents/permit": {handle: giveToAgentPage, tab: tabAgents, teams: anyTeam},
 
 		"GET history":           {handle: historyPage, tab: tabHistory, teams: anyTeam},
@@ -75,16 +83,19 @@ func routes() map[string]route {
 
 		"POST try/check": {handle: checkAccess, again: tryPage, harmless: true, tab: tabTry},
 
-		"GET nodes":           {handle: nodesPage, tab: tabNodes},
-		"POST nodes/token":    {handle: createJoinToken, again: nodesPage, operation: "createJoinToken", tab: tabNodes},
+		"GET nodes": {handle: nodesPage, tab: tabNodes},
+		"POST nodes/token": {
+			handle: createJoinToken, again: nodesPage, operation: "createJoinToken", tab: tabNodes,
+			replaceToken: replaceByReissuing("role", "ttl", "regions"),
+		},
 		"POST nodes/withdraw": {handle: withdrawJoinToken, operation: "deleteJoinToken", tab: tabNodes},
 		"POST nodes/promote":  {handle: promoteNode, operation: "promoteMember", tab: tabNodes},
 		"POST nodes/transfer": {handle: transferLeadership, operation: "transferLeadership", tab: tabNodes},
-		"POST nodes/remove":   {handle: removeNode, operation: "removeMember", tab: tabNodes},
+		"POST nodes/remove":   {handle: removeNode, operation: "removeMember", repeatable: true, tab: tabNodes},
 		"GET keys":            {handle: keysPage, tab: tabKeys},
 		"POST keys/rotate":    {handle: rotateKeys, operation: "rotateKeys", tab: tabKeys},
 		"POST keys/ca":        {handle: rotateCA, operation: "rotateCA", tab: tabKeys},
-		"POST keys/backup":    {handle: saveBackup, operation: "saveBackup", tab: tabKeys},
+		"POST keys/backup":    {handle: saveBackup, operation: "saveBackup", repeatable: true, tab: tabKeys},
 	}
 	maps.Copy(all, peopleRoutes())
 	maps.Copy(all, upstreamRoutes())
@@ -103,7 +114,7 @@ func editorRoutes() map[string]route {
 		all["GET "+e.Path()] = route{handle: e.list, tab: tab, teams: anyTeam}
 		all["GET "+e.Path()+"/edit"] = route{handle: orAbsent(string(k), "name", e.open), tab: tab, teams: changes}
 		all["POST "+e.Path()+"/check"] = route{handle: e.check, harmless: true, tab: tab, teams: changes}
-		all["POST "+e.Path()+"/edit"] = route{handle: e.apply, operation: "put" + string(k), tab: tab, teams: changes}
+		all["POST "+e.Path()+"/edit"] = route{handle: e.apply, again: e.reopen, operation: "put" + string(k), tab: tab, teams: changes}
 		all["GET "+e.Path()+"/delete"] = route{handle: e.confirmDeletion, operation: "delete" + string(k), tab: tab, teams: changes}
 		all["POST "+e.Path()+"/delete"] = route{handle: e.delete, operation: "delete" + string(k), tab: tab, teams: changes}
 		if pagesOf(k).page == "" {

@@ -27,7 +27,8 @@ func (q *request) resume() (err error) {
 	}
 	q.takeNotice()
 	q.csrf, q.pasted = crypto.SecretString(session.Get("csrf")), session.Get("pasted") == "true"
-	q.api = client.New(inProcessOrigin, crypto.SecretString(session.Get("token")), q.transport).ByHand()
+	q.adminToken = crypto.SecretString(session.Get("token"))
+	q.api = client.New(inProcessOrigin, q.adminToken, q.transport).ByHand()
 	q.Self, err = q.api.Self(q.ctx)
 	if err != nil {
 		return err

@@ -10,8 +10,11 @@ import (
 // settingsRoutes returns the routes of the settings pages.
 func settingsRoutes() map[string]route {
 	return map[string]route{
-		"GET settings":  {handle: settingsPage, tab: tabGeneral, teams: anyTeam},
-		"POST settings": {handle: issueAdminToken, again: settingsPage, operation: "issueAdminToken", tab: tabGeneral},
+		"GET settings": {handle: settingsPage, tab: tabGeneral, teams: anyTeam},
+		"POST settings": {
+			handle: issueAdminToken, again: settingsPage, operation: "issueAdminToken", tab: tabGeneral,
+			replaceToken: replaceByReissuing("role", "team", "label", "ttl"),
+		},
 
 		"POST settings/webhook":        {handle: setEventWebhook, again: settingsPage, operation: "putCluster", tab: tabGeneral},
 		"POST settings/webhook/remove": {handle: removeEventWebhook, operation: "putCluster", tab: tabGeneral},
@@ -22,7 +25,7 @@ func settingsRoutes() map[string]route {
 		"GET providers/show":     {handle: orAbsent("IdentityProvider", "name", providerPage), tab: tabSignIn},
 		"GET providers/edit":     {handle: providerFormPage, tab: tabSignIn},
 		"POST providers/edit":    {handle: saveProvider, again: providerFormPage, operation: "putIdentityProvider", tab: tabSignIn},
-		"POST providers/test":    {handle: testIssuer, operation: "discoverIssuer", tab: tabSignIn},
+		"POST providers/test":    {handle: testIssuer, operation: "discoverIssuer", repeatable: true, tab: tabSignIn},
 	}
 }
 
@@ -56,6 +59,11 @@ func issueAdminToken(q *request) error {
 	if err != nil {
 		return err
 	}
+	if old := q.Value("replaces"); old != "" {
+		if _, err := q.api.Revoke(q.ctx, wire.RevocationRequest{Kind: "token", ID: old, Reason: "replaced in the console"}); err != nil {
+			return err
+		}
+	}
 	issued, err := q.api.IssueAdminToken(q.ctx, wire.AdminTokenRequest{
 		Role: wire.Role(q.Value("role")), Team: q.Value("team"), Name: q.Value("label"), TTL: ttl,
 	})
@@ -66,5 +74,5 @@ func issueAdminToken(q *request) error {
 	if issued.Team != "" {
 		command += " --team " + issued.Team
 	}
-	return q.render("issued", "Admin token", data{"Token": issued, "Command": command})
+	return q.showIssued("Admin token", issued.ID, issued.Name, data{"Token": issued, "Command": command})
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/mcpclient"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
+	"github.com/sallyport-gateway/sallyport/node/web/once"
 )
 
 // tryTime is the timeout of a test call, and the lifetime of its token in case revoking that fails.
@@ -139,6 +140,7 @@ func tryCall(q *request) error {
 	ctx, cancel := context.WithTimeout(q.ctx, tryTime)
 	defer cancel()
 	result, failure := agent.CallTool(ctx, tool, arguments)
+	q.outcome = q.describeTriedCall(issued, failure)
 	ctx, cancel = context.WithTimeout(context.WithoutCancel(q.ctx), tryTime) // revoke even if the browser has disconnected
 	defer cancel()
 	if _, err := q.api.Revoke(ctx, wire.RevocationRequest{Kind: "token", ID: issued.ID, Reason: "end of a test call"}); err != nil {
@@ -151,4 +153,17 @@ func tryCall(q *request) error {
 		})
 	}
 	return form.show(q, d)
+}
+
+// describeTriedCall leaves out the result and the words of a failure, both of which come from the tool.
+func (q *request) describeTriedCall(issued wire.IssuedToken, failure error) *once.Outcome {
+	text := "It called " + q.Value("tool") + " as " + issued.Agent + ", and got a result, which is not stored."
+	if failure != nil {
+		text = "It called " + q.Value("tool") + " as " + issued.Agent + ", and that call failed."
+	}
+	if q.Why("GET audit") != "" {
+		return &once.Outcome{Text: text, Page: link("try", "tool", q.Value("tool"), "agent", issued.Agent)}
+	}
+	upstream, tool, _ := q.tool() // cannot fail: the tool was called
+	return &once.Outcome{Text: text, Page: link("audit", "agent", issued.Agent, "upstream", upstream, "item", tool)}
 }

@@ -38,7 +38,7 @@ func (q *request) openToolset() (f toolsetForm, err error) {
 	f.title = "New tool set"
 	if name := q.Value("name"); name != "" {
 		f.title = "Tool set " + name
-		if draft, err = q.api.OpenDraft(q.ctx, manifest.KindToolset, name); err != nil {
+		if draft, err = q.openDraft(manifest.KindToolset, name); err != nil {
 			return f, err
 		}
 	}
@@ -86,7 +86,7 @@ func toolsetPage(q *request) error {
 	q.r.Form.Set("description", oneLine(f.edited.Metadata.Description))
 	q.Here = link("toolset", "name", q.Value("name"), "search", q.Value("search"))
 	return q.render("toolset", f.title, data{
-		"Servers": f.listBoxes(upstreams.Items, tools.Items), "Kept": toolsetEntries(rest), "Stored": &f.stored,
+		"Servers": f.listBoxes(upstreams.Items, tools.Items), "Kept": toolsetEntries(rest), "Stored": &f.stored, "ETag": f.etag,
 		"Described": oneLine(f.stored.Metadata.Description), "IsPartial": tools.Next != "" || q.HasAny("search"),
 	})
 }

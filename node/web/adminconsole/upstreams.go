@@ -15,13 +15,15 @@ func upstreamRoutes() map[string]route {
 	return map[string]route{
 		"GET upstreams": {handle: upstreamsPage, tab: tabServers, teams: anyTeam},
 		"POST upstreams/discover": {
-			handle: discover, again: upstreamsPage, operation: "discover", tab: tabServers, teams: anyTeam, takesFile: true,
+			handle: discover, again: upstreamsPage, operation: "discover", repeatable: true, tab: tabServers, teams: anyTeam, takesFile: true,
 		},
 		"POST upstreams": {
 			handle: addUpstream, again: discover, operation: "putUpstream", tab: tabServers, teams: anyTeam, takesFile: true,
 		},
-		"GET upstreams/show":     {handle: orAbsent("Upstream", "name", upstreamPage), tab: tabServers, teams: anyTeam},
-		"POST upstreams/test":    {handle: testUpstream, again: upstreamPage, operation: "askTools", tab: tabServers, teams: namesOwnUpstream},
+		"GET upstreams/show": {handle: orAbsent("Upstream", "name", upstreamPage), tab: tabServers, teams: anyTeam},
+		"POST upstreams/test": {
+			handle: testUpstream, again: upstreamPage, operation: "askTools", repeatable: true, tab: tabServers, teams: namesOwnUpstream,
+		},
 		"GET upstreams/grantees": {handle: granteesPage, tab: tabServers, teams: anyTeam},
 		"GET upstreams/give":     {handle: giveAccessPage, tab: tabServers, teams: (*request).canGiveAccess},
 		"POST upstreams/give": {

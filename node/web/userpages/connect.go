@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/node/web/once"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -275,7 +276,10 @@ func (c *Handler) handleConnectForm(w http.ResponseWriter, r *http.Request) {
 	case "share":
 		c.startShare(w, r, v, l.upstream)
 	case "enter":
-		c.enter(w, r, l, v)
+		enter := func(r *http.Request) *once.Outcome { return c.enter(w, r, l, v) }
+		c.actOnce(w, r, v, l.path(), enter, func(earlier once.Outcome) {
+			c.show(w, r, http.StatusOK, "message", alreadySent, message{Text: earlier.Text, Back: c.wayBackOf(v, l)})
+		})
 	case "decline":
 		c.decline(w, r, l, v)
 	case "disconnect":
@@ -310,11 +314,11 @@ func (c *Handler) startConnect(w http.ResponseWriter, r *http.Request, l link, v
 }
 
 // enter stores the signed-in user's personal API keys for the upstream.
-func (c *Handler) enter(w http.ResponseWriter, r *http.Request, l link, v *viewer) {
+func (c *Handler) enter(w http.ResponseWriter, r *http.Request, l link, v *viewer) *once.Outcome {
 	a, err := c.authorizeLink(l, v)
 	if err != nil {
 		c.failLink(w, r, err, l)
-		return
+		return nil
 	}
 	var values []crypto.Secret
 	for _, field := range keyFields(a.upstream) {
@@ -323,10 +327,11 @@ func (c *Handler) enter(w http.ResponseWriter, r *http.Request, l link, v *viewe
 	if err := c.connections.Enter(r.Context(), v.user.ID, l.upstream, values...); err != nil {
 		c.recordFailure(v, l.upstream, err)
 		c.failLink(w, r, err, l)
-		return
+		return nil
 	}
 	c.access.Connected(r.Context(), v.user.ID, a.upstream.CredentialFor(v.user.ID))
 	c.showConnected(w, r, v, l)
+	return &once.Outcome{Text: "It has saved your key for " + l.upstream + ". Sending it again has changed nothing."}
 }
 
 func (c *Handler) disconnect(w http.ResponseWriter, r *http.Request, l link, v *viewer) {

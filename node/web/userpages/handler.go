@@ -22,7 +22,10 @@ import (
 )
 
 // Store is the replicated state.
-type Store interface{ Read() raftfsm.View }
+type Store interface {
+	Read() raftfsm.View
+	Apply(context.Context, raftfsm.Command) (raftfsm.Result, error)
+}
 
 // SignIn signs users in with OpenID Connect and manages their browser sessions.
 type SignIn interface {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
 	"github.com/sallyport-gateway/sallyport/node/web/frame"
+	"github.com/sallyport-gateway/sallyport/node/web/once"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -61,7 +62,7 @@ func (c *Handler) viewerOf(r *http.Request) *viewer {
 }
 
 func parsePages() map[string]*template.Template {
-	return frame.ParsePages(files, template.FuncMap{"visible": textfile.Visible, "excerpt": excerpt})
+	return frame.ParsePages(files, template.FuncMap{"visible": textfile.Visible, "excerpt": excerpt, "once": once.NewValue})
 }
 
 // show renders a page. It renders into a buffer, so that a template error does not send half a page.

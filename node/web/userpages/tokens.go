@@ -14,6 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/identity/admins"
+	"github.com/sallyport-gateway/sallyport/node/web/once"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -75,6 +76,8 @@ type tokenForm struct {
 	Lifetime time.Duration
 	Only     []string
 	Problem  string
+	// Replaces is the id of a token that the form has already created, and that is to end.
+	Replaces string
 }
 
 // IsChosen reports whether the user has selected a server.
@@ -99,6 +102,7 @@ func (*tokenForm) InWords(lifetime time.Duration) string {
 // read takes the entries from a submitted form, and sets Problem unless the offer covers them.
 func (f *tokenForm) read(r *http.Request) {
 	f.Name = strings.TrimSpace(r.PostForm.Get("name"))
+	f.Replaces = r.PostForm.Get("replaces")
 	f.Only = slices.Compact(slices.Sorted(slices.Values(r.PostForm["server"])))
 	lifetime, err := timetext.Duration(r.PostForm.Get("lifetime"))
 	f.Lifetime = lifetime
@@ -152,27 +156,44 @@ func (c *Handler) handleTokenForm(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	f.read(r)
+	issue := func(r *http.Request) *once.Outcome { return c.issueToken(w, r, f) }
+	c.actOnce(w, r, f.Viewer, f.Path(), issue, func(earlier once.Outcome) {
+		f.Name, f.Replaces = earlier.Text, earlier.TokenID
+		c.show(w, r, http.StatusConflict, "token_before", alreadySent, f)
+	})
+}
+
+// issueToken answers the form. The outcome's text is the token's name. A failure with an unknown result has no outcome, because the name
+// keeps a second submission from creating another token.
+func (c *Handler) issueToken(w http.ResponseWriter, r *http.Request, f *tokenForm) *once.Outcome {
 	if f.Problem != "" {
 		c.show(w, r, http.StatusUnprocessableEntity, "token_form", "Create a token", f)
-		return
+		return nil
+	}
+	if ActsFor(c.store.Read(), f.Replaces, f.Viewer.user.ID) {
+		if err := c.access.End(r.Context(), f.Viewer.user.ID, f.Replaces); err != nil {
+			c.fail(w, r, err, f.Path())
+			return nil
+		}
 	}
 	created, err := c.createToken(r, f)
 	if err == nil {
 		c.show(w, r, http.StatusOK, "token", "Your new token", created)
-		return
+		return &once.Outcome{Text: f.Name, TokenID: created.id}
 	}
 	f.Problem = explainTokenRefusal(err)
 	if f.Problem == "" {
 		c.fail(w, r, err, f.Path())
-		return
+		return nil
 	}
 	c.show(w, r, http.StatusConflict, "token_form", "Create a token", f)
+	return nil
 }
 
 // explainTokenRefusal returns the user's text for an error of raftfsm.PutGatewayToken, or "" for a fault of the gateway.
 func explainTokenRefusal(err error) string {
 	switch {
-	case errors.Is(err, raftfsm.ErrExists): // also the answer to a reload of the page that showed the token
+	case errors.Is(err, raftfsm.ErrExists):
 		return "You already have a token with this name, and it cannot be shown again. " +
 			"Choose another name, or first end that token on Your connections."
 	case errors.Is(err, raftfsm.ErrConflict):
@@ -190,6 +211,8 @@ type createdToken struct {
 	URL string
 	// AuthorityFile is empty if programs trust the gateway without a file.
 	AuthorityFile string
+
+	id string
 }
 
 func (c *Handler) createToken(r *http.Request, f *tokenForm) (*createdToken, error) {
@@ -206,7 +229,7 @@ func (c *Handler) createToken(r *http.Request, f *tokenForm) (*createdToken, err
 	if err := c.access.IssueToken(r.Context(), command); err != nil {
 		return nil, err
 	}
-	created := &createdToken{Name: f.Name, Text: text.ExposeString(), Expires: formatTime(token.ExpireTime)}
+	created := &createdToken{Name: f.Name, Text: text.ExposeString(), Expires: formatTime(token.ExpireTime), id: token.ID}
 	if s, ok := c.store.Read().Settings(); ok {
 		created.URL = cmp.Or(s.MCPURL, s.PublicURL) + "/mcp"
 	}

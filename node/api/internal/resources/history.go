@@ -84,7 +84,7 @@ func hasEdits(v raftfsm.View, r *raftfsm.Revision) bool {
 func revisionHead(v raftfsm.View, r *raftfsm.Revision) *wire.Revision {
 	token, isStored := v.AdminToken(r.Token)
 	return &wire.Revision{
-		ID: r.ID, Time: wire.Time(r.Time), Author: r.Author, Token: r.Token, Message: r.Message, Undoes: r.Undoes,
+		ID: r.ID, Time: wire.Time(r.Time), Author: r.Author, Token: r.Token, Message: r.Message, Undoes: r.Undoes, Index: r.Index,
 		Changes:        []wire.ChangedResource{},
 		ByHand:         r.ByHand,
 		ByServiceToken: r.ByWorkload || (isStored && token.User == ""),

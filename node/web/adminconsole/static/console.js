@@ -22,6 +22,12 @@ function inUse(region) {
   return region.querySelector(':focus-visible, details[open], dialog[open]') || !selection.isCollapsed && selection.containsNode(region, true);
 }
 
+// Every rendering of a form has a new one-time value, which is no reason to replace it.
+function isUnchanged(region, fresh) {
+  const [before, after] = [region, fresh].map((node) => node.outerHTML.replaceAll(/name="once" value="[^"]*"/g, ''));
+  return before === after;
+}
+
 async function refresh() {
   const response = await fetch(toggle.dataset.source, { headers: { 'Sallyport-Live': '1' }, signal: AbortSignal.timeout(10 * every) });
   if (response.redirected) return location.assign(response.url); // the session has ended
@@ -30,7 +36,7 @@ async function refresh() {
   enhance(next);
   for (const region of document.querySelectorAll('[data-live]')) {
     const fresh = next.getElementById(region.id);
-    if (paused || !fresh || fresh.isEqualNode(region) || inUse(region)) continue;
+    if (paused || !fresh || isUnchanged(region, fresh) || inUse(region)) continue;
     const offsets = [...region.querySelectorAll('.scroll')].map((table) => table.scrollLeft);
     region.replaceWith(fresh);
     fresh.querySelectorAll('.scroll').forEach((table, i) => { table.scrollLeft = offsets[i] ?? 0; });
@@ -82,6 +88,14 @@ document.addEventListener('submit', async (event) => {
   } finally {
     button.disabled = false;
   }
+});
+
+// The gateway acts once on a double click, but the browser would show only the second response, which has no token or result.
+const lastSent = new WeakMap();
+document.addEventListener('submit', (event) => {
+  if (event.defaultPrevented || !event.target.querySelector('[name=once]')) return;
+  if (event.timeStamp - lastSent.get(event.target) < every) event.preventDefault();
+  else lastSent.set(event.target, event.timeStamp);
 });
 
 // Browsers open and close dialogs by themselves, except those from before 2026.

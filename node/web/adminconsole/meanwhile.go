@@ -1,0 +1,139 @@
+package adminconsole
+
+import (
+	"cmp"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/api/client"
+	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
+)
+
+// versionField is the hidden input with the ETag of the resource that a form was filled in from.
+const versionField = "etag"
+
+// meanwhile describes a resource that has changed since its form was opened.
+//
+// Such a form stays an edit of the version that it was opened with: openDraft returns that version from the history, so the entered values
+// keep their meaning, also when the form is shown again. propose then merges the edit into the present version, and always shows a
+// preview first. Each page that answers the form begins with the changes that others have made.
+type meanwhile struct {
+	Name wire.ResourceName
+	// Revisions are the newest of those changes. The history lacks some kinds of change, such as the restore of a backup.
+	Revisions []*wire.Revision
+	// Conflicts names the fields in which the form's edit replaces one of those changes.
+	Conflicts string
+
+	opened manifest.Resource
+	// present is nil if the resource was deleted.
+	present *client.Draft
+}
+
+// openDraft reads the resource that a form edits, in the version that the form was opened with.
+func (q *request) openDraft(kind manifest.Kind, name string) (*client.Draft, error) {
+	present, err := q.api.OpenDraft(q.ctx, kind, name)
+	isAbsent := client.IsNotFound(err)
+	if err != nil && !isAbsent {
+		return nil, err
+	}
+	if isAbsent && kind == manifest.KindCluster { // a new cluster has no settings
+		present, err = client.NewDraft(kind, name), nil
+	}
+	version, hasVersion := q.submittedVersion()
+	if !hasVersion || (present != nil && present.ETag == version) {
+		return present, err
+	}
+	if err := q.noteChangesSince(version, wire.ResourceName{Kind: kind, Name: name}, present); err != nil {
+		return nil, err
+	}
+	if q.Meanwhile.opened == nil {
+		return nil, err
+	}
+	draft := &client.Draft{Resource: manifest.Declared(q.Meanwhile.opened), ETag: version}
+	if version != "" {
+		draft.Stored = q.Meanwhile.opened
+	}
+	// The handler edits the draft in place, so the merge needs a copy of its own.
+	q.Meanwhile.opened, err = copyOf(q.Meanwhile.opened)
+	return draft, err
+}
+
+// submittedVersion returns the ETag that the request's form was opened with. It is empty if the resource did not exist then.
+func (q *request) submittedVersion() (etag string, ok bool) {
+	return q.r.PostForm.Get(versionField), q.r.PostForm.Has(versionField)
+}
+
+// noteChangesSince sets q.Meanwhile. If the history does not have the version that etag names, the present one stands in for it. The
+// preview then shows as the form's own changes whatever it would undo.
+func (q *request) noteChangesSince(etag string, name wire.ResourceName, present *client.Draft) error {
+	const mostRead, mostShown = 100, 5
+	list, err := q.api.Revisions(q.ctx, client.RevisionQuery{Resource: name, Documents: true}, client.Page{Limit: mostRead})
+	if err != nil {
+		return err
+	}
+	later := slices.DeleteFunc(list.Items, func(r *wire.Revision) bool { return len(r.Changes) == 0 || !r.IsAfter(etag) })
+	m := &meanwhile{Name: name, Revisions: later[:min(len(later), mostShown)], present: present}
+	q.Meanwhile = m
+	q.status = http.StatusPreconditionFailed
+	switch {
+	case etag == "":
+		m.opened = client.NewDraft(name.Kind, name.Name).Resource
+	case len(later) > 0 && len(later) < mostRead && len(later[len(later)-1].Changes[0].Before) > 0:
+		m.opened, err = manifest.Decode(later[len(later)-1].Changes[0].Before)
+	case present != nil:
+		m.opened, err = copyOf(present.Resource)
+	}
+	return err
+}
+
+func copyOf(r manifest.Resource) (manifest.Resource, error) {
+	text, err := manifest.Reveal(manifest.Declared(r))
+	if err != nil {
+		return nil, err
+	}
+	return manifest.Decode(text)
+}
+
+// IsDeleted reports whether the resource no longer exists.
+func (m *meanwhile) IsDeleted() bool { return m.present == nil }
+
+// rebase turns an edit of the opened version into an edit of the present one.
+func (m *meanwhile) rebase(edited manifest.Resource) (_ manifest.Resource, etag string, _ error) {
+	if m.IsDeleted() {
+		return nil, "", refuse(http.StatusPreconditionFailed, "Nothing was written. To bring it back, roll the deletion back under History.")
+	}
+	var documents [3][]byte
+	for i, r := range []manifest.Resource{m.opened, edited, m.present.Resource} {
+		text, err := manifest.Reveal(manifest.Declared(r))
+		if err != nil {
+			return nil, "", err
+		}
+		documents[i] = text
+	}
+	var joiner merger
+	merged, err := manifest.Decode(joiner.merge("", documents[0], documents[1], documents[2]))
+	var labels []string
+	for _, path := range joiner.conflicts {
+		path = strings.TrimPrefix(path, "spec.")
+		label, _ := labelAt(m.Name.Kind, path)
+		labels = append(labels, cmp.Or(label, path))
+	}
+	m.Conflicts = strings.Join(labels, ", ")
+	return merged, m.present.ETag, err
+}
+
+// compare returns what a write would change in the present version.
+func (m *meanwhile) compare(planned client.Applied) ([]diffLine, error) {
+	before, err := json.Marshal(manifest.Declared(m.present.Resource))
+	if err != nil {
+		return nil, err
+	}
+	after, err := json.Marshal(manifest.Declared(planned.Resource))
+	if err != nil {
+		return nil, err
+	}
+	return diffLines(wire.ChangedResource{ResourceName: m.Name, Outcome: planned.Outcome, Before: before, After: after})
+}
