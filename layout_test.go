@@ -125,7 +125,8 @@ var allowed = map[string][]string{
 	"node/dailycap":  with(belowParts, "node/identity", "node/assertion"),
 	// The web pages for users may import these other components, because they are the user interface to them.
 	"node/web/userpages": with(belowParts,
-		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval", "node/web/frame", "node/web/once"),
+		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval", "node/web/frame",
+		"node/web/once"),
 
 	"node/gateway": with(partsAndBelow,
 		"node/access", "node/approval", "node/assertion", "node/callmark", "node/dailycap", "node/presented", "node/restapi"),

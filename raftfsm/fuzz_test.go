@@ -173,6 +173,8 @@ func TestFuzzSeedCommandsChangeTheState(t *testing.T) {
 		case *PutAnnounced:
 			r.must(&PutSettings{Settings: Settings{Name: SettingsName, EventWebhookGeneration: 1}, EventWebhook: []byte("s")})
 			x.Announced.WebhookIndex = r.Applied()
+		case *FinishSubmission:
+			r.must(&BeginSubmission{Submission: Submission{Sender: x.Sender, Value: x.Value, Request: x.Request}})
 		case *KeepApprovedTools:
 			r.must(&ApproveTools{Upstream: x.Upstream, Names: []string{"query"}})
 		case *BeginRefresh:

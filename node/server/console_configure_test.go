@@ -69,7 +69,7 @@ func TestConsoleFormsChangeOnlyTheirFields(t *testing.T) {
 	o.openSection("section=redaction&upstream=desk", `value="desk-personal-data-2"`)
 	first := regexp.MustCompile(`(?s)name="classes".*?</label>`).FindString(o.open(o.base + "configure?section=redaction").text)
 	assertThat(t, "secrets as the first data to hide", strings.Contains(first, "Passwords, keys and tokens"), first)
-	o.assertPage(outdated("limits.perDay=5"), http.StatusPreconditionFailed, `value="60"`)
+	o.assertPage(outdated("limits.perDay=5"), http.StatusPreconditionFailed, "You have both changed: Calls per minute")
 	o.assertPage(o.openSection(limits, "")("limits.perDay=many"), http.StatusUnprocessableEntity, "Calls per day</a>: must be")
 	o.assertPage(o.openSection(listing, "")("listing.title=Kept"), http.StatusUnprocessableEntity, `value="Kept"`)
 	o.assertPage(o.openSection(admins, "")("admins.owner=bob@corp.example"), http.StatusUnprocessableEntity, "has not verified")

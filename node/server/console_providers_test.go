@@ -117,7 +117,7 @@ func TestConsoleSetsAndClearsAllowedOrigins(t *testing.T) {
 		origins string
 		want    int
 	}{{"https://one.example\r\nhttps://Chat.example/", http.StatusNoContent}, {"", http.StatusForbidden}} {
-		saved := o.previewAndApply("providers/origins", url.Values{"allowedOrigins": {step.origins}}, "may call the gateway")
+		saved := o.previewAndApply("providers/origins", url.Values{"allowedOrigins": {step.origins}}, "call the gateway")
 		o.assertPage(saved, http.StatusOK, "The origins are saved.")
 		resp, body := f.do(f.protocols()["HTTP/2.0"], f.request(http.MethodOptions, "u", "", "Origin", "https://chat.example"))
 		if resp.StatusCode != step.want {

@@ -35,10 +35,11 @@ func TestConsoleTicksToolsAndKeepsTheRestOfTheSet(t *testing.T) {
 	preview := o.post("toolset", fields)
 	o.assertPage(preview, http.StatusOK, "This adds wiki/move. This removes wiki/edit. The name, description or other")
 
-	// A colleague's edit outdates the preview. The form returns with the user's ticks, and then keeps that edit.
+	// A colleague's edit outdates the preview. The next preview shows that edit, and keeps it.
 	p.apply("Toolset", "toolsets/docs", kept+`{"tool":"wiki/edit"},{"tool":"crm/t"}]}`)
-	o.assertPage(o.applyProposal(preview), http.StatusPreconditionFailed, `value="wiki/move" checked`)
-	o.assertPage(o.applyProposal(o.post("toolset", fields)), http.StatusOK, "is saved")
+	preview = o.applyProposal(preview)
+	o.assertPage(preview, http.StatusPreconditionFailed, "changed meanwhile")
+	o.assertPage(o.submitForm(preview, `name="previewed"`), http.StatusOK, "is saved")
 	stored, _ := f.cluster.Read().Toolset("docs")
 	got, err := json.Marshal(manifest.ToolsetOf(stored).Spec)
 	if want := kept + `{"tool":"crm/t"},{"tool":"wiki/move"}]}`; string(got) != want {

@@ -1,6 +1,7 @@
 package browsertest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"net/http"
@@ -43,6 +44,8 @@ type Form struct {
 	Hidden         url.Values // the inputs of type hidden
 	Inputs         url.Values // the inputs of all types, including unchecked boxes
 	Buttons        []string   // the value of each button
+	Targets        []string   // the formaction of each button that has one
+	Values         url.Values // what a browser sends if nobody touches the form
 }
 
 // Fill returns the hidden fields together with the filled values, which take precedence.
@@ -65,7 +68,9 @@ func Forms(source string) ([]Form, error) {
 			continue
 		}
 		if n.Data == "form" {
-			forms = append(forms, Form{Method: Attribute(n, "method"), Action: Attribute(n, "action"), Hidden: url.Values{}, Inputs: url.Values{}})
+			forms = append(forms, Form{
+				Method: Attribute(n, "method"), Action: Attribute(n, "action"), Hidden: url.Values{}, Inputs: url.Values{}, Values: url.Values{},
+			})
 		} else if len(forms) > 0 {
 			forms[len(forms)-1].addControl(n)
 		}
@@ -78,12 +83,35 @@ func (f *Form) addControl(n *html.Node) {
 	switch n.Data {
 	case "button":
 		f.Buttons = append(f.Buttons, value)
+		if target := Attribute(n, "formaction"); target != "" {
+			f.Targets = append(f.Targets, target)
+		}
 	case "input":
 		f.Inputs.Set(name, value)
-		if Attribute(n, "type") == "hidden" {
+		kind := Attribute(n, "type")
+		if kind == "hidden" {
 			f.Hidden.Set(name, value)
 		}
+		if kind != "checkbox" && kind != "radio" {
+			f.Values.Add(name, value)
+		} else if hasAttribute(n, "checked") && name != "" {
+			f.Values.Add(name, cmp.Or(value, "on"))
+		}
+	case "textarea":
+		f.Values.Set(name, "")
+		if n.FirstChild != nil {
+			f.Values.Set(name, n.FirstChild.Data)
+		}
+	case "option":
+		menu := Attribute(n.Parent, "name")
+		if n.Parent.Data == "select" && (hasAttribute(n, "selected") || !f.Values.Has(menu)) {
+			f.Values.Set(menu, value)
+		}
 	}
+}
+
+func hasAttribute(n *html.Node, name string) bool {
+	return slices.ContainsFunc(n.Attr, func(a html.Attribute) bool { return a.Key == name })
 }
 
 // FormWithButton returns the first form in a page's source that is posted by a button with the given value.

@@ -24,7 +24,8 @@ func (e editor) confirmDeletion(q *request) error {
 		return err
 	}
 	// The question is always about the present version, so it does not keep that of a submitted form.
-	if _, submit.Fields[versionField], err = q.api.Get(q.ctx, e.Kind, name); err != nil {
+	_, submit.Fields[versionField], err = q.api.Get(q.ctx, e.Kind, name)
+	if err != nil {
 		return err
 	}
 	d := data{"Submit": submit, "Consequence": pages.whenDeleted}

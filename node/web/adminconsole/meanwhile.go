@@ -19,11 +19,12 @@ const versionField = "etag"
 //
 // Such a form stays an edit of the version that it was opened with: openDraft returns that version from the history, so the entered values
 // keep their meaning, also when the form is shown again. propose then merges the edit into the present version, and always shows a
-// preview first. Each page that answers the form begins with the changes that others have made.
+// preview first, which begins with the changes that others have made.
 type meanwhile struct {
 	Name wire.ResourceName
 	// Revisions are the newest of those changes. The history lacks some kinds of change, such as the restore of a backup.
-	Revisions []*wire.Revision
+	Revisions        []*wire.Revision
+	HasMoreRevisions bool
 	// Conflicts names the fields in which the form's edit replaces one of those changes.
 	Conflicts string
 
@@ -75,7 +76,7 @@ func (q *request) noteChangesSince(etag string, name wire.ResourceName, present 
 		return err
 	}
 	later := slices.DeleteFunc(list.Items, func(r *wire.Revision) bool { return len(r.Changes) == 0 || !r.IsAfter(etag) })
-	m := &meanwhile{Name: name, Revisions: later[:min(len(later), mostShown)], present: present}
+	m := &meanwhile{Name: name, Revisions: later[:min(len(later), mostShown)], HasMoreRevisions: len(later) > mostShown, present: present}
 	q.Meanwhile = m
 	q.status = http.StatusPreconditionFailed
 	switch {

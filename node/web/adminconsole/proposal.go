@@ -83,7 +83,8 @@ func (q *request) propose(p proposal) error {
 func (q *request) followOtherChanges(p *proposal) (err error) {
 	if q.Meanwhile != nil {
 		p.Command = "" // it would replace whole lists
-		if p.Resource, p.ETag, err = q.Meanwhile.rebase(p.Resource); err != nil {
+		p.Resource, p.ETag, err = q.Meanwhile.rebase(p.Resource)
+		if err != nil {
 			return err
 		}
 	}
@@ -151,7 +152,8 @@ func (q *request) showPreview(p proposal, planned client.Applied) error {
 		return err
 	}
 	apply := action{
-		Path: link(q.path()), Label: button, CSRF: q.CSRF(), Once: once.NewValue(), Back: q.Back(), Fields: map[string]string{"previewed": sealed},
+		Path: link(q.path()), Label: button, CSRF: q.CSRF(), Once: once.NewValue(), Back: q.Back(),
+		Fields: map[string]string{"previewed": sealed},
 	}
 	var diff []diffLine
 	if q.Meanwhile != nil && !q.Meanwhile.IsDeleted() {

@@ -106,6 +106,16 @@ func routes() map[string]route {
 	return all
 }
 
+// FormPaths returns all paths that accept a form, relative to Path, so that a test can try each.
+func FormPaths() (paths []string) {
+	for key := range routes() {
+		if path, isForm := strings.CutPrefix(key, "POST "); isForm {
+			paths = append(paths, path)
+		}
+	}
+	return paths
+}
+
 // editorRoutes returns the routes that list, show and delete the resources of each kind, and edit them as YAML.
 func editorRoutes() map[string]route {
 	all := map[string]route{}

@@ -28,6 +28,9 @@ func Record(ctx context.Context, store Store, sender string, step Step) (Reply, 
 		_, err := store.Apply(ctx, &raftfsm.FinishSubmission{
 			Sender: sender, Value: step.Value, Request: step.Request, Outcome: (*raftfsm.SubmissionOutcome)(step.Outcome),
 		})
+		if errors.Is(err, raftfsm.ErrNotFound) { // the step is a repeated one
+			return Reply{}, nil
+		}
 		return Reply{}, err
 	}
 	if _, isBegun := view.Submission(sender, step.Value); !isBegun {

@@ -29,8 +29,9 @@ const (
 	// actTimeout replaces the request's own end: a double click cancels the first request, whose work must still be completed.
 	actTimeout = 5 * time.Minute
 	// outcomeWait is how long a second submission waits for the first. Proxies commonly give up after 30 seconds.
-	outcomeWait  = 20 * time.Second
-	pollInterval = 200 * time.Millisecond
+	outcomeWait   = 20 * time.Second
+	finishTimeout = 5 * time.Second
+	pollInterval  = 200 * time.Millisecond
 	// maxTextBytes and maxPageBytes keep an Outcome within raftfsm.MaxOutcomeBytes.
 	maxTextBytes, maxPageBytes = 900, 1024
 )
@@ -111,7 +112,7 @@ func (g Guard) Do(ctx context.Context, value string, act func(context.Context) *
 	}
 	step.IsFinished = true
 	step.Outcome = act(ctx).shortened()
-	if _, err := g.Record(ctx, step); err != nil {
+	if err := g.finish(ctx, step); err != nil {
 		g.Logger.Warn("cannot record the outcome of a form: a second submission will be refused without it", "error", err)
 	}
 	return reply, nil
@@ -129,6 +130,18 @@ func (g Guard) begin(ctx context.Context, step Step) (Reply, error) {
 		}
 	}
 	return Reply{}, ErrUnfinished
+}
+
+// finish tries several times, because the leader may just have changed, even through the form itself.
+func (g Guard) finish(ctx context.Context, step Step) error {
+	ctx, cancel := context.WithTimeout(ctx, finishTimeout)
+	defer cancel()
+	for {
+		_, err := g.Record(ctx, step)
+		if err == nil || retry.Sleep(ctx, pollInterval) != nil {
+			return err
+		}
+	}
 }
 
 func (o *Outcome) shortened() *Outcome {

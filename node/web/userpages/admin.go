@@ -12,7 +12,7 @@ import (
 // AddAdminConfirmationPage adds the page on which users confirm an administrator sign-in. Call it before serving requests.
 func (c *Handler) AddAdminConfirmationPage(confirmations *admins.Confirmations) {
 	c.routes.HandleFunc("GET "+admins.PathConfirm, c.showAdminConfirmation)
-	c.routes.HandleFunc("POST "+admins.PathConfirm, func(w http.ResponseWriter, r *http.Request) { c.confirmAdmin(w, r, confirmations) })
+	c.addForm(admins.PathConfirm, func(w http.ResponseWriter, r *http.Request) { c.confirmAdmin(w, r, confirmations) })
 }
 
 // adminSignIn is the template data of admin.html.

@@ -39,7 +39,7 @@ func (c *Handler) AddApprovalPages(approvals Approvals) {
 	p := approvalPages{c, approvals}
 	c.routes.HandleFunc("GET "+PathApprovals, p.listRequests)
 	c.routes.HandleFunc("GET "+PathApprovals+"/{id}", p.showRequest)
-	c.routes.HandleFunc("POST "+PathApprovals+"/{id}", p.decide)
+	c.addForm(PathApprovals+"/{id}", p.decide)
 }
 
 // requestRow is a request as both pages show it.

@@ -32,7 +32,7 @@ type Authorizations interface {
 // AddConsentPage adds the page on which users approve OAuth clients. Call it before serving requests.
 func (c *Handler) AddConsentPage(a Authorizations) {
 	c.routes.HandleFunc("GET "+PathAuthorize, func(w http.ResponseWriter, r *http.Request) { c.showConsent(w, r, a) })
-	c.routes.HandleFunc("POST "+PathAuthorize, func(w http.ResponseWriter, r *http.Request) { c.handleConsentForm(w, r, a) })
+	c.addForm(PathAuthorize, func(w http.ResponseWriter, r *http.Request) { c.handleConsentForm(w, r, a) })
 }
 
 // consentPage is the template data of authorize.html.

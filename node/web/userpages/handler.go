@@ -102,6 +102,7 @@ type Handler struct {
 	now         func() time.Time
 	pages       func() map[string]*template.Template // parses on first use: most nodes never show a page
 	routes      *http.ServeMux
+	formPaths   []string
 	adminHome   string
 
 	usesClusterCA   bool
@@ -122,22 +123,30 @@ func New(conf Config) *Handler {
 	}
 	c.routes.HandleFunc("GET "+PathLogin, c.login)
 	c.routes.HandleFunc("GET "+PathLogout, c.signedOut)
-	c.routes.HandleFunc("POST "+PathLogout, c.logout)
+	c.addForm(PathLogout, c.logout)
 	c.routes.HandleFunc("GET "+PathCallback, c.callback)
 	c.routes.HandleFunc("GET "+PathCallback+"/{issuer}", c.callback)
 	c.routes.HandleFunc("GET "+PathConnect, c.list)
-	c.routes.HandleFunc("POST "+PathConnect, c.handleRevokeForm)
+	c.addForm(PathConnect, c.handleRevokeForm)
 	c.routes.HandleFunc("GET "+PathConnect+"/{upstream}", c.connect)
-	c.routes.HandleFunc("POST "+PathConnect+"/{upstream}", c.handleConnectForm)
+	c.addForm(PathConnect+"/{upstream}", c.handleConnectForm)
 	c.routes.HandleFunc("GET "+PathConnect+"/{upstream}"+SuffixReturn, c.returnAfterSignIn)
 	c.routes.HandleFunc("GET "+PathServers, c.servers)
 	c.routes.HandleFunc("GET "+PathCalls, c.listCalls)
 	c.routes.HandleFunc("GET "+PathTokens, c.showTokenForm)
-	c.routes.HandleFunc("POST "+PathTokens, c.handleTokenForm)
+	c.addForm(PathTokens, c.handleTokenForm)
 	c.routes.HandleFunc("GET /{$}", c.home)
 	c.routes.HandleFunc("GET "+PathStyle, frame.ServeStyle)
 	return c
 }
+
+func (c *Handler) addForm(path string, handle http.HandlerFunc) {
+	c.formPaths = append(c.formPaths, path)
+	c.routes.HandleFunc("POST "+path, handle)
+}
+
+// FormPaths returns the patterns of all paths that accept a form, so that a test can try each.
+func (c *Handler) FormPaths() []string { return c.formPaths }
 
 // contentPolicy allows only the style sheet and same-origin forms. To reach another server, a form returns a page with a link instead of a
 // redirect: browsers apply form-action to every redirect after a form, even those between an authorization server and its own identity

@@ -50,7 +50,7 @@ func TestSelfIssuedTokenIsShownOnce(t *testing.T) {
 	form := f.fillTokenForm()
 	f.browser.post(f.gateway.URL+scriptsForm, form).assertPage(t, http.StatusOK, "curl '"+f.gateway.URL+"/mcp'", "Bearer spt_")
 	reloaded, list := f.browser.post(f.gateway.URL+scriptsForm, form), f.browser.get(f.gateway.URL+PathConnect)
-	reloaded.assertPage(t, http.StatusConflict, "cannot be shown again")
+	reloaded.assertPage(t, http.StatusConflict, "has created your token report", "Replace the token")
 	list.assertPage(t, http.StatusOK, "report A token that you created for the agent Scripts (only crm)", "Expires on")
 	if strings.Contains(reloaded.body+list.body+f.log.String(), "spt_") {
 		t.Error("a later page or the log shows the token")
@@ -98,6 +98,7 @@ func TestSelfIssuedTokenNeedsARecentSignIn(t *testing.T) {
 func TestTokenLimitErrorTellsTheUserWhatToDo(t *testing.T) {
 	f := newFixture(t)
 	form := f.fillTokenForm()
+	form.Del("once")
 	for i := range raftfsm.MaxSelfIssuedTokens {
 		f.browser.post(f.gateway.URL+scriptsForm, form).assertPage(t, http.StatusOK)
 		form.Set("name", fmt.Sprint("report ", i))

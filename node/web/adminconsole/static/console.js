@@ -98,6 +98,10 @@ document.addEventListener('submit', (event) => {
   else lastSent.set(event.target, event.timeStamp);
 });
 
+// A revocation has no one-time value, so a reload of its result would also end what was issued or connected since.
+const onReload = document.querySelector('[data-on-reload]');
+if (onReload) history.replaceState(null, '', onReload.href);
+
 // Browsers open and close dialogs by themselves, except those from before 2026.
 if (!('command' in HTMLButtonElement.prototype)) {
   document.addEventListener('click', ({ target }) => {
