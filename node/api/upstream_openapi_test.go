@@ -156,6 +156,19 @@ func TestTeamCannotChooseTheRequestsBelowAURL(t *testing.T) {
 	b.wants(put("fin-c", `{"url":"https://b.fin.example/api-mcp"}`), http.StatusCreated, "")
 }
 
+func TestTeamCannotShedTheGuardsOfADeletedRESTAPI(t *testing.T) {
+	b := newCompany(t, "fin")
+	put := func(url string) answer {
+		const path = "/v1/upstreams/fin-c"
+		return b.do("fin", http.MethodPut, path, document(path, `{"url":"`+url+`"}`))
+	}
+	b.wants(b.put("/v1/upstreams/fin-b", apiSpec("https://b.fin.example/api", billingDescription, "")), http.StatusCreated, "")
+	b.wants(b.put("/v1/redactions/central", `{"upstreams":["fin-b"],"classes":["card"]}`), http.StatusCreated, "")
+	b.wants(b.do(wire.RoleOwner, http.MethodDelete, "/v1/upstreams/fin-b", ""), http.StatusNoContent, "")
+	b.wants(put("https://b.fin.example/api/invoices"), http.StatusForbidden, "the same server as fin-b")
+	b.wants(put("https://b.fin.example/api-mcp"), http.StatusCreated, "")
+}
+
 func TestSecondServerAboveOrBelowARESTAPIIsComparedWithItsGuards(t *testing.T) {
 	for url, isSame := range map[string]bool{
 		"https://billing.example": true, "https://Billing.example:443/api/v2/": true, "https://billing.example/api2": false,

@@ -79,8 +79,7 @@ func formerNames(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) (former [
 				!bytes.Contains(bytes.ToLower(e.Before), host) {
 				continue
 			}
-			var before struct{ Spec struct{ URL string } }
-			if json.Unmarshal(e.Before, &before) == nil && references.MayReach(u, &raftfsm.Upstream{URL: before.Spec.URL}) {
+			if before, ok := recordedServer(e.Before); ok && references.MayReach(u, before) {
 				renamed := *u
 				renamed.Name = e.Name
 				found[e.Name] = true
@@ -89,6 +88,18 @@ func formerNames(v raftfsm.View, t *raftfsm.Team, u *raftfsm.Upstream) (former [
 		}
 	}
 	return former
+}
+
+// recordedServer reads the fields that say which URLs an upstream could reach from its document in the history.
+func recordedServer(document []byte) (_ *raftfsm.Upstream, ok bool) {
+	var recorded struct {
+		Spec struct {
+			URL     string
+			OpenAPI struct{ Document string }
+		}
+	}
+	err := json.Unmarshal(document, &recorded)
+	return &raftfsm.Upstream{URL: recorded.Spec.URL, OpenAPI: raftfsm.OpenAPI{Extract: recorded.Spec.OpenAPI.Document}}, err == nil
 }
 
 // authorizationServer returns the origin of the authorization server that an upstream names, or "" if the server is discovered.
