@@ -125,7 +125,7 @@ func (b *builder) addTool(op *operation, rivals []*route) error {
 	}
 	var offered []*argument
 	for _, a := range all {
-		if !b.omissions.match(a.key, a.name) {
+		if !b.omissions.match(a.key, a.name) && !a.isInOmittedObject {
 			offered = append(offered, a)
 		} else if a.place == inPath {
 			return fmt.Errorf("openapi.omit names %q, which is a part of the path", a.key)

@@ -21,6 +21,10 @@ type argument struct {
 	// encoding has styleJSON for the parts of a JSON body.
 	encoding encoding
 	types    typeSet
+	// elementTypes are the types of a list's elements. They are set only outside JSON.
+	elementTypes typeSet
+	// isInOmittedObject is set for the members of an exploded object that omit names.
+	isInOmittedObject bool
 	// schema and description are needed only until the tool's definition is written.
 	schema      *schema
 	description string
@@ -40,18 +44,19 @@ func (b *builder) listArguments(op *operation) (arguments []*argument, err error
 			arguments = append(arguments, a)
 			continue
 		}
-		if b.omissions.match(p.name) {
-			continue
-		}
+		isOmitted := b.omissions.match(p.name)
 		// The members of an exploded object are parameters themselves. If callers chose their names, they could set any parameter.
 		if len(a.schema.properties) == 0 {
 			problem := fmt.Errorf("the parameter %q is an object without declared properties, which could set any other parameter", p.name)
-			if p.isRequired {
+			if p.isRequired && !isOmitted {
 				return nil, problem
 			}
 			b.warnOfMissing(op, p, problem)
 		}
-		arguments = append(arguments, b.listFields(inQuery, a.schema, p.isRequired, func(string) encoding { return p.encoding })...)
+		for _, member := range b.listFields(inQuery, a.schema, p.isRequired, func(string) encoding { return p.encoding }) {
+			member.isInOmittedObject = isOmitted
+			arguments = append(arguments, member)
+		}
 	}
 	if op.body != nil {
 		fields, err := b.listBodyArguments(op.body)
@@ -130,6 +135,9 @@ func (b *builder) newArgument(at place, key string, s *schema, e encoding) *argu
 		}
 		a.schema.types = a.types
 	}
+	if a.types.has(typeArray) {
+		a.elementTypes = b.merger.elementTypes(a.schema)
+	}
 	return a
 }
 
@@ -147,16 +155,21 @@ func (b *builder) withoutOmittedFields(s *schema) *schema {
 	return result
 }
 
-// withoutRepeatedKeys keeps the first of the arguments that would set the same parameter, as the members of exploded objects can.
+// withoutRepeatedKeys keeps the first of the arguments that would set the same parameter, as the members of exploded objects can. If
+// the first is in an omitted object, the next takes its position, and so its name.
 func withoutRepeatedKeys(arguments []*argument) []*argument {
 	type identity struct {
 		place place
 		key   string
 	}
-	isSeen := map[identity]bool{}
+	kept := map[identity]*argument{}
 	return slices.DeleteFunc(arguments, func(a *argument) bool {
-		isRepeated := isSeen[identity{a.place, a.key}]
-		isSeen[identity{a.place, a.key}] = true
+		first, isRepeated := kept[identity{a.place, a.key}]
+		if !isRepeated {
+			kept[identity{a.place, a.key}] = a
+		} else if first.isInOmittedObject {
+			*first = *a
+		}
 		return isRepeated
 	})
 }

@@ -189,6 +189,16 @@ func TestSuppliedAndOmittedParametersAreNoArguments(t *testing.T) {
 	}
 }
 
+func TestOmittingAnExplodedObjectRenamesNoArgument(t *testing.T) {
+	extract, _ := mustReduce(t, withOperation(`parameters: [{name: filter, in: query, schema: {properties: {id: {}, q: {}}}},
+  {name: q, in: query}, {name: any, in: query, required: true, schema: {type: object}}], `+jsonBody("{properties: {id: {}, q: {}}}")),
+		Selection{Omit: []string{"filter", "any"}})
+	checkCalls(t, mustLoad(t, extract, Supplied{}),
+		call{arguments: `{"id":"7"}`, refused: `has no argument "id"`},
+		call{arguments: `{"q":"a","body_id":7,"body_q":8}`, sent: `/things?q=a [Content-Type: application/json] {"id":7,"q":8}`},
+	)
+}
+
 func TestLargeSchemaKeepsItsFirstLevels(t *testing.T) {
 	// Written in full, the schema would have ten to the power of fifty properties.
 	levels := numbered(50, ",", "S$0: {properties: {"+strings.ReplaceAll(numbered(10, ",", "f$0: NEXT"), "NEXT", ref("S$1"))+"}}")

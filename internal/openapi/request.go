@@ -88,6 +88,9 @@ func (p *plan) readArguments(arguments jsontext.Value, values []jsontext.Value) 
 		if !a.accepts(m.Value) {
 			return a.refuse(a.wrongType(m.Value))
 		}
+		if err := a.checkSpelling(m.Value); err != nil {
+			return a.refuse(err)
+		}
 		values[i] = m.Value
 		hasBody = hasBody || a.place == inBody
 	}

@@ -80,6 +80,42 @@ func TestArgumentsThatCouldBeReadInTwoWaysAreRefused(t *testing.T) {
 	)
 }
 
+func TestRequestHasOnlyOneSpellingOutsideJSON(t *testing.T) {
+	const stringOrList = "schema: {oneOf: [{type: string}, {type: array, items: {type: string}}]}"
+	for declaration, calls := range map[string][]call{
+		"in: query, schema: {type: [string, integer, boolean]}": {
+			{arguments: `{"a":7}`, sent: "/things?a=7"},
+			{arguments: `{"a":"7"}`, refused: "in quotes"},
+			{arguments: `{"a":"\u0037"}`, refused: "in quotes"},
+			{arguments: `{"a":"true"}`, refused: "in quotes"},
+			{arguments: `{"a":"7.5"}`, sent: "/things?a=7.5"},
+			{arguments: `{"a":"7a,b"}`, sent: "/things?a=7a%2Cb"},
+			{arguments: `{"a":""}`, sent: "/things?a="},
+		},
+		"in: query, " + stringOrList: {
+			{arguments: `{"a":"live,7"}`, sent: "/things?a=live%2C7"},
+			{arguments: `{"a":["live"]}`, refused: "without the list"},
+			{arguments: `{"a":["live","7"]}`, sent: "/things?a=live&a=7"},
+			{arguments: `{"a":["live",7]}`, refused: "elements of the type string"},
+		},
+		"in: query, explode: false, " + stringOrList:    {{arguments: `{"a":"x,y"}`, refused: "would split it"}},
+		"in: header, explode: true, " + stringOrList:    {{arguments: `{"a":"x,y"}`, refused: "would split it"}},
+		"in: query, style: deepObject, " + stringOrList: {{arguments: `{"a":["x"]}`, sent: "/things?a%5B0%5D=x"}},
+		"in: query, schema: {type: [integer, array]}": {
+			{arguments: `{"a":[7]}`, refused: "without the list"},
+			{arguments: `{"a":["x"]}`, sent: "/things?a=x"},
+			{arguments: `{"a":["7",8]}`, refused: "in quotes"},
+		},
+		"in: query, schema: {type: array, items: {type: integer}}": {
+			{arguments: `{"a":[7]}`, sent: "/things?a=7"},
+			{arguments: `{"a":["7"]}`, refused: "elements of the type integer"},
+		},
+		"in: query, content: {application/json: {}}": {{arguments: `{"a":"7"}`, sent: "/things?a=%227%22"}},
+	} {
+		checkCalls(t, apiOf(t, withOperation("parameters: [{name: a, "+declaration+"}]")), calls...)
+	}
+}
+
 func TestPathArgumentsStayWithinTheirSegment(t *testing.T) {
 	checkCalls(t, apiOf(t, withPaths("'/größe (1)/{id}:cancel/': {post: {operationId: op}}")),
 		call{arguments: `{"id":"a b?c=1#d"}`, sent: "/gr%C3%B6%C3%9Fe%20(1)/a%20b%3Fc%3D1%23d:cancel/"})

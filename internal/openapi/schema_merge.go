@@ -104,6 +104,20 @@ func (m *merger) allowedTypes(s *schema) typeSet {
 	return m.types[s]
 }
 
+// elementTypes returns the JSON types that the elements can have if a value of a merged schema is a list.
+func (m *merger) elementTypes(s *schema) typeSet {
+	if s.items != nil {
+		return m.allowedTypes(s.items)
+	}
+	var types typeSet
+	for _, alternative := range s.anyOf {
+		if m.allowedTypes(alternative).has(typeArray) {
+			types |= m.allowedTypes(cmp.Or(m.merge(alternative).items, anySchema()))
+		}
+	}
+	return cmp.Or(types, typeAny)
+}
+
 // withoutNull returns the merged schema for a place that cannot carry null. If only one alternative remains, it is merged too.
 func (m *merger) withoutNull(s *schema) *schema {
 	const maxWrappers = 4
