@@ -35,7 +35,7 @@ var (
 // RefusedError is the refusal of a token that the gateway recognizes. It identifies the token for the audit log.
 type RefusedError struct {
 	Err error
-	// Token is the token's id. User is empty if the agent acts for itself.
+	// Token is the token's id. User is empty if the agent acts for itself. Agent is empty for a workload that no agent lists.
 	Token, Agent, User string
 	Workload           *person.Workload
 }
@@ -46,11 +46,15 @@ func (e *RefusedError) Error() string { return e.Err.Error() }
 func (e *RefusedError) Unwrap() error { return e.Err }
 
 // wrapRefusal wraps a non-nil error in a RefusedError.
-func (t *verifiedToken) wrapRefusal(err error) error {
+func (t *verifiedToken) wrapRefusal(view raftfsm.View, err error) error {
 	if err == nil {
 		return nil
 	}
-	return &RefusedError{Err: err, Token: t.id, Agent: t.agent, User: t.user, Workload: t.workload}
+	refused := &RefusedError{Err: err, Token: t.id, Agent: t.agent, User: t.user, Workload: t.workload}
+	if agent, isListed := agentListing(view, t.entriesIn(view)); isListed && t.workload != nil {
+		refused.Agent = agent.Name
+	}
+	return refused
 }
 
 // Source provides the replicated state, including revocations that are not committed yet.
@@ -261,7 +265,7 @@ func (a *Authenticator) authenticateGatewayToken(raw string, grace time.Duration
 	if err == nil {
 		a.gatewayTokens.Put(hash, t)
 	}
-	return c, t.wrapRefusal(err)
+	return c, t.wrapRefusal(a.State.Read(), err)
 }
 
 // Current returns the caller with the agent, user, groups and expiry of the current state. It returns an error if the caller's access has

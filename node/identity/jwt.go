@@ -52,13 +52,13 @@ func (a *Authenticator) authenticateJWT(ctx context.Context, raw, path string, g
 		}
 	}
 	if jwt.token.workload != nil && isForAdminAPI(jwt.audience, settings.PublicURL) {
-		return Caller{}, jwt.token.wrapRefusal(errForAdminAPI)
+		return Caller{}, jwt.token.wrapRefusal(view, errForAdminAPI)
 	}
 	if !jwt.wholeGateway && !slices.ContainsFunc(jwt.audience, func(aud string) bool { return coversPath(aud, settings.PublicURL, path) }) {
 		return Caller{}, fmt.Errorf("%w: it is for another resource than %s", ErrToken, settings.PublicURL+path)
 	}
 	caller, err := a.resolveCaller(jwt.token, grace)
-	return caller, jwt.token.wrapRefusal(err)
+	return caller, jwt.token.wrapRefusal(view, err)
 }
 
 // coversPath reports whether a token for a resource is valid at a path. A token for /mcp is valid for each upstream below it.

@@ -70,6 +70,17 @@ func TestWorkloadActsAsTheAgentWithTheExactEntryOrElseTheLongestPattern(t *testi
 	}
 }
 
+func TestRefusalOfAWorkloadNamesTheAgentThatListsIt(t *testing.T) {
+	p := newPlatform(t)
+	p.do(&raftfsm.Revoke{Time: time.Now().UnixMilli(), Revocation: raftfsm.Revocation{ID: "r", Kind: raftfsm.RevokeAgent, Subject: "CI"}})
+	for subject, want := range map[string]string{"repo:acme/web": "CI", "repo:stranger/web": ""} {
+		_, err := p.job(subject, nil)
+		if refused, ok := errors.AsType[*RefusedError](err); !ok || refused.Agent != want {
+			t.Errorf("%s: got the error %#v, want a refusal for the agent %q", subject, err, want)
+		}
+	}
+}
+
 func TestPatternNeverMatchesAPersonsApp(t *testing.T) {
 	s, a, _ := newCompany(t)
 	s.do(&raftfsm.PutAgent{Agent: raftfsm.Agent{Name: "CI", Clients: []string{"corp#apps/*"}}})

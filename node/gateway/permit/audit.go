@@ -181,7 +181,10 @@ func (a *Auditor) RecordInvalidToken(req *pipeline.Request, upstream string, cau
 		r.Token = known.Token
 		r.SetWorkload(known.Workload)
 		who.Token = known.Token
-		if known.Workload != nil { // any customer of a platform can have it issue new tokens without end
+		// Any customer of a platform can have it issue new tokens without end, so workloads share allowances: one for each agent, and one
+		// for all workloads that no agent lists.
+		if known.Workload != nil {
+			who.Agent = known.Agent
 			who.Token = known.Workload.Claim(person.ClaimProvider) + " token"
 		}
 	}
