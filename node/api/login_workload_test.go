@@ -95,6 +95,14 @@ func TestWorkloadGetsTheHighestRoleThatMatches(t *testing.T) {
 	b.wants(b.do("", http.MethodPost, wire.PathLogin, ""), http.StatusUnauthorized, "or a workload's token")
 }
 
+func TestEntryForABranchAdmitsAStrangersEventOnlyByName(t *testing.T) {
+	b := newPlatformBench(t, `"viewer":["`+mainEntry+`"],"operator":["`+mainEntry+`&event_name=pull_request_target",`+
+		`"workload:repository_id=74&environment=prod"]`)
+	b.wants(b.trade("event_name=issue_comment"), http.StatusUnauthorized, "must name this event_name")
+	b.wants(b.trade("event_name=pull_request&ref=refs/pull/2/merge&environment=prod"), http.StatusUnauthorized, "must name this event_name")
+	b.wants(b.trade("event_name=pull_request_target"), http.StatusCreated, `"role":"operator"`)
+}
+
 func TestWorkloadEntriesDoNotEnableBrowserSignIn(t *testing.T) {
 	b := newPlatformBench(t, `"security":["`+mainEntry+`"]`)
 	b.wants(b.put("/v1/clusters/default", `{"publicURL":"https://gateway.example"}`), http.StatusCreated, "")

@@ -26,9 +26,6 @@ func newWorkload(p *raftfsm.IdentityProvider, subject string, claims map[string]
 	if _, name, ok := strings.Cut(claims["repository"], "/"); ok { // GitHub's tools take the owner and the name apart
 		claims["repository_name"] = name
 	}
-	if claims["event_name"] == "pull_request_target" { // the job handles a stranger's change, although its ref is that of the base branch
-		delete(claims, "ref")
-	}
 	maps.DeleteFunc(claims, func(name, value string) bool {
 		return value == unreadable || name == person.ClaimProvider || name == person.ClaimSubject
 	})

@@ -113,10 +113,6 @@ func TestWorkloadKeepsThePlatformsClaimsAndTheProvidersAttributes(t *testing.T) 
 	if assumed := AssumeWorkload(p.Read(), "CI", w.ID(), claims); assumed.CacheKey() != w.CacheKey() {
 		t.Errorf("a check assumes %v, but a call has %v", assumed.Claims(), w.Claims())
 	}
-	claims["event_name"] = "pull_request_target"
-	if ref := p.mustJob("repo:acme/web", claims).Workload.Claim("ref"); ref != "" {
-		t.Errorf("a job that handles a stranger's change has the ref %q, want none", ref)
-	}
 }
 
 func TestKeysOfAWorkloadFollowItsSubjectRunAndRepository(t *testing.T) {
@@ -126,6 +122,7 @@ func TestKeysOfAWorkloadFollowItsSubjectRunAndRepository(t *testing.T) {
 	}
 	first := job("main", "74", "1", "a")
 	onOtherRef := p.mustJob("repo:acme/web:main", map[string]string{"repository_id": "74", "run_id": "1", "ref": "refs/pull/2/merge"})
+	byComment := p.mustJob("repo:acme/web:main", map[string]string{"repository_id": "74", "run_id": "1", "event_name": "issue_comment"})
 	for name, c := range map[string]struct {
 		other Caller
 		want  [3]bool // the same origin, principal and repository
@@ -134,6 +131,7 @@ func TestKeysOfAWorkloadFollowItsSubjectRunAndRepository(t *testing.T) {
 		"another run":                      {job("main", "74", "2", "a"), [3]bool{false, true, true}},
 		"another branch":                   {job("draft", "74", "1", "a"), [3]bool{false, false, true}},
 		"another ref with the subject":     {onOtherRef, [3]bool{false, false, true}},
+		"a stranger's comment":             {byComment, [3]bool{false, false, true}},
 		"another repository with the name": {job("main", "75", "1", "a"), [3]bool{false, false, false}},
 	} {
 		got := [3]bool{

@@ -8,6 +8,7 @@ import (
 	"encoding/json"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -29,7 +30,7 @@ func PlatformClaims() []string {
 	return []string{
 		// GitHub Actions. The gateway derives repository_name.
 		"repository", "repository_name", "repository_id", "repository_owner", "repository_owner_id",
-		"event_name", "workflow_ref", "actor", "run_id",
+		ClaimEvent, "workflow_ref", "actor", "run_id",
 		// GitLab CI/CD
 		"project_path", "project_id", "namespace_path", "namespace_id",
 		"ref_protected", "pipeline_source", "ci_config_ref_uri", "user_login", "pipeline_id",
@@ -70,7 +71,7 @@ func NewWorkload(id string, claims map[string]string, attributes []string) *Work
 	}
 	provider, subject, _ := strings.Cut(id, "#")
 	repository := cmp.Or(claims["repository_id"], claims["project_id"])
-	w.subjectKey = digest(provider, subject, repository, claims["ref"])
+	w.subjectKey = digest(provider, subject, repository, claims["ref"], strconv.FormatBool(w.MayPoseAsBranch()))
 	w.runKey = digest(w.subjectKey, claims["run_id"], claims["pipeline_id"], claims["pod"])
 	switch {
 	case repository != "":
@@ -165,7 +166,8 @@ func (w *Workload) Attributes() []string {
 }
 
 // SubjectKey is equal for the tokens of one subject. It includes the repository's id, because a name can change hands, and the ref,
-// because GitHub gives one subject to all pull requests of a repository, and one to all branches that use an environment.
+// because GitHub gives one subject to all pull requests of a repository, and one to all branches that use an environment. Jobs
+// that may pose as a branch have another key than that branch's own.
 func (w *Workload) SubjectKey() string { return w.subjectKey }
 
 // RunKey is equal for the tokens of one subject in one run or pod.

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 	"net/netip"
+	"strconv"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/node/person"
@@ -78,6 +79,7 @@ func (c *compiled) workloadKey(w *person.Workload) string {
 	const usualBytes = 256
 	read := make([]byte, 0, usualBytes)
 	add := func(text string) { read = append(binary.AppendUvarint(read, uint64(len(text))), text...) }
+	add(strconv.FormatBool(w.MayPoseAsBranch()))
 	for _, name := range c.claims {
 		add(w.Claim(name))
 	}

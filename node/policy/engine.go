@@ -269,7 +269,7 @@ func (q *query) evaluate(who principal, concerned sources, arguments argumentVal
 			d.Errors = append(d.Errors, s.id+": "+d.UnknownFact)
 		} else if s.missingClaim != "" {
 			d.Allowed = false
-			d.Errors = append(d.Errors, s.id+": "+describeMissingClaim(s.missingClaim))
+			d.Errors = append(d.Errors, s.id+": "+q.describeMissingClaim(s.missingClaim))
 		} else if s.forbid {
 			d.Allowed = false
 			failedForbids = append(failedForbids, string(failed.PolicyID))

@@ -37,7 +37,7 @@ func weighPermits(all []applying) []Clause {
 		}
 		c := &clauses[i]
 		for j, other := range all {
-			if j == i || other.Effect != EffectPermit || !other.coversAll || !a.tests.implies(other.tests) {
+			if j == i || other.Effect != EffectPermit || !other.coversAll || !a.tests.implies(other.tests) || other.tests.missesEventOf(a.tests) {
 				continue
 			}
 			hasSameTests := a.coversAll && other.tests.implies(a.tests)
@@ -94,7 +94,7 @@ func parseConditions(conditions []string) conjunction {
 func (t Terms) areExceededBy(permit conjunction, end time.Time, enforced conjunction) bool {
 	var isApart, isExceeded bool
 	compare := func(limit, permitted conjunction) {
-		isApart = isApart || limit.isApartFrom(permitted)
+		isApart = isApart || limit.isApartFrom(permitted) || permit.missesEventOf(limit)
 		isExceeded = isExceeded || !slices.Concat(permit, enforced).implies(limit)
 	}
 	for argument, limit := range t.limits {

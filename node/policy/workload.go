@@ -9,6 +9,8 @@ import (
 	"github.com/cedar-policy/cedar-go/types"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
+
+	"github.com/sallyport-gateway/sallyport/node/person"
 )
 
 // A workload's claims are the tags of context.workload. They are not the agent's tags, because a label such as environment would be
@@ -93,33 +95,40 @@ func (q *query) workloadTags() types.Record {
 	return types.NewRecord(tags)
 }
 
-// missingClaim returns the first of some claims that the caller lacks, or "".
-func (q *query) missingClaim(claims []string) string {
+// missingClaim returns the first of a statement's claims that the caller lacks, or that would mislead the statement. Otherwise it
+// returns "".
+func (q *query) missingClaim(s *source, claims []string) string {
 	if q.isAnyWorkload {
 		return ""
 	}
 	for _, name := range claims {
-		if q.Workload.Claim(name) == "" {
+		if q.Workload.Claim(name) == "" || q.Workload.IsMisleading(name, s.claims) {
 			return name
 		}
 	}
 	return ""
 }
 
-func describeMissingClaim(name string) string { return "the caller's token has no claim " + name }
+func (q *query) describeMissingClaim(name string) string {
+	if q.Workload.Claim(name) == "" {
+		return "the caller's token has no claim " + name
+	}
+	return "a stranger may have caused the event " + q.Workload.Claim(person.ClaimEvent) + ", so the claim " + name +
+		" counts only in a rule that also names " + person.ClaimEvent
+}
 
 // withMissingClaims drops the permits that read a claim which the caller lacks, and makes such forbids fail. It modifies held.
 func (q *query) withMissingClaims(held sources) sources {
 	if len(q.c.claims) == 0 {
 		return held
 	}
-	isUnknown := func(test ast.IsNode) bool { return q.missingClaim(tagsIn(test, isWorkload)) != "" }
 	kept := held[:0]
 	for _, s := range held {
-		switch claim := q.missingClaim(s.claims); {
+		switch claim := q.missingClaim(s, s.claims); {
 		case claim == "":
 			kept = append(kept, s)
 		case s.forbid:
+			isUnknown := func(test ast.IsNode) bool { return q.missingClaim(s, tagsIn(test, isWorkload)) != "" }
 			failing := s.failingWherePossible(isUnknown)
 			failing.missingClaim = claim
 			failing.limit = nil // no other arguments would help
@@ -135,12 +144,32 @@ func (q *query) unmetByClaims(who types.EntityUID) (ids, causes []string) {
 		return nil, nil
 	}
 	for _, s := range q.aboutItem(q.writtenFor(who).enforced(false)) {
-		if claim := q.missingClaim(s.claims); claim != "" && !s.forbid {
+		if claim := q.missingClaim(s, s.claims); claim != "" && !s.forbid {
 			ids = append(ids, s.id)
-			causes = appendDistinct(causes, describeMissingClaim(claim))
+			causes = appendDistinct(causes, q.describeMissingClaim(claim))
 		}
 	}
 	return ids, causes
+}
+
+// missesEventOf reports whether other admits an event whose jobs cannot meet c, because their claims would mislead it. A permit for a
+// branch is therefore not wider than one for the comments on that branch.
+func (c conjunction) missesEventOf(other conjunction) bool {
+	for _, test := range other.aboutClaim(person.ClaimEvent) {
+		var read []string
+		for _, own := range c {
+			read = append(read, tagsIn(own, isWorkload)...)
+		}
+		_, events := examplesOf(test)
+		for _, event := range events {
+			name, _ := event.(types.String)
+			job := person.NewWorkload("", map[string]string{person.ClaimEvent: string(name)}, nil)
+			if slices.ContainsFunc(read, func(claim string) bool { return job.IsMisleading(claim, read) }) {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // withAttributesAsLabels adds a second reading of each forbid that takes an attribute of the workload's provider for a tag of the agent.

@@ -71,6 +71,67 @@ func TestCallerWithoutAClaimPassesNoRuleThatReadsIt(t *testing.T) {
 	}
 }
 
+func TestRuleForABranchAdmitsAStrangersEventOnlyByName(t *testing.T) {
+	type claims = map[string]string
+	for _, c := range []struct {
+		rule       claims
+		event, ref string
+		want       bool
+	}{
+		{claims{"ref": onMain}, "schedule", onMain, true},
+		{claims{"ref": onMain}, "issue_comment", onMain, false},
+		{claims{"ref": onMain}, "workflow_run", onMain, false},
+		{claims{"ref": onMain}, "pull_request_target", onMain, false},
+		{claims{"ref": onMain}, "pull_request", onMain, false}, // a merged one
+		{claims{"ref": onMain}, "a_future_event", onMain, false},
+		{claims{"sub": "job"}, "issue_comment", onMain, false},
+		{claims{"environment": "web"}, "issue_comment", onMain, false},
+		{claims{"environment": "web"}, "pull_request", "refs/pull/2/merge", true},
+		{claims{"repository": "acme/web"}, "issue_comment", onMain, true},
+		{claims{"ref": onMain, "event_name": "issue_comment"}, "issue_comment", onMain, true},
+		{claims{"ref": onMain, "event_name": "pull_request_target"}, "pull_request_target", onMain, true},
+	} {
+		job := func(event string) Request {
+			return jobCalls(claims{"event_name": event, "ref": c.ref, "environment": "web", "repository": "acme/web"})
+		}
+		tools := []string{"site/deploy"}
+		for kind, rules := range map[string][]raftfsm.PolicyRule{
+			"allow": {{Agents: []string{"CI"}, Tools: tools, Claims: c.rule}},
+			"deny":  {{Agents: []string{"CI"}, Tools: tools}, {Everyone: true, Deny: true, Tools: tools, UnlessClaims: c.rule}},
+		} {
+			s := newStore(t, nil)
+			s.putClaimRules("p", rules...)
+			e := New(s)
+			e.Check(job("push")) // fills the cache
+			d := e.Check(job(c.event))
+			if d.Allowed != c.want || e.MayList(job(c.event)) != c.want {
+				t.Errorf("%s rule for %v, event %s: allowed is %t, want it and the listing to be %t", kind, c.rule, c.event, d.Allowed, c.want)
+			}
+			if !c.want && !strings.Contains(d.Reason(), "also names event_name") {
+				t.Errorf("%s rule for %v, event %s: the reason is %q, want the remedy", kind, c.rule, c.event, d.Reason())
+			}
+		}
+	}
+}
+
+func TestPermitForABranchIsNotWiderThanOneForAStrangersEvent(t *testing.T) {
+	for event, want := range map[string]bool{"push": true, "issue_comment": false} {
+		s := newStore(t, nil)
+		rule := raftfsm.PolicyRule{Agents: []string{"CI"}, Tools: []string{"site/deploy"}, Claims: map[string]string{"ref": onMain}}
+		s.putClaimRules("branch", rule)
+		rule.Claims = map[string]string{"ref": onMain, "event_name": event}
+		s.putClaimRules("event", rule)
+		version, _ := New(s).Current()
+		survey := version.Survey(NewRequest(ciAgent, time.Now()))
+		_, hasWider := survey.WiderPermit("site", "deploy", NewTerms(rule))
+		clauses := survey.Outlook(actionCallTool, "site", "deploy").Clauses
+		isOverridden := slices.ContainsFunc(clauses, func(c Clause) bool { return c.OverriddenBy != "" })
+		if hasWider != want || isOverridden != want {
+			t.Errorf("%s: has a wider permit is %t, and overridden is %t, want %t", event, hasWider, isOverridden, want)
+		}
+	}
+}
+
 func TestForbidOnAClaimSparesTheItemsThatItDoesNotName(t *testing.T) {
 	forbid := `forbid (principal, action, resource) when { ` + refIsNotMain + ` && resource.name == "deploy" };`
 	r := jobCalls(nil)

@@ -59,18 +59,14 @@ func matchesWorkload(entry, role string, w *person.Workload) bool {
 	if err != nil {
 		return false
 	}
+	names := slices.Collect(maps.Keys(claims))
 	for name, value := range claims {
-		if w.Claim(name) != value {
+		if w.Claim(name) != value || w.IsMisleading(name, names) {
 			return false
 		}
 	}
-	return role == "viewer" || isStartedByMember(w) || claims["event_name"] != ""
-}
-
-// isStartedByMember reports whether only somebody with write access can have started a job. GitHub runs the jobs of many other events, such
-// as a stranger's comment or pull request, on the default branch too. Other platforms have no claim event_name.
-func isStartedByMember(w *person.Workload) bool {
-	return slices.Contains([]string{"", "push", "release", "schedule", "workflow_dispatch"}, w.Claim("event_name"))
+	// Even a pull request's job, whose claims do not mislead, only reads unless the entry names its event.
+	return role == "viewer" || w.IsStartedByMember() || claims[person.ClaimEvent] != ""
 }
 
 func errProviderReplaced(name string) error {
@@ -83,8 +79,8 @@ func errNoAppointment(w *person.Workload) error {
 		claims = append(claims, name+"="+w.Claim(name))
 	}
 	remedy := "ask an owner to add one"
-	if !isStartedByMember(w) {
-		remedy += ", which for more than a viewer must name this event_name"
+	if !w.IsStartedByMember() {
+		remedy += ", which must name this event_name unless it makes the whole repository a viewer"
 	}
 	return fmt.Errorf("workload %s has no admin role: no workload: entry in spec.admins of identity provider %s matches its claims (%s); %s",
 		w.ID(), w.Claim(person.ClaimProvider), strings.Join(claims, ", "), remedy)
