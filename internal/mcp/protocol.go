@@ -46,6 +46,9 @@ const (
 	HeaderRequestID     = "Sallyport-Request-Id"
 )
 
+// HeaderClientName is the header in which `sallyport connect` passes on what its client calls itself, encoded by EncodeHeaderValue.
+const HeaderClientName = "Sallyport-Client-Name"
+
 // Members of _meta that the specification reserves.
 const (
 	MetaProtocolVersion = "io.modelcontextprotocol/protocolVersion"

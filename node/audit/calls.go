@@ -171,9 +171,16 @@ func (d *folder) addOutcomes(ctx context.Context, page Filter, records []Record,
 	return records, err
 }
 
-func (r *Record) setOutcome(o Record) {
+// setStatus copies how a call has ended, without any text or content.
+func (r *Record) setStatus(o Record) {
 	r.Status = o.Status
 	r.Code = o.Code
+	r.Cause = o.Cause
+	r.Unsent = o.Unsent
+}
+
+func (r *Record) setOutcome(o Record) {
+	r.setStatus(o)
 	r.Error = o.Error
 	r.Refusal = o.Refusal
 	r.Item = cmp.Or(r.Item, o.Item) // only the outcome names the tool of a recorded task

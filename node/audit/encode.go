@@ -67,6 +67,7 @@ func (r *Record) appendTo(to []byte) []byte {
 	e.texts(`,"act":`, r.Act)
 	e.text(`,"token":`, r.Token)
 	e.text(`,"address":`, r.Address)
+	e.text(`,"clientName":`, r.ClientName)
 	e.text(`,"upstream":`, r.Upstream)
 	e.text(`,"method":`, r.Method)
 	e.text(`,"item":`, r.Item)
@@ -90,6 +91,10 @@ func (r *Record) appendTo(to []byte) []byte {
 	e.texts(`,"redactions":`, r.Redactions)
 	e.text(`,"status":`, r.Status)
 	e.text(`,"code":`, r.Code)
+	e.text(`,"cause":`, string(r.Cause))
+	if r.Unsent {
+		e.to = append(e.to, `,"unsent":true`...)
+	}
 	e.text(`,"error":`, r.Error)
 	e.text(`,"refusal":`, r.Refusal)
 	e.number(`,"micros":`, r.Micros)

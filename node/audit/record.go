@@ -85,6 +85,8 @@ type Record struct {
 	Token string `json:"token,omitempty"`
 	// Address is the client's network address, as reported by the node that first received the request.
 	Address string `json:"address,omitempty"`
+	// ClientName is what the MCP client that runs `sallyport connect` calls itself. It is not verified.
+	ClientName string `json:"clientName,omitempty"`
 	// Upstream is the MCP server's name.
 	Upstream string `json:"upstream,omitempty"`
 	// Method is the MCP method.
@@ -129,6 +131,12 @@ type Record struct {
 	Status string `json:"status,omitempty"`
 	// Code is the call's JSON-RPC error code. Some denials have none.
 	Code string `json:"code,omitempty"`
+	// Cause is the kind of an `upstream_error`, if known: `unreachable`, `timeout`, `connection_lost`, `server_error`, `throttled`,
+	// `rejected`, `too_large`, `configuration` or `gateway`. With the status `ok`, `connection_lost` means that a stream which the client
+	// can resume has ended before the result.
+	Cause Cause `json:"cause,omitempty"`
+	// Unsent is true if an allowed tool call ended before the server could run it. Any other allowed call may have run.
+	Unsent bool `json:"unsent,omitempty"`
 	// Error is the error message.
 	Error string `json:"error,omitempty"`
 	// Refusal is a masked and redacted excerpt of why a server or token endpoint refused. Team administrators cannot see it.

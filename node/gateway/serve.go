@@ -347,6 +347,7 @@ func (g *Gateway) dispatch(ctx context.Context, req *pipeline.Request, out *pipe
 			away = append(away, route.nodes...)
 		case errors.Is(err, ledger.ErrMoved):
 			out.Outcome.Status = pipeline.Cancelled
+			out.Outcome.IsUnsent = req.Is("tools/call") && !req.Message.HasState
 			out.Outcome.Problem = ledger.ErrMoved.Error()
 			g.auditor.RecordOutcome(req, &out.Outcome, 0)
 		default:

@@ -186,6 +186,7 @@ func TestRefusedExportWritesNothing(t *testing.T) {
 func TestEveryAuditFieldHasAColumnOrIsOmittedOnPurpose(t *testing.T) {
 	omitted := []string{
 		"Era", "Shadow", "Generation", "ArgumentsSHA256", "StalenessMillis", "Stale", "Bytes", "GatewayMicros", "ServerMicros", "Chain",
+		"ClientName", "Cause", "Unsent",
 	}
 	samples := []reflect.Value{
 		reflect.ValueOf("x"), reflect.ValueOf([]string{"x"}), reflect.ValueOf(1), reflect.ValueOf(true), reflect.ValueOf(time.Now()),

@@ -53,7 +53,7 @@ func (a *Auditor) newRecord(req *pipeline.Request, trace, verdict string, decisi
 		Agent: req.Caller.Agent.Name, User: req.Caller.UserID(), Act: req.Caller.Act, Token: req.Caller.Token,
 		Address: audit.AddressOf(req.Client.AuditAddr), Upstream: req.Upstream.Name, Method: req.Method(), Era: req.Client.Era,
 		Decision: verdict, Policies: decision.Policies[:min(len(decision.Policies), maxRecordedPolicies)], Shadow: decision.Shadow,
-		Trace: trace,
+		Trace: trace, ClientName: req.Client.Name(),
 	}
 	r.SetWorkload(req.Caller.Workload)
 	if g := decision.Guarding; g != nil && g.Earlier != nil {
@@ -173,6 +173,7 @@ func (a *Auditor) RecordInvalidToken(req *pipeline.Request, upstream string, cau
 	r := audit.Record{
 		Time: time.Now(), ID: rand.Text(), Kind: audit.KindUse, Decision: audit.Denied, Code: strconv.Itoa(mcp.CodeDenied),
 		Address: audit.AddressOf(req.Client.AuditAddr), Upstream: pipeline.Truncate(upstream, 64), Method: req.HTTPMethod,
+		ClientName: req.Client.Name(),
 	}
 	who := audit.DeniedCaller{Kind: audit.KindUse}
 	if known, ok := errors.AsType[*identity.RefusedError](cause); ok {
@@ -216,6 +217,7 @@ func (a *Auditor) RecordOutcome(req *pipeline.Request, outcome *pipeline.Outcome
 		Error: pipeline.Truncate(outcome.Problem, maxRecordedText), Micros: now.Sub(req.Began).Microseconds(), Bytes: bytes,
 		Checks: outcome.Checks, StalenessMillis: outcome.StalenessMillis, Stale: outcome.Stale,
 		Refusal: pipeline.Truncate(outcome.Refusal, maxRecordedText), Workload: req.Caller.Workload.ID(),
+		Cause: outcome.Cause, Unsent: outcome.IsUnsent,
 	}
 	if req.Message != nil {
 		r.Item = pipeline.Truncate(req.Message.Item(), maxRecordedText)

@@ -118,6 +118,16 @@ type Client struct {
 	Slots     *limit.Slots
 }
 
+// Name returns what a client that runs `sallyport connect` calls itself, or "". Any caller can claim any name.
+func (c *Client) Name() string {
+	const maxBytes = 256
+	name, err := mcp.DecodeHeaderValue(c.Header.Get(mcp.HeaderClientName))
+	if err != nil {
+		return ""
+	}
+	return Truncate(name, maxBytes)
+}
+
 // Payer returns the caller as a payer in the node's memory budget.
 func (r *Request) Payer() budget.Payer {
 	return r.Node.Memory.Payer(r.Caller.Agent.Name, r.Caller.UserID())
@@ -445,6 +455,7 @@ func (r *Request) HTTPRequest(ctx context.Context) *http.Request {
 		}
 		for name, value := range map[string]string{
 			HeaderToolset: r.Scope.Toolset, HeaderSession: r.Client.SessionName, mcp.HeaderTraceparent: r.Span.Parent(),
+			mcp.HeaderClientName: r.Client.Header.Get(mcp.HeaderClientName),
 		} {
 			if value != "" {
 				header.Set(name, value)

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 )
 
@@ -41,6 +42,8 @@ const (
 type Outcome struct {
 	Status        Status // empty means OK
 	Code, Problem string
+	Cause         audit.Cause
+	IsUnsent      bool     // see audit.Record.Unsent
 	Refusal       string   // see audit.Record.Refusal
 	Redactions    []string // the names of the redactions that removed data from the request or response
 	Checks        []string // the decisions of external checks on results
@@ -286,13 +289,16 @@ func (r *Response) Fail(req *Request, err error) *Error {
 	if r.failure != nil {
 		return r.failure
 	}
-	e := classify(req, r.Guard, err, r.Delivery.Settle())
+	wasSent := r.Delivery.Settle()
+	e := classify(req, r.Guard, err, wasSent)
 	r.failure = e
 	if req.Admin {
 		e.Refusal = r.Outcome.Refusal
 	}
 	if r.Outcome.Status != Forwarded && e.Status != OK {
 		r.Outcome.Status = e.Status
+		r.Outcome.Cause = e.cause(wasSent)
+		r.Outcome.IsUnsent = req.Is("tools/call") && !e.MayHaveRun
 		r.Outcome.Code = ""
 		r.Outcome.Problem = cmp.Or(e.Err, error(e)).Error()
 		if e.Code != 0 {
@@ -313,8 +319,12 @@ func (r *Response) Finish(req *Request) error {
 		return r.write(func(s Sink) error { return s.Reply(r.emptyStatus, mcp.Event{}) })
 	}
 	// A stream that the guard has cut can look to its handler like one that ended in order.
-	if err := r.Guard.Err(); err != nil || !req.WantsResponse() || r.isResumable {
+	if err := r.Guard.Err(); err != nil || !req.WantsResponse() {
 		return err
+	}
+	if r.isResumable { // the request has not failed, but its record must not claim a result
+		r.Outcome.Cause = audit.CauseConnectionLost
+		return nil
 	}
 	return ErrNoReply
 }
