@@ -28,6 +28,7 @@ func (r *relay) startCall(ctx context.Context, m message) {
 		r.out.writeLine(refused.response(m.ID))
 		return
 	}
+	r.clientName.record(m)
 	after, done := r.barrier, make(chan struct{})
 	if m.Method == "initialize" && c.version == "" {
 		r.barrier = done

@@ -98,6 +98,7 @@ type relay struct {
 	silenceLimit time.Duration
 	out          *lineWriter
 	session      session
+	clientName   clientName
 	tools        toolHeaders
 	idempotent   idempotentTools
 

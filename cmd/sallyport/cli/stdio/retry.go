@@ -18,6 +18,7 @@ const defaultSilenceLimit = 15 * time.Second
 // post sends m to a node. The more is lost by giving up on m, the longer it waits for a node that falls silent: a call that cannot be
 // retried would fail, an idempotent tool would start over, and other requests are quick to repeat.
 func (r *relay) post(ctx context.Context, m message, header http.Header) (*http.Response, error) {
+	r.clientName.addTo(header)
 	req := request{method: http.MethodPost, header: header, content: m.raw}
 	switch {
 	case !r.isIdempotent(m):
