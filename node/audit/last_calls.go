@@ -11,6 +11,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"time"
 )
 
 // These limit how many log files are read to find a user's latest calls, because the user is waiting for a page. A log that is copied
@@ -21,8 +22,22 @@ const (
 	smallSegmentBytes   = 256 << 10
 )
 
-// Latest returns the last call that each token made on behalf of a user, by token id. It reads only the newest log files, as far as
-// they are undamaged.
+// followUpTime is how long protocol traffic counts as part of the call before it. A call makes the gateway open streams and fetch lists,
+// whose records would otherwise always hide the call.
+const followUpTime = time.Minute
+
+// Supersedes reports whether r replaces another use record as a caller's latest activity.
+func (r Record) Supersedes(other Record) bool { return !r.latestUntil().Before(other.latestUntil()) }
+
+func (r Record) latestUntil() time.Time {
+	if r.IsProtocolTraffic() {
+		return r.Time
+	}
+	return r.Time.Add(followUpTime)
+}
+
+// Latest returns the last request that each token made on behalf of a user, by token id, with the status of its outcome if it has one.
+// It reads only the newest log files, as far as they are undamaged.
 func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error) {
 	segments, err := segmentsIn(l.Dir)
 	if err != nil {
@@ -30,7 +45,7 @@ func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error
 	}
 	var named encoder // escapes the name as the log does, which differs from encoding/json
 	named.quote(user)
-	found := map[string]Record{}
+	found := latestUses{byToken: map[string]Record{}, tokenOf: map[string]string{}}
 	for _, s := range newestSegments(segments) {
 		file, err := s.open()
 		if IsCorrupt(err) {
@@ -44,7 +59,27 @@ func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error
 			return nil, fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), err)
 		}
 	}
-	return found, nil
+	return found.byToken, nil
+}
+
+// latestUses collects the last use record of each token.
+type latestUses struct {
+	byToken map[string]Record
+	tokenOf map[string]string // by the ids of those records, because an outcome names no token
+}
+
+func (u latestUses) add(r Record) {
+	if token, ok := u.tokenOf[r.ID]; ok && r.Kind == KindOutcome {
+		use := u.byToken[token]
+		use.setStatus(r)
+		u.byToken[token] = use
+		return
+	}
+	if previous := u.byToken[r.Token]; r.Kind == KindUse && r.Token != "" && r.Supersedes(previous) {
+		delete(u.tokenOf, previous.ID)
+		u.tokenOf[r.ID] = r.Token
+		u.byToken[r.Token] = r
+	}
 }
 
 func newestSegments(segments []segment) []segment {
@@ -62,7 +97,7 @@ func newestSegments(segments []segment) []segment {
 }
 
 // latestIn adds the user's calls in r to found. It decodes only lines that contain the quoted name, which is much faster than decoding all.
-func latestIn(ctx context.Context, r io.Reader, user string, named []byte, found map[string]Record) error {
+func latestIn(ctx context.Context, r io.Reader, user string, named []byte, found latestUses) error {
 	in := bufio.NewReaderSize(r, maxLine)
 	for ctx.Err() == nil {
 		line, err := in.ReadSlice('\n')
@@ -75,8 +110,8 @@ func latestIn(ctx context.Context, r io.Reader, user string, named []byte, found
 			continue
 		}
 		var rec Record
-		if json.Unmarshal(line, &rec) == nil && rec.Kind == KindUse && rec.User == user && rec.Token != "" {
-			found[rec.Token] = rec
+		if json.Unmarshal(line, &rec) == nil && rec.User == user {
+			found.add(rec)
 		}
 	}
 	return context.Cause(ctx)

@@ -47,3 +47,37 @@ func TestSearchForLastCallsFindsUserIDsWithSpecialCharacters(t *testing.T) {
 		}
 	}
 }
+
+func TestLastCallHasItsStatusAndOutlastsTheTrafficThatItCauses(t *testing.T) {
+	l, err := Open(Config{Dir: t.TempDir(), Node: "n1"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer l.Close()
+	for _, step := range []struct {
+		second             int64
+		record             Record
+		wantID, wantStatus string
+	}{
+		{1, Record{ID: "slow", Kind: KindUse, Method: "tools/call"}, "slow", ""},
+		{2, Record{ID: "call", Kind: KindUse, Method: "tools/call"}, "call", ""},
+		{3, Record{ID: "slow", Kind: KindOutcome, Status: "ok"}, "call", ""},
+		{4, Record{ID: "stream", Kind: KindUse, Method: "GET"}, "call", ""},
+		{5, Record{ID: "call", Kind: KindOutcome, Status: "error", Result: []byte(`"private"`)}, "call", "error"},
+		{600, Record{ID: "list", Kind: KindUse, Method: "tools/list"}, "list", ""},
+	} {
+		r := step.record
+		r.Time, r.User = time.Unix(step.second, 0), "corp#ann"
+		if r.Kind == KindUse {
+			r.Token, r.Decision = "t", Allowed
+		}
+		if err := l.Append(t.Context(), r); err != nil {
+			t.Fatal(err)
+		}
+		found, err := l.Latest(t.Context(), "corp#ann")
+		if got := found["t"]; err != nil || got.ID != step.wantID || got.Status != step.wantStatus || got.Result != nil {
+			t.Errorf("after second %d: got %+v (err %v), want %s with the status %q and no result",
+				step.second, got, err, step.wantID, step.wantStatus)
+		}
+	}
+}

@@ -32,7 +32,7 @@ func (l *Log) Latest(ctx context.Context, user string) map[string]audit.Record {
 		mu.Lock()
 		defer mu.Unlock()
 		for token, r := range found {
-			if r.Time.After(newest[token].Time) {
+			if r.Supersedes(newest[token]) {
 				newest[token] = r
 			}
 		}
