@@ -18,6 +18,12 @@ func connector(base string) *client {
 	}
 }
 
+// IsConnector reports whether a user has given an authorization to `sallyport connect`.
+func IsConnector(view raftfsm.View, a *raftfsm.Authorization) bool {
+	base, _ := issuer(view)
+	return a.Client == connector(base).id
+}
+
 // connectorDocument serves the OAuth Client ID Metadata Document of `sallyport connect`.
 func (s *Server) connectorDocument(w http.ResponseWriter, _ *http.Request) {
 	base, _ := issuer(s.store.Read())

@@ -37,12 +37,17 @@ func AppName(a *raftfsm.Authorization) string {
 	if document, err := url.Parse(a.Client); err == nil && document.Scheme == "https" {
 		origin = document.Hostname()
 	}
-	// Without parentheses of its own, a name cannot imitate a verified host, even in a cell that is cut short.
-	name := []rune(strings.Join(strings.FieldsFunc(a.ClientName, isSpaceOrBracket), " "))
+	return cmp.Or(CleanAppName(a.ClientName), "an app") + " (" + origin + ")"
+}
+
+// CleanAppName shortens a name that an app has chosen, and removes its brackets. It then cannot imitate a verified host, even in a cell
+// that is cut short.
+func CleanAppName(chosen string) string {
+	name := []rune(strings.Join(strings.FieldsFunc(chosen, isSpaceOrBracket), " "))
 	if len(name) > maxAppName {
 		name = append(name[:maxAppName], '…')
 	}
-	return cmp.Or(string(name), "an app") + " (" + origin + ")"
+	return string(name)
 }
 
 func isSpaceOrBracket(c rune) bool {

@@ -17,7 +17,7 @@ import (
 
 // Access inspects and revokes the access that agents and apps have on behalf of a user.
 type Access interface {
-	// LastUses returns the latest audit record of each of the user's tokens and authorizations, by id.
+	// LastUses returns the latest audit record of each of the user's tokens and authorizations, by id, with the status of its outcome.
 	LastUses(ctx context.Context, user string) map[string]audit.Record
 	// End revokes one token or authorization on every node. EndAll revokes all of the user's access.
 	End(ctx context.Context, user, token string) error
@@ -57,9 +57,13 @@ func (i Invitation) admits() bool { return i.IsForUser && !i.IsExpired }
 // actor is an agent or an app that acts for the signed-in user.
 type actor struct {
 	// ID names the token or authorization that the user can revoke. ID and Since are empty for an actor that only the audit log knows.
-	ID, Since          string
-	Name, Detail, Last string
-	FormToken          string
+	ID, Since    string
+	Name, Detail string
+	FormToken    string
+	// Last is nil if the actor has no recent activity.
+	Last *activity
+	// IsShared is set for a sign-in of `sallyport connect`, which keeps one for all the clients that run it.
+	IsShared bool
 	// Expires is empty, except for a gateway token.
 	Expires string
 	// Pause explains why a token is refused for now.
@@ -78,14 +82,17 @@ func (c *Handler) actors(ctx context.Context, v *viewer) []actor {
 	}
 	for a := range view.AuthorizationsOf(v.user.ID) {
 		if c.now().UnixMilli() < a.ExpireTime {
-			list = append(list, actor{ID: a.ID, Name: identity.AppName(a), Detail: "An app that you allowed", Since: formatTime(a.CreateTime)})
+			list = append(list, actor{
+				ID: a.ID, Name: identity.AppName(a), Detail: "An app that you allowed", Since: formatTime(a.CreateTime),
+				IsShared: authserver.IsConnector(view, a),
+			})
 		}
 	}
 	uses := c.access.LastUses(ctx, v.user.ID)
 	for i := range list {
-		list[i].FormToken, list[i].Last = v.FormToken, "No recent activity."
+		list[i].FormToken = v.FormToken
 		if use, ok := uses[list[i].ID]; ok {
-			list[i].Last = lastUse(use)
+			list[i].Last = newActivity(use)
 		}
 	}
 	list = append(list, recentActors(view, v.user.ID, uses)...)
@@ -121,7 +128,7 @@ func recentActors(view raftfsm.View, user string, uses map[string]audit.Record) 
 	latest := map[string]audit.Record{}
 	for token, use := range uses {
 		hasOwnEntry := ActsFor(view, token, user) || strings.HasPrefix(token, authserver.AuthorizationPrefix) // or had one, until it ended
-		if !hasOwnEntry && use.Time.After(latest[use.Agent].Time) {
+		if !hasOwnEntry && use.Supersedes(latest[use.Agent]) {
 			latest[use.Agent] = use
 		}
 	}
@@ -129,25 +136,31 @@ func recentActors(view raftfsm.View, user string, uses map[string]audit.Record) 
 		if name == raftfsm.AgentInteractive {
 			name = "Other apps"
 		}
-		list = append(list, actor{Name: name, Detail: "Has recently acted for you", Last: lastUse(use)})
+		list = append(list, actor{Name: name, Detail: "Has recently acted for you", Last: newActivity(use)})
 	}
 	return list
 }
 
-// lastUse describes an audit record in one sentence.
-func lastUse(u audit.Record) string {
-	what := cmp.Or(u.Item, u.Method)
-	if u.Upstream != "" {
-		what += " at " + u.Upstream
+// activity is an actor's latest request.
+type activity struct {
+	callOutcome
+	// Object completes the outcome's Verb. Client is as in a call.
+	Object, Client, Time string
+}
+
+func newActivity(r audit.Record) *activity {
+	a := &activity{Client: identity.CleanAppName(r.ClientName), Time: formatTime(r.Time.UnixMilli())}
+	if r.IsProtocolTraffic() { // such as a list, which uses nothing
+		a.Verb = "contacted"
+		a.Object = "the gateway"
+		return a
 	}
-	at := " on " + u.Time.UTC().Format("2 January 2006, 15:04 UTC")
-	if u.EndedInLink() {
-		return "Last activity: needed you to connect or sign in for " + what + at + "."
+	a.callOutcome = callOutcomeOf(r)
+	a.Object = cmp.Or(r.Item, r.Method)
+	if r.Upstream != "" {
+		a.Object += " at " + r.Upstream
 	}
-	if u.Decision == audit.Denied {
-		return "Last activity: was denied " + what + at + "."
-	}
-	return "Last activity: used " + what + at + "."
+	return a
 }
 
 // handleRevokeForm handles the forms that revoke one agent or app, or all of the signed-in user's access.

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -100,10 +101,12 @@ func (a *access) revoke(ctx context.Context, kind raftfsm.SubjectKind, subject s
 
 // authorizeApp records that a user has authorized an app.
 func (f *fixture) authorizeApp(id, user string) {
+	f.authorizeClient(id, user, "https://app.example/client.json")
+}
+
+func (f *fixture) authorizeClient(id, user, client string) {
 	now := time.Now().UnixMilli()
-	a := raftfsm.Authorization{
-		ID: id, Client: "https://app.example/client.json", ClientName: "An App", Agent: raftfsm.AgentInteractive, User: user,
-	}
+	a := raftfsm.Authorization{ID: id, Client: client, ClientName: "An App", Agent: raftfsm.AgentInteractive, User: user}
 	f.state.Must(
 		&raftfsm.PutCode{Time: now, Code: raftfsm.Code{ID: "code-" + id, ExpireTime: now + 1000, Authorization: a}},
 		&raftfsm.TakeCode{Time: now, ID: "code-" + id, ExpireTime: now + time.Hour.Milliseconds()},
@@ -119,7 +122,9 @@ func TestUserListsAndRevokesAgentsAndApps(t *testing.T) {
 	f.authorizeApp("oa-alice", "corp#alice")
 	f.authorizeApp("oa-bob", "corp#bob")
 	f.access.uses = map[string]audit.Record{
-		"gt-alice": {Time: time.Date(2026, 12, 1, 9, 30, 0, 0, time.UTC), Upstream: "crm", Method: "tools/call", Item: "get_customer"},
+		"gt-alice": {
+			Time: time.Date(2026, 12, 1, 9, 30, 0, 0, time.UTC), Upstream: "crm", Method: "tools/call", Item: "get_customer", Status: "ok",
+		},
 		"oa-alice": {Time: time.Date(2026, 12, 2, 9, 30, 0, 0, time.UTC), Upstream: "erp", Method: "tools/list", Decision: audit.Denied},
 	}
 	page := f.browser.get(f.gateway.URL + "/connect")
@@ -146,6 +151,24 @@ func TestUserListsAndRevokesAgentsAndApps(t *testing.T) {
 	if _, ok := f.state.Read().Authorization("oa-bob"); !ok {
 		t.Error("another user's authorization was revoked too")
 	}
+}
+
+func TestEditorsThatShareASignInAreToldApart(t *testing.T) {
+	const shared = "stands for all editors"
+	f := newFixture(t)
+	f.signIn(f.browser, "alice")
+	f.authorizeClient("oa-other", "corp#alice", "https://app.example"+authserver.PathConnector)
+	f.browser.get(f.gateway.URL+PathConnect).assertLacks(t, shared)
+
+	settings, _ := f.state.Read().Settings()
+	f.authorizeClient("oa-connect", "corp#alice", settings.PublicURL+authserver.PathConnector)
+	for _, name := range []string{"Cursor", "<b>Code (code.example)"} {
+		r := f.records.add("alice", "search", 0)
+		r.Token, r.ClientName = "oa-connect", name
+		f.access.uses = map[string]audit.Record{r.Token: *r}
+	}
+	f.browser.get(f.gateway.URL+PathConnect).assertPage(t, http.StatusOK, shared, "UTC, in <b>Code code.example")
+	f.browser.get(f.gateway.URL+PathCalls).assertPage(t, http.StatusOK, ", in Cursor", ", in <b>Code code.example")
 }
 
 func TestDeactivatedUsersDoNotSignIn(t *testing.T) {

@@ -132,7 +132,7 @@ func TestUserCanWithdrawAnApprovalRequestWithoutANewSignIn(t *testing.T) {
 
 func TestApprovalPageShowsTheOutcomeOfTheCall(t *testing.T) {
 	f := newApprovalFixture(t, "leads", `{}`)
-	f.signIn(f.browser, "bob")
+	f.signIn(f.browser, "alice")
 	for outcome, want := range map[approval.Outcome]string{
 		"": "No result is known", approval.NotSent: "was not made", approval.Succeeded: "was made",
 	} {
@@ -141,6 +141,9 @@ func TestApprovalPageShowsTheOutcomeOfTheCall(t *testing.T) {
 		used.State, used.Outcome = raftfsm.ApprovalUsed, string(outcome)
 		f.state.Must(&raftfsm.PutApproval{Approval: used, Expect: used.ModifyIndex})
 		f.browser.get(f.gateway.URL+requestPath).assertPage(t, http.StatusOK, want)
+		list := f.browser.get(f.gateway.URL + PathApprovals)
+		list.assertPage(t, http.StatusOK, want)
+		list.assertLacks(t, "Status: used")
 	}
 }
 

@@ -6,10 +6,8 @@ import (
 	"fmt"
 	"net/http"
 	"slices"
-	"strconv"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -68,9 +66,11 @@ type callsPage struct {
 
 // call is all that a user sees of an audit record. The other fields are for operators.
 type call struct {
-	Time                  time.Time
-	ID, App, Tool, Reason string
-	Status                badge
+	callOutcome
+	Time          time.Time
+	ID, App, Tool string
+	// Client is what the editor behind `sallyport connect` calls itself.
+	Client string
 	// Server is nil if the server is concealed from the user.
 	Server *calledServer
 }
@@ -122,35 +122,21 @@ func (c *Handler) serversOfCalls(v *viewer, records []audit.Record) map[string]*
 }
 
 func newCall(view raftfsm.View, r audit.Record, server *calledServer) call {
-	row := call{Time: r.Time.UTC(), ID: r.ID, App: appOf(view, r), Tool: r.Item, Status: callBadge(r), Server: server}
+	row := call{
+		callOutcome: callOutcomeOf(r), Time: r.Time.UTC(), ID: r.ID, App: appOf(view, r), Client: identity.CleanAppName(r.ClientName),
+		Tool: r.Item, Server: server,
+	}
 	// A refusal conceals a server that the user may not use, but the reason in its record names the server and its policies.
 	isConcealed := r.Upstream != "" && server == nil
 	switch {
 	case isConcealed:
 		return row
 	case r.Decision == audit.Denied:
-		row.Reason = reasonForUser(r)
+		row.Reason = denialReason(r)
 	case r.EndedInLink(): // the server has refused the account, or wants more scopes
 		row.Reason = r.Error
 	}
 	return row
-}
-
-// reasonForUser returns a denial's reason only if its code is one with which the caller is told the same. Other reasons are for operators,
-// and can name internal addresses. So can those that versions before 0.7.0 have recorded, which have no code.
-func reasonForUser(r audit.Record) string {
-	if r.IsDenialSummary() {
-		return r.Reason
-	}
-	switch code, _ := strconv.Atoi(r.Code); code {
-	case mcp.CodeDenied, mcp.CodeConnectNeeded, mcp.CodeLimited, mcp.CodeRedaction, mcp.CodeInvalidParams:
-		return r.Reason
-	case mcp.CodeStale:
-		return "a node of the gateway was cut off from the others. Try again."
-	case mcp.CodeUpstream:
-		return "the gateway could not sign in to this server, or reach it. If that happens again, tell your IT team."
-	}
-	return "your IT team can look it up by this call's id."
 }
 
 // appOf names the app, token or agent that made a call, as the list of connections does.
@@ -165,22 +151,4 @@ func appOf(view raftfsm.View, r audit.Record) string {
 		return "One of your apps"
 	}
 	return r.Agent
-}
-
-func callBadge(r audit.Record) badge {
-	switch {
-	case r.EndedInLink():
-		return badge{"needs you", "warn"}
-	case r.Decision == audit.Denied:
-		return badge{"refused", "bad"}
-	case r.Failed():
-		return badge{"failed", "warn"}
-	case r.Status == "ok":
-		return badge{Text: "succeeded"}
-	case r.Status == "cancelled":
-		return badge{"cancelled", "unknown"}
-	case r.Status == "input_required":
-		return badge{"asked for input", "unknown"}
-	}
-	return badge{"no result yet", "unknown"}
 }

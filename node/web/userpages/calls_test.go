@@ -95,10 +95,10 @@ func TestCallShowsItsStatusAndNothingThatIsForOperators(t *testing.T) {
 	f.state.Must(&raftfsm.PutToolset{Toolset: namesake})
 	for _, c := range []struct{ upstream, decision, status, reason, want string }{
 		{"crm", audit.Allowed, "ok", "private", "succeeded <t> at crm"},
-		{"crm", audit.Allowed, "upstream_error", "", "failed <t> at crm"},
-		{"crm", audit.Allowed, "cancelled", "", "cancelled <t> at crm"},
+		{"crm", audit.Allowed, "tool_error", "", "failed <t> at crm Reason: the tool reported an error to your app. " + effectUnknown},
+		{"crm", audit.Allowed, "cancelled", "", "cancelled <t> at crm " + effectUnknown},
 		{"crm", audit.Allowed, "input_required", "", "asked for input <t> at crm"},
-		{"crm", audit.Allowed, "", "", "no result yet <t> at crm"},
+		{"crm", audit.Allowed, "", "", "no result yet <t> at crm " + effectUnknown},
 		{"crm", audit.Denied, "", "<b> forbids it", "refused <t> at crm Reason: <b> forbids it"},
 		{"forbidden-listed", audit.Denied, "", "no permit", "refused <t> at Payroll Reason: no permit"},
 		{"only-for-agents", audit.Denied, "", "no permit", "refused <t> at only-for-agents Reason: no permit"},

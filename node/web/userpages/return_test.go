@@ -130,7 +130,7 @@ func TestConnectPageListsRecentlyActiveAgentsThatHaveNoStoredToken(t *testing.T)
 	now := time.Now()
 	f.access.uses = map[string]audit.Record{
 		"gt-of-the-app": {Time: now.Add(-time.Hour), Agent: "Chat", Upstream: "crm", Item: "older"},
-		"presented":     {Time: now, Agent: "Chat", Upstream: "crm", Item: "newer"},
+		"presented":     {Time: now, Agent: "Chat", Upstream: "crm", Item: "newer", Status: "ok"},
 		"oa-ended":      {Time: now, Agent: "Ended", Upstream: "crm", Item: "ended"},
 	}
 	page := f.browser.get(f.gateway.URL + "/connect")
