@@ -45,6 +45,17 @@ func (t *AdminToken) EndsAtLogout() bool {
 	return t.IssuedBy == "" && (t.SignIn != "" || t.Session != "")
 }
 
+// SignedInAdmin returns the user whose sign-in has yielded an admin token, or nil. A token that the user has issued does not count,
+// although it names the user too, because a colleague or a pipeline may hold it.
+func (v View) SignedInAdmin(tokenID string) *User {
+	t, ok := v.AdminToken(tokenID)
+	if !ok || !t.EndsAtLogout() {
+		return nil
+	}
+	u, _ := v.User(t.User)
+	return u
+}
+
 // PutAdminToken records a new admin token.
 type PutAdminToken struct {
 	Time  int64      `cbor:"1,keyasint"`

@@ -77,7 +77,8 @@ type Config struct {
 	// Discover probes an MCP server that has not been applied as an upstream yet.
 	Discover  func(context.Context, *raftfsm.Upstream, upstream.PreviewCredential) (upstream.Preview, error)
 	Refresher credentials.Refresher
-	// ListTools fetches an upstream's tool list. token is the id of the admin token that requested it.
+	// ListTools fetches an upstream's tool list. token is the id of the admin token that requested it. The error is
+	// upstream.ErrConnect if that token's user must connect an account first.
 	ListTools func(ctx context.Context, upstream, token string) ([]wire.ListedTool, error)
 	Log       *slog.Logger
 	Version   string

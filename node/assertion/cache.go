@@ -110,6 +110,9 @@ func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, c
 }
 
 func (c *Cache) entryFor(view raftfsm.View, to Recipient, caller identity.Caller, call Call) *entry {
+	if call.Admin { // the assertion names no person, even if the request has the administrator's own account
+		caller.User = nil
+	}
 	key := cacheKey{
 		issuer: view.AssertionIssuer(), upstream: call.Upstream, agent: caller.Agent.Name, user: caller.UserID(), audience: to.Audience,
 		agentCreated: creationOf(caller.Agent), details: detailsOf(caller, to.Claims),

@@ -122,10 +122,11 @@ func (g *Gateway) reachOfToken(r *http.Request, path string) pipeline.Scope {
 }
 
 // ListTools lists all tools of an upstream for an administrator, who needs them in order to write the first policy.
-// The request uses the credential that all callers share, and is audited under the admin token's id. It fails on a node outside the
-// upstream's regions.
+// The request uses the credential that all callers share, or else the administrator's own account. It is audited under the admin token's
+// id, and fails on a node outside the upstream's regions.
 func (g *Gateway) ListTools(ctx context.Context, name, adminTokenID string) ([]mcp.Object, error) {
-	u, ok := g.cfg.State.Read().Upstream(name)
+	view := g.cfg.State.Read()
+	u, ok := view.Upstream(name)
 	if !ok {
 		return nil, pipeline.NoUpstream(name)
 	}
@@ -134,6 +135,9 @@ func (g *Gateway) ListTools(ctx context.Context, name, adminTokenID string) ([]m
 	req := &pipeline.Request{
 		Node: &g.node, Admin: true, Caller: identity.Caller{Agent: &raftfsm.Agent{}, Token: adminTokenID},
 		Client: pipeline.Client{Era: "modern", URL: &url.URL{}, ProtoMajor: 1},
+	}
+	if u.PerUser() {
+		req.Caller.User = view.SignedInAdmin(adminTokenID)
 	}
 	tools, err := g.aggregate.FetchTools(ctx, req, u)
 	if err != nil && ctx.Err() != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/gateway/toolreport"
 	"github.com/sallyport-gateway/sallyport/node/regional"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -34,6 +35,8 @@ type toolList struct {
 	Tools []wire.ListedTool `json:"tools,omitempty"`
 	// Refusal accompanies an error: see wire.RefusedListError.
 	Refusal string `json:"refusal,omitempty"`
+	// LacksAccount accompanies an error: the administrator must connect an account, or sign in again.
+	LacksAccount bool `json:"lacksAccount,omitempty"`
 }
 
 func newToolLister(regions *regional.Router, g *gateway.Gateway, reporter *toolreport.Reporter, assertions *assertion.Cache) *toolLister {
@@ -55,6 +58,9 @@ func (l *toolLister) list(ctx context.Context, name, tokenID string) ([]wire.Lis
 		}
 		return r, err
 	})
+	if err != nil && result.Output.LacksAccount {
+		return nil, upstream.ErrConnect
+	}
 	if err != nil && result.Output.Refusal != "" {
 		err = &wire.RefusedListError{Err: err, Refusal: result.Output.Refusal}
 	}
@@ -77,6 +83,7 @@ func (l *toolLister) listHere(ctx context.Context, r toolListRequest) (list tool
 	}
 	if failure, ok := errors.AsType[*pipeline.Error](err); ok {
 		list.Refusal = failure.Refusal
+		list.LacksAccount = failure.Connect != nil
 	}
 	return list, err
 }

@@ -94,6 +94,9 @@ func (c *Client) FindTools(ctx context.Context, q ToolQuery) ([]*wire.Tool, erro
 	return list[wire.Tool](ctx, c, "/v1/tools", queryOf(q.parameters()))
 }
 
+// LacksOwnAccount reports whether FetchTools has failed because the upstream needs a person's account, and the caller has none.
+func LacksOwnAccount(err error) bool { return hasStatus(err, http.StatusConflict) }
+
 // FetchTools makes the node fetch an upstream's current tool list.
 func (c *Client) FetchTools(ctx context.Context, upstream string) ([]*wire.Tool, error) {
 	told, err := post[wire.List[wire.Tool]](ctx, c, "/v1/upstreams/"+url.PathEscape(upstream)+"/tools", nil)

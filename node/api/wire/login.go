@@ -30,6 +30,8 @@ type Self struct {
 	Expires time.Time       `json:"expires,omitzero"`
 	Needs   map[string]Role `json:"needs" doc:"The operations that the role may not use, by id, each with the lowest role that may."`
 
+	SignedIn bool `json:"signedIn,omitempty" doc:"The token is from the user's own sign-in, and was not issued with another token."`
+
 	Workload string            `json:"workload,omitempty" doc:"The workload that has traded its own token for this one, as IDP#SUB."`
 	Claims   map[string]string `json:"claims,omitempty" doc:"The claims of the workload's token."`
 }

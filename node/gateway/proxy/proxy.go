@@ -99,7 +99,7 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	if approved, ok := errors.AsType[*permit.ApprovedError](err); ok {
 		return p.Handle(ctx, approved.Request, out)
 	}
-	if e, ok := errors.AsType[*pipeline.Error](err); ok && e.Connect != nil {
+	if e, ok := errors.AsType[*pipeline.Error](err); ok && e.Connect != nil && !req.Admin { // a test must not list the tool for the link
 		return unconnectedUpstream{p, authorized, e}.serve(ctx, req, out)
 	}
 	if err != nil {

@@ -71,6 +71,9 @@ func upstreamPage(q *request) error { return showUpstream(q, data{}) }
 func testUpstream(q *request) error {
 	began := time.Now()
 	tools, err := q.api.FetchTools(q.ctx, q.Value("name"))
+	if client.LacksOwnAccount(err) {
+		return showUpstream(q, data{"LacksAccount": true})
+	}
 	if err != nil {
 		return err
 	}

@@ -39,7 +39,7 @@ func (a *API) Register(routes route.Table) {
 	route.Handle(routes, route.Operation(anyRole, http.MethodGet, "/v1/tools", "listTools",
 		"List the tools that the gateway has seen at upstreams"), a.serveListTools)
 	route.Handle(routes, route.Operation(route.Operators.AndTeams(), http.MethodPost, "/v1/upstreams/{name}/tools", "askTools",
-		"Fetch an upstream's tool list with the gateway's own credential"), a.serveAskTools)
+		"Fetch an upstream's tool list with its shared credential, or else the caller's own account"), a.serveAskTools)
 	route.Handle(routes, route.Operation(route.Security, http.MethodPost, "/v1/tools/approve", "approveTools",
 		"Approve the current definitions of tools"), a.serveApproveTools)
 

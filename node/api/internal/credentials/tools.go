@@ -16,8 +16,22 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
+
+// explainListFailure returns the status 409 if the administrator has no account to list with, which says nothing about the upstream.
+func explainListFailure(v raftfsm.View, p route.Principal, u *raftfsm.Upstream, err error) error {
+	perPerson := "server " + u.Name + " lists its tools only with a person's own account"
+	switch {
+	case u.PerUser() && v.SignedInAdmin(p.TokenID) == nil:
+		return huma.Error409Conflict(perPerson + ", and only a sign-in uses yours: sign in as a person, in the console or with `sallyport login`")
+	case errors.Is(err, upstream.ErrConnect):
+		return huma.Error409Conflict(perPerson + ", and you have none that works: once you may use the server, connect yours at " +
+			upstream.ConnectPage(v, u.Name))
+	}
+	return huma.Error502BadGateway(describeListFailure(p, err))
+}
 
 // describeListFailure tells an administrator no more about a failed list than its audit record would.
 func describeListFailure(p route.Principal, err error) string {
@@ -90,13 +104,14 @@ func (a *API) serveAskTools(ctx context.Context, in *askInput) (*wire.List[wire.
 	if err := a.RequireOwn(ctx, manifest.KindUpstream, in.Name); err != nil {
 		return nil, err
 	}
-	if _, ok := a.Store.Read().Upstream(in.Name); !ok {
+	u, ok := a.Store.Read().Upstream(in.Name)
+	if !ok {
 		return nil, route.ErrNoResource(manifest.KindUpstream, in.Name)
 	}
 	// Detach the call from the admin token: a token refresh that it triggers must be stored even if that admin token is revoked meanwhile.
 	listed, err := a.ListTools(cluster.WithAuthor(ctx, ""), in.Name, route.Caller(ctx).TokenID)
 	if err != nil {
-		return nil, huma.Error502BadGateway(describeListFailure(route.Caller(ctx), err))
+		return nil, explainListFailure(a.Store.Read(), route.Caller(ctx), u, err)
 	}
 	out := &wire.List[wire.Tool]{Items: []*wire.Tool{}}
 	view := a.Store.Read()

@@ -24,6 +24,7 @@ func (a *API) registerSelf(routes route.Table) {
 			who := route.Caller(ctx)
 			v := a.Store.Read()
 			self := wire.Self{Token: who.TokenID, Role: who.Role, User: who.User, Name: who.Local, Needs: routes.RefusedTo(who)}
+			self.SignedIn = v.SignedInAdmin(who.TokenID) != nil
 			self.Team = who.Team
 			self.Workload = who.Workload.ID()
 			self.Claims = who.Workload.Claims()
