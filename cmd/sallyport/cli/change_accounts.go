@@ -39,7 +39,7 @@ func (*keptNames) Type() string { return "stringArray" }
 func noteAccounts(c *cobra.Command, change wire.ChangeAnswer) {
 	undo := "undoing the change"
 	if change.Revision != "" {
-		undo = "applying the earlier files, or `sallyport rollback " + change.Revision + "` if no secret was replaced,"
+		undo = "applying the earlier files, or `sallyport rollback " + change.Revision + "`,"
 	}
 	for _, item := range change.Items {
 		say := func(n int, text string) {

@@ -23,12 +23,7 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 	if err != nil {
 		return false, err
 	}
-	needsConsent := func(item wire.ChangedResource) bool {
-		if slices.Contains(change.Delete, item.ResourceName) { // deleting a resource by name implies its own tokens and secrets
-			return item.Losses.HasAccountsOrUsers()
-		}
-		return len(item.Losses) > 0
-	}
+	needsConsent := func(item wire.ChangedResource) bool { return len(item.Losses) > 0 || item.RollbackObstacle != "" }
 	risks, omitsSettings, err := examineDocuments(ctx, c, node, change.Documents, planned)
 	if err != nil {
 		return false, err
@@ -52,6 +47,8 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 		listed++
 		if item.Outcome != wire.Deleted {
 			verb = "change "
+		} else if needsConsent(item) {
+			noteRollbackProspect(c, item)
 		}
 	}
 	if omitsSettings || slices.ContainsFunc(planned.Items, omitsSecret) {
@@ -63,6 +60,10 @@ func confirmLosses(ctx context.Context, c *cobra.Command, node *client.Client, c
 
 func omitsSecret(item wire.ChangedResource) bool {
 	return item.Outcome == wire.Changed && slices.ContainsFunc(item.Losses, func(l wire.Loss) bool { return l.Kind == wire.LostStoredSecret })
+}
+
+func noteRollbackProspect(c *cobra.Command, item wire.ChangedResource) {
+	note(c, "%s: a rollback %s", item.ResourceName, item.RollbackProspect())
 }
 
 func notePlannedLosses(c *cobra.Command, item wire.ChangedResource) {

@@ -29,6 +29,9 @@ type applyResult struct {
 	Losses      wire.Losses `json:"losses,omitempty"`
 	NotRestored []string    `json:"notRestored,omitempty"`
 	Warnings    []string    `json:"warnings,omitempty"`
+	// Skipped and AskedSecrets are as in wire.ChangedResource.
+	Skipped      bool               `json:"skipped,omitempty"`
+	AskedSecrets []wire.AskedSecret `json:"askedSecrets,omitempty"`
 	// Accounts counts the users' accounts that are set aside, brought back or kept.
 	Accounts wire.AccountChanges `json:"accounts,omitzero"`
 	// Calls and Unexamined are about the whole change. They are attached to its last changed policy, or else its last changed resource.
@@ -42,6 +45,7 @@ func newApplyResult(item wire.ChangedResource) applyResult {
 	r := applyResult{
 		Kind: item.Kind, Name: item.Name, Outcome: string(item.Outcome), Destroys: item.Destroys, NotRestored: item.NotRestored,
 		Warnings: item.Warnings, Accounts: item.Accounts, Losses: item.Losses, Spared: item.Spared, notes: item.Notes,
+		Skipped: item.Skipped, AskedSecrets: item.AskedSecrets,
 	}
 	if item.Outcome == wire.Changed {
 		r.Outcome = "configured"
@@ -90,13 +94,20 @@ func (r applyResult) reference() string {
 	return wire.ResourceName{Kind: r.Kind, Name: r.Name}.String()
 }
 
-// lossLines returns one line each for what is set aside and what is destroyed, and one for each thing that is not restored.
+// lossLines returns one line each for what is set aside and what is destroyed, and for what a rollback cannot restore or asks for.
 func (r applyResult) lossLines() (lines []string) {
 	for _, effect := range r.Losses.Effects() {
 		lines = append(lines, "! "+r.reference()+": "+effect)
 	}
 	for _, lost := range r.NotRestored {
 		lines = append(lines, "! "+r.reference()+": cannot come back: "+lost)
+	}
+	for _, secret := range r.AskedSecrets {
+		verb := "can take the earlier value of"
+		if secret.Required {
+			verb = "needs"
+		}
+		lines = append(lines, fmt.Sprintf("! %s: %s the %s (--secret %[1]s:%[4]s=FILE)", r.reference(), verb, secret.Label(), secret.Field))
 	}
 	return lines
 }

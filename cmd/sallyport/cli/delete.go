@@ -24,7 +24,7 @@ func (a *app) delete() *cobra.Command {
 		Short: "Delete a resource or those in files, or erase a user",
 		Long: `Delete a resource, or those in files. Deleting an agent revokes its tokens. Deleting an identity provider ends its users'
 sessions. Deleting a provider or a server destroys users' accounts at once, including disconnected accounts that a rollback could
-have restored. At a terminal, the command asks before destroying data, unless the variable CI is set.
+have restored. At a terminal, the command says what a rollback cannot bring back and asks, unless the variable CI is set.
 
 Deleting a server, agent, role or provider also removes its name from the allow rules that "sallyport access give" or the console
 wrote, in the same revision. Deny rules, rules with an approval, Cedar text and policies from files stay.
@@ -33,6 +33,8 @@ wrote, in the same revision. Deny rules, rules with an approval, Cedar text and 
 needs the role security.`,
 		Args: func(c *cobra.Command, given []string) error {
 			switch {
+			case namesUser(given) && change.DryRun:
+				return usagef("--dry-run does not apply to `delete user USER`")
 			case len(from.paths) == 0 && namesUser(given):
 				return nil
 			case block:
@@ -63,11 +65,15 @@ needs the role security.`,
 		if err := checkDeleted(result.Items[0]); err != nil {
 			return err
 		}
+		if change.DryRun {
+			return a.printChange(c, result, resultsOf(result), true, change.Strict)
+		}
 		deleted := resultsOf(result)[0]
 		return cmp.Or(a.print(c, deleted, func(t *table) { t.line(deleted.reference() + " deleted") }), noteChange(c, result, false))
 	})
 	from.flags(c)
 	c.Flags().BoolVar(&change.Yes, "yes", false, "do not ask for confirmation")
+	c.Flags().BoolVar(&change.DryRun, "dry-run", false, "show what would be destroyed, and what a rollback could bring back")
 	c.Flags().BoolVar(&block, "block", false, "suspend and erase a user whose departure the identity provider has not reported")
 	messageFlag(c, &change.Message)
 	strictFlag(c, &change.Strict)
@@ -93,7 +99,7 @@ func (a *app) deleteFiles(ctx context.Context, c *cobra.Command, node *client.Cl
 			results[i].Outcome, results[i].Error = "failed", err.Error()
 		}
 	}
-	return errors.Join(a.printChange(c, result, results, false, false), joinFailures(results, "deleted"))
+	return errors.Join(a.printChange(c, result, results, change.DryRun, change.Strict), joinFailures(results, "deleted"))
 }
 
 func checkDeleted(item wire.ChangedResource) error {
@@ -114,5 +120,10 @@ func deleteResources(ctx context.Context, c *cobra.Command, node *client.Client,
 	if err == nil && len(result.Items) != len(change.Delete) {
 		err = errors.New("read the node's response: it lacks the results of some deletions")
 	}
-	return result, explainChangeError(err, nil, false)
+	for _, item := range result.Items {
+		if change.DryRun && item.Outcome == wire.Deleted {
+			noteRollbackProspect(c, item)
+		}
+	}
+	return result, explainChangeError(err, nil, change.DryRun)
 }

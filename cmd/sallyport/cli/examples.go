@@ -343,7 +343,8 @@ sallyport revoke server accounting`,
 
 		"rollback": `
 sallyport rollback rev-k3m7q2xa --dry-run
-sallyport rollback rev-k3m7q2xa -m "the new limit blocks refunds"`,
+sallyport rollback rev-k3m7q2xa -m "the new limit blocks refunds"
+sallyport rollback rev-k3m7q2xa --yes --secret key.txt`,
 
 		"token issue": `
 sallyport token issue --agent FinanceAgent > agent.token

@@ -3,7 +3,6 @@ package cli
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"strings"
 
@@ -132,76 +131,4 @@ func (r revision) reason() string {
 		return r.Message
 	}
 	return strings.TrimSuffix("rollback of "+r.Undoes+": "+r.Message, ": ")
-}
-
-func (a *app) rollback() *cobra.Command {
-	var terms wire.ChangeTerms
-	var dryRun, yes bool
-	c := streamingCommand(&cobra.Command{
-		Use:   "rollback REVISION",
-		Short: "Undo one revision of the configuration",
-		Long: `Undo one revision of the configuration, as a new revision. You need permission to apply the revision's resources, and none
-of them may have changed since. The rollback reconnects accounts that the revision disconnected within the last 7 days. It
-restores no secret and lifts no revocation.
-
-The rollback skips a resource if the revision removed its secret or changed where the secret is sent. Apply that resource again, with its
-secret. A revision above 16 MiB, or with a change above 512 KiB in one resource, has no diff and cannot be undone.
-
-The command previews what it cannot restore, and asks for confirmation. Without a terminal it needs
---yes.`,
-		Args: args(1, 1, "a revision, as `sallyport history` shows it"),
-	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) (err error) {
-		result, err := node.Rollback(ctx, args[0], terms, wire.ChangeMode{DryRun: true, Preview: true})
-		if err != nil {
-			return err
-		}
-		if err := a.previewRollback(c, result, dryRun, terms.Strict); err != nil || dryRun {
-			return err
-		}
-		if _, canAsk := terminal(c); !yes && !canAsk {
-			return usagef("nothing was changed: give --yes to confirm the rollback without a terminal")
-		}
-		if !yes {
-			if err := confirm(c, "roll back "+args[0]); err != nil {
-				return err
-			}
-		}
-		if result, err = node.Rollback(ctx, args[0], terms, wire.ChangeMode{}); err != nil {
-			return explainChangeError(err, nil, false)
-		}
-		return a.printChange(c, result, resultsOf(result), false, false)
-	})
-	c.Flags().BoolVar(&dryRun, "dry-run", false, "show the preview without making the change")
-	c.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")
-	keepAccountsFlag(c, &terms)
-	messageFlag(c, &terms.Message)
-	strictFlag(c, &terms.Strict)
-	return c
-}
-
-// previewRollback prints what a rollback would do: to stdout in a dry run, and otherwise to stderr. It returns an error if the rollback
-// cannot be made.
-func (a *app) previewRollback(c *cobra.Command, preview wire.ChangeAnswer, dryRun, strict bool) error {
-	results := resultsOf(preview)
-	err := addDiffs(results, preview.Items, func(int) string { return "after the rollback" })
-	if err == nil && dryRun {
-		err = a.print(c, results, printDetails(results))
-	} else if err == nil {
-		t := newTable(c.ErrOrStderr(), screenOf(c.ErrOrStderr()))
-		printDetails(results)(t)
-		err = t.end()
-	}
-	if err = cmp.Or(err, noteChange(c, preview, strict)); err != nil {
-		return err
-	}
-	changes := false
-	for _, item := range preview.Items {
-		if changes = changes || item.Outcome != wire.Unchanged; item.Forbidden != "" && !dryRun {
-			return fmt.Errorf("%s was refused, because %s", item.ResourceName, item.Forbidden)
-		}
-	}
-	if !changes {
-		return errors.New("no part of the revision can be rolled back")
-	}
-	return nil
 }

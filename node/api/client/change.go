@@ -112,17 +112,3 @@ func (c *Client) Revision(ctx context.Context, id string) (wire.Revision, error)
 	completeLosses(r.Changes)
 	return r, err
 }
-
-// Rollback undoes one revision as a new revision.
-func (c *Client) Rollback(ctx context.Context, id string, terms wire.ChangeTerms, mode wire.ChangeMode) (wire.ChangeAnswer, error) {
-	ctx, cancel := context.WithTimeout(ctx, changeTimeout)
-	defer cancel()
-	body, err := json.Marshal(terms)
-	if err != nil {
-		return wire.ChangeAnswer{}, err
-	}
-	path := wire.PathRevisions + "/" + url.PathEscape(id) + "/rollback"
-	result, err := fetch[wire.ChangeAnswer](ctx, c, request{method: http.MethodPost, path: path, query: modeQuery(mode), body: body})
-	completeLosses(result.Items)
-	return result, err
-}

@@ -24,7 +24,7 @@ func TestAdminClientParsesDataLossWarningsFromOldAndNewNodes(t *testing.T) {
 		upstream := &manifest.Upstream{Envelope: manifest.Envelope{Kind: manifest.KindUpstream}}
 		put, putErr := answering(`{"resource":{},`+members+`}`).Put(ctx, upstream, PutOptions{})
 		change, changeErr := answering(items).Change(ctx, Change{})
-		undo, undoErr := answering(items).Rollback(ctx, "rev", wire.ChangeTerms{}, wire.ChangeMode{})
+		undo, undoErr := answering(items).Rollback(ctx, "rev", wire.RollbackRequest{}, wire.ChangeMode{})
 		revision, revisionErr := answering(changes).Revision(ctx, "rev")
 		history, historyErr := answering(`{"items":[`+changes+`]}`).Revisions(ctx, RevisionQuery{}, Page{})
 		if err := errors.Join(putErr, changeErr, undoErr, revisionErr, historyErr); err != nil {

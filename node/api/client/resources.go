@@ -34,6 +34,8 @@ type Applied struct {
 	Overrides     []permissions.Override
 	Losses        wire.Losses
 	Resource      manifest.Resource // the resulting resource, or the predicted one in a dry run
+	// RollbackProspect is set for a deletion. See wire.ChangedResource.RollbackProspect.
+	RollbackProspect string
 }
 
 // IsNote reports whether one of the Warnings only informs.
@@ -115,7 +117,10 @@ func (c *Client) Delete(ctx context.Context, name wire.ResourceName, dryRun bool
 	}
 	warnings := slices.Concat(answer.Items[0].Warnings, answer.Warnings, answer.Unexamined)
 	notes := slices.Concat(answer.Items[0].Notes, answer.Notes)
-	return Applied{Outcome: wire.Deleted, Warnings: warnings, Notes: notes, Calls: answer.Calls, Losses: answer.Items[0].Losses}, nil
+	return Applied{
+		Outcome: wire.Deleted, Warnings: warnings, Notes: notes, Calls: answer.Calls, Losses: answer.Items[0].Losses,
+		RollbackProspect: answer.Items[0].RollbackProspect(),
+	}, nil
 }
 
 // EraseUser erases the personal data of a disabled user. block disables the user first.

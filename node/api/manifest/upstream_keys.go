@@ -225,7 +225,7 @@ func (s *UpstreamSpec) addPathKey(value string) (name string) {
 func (s *UpstreamSpec) CheckNewKeys(stored *Upstream) Problems {
 	problems := s.describeKeys(s.newKeys(stored))
 	for i := range problems {
-		problems[i].NeedsSecret = true // so that a rollback leaves the upstream out, as it does for a sealed key
+		problems[i].NeedsSecret = true // so that a rollback skips the upstream
 	}
 	isPathStored := stored != nil && slices.Equal(s.segments(), stored.Spec.segments()) &&
 		slices.Equal(namesOf(s.Credential.Path), namesOf(stored.Spec.Credential.Path))

@@ -108,7 +108,13 @@ type ChangedResource struct {
 	Accounts AccountChanges `json:"accounts,omitzero" required:"false"`
 	// NotRestored lists what a rollback cannot bring back.
 	NotRestored []string `json:"notRestored,omitempty" nullable:"false"`
-	Warnings    []string `json:"warnings,omitempty" nullable:"false"`
+	// Skipped is set if a rollback leaves the whole resource as it is. NotRestored says why.
+	Skipped bool `json:"skipped,omitempty"`
+	// AskedSecrets lists the secrets that a rollback can bring back only if its request has them.
+	AskedSecrets []AskedSecret `json:"askedSecrets,omitempty" nullable:"false"`
+	// RollbackObstacle says why no rollback can undo this deletion. It is not set in the history.
+	RollbackObstacle string   `json:"rollbackObstacle,omitempty"`
+	Warnings         []string `json:"warnings,omitempty" nullable:"false"`
 	// Notes repeats the warnings that only inform, for example that a check was not possible. A strict change may have them.
 	Notes []string `json:"notes,omitempty" nullable:"false"`
 	// Overrides has the limits on a policy's arguments that wider permits defeat. Notes describes them too.

@@ -2,7 +2,6 @@ package adminconsole
 
 import (
 	"fmt"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -34,38 +33,6 @@ func revisionPage(q *request) error {
 		return err
 	}
 	return q.render("revision", "Revision "+revision.ID, data{"Revision": revision})
-}
-
-// rollbackPage asks for confirmation.
-func rollbackPage(q *request) error {
-	id := q.Value("id")
-	preview, err := q.api.Rollback(q.ctx, id, wire.ChangeTerms{}, wire.ChangeMode{DryRun: true, Preview: true})
-	if err != nil && statusOf(err) < http.StatusInternalServerError { // for example, a later revision has changed the same resource
-		return q.done(link("history/show", "id", id), "This revision cannot be rolled back: "+err.Error())
-	}
-	if err != nil {
-		return err
-	}
-	refusal := "no part of the revision can be rolled back"
-	if slices.ContainsFunc(preview.Items, func(r wire.ChangedResource) bool { return r.Outcome != wire.Unchanged }) {
-		refusal = ""
-	}
-	if i := slices.IndexFunc(preview.Items, func(r wire.ChangedResource) bool { return r.Forbidden != "" }); i >= 0 {
-		refusal = preview.Items[i].Forbidden
-	}
-	q.Here = link("history/rollback", "id", id)
-	return q.render("rollback", "Roll back revision "+id, data{"Preview": &preview, "Refusal": refusal})
-}
-
-func rollBack(q *request) error {
-	answer, err := q.api.Rollback(q.ctx, q.Value("id"), wire.ChangeTerms{Message: q.Value("message")}, wire.ChangeMode{})
-	if err != nil {
-		return err
-	}
-	if answer.Revision == "" {
-		return invalid("No part of the revision can be rolled back.")
-	}
-	return q.done(link("history/show", "id", answer.Revision), "Revision "+q.Value("id")+" is rolled back.", answer.WarningsAndNotes()...)
 }
 
 // LastChange returns the newest revision that changed a resource, or nil if the history has none or cannot be read.

@@ -71,7 +71,7 @@ func routes() map[string]route {
 		"GET history":           {handle: historyPage, tab: tabHistory, teams: anyTeam},
 		"GET history/show":      {handle: orAbsent("Revision", "id", revisionPage), tab: tabHistory, teams: anyTeam},
 		"GET history/rollback":  {handle: rollbackPage, tab: tabHistory, teams: anyTeam},
-		"POST history/rollback": {handle: rollBack, operation: "rollback", tab: tabHistory, teams: anyTeam},
+		"POST history/rollback": {handle: rollBack, again: rollbackPage, operation: "rollback", tab: tabHistory, teams: anyTeam},
 
 		"GET policies":  {handle: policiesPage, tab: tabPolicies, teams: anyTeam},
 		"GET try":       {handle: tryPage, tab: tabTry, teams: callsAsOwnAgent},

@@ -87,7 +87,8 @@ func (a *API) editsOf(v raftfsm.View, in *wire.ChangeRequest) (edits []*edit, er
 type change struct {
 	wire.ChangeMode
 	wire.ChangeTerms
-	undoes string // the id of the revision that the change rolls back, if any
+	undoes              string // the id of the revision that the change rolls back, if any
+	skipsMissingSecrets bool   // see wire.RollbackRequest
 	// isDerived says that the edits follow from the state, and so cannot be listed again after they are committed.
 	isDerived bool
 	// removesPermits says that the change's deletions take their permits along. Those of a prune or a rollback do not.
@@ -111,6 +112,11 @@ func (a *API) runChange(ctx context.Context, c change) (*changePlan, error) {
 		p, err := a.planChange(ctx, view, c)
 		if err != nil || c.DryRun {
 			return p, err
+		}
+		if !c.skipsMissingSecrets {
+			if err := refuseMissingSecrets(p.edits); err != nil {
+				return nil, err
+			}
 		}
 		if c.Strict {
 			if warnings := p.answer(ctx).AllWarnings(); len(warnings) > 0 {

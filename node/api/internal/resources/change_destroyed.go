@@ -1,7 +1,6 @@
 package resources
 
 import (
-	"encoding/json"
 	"slices"
 	"time"
 
@@ -82,16 +81,11 @@ func (e *edit) noteRetiredSecret(before, after raftfsm.View) {
 
 // lostSecrets returns the fields that hold a stored secret before an edit, and none after it.
 func lostSecrets(e *edit) []string {
-	secretsIn := func(document []byte) []string {
-		r := e.Kind.Info().New()
-		_ = json.Unmarshal(document, r) // declaredJSON has written the document, unless it is empty and so has no secrets
-		return manifest.StoredSecrets(r)
-	}
-	lost := secretsIn(e.Before)
+	lost := storedSecretsIn(e.Kind, e.Before)
 	if len(lost) == 0 {
 		return nil
 	}
-	for _, kept := range secretsIn(e.After) {
+	for _, kept := range storedSecretsIn(e.Kind, e.After) {
 		if i := slices.Index(lost, kept); i >= 0 { // a URL can repeat a parameter
 			lost = slices.Delete(lost, i, i+1)
 		}

@@ -19,6 +19,8 @@ type edit struct {
 	document  []byte        // nil for a deletion
 	undoes    *raftfsm.Edit // set in a rollback
 	condition condition
+	// givenSecrets counts the placeholders in document that a rollback has filled.
+	givenSecrets int
 	// coversKind says that the change has an edit for every resource of this kind, as with prune.
 	coversKind bool
 	// isUnconfirmed says that the edit must destroy nothing, because the request lacks ChangeRequest.Yes.

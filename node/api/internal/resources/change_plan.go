@@ -30,6 +30,8 @@ type changePlan struct {
 	isStrict bool
 	isByHand bool // see raftfsm.Revision.ByHand
 
+	skipsMissingSecrets bool // see wire.RollbackRequest
+
 	// These are set once the change is committed.
 	revision string
 	index    uint64
@@ -52,6 +54,7 @@ func (a *API) planChange(ctx context.Context, v raftfsm.View, c change) (*change
 		return nil, err
 	}
 	p := &changePlan{api: a, before: v, draft: v.Draft(), edits: edits, isDryRun: c.DryRun, isStrict: c.Strict}
+	p.skipsMissingSecrets = c.skipsMissingSecrets
 	// Only an owner can list more Vault paths, so other callers must not have them read, even in a dry run.
 	if route.Caller(ctx).Role != wire.RoleOwner {
 		settings, _ := v.Settings()
@@ -147,7 +150,7 @@ func (p *changePlan) plan(ctx context.Context, v raftfsm.View, e *edit) error {
 	}
 	err := kind.planEdit(ctx, v, e)
 	if e.undoes != nil {
-		err = limitRollback(v, e, err)
+		err = p.completeRollback(ctx, v, e, err)
 	}
 	if !e.isFinal {
 		p.api.spareAccounts(e.command)
@@ -206,6 +209,7 @@ func (p *changePlan) try(e *edit) (err error) {
 	e.revoked = erasesRevocation(e, before, after)
 	e.countAccounts(before, after)
 	e.countDormant(before, after)
+	e.RollbackObstacle = e.findRollbackObstacle()
 	e.noteBlocksAside(before, after)
 	e.noteUserClaim(before, after)
 	e.noteRetiredSecret(before, after)

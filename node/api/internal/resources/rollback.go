@@ -4,7 +4,6 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -19,18 +18,34 @@ import (
 type rollbackInput struct {
 	ID string `path:"id" maxLength:"63"`
 	wire.ChangeMode
-	Body wire.ChangeTerms
+	Body wire.RollbackRequest
 }
 
 func (a *API) serveRollback(ctx context.Context, in *rollbackInput) (*wire.ChangeAnswer, error) {
-	list := func(v raftfsm.View) ([]*edit, error) { return a.undoEdits(v, in.ID) }
-	return a.answerChange(ctx, change{ChangeMode: in.ChangeMode, ChangeTerms: in.Body, isDerived: true, undoes: in.ID, list: list})
+	list := func(v raftfsm.View) ([]*edit, error) {
+		edits, err := a.undoEdits(v, in.ID)
+		if err != nil {
+			return nil, err
+		}
+		return edits, fillSecrets(edits, in.Body.Secrets)
+	}
+	return a.answerChange(ctx, change{
+		ChangeMode: in.ChangeMode, ChangeTerms: in.Body.ChangeTerms, isDerived: true, undoes: in.ID, list: list,
+		skipsMissingSecrets: in.Body.SkipMissingSecrets,
+	})
 }
 
-// maxNamedConflicts is how many changed resources the refusal of a rollback names.
-const maxNamedConflicts = 10
+// abbreviate shortens a list for the refusal of a rollback.
+func abbreviate(names []string) []string {
+	const limit = 10
+	if len(names) <= limit {
+		return names
+	}
+	return append(names[:limit], fmt.Sprintf("and %d more", len(names)-limit))
+}
 
-// undoEdits lists the unplanned edits that undo a revision. It fails if any resource is no longer as the revision left it.
+// undoEdits lists the unplanned edits that undo a revision. It fails if any resource is no longer as the revision left it, unless
+// an earlier rollback of the same revision has restored that resource and skipped others.
 func (a *API) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 	r, ok := v.Revision(id)
 	if !ok {
@@ -46,10 +61,15 @@ func (a *API) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 			return nil, huma.Error409Conflict(fmt.Sprintf(
 				"revision %s does not hold %s as it was, because it was too large or had been pruned before: apply the earlier files", id, name))
 		}
-		if same, err := a.isAsLeft(v, r, done); err != nil {
+		isAsLeft, err := a.isAsLeft(v, r, done)
+		if err != nil {
 			return nil, err
-		} else if !same {
-			changed = append(changed, name.String())
+		}
+		if !isAsLeft {
+			if !isRolledBack(v, done) {
+				changed = append(changed, name.String())
+			}
+			continue
 		}
 		e := &edit{ChangedResource: wire.ChangedResource{ResourceName: name}, pointer: "/" + name.String(), undoes: done}
 		if len(done.Before) > 0 {
@@ -57,15 +77,26 @@ func (a *API) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 		}
 		edits = append(edits, e)
 	}
-	if len(changed) > maxNamedConflicts {
-		changed = append(changed[:maxNamedConflicts], fmt.Sprintf("and %d more", len(changed)-maxNamedConflicts))
-	}
 	if len(changed) > 0 {
 		return nil, huma.Error409Conflict(fmt.Sprintf(
 			"revision %s cannot be rolled back, because these resources have changed since: %s; "+
-				"roll back the later revisions first, or apply the earlier files", id, strings.Join(changed, ", ")))
+				"roll back the later revisions first, or apply the earlier files", id, strings.Join(abbreviate(changed), ", ")))
+	}
+	if len(edits) == 0 {
+		return nil, huma.Error409Conflict("revision " + id + " has been rolled back already")
 	}
 	return edits, nil
+}
+
+// isRolledBack reports whether the latest change of a resource is a rollback of the edit.
+func isRolledBack(v raftfsm.View, done *raftfsm.Edit) bool {
+	latest := new(raftfsm.Revision)
+	for other := range v.EditsOf(done.Kind, done.Name) {
+		if r, _ := v.Revision(other.Revision); r.Start >= latest.Start {
+			latest = r
+		}
+	}
+	return latest.Undoes == done.Revision
 }
 
 // isAsLeft reports whether a resource has the content that revision r gave it, and no later revision has changed its secret. It does not
@@ -91,47 +122,101 @@ func (a *API) isAsLeft(v raftfsm.View, r *raftfsm.Revision, done *raftfsm.Edit) 
 	return bytes.Equal(now, then), err
 }
 
-// limitRollback keeps a planned edit of a rollback from restoring a secret or lifting a revocation, and lists what it leaves out.
-// planErr is the result of planning the edit.
-func limitRollback(v raftfsm.View, e *edit, planErr error) error {
-	leaveOut := func(why string) error {
-		e.Outcome = wire.Unchanged
-		e.command = nil
-		e.After = nil
-		e.SecretChanged = false
-		e.Warnings = nil
-		e.Notes = nil
-		e.NotRestored = append(e.NotRestored, "its earlier state, because "+why)
+// The reasons for which a rollback skips a resource.
+const (
+	liftsRevocation = "that would lift a revocation"
+	hasKeyInClear   = "it needs a secret that is no longer stored; apply it with that secret"
+	lacksSecrets    = "its secrets were not given; repeat the rollback with them"
+)
+
+// completeRollback finishes the plan of a rollback's edit, whose result so far is planErr. It asks for the secrets that the edit lacks,
+// keeps the edit from lifting a revocation, and lists what does not come back.
+func (p *changePlan) completeRollback(ctx context.Context, v raftfsm.View, e *edit, planErr error) error {
+	if e.undoes.Revoked && e.Kind != manifest.KindAgent { // an agent comes back blocked
+		e.skip(liftsRevocation)
 		return nil
 	}
-	if e.undoes.SecretChanged && e.undoes.Outcome == string(wire.Changed) {
-		e.NotRestored = append(e.NotRestored, "its earlier secret")
+	refused := secretProblems(planErr)
+	e.askForSecrets(refused)
+	e.noteKeptSecrets()
+	needsSecrets := e.RequiresSecrets()
+	if hasRevokedSecret(v, e.ResourceName) {
+		e.AskedSecrets = nil
+		if needsSecrets || e.givenSecrets > 0 {
+			e.skip(liftsRevocation)
+			return nil
+		}
 	}
-	problems, _ := errors.AsType[manifest.Problems](planErr)
-	if slices.ContainsFunc(problems, func(p manifest.Problem) bool { return p.NeedsSecret }) {
-		return leaveOut("it needs a secret that is no longer stored; apply it with that secret")
+	switch {
+	case needsSecrets && p.isDryRun && !p.skipsMissingSecrets:
+		planErr = p.api.previewWithoutSecrets(ctx, v, e)
+		if len(secretProblems(planErr)) > 0 {
+			e.AskedSecrets = nil
+			e.skip(hasKeyInClear)
+			return nil
+		}
+	case needsSecrets:
+		e.skip(lacksSecrets)
+		return nil
+	case len(refused) > 0:
+		e.AskedSecrets = nil
+		e.skip(hasKeyInClear)
+		return nil
 	}
-	const lifts = "that would lift a revocation"
+	if !e.keepRevocations(v) {
+		e.skip(liftsRevocation)
+		return nil
+	}
+	return planErr
+}
+
+// keepRevocations makes the command of a rollback keep what is revoked. It reports false if the command cannot do that.
+func (e *edit) keepRevocations(v raftfsm.View) bool {
 	agent := v.AgentOrEmpty(e.Name)
 	switch c := e.command.(type) {
 	case *raftfsm.DeleteAgent:
-		if agent.IsBlocked() {
-			return leaveOut(lifts)
-		}
+		return !agent.IsBlocked()
 	case *raftfsm.PutAgent:
-		isReleased := func(client string) bool { return !slices.Contains(c.Agent.Clients, client) }
-		if agent.IsBlocked() && slices.ContainsFunc(agent.Clients, isReleased) {
-			return leaveOut(lifts)
-		}
 		c.Block = e.undoes.Revoked
-		return planErr
+		isReleased := func(client string) bool { return !slices.Contains(c.Agent.Clients, client) }
+		return !agent.IsBlocked() || !slices.ContainsFunc(agent.Clients, isReleased)
 	case *raftfsm.PutUpstream:
 		c.Renewal = true // a revoked credential stays revoked
 	}
-	if e.undoes.Revoked {
-		return leaveOut(lifts)
+	return !e.undoes.Revoked
+}
+
+// skip takes an edit out of a rollback.
+func (e *edit) skip(why string) {
+	e.Skipped = true
+	e.Outcome = wire.Unchanged
+	e.command = nil
+	e.After = nil
+	e.SecretChanged = false
+	e.Warnings = nil
+	e.Notes = nil
+	e.NotRestored = []string{"its earlier state, because " + why}
+}
+
+// findRollbackObstacle returns why no rollback could undo an edit that deletes a resource, or "".
+func (e *edit) findRollbackObstacle() string {
+	if e.Outcome != wire.Deleted {
+		return ""
 	}
-	return planErr
+	record := raftfsm.Edit{Name: e.Name, Before: e.Before, Destroyed: e.Losses.Texts()}
+	switch {
+	case len(e.Before) == 0:
+		return "it has been pruned already"
+	case record.Size() > raftfsm.MaxPartBytes:
+		return "it is too large for the history"
+	case e.revoked && e.Kind != manifest.KindAgent:
+		return liftsRevocation
+	}
+	earlier, _ := placeholdersIn(e.Kind, e.Before)
+	if u, ok := earlier.(*manifest.Upstream); ok && len(secretProblems(u.Spec.CheckNewKeys(nil))) > 0 {
+		return "it has a key in clear, which cannot be stored again"
+	}
+	return ""
 }
 
 // describeUnrestoredLosses lists the losses of the undone edit that a rollback does not bring back.
@@ -141,6 +226,8 @@ func (e *edit) describeUnrestoredLosses() (texts []string) {
 	}
 	for _, lost := range wire.ParseLosses(e.undoes.Destroyed) {
 		switch returning := e.returning(lost.Kind); {
+		case lost.Kind == wire.LostStoredSecret && (!e.Skipped || e.RequiresSecrets()):
+			continue // the rollback asks for it
 		case !lost.SetAside:
 			texts = append(texts, lost.Label())
 		case e.command == nil:
