@@ -89,7 +89,7 @@ func TestRollbackReportsAccountsThatItCannotRestore(t *testing.T) {
 	b := newBench(t)
 	b.connect("rt")
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", movedProvider()))
-	b.wants(b.do(wire.RoleOwner, http.MethodPost, b.lastRollback(), `{"skipMissingSecrets":true}`), http.StatusOK,
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, b.lastRollback(), `{}`), http.StatusOK,
 		"1 connected account, unless you apply its earlier state")
 	back := b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/identityproviders/corp", providerSpec)))
 	if got := back.Items[0].Accounts; got != (wire.AccountChanges{AfterSignIn: 1}) {

@@ -99,7 +99,7 @@ func TestConfigRollbackDoesNotRestoreOldSecrets(t *testing.T) {
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, creation, `{}`), http.StatusConflict, "have changed since")
 	b.wants(b.do(wire.RoleOwner, http.MethodPost, b.lastRollback(), `{}`), http.StatusOK, `"notRestored":["its earlier secret"]`)
 	b.do(wire.RoleOwner, http.MethodDelete, "/v1/upstreams/u", "")
-	b.wants(b.do(wire.RoleOwner, http.MethodPost, b.lastRollback(), `{}`), http.StatusUnprocessableEntity, "the rollback needs secrets")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, b.lastRollback(), `{}`), http.StatusOK, "its secrets were not given")
 	if _, exists := b.store.Read().Upstream("u"); exists {
 		t.Error("the upstream has come back without its secret")
 	}

@@ -88,7 +88,7 @@ func TestRollbackAsksForEveryDestroyedSecretAndBringsTheResourceBack(t *testing.
 			if !slices.Equal(required, c.fields) || preview.Outcome == wire.Unchanged || preview.Forbidden != "" {
 				t.Fatalf("the preview is %+v, want a change that requires %q", preview, c.fields)
 			}
-			b.wants(b.do(wire.RoleOwner, http.MethodPost, path, `{}`), http.StatusUnprocessableEntity, "the rollback needs secrets")
+			b.wants(b.do(wire.RoleOwner, http.MethodPost, path, `{}`), http.StatusOK, "its secrets were not given")
 			body := givenSecrets(preview.ResourceName, pairs...)
 			b.wants(b.do(wire.RoleViewer, http.MethodPost, path, body), http.StatusForbidden, "may not do this")
 			if got := b.do(wire.RoleOwner, http.MethodPost, path+"?dryRun=true", body).body; strings.Contains(got, "canary") {

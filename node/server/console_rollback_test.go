@@ -31,7 +31,7 @@ func TestConsoleRollbackAsksForTheKeyOfADeletedServer(t *testing.T) {
 	id, form := deleteAndOpenRollback("resources/upstreams/delete", "desk", "brings back its settings if you enter its secrets again")
 	o.assertPage(form, http.StatusOK, "Header X-Key of the server desk")
 	input := regexp.MustCompile(`name="([^"]*)"[^>]*type="password"`).FindStringSubmatch(form.text)[1]
-	o.assertPage(o.post("history/rollback", "id="+id), http.StatusUnprocessableEntity, "the rollback needs secrets")
+	o.assertPage(o.post("history/rollback", "id="+id), http.StatusUnprocessableEntity, "Enter it again")
 	result := o.post("history/rollback", "id="+id+"&"+url.QueryEscape(input)+"=entered-again")
 	o.assertPage(result, http.StatusOK, "is rolled back.")
 	assertThat(t, "no key on the page", !strings.Contains(result.text, "entered-again"))

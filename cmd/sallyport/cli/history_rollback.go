@@ -34,10 +34,9 @@ of them may have changed since. The rollback reconnects accounts that the revisi
 lifts no revocation. A revision above 16 MiB, or with a change above 512 KiB in one resource, has no diff and cannot be undone.
 
 The history has no secrets. The command asks for those that the revision destroyed or replaced, or reads them from --secret.
-If a resource cannot come back without a secret that you do not give, nothing changes.
+It skips a resource that needs a secret which you do not give. If it would also delete a resource, it changes nothing instead.
 
-The command previews what it cannot restore, and asks for confirmation. Without a terminal it needs --yes. It exits with 1 if
-it had to skip a resource.`,
+The command previews what it cannot restore, and asks for confirmation. Without a terminal it needs --yes.`,
 		Args: args(1, 1, "a revision, as `sallyport history` shows it"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		r.revision = args[0]
@@ -48,7 +47,7 @@ it had to skip a resource.`,
 	c.Flags().StringArrayVar(&r.secretFlags, "secret", nil,
 		"read a secret from a file or - for stdin, as `[KIND/NAME:FIELD=]FILE`; the preview names the secrets; may be repeated")
 	c.Flags().BoolVar(&r.request.SkipMissingSecrets, "skip-missing-secrets", false,
-		"skip the resources whose secrets you do not give, and roll back the others")
+		"ask for no secrets, and skip the resources that need them even if others are deleted")
 	keepAccountsFlag(c, &r.request.ChangeTerms)
 	messageFlag(c, &r.request.Message)
 	strictFlag(c, &r.request.Strict)
@@ -167,27 +166,23 @@ func (a *app) printRollbackPreview(c *cobra.Command, preview wire.ChangeAnswer, 
 		return errNothingToRollBack
 	}
 	if slices.ContainsFunc(preview.Items, wire.ChangedResource.RequiresSecrets) && !r.request.SkipMissingSecrets && !isAttended(c) {
-		note(c, "note: give each needed secret with --secret, or roll back only the other resources with --skip-missing-secrets")
+		note(c, "note: a resource comes back only if you give each secret that it needs with --secret")
 	}
 	return nil
 }
 
 var errNothingToRollBack = errors.New("no part of the revision can be rolled back")
 
-// noteOutcome says what has not come back. It fails if the rollback has skipped a resource, unless --skip-missing-secrets asked for that.
+// noteOutcome says what has not come back.
 func (r *rollback) noteOutcome(c *cobra.Command, result wire.ChangeAnswer) error {
 	for _, item := range result.Items {
 		for _, line := range item.Unrestored() {
 			note(c, "warning: %s", line)
 		}
 	}
-	outcome := "revision " + r.revision + " is " + result.RollbackOutcome()
-	switch {
-	case result.Revision == "":
+	if result.Revision == "" {
 		return errNothingToRollBack
-	case slices.ContainsFunc(result.Items, func(item wire.ChangedResource) bool { return item.Skipped && !item.RequiresSecrets() }):
-		return errors.New(outcome)
 	}
-	note(c, "%s", outcome)
+	note(c, "revision %s is %s", r.revision, result.RollbackOutcome())
 	return nil
 }

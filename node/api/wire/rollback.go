@@ -11,8 +11,9 @@ import (
 type RollbackRequest struct {
 	ChangeTerms
 	Secrets []GivenSecret `json:"secrets,omitempty" maxItems:"10000" nullable:"false" doc:"Values for the askedSecrets of a dry run."`
-	// SkipMissingSecrets rolls back the other resources. The rollback can be repeated later for the skipped ones.
-	SkipMissingSecrets bool `json:"skipMissingSecrets,omitzero" required:"false" doc:"Skip resources that lack a required secret."`
+	// A resource that lacks a required secret is skipped, and the rollback can be repeated later for it. Without SkipMissingSecrets, that
+	// happens only if the rollback deletes nothing.
+	SkipMissingSecrets bool `json:"skipMissingSecrets,omitzero" required:"false" doc:"Go on without secrets, even if that deletes resources."`
 }
 
 // GivenSecret is the value of an AskedSecret.

@@ -78,6 +78,8 @@ func rollBack(q *request) error {
 	for _, secret := range q.askedSecrets(preview) {
 		if value := q.Value(secret.Input.Name); value != "" {
 			request.Secrets = append(request.Secrets, secret.Answer(crypto.SecretString(value)))
+		} else if secret.Required && !request.SkipMissingSecrets {
+			return invalidField(secret.Input.Name, "enter it again, because it is no longer stored.")
 		}
 	}
 	answer, err := q.api.Rollback(q.ctx, id, request, wire.ChangeMode{})

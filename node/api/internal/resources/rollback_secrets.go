@@ -122,9 +122,12 @@ func (a *API) previewWithoutSecrets(ctx context.Context, v raftfsm.View, e *edit
 	return err
 }
 
-// refuseMissingSecrets fails if an edit lacks required secrets. A part of a revision is undone only on request, because it can do harm:
-// half the rollback of a rename would delete the server under its new name, and not bring back the old one.
+// refuseMissingSecrets fails if an edit lacks required secrets while another deletes a resource. Half the rollback of a rename would
+// delete the server under its new name, and not bring back the old one.
 func refuseMissingSecrets(edits []*edit) error {
+	if !slices.ContainsFunc(edits, func(e *edit) bool { return e.Outcome == wire.Deleted }) {
+		return nil
+	}
 	var missing []string
 	for _, e := range edits {
 		for _, secret := range e.AskedSecrets {
@@ -136,8 +139,8 @@ func refuseMissingSecrets(edits []*edit) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return huma.Error422UnprocessableEntity("nothing was changed, because the rollback needs secrets that are no longer stored: give " +
-		strings.Join(abbreviate(missing), ", ") + ", or skip the resources that lack them")
+	return huma.Error422UnprocessableEntity("nothing was changed, because the rollback would delete a resource, " +
+		"and needs secrets to bring back another: give " + strings.Join(abbreviate(missing), ", ") + ", or skip the resources that lack them")
 }
 
 // secretProblems returns the problems of a plan that are about missing secrets.
