@@ -32,64 +32,94 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 	if !req.WantsResponse() || req.IsAggregate() || isAnsweredBySession(req) {
 		return
 	}
-	u := req.Upstream
-	report := func(outcome upstream.CallOutcome, err error) {
-		o(u, upstream.Call{
-			Agent: req.Caller.Agent.Name, User: req.Caller.UserID(), UsesPresentedToken: presented.Applies(u, req.Caller),
-			Outcome: outcome, Err: err,
-		})
-	}
-	isForbidden := failure != nil && errors.Is(failure, pipeline.ErrRequestForbidden)
-	if isForbidden && u.PerUser() {
-		return // the refusal may concern only this user, and connecting again would not help
-	}
+	var call upstream.Call
+	var ok bool
 	switch {
-	case isForbidden, failure != nil && errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
-		report(upstream.CallFailed, fmt.Errorf("server %s refuses the gateway with status 403", u.Name))
-	case failure != nil && errors.Is(failure, pipeline.ErrCredentialRefused):
-		report(upstream.CallRejected, nil)
-	case failure != nil && errors.As(failure, new(*upstream.ScopeError)):
-		report(upstream.CallLacksScope, failure)
 	case out.Status == pipeline.Cancelled && req.Is("tools/call") && time.Since(req.Began) >= longWait:
-		report(upstream.CallInDoubt, errors.New("a call was cancelled after a long wait for its result"))
+		call, ok = upstream.Call{Outcome: upstream.CallInDoubt, Err: errors.New("a call was cancelled after a long wait for its result")}, true
 	case failure != nil:
-		isUpstreamsFault := failure.Status == pipeline.UpstreamError && failure.Blame == pipeline.BlameUpstream
-		if isUpstreamsFault && !errors.Is(failure, access.ErrUpstreamChanged) {
-			report(answerBehind(req, out, failure).classify(u), failure)
-		}
-	case u.IsREST():
-		observeREST(req, out, report)
-	case out.UpstreamStatus == http.StatusTooManyRequests:
-		report(failedAnswer{status: out.UpstreamStatus}.classify(u), fmt.Errorf("server %s responds with status 429", u.Name))
-	case out.Status == pipeline.RPCError && out.Code == strconv.Itoa(mcp.CodeInternal):
-		answer := failedAnswer{method: req.Method(), status: out.UpstreamStatus, code: mcp.CodeInternal}
-		report(answer.classify(u), fmt.Errorf("server %s responds with an internal error (%s)", u.Name, out.Code))
-	case out.Status != "" && out.Status != pipeline.OK && out.Status != pipeline.ToolError:
-		return
-	case req.Is("tools/call"), req.Is("prompts/get"), req.Is("resources/read"), req.Admin:
-		report(upstream.CallAnswered, nil)
+		call, ok = judgeFailure(req, out, failure)
+	case req.Upstream.IsREST():
+		call, ok = judgeREST(req, out)
 	default:
-		report(upstream.CallMayBeCached, nil)
+		call, ok = judgeReply(req, out)
+	}
+	if ok {
+		call.Agent = req.Caller.Agent.Name
+		call.User = req.Caller.UserID()
+		call.UsesPresentedToken = presented.Applies(req.Upstream, req.Caller)
+		o(req.Upstream, call)
 	}
 }
 
-// observeREST judges a request that a REST API has answered, or the gateway in its place. The gateway's answers show nothing about the API.
-// Nor do most of the API's failures, which any caller can provoke with arguments.
-func observeREST(req *pipeline.Request, out *pipeline.Outcome, report func(upstream.CallOutcome, error)) {
+// judgeFailure judges a request that the gateway has answered with an error of its own. ok is false if that shows nothing.
+func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipeline.Error) (_ upstream.Call, ok bool) {
+	u := req.Upstream
+	isForbidden := errors.Is(failure, pipeline.ErrRequestForbidden)
+	switch {
+	case isForbidden && u.PerUser(): // the refusal may concern only this user, and connecting again would not help
+		return upstream.Call{}, false
+	case isForbidden, errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
+		return upstream.Call{Outcome: upstream.CallFailed, Err: fmt.Errorf("server %s refuses the gateway with status 403", u.Name)}, true
+	case errors.Is(failure, pipeline.ErrCredentialRefused):
+		return upstream.Call{Outcome: upstream.CallRejected}, !u.PerUser() || req.TestsAccount()
+	case errors.As(failure, new(*upstream.ScopeError)):
+		return upstream.Call{Outcome: upstream.CallLacksScope, Err: failure}, true
+	case failure.Status != pipeline.UpstreamError, failure.Blame != pipeline.BlameUpstream, errors.Is(failure, access.ErrUpstreamChanged):
+		return upstream.Call{}, false
+	}
+	answer := answerBehind(req, out, failure)
+	call := answer.judge(u, failure)
+	isCutStream := req.IsStream() && answer.status == http.StatusOK // proxies cut idle streams all the time
+	if pipeline.IsOutage(failure) && answer.status < http.StatusBadRequest && !isCutStream {
+		call.IsFault = true
+	}
+	return call, true
+}
+
+// judgeReply judges a request that an MCP server has replied to, or the gateway in its place.
+func judgeReply(req *pipeline.Request, out *pipeline.Outcome) (_ upstream.Call, ok bool) {
+	u := req.Upstream
+	switch {
+	case out.UpstreamStatus == http.StatusTooManyRequests, availability.IsDownStatus(out.UpstreamStatus):
+		return failedAnswer{status: out.UpstreamStatus}.judge(u, errStatus(u, out.UpstreamStatus)), true
+	case out.Status == pipeline.RPCError && out.Code == strconv.Itoa(mcp.CodeInternal):
+		answer := failedAnswer{method: req.Method(), status: out.UpstreamStatus, code: mcp.CodeInternal}
+		return answer.judge(u, fmt.Errorf("server %s responds with an internal error (%s)", u.Name, out.Code)), true
+	case out.Status != "" && out.Status != pipeline.OK && out.Status != pipeline.ToolError:
+		return upstream.Call{}, false
+	case req.Is("tools/call"), req.Is("prompts/get"), req.Is("resources/read"), req.Admin:
+		return upstream.Call{Outcome: upstream.CallAnswered}, true
+	}
+	return upstream.Call{Outcome: upstream.CallMayBeCached}, true
+}
+
+// judgeREST judges a request that a REST API has answered, or the gateway in its place. The gateway's answers show nothing about the API.
+// Nor do its refusals, and any caller may be able to provoke a status such as 500 with arguments, which therefore raises no alert.
+func judgeREST(req *pipeline.Request, out *pipeline.Outcome) (_ upstream.Call, ok bool) {
 	switch {
 	case !req.Is("tools/call"):
-		return
+		return upstream.Call{}, false
 	case availability.IsDownStatus(out.UpstreamStatus):
-		report(upstream.CallFailed, fmt.Errorf("server %s responds with status %d", req.Upstream.Name, out.UpstreamStatus))
-	case out.Status == "" || out.Status == pipeline.OK:
-		report(upstream.CallAnswered, nil)
+		return upstream.Call{Outcome: upstream.CallFailed, Err: errStatus(req.Upstream, out.UpstreamStatus), IsFault: true}, true
+	case out.UpstreamStatus >= http.StatusInternalServerError:
+		return upstream.Call{Outcome: upstream.CallInDoubt, Err: errStatus(req.Upstream, out.UpstreamStatus), IsFault: true}, true
 	}
+	return upstream.Call{Outcome: upstream.CallAnswered}, out.Status == "" || out.Status == pipeline.OK
+}
+
+func errStatus(u *raftfsm.Upstream, status int) error {
+	return fmt.Errorf("server %s responds with status %d", u.Name, status)
 }
 
 // observeTest reports a failure of an administrator's test. It includes those that observe ignores, such as a list that cannot be parsed,
-// because an upstream must not be shown as working under a failed test. A test has no user, so it cannot speak for users' accounts.
+// because an upstream must not be shown as working under a failed test.
 func (o CallObserver) observeTest(u *raftfsm.Upstream, err error) {
-	if o == nil || err == nil || u.PerUser() {
+	if o == nil || err == nil {
+		return
+	}
+	concernsEveryAccount := errors.Is(err, pipeline.ErrTimeout) || errors.Is(err, pipeline.ErrNoEndpoint) || errors.Is(err, mcp.ErrReply)
+	if u.PerUser() && !concernsEveryAccount {
 		return
 	}
 	if failure, ok := errors.AsType[*pipeline.Error](err); ok && failure.Status != pipeline.UpstreamError {
@@ -98,7 +128,15 @@ func (o CallObserver) observeTest(u *raftfsm.Upstream, err error) {
 	if reply, ok := errors.AsType[*pipeline.ReplyError](err); ok { // every administrator reads conditions, so omit the upstream's words
 		err = fmt.Errorf("the server answers a test with error %d", reply.Code)
 	}
-	o(u, upstream.Call{Outcome: upstream.CallInDoubt, Err: err})
+	o(u, upstream.Call{Outcome: upstream.CallInDoubt, Err: err, IsFault: !u.IsREST()}) // a REST API is not asked for its tools
+}
+
+// observeTimeout reports a subrequest that /mcp has given up after the upstream's timeout. To observe, that looks like a cancellation.
+func (o CallObserver) observeTimeout(req *pipeline.Request, out *pipeline.Outcome) {
+	if o != nil && out.IsUse {
+		err := pipeline.UpstreamFailure(req, pipeline.ErrTimeout, "")
+		o(req.Upstream, upstream.Call{Outcome: upstream.CallInDoubt, Err: err, IsFault: true})
+	}
 }
 
 // failedAnswer is the HTTP status and the JSON-RPC code with which an upstream has answered a method. Either may be zero.
@@ -120,6 +158,12 @@ func answerBehind(req *pipeline.Request, out *pipeline.Outcome, failure error) f
 		answer.method, answer.code = "initialize", int(code)
 	}
 	return answer
+}
+
+// judge describes the call that the answer has failed with err.
+func (a failedAnswer) judge(u *raftfsm.Upstream, err error) upstream.Call {
+	outcome := a.classify(u)
+	return upstream.Call{Outcome: outcome, Err: err, IsFault: outcome == upstream.CallFailed && a.status >= http.StatusInternalServerError}
 }
 
 // classify decides whether the answer may concern only its caller.

@@ -135,6 +135,54 @@ func TestOnlyErrorsThatConcernEveryCallerAffectUpstreamHealthImmediately(t *test
 	}
 }
 
+func TestOnlyTheUpstreamsOwnFailuresAreFaults(t *testing.T) {
+	const otherErrorReply = `{"jsonrpc":"2.0","id":$ID,"error":{"code":-32000,"message":"its own words"}}`
+	for name, test := range map[string]struct {
+		status  int // 0 refuses the connection
+		body    string
+		isFault bool
+	}{
+		"no connection":          {0, "", true},
+		"a crash":                {500, "oops", true},
+		"a proxy's error":        {502, "{}", true},
+		"unavailable, as a call": {503, otherErrorReply, true},
+		"a tool throws":          {500, internalErrorReply, false},
+		"a tool fails":           {200, failedResultReply, false},
+		"a refused key":          {401, "{}", false},
+		"a quota":                {429, "{}", false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			eachWay(t, func(t *testing.T, s *server, c caller) {
+				var hasFault atomic.Bool
+				c.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call upstream.Call) { hasFault.CompareAndSwap(false, call.IsFault) }
+				failMethod(s, "tools/call", test.status, test.body)
+				s.down.Store(test.status == 0)
+				if c.call("t").read(); hasFault.Load() != test.isFault {
+					t.Errorf("a fault was reported: %t, want %t", hasFault.Load(), test.isFault)
+				}
+			})
+		})
+	}
+}
+
+func TestListThatTimesOutAtTheMergedEndpointIsAFault(t *testing.T) {
+	withRig(t, func(t *testing.T, r *rig) {
+		var hasFault atomic.Bool
+		r.gateway.cfg.Calls = func(_ *raftfsm.Upstream, call upstream.Call) { hasFault.CompareAndSwap(false, call.IsFault) }
+		r.upstream("u", &server{modern: true}).intercept = func(_ http.ResponseWriter, r *http.Request, m serverMessage) bool {
+			if m.Method == "tools/list" {
+				<-r.Context().Done()
+			}
+			return m.Method == "tools/list"
+		}
+		r.agent("A", "").ask("tools/list", "").read()
+		time.Sleep(3 * time.Minute)
+		if !hasFault.Load() {
+			t.Error("no fault was reported, want one for the timeout")
+		}
+	})
+}
+
 func TestErrorTextTellsTheModelHowLongToWaitBeforeRetrying(t *testing.T) {
 	for name, test := range map[string]struct {
 		status     int

@@ -2,6 +2,7 @@ package gateway
 
 import (
 	"context"
+	"errors"
 
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
@@ -20,10 +21,14 @@ func (s subrequests) Subrequest(ctx context.Context, req *pipeline.Request, to p
 	out := pipeline.NewResponse(s.cfg.Monitor.Guard(ctx, holder, access.Terms{}), to)
 	defer out.Guard.Close()
 	err := req.AwaitTurn(out.Guard.Context(), turn.Steps)
-	if failure := s.run(req, &out, err); failure != nil {
-		return failure
+	failure := s.run(req, &out, err)
+	if failure == nil {
+		return nil
 	}
-	return nil
+	if errors.Is(context.Cause(ctx), pipeline.ErrTimeout) {
+		s.cfg.Calls.observeTimeout(req, &out.Outcome)
+	}
+	return failure
 }
 
 // IsLocal implements aggregate.Upstreams.

@@ -270,6 +270,9 @@ func TestOnlyOutagesOfARESTAPICountAgainstItsHealth(t *testing.T) {
 	got := f.condition("upstream/notes")
 	assertThat(t, "no verdict from lists and from failures that a caller can provoke", got.State == health.Unknown, got)
 
+	f.assertAdmin(f.admin(http.MethodPost, "/v1/upstreams/notes/tools", ""), http.StatusOK, "getNote")
+	f.assertAdmin(f.admin(http.MethodGet, "/v1/health", ""), http.StatusOK, `"subject":"notes","state":"warning"`)
+
 	callOften(http.StatusServiceUnavailable)
 	f.waitFor("a failing server", func() bool { return f.condition("upstream/notes").State == health.Failing })
 	f.assertAdmin(f.admin(http.MethodPost, "/v1/upstreams/notes/tools", ""), http.StatusOK, "getNote")

@@ -57,7 +57,9 @@ func TestNoPageShowsAServerAsWorkingUnderAFailedTest(t *testing.T) {
 		test(0, works)
 		assertState("ok")
 		test(failure.status, failure.reply)
-		assertState("unknown")
+		assertState("warning")
+		overview := o.open(o.base).text
+		assertThat(t, "the overview to name the server", strings.Contains(overview, "no call has succeeded since this failure"), overview)
 	}
 	test(0, works)
 	assertState("ok")

@@ -42,7 +42,7 @@ const (
 	CallFailedForCaller // the failure may be due to the caller's arguments or account
 	CallRejected        // the upstream responded with 401 even after the credential was renewed
 	CallLacksScope      // Call.Err wraps a *ScopeError
-	CallInDoubt         // a test has failed or a caller has given up, which makes the state unknown and raises no alert
+	CallInDoubt         // a failure that raises no alert however often it recurs, such as a test's or a caller's who has given up
 )
 
 // Call describes a call that has ended.
@@ -54,6 +54,8 @@ type Call struct {
 	Outcome            CallOutcome
 	// Err is the reason for CallFailed, CallFailedForCaller, CallLacksScope and CallInDoubt.
 	Err error
+	// IsFault is set if the failure is the upstream's own, so that administrators see even a single one.
+	IsFault bool
 }
 
 // caller names who has made the call. A person is one caller through all their agents.
@@ -91,6 +93,9 @@ func (h *Health) ObserveCall(u *raftfsm.Upstream, call Call) {
 		if wanted, ok := errors.AsType[*ScopeError](call.Err); ok {
 			h.scopes.note(h.m.store.Read(), u, wanted.Scopes)
 		}
+	}
+	if call.IsFault {
+		h.calls.Fault(u, call.Err, h.m.now())
 	}
 }
 

@@ -15,13 +15,33 @@ func (h *history) checkStates(n *node) {
 	for _, s := range h.truths {
 		allowed[s.name] = s.allowedStates(h.cluster)
 	}
-	for _, v := range []view{n.readCommand("get upstreams"), n.readPage(h.browser, "upstreams"), n.readPage(h.browser, "")} {
+	overview := n.readPage(h.browser, "")
+	doctor, _, status := n.run("doctor")
+	for name, want := range allowed {
+		if want != nil {
+			h.checkProblems(name, slices.Contains(want, "failing"), overview, doctor, status)
+		}
+	}
+	for _, v := range []view{n.readCommand("get upstreams"), n.readPage(h.browser, "upstreams"), overview} {
 		for name, want := range allowed {
 			got, _, _ := strings.Cut(v.cell(name, "state"), " in ") // a page adds the regions of a failure
 			if want != nil && !slices.Contains(want, got) {
 				h.t.Errorf("%s gives %s the state %q, want one of %q:\n%s", v.source, name, got, want, v.text)
 			}
 		}
+	}
+}
+
+// checkProblems requires that the Overview and doctor name a server as a problem exactly if it is known to be broken.
+func (h *history) checkProblems(server string, isBroken bool, overview view, doctor string, doctorStatus int) {
+	condition := "upstream/" + server
+	isInOverview := regexp.MustCompile(condition + ` ?(failing|warning)`).MatchString(overview.text)
+	if isInOverview != isBroken || (isBroken && strings.Contains(overview.text, "No problems found")) {
+		h.t.Errorf("%s names %s as a problem: %t, want %t:\n%s", overview.source, server, isInOverview, isBroken, overview.text)
+	}
+	isInDoctor := regexp.MustCompile(`(FAILING|WARNING) +` + condition + ` `).MatchString(doctor)
+	if isInDoctor != isBroken || (isBroken && doctorStatus != 3) {
+		h.t.Errorf("doctor exits with %d, and names %s as a problem: %t, want %t:\n%s", doctorStatus, server, isInDoctor, isBroken, doctor)
 	}
 }
 

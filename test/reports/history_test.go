@@ -51,6 +51,32 @@ func TestReportsAgreeWithRandomHistories_Long(t *testing.T) {
 	}
 }
 
+func TestOneFailureIsShownOnEveryNodeAndSendsNoAlert(t *testing.T) {
+	t.Parallel()
+	simulate(t, 3, func(c *cluster) {
+		h := newHistory(c, 0)
+		crm := h.truths[0]
+		h.makeCalls(c.nodes[0], crm, toolWorking, 1)
+		h.breakServer(crm)
+		h.makeCalls(c.nodes[1], crm, toolWorking, 1)
+		h.wait(announceFailure + time.Minute)
+		for _, n := range c.nodes {
+			h.checkStates(n)
+			samples := n.scrape()
+			for _, state := range []string{"state=warning", "state=failing"} { // the shipped alerts fire on these
+				if sum(samples, "sallyport_health_condition", "kind=upstream", state) > 0 {
+					t.Errorf("after one failure, node %s has a server's condition with %s, want none", n.name, state)
+				}
+			}
+		}
+		if _, hasHeard := h.webhook.isFailing["upstream/crm"]; hasHeard {
+			t.Error("the webhook has heard of one failure, want silence")
+		}
+		h.repairServer(crm)
+		h.wait(noticeRepair)
+	})
+}
+
 func TestOutageOfAnIdleServerIsReported(t *testing.T) {
 	t.Parallel()
 	simulate(t, 1, func(c *cluster) {

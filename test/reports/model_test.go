@@ -91,7 +91,7 @@ func (s *truth) allowedStates(c *cluster) []string {
 	case s.failingFor(c) >= 0:
 		return []string{"failing"}
 	case s.isBroken() && len(s.remembered(s.broke, serverError)) > 0:
-		return []string{"failing", "warning", "unknown"}
+		return []string{"failing", "warning"}
 	case s.workingFor() < 0:
 		return nil
 	case len(answered) > 0 && time.Since(answered[len(answered)-1].time) < idleAfter:

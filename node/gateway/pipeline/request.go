@@ -402,6 +402,12 @@ func (r *Request) IsAboutUpstream() bool {
 	return isList
 }
 
+// TestsAccount reports whether an upstream's 401 to the request means that it rejects the account. Some upstreams answer every method that
+// they do not know in that way, so streams and optional lists prove nothing.
+func (r *Request) TestsAccount() bool {
+	return r.Is("initialize") || r.Is("server/discover") || r.Is("tools/list") || r.IsAboutItem()
+}
+
 // IsAboutItem reports whether the request uses a tool, prompt or resource, a task or an extension method, so that it or its result can
 // carry data.
 func (r *Request) IsAboutItem() bool {

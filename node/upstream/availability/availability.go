@@ -28,7 +28,9 @@ type Tracker struct {
 }
 
 type record struct {
-	index uint64 // the version of the upstream's configuration (its ModifyIndex)
+	index   uint64 // the version of the upstream's configuration (its ModifyIndex)
+	created uint64 // its CreateIndex
+	url     string
 
 	mu          sync.Mutex // protects the following
 	failed      uint32     // one bit for each recent call, with the newest lowest
@@ -51,17 +53,18 @@ func (t *Tracker) find(u *raftfsm.Upstream) (*record, bool) {
 	return r, ok && r.index == u.ModifyIndex
 }
 
-// update changes the record of an upstream. A new configuration starts afresh, and late calls with an older one are ignored.
+// update changes the record of an upstream. A new configuration gets a new record, and late calls with an older one are ignored.
 func (t *Tracker) update(u *raftfsm.Upstream, change func(*record)) {
 	r, ok := t.find(u)
 	if !ok {
 		if r != nil && r.index > u.ModifyIndex {
 			return
 		}
+		next := r.successor(u)
 		if r != nil {
-			t.records.CompareAndDelete(u.Name, r)
+			t.records.CompareAndSwap(u.Name, r, next)
 		}
-		stored, _ := t.records.LoadOrStore(u.Name, &record{index: u.ModifyIndex})
+		stored, _ := t.records.LoadOrStore(u.Name, next)
 		r, _ = stored.(*record)
 	}
 	r.mu.Lock()
@@ -176,11 +179,16 @@ func (t *Tracker) Condition(u *raftfsm.Upstream, now time.Time) health.Condition
 		verdict := Judge(u, r.seen, now)
 		c.State, c.Message = verdict.State, verdict.Message
 		if c.State == health.Unknown {
-			c.Remedy = "Make a call to " + u.Name + ", or use Test on its page in the console."
-		}
-		if c.State == health.Unknown && u.IsREST() { // Test lists the tools, for which a REST API is not asked
-			c.Remedy = "Make a call to " + u.Name + ", or use Try a tool on its page in the console."
+			c.Remedy = adviceToCall(u)
 		}
 	}
 	return c
+}
+
+// adviceToCall says how to find out whether an upstream works.
+func adviceToCall(u *raftfsm.Upstream) string {
+	if u.IsREST() { // Test lists the tools, for which a REST API is not asked
+		return "Make a call to " + u.Name + ", or use Try a tool on its page in the console."
+	}
+	return "Make a call to " + u.Name + ", or use Test on its page in the console."
 }

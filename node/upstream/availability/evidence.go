@@ -10,6 +10,8 @@ import (
 // evidenceLifetime is how long a successful call or a probe says something about an upstream.
 const evidenceLifetime = time.Hour
 
+const noSuccessSince = "no call has succeeded since this failure: "
+
 // Verdict is what evidence shows about an upstream that does not need attention.
 type Verdict struct {
 	State       health.State // OK or Unknown
@@ -28,8 +30,8 @@ func Judge(u *raftfsm.Upstream, e health.Evidence, now time.Time) Verdict {
 	isProbeLatest := e.Probed.Sub(succeeded) >= idleAfter || e.Recovered.After(succeeded)
 	probeDecides := isProbeLatest && now.Sub(e.Probed) < evidenceLifetime
 	switch {
-	case !e.Failed.IsZero() && !latest(e.Answered, e.Recovered).After(e.Failed):
-		return Verdict{State: health.Unknown, Observed: e.Failed, Message: "no call has succeeded since this failure: " + e.Failure}
+	case isUnrefuted(e, e.Failed):
+		return Verdict{State: health.Unknown, Observed: e.Failed, Message: noSuccessSince + e.Failure}
 	case probeDecides && e.ProbeProblem != "":
 		return Verdict{State: health.Unknown, IsFromProbe: true, Observed: e.Probed, Message: "the last probe did not pass: " + e.ProbeProblem}
 	case probeDecides:
@@ -50,13 +52,22 @@ func Judge(u *raftfsm.Upstream, e health.Evidence, now time.Time) Verdict {
 	return Verdict{State: health.Unknown, Message: message}
 }
 
+// isUnrefuted reports whether there was a failure at the given time, and the upstream has not been seen to work since.
+func isUnrefuted(e health.Evidence, failed time.Time) bool {
+	return !failed.IsZero() && !latest(e.Answered, e.Recovered).After(failed)
+}
+
 // Combine returns the latest evidence of each kind.
 func Combine(a, b health.Evidence) health.Evidence {
 	a.Answered = latest(a.Answered, b.Answered)
 	a.Listed = latest(a.Listed, b.Listed)
 	a.Recovered = latest(a.Recovered, b.Recovered)
+	a.WorkedBeforeEdit = latest(a.WorkedBeforeEdit, b.WorkedBeforeEdit)
 	if b.Failed.After(a.Failed) {
 		a.Failed, a.Failure = b.Failed, b.Failure
+	}
+	if b.Faulted.After(a.Faulted) {
+		a.Faulted, a.Fault = b.Faulted, b.Fault
 	}
 	if b.Probed.After(a.Probed) {
 		a.Probed, a.ProbeProblem = b.Probed, b.ProbeProblem

@@ -21,7 +21,8 @@ const (
 // Probe sends a request without a credential to an upstream, and returns the status of the response.
 type Probe func(context.Context, *raftfsm.Upstream) (status int, err error)
 
-// Recheck probes the upstreams whose calls fail, except those under an emergency stop. It also drops the records of deleted upstreams.
+// Recheck probes the upstreams whose calls fail or that have just had a fault, except those under an emergency stop. It also drops the
+// records of deleted upstreams.
 //
 // mayProbe reports whether this node may probe an upstream that it no longer calls. If it may not, a failure becomes unknown once the
 // upstream is idle, because nothing else would ever clear the condition of a node that cannot reach that upstream.
@@ -38,31 +39,44 @@ func (t *Tracker) Recheck(ctx context.Context, view raftfsm.View, mayProbe func(
 		if _, stopped := view.Stopped(name); stopped {
 			continue
 		}
-		var isDue bool
-		t.update(u, func(r *record) { isDue = r.beginRecheck(mayProbe(u), now) })
+		var isDue, isOnlyFault bool
+		t.update(u, func(r *record) {
+			isOnlyFault = !r.hasFailingCalls()
+			if isOnlyFault {
+				isDue = r.awaitsRepair(u, now) && r.takeRecheck(now.Sub(r.seen.Faulted), now)
+			} else {
+				isDue = r.beginRecheck(mayProbe(u), now)
+			}
+		})
 		if !isDue {
 			continue
 		}
+		recordResult := (*record).recordProbe
+		if isOnlyFault {
+			recordResult = (*record).recordProbeOfFault
+		}
 		probes.Go(func() error {
 			status, err := probe(ctx, u)
-			t.update(u, func(r *record) { r.recordProbe(err == nil && r.isWorkingStatus(status), now) })
+			t.update(u, func(r *record) { recordResult(r, err == nil && r.isWorkingStatus(status), now) })
 			return nil
 		})
 	}
 	_ = probes.Wait() // the goroutines return no errors
 }
 
-// beginRecheck reports whether a probe is due, and notes it if so. The pause between probes grows with the time since the last failed call.
+// beginRecheck reports whether a probe of an upstream with failing calls is due.
 func (r *record) beginRecheck(mayProbeIdle bool, now time.Time) bool {
-	if !r.hasFailingCalls() {
-		return false
-	}
 	age := now.Sub(r.lastFailure)
 	if age >= idleAfter && !mayProbeIdle {
 		r.forgetCalls()
 		r.probeFailed = false
 		return false
 	}
+	return r.takeRecheck(age, now)
+}
+
+// takeRecheck reports whether the pause since the last probe is over, and notes a probe if so. The pause grows with the age of the failure.
+func (r *record) takeRecheck(age time.Duration, now time.Time) bool {
 	if age > briskRechecks && now.Sub(r.lastRecheck) < min(age/10, maxPause) {
 		return false
 	}

@@ -9,7 +9,8 @@ import (
 )
 
 const (
-	stateLifetime = 30 * time.Second
+	// stateLifetime is short, because a person whose call has just failed must not read that the server works.
+	stateLifetime = 5 * time.Second
 	// surveyTimeout keeps a silent node from holding up the catalogue.
 	surveyTimeout = 2 * time.Second
 )
@@ -51,13 +52,14 @@ func (c *Handler) addStates(ctx context.Context, entries []entry) {
 	}
 }
 
-// serverBadge calls a warning unknown, because calls fail under some warnings and work under others.
 func serverBadge(state health.State, isStopped bool) badge {
 	switch {
 	case isStopped:
 		return badge{"stopped", "bad"}
 	case state == health.OK:
 		return badge{Text: "working"}
+	case state == health.Warning:
+		return badge{"has failed recently", "warn"}
 	case state == health.Failing:
 		return badge{"not working", "bad"}
 	}

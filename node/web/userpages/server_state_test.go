@@ -17,14 +17,14 @@ func TestCatalogueShowsTheStatesOfTheUsersOwnServers(t *testing.T) {
 	f.putServer("forbidden-hr", raftfsm.Listing{Summary: "Holidays"})
 	f.states = map[string]health.State{"crm": health.OK, "open": health.Failing, "wiki": health.Warning, "forbidden-hr": health.OK}
 	page := f.browser.get(f.gateway.URL + "/servers")
-	page.assertPage(t, http.StatusOK, "crm working", "open not working", "wiki state unknown", "forbidden-hr Holidays")
+	page.assertPage(t, http.StatusOK, "crm working", "open not working", "wiki has failed recently", "forbidden-hr Holidays")
 	if err := f.access.revoke(t.Context(), raftfsm.RevokeUpstream, "crm"); err != nil {
 		t.Fatal(err)
 	}
 	f.browser.get(f.gateway.URL+"/servers?name=crm").assertPage(t, http.StatusOK, "Server stopped")
 }
 
-func TestNodesAreSurveyedOnceIn30SecondsEvenIfTheBrowserLeaves(t *testing.T) {
+func TestNodesAreSurveyedOnceIn5SecondsEvenIfTheBrowserLeaves(t *testing.T) {
 	surveys := 0
 	cache := serverStates{survey: func(ctx context.Context) map[string]health.State {
 		if ctx.Err() == nil {
@@ -36,7 +36,7 @@ func TestNodesAreSurveyedOnceIn30SecondsEvenIfTheBrowserLeaves(t *testing.T) {
 	leave()
 	for second := range 61 {
 		cache.get(ctx, time.Unix(int64(second), 0))
-		if want := 1 + second/30; surveys != want {
+		if want := 1 + second/5; surveys != want {
 			t.Fatalf("%d surveys after %d seconds, want %d", surveys, second, want)
 		}
 	}

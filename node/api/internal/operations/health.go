@@ -34,7 +34,7 @@ func (a *API) examine(ctx context.Context) wire.Health {
 	}
 	view := a.Store.Read()
 	return wire.Health{
-		Conditions:     MergeConditions(members, reports),
+		Conditions:     ClusterConditions(view, members, reports),
 		Risks:          findRisks(ctx, view, a.Policies, members, reports, a.Cluster.RemovedUnderAllowance()),
 		PendingUpgrade: wire.PendingUpgradeOf(view), Grace: countAccountsInGrace(view),
 	}
@@ -43,11 +43,11 @@ func (a *API) examine(ctx context.Context) wire.Health {
 // examineAlone is for a node that has reached no leader since its start, and so knows no members. An empty report would pass for health.
 func examineAlone(own wire.Status) wire.Health {
 	reports := map[string]*activity.Report{own.ID: {Conditions: own.Conditions}}
-	return wire.Health{Conditions: MergeConditions([]wire.Member{{ID: own.ID}}, reports), Risks: []wire.Risk{}}
+	return wire.Health{Conditions: mergeConditions([]wire.Member{{ID: own.ID}}, reports), Risks: []wire.Risk{}}
 }
 
-// MergeConditions combines the nodes' conditions. A member that has reported none gets a condition that says so.
-func MergeConditions(members []wire.Member, reports map[string]*activity.Report) []wire.ClusterCondition {
+// mergeConditions combines the nodes' conditions. A member that has reported none gets a condition that says so.
+func mergeConditions(members []wire.Member, reports map[string]*activity.Report) []wire.ClusterCondition {
 	type key struct {
 		name  string
 		state health.State

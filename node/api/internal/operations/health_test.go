@@ -20,7 +20,7 @@ func TestUnresponsiveNodesAreNotReportedAsHealthy(t *testing.T) {
 	}
 	members := []wire.Member{{ID: "a"}, {ID: "b"}, {ID: "old"}, {ID: "slow", Health: "alive"}, {ID: "down", Health: "dead"}}
 	var got []string
-	merged := MergeConditions(members, map[string]*activity.Report{"a": failing("later", 2), "b": failing("first", 1), "old": {}})
+	merged := mergeConditions(members, map[string]*activity.Report{"a": failing("later", 2), "b": failing("first", 1), "old": {}})
 	for _, c := range merged {
 		got = append(got, fmt.Sprint(c.Name(), " ", c.State, c.Nodes))
 	}

@@ -18,7 +18,7 @@ func (a *API) serveGetOverview(ctx context.Context, _ *struct{}) (*wire.Overview
 	v := a.Store.Read()
 	reports := a.Activity(ctx, activity.Query{})
 	members := a.Cluster.Members(ctx)
-	o.Conditions = MergeConditions(members, reports)
+	o.Conditions = ClusterConditions(v, members, reports)
 	o.States = upstreamStates(v, members, o.Conditions, reports, a.Clock())
 	addActivity(o, v, reports)
 	a.addState(o, v, a.Now())

@@ -19,6 +19,9 @@ func upstreamStates(
 ) map[string]wire.UpstreamState {
 	byUpstream := map[string][]wire.ClusterCondition{}
 	for _, c := range conditions {
+		if c.Kind == health.UserCredentials && c.State == health.Warning { // a person's rejected account is no failure of the server
+			continue
+		}
 		if c.Kind == health.Upstream && c.State == health.Failing {
 			if working := regionsStillServed(c, members, reports); len(working) > 0 {
 				c.State = health.Warning
@@ -29,30 +32,36 @@ func upstreamStates(
 	}
 	states := map[string]wire.UpstreamState{}
 	for u := range v.Upstreams() {
-		var evidence health.Evidence
-		for _, r := range reports {
-			evidence = availability.Combine(evidence, r.Evidence[u.Name])
-		}
+		evidence := combineEvidence(reports, u.Name)
 		slices.SortStableFunc(byUpstream[u.Name], func(a, b wire.ClusterCondition) int { return b.State.Severity() - a.State.Severity() })
 		states[u.Name] = upstreamState(v, u, members, byUpstream[u.Name], availability.Judge(u, evidence, now))
 	}
 	return states
 }
 
-// StatesForUsers returns the upstreams' states without their reasons, which are for operators. It leaves out stopped upstreams.
+// StatesForUsers returns the upstreams' states without their reasons, which are for operators. It leaves out stopped upstreams. A warning
+// means that calls have failed. Other warnings become unknown, because calls fail under some and work under others.
 func (a *API) StatesForUsers(ctx context.Context) map[string]health.State {
-	members := a.Cluster.Members(ctx)
-	reports := a.Activity(ctx, activity.Query{})
-	// A colleague's rejected account says nothing about whether the server works for this user.
-	conditions := slices.DeleteFunc(MergeConditions(members, reports), func(c wire.ClusterCondition) bool {
-		return c.Kind == health.UserCredentials && c.State == health.Warning
-	})
+	return statesForUsers(a.Store.Read(), a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{}), a.Clock())
+}
+
+func statesForUsers(v raftfsm.View, members []wire.Member, reports map[string]*activity.Report, now time.Time) map[string]health.State {
+	conditions := ClusterConditions(v, members, reports)
+	hasFailedCalls := map[string]bool{}
+	for _, c := range conditions {
+		if c.Kind == health.Upstream && c.NeedsAttention() {
+			hasFailedCalls[c.Subject] = true
+		}
+	}
 	states := map[string]health.State{}
-	for name, s := range upstreamStates(a.Store.Read(), members, conditions, reports, a.Clock()) {
-		switch s.State {
-		case wire.UpstreamStopped:
-		case wire.UpstreamReachable:
+	for name, s := range upstreamStates(v, members, conditions, reports, now) {
+		switch {
+		case s.State == wire.UpstreamStopped:
+			continue
+		case s.State == wire.UpstreamReachable:
 			states[name] = health.OK
+		case s.State == string(health.Warning) && !hasFailedCalls[name]:
+			states[name] = health.Unknown
 		default:
 			states[name] = health.State(s.State)
 		}

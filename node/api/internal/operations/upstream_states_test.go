@@ -42,13 +42,14 @@ func TestUpstreamStateFollowsTheLatestEvidenceOfAllNodes(t *testing.T) {
 		"an expired client certificate": {answered, has(health.Credential, "crm:tls", health.Failing), "failing"},
 		"the token endpoint":            {probed, has(health.TokenEndpoint, "crm/revocation", health.Warning), "warning"},
 		"no credential needed yet":      {probed, has(health.Credential, "crm", health.Unknown), "reachable"},
+		"one person's rejected key":     {answered, has(health.UserCredentials, "crm", health.Warning), "ok"},
 		"another server":                {answered, has(health.Upstream, "crm2", health.Failing), "ok"},
 		"a node of 0.6.0":               {idle, has(health.Upstream, "crm", health.OK), "ok"},
 		"which cancels no failure":      {failed, has(health.Upstream, "crm", health.OK), "unknown"},
 	} {
 		reports := map[string]*activity.Report{"a": test.a, "b": test.b}
 		members := []wire.Member{{ID: "a"}, {ID: "b"}}
-		if got := upstreamStates(state.Read(), members, MergeConditions(members, reports), reports, now)["crm"]; got.State != test.want {
+		if got := upstreamStates(state.Read(), members, mergeConditions(members, reports), reports, now)["crm"]; got.State != test.want {
 			t.Errorf("%s: got %+v, want %s", name, got, test.want)
 		}
 	}
@@ -79,7 +80,7 @@ func TestFailureInOneRegionIsReportedAsThatRegions(t *testing.T) {
 		"failing everywhere":        {failing, "failing: no route"},
 	} {
 		reports := map[string]*activity.Report{"voter": test.voter, "edge": failing}
-		got := upstreamStates(state.Read(), members, MergeConditions(members, reports), reports, now)["crm"]
+		got := upstreamStates(state.Read(), members, mergeConditions(members, reports), reports, now)["crm"]
 		if got := got.State + ": " + got.Reason; got != test.want {
 			t.Errorf("%s: got %q, want %q", name, got, test.want)
 		}

@@ -49,7 +49,7 @@ func (a *API) serveGetUserProblems(ctx context.Context, in *userInput) (*wire.Us
 		return &found, nil
 	}
 	usable, _ := a.inspector().Upstreams(permissions.Grantee{User: u.ID})
-	addUpstreams(&found, v, u, usable, operations.MergeConditions(a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
+	addUpstreams(&found, v, u, usable, operations.ClusterConditions(v, a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
 	for _, name := range usable {
 		if server, ok := v.Upstream(name); ok {
 			addExpiredSignIn(&found, v, u, server, a.Clock())
