@@ -227,6 +227,8 @@ func (*rig) Rejected(context.Context, *raftfsm.Upstream, string, upstream.Creden
 	return upstream.Credential{}, upstream.ErrNoCredential
 }
 
+func (*rig) RecordRejection(context.Context, *raftfsm.Upstream, string, upstream.Credential) {}
+
 func (r *rig) Append(_ context.Context, record audit.Record) error {
 	if r.auditFails.Load() {
 		return errors.New("the disk is full")

@@ -214,6 +214,9 @@ func (m *Manager) IsConnected(u *raftfsm.Upstream, user string) bool {
 	view := m.store.Read()
 	id := raftfsm.CredentialID(u.Name, raftfsm.UserSubject(user))
 	c, ok := view.Credential(id)
+	if ok && MustBeReplaced(u, c) {
+		return false
+	}
 	return !view.Revoked(raftfsm.RevokeCredential, id, raftfsm.Now) && ((ok && m.usable(c)) || m.checkRenewable(u, user, c) == nil)
 }
 
@@ -354,8 +357,7 @@ func (m *Manager) replaceRejected(ctx context.Context, u *raftfsm.Upstream, user
 	case raftfsm.SourceServiceToken, raftfsm.SourcePersonalAccount, raftfsm.SourceSharedAccount, raftfsm.SourceExchange:
 		return m.replaceRejectedToken(ctx, u, user, refused)
 	case raftfsm.SourcePersonalKey:
-		m.rejections.note(u, user, true)
-		return Credential{}, m.missingCredential(u, "the server rejects the key that the user entered")
+		return Credential{}, rejectedError{m.missingCredential(u, "the server rejects the key that the user entered")}
 	default:
 		return Credential{}, noCredentialError{fmt.Errorf("%s rejects the configured credential", u.Name)}
 	}
@@ -364,8 +366,7 @@ func (m *Manager) replaceRejected(ctx context.Context, u *raftfsm.Upstream, user
 func (m *Manager) replaceRejectedToken(ctx context.Context, u *raftfsm.Upstream, user string, refused Credential) (Credential, error) {
 	c, ok := m.store.Read().Credential(refused.ID)
 	if ok && c.Generation == refused.Generation && u.Source().IsOAuthAccount() && len(c.RefreshHash) == 0 {
-		m.rejections.note(u, user, true)
-		return Credential{}, m.missingCredential(u, "the server no longer accepts the account's token")
+		return Credential{}, rejectedError{m.missingCredential(u, "the server no longer accepts the account's token")}
 	}
 	if !ok || c.Generation == refused.Generation {
 		if err := m.awaitMinTokenAge(ctx, refused.ID, refused.Generation); err != nil {

@@ -9,6 +9,40 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
+func TestRejectionMarksOnlyTheKeyThatWasSent(t *testing.T) {
+	f := newFixture(t)
+	u := f.putGuarded(raftfsm.Upstream{
+		Name: "crm", URL: "https://crm.example/mcp", Grant: raftfsm.GrantStatic, EachUser: true, Headers: []string{"x-key"},
+	}, "gateway")
+	enter := func(key string) Credential {
+		if err := f.Enter(t.Context(), ann, "crm", crypto.SecretString(key)); err != nil {
+			t.Fatal(err)
+		}
+		c, err := f.Credential(t.Context(), u, ann)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return c
+	}
+	old, current := enter("old"), enter("current")
+	if f.RecordRejection(t.Context(), u, ann, old); !f.IsConnected(u, ann) {
+		t.Error("the late rejection of a replaced key has marked the new one")
+	}
+	if f.RecordRejection(t.Context(), u, ann, current); f.IsConnected(u, ann) {
+		t.Error("the user counts as connected with a rejected key")
+	}
+	stored, _ := f.rejections.find(u, ann)
+	if <-f.rejections.send(u, ann, stored, false); !f.IsConnected(u, ann) {
+		t.Error("the key stays rejected after the server has accepted it")
+	}
+	if f.RecordRejection(t.Context(), u, ann, current); f.IsConnected(u, ann) {
+		t.Error("a rejection right after an acceptance was not recorded")
+	}
+	if enter("new"); !f.IsConnected(u, ann) {
+		t.Error("a new key has inherited the rejection")
+	}
+}
+
 func TestSeveralPersonalKeysAreSentTogetherWithFixedHeaders(t *testing.T) {
 	f := newFixture(t)
 	record := raftfsm.Upstream{

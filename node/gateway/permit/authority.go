@@ -42,6 +42,8 @@ type Credentials interface {
 	IsConnected(u *raftfsm.Upstream, user string) bool
 	// Rejected returns a replacement for a credential that the upstream has refused.
 	Rejected(ctx context.Context, u *raftfsm.Upstream, user string, refused upstream.Credential) (upstream.Credential, error)
+	// RecordRejection makes it known to all nodes that the upstream has rejected a user's own credential.
+	RecordRejection(ctx context.Context, u *raftfsm.Upstream, user string, refused upstream.Credential)
 }
 
 // Redactor finds the redaction rules for a caller. It returns nil if none apply.

@@ -39,7 +39,7 @@ func (a *Authority) RequireAccount(ctx context.Context, req *pipeline.Request, o
 	return (&Authorized{authority: a, req: req, out: out}).CheckAccount(ctx)
 }
 
-// AwaitAccount blocks until the caller's user has connected an account at the upstream, or has signed in again.
+// AwaitAccount blocks until the caller's user has an account that the upstream does not reject, or has signed in again.
 func (d *Authorized) AwaitAccount(ctx context.Context) error {
 	if _, err := d.awaitCredential(ctx); err != nil {
 		return credentialFailure(d.req, err)
@@ -62,6 +62,9 @@ func (d *Authorized) findCredential(ctx context.Context) (upstream.Credential, e
 		find = Credentials.LocalCredential
 	}
 	credential, err := find(a.cfg.Credentials, ctx, req.Upstream, req.Caller.UserID())
+	if err == nil && (req.ConnectAction == "accept" || req.IsConnectTool()) { // the user is on the way to replace the credential
+		err = a.checkNotRejected(req)
+	}
 	if errors.Is(err, upstream.ErrConnect) && req.ConnectAction == "accept" {
 		credential, err = d.awaitConnection(ctx)
 	}
@@ -101,6 +104,7 @@ func (d *Authorized) awaitCredential(ctx context.Context) (upstream.Credential, 
 			changed = cfg.State.Read().WatchCredential(signInCredentialID(req.Caller.User))
 		default:
 			credential, err = d.authority.localCredential(ctx, req, req.Upstream)
+			err = cmp.Or(err, d.authority.checkNotRejected(req))
 		}
 		if !errors.Is(err, upstream.ErrConnect) || changed.Wait(ctx) != nil {
 			return credential, err

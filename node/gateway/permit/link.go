@@ -98,6 +98,8 @@ func (a *Authority) connectRequired(req *pipeline.Request, cause error, ask upst
 	switch {
 	case req.Caller.Paused:
 		prompt.Reason = "the user has to sign in again, since their identity provider no longer confirms them"
+	case errors.Is(cause, upstream.ErrRejected):
+		prompt.Reason = name + " rejects the user's key or token, so the account has to be connected again"
 	case req.Upstream.Source() == raftfsm.SourceExchange:
 		prompt.Reason = "the user has to sign in before " + name + " can be used"
 		if !req.Upstream.PresentedToken && (req.Caller.Presented != nil || len(req.Caller.Act) > 0) {

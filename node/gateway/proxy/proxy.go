@@ -23,6 +23,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/gateway/filter"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
 )
 
 // Catalog knows the tools that upstreams list for each caller.
@@ -119,6 +120,9 @@ func (p *Proxy) Handle(ctx context.Context, req *pipeline.Request, out *pipeline
 	}
 	granted.ExplainFailure(&out.Outcome, err)
 	granted.ReportOutcome(out, err)
+	if errors.Is(err, upstream.ErrRejected) && granted.ConfirmRejection(ctx) {
+		return p.serveRejected(ctx, authorized, req, out, err)
+	}
 	return err
 }
 

@@ -2,6 +2,7 @@ package proxy
 
 import (
 	"context"
+	"errors"
 	"net/http"
 	"strconv"
 
@@ -13,12 +14,25 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// unconnectedUpstream answers for an upstream at which the user has no account yet, so that the client can still connect to the gateway.
-// Its instructions and its one tool tell the user where to connect the account.
+// unconnectedUpstream answers for an upstream at which the user has no working account, so that the client can still connect to the
+// gateway. Its instructions and its one tool tell the user where to connect the account.
 type unconnectedUpstream struct {
 	*Proxy
 	authorized *permit.Authorized
 	required   *pipeline.Error // the error that asks the user to connect an account, with the link
+}
+
+// serveRejected answers a request that has failed with err because the upstream rejects the user's key. A handshake, list or stream is
+// served as if the user had no account, because their editor would otherwise lose the server, and with it the way to the link.
+func (p *Proxy) serveRejected(
+	ctx context.Context, authorized *permit.Authorized, req *pipeline.Request, out *pipeline.Response, err error,
+) error {
+	required, ok := errors.AsType[*pipeline.Error](err)
+	isEditorsOwn := !req.Admin && (req.IsAboutUpstream() || req.IsStream())
+	if !ok || required.Connect == nil || !isEditorsOwn || !out.Opened().IsZero() {
+		return err
+	}
+	return unconnectedUpstream{p, authorized, required}.serve(ctx, req, out)
 }
 
 // serve answers the requests that need nothing from the upstream, such as initialize and tools/list. All others fail with the error that

@@ -22,8 +22,10 @@ type state struct {
 	// Held is set if there is a credential that the user can disconnect.
 	Held bool
 	// Works is set if the user has no reason to connect again.
-	Works  bool
-	Scopes []string
+	Works bool
+	// IsKeyRejected is set if the server has rejected the key that the user entered.
+	IsKeyRejected bool
+	Scopes        []string
 }
 
 // Badge returns the state with its colour.
@@ -108,6 +110,11 @@ func (c *Handler) stateOf(v *viewer, u *raftfsm.Upstream) state {
 		return state{Text: "Not connected: the server's settings have changed. You must reconnect."}
 	case cred.State == raftfsm.CredentialEnded:
 		return state{Text: "The server has ended the access: you must reconnect."}
+	case cred.IsRejected() && u.EachUser:
+		s.Text = "The server rejected your key on " + formatTime(cred.RejectTime) + ": you must replace it."
+		s.IsKeyRejected = true
+	case cred.IsRejected():
+		s.Text = "The server rejected your account on " + formatTime(cred.RejectTime) + ": you must reconnect."
 	case cred.State == raftfsm.CredentialUncertain && over:
 		s.Text = "The access could not be renewed: you must reconnect."
 	case cred.State == raftfsm.CredentialUncertain:

@@ -1,0 +1,38 @@
+package permit
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
+	"github.com/sallyport-gateway/sallyport/node/upstream"
+)
+
+// This file handles an account or key that its upstream rejects, and that only its user can replace.
+
+// ConfirmRejection is for a request that has failed with upstream.ErrRejected. It records the rejection if the request proves one, and
+// reports whether this or an earlier request has done so.
+//
+// The request then stops counting as a use of the credential, so that a stream which waits for the replacement does not end with it.
+func (p *Permit) ConfirmRejection(ctx context.Context) bool {
+	a, req := p.authority, p.req
+	if req.TestsAccount() {
+		a.cfg.Credentials.RecordRejection(ctx, req.Upstream, req.Caller.UserID(), p.Attempt().credential)
+	} else if a.checkNotRejected(req) == nil {
+		return false
+	}
+	terms := p.guard.Terms()
+	terms.Credentials = access.CredentialUse{}
+	p.guard.SetTerms(terms)
+	return true
+}
+
+// checkNotRejected returns upstream.ErrConnect if the caller's user has to replace their credential.
+func (a *Authority) checkNotRejected(req *pipeline.Request) error {
+	c, ok := a.cfg.State.Read().Credential(req.AccountCredentialID(req.Upstream))
+	if ok && upstream.MustBeReplaced(req.Upstream, c) {
+		return fmt.Errorf("%w at %s, because %w", upstream.ErrConnect, req.Upstream.Name, upstream.ErrRejected)
+	}
+	return nil
+}

@@ -1,0 +1,88 @@
+package server
+
+import (
+	"bufio"
+	"net/http"
+	"net/url"
+	"strings"
+	"sync/atomic"
+	"testing"
+)
+
+func TestRejectedPersonalKeyIsShownAndLeadsToTheLink(t *testing.T) {
+	t.Parallel()
+	g := newGroup(t)
+	p := newPeople(t, onlyModernEra, g.all()...)
+	var accepted atomic.Value
+	keyed := newScriptedUpstream(t, onlyModernEra, func(w http.ResponseWriter, s *upstreamRequest) {
+		switch {
+		case s.Header.Get("X-Api-Key") != accepted.Load(), s.Method == "prompts/list":
+			w.WriteHeader(http.StatusUnauthorized)
+		case s.Method == "tools/list":
+			reply(w, s, `{"resultType":"complete","tools":[{"name":"find","inputSchema":{"type":"object"}}]}`)
+		default:
+			serveSuccess(w, s)
+		}
+	})
+	p.apply(
+		"Upstream", "upstreams/crm",
+		`{"url":"`+keyed.URL+`","userData":true,"credential":{"grant":"static","eachUser":true,"header":{"name":"X-Api-Key"}}}`,
+	)
+	alice := p.token("corp#alice")
+	link := p.assertAskedToConnect(alice)
+	b := newBrowser(t, p.idp, g.b)
+	enter := func(key string) {
+		b.fill = url.Values{"value": {key}}
+		b.assertPage(b.press(b.open(link), "enter"), http.StatusOK, "crm is connected")
+		p.waitForReplication()
+	}
+	assertPage := func(path string, texts ...string) {
+		t.Helper()
+		p.waitForReplication()
+		shown := b.open(path)
+		for _, text := range texts {
+			b.assertPage(shown, http.StatusOK, text)
+		}
+	}
+	request := func(method, params string) *http.Request {
+		return g.e.message("crm", "1", method, params, "Authorization", "Bearer "+alice.Token)
+	}
+	askEdge := func(method string) string {
+		_, body := g.e.do(p.rt, request(method, ""))
+		return body
+	}
+
+	accepted.Store("first-key-of-alice")
+	enter("first-key-of-alice")
+	askEdge("prompts/list") // the refusal of an optional method proves nothing
+	assertPage("/connect", "Connected.")
+
+	accepted.Store("second-key-of-alice")
+	listed := askEdge("tools/list")
+	assertThat(t, "the tool that leads to the link", strings.Contains(listed, "connect_crm"), listed)
+	offered := p.call(g.e, alice.Token, "connect_crm")
+	assertThat(t, "the link from that tool", strings.Contains(offered, withoutInvitation(link)), offered)
+	assertPage("/connect", "The server rejected your key", "Replace key")
+	assertPage("/servers", "Your key was rejected", "Replace your key")
+
+	stream, err := g.e.protocols()["HTTP/2.0"].RoundTrip(request("subscriptions/listen", `"notifications":{"toolsListChanged":true}`))
+	assertSucceeds(t, err)
+	defer stream.Body.Close()
+	enter("second-key-of-alice")
+	isNotified := false
+	for lines := bufio.NewScanner(stream.Body); !isNotified && lines.Scan(); {
+		isNotified = strings.Contains(lines.Text(), "notifications/tools/list_changed")
+	}
+	assertThat(t, "the editor to hear of the new key", isNotified)
+	listed = askEdge("tools/list")
+	assertThat(t, "the server's own tools", strings.Contains(listed, `"find"`), listed)
+	assertPage("/connect", "Connected.")
+
+	// A key that the server accepts again needs no replacement.
+	accepted.Store("")
+	p.assertAskedToConnect(alice)
+	assertPage("/connect", "The server rejected your key")
+	accepted.Store("second-key-of-alice")
+	p.assertServed(alice.Token)
+	g.a.waitFor("the end of the rejection", func() bool { return !p.credential("corp#alice").IsRejected() })
+}
