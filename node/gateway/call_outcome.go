@@ -45,6 +45,7 @@ func (o CallObserver) observe(req *pipeline.Request, out *pipeline.Outcome, fail
 		call, ok = judgeReply(req, out)
 	}
 	if ok {
+		call.IsFault = call.IsFault && req.IsEssential()
 		call.Agent = req.Caller.Agent.Name
 		call.User = req.Caller.UserID()
 		call.UsesPresentedToken = presented.Applies(req.Upstream, req.Caller)
@@ -62,7 +63,7 @@ func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipelin
 	case isForbidden, errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
 		return upstream.Call{Outcome: upstream.CallFailed, Err: fmt.Errorf("server %s refuses the gateway with status 403", u.Name)}, true
 	case errors.Is(failure, pipeline.ErrCredentialRefused):
-		return upstream.Call{Outcome: upstream.CallRejected}, !u.PerUser() || req.TestsAccount()
+		return upstream.Call{Outcome: upstream.CallRejected}, !u.PerUser() || req.IsEssential()
 	case errors.As(failure, new(*upstream.ScopeError)):
 		return upstream.Call{Outcome: upstream.CallLacksScope, Err: failure}, true
 	case failure.Status != pipeline.UpstreamError, failure.Blame != pipeline.BlameUpstream, errors.Is(failure, access.ErrUpstreamChanged):
@@ -70,8 +71,7 @@ func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipelin
 	}
 	answer := answerBehind(req, out, failure)
 	call := answer.judge(u, failure)
-	isCutStream := req.IsStream() && answer.status == http.StatusOK // proxies cut idle streams all the time
-	if pipeline.IsOutage(failure) && answer.status < http.StatusBadRequest && !isCutStream {
+	if pipeline.IsOutage(failure) && answer.status < http.StatusBadRequest { // no connection, a timeout or a broken response
 		call.IsFault = true
 	}
 	return call, true
@@ -133,7 +133,7 @@ func (o CallObserver) observeTest(u *raftfsm.Upstream, err error) {
 
 // observeTimeout reports a subrequest that /mcp has given up after the upstream's timeout. To observe, that looks like a cancellation.
 func (o CallObserver) observeTimeout(req *pipeline.Request, out *pipeline.Outcome) {
-	if o != nil && out.IsUse {
+	if o != nil && out.IsUse && req.IsEssential() {
 		err := pipeline.UpstreamFailure(req, pipeline.ErrTimeout, "")
 		o(req.Upstream, upstream.Call{Outcome: upstream.CallInDoubt, Err: err, IsFault: true})
 	}

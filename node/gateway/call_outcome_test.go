@@ -165,6 +165,21 @@ func TestOnlyTheUpstreamsOwnFailuresAreFaults(t *testing.T) {
 	}
 }
 
+func TestFailedStreamOrOptionalListIsNoFault(t *testing.T) {
+	for method, want := range map[string]bool{"tools/list": true, "prompts/list": false, "subscriptions/listen": false} {
+		var got upstream.Call
+		req := &pipeline.Request{
+			Caller: identity.Caller{Agent: &raftfsm.Agent{Name: "A"}}, Upstream: &raftfsm.Upstream{Name: "crm", Grant: raftfsm.GrantNone},
+			Message: &mcp.Message{Kind: mcp.Request, Method: method},
+		}
+		observer := CallObserver(func(_ *raftfsm.Upstream, call upstream.Call) { got = call })
+		observer.observe(req, &pipeline.Outcome{IsUse: true}, pipeline.UpstreamFailure(req, io.ErrUnexpectedEOF, ""))
+		if got.Outcome != upstream.CallFailed || got.IsFault != want {
+			t.Errorf("a broken %s is %+v, want a failed call with IsFault %t", method, got, want)
+		}
+	}
+}
+
 func TestListThatTimesOutAtTheMergedEndpointIsAFault(t *testing.T) {
 	withRig(t, func(t *testing.T, r *rig) {
 		var hasFault atomic.Bool

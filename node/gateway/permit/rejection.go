@@ -17,7 +17,7 @@ import (
 // The request then stops counting as a use of the credential, so that a stream which waits for the replacement does not end with it.
 func (p *Permit) ConfirmRejection(ctx context.Context) bool {
 	a, req := p.authority, p.req
-	if req.TestsAccount() {
+	if req.IsEssential() {
 		a.cfg.Credentials.RecordRejection(ctx, req.Upstream, req.Caller.UserID(), p.Attempt().credential)
 	} else if a.checkNotRejected(req) == nil {
 		return false

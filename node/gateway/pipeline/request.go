@@ -402,9 +402,9 @@ func (r *Request) IsAboutUpstream() bool {
 	return isList
 }
 
-// TestsAccount reports whether an upstream's 401 to the request means that it rejects the account. Some upstreams answer every method that
-// they do not know in that way, so streams and optional lists prove nothing.
-func (r *Request) TestsAccount() bool {
+// IsEssential reports whether one failure of the request shows that the upstream or the account does not work. Streams and optional lists
+// show no such thing: proxies cut idle streams, and some upstreams answer every method that they do not know with status 401 or 500.
+func (r *Request) IsEssential() bool {
 	return r.Is("initialize") || r.Is("server/discover") || r.Is("tools/list") || r.IsAboutItem()
 }
 
