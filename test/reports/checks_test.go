@@ -18,8 +18,9 @@ func (h *history) checkStates(n *node) {
 	overview := n.readPage(h.browser, "")
 	doctor, _, status := n.run("doctor")
 	for name, want := range allowed {
-		if want != nil {
-			h.checkProblems(name, slices.Contains(want, "failing"), overview, doctor, status)
+		isBroken := slices.Contains(want, "failing")
+		if isWorking := want != nil && !isBroken && !slices.Contains(want, "warning"); isBroken || isWorking {
+			h.checkProblems(name, isBroken, overview, doctor, status)
 		}
 	}
 	for _, v := range []view{n.readCommand("get upstreams"), n.readPage(h.browser, "upstreams"), overview} {

@@ -10,6 +10,7 @@ const (
 	failingStreak    = 5 // calls in a row at one node
 	idleAfter        = 15 * time.Minute
 	noticeIdle       = idleAfter + time.Minute
+	noticeFailure    = 20 * time.Second // until a probe follows a failed call
 	noticeRepair     = 50 * time.Second
 	noticeIdleRepair = 5*time.Minute + 10*time.Second
 	copyDelay        = 2 * time.Second // until a record is on another voter
@@ -83,6 +84,12 @@ func (s *truth) workingFor() time.Duration {
 	return time.Since(s.repaired) - noticeRepair
 }
 
+// mayHaveEscapedProbes reports whether an outage has ended that no probe need have seen. Only a call can then show that it is over.
+func (s *truth) mayHaveEscapedProbes() bool {
+	failed := s.remembered(s.broke, serverError)
+	return !s.broke.IsZero() && (len(failed) == 0 || s.repaired.Sub(failed[0].time) < noticeFailure)
+}
+
 // allowedStates returns the states that are true of the server, or nil while a change may still be unnoticed. "unknown" is allowed only
 // where the running nodes lack evidence, so that a gateway which never knows anything does not pass.
 func (s *truth) allowedStates(c *cluster) []string {
@@ -100,6 +107,8 @@ func (s *truth) allowedStates(c *cluster) []string {
 			return []string{"ok", "reachable"}
 		}
 		return []string{"ok"}
+	case len(answered) == 0 && s.mayHaveEscapedProbes(): // a failure may still be the latest evidence
+		return []string{"ok", "reachable", "unknown", "warning"}
 	}
 	return []string{"ok", "reachable", "unknown"}
 }
