@@ -14,7 +14,27 @@ const (
 	MinRoundTrip = 10 * time.Millisecond
 	// MinSize is the size from which a message is worth compressing. A smaller one fits in the first flight of packets.
 	MinSize = 8 << 10
+	// slowRate is the rate, in bytes a second, below which Thorough pays. For 200 kB it takes about 2 ms more than Fast, and saves 8 kB.
+	slowRate = 1 << 20
 )
+
+// Effort is how much CPU time a Writer spends on saving bytes.
+type Effort int
+
+const (
+	// Fast suits links whose latency comes from their distance.
+	Fast Effort = iota
+	// Thorough sends about a fifth less than Fast, for about twice the CPU time.
+	Thorough
+)
+
+// EffortFor returns the effort that gives the lowest latency on a link that is limited to a rate, in bytes a second. 0 means no known limit.
+func EffortFor(rate int64) Effort {
+	if 0 < rate && rate < slowRate {
+		return Thorough
+	}
+	return Fast
+}
 
 func isGzip(coding string) bool {
 	coding = strings.TrimSpace(coding)

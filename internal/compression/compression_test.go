@@ -55,7 +55,8 @@ func decoded(body io.Reader, limit int64) io.Reader {
 func TestCompressedMessageIsReadableWithoutWaitingForTheNext(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		var sent, arrived, all bytes.Buffer
-		w, r := NewWriter(io.MultiWriter(&sent, &arrived)), decoded(drained{&arrived}, NoLimit)
+		effort := rapid.SampledFrom([]Effort{Fast, Thorough}).Draw(t, "effort")
+		w, r := NewWriter(io.MultiWriter(&sent, &arrived), effort), decoded(drained{&arrived}, NoLimit)
 		for _, size := range rapid.SliceOfN(rapid.SampledFrom([]int{1, 100, partSize - 1, partSize, 2*partSize + 1}), 0, 4).Draw(t, "sizes") {
 			message := bytes.Repeat([]byte("record "), size)[:size]
 			if rapid.Bool().Draw(t, "random") {
@@ -69,7 +70,7 @@ func TestCompressedMessageIsReadableWithoutWaitingForTheNext(t *testing.T) {
 				_ = w.Flush()
 			}
 			got := make([]byte, size)
-			if _, err := io.ReadFull(r, got); err != nil || !bytes.Equal(got, message) || w.pending.Bytes != nil {
+			if _, err := io.ReadFull(r, got); err != nil || !bytes.Equal(got, message) || w.pending.Bytes != nil || w.history.Bytes != nil {
 				t.Fatalf("a message of %d bytes is not readable at once, or its memory is kept (err %v)", size, err)
 			}
 		}
@@ -85,17 +86,53 @@ func TestCompressedMessageIsReadableWithoutWaitingForTheNext(t *testing.T) {
 	})
 }
 
+func randomBytes(size int) []byte {
+	random := make([]byte, size)
+	_, _ = rand.NewChaCha8([32]byte{}).Read(random)
+	return random
+}
+
 func TestCompressedSizeOfAMessageDoesNotDependOnEarlierOnes(t *testing.T) {
-	message := make([]byte, 1000)
-	_, _ = rand.NewChaCha8([32]byte{}).Read(message)
-	var sent bytes.Buffer
-	w := NewWriter(&sent)
-	for range 2 {
-		sent.Reset()
-		_, _ = w.Write(message)
-		if _ = w.Flush(); sent.Len() < len(message) {
-			t.Errorf("%d random bytes became %d", len(message), sent.Len())
+	endings := map[string]func(*Writer){
+		"Flush":       func(w *Writer) { _ = w.Flush() },
+		"Store":       func(w *Writer) { _ = w.Store([]byte("event")) },
+		"WriteShared": func(w *Writer) { _ = w.WriteShared(Share([]byte("list"), partSize, func(int) {})[0]) },
+		// The next message may get the same compressor from the pool, while this one is unfinished.
+		"another caller": func(w *Writer) { *w = *NewWriter(w.to, w.effort) },
+	}
+	for _, effort := range []Effort{Fast, Thorough} {
+		for _, size := range []int{1000, partSize, 2 * partSize} {
+			for name, end := range endings {
+				var sent bytes.Buffer
+				w, secret := NewWriter(&sent, effort), randomBytes(1000)
+				_, _ = w.Write(bytes.Repeat(secret, size)[:size])
+				end(w)
+				sent.Reset()
+				_, _ = w.Write(secret)
+				if _ = w.Flush(); sent.Len() < len(secret) {
+					t.Errorf("effort %d, after %d bytes and %s: a guess of %d random bytes became %d", effort, size, name, len(secret), sent.Len())
+				}
+			}
 		}
+	}
+}
+
+func TestThoroughPartsReferToThePreviousPartAndHoldNoMore(t *testing.T) {
+	const period = windowSize / 2
+	var sent bytes.Buffer
+	w, block := NewWriter(&sent, Thorough), randomBytes(period)
+	for written := period; written <= 8*partSize; written += period {
+		before := sent.Len()
+		_, _ = w.Write(block)
+		if written%partSize == 0 && sent.Len() == before {
+			t.Fatalf("the part that ends at %d is held back", written)
+		}
+		if held := cap(w.pending.Bytes) + cap(w.history.Bytes); held > partSize+windowSize {
+			t.Fatalf("the writer holds %d bytes, want %d at most", held, partSize+windowSize)
+		}
+	}
+	if sent.Len() > 2*period {
+		t.Errorf("repetitions of %d random bytes became %d, want the bytes only once", period, sent.Len())
 	}
 }
 

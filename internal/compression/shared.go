@@ -21,7 +21,7 @@ func Share(text []byte, size int, onGrowth func(bytes int)) (parts []Shared) {
 		parts = append(parts, Shared{Text: part, deflated: sync.OnceValue(func() []byte {
 			scratch := buffer.New(len(part))
 			defer scratch.Release()
-			deflated := bytes.Clone(appendDeflated(scratch.Bytes, part))
+			deflated := bytes.Clone(appendDeflated(scratch.Bytes, part, nil, Fast))
 			onGrowth(cap(deflated))
 			return deflated
 		})})

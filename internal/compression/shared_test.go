@@ -15,7 +15,7 @@ func TestTextSharedByManyResponsesIsCompressedOnlyOnce(t *testing.T) {
 	sizes := map[string]int{}
 	for _, own := range []string{secret, guess, ""} {
 		var sent bytes.Buffer
-		w := NewWriter(&sent)
+		w := NewWriter(&sent, Fast)
 		_, _ = io.WriteString(w, own)
 		for _, part := range parts {
 			_ = w.WriteShared(part)

@@ -14,9 +14,10 @@ import (
 )
 
 const (
-	// partSize is how many bytes are compressed together. It is twice the window of deflate, so larger parts would gain little.
-	partSize = 64 << 10
-	level    = flate.BestSpeed
+	// windowSize is how far back deflate can refer (RFC 1951 section 2).
+	windowSize = 32 << 10
+	// partSize is how many bytes are compressed at once. Larger parts would take more memory, and delay the first bytes.
+	partSize = 2 * windowSize
 
 	// gzipHeader has no name and no time (RFC 1952 section 2.3).
 	gzipHeader = "\x1f\x8b\x08\x00\x00\x00\x00\x00\x00\xff"
@@ -37,34 +38,45 @@ func (c *compressor) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-var compressors = sync.Pool{New: func() any {
-	w, _ := flate.NewWriter(nil, level) // fails only for an unknown level
-	return &compressor{Writer: w}
-}}
+// The levels above 6 take up to three times as long, for another 2 to 5%.
+var compressors = [...]*sync.Pool{Fast: newCompressorPool(flate.BestSpeed), Thorough: newCompressorPool(6)}
 
-// appendDeflated appends blocks that refer to no earlier ones, and that end at a byte boundary.
-func appendDeflated(out, text []byte) []byte {
-	c := compressors.Get().(*compressor)
-	defer compressors.Put(c)
+func newCompressorPool(level int) *sync.Pool {
+	return &sync.Pool{New: func() any {
+		w, _ := flate.NewWriter(nil, level) // fails only for an unknown level
+		return &compressor{Writer: w}
+	}}
+}
+
+// appendDeflated appends blocks that end at a byte boundary. They may refer to history, which must directly precede text in the stream, and
+// to nothing else.
+func appendDeflated(out, text, history []byte, effort Effort) []byte {
+	c := compressors[effort].Get().(*compressor)
+	defer compressors[effort].Put(c)
 	c.out = out
-	c.Reset(c)
+	// Reset would keep the history of the compressor's previous user.
+	c.ResetDict(c, history)
 	_, _ = c.Writer.Write(text) // writing to memory cannot fail
 	_ = c.Flush()
 	out, c.out = c.out, nil
 	return out
 }
 
-// Writer writes one gzip member, in parts that are compressed independently. Unlike gzip.Writer it holds no compressor while it waits for
-// data or for a slow reader, which would cost each open stream half a megabyte. And the size of one message says nothing about another.
+// Writer writes one gzip member, in parts. Unlike gzip.Writer it holds no compressor while it waits for data or for a slow reader, which
+// would cost each open stream half a megabyte.
+//
+// Every method but Write ends a message. A part never refers to an earlier message, so the size of one says nothing about another.
 type Writer struct {
 	to        io.Writer
+	effort    Effort
 	pending   buffer.Buffer
+	history   buffer.Buffer // the end of the message's previous part, if the effort is Thorough
 	hasHeader bool
 	sum, size uint32
 }
 
 // NewWriter returns a Writer that writes to w.
-func NewWriter(w io.Writer) *Writer { return &Writer{to: w} }
+func NewWriter(w io.Writer, effort Effort) *Writer { return &Writer{to: w, effort: effort} }
 
 // Write compresses p. The last bytes are held back until Flush.
 func (w *Writer) Write(p []byte) (int, error) {
@@ -75,7 +87,7 @@ func (w *Writer) Write(p []byte) (int, error) {
 		n := min(len(rest), partSize-len(w.pending.Bytes))
 		w.pending.Bytes, rest = append(w.pending.Bytes, rest[:n]...), rest[n:]
 		if len(w.pending.Bytes) == partSize {
-			if err := w.Flush(); err != nil {
+			if err := w.sendPending(); err != nil {
 				return 0, err
 			}
 		}
@@ -85,11 +97,21 @@ func (w *Writer) Write(p []byte) (int, error) {
 
 // Flush writes the bytes that are held back, in a form that a reader can decompress at once.
 func (w *Writer) Flush() error {
+	defer w.history.Release()
+	return w.sendPending()
+}
+
+func (w *Writer) sendPending() error {
 	if len(w.pending.Bytes) == 0 {
 		return nil
 	}
 	out := w.begin(w.pending.Bytes, len(w.pending.Bytes))
-	out.Bytes = appendDeflated(out.Bytes, w.pending.Bytes)
+	out.Bytes = appendDeflated(out.Bytes, w.pending.Bytes, w.history.Bytes, w.effort)
+	w.history.Release()
+	if w.effort == Thorough && len(w.pending.Bytes) == partSize { // a shorter part is the last of its message
+		w.history.Grow(windowSize)
+		w.history.Bytes = append(w.history.Bytes, w.pending.Bytes[partSize-windowSize:]...)
+	}
 	w.pending.Release()
 	return w.send(out)
 }

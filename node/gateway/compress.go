@@ -21,7 +21,7 @@ func (g *Gateway) shouldCompress(req *pipeline.Request, r *http.Request) bool {
 	switch {
 	case accepted == nil, g.cfg.Compression == config.CompressionOff, !req.WantsResponse(), req.IsStream():
 		return false
-	case g.cfg.Compression != config.CompressionAlways && transport.RoundTripTime(r.Context()) < compression.MinRoundTrip:
+	case g.cfg.Compression != config.CompressionAlways && transport.LinkOf(r.Context()).RoundTrip < compression.MinRoundTrip:
 		return false
 	case !compression.IsAccepted(accepted):
 		return false
@@ -29,4 +29,10 @@ func (g *Gateway) shouldCompress(req *pipeline.Request, r *http.Request) bool {
 		return !slices.ContainsFunc(g.aggregate.Usable(req), func(u *raftfsm.Upstream) bool { return u.NoCompression })
 	}
 	return !req.Upstream.NoCompression
+}
+
+// compressionEffort spends more CPU time on a connection that loses packets. QUIC's congestion control then sends so slowly that the
+// latency of a large result is proportional to its size.
+func compressionEffort(r *http.Request) compression.Effort {
+	return compression.EffortFor(transport.LinkOf(r.Context()).CongestedRate)
 }

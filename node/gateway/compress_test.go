@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/bench/corpus"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -21,7 +22,7 @@ import (
 const distant, nearby = 80 * time.Millisecond, time.Millisecond
 
 func withRoundTrip(ctx context.Context, roundTrip time.Duration) context.Context {
-	return transport.WithRoundTripTime(ctx, func() time.Duration { return roundTrip })
+	return transport.WithLink(ctx, func() transport.Link { return transport.Link{RoundTrip: roundTrip} })
 }
 
 // The method at returns a copy of the client that appears to have the given round-trip time, and sends the given Accept-Encoding header.
@@ -29,6 +30,16 @@ func (c caller) at(roundTrip time.Duration, accepted string) caller {
 	c.prepare = func(r *http.Request) {
 		r.Header.Set("Accept-Encoding", accepted)
 		*r = *r.WithContext(withRoundTrip(r.Context(), roundTrip))
+	}
+	return c
+}
+
+// congested returns a copy of the client that accepts gzip, and to which the node can send only rate bytes a second.
+func (c caller) congested(rate int64) caller {
+	link := transport.Link{RoundTrip: distant, CongestedRate: rate}
+	c.prepare = func(r *http.Request) {
+		r.Header.Set("Accept-Encoding", "gzip")
+		*r = *r.WithContext(transport.WithLink(r.Context(), func() transport.Link { return link }))
 	}
 	return c
 }
@@ -136,6 +147,34 @@ func TestCompressionDependsOnLatencySizeAcceptEncodingAndSettings(t *testing.T) 
 					}
 				}
 			})
+		})
+	}
+}
+
+func TestOnlySlowLinksGetThoroughCompression(t *testing.T) {
+	const slow, fast = 200_000, 20_000_000
+	result := strings.Trim(string(corpus.Result(corpus.Records, 200_000)), "{}")
+	_, result, _ = strings.Cut(result, ",") // the server adds the member resultType
+	for _, mediaType := range []string{"application/json", "text/event-stream"} {
+		withRig(t, func(t *testing.T, r *rig) {
+			replyInPieces(r.upstream("u", &server{modern: true}), mediaType, result, 3000)
+			c := r.agent("A", "u")
+			sizeAt := func(rate int64) int {
+				got, wireSize := c.congested(rate).call("t").decoded(true)
+				if !strings.Contains(got, result) {
+					t.Errorf("%s at %d bytes a second: received %.100q, want the upstream's result", mediaType, rate, got)
+				}
+				return wireSize
+			}
+			usual := sizeAt(0)
+			if got := sizeAt(fast); got < usual*99/100 {
+				t.Errorf("%s: a fast link got %d bytes, want the usual %d", mediaType, got, usual)
+			}
+			if got := sizeAt(slow); got > usual*88/100 {
+				t.Errorf("%s: a slow link got %d bytes, want at most 88%% of %d", mediaType, got, usual)
+			}
+			r.edit(func(u *raftfsm.Upstream) { u.NoCompression = true })
+			c.congested(slow).call("t").decoded(false)
 		})
 	}
 }

@@ -81,7 +81,7 @@ func (g *Gateway) serve(in *inbound, w http.ResponseWriter, r *http.Request, err
 		in.awaitTurnToRefuse(r.Context(), err)
 	}
 	if err == nil && g.shouldCompress(req, r) {
-		in.writer.AllowCompression()
+		in.writer.AllowCompression(compressionEffort(r))
 	}
 	if g.run(req, &in.response, err) != nil && in.writer.IsPartial() {
 		panic(http.ErrAbortHandler) // only a broken connection tells the client that the rest of the body is missing

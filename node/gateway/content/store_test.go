@@ -66,7 +66,7 @@ func TestCompressedCopyOfAListCountsTowardsTheCacheSize(t *testing.T) {
 	listing := get(2)
 	before := store.listings.Len()
 	for _, chunk := range listing.Chunks {
-		_ = compression.NewWriter(io.Discard).WriteShared(chunk)
+		_ = compression.NewWriter(io.Discard, compression.Fast).WriteShared(chunk)
 	}
 	if after := store.listings.Len(); before != 2 || after != 1 || get(2) != listing {
 		t.Errorf("the store had %d listings and has %d, want 2 and then only the compressed one", before, after)

@@ -5,10 +5,10 @@ import (
 )
 
 // AllowCompression lets the writer compress a large reply. It is the last step before the connection, so masking and redaction are done.
-func (w *Writer) AllowCompression() {
+func (w *Writer) AllowCompression(effort compression.Effort) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.mayCompress = true
+	w.mayCompress, w.effort = true, effort
 }
 
 // Finish ends a response that is complete. A compressed one is unreadable without it.
@@ -40,7 +40,7 @@ func (w *Writer) beginGzipLocked() {
 	if w.mayCompress {
 		w.http.Header().Set("Content-Encoding", compression.Gzip)
 		w.http.Header().Add("Vary", "Accept-Encoding")
-		w.gzip = compression.NewWriter((*connection)(w))
+		w.gzip = compression.NewWriter((*connection)(w), w.effort)
 	}
 }
 

@@ -74,6 +74,7 @@ type Writer struct {
 	isLarge   bool         // the present message is large enough to have been charged
 
 	mayCompress bool
+	effort      compression.Effort
 	gzip        *compression.Writer // nil unless the response has that coding
 }
 

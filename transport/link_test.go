@@ -9,6 +9,8 @@ import (
 	"runtime"
 	"testing"
 	"time"
+
+	"github.com/quic-go/quic-go"
 )
 
 func needsKernelEstimate(t *testing.T) {
@@ -21,10 +23,25 @@ func needsKernelEstimate(t *testing.T) {
 func TestRequestContextProvidesTheConnectionsRoundTripTime(t *testing.T) {
 	needsKernelEstimate(t)
 	server := startServer(t, func(w http.ResponseWriter, r *http.Request) {
-		rtt := RoundTripTime(r.Context())
+		rtt := LinkOf(r.Context()).RoundTrip
 		fmt.Fprint(w, 0 < rtt && rtt < patience)
 	}, nil)
 	forEachProtocol(t, func(t *testing.T, protocol string) { get(t, server.client(t, protocol), server.url, "true") })
+}
+
+func TestQUICLinkHasACongestedRateOnlyAfterALoss(t *testing.T) {
+	for _, test := range []struct {
+		stats quic.ConnectionStats
+		want  int64
+	}{
+		{quic.ConnectionStats{CongestionWindow: 20_000, MinRTT: time.Second / 8}, 0},
+		{quic.ConnectionStats{CongestionWindow: 20_000, MinRTT: time.Second / 8, SmoothedRTT: time.Second, PacketsLost: 1}, 160_000},
+		{quic.ConnectionStats{CongestionWindow: 20_000, PacketsLost: 1}, 0},
+	} {
+		if got := quicLink(test.stats).CongestedRate; got != test.want {
+			t.Errorf("%+v: the rate is %d, want %d", test.stats, got, test.want)
+		}
+	}
 }
 
 func TestOnlyDistantUpstreamsAreAskedForCompression(t *testing.T) {
