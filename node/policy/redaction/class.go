@@ -14,7 +14,8 @@ const classEmail = "email"
 func Classes() []string { return slices.Sorted(maps.Keys(classes())) }
 
 // classes returns the search function of each built-in class. docs/reference/redaction.md lists the formats that they match. Every match
-// must contain a digit or an @, except for secrets: see mayDetect.
+// must contain a digit or an @, except for secrets: see mayDetect. No match, and no context that decides on one, may reach from one token
+// of a JSON document into another: see isCleanAsText.
 func classes() map[string]search {
 	return map[string]search{
 		ClassSecret: searchSecrets(),

@@ -11,7 +11,11 @@ import (
 const maxLabel = 63
 
 func findEmails(found []match, text string) []match {
-	return findAddresses(findAddresses(found, text, "@"), text, "%40")
+	found = findAddresses(found, text, "@")
+	if strings.IndexByte(text, '%') < 0 { // much faster than the search for three bytes
+		return found
+	}
+	return findAddresses(found, text, "%40")
 }
 
 // findAddresses finds the email addresses in which the @ is written as sign.
@@ -82,6 +86,10 @@ func domainLength(text string) (length int) {
 
 // labelLength returns the length of the longest label with which text starts: letters and numbers, with hyphens only between them.
 func labelLength(text string) (length int) {
+	end := alphanumerics.skip(text, 0)
+	if end <= maxLabel && (end == len(text) || (text[end] < utf8.RuneSelf && text[end] != '-')) { // the usual label
+		return end
+	}
 	count := 0
 	for at, c := range text {
 		switch count++; {

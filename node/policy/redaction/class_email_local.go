@@ -133,7 +133,7 @@ func isInWindowsPath(text string) bool {
 	text = text[max(0, len(text)-longestPath):]
 	for i := len(text) - 1; i > 0 && text[i] > ' ' && text[i] != '"'; i-- {
 		if text[i-1] == '\\' && isCapital(text[i]) {
-			return text[max(0, i-2)] != '\\' // a doubled backslash is judged once it is decoded
+			return i == 1 || text[i-2] != '\\' // a doubled backslash is judged once it is decoded
 		}
 	}
 	return false

@@ -19,6 +19,8 @@ type detector struct {
 	readsSyntax bool
 	// decodesURLs is set if the search also finds values that are percent-encoded.
 	decodesURLs bool
+	// staysInTokens is set if the search finds nothing in a JSON document that it does not find in one of its strings or numbers.
+	staysInTokens bool
 }
 
 // search appends the matches in text to found.
@@ -75,10 +77,16 @@ type form struct {
 // newForm compiles a form, whose matches are ASCII.
 func newForm(pattern string, shortest int, valid func(string) bool) *form {
 	f := &form{pattern: regexp.MustCompile(`\A(?:` + pattern + `)`), valid: valid, shortest: shortest}
-	parsed, _ := syntax.Parse(pattern, syntax.Perl) // MustCompile has checked the pattern
-	program, _ := syntax.Compile(parsed.Simplify())
+	program := compileProgram(pattern)
 	f.allow(program, uint32(program.Start), 0, make([]uint16, len(program.Inst)))
 	return f
+}
+
+// compileProgram returns the instructions of an expression that package regexp has accepted.
+func compileProgram(expression string) *syntax.Prog {
+	parsed, _ := syntax.Parse(expression, syntax.Perl)
+	program, _ := syntax.Compile(parsed.Simplify())
+	return program
 }
 
 // allow fills in f.allowed for every way on from the instruction pc, which is reached at the given offset of a match.
@@ -121,11 +129,16 @@ func (f *form) mayMatch(text string) bool {
 // only looks at the start of each run of digits and at the bytes before it.
 func searchForms(lead int, forms ...*form) search {
 	shortest := slices.MinFunc(forms, func(a, b *form) int { return a.shortest - b.shortest }).shortest
+	sieve := newSieve(lead, forms)
 	return func(found []match, text string) []match {
 		for at := 0; at+shortest <= len(text); {
 			digit := nextDigit(text, at)
 			if digit == len(text) {
 				break
+			}
+			if !sieve.passes(text[digit:]) {
+				at = skipDigits(text, digit)
+				continue
 			}
 			end := 0
 			for at = max(at, digit-lead); at <= digit && end == 0; at++ {

@@ -8,24 +8,11 @@ import (
 	"unicode/utf16"
 )
 
+// shortEscapes is never modified.
+var shortEscapes = [256]byte{'"': '"', '\\': '\\', '/': '/', 'b': '\b', 'f': '\f', 'n': '\n', 'r': '\r', 't': '\t'}
+
 // shortEscape returns the character for which a backslash and c stand, or 0.
-func shortEscape(c byte) byte {
-	switch c {
-	case '"', '\\', '/':
-		return c
-	case 'b':
-		return '\b'
-	case 'f':
-		return '\f'
-	case 'n':
-		return '\n'
-	case 'r':
-		return '\r'
-	case 't':
-		return '\t'
-	}
-	return 0
-}
+func shortEscape(c byte) byte { return shortEscapes[c] }
 
 const codeUnitSize = len(`\u0000`)
 
@@ -43,7 +30,7 @@ func appendQuoted[T string | []byte](dst []byte, text T) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(slices.Grow(dst, len(text)+len(`""`)), '"')
 	for at := 0; ; at++ {
-		if dst, at = appendPlain(dst, text, at); at == len(text) {
+		if dst, at = appendEscapingQuotes(dst, text, at); at == len(text) {
 			return append(dst, '"')
 		}
 		switch c := text[at]; c {

@@ -43,6 +43,8 @@ type pass struct {
 	matches []match    // a buffer for find
 	hashes  map[*rule]hash.Hash
 	buffers *scratch // nil for a text that is not part of a message
+	// mask is the latest mask, and maskLabel is its label.
+	mask, maskLabel string
 	// onHidden, if it is set, gets each text that is replaced.
 	onHidden func(text string)
 
@@ -166,7 +168,10 @@ func (p *pass) replacement(by *rule, label, text string) string {
 	case by.Action == raftfsm.RedactionRemove:
 		return ""
 	case by.Action == raftfsm.RedactionMask, len(by.HashKey) == 0: // mask if the hash key was lost in a restore
-		return "[" + label + "]"
+		if p.mask == "" || label != p.maskLabel { // a message usually has many values of one class
+			p.maskLabel, p.mask = label, "["+label+"]"
+		}
+		return p.mask
 	}
 	sum := p.hashes[by]
 	if sum == nil {

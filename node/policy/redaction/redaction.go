@@ -84,7 +84,9 @@ func (e *Engine) compile(r *raftfsm.Redaction, known map[string]search) *rule {
 			c.broken = fmt.Errorf("this version does not know the class %s", name)
 			return c
 		}
-		c.detectors = append(c.detectors, detector{name: name, search: search, readsSyntax: name == ClassSecret, decodesURLs: name == classEmail})
+		c.detectors = append(c.detectors, detector{
+			name: name, search: search, readsSyntax: name == ClassSecret, decodesURLs: name == classEmail, staysInTokens: true,
+		})
 	}
 	for _, p := range r.Patterns {
 		search, err := parsePattern(p.Expression)
@@ -92,7 +94,7 @@ func (e *Engine) compile(r *raftfsm.Redaction, known map[string]search) *rule {
 			c.broken = fmt.Errorf("pattern %s: %w", p.Name, err)
 			return c
 		}
-		c.detectors = append(c.detectors, detector{name: p.Name, search: search})
+		c.detectors = append(c.detectors, detector{name: p.Name, search: search, staysInTokens: patternStaysInTokens(p.Expression, search)})
 	}
 	c.strictness = slices.Index(Actions(), r.Action)
 	if c.strictness < 0 {
@@ -182,10 +184,13 @@ type Rules struct {
 	hasSecrets              bool // at least one rule has ClassSecret, which hasClasses does not count
 	hasClasses, hasPatterns bool
 	hasLiterals             bool // the rules come from MaskLiterals
+	staysInTokens           bool // every detector does
 	scratches               *sync.Pool
 }
 
 func (r *Rules) add(rule *rule) {
+	leavesTokens := slices.ContainsFunc(rule.detectors, func(d detector) bool { return !d.staysInTokens })
+	r.staysInTokens = (r.staysInTokens || r.rules == nil) && !leavesTokens
 	r.rules = append(r.rules, rule)
 	r.hasPaths = r.hasPaths || len(rule.fields) > 0
 	for _, name := range rule.Classes {

@@ -18,6 +18,8 @@ type rewriter struct {
 	out      []byte // the output for text[:copied]
 	copied   int
 	suffixes []insertion
+	// hasMatchInNumber is set if a number has a match only as it is written, with its fraction or exponent.
+	hasMatchInNumber bool
 }
 
 // insertion is a text to insert at an offset of the output.
@@ -155,6 +157,8 @@ func (w *rewriter) value(as role) {
 			read := integral(number)
 			if shown := w.hide(read, inNumber); shown != read {
 				w.replace(from, w.at, shown)
+			} else if read != number && w.nesting > 0 && w.matchesAsWritten(number) {
+				w.hasMatchInNumber = true
 			}
 		}
 	}
@@ -188,12 +192,8 @@ func (w *rewriter) container(as role, secretName string) {
 		}
 		if index == member {
 			w.separate(end, name.from, separator)
-			shown := name.text
-			if as == asData || (as != asFixed && !w.isDefined(as, name.text)) {
-				shown = w.hide(name.text, inName)
-			}
-			if w.writeString(name, shown); shown != name.text {
-				renamed = append(renamed, insertion{len(w.out) - 1, shown})
+			if name.requote || w.mayHide(name.text, inName) {
+				renamed = w.name(name, as, renamed)
 			}
 			end, separator = name.to, ":"
 		}
@@ -224,6 +224,18 @@ func (w *rewriter) container(as role, secretName string) {
 	if renamed != nil {
 		w.makeUnique(renamed, names)
 	}
+}
+
+// name rewrites a member's name, and appends it to renamed if it is redacted.
+func (w *rewriter) name(t token, as role, renamed []insertion) []insertion {
+	shown := t.text
+	if as == asData || (as != asFixed && !w.isDefined(as, t.text)) {
+		shown = w.hide(t.text, inName)
+	}
+	if w.writeString(t, shown); shown != t.text {
+		return append(renamed, insertion{len(w.out) - 1, shown})
+	}
+	return renamed
 }
 
 // makeUnique adds a numeric suffix to each redacted name that is already in use in its object. names are the original ones.
@@ -266,6 +278,9 @@ func (w *rewriter) stringValue(s markedString, as role) {
 		} else if w.count > before.count {
 			w.cut(t.from, t.to)
 			w.out = appendQuoted(w.out, inner.output())
+			return
+		} else if inner.isCleanAsText(s) {
+			w.writeString(t, text)
 			return
 		}
 	}

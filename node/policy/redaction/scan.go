@@ -158,12 +158,8 @@ func (s *scanner) skip() string {
 // literal reads true, false, null or a number, and returns the text of a number.
 func (s *scanner) literal() (number string) {
 	from := s.at
-	words := [...]string{"true", "false", "null", "NaN", "Infinity", "-Infinity"}
-	for i, word := range words {
-		if (i < 3 || s.isLenient) && strings.HasPrefix(s.text[from:], word) {
-			s.at += len(word)
-			return ""
-		}
+	if from < len(s.text) && !isDigit(s.text[from]) && s.acceptWord() {
+		return ""
 	}
 	if s.accept('-'); !s.accept('0') {
 		s.digits()
@@ -179,6 +175,19 @@ func (s *scanner) literal() (number string) {
 		return ""
 	}
 	return s.text[from:s.at]
+}
+
+// words are the literals that are not numbers. All but the first three are Python's. The list is never modified.
+var words = []string{"true", "false", "null", "NaN", "Infinity", "-Infinity"}
+
+func (s *scanner) acceptWord() bool {
+	for i, word := range words {
+		if (i < 3 || s.isLenient) && strings.HasPrefix(s.text[s.at:], word) {
+			s.at += len(word)
+			return true
+		}
+	}
+	return false
 }
 
 func (s *scanner) accept(c byte) bool {
@@ -220,7 +229,7 @@ func (s *scanner) quoted() token {
 		}
 		decoded = utf8.AppendRune(decoded, c)
 		requote = requote || c == '/' || size > len(`\n`)
-		decoded, at = appendPlain(decoded, text, at+size)
+		decoded, at = appendUnescapingQuotes(decoded, text, at+size)
 	}
 	s.at = at
 	if !s.accept('"') {

@@ -62,7 +62,7 @@ func (in place) shouldHide(value string) bool {
 
 // hide redacts in text the matches of built-in data classes and custom patterns, and the values that are hidden elsewhere in the message.
 func (p *pass) hide(text string, in place) string {
-	if (p.values == nil || len(text) < p.values.window) && !p.rules.mayDetect(text, in) {
+	if !p.mayHide(text, in) {
 		return text
 	}
 	p.spans = p.spans[:0]
@@ -72,9 +72,17 @@ func (p *pass) hide(text string, in place) string {
 	return p.replaceSpans(text)
 }
 
+// mayHide rules out most texts that hide returns unchanged.
+func (p *pass) mayHide(text string, in place) bool {
+	return (p.values != nil && len(text) >= p.values.window) || p.rules.mayDetect(text, in)
+}
+
 // replaceSpans returns text with replacements for p.spans.
 func (p *pass) replaceSpans(text string) string {
 	found := p.spans
+	if s := &found[0]; len(found) == 1 && s.from == 0 && s.to == len(text) { // the usual case in records
+		return p.replacement(s.by, s.label, s.text)
+	}
 	slices.SortStableFunc(found, func(a, b span) int { return a.from - b.from })
 	var out strings.Builder
 	out.Grow(len(text))

@@ -52,16 +52,49 @@ func skipPlain(text string, at int) int {
 	return at
 }
 
-// appendPlain is like skipPlain, and appends the skipped bytes to dst.
-func appendPlain[T string | []byte](dst []byte, text T, at int) ([]byte, int) {
-	for ; at+wordSize <= len(text); at += wordSize {
+// JSON inside a string has a quote in every ten bytes. The next two functions handle those without leaving their loops.
+
+// appendEscapingQuotes is like skipPlain, and appends the skipped bytes to dst. It also skips most quotes, and escapes them.
+func appendEscapingQuotes[T string | []byte](dst []byte, text T, at int) ([]byte, int) {
+	for at+wordSize <= len(text) {
 		word := wordAt(text, at)
 		dst = binary.LittleEndian.AppendUint64(dst, word)
-		if flags := flagNotPlain(word); flags != 0 {
-			plain := firstFlagged(flags)
-			return dst[:len(dst)-wordSize+plain], at + plain
+		flags := flagNotPlain(word)
+		if flags == 0 {
+			at += wordSize
+			continue
 		}
+		plain := firstFlagged(flags)
+		dst, at = dst[:len(dst)-wordSize+plain], at+plain
+		if text[at] != '"' {
+			return dst, at
+		}
+		dst, at = append(dst, `\"`...), at+1
 	}
+	return appendPlainBytes(dst, text, at)
+}
+
+// appendUnescapingQuotes is the reverse: it also skips most escaped quotes, and decodes them.
+func appendUnescapingQuotes(dst []byte, text string, at int) ([]byte, int) {
+	for at+wordSize < len(text) {
+		word := wordAt(text, at)
+		dst = binary.LittleEndian.AppendUint64(dst, word)
+		flags := flagNotPlain(word)
+		if flags == 0 {
+			at += wordSize
+			continue
+		}
+		plain := firstFlagged(flags)
+		dst, at = dst[:len(dst)-wordSize+plain], at+plain
+		if text[at:at+len(`\"`)] != `\"` {
+			return dst, at
+		}
+		dst, at = append(dst, '"'), at+len(`\"`)
+	}
+	return appendPlainBytes(dst, text, at)
+}
+
+func appendPlainBytes[T string | []byte](dst []byte, text T, at int) ([]byte, int) {
 	for ; at < len(text) && isPlain(text[at]); at++ {
 		dst = append(dst, text[at])
 	}
@@ -105,18 +138,21 @@ func skipDigits(text string, at int) int {
 	return at
 }
 
-// mayHaveClass reports whether text has a digit or an @, one of which every class needs, or a backslash, which may stand for one.
+// mayHaveClass reports whether text has a digit or an @, one of which every class needs. An escape that stands for one has digits too.
 func mayHaveClass(text string) bool {
-	at := 0
-	for ; at+wordSize <= len(text); at += wordSize {
-		if word := wordAt(text, at); within(word, '0', 10)|within(word, '@', 1)|within(word, '\\', 1) != 0 {
+	if len(text) < wordSize {
+		for i := range len(text) {
+			if isDigit(text[i]) || text[i] == '@' {
+				return true
+			}
+		}
+		return false
+	}
+	flag := func(word uint64) uint64 { return within(word, '0', 10) | within(word, '@', 1) }
+	for at := 0; at+wordSize < len(text); at += wordSize {
+		if flag(wordAt(text, at)) != 0 {
 			return true
 		}
 	}
-	for ; at < len(text); at++ {
-		if c := text[at]; isDigit(c) || c == '@' || c == '\\' {
-			return true
-		}
-	}
-	return false
+	return flag(wordAt(text, len(text)-wordSize)) != 0
 }
