@@ -114,22 +114,35 @@ func cpuRatios(ctx context.Context, rounds int, goal float64, calls scenario, of
 		return nil, err
 	}
 	for needsAnotherRound(ratios, rounds, goal) {
-		// CPU time is read around the whole round, so that it includes the work that a server does after its turn.
-		ofBefore, toBefore := of.used().CPU, to.used().CPU
-		for range turnsPerRound {
-			for _, i := range rand.Perm(len(pair)) {
-				if _, err := runWithoutFailures(ctx, turn, pair[i]); err != nil {
-					return nil, err
-				}
-			}
+		spent, err := takeTurns(ctx, turn, pair)
+		if err != nil {
+			return nil, err
 		}
-		ofSpent, toSpent := of.used().CPU-ofBefore, to.used().CPU-toBefore
-		if ofSpent <= 0 || toSpent <= 0 {
-			return nil, errNoCPUTime
-		}
-		ratios = append(ratios, float64(ofSpent)/float64(toSpent))
+		ratios = append(ratios, float64(spent[0])/float64(spent[1]))
 	}
 	return ratios, nil
+}
+
+// takeTurns runs one round, and returns the CPU time of each server. That time is read around the whole round, so that it includes the work
+// that a server does after its turn.
+func takeTurns(ctx context.Context, turn scenario, servers []server) ([]time.Duration, error) {
+	spent := make([]time.Duration, len(servers))
+	for i, on := range servers {
+		spent[i] = -on.used().CPU
+	}
+	for range turnsPerRound {
+		for _, i := range rand.Perm(len(servers)) {
+			if _, err := runWithoutFailures(ctx, turn, servers[i]); err != nil {
+				return nil, err
+			}
+		}
+	}
+	for i, on := range servers {
+		if spent[i] += on.used().CPU; spent[i] <= 0 {
+			return nil, errNoCPUTime
+		}
+	}
+	return spent, nil
 }
 
 // warmUp runs the calls on each server, and returns a scenario with a fixed number of them that takes about turnLength.

@@ -27,6 +27,15 @@ func (s *suite) goal(name, format string, figure, limit float64, atLeast bool) {
 	s.Goals = append(s.Goals, g)
 }
 
+// ratioGoal adds a goal for the mean of the rounds' ratios to the program that -against names.
+func (s *suite) ratioGoal(name string, ratios []float64, limit float64) {
+	mean, standardError := meanAndError(ratios)
+	s.goal(name+" relative to "+s.earlier, "%.3fx", mean, limit, false)
+	if len(ratios) > 1 {
+		s.Goals[len(s.Goals)-1].Figure += fmt.Sprintf(" ± %.3f", standardError)
+	}
+}
+
 // ceiling adds a goal for a figure that may be zero. The figure is rounded first, because the nodes' own work adds a little to each.
 func (s *suite) ceiling(name string, figure, limit float64, decimals int, unit string) {
 	scale := math.Pow10(decimals)

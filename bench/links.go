@@ -20,13 +20,18 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/load"
 )
 
-const linkRoundTrip = 80 * time.Millisecond
+const (
+	linkRoundTrip = 80 * time.Millisecond
+	// maxLossyLatencyRatio is the goal for large results over HTTP/3, beside release 0.8.0.
+	maxLossyLatencyRatio = 0.92
+)
 
 // linkCase is a load over the slow link. It is a row of the table of latencies.
 type linkCase struct {
 	name, protocol string
 	lossPercent    int
 	calls          scenario
+	goal           float64 // for the mean latency relative to the program that -against names, or 0
 }
 
 func linkCases() []linkCase {
@@ -45,8 +50,8 @@ func linkCases() []linkCase {
 		Method: "tools/call", Tool: "echo", Arguments: `{"file":` + string(corpus.Result(corpus.Records, 1_000_000)) + `}`,
 	}}
 	return []linkCase{
-		{name: "200kB-h3", protocol: "h3", lossPercent: 1, calls: result},
-		{name: "200kB-event-h3", protocol: "h3", lossPercent: 1, calls: event},
+		{name: "200kB-h3", protocol: "h3", lossPercent: 1, calls: result, goal: maxLossyLatencyRatio},
+		{name: "200kB-event-h3", protocol: "h3", lossPercent: 1, calls: event, goal: maxLossyLatencyRatio},
 		{name: "200kB-h2", protocol: "h2", lossPercent: 1, calls: result},
 		{name: "upload-h3", protocol: "h3", calls: upload},
 		{name: "upload-h2", protocol: "h2", calls: upload},
@@ -60,6 +65,7 @@ func benchLinks(ctx context.Context, args []string, out io.Writer) error {
 	s, cases := newSuite(out), linkCases()
 	f := flag.NewFlagSet("sallyport-bench links", flag.ContinueOnError)
 	choiceFlag(f, "only", &cases, func(c linkCase) string { return c.name }, nil)
+	s.againstFlag(f)
 	f.IntVar(&s.rounds, "rounds", s.rounds, "number of rounds; each round measures both targets once")
 	f.StringVar(&s.callOptions.report, "report", "", "folder for the report")
 	withProfiles := f.Bool("profiles", false, "with -report, also write a CPU and an allocation profile of each row")
@@ -77,7 +83,7 @@ func benchLinks(ctx context.Context, args []string, out io.Writer) error {
 	if err := s.links(ctx, cases, *congestion, *withProfiles); err != nil {
 		return err
 	}
-	return s.finish(s.callOptions.report)
+	return s.finishAndJudge(s.callOptions.report)
 }
 
 // allLinks runs the scenario "links", which needs a process of its own, and adds its report to the suite's.
@@ -87,9 +93,10 @@ func (s *suite) allLinks(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	failure := benchLinks(ctx, []string{"-report", dir, "-rounds", strconv.Itoa(s.rounds), "-program", s.sallyport()}, io.Discard)
-	if err := s.Include(dir); err != nil { // many machines allow no network namespaces, and this scenario has no goal
-		s.note("Slow links were not measured: %v.", cmp.Or(failure, err))
+	args := []string{"-report", dir, "-rounds", strconv.Itoa(s.rounds), "-program", s.sallyport(), "-against", s.earlier}
+	failure := benchLinks(ctx, args, io.Discard)
+	if err := s.Include(dir); err != nil { // many machines allow no network namespaces
+		s.note("Slow links were not measured, so their goals were not checked: %v.", cmp.Or(failure, err))
 		return nil
 	}
 	return failure
@@ -126,15 +133,25 @@ func (s *suite) links(ctx context.Context, cases []linkCase, congestion string, 
 	s.Tables = append(s.Tables, table)
 	for _, c := range cases {
 		path.SetLoss(c.lossPercent)
-		node, baseline := subjectOf(g.Server, c.protocol), subjectOf(proxy, c.protocol)
-		node.targets[0].Host, baseline.targets[0].Host = link.FarAddress, link.FarAddress
+		node, baseline := c.overLink(g.Server), c.overLink(proxy)
 		c.calls.name, c.calls.length = "slow link, "+c.name, cmp.Or(s.length, time.Minute)
 		if err := s.measureLink(ctx, c, node, baseline, withProfiles); err != nil {
 			return err
 		}
 		table.Rows = append(table.Rows, s.linkRow(c, node, baseline))
+		if s.earlier != "" && c.goal != 0 {
+			if err := s.compareLink(ctx, c, node, upstream); err != nil {
+				return fmt.Errorf("compare %s with %s: %w", c.calls.name, s.earlier, err)
+			}
+		}
 	}
 	return nil
+}
+
+func (c linkCase) overLink(to *peer.Server) server {
+	subject := subjectOf(to, c.protocol)
+	subject.targets[0].Host = link.FarAddress
+	return subject
 }
 
 // settleTime is how long a connection is used before it is measured under loss. A new connection has a large congestion window until it has
@@ -148,14 +165,7 @@ func (s *suite) measureLink(ctx context.Context, c linkCase, node, baseline serv
 	both, timed := []server{node, baseline}, c.calls
 	timed.calls, timed.length = 0, settleTime
 	if c.lossPercent > 0 {
-		var settling errgroup.Group
-		for _, on := range both {
-			settling.Go(func() error {
-				_, err := load.Run(ctx, timed.plan(on))
-				return err
-			})
-		}
-		if err := settling.Wait(); err != nil {
+		if _, err := meanLatencies(ctx, timed, both); err != nil {
 			return fmt.Errorf("%s: %w", timed.name, err)
 		}
 	}
@@ -168,6 +178,51 @@ func (s *suite) measureLink(ctx context.Context, c linkCase, node, baseline serv
 		return err
 	}
 	return spent.save(s.callOptions.report, "link-"+c.name)
+}
+
+// compareLink judges a node's latency beside that of the program that -against names. It compares means, because a latency is close to a
+// whole number of round trips, between which a median jumps.
+func (s *suite) compareLink(ctx context.Context, c linkCase, node server, upstream *peer.Server) (err error) {
+	g, err := peer.StartGatewayWith(ctx, peer.Options{OnAllAddresses: true}, s.earlier, upstream)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, g.Close()) }()
+	earlier := c.overLink(g.Server)
+	node.kept, earlier.kept = new(load.Kept), new(load.Kept)
+	defer node.kept.Close()
+	defer earlier.kept.Close()
+	both, timed := []server{node, earlier}, c.calls
+	timed.calls, timed.length = 0, settleTime
+	if _, err := meanLatencies(ctx, timed, both); err != nil {
+		return err
+	}
+	var ratios []float64
+	for needsAnotherRound(ratios, s.rounds, c.goal) {
+		latencies, err := meanLatencies(ctx, timed, both)
+		if err != nil {
+			return err
+		}
+		ratios = append(ratios, latencies[0]/latencies[1])
+	}
+	s.ratioGoal(c.calls.name+": mean latency", ratios, c.goal)
+	return nil
+}
+
+// meanLatencies loads the servers at the same time, which the link allows, and returns the mean latency of each.
+func meanLatencies(ctx context.Context, calls scenario, servers []server) ([]float64, error) {
+	var running errgroup.Group
+	means := make([]float64, len(servers))
+	for i, on := range servers {
+		running.Go(func() error {
+			o, err := runWithoutFailures(ctx, calls, on)
+			if err == nil {
+				means[i] = o.Latency.Mean()
+			}
+			return err
+		})
+	}
+	return means, running.Wait()
 }
 
 // linkRow returns the figures of a case that has been measured.

@@ -37,6 +37,7 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   churn      editors that come and go, refreshes and edits for hours, watching the heaps of three nodes
   busy       bursts of handshakes, results, lists and starting editors at the leader of three small nodes
   links      results and uploads over a slow link that loses packets, compared with a reverse proxy
+  redaction  CPU of redacting 200 kB of JSON, with and without matches, compared with another build
   regions    round trips of each operation at a distant edge, and the time until writes resume with each preset
   streams    memory per open stream, and with results of 100 MiB
   cluster    commits, revocations and elections by the size of a cluster
@@ -50,7 +51,8 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   restore    loading the snapshot of a company's people
 
 sallyport-bench SCENARIO -h lists the flags. Load stays on this machine unless you give a URL.
-A failed call or a missed -rate gives exit status 1. So does a missed goal of suite, results, company, rest or streams.`
+A failed call or a missed -rate gives exit status 1.
+So does a missed goal of suite, results, company, links, redaction, rest or streams.`
 
 func run(ctx context.Context, args []string) error {
 	scenario := "suite"
@@ -66,6 +68,7 @@ func run(ctx context.Context, args []string) error {
 		"rest":       benchREST,
 		"links":      benchLinks,
 		"lossy":      benchLinks, // an alias of "links"
+		"redaction":  benchRedaction,
 		"regions":    benchRegions,
 		"streams":    benchStreams,
 		"company":    benchCompany,

@@ -49,6 +49,7 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 		{"calls and results of real size, compared with other proxies", s.allWorkloads},
 		{"slow links", s.allLinks},
 		{"a user's calls at a company's size", s.company},
+		{"redaction, compared with the other build", s.compareRedaction},
 		{"allocations", s.allocations},
 		{"one call at a time", s.single},
 		{"other requests", s.others},
