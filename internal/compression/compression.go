@@ -28,7 +28,7 @@ const (
 	Thorough
 )
 
-// EffortFor returns the effort that gives the lowest latency on a link that is limited to a rate, in bytes a second. 0 means no known limit.
+// EffortFor returns the effort that suits a link that is limited to a rate, in bytes a second. 0 means that no limit is known.
 func EffortFor(rate int64) Effort {
 	if 0 < rate && rate < slowRate {
 		return Thorough

@@ -49,7 +49,8 @@ func TestDataThatOnlyThePlainTextOfJSONShowsIsHidden(t *testing.T) {
 func TestPatternsThatCanMatchBetweenTokensAreRecognized(t *testing.T) {
 	for expression, want := range map[string]bool{
 		`E-\d+`: true, `(?i)\bemp[a-z]{2}\d\B`: true, `\p{Greek}+`: true,
-		`a.b`: false, `(?s)a.b`: false, `a[^b]`: false, `a\W`: false, `a,b`: false, `a b`: false, `^a1`: false, `(?m)a1$`: false, `(?i)NUL`: false,
+		`a.b`: false, `(?s)a.b`: false, `a[^b]`: false, `a\W`: false, `a,b`: false, `a b`: false,
+		`^a1`: false, `(?m)a1$`: false, `(?i)NUL`: false,
 	} {
 		search, _ := parsePattern(expression)
 		if got := patternStaysInTokens(expression, search); got != want {
@@ -75,8 +76,8 @@ func newNearMisses(seed uint64) nearMisses {
 func (g nearMisses) oneOf(choices ...string) string { return choices[g.IntN(len(choices))] }
 
 func (g nearMisses) noise() string {
-	return g.oneOf("", "", "", "1", "0.", "a", "é", "設", " ", "-", "+", "/", ":", "\n", "\t", "\x01", `"`, `\`, `\U`, `\t`, `\u0031`, `\u00`,
-		`\-`, "\u2011", "\u200b", "[32m", "32m", "%3A", "'", "IBAN", "git", "deadbeef12", "@")
+	return g.oneOf("", "", "", "1", "0.", "a", "é", "設", " ", "-", "+", "/", ":", "\n", "\t", "\x01", `"`, `\`, `\U`, `\t`,
+		`\u0031`, `\u00`, `\-`, "\u2011", "\u200b", "[32m", "32m", "%3A", "'", "IBAN", "git", "deadbeef12", "@")
 }
 
 // text returns a sample with a gap, or with other characters in and around it.
@@ -102,7 +103,8 @@ func (g nearMisses) document(depth int) string {
 		case kind == 0 && depth > 0:
 			return g.quote(g.document(depth - 1))
 		case kind == 1:
-			return g.oneOf("", "-", "0.") + g.oneOf("4111111111111111", "411111111111111", "4111", "17") + g.oneOf("", ".0", "e1", "E-17", "e+1234567")
+			return g.oneOf("", "-", "0.") + g.oneOf("4111111111111111", "411111111111111", "4111", "17") +
+				g.oneOf("", ".0", "e1", "E-17", "e+1234567")
 		case kind == 2:
 			return g.oneOf("true", "null", "[]")
 		}

@@ -9,7 +9,9 @@ import (
 func TestSievePassesEveryMatchOfItsForms(t *testing.T) {
 	const lead, alphabet = 3, "ab1122 -+"
 	random := rand.New(rand.NewPCG(4, 0))
-	for expression, shortest := range map[string]int{`\+1[ -]?[12]{3}`: 5, `[a-b]{0,3}1-2`: 3, `(?:ab |\+)?[12]+a`: 2, `[a1]{3}[12ab -]{7}`: 10} {
+	for expression, shortest := range map[string]int{
+		`\+1[ -]?[12]{3}`: 5, `[a-b]{0,3}1-2`: 3, `(?:ab |\+)?[12]+a`: 2, `[a1]{3}[12ab -]{7}`: 10,
+	} {
 		forms := []*form{newForm(`2222`, 4, nil), newForm(expression, shortest, nil)}
 		s, whole, matches := newSieve(lead, forms), regexp.MustCompile(`\A(?:`+expression+`)`), 0
 		for range 20_000 {
