@@ -140,3 +140,13 @@ func TestOutdatedFormNamesAConflictAndKeepsItsValuesAfterADeletion(t *testing.T)
 	s.waitForWrite(s.leader.admin(http.MethodDelete, "/v1/agents/A", ""))
 	assertSays(t, o.sendForm(form, s.edge), "was deleted meanwhile", `value="77"`)
 }
+
+func TestOutdatedFormSaysThatItReplacesAColleaguesKey(t *testing.T) {
+	t.Parallel()
+	s := newFormSite(t)
+	o := s.signInOwner()
+	address := addDesk(t, s.people)
+	form := formCase{route: "upstreams/key", page: "upstreams/key?name=desk", typed: "header=good-key-of-mine"}.open(s, o)
+	s.apply("Upstream", "upstreams/desk", keyedSpec(address, "good-key-of-theirs"))
+	assertSays(t, o.sendForm(form, s.edge), "You have both changed: a secret", "Apply anyway")
+}

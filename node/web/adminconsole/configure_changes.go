@@ -166,7 +166,7 @@ func (c *control) describeChange() string {
 	case c.Widget == widgetEntries:
 		return c.describeChangedEntries()
 	case c.Secret.entered != "" && c.Secret.IsStored:
-		return c.label + ": a new value. A rollback cannot bring the old one back."
+		return c.label + ": a new value. A rollback would ask for the old one."
 	}
 	text := c.label + ": " + cmp.Or(c.describeValue(), "no longer set") + "."
 	if removed := difference(c.storedValues, c.Values); c.IsList && len(removed) > 0 {

@@ -55,7 +55,7 @@ func TestFormChangesOnlyWhatWasEdited(t *testing.T) {
 		{"stored secrets stay", "credential", keyed, names, keyed, ""},
 		{
 			"one secret of a list is replaced", "credential", keyed, names + "credential.headers.1.value=new",
-			`{"name":"A","value":{"set":true}},{"name":"B","value":"new"}`, "Value: a new value. A rollback cannot",
+			`{"name":"A","value":{"set":true}},{"name":"B","value":"new"}`, "Value: a new value. A rollback would ask",
 		},
 		{
 			"an entry is removed and another added", "credential", keyed,

@@ -26,9 +26,10 @@ type meanwhile struct {
 	Revisions        []*wire.Revision
 	HasMoreRevisions bool
 	// Conflicts names the fields in which the form's edit replaces one of those changes.
-	Conflicts string
+	Conflicts []string
 
-	opened manifest.Resource
+	hasChangedSecret bool
+	opened           manifest.Resource
 	// present is nil if the resource was deleted.
 	present *client.Draft
 }
@@ -77,6 +78,7 @@ func (q *request) noteChangesSince(etag string, name wire.ResourceName, present 
 	}
 	later := slices.DeleteFunc(list.Items, func(r *wire.Revision) bool { return len(r.Changes) == 0 || !r.IsAfter(etag) })
 	m := &meanwhile{Name: name, Revisions: later[:min(len(later), mostShown)], HasMoreRevisions: len(later) > mostShown, present: present}
+	m.hasChangedSecret = slices.ContainsFunc(later, func(r *wire.Revision) bool { return r.Changes[0].SecretChanged })
 	q.Meanwhile = m
 	q.status = http.StatusPreconditionFailed
 	switch {
@@ -116,18 +118,20 @@ func (m *meanwhile) rebase(edited manifest.Resource) (_ manifest.Resource, etag 
 	}
 	var joiner merger
 	merged, err := manifest.Decode(joiner.merge("", documents[0], documents[1], documents[2]))
-	var labels []string
 	for _, path := range joiner.conflicts {
 		path = strings.TrimPrefix(path, "spec.")
 		label, _ := labelAt(m.Name.Kind, path)
-		labels = append(labels, cmp.Or(label, path))
+		m.Conflicts = append(m.Conflicts, cmp.Or(label, path))
 	}
-	m.Conflicts = strings.Join(labels, ", ")
 	return merged, m.present.ETag, err
 }
 
-// compare returns what a write would change in the present version.
+// compare returns what a write would change in the present version. Documents do not show their secrets, so only the plan of the write
+// can reveal a conflict about one.
 func (m *meanwhile) compare(planned client.Applied) ([]diffLine, error) {
+	if m.hasChangedSecret && planned.SecretChanged {
+		m.Conflicts = append(m.Conflicts, "a secret")
+	}
 	before, err := json.Marshal(manifest.Declared(m.present.Resource))
 	if err != nil {
 		return nil, err

@@ -3,6 +3,7 @@ package adminconsole
 import (
 	"bytes"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/go-json-experiment/json/jsontext"
@@ -31,7 +32,7 @@ func (m *merger) merge(path string, base, ours, theirs jsontext.Value) jsontext.
 	case isInBoth && areAll('{'):
 		return m.mergeObjects(path, mcp.ObjectOrEmpty(base), mcp.ObjectOrEmpty(ours), mcp.ObjectOrEmpty(theirs))
 	case isInBoth && areAll('['):
-		if items, ok := mergeLists(mcp.ArrayOrEmpty(base), mcp.ArrayOrEmpty(ours), mcp.ArrayOrEmpty(theirs)); ok {
+		if items := m.mergeLists(path, mcp.ArrayOrEmpty(base), mcp.ArrayOrEmpty(ours), mcp.ArrayOrEmpty(theirs)); len(items) > 0 {
 			return mcp.Array(items)
 		}
 	}
@@ -51,25 +52,97 @@ func (m *merger) mergeObjects(path string, base, ours, theirs mcp.Object) jsonte
 	return merged.JSON()
 }
 
-// mergeLists treats lists as sets, in which an edited item is a removed one and an added one. It fails if both sides may have edited the
-// same item, because both versions of a rule would then apply, and if no item is left.
-func mergeLists(base, ours, theirs []jsontext.Value) (merged []jsontext.Value, ok bool) {
-	weRemoved, weAdded := without(base, ours), without(ours, base)
-	theyRemoved, theyAdded := without(base, theirs), without(theirs, base)
-	haveBothRemovedOne := len(without(weRemoved, theyRemoved)) < len(weRemoved)
-	if haveBothRemovedOne && len(weAdded)+len(theyAdded) > 0 {
-		return nil, false
+// mergeLists merges the two versions of each item of base, and keeps the items that either side has added. The order is theirs.
+func (m *merger) mergeLists(path string, base, ours, theirs []jsontext.Value) (merged []jsontext.Value) {
+	ourPlaces, theirPlaces := locateItems(base, ours), locateItems(base, theirs)
+	merged = slices.Clone(theirs)
+	for i, item := range base {
+		joined := m.merge(path+"."+strconv.Itoa(i), item, itemAt(ours, ourPlaces[i]), itemAt(theirs, theirPlaces[i]))
+		if theirPlaces[i] == removed {
+			merged = append(merged, joined)
+		} else {
+			merged[theirPlaces[i]] = joined
+		}
 	}
-	merged = append(without(ours, theyRemoved), without(theyAdded, weAdded)...)
-	return merged, len(merged) > 0
+	isAddedByUs := slices.Repeat([]bool{true}, len(ours))
+	for _, place := range slices.Concat(ourPlaces, locateEqualItems(theirs, ours)) {
+		if place != removed {
+			isAddedByUs[place] = false
+		}
+	}
+	for i, item := range ours {
+		if isAddedByUs[i] {
+			merged = append(merged, item)
+		}
+	}
+	return slices.DeleteFunc(merged, func(item jsontext.Value) bool { return item == nil })
 }
 
-func without(items, unwanted []jsontext.Value) []jsontext.Value {
-	isUnwanted := map[string]bool{}
-	for _, item := range unwanted {
-		isUnwanted[string(canonical(item))] = true
+// removed is the place of an item that an edited list no longer has.
+const removed = -1
+
+func itemAt(list []jsontext.Value, place int) jsontext.Value {
+	if place == removed {
+		return nil
 	}
-	return slices.DeleteFunc(slices.Clone(items), func(item jsontext.Value) bool { return isUnwanted[string(canonical(item))] })
+	return list[place]
+}
+
+// locateEqualItems returns the place in an edited list of each item of base that is unchanged there.
+func locateEqualItems(base, edited []jsontext.Value) (places []int) {
+	unclaimed := map[string][]int{}
+	for place, item := range edited {
+		text := string(canonical(item))
+		unclaimed[text] = append(unclaimed[text], place)
+	}
+	places = slices.Repeat([]int{removed}, len(base))
+	for i, item := range base {
+		if text := string(canonical(item)); len(unclaimed[text]) > 0 {
+			places[i], unclaimed[text] = unclaimed[text][0], unclaimed[text][1:]
+		}
+	}
+	return places
+}
+
+// locateItems returns the place in an edited list of each item of base. Rules have no ids, so a changed one is taken to be the new
+// object with which it shares the most members.
+func locateItems(base, edited []jsontext.Value) (places []int) {
+	const mostPairs = 10_000 // beyond these, a long list has been rewritten rather than edited
+	places = locateEqualItems(base, edited)
+	type pair struct{ item, place, shared int }
+	var pairs []pair
+	isClaimed := map[int]bool{}
+	for _, place := range places {
+		isClaimed[place] = true
+	}
+	for i, item := range base {
+		if places[i] != removed || item.Kind() != '{' || len(pairs) > mostPairs {
+			continue
+		}
+		for place := range edited {
+			if !isClaimed[place] {
+				pairs = append(pairs, pair{i, place, countSharedMembers(item, edited[place])})
+			}
+		}
+	}
+	slices.SortStableFunc(pairs, func(a, b pair) int { return b.shared - a.shared })
+	for _, p := range pairs {
+		if p.shared > 0 && places[p.item] == removed && !isClaimed[p.place] {
+			places[p.item] = p.place
+			isClaimed[p.place] = true
+		}
+	}
+	return places
+}
+
+func countSharedMembers(a, b jsontext.Value) (count int) {
+	others := mcp.ObjectOrEmpty(b)
+	for _, member := range mcp.ObjectOrEmpty(a) {
+		if isSameJSON(member.Value, others.Get(member.Name)) {
+			count++
+		}
+	}
+	return count
 }
 
 func isSameJSON(a, b jsontext.Value) bool { return bytes.Equal(canonical(a), canonical(b)) }

@@ -18,7 +18,12 @@ func TestMergeKeepsBothEditsOrNamesTheirConflict(t *testing.T) {
 		{"the same edit", `{"a":1}`, `{"a":2}`, `{"a":2}`, `{"a":2}`, ""},
 		{"another order of members", `[{"a":1,"b":1},2]`, `[{"b":1,"a":1},2,3]`, `[2]`, `[2,3]`, ""},
 		{"one field", `{"o":{"a":1}}`, `{"o":{"a":2}}`, `{"o":{"a":3}}`, `{"o":{"a":2}}`, "o.a"},
-		{"an edit of a removed rule", `{"l":[{"r":1},2]}`, `{"l":[{"r":9},2]}`, `{"l":[2]}`, `{"l":[{"r":9},2]}`, "l"},
+		{"an edit of a removed rule", `[{"a":1,"t":1},2]`, `[{"a":1,"t":9},2]`, `[2,3]`, `[2,3,{"a":1,"t":9}]`, "0"},
+		{
+			"two edits of one rule, beside the removal of a similar one", `[{"g":1,"t":[1]},{"a":1,"t":[1]}]`,
+			`[{"g":1,"t":[1]},{"a":1,"t":[1,2]}]`, `[{"a":1,"t":[1],"limit":5}]`, `[{"a":1,"t":[1,2],"limit":5}]`, "",
+		},
+		{"one field of one rule", `[{"a":1,"t":1},2]`, `[{"a":1,"t":2},2]`, `[{"a":1,"t":3}]`, `[{"a":1,"t":2}]`, "0.t"},
 		{"an empty list, which can mean all", `{"l":[1,2]}`, `{"l":[1]}`, `{"l":[2]}`, `{"l":[1]}`, "l"},
 		{"an edit of a removed object", `{"o":{"a":1}}`, `{}`, `{"o":{"a":1,"b":1}}`, `{}`, "o"},
 	} {

@@ -134,11 +134,17 @@ func (q *request) written(next, notice string, applied client.Applied) error {
 	return q.redirectWithNotice(next, fitNotice(notice, applied.Warnings, applied.Notes...))
 }
 
-func (q *request) showPreview(p proposal, planned client.Applied) error {
+func (q *request) showPreview(p proposal, planned client.Applied) (err error) {
+	var diff []diffLine
+	if q.Meanwhile != nil && !q.Meanwhile.IsDeleted() {
+		if diff, err = q.Meanwhile.compare(planned); err != nil {
+			return err
+		}
+	}
 	button := "Apply"
 	if p.HasFailedTest {
 		button = "Store anyway"
-	} else if q.Meanwhile != nil && q.Meanwhile.Conflicts != "" {
+	} else if q.Meanwhile != nil && len(q.Meanwhile.Conflicts) > 0 {
 		button = "Apply anyway"
 	}
 	text, err := yamlOf(manifest.Declared(p.Resource))
@@ -154,12 +160,6 @@ func (q *request) showPreview(p proposal, planned client.Applied) error {
 	apply := action{
 		Path: link(q.path()), Label: button, CSRF: q.CSRF(), Once: once.NewValue(), Back: q.Back(),
 		Fields: map[string]string{"previewed": sealed},
-	}
-	var diff []diffLine
-	if q.Meanwhile != nil && !q.Meanwhile.IsDeleted() {
-		if diff, err = q.Meanwhile.compare(planned); err != nil {
-			return err
-		}
 	}
 	q.Here = q.Back()
 	return q.render("proposal", p.Title, data{

@@ -58,7 +58,7 @@ func replaceKey(q *request) error {
 	}
 	return q.propose(proposal{
 		Resource: u, ETag: draft.ETag, Title: "Replace the key of " + name, Next: link("upstreams/show", "name", name), Command: command,
-		Summary: fmt.Sprintf("Calls to %s will carry a new value in the %s. A rollback cannot bring the old value back.",
+		Summary: fmt.Sprintf("Calls to %s will carry a new value in the %s. A rollback would ask for the old value.",
 			name, strings.Join(replaced, " and the ")),
 		After: func(applied *client.Applied) string { return "The key is saved." + q.tryListing(u, applied) },
 	})
