@@ -61,9 +61,11 @@ func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipelin
 	case isForbidden && u.PerUser(): // the refusal may concern only this user, and connecting again would not help
 		return upstream.Call{}, false
 	case isForbidden, errors.Is(failure, backend.ErrForbidden) && !u.PerUser(): // a credential's condition counts only 401
-		return upstream.Call{Outcome: upstream.CallFailed, Err: fmt.Errorf("server %s refuses the gateway with status 403", u.Name)}, true
+		return upstream.Call{Outcome: upstream.CallFailed, Err: errRefusesGateway(u, http.StatusForbidden)}, true
 	case errors.Is(failure, pipeline.ErrCredentialRefused):
-		return upstream.Call{Outcome: upstream.CallRejected}, !u.PerUser() || req.IsEssential()
+		stopsEveryCaller := !u.DistinguishesCallers() && !presented.Applies(u, req.Caller)
+		call := upstream.Call{Outcome: upstream.CallRejected, Err: errRefusesGateway(u, http.StatusUnauthorized), IsFault: stopsEveryCaller}
+		return call, !u.PerUser() || req.IsEssential()
 	case errors.As(failure, new(*upstream.ScopeError)):
 		return upstream.Call{Outcome: upstream.CallLacksScope, Err: failure}, true
 	case failure.Status != pipeline.UpstreamError, failure.Blame != pipeline.BlameUpstream, errors.Is(failure, access.ErrUpstreamChanged):
@@ -71,7 +73,8 @@ func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipelin
 	}
 	answer := answerBehind(req, out, failure)
 	call := answer.judge(u, failure)
-	if pipeline.IsOutage(failure) && answer.status < http.StatusBadRequest { // no connection, a timeout or a broken response
+	isUnanswered := pipeline.IsOutage(failure) && answer.status < http.StatusBadRequest // no connection, a timeout or a broken response
+	if isUnanswered || errors.Is(failure, pipeline.ErrNoEndpoint) {
 		call.IsFault = true
 	}
 	return call, true
@@ -106,6 +109,10 @@ func judgeREST(req *pipeline.Request, out *pipeline.Outcome) (_ upstream.Call, o
 		return upstream.Call{Outcome: upstream.CallInDoubt, Err: errStatus(req.Upstream, out.UpstreamStatus), IsFault: true}, true
 	}
 	return upstream.Call{Outcome: upstream.CallAnswered}, out.Status == "" || out.Status == pipeline.OK
+}
+
+func errRefusesGateway(u *raftfsm.Upstream, status int) error {
+	return fmt.Errorf("server %s refuses the gateway with status %d", u.Name, status)
 }
 
 func errStatus(u *raftfsm.Upstream, status int) error {

@@ -142,14 +142,15 @@ func TestOnlyTheUpstreamsOwnFailuresAreFaults(t *testing.T) {
 		body    string
 		isFault bool
 	}{
-		"no connection":          {0, "", true},
-		"a crash":                {500, "oops", true},
-		"a proxy's error":        {502, "{}", true},
-		"unavailable, as a call": {503, otherErrorReply, true},
-		"a tool throws":          {500, internalErrorReply, false},
-		"a tool fails":           {200, failedResultReply, false},
-		"a refused key":          {401, "{}", false},
-		"a quota":                {429, "{}", false},
+		"no connection":             {0, "", true},
+		"a crash":                   {500, "oops", true},
+		"a proxy's error":           {502, "{}", true},
+		"unavailable, as a call":    {503, otherErrorReply, true},
+		"a tool throws":             {500, internalErrorReply, false},
+		"a tool fails":              {200, failedResultReply, false},
+		"the shared key is refused": {401, "{}", true},
+		"no endpoint":               {404, "not found", true},
+		"a quota":                   {429, "{}", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, s *server, c caller) {

@@ -103,7 +103,7 @@ func (t KeyTest) Remedy() string {
 
 // Risks returns a phrase that continues "the change" if r stores a key that has failed, or overwrites secrets with untested ones.
 func (t KeyTest) Risks(r manifest.Replacement) []string {
-	const permanently = " (no rollback brings the old one back)"
+	const permanently = " (a rollback needs the old one again)"
 	switch fields := strings.Join(r.OverwrittenSecrets(), ", "); {
 	case t.HasFailed() && fields == "":
 		return []string{"stores a key that has failed its test"}

@@ -7,7 +7,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// A fault is a failure that is the upstream's own: no connection, a timeout, a status of 5xx or a failed test. A single one is shown to
+// A fault is a failure that is the upstream's own: no connection, a timeout, a status of 5xx or a failed test. A missing endpoint and
+// the refusal of the credential that all callers share count too, because every call then fails. A single fault is shown to
 // administrators, but must wake nobody. So it stays out of the node's condition, from which the metrics and the webhook follow, and is only
 // part of the evidence. Only the evidence of all nodes can tell whether a call has succeeded since.
 

@@ -127,7 +127,7 @@ func TestInvitationLinkLetsASignedOutUserSignInAndEnterAnAPIKey(t *testing.T) {
 	f.browser.get(f.gateway.URL+path+"?invitation=other").assertPage(t, http.StatusNotFound, "nothing to connect")
 	f.browser.get(f.gateway.URL+path+"?invitation="+strings.Repeat("a", maxInvitationBytes+1)).
 		assertPage(t, http.StatusBadRequest, "not complete")
-	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).assertPage(t, http.StatusOK, "forbidden is connected")
+	f.browser.submit(page, path, url.Values{"do": {"enter"}, "value": {"key"}}).assertPage(t, http.StatusOK, "saved, but not tested")
 }
 
 func TestConnectLinkFromAnAppCannotBeUsedByAnotherUser(t *testing.T) {

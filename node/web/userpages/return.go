@@ -56,7 +56,18 @@ func (c *Handler) showConnected(w http.ResponseWriter, r *http.Request, v *viewe
 		c.redirectExternal(w, r, back.Address, l.upstream+" is connected.")
 		return
 	}
-	c.show(w, r, http.StatusOK, "connected", l.upstream+" is connected", l.upstream)
+	page := connectedPage{Upstream: l.upstream}
+	if u, ok := c.store.Read().Upstream(l.upstream); ok {
+		page.IsKey = u.Grant == raftfsm.GrantStatic
+	}
+	c.show(w, r, http.StatusOK, "connected", l.upstream+" is connected", page)
+}
+
+// connectedPage is the template data of connected.html.
+type connectedPage struct {
+	Upstream string
+	// IsKey is set if the user has typed a key, which the upstream has not seen yet.
+	IsKey bool
 }
 
 // returnAfterSignIn ends the sign-in for an upstream that needs no account of its own.

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/danielgtaylor/huma/v2"
+
 	"github.com/sallyport-gateway/sallyport/cluster/pki"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
@@ -23,7 +25,11 @@ import (
 const diskHorizon = 180
 
 func (a *API) serveGetHealth(ctx context.Context, _ *struct{}) (*wire.Health, error) {
-	return new(a.examine(ctx)), nil
+	examined := a.examine(ctx)
+	if ctx.Err() != nil { // each check that was cut short would otherwise appear as a risk
+		return nil, huma.Error503ServiceUnavailable("the examination did not finish in time, perhaps because a node does not respond")
+	}
+	return &examined, nil
 }
 
 func (a *API) examine(ctx context.Context) wire.Health {
