@@ -161,6 +161,20 @@ func (v View) Tools(upstream string) iter.Seq[*Tool] {
 	}
 }
 
+// ToolCatalog is the tools of one view. Unlike a View, it may be kept for long, because it holds no other records. The zero value is empty.
+type ToolCatalog struct{ db *store.DB }
+
+// ToolCatalog copies no tool.
+func (v View) ToolCatalog() ToolCatalog { return ToolCatalog{v.db.Only(tableTools.Schema)} }
+
+// Tool is View.Tool.
+func (c ToolCatalog) Tool(upstream, name string) (*Tool, bool) {
+	if c.db == nil {
+		return nil, false
+	}
+	return View{db: c.db}.Tool(upstream, name)
+}
+
 // WatchTools fires when any recorded tool changes.
 func (v View) WatchTools() Watch { return watchTable(v, tableTools) }
 

@@ -63,6 +63,13 @@ func (db *DB) Fork() *DB {
 	return &DB{history: db.history, tables: slices.Clone(db.tables), writes: &writes{parent: db, isOwn: make([]bool, len(db.tables))}}
 }
 
+// Only returns a part of a frozen version, in which only one table may be read. It keeps no other table from being garbage collected.
+func (db *DB) Only(s *Schema) *DB {
+	tables := make([]*tableData, len(db.tables))
+	tables[s.Number] = db.tables[s.Number]
+	return &DB{history: db.history, tables: tables}
+}
+
 // Freeze makes a version read-only without committing it, so no watch fires.
 func (db *DB) Freeze() { db.writes = nil }
 
