@@ -24,7 +24,7 @@ type mention struct {
 func (c *compiled) addMentions(s *statement) {
 	c.addMention(s.principal, s.places, s.isPersonal)
 	for _, uid := range s.conditionEntities {
-		if isCallerType(uid.Type) || uid.Type == typeGroup || uid.Type == typeRole || uid.Type == typeProvider {
+		if isPrincipalScope(uid) {
 			c.addMention(uid, s.places, false)
 		}
 	}
@@ -170,6 +170,11 @@ func isCaller(n ast.IsNode) bool {
 }
 
 func isCallerType(t types.EntityType) bool { return t == typeAgent || t == typeUser }
+
+// isPrincipalScope reports whether an agent or user can be, or be in, an entity.
+func isPrincipalScope(uid types.EntityUID) bool {
+	return isCallerType(uid.Type) || uid.Type == typeGroup || uid.Type == typeRole || uid.Type == typeProvider
+}
 
 // ListClass names the requests to which MayList gives the same answers at r.Upstream. ok is false if those may depend on the caller's own
 // attributes, on headers or on the time.

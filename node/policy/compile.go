@@ -24,9 +24,20 @@ import (
 // MaxBytes is the maximum size of one policy's Cedar text.
 const MaxBytes = 64 << 10
 
-// compiled is an indexed snapshot of all policies. It is immutable except for its caches.
+// compiled is a snapshot of all policies, and of the tools' annotations if a policy reads them. It is immutable except for its caches.
 type compiled struct {
-	index   uint64 // the log index of the view that was compiled
+	*ruleIndex
+	index      uint64 // the log index of the view that was compiled
+	tools      raftfsm.ToolCatalog
+	toolsWatch raftfsm.Watch
+	// Lists have their own cache, so that one long list does not evict the decisions on everybody's calls.
+	plans  decisionCache[*plan]
+	listed decisionCache[bool]
+}
+
+// ruleIndex is the part of a snapshot that depends only on policies, roles and upstreams. Snapshots share it while only tools change,
+// which they do thousands of times when large servers are first listed.
+type ruleIndex struct {
 	watches []raftfsm.Watch
 	count   int // the number of statements
 	// byPrincipal indexes the policies by the agent, user, role or type that their Cedar scope names as the principal, then by place.
@@ -35,22 +46,20 @@ type compiled struct {
 	roles       map[types.EntityUID][]string // the roles of each agent, user and group
 	// byGroupProvider indexes the policies that depend on groups: by the groups' identity provider, then by place.
 	byGroupProvider map[string]byPlace
-	hintReaders     byPlace                  // the policies that read a tool's annotations
-	patterns        map[string]types.Pattern // the patterns of all places, by their text
-	places          map[string][]place       // the places of each stored upstream
+	hintReaders     byPlace                     // the policies that read a tool's annotations
+	patterns        map[string]types.Pattern    // the patterns of all places, by their text
+	places          map[string][]place          // the places of each stored upstream
+	upstreamsAt     map[place][]string          // the inverse of places
+	permittedPlaces map[types.EntityUID][]place // the places of the enforced permits, by principal scope
 	parsed          parsed
 	labels          map[string][]string // each upstream's labels, as NAME=VALUE
 	reads           reads               // the context attributes that any policy reads
 	claims          []string            // the claims that any policy reads
-	tools           map[string]hint     // tool annotations by tool id, loaded only if a policy reads them
 	hasPersonal     bool                // some statement isPersonal
 	readsSubject    bool                // some statement readsSubject
 	ends            []time.Time         // the ends of the statements, in order
 	// triggersAt holds a statement of each rule with `after`, by the upstreams that its trigger names. It is nil if there is no such rule.
 	triggersAt map[string]sources
-	// Lists have their own cache, so that one long list does not evict the decisions on everybody's calls.
-	plans  decisionCache[*plan]
-	listed decisionCache[bool]
 	// recentUsers is the cache of mentionsOfUser.
 	recentUsers lru.Cache[userIDs, userMentions]
 	// broken is set if a stored policy cannot be parsed. All requests are then denied, because that policy might be a forbid.
@@ -93,6 +102,7 @@ type statement struct {
 	patterns            map[string]types.Pattern // the patterns of those places
 	testsItem           bool                     // the conditions mention the resource
 	isPersonal          bool                     // the conditions can tell the callers of one audience apart
+	tellsHoldersApart   bool                     // see mayTellHoldersApart
 	readsSubject        bool                     // the conditions read the subject in the user's id
 	// allEntities lists every entity that the statement mentions. conditionEntities lists only those outside the principal and resource scope.
 	allEntities, conditionEntities []types.EntityUID
@@ -120,20 +130,30 @@ func (s sources) All() iter.Seq2[cedar.PolicyID, *cedar.Policy] {
 	}
 }
 
-// changed reports whether the state has changed in a way that makes this snapshot out of date.
-func (c *compiled) changed() bool {
-	return slices.ContainsFunc(c.watches, raftfsm.Watch.Fired)
+// hasChanged reports whether the state has changed in a way that makes the index out of date.
+func (x *ruleIndex) hasChanged() bool {
+	return slices.ContainsFunc(x.watches, raftfsm.Watch.Fired)
+}
+
+// at returns the snapshot of a view that has the rules of x.
+func (x *ruleIndex) at(v raftfsm.View) *compiled {
+	c := &compiled{ruleIndex: x, index: v.Index(), plans: newDecisionCache[*plan](maxDecisions), listed: newDecisionCache[bool](maxListed)}
+	if x.hintReaders != nil {
+		c.tools = v.ToolCatalog()
+		c.toolsWatch = v.WatchTools()
+	}
+	return c
 }
 
 // compile builds a snapshot of the policies in v. Policies found in before are not parsed again.
 func compile(v raftfsm.View, before parsed) *compiled {
-	c := &compiled{
+	c := &compiled{ruleIndex: &ruleIndex{
 		watches: []raftfsm.Watch{v.WatchPolicies(), v.WatchRoles(), v.WatchUpstreams()}, roles: rolesOf(v), labels: labelsOf(v),
 		byPrincipal: map[types.EntityUID]byPlace{}, byGroupProvider: map[string]byPlace{}, mentions: map[types.EntityUID]mention{},
-		patterns: map[string]types.Pattern{}, places: map[string][]place{}, reads: reads{}, parsed: parsed{}, index: v.Index(),
-		plans: newDecisionCache[*plan](maxDecisions), listed: newDecisionCache[bool](maxListed),
+		patterns: map[string]types.Pattern{}, places: map[string][]place{}, reads: reads{}, parsed: parsed{},
+		upstreamsAt: map[place][]string{}, permittedPlaces: map[types.EntityUID][]place{},
 		recentUsers: lru.New[userIDs, userMentions](lru.Limits{Entries: maxRecentUsers}),
-	}
+	}}
 	var guards sources
 	for p := range v.Policies() {
 		text := policyText{p.Name, p.Cedar}
@@ -146,7 +166,7 @@ func compile(v raftfsm.View, before parsed) *compiled {
 			}
 			if err != nil {
 				c.broken = fmt.Errorf("policy %s: %w", p.Name, err)
-				return c
+				return c.at(v)
 			}
 		}
 		c.parsed[text] = list
@@ -161,15 +181,11 @@ func compile(v raftfsm.View, before parsed) *compiled {
 	slices.SortFunc(c.ends, time.Time.Compare)
 	for u := range v.Upstreams() {
 		c.places[u.Name] = c.placesOf(u.Name)
-	}
-	if c.hintReaders != nil {
-		c.watches = append(c.watches, v.WatchTools())
-		c.tools = map[string]hint{}
-		for t := range v.Tools("") {
-			c.tools[raftfsm.ToolID(t.Upstream, t.Name)] = hint{t.ReadOnly, t.Destructive}
+		for _, p := range c.places[u.Name] {
+			c.upstreamsAt[p] = append(c.upstreamsAt[p], u.Name)
 		}
 	}
-	return c
+	return c.at(v)
 }
 
 func statements(p *raftfsm.Policy) (all []*statement, err error) {
@@ -195,6 +211,7 @@ func statements(p *raftfsm.Policy) (all []*statement, err error) {
 		s.places, s.patterns = placesOfPolicy(tree)
 		s.restrictedTools = restrictedToolsOf(tree)
 		s.readsSubject = s.isPersonal && readsSubject(tree)
+		s.tellsHoldersApart = s.mayTellHoldersApart()
 		if s.isPersonal {
 			s.claims = claimsOf(tree)
 			s.labels = labelsReadBy(tree)
@@ -223,6 +240,9 @@ func (c *compiled) add(v raftfsm.View, one *statement, of *raftfsm.Policy) *sour
 	}
 	if s.reads[attrReadOnly] || s.reads[attrDestructive] {
 		c.hintReaders = c.hintReaders.with(s)
+	}
+	if !s.forbid && !s.shadow {
+		c.permittedPlaces[s.principal] = append(c.permittedPlaces[s.principal], s.places...)
 	}
 	if !s.end.IsZero() {
 		c.ends = append(c.ends, s.end)

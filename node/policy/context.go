@@ -8,8 +8,6 @@ import (
 	"github.com/cedar-policy/cedar-go/types"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
-
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // The attributes of Cedar's context record.
@@ -125,9 +123,6 @@ func (e *Engine) ReadsHints(version Version, upstream string) bool {
 	return c.hintReaders != nil && slices.ContainsFunc(c.placesOf(upstream), func(p place) bool { return c.hintReaders[p] != nil })
 }
 
-// hint holds a tool's readOnlyHint and destructiveHint annotations.
-type hint struct{ readOnly, destructive bool }
-
 // hints returns the annotations of the requested tool. A tool that the gateway has not seen counts as destructive and not read-only, which
 // are the defaults in MCP's ToolAnnotations.
 func (c *compiled) hints(r *Request) (readOnly, destructive bool) {
@@ -137,8 +132,8 @@ func (c *compiled) hints(r *Request) (readOnly, destructive bool) {
 	if r.Hints.IsSet {
 		return r.Hints.ReadOnly, r.Hints.Destructive
 	}
-	if t, ok := c.tools[raftfsm.ToolID(r.Upstream, r.Item)]; ok {
-		return t.readOnly, t.destructive
+	if t, ok := c.tools.Tool(r.Upstream, r.Item); ok {
+		return t.ReadOnly, t.Destructive
 	}
 	return false, true
 }

@@ -50,7 +50,7 @@ type Escape struct {
 // NewCoverage examines the policies that v enforces at a time.
 func NewCoverage(v raftfsm.View, now time.Time) *Coverage {
 	return &Coverage{
-		view: v, now: now, entities: &compiled{roles: rolesOf(v), labels: labelsOf(v)},
+		view: v, now: now, entities: &compiled{ruleIndex: &ruleIndex{roles: rolesOf(v), labels: labelsOf(v)}},
 		parsed: map[*raftfsm.Policy][]*statement{}, bound: map[boundKey][]boundStatement{},
 	}
 }

@@ -48,8 +48,7 @@ func (s *Survey) alternativesAt(upstream string) []otherAgent {
 	if s.otherAgents == nil {
 		return nil
 	}
-	forbids := s.held[0] // a survey holds no permits of the built-in agent
-	if slices.ContainsFunc(forbids[upstream], (*source).tellsAgentsApart) || slices.ContainsFunc(forbids[""], (*source).tellsAgentsApart) {
+	if forbids := s.heldAt(upstream)[0]; slices.ContainsFunc(forbids, (*source).tellsAgentsApart) {
 		return s.otherAgents()
 	}
 	return nil

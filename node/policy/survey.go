@@ -1,9 +1,7 @@
 package policy
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -27,62 +25,36 @@ type Outlook struct {
 }
 
 // Survey works out what one caller may do, without a particular call. It is for administrators: its conditions may be confidential.
+// It is not safe for concurrent use.
 type Survey struct {
-	c      *compiled
-	caller Request
-	// held has the enforced statements of each principal, by the upstreams to which they are limited, or else under "".
-	held []map[string][]*source
-	// open holds the caller's permits that are not limited to named upstreams, evaluated as far as the caller alone decides them.
-	open []openPermit
+	c        *compiled
+	caller   Request
+	who      []surveyed
+	ofCaller *query // has no item
+	// latestHeld caches heldAt for latestUpstream, and rests caches restOf by the permits' positions.
+	latestUpstream string
+	latestHeld     []sources
+	rests          map[int]*ast.Policy
 	// doubtful surveys the further readings of the user.
-	doubtful    []*Survey
-	unknownFact string
+	doubtful []*Survey
 	// otherAgents is set by SurveyPerson.
 	otherAgents func() []otherAgent
 	mode        surveyMode
 }
 
 // surveyMode holds the settings that a survey passes on to those of its readings and other agents.
-type surveyMode struct{ isForNow, isAlone, omitsAgentPermits bool }
-
-type openPermit struct {
-	scope types.EntityUID
-	rest  *ast.Policy
+type surveyMode struct {
+	isForNow, isAlone, omitsAgentPermits bool
+	shared                               Evaluations // may be nil
 }
 
 // Survey prepares the questions about the agent and user of r. The request's action, item and context are ignored, and its time
 // only rules out the rules that have ended.
 func (v Version) Survey(r Request) *Survey {
-	s := &Survey{c: v.compiled, caller: r}
+	s := &Survey{c: v.compiled, caller: r, who: v.compiled.surveyedOf(&r), ofCaller: v.compiled.query(r), rests: map[int]*ast.Policy{}}
+	s.ofCaller.isAnyWorkload = r.mayBeWorkload && r.User == "" && r.Workload == nil
 	for _, reading := range s.c.readings(r)[1:] {
 		s.doubtful = append(s.doubtful, v.Survey(reading))
-	}
-	q := s.c.query(r)
-	q.isAnyWorkload = r.mayBeWorkload && r.User == "" && r.Workload == nil
-	for _, who := range principals(r) {
-		held := map[string][]*source{}
-		for _, holder := range unique(q.c.appendHolders(nil, &q.Request, who.uid)) {
-			written := sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[holder]))...)).inOrder().withoutEnded(r.Time)
-			s.unknownFact = cmp.Or(s.unknownFact, q.describeUnknownOf(who.uid, written))
-			for _, p := range q.asEvaluated(who.uid, q.withAssumedID(who.uid, written)) {
-				if p.shadow || (!p.forbid && who.needsNoPermit) {
-					continue
-				}
-				for _, upstream := range p.upstreams() {
-					held[upstream] = append(held[upstream], p)
-				}
-			}
-		}
-		env := eval.Env{
-			Entities: q, Principal: who.uid,
-			Action: eval.Variable("action"), Resource: eval.Variable(resourceVariable), Context: eval.Variable("context"),
-		}
-		for _, p := range held[""] {
-			if rest, keep := p.partial(env); keep && !p.forbid {
-				s.open = append(s.open, openPermit{p.resource, rest})
-			}
-		}
-		s.held = append(s.held, held)
 	}
 	return s
 }
@@ -130,15 +102,6 @@ func (v Version) Problem() error { return v.compiled.broken }
 func (s *Survey) DependsOnUnknownGroups() bool {
 	idp, _ := splitUser(s.caller.User)
 	return s.caller.GroupsUnknown != "" && len(s.c.byGroupProvider[idp]) > 0
-}
-
-// UnknownFact explains why an email address or attribute that a policy for the caller reads is unknown, or returns "".
-func (s *Survey) UnknownFact() string { return s.unknownFact }
-
-// MayConcern quickly rules out upstreams on which the caller has no permit. Only Outlook is exact.
-func (s *Survey) MayConcern(upstream string) bool {
-	return len(s.held[len(s.held)-1][upstream]) > 0 ||
-		slices.ContainsFunc(s.open, func(p openPermit) bool { return s.c.mayCover(p.scope, p.rest, upstream) })
 }
 
 // PermitsOn lists the enforced permits that may cover something on an upstream, for any principal.
@@ -225,26 +188,31 @@ func (s *Survey) outlookOfAgent(mode surveyMode, action, upstream, item string) 
 }
 
 func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string) Outlook {
-	r := s.caller
-	r.Action = action
-	r.Upstream = upstream
-	r.Item = item
-	q := s.c.query(r)
-	q.isAlone = mode.isAlone
+	var q *query // not needed if every statement has been evaluated for another caller
+	getQuery := func() *query {
+		if q == nil {
+			q = s.queryOf(action, upstream, item)
+			q.isAlone = mode.isAlone
+		}
+		return q
+	}
 	var clauses []Clause
 	var isDenied, isUncertain, needsApproval bool
-	for i, who := range principals(r) {
+	for i, held := range s.heldAt(upstream) {
+		who := s.who[i].principal
 		may, always := who.needsNoPermit, who.needsNoPermit
 		var listed []applying
-		for _, p := range slices.Concat(s.held[i][upstream], s.held[i][""]) {
-			rest, can, sure := q.evaluateAllCalls(who, p)
-			if sure.canBeFalse || (!p.forbid && !can.canBeTrue) {
+		for _, p := range held {
+			key := evaluationKey{p, who.uid.Type, action, upstream, item}
+			e := mode.shared.getOrEvaluate(&s.caller, key, func() *evaluation { return getQuery().evaluationOf(who, p) })
+			if !e.canApply(p) {
 				continue
 			}
+			can, sure := e.can, e.sure
 			if p.forbid || who.uid.Type == typeUser || !mode.omitsAgentPermits {
 				// A forbid for everyone applies to both the agent and the user, and is listed once.
-				if clause := p.clause(action, rest); !p.forbid || !slices.Contains(clauses, clause) {
-					listed = append(listed, applying{clause, conjunctionOf(rest.Conditions), p.end, item != "" || sure.canBeTrue})
+				if !p.forbid || !slices.Contains(clauses, e.clause) {
+					listed = append(listed, applying{e.clause, e.tests, p.end, item != "" || sure.canBeTrue})
 				}
 			}
 			switch {
@@ -264,9 +232,9 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 		clauses = append(clauses, weighPermits(listed)...)
 		isUncertain = isUncertain || !always
 		if s.DependsOnUnknownGroups() && item == "" {
-			isUncertain = isUncertain || slices.ContainsFunc(q.dependentOnGroups(), func(p *source) bool { return p.mayForbid(action) })
+			isUncertain = isUncertain || slices.ContainsFunc(getQuery().dependentOnGroups(), func(p *source) bool { return p.mayForbid(action) })
 		} else if s.DependsOnUnknownGroups() {
-			forbids, isCertain := q.forbidsOfUnknownGroups(who)
+			forbids, isCertain := getQuery().forbidsOfUnknownGroups(who)
 			clauses = append(clauses, forbids...)
 			isDenied = isDenied || isCertain
 			isUncertain = isUncertain || forbids != nil
@@ -359,7 +327,7 @@ func (q *query) unknownContext(p *source) types.Value {
 		fields[name] = eval.Variable(name)
 	}
 	delete(fields, attrOnBehalfOf)
-	if r.User != "" {
+	if r.User != "" && p.reads[attrOnBehalfOf] { // a condition that stays open may quote the whole context, and other users may share it
 		fields[attrOnBehalfOf] = q.user()
 	}
 	if r.Workload != nil {
@@ -382,17 +350,6 @@ func (s *statement) partial(env eval.Env) (rest *ast.Policy, keep bool) {
 	scope.Conditions = nil
 	_, keep = eval.PartialPolicy(env, &scope)
 	return s.tree, keep
-}
-
-// upstreams returns the upstreams to which the statement is limited by name, or only "".
-func (s *statement) upstreams() (names []string) {
-	for _, p := range s.places {
-		if p.upstream == "" {
-			return []string{""}
-		}
-		names = append(names, p.upstream)
-	}
-	return names
 }
 
 // upstreamOf returns the upstream to which a resource scope is limited, or "".

@@ -87,8 +87,8 @@ func (s *Survey) NextEnd(upstream string) (next time.Time) {
 			next = end
 		}
 	}
-	for _, held := range s.held {
-		for _, p := range slices.Concat(held[upstream], held[""]) {
+	for _, held := range s.heldAt(upstream) {
+		for _, p := range held {
 			consider(p.end)
 		}
 	}

@@ -15,18 +15,25 @@ func (e *Engine) Current() (Version, raftfsm.View) {
 	defer e.mu.Unlock()
 	view = e.source.Read()
 	c := e.current.Load()
-	if !c.isOf(view) {
+	if !c.hasRulesOf(view) {
 		c = compile(view, e.parsed())
-		e.current.Store(c)
+	} else if c.toolsWatch.Fired() {
+		c = c.at(view)
 	}
+	e.current.Store(c)
 	return Version{c}, view
 }
 
 // At compiles the policies of another view, such as a draft. It parses only those that v does not have.
 func (v Version) At(view raftfsm.View) Version { return Version{compile(view, v.compiled.parsed)} }
 
-// isOf reports whether c holds the policies of a view that has already been read. c may be nil.
-func (c *compiled) isOf(v raftfsm.View) bool { return c != nil && c.index <= v.Index() && !c.changed() }
+// isOf reports whether c is the snapshot of a view that has already been read. c may be nil.
+func (c *compiled) isOf(v raftfsm.View) bool { return c.hasRulesOf(v) && !c.toolsWatch.Fired() }
+
+// hasRulesOf is isOf without regard to tools.
+func (c *compiled) hasRulesOf(v raftfsm.View) bool {
+	return c != nil && c.index <= v.Index() && !c.hasChanged()
+}
 
 // load returns the compiled policies of a version. The zero version is the current one.
 func (e *Engine) load(version Version) *compiled {

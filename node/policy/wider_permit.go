@@ -111,18 +111,13 @@ func (t Terms) areExceededBy(permit conjunction, end time.Time, enforced conjunc
 
 // WiderPermit returns a permit by which the caller can use a tool beyond the terms of a rule.
 func (s *Survey) WiderPermit(upstream, tool string, terms Terms) (_ Clause, ok bool) {
-	r := s.caller
-	r.Action = actionCallTool
-	r.Upstream = upstream
-	r.Item = tool
-	q := s.c.query(r)
-	all := principals(r)
-	last := len(all) - 1 // the user, if there is one
+	q := s.queryOf(actionCallTool, upstream, tool)
+	last := len(s.who) - 1 // the user, if there is one
 	var permits sources
 	var rests []*ast.Policy
 	var enforced conjunction
-	for _, p := range slices.Concat(s.held[last][upstream], s.held[last][""]) {
-		rest, can, sure := q.evaluateAllCalls(all[last], p)
+	for _, p := range s.heldAt(upstream)[last] {
+		rest, can, sure := q.evaluateAllCalls(s.who[last].principal, p)
 		switch {
 		case sure.canBeFalse:
 			continue
