@@ -23,6 +23,7 @@ func TestViewersCannotReadAccessReportsOfUsers(t *testing.T) {
 	}{
 		{"?agent=A", http.StatusOK, `"policy":"p"`},
 		{"?upstream=u", http.StatusOK, "Users are left out"},
+		{"/matrix?sparse=true", http.StatusOK, `"cells":[{"upstream":"u",`},
 		{"?user=i%23u", http.StatusForbidden, "security"},
 		{"/matrix?of=users", http.StatusForbidden, "security"},
 		{"/matrix?of=groups", http.StatusForbidden, "security"},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"maps"
 	"net/http"
 	"net/url"
 	"slices"
@@ -30,6 +31,11 @@ func (c *Client) Access(ctx context.Context, q AccessQuery, p Page) (permissions
 // AccessMatrix reads a page of the access matrix. query holds the operation's parameters.
 func (c *Client) AccessMatrix(ctx context.Context, query url.Values) (permissions.AccessMatrix, error) {
 	m, err := get[permissions.AccessMatrix](ctx, c, wire.PathMatrix, query)
+	if isRefusedAt(err, "query.sparse") { // 0.8.0 has only the full matrix, whose cells do not name their upstreams
+		query = maps.Clone(query)
+		query.Del("sparse")
+		m, err = get[permissions.AccessMatrix](ctx, c, wire.PathMatrix, query)
+	}
 	if query.Get("of") == "groups" && isRefusedAt(err, "query.of") {
 		err = &Error{Status: http.StatusNotImplemented, Detail: "this node or its voter runs 0.7.0 or older, and has no matrix of groups: " +
 			"ask an upgraded voter"}

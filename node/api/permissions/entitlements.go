@@ -53,7 +53,7 @@ func (in Inspector) Review(ctx context.Context, after string) (Review, error) {
 	if providers := slices.Collect(in.View.IdentityProviders()); len(providers) > 0 {
 		review.Notes = append(review.Notes, "People are listed once they have signed in or are in the directory. Rules may permit others too.")
 	}
-	r := reviewer{in, map[audienceAt][]Entitlement{}}
+	r := reviewer{in.forManyCallers(), map[audienceAt][]Entitlement{}}
 	callers, tools := 0, 0
 	for g := range in.grantees(true, true) {
 		if g.String() <= after || g.Agent == raftfsm.AgentInteractive { // the built-in agent has only its users' access
@@ -95,7 +95,7 @@ func (r reviewer) examine(g Grantee) (caller Entitled, isListed bool) {
 	}
 	caller = Entitled{Grantee: g, Entitlements: []Entitlement{}, Caveats: r.caveatsOn(s)}
 	lastKnown := r.withLastKnownGroups(s)
-	for u := range r.View.Upstreams() {
+	for u := range r.upstreamsOf(s, lastKnown) {
 		key := audienceAt{upstream: u.Name, audience: s.audience(u.Name)}
 		if lastKnown != nil {
 			key.lastKnown = lastKnown.audience(u.Name)

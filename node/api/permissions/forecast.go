@@ -39,7 +39,7 @@ func (in Inspector) forecast(caller *subject, u *raftfsm.Upstream) forecast {
 	for from := (time.Time{}); s.survey.MayConcern(u.Name); {
 		s.survey = s.survey.ForNow()
 		end := s.survey.NextEnd(u.Name)
-		access := in.access(&s, u, true)
+		access := in.access(&s, u, withClauses)
 		for _, tool := range access.Tools {
 			f.extend(forecastItem{tool: tool.Name}, newTerm(tool, from, end, obstacles))
 		}

@@ -46,7 +46,7 @@ func (in Inspector) Losses(ctx context.Context, p Plan) (losses []AccessLoss, no
 			if len(losses) == maxLosses || ctx.Err() != nil {
 				return losses, append(notes, "This list is incomplete: it ends at "+g.String()+". More may lose access."), nil
 			}
-			if loss := lossOf(in.access(now, u, false), after.access(then, u, false)); len(loss.Lost)+len(loss.Changed) > 0 {
+			if loss := lossOf(in.access(now, u, onlyVerdicts), after.access(then, u, onlyVerdicts)); len(loss.Lost)+len(loss.Changed) > 0 {
 				losses = append(losses, loss)
 			}
 		}

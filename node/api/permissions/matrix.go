@@ -19,6 +19,8 @@ type MatrixQuery struct {
 	Search, Upstream string
 	OnlyUnused       bool
 	Rows, Columns    Page
+	// IsSparse leaves out the cells without access. A page then has as many columns as fit, whatever Columns.Limit is.
+	IsSparse bool
 	// Calls counts the allowed calls of the period. It is nil if they are not known. An absent pair is unused only if IsComplete is set.
 	Calls      map[Pair]uint64
 	IsComplete bool
@@ -39,7 +41,7 @@ type AccessMatrix struct {
 	Notes        []string     `json:"notes,omitempty" nullable:"false" doc:"What the answer does not cover."`
 }
 
-// AccessRow has one cell for each column.
+// AccessRow has one cell for each column, unless the matrix is sparse.
 type AccessRow struct {
 	Grantee
 	UserName      string       `json:"userName,omitempty"`
@@ -52,6 +54,7 @@ type AccessRow struct {
 
 // AccessCell sums up what one grantee may use at one upstream.
 type AccessCell struct {
+	Upstream  string `json:"upstream,omitempty" doc:"Only in a sparse matrix."`
 	Verdict   string `json:"verdict" enum:"allowed,conditional,approval,denied,unknown" doc:"The strictest one among the permitted tools."`
 	Known     int    `json:"known,omitempty"`
 	Permitted int    `json:"permitted,omitempty"`
@@ -80,11 +83,16 @@ func (c AccessCell) HasAccess() bool { return c.Verdict != policy.Denied }
 // Matrix evaluates only as many cells as it needs to fill the page.
 func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, error) {
 	m := AccessMatrix{Upstreams: []string{}, Rows: []*AccessRow{}, Notes: in.notes()}
-	upstreams := in.upstreamsMatching(q.Upstream)
-	isWanted := func(s *subject, u *raftfsm.Upstream) bool {
-		return s.survey.MayConcern(u.Name) && (!q.OnlyUnused || in.isUnused(q, s, u)) && in.mayUse(s, u)
+	in = in.forManyCallers()
+	finder := in.newCellFinder(q.Upstream)
+	cellAt := func(s *subject, u *raftfsm.Upstream) AccessCell {
+		cell := finder.usableBy(s, u).cell
+		cell.Unused = cell.HasAccess() && in.isUnused(q, s, u)
+		return cell
 	}
+	isWanted := func(cell AccessCell) bool { return cell.HasAccess() && (!q.OnlyUnused || cell.Unused) }
 	var subjects []*subject
+	rowsAt := map[*raftfsm.Upstream][]int{} // the rows that may have a permit
 	for g := range in.grantees(!q.OfUsers, q.OfUsers) {
 		if err := ctx.Err(); err != nil {
 			return m, err
@@ -94,37 +102,36 @@ func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, er
 		}
 		s := in.subject(g)
 		row := &AccessRow{Grantee: g, UserName: identity.UserName(in.View, g.User), Cells: []AccessCell{}}
+		candidates := finder.candidatesOf(s)
 		if s.survey.DependsOnUnknownGroups() {
 			row.GroupsUnknown = s.request.GroupsUnknown
-		} else if !slices.ContainsFunc(upstreams, func(u *raftfsm.Upstream) bool { return isWanted(s, u) }) {
+		} else if !slices.ContainsFunc(candidates, func(u *raftfsm.Upstream) bool { return isWanted(cellAt(s, u)) }) {
 			continue
 		}
 		if n := len(m.Rows); n == q.Rows.Limit {
 			m.Next = cmp.Or(m.Rows[n-1].Agent, m.Rows[n-1].User)
 			break
 		}
-		subjects, m.Rows = append(subjects, s), append(m.Rows, row)
+		for _, u := range candidates {
+			rowsAt[u] = append(rowsAt[u], len(m.Rows))
+		}
+		subjects = append(subjects, s)
+		m.Rows = append(m.Rows, row)
 	}
-	for _, u := range upstreams {
-		if u.Name <= q.Columns.After || !slices.ContainsFunc(subjects, func(s *subject) bool { return isWanted(s, u) }) {
-			continue
+	err := m.addColumns(ctx, q, finder, func(u *raftfsm.Upstream) map[int]AccessCell {
+		cells, hasWanted := map[int]AccessCell{}, false
+		for _, i := range rowsAt[u] {
+			if cell := cellAt(subjects[i], u); cell.HasAccess() {
+				cells[i] = cell
+				hasWanted = hasWanted || isWanted(cell)
+			}
 		}
-		if n := len(m.Upstreams); n == q.Columns.Limit {
-			m.NextUpstream = m.Upstreams[n-1]
-			break
+		if !hasWanted {
+			return nil
 		}
-		m.Upstreams = append(m.Upstreams, u.Name)
-		for i, s := range subjects {
-			cell := cellOf(in.access(s, u, false))
-			cell.Calls, cell.Unused = q.Calls[Pair{s.Agent, u.Name}], cell.Verdict != policy.Denied && in.isUnused(q, s, u)
-			m.Rows[i].Cells = append(m.Rows[i].Cells, cell)
-		}
-	}
-	return m, ctx.Err()
-}
-
-func (in Inspector) upstreamsMatching(search string) []*raftfsm.Upstream {
-	return slices.DeleteFunc(slices.Collect(in.View.Upstreams()), func(u *raftfsm.Upstream) bool { return !contains(u.Name, search) })
+		return cells
+	})
+	return m, err
 }
 
 // matches reports whether a grantee's id contains the search string, or a user's name, email address or login does.
@@ -154,7 +161,7 @@ func (in Inspector) isUnused(q MatrixQuery, s *subject, u *raftfsm.Upstream) boo
 		p, ok := in.View.Policy(c.Policy)
 		return ok && c.Effect == policy.EffectPermit && p.ModifyTime <= q.Since
 	}
-	access := in.access(s, u, false)
+	access := in.access(s, u, onlyVerdicts)
 	return slices.ContainsFunc(slices.Concat(access.Tools, access.Others), func(item ItemAccess) bool {
 		return slices.ContainsFunc(item.Clauses, isOld)
 	})
@@ -162,17 +169,4 @@ func (in Inspector) isUnused(q MatrixQuery, s *subject, u *raftfsm.Upstream) boo
 
 func contains(name, part string) bool {
 	return strings.Contains(strings.ToLower(name), strings.ToLower(part))
-}
-
-func cellOf(a *UpstreamAccess) AccessCell {
-	items := a.Tools
-	if a.Permitted == 0 {
-		items = a.Others
-	}
-	for _, verdict := range []string{Unknown, policy.AfterApproval, policy.Conditional, policy.Allowed} {
-		if slices.ContainsFunc(items, func(item ItemAccess) bool { return item.Verdict == verdict }) {
-			return AccessCell{Verdict: verdict, Known: a.Known, Permitted: a.Permitted}
-		}
-	}
-	return AccessCell{Verdict: policy.Denied}
 }

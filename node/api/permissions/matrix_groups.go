@@ -4,7 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
-	"strings"
+	"sync"
 
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -31,87 +31,80 @@ func (in Inspector) GroupMatrix(ctx context.Context, q MatrixQuery, groups []Mat
 	if q.OnlyUnused { // only agents' permits are compared with their calls
 		return m, nil
 	}
-	survey := groupSurvey{Inspector: in, users: map[string]*subject{}, outcomes: map[outcomeKey]*memberOutcome{}}
-	upstreams := in.upstreamsMatching(q.Upstream)
-	var rows []groupRow
+	in = in.forManyCallers()
+	survey := &groupSurvey{
+		cellFinder: in.newCellFinder(q.Upstream), users: map[string]*groupMember{}, membersAt: map[*raftfsm.Upstream][]*groupMember{},
+	}
 	for _, g := range groups {
 		isFound := contains(g.ID, q.Search) || contains(g.Name, q.Search)
 		if g.Key <= q.Rows.After || !isFound {
 			continue
 		}
-		row := survey.newRow(g)
-		isWanted := slices.ContainsFunc(upstreams, func(u *raftfsm.Upstream) bool { return ctx.Err() != nil || survey.mayAnyUse(row, u) })
 		if err := ctx.Err(); err != nil {
 			return m, err
 		}
-		if !isWanted {
+		row := survey.newRow(g)
+		if !survey.hasAnyAccess(row) {
 			continue
 		}
-		if len(rows) == q.Rows.Limit {
-			m.Next = rows[len(rows)-1].key
+		if n := len(survey.rows); n == q.Rows.Limit {
+			m.Next = survey.rows[n-1].key
 			break
 		}
-		rows = append(rows, row)
+		survey.addRow(row)
 		m.Rows = append(m.Rows, row.AccessRow)
 	}
-	for _, u := range upstreams {
-		if err := ctx.Err(); err != nil {
-			return m, err
-		}
-		if u.Name <= q.Columns.After || !slices.ContainsFunc(rows, func(row groupRow) bool { return survey.mayAnyUse(row, u) }) {
-			continue
-		}
-		if n := len(m.Upstreams); n == q.Columns.Limit {
-			m.NextUpstream = m.Upstreams[n-1]
-			break
-		}
-		m.Upstreams = append(m.Upstreams, u.Name)
-		m.Notes = append(m.Notes, in.obstaclesAt(u, true)...)
-		for _, row := range rows {
-			row.Cells = append(row.Cells, survey.cellOf(row, u))
-		}
+	err := m.addColumns(ctx, q, survey.cellFinder, survey.cellsAt)
+	for _, name := range m.Upstreams {
+		m.Notes = append(m.Notes, in.obstaclesAt(survey.byName[name], true)...)
 	}
-	return m, nil
+	return m, err
 }
 
-// groupSurvey examines each user once, however many groups they are in, and each upstream once for all users whom its rules treat alike.
+// groupSurvey examines each user once, however many groups they are in, and only where they may have a permit.
 type groupSurvey struct {
-	Inspector
-	users    map[string]*subject
-	outcomes map[outcomeKey]*memberOutcome
+	*cellFinder
+	rows      []groupRow
+	users     map[string]*groupMember
+	membersAt map[*raftfsm.Upstream][]*groupMember // those who may have a permit there
 }
 
-type outcomeKey struct{ upstream, audience string }
-
-// memberOutcome is what one member may use at one upstream.
-type memberOutcome struct {
-	cell AccessCell
-	// items lists the usable items with their verdicts. Two members can have as many tools, but not the same ones.
-	items string
+// groupMember is a user, or the stand-in for a new member of a group.
+type groupMember struct {
+	*subject
+	// hasAnyAccess reports whether the member may use anything in any column.
+	hasAnyAccess func() bool
+	rows         []int // the numbers of the user's groups on the page
 }
 
 type groupRow struct {
 	*AccessRow
 	key      string
-	newcomer *subject
-	members  []*subject
+	newcomer *groupMember
+	members  []*groupMember
 }
 
-func (s groupSurvey) newRow(g MatrixGroup) groupRow {
+func (s *groupSurvey) newMember(who *subject) *groupMember {
+	return &groupMember{subject: who, hasAnyAccess: sync.OnceValue(func() bool {
+		return slices.ContainsFunc(s.candidatesOf(who), func(u *raftfsm.Upstream) bool { return s.usableBy(who, u).cell.HasAccess() })
+	})}
+}
+
+func (s *groupSurvey) newRow(g MatrixGroup) groupRow {
 	row := groupRow{AccessRow: &AccessRow{Group: g.ID, GroupName: g.Name, Cells: []AccessCell{}}, key: g.Key}
-	row.newcomer = s.standIn(Party{Holder: Holder{Group: g.ID}, GroupNames: g.Names}, "")
+	row.newcomer = s.newMember(s.standIn(Party{Holder: Holder{Group: g.ID}, GroupNames: g.Names}, ""))
 	unverified := 0
 	for _, id := range g.Members {
 		if s.users[id] == nil {
-			s.users[id] = s.subject(Grantee{User: id})
+			s.users[id] = s.newMember(s.subject(Grantee{User: id}))
 		}
-		switch member := s.users[id]; {
-		case member.isBarred:
+		switch user := s.users[id]; {
+		case user.isBarred:
 			continue
-		case member.survey.DependsOnUnknownGroups():
+		case user.survey.DependsOnUnknownGroups():
 			unverified++
 		default:
-			row.members = append(row.members, member)
+			row.members = append(row.members, user)
 		}
 	}
 	row.Members = len(row.members)
@@ -121,13 +114,26 @@ func (s groupSurvey) newRow(g MatrixGroup) groupRow {
 	return row
 }
 
-func (s groupSurvey) mayAnyUse(row groupRow, u *raftfsm.Upstream) bool {
-	mayUse := func(member *subject) bool { return s.outcomeOf(member, u).cell.HasAccess() }
-	return mayUse(row.newcomer) || s.isUndecided(row, u) || slices.ContainsFunc(row.members, mayUse)
+func (s *groupSurvey) hasAnyAccess(row groupRow) bool {
+	return row.newcomer.hasAnyAccess() ||
+		slices.ContainsFunc(row.members, func(user *groupMember) bool { return user.hasAnyAccess() }) ||
+		slices.ContainsFunc(s.upstreams, row.isUndecided)
+}
+
+func (s *groupSurvey) addRow(row groupRow) {
+	for _, user := range row.members {
+		if len(user.rows) == 0 {
+			for _, u := range s.candidatesOf(user.subject) {
+				s.membersAt[u] = append(s.membersAt[u], user)
+			}
+		}
+		user.rows = append(user.rows, len(s.rows))
+	}
+	s.rows = append(s.rows, row)
 }
 
 // isUndecided reports whether only the stand-in can be examined, although the policies may read facts that it lacks, such as an address.
-func (groupSurvey) isUndecided(row groupRow, u *raftfsm.Upstream) bool {
+func (row groupRow) isUndecided(u *raftfsm.Upstream) bool {
 	if len(row.members) > 0 {
 		return false
 	}
@@ -135,42 +141,56 @@ func (groupSurvey) isUndecided(row groupRow, u *raftfsm.Upstream) bool {
 	return !isImpersonal
 }
 
-func (s groupSurvey) outcomeOf(member *subject, u *raftfsm.Upstream) memberOutcome {
-	if !member.survey.MayConcern(u.Name) {
-		return memberOutcome{cell: AccessCell{Verdict: policy.Denied}}
-	}
-	audience, isShared := member.survey.Audience(u.Name)
-	key := outcomeKey{u.Name, audience}
-	if known := s.outcomes[key]; known != nil && isShared {
-		return *known
-	}
-	access := s.access(member, u, false)
-	var items strings.Builder
-	for _, item := range slices.Concat(access.Tools, access.Others) {
-		if item.Verdict != policy.Denied {
-			fmt.Fprintf(&items, "%q %s\n", item.Name, item.Verdict)
-		}
-	}
-	outcome := memberOutcome{cellOf(access), items.String()}
-	if isShared {
-		s.outcomes[key] = &outcome
-	}
-	return outcome
+// memberTally sums up the members of one group who may use anything at one upstream.
+type memberTally struct {
+	count, known int
+	least, most  int    // permitted tools
+	items        string // those of the first member
+	isMixed      bool   // the members' items differ
 }
 
-func (s groupSurvey) cellOf(row groupRow, u *raftfsm.Upstream) AccessCell {
-	ofNewcomer := s.outcomeOf(row.newcomer, u)
-	cell := ofNewcomer.cell
-	distinct, least := map[string]bool{}, cell.Permitted
-	for _, member := range row.members {
-		outcome := s.outcomeOf(member, u)
-		distinct[outcome.items] = true
-		if outcome.cell.HasAccess() {
-			cell.MembersWithAccess++
+func (t *memberTally) add(u usable) {
+	if t.count == 0 {
+		t.items = u.items
+		t.least = u.cell.Permitted
+	}
+	t.count++
+	t.known = max(t.known, u.cell.Known)
+	t.least = min(t.least, u.cell.Permitted)
+	t.most = max(t.most, u.cell.Permitted)
+	t.isMixed = t.isMixed || u.items != t.items
+}
+
+func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]AccessCell {
+	tallies := make([]memberTally, len(s.rows))
+	for _, user := range s.membersAt[u] {
+		if found := s.usableBy(user.subject, u); found.cell.HasAccess() {
+			for _, i := range user.rows {
+				tallies[i].add(found)
+			}
 		}
-		cell.Known = max(cell.Known, outcome.cell.Known)
-		cell.Permitted = max(cell.Permitted, outcome.cell.Permitted)
-		least = min(least, outcome.cell.Permitted)
+	}
+	cells := map[int]AccessCell{}
+	for i, row := range s.rows {
+		if cell := row.cellAt(u, s.usableBy(row.newcomer.subject, u), tallies[i]); cell.HasAccess() {
+			cells[i] = cell
+		}
+	}
+	return cells
+}
+
+func (row groupRow) cellAt(u *raftfsm.Upstream, ofNewcomer usable, members memberTally) AccessCell {
+	if members.count < len(row.members) { // the others may use nothing
+		members.least = 0
+		members.isMixed = members.count > 0
+	}
+	cell := ofNewcomer.cell
+	cell.MembersWithAccess = members.count
+	cell.Known = max(cell.Known, members.known)
+	cell.Permitted = max(cell.Permitted, members.most)
+	least := ofNewcomer.cell.Permitted
+	if len(row.members) > 0 {
+		least = min(least, members.least)
 	}
 	if least < cell.Permitted {
 		cell.LeastPermitted = &least
@@ -179,13 +199,13 @@ func (s groupSurvey) cellOf(row groupRow, u *raftfsm.Upstream) AccessCell {
 	case !ofNewcomer.cell.HasAccess() && cell.MembersWithAccess > 0:
 		cell.Verdict = policy.Conditional
 		cell.Note = "Being in this group is not enough: members have the access through another group or rule."
-	case len(distinct) > 1:
+	case members.isMixed:
 		cell.Verdict = policy.Conditional
 		cell.Note = "Members differ, because of other groups or of rules about single people."
-	case len(distinct) == 1 && !distinct[ofNewcomer.items]:
+	case len(row.members) > 0 && members.items != ofNewcomer.items:
 		cell.Verdict = policy.Conditional
 		cell.Note = "A new member may get other access, because further rules apply to the present ones."
-	case s.isUndecided(row, u):
+	case row.isUndecided(u):
 		cell.Verdict = Unknown
 		cell.Note = "No member is known, and a policy reads more about a person than their groups."
 	}

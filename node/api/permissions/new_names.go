@@ -69,7 +69,7 @@ func describeServers(c policy.Clause) string {
 // describeServersOf returns phrases such as "desk (policy support, for role bots)".
 func (in Inspector) describeServersOf(g Grantee) (phrases []string) {
 	s := in.subject(g)
-	for u := range in.View.Upstreams() {
+	for u := range in.upstreamsOf(s) {
 		if !s.survey.MayConcern(u.Name) {
 			continue
 		}

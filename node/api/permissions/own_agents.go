@@ -9,11 +9,14 @@ import (
 )
 
 // survey judges a user through all their own agents, and an agent as itself.
-func (in Inspector) survey(r policy.Request) *policy.Survey {
+func (in Inspector) survey(r policy.Request) (s *policy.Survey) {
 	if r.User == "" {
-		return in.Policies.Survey(r)
+		s = in.Policies.Survey(r)
+	} else {
+		s = in.Policies.SurveyPerson(in.View, r)
 	}
-	return in.Policies.SurveyPerson(in.View, r)
+	s.Share(in.evaluations)
+	return s
 }
 
 // servesPeople reports whether a party is, or is a role of, an agent through which people call by themselves.

@@ -96,6 +96,14 @@ type Inspector struct {
 	Policies policy.Version // those of View
 	Now      time.Time
 	Team     *raftfsm.Team // set if plans are made for a team
+
+	evaluations policy.Evaluations // nil except in forManyCallers
+}
+
+// forManyCallers returns an Inspector for one report, in which callers share the work on the statements that they have in common.
+func (in Inspector) forManyCallers() Inspector {
+	in.evaluations = policy.Evaluations{}
+	return in
 }
 
 // Page selects a part of a list. A Limit of 0 means all.
@@ -152,11 +160,11 @@ func (in Inspector) grantees(agents, users bool) iter.Seq[Grantee] {
 func (in Inspector) Of(g Grantee, only string, p Page) AccessReport {
 	s := in.subject(g)
 	report := AccessReport{Items: []*UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesOn(s))}
-	for u := range in.View.Upstreams() {
+	for u := range in.upstreamsOf(s) {
 		if u.Name <= p.After || (only != "" && u.Name != only) {
 			continue
 		}
-		if a := in.access(s, u, true); len(a.Tools)+len(a.Others) > 0 {
+		if a := in.access(s, u, withGuards); len(a.Tools)+len(a.Others) > 0 {
 			if p.Limit > 0 && len(report.Items) == p.Limit {
 				report.Next = report.Items[p.Limit-1].Upstream
 				break
@@ -170,7 +178,7 @@ func (in Inspector) Of(g Grantee, only string, p Page) AccessReport {
 // Upstreams names the upstreams on which a grantee may use anything. groupsUnknown is the reason why a user's groups are not known.
 func (in Inspector) Upstreams(g Grantee) (names []string, groupsUnknown string) {
 	s, names := in.subject(g), []string{}
-	for u := range in.View.Upstreams() {
+	for u := range in.upstreamsOf(s) {
 		if in.mayUse(s, u) {
 			names = append(names, u.Name)
 		}
@@ -180,7 +188,7 @@ func (in Inspector) Upstreams(g Grantee) (names []string, groupsUnknown string) 
 
 // At returns who may use an upstream. Users are examined only if withUsers is set.
 func (in Inspector) At(ctx context.Context, u *raftfsm.Upstream, withUsers bool, p Page) (AccessReport, error) {
-	report, err := in.listGrantees(ctx, u, withUsers, p, func(s *subject) *UpstreamAccess { return in.access(s, u, true) })
+	report, err := in.listGrantees(ctx, u, withUsers, p, func(s *subject) *UpstreamAccess { return in.access(s, u, withGuards) })
 	report.Permits = in.Policies.PermitsOn(u.Name, in.Now)
 	return report, err
 }
@@ -191,6 +199,7 @@ func (in Inspector) listGrantees(
 ) (AccessReport, error) {
 	report := AccessReport{Items: []*UpstreamAccess{}, Notes: slices.Concat(in.notes(), in.notesAt(u))}
 	undecided := 0
+	in = in.forManyCallers()
 	for g := range in.grantees(true, withUsers) {
 		if err := ctx.Err(); err != nil {
 			return report, err
@@ -222,12 +231,47 @@ func (in Inspector) listGrantees(
 	return report, nil
 }
 
+// mayUse is UpstreamAccess.IsUsable. It stops at the first usable tool, because a server may have hundreds.
 func (in Inspector) mayUse(s *subject, u *raftfsm.Upstream) bool {
-	return s.survey.MayConcern(u.Name) && in.access(s, u, false).IsUsable()
+	if s.isBarred || !s.survey.MayConcern(u.Name) {
+		return false
+	}
+	for t := range in.View.Tools(u.Name) {
+		if item := in.toolAccess(s, u, t, s.survey.Outlook(callTool, u.Name, t.Name)); item.Verdict != policy.Denied {
+			return true
+		}
+	}
+	return in.access(s, u, onlyVerdicts).IsUsable()
 }
 
-// access works out what s may use at u. Without detail, the result may lack everything but names, verdicts and counts.
-func (in Inspector) access(s *subject, u *raftfsm.Upstream, detail bool) *UpstreamAccess {
+// upstreamsOf yields, in order, the upstreams at which any of the subjects may have a permit. It skips nil subjects.
+func (in Inspector) upstreamsOf(subjects ...*subject) iter.Seq[*raftfsm.Upstream] {
+	var names []string
+	for _, s := range subjects {
+		if s != nil {
+			names = append(names, s.survey.Upstreams()...)
+		}
+	}
+	return func(yield func(*raftfsm.Upstream) bool) {
+		for _, name := range sortedSet(names) {
+			if u, ok := in.View.Upstream(name); ok && !yield(u) {
+				return
+			}
+		}
+	}
+}
+
+// detail is how much an UpstreamAccess must have. Each level includes those before it.
+type detail int
+
+const (
+	onlyVerdicts detail = iota // with names and counts
+	withClauses
+	withGuards // and notes
+)
+
+// access works out what s may use at u.
+func (in Inspector) access(s *subject, u *raftfsm.Upstream, wanted detail) *UpstreamAccess {
 	a := &UpstreamAccess{Grantee: s.Grantee, Upstream: u.Name}
 	if s.isBarred || !s.survey.MayConcern(u.Name) {
 		return a
@@ -237,7 +281,7 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, detail bool) *Upstre
 	for t := range in.View.Tools(u.Name) {
 		o := all
 		a.Known++
-		if detail || all.Verdict != policy.Allowed {
+		if wanted >= withClauses || all.Verdict != policy.Allowed {
 			o = s.survey.Outlook(callTool, u.Name, t.Name)
 		}
 		if len(o.Clauses) == 0 {
@@ -247,7 +291,7 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, detail bool) *Upstre
 		item := in.toolAccess(s, u, t, o)
 		if item.Verdict != policy.Denied {
 			a.Permitted++
-			if detail {
+			if wanted == withGuards {
 				item.Guards = in.guards(s, u.Name, t.Name, false)
 			}
 		}
@@ -261,7 +305,7 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, detail bool) *Upstre
 		a.Others = append(a.Others, item)
 	}
 	a.Others = append(a.Others, promptsAndResources(s, u.Name)...)
-	if detail {
+	if wanted == withGuards {
 		for i, item := range a.Others {
 			a.Others[i].Guards = in.guards(s, u.Name, "", item.Verdict == Unknown)
 		}

@@ -76,7 +76,7 @@ func (in Inspector) Preview(ctx context.Context, p Plan, nameOf func(id string) 
 		return &p.preview, nil // nobody can call a deleted upstream, so there is nothing to compare
 	}
 	c := &comparison{
-		Plan: p, before: in, after: after, upstream: u, items: in.itemsAt(p.target),
+		Plan: p, before: in.forManyCallers(), after: after.forManyCallers(), upstream: u, items: in.itemsAt(p.target),
 		outcomes: map[string]*AccessOutcome{}, results: map[situation]result{},
 	}
 	c.waitingBefore = in.findWaiting(u, c.items)

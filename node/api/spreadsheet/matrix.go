@@ -26,8 +26,7 @@ type MatrixEntry struct {
 	Name          string `json:"name,omitempty"`
 	Members       int    `json:"members,omitempty"`
 	GroupsUnknown string `json:"groupsUnknown,omitempty"`
-	// Upstream is empty in the only entry of a row whose access is not known at all.
-	Upstream string `json:"upstream,omitempty"`
+	// The cell's Upstream is empty in the only entry of a row whose access is not known at all.
 	permissions.AccessCell
 }
 
@@ -67,7 +66,8 @@ func Matrix(ctx context.Context, out io.Writer, layout Layout, source MatrixSour
 func EachMatrixEntry(ctx context.Context, source MatrixSource, query url.Values, take func(MatrixEntry)) (notes []string, err error) {
 	query = maps.Clone(query)
 	query.Set("limit", "200")
-	query.Set("columns", "100")
+	query.Set("sparse", "true")
+	query.Set("columns", "100") // for a node that cannot answer sparsely
 	query.Del("after")
 	for {
 		first, entries, err := readMatrixRows(ctx, source, query, &notes)
@@ -115,8 +115,8 @@ func readMatrixRows(
 			e := newMatrixEntry(row)
 			for i, cell := range row.Cells {
 				if cell.HasAccess() {
-					e.Upstream = page.Upstreams[i]
 					e.AccessCell = cell
+					e.Upstream = cmp.Or(cell.Upstream, page.Upstreams[i])
 					entries[e.ID] = append(entries[e.ID], e)
 				}
 			}

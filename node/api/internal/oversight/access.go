@@ -30,6 +30,7 @@ type matrixInput struct {
 	Limit         int    `query:"limit" minimum:"1" maximum:"200" default:"25"`
 	After         string `query:"after" maxLength:"512"`
 	Columns       int    `query:"columns" minimum:"1" maximum:"100" default:"10"`
+	Sparse        bool   `query:"sparse" doc:"Only the cells with access, in as many columns as fit on a page."`
 	AfterUpstream string `query:"afterUpstream" maxLength:"63"`
 }
 
@@ -76,7 +77,7 @@ func noteOnUsers(ctx context.Context) string {
 
 func (a *API) serveGetAccessMatrix(ctx context.Context, in *matrixInput) (*permissions.AccessMatrix, error) {
 	q := permissions.MatrixQuery{
-		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused,
+		OfUsers: in.Of == "users", Search: in.Search, Upstream: in.Upstream, OnlyUnused: in.Unused, IsSparse: in.Sparse,
 		Rows: permissions.Page{After: in.After, Limit: in.Limit}, Columns: permissions.Page{After: in.AfterUpstream, Limit: in.Columns},
 	}
 	if in.Of != "agents" && !route.MaySeeUsers(ctx) {

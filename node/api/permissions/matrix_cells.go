@@ -1,0 +1,146 @@
+package permissions
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// A sparse page closes at either limit, which bound its size and its time. One cell of a group can take the tools of thousands of members.
+const (
+	cellsPerSparsePage = 50_000
+	toolsPerSparsePage = 500_000
+)
+
+// addColumns adds a page of upstreams to the rows. cellsAt returns the cells with access by the number of their row, or none to leave
+// the upstream out.
+func (m *AccessMatrix) addColumns(
+	ctx context.Context, q MatrixQuery, finder *cellFinder, cellsAt func(*raftfsm.Upstream) map[int]AccessCell,
+) error {
+	count := 0
+	for _, u := range finder.upstreams {
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if u.Name <= q.Columns.After {
+			continue
+		}
+		cells := cellsAt(u)
+		if len(cells) == 0 {
+			continue
+		}
+		isFull := len(m.Upstreams) == q.Columns.Limit
+		if q.IsSparse {
+			isFull = count >= cellsPerSparsePage || (count > 0 && finder.examinedTools >= toolsPerSparsePage)
+		}
+		if isFull {
+			m.NextUpstream = m.Upstreams[len(m.Upstreams)-1]
+			break
+		}
+		count += len(cells)
+		m.addColumn(q, u.Name, cells)
+	}
+	return ctx.Err()
+}
+
+func (m *AccessMatrix) addColumn(q MatrixQuery, upstream string, cells map[int]AccessCell) {
+	m.Upstreams = append(m.Upstreams, upstream)
+	add := func(row *AccessRow, cell AccessCell) {
+		cell.Calls = q.Calls[Pair{row.Agent, upstream}]
+		row.Cells = append(row.Cells, cell)
+	}
+	if q.IsSparse {
+		for i, cell := range cells {
+			cell.Upstream = upstream
+			add(m.Rows[i], cell)
+		}
+		return
+	}
+	for i, row := range m.Rows {
+		cell, hasAccess := cells[i]
+		if !hasAccess {
+			cell.Verdict = policy.Denied
+		}
+		add(row, cell)
+	}
+}
+
+// cellFinder examines each upstream once for all callers whom its rules treat alike.
+type cellFinder struct {
+	Inspector
+	// upstreams has the columns that the query selects, in order and by name.
+	upstreams []*raftfsm.Upstream
+	byName    map[string]*raftfsm.Upstream
+	usable    map[audienceAt]*usable
+	// examinedTools counts each tool once for every caller or audience.
+	examinedTools int
+}
+
+func (in Inspector) newCellFinder(search string) *cellFinder {
+	f := &cellFinder{Inspector: in, byName: map[string]*raftfsm.Upstream{}, usable: map[audienceAt]*usable{}}
+	for u := range in.View.Upstreams() {
+		if contains(u.Name, search) {
+			f.upstreams = append(f.upstreams, u)
+			f.byName[u.Name] = u
+		}
+	}
+	return f
+}
+
+// usable is what one caller may use at one upstream.
+type usable struct {
+	cell AccessCell
+	// items lists the usable items with their verdicts. Two callers can have as many tools, but not the same ones.
+	items string
+}
+
+// candidatesOf returns the columns at which a caller may have a permit.
+func (f *cellFinder) candidatesOf(s *subject) (candidates []*raftfsm.Upstream) {
+	for _, name := range s.survey.Upstreams() {
+		if u, ok := f.byName[name]; ok {
+			candidates = append(candidates, u)
+		}
+	}
+	return candidates
+}
+
+func (f *cellFinder) usableBy(s *subject, u *raftfsm.Upstream) usable {
+	if s.isBarred || !s.survey.MayConcern(u.Name) {
+		return usable{cell: AccessCell{Verdict: policy.Denied}}
+	}
+	audience, isShared := s.survey.Audience(u.Name)
+	key := audienceAt{upstream: u.Name, audience: audience}
+	if known := f.usable[key]; known != nil && isShared {
+		return *known
+	}
+	access := f.access(s, u, onlyVerdicts)
+	f.examinedTools += access.Known
+	var items strings.Builder
+	for _, item := range slices.Concat(access.Tools, access.Others) {
+		if item.Verdict != policy.Denied {
+			fmt.Fprintf(&items, "%q %s\n", item.Name, item.Verdict)
+		}
+	}
+	found := usable{cellOf(access), items.String()}
+	if isShared {
+		f.usable[key] = &found
+	}
+	return found
+}
+
+func cellOf(a *UpstreamAccess) AccessCell {
+	items := a.Tools
+	if a.Permitted == 0 {
+		items = a.Others
+	}
+	for _, verdict := range []string{Unknown, policy.AfterApproval, policy.Conditional, policy.Allowed} {
+		if slices.ContainsFunc(items, func(item ItemAccess) bool { return item.Verdict == verdict }) {
+			return AccessCell{Verdict: verdict, Known: a.Known, Permitted: a.Permitted}
+		}
+	}
+	return AccessCell{Verdict: policy.Denied}
+}

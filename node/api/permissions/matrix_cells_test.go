@@ -1,0 +1,214 @@
+package permissions
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"reflect"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
+)
+
+// inspectCompany returns a random configuration that has size each of upstreams, agents, users and groups, and twice as many policies.
+func inspectCompany(t *testing.T, seed uint64, size int) (Inspector, []MatrixGroup) {
+	random := rand.New(rand.NewPCG(seed, 0))
+	pick := func(prefix string) string { return fmt.Sprintf("%s%03d", prefix, random.IntN(size)) }
+	commands := []raftfsm.Command{&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{
+		Name: "i", Issuer: "https://i.example", ClientID: "c", GroupsClaim: "groups",
+	}}}
+	members := map[string]list{}
+	for i := range size {
+		user := raftfsm.User{IdP: "i", Subject: fmt.Sprintf("p%03d", i), GroupsTime: time.Unix(1e9, 0).UnixMilli()}
+		user.ID = "i#" + user.Subject
+		user.Email = user.Subject + "@corp.example"
+		user.Groups = sortedSet(list{pick("g"), pick("g")})
+		for _, group := range user.Groups {
+			members[group] = append(members[group], user.ID)
+		}
+		commands = append(commands, agent(fmt.Sprintf("a%03d", i), pick("r")), &raftfsm.PutUser{User: user})
+		commands = append(commands, upstream(fmt.Sprintf("s%03d", i), "get", "put")...)
+	}
+	limit := []raftfsm.PolicyArgument{{Name: "n", Max: new(int64(5))}}
+	for i := range 2 * size {
+		server := pick("s")
+		commands = append(commands, rules(fmt.Sprint("p", i), []raftfsm.PolicyRule{
+			{Agents: list{pick("a")}, Groups: list{pick("i#g")}, Tools: list{server + "/*"}},
+			{Roles: list{pick("r")}, Groups: list{pick("i#g")}, Tools: list{server + "/get", pick("s") + "*/put"}},
+			{Users: list{pick("i#p")}, Tools: list{server + "/put"}, Arguments: limit},
+			{Deny: true, Users: list{pick("i#p")}, Groups: list{pick("i#g")}, Tools: list{server + "/get"}},
+			{Deny: true, Everyone: true, Tools: list{server + "/put"}, Unless: limit},
+		}[i%5]))
+	}
+	var groups []MatrixGroup
+	for i := range size {
+		name := fmt.Sprintf("g%03d", i)
+		groups = append(groups, MatrixGroup{Key: name, ID: "i#" + name, Name: name, Names: list{"i#" + name}, Members: members[name]})
+	}
+	return inspect(t, commands...), groups
+}
+
+var wholeMatrix = MatrixQuery{Rows: Page{Limit: 1000}, Columns: Page{Limit: 1000}}
+
+// cellsWithAccess returns the cells of a full or sparse matrix by "ROW UPSTREAM".
+func cellsWithAccess(m AccessMatrix) map[string]AccessCell {
+	cells := map[string]AccessCell{}
+	for _, row := range m.Rows {
+		for i, cell := range row.Cells {
+			upstream := cell.Upstream
+			if upstream == "" {
+				upstream = m.Upstreams[i]
+			}
+			cell.Upstream = ""
+			if cell.HasAccess() {
+				cells[row.Agent+row.User+row.Group+" "+upstream] = cell
+			}
+		}
+	}
+	return cells
+}
+
+func TestMatrixAgreesWithExaminingEveryCallerAtEveryUpstream(t *testing.T) {
+	for seed := range uint64(10) {
+		in, _ := inspectCompany(t, seed, 8)
+		for _, q := range []MatrixQuery{{}, {IsSparse: true}, {OfUsers: true}, {OfUsers: true, IsSparse: true}} {
+			q.Rows, q.Columns = wholeMatrix.Rows, wholeMatrix.Columns
+			want := map[string]AccessCell{}
+			for g := range in.grantees(!q.OfUsers, q.OfUsers) {
+				var usable list
+				for u := range in.View.Upstreams() {
+					if cell := cellOf(in.access(in.subject(g), u, withGuards)); cell.HasAccess() {
+						want[g.Agent+g.User+" "+u.Name] = cell
+						usable = append(usable, u.Name)
+					}
+				}
+				if got, _ := in.Upstreams(g); !slices.Equal(got, usable) {
+					t.Fatalf("seed %d: %s may use %q, want %q", seed, g, got, usable)
+				}
+			}
+			m, err := in.Matrix(t.Context(), q)
+			if got := cellsWithAccess(m); err != nil || len(want) == 0 || !reflect.DeepEqual(got, want) {
+				t.Fatalf("seed %d, %+v: got %v (err %v), want %v", seed, q, got, err, want)
+			}
+		}
+	}
+}
+
+// examineEveryMember computes a group's cell without sharing any work. Its note is left out.
+func examineEveryMember(in Inspector, g MatrixGroup, u *raftfsm.Upstream) AccessCell {
+	examine := func(s *subject) usable { return in.newCellFinder("").usableBy(s, u) }
+	newcomer := examine(in.standIn(Party{Holder: Holder{Group: g.ID}, GroupNames: g.Names}, ""))
+	cell, least := newcomer.cell, newcomer.cell.Permitted
+	for _, id := range g.Members {
+		member := examine(in.subject(Grantee{User: id}))
+		if member.cell.HasAccess() {
+			cell.MembersWithAccess++
+		}
+		if member.items != newcomer.items {
+			cell.Verdict = policy.Conditional
+		}
+		cell.Known = max(cell.Known, member.cell.Known)
+		cell.Permitted = max(cell.Permitted, member.cell.Permitted)
+		least = min(least, member.cell.Permitted)
+	}
+	if least < cell.Permitted {
+		cell.LeastPermitted = &least
+	}
+	return cell
+}
+
+func TestMatrixOfGroupsAgreesWithExaminingEveryMemberAtEveryUpstream(t *testing.T) {
+	for seed := range uint64(10) {
+		in, groups := inspectCompany(t, seed, 8)
+		q := wholeMatrix
+		q.IsSparse = seed%2 == 0
+		m, err := in.GroupMatrix(t.Context(), q, groups)
+		cells := cellsWithAccess(m)
+		if err != nil || len(cells) == 0 {
+			t.Fatalf("seed %d: got no cell (err %v)", seed, err)
+		}
+		for _, g := range groups {
+			for u := range in.View.Upstreams() {
+				got, hasAccess := cells[g.ID+" "+u.Name]
+				got.Note = ""
+				if want := examineEveryMember(in, g, u); hasAccess != want.HasAccess() || (hasAccess && !reflect.DeepEqual(got, want)) {
+					t.Fatalf("seed %d, %s at %s: got %+v, want %+v", seed, g.ID, u.Name, got, want)
+				}
+			}
+		}
+	}
+}
+
+func TestSparseMatrixContinuesOnTheNextPageAfterTheMostCellsOrTools(t *testing.T) {
+	for _, c := range []struct {
+		rows, toolsEach int
+		want            string
+	}{
+		{1, 1, "[a b c] "}, {cellsPerSparsePage / 2, 1, "[a b] b"}, {1, toolsPerSparsePage, "[a] a"},
+	} {
+		m := AccessMatrix{Rows: make([]*AccessRow, c.rows)}
+		column := map[int]AccessCell{}
+		for i := range m.Rows {
+			m.Rows[i], column[i] = &AccessRow{}, AccessCell{Verdict: policy.Allowed}
+		}
+		finder := &cellFinder{upstreams: []*raftfsm.Upstream{{Name: "a"}, {Name: "b"}, {Name: "c"}}}
+		q := MatrixQuery{IsSparse: true, Columns: Page{Limit: 1}}
+		err := m.addColumns(t.Context(), q, finder, func(*raftfsm.Upstream) map[int]AccessCell {
+			finder.examinedTools += c.toolsEach
+			return column
+		})
+		if got := fmt.Sprint(m.Upstreams, " ", m.NextUpstream); err != nil || got != c.want {
+			t.Errorf("%+v: got the columns and the next position %q (err %v)", c, got, err)
+		}
+	}
+}
+
+func TestCostOfReportsGrowsNoFasterThanTheConfiguration(t *testing.T) {
+	const small, large = 15, 150
+	few, _ := inspectCompany(t, 1, small)
+	many, _ := inspectCompany(t, 1, large)
+	matrix := func(ofUsers bool) func(Inspector) {
+		q := wholeMatrix
+		q.IsSparse, q.OfUsers = true, ofUsers
+		return func(in Inspector) { _, _ = in.Matrix(t.Context(), q) }
+	}
+	for name, report := range map[string]func(Inspector){
+		"the matrix of agents": matrix(false),
+		"the matrix of users":  matrix(true),
+		"a review": func(in Inspector) {
+			for page, _ := in.Review(t.Context(), ""); page.Next != ""; {
+				page, _ = in.Review(t.Context(), page.Next)
+			}
+		},
+		"everybody's upstreams": func(in Inspector) {
+			for g := range in.grantees(true, true) {
+				in.Upstreams(g)
+			}
+		},
+	} {
+		growth := testing.AllocsPerRun(1, func() { report(many) }) / testing.AllocsPerRun(1, func() { report(few) })
+		if growth > 1.5*large/small {
+			t.Errorf("%s makes %.1f times the allocations for %d times the resources", name, growth, large/small)
+		}
+	}
+}
+
+func TestCostOfNamingACallersUpstreamsDoesNotDependOnTheirTools(t *testing.T) {
+	cost := func(count int) float64 {
+		var tools list
+		for i := range count {
+			tools = append(tools, fmt.Sprint("get", i))
+		}
+		in := inspect(t, append(upstream("big", tools...), rules("p", raftfsm.PolicyRule{Agents: list{"A"}, Tools: list{"big/get*"}}))...)
+		return testing.AllocsPerRun(5, func() {
+			if got, _ := in.Upstreams(Grantee{Agent: "A"}); !slices.Equal(got, list{"big"}) {
+				t.Fatalf("the agent may use %q, want big", got)
+			}
+		})
+	}
+	if few, many := cost(2), cost(100); many > few*1.1 {
+		t.Errorf("got %v allocations with 100 tools, want about %v as with 2", many, few)
+	}
+}
