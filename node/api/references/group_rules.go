@@ -30,7 +30,7 @@ type GroupRules struct {
 // FindGroupRules collects the rules in v that name groups.
 func FindGroupRules(v raftfsm.View) *GroupRules {
 	x := &GroupRules{view: v, access: map[string][]GroupRule{}, admin: map[string][]GroupRule{}}
-	for r := range resources(v) {
+	for r := range (Selection{}).resources(v) {
 		x.addResource(r)
 	}
 	return x

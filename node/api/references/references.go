@@ -50,18 +50,38 @@ func (w Warning) String() string {
 }
 
 // Check returns the warnings about all resources in v.
-func Check(ctx context.Context, v raftfsm.View) []Warning {
-	warnings := CheckNames(ctx, v)
+func Check(ctx context.Context, v raftfsm.View) []Warning { return CheckSelected(ctx, v, Selection{}) }
+
+// Selection selects resources. An empty field selects all.
+type Selection struct {
+	Kind manifest.Kind
+	Name string
+}
+
+// Has reports whether a resource is selected.
+func (s Selection) Has(k manifest.Kind, name string) bool {
+	return (s.Kind == "" || s.Kind == k) && (s.Name == "" || s.Name == name)
+}
+
+// CheckSelected returns the warnings of Check that are about some resources, and examines no others.
+func CheckSelected(ctx context.Context, v raftfsm.View, s Selection) []Warning {
+	warnings := checkNames(ctx, v, s)
 	for _, g := range OwnTokenGaps(v) {
-		warnings = append(warnings, g.warning(true)) // only the change that opens a gap fails
+		if s.Has(g.Kind, g.Name) {
+			warnings = append(warnings, g.warning(true)) // only the change that opens a gap fails
+		}
 	}
 	return warnings
 }
 
 // CheckNames is Check without the OwnTokenGaps.
-func CheckNames(ctx context.Context, v raftfsm.View) (warnings []Warning) {
+func CheckNames(ctx context.Context, v raftfsm.View) []Warning {
+	return checkNames(ctx, v, Selection{})
+}
+
+func checkNames(ctx context.Context, v raftfsm.View, s Selection) (warnings []Warning) {
 	x := newIndex(v)
-	for r := range resources(v) {
+	for r := range s.resources(v) {
 		warnings = append(warnings, x.check(ctx, r).warnings...)
 	}
 	return warnings
@@ -79,7 +99,7 @@ func OfChange(ctx context.Context, before, after raftfsm.View, written func(mani
 	old, next := newIndex(before), newIndex(after)
 	mayAffectOthers := !next.keepsNamesOf(before)
 	hasSecondNames := len(next.servers()) < len(next.upstreams()) // a new guard may leave one of them out
-	for r := range resources(after) {
+	for r := range (Selection{}).resources(after) {
 		isWritten := written(r.Head().Kind, r.Head().Metadata.Name)
 		if !isWritten && !mayAffectOthers && (!hasSecondNames || r.Head().Kind != manifest.KindUpstream) {
 			continue // checking would parse every stored policy
@@ -153,10 +173,19 @@ func isGuard(r manifest.Resource) bool {
 	return kind.Info().IsGuard || kind == manifest.KindUpstream // an upstream names tools in its limits
 }
 
-// resources yields the documents of all resources in v.
-func resources(v raftfsm.View) iter.Seq[manifest.Resource] {
+// resources yields the documents of the selected resources in v.
+func (s Selection) resources(v raftfsm.View) iter.Seq[manifest.Resource] {
 	return func(yield func(manifest.Resource) bool) {
 		for _, k := range manifest.Kinds() {
+			if !s.Has(k, s.Name) {
+				continue
+			}
+			if s.Name != "" {
+				if r, _ := k.Info().Find(v, s.Name); r != nil && !yield(r) {
+					return
+				}
+				continue
+			}
 			for r := range k.Info().All(v) {
 				if !yield(r) {
 					return

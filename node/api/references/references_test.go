@@ -238,3 +238,28 @@ func TestAdminIsWarnedThatIdentityAssertionsLimitHowLongACutOffNodeCanServe(t *t
 		}
 	}
 }
+
+func TestCheckOfASelectionHasItsWarningsAndReadsNoOtherResource(t *testing.T) {
+	state := newState(t)
+	for i := range 50 {
+		forbid := fmt.Sprintf(`forbid (principal, action, resource in Upstream::"gone%d");`, i)
+		apply(t, state, &raftfsm.PutPolicy{Policy: raftfsm.Policy{Name: fmt.Sprint("p", i), Cedar: forbid}})
+	}
+	view := apply(t, state, &raftfsm.PutRole{Role: raftfsm.Role{Name: "p7", Agents: []string{"gone"}}})
+	all := Check(t.Context(), view)
+	for s, count := range map[Selection]int{
+		{Kind: manifest.KindPolicy}: 50, {Name: "p7"}: 2, {Kind: manifest.KindPolicy, Name: "p7"}: 1, {Name: "absent"}: 0, {Kind: "Other"}: 0,
+	} {
+		want := slices.DeleteFunc(slices.Clone(all), func(w Warning) bool { return !s.Has(w.Kind, w.Name) })
+		if got := CheckSelected(t.Context(), view, s); !slices.Equal(got, want) || len(got) != count {
+			t.Errorf("%+v: got %v, want %d warnings: %v", s, got, count, want)
+		}
+	}
+	reads := view.CountReads()
+	CheckSelected(t.Context(), view, Selection{Kind: manifest.KindPolicy, Name: "p7"})
+	for table, count := range reads() {
+		if count >= 50 {
+			t.Errorf("checking one policy has read %d records of %s", count, table)
+		}
+	}
+}

@@ -19,15 +19,13 @@ type warningsInput struct {
 }
 
 func (a *API) serveListWarnings(ctx context.Context, in *warningsInput) (*wire.Warnings, error) {
-	found := slices.DeleteFunc(a.warnings(ctx, a.Store.Read()), func(w references.Warning) bool {
-		return (in.Kind != "" && w.Kind != in.Kind) || (in.Name != "" && w.Name != in.Name)
-	})
+	found := a.warnings(ctx, a.Store.Read(), references.Selection{Kind: in.Kind, Name: in.Name})
 	return &wire.Warnings{Items: append([]references.Warning{}, found...)}, nil
 }
 
-// warnings returns the reference check's warnings about v, and those about stored secrets.
-func (a *API) warnings(ctx context.Context, v raftfsm.View) []references.Warning {
-	warnings := references.Check(ctx, v)
+// warnings returns the reference check's warnings about the selected resources, and those about their stored secrets.
+func (a *API) warnings(ctx context.Context, v raftfsm.View, selected references.Selection) []references.Warning {
+	warnings := references.CheckSelected(ctx, v, selected)
 	check := func(kind manifest.Kind, name string, secrets map[string]crypto.Secret) {
 		for _, pointer := range slices.Sorted(maps.Keys(secrets)) {
 			if manifest.HasVariable(secrets[pointer].Expose()) {
@@ -36,11 +34,13 @@ func (a *API) warnings(ctx context.Context, v raftfsm.View) []references.Warning
 		}
 	}
 	for u := range v.Upstreams() {
-		check(manifest.KindUpstream, u.Name, a.storedSecrets(v, u))
+		if selected.Has(manifest.KindUpstream, u.Name) {
+			check(manifest.KindUpstream, u.Name, a.storedSecrets(v, u))
+		}
 	}
 	for p := range v.IdentityProviders() {
 		id := raftfsm.IdentityProviderSecret(p.Name)
-		if stored, ok := v.Secret(id); ok {
+		if stored, ok := v.Secret(id); ok && selected.Has(manifest.KindIdentityProvider, p.Name) {
 			secret, _ := a.Control.Open(stored.Sealed, controlBinding(id, stored.Generation)) // see storedSecrets
 			check(manifest.KindIdentityProvider, p.Name, map[string]crypto.Secret{"/spec/clientSecret": secret})
 		}
