@@ -1,6 +1,7 @@
 package api
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 	"testing"
@@ -85,5 +86,29 @@ func TestNewMembershipNamesTheLimitThatItDefeats(t *testing.T) {
 		b.runPipeline(document("/v1/agents/B", `{}`), document("/v1/roles/r", `{}`), limitedPermit(`"agents":["B"]`),
 			document("/v1/policies/wide", `{"allow":[{"roles":["r"],"tools":["u/*"]}]}`))
 		b.wants(b.put(path, spec), http.StatusOK, "policy/cap: spec.allow.0.arguments: the limit on arguments does not hold for agent B")
+	}
+}
+
+func TestNewRoleOfAnAgentDoesNotExamineTheMembersOfGroups(t *testing.T) {
+	const users = 50
+	b := newBench(t)
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/upstreams/u", plainUpstream), document("/v1/agents/B", `{}`),
+		limitedPermit(`"groups":["corp#staff"]`), document("/v1/policies/wide", `{"allow":[{"roles":["r"],"tools":["u/*"]}]}`)))
+	commands := []raftfsm.Command{
+		&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: "https://corp.example", ClientID: "c"}},
+	}
+	for i := range users {
+		user := raftfsm.User{ID: fmt.Sprint("corp#", i), IdP: "corp", Subject: fmt.Sprint(i), Groups: []string{"staff"}}
+		commands = append(commands, &raftfsm.PutUser{User: user})
+	}
+	for _, command := range commands {
+		if _, err := b.store.Apply(t.Context(), command); err != nil {
+			t.Fatal(err)
+		}
+	}
+	reads := b.store.Read().CountReads()
+	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/agents/B", `{"roles":["r"]}`)))
+	if got := reads()["users"]; got >= users {
+		t.Errorf("the change has read %d users, want fewer than all %d", got, users)
 	}
 }

@@ -20,10 +20,15 @@ func (p *changePlan) noteOverrides(ctx context.Context, answer *wire.ChangeAnswe
 	after := p.draft.Read()
 	affected := sync.OnceValue(p.findAffectedUpstreams)
 	findBefore, findAfter := p.overridesIn(ctx, p.before), p.overridesIn(ctx, after)
+	changesOnlyAgents := !slices.ContainsFunc(p.steps, func(e *edit) bool { return e.Kind != manifest.KindAgent })
 	for stored := range after.Policies() {
 		name := wire.ResourceName{Kind: manifest.KindPolicy, Name: stored.Name}
 		item := written[name]
-		if !permissions.HasLimits(stored) || (item == nil && !mayOverlap(affected(), upstreamsOfPolicy(stored))) {
+		if !permissions.HasLimits(stored) {
+			continue
+		}
+		isOutOfReach := changesOnlyAgents && !slices.ContainsFunc(stored.Rules, mayNameAgents)
+		if item == nil && (isOutOfReach || !mayOverlap(affected(), upstreamsOfPolicy(stored))) {
 			continue
 		}
 		found := findAfter(stored)
@@ -48,6 +53,8 @@ func (p *changePlan) noteOverrides(ctx context.Context, answer *wire.ChangeAnswe
 		}
 	}
 }
+
+func mayNameAgents(r raftfsm.PolicyRule) bool { return len(r.Agents)+len(r.Roles) > 0 }
 
 // findAffectedUpstreams returns the names and patterns of the upstreams at which the change may give a caller another permit, or lift a
 // limit. It spares the examination of all other limits, which would make each small change cost as much as applying every file.
