@@ -79,15 +79,23 @@ func load(extract string, supplied Supplied) (*API, []string, error) {
 	if err != nil {
 		return nil, nil, err
 	}
+	api, toolWarnings, err := content.build(supplied)
+	if err != nil {
+		return nil, nil, err
+	}
+	return api, append(warnings, toolWarnings...), nil
+}
+
+// build returns the tools of content that was read from an extract, and warnings about what it could not offer.
+func (c *content) build(supplied Supplied) (*API, []string, error) {
 	b := &builder{
 		api:       &API{plans: map[string]*plan{}},
 		supplied:  supplied,
-		omissions: newOmissions(recorded.selection.Omit),
+		omissions: newOmissions(c.selection.Omit),
 		merger:    newMerger(),
-		warnings:  warnings,
 	}
-	for _, op := range content.operations {
-		if unsupported := b.addTool(op, content.rivals[op]); unsupported != nil {
+	for _, op := range c.operations {
+		if unsupported := b.addTool(op, c.rivals[op]); unsupported != nil {
 			b.warnings = append(b.warnings, leftOut(op.name, op.endpoint, unsupported))
 		}
 		if err := b.merger.effort.err(); err != nil {
@@ -95,7 +103,7 @@ func load(extract string, supplied Supplied) (*API, []string, error) {
 		}
 		if b.toolsBytes > maxToolsBytes {
 			return nil, nil, fmt.Errorf("the tools of the selected operations (%d) take more than %d MiB: %s",
-				len(content.operations), maxToolsBytes>>20, selectFewer)
+				len(c.operations), maxToolsBytes>>20, selectFewer)
 		}
 	}
 	slices.SortFunc(b.api.tools, func(a, b Tool) int { return strings.Compare(a.Name, b.Name) })

@@ -212,3 +212,24 @@ func TestNoValueReachesAnotherOperationOrHost(t *testing.T) {
 		t.Error("every call was refused, so no request was checked")
 	}
 }
+
+func TestReducingAnExtractReadsItOnce(t *testing.T) {
+	var paths []string
+	for i := range 50 {
+		paths = append(paths, fmt.Sprintf(`"/notes%d": {"get": {"parameters": [{"name": "q", "in": "query", "schema": {"type": "string"}}]}}`, i))
+	}
+	extract, _, err := Reduce([]byte(`{"openapi": "3.0.3", "paths": {`+strings.Join(paths, ",")+`}}`), Selection{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	cost := func(description string) float64 {
+		return testing.AllocsPerRun(1, func() {
+			if got, _, err := Reduce([]byte(description), Selection{}); got != extract {
+				t.Fatalf("got %s (err %v), want %s", got, err, extract)
+			}
+		})
+	}
+	if same, other := cost(extract), cost(extract+"\n"); same > 0.8*other {
+		t.Errorf("reducing an extract makes %v allocations, and another spelling of it %v: want clearly fewer", same, other)
+	}
+}

@@ -25,7 +25,14 @@ func Reduce(description []byte, s Selection) (extract string, warnings []string,
 		return "", nil, err
 	}
 	// Building the tools here proves that every node can build them later.
-	api, toolWarnings, err := load(extract, Supplied{})
+	isExtract := extract == string(description)
+	var api *API
+	var toolWarnings []string
+	if isExtract { // reading it again would give the same content
+		api, toolWarnings, err = content.build(Supplied{})
+	} else {
+		api, toolWarnings, err = load(extract, Supplied{})
+	}
 	if err != nil {
 		return "", nil, err
 	}
@@ -36,7 +43,7 @@ func Reduce(description []byte, s Selection) (extract string, warnings []string,
 	if len(api.tools) == 0 {
 		return "", nil, fmt.Errorf("no selected operation gives a tool: %s", warnings[0])
 	}
-	if extract == string(description) {
+	if isExtract {
 		return extract, nil, nil // the first reduction has given the warnings
 	}
 	return extract, limitWarnings(warnings), nil

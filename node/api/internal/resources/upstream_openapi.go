@@ -26,13 +26,7 @@ func reduceDescription(v raftfsm.View, d *manifest.Upstream) (warnings []string,
 		return nil, nil
 	}
 	leftOut, err := manifest.ReduceDescription(d)
-	if err != nil {
-		return nil, err
-	}
-	if _, err := d.RESTTools(); err != nil {
-		return nil, err
-	}
-	return leftOut.Texts(), nil
+	return leftOut.Texts(), err
 }
 
 // checkDescriptionKept refuses a document that would turn a REST API into an MCP server at the same URL. That is what get and apply do in a
