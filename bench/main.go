@@ -44,6 +44,7 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   edges      the leader's CPU use with 50, 200 and 1,000 edges
   tools      how well and how fast a search finds tools
   rest       CPU per call of a REST API, compared with an MCP server and FastMCP; adding descriptions of 1 and 10 MB
+  scale      CPU of each command, API route and page with 200 and 2,000 resources, beside the size of its output
   refresh    many credentials that need a refresh at about the same time
   failover   calls while the leader dies
   soak       calls for hours, watching the node's memory, goroutines, open files and disk
@@ -66,6 +67,7 @@ func run(ctx context.Context, args []string) error {
 		"tools":      benchTools,
 		"results":    benchResults,
 		"rest":       benchREST,
+		"scale":      benchScale,
 		"links":      benchLinks,
 		"lossy":      benchLinks, // an alias of "links"
 		"redaction":  benchRedaction,

@@ -8,6 +8,7 @@ import (
 	"io"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
 	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
@@ -58,6 +59,7 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 		{"leader failure", s.leaderFailure},
 		{"a short soak", s.shortSoak},
 		{"many records", func(ctx context.Context) error { return s.size(ctx, 250_000) }},
+		{"commands, routes and pages", func(ctx context.Context) error { return s.scale(ctx, peer.Shapes()[0], 1) }},
 		{"clusters", func(ctx context.Context) error { return benchCluster(ctx, s.out, true) }},
 	} {
 		s.say("%s", step.what)

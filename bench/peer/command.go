@@ -17,6 +17,8 @@ type CommandCost struct {
 	Took, CPU time.Duration
 	// PeakMemory is in bytes, and zero on systems other than Linux.
 	PeakMemory int64
+	// Output is what the command has printed.
+	Output string
 }
 
 // Command runs the node's program as a command line, with the owner's token.
@@ -44,6 +46,7 @@ func (g *Gateway) Command(ctx context.Context, args ...string) (CommandCost, err
 	cost := CommandCost{Took: time.Since(began), CPU: cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()}
 	stop()
 	cost.PeakMemory = <-peak
+	cost.Output = output.String()
 	if err != nil {
 		return CommandCost{}, fmt.Errorf("sallyport %s: %w: %s", strings.Join(args, " "), err, &output)
 	}

@@ -19,11 +19,20 @@ import (
 
 const platformIssuer = "https://actions.example"
 
+func newPlatformKey() oauthtest.Key {
+	return oauthtest.Key{ID: "k", Algorithm: jose.ES256, Private: oauthtest.NewKey()}
+}
+
+// platformKeys returns the JWK set that verifies the tokens which key signs.
+func platformKeys(key oauthtest.Key) ([]byte, error) {
+	return json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key.Public()}})
+}
+
 // AdmitJobs lets count CI jobs, each of its own repository, act as the gateway's agent. It returns their tokens, which have the claims of
 // GitHub Actions. A pattern admits them, and a rule denies all other branches. A gateway that is too old for those goes by their owner.
 func (g *Gateway) AdmitJobs(ctx context.Context, count int) ([]crypto.Secret, error) {
-	key := oauthtest.Key{ID: "k", Algorithm: jose.ES256, Private: oauthtest.NewKey()}
-	keys, err := json.Marshal(jose.JSONWebKeySet{Keys: []jose.JSONWebKey{key.Public()}})
+	key := newPlatformKey()
+	keys, err := platformKeys(key)
 	if err != nil {
 		return nil, err
 	}
