@@ -62,6 +62,7 @@ func TestBenchmarkCommandsRefuseInvalidFlags(t *testing.T) {
 		{"links -only upload", "is not one of"},
 		{"regions -round-trip 2s", "between 10ms and 1s"},
 		{"regions -kills 0", "at least 1"},
+		{"rates -only 100", "is not one of"},
 		{"streams x", "is not a flag"},
 		{"population -editors 0", "at least 1"},
 		{"population -upstreams 3", "-accounts"},

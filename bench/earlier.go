@@ -75,9 +75,8 @@ func (s *suite) reportComparison(calls scenario, way string, ratios []float64) {
 	mean, standardError := meanAndError(ratios)
 	c.ratios = append(c.ratios, mean)
 	s.goal(fmt.Sprintf("%s, %s: CPU relative to %s", calls.name, way, s.earlier), "%.3fx", mean, maxRatio, false)
-	errorText := "-"
+	errorText := formatError(standardError)
 	if len(ratios) > 1 {
-		errorText = fmt.Sprintf("%.3f", standardError)
 		s.Goals[len(s.Goals)-1].Figure += " ± " + errorText
 	}
 	c.table.Rows = append(c.table.Rows, []string{calls.name, calls.era(), way, fmt.Sprintf("%.3fx", mean), errorText})

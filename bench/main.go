@@ -31,6 +31,7 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
   calls      requests to a gateway: its own, or any URL
   compare    the same load on several gateways in turn
   results    CPU per call for results of 400 bytes to 200 kB, also redacted, compared with other proxies
+  rates      CPU and wakeups of an idle node, and of small calls at 20, 200 and 2,000 a second and at full load
   company    a user with 50 groups, a JWT and an OAuth account, among 500 rules and 400 upstreams
   population people who sign in and leave their editors connected to three nodes
   editors    the cost of an editor's start, return and idle time, compared with another build
@@ -53,7 +54,7 @@ const usage = `usage: sallyport-bench [SCENARIO] [flags]
 
 sallyport-bench SCENARIO -h lists the flags. Load stays on this machine unless you give a URL.
 A failed call or a missed -rate gives exit status 1.
-So does a missed goal of suite, results, company, links, redaction, rest or streams.`
+So does a missed goal of suite, results, rates, company, links, redaction, rest or streams.`
 
 func run(ctx context.Context, args []string) error {
 	scenario := "suite"
@@ -66,6 +67,7 @@ func run(ctx context.Context, args []string) error {
 		"edges":      benchEdges,
 		"tools":      benchTools,
 		"results":    benchResults,
+		"rates":      benchRates,
 		"rest":       benchREST,
 		"scale":      benchScale,
 		"links":      benchLinks,

@@ -22,10 +22,12 @@ type resultWay struct {
 	redaction *manifest.RedactionSpec
 }
 
+var userWay = resultWay{name: "user", isUser: true, isMerged: true}
+
 func resultWays() []resultWay {
 	classes := &manifest.RedactionSpec{Classes: []string{"email", "phone", "card"}}
 	return []resultWay{
-		{name: "user", isUser: true, isMerged: true},
+		userWay,
 		{name: "user-classes", isUser: true, isMerged: true, redaction: classes},
 		{name: "upstream"},
 		{name: "mcp", isMerged: true},

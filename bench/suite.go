@@ -48,6 +48,7 @@ func benchSuite(ctx context.Context, args []string, out io.Writer) error {
 	}{
 		{"the steps of a call", s.steps},
 		{"calls and results of real size, compared with other proxies", s.allWorkloads},
+		{"an idle node, and small calls at fixed rates", s.allRates},
 		{"slow links", s.allLinks},
 		{"a user's calls at a company's size", s.company},
 		{"redaction, compared with the other build", s.compareRedaction},
