@@ -16,6 +16,7 @@ var errClosed = fmt.Errorf("%w: the log is closed", ErrUnwritable)
 type batch struct {
 	lines []byte        // encoded records, with hash placeholders until they are written
 	noted bool          // the batch has records from Log.Note, for which no caller waits
+	timer *time.Timer   // has the noted records written after noteDelay; may be nil
 	done  chan struct{} // closed once err is set; nil if no goroutine is waiting
 	err   error
 }
@@ -86,9 +87,27 @@ func (l *Log) Note(r Record) {
 	}
 	defer l.mu.Unlock()
 	b.noted = true
-	if !l.writing && !l.flushScheduled {
-		l.flushScheduled = true
-		task.AfterFunc(noteDelay, l.flush)
+	now := time.Now()
+	isQuiet := now.Sub(l.lastNote) > noteDelay
+	l.lastNote = now
+	switch {
+	case l.writing:
+		return
+	case isQuiet: // the record would probably wait in vain for another, and the timer would wake the node once more
+		l.writing = true
+		task.Go(l.writeRest)
+	case b.timer == nil:
+		b.timer = task.AfterFunc(noteDelay, l.writeNoted)
+	}
+}
+
+// writeNoted writes the records that no other write has taken along within noteDelay.
+func (l *Log) writeNoted() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.writing {
+		l.writing = true
+		l.drain()
 	}
 }
 
@@ -101,7 +120,6 @@ func (l *Log) lost(err error) {
 // flush waits until the records queued so far are written. It does not wait for later ones.
 func (l *Log) flush() {
 	l.mu.Lock()
-	l.flushScheduled = false
 	last := l.next
 	if last == nil {
 		last = l.current
@@ -208,6 +226,9 @@ func (l *Log) yieldToWriters() {
 // writeNext writes the next batch. The caller holds l.mu, which is released during the write.
 func (l *Log) writeNext() error {
 	b := l.next
+	if b.timer != nil {
+		b.timer.Stop()
+	}
 	l.current = b
 	l.next = nil
 	l.active.chain = l.chain

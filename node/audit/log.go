@@ -67,22 +67,22 @@ type Log struct {
 
 	mu sync.Mutex // protects the following
 	// file and size are copied from l.active after each write, so that other goroutines can read them under mu.
-	file           *os.File
-	size           int64
-	writing        bool
-	idle           sync.Cond // signalled when no goroutine is writing any more
-	closed         bool
-	flushScheduled bool          // a timer is set to write the records that were queued asynchronously
-	contended      bool          // other goroutines waited for the previous batch
-	current        *batch        // the batch being written, or nil
-	next           *batch        // records added since that write began, or nil
-	spare          []*batch      // at most two batches for reuse
-	chain          Chain         // the hash of the last written record
-	synced         syncPoint     // how far the log is known to be on disk
-	syncing        *runningSync  // nil if no sync is running
-	grown          chan struct{} // closed after the next write; nil if no stream is waiting
-	jumps          clockJumps
-	writeErr       error // the result of the last write
+	file      *os.File
+	size      int64
+	writing   bool
+	idle      sync.Cond // signalled when no goroutine is writing any more
+	closed    bool
+	lastNote  time.Time     // when Note was last called
+	contended bool          // other goroutines waited for the previous batch
+	current   *batch        // the batch being written, or nil
+	next      *batch        // records added since that write began, or nil
+	spare     []*batch      // at most two batches for reuse
+	chain     Chain         // the hash of the last written record
+	synced    syncPoint     // how far the log is known to be on disk
+	syncing   *runningSync  // nil if no sync is running
+	grown     chan struct{} // closed after the next write; nil if no stream is waiting
+	jumps     clockJumps
+	writeErr  error // the result of the last write
 }
 
 // Open opens or creates the log in c.Dir.
