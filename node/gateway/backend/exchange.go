@@ -1,6 +1,7 @@
 package backend
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"net/http"
@@ -47,13 +48,15 @@ type Exchange struct {
 	cancel    context.CancelCauseFunc
 	unbind    func() bool // detaches the exchange from the client's request, so that it can outlive it
 	results   chan result
-	outlet    outlet   // receives messages from the session's GET stream
-	backlog   []result // Next returns these first
+	failure   chan error // gets the error with which the response has ended; it has room, so that run need not wait for Next
+	outlet    outlet     // receives messages from the session's GET stream
+	backlog   []Event    // Next returns these first
 	questions Questions
 	admission budget.Admission // the call's charge, once the exchange has outlived the client's request
 	finished  atomic.Bool      // the upstream has stopped working on the request
 	// drainTimer closes the permit of a finished exchange, unless the upstream ends its response first. See closePermit.
-	drainTimer atomic.Pointer[time.Timer]
+	drainTimer  atomic.Pointer[time.Timer]
+	hasReturned atomic.Bool // run no longer uses the permit
 	// isClaimed is set by run before it sends the request, or by End if that comes first.
 	isClaimed atomic.Bool
 	// hasSignOfRunning is set once the session's GET stream has brought more than log messages, such as progress or a request for input.
@@ -62,7 +65,6 @@ type Exchange struct {
 
 type result struct {
 	event Event
-	err   error
 	// isBarrier marks a result without content. Sending it waits until the previous event has been delivered.
 	isBarrier bool
 }
@@ -111,7 +113,7 @@ func (c *Client) Call(ctx context.Context, p *permit.Permit, level func() string
 }
 
 func (s *Session) start(ctx context.Context, p *permit.Permit, id jsontext.Value, out Request) *Exchange {
-	x := &Exchange{ID: id, Session: s, began: time.Now(), permit: p.Detach(), results: make(chan result)}
+	x := &Exchange{ID: id, Session: s, began: time.Now(), permit: p.Detach(), results: make(chan result), failure: make(chan error, 1)}
 	x.ctx, x.cancel = context.WithCancelCause(x.permit.Context())
 	x.bind(ctx)
 	s.router.addExchange(x)
@@ -146,13 +148,14 @@ func (x *Exchange) Next() (Event, error) {
 			if r.isBarrier {
 				continue
 			}
-			if r.err == nil { // the event may be the reply, which must not overtake the progress that has already arrived
-				x.backlog = x.Session.router.takeNotices(&x.outlet)
-			}
+			// The event may be the reply, which must not overtake the progress that has already arrived.
+			x.backlog = x.Session.router.takeNotices(&x.outlet)
 			if len(x.backlog) == 0 {
-				return r.event, r.err
+				return r.event, nil
 			}
-			x.backlog = append(x.backlog, r)
+			x.backlog = append(x.backlog, r.event)
+		case err := <-x.failure:
+			return Event{}, cmp.Or(context.Cause(x.ctx), err) // a revocation meanwhile takes precedence
 		case <-x.outlet.ready:
 			if e, ok := x.Session.router.take(&x.outlet); ok {
 				x.hasSignOfRunning = x.hasSignOfRunning || !isLog(e.Data)
@@ -162,9 +165,9 @@ func (x *Exchange) Next() (Event, error) {
 			return Event{}, context.Cause(x.ctx)
 		}
 	}
-	r := x.backlog[0]
+	e := x.backlog[0]
 	x.backlog = slices.Delete(x.backlog, 0, 1)
-	return r.event, r.err
+	return e, nil
 }
 
 func isLog(body []byte) bool {
@@ -174,38 +177,37 @@ func isLog(body []byte) bool {
 
 func (x *Exchange) run(out Request) {
 	task.GrowStack()
-	if err := task.Try(func() { x.sendAndReceive(out) }); err != nil {
-		x.emit(Event{}, err)
+	if err := task.Run(func() error { return x.sendAndReceive(out) }); err != nil {
+		x.failure <- err
 	}
-	<-x.ctx.Done()
-	if timer := x.drainTimer.Load(); timer != nil && timer.Stop() {
-		x.permit.Close()
-	}
+	x.hasReturned.Store(true)
+	x.endDrain()
 }
 
-func (x *Exchange) sendAndReceive(out Request) {
+// sendAndReceive returns nil only if the exchange was cancelled.
+func (x *Exchange) sendAndReceive(out Request) error {
 	stopwatch := x.permit.Request().Client.Stopwatch
 	stopwatch.BeginWait()
 	x.Session.settling.wait(x)
 	stopwatch.EndWait()
 	if x.ctx.Err() != nil || x.isClaimed.Swap(true) {
-		return
+		return nil
 	}
 	err := x.receive(out)
 	if x.ctx.Err() != nil {
-		return
+		return nil
 	}
 	x.Finish()
 	if _, isStatus := errors.AsType[StatusError](err); isStatus && !x.Session.announces(out.Method) && !x.mayRunTool() {
 		// Some servers answer an unknown method with an HTTP error. Convert that to the JSON-RPC error that clients expect.
-		x.emit(messageEvent(mcp.ErrorBody(x.ID, mcp.CodeMethodNotFound, "the server does not know the method", nil)), nil)
+		x.emit(messageEvent(mcp.ErrorBody(x.ID, mcp.CodeMethodNotFound, "the server does not know the method", nil)))
 	}
-	x.emit(Event{}, err)
+	return err
 }
 
 // emit passes an event to Next. It returns only when a large event has been delivered, because reading on gives back the event's charge.
-func (x *Exchange) emit(e Event, err error) {
-	x.send(result{event: e, err: err})
+func (x *Exchange) emit(e Event) {
+	x.send(result{event: e})
 	if len(e.Data) >= budget.Small {
 		x.send(result{isBarrier: true})
 	}
@@ -291,7 +293,7 @@ func (x *Exchange) emitAll(resp *http.Response, delay *time.Duration) (lastID st
 			*delay = d
 		}
 		if e.IsMessage() {
-			x.emit(e, nil)
+			x.emit(e)
 		}
 	}
 	return lastID, err
@@ -334,9 +336,19 @@ func (x *Exchange) End() {
 // which the client does not wait. Servers end an event stream in a separate write, and breaking off before that would close an HTTP/1.1
 // connection, so that the next call needs a new TLS handshake.
 func (x *Exchange) closePermit() {
-	if x.finished.Load() {
-		x.drainTimer.Store(task.AfterFunc(drainTimeout, x.permit.Close))
-	} else {
+	if !x.finished.Load() || x.hasReturned.Load() {
+		x.permit.Close()
+		return
+	}
+	x.drainTimer.Store(task.AfterFunc(drainTimeout, x.permit.Close))
+	if x.hasReturned.Load() { // run may have missed the timer
+		x.endDrain()
+	}
+}
+
+// endDrain closes the permit now if drainTimer is waiting to do so.
+func (x *Exchange) endDrain() {
+	if timer := x.drainTimer.Load(); timer != nil && timer.Stop() {
 		x.permit.Close()
 	}
 }

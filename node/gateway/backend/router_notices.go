@@ -85,11 +85,11 @@ func (r *router) noticeOutletLocked() *outlet {
 }
 
 // takeNotices returns all the notices that a call can deliver now.
-func (r *router) takeNotices(o *outlet) (taken []result) {
+func (r *router) takeNotices(o *outlet) (taken []Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	for body := r.notices.take(o); body != nil; body = r.notices.take(o) {
-		taken = append(taken, result{event: outOfBandEvent(body)})
+		taken = append(taken, outOfBandEvent(body))
 	}
 	return taken
 }
