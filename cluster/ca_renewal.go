@@ -38,7 +38,7 @@ func (rn *renewer) runRenewal(ctx context.Context) {
 			health.ReportJob(ctx, nil)
 			repeats.Reset()
 			bounded, cancel := context.WithTimeout(ctx, checkInterval)
-			waitAny(bounded, nodes, cluster, settings)
+			raftfsm.WaitAny(bounded, nodes, cluster, settings)
 			cancel()
 			continue
 		}

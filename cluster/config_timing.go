@@ -9,8 +9,6 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // Preset selects the timeouts between nodes. It must be the same on every node of a cluster.
@@ -83,18 +81,4 @@ func signal[T any](c chan<- T) {
 	case c <- nothing:
 	default:
 	}
-}
-
-// waitAny blocks until one of the watches fires or ctx ends.
-func waitAny(ctx context.Context, watches ...raftfsm.Watch) {
-	ctx, stop := context.WithCancel(ctx)
-	defer stop()
-	var waiting task.WaitGroup
-	for _, watch := range watches {
-		waiting.Go(func() {
-			_ = watch.Wait(ctx)
-			stop()
-		})
-	}
-	waiting.Wait()
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -117,7 +118,7 @@ func (at *appliedTracker) save() error {
 func (at *appliedTracker) run(ctx context.Context) {
 	health.ReportJob(ctx, nil)
 	for ctx.Err() == nil {
-		pause(ctx, appliedSaveInterval)
+		pause(ctx, retry.UntilBeat(appliedSaveInterval))
 		health.ReportJob(ctx, at.save())
 	}
 }

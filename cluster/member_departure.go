@@ -213,7 +213,7 @@ func (dp *departure) syncDirectory(ctx context.Context) {
 			pause(ctx, time.Second)
 			continue
 		}
-		waitAny(ctx, nodes, cluster)
+		raftfsm.WaitAny(ctx, nodes, cluster)
 	}
 }
 

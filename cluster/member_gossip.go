@@ -9,6 +9,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/gossip"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // gossiper runs this node's side of the gossip protocol.
@@ -38,8 +40,8 @@ func (gs *gossiper) runGossip(ctx context.Context) {
 		if _, formed := view.Cluster(); formed {
 			health.ReportJob(ctx, gs.syncGossipKeys())
 		}
-		bounded, cancel := context.WithTimeout(ctx, 5*time.Second)
-		waitAny(bounded, cluster, keyrings)
+		bounded, cancel := context.WithTimeout(ctx, retry.UntilBeat(5*time.Second))
+		raftfsm.WaitAny(bounded, cluster, keyrings)
 		cancel()
 		if ctx.Err() != nil {
 			gs.stopGossip()

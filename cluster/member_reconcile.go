@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -43,13 +44,12 @@ const (
 // reconcileLoop is the leader task that makes the Raft configuration match the membership records. No other code changes the configuration.
 // It makes one change at a time and never relies on gossip.
 func (mb *membership) reconcileLoop(ctx context.Context) {
-	tick := time.Tick(time.Second)
 	healthy := map[string]time.Duration{} // by node id, since when the node has been healthy
 	began := mb.bootTime()
 	for {
 		health.ReportJob(ctx, mb.reconcile(healthy, began))
 		select {
-		case <-tick:
+		case <-time.After(retry.UntilBeat(time.Second)):
 		case <-mb.kick:
 		case <-ctx.Done():
 			return

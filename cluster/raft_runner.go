@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/raftnet"
 	"github.com/sallyport-gateway/sallyport/cluster/storage"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -284,16 +285,18 @@ func (rr *raftRunner) raftConfig(logger hclog.Logger) *raft.Config {
 // watchDisk periodically tests whether files can be written, and recreates the reserve. It stops the node if its disk is broken. Such a
 // node could not write audit records.
 func (rr *raftRunner) watchDisk() {
-	for interval := time.Duration(0); pause(rr.ctx, interval); {
+	for rr.ctx.Err() == nil {
 		if err := rr.store.CheckWritable(); err != nil {
 			rr.fail(err)
 			return
 		}
 		rr.disk.Probe(rr.dataDir.Path)
 		rr.reserve.Refill(rr.disk, rr.log)
-		if interval = 5 * time.Second; rr.disk.Low() {
+		interval := 5 * time.Second
+		if rr.disk.Low() {
 			interval = time.Second // resume calls soon after space is freed
 		}
+		pause(rr.ctx, retry.UntilBeat(interval))
 	}
 }
 

@@ -162,7 +162,8 @@ func (f *Tracker) Poll(ctx context.Context, prove func(context.Context) error, l
 			if !ok {
 				break // the check is already invalid, for example because the state was rolled back during it
 			}
-			pause = max(f.bound/5-age, retryAfter) // the proof has been ageing since the check began
+			left := f.bound/5 - age // the proof has been ageing since the check began
+			pause = max(min(left, retry.UntilBeat(f.bound/5)), retryAfter)
 			f.lastErr.Store(nil)
 			if failing {
 				log.Info("state is proved fresh again")

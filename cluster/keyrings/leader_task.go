@@ -11,7 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -91,17 +91,9 @@ func (k *Keeper) Run(ctx context.Context) {
 
 // waitForChange blocks until a watch fires, the polling interval passes, or ctx ends.
 func waitForChange(ctx context.Context, watches ...raftfsm.Watch) {
-	ctx, cancel := context.WithTimeout(ctx, interval)
+	ctx, cancel := context.WithTimeout(ctx, retry.UntilBeat(interval))
 	defer cancel()
-	var waiting task.WaitGroup
-	for _, w := range watches {
-		waiting.Go(func() {
-			if w.Wait(ctx) == nil {
-				cancel()
-			}
-		})
-	}
-	waiting.Wait()
+	raftfsm.WaitAny(ctx, watches...)
 }
 
 // term holds a Keeper's caches for one term of leadership. Losing them only costs time.

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 )
 
@@ -89,14 +90,9 @@ const pollInterval = 5 * time.Second
 
 // Run reads the conditions periodically until ctx ends, so that watched conditions are logged and dated even if nobody asks for them.
 func (r *Registry) Run(ctx context.Context) {
-	for ticks := time.Tick(pollInterval); ; {
+	for range retry.Poll(ctx, pollInterval) {
 		r.Conditions()
 		ReportJob(ctx, nil)
-		select {
-		case <-ticks:
-		case <-ctx.Done():
-			return
-		}
 	}
 }
 

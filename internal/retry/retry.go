@@ -48,29 +48,30 @@ func Sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// Ticks yields after each interval until ctx ends. Like time.Ticker, it drops the ticks that a slow loop body misses.
+// Ticks yields after each interval until ctx ends. The first interval ends on the beat: see UntilBeat. Like time.Ticker, Ticks drops the
+// ticks that a slow loop body misses.
 func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
-	return func(yield func(time.Time) bool) { tick(ctx, time.Tick(interval), yield) }
+	return func(yield func(time.Time) bool) { tick(ctx, time.Now().Add(UntilBeat(interval)), interval, yield) }
 }
 
 // Poll is like Ticks, but also yields once at the start, even if ctx has ended.
 func Poll(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
-		if ticks := time.Tick(interval); yield(time.Now()) {
-			tick(ctx, ticks, yield)
+		now := time.Now()
+		if first := now.Add(UntilBeat(interval)); yield(now) {
+			tick(ctx, first, interval, yield)
 		}
 	}
 }
 
-func tick(ctx context.Context, ticks <-chan time.Time, yield func(time.Time) bool) {
-	for {
-		select {
-		case now := <-ticks:
-			if !yield(now) {
-				return
-			}
-		case <-ctx.Done():
+// tick keeps its own schedule, because a time.Ticker cannot begin with a shorter interval.
+func tick(ctx context.Context, due time.Time, interval time.Duration, yield func(time.Time) bool) {
+	for Sleep(ctx, time.Until(due)) == nil {
+		now := time.Now()
+		if !yield(now) {
 			return
 		}
+		missed := now.Sub(due).Truncate(interval)
+		due = due.Add(missed + interval)
 	}
 }

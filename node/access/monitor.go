@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -83,7 +84,7 @@ func (m *Monitor) Run(ctx context.Context, pending Pending) {
 		view := m.state.Read()
 		revocations := view.WatchRevocations()
 		m.sweep(tracker.Next(view))
-		pause, cancel := context.WithTimeout(ctx, sweepInterval)
+		pause, cancel := context.WithTimeout(ctx, retry.UntilBeat(sweepInterval))
 		_ = revocations.Wait(pause) // a revocation cuts the pause short
 		cancel()
 	}
@@ -91,8 +92,12 @@ func (m *Monitor) Run(ctx context.Context, pending Pending) {
 
 // sweep ends the streams of a stale node, and evaluates the guards that are due or that the changes may concern.
 func (m *Monitor) sweep(changes Changes) {
+	guards := m.open()
+	if len(guards) == 0 {
+		return
+	}
 	_, stale := m.freshness.Within(0)
-	for _, g := range m.open() {
+	for _, g := range guards {
 		var isDue bool
 		var terms Terms
 		task.Locked(&g.mu, func() { isDue, terms = !g.evaluated || g.isDueLocked(), g.terms })

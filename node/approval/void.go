@@ -39,7 +39,7 @@ func (s *Service) KeepVoid(ctx context.Context) {
 		}
 		health.ReportJob(ctx, err)
 		_ = retry.Sleep(ctx, rest)
-		wait, cancel := context.WithTimeout(ctx, voidInterval)
+		wait, cancel := context.WithTimeout(ctx, retry.UntilBeat(voidInterval))
 		_ = changed.Wait(wait)
 		cancel()
 	}

@@ -70,7 +70,7 @@ func Announce(ctx context.Context, s *Service, network http.RoundTripper, condit
 		select {
 		case d := <-w.results:
 			d.to.note(d)
-		case <-time.After(announceInterval):
+		case <-time.After(retry.UntilBeat(announceInterval)):
 		case <-ctx.Done():
 			for role := range w.webhooks {
 				w.condition(role).Remove()

@@ -105,7 +105,7 @@ const sealEvery = 5 * time.Second
 func (m *Manager) SealQueries(ctx context.Context) {
 	for {
 		health.ReportJob(ctx, m.sealQueries(ctx))
-		if retry.Sleep(ctx, sealEvery) != nil {
+		if retry.Sleep(ctx, retry.UntilBeat(sealEvery)) != nil {
 			return
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/config"
@@ -136,6 +137,7 @@ func waitFlag(c *cobra.Command, wait *bool) {
 // serve runs a node until it stops. The command's context ends at the first SIGTERM or SIGINT.
 func (a *app) serve(c *cobra.Command, cfg config.Node, wait bool, start func(context.Context, *slog.Logger) (*server.Node, error)) error {
 	defer paceCollector()()
+	retry.StartBeat()
 	log, restoreLog := task.RecordPanics(nodeLogger(c.ErrOrStderr(), cfg, isTerminal(c.ErrOrStderr())).Handler())
 	defer restoreLog()
 	unsetMalformedOTel(log)

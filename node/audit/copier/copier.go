@@ -94,17 +94,17 @@ func (c *Copier) Run(ctx context.Context) {
 		}
 	}
 	working.Go(func() { task.Keep(ctx, c.watchHeads) })
-	scan, hangUp := time.NewTicker(scanInterval), time.NewTicker(hangUpInterval)
-	defer scan.Stop()
+	hangUp := time.NewTicker(hangUpInterval)
 	defer hangUp.Stop()
 	for ctx.Err() == nil {
 		for _, p := range c.duePulls() {
 			working.Go(func() { c.runPull(ctx, p) })
 		}
-		_ = retry.Sleep(ctx, scanPause) // the loop checks ctx
+		scanned := time.Now()
 		select {
 		case <-c.wake:
-		case <-scan.C:
+			_ = retry.Sleep(ctx, scanPause-time.Since(scanned)) // the loop checks ctx
+		case <-time.After(retry.UntilBeat(scanInterval)):
 		case <-hangUp.C:
 			c.Transport.CloseIdleConnections()
 		case <-ctx.Done():

@@ -22,6 +22,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/format"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
@@ -72,8 +73,6 @@ func keepCounting(
 	ctx context.Context, wake <-chan chan struct{}, count func(context.Context) error, save func() error,
 	background ...func(context.Context) error,
 ) {
-	tick := time.NewTicker(countInterval)
-	defer tick.Stop()
 	var saveErr error
 	var nextSave time.Time
 	for counted := make(chan struct{}); ; {
@@ -92,7 +91,7 @@ func keepCounting(
 		counted = make(chan struct{})
 		select {
 		case counted = <-wake:
-		case <-tick.C:
+		case <-time.After(retry.UntilBeat(countInterval)):
 		case <-ctx.Done():
 		}
 	}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/internal/retry"
 )
 
 // Budget holds the call counts that other nodes have reported for cluster-wide limits. Gossip delivers a report in about a second, so the
@@ -117,17 +118,9 @@ func (b *Budget) Receive(message []byte) {
 
 // Gossip gossips this node's call counts every second, until ctx ends.
 func (b *Budget) Gossip(ctx context.Context, used func(time.Time) map[uint64]uint32) {
-	tick := time.NewTicker(reportInterval)
-	defer tick.Stop()
 	health.ReportJob(ctx, nil)
 	told := 0
-	for {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			return
-		}
-		now := time.Now()
+	for now := range retry.Ticks(ctx, reportInterval) {
 		b.sweep(now)
 		use := used(now)
 		limits := slices.SortedFunc(maps.Keys(use), func(i, j uint64) int { return int(use[j]) - int(use[i]) })

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
@@ -14,8 +13,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// pollInterval is how often the leader looks for work.
-const pollInterval = 200 * time.Millisecond
+// pollInterval is how often the leader looks for work. Other loops wake the node every quarter of a second too.
+const pollInterval = 250 * time.Millisecond
 
 // pauseAfterScan returns how long the leader waits after it has found so many due credentials. Each scan reads the whole backlog again,
 // so at a fixed interval a leader that has fallen behind would have ever less time to catch up. Renew does not wait for a scan.
@@ -51,7 +50,7 @@ func (r *Refresher) Run(ctx context.Context) {
 				backoff.Reset()
 			}
 		}
-		if retry.Sleep(ctx, pauseAfterScan(due)) != nil {
+		if retry.Sleep(ctx, retry.UntilBeat(pauseAfterScan(due))) != nil {
 			return
 		}
 	}
@@ -63,17 +62,18 @@ const rescanInterval = time.Minute
 
 // followSettings applies the present settings to the credentials that were last refreshed under earlier ones.
 func (r *Refresher) followSettings(ctx context.Context) {
-	for {
+	for ctx.Err() == nil {
 		view := r.Store.Read()
 		scanned := time.Now()
 		settings := []raftfsm.Watch{view.WatchUpstreams(), view.WatchIdentityProviders(), view.WatchSettings()}
 		r.applyReuseRules(ctx, view)
 		r.enforceKeepAlive(view)
-		for waiting := true; waiting; waiting = !slices.ContainsFunc(settings, raftfsm.Watch.Fired) && time.Since(scanned) < rescanInterval {
-			if retry.Sleep(ctx, pollInterval) != nil {
-				return
-			}
+		if retry.Sleep(ctx, pollInterval) != nil { // a series of changes shares one scan
+			return
 		}
+		idle, cancel := context.WithDeadline(ctx, scanned.Add(rescanInterval))
+		raftfsm.WaitAny(idle, settings...)
+		cancel()
 	}
 }
 

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"reflect"
 	"runtime"
 	"slices"
 )
@@ -42,6 +43,16 @@ func (s *Signal) Wait(ctx context.Context) error {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+}
+
+// WaitAny returns when one of the signals has fired, or ctx has ended.
+func WaitAny(ctx context.Context, signals []*Signal) {
+	defer runtime.KeepAlive(signals) // as in Wait
+	cases := []reflect.SelectCase{{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(ctx.Done())}}
+	for _, s := range signals {
+		cases = append(cases, reflect.SelectCase{Dir: reflect.SelectRecv, Chan: reflect.ValueOf(s.channel())})
+	}
+	reflect.Select(cases)
 }
 
 // WatchTable fires when a commit after db writes to the table. Versions that return the same Signal have the same records in it.

@@ -96,3 +96,23 @@ func TestAbandonedWatchesAndWatchedRecordsAreGarbageCollected(t *testing.T) {
 	}
 	runtime.KeepAlive(kept)
 }
+
+func TestWaitAnyReturnsAtTheFirstSignalOrWithItsContext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		for fired := range 3 {
+			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+			signals := []*Signal{NewSignal(), NewSignal(), nil}
+			want := time.Minute
+			if signals[fired] != nil {
+				want = time.Second
+				time.AfterFunc(want, signals[fired].Fire)
+			}
+			began := time.Now()
+			WaitAny(ctx, signals)
+			cancel()
+			if got := time.Since(began); got != want {
+				t.Errorf("signal %d: WaitAny returned after %s, want %s", fired, got, want)
+			}
+		}
+	})
+}
