@@ -137,6 +137,7 @@ func waitFlag(c *cobra.Command, wait *bool) {
 // serve runs a node until it stops. The command's context ends at the first SIGTERM or SIGINT.
 func (a *app) serve(c *cobra.Command, cfg config.Node, wait bool, start func(context.Context, *slog.Logger) (*server.Node, error)) error {
 	defer paceCollector()()
+	relaxTimers()
 	retry.StartBeat()
 	log, restoreLog := task.RecordPanics(nodeLogger(c.ErrOrStderr(), cfg, isTerminal(c.ErrOrStderr())).Handler())
 	defer restoreLog()
