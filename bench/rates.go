@@ -38,6 +38,7 @@ type fixedRate struct {
 	goal      float64
 }
 
+// fixedRates has the goals beside release 0.8.0. Raise those below 1 when a later release becomes the baseline.
 func fixedRates() []fixedRate {
 	return []fixedRate{{noLoad, 0.80}, {20, 0.85}, {200, 0.85}, {2000, 1.03}, {fullLoad, 1.03}}
 }
@@ -220,7 +221,8 @@ func callAtRate(ctx context.Context, calls scenario, on server) error {
 func costsDuring(servers []ratedServer, work func() error) (costs []peer.Scheduling, err error) {
 	costs = make([]peer.Scheduling, len(servers))
 	for i, one := range servers {
-		if costs[i], err = one.scheduling(); err != nil {
+		costs[i], err = one.scheduling()
+		if err != nil {
 			return nil, err
 		}
 	}
