@@ -8,16 +8,9 @@ import (
 	"time"
 )
 
-// startTestBeat starts a beat in virtual time, and returns its origin.
-func startTestBeat(t *testing.T) time.Time {
-	StartBeat()
-	t.Cleanup(func() { beatOrigin.Store(nil) })
-	return *beatOrigin.Load()
-}
-
 func TestLoopsThatBeginAtDifferentTimesWakeTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		origin := startTestBeat(t)
+		time.Sleep(time.Until(beatOrigin))
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		const quarter = 250 * time.Millisecond
@@ -30,7 +23,7 @@ func TestLoopsThatBeginAtDifferentTimesWakeTogether(t *testing.T) {
 					t.Errorf("the first tick of %s came after %s, want it on time or less than a second early", interval, first)
 				}
 				for i, tick := range ticks {
-					if offset := tick.Sub(origin) % quarter; offset != 0 {
+					if offset := tick.Sub(beatOrigin) % quarter; offset != 0 {
 						t.Errorf("tick %d of %s is %s off the beat", i, interval, offset)
 					}
 					if i > 0 && tick.Sub(ticks[i-1]) != interval {
@@ -47,8 +40,7 @@ func TestEachProcessHasItsOwnPhase(t *testing.T) {
 	phases := map[time.Duration]bool{}
 	for range 10 {
 		synctest.Test(t, func(t *testing.T) { // every bubble begins at the same time
-			startTestBeat(t)
-			phases[UntilBeat(time.Second)] = true
+			phases[time.Since(newBeatOrigin())] = true
 		})
 	}
 	if len(phases) < 9 {

@@ -17,7 +17,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/config"
@@ -138,7 +137,6 @@ func waitFlag(c *cobra.Command, wait *bool) {
 func (a *app) serve(c *cobra.Command, cfg config.Node, wait bool, start func(context.Context, *slog.Logger) (*server.Node, error)) error {
 	defer paceCollector()()
 	relaxTimers()
-	retry.StartBeat()
 	log, restoreLog := task.RecordPanics(nodeLogger(c.ErrOrStderr(), cfg, isTerminal(c.ErrOrStderr())).Handler())
 	defer restoreLog()
 	unsetMalformedOTel(log)
