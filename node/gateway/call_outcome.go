@@ -74,7 +74,7 @@ func judgeFailure(req *pipeline.Request, out *pipeline.Outcome, failure *pipelin
 	answer := answerBehind(req, out, failure)
 	call := answer.judge(u, failure)
 	isUnanswered := pipeline.IsOutage(failure) && answer.status < http.StatusBadRequest // no connection, a timeout or a broken response
-	if isUnanswered || errors.Is(failure, pipeline.ErrNoEndpoint) {
+	if isUnanswered || errors.Is(failure, pipeline.ErrNoEndpoint) || errors.Is(failure, pipeline.ErrCredentialWanted) {
 		call.IsFault = true
 	}
 	return call, true

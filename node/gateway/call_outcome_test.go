@@ -135,6 +135,16 @@ func TestOnlyErrorsThatConcernEveryCallerAffectUpstreamHealthImmediately(t *test
 	}
 }
 
+func TestRefusedKeyIsAFaultOnlyIfTheUpstreamCannotTellCallersApart(t *testing.T) {
+	for name, passed := range map[string][]string{"shared": nil, "with the caller's header": {"X-Tenant"}} {
+		u := &raftfsm.Upstream{Name: "u", Grant: raftfsm.GrantStatic, PassHeaders: passed}
+		refusal := &pipeline.Error{Err: pipeline.ErrCredentialRefused}
+		if got, _ := judgeFailure(&pipeline.Request{Upstream: u}, &pipeline.Outcome{}, refusal); got.IsFault != (passed == nil) {
+			t.Errorf("%s: IsFault is %t, want %t", name, got.IsFault, passed == nil)
+		}
+	}
+}
+
 func TestOnlyTheUpstreamsOwnFailuresAreFaults(t *testing.T) {
 	const otherErrorReply = `{"jsonrpc":"2.0","id":$ID,"error":{"code":-32000,"message":"its own words"}}`
 	for name, test := range map[string]struct {
@@ -142,15 +152,15 @@ func TestOnlyTheUpstreamsOwnFailuresAreFaults(t *testing.T) {
 		body    string
 		isFault bool
 	}{
-		"no connection":             {0, "", true},
-		"a crash":                   {500, "oops", true},
-		"a proxy's error":           {502, "{}", true},
-		"unavailable, as a call":    {503, otherErrorReply, true},
-		"a tool throws":             {500, internalErrorReply, false},
-		"a tool fails":              {200, failedResultReply, false},
-		"the shared key is refused": {401, "{}", true},
-		"no endpoint":               {404, "not found", true},
-		"a quota":                   {429, "{}", false},
+		"no connection":          {0, "", true},
+		"a crash":                {500, "oops", true},
+		"a proxy's error":        {502, "{}", true},
+		"unavailable, as a call": {503, otherErrorReply, true},
+		"a tool throws":          {500, internalErrorReply, false},
+		"a tool fails":           {200, failedResultReply, false},
+		"a key is missing":       {401, "{}", true},
+		"no endpoint":            {404, "not found", true},
+		"a quota":                {429, "{}", false},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, s *server, c caller) {
