@@ -137,7 +137,8 @@ func takeTurns(ctx context.Context, turn scenario, servers []server) ([]time.Dur
 		}
 	}
 	for i, on := range servers {
-		if spent[i] += on.used().CPU; spent[i] <= 0 {
+		spent[i] += on.used().CPU
+		if spent[i] <= 0 {
 			return nil, errNoCPUTime
 		}
 	}

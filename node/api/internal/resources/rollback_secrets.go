@@ -56,7 +56,8 @@ func fillSecrets(edits []*edit, given []wire.GivenSecret) error {
 		}
 		placeholders[position].Fill(secret.Value.Value())
 		var err error
-		if e.document, err = manifest.Reveal(r); err != nil {
+		e.document, err = manifest.Reveal(r)
+		if err != nil {
 			return err
 		}
 		e.givenSecrets++
@@ -113,7 +114,8 @@ func (a *API) previewWithoutSecrets(ctx context.Context, v raftfsm.View, e *edit
 			p.Fill(crypto.SecretString("https://webhook.invalid/"))
 		}
 	}
-	if e.document, err = manifest.Reveal(r); err != nil {
+	e.document, err = manifest.Reveal(r)
+	if err != nil {
 		return err
 	}
 	forbidden := e.Forbidden
