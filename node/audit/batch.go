@@ -14,11 +14,11 @@ var errClosed = fmt.Errorf("%w: the log is closed", ErrUnwritable)
 
 // batch holds records that are written in one system call.
 type batch struct {
-	lines []byte        // encoded records, with hash placeholders until they are written
-	noted bool          // the batch has records from Log.Note, for which no caller waits
-	timer *time.Timer   // has the noted records written after noteDelay; may be nil
-	done  chan struct{} // closed once err is set; nil if no goroutine is waiting
-	err   error
+	lines   []byte        // encoded records, with hash placeholders until they are written
+	noted   bool          // the batch has records from Log.Note, for which no caller waits
+	isTimed bool          // Log.noteTimer is running for this batch
+	done    chan struct{} // closed once err is set; nil if no goroutine is waiting
+	err     error
 }
 
 // ended sets the batch's result and wakes its waiters. The caller holds Log.mu.
@@ -96,8 +96,14 @@ func (l *Log) Note(r Record) {
 	case isQuiet: // the record would probably wait in vain for another, and the timer would wake the node once more
 		l.writing = true
 		task.Go(l.writeRest)
-	case b.timer == nil:
-		b.timer = task.AfterFunc(noteDelay, l.writeNoted)
+	case b.isTimed:
+		return
+	case l.noteTimer == nil:
+		b.isTimed = true
+		l.noteTimer = task.AfterFunc(noteDelay, l.writeNoted)
+	default:
+		b.isTimed = true
+		l.noteTimer.Reset(noteDelay)
 	}
 }
 
@@ -226,8 +232,9 @@ func (l *Log) yieldToWriters() {
 // writeNext writes the next batch. The caller holds l.mu, which is released during the write.
 func (l *Log) writeNext() error {
 	b := l.next
-	if b.timer != nil {
-		b.timer.Stop()
+	if b.isTimed {
+		b.isTimed = false
+		l.noteTimer.Stop()
 	}
 	l.current = b
 	l.next = nil

@@ -73,6 +73,7 @@ type Log struct {
 	idle      sync.Cond // signalled when no goroutine is writing any more
 	closed    bool
 	lastNote  time.Time     // when Note was last called
+	noteTimer *time.Timer   // has noted records written after noteDelay; nil until it is first needed
 	contended bool          // other goroutines waited for the previous batch
 	current   *batch        // the batch being written, or nil
 	next      *batch        // records added since that write began, or nil
