@@ -50,7 +50,7 @@ func (e editor) confirmDeletion(q *request) error {
 func (e editor) delete(q *request) error {
 	name := wire.ResourceName{Kind: e.Kind, Name: q.Value("id")}
 	q.kind = e.Kind
-	if _, err := q.openDraft(e.Kind, name.Name); err != nil {
+	if err := q.checkVersion(e.Kind, name.Name); err != nil {
 		return err
 	}
 	if q.Meanwhile != nil {

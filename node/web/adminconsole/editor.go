@@ -134,8 +134,7 @@ func (e editor) noteOtherChanges(q *request, d *manifest.Document) error {
 	if d.Head().Metadata.Name != q.Value("name") {
 		return nil
 	}
-	_, err := q.openDraft(e.Kind, q.Value("name"))
-	return err
+	return q.checkVersion(e.Kind, q.Value("name"))
 }
 
 func (e editor) proposeMerge(q *request, d *manifest.Document) error {

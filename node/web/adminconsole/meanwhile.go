@@ -63,6 +63,15 @@ func (q *request) openDraft(kind manifest.Kind, name string) (*client.Draft, err
 	return draft, err
 }
 
+// checkVersion sets q.Meanwhile as openDraft does, for a form that needs no draft.
+func (q *request) checkVersion(kind manifest.Kind, name string) error {
+	if version, _ := q.submittedVersion(); version == "" {
+		return nil
+	}
+	_, err := q.openDraft(kind, name)
+	return err
+}
+
 // submittedVersion returns the ETag that the request's form was opened with. It is empty if the resource did not exist then.
 func (q *request) submittedVersion() (etag string, ok bool) {
 	return q.r.PostForm.Get(versionField), q.r.PostForm.Has(versionField)
