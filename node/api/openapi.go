@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -35,6 +36,7 @@ func serveOpenAPI(routes huma.API, log *slog.Logger) http.HandlerFunc {
 // humaConfig returns the huma configuration: OpenAPI metadata and the JSON codec for bodies.
 func humaConfig(version string) huma.Config {
 	cfg := huma.DefaultConfig("Sallyport admin API", version)
+	cfg.Components.Schemas = huma.NewMapRegistry("#/components/schemas/", schemaName)
 	// serveOpenAPI serves the document instead.
 	cfg.OpenAPIPath = ""
 	cfg.DocsPath = ""
@@ -112,4 +114,13 @@ func (grantSchema) Schema(huma.Registry) *huma.Schema {
 		s.Enum = append(s.Enum, grant)
 	}
 	return s
+}
+
+// schemaName keeps the name under which releases have published the body of a rollback, because generated clients use it.
+func schemaName(t reflect.Type, hint string) string {
+	name := huma.DefaultSchemaNamer(t, hint)
+	if name == reflect.TypeFor[wire.RollbackRequest]().Name() {
+		return "ChangeTerms"
+	}
+	return name
 }
