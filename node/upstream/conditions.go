@@ -155,7 +155,11 @@ func credentialConditions(view raftfsm.View, u *raftfsm.Upstream, users userCoun
 	shared, stored := view.Credential(raftfsm.CredentialID(u.Name, raftfsm.SubjectGateway))
 	hasToken := (stored && len(shared.Sealed) > 0) || users.usable > 0
 	reason, problem := SharedFailure(view, u)
-	problem = u.Name + " has no working credential: " + problem
+	if reason == raftfsm.FailureRejected || u.SecretWithdrawn() {
+		problem = u.Name + " has no working credential: " + problem
+	} else { // the tokens that were issued earlier may still work
+		problem = "the last attempt to get a token for " + u.Name + " failed: " + problem
+	}
 
 	failed := conditionKind(reason)
 	source := u.Source()

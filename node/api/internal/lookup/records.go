@@ -39,6 +39,16 @@ func DailyUse(v raftfsm.View, kind raftfsm.CapKind, name string) manifest.DailyU
 	return manifest.DailyUse{Reserved: v.DailyCount(key, day).Reserved, PerDay: perDay, Resets: day.End()}
 }
 
+// isOutageNote reports whether a record only notes a failure of the token endpoint, at an upstream whose tokens all belong to accounts.
+// The gateway has no credential of its own to repair there, and an account that the failure has cost is counted by itself.
+func isOutageNote(c *raftfsm.Credential) bool {
+	switch c.Grant {
+	case raftfsm.GrantAuthorizationCode, raftfsm.GrantTokenExchange, raftfsm.GrantJWTBearerOBO, raftfsm.GrantIDJAG:
+		return c.FailureReason == raftfsm.FailureUnreachable || c.FailureReason == raftfsm.FailureAnswer
+	}
+	return false
+}
+
 // RepairedBy returns NeedsUser or NeedsOperator if the credential needs repair, and "" otherwise. A revoked account needs none,
 // because the revocation was deliberate.
 func RepairedBy(c *raftfsm.Credential, now int64) string {
@@ -55,6 +65,9 @@ func RepairedBy(c *raftfsm.Credential, now int64) string {
 		if lost || c.IsRejected() || isExpiredAccount {
 			return wire.NeedsUser
 		}
+		return ""
+	}
+	if isOutageNote(c) {
 		return ""
 	}
 	if lost || c.FailureReason != "" || c.State == raftfsm.CredentialRevoked {
