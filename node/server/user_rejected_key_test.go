@@ -63,7 +63,7 @@ func TestRejectedPersonalKeyIsShownAndLeadsToTheLink(t *testing.T) {
 	offered := p.call(g.e, alice.Token, "connect_crm")
 	assertThat(t, "the link from that tool", strings.Contains(offered, withoutInvitation(link)), offered)
 	assertPage("/connect", "The server rejected your key", "Replace key")
-	assertPage("/servers", "Your key was rejected", "Replace your key")
+	assertPage("/servers", "The server rejected your key", "Replace your key")
 
 	stream, err := g.e.protocols()["HTTP/2.0"].RoundTrip(request("subscriptions/listen", `"notifications":{"toolsListChanged":true}`))
 	assertSucceeds(t, err)

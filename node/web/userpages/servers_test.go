@@ -42,7 +42,7 @@ func TestCatalogueShowsHowToSetUpOrRequestEachServer(t *testing.T) {
 
 	page := f.browser.get(f.gateway.URL + "/")
 	page.assertPage(t, http.StatusOK, "Your servers crm state unknown Connect your account at crm",
-		"Not connected open state unknown Set up open",
+		"Not connected. open state unknown Set up open",
 		"Holidays Run by People Request access to forbidden-hr hr@corp.example",
 		"Invoices <b> Run by the team finance Request access to forbidden-ledger access.example",
 		"Handbook Pages Run by Kim To get access, ask Kim.")
