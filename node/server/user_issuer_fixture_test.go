@@ -85,7 +85,7 @@ func newProtectedUpstream(t *testing.T, eras string, i *issuer) *scriptedUpstrea
 		f := i.Holder(s.Header)
 		challenge := fmt.Sprintf(`Bearer resource_metadata="%s%s/mcp"`, u.URL, metadata)
 		switch {
-		case f == nil:
+		case f == nil, strings.Contains(s.Body, `"name":"unauthorized"`):
 			w.Header().Set("WWW-Authenticate", challenge+`, scope="read"`)
 			w.WriteHeader(http.StatusUnauthorized)
 		case strings.Contains(s.Body, `"name":"write"`) && !slices.Contains(strings.Fields(f.Scope), "write"):

@@ -52,7 +52,11 @@ func (a *Authority) explainLink(req *pipeline.Request, err error) error {
 		if tokenRefusalOf(err) == "" {
 			return err
 		}
-		return fmt.Errorf("%w at %s, because the authorization server no longer accepts it", upstream.ErrConnect, name)
+		cause := "the authorization server no longer accepts it"
+		if c, ok := a.cfg.State.Read().Credential(req.AccountCredentialID(req.Upstream)); ok && c.State == raftfsm.CredentialUncertain {
+			cause = "the authorization server gave no clear answer to a renewal, which cannot safely be repeated"
+		}
+		return fmt.Errorf("%w at %s, because %s", upstream.ErrConnect, name, cause)
 	}
 	cause := upstream.SignInProblem(a.cfg.State.Read(), req.Caller.UserID(), time.Now())
 	switch ask := upstream.QuestionOf(err); {
