@@ -16,6 +16,8 @@ const (
 	OnlyCalls    = "calls"    // the use records of allowed calls and of denials, except those of streams and lists
 	OnlyFailures = "failures" // the outcome records of failed calls
 	OnlyActivity = "activity" // all records except those of protocol traffic
+	// OnlyFailedHandshakes selects the outcome records of failed handshakes. Nodes up to version 0.8.0 ignore it.
+	OnlyFailedHandshakes = "failed-handshakes"
 )
 
 // MethodToken is the method in the record of the gateway's own request to a token endpoint. Such a request has no outcome record.
@@ -25,6 +27,9 @@ const MethodToken = "oauth/token"
 func IsCall(method string) bool {
 	return method == "tools/call" || method == "prompts/get" || method == "resources/read"
 }
+
+// IsHandshake reports whether an MCP method is the one with which a client connects to a server.
+func IsHandshake(method string) bool { return method == "initialize" || method == "server/discover" }
 
 // IsStreamOrList reports whether a method opens a stream or fetches a list. Its denial does not count as a call, because nobody need have
 // asked for it: an idle editor reopens its stream with a token that has just expired, and the gateway compares that editor's lists.
@@ -40,6 +45,13 @@ func IsFailure(status string) bool {
 
 // Failed reports whether the record has an outcome that is a failure.
 func (r Record) Failed() bool { return IsFailure(r.Status) }
+
+// isFailedHandshake reports whether the record is the outcome of a handshake that the server has failed. An error in reply to
+// server/discover is no such failure, because the client then tries initialize.
+func (r Record) isFailedHandshake() bool {
+	hasFailed := r.Status == "upstream_error" || (r.Status == "error" && r.Method == "initialize")
+	return r.Kind == KindOutcome && IsHandshake(r.Method) && hasFailed
+}
 
 // EndedInLink reports whether the caller got a link at which its user must connect an account, grant more scopes or sign in.
 func (r Record) EndedInLink() bool {
@@ -103,6 +115,8 @@ func (f *Filter) matchesCalls(r Record) bool {
 		return r.Kind == KindUse && (isDeniedCall || (r.Decision == Allowed && IsCall(r.Method)))
 	case OnlyFailures:
 		return r.Kind == KindOutcome && IsCall(r.Method) && r.Failed()
+	case OnlyFailedHandshakes:
+		return r.isFailedHandshake()
 	case OnlyActivity:
 		if r.IsProtocolTraffic() {
 			return false
@@ -116,7 +130,7 @@ func (f *Filter) indexTerms(b block) (kind, decision string) {
 	switch {
 	case f.Only == OnlyCalls:
 		return string(KindUse), f.Decision
-	case f.Only == OnlyFailures && b.MarksFailures:
+	case (f.Only == OnlyFailures || f.Only == OnlyFailedHandshakes) && b.MarksFailures:
 		return string(KindOutcome), failedDecision
 	}
 	return f.Kind, f.Decision

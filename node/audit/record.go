@@ -217,7 +217,7 @@ type Filter struct {
 	Until    time.Time `json:"Until"`
 	// Pattern selects records by UPSTREAM/ITEM, where * matches any string.
 	Pattern string `json:"Pattern,omitempty"`
-	// Approval selects the records of one approval. Only is OnlyCalls, OnlyFailures or OnlyActivity.
+	// Approval selects the records of one approval. Only is OnlyCalls, OnlyFailures, OnlyFailedHandshakes or OnlyActivity.
 	Approval string `json:"Approval,omitempty"`
 	Only     string `json:"Only,omitempty"`
 	// Merge copies each outcome into its use record, and omits the outcome record unless Kind or Only asks for it. It requires Limit. Older

@@ -40,7 +40,7 @@ func isQuick(line []byte, limit time.Duration) bool {
 	return err == nil && micros <= limit.Microseconds()
 }
 
-// addUses completes the outcomes among records with what only their use records know: the parts of the duration, and the approval.
+// addUses completes the outcomes among records with what only their use records know: the parts of the duration, the approval and the app.
 // A refused call was never sent, so all of its time is the gateway's.
 func (d *folder) addUses(ctx context.Context, records []Record, damaged *DamagedError) error {
 	f := Filter{Kind: string(KindUse), ids: map[string]bool{}}
@@ -65,6 +65,8 @@ func (d *folder) addUses(ctx context.Context, records []Record, damaged *Damaged
 		if outcome := outcomes[use.ID]; f.ids[use.ID] {
 			outcome.splitDuration(use.Time, outcome.Time)
 			outcome.Approval = use.Approval
+			outcome.Token = use.Token
+			outcome.ClientName = use.ClientName
 			delete(f.ids, use.ID)
 		}
 		return len(f.ids) > 0

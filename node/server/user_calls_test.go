@@ -50,3 +50,27 @@ func TestUsersPagesExplainAPolicysDenialButNotAChecksFailure(t *testing.T) {
 	b.assertPage(shown, http.StatusOK, denial.ID)
 	assertThat(t, "no cause on the page", !strings.Contains(shown.text, "status 502"), shown.text)
 }
+
+func TestUserFindsHerEditorsFailedHandshakeAmongHerCalls(t *testing.T) {
+	t.Parallel()
+	f := launch(t)
+	p := newPeople(t, onlyModernEra, f)
+	b := newBrowser(t, p.idp, f)
+	token := p.token("corp#alice").Token
+	keyed := newScriptedUpstream(t, onlyLegacyEra, func(w http.ResponseWriter, _ *upstreamRequest) { w.WriteHeader(http.StatusUnauthorized) })
+	for _, test := range []struct{ spec, reason string }{
+		{`{"url":"` + keyed.URL + `","credential":{"grant":"static","header":{"name":"X-Key","value":"a-wrong-key"}}}`, "refused access"},
+		{`{"url":"` + unreachableURL + `"}`, "could not be reached"},
+	} {
+		p.apply("Upstream", "upstreams/crm", test.spec)
+		var id string
+		for range 8 {
+			params := `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`
+			_, body := f.do(p.rt, f.legacy("crm", "", "0", "initialize", params, "Authorization", "Bearer "+token))
+			id = decode(t, body).Error.Data.RequestID
+		}
+		f.waitFor("the latest handshake on the page", func() bool { return id != "" && strings.Contains(b.open("/calls").text, id) })
+		shown := b.open("/calls").text
+		assertThat(t, "one line that says "+test.reason, strings.Count(shown, test.reason) == 1, shown)
+	}
+}

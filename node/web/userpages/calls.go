@@ -19,6 +19,7 @@ const PathCalls = "/calls"
 
 const (
 	maxCalls      = 50
+	maxHandshakes = 500 // failed ones that are searched, most of which are retries
 	callsPeriod   = 7 * 24 * time.Hour
 	searchTimeout = 10 * time.Second
 )
@@ -35,20 +36,15 @@ type callFinder struct {
 	running task.Flights[[]audit.Record]
 }
 
-// find returns a user's recent calls, the oldest first. The user's concurrent requests share one search, so that reloading the page does
-// not multiply the work of every node.
+// find returns a user's recent calls and failed handshakes, the oldest first. The user's concurrent requests share one search, so that
+// reloading the page does not multiply the work of every node.
 func (f *callFinder) find(ctx context.Context, user *raftfsm.User, now time.Time) ([]audit.Record, error) {
 	// Before the user's record was created, the id may have been another person's.
 	since := time.UnixMilli(max(user.CreateTime, now.Add(-callsPeriod).UnixMilli()))
-	filter := audit.Filter{User: user.ID, Since: since, Only: audit.OnlyCalls, Merge: true, Limit: maxCalls}
-	search := f.running.DoChan(fmt.Sprint(user.CreateIndex, " ", user.ID), func() (found []audit.Record, err error) {
+	search := f.running.DoChan(fmt.Sprint(user.CreateIndex, " ", user.ID), func() ([]audit.Record, error) {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), searchTimeout)
 		defer cancel()
-		err = f.records.Search(ctx, filter, func(r audit.Record) bool {
-			found = append(found, r)
-			return true
-		})
-		return audit.MergeCalls(found), err
+		return f.search(ctx, user.ID, since)
 	})
 	select {
 	case result := <-search:
@@ -56,6 +52,53 @@ func (f *callFinder) find(ctx context.Context, user *raftfsm.User, now time.Time
 	case <-ctx.Done():
 		return nil, ctx.Err()
 	}
+}
+
+// search returns the records that it has found together with an audit.MissingError, and none with any other error.
+func (f *callFinder) search(ctx context.Context, user string, since time.Time) ([]audit.Record, error) {
+	var found []audit.Record
+	var missing error
+	for _, filter := range []audit.Filter{
+		{User: user, Since: since, Merge: true, Only: audit.OnlyCalls, Limit: maxCalls},
+		{User: user, Since: since, Merge: true, Only: audit.OnlyFailedHandshakes, Kind: string(audit.KindOutcome), Limit: maxHandshakes},
+	} {
+		err := f.records.Search(ctx, filter, func(r audit.Record) bool {
+			if filter.Match(r) { // an older node sends all outcomes
+				found = append(found, r)
+			}
+			return true
+		})
+		if _, isIncomplete := errors.AsType[audit.MissingError](err); isIncomplete {
+			missing = err
+		} else if err != nil {
+			return nil, err
+		}
+	}
+	slices.SortStableFunc(found, func(a, b audit.Record) int { return a.Time.Compare(b.Time) })
+	found = withoutRetries(audit.MergeCalls(found))
+	return found[max(0, len(found)-maxCalls):], missing
+}
+
+// withoutRetries keeps only the latest of the handshakes that have failed for one app at one server in the same way, because editors
+// repeat them by themselves. records must be sorted by time.
+func withoutRetries(records []audit.Record) (kept []audit.Record) {
+	type failure struct {
+		agent, token, client, upstream, status string
+		cause                                  audit.Cause
+	}
+	seen := map[failure]bool{}
+	for _, r := range slices.Backward(records) {
+		if r.Kind == audit.KindOutcome {
+			key := failure{r.Agent, r.Token, r.ClientName, r.Upstream, r.Status, r.Cause}
+			if seen[key] {
+				continue
+			}
+			seen[key] = true
+		}
+		kept = append(kept, r)
+	}
+	slices.Reverse(kept)
+	return kept
 }
 
 // callsPage is the template data of calls.html.
@@ -125,6 +168,9 @@ func newCall(view raftfsm.View, r audit.Record, server *calledServer) call {
 	row := call{
 		callOutcome: callOutcomeOf(r), Time: r.Time.UTC(), ID: r.ID, App: appOf(view, r), Client: identity.CleanAppName(r.ClientName),
 		Tool: r.Item, Server: server,
+	}
+	if audit.IsHandshake(r.Method) {
+		row.Tool = "Connecting your app"
 	}
 	// A refusal conceals a server that the user may not use, but the reason in its record names the server and its policies.
 	isConcealed := r.Upstream != "" && server == nil

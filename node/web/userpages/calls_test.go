@@ -176,3 +176,28 @@ func TestEachUserHasOneSearchAtATime(t *testing.T) {
 		}
 	})
 }
+
+func TestFailedHandshakeIsListedOnceWithItsReason(t *testing.T) {
+	f := newFixture(t)
+	f.signIn(f.browser, "alice")
+	f.records.add("alice", "earlier-call", time.Hour)
+	handshake := func(method, status string, cause audit.Cause) {
+		r := f.records.add("alice", "", time.Minute)
+		r.Kind, r.Decision = audit.KindOutcome, ""
+		r.Method, r.Status, r.Cause = method, status, cause
+	}
+	handshake("initialize", "upstream_error", audit.CauseRejected)
+	for range 60 {
+		handshake("initialize", "upstream_error", audit.CauseUnreachable)
+	}
+	handshake("initialize", "ok", "")
+	handshake("initialize", "connect", "")
+	handshake("server/discover", "error", "")
+
+	page := f.browser.get(f.gateway.URL + "/calls")
+	page.assertPage(t, http.StatusOK, "earlier-call", "failed Connecting your app at crm Reason: the server could not be reached.", "ID61",
+		"Reason: the server refused access")
+	if got := strings.Count(page.text(), "Connecting your app"); got != 2 {
+		t.Errorf("the page lists %d handshakes, want one for each of the two reasons:\n%s", got, page.text())
+	}
+}
