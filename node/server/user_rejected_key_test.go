@@ -86,3 +86,54 @@ func TestRejectedPersonalKeyIsShownAndLeadsToTheLink(t *testing.T) {
 	p.assertServed(alice.Token)
 	g.a.waitFor("the end of the rejection", func() bool { return !p.credential("corp#alice").IsRejected() })
 }
+
+func TestStatus403RejectsAPersonalKeyUnlessItConcernsOneTool(t *testing.T) {
+	t.Parallel()
+	for _, test := range []struct {
+		name, eras, forbidden, retryAfter string
+		isRejected                        bool
+	}{
+		{name: "handshake", eras: onlyLegacyEra, forbidden: "initialize", isRejected: true},
+		{name: "list", eras: onlyModernEra, forbidden: "tools/list", isRejected: true},
+		{name: "list in a session", eras: onlyLegacyEra, forbidden: "tools/list", isRejected: true},
+		{name: "rate limit", eras: onlyModernEra, forbidden: "tools/list", retryAfter: "1"},
+		{name: "one tool", eras: onlyModernEra, forbidden: "tools/call"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			t.Parallel()
+			f := launch(t)
+			p := newPeople(t, onlyModernEra, f)
+			keyed := newScriptedUpstream(t, test.eras, func(w http.ResponseWriter, s *upstreamRequest) {
+				switch s.Method {
+				case test.forbidden:
+					w.Header().Set("Retry-After", test.retryAfter)
+					writeJSON(w, http.StatusForbidden, `{"jsonrpc":"2.0","id":`+string(s.ID)+`,"error":{"code":-32000,"message":"no"}}`)
+				case "tools/list":
+					reply(w, s, `{"resultType":"complete","tools":[{"name":"t","inputSchema":{"type":"object"}}]}`)
+				default:
+					serveSuccess(w, s)
+				}
+			})
+			p.apply("Upstream", "upstreams/crm",
+				`{"url":"`+keyed.URL+`","userData":true,"credential":{"grant":"static","eachUser":true,"header":{"name":"X-Api-Key"}}}`)
+			alice := p.token("corp#alice")
+			b := newBrowser(t, p.idp, f)
+			b.fill = url.Values{"value": {"the-key-of-alice"}}
+			b.assertPage(b.press(b.open(p.assertAskedToConnect(alice)), "enter"), http.StatusOK, "crm is connected")
+
+			bearer := []string{"Authorization", "Bearer " + alice.Token}
+			f.do(p.rt, f.modern("crm", "1", "t", "{}", bearer...))
+			params := `{"protocolVersion":"2025-11-25","capabilities":{},"clientInfo":{"name":"t","version":"1"}}`
+			opened, _ := f.do(p.rt, f.legacy("crm", "", "0", "initialize", params, bearer...))
+			_, listed := f.do(p.rt, f.legacy("crm", opened.Header.Get("Mcp-Session-Id"), "2", "tools/list", "", bearer...))
+
+			if got := strings.Contains(listed, "connect_crm"); got != test.isRejected {
+				t.Errorf("the list has the tool for the link: %t, want %t: %s", got, test.isRejected, listed)
+			}
+			if got := strings.Contains(b.open("/connect").text, "The server rejected your key"); got != test.isRejected {
+				t.Errorf("the page says that the key was rejected: %t, want %t", got, test.isRejected)
+			}
+			assertThat(t, "no repeated call", len(keyed.got("tools/call")) <= 1, len(keyed.got("tools/call")))
+		})
+	}
+}

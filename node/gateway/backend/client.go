@@ -193,7 +193,7 @@ func (c *Client) sendAndRenew(ctx context.Context, p *permit.Permit, out Request
 			resp.Body.(*roundTrip).refusesSession = true
 			return resp, nil
 		}
-		if !attempt.IsRefused(resp) {
+		if !attempt.IsRefused(resp) && !attempt.IsKeyForbidden(out.Method, resp) {
 			if err := attempt.ScopeChallenge(resp); err != nil {
 				if out.isOperation() { // unlike any other 403 of a REST API, this one says that nothing has run
 					p.Delivery().Retract()

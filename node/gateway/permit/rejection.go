@@ -3,13 +3,26 @@ package permit
 import (
 	"context"
 	"fmt"
+	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // This file handles an account or key that its upstream rejects, and that only its user can replace.
+
+// IsKeyForbidden reports whether status 403 in response to a method rejects the user's own key, as it does at many servers. Only a
+// handshake or the tool list shows that, because a server may forbid a single tool to a good key. With Retry-After, the status is a rate
+// limit. A user's key cannot be renewed, so the request is never sent again.
+func (t *Attempt) IsKeyForbidden(method string, resp *http.Response) bool {
+	if resp.StatusCode != http.StatusForbidden || t.permit.req.Upstream.Source() != raftfsm.SourcePersonalKey {
+		return false
+	}
+	return (audit.IsHandshake(method) || method == "tools/list") && resp.Header.Get("Retry-After") == ""
+}
 
 // ConfirmRejection is for a request that has failed with upstream.ErrRejected. It records the rejection if the request proves one, and
 // reports whether this or an earlier request has done so.
