@@ -103,7 +103,7 @@ func (c *churn) runEditor(ctx context.Context, signIn *editor.SignIn) {
 }
 
 func (c *churn) keepEditing(ctx context.Context) {
-	for range retry.Ticks(ctx, c.visit/editsPerVisit) {
+	for range retry.ExactTicks(ctx, c.visit/editsPerVisit) {
 		round := int(c.edits.Load())
 		c.count(ctx, &c.edits, c.cluster.nodes[round%len(c.cluster.nodes)].EditOffice(ctx, c.options.office(), round))
 	}

@@ -25,7 +25,7 @@ type heapSample struct{ minutes, bytes float64 }
 func (p *population) watchHeaps(ctx context.Context) error {
 	heaps := make([][]heapSample, len(p.cluster.nodes))
 	began := time.Now()
-	for range retry.Ticks(ctx, p.options.length/heapSamples) {
+	for range retry.ExactTicks(ctx, p.options.length/heapSamples) {
 		elapsed := time.Since(began)
 		var figures []string
 		for i, n := range p.cluster.nodes {

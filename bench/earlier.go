@@ -168,7 +168,7 @@ func awaitIdle(ctx context.Context, on server) error {
 	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	before := on.used().CPU
-	for range retry.Ticks(ctx, interval) {
+	for range retry.ExactTicks(ctx, interval) {
 		now := on.used().CPU
 		if now-before < interval/20 {
 			return nil

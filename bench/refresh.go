@@ -237,7 +237,7 @@ func newManager(l *cluster.Node, dir string) (*upstream.Manager, func() error, e
 // watch samples the leader every second until all due credentials are refreshed.
 func (m *leaderStats) watch(ctx context.Context, l *cluster.Node, lastDue, lastExpiry time.Time) error {
 	at, applied := time.Now(), l.State().Applied()
-	for range retry.Ticks(ctx, time.Second) {
+	for range retry.ExactTicks(ctx, time.Second) {
 		if !l.Leads() {
 			return errMoved
 		}

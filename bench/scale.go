@@ -113,7 +113,7 @@ func (r estateRun) populate(ctx context.Context) error {
 // awaitLastWrite returns once the node has applied nothing for two seconds.
 func (r estateRun) awaitLastWrite(ctx context.Context) error {
 	var before float64
-	for range retry.Ticks(ctx, 2*time.Second) {
+	for range retry.ExactTicks(ctx, 2*time.Second) {
 		metrics, err := readMetrics(ctx, r.Server)
 		applied := metrics["sallyport_raft_applied_index"]
 		if err != nil || applied == before {
@@ -126,7 +126,7 @@ func (r estateRun) awaitLastWrite(ctx context.Context) error {
 
 // measure records the cost that do returns, with the node's CPU time added.
 func (r estateRun) measure(name string, do func() (operationCost, error)) error {
-	before, err := r.ExactCPU()
+	before, err := r.Scheduling()
 	if err != nil {
 		return err
 	}
@@ -134,8 +134,8 @@ func (r estateRun) measure(name string, do func() (operationCost, error)) error 
 	if err != nil {
 		return fmt.Errorf("%s: %w", name, err)
 	}
-	after, err := r.ExactCPU()
-	cost.cpu += after - before
+	after, err := r.Scheduling()
+	cost.cpu += after.Since(before).CPU
 	r.costs[name] = append(r.costs[name], cost)
 	return err
 }

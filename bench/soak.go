@@ -93,7 +93,7 @@ const soakSamples = 20
 
 func watchNode(ctx context.Context, g *peer.Gateway, length time.Duration) (all []sample) {
 	began := time.Now()
-	for range retry.Ticks(ctx, max(length/soakSamples, time.Second)) {
+	for range retry.ExactTicks(ctx, max(length/soakSamples, time.Second)) {
 		one := sample{at: time.Since(began), goroutines: goroutines(ctx, g.Server), disk: sizeOf(g.Data())}
 		one.use, _ = g.Usage() // a dead node already shows up as failed requests
 		all = append(all, one)

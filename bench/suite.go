@@ -326,7 +326,7 @@ func (s *suite) replicas(ctx context.Context) (err error) {
 // write updates agents at a fixed rate until ctx ends.
 func write(ctx context.Context, to *client.Client, perSecond int) error {
 	i := 0
-	for range retry.Ticks(ctx, time.Second/time.Duration(perSecond)) {
+	for range retry.ExactTicks(ctx, time.Second/time.Duration(perSecond)) {
 		a := &manifest.Agent{
 			Envelope: manifest.Envelope{
 				APIVersion: manifest.APIVersion, Kind: manifest.KindAgent,

@@ -37,7 +37,7 @@ func (g *Gateway) Command(ctx context.Context, args ...string) (CommandCost, err
 	peak := make(chan int64)
 	go func() {
 		var most int64
-		for range retry.Ticks(watching, 2*time.Millisecond) {
+		for range retry.ExactTicks(watching, 2*time.Millisecond) {
 			most = max(most, peakMemoryOf(cmd.Process.Pid))
 		}
 		peak <- most

@@ -118,7 +118,7 @@ func (r *run) request(ctx context.Context, c Conn) error {
 
 // watch samples the counters every second, until ctx ends.
 func (r *run) watch(ctx context.Context) {
-	for range retry.Ticks(ctx, time.Second) {
+	for range retry.ExactTicks(ctx, time.Second) {
 		second := r.tally.endSecond(time.Since(r.began).Round(time.Second))
 		if r.Watch != nil {
 			r.Watch(second)

@@ -36,6 +36,19 @@ func TestLoopsThatBeginAtDifferentTimesWakeTogether(t *testing.T) {
 	})
 }
 
+func TestExactTicksIgnoreTheBeat(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		time.Sleep(time.Until(beatOrigin) + 300*time.Millisecond)
+		began := time.Now()
+		for now := range ExactTicks(t.Context(), time.Second) {
+			if first := now.Sub(began); first != time.Second {
+				t.Errorf("the first tick came after %s, want 1s", first)
+			}
+			break
+		}
+	})
+}
+
 func TestEachProcessHasItsOwnPhase(t *testing.T) {
 	phases := map[time.Duration]bool{}
 	for range 10 {

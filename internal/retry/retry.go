@@ -54,6 +54,11 @@ func Ticks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) { tick(ctx, time.Now().Add(UntilBeat(interval)), interval, yield) }
 }
 
+// ExactTicks is like Ticks, but its first interval is a whole one too, as a measurement needs.
+func ExactTicks(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
+	return func(yield func(time.Time) bool) { tick(ctx, time.Now().Add(interval), interval, yield) }
+}
+
 // Poll is like Ticks, but also yields once at the start, even if ctx has ended.
 func Poll(ctx context.Context, interval time.Duration) iter.Seq[time.Time] {
 	return func(yield func(time.Time) bool) {
