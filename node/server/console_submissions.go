@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
@@ -29,7 +30,7 @@ func newConsoleSubmissions(c *cluster.Node) adminconsole.RecordSubmission {
 			return once.Reply{}, fmt.Errorf("%w: the leader does not know the session's admin token", cluster.ErrRefused)
 		}
 		return once.Record(ctx, c, sender.ID, in.Step)
-	})
+	}, rpc.Is("too-many-forms", http.StatusTooManyRequests, once.ErrTooMany))
 	return func(ctx context.Context, adminToken crypto.Secret, step once.Step) (once.Reply, error) {
 		if !c.Read().Has(raftfsm.FeatureOneTimeForms) { // the leader may not have the route
 			return once.Reply{MayAct: true}, nil

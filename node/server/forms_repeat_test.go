@@ -149,4 +149,8 @@ func TestOutdatedFormSaysThatItReplacesAColleaguesKey(t *testing.T) {
 	form := formCase{route: "upstreams/key", page: "upstreams/key?name=desk", typed: "header=good-key-of-mine"}.open(s, o)
 	s.apply("Upstream", "upstreams/desk", keyedSpec(address, "good-key-of-theirs"))
 	assertSays(t, o.sendForm(form, s.edge), "You have both changed: a secret", "Apply anyway")
+
+	s.apply("Upstream", "upstreams/desk", keyedSpec(s.wiki.URL, "good-key-of-theirs"))
+	assertSays(t, o.sendForm(form, s.edge), "was not tested")
+	assertThat(t, "no request to the colleague's address", len(s.wiki.got("tools/list")) == 0)
 }

@@ -93,6 +93,6 @@ func rollBack(q *request) error {
 	for _, item := range answer.Items {
 		unrestored = append(unrestored, item.Unrestored()...)
 	}
-	warnings := slices.Concat(unrestored, q.api.TestGivenSecrets(q.ctx, request.Secrets), answer.WarningsAndNotes())
+	warnings := slices.Concat(unrestored, q.api.TestGivenSecrets(q.ctx, request.Secrets, answer), answer.WarningsAndNotes())
 	return q.done(link("history/show", "id", answer.Revision), "Revision "+id+" is "+answer.RollbackOutcome()+".", warnings...)
 }

@@ -25,8 +25,10 @@ type meanwhile struct {
 	// Revisions are the newest of those changes. The history lacks some kinds of change, such as the restore of a backup.
 	Revisions        []*wire.Revision
 	HasMoreRevisions bool
-	// Conflicts names the fields in which the form's edit replaces one of those changes.
+	// Conflicts names the fields that both the form and one of those changes have edited.
 	Conflicts []string
+	// IsOpenedUnknown is set if the history lacks the form's version, so that conflicts cannot be found.
+	IsOpenedUnknown bool
 
 	hasChangedSecret bool
 	opened           manifest.Resource
@@ -96,6 +98,7 @@ func (q *request) noteChangesSince(etag string, name wire.ResourceName, present 
 	case len(later) > 0 && len(later) < mostRead && len(later[len(later)-1].Changes[0].Before) > 0:
 		m.opened, err = manifest.Decode(later[len(later)-1].Changes[0].Before)
 	case present != nil:
+		m.IsOpenedUnknown = true
 		m.opened, err = copyOf(present.Resource)
 	}
 	return err
@@ -115,7 +118,8 @@ func (m *meanwhile) IsDeleted() bool { return m.present == nil }
 // rebase turns an edit of the opened version into an edit of the present one.
 func (m *meanwhile) rebase(edited manifest.Resource) (_ manifest.Resource, etag string, _ error) {
 	if m.IsDeleted() {
-		return nil, "", refuse(http.StatusPreconditionFailed, "Nothing was written. To bring it back, roll the deletion back under History.")
+		return nil, "", refuse(http.StatusPreconditionFailed,
+			"Nothing was written. To bring back "+m.Name.Name+", roll its deletion back under History.")
 	}
 	var documents [3][]byte
 	for i, r := range []manifest.Resource{m.opened, edited, m.present.Resource} {

@@ -13,7 +13,7 @@ import (
 
 // merger joins two edits of one JSON document, as version control does with text. An absent value is nil.
 type merger struct {
-	// conflicts has the dotted paths at which the edits contradict each other. The result has our value there.
+	// conflicts has the dotted paths at which the edits overlap. Where they contradict each other, the result has our value.
 	conflicts []string
 }
 
@@ -36,7 +36,7 @@ func (m *merger) merge(path string, base, ours, theirs jsontext.Value) jsontext.
 			return mcp.Array(items)
 		}
 	}
-	m.conflicts = append(m.conflicts, strings.TrimPrefix(path, "."))
+	m.noteConflict(path)
 	return ours
 }
 
@@ -57,7 +57,7 @@ func (m *merger) mergeLists(path string, base, ours, theirs []jsontext.Value) (m
 	ourPlaces, theirPlaces := locateItems(base, ours), locateItems(base, theirs)
 	merged = slices.Clone(theirs)
 	for i, item := range base {
-		joined := m.merge(path+"."+strconv.Itoa(i), item, itemAt(ours, ourPlaces[i]), itemAt(theirs, theirPlaces[i]))
+		joined := m.mergeItem(path+"."+strconv.Itoa(i), item, itemAt(ours, ourPlaces[i]), itemAt(theirs, theirPlaces[i]))
 		if theirPlaces[i] == removed {
 			merged = append(merged, joined)
 		} else {
@@ -76,6 +76,20 @@ func (m *merger) mergeLists(path string, base, ours, theirs []jsontext.Value) (m
 		}
 	}
 	return slices.DeleteFunc(merged, func(item jsontext.Value) bool { return item == nil })
+}
+
+// mergeItem counts any two edits of one item as a conflict, because together they can permit what neither does: one may give a rule
+// another caller, and the other a further tool.
+func (m *merger) mergeItem(path string, base, ours, theirs jsontext.Value) jsontext.Value {
+	joined := new(merger).merge(path, base, ours, theirs)
+	if !isSameJSON(base, ours) && !isSameJSON(base, theirs) && !isSameJSON(ours, theirs) {
+		m.noteConflict(path)
+	}
+	return joined
+}
+
+func (m *merger) noteConflict(path string) {
+	m.conflicts = append(m.conflicts, strings.TrimPrefix(path, "."))
 }
 
 // removed is the place of an item that an edited list no longer has.

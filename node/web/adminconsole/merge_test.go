@@ -21,9 +21,9 @@ func TestMergeKeepsBothEditsOrNamesTheirConflict(t *testing.T) {
 		{"an edit of a removed rule", `[{"a":1,"t":1},2]`, `[{"a":1,"t":9},2]`, `[2,3]`, `[2,3,{"a":1,"t":9}]`, "0"},
 		{
 			"two edits of one rule, beside the removal of a similar one", `[{"g":1,"t":[1]},{"a":1,"t":[1]}]`,
-			`[{"g":1,"t":[1]},{"a":1,"t":[1,2]}]`, `[{"a":1,"t":[1],"limit":5}]`, `[{"a":1,"t":[1,2],"limit":5}]`, "",
+			`[{"g":1,"t":[1]},{"a":1,"t":[1,2]}]`, `[{"a":1,"t":[1],"limit":5}]`, `[{"a":1,"t":[1,2],"limit":5}]`, "1",
 		},
-		{"one field of one rule", `[{"a":1,"t":1},2]`, `[{"a":1,"t":2},2]`, `[{"a":1,"t":3}]`, `[{"a":1,"t":2}]`, "0.t"},
+		{"one field of one rule", `[{"a":1,"t":1},2]`, `[{"a":1,"t":2},2]`, `[{"a":1,"t":3}]`, `[{"a":1,"t":2}]`, "0"},
 		{"an empty list, which can mean all", `{"l":[1,2]}`, `{"l":[1]}`, `{"l":[2]}`, `{"l":[1]}`, "l"},
 		{"an edit of a removed object", `{"o":{"a":1}}`, `{}`, `{"o":{"a":1,"b":1}}`, `{}`, "o"},
 	} {

@@ -63,7 +63,10 @@ func (q *request) propose(p proposal) error {
 		return err
 	}
 	isAgreed := q.previewed != nil || (p.IsDirect && q.Value("preview") == "" && q.Meanwhile == nil)
-	if q.previewed == nil && q.testKey(p.Resource).HasFailed() {
+	// Somebody else's change may have given the server an address to which the sender does not want to send the key.
+	if q.Meanwhile != nil && planned.SecretChanged && q.kind == manifest.KindUpstream {
+		q.Notice = "Your new secret was not tested, because the server has changed."
+	} else if q.Meanwhile == nil && q.previewed == nil && q.testKey(p.Resource).HasFailed() {
 		p.HasFailedTest = true
 	}
 	if lost := planned.Losses.Describe(); p.HasFailedTest || !isAgreed || (lost != "" && lost != accepted) {
@@ -144,7 +147,7 @@ func (q *request) showPreview(p proposal, planned client.Applied) (err error) {
 	button := "Apply"
 	if p.HasFailedTest {
 		button = "Store anyway"
-	} else if q.Meanwhile != nil && len(q.Meanwhile.Conflicts) > 0 {
+	} else if q.Meanwhile != nil && (len(q.Meanwhile.Conflicts) > 0 || q.Meanwhile.IsOpenedUnknown) {
 		button = "Apply anyway"
 	}
 	text, err := yamlOf(manifest.Declared(p.Resource))

@@ -157,9 +157,9 @@ func tryCall(q *request) error {
 
 // describeTriedCall leaves out the result and the words of a failure, both of which come from the tool.
 func (q *request) describeTriedCall(issued wire.IssuedToken, failure error) *once.Outcome {
-	text := "It called " + q.Value("tool") + " as " + issued.Agent + ", and got a result, which is not stored."
+	text := "That submission called " + q.Value("tool") + " as " + issued.Agent + ", and got a result, which is not stored."
 	if failure != nil {
-		text = "It called " + q.Value("tool") + " as " + issued.Agent + ", and that call failed."
+		text = "That submission called " + q.Value("tool") + " as " + issued.Agent + ", and that call failed."
 	}
 	if q.Why("GET audit") != "" {
 		return &once.Outcome{Text: text, Page: link("try", "tool", q.Value("tool"), "agent", issued.Agent)}

@@ -30,7 +30,7 @@ const (
 	actTimeout = 5 * time.Minute
 	// outcomeWait is how long a second submission waits for the first. Proxies commonly give up after 30 seconds.
 	outcomeWait   = 20 * time.Second
-	finishTimeout = 5 * time.Second
+	finishTimeout = 20 * time.Second
 	pollInterval  = 200 * time.Millisecond
 	// maxTextBytes and maxPageBytes keep an Outcome within raftfsm.MaxOutcomeBytes.
 	maxTextBytes, maxPageBytes = 900, 1024
@@ -134,7 +134,7 @@ func (g Guard) begin(ctx context.Context, step Step) (Reply, error) {
 
 // finish tries several times, because the leader may just have changed, even through the form itself.
 func (g Guard) finish(ctx context.Context, step Step) error {
-	ctx, cancel := context.WithTimeout(ctx, finishTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 	for {
 		_, err := g.Record(ctx, step)

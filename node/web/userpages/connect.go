@@ -278,7 +278,7 @@ func (c *Handler) handleConnectForm(w http.ResponseWriter, r *http.Request) {
 	case "enter":
 		enter := func(r *http.Request) *once.Outcome { return c.enter(w, r, l, v) }
 		c.actOnce(w, r, v, l.path(), enter, func(earlier once.Outcome) {
-			c.show(w, r, http.StatusOK, "message", alreadySent, message{Text: earlier.Text, Back: c.wayBackOf(v, l)})
+			c.show(w, r, http.StatusOK, "message", alreadySent, message{Text: earlier.Text, Again: l.path(), Back: c.wayBackOf(v, l)})
 		})
 	case "decline":
 		c.decline(w, r, l, v)
@@ -331,7 +331,7 @@ func (c *Handler) enter(w http.ResponseWriter, r *http.Request, l link, v *viewe
 	}
 	c.access.Connected(r.Context(), v.user.ID, a.upstream.CredentialFor(v.user.ID))
 	c.showConnected(w, r, v, l)
-	return &once.Outcome{Text: "It has saved your key for " + l.upstream + ". Sending it again has changed nothing."}
+	return &once.Outcome{Text: "The first submission has saved your key for " + l.upstream + ". This one has changed nothing."}
 }
 
 func (c *Handler) disconnect(w http.ResponseWriter, r *http.Request, l link, v *viewer) {
