@@ -153,7 +153,7 @@ func (f *Filter) skips(line []byte) bool {
 	if f.SlowerThan > 0 && isQuick(line, f.SlowerThan) {
 		return true
 	}
-	return f.Only == OnlyFailures && firstText(line, `"status":"`) == "ok"
+	return (f.Only == OnlyFailures || f.Only == OnlyFailedHandshakes) && firstText(line, `"status":"`) == "ok"
 }
 
 // addOutcomes copies its outcome into each record of an allowed request. records must be sorted by time. It drops the oldest records

@@ -13,6 +13,9 @@ import (
 // rejectionRepeat is how often a continuing rejection is recorded again, to keep it within rejectionLifetime.
 const rejectionRepeat = time.Hour
 
+// rejectionWait bounds how long a request waits for the record of its rejection, which needs a leader.
+const rejectionWait = 3 * time.Second
+
 // ErrRejected accompanies ErrConnect if an upstream has rejected a key or token that only its user can replace.
 var ErrRejected = errors.New("the server rejects the user's credential")
 
@@ -36,6 +39,7 @@ func (m *Manager) RecordRejection(ctx context.Context, u *raftfsm.Upstream, user
 	}
 	select {
 	case <-m.rejections.send(u, user, c, true):
+	case <-time.After(rejectionWait):
 	case <-ctx.Done():
 	}
 }
