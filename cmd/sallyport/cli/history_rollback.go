@@ -62,6 +62,9 @@ func (a *app) rollBack(ctx context.Context, c *cobra.Command, node *client.Clien
 	if err := a.printRollbackPreview(c, preview, r); err != nil || r.dryRun {
 		return err
 	}
+	if len(r.secretFlags) > 0 { // a secret may have come from stdin
+		defer reopenTerminal(c)()
+	}
 	if _, canAsk := terminal(c); !r.yes && !canAsk {
 		return usagef("nothing was changed: give --yes to confirm the rollback without a terminal")
 	}
@@ -79,7 +82,7 @@ func (a *app) rollBack(ctx context.Context, c *cobra.Command, node *client.Clien
 	if err != nil {
 		return explainChangeError(err, nil, false)
 	}
-	result.Warnings = append(result.Warnings, node.TestGivenSecrets(ctx, r.request.Secrets)...)
+	result.Warnings = append(result.Warnings, node.TestGivenSecrets(ctx, r.request.Secrets, result)...)
 	return cmp.Or(a.printChange(c, result, resultsOf(result), false, false), r.noteOutcome(c, result))
 }
 

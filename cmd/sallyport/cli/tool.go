@@ -26,7 +26,9 @@ func (a *app) toolList() *cobra.Command {
 		Long: `List tools, and whether their definitions have changed.
 
 With SERVER or --all, fetch the tools now, using each server's shared credential. Where each person has their own account,
-this uses yours, if you have signed in with "sallyport login". Otherwise, show the tools that the gateway has already seen.`,
+this uses yours, if you have signed in with "sallyport login".
+
+Without SERVER or --all, show the tools that the gateway has already seen.`,
 		Args: args(0, 1, "a server"),
 	}, func(ctx context.Context, c *cobra.Command, node *client.Client, args []string) error {
 		upstream := strings.Join(args, "")

@@ -51,13 +51,16 @@ func (q SecretQuestion) Answer(value crypto.Secret) wire.GivenSecret {
 }
 
 // TestGivenSecrets lists the tools of the upstreams that a rollback has given secrets, and returns a warning for each that fails.
-func (c *Client) TestGivenSecrets(ctx context.Context, given []wire.GivenSecret) (warnings []string) {
-	tested := map[wire.ResourceName]bool{}
+func (c *Client) TestGivenSecrets(ctx context.Context, given []wire.GivenSecret, result wire.ChangeAnswer) (warnings []string) {
+	needsTest := map[wire.ResourceName]bool{}
+	for _, item := range result.Items {
+		needsTest[item.ResourceName] = item.Kind == manifest.KindUpstream && !item.Skipped
+	}
 	for _, secret := range given {
-		if secret.Kind != manifest.KindUpstream || tested[secret.ResourceName] {
+		if !needsTest[secret.ResourceName] {
 			continue
 		}
-		tested[secret.ResourceName] = true
+		needsTest[secret.ResourceName] = false
 		if _, err := c.FetchTools(ctx, secret.Name); err != nil && !LacksOwnAccount(err) {
 			warnings = append(warnings, secret.ResourceName.String()+" did not list its tools: "+err.Error())
 		}

@@ -99,7 +99,7 @@ func erasesRevocation(e *edit, before, after raftfsm.View) bool {
 	case manifest.KindAgent:
 		return e.Outcome == wire.Deleted && before.AgentOrEmpty(e.Name).IsBlocked()
 	case manifest.KindUpstream:
-		return e.Outcome == wire.Deleted && credentialRevoked(before, e.Name)
+		return e.Outcome == wire.Deleted && hasRevokedSecret(before, e.ResourceName)
 	case manifest.KindIdentityProvider:
 		return !keepsAccounts(e.command) && countBlocks(before, e.Name) > countBlocks(after, e.Name)
 	}

@@ -83,7 +83,7 @@ func (a *API) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 				"roll back the later revisions first, or apply the earlier files", id, strings.Join(abbreviate(changed), ", ")))
 	}
 	if len(edits) == 0 {
-		return nil, huma.Error409Conflict("revision " + id + " has been rolled back already")
+		return nil, huma.Error409Conflict("revision " + id + " has been rolled back already: to change a secret, use `sallyport set`")
 	}
 	return edits, nil
 }

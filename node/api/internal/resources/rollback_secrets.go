@@ -98,9 +98,8 @@ func (e *edit) noteKeptSecrets() {
 
 // hasRevokedSecret reports whether a credential that all callers of an upstream share is revoked. A rollback must not replace it.
 func hasRevokedSecret(v raftfsm.View, name wire.ResourceName) bool {
-	subjects := []string{raftfsm.SubjectGateway, raftfsm.SubjectHeaders, raftfsm.SubjectURL, raftfsm.SubjectTLS}
-	return name.Kind == manifest.KindUpstream && slices.ContainsFunc(subjects, func(subject string) bool {
-		c, ok := v.Credential(raftfsm.CredentialID(name.Name, subject))
+	return name.Kind == manifest.KindUpstream && slices.ContainsFunc(sharedCredentialIDs(name.Name), func(id string) bool {
+		c, ok := v.Credential(id)
 		return ok && c.State == raftfsm.CredentialRevoked
 	})
 }
