@@ -54,6 +54,9 @@ func (a *argument) checkList(elements []jsontext.Value) error {
 			return errors.New("contains a number or a boolean in quotes: write it without them")
 		}
 		isLikeScalar := len(elements) == 1 && a.encoding.style != styleDeepObject // which sends an index
+		if isLikeScalar && a.types.has(typeString) && !a.types.has(got) {
+			return errors.New("is a list of one element: write that element as a string, without the list")
+		}
 		if isLikeScalar && (a.types.has(typeString) || spellsLiteral(text, a.types)) {
 			return errors.New("is a list of one element: write that element without the list")
 		}

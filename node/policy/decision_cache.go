@@ -80,6 +80,7 @@ func (c *compiled) workloadKey(w *person.Workload) string {
 	read := make([]byte, 0, usualBytes)
 	add := func(text string) { read = append(binary.AppendUvarint(read, uint64(len(text))), text...) }
 	add(strconv.FormatBool(w.MayPoseAsBranch()))
+	add(w.Claim(person.ClaimEvent)) // a refusal names it
 	for _, name := range c.claims {
 		add(w.Claim(name))
 	}

@@ -22,6 +22,7 @@ func (m *AccessMatrix) addColumns(
 	ctx context.Context, q MatrixQuery, finder *cellFinder, cellsAt func(*raftfsm.Upstream) map[int]AccessCell,
 ) error {
 	count := 0
+	finder.examinedTools = 0 // every page repeats the choice of rows, so fewer columns would not save that work
 	for _, u := range finder.upstreams {
 		if err := ctx.Err(); err != nil {
 			return err

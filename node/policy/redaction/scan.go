@@ -158,7 +158,7 @@ func (s *scanner) skip() string {
 // literal reads true, false, null or a number, and returns the text of a number.
 func (s *scanner) literal() (number string) {
 	from := s.at
-	if from < len(s.text) && !isDigit(s.text[from]) && s.acceptWord() {
+	if from < len(s.text) && !isDigit(s.text[from]) && s.acceptNamedLiteral() {
 		return ""
 	}
 	if s.accept('-'); !s.accept('0') {
@@ -177,11 +177,11 @@ func (s *scanner) literal() (number string) {
 	return s.text[from:s.at]
 }
 
-// words are the literals that are not numbers. All but the first three are Python's. The list is never modified.
-var words = []string{"true", "false", "null", "NaN", "Infinity", "-Infinity"}
+// namedLiterals are the literals that are not numbers. All but the first three are Python's. The list is never modified.
+var namedLiterals = []string{"true", "false", "null", "NaN", "Infinity", "-Infinity"}
 
-func (s *scanner) acceptWord() bool {
-	for i, word := range words {
+func (s *scanner) acceptNamedLiteral() bool {
+	for i, word := range namedLiterals {
 		if (i < 3 || s.isLenient) && strings.HasPrefix(s.text[s.at:], word) {
 			s.at += len(word)
 			return true
