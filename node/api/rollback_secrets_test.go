@@ -181,10 +181,10 @@ func TestDeletionSaysWhatItsRollbackWillDo(t *testing.T) {
 	}
 }
 
-func TestDeletionAndRollbackDoNotLiftTheRevocationOfASecretHeader(t *testing.T) {
+func TestDeletionAndRollbackDoNotLiftTheRevocationOfAKeyInTheURL(t *testing.T) {
 	b := newBench(t)
-	b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp","credential":{"grant":"static","headers":[{"name":"X-Key","value":"canary"}]}}`)
-	b.revokeDirectly(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectHeaders))
+	b.put("/v1/upstreams/u", `{"url":"https://u.example/mcp?key=canary"}`)
+	b.revokeDirectly(raftfsm.RevokeCredential, raftfsm.CredentialID("u", raftfsm.SubjectURL))
 	b.do(wire.RoleOwner, http.MethodDelete, "/v1/upstreams/u", "")
 	if item := b.change(wire.RoleOwner, b.lastRollback(), `{}`).Items[0]; !item.Skipped || len(item.AskedSecrets) > 0 {
 		t.Errorf("the rollback reports %+v, want it to skip the server and ask for nothing", item)

@@ -25,7 +25,7 @@ type reachInput struct {
 
 func (a *API) serveListReach(ctx context.Context, in *reachInput) (*wire.List[wire.Reach], error) {
 	inspector := a.inspector()
-	v := inspector.View
+	v, reach := inspector.View, inspector.NewReachFinder()
 	var list *wire.List[wire.Reach]
 	if in.Of == "users" {
 		list = route.PageOf(in.Page, raftfsm.From[raftfsm.User](v, in.After), idOfUser, func(u *raftfsm.User) *wire.Reach {
@@ -33,13 +33,13 @@ func (a *API) serveListReach(ctx context.Context, in *reachInput) (*wire.List[wi
 			addPerson(r, v, u, inspector.Now)
 			addTokenUse(r, v.GatewayTokensFor(u.ID))
 			if !v.StandingOf(u).IsBlocked {
-				r.Upstreams, _ = inspector.Upstreams(permissions.Grantee{User: u.ID})
+				r.Upstreams = reach.Upstreams(permissions.Grantee{User: u.ID})
 			}
 			return r
 		})
 	} else {
 		list = route.PageOf(in.Page, raftfsm.From[raftfsm.Agent](v, in.After), lookup.NameOfAgent, func(agent *raftfsm.Agent) *wire.Reach {
-			upstreams, _ := inspector.Upstreams(permissions.Grantee{Agent: agent.Name})
+			upstreams := reach.Upstreams(permissions.Grantee{Agent: agent.Name})
 			r := &wire.Reach{ID: agent.Name, Detail: agent.Owner, Upstreams: upstreams}
 			addTokenUse(r, v.GatewayTokensOf(agent.Name))
 			return r
