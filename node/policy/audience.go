@@ -17,7 +17,8 @@ import (
 type mention struct {
 	number uint32 // identifies the scope within a snapshot, from 1
 	// places has the places of the statements that name the scope. A value is true if the scope holds a personal statement there.
-	places map[place]bool
+	places      map[place]bool
+	hasPersonal bool // some value of places is true
 }
 
 // addMentions records the principal scopes that a statement names.
@@ -34,8 +35,9 @@ func (c *compiled) addMention(scope types.EntityUID, places []place, isPersonal 
 	m, ok := c.mentions[scope]
 	if !ok {
 		m = mention{number: uint32(len(c.mentions) + 1), places: map[place]bool{}}
-		c.mentions[scope] = m
 	}
+	m.hasPersonal = m.hasPersonal || isPersonal
+	c.mentions[scope] = m
 	for _, p := range places {
 		m.places[p] = m.places[p] || isPersonal
 	}

@@ -95,6 +95,25 @@ func (s *Survey) Audience(upstream string) (audience string, ok bool) {
 	return audience + "#" + mentioned, ok
 }
 
+// HoldsPersonalStatement reports whether some statement for the caller reads more about them than their memberships. If not, the caller
+// has an Audience at every upstream.
+func (s *Survey) HoldsPersonalStatement() bool {
+	requests := []Request{s.caller}
+	if s.otherAgents != nil {
+		for _, other := range s.otherAgents() {
+			requests = append(requests, s.caller.Through(other.agent))
+		}
+	}
+	for _, r := range requests {
+		for _, who := range principals(r) {
+			if slices.ContainsFunc(s.c.mentionsOf(&r, who.uid), func(m mention) bool { return m.hasPersonal }) {
+				return true
+			}
+		}
+	}
+	return slices.ContainsFunc(s.doubtful, (*Survey).HoldsPersonalStatement)
+}
+
 // Problem returns the reason that these policies deny every call, or nil.
 func (v Version) Problem() error { return v.compiled.broken }
 

@@ -86,9 +86,9 @@ func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, er
 	in = in.forManyCallers()
 	finder := in.newCellFinder(q.Upstream)
 	cellAt := func(s *subject, u *raftfsm.Upstream) AccessCell {
-		cell := finder.usableBy(s, u).cell
-		cell.Unused = cell.HasAccess() && in.isUnused(q, s, u)
-		return cell
+		found := finder.usableBy(s, u)
+		found.cell.Unused = found.cell.HasAccess() && in.isUnused(q, s, u, found.permits)
+		return found.cell
 	}
 	isWanted := func(cell AccessCell) bool { return cell.HasAccess() && (!q.OnlyUnused || cell.Unused) }
 	var subjects []*subject
@@ -145,7 +145,7 @@ func (in Inspector) matches(g Grantee, search string) bool {
 
 // isUnused reports whether an agent has had a permit at an upstream for the whole period, and has made no call. Any change of the agent,
 // the policy or the role may have given the permit, so it counts as new from then on.
-func (in Inspector) isUnused(q MatrixQuery, s *subject, u *raftfsm.Upstream) bool {
+func (in Inspector) isUnused(q MatrixQuery, s *subject, u *raftfsm.Upstream, permits []policy.Clause) bool {
 	if !q.IsComplete || q.Calls[Pair{s.Agent, u.Name}] > 0 || u.CreateTime > q.Since {
 		return false
 	}
@@ -159,12 +159,9 @@ func (in Inspector) isUnused(q MatrixQuery, s *subject, u *raftfsm.Upstream) boo
 			}
 		}
 		p, ok := in.View.Policy(c.Policy)
-		return ok && c.Effect == policy.EffectPermit && p.ModifyTime <= q.Since
+		return ok && p.ModifyTime <= q.Since
 	}
-	access := in.access(s, u, onlyVerdicts)
-	return slices.ContainsFunc(slices.Concat(access.Tools, access.Others), func(item ItemAccess) bool {
-		return slices.ContainsFunc(item.Clauses, isOld)
-	})
+	return slices.ContainsFunc(permits, isOld)
 }
 
 func contains(name, part string) bool {

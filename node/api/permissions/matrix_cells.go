@@ -2,9 +2,8 @@ package permissions
 
 import (
 	"context"
-	"fmt"
+	"encoding/binary"
 	"slices"
-	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -97,6 +96,8 @@ type usable struct {
 	cell AccessCell
 	// items lists the usable items with their verdicts. Two callers can have as many tools, but not the same ones.
 	items string
+	// permits is set only for an agent, because only agents' permits can be unused.
+	permits []policy.Clause
 }
 
 // candidatesOf returns the columns at which a caller may have a permit.
@@ -120,17 +121,28 @@ func (f *cellFinder) usableBy(s *subject, u *raftfsm.Upstream) usable {
 	}
 	access := f.access(s, u, onlyVerdicts)
 	f.examinedTools += access.Known
-	var items strings.Builder
-	for _, item := range slices.Concat(access.Tools, access.Others) {
-		if item.Verdict != policy.Denied {
-			fmt.Fprintf(&items, "%q %s\n", item.Name, item.Verdict)
-		}
+	found := usable{cell: cellOf(access), items: usableItemsOf(access)}
+	if s.Agent != "" {
+		found.permits = access.permits()
 	}
-	found := usable{cellOf(access), items.String()}
 	if isShared {
 		f.usable[key] = &found
 	}
 	return found
+}
+
+func usableItemsOf(a *UpstreamAccess) string {
+	var text []byte
+	for _, items := range [][]ItemAccess{a.Tools, a.Others} {
+		for _, item := range items {
+			if item.Verdict != policy.Denied {
+				text = binary.AppendUvarint(text, uint64(len(item.Name))) // a name may contain any separator
+				text = append(text, item.Name...)
+				text = append(text, item.Verdict...)
+			}
+		}
+	}
+	return string(text)
 }
 
 func cellOf(a *UpstreamAccess) AccessCell {

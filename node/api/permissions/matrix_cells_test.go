@@ -2,6 +2,7 @@ package permissions
 
 import (
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"reflect"
 	"slices"
@@ -29,7 +30,7 @@ func inspectCompany(t *testing.T, seed uint64, size int) (Inspector, []MatrixGro
 			members[group] = append(members[group], user.ID)
 		}
 		commands = append(commands, agent(fmt.Sprintf("a%03d", i), pick("r")), &raftfsm.PutUser{User: user})
-		commands = append(commands, upstream(fmt.Sprintf("s%03d", i), "get", "put")...)
+		commands = append(commands, upstream(fmt.Sprintf("s%03d", i), "get", "list", "put", "send")...)
 	}
 	limit := []raftfsm.PolicyArgument{{Name: "n", Max: new(int64(5))}}
 	for i := range 2 * size {
@@ -167,8 +168,9 @@ func TestSparseMatrixContinuesOnTheNextPageAfterTheMostCellsOrTools(t *testing.T
 
 func TestCostOfReportsGrowsNoFasterThanTheConfiguration(t *testing.T) {
 	const small, large = 15, 150
-	few, _ := inspectCompany(t, 1, small)
-	many, _ := inspectCompany(t, 1, large)
+	few, fewGroups := inspectCompany(t, 1, small)
+	many, manyGroups := inspectCompany(t, 1, large)
+	groupsIn := map[policy.Version][]MatrixGroup{few.Policies: fewGroups, many.Policies: manyGroups}
 	matrix := func(ofUsers bool) func(Inspector) {
 		q := wholeMatrix
 		q.IsSparse, q.OfUsers = true, ofUsers
@@ -177,6 +179,11 @@ func TestCostOfReportsGrowsNoFasterThanTheConfiguration(t *testing.T) {
 	for name, report := range map[string]func(Inspector){
 		"the matrix of agents": matrix(false),
 		"the matrix of users":  matrix(true),
+		"the matrix of groups": func(in Inspector) {
+			q := wholeMatrix
+			q.IsSparse = true
+			_, _ = in.GroupMatrix(t.Context(), q, groupsIn[in.Policies])
+		},
 		"a review": func(in Inspector) {
 			for page, _ := in.Review(t.Context(), ""); page.Next != ""; {
 				page, _ = in.Review(t.Context(), page.Next)
@@ -192,6 +199,54 @@ func TestCostOfReportsGrowsNoFasterThanTheConfiguration(t *testing.T) {
 		if growth > 1.5*large/small {
 			t.Errorf("%s makes %.1f times the allocations for %d times the resources", name, growth, large/small)
 		}
+	}
+}
+
+func TestReviewAgreesWithExaminingEveryToolOfEveryCaller(t *testing.T) {
+	for seed := range uint64(10) {
+		in, _ := inspectCompany(t, seed, 8)
+		review, err := in.Review(t.Context(), "")
+		if err != nil || len(review.Callers) == 0 {
+			t.Fatalf("seed %d: got no caller (err %v)", seed, err)
+		}
+		for _, got := range review.Callers {
+			plain := reviewer{in, map[audienceAt][]Entitlement{}}
+			if want, _ := plain.examine(got.Grantee); !reflect.DeepEqual(got, want) {
+				t.Fatalf("seed %d: got %+v, want %+v", seed, got, want)
+			}
+		}
+	}
+}
+
+func TestReportsEvaluateToolsThatRulesTreatAlikeOnce(t *testing.T) {
+	cost := func(count int) float64 {
+		var tools list
+		for i := range count {
+			tools = append(tools, fmt.Sprint("get", i))
+		}
+		in := inspect(t, append(upstream("big", tools...), rules("p", raftfsm.PolicyRule{Agents: list{"A"}, Tools: list{"big/get*"}}))...)
+		return testing.AllocsPerRun(5, func() { _, _ = in.Matrix(t.Context(), wholeMatrix) })
+	}
+	if perTool := (cost(110) - cost(10)) / 100; perTool > 5 {
+		t.Errorf("each further tool makes %.1f allocations, want at most 5", perTool)
+	}
+}
+
+func TestFindingUnusedPermitsExaminesNoToolAgain(t *testing.T) {
+	in, _ := inspectCompany(t, 1, 15)
+	cost := func(isComplete bool) float64 {
+		q := wholeMatrix
+		q.IsComplete = isComplete
+		q.Since = math.MaxInt64
+		return testing.AllocsPerRun(1, func() {
+			m, _ := in.Matrix(t.Context(), q)
+			if got := slices.ContainsFunc(m.Rows[0].Cells, func(c AccessCell) bool { return c.Unused }); got != isComplete {
+				t.Fatalf("got an unused permit: %t, want %t", got, isComplete)
+			}
+		})
+	}
+	if with, without := cost(true), cost(false); with > 1.2*without {
+		t.Errorf("got %v allocations, and %v without looking for unused permits", with, without)
 	}
 }
 

@@ -34,6 +34,7 @@ func (in Inspector) GroupMatrix(ctx context.Context, q MatrixQuery, groups []Mat
 	in = in.forManyCallers()
 	survey := &groupSurvey{
 		cellFinder: in.newCellFinder(q.Upstream), users: map[string]*groupMember{}, membersAt: map[*raftfsm.Upstream][]*groupMember{},
+		newcomersAt: map[*raftfsm.Upstream][]int{},
 	}
 	for _, g := range groups {
 		isFound := contains(g.ID, q.Search) || contains(g.Name, q.Search)
@@ -67,6 +68,8 @@ type groupSurvey struct {
 	rows      []groupRow
 	users     map[string]*groupMember
 	membersAt map[*raftfsm.Upstream][]*groupMember // those who may have a permit there
+	// newcomersAt has the numbers of the rows whose stand-in may have a permit there, or leaves the cell undecided.
+	newcomersAt map[*raftfsm.Upstream][]int
 }
 
 // groupMember is a user, or the stand-in for a new member of a group.
@@ -82,6 +85,8 @@ type groupRow struct {
 	key      string
 	newcomer *groupMember
 	members  []*groupMember
+	// undecidedAt has the columns for which isUndecided holds.
+	undecidedAt []*raftfsm.Upstream
 }
 
 func (s *groupSurvey) newMember(who *subject) *groupMember {
@@ -108,6 +113,9 @@ func (s *groupSurvey) newRow(g MatrixGroup) groupRow {
 		}
 	}
 	row.Members = len(row.members)
+	if len(row.members) == 0 && row.newcomer.survey.HoldsPersonalStatement() {
+		row.undecidedAt = slices.DeleteFunc(slices.Clone(s.upstreams), func(u *raftfsm.Upstream) bool { return !row.isUndecided(u) })
+	}
 	if unverified > 0 {
 		row.GroupsUnknown = fmt.Sprintf("the group's permits do not apply to %d more of its members at present", unverified)
 	}
@@ -117,7 +125,7 @@ func (s *groupSurvey) newRow(g MatrixGroup) groupRow {
 func (s *groupSurvey) hasAnyAccess(row groupRow) bool {
 	return row.newcomer.hasAnyAccess() ||
 		slices.ContainsFunc(row.members, func(user *groupMember) bool { return user.hasAnyAccess() }) ||
-		slices.ContainsFunc(s.upstreams, row.isUndecided)
+		len(row.undecidedAt) > 0
 }
 
 func (s *groupSurvey) addRow(row groupRow) {
@@ -128,6 +136,9 @@ func (s *groupSurvey) addRow(row groupRow) {
 			}
 		}
 		user.rows = append(user.rows, len(s.rows))
+	}
+	for _, u := range slices.Concat(s.candidatesOf(row.newcomer.subject), row.undecidedAt) {
+		s.newcomersAt[u] = append(s.newcomersAt[u], len(s.rows))
 	}
 	s.rows = append(s.rows, row)
 }
@@ -162,17 +173,23 @@ func (t *memberTally) add(u usable) {
 }
 
 func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]AccessCell {
-	tallies := make([]memberTally, len(s.rows))
+	tallies := map[int]memberTally{} // of the rows that may have a cell
+	for _, i := range s.newcomersAt[u] {
+		tallies[i] = memberTally{}
+	}
 	for _, user := range s.membersAt[u] {
 		if found := s.usableBy(user.subject, u); found.cell.HasAccess() {
 			for _, i := range user.rows {
-				tallies[i].add(found)
+				tally := tallies[i]
+				tally.add(found)
+				tallies[i] = tally
 			}
 		}
 	}
 	cells := map[int]AccessCell{}
-	for i, row := range s.rows {
-		if cell := row.cellAt(u, s.usableBy(row.newcomer.subject, u), tallies[i]); cell.HasAccess() {
+	for i, tally := range tallies {
+		row := s.rows[i]
+		if cell := row.cellAt(u, s.usableBy(row.newcomer.subject, u), tally); cell.HasAccess() {
 			cells[i] = cell
 		}
 	}

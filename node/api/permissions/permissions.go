@@ -78,6 +78,18 @@ type ItemGuard struct {
 // IsUsable reports whether any call to the upstream may be allowed.
 func (a *UpstreamAccess) IsUsable() bool { return a.Permitted+len(a.Others) > 0 }
 
+// permits lists the permits of all items, one for each statement.
+func (a *UpstreamAccess) permits() (permits []policy.Clause) {
+	for _, item := range slices.Concat(a.Tools, a.Others) {
+		for _, c := range item.Clauses {
+			if c.Effect == policy.EffectPermit && !slices.ContainsFunc(permits, c.IsSameStatement) {
+				permits = append(permits, c)
+			}
+		}
+	}
+	return permits
+}
+
 // Policies names the policies that permit something, without duplicates.
 func (a *UpstreamAccess) Policies() (names []string) {
 	for _, item := range slices.Concat(a.Tools, a.Others) {
@@ -97,12 +109,15 @@ type Inspector struct {
 	Now      time.Time
 	Team     *raftfsm.Team // set if plans are made for a team
 
-	evaluations policy.Evaluations // nil except in forManyCallers
+	// These are nil except in forManyCallers.
+	evaluations policy.Evaluations
+	toolClasses *policy.ToolClasses
 }
 
 // forManyCallers returns an Inspector for one report, in which callers share the work on the statements that they have in common.
 func (in Inspector) forManyCallers() Inspector {
 	in.evaluations = policy.Evaluations{}
+	in.toolClasses = in.Policies.ToolClasses()
 	return in
 }
 
@@ -278,11 +293,12 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, wanted detail) *Upst
 	}
 	all := s.survey.Outlook(callTool, u.Name, "")
 	unmatched := slices.DeleteFunc(slices.Clone(all.Clauses), func(c policy.Clause) bool { return c.Effect != policy.EffectPermit })
+	outlookOf := in.toolOutlooks(s, u.Name)
 	for t := range in.View.Tools(u.Name) {
 		o := all
 		a.Known++
 		if wanted >= withClauses || all.Verdict != policy.Allowed {
-			o = s.survey.Outlook(callTool, u.Name, t.Name)
+			o = outlookOf(t.Name)
 		}
 		if len(o.Clauses) == 0 {
 			continue
@@ -312,6 +328,24 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, wanted detail) *Upst
 		a.Notes = in.notesAt(u)
 	}
 	return a
+}
+
+// toolOutlooks returns a function that gives a caller's outlook for a tool. In a report on many callers, the tools of a class share one
+// outlook, so its clauses must not be modified.
+func (in Inspector) toolOutlooks(s *subject, upstream string) func(tool string) policy.Outlook {
+	if in.toolClasses == nil {
+		return func(tool string) policy.Outlook { return s.survey.Outlook(callTool, upstream, tool) }
+	}
+	byClass := map[int]policy.Outlook{}
+	return func(tool string) policy.Outlook {
+		class := in.toolClasses.Of(upstream, tool)
+		outlook, ok := byClass[class]
+		if !ok {
+			outlook = s.survey.Outlook(callTool, upstream, tool)
+			byClass[class] = outlook
+		}
+		return outlook
+	}
 }
 
 func promptsAndResources(s *subject, upstream string) (items []ItemAccess) {
