@@ -233,7 +233,11 @@ func TestReportsEvaluateToolsThatRulesTreatAlikeOnce(t *testing.T) {
 }
 
 func TestFindingUnusedPermitsExaminesNoToolAgain(t *testing.T) {
-	in, _ := inspectCompany(t, 1, 15)
+	commands := []raftfsm.Command{rules("p", raftfsm.PolicyRule{Roles: list{"desk"}, Tools: list{"crm/get", "crm/put"}})}
+	for i := range 50 {
+		commands = append(commands, agent(fmt.Sprint("a", i), "desk"))
+	}
+	in := inspect(t, commands...)
 	cost := func(isComplete bool) float64 {
 		q := wholeMatrix
 		q.IsComplete = isComplete
@@ -245,7 +249,7 @@ func TestFindingUnusedPermitsExaminesNoToolAgain(t *testing.T) {
 			}
 		})
 	}
-	if with, without := cost(true), cost(false); with > 1.2*without {
+	if with, without := cost(true), cost(false); with > 1.05*without {
 		t.Errorf("got %v allocations, and %v without looking for unused permits", with, without)
 	}
 }
