@@ -54,12 +54,12 @@ func isSpaceOrBracket(c rune) bool {
 	return unicode.IsSpace(c) || unicode.In(c, unicode.Ps, unicode.Pe, unicode.Bidi_Control)
 }
 
-// DescribeWorkload returns a phrase such as "CI, from gh#repo:acme/web:ref:refs/heads/main". workload is "" if the agent has none.
+// DescribeWorkload returns a phrase such as "CI from gh#repo:acme/web:ref:refs/heads/main". workload is "" if the agent has none.
 func DescribeWorkload(agent, workload string) string {
 	if agent == "" || workload == "" {
 		return agent + workload
 	}
-	return agent + ", from " + workload
+	return agent + " from " + workload
 }
 
 // DescribeCaller returns a phrase such as "Ada Example, in Cursor (unverified)" or "SupportAgent for Ada Example". userName is "" if the
