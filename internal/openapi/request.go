@@ -222,7 +222,11 @@ func (p *plan) buildWholeBody(a *argument, value jsontext.Value) ([]byte, error)
 	form := newPairs(p, len(value))
 	for _, m := range mcp.ObjectOrEmpty(value) {
 		// Rails and Laravel take the field _method for the request's method, which would choose another operation.
-		if slices.Contains(p.omitted, fold(m.Name)) || fold(m.Name) == "_method" {
+		if slices.Contains(p.omitted, fold(m.Name)) || fieldKey(m.Name) == "_method" {
+			return nil, a.refuse(reservedName(m.Name))
+		}
+		// Laravel prefers a member of a JSON body to the query's parameter, which is the one that a rule has judged.
+		if slices.ContainsFunc(p.arguments, func(other argument) bool { return other.place == inQuery && other.key == m.Name }) {
 			return nil, a.refuse(reservedName(m.Name))
 		}
 		if !p.body.isForm() {

@@ -64,11 +64,16 @@ func (w *pairs) addField(name string, value jsontext.Value) error {
 		return err
 	}
 	// Many servers read the query and the form as one, and prefer the form to the parameter that a rule has judged.
-	isParameter := func(a argument) bool { return (a.place == inPath || a.place == inQuery) && fold(a.key) == fold(name) }
+	isParameter := func(a argument) bool { return (a.place == inPath || a.place == inQuery) && fieldKey(a.key) == fieldKey(name) }
 	if slices.ContainsFunc(w.plan.arguments, isParameter) {
 		return reservedName(name)
 	}
 	return w.add(name, w.plan.body.encodingOf(name), value)
+}
+
+// fieldKey is equal for the names that a server may take for one field. PHP drops leading spaces, and turns dots and spaces into _.
+func fieldKey(name string) string {
+	return strings.ReplaceAll(strings.ReplaceAll(fold(strings.TrimLeft(name, " ")), ".", "_"), " ", "_")
 }
 
 func (w *pairs) add(name string, e encoding, value jsontext.Value) error {

@@ -330,7 +330,11 @@ func TestBodyWithoutFixedFieldsCannotOverrideTheMethodOrAParameter(t *testing.T)
 	checkCalls(t, apiOf(t, withOperation(parameter+"requestBody: {content: {application/x-www-form-urlencoded: {schema: {type: object}}}}")),
 		call{arguments: `{"env":"test","body":{"Env":"live"}}`, refused: `must not set "Env"`},
 		call{arguments: `{"body":{"_method":"DELETE"}}`, refused: `must not set "_method"`},
+		call{arguments: `{"body":{".method":"DELETE"}}`, refused: `must not set ".method"`},
+		call{arguments: `{"env":"test","body":{" env":"live"}}`, refused: `must not set " env"`},
 	)
+	checkCalls(t, apiOf(t, withOperation(parameter+jsonBody("{type: object}"))),
+		call{arguments: `{"env":"test","body":{"env":"live"}}`, refused: `must not set "env"`})
 	checkCalls(t, apiOf(t, withOperation(jsonBody("{type: object}"))),
 		call{arguments: `{"body":{"_method":"DELETE"}}`, refused: `must not set "_method"`})
 }
