@@ -403,7 +403,7 @@ func (r *Request) IsAboutUpstream() bool {
 	return isList
 }
 
-// IsEssential reports whether one failure of the request shows that the upstream or the account does not work. Streams and optional lists
+// IsEssential reports whether one failure of the request shows that the upstream or the account does not work. Streams and optional methods
 // show no such thing: proxies cut idle streams, and some upstreams answer every method that they do not know with status 401 or 500.
 func (r *Request) IsEssential() bool {
 	return audit.IsHandshake(r.Method()) || r.Is("tools/list") || audit.IsCall(r.Method())

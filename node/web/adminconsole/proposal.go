@@ -65,7 +65,7 @@ func (q *request) propose(p proposal) error {
 	isAgreed := q.previewed != nil || (p.IsDirect && q.Value("preview") == "" && q.Meanwhile == nil)
 	// Somebody else's change may have given the server an address to which the sender does not want to send the key.
 	if q.Meanwhile != nil && planned.SecretChanged && q.kind == manifest.KindUpstream {
-		q.Notice = "Your new secret was not tested, because the server has changed."
+		q.Notice = "Your new secret was not tested, because the server has changed. Choose Test afterwards."
 	} else if q.Meanwhile == nil && q.previewed == nil && q.testKey(p.Resource).HasFailed() {
 		p.HasFailedTest = true
 	}

@@ -37,7 +37,7 @@ func (q *request) handleOnce(to route, value string) error {
 		return refuse(http.StatusConflict, "This form was sent before, and that request has not finished. It may still take effect, "+
 			"so this one has done nothing. Look at the audit log before you send the form again.")
 	case errors.Is(err, once.ErrTooMany):
-		return refuse(http.StatusTooManyRequests, "Nothing was done: "+once.ErrTooMany.Error()+". Sign in anew, or use the command line.")
+		return refuse(http.StatusTooManyRequests, "Nothing was done: "+once.ErrTooMany.Error()+". Use another admin token, or the command line.")
 	case err != nil:
 		return refuse(http.StatusServiceUnavailable, "Nothing was done, because the leader could not record that this form was sent: "+
 			err.Error()+". Try again later.")
