@@ -64,7 +64,9 @@ func (w *pairs) addField(name string, value jsontext.Value) error {
 		return err
 	}
 	// Many servers read the query and the form as one, and prefer the form to the parameter that a rule has judged.
-	isParameter := func(a argument) bool { return (a.place == inPath || a.place == inQuery) && fieldKey(a.key) == fieldKey(name) }
+	isParameter := func(a argument) bool {
+		return (a.place == inPath || a.place == inQuery) && fieldKey(a.key) == fieldKey(name)
+	}
 	if slices.ContainsFunc(w.plan.arguments, isParameter) {
 		return reservedName(name)
 	}
