@@ -50,6 +50,13 @@ func (c Clause) Terms() string {
 	return strings.TrimSpace(opening + " " + c.Condition)
 }
 
+// onFailure describes a forbid whose conditions never hold, but can fail. It then denies, even if it would otherwise ask for an approval.
+func (c Clause) onFailure() Clause {
+	c.Effect, c.Approver, c.Needs = EffectForbid, "", ""
+	c.Condition = "if this cannot be evaluated: " + c.Condition
+	return c
+}
+
 // IsSameStatement reports whether two clauses come from one statement.
 func (c Clause) IsSameStatement(o Clause) bool {
 	return c.Policy == o.Policy && c.Statement == o.Statement

@@ -319,10 +319,15 @@ func (q *query) evaluateAllCalls(who principal, p *source) (rest *ast.Policy, ca
 		scope = outcome{canBeTrue: true}
 	}
 	rest, keep := p.partial(env)
+	of := resolver(item.resolve)
+	if !keep && p.forbid {
+		if start := q.fallibleStart(env, p); start != nil {
+			return start, never, outcome{canBeFalse: of.strictly().conditions(start).canBeFalse}
+		}
+	}
 	if !keep {
 		return nil, never, never
 	}
-	of := resolver(item.resolve)
 	if sure = of.strictly().conditions(rest); scope.canBeFalse {
 		sure.canBeTrue = false
 	}

@@ -24,6 +24,9 @@ func (q *query) evaluationOf(who principal, p *source) *evaluation {
 	e := &evaluation{can: can, sure: sure}
 	if e.canApply(p) {
 		e.clause = p.clause(q.Action, rest)
+		if appliesOnlyByFailing := !can.canBeTrue && can.canBeFalse; appliesOnlyByFailing {
+			e.clause = e.clause.onFailure()
+		}
 		e.tests = conjunctionOf(rest.Conditions)
 	}
 	return e

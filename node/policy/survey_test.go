@@ -20,6 +20,7 @@ func surveyOf(s *store, r Request) *Survey {
 
 func TestToolAccessReportIncludesTheVerdictAndItsConditions(t *testing.T) {
 	rule := raftfsm.PolicyRule{Roles: []string{"desk"}, Tools: []string{"crm/other", "crm/get"}}
+	const unlessDesk = ` unless { principal in Role::"desk" };`
 	limited, approved := rule, rule
 	limited.Arguments = []raftfsm.PolicyArgument{{Name: "n", Max: new(int64(5))}}
 	approved.Approval = &raftfsm.PolicyApproval{By: "leads", Unless: limited.Arguments}
@@ -38,6 +39,18 @@ func TestToolAccessReportIncludesTheVerdictAndItsConditions(t *testing.T) {
 		},
 		{"a forbid", permitAll + `forbid (principal == Agent::"A", action, resource);`, "denied [agent A: forbidden] [everyone: ]"},
 		{"a forbid for others", permitAll + `forbid (principal, action, resource) when { context.readOnly };`, "allowed [everyone: ]"},
+		{
+			"a type error before an exception", permitAll + `forbid (principal, action, resource) when { context in Role::"a" }` + unlessDesk,
+			`conditional [everyone: ] [everyone: forbidden if this cannot be evaluated: when { context in Role::"a" }]`,
+		},
+		{
+			"an argument before an exception", permitAll + `forbid (principal, action, resource) when { context.arguments.n > 5 }` + unlessDesk,
+			"conditional [everyone: ] [everyone: forbidden if this cannot be evaluated: when { n > 5 }]",
+		},
+		{
+			"tests that cannot fail before an exception", permitAll + `forbid (principal, action, resource) when { context.arguments has n ||
+				!context.network.isLoopback() || context.time.toTime() > duration("18h") }` + unlessDesk, "allowed [everyone: ]",
+		},
 		{
 			"a confidential condition", `permit (principal, action, resource) when { context.network.isInRange(ip("10.0.0.0/8")) };`,
 			`conditional [everyone: when { context.network.isInRange(ip("10.0.0.0/8")) }]`,
