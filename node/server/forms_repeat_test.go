@@ -154,3 +154,17 @@ func TestOutdatedFormSaysThatItReplacesAColleaguesKey(t *testing.T) {
 	assertSays(t, o.sendForm(form, s.edge), "was not tested")
 	assertThat(t, "no request to the colleague's address", len(s.wiki.got("tools/list")) == 0)
 }
+
+func TestOutdatedFormTestsItsKeyIfTheServerHasNotMoved(t *testing.T) {
+	t.Parallel()
+	s := newFormSite(t)
+	o := s.signInOwner()
+	address := addDesk(t, s.people)
+	withKey := func(key string) formCase {
+		return formCase{route: "upstreams/key", page: "upstreams/key?name=desk", typed: "header=" + key}
+	}
+	good, wrong := withKey("good-key-of-mine").open(s, o), withKey("wrong-key").open(s, o)
+	s.apply("Upstream", "upstreams/desk", `{"limits":{"perMinute":5},`+keyedSpec(address, "good-first-key")[1:])
+	assertSays(t, o.sendForm(wrong, s.edge), "meanwhile", "The new key failed its test", "Store anyway")
+	assertSays(t, o.sendForm(good, s.edge), "meanwhile", "The new key works")
+}

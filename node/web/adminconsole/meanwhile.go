@@ -115,6 +115,20 @@ func copyOf(r manifest.Resource) (manifest.Resource, error) {
 // IsDeleted reports whether the resource no longer exists.
 func (m *meanwhile) IsDeleted() bool { return m.present == nil }
 
+// mayHaveMovedServer reports whether the changes may have altered where the test of a server's key sends it. Regions count, because the
+// node that makes the test sees the key.
+func (m *meanwhile) mayHaveMovedServer() bool {
+	if m.Name.Kind != manifest.KindUpstream {
+		return false
+	}
+	opened, isKnown := m.opened.(*manifest.Upstream)
+	if !isKnown || m.IsOpenedUnknown || m.IsDeleted() {
+		return true
+	}
+	before, now := &opened.Spec, &m.present.Resource.(*manifest.Upstream).Spec
+	return before.URL != now.URL || before.Insecure != now.Insecure || !slices.Equal(before.Regions, now.Regions)
+}
+
 // rebase turns an edit of the opened version into an edit of the present one.
 func (m *meanwhile) rebase(edited manifest.Resource) (_ manifest.Resource, etag string, _ error) {
 	if m.IsDeleted() {

@@ -64,9 +64,10 @@ func (q *request) propose(p proposal) error {
 	}
 	isAgreed := q.previewed != nil || (p.IsDirect && q.Value("preview") == "" && q.Meanwhile == nil)
 	// Somebody else's change may have given the server an address to which the sender does not want to send the key.
-	if q.Meanwhile != nil && planned.SecretChanged && q.kind == manifest.KindUpstream {
-		q.Notice = "Your new secret was not tested, because the server has changed. Choose Test afterwards."
-	} else if q.Meanwhile == nil && q.previewed == nil && q.testKey(p.Resource).HasFailed() {
+	mayHaveMoved := q.Meanwhile != nil && q.Meanwhile.mayHaveMovedServer()
+	if mayHaveMoved && planned.SecretChanged {
+		q.Notice = "Your new secret was not tested, because the server's address may have changed. Choose Test afterwards."
+	} else if !mayHaveMoved && q.previewed == nil && q.testKey(p.Resource).HasFailed() {
 		p.HasFailedTest = true
 	}
 	if lost := planned.Losses.Describe(); p.HasFailedTest || !isAgreed || (lost != "" && lost != accepted) {
