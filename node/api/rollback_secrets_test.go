@@ -154,7 +154,16 @@ func TestRollbackWithoutASecretChangesNothingUnlessAskedAndCanBeCompletedLater(t
 	wantsServers()
 	b.change(wire.RoleOwner, path, keyOfU("canary"))
 	wantsServers("u")
-	b.wants(b.do(wire.RoleOwner, http.MethodPost, path, `{}`), http.StatusConflict, "rolled back already")
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, path, `{}`), http.StatusConflict, "rolled back already: to change a secret")
+}
+
+func TestRepeatedRollbackMentionsNoSecretThatTheRevisionLeftAlone(t *testing.T) {
+	b := newBench(t)
+	b.put("/v1/upstreams/u", keyedUpstream)
+	b.wants(b.put("/v1/upstreams/u", `{"limits":{"perMinute":5},`+keyedUpstream[1:]), http.StatusOK, "")
+	path := b.lastRollback()
+	b.change(wire.RoleOwner, path, `{}`)
+	b.wants(b.do(wire.RoleOwner, http.MethodPost, path, `{}`), http.StatusConflict, `rolled back already"`)
 }
 
 func TestDeletionSaysWhatItsRollbackWillDo(t *testing.T) {

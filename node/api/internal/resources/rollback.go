@@ -55,7 +55,11 @@ func (a *API) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 		return nil, huma.Error409Conflict("revision " + id + " is the restore of a backup: to undo it, restore another backup")
 	}
 	var changed []string
+	var remedy string
 	for done := range v.Edits(id) {
+		if hasDestroyedSecret(done) {
+			remedy = ": to change a secret, use `sallyport set`"
+		}
 		name := wire.ResourceName{Kind: manifest.Kind(done.Kind), Name: done.Name}
 		if len(done.Before)+len(done.After) == 0 {
 			return nil, huma.Error409Conflict(fmt.Sprintf(
@@ -83,7 +87,7 @@ func (a *API) undoEdits(v raftfsm.View, id string) (edits []*edit, err error) {
 				"roll back the later revisions first, or apply the earlier files", id, strings.Join(abbreviate(changed), ", ")))
 	}
 	if len(edits) == 0 {
-		return nil, huma.Error409Conflict("revision " + id + " has been rolled back already: to change a secret, use `sallyport set`")
+		return nil, huma.Error409Conflict("revision " + id + " has been rolled back already" + remedy)
 	}
 	return edits, nil
 }

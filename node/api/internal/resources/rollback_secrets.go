@@ -32,6 +32,12 @@ func storedSecretsIn(k manifest.Kind, document []byte) []string {
 	return manifest.StoredSecrets(r)
 }
 
+// hasDestroyedSecret reports whether an edit may have replaced or removed a secret.
+func hasDestroyedSecret(done *raftfsm.Edit) bool {
+	before, after := storedSecretsIn(manifest.Kind(done.Kind), done.Before), storedSecretsIn(manifest.Kind(done.Kind), done.After)
+	return slices.ContainsFunc(before, func(field string) bool { return done.SecretChanged || !slices.Contains(after, field) })
+}
+
 // fillSecrets puts the given secrets into the documents of a rollback's edits.
 func fillSecrets(edits []*edit, given []wire.GivenSecret) error {
 	byName := map[wire.ResourceName]*edit{}
