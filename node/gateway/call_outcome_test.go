@@ -176,8 +176,11 @@ func TestOnlyTheUpstreamsOwnFailuresAreFaults(t *testing.T) {
 	}
 }
 
-func TestFailedStreamOrOptionalListIsNoFault(t *testing.T) {
-	for method, want := range map[string]bool{"tools/list": true, "prompts/list": false, "subscriptions/listen": false} {
+func TestFailedStreamOrOptionalMethodIsNoFault(t *testing.T) {
+	for method, want := range map[string]bool{
+		"tools/list": true, "tools/call": true, "prompts/list": false, "subscriptions/listen": false,
+		"tasks/get": false, "tasks/result": false, "tasks/cancel": false, "example.com/search": false,
+	} {
 		var got upstream.Call
 		req := &pipeline.Request{
 			Caller: identity.Caller{Agent: &raftfsm.Agent{Name: "A"}}, Upstream: &raftfsm.Upstream{Name: "crm", Grant: raftfsm.GrantNone},

@@ -2,11 +2,13 @@ package server
 
 import (
 	"bufio"
+	"context"
 	"net/http"
 	"net/url"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 )
 
 func TestRejectedPersonalKeyIsShownAndLeadsToTheLink(t *testing.T) {
@@ -65,7 +67,10 @@ func TestRejectedPersonalKeyIsShownAndLeadsToTheLink(t *testing.T) {
 	assertPage("/connect", "The server rejected your key", "Replace key")
 	assertPage("/servers", "The server rejected your key", "Replace your key")
 
-	stream, err := g.e.protocols()["HTTP/2.0"].RoundTrip(request("subscriptions/listen", `"notifications":{"toolsListChanged":true}`))
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	listen := request("subscriptions/listen", `"notifications":{"toolsListChanged":true}`).WithContext(ctx)
+	stream, err := g.e.protocols()["HTTP/2.0"].RoundTrip(listen)
 	assertSucceeds(t, err)
 	defer stream.Body.Close()
 	enter("second-key-of-alice")
