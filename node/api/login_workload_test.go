@@ -62,7 +62,7 @@ func TestWorkloadEntriesAreValidated(t *testing.T) {
 		`"viewer":["workload:repository=acme/config"]`:                  "add repository_id",
 		`"viewer":["workload:repository_id=74&branch=main"]`:            "which the gateway does not keep",
 		`"viewer":["workload:repository_id=74&ref=refs/heads/*"]`:       "compared exactly",
-		`"auditor":["workload:repository_id=74"]`:                       "add ref, environment or sub",
+		`"auditor":["workload:repository_id=74"]`:                       "add ref and protect",
 		`"owner":["workload:sub=system:serviceaccount:a:b","user:ann"]`: "at which users sign in",
 	} {
 		b.wants(b.put(platformPath, platformSpec(admins)), http.StatusUnprocessableEntity, says)
@@ -77,8 +77,30 @@ func TestWorkloadEntriesAreValidated(t *testing.T) {
 	b.wants(b.put(platformPath, withAttribute), http.StatusOK, "")
 }
 
+func TestEntryForJobsRestsOnNeitherAnEnvironmentNorASubject(t *testing.T) {
+	b := newPlatformBench(t, `"viewer":["workload:repository_id=74"]`)
+	for entry, says := range map[string]string{
+		"repository_id=74&environment=prod":                       "add ref",
+		"repository_id=74&environment=prod&ref_protected=true":    "add ref",
+		"repository_id=74&sub=repo:acme/config:environment:prod":  "add ref",
+		"repository_id=74&sub=environment:prod":                   "add ref",
+		"project_id=74&environment=prod&ref_protected=false":      "ref_protected=true",
+		"sub=repo:acme/config:ref:refs/heads/main":                "add repository_id",
+		"sub=project_path:acme/config:ref_type:branch:ref:main":   "project_id (GitLab)",
+		"repository_id=74&environment=prod&ref=refs/heads/deploy": "",
+		"project_id=74&environment=prod&ref_protected=true":       "",
+		"sub=system:serviceaccount:ci:apply":                      "",
+	} {
+		status := http.StatusUnprocessableEntity
+		if says == "" {
+			status = http.StatusOK
+		}
+		b.wants(b.put(platformPath, platformSpec(`"operator":["workload:`+entry+`"]`)), status, says)
+	}
+}
+
 func TestWorkloadGetsTheHighestRoleThatMatches(t *testing.T) {
-	b := newPlatformBench(t, `"security":["`+mainEntry+`"],"operator":["workload:repository_id=74&environment=prod"],`+
+	b := newPlatformBench(t, `"security":["`+mainEntry+`"],"operator":["workload:repository_id=74&ref=refs/heads/draft&environment=prod"],`+
 		`"viewer":["workload:repository_id=74"]`)
 	for claims, role := range map[string]string{
 		"event_name=push":                       "security",
@@ -97,9 +119,9 @@ func TestWorkloadGetsTheHighestRoleThatMatches(t *testing.T) {
 
 func TestEntryForABranchAdmitsAStrangersEventOnlyByName(t *testing.T) {
 	b := newPlatformBench(t, `"viewer":["`+mainEntry+`"],"operator":["`+mainEntry+`&event_name=pull_request_target",`+
-		`"workload:repository_id=74&environment=prod"]`)
+		`"workload:repository_id=74&ref=refs/pull/2/merge"]`)
 	b.wants(b.trade("event_name=issue_comment"), http.StatusUnauthorized, "must name this event_name")
-	b.wants(b.trade("event_name=pull_request&ref=refs/pull/2/merge&environment=prod"), http.StatusUnauthorized, "must name this event_name")
+	b.wants(b.trade("event_name=pull_request&ref=refs/pull/2/merge"), http.StatusUnauthorized, "must name this event_name")
 	b.wants(b.trade("event_name=pull_request_target"), http.StatusCreated, `"role":"operator"`)
 }
 

@@ -38,7 +38,9 @@ func TestJobAdministersThroughAnEdgeWithItsOwnToken(t *testing.T) {
 	edge.assertAdmin(edge.trade(platform.jobToken(nil)), http.StatusUnauthorized, "spec.publicURL of the Cluster is not set")
 	c := newCallers(t, leader, edge)
 	audiences := `,"audiences":["` + adminAudience + `"]`
-	c.provider("gh", platform, audiences+`,"admins":{"security":["workload:repository_id=74&ref=refs/heads/main","workload:sub=ann"]}`)
+	const customSubject = "environment:prod:repo:acme/config"
+	c.provider("gh", platform, audiences+`,"admins":{"security":["workload:repository_id=74&ref=refs/heads/main","workload:sub=ann",`+
+		`"workload:sub=`+customSubject+`"]}`)
 	c.apply("Agent", "agents/CI", `{"roles":["r"],"clients":["gh#`+jobSubject+`"]}`)
 
 	var issued wire.IssuedAdminToken
@@ -66,6 +68,7 @@ func TestJobAdministersThroughAnEdgeWithItsOwnToken(t *testing.T) {
 		{platform.jobToken(map[string]any{"exp": time.Now().Add(-time.Second).Unix()}), "has expired"},
 		{platform.jobToken(map[string]any{"ref": "refs/heads/draft"}), "ref=refs/heads/draft"},
 		{platform.jobToken(map[string]any{"event_name": "pull_request_target"}), "must name this event_name"},
+		{platform.jobToken(map[string]any{"sub": customSubject, "repository_id": "75"}), "with the repository's id"},
 		{c.company.jobToken(nil), "identity provider corp matches"},
 		{c.company.jobToken(map[string]any{"iss": platform.Issuer()}), "signature is wrong"},
 		{platform.access("ann", map[string]any{"aud": adminAudience}), "it is a person's"},

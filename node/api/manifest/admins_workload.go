@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -23,15 +24,19 @@ func (s *IdentityProviderSpec) workloadAdminProblem(role, entry string) string {
 			return problem
 		}
 	}
-	namesAny := func(names ...string) bool {
-		return slices.ContainsFunc(names, func(name string) bool { return claims[name] != "" })
-	}
-	if !namesAny("repository_id", "project_id", person.ClaimSubject) {
-		return "could match the jobs of strangers, because names change hands: add repository_id (GitHub), project_id (GitLab) or sub"
-	}
-	if role != "viewer" && !namesAny("ref", "environment", person.ClaimSubject) {
-		return "would give the role " + role + " to anybody who can push a branch: add ref, environment or sub, " +
-			"and protect that branch or environment at the platform"
+	if mayNameJobs(claims) {
+		if problem := person.JobEntryProblem(role, claims); problem != "" {
+			return problem
+		}
 	}
 	return Claims(claims).RefProblem()
+}
+
+// mayNameJobs is false only for an entry whose sub does not look like that of a job at GitHub or GitLab. Both let their customers choose
+// another form of sub, so a job's token meets the same rule when it is matched.
+func mayNameJobs(claims map[string]string) bool {
+	subject := claims[person.ClaimSubject]
+	firstClaim, _, _ := strings.Cut(subject, ":")
+	isJobsSubject := slices.Contains([]string{"repo", "repository_id", "repository_owner", "project_path", "project_id"}, firstClaim)
+	return subject == "" || isJobsSubject || claims["repository_id"] != "" || claims["project_id"] != ""
 }

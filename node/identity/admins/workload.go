@@ -59,6 +59,9 @@ func matchesWorkload(entry, role string, w *person.Workload) bool {
 	if err != nil {
 		return false
 	}
+	if w.IsJob() && person.JobEntryProblem(role, claims) != "" {
+		return false
+	}
 	names := slices.Collect(maps.Keys(claims))
 	for name, value := range claims {
 		if w.Claim(name) != value || w.IsMisleading(name, names) {
@@ -79,6 +82,9 @@ func errNoAppointment(w *person.Workload) error {
 		claims = append(claims, name+"="+w.Claim(name))
 	}
 	remedy := "ask an owner to add one"
+	if w.IsJob() {
+		remedy += " with the repository's id and, above viewer, the ref"
+	}
 	if !w.IsStartedByMember() {
 		remedy += ", which must name this event_name unless it is a viewer entry without ref, environment, workflow_ref or sub"
 	}
