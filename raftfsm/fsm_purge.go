@@ -35,10 +35,20 @@ func (c *Purge) apply(tx *txn) (any, error) {
 // purgeTokens deletes expired gateway tokens, admin tokens and join tokens.
 func (c *Purge) purgeTokens(tx *txn) (count int) {
 	count += removeAll(tx, tableGatewayTokens, func(t *GatewayToken) bool { return t.ExpireTime != 0 && t.ExpireTime < c.ExpiredBefore })
+	count += c.purgeSpentTokens(tx)
 	count += purgeAdminTokens(tx, c.ExpiredBefore)
-	count += removeAll(tx, tableAdminTokens, func(t *AdminToken) bool { return t.IsSpent(c.Time) })
 	count += removeAll(tx, tableJoinTokens, func(t *JoinToken) bool { return t.ExpireTime < c.ExpiredBefore })
 	return count
+}
+
+// purgeSpentTokens deletes the expired admin tokens of workloads, with the records of their sign-outs. A job signs out after each command,
+// so those records would otherwise pile up for a month.
+func (c *Purge) purgeSpentTokens(tx *txn) int {
+	signOuts := removeAll(tx, tableRevocations, func(r *Revocation) bool {
+		t, ok := tx.view().AdminToken(r.Subject)
+		return r.SignOut && ok && t.IsSpent(c.Time)
+	})
+	return signOuts + removeAll(tx, tableAdminTokens, func(t *AdminToken) bool { return t.IsSpent(c.Time) })
 }
 
 // purgeOAuthRecords deletes expired signing keys, authorization codes, single-use values, authorizations and client registrations.

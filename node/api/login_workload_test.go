@@ -223,6 +223,25 @@ func TestExpiredTokensOfWorkloadsVanishButTheHistoryNamesThem(t *testing.T) {
 	}
 }
 
+func TestSignOutOfAWorkloadIsPurgedWithItsToken(t *testing.T) {
+	b := newPlatformBench(t, `"security":["`+mainEntry+`"]`)
+	for id, isSignOut := range map[string]bool{"rv-routine": true, "rv-distrust": false} {
+		b.wants(b.trade("run_id=1"), http.StatusCreated, "")
+		var self wire.Self
+		if err := json.Unmarshal([]byte(b.do(roleJob, http.MethodGet, "/v1/self", "").body), &self); err != nil {
+			t.Fatal(err)
+		}
+		revocation := raftfsm.Revocation{ID: id, Kind: raftfsm.RevokeToken, Subject: self.Token, SignOut: isSignOut}
+		b.apply(&raftfsm.Revoke{Time: b.now.UnixMilli(), Revocation: revocation})
+	}
+	b.apply(&raftfsm.Purge{Time: b.now.Add(16 * time.Minute).UnixMilli()})
+	_, hasSignOut := b.store.Read().Revocation("rv-routine")
+	_, hasRevocation := b.store.Read().Revocation("rv-distrust")
+	if hasSignOut || !hasRevocation {
+		t.Errorf("the sign-out is kept: %t, and the revocation: %t; want only the revocation", hasSignOut, hasRevocation)
+	}
+}
+
 func TestBranchesCannotUseUpTheTradesOfTheMainBranch(t *testing.T) {
 	b := newPlatformBench(t, `"security":["`+mainEntry+`"],"viewer":["workload:repository_id=74"]`)
 	for range 100 {

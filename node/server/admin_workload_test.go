@@ -83,6 +83,15 @@ func TestJobAdministersThroughAnEdgeWithItsOwnToken(t *testing.T) {
 	assertThat(t, "no purge to be due for a valid token", !hasShortLivedRecords(leader.cluster.Read(), time.Now()))
 	assertThat(t, "a purge to be due once it has expired", hasShortLivedRecords(leader.cluster.Read(), issued.Expires.Add(time.Second)))
 
+	var brief wire.IssuedAdminToken
+	assertSucceeds(t, json.Unmarshal([]byte(edge.trade(platform.jobToken(nil)).body), &brief))
+	asCommand := []string{"Authorization", "Bearer " + brief.Text}
+	edge.catchUpWith(leader)
+	edge.assertAdmin(edge.admin(http.MethodDelete, "/v1/self", "", asCommand...), http.StatusNoContent, "")
+	edge.catchUpWith(leader)
+	edge.assertAdmin(edge.admin(http.MethodGet, "/v1/self", "", asCommand...), http.StatusUnauthorized, "")
+	edge.assertAdmin(edge.admin(http.MethodGet, "/v1/self", "", asJob...), http.StatusOK, "")
+
 	c.provider("gh", platform, audiences)
 	edge.catchUpWith(leader)
 	edge.assertAdmin(edge.admin(http.MethodGet, "/v1/self", "", asJob...), http.StatusUnauthorized, "has no admin role")

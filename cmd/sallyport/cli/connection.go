@@ -263,7 +263,7 @@ func (n *connection) publicAccess() (profile.Access, error) {
 	return n.resolveOptional(crypto.AdminToken)
 }
 
-// adminClient returns a client for the admin API and a function that closes its connections.
+// adminClient returns a client for the admin API and a function that signs a workload out and closes the connections.
 func (n *connection) adminClient(ctx context.Context) (*client.Client, func(), error) {
 	if node, ok := ctx.Value(simulatedNode{}).(*client.Client); ok {
 		return node, func() {}, nil
@@ -280,14 +280,20 @@ func (n *connection) adminClient(ctx context.Context) (*client.Client, func(), e
 		return nil, nil, err
 	}
 	network := transport.NewClient(transport.ClientConfig{RootCAs: access.RootCAs, ServerName: access.ServerName})
-	done := func() { _ = network.Close() }
-	node, err := newAdminClient(ctx, access.Origin, access.Token, client.RetryUnsent(network))
-	if err == nil && n.exactNode && n.dataDir != "" && n.addr == "" {
-		err = n.verifyNodeID(ctx, node)
-	}
+	node, signOut, err := newAdminClient(ctx, access.Origin, access.Token, client.RetryUnsent(network))
 	if err != nil {
-		done()
+		_ = network.Close()
 		return nil, nil, err
+	}
+	done := func() {
+		signOut()
+		_ = network.Close()
+	}
+	if n.exactNode && n.dataDir != "" && n.addr == "" {
+		if err := n.verifyNodeID(ctx, node); err != nil {
+			done()
+			return nil, nil, err
+		}
 	}
 	return node, done, nil
 }

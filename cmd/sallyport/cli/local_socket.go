@@ -33,8 +33,14 @@ func (n *connection) socketClient(ctx context.Context) (*client.Client, func(), 
 	}
 	network := &http.Transport{DialContext: dial, DisableCompression: true}
 	if !token.Empty() {
-		node, err := newAdminClient(ctx, socketOrigin, token, network)
-		return node, network.CloseIdleConnections, err
+		node, signOut, err := newAdminClient(ctx, socketOrigin, token, network)
+		if err != nil {
+			return nil, nil, err
+		}
+		return node, func() {
+			signOut()
+			network.CloseIdleConnections()
+		}, nil
 	}
 	known := sync.OnceValue(func() crypto.Secret {
 		access, _ := n.find(crypto.AdminToken)

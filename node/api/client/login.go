@@ -63,7 +63,7 @@ func (c *Client) Self(ctx context.Context) (wire.Self, error) {
 	return get[wire.Self](ctx, c, "/v1/self", nil)
 }
 
-// Logout revokes the client's own token, which must belong to a user.
+// Logout revokes the client's own token, which must belong to a user or a workload.
 func (c *Client) Logout(ctx context.Context) error {
 	return c.sendNoContent(ctx, request{method: http.MethodDelete, path: "/v1/self"})
 }

@@ -40,12 +40,14 @@ func (a *API) registerSelf(routes route.Table) {
 		})
 
 	anyRole.EndsOwnToken = func(huma.Context, string) bool { return true }
-	logout := route.Operation(anyRole, http.MethodDelete, "/v1/self", "logout", "Revoke the caller's own token, if it belongs to a user")
+	logout := route.Operation(anyRole, http.MethodDelete, "/v1/self", "logout",
+		"Revoke the caller's own token, if it belongs to a user or a workload")
 	route.HandleRaw(routes, logout, func(ctx context.Context, _ *struct{}) (*struct{}, error) {
-		if route.Caller(ctx).User == "" { // a token that belongs to no user may be shared, so one holder must not end it by logging out
+		who := route.Caller(ctx)
+		if who.User == "" && who.Workload == nil { // such a token may be shared, so one holder must not end it by logging out
 			return nil, huma.Error409Conflict("this token belongs to no user, so it cannot sign out: use `sallyport revoke token`")
 		}
-		own := wire.RevocationRequest{Kind: string(raftfsm.RevokeToken), ID: route.Caller(ctx).TokenID, Reason: "signed out"}
+		own := wire.RevocationRequest{Kind: string(raftfsm.RevokeToken), ID: who.TokenID, Reason: "signed out"}
 		_, err := a.revoke(ctx, own, true)
 		return nil, err
 	})
