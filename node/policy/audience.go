@@ -13,13 +13,15 @@ import (
 // agents, users, groups and roles that those policies name. One result of MayList or MayUse serves a whole audience, so the cache grows
 // with the policies and not with the number of people.
 
-// mention says where the policies name one principal scope: an agent, a user, a group, a role, a provider, a type or any principal.
+// mention is a principal scope that the policies name: an agent, a user, a group, a role, a provider, a type or any principal.
 type mention struct {
-	number uint32 // identifies the scope within a snapshot, from 1
-	// places has the places of the statements that name the scope. A value is true if the scope holds a personal statement there.
-	places      map[place]bool
-	hasPersonal bool // some value of places is true
+	number      uint32 // identifies the scope within a snapshot, from 1
+	hasPersonal bool   // the scope holds a personal statement at some place
 }
+
+// placeMentions has the numbers of the scopes that the statements of one place name. A value is true if the scope holds a personal
+// statement there.
+type placeMentions map[uint32]bool
 
 // addMentions records the principal scopes that a statement names.
 func (c *compiled) addMentions(s *statement) {
@@ -34,12 +36,15 @@ func (c *compiled) addMentions(s *statement) {
 func (c *compiled) addMention(scope types.EntityUID, places []place, isPersonal bool) {
 	m, ok := c.mentions[scope]
 	if !ok {
-		m = mention{number: uint32(len(c.mentions) + 1), places: map[place]bool{}}
+		m = mention{number: uint32(len(c.mentions) + 1)}
 	}
 	m.hasPersonal = m.hasPersonal || isPersonal
 	c.mentions[scope] = m
 	for _, p := range places {
-		m.places[p] = m.places[p] || isPersonal
+		if c.mentionsAt[p] == nil {
+			c.mentionsAt[p] = placeMentions{}
+		}
+		c.mentionsAt[p][m.number] = c.mentionsAt[p][m.number] || isPersonal
 	}
 }
 
@@ -49,9 +54,9 @@ func (c *compiled) audienceOf(r *Request) (audience string, ok bool) {
 		return "", false
 	}
 	places := c.placesOf(r.Upstream)
-	id, ok := appendMentioned(make([]byte, 0, 64), c.mentionsOf(r, types.NewEntityUID(typeAgent, types.String(r.Agent))), places)
+	id, ok := c.appendMentioned(make([]byte, 0, 64), c.mentionsOfAgent(r), places)
 	if ok && r.User != "" {
-		id, ok = appendMentioned(id, c.mentionsOfUser(r), places)
+		id, ok = c.appendMentioned(id, c.mentionsOfUser(r), places)
 	}
 	return string(id), ok
 }
@@ -64,6 +69,10 @@ func (c *compiled) mentionsOf(r *Request, who types.EntityUID) (found []mention)
 		}
 	}
 	return found
+}
+
+func (c *compiled) mentionsOfAgent(r *Request) []mention {
+	return c.mentionsOf(r, types.NewEntityUID(typeAgent, types.String(r.Agent)))
 }
 
 // userIDs are the ids that a user has in one reading.
@@ -94,11 +103,12 @@ func (c *compiled) mentionsOfUser(r *Request) []mention {
 
 // appendMentioned appends the numbers of the scopes that are named at the places, and then a zero. ok is false if one of them holds a
 // personal statement there.
-func appendMentioned(id []byte, mentions []mention, places []place) (_ []byte, ok bool) {
+func (c *compiled) appendMentioned(id []byte, mentions []mention, places []place) (_ []byte, ok bool) {
 	numbers := make([]uint32, 0, 16)
-	for _, m := range mentions {
-		for _, p := range places {
-			isPersonal, isNamedHere := m.places[p]
+	for _, p := range places {
+		named := c.mentionsAt[p]
+		for _, m := range mentions {
+			isPersonal, isNamedHere := named[m.number]
 			if isPersonal {
 				return nil, false
 			}

@@ -42,7 +42,8 @@ type ruleIndex struct {
 	count   int // the number of statements
 	// byPrincipal indexes the policies by the agent, user, role or type that their Cedar scope names as the principal, then by place.
 	byPrincipal map[types.EntityUID]byPlace
-	mentions    map[types.EntityUID]mention  // the principal scopes that the statements name
+	mentions    map[types.EntityUID]mention // the principal scopes that the statements name
+	mentionsAt  map[place]placeMentions
 	roles       map[types.EntityUID][]string // the roles of each agent, user and group
 	// byGroupProvider indexes the policies that depend on groups: by the groups' identity provider, then by place.
 	byGroupProvider map[string]byPlace
@@ -151,7 +152,7 @@ func compile(v raftfsm.View, before parsed) *compiled {
 		watches: []raftfsm.Watch{v.WatchPolicies(), v.WatchRoles(), v.WatchUpstreams()}, roles: rolesOf(v), labels: labelsOf(v),
 		byPrincipal: map[types.EntityUID]byPlace{}, byGroupProvider: map[string]byPlace{}, mentions: map[types.EntityUID]mention{},
 		patterns: map[string]types.Pattern{}, places: map[string][]place{}, reads: reads{}, parsed: parsed{},
-		upstreamsAt: map[place][]string{}, permittedPlaces: map[types.EntityUID][]place{},
+		upstreamsAt: map[place][]string{}, permittedPlaces: map[types.EntityUID][]place{}, mentionsAt: map[place]placeMentions{},
 		recentUsers: lru.New[userIDs, userMentions](lru.Limits{Entries: maxRecentUsers}),
 	}}
 	var guards sources

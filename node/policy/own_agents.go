@@ -48,7 +48,13 @@ func (s *Survey) alternativesAt(upstream string) []otherAgent {
 	if s.otherAgents == nil {
 		return nil
 	}
-	if forbids := s.heldAt(upstream)[0]; slices.ContainsFunc(forbids, (*source).tellsAgentsApart) {
+	var forbids sources
+	if s.latestHeld != nil && s.latestUpstream == upstream {
+		forbids = s.latestHeld[0]
+	} else { // Audience needs none of the user's statements, which take much longer to find
+		forbids = s.heldBy(s.who[0], upstream)
+	}
+	if slices.ContainsFunc(forbids, (*source).tellsAgentsApart) {
 		return s.otherAgents()
 	}
 	return nil

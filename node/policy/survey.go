@@ -1,7 +1,6 @@
 package policy
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 	"time"
@@ -74,44 +73,53 @@ func (s *Survey) Alone() *Survey {
 }
 
 // Audience identifies the callers who have the same outlooks at an upstream. ok is false if they may hold for this caller alone.
+//
+// Reports ask this for every caller at every upstream, so it must cost much less than an outlook.
 func (s *Survey) Audience(upstream string) (audience string, ok bool) {
-	r := s.caller
-	if r.GroupsUnknown != "" { // an outlook does not have the reason, so all such users of a provider are alike
-		audience, _ = splitUser(r.User)
+	id, ok := s.appendAudience(make([]byte, 0, 64), upstream)
+	return string(id), ok
+}
+
+func (s *Survey) appendAudience(id []byte, upstream string) (_ []byte, ok bool) {
+	if s.caller.GroupsUnknown != "" { // an outlook does not have the reason, so all such users of a provider are alike
+		idp, _ := splitUser(s.caller.User)
+		id = append(id, idp...)
 	}
-	r.Upstream = upstream
-	r.GroupsUnknown = ""
-	mentioned, ok := s.c.audienceOf(&r)
+	id = append(id, '#', byte(len(s.who)))
+	places := s.c.placesOf(upstream)
+	for _, who := range s.who {
+		if id, ok = s.c.appendMentioned(id, who.mentions, places); !ok {
+			return nil, false
+		}
+	}
 	for _, other := range s.alternativesAt(upstream) {
-		more, isShared := s.c.audienceOf(new(r.Through(other.agent)))
-		mentioned += other.agent.Name + " " + more
-		ok = ok && isShared
+		id = append(id, "+"+other.agent.Name+" "...)
+		if id, ok = s.c.appendMentioned(id, s.c.mentionsOfAgent(new(s.caller.Through(other.agent))), places); !ok {
+			return nil, false
+		}
 	}
 	for _, reading := range s.doubtful {
-		more, isShared := reading.Audience(upstream)
-		mentioned += fmt.Sprintf("%d %s", len(more), more)
-		ok = ok && isShared
+		if id, ok = reading.appendAudience(append(id, '?'), upstream); !ok {
+			return nil, false
+		}
 	}
-	return audience + "#" + mentioned, ok
+	return id, true
 }
 
 // HoldsPersonalStatement reports whether some statement for the caller reads more about them than their memberships. If not, the caller
 // has an Audience at every upstream.
 func (s *Survey) HoldsPersonalStatement() bool {
-	requests := []Request{s.caller}
+	var mentions []mention
+	for _, who := range s.who {
+		mentions = append(mentions, who.mentions...)
+	}
 	if s.otherAgents != nil {
 		for _, other := range s.otherAgents() {
-			requests = append(requests, s.caller.Through(other.agent))
+			mentions = append(mentions, s.c.mentionsOfAgent(new(s.caller.Through(other.agent)))...)
 		}
 	}
-	for _, r := range requests {
-		for _, who := range principals(r) {
-			if slices.ContainsFunc(s.c.mentionsOf(&r, who.uid), func(m mention) bool { return m.hasPersonal }) {
-				return true
-			}
-		}
-	}
-	return slices.ContainsFunc(s.doubtful, (*Survey).HoldsPersonalStatement)
+	return slices.ContainsFunc(mentions, func(m mention) bool { return m.hasPersonal }) ||
+		slices.ContainsFunc(s.doubtful, (*Survey).HoldsPersonalStatement)
 }
 
 // Problem returns the reason that these policies deny every call, or nil.

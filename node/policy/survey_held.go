@@ -18,12 +18,22 @@ type surveyed struct {
 	principal
 	// scopes has the principal scopes that match it and that some statement has.
 	scopes []types.EntityUID
+	// mentions also has the scopes that only a condition names.
+	mentions []mention
 }
 
 func (c *compiled) surveyedOf(r *Request) (all []surveyed) {
 	for _, who := range principals(*r) {
-		scopes := slices.DeleteFunc(c.appendHolders(nil, r, who.uid), func(scope types.EntityUID) bool { return c.byPrincipal[scope] == nil })
-		all = append(all, surveyed{who, unique(scopes)})
+		found := surveyed{principal: who}
+		for _, scope := range c.appendHolders(nil, r, who.uid) {
+			if m, isNamed := c.mentions[scope]; isNamed && !slices.Contains(found.mentions, m) {
+				found.mentions = append(found.mentions, m)
+				if c.byPrincipal[scope] != nil {
+					found.scopes = append(found.scopes, scope)
+				}
+			}
+		}
+		all = append(all, found)
 	}
 	return all
 }
@@ -34,29 +44,34 @@ func (s *Survey) heldAt(upstream string) []sources {
 	if s.latestHeld != nil && s.latestUpstream == upstream {
 		return s.latestHeld
 	}
-	places := s.c.placesOf(upstream)
 	held := make([]sources, len(s.who))
 	for i, who := range s.who {
-		var written sources
-		for _, scope := range who.scopes {
-			written = append(written, s.c.byPrincipal[scope].appendAt(nil, places).inOrder()...)
-		}
-		written = slices.DeleteFunc(written.withoutEnded(s.caller.Time), func(p *source) bool {
-			return p.shadow || (!p.forbid && who.needsNoPermit)
-		})
-		var open sources
-		for _, p := range s.ofCaller.asEvaluated(who.uid, s.ofCaller.withAssumedID(who.uid, written)) {
-			if p.isOpen() {
-				open = append(open, p)
-			} else {
-				held[i] = append(held[i], p)
-			}
-		}
-		held[i] = append(held[i], open...)
+		held[i] = s.heldBy(who, upstream)
 	}
 	s.latestUpstream = upstream
 	s.latestHeld = held
 	return held
+}
+
+// heldBy is heldAt for one principal, without the cache.
+func (s *Survey) heldBy(who surveyed, upstream string) (held sources) {
+	places := s.c.placesOf(upstream)
+	var written sources
+	for _, scope := range who.scopes {
+		written = append(written, s.c.byPrincipal[scope].appendAt(nil, places).inOrder()...)
+	}
+	written = slices.DeleteFunc(written.withoutEnded(s.caller.Time), func(p *source) bool {
+		return p.shadow || (!p.forbid && who.needsNoPermit)
+	})
+	var open sources
+	for _, p := range s.ofCaller.asEvaluated(who.uid, s.ofCaller.withAssumedID(who.uid, written)) {
+		if p.isOpen() {
+			open = append(open, p)
+		} else {
+			held = append(held, p)
+		}
+	}
+	return append(held, open...)
 }
 
 // isOpen reports whether a statement is not limited to named upstreams.
