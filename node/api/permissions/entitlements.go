@@ -131,8 +131,10 @@ func (in Inspector) entitlementsAt(u *raftfsm.Upstream, s, lastKnown *subject) (
 	if lastKnown != nil {
 		terms.addUnverified(in.forecast(lastKnown, u))
 	}
-	known := len(slices.Collect(in.View.Tools(u.Name)))
-	var distinct []term // one for each entry of list
+	samples := in.samplesAt(u)
+	known := len(samples.all)
+	var distinct []term             // one for each entry of list
+	entriesOf := map[string][]int{} // the positions in list, by sample
 	for _, item := range slices.SortedFunc(maps.Keys(terms), compareItems) {
 		for _, t := range terms[item] {
 			i := slices.IndexFunc(distinct, t.isSame)
@@ -141,18 +143,23 @@ func (in Inspector) entitlementsAt(u *raftfsm.Upstream, s, lastKnown *subject) (
 				distinct = append(distinct, t)
 				list = append(list, Entitlement{Upstream: u.Name, Verdict: t.verdict, From: t.from, End: t.end, Known: known, Conditions: t.conditions})
 			}
-			list[i].add(item, t.clauses)
+			list[i].addPolicies(t.clauses)
+			if item.tool != "" {
+				entriesOf[item.tool] = append(entriesOf[item.tool], i)
+			} else {
+				list[i].Others = append(list[i].Others, item.class)
+			}
+		}
+	}
+	for _, tool := range samples.all {
+		for _, i := range entriesOf[tool.sample] {
+			list[i].Tools = append(list[i].Tools, tool.name)
 		}
 	}
 	return list
 }
 
-func (e *Entitlement) add(item forecastItem, clauses []policy.Clause) {
-	if item.tool != "" {
-		e.Tools = append(e.Tools, item.tool)
-	} else {
-		e.Others = append(e.Others, item.class)
-	}
+func (e *Entitlement) addPolicies(clauses []policy.Clause) {
 	for _, c := range clauses {
 		if c.Effect == policy.EffectPermit && !slices.Contains(e.Policies, c.Policy) {
 			e.Policies = append(e.Policies, c.Policy)

@@ -13,7 +13,7 @@ import (
 // forecast has the terms on which one caller may use the items of one upstream from now on, if nobody changes anything.
 type forecast map[forecastItem][]term
 
-// forecastItem is either a tool, or a class of items such as the prompts.
+// forecastItem is either the sample of a class of tools, or a class of items such as the prompts.
 type forecastItem struct{ tool, class string }
 
 func compareItems(a, b forecastItem) int {
@@ -39,7 +39,7 @@ func (in Inspector) forecast(caller *subject, u *raftfsm.Upstream) forecast {
 	for from := (time.Time{}); s.survey.MayConcern(u.Name); {
 		s.survey = s.survey.ForNow()
 		end := s.survey.NextEnd(u.Name)
-		access := in.access(&s, u, withClauses)
+		access := in.sampledAccess(&s, u, withClauses)
 		for _, tool := range access.Tools {
 			f.extend(forecastItem{tool: tool.Name}, newTerm(tool, from, end, obstacles))
 		}

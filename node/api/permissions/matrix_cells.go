@@ -76,7 +76,7 @@ type cellFinder struct {
 	upstreams []*raftfsm.Upstream
 	byName    map[string]*raftfsm.Upstream
 	usable    map[audienceAt]*usable
-	// examinedTools counts each tool once for every caller or audience.
+	// examinedTools counts each permitted sample once for every caller or audience.
 	examinedTools int
 }
 
@@ -94,7 +94,7 @@ func (in Inspector) newCellFinder(search string) *cellFinder {
 // usable is what one caller may use at one upstream.
 type usable struct {
 	cell AccessCell
-	// items lists the usable items with their verdicts. Two callers can have as many tools, but not the same ones.
+	// items lists the usable samples and other items with their verdicts. Two callers can have as many tools, but not the same ones.
 	items string
 	// permits is set only for an agent, because only agents' permits can be unused.
 	permits []policy.Clause
@@ -111,7 +111,7 @@ func (f *cellFinder) candidatesOf(s *subject) (candidates []*raftfsm.Upstream) {
 }
 
 func (f *cellFinder) usableBy(s *subject, u *raftfsm.Upstream) usable {
-	if s.isBarred || !s.survey.MayConcern(u.Name) {
+	if s.isBarred {
 		return usable{cell: AccessCell{Verdict: policy.Denied}}
 	}
 	audience, isShared := s.survey.Audience(u.Name)
@@ -119,8 +119,8 @@ func (f *cellFinder) usableBy(s *subject, u *raftfsm.Upstream) usable {
 	if known := f.usable[key]; known != nil && isShared {
 		return *known
 	}
-	access := f.access(s, u, onlyVerdicts)
-	f.examinedTools += access.Known
+	access := f.sampledAccess(s, u, onlyVerdicts)
+	f.examinedTools += len(access.Tools)
 	found := usable{cell: cellOf(access), items: usableItemsOf(access)}
 	if s.Agent != "" {
 		found.permits = access.permits()

@@ -30,7 +30,7 @@ func inspectCompany(t *testing.T, seed uint64, size int) (Inspector, []MatrixGro
 			members[group] = append(members[group], user.ID)
 		}
 		commands = append(commands, agent(fmt.Sprintf("a%03d", i), pick("r")), &raftfsm.PutUser{User: user})
-		commands = append(commands, upstream(fmt.Sprintf("s%03d", i), "get", "list", "put", "send")...)
+		commands = append(commands, upstream(fmt.Sprintf("s%03d", i), "add", "get", "list", "put", "send")...)
 	}
 	limit := []raftfsm.PolicyArgument{{Name: "n", Max: new(int64(5))}}
 	for i := range 2 * size {
@@ -85,7 +85,7 @@ func TestMatrixAgreesWithExaminingEveryCallerAtEveryUpstream(t *testing.T) {
 						usable = append(usable, u.Name)
 					}
 				}
-				if got, _ := in.Upstreams(g); !slices.Equal(got, usable) {
+				if got := in.NewReachFinder().Upstreams(g); !slices.Equal(got, usable) {
 					t.Fatalf("seed %d: %s may use %q, want %q", seed, g, got, usable)
 				}
 			}
@@ -190,8 +190,9 @@ func TestCostOfReportsGrowsNoFasterThanTheConfiguration(t *testing.T) {
 			}
 		},
 		"everybody's upstreams": func(in Inspector) {
+			finder := in.NewReachFinder()
 			for g := range in.grantees(true, true) {
-				in.Upstreams(g)
+				finder.Upstreams(g)
 			}
 		},
 	} {
@@ -262,7 +263,7 @@ func TestCostOfNamingACallersUpstreamsDoesNotDependOnTheirTools(t *testing.T) {
 		}
 		in := inspect(t, append(upstream("big", tools...), rules("p", raftfsm.PolicyRule{Agents: list{"A"}, Tools: list{"big/get*"}}))...)
 		return testing.AllocsPerRun(5, func() {
-			if got, _ := in.Upstreams(Grantee{Agent: "A"}); !slices.Equal(got, list{"big"}) {
+			if got := in.NewReachFinder().Upstreams(Grantee{Agent: "A"}); !slices.Equal(got, list{"big"}) {
 				t.Fatalf("the agent may use %q, want big", got)
 			}
 		})

@@ -173,23 +173,23 @@ func (t *memberTally) add(u usable) {
 }
 
 func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]AccessCell {
-	tallies := map[int]memberTally{} // of the rows that may have a cell
-	for _, i := range s.newcomersAt[u] {
-		tallies[i] = memberTally{}
-	}
+	tallies := make([]memberTally, len(s.rows))
+	rows := slices.Clone(s.newcomersAt[u]) // those that may have a cell
 	for _, user := range s.membersAt[u] {
 		if found := s.usableBy(user.subject, u); found.cell.HasAccess() {
 			for _, i := range user.rows {
-				tally := tallies[i]
-				tally.add(found)
-				tallies[i] = tally
+				if tallies[i].count == 0 {
+					rows = append(rows, i)
+				}
+				tallies[i].add(found)
 			}
 		}
 	}
 	cells := map[int]AccessCell{}
-	for i, tally := range tallies {
+	slices.Sort(rows)
+	for _, i := range slices.Compact(rows) {
 		row := s.rows[i]
-		if cell := row.cellAt(u, s.usableBy(row.newcomer.subject, u), tally); cell.HasAccess() {
+		if cell := row.cellAt(u, s.usableBy(row.newcomer.subject, u), tallies[i]); cell.HasAccess() {
 			cells[i] = cell
 		}
 	}

@@ -122,17 +122,23 @@ func (s *subject) audience(upstream string) string {
 }
 
 // outlooksOf returns how a caller's calls of each item are decided at present.
-func outlooksOf(s *subject, upstream string, items []item) []policy.Outlook {
+func (in Inspector) outlooksOf(s *subject, upstream string, items []item) []policy.Outlook {
 	outlooks := slices.Repeat([]policy.Outlook{{Verdict: policy.Denied}}, len(items))
 	if !s.survey.MayConcern(upstream) {
 		return outlooks
 	}
 	survey := s.survey.ForNow()
 	all := survey.Outlook(callTool, upstream, "")
+	isUniform := all.Verdict == policy.Allowed && len(all.Clauses) == 1
+	outlookOf := in.toolOutlooks(survey, upstream)
 	for i, it := range items {
-		outlooks[i] = all
-		if isUniform := all.Verdict == policy.Allowed && len(all.Clauses) == 1; !isUniform || it.action != callTool {
+		switch {
+		case it.action != callTool:
 			outlooks[i] = survey.Outlook(it.action, upstream, it.name)
+		case isUniform:
+			outlooks[i] = all
+		default:
+			outlooks[i] = outlookOf(it.name)
 		}
 	}
 	return outlooks
@@ -144,7 +150,7 @@ func (in Inspector) permitsOf(s *subject, t target) (names []string) {
 	if slices.Contains(t.tools, "*") {
 		items = append(items, item{action: callTool}) // Cedar can name tools that are not listed
 	}
-	for _, o := range outlooksOf(s, t.upstream, items) {
+	for _, o := range in.outlooksOf(s, t.upstream, items) {
 		names = append(names, policiesWith(o, policy.EffectPermit)...)
 	}
 	return names

@@ -112,12 +112,14 @@ type Inspector struct {
 	// These are nil except in forManyCallers.
 	evaluations policy.Evaluations
 	toolClasses *policy.ToolClasses
+	samples     map[string]*toolSamples // by upstream
 }
 
 // forManyCallers returns an Inspector for one report, in which callers share the work on the statements that they have in common.
 func (in Inspector) forManyCallers() Inspector {
 	in.evaluations = policy.Evaluations{}
 	in.toolClasses = in.Policies.ToolClasses()
+	in.samples = map[string]*toolSamples{}
 	return in
 }
 
@@ -188,17 +190,6 @@ func (in Inspector) Of(g Grantee, only string, p Page) AccessReport {
 		}
 	}
 	return report
-}
-
-// Upstreams names the upstreams on which a grantee may use anything. groupsUnknown is the reason why a user's groups are not known.
-func (in Inspector) Upstreams(g Grantee) (names []string, groupsUnknown string) {
-	s, names := in.subject(g), []string{}
-	for u := range in.upstreamsOf(s) {
-		if in.mayUse(s, u) {
-			names = append(names, u.Name)
-		}
-	}
-	return names, s.request.GroupsUnknown
 }
 
 // At returns who may use an upstream. Users are examined only if withUsers is set.
@@ -287,14 +278,35 @@ const (
 
 // access works out what s may use at u.
 func (in Inspector) access(s *subject, u *raftfsm.Upstream, wanted detail) *UpstreamAccess {
+	return in.accessTo(in.View.Tools(u.Name), s, u, wanted)
+}
+
+// sampledAccess is access with only the samples in Tools. The counts are those of all tools.
+func (in Inspector) sampledAccess(s *subject, u *raftfsm.Upstream, wanted detail) *UpstreamAccess {
+	samples := in.samplesAt(u)
+	a := in.accessTo(slices.Values(samples.tools), s, u, wanted)
+	if a.Known > 0 {
+		a.Known = len(samples.all)
+	}
+	a.Permitted = 0
+	for _, item := range a.Tools {
+		if item.Verdict != policy.Denied {
+			a.Permitted += samples.sizes[item.Name]
+		}
+	}
+	return a
+}
+
+// accessTo is access as if the upstream had only the given tools.
+func (in Inspector) accessTo(tools iter.Seq[*raftfsm.Tool], s *subject, u *raftfsm.Upstream, wanted detail) *UpstreamAccess {
 	a := &UpstreamAccess{Grantee: s.Grantee, Upstream: u.Name}
 	if s.isBarred || !s.survey.MayConcern(u.Name) {
 		return a
 	}
 	all := s.survey.Outlook(callTool, u.Name, "")
 	unmatched := slices.DeleteFunc(slices.Clone(all.Clauses), func(c policy.Clause) bool { return c.Effect != policy.EffectPermit })
-	outlookOf := in.toolOutlooks(s, u.Name)
-	for t := range in.View.Tools(u.Name) {
+	outlookOf := in.toolOutlooks(s.survey, u.Name)
+	for t := range tools {
 		o := all
 		a.Known++
 		if wanted >= withClauses || all.Verdict != policy.Allowed {
@@ -332,16 +344,16 @@ func (in Inspector) access(s *subject, u *raftfsm.Upstream, wanted detail) *Upst
 
 // toolOutlooks returns a function that gives a caller's outlook for a tool. In a report on many callers, the tools of a class share one
 // outlook, so its clauses must not be modified.
-func (in Inspector) toolOutlooks(s *subject, upstream string) func(tool string) policy.Outlook {
+func (in Inspector) toolOutlooks(survey *policy.Survey, upstream string) func(tool string) policy.Outlook {
 	if in.toolClasses == nil {
-		return func(tool string) policy.Outlook { return s.survey.Outlook(callTool, upstream, tool) }
+		return func(tool string) policy.Outlook { return survey.Outlook(callTool, upstream, tool) }
 	}
 	byClass := map[int]policy.Outlook{}
 	return func(tool string) policy.Outlook {
 		class := in.toolClasses.Of(upstream, tool)
 		outlook, ok := byClass[class]
 		if !ok {
-			outlook = s.survey.Outlook(callTool, upstream, tool)
+			outlook = survey.Outlook(callTool, upstream, tool)
 			byClass[class] = outlook
 		}
 		return outlook

@@ -170,7 +170,7 @@ func (in Inspector) after(p Plan) (Inspector, error) {
 	}
 	in.View = draft.Read()
 	in.Policies = in.Policies.At(in.View)
-	in.toolClasses = nil // they belong to the earlier policies
+	in.toolClasses, in.samples = nil, nil // they belong to the earlier policies
 	return in, errors.Join(failures...)
 }
 

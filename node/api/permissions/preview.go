@@ -139,7 +139,7 @@ func (c *comparison) compare(who NamedGrantee) {
 	key := situation{now.audience(c.upstream.Name), then.audience(c.upstream.Name), isMember}
 	r, isKnown := c.results[key]
 	if !isKnown {
-		r = c.evaluate(isMember, c.outlooks(now), c.outlooks(then))
+		r = c.evaluate(isMember, c.outlooks(c.before, now), c.outlooks(c.after, then))
 		c.results[key] = r
 	}
 	for _, sentence := range r.sentences {
@@ -177,8 +177,8 @@ func (c *comparison) describeSideEffect() string {
 	return "The change also takes access from %s, for as long as their groups are unverified."
 }
 
-func (c *comparison) outlooks(s *subject) []policy.Outlook {
-	return outlooksOf(s, c.upstream.Name, c.items)
+func (c *comparison) outlooks(in Inspector, s *subject) []policy.Outlook {
+	return in.outlooksOf(s, c.upstream.Name, c.items)
 }
 
 // judge returns the sentences that say where a caller's access is not what the author of the plan expects.
@@ -241,7 +241,8 @@ func (c *comparison) find(sentence string, who NamedGrantee) {
 // describeFindings adds the findings about known callers, and those that hold for any member of the party.
 func (c *comparison) describeFindings() {
 	domain := cmp.Or(c.grant, &Grant{}).HostedDomain
-	general := c.judge(true, c.outlooks(c.before.standIn(c.party, domain)), c.outlooks(c.after.standIn(c.party, domain)))
+	now, then := c.before.standIn(c.party, domain), c.after.standIn(c.party, domain)
+	general := c.judge(true, c.outlooks(c.before, now), c.outlooks(c.after, then))
 	for _, f := range c.findings {
 		c.preview.caveat(fmt.Sprintf(f.sentence, f.crowd.Who()))
 		general = slices.DeleteFunc(general, func(sentence string) bool { return sentence == f.sentence })

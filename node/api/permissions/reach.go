@@ -2,7 +2,7 @@ package permissions
 
 import "github.com/sallyport-gateway/sallyport/raftfsm"
 
-// ReachFinder answers Inspector.Upstreams for many grantees. It examines each upstream once for all whom its rules treat alike.
+// ReachFinder finds the upstreams that grantees may use. It examines each upstream once for all whom its rules treat alike.
 type ReachFinder struct {
 	inspector Inspector
 	isUsable  map[audienceAt]bool
@@ -20,7 +20,7 @@ func (f ReachFinder) Upstreams(g Grantee) []string {
 		return names
 	}
 	for u := range f.inspector.upstreamsOf(s) {
-		if s.survey.MayConcern(u.Name) && f.mayUse(s, u) {
+		if f.mayUse(s, u) {
 			names = append(names, u.Name)
 		}
 	}

@@ -13,7 +13,13 @@ func TestReachAgreesWithExaminingEachCallerAlone(t *testing.T) {
 		in, _ := inspectCompany(t, seed, 8)
 		finder := in.NewReachFinder()
 		for g := range in.grantees(true, true) {
-			if want, _ := in.Upstreams(g); !slices.Equal(finder.Upstreams(g), want) {
+			var want list
+			for u := range in.View.Upstreams() {
+				if in.access(in.subject(g), u, withGuards).IsUsable() {
+					want = append(want, u.Name)
+				}
+			}
+			if !slices.Equal(finder.Upstreams(g), want) {
 				t.Fatalf("seed %d: %s may use %q, want %q", seed, g, finder.Upstreams(g), want)
 			}
 		}

@@ -48,7 +48,7 @@ func (a *API) serveGetUserProblems(ctx context.Context, in *userInput) (*wire.Us
 		found.Notes = []string{"The user's groups, servers and calls are shown only to the roles auditor, security and owner."}
 		return &found, nil
 	}
-	usable, _ := a.inspector().Upstreams(permissions.Grantee{User: u.ID})
+	usable := a.inspector().NewReachFinder().Upstreams(permissions.Grantee{User: u.ID})
 	addUpstreams(&found, v, u, usable, operations.ClusterConditions(v, a.Cluster.Members(ctx), a.Activity(ctx, activity.Query{})))
 	for _, name := range usable {
 		if server, ok := v.Upstream(name); ok {
