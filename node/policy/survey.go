@@ -228,7 +228,7 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 	for i, held := range s.heldAt(upstream) {
 		who := s.who[i].principal
 		may, always := who.needsNoPermit, who.needsNoPermit
-		var listed []applying
+		listed := make([]applying, 0, 16)
 		for _, p := range held {
 			key := evaluationKey{p, who.uid.Type, action, upstream, item}
 			e := mode.shared.getOrEvaluate(&s.caller, key, func() *evaluation { return getQuery().evaluationOf(who, p) })
@@ -256,7 +256,7 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 		if !may || s.c.broken != nil {
 			return Outlook{Verdict: Denied}
 		}
-		clauses = append(clauses, weighPermits(listed)...)
+		clauses = appendWeighed(clauses, listed)
 		isUncertain = isUncertain || !always
 		if s.DependsOnUnknownGroups() && item == "" {
 			isUncertain = isUncertain || slices.ContainsFunc(getQuery().dependentOnGroups(), func(p *source) bool { return p.mayForbid(action) })

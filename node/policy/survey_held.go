@@ -17,9 +17,14 @@ import (
 type surveyed struct {
 	principal
 	// scopes has the principal scopes that match it and that some statement has.
-	scopes []types.EntityUID
+	scopes []heldScope
 	// mentions also has the scopes that only a condition names.
 	mentions []mention
+}
+
+type heldScope struct {
+	uid    types.EntityUID
+	number uint32 // of its mention
 }
 
 func (c *compiled) surveyedOf(r *Request) (all []surveyed) {
@@ -29,7 +34,7 @@ func (c *compiled) surveyedOf(r *Request) (all []surveyed) {
 			if m, isNamed := c.mentions[scope]; isNamed && !slices.Contains(found.mentions, m) {
 				found.mentions = append(found.mentions, m)
 				if c.byPrincipal[scope] != nil {
-					found.scopes = append(found.scopes, scope)
+					found.scopes = append(found.scopes, heldScope{scope, m.number})
 				}
 			}
 		}
@@ -56,9 +61,16 @@ func (s *Survey) heldAt(upstream string) []sources {
 // heldBy is heldAt for one principal, without the cache.
 func (s *Survey) heldBy(who surveyed, upstream string) (held sources) {
 	places := s.c.placesOf(upstream)
+	named := make([]placeMentions, 0, 8)
+	for _, p := range places {
+		named = append(named, s.c.mentionsAt[p])
+	}
 	var written sources
 	for _, scope := range who.scopes {
-		written = append(written, s.c.byPrincipal[scope].appendAt(nil, places).inOrder()...)
+		isNamed := func(m placeMentions) bool { _, ok := m[scope.number]; return ok }
+		if slices.ContainsFunc(named, isNamed) { // most of a person's groups have no statement here, and this lookup is the cheaper one
+			written = append(written, s.c.byPrincipal[scope.uid].appendAt(nil, places).inOrder()...)
+		}
 	}
 	written = slices.DeleteFunc(written.withoutEnded(s.caller.Time), func(p *source) bool {
 		return p.shadow || (!p.forbid && who.needsNoPermit)
@@ -83,7 +95,7 @@ func (s *statement) isOpen() bool {
 func (s *Survey) Upstreams() (names []string) {
 	places := map[place]bool{}
 	for _, scope := range s.who[len(s.who)-1].scopes {
-		for _, p := range s.c.permittedPlaces[scope] {
+		for _, p := range s.c.permittedPlaces[scope.uid] {
 			places[p] = true
 		}
 	}
@@ -128,7 +140,7 @@ func (s *Survey) UnknownFact() (explanation string) {
 	}
 	for _, who := range s.who {
 		for _, scope := range who.scopes {
-			written := sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[scope]))...)).inOrder().withoutEnded(s.caller.Time)
+			written := sources(slices.Concat(slices.Collect(maps.Values(s.c.byPrincipal[scope.uid]))...)).inOrder().withoutEnded(s.caller.Time)
 			explanation = cmp.Or(explanation, s.ofCaller.describeUnknownOf(who.uid, written))
 		}
 	}

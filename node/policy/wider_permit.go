@@ -26,16 +26,16 @@ func lastsAsLong(end, other time.Time) bool {
 	return end.IsZero() || (!other.IsZero() && !end.Before(other))
 }
 
-// weighPermits returns the clauses of one principal's statements, and records in them which permits add nothing to the others.
-func weighPermits(all []applying) []Clause {
-	clauses := make([]Clause, len(all))
+// appendWeighed appends the clauses of one principal's statements, and records in them which permits add nothing to the others.
+func appendWeighed(clauses []Clause, all []applying) []Clause {
+	clauses = slices.Grow(clauses, len(all))
 	hasTerms := false
 	for i, a := range all {
-		clauses[i] = a.Clause
+		clauses = append(clauses, a.Clause)
 		if a.Effect != EffectPermit || a.Condition == "" {
 			continue
 		}
-		c := &clauses[i]
+		c := &clauses[len(clauses)-1]
 		for j, other := range all {
 			if j == i || other.Effect != EffectPermit || !other.coversAll || !a.tests.implies(other.tests) || other.tests.missesEventOf(a.tests) {
 				continue
