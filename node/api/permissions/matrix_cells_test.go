@@ -272,3 +272,41 @@ func TestCostOfNamingACallersUpstreamsDoesNotDependOnTheirTools(t *testing.T) {
 		t.Errorf("got %v allocations with 100 tools, want about %v as with 2", many, few)
 	}
 }
+
+func TestPermitThroughAnOldRoleIsUnusedAlthoughTheRuleAlsoNamesANewOne(t *testing.T) {
+	const since = 1000
+	role := func(name string, modified int64, agents ...string) raftfsm.Command {
+		put := &raftfsm.PutRole{Role: raftfsm.Role{Name: name, Agents: agents}}
+		put.Time = modified
+		return put
+	}
+	in := inspect(t, role("new", since+1, "A", "C"), role("old", since, "C"),
+		rules("p", raftfsm.PolicyRule{Roles: list{"new", "old"}, Tools: list{"crm/*"}}))
+	q := wholeMatrix
+	q.IsComplete, q.Since = true, since
+	m, err := in.Matrix(t.Context(), q)
+	if cells := cellsWithAccess(m); err != nil || cells["A crm"].Unused || !cells["C crm"].Unused {
+		t.Errorf("got %+v (err %v), want only the permit of C unused", cells, err)
+	}
+}
+
+func TestCostOfAnAudienceDoesNotDependOnTheUsersStatements(t *testing.T) {
+	cost := func(count int) float64 {
+		user := raftfsm.User{ID: "i#ann", IdP: "i", Subject: "ann", GroupsTime: time.Unix(1e9, 0).UnixMilli()}
+		rule := raftfsm.PolicyRule{Tools: list{"crm/*", "hr/*"}}
+		for i := range count {
+			user.Groups = append(user.Groups, fmt.Sprint("g", i))
+			rule.Groups = append(rule.Groups, fmt.Sprint("i#g", i))
+		}
+		provider := raftfsm.IdentityProvider{Name: "i", Issuer: "https://i.example", ClientID: "c", GroupsClaim: "groups"}
+		in := inspect(t, &raftfsm.PutIdentityProvider{Provider: provider}, &raftfsm.PutUser{User: user}, rules("p", rule))
+		s := in.subject(Grantee{User: user.ID})
+		return testing.AllocsPerRun(5, func() {
+			s.survey.Audience("crm")
+			s.survey.Audience("hr")
+		})
+	}
+	if few, many := cost(1), cost(12); many > few {
+		t.Errorf("got %v allocations with 12 groups, want %v as with one", many, few)
+	}
+}
