@@ -86,11 +86,11 @@ func (s *suite) measureEstate(ctx context.Context, shape peer.Shape, hundreds, r
 		return nil, err
 	}
 	for range rounds {
-		if err := errors.Join(r.measureRoutes(ctx), r.measurePages(ctx), r.measureCommands(ctx)); err != nil {
+		if err := errors.Join(r.measureRoutes(ctx), r.measurePages(ctx), r.measureForms(ctx), r.measureCommands(ctx)); err != nil {
 			return nil, err
 		}
 	}
-	return r.costs, nil
+	return r.costs, r.measureLastCommands(ctx)
 }
 
 // populate applies the resources and uses them. It measures the operations that happen only once.
@@ -102,8 +102,7 @@ func (r estateRun) populate(ctx context.Context) error {
 		return err
 	}
 	if err := r.measure("the first list of all tools, until they are recorded", func() (operationCost, error) {
-		cost, err := r.runCommand(ctx, "tools --token-file TOKEN")
-		return cost, errors.Join(err, r.awaitLastWrite(ctx))
+		return r.runUntilLastWrite(ctx, "tools --token-file TOKEN")
 	}); err != nil {
 		return err
 	}

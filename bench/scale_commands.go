@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/bench/staff"
@@ -26,11 +27,33 @@ func estateCommands() []string {
 		"tools --token-file TOKEN", "call server-0000/t1 --token-file TOKEN", "whoami --token-file TOKEN",
 		"token issue --agent agent-0005", "token list", "credential list", "approval list", "keys status", "node list", "node status",
 		"audit search", "audit search --agent agent-0004", "usage", "usage --by group,server", "usage --unused",
+		"node token create --role edge", "node token list", "backup save FILE.tar.gz", "backup inspect FILE.tar.gz",
+		"revoke agent agent-0005 --wait", "admit agent agent-0005", "revoke user COLLEAGUE --wait", "admit user COLLEAGUE",
+		"revoke server server-0001 --wait", "admit server server-0001",
 	}
 	for _, k := range manifest.Kinds() {
 		commands = append(commands, "get "+k.Plural(), "describe "+strings.ToLower(string(k))+" "+exampleOf(k))
 	}
 	return commands
+}
+
+// measureLastCommands measures the commands after which the estate is no longer the same. The writes that each one leaves to the
+// background count too.
+func (r estateRun) measureLastCommands(ctx context.Context) error {
+	for _, command := range []string{
+		"keys rotate control", // the edge's departure has started a rotation of the data keys, which may still be under way
+		"revoke everything --wait", "admit everything", "backup restore FILE.tar.gz --yes",
+	} {
+		if err := r.measure(command, func() (operationCost, error) { return r.runUntilLastWrite(ctx, command) }); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r estateRun) runUntilLastWrite(ctx context.Context, command string) (operationCost, error) {
+	cost, err := r.runCommand(ctx, command)
+	return cost, errors.Join(err, r.awaitLastWrite(ctx))
 }
 
 func (r estateRun) measureCommands(ctx context.Context) error {
@@ -44,7 +67,9 @@ func (r estateRun) measureCommands(ctx context.Context) error {
 
 // runCommand runs a command, with values for its words in capitals.
 func (r estateRun) runCommand(ctx context.Context, command string) (operationCost, error) {
-	values := strings.NewReplacer("FILE", r.File, "TOKEN", r.TokenFile, "USER", staff.Number(0).UserID(), "GROUP", exampleGroup())
+	values := strings.NewReplacer(
+		"FILE", r.File, "TOKEN", r.TokenFile, "USER", staff.Number(0).UserID(), "COLLEAGUE", staff.Number(1).UserID(), "GROUP", exampleGroup(),
+	)
 	args := strings.Fields(command)
 	for i, arg := range args {
 		args[i] = values.Replace(arg)
