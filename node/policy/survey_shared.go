@@ -52,8 +52,7 @@ func (s *Survey) Share(e Evaluations) { s.mode.shared = e }
 
 // getOrEvaluate accepts a nil map, and then remembers nothing.
 func (e Evaluations) getOrEvaluate(caller *Request, key evaluationKey, evaluate func() *evaluation) *evaluation {
-	isPlainCaller := caller.GroupsUnknown == "" && caller.AssumedID == "" && caller.Workload == nil && !caller.Hints.IsSet
-	if e == nil || !isPlainCaller || key.statement.tellsHoldersApart {
+	if e == nil || !caller.isPlainCaller() || key.statement.tellsHoldersApart {
 		return evaluate()
 	}
 	found, ok := e[key]
@@ -65,6 +64,11 @@ func (e Evaluations) getOrEvaluate(caller *Request, key evaluationKey, evaluate 
 		e[key] = found
 	}
 	return found
+}
+
+// isPlainCaller reports whether a statement that does not tell its holders apart treats the caller like any other holder.
+func (r *Request) isPlainCaller() bool {
+	return r.GroupsUnknown == "" && r.AssumedID == "" && r.Workload == nil && !r.Hints.IsSet
 }
 
 // mayTellHoldersApart reports whether a statement's conditions, or what partial evaluation leaves of them, can differ between two agents

@@ -76,12 +76,20 @@ type cellFinder struct {
 	upstreams []*raftfsm.Upstream
 	byName    map[string]*raftfsm.Upstream
 	usable    map[audienceAt]*usable
+	// ofClass is asked for a user whose audience is new. An agent's permits are needed too, and those differ within a class.
+	classes policy.VerdictClasses
+	ofClass map[classAt]*usable
 	// examinedTools counts each permitted sample once for every caller or audience.
 	examinedTools int
 }
 
+type classAt struct{ upstream, class string }
+
 func (in Inspector) newCellFinder(search string) *cellFinder {
-	f := &cellFinder{Inspector: in, byName: map[string]*raftfsm.Upstream{}, usable: map[audienceAt]*usable{}}
+	f := &cellFinder{
+		Inspector: in, byName: map[string]*raftfsm.Upstream{}, usable: map[audienceAt]*usable{},
+		classes: policy.NewVerdictClasses(), ofClass: map[classAt]*usable{},
+	}
 	for u := range in.View.Upstreams() {
 		if contains(u.Name, search) {
 			f.upstreams = append(f.upstreams, u)
@@ -115,18 +123,35 @@ func (f *cellFinder) usableBy(s *subject, u *raftfsm.Upstream) usable {
 		return usable{cell: AccessCell{Verdict: policy.Denied}}
 	}
 	audience, isShared := s.survey.Audience(u.Name)
-	key := audienceAt{upstream: u.Name, audience: audience}
-	if known := f.usable[key]; known != nil && isShared {
-		return *known
+	if !isShared {
+		return *f.examine(s, u)
 	}
+	key := audienceAt{upstream: u.Name, audience: audience}
+	if f.usable[key] == nil {
+		f.usable[key] = f.examineClass(s, u)
+	}
+	return *f.usable[key]
+}
+
+// examineClass examines a user only if nobody of their class has been examined.
+func (f *cellFinder) examineClass(s *subject, u *raftfsm.Upstream) *usable {
+	class, ok := f.classes.Of(s.survey, u.Name)
+	if !ok || s.request.User == "" {
+		return f.examine(s, u)
+	}
+	key := classAt{u.Name, class}
+	if f.ofClass[key] == nil {
+		f.ofClass[key] = f.examine(s, u)
+	}
+	return f.ofClass[key]
+}
+
+func (f *cellFinder) examine(s *subject, u *raftfsm.Upstream) *usable {
 	access := f.sampledAccess(s, u, onlyVerdicts)
 	f.examinedTools += len(access.Tools)
-	found := usable{cell: cellOf(access), items: usableItemsOf(access)}
+	found := &usable{cell: cellOf(access), items: usableItemsOf(access)}
 	if s.Agent != "" {
 		found.permits = access.permits()
-	}
-	if isShared {
-		f.usable[key] = &found
 	}
 	return found
 }

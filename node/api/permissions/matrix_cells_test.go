@@ -310,3 +310,33 @@ func TestCostOfAnAudienceDoesNotDependOnTheUsersStatements(t *testing.T) {
 		t.Errorf("got %v allocations with 12 groups, want %v as with one", many, few)
 	}
 }
+
+func TestMatrixExaminesOneMemberOfGroupsThatHaveTheSameRules(t *testing.T) {
+	provider := raftfsm.IdentityProvider{Name: "i", Issuer: "https://i.example", ClientID: "c", GroupsClaim: "groups"}
+	commands := []raftfsm.Command{&raftfsm.PutIdentityProvider{Provider: provider}}
+	variants := []string{
+		`permit (principal in Group::"i#%s", action, resource in Upstream::"crm");`,
+		`permit (principal == Group::"i#%s", action, resource in Upstream::"crm");`,
+		`permit (principal in Group::"i#%s", action, resource == Tool::"crm/get");`,
+		`permit (principal in Group::"i#%s", action, resource in Upstream::"crm") when { context.arguments has n };`,
+	}
+	const count = 40
+	for i := range count {
+		name := fmt.Sprint("p", i)
+		user := raftfsm.User{ID: "i#" + name, IdP: "i", Subject: name, Groups: list{name}, GroupsTime: time.Unix(1e9, 0).UnixMilli()}
+		commands = append(commands, &raftfsm.PutUser{User: user}, cedar(name, fmt.Sprintf(variants[i%len(variants)], name)))
+	}
+	in := inspect(t, commands...)
+	finder := in.forManyCallers().newCellFinder("")
+	crm, _ := in.View.Upstream("crm")
+	for i := range count {
+		g := Grantee{User: fmt.Sprint("i#p", i)}
+		got, want := finder.usableBy(finder.subject(g), crm).cell, cellOf(in.access(in.subject(g), crm, withGuards))
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("%s: got %+v, want %+v", g, got, want)
+		}
+	}
+	if most := 2 * len(variants); finder.examinedTools > most {
+		t.Errorf("examined %d tools, want at most the %d of one user for each kind of rule", finder.examinedTools, most)
+	}
+}
