@@ -2,6 +2,7 @@ package policy
 
 import (
 	"net/netip"
+	"reflect"
 	"slices"
 
 	"github.com/cedar-policy/cedar-go/types"
@@ -22,7 +23,7 @@ func (q *query) fallibleStart(env eval.Env, forbid *source) *ast.Policy {
 			continue
 		}
 		bare := q.bareCall(env.Principal)
-		if slices.ContainsFunc(rest.Conditions, func(c ast.ConditionType) bool { return mayFail(c.Body, bare) }) {
+		if slices.ContainsFunc(rest.Conditions, func(c ast.ConditionType) bool { return mayFail(c.Body, bare, nil) }) {
 			return rest
 		}
 		break
@@ -38,20 +39,45 @@ func (q *query) bareCall(principal types.Value) eval.Env {
 	return q.env(principal, types.NewRecord(fields))
 }
 
-// mayFail reports whether some call may make a condition fail. A test that works for the bare call reads only values whose types are fixed.
-// Each test is tried alone, because another call may reach one that the bare call skips.
-func mayFail(n ast.IsNode, bare eval.Env) bool {
+// mayFail reports whether a condition has a test that fails for the bare call. Each test is tried alone, because another call may reach one
+// that the bare call skips. present lists the values whose presence has been tested on the way, as in `has env && env == "prod"`.
+func mayFail(n ast.IsNode, bare eval.Env, present []ast.IsNode) bool {
 	switch v := n.(type) {
 	case ast.NodeTypeNot:
-		return mayFail(v.Arg, bare)
+		return mayFail(v.Arg, bare, present)
 	case ast.NodeTypeAnd:
-		return mayFail(v.Left, bare) || mayFail(v.Right, bare)
+		return mayFail(v.Left, bare, present) || mayFail(v.Right, bare, slices.Concat(present, presentIfTrue(v.Left)))
 	case ast.NodeTypeOr:
-		return mayFail(v.Left, bare) || mayFail(v.Right, bare)
+		return mayFail(v.Left, bare, present) || mayFail(v.Right, bare, present)
 	case ast.NodeTypeIfThenElse:
-		return mayFail(v.If, bare) || mayFail(v.Then, bare) || mayFail(v.Else, bare)
+		return mayFail(v.If, bare, present) || mayFail(v.Then, bare, present) || mayFail(v.Else, bare, present)
+	case ast.NodeTypeEquals: // unlike other operators, these two accept values of all types
+		return mayBeMissing(v.Left, bare, present) || mayBeMissing(v.Right, bare, present)
+	case ast.NodeTypeNotEquals:
+		return mayBeMissing(v.Left, bare, present) || mayBeMissing(v.Right, bare, present)
 	}
 	value, err := eval.Eval(n, bare)
 	_, isBoolean := value.(types.Boolean)
 	return err != nil || !isBoolean
+}
+
+// presentIfTrue returns the values that exist if a condition is true.
+func presentIfTrue(n ast.IsNode) []ast.IsNode {
+	switch v := n.(type) {
+	case ast.NodeTypeHas:
+		return []ast.IsNode{ast.NodeTypeAccess(v)}
+	case ast.NodeTypeHasTag:
+		return []ast.IsNode{ast.NodeTypeGetTag(v)}
+	case ast.NodeTypeAnd:
+		return slices.Concat(presentIfTrue(v.Left), presentIfTrue(v.Right))
+	}
+	return nil
+}
+
+func mayBeMissing(value ast.IsNode, bare eval.Env, present []ast.IsNode) bool {
+	if slices.ContainsFunc(present, func(n ast.IsNode) bool { return reflect.DeepEqual(n, value) }) {
+		return false
+	}
+	_, err := eval.Eval(value, bare)
+	return err != nil
 }

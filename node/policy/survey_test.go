@@ -48,6 +48,15 @@ func TestToolAccessReportIncludesTheVerdictAndItsConditions(t *testing.T) {
 			"conditional [everyone: ] [everyone: forbidden if this cannot be evaluated: when { n > 5 }]",
 		},
 		{
+			"a guarded comparison before an exception", permitAll + `forbid (principal, action, resource)
+				when { context.arguments has env && context.arguments.env == "prod" }` + unlessDesk, "allowed [everyone: ]",
+		},
+		{
+			"a guarded argument of any type before an exception", permitAll + `forbid (principal, action, resource)
+				when { context.arguments has n && context.arguments.n > 5 }` + unlessDesk,
+			"conditional [everyone: ] [everyone: forbidden if this cannot be evaluated: when { n > 5 }]",
+		},
+		{
 			"tests that cannot fail before an exception", permitAll + `forbid (principal, action, resource) when { context.arguments has n ||
 				!context.network.isLoopback() || context.time.toTime() > duration("18h") }` + unlessDesk, "allowed [everyone: ]",
 		},
