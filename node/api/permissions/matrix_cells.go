@@ -76,10 +76,10 @@ type cellFinder struct {
 	upstreams []*raftfsm.Upstream
 	byName    map[string]*raftfsm.Upstream
 	usable    map[audienceAt]*usable
-	// ofClass is asked for a user whose audience is new. An agent's permits are needed too, and those differ within a class.
+	// classes and ofClass share a result between users with the same verdicts. Agents are excluded: their permits differ within a class.
 	classes policy.VerdictClasses
 	ofClass map[classAt]*usable
-	// examinedTools counts each permitted sample once for every caller or audience.
+	// examinedTools counts each sample once for every caller or audience.
 	examinedTools int
 }
 
@@ -135,8 +135,11 @@ func (f *cellFinder) usableBy(s *subject, u *raftfsm.Upstream) usable {
 
 // examineClass examines a user only if nobody of their class has been examined.
 func (f *cellFinder) examineClass(s *subject, u *raftfsm.Upstream) *usable {
+	if s.request.User == "" {
+		return f.examine(s, u)
+	}
 	class, ok := f.classes.Of(s.survey, u.Name)
-	if !ok || s.request.User == "" {
+	if !ok {
 		return f.examine(s, u)
 	}
 	key := classAt{u.Name, class}
@@ -148,7 +151,9 @@ func (f *cellFinder) examineClass(s *subject, u *raftfsm.Upstream) *usable {
 
 func (f *cellFinder) examine(s *subject, u *raftfsm.Upstream) *usable {
 	access := f.sampledAccess(s, u, onlyVerdicts)
-	f.examinedTools += len(access.Tools)
+	if access.Known > 0 {
+		f.examinedTools += len(f.samplesAt(u).tools)
+	}
 	found := &usable{cell: cellOf(access), items: usableItemsOf(access)}
 	if s.Agent != "" {
 		found.permits = access.permits()

@@ -316,7 +316,6 @@ func TestMatrixExaminesOneMemberOfGroupsThatHaveTheSameRules(t *testing.T) {
 	commands := []raftfsm.Command{&raftfsm.PutIdentityProvider{Provider: provider}}
 	variants := []string{
 		`permit (principal in Group::"i#%s", action, resource in Upstream::"crm");`,
-		`permit (principal == Group::"i#%s", action, resource in Upstream::"crm");`,
 		`permit (principal in Group::"i#%s", action, resource == Tool::"crm/get");`,
 		`permit (principal in Group::"i#%s", action, resource in Upstream::"crm") when { context.arguments has n };`,
 	}
@@ -336,7 +335,38 @@ func TestMatrixExaminesOneMemberOfGroupsThatHaveTheSameRules(t *testing.T) {
 			t.Errorf("%s: got %+v, want %+v", g, got, want)
 		}
 	}
-	if most := 2 * len(variants); finder.examinedTools > most {
-		t.Errorf("examined %d tools, want at most the %d of one user for each kind of rule", finder.examinedTools, most)
+	if want := len(variants) * len(finder.samplesAt(crm).tools); finder.examinedTools != want {
+		t.Errorf("examined %d tools, want the %d of one user for each kind of rule", finder.examinedTools, want)
+	}
+}
+
+func TestMatrixTellsApartMembersOfGroupsWhoseRulesLookAlike(t *testing.T) {
+	const scope = `(principal %s Group::"i#%s", action, resource in Upstream::"crm")`
+	permit := func(operator, group, condition string) raftfsm.Command {
+		return cedar(group, "permit "+fmt.Sprintf(scope, operator, group)+condition+";")
+	}
+	permitUntil := func(group, end string) raftfsm.Command {
+		return rules(group, raftfsm.PolicyRule{Groups: list{"i#" + group}, Tools: list{"crm/*"}, Until: end})
+	}
+	const unlessB = ` unless { principal in Group::"i#b" }`
+	for name, policies := range map[string][]raftfsm.Command{
+		"operator":   {permit("in", "a", ""), permit("==", "b", "")},
+		"membership": {permit("in", "a", unlessB), permit("in", "b", unlessB)},
+		"end date":   {permitUntil("a", "2999-01-01"), permitUntil("b", "2000-01-01")},
+	} {
+		provider := raftfsm.IdentityProvider{Name: "i", Issuer: "https://i.example", ClientID: "c", GroupsClaim: "groups"}
+		commands := []raftfsm.Command{&raftfsm.PutIdentityProvider{Provider: provider}}
+		for _, group := range []string{"a", "b"} {
+			user := raftfsm.User{ID: "i#" + group, IdP: "i", Subject: group, Groups: list{group}, GroupsTime: time.Unix(1e9, 0).UnixMilli()}
+			commands = append(commands, &raftfsm.PutUser{User: user})
+		}
+		in := inspect(t, append(commands, policies...)...)
+		finder := in.forManyCallers().newCellFinder("")
+		crm, _ := in.View.Upstream("crm")
+		a := finder.usableBy(finder.subject(Grantee{User: "i#a"}), crm).cell
+		b := finder.usableBy(finder.subject(Grantee{User: "i#b"}), crm).cell
+		if !a.HasAccess() || b.HasAccess() {
+			t.Errorf("%s: got %+v and %+v, want access only for the first", name, a, b)
+		}
 	}
 }

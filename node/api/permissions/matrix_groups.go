@@ -70,6 +70,7 @@ type groupSurvey struct {
 	membersAt map[*raftfsm.Upstream][]*groupMember // those who may have a permit there
 	// newcomersAt has the numbers of the rows whose stand-in may have a permit there, or leaves the cell undecided.
 	newcomersAt map[*raftfsm.Upstream][]int
+	tallies     []memberTally // one for each row; cellsAt leaves them empty for the next column
 }
 
 // groupMember is a user, or the stand-in for a new member of a group.
@@ -141,6 +142,7 @@ func (s *groupSurvey) addRow(row groupRow) {
 		s.newcomersAt[u] = append(s.newcomersAt[u], len(s.rows))
 	}
 	s.rows = append(s.rows, row)
+	s.tallies = append(s.tallies, memberTally{})
 }
 
 // isUndecided reports whether only the stand-in can be examined, although the policies may read facts that it lacks, such as an address.
@@ -173,15 +175,14 @@ func (t *memberTally) add(u usable) {
 }
 
 func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]AccessCell {
-	tallies := make([]memberTally, len(s.rows))
 	rows := slices.Clone(s.newcomersAt[u]) // those that may have a cell
 	for _, user := range s.membersAt[u] {
 		if found := s.usableBy(user.subject, u); found.cell.HasAccess() {
 			for _, i := range user.rows {
-				if tallies[i].count == 0 {
+				if s.tallies[i].count == 0 {
 					rows = append(rows, i)
 				}
-				tallies[i].add(found)
+				s.tallies[i].add(found)
 			}
 		}
 	}
@@ -189,9 +190,10 @@ func (s *groupSurvey) cellsAt(u *raftfsm.Upstream) map[int]AccessCell {
 	slices.Sort(rows)
 	for _, i := range slices.Compact(rows) {
 		row := s.rows[i]
-		if cell := row.cellAt(u, s.usableBy(row.newcomer.subject, u), tallies[i]); cell.HasAccess() {
+		if cell := row.cellAt(u, s.usableBy(row.newcomer.subject, u), s.tallies[i]); cell.HasAccess() {
 			cells[i] = cell
 		}
+		s.tallies[i] = memberTally{}
 	}
 	return cells
 }
