@@ -120,8 +120,8 @@ func TestWorkloadGetsTheHighestRoleThatMatches(t *testing.T) {
 func TestEntryForABranchAdmitsAStrangersEventOnlyByName(t *testing.T) {
 	b := newPlatformBench(t, `"viewer":["`+mainEntry+`"],"operator":["`+mainEntry+`&event_name=pull_request_target",`+
 		`"workload:repository_id=74&ref=refs/pull/2/merge"]`)
-	b.wants(b.trade("event_name=issue_comment"), http.StatusUnauthorized, "must name this event_name")
-	b.wants(b.trade("event_name=pull_request&ref=refs/pull/2/merge"), http.StatusUnauthorized, "must name this event_name")
+	b.wants(b.trade("event_name=issue_comment"), http.StatusUnauthorized, "must also name this event_name")
+	b.wants(b.trade("event_name=pull_request&ref=refs/pull/2/merge"), http.StatusUnauthorized, "must also name this event_name")
 	b.wants(b.trade("event_name=pull_request_target"), http.StatusCreated, `"role":"operator"`)
 }
 
@@ -233,6 +233,10 @@ func TestSignOutOfAWorkloadIsPurgedWithItsToken(t *testing.T) {
 		}
 		revocation := raftfsm.Revocation{ID: id, Kind: raftfsm.RevokeToken, Subject: self.Token, SignOut: isSignOut}
 		b.apply(&raftfsm.Revoke{Time: b.now.UnixMilli(), Revocation: revocation})
+	}
+	b.apply(&raftfsm.Purge{Time: b.now.UnixMilli()})
+	if _, isKept := b.store.Read().Revocation("rv-routine"); !isKept {
+		t.Error("the sign-out was purged while its token is valid")
 	}
 	b.apply(&raftfsm.Purge{Time: b.now.Add(16 * time.Minute).UnixMilli()})
 	_, hasSignOut := b.store.Read().Revocation("rv-routine")

@@ -67,7 +67,7 @@ func TestJobAdministersThroughAnEdgeWithItsOwnToken(t *testing.T) {
 		{platform.jobToken(map[string]any{"aud": "https://other.example/v1"}), "the admin API needs exactly"},
 		{platform.jobToken(map[string]any{"exp": time.Now().Add(-time.Second).Unix()}), "has expired"},
 		{platform.jobToken(map[string]any{"ref": "refs/heads/draft"}), "ref=refs/heads/draft"},
-		{platform.jobToken(map[string]any{"event_name": "pull_request_target"}), "must name this event_name"},
+		{platform.jobToken(map[string]any{"event_name": "pull_request_target"}), "must also name this event_name"},
 		{platform.jobToken(map[string]any{"sub": customSubject, "repository_id": "75"}), "with the repository's id"},
 		{c.company.jobToken(nil), "identity provider corp matches"},
 		{c.company.jobToken(map[string]any{"iss": platform.Issuer()}), "signature is wrong"},

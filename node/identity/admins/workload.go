@@ -86,7 +86,7 @@ func errNoAppointment(w *person.Workload) error {
 		remedy += " with the repository's id and, above viewer, the ref"
 	}
 	if !w.IsStartedByMember() {
-		remedy += ", which must name this event_name unless it is a viewer entry without ref, environment, workflow_ref or sub"
+		remedy += ". That entry must also name this event_name, unless it is a viewer entry without ref, environment, workflow_ref or sub"
 	}
 	return fmt.Errorf("workload %s has no admin role: no workload: entry in spec.admins of identity provider %s matches its claims (%s); %s",
 		w.ID(), w.Claim(person.ClaimProvider), strings.Join(claims, ", "), remedy)
