@@ -1,6 +1,7 @@
 package redaction
 
 import (
+	"iter"
 	"strings"
 	"unicode"
 	"unicode/utf8"
@@ -77,8 +78,21 @@ func hasMarkdownEscape(text string) bool {
 	return false
 }
 
-// removeFormatting returns the plain form of a text, and where that differs.
-func removeFormatting(text string) (plain string, found escapes) {
+// plainReadings returns the plain forms of a text, and where each differs from it. A soft hyphen after a digit has two readings: it may
+// stand for a visible hyphen, or only mark where a long number may break.
+func plainReadings(text string) iter.Seq2[string, escapes] {
+	return func(yield func(string, escapes) bool) {
+		plain, found := removeFormatting(text, false)
+		if !yield(plain, found) || !strings.ContainsRune(text, softHyphen) {
+			return
+		}
+		if other, found := removeFormatting(text, true); other != plain {
+			yield(other, found)
+		}
+	}
+}
+
+func removeFormatting(text string, dropsSoftHyphens bool) (plain string, found escapes) {
 	var out strings.Builder
 	out.Grow(len(text))
 	copied := 0
@@ -102,7 +116,9 @@ func removeFormatting(text string) (plain string, found escapes) {
 		}
 		c, size := utf8.DecodeRuneInString(text[rare:])
 		at = rare + size
-		if with, ok := plainCharacter(c, text[:rare], text[at:]); ok {
+		if c == softHyphen && dropsSoftHyphens {
+			replace(rare, at, "")
+		} else if with, ok := plainCharacter(c, text[:rare], text[at:]); ok {
 			replace(rare, at, with)
 		}
 	}

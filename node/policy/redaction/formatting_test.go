@@ -63,6 +63,9 @@ func TestMaskKeepsTheFormattingAroundIt(t *testing.T) {
 		"ada.love\u00adlace@corp.\u200bexample":             "[email]",
 		"+1 415\u200e-555\u200e-0142":                       "[phone]",
 		"415\u2043555\u20430142":                            "[phone]",
+		"DE8937040044\u00ad0532013000":                      "[iban]",
+		"536-22-12\u00ad34":                                 "[national-id]",
+		"41111111\u00ad11111111":                            "[card]",
 		"415\u00ad555\u00ad0142":                            "[phone]",
 	} {
 		if got := mask(text); got != want {

@@ -86,11 +86,14 @@ func codeUnit(s string) (rune, bool) {
 var codeBefore, codeAfter = regexp.MustCompile(`[\w.@()[:^ascii:]-]*$`), regexp.MustCompile(`^[\w.@()[:^ascii:]-]*`)
 
 // plain removes Markdown's escapes, and replaces the dashes and spaces of Unicode. It returns false if there are none.
-func (r reading) plain() (reading, bool) {
+func (r reading) plain(dropsSoftHyphens bool) (reading, bool) {
 	var next reading
 	var out strings.Builder
 	for at := 0; at < len(r.text); {
 		plain, size := plainOne(r.text[:at], r.text[at:])
+		if dropsSoftHyphens && strings.HasPrefix(r.text[at:], "\u00ad") {
+			plain = ""
+		}
 		for i := range len(plain) {
 			next.from = append(next.from, r.origin(at+i))
 		}
@@ -171,8 +174,11 @@ func (p *pass) hide(text string, in place) (string, error) {
 	r := reading{text: text}
 	for range maxEscapes + 1 {
 		found = p.find(found, r, in)
-		if plain, isFormatted := r.plain(); isFormatted && in != inDocument {
+		if plain, isFormatted := r.plain(false); isFormatted && in != inDocument {
 			found = p.find(found, plain, in)
+			if other, _ := r.plain(true); other.text != plain.text {
+				found = p.find(found, other, in)
+			}
 		}
 		next, more := r.unescape()
 		if !more {

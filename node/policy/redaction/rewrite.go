@@ -74,8 +74,9 @@ func (w *rewriter) mayChange(part string) (found bool) {
 	report := func(int, int, *rule) { found = true }
 	w.values.find(part, report)
 	if !w.isUnformatted && hasUnicodeFormatting(part) {
-		plain, _ := removeFormatting(part)
-		w.values.find(plain, report)
+		for plain := range plainReadings(part) {
+			w.values.find(plain, report)
+		}
 	}
 	return found
 }

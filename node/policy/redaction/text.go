@@ -113,10 +113,11 @@ func (p *pass) find(text string, in place, levels int) {
 	isFormatted := in != inDocument && // a document's formatting is inside its strings, and those have been searched
 		((hasBackslash && hasMarkdownEscape(text)) || (!wasInspected && hasUnicodeFormatting(text)))
 	if isFormatted {
-		plain, formatting := removeFormatting(text)
-		first := len(p.spans)
-		p.search(plain, in)
-		formatting.moveToOrigin(p.spans[first:])
+		for plain, formatting := range plainReadings(text) {
+			first := len(p.spans)
+			p.search(plain, in)
+			formatting.moveToOrigin(p.spans[first:])
+		}
 	}
 	if levels == 0 || !hasBackslash {
 		return
