@@ -77,6 +77,18 @@ func TestWorkloadEntriesAreValidated(t *testing.T) {
 	b.wants(b.put(platformPath, withAttribute), http.StatusOK, "")
 }
 
+func TestEntryThatNoJobOfItsPlatformMatchesIsRefused(t *testing.T) {
+	b := newPlatformBench(t, `"viewer":["workload:repository_id=74"]`)
+	for entry, says := range map[string]string{
+		"repository_id=acme/web&ref=refs/heads/main":        "write the numeric id",
+		"project_id=acme/web&ref_protected=true":            "write the numeric id",
+		"repository_id=74&ref=main&ref_type=branch":         "write ref=refs/heads/main",
+		"project_id=74&ref=refs/heads/main&ref_type=branch": "never matches at GitLab: write ref=main",
+	} {
+		b.wants(b.put(platformPath, platformSpec(`"security":["workload:`+entry+`"]`)), http.StatusUnprocessableEntity, says)
+	}
+}
+
 func TestEntryForJobsRestsOnNeitherAnEnvironmentNorASubject(t *testing.T) {
 	b := newPlatformBench(t, `"viewer":["workload:repository_id=74"]`)
 	for entry, says := range map[string]string{

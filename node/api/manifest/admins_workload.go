@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -29,7 +30,24 @@ func (s *IdentityProviderSpec) workloadAdminProblem(role, entry string) string {
 			return problem
 		}
 	}
-	return Claims(claims).RefProblem()
+	return cmp.Or(jobClaimsProblem(claims), Claims(claims).RefProblem())
+}
+
+// jobClaimsProblem finds the values that no job of the entry's platform has.
+func jobClaimsProblem(claims map[string]string) string {
+	for _, name := range []string{"repository_id", "project_id"} {
+		if strings.Contains(claims[name], "/") {
+			return fmt.Sprintf("has the name %q as its %s, which never matches: write the numeric id", claims[name], name)
+		}
+	}
+	ref := claims["ref"]
+	if claims["repository_id"] != "" && ref != "" && !strings.HasPrefix(ref, "refs/") {
+		return fmt.Sprintf("has the ref %q, which never matches at GitHub: write ref=refs/heads/%s", ref, ref)
+	}
+	if branch, isFull := strings.CutPrefix(ref, "refs/heads/"); isFull && claims["project_id"] != "" {
+		return fmt.Sprintf("has the ref %q, which never matches at GitLab: write ref=%s&ref_type=branch", ref, branch)
+	}
+	return ""
 }
 
 // mayNameJobs is false only for an entry whose sub does not look like that of a job at GitHub or GitLab. Both let their customers choose
