@@ -256,7 +256,7 @@ fuzz: ## Run every fuzz target for FUZZTIME (60s) each
 		echo "== $${file%/*} $$target"; go test -run '^$$' -fuzz "^$$target$$" -fuzztime $(FUZZTIME) -fuzzminimizetime 1s "$${file%/*}" || exit 1; done
 
 bench: $(if $(ARGS),,$(RELEASED)/sallyport)
-bench: build bin/caddy ## Run the benchmarks beside the last release, for over 30 minutes (ARGS="calls -h": one scenario)
+bench: build bin/caddy ## Run the benchmarks beside the last release, for over an hour (ARGS="calls -h": one scenario)
 	go build -o bin/sallyport-bench ./bench
 	bin/sallyport-bench $(or $(ARGS),suite -against $(RELEASED)/sallyport)
 
