@@ -1,7 +1,9 @@
 package raftfsm
 
 import (
+	"os"
 	"slices"
+	"strings"
 	"testing"
 )
 
@@ -30,6 +32,18 @@ func TestEveryFeatureIsAvailableOnlyFromItsCompatibilityLevel(t *testing.T) {
 			if got, want := slices.Contains(unavailable, text), !has && text != ""; got != want {
 				t.Errorf("at level %d, feature %d (%q) is listed as unavailable: %v, want %v", level, f, text, got, want)
 			}
+		}
+	}
+}
+
+func TestManualListsTheFeaturesThatWaitForTheUpgrade(t *testing.T) {
+	page, err := os.ReadFile("../docs/reference/upgrades.md")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, feature := range DescribeFeaturesAbove(ReleasedLevel) {
+		if !strings.Contains(strings.ToLower(string(page)), "| "+strings.ToLower(feature)+" |") {
+			t.Errorf("docs/reference/upgrades.md has no row for %q", feature)
 		}
 	}
 }

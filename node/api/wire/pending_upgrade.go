@@ -3,7 +3,6 @@ package wire
 import (
 	"slices"
 
-	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -18,24 +17,4 @@ type PendingUpgrade struct {
 // LacksProtectedUsers reports whether protectedUsers is still false by default. p may be nil.
 func (p *PendingUpgrade) LacksProtectedUsers() bool {
 	return p != nil && slices.Contains(p.Unavailable, raftfsm.FeatureProtectedUsers.Text())
-}
-
-// PendingUpgradeOf returns nil unless a member holds the cluster at an earlier release's formats.
-func PendingUpgradeOf(v raftfsm.View) *PendingUpgrade {
-	var heldBy []string
-	for m := range v.Nodes() {
-		if !m.Removed() && m.Level < raftfsm.Level {
-			heldBy = append(heldBy, m.ID)
-		}
-	}
-	if len(heldBy) == 0 || v.UsesLevel(raftfsm.Level) {
-		return nil
-	}
-	pending := &PendingUpgrade{HeldBy: heldBy, Unavailable: raftfsm.DescribeFeaturesAbove(v.LevelInUse())}
-	for release, level := range config.Releases() {
-		if level == v.LevelInUse() {
-			pending.CompatibleWith = release
-		}
-	}
-	return pending
 }

@@ -51,7 +51,7 @@ func (c *Cluster) Status(context.Context) wire.Status {
 		}
 	}
 	view := c.Node.Read()
-	out.PendingUpgrade = wire.PendingUpgradeOf(view)
+	out.PendingUpgrade = findPendingUpgrade(view)
 	if record, ok := view.Cluster(); ok {
 		out.ClusterID = record.ID
 	}

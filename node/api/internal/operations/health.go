@@ -42,7 +42,7 @@ func (a *API) examine(ctx context.Context) wire.Health {
 	return wire.Health{
 		Conditions:     ClusterConditions(view, members, reports),
 		Risks:          findRisks(ctx, view, a.Policies, members, reports, a.Cluster.RemovedUnderAllowance()),
-		PendingUpgrade: wire.PendingUpgradeOf(view), Grace: countAccountsInGrace(view),
+		PendingUpgrade: a.Cluster.Status(ctx).PendingUpgrade, Grace: countAccountsInGrace(view),
 	}
 }
 
