@@ -122,7 +122,7 @@ var allowed = map[string][]string{
 	"node/assertion": with(belowParts, "node/identity", "node/policy/toolset", "node/keys/signing"),
 	"node/presented": with(belowParts, "node/identity", "node/assertion", "node/upstream", "node/policy/toolset"),
 	"node/callmark":  with(belowParts, "node/access", "node/identity", "node/policy"),
-	"node/dailycap":  with(belowParts, "node/identity", "node/assertion"),
+	"node/dailycap":  with(belowParts, "node/identity"),
 	// The web pages for users may import these other components, because they are the user interface to them.
 	"node/web/userpages": with(belowParts,
 		"node/upstream", "node/authserver", "node/audit", "node/policy/toolset", "node/identity", "node/approval", "node/web/frame",

@@ -13,7 +13,7 @@ import (
 
 // IssueForAdmin returns a new assertion for an administrator's list of an upstream's tools. It works only on a voter.
 func (c *Cache) IssueForAdmin(ctx context.Context, u *raftfsm.Upstream) (Response, error) {
-	call := Call{Upstream: u.Name, Admin: true}
+	call := identity.ForwardedCall{Upstream: u.Name, Admin: true}
 	return c.ask(ctx, Request{Call: call, Audience: RecipientOf(u).Audience, Index: c.state.Read().Index()})
 }
 
@@ -21,7 +21,7 @@ func (c *Cache) IssueForAdmin(ctx context.Context, u *raftfsm.Upstream) (Respons
 func (c *Cache) PutForAdmin(u *raftfsm.Upstream, issued Response) {
 	const maxTransit = time.Minute
 	admin := identity.Caller{Agent: &raftfsm.Agent{}}
-	e := c.entryFor(c.state.Read(), RecipientOf(u), admin, Call{Upstream: u.Name, Admin: true})
+	e := c.entryFor(c.state.Read(), RecipientOf(u), admin, identity.ForwardedCall{Upstream: u.Name, Admin: true})
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	e.setToken(issued, time.Now().Round(0).Add(lifetime-maxTransit))

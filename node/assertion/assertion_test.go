@@ -58,7 +58,7 @@ func newFixture(t *testing.T) *fixture {
 			}
 			return f.caller, nil
 		},
-		MayUse: func(identity.Caller, *raftfsm.Upstream, Call) bool { return true },
+		MayUse: func(identity.Caller, *raftfsm.Upstream, identity.ForwardedCall) bool { return true },
 	}
 	f.cache = NewCache(f.state, func(ctx context.Context, r Request) (Response, error) {
 		if f.asked.Add(1); ctx.Value(inCall{}) != nil {
@@ -79,8 +79,8 @@ func (f *fixture) putUpstream(change func(*raftfsm.Upstream)) {
 	f.state.Must(&raftfsm.PutUpstream{Upstream: u})
 }
 
-func validCall() Call {
-	return Call{Upstream: "crm", Header: http.Header{"Authorization": {"Bearer valid"}}}
+func validCall() identity.ForwardedCall {
+	return identity.ForwardedCall{Upstream: "crm", Header: http.Header{"Authorization": {"Bearer valid"}}}
 }
 
 func (f *fixture) get() (*Token, error) {
@@ -177,7 +177,7 @@ func TestIdentityAssertionsAreSignedOnlyForValidRequests(t *testing.T) {
 		"a paused user":    {func(f *fixture, _ *Request) { f.caller.Paused = true }, cluster.ErrRefused},
 		"a stale voter":    {func(f *fixture, _ *Request) { f.issuer.CheckFresh = func() error { return cluster.ErrStale } }, cluster.ErrStale},
 		"no policy": {func(f *fixture, _ *Request) {
-			f.issuer.MayUse = func(identity.Caller, *raftfsm.Upstream, Call) bool { return false }
+			f.issuer.MayUse = func(identity.Caller, *raftfsm.Upstream, identity.ForwardedCall) bool { return false }
 		}, cluster.ErrRefused},
 		"another region": {func(f *fixture, _ *Request) {
 			f.putUpstream(func(u *raftfsm.Upstream) { u.Regions = []string{"us"} })

@@ -66,11 +66,11 @@ type entry struct {
 
 	mu          sync.Mutex // protects the following
 	token       *Token
-	call        Call      // the latest one, unless its token has expired and that of an earlier one has not
-	callExpires time.Time // of the token in call, or zero
-	used        time.Time // zero once a voter has refused, so that the assertion is not renewed any more
-	failure     error     // of the last request to a voter
-	asked       time.Time // when that request ended
+	call        identity.ForwardedCall // the latest one, unless its token has expired and that of an earlier one has not
+	callExpires time.Time              // of the token in call, or zero
+	used        time.Time              // zero once a voter has refused, so that the assertion is not renewed any more
+	failure     error                  // of the last request to a voter
+	asked       time.Time              // when that request ended
 }
 
 // NewCache returns an empty cache. ask sends a Request to a voter.
@@ -80,7 +80,7 @@ func NewCache(state keyrings.Source, ask func(context.Context, Request) (Respons
 
 // Get returns an assertion about the caller for a recipient. The call must have been authorized on this node, because a cached assertion is
 // returned unchecked.
-func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, call Call) (*Token, error) {
+func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, call identity.ForwardedCall) (*Token, error) {
 	view := c.state.Read()
 	if view.AssertionIssuer() == "" {
 		return nil, ErrNoIssuer
@@ -109,7 +109,7 @@ func (c *Cache) Get(ctx context.Context, to Recipient, caller identity.Caller, c
 	return nil, err
 }
 
-func (c *Cache) entryFor(view raftfsm.View, to Recipient, caller identity.Caller, call Call) *entry {
+func (c *Cache) entryFor(view raftfsm.View, to Recipient, caller identity.Caller, call identity.ForwardedCall) *entry {
 	if call.Admin { // the assertion names no person, even if the request has the administrator's own account
 		caller.User = nil
 	}

@@ -41,7 +41,7 @@ func TestCallWhoseTokenHasExpiredRenewsItsIdentityAssertionWithTheCallersNewerTo
 		expired.Expires = time.Now()
 		time.Sleep(lifetime)
 		u, _ := f.state.Read().Upstream("crm")
-		call := Call{Upstream: "crm", Header: http.Header{"Authorization": {"Bearer expired"}}}
+		call := identity.ForwardedCall{Upstream: "crm", Header: http.Header{"Authorization": {"Bearer expired"}}}
 		if _, err := f.cache.Get(t.Context(), RecipientOf(u), expired, call); err != nil {
 			t.Errorf("got %v, want an assertion", err)
 		}

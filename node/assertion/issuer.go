@@ -82,22 +82,10 @@ func findRecipient(view raftfsm.View, u *raftfsm.Upstream, audience string) (Rec
 	return r, r.Claims.Enabled && r.Audience == audience
 }
 
-// Call describes a caller's request to an upstream, so that a voter can authenticate and authorize it again.
-type Call struct {
-	Upstream string `json:"upstream"`
-	Toolset  string `json:"toolset,omitempty"`
-	// Header has the caller's Authorization header, and the headers that policies can read.
-	Header     http.Header `json:"header,omitempty"`
-	Era        string      `json:"era,omitempty"`
-	RemoteAddr string      `json:"remoteAddr,omitempty"`
-	// Admin is set if an administrator or a health check lists the upstream's tools.
-	Admin bool `json:"admin,omitempty"`
-}
-
 // Request asks a voter for an assertion.
 type Request struct {
-	Call     Call   `json:"call"`
-	Audience string `json:"audience"`
+	Call     identity.ForwardedCall `json:"call"`
+	Audience string                 `json:"audience"`
 	// Index is the Raft index of the asking node's state.
 	Index uint64 `json:"index"`
 }
@@ -116,7 +104,7 @@ type Issuer struct {
 	// CallGrace is how long a running call may outlive its token.
 	CallGrace time.Duration
 	// MayUse reports whether the token, the policies and emergency stops let the caller use anything of the upstream.
-	MayUse func(identity.Caller, *raftfsm.Upstream, Call) bool
+	MayUse func(identity.Caller, *raftfsm.Upstream, identity.ForwardedCall) bool
 }
 
 // claims are the claims of an assertion.
@@ -205,12 +193,14 @@ func (i *Issuer) Issue(ctx context.Context, from cluster.Peer, r Request) (Respo
 
 // Verify authenticates and authorizes a call again that the node from serves, whose state has the given Raft index. The caller is zero
 // for an administrator's call. A refusal wraps cluster.ErrRefused.
-func (i *Issuer) Verify(ctx context.Context, from cluster.Peer, call Call, index uint64) (*raftfsm.Upstream, identity.Caller, error) {
+func (i *Issuer) Verify(
+	ctx context.Context, from cluster.Peer, call identity.ForwardedCall, index uint64,
+) (*raftfsm.Upstream, identity.Caller, error) {
 	return i.verifyWithin(ctx, from, call, index, 0)
 }
 
 func (i *Issuer) verifyWithin(
-	ctx context.Context, from cluster.Peer, call Call, index uint64, grace time.Duration,
+	ctx context.Context, from cluster.Peer, call identity.ForwardedCall, index uint64, grace time.Duration,
 ) (*raftfsm.Upstream, identity.Caller, error) {
 	if i.Keys.Store.Read().Index() < index { // the token, or the policy that permits the call, may be new
 		if err := i.Keys.CatchUp(ctx); err != nil {
@@ -232,7 +222,7 @@ func (i *Issuer) verifyWithin(
 }
 
 func (i *Issuer) authorize(
-	ctx context.Context, from cluster.Peer, u *raftfsm.Upstream, call Call, grace time.Duration,
+	ctx context.Context, from cluster.Peer, u *raftfsm.Upstream, call identity.ForwardedCall, grace time.Duration,
 ) (identity.Caller, error) {
 	view := i.Keys.Store.Read()
 	if _, isStopped := view.Stopped(u.Name); isStopped {

@@ -16,7 +16,6 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -88,7 +87,7 @@ func (w *world) node(id string) *Blocks {
 }
 
 func callOf(agent string) *Call {
-	return &Call{Call: assertion.Call{Upstream: "u", Header: http.Header{"Authorization": {agent}}}}
+	return &Call{ForwardedCall: identity.ForwardedCall{Upstream: "u", Header: http.Header{"Authorization": {agent}}}}
 }
 
 func take(node *Blocks, agent string) (*Charge, error) {

@@ -10,7 +10,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -27,7 +26,7 @@ const (
 
 // Call describes the call that needs a block, so that the leader can authenticate and authorize its caller again.
 type Call struct {
-	assertion.Call
+	identity.ForwardedCall
 	// Audience is the path for which the caller's token is valid.
 	Audience string `json:"audience"`
 	Tool     string `json:"tool,omitempty"`

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/dailycap"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -214,10 +214,10 @@ func TestNodeCannotReserveDailyCapQuotaForAToolForbiddenToItsCaller(t *testing.T
 			u.ToolLimits = map[string]raftfsm.Limits{"t": {PerDay: 5}, "pay": {PerDay: 5}}
 		})
 		r.policy("no", `forbid (principal, action, resource == Tool::"u/pay");`)
-		asked := assertion.Call{Upstream: "u", Header: http.Header{"Authorization": {"Bearer " + r.agent("A", "u").token}}}
+		asked := identity.ForwardedCall{Upstream: "u", Header: http.Header{"Authorization": {"Bearer " + r.agent("A", "u").token}}}
 		for tool, want := range map[string]error{"t": nil, "pay": cluster.ErrRefused} {
 			_, err := r.reserveCalls(t.Context(), dailycap.Request{
-				Call: &dailycap.Call{Call: asked, Audience: "/mcp/u", Tool: tool},
+				Call: &dailycap.Call{ForwardedCall: asked, Audience: "/mcp/u", Tool: tool},
 				Want: dailycap.Want{Kind: raftfsm.CapTool, Name: raftfsm.ToolID("u", tool), ID: 1},
 			})
 			if !errors.Is(err, want) {

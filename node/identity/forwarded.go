@@ -35,3 +35,15 @@ func (t *ForwardedToken) UnmarshalText(text []byte) error {
 	*t = ForwardedToken{crypto.SecretString(header), audience}
 	return nil
 }
+
+// ForwardedCall describes a caller's request to an upstream, so that a voter can authenticate and authorize it again.
+type ForwardedCall struct {
+	Upstream string `json:"upstream"`
+	Toolset  string `json:"toolset,omitempty"`
+	// Header has the caller's Authorization header, and the headers that policies can read.
+	Header     http.Header `json:"header,omitempty"`
+	Era        string      `json:"era,omitempty"`
+	RemoteAddr string      `json:"remoteAddr,omitempty"`
+	// Admin is set if an administrator or a health check lists the upstream's tools.
+	Admin bool `json:"admin,omitempty"`
+}

@@ -13,7 +13,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/memlimit"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -84,7 +83,7 @@ func NewCache(state keyrings.Source, keys upstream.Keys, m *upstream.Manager, as
 // because a cached token is returned without asking a voter. refused is the credential that the upstream has just refused, or nil. If the
 // token has not been exchanged, the error is a *Failure, or wraps ErrNoAnswer.
 func (c *Cache) Credential(
-	ctx context.Context, u *raftfsm.Upstream, caller identity.Caller, call assertion.Call, refused *upstream.Credential,
+	ctx context.Context, u *raftfsm.Upstream, caller identity.Caller, call identity.ForwardedCall, refused *upstream.Credential,
 ) (upstream.Credential, error) {
 	token, err := c.token(ctx, u, caller, call, func(token crypto.Secret) bool {
 		if refused == nil {
@@ -100,7 +99,7 @@ func (c *Cache) Credential(
 }
 
 func (c *Cache) token(
-	ctx context.Context, u *raftfsm.Upstream, caller identity.Caller, call assertion.Call, isRefused func(crypto.Secret) bool,
+	ctx context.Context, u *raftfsm.Upstream, caller identity.Caller, call identity.ForwardedCall, isRefused func(crypto.Secret) bool,
 ) (crypto.Secret, error) {
 	if !c.now().Before(caller.Expires) {
 		return crypto.Secret{}, identity.ErrExpired
@@ -138,7 +137,7 @@ func (c *Cache) token(
 }
 
 // replace asks a voter for the successor of old, which may be nil, unless a concurrent call has just done so.
-func (c *Cache) replace(key cacheKey, old *entry, call assertion.Call, bearerExpires time.Time, wasRefused bool) (*entry, error) {
+func (c *Cache) replace(key cacheKey, old *entry, call identity.ForwardedCall, bearerExpires time.Time, wasRefused bool) (*entry, error) {
 	if current, ok := c.entries.Get(key); ok && current != old {
 		return current, nil
 	}

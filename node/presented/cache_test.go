@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -50,7 +49,7 @@ func newCall(t *testing.T, v *voter) func(*raftfsm.Upstream) (string, error) {
 		Presented: &identity.PresentedToken{},
 	}
 	return func(u *raftfsm.Upstream) (string, error) {
-		token, err := cache.token(t.Context(), u, caller, assertion.Call{}, func(crypto.Secret) bool { return false })
+		token, err := cache.token(t.Context(), u, caller, identity.ForwardedCall{}, func(crypto.Secret) bool { return false })
 		return token.ExposeString(), err
 	}
 }

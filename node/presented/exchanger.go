@@ -15,7 +15,6 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/tokenclient"
@@ -35,7 +34,7 @@ func Applies(u *raftfsm.Upstream, caller identity.Caller) bool {
 
 // Request asks a voter to exchange the token of a call.
 type Request struct {
-	Call assertion.Call `json:"call"`
+	Call identity.ForwardedCall `json:"call"`
 	// Configuration is the upstream's ConfigurationIndex at the asking node, and Index the Raft index of that node's state.
 	Configuration uint64 `json:"configuration"`
 	Index         uint64 `json:"index"`
@@ -54,7 +53,9 @@ type Exchanger struct {
 	State keyrings.Source
 	Keys  upstream.Keys
 	// Verify is assertion.Issuer.Verify, and Subject is identity.Authenticator.Subject.
-	Verify  func(ctx context.Context, from cluster.Peer, call assertion.Call, index uint64) (*raftfsm.Upstream, identity.Caller, error)
+	Verify func(
+		ctx context.Context, from cluster.Peer, call identity.ForwardedCall, index uint64,
+	) (*raftfsm.Upstream, identity.Caller, error)
 	Subject func(ctx context.Context, token string) (identity.Subject, error)
 	Manager *upstream.Manager
 	Logger  *slog.Logger
@@ -86,7 +87,7 @@ func (x *Exchanger) Exchange(ctx context.Context, from cluster.Peer, r Request) 
 }
 
 func (x *Exchanger) exchange(
-	ctx context.Context, u *raftfsm.Upstream, caller identity.Caller, call assertion.Call,
+	ctx context.Context, u *raftfsm.Upstream, caller identity.Caller, call identity.ForwardedCall,
 ) (tokenclient.Response, *Failure) {
 	if failure := checkRevoked(x.State.Read(), u, caller); failure != nil {
 		return tokenclient.Response{}, failure
@@ -109,7 +110,7 @@ func (x *Exchanger) exchange(
 }
 
 // providerToken returns the identity provider's token of a verified call.
-func (x *Exchanger) providerToken(ctx context.Context, caller identity.Caller, call assertion.Call) (crypto.Secret, *Failure) {
+func (x *Exchanger) providerToken(ctx context.Context, caller identity.Caller, call identity.ForwardedCall) (crypto.Secret, *Failure) {
 	if !caller.Presented.IsTraded {
 		bearer, _ := identity.BearerToken(call.Header) // Verify has accepted the header
 		return crypto.SecretString(bearer), nil

@@ -20,6 +20,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -142,7 +143,7 @@ func TestEdgeCannotObtainSignedAssertionsForUnauthorizedCalls(t *testing.T) {
 		{edge, "near", "near", leader.token, "A may not use"},
 		{voter, "near", "near", leader.token, `"jwt"`},
 	} {
-		request, _ := json.Marshal(assertion.Request{Audience: "https://" + c.audience + ".example", Call: assertion.Call{
+		request, _ := json.Marshal(assertion.Request{Audience: "https://" + c.audience + ".example", Call: identity.ForwardedCall{
 			Upstream: c.upstream, RemoteAddr: "192.0.2.7:1", Header: http.Header{"Authorization": {"Bearer " + c.token}},
 		}})
 		_, text := c.from.askPeer(leader, http.MethodPost, assertion.PathIssue, string(request))

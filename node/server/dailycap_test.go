@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/dailycap"
+	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -89,9 +89,10 @@ func TestEdgeCannotSpendTheCapsOfOthers(t *testing.T) {
 		{raftfsm.CapUpstream, "open", "open", leader.token, `"calls":1`},
 		{raftfsm.CapUpstream, "open", "open", leader.token, `"calls":0`},
 	} {
-		call := assertion.Call{Upstream: c.upstream, Header: http.Header{"Authorization": {"Bearer " + c.token}}}
+		call := identity.ForwardedCall{Upstream: c.upstream, Header: http.Header{"Authorization": {"Bearer " + c.token}}}
 		request, _ := json.Marshal(dailycap.Request{
-			Want: dailycap.Want{Kind: c.kind, Name: c.name, ID: uint64(i + 1)}, Call: &dailycap.Call{Call: call, Audience: "/mcp", Tool: "invented"},
+			Want: dailycap.Want{Kind: c.kind, Name: c.name, ID: uint64(i + 1)},
+			Call: &dailycap.Call{ForwardedCall: call, Audience: "/mcp", Tool: "invented"},
 		})
 		if _, text := edge.askPeer(leader, http.MethodPost, dailycap.PathReserve, string(request)); !strings.Contains(text, c.want) {
 			t.Errorf("asking for calls of %s %s: got %s, want %s", c.kind, c.name, text, c.want)

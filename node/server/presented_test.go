@@ -11,7 +11,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/presented"
@@ -353,7 +352,7 @@ func TestEdgeCannotRequestUnauthorizedTokenExchanges(t *testing.T) {
 	ask := func(upstream, token string, older uint64) string {
 		u, _ := leader.cluster.Read().Upstream(upstream)
 		request, _ := json.Marshal(presented.Request{
-			Call:          assertion.Call{Upstream: upstream, Header: http.Header{"Authorization": {"Bearer " + token}}},
+			Call:          identity.ForwardedCall{Upstream: upstream, Header: http.Header{"Authorization": {"Bearer " + token}}},
 			Configuration: u.ConfigurationIndex() - older,
 		})
 		_, text := edge.askPeer(leader, http.MethodPost, presented.PathExchange, string(request))

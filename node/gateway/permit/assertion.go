@@ -29,7 +29,7 @@ func (t *Attempt) AddAssertion(ctx context.Context) error {
 
 // assert returns an assertion about the caller of an authorized request.
 func (a *Authority) assert(ctx context.Context, req *pipeline.Request, to assertion.Recipient) (*assertion.Token, error) {
-	token, err := a.cfg.Assertions.Get(ctx, to, req.Caller, assertionCall(req))
+	token, err := a.cfg.Assertions.Get(ctx, to, req.Caller, forwardedCall(req))
 	if err == nil || ctx.Err() != nil {
 		return token, err
 	}
@@ -44,8 +44,8 @@ func (a *Authority) assert(ctx context.Context, req *pipeline.Request, to assert
 	return nil, fmt.Errorf("%w, and no voter has signed an identity assertion", cluster.ErrStale)
 }
 
-func assertionCall(req *pipeline.Request) assertion.Call {
-	call := assertion.Call{
+func forwardedCall(req *pipeline.Request) identity.ForwardedCall {
+	call := identity.ForwardedCall{
 		Upstream: req.Upstream.Name, Toolset: req.Scope.Toolset, Era: req.Client.Era, RemoteAddr: req.Client.RemoteAddr, Admin: req.Admin,
 		Header: http.Header{"Authorization": req.Client.Header["Authorization"]},
 	}
@@ -70,7 +70,7 @@ func (t *Attempt) sentCredential() upstream.Credential {
 }
 
 // MayUseInCall is MayUse for a call that another node serves. It implements assertion.Issuer.MayUse.
-func (p *Policies) MayUseInCall(caller identity.Caller, u *raftfsm.Upstream, call assertion.Call) bool {
+func (p *Policies) MayUseInCall(caller identity.Caller, u *raftfsm.Upstream, call identity.ForwardedCall) bool {
 	client := pipeline.Client{Era: call.Era, Header: call.Header, RemoteAddr: call.RemoteAddr}
 	return p.MayUse(&pipeline.Request{Caller: caller, Client: client, Began: time.Now(), Upstream: u}, u)
 }

@@ -190,7 +190,7 @@ func (a *Authority) checkCall(req *pipeline.Request, query redaction.Call, trace
 	call := &check.Call{
 		Agent: query.Agent, User: query.User, Upstream: query.Upstream, Method: req.Method(), Trace: trace, Payload: payload,
 		Assert: func(ctx context.Context, c *raftfsm.Check) (crypto.Secret, error) {
-			token, err := a.cfg.Assertions.Get(ctx, assertion.RecipientOfCheck(c), req.Caller, assertionCall(req))
+			token, err := a.cfg.Assertions.Get(ctx, assertion.RecipientOfCheck(c), req.Caller, forwardedCall(req))
 			if err != nil {
 				return crypto.Secret{}, err
 			}

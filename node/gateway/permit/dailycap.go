@@ -49,7 +49,7 @@ func (d *Authorized) dailyCaps() ([]raftfsm.CapKey, *dailycap.Call) {
 	if keys == nil || req.IsConnectTool() || d.continuesCountedCall() {
 		return nil, nil
 	}
-	return keys, &dailycap.Call{Call: assertionCall(req), Audience: req.Client.Audience, Tool: tool}
+	return keys, &dailycap.Call{ForwardedCall: forwardedCall(req), Audience: req.Client.Audience, Tool: tool}
 }
 
 // capFailure audits and returns the failure for an error of package dailycap, which may be nil.
@@ -89,7 +89,7 @@ func (p *Permit) BeginSending() error {
 
 // MayUseInCappedCall implements dailycap.Leader.MayUse. The leader does not get a call's arguments, so it asks whether any would do.
 func (p *Policies) MayUseInCappedCall(caller identity.Caller, u *raftfsm.Upstream, call *dailycap.Call) bool {
-	if !p.MayUseInCall(caller, u, call.Call) {
+	if !p.MayUseInCall(caller, u, call.ForwardedCall) {
 		return false
 	}
 	if call.Tool == "" {

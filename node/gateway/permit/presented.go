@@ -48,7 +48,7 @@ func (d *Authorized) findPresentedCredential(ctx context.Context) (upstream.Cred
 func (a *Authority) presentedCredential(
 	ctx context.Context, req *pipeline.Request, u *raftfsm.Upstream, refused *upstream.Credential,
 ) (upstream.Credential, error) {
-	credential, err := a.cfg.Presented.Credential(ctx, u, req.Caller, assertionCall(req), refused)
+	credential, err := a.cfg.Presented.Credential(ctx, u, req.Caller, forwardedCall(req), refused)
 	if err != nil && ctx.Err() == nil {
 		err = presentedFailure(req, err)
 	}
