@@ -8,6 +8,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -22,6 +23,16 @@ type Peer struct{ ID, Role string }
 
 // IsVoter reports whether the peer has the voter role.
 func (p Peer) IsVoter() bool { return p.Role == string(raftfsm.RoleVoter) }
+
+// MayServe reports whether the peer may ask for what a call to u needs, such as a token or an approval. A voter always may, because it has
+// the keys of all regions anyway. Any other peer must be a known node in one of the upstream's regions.
+func (p Peer) MayServe(view raftfsm.View, u *raftfsm.Upstream) bool {
+	if p.IsVoter() {
+		return true
+	}
+	node, isKnown := view.Node(p.ID)
+	return isKnown && keyrings.MayOpen(u.Regions, node.Region)
+}
 
 type peerKey struct{}
 

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -137,4 +138,26 @@ func TestEdgeCannotFillTheLogAndStillCarriesRevocations(t *testing.T) {
 		checkErr(t, submit("rv-2", "A"), "")
 		s.until("the edge renews its certificates again", time.Minute, func() bool { return edge.renewer.renew(t.Context()) == nil })
 	})
+}
+
+func TestOnlyVotersAndKnownEdgesOfItsRegionsMayServeAnUpstream(t *testing.T) {
+	view := statetest.New(t, "https://gateway.example").Read() // n1 is in the region eu
+	for _, c := range []struct {
+		from    Peer
+		regions []string
+		want    bool
+	}{
+		{Peer{"n1", "edge"}, nil, true},
+		{Peer{"n1", "edge"}, []string{"us", "eu"}, true},
+		{Peer{"n1", "edge"}, []string{"us"}, false},
+		{Peer{"n1", ""}, []string{"us"}, false},
+		{Peer{"n1", "voter"}, []string{"us"}, true},
+		{Peer{"unknown", "voter"}, []string{"us"}, true},
+		{Peer{"unknown", "edge"}, nil, false},
+		{Peer{}, nil, false},
+	} {
+		if got := c.from.MayServe(view, &raftfsm.Upstream{Regions: c.regions}); got != c.want {
+			t.Errorf("%+v may serve an upstream of the regions %q: got %v, want %v", c.from, c.regions, got, c.want)
+		}
+	}
 }

@@ -38,6 +38,16 @@ func TestAnEdgeHandlesOnlyTheApprovalsOfItsRegion(t *testing.T) {
 	}
 }
 
+func TestOnlyAVoterHandlesTheApprovalsOfAnUnknownUpstream(t *testing.T) {
+	withDesk(t, func(t *testing.T, d desk) {
+		for from, want := range map[cluster.Peer]bool{edge(): false, {ID: "n1", Role: string(raftfsm.RoleVoter)}: true} {
+			if got := mayServe(d.state.Read(), from, "unknown"); got != want {
+				t.Errorf("mayServe for %+v = %v, want %v", from, got, want)
+			}
+		}
+	})
+}
+
 func TestResumingAnApprovedCallRequiresTheStateSavedWhenItAskedForInput(t *testing.T) {
 	withDesk(t, func(t *testing.T, d desk) {
 		first, state := d.approved("{}"), bytes.Repeat([]byte{7}, 32)

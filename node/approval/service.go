@@ -10,7 +10,6 @@ import (
 	"golang.org/x/sync/semaphore"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
@@ -115,9 +114,11 @@ func (s *Service) authenticate(ctx context.Context, t identity.ForwardedToken) (
 
 // mayServe reports whether a node may handle the approvals for an upstream. Only the nodes of the upstream's regions serve its calls.
 func mayServe(view raftfsm.View, from cluster.Peer, upstream string) bool {
-	u, upstreamExists := view.Upstream(upstream)
-	n, nodeExists := view.Node(from.ID)
-	return from.IsVoter() || (upstreamExists && nodeExists && keyrings.MayOpen(u.Regions, n.Region))
+	u, exists := view.Upstream(upstream)
+	if !exists {
+		return from.IsVoter()
+	}
+	return from.MayServe(view, u)
 }
 
 // MarkAnnounced records that the webhook has accepted a request. It works only on the leader.

@@ -381,3 +381,17 @@ func TestAssertionIsBackdatedAndExpiresFiveMinutesAfterSigning(t *testing.T) {
 		}
 	})
 }
+
+func TestPoliciesSeeTheClientsAddressOnlyIfAVoterReportsIt(t *testing.T) {
+	const address = "192.0.2.7:1"
+	for role, want := range map[string]string{"voter": address, "edge": ""} {
+		f, call := newFixture(t), validCall()
+		call.RemoteAddr = address
+		f.issuer.MayUse = func(_ identity.Caller, _ *raftfsm.Upstream, seen identity.ForwardedCall) bool {
+			return seen.RemoteAddr == want
+		}
+		if _, _, err := f.issuer.Verify(t.Context(), cluster.Peer{ID: "n1", Role: role}, call, 0); err != nil {
+			t.Errorf("%s: got %v, want the policies to see the address %q", role, err, want)
+		}
+	}
+}

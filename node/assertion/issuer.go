@@ -18,7 +18,6 @@ import (
 	"github.com/go-jose/go-jose/v4/jwt"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -228,7 +227,7 @@ func (i *Issuer) authorize(
 	if _, isStopped := view.Stopped(u.Name); isStopped {
 		return identity.Caller{}, fmt.Errorf("an operator has stopped the use of server %s", u.Name)
 	}
-	if node, ok := view.Node(from.ID); !from.IsVoter() && (!ok || call.Admin || !keyrings.MayOpen(u.Regions, node.Region)) {
+	if !from.MayServe(view, u) || (call.Admin && !from.IsVoter()) {
 		return identity.Caller{}, fmt.Errorf("edge %s may not make this request to server %s", from.ID, u.Name)
 	}
 	if !from.IsVoter() {

@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -98,9 +97,8 @@ func (l *Leader) authorize(ctx context.Context, view raftfsm.View, from cluster.
 		caller.DistinctWorkload().RepositoryKey() != r.Caller.Workload {
 		return fmt.Errorf("the token is not that of agent %s with this user or workload", r.Caller.Agent)
 	}
-	node, isMember := view.Node(from.ID)
 	for _, use := range r.Uses {
-		if u, exists := view.Upstream(use.Item.Upstream); !exists || !isMember || !keyrings.MayOpen(u.Regions, node.Region) {
+		if u, exists := view.Upstream(use.Item.Upstream); !exists || !from.MayServe(view, u) {
 			return fmt.Errorf("edge %s does not serve server %.64q", from.ID, use.Item.Upstream)
 		}
 	}

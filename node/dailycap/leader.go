@@ -8,7 +8,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/internal/task"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -158,7 +157,7 @@ func (l *Leader) authorize(ctx context.Context, view raftfsm.View, from cluster.
 	if !exists || !l.MayUse(caller, u, call) {
 		return fmt.Errorf("%s may not use server %s for this call", caller.Agent.Name, call.Upstream)
 	}
-	if node, ok := view.Node(from.ID); !from.IsVoter() && (!ok || !keyrings.MayOpen(u.Regions, node.Region)) {
+	if !from.MayServe(view, u) {
 		return fmt.Errorf("edge %s does not serve server %s", from.ID, u.Name)
 	}
 	return nil

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
-	"slices"
 	"strings"
 	"time"
 
@@ -117,12 +116,15 @@ func (l *leader) handleObtain(ctx context.Context, from cluster.Peer, in obtainR
 	return obtainResponse{Index: l.State().Applied()}, err
 }
 
-// mayUse reports whether a node's region is allowed to use the credential's upstream.
+// mayUse reports whether a node's region is allowed to use the credential's upstream. It ignores the node's role, because the leader also
+// asks whether it may contact the upstream itself. An unknown upstream has no regions that could exclude the node.
 func mayUse(view raftfsm.View, node, credential string) bool {
 	name, _, _ := strings.Cut(credential, ":")
 	u, ok := view.Upstream(name)
-	m, member := view.Node(node)
-	return !ok || len(u.Regions) == 0 || (member && slices.Contains(u.Regions, m.Region))
+	if !ok || len(u.Regions) == 0 {
+		return true
+	}
+	return cluster.Peer{ID: node}.MayServe(view, u)
 }
 
 // Deliver implements Leader.

@@ -100,7 +100,7 @@ func (l *Leader) Write(ctx context.Context, from cluster.Peer, r Request) (Reply
 		if stored.ModifyIndex != w.Record.ModifyIndex || isNeedless {
 			continue
 		}
-		if !from.IsVoter() && !l.mayWrite(ctx, view, holder, stored, w) {
+		if !from.IsVoter() && !l.mayWrite(ctx, view, from, stored, w) {
 			reply.Results[i].IsRefused = true
 			continue
 		}
@@ -129,7 +129,7 @@ func (l *Leader) Write(ctx context.Context, from cluster.Peer, r Request) (Reply
 }
 
 // mayWrite keeps an edge from taking, reading or planting the session of a caller whose token it has not seen.
-func (l *Leader) mayWrite(ctx context.Context, view raftfsm.View, edge *raftfsm.Node, stored raftfsm.ServerSession, w Write) bool {
+func (l *Leader) mayWrite(ctx context.Context, view raftfsm.View, edge cluster.Peer, stored raftfsm.ServerSession, w Write) bool {
 	record := w.Record
 	if !hasOwnID(record) {
 		return false
@@ -137,7 +137,7 @@ func (l *Leader) mayWrite(ctx context.Context, view raftfsm.View, edge *raftfsm.
 	if stored.Holder == edge.ID {
 		return true
 	}
-	if u, exists := view.Upstream(record.Upstream); !exists || w.Token == nil || !keyrings.MayOpen(u.Regions, edge.Region) {
+	if u, exists := view.Upstream(record.Upstream); !exists || w.Token == nil || !edge.MayServe(view, u) {
 		return false
 	}
 	header, path := w.Token.Request()
