@@ -123,7 +123,7 @@ func readKeyValues(c *cobra.Command, keys []client.SharedKey) (values []string, 
 	}
 	for _, key := range keys {
 		question := "Value of the " + key.Label()
-		if !key.IsInURL {
+		if key.Place == manifest.PlaceHeader {
 			question += ", with any scheme such as Bearer"
 		}
 		value, err := askSecret(c, question)

@@ -12,33 +12,26 @@ import (
 )
 
 // SharedKey is a secret header or part of the URL that the gateway sends to an upstream for all callers.
-type SharedKey struct {
-	manifest.SecretField
-	// SentAs is the name of the header or parameter.
-	SentAs  string
-	IsInURL bool
-}
+type SharedKey struct{ manifest.SecretField }
 
 // Label names the key in a sentence.
 func (k SharedKey) Label() string {
-	if strings.HasPrefix(k.Name, "path/") {
+	switch k.Place {
+	case manifest.PlacePath:
 		return "URL's " + manifest.PathPlaceholder(k.SentAs)
-	}
-	if k.IsInURL {
+	case manifest.PlaceQuery:
 		return "URL parameter " + k.SentAs
+	default:
+		return "header " + k.SentAs
 	}
-	return "header " + k.SentAs
 }
 
 // SharedKeys leaves out the keys that each user enters, and includes revoked ones. Neither has a value in the document.
 func SharedKeys(u *manifest.Upstream) (keys []SharedKey) {
 	for _, f := range u.SecretFields() {
-		switch field, name, _ := strings.Cut(f.Name, "/"); {
-		case u.Spec.Credential.EachUser && !f.Secret.Given():
-		case field == "header" && u.Spec.Credential.Header.Name != "":
-			keys = append(keys, SharedKey{SecretField: f, SentAs: u.Spec.Credential.Header.Name})
-		case field == "headers", field == "query", field == "path":
-			keys = append(keys, SharedKey{SecretField: f, SentAs: name, IsInURL: field != "headers"})
+		isEnteredByUser := u.Spec.Credential.EachUser && !f.Secret.Given()
+		if f.Place != "" && !isEnteredByUser {
+			keys = append(keys, SharedKey{f})
 		}
 	}
 	return keys

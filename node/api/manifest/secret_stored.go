@@ -2,7 +2,6 @@ package manifest
 
 import (
 	"maps"
-	"net/http"
 	"slices"
 	"strings"
 
@@ -32,15 +31,10 @@ func StoredSecrets(r Resource) (paths []string) {
 func Placeholders(r Resource) (all []Placeholder) {
 	named := map[*Secret]string{}
 	if u, ok := r.(*Upstream); ok {
-		c := &u.Spec.Credential
-		for i, h := range c.Headers {
-			named[&c.Headers[i].Value] = "spec.credential.headers." + http.CanonicalHeaderKey(h.Name)
-		}
-		for i, q := range c.Query {
-			named[&c.Query[i].Value] = "spec.credential.query." + q.Name
-		}
-		for i, key := range c.Path {
-			named[&c.Path[i].Value] = "spec.credential.path." + key.Name
+		for _, f := range u.SecretFields() {
+			if f.list != "" {
+				named[f.Secret] = "spec.credential." + f.list + "." + f.SentAs
+			}
 		}
 		all = u.Spec.queryPlaceholders()
 	}

@@ -33,34 +33,61 @@ func (s Secret) Ref() *VaultRef {
 // Fill sets the value that was read from Vault, and keeps the reference.
 func (s *Secret) Fill(value crypto.Secret) { s.text = value }
 
+// Place is the part of a request in which the gateway sends a key.
+type Place string
+
+// The places of keys.
+const (
+	PlaceHeader Place = "header"
+	PlaceQuery  Place = "query"
+	PlacePath   Place = "path"
+)
+
 // SecretField is a field of an Upstream document that can hold a secret.
 type SecretField struct {
 	// Name is raftfsm.SecretRef.Field. Unlike Pointer it does not change when a list is reordered.
 	Name    string
 	Pointer string
 	Secret  *Secret
+	// Place is empty unless the field holds a key, which is a secret that is sent with each request.
+	Place Place
+	// SentAs is the name of a key's header, parameter or placeholder.
+	SentAs string
+
+	// list is the field of spec.credential in which the key is an item, if any.
+	list string
 }
 
 // SecretFields returns all of the upstream's secret fields, including the empty ones.
 func (u *Upstream) SecretFields() []SecretField {
 	const at = "/spec/credential/"
 	c := &u.Spec.Credential
+	header := SecretField{Name: "header", Pointer: at + "header/value", Secret: &c.Header.Value}
+	if c.Header.Name != "" {
+		header.Place = PlaceHeader
+		header.SentAs = c.Header.Name
+	}
 	fields := []SecretField{
-		{"clientSecret", at + "clientSecret", &c.ClientSecret},
-		{"privateKey", at + "privateKey", &c.PrivateKey},
-		{"header", at + "header/value", &c.Header.Value},
-		{"clientKey", "/spec/clientKey", &u.Spec.ClientKey},
+		{Name: "clientSecret", Pointer: at + "clientSecret", Secret: &c.ClientSecret},
+		{Name: "privateKey", Pointer: at + "privateKey", Secret: &c.PrivateKey},
+		header,
+		{Name: "clientKey", Pointer: "/spec/clientKey", Secret: &u.Spec.ClientKey},
 	}
-	for i, h := range c.Headers {
-		name := "headers/" + http.CanonicalHeaderKey(h.Name)
-		fields = append(fields, SecretField{name, fmt.Sprintf(at+"headers/%d/value", i), &c.Headers[i].Value})
+	addKeys := func(list string, place Place, keys []StaticHeader) {
+		for i, key := range keys {
+			name := key.Name
+			if place == PlaceHeader {
+				name = http.CanonicalHeaderKey(name)
+			}
+			fields = append(fields, SecretField{
+				Name: list + "/" + name, Pointer: fmt.Sprintf("%s%s/%d/value", at, list, i), Secret: &keys[i].Value,
+				Place: place, SentAs: name, list: list,
+			})
+		}
 	}
-	for i, q := range c.Query {
-		fields = append(fields, SecretField{"query/" + q.Name, fmt.Sprintf(at+"query/%d/value", i), &c.Query[i].Value})
-	}
-	for i, key := range c.Path {
-		fields = append(fields, SecretField{"path/" + key.Name, fmt.Sprintf(at+"path/%d/value", i), &c.Path[i].Value})
-	}
+	addKeys("headers", PlaceHeader, c.Headers)
+	addKeys("query", PlaceQuery, c.Query)
+	addKeys("path", PlacePath, c.Path)
 	return fields
 }
 

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"slices"
 	"strings"
 	"testing"
 
@@ -26,6 +27,34 @@ func TestInvalidSecretRefsAreRefused(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), c.want) {
 			t.Errorf("%s: got %v, want %q", c.spec, err, c.want)
 		}
+	}
+}
+
+func TestSecretFieldsSayWhereEachKeyIsSent(t *testing.T) {
+	u := Upstream{Spec: UpstreamSpec{Credential: CredentialSpec{
+		Header: StaticHeader{Name: "x-main"}, Headers: []StaticHeader{{Name: "x-key"}},
+		Query: []StaticHeader{{Name: "token"}}, Path: []StaticHeader{{Name: "key"}},
+	}}}
+	type field struct {
+		name   string // Vault references are stored under it
+		place  Place
+		sentAs string
+	}
+	var got []field
+	for _, f := range u.SecretFields() {
+		got = append(got, field{f.Name, f.Place, f.SentAs})
+	}
+	want := []field{
+		{"clientSecret", "", ""},
+		{"privateKey", "", ""},
+		{"header", PlaceHeader, "x-main"},
+		{"clientKey", "", ""},
+		{"headers/X-Key", PlaceHeader, "X-Key"},
+		{"query/token", PlaceQuery, "token"},
+		{"path/key", PlacePath, "key"},
+	}
+	if !slices.Equal(got, want) {
+		t.Errorf("got the fields %q, want %q", got, want)
 	}
 }
 

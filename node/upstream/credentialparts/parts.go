@@ -5,6 +5,9 @@ package credentialparts
 import (
 	"encoding/json"
 	"errors"
+	"iter"
+	"maps"
+	"net/url"
 	"slices"
 	"strings"
 
@@ -20,6 +23,24 @@ type Values struct {
 	Query   string            `json:"query,omitempty"`
 	// Path has the values for the placeholders in the URL's path, by name.
 	Path map[string]string `json:"path,omitempty"`
+}
+
+// Secrets returns each value that is not empty, in no particular order. A query parameter's value is decoded, and a parameter without a
+// value is itself the secret. Digests of the results are stored when a key is revoked, so their form must not change.
+func (v Values) Secrets() iter.Seq[string] {
+	all := []string{v.Main}
+	all = slices.AppendSeq(all, maps.Values(v.Headers))
+	all = slices.AppendSeq(all, maps.Values(v.Path))
+	for parameter := range strings.SplitSeq(v.Query, "&") {
+		if _, value, _ := strings.Cut(parameter, "="); value != "" {
+			parameter = value
+		}
+		if decoded, err := url.QueryUnescape(parameter); err == nil {
+			parameter = decoded
+		}
+		all = append(all, parameter)
+	}
+	return slices.Values(slices.DeleteFunc(all, func(secret string) bool { return secret == "" }))
 }
 
 // Sealer seals a value for regions, and opens the copy of one.

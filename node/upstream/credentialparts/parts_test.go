@@ -1,6 +1,27 @@
 package credentialparts
 
-import "testing"
+import (
+	"reflect"
+	"slices"
+	"testing"
+)
+
+func TestSecretsHasTheValuesOfEveryField(t *testing.T) {
+	v := Values{
+		Main: "Bearer main", Headers: map[string]string{"X-Key": "header"}, Query: "key=a%2Bb+c&bare&&bad=%zz",
+		Path: map[string]string{"key": "path"},
+	}
+	fields := reflect.ValueOf(v)
+	for i := range fields.NumField() {
+		if fields.Field(i).IsZero() {
+			t.Errorf("the field %s has no value here: add it to this test, and to Secrets", fields.Type().Field(i).Name)
+		}
+	}
+	want := []string{"%zz", "Bearer main", "a+b c", "bare", "header", "path"}
+	if got := slices.Sorted(v.Secrets()); !slices.Equal(got, want) {
+		t.Errorf("got the secrets %q, want %q", got, want)
+	}
+}
 
 func TestMaskedURLQueryValuesAreReplacedWithTheStoredOnes(t *testing.T) {
 	for _, c := range []struct {

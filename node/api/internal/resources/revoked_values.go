@@ -6,8 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"maps"
-	"net/url"
 	"slices"
 	"strings"
 
@@ -61,17 +59,7 @@ func (a *API) fingerprintOf(v raftfsm.View, id string) (f fingerprint, err error
 		if err != nil {
 			return nil, err
 		}
-		values = append(slices.Collect(maps.Values(parts.Headers)), parts.Main)
-		values = slices.AppendSeq(values, maps.Values(parts.Path))
-		for parameter := range strings.SplitSeq(parts.Query, "&") {
-			if _, value, _ := strings.Cut(parameter, "="); value != "" {
-				parameter = value
-			}
-			if decoded, err := url.QueryUnescape(parameter); err == nil {
-				parameter = decoded
-			}
-			values = append(values, parameter)
-		}
+		values = slices.Collect(parts.Secrets())
 	}
 	for _, value := range values {
 		if value != "" {

@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
+	"slices"
 	"sync"
 
 	"github.com/danielgtaylor/huma/v2"
@@ -123,17 +123,12 @@ func reroutesRefs(old, next *raftfsm.Upstream, valuesChanged bool) bool {
 	if old == nil || len(old.SecretRefs) == 0 || len(next.SecretRefs) == 0 {
 		return false
 	}
-	inline := len(next.FixedHeaders) // the number of header and parameter values that are not from Vault
-	if !next.EachUser {
-		inline += len(next.Headers) + len(next.Parameters) + len(next.PathKeys)
-		if next.Header != "" {
-			inline++
-		}
-	}
-	for _, ref := range next.SecretRefs {
-		if strings.HasPrefix(ref.Field, "header") || strings.HasPrefix(ref.Field, "query/") || strings.HasPrefix(ref.Field, "path/") {
-			inline--
-		}
-	}
-	return changesRouting(old, next) || (valuesChanged && inline > 0)
+	return changesRouting(old, next) || (valuesChanged && hasInlineKey(next))
+}
+
+// hasInlineKey reports whether an upstream has a key that is neither from Vault nor entered by each user.
+func hasInlineKey(u *raftfsm.Upstream) bool {
+	return slices.ContainsFunc(manifest.UpstreamOf(u, !u.EachUser).SecretFields(), func(f manifest.SecretField) bool {
+		return f.Place != "" && f.Secret.Given() && f.Secret.Ref() == nil
+	})
 }
