@@ -104,6 +104,9 @@ type Config struct {
 
 	// fanOut is how many other edges fetch the log from one edge. Only tests set it; 0 means the default.
 	fanOut int
+	// minVoterLevel is the lowest level of a voter beside which the node starts. Only tests set it, to form a cluster of an old release;
+	// 0 means the level of the previous release.
+	minVoterLevel uint16
 	// lookupIP replaces DNS for the names of other nodes. Only tests set it.
 	lookupIP func(ctx context.Context, network, host string) ([]netip.Addr, error)
 	// beforeLogWrite is called before entries are written to the Raft log. Tests use it to simulate a stuck disk.

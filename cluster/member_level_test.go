@@ -7,12 +7,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
-// formHeld forms a cluster of three voters and an edge. The voter v1 runs as with --compatible-with, which keeps the whole cluster on the
-// Raft commands of the oldest supported release.
+// formHeld forms a cluster of three voters and an edge. The voter v1 reports the level of 0.4.0, which keeps the whole cluster on the
+// Raft commands of that release.
 func (s *sim) formHeld() {
-	s.change = func(c *Config) { c.Self.Level = raftfsm.OldestLevel }
+	s.level = raftfsm.OldestLevel
 	s.bootstrap("v1")
-	s.change = nil
 	s.addMember("v2", raftfsm.RoleVoter, "eu")
 	s.addMember("v3", raftfsm.RoleVoter, "eu")
 	s.addMember("e1", raftfsm.RoleEdge, "eu")
@@ -113,7 +112,7 @@ func TestNodeCannotJoinUnlessItSupportsTheRaftCommandsThatTheClusterUses(t *test
 	} {
 		t.Run(name, func(t *testing.T) {
 			simulate(t, func(t *testing.T, s *sim) {
-				s.change = func(c *Config) { c.Self.Level = test.cluster }
+				s.level = test.cluster
 				first := s.bootstrap("v1")
 				for _, role := range []raftfsm.NodeRole{raftfsm.RoleEdge, raftfsm.RoleVoter} {
 					n := s.add(string(role), "eu")

@@ -83,7 +83,7 @@ func Open(cfg Config) (*Node, error) {
 		err = checkNotClone(n.peerNet)
 	}
 	if err == nil {
-		err = checkMemberVersions(n.peerNet, n.lastKnown.Level)
+		err = n.peerNet.checkVoterReleases(n.lastKnown.Level)
 	}
 	if err == nil {
 		err = n.runner.openRaft()
@@ -158,7 +158,10 @@ func (n *Node) assemble() {
 	expelled := &expulsions{replica: n.replica}
 	diagnosis := &diagnosis{replica: n.replica, configuredRegion: cfg.Self.Region}
 	n.leadership = &leadership{replica: n.replica, diagnosis: diagnosis, changes: newLeaderChanges(), established: make(chan struct{})}
-	n.peerNet = &peerNet{replica: n.replica, conn: cfg.Conn, members: &router{replica: n.replica}, joiners: &router{replica: n.replica}}
+	n.peerNet = &peerNet{
+		replica: n.replica, conn: cfg.Conn, members: &router{replica: n.replica}, joiners: &router{replica: n.replica},
+		minVoterLevel: cmp.Or(cfg.minVoterLevel, raftfsm.ReleasedLevel),
+	}
 	n.locator = &locator{replica: n.replica, peerNet: n.peerNet, find: cfg.FindAddresses}
 	n.runner = &raftRunner{
 		replica: n.replica, leadership: n.leadership, peerNet: n.peerNet, bootstrap: cfg.Bootstrap, beforeLogWrite: cfg.beforeLogWrite,
@@ -271,6 +274,7 @@ func (n *Node) Start(duties ...LeaderTask) {
 	n.work.Keep(n.ctx, n.revoker.sender.Run)
 	n.startLoop(n.runner.markBegun)
 	n.startLoop(n.watchHeldLevel)
+	n.startLoop(n.peerNet.watchVoterReleases)
 	n.startVital(&n.healing, n.runner.healLivelock)
 	n.startLoop(n.departure.watchRemoval)
 	n.startLoop(n.departure.pingVoters)

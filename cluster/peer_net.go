@@ -45,7 +45,8 @@ const (
 // peerNet is the QUIC socket on which this node serves and calls other nodes.
 type peerNet struct {
 	*replica
-	conn net.PacketConn
+	conn          net.PacketConn
+	minVoterLevel uint16 // a voter below this level is outdated
 
 	sock  *transport.PeerSocket
 	peer  *transport.PeerClient // sends the cluster's own requests

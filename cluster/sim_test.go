@@ -45,7 +45,7 @@ type sim struct {
 	// The function tamper, if set, can modify the internals of every node just before the node starts.
 	tamper func(*Node)
 	duties []LeaderTask
-	// level, unless 0, limits the first node to that version of the Raft commands, as --compatible-with does.
+	// level, unless 0, limits the first node to that version of the Raft commands, and lets the other nodes start beside it.
 	level uint16
 	// unwatch stops the goroutine that checks the cluster's invariants in the background.
 	unwatch func()
@@ -157,7 +157,7 @@ func (n *simNode) openOn(conn net.PacketConn, bootstrap bool) error {
 	s := n.s
 	cfg := Config{
 		DataDir: n.data, KEK: s.kek, Conn: conn, Self: n.self, Bootstrap: bootstrap,
-		Logger: s.log.logger(n.id), BootTime: func() time.Duration { return time.Since(s.begun) },
+		Logger: s.log.logger(n.id), BootTime: func() time.Duration { return time.Since(s.begun) }, minVoterLevel: s.level,
 	}
 	if s.change != nil {
 		s.change(&cfg)
