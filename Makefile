@@ -30,11 +30,7 @@ COMMIT_OF_0.8.0     := 423e5dd6
 RELEASE  := 0.8.0
 RELEASED := bin/_$(RELEASE)
 # EARLIER holds the releases from which the whole cluster must be stopped to upgrade.
-EARLIER  := bin/_0.1.0 bin/_0.2.0 bin/_0.3.0
-
-# COMPATIBLE holds the releases before RELEASE that the setting compatible-with accepts.
-COMPATIBLE := bin/_0.4.0 bin/_0.5.0 bin/_0.6.0 bin/_0.7.0
-SUPERSEDED := $(EARLIER) $(COMPATIBLE)
+EARLIER  := bin/_0.1.0 bin/_0.2.0 bin/_0.3.0 bin/_0.4.0 bin/_0.5.0 bin/_0.6.0 bin/_0.7.0
 
 # Build tools are separate modules, so that their dependencies stay out of the main go.mod.
 MODULES := $(dir $(wildcard deploy/go.mod deploy/*/go.mod))
@@ -158,7 +154,7 @@ test-faults: build ## Run clusters of processes under faults for DURATION (5m) a
 	DURATION=$(DURATION) $(GO_TEST) -tags faults -count 1 -parallel 3 -timeout 60m -v ./test/faults
 
 # The earlier releases carry no load, and compile a third faster without optimization. Their dependencies still come from the build cache.
-$(SUPERSEDED:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
+$(EARLIER:=/sallyport): GOFLAGS += '-gcflags=./...=-N -l -dwarf=false'
 
 released-programs: $(RELEASED)/sallyport $(RELEASED)/replay
 
@@ -167,8 +163,8 @@ TEST_UPGRADES = RELEASED=$(CURDIR)/$(RELEASED) $(GO_TEST) -tags faults,upgrade -
 test-upgrade: build released-programs ## Test the rolling upgrade from the last release and back, under load
 	$(TEST_UPGRADES) ./test/faults ./raftfsm ./bench
 
-test-old-releases: build released-programs $(SUPERSEDED:=/sallyport) ## Build every earlier release, and upgrade a stopped cluster of each
-	COMPATIBLE='$(abspath $(COMPATIBLE))' EARLIER='$(abspath $(EARLIER))' $(TEST_UPGRADES) ./test/faults
+test-old-releases: build released-programs $(EARLIER:=/sallyport) ## Build every earlier release, and upgrade a stopped cluster of each
+	EARLIER='$(abspath $(EARLIER))' $(TEST_UPGRADES) ./test/faults
 
 test-install: ## Build the program with go install from its module path
 	$(GO_TEST) -tags install -run GoInstall -count 1 -timeout 20m .
@@ -201,14 +197,14 @@ test-windows: build-windows $(WINE_ROOT) ## Run the client commands for Windows 
 	go test -c -tags wine -o $(WINE_ROOT)/process.test ./test/process
 	$(WITH_WINE) sh -c '$(WINE) /durable.exe -test.v -test.run Busy && /process.test -test.v -test.run ^TestWindows'
 
-$(RELEASED)/go.mod $(SUPERSEDED:=/go.mod): bin/_%/go.mod:
+$(RELEASED)/go.mod $(EARLIER:=/go.mod): bin/_%/go.mod:
 	@git cat-file -e '$(COMMIT_OF_$*)^{commit}' 2>/dev/null || { \
 		echo 'the history lacks the commit $(COMMIT_OF_$*) of $*, a release to upgrade from: run git fetch --unshallow' >&2; exit 1; }
 	rm -rf $(@D) && mkdir -p $(@D).part
 	git archive $(COMMIT_OF_$*) -- . ':!*_test.go' | tar -x -C $(@D).part
 	mv $(@D).part $(@D)
 
-$(RELEASED)/sallyport $(SUPERSEDED:=/sallyport): bin/_%/sallyport: bin/_%/go.mod
+$(RELEASED)/sallyport $(EARLIER:=/sallyport): bin/_%/sallyport: bin/_%/go.mod
 	cd $(@D) && $(LESS_GC) go build -ldflags '-w -X main.version=$(COMMIT_OF_$*)' -o sallyport ./cmd/sallyport
 
 $(RELEASED)/replay: raftfsm/testdata/replay.go.txt $(RELEASED)/go.mod

@@ -13,7 +13,7 @@ import (
 // rules, but its `get` followed by `apply` must not remove them.
 func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testing.T) {
 	t.Parallel()
-	releases := filepath.Dir(requireOldReleases(t, "COMPATIBLE")[0])
+	old := earlierProgram(t, "0.5.0")
 	ctx, u := formEarlier(t, settings(t).Program)
 	rules := []object{{"agents": []string{"intern"}, "tools": []string{"ledger/pay"}}}
 	u.must(u.Cluster.put(ctx, "policies", "Policy", "except", object{"deny": rules}))
@@ -23,7 +23,7 @@ func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testi
 		return out.stdout
 	}
 
-	u.Cluster.program = filepath.Join(releases, "_0.5.0", "sallyport")
+	u.Cluster.program = old
 	file := filepath.Join(t.TempDir(), "except.yaml")
 	u.must(os.WriteFile(file, []byte(read()), 0o600))
 	_, err := u.CLI(ctx, 0, "apply", "-f", file)
@@ -38,11 +38,10 @@ func TestOldCLIKeepsDenyRulesWhenItReappliesAPolicyAfterAClusterUpgrade(t *testi
 // Version 0.7.0 does not know a rule's `after`. Without that field, the rule would always deny.
 func TestOldCLICannotDropAfterFromARuleAfterAnUpgrade(t *testing.T) {
 	t.Parallel()
-	releases := filepath.Dir(requireOldReleases(t, "COMPATIBLE")[0])
+	old := earlierProgram(t, "0.7.0")
 	ctx, u := formEarlier(t, settings(t).Program)
 	rules := []object{{"everyone": true, "tools": []string{"mail/send"}, "after": object{"tools": []string{"hr/*"}, "within": "1h"}}}
 	u.must(u.Cluster.put(ctx, "policies", "Policy", "after", object{"deny": rules}))
-	old := filepath.Join(releases, "_0.7.0", "sallyport")
 	refuses := func(program string, args ...string) {
 		u.Cluster.program = program
 		if out, err := u.CLI(ctx, 0, args...); err == nil || !strings.Contains(err.Error()+out.stderr, "after") {

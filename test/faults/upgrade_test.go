@@ -83,7 +83,7 @@ func (u *upgrade) verifyAll(ctx context.Context) {
 func newUpgrade(t *testing.T) *upgrade {
 	s := settings(t)
 	u := &upgrade{today: s.Program}
-	s.Program = filepath.Join(os.Getenv("RELEASED"), "sallyport")
+	s.Program = releasedProgram()
 	s.Voters = 3
 	s.Edges = 1
 	if _, err := os.Stat(s.Program); err != nil {
