@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/bench/peer"
 	"github.com/sallyport-gateway/sallyport/bench/report"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -212,9 +213,9 @@ func writeAudit(dir, node string, records int) error {
 	at, step := time.Now().Add(-30*24*time.Hour), 20*24*time.Hour/time.Duration(records)
 	for i := range records {
 		r := audit.Record{
-			Time: at.Add(time.Duration(i) * step), ID: fmt.Sprintf("%026d", i), Kind: audit.KindUse, Agent: fmt.Sprint("a", i%30),
+			Time: at.Add(time.Duration(i) * step), ID: fmt.Sprintf("%026d", i), Kind: auditrecord.KindUse, Agent: fmt.Sprint("a", i%30),
 			Token:    fmt.Sprint("gt-", i%90),
-			Upstream: "u1", Method: "tools/call", Item: "read", Era: "modern", Decision: audit.Allowed, Policies: []string{"p1"},
+			Upstream: "u1", Method: "tools/call", Item: "read", Era: "modern", Decision: auditrecord.Allowed, Policies: []string{"p1"},
 			Trace: fmt.Sprintf("%032x", i),
 		}
 		if i < 2000 && i%20 == 0 {

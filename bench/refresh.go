@@ -17,6 +17,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/bench/staff"
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/outbox"
@@ -223,7 +224,7 @@ func newManager(l *cluster.Node, dir string) (*upstream.Manager, func() error, e
 				return err
 			}
 			return records.Append(ctx, audit.Record{
-				Kind: audit.KindUse, Upstream: name, Method: "oauth/token", Decision: audit.Allowed, Credential: credential,
+				Kind: auditrecord.KindUse, Upstream: name, Method: "oauth/token", Decision: auditrecord.Allowed, Credential: credential,
 			})
 		},
 	})

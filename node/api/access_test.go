@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -281,7 +282,7 @@ func TestAuditSearchResolvesUserAndTokenNames(t *testing.T) {
 	for _, r := range []audit.Record{
 		{ID: "ann", User: "corp#ann", Token: laptop.ID}, {ID: "bob", User: "corp#bob", Token: server.ID}, {ID: "old", Token: "gt-purged"},
 	} {
-		r.Kind = audit.KindUse
+		r.Kind = auditrecord.KindUse
 		if err := b.audit.Append(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
@@ -345,7 +346,7 @@ func TestLiveAuditStreamClosesOnAPendingRevocationOrAStaleNode(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			checkFollowStops(t, func(b *bench) {
 				event(b)
-				if err := b.audit.Append(t.Context(), audit.Record{Kind: audit.KindUse, Agent: "Unheard"}); err != nil {
+				if err := b.audit.Append(t.Context(), audit.Record{Kind: auditrecord.KindUse, Agent: "Unheard"}); err != nil {
 					t.Fatal(err)
 				}
 			})
@@ -384,7 +385,7 @@ func checkFollowStops(t *testing.T, event func(*bench)) {
 	// A newly opened audit stream may miss the first records, so keep appending records until the stream delivers one.
 	told := func() string {
 		for {
-			if err := b.audit.Append(ctx, audit.Record{Kind: audit.KindUse, Agent: "A"}); err != nil {
+			if err := b.audit.Append(ctx, audit.Record{Kind: auditrecord.KindUse, Agent: "A"}); err != nil {
 				t.Fatal(err)
 			}
 			select {

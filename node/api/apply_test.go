@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
@@ -74,7 +75,7 @@ func TestApplyPreviewShowsTheCombinedEffectOfAllDocuments(t *testing.T) {
 	b.put("/v1/upstreams/u", `{"url":"https://u.example"}`)
 	for _, agent := range []string{"A", "A", "B"} {
 		r := audit.Record{
-			Time: b.now.Add(-time.Hour), Kind: audit.KindUse, Agent: agent, Upstream: "u", Method: "tools/call", Item: "read", Era: "modern",
+			Time: b.now.Add(-time.Hour), Kind: auditrecord.KindUse, Agent: agent, Upstream: "u", Method: "tools/call", Item: "read", Era: "modern",
 		}
 		if err := b.audit.Append(t.Context(), r); err != nil {
 			t.Fatal(err)
@@ -82,7 +83,7 @@ func TestApplyPreviewShowsTheCombinedEffectOfAllDocuments(t *testing.T) {
 	}
 	// No policy would change the end of these calls.
 	for _, r := range []audit.Record{{Item: "typo__read"}, {Upstream: "u", Item: "connect_u", Code: "1004"}} {
-		r.Time, r.Kind, r.Agent, r.Method, r.Decision = b.now.Add(-time.Hour), audit.KindUse, "A", "tools/call", audit.Denied
+		r.Time, r.Kind, r.Agent, r.Method, r.Decision = b.now.Add(-time.Hour), auditrecord.KindUse, "A", "tools/call", auditrecord.Denied
 		if err := b.audit.Append(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}

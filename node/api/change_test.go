@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -176,8 +177,8 @@ func TestDryRunReportsPastCallsThatTheNewConfigMightDeny(t *testing.T) {
 			b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/upstreams/u", plainUpstream), document("/v1/agents/A", `{}`),
 				document("/v1/roles/r", `{"agents":["A"]}`), document("/v1/policies/p", limit(100))))
 			call := audit.Record{
-				Time: b.now.Add(-time.Hour), Kind: audit.KindUse, Agent: "A", Upstream: "u", Method: "tools/call", Item: "read", Era: "modern",
-				ArgumentsSHA256: audit.Digest{1}, Arguments: json.RawMessage(c.arguments),
+				Time: b.now.Add(-time.Hour), Kind: auditrecord.KindUse, Agent: "A", Upstream: "u", Method: "tools/call", Item: "read", Era: "modern",
+				ArgumentsSHA256: auditrecord.Digest{1}, Arguments: json.RawMessage(c.arguments),
 			}
 			if err := b.audit.Append(t.Context(), call); err != nil {
 				t.Fatal(err)
@@ -200,10 +201,10 @@ func TestDryRunCountsAnApprovedCallOnce(t *testing.T) {
 	b := newBench(t)
 	b.change(wire.RoleOwner, wire.PathChanges, changeBody("", document("/v1/upstreams/u", plainUpstream), document("/v1/agents/A", `{}`),
 		document("/v1/policies/p", rule(10))))
-	for decision, arguments := range map[string]string{audit.Asked: "", audit.Allowed: `{"n":50}`} {
+	for decision, arguments := range map[string]string{auditrecord.Asked: "", auditrecord.Allowed: `{"n":50}`} {
 		if err := b.audit.Append(t.Context(), audit.Record{
-			Time: b.now.Add(-time.Hour), Kind: audit.KindUse, Agent: "A", Upstream: "u", Method: "tools/call", Item: "pay", Era: "modern",
-			Decision: decision, Approval: "ap-1", ArgumentsSHA256: audit.Digest{1}, Arguments: json.RawMessage(arguments),
+			Time: b.now.Add(-time.Hour), Kind: auditrecord.KindUse, Agent: "A", Upstream: "u", Method: "tools/call", Item: "pay", Era: "modern",
+			Decision: decision, Approval: "ap-1", ArgumentsSHA256: auditrecord.Digest{1}, Arguments: json.RawMessage(arguments),
 		}); err != nil {
 			t.Fatal(err)
 		}

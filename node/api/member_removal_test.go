@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -96,7 +97,7 @@ func TestNodeRemovalListsTheTokensThatPassedThroughTheNode(t *testing.T) {
 	b := newBench(t)
 	b.put("/v1/agents/A", `{}`)
 	used, unused := b.issue(`{"agent":"A"}`), b.issue(`{"agent":"A"}`)
-	if err := b.audit.Append(t.Context(), audit.Record{ID: "call", Kind: audit.KindUse, Token: used.ID}); err != nil {
+	if err := b.audit.Append(t.Context(), audit.Record{ID: "call", Kind: auditrecord.KindUse, Token: used.ID}); err != nil {
 		t.Fatal(err)
 	}
 	got := b.do(wire.RoleOwner, "DELETE", "/v1/members/n1?compromised=true", "")

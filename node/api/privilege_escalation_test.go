@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -213,7 +214,7 @@ func TestAdminRequestsRefusedForLackOfPermissionAreAudited(t *testing.T) {
 	b.do(wire.RoleOperator, "DELETE", "/v1/upstreams/erp", "")
 	b.do(wire.RoleOperator, "POST", wire.PathApply, `{"documents":[`+document("/v1/roles/mine", "{}")+`]}`)
 	var got []string
-	err := b.audit.Search(t.Context(), audit.Filter{Decision: audit.Denied}, func(r audit.Record) bool {
+	err := b.audit.Search(t.Context(), audit.Filter{Decision: auditrecord.Denied}, func(r audit.Record) bool {
 		if r.Token != "" {
 			got = append(got, r.Change+" "+r.Subject+": "+r.Reason)
 		}

@@ -8,10 +8,10 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -216,7 +216,7 @@ func TestFailedChangeIsAudited(t *testing.T) {
 	b.store.fail = nil
 	var list wire.AuditList
 	b.read("/v1/audit", &list)
-	if len(list.Records) != 2 || list.Records[1].Status != "error" || list.Records[1].Kind != audit.KindAdmin {
+	if len(list.Records) != 2 || list.Records[1].Status != "error" || list.Records[1].Kind != auditrecord.KindAdmin {
 		t.Errorf("audit records = %+v, want 2, the second an admin error", list.Records)
 	}
 }

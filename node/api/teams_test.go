@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -353,8 +354,8 @@ func TestTeamReadsOnlyItsOwnAuditRecordsAndSeesNoArguments(t *testing.T) {
 	b.mustIssue("fin", "/v1/tokens", `{"agent":"fin-a"}`)
 	for _, call := range [][2]string{{"fin-a", "hr-a"}, {"hr-a", "hr-a"}, {"shared-bot", "fin-a"}} {
 		err := b.audit.Append(t.Context(), audit.Record{
-			Time: time.Now(), ID: call[0], Kind: audit.KindUse, Agent: call[0], Upstream: call[1], Method: "tools/call", Item: "get",
-			Decision: audit.Allowed, Arguments: []byte(`{"to":"canary"}`), ArgumentsSHA256: audit.Digest{1}, Refusal: "status 400: bad arguments",
+			Time: time.Now(), ID: call[0], Kind: auditrecord.KindUse, Agent: call[0], Upstream: call[1], Method: "tools/call", Item: "get",
+			Decision: auditrecord.Allowed, Arguments: []byte(`{"to":"canary"}`), ArgumentsSHA256: auditrecord.Digest{1}, Refusal: "status 400: bad arguments",
 		})
 		if err != nil {
 			t.Fatal(err)

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
@@ -77,7 +78,7 @@ func TestToolReportExplainsWhatARoleMayNotRead(t *testing.T) {
 	}
 	for _, tool := range []string{"refund", "get_a"} {
 		err := b.audit.Append(t.Context(), audit.Record{
-			Kind: audit.KindOutcome, ID: tool, Time: b.now, Agent: "A", Method: "tools/call", Upstream: "desk", Item: tool,
+			Kind: auditrecord.KindOutcome, ID: tool, Time: b.now, Agent: "A", Method: "tools/call", Upstream: "desk", Item: tool,
 			Status: "error", Refusal: "private",
 		})
 		if err != nil {

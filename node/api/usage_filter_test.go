@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
@@ -41,7 +42,7 @@ func TestUsageAndAuditSearchTakeTheNamesThatPagesPrint(t *testing.T) {
 	for i, call := range []string{"1 wiki search", "1 wiki search", "2 wiki edit", "3 wiki docs/read", "1 mail search", "9 gone search"} {
 		names := strings.Fields(call)
 		if err := b.audit.Append(t.Context(), audit.Record{
-			Time: b.now, ID: fmt.Sprint(i), Kind: audit.KindUse, Decision: audit.Allowed, Method: "tools/call",
+			Time: b.now, ID: fmt.Sprint(i), Kind: auditrecord.KindUse, Decision: auditrecord.Allowed, Method: "tools/call",
 			Agent: raftfsm.AgentInteractive, User: "corp#" + names[0], Upstream: names[1], Item: names[2],
 		}); err != nil {
 			t.Fatal(err)

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -25,9 +26,9 @@ func TestProblemReportForAUserShowsARareDenialDespiteManyRepeatedOnes(t *testing
 		}
 	}
 	denial, failure := call, call
-	denial.Kind, denial.Decision = audit.KindUse, audit.Denied
+	denial.Kind, denial.Decision = auditrecord.KindUse, auditrecord.Denied
 	denial.Reason = "no policy permits it"
-	failure.Kind, failure.Status = audit.KindOutcome, "upstream_error"
+	failure.Kind, failure.Status = auditrecord.KindOutcome, "upstream_error"
 	failure.Error = "connection refused"
 	record(denial, "ledger", "read")
 	record(failure, "wiki", "search")
@@ -95,11 +96,11 @@ func TestProblemReportForAUserExplainsWhatBlocksTheirAccess(t *testing.T) {
 func TestAuditSearchForActivityDistinguishesUsersWithTheSameName(t *testing.T) {
 	b := newOffice(t, raftfsm.User{Subject: "1", Name: "Kim"}, raftfsm.User{Subject: "2", Name: "Kim"})
 	for i, r := range []audit.Record{
-		{User: "corp#1", Method: "tools/list", Decision: audit.Allowed},
-		{User: "corp#1", Method: "tools/call", Decision: audit.Allowed},
-		{User: "corp#2", Method: "tools/list", Decision: audit.Denied},
+		{User: "corp#1", Method: "tools/list", Decision: auditrecord.Allowed},
+		{User: "corp#1", Method: "tools/call", Decision: auditrecord.Allowed},
+		{User: "corp#2", Method: "tools/list", Decision: auditrecord.Denied},
 	} {
-		r.ID, r.Kind = fmt.Sprint(i), audit.KindUse
+		r.ID, r.Kind = fmt.Sprint(i), auditrecord.KindUse
 		r.Agent = raftfsm.AgentInteractive
 		if err := b.audit.Append(t.Context(), r); err != nil {
 			t.Fatal(err)

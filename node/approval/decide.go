@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -114,7 +115,7 @@ func (s *Service) changeAudited(ctx context.Context, from cluster.Peer, id strin
 		return err
 	}
 	record.ID = rand.Text()
-	record.Kind = audit.KindApproval
+	record.Kind = auditrecord.KindApproval
 	record.Approval = a.ID
 	record.Agent = a.Agent
 	record.User = a.User

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 var errClosed = fmt.Errorf("%w: the log is closed", ErrUnwritable)
@@ -179,11 +180,11 @@ func (l *Log) add(r *Record) (*batch, error) {
 	r.Node = l.Node
 	text := lines.Get().(*[]byte)
 	defer lines.Put(text)
-	*text = append(r.appendTo((*text)[:0]), chainPlaceholder...)
+	*text = append(r.AppendJSON((*text)[:0]), chainPlaceholder...)
 	if len(*text) > maxLine {
 		return nil, fmt.Errorf("%w: the record is too large (%d bytes)", ErrUnwritable, len(*text))
 	}
-	if l.Low != nil && l.Low() && r.Kind == KindUse {
+	if l.Low != nil && l.Low() && r.Kind == auditrecord.KindUse {
 		return nil, fmt.Errorf("%w: the disk is nearly full: free space or enlarge it", ErrUnwritable)
 	}
 	l.mu.Lock()

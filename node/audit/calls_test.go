@@ -5,24 +5,26 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestSearchFiltersByCallsFailuresAndApprovals(t *testing.T) {
 	l := open(t, t.TempDir())
 	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for _, r := range []Record{
-		{ID: "slow", Kind: KindUse, Decision: Allowed},
+		{ID: "slow", Kind: auditrecord.KindUse, Decision: auditrecord.Allowed},
 		// A call that is retried with a renewed credential has a second record with the same ID.
-		{ID: "slow", Kind: KindUse, Decision: Allowed},
-		{ID: "list", Kind: KindUse, Decision: Allowed, Method: "tools/list", Token: "health-check"},
-		{ID: "list", Kind: KindOutcome, Status: "error", Method: "tools/list", Token: "health-check"},
-		{ID: "denied", Kind: KindUse, Decision: Denied},
-		{ID: "asked", Kind: KindUse, Decision: Asked, Approval: "ap"},
-		{ID: "yes", Kind: KindApproval, Approval: "ap"},
-		{ID: "approved", Kind: KindUse, Decision: Allowed, Approval: "ap"},
-		{ID: "approved", Kind: KindOutcome, Status: "ok"},
-		{ID: "open", Kind: KindUse, Decision: Allowed},
-		{ID: "slow", Kind: KindOutcome, Status: "tool_error"},
+		{ID: "slow", Kind: auditrecord.KindUse, Decision: auditrecord.Allowed},
+		{ID: "list", Kind: auditrecord.KindUse, Decision: auditrecord.Allowed, Method: "tools/list", Token: "health-check"},
+		{ID: "list", Kind: auditrecord.KindOutcome, Status: "error", Method: "tools/list", Token: "health-check"},
+		{ID: "denied", Kind: auditrecord.KindUse, Decision: auditrecord.Denied},
+		{ID: "asked", Kind: auditrecord.KindUse, Decision: auditrecord.Asked, Approval: "ap"},
+		{ID: "yes", Kind: auditrecord.KindApproval, Approval: "ap"},
+		{ID: "approved", Kind: auditrecord.KindUse, Decision: auditrecord.Allowed, Approval: "ap"},
+		{ID: "approved", Kind: auditrecord.KindOutcome, Status: "ok"},
+		{ID: "open", Kind: auditrecord.KindUse, Decision: auditrecord.Allowed},
+		{ID: "slow", Kind: auditrecord.KindOutcome, Status: "tool_error"},
 	} {
 		if at = at.Add(time.Second); r.Method == "" {
 			r.Method = "tools/call"
@@ -52,7 +54,7 @@ func TestSearchFiltersByCallsFailuresAndApprovals(t *testing.T) {
 			var found []Record
 			err := l.Search(t.Context(), c.f, func(r Record) bool { found = append(found, r); return true })
 			var rows []string
-			for _, r := range MergeCalls(found) {
+			for _, r := range auditrecord.MergeCalls(found) {
 				rows = append(rows, r.ID+":"+r.Status)
 			}
 			if got := strings.Join(rows, " "); err != nil || got != c.want {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 const (
@@ -57,7 +59,7 @@ func (l *life) restart() {
 
 func (l *life) write() {
 	l.t.Helper()
-	r := Record{ID: fmt.Sprint(len(l.written)), Kind: KindUse, Time: l.now()}
+	r := Record{ID: fmt.Sprint(len(l.written)), Kind: auditrecord.KindUse, Time: l.now()}
 	l.mustAppend(l.t, r)
 	l.written, l.at = append(l.written, r), append(l.at, l.passed)
 }

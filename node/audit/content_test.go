@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"github.com/go-json-experiment/json/jsontext"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func FuzzContentFitsIntoALine(f *testing.F) {
@@ -22,24 +24,24 @@ func FuzzContentFitsIntoALine(f *testing.F) {
 			return
 		}
 		if isLong {
-			value = bytes.Repeat(value, MaxContent/len(value)+1)
+			value = bytes.Repeat(value, auditrecord.MaxContent/len(value)+1)
 		}
-		got := Content(value)
-		if len(got) > MaxContent || !jsontext.Value(got).IsValid() || bytes.Contains(got, []byte("\n")) || (isLong && !IsCut(got)) {
+		got := auditrecord.Content(value)
+		if len(got) > auditrecord.MaxContent || !jsontext.Value(got).IsValid() || bytes.Contains(got, []byte("\n")) || (isLong && !auditrecord.IsCut(got)) {
 			t.Errorf("Content(%.40q) = %.40q with %d bytes, want one line of JSON within the limit", value, got, len(got))
 		}
 	})
 }
 
 func TestContentCannotHideAFailureFromSearches(t *testing.T) {
-	misleading := Content([]byte(`{"status":"ok","decision":"allowed","micros":1,"id":"other"}`))
-	for _, r := range []Record{{Arguments: misleading}, {Result: misleading}, {Result: Content([]byte(`{"decision":"x"}`))}} {
+	misleading := auditrecord.Content([]byte(`{"status":"ok","decision":"allowed","micros":1,"id":"other"}`))
+	for _, r := range []Record{{Arguments: misleading}, {Result: misleading}, {Result: auditrecord.Content([]byte(`{"decision":"x"}`))}} {
 		l := open(t, t.TempDir())
 		l.mustAppend(t, Record{
-			ID: "1", Kind: KindOutcome, Method: "tools/call", Status: "tool_error", Micros: 5e6, Arguments: r.Arguments, Result: r.Result,
+			ID: "1", Kind: auditrecord.KindOutcome, Method: "tools/call", Status: "tool_error", Micros: 5e6, Arguments: r.Arguments, Result: r.Result,
 		})
-		for range blockBytes / MaxContent { // only a finished block has an index
-			l.Note(Record{Kind: KindOutcome, Reason: strings.Repeat("x", MaxContent)})
+		for range blockBytes / auditrecord.MaxContent { // only a finished block has an index
+			l.Note(Record{Kind: auditrecord.KindOutcome, Reason: strings.Repeat("x", auditrecord.MaxContent)})
 		}
 		for _, f := range []Filter{{Only: OnlyFailures}, {SlowerThan: time.Second}, {ID: "1"}} {
 			if got := ids(t, l, f); fmt.Sprint(got) != "[1]" {
@@ -60,10 +62,10 @@ func TestContentLeavesHalfOfTheDiskToOrdinaryRecords(t *testing.T) {
 			}
 			l.Low = func() bool { free, _ := usable(); return free == 0 }
 			budget := NewContentBudget(l, usable)
-			result := Content(bytes.Repeat([]byte("x"), 200_000))
+			result := auditrecord.Content(bytes.Repeat([]byte("x"), 200_000))
 			var written int64
 			for range 500 {
-				r := Record{Kind: KindUse}
+				r := Record{Kind: auditrecord.KindUse}
 				if budget.Admit(len(result)) {
 					r.Result = result
 					written += int64(len(result))
@@ -93,10 +95,10 @@ func TestContentIsLeftOutIfTheFreeSpaceIsUnknown(t *testing.T) {
 func TestPagesStopAtTheContentLimitAndSkipNoCall(t *testing.T) {
 	l := open(t, t.TempDir())
 	const calls = 50 // more than one block
-	content := Content(bytes.Repeat([]byte("x"), MaxContent))
+	content := auditrecord.Content(bytes.Repeat([]byte("x"), auditrecord.MaxContent))
 	for i := range calls {
-		l.Note(Record{ID: fmt.Sprint(i), Kind: KindUse, Decision: Allowed, Arguments: content})
-		l.Note(Record{ID: fmt.Sprint(i), Kind: KindOutcome, Status: "ok", Result: content})
+		l.Note(Record{ID: fmt.Sprint(i), Kind: auditrecord.KindUse, Decision: auditrecord.Allowed, Arguments: content})
+		l.Note(Record{ID: fmt.Sprint(i), Kind: auditrecord.KindOutcome, Status: "ok", Result: content})
 	}
 	for _, merge := range []bool{false, true} {
 		f := Filter{Limit: 1000, ContentLimit: 14 * len(content), Merge: merge}
@@ -116,7 +118,7 @@ func TestPagesStopAtTheContentLimitAndSkipNoCall(t *testing.T) {
 			if !f.IsFull(page) {
 				break
 			}
-			f.Before = page[0].Cursor()
+			f.Before = CursorOf(page[0])
 		}
 		if want := 2 * calls * len(content); total != want {
 			t.Errorf("with merge %t, the pages have %d bytes of content, want %d", merge, total, want)

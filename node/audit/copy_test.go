@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/format"
 	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func openCopies(t *testing.T, dir string) *Copies {
@@ -62,7 +63,7 @@ func copyAll(t *testing.T, to *Copy, from Source, mayLeave func(string) bool) {
 
 func copiedRecords(t *testing.T, c *Copy) (records []Record) {
 	t.Helper()
-	if err := c.Search(t.Context(), Filter{Kind: string(KindUse)}, func(r Record) bool {
+	if err := c.Search(t.Context(), Filter{Kind: string(auditrecord.KindUse)}, func(r Record) bool {
 		records = append(records, r)
 		return true
 	}); err != nil {
@@ -83,7 +84,7 @@ func copiedIDs(t *testing.T, c *Copy) (ids []string) {
 func (l *Log) writeSynced(t *testing.T, ids ...string) Chain {
 	t.Helper()
 	for _, id := range ids {
-		l.mustAppend(t, Record{ID: id, Kind: KindUse})
+		l.mustAppend(t, Record{ID: id, Kind: auditrecord.KindUse})
 	}
 	head, err := l.Head()
 	if err != nil {
@@ -116,7 +117,7 @@ func (m *copyModel) step() {
 	switch action := m.random.IntN(12); {
 	case action < 3:
 		m.written = append(m.written, fmt.Sprintf("%04d", len(m.written)))
-		m.log.mustAppend(m.T, Record{ID: m.written[len(m.written)-1], Kind: KindUse})
+		m.log.mustAppend(m.T, Record{ID: m.written[len(m.written)-1], Kind: auditrecord.KindUse})
 	case action == 3:
 		m.log.writeSynced(m.T)
 	case action == 4:
@@ -155,7 +156,7 @@ func (m *copyModel) checkExtent(c *Copy) {
 	if !slices.IsSorted(copied) || len(slices.Compact(slices.Clone(copied))) != len(copied) {
 		m.Fatalf("the copy has the records %v, want each once and in order", copied)
 	}
-	for _, id := range ids(m.T, m.log, Filter{Kind: string(KindUse), Since: extent.Since, Until: extent.Until.Add(1)}) {
+	for _, id := range ids(m.T, m.log, Filter{Kind: string(auditrecord.KindUse), Since: extent.Since, Until: extent.Until.Add(1)}) {
 		if !slices.Contains(copied, id) {
 			m.Fatalf("the copy claims %+v, but lacks record %s: it has %v", extent, id, copied)
 		}
@@ -191,7 +192,7 @@ func TestCopiesGetEveryRecordOnceWhateverTheOrderAndTheSource(t *testing.T) {
 func TestOnlySyncedRecordsAreCopied(t *testing.T) {
 	l, c := open(t, t.TempDir()), openCopies(t, t.TempDir()).Of("n1")
 	l.writeSynced(t, "synced")
-	l.mustAppend(t, Record{ID: "cached", Kind: KindUse})
+	l.mustAppend(t, Record{ID: "cached", Kind: auditrecord.KindUse})
 	copyAll(t, c, l, nil)
 	if got := fmt.Sprint(copiedIDs(t, c)); got != "[synced]" {
 		t.Errorf("the copy has %s, want [synced]", got)
@@ -218,7 +219,7 @@ func TestRecordsAfterARestoreOfTheNodesDiskAreCopied(t *testing.T) {
 func TestLargeCompressedSegmentIsCopiedByteForByte(t *testing.T) {
 	l, c := open(t, t.TempDir()), openCopies(t, t.TempDir()).Of("n1")
 	for i := range 300 {
-		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: KindUse, Reason: strings.Repeat("x", 12_000+i)})
+		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: auditrecord.KindUse, Reason: strings.Repeat("x", 12_000+i)})
 	}
 	name := l.End().Segment
 	want, readErr := os.ReadFile(segmentIn(l.Dir, name).path)
@@ -296,9 +297,9 @@ func TestCopyOfALaterFormatIsRefused(t *testing.T) {
 func TestVerifyOfACopySaysWhatTheCopyLacks(t *testing.T) {
 	l, cs := open(t, t.TempDir()), openCopies(t, t.TempDir())
 	c := cs.Of("n1")
-	l.mustAppend(t, Record{ID: "old", Kind: KindUse, Time: time.Now().Add(-time.Hour)})
+	l.mustAppend(t, Record{ID: "old", Kind: auditrecord.KindUse, Time: time.Now().Add(-time.Hour)})
 	l.endSegment()
-	l.mustAppend(t, Record{ID: "confined", Kind: KindUse, Upstream: "eu", Arguments: json.RawMessage(`{}`)})
+	l.mustAppend(t, Record{ID: "confined", Kind: auditrecord.KindUse, Upstream: "eu", Arguments: json.RawMessage(`{}`)})
 	head := l.writeSynced(t, "last")
 	copyAll(t, c, l, nil)
 	later := l.writeSynced(t, "never copied")

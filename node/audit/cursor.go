@@ -20,8 +20,8 @@ type Cursor struct {
 // placeDigits is the length of the hash prefix, enough to distinguish records with the same timestamp.
 const placeDigits = 16
 
-// Cursor returns the cursor of a record that was read from the log.
-func (r Record) Cursor() Cursor {
+// CursorOf returns the cursor of a record that was read from the log.
+func CursorOf(r Record) Cursor {
 	return Cursor{r.Time, r.Node, r.Chain[:min(len(r.Chain), placeDigits)]}
 }
 

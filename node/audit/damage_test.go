@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func (m *machine) rewrite(path string, change func([]byte) []byte) {
@@ -70,8 +71,8 @@ func TestFilteredAuditSearchReportsCorruptLogFiles(t *testing.T) {
 		"text, compressed":     {garbage: `c"m`, isCompressed: true},
 	} {
 		runMachine(t, name, func(m *machine) {
-			m.log.mustAppend(m.T, Record{Kind: KindUse, Upstream: "crm", Decision: Allowed})
-			m.write(KindUse)
+			m.log.mustAppend(m.T, Record{Kind: auditrecord.KindUse, Upstream: "crm", Decision: auditrecord.Allowed})
+			m.write(auditrecord.KindUse)
 			if c.isIndexed {
 				m.wantFound()
 			}
@@ -81,7 +82,7 @@ func TestFilteredAuditSearchReportsCorruptLogFiles(t *testing.T) {
 				m.must(m.log.Compress())
 			}
 			m.wantDamaged(Filter{Upstream: "crm"}, true)
-			m.wantDamaged(Filter{Upstream: "crm", Decision: Allowed, Limit: 10}, true)
+			m.wantDamaged(Filter{Upstream: "crm", Decision: auditrecord.Allowed, Limit: 10}, true)
 			m.wantDamaged(Filter{Upstream: "crm", Until: time.Now().Add(-time.Hour)}, false)
 		})
 	}
@@ -100,8 +101,8 @@ func TestLossOfSyncedRecordsAtTheEndOfTheLogIsReportedAsDamage(t *testing.T) {
 			"killed":            (*machine).kill,
 		} {
 			runMachine(t, name+", "+stopName, func(m *machine) {
-				m.write(KindAdmin)
-				m.write(KindAdmin)
+				m.write(auditrecord.KindAdmin)
+				m.write(auditrecord.KindAdmin)
 				stop(m)
 				path := m.log.file.Name()
 				m.rewrite(path, change)
@@ -132,13 +133,13 @@ func TestLogStillVerifiesAfterAnOlderVersionHasWrittenToIt(t *testing.T) {
 	}
 	for name, work := range map[string]func(*machine) Known{
 		"tears its first line": tear,
-		"tears a later line":   func(m *machine) Known { m.write(KindUse); return tear(m) },
+		"tears a later line":   func(m *machine) Known { m.write(auditrecord.KindUse); return tear(m) },
 		"compresses":           func(m *machine) Known { m.rotate(); m.must(m.log.Compress()); return tear(m) },
-		"empties the log":      func(m *machine) Known { m.write(KindUse); return m.expireAll() },
+		"empties the log":      func(m *machine) Known { m.write(auditrecord.KindUse); return m.expireAll() },
 	} {
 		for stops, stop := range []func(*machine){func(m *machine) { m.must(m.log.Close()) }, (*machine).kill} {
 			runMachine(t, fmt.Sprint(name, " after ", stops, " kills"), func(m *machine) {
-				m.write(KindAdmin)
+				m.write(auditrecord.KindAdmin)
 				stopped := time.Now()
 				m.must(os.Chtimes(m.log.runningPath(), stopped, stopped))
 				stop(m)
@@ -146,7 +147,7 @@ func TestLogStillVerifiesAfterAnOlderVersionHasWrittenToIt(t *testing.T) {
 				var known Known
 				m.runOlderVersion(func() { known = work(m) })
 				m.start(m.log.Dir)
-				m.write(KindAdmin)
+				m.write(auditrecord.KindAdmin)
 				m.wantDamaged(Filter{Upstream: "crm"}, false)
 				v, err := Verify(m.log.Dir, func(string) (Known, bool) { return known, true })
 				if err != nil || len(v.UncleanStops) != stops || (stops > 0 && !v.UncleanStops[0].MissingSince.Equal(stopped)) {
@@ -160,13 +161,13 @@ func TestLogStillVerifiesAfterAnOlderVersionHasWrittenToIt(t *testing.T) {
 func TestAuditLoggingContinuesIfTheFileWithTheInitialHashIsCorrupt(t *testing.T) {
 	for name, content := range map[string]string{"empty": "", "bad hash": `{"chain":"x","node":"n1"}`} {
 		runMachine(t, name, func(m *machine) {
-			m.write(KindAdmin)
+			m.write(auditrecord.KindAdmin)
 			known := m.expireAll()
 			verify := func() (Verified, error) { return Verify(m.log.Dir, func(string) (Known, bool) { return known, true }) }
 			m.must(errors.Join(m.log.Close(), os.WriteFile(filepath.Join(m.log.Dir, startFile), []byte(content), 0o600)))
 			m.start(m.log.Dir)
-			m.write(KindUse)
-			m.write(KindAdmin)
+			m.write(auditrecord.KindUse)
+			m.write(auditrecord.KindAdmin)
 			for head, want := range map[Chain]bool{known.Head: true, {1}: false} {
 				if found, err := m.log.Has(m.Context(), head); found != want || err != nil {
 					m.Errorf("Has(%v) = %t, %v, want %t", head, found, err, want)
@@ -180,7 +181,7 @@ func TestAuditLoggingContinuesIfTheFileWithTheInitialHashIsCorrupt(t *testing.T)
 			var start Start
 			for range 3 {
 				time.Sleep(25 * time.Hour)
-				m.write(KindUse)
+				m.write(auditrecord.KindUse)
 				var err error
 				start, _, err = m.log.Outdated(48 * time.Hour)
 				m.must(err)

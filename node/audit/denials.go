@@ -1,10 +1,8 @@
 package audit
 
 import (
-	"bytes"
 	"context"
 	"crypto/rand"
-	"strconv"
 	"strings"
 	"sync"
 	"time"
@@ -13,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // Denials rate-limits the records of denied calls, so that a caller who keeps retrying cannot fill the audit log. Each DeniedCaller gets a
@@ -34,7 +33,7 @@ type denialKey struct {
 // DeniedCaller identifies a denied caller: by agent, or by the presented token if it was not accepted. All unknown callers share one
 // DeniedCaller.
 type DeniedCaller struct {
-	Kind         Kind // the kind of the denial records
+	Kind         auditrecord.Kind // the kind of the denial records
 	Agent, Token string
 	// IsOverLimit gives the calls that a limit refuses their own allowance of records. They come in floods, which would hide other denials.
 	IsOverLimit bool
@@ -64,8 +63,6 @@ const (
 	denialIdleTime = denialBurst / denialsPerSecond * time.Second
 	// After this long without denials, a caller's skipped denials get a summary record. Until then the next recorded denial counts them.
 	summaryDelay = 2 * time.Second
-
-	notRecordedSuffix = " more refused calls are not recorded one by one"
 )
 
 // NewDenials returns an empty Denials.
@@ -76,7 +73,7 @@ func (d *Denials) Count(who DeniedCaller, r *Record) (recordedReason string, ok 
 	reason, now := r.Reason, r.Time
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	isStreamOrList := who.Kind == KindUse && IsStreamOrList(r.Method)
+	isStreamOrList := who.Kind == auditrecord.KindUse && auditrecord.IsStreamOrList(r.Method)
 	one := d.limitOf(denialKey{who, r.User, isStreamOrList}, now)
 	isAllowed := one.rate.AllowN(now, 1)
 	if !isAllowed && r.User != "" {
@@ -95,11 +92,11 @@ func (d *Denials) Count(who DeniedCaller, r *Record) (recordedReason string, ok 
 		one.shared = request
 		return "", false
 	}
-	if strings.HasSuffix(reason, notRecordedSuffix) { // a reason can contain the caller's text, which CountDenials must not take for a count
+	if strings.HasSuffix(reason, auditrecord.SkippedSuffix) { // the caller's text must not be taken for a count
 		reason += "."
 	}
 	if one.skipped > 0 {
-		reason += "; " + notRecorded(one.skipped)
+		reason += "; " + auditrecord.DescribeSkipped(one.skipped)
 		one.skipped = 0
 	}
 	return reason, true
@@ -146,7 +143,7 @@ func (d *Denials) Sweep(now time.Time) (summaries []Record) {
 			s := one.shared
 			summaries = append(summaries, Record{
 				Time: one.lastDenied, ID: rand.Text(), Kind: who.Kind, Agent: s.agent, User: s.user, Token: who.Token,
-				Upstream: s.upstream, Method: s.method, Item: s.item, Decision: Denied, Reason: notRecorded(one.skipped),
+				Upstream: s.upstream, Method: s.method, Item: s.item, Decision: auditrecord.Denied, Reason: auditrecord.DescribeSkipped(one.skipped),
 			})
 			one.skipped = 0
 		}
@@ -155,32 +152,4 @@ func (d *Denials) Sweep(now time.Time) (summaries []Record) {
 		}
 	}
 	return summaries
-}
-
-func notRecorded(skipped int) string { return strconv.Itoa(skipped) + notRecordedSuffix }
-
-// IsDenialSummary reports whether the record only counts denials that have no record of their own.
-func (r Record) IsDenialSummary() bool {
-	count, isCounted := strings.CutSuffix(r.Reason, notRecordedSuffix)
-	return isCounted && !strings.Contains(count, " ")
-}
-
-// DenialCount returns how many denials a denied record stands for.
-func (r Record) DenialCount() uint64 { return CountDenials([]byte(r.Reason)) }
-
-// CountDenials returns how many denials a denied record with this reason stands for.
-func CountDenials(reason []byte) uint64 {
-	text, isSummary := bytes.CutSuffix(reason, []byte(notRecordedSuffix))
-	if !isSummary {
-		return 1
-	}
-	start := bytes.LastIndexByte(text, ' ') + 1
-	skipped, err := strconv.ParseUint(string(text[start:]), 10, 32)
-	switch {
-	case err != nil:
-		return 1
-	case start == 0: // the record is only a summary
-		return skipped
-	}
-	return skipped + 1
 }

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
@@ -15,7 +17,7 @@ func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
 		n, _ := strconv.Atoi(strings.SplitN(text, " ", 2)[0])
 		return n
 	}
-	a := DeniedCaller{Kind: KindUse, Agent: "A"}
+	a := DeniedCaller{Kind: auditrecord.KindUse, Agent: "A"}
 	// Deny one agent 100 times a second for 100 simulated seconds, which far exceeds the rate at which denials are recorded.
 	for range 10_000 {
 		now = now.Add(10 * time.Millisecond)
@@ -27,14 +29,14 @@ func TestRepeatedDenialsAreRateLimitedAndCounted(t *testing.T) {
 	if recorded < denialBurst || recorded > denialBurst+101 {
 		t.Errorf("%d of 10,000 denials in 100 s are recorded, want the burst plus about one a second", recorded)
 	}
-	if _, ok := d.Count(DeniedCaller{Kind: KindUse, Agent: "B"}, &Record{Time: now, Agent: "B", Reason: "no"}); !ok {
+	if _, ok := d.Count(DeniedCaller{Kind: auditrecord.KindUse, Agent: "B"}, &Record{Time: now, Agent: "B", Reason: "no"}); !ok {
 		t.Error("another agent's denial is not recorded")
 	}
 	if untold := d.Sweep(now); len(untold) != 0 {
 		t.Errorf("Sweep = %v right after the denials, want nothing yet", untold)
 	}
 	for _, r := range d.Sweep(now.Add(denialIdleTime)) {
-		if r.Agent != "A" || r.Decision != Denied || r.Kind != KindUse {
+		if r.Agent != "A" || r.Decision != auditrecord.Denied || r.Kind != auditrecord.KindUse {
 			t.Errorf("summary record = %+v, want a denied use by agent A", r)
 		}
 		told += more("; " + r.Reason)
@@ -50,13 +52,13 @@ func TestAuditRecordsAccountForEveryDenialSoonAfterABurst(t *testing.T) {
 	for range 1000 {
 		// A denial's reason can include text from the caller. Here that text imitates the note about 99 suppressed denials,
 		// which must not be counted.
-		r := Record{Time: now, Agent: "A", Upstream: "crm", Item: "get", Reason: "no tool x; " + notRecorded(99)}
-		if reason, ok := d.Count(DeniedCaller{Kind: KindUse, Agent: "A"}, &r); ok {
-			counted += CountDenials([]byte(reason))
+		r := Record{Time: now, Agent: "A", Upstream: "crm", Item: "get", Reason: "no tool x; " + auditrecord.DescribeSkipped(99)}
+		if reason, ok := d.Count(DeniedCaller{Kind: auditrecord.KindUse, Agent: "A"}, &r); ok {
+			counted += auditrecord.CountDenials([]byte(reason))
 		}
 	}
 	for _, r := range d.Sweep(now.Add(summaryDelay)) {
-		if counted += CountDenials([]byte(r.Reason)); r.Upstream != "crm" || r.Item != "get" {
+		if counted += auditrecord.CountDenials([]byte(r.Reason)); r.Upstream != "crm" || r.Item != "get" {
 			t.Errorf("the summary names %s/%s, want crm/get", r.Upstream, r.Item)
 		}
 	}
@@ -70,9 +72,9 @@ func TestOneUsersRepeatedDenialsDoNotSuppressAnotherUsersRecords(t *testing.T) {
 	recorded, counted := map[string]int{}, map[string]uint64{}
 	deny := func(user, item string) {
 		r := Record{Time: now, Agent: "interactive", User: user, Item: item, Reason: "no"}
-		if reason, ok := d.Count(DeniedCaller{Kind: KindUse, Agent: r.Agent}, &r); ok {
+		if reason, ok := d.Count(DeniedCaller{Kind: auditrecord.KindUse, Agent: r.Agent}, &r); ok {
 			recorded[user]++
-			counted[user] += CountDenials([]byte(reason))
+			counted[user] += auditrecord.CountDenials([]byte(reason))
 		}
 	}
 	const loops = 50
@@ -97,7 +99,7 @@ func TestOneUsersRepeatedDenialsDoNotSuppressAnotherUsersRecords(t *testing.T) {
 		t.Errorf("%d users in a loop caused %d records, want at most %d", loops, total, most)
 	}
 	for _, r := range d.Sweep(now.Add(denialIdleTime)) {
-		counted[r.User] += CountDenials([]byte(r.Reason))
+		counted[r.User] += auditrecord.CountDenials([]byte(r.Reason))
 		if !r.IsDenialSummary() {
 			t.Errorf("IsDenialSummary is false for the summary %q", r.Reason)
 		}

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // machine subjects an audit log to simulated kills and power cuts, and tracks which records the log must still contain.
@@ -66,7 +67,7 @@ func (m *machine) start(dir string) {
 	}
 }
 
-func (m *machine) write(kind Kind) {
+func (m *machine) write(kind auditrecord.Kind) {
 	time.Sleep(time.Second)
 	r := Record{Time: time.Now().UTC(), ID: fmt.Sprint(m.Uint32()), Kind: kind, Reason: strings.Repeat("x", m.IntN(300))}
 	m.log.mustAppend(m.T, r)
@@ -82,7 +83,7 @@ func (m *machine) anchor() {
 
 func (m *machine) rotate() {
 	m.log.markSegmentFull()
-	m.write(KindUse)
+	m.write(auditrecord.KindUse)
 }
 
 func (m *machine) kill() { m.must(errors.Join(m.log.file.Close(), m.log.running.Close())) }
@@ -103,7 +104,7 @@ func (m *machine) cutPower() {
 	}
 	m.must(os.WriteFile(m.log.file.Name(), text, 0o600))
 	m.must(os.WriteFile(m.log.runningPath(), m.running[m.IntN(len(m.running))], 0o600))
-	m.records = slices.DeleteFunc(m.records, func(r modelRecord) bool { return r.Kind == KindUse && lost.Before(r.end) })
+	m.records = slices.DeleteFunc(m.records, func(r modelRecord) bool { return r.Kind == auditrecord.KindUse && lost.Before(r.end) })
 }
 
 func (m *machine) startUnclean() {
@@ -113,13 +114,13 @@ func (m *machine) startUnclean() {
 	}
 	m.stops = append(m.stops, since)
 	m.start(m.log.Dir)
-	m.records = append(m.records, modelRecord{Record{Time: time.Now(), Kind: KindNode}, m.log.End()})
+	m.records = append(m.records, modelRecord{Record{Time: time.Now(), Kind: auditrecord.KindNode}, m.log.End()})
 }
 
 func (m *machine) step() {
 	switch m.IntN(16) {
 	case 0:
-		m.write(KindAdmin)
+		m.write(auditrecord.KindAdmin)
 	case 1:
 		m.anchor()
 	case 2:
@@ -134,7 +135,7 @@ func (m *machine) step() {
 		m.cutPower()
 		m.startUnclean()
 	default:
-		m.write(KindUse)
+		m.write(auditrecord.KindUse)
 	}
 }
 
@@ -172,14 +173,14 @@ func (m *machine) wantIntact() {
 // either the file "running" or the hash stored in the cluster proves that the record was already on disk.
 func (m *machine) fakePowerCut() {
 	before := m.log.End().Offset
-	m.write(KindAdmin)
+	m.write(auditrecord.KindAdmin)
 	after := m.log.End().Offset
 	if m.IntN(2) == 0 {
 		m.anchor()
 		m.must(os.WriteFile(m.log.runningPath(), m.running[0], 0o600))
 	}
-	m.write(KindUse)
-	m.write(KindUse)
+	m.write(auditrecord.KindUse)
+	m.write(auditrecord.KindUse)
 	m.kill()
 	text := m.read(m.log.file.Name())
 	if from := before + m.Int64N(after-before); m.IntN(2) == 0 {
@@ -197,7 +198,7 @@ func (m *machine) fakePowerCut() {
 // damageFiles corrupts an old, compressed audit log file and then the newest file, and checks that the damage is reported.
 func (m *machine) damageFiles() {
 	m.rotate()
-	m.write(KindUse)
+	m.write(auditrecord.KindUse)
 	m.anchor()
 	m.must(errors.Join(m.log.Compress(), m.log.Close()))
 	segments, err := segmentsIn(m.log.Dir)
@@ -229,7 +230,7 @@ func (m *machine) damageFiles() {
 	var start Start
 	for range 3 {
 		time.Sleep(25 * time.Hour)
-		m.write(KindUse)
+		m.write(auditrecord.KindUse)
 		m.must(m.log.Compress())
 		start, _, err = m.log.Outdated(48 * time.Hour)
 		m.must(err)
@@ -251,7 +252,7 @@ func playLosses(t *testing.T, firstSeed, count uint64) {
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				m := newMachine(t, seed)
-				m.write(KindUse)
+				m.write(auditrecord.KindUse)
 				for range 30 {
 					m.step()
 				}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // WatchWrites reports to check whether the log can be written, until ctx ends. After a failure it writes a record of its own, so that the
@@ -23,7 +24,7 @@ func (l *Log) WatchWrites(ctx context.Context, check health.Check) {
 		l.mu.Unlock()
 		if err != nil {
 			err = l.appendUnsynced(Record{
-				ID: rand.Text(), Kind: KindNode, Change: "resume", Subject: "audit log", Reason: "earlier records were not written: " + err.Error(),
+				ID: rand.Text(), Kind: auditrecord.KindNode, Change: "resume", Subject: "audit log", Reason: "earlier records were not written: " + err.Error(),
 			})
 		}
 		if err == nil {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestUnwritableLogFailsTheHealthCheckUntilItIsRepaired(t *testing.T) {
@@ -38,7 +39,7 @@ func TestLogGrowthIsMeasuredOverTheLastWeek(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
 		for range 10 {
-			l.mustAppend(t, Record{ID: "1", Kind: KindUse})
+			l.mustAppend(t, Record{ID: "1", Kind: auditrecord.KindUse})
 			time.Sleep(25 * time.Hour)
 		}
 		if g, err := l.Growth(); err != nil || g.Period != 7*25*time.Hour || g.Recent*10 != g.Bytes*7 {

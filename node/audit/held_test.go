@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/format"
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestAuditRecordsQueuedDuringAWriteFailureAreWrittenOnceAfterRecovery(t *testing.T) {
@@ -43,7 +44,7 @@ func TestAuditRecordsQueuedDuringAWriteFailureAreWrittenOnceAfterRecovery(t *tes
 				writable := l.active.file
 				l.active.file = readOnly
 				for _, id := range []string{"1", "2"} {
-					if err := l.AppendOrHold(t.Context(), Record{ID: id, Kind: KindAdmin, Reason: "leaked"}); !errors.Is(err, ErrHeld) {
+					if err := l.AppendOrHold(t.Context(), Record{ID: id, Kind: auditrecord.KindAdmin, Reason: "leaked"}); !errors.Is(err, ErrHeld) {
 						t.Fatalf("AppendOrHold = %v, want ErrHeld", err)
 					}
 					watch(l)

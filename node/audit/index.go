@@ -15,6 +15,8 @@ import (
 	"time"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 const (
@@ -137,7 +139,7 @@ func (x *indexer) add(line []byte) {
 	if ambiguous {
 		terms, subject = decodeRow(line)
 	}
-	if terms[decisionColumn] == 0 && IsFailure(firstText(line, `"status":"`)) {
+	if terms[decisionColumn] == 0 && auditrecord.IsFailure(firstText(line, `"status":"`)) {
 		terms[decisionColumn] = termOf("decision", failedDecision)
 		x.terms[terms[decisionColumn]] = struct{}{}
 	}
@@ -147,7 +149,7 @@ func (x *indexer) add(line []byte) {
 // withoutOutcomeContent cuts an outcome's line before its content, whose members would pass for fields that the record lacks. Other lines
 // stay whole, because earlier versions wrote fields after their arguments.
 func withoutOutcomeContent(line []byte) []byte {
-	if firstText(line, `"kind":"`) == string(KindOutcome) {
+	if firstText(line, `"kind":"`) == string(auditrecord.KindOutcome) {
 		line, _, _ = bytes.Cut(line, []byte(`,"arguments":`))
 		line, _, _ = bytes.Cut(line, []byte(`,"result":`))
 	}

@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // A block's Bloom filter tests each field value separately. Nearly every block contains both a busy agent and a busy tool, so a search for
@@ -100,7 +102,7 @@ type rows struct {
 func (f *Filter) mayHaveTogether(s segment, b block) bool {
 	kind, decision := f.indexTerms(b)
 	terms := rowOf(Record{
-		Agent: f.Agent, User: f.User, Upstream: f.Upstream, Item: f.Item, Trace: f.Trace, Kind: Kind(kind), Decision: decision,
+		Agent: f.Agent, User: f.User, Upstream: f.Upstream, Item: f.Item, Trace: f.Trace, Kind: auditrecord.Kind(kind), Decision: decision,
 	})
 	var asked []int
 	for i, term := range terms {

@@ -7,6 +7,8 @@ import (
 	"time"
 
 	"github.com/fxamacker/cbor/v2"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func succeeds(t testing.TB, err error) {
@@ -21,10 +23,10 @@ func succeeds(t testing.TB, err error) {
 func crossed(t *testing.T) (*Log, segment) {
 	l := open(t, t.TempDir())
 	for i, r := range []Record{
-		{Kind: KindUse, Agent: "A", User: "u", Item: "y", Token: "t1", Upstream: "crm", Decision: Allowed},
-		{Kind: KindUse, Agent: "A", User: "v", Item: "x", Trace: "long", Arguments: []byte(`{"user":"u","trace":"other"}`)},
-		{Kind: KindUse, Agent: "B", User: "u", Item: "x", Token: "t2", Decision: Denied},
-		{Kind: KindAdmin, User: "w", Token: "admin", Subject: "token/t1"},
+		{Kind: auditrecord.KindUse, Agent: "A", User: "u", Item: "y", Token: "t1", Upstream: "crm", Decision: auditrecord.Allowed},
+		{Kind: auditrecord.KindUse, Agent: "A", User: "v", Item: "x", Trace: "long", Arguments: []byte(`{"user":"u","trace":"other"}`)},
+		{Kind: auditrecord.KindUse, Agent: "B", User: "u", Item: "x", Token: "t2", Decision: auditrecord.Denied},
+		{Kind: auditrecord.KindAdmin, User: "w", Token: "admin", Subject: "token/t1"},
 	} {
 		// Use fixed timestamps, because they affect which hashes collide in the search index, and a collision would make the tests flaky.
 		r.ID, r.Time = fmt.Sprint(i), time.Date(2026, 12, 1, 0, 0, i, 0, time.UTC)
@@ -41,7 +43,7 @@ func crossed(t *testing.T) (*Log, segment) {
 func findsCrossed(t *testing.T, l *Log) {
 	t.Helper()
 	for want, f := range map[string]Filter{
-		"[0]": {Agent: "A", User: "u"}, "[1]": {User: "v", Trace: "long"}, "[2]": {Item: "x", Decision: Denied},
+		"[0]": {Agent: "A", User: "u"}, "[1]": {User: "v", Trace: "long"}, "[2]": {Item: "x", Decision: auditrecord.Denied},
 		"[3]": {User: "w", Tokens: []string{"t2", "t1"}},
 	} {
 		if got := fmt.Sprint(ids(t, l, f)); got != want {
@@ -59,9 +61,9 @@ func TestAuditSearchSkipsBlocksInWhichNoSingleRecordMatchesAllConditions(t *test
 	succeeds(t, os.WriteFile(s.path, make([]byte, st.Size()), 0o600))
 	for _, f := range []Filter{
 		{Agent: "B", Item: "y"},
-		{Agent: "A", Decision: Denied},
-		{Agent: "B", Decision: Allowed},
-		{Agent: "A", Kind: string(KindAdmin)},
+		{Agent: "A", Decision: auditrecord.Denied},
+		{Agent: "B", Decision: auditrecord.Allowed},
+		{Agent: "A", Kind: string(auditrecord.KindAdmin)},
 		{User: "v", Upstream: "crm"},
 		{Agent: "B", Trace: "long"},
 		{Item: "x", Tokens: []string{"t1", "admin"}},
@@ -111,8 +113,8 @@ func BenchmarkTermsThatNeverMeet(b *testing.B) {
 	defer l.Close()
 	for i := range 100_000 {
 		l.Note(Record{
-			ID: fmt.Sprintf("%026d", i), Kind: KindUse, Agent: fmt.Sprint("a", i%30), Token: fmt.Sprint("gt-", i%90), Upstream: "crm",
-			Method: "tools/call", Item: fmt.Sprint("t", i%20), Decision: Allowed, Trace: fmt.Sprintf("%032x", i),
+			ID: fmt.Sprintf("%026d", i), Kind: auditrecord.KindUse, Agent: fmt.Sprint("a", i%30), Token: fmt.Sprint("gt-", i%90), Upstream: "crm",
+			Method: "tools/call", Item: fmt.Sprint("t", i%20), Decision: auditrecord.Allowed, Trace: fmt.Sprintf("%032x", i),
 		})
 		if i%1000 == 999 {
 			l.flush()

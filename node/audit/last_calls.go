@@ -11,7 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // These limit how many log files are read to find a user's latest calls, because the user is waiting for a page. A log that is copied
@@ -22,20 +23,6 @@ const (
 	smallSegmentBytes   = 256 << 10
 )
 
-// followUpTime is how long protocol traffic counts as part of the call before it. A call makes the gateway open streams and fetch lists,
-// whose records would otherwise always hide the call.
-const followUpTime = time.Minute
-
-// Supersedes reports whether r replaces another use record as a caller's latest activity.
-func (r Record) Supersedes(other Record) bool { return !r.latestUntil().Before(other.latestUntil()) }
-
-func (r Record) latestUntil() time.Time {
-	if r.IsProtocolTraffic() {
-		return r.Time
-	}
-	return r.Time.Add(followUpTime)
-}
-
 // Latest returns the last request that each token made on behalf of a user, by token id, with the status of its outcome if it has one.
 // It reads only the newest log files, as far as they are undamaged.
 func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error) {
@@ -43,8 +30,7 @@ func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error
 	if err != nil {
 		return nil, err
 	}
-	var named encoder // escapes the name as the log does, which differs from encoding/json
-	named.quote(user)
+	named := auditrecord.Quote(user)
 	found := latestUses{byToken: map[string]Record{}, tokenOf: map[string]string{}}
 	for _, s := range newestSegments(segments) {
 		file, err := s.open()
@@ -54,7 +40,7 @@ func (l *Log) Latest(ctx context.Context, user string) (map[string]Record, error
 		if err != nil {
 			return nil, err
 		}
-		err = latestIn(ctx, file, user, named.to, found)
+		err = latestIn(ctx, file, user, named, found)
 		if err := errors.Join(err, file.Close()); err != nil && !IsCorrupt(err) {
 			return nil, fmt.Errorf("read audit segment %s: %w", filepath.Base(s.path), err)
 		}
@@ -69,13 +55,13 @@ type latestUses struct {
 }
 
 func (u latestUses) add(r Record) {
-	if token, ok := u.tokenOf[r.ID]; ok && r.Kind == KindOutcome {
+	if token, ok := u.tokenOf[r.ID]; ok && r.Kind == auditrecord.KindOutcome {
 		use := u.byToken[token]
-		use.setStatus(r)
+		use.SetStatus(r)
 		u.byToken[token] = use
 		return
 	}
-	if previous := u.byToken[r.Token]; r.Kind == KindUse && r.Token != "" && r.Supersedes(previous) {
+	if previous := u.byToken[r.Token]; r.Kind == auditrecord.KindUse && r.Token != "" && r.Supersedes(previous) {
 		delete(u.tokenOf, previous.ID)
 		u.tokenOf[r.ID] = r.Token
 		u.byToken[r.Token] = r

@@ -4,6 +4,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestAuditLogReturnsTheUsersLastCallPerToken(t *testing.T) {
@@ -13,13 +15,13 @@ func TestAuditLogReturnsTheUsersLastCallPerToken(t *testing.T) {
 	}
 	defer l.Close()
 	for i, r := range []Record{
-		{Kind: KindUse, User: "corp#ann", Token: "t1", Item: "first"},
-		{Kind: KindUse, User: "corp#ann", Token: "t1", Item: strings.Repeat("long ", 4000)},
-		{Kind: KindUse, User: "corp#ann", Token: "t1", Item: "last"},
-		{Kind: KindUse, User: "corp#ann", Token: "t2", Item: "other"},
-		{Kind: KindOutcome, User: "corp#ann", Token: "t1", Item: "outcome"},
-		{Kind: KindUse, User: "corp#anna", Token: "t1", Item: "of another user"},
-		{Kind: KindUse, User: "corp#bob", Token: "t3", Item: "corp#ann"},
+		{Kind: auditrecord.KindUse, User: "corp#ann", Token: "t1", Item: "first"},
+		{Kind: auditrecord.KindUse, User: "corp#ann", Token: "t1", Item: strings.Repeat("long ", 4000)},
+		{Kind: auditrecord.KindUse, User: "corp#ann", Token: "t1", Item: "last"},
+		{Kind: auditrecord.KindUse, User: "corp#ann", Token: "t2", Item: "other"},
+		{Kind: auditrecord.KindOutcome, User: "corp#ann", Token: "t1", Item: "outcome"},
+		{Kind: auditrecord.KindUse, User: "corp#anna", Token: "t1", Item: "of another user"},
+		{Kind: auditrecord.KindUse, User: "corp#bob", Token: "t3", Item: "corp#ann"},
 	} {
 		r.Time = time.Unix(int64(i+1), 0)
 		if err := l.Append(t.Context(), r); err != nil {
@@ -39,7 +41,7 @@ func TestSearchForLastCallsFindsUserIDsWithSpecialCharacters(t *testing.T) {
 	}
 	defer l.Close()
 	for _, user := range []string{"corp#r&d", "corp#<x>", "corp#\"ann\"", "corp#änn"} {
-		if err := l.Append(t.Context(), Record{Kind: KindUse, User: user, Token: "t"}); err != nil {
+		if err := l.Append(t.Context(), Record{Kind: auditrecord.KindUse, User: user, Token: "t"}); err != nil {
 			t.Fatal(err)
 		}
 		if found, err := l.Latest(t.Context(), user); err != nil || len(found) != 1 {
@@ -59,17 +61,17 @@ func TestLastCallHasItsStatusAndOutlastsTheTrafficThatItCauses(t *testing.T) {
 		record             Record
 		wantID, wantStatus string
 	}{
-		{1, Record{ID: "slow", Kind: KindUse, Method: "tools/call"}, "slow", ""},
-		{2, Record{ID: "call", Kind: KindUse, Method: "tools/call"}, "call", ""},
-		{3, Record{ID: "slow", Kind: KindOutcome, Status: "ok"}, "call", ""},
-		{4, Record{ID: "stream", Kind: KindUse, Method: "GET"}, "call", ""},
-		{5, Record{ID: "call", Kind: KindOutcome, Status: "error", Result: []byte(`"private"`)}, "call", "error"},
-		{600, Record{ID: "list", Kind: KindUse, Method: "tools/list"}, "list", ""},
+		{1, Record{ID: "slow", Kind: auditrecord.KindUse, Method: "tools/call"}, "slow", ""},
+		{2, Record{ID: "call", Kind: auditrecord.KindUse, Method: "tools/call"}, "call", ""},
+		{3, Record{ID: "slow", Kind: auditrecord.KindOutcome, Status: "ok"}, "call", ""},
+		{4, Record{ID: "stream", Kind: auditrecord.KindUse, Method: "GET"}, "call", ""},
+		{5, Record{ID: "call", Kind: auditrecord.KindOutcome, Status: "error", Result: []byte(`"private"`)}, "call", "error"},
+		{600, Record{ID: "list", Kind: auditrecord.KindUse, Method: "tools/list"}, "list", ""},
 	} {
 		r := step.record
 		r.Time, r.User = time.Unix(step.second, 0), "corp#ann"
-		if r.Kind == KindUse {
-			r.Token, r.Decision = "t", Allowed
+		if r.Kind == auditrecord.KindUse {
+			r.Token, r.Decision = "t", auditrecord.Allowed
 		}
 		if err := l.Append(t.Context(), r); err != nil {
 			t.Fatal(err)

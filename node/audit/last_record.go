@@ -9,6 +9,8 @@ import (
 	"os"
 	"slices"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // recordEnd describes a record by the position that follows it, its hash and its time.
@@ -21,7 +23,7 @@ type recordEnd struct {
 // take replaces e if the line, which ends at next, is a complete record.
 func (e *recordEnd) take(line []byte, next Position) {
 	if _, chain, ok := unlink(line); ok {
-		isStop := firstText(line, `"kind":"`) == string(KindNode) && firstText(line, `"change":"`) == ChangeStop
+		isStop := firstText(line, `"kind":"`) == string(auditrecord.KindNode) && firstText(line, `"change":"`) == ChangeStop
 		*e = recordEnd{syncPoint{next, chain}, timeOf(line), isStop}
 	}
 }

@@ -11,6 +11,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func open(t *testing.T, dir string) *Log {
@@ -45,9 +47,9 @@ func TestSearchReturnsTheRecordsThatMatchTheFilter(t *testing.T) {
 	l := open(t, t.TempDir())
 	at := time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC)
 	for i, agent := range []string{"A", "B", "A", "B", "A"} {
-		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: KindUse, Agent: agent, Decision: Allowed, Time: at.Add(time.Duration(i) * time.Hour)})
+		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: auditrecord.KindUse, Agent: agent, Decision: auditrecord.Allowed, Time: at.Add(time.Duration(i) * time.Hour)})
 	}
-	l.mustAppend(t, Record{ID: "admin", Kind: KindAdmin, Time: at.Add(9 * time.Hour)})
+	l.mustAppend(t, Record{ID: "admin", Kind: auditrecord.KindAdmin, Time: at.Add(9 * time.Hour)})
 	for _, c := range []struct {
 		f    Filter
 		want string
@@ -57,7 +59,7 @@ func TestSearchReturnsTheRecordsThatMatchTheFilter(t *testing.T) {
 		{Filter{Agent: "A", Limit: 2}, "[2 4]"},
 		{Filter{Limit: 100, Kind: "admin"}, "[admin]"},
 		{Filter{Since: at.Add(2 * time.Hour), Until: at.Add(4 * time.Hour)}, "[2 3]"},
-		{Filter{ID: "3", Decision: Denied}, "[]"},
+		{Filter{ID: "3", Decision: auditrecord.Denied}, "[]"},
 	} {
 		if got := fmt.Sprint(ids(t, l, c.f)); got != c.want {
 			t.Errorf("%+v: %s, want %s", c.f, got, c.want)
@@ -72,7 +74,7 @@ func TestPagingThroughTheAuditLogReturnsEachRecordOnce(t *testing.T) {
 	var all []string
 	for i := range 23 {
 		all = append(all, fmt.Sprint(i))
-		l.mustAppend(t, Record{ID: all[i], Kind: KindUse, Time: at.Add(time.Duration(i/7) * time.Millisecond)})
+		l.mustAppend(t, Record{ID: all[i], Kind: auditrecord.KindUse, Time: at.Add(time.Duration(i/7) * time.Millisecond)})
 	}
 	for limit := 1; limit < 25; limit++ {
 		var read []string
@@ -85,7 +87,7 @@ func TestPagingThroughTheAuditLogReturnsEachRecordOnce(t *testing.T) {
 				break
 			}
 			var err error
-			f.Before, err = ParseCursor(page[0].Cursor().String())
+			f.Before, err = ParseCursor(CursorOf(page[0]).String())
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -152,14 +154,14 @@ func TestAppendFailsWhenTheAuditLogIsUnwritable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := l.Append(t.Context(), Record{ID: "1", Kind: KindUse}); !errors.Is(err, ErrUnwritable) {
+	if err := l.Append(t.Context(), Record{ID: "1", Kind: auditrecord.KindUse}); !errors.Is(err, ErrUnwritable) {
 		t.Fatalf("Append of a use on a full disk = %v, want ErrUnwritable", err)
 	}
-	if err := l.Append(t.Context(), Record{ID: "2", Kind: KindAdmin}); err != nil {
+	if err := l.Append(t.Context(), Record{ID: "2", Kind: auditrecord.KindAdmin}); err != nil {
 		t.Fatalf("the disk reserve is not available to other records: %v", err)
 	}
 	low = false
-	if err := l.Append(t.Context(), Record{ID: "3", Kind: KindUse}); err != nil {
+	if err := l.Append(t.Context(), Record{ID: "3", Kind: auditrecord.KindUse}); err != nil {
 		t.Fatal(err)
 	}
 	if err := l.Append(t.Context(), Record{ID: "4", Reason: string(make([]byte, maxLine))}); !errors.Is(err, ErrUnwritable) {
@@ -237,14 +239,14 @@ func TestAuditSearchFindsRecordsThatWereStillBuffered(t *testing.T) {
 	for range 2 {
 		writers.Go(func() {
 			for ctx.Err() == nil {
-				if err := l.Append(ctx, Record{ID: "x", Kind: KindUse}); err != nil {
+				if err := l.Append(ctx, Record{ID: "x", Kind: auditrecord.KindUse}); err != nil {
 					t.Error(err)
 				}
 			}
 		})
 	}
 	for range 20 {
-		l.Note(Record{ID: "noted", Kind: KindOutcome})
+		l.Note(Record{ID: "noted", Kind: auditrecord.KindOutcome})
 		l.flush()
 	}
 	stop()

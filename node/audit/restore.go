@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 const (
@@ -188,7 +189,7 @@ func (l *Log) hideMovedFile(old *os.File) {
 
 // reportRestore records a restore in the log, and raises a condition.
 func (l *Log) reportRestore(s segment, found disturbance, lostBytes int64) {
-	r := Record{ID: rand.Text(), Kind: KindNode, Subject: "node/" + l.Node, Change: changeRecordsLost}
+	r := Record{ID: rand.Text(), Kind: auditrecord.KindNode, Subject: "node/" + l.Node, Change: changeRecordsLost}
 	r.Reason = fmt.Sprintf("another program %s the open audit file %s", found, filepath.Base(s.path))
 	subject := "lost"
 	switch {

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // disturbedLog is a log with the ids of the records that it has acknowledged.
@@ -51,7 +52,7 @@ func (d *disturbedLog) restart() {
 func (d *disturbedLog) record(count int) {
 	for range count {
 		id := fmt.Sprint(len(d.written))
-		d.mustAppend(d.t, Record{ID: id, Kind: KindUse, Reason: strings.Repeat("x", 1<<10)})
+		d.mustAppend(d.t, Record{ID: id, Kind: auditrecord.KindUse, Reason: strings.Repeat("x", 1<<10)})
 		d.written = append(d.written, id)
 	}
 }
@@ -89,7 +90,7 @@ func collectUses(ids *[]string) func([]byte, Position) error {
 	return func(line []byte, _ Position) error {
 		var r Record
 		err := json.Unmarshal(line, &r)
-		if r.Kind == KindUse {
+		if r.Kind == auditrecord.KindUse {
 			*ids = append(*ids, r.ID)
 		}
 		return err
@@ -212,7 +213,7 @@ func TestWritesFailUntilTheFileCanBeRestored(t *testing.T) {
 		d.copyTruncate()
 		d.record(3 * minTailBytes >> 10) // more than memory holds
 		isLow.Store(true)
-		for _, err := range []error{d.checkFiles(), d.Append(t.Context(), Record{ID: "refused", Kind: KindAdmin})} {
+		for _, err := range []error{d.checkFiles(), d.Append(t.Context(), Record{ID: "refused", Kind: auditrecord.KindAdmin})} {
 			if !errors.Is(err, ErrUnwritable) {
 				t.Errorf("got %v, want %v", err, ErrUnwritable)
 			}

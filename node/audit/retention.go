@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // MinRetention is the shortest retention that a node accepts.
@@ -26,21 +27,15 @@ const reportSlack = 5 * time.Minute
 // maxUsualGap is how far apart the segments of a running node may begin. A segment ends only some time after it has reached segmentAge.
 const maxUsualGap = segmentAge + 2*time.Hour
 
-// Deletion says that at Time, by the leader's clock, a node had deleted its records older than Before.
-type Deletion struct {
-	Time   time.Time `json:"time"`
-	Before time.Time `json:"before"`
-}
-
-// Check returns an error that wraps ErrTampered if the deletion took records younger than retention. The zero Deletion took none.
-func (d Deletion) Check(node string, retention time.Duration) error {
-	if problem := d.problem(node, retention); problem != "" {
+// CheckRetention returns an error that wraps ErrTampered if the node has deleted records younger than retention.
+func (v Verified) CheckRetention(retention time.Duration) error {
+	if problem := deletionProblem(v.YoungestDeletion, v.Node, retention); problem != "" {
 		return fmt.Errorf("%w: %s", ErrTampered, problem)
 	}
 	return nil
 }
 
-func (d Deletion) problem(node string, retention time.Duration) string {
+func deletionProblem(d auditrecord.Deletion, node string, retention time.Duration) string {
 	if d.Time.IsZero() || d.Time.Sub(d.Before) >= retention-reportSlack {
 		return ""
 	}

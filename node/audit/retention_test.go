@@ -10,6 +10,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // markSegmentFull makes the current audit log file look full, so that the next record starts a new file.
@@ -149,7 +151,7 @@ func appendAtOnce(t *testing.T, l *Log, writers, each int) {
 	for w := range writers {
 		all.Go(func() {
 			for i := range each {
-				if err := l.Append(t.Context(), Record{ID: fmt.Sprint(w, ".", i), Kind: KindUse}); err != nil {
+				if err := l.Append(t.Context(), Record{ID: fmt.Sprint(w, ".", i), Kind: auditrecord.KindUse}); err != nil {
 					t.Error(err)
 				}
 			}

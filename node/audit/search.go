@@ -225,7 +225,7 @@ func (d *folder) newest(ctx context.Context, f Filter, segments []segment, damag
 			return nil, err
 		}
 	}
-	if at := slices.IndexFunc(beside, func(r Record) bool { return r.Cursor().Chain == f.Before.Chain }); at >= 0 {
+	if at := slices.IndexFunc(beside, func(r Record) bool { return CursorOf(r).Chain == f.Before.Chain }); at >= 0 {
 		beside = beside[:at]
 	}
 	return f.Page(append(found, beside...)), nil

@@ -10,6 +10,8 @@ import (
 	"time"
 
 	"pgregory.net/rapid"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // A search that uses the index must return the same audit records as a full scan, whichever files are compressed
@@ -79,13 +81,13 @@ func TestIndexedSearchMatchesAFullScan_Long(t *testing.T) {
 			}
 			at = at.Add(time.Duration(rapid.IntRange(0, 3).Draw(t, "ms")) * time.Millisecond)
 			r := Record{
-				Time: at, ID: fmt.Sprint(i), Kind: KindUse, Node: "n1", Agent: some.Draw(t, "agent"), User: some.Draw(t, "user"),
+				Time: at, ID: fmt.Sprint(i), Kind: auditrecord.KindUse, Node: "n1", Agent: some.Draw(t, "agent"), User: some.Draw(t, "user"),
 				Token: some.Draw(t, "token"),
 				Item:  pad, Trace: some.Draw(t, "trace"),
 			}
 			if rapid.IntRange(0, 9).Draw(t, "admin") == 0 {
 				r = Record{
-					Time: at, ID: fmt.Sprint(i), Kind: KindAdmin, Node: "n1", Subject: "token/" + some.Draw(t, "subject"),
+					Time: at, ID: fmt.Sprint(i), Kind: auditrecord.KindAdmin, Node: "n1", Subject: "token/" + some.Draw(t, "subject"),
 					Arguments: []byte(`{"a":1,"agent":"B"}`),
 				}
 			}
@@ -140,12 +142,12 @@ func TestAuditSearchFindsAllRecordsWhileTheirFileIsBeingCompressed(t *testing.T)
 	// 100 records of 60 KiB span several index blocks, so the search still has blocks to read after the file has been compressed.
 	const records = 100
 	for range records {
-		l.mustAppend(t, Record{Kind: KindUse, Reason: strings.Repeat("x", 60<<10)})
+		l.mustAppend(t, Record{Kind: auditrecord.KindUse, Reason: strings.Repeat("x", 60<<10)})
 	}
 	l.markSegmentFull()
-	l.mustAppend(t, Record{Kind: KindUse})
+	l.mustAppend(t, Record{Kind: auditrecord.KindUse})
 	found := 0
-	err := l.Search(t.Context(), Filter{Kind: string(KindUse)}, func(Record) bool {
+	err := l.Search(t.Context(), Filter{Kind: string(auditrecord.KindUse)}, func(Record) bool {
 		found++
 		return found > 1 || l.Compress() == nil
 	})

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 const (
@@ -31,14 +32,14 @@ var errDiskHangs = fmt.Errorf("%w: the disk does not respond", ErrUnwritable)
 
 // isChange reports whether the record must be on disk before its action is acknowledged. Calls are too many for that. Refusals change
 // nothing, and anonymous callers can cause them.
-func (r *Record) isChange() bool {
-	return r.Kind != KindUse && r.Kind != KindOutcome && r.Decision != Denied
+func isChange(r *Record) bool {
+	return r.Kind != auditrecord.KindUse && r.Kind != auditrecord.KindOutcome && r.Decision != auditrecord.Denied
 }
 
 // Append writes a record, and returns once it counts as written. Any error wraps ErrUnwritable, and the caller must then not perform the
 // recorded action.
 func (l *Log) Append(_ context.Context, r Record) error {
-	if !r.isChange() {
+	if !isChange(&r) {
 		return l.appendUnsynced(r)
 	}
 	awaitWrite := l.startAppend(r)
@@ -60,7 +61,7 @@ func (l *Log) Append(_ context.Context, r Record) error {
 func (l *Log) AppendOrHold(_ context.Context, r Record) error {
 	err := l.await(repairPatience, func() error {
 		err := l.appendUnsynced(r)
-		if err == nil && r.isChange() {
+		if err == nil && isChange(&r) {
 			err = l.sync()
 		}
 		return l.holdIfFailed(r, err)
@@ -125,7 +126,7 @@ func (c *committedChange) queue(r Record) {
 func (c *committedChange) awaitWrites() {
 	for _, r := range c.queued {
 		err := r.awaitWrite()
-		c.needsSync = c.needsSync || (err == nil && r.isChange())
+		c.needsSync = c.needsSync || (err == nil && isChange(&r.Record))
 		if len(r.Groups) == 0 { // changes of groups come by the thousand, and must not use up the room in which revocations are held
 			err = c.log.holdIfFailed(r.Record, err)
 		}

@@ -10,6 +10,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // onSlowDisk returns a log whose fsyncs each take the given time, and a counter of those fsyncs.
@@ -29,10 +31,10 @@ func onSlowDisk(t *testing.T, each time.Duration) (*Log, *atomic.Int32) {
 func TestOnlyChangesWaitForTheDisk(t *testing.T) {
 	const slow, hanging = time.Second, time.Hour
 	appends := func(r Record) func(*Log) error { return func(l *Log) error { return l.Append(t.Context(), r) } }
-	revokes := func(l *Log) error { return l.AppendOrHold(t.Context(), Record{Kind: KindAdmin}) }
+	revokes := func(l *Log) error { return l.AppendOrHold(t.Context(), Record{Kind: auditrecord.KindAdmin}) }
 	commits := func(records int, isRepair bool) func(*Log) error {
 		return func(l *Log) error {
-			return l.AppendCommitted(slices.Values(slices.Repeat([]Record{{Kind: KindUser}}, records)), isRepair)
+			return l.AppendCommitted(slices.Values(slices.Repeat([]Record{{Kind: auditrecord.KindUser}}, records)), isRepair)
 		}
 	}
 	for name, c := range map[string]struct {
@@ -40,14 +42,14 @@ func TestOnlyChangesWaitForTheDisk(t *testing.T) {
 		sync, waits time.Duration
 		err         error
 	}{
-		"call":                      {appends(Record{Kind: KindUse}), slow, 0, nil},
-		"refused admin request":     {appends(Record{Kind: KindAdmin, Decision: Denied}), slow, 0, nil},
-		"change":                    {appends(Record{Kind: KindAdmin, Decision: Allowed}), slow, slow, nil},
-		"approval":                  {appends(Record{Kind: KindApproval}), slow, slow, nil},
+		"call":                      {appends(Record{Kind: auditrecord.KindUse}), slow, 0, nil},
+		"refused admin request":     {appends(Record{Kind: auditrecord.KindAdmin, Decision: auditrecord.Denied}), slow, 0, nil},
+		"change":                    {appends(Record{Kind: auditrecord.KindAdmin, Decision: auditrecord.Allowed}), slow, slow, nil},
+		"approval":                  {appends(Record{Kind: auditrecord.KindApproval}), slow, slow, nil},
 		"revocation":                {revokes, slow, slow, nil},
 		"large group":               {commits(1000, false), slow, slow, nil},
 		"command without records":   {commits(0, false), slow, 0, nil},
-		"change, hanging disk":      {appends(Record{Kind: KindAdmin}), hanging, changePatience, ErrUnwritable},
+		"change, hanging disk":      {appends(Record{Kind: auditrecord.KindAdmin}), hanging, changePatience, ErrUnwritable},
 		"leaver, hanging disk":      {commits(1, true), hanging, repairPatience, ErrUnwritable},
 		"revocations, hanging disk": {func(l *Log) error { return errors.Join(revokes(l), revokes(l)) }, hanging, repairPatience, ErrHeld},
 	} {
@@ -67,11 +69,11 @@ func TestAdminRecordsShareFsyncsAndDoNotDelayCallRecords(t *testing.T) {
 		began := time.Now()
 		var changes sync.WaitGroup
 		for range 50 {
-			changes.Go(func() { l.mustAppend(t, Record{Kind: KindAdmin}) })
+			changes.Go(func() { l.mustAppend(t, Record{Kind: auditrecord.KindAdmin}) })
 			synctest.Wait()
 		}
-		l.mustAppend(t, Record{Kind: KindUse})
-		l.mustAppend(t, Record{Kind: KindAdmin, Decision: Denied})
+		l.mustAppend(t, Record{Kind: auditrecord.KindUse})
+		l.mustAppend(t, Record{Kind: auditrecord.KindAdmin, Decision: auditrecord.Denied})
 		if waited := time.Since(began); waited > 0 {
 			t.Errorf("a call and a refusal waited %s for the sync of a change", waited)
 		}
@@ -92,7 +94,7 @@ func TestAuditRecordsOfRaftCommandsShareFsyncs(t *testing.T) {
 			for _, count := range append(slices.Repeat([]int{c.records}, c.commands), 1) {
 				records := make([]Record, count)
 				for i := range records {
-					records[i] = Record{ID: fmt.Sprint(len(want)), Kind: KindUser}
+					records[i] = Record{ID: fmt.Sprint(len(want)), Kind: auditrecord.KindUser}
 					want = append(want, records[i].ID)
 				}
 				commands.Go(func() {
@@ -115,10 +117,10 @@ func TestHangingDiskDoesNotDelayCommandsThatHaveNoAuditRecords(t *testing.T) {
 		l, _ := onSlowDisk(t, time.Hour)
 		l.Sync = true // With Sync set, every write to the audit log waits for an fsync, which takes an hour on this disk.
 		began := time.Now()
-		if err := l.Append(t.Context(), Record{Kind: KindAdmin}); !errors.Is(err, ErrUnwritable) || time.Since(began) != changePatience {
+		if err := l.Append(t.Context(), Record{Kind: auditrecord.KindAdmin}); !errors.Is(err, ErrUnwritable) || time.Since(began) != changePatience {
 			t.Errorf("Append = %v after %s, want ErrUnwritable after %s", err, time.Since(began), changePatience)
 		}
-		_ = l.AppendCommitted(slices.Values([]Record{{Kind: KindLogin}}), false)
+		_ = l.AppendCommitted(slices.Values([]Record{{Kind: auditrecord.KindLogin}}), false)
 		began = time.Now()
 		if err := l.AppendCommitted(slices.Values([]Record{}), false); err != nil || time.Since(began) > 0 {
 			t.Errorf("AppendCommitted without records = %v after %s, want nil at once", err, time.Since(began))
@@ -131,7 +133,7 @@ func TestFailedAuditWriteKeepsRecordsForRetryExceptThoseOfGroupChanges(t *testin
 		l := open(t, t.TempDir())
 		l.Sync = true
 		l.syncFile = func(*os.File) error { return errors.New("no space left") }
-		err := l.AppendCommitted(slices.Values([]Record{{Kind: KindUser}, {Kind: KindUser, Groups: []string{"g"}}}), true)
+		err := l.AppendCommitted(slices.Values([]Record{{Kind: auditrecord.KindUser}, {Kind: auditrecord.KindUser, Groups: []string{"g"}}}), true)
 		if !errors.Is(err, ErrHeld) || len(l.held.records) != 1 {
 			t.Errorf("AppendCommitted = %v and holds %d records, want ErrHeld and 1", err, len(l.held.records))
 		}
@@ -142,13 +144,13 @@ func TestFailedAuditFsyncBlocksAdminChangesExceptRevocations(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := open(t, t.TempDir())
 		l.syncFile = func(*os.File) error { return errors.New("no space left") }
-		if err := l.Append(t.Context(), Record{ID: "1", Kind: KindAdmin}); !errors.Is(err, ErrUnwritable) {
+		if err := l.Append(t.Context(), Record{ID: "1", Kind: auditrecord.KindAdmin}); !errors.Is(err, ErrUnwritable) {
 			t.Errorf("Append = %v, want ErrUnwritable", err)
 		}
 		if got := fmt.Sprint(ids(t, l, Filter{})); got != "[1 1]" {
 			t.Errorf("records = %s, want the change and its failure", got)
 		}
-		if err := l.AppendOrHold(t.Context(), Record{Kind: KindAdmin}); !errors.Is(err, ErrHeld) || len(l.held.records) != 1 {
+		if err := l.AppendOrHold(t.Context(), Record{Kind: auditrecord.KindAdmin}); !errors.Is(err, ErrHeld) || len(l.held.records) != 1 {
 			t.Errorf("AppendOrHold = %v and holds %d records, want ErrHeld and 1", err, len(l.held.records))
 		}
 	})

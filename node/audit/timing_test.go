@@ -5,6 +5,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestSearchSplitsCallDurationIntoGatewayTimeAndServerTime(t *testing.T) {
@@ -29,25 +31,25 @@ func TestSearchSplitsCallDurationIntoGatewayTimeAndServerTime(t *testing.T) {
 		began = began.Add(time.Hour)
 		for _, used := range c.uses {
 			at := began.Add(used * time.Second)
-			l.mustAppend(t, Record{Time: at, ID: c.id, Kind: KindUse, Decision: Allowed, Method: c.method, Approval: c.approval})
+			l.mustAppend(t, Record{Time: at, ID: c.id, Kind: auditrecord.KindUse, Decision: auditrecord.Allowed, Method: c.method, Approval: c.approval})
 		}
 		micros := (c.took * time.Second).Microseconds()
 		l.mustAppend(t, Record{
-			Time: began.Add(c.ended * time.Second), ID: c.id, Kind: KindOutcome, Method: c.method, Status: "ok", Micros: micros,
+			Time: began.Add(c.ended * time.Second), ID: c.id, Kind: auditrecord.KindOutcome, Method: c.method, Status: "ok", Micros: micros,
 		})
 	}
-	l.mustAppend(t, Record{Time: began.Add(time.Hour), ID: "refused", Kind: KindUse, Decision: Denied, Method: "tools/call", Micros: 3e6})
+	l.mustAppend(t, Record{Time: began.Add(time.Hour), ID: "refused", Kind: auditrecord.KindUse, Decision: auditrecord.Denied, Method: "tools/call", Micros: 3e6})
 	const slow = "server 1s+4m59s, gateway 4s+1s ap, repeated 1s+4s, clock-back 5s+0s, clock-ahead 0s+5s, "
 	for want, f := range map[string]Filter{
 		slow + "no-use 0s+0s, refused 3s+0s":                {SlowerThan: 2 * time.Second, Limit: 20},
 		"server 1s+4m59s":                                   {SlowerThan: time.Minute, Limit: 1},
 		slow + "quick 1s+1s, stream 0s+1m0s, refused 3s+0s": {Merge: true, Limit: 20},
-		"repeated 1s+4s":                                    {ID: "repeated", Kind: string(KindOutcome), Limit: 20},
+		"repeated 1s+4s":                                    {ID: "repeated", Kind: string(auditrecord.KindOutcome), Limit: 20},
 	} {
 		var found []Record
 		err := l.Search(t.Context(), f, func(r Record) bool { found = append(found, r); return true })
 		var rows []string
-		for _, r := range MergeCalls(found) {
+		for _, r := range auditrecord.MergeCalls(found) {
 			rows = append(rows, strings.TrimSpace(fmt.Sprintf("%s %s+%s %s", r.ID, r.InGateway(), r.AtServer(), r.Approval)))
 		}
 		if got := strings.Join(rows, ", "); err != nil || got != want {

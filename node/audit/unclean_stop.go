@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/durable"
 	"github.com/sallyport-gateway/sallyport/internal/format"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // The record of an unclean stop only informs: Verify excuses nothing because of it. Instead, the next start leaves a log whose chain is
@@ -169,7 +170,7 @@ func (l *Log) continueChain(segments []segment) (*Record, error) {
 		l.loss = "audit records that were on disk are missing, from " + describeSince(last.time) + " until the node stopped"
 	}
 
-	r := &Record{ID: rand.Text(), Kind: KindNode, Subject: "node/" + l.Node}
+	r := &Record{ID: rand.Text(), Kind: auditrecord.KindNode, Subject: "node/" + l.Node}
 	if run.wasClean {
 		if !l.active.lost {
 			return nil, nil

@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // Verified is the result of verifying one node's audit log.
@@ -31,7 +33,7 @@ type Verified struct {
 	// Cut is the number of lines that crashes truncated. They never counted as records.
 	Cut int `json:"cut,omitempty"`
 	// YoungestDeletion is the deletion that took the youngest records, which shows the shortest retention that the node has applied.
-	YoungestDeletion Deletion `json:"youngestDeletion,omitzero"`
+	YoungestDeletion auditrecord.Deletion `json:"youngestDeletion,omitzero"`
 	// UncleanStops lists the times in which records of calls may be missing although the log is as it was written.
 	UncleanStops []UncleanStop `json:"uncleanStops,omitempty"`
 	// Breaks says where the log is not as it was written. Proven then leaves out the records before a break in the chain.
@@ -64,7 +66,7 @@ type Known struct {
 	Past map[Chain]time.Time
 	// Deleted holds the earlier hashes whose records the node claims to have deleted.
 	Deleted          map[Chain]time.Time
-	YoungestDeletion Deletion
+	YoungestDeletion auditrecord.Deletion
 }
 
 // MayBeDeleted reports whether the record whose hash was reported at a time is gone, if the node keeps only the records since start.
@@ -97,7 +99,7 @@ func Verify(dir string, known func(node string) (Known, bool)) (v Verified, err 
 		}
 	}
 	v.YoungestDeletion = c.reported.YoungestDeletion
-	if problem := v.YoungestDeletion.problem(v.Node, MinRetention); problem != "" {
+	if problem := deletionProblem(v.YoungestDeletion, v.Node, MinRetention); problem != "" {
 		c.addBreak("%s", problem)
 	}
 	switch {
@@ -300,7 +302,7 @@ func (c *checker) line(line []byte, file string, number int) error {
 	}
 	c.at = chain
 	c.followsGap = false
-	if r.Kind == KindNode && r.Change == ChangeUncleanStop {
+	if r.Kind == auditrecord.KindNode && r.Change == ChangeUncleanStop {
 		v.UncleanStops = append(v.UncleanStops, UncleanStop{r.MissingSince, r.Time})
 	}
 	if chain == c.reported.Head {

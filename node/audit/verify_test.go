@@ -10,6 +10,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // writtenAudit writes an audit log of three files with five records each. It returns the directory and the last
@@ -23,7 +25,7 @@ func writtenAudit(t *testing.T) (dir string, head Chain) {
 			l.markSegmentFull()
 		}
 		for i := range 5 {
-			l.mustAppend(t, Record{ID: fmt.Sprint(segment, ".", i), Kind: KindUse, Agent: "A", Item: "chain\",\"chain\":\""})
+			l.mustAppend(t, Record{ID: fmt.Sprint(segment, ".", i), Kind: auditrecord.KindUse, Agent: "A", Item: "chain\",\"chain\":\""})
 		}
 		var err error
 		if head, err = l.Head(); err != nil {
@@ -92,7 +94,7 @@ func TestVerifyDetectsARewrittenLog(t *testing.T) {
 	forged := t.TempDir()
 	l := open(t, forged)
 	for i := range 15 {
-		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: KindUse, Agent: "B"})
+		l.mustAppend(t, Record{ID: fmt.Sprint(i), Kind: auditrecord.KindUse, Agent: "B"})
 	}
 	if _, err := Verify(forged, func(string) (Known, bool) { return Known{Head: head}, true }); !errors.Is(err, ErrTampered) {
 		t.Errorf("Verify of a forged log = %v, want ErrTampered", err)
@@ -249,8 +251,8 @@ func TestVerifyDetectsTamperingDisguisedAsRetention(t *testing.T) {
 	}{
 		"older hash":              {Known{Deleted: map[Chain]time.Time{lost: time.Unix(1, 0)}}, ""},
 		"hash of the log's time":  {Known{Deleted: map[Chain]time.Time{lost: now.Add(time.Hour)}}, "rewritten"},
-		"deletion after a day":    {Known{YoungestDeletion: Deletion{now, now.Add(-day + time.Minute)}}, ""},
-		"deletion after 23 hours": {Known{YoungestDeletion: Deletion{now, now.Add(-day + time.Hour)}}, "deleted before their time"},
+		"deletion after a day":    {Known{YoungestDeletion: auditrecord.Deletion{now, now.Add(-day + time.Minute)}}, ""},
+		"deletion after 23 hours": {Known{YoungestDeletion: auditrecord.Deletion{now, now.Add(-day + time.Hour)}}, "deleted before their time"},
 	} {
 		c.known.Head = head
 		_, err := Verify(dir, func(string) (Known, bool) { return c.known, true })

@@ -7,13 +7,15 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestContentOfConfinedUpstreamsIsWithheldAndTheRestOfTheRecordStays(t *testing.T) {
 	l, c := open(t, t.TempDir()), openCopies(t, t.TempDir()).Of("n1")
 	for _, upstream := range []string{"confined", "open"} {
 		l.mustAppend(t, Record{
-			Kind: KindUse, Upstream: upstream, Micros: 7, Refusal: upstream + " secret",
+			Kind: auditrecord.KindUse, Upstream: upstream, Micros: 7, Refusal: upstream + " secret",
 			Arguments: json.RawMessage(`{"upstream":"open","a":"` + upstream + ` secret"}`), Result: json.RawMessage(`"` + upstream + ` secret"`),
 		})
 	}
@@ -57,7 +59,7 @@ func FuzzWithhold(f *testing.F) {
 func TestCopyKnowsWhetherARecordWithoutContentBeginsTheLog(t *testing.T) {
 	l, c := open(t, t.TempDir()), openCopies(t, t.TempDir()).Of("n1")
 	for range 2 {
-		l.mustAppend(t, Record{Kind: KindUse, Upstream: "confined", Arguments: json.RawMessage(`{}`)})
+		l.mustAppend(t, Record{Kind: auditrecord.KindUse, Upstream: "confined", Arguments: json.RawMessage(`{}`)})
 		l.endSegment()
 	}
 	head := l.writeSynced(t, "last")

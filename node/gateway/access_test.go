@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -99,7 +99,7 @@ func TestLosingAccessCancelsACallInFlight(t *testing.T) {
 					}
 					s.send("running", "done")
 					call.wants(e.reason, "may have run", `!"done"`)
-					if got := c.recorded(audit.KindOutcome, "tools/call"); len(got) != 1 || got[0].Status != "revoked" {
+					if got := c.recorded(auditrecord.KindOutcome, "tools/call"); len(got) != 1 || got[0].Status != "revoked" {
 						t.Errorf("the outcomes are %+v, want one with status revoked", got)
 					}
 				})
@@ -195,12 +195,12 @@ func TestBackgroundStreamToAnUpstreamIsAuditedFromOpeningToRevocation(t *testing
 	withRig(t, func(t *testing.T, r *rig) {
 		s, c := r.upstream("u", &server{}), r.agent("A", "u")
 		c.call("t").wants(`"result"`)
-		if uses := r.recorded(audit.KindUse, "GET"); len(uses) != 1 || uses[0].Agent != "A" || s.openStreams() != 1 {
+		if uses := r.recorded(auditrecord.KindUse, "GET"); len(uses) != 1 || uses[0].Agent != "A" || s.openStreams() != 1 {
 			t.Fatalf("the session's stream has the records %+v and %d open requests, want one of each", uses, s.openStreams())
 		}
 		r.revoke(raftfsm.RevokeAgent, "A")
 		time.Sleep(time.Second)
-		if outcomes := r.recorded(audit.KindOutcome, "GET"); len(outcomes) != 1 || outcomes[0].Status != "revoked" || s.openStreams() != 0 {
+		if outcomes := r.recorded(auditrecord.KindOutcome, "GET"); len(outcomes) != 1 || outcomes[0].Status != "revoked" || s.openStreams() != 0 {
 			t.Errorf("after the revocation there are the outcomes %+v and %d open requests, want one revoked and none", outcomes, s.openStreams())
 		}
 	})

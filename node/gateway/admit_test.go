@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
@@ -35,7 +35,7 @@ func TestCallsToAnOverloadedUpstreamAreRefusedWithoutBeingSent(t *testing.T) {
 		if got := s.count("tools/call"); got != 1 || refused.header.Get("Retry-After") == "" {
 			t.Errorf("the upstream got %d calls and the client %v, want one call and Retry-After", got, refused.header)
 		}
-		if records := c.recorded(audit.KindUse, "tools/call"); len(records) != 2 || records[1].Decision != audit.Denied {
+		if records := c.recorded(auditrecord.KindUse, "tools/call"); len(records) != 2 || records[1].Decision != auditrecord.Denied {
 			t.Errorf("the audit records are %+v, want a use and a denial", records)
 		}
 		c.agent("B", c.upstream).call("t").wants(`"result"`)

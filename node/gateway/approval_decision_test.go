@@ -11,8 +11,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/approval"
-	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -181,7 +181,7 @@ func TestFailureToConsumeAnApprovalIsNotAnUpstreamFailure(t *testing.T) {
 		for range 6 {
 			c.call("t", largeRefund).wants("leader could not record", "!may have run")
 		}
-		for _, r := range d.recorded(audit.KindOutcome, "tools/call") {
+		for _, r := range d.recorded(auditrecord.KindOutcome, "tools/call") {
 			if r.Status != string(pipeline.Stale) {
 				t.Errorf("a call has ended with the status %s, want stale", r.Status)
 			}

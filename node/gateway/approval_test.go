@@ -13,8 +13,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/approval"
-	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -195,7 +195,7 @@ func TestTheAuditLogNamesTheApprovalIfTheAgentHangsUp(t *testing.T) {
 		wantCalls(t, s, 0)
 
 		var got []string
-		for _, record := range r.recorded(audit.KindUse, "tools/call") {
+		for _, record := range r.recorded(auditrecord.KindUse, "tools/call") {
 			got = append(got, record.Decision+" "+record.Approval)
 		}
 		if want := []string{"asked " + id, "allowed " + id, "denied " + id}; !slices.Equal(got, want) {
@@ -360,12 +360,12 @@ func TestAnAgentCannotFloodApprovers(t *testing.T) {
 			c.call("t", fmt.Sprintf(`"arguments":{"amount":%d}`, 1000+i))
 		}
 		c.call("t", largeRefund).wants("5 are already pending")
-		if all := r.recorded(audit.KindUse, "tools/call"); !strings.Contains(all[len(all)-1].Reason, "5 are already pending") {
+		if all := r.recorded(auditrecord.KindUse, "tools/call"); !strings.Contains(all[len(all)-1].Reason, "5 are already pending") {
 			t.Errorf("the last record is %+v, want the refusal", all[len(all)-1])
 		}
 		c.call("t", `"arguments":{"amount":900,"note":"`+strings.Repeat("x", approval.MaxArguments)+`"}`).wants("too long to show")
 		c.call(strings.Repeat("t", 2000), largeRefund).wants("name is too long to show")
-		if writes, asked := r.state.Applied()-before, len(r.recorded(audit.KindUse, "tools/call")); writes != 5 || len(d.pending()) != 5 {
+		if writes, asked := r.state.Applied()-before, len(r.recorded(auditrecord.KindUse, "tools/call")); writes != 5 || len(d.pending()) != 5 {
 			t.Errorf("103 calls made %d writes, %d requests and %d records, want 5 writes and requests", writes, len(d.pending()), asked)
 		}
 	})

@@ -8,7 +8,7 @@ import (
 	"os"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestOutcomeRecordHasTheCauseAndWhetherTheCallWasSent(t *testing.T) {
@@ -27,25 +27,25 @@ func TestOutcomeRecordHasTheCauseAndWhetherTheCallWasSent(t *testing.T) {
 	}
 	for name, test := range map[string]struct {
 		fail   func(*server)
-		cause  audit.Cause
+		cause  auditrecord.Cause
 		unsent bool
 	}{
-		"down": {func(s *server) { s.down.Store(true) }, audit.CauseUnreachable, true},
+		"down": {func(s *server) { s.down.Store(true) }, auditrecord.CauseUnreachable, true},
 		"TLS refused": {
-			failTransport(&net.OpError{Op: "remote error", Err: errors.New("tls: certificate required")}), audit.CauseUnreachable, true,
+			failTransport(&net.OpError{Op: "remote error", Err: errors.New("tls: certificate required")}), auditrecord.CauseUnreachable, true,
 		},
-		"connection lost": {failTransport(io.ErrUnexpectedEOF), audit.CauseConnectionLost, false},
-		"timeout":         {failTransport(os.ErrDeadlineExceeded), audit.CauseTimeout, false},
-		"status 502":      {answerWith(http.StatusBadGateway), audit.CauseServerError, false},
-		"status 429":      {answerWith(http.StatusTooManyRequests), audit.CauseThrottled, true},
-		"status 403":      {answerWith(http.StatusForbidden), audit.CauseRejected, true},
-		"redirect":        {func(s *server) { s.redirect.Store(new("https://other.example/mcp")) }, audit.CauseConfiguration, true},
+		"connection lost": {failTransport(io.ErrUnexpectedEOF), auditrecord.CauseConnectionLost, false},
+		"timeout":         {failTransport(os.ErrDeadlineExceeded), auditrecord.CauseTimeout, false},
+		"status 502":      {answerWith(http.StatusBadGateway), auditrecord.CauseServerError, false},
+		"status 429":      {answerWith(http.StatusTooManyRequests), auditrecord.CauseThrottled, true},
+		"status 403":      {answerWith(http.StatusForbidden), auditrecord.CauseRejected, true},
+		"redirect":        {func(s *server) { s.redirect.Store(new("https://other.example/mcp")) }, auditrecord.CauseConfiguration, true},
 	} {
 		t.Run(name, func(t *testing.T) {
 			eachWay(t, func(t *testing.T, s *server, c caller) {
 				test.fail(s)
 				c.call("t").wants(`"code":1003`)
-				got := c.recorded(audit.KindOutcome, "tools/call")
+				got := c.recorded(auditrecord.KindOutcome, "tools/call")
 				if len(got) != 1 || got[0].Cause != test.cause || got[0].Unsent != test.unsent {
 					t.Errorf("the outcomes are %+v, want one with the cause %q and unsent %v", got, test.cause, test.unsent)
 				}
@@ -62,8 +62,8 @@ func TestServerStaysUnreachableWhileTheBreakerRefusesCalls(t *testing.T) {
 			c.call("t")
 		}
 		c.call("t").wants("has been unreachable")
-		for _, got := range c.recorded(audit.KindOutcome, "tools/call") {
-			if got.Cause != audit.CauseUnreachable || !got.Unsent {
+		for _, got := range c.recorded(auditrecord.KindOutcome, "tools/call") {
+			if got.Cause != auditrecord.CauseUnreachable || !got.Unsent {
 				t.Errorf("got the outcome %+v, want an unsent call to an unreachable server", got)
 			}
 		}
@@ -79,7 +79,7 @@ func TestResumableStreamThatEndsEarlyIsNotRecordedAsAResult(t *testing.T) {
 			return true
 		}
 		c.call("t").wants("id: ", "!error")
-		if got := c.recorded(audit.KindOutcome, "tools/call"); len(got) != 1 || got[0].Cause != audit.CauseConnectionLost {
+		if got := c.recorded(auditrecord.KindOutcome, "tools/call"); len(got) != 1 || got[0].Cause != auditrecord.CauseConnectionLost {
 			t.Errorf("the outcomes are %+v, want one whose connection was lost", got)
 		}
 	})

@@ -8,7 +8,7 @@ import (
 	"testing/synctest"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -23,12 +23,12 @@ func TestCheckMasksArgumentsAndResultsAtEveryEndpoint(t *testing.T) {
 			call("rewrite").wants("check scan has given no decision", "!rewrite", "!tampered")
 			call(padding+" Zebedee").wants("x [hidden]", "!Zebedee")
 			call("for Zebedee").wants("for [hidden]", "!Zebedee")
-			outcomes := r.recorded(audit.KindOutcome, "tools/call")
+			outcomes := r.recorded(auditrecord.KindOutcome, "tools/call")
 			if got := outcomes[len(outcomes)-1].Redactions; !slices.Equal(got, []string{"check/scan"}) {
 				t.Errorf("the outcome record has the redactions %q, want the check", got)
 			}
 		}
-		r.wantChecksAudited(audit.KindOutcome, "scan: allow (hide 1): rule 7")
+		r.wantChecksAudited(auditrecord.KindOutcome, "scan: allow (hide 1): rule 7")
 		replyInPieces(s, "text/event-stream", `"content":[{"type":"text","text":"`+padding+` Zebedee"}]`, 1<<20)
 		call("streamed").wants("x [hidden]", "!Zebedee")
 	})

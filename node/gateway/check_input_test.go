@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -24,7 +24,7 @@ func TestClientInputToARunningCallIsDeniedIfAnExternalCheckRequiresApproval(t *t
 		if s.count("tools/call") != 1 || strings.Contains(s.responses(), "doubtful") {
 			t.Errorf("the upstream received %d calls and the responses %q, want one call and no input", s.count("tools/call"), s.responses())
 		}
-		if records := c.recorded(audit.KindUse, "response"); len(records) == 0 || records[0].Decision != audit.Denied {
+		if records := c.recorded(auditrecord.KindUse, "response"); len(records) == 0 || records[0].Decision != auditrecord.Denied {
 			t.Errorf("the input has the audit records %+v, want a denial first", records)
 		}
 	})

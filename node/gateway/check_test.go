@@ -13,7 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -79,7 +79,7 @@ func (r *rig) wantScanned(texts ...string) {
 }
 
 // wantChecksAudited compares want with the decisions of external checks in the latest tool call's audit record of the given kind.
-func (r *rig) wantChecksAudited(kind audit.Kind, want ...string) {
+func (r *rig) wantChecksAudited(kind auditrecord.Kind, want ...string) {
 	r.t.Helper()
 	records := r.recorded(kind, "tools/call")
 	if got := records[len(records)-1].Checks; !slices.Equal(got, want) {
@@ -136,7 +136,7 @@ func TestExternalChecksInspectToolArgumentsAtEveryEndpoint(t *testing.T) {
 			Name: "mail", Arguments: true, Classes: []string{"email"}, Action: raftfsm.RedactionMask,
 		}})
 		call("poison").wants("check scan denies the call: rule 7", "!tampered")
-		r.wantChecksAudited(audit.KindUse, "scan: deny: rule 7")
+		r.wantChecksAudited(auditrecord.KindUse, "scan: deny: rule 7")
 		call("doubtful").wants("has no spec.approver")
 		call("crash").wants("check scan has given no decision", "!status 500")
 		wantCalls(t, s, 0)
@@ -148,7 +148,7 @@ func TestExternalChecksInspectToolArgumentsAtEveryEndpoint(t *testing.T) {
 		if got := r.scanner.read(); got != want {
 			t.Errorf("the service received %s, want only %s", got, want)
 		}
-		r.wantChecksAudited(audit.KindUse, "scan: allow: rule 7")
+		r.wantChecksAudited(auditrecord.KindUse, "scan: allow: rule 7")
 	})
 }
 
@@ -156,7 +156,7 @@ func TestExternalChecksInspectToolResultsAtEveryEndpoint(t *testing.T) {
 	eachEndpoint(t, func(t *testing.T, s *server, r *rig, call func(string) *received) {
 		r.check(raftfsm.Check{Name: "scan", Results: true, Tools: []string{"t"}})
 		call("poison").wants("check scan denies the result: rule 7", "may have run", "!poison")
-		r.wantChecksAudited(audit.KindOutcome, "scan: deny: rule 7")
+		r.wantChecksAudited(auditrecord.KindOutcome, "scan: deny: rule 7")
 		call("doubtful").wants("only a tool's arguments can get", "!doubtful")
 		padding := strings.Repeat("x", mcp.MinOutlined)
 		for _, mediaType := range []string{"application/json", "text/event-stream"} {
@@ -184,7 +184,7 @@ func TestExternalCheckCanMakeACallWaitForApproval(t *testing.T) {
 		if !slices.Equal(a.Approvers, []string{"leads"}) || !slices.Equal(details.AskedBy, []string{"check scan: rule 7"}) {
 			t.Errorf("the request has the approvers %q and the rules %q, want leads and the check with its reason", a.Approvers, details.AskedBy)
 		}
-		r.wantChecksAudited(audit.KindUse, "scan: ask: rule 7")
+		r.wantChecksAudited(auditrecord.KindUse, "scan: ask: rule 7")
 		d.decide(true, "")
 		waiting.wants("doubtful", "!isError")
 		wantCalls(t, s, 1)
@@ -199,10 +199,10 @@ func TestShadowAndFailOpenChecksLetCallsThroughButAreAudited(t *testing.T) {
 		r.check(raftfsm.Check{Name: "other", Agents: []string{"B"}})
 		r.check(raftfsm.Check{Name: "trial", Shadow: true, Results: true})
 		c.call("t", `"arguments":{"text":"crash"}`).wants(`"result"`, "crash")
-		r.wantChecksAudited(audit.KindUse, "lenient (onError: allow): error: the service responded with status 500 instead of 200")
+		r.wantChecksAudited(auditrecord.KindUse, "lenient (onError: allow): error: the service responded with status 500 instead of 200")
 		c.call("unchecked", `"arguments":{"text":"poison"}`).wants(`"result"`, "poison")
-		r.wantChecksAudited(audit.KindUse)
-		r.wantChecksAudited(audit.KindOutcome, "trial (shadow): deny: rule 7")
+		r.wantChecksAudited(auditrecord.KindUse)
+		r.wantChecksAudited(auditrecord.KindOutcome, "trial (shadow): deny: rule 7")
 	})
 }
 
@@ -256,7 +256,7 @@ func TestRunningCallUsesTheExternalChecksConfiguredWhenItStarted(t *testing.T) {
 		r.check(raftfsm.Check{Name: "new", Results: true})
 		s.send("running", "done")
 		call.wants("done")
-		r.wantChecksAudited(audit.KindOutcome, "old: allow: rule 7")
+		r.wantChecksAudited(auditrecord.KindOutcome, "old: allow: rule 7")
 	})
 }
 

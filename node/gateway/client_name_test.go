@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestClientsNameIsRecordedInAnyRegionAndReachesNoServer(t *testing.T) {
@@ -23,7 +23,7 @@ func TestClientsNameIsRecordedInAnyRegionAndReachesNoServer(t *testing.T) {
 			c.call("t").wants(`"result"`)
 			c.ask("tools/list", "").wants("inputSchema")
 			for _, method := range []string{"tools/call", "tools/list"} {
-				if got := c.recorded(audit.KindUse, method); len(got) == 0 || got[0].ClientName != "Éditeur" {
+				if got := c.recorded(auditrecord.KindUse, method); len(got) == 0 || got[0].ClientName != "Éditeur" {
 					t.Errorf("the records of %s are %+v, want the client's name in them", method, got)
 				}
 			}

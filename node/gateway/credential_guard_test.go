@@ -7,7 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/permit"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/node/upstream/cloud"
@@ -134,7 +134,7 @@ func TestCallWithoutACredentialIsAuditedWithTheCodeThatTheCallerGot(t *testing.T
 			r.upstream("u", &server{modern: true})
 			r.useCredentials(failingCredentials{r, failure})
 			r.agent("A", "u").call("t").wants(`"code":` + code)
-			if got := r.recorded(audit.KindUse, "tools/call"); len(got) != 1 || got[0].Code != code {
+			if got := r.recorded(auditrecord.KindUse, "tools/call"); len(got) != 1 || got[0].Code != code {
 				t.Errorf("%v: got the records %+v, want one with the code %s", failure, got, code)
 			}
 		})

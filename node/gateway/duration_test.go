@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestDurationOfARefusedCallIsRecorded(t *testing.T) {
@@ -17,7 +17,7 @@ func TestDurationOfARefusedCallIsRecorded(t *testing.T) {
 		time.Sleep(time.Second)
 		r.credentialGate.unlock()
 		call.wants("error")
-		if got := r.recorded(audit.KindUse, "tools/call")[0]; got.Decision != audit.Denied || got.Took() != time.Second {
+		if got := r.recorded(auditrecord.KindUse, "tools/call")[0]; got.Decision != auditrecord.Denied || got.Took() != time.Second {
 			t.Errorf("the call was %s after %s, want denied after 1s", got.Decision, got.Took())
 		}
 	})

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/callmark"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -72,7 +72,7 @@ func TestRuleAppliesToOneCallerForItsWindowAfterACall(t *testing.T) {
 		c.call("read").wants(`"result"`)
 		until := read.Add(66 * time.Second).UTC().Format(time.RFC3339)
 		c.call("send").wants(`"code":1001`, "forbidden by policy rule until "+until+", because of an earlier use of the tool u/read")
-		records := c.recorded(audit.KindUse, "tools/call")
+		records := c.recorded(auditrecord.KindUse, "tools/call")
 		if last := records[len(records)-1]; last.After != "u/read" || strings.Contains(last.Reason, "u/read") {
 			t.Errorf("the record has the earlier call %q and the reason %q, want u/read in only the first", last.After, last.Reason)
 		}
@@ -250,7 +250,7 @@ func TestRuleInShadowModeNeitherFailsNorDelaysACall(t *testing.T) {
 		time.Sleep(time.Second)
 		c.call("send").wants(`"result"`)
 		r.wantLeaderRequests(1, 0)
-		if last := r.recorded(audit.KindUse, "tools/call")[2]; !strings.HasPrefix(last.Shadow, "would be denied") || last.After != "u/read" {
+		if last := r.recorded(auditrecord.KindUse, "tools/call")[2]; !strings.HasPrefix(last.Shadow, "would be denied") || last.After != "u/read" {
 			t.Errorf("the record says %q after %q, want that the call would be denied after u/read", last.Shadow, last.After)
 		}
 	})

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -76,7 +76,7 @@ func TestFailuresAfterParsingAreJSONRPCErrorsWithStatus200(t *testing.T) {
 				}
 				c.call("t").wantsStatus(http.StatusOK).wants(`"code":`+test.code, mayHaveRun)
 				got := ""
-				for _, record := range c.recorded(audit.KindOutcome, "tools/call") {
+				for _, record := range c.recorded(auditrecord.KindOutcome, "tools/call") {
 					got += record.Status
 				}
 				if got != test.outcome {
@@ -153,7 +153,7 @@ func TestCredentialIsConcealedInErrorsAndAuditRecords(t *testing.T) {
 			eachWay(t, func(t *testing.T, s *server, c caller) {
 				echo(s)
 				c.call("t").wants(`"code":1003`, "!"+upstreamKey)
-				records := c.recorded(audit.KindOutcome, "tools/call")
+				records := c.recorded(auditrecord.KindOutcome, "tools/call")
 				if len(records) != 1 || !strings.Contains(records[0].Error, strings.Repeat("*", len(upstreamKey))) {
 					t.Errorf("the audit log has %+v, want one error with the key masked", records)
 				}

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/ledger"
 	"github.com/sallyport-gateway/sallyport/node/gateway/prefix"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -45,7 +45,7 @@ func withEditor(t *testing.T, descriptions []string, test func(*testing.T, *node
 	})
 }
 
-func (n *node) toolCalls() int { return len(n.recorded(audit.KindUse, "tools/call")) }
+func (n *node) toolCalls() int { return len(n.recorded(auditrecord.KindUse, "tools/call")) }
 
 func (c *nodes) wantSelected(want ...string) {
 	c.t.Helper()

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -25,7 +25,7 @@ func TestAuditLogCountsAllRateLimitedCallsInALimitedNumberOfRecords(t *testing.T
 				limit(r)
 				c.call("t").wants(`"result"`)
 				id := c.call("t").member("requestId")
-				if got := r.recorded(audit.KindUse, "tools/call")[1]; got.ID != id || got.Decision != audit.Denied || got.Item != "t" ||
+				if got := r.recorded(auditrecord.KindUse, "tools/call")[1]; got.ID != id || got.Decision != auditrecord.Denied || got.Item != "t" ||
 					!strings.HasPrefix(got.Reason, kind) {
 					t.Errorf("the record is %+v, want a denial of t by the limit of the %s, with the id %s", got, kind, id)
 				}
@@ -34,9 +34,9 @@ func TestAuditLogCountsAllRateLimitedCallsInALimitedNumberOfRecords(t *testing.T
 				for range refused - 1 {
 					c.call("t")
 				}
-				records, counted := r.recorded(audit.KindUse, "tools/call")[1:], uint64(0)
+				records, counted := r.recorded(auditrecord.KindUse, "tools/call")[1:], uint64(0)
 				for _, record := range append(records, r.config.Denials.Sweep(time.Now().Add(time.Minute))...) {
-					counted += audit.CountDenials([]byte(record.Reason))
+					counted += auditrecord.CountDenials([]byte(record.Reason))
 				}
 				if len(records) > 201 || counted != refused {
 					t.Errorf("%d records and a summary count %d refusals, want at most 201 records and %d refusals", len(records), counted, refused)
@@ -76,7 +76,7 @@ func TestFloodOfRateLimitedCallsDoesNotKeepPolicyDenialsOutOfTheAuditLog(t *test
 			c.call("t")
 		}
 		c.call("drop")
-		if all := r.recorded(audit.KindUse, "tools/call"); all[len(all)-1].Item != "drop" || all[len(all)-1].Decision != audit.Denied {
+		if all := r.recorded(auditrecord.KindUse, "tools/call"); all[len(all)-1].Item != "drop" || all[len(all)-1].Decision != auditrecord.Denied {
 			t.Errorf("the last record is %+v, want the denial of drop", all[len(all)-1])
 		}
 	})

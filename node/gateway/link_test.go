@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -32,7 +32,7 @@ func withUnconnectedUser(t *testing.T, test func(*testing.T, *world, caller)) {
 func TestCallsThatEndInALinkAreRecordedAtABoundedRate(t *testing.T) {
 	withUnconnectedUser(t, func(t *testing.T, w *world, c caller) {
 		c.ask("tools/list", "").wants("connect_u")
-		if lists := c.recorded(audit.KindUse, "tools/list"); len(lists) > 0 {
+		if lists := c.recorded(auditrecord.KindUse, "tools/list"); len(lists) > 0 {
 			t.Errorf("the list has the records %+v, want none", lists)
 		}
 		c.call("connect_u").wants("/connect/u")
@@ -40,7 +40,7 @@ func TestCallsThatEndInALinkAreRecordedAtABoundedRate(t *testing.T) {
 		for range calls - 1 {
 			c.call("kept")
 		}
-		records, counted := c.recorded(audit.KindUse, "tools/call"), uint64(0)
+		records, counted := c.recorded(auditrecord.KindUse, "tools/call"), uint64(0)
 		for _, r := range append(records, c.config.Denials.Sweep(time.Now().Add(time.Minute))...) {
 			counted += r.DenialCount()
 		}
@@ -58,7 +58,7 @@ func TestCallsThatEndInALinkAreRecordedAtABoundedRate(t *testing.T) {
 		c.upstream = ""
 		c.ask("tools/call", `"name":"v__t"`)
 		c.ask("tools/call", `"name":"nowhere__t"`)
-		if got := len(c.recorded(audit.KindUse, "tools/call")) - len(records); got != 2 {
+		if got := len(c.recorded(auditrecord.KindUse, "tools/call")) - len(records); got != 2 {
 			t.Errorf("two further calls have %d records, want 2", got)
 		}
 	})
@@ -69,7 +69,7 @@ func TestLinkToSignInIsRecordedWithItsCause(t *testing.T) {
 		c.edit(func(u *raftfsm.Upstream) { u.Grant = raftfsm.GrantTokenExchange })
 		c.call("kept").wants("has to sign in")
 		const want = "the user has to sign in again to use u, because the gateway has no tokens from the last sign-in"
-		if records := c.recorded(audit.KindUse, "tools/call"); len(records) != 1 || records[0].Reason != want {
+		if records := c.recorded(auditrecord.KindUse, "tools/call"); len(records) != 1 || records[0].Reason != want {
 			t.Errorf("the records are %+v, want one with the reason %q", records, want)
 		}
 	})
@@ -82,7 +82,7 @@ func TestUserWhoDeclinesInTheEditorIsNotPromptedAgain(t *testing.T) {
 			c.call("kept", `"inputResponses":{"sallyport-connect":{"action":"`+action+`"}}`).
 				wants(`"isError":true`, "was declined", "!input_required")
 		}
-		if r := c.recorded(audit.KindUse, "tools/call")[1]; !strings.HasSuffix(r.Reason, "the link was declined") {
+		if r := c.recorded(auditrecord.KindUse, "tools/call")[1]; !strings.HasSuffix(r.Reason, "the link was declined") {
 			t.Errorf("the reason is %q, want it to name the decline", r.Reason)
 		}
 	})

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/retry"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -115,8 +115,8 @@ func TestFailedToolListFetchIsRetriedOnlyWhileAClientListensForChanges(t *testin
 		}
 		c.listen()
 		time.Sleep(2 * time.Minute)
-		if got := s.count("tools/list"); got < 4 || got > 10 || len(c.recorded(audit.KindUse, "tools/list")) != got {
-			t.Errorf("got %d requests and %d audit records, want one each for 4 to 10 requests", got, len(c.recorded(audit.KindUse, "tools/list")))
+		if got := s.count("tools/list"); got < 4 || got > 10 || len(c.recorded(auditrecord.KindUse, "tools/list")) != got {
+			t.Errorf("got %d requests and %d audit records, want one each for 4 to 10 requests", got, len(c.recorded(auditrecord.KindUse, "tools/list")))
 		}
 		c.revoke(raftfsm.RevokeAgent, "A")
 		before := s.count("tools/list")

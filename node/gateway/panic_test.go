@@ -8,7 +8,7 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -36,7 +36,7 @@ func TestCallThatPanicsIsAnsweredAndAudited(t *testing.T) {
 		c := r.agent("A", "")
 		c.call("t").wants(`"code":-32603`, "a bug in Sallyport", "may have run", "!injected")
 		synctest.Wait()
-		if got := r.recorded(audit.KindOutcome, "tools/call"); len(got) != 1 || got[0].Code != "-32603" {
+		if got := r.recorded(auditrecord.KindOutcome, "tools/call"); len(got) != 1 || got[0].Code != "-32603" {
 			t.Errorf("the outcomes are %+v, want one with the code -32603", got)
 		}
 		c.call("t").wants(`"result"`, "!a bug")

@@ -11,7 +11,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -136,7 +136,7 @@ func TestSharedUpstreamStreamStaysOpenUntilItsLastClientLeaves(t *testing.T) {
 		s := r.upstream("u", newListServer(modern, func(*http.Request, int32) string { return tool(fmt.Sprint("t", version)) }))
 		opener := r.lastingAgent("Opener").listen()
 		other := r.idleClients(1)[0]
-		watchers := len(r.recorded(audit.KindUse, "subscriptions/listen"))
+		watchers := len(r.recorded(auditrecord.KindUse, "subscriptions/listen"))
 		r.revoke(raftfsm.RevokeAgent, "Opener")
 		opener.wants("revoked")
 		time.Sleep(time.Minute)
@@ -144,7 +144,7 @@ func TestSharedUpstreamStreamStaysOpenUntilItsLastClientLeaves(t *testing.T) {
 		s.send("", toolsChanged+`,"params":{"note":"private"}`)
 		other.wants("tools/list_changed", "!private")
 		opener.wants("!list_changed")
-		if got := len(r.recorded(audit.KindUse, "subscriptions/listen")) - watchers; got != 0 {
+		if got := len(r.recorded(auditrecord.KindUse, "subscriptions/listen")) - watchers; got != 0 {
 			t.Errorf("the revocation caused %d new streams, want none", got)
 		}
 		r.revoke(raftfsm.RevokeAgent, "Idle0")

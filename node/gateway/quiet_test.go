@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -140,7 +140,7 @@ func TestUpstreamWithoutAFeatureHasNoErrorsInTheAuditLog(t *testing.T) {
 			r.upstream("u", serverWith(test.modern, test.method, failsWithCode(mcp.CodeMethodNotFound)))
 			r.idleClients(1)
 			r.agent("A", "").ask("prompts/list", "").read()
-			outcomes := r.recorded(audit.KindOutcome, test.method)
+			outcomes := r.recorded(auditrecord.KindOutcome, test.method)
 			if len(outcomes) == 0 {
 				t.Errorf("%+v: the upstream was not asked", test)
 			}

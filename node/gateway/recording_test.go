@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -33,7 +33,7 @@ func (r *rig) redactEmail() {
 // have the upstream's key or the marked address.
 func (r *rig) wantContent(method string, texts ...string) {
 	r.t.Helper()
-	calls := audit.MergeCalls(append(r.recorded(audit.KindUse, method), r.recorded(audit.KindOutcome, method)...))
+	calls := auditrecord.MergeCalls(append(r.recorded(auditrecord.KindUse, method), r.recorded(auditrecord.KindOutcome, method)...))
 	if len(calls) == 0 {
 		r.t.Fatalf("there is no record of %s, want one", method)
 	}
@@ -276,11 +276,11 @@ func TestRecordingKeepsNoSecretThatCanBeRecognized(t *testing.T) {
 			c.wantContent("tools/call", recorded, `"masked":true`, `"refusal":"[secret] is too weak, unlike [secret]"`,
 				"!"+password, "!"+key, "!"+hex.EncodeToString(hash[:]))
 
-			c.ask("tools/call", params("t", `{"text":"`+strings.Repeat("a ", audit.MaxContent)+`",`+arguments[1:])).wants(password)
+			c.ask("tools/call", params("t", `{"text":"`+strings.Repeat("a ", auditrecord.MaxContent)+`",`+arguments[1:])).wants(password)
 			c.wantContent("tools/call", "is too weak", "!"+password)
 
 			// The limit of a record cuts the key at each of these offsets in turn.
-			for padding := audit.MaxContent - 130; padding < audit.MaxContent; padding += 10 {
+			for padding := auditrecord.MaxContent - 130; padding < auditrecord.MaxContent; padding += 10 {
 				s.answerWith("tools/call", resultMember(strings.Repeat(" ", padding)+key+strings.Repeat(" .", 2000), true), false)
 				c.ask("tools/call", params("t", `{}`)).wants(key)
 				c.wantContent("tools/call", "!"+key[:6])

@@ -11,7 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -50,11 +50,11 @@ func TestNonMCPBodyOfAnUpstream403IsAuditedButHiddenFromTheClient(t *testing.T) 
 			eachWay(t, func(t *testing.T, s *server, c caller) {
 				forbidCalls(s, test.contentType, test.body)
 				c.call("t").wants("status 403", "audit log", "!allow list", "!credential", "!may have run")
-				recorded := fmt.Sprintf("%+v", c.recorded(audit.KindOutcome, "tools/call"))
+				recorded := fmt.Sprintf("%+v", c.recorded(auditrecord.KindOutcome, "tools/call"))
 				if !strings.Contains(recorded, "not on the allow list") || strings.Contains(recorded, upstreamKey) {
 					t.Errorf("the audit log has %s, want the reason without the key", recorded)
 				}
-				for _, got := range c.recorded(audit.KindOutcome, "tools/call") {
+				for _, got := range c.recorded(auditrecord.KindOutcome, "tools/call") {
 					if got.Error != "u refuses the request with status 403" || got.Status != string(pipeline.UpstreamError) {
 						t.Errorf("the record has the status %q and the error %q, want the gateway's own words for a 403", got.Status, got.Error)
 					}
@@ -69,7 +69,7 @@ func TestNonMCPBodyOfAnUpstream403IsAuditedButHiddenFromTheClient(t *testing.T) 
 func (r *rig) wantsRefusal(method string, texts ...string) {
 	r.t.Helper()
 	synctest.Wait()
-	outcomes := r.recorded(audit.KindOutcome, method)
+	outcomes := r.recorded(auditrecord.KindOutcome, method)
 	if len(outcomes) == 0 {
 		r.t.Fatalf("the audit log has no outcome of %s", method)
 	}
@@ -96,7 +96,7 @@ func TestUpstreamErrorTextIsAuditedByDefaultUnlessItMayContainToolArguments(t *t
 				if mayEcho {
 					c.wantsRefusal("tools/call", fmt.Sprint("status ", status), "--audit-arguments", "!secret reason")
 					want := fmt.Sprint("u answered with status ", status)
-					if got := c.recorded(audit.KindOutcome, "tools/call")[0].Explanation(); got != want {
+					if got := c.recorded(auditrecord.KindOutcome, "tools/call")[0].Explanation(); got != want {
 						t.Errorf("the record says %q, want %q", got, want)
 					}
 					c.gateway.auditor.RecordArguments = true
@@ -203,7 +203,7 @@ func TestAuditRecordOfASuccessfulCallOmitsAnEarlierUpstreamRefusal(t *testing.T)
 	eachWay(t, func(t *testing.T, _ *server, c caller) {
 		c.call("t").wantsStatus(http.StatusOK)
 		synctest.Wait()
-		if got := c.recorded(audit.KindOutcome, "tools/call"); len(got) != 1 || got[0].Refusal != "" {
+		if got := c.recorded(auditrecord.KindOutcome, "tools/call"); len(got) != 1 || got[0].Refusal != "" {
 			t.Errorf("the outcomes are %+v, want one without a refusal", got)
 		}
 	})
@@ -264,7 +264,7 @@ func TestConcurrentCallsShareAHandshakeErrorOnlyIfTheyUseTheSameCredential(t *te
 				time.Sleep(10 * time.Second)
 				call.wants("status 421", "!reason")
 				got := map[string]string{}
-				for _, record := range r.recorded(audit.KindOutcome, "tools/call") {
+				for _, record := range r.recorded(auditrecord.KindOutcome, "tools/call") {
 					got[record.Agent] = record.Refusal
 				}
 				if !strings.Contains(got["A"], "reason 1") || strings.Contains(got["A"], "ada@") || got["B"] != test.want {

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 )
 
@@ -37,7 +37,7 @@ func TestAProxysErrorPageIsAFailureOfTheUpstream(t *testing.T) {
 			for _, page := range []string{`{"error":"Bad Gateway"}`, `{"error":{"code":502,"message":"Bad Gateway"}}`} {
 				answerCalls(s, status, "application/json", page)
 				c.call("t").wants(`"jsonrpc":"2.0"`, fmt.Sprintf(`"code":%d`, mcp.CodeUpstream), "!Bad Gateway")
-				outcomes := c.recorded(audit.KindOutcome, "tools/call")
+				outcomes := c.recorded(auditrecord.KindOutcome, "tools/call")
 				if got := outcomes[len(outcomes)-1].Status; got != string(pipeline.UpstreamError) {
 					t.Errorf("%s with status %d is audited as %q, want an error of the upstream", page, status, got)
 				}

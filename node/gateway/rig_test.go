@@ -27,6 +27,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/turntest"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/callmark"
@@ -246,7 +247,7 @@ func (r *rig) Note(record audit.Record) {
 func (r *rig) Admit(int) bool { return !r.lacksRoomForContent.Load() }
 
 // recorded returns the audit records of one kind for one method.
-func (r *rig) recorded(kind audit.Kind, method string) []audit.Record {
+func (r *rig) recorded(kind auditrecord.Kind, method string) []audit.Record {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.DeleteFunc(slices.Clone(r.records), func(record audit.Record) bool { return record.Kind != kind || record.Method != method })

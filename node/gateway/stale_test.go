@@ -4,7 +4,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -94,7 +94,7 @@ func TestCallsAndStreamsContinueOnAStaleNodeIfTheUpstreamAllowsStaleState(t *tes
 		s.send("running", "done")
 		call.wants("progress", `"done"`)
 		c.call("streaming").read()
-		uses, outcomes := r.recorded(audit.KindUse, "tools/call"), r.recorded(audit.KindOutcome, "tools/call")
+		uses, outcomes := r.recorded(auditrecord.KindUse, "tools/call"), r.recorded(auditrecord.KindOutcome, "tools/call")
 		if len(uses) != 2 || uses[0].Stale || !uses[1].Stale || len(outcomes) != 1 || !outcomes[0].Stale {
 			t.Errorf("uses %+v, outcomes %+v; want the first outcome and the second use marked as stale", uses, outcomes)
 		}

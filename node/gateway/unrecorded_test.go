@@ -6,7 +6,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -46,11 +46,11 @@ func TestEveryRefusedCallHasExactlyOneRecord(t *testing.T) {
 			withRig(t, func(t *testing.T, r *rig) {
 				r.upstream("u", &server{modern: true})
 				test.call(r.agent("A", "")).read()
-				got := r.recorded(audit.KindUse, test.method)
+				got := r.recorded(auditrecord.KindUse, test.method)
 				if len(got) != 1 {
 					t.Fatalf("the records are %+v, want one", got)
 				}
-				if r := got[0]; r.Decision != audit.Denied || r.Upstream != test.upstream || !strings.Contains(r.Reason, test.reason) {
+				if r := got[0]; r.Decision != auditrecord.Denied || r.Upstream != test.upstream || !strings.Contains(r.Reason, test.reason) {
 					t.Errorf("the record is %+v, want a denial at %q because of %q", r, test.upstream, test.reason)
 				}
 			})

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -65,7 +65,7 @@ func TestGatewayClosesUpstreamSessionsWhenTheirCallersAccessIsRevoked(t *testing
 					test.end(c)
 					time.Sleep(15 * time.Second)
 					want := map[bool]int{false: open}[test.remains]
-					ended, records := open-s.openSessions(), len(r.recorded(audit.KindUse, "DELETE"))
+					ended, records := open-s.openSessions(), len(r.recorded(auditrecord.KindUse, "DELETE"))
 					if sent := s.count("") + s.count("ping") - requests; ended != want || records != want || sent != want {
 						t.Errorf("%+v: %d sessions ended, with %d requests and %d audit records; want %d of each", way, ended, sent, records, want)
 					}

@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -151,7 +151,7 @@ func TestListingToolsOpensNoMoreGETStreamsOnceTheUpstreamProvesSilent(t *testing
 				r.agent(name, "").ask("tools/list", "").wants("u__t")
 				time.Sleep(5 * time.Second)
 			}
-			if got := len(r.recorded(audit.KindUse, http.MethodGet)); got != want {
+			if got := len(r.recorded(auditrecord.KindUse, http.MethodGet)); got != want {
 				t.Errorf("quiet %t: three callers' lists opened %d streams, want %d", isQuiet, got, want)
 			}
 		})

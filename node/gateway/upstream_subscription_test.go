@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 func TestGatewaySubscribesOncePerResourceAndUnsubscribesAfterADelay(t *testing.T) {
@@ -46,7 +46,7 @@ func TestGatewaySubscribesOncePerResourceAndUnsubscribesAfterADelay(t *testing.T
 			stream.wants("x://7", "!x://0")
 			wantUnsubscribed(15*time.Second, 0)
 			wantUnsubscribed(time.Minute, 1)
-			if got := len(r.recorded(audit.KindUse, "resources/unsubscribe")); got != 1 {
+			if got := len(r.recorded(auditrecord.KindUse, "resources/unsubscribe")); got != 1 {
 				t.Errorf("stateless %t: the unsubscribe has %d audit records, want 1", stateless, got)
 			}
 		})

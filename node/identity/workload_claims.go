@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -13,7 +14,7 @@ import (
 
 // readWorkload reads the claims of a machine's token.
 func readWorkload(p *raftfsm.IdentityProvider, t *issuer.Token) *person.Workload {
-	claims := readClaims(t, slices.Concat(person.PlatformClaims(), p.Attributes))
+	claims := readClaims(t, slices.Concat(workloadclaim.OfPlatforms(), p.Attributes))
 	if _, isPod := t.Claims["kubernetes.io"]; isPod {
 		claims = withEntry(claims, "namespace", t.String("kubernetes.io.namespace"))
 		claims = withEntry(claims, "pod", t.String("kubernetes.io.pod.name"))
@@ -27,7 +28,7 @@ func newWorkload(p *raftfsm.IdentityProvider, subject string, claims map[string]
 		claims["repository_name"] = name
 	}
 	maps.DeleteFunc(claims, func(name, value string) bool {
-		return value == unreadable || name == person.ClaimProvider || name == person.ClaimSubject
+		return value == unreadable || name == workloadclaim.Provider || name == workloadclaim.Subject
 	})
 	return person.NewWorkload(raftfsm.NamedClient(p.Name, subject), claims, p.Attributes)
 }
@@ -39,18 +40,18 @@ func AssumeWorkload(view raftfsm.View, agent, id string, claims map[string]strin
 		return nil
 	}
 	name, subject, _ := strings.Cut(id, "#")
-	name = cmp.Or(name, claims[person.ClaimProvider], firstProviderOf(view.AgentOrEmpty(agent)))
+	name = cmp.Or(name, claims[workloadclaim.Provider], firstProviderOf(view.AgentOrEmpty(agent)))
 	p, exists := view.IdentityProvider(name)
 	if !exists {
 		p = &raftfsm.IdentityProvider{Name: name}
 	}
 	kept := map[string]string{}
 	for claim, value := range claims {
-		if person.IsKeptClaim(claim, p.Attributes) {
+		if workloadclaim.IsKept(claim, p.Attributes) {
 			kept[claim] = value
 		}
 	}
-	return newWorkload(p, cmp.Or(subject, claims[person.ClaimSubject]), kept)
+	return newWorkload(p, cmp.Or(subject, claims[workloadclaim.Subject]), kept)
 }
 
 func firstProviderOf(agent *raftfsm.Agent) string {
@@ -64,9 +65,9 @@ func firstProviderOf(agent *raftfsm.Agent) string {
 
 // UnkeptClaimProblem says why no workload can have a claim, or returns "".
 func UnkeptClaimProblem(view raftfsm.View, name string) string {
-	isKept := person.IsKeptClaim(name, nil)
+	isKept := workloadclaim.IsKept(name, nil)
 	for p := range view.IdentityProviders() {
-		isKept = isKept || person.IsKeptClaim(name, p.Attributes)
+		isKept = isKept || workloadclaim.IsKept(name, p.Attributes)
 	}
 	if isKept {
 		return ""

@@ -12,8 +12,8 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
 	"github.com/sallyport-gateway/sallyport/node/identity/issuer"
-	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -192,7 +192,7 @@ func TestCachedTokensOfWorkloadsAreLimitedByTheSizeOfTheirClaims(t *testing.T) {
 func BenchmarkReadWorkload(b *testing.B) {
 	provider := &raftfsm.IdentityProvider{Name: "gh"}
 	job := &issuer.Token{Subject: "repo:acme/web:ref:refs/heads/main", Claims: map[string]jsontext.Value{}}
-	for _, name := range person.PlatformClaims()[:12] {
+	for _, name := range workloadclaim.OfPlatforms()[:12] {
 		job.Claims[name] = jsontext.Value(`"acme/a-usual-value"`)
 	}
 	for b.Loop() {

@@ -7,39 +7,11 @@ import (
 	"encoding/binary"
 	"encoding/json"
 	"maps"
-	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
 )
-
-// The claims that every workload has.
-const (
-	ClaimProvider = "provider" // the name of its identity provider
-	ClaimSubject  = "sub"
-)
-
-// IsKeptClaim reports whether a workload can have a claim. attributes is spec.claims.attributes of its identity provider.
-func IsKeptClaim(name string, attributes []string) bool {
-	isInID := name == ClaimProvider || name == ClaimSubject
-	return isInID || slices.Contains(PlatformClaims(), name) || slices.Contains(attributes, name)
-}
-
-// PlatformClaims returns the claims that the gateway keeps of every workload's token that has them. Providers list further ones in
-// spec.claims.attributes.
-func PlatformClaims() []string {
-	return []string{
-		// GitHub Actions. The gateway derives repository_name.
-		"repository", "repository_name", "repository_id", "repository_owner", "repository_owner_id",
-		ClaimEvent, "workflow_ref", "actor", "run_id",
-		// GitLab CI/CD
-		"project_path", "project_id", "namespace_path", "namespace_id",
-		"ref_protected", "pipeline_source", "ci_config_ref_uri", "user_login", "pipeline_id",
-		// Both
-		"ref", "ref_type", "environment",
-		// Kubernetes, which nests them in the claim kubernetes.io
-		"namespace", "pod",
-	}
-}
 
 // Workload is a CI job, a pod or another machine that has presented a token of an identity provider. Many workloads can act as one agent.
 // It is immutable, and a nil Workload is a caller without claims.
@@ -77,7 +49,7 @@ func NewWorkload(id string, claims map[string]string, attributes []string) *Work
 	case repository != "":
 		w.repositoryKey = digest(provider, repository)
 	case strings.HasPrefix(subject, "system:serviceaccount:"), strings.HasPrefix(subject, "spiffe://"):
-		w.repositoryKey = digest(provider, ClaimSubject, subject)
+		w.repositoryKey = digest(provider, workloadclaim.Subject, subject)
 	}
 	w.cacheKey = digest(id, string(w.claimsJSON), strings.Join(attributes, "\x00")) // the encoder sorts the claims
 	return w
@@ -144,9 +116,9 @@ func (w *Workload) Claim(name string) string {
 	}
 	provider, subject, _ := strings.Cut(w.id, "#")
 	switch name {
-	case ClaimProvider:
+	case workloadclaim.Provider:
 		return provider
-	case ClaimSubject:
+	case workloadclaim.Subject:
 		return subject
 	}
 	for other, value := range w.eachClaim {

@@ -7,6 +7,7 @@ import (
 	"strconv"
 
 	"github.com/sallyport-gateway/sallyport/internal/lru"
+	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -80,7 +81,7 @@ func (c *compiled) workloadKey(w *person.Workload) string {
 	read := make([]byte, 0, usualBytes)
 	add := func(text string) { read = append(binary.AppendUvarint(read, uint64(len(text))), text...) }
 	add(strconv.FormatBool(w.MayPoseAsBranch()))
-	add(w.Claim(person.ClaimEvent)) // a refusal names it
+	add(w.Claim(workloadclaim.Event)) // a refusal names it
 	for _, name := range c.claims {
 		add(w.Claim(name))
 	}

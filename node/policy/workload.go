@@ -10,6 +10,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 
+	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
 	"github.com/sallyport-gateway/sallyport/node/person"
 )
 
@@ -113,8 +114,8 @@ func (q *query) describeMissingClaim(name string) string {
 	if q.Workload.Claim(name) == "" {
 		return "the caller's token has no claim " + name
 	}
-	return "a stranger may have caused the event " + q.Workload.Claim(person.ClaimEvent) + ", so the claim " + name +
-		" counts only in a rule that also names " + person.ClaimEvent
+	return "a stranger may have caused the event " + q.Workload.Claim(workloadclaim.Event) + ", so the claim " + name +
+		" counts only in a rule that also names " + workloadclaim.Event
 }
 
 // withMissingClaims drops the permits that read a claim which the caller lacks, and makes such forbids fail. It modifies held.
@@ -155,7 +156,7 @@ func (q *query) unmetByClaims(who types.EntityUID) (ids, causes []string) {
 // missesEventOf reports whether other admits an event whose jobs cannot meet c, because their claims would mislead it. A permit for a
 // branch is therefore not wider than one for the comments on that branch.
 func (c conjunction) missesEventOf(other conjunction) bool {
-	for _, test := range other.aboutClaim(person.ClaimEvent) {
+	for _, test := range other.aboutClaim(workloadclaim.Event) {
 		var read []string
 		for _, own := range c {
 			read = append(read, tagsIn(own, isWorkload)...)
@@ -163,7 +164,7 @@ func (c conjunction) missesEventOf(other conjunction) bool {
 		_, events := examplesOf(test)
 		for _, event := range events {
 			name, _ := event.(types.String)
-			job := person.NewWorkload("", map[string]string{person.ClaimEvent: string(name)}, nil)
+			job := person.NewWorkload("", map[string]string{workloadclaim.Event: string(name)}, nil)
 			if slices.ContainsFunc(read, func(claim string) bool { return job.IsMisleading(claim, read) }) {
 				return true
 			}

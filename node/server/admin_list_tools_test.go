@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -39,7 +40,7 @@ func TestAdministratorNeedsNoPolicyToListAnUpstreamsTools(t *testing.T) {
 			t.Errorf("%s: got the tools %+v (error %v), want a read-only and a destructive one", name, tools, err)
 		}
 	}
-	used := f.records(audit.Filter{Tokens: []string{"ad-1"}, Kind: string(audit.KindUse), Decision: audit.Allowed})
+	used := f.records(audit.Filter{Tokens: []string{"ad-1"}, Kind: string(auditrecord.KindUse), Decision: auditrecord.Allowed})
 	assertThat(t, "4 audit records, the first a tools/list with its credential",
 		len(used) == 4 && used[0].Method == "tools/list" && used[0].Credential != "")
 

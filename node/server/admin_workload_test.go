@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
@@ -77,7 +78,9 @@ func TestJobAdministersThroughAnEdgeWithItsOwnToken(t *testing.T) {
 		edge.assertAdmin(edge.trade(test.token), http.StatusUnauthorized, test.says)
 	}
 	for _, reason := range []string{"has no admin role", "the admin API needs exactly"} {
-		assertRecorded("a refusal", func(r audit.Record) bool { return r.Decision == audit.Denied && strings.Contains(r.Reason, reason) })
+		assertRecorded("a refusal", func(r audit.Record) bool {
+			return r.Decision == auditrecord.Denied && strings.Contains(r.Reason, reason)
+		})
 	}
 
 	assertThat(t, "no purge to be due for a valid token", !hasShortLivedRecords(leader.cluster.Read(), time.Now()))

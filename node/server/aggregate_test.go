@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -89,9 +90,9 @@ func TestAggregateEndpointCombinesAllUpstreams(t *testing.T) {
 		)
 		assertThat(t, "the header Mcp-Param-To: Ada at the upstream", !sells || s.Header.Get("Mcp-Param-To") == "Ada", s.Header)
 	}
-	denials := f.records(audit.Filter{Upstream: "secret", Item: "sell", Decision: audit.Denied})
+	denials := f.records(audit.Filter{Upstream: "secret", Item: "sell", Decision: auditrecord.Denied})
 	assertThat(t, "6 denial records for requests to a hidden upstream", len(denials) == 6, len(denials))
-	uses := f.records(audit.Filter{Upstream: "shop", Item: "sell", Kind: string(audit.KindUse)})
+	uses := f.records(audit.Filter{Upstream: "shop", Item: "sell", Kind: string(auditrecord.KindUse)})
 	assertThat(t, "each call to be recorded under its own upstream", len(uses) == len(u.got("tools/call"))/2, len(uses))
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -25,8 +26,8 @@ func (f *fixture) recordCalls(upstream string, count int) {
 	f.t.Helper()
 	for i := range count {
 		if err := f.audit.Append(f.t.Context(), audit.Record{
-			ID: fmt.Sprint(f.ID(), upstream, i), Kind: audit.KindUse, Agent: "A", Upstream: upstream, Method: "tools/call", Item: "t",
-			Decision: audit.Allowed, Arguments: json.RawMessage(`{"for":"` + upstream + `"}`),
+			ID: fmt.Sprint(f.ID(), upstream, i), Kind: auditrecord.KindUse, Agent: "A", Upstream: upstream, Method: "tools/call", Item: "t",
+			Decision: auditrecord.Allowed, Arguments: json.RawMessage(`{"for":"` + upstream + `"}`),
 		}); err != nil {
 			f.t.Fatal(err)
 		}
@@ -109,7 +110,7 @@ func TestNodeThatStopsOrLeavesHandsOverItsWholeLog_Long(t *testing.T) {
 	stopped.stop()
 	left.recordCalls("late", 1)
 	for range 300 { // more than are recorded one by one
-		left.denials.Count(audit.DeniedCaller{Kind: audit.KindLogin}, &audit.Record{Time: time.Now()})
+		left.denials.Count(audit.DeniedCaller{Kind: auditrecord.KindLogin}, &audit.Record{Time: time.Now()})
 	}
 	if err := left.clusterAPI.Leave(t.Context()); err != nil {
 		t.Fatal(err)

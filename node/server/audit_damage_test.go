@@ -8,6 +8,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -20,7 +21,7 @@ func TestAuditSearchNamesTheDamagedFilesOfEachNode_Long(t *testing.T) {
 	edge := leader.join("edge", raftfsm.RoleEdge, "default")
 	for _, n := range []*fixture{leader, edge} {
 		assertSucceeds(t, os.WriteFile(filepath.Join(n.audit.Dir, name), []byte("not gzip"), 0o600))
-		assertSucceeds(t, n.audit.Append(t.Context(), audit.Record{ID: "later", Kind: audit.KindUse}))
+		assertSucceeds(t, n.audit.Append(t.Context(), audit.Record{ID: "later", Kind: auditrecord.KindUse}))
 	}
 	var found wire.AuditList
 	assertSucceeds(t, json.Unmarshal([]byte(leader.admin(http.MethodGet, "/v1/audit?id=later", "").body), &found))

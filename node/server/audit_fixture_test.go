@@ -1,6 +1,7 @@
 package server
 
 import (
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -21,7 +22,7 @@ func (f *fixture) outcome(id string) audit.Record {
 	f.t.Helper()
 	var found []audit.Record
 	waitUntil(f.t, func() bool {
-		found = f.records(audit.Filter{ID: id, Kind: string(audit.KindOutcome)})
+		found = f.records(audit.Filter{ID: id, Kind: string(auditrecord.KindOutcome)})
 		return len(found) > 0
 	})
 	if len(found) > 0 {

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -18,9 +19,9 @@ func TestUseIsRecordedBeforeTheUpstreamSeesIt(t *testing.T) {
 		name := map[string]string{onlyModernEra: "u", onlyLegacyEra: "old"}[eras]
 		u := newScriptedUpstream(t, eras, func(w http.ResponseWriter, s *upstreamRequest) {
 			if s.Method == "tools/call" {
-				found := f.records(audit.Filter{Agent: "A", Upstream: name, Item: "t", Kind: string(audit.KindUse)})
-				if len(found) != 1 || found[0].Decision != audit.Allowed || found[0].Credential != name+":gateway" || found[0].Generation == 0 ||
-					found[0].ArgumentsSHA256 == (audit.Digest{}) || found[0].Token == "" || fmt.Sprint(found[0].Policies) != "[all]" {
+				found := f.records(audit.Filter{Agent: "A", Upstream: name, Item: "t", Kind: string(auditrecord.KindUse)})
+				if len(found) != 1 || found[0].Decision != auditrecord.Allowed || found[0].Credential != name+":gateway" || found[0].Generation == 0 ||
+					found[0].ArgumentsSHA256 == (auditrecord.Digest{}) || found[0].Token == "" || fmt.Sprint(found[0].Policies) != "[all]" {
 					t.Errorf("audit records during the call = %+v, want one allowed use with its credential, token and policy", found)
 				}
 			}
@@ -31,7 +32,7 @@ func TestUseIsRecordedBeforeTheUpstreamSeesIt(t *testing.T) {
 		if resp.StatusCode != http.StatusOK || !strings.Contains(body, "done") {
 			t.Fatalf("response = %d %s, want 200 with \"done\"", resp.StatusCode, body)
 		}
-		use := f.records(audit.Filter{Upstream: name, Item: "t", Kind: string(audit.KindUse)})
+		use := f.records(audit.Filter{Upstream: name, Item: "t", Kind: string(auditrecord.KindUse)})
 		if len(use) != 1 {
 			t.Fatalf("use records = %+v, want 1", use)
 		}
@@ -65,7 +66,7 @@ func TestAuditLogRecordsTheOutcomeOfEachCall(t *testing.T) {
 		"tool-error": "tool_error ", "error": "error -32602", "input": "input_required ", "down": "upstream_error 1003", "stream": "tool_error ",
 	} {
 		_, body := f.do(rt, f.modern("u", "1", tool, "{}"))
-		use := f.records(audit.Filter{Item: tool, Kind: string(audit.KindUse)})
+		use := f.records(audit.Filter{Item: tool, Kind: string(auditrecord.KindUse)})
 		if len(use) != 1 {
 			t.Fatalf("%s: use records = %+v, want 1", tool, use)
 		}
@@ -86,12 +87,12 @@ func TestAuditLogRecordsDeniedCalls(t *testing.T) {
 	rt := f.protocols()["HTTP/2.0"]
 	// An agent chooses the tool's name, so a very long name must not keep the denial out of the audit log.
 	for _, tool := range []string{"denied", strings.Repeat("long", 40<<10), strings.Repeat(`\u0001`, 20<<10)} {
-		before := len(f.records(audit.Filter{Decision: audit.Denied}))
+		before := len(f.records(audit.Filter{Decision: auditrecord.Denied}))
 		resp, body := f.do(rt, f.legacy("u", "", "1", "tools/call", `{"name":"`+tool+`","arguments":{}}`))
 		if a := decode(t, body); resp.StatusCode != http.StatusOK || a.Error.Code != 1001 || len(body) > 8<<10 {
 			t.Fatalf("status %d, code %d, %d bytes, want 200, code 1001 and at most 8 KiB", resp.StatusCode, a.Error.Code, len(body))
 		}
-		found := f.records(audit.Filter{Decision: audit.Denied, Agent: "A", Upstream: "u"})
+		found := f.records(audit.Filter{Decision: auditrecord.Denied, Agent: "A", Upstream: "u"})
 		if len(found) != before+1 || found[before].Reason == "" || fmt.Sprint(found[before].Policies) != "[no]" || found[before].Item == "" {
 			t.Errorf("tool name of %d bytes: %d denial records, previously %d, want one more with a reason, policy and item",
 				len(tool), len(found), before)
@@ -122,7 +123,7 @@ func TestAuditLogRecordsRefusedTokens(t *testing.T) {
 	}
 	refused(unknown.ExposeString(), 400)
 	known, strangers := 0, 0
-	for _, r := range f.records(audit.Filter{Kind: string(audit.KindUse), Decision: audit.Denied}) {
+	for _, r := range f.records(audit.Filter{Kind: string(auditrecord.KindUse), Decision: auditrecord.Denied}) {
 		switch {
 		case r.Address != "127.0.0.1" || r.Reason == "" || r.Upstream != "u":
 			t.Errorf("denial record = %+v, want the client's address, a reason and upstream u", r)

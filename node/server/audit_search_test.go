@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -81,7 +82,7 @@ func TestAuditTailFollowsNodesThatJoinLater_Long(t *testing.T) {
 	<-begun
 	late := f.join("late", raftfsm.RoleEdge, "eu")
 	f.waitFor("a record of the new node", func() bool {
-		late.audit.Note(audit.Record{Kind: audit.KindUse})
+		late.audit.Note(audit.Record{Kind: auditrecord.KindUse})
 		return heard.Load()
 	})
 }

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -227,7 +228,7 @@ func (c *company) logout(changes map[string]any) map[string]any {
 // lastAuditedCaller returns the agent and the user in the audit record of the last allowed call.
 func (c *callers) lastAuditedCaller() string {
 	c.t.Helper()
-	uses := c.nodes[0].forSubtest(c.t).records(audit.Filter{Upstream: "notes", Kind: string(audit.KindUse)})
+	uses := c.nodes[0].forSubtest(c.t).records(audit.Filter{Upstream: "notes", Kind: string(auditrecord.KindUse)})
 	if len(uses) == 0 {
 		c.t.Fatal("no call was recorded")
 	}

@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -68,7 +69,7 @@ func TestDisconnectCancelsTheCall(t *testing.T) {
 		}
 		f.assertServes(rt, "u")
 	}
-	for _, use := range f.records(audit.Filter{Kind: string(audit.KindUse)}) {
+	for _, use := range f.records(audit.Filter{Kind: string(auditrecord.KindUse)}) {
 		if o := f.outcome(use.ID); o.Status != "cancelled" && use.Item != "t" {
 			t.Errorf("%s: outcome = %+v, want cancelled", use.Item, o)
 		}
@@ -175,7 +176,7 @@ func TestLegacyCancellationClosesTheRequestToAModernUpstream(t *testing.T) {
 			}
 		}
 	}
-	for _, use := range f.records(audit.Filter{Kind: string(audit.KindUse)}) {
+	for _, use := range f.records(audit.Filter{Kind: string(auditrecord.KindUse)}) {
 		if o := f.outcome(use.ID); use.Method == "tools/call" && o.Status != "cancelled" {
 			t.Errorf("outcome = %+v, want cancelled", o)
 		}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -333,7 +334,7 @@ func testNodesShareOneTokenFetch(t *testing.T, g group) {
 	}
 	g.assertCalls("broken", g.a.token, http.StatusOK, `"code":1003`)
 	for _, n := range g.all() {
-		found := n.records(audit.Filter{Kind: string(audit.KindUse), Upstream: "broken", Decision: audit.Denied})
+		found := n.records(audit.Filter{Kind: string(auditrecord.KindUse), Upstream: "broken", Decision: auditrecord.Denied})
 		assertThat(t, "one audit record with invalid_client for the call without a credential",
 			len(found) == 1 && strings.Contains(found[0].Reason, "invalid_client"), found)
 	}
@@ -368,7 +369,7 @@ func testCallsToAnotherRegion(t *testing.T, g group) {
 	}
 	// A forwarded call is audited at the node that uses the credential, so the nodes outside "eu" must have no record of a use.
 	for _, n := range g.all() {
-		uses := n.records(audit.Filter{Kind: string(audit.KindUse), Upstream: "european", Decision: audit.Allowed})
+		uses := n.records(audit.Filter{Kind: string(auditrecord.KindUse), Upstream: "european", Decision: auditrecord.Allowed})
 		if (n == g.c || n == g.e) && len(uses) > 0 {
 			t.Errorf("%s, outside eu, recorded the use of a credential of eu: %+v", n.ID(), uses)
 		}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/keyrings"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -191,7 +192,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 		return api.VerifyAudit(dir, heads.Items, "")
 	}
 	record := func(log *audit.Log, id string) audit.Chain {
-		err := log.Append(t.Context(), audit.Record{ID: id, Kind: audit.KindUse})
+		err := log.Append(t.Context(), audit.Record{ID: id, Kind: auditrecord.KindUse})
 		head, failed := log.Head()
 		if err != nil || failed != nil {
 			t.Fatal(err, failed)
@@ -217,7 +218,7 @@ func TestEdgeCannotRewriteItsAuditLog(t *testing.T) {
 	const day = 24 * time.Hour
 	claim(genuine, time.Now().Add(-2*day))
 	found, err := verify(edge.dir.File("audit"))
-	if err != nil || found.YoungestDeletion.Check("e", 2*day) != nil || found.YoungestDeletion.Check("e", 3*day) == nil {
+	if err != nil || found.CheckRetention(2*day) != nil || found.CheckRetention(3*day) == nil {
 		t.Errorf("verifying the genuine log = %+v, %v, want a deletion that suits a retention of two days, but not of three", found, err)
 	}
 

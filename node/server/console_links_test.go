@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/web/adminconsole"
 )
@@ -75,7 +76,7 @@ func TestNoLinkOfTheConsoleLeadsToAnErrorPage(t *testing.T) {
 			o.post("signin", "token="+token)
 			visited := o.followEveryLink()
 			t.Logf("visited %d pages", len(visited))
-			for _, r := range f.records(audit.Filter{Kind: string(audit.KindAdmin), Decision: audit.Denied}) {
+			for _, r := range f.records(audit.Filter{Kind: string(auditrecord.KindAdmin), Decision: auditrecord.Denied}) {
 				t.Errorf("the console has asked for what its reader may not see: %s %s: %s", r.Change, r.Subject, r.Reason)
 			}
 			for _, path := range []string{reaches, "agents/show?name=interactive", "upstreams/show?name=gone"} {

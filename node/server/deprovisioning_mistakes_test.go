@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -31,7 +32,7 @@ func TestSCIMMisconfigurationsAreReported_Long(t *testing.T) {
 	var refusals []audit.Record
 	follower.waitFor("a record of the refused sign-in", func() bool {
 		for _, n := range c.nodes {
-			refusals = append(refusals, n.records(audit.Filter{Kind: string(audit.KindLogin), Decision: audit.Denied, User: ada.user()})...)
+			refusals = append(refusals, n.records(audit.Filter{Kind: string(auditrecord.KindLogin), Decision: auditrecord.Denied, User: ada.user()})...)
 		}
 		return len(refusals) > 0
 	})

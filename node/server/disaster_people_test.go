@@ -5,6 +5,7 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
@@ -47,7 +48,7 @@ func TestDisasterRecoveryKeepsAccountsAndBlocksDepartedUsers_Long(t *testing.T) 
 
 			_, err := d.client().TryRefreshTokens(t.Context(), false)
 			d.must(err)
-			choices := slices.DeleteFunc(d.node().records(audit.Filter{Kind: string(audit.KindAdmin)}), func(r audit.Record) bool {
+			choices := slices.DeleteFunc(d.node().records(audit.Filter{Kind: string(auditrecord.KindAdmin)}), func(r audit.Record) bool {
 				return r.Change != "try"
 			})
 			wantCount("audit records of the choice", len(choices), min(c.announced, 1))

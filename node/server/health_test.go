@@ -27,6 +27,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/testing/acmetest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/vaulttest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -158,7 +159,7 @@ func TestHealthConditionsAppearWhenADependencyBreaksAndClearAfterItsRepair_Long(
 		{f, "telemetry/metrics", health.Failing, set(&metrics, http.StatusForbidden), nil, set(&metrics, 0)},
 		{
 			f, "audit_export/" + f.cfg.AuditExport, health.Failing,
-			func() { collector.Store(503); f.audit.Note(audit.Record{Kind: audit.KindUse}) }, nil, set(&collector, 0),
+			func() { collector.Store(503); f.audit.Note(audit.Record{Kind: auditrecord.KindUse}) }, nil, set(&collector, 0),
 		},
 		{f, "vault/token", health.Failing, func() {
 			vault.Fail("auth/token", http.StatusServiceUnavailable)
@@ -349,7 +350,7 @@ func TestUserCredentialIsShownAsRejectedUntilTheUpstreamAcceptsIt_Long(t *testin
 		}
 	}
 	a.waitFor("the sign-in through the edge to be recorded with the browser's address", func() bool {
-		return slices.ContainsFunc(a.records(audit.Filter{Kind: string(audit.KindLogin)}), func(r audit.Record) bool {
+		return slices.ContainsFunc(a.records(audit.Filter{Kind: string(auditrecord.KindLogin)}), func(r audit.Record) bool {
 			return r.Change == "sign in" && r.Address == "127.0.0.1"
 		})
 	})

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -197,7 +198,7 @@ func TestModernUpstreamsCanAskLegacyClientsForInput_Long(t *testing.T) {
 			string(end.ID) == `"mine"` && strings.Contains(end.wanted(t).Content[0].Text, c.heard) &&
 				!strings.Contains(string(end.Result), "resultType"), string(end.Result))
 	}
-	uses := f.records(audit.Filter{Upstream: "new", Item: "t", Kind: string(audit.KindUse)})
+	uses := f.records(audit.Filter{Upstream: "new", Item: "t", Kind: string(auditrecord.KindUse)})
 	assertThat(t, "one audit record per upstream request", len(uses) == len(u.got("tools/call")), len(uses), len(u.got("tools/call")))
 }
 

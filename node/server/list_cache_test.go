@@ -5,6 +5,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -64,7 +65,7 @@ func TestListsAreCachedUntilTheyExpireOrChange(t *testing.T) {
 	}
 	assertThat(t, "1 tools/list and 3 prompts/list requests at the upstream",
 		listed("tools/list") == 1 && listed("prompts/list") == 3, listed("tools/list"), listed("prompts/list"))
-	uses := f.records(audit.Filter{Upstream: "u", Kind: string(audit.KindUse)})
+	uses := f.records(audit.Filter{Upstream: "u", Kind: string(auditrecord.KindUse)})
 	assertThat(t, "4 use records, and none for cached lists", len(uses) == 4, len(uses))
 
 	f.policy("no", `forbid (principal, action, resource == Tool::"u/closed");`)

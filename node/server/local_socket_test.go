@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -125,7 +126,7 @@ func TestUnixSocketGivesFullAdminRightsOnVotersOnly_Long(t *testing.T) {
 		found := false
 		// Search both voters' audit logs, because the change is recorded by whichever was the leader at the time.
 		for _, voter := range []*fixture{leader, follower} {
-			assertSucceeds(t, voter.audit.Search(t.Context(), audit.Filter{Kind: string(audit.KindAdmin)}, func(r audit.Record) bool {
+			assertSucceeds(t, voter.audit.Search(t.Context(), audit.Filter{Kind: string(auditrecord.KindAdmin)}, func(r audit.Record) bool {
 				found = found || (r.By == want && r.Token == "" && r.Subject == "policy/by-"+n.ID())
 				return true
 			}))

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -132,7 +133,7 @@ func TestUploadsOverTheMemoryBudgetAreRefusedBeforeReachingTheUpstream_Long(t *t
 			t.Errorf("the metrics lack %q", want)
 		}
 	}
-	f.waitFor("an audit record of the refusal", func() bool { return len(f.records(audit.Filter{Agent: "A", Decision: audit.Denied})) > 0 })
+	f.waitFor("an audit record of the refusal", func() bool { return len(f.records(audit.Filter{Agent: "A", Decision: auditrecord.Denied})) > 0 })
 
 	release()
 	if _, body := f.do(rt, f.modern("u", "1", "t", large)); !strings.Contains(body, "done") {
@@ -289,7 +290,7 @@ func TestStalledClientIsCutOffWhenTheMemoryBudgetIsFull_Long(t *testing.T) {
 		go func() { _, _ = rt.RoundTrip(unread) }()
 	}
 	f.waitFor("the end of an unread result", func() bool {
-		return slices.ContainsFunc(f.records(audit.Filter{Kind: string(audit.KindOutcome)}), func(r audit.Record) bool {
+		return slices.ContainsFunc(f.records(audit.Filter{Kind: string(auditrecord.KindOutcome)}), func(r audit.Record) bool {
 			return strings.Contains(r.Error, "less than 32 KiB/s")
 		})
 	})

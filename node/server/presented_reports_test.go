@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -88,7 +89,7 @@ func TestDetailsOfARefusedTokenExchangeAreAuditedButHiddenFromTheCaller(t *testi
 		records := n.admin(http.MethodGet, "/v1/audit?upstream=files&decision=denied", "").body
 		return regexp.MustCompile(`"refusal": ?"[^"]*\\"AADSTS53003`).MatchString(records)
 	})
-	denials := n.records(audit.Filter{Upstream: "files", Decision: audit.Denied})
+	denials := n.records(audit.Filter{Upstream: "files", Decision: auditrecord.Denied})
 	assertThat(t, "a reason with the status and code alone", slices.ContainsFunc(denials, func(r audit.Record) bool {
 		return strings.Contains(r.Reason, "files") && strings.Contains(r.Reason, "status 400, invalid_grant") &&
 			!strings.Contains(r.Reason, "AADSTS")

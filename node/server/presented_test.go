@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/presented"
@@ -35,9 +36,9 @@ func TestEveryNodeExchangesTheCallersTokenForAnUpstreamToken_Long(t *testing.T) 
 		x.assertReaches(name, traded, "bob")
 		x.assertReaches(name, x.traded(helper, traded, ""), "bob")
 	}
-	uses := leader.records(audit.Filter{Upstream: "id-jag", Kind: string(audit.KindUse)})
+	uses := leader.records(audit.Filter{Upstream: "id-jag", Kind: string(auditrecord.KindUse)})
 	isExchange := func(r audit.Record) bool {
-		return r.Method == audit.MethodToken && r.Credential == "id-jag:user/corp#bob"
+		return r.Method == auditrecord.MethodToken && r.Credential == "id-jag:user/corp#bob"
 	}
 	assertThat(t, "a record of the exchange, with the user's credential", slices.ContainsFunc(uses, isExchange), uses)
 	x.assertNoSecretLeaked()

@@ -16,6 +16,7 @@ import (
 
 	"github.com/pires/go-proxyproto"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/config"
 	"github.com/sallyport-gateway/sallyport/transport"
@@ -161,7 +162,7 @@ func TestProxyProtocolSuppliesTheClientAddressAndPort(t *testing.T) {
 	if resp.StatusCode != http.StatusUnauthorized || !strings.HasPrefix(resp.Header.Get("Alt-Svc"), `h3=":443"`) {
 		t.Errorf("status %d, Alt-Svc %q, want 401 and the port 443 from the PROXY header", resp.StatusCode, resp.Header.Get("Alt-Svc"))
 	}
-	if found := f.records(audit.Filter{Decision: audit.Denied}); len(found) != 1 || found[0].Address != "198.51.100.7" {
+	if found := f.records(audit.Filter{Decision: auditrecord.Denied}); len(found) != 1 || found[0].Address != "198.51.100.7" {
 		t.Errorf("denial records = %+v, want one from 198.51.100.7", found)
 	}
 	for _, listener = range []*transport.Server{f.public, f.Node.admin} {
@@ -175,7 +176,7 @@ func TestProxyProtocolSuppliesTheClientAddressAndPort(t *testing.T) {
 		}
 		local.Body.Close()
 	}
-	found := f.records(audit.Filter{Decision: audit.Denied})
+	found := f.records(audit.Filter{Decision: auditrecord.Denied})
 	if !slices.ContainsFunc(found, func(r audit.Record) bool { return r.Address == "" }) {
 		t.Errorf("the audit log has %+v, want a record without an address for the PROXY header that names no client", found)
 	}

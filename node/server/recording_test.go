@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/client"
 	"github.com/sallyport-gateway/sallyport/node/api/spreadsheet"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -198,9 +199,9 @@ func TestSearchOfMuchContentComesInPages(t *testing.T) {
 	t.Parallel()
 	f := launch(t)
 	const records = 300
-	content := audit.Content(bytes.Repeat([]byte("x"), audit.MaxContent))
+	content := auditrecord.Content(bytes.Repeat([]byte("x"), auditrecord.MaxContent))
 	for i := range records {
-		f.audit.Note(audit.Record{ID: fmt.Sprint(i), Kind: audit.KindOutcome, Upstream: "crm", Arguments: content, Result: content})
+		f.audit.Note(audit.Record{ID: fmt.Sprint(i), Kind: auditrecord.KindOutcome, Upstream: "crm", Arguments: content, Result: content})
 	}
 	first, err := f.apiClient(f.owner).SearchAudit(t.Context(), client.AuditQuery{Upstream: "crm", Limit: records})
 	assertSucceeds(t, err)

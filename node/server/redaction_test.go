@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -218,7 +219,7 @@ func TestToolArgumentsAreRedactedBeforeTheyReachTheUpstream(t *testing.T) {
 	resp, body = f.do(rt, f.modern("u", "3", "send", `{"card":"4111 1111 1111 1111"}`))
 	assertResponse(t, resp, body, http.StatusOK, 1006, "redaction never withholds it: the message contains card data")
 	assertThat(t, "no refused call to reach the upstream", len(u.got("tools/call")) == 2)
-	denied := f.records(audit.Filter{Decision: audit.Denied})
+	denied := f.records(audit.Filter{Decision: auditrecord.Denied})
 	assertThat(t, "one denial record that names the redaction",
 		len(denied) == 1 && strings.Contains(denied[0].Reason, "redaction never"), denied)
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -43,7 +44,7 @@ func TestCallsThroughASharedAccountAreAuditedUnderEachCallersName(t *testing.T) 
 	}
 
 	var uses []string
-	for _, r := range s.node.records(audit.Filter{Upstream: "crm", Item: "t", Kind: string(audit.KindUse), Decision: string(audit.Allowed)}) {
+	for _, r := range s.node.records(audit.Filter{Upstream: "crm", Item: "t", Kind: string(auditrecord.KindUse), Decision: string(auditrecord.Allowed)}) {
 		uses = append(uses, r.Agent+","+r.User+","+r.Credential)
 	}
 	assertThat(t, "a record of each caller", slices.Equal(uses, []string{"A,,crm:account", "B,,crm:account", "A,corp#bob,crm:account"}), uses)

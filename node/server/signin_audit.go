@@ -6,6 +6,7 @@ import (
 	"crypto/rand"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/node/forward"
@@ -15,10 +16,10 @@ import (
 func auditRefusedSignIn(log *audit.Log, denials *audit.Denials) func(ctx context.Context, user, reason string) {
 	return func(ctx context.Context, user, reason string) {
 		r := audit.Record{
-			Time: time.Now(), ID: rand.Text(), Kind: audit.KindLogin, User: user, Address: audit.AddressOf(forward.ClientAddress(ctx)),
-			Decision: audit.Denied, Reason: reason, Change: "refuse sign-in", Subject: "user/" + user,
+			Time: time.Now(), ID: rand.Text(), Kind: auditrecord.KindLogin, User: user, Address: audit.AddressOf(forward.ClientAddress(ctx)),
+			Decision: auditrecord.Denied, Reason: reason, Change: "refuse sign-in", Subject: "user/" + user,
 		}
-		if counted, ok := denials.Count(audit.DeniedCaller{Kind: audit.KindLogin}, &r); ok {
+		if counted, ok := denials.Count(audit.DeniedCaller{Kind: auditrecord.KindLogin}, &r); ok {
 			r.Reason = counted
 			log.Note(r)
 		}
@@ -30,7 +31,7 @@ func auditLocalToken(log *audit.Log) func(context.Context, *authserver.AccessTok
 	return func(ctx context.Context, t *authserver.AccessToken) error {
 		origin := cmp.Or(t.Authorization, t.GatewayToken)
 		return log.Append(ctx, audit.Record{
-			ID: rand.Text(), Kind: audit.KindLogin, Agent: t.Agent, User: t.User, Token: origin, Stale: true,
+			ID: rand.Text(), Kind: auditrecord.KindLogin, Agent: t.Agent, User: t.User, Token: origin, Stale: true,
 			Address: audit.AddressOf(forward.ClientAddress(ctx)), Change: "issue local token", Subject: "token/" + origin,
 		})
 	}

@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -75,7 +76,7 @@ func TestTokenEndpointErrorDescriptionIsAuditedButHiddenFromTheCaller(t *testing
 	}
 	var denials []audit.Record
 	waitUntil(t, func() bool {
-		denials = n.records(audit.Filter{Upstream: "files", Decision: audit.Denied})
+		denials = n.records(audit.Filter{Upstream: "files", Decision: auditrecord.Denied})
 		return len(denials) > 0
 	})
 	const wantReason = "the gateway cannot get a token for files (the token endpoint refused: status 400, invalid_scope)"

@@ -16,6 +16,7 @@ import (
 	trace "go.opentelemetry.io/proto/otlp/trace/v1"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -79,7 +80,7 @@ func TestTraceContextReachesTheUpstream(t *testing.T) {
 		`","io.modelcontextprotocol/protocolVersion":"2026-07-28","io.modelcontextprotocol/clientCapabilities":{}}}}`
 	_, answer := f.do(rt, f.post("shop", body, "Mcp-Protocol-Version", "2026-07-28", "Mcp-Method", "tools/call", "Mcp-Name", "sell"))
 	assertThat(t, "the call to succeed", strings.Contains(answer, "done"), answer)
-	records := f.records(audit.Filter{Item: "sell", Kind: string(audit.KindUse)})
+	records := f.records(audit.Filter{Item: "sell", Kind: string(auditrecord.KindUse)})
 	assertThat(t, "one audit record with the trace id", len(records) == 1 && records[0].Trace == traceID, records)
 	f.stop()
 

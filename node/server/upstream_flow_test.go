@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -154,7 +155,7 @@ func TestDisconnectEndsTheWaitForAStalledUpstream(t *testing.T) {
 			}
 		}
 	}
-	for _, use := range f.records(audit.Filter{Kind: string(audit.KindUse)}) {
+	for _, use := range f.records(audit.Filter{Kind: string(auditrecord.KindUse)}) {
 		if use.Method != "tools/call" || use.Item == "t" {
 			continue
 		}
@@ -267,7 +268,7 @@ func TestCallIsRetriedOnceWithANewTokenAfterAnUpstream401_Long(t *testing.T) {
 	f.assertServes(rt, "u")
 	assertThat(t, "2 tokens to be issued", issued.Load() == 2, issued.Load())
 	var generations []uint64
-	for _, r := range f.records(audit.Filter{Kind: string(audit.KindUse)}) {
+	for _, r := range f.records(audit.Filter{Kind: string(auditrecord.KindUse)}) {
 		generations = append(generations, r.Generation)
 	}
 	assertThat(t, "audit records of the generations [0 1 1 0 2], where 0 is the client secret",

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -18,7 +19,7 @@ func TestUsersPagesDoNotShowWhyATokenEndpointFailed(t *testing.T) {
 	p.apply("Upstream", "upstreams/crm", `{"url":"`+p.crm.URL+`/mcp","credential":{"grant":"client_credentials",`+
 		`"tokenURL":"`+endpoint.URL+`","clientID":"gateway","clientSecret":"a secret of the client"}}`)
 	p.call(f, p.token("corp#alice").Token, "t")
-	denial := f.records(audit.Filter{User: "corp#alice", Decision: audit.Denied})[0]
+	denial := f.records(audit.Filter{User: "corp#alice", Decision: auditrecord.Denied})[0]
 	assertThat(t, "the cause in the record", strings.Contains(denial.Reason, "status 502"), denial.Reason)
 
 	b := newBrowser(t, p.idp, f)
@@ -41,7 +42,7 @@ func TestUsersPagesExplainAPolicysDenialButNotAChecksFailure(t *testing.T) {
 	token := p.token("corp#alice").Token
 	p.call(f, token, "t")
 	p.call(f, token, "purge")
-	denial := f.records(audit.Filter{Item: "t", Decision: audit.Denied})[0]
+	denial := f.records(audit.Filter{Item: "t", Decision: auditrecord.Denied})[0]
 	assertThat(t, "the cause in the record", strings.Contains(denial.Reason, "status 502"), denial.Reason)
 
 	b := newBrowser(t, p.idp, f)

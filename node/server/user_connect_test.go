@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -136,7 +137,7 @@ func testDisconnectAppliesOnEveryNode(t *testing.T, p *people, g group) {
 	for _, change := range []string{"connect", "disconnect"} {
 		recorded := 0
 		for _, n := range g.all() {
-			for _, r := range n.records(audit.Filter{Kind: string(audit.KindAdmin)}) {
+			for _, r := range n.records(audit.Filter{Kind: string(auditrecord.KindAdmin)}) {
 				if r.Change == change && r.User == "corp#alice" && r.Subject == "credential/crm:user/corp#alice" {
 					recorded++
 				}

@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -93,7 +94,7 @@ func (p *people) call(n *fixture, token, tool string) (body string) {
 
 // uses returns a node's audit records of calls to the tool "t". It omits attempts that were refused because the node's state was stale.
 func (p *people) uses(n *fixture) []audit.Record {
-	all := n.records(audit.Filter{Agent: "A", Upstream: "crm", Item: "t", Kind: string(audit.KindUse)})
+	all := n.records(audit.Filter{Agent: "A", Upstream: "crm", Item: "t", Kind: string(auditrecord.KindUse)})
 	return slices.DeleteFunc(all, func(r audit.Record) bool {
 		return r.EndedInLink() || strings.Contains(r.Reason, cluster.ErrStale.Error())
 	})

@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/node/access"
 	"github.com/sallyport-gateway/sallyport/node/api"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
@@ -290,7 +291,7 @@ func permitSecretUse(c *cluster.Node, auditLog *audit.Log) func(ctx context.Cont
 			return err
 		}
 		return auditLog.Append(ctx, audit.Record{
-			ID: rand.Text(), Kind: audit.KindUse, Upstream: name, Method: audit.MethodToken, Decision: audit.Allowed, Credential: credential,
+			ID: rand.Text(), Kind: auditrecord.KindUse, Upstream: name, Method: auditrecord.MethodToken, Decision: auditrecord.Allowed, Credential: credential,
 		})
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/callmark"
@@ -197,7 +198,7 @@ func TestRecordsChecksAndPreviewsNameTheWorkload(t *testing.T) {
 	c.assertDenied("notes", c.tokenOf(webJobOnDraft), "main")
 	c.callTool(c.leader, "notes", c.company.access("repo:evil/web", map[string]any{"azp": nil, "repository": "evil/web"}))
 	var got []string
-	for _, r := range c.leader.records(audit.Filter{Kind: string(audit.KindUse), Upstream: "notes"}) {
+	for _, r := range c.leader.records(audit.Filter{Kind: string(auditrecord.KindUse), Upstream: "notes"}) {
 		got = append(got, strings.TrimSpace(fmt.Sprint(r.Decision, " ", r.Workload, " ", r.Claims["ref"])))
 		if r.Agent == "" {
 			continue

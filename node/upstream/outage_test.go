@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -34,7 +33,7 @@ func TestRefreshTokenOfAGoogleSignInIsTreatedAsNonRotating(t *testing.T) {
 	}
 	f := newFixture(t)
 	f.must(&raftfsm.PutIdentityProvider{Provider: raftfsm.IdentityProvider{Name: "corp", Issuer: c.Issuer}})
-	if got := credentialProfile(f.store.Read(), c).Reuse; got.Rule != provider.NonRotating {
+	if got := credentialProfile(f.store.Read(), c).Reuse; got.Rule != raftfsm.ReuseNonRotating {
 		t.Errorf("a sign-in at Google has the reuse rule %s, want non-rotating", got)
 	}
 }

@@ -182,7 +182,7 @@ place, because a copy that you make lacks the newest records.
 			failed = errors.Join(failed, found.CheckCopiedSince(time.Now(), retention))
 		}
 		if deletion := found.YoungestDeletion; retention > 0 {
-			failed = errors.Join(failed, deletion.Check(found.Node, retention))
+			failed = errors.Join(failed, found.CheckRetention(retention))
 		} else if !deletion.Time.IsZero() {
 			note(c, "node %s has deleted records at an age of %.1f days: pass --retention to check that it should have", found.Node,
 				deletion.Time.Sub(deletion.Before).Hours()/24)

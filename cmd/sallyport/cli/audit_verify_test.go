@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
@@ -28,7 +29,7 @@ func TestAuditVerifyReportsPrematurelyDeletedRecords(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	afterAWeek := audit.Deletion{Time: time.Now(), Before: time.Now().Add(-7 * 24 * time.Hour)}
+	afterAWeek := auditrecord.Deletion{Time: time.Now(), Before: time.Now().Add(-7 * 24 * time.Hour)}
 	answerWith(t, wire.List[wire.AuditHead]{Items: []*wire.AuditHead{{Node: "e", Chain: chain.String(), YoungestDeletion: afterAWeek}}})
 	for _, c := range []struct {
 		flags  string
@@ -73,7 +74,7 @@ func TestAuditVerifyDistinguishesNodesWithTheSameName_Long(t *testing.T) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { _ = log.Close() })
-		err = log.Append(t.Context(), audit.Record{ID: dir, Kind: audit.KindUse})
+		err = log.Append(t.Context(), audit.Record{ID: dir, Kind: auditrecord.KindUse})
 		chain, failed := log.Head()
 		if err := errors.Join(err, failed); err != nil {
 			t.Fatal(err)

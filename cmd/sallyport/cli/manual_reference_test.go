@@ -30,7 +30,7 @@ const generatedMark = "<!-- The rest of this page is generated from the code by 
 
 // The manual's reference pages are generated from the code, and must be up to date. With UPDATE_DOCS set, the test rewrites them.
 func TestManualReference(t *testing.T) {
-	auditComments := fieldComments(t, repository+"/node/audit")
+	auditComments := fieldComments(t, repository+"/node/api/auditrecord")
 	for name, generated := range map[string]string{
 		"reference/commands.md":  commandReference(),
 		"reference/resources.md": resourceReference(t),

@@ -7,7 +7,6 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/keys/vault"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -122,7 +121,7 @@ func (s *Source) problem() string {
 	case s.Vault == nil && (s.Env == "") != (s.File == ""):
 	case s.Vault == nil || s.Env != "" || s.File != "":
 		return "valueFrom must have exactly one of env, file and vault"
-	case !vault.ValidPath(s.Vault.Path):
+	case !raftfsm.ValidVaultPath(s.Vault.Path):
 		return "valueFrom.vault.path is not a Vault path: " + vaultPathForm
 	case s.Vault.Key == "" || len(s.Vault.Key) > 256 || !printable(s.Vault.Key):
 		return "valueFrom.vault.key must be 1 to 256 printable characters"
@@ -140,7 +139,7 @@ func (s *ClusterSpec) validateSecretPaths(p *Problems) {
 			p.add(at, "has no paths: list at least one")
 		}
 		for i, path := range paths {
-			if !vault.ValidPath(path) {
+			if !raftfsm.ValidVaultPath(path) {
 				p.add(fmt.Sprintf("%s/%d", at, i), "%q is not a Vault path: %s", path, vaultPathForm)
 			}
 		}

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/sallyport-gateway/sallyport/node/keys/vault"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 func TestInvalidSecretRefsAreRefused(t *testing.T) {
@@ -66,7 +66,7 @@ func FuzzSecretRef(f *testing.F) {
 			return
 		}
 		shown, err := s.MarshalJSON()
-		if err != nil || again.UnmarshalJSON(shown) != nil || *again.Ref() != *s.Ref() || !vault.ValidPath(s.Ref().Path) {
+		if err != nil || again.UnmarshalJSON(shown) != nil || *again.Ref() != *s.Ref() || !raftfsm.ValidVaultPath(s.Ref().Path) {
 			t.Errorf("%s encodes as %s (err %v), want the same valid reference", text, shown, err)
 		}
 	})

@@ -11,7 +11,6 @@ import (
 	jsonv2 "github.com/go-json-experiment/json"
 	"github.com/go-json-experiment/json/jsontext"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -146,7 +145,7 @@ func (r Reuse) canonical() string {
 	if r == "" {
 		return ""
 	}
-	rule, err := provider.ParseReuse(string(r))
+	rule, err := raftfsm.ParseReuse(string(r))
 	if err != nil {
 		return string(r)
 	}
@@ -154,7 +153,7 @@ func (r Reuse) canonical() string {
 }
 
 func (r Reuse) validate(at string, p *Problems) {
-	if _, err := provider.ParseReuse(string(r)); r != "" && err != nil {
+	if _, err := raftfsm.ParseReuse(string(r)); r != "" && err != nil {
 		p.add(at, "%s", err)
 	}
 }

@@ -12,8 +12,8 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/keyformat"
 	"github.com/sallyport-gateway/sallyport/internal/masking"
-	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -63,7 +63,7 @@ func (s *UpstreamSpec) clearKeys() (keys []clearKey) {
 }
 
 func isKeyHeader(name, value string) bool {
-	return redaction.HasKnownKey(value) || (keyHeader.MatchString(name) && !idHeader.MatchString(name) && masking.LooksRandom(value))
+	return keyformat.Contains(value) || (keyHeader.MatchString(name) && !idHeader.MatchString(name) && masking.LooksRandom(value))
 }
 
 // judgeSegment reports whether a segment of the path may be a key, and whether it is recognized as one.
@@ -73,7 +73,7 @@ func (s *UpstreamSpec) judgeSegment(previous, segment string) (isSuspected, isRe
 	switch {
 	case !keySegment.MatchString(value) || slices.Contains(namesOf(c.Path), value):
 		return false, false
-	case redaction.HasKnownKey(value):
+	case keyformat.Contains(value):
 		return true, true
 	case !masking.LooksRandom(value):
 		return false, false

@@ -4,7 +4,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/internal/openapi"
-	"github.com/sallyport-gateway/sallyport/node/restapi"
+	"github.com/sallyport-gateway/sallyport/internal/restapi"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 

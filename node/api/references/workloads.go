@@ -6,9 +6,9 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -114,7 +114,7 @@ func (c *checker) mistakenLabel(name string) string {
 			continue
 		case slices.Contains(p.Attributes, name):
 			return fmt.Sprintf(mistake+"remove it from spec.claims.attributes there", name, p.Name)
-		case person.IsKeptClaim(name, nil) && !c.isLabelOfAnAgent(name):
+		case workloadclaim.IsKept(name, nil) && !c.isLabelOfAnAgent(name):
 			return fmt.Sprintf(mistake+"give it to an agent", name, p.Name)
 		}
 	}

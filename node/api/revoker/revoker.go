@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster/revocation"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -43,8 +44,8 @@ func (n *Revoker) Revoke(ctx context.Context, e wire.RevokeRequest) (wire.Ended,
 	r.IsRoutine = e.IsRoutine
 	out := wire.Ended{ID: r.ID, Recorded: true}
 	e.Record.ID = "ad-" + strings.ToLower(rand.Text()[:16])
-	e.Record.Kind = audit.KindAdmin
-	e.Record.Decision = audit.Allowed
+	e.Record.Kind = auditrecord.KindAdmin
+	e.Record.Decision = auditrecord.Allowed
 	e.Record.Subject = string(e.Kind) + "/" + e.Subject
 	e.Record.Change = cmp.Or(e.Record.Change, "revoke")
 	e.Record.Reason = e.Reason

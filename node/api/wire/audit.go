@@ -3,14 +3,14 @@ package wire
 import (
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // PathAudit is the path for searching and following the audit log.
 const PathAudit = "/v1/audit"
 
 // AuditRecord is one entry of the audit log.
-type AuditRecord = audit.Record
+type AuditRecord = auditrecord.Record
 
 // AuditList is the result of an audit search, oldest record first.
 type AuditList struct {
@@ -28,7 +28,7 @@ type AuditList struct {
 }
 
 // MergeCalls returns one record for each request, with the fields of its outcome.
-func (l AuditList) MergeCalls() []AuditRecord { return audit.MergeCalls(l.Records) }
+func (l AuditList) MergeCalls() []AuditRecord { return auditrecord.MergeCalls(l.Records) }
 
 // AuditHead is the checkpoint of one node's audit hash chain that is stored in the replicated state.
 type AuditHead struct {
@@ -46,7 +46,7 @@ type AuditHead struct {
 	// Deleted holds the checkpoints from before Since, which a log must contain only if it has records that old.
 	Deleted []PastAuditHead `json:"deleted,omitempty"`
 	// YoungestDeletion is the deletion that took the youngest records.
-	YoungestDeletion audit.Deletion `json:"youngestDeletion,omitzero"`
+	YoungestDeletion auditrecord.Deletion `json:"youngestDeletion,omitzero"`
 }
 
 // PastAuditHead is an earlier checkpoint of a node's audit hash chain.

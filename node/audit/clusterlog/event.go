@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -53,9 +54,9 @@ func (e *Events) AuthorRevoked(c raftfsm.Command, author string) {
 	if !ok {
 		r.Change = strings.TrimPrefix(raftfsm.CommandName(c), "*raftfsm.")
 	}
-	r.Kind = audit.KindAdmin
+	r.Kind = auditrecord.KindAdmin
 	r.Token = author
-	r.Decision = audit.Denied
+	r.Decision = auditrecord.Denied
 	r.Reason = raftfsm.ErrAuthorRevoked.Error()
 	e.log.Warn("rejected a change that was requested with a revoked admin token", "token", author, "change", r.Change, "subject", r.Subject)
 	e.write(raftfsm.CommandName(c), false, []audit.Record{r}, nil)
@@ -63,7 +64,7 @@ func (e *Events) AuthorRevoked(c raftfsm.Command, author string) {
 
 // RolledBack audits that the leader has secured a state that was marked as rolled back.
 func (e *Events) RolledBack(keptTokens bool) {
-	r := audit.Record{Kind: audit.KindNode, Change: "roll back", Subject: "state", Reason: "tokens are revoked"}
+	r := audit.Record{Kind: auditrecord.KindNode, Change: "roll back", Subject: "state", Reason: "tokens are revoked"}
 	if keptTokens {
 		r.Reason = "tokens are kept"
 	}
@@ -109,7 +110,7 @@ func orphaned(commit cluster.Commit) (records []audit.Record) {
 		}
 		for a := range view.AgentsOwnedBy(id) {
 			records = append(records, audit.Record{
-				Kind: audit.KindRevocation, Agent: a.Name, User: a.Owner, Change: "orphan", Subject: "agent/" + a.Name, Reason: "its owner has left",
+				Kind: auditrecord.KindRevocation, Agent: a.Name, User: a.Owner, Change: "orphan", Subject: "agent/" + a.Name, Reason: "its owner has left",
 			})
 		}
 	}
@@ -121,40 +122,40 @@ func orphaned(commit cluster.Commit) (records []audit.Record) {
 func eventOf(c raftfsm.Command) (r audit.Record, ok bool) {
 	switch c := c.(type) {
 	case *raftfsm.PutSession:
-		return audit.Record{Kind: audit.KindLogin, User: c.User.ID, Change: "sign in", Subject: "session/" + c.Session.ID}, true
+		return audit.Record{Kind: auditrecord.KindLogin, User: c.User.ID, Change: "sign in", Subject: "session/" + c.Session.ID}, true
 	case *raftfsm.EndSession:
-		return audit.Record{Kind: audit.KindLogin, Change: "sign out", Subject: "session/" + c.ID}, true
+		return audit.Record{Kind: auditrecord.KindLogin, Change: "sign out", Subject: "session/" + c.ID}, true
 	case *raftfsm.PutCode:
 		a := c.Code.Authorization
 		return audit.Record{
-			Kind: audit.KindLogin, User: a.User, Agent: a.Agent, Change: "let in", Subject: "authorization/" + a.ID, Reason: a.ClientName,
+			Kind: auditrecord.KindLogin, User: a.User, Agent: a.Agent, Change: "let in", Subject: "authorization/" + a.ID, Reason: a.ClientName,
 		}, true
 	case *raftfsm.AdmitNode:
 		return audit.Record{
-			Kind: audit.KindNode, Change: "join", Subject: "node/" + c.Node.ID,
+			Kind: auditrecord.KindNode, Change: "join", Subject: "node/" + c.Node.ID,
 			Reason: fmt.Sprintf("as %s in %s, by join token %s", c.Node.Role, c.Node.Region, c.TokenID),
 		}, true
 	case *raftfsm.RemoveNode:
-		return audit.Record{Kind: audit.KindNode, Change: "remove", Subject: "node/" + c.ID, Reason: c.By}, true
+		return audit.Record{Kind: auditrecord.KindNode, Change: "remove", Subject: "node/" + c.ID, Reason: c.By}, true
 	case *raftfsm.PutKeyring:
 		var ids []string
 		for _, k := range c.Keyring.Keys {
 			ids = append(ids, fmt.Sprint(k.ID))
 		}
 		why := fmt.Sprintf("keys %s, of which %d seals, for %d nodes", strings.Join(ids, ", "), c.Keyring.Primary, len(c.Keyring.Wrapped))
-		return audit.Record{Kind: audit.KindKey, Change: "put", Subject: "keyring/" + c.Keyring.Name, Reason: why}, true
+		return audit.Record{Kind: auditrecord.KindKey, Change: "put", Subject: "keyring/" + c.Keyring.Name, Reason: why}, true
 	case *raftfsm.PutSigningKey:
-		r := audit.Record{Kind: audit.KindKey, Change: "put", Subject: "signing key/" + c.Key.ID}
+		r := audit.Record{Kind: auditrecord.KindKey, Change: "put", Subject: "signing key/" + c.Key.ID}
 		if c.ReplacesAll {
 			r.Reason = "the earlier keys were withdrawn"
 		}
 		return r, true
 	case *raftfsm.PutCluster:
-		return audit.Record{Kind: audit.KindKey, Change: "put", Subject: "certificate authority"}, true
+		return audit.Record{Kind: auditrecord.KindKey, Change: "put", Subject: "certificate authority"}, true
 	case *raftfsm.Revoke:
 		v := c.Revocation
 		return audit.Record{
-			Kind: audit.KindRevocation, Change: "revoke", Subject: string(v.Kind) + "/" + v.Subject,
+			Kind: auditrecord.KindRevocation, Change: "revoke", Subject: string(v.Kind) + "/" + v.Subject,
 			Reason: strings.TrimSpace(v.Reason + " by " + v.By),
 		}, true
 	}

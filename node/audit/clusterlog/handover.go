@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/copier"
 )
@@ -19,7 +20,7 @@ func (l *Log) HandOver(ctx context.Context, isLeaving bool) error {
 	if !l.copier.HasKeeper() {
 		return nil
 	}
-	stop := audit.Record{ID: rand.Text(), Kind: audit.KindNode, Change: audit.ChangeStop, Subject: "node/" + l.node}
+	stop := audit.Record{ID: rand.Text(), Kind: auditrecord.KindNode, Change: audit.ChangeStop, Subject: "node/" + l.node}
 	if isLeaving {
 		stop.Reason = "to leave the cluster"
 	}

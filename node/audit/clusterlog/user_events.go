@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -28,7 +29,7 @@ func (e *Events) userEvents(commit cluster.Commit, address string) iter.Seq[audi
 	}
 	return func(yield func(audit.Record) bool) {
 		for user := range users {
-			base := audit.Record{Kind: audit.KindUser, User: user, Subject: "user/" + user, Reason: cause, Address: address}
+			base := audit.Record{Kind: auditrecord.KindUser, User: user, Subject: "user/" + user, Reason: cause, Address: address}
 			for _, r := range append(accessChange(base, before, after), e.groupChanges(base, before, after)...) {
 				if !yield(r) {
 					return
@@ -64,12 +65,12 @@ func (e *Events) groupChanges(base audit.Record, before, after raftfsm.View) (re
 	// At the zero time no groups have expired. A sign-in after a long absence is thus compared with the sign-in before it.
 	old := e.factsOf(before, base.User, time.Time{}).Groups
 	current := e.factsOf(after, base.User, time.Time{}).Groups
-	base.Change = audit.ChangeLeave
+	base.Change = auditrecord.ChangeLeave
 	for groups := range slices.Chunk(without(old, current), groupsPerRecord) {
 		base.Groups = groups
 		records = append(records, base)
 	}
-	base.Change = audit.ChangeJoin
+	base.Change = auditrecord.ChangeJoin
 	for groups := range slices.Chunk(without(current, old), groupsPerRecord) {
 		base.Groups = groups
 		records = append(records, base)

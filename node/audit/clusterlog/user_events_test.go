@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -34,7 +35,7 @@ func newDirectory(t *testing.T, provider raftfsm.IdentityProvider) directory {
 func (d directory) commit(commands ...raftfsm.Command) (records []string) {
 	d.events.Append = func(all iter.Seq[audit.Record], _ bool) error {
 		for r := range all {
-			if r.Kind == audit.KindUser || r.Kind == audit.KindRevocation {
+			if r.Kind == auditrecord.KindUser || r.Kind == auditrecord.KindRevocation {
 				records = append(records, strings.TrimSpace(r.User+" "+r.Change+" "+strings.Join(r.Groups, ",")))
 			}
 		}

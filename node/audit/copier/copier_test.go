@@ -12,6 +12,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/seedtest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -223,7 +224,7 @@ func TestRecentStopShowsThatASilentNodesCopyIsComplete(t *testing.T) {
 		w := newWorld(t)
 		a, edge := w.join("a", raftfsm.RoleVoter), w.join("e", raftfsm.RoleEdge)
 		w.pass(time.Second)
-		w.check(edge.Own.Append(t.Context(), audit.Record{Kind: audit.KindNode, Change: audit.ChangeStop}))
+		w.check(edge.Own.Append(t.Context(), audit.Record{Kind: auditrecord.KindNode, Change: audit.ChangeStop}))
 		w.check(edge.HandOver(t.Context(), false))
 		for _, isRecent := range []bool{true, false} {
 			gap := a.Gap(Absence{Node: edge.Node, Why: errSilent}, time.Time{}, time.Time{})

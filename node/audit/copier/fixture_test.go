@@ -15,6 +15,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/rpc"
 	"github.com/sallyport-gateway/sallyport/internal/testing/storetest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -138,7 +139,7 @@ func (n *testNode) CloseIdleConnections() {}
 // write appends records of calls, without reporting them.
 func (n *testNode) write(records ...audit.Record) {
 	for _, r := range records {
-		r.Kind = audit.KindUse
+		r.Kind = auditrecord.KindUse
 		n.w.check(n.Own.Append(n.w.Context(), r))
 	}
 }

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -67,7 +68,7 @@ func (f *fixture) must(err error) {
 func (f *fixture) write(ids ...string) {
 	f.Helper()
 	for _, id := range ids {
-		f.must(f.Audit.Append(f.Context(), audit.Record{ID: id, Kind: audit.KindUse, Agent: "A"}))
+		f.must(f.Audit.Append(f.Context(), audit.Record{ID: id, Kind: auditrecord.KindUse, Agent: "A"}))
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -59,7 +60,7 @@ func BenchmarkTenMillionRecords(b *testing.B) {
 			counting, batch = counting+time.Since(began), batch[:0]
 		}
 	}
-	write(b, totals.log, audit.Record{Kind: audit.KindNode})
+	write(b, totals.log, audit.Record{Kind: auditrecord.KindNode})
 	totals.state.Position = totals.log.End()
 	if err := totals.save(); err != nil {
 		b.Fatal(err)

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -94,14 +95,14 @@ func newState(from audit.Position) *state {
 // figuresOf returns what a record counts for, and whether it ends a call. Calls count when they are decided, and failures and durations
 // when they end, like the records that audit.OnlyCalls and audit.OnlyFailures select.
 func (open openCalls) figuresOf(e *entry) (add Figures, ended bool) {
-	isUse, isCall := string(e.kind) == string(audit.KindUse), audit.IsCall(string(e.method))
-	ended = isCall && string(e.kind) == string(audit.KindOutcome)
+	isUse, isCall := string(e.kind) == string(auditrecord.KindUse), auditrecord.IsCall(string(e.method))
+	ended = isCall && string(e.kind) == string(auditrecord.KindOutcome)
 	switch {
-	case isUse && string(e.decision) == audit.Denied:
-		if !audit.IsStreamOrList(string(e.method)) {
-			add.Denied = audit.CountDenials(e.reason)
+	case isUse && string(e.decision) == auditrecord.Denied:
+		if !auditrecord.IsStreamOrList(string(e.method)) {
+			add.Denied = auditrecord.CountDenials(e.reason)
 		}
-	case isUse && string(e.decision) == audit.Asked:
+	case isUse && string(e.decision) == auditrecord.Asked:
 		add.Asked = 1
 	case isUse && isCall && !open[xxhash.Sum64(e.id)]:
 		if len(open) >= maxOpen { // crashes leave calls without an outcome
@@ -109,7 +110,7 @@ func (open openCalls) figuresOf(e *entry) (add Figures, ended bool) {
 		}
 		add.Allowed, open[xxhash.Sum64(e.id)] = 1, true
 	case ended:
-		if delete(open, xxhash.Sum64(e.id)); audit.IsFailure(string(e.status)) {
+		if delete(open, xxhash.Sum64(e.id)); auditrecord.IsFailure(string(e.status)) {
 			add.Failed = 1
 		}
 	}

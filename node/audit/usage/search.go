@@ -69,7 +69,7 @@ func CountRecords(ctx context.Context, search Search, q Query) (Merged, error) {
 		}
 		if f.IsFull(page) {
 			reached = page[0].Time
-			f.Before = page[0].Cursor()
+			f.Before = audit.CursorOf(page[0])
 			f.Until = reached.Add(time.Nanosecond) // older nodes skip newer blocks by this time, and not by the cursor
 			continue
 		}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -53,11 +54,11 @@ func call(id, names, status string, ago time.Duration) []audit.Record {
 	n := strings.SplitN(names, " ", 3)
 	use := audit.Record{Time: time.Now().Add(-ago), ID: id, Agent: n[0], Upstream: n[1], Method: "tools/call", Item: n[2]}
 	outcome := use
-	use.Kind = audit.KindUse
-	use.Decision = audit.Allowed
+	use.Kind = auditrecord.KindUse
+	use.Decision = auditrecord.Allowed
 	use.Policies = []string{"a]", `b"`}
 	use.Arguments = json.RawMessage(`{"x":1,"agent":"other","decision":"denied","status":"error"}`)
-	outcome.Kind = audit.KindOutcome
+	outcome.Kind = auditrecord.KindOutcome
 	outcome.Status = status
 	outcome.Micros = 20_000
 	return []audit.Record{use, outcome}
@@ -65,7 +66,7 @@ func call(id, names, status string, ago time.Duration) []audit.Record {
 
 func denial(names, reason string) audit.Record {
 	r := call("d", names, "", 0)[0]
-	r.Decision = audit.Denied
+	r.Decision = auditrecord.Denied
 	r.Reason = reason
 	r.Arguments = nil
 	return r
@@ -104,7 +105,7 @@ func TestUsageTotalsMatchTheCallsInTheAuditLog(t *testing.T) {
 		read[0].Method = "resources/read"
 		read[1].Method = "resources/read"
 		asked := denial("b erp pay", "")
-		asked.Decision = audit.Asked
+		asked.Decision = auditrecord.Asked
 		write(t, l, slices.Concat(
 			repeated[:1], repeated, list, read, call("4", `a crm "é\`, "tool_error", 0), call("5", "b erp pay", "cancelled", 2*time.Hour),
 			call("6", "b erp pay", "upstream_error", 72*time.Hour), call("7", "b erp pay", "ok", 31*24*time.Hour),
@@ -112,7 +113,7 @@ func TestUsageTotalsMatchTheCallsInTheAuditLog(t *testing.T) {
 			[]audit.Record{
 				asked, denial("a erp pay", "no; 7 more refused calls are not recorded one by one"),
 				denial("a  ", "2 more refused calls are not recorded one by one"),
-				{Kind: audit.KindAdmin, Decision: audit.Denied},
+				{Kind: auditrecord.KindAdmin, Decision: auditrecord.Denied},
 			},
 		)...)
 		for _, c := range []struct {
@@ -344,7 +345,7 @@ func TestDeniedListsAndStreamsDoNotCountAsCalls(t *testing.T) {
 			r := denial("a crm get", "no")
 			r.User = "ada"
 			r.Method = method
-			if reason, ok := denials.Count(audit.DeniedCaller{Kind: audit.KindUse, Agent: "a"}, &r); ok {
+			if reason, ok := denials.Count(audit.DeniedCaller{Kind: auditrecord.KindUse, Agent: "a"}, &r); ok {
 				r.Reason = reason
 				write(t, l, r)
 			}

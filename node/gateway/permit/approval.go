@@ -13,6 +13,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -210,7 +211,7 @@ func (s approvalStep) findOrAsk(ctx context.Context) (*raftfsm.Approval, error) 
 	if err != nil {
 		return nil, s.fail("", err)
 	}
-	asked := s.newRecord(audit.Asked)
+	asked := s.newRecord(auditrecord.Asked)
 	asked.Approval = id
 	asked.Reason = "the call needs " + policy.DescribeApprovers(s.approvers)
 	if err := cfg.Auditor.recordUse(filing, asked); err != nil {

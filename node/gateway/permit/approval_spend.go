@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
@@ -51,9 +52,9 @@ func (p *Permit) SpendApproval(ctx context.Context) error {
 	}
 	var reason string
 	reason, held.failure = a.approvalFailure(p.req, err)
-	record := a.cfg.Auditor.newRecord(p.req, p.record.Trace, audit.Denied, policy.Decision{})
+	record := a.cfg.Auditor.newRecord(p.req, p.record.Trace, auditrecord.Denied, policy.Decision{})
 	record.Approval = held.use.ID
-	a.cfg.Auditor.appendDenial(audit.DeniedCaller{Kind: audit.KindUse, Agent: record.Agent}, record, reason)
+	a.cfg.Auditor.appendDenial(audit.DeniedCaller{Kind: auditrecord.KindUse, Agent: record.Agent}, record, reason)
 	return held.failure
 }
 

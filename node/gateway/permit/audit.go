@@ -13,10 +13,11 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 )
 
@@ -49,13 +50,13 @@ type Auditor struct {
 
 func (a *Auditor) newRecord(req *pipeline.Request, trace, verdict string, decision policy.Decision) audit.Record {
 	r := audit.Record{
-		Time: time.Now(), ID: rand.Text(), Kind: audit.KindUse,
+		Time: time.Now(), ID: rand.Text(), Kind: auditrecord.KindUse,
 		Agent: req.Caller.Agent.Name, User: req.Caller.UserID(), Act: req.Caller.Act, Token: req.Caller.Token,
 		Address: audit.AddressOf(req.Client.AuditAddr), Upstream: req.Upstream.Name, Method: req.Method(), Era: req.Client.Era,
 		Decision: verdict, Policies: decision.Policies[:min(len(decision.Policies), maxRecordedPolicies)], Shadow: decision.Shadow,
 		Trace: trace, ClientName: req.Client.Name(),
 	}
-	r.SetWorkload(req.Caller.Workload)
+	r.SetWorkload(req.Caller.Workload.ID(), req.Caller.Workload.ClaimsJSON())
 	if g := decision.Guarding; g != nil && g.Earlier != nil {
 		r.After = g.Earlier.Item.String()
 	}
@@ -80,8 +81,8 @@ func (a *Auditor) newRecord(req *pipeline.Request, trace, verdict string, decisi
 		r.ArgumentsSHA256 = sha256.Sum256(m.Arguments)
 	}
 	// The arguments of a refused call are omitted, because they have not been redacted.
-	if a.RecordArguments && verdict == audit.Allowed && len(m.Arguments) <= audit.MaxContent {
-		r.Arguments = audit.Content(arguments.text)
+	if a.RecordArguments && verdict == auditrecord.Allowed && len(m.Arguments) <= auditrecord.MaxContent {
+		r.Arguments = auditrecord.Content(arguments.text)
 	}
 	return r
 }
@@ -107,7 +108,7 @@ func (d *Authorized) newRecord(verdict string) audit.Record {
 
 // RecordStream audits a client's stream at /mcp. The stream uses no credential, so it does not wait for the write.
 func (d *Authorized) RecordStream() {
-	r := d.newRecord(audit.Allowed)
+	r := d.newRecord(auditrecord.Allowed)
 	d.authority.cfg.Auditor.Log.Note(r)
 	d.out.Outcome.RecordID = r.ID
 	d.out.Outcome.IsUse = true
@@ -115,7 +116,7 @@ func (d *Authorized) RecordStream() {
 
 // newDenial returns the record of a refusal. Its JSON-RPC error code decides whether the user's list of calls shows the reason.
 func (d *Authorized) newDenial(code int) audit.Record {
-	r := d.newRecord(audit.Denied)
+	r := d.newRecord(auditrecord.Denied)
 	if code != 0 {
 		r.Code = strconv.Itoa(code)
 	}
@@ -148,16 +149,16 @@ func (d *Authorized) newRefusedDenial(code int, refusal string) audit.Record {
 // recordOverLimit audits a call that a limit has refused.
 func (d *Authorized) recordOverLimit(code int, cause error) {
 	r := d.newDenial(code)
-	d.appendDenialOf(audit.DeniedCaller{Kind: audit.KindUse, Agent: r.Agent, IsOverLimit: true}, r, cause.Error())
+	d.appendDenialOf(audit.DeniedCaller{Kind: auditrecord.KindUse, Agent: r.Agent, IsOverLimit: true}, r, cause.Error())
 }
 
 func (d *Authorized) appendDenial(r audit.Record, reason string) {
-	d.appendDenialOf(audit.DeniedCaller{Kind: audit.KindUse, Agent: r.Agent}, r, reason)
+	d.appendDenialOf(audit.DeniedCaller{Kind: auditrecord.KindUse, Agent: r.Agent}, r, reason)
 }
 
 func (d *Authorized) appendDenialOf(who audit.DeniedCaller, r audit.Record, reason string) {
 	// A refused call gets no outcome record, so this one has its duration. The wait for an approver is not the gateway's time.
-	if audit.IsCall(r.Method) && r.Approval == "" && !d.out.Outcome.IsUse {
+	if auditrecord.IsCall(r.Method) && r.Approval == "" && !d.out.Outcome.IsUse {
 		r.Micros = r.Time.Sub(d.req.Began).Microseconds()
 	}
 	d.out.Outcome.IsDenialCounted = true
@@ -171,22 +172,22 @@ func (d *Authorized) appendDenialOf(who audit.DeniedCaller, r audit.Record, reas
 // is the name in the request's path.
 func (a *Auditor) RecordInvalidToken(req *pipeline.Request, upstream string, cause error) {
 	r := audit.Record{
-		Time: time.Now(), ID: rand.Text(), Kind: audit.KindUse, Decision: audit.Denied, Code: strconv.Itoa(mcp.CodeDenied),
+		Time: time.Now(), ID: rand.Text(), Kind: auditrecord.KindUse, Decision: auditrecord.Denied, Code: strconv.Itoa(mcp.CodeDenied),
 		Address: audit.AddressOf(req.Client.AuditAddr), Upstream: pipeline.Truncate(upstream, 64), Method: req.HTTPMethod,
 		ClientName: req.Client.Name(),
 	}
-	who := audit.DeniedCaller{Kind: audit.KindUse}
+	who := audit.DeniedCaller{Kind: auditrecord.KindUse}
 	if known, ok := errors.AsType[*identity.RefusedError](cause); ok {
 		r.Agent = known.Agent
 		r.User = known.User
 		r.Token = known.Token
-		r.SetWorkload(known.Workload)
+		r.SetWorkload(known.Workload.ID(), known.Workload.ClaimsJSON())
 		who.Token = known.Token
 		// Any customer of a platform can have it issue new tokens without end, so workloads share allowances: one for each agent, and one
 		// for all workloads that no agent lists.
 		if known.Workload != nil {
 			who.Agent = known.Agent
-			who.Token = known.Workload.Claim(person.ClaimProvider) + " token"
+			who.Token = known.Workload.Claim(workloadclaim.Provider) + " token"
 		}
 	}
 	a.appendDenial(who, r, cause.Error())
@@ -211,7 +212,7 @@ func (a *Auditor) RecordOutcome(req *pipeline.Request, outcome *pipeline.Outcome
 	}
 	now := time.Now()
 	r := audit.Record{
-		Time: now, ID: outcome.RecordID, Kind: audit.KindOutcome, Agent: req.Caller.Agent.Name, User: req.Caller.UserID(),
+		Time: now, ID: outcome.RecordID, Kind: auditrecord.KindOutcome, Agent: req.Caller.Agent.Name, User: req.Caller.UserID(),
 		Address: audit.AddressOf(req.Client.AuditAddr), Upstream: req.Upstream.Name, Method: req.Method(),
 		Redactions: outcome.Redactions, Status: string(cmp.Or(outcome.Status, pipeline.OK)), Code: outcome.Code,
 		Error: pipeline.Truncate(outcome.Problem, maxRecordedText), Micros: now.Sub(req.Began).Microseconds(), Bytes: bytes,

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -125,14 +126,14 @@ func (p *Permit) runInputChecks(ctx context.Context, inputResponses jsontext.Val
 	if outcome.Refusal == nil && !containsAll(p.approvers, outcome.Approvers) {
 		outcome.Refusal = &check.Error{Message: "a check asks for an approval, which a call cannot get once it is running"}
 	}
-	record := a.cfg.Auditor.newRecord(p.req, p.record.Trace, audit.Allowed, policy.Decision{})
+	record := a.cfg.Auditor.newRecord(p.req, p.record.Trace, auditrecord.Allowed, policy.Decision{})
 	record.Method = "response"
 	record.Checks = outcome.Notes
 	if outcome.Refusal == nil {
 		return redaction.MaskLiterals(outcome.Hide), a.cfg.Auditor.recordUse(ctx, record)
 	}
-	record.Decision = audit.Denied
-	a.cfg.Auditor.appendDenial(audit.DeniedCaller{Kind: audit.KindUse, Agent: record.Agent}, record, outcome.Refusal.Error())
+	record.Decision = auditrecord.Denied
+	a.cfg.Auditor.appendDenial(audit.DeniedCaller{Kind: auditrecord.KindUse, Agent: record.Agent}, record, outcome.Refusal.Error())
 	return nil, outcome.Refusal
 }
 

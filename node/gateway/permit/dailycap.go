@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/dailycap"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -39,7 +39,7 @@ func (d *Authorized) chargeDailyCaps(ctx context.Context) (err error) {
 func (d *Authorized) dailyCaps() ([]raftfsm.CapKey, *dailycap.Call) {
 	req := d.req
 	tool := ""
-	if !audit.IsCall(req.Method()) {
+	if !auditrecord.IsCall(req.Method()) {
 		return nil, nil
 	}
 	if req.Is("tools/call") {

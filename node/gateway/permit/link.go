@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -79,7 +80,7 @@ func (signInError) Unwrap() error   { return upstream.ErrConnect }
 // recordLink audits a request that ends in a link before it has a credential. refusal is the token endpoint's answer, or "".
 func (d *Authorized) recordLink(cause error, refusal string) {
 	r := d.newRefusedDenial(mcp.CodeConnectNeeded, refusal)
-	who := audit.DeniedCaller{Kind: audit.KindUse, Agent: r.Agent}
+	who := audit.DeniedCaller{Kind: auditrecord.KindUse, Agent: r.Agent}
 	if isUsersRequest(d.req) { // a paused user's lists go to all servers at once, and so share one allowance
 		who.LinkTo = r.Upstream
 	}

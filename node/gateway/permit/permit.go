@@ -12,6 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/assertion"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/dailycap"
@@ -102,7 +103,7 @@ func (d *Authorized) Permit(ctx context.Context, foreseeRefusal func(isReviewed 
 	if err := d.applyMasks(ctx, credential.ID); err != nil {
 		return nil, err
 	}
-	p.record = d.newRecord(audit.Allowed)
+	p.record = d.newRecord(auditrecord.Allowed)
 	p.record.Credential = credential.ID
 	p.record.Generation = credential.Generation
 	p.own.approval, err = d.findApproval(ctx, credential.ID, &p.record)
@@ -274,7 +275,7 @@ func (a *Authority) backgroundTerms(req *pipeline.Request, use access.Credential
 // begin checks the guard of background work and writes its audit record. It returns o, or closes it on failure.
 func (o *Owned) begin(trace string) (*Owned, error) {
 	auditor := o.authority.cfg.Auditor
-	o.record = auditor.newRecord(o.req, trace, audit.Allowed, policy.Decision{})
+	o.record = auditor.newRecord(o.req, trace, auditrecord.Allowed, policy.Decision{})
 	o.record.Credential = o.credential.ID
 	o.record.Generation = o.credential.Generation
 	_, err := o.guard.Check()

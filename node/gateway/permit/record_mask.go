@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
@@ -17,7 +17,7 @@ import (
 const (
 	// secretMargin is how far beyond the recorded part of a long value secrets are looked for, so that the cut leaves no beginning of one.
 	secretMargin    = 1 << 10
-	searchedContent = audit.MaxContent + secretMargin
+	searchedContent = auditrecord.MaxContent + secretMargin
 )
 
 // maskedContent is a call's arguments or result, without secrets.

@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -53,7 +54,7 @@ func (d *Authorized) beginRecording(use *audit.Record) {
 		t.AreArgumentsMasked = arguments.isMasked
 		return
 	}
-	auditor.addContent(use, audit.Content(arguments.text), nil)
+	auditor.addContent(use, auditrecord.Content(arguments.text), nil)
 }
 
 // RecordResumed makes the outcome of a resumed stream record the reply to an earlier request, if the upstream records calls.
@@ -103,7 +104,7 @@ func (a *Auditor) addTranscript(r *audit.Record, req *pipeline.Request, outcome 
 	result := maskContent(req, t.Result(), outcome.ArgumentSecrets)
 	r.Masked = t.AreArgumentsMasked || result.isMasked
 	r.Item = pipeline.Truncate(t.Tool, maxRecordedText)
-	a.addContent(r, audit.Content(t.Arguments), audit.Content(result.text))
+	a.addContent(r, auditrecord.Content(t.Arguments), auditrecord.Content(result.text))
 	// If the record has an error of the gateway, such as a broken connection, the result does not say why the call failed.
 	if hasFailed && r.Result != nil && r.Error == "" {
 		r.Refusal = pipeline.Truncate(textfile.Visible(pipeline.ErrorText(result.text)), maxExcerpt)

@@ -14,7 +14,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/internal/oauthmeta"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/conceal"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/presented"
@@ -75,7 +75,7 @@ type RefusedRequest struct {
 func (t *Attempt) NoteRefusal(sent RefusedRequest, resp *http.Response) *Refusal {
 	p := t.permit
 	omission := p.whyOmitBody(sent, resp.StatusCode)
-	r := t.newRefusal(audit.RefusalSummary(resp.StatusCode, omission), sent.Header)
+	r := t.newRefusal(auditrecord.RefusalSummary(resp.StatusCode, omission), sent.Header)
 	r.isHTML = mcp.MediaType(resp.Header) == "text/html"
 	r.challenge = challengeError(resp.Header, t.Secrets())
 	p.progress.refusal.Store(r)
@@ -165,7 +165,7 @@ func (p *Permit) whyOmitBody(sent RefusedRequest, status int) string {
 	case p.HasChecks(p.req, p.req.RedactionQuery()): // this copy of the body never passes the check
 		return "is not recorded, because a check of results might hide a part of it"
 	case (mayEchoArguments || isResult) && !isRecorded && !p.authority.cfg.Auditor.RecordArguments:
-		return audit.TextOmittedByDefault
+		return auditrecord.TextOmittedByDefault
 	}
 	return ""
 }
@@ -191,7 +191,7 @@ func challengeError(header http.Header, secrets *conceal.Secrets) string {
 
 // ExplainFailure adds the upstream's last refusal to the outcome of a request, if that has failed. failure is the handler's error.
 func (p *Permit) ExplainFailure(outcome *pipeline.Outcome, failure error) {
-	if failure != nil || audit.IsFailure(string(outcome.Status)) {
+	if failure != nil || auditrecord.IsFailure(string(outcome.Status)) {
 		outcome.Refusal = p.describeRefusal(outcome.ArgumentSecrets)
 		outcome.UpstreamStatus = p.LastStatus()
 	}

@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/node/access"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -21,7 +21,7 @@ func (t *Attempt) IsKeyForbidden(method string, resp *http.Response) bool {
 	if resp.StatusCode != http.StatusForbidden || t.permit.req.Upstream.Source() != raftfsm.SourcePersonalKey {
 		return false
 	}
-	return (audit.IsHandshake(method) || method == "tools/list") && resp.Header.Get("Retry-After") == ""
+	return (auditrecord.IsHandshake(method) || method == "tools/list") && resp.Header.Get("Retry-After") == ""
 }
 
 // ConfirmRejection is for a request that has failed with upstream.ErrRejected. It records the rejection if the request proves one, and

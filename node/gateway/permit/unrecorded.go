@@ -6,7 +6,7 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
@@ -16,7 +16,7 @@ import (
 func (a *Authority) RecordIfUnrecorded(req *pipeline.Request, out *pipeline.Response, err error) {
 	isAuthenticated := out.Guard != nil
 	hasRecord := out.Outcome.RecordID != "" || out.Outcome.IsDenialCounted
-	mayBeCall := audit.IsCall(req.Method()) || req.Method() == http.MethodPost // the latter was refused before its body was parsed
+	mayBeCall := auditrecord.IsCall(req.Method()) || req.Method() == http.MethodPost // the latter was refused before its body was parsed
 	if !isAuthenticated || hasRecord || !mayBeCall || req.Subrequest || errors.Is(err, errNotRecorded) {
 		return
 	}

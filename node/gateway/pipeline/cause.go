@@ -7,11 +7,11 @@ import (
 	"net/http"
 
 	"github.com/sallyport-gateway/sallyport/internal/compression"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 )
 
 // cause classifies a failure with the status UpstreamError for the audit log. Every other status is its own explanation.
-func (e *Error) cause(wasSent bool) audit.Cause {
+func (e *Error) cause(wasSent bool) auditrecord.Cause {
 	status := 0
 	var answer interface{ UpstreamStatus() int }
 	if errors.As(e, &answer) {
@@ -21,23 +21,23 @@ func (e *Error) cause(wasSent bool) audit.Cause {
 	case e.Status != UpstreamError:
 		return ""
 	case e.Blame == BlameGateway:
-		return audit.CauseGateway
+		return auditrecord.CauseGateway
 	case e.Blame == BlameConfiguration, isMisconfigured(e):
-		return audit.CauseConfiguration
+		return auditrecord.CauseConfiguration
 	case errors.Is(e, ErrCredentialRefused), errors.Is(e, ErrRequestForbidden):
-		return audit.CauseRejected
+		return auditrecord.CauseRejected
 	case errors.Is(e, ErrTimeout):
-		return audit.CauseTimeout
+		return auditrecord.CauseTimeout
 	case errors.Is(e, ErrMessageTooLarge), errors.Is(e, compression.ErrTooLarge):
-		return audit.CauseTooLarge
+		return auditrecord.CauseTooLarge
 	case status == http.StatusTooManyRequests:
-		return audit.CauseThrottled
+		return auditrecord.CauseThrottled
 	case status >= http.StatusInternalServerError:
-		return audit.CauseServerError
+		return auditrecord.CauseServerError
 	case isConnectionFailure(e) && wasSent:
-		return audit.CauseConnectionLost
+		return auditrecord.CauseConnectionLost
 	case isConnectionFailure(e):
-		return audit.CauseUnreachable
+		return auditrecord.CauseUnreachable
 	}
 	return ""
 }

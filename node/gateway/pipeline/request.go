@@ -16,7 +16,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/timing"
 	"github.com/sallyport-gateway/sallyport/internal/turn"
 	"github.com/sallyport-gateway/sallyport/node/access"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/budget"
 	"github.com/sallyport-gateway/sallyport/node/gateway/check"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
@@ -376,7 +376,7 @@ func (r *Request) IsAboutUpstream() bool {
 // IsEssential reports whether one failure of the request shows that the upstream or the account does not work. Streams and optional methods
 // show no such thing: proxies cut idle streams, and some upstreams answer every method that they do not know with status 401 or 500.
 func (r *Request) IsEssential() bool {
-	return audit.IsHandshake(r.Method()) || r.Is("tools/list") || audit.IsCall(r.Method())
+	return auditrecord.IsHandshake(r.Method()) || r.Is("tools/list") || auditrecord.IsCall(r.Method())
 }
 
 // IsAboutItem reports whether the request uses a tool, prompt or resource, a task or an extension method, so that it or its result can

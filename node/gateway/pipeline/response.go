@@ -12,7 +12,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/compression"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/access"
-	"github.com/sallyport-gateway/sallyport/node/audit"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/gateway/content"
 )
 
@@ -42,7 +42,7 @@ const (
 type Outcome struct {
 	Status        Status // empty means OK
 	Code, Problem string
-	Cause         audit.Cause
+	Cause         auditrecord.Cause
 	IsUnsent      bool     // see audit.Record.Unsent
 	Refusal       string   // see audit.Record.Refusal
 	Redactions    []string // the names of the redactions that removed data from the request or response
@@ -323,7 +323,7 @@ func (r *Response) Finish(req *Request) error {
 		return err
 	}
 	if r.isResumable { // the request has not failed, but its record must not claim a result
-		r.Outcome.Cause = audit.CauseConnectionLost
+		r.Outcome.Cause = auditrecord.CauseConnectionLost
 		return nil
 	}
 	return ErrNoReply

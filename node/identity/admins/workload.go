@@ -7,6 +7,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/internal/workloadclaim"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -17,7 +18,7 @@ type Appointment struct{ Provider, Role, Entry string }
 // AppointmentOf returns the highest admin role that a workload currently has. issuer is the one that has vouched for the workload. If there
 // is no role, the error explains why and can be shown to the workload.
 func AppointmentOf(v raftfsm.View, w *person.Workload, issuer string) (Appointment, error) {
-	name := w.Claim(person.ClaimProvider)
+	name := w.Claim(workloadclaim.Provider)
 	p, ok := v.IdentityProvider(name)
 	if !ok || p.Issuer != issuer {
 		return Appointment{}, errProviderReplaced(name)
@@ -46,7 +47,7 @@ func HolderRole(v raftfsm.View, t *raftfsm.AdminToken, now time.Time) (string, e
 	if w == nil {
 		return RoleOf(v, t.User, now)
 	}
-	if p, ok := v.IdentityProvider(w.Claim(person.ClaimProvider)); ok && p.CreateIndex > t.CreateIndex {
+	if p, ok := v.IdentityProvider(w.Claim(workloadclaim.Provider)); ok && p.CreateIndex > t.CreateIndex {
 		return "", errProviderReplaced(p.Name)
 	}
 	appointment, err := AppointmentOf(v, w, t.WorkloadIssuer)
@@ -59,7 +60,7 @@ func matchesWorkload(entry, role string, w *person.Workload) bool {
 	if err != nil {
 		return false
 	}
-	if w.IsJob() && person.JobEntryProblem(role, claims) != "" {
+	if w.IsJob() && workloadclaim.JobEntryProblem(role, claims) != "" {
 		return false
 	}
 	names := slices.Collect(maps.Keys(claims))
@@ -69,7 +70,7 @@ func matchesWorkload(entry, role string, w *person.Workload) bool {
 		}
 	}
 	// Even a pull request's job, whose claims do not mislead, only reads unless the entry names its event.
-	return role == "viewer" || w.IsStartedByMember() || claims[person.ClaimEvent] != ""
+	return role == "viewer" || w.IsStartedByMember() || claims[workloadclaim.Event] != ""
 }
 
 func errProviderReplaced(name string) error {
@@ -77,7 +78,7 @@ func errProviderReplaced(name string) error {
 }
 
 func errNoAppointment(w *person.Workload) error {
-	claims := []string{person.ClaimSubject + "=" + w.Claim(person.ClaimSubject)}
+	claims := []string{workloadclaim.Subject + "=" + w.Claim(workloadclaim.Subject)}
 	for _, name := range slices.Sorted(maps.Keys(w.Claims())) {
 		claims = append(claims, name+"="+w.Claim(name))
 	}
@@ -89,5 +90,5 @@ func errNoAppointment(w *person.Workload) error {
 		remedy += ". That entry must also name this event_name, unless it is a viewer entry without ref, environment, workflow_ref or sub"
 	}
 	return fmt.Errorf("workload %s has no admin role: no workload: entry in spec.admins of identity provider %s matches its claims (%s); %s",
-		w.ID(), w.Claim(person.ClaimProvider), strings.Join(claims, ", "), remedy)
+		w.ID(), w.Claim(workloadclaim.Provider), strings.Join(claims, ", "), remedy)
 }

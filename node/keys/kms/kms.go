@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/node/keys/vault"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
@@ -79,7 +80,7 @@ func parse(text string, network http.RoundTripper) (*Key, error) {
 
 func parseTransit(name string, query url.Values) (driver, error) {
 	t := vault.Transit{Client: vault.New(os.Getenv), Mount: cmp.Or(query.Get("engine"), "transit"), Key: name}
-	if !vault.ValidPath(t.Mount+"/encrypt/"+name) || strings.Contains(name, "/") {
+	if !raftfsm.ValidVaultPath(t.Mount+"/encrypt/"+name) || strings.Contains(name, "/") {
 		return nil, errors.New("write hashivault://KEY or hashivault://KEY?engine=MOUNT")
 	}
 	return t, cmp.Or(onlyParameters(query, "engine"), t.Client.Err())

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/textfile"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 const (
@@ -48,7 +49,7 @@ func (a *auth) configure(getenv func(string) string) error {
 	if methods != 1 {
 		return errors.New("set exactly one of VAULT_TOKEN, VAULT_TOKEN_FILE and VAULT_KUBERNETES_ROLE")
 	}
-	if !ValidPath(a.mount) {
+	if !raftfsm.ValidVaultPath(a.mount) {
 		return fmt.Errorf("VAULT_KUBERNETES_MOUNT: %q is not a mount path such as kubernetes", a.mount)
 	}
 	return nil

@@ -14,19 +14,18 @@ import (
 	"net/http"
 	"net/url"
 	"os"
-	"regexp"
 	"strings"
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/loopback"
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 	"github.com/sallyport-gateway/sallyport/transport"
 )
 
 const (
 	requestTimeout = 10 * time.Second
 	maxResponse    = 2 << 20
-	maxPath        = 512
 )
 
 // Client talks to one server. It is safe for concurrent use.
@@ -82,18 +81,6 @@ func httpClient(caFile string) (*http.Client, error) {
 	// Follow no redirects, which would take the Vault token to another host.
 	stay := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return &http.Client{Transport: network, Timeout: requestTimeout, CheckRedirect: stay}, nil
-}
-
-var pathSegment = regexp.MustCompile(`^[A-Za-z0-9_.@=-]+$`)
-
-// ValidPath reports whether path is an API path that no server or proxy can resolve to another one.
-func ValidPath(path string) bool {
-	for segment := range strings.SplitSeq(path, "/") {
-		if !pathSegment.MatchString(segment) || segment == "." || segment == ".." {
-			return false
-		}
-	}
-	return len(path) <= maxPath
 }
 
 // Error is a response other than 200.
@@ -165,7 +152,7 @@ func (c *Client) call(ctx context.Context, path string, body map[string]any) (re
 }
 
 func (c *Client) send(ctx context.Context, token crypto.Secret, path string, body map[string]any) (response, error) {
-	if !ValidPath(path) {
+	if !raftfsm.ValidVaultPath(path) {
 		return response{}, fmt.Errorf("%q is not a Vault path", path)
 	}
 	method, payload := http.MethodGet, new(bytes.Buffer)

@@ -14,6 +14,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 type env map[string]string
@@ -175,7 +177,7 @@ func FuzzValidPath(f *testing.F) {
 		f.Add(seed)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
-		if u, err := url.Parse("/v1/" + text); ValidPath(text) && (err != nil || path.Clean(u.Path) != "/v1/"+text) {
+		if u, err := url.Parse("/v1/" + text); raftfsm.ValidVaultPath(text) && (err != nil || path.Clean(u.Path) != "/v1/"+text) {
 			t.Errorf("ValidPath accepts %q, which resolves to another path", text)
 		}
 	})

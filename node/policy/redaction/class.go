@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 const classEmail = "email"
@@ -80,7 +82,7 @@ func isOneCard(s string) bool {
 	const shortest = 13
 	digits := 0
 	for i := range len(s) {
-		if isDigit(s[i]) {
+		if textscan.IsDigit(s[i]) {
 			digits++
 		} else if digits >= shortest && isCard(s[:i]) {
 			return false

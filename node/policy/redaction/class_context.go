@@ -3,6 +3,8 @@ package redaction
 import (
 	"regexp"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // Check digits are too weak to tell a card number from a piece of a digest: one in ten pieces passes. So the text around a match decides.
@@ -28,7 +30,7 @@ func isPartOfSomethingElse(text string, from, to int) bool {
 		const currency, shortestDump = len("cad"), 24
 		_, around := runAround(text, m, m.from, isHexDigit)
 		if plainIBAN.MatchString(value) {
-			return hexChars.skip(value, 0) == len(value) && len(around) >= shortestDump && countLetters(around) > currency
+			return textscan.HexChars.Skip(value, 0) == len(value) && len(around) >= shortestDump && countLetters(around) > currency
 		}
 		if lowerIBAN.MatchString(value) && countLetters(around) <= currency {
 			return false
@@ -43,32 +45,21 @@ func isPartOfSomethingElse(text string, from, to int) bool {
 func isInBase64(text string, m match) bool {
 	const shortestOutside, tooManyForChance = 24, 11
 	value := text[m.from:m.to]
-	run, outside := runAround(text, m, m.from, anyBase64Chars.has)
+	run, outside := runAround(text, m, m.from, textscan.AnyBase64Chars.Has)
 	if len(outside) < shortestOutside || len(run) < len(outside)+len(value) {
 		return false
 	}
-	return hasBothCases(value) || (countDigits(value) < tooManyForChance && hasDigit(outside) && changesCaseOften(outside))
-}
-
-// changesCaseOften reports whether text changes between capitals and other characters far more often than words do.
-func changesCaseOften(text string) bool {
-	changes := 0
-	for i := 1; i < len(text); i++ {
-		if isCapital(text[i]) != isCapital(text[i-1]) {
-			changes++
-		}
-	}
-	return changes > len(text)/3 && hasBothCases(text)
+	return textscan.HasBothCases(value) || (countDigits(value) < tooManyForChance && textscan.HasDigit(outside) && textscan.ChangesCaseOften(outside))
 }
 
 // isInFraction reports whether a match begins with the decimal places of a number. A grouped one is more likely in a numbered list.
 func isInFraction(text string, m match) bool {
 	const longestGroup = 6
-	if m.from < 2 || text[m.from-1] != '.' || !isDigit(text[m.from-2]) {
+	if m.from < 2 || text[m.from-1] != '.' || !textscan.IsDigit(text[m.from-2]) {
 		return false
 	}
 	isDottedName := strings.HasSuffix(strings.TrimRight(text[:m.from-1], "0123456789"), ".") // such as invoice.2024.NUMBER.pdf
-	return !isDottedName && skipDigits(text, m.from)-m.from > longestGroup
+	return !isDottedName && textscan.SkipDigits(text, m.from)-m.from > longestGroup
 }
 
 var uuid = regexp.MustCompile(`[[:xdigit:]]{8}(?:-[[:xdigit:]]{4}){3}-[[:xdigit:]]{12}`)
@@ -89,13 +80,13 @@ func isInUUID(text string, m match) bool {
 func isInIdentifier(text string, m match, edge int) bool {
 	const digestLength, longestLabels = 32, 32
 	_, outside := runAround(text, m, edge, func(c byte) bool { return c < 0x80 && kindOf(rune(c)) != other })
-	if len(outside) > longestLabels && hasDigit(outside) && countLetters(outside) > 1 {
+	if len(outside) > longestLabels && textscan.HasDigit(outside) && countLetters(outside) > 1 {
 		return true
 	}
 	// One letter is not enough: a D separates the card number from the expiry date on a magnetic stripe (ISO/IEC 7813). Short ids are in
 	// lower case, unlike an IBAN that follows a digit.
 	hex, outside := runAround(text, m, edge, isHexDigit)
-	return hasDigit(outside) && countLetters(hex) > 1 && (len(hex) >= digestLength || hex == strings.ToLower(hex))
+	return textscan.HasDigit(outside) && countLetters(hex) > 1 && (len(hex) >= digestLength || hex == strings.ToLower(hex))
 }
 
 // runAround returns the longest run of accepted bytes that includes the offset at, and the part of that run that lies outside m.
@@ -113,17 +104,11 @@ func runAround(text string, m match, at int, accept func(byte) bool) (run, outsi
 	return text[from:to], text[from:max(from, m.from)] + text[min(to, m.to):to]
 }
 
-func isHexDigit(c byte) bool { return isDigit(c) || ('a' <= c|0x20 && c|0x20 <= 'f') }
-
-func hasDigit(s string) bool { return nextDigit(s, 0) < len(s) }
-
-func isCapital(c byte) bool { return 'A' <= c && c <= 'Z' }
-
-func hasBothCases(s string) bool { return s != strings.ToUpper(s) && s != strings.ToLower(s) }
+func isHexDigit(c byte) bool { return textscan.IsDigit(c) || ('a' <= c|0x20 && c|0x20 <= 'f') }
 
 func countDigits(s string) (digits int) {
 	for i := range len(s) {
-		if isDigit(s[i]) {
+		if textscan.IsDigit(s[i]) {
 			digits++
 		}
 	}

@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // maxLabel is the length of the longest part of a domain name (RFC 1035 section 2.3.4).
@@ -50,7 +52,7 @@ var (
 
 // isVersion reports whether what follows an @ is the version of a package, as in react@19.0.0-rc.next.
 func isVersion(domain string) bool {
-	return isDigit(strings.TrimPrefix(domain, "v")[0]) && version.MatchString(domain)
+	return textscan.IsDigit(strings.TrimPrefix(domain, "v")[0]) && version.MatchString(domain)
 }
 
 // isGitRemote reports whether the texts before an @ and after its domain make it a remote, such as git@github.com:org/repo. Other users
@@ -63,7 +65,7 @@ func isGitRemote(before, after string) bool {
 
 func isAlphanumeric(c rune) bool {
 	if c < utf8.RuneSelf {
-		return alphanumerics.has(byte(c))
+		return textscan.Alphanumerics.Has(byte(c))
 	}
 	return unicode.IsLetter(c) || unicode.IsNumber(c)
 }
@@ -76,7 +78,7 @@ func domainLength(text string) (length int) {
 		if next == 0 {
 			break
 		}
-		if !isDigit(text[end+1]) {
+		if !textscan.IsDigit(text[end+1]) {
 			length = end + 1 + next
 		}
 		end += 1 + next
@@ -86,7 +88,7 @@ func domainLength(text string) (length int) {
 
 // labelLength returns the length of the longest label with which text starts: letters and numbers, with hyphens only between them.
 func labelLength(text string) (length int) {
-	end := alphanumerics.skip(text, 0)
+	end := textscan.Alphanumerics.Skip(text, 0)
 	if end <= maxLabel && (end == len(text) || (text[end] < utf8.RuneSelf && text[end] != '-')) { // the usual label
 		return end
 	}

@@ -6,6 +6,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // This file finds where an email address begins. RFC 5322 allows nearly any punctuation before the @, but in a text the characters
@@ -16,7 +18,7 @@ import (
 const longestLocalPart = 64 * len("%2B")
 
 // localPartBytes are the bytes that can occur in a local part, including its encoded and non-ASCII characters.
-var localPartBytes = newAlphabet(lettersAndDigits + "._+-'%=").withNonASCII()
+var localPartBytes = textscan.NewAlphabet(textscan.LettersAndDigits + "._+-'%=").WithNonASCII()
 
 // localPartStart returns the start of the local part that ends at the offset at, or at if there is none. It does not look before the offset
 // limit. after is the text that follows the address.
@@ -40,7 +42,7 @@ func withoutGuestMark(text string) string {
 
 // nameStart is localPartStart without that mark. isEncoded is set if the @ is written as %40.
 func nameStart(text string, limit, at int, isEncoded bool, after string) int {
-	from := limit + localPartBytes.skipBack(text[limit:], at-limit)
+	from := limit + localPartBytes.SkipBack(text[limit:], at-limit)
 	start := at
 	var previous, lastAlphanumeric rune
 	for from += escapeTailLength(text[:from], text[from:at]); from < at; {
@@ -111,9 +113,9 @@ func escapeTailLength(before, word string) int {
 		return 0
 	}
 	if before[len(before)-1] != '\\' {
-		return colourCodeTailLength(before[len(before)-1], word)
+		return textscan.ColourCodeTailLength(before[len(before)-1], word)
 	}
-	digits := hexChars.skip(word, 1) - 1
+	digits := textscan.HexChars.Skip(word, 1) - 1
 	switch {
 	case isInWindowsPath(before):
 		return 0
@@ -132,7 +134,7 @@ func isInWindowsPath(text string) bool {
 	const longestPath = 260
 	text = text[max(0, len(text)-longestPath):]
 	for i := len(text) - 1; i > 0 && text[i] > ' ' && text[i] != '"'; i-- {
-		if text[i-1] == '\\' && isCapital(text[i]) {
+		if text[i-1] == '\\' && textscan.IsCapital(text[i]) {
 			return i == 1 || text[i-2] != '\\' // a doubled backslash is judged once it is decoded
 		}
 	}

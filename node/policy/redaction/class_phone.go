@@ -1,6 +1,10 @@
 package redaction
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
+)
 
 // isInternationalPhone reports whether s, which begins with a plus sign, is one phone number, and does not go on with another number.
 func isInternationalPhone(s string) bool {
@@ -8,7 +12,7 @@ func isInternationalPhone(s string) bool {
 	complete := completePhoneDigits(s[len("+"):])
 	digits := 0
 	for i := range len(s) {
-		if isDigit(s[i]) {
+		if textscan.IsDigit(s[i]) {
 			digits++
 		} else if digits >= complete {
 			return false
@@ -21,7 +25,7 @@ func isInternationalPhone(s string) bool {
 // one piece, or if its country's numbers have a fixed length.
 func completePhoneDigits(number string) int {
 	const shortestUngrouped, longest = 10, 15
-	firstGroup := number[:skipDigits(number, 0)]
+	firstGroup := number[:textscan.SkipDigits(number, 0)]
 	if len(firstGroup) >= shortestUngrouped {
 		return len(firstGroup)
 	}

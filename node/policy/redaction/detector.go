@@ -9,6 +9,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // detector is a named search for data by its format: a built-in class or a custom pattern.
@@ -132,12 +134,12 @@ func searchForms(lead int, forms ...*form) search {
 	sieve := newSieve(lead, forms)
 	return func(found []match, text string) []match {
 		for at := 0; at+shortest <= len(text); {
-			digit := nextDigit(text, at)
+			digit := textscan.NextDigit(text, at)
 			if digit == len(text) {
 				break
 			}
 			if !sieve.passes(text[digit:]) {
-				at = skipDigits(text, digit)
+				at = textscan.SkipDigits(text, digit)
 				continue
 			}
 			end := 0
@@ -151,7 +153,7 @@ func searchForms(lead int, forms ...*form) search {
 			if end > 0 {
 				found = append(found, match{at - 1, end})
 			}
-			at = max(end, skipDigits(text, digit))
+			at = max(end, textscan.SkipDigits(text, digit))
 		}
 		return found
 	}
@@ -242,7 +244,7 @@ func mayBegin(text string, at int) bool {
 			case digit:
 				return true
 			case other:
-				return text[i] == ' ' && i+1 < len(text) && isDigit(text[i+1])
+				return text[i] == ' ' && i+1 < len(text) && textscan.IsDigit(text[i+1])
 			}
 		}
 		return false

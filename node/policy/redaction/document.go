@@ -4,6 +4,8 @@ import (
 	"regexp/syntax"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // JSON inside a string is searched one name and value at a time. If that hides nothing, it must also be clean when it is read as plain
@@ -26,7 +28,7 @@ func (w *rewriter) isCleanAsText(s markedString) bool {
 		}
 		from, to := strings.LastIndexByte(rest[:escape], '"'), escape
 		for rest[to] == '\\' {
-			to = skipPlain(rest, to+len(`\n`))
+			to = textscan.SkipPlain(rest, to+len(`\n`))
 		}
 		if w.matchesAsWritten(rest[from : to+1]) {
 			return false

@@ -6,6 +6,8 @@ import (
 	"strconv"
 	"strings"
 	"unicode/utf16"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // shortEscapes is never modified.
@@ -30,7 +32,7 @@ func appendQuoted[T string | []byte](dst []byte, text T) []byte {
 	const hex = "0123456789abcdef"
 	dst = append(slices.Grow(dst, len(text)+len(`""`)), '"')
 	for at := 0; ; at++ {
-		if dst, at = appendEscapingQuotes(dst, text, at); at == len(text) {
+		if dst, at = textscan.AppendEscapingQuotes(dst, text, at); at == len(text) {
 			return append(dst, '"')
 		}
 		switch c := text[at]; c {
@@ -112,20 +114,9 @@ func unescapeOne(s string) (c rune, size int) {
 	return c, codeUnitSize
 }
 
-// colourCodeTailLength returns the length of the 32m with which word starts, if before may belong to a terminal's code such as ESC[1;32m.
-func colourCodeTailLength(before byte, word string) int {
-	if before != '[' && before != ';' {
-		return 0
-	}
-	if end := skipDigits(word, 0); end > 0 && strings.HasPrefix(word[end:], "m") {
-		return end + 1
-	}
-	return 0
-}
-
 // endsInEscape reports whether text ends in such a code, or in a URL's escape of a punctuation mark.
 func endsInEscape(text string) bool {
-	if at := len(text) - len("%3A"); at >= 0 && text[at] == '%' && isDigit(text[at+1]) {
+	if at := len(text) - len("%3A"); at >= 0 && text[at] == '%' && textscan.IsDigit(text[at+1]) {
 		return true
 	}
 	code, ok := strings.CutSuffix(text, "m")
@@ -133,5 +124,5 @@ func endsInEscape(text string) bool {
 		return false
 	}
 	before := strings.TrimRight(code, "0123456789")
-	return before != "" && colourCodeTailLength(before[len(before)-1], text[len(before):]) > 0
+	return before != "" && textscan.ColourCodeTailLength(before[len(before)-1], text[len(before):]) > 0
 }

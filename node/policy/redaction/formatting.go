@@ -5,6 +5,8 @@ import (
 	"strings"
 	"unicode"
 	"unicode/utf8"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // Formatting is what a converter or a word processor does to a value without changing how it reads: Markdown's backslash before a
@@ -12,7 +14,7 @@ import (
 // time in its plain form, and the matches are hidden in the original, so the rest of the text keeps its formatting.
 
 // markdownEscapes are the characters that a backslash escapes in CommonMark, without the three that unescape decodes.
-var markdownEscapes = newAlphabet("!#$%&'()*+,-.:;<=>?@[]^_`{|}~")
+var markdownEscapes = textscan.NewAlphabet("!#$%&'()*+,-.:;<=>?@[]^_`{|}~")
 
 const (
 	softHyphen, zeroWidthSpace, wordJoiner, zeroWidthNoBreakSpace = '\u00ad', '\u200b', '\u2060', '\ufeff'
@@ -42,7 +44,7 @@ func plainCharacter(c rune, before, after string) (plain string, ok bool) {
 		return "", false
 	case c == emDash, c == horizontalBar:
 		return "-", isInCode(before, after)
-	case c == softHyphen && before != "" && isDigit(before[len(before)-1]): // text from a PDF often has it for a visible hyphen
+	case c == softHyphen && before != "" && textscan.IsDigit(before[len(before)-1]): // text from a PDF often has it for a visible hyphen
 		return "-", true
 	}
 	plain, ok = plainForms[c]
@@ -50,18 +52,18 @@ func plainCharacter(c rune, before, after string) (plain string, ok bool) {
 }
 
 // codeBytes are the bytes of the word around a long dash.
-var codeBytes = newAlphabet(lettersAndDigits + "_-.@()").withNonASCII()
+var codeBytes = textscan.NewAlphabet(textscan.LettersAndDigits + "_-.@()").WithNonASCII()
 
 // isInCode reports whether a long dash between two texts joins the parts of a number or a key. Otherwise it sets off a clause, and English
 // does that without spaces: the word after "ada@corp.example—" is no part of the address.
 func isInCode(before, after string) bool {
 	const window = 64
 	before, after = before[max(0, len(before)-window):], after[:min(len(after), window)]
-	before, after = before[codeBytes.skipBack(before, len(before)):], after[:codeBytes.skip(after, 0)]
+	before, after = before[codeBytes.SkipBack(before, len(before)):], after[:codeBytes.Skip(after, 0)]
 	if before == "" || after == "" || strings.Contains(before, "@") || strings.Contains(after, "@") {
 		return false
 	}
-	return hasDigit(before) || hasDigit(after)
+	return textscan.HasDigit(before) || textscan.HasDigit(after)
 }
 
 func hasMarkdownEscape(text string) bool {
@@ -71,7 +73,7 @@ func hasMarkdownEscape(text string) bool {
 			break
 		}
 		at += ahead
-		if at+1 < len(text) && markdownEscapes.has(text[at+1]) {
+		if at+1 < len(text) && markdownEscapes.Has(text[at+1]) {
 			return true
 		}
 	}
@@ -110,7 +112,7 @@ func removeFormatting(text string, dropsSoftHyphens bool) (plain string, found e
 				break
 			}
 			at += ahead
-			if at+1 < rare && markdownEscapes.has(text[at+1]) {
+			if at+1 < rare && markdownEscapes.Has(text[at+1]) {
 				replace(at, at+len(`\_`), text[at+1:at+2])
 			}
 		}

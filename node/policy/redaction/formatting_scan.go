@@ -3,6 +3,8 @@ package redaction
 import (
 	"math"
 	"unicode/utf8"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // Most messages have no formatting, and a search for it in each of their strings would add a fifth to the cost of redaction. So the pass
@@ -32,7 +34,7 @@ func hasUnicodeFormatting(text string) bool {
 // long dash beside it count.
 func (s *scratch) noteEscaped(c rune) {
 	if c < utf8.RuneSelf {
-		s.isUnformatted = s.isUnformatted && !codeBytes.has(byte(c))
+		s.isUnformatted = s.isUnformatted && !codeBytes.Has(byte(c))
 	} else if _, ok := plainForms[c]; ok {
 		s.isUnformatted = false
 	}
@@ -41,10 +43,10 @@ func (s *scratch) noteEscaped(c rune) {
 // skipCommon skips ASCII and most other characters without decoding them. It stops at each malformed character, at each that may be
 // formatting, and at a few others.
 func skipCommon(text string, at int) int {
-	const highBits, blockSize = 0x80 * eachByte, 4 * wordSize
+	const highBits, blockSize = 0x80 * textscan.EachByte, 4 * textscan.WordSize
 	rest := text[at:]
-	for len(rest) > wordSize {
-		switch word := wordAt(rest, 0); {
+	for len(rest) > textscan.WordSize {
+		switch word := textscan.WordAt(rest, 0); {
 		case common.startsWithThree(word):
 			rest = rest[3:]
 		case common.startsWithTwo(word):
@@ -52,10 +54,10 @@ func skipCommon(text string, at int) int {
 		case word&0x80 != 0:
 			return len(text) - len(rest)
 		case word&highBits != 0:
-			rest = rest[firstFlagged(word&highBits):]
+			rest = rest[textscan.FirstFlagged(word&highBits):]
 		default:
-			rest = rest[wordSize:]
-			for len(rest) > blockSize && (wordAt(rest, 0)|wordAt(rest, 8)|wordAt(rest, 16)|wordAt(rest, 24))&highBits == 0 {
+			rest = rest[textscan.WordSize:]
+			for len(rest) > blockSize && (textscan.WordAt(rest, 0)|textscan.WordAt(rest, 8)|textscan.WordAt(rest, 16)|textscan.WordAt(rest, 24))&highBits == 0 {
 				rest = rest[blockSize:]
 			}
 		}

@@ -3,6 +3,8 @@ package redaction
 import (
 	"maps"
 	"slices"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // minEmbeddedBytes is the minimum length at which a hidden value is also hidden inside longer words. Shorter values must stand alone.
@@ -69,7 +71,7 @@ func newAutomaton(k known) *automaton {
 	a.block = min(a.window, maxBlock)
 	a.verbatim = a.window >= minEmbeddedBytes
 	for _, text := range texts {
-		a.verbatim = a.verbatim && skipPlain(text, 0) == len(text)
+		a.verbatim = a.verbatim && textscan.SkipPlain(text, 0) == len(text)
 		a.add(text, k[text].field.rule)
 	}
 	a.link(texts)

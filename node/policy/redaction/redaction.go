@@ -16,6 +16,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -216,7 +217,7 @@ func (r *Rules) fields() iter.Seq[*field] {
 // mayDetect rules out most texts in which no class or pattern matches.
 func (r *Rules) mayDetect(text string, in place) bool {
 	isSearched := r.hasSecrets && in != inDocument && mayHaveSecret(text)
-	return r.hasPatterns || isSearched || (r.hasClasses && mayHaveClass(text))
+	return r.hasPatterns || isSearched || (r.hasClasses && textscan.HasDigitOrAt(text))
 }
 
 // For returns the rules that apply to q, or nil if there are none.

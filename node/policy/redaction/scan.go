@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // scanner reads and validates one JSON document (RFC 8259), whose text must be valid UTF-8. It rejects duplicate member names, because the
@@ -158,7 +159,7 @@ func (s *scanner) skip() string {
 // literal reads true, false, null or a number, and returns the text of a number.
 func (s *scanner) literal() (number string) {
 	from := s.at
-	if from < len(s.text) && !isDigit(s.text[from]) && s.acceptNamedLiteral() {
+	if from < len(s.text) && !textscan.IsDigit(s.text[from]) && s.acceptNamedLiteral() {
 		return ""
 	}
 	if s.accept('-'); !s.accept('0') {
@@ -201,7 +202,7 @@ func (s *scanner) accept(c byte) bool {
 // digits reads one or more digits.
 func (s *scanner) digits() {
 	from := s.at
-	s.at = skipDigits(s.text, from)
+	s.at = textscan.SkipDigits(s.text, from)
 	if s.at == from {
 		s.fail()
 	}
@@ -212,7 +213,7 @@ func (s *scanner) quoted() token {
 	s.expect('"')
 	text := s.text
 	from := s.at
-	at := skipPlain(text, from)
+	at := textscan.SkipPlain(text, from)
 	if at < len(text) && text[at] == '"' {
 		s.at = at + 1
 		return token{from: from - 1, to: s.at, text: text[from:at]}
@@ -229,7 +230,7 @@ func (s *scanner) quoted() token {
 		}
 		decoded = utf8.AppendRune(decoded, c)
 		requote = requote || c == '/' || size > len(`\n`)
-		decoded, at = appendUnescapingQuotes(decoded, text, at+size)
+		decoded, at = textscan.AppendUnescapingQuotes(decoded, text, at+size)
 	}
 	s.at = at
 	if !s.accept('"') {

@@ -3,6 +3,9 @@ package redaction
 import (
 	"regexp"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/keyformat"
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // ClassSecret is the class of credentials. It finds them by their format or by the name before them. It never judges by entropy, because
@@ -17,16 +20,12 @@ const shortestSecretText = len("a://:b@c")
 
 // mayHaveSecret rules out the short words that most names and values in a JSON document are.
 func mayHaveSecret(text string) bool {
-	return len(text) >= shortestKey || (len(text) >= shortestSecretText && dottedChars.skip(text, 0) < len(text))
+	return len(text) >= keyformat.Shortest || (len(text) >= shortestSecretText && textscan.DottedChars.Skip(text, 0) < len(text))
 }
 
 func searchSecrets() search {
-	formats := sharedKeyIndex()
 	return func(found []match, text string) []match {
-		if from, to := keyChars.nextRun(text, 0, shortestKey); from < to {
-			found = formats.findKeys(found, text, from, to)
-			found = findPrivateKeys(found, text)
-		}
+		keyformat.Find(text, func(from, to int) { found = append(found, match{from, to}) })
 		if strings.IndexByte(text, ' ') >= 0 {
 			found = findSecretsInCommands(found, text, '-')
 			found = findSecretsInCommands(found, text, '_')
@@ -43,7 +42,7 @@ func passwordInURL(text string, at int) match {
 		return match{}
 	}
 	from := colon + 1
-	if end := skipDigits(text, from); end == len(text) || (end > from && strings.IndexByte(`/?#,;)'\`, text[end]) >= 0) {
+	if end := textscan.SkipDigits(text, from); end == len(text) || (end > from && strings.IndexByte(`/?#,;)'\`, text[end]) >= 0) {
 		return match{} // a port
 	}
 	rest, _, _ := strings.Cut(text[from:], "://")
@@ -62,7 +61,7 @@ func passwordInURL(text string, at int) match {
 // lengthBefore returns the number of bytes before the first white space, control character or one of stops.
 func lengthBefore(text, stops string) int {
 	for i := range len(text) {
-		if c := text[i]; !alphanumerics.has(c) && (c <= ' ' || strings.IndexByte(stops, c) >= 0) {
+		if c := text[i]; !textscan.Alphanumerics.Has(c) && (c <= ' ' || strings.IndexByte(stops, c) >= 0) {
 			return i
 		}
 	}

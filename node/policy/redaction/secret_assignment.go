@@ -3,6 +3,8 @@ package redaction
 import (
 	"regexp"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // This file finds the values of secrets' names in free text: YAML, pieces of JSON, XML, environment files, connection strings, logs and
@@ -10,12 +12,12 @@ import (
 
 // findNamedSecrets finds the values after secrets' names, and the passwords in URLs.
 func findNamedSecrets(found []match, text string) []match {
-	for at := nextSign(text, 0); at < len(text); {
+	for at := textscan.NextSign(text, 0); at < len(text); {
 		m := secretAfter(text, at)
 		if m.from < m.to {
 			found = append(found, m)
 		}
-		at = nextSign(text, max(at+1, m.to))
+		at = textscan.NextSign(text, max(at+1, m.to))
 	}
 	return found
 }
@@ -51,14 +53,14 @@ func secretAfter(text string, at int) match {
 
 // nameBefore returns the name that precedes the offset at. It may be bold, or quoted as in env["NAME"].
 func nameBefore(text string, at int) (from, to int) {
-	to = len(strings.TrimSuffix(text[:blanks.skipBack(text, at)], "**"))
+	to = len(strings.TrimSuffix(text[:textscan.Blanks.SkipBack(text, at)], "**"))
 	if to > 1 && text[to-1] == ']' && isQuote(text[to-2]) {
 		to--
 	}
 	if to > 0 && isQuote(text[to-1]) {
 		to--
 	}
-	name := strings.TrimLeft(text[dottedChars.skipBack(text, to):to], "-") // the dashes of a flag or a diff
+	name := strings.TrimLeft(text[textscan.DottedChars.SkipBack(text, to):to], "-") // the dashes of a flag or a diff
 	return to - len(name), to
 }
 
@@ -85,7 +87,7 @@ func (a assignment) secret() match {
 	case strings.HasPrefix(rest, ":** "): // a bold label in Markdown
 		at += len("**")
 	}
-	at = blanks.skip(a.text, at)
+	at = textscan.Blanks.Skip(a.text, at)
 	if strings.HasPrefix(a.text[at:], "[") {
 		if m := a.firstElement(at); m.from < m.to {
 			return m
@@ -98,10 +100,10 @@ func (a assignment) secret() match {
 		return a.quotedValue(at)
 	case a.kind == headerKind:
 		if scheme := schemeLength(a.text[at:]); scheme > 0 {
-			return a.literal(at, tokenChars.skip(a.text, at+scheme))
+			return a.literal(at, textscan.TokenChars.Skip(a.text, at+scheme))
 		}
 		return match{}
-	case a.text[a.sign] == ':' && blanks.has(a.text[a.sign+1]) && a.beginsLine():
+	case a.text[a.sign] == ':' && textscan.Blanks.Has(a.text[a.sign+1]) && a.beginsLine():
 		return a.yamlValue(at)
 	case a.text[a.sign] == '=' && (at == a.sign+1 || a.isUnindented()): // code is indented, and INI files are not
 		return a.settingValue(at)
@@ -140,7 +142,7 @@ func (a assignment) isOperatorPartOfValue() bool {
 	}
 	const longestOperand = 32
 	rest := a.text[a.sign:min(len(a.text), a.sign+longestOperand)]
-	return a.isVariable() || (lengthBefore(rest, `"'`) == longestOperand && hasDigit(rest))
+	return a.isVariable() || (lengthBefore(rest, `"'`) == longestOperand && textscan.HasDigit(rest))
 }
 
 func (a assignment) follows(chars string) bool {
@@ -208,7 +210,7 @@ func (a assignment) yamlValue(at int) match {
 func (a assignment) blockValue(at int) (m match) {
 	column := a.start - strings.LastIndexByte(a.text[:a.start], '\n') - 1
 	for line := range strings.Lines(a.text[at:]) {
-		indent := blanks.skip(line, marginChars.skip(line[:min(len(line), column)], 0))
+		indent := textscan.Blanks.Skip(line, textscan.MarginChars.Skip(line[:min(len(line), column)], 0))
 		if content := strings.TrimRight(line[indent:], " \t\r\n"); content != "" {
 			if indent <= column {
 				break
@@ -276,7 +278,7 @@ var variable = regexp.MustCompile(`^(?:[\pL_./:-]{0,31}|[A-Za-z_]\w*(?:\.[A-Za-z
 // isPlainWord reports whether a value is a word or a name, and not a random key that happens to have no digit.
 func isPlainWord(value string) bool {
 	const shortestRandom = 20
-	isRandom := len(value) >= shortestRandom && alphanumerics.skip(value, 0) == len(value) && changesCaseOften(value)
+	isRandom := len(value) >= shortestRandom && textscan.Alphanumerics.Skip(value, 0) == len(value) && textscan.ChangesCaseOften(value)
 	return variable.MatchString(value) && !isRandom
 }
 

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/masking"
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // This file finds a secret that follows its name after a space, as in a command. Only a flag or a name with underscores counts, because
@@ -18,11 +19,11 @@ func findSecretsInCommands(found []match, text string, mark byte) []match {
 			return found
 		}
 		inWord := at + ahead
-		at = base64URLChars.skip(text, inWord)
+		at = textscan.Base64URLChars.Skip(text, inWord)
 		if !strings.HasPrefix(text[at:], " ") {
 			continue
 		}
-		start := base64URLChars.skipBack(text, inWord)
+		start := textscan.Base64URLChars.SkipBack(text, inWord)
 		if isFlag := text[start] == '-'; isFlag != (mark == '-') {
 			continue
 		}
@@ -70,7 +71,7 @@ var (
 // for a key, and a number or a type follows the names of constants and columns.
 func (a assignment) isArgumentSecret(word string) bool {
 	const shortestPassword, shortestPassphrase = 8, 16
-	isMixed := len(word) >= shortestPassword && hasBothCases(word) && (hasDigit(word) || changesCaseOften(word))
+	isMixed := len(word) >= shortestPassword && textscan.HasBothCases(word) && (textscan.HasDigit(word) || textscan.ChangesCaseOften(word))
 	switch {
 	case isMixed, masking.LooksRandom(word):
 		return true

@@ -3,6 +3,8 @@ package redaction
 import (
 	"regexp"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // Tools seldom return a file's lines as they are. A line's margin is what precedes its content: the file's name from grep, a line number,
@@ -20,7 +22,7 @@ func marginBefore(text string, at int) (margin string, ok bool) {
 	if len(margin) == longestMargin {
 		return "", false
 	}
-	marks := marginChars.skipBack(margin, len(margin))
+	marks := textscan.MarginChars.SkipBack(margin, len(margin))
 	return margin, marks == 0 || (strings.IndexAny(margin[marks:], ":-") == 0 && grepFileName.MatchString(margin[:marks]))
 }
 
@@ -29,7 +31,7 @@ func isIndented(margin string) bool {
 	marks := strings.TrimRight(margin, " \t")
 	gap := margin[len(marks):]
 	if gap == "\t" {
-		return marks == "" || !isDigit(marks[len(marks)-1])
+		return marks == "" || !textscan.IsDigit(marks[len(marks)-1])
 	}
 	return len(gap) > 1
 }

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // This file redacts the values in a JSON document whose names declare them secrets.
@@ -70,7 +72,7 @@ func (w *rewriter) secretAhead(kind secretKind, name string) (end int, value str
 	ahead := w.scanner
 	if first := ahead.peek(); first == '"' {
 		value = ahead.quoted().text
-	} else if isDigit(first) {
+	} else if textscan.IsDigit(first) {
 		value = ahead.literal()
 	}
 	if from, ok := kind.secretIn(name, value); ok {

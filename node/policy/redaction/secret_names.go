@@ -4,6 +4,8 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 // secretKind is what a name says about its value.
@@ -48,7 +50,7 @@ func (kind secretKind) weakened() secretKind {
 func withoutNumber(name string) string {
 	const mostDigits = 2
 	end := len(name)
-	for end > max(0, len(name)-mostDigits) && isDigit(name[end-1]) {
+	for end > max(0, len(name)-mostDigits) && textscan.IsDigit(name[end-1]) {
 		end--
 	}
 	if end == len(name) {
@@ -62,7 +64,7 @@ func withoutStage(name string) string {
 	const shortestName, shortestStage, longestStage = len("passwd"), len("qa"), len("development")
 	for at := len(name) - shortestStage; at >= max(shortestName, len(name)-longestStage); at-- {
 		isAfterSeparator := name[at-1] == '_' || name[at-1] == '-'
-		if !isAfterSeparator && (!isCapital(name[at]) || isCapital(name[at-1])) {
+		if !isAfterSeparator && (!textscan.IsCapital(name[at]) || textscan.IsCapital(name[at-1])) {
 			continue
 		}
 		if !isStage(name[at:]) {
@@ -175,7 +177,7 @@ func (kind secretKind) admits(name, value string) bool {
 
 // repeatsName reports whether a value is a label or a constant, as in ParamAPIKey = "api_key".
 func repeatsName(name, value string) bool {
-	return !isInCapitals(name) && dottedChars.skip(value, 0) == len(value) && endsInWords(name, strings.ToLower(stripSeparators(value)))
+	return !isInCapitals(name) && textscan.DottedChars.Skip(value, 0) == len(value) && endsInWords(name, strings.ToLower(stripSeparators(value)))
 }
 
 // isInCapitals reports whether a name is written like that of an environment variable.

@@ -1,6 +1,10 @@
 package redaction
 
-import "strings"
+import (
+	"strings"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
+)
 
 // This file finds secrets that are one level below their names. Many APIs list variables as {"name": "DB_PASSWORD", "value": ...},
 // Terraform writes {"db_password": {"value": ...}}, and Go writes a header as {"X-Api-Key": [...]}.
@@ -34,7 +38,7 @@ func labelBefore(text string, at int) (name string, isNested bool) {
 
 // nameBeforeSign returns the name in the "name:" or "name =" that precedes the offset at.
 func nameBeforeSign(text string, at int) (from, to int, ok bool) {
-	sign := blanks.skipBack(text, at) - 1
+	sign := textscan.Blanks.SkipBack(text, at) - 1
 	if sign < 0 || (text[sign] != ':' && text[sign] != '=') {
 		return 0, 0, false
 	}
@@ -53,7 +57,7 @@ func endOfPreviousWord(text string, at int) int {
 
 // firstElement reads the first value of a list that begins at the offset at. It returns an empty match if that is no secret.
 func (a assignment) firstElement(at int) match {
-	from := whiteSpace.skip(a.text, at+len("["))
+	from := textscan.WhiteSpace.Skip(a.text, at+len("["))
 	var m match
 	switch {
 	case from == len(a.text):
@@ -61,7 +65,7 @@ func (a assignment) firstElement(at int) match {
 	case isQuote(a.text[from]):
 		m = a.quotedValue(from)
 	case at == a.sign+1 && (a.kind == keyKind || a.kind == headerKind): // Go prints a header as X-Api-Key:[VALUE]
-		m = a.literal(from, tokenChars.skip(a.text, from+schemeLength(a.text[from:])))
+		m = a.literal(from, textscan.TokenChars.Skip(a.text, from+schemeLength(a.text[from:])))
 	}
 	if isMessage(a.text[m.from:m.to]) {
 		return match{}

@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -27,7 +28,7 @@ func (m mint) of(chars string, length int) string {
 	return string(text)
 }
 
-func (m mint) text(length int) string { return m.of(lettersAndDigits, length) }
+func (m mint) text(length int) string { return m.of(textscan.LettersAndDigits, length) }
 
 func (m mint) hex(length int) string { return m.of("0123456789abcdef", length) }
 
@@ -73,13 +74,6 @@ func TestSecretsAreFoundByTheirFormat(t *testing.T) {
 		m.pem("PRIVATE KEY"), m.pem("RSA PRIVATE KEY"), m.pem("OPENSSH PRIVATE KEY"), m.pem("PGP PRIVATE KEY BLOCK"),
 		strings.ReplaceAll(m.pem("EC PRIVATE KEY"), "\n", "\r\n  12\t-"), strings.ReplaceAll(m.pem("PRIVATE KEY"), "\n", `\n`),
 		m.pem("PRIVATE KEY")[:120], base64.StdEncoding.EncodeToString([]byte(m.pem("EC PARAMETERS") + "\n" + m.pem("EC PRIVATE KEY"))),
-	}
-	for _, format := range keyFormats() {
-		for prefix := range strings.FieldsSeq(format.prefixes) {
-			key := prefix + strings.ToUpper(m.hex(format.shortest))
-			secrets = append(secrets, key)
-			assertMasked(t, rules, key[:len(key)-1], key[:len(key)-1])
-		}
 	}
 	for _, secret := range secrets {
 		for _, around := range []string{"§", "Use §.", "-§\n", "X=§ Y", `a\n§\n`, "/a?q=b%3D§&c", "\x1b[1;32m§\x1b[0m", "鍵§です"} {
@@ -154,7 +148,7 @@ func TestPrivateKeysAreFoundInPieces(t *testing.T) {
 func TestGeneratedPasswordsAreSecretDespiteTheirPunctuation(t *testing.T) {
 	m, rules := newMint(), newRules(t, class(ClassSecret))
 	for range 500 {
-		password := m.text(1) + m.of(lettersAndDigits+"!#$%&()*+,-./:;<=>?@[]^_{|}~", 18) + m.text(1)
+		password := m.text(1) + m.of(textscan.LettersAndDigits+"!#$%&()*+,-./:;<=>?@[]^_{|}~", 18) + m.text(1)
 		for _, text := range []string{"DB_PASSWORD=§", `{"password":"§"}`, `password: "§"`, "password: §"} {
 			assertMasked(t, rules, strings.ReplaceAll(text, "§", password), strings.ReplaceAll(text, "§", "[secret]"))
 		}

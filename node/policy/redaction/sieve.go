@@ -1,5 +1,7 @@
 package redaction
 
+import "github.com/sallyport-gateway/sallyport/internal/textscan"
+
 // sieveBytes is how many bytes a sieve reads. More would rule out few further places.
 const sieveBytes = 8
 
@@ -47,7 +49,7 @@ func (f *form) allows(c byte, offset int) bool {
 
 func (f *form) allowsNonDigit(offset int) bool {
 	for c := range f.allowed {
-		if !isDigit(byte(c)) && f.allows(byte(c), offset) {
+		if !textscan.IsDigit(byte(c)) && f.allows(byte(c), offset) {
 			return true
 		}
 	}

@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"testing"
+
+	"github.com/sallyport-gateway/sallyport/internal/textscan"
 )
 
 func TestSievePassesEveryMatchOfItsForms(t *testing.T) {
@@ -19,7 +21,7 @@ func TestSievePassesEveryMatchOfItsForms(t *testing.T) {
 			for range 1 + random.IntN(12) {
 				text += string(alphabet[random.IntN(len(alphabet))])
 			}
-			if digit := nextDigit(text, 0); digit <= lead && whole.MatchString(text) {
+			if digit := textscan.NextDigit(text, 0); digit <= lead && whole.MatchString(text) {
 				if matches++; !s.passes(text[digit:]) {
 					t.Fatalf("the sieve of %s rules out %q", expression, text)
 				}

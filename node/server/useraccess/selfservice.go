@@ -5,6 +5,7 @@ import (
 	"crypto/rand"
 	"fmt"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -12,8 +13,8 @@ import (
 // IssueToken implements userpages.Access. As for an operator's change, the record comes first, and a second record reports a failure.
 func (a Access) IssueToken(ctx context.Context, c *raftfsm.PutGatewayToken) error {
 	record := audit.Record{
-		ID: rand.Text(), Kind: audit.KindAdmin, User: c.Token.User, Agent: c.Token.Agent, Change: "issue", Subject: "token/" + c.Token.ID,
-		By: "user " + c.Token.User, Decision: audit.Allowed, Reason: "created by the user",
+		ID: rand.Text(), Kind: auditrecord.KindAdmin, User: c.Token.User, Agent: c.Token.Agent, Change: "issue", Subject: "token/" + c.Token.ID,
+		By: "user " + c.Token.User, Decision: auditrecord.Allowed, Reason: "created by the user",
 	}
 	if err := a.Audit.Append(ctx, record); err != nil {
 		return fmt.Errorf("record a new token in the audit log: %w", err)

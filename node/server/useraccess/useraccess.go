@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/revoker"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -95,10 +96,10 @@ func (a Access) Connected(ctx context.Context, user, credential string) {
 // ConnectFailed implements userpages.Access.
 func (a Access) ConnectFailed(user, name, reason string) {
 	r := audit.Record{
-		Time: time.Now(), ID: rand.Text(), Kind: audit.KindAdmin, User: user, Upstream: name, Decision: audit.Denied, Reason: reason,
-		Change: audit.ChangeConnect, Subject: "credential/" + raftfsm.CredentialID(name, raftfsm.UserSubject(user)),
+		Time: time.Now(), ID: rand.Text(), Kind: auditrecord.KindAdmin, User: user, Upstream: name, Decision: auditrecord.Denied, Reason: reason,
+		Change: auditrecord.ChangeConnect, Subject: "credential/" + raftfsm.CredentialID(name, raftfsm.UserSubject(user)),
 	}
-	if counted, ok := a.Denials.Count(audit.DeniedCaller{Kind: audit.KindAdmin, LinkTo: name}, &r); ok {
+	if counted, ok := a.Denials.Count(audit.DeniedCaller{Kind: auditrecord.KindAdmin, LinkTo: name}, &r); ok {
 		r.Reason = counted
 		a.Audit.Note(r)
 	}
@@ -108,8 +109,8 @@ func (a Access) ConnectFailed(user, name, reason string) {
 func ConnectionRecorder(log *audit.Log) func(ctx context.Context, user, credential string) error {
 	return func(ctx context.Context, user, credential string) error {
 		return log.Append(ctx, audit.Record{
-			ID: rand.Text(), Kind: audit.KindAdmin, User: user, Decision: audit.Allowed,
-			Change: audit.ChangeConnect, Subject: "credential/" + credential,
+			ID: rand.Text(), Kind: auditrecord.KindAdmin, User: user, Decision: auditrecord.Allowed,
+			Change: auditrecord.ChangeConnect, Subject: "credential/" + credential,
 		})
 	}
 }

@@ -55,7 +55,7 @@ func identityProviders() []entry {
 				"https://developer.okta.com/docs/guides/refresh-tokens/main/", "https://developer.okta.com/docs/reference/rl2-limits/",
 				"https://github.com/facile-it/php-openid-client/pull/25",
 			},
-			Reuse: Reuse{Rule: Strict},
+			Reuse: raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting: "Use `non-rotating` if the app's token rotation is STATIC. " +
 				"Otherwise set `reuse.grace` to Okta's rotation leeway (30s by default).",
 			KeepsOldRefreshToken: true,
@@ -70,7 +70,7 @@ func identityProviders() []entry {
 				"https://auth0.com/docs/secure/tokens/refresh-tokens",
 				"https://github.com/auth0/laravel-auth0/issues/42",
 			},
-			Reuse: Reuse{Rule: Strict},
+			Reuse: raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting: "Use `non-rotating` if the application's refresh token rotation is off. " +
 				"Otherwise set `reuse.grace` to Auth0's overlap period (0 by default).",
 			KeepsOldRefreshToken: true,
@@ -89,7 +89,7 @@ func identityProviders() []entry {
 			},
 			// Most grants last for 90 idle days, but those of single-page apps and of email passcodes for one.
 			IdleLimit:            day,
-			Reuse:                Reuse{Rule: Overlapping},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseOverlapping},
 			KeepsOldRefreshToken: true,
 			// Entra sends this code when the user must sign in again with a second factor.
 			InvalidToken:     []ErrorPattern{{Value: "interaction_required"}},
@@ -110,7 +110,7 @@ func identityProviders() []entry {
 			AlreadyRevoked:       []ErrorPattern{{Status: http.StatusBadRequest, Value: "invalid_token"}},
 			RevokesProject:       true,
 			IdleLimit:            180 * day,
-			Reuse:                Reuse{Rule: NonRotating},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating},
 			KeepsOldRefreshToken: true,
 			InvalidClient:        []ErrorPattern{{Value: "deleted_client"}}, // a deleted client can be restored for 30 days
 			ClientAuth:           []raftfsm.ClientAuth{post, basic},
@@ -119,7 +119,7 @@ func identityProviders() []entry {
 		{urlPattern{hosts: []string{"auth.pingone.*", "auth.pingone.com.au"}}, Profile{
 			Name:    "pingone",
 			Sources: []string{"https://registry.terraform.io/providers/pingidentity/pingone/latest/docs/resources/application"},
-			Reuse:   Reuse{Rule: Strict},
+			Reuse:   raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting: "Use `non-rotating` if the application's refresh token rolling is off. " +
 				"Otherwise set `reuse.grace` to the rolling grace period (0 by default).",
 			KeepsOldRefreshToken: true,
@@ -134,7 +134,7 @@ func identityProviders() []entry {
 				"https://docs.aws.amazon.com/cognito/latest/developerguide/token-revocation.html",
 			},
 			RevokesSingly: true,
-			Reuse:         Reuse{Rule: Strict},
+			Reuse:         raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting: "Use `non-rotating` if the app client's `RefreshTokenRotation` is DISABLED. " +
 				"Otherwise set `reuse.grace` to `RetryGracePeriodSeconds`.",
 			KeepsOldRefreshToken: true,
@@ -146,7 +146,7 @@ func identityProviders() []entry {
 				"https://www.keycloak.org/docs/latest/server_admin/#_timeouts",
 				"https://github.com/keycloak/keycloak/blob/main/services/src/main/java/org/keycloak/authentication/AuthenticationProcessor.java",
 			},
-			Reuse:                Reuse{Rule: Strict},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting:         "Use `overlapping` if the realm setting **Revoke Refresh Token** is off (the default).",
 			KeepsOldRefreshToken: true,
 			// Keycloak sends this code when the user has withdrawn consent.
@@ -157,7 +157,7 @@ func identityProviders() []entry {
 			Sources: []string{
 				"https://registry.terraform.io/providers/pingidentity/pingfederate/latest/docs/resources/oauth_server_settings",
 			},
-			Reuse: Reuse{Rule: Strict},
+			Reuse: raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting: "Use `non-rotating` if **Roll refresh token values** is off. " +
 				"Otherwise set `reuse.grace` to the rolling grace period (0 by default).",
 			KeepsOldRefreshToken: true,
@@ -176,7 +176,7 @@ func services() []entry {
 				"https://docs.github.com/en/apps/oauth-apps/maintaining-oauth-apps/troubleshooting-oauth-app-access-token-request-errors",
 				"https://docs.github.com/en/authentication/keeping-your-account-and-data-secure/token-expiration-and-revocation",
 			},
-			Reuse:         Reuse{Rule: Strict},
+			Reuse:         raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			IdleLimit:     180 * day,
 			InvalidToken:  []ErrorPattern{{Value: "bad_refresh_token"}, {Value: "bad_verification_code"}},
 			InvalidClient: []ErrorPattern{{Value: "incorrect_client_credentials"}},
@@ -187,7 +187,7 @@ func services() []entry {
 		{urlPattern{hosts: []string{"gitlab.com"}}, Profile{
 			Name:            "gitlab",
 			Sources:         []string{"https://docs.gitlab.com/api/oauth2/"},
-			Reuse:           Reuse{Rule: Strict},
+			Reuse:           raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ClientAuth:      []raftfsm.ClientAuth{post},
 			RefreshRedirect: true,
 		}},
@@ -197,7 +197,7 @@ func services() []entry {
 				"https://docs.slack.dev/authentication/using-token-rotation", "https://docs.slack.dev/reference/methods/oauth.v2.access",
 			},
 			// Third parties report that two refresh tokens can be valid at once, but Slack does not document it.
-			Reuse:         Reuse{Rule: Strict},
+			Reuse:         raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			RefusedEarly:  []ErrorPattern{{Value: "ratelimited"}},
 			InvalidToken:  []ErrorPattern{{Value: "invalid_refresh_token"}, {Value: "invalid_code"}},
 			InvalidClient: []ErrorPattern{{Value: "bad_client_secret"}, {Value: "invalid_client_id"}},
@@ -214,7 +214,7 @@ func services() []entry {
 				"https://community.developer.atlassian.com/t/updated-31-january-2022-action-required-deprecating-persistent-refresh-tokens/54172",
 			},
 			AgeLimit: 365 * day,
-			Reuse:    Reuse{Rule: Grace, Window: 10 * time.Minute},
+			Reuse:    raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: 10 * time.Minute},
 			// The second pattern is undocumented. Atlassian sends it for spent tokens, with "refresh_token is invalid".
 			InvalidToken: []ErrorPattern{
 				{Status: http.StatusForbidden, Member: "error_description", Value: "Unknown or invalid refresh token."},
@@ -229,7 +229,7 @@ func services() []entry {
 				"https://help.salesforce.com/s/articleView?id=xcloud.remoteaccess_oauth_refresh_token_flow.htm",
 				"https://help.salesforce.com/s/articleView?id=sf.remoteaccess_oauth_flow_errors.htm",
 			},
-			Reuse:                Reuse{Rule: Strict},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting:         "Use `non-rotating` if the app's refresh token rotation is off (the default).",
 			KeepsOldRefreshToken: true,
 			InvalidClient:        []ErrorPattern{{Value: "invalid_client_id"}},
@@ -238,7 +238,7 @@ func services() []entry {
 		{urlPattern{hosts: []string{"api.notion.com"}}, Profile{
 			Name:        "notion",
 			Sources:     []string{"https://developers.notion.com/docs/authorization", "https://developers.notion.com/reference/refresh-a-token"},
-			Reuse:       Reuse{Rule: Strict}, // each refresh returns a new refresh token, and whether the old one stays valid is undocumented
+			Reuse:       raftfsm.Reuse{Rule: raftfsm.ReuseStrict}, // each refresh returns a new refresh token, and whether the old one stays valid is undocumented
 			ClientAuth:  []raftfsm.ClientAuth{basic},
 			JSONRequest: true,
 		}},
@@ -250,19 +250,19 @@ func services() []entry {
 			},
 			AgeLimit: 180 * day,
 			// Notion documents two valid refresh tokens, but third parties report that reuse revokes the grant.
-			Reuse:      Reuse{Rule: Strict},
+			Reuse:      raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ClientAuth: []raftfsm.ClientAuth{none},
 		}},
 		{urlPattern{hosts: []string{"linear.app", "api.linear.app"}}, Profile{
 			Name:        "linear",
 			Sources:     []string{"https://linear.app/developers/oauth-2-0-authentication"},
-			Reuse:       Reuse{Rule: Grace, Window: 30 * time.Minute},
+			Reuse:       raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: 30 * time.Minute},
 			CommaScopes: true,
 		}},
 		{urlPattern{hosts: []string{"app.hubspot.com", "api.hubspot.com", "api.hubapi.com"}}, Profile{
 			Name:                 "hubspot",
 			Sources:              []string{"https://developers.hubspot.com/docs/api-reference/auth-oauth-v1/guide"},
-			Reuse:                Reuse{Rule: NonRotating},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating},
 			KeepsOldRefreshToken: true,
 			InvalidToken:         []ErrorPattern{{Status: http.StatusBadRequest, Member: "status", Value: "BAD_REFRESH_TOKEN"}},
 			ClientAuth:           []raftfsm.ClientAuth{post},
@@ -273,7 +273,7 @@ func services() []entry {
 				"https://developers.zoom.us/docs/integrations/oauth/", "https://developers.zoom.us/docs/integrations/oauth-error-messages/",
 				"https://github.com/raycast/extensions/issues/10896",
 			},
-			Reuse: Reuse{Rule: Strict},
+			Reuse: raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			// The error code varies between invalid_grant and invalid_request.
 			InvalidToken: []ErrorPattern{{Member: "reason", Value: "Invalid Token!"}},
 			ClientAuth:   []raftfsm.ClientAuth{basic},
@@ -281,33 +281,33 @@ func services() []entry {
 		{urlPattern{hosts: []string{"www.dropbox.com", "api.dropbox.com", "api.dropboxapi.com"}}, Profile{
 			Name:                 "dropbox",
 			Sources:              []string{"https://dropbox.tech/developers/using-oauth-2-0-with-offline-access"},
-			Reuse:                Reuse{Rule: NonRotating},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating},
 			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{"account.box.com", "api.box.com"}}, Profile{
 			Name:       "box",
 			Sources:    []string{"https://developer.box.com/guides/authentication/tokens/refresh/"},
 			IdleLimit:  60 * day,
-			Reuse:      Reuse{Rule: Strict},
+			Reuse:      raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ClientAuth: []raftfsm.ClientAuth{post},
 		}},
 		{urlPattern{hosts: []string{"app.asana.com"}}, Profile{
 			Name:                 "asana",
 			Sources:              []string{"https://developers.asana.com/docs/oauth"},
-			Reuse:                Reuse{Rule: Strict}, // assume single-use refresh tokens: only third parties report that they stay valid
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict}, // assume single-use refresh tokens: only third parties report that they stay valid
 			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{"marketplace.stripe.com", "api.stripe.com"}}, Profile{
 			Name:         "stripe",
 			Sources:      []string{"https://docs.stripe.com/stripe-apps/api-authentication/oauth"},
-			Reuse:        Reuse{Rule: Strict}, // assume single-use refresh tokens: the provider does not document reuse
+			Reuse:        raftfsm.Reuse{Rule: raftfsm.ReuseStrict}, // assume single-use refresh tokens: the provider does not document reuse
 			ClientAuth:   []raftfsm.ClientAuth{basic},
 			SecretAsUser: true,
 		}},
 		{urlPattern{hosts: []string{"www.figma.com", "api.figma.com"}}, Profile{
 			Name:                 "figma",
 			Sources:              []string{"https://developers.figma.com/docs/rest-api/authentication/", "https://arcticjs.dev/providers/figma"},
-			Reuse:                Reuse{Rule: NonRotating},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating},
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic},
 			// The token is the only parameter of a refresh, so a 400 rejects the token.
@@ -321,7 +321,7 @@ func services() []entry {
 			Sources: []string{
 				"https://docs.sentry.io/api/auth/", "https://github.com/getsentry/sentry/blob/master/src/sentry/web/frontend/oauth_token.py",
 			},
-			Reuse:      Reuse{Rule: Strict},
+			Reuse:      raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ClientAuth: []raftfsm.ClientAuth{post},
 		}},
 		{urlPattern{hosts: []string{"mcp.sentry.dev"}}, Profile{
@@ -330,24 +330,24 @@ func services() []entry {
 				"https://github.com/getsentry/sentry-mcp/blob/main/packages/mcp-cloudflare/src/server/index.ts", workersOAuthProvider,
 			},
 			AgeLimit:             30 * day,
-			Reuse:                Reuse{Rule: Overlapping},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseOverlapping},
 			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{"discord.com"}}, Profile{
 			Name:       "discord",
 			Sources:    []string{"https://docs.discord.com/developers/topics/oauth2"},
-			Reuse:      Reuse{Rule: Strict}, // assume single-use refresh tokens: the provider does not document reuse
+			Reuse:      raftfsm.Reuse{Rule: raftfsm.ReuseStrict}, // assume single-use refresh tokens: the provider does not document reuse
 			ClientAuth: []raftfsm.ClientAuth{basic, post},
 		}},
 		{urlPattern{hosts: []string{"app.intercom.com", "api.intercom.io", "api.*.intercom.io"}}, Profile{
 			Name:    "intercom", // Intercom issues no refresh tokens, so it needs no reuse rule
 			Sources: []string{"https://developers.intercom.com/docs/build-an-integration/learn-more/authentication"},
-			Reuse:   Reuse{Rule: Strict},
+			Reuse:   raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 		}},
 		{urlPattern{hosts: []string{"dash.cloudflare.com"}}, Profile{
 			Name:                 "cloudflare",
 			Sources:              []string{"https://developers.cloudflare.com/fundamentals/oauth/"},
-			Reuse:                Reuse{Rule: Strict}, // assume single-use refresh tokens: the provider does not document reuse
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict}, // assume single-use refresh tokens: the provider does not document reuse
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic, post},
 		}},
@@ -358,7 +358,7 @@ func services() []entry {
 				"https://github.com/cloudflare/mcp/blob/main/src/index.ts", workersOAuthProvider,
 			},
 			AgeLimit:             30 * day, // the servers at subdomains set this age, and it is the library's default
-			Reuse:                Reuse{Rule: Overlapping},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseOverlapping},
 			KeepsOldRefreshToken: true,
 		}},
 		{urlPattern{hosts: []string{".snowflakecomputing.com"}}, Profile{
@@ -367,7 +367,7 @@ func services() []entry {
 				"https://docs.snowflake.com/en/user-guide/single-use-refresh-tokens", "https://docs.snowflake.com/en/user-guide/oauth-custom",
 			},
 			PlainBasic:           true,
-			Reuse:                Reuse{Rule: Strict},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting:         "Use `non-rotating` if the integration's `OAUTH_SINGLE_USE_REFRESH_TOKENS_REQUIRED` is off (the default).",
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic},
@@ -375,7 +375,7 @@ func services() []entry {
 		{urlPattern{hosts: []string{".cloud.databricks.com", ".azuredatabricks.net", ".gcp.databricks.com"}}, Profile{
 			Name:                 "databricks",
 			Sources:              []string{"https://docs.databricks.com/aws/en/integrations/single-use-tokens"},
-			Reuse:                Reuse{Rule: Strict},
+			Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 			ReuseSetting:         "Use `non-rotating` if the integration's `enable_single_use_refresh_tokens` is off.",
 			KeepsOldRefreshToken: true,
 			ClientAuth:           []raftfsm.ClientAuth{basic, none},

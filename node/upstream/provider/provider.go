@@ -16,7 +16,7 @@ import (
 type Profile struct {
 	Name    string
 	Sources []string // URLs of the documents that the profile is based on
-	Reuse   Reuse
+	Reuse   raftfsm.Reuse
 	// ReuseSetting names the option at the provider that decides whether a refresh token may be used twice, if there is such an option. Reuse
 	// then assumes the option's strictest value.
 	ReuseSetting string
@@ -90,7 +90,7 @@ func Default() Profile {
 	return Profile{
 		Name:                 "default",
 		Sources:              []string{"https://www.rfc-editor.org/rfc/rfc6749#section-6"},
-		Reuse:                Reuse{Rule: Strict},
+		Reuse:                raftfsm.Reuse{Rule: raftfsm.ReuseStrict},
 		KeepsOldRefreshToken: true,
 		InvalidToken:         []ErrorPattern{{Value: "invalid_grant"}},
 		InvalidClient: []ErrorPattern{
@@ -128,7 +128,7 @@ func Shipped() []Profile {
 
 // WithReuse returns the profile with the operator's rule for reusing refresh tokens applied. An empty or invalid setting changes nothing.
 func (p Profile) WithReuse(setting string) Profile {
-	if reuse, err := ParseReuse(setting); err == nil {
+	if reuse, err := raftfsm.ParseReuse(setting); err == nil {
 		p.Reuse, p.ReuseSetting = reuse, ""
 		// A server whose old refresh tokens stay valid need not send a new one.
 		p.KeepsOldRefreshToken = p.KeepsOldRefreshToken || reuse.Repeatable()

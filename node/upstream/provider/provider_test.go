@@ -106,13 +106,13 @@ func TestBuiltInOAuthProviderProfilesAreValid(t *testing.T) {
 				t.Errorf("%s: source %q is no https URL", p.Name, source)
 			}
 		}
-		if parsed, err := ParseReuse(p.Reuse.String()); err != nil || parsed != p.Reuse {
+		if parsed, err := raftfsm.ParseReuse(p.Reuse.String()); err != nil || parsed != p.Reuse {
 			t.Errorf("%s: reuse %+v is not a valid setting (err %v)", p.Name, p.Reuse, err)
 		}
 		if len(known.where.hosts) == 0 && known.where.tokenPath == "" {
 			t.Errorf("profile %s matches neither a host nor a token path", p.Name)
 		}
-		if known.where.tokenPath != "" && (p.Reuse.Rule != Strict || len(p.RefusedEarly) > 0) {
+		if known.where.tokenPath != "" && (p.Reuse.Rule != raftfsm.ReuseStrict || len(p.RefusedEarly) > 0) {
 			t.Errorf("profile %s is matched by path, which any server can use, so it must not be laxer than the default", p.Name)
 		}
 		if p.RefreshURL != "" && For("", p.RefreshURL).Name != p.Name {
@@ -218,16 +218,16 @@ func TestProviderProfilesRecordDeviationsFromStandardOAuth(t *testing.T) {
 
 func TestRefreshTokenReuseSettingOverridesTheProvidersDefault(t *testing.T) {
 	for setting, want := range map[string]struct {
-		reuse        Reuse
+		reuse        raftfsm.Reuse
 		keepsMissing bool
 	}{
-		"":             {Reuse{Rule: Grace, Window: time.Hour}, false},
-		"often":        {Reuse{Rule: Grace, Window: time.Hour}, false},
-		"strict":       {Reuse{Rule: Strict}, false},
-		"grace: 30s":   {Reuse{Rule: Grace, Window: 30 * time.Second}, false},
-		"non-rotating": {Reuse{Rule: NonRotating}, true},
+		"":             {raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: time.Hour}, false},
+		"often":        {raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: time.Hour}, false},
+		"strict":       {raftfsm.Reuse{Rule: raftfsm.ReuseStrict}, false},
+		"grace: 30s":   {raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: 30 * time.Second}, false},
+		"non-rotating": {raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating}, true},
 	} {
-		got := Profile{Reuse: Reuse{Rule: Grace, Window: time.Hour}}.WithReuse(setting)
+		got := Profile{Reuse: raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: time.Hour}}.WithReuse(setting)
 		if got.Reuse != want.reuse || got.KeepsOldRefreshToken != want.keepsMissing {
 			t.Errorf("reuse %q gives %s and KeepsOldRefreshToken %v, want %+v", setting, got.Reuse, got.KeepsOldRefreshToken, want)
 		}

@@ -20,9 +20,9 @@ var lost = &Failure{Reason: "the connection broke"}
 func loses(context.Context, string) *Failure { return lost }
 
 func TestRefreshResponseDeterminesTheCredentialsState(t *testing.T) {
-	grace := provider.Reuse{Rule: provider.Grace, Window: 30 * time.Second}
+	grace := raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: 30 * time.Second}
 	for name, c := range map[string]struct {
-		reuse     provider.Reuse
+		reuse     raftfsm.Reuse
 		set       func(*world)
 		state     raftfsm.CredentialState
 		gen       uint64
@@ -67,23 +67,23 @@ func TestRefreshResponseDeterminesTheCredentialsState(t *testing.T) {
 			reuse: grace, set: losesFirst(16 * time.Second), state: raftfsm.CredentialUncertain, gen: 1, presented: 1,
 		},
 		"slow to begin again, after grace": {
-			reuse: provider.Reuse{Rule: provider.Grace, Window: 4 * time.Second}, set: slowAgain, state: raftfsm.CredentialUncertain, gen: 1,
+			reuse: raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: 4 * time.Second}, set: slowAgain, state: raftfsm.CredentialUncertain, gen: 1,
 			presented: 1,
 		},
 		"no leader any more, within a grace": {
 			reuse: grace, set: func(w *world) { w.follows = true; losesFirst(0)(w) }, state: raftfsm.CredentialUncertain, gen: 1, presented: 1,
 		},
 		"no answer, overlapping": {
-			reuse: provider.Reuse{Rule: provider.Overlapping}, set: losesFirst(0), state: raftfsm.CredentialActive, gen: 1, presented: 1,
+			reuse: raftfsm.Reuse{Rule: raftfsm.ReuseOverlapping}, set: losesFirst(0), state: raftfsm.CredentialActive, gen: 1, presented: 1,
 			wait: time.Second,
 		},
 		"no answer, non-rotating": {
-			reuse: provider.Reuse{Rule: provider.NonRotating}, set: losesFirst(0), state: raftfsm.CredentialActive, gen: 1, presented: 1,
+			reuse: raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating}, set: losesFirst(0), state: raftfsm.CredentialActive, gen: 1, presented: 1,
 			wait: time.Second,
 		},
 		"the cluster was recovered since": {set: recoveredAt(1 << 50), state: raftfsm.CredentialUncertain, gen: 1},
 		"recovered, non-rotating": {
-			reuse: provider.Reuse{Rule: provider.NonRotating}, set: recoveredAt(1 << 50), state: raftfsm.CredentialActive, gen: 2, presented: 1,
+			reuse: raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating}, set: recoveredAt(1 << 50), state: raftfsm.CredentialActive, gen: 2, presented: 1,
 			wait: 40 * time.Minute,
 		},
 		"recovered before it was connected": {
@@ -253,19 +253,19 @@ func TestRefreshTokenIsNotSentIfRecordingTheAttemptOnDiskFailsOrIsSlow(t *testin
 func TestRestartedNodeRecoversFromACrashAtEachStepOfARefresh(t *testing.T) {
 	for _, c := range []struct {
 		at        Step
-		reuse     provider.Reuse
+		reuse     raftfsm.Reuse
 		state     raftfsm.CredentialState
 		gen       uint64
 		presented map[string]int
 	}{
-		{StepBegin, provider.Reuse{}, raftfsm.CredentialActive, 1, map[string]int{}},
-		{StepBegun, provider.Reuse{}, raftfsm.CredentialActive, 1, map[string]int{}},
-		{StepMarked, provider.Reuse{}, raftfsm.CredentialUncertain, 1, map[string]int{}},
-		{StepMarked, provider.Reuse{Rule: provider.NonRotating}, raftfsm.CredentialActive, 1, map[string]int{}},
-		{StepAnswered, provider.Reuse{}, raftfsm.CredentialUncertain, 1, map[string]int{"rt-1": 1}},
-		{StepAnswered, provider.Reuse{Rule: provider.Overlapping}, raftfsm.CredentialActive, 1, map[string]int{"rt-1": 1}},
-		{StepKept, provider.Reuse{}, raftfsm.CredentialActive, 2, map[string]int{"rt-1": 1}},
-		{StepDone, provider.Reuse{}, raftfsm.CredentialActive, 2, map[string]int{"rt-1": 1}},
+		{StepBegin, raftfsm.Reuse{}, raftfsm.CredentialActive, 1, map[string]int{}},
+		{StepBegun, raftfsm.Reuse{}, raftfsm.CredentialActive, 1, map[string]int{}},
+		{StepMarked, raftfsm.Reuse{}, raftfsm.CredentialUncertain, 1, map[string]int{}},
+		{StepMarked, raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating}, raftfsm.CredentialActive, 1, map[string]int{}},
+		{StepAnswered, raftfsm.Reuse{}, raftfsm.CredentialUncertain, 1, map[string]int{"rt-1": 1}},
+		{StepAnswered, raftfsm.Reuse{Rule: raftfsm.ReuseOverlapping}, raftfsm.CredentialActive, 1, map[string]int{"rt-1": 1}},
+		{StepKept, raftfsm.Reuse{}, raftfsm.CredentialActive, 2, map[string]int{"rt-1": 1}},
+		{StepDone, raftfsm.Reuse{}, raftfsm.CredentialActive, 2, map[string]int{"rt-1": 1}},
 	} {
 		t.Run(string(c.at)+" "+c.reuse.String(), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

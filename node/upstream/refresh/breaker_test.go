@@ -12,7 +12,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/crypto"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -82,7 +81,7 @@ func between(from, to time.Duration) func() bool {
 
 func TestAuthorizationServerOutageLosesOnlyAFewAccounts_Long(t *testing.T) {
 	for name, c := range map[string]struct {
-		reuse       provider.Reuse
+		reuse       raftfsm.Reuse
 		from, to    time.Duration
 		probeBlind  bool
 		probeResult *Failure
@@ -97,14 +96,14 @@ func TestAuthorizationServerOutageLosesOnlyAFewAccounts_Long(t *testing.T) {
 			from: time.Second, to: 10 * time.Minute, probeResult: inconclusive, recovery: 10 * time.Minute, maxLost: 11,
 		},
 		"status 500 within a grace period": {
-			reuse: provider.Reuse{Rule: provider.Grace, Window: 10 * time.Minute}, from: time.Second, to: 4 * time.Minute,
+			reuse: raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: 10 * time.Minute}, from: time.Second, to: 4 * time.Minute,
 			probeResult: inconclusive, recovery: time.Minute,
 		},
 		"within a grace period": {
-			reuse: provider.Reuse{Rule: provider.Grace, Window: 10 * time.Minute}, from: time.Second, to: 4 * time.Minute, recovery: time.Minute,
+			reuse: raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: 10 * time.Minute}, from: time.Second, to: 4 * time.Minute, recovery: time.Minute,
 		},
 		"reusable tokens, invisible to probes": {
-			reuse: provider.Reuse{Rule: provider.NonRotating}, to: 10 * time.Minute, probeBlind: true, recovery: 8 * time.Minute,
+			reuse: raftfsm.Reuse{Rule: raftfsm.ReuseNonRotating}, to: 10 * time.Minute, probeBlind: true, recovery: 8 * time.Minute,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -125,7 +124,7 @@ func TestAuthorizationServerOutageLosesOnlyAFewAccounts_Long(t *testing.T) {
 					t.Errorf("sent %d probes, want at most %d", w.server.probes, limit)
 				}
 				for token, times := range w.server.presented {
-					if times > 1 && c.reuse.Rule == provider.Strict {
+					if times > 1 && c.reuse.Rule == raftfsm.ReuseStrict {
 						t.Errorf("token %s was sent %d times, want once", token, times)
 					}
 				}

@@ -20,7 +20,7 @@ func (w *world) counts() (tokens, probes int) {
 	w.server.mu.Lock()
 	defer w.server.mu.Unlock()
 	for token, times := range w.server.presented {
-		if tokens += times; times > 1 && w.server.profile.Reuse.Rule == provider.Strict {
+		if tokens += times; times > 1 && w.server.profile.Reuse.Rule == raftfsm.ReuseStrict {
 			w.t.Errorf("token %s was sent %d times, want once", token, times)
 		}
 	}

@@ -20,14 +20,14 @@ func (manyClients) RateLimitKey(c *raftfsm.Credential) string { return c.ID }
 func TestRefreshesWithWaitingCallersRunBeforeTheBacklog(t *testing.T) {
 	const accounts, callers, refreshTakes = 60, 4, 2 * time.Second
 	for name, c := range map[string]struct {
-		rule           provider.Rule
+		rule           raftfsm.ReuseRule
 		limits         provider.Limits
 		hasManyClients bool
 	}{
-		"few tokens may be in flight":    {rule: provider.Strict},
-		"many clients share an endpoint": {rule: provider.Strict, hasManyClients: true},
-		"the provider limits requests":   {rule: provider.NonRotating, limits: provider.Limits{Concurrent: 2}},
-		"the provider limits the rate":   {rule: provider.NonRotating, limits: provider.Limits{PerSecond: 1}},
+		"few tokens may be in flight":    {rule: raftfsm.ReuseStrict},
+		"many clients share an endpoint": {rule: raftfsm.ReuseStrict, hasManyClients: true},
+		"the provider limits requests":   {rule: raftfsm.ReuseNonRotating, limits: provider.Limits{Concurrent: 2}},
+		"the provider limits the rate":   {rule: raftfsm.ReuseNonRotating, limits: provider.Limits{PerSecond: 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -13,7 +13,7 @@ import (
 func TestRejectedRefreshTokenCountsAgainstTheUserOnlyOnItsFirstUse(t *testing.T) {
 	refusal := Failure{Verdict: provider.InvalidToken, Expired: true, RefusesUser: true}
 	secondTry := func(w *world) {
-		w.server.profile.Reuse = provider.Reuse{Rule: provider.Grace, Window: time.Minute}
+		w.server.profile.Reuse = raftfsm.Reuse{Rule: raftfsm.ReuseGrace, Window: time.Minute}
 		w.server.before = func(context.Context, string) *Failure {
 			if w.credential().Attempt.Again {
 				return &refusal

@@ -9,7 +9,6 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/cluster"
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -27,19 +26,19 @@ func (w *world) leftByOther() {
 // The unreachable node may already have sent the refresh token, so another node may send it only if the provider allows reuse.
 func TestRefreshBegunByAnUnreachableNodeIsRetriedOnlyIfItsTokenIsReusable(t *testing.T) {
 	for name, c := range map[string]struct {
-		rule      provider.Rule
+		rule      raftfsm.ReuseRule
 		err       error
 		presented map[string]int
 	}{
-		"strict":       {provider.Strict, ErrAbandoned, map[string]int{}},
-		"grace":        {provider.Grace, ErrAbandoned, map[string]int{}},
-		"overlapping":  {provider.Overlapping, nil, map[string]int{"rt-1": 1}},
-		"non-rotating": {provider.NonRotating, nil, map[string]int{"rt-1": 1}},
+		"strict":       {raftfsm.ReuseStrict, ErrAbandoned, map[string]int{}},
+		"grace":        {raftfsm.ReuseGrace, ErrAbandoned, map[string]int{}},
+		"overlapping":  {raftfsm.ReuseOverlapping, nil, map[string]int{"rt-1": 1}},
+		"non-rotating": {raftfsm.ReuseNonRotating, nil, map[string]int{"rt-1": 1}},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(t)
-				w.server.profile.Reuse = provider.Reuse{Rule: c.rule, Window: time.Minute}
+				w.server.profile.Reuse = raftfsm.Reuse{Rule: c.rule, Window: time.Minute}
 				r := w.process("one", nil)
 				w.leftByOther()
 				asked := time.Now()

@@ -10,7 +10,6 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/upstream/provider"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -39,7 +38,7 @@ type backlog struct {
 func newBacklog(t *testing.T, accounts int, clients uint32, commit func()) *backlog {
 	b := &backlog{world: newWorld(t)}
 	b.addAccounts(accounts)
-	b.server.profile.Reuse.Rule = provider.NonRotating // the breaker would allow only a few single-use tokens at once
+	b.server.profile.Reuse.Rule = raftfsm.ReuseNonRotating // the breaker would allow only a few single-use tokens at once
 	b.onApply = func(_ context.Context, c raftfsm.Command) (error, bool) {
 		if _, ok := c.(*raftfsm.BeginRefresh); ok {
 			b.countCommit(1)
@@ -156,12 +155,12 @@ func TestThrottleLimitFollowsTheTimeOfPreparations(t *testing.T) {
 // The test holds all slots. The caller's account is waiting for a slot, or waits in a queue behind an account that is.
 func TestRefreshForACallerNeedsNoSlot(t *testing.T) {
 	for name, c := range map[string]struct {
-		rule    provider.Rule
+		rule    raftfsm.ReuseRule
 		clients uint32
 	}{
-		"one client":                  {provider.NonRotating, 1},
-		"many clients":                {provider.NonRotating, 1000},
-		"few tokens may be in flight": {provider.Strict, 1000},
+		"one client":                  {raftfsm.ReuseNonRotating, 1},
+		"many clients":                {raftfsm.ReuseNonRotating, 1000},
+		"few tokens may be in flight": {raftfsm.ReuseStrict, 1000},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

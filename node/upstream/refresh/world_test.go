@@ -307,7 +307,7 @@ func (s *server) consume(token string) (Tokens, bool) {
 	if s.keeps {
 		return got, true
 	}
-	if s.profile.Reuse.Rule == provider.Strict {
+	if s.profile.Reuse.Rule == raftfsm.ReuseStrict {
 		delete(s.valid, token)
 	}
 	s.issued++

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/authserver"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -125,7 +126,7 @@ func TestUserListsAndRevokesAgentsAndApps(t *testing.T) {
 		"gt-alice": {
 			Time: time.Date(2026, 12, 1, 9, 30, 0, 0, time.UTC), Upstream: "crm", Method: "tools/call", Item: "get_customer", Status: "ok",
 		},
-		"oa-alice": {Time: time.Date(2026, 12, 2, 9, 30, 0, 0, time.UTC), Upstream: "erp", Method: "tools/list", Decision: audit.Denied},
+		"oa-alice": {Time: time.Date(2026, 12, 2, 9, 30, 0, 0, time.UTC), Upstream: "erp", Method: "tools/list", Decision: auditrecord.Denied},
 	}
 	page := f.browser.get(f.gateway.URL + "/connect")
 	page.assertPage(

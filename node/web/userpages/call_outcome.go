@@ -5,6 +5,7 @@ import (
 	"strconv"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -30,11 +31,11 @@ const (
 
 func callOutcomeOf(r audit.Record) callOutcome {
 	switch {
-	case r.Decision == audit.Asked, r.Status == "approval":
+	case r.Decision == auditrecord.Asked, r.Status == "approval":
 		return callOutcome{Status: badge{"needs approval", "warn"}, Verb: "asked for approval to use"}
 	case r.EndedInLink():
 		return callOutcome{Status: badge{"needs you", "warn"}, Verb: "needed you to connect or sign in for", Effect: effectOf(r)}
-	case r.Decision == audit.Denied:
+	case r.Decision == auditrecord.Denied:
 		return callOutcome{Status: badge{"refused", "bad"}, Verb: "was denied"}
 	case r.Status == "":
 		return callOutcome{Status: badge{"no result yet", "unknown"}, Verb: "called", Effect: effectOf(r)}
@@ -56,7 +57,7 @@ func callOutcomeOf(r audit.Record) callOutcome {
 // versions up to 0.8.0 never do.
 func effectOf(r audit.Record) string {
 	switch {
-	case r.Method != "tools/call", r.Decision == audit.Denied:
+	case r.Method != "tools/call", r.Decision == auditrecord.Denied:
 		return ""
 	case r.Unsent:
 		return effectNone
@@ -96,25 +97,25 @@ func failureReason(r audit.Record) string {
 	return ""
 }
 
-func causeReason(cause audit.Cause) string {
+func causeReason(cause auditrecord.Cause) string {
 	switch cause {
-	case audit.CauseUnreachable:
+	case auditrecord.CauseUnreachable:
 		return "the server could not be reached."
-	case audit.CauseTimeout:
+	case auditrecord.CauseTimeout:
 		return "the server did not answer in time."
-	case audit.CauseConnectionLost:
+	case auditrecord.CauseConnectionLost:
 		return "the connection to the server ended before the result came."
-	case audit.CauseServerError:
+	case auditrecord.CauseServerError:
 		return "the server is down or has an internal error."
-	case audit.CauseThrottled:
+	case auditrecord.CauseThrottled:
 		return "the server gets too many requests, and asks you to wait."
-	case audit.CauseRejected:
+	case auditrecord.CauseRejected:
 		return "the server refused access to the account or key that was used."
-	case audit.CauseTooLarge:
+	case auditrecord.CauseTooLarge:
 		return "the result was too large. Ask for less data."
-	case audit.CauseConfiguration:
+	case auditrecord.CauseConfiguration:
 		return "the gateway's settings for the server do not work. Tell your IT team."
-	case audit.CauseGateway:
+	case auditrecord.CauseGateway:
 		return "the gateway, or a service that it needs, had a problem."
 	}
 	return ""

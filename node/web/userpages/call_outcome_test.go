@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -41,7 +42,7 @@ func declaredValues(t *testing.T, dir, typeName string) (values []string) {
 
 func TestEveryStatusAndCauseIsExplained(t *testing.T) {
 	for _, status := range declaredValues(t, "../../gateway/pipeline", "Status") {
-		got := callOutcomeOf(audit.Record{Method: "tools/call", Decision: audit.Allowed, Status: status})
+		got := callOutcomeOf(audit.Record{Method: "tools/call", Decision: auditrecord.Allowed, Status: status})
 		if got.Reason == reasonUnknown {
 			t.Errorf("the status %s has no explanation: add it to failureReason or callOutcomeOf", status)
 		}
@@ -50,7 +51,7 @@ func TestEveryStatusAndCauseIsExplained(t *testing.T) {
 		}
 	}
 	for _, cause := range declaredValues(t, "../../audit", "Cause") {
-		if causeReason(audit.Cause(cause)) == "" {
+		if causeReason(auditrecord.Cause(cause)) == "" {
 			t.Errorf("the cause %s has no explanation: add it to causeReason", cause)
 		}
 	}
@@ -64,17 +65,17 @@ func TestBothPagesSayWhyACallFailedAndWhetherItRan(t *testing.T) {
 	r.Error = "dial tcp private:443"
 	for _, c := range []struct {
 		status string
-		cause  audit.Cause
+		cause  auditrecord.Cause
 		unsent bool
 		want   string
 	}{
-		{"upstream_error", audit.CauseUnreachable, true, "Reason: the server could not be reached. The tool did not run."},
-		{"upstream_error", audit.CauseTimeout, false, "Reason: the server did not answer in time. The tool may have run"},
+		{"upstream_error", auditrecord.CauseUnreachable, true, "Reason: the server could not be reached. The tool did not run."},
+		{"upstream_error", auditrecord.CauseTimeout, false, "Reason: the server did not answer in time. The tool may have run"},
 		{"upstream_error", "", false, "Reason: the gateway got no usable answer from the server. The tool may have run"}, // as in 0.8.0
 		{"upstream_error", "of a later version", false, "Reason: the gateway got no usable answer from the server."},
 		{"of a later version", "", false, "Reason: " + reasonUnknown + " The tool may have run"},
 		{"tool_error", "", false, "Reason: the tool reported an error to your app. The tool may have run"},
-		{"ok", audit.CauseConnectionLost, false, "ended before the result came. The tool may have run"},
+		{"ok", auditrecord.CauseConnectionLost, false, "ended before the result came. The tool may have run"},
 		{"redacted", "", false, "blocked the call or its result. The tool may have run"},
 		{"cancelled", "", false, "The tool may have run"},
 		{"cancelled", "", true, "The tool did not run."},
@@ -95,15 +96,15 @@ func TestOnlyACallThatSucceededIsShownAsUsed(t *testing.T) {
 	f.signIn(f.browser, "alice")
 	f.token("gt-alice", "corp#alice", nil)
 	for _, c := range []struct{ method, decision, status, want string }{
-		{"tools/call", audit.Allowed, "ok", "used refund at pay"},
-		{"tools/call", audit.Asked, "", "asked for approval to use refund at pay"},
-		{"tools/call", audit.Denied, "", "was denied refund at pay"},
-		{"tools/call", audit.Allowed, "error", "made a failed call of refund at pay"},
-		{"tools/call", audit.Allowed, "", "called refund at pay"},
-		{"tools/list", audit.Allowed, "ok", "contacted the gateway"},
+		{"tools/call", auditrecord.Allowed, "ok", "used refund at pay"},
+		{"tools/call", auditrecord.Asked, "", "asked for approval to use refund at pay"},
+		{"tools/call", auditrecord.Denied, "", "was denied refund at pay"},
+		{"tools/call", auditrecord.Allowed, "error", "made a failed call of refund at pay"},
+		{"tools/call", auditrecord.Allowed, "", "called refund at pay"},
+		{"tools/list", auditrecord.Allowed, "ok", "contacted the gateway"},
 	} {
 		f.access.uses = map[string]audit.Record{"gt-alice": {
-			Time: time.Now(), Kind: audit.KindUse, Upstream: "pay", Item: "refund", Method: c.method, Decision: c.decision, Status: c.status,
+			Time: time.Now(), Kind: auditrecord.KindUse, Upstream: "pay", Item: "refund", Method: c.method, Decision: c.decision, Status: c.status,
 		}}
 		f.browser.get(f.gateway.URL+PathConnect).assertPage(t, http.StatusOK, "Last activity: "+c.want+" on")
 	}

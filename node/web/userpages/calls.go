@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -60,7 +61,7 @@ func (f *callFinder) search(ctx context.Context, user string, since time.Time) (
 	var missing error
 	for _, filter := range []audit.Filter{
 		{User: user, Since: since, Merge: true, Only: audit.OnlyCalls, Limit: maxCalls},
-		{User: user, Since: since, Merge: true, Only: audit.OnlyFailedHandshakes, Kind: string(audit.KindOutcome), Limit: maxHandshakes},
+		{User: user, Since: since, Merge: true, Only: audit.OnlyFailedHandshakes, Kind: string(auditrecord.KindOutcome), Limit: maxHandshakes},
 	} {
 		err := f.records.Search(ctx, filter, func(r audit.Record) bool {
 			if filter.Match(r) { // an older node sends all outcomes
@@ -75,7 +76,7 @@ func (f *callFinder) search(ctx context.Context, user string, since time.Time) (
 		}
 	}
 	slices.SortStableFunc(found, func(a, b audit.Record) int { return a.Time.Compare(b.Time) })
-	found = withoutRetries(audit.MergeCalls(found))
+	found = withoutRetries(auditrecord.MergeCalls(found))
 	return found[max(0, len(found)-maxCalls):], missing
 }
 
@@ -84,11 +85,11 @@ func (f *callFinder) search(ctx context.Context, user string, since time.Time) (
 func withoutRetries(records []audit.Record) (kept []audit.Record) {
 	type failure struct {
 		agent, token, client, upstream, status string
-		cause                                  audit.Cause
+		cause                                  auditrecord.Cause
 	}
 	seen := map[failure]bool{}
 	for _, r := range slices.Backward(records) {
-		if r.Kind == audit.KindOutcome {
+		if r.Kind == auditrecord.KindOutcome {
 			key := failure{r.Agent, r.Token, r.ClientName, r.Upstream, r.Status, r.Cause}
 			if seen[key] {
 				continue
@@ -169,7 +170,7 @@ func newCall(view raftfsm.View, r audit.Record, server *calledServer) call {
 		callOutcome: callOutcomeOf(r), Time: r.Time.UTC(), ID: r.ID, App: appOf(view, r), Client: identity.CleanAppName(r.ClientName),
 		Tool: r.Item, Server: server,
 	}
-	if audit.IsHandshake(r.Method) {
+	if auditrecord.IsHandshake(r.Method) {
 		row.Tool = "Connecting your app"
 	}
 	// A refusal conceals a server that the user may not use, but the reason in its record names the server and its policies.
@@ -177,7 +178,7 @@ func newCall(view raftfsm.View, r audit.Record, server *calledServer) call {
 	switch {
 	case isConcealed:
 		return row
-	case r.Decision == audit.Denied:
+	case r.Decision == auditrecord.Denied:
 		row.Reason = denialReason(r)
 	case r.EndedInLink(): // the server has refused the account, or wants more scopes
 		row.Reason = r.Error

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/oauthtest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -40,8 +41,8 @@ func (l *records) Search(ctx context.Context, f audit.Filter, yield func(audit.R
 // add records a successful call at crm, and returns the record for changes.
 func (l *records) add(user, tool string, age time.Duration) *audit.Record {
 	l.all = append(l.all, audit.Record{
-		Time: time.Now().Add(-age), ID: fmt.Sprint("ID", len(l.all)), Kind: audit.KindUse, Agent: "SupportAgent", User: "corp#" + user,
-		Upstream: "crm", Method: "tools/call", Item: tool, Decision: audit.Allowed, Status: "ok",
+		Time: time.Now().Add(-age), ID: fmt.Sprint("ID", len(l.all)), Kind: auditrecord.KindUse, Agent: "SupportAgent", User: "corp#" + user,
+		Upstream: "crm", Method: "tools/call", Item: tool, Decision: auditrecord.Allowed, Status: "ok",
 	})
 	return &l.all[len(l.all)-1]
 }
@@ -94,20 +95,20 @@ func TestCallShowsItsStatusAndNothingThatIsForOperators(t *testing.T) {
 	namesake := raftfsm.Toolset{Name: "forbidden-private", Include: []raftfsm.ToolsetChoice{{Tools: []string{"crm/*"}}}}
 	f.state.Must(&raftfsm.PutToolset{Toolset: namesake})
 	for _, c := range []struct{ upstream, decision, status, reason, want string }{
-		{"crm", audit.Allowed, "ok", "private", "succeeded <t> at crm"},
-		{"crm", audit.Allowed, "tool_error", "", "failed <t> at crm Reason: the tool reported an error to your app. " + effectUnknown},
-		{"crm", audit.Allowed, "cancelled", "", "cancelled <t> at crm " + effectUnknown},
-		{"crm", audit.Allowed, "input_required", "", "asked for input <t> at crm"},
-		{"crm", audit.Allowed, "", "", "no result yet <t> at crm " + effectUnknown},
-		{"crm", audit.Denied, "", "<b> forbids it", "refused <t> at crm Reason: <b> forbids it"},
-		{"forbidden-listed", audit.Denied, "", "no permit", "refused <t> at Payroll Reason: no permit"},
-		{"only-for-agents", audit.Denied, "", "no permit", "refused <t> at only-for-agents Reason: no permit"},
-		{"", audit.Denied, "", "the token has expired", "refused <t> Reason: the token has expired"},
-		{"forbidden-private", audit.Denied, "", "private", "refused <t>"},
-		{"private-and-deleted", audit.Denied, "", "private", "refused <t>"},
+		{"crm", auditrecord.Allowed, "ok", "private", "succeeded <t> at crm"},
+		{"crm", auditrecord.Allowed, "tool_error", "", "failed <t> at crm Reason: the tool reported an error to your app. " + effectUnknown},
+		{"crm", auditrecord.Allowed, "cancelled", "", "cancelled <t> at crm " + effectUnknown},
+		{"crm", auditrecord.Allowed, "input_required", "", "asked for input <t> at crm"},
+		{"crm", auditrecord.Allowed, "", "", "no result yet <t> at crm " + effectUnknown},
+		{"crm", auditrecord.Denied, "", "<b> forbids it", "refused <t> at crm Reason: <b> forbids it"},
+		{"forbidden-listed", auditrecord.Denied, "", "no permit", "refused <t> at Payroll Reason: no permit"},
+		{"only-for-agents", auditrecord.Denied, "", "no permit", "refused <t> at only-for-agents Reason: no permit"},
+		{"", auditrecord.Denied, "", "the token has expired", "refused <t> Reason: the token has expired"},
+		{"forbidden-private", auditrecord.Denied, "", "private", "refused <t>"},
+		{"private-and-deleted", auditrecord.Denied, "", "private", "refused <t>"},
 	} {
 		f.records.all = []audit.Record{{
-			Time: time.Now(), Kind: audit.KindUse, User: "corp#alice", Method: "tools/call", Item: "<t>", Token: "oa-private",
+			Time: time.Now(), Kind: auditrecord.KindUse, User: "corp#alice", Method: "tools/call", Item: "<t>", Token: "oa-private",
 			Upstream: c.upstream, Decision: c.decision, Status: c.status, Reason: c.reason, Code: "1001",
 			Node: "private", Address: "private", Error: "private", Refusal: "private", Credential: "private",
 			Policies: []string{"private"}, Checks: []string{"private"}, Arguments: []byte(`"private"`), Result: []byte(`"private"`),
@@ -122,7 +123,7 @@ func TestReasonIsShownOnlyIfItsCodeSaysThatTheCallerWasToldIt(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	denial := f.records.add("alice", "get_customer", 0)
-	denial.Decision = audit.Denied
+	denial.Decision = auditrecord.Denied
 	for _, c := range []struct{ code, reason, want string }{
 		{"", "no credential: dial tcp private:443", "your IT team can look it up"}, // as version 0.6.0 records it
 		{"1099", "private", "your IT team can look it up"},
@@ -181,14 +182,14 @@ func TestFailedHandshakeIsListedOnceWithItsReason(t *testing.T) {
 	f := newFixture(t)
 	f.signIn(f.browser, "alice")
 	f.records.add("alice", "earlier-call", time.Hour)
-	handshake := func(method, status string, cause audit.Cause) {
+	handshake := func(method, status string, cause auditrecord.Cause) {
 		r := f.records.add("alice", "", time.Minute)
-		r.Kind, r.Decision = audit.KindOutcome, ""
+		r.Kind, r.Decision = auditrecord.KindOutcome, ""
 		r.Method, r.Status, r.Cause = method, status, cause
 	}
-	handshake("initialize", "upstream_error", audit.CauseRejected)
+	handshake("initialize", "upstream_error", auditrecord.CauseRejected)
 	for range 60 {
-		handshake("initialize", "upstream_error", audit.CauseUnreachable)
+		handshake("initialize", "upstream_error", auditrecord.CauseUnreachable)
 	}
 	handshake("initialize", "ok", "")
 	handshake("initialize", "connect", "")

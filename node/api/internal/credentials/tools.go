@@ -11,10 +11,10 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -37,10 +37,10 @@ func explainListFailure(v raftfsm.View, p route.Principal, u *raftfsm.Upstream, 
 func describeListFailure(p route.Principal, err error) string {
 	refused, ok := errors.AsType[*wire.RefusedListError](err)
 	switch {
-	case !ok, audit.RepeatsStatus(refused.Refusal, err.Error()):
+	case !ok, auditrecord.RepeatsStatus(refused.Refusal, err.Error()):
 		return err.Error()
 	case p.MayReadRefusals():
-		return audit.WithRefusal(err.Error(), refused.Refusal)
+		return auditrecord.WithRefusal(err.Error(), refused.Refusal)
 	}
 	return err.Error() + "; the server's reason is in the audit log, for the roles auditor, security and owner"
 }

@@ -14,6 +14,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/cluster/nodeid"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -189,7 +190,7 @@ func (a *API) findExposedTokens(ctx context.Context, node string, r *wire.Remova
 	seen := map[string]bool{}
 	ctx, cancel := context.WithTimeout(ctx, exposureTimeout)
 	defer cancel()
-	err := a.Audit.Search(ctx, audit.Filter{Node: node, Kind: string(audit.KindUse)}, func(record audit.Record) bool {
+	err := a.Audit.Search(ctx, audit.Filter{Node: node, Kind: string(auditrecord.KindUse)}, func(record audit.Record) bool {
 		t, issued := view.GatewayToken(record.Token)
 		if _, granted := view.Authorization(record.Token); granted ||
 			(issued && view.IsGatewayTokenLive(t, a.Now())) {

@@ -15,6 +15,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/access"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -89,7 +90,7 @@ func (in *auditInput) selectSlowCalls(f *audit.Filter) (err error) {
 		return huma.Error422UnprocessableEntity("a search for slow calls needs a positive duration, such as 2s or 500ms")
 	}
 	f.Merge = false // it would leave out the outcomes
-	if in.Token+in.Trace+in.Approval+in.Decision != "" || (in.Kind != "" && in.Kind != string(audit.KindOutcome)) {
+	if in.Token+in.Trace+in.Approval+in.Decision != "" || (in.Kind != "" && in.Kind != string(auditrecord.KindOutcome)) {
 		return huma.Error422UnprocessableEntity(
 			"slow calls cannot be selected by token, trace, approval, decision or kind: select them by agent, user, server or tool",
 		)
@@ -202,7 +203,7 @@ func (a *API) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 	}
 	if f.IsFull(list.Records) {
 		list.Records = list.Records[1:]
-		list.Older = list.Records[0].Cursor().String()
+		list.Older = audit.CursorOf(list.Records[0]).String()
 	}
 	found := list.Records
 	list.Records = found[:0]
@@ -212,7 +213,7 @@ func (a *API) searchAudit(ctx context.Context, f audit.Filter) (list wire.AuditL
 		}
 	}
 	if f.Merge { // for repeated requests
-		list.Records = audit.MergeCalls(list.Records)
+		list.Records = auditrecord.MergeCalls(list.Records)
 	}
 	addNames(ctx, a.Store.Read(), list.Records)
 	return list, err
@@ -235,7 +236,7 @@ func (a *API) serveListAuditHeads(context.Context, *struct{}) (*wire.List[wire.A
 			}
 		}
 		youngest := h.YoungestDeletion()
-		head.YoungestDeletion = audit.Deletion{Time: wire.Time(youngest.Time), Before: wire.Time(youngest.Before)}
+		head.YoungestDeletion = auditrecord.Deletion{Time: wire.Time(youngest.Time), Before: wire.Time(youngest.Before)}
 		list.Items = append(list.Items, head)
 	}
 	return &list, nil

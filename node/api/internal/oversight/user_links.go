@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/upstream"
@@ -65,8 +66,8 @@ func latestLink(v raftfsm.View, u *raftfsm.User, server *raftfsm.Upstream, recor
 		}
 	}
 	for i, r := range records {
-		isConnection := r.Change == audit.ChangeConnect && r.Subject == "credential/"+id
-		if r.Time.UnixMilli() < settled || (isConnection && r.Decision == audit.Allowed) {
+		isConnection := r.Change == auditrecord.ChangeConnect && r.Subject == "credential/"+id
+		if r.Time.UnixMilli() < settled || (isConnection && r.Decision == auditrecord.Allowed) {
 			break
 		}
 		if isConnection && attempt == nil {

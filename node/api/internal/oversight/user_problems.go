@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/health"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/credentials"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/operations"
@@ -245,9 +246,9 @@ func upstreamOf(c health.Condition) string {
 func (a *API) findProblemRecords(ctx context.Context, u *raftfsm.User, p *wire.UserProblems) (records []audit.Record) {
 	denials := audit.Filter{User: u.ID, Since: a.Clock().Add(-problemPeriod), Limit: problemRecords}
 	failures, changes := denials, denials
-	changes.Kind = string(audit.KindAdmin)
-	denials.Kind = string(audit.KindUse)
-	denials.Decision = audit.Denied
+	changes.Kind = string(auditrecord.KindAdmin)
+	denials.Kind = string(auditrecord.KindUse)
+	denials.Decision = auditrecord.Denied
 	failures.Only = audit.OnlyFailures
 	missing := map[string]string{}
 	for _, filter := range []audit.Filter{denials, failures, changes} {
@@ -271,7 +272,7 @@ func (a *API) addProblemCalls(ctx context.Context, records []audit.Record, p *wi
 	p.Calls = groupProblemCalls(records)
 	for i := range p.Calls {
 		r := p.Calls[i].Latest
-		if r.Decision != audit.Denied || !audit.IsCall(r.Method) || r.IsRefusedOutsidePolicies() {
+		if r.Decision != auditrecord.Denied || !auditrecord.IsCall(r.Method) || r.IsRefusedOutsidePolicies() {
 			continue
 		}
 		call := wire.PolicyRequest{Agent: r.Agent, User: r.User, Action: r.Method, Upstream: r.Upstream, Item: r.Item, Era: r.Era}
@@ -286,12 +287,12 @@ func (a *API) addProblemCalls(ctx context.Context, records []audit.Record, p *wi
 // can contain times and counts.
 func groupProblemCalls(records []audit.Record) (calls []wire.ProblemCall) {
 	for _, r := range records {
-		if r.Kind == audit.KindAdmin {
+		if r.Kind == auditrecord.KindAdmin {
 			continue
 		}
 		count := uint64(1)
-		if r.Decision == audit.Denied {
-			count = audit.CountDenials([]byte(r.Reason))
+		if r.Decision == auditrecord.Denied {
+			count = auditrecord.CountDenials([]byte(r.Reason))
 		}
 		i := slices.IndexFunc(calls, func(c wire.ProblemCall) bool {
 			return c.Latest.Upstream == r.Upstream && c.Latest.Method == r.Method && c.Latest.Item == r.Item && c.Latest.Status == r.Status

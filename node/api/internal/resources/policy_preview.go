@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
@@ -169,7 +170,7 @@ func (a *API) recordedCalls(ctx context.Context, v raftfsm.View, p *callPreview)
 	oldest := a.Clock()
 	argumentBytes := 0
 	var missing audit.MissingError
-	filter := audit.Filter{Kind: string(audit.KindUse), Since: a.Clock().Add(-previewWindow), Limit: previewBatchSize}
+	filter := audit.Filter{Kind: string(auditrecord.KindUse), Since: a.Clock().Add(-previewWindow), Limit: previewBatchSize}
 	filter.ContentLimit = audit.PageContent
 	for {
 		var page []audit.Record
@@ -210,7 +211,7 @@ func (a *API) recordedCalls(ctx context.Context, v raftfsm.View, p *callPreview)
 			return nil, err
 		case filter.IsFull(page):
 			oldest = page[0].Time
-			filter.Before = page[0].Cursor()
+			filter.Before = audit.CursorOf(page[0])
 			continue
 		}
 		if len(missing) > 0 {
@@ -230,8 +231,8 @@ func callKeyOf(r *audit.Record, useArguments bool) callKey {
 		key.workload = r.Workload
 		key.claims = string(claims)
 	}
-	key.argumentsKnown = r.ArgumentsSHA256 == audit.Digest{} // the call had none
-	if useArguments && len(r.Arguments) > 0 && !audit.IsCut(r.Arguments) && !r.Masked {
+	key.argumentsKnown = r.ArgumentsSHA256 == auditrecord.Digest{} // the call had none
+	if useArguments && len(r.Arguments) > 0 && !auditrecord.IsCut(r.Arguments) && !r.Masked {
 		key.arguments = string(r.Arguments)
 		key.argumentsKnown = true
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
@@ -27,7 +28,7 @@ func TestPolicyDryRunNamesNodesWhoseRecordedCallsItCouldNotRead(t *testing.T) {
 
 func TestPreviewTreatsMaskedArgumentsAsUnknown(t *testing.T) {
 	for _, isMasked := range []bool{false, true} {
-		r := audit.Record{ArgumentsSHA256: audit.Digest{1}, Arguments: []byte(`{"password":"[secret]"}`), Masked: isMasked}
+		r := audit.Record{ArgumentsSHA256: auditrecord.Digest{1}, Arguments: []byte(`{"password":"[secret]"}`), Masked: isMasked}
 		if got := callKeyOf(&r, true).argumentsKnown; got == isMasked {
 			t.Errorf("the arguments of a record with masked: %t are known: %t", isMasked, got)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -39,7 +40,7 @@ func (c Action) isRepair() bool {
 // auditRecord builds the audit record of a change. failed is the change's error, or nil for the record that is written before the change.
 func (s *Server) auditRecord(ctx context.Context, c Action, failed error) audit.Record {
 	r := Caller(ctx).AuditRecord()
-	r.ID, r.Kind, r.Decision = NewID("ad"), audit.KindAdmin, audit.Allowed
+	r.ID, r.Kind, r.Decision = NewID("ad"), auditrecord.KindAdmin, auditrecord.Allowed
 	r.Change, r.Subject, r.Reason = c.Method, c.Kind+"/"+c.Name, c.Reason
 	r.Agent, r.User = c.Agent, cmp.Or(c.User, r.User)
 	r.Approval, r.Revision = c.Approval, c.Revision

@@ -7,6 +7,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 )
 
@@ -32,13 +33,13 @@ func (s *Server) AuditRefusalInFull(ctx context.Context, operation, subject, pro
 	clip := func(text string) string { return strings.ToValidUTF8(text[:min(len(text), maxRefusalText)], "") }
 	who := Caller(ctx)
 	now := s.Clock()
-	denied := audit.DeniedCaller{Kind: audit.KindAdmin, Token: who.TokenID}
+	denied := audit.DeniedCaller{Kind: auditrecord.KindAdmin, Token: who.TokenID}
 	reason, ok := s.Denials.Count(denied, &audit.Record{Time: now, Reason: clip(problem)})
 	if !ok {
 		return
 	}
 	r := who.AuditRecord()
-	r.Time, r.ID, r.Kind, r.Decision = now, NewID("ad"), audit.KindAdmin, audit.Denied
+	r.Time, r.ID, r.Kind, r.Decision = now, NewID("ad"), auditrecord.KindAdmin, auditrecord.Denied
 	r.Change, r.Subject, r.Reason = operation, clip(subject), reason
 	if err := s.Audit.Append(context.WithoutCancel(ctx), r); err != nil {
 		s.Log.WarnContext(ctx, "cannot audit a refused admin request", "error", err)

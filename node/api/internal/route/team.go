@@ -8,6 +8,7 @@ import (
 
 	"github.com/danielgtaylor/huma/v2"
 
+	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
@@ -21,14 +22,16 @@ func (p Principal) CheckAuditSearch(v raftfsm.View, f audit.Filter) error {
 	case t == nil:
 	case !manifest.Owns(t, manifest.KindUpstream, f.Upstream) && !manifest.Owns(t, manifest.KindAgent, f.Agent):
 		return huma.Error403Forbidden("team " + t.Name + " reads only its own calls: name one of its servers or agents")
-	case f.Kind != "" && !IsAboutCall(audit.Kind(f.Kind)):
+	case f.Kind != "" && !IsAboutCall(auditrecord.Kind(f.Kind)):
 		return huma.Error403Forbidden("a team reads only records of the kinds use and outcome: use a token of the role auditor")
 	}
 	return nil
 }
 
 // IsAboutCall reports whether records of a kind describe calls, which are all that teams may read.
-func IsAboutCall(k audit.Kind) bool { return k == audit.KindUse || k == audit.KindOutcome }
+func IsAboutCall(k auditrecord.Kind) bool {
+	return k == auditrecord.KindUse || k == auditrecord.KindOutcome
+}
 
 // MayReadRefusals reports whether the caller may see audit.Record.Refusal, which can quote arguments or another team's server.
 func (p Principal) MayReadRefusals() bool { return p.May(Auditors) }
@@ -45,7 +48,7 @@ func (p Principal) VisibleRecord(r audit.Record) (_ audit.Record, isVisible bool
 	if p.Role != wire.RoleTeam {
 		return r, true
 	}
-	r.ArgumentsSHA256 = audit.Digest{}
+	r.ArgumentsSHA256 = auditrecord.Digest{}
 	r.Chain = "" // the chain hash covers the arguments too
 	return r, IsAboutCall(r.Kind)
 }

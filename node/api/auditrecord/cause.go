@@ -1,4 +1,4 @@
-package audit
+package auditrecord
 
 // Cause says why the gateway got no result from a server. Unlike Record.Error it names no address, so the caller may learn it.
 type Cause string

@@ -1,4 +1,4 @@
-package provider
+package raftfsm
 
 import (
 	"errors"
@@ -7,27 +7,27 @@ import (
 	"time"
 )
 
-// Rule is how an authorization server treats a refresh token that was used before.
-type Rule int
+// ReuseRule is how an authorization server treats a refresh token that was used before.
+type ReuseRule int
 
 const (
-	// Strict servers invalidate a refresh token on first use. A second use fails, and may revoke all tokens of the grant.
-	Strict Rule = iota
-	// Grace servers rotate refresh tokens, but accept the previous one for a limited time.
-	Grace
-	// Overlapping servers issue a new refresh token on each use and leave the old one valid, at least until the new one is used.
-	Overlapping
-	// NonRotating servers keep a refresh token until it is revoked or expires.
-	NonRotating
+	// ReuseStrict servers invalidate a refresh token on first use. A second use fails, and may revoke all tokens of the grant.
+	ReuseStrict ReuseRule = iota
+	// ReuseGrace servers rotate refresh tokens, but accept the previous one for a limited time.
+	ReuseGrace
+	// ReuseOverlapping servers issue a new refresh token on each use and leave the old one valid, at least until the new one is used.
+	ReuseOverlapping
+	// ReuseNonRotating servers keep a refresh token until it is revoked or expires.
+	ReuseNonRotating
 )
 
-// maxWindow is the longest grace period that an operator may configure.
-const maxWindow = 24 * time.Hour
+// maxReuseWindow is the longest grace period that an operator may configure.
+const maxReuseWindow = 24 * time.Hour
 
-// Reuse says whether, and for how long, a server accepts a refresh token a second time. The zero value means never (Strict).
+// Reuse says whether, and for how long, a server accepts a refresh token a second time. The zero value means never (ReuseStrict).
 type Reuse struct {
-	Rule   Rule
-	Window time.Duration // for Grace: how long the server accepts the previous token
+	Rule   ReuseRule
+	Window time.Duration // for ReuseGrace: how long the server accepts the previous token
 }
 
 // ParseReuse parses a reuse setting: "strict", "grace: 30s", "overlapping" or "non-rotating".
@@ -37,7 +37,7 @@ func ParseReuse(text string) (Reuse, error) {
 	if name == "grace" {
 		return parseGrace(strings.TrimSpace(window))
 	}
-	for _, rule := range []Rule{Strict, Overlapping, NonRotating} {
+	for _, rule := range []ReuseRule{ReuseStrict, ReuseOverlapping, ReuseNonRotating} {
 		if name == rule.String() && !hasWindow {
 			return Reuse{Rule: rule}, nil
 		}
@@ -53,20 +53,20 @@ func parseGrace(window string) (Reuse, error) {
 	if err != nil {
 		return Reuse{}, fmt.Errorf("reuse grace: %q is not a duration such as 30s", window)
 	}
-	if d < time.Second || d > maxWindow {
-		return Reuse{}, fmt.Errorf("reuse grace: %s is not between 1s and %s", shortDuration(d), shortDuration(maxWindow))
+	if d < time.Second || d > maxReuseWindow {
+		return Reuse{}, fmt.Errorf("reuse grace: %s is not between 1s and %s", shortDuration(d), shortDuration(maxReuseWindow))
 	}
-	return Reuse{Rule: Grace, Window: d}, nil
+	return Reuse{Rule: ReuseGrace, Window: d}, nil
 }
 
 // String returns the rule's name in the reuse setting.
-func (r Rule) String() string {
+func (r ReuseRule) String() string {
 	switch r {
-	case Grace:
+	case ReuseGrace:
 		return "grace"
-	case Overlapping:
+	case ReuseOverlapping:
 		return "overlapping"
-	case NonRotating:
+	case ReuseNonRotating:
 		return "non-rotating"
 	default:
 		return "strict"
@@ -75,7 +75,7 @@ func (r Rule) String() string {
 
 // String returns the setting in the form that ParseReuse accepts.
 func (r Reuse) String() string {
-	if r.Rule == Grace {
+	if r.Rule == ReuseGrace {
 		return "grace: " + shortDuration(r.Window)
 	}
 	return r.Rule.String()
@@ -94,13 +94,13 @@ func shortDuration(d time.Duration) string {
 }
 
 // Repeatable reports whether a refresh token may be sent any number of times.
-func (r Reuse) Repeatable() bool { return r.Rule == NonRotating || r.Rule == Overlapping }
+func (r Reuse) Repeatable() bool { return r.Rule == ReuseNonRotating || r.Rule == ReuseOverlapping }
 
-// RetryWindow is how long after its first use a token may be sent again under the Grace rule. The other half of the provider's window is
+// RetryWindow is how long after its first use a token may be sent again under the ReuseGrace rule. The other half of the provider's window is
 // a margin for clock differences and network delay.
 func (r Reuse) RetryWindow() time.Duration { return r.Window / 2 }
 
 // AllowsAgain reports whether a refresh token may be sent again, given how long ago it was sent with an unknown outcome.
 func (r Reuse) AllowsAgain(since time.Duration) bool {
-	return r.Repeatable() || (r.Rule == Grace && since >= 0 && since < r.RetryWindow())
+	return r.Repeatable() || (r.Rule == ReuseGrace && since >= 0 && since < r.RetryWindow())
 }

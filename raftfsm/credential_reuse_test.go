@@ -1,4 +1,4 @@
-package provider
+package raftfsm
 
 import (
 	"testing"
@@ -8,13 +8,13 @@ import (
 func TestRefreshTokenReuseSettingsAreParsed(t *testing.T) {
 	for text, want := range map[string]Reuse{
 		"strict":         {},
-		"grace: 30s":     {Rule: Grace, Window: 30 * time.Second},
-		"grace: 10m":     {Rule: Grace, Window: 10 * time.Minute},
-		"grace: 24h":     {Rule: Grace, Window: 24 * time.Hour},
-		"grace: 1h30m":   {Rule: Grace, Window: 90 * time.Minute},
-		"grace: 1h0m30s": {Rule: Grace, Window: time.Hour + 30*time.Second},
-		"overlapping":    {Rule: Overlapping},
-		"non-rotating":   {Rule: NonRotating},
+		"grace: 30s":     {Rule: ReuseGrace, Window: 30 * time.Second},
+		"grace: 10m":     {Rule: ReuseGrace, Window: 10 * time.Minute},
+		"grace: 24h":     {Rule: ReuseGrace, Window: 24 * time.Hour},
+		"grace: 1h30m":   {Rule: ReuseGrace, Window: 90 * time.Minute},
+		"grace: 1h0m30s": {Rule: ReuseGrace, Window: time.Hour + 30*time.Second},
+		"overlapping":    {Rule: ReuseOverlapping},
+		"non-rotating":   {Rule: ReuseNonRotating},
 	} {
 		got, err := ParseReuse(text)
 		if err != nil || got != want {
@@ -38,20 +38,20 @@ func TestRefreshTokenReuseSettingsAreParsed(t *testing.T) {
 }
 
 func TestReuseRuleDecidesWhetherARefreshTokenMayBeSentAgain(t *testing.T) {
-	grace := Reuse{Rule: Grace, Window: 30 * time.Second}
+	grace := Reuse{Rule: ReuseGrace, Window: 30 * time.Second}
 	for name, test := range map[string]struct {
 		reuse Reuse
 		since time.Duration
 		want  bool
 	}{
 		"the zero rule is strict":       {Reuse{}, 0, false},
-		"strict, at once":               {Reuse{Rule: Strict}, 0, false},
+		"strict, at once":               {Reuse{Rule: ReuseStrict}, 0, false},
 		"an unknown rule":               {Reuse{Rule: 99}, 0, false},
 		"grace, in the first half":      {grace, 14 * time.Second, true},
 		"grace, at the half":            {grace, 15 * time.Second, false},
 		"grace, a clock that went back": {grace, -time.Second, false},
-		"overlapping":                   {Reuse{Rule: Overlapping}, time.Hour, true},
-		"non-rotating":                  {Reuse{Rule: NonRotating}, time.Hour, true},
+		"overlapping":                   {Reuse{Rule: ReuseOverlapping}, time.Hour, true},
+		"non-rotating":                  {Reuse{Rule: ReuseNonRotating}, time.Hour, true},
 	} {
 		if got := test.reuse.AllowsAgain(test.since); got != test.want {
 			t.Errorf("%s: %v, want %v", name, got, test.want)

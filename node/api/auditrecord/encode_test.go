@@ -1,4 +1,4 @@
-package audit
+package auditrecord
 
 import (
 	"encoding/json"
@@ -46,8 +46,8 @@ func TestAuditRecordEncoderWritesEveryField(t *testing.T) {
 	full.GatewayMicros, full.ServerMicros = 0, 0
 	for _, want := range []Record{full, {}, {Time: full.Time, ID: "1", Kind: KindOutcome, Micros: 5}} {
 		var got Record
-		if err := json.Unmarshal(want.appendTo(nil), &got); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("decoding gave error %v for %s\ngot  %+v\nwant %+v", err, want.appendTo(nil), got, want)
+		if err := json.Unmarshal(want.AppendJSON(nil), &got); err != nil || !reflect.DeepEqual(got, want) {
+			t.Errorf("decoding gave error %v for %s\ngot  %+v\nwant %+v", err, want.AppendJSON(nil), got, want)
 		}
 	}
 }
@@ -64,30 +64,4 @@ func TestDigestIsEncodedAsExactly64HexDigits(t *testing.T) {
 			t.Errorf("digest %q encodes as %q, want the same", text, back)
 		}
 	}
-}
-
-func BenchmarkCall(b *testing.B) {
-	l, err := Open(Config{Dir: b.TempDir(), Node: "bench"})
-	if err != nil {
-		b.Fatal(err)
-	}
-	defer l.Close()
-	use := Record{
-		ID: strings.Repeat("A", 26), Kind: KindUse, Agent: "Bench", Token: "gt-0123456789", Upstream: "u", Method: "tools/call", Item: "echo",
-		Era:      "modern",
-		Decision: Allowed, Policies: []string{"bench"}, Credential: "u:gateway", Generation: 1, ArgumentsSHA256: Digest{1},
-	}
-	outcome := Record{
-		ID: use.ID, Kind: KindOutcome, Agent: "Bench", Upstream: "u", Method: "tools/call", Item: "echo", Status: "ok", Micros: 1234, Bytes: 400,
-	}
-	b.ReportAllocs()
-	b.SetParallelism(32)
-	b.RunParallel(func(pb *testing.PB) {
-		for pb.Next() {
-			if err := l.Append(b.Context(), use); err != nil {
-				b.Error(err)
-			}
-			l.Note(outcome)
-		}
-	})
 }

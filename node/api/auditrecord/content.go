@@ -1,4 +1,4 @@
-package audit
+package auditrecord
 
 import (
 	"bytes"
@@ -69,7 +69,9 @@ func (r Record) ContentParts() (parts []ContentPart) {
 
 func formatContent(title string, content json.RawMessage) ContentPart {
 	if IsCut(content) {
-		return ContentPart{title + " (only the beginning)", textAt(content[1:])}
+		var beginning string
+		_ = json.Unmarshal(content, &beginning) // only a string ends in a quote
+		return ContentPart{title + " (only the beginning)", beginning}
 	}
 	// Indentation grows quadratically with the depth, which callers and servers choose.
 	const maxContainers = 1000

@@ -1,4 +1,4 @@
-package audit
+package auditrecord
 
 import (
 	"encoding/hex"
@@ -19,6 +19,13 @@ func (e *encoder) quote(text string) {
 		return
 	}
 	e.to, _ = jsontext.AppendQuote(e.to, text) // invalid UTF-8 becomes U+FFFD, as in encoding/json
+}
+
+// Quote returns text as a JSON string, escaped as in the log, which differs from encoding/json.
+func Quote(text string) []byte {
+	var e encoder
+	e.quote(text)
+	return e.to
 }
 
 func (e *encoder) text(name, text string) {
@@ -54,8 +61,8 @@ func (e *encoder) value(name string, value []byte) {
 	}
 }
 
-// appendTo appends the record as JSON, without its hash. The output must match Record's struct tags.
-func (r *Record) appendTo(to []byte) []byte {
+// AppendJSON appends the record as JSON, without its hash. The output must match Record's struct tags.
+func (r *Record) AppendJSON(to []byte) []byte {
 	e := encoder{append(r.Time.AppendFormat(append(to, `{"time":"`...), time.RFC3339Nano), '"')}
 	for _, must := range [...]struct{ name, text string }{{`,"id":`, r.ID}, {`,"kind":`, string(r.Kind)}, {`,"node":`, r.Node}} {
 		e.to = append(e.to, must.name...)
