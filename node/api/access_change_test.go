@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -59,8 +60,8 @@ func (b *bench) decisions() map[possibleCall]string {
 		for _, r.Upstream = range []string{"desk", "wiki"} {
 			for r.Item, r.Action = range actions {
 				verdict := engine.Check(r).Summary()
-				if strings.HasPrefix(verdict, policy.Needs) {
-					verdict = policy.AfterApproval
+				if strings.HasPrefix(verdict, policytext.Needs) {
+					verdict = policytext.AfterApproval
 				}
 				all[possibleCall{caller, r.Upstream, r.Item}] = verdict
 			}
@@ -76,13 +77,13 @@ func predictedVerdict(p *permissions.AccessPreview, c possibleCall) string {
 		switch {
 		case !slices.ContainsFunc(o.Callers, func(g permissions.NamedGrantee) bool { return g.Agent+g.User == c.caller }):
 		case slices.Contains(o.Allowed, c.item):
-			return policy.Allowed
+			return policytext.Allowed
 		case slices.Contains(o.AfterApproval, c.item):
-			return policy.AfterApproval
+			return policytext.AfterApproval
 		case slices.Contains(o.Conditional, c.item):
-			return policy.Conditional
+			return policytext.Conditional
 		default:
-			return policy.Denied
+			return policytext.Denied
 		}
 	}
 	return ""
@@ -168,11 +169,11 @@ func (b *bench) tryAccessStep(s accessStep) (fault string) {
 		case isMember && !isRefused && predicted != verdict:
 			fault = "the preview says " + predicted
 		case !isMeant:
-		case isRemoval && verdict != policy.Denied && (len(s.callers) == 1 || (!isRefused && !strings.Contains(caveats, "Access remains"))):
+		case isRemoval && verdict != policytext.Denied && (len(s.callers) == 1 || (!isRefused && !strings.Contains(caveats, "Access remains"))):
 			fault = "want it denied, or for a group a caveat"
-		case !isRemoval && !isLift && verdict == policy.Denied && !strings.Contains(caveats, "still denied"):
+		case !isRemoval && !isLift && verdict == policytext.Denied && !strings.Contains(caveats, "still denied"):
 			fault = "want a caveat"
-		case before[c] == policy.AfterApproval && verdict == policy.Allowed && !planned.Preview.EndsApproval:
+		case before[c] == policytext.AfterApproval && verdict == policytext.Allowed && !planned.Preview.EndsApproval:
 			fault = "want the end of its approval announced"
 		}
 		if fault != "" {
@@ -206,7 +207,7 @@ func TestUserExcludedFromAGroupsAccessStaysDeniedUntilTheExclusionIsLifted(t *te
 		b.wants(b.give(wire.RoleOwner, `"group":"sales","tools":["refund"]`), http.StatusOK, "Calls by Dr. ann are still denied")
 		const lift = `"user":"corp#ann","liftException":true,`
 		b.wants(b.give(wire.RoleOwner, lift+`"tools":["refund"]`), http.StatusUnprocessableEntity, "no exception for exactly")
-		if got := b.decisions()[call]; got != policy.Denied {
+		if got := b.decisions()[call]; got != policytext.Denied {
 			t.Errorf("level %d: the excepted call is %s, want it denied", level, got)
 		}
 		b.wants(b.give(wire.RoleOwner, lift+wholeServer), http.StatusOK, "is lifted")

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -102,8 +102,8 @@ func TestPeopleAreJudgedThroughAllTheirOwnAgents(t *testing.T) {
 	const onlyOwn = `permit (principal == Agent::"Own", action, resource) when { context has onBehalfOf };
 		forbid (principal == Agent::"interactive", action, resource);`
 	for spec, want := range map[string]string{
-		`{"clients":["https://app.example/client.json"]}`: policy.Allowed, `{"clients":["corp#app"]}`: policy.Allowed,
-		`{"selfService":"30d"}`: policy.Allowed, `{"clients":["k8s#workload"]}`: policy.Denied, `{}`: policy.Denied,
+		`{"clients":["https://app.example/client.json"]}`: policytext.Allowed, `{"clients":["corp#app"]}`: policytext.Allowed,
+		`{"selfService":"30d"}`: policytext.Allowed, `{"clients":["k8s#workload"]}`: policytext.Denied, `{}`: policytext.Denied,
 	} {
 		t.Run(spec, func(t *testing.T) {
 			b := newHelpDesk(t, raftfsm.Level)
@@ -111,7 +111,7 @@ func TestPeopleAreJudgedThroughAllTheirOwnAgents(t *testing.T) {
 			b.put("/v1/policies/all", everyoneAtDesk)
 			b.put("/v1/policies/chosen", fmt.Sprintf(`{"cedar":%q}`, onlyOwn))
 			b.wants(b.showAccess("corp#ann"), http.StatusOK, `"name":"refund","verdict":"`+want)
-			if want == policy.Denied {
+			if want == policytext.Denied {
 				return
 			}
 			b.wants(b.checkRefund("corp#ann"), http.StatusOK, `"betterAgent":"Own"`)

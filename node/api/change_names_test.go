@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -76,7 +76,7 @@ func TestDeletionRemovesTheNameFromPermitsAndRollbackRestoresBoth(t *testing.T) 
 			b.editByHand(c.deleted, "")
 			b.wantsSpecOfX(strings.Replace(c.after, same, c.before, 1))
 			for call, verdict := range b.decisions() {
-				if verdict == policy.Allowed && before[call] != verdict {
+				if verdict == policytext.Allowed && before[call] != verdict {
 					t.Errorf("%v is allowed after the deletion, want %s", call, before[call])
 				}
 			}

@@ -9,10 +9,10 @@ import (
 	"testing"
 
 	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/audit/usage"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -52,7 +52,7 @@ func TestToolReportListsExactlyTheCallersWhomThePoliciesAdmit(t *testing.T) {
 			}
 			want := b.decisions()
 			maps.DeleteFunc(want, func(c possibleCall, verdict string) bool {
-				return c.upstream != "desk" || c.item != tool || verdict == policy.Denied
+				return c.upstream != "desk" || c.item != tool || verdict == policytext.Denied
 			})
 			if !maps.Equal(got, want) {
 				t.Errorf("after change %d, the report has %v, want %v", i, got, want)

@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -25,7 +25,7 @@ func assertOnlyRefundIsLost(t *testing.T, b *bench, before map[possibleCall]stri
 	t.Helper()
 	want := maps.Clone(before)
 	for caller := range strings.FieldsSeq(callers) {
-		want[possibleCall{caller, "desk", "refund"}] = policy.Denied
+		want[possibleCall{caller, "desk", "refund"}] = policytext.Denied
 	}
 	for call, got := range b.decisions() {
 		if got != want[call] {

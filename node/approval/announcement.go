@@ -4,9 +4,9 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/chat"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -37,7 +37,7 @@ func newAnnouncement(view raftfsm.View, a *raftfsm.Approval, now time.Time) chat
 	}
 	var awaited []chat.Text
 	for _, approver := range Awaited(a) {
-		if approver == policy.ApproverUser {
+		if approver == policytext.ApproverUser {
 			awaited = append(awaited, user)
 		} else {
 			awaited = append(awaited, chat.Format("a member of %s", chat.Identifier(approversName(approver))))

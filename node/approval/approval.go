@@ -8,8 +8,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -99,7 +99,7 @@ func qualifies(view raftfsm.View, a *raftfsm.Approval, user, approver string, no
 	if u, ok := view.User(user); !ok || view.StandingOf(u).IsBlocked {
 		return false
 	}
-	if approver == policy.ApproverUser {
+	if approver == policytext.ApproverUser {
 		return user == a.User
 	}
 	role, ok := view.Role(approver)

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -75,7 +76,7 @@ func DescribeAwaited(a *raftfsm.Approval, user string) (text string) {
 		if i > 0 {
 			text += " and "
 		}
-		if approver == policy.ApproverUser {
+		if approver == policytext.ApproverUser {
 			text += user
 		} else {
 			text += "a member of " + approversName(approver)
@@ -86,6 +87,6 @@ func DescribeAwaited(a *raftfsm.Approval, user string) (text string) {
 
 // approversName returns the name by which people know a role of approvers. That is the group's, if the role only stands for a group.
 func approversName(role string) string {
-	group, _ := policy.GroupOfApprovers(role)
+	group, _ := policytext.GroupOfApprovers(role)
 	return cmp.Or(group, role)
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/retry"
 	"github.com/sallyport-gateway/sallyport/internal/task"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/chat"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -97,11 +97,11 @@ func (w *announcer) announceAll(ctx context.Context) (err error) {
 		isAnnounced := true
 		for _, approver := range Awaited(a) {
 			hook, exists := w.webhooks[approver]
-			if !exists || approver == policy.ApproverUser {
+			if !exists || approver == policytext.ApproverUser {
 				hook, exists = w.webhooks[""]
 			}
 			// A confirmation needs no webhook, because the agent gives its user the link.
-			isRoleUntold = isRoleUntold || (!exists && approver != policy.ApproverUser)
+			isRoleUntold = isRoleUntold || (!exists && approver != policytext.ApproverUser)
 			isAnnounced = hook.endpoint != nil && w.offer(ctx, hook.endpoint, view, a) && isAnnounced
 		}
 		if isAnnounced && err == nil {

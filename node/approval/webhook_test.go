@@ -19,7 +19,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/crypto"
 	"github.com/sallyport-gateway/sallyport/internal/health"
 	"github.com/sallyport-gateway/sallyport/internal/testing/statetest"
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -211,7 +211,7 @@ func TestMissingWebhookRaisesAWarningWhileARequestWaitsForAnApproverRole(t *test
 	synctest.Test(t, func(t *testing.T) {
 		b := newWebhookBench(t)
 		defer b.lead()()
-		b.ask("a1", "pay", policy.ApproverUser)
+		b.ask("a1", "pay", policytext.ApproverUser)
 		b.after(time.Minute, "")
 		b.ask("a2", "pay", "leads")
 		b.after(time.Minute, health.Warning)

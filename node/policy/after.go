@@ -91,11 +91,6 @@ func HasAfterAnnotation(text string) bool {
 	})
 }
 
-// DescribeAfter returns a phrase such as "within 1h after using hr/*".
-func DescribeAfter(after *raftfsm.PolicyAfter) string {
-	return "within " + timetext.FormatDuration(after.Within()) + " after using " + strings.Join(unique(after.Items()), " or ")
-}
-
 // key is equal for equal triggers. t may be nil.
 func (t *trigger) key() string {
 	if t == nil {

@@ -7,6 +7,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -69,7 +70,7 @@ func TestGuardDecidesLikeItsPlainRuleOnlyAfterAnEarlierCall(t *testing.T) {
 				d := engine.Check(r)
 				if isRecent := reflect.DeepEqual(marks, readOfHR(time.Minute)); isRecent && d.Summary() != want {
 					t.Errorf("%+v with %+v after a read: %s, want %s", rule, facts, d.Summary(), want)
-				} else if !isRecent && (!d.Allowed || d.AwaitsMarks() != (want != Allowed)) {
+				} else if !isRecent && (!d.Allowed || d.AwaitsMarks() != (want != policytext.Allowed)) {
 					t.Errorf("%+v with %+v without a recent read: %s, and awaits marks: %t; want it allowed, and to await marks if the rule could "+
 						"apply", rule, facts, d.Summary(), d.AwaitsMarks())
 				}
@@ -79,7 +80,7 @@ func TestGuardDecidesLikeItsPlainRuleOnlyAfterAnEarlierCall(t *testing.T) {
 			}
 			version, _ := engine.Current()
 			verdict := version.Survey(r).Outlook(actionCallTool, r.Upstream, r.Item).Verdict
-			if wantVerdict := map[bool]string{true: Allowed, false: Conditional}[want == Allowed]; verdict != wantVerdict {
+			if wantVerdict := map[bool]string{true: policytext.Allowed, false: policytext.Conditional}[want == policytext.Allowed]; verdict != wantVerdict {
 				t.Errorf("%+v with %+v has the outlook %s, want %s", rule, facts, verdict, wantVerdict)
 			}
 		}

@@ -5,13 +5,9 @@ import (
 	"fmt"
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/cedar-policy/cedar-go"
 )
-
-// ApproverUser stands for a confirmation by the user for whom the agent acts. Every other approver is a role.
-const ApproverUser = "user"
 
 const (
 	// approvalAnnotation turns a forbid into a request for approval. A node that does not know the annotation denies the call.
@@ -23,34 +19,6 @@ var approverName = regexp.MustCompile(`^[A-Za-z][A-Za-z0-9-]{0,62}$`)
 
 // NeedsApproval reports whether the call is allowed once all of d.Approvers have approved it.
 func (d Decision) NeedsApproval() bool { return len(d.Approvers) > 0 }
-
-// ApproversPrefix precedes the group's name in the name of the role that the gateway makes for an approving group.
-const ApproversPrefix = "approvers-"
-
-var roleOfApprovers = regexp.MustCompile(`(?:^|-)` + ApproversPrefix + `(.+)-[0-9a-f]{6}$`)
-
-// GroupOfApprovers returns the short name of the group for which the gateway has made a role. People know the group, but not the role.
-func GroupOfApprovers(role string) (group string, ok bool) {
-	match := roleOfApprovers.FindStringSubmatch(role)
-	if match == nil {
-		return "", false
-	}
-	return match[1], true
-}
-
-// DescribeApprovers returns a phrase such as "approval by role finance-leads and confirmation by the user".
-func DescribeApprovers(approvers []string) string {
-	phrases := make([]string, len(approvers))
-	for i, name := range approvers {
-		phrases[i] = "approval by role " + name
-		if name == ApproverUser {
-			phrases[i] = "confirmation by the user"
-		} else if group, ok := GroupOfApprovers(name); ok {
-			phrases[i] = "approval by the group " + group
-		}
-	}
-	return strings.Join(phrases, " and ")
-}
 
 // approverOf returns the approver that a forbid names. It returns "" for a permit, and for a forbid that simply denies.
 func approverOf(p *cedar.Policy) string {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -178,7 +179,7 @@ func TestApproversAreDescribedByTheGroupThatTheirRoleStandsFor(t *testing.T) {
 		"docs-approvers-it-leads-00ff00": "approval by the group it-leads",
 		"approvers-support":              "approval by role approvers-support",
 	} {
-		if got := DescribeApprovers([]string{role}); got != want {
+		if got := policytext.DescribeApprovers([]string{role}); got != want {
 			t.Errorf("the role %s is described as %q, want %q", role, got, want)
 		}
 	}

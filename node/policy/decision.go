@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -108,7 +109,7 @@ func (d Decision) policyReason() string {
 	case len(d.Errors) > 0:
 		return "a policy that forbids could not be evaluated: " + strings.Join(d.Errors, "; ") + causes
 	case d.NeedsApproval():
-		return "policy " + strings.Join(d.Policies, ", ") + " requires " + DescribeApprovers(d.Approvers)
+		return "policy " + strings.Join(d.Policies, ", ") + " requires " + policytext.DescribeApprovers(d.Approvers)
 	case len(d.Policies) > 0:
 		return "forbidden by policy " + strings.Join(d.Policies, ", ") + causes
 	case d.GroupsUnknown != "":
@@ -145,7 +146,7 @@ func (d Decision) describeShadow() string {
 		return "would be allowed by " + strings.Join(d.Policies, ", ")
 	}
 	if d.NeedsApproval() {
-		return "would need " + DescribeApprovers(d.Approvers) + ": policy " + strings.Join(d.Policies, ", ")
+		return "would need " + policytext.DescribeApprovers(d.Approvers) + ": policy " + strings.Join(d.Policies, ", ")
 	}
 	return "would be denied: " + d.Reason()
 }

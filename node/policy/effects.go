@@ -4,6 +4,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -14,7 +15,7 @@ func Restricts(p *raftfsm.Policy) bool {
 }
 
 // PermitsOf describes the permits of a stored policy that are in force at a time.
-func PermitsOf(p *raftfsm.Policy, now time.Time) (permits []Clause) {
+func PermitsOf(p *raftfsm.Policy, now time.Time) (permits []policytext.Clause) {
 	all, _ := statements(p) // a text that cannot be parsed permits nothing
 	for _, s := range all {
 		hasEnded := !s.end.IsZero() && !now.Before(s.end)

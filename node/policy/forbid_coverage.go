@@ -13,6 +13,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -57,14 +58,14 @@ func NewCoverage(v raftfsm.View, now time.Time) *Coverage {
 
 // IsShutOut reports whether one statement denies every call of an agent.
 func (c *Coverage) IsShutOut(agent *raftfsm.Agent) bool {
-	return slices.ContainsFunc(c.bind(agent, EffectForbid), boundStatement.isTotal)
+	return slices.ContainsFunc(c.bind(agent, policytext.EffectForbid), boundStatement.isTotal)
 }
 
 // Escapes returns the forbids of the agent restricted for which other has no equivalent. In doubt it includes a statement.
 func (c *Coverage) Escapes(restricted, other *raftfsm.Agent) (found []Escape) {
-	for _, f := range c.bind(restricted, EffectForbid) {
+	for _, f := range c.bind(restricted, policytext.EffectForbid) {
 		isEquivalent := func(own boundStatement) bool { return own.isAsStrictAs(f) && (own.terms == f.terms || own.isTotal()) }
-		if !slices.ContainsFunc(c.bind(other, EffectForbid), isEquivalent) && !c.coversEachItem(f, restricted, other) {
+		if !slices.ContainsFunc(c.bind(other, policytext.EffectForbid), isEquivalent) && !c.coversEachItem(f, restricted, other) {
 			found = append(found, Escape{Policy: f.stored, Terms: f.terms, IsTotal: f.isTotal()})
 		}
 	}
@@ -90,7 +91,7 @@ func (c *Coverage) bind(agent *raftfsm.Agent, effect string) []boundStatement {
 		}
 		for _, s := range c.parsed[p] {
 			hasEnded := !s.end.IsZero() && !c.now.Before(s.end)
-			if s.forbid != (effect == EffectForbid) || hasEnded || !s.mayApplyIn(env) {
+			if s.forbid != (effect == policytext.EffectForbid) || hasEnded || !s.mayApplyIn(env) {
 				continue
 			}
 			if rest, keep := eval.PartialPolicy(env, s.tree); keep {
@@ -146,7 +147,7 @@ func (c *Coverage) coversEachItem(f boundStatement, restricted, other *raftfsm.A
 	names := itemNamesIn(f.statement)
 	var permits []boundStatement
 	if alsoPermits {
-		permits = c.bind(other, EffectPermit)
+		permits = c.bind(other, policytext.EffectPermit)
 	}
 	for _, p := range permits {
 		names = append(names, itemNamesIn(p.statement)...)
@@ -160,7 +161,7 @@ func (c *Coverage) coversEachItem(f boundStatement, restricted, other *raftfsm.A
 		env := c.envAt(other, item)
 		isPermitted := !alsoPermits || slices.ContainsFunc(permits, func(p boundStatement) bool { return p.mayApplyIn(env) })
 		stops := func(own boundStatement) bool { return own.isAsStrictAs(f) && !outcomeOf(env, own.tree).canBeFalse }
-		if isPermitted && !slices.ContainsFunc(c.bind(other, EffectForbid), stops) {
+		if isPermitted && !slices.ContainsFunc(c.bind(other, policytext.EffectForbid), stops) {
 			return false
 		}
 	}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/go-json-experiment/json/jsontext"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -25,8 +26,8 @@ func TestLimitDeniesWhateverElsePermitsAndSaysWhy(t *testing.T) {
 	s.putRules("cap", raftfsm.PolicyRule{Deny: true, Everyone: true, Tools: []string{"crm/get"}, Unless: atMostOf(100)})
 	engine := New(s)
 	for _, c := range []struct{ agent, tool, arguments, want string }{
-		{"A", "get", `{"n":100}`, Allowed},
-		{"A", "other", `{"n":5000}`, Allowed},
+		{"A", "get", `{"n":100}`, policytext.Allowed},
+		{"A", "other", `{"n":5000}`, policytext.Allowed},
 		{"A", "get", `{"n":101}`, "forbidden by policy cap, because the argument n is over the limit of 100"},
 		{"A", "get", `{}`, "forbidden by policy cap, because the argument n is missing"},
 		{"A", "get", ``, "forbidden by policy cap, because the argument n is missing"},
@@ -39,7 +40,7 @@ func TestLimitDeniesWhateverElsePermitsAndSaysWhy(t *testing.T) {
 	} {
 		r := Request{Agent: c.agent, Action: actionCallTool, Upstream: "crm", Item: c.tool, Arguments: jsontext.Value(c.arguments)}
 		d := engine.Check(r)
-		got := Allowed
+		got := policytext.Allowed
 		if !d.Allowed {
 			got = d.ReasonForCaller(r)
 		}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -26,27 +27,27 @@ func storeWithTemp(t *testing.T, cedar string) Source {
 func TestLinkedIDRestrictsButNeverPermits(t *testing.T) {
 	forAgent := permitEverybody + `forbid (principal is Agent, action, resource) when { context.onBehalfOf == User::"corp#nick" };`
 	for name, c := range map[string]struct{ cedar, unlinked, linked string }{
-		"a scope":                  {permitEverybody + forbidScope(isNick), Allowed, Denied},
-		"a role":                   {permitEverybody + forbidScope(isTemp), Allowed, Denied},
-		"an approval":              {permitEverybody + `@approval("leads") ` + forbidScope(isNick), Allowed, AfterApproval},
-		"a condition":              {forbidWhen(isNick), Allowed, Denied},
-		"mirrored":                 {forbidWhen(`User::"corp#nick" == principal`), Allowed, Denied},
-		"a list":                   {forbidWhen(`principal in [User::"corp#x", User::"corp#nick"]`), Allowed, Denied},
-		"a set":                    {forbidWhen(`[User::"corp#nick"].contains(principal)`), Allowed, Denied},
-		"two sets":                 {forbidWhen(`[principal].containsAny([User::"corp#nick"])`), Allowed, Denied},
-		"a branch":                 {forbidWhen(`if ` + isNick + ` then true else false`), Allowed, Denied},
-		"a subject":                {forbidWhen(`principal.subject == "nick"`), Allowed, Denied},
-		"a pattern":                {forbidWhen(`principal.subject like "ni*"`), Allowed, Denied},
-		"the agent's user":         {forAgent, Allowed, Denied},
-		"excepted from a permit":   {permitWhen(`principal != User::"corp#nick"`), Allowed, Denied},
-		"excepted through a role":  {permitWhen(`!(` + isTemp + `)`), Allowed, Denied},
-		"a third id is exempt":     {forbidWhen(isNick + ` && principal != User::"corp#boss"`), Allowed, Denied},
-		"the other id's permit":    {permitAgents + `permit (` + isNick + `, action, resource);`, Denied, Denied},
-		"the other id's role":      {permitWhen(isTemp), Denied, Denied},
-		"the other id's exemption": {forbidWhen(`!(` + isNick + `)`), Denied, Denied},
-		"her own permit":           {permitWhen(isAnn), Allowed, Allowed},
-		"her own exemption":        {forbidWhen(`principal != User::"corp#ann"`), Allowed, Allowed},
-		"her own subject":          {forbidWhen(`principal.subject != "ann"`), Allowed, Allowed},
+		"a scope":                  {permitEverybody + forbidScope(isNick), policytext.Allowed, policytext.Denied},
+		"a role":                   {permitEverybody + forbidScope(isTemp), policytext.Allowed, policytext.Denied},
+		"an approval":              {permitEverybody + `@approval("leads") ` + forbidScope(isNick), policytext.Allowed, policytext.AfterApproval},
+		"a condition":              {forbidWhen(isNick), policytext.Allowed, policytext.Denied},
+		"mirrored":                 {forbidWhen(`User::"corp#nick" == principal`), policytext.Allowed, policytext.Denied},
+		"a list":                   {forbidWhen(`principal in [User::"corp#x", User::"corp#nick"]`), policytext.Allowed, policytext.Denied},
+		"a set":                    {forbidWhen(`[User::"corp#nick"].contains(principal)`), policytext.Allowed, policytext.Denied},
+		"two sets":                 {forbidWhen(`[principal].containsAny([User::"corp#nick"])`), policytext.Allowed, policytext.Denied},
+		"a branch":                 {forbidWhen(`if ` + isNick + ` then true else false`), policytext.Allowed, policytext.Denied},
+		"a subject":                {forbidWhen(`principal.subject == "nick"`), policytext.Allowed, policytext.Denied},
+		"a pattern":                {forbidWhen(`principal.subject like "ni*"`), policytext.Allowed, policytext.Denied},
+		"the agent's user":         {forAgent, policytext.Allowed, policytext.Denied},
+		"excepted from a permit":   {permitWhen(`principal != User::"corp#nick"`), policytext.Allowed, policytext.Denied},
+		"excepted through a role":  {permitWhen(`!(` + isTemp + `)`), policytext.Allowed, policytext.Denied},
+		"a third id is exempt":     {forbidWhen(isNick + ` && principal != User::"corp#boss"`), policytext.Allowed, policytext.Denied},
+		"the other id's permit":    {permitAgents + `permit (` + isNick + `, action, resource);`, policytext.Denied, policytext.Denied},
+		"the other id's role":      {permitWhen(isTemp), policytext.Denied, policytext.Denied},
+		"the other id's exemption": {forbidWhen(`!(` + isNick + `)`), policytext.Denied, policytext.Denied},
+		"her own permit":           {permitWhen(isAnn), policytext.Allowed, policytext.Allowed},
+		"her own exemption":        {forbidWhen(`principal != User::"corp#ann"`), policytext.Allowed, policytext.Allowed},
+		"her own subject":          {forbidWhen(`principal.subject != "ann"`), policytext.Allowed, policytext.Allowed},
 	} {
 		t.Run(name, func(t *testing.T) {
 			e := New(storeWithTemp(t, c.cedar))
@@ -58,14 +59,14 @@ func TestLinkedIDRestrictsButNeverPermits(t *testing.T) {
 				if doubts == links {
 					want = c.linked
 				}
-				if d := e.Check(r); d.Allowed != (want == Allowed) || d.NeedsApproval() != (want == AfterApproval) {
+				if d := e.Check(r); d.Allowed != (want == policytext.Allowed) || d.NeedsApproval() != (want == policytext.AfterApproval) {
 					t.Errorf("with the links %v, the call is %s, want %s", doubts.IDs(), d.Summary(), want)
 				}
 				if got := version.Survey(r).Outlook(r.Action, r.Upstream, r.Item).Verdict; got != want {
 					t.Errorf("with the links %v, the outlook is %s, want %s", doubts.IDs(), got, want)
 				}
 				for question, got := range map[string]bool{"MayList": e.MayList(r), "MayUse": e.MayUse(r), "MayUseSoon": e.MayUseSoon(r)} {
-					if got != (want != Denied) {
+					if got != (want != policytext.Denied) {
 						t.Errorf("with the links %v, %s = %t for a call that is %s", doubts.IDs(), question, got, want)
 					}
 				}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cedar-policy/cedar-go/types"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -67,14 +68,14 @@ func (s *source) tellsAgentsApart() bool {
 
 // AgentsFor names the surveyed agents through which some call of an item can pass.
 func (s *Survey) AgentsFor(action, upstream, item string) (names []string) {
-	if s.outlookOfAgent(s.mode, action, upstream, item).Verdict != Denied {
+	if s.outlookOfAgent(s.mode, action, upstream, item).Verdict != policytext.Denied {
 		names = append(names, s.caller.Agent)
 	}
 	if s.otherAgents == nil {
 		return names
 	}
 	for _, other := range s.otherAgents() {
-		if other.survey().outlookOfAgent(s.mode, action, upstream, item).Verdict != Denied {
+		if other.survey().outlookOfAgent(s.mode, action, upstream, item).Verdict != policytext.Denied {
 			names = append(names, other.agent.Name)
 		}
 	}
@@ -87,7 +88,7 @@ func (o Outlook) isPreferredTo(other Outlook) bool {
 	if o.Verdict != other.Verdict {
 		return strictness(o.Verdict) < strictness(other.Verdict)
 	}
-	isEqualDenial := o.Verdict == Denied && len(o.Clauses) == len(other.Clauses)
+	isEqualDenial := o.Verdict == policytext.Denied && len(o.Clauses) == len(other.Clauses)
 	return len(o.Clauses) > 0 && (len(o.Clauses) < len(other.Clauses) || isEqualDenial)
 }
 

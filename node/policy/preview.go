@@ -5,16 +5,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
-)
-
-// The descriptions of a decision in a Preview. A decision that cannot be replayed is described by a text that begins with Depends, and
-// one that asks for an approval by a text that begins with Needs.
-const (
-	Allowed = "allowed"
-	Denied  = "denied"
-	Depends = "depends on "
-	Needs   = "needs "
 )
 
 // Preview compares the decisions in two states.
@@ -30,7 +22,7 @@ func (e *Engine) Preview(before, after raftfsm.View) *Preview {
 // descriptions are equal only if the decision is certain to stay, whatever the inputs that are unknown.
 func (p *Preview) Compare(before, after Request, argumentsKnown bool) (now, then string) {
 	now, then = p.now.describe(before, argumentsKnown), p.then.describe(after, argumentsKnown)
-	if now == then && strings.HasPrefix(now, Depends) && !slices.Equal(p.now.basis(before), p.then.basis(after)) {
+	if now == then && strings.HasPrefix(now, policytext.Depends) && !slices.Equal(p.now.basis(before), p.then.basis(after)) {
 		then += " under changed rules"
 	}
 	return now, then
@@ -44,22 +36,22 @@ func (c *compiled) describe(r Request, argumentsKnown bool) string {
 	}
 	switch {
 	case read[attrNetwork] && !r.Network.IsValid():
-		return Depends + "the caller's address"
+		return policytext.Depends + "the caller's address"
 	case read[attrHeaders] && r.Headers == nil:
-		return Depends + "the caller's headers"
+		return policytext.Depends + "the caller's headers"
 	case read[attrTime]:
-		return Depends + "the time"
+		return policytext.Depends + "the time"
 	case !c.mayList(r):
-		return Denied
+		return policytext.Denied
 	case read[attrArguments] && !argumentsKnown:
-		if (Version{c}).Survey(r).ForNow().Alone().Outlook(r.Action, r.Upstream, r.Item).Verdict == Allowed {
-			return Allowed // a wider permit needs no arguments
+		if (Version{c}).Survey(r).ForNow().Alone().Outlook(r.Action, r.Upstream, r.Item).Verdict == policytext.Allowed {
+			return policytext.Allowed // a wider permit needs no arguments
 		}
-		return Depends + "the arguments"
+		return policytext.Depends + "the arguments"
 	}
 	d := c.check(&r)
 	if d.AwaitsMarks() {
-		return Depends + "earlier calls"
+		return policytext.Depends + "earlier calls"
 	}
 	return d.Summary()
 }
@@ -75,16 +67,8 @@ func (c *compiled) deciding(r Request) (found sources) {
 	return found
 }
 
-// Summary returns Allowed, Denied, or a text such as "needs approval by role leads".
-func (d Decision) Summary() string {
-	switch {
-	case d.Allowed:
-		return Allowed
-	case d.NeedsApproval():
-		return Needs + DescribeApprovers(d.Approvers)
-	}
-	return Denied
-}
+// Summary returns "allowed", "denied", or a text such as "needs approval by role leads".
+func (d Decision) Summary() string { return policytext.Summarize(d.Allowed, d.Approvers) }
 
 // basis lists everything in the configuration that can affect the decision on r, in a comparable form.
 func (c *compiled) basis(r Request) []string {

@@ -7,6 +7,7 @@ import (
 	"github.com/cedar-policy/cedar-go/types"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/resourceuri"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/person"
 )
 
@@ -122,7 +123,7 @@ func stricter(first, second Decision) Decision {
 
 // stricterOutlook combines the outlooks of two readings.
 func stricterOutlook(first, second Outlook) Outlook {
-	if first.Verdict == Denied || second.Verdict == Allowed {
+	if first.Verdict == policytext.Denied || second.Verdict == policytext.Allowed {
 		return first
 	}
 	if strictness(second.Verdict) > strictness(first.Verdict) {
@@ -138,5 +139,5 @@ func stricterOutlook(first, second Outlook) Outlook {
 
 // strictness orders the verdicts of outlooks.
 func strictness(verdict string) int {
-	return slices.Index([]string{Allowed, Conditional, AfterApproval, Denied}, verdict)
+	return slices.Index([]string{policytext.Allowed, policytext.Conditional, policytext.AfterApproval, policytext.Denied}, verdict)
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -90,7 +91,7 @@ func TestUncertainOrUnknownUserFactsCanDenyButNotGrantAccess(t *testing.T) {
 				}
 				for question, got := range map[string]bool{
 					"MayList": e.MayList(r), "MayUse": e.MayUse(r), "MayUseSoon": e.MayUseSoon(r),
-					"Outlook": version.Survey(r).Outlook(r.Action, r.Upstream, r.Item).Verdict != Denied,
+					"Outlook": version.Survey(r).Outlook(r.Action, r.Upstream, r.Item).Verdict != policytext.Denied,
 				} {
 					if got != want {
 						t.Errorf("%s = %t, want %t", question, got, want)

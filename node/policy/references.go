@@ -10,6 +10,7 @@ import (
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -39,7 +40,7 @@ func References(name, text string) (found []Reference, err error) {
 		for _, uid := range unique(entitiesIn(tree)) {
 			add(string(uid.Type), string(uid.ID), `"`+string(uid.ID)+`"`)
 		}
-		if role := approverOf(one); role != "" && role != ApproverUser {
+		if role := approverOf(one); role != "" && role != policytext.ApproverUser {
 			add(TypeApprover, role, `"`+role+`"`)
 		}
 		if scopeOf(tree.Action) != types.NewEntityUID(typeAction, "tools/call") && scopeOf(tree.Resource).Type != typeTool {

@@ -63,9 +63,6 @@ func DescribeWaiting(tools []string) string {
 	return "the new tools " + strings.Join(tools, ", ") + " wait"
 }
 
-// ReviewRemedy tells an administrator how to release a tool that waits.
-const ReviewRemedy = "If the tool was renamed, give the restriction its new name. Otherwise accept the new tool."
-
 // Review returns the review of an upstream's tools. view must have the policies of v.
 func (v Version) Review(view raftfsm.View, u *raftfsm.Upstream, now time.Time) Review {
 	return Review{view, u, now, v.compiled.namedToolsAt(view).byUpstream[u.Name]}

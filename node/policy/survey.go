@@ -9,18 +9,14 @@ import (
 	"github.com/cedar-policy/cedar-go/types"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 	"github.com/cedar-policy/cedar-go/x/exp/eval"
-)
 
-// The verdicts of an Outlook, besides Allowed and Denied.
-const (
-	Conditional   = "conditional" // the decision depends on the call
-	AfterApproval = "approval"    // no call passes without an approval
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 )
 
 // Outlook is how the policies decide all possible calls of an item. Allowed and Denied hold for every call.
 type Outlook struct {
-	Verdict string   `json:"verdict" enum:"allowed,conditional,approval,denied"`
-	Clauses []Clause `json:"clauses,omitempty" nullable:"false" doc:"The statements that can apply. It is empty if no permit can."`
+	Verdict string              `json:"verdict" enum:"allowed,conditional,approval,denied"`
+	Clauses []policytext.Clause `json:"clauses,omitempty" nullable:"false" doc:"The statements that can apply. It is empty if no permit can."`
 }
 
 // Survey works out what one caller may do, without a particular call. It is for administrators: its conditions may be confidential.
@@ -132,7 +128,7 @@ func (s *Survey) DependsOnUnknownGroups() bool {
 }
 
 // PermitsOn lists the enforced permits that may cover something on an upstream, for any principal.
-func (v Version) PermitsOn(upstream string, now time.Time) (permits []Clause) {
+func (v Version) PermitsOn(upstream string, now time.Time) (permits []policytext.Clause) {
 	for _, p := range v.compiled.enforcedOn(upstream).withoutEnded(now) {
 		if !p.forbid {
 			permits = append(permits, p.clause("", p.tree))
@@ -142,7 +138,7 @@ func (v Version) PermitsOn(upstream string, now time.Time) (permits []Clause) {
 }
 
 // PermitsOfTool lists the enforced permits that may cover a call of one tool, for any principal.
-func (v Version) PermitsOfTool(upstream, tool string, now time.Time) (permits []Clause) {
+func (v Version) PermitsOfTool(upstream, tool string, now time.Time) (permits []policytext.Clause) {
 	q := v.compiled.query(Request{Action: actionCallTool, Upstream: upstream, Item: tool, Time: now})
 	env := eval.Env{
 		Entities: q, Action: actionUID(actionCallTool), Resource: q.resource,
@@ -158,7 +154,7 @@ func (v Version) PermitsOfTool(upstream, tool string, now time.Time) (permits []
 
 // WrittenClause is a whole statement. Text is its Cedar without the condition that End stands for.
 type WrittenClause struct {
-	Clause
+	policytext.Clause
 	Text      string
 	End       time.Time
 	IsOfTools bool // the scope admits nothing but tool calls
@@ -196,7 +192,7 @@ func (s *Survey) Outlook(action, upstream, item string) Outlook {
 	best := s.outlookOfAgent(s.mode, action, upstream, item)
 	for _, other := range s.alternativesAt(upstream) {
 		lacksUserPermit := len(best.Clauses) == 0
-		if best.Verdict == Allowed || lacksUserPermit {
+		if best.Verdict == policytext.Allowed || lacksUserPermit {
 			break
 		}
 		if outlook := other.survey().outlookOfAgent(s.mode, action, upstream, item); outlook.isPreferredTo(best) {
@@ -223,7 +219,7 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 		}
 		return q
 	}
-	var clauses []Clause
+	var clauses []policytext.Clause
 	var isDenied, isUncertain, needsApproval bool
 	for i, held := range s.heldAt(upstream) {
 		who := s.who[i].principal
@@ -254,7 +250,7 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 			}
 		}
 		if !may || s.c.broken != nil {
-			return Outlook{Verdict: Denied}
+			return Outlook{Verdict: policytext.Denied}
 		}
 		clauses = appendWeighed(clauses, listed)
 		isUncertain = isUncertain || !always
@@ -269,13 +265,13 @@ func (s *Survey) outlookOfReading(mode surveyMode, action, upstream, item string
 	}
 	switch {
 	case isDenied:
-		return Outlook{Denied, clauses}
+		return Outlook{policytext.Denied, clauses}
 	case needsApproval:
-		return Outlook{AfterApproval, clauses}
+		return Outlook{policytext.AfterApproval, clauses}
 	case isUncertain:
-		return Outlook{Conditional, clauses}
+		return Outlook{policytext.Conditional, clauses}
 	}
-	return Outlook{Allowed, clauses}
+	return Outlook{policytext.Allowed, clauses}
 }
 
 // mayForbid reports whether a statement is an enforced forbid that is not limited to another action.
@@ -285,7 +281,7 @@ func (s *source) mayForbid(action string) bool {
 }
 
 // forbidsOfUnknownGroups returns the forbids that can deny a call because the user's groups are unknown, and whether one is certain to.
-func (q *query) forbidsOfUnknownGroups(who principal) (clauses []Clause, isCertain bool) {
+func (q *query) forbidsOfUnknownGroups(who principal) (clauses []policytext.Clause, isCertain bool) {
 	_, denying := q.dependOnGroups(who, false)
 	for _, p := range q.aboutItem(q.dependentOnGroups()) {
 		varies := p.reads[attrEra] || p.reads[attrNetwork] || p.reads[attrTime] || p.reads[attrHeaders] || p.after != nil

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -61,8 +62,8 @@ func TestCostOfASurveyDoesNotDependOnRulesAboutOtherUpstreams(t *testing.T) {
 			if got := survey.Upstreams(); !slices.Equal(got, []string{"crm"}) || survey.MayConcern("u0") {
 				t.Fatalf("Upstreams is %q, and MayConcern at u0 is %t; want only crm, and false", got, survey.MayConcern("u0"))
 			}
-			if got := survey.Outlook(actionCallTool, "crm", "get").Verdict; got != Allowed {
-				t.Fatalf("the outlook is %s, want %s", got, Allowed)
+			if got := survey.Outlook(actionCallTool, "crm", "get").Verdict; got != policytext.Allowed {
+				t.Fatalf("the outlook is %s, want %s", got, policytext.Allowed)
 			}
 		})
 	}

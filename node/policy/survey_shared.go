@@ -5,13 +5,15 @@ import (
 
 	"github.com/cedar-policy/cedar-go/types"
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
+
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 )
 
 // evaluation is what one statement does to all calls of an item by one principal.
 type evaluation struct {
 	can, sure outcome // see evaluateAllCalls
 	// clause and tests are set only if the statement can apply.
-	clause Clause
+	clause policytext.Clause
 	tests  conjunction
 }
 
@@ -25,7 +27,7 @@ func (q *query) evaluationOf(who principal, p *source) *evaluation {
 	if e.canApply(p) {
 		e.clause = p.clause(q.Action, rest)
 		if appliesOnlyByFailing := !can.canBeTrue && can.canBeFalse; appliesOnlyByFailing {
-			e.clause = e.clause.onFailure()
+			e.clause = onFailure(e.clause)
 		}
 		e.tests = conjunctionOf(rest.Conditions)
 	}

@@ -7,6 +7,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -63,8 +64,8 @@ func TestStatementIsEvaluatedOnceForAllItsHolders(t *testing.T) {
 			survey := version.Survey(Request{Agent: "A", Roles: []string{"desk"}})
 			survey.Share(shared)
 			for _, tool := range []string{"get", "put", "list"} {
-				if got := survey.Outlook(actionCallTool, "crm", tool).Verdict; got != Conditional {
-					t.Fatalf("the outlook is %s, want %s", got, Conditional)
+				if got := survey.Outlook(actionCallTool, "crm", tool).Verdict; got != policytext.Conditional {
+					t.Fatalf("the outlook is %s, want %s", got, policytext.Conditional)
 				}
 			}
 		})

@@ -9,6 +9,7 @@ import (
 
 	"pgregory.net/rapid"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -128,7 +129,7 @@ func checkOutlook(t *rapid.T, survey *Survey, r Request, d Decision) {
 	}
 	for _, item := range []string{r.Item, ""} {
 		verdict := survey.Outlook(r.Action, r.Upstream, item).Verdict
-		if (verdict == Allowed && !d.Allowed) || (verdict == Denied && passes) || (verdict == AfterApproval && d.Allowed) {
+		if (verdict == policytext.Allowed && !d.Allowed) || (verdict == policytext.Denied && passes) || (verdict == policytext.AfterApproval && d.Allowed) {
 			t.Fatalf("the outlook of %q is %s, but %+v is decided as %+v", item, verdict, r, d)
 		}
 	}

@@ -5,6 +5,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -69,12 +70,12 @@ func TestAccessReviewsShowARulesExpiryAndOmitExpiredRules(t *testing.T) {
 	r := finance(`{}`)
 	r.Time = time.Date(2030, 1, 1, 23, 0, 0, 0, time.UTC)
 	before := version.Survey(r).Outlook(r.Action, r.Upstream, r.Item)
-	if before.Verdict != Conditional || before.Clauses[0].Terms() != "until 2030-01-02T00:00:00Z" {
+	if before.Verdict != policytext.Conditional || before.Clauses[0].Terms() != "until 2030-01-02T00:00:00Z" {
 		t.Errorf("before the end, the outlook is %+v, want the end as its condition", before)
 	}
 	r.Time = r.Time.Add(time.Hour)
 	after, permits := version.Survey(r).Outlook(r.Action, r.Upstream, r.Item), version.PermitsOn(r.Upstream, r.Time)
-	if after.Verdict != Denied || len(permits) > 0 {
+	if after.Verdict != policytext.Denied || len(permits) > 0 {
 		t.Errorf("after the end, the outlook is %+v with the permits %v, want no access", after, permits)
 	}
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/cedar-policy/cedar-go/x/exp/ast"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -14,7 +15,7 @@ import (
 
 // applying is a statement that can apply to one caller and item.
 type applying struct {
-	Clause
+	policytext.Clause
 	tests conjunction // the conditions that depend on the call
 	end   time.Time
 	// coversAll says that the statement concerns every item in question. It can be false only if that is a class of items.
@@ -27,17 +28,17 @@ func lastsAsLong(end, other time.Time) bool {
 }
 
 // appendWeighed appends the clauses of one principal's statements, and records in them which permits add nothing to the others.
-func appendWeighed(clauses []Clause, all []applying) []Clause {
+func appendWeighed(clauses []policytext.Clause, all []applying) []policytext.Clause {
 	clauses = slices.Grow(clauses, len(all))
 	hasTerms := false
 	for i, a := range all {
 		clauses = append(clauses, a.Clause)
-		if a.Effect != EffectPermit || a.Condition == "" {
+		if a.Effect != policytext.EffectPermit || a.Condition == "" {
 			continue
 		}
 		c := &clauses[len(clauses)-1]
 		for j, other := range all {
-			if j == i || other.Effect != EffectPermit || !other.coversAll || !a.tests.implies(other.tests) || other.tests.missesEventOf(a.tests) {
+			if j == i || other.Effect != policytext.EffectPermit || !other.coversAll || !a.tests.implies(other.tests) || other.tests.missesEventOf(a.tests) {
 				continue
 			}
 			hasSameTests := a.coversAll && other.tests.implies(a.tests)
@@ -110,7 +111,7 @@ func (t Terms) areExceededBy(permit conjunction, end time.Time, enforced conjunc
 }
 
 // WiderPermit returns a permit by which the caller can use a tool beyond the terms of a rule.
-func (s *Survey) WiderPermit(upstream, tool string, terms Terms) (_ Clause, ok bool) {
+func (s *Survey) WiderPermit(upstream, tool string, terms Terms) (_ policytext.Clause, ok bool) {
 	q := s.queryOf(actionCallTool, upstream, tool)
 	last := len(s.who) - 1 // the user, if there is one
 	var permits sources
@@ -122,7 +123,7 @@ func (s *Survey) WiderPermit(upstream, tool string, terms Terms) (_ Clause, ok b
 		case sure.canBeFalse:
 			continue
 		case p.alwaysDenies(actionCallTool, can):
-			return Clause{}, false
+			return policytext.Clause{}, false
 		case p.limit != nil && p.after == nil && lastsAsLong(p.end, terms.end):
 			enforced = enforced.and(p.limit)
 		case !p.forbid && can.canBeTrue:
@@ -135,7 +136,7 @@ func (s *Survey) WiderPermit(upstream, tool string, terms Terms) (_ Clause, ok b
 			return p.clause(actionCallTool, rests[i]), true
 		}
 	}
-	return Clause{}, false
+	return policytext.Clause{}, false
 }
 
 // Audience identifies the callers whom the policies of r.Upstream cannot tell apart. ok is false if a result may hold for this caller

@@ -10,6 +10,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"pgregory.net/rapid"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -94,7 +95,7 @@ func TestPermitsWithVoidTermsChangeNoDecision(t *testing.T) {
 		for day := range 3 {
 			now := start.AddDate(0, 0, day)
 			shown := newStore(t, nil)
-			for _, c := range slices.DeleteFunc(slices.Clone(clauses), func(c Clause) bool { return c.OverriddenBy != "" || now.Before(c.From) }) {
+			for _, c := range slices.DeleteFunc(slices.Clone(clauses), func(c policytext.Clause) bool { return c.OverriddenBy != "" || now.Before(c.From) }) {
 				shown.putRules(c.Policy, rules[c.Policy])
 			}
 			engines := [2]*Engine{New(all), New(shown)}
@@ -115,11 +116,11 @@ func TestPreviewKnowsThatALimitBesideAWiderPermitChangesNothing(t *testing.T) {
 	before := s.Read()
 	r := Request{Agent: "A", Action: actionCallTool, Upstream: "crm", Item: "get"}
 	s.putRules("cap", permitOfGet(atMostOf(100), ""))
-	if _, then := New(s).Preview(before, s.Read()).Compare(r, r, false); then != Allowed {
+	if _, then := New(s).Preview(before, s.Read()).Compare(r, r, false); then != policytext.Allowed {
 		t.Errorf("with a limit in a permit, the call %s, want it allowed", then)
 	}
 	s.putRules("cap", raftfsm.PolicyRule{Deny: true, Everyone: true, Tools: []string{"crm/get"}, Unless: atMostOf(100)})
-	if _, then := New(s).Preview(before, s.Read()).Compare(r, r, false); then != Depends+"the arguments" {
+	if _, then := New(s).Preview(before, s.Read()).Compare(r, r, false); then != policytext.Depends+"the arguments" {
 		t.Errorf("with a limit in a deny rule, the call is %s, want it to depend on the arguments", then)
 	}
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 	"pgregory.net/rapid"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/person"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -125,7 +126,7 @@ func TestPermitForABranchIsNotWiderThanOneForAStrangersEvent(t *testing.T) {
 		survey := version.Survey(NewRequest(ciAgent, time.Now()))
 		_, hasWider := survey.WiderPermit("site", "deploy", NewTerms(rule))
 		clauses := survey.Outlook(actionCallTool, "site", "deploy").Clauses
-		isOverridden := slices.ContainsFunc(clauses, func(c Clause) bool { return c.OverriddenBy != "" })
+		isOverridden := slices.ContainsFunc(clauses, func(c policytext.Clause) bool { return c.OverriddenBy != "" })
 		if hasWider != want || isOverridden != want {
 			t.Errorf("%s: has a wider permit is %t, and overridden is %t, want %t", event, hasWider, isOverridden, want)
 		}
@@ -265,11 +266,11 @@ func TestSurveyCallsARuleOnClaimsConditionalOnlyIfTheCallerCanBeAWorkload(t *tes
 	})
 	version, _ := New(s).Current()
 	got := version.Survey(NewRequest(ciAgent, time.Now())).Outlook(actionCallTool, "site", "deploy")
-	if got.Verdict != Conditional || got.Clauses[0].Condition != `when { claim ref == "refs/heads/main" }` {
+	if got.Verdict != policytext.Conditional || got.Clauses[0].Condition != `when { claim ref == "refs/heads/main" }` {
 		t.Errorf("the outlook of an agent with clients is %+v, want the condition", got)
 	}
 	got = version.Survey(NewRequest(&raftfsm.Agent{Name: "CI"}, time.Now())).Outlook(actionCallTool, "site", "deploy")
-	if got.Verdict != Denied {
+	if got.Verdict != policytext.Denied {
 		t.Errorf("the outlook of an agent without clients is %+v, want a denial", got)
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/sallyport-gateway/sallyport/internal/timetext"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 )
 
 // Restriction is a rule that remembers earlier calls or limits arguments, as the command line and the console take it.
@@ -205,7 +205,7 @@ func describeEffect(spec manifest.PolicySpec) string {
 	case spec.Shadow:
 		effect = "are not restricted, but only reported in the audit log"
 	case rule.Approval != nil:
-		effect = "need " + policy.DescribeApprovers([]string{rule.Approval.By})
+		effect = "need " + policytext.DescribeApprovers([]string{rule.Approval.By})
 	}
 	var bounds []string
 	limits := limitsOf(rule)

@@ -6,7 +6,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -14,7 +14,7 @@ import (
 
 // standsForGroup reports whether a role is as roleOf has made it.
 func standsForGroup(r *raftfsm.Role) bool {
-	return strings.Contains(r.Name, policy.ApproversPrefix) && generatedName.MatchString(r.Name) &&
+	return strings.Contains(r.Name, policytext.ApproversPrefix) && generatedName.MatchString(r.Name) &&
 		len(r.Groups) == 1 && len(r.Users)+len(r.Agents) == 0
 }
 
@@ -27,7 +27,7 @@ func (in Inspector) roleOf(group Party, p *Plan) string {
 			return r.Name
 		}
 	}
-	name := in.newName(manifest.KindRole, policy.ApproversPrefix+group.Slug, group.Group)
+	name := in.newName(manifest.KindRole, policytext.ApproversPrefix+group.Slug, group.Group)
 	role := manifest.RoleOf(&raftfsm.Role{Name: name, Groups: []string{group.Group}, Protected: isProtected})
 	p.PutRoles = append(p.PutRoles, manifest.Declared(role).(*manifest.Role))
 	if idp, _, _ := strings.Cut(group.Group, "#"); isProtected {

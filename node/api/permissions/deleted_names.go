@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -39,7 +40,7 @@ func (in Inspector) isVacant(n Name) bool {
 // HasDeletedHolder reports whether a permit at the withdrawal's upstream names its holder, whose agent or identity provider is gone.
 func (in Inspector) HasDeletedHolder(w Withdrawal) bool {
 	isHeld := func(c policy.WrittenClause) bool {
-		return c.Effect == policy.EffectPermit && c.Holder == w.Holder.String()
+		return c.Effect == policytext.EffectPermit && c.Holder == w.Holder.String()
 	}
 	return w.Role == "" && in.isVacant(nameOfCaller(w.Principal())) && slices.ContainsFunc(in.Policies.StatementsOn(w.Upstream), isHeld)
 }

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -159,9 +159,9 @@ func (in Inspector) entitlementsAt(u *raftfsm.Upstream, s, lastKnown *subject) (
 	return list
 }
 
-func (e *Entitlement) addPolicies(clauses []policy.Clause) {
+func (e *Entitlement) addPolicies(clauses []policytext.Clause) {
 	for _, c := range clauses {
-		if c.Effect == policy.EffectPermit && !slices.Contains(e.Policies, c.Policy) {
+		if c.Effect == policytext.EffectPermit && !slices.Contains(e.Policies, c.Policy) {
 			e.Policies = append(e.Policies, c.Policy)
 		}
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -61,11 +62,11 @@ func (c *comparison) overridesOtherPermits(before []policy.Outlook) bool {
 	if !c.isDenial || c.party.IsSingle() || c.party.isEveryone() {
 		return false
 	}
-	isOther := func(clause policy.Clause) bool {
-		return clause.Effect == policy.EffectPermit && !slices.Contains(c.party.holders(), clause.Holder)
+	isOther := func(clause policytext.Clause) bool {
+		return clause.Effect == policytext.EffectPermit && !slices.Contains(c.party.holders(), clause.Holder)
 	}
 	for i, it := range c.items {
-		if it.isTarget && before[i].Verdict != policy.Denied && slices.ContainsFunc(before[i].Clauses, isOther) {
+		if it.isTarget && before[i].Verdict != policytext.Denied && slices.ContainsFunc(before[i].Clauses, isOther) {
 			return true
 		}
 	}

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -25,7 +25,7 @@ type term struct {
 	verdict    string
 	from, end  time.Time
 	conditions []string
-	clauses    []policy.Clause
+	clauses    []policytext.Clause
 }
 
 // forecast asks the policies for the present, and again for each time at which one of the caller's rules ends.
@@ -58,9 +58,9 @@ func (in Inspector) forecast(caller *subject, u *raftfsm.Upstream) forecast {
 
 func newTerm(item ItemAccess, from, end time.Time, obstacles []string) term {
 	t := term{verdict: item.Verdict, from: from, end: end, conditions: slices.Clone(obstacles), clauses: item.Clauses}
-	if item.Verdict == policy.Allowed {
+	if item.Verdict == policytext.Allowed {
 		if len(obstacles) > 0 {
-			t.verdict = policy.Conditional
+			t.verdict = policytext.Conditional
 		}
 		return t
 	}
@@ -84,7 +84,7 @@ func newTerm(item ItemAccess, from, end time.Time, obstacles []string) term {
 func (f forecast) extend(item forecastItem, t term) {
 	terms := f[item]
 	switch last := len(terms) - 1; {
-	case t.verdict == policy.Denied:
+	case t.verdict == policytext.Denied:
 	case last >= 0 && terms[last].verdict == t.verdict && terms[last].end.Equal(t.from):
 		terms[last].end = t.end
 	default:

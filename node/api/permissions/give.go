@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -77,7 +78,7 @@ func (in Inspector) Give(g Grant, who, approvers Party) (Plan, error) {
 		rule.Approval = &manifest.Approval{By: in.roleOf(approvers, &p)}
 		terms += ". Each tool call needs approval by another person in " + approvers.Description
 	} else if rule.Approval != nil {
-		terms += ". Tool calls still need " + policy.DescribeApprovers([]string{rule.Approval.By})
+		terms += ". Tool calls still need " + policytext.DescribeApprovers([]string{rule.Approval.By})
 	}
 	document.Spec.Allow = p.target.rules(rule)
 	p.write(document)

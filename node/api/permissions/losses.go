@@ -6,7 +6,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -61,12 +61,12 @@ func lossOf(before, after *UpstreamAccess) AccessLoss {
 	}
 	for _, now := range slices.Concat(before.Tools, before.Others) {
 		switch then, stays := left[now.Name]; {
-		case now.Verdict == policy.Denied:
-		case !stays || then.Verdict == policy.Denied:
+		case now.Verdict == policytext.Denied:
+		case !stays || then.Verdict == policytext.Denied:
 			loss.Lost = append(loss.Lost, now.Name)
 		case then.Verdict != now.Verdict:
 			loss.Changed = append(loss.Changed, fmt.Sprintf("%s (%s now, %s then)", now.Name, now.Verdict, then.Verdict))
-		case then.Verdict != policy.Allowed && len(then.Clauses) < len(now.Clauses):
+		case then.Verdict != policytext.Allowed && len(then.Clauses) < len(now.Clauses):
 			loss.Changed = append(loss.Changed, now.Name+" (other conditions)")
 		}
 	}

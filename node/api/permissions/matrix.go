@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -78,7 +78,7 @@ func (c AccessCell) ToolCount() string {
 }
 
 // HasAccess reports whether some call may be allowed.
-func (c AccessCell) HasAccess() bool { return c.Verdict != policy.Denied }
+func (c AccessCell) HasAccess() bool { return c.Verdict != policytext.Denied }
 
 // Matrix evaluates only as many cells as it needs to fill the page.
 func (in Inspector) Matrix(ctx context.Context, q MatrixQuery) (AccessMatrix, error) {
@@ -145,14 +145,14 @@ func (in Inspector) matches(g Grantee, search string) bool {
 
 // isUnused reports whether an agent has had a permit at an upstream for the whole period, and has made no call. Any change of the agent,
 // the policy or the role may have given the permit, so it counts as new from then on.
-func (in Inspector) isUnused(q MatrixQuery, s *subject, u *raftfsm.Upstream, permits []policy.Clause) bool {
+func (in Inspector) isUnused(q MatrixQuery, s *subject, u *raftfsm.Upstream, permits []policytext.Clause) bool {
 	if !q.IsComplete || q.Calls[Pair{s.Agent, u.Name}] > 0 || u.CreateTime > q.Since {
 		return false
 	}
 	if agent, ok := in.View.Agent(s.Agent); !ok || agent.ModifyTime > q.Since {
 		return false
 	}
-	isOld := func(c policy.Clause) bool {
+	isOld := func(c policytext.Clause) bool {
 		if name, isRole := strings.CutPrefix(c.Holder, "role "); isRole {
 			if role, ok := in.View.Role(name); ok && role.ModifyTime > q.Since {
 				return false

@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -63,7 +64,7 @@ func (m *AccessMatrix) addColumn(q MatrixQuery, upstream string, cells map[int]A
 	for i, row := range m.Rows {
 		cell, hasAccess := cells[i]
 		if !hasAccess {
-			cell.Verdict = policy.Denied
+			cell.Verdict = policytext.Denied
 		}
 		add(row, cell)
 	}
@@ -105,7 +106,7 @@ type usable struct {
 	// items lists the usable samples and other items with their verdicts. Two callers can have as many tools, but not the same ones.
 	items string
 	// permits is set only for an agent, because only agents' permits can be unused.
-	permits []policy.Clause
+	permits []policytext.Clause
 }
 
 // candidatesOf returns the columns at which a caller may have a permit.
@@ -120,7 +121,7 @@ func (f *cellFinder) candidatesOf(s *subject) (candidates []*raftfsm.Upstream) {
 
 func (f *cellFinder) usableBy(s *subject, u *raftfsm.Upstream) usable {
 	if s.isBarred {
-		return usable{cell: AccessCell{Verdict: policy.Denied}}
+		return usable{cell: AccessCell{Verdict: policytext.Denied}}
 	}
 	audience, isShared := s.survey.Audience(u.Name)
 	if !isShared {
@@ -165,7 +166,7 @@ func usableItemsOf(a *UpstreamAccess) string {
 	var text []byte
 	for _, items := range [][]ItemAccess{a.Tools, a.Others} {
 		for _, item := range items {
-			if item.Verdict != policy.Denied {
+			if item.Verdict != policytext.Denied {
 				text = binary.AppendUvarint(text, uint64(len(item.Name))) // a name may contain any separator
 				text = append(text, item.Name...)
 				text = append(text, item.Verdict...)
@@ -180,10 +181,10 @@ func cellOf(a *UpstreamAccess) AccessCell {
 	if a.Permitted == 0 {
 		items = a.Others
 	}
-	for _, verdict := range []string{Unknown, policy.AfterApproval, policy.Conditional, policy.Allowed} {
+	for _, verdict := range []string{Unknown, policytext.AfterApproval, policytext.Conditional, policytext.Allowed} {
 		if slices.ContainsFunc(items, func(item ItemAccess) bool { return item.Verdict == verdict }) {
 			return AccessCell{Verdict: verdict, Known: a.Known, Permitted: a.Permitted}
 		}
 	}
-	return AccessCell{Verdict: policy.Denied}
+	return AccessCell{Verdict: policytext.Denied}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -108,7 +109,7 @@ func examineEveryMember(in Inspector, g MatrixGroup, u *raftfsm.Upstream) Access
 			cell.MembersWithAccess++
 		}
 		if member.items != newcomer.items {
-			cell.Verdict = policy.Conditional
+			cell.Verdict = policytext.Conditional
 		}
 		cell.Known = max(cell.Known, member.cell.Known)
 		cell.Permitted = max(cell.Permitted, member.cell.Permitted)
@@ -152,7 +153,7 @@ func TestSparseMatrixContinuesOnTheNextPageAfterTheMostCellsOrTools(t *testing.T
 		m := AccessMatrix{Rows: make([]*AccessRow, c.rows)}
 		column := map[int]AccessCell{}
 		for i := range m.Rows {
-			m.Rows[i], column[i] = &AccessRow{}, AccessCell{Verdict: policy.Allowed}
+			m.Rows[i], column[i] = &AccessRow{}, AccessCell{Verdict: policytext.Allowed}
 		}
 		finder := &cellFinder{upstreams: []*raftfsm.Upstream{{Name: "a"}, {Name: "b"}, {Name: "c"}}}
 		q := MatrixQuery{IsSparse: true, Columns: Page{Limit: 1}}

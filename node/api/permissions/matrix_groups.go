@@ -6,7 +6,7 @@ import (
 	"slices"
 	"sync"
 
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -216,13 +216,13 @@ func (row groupRow) cellAt(u *raftfsm.Upstream, ofNewcomer usable, members membe
 	}
 	switch {
 	case !ofNewcomer.cell.HasAccess() && cell.MembersWithAccess > 0:
-		cell.Verdict = policy.Conditional
+		cell.Verdict = policytext.Conditional
 		cell.Note = "Being in this group is not enough: members have the access through another group or rule."
 	case members.isMixed:
-		cell.Verdict = policy.Conditional
+		cell.Verdict = policytext.Conditional
 		cell.Note = "Members differ, because of other groups or of rules about single people."
 	case len(row.members) > 0 && members.items != ofNewcomer.items:
-		cell.Verdict = policy.Conditional
+		cell.Verdict = policytext.Conditional
 		cell.Note = "A new member may get other access, because further rules apply to the present ones."
 	case row.isUndecided(u):
 		cell.Verdict = Unknown

@@ -8,6 +8,7 @@ import (
 	"sync"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 )
 
@@ -17,7 +18,7 @@ const maxDescribedServers = 5
 // DescribeExistingAccess says what the policies permit for each of some new names. A name without access has no entry.
 func (in Inspector) DescribeExistingAccess(names []Name) map[Name]string {
 	texts := map[Name]string{}
-	allPermits := sync.OnceValue(func() (permits []policy.Clause) {
+	allPermits := sync.OnceValue(func() (permits []policytext.Clause) {
 		for p := range in.View.Policies() {
 			permits = append(permits, policy.PermitsOf(p, in.Now)...)
 		}
@@ -52,14 +53,14 @@ func (in Inspector) DescribeExistingAccess(names []Name) map[Name]string {
 }
 
 // describeHolder does not claim that a permit is for all callers if its condition may select some.
-func describeHolder(c policy.Clause) string {
+func describeHolder(c policytext.Clause) string {
 	if strings.HasPrefix(c.Holder, "every") && c.Condition != "" {
 		return c.Holder + " who meets a condition"
 	}
 	return c.Holder
 }
 
-func describeServers(c policy.Clause) string {
+func describeServers(c policytext.Clause) string {
 	if upstream, _, _ := strings.Cut(c.Scope, "/"); upstream != "*" {
 		return upstream
 	}
@@ -89,7 +90,7 @@ func (s *subject) findPermitsAt(upstream string) (policies, holders []string) {
 	for _, action := range []string{callTool, "prompts/get", "resources/read"} {
 		outlook := s.survey.Outlook(action, upstream, "")
 		for _, c := range outlook.Clauses {
-			if c.Effect != policy.EffectPermit || outlook.Verdict == policy.Denied {
+			if c.Effect != policytext.EffectPermit || outlook.Verdict == policytext.Denied {
 				continue
 			}
 			policies = append(policies, c.Policy)
@@ -100,7 +101,7 @@ func (s *subject) findPermitsAt(upstream string) (policies, holders []string) {
 }
 
 // reachesMembers reports whether a permit is for a role, or may apply to users of an identity provider.
-func (in Inspector) reachesMembers(c policy.Clause, n Name) bool {
+func (in Inspector) reachesMembers(c policytext.Clause, n Name) bool {
 	kind, id, _ := strings.Cut(c.Holder, " ")
 	if n.Kind == manifest.KindRole {
 		return nameOfCaller(kind, id) == n || strings.Contains(c.Condition, "Role::"+strconv.Quote(n.Name))

@@ -4,7 +4,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -85,7 +85,7 @@ func describeCheck(c *raftfsm.Check) string {
 	case c.Shadow:
 		return what + ", but only reports"
 	case c.Approver != "":
-		return what + ", and may deny or ask for " + policy.DescribeApprovers([]string{c.Approver})
+		return what + ", and may deny or ask for " + policytext.DescribeApprovers([]string{c.Approver})
 	}
 	return what + ", and may deny"
 }

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -123,13 +124,13 @@ func (s *subject) audience(upstream string) string {
 
 // outlooksOf returns how a caller's calls of each item are decided at present.
 func (in Inspector) outlooksOf(s *subject, upstream string, items []item) []policy.Outlook {
-	outlooks := slices.Repeat([]policy.Outlook{{Verdict: policy.Denied}}, len(items))
+	outlooks := slices.Repeat([]policy.Outlook{{Verdict: policytext.Denied}}, len(items))
 	if !s.survey.MayConcern(upstream) {
 		return outlooks
 	}
 	survey := s.survey.ForNow()
 	all := survey.Outlook(callTool, upstream, "")
-	isUniform := all.Verdict == policy.Allowed && len(all.Clauses) == 1
+	isUniform := all.Verdict == policytext.Allowed && len(all.Clauses) == 1
 	outlookOf := in.toolOutlooks(survey, upstream)
 	for i, it := range items {
 		switch {
@@ -151,7 +152,7 @@ func (in Inspector) permitsOf(s *subject, t target) (names []string) {
 		items = append(items, item{action: callTool}) // Cedar can name tools that are not listed
 	}
 	for _, o := range in.outlooksOf(s, t.upstream, items) {
-		names = append(names, policiesWith(o, policy.EffectPermit)...)
+		names = append(names, policiesWith(o, policytext.EffectPermit)...)
 	}
 	return names
 }
@@ -168,13 +169,13 @@ func policiesWith(o policy.Outlook, effect string) (names []string) {
 func newOutcome(items []item, before, after []policy.Outlook) *AccessOutcome {
 	o := &AccessOutcome{}
 	lists := map[string]*[]string{
-		policy.Allowed: &o.Allowed, policy.Conditional: &o.Conditional, policy.AfterApproval: &o.AfterApproval, policy.Denied: &o.Lost,
+		policytext.Allowed: &o.Allowed, policytext.Conditional: &o.Conditional, policytext.AfterApproval: &o.AfterApproval, policytext.Denied: &o.Lost,
 	}
 	var denied []string
 	for i, it := range items {
 		verdict := after[i].Verdict
 		isChanged := before[i].Verdict != verdict
-		if isChanged || verdict != policy.Denied {
+		if isChanged || verdict != policytext.Denied {
 			*lists[verdict] = append(*lists[verdict], it.label())
 		} else if it.action == callTool {
 			denied = append(denied, it.label())

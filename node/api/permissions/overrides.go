@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -20,9 +21,9 @@ type Override struct {
 	Field  string `json:"field" enum:"arguments,claims,until"`
 	Holder string `json:"holder" doc:"The caller as the rule names it, such as group corp#sales."`
 
-	IsPartial bool          `json:"isPartial,omitempty" doc:"The wider permit was found only for some members of the holder."`
-	Tool      string        `json:"tool" doc:"The first such tool, as UPSTREAM/NAME."`
-	Wider     policy.Clause `json:"wider"`
+	IsPartial bool              `json:"isPartial,omitempty" doc:"The wider permit was found only for some members of the holder."`
+	Tool      string            `json:"tool" doc:"The first such tool, as UPSTREAM/NAME."`
+	Wider     policytext.Clause `json:"wider"`
 }
 
 // The values of Override.Field.

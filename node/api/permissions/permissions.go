@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/node/policy/redaction"
@@ -39,10 +40,10 @@ func (g Grantee) String() string {
 
 // AccessReport is one page of the upstreams that a grantee may use, or of the grantees that may use an upstream.
 type AccessReport struct {
-	Items   []*UpstreamAccess `json:"items" nullable:"false"`
-	Next    string            `json:"next,omitempty" doc:"The value of after for the next page."`
-	Permits []policy.Clause   `json:"permits,omitempty" nullable:"false" doc:"For an upstream: its permits, even if they match nobody yet."`
-	Notes   []string          `json:"notes,omitempty" nullable:"false" doc:"What the answer does not cover."`
+	Items   []*UpstreamAccess   `json:"items" nullable:"false"`
+	Next    string              `json:"next,omitempty" doc:"The value of after for the next page."`
+	Permits []policytext.Clause `json:"permits,omitempty" nullable:"false" doc:"For an upstream: its permits, even if they match nobody yet."`
+	Notes   []string            `json:"notes,omitempty" nullable:"false" doc:"What the answer does not cover."`
 }
 
 // UpstreamAccess is what one grantee may use at one upstream.
@@ -60,12 +61,12 @@ type UpstreamAccess struct {
 
 // ItemAccess is the access to one tool, or to a class of items.
 type ItemAccess struct {
-	Name        string          `json:"name"`
-	Description string          `json:"description,omitempty"`
-	Verdict     string          `json:"verdict" enum:"allowed,conditional,approval,denied,unknown"`
-	Clauses     []policy.Clause `json:"clauses,omitempty" nullable:"false" doc:"The policy statements that can decide a call."`
-	Guards      []ItemGuard     `json:"guards,omitempty" nullable:"false"`
-	Note        string          `json:"note,omitempty"`
+	Name        string              `json:"name"`
+	Description string              `json:"description,omitempty"`
+	Verdict     string              `json:"verdict" enum:"allowed,conditional,approval,denied,unknown"`
+	Clauses     []policytext.Clause `json:"clauses,omitempty" nullable:"false" doc:"The policy statements that can decide a call."`
+	Guards      []ItemGuard         `json:"guards,omitempty" nullable:"false"`
+	Note        string              `json:"note,omitempty"`
 }
 
 // ItemGuard is a redaction or a check that applies to an item.
@@ -79,10 +80,10 @@ type ItemGuard struct {
 func (a *UpstreamAccess) IsUsable() bool { return a.Permitted+len(a.Others) > 0 }
 
 // permits lists the permits of all items, one for each statement.
-func (a *UpstreamAccess) permits() (permits []policy.Clause) {
+func (a *UpstreamAccess) permits() (permits []policytext.Clause) {
 	for _, item := range slices.Concat(a.Tools, a.Others) {
 		for _, c := range item.Clauses {
-			if c.Effect == policy.EffectPermit && !slices.ContainsFunc(permits, c.IsSameStatement) {
+			if c.Effect == policytext.EffectPermit && !slices.ContainsFunc(permits, c.IsSameStatement) {
 				permits = append(permits, c)
 			}
 		}
@@ -94,7 +95,7 @@ func (a *UpstreamAccess) permits() (permits []policy.Clause) {
 func (a *UpstreamAccess) Policies() (names []string) {
 	for _, item := range slices.Concat(a.Tools, a.Others) {
 		for _, c := range item.Clauses {
-			if c.Effect == policy.EffectPermit && item.Verdict != policy.Denied && !slices.Contains(names, c.Policy) {
+			if c.Effect == policytext.EffectPermit && item.Verdict != policytext.Denied && !slices.Contains(names, c.Policy) {
 				names = append(names, c.Policy)
 			}
 		}
@@ -243,7 +244,7 @@ func (in Inspector) mayUse(s *subject, u *raftfsm.Upstream) bool {
 		return false
 	}
 	for t := range in.View.Tools(u.Name) {
-		if item := in.toolAccess(s, u, t, s.survey.Outlook(callTool, u.Name, t.Name)); item.Verdict != policy.Denied {
+		if item := in.toolAccess(s, u, t, s.survey.Outlook(callTool, u.Name, t.Name)); item.Verdict != policytext.Denied {
 			return true
 		}
 	}
@@ -290,7 +291,7 @@ func (in Inspector) sampledAccess(s *subject, u *raftfsm.Upstream, wanted detail
 	}
 	a.Permitted = 0
 	for _, item := range a.Tools {
-		if item.Verdict != policy.Denied {
+		if item.Verdict != policytext.Denied {
 			a.Permitted += samples.sizes[item.Name]
 		}
 	}
@@ -304,20 +305,20 @@ func (in Inspector) accessTo(tools iter.Seq[*raftfsm.Tool], s *subject, u *raftf
 		return a
 	}
 	all := s.survey.Outlook(callTool, u.Name, "")
-	unmatched := slices.DeleteFunc(slices.Clone(all.Clauses), func(c policy.Clause) bool { return c.Effect != policy.EffectPermit })
+	unmatched := slices.DeleteFunc(slices.Clone(all.Clauses), func(c policytext.Clause) bool { return c.Effect != policytext.EffectPermit })
 	outlookOf := in.toolOutlooks(s.survey, u.Name)
 	for t := range tools {
 		o := all
 		a.Known++
-		if wanted >= withClauses || all.Verdict != policy.Allowed {
+		if wanted >= withClauses || all.Verdict != policytext.Allowed {
 			o = outlookOf(t.Name)
 		}
 		if len(o.Clauses) == 0 {
 			continue
 		}
-		unmatched = slices.DeleteFunc(unmatched, func(c policy.Clause) bool { return slices.ContainsFunc(o.Clauses, c.IsSameStatement) })
+		unmatched = slices.DeleteFunc(unmatched, func(c policytext.Clause) bool { return slices.ContainsFunc(o.Clauses, c.IsSameStatement) })
 		item := in.toolAccess(s, u, t, o)
-		if item.Verdict != policy.Denied {
+		if item.Verdict != policytext.Denied {
 			a.Permitted++
 			if wanted == withGuards {
 				item.Guards = in.guards(s, u.Name, t.Name, false)
@@ -325,7 +326,7 @@ func (in Inspector) accessTo(tools iter.Seq[*raftfsm.Tool], s *subject, u *raftf
 		}
 		a.Tools = append(a.Tools, item)
 	}
-	if len(unmatched) > 0 && all.Verdict != policy.Denied {
+	if len(unmatched) > 0 && all.Verdict != policytext.Denied {
 		item := ItemAccess{Name: "unlisted tools", Verdict: Unknown, Clauses: unmatched, Note: "No listed tool matches these permits."}
 		if a.Known == 0 {
 			item.Clauses, item.Note = all.Clauses, "The server's tools have never been listed."
@@ -369,7 +370,7 @@ func promptsAndResources(s *subject, upstream string) (items []ItemAccess) {
 	if reflect.DeepEqual(prompts, resources) {
 		items, items[0].Name = items[:1], "prompts and resources"
 	}
-	return slices.DeleteFunc(items, func(item ItemAccess) bool { return item.Verdict == policy.Denied })
+	return slices.DeleteFunc(items, func(item ItemAccess) bool { return item.Verdict == policytext.Denied })
 }
 
 // guards lists the redactions and checks of a tool, of any tool, or of prompts and resources.

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -188,15 +189,15 @@ func (c *comparison) judge(isMember bool, before, after []policy.Outlook) (sente
 		if !it.isTarget {
 			continue
 		}
-		forbids = append(forbids, policiesWith(after[i], policy.EffectForbid)...)
-		if after[i].Verdict == policy.Denied {
+		forbids = append(forbids, policiesWith(after[i], policytext.EffectForbid)...)
+		if after[i].Verdict == policytext.Denied {
 			continue
 		}
-		permits = append(permits, policiesWith(after[i], policy.EffectPermit)...)
-		if after[i].Verdict == policy.AfterApproval {
+		permits = append(permits, policiesWith(after[i], policytext.EffectPermit)...)
+		if after[i].Verdict == policytext.AfterApproval {
 			continue
 		}
-		if len(policiesWith(after[i], policy.EffectApproval)) < len(policiesWith(before[i], policy.EffectApproval)) {
+		if len(policiesWith(after[i], policytext.EffectApproval)) < len(policiesWith(before[i], policytext.EffectApproval)) {
 			c.preview.EndsApproval = true
 			sentences = append(sentences, "Calls by %s will no longer wait for approval.")
 		}
@@ -293,9 +294,9 @@ func (c *comparison) describeOtherRules() {
 	for _, s := range c.after.Policies.StatementsOn(c.upstream.Name) {
 		var isRelevant bool
 		switch s.Effect {
-		case policy.EffectForbid:
+		case policytext.EffectForbid:
 			isRelevant = c.grant != nil
-		case policy.EffectPermit:
+		case policytext.EffectPermit:
 			isRelevant = c.grant == nil || (c.requiresApproval() && !slices.Contains(c.policies(), s.Policy))
 		}
 		if isRelevant && !strings.HasPrefix(s.Holder, "agent ") && (s.End.IsZero() || s.End.After(c.after.Now)) {

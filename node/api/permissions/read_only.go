@@ -2,6 +2,7 @@ package permissions
 
 import (
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -52,11 +53,11 @@ func (in Inspector) narrowToReadOnly(p *Plan) error {
 // the author of a read-only one expects that its holder cannot write.
 func (c *comparison) permitsToWrite(after []policy.Outlook) (permits []string) {
 	for i, it := range c.items {
-		if it.action != callTool || after[i].Verdict == policy.Denied {
+		if it.action != callTool || after[i].Verdict == policytext.Denied {
 			continue
 		}
 		if t, isListed := c.after.View.Tool(c.upstream.Name, it.name); isListed && !t.ReadOnly {
-			permits = append(permits, policiesWith(after[i], policy.EffectPermit)...)
+			permits = append(permits, policiesWith(after[i], policytext.EffectPermit)...)
 		}
 	}
 	return permits

@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -182,7 +183,7 @@ func (p *Plan) removeStatements(stored *raftfsm.Policy, statements []policy.Writ
 	var positions []int
 	for _, c := range statements {
 		isCovered := p.target.covers(c.Scope, false) || (c.IsOfTools && p.target.covers(c.Scope, true))
-		if c.Policy == stored.Name && c.Effect == policy.EffectPermit && slices.Contains(p.party.holders(), c.Holder) && isCovered {
+		if c.Policy == stored.Name && c.Effect == policytext.EffectPermit && slices.Contains(p.party.holders(), c.Holder) && isCovered {
 			positions = append(positions, c.Statement)
 		}
 	}
@@ -201,7 +202,7 @@ func (in Inspector) mayStillUse(p Plan) bool {
 	if len(in.permitsOf(s, p.target)) > 0 {
 		return true
 	}
-	isShared := func(c policy.Clause) bool {
+	isShared := func(c policytext.Clause) bool {
 		return !strings.HasPrefix(c.Holder, "agent ") && !strings.HasPrefix(c.Holder, "user ")
 	}
 	isUncertain := s.survey.DependsOnUnknownGroups() || s.survey.UnknownFact() != "" || s.request.Doubts.MayBeConfirmed()

@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -88,10 +89,10 @@ func (r *AccessRule) Principal() (kind, name string) {
 }
 
 // DescribeAfter returns a phrase such as "within 1h after using hr/*". The rule must have After.
-func (r *AccessRule) DescribeAfter() string { return policy.DescribeAfter(r.After.Record()) }
+func (r *AccessRule) DescribeAfter() string { return policytext.DescribeAfter(r.After.Record()) }
 
 // IsPermit reports whether the rule gives access, rather than restricting it.
-func (r *AccessRule) IsPermit() bool { return r.Effect == policy.EffectPermit }
+func (r *AccessRule) IsPermit() bool { return r.Effect == policytext.EffectPermit }
 
 // rank puts first the rules that override others, and then those that concern the most callers.
 func (r *AccessRule) rank() int {
@@ -161,7 +162,7 @@ func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (ite
 		return names
 	}
 	item := AccessRule{
-		Policy: stored.Name, Effect: policy.EffectPermit, End: r.End(), After: r.After, Unless: r.Unless,
+		Policy: stored.Name, Effect: policytext.EffectPermit, End: r.End(), After: r.After, Unless: r.Unless,
 		Claims: r.Claims, UnlessClaims: r.UnlessClaims,
 		Tools: namesThere(r.Tools), Prompts: namesThere(r.Prompts), Resources: namesThere(r.Resources),
 	}
@@ -170,13 +171,13 @@ func describeRule(stored *raftfsm.Policy, r manifest.Rule, upstream string) (ite
 	}
 	item.Digest, item.ByWildcard = digestOf(r), isWildcard
 	if stored.HasDenyRules() {
-		item.Effect = policy.EffectForbid
+		item.Effect = policytext.EffectForbid
 	}
 	if len(item.Tools) > 0 {
 		item.Arguments = r.Arguments
 	}
 	if r.Approval != nil {
-		item.Needs, item.Exempt = policy.DescribeApprovers([]string{r.Approval.By}), r.Approval.Unless
+		item.Needs, item.Exempt = policytext.DescribeApprovers([]string{r.Approval.By}), r.Approval.Unless
 		item.Approver = r.Approval.By
 	}
 	if r.Everyone {
@@ -201,7 +202,7 @@ func (in Inspector) membersOfRoles(items []*AccessRule) map[string]RoleMembers {
 	roles := map[string]RoleMembers{}
 	for _, item := range items {
 		var names []string
-		if item.Approver != "" && item.Approver != policy.ApproverUser {
+		if item.Approver != "" && item.Approver != policytext.ApproverUser {
 			names = append(names, item.Approver)
 		}
 		if kind, name := item.Principal(); kind == "role" {

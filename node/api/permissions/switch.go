@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -101,7 +102,7 @@ func (in Inspector) forbidsOf(s ToolSwitch) (names []string) {
 	}
 	for _, c := range in.Policies.StatementsOn(s.Upstream) {
 		stored, exists := in.View.Policy(c.Policy)
-		if !exists || c.Effect != policy.EffectForbid || hasEnded(c.End, in.Now) || !overlaps(c.Scope) {
+		if !exists || c.Effect != policytext.EffectForbid || hasEnded(c.End, in.Now) || !overlaps(c.Scope) {
 			continue
 		}
 		// A rule with several tools has them in a condition, so its scope says too little.

@@ -3,6 +3,7 @@ package permissions
 import (
 	"context"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -14,7 +15,7 @@ func (in Inspector) AtTool(ctx context.Context, u *raftfsm.Upstream, t *raftfsm.
 		if s.isBarred || !s.survey.MayConcern(u.Name) {
 			return a
 		}
-		if item := in.toolAccess(s, u, t, s.survey.Outlook(callTool, u.Name, t.Name)); item.Verdict != policy.Denied {
+		if item := in.toolAccess(s, u, t, s.survey.Outlook(callTool, u.Name, t.Name)); item.Verdict != policytext.Denied {
 			item.Guards = in.guards(s, u.Name, t.Name, false)
 			a.Tools = []ItemAccess{item}
 			a.Permitted = 1
@@ -29,14 +30,14 @@ func (in Inspector) AtTool(ctx context.Context, u *raftfsm.Upstream, t *raftfsm.
 func (in Inspector) toolAccess(s *subject, u *raftfsm.Upstream, t *raftfsm.Tool, o policy.Outlook) ItemAccess {
 	item := ItemAccess{Name: t.Name, Description: t.Description, Verdict: o.Verdict, Clauses: o.Clauses}
 	if u.Pin && t.Changed() {
-		item.Verdict = policy.Denied
+		item.Verdict = policytext.Denied
 		item.Note = "Refused until its current definition is accepted."
 	}
 	if len(t.ListedWithout) == 0 {
 		return item
 	}
 	if holds := in.Policies.Review(in.View, u, s.request.Time).HoldsOf(t); len(holds) > 0 {
-		item.Verdict = policy.Denied
+		item.Verdict = policytext.Denied
 		item.Note = "Refused until it is reviewed, because " + holds.Reason() + "."
 	}
 	return item

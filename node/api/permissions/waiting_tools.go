@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -30,7 +31,7 @@ func (w waitingItems) deny(outlooks []policy.Outlook) []policy.Outlook {
 	outlooks = slices.Clone(outlooks)
 	for i, reason := range w {
 		if reason != "" {
-			outlooks[i].Verdict = policy.Denied
+			outlooks[i].Verdict = policytext.Denied
 		}
 	}
 	return outlooks

@@ -6,6 +6,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -52,10 +53,10 @@ func (in Inspector) Plan(w Withdrawal) (Plan, error) {
 	if w.Tool != "" {
 		actions = actions[:1]
 	}
-	permits, survey := map[string][]policy.Clause{}, in.subject(w.Grantee).survey
+	permits, survey := map[string][]policytext.Clause{}, in.subject(w.Grantee).survey
 	for _, action := range actions {
 		for _, c := range survey.Outlook(action, w.Upstream, w.Tool).Clauses {
-			if c.Effect == policy.EffectPermit {
+			if c.Effect == policytext.EffectPermit {
 				permits[c.Policy] = append(permits[c.Policy], c)
 			}
 		}
@@ -84,7 +85,7 @@ func (w Withdrawal) isExceededBy(pattern string) bool {
 	return upstream != w.Upstream || (w.Tool != "" && toolname.IsPattern(name))
 }
 
-func (p *Plan) edit(w Withdrawal, stored *raftfsm.Policy, permits []policy.Clause) (err error) {
+func (p *Plan) edit(w Withdrawal, stored *raftfsm.Policy, permits []policytext.Clause) (err error) {
 	document := documentOf(stored)
 	var positions []int
 	var holders []string

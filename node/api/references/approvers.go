@@ -4,13 +4,13 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
 // checkApproverMembers reports a role of approvers whose entries match no unblocked user. The directory causes that, so it is a note.
 func (c *checker) checkApproverMembers(pointer, prefix, name string) {
-	if role, ok := c.view.Role(name); ok && name != policy.ApproverUser && c.lacksMembers(role) {
+	if role, ok := c.view.Role(name); ok && name != policytext.ApproverUser && c.lacksMembers(role) {
 		c.addWarning(Warning{
 			Pointer: pointer, IsNote: true,
 			Message: prefix + "role " + name + " has no known member who is not suspended, so calls may wait in vain: add an approver to the role",

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -107,7 +108,7 @@ func (x *GroupRules) addPolicy(p *manifest.Policy) {
 			summary += ", only to workloads"
 		}
 		if rule.After != nil {
-			summary += ", only " + policy.DescribeAfter(rule.After.Record())
+			summary += ", only " + policytext.DescribeAfter(rule.After.Record())
 		}
 		if rule.Until != "" {
 			summary += ", until " + rule.Until

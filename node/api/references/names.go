@@ -11,6 +11,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp/toolname"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
@@ -142,7 +143,7 @@ func (c *checker) role(name string) string {
 // approver checks the name of those who approve calls.
 func (c *checker) approver(name string) string {
 	switch role, exists := c.view.Role(name); {
-	case name == policy.ApproverUser:
+	case name == policytext.ApproverUser:
 	case !exists:
 		return missing("role", name)
 	case len(role.Users)+len(role.Groups) == 0:

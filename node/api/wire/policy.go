@@ -8,7 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -75,9 +75,7 @@ type PolicyDecision struct {
 }
 
 // Summary returns "allowed", "denied", or a text such as "needs approval by role leads".
-func (d PolicyDecision) Summary() string {
-	return policy.Decision{Allowed: d.Allowed, Approvers: d.Approvers}.Summary()
-}
+func (d PolicyDecision) Summary() string { return policytext.Summarize(d.Allowed, d.Approvers) }
 
 // IsUserRefused reports whether the user can make no call at all. The first obstacle then says why.
 func (d PolicyDecision) IsUserRefused() bool { return d.hasObstacle("access") }

@@ -2,7 +2,7 @@ package wire
 
 import (
 	"github.com/sallyport-gateway/sallyport/node/api/permissions"
-	"github.com/sallyport-gateway/sallyport/node/policy"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 )
 
 // PathToolReport is the path of the report about one tool.
@@ -42,7 +42,7 @@ func (r ToolReport) DescribeDefinition() string {
 	case r.Definition.Approved:
 		return "It is the same as when it was first listed or last accepted. That does not show that anybody has reviewed it."
 	case r.Definition.Waits != "":
-		return "Calls are refused until it is reviewed, because " + r.Definition.Waits + ". " + policy.ReviewRemedy
+		return "Calls are refused until it is reviewed, because " + r.Definition.Waits + ". " + policytext.ReviewRemedy
 	case r.Pinned:
 		return "Calls are refused until it is accepted, because the server's tools need review."
 	}

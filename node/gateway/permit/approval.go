@@ -14,11 +14,11 @@ import (
 	"github.com/sallyport-gateway/sallyport/cluster"
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
 	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -195,7 +195,7 @@ func (s approvalStep) findOrAsk(ctx context.Context) (*raftfsm.Approval, error) 
 		return nil, s.await(ctx, a.ID)
 	}
 	if problem := s.whyNobodyCanApprove(view); problem != "" {
-		needs := "the call needs " + policy.DescribeApprovers(s.approvers)
+		needs := "the call needs " + policytext.DescribeApprovers(s.approvers)
 		if s.decision.EarlierCall() != nil {
 			return nil, s.denyAfterEarlierCall(needs + ", but " + problem + ", so it is refused")
 		}
@@ -213,7 +213,7 @@ func (s approvalStep) findOrAsk(ctx context.Context) (*raftfsm.Approval, error) 
 	}
 	asked := s.newRecord(auditrecord.Asked)
 	asked.Approval = id
-	asked.Reason = "the call needs " + policy.DescribeApprovers(s.approvers)
+	asked.Reason = "the call needs " + policytext.DescribeApprovers(s.approvers)
 	if err := cfg.Auditor.recordUse(filing, asked); err != nil {
 		return nil, err
 	}
@@ -230,9 +230,9 @@ func (s approvalStep) whyNobodyCanApprove(view raftfsm.View) string {
 	for _, approver := range s.approvers {
 		role, exists := view.Role(approver)
 		switch {
-		case approver == policy.ApproverUser && s.req.Caller.User == nil:
+		case approver == policytext.ApproverUser && s.req.Caller.User == nil:
 			return "this token acts for no user"
-		case approver != policy.ApproverUser && (!exists || len(role.Users)+len(role.Groups) == 0):
+		case approver != policytext.ApproverUser && (!exists || len(role.Users)+len(role.Groups) == 0):
 			return "role " + approver + " has no users or groups"
 		}
 	}

@@ -3,6 +3,7 @@ package permit
 import (
 	"time"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -23,12 +24,12 @@ func (p *Policies) Askers(caller identity.Caller, u *raftfsm.Upstream, tool stri
 	for i := range 4 { // only the serving node knows the annotations that the caller's own credential lists
 		query.Hints = policy.Hints{IsSet: true, ReadOnly: i&1 != 0, Destructive: i&2 != 0}
 		outlook := version.Survey(query).Outlook("tools/call", u.Name, tool)
-		if outlook.Verdict == policy.Denied {
+		if outlook.Verdict == policytext.Denied {
 			continue
 		}
 		isPossible = true
 		for _, c := range outlook.Clauses {
-			if c.Effect == policy.EffectApproval {
+			if c.Effect == policytext.EffectApproval {
 				askers = append(askers, approval.Asker{Name: c.Policy, Statement: c.Statement, Approver: c.Approver})
 			}
 		}

@@ -9,9 +9,9 @@ import (
 	"github.com/go-json-experiment/json/jsontext"
 
 	"github.com/sallyport-gateway/sallyport/internal/mcp"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/approval"
 	"github.com/sallyport-gateway/sallyport/node/gateway/pipeline"
-	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
 )
 
@@ -43,11 +43,11 @@ func (s approvalStep) await(ctx context.Context, id string) error {
 			status = approval.StatusOf(view, a, time.Now())
 			awaited = approval.Awaited(a)
 		}
-		if status != approval.Pending || wait.Err() != nil || (slices.Contains(awaited, policy.ApproverUser) && s.req.ConfirmAction != "accept") {
+		if status != approval.Pending || wait.Err() != nil || (slices.Contains(awaited, policytext.ApproverUser) && s.req.ConfirmAction != "accept") {
 			break
 		}
 		if isFirst {
-			if err := reportWaiting(s.req, s.out, "Waiting for "+policy.DescribeApprovers(awaited)+": "+link); err != nil {
+			if err := reportWaiting(s.req, s.out, "Waiting for "+policytext.DescribeApprovers(awaited)+": "+link); err != nil {
 				return err
 			}
 		}
@@ -80,11 +80,11 @@ func (s approvalStep) stillPending(id, link string, awaited []string) error {
 	if earlier := s.visibleEarlierCall(); earlier != nil {
 		cause = " because of " + earlier.Describe()
 	}
-	e := forModel(pipeline.AwaitsApproval, mcp.CodeDenied, "The call has not been made yet: it needs "+policy.DescribeApprovers(awaited)+cause+
+	e := forModel(pipeline.AwaitsApproval, mcp.CodeDenied, "The call has not been made yet: it needs "+policytext.DescribeApprovers(awaited)+cause+
 		", and approval is pending at "+link+" . Show that link to the user. Then repeat the same call with exactly the same arguments.")
 	e.URL = link
 	// After an elicitation, a client would repeat the call without the state and the input that the upstream has asked for.
-	if m := s.req.Message; slices.Contains(awaited, policy.ApproverUser) && s.req.ConfirmAction == "" && !m.HasState && !m.HasInput {
+	if m := s.req.Message; slices.Contains(awaited, policytext.ApproverUser) && s.req.ConfirmAction == "" && !m.HasState && !m.HasInput {
 		e.Confirm = &pipeline.ConnectPrompt{Reason: "a call to " + s.call.Upstream + " waits for your confirmation" + cause, URL: link}
 		e.Confirm.Awaited = pipeline.Awaited{Approval: id, Deadline: time.Now().Add(approval.DecideWithin).UnixMilli()}
 	}

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/resources"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -28,7 +29,7 @@ func waitingToolRisks(v raftfsm.View, policies resources.Policies, now time.Time
 		for _, reason := range reasons {
 			risks = append(risks, wire.Risk{
 				Kind: "guard", Subject: "upstream/" + u.Name, Message: policy.DescribeWaiting(waiting[reason]) + " for review: " + reason,
-				Remedy: policy.ReviewRemedy + " `sallyport tool list " + u.Name + "` prints the command that accepts it.",
+				Remedy: policytext.ReviewRemedy + " `sallyport tool list " + u.Name + "` prints the command that accepts it.",
 			})
 		}
 	}

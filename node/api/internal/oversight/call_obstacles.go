@@ -3,6 +3,7 @@ package oversight
 import (
 	"slices"
 
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -90,7 +91,7 @@ func addUpstreamLimits(p *wire.UserProblems, v raftfsm.View, upstream *raftfsm.U
 
 func addReview(p *wire.UserProblems, review policy.Review, call policy.Request) {
 	if holds := review.Foresee(call.Item); len(holds) > 0 && call.Action == "tools/call" {
-		add(p, "upstream", call.Upstream, "The tool waits for review, because "+holds.Reason()+".", policy.ReviewRemedy)
+		add(p, "upstream", call.Upstream, "The tool waits for review, because "+holds.Reason()+".", policytext.ReviewRemedy)
 	}
 }
 

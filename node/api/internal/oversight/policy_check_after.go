@@ -8,6 +8,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -44,7 +45,7 @@ func explainEarlierCalls(out *wire.PolicyDecision, d policy.Decision) {
 	}
 	for _, rule := range d.Guarding.Idle {
 		name, _, _ := strings.Cut(rule.Policy, "#")
-		if cause := "policy " + name + " restricts this call " + policy.DescribeAfter(rule.After); !slices.Contains(out.Causes, cause) {
+		if cause := "policy " + name + " restricts this call " + policytext.DescribeAfter(rule.After); !slices.Contains(out.Causes, cause) {
 			out.Causes = append(slices.Clip(out.Causes), cause)
 		}
 	}

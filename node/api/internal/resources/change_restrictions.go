@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/identity"
 	"github.com/sallyport-gateway/sallyport/node/policy"
@@ -40,7 +41,7 @@ func newRestrictionReview(before, after raftfsm.View, now time.Time) *restrictio
 func findEntitiesInForbids(v raftfsm.View) map[entity]bool {
 	named := map[entity]bool{}
 	for p := range v.Policies() {
-		if p.Shadow || !strings.Contains(p.Cedar, policy.EffectForbid) {
+		if p.Shadow || !strings.Contains(p.Cedar, policytext.EffectForbid) {
 			continue
 		}
 		found, _ := policy.References(p.Name, p.Cedar) // the text was parsed before it was stored

@@ -9,6 +9,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -99,7 +100,7 @@ func findNeeded(v raftfsm.View, edits []*edit, now time.Time) map[wire.ResourceN
 	}
 	for c := range v.Checks() {
 		name := wire.ResourceName{Kind: manifest.KindCheck, Name: c.Name}
-		if c.ByHand && !requested[name] && c.Approver != policy.ApproverUser {
+		if c.ByHand && !requested[name] && c.Approver != policytext.ApproverUser {
 			neededBy[wire.ResourceName{Kind: manifest.KindRole, Name: c.Approver}] = name
 		}
 	}

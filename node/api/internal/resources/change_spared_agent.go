@@ -7,6 +7,7 @@ import (
 
 	"github.com/sallyport-gateway/sallyport/node/api/internal/lookup"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/policy"
 	"github.com/sallyport-gateway/sallyport/raftfsm"
@@ -59,7 +60,7 @@ func findLostGuards(before, after raftfsm.View, agent string) (lost []string) {
 // namesAgentInForbid reports whether an enforced policy has a denial or approval that names an agent or one of its roles.
 func namesAgentInForbid(v raftfsm.View, policyName, agent string) bool {
 	p, exists := v.Policy(policyName)
-	if !exists || p.Shadow || !strings.Contains(p.Cedar, policy.EffectForbid) {
+	if !exists || p.Shadow || !strings.Contains(p.Cedar, policytext.EffectForbid) {
 		return false
 	}
 	found, _ := policy.References(p.Name, p.Cedar) // the text was parsed before it was stored

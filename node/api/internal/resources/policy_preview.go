@@ -13,6 +13,7 @@ import (
 	"github.com/sallyport-gateway/sallyport/node/api/auditrecord"
 	"github.com/sallyport-gateway/sallyport/node/api/internal/route"
 	"github.com/sallyport-gateway/sallyport/node/api/manifest"
+	"github.com/sallyport-gateway/sallyport/node/api/policytext"
 	"github.com/sallyport-gateway/sallyport/node/api/wire"
 	"github.com/sallyport-gateway/sallyport/node/audit"
 	"github.com/sallyport-gateway/sallyport/node/identity"
@@ -117,10 +118,10 @@ func (a *API) replayCalls(ctx context.Context, before, after raftfsm.View) (p ca
 		p.replayed += n
 		now, then := preview.Compare(a.replayRequest(before, call), a.replayRequest(after, call), call.argumentsKnown)
 		if !canBeMade(before, call) {
-			now = policy.Denied
+			now = policytext.Denied
 		}
 		if !canBeMade(after, call) {
-			then = policy.Denied
+			then = policytext.Denied
 		}
 		if now == then {
 			continue
@@ -130,7 +131,7 @@ func (a *API) replayCalls(ctx context.Context, before, after raftfsm.View) (p ca
 			Upstream: call.upstream, Method: call.method, Item: call.item, Now: now, Then: then,
 		}
 		times[key] += n
-		if strings.HasPrefix(then, policy.Depends) {
+		if strings.HasPrefix(then, policytext.Depends) {
 			uncertain += n
 		}
 	}
